@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -23,16 +24,13 @@ type env struct {
 	wg      sync.WaitGroup  // Close waits for it before it closes the groups
 	process string          // random ID of this process
 
+	clock     *timekeeper.Clock
 	logBudget *group.LogBudget // shared by all groups
 }
 
-// Now returns the node's time of day, which may jump. Timeouts and leases must not use it.
-func (e *env) Now() cluster.Time {
-	if e.cfg.TimeOfDay == nil {
-		return cluster.Time(time.Now().UnixNano())
-	}
-	return e.cfg.TimeOfDay()
-}
+// Now returns the cluster's time of day, which follows a jump of the machines' clocks only if that
+// lasts. Timeouts and leases must not use it, nor may deletions: see Volume.ConfirmedTime.
+func (e *env) Now() cluster.Time { return e.clock.Now() }
 
 // groupDir returns the directory of this node's replica of a group.
 func (e *env) groupDir(id cluster.GroupID) string {

@@ -109,7 +109,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		Runner: op.cfg.Runner, HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		// The timeout of group 0 differs, so its voters would share no call.
 		Heartbeats: op.heartbeats, QuiesceOnlyNonVoters: id == cluster.ClusterGroup, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,
-		TimeOfDay: op.cfg.TimeOfDay,
+		TimeOfDay: op.Now,
 		OnApply:   op.cfg.OnApply,
 		Admit:     func(cmd []byte) error { return cmp.Or(op.checkLevel(machine, cmd), op.checkSpace(id, machine, cmd)) },
 	})
@@ -170,6 +170,9 @@ func (op *groupOpener) leaseConfig(id cluster.GroupID) *group.LeaseConfig {
 func (op *groupOpener) openZero() error {
 	if _, err := op.groups.group0(); err == nil {
 		return nil
+	}
+	if err := op.locator.checkNotClone(); err != nil {
+		return err
 	}
 	var founders []group.Member
 	id := op.local.get()

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
@@ -282,6 +283,7 @@ type Volume struct {
 
 	replica *Replica
 	gate    *fenceGate
+	clock   *timekeeper.Clock
 	cluster registry.View   // holds the current record
 	open    context.Context // ends when the replica is deleted, before its group closes
 	end     context.CancelFunc

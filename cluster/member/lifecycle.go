@@ -180,7 +180,7 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) err
 	if err != nil {
 		return err
 	}
-	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, gate: vl.gate, cluster: r}
+	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, gate: vl.gate, clock: vl.clock, cluster: r}
 	v.open, v.end = context.WithCancel(vl.ctx)
 	v.foreign.Store(info.Pool != r.NodePool(vl.cfg.Self))
 	m.replica.Start(v.open, &vl.wg)

@@ -17,7 +17,7 @@ import (
 // purgeDue purges the deleted volumes whose retention has ended. It runs on the leader of group
 // 0.
 func (vl *volumeLifecycle) purgeDue(r registry.View) (failures error) {
-	now := vl.Now()
+	now := vl.clock.Confirmed()
 	for _, v := range r.Volumes() {
 		if v.State != registry.VolumeDeleted || now < v.Until {
 			continue

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -26,8 +27,12 @@ type locator struct {
 	local  *nodeFile
 	groups *groupSet
 
-	mu    sync.Mutex
-	moved map[cluster.NodeID]announced // addresses that group 0 does not have yet
+	isClone   atomic.Bool // this node is a clone of a member
+	isRemoved atomic.Bool // a member has said that this node was removed
+
+	mu     sync.Mutex
+	moved  map[cluster.NodeID]announced // addresses that group 0 does not have yet
+	clones map[string]sighting          // by address
 }
 
 type announced struct {
@@ -47,6 +52,8 @@ type location struct {
 // A locateRequest asks for the receiver's location and the addresses that it uses.
 type locateRequest struct {
 	From *location `json:"from,omitempty"`
+	// Clone replaces From if the sender knows that it is a clone, from feature level 7 on.
+	Clone *location `json:"clone,omitempty"`
 }
 
 const (
@@ -91,6 +98,10 @@ func (l *locator) run() {
 	var warned time.Time
 	var durable int // the number of nodes in the flushed state of group 0
 	for delay := time.Duration(0); wait.Sleep(l.ctx, delay); delay = announceEvery {
+		if l.isClone.Load() {
+			l.announceClone()
+			continue
+		}
 		zero, err := l.groups.group0()
 		if err != nil {
 			continue
@@ -196,6 +207,7 @@ func (l *locator) announce(r registry.View) error {
 func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (map[cluster.NodeID]string, error) {
 	a, err := l.ask(ctx, addr, request{Locate: &locateRequest{From: l.self()}})
 	if err != nil {
+		l.learnFromRefusal(addr, err)
 		return nil, err
 	}
 	if a.Location == nil {
@@ -205,12 +217,18 @@ func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (m
 }
 
 func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
+	if l.isClone.Load() {
+		return reply{}, cluster.EAGAIN.Errorf("a clone of node %s answers at %s", l.cfg.Self, l.cfg.PeerAddr)
+	}
 	r, err := l.groups.Registry()
 	if err == nil && q.From != nil {
 		err = l.accept(ctx, r, q.From)
 	}
 	if err != nil {
 		return reply{}, err
+	}
+	if q.Clone != nil && len(q.Clone.Addr) <= registry.MaxAddr {
+		l.noteClone(q.Clone)
 	}
 	return reply{Location: l.self(), Peers: l.addresses(r)}, nil
 }
@@ -223,17 +241,14 @@ func (l *locator) accept(ctx context.Context, r registry.View, from *location) e
 	switch {
 	case err != nil || from.Addr == "" || len(from.Addr) > registry.MaxAddr:
 		return cluster.EINVAL.Errorf("malformed address announcement from node %q", from.Node)
-	case !known || from.Cluster != l.self().Cluster || recorded && (node.State == registry.NodeRemoved || node.Incarnation != incarnation):
-		return cluster.EPERM.Errorf("node %s does not know node %q at %s as a member", l.cfg.Self, from.Node, from.Addr)
+	case !known || from.Cluster != l.self().Cluster:
+		return l.errUnknown(from)
+	case recorded && (node.State == registry.NodeRemoved || node.Incarnation != incarnation):
+		return l.refuseStranger(ctx, node, incarnation, from)
 	}
 	if old != from.Addr {
-		// A copy of a running node must not replace it: the copy lacks log entries
-		// that the original has acknowledged.
-		probe, cancel := context.WithTimeout(ctx, oldAddressTimeout)
-		a, _ := l.ask(probe, old, request{Locate: &locateRequest{}})
-		cancel()
-		if at := a.Location; at != nil && at.Node == from.Node && at.Process != from.Process {
-			return cluster.EEXIST.Errorf("node %s is still running at %s; stop the copy at %s", from.Node, old, from.Addr)
+		if err := l.refuseClone(ctx, old, from); err != nil {
+			return err
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -256,7 +271,7 @@ func (l *locator) accept(ctx context.Context, r registry.View, from *location) e
 func (l *locator) introduce(ctx context.Context, r registry.View, addr string) (done bool, err error) {
 	_, moved := l.previous(r)
 	switch _, err := l.exchange(ctx, r, addr); {
-	case errors.Is(err, cluster.EEXIST):
+	case errors.Is(err, cluster.EEXIST), errors.Is(err, cluster.ECONFLICT):
 		return false, err
 	case err != nil:
 		return false, nil // the ordinary join that follows gives the reason

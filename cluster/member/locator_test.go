@@ -64,7 +64,7 @@ func TestPeerAddressChanges(t *testing.T) {
 		r, _ := nodes[0].Registry()
 		for want, change := range map[cluster.Errno]func(*location){
 			cluster.EEXIST: func(l *location) { l.Process = "a copy of the running node" },
-			cluster.EPERM:  func(l *location) { l.Incarnation = newUUID() },
+			cluster.ESTALE: func(l *location) { l.Incarnation = newUUID() },
 			cluster.EINVAL: func(l *location) { l.Addr = "" },
 		} {
 			from := nodes[1].locator.self()

@@ -140,7 +140,11 @@ func (ms *membership) foundTrust(id *identity) error {
 	return err
 }
 
-func (ms *membership) checkJoinAddress(addr string) error {
+// checkJoin returns an error if this node must not try to join through addr.
+func (ms *membership) checkJoin(addr string) error {
+	if err := ms.locator.checkNotClone(); err != nil {
+		return err
+	}
 	if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" {
 		return cluster.EINVAL.Errorf("%q is not a valid address: use HOST:PORT, the listen.peer of a member", addr)
 	}
@@ -154,7 +158,7 @@ func (ms *membership) checkJoinAddress(addr string) error {
 func (ms *membership) join(ctx context.Context, addr string, replace bool) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
-	if err := ms.checkJoinAddress(addr); err != nil {
+	if err := ms.checkJoin(addr); err != nil {
 		return err
 	}
 	if ms.local.Member() {
@@ -222,6 +226,10 @@ func (ms *membership) become(id identity) error {
 // askTimeout bounds a node's reply to a join or to another administrative request.
 const askTimeout = 15 * time.Second
 
+// joinAddressAdvice follows the error of a join that has reached no member.
+const joinAddressAdvice = "ADDRESS must be the listen.peer of a running member; " +
+	"if that is a loopback address, as by default, set it to one on the network and restart the member"
+
 // requestJoin asks the node at addr, and then the leader that it names, to admit this node. If
 // that leader is unreachable, it asks addr again, since a new one may be elected soon.
 func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool) (reply, error) {
@@ -243,7 +251,7 @@ func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool
 		case errors.As(err, &remote) && (at == addr || !errors.Is(err, cluster.EAGAIN)):
 			return reply{}, err // the request arrived and was refused
 		case err != nil && at == addr:
-			return reply{}, fmt.Errorf("%w: ADDRESS must be the listen.peer of a running member", err)
+			return reply{}, fmt.Errorf("%w: %s", err, joinAddressAdvice)
 		}
 		at = addr
 		wait.Sleep(ctx, 200*time.Millisecond)
@@ -317,6 +325,9 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
 	}
 	if err := ms.checkRelease(r, b); err != nil {
+		return err
+	}
+	if err := ms.checkReachable(ctx, b); err != nil {
 		return err
 	}
 	record.Pool = b.Pool

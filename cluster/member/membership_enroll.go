@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -42,7 +43,7 @@ const (
 func (ms *membership) joinWithToken(ctx context.Context, addr string, token pki.Token, replace bool) error {
 	ms.admission.Lock()
 	defer ms.admission.Unlock()
-	if err := ms.checkJoinAddress(addr); err != nil {
+	if err := ms.checkJoin(addr); err != nil {
 		return err
 	}
 	a, err := ms.requestEnrollment(ctx, addr, token, replace)
@@ -89,6 +90,9 @@ func (ms *membership) requestEnrollment(ctx context.Context, addr string, token 
 		}
 		return nil
 	})
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		err = fmt.Errorf("%w: %s", err, joinAddressAdvice)
+	}
 	return a, err
 }
 

@@ -102,6 +102,9 @@ func (ms *membership) vacate(ctx context.Context, b heartbeat) error {
 		if err := ms.checkRelease(r, b); err != nil {
 			return err
 		}
+		if err := ms.checkReachable(ctx, b); err != nil {
+			return err
+		}
 		if err := ms.removeNodeIf(ctx, b.Node, func() error { return ms.checkDead(ctx, b.Node) }); err != nil {
 			return err
 		}

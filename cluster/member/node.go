@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
+	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/runner"
 )
@@ -66,7 +67,7 @@ type Config struct {
 	ProbeDisk func(size int) error
 	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
 	WriteFault func() error
-	// TimeOfDay replaces the machine's clock in Node.Now and in every group.
+	// TimeOfDay replaces the machine's clock, from which Node.Now derives.
 	TimeOfDay func() cluster.Time
 	// OnApply is group.Config.OnApply for every group.
 	OnApply func(cluster.GroupID, cluster.Entry, []byte)
@@ -169,6 +170,9 @@ func Start(cfg Config) (*Node, error) {
 		cfg.TakeoverAfter = 1500 * time.Millisecond
 	}
 	n := newNode(cfg, id, ledger)
+	if err := n.clock.Load(cfg.Dir); err != nil {
+		n.log.Warn("failed to read the last confirmed time; taking it from the other nodes or the clocks", "err", err)
+	}
 	if err := n.keys.adopt(id.Trust); err != nil {
 		n.cancel()
 		return nil, err
@@ -178,7 +182,11 @@ func Start(cfg Config) (*Node, error) {
 	cfg.Peer.OnRecovered(n.recovery.onRecovered)
 	cfg.Peer.Handle(peer.ServiceMember, n.serve)
 	cfg.Peer.HandleEnrollment(n.serveEnrollment)
-	if id.Cluster != "" {
+	if err := n.locator.detectClone(); err != nil {
+		n.cancel()
+		return nil, err
+	}
+	if id.Cluster != "" && !n.locator.isClone.Load() {
 		if err := n.opener.openZero(); err != nil {
 			n.cancel()
 			return nil, err
@@ -193,6 +201,8 @@ func Start(cfg Config) (*Node, error) {
 	n.wg.Go(n.sharer.run)
 	n.wg.Go(n.locator.run)
 	n.wg.Go(n.secrets.run)
+	n.wg.Go(n.compareClocks)
+	n.startJob("saving the time", timekeeper.Interval, n.saveTime)
 	n.startJob("feature level", time.Second, n.upgrade.follow)
 	n.startJob("trusted keys", time.Second, n.trust.follow)
 	n.startJob("key revocation", 2*time.Second, n.membership.resumeRevocation)
@@ -204,6 +214,7 @@ func Start(cfg Config) (*Node, error) {
 func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &env{cfg: cfg, log: cfg.Logger.With("node", cfg.Self), ctx: ctx, process: rand.Text(), logBudget: newLogBudget(&cfg)}
+	e.clock = timekeeper.New(cfg.TimeOfDay)
 	started := time.Now()
 	n := &Node{env: e, cancel: cancel, faults: &Faults{}}
 	n.replicas = &replicas{ledger: ledger, cache: fsm.NewCache(cfg.CacheBytes)}
@@ -214,7 +225,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		env:  e,
 		wake: make(chan struct{}, 1), opened: make(chan struct{}), volumes: map[cluster.VolumeID]*Volume{},
 	}
-	n.locator = &locator{env: e, local: n.local, groups: n.groups, moved: map[cluster.NodeID]announced{}}
+	n.locator = &locator{env: e, local: n.local, groups: n.groups, moved: map[cluster.NodeID]announced{}, clones: map[string]sighting{}}
 	n.keys = &keyring{env: e, local: n.local}
 	n.trust = &trustSync{env: e, keys: n.keys, groups: n.groups, locator: n.locator}
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}

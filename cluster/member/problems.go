@@ -32,7 +32,9 @@ type diagnosis struct {
 func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d := diagnosis{n: n, s: s, r: r, t: t}
 	d.membership()
+	d.clones()
 	d.nodes()
+	d.List = append(d.List, n.clock.Problems(s.Self)...)
 	d.links()
 	d.stores()
 	d.space()

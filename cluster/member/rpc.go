@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
+	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
@@ -27,6 +28,7 @@ type request struct {
 	Left    *leftRequest    `json:"left,omitempty"`
 	Links   *links.Message  `json:"links,omitempty"`
 	Replica *replicaRequest `json:"replica,omitempty"`
+	Time    bool            `json:"time,omitempty"` // from feature level 7 on
 	// These are for a node that replicates the volumes concerned, from feature level 6 on.
 	Cleanup *cleanupRequest `json:"cleanup,omitempty"`
 	Inspect *inspectRequest `json:"inspect,omitempty"`
@@ -66,6 +68,8 @@ type reply struct {
 	Files       uint64       `json:"files,omitempty"`       // answers Load
 	Bytes       uint64       `json:"bytes,omitempty"`       // answers Size
 	ClientState ClientState  `json:"client_state,omitzero"` // answers Prepare
+
+	Time timekeeper.Reading `json:"time,omitzero"`
 
 	Replica *replicaState `json:"replica,omitempty"`
 	Confirm *confirmReply `json:"confirm,omitempty"`
@@ -128,6 +132,8 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 		a.Confirm = &c
 	case q.Links != nil:
 		a.Links = n.links.serve(q.Links)
+	case q.Time:
+		a.Time = n.clock.Read(n.cfg.Self)
 	case q.Release != nil:
 		err = n.failover.serveRelease(ctx, *q.Release)
 	case q.Expire != nil:

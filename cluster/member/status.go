@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"encoding/hex"
 	"maps"
 	"time"
@@ -133,9 +134,10 @@ type SetsStatus struct {
 // without a quorum.
 func (n *Node) Status() Status {
 	s := Status{Self: n.cfg.Self, Member: n.Member(), Problems: []string{}}
+	exclusion, excluded := n.locator.exclusion()
 	zero, err := n.groups.group0()
 	if err != nil {
-		s.Report(problem.NotMember.New(string(s.Self), "%v", err))
+		s.Report(cmp.Or(exclusion, problem.NotMember.New(string(s.Self), "%v", err)))
 		return s
 	}
 	r := registry.View{Reader: zero.machine.Reader()}
@@ -181,6 +183,10 @@ func (n *Node) Status() Status {
 	for _, v := range n.Volumes() {
 		s.Groups = append(s.Groups, groupStatus(v.Group, t))
 		s.Volumes = append(s.Volumes, n.volumeStatus(v))
+	}
+	if excluded {
+		s.Report(exclusion)
+		return s
 	}
 	s.Report(n.diagnose(&s, r, t)...)
 	return s

@@ -50,6 +50,7 @@ const (
 	helloRecovered
 	helloNeedsTLS
 	helloUntrusted
+	helloUnlisted // only to a dialer that supports feature level 7; bytes holds the version of the trust record
 )
 
 func (s helloStatus) String() string {
@@ -70,6 +71,8 @@ func (s helloStatus) String() string {
 		return "the cluster is secure: run `hawser cluster token` on a member, and join with --token or --token-file"
 	case helloUntrusted:
 		return "it does not accept this node's certificate: this node was removed, or the clocks differ by more than a day"
+	case helloUnlisted:
+		return "it does not know this node's key as that of a member"
 	}
 	return fmt.Sprintf("status %d", uint16(s))
 }
@@ -164,6 +167,8 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	switch {
 	case a.use != useAnswer:
 		return hello{}, fmt.Errorf("%w: no handshake reply", errProtocol)
+	case a.status == helloUnlisted && a.bytes > e.trustVersion():
+		return a, fmt.Errorf("node %s refused the connection: %w", a.node, ErrRevoked)
 	case a.status != helloOK:
 		e.noteRecovery(&a, conn.RemoteAddr().String())
 		return a, fmt.Errorf("node %s refused the connection: %v", a.node, a.status)

@@ -32,6 +32,11 @@ type rotatingSecurity interface {
 	Superseded(*x509.Certificate) bool
 }
 
+// A versionedSecurity authorizes the keys that a numbered record lists.
+type versionedSecurity interface {
+	TrustVersion() uint64
+}
+
 var (
 	errPlaintext  = errors.New("the cluster requires TLS")
 	errSuperseded = errors.New("the connection was replaced with one that uses the new keys")
@@ -124,6 +129,27 @@ func (e *Endpoint) authenticate(conn net.Conn, node cluster.NodeID) error {
 		}
 	}
 	return e.authorize(conn)
+}
+
+// trustVersion returns the version of the record of trusted keys, or 0 if there is none.
+func (e *Endpoint) trustVersion() uint64 {
+	if s, ok := e.currentSecurity().(versionedSecurity); ok {
+		return s.TrustVersion()
+	}
+	return 0
+}
+
+// explainUnlisted tells a refused dialer if its certificate is valid, but the record of trusted
+// keys lacks its key. If that record is newer than its own, it was removed. Otherwise this node has
+// not heard of its join yet.
+func (e *Endpoint) explainUnlisted(conn net.Conn, dialer, answer *hello) {
+	cert, s := peerCertificate(conn), e.currentSecurity()
+	if answer.status != helloUntrusted || dialer.level < cluster.Level7 || cert == nil || e.trustVersion() == 0 {
+		return
+	}
+	if s.Verify(cert) == nil && s.Authorize(cert) != nil {
+		answer.status, answer.bytes = helloUnlisted, e.trustVersion()
+	}
 }
 
 // outdated returns why a dialed connection is to be replaced, or nil.

@@ -42,6 +42,9 @@ func (c *Credentials) With(t cluster.Trust) *Credentials {
 // Trust returns the trust record, which the caller must not modify.
 func (c *Credentials) Trust() cluster.Trust { return c.trust }
 
+// TrustVersion returns the version of the trust record.
+func (c *Credentials) TrustVersion() uint64 { return c.trust.Version }
+
 // Mode returns the cluster's TLS mode.
 func (c *Credentials) Mode() cluster.TLSMode { return c.trust.Mode }
 

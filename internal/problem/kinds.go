@@ -11,6 +11,7 @@ const (
 	SelfSick      Kind = "self-sick"
 	NodeSick      Kind = "node-sick"
 	NodeDown      Kind = "node-down"
+	NodeCloned    Kind = "node-cloned"
 	ReplicaBehind Kind = "replica-behind"
 	NodeDataShort Kind = "node-data-short"
 	StuckRequests Kind = "stuck-requests"
@@ -85,6 +86,13 @@ const RDMAUnavailable Kind = "rdma-unavailable"
 // AddressWithoutRDMA has as its subject a floating address whose node does not serve RDMA, in a pool that uses it.
 const AddressWithoutRDMA Kind = "address-without-rdma"
 
+// Kinds about the time of day.
+const (
+	ClockOffset   Kind = "clock-offset" // the subject is a node
+	ClockJump     Kind = "clock-jump"
+	DeletionsHeld Kind = "deletions-held"
+)
+
 // RemoteFailing has a remote as its subject.
 const RemoteFailing Kind = "remote-failing"
 
@@ -124,6 +132,7 @@ var (
 const (
 	fixSickNode = "Fix the cause on sick node {}; it then recovers by itself. If that will take long, stop the node so that repair can start."
 	freeSpace   = "Delete files or snapshots, or add disks. If other stores have free space, run `hawser rebalance`."
+	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
 	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
 )
 
@@ -139,6 +148,7 @@ var kinds = map[Kind]definition{
 		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken},
 		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
+	NodeCloned:    {remedy: "Stop the clone of node {}.", runbook: "recovery.md#a-data-directory-was-cloned"},
 	ReplicaBehind: {},
 	NodeDataShort: {
 		runbook: "recovery.md#a-node-is-out-of-space",
@@ -228,6 +238,10 @@ var kinds = map[Kind]definition{
 		runbook: "rdma.md#when-a-node-cannot-serve-rdma", causes: []Kind{RDMAUnavailable},
 		remedy: "Set up RDMA on the node of {}. If another node of its pool serves RDMA, run `hawser address rebalance`.",
 	},
+
+	ClockOffset:   {remedy: "Synchronize the clock of node {}.", runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump}},
+	ClockJump:     {remedy: confirmTime, runbook: "recovery.md#a-clock-is-wrong"},
+	DeletionsHeld: {remedy: confirmTime, runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump, ClockOffset}},
 
 	RemoteFailing: {remedy: "Run `hawser remote check {}`.", runbook: "object-storage.md#failures"},
 

@@ -65,6 +65,7 @@ type Endpoints struct {
 	ReplaceNode        func(context.Context, JoinRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup" role:"none"`
 	Secure             func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/cluster/secure local" role:"admin"`
 	Token              func(context.Context, TokenRequest) (Token, error)      `route:"POST /v1/cluster/token local" role:"none"`
+	ConfirmTime        func(context.Context) error                             `route:"POST /v1/cluster/confirm-time local" role:"admin"`
 	Certificates       func(context.Context) ([]member.CertStatus, error)      `route:"GET /v1/certs local" role:"read-only"`
 	RenewCertificates  func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/renew local" role:"admin"`
 	RotateCertificates func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/rotate local" role:"admin"`

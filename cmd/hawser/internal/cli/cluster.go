@@ -12,7 +12,7 @@ import (
 func clusterCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "cluster", Short: "Create, join, secure, inspect or recover a cluster"}
 	cmd.PersistentFlags().Duration("timeout", 2*time.Minute, "how long to wait")
-	cmd.AddCommand(clusterInit(), clusterJoin(), clusterToken(), clusterSecure(), clusterDump(), statusCommand(), clusterRecover())
+	cmd.AddCommand(clusterInit(), clusterJoin(), clusterToken(), clusterSecure(), clusterConfirmTime(), clusterDump(), statusCommand(), clusterRecover())
 	return withSocket(cmd)
 }
 
@@ -33,6 +33,18 @@ func clusterInit() *cobra.Command {
 		}
 		return c.announce(err, "Cluster created. On each other node, run `hawser cluster join ADDRESS` with this node's listen.peer address.\n%s\n"+
 			"notice: any host that reaches the NFS port is root on every file; restrict that with `hawser export set`", openClusterNotice)
+	})
+}
+
+func clusterConfirmTime() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "confirm-time", Short: "Accept the nodes' time after a jump or a long outage", Args: cobra.NoArgs,
+		Long: "After most clocks have jumped, or all nodes were stopped, deletions wait for up to a day.\n" +
+			"This command ends the wait, so that whatever is due by the clocks is deleted. Check the date\n" +
+			"on the nodes first.",
+	}
+	return action(cmd, flagTimeout, func(ctx context.Context, c *call) error {
+		return c.announce(c.ConfirmTime(ctx), "The time is confirmed. Deletions that were held back resume.")
 	})
 }
 

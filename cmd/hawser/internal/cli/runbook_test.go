@@ -34,6 +34,7 @@ var drills = map[string]func(*drill){
 	"Recovering a cluster with pools":     drillRecoverPools,
 	"Restoring from a backup":             drillRestore,
 	"A data directory was cloned":         drillClone,
+	"A clock is wrong":                    drillClock,
 	"Mounting a stopped cluster":          drillServe,
 	"Exporting files without a cluster":   drillExport,
 }
@@ -370,6 +371,18 @@ func drillClone(d *drill) {
 	d.exec(n4, "cluster", "join", n1.conf.Listen.Peer)
 	d.awaitWell(n1, n4)
 	d.wantFile(n4, "main")
+}
+
+// drillClock starts a node whose last confirmed time is years ago, as after a long outage.
+func drillClock(d *drill) {
+	d.form(1)
+	n1 := d.nodes[0]
+	d.stop(n1)
+	d.must(os.WriteFile(filepath.Join(n1.conf.Node.Data, "time.json"), []byte(`{"confirmed":1000000000000000000}`), 0o600))
+	d.start(n1)
+	d.awaitStatus(n1, "deletions are held back")
+	d.do(n1, "hawser cluster confirm-time")
+	d.awaitWell(n1)
 }
 
 // stopAll stops a new cluster of three nodes, and returns the values of n1.yaml to n3.yaml.

@@ -40,7 +40,7 @@ func wantUsageError(t *testing.T, line, want string) {
 
 func TestCommandTree(t *testing.T) {
 	// These subcommands act, or print a file. All others report, and need -o json.
-	noReport := strings.Fields("add cancel controller node revoke defaults delete dev drain init join move remove replace server undelete undrain bash fish powershell zsh")
+	noReport := strings.Fields("add cancel confirm-time controller node revoke defaults delete dev drain init join move remove replace server undelete undrain bash fish powershell zsh")
 	walk(Root("test"), func(cmd *cobra.Command) {
 		if cmd.Hidden {
 			return

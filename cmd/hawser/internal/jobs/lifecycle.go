@@ -47,8 +47,9 @@ func (j *Jobs) DueFiles(ctx context.Context, v *member.Volume, spec lifecycle.Sp
 func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {
 	return lifecycle.Worker{
 		Volume: v, Open: cfg.Remotes.OpenForCopies, Wait: limit.Wait, Logger: cfg.Logger,
-		Now:   func() time.Time { return time.Unix(0, int64(v.Group.Now())) },
-		Dirty: func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
+		Now:       func() time.Time { return time.Unix(0, int64(v.Now())) },
+		Confirmed: func() time.Time { return time.Unix(0, int64(v.ConfirmedTime())) },
+		Dirty:     func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },
 		InUse: func(ctx context.Context, inos []cluster.Ino) (map[cluster.Ino]bool, error) {
 			return cfg.filesInUse(ctx, v, inos)
 		},

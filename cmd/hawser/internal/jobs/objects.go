@@ -76,7 +76,7 @@ func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume, sweeps 
 			continue // the pool reports it
 		}
 		c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
-		err = c.Collect(ctx, v.Group.Now()-cluster.Time(cfg.FreeDelay))
+		err = c.Collect(ctx, v.ConfirmedTime()-cluster.Time(cfg.FreeDelay))
 		// The remote may refuse to delete only some objects.
 		if s := sweeps[u.Remote]; (err == nil || errors.Is(err, objstore.ErrDenied)) && s.due() {
 			swept := c.Sweep(ctx)

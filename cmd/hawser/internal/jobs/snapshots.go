@@ -43,7 +43,7 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 // snapshotRound commits each pending command once, and reports whether any succeeded.
 func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, log *slog.Logger) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
-	if v.Record().State == registry.VolumeLive { // a deleted volume keeps its snapshots
+	if v.Record().State == registry.VolumeLive && !graceEndsUnconfirmed(v) { // a deleted volume keeps its snapshots
 		for _, p := range v.View().DueSnapshots(v.Group.Now()) {
 			commands = append(commands, volume.RunSnapshotSchedule{Period: p})
 		}
@@ -68,6 +68,13 @@ func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, l
 		}
 	}
 	return progress, err
+}
+
+// graceEndsUnconfirmed reports whether a scheduled run would end the grace period of a lowered
+// schedule by its stamp, although that time is not confirmed. Any other run only replaces one snapshot.
+func graceEndsUnconfirmed(v *member.Volume) bool {
+	end := v.View().SnapshotGrace()
+	return v.ConfirmedTime() < end && end <= v.Now()
 }
 
 // commitPaced commits c and then pauses for as long as that took, which leaves at least

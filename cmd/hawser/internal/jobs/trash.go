@@ -56,7 +56,7 @@ func dueRemovals(v *member.Volume) (due []volume.Removal) {
 		return nil
 	}
 	for _, r := range v.View().Removals() {
-		if r.Freeing || r.Due <= v.Group.Now() {
+		if r.Freeing || r.Due <= v.ConfirmedTime() {
 			due = append(due, r)
 		}
 	}

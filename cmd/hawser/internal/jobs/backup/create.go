@@ -48,7 +48,7 @@ func (t *task) backUp(ctx context.Context) error {
 		return durable.Permanent(err)
 	}
 	c := &t.cursor
-	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && time.Since(c.Last.Time) >= t.spec.Every
+	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && t.scheduled(c.Last.Time)
 	for ; due || c.Last.Request < t.spec.Request; due = false {
 		if err := t.create(ctx); errors.Is(err, errDamaged) {
 			return fmt.Errorf("%w: run `hawser backup create --full`", err)
@@ -62,7 +62,8 @@ func (t *task) backUp(ctx context.Context) error {
 	if t.spec.Every > 0 {
 		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
 	}
-	retention := t.spec.retentionAt(time.Now())
+	confirmed := timeOf(t.Volume.ConfirmedTime())
+	retention := t.spec.retentionAt(confirmed)
 	if retention == (Retention{}) {
 		return nil
 	}
@@ -71,7 +72,14 @@ func (t *task) backUp(ctx context.Context) error {
 		return err
 	}
 	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
-	return p.run(ctx, retention)
+	return p.run(ctx, retention, confirmed)
+}
+
+// scheduled reports whether the schedule asks for another backup after the one that was made at last.
+// It does if that is far in the future: a wrong clock must not stop the backups.
+func (t *task) scheduled(last time.Time) bool {
+	age := timeOf(t.Volume.Now()).Sub(last)
+	return age >= t.spec.Every || age < -max(t.spec.Every, time.Minute)
 }
 
 func (t *task) create(ctx context.Context) error {

@@ -173,7 +173,7 @@ func (s Stores) KeyUsers(ctx context.Context, v Volume, id cluster.KeyID) (users
 		case writes && spec.Repository.Encrypted && spec.Key == s.Keys.KeyName(id):
 			users = append(users, job)
 			continue
-		case claimed && spec.Claim.inFlight():
+		case claimed && spec.Claim.inFlight(v):
 			users = append(users, fmt.Sprintf("possibly %s, whose change of key may still take effect (retry in %v)", job, claimLifetime))
 			continue
 		case !claimed && (!spec.Repository.Encrypted || !writes && j.State != volume.JobActive):

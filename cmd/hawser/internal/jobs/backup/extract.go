@@ -101,7 +101,7 @@ func Extracted(v volume.View) (roots []cluster.Ino) {
 // forgetExtractions deletes the records of the extractions that finished more than an hour ago.
 func forgetExtractions(ctx context.Context, v Volume) error {
 	for _, j := range v.View().Jobs(TypeExtract) {
-		if _, c, _ := decodeJob(&j); c.Reached == nil || time.Since(time.Unix(0, int64(j.Updated))) < time.Hour {
+		if _, c, _ := decodeJob(&j); c.Reached == nil || time.Duration(v.ConfirmedTime()-j.Updated) < time.Hour {
 			continue
 		}
 		if err := v.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID}); err != nil {

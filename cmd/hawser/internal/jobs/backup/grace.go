@@ -51,7 +51,8 @@ func (s *Spec) retentionAt(now time.Time) Retention {
 // backups, the earlier retention also stays in force for durable.GracePeriod.
 func (s Stores) CreateWithGrace(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
 	return s.configure(ctx, v, l, when, requestedKey(change), func(r *Repository, spec *Spec) error {
-		old, inForce := spec.Retention, spec.retentionAt(time.Now())
+		now := timeOf(v.Now())
+		old, inForce := spec.Retention, spec.retentionAt(timeOf(v.ConfirmedTime()))
 		if change(&spec.Options); !spec.KeepsFewer(old) {
 			return nil
 		}
@@ -64,10 +65,10 @@ func (s Stores) CreateWithGrace(ctx context.Context, v Volume, l Location, when 
 			if err != nil {
 				return 0 // prune deletes nothing while it cannot read this manifest
 			}
-			return time.Since(m.Time)
+			return now.Sub(m.Time)
 		}
 		if spec.Displaces(len(ids), age) > old.Displaces(len(ids), age) {
-			spec.Grace = grace{inForce, time.Now().Add(durable.GracePeriod).UTC()}
+			spec.Grace = grace{inForce, now.Add(durable.GracePeriod)}
 		}
 		return nil
 	})

@@ -32,3 +32,18 @@ func TestReducedRetentionWaits(t *testing.T) {
 	}
 	expect(must(s.Stores.Create(t.Context(), s, s.location, Now, func(*Options) {})), false, 1)
 }
+
+// TestBackupWithFutureStamp takes a backup while the stamps are two months ahead of the confirmed time.
+// It must not expire the earlier backup, nor stop the schedule once the time has returned.
+func TestBackupWithFutureStamp(t *testing.T) {
+	s := newSource(t).withoutCheckpoints()
+	s.file("f", 10)
+	must(s.Stores.Create(t.Context(), s, s.location, Now, func(o *Options) { o.Every, o.Within = time.Hour, 24*time.Hour }))
+	for i, ahead := range []time.Duration{0, 60 * 24 * time.Hour, 0} {
+		s.ahead = ahead
+		s.finish(TypeBackup)
+		if got := len(must(s.repo().list(t.Context(), 0))); got != i+1 {
+			t.Fatalf("got %d backups, want %d", got, i+1)
+		}
+	}
+}

@@ -108,9 +108,12 @@ type Volume interface {
 	durable.Records
 	Name() string
 	Record() registry.Volume
+	ConfirmedTime() cluster.Time // by which retentions and grace periods end
 	Commit(context.Context, fsm.Body) error
 	CreateSnapshot(ctx context.Context, name string) (volume.SnapshotID, error)
 }
+
+func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
 
 // A BlobReader fills dst from an offset of a blob. ENOBLOB can mean that the data has moved.
 type BlobReader func(ctx context.Context, id cluster.BlobID, off uint32, dst []byte) error

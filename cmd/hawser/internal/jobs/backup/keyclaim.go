@@ -31,7 +31,7 @@ type keyClaim struct {
 
 func (c *keyClaim) has(id cluster.KeyID) bool { return c != nil && slices.Contains(c.Keys, id) }
 
-func (c *keyClaim) inFlight() bool { return time.Now().UnixNano() < int64(c.Until) }
+func (c *keyClaim) inFlight(v Volume) bool { return v.ConfirmedTime() < c.Until }
 
 // adoptKey prepares v's backup job, whose spec is old, to use an encrypted repository. Unless name
 // is empty, it makes the repository open with that key instead of its current one. It returns
@@ -77,9 +77,9 @@ func (s Stores) claimKey(ctx context.Context, v Volume, r *Repository, id cluste
 		if j.Version == 0 {
 			j.State, spec = volume.JobDone, Spec{Location: r.location, Repository: r.header, Cluster: s.Cluster}
 		}
-		claim = &keyClaim{Until: cluster.Time(time.Now().Add(claimLifetime).UnixNano())}
+		claim = &keyClaim{Until: v.Now() + cluster.Time(claimLifetime)}
 		if old := spec.Claim; old != nil {
-			claim.Keys, claim.Until, claim.Shared = old.Keys, max(claim.Until, old.Until), old.inFlight()
+			claim.Keys, claim.Until, claim.Shared = old.Keys, max(claim.Until, old.Until), old.inFlight(v)
 		}
 		if !claim.has(id) {
 			claim.Keys = append(claim.Keys, id)

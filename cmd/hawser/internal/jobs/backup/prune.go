@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
@@ -28,7 +29,7 @@ func (t *task) prune(ctx context.Context) error {
 		t.progress.Bytes += bytes
 		return t.save(ctx)
 	}}
-	if err := p.run(ctx, t.spec.Retention); err != nil {
+	if err := p.run(ctx, t.spec.Retention, timeOf(t.Volume.ConfirmedTime())); err != nil {
 		return err
 	}
 	t.Logger.Info("pruned backups", event.Backup.Attr(), "backups", t.cursor.Backups, "freed_bytes", t.progress.Bytes)
@@ -51,8 +52,9 @@ type chainObject struct {
 	objectID
 }
 
-// retain splits the backups into those that a retention drops and those that it keeps.
-func (r *Repository) retain(ctx context.Context, keep Retention) (dropped, kept []backupID, _ error) {
+// retain splits the backups into those that a retention drops and those that it keeps. Ages
+// count from the newest backup, but not from later than now, in case a wrong clock has stamped it.
+func (r *Repository) retain(ctx context.Context, keep Retention, now time.Time) (dropped, kept []backupID, _ error) {
 	ids, err := r.list(ctx, 0)
 	if len(ids) == 0 || keep == (Retention{}) {
 		return nil, ids, err
@@ -61,11 +63,14 @@ func (r *Repository) retain(ctx context.Context, keep Retention) (dropped, kept 
 	if err != nil {
 		return nil, nil, err
 	}
+	if newest.Time.Before(now) {
+		now = newest.Time
+	}
 	cut := max(0, len(ids)-int(max(keep.Keep, 1)))
 	for i := 0; i < cut && keep.Within > 0; i++ {
 		if m, err := r.manifest(ctx, ids[i]); err != nil {
 			return nil, nil, err
-		} else if newest.Time.Sub(m.Time) <= keep.Within {
+		} else if now.Sub(m.Time) <= keep.Within {
 			cut = i
 		}
 	}
@@ -91,9 +96,9 @@ func (r *Repository) keepComplete(ctx context.Context, ids []backupID, cut int) 
 	return cut, nil
 }
 
-// Expired returns the numbers of the backups that a retention drops.
-func (r *Repository) Expired(ctx context.Context, keep Retention) ([]uint64, error) {
-	dropped, _, err := r.retain(ctx, keep)
+// Expired returns the numbers of the backups that a retention drops at the time now.
+func (r *Repository) Expired(ctx context.Context, keep Retention, now time.Time) ([]uint64, error) {
+	dropped, _, err := r.retain(ctx, keep, now)
 	numbers := []uint64{}
 	for _, id := range dropped {
 		numbers = append(numbers, id.Number)
@@ -101,8 +106,8 @@ func (r *Repository) Expired(ctx context.Context, keep Retention) ([]uint64, err
 	return numbers, err
 }
 
-func (p *pruner) run(ctx context.Context, keep Retention) (err error) {
-	dropped, kept, err := p.repo.retain(ctx, keep)
+func (p *pruner) run(ctx context.Context, keep Retention, now time.Time) (err error) {
+	dropped, kept, err := p.repo.retain(ctx, keep, now)
 	p.kept = kept
 	for from, more := (objstore.Position{}), len(kept) > 0; more && err == nil; dropped = nil {
 		var garbage map[chainObject]int64

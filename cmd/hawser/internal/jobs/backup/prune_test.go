@@ -56,7 +56,7 @@ func TestPruneFreesOnlyWhatIsUnused(t *testing.T) {
 	for _, key := range foreign {
 		s.store.Set(key, nil)
 	}
-	if got := must(s.repo().Expired(t.Context(), Retention{Keep: 1, Within: 24 * time.Hour})); len(got) != 0 {
+	if got := must(s.repo().Expired(t.Context(), Retention{Keep: 1, Within: 24 * time.Hour}, time.Now())); len(got) != 0 {
 		t.Errorf("recent backups %v have expired", got)
 	}
 	keys := s.store.Keys()

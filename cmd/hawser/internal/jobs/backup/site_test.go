@@ -37,6 +37,7 @@ type site struct {
 	location Location
 	rng      *rand.Rand
 	applied  func(fsm.Body) // called after each command
+	ahead    time.Duration  // how far the stamps are ahead of the confirmed time
 	since    cluster.Time   // of the last undelete
 
 	mu         sync.Mutex
@@ -95,7 +96,7 @@ func (s *site) apply(ctx context.Context, writer cluster.WriterID, b fsm.Body) (
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.index++
-	env := fsm.Envelope{Time: cluster.Time(time.Now().UnixNano()), Writer: writer}
+	env := fsm.Envelope{Time: s.Now(), Writer: writer}
 	if writer != 0 {
 		s.seq++
 		env.Seq, env.LowWater = s.seq, 1
@@ -120,6 +121,10 @@ func (s *site) Commit(ctx context.Context, b fsm.Body) error {
 func (s *site) Propose(ctx context.Context, b fsm.Body, _ []volume.NewBlob) ([]byte, error) {
 	return s.apply(ctx, 1, b)
 }
+
+func (s *site) Now() cluster.Time { return cluster.Time(time.Now().Add(s.ahead).UnixNano()) }
+
+func (s *site) ConfirmedTime() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
 
 func (s *site) PutJob(ctx context.Context, j volume.Job) (volume.Job, error) {
 	body, err := s.apply(ctx, 0, volume.PutJob{Job: j})

@@ -97,7 +97,7 @@ func describe(v Volume, j *volume.Job) Status {
 		State: Running, Error: j.Error, Failures: j.Failures, Waiting: j.State != volume.JobDone,
 		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups, Incomplete: c.Incomplete,
 	}
-	if spec.retentionAt(time.Now()) != spec.Retention {
+	if spec.retentionAt(timeOf(v.ConfirmedTime())) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until
 	}
 	switch {

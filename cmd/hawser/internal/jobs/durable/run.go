@@ -24,6 +24,7 @@ var backoff = wait.Backoff{First: time.Second, Max: time.Minute}
 // Records holds a volume's job records. PutJob returns after View shows its effect.
 type Records interface {
 	View() volume.View
+	Now() cluster.Time // the cluster's time, which also stamps the records
 	PutJob(context.Context, volume.Job) (volume.Job, error)
 }
 
@@ -130,7 +131,7 @@ func (r *Run) Do(ctx context.Context, h Handler) error {
 	return errors.Join(err, r.write(ctx, func(j *volume.Job) {
 		switch {
 		case err != nil:
-			recordFailure(j, err)
+			recordFailure(j, err, r.records.Now())
 		case r.repeat.IsZero():
 			j.Error, j.Failures, j.State = "", 0, volume.JobDone
 		default:
@@ -139,10 +140,10 @@ func (r *Run) Do(ctx context.Context, h Handler) error {
 	}))
 }
 
-func recordFailure(j *volume.Job, err error) {
+func recordFailure(j *volume.Job, err error, now cluster.Time) {
 	text := err.Error()
 	j.Error = strings.ToValidUTF8(text[:min(len(text), volume.MaxJobText)], "?")
-	j.Due = cluster.Time(time.Now().Add(backoff.Delay(int(j.Failures))).UnixNano())
+	j.Due = now + cluster.Time(backoff.Delay(int(j.Failures)))
 	j.Failures++
 	if _, ok := errors.AsType[permanentError](err); ok {
 		j.State = volume.JobFailed

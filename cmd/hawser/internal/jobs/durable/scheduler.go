@@ -59,10 +59,20 @@ func (s *Scheduler) waiting(yield func(volume.Job, time.Duration) bool) {
 		if _, running := s.running[j.JobKey]; running || j.State != volume.JobActive || s.Handlers[j.Type] == nil {
 			continue
 		}
-		if !yield(j, time.Until(time.Unix(0, int64(j.Due)))) {
+		if !yield(j, s.untilDue(&j)) {
 			return
 		}
 	}
+}
+
+// untilDue returns the time until a job is due. One that was scheduled by a time that has since
+// gone back is due now, or it would wait for as long as that time was wrong.
+func (s *Scheduler) untilDue(j *volume.Job) time.Duration {
+	now := s.Records.Now()
+	if time.Duration(j.Updated-now) > maxSleep {
+		return 0
+	}
+	return time.Duration(j.Due - now)
 }
 
 func (s *Scheduler) forgetEnded() {
@@ -133,7 +143,7 @@ func (s *Scheduler) report() (list []runner.Status) {
 			line.State = runner.Failed
 		case j.Error != "":
 			line.State = runner.Retrying
-		case int64(j.Due) > time.Now().UnixNano():
+		case s.untilDue(&j) > 0:
 			line.State = runner.Idle
 		}
 		if p := j.Progress; p != (volume.JobProgress{}) {

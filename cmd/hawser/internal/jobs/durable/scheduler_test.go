@@ -47,6 +47,8 @@ func (r *records) commit(b fsm.Body) ([]byte, error) {
 	return fsm.SplitResult(append([]byte(nil), results[1]...))
 }
 
+func (r *records) Now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
+
 func (r *records) View() volume.View { return volume.View{Reader: r.Reader()} }
 
 func (r *records) PutJob(_ context.Context, j volume.Job) (volume.Job, error) {
@@ -121,5 +123,18 @@ func TestSchedulerInterruptsAndResumes(t *testing.T) {
 	<-stopped
 	if j := r.View().Jobs("job")[0]; string(j.Cursor) != "xx" || j.State != volume.JobActive {
 		t.Errorf("got %+v, want an active job that resumed once", j)
+	}
+}
+
+// TestJobScheduledByWrongTime checks that a job waits for its time, unless the record itself is from the future.
+func TestJobScheduledByWrongTime(t *testing.T) {
+	s := Scheduler{Records: newRecords(t)}
+	now := s.Records.Now()
+	later := now + cluster.Time(60*24*time.Hour)
+	if s.untilDue(&volume.Job{Updated: now, Due: later}) <= 0 {
+		t.Error("a job is due before its time")
+	}
+	if left := s.untilDue(&volume.Job{Updated: later, Due: later}); left > 0 {
+		t.Errorf("a job that a wrong clock has scheduled waits for %v", left)
 	}
 }

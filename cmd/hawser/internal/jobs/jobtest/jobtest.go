@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -40,6 +41,9 @@ func NewVolume(t testing.TB) *Volume {
 
 // View reads the current state.
 func (v *Volume) View() volume.View { return volume.View{Reader: v.machine.Reader()} }
+
+// Now returns the machine's time.
+func (v *Volume) Now() cluster.Time { return cluster.Time(time.Now().UnixNano()) }
 
 // Index returns the log index of the last command.
 func (v *Volume) Index() uint64 {

@@ -41,7 +41,7 @@ func (p *pass) purge(ctx context.Context) error {
 		pause = min(pause, defaultSettle)
 	}
 	if p.Postponed > 0 {
-		pause = min(pause, p.GraceUntil.Sub(p.Now()))
+		pause = min(pause, p.GraceUntil.Sub(p.Confirmed()))
 	}
 	return p.finish(ctx, max(pause, minInterval, scanPause*p.Now().Sub(p.Scanned)))
 }
@@ -83,7 +83,7 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 	if err != nil {
 		return err
 	}
-	p.now = cluster.Time(p.Now().UnixNano())
+	p.now = p.judgedAt()
 	held := p.recentFailover() // the failed node's clients may have yet to show their opens
 	c := volume.PurgeFiles{Fence: p.run.Job().Fence(), Before: p.now - cluster.Time(p.PurgeAfter)}
 	for _, f := range files {

@@ -161,3 +161,13 @@ func TestGoldenPurgeRule(t *testing.T) {
 		t.Errorf("got %s, %v, want %s", encode(s), err, want)
 	}
 }
+
+// TestPurgeWaitsForConfirmedTime checks that a file is kept while it is due only by a time that is not confirmed.
+func TestPurgeWaitsForConfirmedTime(t *testing.T) {
+	f := newPurgeFixture(t, "a")
+	f.sleep(time.Hour)
+	f.held = purgeAge
+	f.runPurge("a")
+	f.held = 0
+	f.runPurge("")
+}

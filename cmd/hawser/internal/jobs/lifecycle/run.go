@@ -45,7 +45,9 @@ type Worker struct {
 	ReadBlob backup.BlobReader
 	Wait     func(ctx context.Context, inodes int) error // the rate limit
 	Now      func() time.Time
-	Logger   *slog.Logger
+	// Confirmed returns the time by which a run judges ages and grace periods. It is never after Now.
+	Confirmed func() time.Time
+	Logger    *slog.Logger
 }
 
 // A pass is one scan of a rule's directories, with the actions that follow.
@@ -72,6 +74,15 @@ type pass struct {
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
 	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View()}
+}
+
+// judgedAt returns the time by which the pass judges. A preview also shows what is only waiting for
+// the time to be confirmed, because the administrator consents to a rule by it.
+func (p *pass) judgedAt() cluster.Time {
+	if p.run == nil {
+		return cluster.Time(p.Now().UnixNano())
+	}
+	return cluster.Time(p.Confirmed().UnixNano())
 }
 
 // Preview returns what a rule would do now after SetWithGrace, each directory's newest entry

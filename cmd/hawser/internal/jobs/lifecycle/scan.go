@@ -92,7 +92,7 @@ func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
 
 // refresh updates what inspect knows beyond the unit itself.
 func (p *pass) refresh(ctx context.Context) (err error) {
-	now := cluster.Time(p.Now().UnixNano())
+	now := p.judgedAt()
 	p.dirty, err = p.Dirty(ctx)
 	p.refreshLocal()
 	p.now, p.restores = now, recentRestores(p.view)
@@ -102,7 +102,7 @@ func (p *pass) refresh(ctx context.Context) (err error) {
 
 // refreshLocal is the part of refresh that a purge rule needs. It asks no other node.
 func (p *pass) refreshLocal() {
-	p.now, p.rules, p.imports = cluster.Time(p.Now().UnixNano()), All(p.view), unfinishedImports(p.view)
+	p.now, p.rules, p.imports = p.judgedAt(), All(p.view), unfinishedImports(p.view)
 	if p.lift.unfinished {
 		delete(p.imports, p.lift.root)
 	}

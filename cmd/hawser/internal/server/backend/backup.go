@@ -135,7 +135,7 @@ func (svc *backupService) ExpiredBackups(ctx context.Context, location string, k
 	} else if err != nil {
 		return nil, err
 	}
-	return r.Expired(ctx, keep)
+	return r.Expired(ctx, keep, timeOf(svc.member.Now()))
 }
 
 // CreateBackup creates or updates the job that backs up a volume to a location.

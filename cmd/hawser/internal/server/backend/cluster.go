@@ -56,6 +56,9 @@ func (svc *clusterService) Secure(ctx context.Context) ([]member.CertStatus, err
 	return svc.Certificates(ctx)
 }
 
+// ConfirmTime accepts the time of the nodes' clocks without the wait that follows a jump.
+func (svc *clusterService) ConfirmTime(ctx context.Context) error { return svc.member.ConfirmTime(ctx) }
+
 // Token returns a token with which nodes can join a secure cluster.
 func (svc *clusterService) Token(ctx context.Context, req api.TokenRequest) (t api.Token, err error) {
 	t.Token, t.Expires, err = svc.member.Security().Token(ctx, req.TTL, req.RevokeOthers)

@@ -84,7 +84,7 @@ func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.Lifecyc
 	if r.Confirmed {
 		return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
 	}
-	return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, time.Now())
+	return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
 }
 
 // PreviewLifecycleRule lists what a rule would do, without storing it.
@@ -119,7 +119,7 @@ func (svc *lifecycleService) RemoveLifecycleRule(ctx context.Context, r api.Life
 	if r.Confirmed {
 		old, err = lifecycle.Remove(ctx, v, dir, r.Match)
 	} else {
-		old, err = lifecycle.RemoveWithGrace(ctx, v, dir, r.Match, time.Now())
+		old, err = lifecycle.RemoveWithGrace(ctx, v, dir, r.Match, timeOf(v.Now()))
 	}
 	return describeRule(v, old.Spec), err
 }

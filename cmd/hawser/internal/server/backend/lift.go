@@ -19,7 +19,7 @@ const exposureTimeout = 10 * time.Second
 // grace period of an earlier one, but only if it succeeds.
 func liftWithGrace(ctx context.Context, v *member.Volume, l lifecycle.Lift, confirmed bool, change func() error) error {
 	if !confirmed {
-		if err := l.Postpone(ctx, v, exposures(ctx, v, l), time.Now()); err != nil {
+		if err := l.Postpone(ctx, v, exposures(ctx, v, l), timeOf(v.Now())); err != nil {
 			return err
 		}
 	}
@@ -45,7 +45,7 @@ func previewLift(ctx context.Context, v *member.Volume, l lifecycle.Lift) []api.
 func exposures(ctx context.Context, v *member.Volume, l lifecycle.Lift) []lifecycle.Exposure {
 	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
 	defer cancel()
-	return l.Exposures(ctx, v, time.Now())
+	return l.Exposures(ctx, v, timeOf(v.Now()))
 }
 
 func escapeAll(names []string) []string {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -73,7 +72,7 @@ func (svc *snapshotService) Snapshots(ctx context.Context, name string) ([]api.V
 			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
 			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
 		}
-		if until := timeOf(view.SnapshotGrace()); until.After(time.Now()) {
+		if until := timeOf(view.SnapshotGrace()); until.After(timeOf(v.ConfirmedTime())) {
 			out.GraceUntil = until
 		}
 		for _, s := range append(view.Snapshots(), view.DeletingSnapshots()...) {

@@ -33,6 +33,9 @@ func (svc *statusService) Status(context.Context) (api.Status, error) { return s
 
 func (svc *statusService) current() api.Status {
 	s := api.Status{Version: svc.version, Serving: []string{}, Cluster: svc.member.Status(), Pools: describePools(svc.member)}
+	if svc.member.Excluded() { // whatever else fails here follows from that
+		return s
+	}
 	c := &s.Cluster
 	c.Report(problem.Component.Each(string(c.Self), svc.faults.List())...)
 	c.Report(svc.jobs.Problems()...)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -46,6 +47,7 @@ type testCluster struct {
 	logText *logBuffer // behind log
 	began   time.Time
 	options options
+	skipped atomic.Int64 // nanoseconds by which the true time of day is ahead of the bubble's
 	// unobserved is set while a fault is in place under which the product fails observe.
 	unobserved bool
 	// volatile makes the disks of new machines lose unsynced data in a power cut.

@@ -125,17 +125,6 @@ func (m *machine) setClientLink(f memnet.Fault) {
 
 func (m *machine) reachesClients() bool { return m.c.lan.Link(m.addr, clientAddr) == memnet.Working }
 
-// clockStep exceeds store.free_delay, health.fence_after and the clients' lease.
-const clockStep = 2 * time.Hour
-
-// stepClock makes the machine's time of day jump. See node.Host.TimeOfDay for what follows it.
-func (m *machine) stepClock(d time.Duration) {
-	if d != 0 {
-		m.c.note("the clock of %s jumps by %v", m, d)
-		m.clockOffset.Add(int64(d))
-	}
-}
-
 // A diskSet is some of a machine's two disks.
 type diskSet int
 

@@ -94,7 +94,9 @@ func (m *machine) start() {
 	m.watchSyncs()
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
-	host.TimeOfDay = func() cluster.Time { return cluster.Time(time.Now().UnixNano() + m.clockOffset.Load()) }
+	host.TimeOfDay = func() cluster.Time {
+		return cluster.Time(time.Now().UnixNano() + m.c.skipped.Load() + m.clockOffset.Load())
+	}
 	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}

@@ -67,4 +67,5 @@ func (c *testCluster) watch(fault time.Time, d time.Duration, mustServe []*mount
 		c.checkHealth()
 		c.checkSilence(unchangedSince)
 	}
+	c.checkClocks()
 }

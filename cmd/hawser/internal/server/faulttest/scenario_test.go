@@ -76,6 +76,7 @@ var gate = []string{
 	"TestNodeDataFaults/full/both-leader",
 	"TestWipedReplica/group1/volume-leader",
 	"TestRecover/three",
+	"TestWrongClock/ahead/both-leader",
 	"TestAddressesFollowRDMA/three",
 	"TestPoolLost/small",
 	"TestAllFeatures/all",

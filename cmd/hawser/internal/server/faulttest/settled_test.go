@@ -211,6 +211,7 @@ func (w *world) skipHour() {
 	for _, m := range w.machines {
 		m.start()
 	}
+	w.retry("cluster confirm-time", func() error { return w.machines[0].node.Backend().ConfirmTime(w.ctx()) })
 	w.awaitWell()
 }
 

@@ -24,8 +24,8 @@ type Host struct {
 	Stores  vfs.FS         // holds node.disks
 	// WriteFault delays or fails the writes of the Raft logs and the test write in node.data.
 	WriteFault func() error
-	// TimeOfDay replaces the clock that stamps commands and files, and by which nodes count as
-	// lost and data is deleted. Certificates, logs and the jobs with records keep the machine's.
+	// TimeOfDay replaces the clock from which the cluster's time derives: the time that stamps commands
+	// and files, and by which nodes count as lost and data is deleted. Certificates and logs keep the machine's.
 	TimeOfDay func() cluster.Time
 	// Remotes replaces the S3 client.
 	Remotes remotes.Connector

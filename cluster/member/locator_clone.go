@@ -1,0 +1,163 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// A clone is a copy of a member's data directory that runs beside the original. It must never
+// take the original's place, because it lacks log entries that the original has acknowledged.
+// A copy that runs only while the original is stopped cannot be told from a node that has moved.
+//
+// Both sides remember that they were seen together. The clone records it in cloneFile, opens no
+// group from then on, and only tells the members that it runs. The members refuse the address of
+// its process, which is all that holds below feature level 7.
+
+// cloneFile marks a data directory as a clone. Its content is for the administrator.
+const (
+	cloneFile = "clone"
+	cloneText = "This is a copy of the data directory of a node that kept running. The server does not use it.\n"
+)
+
+// A sighting is the latest sign of a clone.
+type sighting struct {
+	location
+	at time.Time
+}
+
+// detectClone finds out whether this data directory is a clone, before any group opens. A sole
+// voter would otherwise elect itself before a member could refuse it.
+func (l *locator) detectClone() error {
+	_, err := os.Stat(filepath.Join(l.cfg.Dir, cloneFile))
+	if !errors.Is(err, fs.ErrNotExist) {
+		l.isClone.Store(true)
+		return err
+	}
+	peers := l.saved()
+	previous := peers[l.cfg.Self]
+	// The copy of a cluster of one node is a cluster of its own.
+	if len(peers) > 1 && previous != "" && previous != l.cfg.PeerAddr && l.runsAt(l.ctx, previous, l.self()) {
+		_, err := l.markClone()
+		return err
+	}
+	return nil
+}
+
+// runsAt reports whether another process with the data directory of node answers at addr.
+func (l *locator) runsAt(ctx context.Context, addr string, node *location) bool {
+	ctx, cancel := context.WithTimeout(ctx, oldAddressTimeout)
+	defer cancel()
+	a, _ := l.ask(ctx, addr, request{Locate: &locateRequest{}})
+	at := a.Location
+	return at != nil && at.Node == node.Node && at.Incarnation == node.Incarnation && at.Process != node.Process
+}
+
+// markClone records that this node is a clone, and reports whether that outlasts a restart.
+func (l *locator) markClone() (durable bool, _ error) {
+	l.isClone.Store(true)
+	l.log.Error("this node is a clone of a running member, and takes no part in the cluster", event.Node.Attr())
+	if l.local.Level() < cluster.Level7 {
+		return false, nil
+	}
+	err := fsync.WriteFile(filepath.Join(l.cfg.Dir, cloneFile), []byte(cloneText))
+	return err == nil, err
+}
+
+// withdrawClone ends the part of a running node that a member has recognized as a clone. Only
+// a restart closes its groups.
+func (l *locator) withdrawClone() {
+	if l.isClone.Swap(true) {
+		return
+	}
+	durable, err := l.markClone()
+	if err != nil {
+		l.log.Error("failed to mark the data directory as a clone; stop this node", "err", err)
+	}
+	if durable && l.cfg.Restart != nil {
+		l.cfg.Restart()
+	}
+}
+
+// checkNotClone returns an error if this node is a clone.
+func (l *locator) checkNotClone() error {
+	if !l.isClone.Load() {
+		return nil
+	}
+	return fmt.Errorf("this is a clone of node %s: %s is a copy of the data directory of a node that kept running", l.cfg.Self, l.cfg.Dir)
+}
+
+// announceClone tells the members, including the original, that this clone runs.
+func (l *locator) announceClone() {
+	if l.local.Level() < cluster.Level7 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, announceTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, addr := range l.saved() {
+		if addr != l.cfg.PeerAddr {
+			wg.Go(func() { _, _ = l.ask(ctx, addr, request{Locate: &locateRequest{Clone: l.self()}}) })
+		}
+	}
+	wg.Wait()
+}
+
+// refuseClone returns an error if from, which is not at its known address old, is a clone. That
+// is EEXIST if it is certain, and ECONFLICT if the process at old may be the clone instead.
+func (l *locator) refuseClone(ctx context.Context, old string, from *location) error {
+	if l.runsAt(ctx, old, from) {
+		l.noteClone(from)
+		errno := cluster.ECONFLICT
+		if node, ok := l.currentRecord(ctx, from.Node); ok && node.PeerAddr == old {
+			errno = cluster.EEXIST
+		}
+		return errno.Errorf("node %s is still running at %s; stop the copy at %s", from.Node, old, from.Addr)
+	}
+	if slices.ContainsFunc(l.runningClones(), func(s sighting) bool { return s.Process == from.Process }) {
+		l.noteClone(from)
+		return cluster.ECONFLICT.Errorf("node %s was running at %s beside the copy at %s; stop the copy", from.Node, old, from.Addr)
+	}
+	return nil
+}
+
+// noteClone records that a clone is running.
+func (l *locator) noteClone(from *location) {
+	l.mu.Lock()
+	_, known := l.clones[from.Addr]
+	l.clones[from.Addr] = sighting{*from, time.Now()}
+	l.mu.Unlock()
+	if !known {
+		l.log.Warn("a clone of a node is running", event.Node.Attr(), "peer", from.Node, "addr", from.Addr)
+	}
+}
+
+// runningClones returns the clones that were heard of recently, by address, and forgets the others.
+func (l *locator) runningClones() (list []sighting) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.clones, func(_ string, s sighting) bool { return time.Since(s.at) > announcedFor })
+	for _, addr := range slices.Sorted(maps.Keys(l.clones)) {
+		list = append(list, l.clones[addr])
+	}
+	return list
+}
+
+// clones reports the running clones.
+func (d *diagnosis) clones() {
+	for _, s := range d.n.locator.runningClones() {
+		d.Add(problem.NodeCloned, string(s.Node), "a clone of node %s is running at %s, with a copy of its data directory", s.Node, s.Addr)
+	}
+}

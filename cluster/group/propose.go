@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -53,6 +54,24 @@ func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
 // it proposes the same bytes again, so the state machine must recognize duplicates. If ctx ends
 // first, the command may still be committed.
 func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
+	return g.propose(ctx, cmd, anyTerm)
+}
+
+// ErrDeposed is the error of ProposeAsLeader on a member that does not lead, or has stopped
+// leading. It is no cluster.Errno, because the command may have been committed.
+var ErrDeposed = errors.New("this node no longer leads the group")
+
+// ProposeAsLeader is Propose for a command that rests on what only the leader knows. It never
+// passes the command to another leader, and gives up with ErrDeposed when the current term ends.
+func (g *Group) ProposeAsLeader(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
+	return g.propose(ctx, cmd, g.raft.CurrentTerm())
+}
+
+// anyTerm lets the leader of any term commit a command.
+const anyTerm = math.MaxUint64
+
+// propose commits a command. Unless term is anyTerm, it tries only while this member leads in that term.
+func (g *Group) propose(ctx context.Context, cmd []byte, term uint64) (index uint64, result []byte, err error) {
 	if len(cmd) > cluster.MaxCommand {
 		return 0, nil, cluster.EINVAL.Errorf("invalid command size of %d bytes", len(cmd))
 	}
@@ -63,9 +82,11 @@ func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result [
 	}
 	begun := time.Now()
 	for attempt := 0; ; attempt++ {
-		l := g.lead.Load()
+		l, leads := g.lead.Load(), g.IsLeader()
 		switch {
-		case g.IsLeader():
+		case term != anyTerm && (!leads || g.raft.CurrentTerm() != term):
+			return 0, nil, ErrDeposed
+		case leads:
 			index, result, err = g.proposeHere(ctx, cmd)
 		case l.leader != "" && l.leader != g.cfg.Self:
 			index, result, err = g.proposeThere(ctx, cmd)

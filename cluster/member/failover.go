@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -56,11 +57,16 @@ func (fo *failover) run() {
 // reconcile starts the failovers and handoffs that are due, on the leader of group 0.
 func (fo *failover) reconcile(zero *groupMember) (failures error) {
 	r := registry.View{Reader: zero.machine.Reader()}
-	if _, founded := r.Cluster(); !founded {
+	recorded, founded := r.Lead()
+	if !founded {
 		return nil
 	}
 	term := zero.group.Stats().Term
-	if !fo.leader.begun(term) {
+	fo.leader.checkNonce(term, recorded)
+	armed := fo.leader.begun(term)
+	fo.leader.proof.Begin(time.Now(), term)
+	defer func() { fo.leader.proof.End(armed, failures) }()
+	if !armed {
 		ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 		defer cancel()
 		err := fo.leader.beginLead(ctx, zero)
@@ -99,9 +105,12 @@ func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) 
 	}
 	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
 	defer cancel()
-	_, err := fo.groups.propose0(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
+	_, err := fo.groups.propose0AsLeader(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
 	fo.leader.decided(i.Node, nonce, err)
-	return err
+	if err != nil {
+		return fmt.Errorf("assigning address %s to node %s: %w", i.Addr, to, err)
+	}
+	return nil
 }
 
 // releasing tracks the identities that have a background task, such as a handoff or the release

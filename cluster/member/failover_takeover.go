@@ -23,7 +23,7 @@ func (fo *failover) fence(v *Volume, r registry.View) (failures error) {
 		}
 		fo.log.Warn("fencing the front-end of a lost node", event.Failover.Attr(), "peer", w.Node, "volume", v.Name())
 		err := fo.step("fencing a writer", func(ctx context.Context) error {
-			_, err := propose(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
+			_, err := proposeAsLeader(ctx, v.Group, &fsm.FenceWriter{Writer: w.ID})
 			return err
 		})
 		failures = errors.Join(failures, err)

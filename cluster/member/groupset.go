@@ -98,8 +98,21 @@ func propose(ctx context.Context, g *group.Group, body fsm.Body) ([]byte, error)
 }
 
 func proposeAt(ctx context.Context, now cluster.Time, g *group.Group, body fsm.Body) ([]byte, error) {
+	return proposeWith(ctx, g.Propose, now, g, body)
+}
+
+// proposeAsLeader is propose for a decision of g's leader. If this node is deposed, the decision is
+// dropped: its successor may know better, and must not have its own decisions overwritten.
+func proposeAsLeader(ctx context.Context, g *group.Group, body fsm.Body) ([]byte, error) {
+	return proposeWith(ctx, g.ProposeAsLeader, g.Now(), g, body)
+}
+
+// A commitFunc is group.Group.Propose or ProposeAsLeader.
+type commitFunc = func(context.Context, []byte) (index uint64, result []byte, err error)
+
+func proposeWith(ctx context.Context, commit commitFunc, now cluster.Time, g *group.Group, body fsm.Body) ([]byte, error) {
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{Kind: body.Kind(), Time: now}, body)
-	index, result, err := g.Propose(ctx, cmd)
+	index, result, err := commit(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +129,15 @@ func (gs *groupSet) propose0(ctx context.Context, body fsm.Body) ([]byte, error)
 		return nil, err
 	}
 	return propose(ctx, zero.group, body)
+}
+
+// propose0AsLeader is proposeAsLeader for group 0.
+func (gs *groupSet) propose0AsLeader(ctx context.Context, body fsm.Body) ([]byte, error) {
+	zero, err := gs.group0()
+	if err != nil {
+		return nil, err
+	}
+	return proposeAsLeader(ctx, zero.group, body)
 }
 
 // watch returns group 0, or nil, and a channel that is closed when another group opens.

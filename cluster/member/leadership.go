@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member/internal/armed"
 	"github.com/hawserfs/hawser/internal/event"
 )
 
@@ -27,9 +28,11 @@ type leadership struct {
 
 	confirmed confirmations // given by this node as a voter
 	confirmer *confirmer
+	proof     armed.Proof
 
 	mu      sync.Mutex
 	watcher *watcher
+	watched uint64 // the term in which the watcher was last reset
 	lead    lead
 	table   *table // the latest; never modified
 	built   time.Time
@@ -96,6 +99,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(r.Nodes()),
 		RDMA: ld.rdmaStates(r.Nodes()),
+	}
+	if cause := ld.proof.Failure(now); cause != "" {
+		t.Disarmed = &disarmed{Leader: ld.cfg.Self, Cause: cause}
 	}
 	if r.Pooled() {
 		t.Leaderless = map[cluster.NodeID][]cluster.VolumeID{}
@@ -173,8 +179,12 @@ func (ld *leadership) beginLead(ctx context.Context, zero *groupMember) error {
 	}
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	ld.watcher.reset()
 	ld.lead = lead{term: round.term, nonce: nonce, withheld: map[cluster.NodeID]int{}}
+	if ld.watched == round.term {
+		return nil // this node has renewed serving leases in this term, also that of the previous leader
+	}
+	ld.watched = round.term
+	ld.watcher.reset()
 	// Usually the previous leader has failed. None of its heartbeats was acknowledged after a
 	// majority last confirmed it, so its timeout starts there. The other nodes had no leader to
 	// send heartbeats to, and get the full timeout.
@@ -190,8 +200,19 @@ func (ld *leadership) takeLead(ctx context.Context) (nonce uint64, err error) {
 	// crypto/rand.Read never fails.
 	_, _ = rand.Read(b[:])
 	nonce = max(binary.BigEndian.Uint64(b[:]), 1)
-	_, err = ld.groups.propose0(ctx, &registry.TakeLead{Nonce: nonce})
+	_, err = ld.groups.propose0AsLeader(ctx, &registry.TakeLead{Nonce: nonce})
 	return nonce, err
+}
+
+// checkNonce makes this node begin its term again if group 0 has recorded another nonce, and so
+// would refuse its assignments. A deposed leader of an earlier release forwards its TakeLead.
+func (ld *leadership) checkNonce(term, recorded uint64) {
+	ld.mu.Lock()
+	defer ld.mu.Unlock()
+	if ld.lead.term == term && ld.lead.nonce != recorded {
+		ld.log.Warn("a former leader has overwritten this node's right to fail addresses over; taking it again", event.Failover.Attr())
+		ld.lead = lead{}
+	}
 }
 
 // pending reports whether a forced failover is due. Time in which this process was paused
@@ -345,6 +366,7 @@ func (ld *leadership) withholdIfLost(id cluster.NodeID) (nonce uint64, lost bool
 // give one now.
 func (ld *leadership) acknowledge(ctx context.Context, zero *groupMember, b *heartbeat) *ack {
 	round, err := ld.confirm(ctx, zero)
+	ld.proof.Confirmed(time.Now(), err)
 	if err != nil {
 		return nil
 	}

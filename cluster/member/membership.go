@@ -396,16 +396,25 @@ func nodeRecord(b heartbeat) (*registry.PutNode, error) {
 
 // putStore records a store of a node.
 func (ms *membership) putStore(ctx context.Context, node cluster.NodeID, s StoreReport) error {
-	uuid, err := parseUUID(s.UUID)
+	record, err := storeRecord(node, s)
 	if err != nil {
 		return err
+	}
+	_, err = ms.groups.propose0(ctx, record)
+	return err
+}
+
+// storeRecord returns the command that records a store of a node.
+func storeRecord(node cluster.NodeID, s StoreReport) (*registry.PutStore, error) {
+	uuid, err := parseUUID(s.UUID)
+	if err != nil {
+		return nil, err
 	}
 	state := registry.StoreUp
 	if s.Failed {
 		state = registry.StoreFailed
 	}
-	_, err = ms.groups.propose0(ctx, &registry.PutStore{UUID: uuid, Node: node, Capacity: s.Capacity, Used: s.Used, State: state, Disk: s.Disk})
-	return err
+	return &registry.PutStore{UUID: uuid, Node: node, Capacity: s.Capacity, Used: s.Used, State: state, Disk: s.Disk}, nil
 }
 
 // serveJoin admits a node and fills in the reply.

@@ -30,7 +30,7 @@ func (ms *membership) updateNodeStates(r registry.View) (failures error) {
 			ms.log.Warn("node is down", event.Node.Attr(), "peer", v.node)
 		}
 		err := ms.step("updating a node's state", func(ctx context.Context) error {
-			_, err := ms.groups.propose0(ctx, &registry.SetNodeState{ID: v.node, State: state})
+			_, err := ms.groups.propose0AsLeader(ctx, &registry.SetNodeState{ID: v.node, State: state})
 			return err
 		})
 		failures = errors.Join(failures, err)
@@ -53,7 +53,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		}
 		if node.PeerAddr != b.PeerAddr || node.NFSAddr != b.NFSAddr || node.Rack != b.Rack || node.Roles != b.Roles {
 			err := ms.step("updating a node's record", func(ctx context.Context) error {
-				_, err := ms.groups.propose0(ctx, record)
+				_, err := ms.groups.propose0AsLeader(ctx, record)
 				return err
 			})
 			failures = errors.Join(failures, err)
@@ -61,7 +61,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		if changesPool(r, node, b.Pool) && !r.HoldsAddress(node.ID) {
 			ms.log.Info("node changes its pool", event.Node.Attr(), "peer", b.Node, "from", registry.PoolTitle(node.Pool), "to", registry.PoolTitle(b.Pool))
 			err := ms.step("changing a node's pool", func(ctx context.Context) error {
-				_, err := ms.groups.propose0(ctx, &registry.SetNodePool{ID: b.Node, Pool: b.Pool})
+				_, err := ms.groups.propose0AsLeader(ctx, &registry.SetNodePool{ID: b.Node, Pool: b.Pool})
 				return err
 			})
 			failures = errors.Join(failures, err)
@@ -76,14 +76,14 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 			known, ok := stores[s.UUID]
 			switch {
 			case !ok:
-				err := ms.step("registering a store", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("registering a store", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
 				// This is a copy of the store's directory, which this node does not serve.
 			case known.Node != b.Node && !s.Failed:
 				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
-				err := ms.step("recording a store's new node", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("recording a store's new node", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			case !s.Failed && known.State == registry.StoreDown:
 				ms.log.Info("store is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
@@ -93,7 +93,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreFailed))
 			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
 				ms.log.Info("store's disk class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
-				err := ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.putStore(ctx, b.Node, s) })
+				err := ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			}
 		}
@@ -107,10 +107,20 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 	return failures
 }
 
+// updateStore commits the record of a store that a heartbeat reports.
+func (ms *membership) updateStore(ctx context.Context, node cluster.NodeID, s StoreReport) error {
+	record, err := storeRecord(node, s)
+	if err != nil {
+		return err
+	}
+	_, err = ms.groups.propose0AsLeader(ctx, record)
+	return err
+}
+
 // setStore commits the state of a store.
 func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) error {
 	return ms.step("updating a store's state", func(ctx context.Context) error {
-		_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: state})
+		_, err := ms.groups.propose0AsLeader(ctx, &registry.SetStoreState{ID: id, State: state})
 		return err
 	})
 }

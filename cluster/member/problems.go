@@ -101,6 +101,9 @@ func (d *diagnosis) stores() {
 }
 
 func (d *diagnosis) addresses() {
+	if x := d.t.Disarmed; x != nil {
+		d.Add(problem.FailoverDisarmed, string(x.Leader), "node %s leads group 0, but cannot fail addresses over: %s", x.Leader, x.Cause)
+	}
 	for _, i := range d.r.Identities() {
 		if !i.Floating() {
 			continue

@@ -83,6 +83,9 @@ type table struct {
 	// RDMA has the nodes that are configured for RDMA, also while they are down.
 	RDMA map[cluster.NodeID]RDMAState `json:"rdma,omitempty"`
 
+	// Disarmed is set while the leader could not fail an address over. Earlier releases ignore it.
+	Disarmed *disarmed `json:"disarmed,omitempty"`
+
 	// Digest is set if the leader can send partial tables. Window lists the nodes whose
 	// counters a partial table has.
 	Digest uint64           `json:"digest,omitempty"`
@@ -93,6 +96,12 @@ type table struct {
 	ownThen map[cluster.NodeID]map[cluster.GroupID]uint64
 	// unreachable holds the removed nodes that failed a probe.
 	unreachable map[cluster.NodeID]bool
+}
+
+// disarmed says why the leader of group 0 could not fail an address over.
+type disarmed struct {
+	Leader cluster.NodeID `json:"leader"`
+	Cause  string         `json:"cause"`
 }
 
 // storeUp is the soft state of a store.

@@ -69,6 +69,9 @@ const (
 	HookFailing     Kind = "hook-failing"
 )
 
+// FailoverDisarmed has as its subject a leader of group 0 that could not fail an address over.
+const FailoverDisarmed Kind = "failover-disarmed"
+
 // DataServerUnreachable has as its subject a floating address that some pNFS clients cannot reach.
 const DataServerUnreachable Kind = "data-server-unreachable"
 
@@ -216,6 +219,11 @@ var kinds = map[Kind]definition{
 	SlowTakeover:    {causes: []Kind{NoLeader}},
 	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},
 	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
+
+	FailoverDisarmed: {
+		runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},
+		remedy: "If `hawser safe-to-stop {}` approves, restart node {}, so that another node leads.",
+	},
 
 	DataServerUnreachable: {
 		runbook: "nfs.md#dropped-packets", causes: nodeLoss,

@@ -20,6 +20,12 @@ func (v View) Cluster() (Cluster, bool) {
 	return h.Cluster, ok
 }
 
+// Lead returns the nonce of the last TakeLead. ok is false until InitCluster has been applied.
+func (v View) Lead() (nonce uint64, ok bool) {
+	h, ok := loadHead(v.Reader)
+	return h.lead, ok
+}
+
 // Node returns a node, even a removed one.
 func (v View) Node(id cluster.NodeID) (Node, bool) {
 	return load(v.Reader, nodeKey(id), decodeNode)

@@ -1,12 +1,14 @@
 package nfsd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -110,6 +112,27 @@ func (s *Server) Clients(addr netip.Addr) (all []netip.AddrPort) {
 		}
 	}
 	return all
+}
+
+// LastRequest returns when a client last sent a call to one of the server's addresses over a TCP
+// connection that is still open, or the zero time. It ignores the clients for which ignore is true.
+func (s *Server) LastRequest(addr netip.Addr, ignore func(client netip.Addr) bool) (last time.Time) {
+	s.routes.mu.Lock()
+	defer s.routes.mu.Unlock()
+	x := cmp.Or(s.routes.floating[addr], s.routes.own)
+	now := time.Now()
+	for c := range x.conns {
+		silence := c.Silence()
+		at := now.Add(-silence)
+		if c.Datagram() || c.RDMA() || !at.After(last) || addrPort(c.LocalAddr()).Addr() != addr || ignore(addrPort(c.RemoteAddr()).Addr()) {
+			continue
+		}
+		if silence == 0 {
+			return now
+		}
+		last = at
+	}
+	return last
 }
 
 // Disconnect resets a client's connections to a floating address.

@@ -90,7 +90,7 @@ const maxTickled = 65536
 // New returns a Holder in the network namespace of the calling thread. It
 // fails where the process may not change addresses.
 func New(cfg Config) (*Holder, error) {
-	cfg.Lifetime = cmp.Or(cfg.Lifetime, 3*time.Second)
+	cfg.Lifetime = cmp.Or(cfg.Lifetime, defaultLifetime)
 	cfg.Renew = cmp.Or(cfg.Renew, time.Second)
 	if cfg.Valid == nil {
 		cfg.Valid = func(netip.Addr) bool { return true }

@@ -82,7 +82,7 @@ func (k *linux) links() ([]link, error) {
 		a := d.Attrs()
 		l := link{
 			index: a.Index, name: a.Name, ethernet: len(a.HardwareAddr) == 6 && a.Flags&net.FlagLoopback == 0,
-			loopback: a.Flags&net.FlagLoopback != 0, up: a.Flags&net.FlagUp != 0,
+			loopback: a.Flags&net.FlagLoopback != 0, up: a.Flags&net.FlagUp != 0, noCarrier: a.RawFlags&unix.IFF_RUNNING == 0,
 		}
 		copy(l.mac[:], a.HardwareAddr)
 		for _, x := range addrs {

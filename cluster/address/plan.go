@@ -15,7 +15,9 @@ type link struct {
 	ethernet bool // its neighbours can receive announcements
 	loopback bool
 	up       bool
-	addrs    []linkAddr
+	// noCarrier says that it carries no packets even if it is up.
+	noCarrier bool
+	addrs     []linkAddr
 }
 
 // A linkAddr is an address of a link.

@@ -101,7 +101,9 @@ func (fo *failover) canServe(r registry.View, i registry.Identity, to cluster.No
 		return cluster.EAGAIN.Errorf("node %s is sick (%s)", to, fo.monitor.cause(to))
 	case !t.FrontEnds[to]:
 		return cluster.EAGAIN.Errorf("node %s or its NFS front-end is down", to)
-	case fo.health.links.view().outranks(t.places(r, i.Pool), to):
+	case t.Clients[to].Failed():
+		return cluster.EAGAIN.Errorf("node %s has lost the clients' network: see `hawser health`", to)
+	case fo.health.links.view().outranks(preferReached(t.places(r, i.Pool)), to):
 		return cluster.EAGAIN.Errorf("node %s has broken links to other nodes: see `hawser health`", to)
 	case t.RDMA[to] == RDMAFailing && slices.ContainsFunc(t.places(r, i.Pool), place.takesRDMA):
 		return cluster.EAGAIN.Errorf("node %s cannot serve NFS over RDMA: see `hawser health`", to)
@@ -114,7 +116,7 @@ func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.Nod
 	t := fo.health.view()
 	// The choice is among the others, even if the holder has better links: it may be stopping.
 	others := slices.DeleteFunc(t.places(r, i.Pool), func(p place) bool { return p.id == i.Node })
-	places := preferRDMA(fo.health.links.view().restrict(others))
+	places := preferRDMA(fo.health.links.view().restrict(preferReached(others)))
 	for _, p := range places {
 		if p.id == i.Home && p.ready && !p.draining {
 			return p.id, nil

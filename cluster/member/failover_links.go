@@ -38,7 +38,9 @@ func (v *linkView) restrict(places []place) []place {
 func (t *table) places(r registry.View, pool string) (places []place) {
 	for _, node := range r.Nodes() {
 		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) && node.Pool == pool {
-			places = append(places, place{id: node.ID, pool: pool, ready: t.FrontEnds[node.ID], draining: node.Draining, rdma: t.RDMA[node.ID]})
+			places = append(places, place{
+				id: node.ID, pool: pool, ready: t.FrontEnds[node.ID], draining: node.Draining, rdma: t.RDMA[node.ID], clients: t.Clients[node.ID],
+			})
 		}
 	}
 	return places
@@ -47,16 +49,22 @@ func (t *table) places(r registry.View, pool string) (places []place) {
 // handoffTimeouts is how many probe timeouts an outranked node has to hand off its addresses.
 const handoffTimeouts = 2
 
-// stranded reports whether this node must give up its serving lease, because it is outranked and
-// has failed to hand off a floating address. Only the heartbeat loop calls it.
+// stranded reports whether this node must give up its serving lease, because it is outranked or off
+// the clients' network, and has failed to hand off a floating address. Only the heartbeat loop calls it.
 func (hc *health) stranded(r registry.View) bool {
-	v, t := hc.links.view(), hc.view()
-	holds := func(i registry.Identity) bool { return i.Floating() && i.Node == hc.cfg.Self }
-	if v.Intact() || !v.outranks(t.places(r, r.NodePool(hc.cfg.Self)), hc.cfg.Self) || !slices.ContainsFunc(r.Identities(), holds) {
+	v, t, self := hc.links.view(), hc.view(), hc.cfg.Self
+	var outranked, offNetwork bool
+	if !v.Intact() || t.Clients[self].Failed() {
+		places := preferReached(t.places(r, r.NodePool(self)))
+		outranked = !v.Intact() && v.outranks(places, self)
+		offNetwork = slices.ContainsFunc(places, func(p place) bool { return p.id == self && p.offNetwork })
+	}
+	holds := func(i registry.Identity) bool { return i.Floating() && i.Node == self }
+	if !outranked && !offNetwork || !slices.ContainsFunc(r.Identities(), holds) {
 		hc.outranked = time.Time{}
 		return false
 	}
-	if hc.outranked.IsZero() && v.settled {
+	if hc.outranked.IsZero() && (v.settled || offNetwork) {
 		hc.outranked = time.Now()
 	}
 	return !hc.outranked.IsZero() && time.Since(hc.outranked) >= handoffTimeouts*hc.probeTimeout()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/clientnet"
 )
 
 // A place describes a node as a candidate for floating addresses.
@@ -25,6 +26,9 @@ type place struct {
 	// draining means that the node must give up its addresses.
 	draining bool
 	rdma     RDMAState
+	clients  clientnet.Report
+	// offNetwork means that it is draining because clients cannot reach it.
+	offNetwork bool
 }
 
 // placesIn returns the places of a pool.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/leaseclock"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -26,6 +27,7 @@ type health struct {
 	monitor  *monitor
 	links    *linkMonitor
 	exports  *Exports
+	clients  *clientnet.Watcher // may be nil
 
 	beatNow   chan struct{} // requests an early heartbeat
 	turn      uint32        // counts replies; for run only
@@ -166,6 +168,9 @@ func (hc *health) beat() heartbeat {
 	}
 	if hc.cfg.RDMA != nil {
 		b.RDMA = hc.cfg.RDMA()
+	}
+	if hc.clients != nil {
+		b.Clients = hc.clients.Report()
 	}
 	if zero, err := hc.groups.group0(); err == nil && hc.replicas.promotable(zero.group) {
 		b.Applied[cluster.ClusterGroup] = zero.group.Applied()

@@ -129,6 +129,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			}
 		}
 	}
+	t.Clients = ld.clientReports(t.Up)
 	for _, s := range r.Stores() {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]
 		w := ld.watcher.nodes[s.Node]
@@ -269,6 +270,7 @@ func (ld *leadership) places(r registry.View) []place {
 		}
 		places = append(places, p)
 	}
+	places = preferReached(places)
 	restricted := ld.links.view().restrict(places)
 	for i, p := range restricted {
 		if places[i].ready && !p.ready {

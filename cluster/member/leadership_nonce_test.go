@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/armed"

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
@@ -42,6 +43,8 @@ type Config struct {
 	HookFaults func() HookFaults
 	// RDMA, if not nil, is called with every heartbeat and must not block.
 	RDMA func() RDMAState
+	// ClientNetwork, if not nil, lets the node check that clients can reach it, from feature level 7 on.
+	ClientNetwork *clientnet.Machine
 
 	LogStore          group.LogStore
 	HeartbeatTimeout  time.Duration // of the Raft groups
@@ -193,6 +196,7 @@ func Start(cfg Config) (*Node, error) {
 		}
 	}
 	n.wg.Go(n.health.run)
+	n.wg.Go(n.health.watchClients)
 	n.wg.Go(n.monitor.run)
 	n.wg.Go(func() { n.links.run(n.steering.steer) })
 	n.wg.Go(n.reconcileLoop)
@@ -251,7 +255,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.exports = &Exports{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
-		links: n.links, exports: n.exports, beatNow: make(chan struct{}, 1),
+		links: n.links, exports: n.exports, clients: newClientWatcher(e, n.locator), beatNow: make(chan struct{}, 1),
 	}
 	n.leader.view = n.health.view
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon

@@ -39,6 +39,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.stores()
 	d.space()
 	d.addresses()
+	d.clientNetworks()
 	d.rdma()
 	for _, g := range s.Groups {
 		d.group(g)

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
 	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/clientnet"
 )
 
 // A request is a call to another node's member service. Exactly one of its operations is set.
@@ -29,6 +30,8 @@ type request struct {
 	Links   *links.Message  `json:"links,omitempty"`
 	Replica *replicaRequest `json:"replica,omitempty"`
 	Time    bool            `json:"time,omitempty"` // from feature level 7 on
+	// Witness needs feature level 7.
+	Witness *clientnet.Question `json:"witness,omitempty"`
 	// These are for a node that replicates the volumes concerned, from feature level 6 on.
 	Cleanup *cleanupRequest `json:"cleanup,omitempty"`
 	Inspect *inspectRequest `json:"inspect,omitempty"`
@@ -69,7 +72,8 @@ type reply struct {
 	Bytes       uint64       `json:"bytes,omitempty"`       // answers Size
 	ClientState ClientState  `json:"client_state,omitzero"` // answers Prepare
 
-	Time timekeeper.Reading `json:"time,omitzero"`
+	Time    timekeeper.Reading `json:"time,omitzero"`
+	Witness clientnet.Answer   `json:"witness,omitzero"`
 
 	Replica *replicaState `json:"replica,omitempty"`
 	Confirm *confirmReply `json:"confirm,omitempty"`
@@ -134,6 +138,10 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 		a.Links = n.links.serve(q.Links)
 	case q.Time:
 		a.Time = n.clock.Read(n.cfg.Self)
+	case q.Witness != nil:
+		if w := n.health.clients; w != nil {
+			a.Witness = w.Answer(*q.Witness)
+		}
 	case q.Release != nil:
 		err = n.failover.serveRelease(ctx, *q.Release)
 	case q.Expire != nil:

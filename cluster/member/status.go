@@ -44,7 +44,7 @@ type NodeStatus struct {
 	State    string         `json:"state"`
 	Since    time.Time      `json:"since"`
 	Draining bool           `json:"draining,omitempty"`  // it gets no floating address
-	FrontEnd bool           `json:"front_end,omitempty"` // as last reported to the leader
+	FrontEnd bool           `json:"front_end,omitempty"` // it is up and on the clients' network, as last reported
 	// Sick is the reason why the node cannot append, apply or serve; empty if it can.
 	// A sick node still sends heartbeats, so its State stays "up".
 	Sick string    `json:"sick,omitempty"`
@@ -152,7 +152,8 @@ func (n *Node) Status() Status {
 		s.Nodes = append(s.Nodes, NodeStatus{
 			ID: node.ID, PeerAddr: node.PeerAddr, NFSAddr: node.NFSAddr, Roles: node.Roles.String(), Rack: node.Rack, Pool: node.Pool,
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
-			Draining: node.Draining, FrontEnd: t.FrontEnds[node.ID], Sick: n.monitor.cause(node.ID), RDMA: t.RDMA[node.ID],
+			FrontEnd: t.FrontEnds[node.ID] && !t.Clients[node.ID].Failed(),
+			Draining: node.Draining, Sick: n.monitor.cause(node.ID), RDMA: t.RDMA[node.ID],
 		})
 	}
 	for _, store := range r.Stores() {

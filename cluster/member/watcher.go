@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/clientnet"
 )
 
 // A StoreReport is a node's report on one of its stores.
@@ -57,6 +58,8 @@ type heartbeat struct {
 	Leaderless []cluster.VolumeID `json:"leaderless,omitempty"`
 	// RDMA is ignored by earlier releases.
 	RDMA RDMAState `json:"rdma,omitempty"`
+	// Clients is sent from feature level 7.
+	Clients clientnet.Report `json:"clients,omitempty"`
 }
 
 // A table is the reply of the leader of group 0: its current view of which nodes and stores are
@@ -82,6 +85,9 @@ type table struct {
 
 	// RDMA has the nodes that are configured for RDMA, also while they are down.
 	RDMA map[cluster.NodeID]RDMAState `json:"rdma,omitempty"`
+
+	// Clients has each node's heartbeat.Clients, like Hooks in full, but only while some node has trouble.
+	Clients map[cluster.NodeID]clientnet.Report `json:"clients,omitempty"`
 
 	// Disarmed is set while the leader could not fail an address over. Earlier releases ignore it.
 	Disarmed *disarmed `json:"disarmed,omitempty"`
@@ -154,7 +160,7 @@ func (w *watcher) record(now time.Time, b heartbeat) {
 		}
 		n.front = now
 	}
-	if !n.ready.IsZero() && (b.RDMA == RDMAFailing || n.beat.RDMA == RDMAFailing) {
+	if !n.ready.IsZero() && (b.RDMA == RDMAFailing || n.beat.RDMA == RDMAFailing || b.Clients.Suspect()) {
 		n.ready = now // it is not steady, so addresses do not follow a flapping port
 	}
 	if b.Sick != "" {
@@ -203,7 +209,8 @@ func (w *watcher) place(now time.Time, id cluster.NodeID, takeoverAfter, steadyA
 	n := w.node(now, id)
 	silent := now.Sub(n.front)
 	ready := n.seen && !n.ready.IsZero() && silent <= takeoverAfter/2
-	return place{id: id, ready: ready, lost: silent > takeoverAfter, steady: ready && now.Sub(n.ready) >= steadyAfter, rdma: n.beat.RDMA}
+	steady := ready && now.Sub(n.ready) >= steadyAfter
+	return place{id: id, ready: ready, lost: silent > takeoverAfter, steady: steady, rdma: n.beat.RDMA, clients: n.beat.Clients}
 }
 
 func (w *watcher) node(now time.Time, id cluster.NodeID) *watched {

@@ -15,7 +15,8 @@ const (
 	ReplicaBehind Kind = "replica-behind"
 	NodeDataShort Kind = "node-data-short"
 	StuckRequests Kind = "stuck-requests"
-	Component     Kind = "component" // a disk, cache or address of the node cannot be used
+	CheckFailed   Kind = "check-failed" // `hawser doctor` finds an error on the node
+	Component     Kind = "component"    // a disk, cache or address of the node cannot be used
 )
 
 // Kinds whose subject is a node that has broken links.
@@ -67,6 +68,13 @@ const (
 	SlowTakeover    Kind = "slow-takeover"
 	AddressUnrouted Kind = "address-unrouted"
 	HookFailing     Kind = "hook-failing"
+)
+
+// Kinds that concern the clients' network.
+const (
+	ClientNetworkLost Kind = "client-network-lost" // the subject is a node
+	AddressOffNetwork Kind = "address-off-network" // the subject is a floating address on such a node
+	AddressSilent     Kind = "address-silent"      // the subject is a floating address that fails alone
 )
 
 // FailoverDisarmed has as its subject a leader of group 0 that could not fail an address over.
@@ -159,6 +167,7 @@ var kinds = map[Kind]definition{
 	},
 	StuckRequests: {causes: anyOutage},
 	Component:     {},
+	CheckFailed:   {remedy: "Run `hawser doctor` on node {}.", runbook: "operations.md#doctor"},
 
 	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},
 	NodeUnreachable: {remedy: "Start node {} or fix its network.", runbook: "recovery.md#a-node-is-down"},
@@ -220,6 +229,15 @@ var kinds = map[Kind]definition{
 	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},
 	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
 
+	ClientNetworkLost: {
+		runbook: "recovery.md#a-node-has-lost-the-clients-network",
+		remedy:  "Check the cable, the interface and the switch port that connect node {} to the clients.",
+	},
+	AddressOffNetwork: {outage: "address {} is on a node without the clients' network", causes: []Kind{ClientNetworkLost}},
+	AddressSilent: {
+		runbook: "recovery.md#a-node-has-lost-the-clients-network",
+		remedy:  "Check the routes and filters for {}, and that no other host uses it.",
+	},
 	FailoverDisarmed: {
 		runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},
 		remedy: "If `hawser safe-to-stop {}` approves, restart node {}, so that another node leads.",

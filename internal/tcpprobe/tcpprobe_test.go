@@ -2,6 +2,7 @@ package tcpprobe
 
 import (
 	"errors"
+	"net"
 	"net/netip"
 	"os"
 	"runtime"
@@ -43,5 +44,19 @@ func TestAnswers(t *testing.T) {
 		if got != c.answers || (err != nil) != c.failed {
 			t.Errorf("%+v: got %v, %v", c, got, err)
 		}
+	}
+
+	// A listener answers too. A probe that meets only another probe has no answer.
+	ln, err := net.Listen("tcp", "127.0.0.1:2049")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	local, remote := netip.MustParseAddrPort("127.0.0.2:2049"), netip.MustParseAddrPort("127.0.0.1:2049")
+	if got, err := AnswersAt(t.Context(), local, remote); !got || err != nil {
+		t.Errorf("a listener: got %v, %v", got, err)
+	}
+	if isAnswer(syn(remote, local), local, remote) {
+		t.Error("the host's own probe counts as an answer")
 	}
 }

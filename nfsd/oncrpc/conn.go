@@ -163,6 +163,12 @@ func (c *Conn) drain() {
 	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
 }
 
+// Silence returns how long ago the last call arrived, or else the connection was opened. Its resolution is 250 ms.
+func (c *Conn) Silence() time.Duration {
+	active := c.active.Load()
+	return time.Duration(c.s.tick.Load()-active) * tickLen
+}
+
 // isIdle reports whether no call is being served or awaited.
 func (c *Conn) isIdle() bool {
 	c.mu.Lock()

@@ -22,6 +22,9 @@ type Status struct {
 	WritesBlocked []string `json:"writes_blocked,omitempty"`
 	// Notices are warnings about the configuration. They do not make a cluster unhealthy.
 	Notices []string `json:"notices,omitempty"`
+	// Risks are the errors of `hawser doctor` that follow from a deliberate choice, such as an open
+	// cluster. They do not make a cluster unhealthy either.
+	Risks []string `json:"risks,omitempty"`
 }
 
 // Packing counts the data of a volume that a node has packed since it started.

@@ -28,7 +28,9 @@ func healthCommand() *cobra.Command {
 			"  1  WARNING   it lists a problem that is not critical, such as reduced redundancy\n" +
 			"  2  CRITICAL  this node is unreachable, sick, not a member or not serving NFS; a group has no\n" +
 			"               leader; data is unreadable; a volume's writes are blocked or have no space;\n" +
-			"               or a floating address is unserved, or the takeover hook has failed to route it",
+			"               or a floating address is unserved or off the clients' network, or the takeover hook\n" +
+			"               has failed to route it\n\n" +
+			"Lines that begin with \"risk:\" name unsafe choices, and do not change the exit status.",
 	}
 	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -65,4 +67,5 @@ func writeHealth(w io.Writer, r health.Report) {
 		fmt.Fprintln(w, "CRITICAL:", strings.Join(r.Critical, "; "))
 	}
 	writeEach(w, "problem:", details)
+	writeEach(w, "risk:", r.Risks)
 }

@@ -53,6 +53,19 @@ func probeDisk(dir string) (d diskFacts, _ error) {
 	return d, err
 }
 
+// inspectDisk is the part of probeDisk that needs neither a write nor a file descriptor.
+func inspectDisk(dir string) (d diskFacts, _ error) {
+	var space unix.Statfs_t
+	err := unix.Statfs(dir, &space)
+	if errors.Is(err, fs.ErrNotExist) {
+		return diskFacts{missing: true}, nil
+	}
+	if err != nil {
+		return d, err
+	}
+	return diskFacts{magic: uint32(space.Type)}, unix.Access(dir, unix.W_OK)
+}
+
 // medianSync times small synced appends, like those of a Raft log.
 func medianSync(file *os.File) (time.Duration, error) {
 	block := make([]byte, syncBytes)

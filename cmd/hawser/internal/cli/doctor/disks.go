@@ -35,7 +35,7 @@ type directory struct {
 
 func (d directory) String() string { return d.path + " (" + d.setting + ")" }
 
-func checkDisks(ctx context.Context, c conf.Config) findings {
+func directories(c conf.Config) []directory {
 	dirs := []directory{{setting: dataDir, path: c.Node.Data}}
 	if hasRole(c, "data") {
 		for _, path := range c.Node.Disks {
@@ -45,7 +45,11 @@ func checkDisks(ctx context.Context, c conf.Config) findings {
 	if c.Cache.Disk != "" {
 		dirs = append(dirs, directory{setting: cacheDir, path: c.Cache.Disk})
 	}
-	dirs = parallel(dirs, func(d directory) directory {
+	return dirs
+}
+
+func checkDisks(ctx context.Context, c conf.Config) findings {
+	dirs := parallel(directories(c), func(d directory) directory {
 		path := d.path
 		d.diskFacts, d.err = bounded(ctx, func() (diskFacts, error) { return probeDisk(path) })
 		return d
@@ -57,7 +61,7 @@ func reviewDisks(c conf.Config, dirs []directory) (f findings) {
 	stores := map[uint64]directory{}
 	for _, d := range dirs {
 		if d.err != nil {
-			f.add(Error, "disks", "cannot write to %v: %v", d, d.err).fix("%s", diskRemedy(d.err))
+			f = append(f, reviewUnwritable(d)...)
 			continue
 		}
 		problems := slices.Concat(reviewFileSystem(c, d), reviewSpace(c, d))
@@ -69,6 +73,11 @@ func reviewDisks(c conf.Config, dirs []directory) (f findings) {
 		}
 		f = slices.Concat(f, problems.orOK("disks", "%v: %s free", d, humanize.IBytes(d.free)), reviewSync(d))
 	}
+	return f
+}
+
+func reviewUnwritable(d directory) (f findings) {
+	f.add(Error, "disks", "cannot write to %v: %v", d, d.err).fix("%s", diskRemedy(d.err))
 	return f
 }
 
@@ -92,7 +101,7 @@ func reviewFileSystem(c conf.Config, d directory) (f findings) {
 	const remedy = "use a local disk with XFS or ext4"
 	switch d.magic {
 	case unix.TMPFS_MAGIC, unix.RAMFS_MAGIC:
-		f.add(Error, "disks", "%v is in memory: a reboot loses its data", d).fix(remedy)
+		f.add(Error, "disks", "%v is in memory: a reboot loses its data", d).asRisk().fix(remedy)
 	case unix.OVERLAYFS_SUPER_MAGIC:
 		f.add(Warning, "disks", "%v is on an overlay: removing the container loses its data", d).fix(remedy)
 	case unix.NFS_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.V9FS_MAGIC, unix.FUSE_SUPER_MAGIC:

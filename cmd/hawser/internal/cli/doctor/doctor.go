@@ -28,6 +28,8 @@ type Finding struct {
 	Severity Severity `json:"severity"`
 	Message  string   `json:"message"`
 	Remedy   string   `json:"remedy,omitempty"`
+
+	risk bool // it is an error that follows from a deliberate choice, and does not hinder service
 }
 
 // A Report is the result of all checks.
@@ -44,6 +46,12 @@ func (f *findings) add(s Severity, check, format string, args ...any) *Finding {
 }
 
 func (f *Finding) fix(format string, args ...any) { f.Remedy = fmt.Sprintf(format, args...) }
+
+// asRisk marks an error that health lists without changing its severity.
+func (f *Finding) asRisk() *Finding {
+	f.risk = true
+	return f
+}
 
 // orOK returns f, or one OK finding if f is empty.
 func (f findings) orOK(check, format string, args ...any) findings {

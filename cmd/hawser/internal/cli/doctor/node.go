@@ -18,10 +18,7 @@ func Node(ctx context.Context, file, version string) Report {
 	var f findings
 	c, err := bounded(ctx, func() (conf.Config, error) { return conf.Load(file) })
 	if err != nil {
-		for line := range strings.SplitSeq(err.Error(), "\n") {
-			f.add(Error, "config", "%s", line)
-		}
-		return report(f)
+		return report(reviewUnloadable(err))
 	}
 	for _, w := range c.Warnings {
 		f.add(Warning, "config", "%s", w)
@@ -33,6 +30,14 @@ func Node(ctx context.Context, file, version string) Report {
 	return report(f.orOK("config", "valid, for node %s", c.Node.Name),
 		checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), reviewAddresses(c, localSubnets()),
 		checkServer(ctx, c, version), checkSecrets(ctx, c, file), reviewListeners(c))
+}
+
+// reviewUnloadable describes a configuration that cannot be loaded.
+func reviewUnloadable(err error) (f findings) {
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		f.add(Error, "config", "%s", line)
+	}
+	return f
 }
 
 // checkServer runs the checks that depend on whether the server is running.

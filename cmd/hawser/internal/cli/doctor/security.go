@@ -17,16 +17,20 @@ import (
 )
 
 func checkAccess(ctx context.Context, c conf.Config, client *api.Client, s member.Status) (f findings) {
-	if s.PeerTLS != "required" {
-		f.add(Error, "security", "any host that reaches the peer port can read or destroy all data").fix("run `hawser cluster secure`")
-	}
-	f = f.orOK("security", "nodes require mutual TLS")
+	f = reviewPeerTLS(s)
 	list, err := ask(ctx, client.Exports)
 	if err != nil {
 		f.add(Warning, "security", "the exports were not checked: %v", err)
 		return f
 	}
 	return append(f, reviewExports(list, slices.Contains(c.NFS.Sec, "sys"))...)
+}
+
+func reviewPeerTLS(s member.Status) (f findings) {
+	if s.PeerTLS != "required" {
+		f.add(Error, "security", "any host that reaches the peer port can read or destroy all data").asRisk().fix("run `hawser cluster secure`")
+	}
+	return f.orOK("security", "nodes require mutual TLS")
 }
 
 func reviewExports(list []api.Export, authSys bool) (f findings) {
@@ -55,7 +59,7 @@ func reviewExports(list []api.Export, authSys bool) (f findings) {
 			const narrow = "export to your clients' network with `hawser export add`, then drop this rule with `hawser export remove`"
 			switch {
 			case anyHost && !p.ReadOnly:
-				f.add(Error, "security", "export %s %s lets any host write", path, text).fix(narrow)
+				f.add(Error, "security", "export %s %s lets any host write", path, text).asRisk().fix(narrow)
 			case anyHost:
 				f.add(Warning, "security", "export %s %s lets any host read", path, text).fix(narrow)
 			case p.AllSquash:

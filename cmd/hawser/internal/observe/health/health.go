@@ -17,6 +17,7 @@ type Report struct {
 	Critical []string         `json:"critical"`
 	Problems []string         `json:"problems"` // as listed by hawser status
 	Details  problem.List     `json:"problem_details,omitempty"`
+	Risks    []string         `json:"risks,omitempty"` // they do not affect Status
 }
 
 // Unknown returns the report for a node whose status could not be read.
@@ -27,6 +28,7 @@ func Unknown(err error) Report {
 // Assess evaluates a status. The severity never depends on the text of a problem.
 func Assess(st api.Status) Report {
 	r := Report{Status: problem.OK, Critical: []string{}, Problems: append([]string{}, st.Cluster.Problems...), Details: st.Problems()}
+	r.Risks = st.Risks
 	for _, p := range r.Details {
 		if p.Severity == problem.Critical && !slices.Contains(r.Critical, p.Outage) {
 			r.Critical = append(r.Critical, p.Outage)

@@ -39,6 +39,8 @@ type Config struct {
 	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
+	// Diagnose adds what `hawser doctor` calls an error to a status. It may be nil.
+	Diagnose func(*api.Status, []api.Export)
 	// Reload reads the configuration file again.
 	Reload func() (conf.Config, error)
 	Logger *slog.Logger
@@ -64,7 +66,7 @@ func New(c Config) (*Backend, error) {
 		topology: topology{m, c.Peer},
 		status: &statusService{
 			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs,
-			remotes: c.Remotes, disks: c.Disks, hook: c.Hook, frontEnd: c.FrontEnd,
+			remotes: c.Remotes, disks: c.Disks, hook: c.Hook, frontEnd: c.FrontEnd, diagnose: c.Diagnose,
 		},
 		addresses: &addressService{member: m, conf: c.Conf.Addresses, servesNFS: servesNFS, frontEnd: c.FrontEnd, faults: c.Faults, log: c.Logger},
 	}

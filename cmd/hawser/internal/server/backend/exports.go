@@ -39,6 +39,14 @@ func addExportStatus(s *api.Status, m *member.Node) {
 	}
 }
 
+// currentExports returns the exports that this node has loaded.
+func currentExports(m *member.Node) (list []api.Export) {
+	for _, e := range m.Exports().Table().Exports {
+		list = append(list, describeExport(e))
+	}
+	return list
+}
+
 // exportNotices warns of a table that admits every host, or none.
 func exportNotices(t *exports.Table) []string {
 	switch {

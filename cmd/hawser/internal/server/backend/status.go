@@ -25,6 +25,7 @@ type statusService struct {
 	disks     *disk.Service
 	hook      *hook.Runner
 	frontEnd  func() *failover.FrontEnd
+	diagnose  func(*api.Status, []api.Export) // may be nil
 }
 
 // Status returns this node's view of the cluster, with the problems of all its components.
@@ -53,6 +54,9 @@ func (svc *statusService) current() api.Status {
 		s.Notices = append(s.Notices, referralNotices(r)...)
 	}
 	svc.addFrontEndStatus(&s)
+	if svc.diagnose != nil {
+		svc.diagnose(&s, currentExports(svc.member))
+	}
 	for _, p := range c.Details {
 		if p.Kind == problem.WritesBlocked {
 			s.WritesBlocked = append(s.WritesBlocked, p.Subject)

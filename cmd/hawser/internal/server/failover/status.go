@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"net/netip"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -20,6 +21,12 @@ func (f *FrontEnd) Addrs() (out []string) {
 		out = append(out, netip.AddrPortFrom(x.prefix.Addr(), f.server.Port()).String())
 	}
 	return out
+}
+
+// LastRequest returns when a client on another machine last sent a request to an address, or the zero time.
+// own is this machine's address on that network, which its own clients use unless they use the same address.
+func (f *FrontEnd) LastRequest(addr, own netip.Addr) time.Time {
+	return f.server.LastRequest(addr, func(client netip.Addr) bool { return client == addr || client == own || client.IsLoopback() })
 }
 
 // Notices describes failures of UDP and the portmapper.

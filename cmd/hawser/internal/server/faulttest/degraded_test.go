@@ -41,7 +41,7 @@ var degradations = []degradation{
 	{name: "large-to", observed: never, begin: func(m *machine) { m.c.setLinksTo(m, memnet.LoseLarge) }},
 	{name: "slow-node", observed: never, begin: func(m *machine) { m.c.isolate(m, memnet.Slow) }},
 	{name: "slow-all", observed: never, begin: func(m *machine) { m.c.slowAllLinks() }},
-	{name: "no-clients", observed: never, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
+	{name: "no-clients", observed: always, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
 	{name: "clock-ahead", observed: alone, begin: func(m *machine) { m.stepClock(clockStep) }},
 	{name: "clock-behind", observed: alone, begin: func(m *machine) { m.stepClock(-clockStep) }},
 	{name: "old-store", observed: alone, begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},

@@ -94,6 +94,7 @@ func (m *machine) start() {
 	m.watchSyncs()
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
+	host.ProbeNode = m.probeNode
 	host.TimeOfDay = func() cluster.Time {
 		return cluster.Time(time.Now().UnixNano() + m.c.skipped.Load() + m.clockOffset.Load())
 	}

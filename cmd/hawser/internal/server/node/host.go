@@ -1,6 +1,9 @@
 package node
 
 import (
+	"context"
+	"net/netip"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -33,6 +36,8 @@ type Host struct {
 	Verbs verbs.Provider
 	// ProbeClient replaces the packets with which a pNFS data server probes a client.
 	ProbeClient failover.Prober
+	// ProbeNode replaces the packets with which a node probes another over the clients' network. It is used with Device.
+	ProbeNode func(ctx context.Context, local, remote netip.AddrPort) (bool, error)
 	// OnApply sees each command that the node applies, with its result.
 	OnApply func(cluster.GroupID, cluster.Entry, []byte)
 	// Collect replaces the pace of garbage collection, which has no setting.

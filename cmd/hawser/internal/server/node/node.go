@@ -150,7 +150,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve), TimeOfDay: n.host.TimeOfDay,
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
-		Runner: n.runner,
+		Runner: n.runner, ClientNetwork: n.clientNetwork(),
 	})
 	if err != nil {
 		return nil, err
@@ -161,6 +161,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.backend, err = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Peer: n.peer, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, FrontEnd: n.frontEnd, Reload: n.reload, Logger: log,
+		Diagnose: n.startDoctor().Annotate,
 	})
 	if err != nil {
 		return nil, err

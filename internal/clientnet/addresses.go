@@ -1,0 +1,66 @@
+package clientnet
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// silentAfter is the number of unanswered probes in a row after which an address is reported.
+const silentAfter = 2
+
+// addressChecks follows each floating address that a node holds on a working network. One can fail
+// alone, through a filter, a duplicate or a wrong route. That is only reported, because the fault
+// would probably move with the address.
+type addressChecks map[netip.Addr]addressCheck
+
+type addressCheck struct {
+	at     time.Time // of the last check
+	known  bool      // a probe from it has been answered; only clients may have a route to it
+	misses int       // unanswered probes since then
+}
+
+// keep forgets the addresses that are no longer held.
+func (c *addressChecks) keep(held []netip.Addr) {
+	if *c == nil {
+		*c = addressChecks{}
+	}
+	maps.DeleteFunc(*c, func(addr netip.Addr, _ addressCheck) bool { return !slices.Contains(held, addr) })
+}
+
+// checkOne checks the address that has waited longest, if it is due.
+func (c addressChecks) checkOne(ctx context.Context, n *network, held []netip.Addr) {
+	if len(held) == 0 {
+		return
+	}
+	addr := slices.MinFunc(held, func(a, b netip.Addr) int { return c[a].at.Compare(c[b].at) })
+	check := c[addr]
+	if time.Since(check.at) < thoroughEvery {
+		return
+	}
+	check.at = time.Now()
+	defer func() { c[addr] = check }()
+	if check.known && time.Since(n.w.Heard(addr, n.link.Own)) <= recent {
+		check.misses = 0
+		return
+	}
+	switch answered, err := n.w.Probe(ctx, netip.AddrPortFrom(addr, n.w.Port), n.witnesses.at); {
+	case answered:
+		check.known, check.misses = true, 0
+	case err == nil && check.known:
+		check.misses++
+	}
+}
+
+// silent returns, in order, the addresses that have stopped answering.
+func (c addressChecks) silent() (all []netip.Addr) {
+	for addr, check := range c {
+		if check.misses >= silentAfter {
+			all = append(all, addr)
+		}
+	}
+	slices.SortFunc(all, netip.Addr.Compare)
+	return all
+}

@@ -1,0 +1,109 @@
+// Package clientnet finds out whether clients can reach a node, and which nodes they reach better.
+//
+// A node checks each network in which its pool has floating addresses once a second, whether or not
+// it holds one. A recent request of a client proves the network. Otherwise the node probes a witness,
+// which is another node on that network, and the answer is the proof.
+//
+// Silence alone proves nothing, because nodes may be isolated from each other by design. It counts
+// against a node only if a witness is running, has a carrier, and either gets answers from other
+// nodes or is on a network on which this node has had answers before. If that is true of every node,
+// all report the loss, none is better than another, and no address moves.
+//
+// The package affects availability only. Addresses move by the usual handoff or failover.
+package clientnet
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// A State is what a node knows of one network. The values are sent to other nodes and never change.
+type State string
+
+// The states.
+const (
+	Reached  State = ""         // a client or a witness has proved it
+	Unproved State = "unproved" // nothing speaks for or against it
+	Doubtful State = "doubtful" // a check has failed recently
+	Lost     State = "lost"     // the witnesses have been silent for several checks
+	Down     State = "down"     // the interface has been unusable for several checks
+)
+
+// Failed reports whether clients cannot be expected to reach the node.
+func (s State) Failed() bool { return s == Lost || s == Down }
+
+func (s State) suspect() bool { return s == Doubtful || s.Failed() }
+
+// A Status describes one network of a node.
+type Status struct {
+	State State  `json:"state,omitempty"`
+	Cause string `json:"cause,omitempty"` // of Lost and Down
+	// Silent lists the node's floating addresses that have stopped answering, although the network works.
+	Silent []netip.Addr `json:"silent,omitempty"`
+}
+
+func (s Status) equal(o Status) bool {
+	return s.State == o.State && s.Cause == o.Cause && slices.Equal(s.Silent, o.Silent)
+}
+
+// A Report holds the status of a node's networks, each named by its first floating address. It omits
+// those that are in order, so it is usually empty. A Report is never modified.
+type Report map[netip.Prefix]Status
+
+// Networks returns the report's networks in order.
+func (r Report) Networks() []netip.Prefix {
+	return slices.SortedFunc(maps.Keys(r), netip.Prefix.Compare)
+}
+
+// Failed reports whether the node has lost any network.
+func (r Report) Failed() bool { return r.some(func(s Status) bool { return s.State.Failed() }) }
+
+// Suspect reports whether the node has lost a network, or may have.
+func (r Report) Suspect() bool { return r.some(func(s Status) bool { return s.State.suspect() }) }
+
+// Troubled reports whether the node is suspect, or has a silent address.
+func (r Report) Troubled() bool {
+	return r.some(func(s Status) bool { return s.State.suspect() || len(s.Silent) > 0 })
+}
+
+func (r Report) some(match func(Status) bool) bool {
+	for _, s := range r {
+		if match(s) {
+			return true
+		}
+	}
+	return false
+}
+
+// A Verdict says how a node compares with another one of its pool.
+type Verdict int
+
+// The verdicts, in rising order.
+const (
+	NoWorse Verdict = iota
+	Avoid           // new addresses should go to the other node
+	Leave           // so should those that the node has
+)
+
+// Against compares a node's report with another node's. The other is better only if it is suspect on
+// no network on which this one is not, so addresses never move in a circle. Silent witnesses are
+// weaker evidence than a missing carrier, and yield only to a node that has a proof.
+func (r Report) Against(other Report) Verdict {
+	for network, s := range other {
+		if s.State.suspect() && !r[network].State.suspect() {
+			return NoWorse
+		}
+	}
+	verdict := NoWorse
+	for network, s := range r {
+		switch theirs := other[network].State; {
+		case !s.State.suspect(), theirs.suspect():
+		case s.State == Down, s.State == Lost && theirs == Reached:
+			return Leave
+		default:
+			verdict = Avoid
+		}
+	}
+	return verdict
+}

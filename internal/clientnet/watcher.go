@@ -1,0 +1,159 @@
+package clientnet
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// Interval is the time between two calls of Watcher.Check.
+const Interval = time.Second
+
+// A Link is the interface on which a machine has, or would have, a floating address.
+type Link struct {
+	Name  string     // empty if the machine has none
+	Own   netip.Addr // its static address there; invalid if it has none
+	Fault string     // why it carries no packets; empty if it does
+}
+
+// A Machine gives access to a node's side of the clients' networks.
+type Machine struct {
+	Port uint16 // on which the node serves NFS
+	// Link finds the interface for a floating address.
+	Link func(floating netip.Prefix) (Link, error)
+	// Probe reports whether remote answers a packet from local. It takes at most half a second, and
+	// its errors say nothing about the network. If it is nil, the node judges only its interfaces.
+	Probe func(ctx context.Context, local, remote netip.AddrPort) (bool, error)
+	// Heard returns when another machine last sent a request to one of the node's addresses, or zero.
+	// own is Link.Own, from which clients on the same machine may connect.
+	Heard func(local, own netip.Addr) time.Time
+}
+
+// A Question asks a node to be a witness on the network of a floating address.
+type Question struct {
+	Network netip.Prefix `json:"network"`
+}
+
+// An Answer is the reply to a Question.
+type Answer struct {
+	// At is where to probe the node. It is invalid if the node is not on the network, or has no carrier.
+	At netip.AddrPort `json:"at,omitzero"`
+	// Linked says that the node's own latest probe on that network was answered.
+	Linked bool `json:"linked,omitempty"`
+}
+
+// A Scope is what a node has to check.
+type Scope struct {
+	Floating []netip.Prefix // the addresses of its pool, in the same order on every node
+	Held     []netip.Addr   // those that it serves
+	Peers    []string       // the nodes that may be witnesses, the likeliest first
+}
+
+// A Watcher checks the networks of one node.
+type Watcher struct {
+	Machine
+	// Ask puts a question to another node, over the nodes' own network.
+	Ask    func(ctx context.Context, node string, q Question) (Answer, error)
+	Logger *slog.Logger
+
+	networks map[netip.Prefix]*network // for Check only
+	latest   atomic.Pointer[outcome]
+}
+
+// An outcome is the result of a Check.
+type outcome struct {
+	report  Report
+	answers map[netip.Prefix]Answer
+}
+
+// Report returns the result of the last Check. It does not block.
+func (w *Watcher) Report() Report {
+	if o := w.latest.Load(); o != nil {
+		return o.report
+	}
+	return nil
+}
+
+// Answer answers another node's question, also for a network that this node does not check.
+func (w *Watcher) Answer(q Question) (a Answer) {
+	link, err := w.Link(q.Network)
+	if err != nil || link.Fault != "" {
+		return Answer{}
+	}
+	if o := w.latest.Load(); o != nil {
+		a = o.answers[q.Network]
+	}
+	if link.Own.IsValid() {
+		a.At = netip.AddrPortFrom(link.Own, w.Port)
+	}
+	return a
+}
+
+// Check checks each network once, and reports whether the Report has changed. Calls must not overlap.
+func (w *Watcher) Check(ctx context.Context, s Scope) (changed bool) {
+	networks := map[netip.Prefix]*network{}
+	var wg sync.WaitGroup
+	for name, held := range s.networks() {
+		n := w.networks[name]
+		if n == nil {
+			n = &network{w: w, name: name}
+		}
+		networks[name] = n
+		wg.Go(func() { n.check(ctx, held, s.Peers) })
+	}
+	wg.Wait()
+	w.networks = networks
+	old, next := w.Report(), &outcome{report: Report{}, answers: map[netip.Prefix]Answer{}}
+	for name, n := range networks {
+		status := n.status()
+		if !status.equal(Status{}) {
+			next.report[name] = status
+		}
+		next.answers[name] = n.answer()
+		w.logChange(name, old[name], status)
+	}
+	w.latest.Store(next)
+	return !maps.EqualFunc(old, next.report, Status.equal)
+}
+
+func (w *Watcher) logChange(name netip.Prefix, old, now Status) {
+	switch {
+	case now.State.Failed() && !old.State.Failed():
+		w.Logger.Error("this node has lost the clients' network", event.Failover.Attr(), "addr", name, "reason", now.Cause)
+	case old.State.Failed() && !now.State.Failed():
+		w.Logger.Info("the clients' network has returned", event.Failover.Attr(), "addr", name)
+	}
+}
+
+// networks returns the held addresses of each network.
+func (s Scope) networks() map[netip.Prefix][]netip.Addr {
+	held := map[netip.Prefix][]netip.Addr{}
+	names := map[netip.Prefix]netip.Prefix{} // by subnet
+	for _, p := range s.Floating {
+		if _, ok := names[subnet(p)]; !ok {
+			names[subnet(p)], held[p] = p, nil
+		}
+		if name := names[subnet(p)]; slices.Contains(s.Held, p.Addr()) {
+			held[name] = append(held[name], p.Addr())
+		}
+	}
+	return held
+}
+
+// SameNetwork reports whether two floating addresses are checked as one network.
+func SameNetwork(a, b netip.Prefix) bool { return subnet(a) == subnet(b) }
+
+// subnet identifies the network of an address. The routed addresses of one family share an interface, and count as one.
+func subnet(p netip.Prefix) netip.Prefix {
+	if p.IsSingleIP() {
+		p = netip.PrefixFrom(p.Addr(), 0)
+	}
+	return p.Masked()
+}

@@ -1,0 +1,121 @@
+package clientnet
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// maxSurveyed bounds the nodes that one survey asks, so that the traffic is linear in their number.
+	maxSurveyed = 8
+	// askTimeout bounds a question. A node that does not answer it is no witness.
+	askTimeout = 500 * time.Millisecond
+	// rememberFor is how long a witness's address is probed before the witness is asked for it again.
+	rememberFor = time.Minute
+)
+
+// witnesses is a node's experience with the other nodes on one network.
+type witnesses struct {
+	node        string         // the last witness that has answered
+	at          netip.AddrPort // its address; invalid if the last probe had no answer
+	asked       time.Time      // when it gave that address
+	known       bool           // some probe has been answered
+	silentSince time.Time      // the end of the first of the surveys in which all witnesses were silent
+	futile      bool           // no probe has ever been answered, although all who were asked last are running
+	skip        int            // the peers that those surveys have tried
+}
+
+func (ws *witnesses) linked() bool { return ws.at.IsValid() }
+
+// probeLast reports whether the last witness answers again.
+func (ws *witnesses) probeLast(ctx context.Context, n *network, peers []string) (answered bool) {
+	if ws.linked() && slices.Contains(peers, ws.node) && time.Since(ws.asked) < rememberFor {
+		answered, _ = n.w.Probe(ctx, netip.AddrPortFrom(n.source, n.w.Port), ws.at) // the survey that follows gets the error too
+	}
+	if !answered {
+		ws.at = netip.AddrPort{}
+	}
+	return answered
+}
+
+// A testimony is what a survey learns from the witnesses that do not answer its probes.
+type testimony struct {
+	silent       []string
+	othersLinked bool // one of them gets answers to its own probes
+}
+
+// survey asks some peers for their addresses and probes those. It remembers the first that answers.
+func (ws *witnesses) survey(ctx context.Context, n *network, peers []string) (t testimony, err error) {
+	type result struct {
+		node string
+		Answer
+		running  bool
+		answered bool
+		err      error
+	}
+	nodes := ws.choose(peers)
+	results := make([]result, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		r := &results[i]
+		r.node = node
+		wg.Go(func() {
+			r.Answer, r.running = n.ask(ctx, r.node)
+			if r.At.IsValid() {
+				r.answered, r.err = n.w.Probe(ctx, netip.AddrPortFrom(n.source, n.w.Port), r.At)
+			}
+		})
+	}
+	wg.Wait()
+	ws.futile = !ws.known && len(results) > 0
+	for _, r := range results {
+		if r.answered {
+			*ws = witnesses{node: r.node, at: r.At, asked: time.Now(), known: true}
+			return testimony{}, nil
+		}
+		err, ws.futile = cmp.Or(err, r.err), ws.futile && r.running
+		if r.At.IsValid() {
+			t.silent, t.othersLinked = append(t.silent, r.node), t.othersLinked || r.Linked
+		}
+	}
+	slices.Sort(t.silent)
+	ws.skip += maxSurveyed / 2
+	if len(t.silent) == 0 {
+		ws.silentSince = time.Time{}
+	} else if ws.silentSince.IsZero() {
+		ws.silentSince = time.Now()
+	}
+	return t, err
+}
+
+// choose returns the peers of the next survey: the likeliest, the last witness, and some that take
+// turns, in case all of those have failed together.
+func (ws *witnesses) choose(peers []string) []string {
+	if len(peers) <= maxSurveyed {
+		return peers
+	}
+	const half = maxSurveyed / 2
+	chosen, rest := slices.Clone(peers[:half]), peers[half:]
+	for i := range half {
+		chosen = append(chosen, rest[(ws.skip+i)%len(rest)])
+	}
+	if slices.Contains(rest, ws.node) && !slices.Contains(chosen, ws.node) {
+		chosen = append(chosen, ws.node)
+	}
+	return chosen
+}
+
+// ask returns a node's answer. ok is false if it gives none in time.
+func (n *network) ask(ctx context.Context, node string) (_ Answer, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	a, err := n.w.Ask(ctx, node, Question{Network: n.name})
+	if err != nil {
+		return Answer{}, false
+	}
+	return a, true
+}

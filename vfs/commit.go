@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/runqueue"
 	"github.com/hawserfs/hawser/vfs/dirty"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -22,6 +23,9 @@ type committer struct {
 	*env
 	replica  *replica
 	proposer *proposer
+
+	// starts spaces the puts of requests that resume together, as they do after an election.
+	starts runqueue.Gate
 }
 
 // put stores data as one blob under a new id of session s. The caller must Finish that id; put
@@ -31,6 +35,7 @@ type committer struct {
 // In an erasure-coded class, a full-size blob is written as shards at once if enough stores are
 // available. Any other blob is replicated, and encoded later.
 func (w *committer) put(ctx context.Context, s *writer.Session, class cluster.Class, o placement.Options, data [][]byte, release func()) (placement.Placed, error) {
+	w.starts.Pass()
 	if !class.Code.IsZero() && length(data) == class.Unit.Blob() {
 		placed, err := w.putCoded(ctx, s, class.Code, o, data, release)
 		if err == nil {

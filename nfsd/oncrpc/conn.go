@@ -278,6 +278,7 @@ func (c *Conn) readRecord() error {
 	var buf *buffer
 	size, err := 0, error(ErrClosed)
 	if ok {
+		c.s.starts.Pass()
 		if src.buffered() < markSize+n || !last {
 			x.trace.Enter(optrace.Transfer)
 		}

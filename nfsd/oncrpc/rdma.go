@@ -274,6 +274,7 @@ func (r *rdmaConn) start(x *exchange, buf *buffer, payload []byte) error {
 	s.rdma.calls.Add(1)
 	s.rdma.copied.Add(uint64(len(payload)))
 	x.args.Init(payload)
+	s.starts.Pass()
 	s.workers.serve(x)
 	return nil
 }

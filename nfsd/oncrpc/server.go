@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/runqueue"
 	"github.com/hawserfs/hawser/internal/tcpopt"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -94,8 +95,9 @@ type Server struct {
 	cancel   context.CancelFunc
 
 	requests budget
-	unsent   atomic.Int64 // bytes of replies not yet written
-	tick     atomic.Int64 // coarse time, in units of tickLen
+	starts   runqueue.Gate // each connection passes it before it starts a call
+	unsent   atomic.Int64  // bytes of replies not yet written
+	tick     atomic.Int64  // coarse time, in units of tickLen
 	nextID   atomic.Uint64
 	stats    counters
 	workers  workers

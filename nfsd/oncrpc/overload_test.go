@@ -1,0 +1,111 @@
+package oncrpc
+
+import (
+	"hash/crc32"
+	"net"
+	"runtime"
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/runqueue"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
+
+// burst serves a program, and sends it 3,000 calls at once on 30 connections. Each call has the
+// given procedure. It returns when all have been sent.
+func burst(t *testing.T, procedure uint32, handle func(*Call)) (addr string) {
+	program := Program{Number: testProg, MinVersion: 1, MaxVersion: 1, Handler: HandlerFunc(func(call *Call, _ *xdr.Encoder) AcceptStat {
+		handle(call)
+		return Success
+	})}
+	srv := NewServer(Config{Programs: []Program{program}})
+	ln, err := listenLocal()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = srv.Serve(ln) })
+	t.Cleanup(func() {
+		srv.Close()
+		wg.Wait()
+	})
+	addr = ln.Addr().String()
+	var conns []net.Conn
+	for range burstConns {
+		conns = append(conns, dialRaw(t, addr))
+	}
+	for _, nc := range conns {
+		sendCalls(t, nc, procedure, burstCalls/burstConns)
+	}
+	return addr
+}
+
+const burstCalls, burstConns = 3000, 30
+
+// sendCalls sends n calls without arguments in one write.
+func sendCalls(t *testing.T, nc net.Conn, procedure uint32, n int) {
+	var e xdr.Encoder
+	e.Init(nil)
+	for xid := range uint32(n) {
+		for _, word := range []uint32{lastFrag | 40, xid, 0, 2, testProg, 1, procedure, 0, 0, 0, 0} {
+			e.Uint32(word)
+		}
+	}
+	if _, err := nc.Write(e.Buffer()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestBurstLeavesRoomForHeartbeats sends thousands of calls that compute. A heartbeat waits behind
+// the runnable goroutines, so their number must stay near the limit of the gate.
+func TestBurstLeavesRoomForHeartbeats(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	data := make([]byte, 128<<10)
+	var mu sync.Mutex
+	var served, most int
+	burst(t, procNull, func(*Call) {
+		for range 4 { // like a write, it computes in several steps
+			crc32.ChecksumIEEE(data)
+			runtime.Gosched()
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+		metrics.Read(sample)
+		served, most = served+1, max(most, int(sample[0].Value.Uint64()))
+	})
+	testtier.Eventually(t, "not all calls are served", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return served == burstCalls
+	})
+	t.Logf("at most %d goroutines were runnable", most)
+	if limit := 4 * runqueue.Limit(); most > limit {
+		t.Errorf("%d goroutines were runnable at once, want at most %d", most, limit)
+	}
+}
+
+// TestWaitingCallsKeepNobodyOut has thousands of calls wait, as for a lock. All must start, and so
+// must the later call that releases them.
+func TestWaitingCallsKeepNobodyOut(t *testing.T) {
+	released := make(chan struct{})
+	var waiting, finished atomic.Int32
+	addr := burst(t, procWait, func(call *Call) {
+		if call.Procedure != procWait {
+			close(released)
+			return
+		}
+		waiting.Add(1)
+		select {
+		case <-released:
+			finished.Add(1)
+		case <-call.Context().Done():
+		}
+	})
+	testtier.Eventually(t, "not all calls start", func() bool { return waiting.Load() == burstCalls })
+	sendCalls(t, dialRaw(t, addr), procNull, 1)
+	testtier.Eventually(t, "the calls are not released", func() bool { return finished.Load() == burstCalls })
+}

@@ -57,22 +57,30 @@ func (e *Endpoint) Call(ctx context.Context, addr string, s Service, g cluster.G
 
 // CallUntil is Call, but returns ErrStopped when stop is closed.
 func (e *Endpoint) CallUntil(ctx context.Context, stop <-chan struct{}, addr string, s Service, g cluster.GroupID, head []byte, body ...[]byte) (*Response, error) {
-	size := 0
-	for _, b := range body {
-		size += len(b)
-	}
-	if len(head) > MaxHead || size > MaxBody {
-		return nil, fmt.Errorf("%w: %d + %d bytes", ErrTooLarge, len(head), size)
-	}
-	h := header{typ: frameRequest, service: s, group: uint32(g)}
-	if deadline, ok := ctx.Deadline(); ok {
-		h.timeout = timeoutMillis(deadline)
+	h, size, err := requestHeader(ctx, s, g, head, body)
+	if err != nil {
+		return nil, err
 	}
 	c, err := e.connection(ctx, stop, addr, s)
 	if err != nil {
 		return nil, err
 	}
 	return c.call(ctx, stop, &h, nil, head, body, size)
+}
+
+// requestHeader returns the header of a request, and the size of its body.
+func requestHeader(ctx context.Context, s Service, g cluster.GroupID, head []byte, body [][]byte) (h header, size int, err error) {
+	for _, b := range body {
+		size += len(b)
+	}
+	if len(head) > MaxHead || size > MaxBody {
+		return h, 0, fmt.Errorf("%w: %d + %d bytes", ErrTooLarge, len(head), size)
+	}
+	h = header{typ: frameRequest, service: s, group: uint32(g)}
+	if deadline, ok := ctx.Deadline(); ok {
+		h.timeout = timeoutMillis(deadline)
+	}
+	return h, size, nil
 }
 
 // connection returns a live connection to addr, and dials one if necessary.
@@ -128,7 +136,7 @@ func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr st
 // connect dials a slot's connection. After a failure, calls return its error until the backoff
 // ends.
 func (e *Endpoint) connect(slot *connSlot, addr string, dialing chan struct{}) {
-	conn, a, err := e.dial(e.ctx, addr, useCalls, 0)
+	conn, a, err := e.dial(e.ctx, addr, useCalls, 0, nil)
 	var c *clientConn
 	if err == nil {
 		var ok bool

@@ -62,17 +62,16 @@ var callPool = sync.Pool{New: func() any { return &call{done: make(chan struct{}
 
 // A clientConn is a connection that this node dialed for calls.
 type clientConn struct {
+	flow
 	e      *Endpoint
 	slot   *connSlot
 	addr   string
-	node   cluster.NodeID
 	conn   net.Conn
 	w      frameWriter
 	free   chan uint32 // unused indexes of calls
 	window *semaphore.Weighted
 	stop   chan struct{} // closed by fail
 	once   sync.Once
-	read   atomic.Int64 // bytes
 
 	// Only Endpoint.keeper uses these fields.
 	lastRead, lastSent int64
@@ -90,7 +89,7 @@ type clientConn struct {
 func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *hello) (*clientConn, bool) {
 	calls := min(int(a.calls), e.cfg.MaxCalls)
 	c := &clientConn{
-		e: e, slot: slot, addr: addr, node: a.node, conn: conn,
+		e: e, slot: slot, addr: addr, flow: flow{node: a.node}, conn: conn,
 		free:   make(chan uint32, calls),
 		window: semaphore.NewWeighted(min(int64(a.bytes), e.cfg.MaxBytes)),
 		stop:   make(chan struct{}),
@@ -135,6 +134,8 @@ func (c *clientConn) fail(err error) {
 }
 
 func (c *clientConn) transport() net.Conn { return c.conn }
+
+func (c *clientConn) awaitsReply() bool { return len(c.free) < cap(c.free) }
 
 // tick is called each PingInterval.
 func (c *clientConn) tick() {
@@ -212,6 +213,7 @@ func (c *clientConn) readLoop() {
 		if err == nil {
 			if k := c.fills(&h); k != nil {
 				if err = c.fill(r, &h, k); err == nil {
+					c.received(&h)
 					continue
 				}
 			}
@@ -225,6 +227,7 @@ func (c *clientConn) readLoop() {
 			c.fail(err)
 			return
 		}
+		c.received(&h)
 		switch h.typ {
 		case framePong:
 			buf.Release()
@@ -343,6 +346,9 @@ func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, 
 	callPool.Put(k)
 	if err != nil {
 		return nil, err
+	}
+	if size >= FullSize {
+		c.sentFullSize.Store(true)
 	}
 	if status != cluster.OK {
 		err = statusError(status, resp.Body)

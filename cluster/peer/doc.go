@@ -8,6 +8,10 @@
 // do not wait behind it. Every queue is bounded: a connection limits the calls and request bytes
 // in flight, and Call blocks until there is capacity.
 //
+// No connection waits indefinitely for a node that has stopped responding (clientConn.tick,
+// streamwatch.go). The endpoint also reports what its traffic shows about each link (traffic.go),
+// and tests a link with full-size messages (probe.go).
+//
 // A CRC32C protects each frame's header, head and body (frame.go). The bodies of ServiceBlob are
 // exempt, because they have an end-to-end checksum for every 4 KiB.
 package peer

@@ -36,6 +36,8 @@ type Endpoint struct {
 
 	peers sync.Map // addr string -> *remote
 
+	surveying sync.Mutex // held by Traffic and Segments
+
 	mu       sync.Mutex
 	closed   bool
 	accepted int                   // accepted connections that are open
@@ -49,6 +51,8 @@ type liveConn interface {
 	fail(err error)
 	tick()
 	transport() net.Conn
+	traffic() *flow
+	awaitsReply() bool
 }
 
 type handlerKey struct {
@@ -80,7 +84,7 @@ func Listen(cfg Config) (*Endpoint, error) {
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.cluster.Store(&cfg.ClusterID)
 	e.security.Store(&cfg.Security)
-	e.handlers.Store(&handlerTable{})
+	e.handlers.Store(&handlerTable{services: map[Service]Handler{ServiceFullSize: serveFullSize}})
 	e.wg.Add(2)
 	go e.acceptLoop()
 	go e.keeper()
@@ -342,8 +346,8 @@ func tune(conn net.Conn) {
 	}
 }
 
-// dial connects to addr and exchanges hellos.
-func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster.GroupID) (net.Conn, hello, error) {
+// dial connects to addr and exchanges hellos. It passes curves to dialTLS.
+func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster.GroupID, curves []tls.CurveID) (net.Conn, hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.DialTimeout)
 	defer cancel()
 	defer context.AfterFunc(e.ctx, cancel)()
@@ -363,7 +367,7 @@ func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster
 	}
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	if e.tlsMode() >= cluster.TLSPreferred {
-		if conn, err = e.dialTLS(ctx, conn); err != nil {
+		if conn, err = e.dialTLS(ctx, conn, curves); err != nil {
 			_ = raw.Close()
 			return nil, hello{}, err
 		}

@@ -17,6 +17,7 @@ type Target struct {
 	Head    []byte          // is sent as it is, for a service that has several methods
 	Node    cluster.NodeID  // if set, a response from any other node is an error
 	Stop    <-chan struct{} // as in Endpoint.CallUntil
+	Via     *Probe          // if set, it carries the call, and Stop is ignored
 }
 
 // NoBody is the type of a request or reply that has an empty body instead of JSON.
@@ -36,7 +37,7 @@ func CallJSON[R, Q any](ctx context.Context, e *Endpoint, to Target, request Q) 
 	if err != nil {
 		return reply, err
 	}
-	response, err := e.CallUntil(ctx, to.Stop, to.Addr, to.Service, to.Group, to.Head, body...)
+	response, err := e.callTarget(ctx, to, body)
 	if err != nil {
 		return reply, err
 	}
@@ -48,6 +49,13 @@ func CallJSON[R, Q any](ctx context.Context, e *Endpoint, to Target, request Q) 
 		return reply, TextError(response.Head)
 	}
 	return decodeJSON[R](response.Body)
+}
+
+func (e *Endpoint) callTarget(ctx context.Context, to Target, body [][]byte) (*Response, error) {
+	if to.Via != nil {
+		return to.Via.call(ctx, to.Service, to.Group, to.Head, body)
+	}
+	return e.CallUntil(ctx, to.Stop, to.Addr, to.Service, to.Group, to.Head, body...)
 }
 
 // ServeJSON is the body of a Handler for CallJSON. It decodes the request, calls execute and

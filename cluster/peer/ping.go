@@ -41,7 +41,7 @@ func (e *Endpoint) received(addr string) (n int64) {
 		}
 	}
 	for conn := range e.conns {
-		if s, ok := conn.(*serverConn); ok && s.from == node {
+		if s, ok := conn.(*serverConn); ok && s.node == node {
 			n += s.read.Load()
 		}
 	}

@@ -88,7 +88,7 @@ type Presence struct {
 // Probe finds out which node listens at an address. With an error, it returns what it has
 // learned so far.
 func (e *Endpoint) Probe(ctx context.Context, addr string) (Presence, error) {
-	conn, a, err := e.dial(ctx, addr, useCalls, 0)
+	conn, a, err := e.dial(ctx, addr, useCalls, 0, nil)
 	if conn != nil {
 		_ = conn.Close()
 	}

@@ -188,9 +188,14 @@ func (e *Endpoint) tlsConfig() *tls.Config {
 	}
 }
 
-// dialTLS runs the dialer's side of the TLS handshake.
-func (e *Endpoint) dialTLS(ctx context.Context, conn net.Conn) (*tlsConn, error) {
+// smallHandshake is a key exchange whose messages fit a packet of 1,500 bytes. The default one
+// also resists quantum computers, and its messages do not. A Probe carries nothing secret.
+var smallHandshake = []tls.CurveID{tls.CurveP256}
+
+// dialTLS runs the dialer's side of the TLS handshake. Nil curves select the default key exchange.
+func (e *Endpoint) dialTLS(ctx context.Context, conn net.Conn, curves []tls.CurveID) (*tlsConn, error) {
 	conf := e.tlsConfig()
+	conf.CurvePreferences = curves
 	own, err := conf.GetClientCertificate(nil)
 	if err != nil {
 		return nil, err

@@ -50,15 +50,14 @@ type Reply struct {
 
 // A serverConn is a connection that a peer dialed for calls.
 type serverConn struct {
+	flow
 	e    *Endpoint
-	from cluster.NodeID
 	conn net.Conn
 	w    frameWriter
 	ctx  context.Context
 	stop context.CancelFunc
 	once sync.Once
 	wg   sync.WaitGroup // handlers and writer
-	read atomic.Int64   // bytes
 
 	// Only Endpoint.keeper uses these fields.
 	lastRead int64
@@ -74,7 +73,7 @@ type serverConn struct {
 // serve serves a peer's connection until it ends and its handlers have
 // returned.
 func (e *Endpoint) serve(conn net.Conn, from cluster.NodeID) {
-	s := &serverConn{e: e, from: from, conn: conn, cancels: make(map[uint32]context.CancelFunc)}
+	s := &serverConn{e: e, flow: flow{node: from}, conn: conn, cancels: make(map[uint32]context.CancelFunc)}
 	s.ctx, s.stop = context.WithCancel(e.ctx)
 	s.w.init(conn)
 	if !e.register(s) {
@@ -105,6 +104,8 @@ func (s *serverConn) fail(err error) {
 
 func (s *serverConn) transport() net.Conn { return s.conn }
 
+func (s *serverConn) awaitsReply() bool { return false }
+
 // tick is called each PingInterval. An idle dialer sends pings, so a connection that receives
 // nothing has lost its peer or its network.
 func (s *serverConn) tick() {
@@ -132,6 +133,7 @@ func (s *serverConn) readLoop() error {
 			buf.Release()
 			return err
 		}
+		s.received(&h)
 		switch h.typ {
 		case framePing:
 			buf.Release()
@@ -145,7 +147,7 @@ func (s *serverConn) readLoop() error {
 				cancel()
 			}
 		case frameRequest:
-			req := &Request{From: s.from, Group: cluster.GroupID(h.group), Head: head, Body: body, buf: buf}
+			req := &Request{From: s.node, Group: cluster.GroupID(h.group), Head: head, Body: body, buf: buf}
 			if err := s.start(&h, req); err != nil {
 				buf.Release()
 				return err

@@ -22,6 +22,7 @@ const (
 	ServiceProposeBatch Service = 20 // cluster/group: propose several commands to the leader
 	ServiceRelay        Service = 30 // datastore/blob: forward a blob to another store
 	ServiceHeartbeats   Service = 31 // cluster/group: the Raft heartbeats of idle groups
+	ServiceFullSize     Service = 32 // this package: the full-size messages of a Probe
 
 	ServiceRemotes    Service = 40 // report which remotes fail on the sender
 	ServiceDirtyFiles Service = 41 // the files of a volume with uncommitted data on another node

@@ -17,15 +17,18 @@ const streamBacklog = 64
 // A streamConn is a raw stream that is closed with its endpoint.
 type streamConn struct {
 	net.Conn
-	quick    io.ReadWriter  // Conn, for Read and Write
-	node     cluster.NodeID // on the other side
+	flow
+	quick    io.ReadWriter // Conn, for Read and Write
 	e        *Endpoint
 	accepted bool
+	addr     string // of the other side, if this one has dialed
+	request  bool   // from DialRequest
+	watch    streamWatch
 	once     sync.Once
 }
 
 func newStreamConn(e *Endpoint, conn net.Conn, node cluster.NodeID, accepted bool) *streamConn {
-	return &streamConn{Conn: conn, quick: quickio.New(conn), node: node, e: e, accepted: accepted}
+	return &streamConn{Conn: conn, quick: quickio.New(conn), flow: flow{node: node}, e: e, accepted: accepted}
 }
 
 // StreamNode returns the node at the other end of a stream from DialStream or a Streams
@@ -39,11 +42,20 @@ func StreamNode(conn net.Conn) cluster.NodeID {
 
 // Read reads from the stream. Most messages are small, however large the reader's buffer is.
 func (c *streamConn) Read(p []byte) (int, error) {
-	return c.quick.Read(p[:min(len(p), quickio.MaxSize)])
+	n, err := c.quick.Read(p[:min(len(p), quickio.MaxSize)])
+	c.read.Add(int64(n))
+	c.watch.asked.Store(false)
+	return n, err
 }
 
-// Write writes to the stream.
-func (c *streamConn) Write(p []byte) (int, error) { return c.quick.Write(p) }
+// Write writes to the stream. It fails if it blocks for stalledTicks.
+func (c *streamConn) Write(p []byte) (int, error) {
+	c.watch.asked.Store(true)
+	c.watch.writes.Add(1)
+	c.watch.writing.Add(1)
+	defer c.watch.writing.Add(-1)
+	return c.quick.Write(p)
+}
 
 // Close closes the stream.
 func (c *streamConn) Close() (err error) {
@@ -61,21 +73,34 @@ func (c *streamConn) fail(error) { _ = c.Close() }
 
 func (c *streamConn) transport() net.Conn { return c.Conn }
 
-// tick closes a stream once its user can redial with TLS, or with new keys. It does not time out idle
-// streams, whose users have their own deadlines and heartbeats.
+// tick closes a stream once its user can redial with TLS, or with new keys, and when it has
+// stalled. It does not time out idle streams.
 func (c *streamConn) tick() {
 	if !c.accepted && c.e.outdated(c.Conn) != nil {
 		_ = c.Close()
 	}
+	c.checkProgress()
 }
 
-// DialStream opens a raw stream to group g at addr.
+// DialStream opens a raw stream to group g at addr. The stream is closed if nothing has been
+// read since the last write, and the node stops responding.
 func (e *Endpoint) DialStream(ctx context.Context, addr string, g cluster.GroupID) (net.Conn, error) {
-	conn, a, err := e.dial(ctx, addr, useStream, g)
+	return e.dialStream(ctx, addr, g, false)
+}
+
+// DialRequest is DialStream for a single request. The stream is closed if the node stops
+// responding at any time, even in the middle of its reply.
+func (e *Endpoint) DialRequest(ctx context.Context, addr string, g cluster.GroupID) (net.Conn, error) {
+	return e.dialStream(ctx, addr, g, true)
+}
+
+func (e *Endpoint) dialStream(ctx context.Context, addr string, g cluster.GroupID, request bool) (net.Conn, error) {
+	conn, a, err := e.dial(ctx, addr, useStream, g, nil)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrUnreachable, addr, err)
 	}
 	c := newStreamConn(e, conn, a.node, false)
+	c.addr, c.request = addr, request
 	if !e.register(c) {
 		_ = c.Close()
 		return nil, ErrClosed

@@ -1,4 +1,4 @@
-// Package tcpopt sets the options of TCP connections.
+// Package tcpopt sets the options of TCP connections, and reads their counters.
 package tcpopt
 
 import (

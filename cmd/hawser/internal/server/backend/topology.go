@@ -49,7 +49,7 @@ func (t topology) Dial(ctx context.Context, pool string) (conn net.Conn, err err
 	err = t.member.Metadata().TryPool(ctx, pool, func(addr string) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, relayDialTimeout)
 		defer cancel()
-		conn, err = t.peer.DialStream(ctx, addr, api.RelayStream)
+		conn, err = t.peer.DialRequest(ctx, addr, api.RelayStream)
 		return err
 	})
 	return conn, err

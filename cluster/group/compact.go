@@ -93,10 +93,13 @@ func (c *compactor) run(ctx context.Context) {
 }
 
 // due reports whether the log has enough new entries for a compaction, or one that can
-// only be replaced by a snapshot.
+// only be replaced by a snapshot. The barriers of an idle group's probes do not suffice, because
+// the state machine never sees them, and so no compaction can remove them.
 func (c *compactor) due() bool {
 	last, err := c.log.LastIndex()
-	return c.log.unreadable.Swap(false) || err == nil && last >= c.log.durable.Load()+c.cfg.SnapshotThreshold
+	applied, _ := c.cfg.Machine.Applied()
+	durable := c.log.durable.Load()
+	return c.log.unreadable.Swap(false) || err == nil && applied > durable && last >= durable+c.cfg.SnapshotThreshold
 }
 
 // compact makes the state durable and keeps Config.TrailingLogs entries.

@@ -20,8 +20,8 @@
 // # Log and snapshots
 //
 // The state machine serves as the snapshot: a lagging member receives one of its checkpoints
-// (snapshot.go). A compactor removes the start of the log (compact.go), within a budget that a
-// node's groups share (budget.go).
+// (snapshot.go), and gives up on a sender that stalls (snapshotwatch.go). A compactor removes the
+// start of the log (compact.go), within a budget that a node's groups share (budget.go).
 //
 // # Transport
 //

@@ -35,6 +35,8 @@ type Group struct {
 	applied   applied
 	commits   meter.Histogram // latency of Propose
 
+	commitWatch commitWatch
+
 	lead     atomic.Pointer[leadership]
 	serving  atomic.Pointer[service]
 	unserved wait.Signal           // wakes serveTerms

@@ -176,6 +176,7 @@ func (g *Group) track(n int) bool {
 // appendBatch queues proposals for Raft, whose main loop gathers them into one append,
 // and waits until they are applied.
 func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
+	g.commitWatch.begin()
 	futures := make([]raft.ApplyFuture, len(proposals))
 	for i := range proposals {
 		futures[i] = g.raft.ApplyLog(raft.Log{Data: proposals[i].data, Extensions: proposals[i].sum}, 0)
@@ -195,6 +196,7 @@ func (g *Group) appendBatch(_ context.Context, proposals []proposal) {
 			p.err = ErrClosed
 		}
 	}
+	g.commitWatch.end(proposals[0].err == nil)
 	g.proposals.Add(-len(proposals))
 	g.proposalBytes.Release(weight)
 }
@@ -206,11 +208,13 @@ func (g *Group) barrier() (uint64, error) {
 		return 0, ErrClosed
 	}
 	var f raft.Future
+	g.commitWatch.begin()
 	err := await(g.ctx, &g.proposals, func() error {
 		defer g.proposals.Done()
 		f = g.raft.Barrier(0)
 		return g.outcome(f)
 	})
+	g.commitWatch.end(err == nil)
 	if err != nil {
 		return 0, err
 	}

@@ -130,8 +130,12 @@ func (o *outgoingSnapshot) Close() error {
 
 // InstallSnapshot sends a snapshot to a follower.
 func (t *transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	out, live := data.(*outgoingSnapshot)
+	if live {
+		data = leaderSnapshot{out, t, req.Term}
+	}
 	err := t.NetworkTransport.InstallSnapshot(id, addr, req, resp, data)
-	if out, ok := data.(*outgoingSnapshot); ok && err == nil && resp.Success {
+	if live && err == nil && resp.Success {
 		t.pins.installed(out.pin, id)
 	}
 	return err

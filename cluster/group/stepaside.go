@@ -16,17 +16,18 @@ import (
 // win an election itself. It still answers requests, so it votes and catches up as far
 // as its disk allows. To Raft this is message loss, which is always safe.
 
-var errSteppedAside = errors.New("this node is sick and sends no Raft requests")
+var errSteppedAside = errors.New("this node is sick or cut off, and sends no Raft requests")
 
 // A mute decides whether a member may send requests.
 type mute struct {
-	from    atomic.Pointer[time.Time] // when the member steps aside; nil if it does not
-	blocked *retrier                  // no requests are sent while this blocks Raft either
+	from      atomic.Pointer[time.Time] // when the member steps aside; nil if it does not
+	withdrawn atomic.Bool               // between Withdraw and Rejoin
+	blocked   *retrier                  // no requests are sent while this blocks Raft either
 }
 
 func (m *mute) active() bool {
 	from := m.from.Load()
-	return m.blocked.waiting.Load() > 0 || from != nil && !time.Now().Before(*from)
+	return m.blocked.waiting.Load() > 0 || m.withdrawn.Load() || from != nil && !time.Now().Before(*from)
 }
 
 // Write fails on outgoing connections while the member has stepped aside.
@@ -54,6 +55,14 @@ func (g *Group) StepAside(successor cluster.NodeID) {
 
 // Resume undoes StepAside.
 func (g *Group) Resume() { g.layer.mute.from.Store(nil) }
+
+// Withdraw is like StepAside, for a member that cannot get its log to any successor. It takes
+// effect at once, and lasts until Rejoin, whatever StepAside and Resume do meanwhile. It reports
+// whether the member had not withdrawn yet.
+func (g *Group) Withdraw() bool { return !g.layer.mute.withdrawn.Swap(true) }
+
+// Rejoin undoes Withdraw.
+func (g *Group) Rejoin() { g.layer.mute.withdrawn.Store(false) }
 
 // AppendProgress returns the last index on disk, and whether a write to the log is in
 // flight. It does not block.

@@ -18,7 +18,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// transportTimeout bounds one Raft call. A snapshot transfer gets this long for each 256 KiB.
+// transportTimeout bounds one Raft call. A snapshot transfer may stall for this long
+// (snapshotwatch.go).
 const transportTimeout = 10 * time.Second
 
 // A streamLayer carries Raft's connections over the node's peer endpoint. Raft uses a node's
@@ -143,6 +144,18 @@ func (l *streamLayer) dial(ctx context.Context, to cluster.NodeID) (net.Conn, er
 		return nil, fmt.Errorf("expected node %s at %s, but found node %s", to, addr, node)
 	}
 	return conn, nil
+}
+
+// closeFrom closes the connections that a member has dialed.
+func (l *streamLayer) closeFrom(id cluster.NodeID) {
+	l.mu.Lock()
+	conns := slices.Collect(maps.Keys(l.conns))
+	l.mu.Unlock()
+	for _, c := range conns {
+		if c.from == id {
+			_ = c.Close()
+		}
+	}
 }
 
 // Close stops accepting and closes every connection.

@@ -15,24 +15,31 @@ import (
 
 // The whole-node fault test covers every pattern of links. These are the rules that it does not reach.
 
-// linkedCluster starts three voters with the default timeouts, and returns a function that makes
-// one drop another's connections.
-func linkedCluster(t *testing.T) (nodes []*testNode, block func(from, to *testNode)) {
+// lanCluster starts three voters with the default timeouts.
+func lanCluster(t *testing.T, changes ...func(*Config)) (nodes []*testNode, lan *memnet.LAN) {
 	t.Helper()
-	lan := memnet.NewLAN(1)
+	lan = memnet.NewLAN(1)
 	for i := range 3 {
 		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)})
 		testNetwork = lan.Boot(ip)
 		n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), ip.String()+":7420", func(c *Config) {
 			c.TakeoverAfter, c.DownAfter = 1500*time.Millisecond, 3*time.Second
+			for _, change := range changes {
+				change(c)
+			}
 		})
 		nodes = append(nodes, n)
 	}
 	form(t, oneCopy, nodes...)
 	awaitVoters(t, nodes...)
-	return nodes, func(from, to *testNode) {
-		lan.SetLink(netip.MustParseAddrPort(from.addr).Addr(), netip.MustParseAddrPort(to.addr).Addr(), memnet.Drop)
-	}
+	return nodes, lan
+}
+
+// linkedCluster starts a lanCluster, and returns a function that makes one node drop another's connections.
+func linkedCluster(t *testing.T) (nodes []*testNode, block func(from, to *testNode)) {
+	t.Helper()
+	nodes, lan := lanCluster(t)
+	return nodes, func(from, to *testNode) { lan.SetLink(from.ip(), to.ip(), memnet.Drop) }
 }
 
 func TestBalancerRespectsLinks(t *testing.T) {

@@ -11,7 +11,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -28,11 +30,15 @@ type linkMonitor struct {
 	started time.Time
 	changed wait.Signal // a report has changed
 	current atomic.Pointer[linkView]
-	settler links.Settler // for run only
+	settler links.Settler      // for run only
+	commits group.CommitProber // for run only
 
 	mu      sync.Mutex
 	peers   map[cluster.NodeID]*probedPeer
 	reports links.Table
+	stalled []cluster.GroupID // see checkCommits
+	// These are the latest times of their events.
+	updated, resumed, surveyed, idleProbed, lossCounted time.Time
 }
 
 // A linkView is the graph, and whether it has been stable for long enough to move anything.
@@ -41,13 +47,20 @@ type linkView struct {
 	settled bool
 }
 
-// A probedPeer is another member. linkMonitor.mu guards addr and unreachable.
+// A probedPeer is another member. linkMonitor.mu guards the fields from addr on.
 type probedPeer struct {
-	addr        string // as recorded in group 0
-	unreachable bool
-	probeNow    wait.Signal
-	stop        context.CancelFunc
+	probeNow wait.Signal
+	widthNow wait.Signal // starts a full-size probe
+	stop     context.CancelFunc
+
+	addr       string // as recorded in group 0
+	reach      links.Reach
+	width      links.Width
+	loss       links.Loss
+	idleProbed time.Time // see probeOldestLocked
 }
+
+func (p *probedPeer) broken() bool { return p.reach.Broken() || p.width.Narrow() }
 
 func newLinkMonitor(e *env, local *nodeFile, groups *groupSet, l *locator, m *monitor) *linkMonitor {
 	lm := &linkMonitor{
@@ -92,7 +105,7 @@ func (lm *linkMonitor) run(act func(*linkView)) {
 
 // update probes the given nodes from now on, and publishes a new view.
 func (lm *linkMonitor) update(nodes []registry.Node, voters []cluster.NodeID) *linkView {
-	health := lm.monitor.health()
+	health, stalled := lm.monitor.health(), lm.checkCommits()
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
 	var ids []cluster.NodeID
@@ -110,6 +123,11 @@ func (lm *linkMonitor) update(nodes []registry.Node, voters []cluster.NodeID) *l
 		}
 	}
 	now := time.Now()
+	if lm.pausedLocked(now) {
+		lm.resumed = now
+	}
+	lm.updated, lm.stalled = now, stalled
+	lm.surveyLocked(now)
 	v := &linkView{Graph: links.NewGraph(ids, voters, lm.reportLocked(health), lm.reports.Current(now))}
 	v.settled = lm.settler.Observe(now, v.Graph, lm.probeTimeout()+lm.intervalLocked()-maxHeartbeatEvery)
 	lm.current.Store(v)
@@ -123,34 +141,24 @@ func (lm *linkMonitor) watchLocked(node registry.Node) {
 	}
 	if lm.peers[node.ID] == nil {
 		ctx, stop := context.WithCancel(lm.ctx)
-		p := &probedPeer{probeNow: wait.NewSignal(), stop: stop}
+		p := &probedPeer{probeNow: wait.NewSignal(), widthNow: wait.NewSignal(), stop: stop}
 		lm.peers[node.ID] = p
 		lm.wg.Go(func() { lm.probeLoop(ctx, node.ID, p) })
+		lm.wg.Go(func() { lm.widthLoop(ctx, node.ID, p) })
 	}
 	lm.peers[node.ID].addr = node.PeerAddr
 }
 
-// probeLoop probes a node until ctx ends. The node is unreachable after two timeouts without an
-// answer. That takes at least two probes, so one pause of this process breaks no link.
+// probeLoop sends small probes to a node until ctx ends.
 func (lm *linkMonitor) probeLoop(ctx context.Context, id cluster.NodeID, p *probedPeer) {
-	var failing time.Time // when the first of the failed probes began
 	for {
-		lm.mu.Lock()
-		addr, next := p.addr, wait.Tick(lm.intervalLocked())
-		lm.mu.Unlock()
 		began := time.Now()
-		switch err := lm.probe(ctx, id, addr); {
-		case ctx.Err() != nil:
+		err := lm.probe(ctx, id, p, nil)
+		if ctx.Err() != nil {
 			return
-		case err == nil:
-			failing = time.Time{}
-			lm.setReachable(id, p, nil)
-		case failing.IsZero():
-			failing = began
-			p.probeNow.Notify()
-		case time.Since(failing) >= 2*lm.probeTimeout():
-			lm.setReachable(id, p, err)
 		}
+		var next <-chan time.Time
+		lm.judge(id, p, err, func() { next = lm.recordLocked(p, began, err) })
 		select {
 		case <-next:
 		case <-p.probeNow:
@@ -160,30 +168,56 @@ func (lm *linkMonitor) probeLoop(ctx context.Context, id cluster.NodeID, p *prob
 	}
 }
 
-// probe exchanges reports with a node.
-func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, addr string) error {
+// recordLocked records the outcome of a small probe, and returns the timer for the next one.
+func (lm *linkMonitor) recordLocked(p *probedPeer, began time.Time, err error) <-chan time.Time {
+	record := p.reach.Answered
+	if err != nil {
+		record = p.reach.Failed
+		p.widthNow.Notify() // with TLS, not even a handshake passes a link that loses large packets
+	}
+	again := record(began, time.Now(), lm.probeTimeout())
+	if again {
+		p.probeNow.Notify()
+	}
+	if p.reach.Recovering() {
+		return wait.TickFrom(began, maxHeartbeatEvery)
+	}
+	return wait.TickFrom(began, lm.intervalLocked())
+}
+
+func (lm *linkMonitor) addrOf(id cluster.NodeID, p *probedPeer) string {
+	if announced, ok := lm.locator.lookup(id); ok {
+		return announced
+	}
+	lm.mu.Lock()
+	defer lm.mu.Unlock()
+	return p.addr
+}
+
+// probe exchanges reports with a node. If via is nil, it uses the connection of all small calls.
+func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, p *probedPeer, via *peer.Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, lm.probeTimeout())
 	defer cancel()
-	if announced, ok := lm.locator.lookup(id); ok {
-		addr = announced
-	}
-	a, err := lm.ask(ctx, addr, request{Links: lm.message(id)})
+	to := peer.Target{Addr: lm.addrOf(id, p), Service: peer.ServiceMember, Via: via}
+	a, err := peer.CallJSON[reply](ctx, lm.cfg.Peer, to, request{Links: lm.message(id)})
 	if err != nil {
 		return err
 	}
 	if a.Links == nil || a.Links.Own.Node != id {
-		return cluster.EAGAIN.Errorf("another node answers at %s", addr)
+		return cluster.EAGAIN.Errorf("another node answers at %s", to.Addr)
 	}
 	lm.receive(a.Links)
 	return nil
 }
 
-// setReachable records the state of the link to a node, and announces a change at once.
-func (lm *linkMonitor) setReachable(id cluster.NodeID, p *probedPeer, cause error) {
+// judge calls record, which records the outcome of a probe, with mu held. If the link thereby breaks
+// or recovers, it announces that at once.
+func (lm *linkMonitor) judge(id cluster.NodeID, p *probedPeer, cause error, record func()) {
 	lm.mu.Lock()
-	changed := p.unreachable != (cause != nil)
-	if changed {
-		p.unreachable = cause != nil
+	before := p.broken()
+	record()
+	broken := p.broken()
+	if broken != before {
 		for _, other := range lm.peers {
 			other.probeNow.Notify()
 		}
@@ -191,9 +225,9 @@ func (lm *linkMonitor) setReachable(id cluster.NodeID, p *probedPeer, cause erro
 	}
 	lm.mu.Unlock()
 	switch {
-	case changed && cause != nil:
+	case broken && !before:
 		lm.log.Warn("cannot reach another node", "peer", id, "err", cause)
-	case changed:
+	case before && !broken:
 		lm.log.Info("another node is reachable again", "peer", id)
 	}
 }
@@ -207,10 +241,23 @@ func (lm *linkMonitor) serve(m *links.Message) *links.Message {
 func (lm *linkMonitor) receive(m *links.Message) {
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
+	if p := lm.peers[m.Own.Node]; p != nil {
+		lm.heedLocked(p, m.Own)
+	}
 	// A report must outlast the detection of a broken link, after which others relay it.
 	lifetime := 3*lm.probeTimeout() + 2*lm.intervalLocked()
 	if lm.reports.Receive(time.Now(), lifetime, *m, func(id cluster.NodeID) bool { return lm.peers[id] != nil }) {
 		lm.changed.Notify()
+	}
+}
+
+// heedLocked acts on what a node's own report says about its link with this one.
+func (lm *linkMonitor) heedLocked(p *probedPeer, r links.Report) {
+	if r.Resumed {
+		p.reach.Excuse()
+	}
+	if slices.Contains(r.Narrow, lm.cfg.Self) && !p.width.Doubtful() && !slices.Contains(lm.reports[r.Node].Narrow, lm.cfg.Self) {
+		lm.probeWidthsLocked()
 	}
 }
 
@@ -227,13 +274,43 @@ func (lm *linkMonitor) reportLocked(health nodeHealth) links.Report {
 		Node: lm.cfg.Self, Version: lm.started.UnixNano() + int64(time.Since(lm.started)),
 		Sick: health.Sick != "", Abstains: slices.Sorted(maps.Keys(health.CatchingUp)),
 	}
+	r.Unreachable = lm.peersLocked((*probedPeer).broken)
+	if lm.local.Level() < cluster.Level7 {
+		return r
+	}
+	now := time.Now()
+	r.Narrow = lm.peersLocked(func(p *probedPeer) bool { return p.width.Narrow() })
+	r.Lossy = lm.peersLocked(func(p *probedPeer) bool { return p.loss.Steady() })
+	r.Flapping = lm.peersLocked(func(p *probedPeer) bool { return p.reach.Flapping(now) })
+	r.Stalled = lm.stalled
+	r.Resumed = lm.pausedLocked(now) || now.Sub(lm.resumed) < resumedTimeouts*lm.probeTimeout()
+	return r
+}
+
+// resumedTimeouts is for how many probe timeouts a node says that it has started or resumed.
+const resumedTimeouts = 5
+
+// pausedLocked reports whether the process has not run since the last update.
+func (lm *linkMonitor) pausedLocked(now time.Time) bool {
+	return now.Sub(lm.updated) > lm.probeTimeout()
+}
+
+// peersLocked returns the nodes that match, in order.
+func (lm *linkMonitor) peersLocked(match func(*probedPeer) bool) (ids []cluster.NodeID) {
 	for id, p := range lm.peers {
-		if p.unreachable {
-			r.Unreachable = append(r.Unreachable, id)
+		if match(p) {
+			ids = append(ids, id)
 		}
 	}
-	slices.Sort(r.Unreachable)
-	return r
+	slices.Sort(ids)
+	return ids
+}
+
+// LinkBroken reports whether the link from this node to another is broken. It is false for a node
+// that has just started, which the probes may not have reached yet.
+func (n *Node) LinkBroken(to cluster.NodeID) bool {
+	v := n.links.view()
+	return !v.Reaches(n.cfg.Self, to) && !v.Resumed(to)
 }
 
 // CutOff returns the running nodes that broken links would keep from taking part in the cluster

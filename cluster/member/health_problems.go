@@ -16,11 +16,19 @@ func (d *diagnosis) links() {
 	if v.Intact() {
 		return
 	}
-	callers := map[cluster.NodeID][]string{}
+	callers, narrow := map[cluster.NodeID][]string{}, map[cluster.NodeID][]string{}
 	for _, link := range v.Broken() {
-		callers[link.To] = append(callers[link.To], string(link.From))
+		switch {
+		case !v.Narrow(link) || v.Silent(link.To):
+			callers[link.To] = append(callers[link.To], string(link.From))
+		case link.From > link.To || v.Reaches(link.To, link.From): // once for both directions
+			narrow[link.To] = append(narrow[link.To], string(link.From))
+		}
 	}
 	for _, node := range d.r.Nodes() {
+		if others := strings.Join(narrow[node.ID], ", "); others != "" {
+			d.Add(problem.LinkNarrow, string(node.ID), "large packets are lost between node %s and %s, while small ones arrive: check the MTU", node.ID, others)
+		}
 		from := strings.Join(callers[node.ID], ", ")
 		switch {
 		case from == "":
@@ -36,6 +44,18 @@ func (d *diagnosis) links() {
 	for _, i := range d.r.Identities() {
 		if g, ok := d.unlinkedGroup(v, i.Node); ok && i.Floating() && !v.Silent(i.Node) && (g == cluster.ClusterGroup || i.Pool == d.r.NodePool(d.s.Self)) {
 			d.Add(problem.AddressCutOff, i.Addr.String(), "clients of address %s wait: broken links separate its node %s from the leader or the quorum of group %d", i.Addr, i.Node, g)
+		}
+	}
+}
+
+// unsteadyLinks reports the links that lose packets or keep breaking.
+func (d *diagnosis) unsteadyLinks() {
+	for _, r := range d.n.links.view().Reports() {
+		for _, to := range r.Lossy {
+			d.Add(problem.LinkLossy, string(to), "the link from node %s to %s loses packets steadily", r.Node, to)
+		}
+		for _, to := range r.Flapping {
+			d.Add(problem.LinkFlapping, string(to), "the link from node %s to %s keeps breaking and recovering", r.Node, to)
 		}
 	}
 }

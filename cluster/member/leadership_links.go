@@ -19,6 +19,7 @@ type steering struct {
 	groups *groupSet
 
 	transfers map[cluster.GroupID]*transfer
+	withdrawn bool // this node may have withdrawn from some groups
 }
 
 // A transfer holds the attempts to give up one leadership.
@@ -34,6 +35,7 @@ const maxTransferDoublings = 5
 
 // steer starts the transfers that are due. It does not block.
 func (s *steering) steer(v *linkView) {
+	s.withdraw(v)
 	if v.Intact() || !v.settled {
 		clear(s.transfers)
 		return
@@ -41,6 +43,29 @@ func (s *steering) steer(v *linkView) {
 	for _, m := range s.groups.all() {
 		if m.group.IsLeader() {
 			s.steerGroup(v, m.group)
+		}
+	}
+}
+
+// withdraw keeps this node out of the leaderships in which it would obstruct the others. A
+// transfer needs a successor with the whole log, which a link that loses large packets prevents.
+func (s *steering) withdraw(v *linkView) {
+	if v.Intact() && !s.withdrawn {
+		return
+	}
+	s.withdrawn = !v.Intact()
+	for _, m := range s.groups.all() {
+		members, err := m.group.Members()
+		if v.Intact() || err != nil || !v.Obstructs(s.cfg.Self, m.group.ID(), votersOf(members)) {
+			m.group.Rejoin()
+			continue
+		}
+		if !v.settled {
+			continue
+		}
+		first := m.group.Withdraw()
+		if first && m.group.IsLeader() {
+			s.log.Warn("giving up leadership because of broken links", event.Leader.Attr(), "group", uint32(m.group.ID()))
 		}
 	}
 }

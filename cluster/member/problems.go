@@ -36,6 +36,8 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.nodes()
 	d.List = append(d.List, n.clock.Problems(s.Self)...)
 	d.links()
+	d.unsteadyLinks()
+	d.commits()
 	d.stores()
 	d.space()
 	d.addresses()

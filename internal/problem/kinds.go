@@ -24,6 +24,9 @@ const (
 	LinkBroken      Kind = "link-broken"      // the node runs, but some others cannot call it
 	NodeUnreachable Kind = "node-unreachable" // nothing is heard of the node, and no leader has declared it down
 	CutOff          Kind = "cut-off"
+	LinkNarrow      Kind = "link-mtu" // only small packets pass between the node and some others
+	LinkLossy       Kind = "link-lossy"
+	LinkFlapping    Kind = "link-flapping"
 )
 
 // Kinds whose subject is a store.
@@ -38,6 +41,7 @@ const (
 // Kinds whose subject is a group.
 const (
 	NoLeader       Kind = "no-leader"
+	GroupStalled   Kind = "group-stalled" // its leader completes no commit
 	ReplicaDiffers Kind = "replica-differs"
 )
 
@@ -134,16 +138,17 @@ type definition struct {
 
 var (
 	// nodeLoss and storeLoss are the kinds that take a node or a store out of service.
-	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, NodeUnreachable}
+	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, LinkNarrow, NodeUnreachable}
 	storeLoss = append([]Kind{StoreFailed, StoreDown}, nodeLoss...)
 	// anyOutage are the kinds that make requests wait and jobs fail.
-	anyOutage = []Kind{NoLeader, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
+	anyOutage = []Kind{NoLeader, GroupStalled, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
 )
 
 const (
 	fixSickNode = "Fix the cause on sick node {}; it then recovers by itself. If that will take long, stop the node so that repair can start."
 	freeSpace   = "Delete files or snapshots, or add disks. If other stores have free space, run `hawser rebalance`."
 	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
+	fixLink     = "Check the cables, ports and load between node {} and the others named."
 	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
 )
 
@@ -156,7 +161,7 @@ var kinds = map[Kind]definition{
 	SelfSick:   {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeSick:   {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeDown: {
-		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken},
+		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
 		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
 	NodeCloned:    {remedy: "Stop the clone of node {}.", runbook: "recovery.md#a-data-directory-was-cloned"},
@@ -171,7 +176,13 @@ var kinds = map[Kind]definition{
 
 	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},
 	NodeUnreachable: {remedy: "Start node {} or fix its network.", runbook: "recovery.md#a-node-is-down"},
-	CutOff:          {outage: "node {} is cut off by broken links", local: true, causes: []Kind{LinkBroken, NodeUnreachable}},
+	CutOff:          {outage: "node {} is cut off by broken links", local: true, causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable}},
+	LinkNarrow: {
+		runbook: "recovery.md#a-link-is-broken",
+		remedy:  "Set the same MTU on the nodes named and on the switches between them. `hawser doctor` on node {} tests it.",
+	},
+	LinkLossy:    {remedy: fixLink, runbook: "recovery.md#a-link-is-broken"},
+	LinkFlapping: {remedy: fixLink, runbook: "recovery.md#a-link-is-broken"},
 
 	StoreFailed: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
@@ -186,8 +197,12 @@ var kinds = map[Kind]definition{
 	CorruptCopy: {remedy: "Run `hawser scrub status`, and restore the affected files.", runbook: "recovery.md#file-data-is-corrupt"},
 
 	NoLeader: {
-		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick, LinkBroken},
+		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick, LinkBroken, LinkNarrow},
 		remedy: "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
+	},
+	GroupStalled: {
+		outage: "group {} completes no commit", runbook: "recovery.md#a-group-does-not-commit", causes: nodeLoss,
+		remedy: "Check the links and the node.data disks of the voters of group {}. If they work, restart its leader.",
 	},
 	ReplicaDiffers: {remedy: "Run `hawser check` to compare the replicas again.", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged"},
 
@@ -223,7 +238,7 @@ var kinds = map[Kind]definition{
 		outage: "no node serves address {}", runbook: "recovery.md#a-floating-address-is-not-served",
 		remedy: "Start or undrain a node with the nfs role.",
 	},
-	AddressCutOff:   {outage: "address {} is cut off by broken links", causes: []Kind{LinkBroken, NodeUnreachable}},
+	AddressCutOff:   {outage: "address {} is cut off by broken links", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable}},
 	AddressConflict: {},
 	SlowTakeover:    {causes: []Kind{NoLeader}},
 	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},

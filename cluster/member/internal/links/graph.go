@@ -111,10 +111,15 @@ func (g *Graph) neighbours(id cluster.NodeID, among []cluster.NodeID) []cluster.
 
 // canLead reports whether a voter is healthy and linked with a quorum that can elect it.
 func (g *Graph) canLead(id cluster.NodeID, group cluster.GroupID, voters []cluster.NodeID) bool {
-	electors := slices.DeleteFunc(g.neighbours(id, voters), func(v cluster.NodeID) bool {
+	return g.canLeadWith(id, group, voters, len(voters))
+}
+
+// canLeadWith is canLead if only some of a group's voters help.
+func (g *Graph) canLeadWith(id cluster.NodeID, group cluster.GroupID, helping []cluster.NodeID, voters int) bool {
+	electors := slices.DeleteFunc(g.neighbours(id, helping), func(v cluster.NodeID) bool {
 		return slices.Contains(g.reports[v].Abstains, group)
 	})
-	return !g.silent[id] && !g.reports[id].Sick && slices.Contains(electors, id) && len(electors) > len(voters)/2
+	return !g.silent[id] && !g.reports[id].Sick && slices.Contains(electors, id) && len(electors) > voters/2
 }
 
 // Intact reports whether all nodes are linked.
@@ -133,6 +138,9 @@ func (g *Graph) Silent(id cluster.NodeID) bool { return g.silent[id] }
 
 // Sick reports whether a node says that it is sick, directly or through others.
 func (g *Graph) Sick(id cluster.NodeID) bool { return g.reports[id].Sick }
+
+// Resumed reports whether a node says that it has just started, or was paused.
+func (g *Graph) Resumed(id cluster.NodeID) bool { return g.reports[id].Resumed }
 
 // Healthy reports whether a node says that it is not sick and votes in a group, directly or
 // through others.
@@ -156,6 +164,32 @@ func (g *Graph) Successors(leader cluster.NodeID, group cluster.GroupID, voters 
 	}
 	slices.SortStableFunc(better, func(a, b cluster.NodeID) int { return cmp.Compare(g.rank[b], g.rank[a]) })
 	return better
+}
+
+// Obstructs reports whether a voter must keep out of a group's leadership, because it can neither
+// lead nor pass the leadership on, while the other voters can do without it. Raft alone would keep
+// or elect it if its small messages arrive.
+func (g *Graph) Obstructs(id cluster.NodeID, group cluster.GroupID, voters []cluster.NodeID) bool {
+	if !slices.Contains(voters, id) || g.canLead(id, group, voters) || len(g.Successors(id, group, voters)) > 0 {
+		return false
+	}
+	rest := slices.DeleteFunc(slices.Clone(voters), func(v cluster.NodeID) bool { return v == id })
+	return slices.ContainsFunc(rest, func(v cluster.NodeID) bool { return g.canLeadWith(v, group, rest, len(voters)) })
+}
+
+// Reports returns the current reports, ordered by node.
+func (g *Graph) Reports() (reports []Report) {
+	for _, id := range g.nodes {
+		if r, ok := g.reports[id]; ok {
+			reports = append(reports, r)
+		}
+	}
+	return reports
+}
+
+// Narrow reports whether a link is broken only for large packets, as either of its ends says.
+func (g *Graph) Narrow(l Link) bool {
+	return slices.Contains(g.reports[l.From].Narrow, l.To) || slices.Contains(g.reports[l.To].Narrow, l.From)
 }
 
 // Broken returns the links that are reported to be broken, ordered by target.

@@ -259,13 +259,21 @@ func TestTableOrdersReports(t *testing.T) {
 }
 
 func TestGoldenMessage(t *testing.T) {
-	golden, err := os.ReadFile("../../../../testdata/golden/v6/links.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := Message{
+	checkGolden(t, "v6", Message{
 		Own:     Report{Node: "n1", Version: 7, Unreachable: ids{"n2"}, Sick: true, Abstains: []cluster.GroupID{0, 2}},
 		Relayed: []Report{{Node: "n2", Version: 9, Unreachable: ids{"n1", "n3"}}},
+	})
+	checkGolden(t, "v7", Message{Own: Report{
+		Node: "n1", Version: 7, Unreachable: ids{"n2"}, Narrow: ids{"n2"}, Lossy: ids{"n3"}, Flapping: ids{"n4"},
+		Stalled: []cluster.GroupID{0, 2}, Resumed: true,
+	}})
+}
+
+func checkGolden(t *testing.T, set string, want Message) {
+	t.Helper()
+	golden, err := os.ReadFile("../../../../testdata/golden/" + set + "/links.json")
+	if err != nil {
+		t.Fatal(err)
 	}
 	var got Message
 	if err := json.Unmarshal(golden, &got); err != nil || !reflect.DeepEqual(got, want) {

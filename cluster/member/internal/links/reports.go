@@ -1,8 +1,8 @@
 // Package links decides which nodes should lead and serve when some cannot reach others.
 //
-// Each node probes the others and publishes a Report of those that it cannot reach. A Table
-// collects the reports, directly or through other nodes. A Graph ranks the nodes by them, and a
-// Settler says when the graph has been stable for long enough to act on it.
+// Each node probes the others, judges each link with a Reach, a Width and a Loss, and publishes a
+// Report of the results. A Table collects the reports, directly or through other nodes. A Graph
+// ranks the nodes by them, and a Settler says when the graph has been stable for long enough to act on it.
 //
 // The ranking depends only on the reports and the membership, never on where leaders and
 // addresses are. Every node therefore arrives at the same ranking, and because leaderships and
@@ -24,12 +24,24 @@ type Report struct {
 	Node cluster.NodeID `json:"node"`
 	// Version orders the reports of one node. It is never compared with another node's clock.
 	Version int64 `json:"version"`
-	// Unreachable lists, in order, the nodes that do not answer this node's calls.
+	// Unreachable lists, in order, the nodes that do not answer this node's calls, or only small ones.
 	Unreachable []cluster.NodeID `json:"unreachable,omitempty"`
 	// Sick says that the node must not be given a leadership.
 	Sick bool `json:"sick,omitempty"`
 	// Abstains lists the groups in whose elections the node takes no part.
 	Abstains []cluster.GroupID `json:"abstains,omitempty"`
+
+	// The other fields are set from feature level 7 on. They do not affect the ranking.
+
+	// Narrow lists those of Unreachable with which only small messages can be exchanged.
+	Narrow []cluster.NodeID `json:"narrow,omitempty"`
+	// Lossy and Flapping list the nodes whose links lose packets steadily, or keep breaking.
+	Lossy    []cluster.NodeID `json:"lossy,omitempty"`
+	Flapping []cluster.NodeID `json:"flapping,omitempty"`
+	// Stalled lists the groups that the node leads without completing commits.
+	Stalled []cluster.GroupID `json:"stalled,omitempty"`
+	// Resumed says that the process has just started or was paused, so its silence was no fault of a link.
+	Resumed bool `json:"resumed,omitempty"`
 }
 
 // A Message is both a probe and its reply, so one working direction informs both ends.

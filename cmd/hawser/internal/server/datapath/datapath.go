@@ -54,7 +54,7 @@ func New(cfg Config) *Path {
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter) }
 	p.Placement = placement.New(placement.Config{
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
-		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.Space.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
+		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 	})
 	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {
@@ -89,6 +89,12 @@ func (p *Path) CodedSets(g cluster.GroupID, code cluster.Code) []placement.SetIn
 
 // Addr implements placement.Map.
 func (p *Path) Addr(id cluster.StoreID) (addr string, up bool) { return p.addrs.get(id) }
+
+// isDown implements placement.Config.Down. A store behind a broken link may still answer pings, and
+// even complete a put now and then, so the puts alone would keep returning to it.
+func (p *Path) isDown(id cluster.StoreID) bool {
+	return p.Space.isDown(id) || p.member.LinkBroken(p.NodeOf(id))
+}
 
 // All implements collect.Stores.
 func (p *Path) All() []cluster.StoreID {

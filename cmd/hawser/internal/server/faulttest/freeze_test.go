@@ -1,12 +1,20 @@
 package faulttest
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
+	"net/netip"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // TestFrozen freezes one node, and thaws it at once, at about the time when it is replaced,
@@ -33,6 +41,58 @@ func TestFrozen(t *testing.T) {
 		m.thaw()
 		c.observe(2 * time.Second)
 	})
+}
+
+// TestFrozenDuringSnapshot freezes the volume's leader when it has sent a part of a Raft snapshot.
+// The receiver's vote is needed, so it must give up the transfer.
+func TestFrozenDuringSnapshot(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.options.secure, c.options.logLimit = false, false // it reads the messages, and needs short logs
+		c.form(3)
+		leader := c.leader(mainVolume)
+		late := c.pick(c.except(leader))
+		late.kill()
+		c.enlargeMetadata(leader)
+		c.run(25 * time.Second) // the others compact their logs
+		sending := make(chan struct{})
+		signal := sync.OnceFunc(func() { close(sending) })
+		var transfer netip.AddrPort // the sender's end
+		c.lan.LoseMessages(func(m memnet.Message) bool {
+			if bytes.Contains(m.Data, []byte("SnapshotVersion")) {
+				transfer = m.Dialer
+			} else if m.Dialer == transfer && len(m.Data) >= 128<<10 {
+				signal()
+			}
+			return false
+		})
+		late.start()
+		select {
+		case <-sending:
+		case <-time.After(patience):
+			c.fail("%s sends no large snapshot", leader)
+		}
+		leader.freeze()
+		c.lan.LoseMessages(nil)
+		c.observe(2 * time.Second)
+	})
+}
+
+// enlargeMetadata stores small files through a node, until a snapshot exceeds a connection's buffer.
+func (c *testCluster) enlargeMetadata(through *machine) {
+	addr := netip.AddrPortFrom(through.addr, nfsPort).String()
+	nfs, err := client.Dial(c.ctx(), addr, client.Options{Slots: 2, Dial: c.clients.Dial})
+	c.must(err)
+	defer nfs.Abort()
+	data := make([]byte, 16<<10) // the most that is stored with the metadata
+	for i := range 128 {
+		for j := range data {
+			data[j] = byte(c.rng.Uint32()) // so that it cannot be compressed
+		}
+		file, err := nfs.CreateFile(c.ctx(), c.load.dir, fmt.Sprint("filler", i), 0o666)
+		c.must(err)
+		_, err = file.Write(c.ctx(), 0, data, proto.FileSync)
+		c.must(err)
+	}
 }
 
 // freeze stops the node's process, as SIGSTOP does. Its kernel still accepts connections and

@@ -1,0 +1,94 @@
+package member
+
+import (
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+func (n *testNode) ip() netip.Addr { return netip.MustParseAddrPort(n.addr).Addr() }
+
+// allHave reports whether every node has a problem of a kind.
+func allHave(nodes []*testNode, kind problem.Kind) bool {
+	return !slices.ContainsFunc(nodes, func(n *testNode) bool { return !n.Status().Details.Has(kind) })
+}
+
+func allWell(nodes []*testNode) bool {
+	return !slices.ContainsFunc(nodes, func(n *testNode) bool { return len(n.Status().Problems) > 0 })
+}
+
+// TestIdleLinkLosesLargePackets drops large packets between two followers of an idle cluster. The
+// periodic probes must find that, and the report must end with the fault.
+func TestIdleLinkLosesLargePackets(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		nodes, lan := lanCluster(t)
+		lan.SetLink(nodes[1].ip(), nodes[2].ip(), memnet.LoseLarge)
+		time.Sleep(2*idleWidthEvery + 5*time.Second)
+		if !allHave(nodes, problem.LinkNarrow) {
+			t.Errorf("n1 reports %q", nodes[0].Status().Problems)
+		}
+		lan.SetLink(nodes[1].ip(), nodes[2].ip(), memnet.Working)
+		time.Sleep(5 * time.Second)
+		if !allWell(nodes) {
+			t.Errorf("after the repair, n1 reports %q", nodes[0].Status().Problems)
+		}
+	})
+}
+
+// TestFlappingLinkIsReported breaks a link three times. Every node must warn while the link works,
+// and stop a minute later.
+func TestFlappingLinkIsReported(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		nodes, lan := lanCluster(t)
+		for range 3 {
+			time.Sleep(6 * time.Second)
+			lan.SetLink(nodes[1].ip(), nodes[2].ip(), memnet.Drop)
+			time.Sleep(3 * time.Second)
+			lan.SetLink(nodes[1].ip(), nodes[2].ip(), memnet.Working)
+		}
+		time.Sleep(10 * time.Second)
+		if !allHave(nodes, problem.LinkFlapping) || nodes[0].Status().Details.Has(problem.LinkBroken) {
+			t.Errorf("n1 reports %q", nodes[0].Status().Problems)
+		}
+		time.Sleep(time.Minute)
+		if !allWell(nodes) {
+			t.Errorf("a minute later, n1 reports %q", nodes[0].Status().Problems)
+		}
+	})
+}
+
+// TestStalledGroupIsReported hangs the logs of both followers of an idle cluster. A probe must make
+// every node report a group that has a leader and completes no commit.
+func TestStalledGroupIsReported(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		var hangs atomic.Bool
+		defer hangs.Store(false)
+		nodes, _ := lanCluster(t, func(c *Config) {
+			c.DiskTimeout, c.ProbeDisk = time.Hour, func(int) error { return nil }
+			c.WriteFault = func() error {
+				for hangs.Load() && c.Self != "n1" {
+					time.Sleep(time.Second)
+				}
+				return nil
+			}
+		})
+		time.Sleep(4 * time.Minute)
+		hangs.Store(true)
+		for end := time.Now().Add(3 * time.Minute); !allHave(nodes, problem.GroupStalled); time.Sleep(time.Second) {
+			if time.Now().After(end) {
+				t.Fatalf("n1 reports %q", nodes[0].Status().Problems)
+			}
+		}
+		hangs.Store(false)
+		eventually(t, "all is well again", func() bool { return allWell(nodes) })
+	})
+}

@@ -133,6 +133,18 @@ func (s *logStore) repair(cfg *Config, applied uint64) (*disklog.Loss, error) {
 	return disklog.ReadLoss(logDir(cfg.Dir))
 }
 
+// catchUpAfterLosses runs catchUp at the start, and whenever a leader reports a loss.
+func (g *Group) catchUpAfterLosses() {
+	for {
+		g.catchUp()
+		select {
+		case <-g.trans.lost:
+		case <-g.ctx.Done():
+			return
+		}
+	}
+}
+
 // catchUp waits until the member has regained the entries that it lost, and then lets it vote
 // again.
 func (g *Group) catchUp() {

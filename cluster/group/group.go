@@ -189,7 +189,7 @@ func (g *Group) start() error {
 	g.wg.Go(g.serveTerms)
 	g.wg.Go(g.probeLog)
 	g.wg.Go(func() { g.compactor.run(g.ctx) })
-	g.wg.Go(g.catchUp)
+	g.wg.Go(g.catchUpAfterLosses)
 	g.wg.Go(g.reads.renewLoop)
 	if cfg.Heartbeats != nil {
 		g.wg.Go(func() { cfg.Heartbeats.receiveFor(g) })

@@ -1,0 +1,90 @@
+package group
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// A log that returns to an earlier state, as with a snapshot of its machine, is intact in itself.
+// But no log ever loses a committed entry, and each member sees some of what the others have: a
+// leader from its followers' replies, and a follower from its leader's commit index, which never
+// exceeds that leader's disk. A leader that meets a shorter log tells its member, which then
+// abstains like any other that has lost entries (catchup.go).
+//
+// The notice travels in the field Leader of an append. The library has replaced that field by the
+// header's Addr, and reads it only if that is empty. It is sent from feature level 7.
+
+const wentBackMagic = "\x00went back\x00"
+
+// logLengths holds, for each other member, the index up to which it is known to have had the
+// committed entries on its disk. The zero value knows nothing.
+type logLengths struct {
+	mu    sync.Mutex
+	known map[raft.ServerID]uint64
+}
+
+func (l *logLengths) get(id raft.ServerID) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.known[id]
+}
+
+func (l *logLengths) raise(id raft.ServerID, committed uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.known == nil {
+		l.known = map[raft.ServerID]uint64{}
+	}
+	l.known[id] = max(l.known[id], committed)
+}
+
+// sendAppend sends an append outside a pipeline. If the member rejects it with a log that went back,
+// sendAppend repeats it with a notice. A pipeline ends at its first rejection, so the notice precedes
+// every repair of a log, also one by a snapshot.
+func (t *transport) sendAppend(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	had := t.lengths.get(id) // first, because the reply may be older than a later value
+	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
+	if err != nil || resp.Success || resp.Term > req.Term || resp.LastLog >= had || t.level() < cluster.Level7 {
+		return err
+	}
+	marked := *req
+	marked.Leader = encodeWentBack(had)
+	return t.NetworkTransport.AppendEntries(id, addr, &marked, resp)
+}
+
+func encodeWentBack(index uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(wentBackMagic), index)
+}
+
+func decodeWentBack(b []byte) (index uint64, ok bool) {
+	b, ok = bytes.CutPrefix(b, []byte(wentBackMagic))
+	if !ok || len(b) != 8 {
+		return 0, false
+	}
+	return binary.BigEndian.Uint64(b), true
+}
+
+// receiveLengths learns from an append what its sender has, and whether this member's log went back.
+func (t *transport) receiveLengths(req *raft.AppendEntriesRequest) error {
+	t.lengths.raise(raft.ServerID(req.ID), req.LeaderCommitIndex)
+	index, ok := decodeWentBack(req.Leader)
+	if !ok || t.votes.loss.Load() != nil {
+		return nil
+	}
+	loss := disklog.Loss{Reason: "its log went back to an earlier state, as after a return to a snapshot", Index: index, Term: req.Term}
+	if err := disklog.RecordLoss(t.logDir, loss); err != nil {
+		return fmt.Errorf("failed to record that the Raft log went back: %w", err)
+	}
+	t.logger.Error("the Raft log went back to an earlier state; restoring it from the leader", event.Node.Attr(), "had", index)
+	t.votes.loss.Store(&loss)
+	t.lost.Notify()
+	return nil
+}

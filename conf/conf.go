@@ -177,7 +177,7 @@ type Health struct {
 	DownAfter  time.Duration `conf:"down_after" desc:"time without heartbeats before a node is marked down" min:"500ms" max:"10m"`
 	FenceAfter time.Duration `conf:"fence_after" desc:"downtime before a node's front-end is fenced and locks taken through its own addresses are released; at least health.down_after" min:"5s" max:"24h"`
 
-	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships" min:"1s" max:"10m"`
+	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down" min:"1s" max:"10m"`
 }
 
 // Log configures what the node logs to standard error.

@@ -186,7 +186,7 @@ health:
   down_after: 3s
   # downtime before a node's front-end is fenced and locks taken through its own addresses are released; at least health.down_after (5s to 24h)
   fence_after: 1m
-  # time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships (1s to 10m)
+  # time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down (1s to 10m)
   disk_timeout: 5s
 # volume retention
 volumes:

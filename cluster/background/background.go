@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 const (
@@ -46,7 +48,7 @@ func (w *Watch) Create(name string, category vfs.DiskWriteCategory) (vfs.File, e
 	if w.again.CompareAndSwap(true, false) {
 		time.Sleep(Pause)
 	}
-	return w.FS.Create(name, category)
+	return descriptors.Await(func() (vfs.File, error) { return w.FS.Create(name, category) })
 }
 
 // Unwrap implements vfs.FS.
@@ -95,9 +97,9 @@ func (w *Watch) Flush(db *pebble.DB) error {
 	}
 }
 
-// Passes reports whether a store can continue after a background error. A full disk may get free
-// space again, and most of a corrupt store is still readable. Any other error means that the
-// disk has failed.
+// Passes reports whether a store can continue after a background error. Space and file
+// descriptors may become free again, and most of a corrupt store is still readable. Any other
+// error means that the disk has failed.
 func Passes(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || pebble.IsCorruptionError(err)
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || descriptors.Exhausted(err) || pebble.IsCorruptionError(err)
 }

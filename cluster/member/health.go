@@ -160,7 +160,7 @@ func (hc *health) beat() heartbeat {
 	incarnation := hc.local.get().Incarnation
 	b := heartbeat{
 		Node: hc.cfg.Self, Process: hc.process, Incarnation: incarnation, PeerAddr: hc.cfg.PeerAddr, NFSAddr: hc.cfg.NFSAddr,
-		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Pool: hc.cfg.Pool, Stores: hc.cfg.Stores(), Applied: map[cluster.GroupID]uint64{},
+		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Pool: hc.cfg.Pool, Stores: hc.storeReports(), Applied: map[cluster.GroupID]uint64{},
 		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy != nil && hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
 	}
 	if hc.cfg.HookFaults != nil && hc.local.Level() >= cluster.Level5 {

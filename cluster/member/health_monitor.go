@@ -13,11 +13,15 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const defaultDiskTimeout = 5 * time.Second
+
+var errNoDescriptors = errors.New("the Raft groups cannot open their files: raise the limit of the process, or of the system")
 
 // A monitor watches the disk under Config.Dir and makes a sick node step aside.
 //
@@ -37,7 +41,8 @@ type monitor struct {
 	changed  func()       // called when the node steps aside or resumes
 
 	probe    diskwatch.Probe
-	detector diskwatch.Detector
+	detector stall.Detector
+	starved  bool // the current stall is a wait for a file descriptor; for run only
 	peers    peerHealth
 	space    *spaceWatch
 
@@ -59,9 +64,9 @@ func (m *monitor) run() {
 		write = m.testWrite
 	}
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
-	m.startJob("metadata reserve", diskwatch.Interval, m.measureSpace)
+	m.startJob("metadata reserve", stall.Interval, m.measureSpace)
 	m.wg.Go(m.compactWhileShort)
-	for wasSick := false; wait.Sleep(m.ctx, diskwatch.Interval); {
+	for wasSick := false; wait.Sleep(m.ctx, stall.Interval); {
 		groups := m.groups.all()
 		m.checkDisk(groups)
 		cause := m.faults.Cause()
@@ -93,18 +98,25 @@ func (m *monitor) testWrite(size int) error {
 }
 
 func (m *monitor) checkDisk(groups []*groupMember) {
-	samples := append(make([]diskwatch.Sample, 0, 1+2*len(groups)), m.probe.Sample())
+	samples := append(make([]stall.Sample, 0, 1+2*len(groups)), m.probe.Sample())
 	samples[0].Name = "test write"
 	for _, g := range groups {
 		id := strconv.FormatUint(uint64(g.group.ID()), 10)
-		log := diskwatch.Sample{Name: "Raft log of group " + id, Err: g.group.LogHealth().Err}
+		log := stall.Sample{Name: "Raft log of group " + id, Err: g.group.LogHealth().Err}
 		log.Progress, log.Pending = g.group.AppendProgress()
-		state := diskwatch.Sample{Name: "state machine of group " + id, Err: g.machine.WriteError()}
+		state := stall.Sample{Name: "state machine of group " + id, Err: g.machine.WriteError()}
 		state.Progress, state.Pending = g.group.ApplyProgress()
 		samples = append(samples, log, state)
 	}
 	err := m.detector.Observe(samples)
-	m.stalled.Store(errors.Is(err, diskwatch.ErrStalled))
+	// A stall keeps its explanation for as long as the detector holds it.
+	m.starved = errors.Is(err, stall.ErrStalled) && (m.starved || descriptors.Awaited())
+	var shortage error
+	if m.starved || descriptors.Exhausted(err) {
+		shortage, err = errNoDescriptors, nil
+	}
+	m.faults.Set("file descriptors", shortage)
+	m.stalled.Store(errors.Is(err, stall.ErrStalled))
 	m.faults.Set("node.data", err)
 }
 

@@ -1,11 +1,69 @@
 package member
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/problem"
 )
+
+// A StoreCondition is what a store's node knows to be wrong with it, short of a failure.
+type StoreCondition struct {
+	// Unresponsive is why its disk completes no writes or no reads. It is down meanwhile.
+	Unresponsive string `json:"unresponsive,omitempty"`
+	// Unverified says that it has been away, and is still being searched for missing copies.
+	Unverified bool `json:"unverified,omitempty"`
+	// Incomplete says that it lacks copies, which are being restored.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// Problems describes the store's condition.
+func (s StoreStatus) Problems() (list problem.List) {
+	id := fmt.Sprint(s.ID)
+	switch {
+	case s.Unresponsive != "":
+		list.Add(problem.StoreUnresponsive, id, "store %d on node %s is not in use while its disk %s is unresponsive: %s", s.ID, s.Node, s.Path, s.Unresponsive)
+	case s.Incomplete:
+		list.Add(problem.StoreIncomplete, id, "store %d on node %s lacks copies, as after a return to a snapshot: data is under-replicated until they are restored", s.ID, s.Node)
+	}
+	return list
+}
+
+// storeReports returns the reports for a heartbeat. A member omits the stores of other clusters.
+func (hc *health) storeReports() (reports []StoreReport) {
+	own := hc.local.get().Cluster
+	for _, s := range hc.cfg.Stores() {
+		if own != "" {
+			if s.Cluster != "" && s.Cluster != own {
+				continue
+			}
+			s.Cluster = ""
+		}
+		if hc.local.Level() < cluster.Level7 {
+			if s.Unresponsive != "" {
+				continue // every release takes a missing store to be down
+			}
+			s.StoreCondition = StoreCondition{}
+		}
+		reports = append(reports, s)
+	}
+	return reports
+}
+
+// checkStoresFit refuses a joining node whose disks belong to another cluster. That cluster's node
+// has probably started without its node.data.
+func checkStoresFit(r registry.View, b heartbeat) error {
+	c, _ := r.Cluster()
+	for _, s := range b.Stores {
+		if s.Cluster != "" && s.Cluster != c.ID() {
+			return cluster.EEXIST.Errorf("disk %s of node %s holds a store of cluster %s, and this is cluster %s: "+
+				"if the node's node.data is not mounted, mount it; otherwise list other directories in its node.disks", s.Path, b.Node, s.Cluster, c.ID())
+		}
+	}
+	return nil
+}
 
 // A StoreView is the state of a store, as placement and repair need it.
 type StoreView struct {
@@ -27,6 +85,7 @@ type StoreView struct {
 	// Bypassed says that Up is false only because the store is full and its sick node has
 	// stepped aside. It still serves reads and deletes.
 	Bypassed bool
+	StoreCondition
 }
 
 // StoreViews implements [Node.StoreViews].
@@ -54,7 +113,8 @@ func storeViews(nodes []registry.Node, stores []registry.Store, t table, now clu
 		v := StoreView{
 			ID: s.ID, Node: s.Node, Rack: node.Rack, Pool: node.Pool, Draining: s.Draining, Full: soft.Full, Disk: s.Disk,
 			Capacity: max(soft.Capacity, s.Capacity), Used: max(soft.Used, s.Used), Free: soft.Free,
-			Removed: !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
+			StoreCondition: soft.StoreCondition,
+			Removed:        !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
 		}
 		if soft.Capacity == 0 { // no heartbeat has reported it yet
 			v.Free = s.Capacity - min(s.Capacity, s.Used)

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"bytes"
+	"os"
 	"testing"
 	"time"
 
@@ -44,4 +46,15 @@ func TestStoreViews(t *testing.T) {
 	if v := storeViews(nil, []registry.Store{{ID: 1, Node: "gone"}}, table{}, now, time.Minute); !v[0].Lost {
 		t.Error("a store of a node that nobody knows is not lost")
 	}
+}
+
+func TestGoldenStoreConditions(t *testing.T) {
+	golden, err := os.ReadFile("../../testdata/golden/v7/store-conditions.jsonl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := bytes.Split(golden, []byte("\n"))
+	condition := StoreCondition{Unresponsive: "writing hangs", Unverified: true, Incomplete: true}
+	checkGoldenCall(t, lines[0], request{Join: &heartbeat{Node: "n1", Stores: []StoreReport{{UUID: "a", Cluster: "b", StoreCondition: condition}}}})
+	checkGoldenCall(t, lines[1], reply{Table: &table{Stores: map[cluster.StoreID]storeUp{1: {StoreCondition: condition}}}})
 }

@@ -34,12 +34,13 @@ func (t *table) digest() (sum uint64) {
 	type store struct {
 		id                 cluster.StoreID
 		up, full, bypassed bool
+		condition          StoreCondition
 	}
 	for id, up := range t.Up {
 		sum += maphash.Comparable(processSeed, node{id, up, t.FrontEnds[id], t.RDMA[id]})
 	}
 	for id, s := range t.Stores {
-		sum += maphash.Comparable(processSeed, store{id, s.Up, s.Full, s.Bypassed})
+		sum += maphash.Comparable(processSeed, store{id, s.Up, s.Full, s.Bypassed, s.StoreCondition})
 	}
 	return sum
 }

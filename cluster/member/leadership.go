@@ -133,14 +133,15 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	for _, s := range r.Stores() {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]
 		w := ld.watcher.nodes[s.Node]
-		up := t.Up[s.Node] && !report.Failed && (reported || w == nil || !w.seen)
+		up := t.Up[s.Node] && !report.Failed && report.Unresponsive == "" && (reported || w == nil || !w.seen)
 		// Missed heartbeats do not end a bypass, because writers would try the store and fail.
 		node, _ := r.Node(s.Node)
-		bypassed := report.Full && !report.Failed && w != nil && w.beat.Aside && (t.Up[s.Node] || node.State == registry.NodeUp)
+		bypassed := report.Full && !report.Failed && report.Unresponsive == "" && w != nil && w.beat.Aside && (t.Up[s.Node] || node.State == registry.NodeUp)
 		t.storesOf[s.Node] = append(t.storesOf[s.Node], s.ID)
 		t.Stores[s.ID] = storeUp{
 			Up: up && !bypassed, Bypassed: bypassed,
 			Capacity: report.Capacity, Used: report.Used, Free: report.Free, Full: report.Full, Path: report.Path,
+			StoreCondition: report.StoreCondition,
 		}
 	}
 	if r.Level() >= cluster.Level4 {

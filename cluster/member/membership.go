@@ -79,7 +79,7 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 	if zero, err := ms.groups.group0(); err == nil {
 		if _, lost := zero.group.CatchingUp(); lost {
 			return errors.New("this node has already created a cluster and has lost its records: start the other nodes, which will restore them; " +
-				"to abandon that cluster, stop the node and empty its data directory and disks")
+				"to create another cluster, give the node other directories in node.data and node.disks")
 		}
 	}
 	r, err := ms.groups.RegistryAt(ctx)
@@ -209,7 +209,7 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 	}
 	founder := ms.local.get().Founder
 	if founder {
-		return errors.New("this node has started to create its own cluster: finish with `hawser cluster init`, or stop the node and empty its data directory and disks first")
+		return errors.New("this node has started to create its own cluster: finish with `hawser cluster init`, or give the node other directories in node.data and node.disks first")
 	}
 	if err := ms.opener.openZero(); err != nil {
 		return err
@@ -315,16 +315,19 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 	switch {
 	case !ok || known.Incarnation == record.Incarnation && known.State != registry.NodeRemoved:
 	case known.Incarnation == record.Incarnation:
-		return cluster.EPERM.Errorf("node %q was removed from the cluster: stop it, empty its data directory, and join again", b.Node)
+		return cluster.EPERM.Errorf("node %q was removed from the cluster: stop it, move its node.data aside but keep its stores in place, and join again", b.Node)
 	case known.State == registry.NodeRemoved:
 		if err := ms.checkRemoved(ctx, b.Node); err != nil {
 			return err
 		}
 		record.Rejoin = true
 	default:
-		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
+		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if node.data is not mounted, mount it; if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
 	}
 	if err := ms.checkRelease(r, b); err != nil {
+		return err
+	}
+	if err := checkStoresFit(r, b); err != nil {
 		return err
 	}
 	if err := ms.checkReachable(ctx, b); err != nil {

@@ -69,6 +69,9 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		}
 		reported := map[string]bool{}
 		for _, s := range b.Stores {
+			if s.Unresponsive != "" {
+				continue // it counts as down, so that repair starts after repair.after
+			}
 			reported[s.UUID] = true
 			if !knowDisks {
 				s.Disk = cluster.AnyDisk
@@ -99,7 +102,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		}
 		for uuid, s := range stores {
 			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
-				ms.log.Warn("store is missing from its node", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
+				ms.log.Warn("store is missing from its node, or unresponsive", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(s.ID, registry.StoreDown))
 			}
 		}

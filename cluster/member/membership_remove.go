@@ -102,6 +102,9 @@ func (ms *membership) vacate(ctx context.Context, b heartbeat) error {
 		if err := ms.checkRelease(r, b); err != nil {
 			return err
 		}
+		if err := checkStoresFit(r, b); err != nil {
+			return err
+		}
 		if err := ms.checkReachable(ctx, b); err != nil {
 			return err
 		}

@@ -14,12 +14,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
-	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/runner"
+	"github.com/hawserfs/hawser/internal/stall"
 )
 
 // Config configures a node.
@@ -103,7 +103,7 @@ const (
 )
 
 // ErrNotMember means that the node belongs to no cluster yet.
-var ErrNotMember = errors.New("this node is not a member of a cluster: run `hawser cluster init` on the first node, or `hawser cluster join ADDRESS`")
+var ErrNotMember = errors.New("this node is not a member of a cluster: `hawser status` says how to create or join one")
 
 // A Node is this node's membership in the cluster. It connects the components below and
 // delegates to them. Each component depends only on those listed before it.
@@ -241,7 +241,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, notifying: make(chanMutex, 1)}
 	n.monitor = &monitor{
 		env: e, faults: n.faults, groups: n.groups, lease: n.lease, space: space,
-		detector: diskwatch.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
+		detector: stall.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
 	n.links = newLinkMonitor(e, n.local, n.groups, n.locator, n.monitor)

@@ -87,9 +87,11 @@ func (d *diagnosis) nodes() {
 func (d *diagnosis) stores() {
 	for _, s := range d.s.Stores {
 		id := fmt.Sprint(s.ID)
+		d.List = append(d.List, s.Problems()...)
 		switch record, _ := d.r.Store(s.ID); {
 		case record.State == registry.StoreFailed:
-			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: replace its disk", s.ID, s.Node)
+			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: replace its disk, and keep the old one until repair has finished", s.ID, s.Node)
+		case s.Unresponsive != "":
 		case !s.Up && d.n.monitor.cause(s.Node) != "":
 			d.Add(problem.StoreIdle, id, "store %d is not in use while node %s is sick", s.ID, s.Node)
 		case !s.Up && d.t.Up[s.Node]:

@@ -130,7 +130,7 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 	zero, err := n.groups.group0()
 	switch {
 	case err != nil:
-		return a, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser cluster init` there", n.cfg.Self)
+		return a, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser status` there", n.cfg.Self)
 	case q.Confirm != nil:
 		c := n.leader.serveConfirm(zero, *q.Confirm)
 		a.Confirm = &c

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -177,13 +178,13 @@ func (m *monitor) checkSpace(groups []*groupMember) (announce bool) {
 			}
 		}
 		blocked = append(blocked, report.Blocked...)
-		w.fullFor += diskwatch.Interval
+		w.fullFor += stall.Interval
 	} else {
 		w.fullFor = 0
 	}
 	w.blocked.Store(&blocked)
 	old := w.report.Swap(report)
-	w.unreported += diskwatch.Interval
+	w.unreported += stall.Interval
 	announce = (old == nil) != (report == nil) || report != nil && (report.Full || old.Full || w.unreported >= shortReportEvery)
 	if announce {
 		w.unreported = 0

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/diskwatch"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/stall"
 )
 
 // TestFullDisks fills the disks of three nodes, one after the other. A volume stops growing
@@ -33,7 +34,7 @@ func TestFullDisks(t *testing.T) {
 		}
 		check := func(when string, short, blocked bool, held int64) {
 			t.Helper()
-			for end := time.Now().Add(2 * reportLifetime); time.Now().Before(end); time.Sleep(diskwatch.Interval) {
+			for end := time.Now().Add(2 * reportLifetime); time.Now().Before(end); time.Sleep(stall.Interval) {
 				if !blocked && held == reserve && slices.ContainsFunc(nodes, func(n *testNode) bool { return short && n.MetadataFull(1) }) {
 					t.Fatalf("%s: the volume was blocked for a moment", when)
 				}

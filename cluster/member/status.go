@@ -82,6 +82,7 @@ type StoreStatus struct {
 	Full     bool            `json:"full,omitempty"` // it accepts no more client writes
 	Disk     string          `json:"disk,omitempty"` // ssd or hdd; empty if unknown
 	Path     string          `json:"path,omitempty"` // directory on its node; empty if unknown
+	StoreCondition
 }
 
 // A GroupStatus is a Raft group as its member on this node sees it.
@@ -165,13 +166,21 @@ func (n *Node) Status() Status {
 		if store.State != registry.StoreFailed && !soft.Up {
 			state = "down"
 		}
+		if !t.Up[store.Node] {
+			soft.StoreCondition = StoreCondition{} // its last report is out of date
+		}
+		if soft.Unresponsive != "" {
+			state += ", unresponsive"
+		} else if soft.Incomplete {
+			state += ", incomplete"
+		}
 		if store.Draining {
 			state += ", draining"
 		}
 		s.Stores = append(s.Stores, StoreStatus{
 			Disk: diskName(store.Disk), ID: store.ID, Node: store.Node, UUID: hex.EncodeToString(store.UUID[:]), State: state,
 			Capacity: max(soft.Capacity, store.Capacity), Used: soft.Used, Free: soft.Free, Full: soft.Full, Path: soft.Path,
-			Up: soft.Up && store.State != registry.StoreFailed,
+			Up: soft.Up && store.State != registry.StoreFailed, StoreCondition: soft.StoreCondition,
 		})
 	}
 	for _, i := range r.Identities() {

@@ -21,6 +21,11 @@ type StoreReport struct {
 	Disk cluster.DiskClass `json:"disk,omitempty"`
 	// Path is its directory, for display only. Earlier releases omit and ignore it.
 	Path string `json:"path,omitempty"`
+	// Cluster is the id of the cluster that has used the store, if any. Only a request to join
+	// carries it.
+	Cluster string `json:"cluster,omitempty"`
+	// StoreCondition is sent from feature level 7.
+	StoreCondition
 }
 
 // A heartbeat is the report that a node sends to the leader of group 0 several times a second.
@@ -119,6 +124,7 @@ type storeUp struct {
 	Full     bool   `json:"full,omitempty"`
 	Path     string `json:"path,omitempty"`
 	Bypassed bool   `json:"bypassed,omitempty"` // see StoreView
+	StoreCondition
 }
 
 // watcher is the leader's view of the nodes' health. It reads no clock; callers pass the time.

@@ -22,13 +22,12 @@ func NewClient(transport Transport, local *Server) *Client {
 	return &Client{transport: transport, local: local}
 }
 
-// Local reports whether the store is on this node.
+// Local reports whether the store is on this node and its disk responds. Placement prefers such
+// a store, and uses it whatever the cluster's view of it is.
 func (c *Client) Local(id cluster.StoreID) bool {
-	if c.local == nil {
-		return false
-	}
-	_, ok := c.local.Local(id)
-	return ok
+	st := c.store(id)
+	w, ok := st.(watched)
+	return st != nil && (!ok || w.Unresponsive() == nil)
 }
 
 func (c *Client) store(id cluster.StoreID) Store {
@@ -139,7 +138,7 @@ func damagedOnTheWay(addr string, id cluster.StoreID, key cluster.BlobKey) error
 // blocks or ends with the blob. After an error, dst may contain any bytes.
 //
 // GetInto never writes to dst after it returns. A cancelled call may therefore block briefly, or
-// for as long as a local store hangs.
+// until a local store that hangs is found to be unresponsive.
 func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error {
 	if st, ok := c.store(id).(directReader); ok {
 		return st.ReadInto(ctx, key, off, dst)

@@ -33,6 +33,11 @@ type directReader interface {
 	ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, dst []byte) error
 }
 
+// A watched Store knows whether its disk hangs.
+type watched interface {
+	Unresponsive() error
+}
+
 // A sectioned Store can expose a blob's location in a file, for sendfile.
 type sectioned interface {
 	Section(key cluster.BlobKey, off, n uint32) (segment.Section, bool)

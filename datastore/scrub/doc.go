@@ -14,6 +14,8 @@
 // it. Its position is saved on the disk. Copies that reads found corrupt or missing ("doubts")
 // are checked ahead of the pass. Failed repairs are recorded, reported and retried.
 //
+// A census finds the missing copies much sooner than a pass, because it reads no data (census.go).
+//
 // # Invariants
 //
 // A corrupt copy is replaced only by a durable one that matches the blob's record

@@ -27,6 +27,10 @@ type RunConfig struct {
 	Used func() uint64
 	// Failed reports whether the store is out of service. Scrubbing pauses while it is.
 	Failed func() bool
+	// Sync waits until the Catalog knows of all volumes. If it is nil, no census is taken.
+	Sync func(context.Context) error
+	// Write, if not nil, makes the calls that write to Dir; see segment.Store.WriteBeside.
+	Write func(func() error) error
 	// Retry is the interval between retries of failed repairs. The default is 10 min.
 	Retry time.Duration
 	// Save is the minimum interval between saves of the position. The default is 30 s.
@@ -43,8 +47,11 @@ type Runner struct {
 	cfg Config
 	RunConfig
 
-	turn sync.Mutex // serializes the Scrubber's steps
-	next time.Time  // when the pass may take its next step; only Run uses it
+	// turn is a lock that serializes the Scrubber's steps. It is a channel because
+	// testing/synctest does not see a wait for a mutex.
+	turn   chan struct{}
+	next   time.Time // when the pass may take its next step; only Run uses it
+	census census
 
 	mu      sync.Mutex
 	state   State
@@ -54,6 +61,8 @@ type Runner struct {
 	queued  map[cluster.BlobKey]bool
 	fault   error // the error of the last step
 	wake    wait.Signal
+
+	requested, answered uint64 // number the calls of Recount
 }
 
 // NewRunner returns a runner that resumes from the saved position.
@@ -61,7 +70,11 @@ func NewRunner(c RunConfig) *Runner {
 	c.Retry = cmp.Or(c.Retry, 10*time.Minute)
 	c.Save = cmp.Or(c.Save, 30*time.Second)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: wait.NewSignal()}
+	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: wait.NewSignal(), turn: make(chan struct{}, 1)}
+	if r.Write == nil {
+		r.Write = func(write func() error) error { return write() }
+	}
+	r.Recount()
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {
 		// The only cost is that a new pass starts early.
@@ -96,8 +109,8 @@ func (r *Runner) Check(ctx context.Context, keys []cluster.BlobKey) (Result, err
 }
 
 func (r *Runner) demand(ctx context.Context, do func() (Result, error)) (Result, error) {
-	r.turn.Lock()
-	defer r.turn.Unlock()
+	r.turn <- struct{}{}
+	defer func() { <-r.turn }()
 	begun := time.Now()
 	res, err := do()
 	r.noted(&res)
@@ -162,11 +175,12 @@ func (r *Runner) Job() runner.Job {
 				r.settle(r.takeDoubts(MaxDoubts)) // a failed store cannot be repaired
 				pause = idlePause
 			case r.doubts(ctx):
+			case r.takeCensus(ctx, now):
 			case now.Sub(retried) >= r.Retry:
 				retried = now
 				r.retry(ctx)
 			default:
-				pause = r.passOn(ctx, now)
+				pause = r.untilCensus(r.passOn(ctx, now))
 			}
 			r.keep(false)
 			return nil
@@ -240,7 +254,11 @@ func (r *Runner) retry(ctx context.Context) {
 // check checks copies one by one. It returns false if that is not possible now.
 func (r *Runner) check(ctx context.Context, keys []cluster.BlobKey) bool {
 	for _, k := range keys {
-		if _, err := r.Check(ctx, []cluster.BlobKey{k}); err != nil {
+		res, err := r.Check(ctx, []cluster.BlobKey{k})
+		if res.Missing > 0 && res.Repaired > 0 && r.Completeness() == Complete {
+			r.Recount() // one lost copy suggests others
+		}
+		if err != nil {
 			r.stuck(err)
 			if ctx.Err() == nil {
 				r.cfg.Logger.Debug("failed to verify a suspect replica", "store", uint32(r.cfg.ID), "blob", k.Blob, "err", err)
@@ -280,9 +298,9 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration
 	if now.Before(r.next) {
 		return r.next.Sub(now)
 	}
-	r.turn.Lock()
+	r.turn <- struct{}{}
 	res, err := r.Scrubber.Step(ctx, after)
-	r.turn.Unlock()
+	<-r.turn
 	took := time.Since(now)
 	r.mu.Lock()
 	r.fault = err
@@ -319,7 +337,8 @@ func (r *Runner) keep(now bool) {
 	s.Problems = append([]Problem(nil), r.state.Problems...)
 	r.dirty, r.savedAt = false, time.Now()
 	r.mu.Unlock()
-	if err := save(r.FS, r.Dir, &s); err != nil {
+	err := r.Write(func() error { return save(r.FS, r.Dir, &s) })
+	if err != nil {
 		r.cfg.Logger.Warn("failed to save the scrub position", "store", uint32(r.cfg.ID), "err", err)
 	}
 }

@@ -36,6 +36,9 @@ type State struct {
 	Problems []Problem `json:"problems,omitempty"`
 	// Lost counts the problems beyond MaxProblems.
 	Lost uint64 `json:"lost,omitempty"`
+	// Incomplete means that a census has found copies missing, and has not restored them all.
+	// Earlier releases ignore it.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // due reports whether a pass is to begin now.

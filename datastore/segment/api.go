@@ -2,6 +2,7 @@ package segment
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -52,6 +53,9 @@ type Options struct {
 	MustExist bool
 	// Manual disables the background goroutine. The caller must then call Prepare and Reclaim.
 	Manual bool
+	// Timeout is how long the disk may take to complete any write, or any read, before it is
+	// unresponsive; see Store.Unresponsive. If it is 0, the disk is neither watched nor probed.
+	Timeout time.Duration
 	// Damaged is called, if not nil, by each Read that finds its copy damaged
 	// (ECORRUPT) or unreadable (EIO). It must be quick.
 	Damaged func(key cluster.BlobKey, err error)

@@ -1,12 +1,14 @@
 package segment
 
 import (
+	"errors"
 	"runtime"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // indexing is the state of the index's background work.
@@ -23,7 +25,7 @@ func (s *Store) indexFailed(err error) {
 	s.indexing.Failed(err)
 	if pebble.IsCorruptionError(err) {
 		s.indexCorrupt(err)
-	} else if !outOfSpace(err) && !outOfDescriptors(err) {
+	} else if !outOfSpace(err) && !descriptors.Exhausted(err) && !errors.Is(err, errUnresponsive) {
 		_ = s.fail("writing the index", err)
 	} else if s.indexing.Tell() {
 		s.log.Error("index", "err", err)

@@ -16,7 +16,7 @@ import (
 func TestSmallPutOvertakesBulk(t *testing.T) {
 	s := open(t, vfs.NewMem(), func(o *Options) { o.SegmentSize = 4 * minBulk })
 	defer mustClose(t, s)
-	_, written := s.staging.acquire(bulkWindow - 1)
+	_, written, _ := s.staging.acquire(t.Context(), bulkWindow-1)
 	large, result := make([]byte, minBulk), make(chan error, 1)
 	go func() { result <- s.Put(bg, key(1), Meta{}, checksum.Sums(nil).Append(large), large) }()
 	for len(result) == 0 && s.staging.window.TryAcquire(0) { // until the put waits

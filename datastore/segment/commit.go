@@ -219,7 +219,7 @@ func (s *Store) apply(batch []*entry) error {
 		switch r.kind {
 		case kindBlob:
 			if e.replaces && mutation.ReplaceAccounts.Holds() {
-				switch info, loc, err := s.idx.lookup(r.info.Key); {
+				switch info, loc, err := s.lookupToApply(r.info.Key); {
 				case err == nil:
 					if err := s.kill(b, info, loc); err != nil {
 						return err
@@ -260,7 +260,7 @@ func (s *Store) applyTombstone(b *pebble.Batch, e *entry) error {
 			continue
 		}
 		seen[key] = struct{}{}
-		info, loc, err := s.idx.lookup(key)
+		info, loc, err := s.lookupToApply(key)
 		if err == cluster.ENOBLOB {
 			continue
 		}

@@ -3,6 +3,7 @@
 //	super          the store's UUID, cluster and segment size
 //	seg-XXXXXXXX   fixed-size segments, numbered from 1
 //	free-XXXXXXXX  empty segments that are ready for reuse
+//	probe          a block that is overwritten to test an idle disk
 //	idx/           a Pebble index of the segments, which can be rebuilt
 //
 // The segments form one log in the order of their numbers, and a segment is written only after
@@ -28,6 +29,9 @@
 // A failed sync takes the store out of service, because the kernel may have dropped the pages
 // and a second sync would falsely succeed. Its blobs can still be read. A Salvage reads the
 // segments without an index, for disaster recovery.
+//
+// A disk that hangs makes the store unresponsive until it works again (watch.go). Callers then get
+// EDISK, also those that were already waiting (activity.go).
 //
 // # Invariants
 //

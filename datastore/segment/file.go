@@ -137,6 +137,9 @@ func (f *file) readFull(p []byte, off int64) error {
 
 // readPair is readFull into a and then b, normally with one system call.
 func (f *file) readPair(a, b []byte, off int64) error {
+	if len(b) == 0 {
+		return f.readFull(a, off)
+	}
 	if f.fd >= 0 {
 		n, err := unix.Preadv(f.fd, [][]byte{a, b}, off)
 		if n == len(a)+len(b) || err != nil && err != unix.EINTR {

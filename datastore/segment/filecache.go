@@ -25,14 +25,19 @@ func newFileCache(fs vfs.FS, path func(no uint32) string) *fileCache {
 	return &fileCache{fs: fs, path: path, files: map[uint32]*file{}}
 }
 
-// get returns a file, opening it if necessary. The caller drops it.
-func (c *fileCache) get(no uint32) (*file, error) {
+// held returns a file if it is open, and the number of removals so far. The caller drops the file.
+func (c *fileCache) held(no uint32) (f *file, removals uint64) {
 	c.mu.RLock()
-	f, removals := c.files[no], c.removals
-	if f != nil {
+	defer c.mu.RUnlock()
+	if f = c.files[no]; f != nil {
 		f.hold()
 	}
-	c.mu.RUnlock()
+	return f, c.removals
+}
+
+// get returns a file, opening it if necessary. The caller drops it.
+func (c *fileCache) get(no uint32) (*file, error) {
+	f, removals := c.held(no)
 	if f != nil {
 		return f, nil
 	}

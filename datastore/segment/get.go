@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // smallRead is the length, in bytes, below which a read of part of a blob bypasses the
@@ -21,8 +22,8 @@ const smallRead = 64 << 10
 // caller releases the result.
 //
 // Errors: ENOBLOB, ECORRUPT (the copy is corrupt), EIO, EINVAL (the range is empty or outside
-// the blob), EDISK (the store is closed or rebuilding its index), EAGAIN (the process is out of
-// file descriptors).
+// the blob), EDISK (the store is closed or rebuilding its index, or its reads hang), EAGAIN (the
+// process is out of file descriptors).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
 	return s.readBlocks(ctx, key, off, n, nil)
 }
@@ -83,11 +84,13 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 }
 
 func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
-	f, err := s.files.get(loc.seg)
+	f, err := s.segmentToRead(loc.seg)
 	switch {
+	case errors.Is(err, errUnresponsive):
+		return Blocks{}, err
 	case oserror.IsNotExist(err):
 		return Blocks{}, fmt.Errorf("segment: blob %v: segment %d is missing: %w", key.Blob, loc.seg, cluster.ECORRUPT)
-	case outOfDescriptors(err):
+	case descriptors.Exhausted(err):
 		return Blocks{}, s.ioError("opening a segment", err)
 	case err != nil:
 		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", key.Blob, err, cluster.EIO)
@@ -106,12 +109,15 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 	}
 	f.adviseRandom(n < smallRead && n < info.Len)
 	if start == 0 {
-		err = f.readPair(buf.B[:head], data, loc.off)
-	} else if err = f.readFull(buf.B[:head], loc.off); err == nil {
-		err = f.readFull(data, loc.off+head+int64(start))
+		err = s.readSegment(f, buf.B[:head], data, loc.off)
+	} else if err = s.readSegment(f, buf.B[:head], nil, loc.off); err == nil {
+		err = s.readSegment(f, data, nil, loc.off+head+int64(start))
 	}
 	if err != nil {
 		buf.Release()
+		if errors.Is(err, errUnresponsive) {
+			return Blocks{}, err
+		}
 		return Blocks{}, fmt.Errorf("segment: blob %v in segment %d at %d: %w: %w", key.Blob, loc.seg, loc.off, err, cluster.EIO)
 	}
 	sums, ok := s.decodeAt(buf.B[:head], info, loc)

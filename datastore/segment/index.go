@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // The index's keys, big-endian. Offsets and lengths are in units of Align.
@@ -92,7 +93,7 @@ func (s *Store) openIndex() (*index, error) {
 		return pebble.Open(dir, o)
 	}
 	db, err := open()
-	if err != nil && !outOfDescriptors(err) {
+	if err != nil && !descriptors.Exhausted(err) {
 		s.log.Warn("index is unreadable and will be rebuilt from the segments", "dir", dir, "err", err)
 		if err = s.removeIndex(); err == nil {
 			db, err = open()
@@ -107,7 +108,7 @@ func (s *Store) openIndex() (*index, error) {
 }
 
 func (x *index) flushEnded(info pebble.FlushInfo) {
-	if outOfSpace(info.Err) || outOfDescriptors(info.Err) {
+	if outOfSpace(info.Err) || descriptors.Exhausted(info.Err) {
 		x.flushErr.Store(&info.Err)
 		return
 	}
@@ -142,6 +143,8 @@ func (x *index) readError(err error) error {
 	case pebble.IsCorruptionError(err) || errors.Is(err, errBadEntry):
 		x.corrupt(err)
 		return errRebuilding
+	case errors.Is(err, errUnresponsive):
+		return err
 	}
 	return fmt.Errorf("segment: index: %w: %w", err, cluster.EIO)
 }

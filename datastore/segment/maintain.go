@@ -312,14 +312,14 @@ func (s *Store) forget(w *reclaim) error {
 	}
 	// These holes need not be durable, because replaying an obsolete tombstone is harmless.
 	err := s.punchTombstones(w)
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, r := range w.segs {
 		if r.seg == nil {
 			continue
 		}
+		s.mu.Lock()
 		r.seg.dead -= r.dead
 		r.seg.tombs -= r.tombs
+		s.mu.Unlock()
 		if r.whole {
 			s.retire(r.seg)
 		}
@@ -345,12 +345,17 @@ func (s *Store) punchTombstones(w *reclaim) error {
 	return nil
 }
 
-// retire takes a free segment out of the log. The caller holds mu.
+// retire takes a free segment out of the log. It does not hold mu while it waits for the disk.
 func (s *Store) retire(g *seg) {
+	s.makeMu.Lock() // a put that needs a segment must not miss this one
+	defer s.makeMu.Unlock()
+	s.mu.Lock()
 	delete(s.segs, g.no)
+	surplus := len(s.free) >= maxFree || s.over(s.segSize)
+	s.mu.Unlock()
 	defer s.files.remove(g.no)
 	from := s.segmentPath(g.no)
-	if len(s.free) >= maxFree || s.over(s.segSize) {
+	if surplus {
 		if err := s.fs.Remove(from); err != nil {
 			s.log.Warn("failed to remove a free segment", "err", err)
 		}
@@ -361,5 +366,7 @@ func (s *Store) retire(g *seg) {
 		s.log.Warn("failed to rename a free segment", "err", err)
 		name = fileName(segPrefix, g.no)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.free = append(s.free, name)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -18,7 +19,7 @@ var entries = sync.Pool{New: func() any { return &entry{wake: make(chan bool, 1)
 // a position in the log.
 //
 // Errors: ECONFLICT (the key has different content), ECORRUPT (data does not match sums),
-// ENOSPC, EDISK (the store is out of service), EINVAL, EFBIG.
+// ENOSPC, EDISK (the store is out of service or unresponsive), EINVAL, EFBIG.
 func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums checksum.Sums, data ...[]byte) error {
 	n := 0
 	for _, p := range data {
@@ -33,7 +34,7 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 		return err
 	}
 	defer s.leave()
-	if err := s.Failed(); err != nil {
+	if err := s.mayWrite(); err != nil {
 		return err
 	}
 	info := r.info
@@ -47,13 +48,18 @@ func (s *Store) Put(ctx context.Context, key cluster.BlobKey, meta Meta, sums ch
 		entries.Put(e)
 		return err
 	}
-	err := s.put(e, sums, data...)
+	return s.put(e, sums, data, func() {
+		s.unclaim(key, done)
+		entries.Put(e)
+	})
+}
+
+// unclaim ends the put of a key, and wakes those that wait for it.
+func (s *Store) unclaim(key cluster.BlobKey, done chan struct{}) {
 	s.inflightMu.Lock()
 	delete(s.inflight, key)
 	s.inflightMu.Unlock()
 	close(done)
-	entries.Put(e)
-	return err
 }
 
 // claimKey waits until no other put of the key is in flight, and registers e.
@@ -74,9 +80,12 @@ func (s *Store) claimKey(ctx context.Context, key cluster.BlobKey, e *entry) err
 		if other == nil {
 			return nil
 		}
+		working := s.writes.untilHung()
 		select {
 		case <-done:
 		case <-ctx.Done():
+		case <-working.Done():
+			return context.Cause(working)
 		}
 	}
 }
@@ -90,10 +99,7 @@ func (s *Store) claim(ctx context.Context, key cluster.BlobKey, e *entry) (found
 	if err == cluster.ENOBLOB {
 		return false, nil
 	}
-	s.inflightMu.Lock()
-	delete(s.inflight, key)
-	s.inflightMu.Unlock()
-	close(e.done)
+	s.unclaim(key, e.done)
 	return err == nil, err
 }
 
@@ -157,21 +163,41 @@ func corruptPayload(key cluster.BlobKey, block int) error {
 	return fmt.Errorf("segment: blob %v: block %d was corrupted before it was stored: %w", key.Blob, block, cluster.ECORRUPT)
 }
 
-// put verifies the payload, writes the entry's record and commits it.
-func (s *Store) put(e *entry, sums checksum.Sums, payload ...[]byte) error {
+// put verifies the payload, writes the entry's record and commits it. It calls finish once it no
+// longer uses the entry. If the disk hangs, that is after put has returned.
+func (s *Store) put(e *entry, sums checksum.Sums, payload [][]byte, finish func()) error {
 	r := &e.rec
 	// Wait for memory before reserving a position, because records commit in the order of the log.
-	b, release := s.staging.acquire(r.span())
-	err := corruptPayload(r.info.Key, gather(b[r.head:], sums, payload))
-	if err == nil {
-		err = s.reserve(e)
-	}
+	b, release, err := s.staging.acquire(s.writes.untilHung(), r.span())
 	if err != nil {
+		finish()
+		return err
+	}
+	cancel := func() {
+		release()
+		finish()
+	}
+	if bad := gather(b[r.head:], sums, payload); bad >= 0 {
+		defer cancel()
+		return corruptPayload(r.info.Key, bad)
+	}
+	sums = slices.Clone(sums)
+	return s.writes.run(operation{refused: cancel, do: func() error {
+		defer finish()
+		return s.appendRecord(e, sums, b, release)
+	}})
+}
+
+// appendRecord writes the entry's record, whose payload is in b, and commits it. It calls release
+// once it no longer uses b.
+func (s *Store) appendRecord(e *entry, sums checksum.Sums, b []byte, release func()) error {
+	r := &e.rec
+	if err := s.reserve(e); err != nil {
 		release()
 		return err
 	}
 	r.encode(b[:r.head], &s.super.uuid, sums)
-	err = e.f.write(r.off, b)
+	err := e.f.write(r.off, b)
 	release()
 	if err != nil {
 		err = s.voidRecord(e, err)
@@ -242,7 +268,7 @@ func (s *Store) deleteSome(keys []cluster.BlobKey) error {
 		keys: keys,
 		wake: make(chan bool, 1),
 	}
-	if err := s.put(e, sums, payload); err != nil {
+	if err := s.put(e, sums, [][]byte{payload}, func() {}); err != nil {
 		return err
 	}
 	s.wakeUp()

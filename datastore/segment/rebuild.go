@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -95,13 +96,14 @@ func (s *Store) rebuild() {
 	s.ops.Lock() // waits for the operations in flight
 	s.rebuilding.Store(true)
 	s.ops.Unlock()
+	s.detached.Wait()
 	switch err := s.load(); {
 	case err == nil:
 		s.rebuilds++
 		s.rebuilding.Store(false)
 		s.log.Info("rebuilt the index", "blobs", s.blobs.Load())
 	case errors.Is(err, errClosed):
-	case outOfSpace(err) || outOfDescriptors(err):
+	case outOfSpace(err) || descriptors.Exhausted(err):
 		s.log.Error("failed to rebuild the index; will retry", "err", err)
 	default:
 		_ = s.fail("rebuilding the index", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/event"
 )
 
@@ -25,7 +26,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	if err := s.loadIndex(); err != nil {
-		if !outOfDescriptors(err) {
+		if !descriptors.Exhausted(err) {
 			s.indexCorrupt(err)
 		}
 		return err

@@ -29,7 +29,7 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 		return false, err
 	}
 	defer s.leave()
-	if err := s.Failed(); err != nil {
+	if err := s.mayWrite(); err != nil {
 		return false, err
 	}
 	done := make(chan struct{})
@@ -37,34 +37,38 @@ func (s *Store) Replace(ctx context.Context, key cluster.BlobKey, meta Meta, sum
 	if err := s.claimKey(ctx, key, e); err != nil {
 		return false, err
 	}
-	defer func() {
-		s.inflightMu.Lock()
-		delete(s.inflight, key)
-		s.inflightMu.Unlock()
-		close(done)
-	}()
+	unclaim := func() { s.unclaim(key, done) }
 	// No other put of this key can run now. If the blob is deleted concurrently, the new copy
 	// becomes an orphan for the garbage collector.
-	have, loc, err := s.idx.lookup(key)
-	switch {
-	case err == nil:
-		good, err := s.intact(key, have, loc)
-		switch {
-		case err != nil:
-			return false, err
-		case good && (have.Len != r.info.Len || have.CRC != r.info.CRC):
-			return false, fmt.Errorf("segment: blob %v is already stored with different content: %w", key.Blob, cluster.ECONFLICT)
-		case good && mutation.ReplaceBad.Holds():
-			return false, nil
-		}
-	case err != cluster.ENOBLOB:
+	needed, err := s.needsReplacing(r.info)
+	if !needed {
+		unclaim()
 		return false, err
 	}
-	if err := s.put(e, sums, data); err != nil {
+	if err := s.put(e, sums, [][]byte{data}, unclaim); err != nil {
 		return false, err
 	}
 	s.wakeUp()
 	return true, nil
+}
+
+// needsReplacing reports whether the copy of a blob is missing or corrupt.
+func (s *Store) needsReplacing(want Info) (bool, error) {
+	have, loc, err := s.idx.lookup(want.Key)
+	if err == cluster.ENOBLOB {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	good, err := s.intact(want.Key, have, loc)
+	switch {
+	case err != nil:
+		return false, err
+	case good && (have.Len != want.Len || have.CRC != want.CRC):
+		return false, fmt.Errorf("segment: blob %v is already stored with different content: %w", want.Key.Blob, cluster.ECONFLICT)
+	}
+	return !good || mutation.ReplaceBad.Broken(), nil
 }
 
 // intact reports whether the copy at loc is fully readable and matches its header.

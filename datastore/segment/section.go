@@ -1,8 +1,6 @@
 package segment
 
 import (
-	"golang.org/x/sys/unix"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
@@ -41,7 +39,7 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	if err != nil || n == 0 || uint64(off)+uint64(n) > uint64(info.Len) {
 		return Section{}, false
 	}
-	f, err := s.files.get(loc.seg)
+	f, err := s.segmentToRead(loc.seg)
 	if err != nil {
 		return Section{}, false
 	}
@@ -49,7 +47,7 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	first, last := blocksOf(off, n)
 	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
 	r := Section{Off: uint32(start), Len: info.Len, FD: f.fd, At: loc.off + head + int64(start), N: end - start, file: f, buf: bufpool.Get(int(head))}
-	if f.cached(r.At) && f.cached(r.At+int64(r.N)-1) && f.readFull(r.buf.B, loc.off) == nil {
+	if f.cached(r.At) && f.cached(r.At+int64(r.N)-1) && s.readSegment(f, r.buf.B, nil, loc.off) == nil {
 		if sums, ok := s.decodeAt(r.buf.B, info, loc); ok {
 			r.Sums = sums[4*first : 4*(last+1)]
 			s.read.Add(uint64(r.N))
@@ -62,10 +60,6 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 
 // cached reports whether the byte at off can be read without waiting for a disk.
 func (f *file) cached(off int64) bool {
-	if f.fd < 0 {
-		return false
-	}
 	var b [1]byte
-	n, err := unix.Preadv2(f.fd, [][]byte{b[:]}, off, unix.RWF_NOWAIT)
-	return err == nil && n == 1
+	return readCached(f.fd, [][]byte{b[:]}, off) == 1
 }

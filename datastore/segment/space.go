@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -114,14 +115,10 @@ func (s *Store) ioError(what string, err error) error {
 	if outOfSpace(err) {
 		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.ENOSPC)
 	}
-	if outOfDescriptors(err) {
+	if descriptors.Exhausted(err) {
 		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.EAGAIN)
 	}
 	return s.fail(what, err)
-}
-
-func outOfDescriptors(err error) bool {
-	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
 
 func outOfSpace(err error) bool {

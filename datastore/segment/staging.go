@@ -39,18 +39,20 @@ type staging struct {
 }
 
 // acquire waits until a record of n bytes may be written, and returns aligned memory for it with
-// arbitrary content. The caller calls release once, after the write.
-func (s *staging) acquire(n int64) (b []byte, release func()) {
+// arbitrary content. The caller calls release once, after the write. The error is the cause of ctx.
+func (s *staging) acquire(ctx context.Context, n int64) (b []byte, release func(), err error) {
 	if n < minBulk {
 		buf := bufpool.Get(int(n))
-		return buf.B, buf.Release
+		return buf.B, buf.Release, nil
 	}
-	_ = s.window.Acquire(context.Background(), n) // fails only with its context
+	if s.window.Acquire(ctx, n) != nil {
+		return nil, nil, context.Cause(ctx)
+	}
 	b, free := s.allocate(int(n))
 	return b, func() {
 		free()
 		s.window.Release(n)
-	}
+	}, nil
 }
 
 // allocate returns the first n free bytes of the arena, or ordinary memory if the arena is too

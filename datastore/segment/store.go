@@ -31,6 +31,7 @@ type Store struct {
 	opts     Options
 	log      *slog.Logger
 	super    super
+	cluster  atomic.Pointer[string] // super.clusterID, for readers without a lock
 	lock     io.Closer
 	idx      *index
 	indexing indexing
@@ -41,6 +42,15 @@ type Store struct {
 	closed bool
 
 	failure atomic.Pointer[error]
+
+	reads, writes activity
+	detached      sync.WaitGroup        // writes, which may outlast their callers
+	unresponsive  atomic.Pointer[error] // see Unresponsive
+	probing       chan struct{}         // holds a token for each probe in flight
+	released      chan struct{}         // closed when Close has finished
+
+	measuring atomic.Bool           // see RecentUsage
+	measured  atomic.Pointer[Usage] // the result of the last measurement
 
 	rebuilding atomic.Bool // operations are refused; set under ops
 	rebuilds   int         // completed since Open
@@ -119,9 +129,14 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		segs:     map[uint32]*seg{},
 		wake:     wait.NewSignal(),
 		stop:     make(chan struct{}),
+		probing:  make(chan struct{}, 2),
+		released: make(chan struct{}),
 	}
+	// Close need not wait for reads, which use only files that they hold open.
+	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() })
+	s.writes.init("writing", opts.Timeout > 0, s.detached.Go)
 	s.drained = sync.NewCond(&s.mu)
-	s.indexing.Watch = background.New(opts.FS)
+	s.indexing.Watch = background.New(indexFS{opts.FS, s})
 	s.files = newFileCache(s.fs, s.segmentPath)
 	if opts.MustExist {
 		names, err := s.fs.List(dir)
@@ -150,6 +165,10 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	if err := s.load(); err != nil {
 		return nil, fmt.Errorf("segment: store %s: %w", dir, err)
 	}
+	s.measured.Store(new(s.Usage()))
+	if opts.Timeout > 0 {
+		go s.watch()
+	}
 	if !opts.Manual {
 		s.stopped.Add(1)
 		go s.maintain()
@@ -170,7 +189,7 @@ func (s *Store) openSuper() error {
 		}
 		for _, n := range names {
 			if _, ok := parseName(n, segPrefix); ok {
-				return fmt.Errorf("%s has segments but no superblock: restore the file %q, or empty the directory", s.dir, "super")
+				return fmt.Errorf("%s has segments but no superblock: restore the file %q, or use another directory", s.dir, "super")
 			}
 		}
 		if o := s.opts.SegmentSize; !validSegmentSize(o) {
@@ -183,7 +202,7 @@ func (s *Store) openSuper() error {
 	}
 	if id := s.opts.ClusterID; id != "" && sb.clusterID != id {
 		if sb.clusterID != "" {
-			return fmt.Errorf("%s belongs to cluster %q, not %q: empty it, or use another directory", s.dir, sb.clusterID, id)
+			return fmt.Errorf("%s belongs to cluster %q, not %q: use another directory", s.dir, sb.clusterID, id)
 		}
 		if len(id) > maxClusterIDLen {
 			return fmt.Errorf("a cluster's id has at most %d bytes", maxClusterIDLen)
@@ -202,6 +221,7 @@ func (s *Store) openSuper() error {
 		}
 	}
 	s.super, s.segSize = sb, sb.segmentSize
+	s.cluster.Store(&sb.clusterID)
 	return nil
 }
 
@@ -210,6 +230,9 @@ func (s *Store) Dir() string { return s.dir }
 
 // UUID returns the store's UUID. A store that was wiped has another one.
 func (s *Store) UUID() [16]byte { return s.super.uuid }
+
+// ClusterID returns the id of the cluster that the store belongs to, or "". It does not block.
+func (s *Store) ClusterID() string { return *s.cluster.Load() }
 
 // SetClusterID records the cluster that the store belongs to, once.
 func (s *Store) SetClusterID(id string) error {
@@ -227,6 +250,7 @@ func (s *Store) SetClusterID(id string) error {
 		return fmt.Errorf("segment: %w", err)
 	}
 	s.super.clusterID = id
+	s.cluster.Store(&id)
 	return nil
 }
 
@@ -277,7 +301,10 @@ func (s *Store) Close() error {
 	}
 	s.closed = true
 	s.ops.Unlock()
+	defer close(s.released)
 	close(s.stop)
+	s.detached.Wait()
+	s.awaitProbes()
 	s.stopped.Wait()
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()

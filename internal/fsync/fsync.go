@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/google/renameio/v2"
+
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // WriteFile replaces a file atomically and durably. Only its owner can read a new file.
@@ -30,9 +32,10 @@ func Dir(paths ...string) error {
 	return nil
 }
 
-// DirOn syncs a directory of fs.
+// DirOn syncs a directory of fs. It waits for a file descriptor, because its callers cannot tell
+// whether their change is durable after an error.
 func DirOn(fs vfs.FS, path string) error {
-	d, err := fs.OpenDir(path)
+	d, err := descriptors.Await(func() (vfs.File, error) { return fs.OpenDir(path) })
 	if err != nil {
 		return err
 	}

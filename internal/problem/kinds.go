@@ -6,17 +6,19 @@ type Kind string
 
 // Kinds whose subject is a node.
 const (
-	NotMember     Kind = "not-member"
-	NotServing    Kind = "not-serving"
-	SelfSick      Kind = "self-sick"
-	NodeSick      Kind = "node-sick"
-	NodeDown      Kind = "node-down"
-	NodeCloned    Kind = "node-cloned"
-	ReplicaBehind Kind = "replica-behind"
-	NodeDataShort Kind = "node-data-short"
-	StuckRequests Kind = "stuck-requests"
-	CheckFailed   Kind = "check-failed" // `hawser doctor` finds an error on the node
-	Component     Kind = "component"    // a disk, cache or address of the node cannot be used
+	NotMember       Kind = "not-member"
+	NodeDataMissing Kind = "node-data-missing" // its disks belong to a cluster of which node.data knows nothing
+	NotServing      Kind = "not-serving"
+	SelfSick        Kind = "self-sick"
+	NodeSick        Kind = "node-sick"
+	NodeDown        Kind = "node-down"
+	NodeCloned      Kind = "node-cloned"
+	ReplicaBehind   Kind = "replica-behind"
+	NodeDataShort   Kind = "node-data-short"
+	StuckRequests   Kind = "stuck-requests"
+	Descriptors     Kind = "descriptors"
+	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
+	Component       Kind = "component"    // a disk, cache or address of the node cannot be used
 )
 
 // Kinds whose subject is a node that has broken links.
@@ -36,6 +38,9 @@ const (
 	StoreIdle   Kind = "store-idle" // its node is sick
 	StoreFull   Kind = "store-full"
 	CorruptCopy Kind = "corrupt-copy"
+
+	StoreUnresponsive Kind = "store-unresponsive"
+	StoreIncomplete   Kind = "store-incomplete"
 )
 
 // Kinds whose subject is a group.
@@ -139,7 +144,7 @@ type definition struct {
 var (
 	// nodeLoss and storeLoss are the kinds that take a node or a store out of service.
 	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, LinkNarrow, NodeUnreachable}
-	storeLoss = append([]Kind{StoreFailed, StoreDown}, nodeLoss...)
+	storeLoss = append([]Kind{StoreFailed, StoreDown, StoreUnresponsive}, nodeLoss...)
 	// anyOutage are the kinds that make requests wait and jobs fail.
 	anyOutage = []Kind{NoLeader, GroupStalled, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
 )
@@ -157,9 +162,10 @@ var kinds = map[Kind]definition{
 		outage: "node {} is not an active member of a cluster", local: true, runbook: "operations.md#installing",
 		remedy: "Run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others.",
 	},
-	NotServing: {outage: "node {} is not serving NFS", local: true, causes: []Kind{NotMember, SelfSick, NoLeader}},
-	SelfSick:   {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
-	NodeSick:   {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
+	NodeDataMissing: {outage: "node {} has started without its node.data", local: true, runbook: "recovery.md#the-data-directory-is-missing", remedy: "Mount node.data on node {}, and restart its server."},
+	NotServing:      {outage: "node {} is not serving NFS", local: true, causes: []Kind{NotMember, NodeDataMissing, SelfSick, NoLeader}},
+	SelfSick:        {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
+	NodeSick:        {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
 	NodeDown: {
 		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
 		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
@@ -169,6 +175,10 @@ var kinds = map[Kind]definition{
 	NodeDataShort: {
 		runbook: "recovery.md#a-node-is-out-of-space",
 		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there, or small files and snapshots through a mount.",
+	},
+	Descriptors: {
+		runbook: "recovery.md#a-node-is-short-of-file-descriptors",
+		remedy:  "Raise the limit on open files of the server on node {}, or find the clients that open so many connections.",
 	},
 	StuckRequests: {causes: anyOutage},
 	Component:     {},
@@ -186,11 +196,19 @@ var kinds = map[Kind]definition{
 
 	StoreFailed: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
-		remedy:  "Replace the disk of store {}, then run `hawser disk replace {} PATH` on its node.",
+		remedy:  "Replace the disk of store {}, then run `hawser disk replace {} PATH` on its node. Keep the old disk until repair has finished.",
 	},
 	StoreDown: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing", causes: []Kind{NoLeader},
 		remedy: "Run `hawser status` on the node of store {} to see why it is down. If its disk is not mounted, mount it and run `hawser disk add PATH`.",
+	},
+	StoreUnresponsive: {
+		runbook: "recovery.md#a-disk-failed-or-is-missing",
+		remedy:  "Check the disk of store {}, its path and the kernel's log. The store returns by itself when the disk works.",
+	},
+	StoreIncomplete: {
+		runbook: "recovery.md#a-node-returned-to-a-snapshot",
+		remedy:  "Keep the other nodes running until store {} has its copies again. `hawser scrub status` lists those that cannot be restored.",
 	},
 	StoreIdle:   {causes: nodeLoss},
 	StoreFull:   {remedy: freeSpace, runbook: "operations.md#capacity"},

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/verbs"
 	"github.com/hawserfs/hawser/nfsd/internal/rpcrdma"
 )
@@ -53,6 +54,11 @@ func (s *Server) ServeRDMA(ln verbs.Listener, admit func(local netip.Addr) bool)
 				return nil
 			}
 			return err
+		}
+		if !descriptors.AdmitRDMA() {
+			s.stats.refused.Add(1)
+			qp.Close()
+			continue
 		}
 		r := newRDMAConn(s, qp)
 		if err := s.add(r.conn); err != nil {

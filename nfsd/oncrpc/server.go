@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/runqueue"
 	"github.com/hawserfs/hawser/internal/tcpopt"
@@ -156,6 +157,11 @@ func (s *Server) Serve(ln net.Listener) error {
 			continue
 		}
 		backoff.Reset()
+		if !descriptors.Admit(nc) {
+			s.stats.refused.Add(1)
+			_ = nc.Close()
+			continue
+		}
 		closed := func() {}
 		if s.cfg.Accepted != nil {
 			if fn := s.cfg.Accepted(nc); fn != nil {

@@ -1,15 +1,16 @@
+// Package diskwatch probes the disk of node.data, and keeps a reserve of space on it.
 package diskwatch
 
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/descriptors"
+	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -25,7 +26,7 @@ const (
 // end. The zero value is ready to use.
 type Probe struct {
 	mu    sync.Mutex
-	state Sample
+	state stall.Sample
 }
 
 // Run calls write with a number of bytes once a second until ctx ends.
@@ -35,11 +36,11 @@ func (p *Probe) Run(ctx context.Context, write func(size int) error) {
 		p.state.Pending = true
 		p.mu.Unlock()
 		err := write(size)
-		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
+		if descriptors.Exhausted(err) {
 			err = nil // caused by load, which would follow the clients to the next node
 		}
 		p.mu.Lock()
-		p.state = Sample{Progress: p.state.Progress + 1, Err: err}
+		p.state = stall.Sample{Progress: p.state.Progress + 1, Err: err}
 		p.mu.Unlock()
 		if size = probeBytes; err != nil {
 			size = recoveryBytes
@@ -48,7 +49,7 @@ func (p *Probe) Run(ctx context.Context, write func(size int) error) {
 }
 
 // Sample returns the probe's state. It does not block.
-func (p *Probe) Sample() Sample {
+func (p *Probe) Sample() stall.Sample {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state

@@ -138,12 +138,17 @@ func replaceDisk(ctx context.Context, c *call, id cluster.StoreID, folder string
 }
 
 // writeRemoved says what is left to do after a store's removal. It names a directory to erase
-// only if the store was open there: the path of a missing store may hold its successor.
+// only if the store was open there, since the path of a missing store may hold its successor, and
+// only if the removal has found that all its data has other copies.
 func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
 	if removed.Path == "" {
 		fmt.Fprintf(w, "Store %d is removed. Leave every directory that `hawser disk list` shows as it is.\n", id)
 		return
 	}
-	fmt.Fprintf(w, "Store %d is removed. On node %s, take %s out of node.disks and restart the server. You can then erase that directory.\n",
-		id, removed.Node, removed.Path)
+	fmt.Fprintf(w, "Store %d is removed. On node %s, take %s out of node.disks and restart the server. ", id, removed.Node, removed.Path)
+	if len(removed.Reasons) > 0 {
+		fmt.Fprintln(w, "Keep that directory: it may hold the only copy of some data.")
+		return
+	}
+	fmt.Fprintln(w, "Once `hawser check --data` passes, you can erase that directory.")
 }

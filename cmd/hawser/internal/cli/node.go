@@ -64,7 +64,7 @@ func nodeRemove() *cobra.Command {
 		lost, err := c.RemoveNode(ctx, api.NodeRequest{Node: c.args[0], Force: *force})
 		writeEach(c.out, "accepted:", lost.Reasons)
 		return c.announce(err, "Node %s is removed. Stop its server once `hawser status` on another node shows it in no group.\n"+
-			"It can join again with an empty node.data. Keep its disks until `hawser repair status` has nothing left to do.", c.args[0])
+			"It can join again with a new node.data. Keep the old one and its disks until `hawser repair status` has nothing left to do.", c.args[0])
 	})
 }
 

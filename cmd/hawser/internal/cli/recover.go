@@ -83,7 +83,7 @@ func clusterRecover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`\n(in a secure cluster, with a new token). Former members need an empty node.data, but must keep their disks. Finally, run `hawser check --data`.\n",
+		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`\n(in a secure cluster, with a new token). On former members, move node.data aside, but keep the stores in place. Finally, run `hawser check --data`.\n",
 			configs[0].Node.Name, configs[0].Listen.Advertise)
 		return nil
 	}

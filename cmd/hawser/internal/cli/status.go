@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 func statusCommand() *cobra.Command {
@@ -25,6 +26,11 @@ func statusCommand() *cobra.Command {
 
 func writeStatus(w io.Writer, st api.Status) {
 	c := st.Cluster
+	if !c.Member && c.Details.Has(problem.NodeDataMissing) {
+		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster\n", c.Self, st.Version)
+		writeEach(w, "problem:", c.Problems)
+		return
+	}
 	if !c.Member {
 		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init --secure` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
 		return
@@ -146,7 +152,7 @@ func listCommand[T any](short string, items func(member.Status) []T, rows func(i
 func memberStatus(ctx context.Context, c *call) (api.Status, error) {
 	st, err := c.Status(ctx)
 	if err == nil && !st.Cluster.Member {
-		err = fmt.Errorf("node %s is not a member of a cluster: run `hawser cluster init` or `hawser cluster join ADDRESS`", st.Cluster.Self)
+		err = fmt.Errorf("node %s is not a member of a cluster: `hawser status` says how to create or join one", st.Cluster.Self)
 	}
 	return st, err
 }

@@ -40,8 +40,13 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Catalog: catalog{s}, Source: scrubSource{s.cfg, catalog{s}}, Logger: s.cfg.Logger}),
 		Pace:     s.cfg.Scrub,
 		FS:       vfs.Default, Dir: st.Dir(),
-		Used:   func() uint64 { return st.Usage().Used },
+		Used:   func() uint64 { return st.RecentUsage().Used },
 		Failed: func() bool { return st.Failed() != nil },
+		Sync: func(ctx context.Context) error {
+			_, err := s.cfg.Member.RegistryAt(ctx)
+			return err
+		},
+		Write:  st.WriteBeside,
 		Logger: s.cfg.Logger,
 	})
 	s.runners.add(id, r) // a store is served until the node stops
@@ -50,6 +55,32 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) *scrub.Runner {
 
 // Run scrubs a store until ctx ends.
 func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.Runner.Run(ctx, r.Job()) }
+
+// An absence identifies the last time that a store was out of the cluster's sight.
+type absence struct{ node, store cluster.Time }
+
+// RecountAfterAbsence starts a census whenever the cluster has declared a store or its node down
+// or up, until ctx ends. A virtual machine that returns to a snapshot with its memory does not
+// restart its processes.
+func (s *Scrubs) RecountAfterAbsence(ctx context.Context, id cluster.StoreID, r *scrub.Runner) {
+	last := s.lastAbsence(id)
+	for wait.NextTick(ctx, time.Second) {
+		if now := s.lastAbsence(id); now != last {
+			last = now
+			r.Recount()
+		}
+	}
+}
+
+func (s *Scrubs) lastAbsence(id cluster.StoreID) absence {
+	r, err := s.cfg.Member.Registry()
+	if err != nil {
+		return absence{}
+	}
+	store, _ := r.Store(id)
+	node, _ := r.Node(store.Node)
+	return absence{node.Since, store.Since}
+}
 
 // Status returns the scrub status of each local store.
 func (s *Scrubs) Status() []scrub.Status {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/verbs"
 )
 
@@ -58,6 +59,10 @@ func checkServer(ctx context.Context, c conf.Config, version string) (f findings
 	case status.Version != version:
 		f.add(Warning, "versions", "the server runs %s, but this program is %s", status.Version, version).
 			fix("restart the nodes one at a time, each after `hawser safe-to-stop NODE`")
+	}
+	if status.Cluster.Details.Has(problem.NodeDataMissing) {
+		f.add(Error, "cluster", "%s", strings.Join(status.Cluster.Problems, "; "))
+		return f
 	}
 	if !status.Cluster.Member {
 		f.add(Warning, "cluster", "this node is in no cluster, and its peer port is open until it is").

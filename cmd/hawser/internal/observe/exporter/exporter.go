@@ -185,7 +185,7 @@ func (e *Exporter) fillDisks(s metrics.Sink) {
 		s.Set(metrics.DiskWritten, float64(c.Written), id...)
 		s.Set(metrics.DiskRead, float64(c.Read), id...)
 		s.Set(metrics.DiskDamaged, float64(c.Damaged), id...)
-		s.Set(metrics.DiskBlobs, float64(st.Usage().Blobs), id...)
+		s.Set(metrics.DiskBlobs, float64(st.RecentUsage().Blobs), id...)
 		s.Flag(metrics.DiskFailed, st.Failed() != nil, id...)
 	}
 	for _, x := range e.Jobs.Scrubs.Status() {

@@ -50,7 +50,7 @@ var (
 	NFSRejected  = counter("hawser_nfs_calls_rejected_total", "Calls with a bad version, credential or program.")
 	PNFSBytes    = counter("hawser_pnfs_bytes_total", "Bytes that clients read or write here through pNFS layouts.", "direction")
 	PNFSRefused  = counter("hawser_pnfs_refused_total", "Failed pNFS requests, which clients repeat at the node that they mounted.")
-	NFSRefused   = counter("hawser_nfs_connections_refused_total", "Connections over nfs.max_connections.")
+	NFSRefused   = counter("hawser_nfs_connections_refused_total", "Connections over nfs.max_connections, or refused for lack of file descriptors.")
 	NFSReqMemory = gauge("hawser_nfs_request_memory_bytes", "Memory of in-flight requests.")
 	NFSStuck     = gauge("hawser_nfs_stuck_requests", "Requests that have been running for over a minute.")
 	NFSClients   = gauge("hawser_nfs_clients", "Clients with state.", "identity")

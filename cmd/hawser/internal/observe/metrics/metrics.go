@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/hawserfs/hawser/cluster/meter"
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // A Metric is a family of time series.
@@ -130,7 +131,7 @@ func Listen(addr string, fill func(Sink), log *slog.Logger) (*Server, error) {
 	}
 	go func() {
 		defer close(s.done)
-		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(descriptors.Listener(l)); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("metrics server failed", "err", err)
 		}
 	}()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/tlsfiles"
 )
 
@@ -78,7 +79,7 @@ func listen(addr string, c conf.Web, log *slog.Logger) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: it must be an address of this machine that no other program listens on", err)
 	}
-	l := netutil.LimitListener(port, maxConnections)
+	l := netutil.LimitListener(descriptors.Listener(port), maxConnections)
 	if secure != nil {
 		return tls.NewListener(l, secure), nil
 	}

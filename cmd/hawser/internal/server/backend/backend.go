@@ -80,7 +80,7 @@ func New(c Config) (*Backend, error) {
 	handlers.ServeMonitor(c.Monitor)
 	unset := handlers.Bind(
 		b.status, b.addresses, volumes, removals, buckets,
-		&clusterService{member: m, data: c.Data},
+		&clusterService{member: m, data: c.Data, disks: c.Disks},
 		&diskService{member: m, conf: c.Conf, reload: c.Reload, disks: c.Disks, removeDisk: removals.RemoveDisk},
 		&poolService{member: m},
 		&moveService{member: m, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},

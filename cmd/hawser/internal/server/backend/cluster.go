@@ -7,12 +7,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 )
 
 // clusterService creates, joins, secures and upgrades the cluster.
 type clusterService struct {
 	member *member.Node
 	data   *datapath.Path
+	disks  *disk.Service
 }
 
 // Init creates a cluster on this node, and waits until its first volume is writable.
@@ -29,6 +31,11 @@ func (svc *clusterService) Init(ctx context.Context, req api.InitRequest) error 
 	}
 	if req.Class.Tier != (api.Tier{}) {
 		return cluster.EINVAL.Errorf("cannot use a remote yet: create the cluster, then run `hawser remote add` and `hawser class set`")
+	}
+	if !svc.member.Member() { // otherwise the call resumes an earlier one, or fails
+		if err := svc.disks.CheckUnused(); err != nil {
+			return err
+		}
 	}
 	create := svc.member.Init
 	if req.Secure {

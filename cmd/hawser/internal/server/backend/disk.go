@@ -60,7 +60,7 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 	}
 	_, before := own[d.HexUUID()]
 	if err := d.Failed(); err != nil {
-		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or restart the node with an empty disk there and run `hawser disk replace`", dir, err)
+		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or restart the node with a new disk there and run `hawser disk replace`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster assigns its id within a heartbeat or two
 		if r, err := svc.member.Registry(); err == nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // removalService drains and removes nodes and stores, and predicts what their loss would do.
@@ -39,7 +40,7 @@ func (svc *removalService) clusterState(ctx context.Context) (*clusterState, err
 	if err := svc.member.Ready(opening); err != nil {
 		return nil, err
 	}
-	views, ok := svc.member.StoreViews(svc.lostAfter)
+	views, ok := svc.verifiedStores(ctx)
 	if !ok {
 		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
 	}
@@ -61,6 +62,22 @@ func (svc *removalService) clusterState(ctx context.Context) (*clusterState, err
 	}
 	p.status = svc.member.Status()
 	return p, nil
+}
+
+// censusWait is how long a safety check waits for the census of a store that has just returned.
+const censusWait = 5 * time.Second
+
+// verifiedStores returns the stores once none that is up is unverified, or after censusWait.
+func (svc *removalService) verifiedStores(ctx context.Context) ([]member.StoreView, bool) {
+	ctx, cancel := context.WithTimeout(ctx, censusWait)
+	defer cancel()
+	for {
+		views, ok := svc.member.StoreViews(svc.lostAfter)
+		pending := slices.ContainsFunc(views, func(v member.StoreView) bool { return v.Up && v.Unverified })
+		if !pending || !wait.Sleep(ctx, 50*time.Millisecond) {
+			return views, ok
+		}
+	}
 }
 
 func (p *clusterState) node(name string) (member.NodeStatus, error) {

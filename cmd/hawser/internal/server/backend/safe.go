@@ -105,17 +105,28 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 	losses := map[string]loss{}
 	var volumes []string
 	for _, s := range p.sets {
-		left, there := 0, 0
+		left := 0
+		var unsure []member.StoreView // stay up, but may lack copies
 		for _, m := range s.members {
-			if v := p.stores[m]; v.Up {
-				there++
-				if !gone(m) {
-					left++
-				}
+			v := p.stores[m]
+			if !v.Up {
+				continue
+			}
+			switch {
+			case gone(m):
+			case v.Incomplete || v.Unverified:
+				unsure = append(unsure, v)
+			default:
+				left++
 			}
 		}
-		if left >= s.need || there < s.need && !slices.ContainsFunc(s.members, gone) {
-			continue // it stays readable, or is already unreadable for another reason
+		if left >= s.need || !slices.ContainsFunc(s.members, gone) {
+			continue // it stays readable, or does not depend on those stores
+		}
+		for _, v := range unsure {
+			if why := describeUnsure(v); !slices.Contains(reasons, why) {
+				reasons = append(reasons, why)
+			}
 		}
 		l := losses[s.volume]
 		if l.sets == 0 {
@@ -127,6 +138,13 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets, such as %d, would be unreadable (no copy, or too few shards)", v, losses[v].sets, losses[v].one))
 	}
 	return reasons
+}
+
+func describeUnsure(v member.StoreView) string {
+	if v.Incomplete {
+		return fmt.Sprintf("store %d on node %s lacks copies until they are restored", v.ID, v.Node)
+	}
+	return fmt.Sprintf("store %d on node %s has been away, and is still being searched for missing copies", v.ID, v.Node)
 }
 
 // copiesOn describes the data that has a copy on the given stores.

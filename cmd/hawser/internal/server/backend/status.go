@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -38,6 +39,10 @@ func (svc *statusService) current() api.Status {
 		return s
 	}
 	c := &s.Cluster
+	svc.disks.Annotate(c)
+	if shortage := descriptors.Shortage(); shortage != "" {
+		c.Report(problem.Descriptors.New(string(c.Self), "node %s is short of file descriptors: %s", c.Self, shortage))
+	}
 	c.Report(problem.Component.Each(string(c.Self), svc.faults.List())...)
 	c.Report(svc.jobs.Problems()...)
 	c.Report(svc.remotes.Problems()...)
@@ -45,7 +50,6 @@ func (svc *statusService) current() api.Status {
 	c.Report(svc.member.Security().Problems()...)
 	addBackupStatus(&s, svc.member)
 	c.Report(waitingSeals(svc.member, time.Now())...)
-	svc.disks.Annotate(c)
 	c.Report(svc.hook.Problems()...)
 	s.Packing = svc.jobs.Packers.Status()
 	s.Recoding = svc.jobs.Recoders.Status()
@@ -78,7 +82,7 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 			c.Report(problem.StuckRequests.New(self, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`"))
 		}
 	}
-	explained := c.Details.Has(problem.NotMember) || c.Details.Has(problem.SelfSick)
+	explained := c.Details.Has(problem.NotMember) || c.Details.Has(problem.NodeDataMissing) || c.Details.Has(problem.SelfSick)
 	if len(s.Serving) == 0 && svc.servesNFS && !explained {
 		c.Report(problem.NotServing.New(self, "node %s is not serving NFS", self))
 	}

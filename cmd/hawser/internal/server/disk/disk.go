@@ -2,15 +2,19 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/stall"
 )
 
 // A Disk is a store with its disk class and error tracker.
@@ -30,7 +34,7 @@ func open(c conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool)
 	w := newErrorTracker(c.Scrub, log)
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
-		FS: fsys, Damaged: w.damaged, MustExist: !create,
+		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout,
 	})
 	if err != nil {
 		return Disk{}, err
@@ -44,13 +48,45 @@ func Find(all []Disk, dir string) int {
 	return slices.IndexFunc(all, func(d Disk) bool { return SameDir(d.Dir(), dir) })
 }
 
-// CloseAll closes the stores of disks.
+// CloseAll closes the stores of disks. It does not wait for one that hangs.
 func CloseAll(all []Disk) error {
 	var faults []error
 	for _, d := range all {
-		faults = append(faults, d.Close())
+		faults = append(faults, d.closeUnlessHung())
 	}
 	return errors.Join(faults...)
+}
+
+func (d Disk) closeUnlessHung() error {
+	closed := make(chan error, 1)
+	go func() { closed <- d.Close() }()
+	for {
+		select {
+		case err := <-closed:
+			return err
+		case <-time.After(time.Second):
+		}
+		if err := d.Unresponsive(); errors.Is(err, stall.ErrStalled) {
+			return fmt.Errorf("gave up closing disk %s: %w", d.Dir(), err)
+		}
+	}
+}
+
+// condition returns what heartbeats say about the store beyond its usage.
+func (d Disk) condition() member.StoreCondition {
+	var c member.StoreCondition
+	if d.Failed() != nil {
+		return c
+	}
+	if err := d.Unresponsive(); err != nil {
+		c.Unresponsive = err.Error()
+	}
+	copies := scrub.Unverified
+	if r := d.tracker.scrub.Load(); r != nil {
+		copies = r.Completeness()
+	}
+	c.Unverified, c.Incomplete = copies == scrub.Unverified, copies == scrub.Incomplete
+	return c
 }
 
 // ScrubbedBy sets the scrubber that rechecks the copies that are found to be corrupt.

@@ -55,6 +55,11 @@ func RegisteredOn(r registry.View, node cluster.NodeID) Registered {
 // Annotate adds what only this node knows to a status: the paths of its
 // unavailable disks, and why they are unavailable.
 func (d *Service) Annotate(st *member.Status) {
+	if found := d.EarlierCluster(); found != "" && !st.Member {
+		// This replaces the advice to create a cluster.
+		st.Details, st.Problems = nil, nil
+		st.Report(problem.NodeDataMissing.New(string(st.Self), "%s", found))
+	}
 	own := Registered{}
 	for i, s := range st.Stores {
 		if s.Node == st.Self {
@@ -63,19 +68,35 @@ func (d *Service) Annotate(st *member.Status) {
 		}
 	}
 	st.Report(problem.Component.Each(string(st.Self), d.Problems(own))...)
+	d.annotateConditions(st)
 }
 
-// Reports returns the state of the stores for heartbeats.
+// annotateConditions reports the conditions of this node's stores that the cluster's view lacks,
+// as it does without a leader or below feature level 7.
+func (d *Service) annotateConditions(st *member.Status) {
+	for _, disk := range d.All() {
+		i := slices.IndexFunc(st.Stores, func(s member.StoreStatus) bool { return s.UUID == disk.HexUUID() })
+		if i < 0 || st.Stores[i].Unresponsive != "" || st.Stores[i].Incomplete {
+			continue
+		}
+		own := st.Stores[i]
+		own.StoreCondition = disk.condition()
+		st.Report(own.Problems()...)
+	}
+}
+
+// Reports returns the state of the stores for heartbeats. It does not wait for a disk.
 func (d *Service) Reports() []member.StoreReport {
 	// A rebuilding store is omitted, so that it counts as down. That is temporary, whereas
 	// failed is permanent.
 	stores := slices.DeleteFunc(d.All(), Disk.Rebuilding)
 	out := make([]member.StoreReport, len(stores))
 	for i, s := range stores {
-		u := s.Usage()
+		u := s.RecentUsage()
 		out[i] = member.StoreReport{
 			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: s.Failed() != nil,
 			Free: u.Free, Full: d.Marks.Full(u, false), Disk: s.Class, Path: d.Path(s.HexUUID()),
+			Cluster: s.ClusterID(), StoreCondition: s.condition(),
 		}
 	}
 	return out
@@ -131,7 +152,7 @@ func (d *Service) decide(ctx context.Context, self cluster.NodeID, m *member.Nod
 	return err == nil
 }
 
-// serve serves a store, and reports whether it is served.
+// serve serves a store, and reports whether that is settled.
 func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.Faults, onServe func(cluster.StoreID, Disk)) bool {
 	r, err := m.Registry()
 	if err != nil {
@@ -140,6 +161,11 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 	c, ok := r.Cluster()
 	if !ok {
 		return false
+	}
+	if other := s.ClusterID(); other != "" && other != c.ID() {
+		f.Set("disk "+s.Dir()+" is not in use", fmt.Sprintf("it holds a store of another cluster (%s), perhaps with the only copy of some data: "+
+			"take it out of node.disks and restart the server", other))
+		return true // nothing is left to wait for
 	}
 	record, ok := r.StoreByUUID(s.UUID())
 	if !ok {
@@ -151,12 +177,12 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 	part := fmt.Sprintf("store %d of this node is not served", record.ID)
 	if record.Node != self {
 		// If the disk was moved here, its record is about to be updated.
-		f.Set(part, fmt.Sprintf("it belongs to node %s: if the disk's directory was copied from there, give this node an empty one", record.Node))
+		f.Set(part, fmt.Sprintf("it belongs to node %s: if the disk's directory was copied from there, list another one in node.disks", record.Node))
 		return false
 	}
 	if err := s.SetClusterID(c.ID()); err != nil {
-		if f.Set(part, err.Error()+": give this node an empty directory") {
-			d.log.Error("failed to serve a disk: give this node an empty directory", "store", uint32(record.ID), "err", err)
+		if f.Set(part, err.Error()) {
+			d.log.Error("failed to serve a disk", "store", uint32(record.ID), "err", err)
 		}
 		return false
 	}

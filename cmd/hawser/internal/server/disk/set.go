@@ -320,6 +320,16 @@ func (s *Set) All() []Disk {
 	return slices.Clone(s.open)
 }
 
+// Unresponsive describes a disk that hangs, or returns "".
+func (s *Set) Unresponsive() string {
+	for _, d := range s.All() {
+		if err := d.Unresponsive(); err != nil {
+			return fmt.Sprintf("disk %s: %v", d.Dir(), err)
+		}
+	}
+	return ""
+}
+
 // Changed signals its one receiver that All or Undecided may have changed.
 func (s *Set) Changed() <-chan struct{} { return s.changed }
 

@@ -381,7 +381,6 @@ func (c *testCluster) heal() {
 	for _, m := range failed {
 		m.replaceStore()
 	}
-	c.restoreCopies()
 	c.awaitWell()
 	c.load.awaitProgress()
 }

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/powerloss"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -36,7 +35,8 @@ const (
 
 var degradations = []degradation{
 	{name: "hung-data", observed: alone, begin: (*machine).hangData},
-	{name: "hung-store", observed: never, begin: (*machine).hangStore},
+	{name: "hung-store", observed: alone, begin: (*machine).hangStore},
+	{name: "hung-reads", observed: alone, begin: (*machine).hangReads},
 	{name: "large-from", observed: alone, begin: func(m *machine) { m.c.setLinksFrom(m, memnet.LoseLarge) }},
 	{name: "large-to", observed: alone, begin: func(m *machine) { m.c.setLinksTo(m, memnet.LoseLarge) }},
 	{name: "large-both", observed: alone, begin: func(m *machine) { m.c.isolate(m, memnet.LoseLarge) }},
@@ -99,6 +99,13 @@ func (m *machine) hangData() {
 // hangStore blocks the reads of blobs and the syncs that commit them.
 func (m *machine) hangStore() {
 	m.c.note("store of %s hangs", m)
+	m.store.onlyReads.Store(false)
+	m.store.hang.engage()
+}
+
+func (m *machine) hangReads() {
+	m.c.note("reads of the store of %s hang", m)
+	m.store.onlyReads.Store(true)
 	m.store.hang.engage()
 }
 
@@ -134,11 +141,17 @@ const (
 	dataOnly
 )
 
-// revert takes a snapshot of a running machine's disks, and returns to it some seconds later.
+// revert restarts a machine from a snapshot of its disks.
+func (m *machine) revert(disks diskSet) {
+	m.takeBack(disks)
+	m.start()
+}
+
+// takeBack takes a snapshot of a running machine's disks, and returns to it some seconds later.
 //
 // Raft is safe only if no voter that has forgotten entries helps to elect a leader that lacks
 // them. So the machine stays off until the others have all that it acknowledged.
-func (m *machine) revert(disks diskSet) {
+func (m *machine) takeBack(disks diskSet) {
 	c := m.c
 	c.note("take a snapshot of %s", m)
 	synctest.Wait() // nothing writes to the disks while they are copied
@@ -152,7 +165,7 @@ func (m *machine) revert(disks diskSet) {
 	c.run(serveWithin)
 	if disks&storeOnly != 0 {
 		c.note("the store of %s returns to the snapshot", m)
-		m.store, m.lacksCopies = store, true
+		m.store = store
 	}
 	if disks&dataOnly != 0 {
 		c.note("node.data of %s returns to the snapshot", m)
@@ -160,21 +173,5 @@ func (m *machine) revert(disks diskSet) {
 		c.must(powerloss.Copy(data, m.conf.Node.Data))
 	}
 	c.must(os.RemoveAll(data))
-	m.start()
-}
-
-// restoreCopies scrubs the stores that went back in time. Nothing else notices their missing copies.
-func (c *testCluster) restoreCopies() {
-	for _, m := range c.machines {
-		if !m.lacksCopies {
-			continue
-		}
-		c.note("scrub %s", m)
-		c.retry("scrub", func() error {
-			_, err := m.node.Backend().Scrub(c.ctx(), api.ScrubRequest{Path: "/main"}, func(api.ScrubEvent) {})
-			return err
-		})
-		m.lacksCopies = false
-		c.awaitWell()
-	}
+	m.reverted |= disks
 }

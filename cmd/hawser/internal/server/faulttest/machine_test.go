@@ -46,7 +46,7 @@ type machine struct {
 	dirs    int // data directories used so far
 
 	clockOffset atomic.Int64 // of its time of day, in nanoseconds; the node reads it
-	lacksCopies bool         // its store went back in time
+	reverted    diskSet      // the disks that have gone back in time
 }
 
 func (m *machine) String() string { return string(m.name) }
@@ -101,7 +101,14 @@ func (m *machine) start() {
 	if m.crashed = new(atomic.Bool); m.c.bucket != nil {
 		host.Remotes = m.c.bucket.connector(m.crashed)
 	}
-	log := slog.New(hookedHandler{m.c.log.Handler(), m.freezer.engaged, m.freezer.stopAtTimeout}).With("on", m.name)
+	freezer, reverted, crashed := m.freezer, m.reverted, m.crashed
+	hook := func(message string) {
+		if !crashed.Load() {
+			m.checkLossMessage(message, reverted)
+		}
+		freezer.stopAtTimeout(message)
+	}
+	log := slog.New(hookedHandler{m.c.log.Handler(), freezer.engaged, hook}).With("on", m.name)
 	host.OnApply, host.Collect = m.c.audit.observer(m.name, m.crashed), m.c.collect
 	checkDurable := m.expectDurable()
 	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host))
@@ -117,6 +124,11 @@ func (m *machine) stop() {
 	if err := m.node.Close(); err != nil {
 		m.c.note("%s stopped with an error: %v", m, err)
 	}
+	m.afterStop()
+}
+
+// afterStop ends the process of a node that is closed.
+func (m *machine) afterStop() {
 	m.host.Kill()
 	m.unwatchSyncs()
 	m.node = nil

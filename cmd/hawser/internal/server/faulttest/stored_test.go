@@ -41,7 +41,7 @@ func (c *testCluster) checkStored() (summary api.CheckSummary) {
 // failIfCopiesLost ends a wait for health early if a node keeps reporting copies that it cannot
 // repair, and the check confirms that. No fault takes copies from a store but its return to a snapshot.
 func (c *testCluster) failIfCopiesLost(r health.Report, waitingSince time.Time) {
-	reverted := slices.ContainsFunc(c.machines, func(m *machine) bool { return m.lacksCopies })
+	reverted := slices.ContainsFunc(c.machines, func(m *machine) bool { return m.reverted&storeOnly != 0 })
 	if r.Details.Has(problem.CorruptCopy) && !reverted && time.Since(waitingSince) > 15*time.Second {
 		c.checkStored()
 	}

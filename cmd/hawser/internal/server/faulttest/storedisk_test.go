@@ -48,8 +48,9 @@ func (f *diskFault) err() error {
 type storeDisk struct {
 	vfs.FS
 	diskFault
-	mem      *vfs.MemFS
-	volatile bool // it tracks what is synced, which copies a whole file at each sync
+	onlyReads atomic.Bool // a hang spares the writes
+	mem       *vfs.MemFS
+	volatile  bool // it tracks what is synced, which copies a whole file at each sync
 }
 
 func newStoreDisk(volatile bool) *storeDisk {
@@ -78,8 +79,15 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 // inject fails the writes to segment files. A full disk can still overwrite, because
 // segments are preallocated. A hung disk blocks only calls that are made without a mutex.
 func (d *storeDisk) inject(op errorfs.Op) error {
-	if (op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileReadAt) && strings.Contains(op.Path, "seg-") {
-		d.hang.pass()
+	probed := strings.HasSuffix(op.Path, "/probe") || strings.HasSuffix(op.Path, "/super")
+	if probed || strings.Contains(op.Path, "seg-") {
+		switch {
+		case op.Kind == errorfs.OpFileSyncData && !d.onlyReads.Load():
+			d.hang.pass()
+			time.Sleep(time.Duration(d.latency.Load()) * tick)
+		case op.Kind == errorfs.OpFileReadAt:
+			d.hang.pass()
+		}
 	}
 	if err := d.err(); err == syscall.EIO && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "seg-") {
 		return err

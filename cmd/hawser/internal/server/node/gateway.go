@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/tlsfiles"
 )
 
@@ -22,7 +23,7 @@ func (n *Node) listenGateway() error {
 	if err != nil {
 		return fmt.Errorf("listen.api %s: %w: it must be an address of this machine that no other program listens on", c.Listen.API, err)
 	}
-	n.gateway = api.ServeGateway(ln, api.GatewayConfig{
+	n.gateway = api.ServeGateway(descriptors.Listener(ln), api.GatewayConfig{
 		TLS: certificate, Socket: c.Listen.Admin, Authenticate: n.backend.Authenticate, Audit: n.audit, Logger: n.log,
 	})
 	n.log.Info("serving the remote admin API", "addr", ln.Addr())

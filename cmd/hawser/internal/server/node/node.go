@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -167,6 +168,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		return nil, err
 	}
 	n.wg.Go(n.run)
+	n.wg.Go(n.keepDescriptors)
 	if err := n.listenAdmin(); err != nil {
 		return nil, err
 	}
@@ -243,8 +245,9 @@ func (n *Node) LeftOut() <-chan struct{} { return n.member.LeftOut() }
 // LeftOutBy describes the recovery that excluded this node, or returns nil.
 func (n *Node) LeftOutBy() error { return n.member.LeftOutBy() }
 
-// Sickness returns the reason why this node cannot append, apply or serve, or "" if it can.
-func (n *Node) Sickness() string { return n.member.Faults().Cause() }
+// Sickness returns the reason why this node cannot append, apply or serve, or else names a disk
+// that hangs. It returns "" if nothing is known to block a shutdown.
+func (n *Node) Sickness() string { return cmp.Or(n.member.Faults().Cause(), n.disks.Unresponsive()) }
 
 // handoverTimeout bounds how long a stopping node tries to hand off its floating addresses.
 const handoverTimeout = 5 * time.Second

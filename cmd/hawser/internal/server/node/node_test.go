@@ -444,18 +444,23 @@ func TestPortInUse(t *testing.T) {
 func TestForeignDisk(t *testing.T) {
 	t.Parallel()
 	conf := config(t, "n1")
-	s, err := segment.Open(conf.Node.Disks[0], segment.Options{SegmentSize: int64(conf.Store.SegmentSize), Reserve: uint64(conf.Store.Reserve)})
+	startSingle(t, conf, api.Class{}).stop()
+	conf.Node.Disks = append(conf.Node.Disks, t.TempDir())
+	s, err := segment.Open(conf.Node.Disks[1], segment.Options{SegmentSize: int64(conf.Store.SegmentSize), Reserve: uint64(conf.Store.Reserve)})
 	if err == nil {
 		err = errors.Join(s.SetClusterID("another"), s.Close())
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := startSingle(t, conf, api.Class{})
+	n := start(t, conf)
 	eventually(t, "the status says that the disk is another cluster's", func() bool {
 		st, err := n.Status(within(t))
-		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), `belongs to cluster "another"`)
+		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "a store of another cluster (another)")
 	})
+	if stores := n.member.Status().Stores; len(stores) != 1 {
+		t.Errorf("the cluster has the stores %+v", stores)
+	}
 }
 
 // copiesOn counts the copies that stores should hold. On a busy machine a write

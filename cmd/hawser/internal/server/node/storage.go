@@ -67,6 +67,7 @@ func (n *Node) startScrub(id cluster.StoreID, d disk.Disk) {
 	r := n.jobs.Scrubs.Add(id, d.Store)
 	d.ScrubbedBy(r)
 	n.wg.Go(func() { n.jobs.Scrubs.Run(n.ctx, r) })
+	n.wg.Go(func() { n.jobs.Scrubs.RecountAfterAbsence(n.ctx, id, r) })
 }
 
 // fileSystem implements jobs.Config.FS.

@@ -1,5 +1,5 @@
-// Package diskwatch decides whether a disk is failing or hanging rather than slow.
-package diskwatch
+// Package stall decides whether a disk is failing or hanging rather than slow.
+package stall
 
 import (
 	"errors"

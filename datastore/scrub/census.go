@@ -1,0 +1,239 @@
+package scrub
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// A store that returns to an earlier state, alone or with its whole machine, is consistent in
+// itself. Only the volumes' metadata knows of the copies that it has lost. A census compares the
+// two lists of keys, without reading any blob, and restores what is missing. It runs at each start,
+// and whenever the store may have changed unobserved. After an ordinary crash it finds nothing,
+// because a copy is durable before the metadata refers to it.
+
+// A Completeness says whether a store has all the copies that it should have.
+type Completeness string
+
+// The results of a census.
+const (
+	Complete   Completeness = ""
+	Unverified Completeness = "unverified" // the census has not finished, and has missed nothing so far
+	Incomplete Completeness = "incomplete" // copies are missing
+)
+
+const (
+	censusPage = 1024
+	// censusRetry is the pause after a step that failed, usually for lack of a leader.
+	censusRetry = 250 * time.Millisecond
+	// censusTimeout bounds a step's wait for the metadata, which keeps the other work waiting. It
+	// must leave the Catalog the time to find that a group is unavailable.
+	censusTimeout = 30 * time.Second
+)
+
+// A census is the progress of one comparison. Only Run uses it.
+type census struct {
+	request uint64            // the value of Runner.requested that it answers
+	listed  bool              // groups is set
+	groups  []cluster.GroupID // left in this round
+	after   cluster.BlobKey   // the position in groups[0]; zero before its first step
+	suspect []cluster.BlobKey // seem to be missing, and are checked before the next page
+
+	again    []cluster.GroupID // need another round
+	lacking  bool              // a copy of this round could not be restored
+	restored uint64
+	rounds   int
+	began    time.Time // of this round
+	next     time.Time // when it may take its next step
+}
+
+// Recount starts a new census. It does not block.
+func (r *Runner) Recount() {
+	if r.Sync == nil {
+		return
+	}
+	r.mu.Lock()
+	r.requested++
+	r.mu.Unlock()
+	r.wake.Notify()
+}
+
+// Completeness returns what the census has found. It does not block.
+func (r *Runner) Completeness() Completeness {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.state.Incomplete:
+		return Incomplete
+	case r.answered != r.requested:
+		return Unverified
+	}
+	return Complete
+}
+
+// takeCensus takes the census's next step, and reports whether one was due.
+func (r *Runner) takeCensus(ctx context.Context, now time.Time) bool {
+	r.mu.Lock()
+	request := r.requested
+	r.mu.Unlock()
+	c := &r.census
+	if c.request != request {
+		*c = census{request: request, next: now, began: now}
+	}
+	if c.next.IsZero() || now.Before(c.next) {
+		return false
+	}
+	var err error
+	switch {
+	case !c.listed:
+		err = r.listGroups(ctx)
+	case len(c.suspect) > 0:
+		err = r.restoreSuspect(ctx)
+	case len(c.groups) > 0:
+		err = r.comparePage(ctx)
+	default:
+		r.endRound(now)
+	}
+	if err != nil {
+		r.cfg.Logger.Debug("failed to look for missing copies; will retry", "store", uint32(r.cfg.ID), "err", err)
+		c.next = time.Now().Add(censusRetry)
+	}
+	return true
+}
+
+// untilCensus shortens a pause so that it ends when the census is due.
+func (r *Runner) untilCensus(pause time.Duration) time.Duration {
+	if r.census.next.IsZero() {
+		return pause
+	}
+	return min(pause, max(0, time.Until(r.census.next)))
+}
+
+func (r *Runner) listGroups(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
+	defer cancel()
+	if err := r.Sync(ctx); err != nil {
+		return err
+	}
+	r.census.groups, r.census.listed = r.cfg.Catalog.Groups(), true
+	return nil
+}
+
+// comparePage looks for the next copies of the current group in the store.
+func (r *Runner) comparePage(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, censusTimeout)
+	defer cancel()
+	c := &r.census
+	after := c.after
+	var want []Want
+	var err error
+	if after == (cluster.BlobKey{}) {
+		// The node's replica may have gone back with the store. A fresh lookup brings it up to date.
+		after.Group = c.groups[0]
+		_, _, err = r.cfg.Catalog.Lookup(ctx, r.cfg.ID, after, true)
+	}
+	if err == nil {
+		want, err = r.cfg.Catalog.List(ctx, r.cfg.ID, after, censusPage)
+	}
+	if errors.Is(err, ErrGroupUnavailable) {
+		c.repeat(after.Group)
+	} else if err != nil {
+		return err
+	}
+	if c.suspect, err = r.Scrubber.absent(want, after); err != nil {
+		return err
+	}
+	if len(want) == censusPage {
+		c.after = want[len(want)-1].Key
+	} else {
+		c.groups, c.after = c.groups[1:], cluster.BlobKey{}
+	}
+	return nil
+}
+
+func (c *census) repeat(g cluster.GroupID) {
+	if !slices.Contains(c.again, g) {
+		c.again = append(c.again, g)
+	}
+}
+
+// absent returns the keys of those wanted copies that the store does not list. All follow after.
+func (s *Scrubber) absent(want []Want, after cluster.BlobKey) (keys []cluster.BlobKey, _ error) {
+	for len(want) > 0 {
+		stored, err := s.cfg.Store.ListAll(after, censusPage)
+		if err != nil {
+			return nil, err
+		}
+		after = maxKey
+		if len(stored) == censusPage {
+			after = stored[len(stored)-1].Key
+		}
+		for ; len(want) > 0 && Compare(want[0].Key, after) <= 0; want = want[1:] {
+			for len(stored) > 0 && Compare(stored[0].Key, want[0].Key) < 0 {
+				stored = stored[1:]
+			}
+			if len(stored) == 0 || stored[0].Key != want[0].Key {
+				keys = append(keys, want[0].Key)
+			}
+		}
+	}
+	return keys, nil
+}
+
+// restoreSuspect confirms that the next suspect copy is missing, and restores it.
+func (r *Runner) restoreSuspect(ctx context.Context) error {
+	c := &r.census
+	key := c.suspect[0]
+	res, err := r.Check(ctx, c.suspect[:1])
+	if res.Missing > 0 && r.setIncomplete(true) {
+		r.cfg.Logger.Error("store lacks copies that it has acknowledged, as after a return to a snapshot; restoring them",
+			event.Disk.Attr(), "store", uint32(r.cfg.ID))
+	}
+	if err != nil {
+		return err
+	}
+	if res.Failed+res.Uncompared > 0 {
+		c.repeat(key.Group)
+	}
+	c.lacking = c.lacking || res.Failed > 0
+	c.restored += res.Repaired
+	c.suspect = c.suspect[1:]
+	return nil
+}
+
+// endRound publishes the result, and schedules another round for the groups that need one. A copy
+// may be lost for good, so those rounds take at most a tenth of the time.
+func (r *Runner) endRound(now time.Time) {
+	c := &r.census
+	if !c.lacking && r.setIncomplete(false) {
+		r.cfg.Logger.Info("store has all its copies again", event.Repair.Attr(), "store", uint32(r.cfg.ID), "restored", c.restored)
+	}
+	r.mu.Lock()
+	r.answered = c.request
+	r.mu.Unlock()
+	c.groups, c.again, c.lacking, c.next = c.again, nil, false, time.Time{}
+	if len(c.groups) > 0 {
+		pause := max(wait.Backoff{First: time.Second, Max: faultPause}.Delay(c.rounds), 10*now.Sub(c.began))
+		c.next = now.Add(min(pause, r.Retry))
+		c.began = c.next
+		c.rounds++
+	}
+}
+
+// setIncomplete saves the finding at once, so that a restart does not hide it. It reports whether
+// that is a change.
+func (r *Runner) setIncomplete(incomplete bool) bool {
+	r.mu.Lock()
+	changed := r.state.Incomplete != incomplete
+	r.state.Incomplete, r.dirty = incomplete, r.dirty || changed
+	r.mu.Unlock()
+	if changed {
+		r.keep(true)
+	}
+	return changed
+}

@@ -1,0 +1,87 @@
+package scrub
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// counting returns a runner of store 1 that takes a census. Its pass has already run.
+func (w *world) counting() *Runner {
+	return w.runner(func(c *RunConfig) { c.Sync = func(context.Context) error { return nil } })
+}
+
+// TestCensus takes copies from a store after its pass, and makes the node's metadata as old as the
+// store. A restart must restore them, and read no other copy.
+func TestCensus(t *testing.T) {
+	w := newWorld(t, 2)
+	run(t, w.runner(), Status.over)
+	var lost []cluster.BlobKey
+	for n := range uint32(censusPage + 10) { // the copies span two pages
+		k := key(2, n+1)
+		w.put(k, 1, 2)
+		if n%500 == 0 || n > censusPage {
+			lost = append(lost, k)
+		}
+	}
+	w.drop(1, lost...)
+	w.stale = map[cluster.BlobKey]Want{}
+	r := w.counting()
+	if got := r.Completeness(); got != Unverified {
+		t.Errorf("before the census: %q", got)
+	}
+	run(t, r, func(Status) bool { return r.Completeness() == Complete })
+	if read, most := w.stores[0].Counters().Read, uint64(len(lost))<<15; w.fetch != len(lost) || read > most {
+		t.Errorf("fetched %d of %d copies, and read %d bytes", w.fetch, len(lost), read)
+	}
+	w.mustHave()
+
+	r = w.counting()
+	run(t, r, func(Status) bool { return r.Completeness() == Complete })
+	if w.fetch != len(lost) {
+		t.Error("an ordinary restart has fetched a copy")
+	}
+}
+
+// TestCensusSurvivesRestart loses a copy whose source is unavailable. The store must be incomplete,
+// also straight after a restart, until the copy is restored.
+func TestCensusSurvivesRestart(t *testing.T) {
+	w := newWorld(t, 2)
+	run(t, w.runner(), Status.over)
+	k := key(1, 1)
+	w.put(k, 1, 2)
+	w.drop(1, k)
+	w.drop(2, k)
+	r := w.counting()
+	run(t, r, func(s Status) bool { return len(s.State.Problems) > 0 && s.State.Incomplete })
+
+	r = w.counting()
+	if got := r.Completeness(); got != Incomplete {
+		t.Errorf("after a restart: %q", got)
+	}
+	w.store(2, k, content(k))
+	run(t, r, func(Status) bool { return r.Completeness() == Complete })
+	w.mustHave()
+}
+
+func TestGoldenIncomplete(t *testing.T) {
+	const golden = "../../testdata/golden/v7/store"
+	s, err := load(vfs.Default, golden)
+	if err != nil || !s.Incomplete {
+		t.Fatalf("loaded %+v, %v", s, err)
+	}
+	dir := t.TempDir()
+	if err := save(vfs.Default, dir, &s); err != nil {
+		t.Fatal(err)
+	}
+	want, _ := os.ReadFile(filepath.Join(golden, fileName))
+	if got, err := os.ReadFile(filepath.Join(dir, fileName)); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("saved %s, %v; want %s", got, err, want)
+	}
+}

@@ -1,0 +1,140 @@
+package segment
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/bufpool"
+	"github.com/hawserfs/hawser/internal/stall"
+)
+
+// Clients read their own node's stores on the goroutine of their request, and must get to another
+// copy if the disk hangs. A read therefore takes what the page cache has without waiting, and
+// leaves the rest to the store's read activity.
+
+// readCached reads into parts for as long as no wait is needed, and returns the number of bytes.
+func readCached(fd int, parts [][]byte, off int64) int {
+	if fd < 0 {
+		return 0
+	}
+	n, _ := unix.Preadv2(fd, parts, off, unix.RWF_NOWAIT) // the ordinary read that follows reports errors
+	return max(n, 0)
+}
+
+// readSegment fills a and then b from a segment. b may be empty.
+func (s *Store) readSegment(f *file, a, b []byte, off int64) error {
+	if !s.reads.watched {
+		return f.readPair(a, b, off)
+	}
+	have := readCached(f.fd, [][]byte{a, b}, off)
+	if have == len(a)+len(b) {
+		return nil
+	}
+	a, b = a[min(have, len(a)):], b[max(0, have-len(a)):]
+	rest := bufpool.Get(len(a) + len(b))
+	release := func() {
+		rest.Release()
+		f.drop()
+	}
+	f.hold()
+	err := s.reads.run(operation{do: func() error { return f.readFull(rest.B, off+int64(have)) }, refused: release, abandoned: release})
+	if errors.Is(err, errUnresponsive) {
+		return err
+	}
+	n := copy(a, rest.B)
+	copy(b, rest.B[n:])
+	release()
+	return err
+}
+
+// segmentToRead returns a segment's file. The caller drops it.
+func (s *Store) segmentToRead(no uint32) (*file, error) {
+	if f, _ := s.files.held(no); f != nil {
+		return f, nil
+	}
+	var f *file
+	err := s.reads.run(operation{
+		cached: true,
+		do: func() (err error) {
+			f, err = s.files.get(no)
+			return err
+		},
+		abandoned: func() {
+			if f != nil {
+				f.drop()
+			}
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// indexFS makes the reads of the index's tables part of the store's read activity.
+type indexFS struct {
+	vfs.FS
+	store *Store
+}
+
+// Open implements vfs.FS.
+func (x indexFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := x.FS.Open(name, opts...)
+	if err != nil || !x.store.reads.watched || !strings.HasSuffix(name, ".sst") {
+		return f, err
+	}
+	return indexTable{newFile(f), x.store}, nil
+}
+
+// Unwrap implements vfs.FS.
+func (x indexFS) Unwrap() vfs.FS { return x.FS }
+
+// An indexTable stays open until its abandoned reads have ended.
+type indexTable struct {
+	*file
+	store *Store
+}
+
+// Close implements vfs.File.
+func (t indexTable) Close() error {
+	t.drop()
+	return nil
+}
+
+// ReadAt implements vfs.File. Nobody waits for the reads of a rebuild, so they are never given up.
+func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
+	if t.store.rebuilding.Load() {
+		return t.File.ReadAt(p, off)
+	}
+	if readCached(t.fd, [][]byte{p}, off) == len(p) {
+		return len(p), nil
+	}
+	own, n := make([]byte, len(p)), 0
+	t.hold()
+	err := t.store.reads.run(operation{refused: t.drop, do: func() (err error) {
+		defer t.drop()
+		n, err = t.File.ReadAt(own, off)
+		return err
+	}})
+	if errors.Is(err, errUnresponsive) {
+		return 0, err
+	}
+	return copy(p, own[:n]), err
+}
+
+// lookupToApply is a lookup for a record that is in the log. It outlasts a hang of the disk,
+// because the record must reach the index.
+func (s *Store) lookupToApply(key cluster.BlobKey) (Info, location, error) {
+	for {
+		info, loc, err := s.idx.lookup(key)
+		if !errors.Is(err, errUnresponsive) {
+			return info, loc, err
+		}
+		time.Sleep(stall.Interval)
+	}
+}

@@ -1,0 +1,189 @@
+package segment
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/bufpool"
+	"github.com/hawserfs/hawser/internal/descriptors"
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/stall"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// A store is responsive while its disk completes both writes and reads. Each is judged by itself,
+// because a frozen file system still reads. A disk that is merely busy completes some operation
+// within Options.Timeout. One that has nothing to do is probed.
+
+const (
+	// probeAfter is how long an activity is idle before it is probed.
+	probeAfter = 2 * time.Second
+	// reprobeAfter replaces it after an error, so that one failed probe is no fault.
+	reprobeAfter = 500 * time.Millisecond
+	// probeFile is overwritten by the probe. Its content means nothing.
+	probeFile = "probe"
+)
+
+var errUnresponsive = fmt.Errorf("the disk is unresponsive: %w", cluster.EDISK)
+
+// Unresponsive returns why the disk does not complete writes or reads at present, or nil. The store
+// refuses writes with EDISK meanwhile, and reads too if they hang. It recovers by itself.
+// Unresponsive does not block.
+func (s *Store) Unresponsive() error {
+	if p := s.unresponsive.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// mayWrite returns why the store accepts no writes, or nil.
+func (s *Store) mayWrite() error {
+	if cause := s.Unresponsive(); cause != nil && s.Failed() == nil {
+		return s.unresponsiveError(cause)
+	}
+	return s.Failed()
+}
+
+func (s *Store) unresponsiveError(cause error) error {
+	return fmt.Errorf("segment: store %s: %v: %w", s.dir, cause, errUnresponsive)
+}
+
+// WriteBeside calls write, which writes a file of the caller's in the store's directory. If the
+// disk hangs, it fails with EDISK, and write may continue in the background.
+func (s *Store) WriteBeside(write func() error) error {
+	if err := s.enter(); err != nil {
+		return err
+	}
+	defer s.leave()
+	return s.writes.run(operation{do: write})
+}
+
+// An activityWatch judges one activity. Only the store's watch goroutine uses it.
+type activityWatch struct {
+	*activity
+	probe    func() error
+	detector stall.Detector
+	progress uint64        // at the last sample
+	idle     time.Duration // since it last had work
+	fault    error
+}
+
+// watch keeps Unresponsive current until Close has finished with the disk. It reads only memory.
+func (s *Store) watch() {
+	writes := activityWatch{activity: &s.writes, probe: s.probeWrite, detector: stall.Detector{Timeout: s.opts.Timeout}}
+	reads := activityWatch{activity: &s.reads, probe: s.probeRead, detector: stall.Detector{Timeout: s.opts.Timeout}}
+	for {
+		select {
+		case <-wait.Tick(stall.Interval):
+		case <-s.released:
+			return
+		}
+		if descriptors.Awaited() { // the index may be waiting for one, which is no fault of the disk
+			continue
+		}
+		s.judge(&writes)
+		s.judge(&reads)
+		s.setUnresponsive(cmp.Or(writes.fault, reads.fault))
+	}
+}
+
+// judge takes a sample of an activity, and probes it if it is idle.
+func (s *Store) judge(w *activityWatch) {
+	sample := w.sample()
+	fault := w.detector.Observe([]stall.Sample{sample})
+	if errors.Is(fault, stall.ErrStalled) {
+		w.period.Load().end(s.unresponsiveError(fault))
+	} else {
+		w.resume()
+	}
+	if fault != nil || w.untilHung().Err() == nil {
+		w.fault = fault
+	}
+	w.idle += stall.Interval
+	if sample.Pending || sample.Progress != w.progress {
+		w.idle, w.progress = 0, sample.Progress
+	}
+	if w.idle >= probeAfter || sample.Err != nil && w.idle >= reprobeAfter {
+		w.idle = 0
+		w.running.Add(1)
+		go s.runProbe(w.activity, w.probe)
+	}
+}
+
+func (s *Store) setUnresponsive(fault error) {
+	switch before := s.unresponsive.Swap(&fault); {
+	case fault != nil && (before == nil || *before == nil):
+		s.log.Error("disk is unresponsive; its store is not used until it recovers", event.Disk.Attr(), "err", fault)
+	case fault == nil && before != nil && *before != nil:
+		s.log.Info("disk responds again", event.Disk.Attr())
+	}
+}
+
+// runProbe records the result of a probe. Only an error of the disk itself counts: a lack of space
+// or of descriptors is none.
+func (s *Store) runProbe(a *activity, probe func() error) {
+	defer a.running.Add(-1)
+	select {
+	case s.probing <- struct{}{}:
+		defer func() { <-s.probing }()
+	case <-s.released:
+		return
+	}
+	err := probe()
+	if errors.Is(err, unix.EIO) || errors.Is(err, unix.EROFS) {
+		a.probeErr.Store(&err)
+	} else {
+		a.probeErr.Store(nil)
+	}
+	a.completed.Add(1)
+}
+
+// awaitProbes waits for the probes in flight, and keeps further ones from starting.
+func (s *Store) awaitProbes() {
+	for range cap(s.probing) {
+		s.probing <- struct{}{}
+	}
+}
+
+// probeWrite writes and syncs a block in the way that records are written.
+func (s *Store) probeWrite() error {
+	if s.Failed() != nil {
+		return nil
+	}
+	f, err := openFile(s.fs, s.fs.PathJoin(s.dir, probeFile), s.opts.Buffered)
+	if err != nil {
+		return err
+	}
+	defer f.drop()
+	block := bufpool.Get(Align)
+	defer block.Release()
+	// A file system may skip a write of zeros, or of what the file already has.
+	clear(block.B)
+	copy(block.B, time.Now().Format(time.RFC3339Nano))
+	if err := f.write(0, block.B); err != nil {
+		return err
+	}
+	return f.SyncData()
+}
+
+// probeRead reads the superblock, which exists even on a full disk, past the page cache.
+func (s *Store) probeRead() error {
+	opened, err := s.fs.Open(s.fs.PathJoin(s.dir, "super"))
+	if err != nil {
+		return err
+	}
+	f := newFile(opened)
+	defer f.drop()
+	if f.fd >= 0 {
+		_, _ = unix.FcntlInt(uintptr(f.fd), unix.F_SETFL, unix.O_DIRECT) // without it, a cached read is the best probe
+	}
+	block := bufpool.Get(Align)
+	defer block.Release()
+	_, err = f.ReadAt(block.B, 0)
+	return err // io.EOF, or EINVAL for the unaligned rest of the block, follows a good read
+}

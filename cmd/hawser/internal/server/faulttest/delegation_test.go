@@ -12,7 +12,7 @@ import (
 )
 
 // A holder gets the delegation of a new file and keeps it for some seconds, in which a fault may
-// come. Then a visitor opens the file through another address.
+// come. Then a visitor uses the file through another address, with each version of NFS in turn.
 //
 //   - Under a write delegation, the holder writes only to its cache until the recall. The visitor
 //     must read that data, also after a failover.
@@ -34,7 +34,6 @@ func (w *workload) startDelegationHolder(dir client.FH) {
 	m := w.newSpecialist("holder of delegations", w.c.floating[at], nil)
 	m.callbacks = true
 	visitor := w.newSpecialist("visitor of delegated files", w.c.floating[(at+1)%len(w.c.floating)], nil)
-	visitor.version = []version{v42, v40}[w.c.rng.IntN(2)]
 	recalls := []struct {
 		play func(*holder) (recalled bool, err error)
 		done func()
@@ -49,6 +48,10 @@ func (w *workload) startDelegationHolder(dir client.FH) {
 			for {
 				kind := recalls[round%len(recalls)]
 				round++
+				if round%len(recalls) == 1 { // after one round of each kind
+					visitor.close()
+					visitor.version = w.version(round/len(recalls) + at)
+				}
 				h := &holder{life: l, visitor: visitor, dir: dir, name: fmt.Sprint("delegated", round)}
 				if round > len(recalls) { // the first rounds end before any fault
 					h.seconds = m.rng.IntN(6)
@@ -112,7 +115,7 @@ func (h *holder) cacheWrite() (recalled bool, err error) {
 	began := time.Now()
 	mustSurvive := func() bool { return time.Since(began) < h.w.lease*4/5 && !h.w.moving() }
 	var seen lin.Token
-	visit := h.visit(proto.ShareAccessRead, func(ctx context.Context, file target) error {
+	visit := h.visit(f.FH(), proto.ShareAccessRead, func(ctx context.Context, file target) error {
 		data, err := h.visitor.calls.read(ctx, file, 0, delegatedSize)
 		seen = tokenOf(data, delegatedSize)
 		return err
@@ -160,7 +163,7 @@ func (h *holder) cacheRead() (recalled bool, err error) {
 		return false, err
 	}
 	written := h.newToken()
-	visit := h.visit(proto.ShareAccessWrite, func(ctx context.Context, file target) error {
+	visit := h.visit(f.FH(), proto.ShareAccessWrite, func(ctx context.Context, file target) error {
 		return errOf(h.visitor.calls.write(ctx, file, 0, filled(written, delegatedSize), proto.FileSync))
 	})
 	defer visit.stop()
@@ -269,11 +272,14 @@ func (v visit) stop() {
 	<-v.done
 }
 
-// visit makes the visitor open the file, use it and close it.
-func (h *holder) visit(access uint32, use func(context.Context, target) error) visit {
+// visit makes the visitor open the file, use it and close it. In NFSv3 it only uses the handle.
+func (h *holder) visit(fh client.FH, access uint32, use func(context.Context, target) error) visit {
 	ctx, cancel := context.WithCancel(h.ctx)
 	v, m := visit{cancel, make(chan struct{})}, h.visitor
 	once := func(ctx context.Context) error {
+		if m.version == v3 {
+			return use(ctx, target{fh: fh})
+		}
 		f, _, err := m.nfs.Open(ctx, h.dir, h.name, &client.OpenHow{Access: access})
 		if err != nil {
 			return err

@@ -101,7 +101,7 @@ func (c *testCluster) enlargeMetadata(through *machine) {
 //
 // A bubble cannot stop goroutines. Instead, the node is cut off from all input, its output is
 // held back until the thaw, and each Raft group stops at its first timeout. The other timers
-// still fire, and the disks still work. So a request that was under way may time out during
+// still fire, and the disks still work. So a request that was in progress may time out during
 // the freeze instead of racing with its timer at the thaw, and no goroutine stops between two
 // arbitrary instructions, such as the check of a lease and a read.
 func (m *machine) freeze() {

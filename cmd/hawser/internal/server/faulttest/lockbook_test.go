@@ -39,7 +39,9 @@ type lockBook struct {
 	requests []*lockRequest
 	counter  lin.Token // the value that the last holder of the lock has written
 	writer   *life     // is writing the counter; may be nil
-	unknown  bool      // a write of the counter is in doubt
+	// inDoubt has the values that a failed write may leave at any time: its own, and the one before.
+	inDoubt []lin.Token
+	unknown bool // a holder whose lease has expired has been overtaken in its write
 }
 
 // ask records that a request is about to be sent.
@@ -107,7 +109,7 @@ func (b *lockBook) checkCounter(by *life, got lin.Token) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	expired := b.writer != nil && !b.writer.leased()
-	if got != b.counter && !b.unknown && !expired {
+	if got != b.counter && !slices.Contains(b.inDoubt, got) && !b.unknown && !expired {
 		by.violate("the counter under the lock is %d, but its last holder has left %d", got, b.counter)
 	}
 }
@@ -124,6 +126,8 @@ func (b *lockBook) writingCounter(by *life) {
 func (b *lockBook) wroteCounter(value lin.Token, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.unknown = b.unknown || err != nil
+	if err != nil {
+		b.inDoubt = append(b.inDoubt, value-1, value)
+	}
 	b.counter, b.writer = value, nil
 }

@@ -15,6 +15,7 @@ import (
 // There is a locker on every floating address, and at least one of each version. Each holds a
 // post through all faults: a lock of its own byte, and in NFSv4 a share reservation of its own file.
 // It tries to take the posts of the others, and competes with them for the lock of a counter.
+// Its two processes take turns, so that its own later requests meet a lock that outlives its release.
 const (
 	counterFile = "counter"
 	counterSize = 8
@@ -29,8 +30,17 @@ type locker struct {
 	*lockers
 	number uint64
 	file   *client.File // of the counter; nil in NFSv3
-	shares map[*lockRequest]*client.File
 }
+
+// A heldLock is a lock or a share reservation that a locker has been granted.
+type heldLock struct {
+	*lockRequest
+	process uint32  // 0 or 1
+	unlock  request // releases it
+}
+
+// lockOwner returns the NFSv4 lock owner of a process.
+func lockOwner(process uint32) string { return fmt.Sprint("process", process) }
 
 // lockers is what all lockers share.
 type lockers struct {
@@ -57,7 +67,7 @@ func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 		w.run(m, func(ctx context.Context) {
 			m.live(ctx, func(l *life) error {
 				defer all.book.giveUpAll(l)
-				k := &locker{life: l, lockers: all, number: number, shares: map[*lockRequest]*client.File{}}
+				k := &locker{life: l, lockers: all, number: number}
 				return k.work()
 			})
 		})
@@ -78,9 +88,12 @@ func (k *locker) work() error {
 			return err
 		}
 	}
-	posts := map[wish]*lockRequest{}
+	posts := map[wish]*heldLock{}
 	for !k.w.moving() {
 		err := k.takePosts(posts)
+		if err == nil && k.rng.IntN(4) == 0 {
+			err = k.passPost(posts)
+		}
 		if err == nil {
 			err = k.compete()
 		}
@@ -108,12 +121,12 @@ func (k *locker) postsOf(number uint64) []wish {
 }
 
 // takePosts asks for the posts that the locker does not have yet.
-func (k *locker) takePosts(held map[wish]*lockRequest) error {
+func (k *locker) takePosts(held map[wish]*heldLock) error {
 	for _, post := range k.postsOf(k.number) {
 		if held[post] != nil {
 			continue
 		}
-		r, err := k.acquire(post)
+		r, err := k.acquire(post, 0)
 		if err != nil {
 			return err
 		}
@@ -122,6 +135,26 @@ func (k *locker) takePosts(held map[wish]*lockRequest) error {
 		}
 	}
 	return nil
+}
+
+// passPost releases the lock of the locker's own byte, which may be older than a failover, and
+// asks for it in the other process.
+func (k *locker) passPost(held map[wish]*heldLock) error {
+	post := k.postsOf(k.number)[0]
+	old := held[post]
+	if old == nil {
+		return nil
+	}
+	err := k.release(old)
+	if err != nil {
+		return err
+	}
+	delete(held, post)
+	r, err := k.acquire(post, 1-old.process)
+	if r != nil {
+		held[post] = r
+	}
+	return err
 }
 
 // compete tries to take either another locker's post or the counter's lock, and releases it again.
@@ -134,12 +167,12 @@ func (k *locker) compete() error {
 		w = posts[k.rng.IntN(len(posts))]
 		w.exclusive = w.share || k.rng.IntN(2) == 0
 	}
-	r, err := k.acquire(w)
+	r, err := k.acquire(w, k.rng.Uint32N(2))
 	if r == nil {
 		return err
 	}
 	if counts {
-		err = k.count(w.exclusive)
+		err = k.count(r)
 	}
 	if err != nil {
 		return err
@@ -148,10 +181,10 @@ func (k *locker) compete() error {
 }
 
 // count reads the counter, and raises it if the lock is exclusive. It takes long enough to meet faults.
-func (k *locker) count(exclusive bool) error {
+func (k *locker) count(under *heldLock) error {
 	file := target{fh: k.fh}
 	if k.file != nil {
-		file.state, _ = k.file.LockStateid(k.role)
+		file.state, _ = k.file.LockStateid(lockOwner(under.process))
 	}
 	var data []byte
 	err := k.doFirmly("READ of the counter", func(ctx context.Context) (err error) {
@@ -164,7 +197,7 @@ func (k *locker) count(exclusive bool) error {
 	value := tokenOf(data, counterSize)
 	k.book.checkCounter(k.life, value)
 	k.rest(k.ctx, 400*time.Millisecond)
-	if !exclusive {
+	if !under.exclusive {
 		return nil
 	}
 	var failed error
@@ -192,11 +225,12 @@ func (k *locker) doFirmly(what string, r request) error {
 }
 
 // acquire asks for a lock without waiting. It returns nil if the lock is not granted.
-func (k *locker) acquire(w wish) (*lockRequest, error) {
+func (k *locker) acquire(w wish, process uint32) (*heldLock, error) {
 	r := k.book.ask(k.life, w)
+	lock, unlock := k.requestsFor(w, process)
 	var refused bool
 	err := k.doFirmly(fmt.Sprintf("the lock %+v", w), func(ctx context.Context) error {
-		err := k.sendLock(ctx, r)
+		err := lock(ctx)
 		refused = errors.Is(err, proto.ErrDenied) || errors.Is(err, proto.ErrShareDenied)
 		if refused {
 			return nil
@@ -212,14 +246,14 @@ func (k *locker) acquire(w wish) (*lockRequest, error) {
 		return nil, nil
 	}
 	k.book.grant(r)
-	return r, nil
+	return &heldLock{r, process, unlock}, nil
 }
 
-func (k *locker) release(r *lockRequest) error {
-	k.book.giveUp(r)
-	err := k.doFirmly(fmt.Sprintf("the release of %+v", r.wish), func(ctx context.Context) error { return k.sendUnlock(ctx, r) })
+func (k *locker) release(h *heldLock) error {
+	k.book.giveUp(h.lockRequest)
+	err := k.doFirmly(fmt.Sprintf("the release of %+v", h.wish), h.unlock)
 	if err == nil {
-		k.book.released(r)
+		k.book.released(h.lockRequest)
 	}
 	return err
 }
@@ -232,29 +266,25 @@ func (w wish) lockRange() client.Range {
 	return r
 }
 
-func (k *locker) sendLock(ctx context.Context, r *lockRequest) error {
+// requestsFor returns the requests with which a process takes and releases what it wishes.
+func (k *locker) requestsFor(w wish, process uint32) (lock, unlock request) {
 	switch {
 	case k.version == v3:
-		return k.callNLM(ctx, nlmLock, r.wish)
-	case !r.share:
-		return k.file.Lock(ctx, k.role, r.lockRange())
+		lock = func(ctx context.Context) error { return k.callNLM(ctx, nlmLock, w, process) }
+		unlock = func(ctx context.Context) error { return k.callNLM(ctx, nlmUnlock, w, process) }
+	case w.share:
+		var f *client.File
+		how := client.OpenHow{Access: proto.ShareAccessWrite, Deny: proto.ShareDenyWrite}
+		lock = func(ctx context.Context) (err error) {
+			f, _, err = k.nfs.Open(ctx, k.dir, postFile(w.first), &how)
+			return err
+		}
+		unlock = func(ctx context.Context) error { return f.Close(ctx) }
+	default:
+		lock = func(ctx context.Context) error { return k.file.Lock(ctx, lockOwner(process), w.lockRange()) }
+		unlock = func(ctx context.Context) error { return k.file.Unlock(ctx, lockOwner(process), w.lockRange()) }
 	}
-	f, _, err := k.nfs.Open(ctx, k.dir, postFile(r.first), &client.OpenHow{Access: proto.ShareAccessWrite, Deny: proto.ShareDenyWrite})
-	if err == nil {
-		k.shares[r] = f
-	}
-	return err
-}
-
-func (k *locker) sendUnlock(ctx context.Context, r *lockRequest) error {
-	switch {
-	case k.version == v3:
-		return k.callNLM(ctx, nlmUnlock, r.wish)
-	case !r.share:
-		return k.file.Unlock(ctx, k.role, r.lockRange())
-	}
-	defer delete(k.shares, r)
-	return k.shares[r].Close(ctx)
+	return lock, unlock
 }
 
 // Version 4 of the Network Lock Manager (RFC 1813 §6).
@@ -267,7 +297,7 @@ const (
 
 // callNLM locks or unlocks a range. It never asks to wait, because the server would call back
 // over the real network.
-func (k *locker) callNLM(ctx context.Context, proc uint32, w wish) error {
+func (k *locker) callNLM(ctx context.Context, proc uint32, w wish, process uint32) error {
 	encode := func(e *xdr.Encoder) {
 		e.Opaque(nil) // the cookie
 		if proc == nlmLock {
@@ -277,7 +307,7 @@ func (k *locker) callNLM(ctx context.Context, proc uint32, w wish) error {
 		e.String("client")
 		e.Opaque(k.fh)
 		e.Opaque(k.owner)
-		e.Uint32(uint32(k.id)) // the process
+		e.Uint32(2*uint32(k.id) + process)
 		e.Uint64(w.first)
 		e.Uint64(w.last - w.first + 1)
 		if proc == nlmLock {

@@ -19,7 +19,7 @@ import (
 //   - All replicas apply the same command at an index, with the same result, also after a restart.
 //   - No command fails with an internal error.
 //   - A writer's command has one result however often it is proposed, and none once the writer is fenced.
-//   - A takeover or a move of the volume ends only when the writers that it replaces are fenced.
+//   - A takeover, a deferred fence or a move of the volume ends only when the writers that it replaces are fenced.
 //
 // The zero value is ready to use.
 type logAudit struct {
@@ -30,6 +30,7 @@ type logAudit struct {
 	// These concern the main volume.
 	takeovers map[cluster.IdentityID][]*auditedWriter // the writers that must be fenced before an identity is served
 	moving    []*auditedWriter                        // and before the new pool serves
+	deferred  []*auditedWriter                        // and before a deferred fence is complete
 	movedTo   *string                                 // its pool, if it has ever begun to move
 }
 
@@ -112,7 +113,7 @@ func (a *logAudit) appliedBy(node cluster.NodeID) uint64 {
 func (a *logAudit) forget() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.groups, a.moving = nil, nil
+	a.groups, a.moving, a.deferred = nil, nil, nil
 }
 
 func (a *logAudit) group(id cluster.GroupID) *auditedGroup {
@@ -152,7 +153,7 @@ func (a *logAudit) apply(id cluster.GroupID, e cluster.Entry, result []byte) err
 	case env.Kind < fsm.FirstCoreKind:
 		return g.followWriters(env.Kind, command, body)
 	case id == cluster.ClusterGroup:
-		return a.checkFences(env.Kind, body)
+		return a.checkFences(env.Kind, command, body)
 	}
 	return nil
 }
@@ -206,7 +207,7 @@ func (g *auditedGroup) checkWriter(env *fsm.Envelope, outcome error, result uint
 }
 
 // checkFences follows the takeovers and moves in group 0.
-func (a *logAudit) checkFences(kind fsm.Kind, result []byte) error {
+func (a *logAudit) checkFences(kind fsm.Kind, command, result []byte) error {
 	switch kind {
 	case registry.KindAssignIdentity:
 		i, err := registry.DecodeIdentity(result)
@@ -215,6 +216,18 @@ func (a *logAudit) checkFences(kind fsm.Kind, result []byte) error {
 		return err
 	case registry.KindDeferFence: // the front-ends wait for it instead
 		clear(a.takeovers)
+		d := codec.NewDec(command)
+		volume := cluster.VolumeID(d.Uint32())
+		node := cluster.NodeID(d.String(len(command)))
+		if volume == mainVolume {
+			a.deferred = append(a.deferred, a.group(mainVolume).unfenced(func(w *auditedWriter) bool { return w.node == node })...)
+		}
+		return d.Err()
+	case registry.KindCompleteFence:
+		d := codec.NewDec(command)
+		if cluster.VolumeID(d.Uint32()) == mainVolume {
+			return requireFenced(a.deferred, "a deferred fence is complete")
+		}
 	case registry.KindServeIdentity:
 		i, err := registry.DecodeIdentity(result)
 		if err != nil || a.movedTo != nil && *a.movedTo != i.Pool {

@@ -16,7 +16,7 @@ import (
 
 // TestLeaderInMinority leaves the volume's leader with one of its four followers, so that both get
 // entries which the majority replaces. Their link is reset, and stalls after some more appends.
-// The partition then ends link by link, so that whatever the deposed leader still had under way
+// The partition then ends link by link, so that whatever the deposed leader still had in flight
 // reaches a follower that knows nothing of the new term.
 func TestLeaderInMinority(t *testing.T) {
 	for _, appends := range testtier.Slice(t, 1, []int{0, 1, 2}) {

@@ -65,6 +65,8 @@ var oracles = []oracle{
 	{"state across a failover", `has lost its state within its lease`},
 	{"silence without a quorum", `cannot have a serving lease`},
 	{"mutual exclusion", `mutual exclusion is broken|the counter under the lock is|although a client holds a lock`},
+	{"release of locks", `although nobody holds a conflicting lock`},
+	{"delegations", `without a recall|under a write delegation|after another client has written`},
 }
 
 // maxAttempts is the number of runs after which a bug has survived. A bug that one run in five

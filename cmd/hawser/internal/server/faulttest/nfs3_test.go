@@ -20,6 +20,7 @@ import (
 // The procedures of NFSv3 (RFC 1813 §3.3).
 const (
 	procGetattr  = 1
+	procSetattr  = 2
 	procLookup   = 3
 	procReadlink = 5
 	procRead     = 6
@@ -60,7 +61,7 @@ func (c calls3) call(ctx context.Context, r oncrpc.Request, decode func(*xdr.Dec
 }
 
 // nfs calls a procedure whose arguments begin with a file handle, and decodes its results if it succeeds.
-// It repeats the call as a new one after NFS3ERR_JUKEBOX, except a WRITE, which may have taken effect.
+// It repeats the call as a new one after NFS3ERR_JUKEBOX, except a WRITE or SETATTR, which may have taken effect.
 func (c calls3) nfs(ctx context.Context, proc uint32, fh client.FH, args func(*xdr.Encoder), results func(*xdr.Decoder)) error {
 	r := oncrpc.Request{Program: proto.Program, Version: 3, Procedure: proc, Encode: func(e *xdr.Encoder) {
 		e.Opaque(fh)
@@ -78,7 +79,7 @@ func (c calls3) nfs(ctx context.Context, proc uint32, fh client.FH, args func(*x
 			}
 			return nil
 		})
-		if !errors.Is(err, proto.ErrDelay) || proc == procWrite || !wait.Sleep(ctx, 100*time.Millisecond) {
+		if !errors.Is(err, proto.ErrDelay) || proc == procWrite || proc == procSetattr || !wait.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}
@@ -139,6 +140,15 @@ func (c calls3) size(ctx context.Context, fh client.FH) (size uint64, err error)
 		size = d.Uint64()
 	})
 	return size, err
+}
+
+func (c calls3) setSize(ctx context.Context, fh client.FH, size uint64) error {
+	return c.nfs(ctx, procSetattr, fh, func(e *xdr.Encoder) {
+		e.Raw(make([]byte, 3*4)) // no mode, owner or group
+		e.Bool(true)
+		e.Uint64(size)
+		e.Raw(make([]byte, 3*4)) // no times, and no guard
+	}, nil)
 }
 
 func (c calls3) list(ctx context.Context, dir client.FH) (names []string, err error) {

@@ -17,18 +17,26 @@ import (
 )
 
 // dataServerTimeout is how long the pNFS client waits for a data server. It is shorter than a
-// failover, so that the original of a repeated WRITE is often still under way.
+// failover, so that the original of a repeated WRITE is often still in flight.
 const dataServerTimeout = 500 * time.Millisecond
 
 // A stripedWriter is one life of a pNFS client, which appends to a ledger through data servers. If
 // one fails, it repeats the WRITE at the node that it has mounted and returns the layout, as Linux
-// does. The original must not take effect after that.
+// does. The original must not take effect after that. Faults seldom delay an original for long enough,
+// so the client also holds some back itself.
 type stripedWriter struct {
 	*life
 	ledger      *ledger
 	file        *client.File
 	dataServers map[netip.AddrPort]*client.Client
-	wrote       func() // through a data server
+	wrote       func()    // through a data server
+	delayed     *original // is sent after the next LAYOUTGET; may be nil
+}
+
+// An original is the WRITE of an entry to a data server, which the client has repeated elsewhere.
+type original struct {
+	lay   layout
+	entry int
 }
 
 // A layout is a pNFS file layout (RFC 8881 §13.3).
@@ -85,9 +93,22 @@ func (s *stripedWriter) useLayout() error {
 		lay, err = calls4{s.nfs}.getLayout(ctx, s.file)
 		return err
 	})
+	if err == nil {
+		err = s.deliverOriginal()
+	}
 	for direct := true; err == nil && direct; {
 		s.rest(s.ctx, time.Second)
-		direct, err = s.appendEntry(lay)
+		direct, err = s.appendEntry(lay, s.rng.IntN(5) > 0)
+	}
+	if err != nil {
+		return err
+	}
+	// The next entry replaces the end mark, which the original would bring back.
+	next, _ := s.ledger.bounds()
+	s.delayed = &original{lay, next - 1}
+	_, err = s.appendEntry(lay, false)
+	if err == nil && s.rng.IntN(4) > 0 {
+		err = s.deliverOriginal()
 	}
 	if err != nil {
 		return err
@@ -95,14 +116,27 @@ func (s *stripedWriter) useLayout() error {
 	return s.do("LAYOUTRETURN", func(ctx context.Context) error { return calls4{s.nfs}.returnLayout(ctx, s.file, lay) })
 }
 
-// appendEntry writes the next entry, and reports whether a data server has done that.
-func (s *stripedWriter) appendEntry(lay layout) (direct bool, err error) {
+// deliverOriginal lets the delayed WRITE, if there is one, reach a data server. The audit of the ledger judges the result.
+func (s *stripedWriter) deliverOriginal() error {
+	o := s.delayed
+	if o == nil {
+		return nil
+	}
+	s.delayed = nil
+	return s.do("a delayed WRITE to a data server", func(ctx context.Context) error {
+		_ = s.writeDirectly(ctx, o.lay, o.entry)
+		return calls4{s.nfs}.renew(ctx)
+	})
+}
+
+// appendEntry writes the next entry, and reports whether a data server has done that. Without
+// tryDirectly, the WRITE goes only to the mounted node.
+func (s *stripedWriter) appendEntry(lay layout, tryDirectly bool) (direct bool, err error) {
 	l := s.ledger
 	n, _ := l.bounds()
 	l.issue(n + 1)
 	err = s.do(fmt.Sprintf("step %d of %s", n, l.name), func(ctx context.Context) error {
-		// Any data server can write any range. Choosing one at random uses all of them with little data.
-		direct = s.writeDirectly(ctx, lay.servers[s.rng.IntN(len(lay.servers))], lay.fh, n) == nil
+		direct = tryDirectly && s.writeDirectly(ctx, lay, n) == nil
 		if direct {
 			s.wrote()
 			return calls4{s.nfs}.renew(ctx)
@@ -117,7 +151,10 @@ func (s *stripedWriter) appendEntry(lay layout) (direct bool, err error) {
 	return direct, nil
 }
 
-func (s *stripedWriter) writeDirectly(ctx context.Context, server netip.AddrPort, fh client.FH, n int) (err error) {
+// writeDirectly sends the n-th entry to a data server. Any of them can write any range, and choosing
+// one at random uses all of them with little data.
+func (s *stripedWriter) writeDirectly(ctx context.Context, lay layout, n int) (err error) {
+	server := lay.servers[s.rng.IntN(len(lay.servers))]
 	ctx, cancel := context.WithTimeout(ctx, dataServerTimeout)
 	defer cancel()
 	ds := s.dataServers[server]
@@ -133,7 +170,7 @@ func (s *stripedWriter) writeDirectly(ctx context.Context, server netip.AddrPort
 		}
 		s.dataServers[server] = ds
 	}
-	file := target{fh, client.Stateid{Other: s.file.Stateid().Other}} // RFC 8881 §13.9.1 asks for seqid 0
+	file := target{lay.fh, client.Stateid{Other: s.file.Stateid().Other}} // RFC 8881 §13.9.1 asks for seqid 0
 	_, before, _ := ds.Stats()
 	_, err = calls4{ds}.write(ctx, file, s.ledger.offset(n), s.ledger.entry(n), proto.FileSync)
 	if _, after, _ := ds.Stats(); after != before {

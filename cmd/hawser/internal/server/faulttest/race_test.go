@@ -41,13 +41,16 @@ type race struct {
 	joined  []wait.Signal // of the clients that make a request at each step
 }
 
-// A racer is what one writer changes: it appends to a ledger, and renames a link from each number to the next.
+// A racer is what one writer changes: it appends to a ledger, renames a link from each number to the next,
+// and makes a sparse file longer by one byte at a time.
 type racer struct {
 	ledger  *ledger
 	dir     client.FH // has only the link
 	renames count
-	renamed atomic.Bool   // the latest change was a rename
-	readers []wait.Signal // guarded by race.mu
+	sparse  client.FH
+	resizes count
+	latest  atomic.Pointer[count] // of the latest change
+	readers []wait.Signal         // guarded by race.mu
 }
 
 // beginBurst makes the clients race. If they were slow, it first lets them get their read leases.
@@ -124,6 +127,7 @@ func (w *workload) startRace(nfs *client.Client, dir client.FH) {
 		name := fmt.Sprint("the ledger of ", addr)
 		x := &racer{dir: w.mkdir(nfs, dir, addr.String())}
 		x.ledger = w.newLedger(name, w.create(nfs, dir, name, 0), 8)
+		x.sparse = w.create(nfs, dir, fmt.Sprint("the sparse file of ", addr), 0)
 		w.c.must(errOf(nfs.Symlink(w.c.ctx(), x.dir, "0", "0")))
 		writers = append(writers, x)
 		w.startWriter(addr, w.version(i+1), x)
@@ -137,16 +141,21 @@ func (w *workload) startWriter(addr netip.Addr, v version, x *racer) {
 	m := w.newSpecialist("racing writer", addr, nil)
 	m.version, m.wake = v, w.race.join()
 	w.run(m, func(ctx context.Context) {
-		for entries, renames := 0, 0; ctx.Err() == nil; {
-			rename := m.rng.IntN(3) == 0
-			if rename {
+		for entries, renames, resizes := 0, 0, 0; ctx.Err() == nil; {
+			switch m.rng.IntN(6) {
+			case 0, 1:
 				m.rename(ctx, x, renames)
 				renames++
-			} else {
+				x.latest.Store(&x.renames)
+			case 2:
+				m.resize(ctx, x, resizes)
+				resizes++
+				x.latest.Store(&x.resizes)
+			default:
 				m.appendTo(ctx, x.ledger, entries)
 				entries++
+				x.latest.Store(&x.ledger.count)
 			}
-			x.renamed.Store(rename)
 			w.race.wakeReaders(x)
 			m.rest(ctx, w.race.pause())
 		}
@@ -169,6 +178,11 @@ func (m *mount) rename(ctx context.Context, x *racer, n int) {
 	})
 }
 
+// resize sets the size of the sparse file to n+1.
+func (m *mount) resize(ctx context.Context, x *racer, n int) {
+	m.step(ctx, "the resizes", &x.resizes, n, func(ctx context.Context) error { return m.calls.setSize(ctx, x.sparse, uint64(n+1)) })
+}
+
 // startReaders starts a reader for each writer on a node's own address. They have separate
 // mounts, so that a read which waits for a blocked write holds up no other.
 func (w *workload) startReaders(node *machine) {
@@ -189,10 +203,12 @@ func (w *workload) startReaders(node *machine) {
 // readChange reads a writer's latest change in one of several ways. It reports false if ctx ends first.
 func (m *mount) readChange(ctx context.Context, x *racer) bool {
 	l, heads := x.ledger, m.rng.IntN(2) == 0
-	switch renamed := x.renamed.Load(); {
-	case renamed && heads:
+	switch latest := x.latest.Load(); {
+	case latest == &x.resizes:
+		return m.read(ctx, "GETATTR of the sparse file beside "+l.name, &x.resizes, m.readSparseSize(x))
+	case latest == &x.renames && heads:
 		return m.read(ctx, "READDIR beside "+l.name, &x.renames, m.listLink(x))
-	case renamed:
+	case latest == &x.renames:
 		return m.read(ctx, "LOOKUP beside "+l.name, &x.renames, m.lookUpOldName(x))
 	case heads:
 		return m.read(ctx, "GETATTR of "+l.name, &l.count, m.readSize(l))
@@ -221,6 +237,16 @@ func (m *mount) lookUpOldName(x *racer) reading {
 			return known, nil
 		}
 		return known - 1, err
+	}
+}
+
+func (m *mount) readSparseSize(x *racer) reading {
+	return func(ctx context.Context, known int) (int, error) {
+		size, err := m.calls.size(ctx, x.sparse)
+		if x.resizes.doubted(int(size) - 1) { // that step may have taken effect again
+			return known, err
+		}
+		return int(size), err
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
@@ -20,13 +21,34 @@ func (w *workload) startRelaxed(nfs *client.Client, parent client.FH, parentPath
 	w.c.must(errOf(w.c.inPool(w.c.pool)[0].node.Backend().SetClass(w.c.ctx(), class)))
 	for i, addr := range w.c.floating {
 		name := fmt.Sprint("the relaxed ledger of ", addr)
-		w.startUnstableWriter(addr, w.version(i), w.newLedger(name, w.create(nfs, dir, name, 0), 4<<10))
+		l := w.newLedger(name, w.create(nfs, dir, name, 0), 4<<10)
+		witness := w.startWitness(w.c.floating[(i+1)%len(w.c.floating)], w.version(i), l)
+		w.startUnstableWriter(addr, w.version(i), l, witness)
 	}
 	w.startDelegationHolder(dir)
 }
 
-// startUnstableWriter starts a client that appends to a ledger with unstable writes and COMMIT.
-func (w *workload) startUnstableWriter(addr netip.Addr, v version, l *ledger) {
+// startWitness starts a client that checks the size of a relaxed ledger whenever the result is notified.
+// It must see what has been committed. It learns nothing from a larger size, which may include unstable data.
+func (w *workload) startWitness(addr netip.Addr, v version, l *ledger) wait.Signal {
+	m, wake := w.newSpecialist("witness of commits", addr, nil), wait.NewSignal()
+	m.version = v
+	size := m.readSize(l)
+	committed := func(ctx context.Context, known int) (int, error) {
+		entries, err := size(ctx, known)
+		return min(entries, known), err
+	}
+	w.run(m, func(ctx context.Context) {
+		for m.read(ctx, "GETATTR of "+l.name, &l.count, committed) {
+			await(ctx, wake, 2*idlePause)
+		}
+	})
+	return wake
+}
+
+// startUnstableWriter starts a client that appends to a ledger with unstable writes and COMMIT, and
+// sometimes with a stable write. It then notifies the witness.
+func (w *workload) startUnstableWriter(addr netip.Addr, v version, l *ledger, witness wait.Signal) {
 	m := w.newSpecialist("writer of unstable data", addr, nil)
 	m.version = v
 	committed := w.duties.expect("committed unstable writes")
@@ -37,6 +59,12 @@ func (w *workload) startUnstableWriter(addr netip.Addr, v version, l *ledger) {
 				return
 			}
 			committed()
+			if m.rng.IntN(3) == 0 {
+				m.appendTo(ctx, l, end)
+				end++
+			}
+			witness.Notify()
+			m.pause(ctx, 20*time.Millisecond) // the witness must not see the next writes instead
 			first = end
 		}
 	})

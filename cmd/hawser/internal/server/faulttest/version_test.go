@@ -32,6 +32,7 @@ type fileCalls interface {
 	// read reads up to size bytes in one request.
 	read(ctx context.Context, from target, offset uint64, size int) ([]byte, error)
 	size(ctx context.Context, fh client.FH) (uint64, error)
+	setSize(ctx context.Context, fh client.FH, size uint64) error
 	// list returns the first names of a directory.
 	list(ctx context.Context, dir client.FH) ([]string, error)
 	// onName performs n on symbolic links. A lookup returns the link's target.
@@ -111,6 +112,11 @@ func (c calls4) read(ctx context.Context, from target, offset uint64, size int) 
 func (c calls4) size(ctx context.Context, fh client.FH) (uint64, error) {
 	a, err := c.Getattr(ctx, fh, proto.AttrSize)
 	return a.Size, err
+}
+
+func (c calls4) setSize(ctx context.Context, fh client.FH, size uint64) error {
+	ops := client.NewCompound().PutFH(fh).Setattr(client.Stateid{}, &client.SetAttr{Size: &size}).Cached(true)
+	return c.exchange(ctx, ops, (*client.Results).Err)
 }
 
 func (c calls4) list(ctx context.Context, dir client.FH) (names []string, err error) {

@@ -228,7 +228,7 @@ func (h *holder) awaitRecall(f *client.File, giveUp <-chan struct{}) (recalled b
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		select {
 		case <-giveUp:
-			return h.nfs.Recalled(state), nil
+			return h.nfs.Recalled(state), h.ctx.Err() // the end of the workload ends a visit too
 		case <-time.After(pause):
 		}
 		if h.nfs.Recalled(state) {

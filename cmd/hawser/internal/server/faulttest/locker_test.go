@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -95,12 +96,18 @@ func (k *locker) work() error {
 			err = k.passPost(posts)
 		}
 		if err == nil {
-			err = k.compete()
+			err = k.tryOtherPost()
+		}
+		if err == nil && k.rng.IntN(2) == 0 {
+			err = k.tryCounter()
 		}
 		if err != nil {
 			return err
 		}
-		k.rest(k.ctx, 1500*time.Millisecond)
+		woken := k.rest(k.ctx, 1500*time.Millisecond)
+		if woken && k.rng.IntN(3) == 0 {
+			k.stayIdle()
+		}
 	}
 	for _, r := range posts {
 		err := k.release(r)
@@ -109,6 +116,15 @@ func (k *locker) work() error {
 		}
 	}
 	return nil
+}
+
+// stayIdle sends nothing until well after a failover, so that the next node must keep the locks of a
+// client from which it has not heard. It ends early if the scenario waits for the clients.
+func (k *locker) stayIdle() {
+	end := time.Now().Add(2 * burstFor)
+	for time.Now().Before(end) && !k.w.awaited.Load() && k.ctx.Err() == nil {
+		wait.Sleep(k.ctx, 250*time.Millisecond)
+	}
 }
 
 // postsOf returns what a locker holds, in the version of k.
@@ -157,23 +173,27 @@ func (k *locker) passPost(held map[wish]*heldLock) error {
 	return err
 }
 
-// compete tries to take either another locker's post or the counter's lock, and releases it again.
-func (k *locker) compete() error {
-	// All ranges of the counter overlap in its last byte.
-	w := wish{first: k.rng.Uint64N(counterSize), last: counterSize - 1 + k.rng.Uint64N(counterSize), exclusive: k.rng.IntN(4) > 0}
-	counts := k.rng.IntN(2) == 0
-	if !counts {
-		posts := k.postsOf((k.number + 1 + k.rng.Uint64N(k.total-1)) % k.total)
-		w = posts[k.rng.IntN(len(posts))]
-		w.exclusive = w.share || k.rng.IntN(2) == 0
-	}
+// tryOtherPost asks for another locker's post, and releases it again if it was free.
+func (k *locker) tryOtherPost() error {
+	posts := k.postsOf((k.number + 1 + k.rng.Uint64N(k.total-1)) % k.total)
+	w := posts[k.rng.IntN(len(posts))]
+	w.exclusive = w.share || k.rng.IntN(2) == 0
 	r, err := k.acquire(w, k.rng.Uint32N(2))
 	if r == nil {
 		return err
 	}
-	if counts {
-		err = k.count(r)
+	return k.release(r)
+}
+
+// tryCounter asks for the counter's lock. If it is granted, it counts and releases it.
+func (k *locker) tryCounter() error {
+	// All ranges of the counter overlap in its last byte.
+	w := wish{first: k.rng.Uint64N(counterSize), last: counterSize - 1 + k.rng.Uint64N(counterSize), exclusive: k.rng.IntN(4) > 0}
+	r, err := k.acquire(w, k.rng.Uint32N(2))
+	if r == nil {
+		return err
 	}
+	err = k.count(r)
 	if err != nil {
 		return err
 	}

@@ -79,11 +79,13 @@ func (r *race) join() wait.Signal {
 }
 
 // rest pauses for d on average. A step of the scenario ends the pause at about the end of the
-// warm-up, so that the fault meets the client's next request in any of its stages.
-func (m *mount) rest(ctx context.Context, d time.Duration) {
-	if await(ctx, m.wake, m.about(d)) {
+// warm-up, so that the fault meets the client's next request in any of its stages. It reports whether one has.
+func (m *mount) rest(ctx context.Context, d time.Duration) (woken bool) {
+	woken = await(ctx, m.wake, m.about(d))
+	if woken {
 		wait.Sleep(ctx, warmUp/2+time.Duration(m.rng.Int64N(int64(warmUp*2/3/tick)))*tick)
 	}
+	return woken
 }
 
 func (r *race) wakeReaders(x *racer) {

@@ -125,6 +125,25 @@ func TestWipedReplica(t *testing.T) {
 	}
 }
 
+// TestVolumeWithoutQuorum lets one follower fall behind. Then the volume's leader dies, and the other
+// follower loses its replica. Group 0 has a quorum and moves the addresses, but must defer their fence.
+// The volume must wait for its old leader, which alone has the latest entries.
+func TestVolumeWithoutQuorum(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		order := c.arrange(false)
+		leader, wiped, behind := order[0], order[1], order[2]
+		c.isolate(behind, memnet.Drop)
+		c.run(time.Second)
+		leader.kill()
+		wiped.kill()
+		wiped.wipeReplica(mainVolume)
+		c.repairLinks()
+		wiped.start()
+		c.run(2 * serveWithin)
+	})
+}
+
 func (m *machine) wipeReplica(id cluster.GroupID) {
 	m.c.note("wipe group %d of %s", id, m)
 	m.c.must(os.RemoveAll(filepath.Join(m.conf.Node.Data, "groups", fmt.Sprint(uint32(id)))))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // The files of a workload. All clients overwrite a few blocks of the first two. Each
@@ -38,6 +39,7 @@ type workload struct {
 	tokens   atomic.Uint64                // numbers what is written
 	entries  atomic.Int64                 // blocks of the journal
 	movingTo atomic.Pointer[[]netip.Addr] // where clients go after NFS4ERR_MOVED
+	awaited  atomic.Bool                  // the scenario waits for the clients, so none may stay idle
 	ledgers  []*ledger
 	race     race
 	duties   duties
@@ -65,8 +67,17 @@ func startWorkload(c *testCluster) *workload {
 	for i := range w.files {
 		w.files[i] = w.create(nfs, w.dir, fmt.Sprint("file", i), 1<<30)
 	}
+	w.splitBlob(nfs)
 	w.start()
 	return w
+}
+
+// splitBlob writes zeros to the large file, so that its first block shares a blob with one that the
+// clients never overwrite. That blob must outlive the first of its two references.
+func (w *workload) splitBlob(nfs *client.Client) {
+	file, size := target{fh: w.files[largeFile]}, blockSizes[largeFile]
+	w.c.must(errOf(calls4{nfs}.write(w.c.ctx(), file, 0, make([]byte, (sharedBlocks+1)*size), proto.FileSync)))
+	w.c.must(errOf(calls4{nfs}.write(w.c.ctx(), file, uint64(size), make([]byte, size), proto.FileSync)))
 }
 
 // connect returns a client for the scenario's goroutine.
@@ -192,6 +203,8 @@ func (w *workload) stop() {
 // awaitProgress waits until every client has completed an operation.
 func (w *workload) awaitProgress() {
 	since := time.Now()
+	w.awaited.Store(true)
+	defer w.awaited.Store(false)
 	w.c.await(func() string {
 		w.c.must(w.history.violated())
 		for _, m := range slices.Concat(w.clients, w.specialists) {
@@ -205,6 +218,8 @@ func (w *workload) awaitProgress() {
 
 // awaitDuties waits until each kind of specialist has done what it exists for.
 func (w *workload) awaitDuties() {
+	w.awaited.Store(true)
+	defer w.awaited.Store(false)
 	if w.duties.pending() != "" {
 		w.c.spreadAddresses() // there are no layouts while one node has all addresses
 	}

@@ -62,7 +62,7 @@ func TestRolesOfTheManual(t *testing.T) {
 		{"usage", "DiskUsage Quotas Caches", []Role{RoleReadOnly, RoleAdmin}},
 		{"floating addresses", "VolumeAddresses", []Role{RoleReadOnly, RoleAdmin, RoleCSI}},
 		{"scans", "Check Scrub File Find ScanUsage DueFiles ClassRoots DiffSnapshots", []Role{RoleAdmin}},
-		{"previews that scan", "PreviewLifecycleRule PreviewRollback PreviewUnseal PreviewCancelImport PreviewPromote", []Role{RoleAdmin}},
+		{"previews that scan", "PreviewLifecycleRule PreviewRollback PreviewUnseal PreviewCancelImport PreviewPromote PreviewRebalance", []Role{RoleAdmin}},
 		{"checks that can scan", "SafeToStop DiskNeeded NodeNeeded CheckDrain RemoteUsers", []Role{RoleAdmin}},
 		{"exporting or deleting data", "ChangeExports CreateBackup DeleteVolume RemoveTree", []Role{RoleAdmin}},
 		{"credentials and membership", "CreateAPIToken Token Init Join ReplaceNode", nil},

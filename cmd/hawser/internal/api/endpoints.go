@@ -31,7 +31,8 @@ import (
 // The tag "role" starts with one of these words. Choose it for the worst that any request can do.
 //
 //	read-only  Tokens of RoleReadOnly and RoleAdmin. The call changes nothing, returns neither a
-//	           secret nor the contents of a file, and scans no tree or volume.
+//	           secret nor the contents of a file, and scans no tree or volume. It may search a
+//	           bounded number of entries for the names of files, and count what repair must move.
 //	admin      Tokens of RoleAdmin.
 //	none       No token. The call creates or returns a credential, which would outlive the token's
 //	           revocation, or makes the node a member of another cluster.
@@ -107,10 +108,10 @@ type Endpoints struct {
 	SetPool     func(context.Context, PoolRequest) error                 `route:"PUT /v1/pool local" role:"admin"`
 
 	// The parts of other calls that need a volume's metadata. Handlers reach other pools with them.
-	// NodeNeeded, CheckDrain and RemoteUsers can read every inode.
+	// NodeNeeded, CheckDrain and RemoteUsers can read every inode, and PreviewRebalance every blob's record.
 	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" role:"admin" query:"node" on:"pools"`
 	CheckDrain           func(context.Context, DrainCheck) (Consequences, error)      `route:"POST /v1/drain/check readonly" role:"admin" on:"pools"`
-	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"read-only" on:"pools"`
+	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"admin" on:"pools"`
 	ExportRoot           func(ctx context.Context, path string) (ExportRoot, error)   `route:"GET /v1/exports/root" role:"admin" query:"path" on:"path"`
 	IndexParents         func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index" role:"admin" query:"path" on:"path"`
 	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" role:"admin" query:"name" on:"pools"`

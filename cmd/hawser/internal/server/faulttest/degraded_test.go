@@ -15,46 +15,36 @@ import (
 
 // A degradation is a fault under which a node keeps running, and answers small requests.
 type degradation struct {
-	name string
-	// observed says when the product meets the checks of observe and stopIfSafe under the fault.
-	// Otherwise they are left out until heal. The checks of heal and finish always apply.
-	observed observance
-	begin    func(*machine)
+	name  string
+	begin func(*machine)
+	// observedWithOthers keeps the checks of observe and stopIfSafe in the random combinations.
+	// Otherwise they are left out there until heal. The checks of heal and finish always apply.
+	observedWithOthers bool
 	// needsHealth means that the fault may lose acknowledged data together with any other.
 	needsHealth bool
 }
 
-// An observance says under which conditions a fault is observed.
-type observance int
-
-const (
-	never  observance = iota // clients may hang, and health may be silent
-	alone                    // if it is the only fault
-	always                   // also in the random combinations
-)
-
 var degradations = []degradation{
-	{name: "hung-data", observed: alone, begin: (*machine).hangData},
-	{name: "hung-store", observed: alone, begin: (*machine).hangStore},
-	{name: "hung-reads", observed: alone, begin: (*machine).hangReads},
-	{name: "large-from", observed: alone, begin: func(m *machine) { m.c.setLinksFrom(m, memnet.LoseLarge) }},
-	{name: "large-to", observed: alone, begin: func(m *machine) { m.c.setLinksTo(m, memnet.LoseLarge) }},
-	{name: "large-both", observed: alone, begin: func(m *machine) { m.c.isolate(m, memnet.LoseLarge) }},
-	{name: "slow-node", observed: alone, begin: func(m *machine) { m.c.isolate(m, memnet.Slow) }},
-	{name: "slow-all", observed: alone, begin: func(m *machine) { m.c.slowAllLinks() }},
-	{name: "no-clients", observed: always, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
-	{name: "clock-ahead", observed: alone, begin: func(m *machine) { m.stepClock(clockStep) }},
-	{name: "clock-behind", observed: alone, begin: func(m *machine) { m.stepClock(-clockStep) }},
-	{name: "old-store", observed: alone, begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},
-	{name: "old-data", observed: alone, begin: func(m *machine) { m.revert(dataOnly) }, needsHealth: true},
-	{name: "old-disks", observed: alone, begin: func(m *machine) { m.revert(storeOnly | dataOnly) }, needsHealth: true},
+	{name: "hung-data", begin: (*machine).hangData},
+	{name: "hung-store", begin: (*machine).hangStore},
+	{name: "hung-reads", begin: (*machine).hangReads},
+	{name: "large-from", begin: func(m *machine) { m.c.setLinksFrom(m, memnet.LoseLarge) }},
+	{name: "large-to", begin: func(m *machine) { m.c.setLinksTo(m, memnet.LoseLarge) }},
+	{name: "large-both", begin: func(m *machine) { m.c.isolate(m, memnet.LoseLarge) }},
+	{name: "slow-node", begin: func(m *machine) { m.c.isolate(m, memnet.Slow) }},
+	{name: "slow-all", begin: func(m *machine) { m.c.slowAllLinks() }},
+	{name: "no-clients", observedWithOthers: true, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
+	{name: "clock-ahead", begin: func(m *machine) { m.stepClock(clockStep) }},
+	{name: "clock-behind", begin: func(m *machine) { m.stepClock(-clockStep) }},
+	{name: "old-store", begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},
+	{name: "old-data", begin: func(m *machine) { m.revert(dataOnly) }, needsHealth: true},
+	{name: "old-disks", begin: func(m *machine) { m.revert(storeOnly | dataOnly) }, needsHealth: true},
 }
 
 // TestDegraded puts one node in each state of the table.
 func TestDegraded(t *testing.T) {
 	for _, d := range testtier.Slice(t, 4, degradations) {
 		onEachRole(t, d.name, func(c *testCluster, m *machine) {
-			c.unobserved = d.observed == never
 			d.begin(m)
 			c.observe(watchFor)
 			c.stopIfSafe()
@@ -66,7 +56,7 @@ func TestDegraded(t *testing.T) {
 func (c *testCluster) degradeAtRandom(m *machine, healthy bool) {
 	for _, d := range shuffled(c.rng, degradations) {
 		if d.needsHealth == healthy {
-			c.unobserved = c.unobserved || d.observed != always
+			c.unobserved = c.unobserved || !d.observedWithOthers
 			d.begin(m)
 			return
 		}

@@ -14,15 +14,12 @@ import (
 	"runtime/metrics"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 const (
 	// perProcessor is how many runnable goroutines for each processor close a gate. That is enough
 	// to keep the processors busy between two polls.
 	perProcessor = 32
-	// pollEvery is how often a closed gate measures again.
-	pollEvery = 200 * time.Microsecond
 	// maxClosedPolls is the number of polls after which one caller passes in any case, so that work
 	// which passes no gate cannot shut the callers out.
 	maxClosedPolls = 25
@@ -36,10 +33,11 @@ func Limit() int { return perProcessor * runtime.GOMAXPROCS(0) }
 type Gate struct {
 	credit atomic.Int64 // callers that may pass before the next measurement; not positive while any wait
 
-	mu      sync.Mutex
-	waiters []chan struct{}
-	sample  [1]metrics.Sample
-	room    func() int // replaces the measurement, for tests
+	mu          sync.Mutex
+	waiters     []chan struct{}
+	closedPolls int // in a row
+	sample      [1]metrics.Sample
+	room        func() int // replaces the measurement, for tests
 }
 
 // Pass returns when the caller may start its work.
@@ -69,20 +67,25 @@ func (g *Gate) enqueue() <-chan struct{} {
 	return turn
 }
 
-// drain lets the waiters pass as room appears, until there are none.
+// drain lets the waiters pass as room appears, until there are none. It yields between polls
+// instead of sleeping, so it follows the pace of the scheduler and leaves no processor idle.
 func (g *Gate) drain() {
-	for closed, waiting := 0, true; waiting; {
-		time.Sleep(pollEvery)
-		g.mu.Lock()
-		room := g.measureLocked()
-		closed++
-		if room > 0 || closed == maxClosedPolls {
-			g.releaseLocked(max(room, 1))
-			closed = 0
-		}
-		waiting = len(g.waiters) > 0
-		g.mu.Unlock()
+	for waiting := true; waiting; waiting = g.poll() {
+		runtime.Gosched()
 	}
+}
+
+// poll releases the waiters for which there is room, and reports whether any remain.
+func (g *Gate) poll() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	room := g.measureLocked()
+	g.closedPolls++
+	if room > 0 || g.closedPolls == maxClosedPolls {
+		g.releaseLocked(max(room, 1))
+		g.closedPolls = 0
+	}
+	return len(g.waiters) > 0
 }
 
 func (g *Gate) releaseLocked(room int) {

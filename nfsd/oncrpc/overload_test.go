@@ -4,7 +4,8 @@ import (
 	"hash/crc32"
 	"net"
 	"runtime"
-	"runtime/metrics"
+	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -63,28 +64,26 @@ func sendCalls(t *testing.T, nc net.Conn, procedure uint32, n int) {
 // the runnable goroutines, so their number must stay near the limit of the gate.
 func TestBurstLeavesRoomForHeartbeats(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	// Goroutines that wait for the garbage collector are not runnable, and resume together.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	data := make([]byte, 128<<10)
-	var mu sync.Mutex
-	var served, most int
+	var computing, recorded, served atomic.Int32
+	seen := make([]int32, burstCalls) // by each call, at its start
 	burst(t, procNull, func(*Call) {
+		n := computing.Add(1)
 		for range 4 { // like a write, it computes in several steps
 			crc32.ChecksumIEEE(data)
 			runtime.Gosched()
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
-		metrics.Read(sample)
-		served, most = served+1, max(most, int(sample[0].Value.Uint64()))
+		computing.Add(-1)
+		seen[recorded.Add(1)-1] = n
+		served.Add(1)
 	})
-	testtier.Eventually(t, "not all calls are served", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return served == burstCalls
-	})
-	t.Logf("at most %d goroutines were runnable", most)
+	testtier.Eventually(t, "not all calls are served", func() bool { return served.Load() == burstCalls })
+	most := int(slices.Max(seen))
+	t.Logf("at most %d calls were runnable", most)
 	if limit := 4 * runqueue.Limit(); most > limit {
-		t.Errorf("%d goroutines were runnable at once, want at most %d", most, limit)
+		t.Errorf("%d calls were runnable at once, want at most %d", most, limit)
 	}
 }
 

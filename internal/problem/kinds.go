@@ -263,12 +263,12 @@ var kinds = map[Kind]definition{
 	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
 
 	ClientNetworkLost: {
-		runbook: "recovery.md#a-node-has-lost-the-clients-network",
+		runbook: "recovery.md#a-node-has-lost-the-client-network",
 		remedy:  "Check the cable, the interface and the switch port that connect node {} to the clients.",
 	},
 	AddressOffNetwork: {outage: "address {} is on a node without the clients' network", causes: []Kind{ClientNetworkLost}},
 	AddressSilent: {
-		runbook: "recovery.md#a-node-has-lost-the-clients-network",
+		runbook: "recovery.md#a-node-has-lost-the-client-network",
 		remedy:  "Check the routes and filters for {}, and that no other host uses it.",
 	},
 	FailoverDisarmed: {

@@ -11,7 +11,7 @@ import (
 // capture returns what a snapshot that is taken now must contain.
 func (w *world) capture() tree {
 	for _, e := range w.live {
-		if e.state == importing {
+		if e.state == importing && e.dataset != nil { // a migration has no objects
 			e.dataset.needed = true
 		}
 	}

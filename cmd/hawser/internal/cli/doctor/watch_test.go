@@ -53,7 +53,9 @@ var counterparts = map[string][]counterpart{
 	"reviewSpace":   {{kind: problem.StoreFull}},
 	"reviewClocks":  {{kind: problem.ClockOffset}},
 	"reviewStatus":  {{exempt: "it repeats health"}},
-	"checkServer":   {{exempt: "health is critical if the server does not answer"}, {exempt: "or if it answers with an error"}},
+	"checkServer": {
+		{exempt: "health is critical if the server does not answer"}, {exempt: "or if it answers with an error"}, {kind: problem.NodeDataMissing},
+	},
 
 	"checkFreePorts":     {{exempt: "the server is not running"}},
 	"Mount":              {{exempt: "it runs on a client"}, {exempt: "it runs on a client"}},

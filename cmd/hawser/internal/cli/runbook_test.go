@@ -265,14 +265,18 @@ func drillAddress(d *drill) {
 	d.stop(n)
 	n.conf.Addresses.Interface = "absent0"
 	d.start(n)
-	d.awaitWell(n)
+	d.awaitStatus(n, "there is no interface absent0")
+	d.awaitStatus(n, "which serves NFS")
 	d.do(n, "hawser address drain NODE", "NODE=n1")
 	d.exec(n, "address", "add", "192.0.2.50/24", "--force")
 	d.awaitStatus(n, "no node serves address 192.0.2.50")
 	d.exec(n, "address", "undrain", "n1")
-	d.awaitStatus(n, "set addresses.interface")
+	d.awaitStatus(n, "set addresses.interface to the client-facing interface")
 	d.exec(n, "address", "remove", "192.0.2.50")
-	d.awaitWell(n)
+	d.until("only the missing interface is left as a problem", func() (string, bool) {
+		out, _, _ := run("status", "--config", n.Config())
+		return out, strings.Count(out, "problem:") == 1 && strings.Contains(out, "there is no interface absent0")
+	})
 }
 
 func drillCorruptData(d *drill) {

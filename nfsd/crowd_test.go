@@ -138,7 +138,8 @@ func TestScaleIdleConnections(t *testing.T) {
 	if raceDetector {
 		want = 3000 // it allows 8128 goroutines
 	}
-	n := min(want, (descriptors(t, 2*10_000+500)-500)/2)
+	const spare = 4096 + 500 // the server's reserve, and the test's other files
+	n := min(want, (descriptors(t, 2*10_000+spare)-spare)/2)
 	s, addr := startNFS(t, nil)
 	good := newReader(t, addr)
 	alone, _ := good.work(t, 200)

@@ -56,7 +56,7 @@ func (t *transport) sendAppend(id raft.ServerID, addr raft.ServerAddress, req *r
 		return err
 	}
 	marked := *req
-	marked.Leader = encodeWentBack(had)
+	marked.Leader = encodeWentBack(had) //lint:ignore SA1019 the notice needs a field that the library no longer uses
 	return t.NetworkTransport.AppendEntries(id, addr, &marked, resp)
 }
 
@@ -75,7 +75,7 @@ func decodeWentBack(b []byte) (index uint64, ok bool) {
 // receiveLengths learns from an append what its sender has, and whether this member's log went back.
 func (t *transport) receiveLengths(req *raft.AppendEntriesRequest) error {
 	t.lengths.raise(raft.ServerID(req.ID), req.LeaderCommitIndex)
-	index, ok := decodeWentBack(req.Leader)
+	index, ok := decodeWentBack(req.Leader) //lint:ignore SA1019 as in sendAppend
 	if !ok || t.votes.loss.Load() != nil {
 		return nil
 	}

@@ -207,7 +207,7 @@ func (r *Runner) restoreSuspect(ctx context.Context) error {
 }
 
 // endRound publishes the result, and schedules another round for the groups that need one. A copy
-// may be lost for good, so those rounds take at most a tenth of the time.
+// may be lost permanently, so those rounds take at most a tenth of the time.
 func (r *Runner) endRound(now time.Time) {
 	c := &r.census
 	if !c.lacking && r.setIncomplete(false) {

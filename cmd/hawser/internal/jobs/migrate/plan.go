@@ -58,6 +58,8 @@ func (w *worker) plan(dir cluster.Ino, f *Part) (p plan, _ error) {
 		p.action = create
 	case w.Verify || p.old.Source.Stamp != w.stamp(&f.Entry) || !p.old.Intact:
 		p.action = inspect
+	case wasReadSince(v, &f.Entry, &p.old):
+		p.action = inspect
 	}
 	return p, nil
 }

@@ -158,7 +158,7 @@ func (w *worker) copyFiles(ctx context.Context, dir source.File, t *Task, outcom
 	if total > cluster.MaxBlob || len(t.Parts) > batchFiles {
 		return cluster.EINVAL
 	}
-	return withBuffer(int(total), func(buf []byte) error {
+	err := withBuffer(int(total), func(buf []byte) error {
 		var batch []change
 		size := 0
 		for i := range t.Parts {
@@ -179,9 +179,22 @@ func (w *worker) copyFiles(ctx context.Context, dir source.File, t *Task, outcom
 			}
 			batch = append(batch, c)
 		}
-		return w.commitChanges(ctx, t.Dir, batch)
+		err := w.commitChanges(ctx, t.Dir, batch)
+		if err == nil && slices.ContainsFunc(outcomes, Outcome.failed) {
+			return errBufferInUse
+		}
+		return err
 	})
+	if errors.Is(err, errBufferInUse) {
+		return nil
+	}
+	return err
 }
+
+// errBufferInUse keeps withBuffer from reusing the buffer of a batch that has succeeded, except for some files.
+var errBufferInUse = errors.New("a read that has timed out may still write to the buffer")
+
+func (o Outcome) failed() bool { return o.Problem != nil && o.Problem.Kind == Failed }
 
 // withBuffer lends a buffer to use. After an error it is not reused, because the source may still write to it.
 func withBuffer(size int, use func([]byte) error) error {
@@ -233,7 +246,7 @@ func (w *worker) read(ctx context.Context, file source.File, f *Part, p *plan, d
 	switch {
 	case p.action == inspect && d.Target == p.old.Target:
 		s.Action, s.Ino = volume.MigrateUpdate, p.old.Ino
-		if !hasDetails(w.Volume.View(), &p.old, &d) {
+		if !hasDetails(w.Volume.View(), &p.old, &d) || wasReadSince(w.Volume.View(), &f.Entry, &p.old) {
 			c.outcome.Work.Updated = 1
 		} else if p.old.Intact && p.old.Source == s.Source {
 			return nil
@@ -247,6 +260,12 @@ func (w *worker) read(ctx context.Context, file source.File, f *Part, p *plan, d
 	}
 	c.steps = []volume.MigrationStep{s}
 	return nil
+}
+
+// wasReadSince reports whether a copy needs the access time of its original, so that a purge rule
+// knows of the last use. A sealed file cannot take it, and rules do not delete one.
+func wasReadSince(v volume.View, e *source.Entry, n *volume.MigratedInode) bool {
+	return e.Type == cluster.TypeRegular && e.Atime > n.Atime && !v.Immutable(n.Ino)
 }
 
 // commitChanges commits changes in one command. If the volume refuses that, it commits them one by

@@ -83,8 +83,8 @@ func checkMigration(name string, req *api.MigrationRequest) error {
 		return cluster.EINVAL.Errorf("the source is %q: it must be an absolute directory or nfs://HOST/EXPORT, in UTF-8", req.Source)
 	case req.IsNFS() && req.Node != "":
 		return cluster.EINVAL.Errorf("--node is for a local source: all nodes of the volume read an NFS source")
-	case !req.IsNFS() && (req.Version != "" || req.TrustModes):
-		return cluster.EINVAL.Errorf("--nfs-version and --trust-modes are for an nfs:// source")
+	case !req.IsNFS() && req.Version != "":
+		return cluster.EINVAL.Errorf("--nfs-version is for an nfs:// source")
 	}
 	return nil
 }

@@ -70,7 +70,9 @@ func localError(err error) error {
 type localTree struct {
 	Opener
 	major, minor uint32 // of the root's device
-	nfs4ACLs     bool   // the root has system.nfs4_acl
+	shows        Visibility
+	trustModes   bool
+	hidesXattrs  bool // the files may have extended attributes that the mount does not show
 }
 
 // A localFile is an open file. A symbolic link or special file is open with O_PATH.
@@ -124,8 +126,6 @@ func (o Opener) openWithin(allowed, rel string) (*Tree, error) {
 	var st unix.Statx_t
 	var fs unix.Statfs_t
 	if err := f.control(func(fd int) error {
-		_, err := unix.Fgetxattr(fd, nfs4ACL, nil)
-		f.tree.nfs4ACLs = err == nil
 		return errors.Join(unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st), unix.Fstatfs(fd, &fs))
 	}); err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -204,20 +204,34 @@ func use[T any](ctx context.Context, f *localFile, fn func(fd int) (T, error)) (
 
 // List does not use os.File.Readdirnames, which must not overlap a Close.
 func (f *localFile) List(ctx context.Context) ([]Entry, error) {
-	return use(ctx, f, func(fd int) ([]Entry, error) {
+	names, err := use(ctx, f, func(fd int) ([]string, error) {
 		buf := make([]byte, localPage)
 		n, err := unix.ReadDirent(fd, buf)
 		if err != nil || n == 0 {
 			return nil, cmp.Or(err, io.EOF)
 		}
 		_, _, names := unix.ParseDirent(buf[:n], -1, nil)
+		return names, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	page, err := use(ctx, f, func(fd int) ([]Entry, error) {
 		page := make([]Entry, len(names))
 		for i, name := range names {
-			page[i], err = f.tree.stat(fd, Name(name))
-			page[i].Err = localError(err)
+			e, err := f.tree.stat(fd, Name(name))
+			e.Err = localError(err)
+			page[i] = e
 		}
 		return page, nil
 	})
+	if !errors.Is(err, ErrUnavailable) {
+		return page, err
+	}
+	for _, name := range names { // any of them may hang
+		page = append(page, Entry{Name: Name(name), Err: err})
+	}
+	return page, nil
 }
 
 func (f *localFile) Lookup(ctx context.Context, name Name) (Entry, error) {

@@ -108,7 +108,7 @@ func (f *localFile) Details(ctx context.Context) (Details, error) {
 		case f.entry.Type == cluster.TypeSymlink:
 			d.Target, err = readlink(fd)
 		default:
-			err = f.readACL(ctx, x, f.tree.nfs4ACLs || slices.Contains(names, nfs4ACL), &d)
+			err = f.readACL(ctx, x, f.tree.shows.NFS4ACLs || slices.Contains(names, nfs4ACL), &d)
 		}
 		if err == nil {
 			d.noteFlags(f.entry.Flags)
@@ -116,6 +116,9 @@ func (f *localFile) Details(ctx context.Context) (Details, error) {
 		}
 		if err != nil {
 			return d, err
+		}
+		if f.entry.Name == "" && f.tree.hidesXattrs {
+			d.lose("the mount does not offer extended attributes, so none were copied from this tree")
 		}
 		// If an ACL was removed after the listing, the listed group bits were its mask.
 		now, err := f.tree.stat(fd, "")
@@ -155,6 +158,8 @@ func (f *localFile) readACL(ctx context.Context, x xattrs, tryNFS4 bool, d *Deta
 			break
 		}
 		d.noteACL(nil, acl.FromPOSIX(&d.Attr, accessEntries, defaultEntries))
+	case !f.tree.shows.POSIXACLs && !f.tree.trustModes:
+		d.restrict("the mount may hide its ACL: use --trust-modes if no file has one")
 	}
 	return err
 }

@@ -214,14 +214,19 @@ func (f *nfsFile) List(ctx context.Context) ([]Entry, error) {
 		return nil, errors.New("the server's listing does not advance")
 	}
 	page = slices.DeleteFunc(page, func(e Entry) bool { return e.Name == "." || e.Name == ".." })
+	var unavailable error
 	for i, e := range page {
 		if len(e.Handle) > 0 || e.Mount { // a server may omit the handle and attributes
+			continue
+		}
+		if unavailable != nil { // each lookup could take as long
+			page[i] = Entry{Name: e.Name, Err: unavailable}
 			continue
 		}
 		found, err := f.Lookup(ctx, e.Name)
 		switch page[i] = found; {
 		case errors.Is(err, ErrUnavailable):
-			return nil, err
+			page[i], unavailable = Entry{Name: e.Name, Err: err}, err
 		case errors.Is(err, ErrAbsent):
 			page[i] = Entry{Name: e.Name, Err: ErrChanged}
 		case err != nil:

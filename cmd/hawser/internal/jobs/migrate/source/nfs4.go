@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -29,6 +30,7 @@ type nfs4 struct {
 	fsid         [2]uint64
 	maxRead      int
 	acls, xattrs bool
+	noOpenattr   atomic.Bool // the server has refused OPENATTR as unsupported
 }
 
 func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool, err error) {
@@ -115,7 +117,7 @@ func (p *nfs4) details(ctx context.Context, e *Entry) (d Details, err error) {
 }
 
 // readPermissions reads the ACL, if the server has any, and confirms the listed attributes. The same
-// request shows whether the file has named attributes (RFC 8881 §5.8.1.8).
+// request shows whether the file may have named attributes (RFC 8881 §5.8.1.8).
 func (p *nfs4) readPermissions(ctx context.Context, e *Entry, d *Details) error {
 	wanted := slices.Concat(requiredAttrs, []int{proto.AttrNamedAttr})
 	if p.acls {
@@ -131,10 +133,52 @@ func (p *nfs4) readPermissions(ctx context.Context, e *Entry, d *Details) error 
 		d.restrict("the server did not return the ACL")
 	}
 	if a.NamedAttr {
-		d.lose("its NFSv4 named attributes cannot be kept")
+		if err := p.noteNamedAttrs(ctx, e, d); err != nil {
+			return err
+		}
 	}
 	now := p.entry(ctx, e.Name, &a)
 	return d.confirm(e, &now)
+}
+
+// noteNamedAttrs reports a file's named attributes. It lists them (RFC 8881 §18.17), because
+// nfs-ganesha sets named_attr for every file.
+func (p *nfs4) noteNamedAttrs(ctx context.Context, e *Entry, d *Details) error {
+	if p.noOpenattr.Load() {
+		return nil
+	}
+	ops := client.NewCompound().PutFH(e.Handle)
+	ops.Op(proto.OpOpenattr).Bool(false) // createdir
+	results, err := p.client.Do(ctx, ops.Readdir(0, 0, nfsPage))
+	empty := false
+	if err == nil {
+		empty, err = isEmptyAttrDir(results)
+		results.Release()
+	}
+	_, refused := errors.AsType[proto.Status](err)
+	switch {
+	case errors.Is(err, proto.ErrNotsupp):
+		if hasData(e.Type) { // other types may be the only ones without named attributes
+			p.noOpenattr.Store(true)
+		}
+	case errors.Is(err, proto.ErrNoent), empty:
+	case err != nil && !refused:
+		return err
+	default:
+		d.lose("its NFSv4 named attributes cannot be kept")
+	}
+	return nil
+}
+
+// isEmptyAttrDir decodes the results of PUTFH, OPENATTR and READDIR.
+func isEmptyAttrDir(results *client.Results) (bool, error) {
+	d, err := results.OK(proto.OpPutfh, proto.OpOpenattr, proto.OpReaddir)
+	if err != nil {
+		return false, err
+	}
+	d.Uint64() // the verifier
+	hasEntry := d.Bool()
+	return !hasEntry && d.Err() == nil, d.Err()
 }
 
 func (p *nfs4) readXattrs(ctx context.Context, e *Entry, d *Details) error {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // Any error other than these concerns one file.
@@ -95,10 +96,22 @@ func newDetails(e *Entry) Details {
 	}}
 }
 
-// confirm compares a file's present attributes with the listed ones.
+// confirm compares a file's present attributes, and the translated ones, with those that were listed.
 func (d *Details) confirm(listed, now *Entry) error {
+	d.checkSetGID(listed.Mode)
 	d.Written = listed.Type == cluster.TypeRegular && (now.Size != listed.Size || now.Mtime != listed.Mtime)
 	return listed.check(now)
+}
+
+// checkSetGID drops and reports a set-group-id bit that would mean something else in the copy. The bit
+// affects a program only together with the group's execute bit, which the translation of an ACL can change.
+func (d *Details) checkSetGID(original uint32) {
+	const program = cluster.ModeSetGID | 0o010
+	if d.Attr.Type == cluster.TypeDirectory || original&cluster.ModeSetGID == 0 || acl.VisibleMode(&d.Attr)&program == original&program {
+		return
+	}
+	d.Attr.Mode &^= cluster.ModeSetGID
+	d.lose("the set-group-id bit was dropped, because the mode and the ACL disagree on whether the file's group may execute it")
 }
 
 // Limits for one file. Its extended attributes must fit one command.
@@ -145,8 +158,8 @@ const NoData = math.MaxUint64
 type File interface {
 	// Details returns ErrChanged unless they belong to the owner and mode that were listed.
 	Details(context.Context) (Details, error)
-	// ReadAt fills p, or returns ErrChanged if the file is too short. After ErrUnavailable or
-	// the end of ctx, p may still be written.
+	// ReadAt fills p, or returns ErrChanged if the file is too short. After any other error,
+	// p may still be written.
 	ReadAt(ctx context.Context, p []byte, off uint64) error
 	// NextData returns the offset of the first data at or after off. It returns off if the
 	// source does not know where its holes are.
@@ -167,7 +180,7 @@ type Location struct {
 	Source string `json:"source"` // an absolute directory, or nfs://HOST[:PORT]/EXPORT
 	// Version is the NFS version, one of Versions. If it is empty, Open finds the best.
 	Version string `json:"nfs_version,omitempty"`
-	// TrustModes accepts an NFS server that does not disclose ACLs.
+	// TrustModes accepts an NFS server or a mount that does not disclose ACLs.
 	TrustModes bool `json:"trust_modes,omitempty"`
 }
 
@@ -184,7 +197,8 @@ type Fingerprint struct {
 // A Tree is an open source. Closing its Root closes it.
 type Tree struct {
 	Root  File
-	Entry Entry // of Root
+	Entry Entry      // of Root
+	Shows Visibility // of a local source
 	Fingerprint
 }
 
@@ -200,10 +214,16 @@ type Opener struct {
 
 // Open opens a source.
 func (o Opener) Open(ctx context.Context, l Location) (*Tree, error) {
+	open := o.openMount
 	if l.IsNFS() {
-		return o.openNFS(ctx, l)
+		open = o.openNFS
 	}
-	return o.openLocal(ctx, l.Source)
+	tree, err := open(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	tree.Root = isolate(tree.Root)
+	return tree, nil
 }
 
 // resolver returns a function that finds the id of an NFSv4 owner or group.

@@ -227,7 +227,7 @@ func TestFileFlagsAreReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		st.Attributes = c.flag
-		e := tree.Root.(*localFile).tree.entry("f", &st)
+		e := tree.Root.(*isolatedFile).File.(*localFile).tree.entry("f", &st)
 		f, err := tree.Root.Open(t.Context(), &e)
 		if err != nil {
 			t.Fatal(err)

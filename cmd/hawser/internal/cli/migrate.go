@@ -46,7 +46,7 @@ func migrateCommand() *cobra.Command {
 	flags.IntVar(&req.Parallel, "parallel", migrate.DefaultParallel, "transfers that each node runs at a time")
 	flags.StringVar(&req.Node, "node", "", "the node that has a local SOURCE (default: that of the last pass, or this one)")
 	flags.StringVar(&req.Version, "nfs-version", "", "the NFS `version`: "+strings.Join(source.Versions, ", ")+" (default: that of the last pass, or the first that works)")
-	flags.BoolVar(&req.TrustModes, "trust-modes", false, "accept an NFS server that does not disclose ACLs, because no file has one")
+	flags.BoolVar(&req.TrustModes, "trust-modes", false, "accept a server or mount that does not disclose ACLs, because no file has one")
 	noWait := flags.Bool("no-wait", false, "return at once; see the progress with hawser migrate status")
 	cmd.AddCommand(migrateStatus(), migrateList(), migrateReport(), migrateCancel(), migrateForget())
 	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) (err error) {
@@ -143,6 +143,9 @@ func writeMigration(w io.Writer, m api.Migration) {
 	if m.Failed+m.Changed+m.Lossy > 0 {
 		fmt.Fprintf(w, "report:   %d failed, %d changed during the copy, %d not fully kept; see `hawser migrate report`\n", m.Failed, m.Changed, m.Lossy)
 	}
+	if m.Skipped > 0 {
+		fmt.Fprintf(w, "skipped:  %d of these were not copied at all, and need migrations of their own\n", m.Skipped)
+	}
 	if m.Error != "" && m.State != api.MigrationIncomplete {
 		fmt.Fprintln(w, "error:   ", m.Error)
 	}
@@ -170,7 +173,7 @@ func migrateReport() *cobra.Command {
 		list := []api.MigrationFinding{}
 		m, err := c.MigrationReport(ctx, api.MigrationRef{FilePath: api.NewFilePath(c.args[0])}, func(f api.MigrationFinding) { list = append(list, f) })
 		if max(m.Failed+m.Changed, m.Lossy+m.Repaired) > migrate.MaxFindings {
-			fmt.Fprintf(c.errOut, "the report is limited to %d problems and as many remarks: see `hawser migrate status` for the totals\n", migrate.MaxFindings)
+			fmt.Fprintf(c.errOut, "beyond %d entries of a kind, the report has only examples: see `hawser migrate status` for the totals\n", migrate.MaxFindings)
 		}
 		return list, err
 	}, asList("nothing to report", func(w io.Writer, list []api.MigrationFinding) {

@@ -313,15 +313,12 @@ func (d *directory) settle(ctx context.Context, name string, err error) error {
 
 // record adds to the totals, and to the report unless f is nil.
 func (d *directory) record(ctx context.Context, name string, t Totals, f *Finding) error {
-	reported := &d.remarks
 	if f != nil {
-		if t.add(f.Kind.totals()); f.Kind.isProblem() {
-			reported = &d.problems
-		}
+		t.add(f.Kind.totals())
 	}
 	d.count(t, Work{})
 	d.guard.Lock()
-	if d.subtree.add(t); f != nil && reported.Add(1) <= MaxFindings {
+	if d.subtree.add(t); f != nil && d.reported.admit(f) {
 		d.findings = append(d.findings, f.note(name))
 	}
 	full := len(d.findings) >= batchFiles

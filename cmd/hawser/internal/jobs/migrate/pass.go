@@ -53,8 +53,8 @@ type pass struct {
 	// Each of these has a token for each goroutine of its kind.
 	walkers, transfers, segments chan struct{}
 
-	problems, remarks atomic.Int64 // in the report
-	advanced          atomic.Bool  // something durable has been done since the last save
+	reported reportLimit
+	advanced atomic.Bool // something durable has been done since the last save
 
 	mu       sync.Mutex
 	progress Cursor

@@ -86,12 +86,14 @@ type Totals struct {
 	Failed      uint64 `json:"failed"`  // entries that are not up to date because of an error or a conflict
 	Changed     uint64 `json:"changed"` // entries that changed in the source while they were read
 	Lossy       uint64 `json:"lossy"`   // entries that were skipped, or copied without some attribute
+	// Skipped counts the part of Lossy that was not copied at all. Earlier releases ignore it.
+	Skipped uint64 `json:"skipped,omitempty"`
 }
 
 func (t *Totals) add(o Totals) {
 	*t = Totals{
 		t.Files + o.Files, t.Directories + o.Directories, t.Bytes + o.Bytes, t.Verified + o.Verified,
-		t.Failed + o.Failed, t.Changed + o.Changed, t.Lossy + o.Lossy,
+		t.Failed + o.Failed, t.Changed + o.Changed, t.Lossy + o.Lossy, t.Skipped + o.Skipped,
 	}
 }
 

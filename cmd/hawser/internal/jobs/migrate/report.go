@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/dchest/siphash"
 
@@ -25,10 +26,48 @@ const (
 var allNotes = []volume.NoteKind{volume.LinkNotes, subtreeNotes, problemNotes, remarkNotes}
 
 const (
-	// MaxFindings is how many problems, and how many remarks, an attempt stores. Totals count all.
+	// MaxFindings is how many findings of each kind an attempt stores, whatever their reasons. Totals count all.
 	MaxFindings = 100_000
-	reportPage  = 1000
+	// Beyond that, it stores a few examples of each reason, so that a frequent one hides no other.
+	maxExtraReasons, maxExamples = 1000, 100
+
+	reportPage = 1000
 )
+
+// A reportLimit decides which findings of an attempt are stored. The zero value is ready for use.
+type reportLimit struct {
+	mu    sync.Mutex
+	kinds map[Kind]*kindCount
+}
+
+type kindCount struct {
+	all      int
+	examples map[string]int // by reason, beyond MaxFindings
+}
+
+// admit reports whether there is room for a finding, and counts it.
+func (l *reportLimit) admit(f *Finding) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.kinds == nil {
+		l.kinds = map[Kind]*kindCount{}
+	}
+	c := l.kinds[f.Kind]
+	if c == nil {
+		c = &kindCount{examples: map[string]int{}}
+		l.kinds[f.Kind] = c
+	}
+	c.all++
+	if c.all <= MaxFindings {
+		return true
+	}
+	stored := c.examples[f.Reason]
+	if stored == maxExamples || stored == 0 && len(c.examples) == maxExtraReasons {
+		return false
+	}
+	c.examples[f.Reason]++
+	return true
+}
 
 // A Kind says what happened to an entry of the report. The values are stored.
 type Kind string
@@ -52,7 +91,9 @@ func (k Kind) totals() Totals {
 		return Totals{Failed: 1}
 	case Changed:
 		return Totals{Changed: 1}
-	case Skipped, Lossy:
+	case Skipped:
+		return Totals{Lossy: 1, Skipped: 1}
+	case Lossy:
 		return Totals{Lossy: 1}
 	}
 	return Totals{}

@@ -185,6 +185,35 @@ func adopt(a *cluster.Attr, entries []Entry, err error) error {
 	return nil
 }
 
+// MapIDs replaces an object's owner and group, and the users and groups that its ACL names. After an
+// error of translate, the object is unchanged.
+func MapIDs(a *cluster.Attr, translate func(id uint32, group bool) (uint32, error)) error {
+	uid, err := translate(a.UID, false)
+	if err != nil {
+		return err
+	}
+	gid, err := translate(a.GID, true)
+	if err != nil {
+		return err
+	}
+	current, original := split(a.ACL)
+	entries := slices.Concat(current.entries(), original.entries())
+	for i, e := range entries {
+		if !e.named() {
+			continue
+		}
+		entries[i].ID, err = translate(e.ID, e.Who == Group)
+		if err != nil {
+			return err
+		}
+	}
+	a.UID, a.GID = uid, gid
+	if a.ACL != "" {
+		a.ACL = encode(entries[:current.len()], entries[current.len():])
+	}
+	return nil
+}
+
 // RestrictToOwner is for an object whose ACL cannot be kept. Its mode alone could grant more than the ACL does.
 func RestrictToOwner(a *cluster.Attr) { a.Mode, a.ACL = a.Mode&^0o077, "" }
 

@@ -25,8 +25,8 @@ func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "migrate SOURCE PATH", Short: "Copy a tree from a directory or an NFS server into the cluster", Args: cobra.ExactArgs(2),
 		Long: "Copy SOURCE into PATH with its owners, modes, times, ACLs, extended attributes, links, special files\n" +
-			"and holes. SOURCE is nfs://HOST[:PORT]/EXPORT, which all nodes of the volume read, or a directory\n" +
-			"in one node's migrate.directories. It is never written.\n\n" +
+			"and holes. SOURCE is nfs://HOST[:PORT]/EXPORT, or a directory in a node's migrate.directories.\n" +
+			"All nodes of the volume that can read it share the work. It is never written.\n\n" +
 			"Repeating the command copies only what has changed, and keeps files that clients have changed in\n" +
 			"PATH. The copy continues in the background if you interrupt the command, and resumes after a crash.",
 		Example: "  hawser migrate nfs://filer/vol/home /main/home --rate 500MiB/s\n" +
@@ -44,7 +44,9 @@ func migrateCommand() *cobra.Command {
 		return err
 	})
 	flags.IntVar(&req.Parallel, "parallel", migrate.DefaultParallel, "transfers that each node runs at a time")
-	flags.StringVar(&req.Node, "node", "", "the node that has a local SOURCE (default: that of the last pass, or this one)")
+	flags.Func("map-users", "give users other ids, by a `list` of FROM:TO and FIRST-LAST:TO (default: that of the last pass)", req.Users.Add)
+	flags.Func("map-groups", "give groups other ids, by a `list` like that of --map-users", req.Groups.Add)
+	flags.StringVar(&req.Node, "node", "", "the node that lists a local SOURCE (default: that of the last pass, or this one)")
 	flags.StringVar(&req.Version, "nfs-version", "", "the NFS `version`: "+strings.Join(source.Versions, ", ")+" (default: that of the last pass, or the first that works)")
 	flags.BoolVar(&req.TrustModes, "trust-modes", false, "accept a server or mount that does not disclose ACLs, because no file has one")
 	noWait := flags.Bool("no-wait", false, "return at once; see the progress with hawser migrate status")

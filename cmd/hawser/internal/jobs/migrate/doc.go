@@ -6,7 +6,7 @@
 // One node walks the source, several directories at a time (directory.go). It compares each entry
 // with the SourceMark of the inode that has its name (plan.go), and turns the differences into
 // Tasks. A task is a batch of small files, or a segment of a large one (transfer.go). The lanes
-// run tasks on this node and, for an NFS source, on the others (lanes.go). A worker executes a
+// run tasks on this node and on the others that can read the source (lanes.go). A worker executes a
 // task (worker.go): it packs a batch into one blob, and commits it in one volume.Migrate.
 // When a directory's entries are finished, the walk removes those that the source lacks
 // (prune.go), and sets the directory's own attributes.

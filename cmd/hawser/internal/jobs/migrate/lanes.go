@@ -26,16 +26,24 @@ type lanes struct {
 	migrator *Migrator
 	worker   *worker
 	free     chan cluster.NodeID
-	warned   sync.Map // the helpers whose failure has been logged
+	here     chan struct{} // has a token for each task on this node, including those that it takes back from a helper
+	warned   sync.Map      // the helpers whose failure has been logged
+
+	// For a local source: the helpers that may have it too, and what this node's mount shows.
+	candidates []cluster.NodeID
+	shows      source.Visibility
 }
 
 func newLanes(m *Migrator, w *worker, parallel int) *lanes {
+	l := &lanes{migrator: m, worker: w, here: make(chan struct{}, parallel)}
 	nodes := []cluster.NodeID{thisNode}
 	if w.IsNFS() {
 		nodes = append(nodes, m.Helpers...)
+	} else if m.SharesLocal {
+		l.candidates = m.Helpers
 	}
-	l := &lanes{migrator: m, worker: w, free: make(chan cluster.NodeID, parallel*len(nodes))}
-	for i := range cap(l.free) {
+	l.free = make(chan cluster.NodeID, parallel*(len(nodes)+len(l.candidates)))
+	for i := range parallel * len(nodes) {
 		l.free <- nodes[i%len(nodes)]
 	}
 	return l
@@ -51,12 +59,15 @@ func (l *lanes) run(ctx context.Context, dir source.File, t *Task) ([]Outcome, e
 			return nil, ctx.Err()
 		}
 		if node == thisNode {
-			outcomes, err := l.worker.execute(ctx, dir, t)
+			outcomes, err := l.runHere(ctx, dir, t)
 			l.free <- node
 			return outcomes, err
 		}
 		outcomes, failure := l.ask(ctx, node, t)
 		if err := l.worker.Volume.Sync(ctx); err != nil || failure == nil {
+			if err == nil && t.Local != nil {
+				err = l.retryHere(ctx, dir, t, outcomes)
+			}
 			l.free <- node
 			return outcomes, err
 		}
@@ -65,6 +76,16 @@ func (l *lanes) run(ctx context.Context, dir source.File, t *Task) ([]Outcome, e
 			l.migrator.Logger.Warn("a node failed to help with a migration; the others do its part", "node", node, "path", l.worker.Path, "err", failure)
 		}
 	}
+}
+
+func (l *lanes) runHere(ctx context.Context, dir source.File, t *Task) ([]Outcome, error) {
+	select {
+	case l.here <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	defer func() { <-l.here }()
+	return l.worker.execute(ctx, dir, t)
 }
 
 func (l *lanes) ask(ctx context.Context, node cluster.NodeID, t *Task) ([]Outcome, error) {
@@ -104,7 +125,7 @@ func (h *Helper) Execute(ctx context.Context, m Migrator, t *Task) ([]Outcome, e
 	}
 	j, _ := m.Volume.View().Job(t.Fence.JobKey)
 	x, err := Decode(j)
-	if err != nil || j.SpecFence() != t.Fence || !x.IsNFS() {
+	if err != nil || j.SpecFence() != t.Fence || x.IsNFS() != (t.Local == nil) {
 		return nil, cluster.ECONFLICT.Errorf("the task belongs to an attempt that has ended")
 	}
 	key := helpedSource{x.Location, x.Fingerprint}
@@ -118,7 +139,10 @@ func (h *Helper) Execute(ctx context.Context, m Migrator, t *Task) ([]Outcome, e
 		return nil, shared.err
 	}
 	w := worker{m.Destination, x, t.Fence}
-	return w.execute(ctx, shared.tree.Root, t)
+	if t.Local != nil {
+		return w.executeLocal(ctx, shared.tree, t)
+	}
+	return w.execute(ctx, w.withMappedIDs(shared.tree.Root), t)
 }
 
 func (h *Helper) acquire(key helpedSource) (_ *sharedTree, first bool) {

@@ -24,10 +24,12 @@ const saveEvery = time.Second
 type Migrator struct {
 	Destination
 	Open func(context.Context, source.Location) (*source.Tree, error)
-	// Helpers are the other nodes that may read an NFS source. Ask runs a task on one of them.
+	// Helpers are the other nodes that may read the source. Ask runs a task on one of them.
 	Helpers []cluster.NodeID
 	Ask     func(context.Context, cluster.NodeID, *Task) ([]Outcome, error)
 	Logger  *slog.Logger
+	// SharesLocal says that the helpers understand the tasks of a local source.
+	SharesLocal bool
 }
 
 // open opens a migration's source, and checks that it has not been unmounted or replaced.
@@ -147,9 +149,12 @@ func (p *pass) copy(ctx context.Context) error {
 		return err
 	}
 	defer tree.Root.Close(ctx)
+	tree.Root = p.withMappedIDs(tree.Root)
 
 	parallel := cmp.Or(p.Parallel, DefaultParallel)
 	p.lanes, p.limit = newLanes(p.migrator, &p.worker, parallel), pace.New(int64(p.Rate))
+	stopRecruiting := p.lanes.recruit(ctx, tree)
+	defer stopRecruiting()
 	tasks := cap(p.lanes.free)
 	p.walkers, p.transfers, p.segments = make(chan struct{}, 2*parallel), make(chan struct{}, 2*tasks), make(chan struct{}, tasks)
 	p.progress.Totals = Totals{} // the walk counts them again

@@ -45,7 +45,7 @@ func (w *worker) plan(dir cluster.Ino, f *Part) (p plan, _ error) {
 	}
 	if f.shared() {
 		n := v.Migrated(v.LinkedCopy(w.Job.ID, f.ID))
-		if f.isCopiedTo(&n) && n.Intact && n.Nlink > 0 && n.UID == f.UID && n.GID == f.GID {
+		if f.isCopiedTo(&n) && n.Intact && n.Nlink > 0 && w.hasOwnerOf(&n.Attr, &f.Entry) {
 			p.linked = n.Ino
 		}
 	}
@@ -85,13 +85,16 @@ func (f *Part) isCopiedTo(n *volume.MigratedInode) bool {
 func isDevice(t cluster.FileType) bool { return t == cluster.TypeBlock || t == cluster.TypeChar }
 
 // stamp returns the volume.SourceMark.Stamp of a file, which is never 0. It depends on how the source
-// is read, because another version of NFS can show other ACLs and extended attributes.
+// is read, because another version of NFS can show other ACLs and extended attributes, and on the maps of ids.
 func (s *Spec) stamp(e *source.Entry) uint64 {
-	var trusting uint64
+	var reading uint64
 	if s.TrustModes {
-		trusting = 1
+		reading = 1
 	}
-	return siphash.Hash(stampOf(e), trusting, []byte(s.Version)) | 1
+	if e.Mode&cluster.ModeSetGID != 0 {
+		reading |= 2 // earlier releases have dropped the bit of some copies without a report
+	}
+	return siphash.Hash(stampOf(e), reading^s.idDigest(), []byte(s.Version)) | 1
 }
 
 // stampOf returns a digest of a file's attributes. Stamps are stored, so a change of this function

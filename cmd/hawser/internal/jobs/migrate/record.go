@@ -32,6 +32,7 @@ type Options struct {
 	Exclude   []string `json:"exclude,omitempty"`   // patterns of path.Match; see excludes
 	Rate      uint64   `json:"rate,omitempty"`      // bytes per second, for all nodes together
 	Parallel  int      `json:"parallel,omitempty"`  // tasks on each node
+	IDMaps
 }
 
 // Check returns EINVAL for invalid options.

@@ -117,8 +117,9 @@ var (
 
 // inSource turns an error of the source into a Finding, unless it must stop the attempt.
 func inSource(ctx context.Context, err error) error {
+	_, isFinding := errors.AsType[*Finding](err)
 	switch {
-	case err == nil, ctx.Err() != nil, errors.Is(err, source.ErrUnavailable):
+	case err == nil, isFinding, ctx.Err() != nil, errors.Is(err, source.ErrUnavailable):
 		return err
 	case errors.Is(err, source.ErrChanged), errors.Is(err, source.ErrAbsent):
 		return errChanged

@@ -137,7 +137,7 @@ func (d *directory) dispatch(ctx context.Context, op Operation, parts []Part, by
 	if err := d.limit.Wait(ctx, int(bytes)); err != nil {
 		return nil, err
 	}
-	return d.lanes.run(ctx, d.file, &Task{Fence: d.fence, Op: op, Dir: d.ino, Parts: parts})
+	return d.lanes.run(ctx, d.file, &Task{Fence: d.fence, Op: op, Dir: d.ino, Parts: parts, Local: d.lanes.localDir(d.name)})
 }
 
 // verify compares the files that are now up to date with their copies, and adds the results to their outcomes.

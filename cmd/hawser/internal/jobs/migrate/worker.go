@@ -49,6 +49,7 @@ type Task struct {
 	Op    Operation        `json:"op"`
 	Dir   cluster.Ino      `json:"dir"`
 	Parts []Part           `json:"parts"`
+	Local *LocalDir        `json:"local,omitempty"` // if the source is local
 }
 
 // A Part is a file in the directory of a Task.

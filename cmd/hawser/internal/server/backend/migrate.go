@@ -46,6 +46,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	if svc.member.Level() < cluster.Level6 {
 		return fsm.LevelError{Feature: fsm.Feature{Name: "migrations", Level: cluster.Level6}}
 	}
+	if req.MapsIDs() && svc.member.Level() < cluster.Level7 {
+		return fsm.LevelError{Feature: fsm.Feature{Name: "--map-users and --map-groups", Level: cluster.Level7}}
+	}
 	vol, rest := splitVolume(name)
 	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	if err != nil {
@@ -53,6 +56,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	}
 	spec := migrate.Spec{Location: req.Location, Path: bytename.Escape(name), Options: req.Options}
 	last, _ := migrate.Find(v.View(), inodeAt(v.View(), rest))
+	if err := spec.InheritIDMaps(last.IDMaps); err != nil {
+		return err
+	}
 	if req.IsNFS() {
 		// Falling back to an older version would drop the extended attributes that earlier passes have copied.
 		if spec.Source = strings.TrimRight(req.Source, "/"); spec.Source == last.Source {

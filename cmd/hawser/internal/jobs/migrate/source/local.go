@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -234,7 +235,18 @@ func (f *localFile) List(ctx context.Context) ([]Entry, error) {
 	return page, nil
 }
 
+// checkName refuses what is not the name of an entry, and could lead out of the tree.
+func checkName(name Name) error {
+	if name == "" || name == "." || name == ".." || strings.Contains(string(name), "/") {
+		return unix.EINVAL
+	}
+	return nil
+}
+
 func (f *localFile) Lookup(ctx context.Context, name Name) (Entry, error) {
+	if err := checkName(name); err != nil {
+		return Entry{Name: name}, err
+	}
 	return use(ctx, f, func(fd int) (Entry, error) {
 		e, err := f.tree.stat(fd, name)
 		if errors.Is(err, unix.ENOENT) {
@@ -248,6 +260,9 @@ func (f *localFile) Lookup(ctx context.Context, name Name) (Entry, error) {
 func hasData(t cluster.FileType) bool { return t == cluster.TypeRegular || t == cluster.TypeDirectory }
 
 func (f *localFile) Open(ctx context.Context, e *Entry) (File, error) {
+	if err := checkName(e.Name); err != nil {
+		return nil, err
+	}
 	opened := &localFile{tree: f.tree, entry: *e}
 	flags := unix.O_PATH
 	if hasData(e.Type) {

@@ -36,6 +36,7 @@ var laterExamples = []fsm.Body{
 	&RaiseLevel{Level: cluster.NewestLevel},
 	&AddAPIToken{APIToken{Name: "t"}},
 	&RevokeAPIToken{Name: "t"},
+	&PauseDeletions{Paused: true},
 	&SetTrust{Trust: cluster.Trust{Version: 1}},
 	&PutRemote{Remote{ID: 1, Version: 1, Name: "r", Bucket: "b"}},
 	&SetSecrets{TrustVersion: 1, Remote: Remote{ID: 1, Version: 2, Name: "r", Bucket: "b"}},

@@ -32,7 +32,8 @@ const (
 	KindRaiseLevel     fsm.Kind = 39
 	KindSetTrust       fsm.Kind = 40
 	KindSetExports     fsm.Kind = 41
-	// 42 to 55 are free.
+	KindPauseDeletions fsm.Kind = 42
+	// 43 to 55 are free.
 	KindDeferFence    fsm.Kind = 56
 	KindCompleteFence fsm.Kind = 57
 	// 58 to 63 are free.

@@ -64,6 +64,7 @@ var commands = [256]struct {
 	KindAddJunction:       {featureJunctions, empty[AddJunction]},
 	KindAdvanceJunction:   {featureJunctions, empty[AdvanceJunction]},
 	KindPutRemote:         {featureRemotes, empty[PutRemote]},
+	KindPauseDeletions:    {featurePauses, empty[PauseDeletions]},
 	KindSetSecrets:        {featureSecrets, empty[SetSecrets]},
 }
 

@@ -81,6 +81,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkSeals()
 	c.checkJobs()
 	c.checkJobNotes()
+	c.checkDeletions()
 	c.checkSnapshots()
 	c.checkLocks()
 	c.checkLockIndex()

@@ -151,6 +151,9 @@ func (k *quotaCheck) checkEntries() {
 			return
 		}
 		n, _ := k.inode(dir)
+		if IsStandIn(&n.Attr) {
+			return
+		}
 		want := n.quota.tree
 		n, _ = k.inode(e.ino)
 		got := n.quota.tree

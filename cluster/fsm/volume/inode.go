@@ -29,7 +29,7 @@ type inode struct {
 	quota      quotaMark
 	imported   importMark
 	copied     copyMark
-	discarded  bool // IfUnchanged or PurgeFiles has removed its last name
+	discarded  bool // a job has removed its last name, or moved that into a bin
 
 	overQuota bool // the current command may exceed hard limits; not stored
 }

@@ -109,6 +109,7 @@ func applyPutJob(tx *fsm.Tx, _ *fsm.Envelope, c *PutJob, dst []byte) ([]byte, cl
 func applyDeleteJob(tx *fsm.Tx, _ *fsm.Envelope, c *DeleteJob, dst []byte) ([]byte, cluster.Errno) {
 	if j, ok := (View{Reader: tx}).Job(c.JobKey); ok && j.ID == c.ID {
 		tx.Delete(c.stored())
+		deleteIfStored(tx, guardKey(j.ID))
 		tx.Publish(EventJobs{})
 	}
 	return dst, cluster.OK

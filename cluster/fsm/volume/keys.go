@@ -38,6 +38,7 @@ const (
 	prefixJunction   = 'j' // kind …: see junction.go
 	prefixAudit      = 'a' // kind …: see audit.go
 	prefixTrash      = 't' // see trashstore.go
+	prefixDeletion   = 'd' // kind …: see deletionlog.go
 	prefixRemote     = 'Z' // kind …: see object.go
 )
 
@@ -51,7 +52,7 @@ var knownPrefixes = [256]bool{
 	prefixSet: true, prefixLock: true, prefixState: true, prefixLayout: true, prefixUnlinked: true,
 	prefixUsage: true, prefixMark: true, prefixOwner: true, prefixThin: true, prefixToCode: true,
 	prefixConversion: true, prefixSeal: true, prefixHistory: true, prefixSnapshot: true, prefixRemote: true,
-	prefixTrash: true,
+	prefixTrash: true, prefixDeletion: true,
 	prefixAudit: true, prefixParent: true,
 }
 

@@ -7,7 +7,7 @@ import "github.com/hawserfs/hawser/cluster/fsm"
 //
 // The highest bit is byteNames, so a kind takes its number both with and without that bit. The
 // kinds that are listed with the bit accept names that are not UTF-8, and so do those for junctions,
-// removals and purge rules. The table in table.go gives the feature level of each kind.
+// removals and automatic deletions. The table in table.go gives the feature level of each kind.
 const (
 	KindFormat            fsm.Kind = 16
 	KindCreate            fsm.Kind = 17
@@ -42,7 +42,10 @@ const (
 	KindConfirmSeal       fsm.Kind = 46
 	KindBeginUnseal       fsm.Kind = 47
 	KindFinishUnseal      fsm.Kind = 48
-	// 49 to 55 are free.
+	KindDeleteEntries     fsm.Kind = 49
+	KindChangeGuard       fsm.Kind = 50
+	KindRestoreEntries    fsm.Kind = 51
+	// 52 to 55 are free.
 	KindSkipIDs       fsm.Kind = 56
 	KindPinJunction   fsm.Kind = 57
 	KindUnpinJunction fsm.Kind = 58
@@ -50,7 +53,8 @@ const (
 	KindSetQuota    fsm.Kind = 64
 	KindRemoveQuota fsm.Kind = 65
 	KindCountQuotas fsm.Kind = 66
-	// 67 to 71 are free.
+	KindSizeRemoval fsm.Kind = 67
+	// 68 to 71 are free.
 	KindCreateSnapshot         fsm.Kind = 72
 	KindDeleteSnapshot         fsm.Kind = 73
 	KindSweepSnapshot          fsm.Kind = 74

@@ -77,12 +77,7 @@ func (c *PurgeFiles) purge(tx *fsm.Tx, f PurgeFile) cluster.Errno {
 		return cluster.OK
 	}
 	n := mustInode(tx, &e.Dirent)
-	if LastUse(&n.Attr) >= c.Before || v.Pinned(n.Ino) || v.UnderSeal(dir.Ino) {
-		return cluster.OK
-	}
-	if n.Seal != 0 {
-		n.Seal, n.Atime = 0, tx.Time()
-		storeInode(tx, &n)
+	if !preparePurge(tx, &dir, &n, c.Before) {
 		return cluster.OK
 	}
 	changed := n.Ctime
@@ -92,6 +87,21 @@ func (c *PurgeFiles) purge(tx *fsm.Tx, f PurgeFile) cluster.Errno {
 	}
 	storeInode(tx, &n)
 	return errno
+}
+
+// preparePurge reports whether a purge rule may delete n, which is an entry of dir. It begins the
+// age of a file that has been sealed again.
+func preparePurge(tx *fsm.Tx, dir, n *inode, before cluster.Time) bool {
+	v := View{Reader: tx}
+	if n.Type != cluster.TypeRegular || LastUse(&n.Attr) >= before || v.Pinned(n.Ino) || v.UnderSeal(dir.Ino) {
+		return false
+	}
+	if n.Seal != 0 {
+		n.Seal, n.Atime = 0, tx.Time()
+		storeInode(tx, n)
+		return false
+	}
+	return true
 }
 
 // Kind returns KindPurgeFiles.

@@ -7,7 +7,7 @@ import (
 
 // This file decides which tree an inode is in. Each entry of a directory is in that
 // directory's tree, or is the root of a tree directly inside it. The exceptions are
-// linked files, the entries of the trash, and entries that are queued for CountQuotas.
+// linked files, the entries of the trash and of its stand-ins, and entries that are queued for CountQuotas.
 // Commands keep this rule for every entry that they add, so nothing escapes a count that is
 // in progress.
 

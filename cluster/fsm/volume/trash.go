@@ -70,7 +70,8 @@ type RemoveTree struct {
 }
 
 // UndoRemoval gives a removed tree the name Dir/Name. It fails with ENOENT if the removal is gone,
-// ECONFLICT if it is being freed, EEXIST if the name is taken, and the errors of Create for Dir.
+// ECONFLICT if it is being freed, EINVAL if it is a bin, EEXIST if the name is taken, and the
+// errors of Create for Dir.
 type UndoRemoval struct {
 	Ino  cluster.Ino
 	Dir  cluster.Ino
@@ -194,6 +195,8 @@ func applyUndoRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *UndoRemoval, dst []byte) (
 		return dst, cluster.ENOENT
 	case r.Freeing:
 		return dst, cluster.ECONFLICT
+	case v.IsBin(&r):
+		return dst, cluster.EINVAL
 	case dir.Type != cluster.TypeDirectory || v.Removed(&dir.Attr):
 		return dst, cluster.ESTALE
 	case CheckName(c.Name) != cluster.OK:
@@ -300,5 +303,9 @@ func (w *freeWalk) remove(dir *inode, name string, n *inode) cluster.Errno {
 		}
 	}
 	e, _ := findDirent(w.tx, w.rec, dir.Ino, name)
-	return removeEntry(w.tx, dir, &e, n)
+	if !n.discarded {
+		return removeEntry(w.tx, dir, &e, n)
+	}
+	n.discarded = false // it is in a bin, and refuses every change
+	return discardName(w.tx, dir, name, n)
 }

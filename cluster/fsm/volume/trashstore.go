@@ -70,6 +70,7 @@ func (r *Removal) store(tx *fsm.Tx, trash *inode) {
 func (r *Removal) forget(tx *fsm.Tx, trash *inode) {
 	u := Update{UpdateKey: UpdateKey{Xattr: removalName(r.Ino)}, Remove: true}
 	u.setXattr(tx, trash)
+	deleteIfStored(tx, removalSizeKey(r.Ino))
 	if storeInode(tx, trash); trash.Entries == 0 {
 		dropInode(tx, trash.Ino)
 	}
@@ -142,7 +143,7 @@ func formerAncestors(r fsm.Reader, dir, file cluster.Ino) (ancestors []byte, rem
 		}
 	}
 	removal, _ := loadRemoval(r, trash, removalName(root))
-	return removal.ancestors, true
+	return append(appendOrigins(nil, r, dir), removal.ancestors...), true
 }
 
 // formerParent returns dir, or if that is removed, the nearest of its former ancestors that is not.

@@ -41,6 +41,7 @@ type Attrs struct {
 	Ctime           time.Time
 	Btime           time.Time
 	Handle          FH
+	FHExpireType    uint32 // 0 if handles are persistent
 	LeaseTime       time.Duration
 	MaxRead         uint64
 	MaxWrite        uint64
@@ -86,7 +87,9 @@ func (a *Attrs) decode(d *xdr.Decoder, n int) bool {
 		a.ACL = getACL(d)
 	case proto.AttrAclsupport:
 		a.ACLSupport = d.Uint32()
-	case proto.AttrFHExpireType, proto.AttrLayoutBlksize:
+	case proto.AttrFHExpireType:
+		a.FHExpireType = d.Uint32()
+	case proto.AttrLayoutBlksize:
 		d.Uint32()
 	case proto.AttrChange:
 		a.Change = d.Uint64()

@@ -77,11 +77,14 @@ func (s *MigrationStep) AppendTo(dst []byte) []byte {
 			dst = codec.AppendString(codec.AppendString(dst, x.Name), x.Value)
 		}
 	}
+	if s.Action == MigrateMove {
+		dst = appendSourceMark(codec.AppendString(dst, s.From), s.Source)
+	}
 	return appendNewExtents(dst, s.Extents)
 }
 
 func (s *MigrationStep) decode(d *codec.Dec) {
-	if s.Action = MigrationAction(d.Uint8()); s.Action > MigrateWrite {
+	if s.Action = MigrationAction(d.Uint8()); s.Action > MigrateMove {
 		d.FailUnknown()
 	}
 	s.Name, s.Old, s.Ino, s.Shared = d.String(cluster.MaxName), cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.Bool()
@@ -91,6 +94,9 @@ func (s *MigrationStep) decode(d *codec.Dec) {
 		for range d.Count(2) {
 			s.Xattrs = append(s.Xattrs, Xattr{d.String(cluster.MaxName), d.String(MaxXattrValue)})
 		}
+	}
+	if s.Action == MigrateMove {
+		s.From, s.Source = d.String(cluster.MaxName), decodeSourceMark(d)
 	}
 	s.Extents = decodeNewExtents(d)
 }

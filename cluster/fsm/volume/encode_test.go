@@ -59,7 +59,8 @@ var examples = []struct {
 }{
 	{Format{HashKey: [16]byte{1, 15: 9}, Class: someClass, Mode: 0o755}, decodeAs[Format]()},
 	{Migrate{Fence: SpecFence{JobKey{"t", "n"}, 1}, Dir: 2, Overwrite: true, Blobs: []NewBlob{{1, 2, 3, 4, 5}}, Notes: []JobNote{{1, "k", "v"}}, Steps: []MigrationStep{
-		{MigrateUpdate, "\xff", 3, 4, true, cluster.Attr{Type: 1, Mode: 5}, "t", []Xattr{{"x", "y"}}, SourceMark{6, 7, RecentCopy}, []NewExtent{{Off: 8, Len: 9, Blob: 1, BlobOff: 2}}},
+		{MigrateUpdate, "\xff", 3, 4, true, cluster.Attr{Type: 1, Mode: 5}, "t", []Xattr{{"x", "y"}}, SourceMark{6, 7, RecentCopy}, []NewExtent{{Off: 8, Len: 9, Blob: 1, BlobOff: 2}}, ""},
+		{Action: MigrateMove, Name: "to", Ino: 4, From: "\xfe", Source: SourceMark{6, 7, SettledCopy}},
 	}}, decodeAs[Migrate]()},
 	{MigrateResult{1, 2}, resultAs(DecodeMigrateResult)},
 	{ForgetNotes{SpecFence{JobKey{"t", "n"}, 1}, 2}, decodeAs[ForgetNotes]()},

@@ -9,6 +9,9 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
+// FeatureMigrationMoves is what a cluster needs for MigrateMove.
+var FeatureMigrationMoves = fsm.Feature{Name: "renames by migrations", Level: cluster.Level7}
+
 // MaxMigrationSteps bounds the steps, and the notes, of one Migrate.
 const MaxMigrationSteps = 256
 
@@ -44,6 +47,7 @@ const (
 	MigrateRemove                        // only removes Old
 	MigrateUpdate                        // replaces the attributes of Ino, except its size
 	MigrateWrite                         // adds Extents to Ino, which must be a PartialCopy
+	MigrateMove                          // renames the directory Ino to Name, and gives it Source; needs FeatureMigrationMoves
 )
 
 // A MigrationStep changes one entry or inode.
@@ -63,6 +67,8 @@ type MigrationStep struct {
 	Source SourceMark
 
 	Extents []NewExtent // within the size of the file
+
+	From string // for MigrateMove: the name that Ino has now, in any directory
 }
 
 // An Xattr is an extended attribute.
@@ -95,12 +101,14 @@ type MigratedInode struct {
 	// Intact reports that a migration made the inode, and that no client has changed it since.
 	// For a directory, only a rename counts as a change.
 	Intact bool
+	// Marked is the log index of the last change by a migration. Like a Job's ID, it only grows.
+	Marked uint64
 }
 
 // Migrated returns an inode, or one with Ino 0 if it does not exist.
 func (v View) Migrated(ino cluster.Ino) MigratedInode {
 	n, _ := loadInode(v.Reader, ino)
-	return MigratedInode{n.Attr, n.Target, n.copied.SourceMark, n.intact()}
+	return MigratedInode{n.Attr, n.Target, n.copied.SourceMark, n.intact(), n.copied.change}
 }
 
 // A copyMark says that a migration made an inode. A change to the file's data clears it.
@@ -163,7 +171,7 @@ func applyMigrate(tx *fsm.Tx, env *fsm.Envelope, c *Migrate, dst []byte) ([]byte
 
 // step runs s, and returns the inode that it has stored.
 func (m *migration) step(s *MigrationStep) (n inode, errno cluster.Errno) {
-	if s.Action <= MigrateRemove {
+	if s.Action <= MigrateRemove || s.Action == MigrateMove {
 		if errno := m.removeOld(s); errno != cluster.OK || s.Action == MigrateRemove {
 			return n, errno
 		}
@@ -177,6 +185,8 @@ func (m *migration) step(s *MigrationStep) (n inode, errno cluster.Errno) {
 		n, errno = m.update(s)
 	case MigrateWrite:
 		n, errno = m.write(s)
+	case MigrateMove:
+		n, errno = m.move(s)
 	}
 	if errno == cluster.OK {
 		storeInode(m.tx, &n)
@@ -281,6 +291,21 @@ func (m *migration) write(s *MigrationStep) (inode, cluster.Errno) {
 	n.touch(m.tx)
 	n.copied.change = n.Change
 	errno = m.addExtents(&n, n.Size, s.Extents)
+	return n, errno
+}
+
+// move renames a directory that is still the copy of the same directory of the source.
+func (m *migration) move(s *MigrationStep) (inode, cluster.Errno) {
+	n, _ := loadInode(m.tx, s.Ino)
+	switch {
+	case !s.Source.State.valid():
+		return n, cluster.EINVAL
+	case n.Type != cluster.TypeDirectory, !n.intact(), n.copied.ID != s.Source.ID, childInode(m.tx, n.Parent, s.From).Ino != n.Ino:
+		return n, cluster.ESTALE
+	}
+	_, errno := applyRename(m.tx, m.tx.Envelope(), &Rename{FromDir: n.Parent, FromName: s.From, ToDir: m.Dir, ToName: s.Name}, nil)
+	n, _ = loadInode(m.tx, s.Ino)
+	n.setSource(s.Source)
 	return n, errno
 }
 

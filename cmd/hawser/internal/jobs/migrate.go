@@ -94,7 +94,7 @@ func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Mi
 	writer, err := m.cfg.writer(ctx, v.Info.ID)
 	return migrate.Migrator{
 		Destination: migrate.Destination{Volume: v, Writer: writer, WaitApplied: v.Group.WaitApplied, ReadFile: m.cfg.blobsOf(v).ReadFile},
-		Open:        m.cfg.Sources.Open, Logger: m.cfg.Logger,
+		Open:        m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v),
 		Ask: func(ctx context.Context, node cluster.NodeID, t *migrate.Task) ([]migrate.Outcome, error) {
 			reply, err := m.call(ctx, v, node, migrationRequest{Task: t})
 			return reply.Outcomes, err

@@ -8,6 +8,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // A Volume commits commands. Its methods return after View shows their effect.
@@ -26,13 +28,16 @@ func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
 	if v.View().Immutable(spec.Root) {
 		return cluster.EROFS.Errorf("the path is in a sealed dataset or a read-only volume")
 	}
+	if outer, busy := beingCopied(v.View(), spec.Root); busy {
+		return cluster.ECONFLICT.Errorf("the migration to %q is copying this directory: wait for it, or run `hawser migrate cancel`", outer.Path)
+	}
 	if err := Tidy(ctx, v); err != nil {
 		return err
 	}
 	_, err := durable.Update(ctx, v, jobKey(spec.Root), func(j *volume.Job) error {
 		last, err := Decode(*j)
-		if err == nil && !force && !isEmpty(v.View(), spec.Root) {
-			err = last.mayContinue(&spec)
+		if err == nil {
+			err = spec.follow(&last, force || isEmpty(v.View(), spec.Root))
 		}
 		spec.Pass, spec.Started = last.Pass+1, cluster.Time(time.Now().UnixNano())
 		j.Spec, j.Cursor, j.Progress = encode(spec), encode(Cursor{Phase: Starting}), volume.JobProgress{}
@@ -42,20 +47,31 @@ func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
 	return err
 }
 
+// follow prepares a spec for the pass after last. Unless anySource is set, both must have the same source.
+func (s *Spec) follow(last *Migration, anySource bool) error {
+	finished := last.Phase == Done
+	s.Recognized = anySource || (last.Recognized || finished) && last.Origin.Proves(s.Origin)
+	s.Baseline = last.Baseline
+	if finished {
+		s.Baseline = last.Files + last.Directories
+	}
+	if anySource {
+		return nil
+	}
+	return last.mayContinue(s)
+}
+
 func (x *Migration) mayContinue(next *Spec) error {
 	switch {
 	case x.Job.Version == 0:
 		return cluster.EEXIST.Errorf("the directory is not empty: choose a new path, or use --force to copy into it")
 	case x.Source != next.Source:
 		return cluster.EEXIST.Errorf("the directory holds a copy of %q: choose a new path, or use --force to change its source", x.Source)
-	case x.Fingerprint != next.Fingerprint:
-		return cluster.ECONFLICT.Errorf("%v; use --force if it was replaced on purpose", x.otherSource(next.Fingerprint))
+	}
+	if err := x.checkFingerprint(source.Fingerprint{Root: next.Fingerprint, Origin: next.Origin}); err != nil {
+		return cluster.ECONFLICT.Errorf("%v; use --force if it was replaced on purpose", err)
 	}
 	return nil
-}
-
-func (s *Spec) otherSource(found string) error {
-	return cluster.ECONFLICT.Errorf("%q is not the directory that was copied before: check that it is mounted (it was %s, and is %s)", s.Source, s.Fingerprint, found)
 }
 
 func isEmpty(v volume.View, dir cluster.Ino) bool {
@@ -64,7 +80,7 @@ func isEmpty(v volume.View, dir cluster.Ino) bool {
 
 // Cancel stops a pass, or dismisses one that has failed. No command of the pass takes effect afterwards.
 func Cancel(ctx context.Context, v Volume, root cluster.Ino) (volume.Job, error) {
-	return durable.Update(ctx, v, jobKey(root), func(j *volume.Job) error {
+	j, err := durable.Update(ctx, v, jobKey(root), func(j *volume.Job) error {
 		if j.Version == 0 {
 			return cluster.ENOENT.Errorf("this directory is not the destination of a migration: see `hawser migrate list`")
 		}
@@ -73,13 +89,17 @@ func Cancel(ctx context.Context, v Volume, root cluster.Ino) (volume.Job, error)
 		j.Spec, j.State, j.Error, j.Failures = encode(x.Spec), volume.JobDone, "", 0
 		return err
 	})
+	if err != nil {
+		return j, err
+	}
+	return j, safety.Rearm(ctx, v, j.JobKey)
 }
 
 // Forget cancels a migration, and deletes its report and its record. It can be repeated after an error.
 func Forget(ctx context.Context, v Volume, root cluster.Ino) error {
 	j, err := Cancel(ctx, v, root)
 	if err == nil {
-		err = forgetNotes(ctx, v, j, allNotes...)
+		err = forgetAllNotes(ctx, v, j)
 	}
 	if err != nil {
 		return err
@@ -103,6 +123,14 @@ func Tidy(ctx context.Context, v Volume) (err error) {
 		}
 	}
 	return nil
+}
+
+// forgetAllNotes deletes the notes of the latest pass, and those that outlast a pass.
+func forgetAllNotes(ctx context.Context, v Volume, j volume.Job) error {
+	if err := forgetNotes(ctx, v, j, allNotes...); err != nil {
+		return err
+	}
+	return forgetNotes(ctx, v, j, placeNotes)
 }
 
 func forgetNotes(ctx context.Context, v Volume, j volume.Job, kinds ...volume.NoteKind) error {

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,8 +22,6 @@ const (
 	maxDepth = 1000
 	// A finished subtree gets a note if it has this many entries or bytes. A smaller one is cheaper to walk again.
 	notedEntries, notedBytes = 256, 256 << 20
-	// rootStamp marks the destination of a migration, and outlasts its record. Other directories have no stamp.
-	rootStamp = 2
 )
 
 // A directory is one that the walk is bringing up to date.
@@ -36,12 +35,14 @@ type directory struct {
 	file    source.File
 	details source.Details
 	ino     cluster.Ino
-	listed  int                      // entries of the source so far
-	present map[source.Name]struct{} // the first maxPresent of them, if the pass deletes
 	batch   []Part
 	pending uint64 // bytes that the batch may have to read
 	maxBlob uint64
 	running sync.WaitGroup // its transfers and subdirectories
+
+	present   listing
+	postponed []source.Entry // subdirectories that wait for the others; see mustPostpone
+	backlog   backlog
 
 	guard    sync.Mutex
 	subtree  Totals
@@ -53,7 +54,13 @@ func (p *pass) walk(ctx context.Context, tree *source.Tree) error {
 		return durable.Permanent(errors.New("the source is within the destination, so the migration would change it"))
 	}
 	root := &directory{pass: p, entry: tree.Entry, name: ".", file: tree.Root, ino: p.Root}
-	err := root.sync(ctx, func() {})
+	err := p.recognize(ctx)
+	if err == nil {
+		err = root.sync(ctx, func() {})
+	}
+	if err == nil && !root.backlog.isEmpty() {
+		err = root.clearBacklog(ctx)
+	}
 	if f, ok := errors.AsType[*Finding](err); ok && f.Kind != Changed {
 		return durable.Permanent(err)
 	}
@@ -74,36 +81,49 @@ func (p *pass) isInDestination(e *source.Entry) bool {
 	return a.Ino == p.Root
 }
 
-// sync brings the directory and everything below it up to date. It calls listed when it has
-// nothing more to read, and only waits for others.
+// sync brings the directory and everything below it up to date, except for what it leaves in its
+// backlog. It calls listed when it has nothing more to read, and only waits for others.
 func (d *directory) sync(ctx context.Context, listed func()) (err error) {
 	if d.details, err = d.file.Details(ctx); err != nil {
 		return inSource(ctx, err)
 	}
+	leave, err := d.enter(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	if err := d.prepare(ctx); err != nil {
 		return err
 	}
 	if err := d.record(ctx, d.name, Totals{Directories: 1}, lossOf(d.details.Lost)); err != nil {
 		return err
 	}
-	err = d.list(ctx)
-	if _, ok := errors.AsType[*Finding](err); err != nil && !ok {
-		d.abort(err)
-	}
-	listed()
-	if d.running.Wait(); ctx.Err() != nil {
-		return ctx.Err()
+	err = d.join(ctx, d.list(ctx), listed)
+	if err == nil && len(d.postponed) > 0 {
+		err = d.join(ctx, d.descendPostponed(ctx), listed)
 	}
 	if err == nil {
 		err = d.prune(ctx)
 	}
+	d.backlog.finishes = err == nil
 	if err := d.commitFindings(ctx); err != nil {
 		return err
 	}
-	if err != nil {
+	if err != nil || !d.backlog.isEmpty() {
 		return err
 	}
 	return d.finish(ctx)
+}
+
+// join waits for the directory's transfers and subdirectories, after calling idle. err is the result
+// of starting them.
+func (d *directory) join(ctx context.Context, err error, idle func()) error {
+	if _, ok := errors.AsType[*Finding](err); err != nil && !ok {
+		d.abort(err)
+	}
+	idle()
+	d.running.Wait()
+	return cmp.Or(ctx.Err(), err)
 }
 
 func lossOf(lost []string) *Finding {
@@ -113,37 +133,37 @@ func lossOf(lost []string) *Finding {
 	return &Finding{Lossy, strings.Join(lost, "; ")}
 }
 
-func (d *directory) step(action volume.MigrationAction) volume.MigrationStep {
-	s := stepWith(action, &d.details, volume.SourceMark{ID: d.entry.ID, State: volume.SettledCopy})
-	if s.Ino = d.ino; d.parent == nil {
-		s.Source.Stamp = rootStamp
+// mark returns the mark of the directory's copy.
+func (d *directory) mark() volume.SourceMark {
+	m := volume.SourceMark{ID: d.entry.ID, Stamp: rootStamp, State: volume.SettledCopy}
+	if d.parent != nil {
+		m.Stamp = d.placeStamp(d.parent.ino, string(d.entry.Name))
 	}
+	return m
+}
+
+func (d *directory) step(action volume.MigrationAction) volume.MigrationStep {
+	s := stepWith(action, &d.details, volume.SourceMark{})
+	s.Ino, s.Source = d.ino, d.mark()
 	return s
 }
 
-// isOwn reports whether an inode below the root is a copy that belongs to neither a client nor another migration.
-func isOwn(n *volume.MigratedInode) bool { return n.Intact && n.Source.Stamp != rootStamp }
-
 // isMarked reports whether an inode has the mark that step gives it.
-func (d *directory) isMarked(n *volume.MigratedInode) bool {
-	return n.Intact && (n.Source.Stamp == rootStamp) == (d.parent == nil)
-}
+func (d *directory) isMarked(n *volume.MigratedInode) bool { return d.hasCopied(n) && n.Source == d.mark() }
 
 // prepare creates the directory. If it exists with other permissions, it admits nobody until finish:
 // neither the old permissions may expose its new entries, nor the new ones those that are to be removed.
 func (d *directory) prepare(ctx context.Context) (err error) {
 	v := d.Volume.View()
-	old := v.Migrated(d.ino)
-	if d.parent != nil {
-		old = lookup(v, d.parent.ino, string(d.entry.Name))
-	}
+	old, moved := d.occupant(), d.dryRun.hasMoved(d.ino)
 	isDir := old.Type == cluster.TypeDirectory
 	empty := isDir && isEmpty(v, old.Ino)
 	switch d.ino = old.Ino; {
-	case d.parent == nil && !isDir:
+	case d.parent == nil && !isDir && d.dryRun == nil:
 		return &Finding{Failed, "its directory was deleted"}
-	case d.parent != nil && old.Ino != 0 && !isOwn(&old) && !empty && !d.Overwrite:
+	case d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old):
 		return errClientsFile
+	case d.dryRun != nil:
 	case !isDir:
 		s := d.step(volume.MigrateCreate)
 		s.Name, s.Old = string(d.entry.Name), old.Ino
@@ -153,7 +173,7 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 		if !empty && !samePermissions(&old.Attr, &d.details.Attr) {
 			s.Attr.Mode, s.Attr.ACL = 0, ""
 		}
-		_, err = d.commit(ctx, volume.Migrate{Overwrite: true, Steps: []volume.MigrationStep{s}})
+		_, err = d.commit(ctx, volume.Migrate{Overwrite: true, Steps: []volume.MigrationStep{s}, Notes: d.missingPlaceNote()})
 	}
 	a, _ := v.Inode(d.ino)
 	d.maxBlob = uint64(a.Class.Unit.Blob())
@@ -162,11 +182,16 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 
 // finish sets the directory's attributes, which no entry changes any more, and notes a large subtree as finished.
 func (d *directory) finish(ctx context.Context) error {
-	c := volume.Migrate{Overwrite: d.parent == nil} // only the root may have been renamed meanwhile
+	if d.dryRun != nil {
+		return nil
+	}
+	c := volume.Migrate{Overwrite: d.parent == nil, Notes: d.missingPlaceNote()} // only the root may have been renamed meanwhile
 	if n := d.Volume.View().Migrated(d.ino); !d.isMarked(&n) || !hasDetails(d.Volume.View(), &n, &d.details) {
 		c.Steps = append(c.Steps, d.step(volume.MigrateUpdate))
 	}
-	if t := d.subtree; d.parent != nil && t.Failed+t.Changed == 0 && (t.Files+t.Directories >= notedEntries || t.Bytes >= notedBytes) {
+	t := d.subtree
+	large := t.Files+t.Directories >= notedEntries || t.Bytes >= notedBytes
+	if d.parent != nil && large && t.Failed+t.Changed == 0 && d.backlog.isEmpty() { // a sweep has added some totals twice
 		c.Notes = append(c.Notes, volume.JobNote{Kind: subtreeNotes, Key: subtreeKey(d.ino), Value: string(encode(t))})
 	}
 	if len(c.Steps)+len(c.Notes) == 0 {
@@ -193,7 +218,8 @@ func (d *directory) list(ctx context.Context) error {
 		}
 		for i := range page {
 			e := &page[i]
-			if d.notePresent(e.Name); d.excludes(d.name, string(e.Name)) {
+			d.notePresent(e)
+			if d.excludes(d.name, string(e.Name)) {
 				continue
 			}
 			if err := d.settle(ctx, d.pathOf(e.Name), d.take(ctx, e)); err != nil {
@@ -225,14 +251,16 @@ func (d *directory) take(ctx context.Context, e *source.Entry) error {
 		return inSource(ctx, e.Err)
 	case e.Type == 0 || volume.CheckName(string(e.Name)) != cluster.OK:
 		return &Finding{Failed, "a volume cannot have its name or type"}
+	case e.Type == cluster.TypeDirectory && d.mustPostpone(e, old):
+		d.postponed = append(d.postponed, *e)
+		return nil
 	case e.Type == cluster.TypeDirectory:
 		return d.descend(ctx, e, old.Ino)
 	case old.Type == cluster.TypeDirectory && d.Delete:
-		if err := d.remove(ctx, d.ino, d.name, d.depth, func(yield func(volume.Dirent) bool) { yield(old) }); err != nil {
-			return err
-		}
+		d.backlog.replaced = append(d.backlog.replaced, e.Name)
+		return nil
 	}
-	return d.takeFile(ctx, Part{Entry: *e})
+	return d.placeFile(ctx, Part{Entry: *e})
 }
 
 // boundary returns why the pass must leave an entry of the destination alone, or nil.
@@ -250,12 +278,11 @@ func (p *pass) boundary(e volume.Dirent) *Finding {
 	return nil
 }
 
-// descend walks a subdirectory: in a new goroutine if there is a token, and otherwise in this one.
-// The number of open directories is therefore at most the depth for each token.
+// descend walks a subdirectory.
 func (d *directory) descend(ctx context.Context, e *source.Entry, old cluster.Ino) error {
 	var finished Totals
 	switch note, ok := d.Volume.View().JobNote(d.Job.ID, subtreeNotes, subtreeKey(old)); {
-	case ok && json.Unmarshal([]byte(note), &finished) == nil:
+	case ok && d.dryRun == nil && json.Unmarshal([]byte(note), &finished) == nil:
 		return d.record(ctx, "", finished, nil)
 	case d.depth == maxDepth:
 		return errTooDeep
@@ -263,10 +290,24 @@ func (d *directory) descend(ctx context.Context, e *source.Entry, old cluster.In
 		return &Finding{Skipped, "it is the destination of this migration"}
 	}
 	sub := &directory{pass: d.pass, parent: d, entry: *e, name: d.pathOf(e.Name), depth: d.depth + 1}
+	return d.visit(ctx, sub, func(listed func()) error {
+		err := sub.sync(ctx, listed)
+		if !sub.backlog.isEmpty() {
+			d.guard.Lock()
+			defer d.guard.Unlock()
+			d.backlog.below = append(d.backlog.below, sub)
+		}
+		return err
+	})
+}
+
+// visit opens a subdirectory and calls work: in a new goroutine if there is a token, and otherwise in
+// this one. The number of open directories is therefore at most the depth for each token.
+func (d *directory) visit(ctx context.Context, sub *directory, work func(listed func()) error) error {
 	visit := func(listed func()) error {
 		err := withFile(ctx, d.file, &sub.entry, func(file source.File) error {
 			sub.file = file
-			return sub.sync(ctx, listed)
+			return work(listed)
 		})
 		d.guard.Lock()
 		defer d.guard.Unlock()
@@ -320,6 +361,10 @@ func (d *directory) record(ctx context.Context, name string, t Totals, f *Findin
 		}
 	}
 	d.count(t, Work{})
+	if f != nil && d.dryRun != nil {
+		d.dryRun.report(name, *f)
+		return nil
+	}
 	d.guard.Lock()
 	if d.subtree.add(t); f != nil && reported.Add(1) <= MaxFindings {
 		d.findings = append(d.findings, f.note(name))

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -28,16 +29,29 @@ type Migrator struct {
 	Helpers []cluster.NodeID
 	Ask     func(context.Context, cluster.NodeID, *Task) ([]Outcome, error)
 	Logger  *slog.Logger
+	Net     safety.Net
 }
 
 // open opens a migration's source, and checks that it has not been unmounted or replaced.
 func (m *Migrator) open(ctx context.Context, s *Spec) (*source.Tree, error) {
 	tree, err := m.Open(ctx, s.Location)
-	if err == nil && tree.Fingerprint.Root != s.Fingerprint {
-		tree.Root.Close(ctx)
-		return nil, s.otherSource(tree.Fingerprint.Root)
+	if err != nil {
+		return nil, err
 	}
-	return tree, err
+	if err := s.checkFingerprint(tree.Fingerprint); err != nil {
+		tree.Root.Close(ctx)
+		return nil, err
+	}
+	return tree, nil
+}
+
+// checkSource returns an error if the source has been unmounted or replaced.
+func (p *pass) checkSource(ctx context.Context) error {
+	tree, err := p.migrator.open(ctx, &p.Spec)
+	if err == nil {
+		tree.Root.Close(ctx)
+	}
+	return err
 }
 
 // A pass is one attempt at a pass, on the node that walks the source.
@@ -46,10 +60,13 @@ type pass struct {
 	migrator *Migrator
 	record   *durable.Run
 	abort    context.CancelCauseFunc
+	net      *safety.Pass // set before the sweep, if that has something to delete
+	dryRun   *dryRun
 
 	lanes  *lanes
 	limit  *pace.Limit
 	claims claims
+	places places
 	// Each of these has a token for each goroutine of its kind.
 	walkers, transfers, segments chan struct{}
 
@@ -74,7 +91,7 @@ func (m Migrator) Run(ctx context.Context, record *durable.Run) error {
 	p := &pass{worker: worker{m.Destination, x, x.Job.SpecFence()}, migrator: &m, record: record, progress: x.Cursor}
 	if _, exists := m.Volume.View().Inode(x.Root); !exists {
 		m.Logger.Info("migration abandoned: its directory was deleted", "path", x.Path)
-		return forgetNotes(ctx, m.Volume, x.Job, allNotes...)
+		return forgetAllNotes(ctx, m.Volume, x.Job)
 	}
 	if err := p.run(ctx); err != nil {
 		return fmt.Errorf("migration to %q: %w", x.Path, err)
@@ -100,6 +117,9 @@ func (p *pass) run(ctx context.Context) (err error) {
 			next, err = Done, forgetNotes(ctx, p.Volume, p.Job, volume.LinkNotes, subtreeNotes)
 		default:
 			err = durable.Permanent(fmt.Errorf("unknown phase %q", p.Phase))
+		}
+		if err == nil && p.Phase != Copying { // a confirmation is for one pass
+			err = safety.Rearm(ctx, p.Volume, p.Job.JobKey)
 		}
 		if err != nil {
 			return err
@@ -152,17 +172,14 @@ func (p *pass) copy(ctx context.Context) error {
 	p.lanes, p.limit = newLanes(p.migrator, &p.worker, parallel), pace.New(int64(p.Rate))
 	tasks := cap(p.lanes.free)
 	p.walkers, p.transfers, p.segments = make(chan struct{}, 2*parallel), make(chan struct{}, 2*tasks), make(chan struct{}, tasks)
+	p.places, p.progress.Waiting = newPlaces(), 0
 	p.progress.Totals = Totals{} // the walk counts them again
 
 	if err := p.whileSaving(ctx, func(ctx context.Context) error { return p.walk(ctx, tree) }); err != nil {
 		return errors.Join(err, p.save(ctx))
 	}
 	// If the source went away during the walk, its files have seemed to vanish.
-	again, err := p.migrator.open(ctx, &p.Spec)
-	if err == nil {
-		again.Root.Close(ctx)
-	}
-	return err
+	return p.checkSource(ctx)
 }
 
 // whileSaving runs work, and saves its progress periodically. It returns the first error that

@@ -37,10 +37,14 @@ type plan struct {
 // plan compares a file of the source with the entry that has its name in dir.
 func (w *worker) plan(dir cluster.Ino, f *Part) (p plan, _ error) {
 	v := w.Volume.View()
-	switch p.old = lookup(v, dir, string(f.Name)); {
+	p.old = lookup(v, dir, string(f.Name))
+	switch {
 	case p.old.Type == cluster.TypeDirectory:
 		return p, &Finding{Conflict, "a directory has its name: use --delete to replace that"}
-	case p.old.Ino != 0 && !p.old.Intact && !w.Overwrite:
+	case p.old.Ino == 0, w.hasCopied(&p.old):
+	case w.Overwrite, p.old.Intact && f.isCopiedTo(&p.old): // another migration's copy of this version is taken over
+		p.old.Intact = false // so that it gets a new mark
+	default:
 		return p, errClientsFile
 	}
 	if f.shared() {

@@ -1,11 +1,10 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"iter"
+	"hash/maphash"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -14,111 +13,154 @@ import (
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
-// maxPresent bounds the names that a directory remembers. prune looks up the others.
-const maxPresent = 1 << 14
+// A listing remembers the names in a directory of the source, in 8 bytes each. A collision of two
+// digests keeps a copy that could have been deleted, until a pass of another process.
+type listing struct {
+	digests    []uint64
+	hasContent bool // see isContent; set only for the root
+}
 
-func (d *directory) notePresent(name source.Name) {
-	if d.listed++; d.Delete && d.listed <= maxPresent {
-		if d.present == nil {
-			d.present = map[source.Name]struct{}{}
-		}
-		d.present[name] = struct{}{}
+var listingSeed = maphash.MakeSeed()
+
+func (d *directory) notePresent(e *source.Entry) {
+	if !d.Delete {
+		return
+	}
+	l := &d.present
+	l.digests = append(l.digests, maphash.String(listingSeed, string(e.Name)))
+	if d.parent == nil && !l.hasContent {
+		l.hasContent = !e.Mount && d.isContent(string(e.Name))
 	}
 }
 
-// prune removes abandoned partial copies and, if the pass deletes, the entries that the source lacks.
-// The directory must have been listed completely.
+// has needs sorted digests.
+func (l *listing) has(name string) bool {
+	_, found := slices.BinarySearch(l.digests, maphash.String(listingSeed, name))
+	return found
+}
+
+// A backlog is what the walk has left in a directory for the sweep, which follows once all
+// deletions are known. The directory keeps its present attributes until then.
+type backlog struct {
+	unlisted  []string        // names that the source's listing lacks
+	replaced  []source.Name   // directories whose names belong to other files in the source
+	displaced []volume.Dirent // in a dry run, directories that a pass would have set aside
+	below     []*directory    // that have a backlog
+	finishes  bool            // the walk has done all else, so the sweep sets the attributes
+}
+
+func (b *backlog) isEmpty() bool {
+	return len(b.unlisted)+len(b.replaced)+len(b.displaced)+len(b.below) == 0
+}
+
+// prune removes abandoned partial copies. If the pass deletes, it adds the entries that the source
+// lacks to the backlog. The directory must have been listed completely.
 func (d *directory) prune(ctx context.Context) error {
-	v := d.Volume.View()
-	if d.Delete && d.parent == nil && d.listed == 0 && !isEmpty(v, d.ino) {
-		return &Finding{Failed, "the source is empty, so nothing was deleted: check that it is mounted"}
-	}
-	var failure error
-	err := d.remove(ctx, d.ino, d.name, d.depth, func(yield func(volume.Dirent) bool) {
-		for e := range treewalk.Entries(v.ReadDir, d.ino) {
-			doomed := isPartial(v, e)
-			if !doomed && d.Delete {
-				doomed, failure = d.isAbsent(ctx, source.Name(e.Name))
+	v, partial := d.Volume.View(), deleter{directory: d}
+	slices.Sort(d.present.digests)
+	for e := range treewalk.Entries(v.ReadDir, d.ino) {
+		switch {
+		case isPartial(v, e):
+			if err := partial.add(ctx, victim{Dirent: e, dir: d.ino, path: path.Join(d.name, e.Name), partial: true}); err != nil {
+				return err
 			}
-			if failure != nil || doomed && !yield(e) {
-				return
-			}
+		case d.Delete && !d.present.has(e.Name) && !d.spares(d.name, e):
+			d.backlog.unlisted = append(d.backlog.unlisted, e.Name)
 		}
-	})
-	return cmp.Or(failure, err)
+	}
+	d.present.digests = nil
+	return partial.flush(ctx)
 }
 
 func isPartial(v volume.View, e volume.Dirent) bool {
 	return strings.HasPrefix(e.Name, partialPrefix) && v.Migrated(e.Ino).Source.State == volume.PartialCopy
 }
 
-// isAbsent asks the source about a name that its listing lacks. A listing proves nothing, because it
-// can skip entries while the directory changes.
-func (d *directory) isAbsent(ctx context.Context, name source.Name) (bool, error) {
-	if _, listed := d.present[name]; listed {
+// spares reports whether an entry of the directory dir is none of this pass's business.
+func (p *pass) spares(dir string, e volume.Dirent) bool {
+	return p.excludes(dir, e.Name) && e.Name != asideName(e.Ino) || p.boundary(e) != nil
+}
+
+// A victim is an entry of the destination that the source lacks.
+type victim struct {
+	volume.Dirent
+	dir     cluster.Ino
+	path    string // below the root
+	depth   int
+	partial bool
+}
+
+func (d *directory) victimOf(e volume.Dirent) victim {
+	return victim{Dirent: e, dir: d.ino, path: path.Join(d.name, e.Name), depth: d.depth + 1}
+}
+
+// A verdictFunc receives an entry that can be deleted, with nil, or one that must stay, with the reason.
+type verdictFunc func(victim, *Finding) error
+
+// judge decides about an entry and all that is below it, contents first, and reports whether all
+// can be deleted. It passes over excluded entries, and over the directories that hold what stays.
+func (p *pass) judge(ctx context.Context, x victim, verdict verdictFunc) (whole bool, _ error) {
+	v := p.Volume.View()
+	n := v.Migrated(x.Ino)
+	x.partial = n.Source.State == volume.PartialCopy
+	switch {
+	case ctx.Err() != nil:
+		return false, ctx.Err()
+	case n.Ino == 0, p.dryRun.hasMoved(n.Ino):
+		return true, nil
+	case !x.partial && !p.Overwrite && !p.owns(x.Name, &n):
+		return false, verdict(x, errClientsFile)
+	case n.Type != cluster.TypeDirectory:
+		return true, verdict(x, nil)
+	case x.depth > maxDepth:
+		return false, verdict(x, errTooDeep)
+	}
+	whole = true
+	for e := range treewalk.Entries(v.ReadDir, x.Ino) {
+		if p.spares(x.path, e) && !isPartial(v, e) {
+			whole = false
+			continue
+		}
+		gone, err := p.judge(ctx, victim{Dirent: e, dir: x.Ino, path: x.path + "/" + e.Name, depth: x.depth + 1}, verdict)
+		if err != nil {
+			return false, err
+		}
+		whole = whole && gone
+	}
+	if !whole {
 		return false, nil
 	}
-	_, err := d.file.Lookup(ctx, name)
-	if errors.Is(err, source.ErrAbsent) {
-		return true, nil
-	}
-	return false, inSource(ctx, err)
+	return true, verdict(x, nil)
 }
 
-// remove deletes some entries of the directory ino, and what is below them. name and depth are
-// those of that directory. It keeps excluded entries and the files of clients, with their directories.
-func (d *directory) remove(ctx context.Context, ino cluster.Ino, name string, depth int, entries iter.Seq[volume.Dirent]) error {
-	var batch []change
-	for e := range entries {
-		if d.excludes(name, e.Name) && !isPartial(d.Volume.View(), e) || d.boundary(e) != nil {
-			continue
+// countDoomed returns how many entries the sweep of the directory deletes at most.
+func (d *directory) countDoomed(ctx context.Context) (doomed uint64, _ error) {
+	count := func(x victim, stays *Finding) error {
+		if stays == nil && !x.partial {
+			doomed++
 		}
-		n, err := d.clear(ctx, e, path.Join(name, e.Name), depth+1)
-		if err != nil || n.Ino == 0 {
-			if err := d.settle(ctx, path.Join(name, e.Name), err); err != nil {
-				return err
-			}
-			continue
-		}
-		c := change{steps: []volume.MigrationStep{{Action: volume.MigrateRemove, Name: e.Name, Old: e.Ino}}, outcome: &Outcome{}}
-		if n.Source.State != volume.PartialCopy {
-			c.outcome.Work.Removed = 1
-		}
-		if batch = append(batch, c); len(batch) == batchFiles {
-			if err := d.commitRemovals(ctx, ino, name, batch); err != nil {
-				return err
-			}
-			batch = nil
+		return nil
+	}
+	entries := slices.Clone(d.backlog.displaced)
+	for _, name := range d.backlog.unlisted {
+		e, _ := d.Volume.View().Lookup(d.ino, name) // judge passes over one that is gone
+		entries = append(entries, e)
+	}
+	for _, name := range d.backlog.replaced {
+		e, _ := d.Volume.View().Lookup(d.ino, string(name))
+		entries = append(entries, e)
+	}
+	for _, e := range entries {
+		if _, err := d.judge(ctx, d.victimOf(e), count); err != nil {
+			return 0, err
 		}
 	}
-	return d.commitRemovals(ctx, ino, name, batch)
-}
-
-// clear empties an entry if it is a directory. It returns the inode if it can now be removed.
-func (d *directory) clear(ctx context.Context, e volume.Dirent, name string, depth int) (none volume.MigratedInode, _ error) {
-	v := d.Volume.View()
-	switch n := v.Migrated(e.Ino); {
-	case n.Ino != 0 && !isOwn(&n) && n.Source.State != volume.PartialCopy && !d.Overwrite:
-		return none, errClientsFile
-	case n.Type != cluster.TypeDirectory:
-		return n, nil
-	case depth > maxDepth:
-		return none, errTooDeep
-	default:
-		if err := d.remove(ctx, e.Ino, name, depth, treewalk.Entries(v.ReadDir, e.Ino)); err != nil || !isEmpty(v, e.Ino) {
-			return none, err
+	for _, sub := range d.backlog.below {
+		n, err := sub.countDoomed(ctx)
+		if err != nil {
+			return 0, err
 		}
-		return n, nil
+		doomed += n
 	}
-}
-
-func (d *directory) commitRemovals(ctx context.Context, ino cluster.Ino, name string, batch []change) error {
-	err := d.commitChanges(ctx, ino, batch)
-	for i := 0; err == nil && i < len(batch); i++ {
-		c := &batch[i]
-		if d.count(Totals{}, c.outcome.Work); c.outcome.Problem != nil {
-			err = d.record(ctx, path.Join(name, c.steps[0].Name), Totals{}, c.outcome.Problem)
-		}
-	}
-	return err
+	return doomed, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // JobType is the type of a migration's job record. The record's name is the inode number of the
@@ -72,6 +73,13 @@ type Spec struct {
 	Path        string         `json:"path"` // of Root, for display
 	Options
 
+	safety.Settings
+	Origin source.Origin `json:"origin,omitzero"`
+	// Recognized says that the source is known to be the right one. Baseline is the number of entries
+	// that the last finished pass has found, or 0. Begin sets both.
+	Recognized bool   `json:"recognized,omitempty"`
+	Baseline   uint64 `json:"baseline,omitempty"`
+
 	Pass    uint64       `json:"pass"`              // set by Begin
 	Started cluster.Time `json:"started"`           // set by Begin
 	Attempt uint64       `json:"attempt,omitempty"` // makes the Spec of each attempt unique
@@ -102,10 +110,15 @@ type Work struct {
 	Updated     uint64 `json:"updated"` // files of which only attributes changed
 	Removed     uint64 `json:"removed"`
 	Repaired    uint64 `json:"repaired"` // files that differed, and were copied again
+
+	Moved uint64 `json:"moved,omitempty"` // directories that were renamed
 }
 
 func (w *Work) add(o Work) {
-	*w = Work{w.Copied + o.Copied, w.CopiedBytes + o.CopiedBytes, w.Updated + o.Updated, w.Removed + o.Removed, w.Repaired + o.Repaired}
+	*w = Work{
+		w.Copied + o.Copied, w.CopiedBytes + o.CopiedBytes, w.Updated + o.Updated, w.Removed + o.Removed, w.Repaired + o.Repaired,
+		w.Moved + o.Moved,
+	}
 }
 
 // A Phase is a stage of a pass. The values are stored.
@@ -124,6 +137,7 @@ type Cursor struct {
 	Phase Phase `json:"phase"`
 	Totals
 	Work
+	Waiting uint64 `json:"waiting_deletions,omitempty"` // entries whose deletion is held or paused
 }
 
 // A Migration is a decoded job record.

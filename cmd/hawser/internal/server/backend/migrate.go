@@ -68,7 +68,7 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	if err != nil {
 		return err
 	}
-	spec.Version, spec.Fingerprint = found.Version, found.Root
+	spec.Version, spec.Fingerprint, spec.Origin = found.Version, found.Root, found.Origin
 	if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
 		return err
 	}

@@ -134,7 +134,7 @@ func (o Opener) openWithin(allowed, rel string) (*Tree, error) {
 	f.entry = f.tree.entry("", &st)
 	// Device numbers change when a file system is mounted again, so they identify nothing.
 	identity := fmt.Sprintf("inode %d, created at %d, in a file system of type %#x", st.Ino, st.Btime.Sec, fs.Type)
-	return &Tree{Root: f, Entry: f.entry, Fingerprint: Fingerprint{Root: identity}}, nil
+	return &Tree{Root: f, Entry: f.entry, Fingerprint: Fingerprint{Root: identity, Origin: localOrigin(&st, &fs)}}, nil
 }
 
 var localTypes = map[uint16]cluster.FileType{

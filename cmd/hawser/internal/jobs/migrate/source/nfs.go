@@ -47,6 +47,7 @@ type protocol interface {
 	read(ctx context.Context, e *Entry, p []byte, off uint64) (int, error)
 	nextData(ctx context.Context, e *Entry, off uint64) (uint64, error)
 	showsXattrs() bool
+	origin(root *Entry) Origin
 	close(context.Context)
 }
 
@@ -129,7 +130,8 @@ func (o Opener) openVersion(ctx context.Context, addr, export, version string, t
 		err = errHiddenACLs
 	default:
 		f := &nfsFile{protocol: p, entry: root, isRoot: true}
-		return &Tree{Root: f, Entry: root, Fingerprint: Fingerprint{version, fmt.Sprintf("file id %d", root.ID)}}, nil
+		found := Fingerprint{Version: version, Root: fmt.Sprintf("file id %d", root.ID), Origin: p.origin(&root)}
+		return &Tree{Root: f, Entry: root, Fingerprint: found}, nil
 	}
 	p.close(ctx)
 	return nil, err

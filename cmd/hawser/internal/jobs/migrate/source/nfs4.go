@@ -29,6 +29,8 @@ type nfs4 struct {
 	fsid         [2]uint64
 	maxRead      int
 	acls, xattrs bool
+	created      cluster.Time // of the root, or 0
+	volatile     bool         // its handles can expire
 }
 
 func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool, err error) {
@@ -44,12 +46,14 @@ func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool
 		return Entry{}, false, explainReferral(err)
 	}
 	wanted := slices.Concat(client.StatAttrs, []int{proto.AttrSupportedAttrs, proto.AttrAclsupport, proto.AttrMaxread})
+	wanted = append(wanted, proto.AttrFHExpireType, proto.AttrTimeCreate)
 	if p.version == "4.2" {
 		wanted = append(wanted, proto.AttrXattrSupport)
 	}
 	a, err := p.client.Getattr(ctx, handle, wanted...)
 	p.fsid, p.maxRead, p.xattrs = [2]uint64{a.FSIDMajor, a.FSIDMinor}, readLimit(a.MaxRead), a.XattrSupport
 	p.acls = slices.Contains(a.Supported, proto.AttrACL) && a.ACLSupport != 0
+	p.noteOrigin(&a)
 	a.Handle = handle
 	return p.entry(ctx, "", &a), p.acls, explainReferral(err)
 }

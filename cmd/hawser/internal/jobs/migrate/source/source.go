@@ -179,6 +179,8 @@ type Fingerprint struct {
 	Version string `json:"nfs_version,omitempty"` // that was negotiated
 	// Root identifies the root directory. It changes if the source's file system is unmounted.
 	Root string `json:"root"`
+	// Origin adds to Root, which must stay as it is because earlier releases compare it.
+	Origin Origin `json:"origin,omitzero"`
 }
 
 // A Tree is an open source. Closing its Root closes it.

@@ -1,0 +1,69 @@
+package migrate
+
+import (
+	"github.com/dchest/siphash"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A migration may replace or delete only what it has copied, where it has put it. Three things show that:
+//
+//   - An inode is not Intact after a client has changed it, or after a file has got another name by any means.
+//   - The marks of earlier migrations, forgotten or not, are older than this one's record.
+//   - The copies of later migrations lie below a root with rootStamp. A directory that is moved out
+//     of there, or within this tree, has the placeStamp of its former place.
+
+// The stamps of directories besides placeStamp, which is odd.
+const (
+	noStamp   = 0 // of a directory that an earlier release has copied
+	rootStamp = 2 // marks the destination of a migration, and outlasts its record
+)
+
+// placeStamp returns the stamp of a directory that this migration has given a name in parent.
+func (x *Migration) placeStamp(parent cluster.Ino, name string) uint64 {
+	return siphash.Hash(x.Job.ID, uint64(parent), []byte(name)) | 1
+}
+
+// hasCopied reports whether an inode is an unchanged copy, and not that of an earlier migration.
+func (x *Migration) hasCopied(n *volume.MigratedInode) bool { return n.Intact && n.Marked > x.Job.ID }
+
+// owns reports whether the inode with a name in one of this migration's directories is its own copy.
+// Without a stamp, that is certain only of a directory that nothing has touched since it was finished.
+func (x *Migration) owns(name string, n *volume.MigratedInode) bool {
+	switch {
+	case !x.hasCopied(n):
+		return false
+	case n.Type != cluster.TypeDirectory:
+		return true
+	case n.Source.Stamp == noStamp:
+		return n.Marked == n.Change
+	}
+	return n.Source.Stamp == x.placeStamp(n.Parent, name)
+}
+
+// mayTakeOver reports whether the inode that has the directory's name may become its copy, or make way for that.
+func (d *directory) mayTakeOver(old *volume.MigratedInode) bool {
+	switch {
+	case d.Overwrite, d.owns(string(d.entry.Name), old):
+		return true
+	case old.Type != cluster.TypeDirectory, !old.Intact, old.Source.Stamp == rootStamp:
+		return false
+	case d.hasCopied(old):
+		return old.Source.Stamp == noStamp
+	}
+	return old.Source.ID == d.entry.ID // an earlier migration has copied the same directory
+}
+
+// beingCopied returns the active migration whose walk can enter a directory below its root.
+func beingCopied(v volume.View, dir cluster.Ino) (Migration, bool) {
+	for n := v.Migrated(dir); n.Intact && n.Source.Stamp != rootStamp && n.Ino != n.Parent; n = v.Migrated(n.Parent) {
+		if _, isRoot := v.Job(jobKey(n.Ino)); isRoot {
+			break
+		}
+		if outer, ok := Find(v, n.Parent); ok {
+			return outer, outer.Active()
+		}
+	}
+	return Migration{}, false
+}

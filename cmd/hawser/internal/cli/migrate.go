@@ -38,7 +38,7 @@ func migrateCommand() *cobra.Command {
 	flags.BoolVar(&req.Verify, "verify", false, "compare the contents of every file with its copy, and replace a copy that differs")
 	flags.BoolVar(&req.Overwrite, "overwrite", false, "also replace, and with --delete remove, what clients have created or changed in PATH")
 	flags.BoolVar(&req.Force, "force", false, "accept a PATH that is not empty, or that was copied from another source")
-	flags.StringArrayVar(&req.Exclude, "exclude", nil, "neither copy nor delete the names that match a `pattern`, or the paths if it has a slash; may be repeated")
+	flags.StringArrayVar(&req.Exclude, "exclude", nil, "neither copy nor delete what matches a `pattern`, as in rsync; may be repeated")
 	flags.Func("rate", "limit on reading the source, in `bytes` per second for all nodes together (default: none)", func(text string) (err error) {
 		req.Rate, err = parse.Rate(text)
 		return err

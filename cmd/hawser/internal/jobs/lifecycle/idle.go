@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
+	"github.com/hawserfs/hawser/internal/glob"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -72,8 +72,7 @@ func (p *pass) scanIdleIn(ctx context.Context, d *directory, within time.Duratio
 
 // purgeMatches differs from matchName in that a wildcard also matches hidden names.
 func purgeMatches(pattern, name string) bool {
-	ok, _ := path.Match(pattern, name)
-	return ok && !strings.HasPrefix(name, reservedPrefix)
+	return glob.Match(pattern, name) && !strings.HasPrefix(name, reservedPrefix)
 }
 
 func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Duration) (idle []IdleFile) {

@@ -249,7 +249,7 @@ func TestInvalidRules(t *testing.T) {
 		{Match: "*"},
 		{Match: "a[", Keep: 1},
 		{Match: "a/*", Keep: 1},
-		{Match: "[!b]*", Keep: 1},
+		{Match: "*.{a,b}", Keep: 1},
 		{Match: "\xff", Keep: 1},
 		{Match: "*", Keep: -1, DeleteAfter: time.Hour},
 		{Match: "*", DeleteAfter: 30},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path"
 	"strings"
 	"time"
 	"unicode"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/glob"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -76,11 +76,11 @@ func (r *Rule) Check(dir string) error {
 			return fmt.Errorf("the duration %v is not between 1s and %s", d, parse.FormatAge(maxAge))
 		}
 	}
-	switch _, err := path.Match(r.Match, ""); {
-	case err != nil || volume.CheckName(r.Match) != cluster.OK:
+	switch err := glob.Check(r.Match); {
+	case volume.CheckName(r.Match) != cluster.OK:
 		return fmt.Errorf("match is %q: it must be a pattern for names in the directory, without slashes, such as 'step-*'", r.Match)
-	case hasShellSet(r.Match):
-		return fmt.Errorf("match is %q: write sets as [0-9], and negate them as [^0-9]", r.Match)
+	case err != nil:
+		return fmt.Errorf("match is %q: %w", r.Match, err)
 	case r.Marker != "" && volume.CheckImportPath(r.Marker) != cluster.OK:
 		return fmt.Errorf("marker is %q: it must be a relative path inside an entry, such as .metadata", r.Marker)
 	case r.Keep < 0 || r.Keep > volume.MaxSuccessors:

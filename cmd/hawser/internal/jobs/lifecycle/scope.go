@@ -3,12 +3,12 @@ package lifecycle
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/glob"
 )
 
 // maxDirectories is how many directories the path of one rule can match.
@@ -27,8 +27,7 @@ type directory struct {
 
 // matchName follows the shell: only a leading dot in the pattern matches one in a name.
 func matchName(pattern, name string) bool {
-	ok, _ := path.Match(pattern, name)
-	return ok && !strings.HasPrefix(name, reservedPrefix) && (name[0] != '.' || pattern[0] == '.')
+	return glob.Match(pattern, name) && !strings.HasPrefix(name, reservedPrefix) && (name[0] != '.' || pattern[0] == '.')
 }
 
 func hasWildcard(text string) bool { return strings.ContainsAny(text, "*?[") }
@@ -72,17 +71,21 @@ func (s *Spec) ResolveGlob(v volume.View) error {
 			s.Glob = r.Glob
 		}
 	}
-	for _, name := range components(s.Dir) {
-		if _, err := path.Match(name, ""); s.Glob && hasWildcard(name) && (err != nil || hasShellSet(name) || strings.Contains(name, "**")) {
-			return cluster.EINVAL.Errorf("%q is not a valid pattern: use *, ?, [0-9] and [^0-9], with one pattern for each level of directories", name)
+	for _, name := range components(s.Dir[len(s.Base()):]) {
+		if err := glob.Check(name); err != nil {
+			return cluster.EINVAL.Errorf("%q is not a valid pattern: %v", name, err)
+		}
+		if strings.Contains(name, "**") {
+			return cluster.EINVAL.Errorf("%q is not valid in the path of a rule: use one pattern for each level of directories", name)
 		}
 	}
 	return nil
 }
 
-// hasShellSet reports whether a pattern has a set that path.Match would read as a plain one.
-func hasShellSet(pattern string) bool {
-	return strings.Contains(pattern, "[!") || strings.Contains(pattern, "[:")
+// Portable reports whether nodes below cluster.Level7 read the patterns of s in the same way.
+func (s *Spec) Portable() bool {
+	differs := func(name string) bool { return hasWildcard(name) && !glob.Portable(name) }
+	return glob.Portable(s.Match) && !slices.ContainsFunc(components(s.Dir[len(s.Base()):]), differs)
 }
 
 func (s scope) matchesComponent(pattern, name string) bool {

@@ -57,9 +57,32 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 	if f.useGlob("/run/[x]"); f.spec.Glob {
 		t.Error("the name of an existing directory was taken for a pattern")
 	}
-	for _, dir := range []string{"/run/[", "/run/[!a]", "/run/**"} {
+	for _, dir := range []string{"/run/[", "/run/*/{a,b}", "/run/**"} {
 		if s := (Spec{Dir: dir}); s.ResolveGlob(f.View()) == nil {
 			t.Errorf("accepted %q", dir)
+		}
+	}
+}
+
+// TestShellSets checks that a rule reads negated sets and classes as the shell does, in its path and in
+// its pattern, and that it is not portable then: earlier releases would delete the other entries.
+func TestShellSets(t *testing.T) {
+	f := newFixture(t, Rule{Match: "s[!f]*", Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
+	f.useGlob("/run/r[[:digit:]]")
+	f.check(f.attempt())
+	f.expectIn("r1", "s2 sf")
+	f.expectIn("rx", "s1 s2")
+	for _, c := range []struct {
+		dir, match     string
+		glob, portable bool
+	}{
+		{"/run", "[!f]", false, false},
+		{"/run/[[:digit:]]", "*", true, false},
+		{"/run/[!f]", "*", false, true},
+		{"/run/[^f]", "[0-9]*", true, true},
+	} {
+		if s := (Spec{Dir: c.dir, Glob: c.glob, Rule: Rule{Match: c.match}}); s.Portable() != c.portable {
+			t.Errorf("%+v: got the opposite", c)
 		}
 	}
 }

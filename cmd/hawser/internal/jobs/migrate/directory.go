@@ -193,7 +193,7 @@ func (d *directory) list(ctx context.Context) error {
 		}
 		for i := range page {
 			e := &page[i]
-			if d.notePresent(e.Name); d.excludes(d.name, string(e.Name)) {
+			if d.notePresent(e.Name); d.excludes(d.name, string(e.Name), e.Type) {
 				continue
 			}
 			if err := d.settle(ctx, d.pathOf(e.Name), d.take(ctx, e)); err != nil {

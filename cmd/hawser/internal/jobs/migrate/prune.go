@@ -70,7 +70,7 @@ func (d *directory) isAbsent(ctx context.Context, name source.Name) (bool, error
 func (d *directory) remove(ctx context.Context, ino cluster.Ino, name string, depth int, entries iter.Seq[volume.Dirent]) error {
 	var batch []change
 	for e := range entries {
-		if d.excludes(name, e.Name) && !isPartial(d.Volume.View(), e) || d.boundary(e) != nil {
+		if d.excludes(name, e.Name, e.Type) && !isPartial(d.Volume.View(), e) || d.boundary(e) != nil {
 			continue
 		}
 		n, err := d.clear(ctx, e, path.Join(name, e.Name), depth+1)

@@ -2,10 +2,6 @@ package migrate
 
 import (
 	"encoding/json"
-	"path"
-	"slices"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -29,38 +25,17 @@ type Options struct {
 	Delete    bool     `json:"delete,omitempty"`
 	Verify    bool     `json:"verify,omitempty"`
 	Overwrite bool     `json:"overwrite,omitempty"` // also replace and delete what clients have created or changed
-	Exclude   []string `json:"exclude,omitempty"`   // patterns of path.Match; see excludes
+	Exclude   []string `json:"exclude,omitempty"`   // see Spec.excludes
 	Rate      uint64   `json:"rate,omitempty"`      // bytes per second, for all nodes together
 	Parallel  int      `json:"parallel,omitempty"`  // tasks on each node
 }
 
 // Check returns EINVAL for invalid options.
 func (o *Options) Check() error {
-	switch {
-	case o.Parallel < 0 || o.Parallel > MaxParallel:
+	if o.Parallel < 0 || o.Parallel > MaxParallel {
 		return cluster.EINVAL.Errorf("--parallel must be between 1 and %d", MaxParallel)
-	case len(strings.Join(o.Exclude, " ")) > maxExcludeBytes:
-		return cluster.EINVAL.Errorf("the patterns of --exclude are limited to %d bytes", maxExcludeBytes)
 	}
-	for _, pattern := range o.Exclude {
-		if _, err := path.Match(pattern, ""); err != nil || strings.Trim(pattern, "/") == "" || !utf8.ValidString(pattern) {
-			return cluster.EINVAL.Errorf("%q is not a valid pattern for --exclude", pattern)
-		}
-	}
-	return nil
-}
-
-// excludes reports whether a pattern matches the entry name of the directory dir, which is relative
-// to the root. A pattern with a slash before its end is matched against the path, and any other against the name.
-func (o *Options) excludes(dir, name string) bool {
-	return slices.ContainsFunc(o.Exclude, func(pattern string) bool {
-		subject := name
-		if pattern = strings.TrimRight(pattern, "/"); strings.Contains(pattern, "/") {
-			subject = path.Join(dir, name)
-		}
-		matched, _ := path.Match(strings.TrimLeft(pattern, "/"), subject) // Check has validated it
-		return matched
-	})
+	return checkExclude(o.Exclude)
 }
 
 // A Spec says what to migrate. It is stored in JSON.
@@ -71,6 +46,8 @@ type Spec struct {
 	Root        cluster.Ino    `json:"root"`
 	Path        string         `json:"path"` // of Root, for display
 	Options
+	// RsyncPatterns gives Exclude the meaning of glob.MatchPath. It needs cluster.Level7.
+	RsyncPatterns bool `json:"rsync_patterns,omitempty"`
 
 	Pass    uint64       `json:"pass"`              // set by Begin
 	Started cluster.Time `json:"started"`           // set by Begin

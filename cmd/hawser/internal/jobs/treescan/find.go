@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"path"
 	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/glob"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -39,9 +39,8 @@ type Filter struct {
 // Check returns an error if the filter is invalid, or can match nothing by mistake.
 func (f *Filter) Check() error {
 	for _, pattern := range f.Names {
-		if _, err := path.Match(pattern, ""); err != nil || pattern == "" || strings.Contains(pattern, "/") ||
-			strings.Contains(pattern, "[!") || strings.Contains(pattern, "[:") {
-			return cluster.EINVAL.Errorf("%q is not a pattern for one name: use *, ?, [0-9] and [^0-9], and no slash", pattern)
+		if err := glob.Check(pattern); err != nil {
+			return cluster.EINVAL.Errorf("%q is not a valid pattern for a name: %v", pattern, err)
 		}
 	}
 	switch {
@@ -127,7 +126,7 @@ func (s Search) Run(ctx context.Context, root cluster.Attr) (matches uint64, err
 	return f.matches, err
 }
 
-// compile returns the test for a pattern. The usual one, with a single star, needs no path.Match.
+// compile returns the test for a pattern. The usual one, with a single star, needs no glob.Match.
 func compile(pattern string) func(name string) bool {
 	prefix, suffix, star := strings.Cut(pattern, "*")
 	if star && !strings.ContainsAny(prefix+suffix, `*?[\`) {
@@ -135,10 +134,7 @@ func compile(pattern string) func(name string) bool {
 			return strings.HasPrefix(name, prefix) && strings.HasSuffix(name[len(prefix):], suffix)
 		}
 	}
-	return func(name string) bool {
-		ok, _ := path.Match(pattern, name)
-		return ok
-	}
+	return func(name string) bool { return glob.Match(pattern, name) }
 }
 
 // A finder is the state of a running Search.

@@ -182,6 +182,7 @@ func TestFilters(t *testing.T) {
 	for want, filter := range map[string]Filter{
 		" .link a a/b a/b/\xff.jpg a/old.jpg fifo": {},
 		"a/b/\xff.jpg a/old.jpg fifo":              {Names: []string{"*.jpg", "f???", "a*a"}},
+		"a/old.jpg fifo":                           {Names: []string{"[!a.]*[[:lower:]]"}, Types: "f,p", MaxDepth: new(2)},
 		" a fifo":                                  {Types: "d,p", MaxDepth: new(1)},
 		"":                                         {Names: []string{"main"}},
 		".link a/b/\xff.jpg":                       {UID: new(uint32(7)), GID: new(uint32(8)), MinSize: new(uint64(2000)), AccessedAfter: middle},
@@ -192,7 +193,7 @@ func TestFilters(t *testing.T) {
 			t.Errorf("%+v: got %q, %v; want %q", filter, got, filter.Check(), want)
 		}
 	}
-	for _, bad := range []Filter{{Names: []string{"["}}, {Names: []string{"a/b"}}, {Names: []string{"[!a]"}}, {Types: "fxd"}, {MaxDepth: new(-1)}} {
+	for _, bad := range []Filter{{Names: []string{"["}}, {Names: []string{"a/b"}}, {Names: []string{"*.{a,b}"}}, {Types: "fxd"}, {MaxDepth: new(-1)}} {
 		if bad.Check() == nil {
 			t.Errorf("%+v is accepted", bad)
 		}

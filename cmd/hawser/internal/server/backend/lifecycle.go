@@ -24,6 +24,7 @@ var (
 	featureLifecycle     = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 	featurePurges        = fsm.Feature{Name: "purge rules", Level: cluster.Level6}
 	featureRuleWildcards = fsm.Feature{Name: "wildcards in the path of a rule", Level: cluster.Level6}
+	featureRuleSets      = fsm.Feature{Name: "patterns with [!...] or character classes", Level: cluster.Level7}
 )
 
 // lifecycleService validates, previews and stores lifecycle rules.
@@ -214,6 +215,8 @@ func (svc *lifecycleService) ruleVolume(ctx context.Context, name string, spec *
 		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
 	case spec.Glob && svc.member.Level() < featureRuleWildcards.Level:
 		return nil, fsm.LevelError{Feature: featureRuleWildcards}
+	case !spec.Portable() && svc.member.Level() < featureRuleSets.Level:
+		return nil, fsm.LevelError{Feature: featureRuleSets}
 	}
 	return v, svc.checkMoves(*spec, a.Class)
 }

@@ -53,6 +53,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	}
 	spec := migrate.Spec{Location: req.Location, Path: bytename.Escape(name), Options: req.Options}
 	last, _ := migrate.Find(v.View(), inodeAt(v.View(), rest))
+	if err := spec.ChoosePatterns(svc.member.Level(), &last.Spec); err != nil {
+		return err
+	}
 	if req.IsNFS() {
 		// Falling back to an older version would drop the extended attributes that earlier passes have copied.
 		if spec.Source = strings.TrimRight(req.Source, "/"); spec.Source == last.Source {

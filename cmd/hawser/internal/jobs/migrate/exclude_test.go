@@ -1,0 +1,76 @@
+package migrate
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// migrateAt runs a pass that begins at a feature level.
+func (s *site) migrateAt(level cluster.Level, o Options) {
+	s.t.Helper()
+	check(o.Check())
+	check(s.begin(Options{}, false))
+	x, _ := Find(s.View(), s.root)
+	next := x.Spec
+	next.Options = o
+	check(next.ChoosePatterns(level, &x.Spec))
+	check(Begin(s.t.Context(), s, next, false))
+	if x = s.attempt(); x.Phase != Done || x.Failed > 0 {
+		s.t.Fatalf("the pass ended as %+v, with the error %q", x.Cursor, x.Job.Error)
+	}
+}
+
+// TestExcludeFollowsRsync checks that a pass neither copies nor deletes what rsync would exclude.
+func TestExcludeFollowsRsync(t *testing.T) {
+	s := newSite(t)
+	for _, name := range strings.Fields("a/b/y.tmp a/cache a/old/logs/x cache/x core.7 kept/x step-1 step-final x.tmp") {
+		s.write(name, 1)
+	}
+	patterns := []string{"step-[!f]*", "core.[[:digit:]]", "**/*.tmp", "cache/", "old/logs"}
+	s.migrateAt(cluster.Level7, Options{Exclude: patterns})
+	want := strings.Fields("a a/b a/cache a/old kept kept/x step-final")
+	s.expectNames(want...)
+	check(os.RemoveAll(s.path("kept")))
+	s.migrateAt(cluster.Level7, Options{Delete: true, Exclude: append(patterns, "k[!x]pt/")})
+	s.expectNames(want...)
+}
+
+// TestPatternsAcrossAnUpgrade checks that no pattern of a migration changes its meaning unnoticed.
+func TestPatternsAcrossAnUpgrade(t *testing.T) {
+	for _, pattern := range []string{"[!f]", "[[:digit:]]", "**/x", "[]a]"} {
+		s := Spec{Options: Options{Exclude: []string{pattern}}}
+		err := s.ChoosePatterns(cluster.Level6, &Spec{})
+		if _, ok := errors.AsType[fsm.LevelError](err); !ok {
+			t.Errorf("%q at level 6: got %v, want a level error", pattern, err)
+		}
+	}
+	old := Spec{Options: Options{Exclude: []string{"cache/", "a/b"}}}
+	check(old.ChoosePatterns(cluster.Level6, &Spec{}))
+	if !old.excludes(".", "cache", cluster.TypeRegular) || !old.excludes("a", "b", cluster.TypeRegular) || old.excludes("x/a", "b", cluster.TypeRegular) {
+		t.Error("a pass at level 6 must read slashes as the nodes of that release do")
+	}
+	next := old
+	if err := next.ChoosePatterns(cluster.Level7, &old); err == nil || !strings.Contains(err.Error(), `"/a/b"`) {
+		t.Errorf("got %v, want a refusal that names the anchored pattern", err)
+	}
+	next.Exclude = []string{"cache/", "/a/b"}
+	check(next.ChoosePatterns(cluster.Level7, &old))
+}
+
+// TestGoldenPatterns checks that a stored pass keeps the rules of rsync, and that it had others without the flag.
+func TestGoldenPatterns(t *testing.T) {
+	stored := must(os.ReadFile("../../../../../testdata/golden/v7/migrate-patterns.json"))
+	x := must(Decode(volume.Job{Version: 1, Spec: stored, Cursor: []byte("{}")}))
+	for _, rsync := range []bool{true, false} {
+		if x.excludes(".", "step-1", cluster.TypeRegular) != rsync || x.excludes(".", "step-final", cluster.TypeRegular) == rsync {
+			t.Errorf("%+v excludes the wrong names", x.Spec)
+		}
+		x.RsyncPatterns = false
+	}
+}

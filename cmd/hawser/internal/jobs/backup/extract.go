@@ -165,6 +165,17 @@ func (t *task) prepareStaging(ctx context.Context) error {
 	return t.save(ctx)
 }
 
+// removeStagingQuota removes the quota that the staging directory gets from the each-child limits of
+// its parent, because no directory can be renamed out of a quota's tree. The outer quotas still
+// apply, and the copy gets its own when it is published, like any directory that is moved in.
+func (t *task) removeStagingQuota(ctx context.Context) error {
+	target := volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(t.cursor.Staging.Ino)}
+	if !t.Volume.View().Quota(target).Set {
+		return nil
+	}
+	return t.Volume.Commit(ctx, volume.RemoveQuota{Target: target})
+}
+
 // createInode returns the inode of an entry, and creates it from an inode's record if there is none.
 func (t *task) createInode(ctx context.Context, dir cluster.Ino, name string, r *record) (cluster.Ino, error) {
 	if e, ok := t.Volume.View().Lookup(dir, name); ok {
@@ -188,6 +199,9 @@ func (t *task) buildCopy(ctx context.Context) error {
 	root, err := t.repo.resolve(ctx, c.Target, string(t.spec.Extraction.Source))
 	if err == nil {
 		err = t.prepareStaging(ctx)
+	}
+	if err == nil {
+		err = t.removeStagingQuota(ctx)
 	}
 	if err != nil {
 		return err
@@ -214,6 +228,10 @@ func (t *task) publishCopy(ctx context.Context) error {
 			return nil // an earlier attempt has published it
 		}
 		return cluster.ESTALE
+	}
+	// An earlier release may have built the copy, and left the quota.
+	if err := t.removeStagingQuota(ctx); err != nil {
+		return err
 	}
 	_, err := t.proposeExtract(ctx, volume.Extract{Action: volume.ExtractPublish, Dir: x.Dir, Name: string(x.Name), Staging: s.Name, Update: volume.Update{
 		UpdateKey: volume.UpdateKey{Ino: s.Ino, Kind: volume.UpdateEntry}, Value: stagedName,

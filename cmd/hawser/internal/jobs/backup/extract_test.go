@@ -146,6 +146,53 @@ func TestExtractOverwritesNothing(t *testing.T) {
 	s.wantCopy("new", s.subtree("f"))
 }
 
+// TestExtractBelowEachChildQuota restores a tree that exceeds the each-child limits of its new parent.
+// It must appear with a quota of its own, also if an earlier release has built it under the quota
+// of the staging directory. The parent's own limit must still stop it.
+func TestExtractBelowEachChildQuota(t *testing.T) {
+	s := newSource(t)
+	s.populate()
+	s.backUp()
+	limits := volume.Limits{Hard: volume.Usage{Bytes: 1000, Inodes: 2}}
+	target := func(kind volume.QuotaKind, dir cluster.Ino) volume.QuotaTarget {
+		return volume.QuotaTarget{Kind: kind, ID: uint64(dir)}
+	}
+	begin := func() *site {
+		d := s.second()
+		d.do(volume.SetQuota{Target: target(volume.QuotaEachChild, root), Limits: limits})
+		must(0, d.beginExtract(Options{}, "/", "alice"))
+		return d
+	}
+	finish := func(d *site) {
+		t.Helper()
+		d.finish(TypeExtract)
+		for d.View().Uncounted() > 0 {
+			d.do(volume.CountQuotas{})
+		}
+		d.wantCopy("alice", s.subtree("/"))
+		own, parent := d.View().Quota(target(volume.QuotaTree, d.lookup("alice"))), d.View().Quota(target(volume.QuotaTree, root))
+		if own.Limits != limits || own.Used.Bytes <= limits.Hard.Bytes || own.Used.Bytes != parent.Used.Bytes || own.Used.Inodes != parent.Used.Inodes-1 {
+			t.Errorf("got the quota %+v within %+v", own, parent)
+		}
+	}
+	finish(begin())
+
+	d := begin()
+	progress := func() staging {
+		_, c, _ := decodeJob(&d.View().Jobs(TypeExtract)[0])
+		return c.Staging
+	}
+	d.runUntil(TypeExtract, func(fsm.Body) bool { return progress().Copy != 0 })
+	d.do(volume.SetQuota{Target: target(volume.QuotaTree, progress().Ino), Limits: limits})
+	finish(d)
+
+	d = begin()
+	d.do(volume.SetQuota{Target: target(volume.QuotaTree, root), Limits: volume.Limits{Hard: volume.Usage{Bytes: 1000}}})
+	if err := d.attempt(t.Context(), TypeExtract); !errors.Is(err, cluster.EDQUOT) {
+		t.Errorf("beyond the parent's limit: got %v, want EDQUOT", err)
+	}
+}
+
 func TestExtractReportsGaps(t *testing.T) {
 	s := newSource(t)
 	s.tuning.batch = 1

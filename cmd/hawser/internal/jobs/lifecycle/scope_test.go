@@ -67,7 +67,8 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 // TestShellSets checks that a rule reads negated sets and classes as the shell does, in its path and in
 // its pattern, and that it is not portable then: earlier releases would delete the other entries.
 func TestShellSets(t *testing.T) {
-	f := newFixture(t, Rule{Match: "s[!f]*", Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
+	f := newFixture(t, Rule{Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
+	f.spec.Match = "s[!f]*"
 	f.useGlob("/run/r[[:digit:]]")
 	f.check(f.attempt())
 	f.expectIn("r1", "s2 sf")

@@ -15,6 +15,8 @@ import (
 var (
 	// ErrNotFound means that the object does not exist. The server itself has said so.
 	ErrNotFound = errors.New("no such object")
+	// ErrExists means that Create has found an object.
+	ErrExists = errors.New("the object exists")
 	// ErrChanged means that the object has another ETag, or ends before the requested range.
 	ErrChanged = errors.New("the object has changed")
 	// ErrCorrupt means that an object does not have the checksum that the server has for it.
@@ -45,6 +47,9 @@ type Store interface {
 	// Put atomically creates or replaces an object with the first size bytes of src.
 	// It returns after the server has verified their digest. Modified may be zero.
 	Put(ctx context.Context, key string, src io.ReaderAt, size int64) (Info, error)
+	// Create is Put for a small object, but fails with ErrExists instead of replacing one, which may be
+	// that of its own earlier attempt. Callers check first, because some servers ignore the condition.
+	Create(ctx context.Context, key string, data []byte) error
 	// Stat describes an object.
 	Stat(ctx context.Context, key string) (Info, error)
 	// List returns the next objects whose keys start with prefix, about limit of them. The order
@@ -78,7 +83,7 @@ func ReadAll(ctx context.Context, s Store, key string, limit int64) ([]byte, err
 // Op is a kind of request.
 type Op string
 
-// The kinds of requests, one for each method of Store.
+// The kinds of requests, one for each method of Store. Create counts as OpPut.
 const (
 	OpRead   Op = "read"
 	OpPut    Op = "put"

@@ -101,7 +101,31 @@ func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64
 	if _, err := io.ReadFull(io.NewSectionReader(src, 0, size), data); err != nil {
 		return objstore.Info{}, err
 	}
-	if err := s.do(ctx, key, func(root *os.Root, name string) error {
+	if err := s.write(ctx, key, data, (*os.Root).Rename); err != nil {
+		return objstore.Info{}, err
+	}
+	return s.Stat(ctx, key)
+}
+
+// Create implements objstore.Store with a hard link, which is atomic also over NFS. It ignores
+// the condition on a file system without hard links.
+func (s *Store) Create(ctx context.Context, key string, data []byte) error {
+	return s.write(ctx, key, slices.Clone(data), func(root *os.Root, temp, name string) error {
+		switch err := root.Link(temp, name); {
+		case errors.Is(err, fs.ErrExist):
+			return fmt.Errorf("%q: %w", key, objstore.ErrExists)
+		case errors.Is(err, errors.ErrUnsupported), errors.Is(err, syscall.EPERM):
+			return root.Rename(temp, name)
+		case err != nil:
+			return err
+		}
+		return root.Remove(temp)
+	})
+}
+
+// write stores data in a temporary file, which publish moves to the object's name. It may use data after it has returned.
+func (s *Store) write(ctx context.Context, key string, data []byte, publish func(root *os.Root, temp, name string) error) error {
+	return s.do(ctx, key, func(root *os.Root, name string) error {
 		temp := path.Join(s.dir, tempDir, rand.Text())
 		s.cleanup.Do(func() { removeAbandoned(root, path.Dir(temp)) })
 		for _, p := range []string{temp, name} {
@@ -111,17 +135,14 @@ func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64
 		}
 		err := writeFile(root, temp, data)
 		if err == nil {
-			err = root.Rename(temp, name)
+			err = publish(root, temp, name)
 		}
 		if err != nil {
 			_ = root.Remove(temp) // removeAbandoned retries
 			return err
 		}
 		return syncParents(root, name)
-	}); err != nil {
-		return objstore.Info{}, err
-	}
-	return s.Stat(ctx, key)
+	})
 }
 
 func writeFile(root *os.Root, name string, data []byte) error {

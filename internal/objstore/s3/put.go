@@ -47,6 +47,21 @@ func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64
 	return objstore.Info{Key: key, Size: size, ETag: etag}, nil
 }
 
+// Create implements objstore.Store with If-None-Match. If the server refuses that, it sends an ordinary upload.
+func (s *Store) Create(ctx context.Context, key string, data []byte) error {
+	src, size := bytes.NewReader(data), int64(len(data))
+	var ifAbsent minio.PutObjectOptions
+	ifAbsent.SetMatchETagExcept("*")
+	_, err := s.putWithOptions(ctx, request{op: objstore.OpPut, key: key, bytes: size, optional: true}, src, ifAbsent)
+	switch {
+	case errors.Is(err, objstore.ErrChanged):
+		return fmt.Errorf("%q: %w", key, objstore.ErrExists)
+	case errors.Is(err, objstore.ErrDenied):
+		_, err = s.putWhole(ctx, key, src, size)
+	}
+	return err
+}
+
 // readPart returns a new buffer, because the transport may read it after a request has failed.
 func readPart(src io.ReaderAt, off, size int64) (data []byte, contentMD5 string, _ error) {
 	data = make([]byte, size)
@@ -66,12 +81,18 @@ func confirmed(etag string, err error) (string, error) {
 }
 
 func (s *Store) putWhole(ctx context.Context, key string, src io.ReaderAt, size int64) (etag string, _ error) {
-	data, digest, err := readPart(src, 0, size)
+	return s.putWithOptions(ctx, request{op: objstore.OpPut, key: key, bytes: size}, src, minio.PutObjectOptions{})
+}
+
+// putWithOptions uploads an object in one request.
+func (s *Store) putWithOptions(ctx context.Context, r request, src io.ReaderAt, options minio.PutObjectOptions) (etag string, _ error) {
+	data, digest, err := readPart(src, 0, r.bytes)
 	if err != nil {
 		return "", err
 	}
-	err = s.retry(ctx, request{op: objstore.OpPut, key: key, bytes: size}, func(ctx context.Context) error {
-		info, err := s.core.PutObject(ctx, s.cfg.Bucket, s.cfg.Prefix+key, bytes.NewReader(data), size, digest, "", minio.PutObjectOptions{DisableContentSha256: true})
+	options.DisableContentSha256 = true
+	err = s.retry(ctx, r, func(ctx context.Context) error {
+		info, err := s.core.PutObject(ctx, s.cfg.Bucket, s.cfg.Prefix+r.key, bytes.NewReader(data), r.bytes, digest, "", options)
 		etag, err = confirmed(info.ETag, err)
 		return err
 	})

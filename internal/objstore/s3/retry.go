@@ -73,7 +73,7 @@ func (s *Store) attempt(parent context.Context, r request, send func(context.Con
 }
 
 // transientCodes are the errors with a 4xx status that another attempt can avoid.
-var transientCodes = []string{"RequestTimeout", "BadDigest", "IncompleteBody", "OperationAborted", "NoSuchUpload"}
+var transientCodes = []string{"RequestTimeout", "BadDigest", "IncompleteBody", "OperationAborted", "NoSuchUpload", "ConditionalRequestConflict"}
 
 // classify wraps one of objstore's errors around the cause of a failure.
 func (s *Store) classify(err error) error {

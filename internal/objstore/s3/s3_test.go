@@ -61,6 +61,34 @@ func failure(status int, code string) http.HandlerFunc {
 	return respond(status, "<Error><Code>"+code+"</Code><Message>about\n"+token+"</Message></Error>")
 }
 
+// TestCreateCopesWithRefusals checks that Create repeats a request that met a concurrent one, and
+// drops its condition only for a server that refuses it.
+func TestCreateCopesWithRefusals(t *testing.T) {
+	for _, c := range []struct {
+		first     http.HandlerFunc
+		condition string // of the second request
+	}{
+		{failure(409, "ConditionalRequestConflict"), "*"},
+		{failure(501, "NotImplemented"), ""},
+	} {
+		var requests atomic.Int32
+		withServer(t, func(w http.ResponseWriter, r *http.Request) {
+			reply, want := c.first, "*"
+			if requests.Add(1) > 1 {
+				reply, want = respond(200, ""), c.condition
+			}
+			if got := r.Header.Get("If-None-Match"); got != want {
+				t.Errorf("got the condition %q, want %q", got, want)
+			}
+			reply(w, r)
+		}, func(t *testing.T, s *Store) {
+			if err := s.Create(t.Context(), "k", []byte(content)); err != nil || requests.Load() != 2 {
+				t.Errorf("got %v after %d requests", err, requests.Load())
+			}
+		})
+	}
+}
+
 // trickle sends a byte at a time.
 func trickle(pause time.Duration) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {

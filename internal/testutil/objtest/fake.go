@@ -157,6 +157,19 @@ func (f *Fake) Put(ctx context.Context, key string, src io.ReaderAt, size int64)
 	return info, err
 }
 
+// Create implements objstore.Store.
+func (f *Fake) Create(ctx context.Context, key string, data []byte) error {
+	data = bytes.Clone(data)
+	return f.do(ctx, Request{objstore.OpPut, key}, data, func() error {
+		if _, ok := f.objects[key]; ok {
+			return objstore.ErrExists
+		}
+		f.set(key, data)
+		f.bytesPut += int64(len(data))
+		return nil
+	})
+}
+
 // Stat implements objstore.Store.
 func (f *Fake) Stat(ctx context.Context, key string) (info objstore.Info, err error) {
 	err = f.do(ctx, Request{objstore.OpStat, key}, nil, func() error {

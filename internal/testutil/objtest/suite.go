@@ -13,6 +13,7 @@ import (
 // Run checks that an empty store follows the contract of objstore.Store.
 func Run(t *testing.T, s objstore.Store) {
 	t.Run("object", func(t *testing.T) { testObject(t, s) })
+	t.Run("create", func(t *testing.T) { testCreate(t, s) })
 	t.Run("list", func(t *testing.T) { testList(t, s) })
 }
 
@@ -55,6 +56,25 @@ func testObject(t *testing.T, s objstore.Store) {
 	read("", 0, "x", objstore.ErrNotFound)
 	if _, err := s.Stat(ctx, "k"); !errors.Is(err, objstore.ErrNotFound) {
 		t.Errorf("stat of a deleted object: %v", err)
+	}
+}
+
+// testCreate checks that Create replaces no object, and that a deleted one does not count.
+func testCreate(t *testing.T, s objstore.Store) {
+	ctx := t.Context()
+	for _, first := range []string{"new", "after a deletion"} {
+		if err := s.Create(ctx, "once", []byte(first)); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Create(ctx, "once", []byte("second")); !errors.Is(err, objstore.ErrExists) {
+			t.Errorf("got %v, want ErrExists", err)
+		}
+		if got, err := objstore.ReadAll(ctx, s, "once", 100); string(got) != first {
+			t.Errorf("got %q, %v, want %q", got, err, first)
+		}
+		if err := s.Delete(ctx, "once"); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -106,6 +106,10 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 		if err := s.checkCluster(spec); err != nil && j.Version != 0 && when != NowFull {
 			return err
 		}
+		if j.Version != 0 && when != NowFull && spec.Repository != r.header {
+			// The store has let two first calls write a header. The job must not extend a backup under the other one.
+			return fmt.Errorf("%q is %w, because two commands have created it at once; use --full to start again there", l.Name, errReplaced)
+		}
 		if r.header.Encrypted {
 			if err := r.releaseClaim(spec, claim); err != nil {
 				return err

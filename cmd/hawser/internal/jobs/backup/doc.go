@@ -2,7 +2,7 @@
 //
 // A repository holds the numbered backups of one volume, in these objects:
 //
-//	repository                  its identity
+//	repository                  its identity, written only if there is none
 //	backups/NUMBER-CHAIN        the manifest of a finished backup, written last
 //	backups/NUMBER-floor        backups below NUMBER are pruned
 //	objects/CHAIN/XX/NUMBER-ID  a pack, segment or index, written once for backup NUMBER

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
 )
 
@@ -83,7 +84,8 @@ func (r *Repository) administratorKey(id cluster.KeyID) (*objcrypt.Key, error) {
 	return key, err
 }
 
-// createHeader stores the header of a new repository. See openFor for its key.
+// createHeader stores the header of a new repository, unless another call is faster, and loads the
+// one that is there. See openFor for its key.
 func (r *Repository) createHeader(ctx context.Context, keyName string) (err error) {
 	var id cluster.KeyID
 	if keyName != "" {
@@ -91,28 +93,43 @@ func (r *Repository) createHeader(ctx context.Context, keyName string) (err erro
 	} else if r.location.Remote != 0 {
 		id, err = r.keys.RemoteKey(r.location.Remote)
 	}
-	switch {
-	case err != nil:
-		return err
-	case id == 0:
-		return r.put(ctx, headerKey, wrap(headerKey, marshal(r.header)))
-	}
-	r.header.Encrypted, r.key = true, objcrypt.GenerateKey()
-	return r.sealHeader(ctx, id)
-}
-
-// sealHeader stores the header, encrypted with one of the administrator's keys. The data key
-// never changes, so a crash or a concurrent call leaves a header that opens all backups.
-func (r *Repository) sealHeader(ctx context.Context, id cluster.KeyID) error {
-	outer, err := r.administratorKey(id)
 	if err != nil {
 		return err
+	}
+	object := wrap(headerKey, marshal(r.header))
+	if id != 0 {
+		r.header.Encrypted, r.key = true, objcrypt.GenerateKey()
+		if object, err = r.encryptHeader(id); err != nil {
+			return err
+		}
+	}
+	if err := r.store.Create(ctx, r.prefix+headerKey, object); err != nil && !errors.Is(err, objstore.ErrExists) {
+		return err
+	}
+	return r.loadHeader(ctx)
+}
+
+// encryptHeader returns the object headerKey, encrypted with one of the administrator's keys.
+func (r *Repository) encryptHeader(id cluster.KeyID) ([]byte, error) {
+	outer, err := r.administratorKey(id)
+	if err != nil {
+		return nil, err
 	}
 	sealed, err := outer.Seal(headerKey, marshal(secretHeader{r.header, r.key.Bytes()}))
 	if err != nil {
+		return nil, err
+	}
+	return wrapAs(encryptedMagic, headerKey, marshal(sealedHeader{id.String(), sealed})), nil
+}
+
+// sealHeader replaces the header with one under another of the administrator's keys. The data key
+// never changes, so a crash or a concurrent call leaves a header that opens all backups.
+func (r *Repository) sealHeader(ctx context.Context, id cluster.KeyID) error {
+	object, err := r.encryptHeader(id)
+	if err != nil {
 		return err
 	}
-	if err := r.plain().put(ctx, headerKey, wrapAs(encryptedMagic, headerKey, marshal(sealedHeader{id.String(), sealed}))); err != nil {
+	if err := r.plain().put(ctx, headerKey, object); err != nil {
 		return fmt.Errorf("store the key of %q: %w", r.location.Name, err)
 	}
 	r.keyID = id

@@ -20,7 +20,7 @@ const (
 // A keyClaim is the part of a backup job's record that keeps keys from being removed while the
 // repository's key changes. The header is always encrypted with Spec.Key or with one of Keys.
 //
-// Stores have no conditional write, so the order of overlapping writes to the header is unknown,
+// Stores cannot replace an object conditionally, so the order of overlapping writes to the header is unknown,
 // and an interrupted call cannot be told from a slow one. Only a call that overlapped with no
 // other may therefore delete the claim.
 type keyClaim struct {

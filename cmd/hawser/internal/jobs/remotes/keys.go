@@ -107,13 +107,24 @@ func PlainCopyError(r registry.Remote) error {
 
 type plainStore struct{ store }
 
-func (s plainStore) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
+func (s plainStore) checkKeyless() error {
 	r, err := s.pool.remote(s.id)
 	if err == nil && r.KeyID != 0 {
 		err = PlainCopyError(r)
 	}
-	if err != nil {
+	return err
+}
+
+func (s plainStore) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
+	if err := s.checkKeyless(); err != nil {
 		return objstore.Info{}, err
 	}
 	return s.store.Put(ctx, key, src, size)
+}
+
+func (s plainStore) Create(ctx context.Context, key string, data []byte) error {
+	if err := s.checkKeyless(); err != nil {
+		return err
+	}
+	return s.store.Create(ctx, key, data)
 }

@@ -211,6 +211,14 @@ func (s store) Put(ctx context.Context, key string, src io.ReaderAt, size int64)
 	return c.Put(ctx, key, admittedReader{ctx, s, src}, size)
 }
 
+func (s store) Create(ctx context.Context, key string, data []byte) error {
+	c, err := s.admit(ctx, len(data))
+	if err != nil {
+		return err
+	}
+	return c.Create(ctx, key, data)
+}
+
 // An admittedReader applies the rate limit to each part of an upload.
 type admittedReader struct {
 	ctx   context.Context

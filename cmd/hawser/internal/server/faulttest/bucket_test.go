@@ -141,6 +141,10 @@ func (c *bucketClient) Put(ctx context.Context, key string, src io.ReaderAt, siz
 	return info, err
 }
 
+func (c *bucketClient) Create(ctx context.Context, key string, data []byte) error {
+	return c.send(ctx, objstore.OpPut, func() error { return c.Fake.Create(ctx, key, data) })
+}
+
 func (c *bucketClient) Stat(ctx context.Context, key string) (info objstore.Info, err error) {
 	err = c.send(ctx, objstore.OpStat, func() (err error) {
 		info, err = c.Fake.Stat(ctx, key)

@@ -28,6 +28,7 @@ type CreateBackupRequest struct {
 	Keep       *uint32        `json:"keep,omitempty"`
 	KeepWithin *time.Duration `json:"keep_within_ns,omitempty"`
 	// Key, unless it is empty, names the key that encrypts a new destination, or that replaces the key of an encrypted one.
+	// backup.NoKey asks for a plain destination.
 	Key string `json:"encryption,omitempty"`
 	// Confirmed lets a reduced retention delete backups without a grace period.
 	Confirmed bool `json:"confirmed,omitempty"`

@@ -63,7 +63,7 @@ func backupCreate() *cobra.Command {
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
-	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one")
+	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
 	var confirmed bool
 	request := func(args []string) api.CreateBackupRequest {
 		return api.CreateBackupRequest{
@@ -74,11 +74,23 @@ func backupCreate() *cobra.Command {
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		job, err := c.CreateBackup(ctx, request(c.args))
 		writeGrace(cmd.ErrOrStderr(), job.GraceUntil)
+		if err == nil && job.Options.Key == "" && o.Key == "" {
+			warnOfPlaintext(ctx, c, job.Location)
+		}
 		return job, err
 	})
 	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
 		return retentionLosses(ctx, c.Client, request(c.args))
 	})
+}
+
+// warnOfPlaintext points out a plain destination in a cluster that has encryption keys.
+func warnOfPlaintext(ctx context.Context, c *call, location string) {
+	keys, _ := c.Keys(ctx) // a failure must not hide that the job has started
+	if len(keys) > 0 {
+		fmt.Fprintf(c.errOut, "warning: the backups at %s are not encrypted, although the cluster has a key: "+
+			"use a new destination with --key NAME, or confirm with --key none\n", location)
+	}
 }
 
 func backupRestore() *cobra.Command {

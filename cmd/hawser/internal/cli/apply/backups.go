@@ -53,12 +53,19 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 		Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within, Key: next.Key,
 	}
 	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
+	wantsPlain := next.Key == backup.NoKey
+	if wantsPlain {
+		next.Key = ""
+	}
 	var old backup.Options
 	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Location == to }); i >= 0 {
 		if jobs[i].Volume != name {
 			return fmt.Errorf("%q holds the backups of volume %s: choose another destination", to, jobs[i].Volume)
 		}
 		old = jobs[i].Options
+		if wantsPlain && old.Key != "" {
+			return fmt.Errorf("%q holds encrypted backups: choose a new destination for plain ones", to)
+		}
 		if next.Key = cmp.Or(next.Key, old.Key); old.Key == "" && next.Key != "" {
 			return fmt.Errorf("%q holds unencrypted backups: choose a new destination for encrypted ones", to)
 		}
@@ -92,7 +99,7 @@ func parseKeyName(text string) (string, error) {
 }
 
 func checkKeyExists(ctx context.Context, client *api.Client, name string) error {
-	if name == "" {
+	if name == "" || name == backup.NoKey {
 		return nil
 	}
 	keys, err := client.Keys(ctx)

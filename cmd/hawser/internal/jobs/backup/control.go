@@ -91,14 +91,7 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			return Status{}, err
 		}
 	}
-	r, err := s.openFor(ctx, l, v.View(), cmp.Or(keyName, old.Key))
-	if err == nil {
-		err = r.checkPlaintext(keyName != "" || old.Repository.Encrypted)
-	}
-	var claim *keyClaim
-	if err == nil && r.header.Encrypted {
-		claim, err = s.adoptKey(ctx, v, r, &old, keyName)
-	}
+	r, claim, err := s.openWithKey(ctx, v, l, &old, keyName)
 	if err != nil {
 		return Status{}, err
 	}
@@ -127,6 +120,26 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 		}
 		return nil
 	})
+}
+
+// openWithKey is openFor for the backup job whose spec is old. It refuses to change between
+// plain and encrypted backups, and returns the result of adoptKey.
+func (s Stores) openWithKey(ctx context.Context, v Volume, l Location, old *Spec, keyName string) (*Repository, *keyClaim, error) {
+	plain := keyName == NoKey
+	if plain && old.Repository.Encrypted {
+		return nil, nil, plainRefusal(l)
+	}
+	r, err := s.openFor(ctx, l, v.View(), cmp.Or(keyName, old.Key))
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case !r.header.Encrypted:
+		return r, nil, r.checkPlaintext(keyName != "" && !plain || old.Repository.Encrypted)
+	case plain:
+		return nil, nil, plainRefusal(l)
+	}
+	claim, err := s.adoptKey(ctx, v, r, old, keyName)
+	return r, claim, err
 }
 
 // Maintain starts a job of TypeVerify or TypePrune, or joins one with the same options.

@@ -46,5 +46,6 @@
 // requested (diverged.go).
 //
 // A job that was created for an encrypted repository writes no plaintext, and no backup to a remote
-// with a key begins in plaintext (encryption.go).
+// with a key begins in plaintext (encryption.go). A volume that is backed up to an encrypted repository,
+// or was restored from one, gets a new plain one only on request (newkey.go).
 package backup

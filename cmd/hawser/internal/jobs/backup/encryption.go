@@ -85,17 +85,8 @@ func (r *Repository) administratorKey(id cluster.KeyID) (*objcrypt.Key, error) {
 }
 
 // createHeader stores the header of a new repository, unless another call is faster, and loads the
-// one that is there. See openFor for its key.
-func (r *Repository) createHeader(ctx context.Context, keyName string) (err error) {
-	var id cluster.KeyID
-	if keyName != "" {
-		id, err = r.keys.KeyNamed(keyName)
-	} else if r.location.Remote != 0 {
-		id, err = r.keys.RemoteKey(r.location.Remote)
-	}
-	if err != nil {
-		return err
-	}
+// one that is there. id is the administrator's key, or 0 for a plain repository.
+func (r *Repository) createHeader(ctx context.Context, id cluster.KeyID) (err error) {
 	object := wrap(headerKey, marshal(r.header))
 	if id != 0 {
 		r.header.Encrypted, r.key = true, objcrypt.GenerateKey()

@@ -110,8 +110,7 @@ func (s Stores) Open(ctx context.Context, l Location) (*Repository, error) {
 	return r, r.loadHeader(ctx)
 }
 
-// openFor opens the repository of a volume, and creates it if there is none. A new one is
-// encrypted with the named key, or else with that of its remote, if any.
+// openFor opens the repository of a volume, and creates it if there is none. See keyForNew for keyName.
 func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName string) (*Repository, error) {
 	if _, ok := v.Mirror(); ok {
 		return nil, cluster.EINVAL.Errorf("the volume is being restored or follows backups: wait for it, or promote it first")
@@ -129,9 +128,13 @@ func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName 
 	case exists || len(ids) > 0:
 		err = r.loadHeader(ctx)
 	default:
+		var id cluster.KeyID
+		if id, err = s.keyForNew(ctx, l, v, keyName); err != nil {
+			return nil, err
+		}
 		r.header.ID = rand.Uint64()
 		r.header.HashKey, r.header.Created = v.Identity()
-		err = r.createHeader(ctx, keyName)
+		err = r.createHeader(ctx, id)
 	}
 	if err != nil {
 		return nil, err

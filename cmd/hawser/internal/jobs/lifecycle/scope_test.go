@@ -68,8 +68,10 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 // its pattern, and that it is not portable then: earlier releases would delete the other entries.
 func TestShellSets(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
-	f.spec.Match = "s[!f]*"
-	f.useGlob("/run/r[[:digit:]]")
+	f.removeRule()
+	f.spec.Dir, f.spec.Match = "/run/r[[:digit:]]", "s[!f]*"
+	f.check(f.spec.ResolveGlob(f.View()))
+	f.check(Set(t.Context(), f, f.spec))
 	f.check(f.attempt())
 	f.expectIn("r1", "s2 sf")
 	f.expectIn("rx", "s1 s2")

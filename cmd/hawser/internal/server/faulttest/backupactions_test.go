@@ -117,6 +117,35 @@ func extractEntry(w *world) bool {
 	return true
 }
 
+// extractHome restores one entry of the newest backup into a new volume with an each-child quota.
+func extractHome(w *world) bool {
+	w.needBackup()
+	from, ok := oneOf(w.rng, w.backup.names(isSteady))
+	if !ok {
+		return false
+	}
+	homes, want := w.newName("/homes"), w.backup[from]
+	home := homes + "/alice"
+	w.note("restore %s of the backup to %s", from, home)
+	administer(w, w.admin().CreateVolume, api.Volume{Name: homes[1:]}, cluster.EEXIST)
+	administer(w, w.admin().SetQuota, api.QuotaRequest{Path: homes, Kind: api.QuotaEachChild, Files: new(uint64(1))})
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{
+		Location: backupLocation, Source: new(api.NewFilePath(inMain(from))), Target: new(api.NewFilePath(home)),
+	}, cluster.EEXIST)
+	w.expect(backupJob, func() string {
+		if missing := w.unlessDone(homes, backup.TypeExtract, home); missing != "" {
+			return missing
+		}
+		w.checkEntry(w.nfs(), home, want, map[*file]uint64{})
+		if q := administer(w, w.admin().Quota, api.QuotaRequest{Path: home}); q.Files != 1 {
+			w.fail("%s has the quota %+v", home, q)
+		}
+		w.purgeVolume(homes)
+		return ""
+	})
+	return true
+}
+
 // updateStandby creates the follower, or makes a backup for it to fetch.
 func updateStandby(w *world) bool {
 	if w.standby {

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
@@ -43,6 +45,38 @@ func removeKeys(w *world) bool {
 		}
 		return err == nil
 	})
+	return true
+}
+
+// resumeBackups restores the backup, and backs that volume up to a remote without a key. All nodes
+// make the first call at once. The new destination must be encrypted, and readable.
+func resumeBackups(w *world) bool {
+	w.needBackup()
+	name := w.newName("/recovered")
+	w.note("restore the backup to %s, and back that up", name)
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: name})
+	w.await(func() string { return w.unlessDone(name, backup.TypeRestore, "") })
+	prefix := name[1:] + "/"
+	req := api.CreateBackupRequest{Volume: name, Location: copyRemoteName + ":" + prefix, IfDue: true}
+	var calls sync.WaitGroup
+	for _, m := range w.running() {
+		create, ctx := m.node.Backend().CreateBackup, w.ctx()
+		calls.Go(func() { _, _ = create(ctx, req) }) // the bucket may be failing
+	}
+	calls.Wait()
+	administer(w, w.admin().CreateBackup, req)
+	w.await(func() string { return w.unlessDone(name, backup.TypeBackup, "") })
+	w.retry("list the new backups", func() error {
+		list, err := w.admin().ListBackups(w.ctx(), req.Location, 10)
+		if err == nil && (list.Key == "" || len(list.Backups) != 1 || list.Backups[0].Error != "") {
+			w.fail("%s has %+v, want one encrypted backup", req.Location, list)
+		}
+		return err
+	})
+	w.purgeVolume(name)
+	for _, key := range w.bucket.keysBelow(prefix) {
+		w.retry("empty the destination", func() error { return w.bucket.Erase(w.ctx(), key) })
+	}
 	return true
 }
 

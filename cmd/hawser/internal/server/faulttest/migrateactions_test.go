@@ -14,6 +14,12 @@ import (
 // migrationSources is the directory that all nodes may read, below the cluster's.
 const migrationSources = "sources"
 
+// Each source has a file that its migration excludes. The pattern matches none of the model's names.
+const (
+	excludedName    = "x1.tmp"
+	excludedPattern = "**/[!f][[:digit:]].tmp"
+)
+
 // An origin is the local directory that an entry was migrated from.
 type origin struct {
 	dir   string
@@ -38,6 +44,7 @@ func migrateEntry(w *world) bool {
 	w.putOrigin(o, w.newName("f"), resized(w.someData(), 1<<20+1))
 	w.must(os.Link(filepath.Join(o.dir, first), filepath.Join(o.dir, link)))
 	o.files[link] = o.files[first]
+	w.must(os.WriteFile(filepath.Join(o.dir, excludedName), nil, 0o644))
 	name := w.newEntryName(w.someArea())
 	w.live[name] = &entry{origin: o}
 	w.beginMigration(name)
@@ -66,7 +73,7 @@ func (w *world) beginMigration(name string) {
 	e.files, e.state = tree{name: {files: e.origin.files}}.clone()[name].files, importing
 	req := api.MigrationRequest{
 		Location: source.Location{Source: e.origin.dir}, FilePath: api.NewFilePath(inMain(name)),
-		Options: migrate.Options{Delete: true, Overwrite: true, Verify: w.rng.IntN(2) == 0}, Force: true,
+		Options: migrate.Options{Delete: true, Overwrite: true, Exclude: []string{excludedPattern}, Verify: w.rng.IntN(2) == 0}, Force: true,
 	}
 	w.note("migrate %s with verify=%v", name, req.Verify)
 	administer(w, w.admin().BeginMigration, req)

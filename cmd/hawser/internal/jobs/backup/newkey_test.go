@@ -1,0 +1,69 @@
+package backup
+
+import (
+	"slices"
+	"testing"
+)
+
+// useDestination makes the site's further calls go to another prefix of its remote.
+func (s *site) useDestination(name string) {
+	s.location = Location{Name: "vault:" + name, Remote: 1, Path: name + "/"}
+}
+
+// wantKey creates a job for a destination, and checks the key that the destination then has.
+func (s *site) wantKey(destination, requested, want string) {
+	s.t.Helper()
+	s.useDestination(destination)
+	must(0, s.createWithKey(OnSchedule, requested))
+	if got := s.repo().KeyName(); got != want {
+		s.t.Errorf("%s has the key %q, want %q", destination, got, want)
+	}
+}
+
+// wantRefusal checks that a call fails without writing anything.
+func (s *site) wantRefusal(destination, requested, text string) {
+	s.t.Helper()
+	s.useDestination(destination)
+	before := s.store.Keys()
+	wantError(s.t, s.createWithKey(NowFull, requested), text)
+	if got := s.store.Keys(); !slices.Equal(got, before) {
+		s.t.Errorf("the store has %q, want %q", got, before)
+	}
+}
+
+// TestRecoveredVolumeStaysEncrypted restores an encrypted backup, and promotes a standby of it. Their
+// new destinations must get its key, and must be refused if that cannot be found.
+func TestRecoveredVolumeStaysEncrypted(t *testing.T) {
+	s, _ := newEncryptedSource(t)
+	s.file("f", 5000)
+	s.backUp()
+	restored, late, standby := s.restored(0), s.restored(0), s.mirror(Options{Follow: true})
+	restored.wantKey("restored", "", "old")
+
+	standby.followTo(1)
+	must(0, s.createWithKey(OnSchedule, "new"))
+	must(standby.Stores.Promote(t.Context(), standby, true))
+	standby.finish(TypeRestore)
+	standby.wantKey("promoted", "", "new")
+
+	must(0, s.store.Delete(t.Context(), "main/"+headerKey))
+	late.wantRefusal("late", "", "restored from encrypted backups")
+	late.wantKey("late", NoKey, "")
+}
+
+// TestFurtherDestinations checks which key a new destination of a volume with encrypted backups gets,
+// and that NoKey never turns encryption off.
+func TestFurtherDestinations(t *testing.T) {
+	s, keys := newEncryptedSource(t)
+	s.wantKey("second", "", "old")
+	s.wantKey("plain", NoKey, "")
+	s.wantKey("plain", "", "")
+	s.wantKey("third", "new", "new")
+	s.wantRefusal("fourth", "", "the keys")
+	s.wantRefusal("main", NoKey, "cannot be converted")
+	must(0, s.store.Delete(t.Context(), "main/"+headerKey))
+	s.wantRefusal("main", NoKey, "cannot be converted")
+	keys.ofRemote = keys.byName["new"].ID()
+	s.wantRefusal("fourth", NoKey, "takes no plaintext")
+	s.wantKey("fourth", "", "new")
+}

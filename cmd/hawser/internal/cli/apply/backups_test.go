@@ -19,6 +19,7 @@ func TestBackupSchedules(t *testing.T) {
 	if c.wantNoDiff(dump); !strings.Contains(dump, "keep: 5") {
 		t.Errorf("the dump lacks the schedule:\n%s", dump)
 	}
+	c.wantNoDiff(file("every: 1h, keep: 5, keep_within: 7d, rate: 50MB, key: none"))
 	for _, keys := range []string{"every: 2h", "every: 0", "every: 1h, keep: 5"} {
 		if err := c.plan(file(keys)).Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
 			t.Errorf("%s: got %v, want ErrRisk", keys, err)

@@ -37,8 +37,8 @@ func (s *Spec) checkFingerprint(found source.Fingerprint) error {
 }
 
 // isContent reports whether a name in the root says anything about what the source holds.
-func (p *pass) isContent(name string) bool {
-	return !slices.Contains(fixtures, name) && !p.excludes(".", name)
+func (p *pass) isContent(name string, t cluster.FileType) bool {
+	return !slices.Contains(fixtures, name) && !p.excludes(".", name, t)
 }
 
 // A landmark identifies a file or directory that has at most been renamed.
@@ -59,7 +59,7 @@ func (p *pass) recognize(ctx context.Context) error {
 		return nil
 	}
 	familiar := func(e source.Entry) bool {
-		if e.Mount || !p.isContent(string(e.Name)) {
+		if e.Mount || !p.isContent(string(e.Name), e.Type) {
 			return false
 		}
 		old := lookup(p.Volume.View(), p.Root, string(e.Name))
@@ -90,7 +90,7 @@ func (p *pass) findLandmarks() (landmarks map[landmark]bool, onlyFiles bool) {
 	landmarks, onlyFiles = map[landmark]bool{}, true
 	for e := range treewalk.Entries(v.ReadDir, p.Root) {
 		n := v.Migrated(e.Ino)
-		if !p.hasCopied(&n) || n.Source.State == volume.PartialCopy || !p.isContent(e.Name) || p.boundary(e) != nil {
+		if !p.hasCopied(&n) || n.Source.State == volume.PartialCopy || !p.isContent(e.Name, e.Type) || p.boundary(e) != nil {
 			continue
 		}
 		landmarks[landmark{n.Source.ID, n.Mtime}] = true

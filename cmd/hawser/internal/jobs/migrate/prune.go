@@ -29,7 +29,7 @@ func (d *directory) notePresent(e *source.Entry) {
 	l := &d.present
 	l.digests = append(l.digests, maphash.String(listingSeed, string(e.Name)))
 	if d.parent == nil && !l.hasContent {
-		l.hasContent = !e.Mount && d.isContent(string(e.Name))
+		l.hasContent = !e.Mount && d.isContent(string(e.Name), e.Type)
 	}
 }
 
@@ -78,7 +78,7 @@ func isPartial(v volume.View, e volume.Dirent) bool {
 
 // spares reports whether an entry of the directory dir is none of this pass's business.
 func (p *pass) spares(dir string, e volume.Dirent) bool {
-	return p.excludes(dir, e.Name) && e.Name != asideName(e.Ino) || p.boundary(e) != nil
+	return p.excludes(dir, e.Name, e.Type) && e.Name != asideName(e.Ino) || p.boundary(e) != nil
 }
 
 // A victim is an entry of the destination that the source lacks.

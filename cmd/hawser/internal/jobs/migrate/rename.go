@@ -159,7 +159,7 @@ func (d *directory) formerCopy() (former volume.MigratedInode, names []string) {
 	slices.Reverse(names)
 	dir := "."
 	for _, name := range names {
-		if d.excludes(dir, name) && name != asideName(former.Ino) {
+		if d.excludes(dir, name, cluster.TypeDirectory) && name != asideName(former.Ino) {
 			return former, nil
 		}
 		dir = path.Join(dir, name)

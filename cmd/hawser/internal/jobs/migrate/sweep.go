@@ -139,7 +139,7 @@ func (d *directory) replaceDirectory(ctx context.Context, name source.Name) erro
 		return errChanged
 	}
 	old, _ := d.Volume.View().Lookup(d.ino, string(name))
-	if old.Type != cluster.TypeDirectory || d.boundary(old) != nil {
+	if old.Type != cluster.TypeDirectory || d.spares(d.name, old) {
 		return d.placeFile(ctx, Part{Entry: e})
 	}
 	del := deleter{directory: d}

@@ -91,20 +91,17 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			return Status{}, err
 		}
 	}
-	r, err := s.openFor(ctx, l, v.View(), cmp.Or(keyName, old.Key))
-	if err == nil {
-		err = r.checkPlaintext(keyName != "" || old.Repository.Encrypted)
-	}
-	var claim *keyClaim
-	if err == nil && r.header.Encrypted {
-		claim, err = s.adoptKey(ctx, v, r, &old, keyName)
-	}
+	r, claim, err := s.openWithKey(ctx, v, l, &old, keyName)
 	if err != nil {
 		return Status{}, err
 	}
 	return activate(ctx, v, key, func(j *volume.Job, spec *Spec) error {
 		if err := s.checkCluster(spec); err != nil && j.Version != 0 && when != NowFull {
 			return err
+		}
+		if j.Version != 0 && when != NowFull && spec.Repository != r.header {
+			// The store has let two first calls write a header. The job must not extend a backup under the other one.
+			return fmt.Errorf("%q is %w, because two commands have created it at once; use --full to start again there", l.Name, errReplaced)
 		}
 		if r.header.Encrypted {
 			if err := r.releaseClaim(spec, claim); err != nil {
@@ -123,6 +120,26 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 		}
 		return nil
 	})
+}
+
+// openWithKey is openFor for the backup job whose spec is old. It refuses to change between
+// plain and encrypted backups, and returns the result of adoptKey.
+func (s Stores) openWithKey(ctx context.Context, v Volume, l Location, old *Spec, keyName string) (*Repository, *keyClaim, error) {
+	plain := keyName == NoKey
+	if plain && old.Repository.Encrypted {
+		return nil, nil, plainRefusal(l)
+	}
+	r, err := s.openFor(ctx, l, v.View(), cmp.Or(keyName, old.Key))
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case !r.header.Encrypted:
+		return r, nil, r.checkPlaintext(keyName != "" && !plain || old.Repository.Encrypted)
+	case plain:
+		return nil, nil, plainRefusal(l)
+	}
+	claim, err := s.adoptKey(ctx, v, r, old, keyName)
+	return r, claim, err
 }
 
 // Maintain starts a job of TypeVerify or TypePrune, or joins one with the same options.

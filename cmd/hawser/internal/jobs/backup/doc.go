@@ -2,7 +2,7 @@
 //
 // A repository holds the numbered backups of one volume, in these objects:
 //
-//	repository                  its identity
+//	repository                  its identity, written only if there is none
 //	backups/NUMBER-CHAIN        the manifest of a finished backup, written last
 //	backups/NUMBER-floor        backups below NUMBER are pruned
 //	objects/CHAIN/XX/NUMBER-ID  a pack, segment or index, written once for backup NUMBER
@@ -46,5 +46,6 @@
 // requested (diverged.go).
 //
 // A job that was created for an encrypted repository writes no plaintext, and no backup to a remote
-// with a key begins in plaintext (encryption.go).
+// with a key begins in plaintext (encryption.go). A volume that is backed up to an encrypted repository,
+// or was restored from one, gets a new plain one only on request (newkey.go).
 package backup

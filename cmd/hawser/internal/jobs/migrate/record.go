@@ -2,15 +2,12 @@ package migrate
 
 import (
 	"encoding/json"
-	"path"
-	"slices"
-	"strings"
-	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // JobType is the type of a migration's job record. The record's name is the inode number of the
@@ -29,7 +26,7 @@ type Options struct {
 	Delete    bool     `json:"delete,omitempty"`
 	Verify    bool     `json:"verify,omitempty"`
 	Overwrite bool     `json:"overwrite,omitempty"` // also replace and delete what clients have created or changed
-	Exclude   []string `json:"exclude,omitempty"`   // patterns of path.Match; see excludes
+	Exclude   []string `json:"exclude,omitempty"`   // see Spec.excludes
 	Rate      uint64   `json:"rate,omitempty"`      // bytes per second, for all nodes together
 	Parallel  int      `json:"parallel,omitempty"`  // tasks on each node
 	IDMaps
@@ -37,31 +34,10 @@ type Options struct {
 
 // Check returns EINVAL for invalid options.
 func (o *Options) Check() error {
-	switch {
-	case o.Parallel < 0 || o.Parallel > MaxParallel:
+	if o.Parallel < 0 || o.Parallel > MaxParallel {
 		return cluster.EINVAL.Errorf("--parallel must be between 1 and %d", MaxParallel)
-	case len(strings.Join(o.Exclude, " ")) > maxExcludeBytes:
-		return cluster.EINVAL.Errorf("the patterns of --exclude are limited to %d bytes", maxExcludeBytes)
 	}
-	for _, pattern := range o.Exclude {
-		if _, err := path.Match(pattern, ""); err != nil || strings.Trim(pattern, "/") == "" || !utf8.ValidString(pattern) {
-			return cluster.EINVAL.Errorf("%q is not a valid pattern for --exclude", pattern)
-		}
-	}
-	return nil
-}
-
-// excludes reports whether a pattern matches the entry name of the directory dir, which is relative
-// to the root. A pattern with a slash before its end is matched against the path, and any other against the name.
-func (o *Options) excludes(dir, name string) bool {
-	return slices.ContainsFunc(o.Exclude, func(pattern string) bool {
-		subject := name
-		if pattern = strings.TrimRight(pattern, "/"); strings.Contains(pattern, "/") {
-			subject = path.Join(dir, name)
-		}
-		matched, _ := path.Match(strings.TrimLeft(pattern, "/"), subject) // Check has validated it
-		return matched
-	})
+	return checkExclude(o.Exclude)
 }
 
 // A Spec says what to migrate. It is stored in JSON.
@@ -72,6 +48,15 @@ type Spec struct {
 	Root        cluster.Ino    `json:"root"`
 	Path        string         `json:"path"` // of Root, for display
 	Options
+	// RsyncPatterns gives Exclude the meaning of glob.MatchPath. It needs cluster.Level7.
+	RsyncPatterns bool `json:"rsync_patterns,omitempty"`
+
+	safety.Settings
+	Origin source.Origin `json:"origin,omitzero"`
+	// Recognized says that the source is known to be the right one. Baseline is the number of entries
+	// that the last finished pass has found, or 0. Begin sets both.
+	Recognized bool   `json:"recognized,omitempty"`
+	Baseline   uint64 `json:"baseline,omitempty"`
 
 	Pass    uint64       `json:"pass"`              // set by Begin
 	Started cluster.Time `json:"started"`           // set by Begin
@@ -105,10 +90,15 @@ type Work struct {
 	Updated     uint64 `json:"updated"` // files of which only attributes changed
 	Removed     uint64 `json:"removed"`
 	Repaired    uint64 `json:"repaired"` // files that differed, and were copied again
+
+	Moved uint64 `json:"moved,omitempty"` // directories that were renamed
 }
 
 func (w *Work) add(o Work) {
-	*w = Work{w.Copied + o.Copied, w.CopiedBytes + o.CopiedBytes, w.Updated + o.Updated, w.Removed + o.Removed, w.Repaired + o.Repaired}
+	*w = Work{
+		w.Copied + o.Copied, w.CopiedBytes + o.CopiedBytes, w.Updated + o.Updated, w.Removed + o.Removed, w.Repaired + o.Repaired,
+		w.Moved + o.Moved,
+	}
 }
 
 // A Phase is a stage of a pass. The values are stored.
@@ -127,6 +117,7 @@ type Cursor struct {
 	Phase Phase `json:"phase"`
 	Totals
 	Work
+	Waiting uint64 `json:"waiting_deletions,omitempty"` // entries whose deletion is held or paused
 }
 
 // A Migration is a decoded job record.

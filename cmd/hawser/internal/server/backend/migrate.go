@@ -59,6 +59,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	if err := spec.InheritIDMaps(last.IDMaps); err != nil {
 		return err
 	}
+	if err := spec.ChoosePatterns(svc.member.Level(), &last.Spec); err != nil {
+		return err
+	}
 	if req.IsNFS() {
 		// Falling back to an older version would drop the extended attributes that earlier passes have copied.
 		if spec.Source = strings.TrimRight(req.Source, "/"); spec.Source == last.Source {
@@ -74,7 +77,7 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	if err != nil {
 		return err
 	}
-	spec.Version, spec.Fingerprint = found.Version, found.Root
+	spec.Version, spec.Fingerprint, spec.Origin = found.Version, found.Root, found.Origin
 	if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
 		return err
 	}

@@ -30,7 +30,9 @@ type nfs4 struct {
 	fsid         [2]uint64
 	maxRead      int
 	acls, xattrs bool
-	noOpenattr   atomic.Bool // the server has refused OPENATTR as unsupported
+	noOpenattr   atomic.Bool  // the server has refused OPENATTR as unsupported
+	created      cluster.Time // of the root, or 0
+	volatile     bool         // its handles can expire
 }
 
 func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool, err error) {
@@ -46,12 +48,14 @@ func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool
 		return Entry{}, false, explainReferral(err)
 	}
 	wanted := slices.Concat(client.StatAttrs, []int{proto.AttrSupportedAttrs, proto.AttrAclsupport, proto.AttrMaxread})
+	wanted = append(wanted, proto.AttrFHExpireType, proto.AttrTimeCreate)
 	if p.version == "4.2" {
 		wanted = append(wanted, proto.AttrXattrSupport)
 	}
 	a, err := p.client.Getattr(ctx, handle, wanted...)
 	p.fsid, p.maxRead, p.xattrs = [2]uint64{a.FSIDMajor, a.FSIDMinor}, readLimit(a.MaxRead), a.XattrSupport
 	p.acls = slices.Contains(a.Supported, proto.AttrACL) && a.ACLSupport != 0
+	p.noteOrigin(&a)
 	a.Handle = handle
 	return p.entry(ctx, "", &a), p.acls, explainReferral(err)
 }

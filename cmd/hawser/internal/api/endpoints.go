@@ -221,6 +221,8 @@ type Endpoints struct {
 	MigrationReport func(context.Context, MigrationRef, func(MigrationFinding)) (Migration, error) `route:"POST /v1/migrations/report readonly" role:"admin" events:"finding" on:"FilePath"`
 	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"FilePath"`
 	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
+	// The audit log has the start of the pass. Its list would displace the other entries.
+	AddToMigrationList func(context.Context, MigrationListPart) (Migration, error) `route:"POST /v1/migrations/list readonly" role:"admin" on:"FilePath"`
 
 	// Caches. Warm returns each node's result, and never reports progress concurrently.
 	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" role:"read-only" on:"any"`

@@ -18,6 +18,14 @@ type MigrationRequest struct {
 	Force bool `json:"force,omitempty"`
 }
 
+// A MigrationListPart continues the list of changes of a pass that was started with FilesFrom.
+type MigrationListPart struct {
+	FilePath
+	Pass  uint64        `json:"pass"`
+	Paths []source.Name `json:"paths"`          // relative to the source, each as a Go string literal
+	Last  bool          `json:"last,omitempty"` // the pass starts after this part
+}
+
 // A MigrationRef names the migration into a directory.
 type MigrationRef struct{ FilePath }
 

@@ -44,6 +44,7 @@ func migrateCommand() *cobra.Command {
 		return err
 	})
 	flags.IntVar(&req.Parallel, "parallel", migrate.DefaultParallel, "transfers that each node runs at a time")
+	listFile := flags.String("files-from", "", "visit only the paths in a `file` that lists the changes since the last pass began; - for standard input")
 	flags.Func("map-users", "give users other ids, by a `list` of FROM:TO and FIRST-LAST:TO (default: that of the last pass)", req.Users.Add)
 	flags.Func("map-groups", "give groups other ids, by a `list` like that of --map-users", req.Groups.Add)
 	flags.StringVar(&req.Node, "node", "", "the node that lists a local SOURCE (default: that of the last pass, or this one)")
@@ -57,7 +58,7 @@ func migrateCommand() *cobra.Command {
 				return err
 			}
 		}
-		m, err := c.BeginMigration(ctx, req)
+		m, err := beginMigration(c, req, *listFile)
 		if err != nil {
 			return err
 		}
@@ -136,6 +137,9 @@ func migrationSource(m api.Migration) string {
 func writeMigration(w io.Writer, m api.Migration) {
 	took := max(m.AsOf.Sub(m.Started), time.Millisecond)
 	fmt.Fprintf(w, "%s to %s: pass %d, %s after %v\n", migrationSource(m), quoteUnprintable(m.Path), m.Pass, m.State, took.Round(100*time.Millisecond))
+	if m.FilesFrom {
+		fmt.Fprintln(w, "scope:    only a list of changes")
+	}
 	fmt.Fprintf(w, "found:    %d files and %d directories, %s\n", m.Files, m.Directories, humanize.IBytes(m.Bytes))
 	fmt.Fprintf(w, "copied:   %d files, %s (%s/s); updated %d, removed %d\n",
 		m.Copied, humanize.IBytes(m.CopiedBytes), humanize.IBytes(uint64(float64(m.CopiedBytes)/took.Seconds())), m.Updated, m.Removed)
@@ -146,7 +150,7 @@ func writeMigration(w io.Writer, m api.Migration) {
 		fmt.Fprintf(w, "report:   %d failed, %d changed during the copy, %d not fully kept; see `hawser migrate report`\n", m.Failed, m.Changed, m.Lossy)
 	}
 	if m.Skipped > 0 {
-		fmt.Fprintf(w, "skipped:  %d of these were not copied at all, and need migrations of their own\n", m.Skipped)
+		fmt.Fprintf(w, "skipped:  %d of these were not copied at all\n", m.Skipped)
 	}
 	if m.Error != "" && m.State != api.MigrationIncomplete {
 		fmt.Fprintln(w, "error:   ", m.Error)

@@ -42,6 +42,9 @@ func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
 		spec.Pass, spec.Started = last.Pass+1, cluster.Time(time.Now().UnixNano())
 		j.Spec, j.Cursor, j.Progress = encode(spec), encode(Cursor{Phase: Starting}), volume.JobProgress{}
 		j.State, j.Due, j.Error, j.Failures = volume.JobActive, 0, "", 0
+		if spec.FilesFrom {
+			awaitList(j, v.Now())
+		}
 		return err
 	})
 	return err
@@ -49,10 +52,13 @@ func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
 
 // follow prepares a spec for the pass after last. Unless anySource is set, both must have the same source.
 func (s *Spec) follow(last *Migration, anySource bool) error {
+	if err := last.CheckList(s); err != nil {
+		return err
+	}
 	finished := last.Phase == Done
 	s.Recognized = anySource || (last.Recognized || finished) && last.Origin.Proves(s.Origin)
 	s.Baseline = last.Baseline
-	if finished {
+	if finished && !last.FilesFrom {
 		s.Baseline = last.Files + last.Directories
 	}
 	if anySource {
@@ -130,7 +136,7 @@ func forgetAllNotes(ctx context.Context, v Volume, j volume.Job) error {
 	if err := forgetNotes(ctx, v, j, allNotes...); err != nil {
 		return err
 	}
-	return forgetNotes(ctx, v, j, placeNotes)
+	return forgetNotes(ctx, v, j, placeNotes, listNotes, nlinkNotes)
 }
 
 func forgetNotes(ctx context.Context, v Volume, j volume.Job, kinds ...volume.NoteKind) error {

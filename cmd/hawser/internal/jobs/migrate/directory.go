@@ -43,6 +43,7 @@ type directory struct {
 	present   listing
 	postponed []source.Entry // subdirectories that wait for the others; see mustPostpone
 	backlog   backlog
+	listWalk
 
 	guard    sync.Mutex
 	subtree  Totals
@@ -53,13 +54,17 @@ func (p *pass) walk(ctx context.Context, tree *source.Tree) error {
 	if p.isInDestination(&tree.Entry) {
 		return durable.Permanent(errors.New("the source is within the destination, so the migration would change it"))
 	}
-	root := &directory{pass: p, entry: tree.Entry, name: ".", file: tree.Root, ino: p.Root}
+	root := &directory{pass: p, entry: tree.Entry, name: ".", file: p.withMappedIDs(tree.Root), ino: p.Root}
+	root.scope = p.rootScope()
 	err := p.recognize(ctx)
 	if err == nil {
 		err = root.sync(ctx, func() {})
 	}
 	if err == nil && !root.backlog.isEmpty() {
 		err = root.clearBacklog(ctx)
+	}
+	if err == nil {
+		err = root.reportMissingLinks(ctx)
 	}
 	if f, ok := errors.AsType[*Finding](err); ok && f.Kind != Changed {
 		return durable.Permanent(err)
@@ -149,7 +154,9 @@ func (d *directory) step(action volume.MigrationAction) volume.MigrationStep {
 }
 
 // isMarked reports whether an inode has the mark that step gives it.
-func (d *directory) isMarked(n *volume.MigratedInode) bool { return d.hasCopied(n) && n.Source == d.mark() }
+func (d *directory) isMarked(n *volume.MigratedInode) bool {
+	return d.hasCopied(n) && n.Source == d.mark()
+}
 
 // prepare creates the directory. If it exists with other permissions, it admits nobody until finish:
 // neither the old permissions may expose its new entries, nor the new ones those that are to be removed.
@@ -209,7 +216,7 @@ func subtreeKey(dir cluster.Ino) string { return strconv.FormatUint(uint64(dir),
 // list reads the source's entries, and starts the work that each needs.
 func (d *directory) list(ctx context.Context) error {
 	for ctx.Err() == nil {
-		page, err := d.file.List(ctx)
+		page, err := d.nextPage(ctx)
 		if errors.Is(err, io.EOF) {
 			return d.startBatch(ctx)
 		}
@@ -289,7 +296,12 @@ func (d *directory) descend(ctx context.Context, e *source.Entry, old cluster.In
 	case d.isDestination(ctx, e):
 		return &Finding{Skipped, "it is the destination of this migration"}
 	}
+	below, err := d.scopeBelow(ctx, e, old)
+	if err != nil || below == notListed {
+		return err
+	}
 	sub := &directory{pass: d.pass, parent: d, entry: *e, name: d.pathOf(e.Name), depth: d.depth + 1}
+	sub.scope = below
 	return d.visit(ctx, sub, func(listed func()) error {
 		err := sub.sync(ctx, listed)
 		if !sub.backlog.isEmpty() {

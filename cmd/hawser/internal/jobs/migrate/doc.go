@@ -11,6 +11,8 @@
 // When a directory's entries are finished, the walk removes those that the source lacks
 // (prune.go), and sets the directory's own attributes.
 //
+// A pass with a list of changes visits only a part of the source (changelist.go, listwalk.go).
+//
 // # Resuming
 //
 // Memory holds only the directories that are being read. The job's notes in the volume hold the

@@ -39,6 +39,9 @@ type dryRun struct {
 // DryRun walks the source as the pass that Begin would start, and calls found for what that would copy,
 // move, delete or report. It stores nothing, and reads no file. spec.Root is 0 if it does not exist yet.
 func (m Migrator) DryRun(ctx context.Context, spec Spec, force bool, found func(name string, f Finding)) (Preview, error) {
+	if spec.FilesFrom {
+		return Preview{}, cluster.EINVAL.Errorf("a dry run cannot have a list of changes, because it stores nothing")
+	}
 	v := m.Volume.View()
 	last, exists := Find(v, spec.Root)
 	if err := spec.follow(&last, force || isEmpty(v, spec.Root)); err != nil {

@@ -111,12 +111,14 @@ func (p *pass) run(ctx context.Context) (err error) {
 	for p.Phase != Done {
 		var next Phase
 		switch p.Phase {
+		case Receiving:
+			err = durable.Permanent(errListIncomplete)
 		case Starting:
-			next, err = Copying, forgetNotes(ctx, p.Volume, p.Job, allNotes...)
+			next, err = Copying, p.start(ctx)
 		case Copying:
 			next, err = Finishing, p.copy(ctx)
 		case Finishing:
-			next, err = Done, forgetNotes(ctx, p.Volume, p.Job, volume.LinkNotes, subtreeNotes)
+			next, err = Done, forgetNotes(ctx, p.Volume, p.Job, p.spentNotes()...)
 		default:
 			err = durable.Permanent(fmt.Errorf("unknown phase %q", p.Phase))
 		}
@@ -169,7 +171,6 @@ func (p *pass) copy(ctx context.Context) error {
 		return err
 	}
 	defer tree.Root.Close(ctx)
-	tree.Root = p.withMappedIDs(tree.Root)
 
 	parallel := cmp.Or(p.Parallel, DefaultParallel)
 	p.lanes, p.limit = newLanes(p.migrator, &p.worker, parallel), pace.New(int64(p.Rate))

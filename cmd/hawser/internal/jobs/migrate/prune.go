@@ -64,7 +64,7 @@ func (d *directory) prune(ctx context.Context) error {
 			if err := partial.add(ctx, victim{Dirent: e, dir: d.ino, path: path.Join(d.name, e.Name), partial: true}); err != nil {
 				return err
 			}
-		case d.Delete && !d.present.has(e.Name) && !d.spares(d.name, e):
+		case d.Delete && !d.present.has(e.Name) && d.covers(e) && !d.spares(d.name, e):
 			d.backlog.unlisted = append(d.backlog.unlisted, e.Name)
 		}
 	}

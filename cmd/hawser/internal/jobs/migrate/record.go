@@ -25,10 +25,11 @@ const (
 type Options struct {
 	Delete    bool     `json:"delete,omitempty"`
 	Verify    bool     `json:"verify,omitempty"`
-	Overwrite bool     `json:"overwrite,omitempty"` // also replace and delete what clients have created or changed
-	Exclude   []string `json:"exclude,omitempty"`   // see Spec.excludes
-	Rate      uint64   `json:"rate,omitempty"`      // bytes per second, for all nodes together
-	Parallel  int      `json:"parallel,omitempty"`  // tasks on each node
+	Overwrite bool     `json:"overwrite,omitempty"`  // also replace and delete what clients have created or changed
+	Exclude   []string `json:"exclude,omitempty"`    // see Spec.excludes
+	Rate      uint64   `json:"rate,omitempty"`       // bytes per second, for all nodes together
+	Parallel  int      `json:"parallel,omitempty"`   // tasks on each node
+	FilesFrom bool     `json:"files_from,omitempty"` // the pass waits for a list of changes, and visits only that
 	IDMaps
 }
 

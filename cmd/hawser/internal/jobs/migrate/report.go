@@ -32,6 +32,8 @@ const (
 	maxExtraReasons, maxExamples = 1000, 100
 
 	reportPage = 1000
+	// shortenedPath is how much the report keeps of a path that does not fit a note.
+	shortenedPath = volume.MaxJobNote - 32
 )
 
 // A reportLimit decides which findings of an attempt are stored. The zero value is ready for use.
@@ -78,7 +80,7 @@ const (
 	Conflict Kind = "conflict" // a client's file is in the way
 	Changed  Kind = "changed"  // the source changed while it was read
 
-	Skipped  Kind = "skipped"  // it belongs to another file system or migration
+	Skipped  Kind = "skipped"  // it belongs to another file system or migration, or is only in a list
 	Lossy    Kind = "lossy"    // it was copied without some attribute
 	Repaired Kind = "repaired" // its copy differed, and was replaced
 )
@@ -147,7 +149,7 @@ func inVolume(err error) error {
 // note returns the finding's note for a path, which it shortens if necessary.
 func (f *Finding) note(name string) volume.JobNote {
 	if len(name) > volume.MaxJobNote {
-		name = fmt.Sprintf("%s...%016x", name[:volume.MaxJobNote-32], siphash.Hash(0, 0, []byte(name)))
+		name = fmt.Sprintf("%s...%016x", name[:shortenedPath], siphash.Hash(0, 0, []byte(name)))
 	}
 	text := string(f.Kind) + " " + f.Reason
 	note := volume.JobNote{Kind: remarkNotes, Key: name, Value: text[:min(len(text), volume.MaxJobNote)]}
@@ -160,7 +162,7 @@ func (f *Finding) note(name string) volume.JobNote {
 // Report calls fn for the problems of the latest pass, and then for its remarks, each in the order
 // of their paths. A path is relative to the destination.
 func (x *Migration) Report(ctx context.Context, v volume.View, fn func(name string, f Finding)) error {
-	if x.Phase == Starting {
+	if x.Phase == Receiving || x.Phase == Starting {
 		return nil // the notes are those of the previous pass
 	}
 	for _, kind := range []volume.NoteKind{problemNotes, remarkNotes} {

@@ -12,9 +12,11 @@ import (
 // takeFile adds a file that is not a directory to the batch. A large file is a batch of its own.
 func (d *directory) takeFile(ctx context.Context, f Part) error {
 	p, err := d.plan(d.ino, &f)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	d.noteNlink(&f, p.action)
+	switch {
 	case p.action == keep && !d.Verify && (!f.shared() || p.linked != 0):
 		return d.record(ctx, "", f.totals(), nil)
 	case isLarge(&f.Entry):
@@ -36,12 +38,15 @@ func (f *Part) totals() Totals {
 func (d *directory) startBatch(ctx context.Context) error {
 	batch := d.batch
 	if d.batch, d.pending = nil, 0; len(batch) == 0 {
-		return nil
+		return d.commitNlinks(ctx)
 	}
 	return d.start(ctx, batch)
 }
 
 func (d *directory) start(ctx context.Context, files []Part) error {
+	if err := d.commitNlinks(ctx); err != nil {
+		return err
+	}
 	return d.spawn(ctx, &d.running, d.transfers, func() error { return d.transfer(ctx, files) })
 }
 

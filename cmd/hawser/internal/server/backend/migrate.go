@@ -49,6 +49,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 	if req.MapsIDs() && svc.member.Level() < cluster.Level7 {
 		return fsm.LevelError{Feature: fsm.Feature{Name: "--map-users and --map-groups", Level: cluster.Level7}}
 	}
+	if err := migrate.FeatureChangeLists.Check(svc.member.Level()); req.FilesFrom && err != nil {
+		return err
+	}
 	vol, rest := splitVolume(name)
 	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	if err != nil {
@@ -60,6 +63,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 		return err
 	}
 	if err := spec.ChoosePatterns(svc.member.Level(), &last.Spec); err != nil {
+		return err
+	}
+	if err := last.CheckList(&spec); err != nil {
 		return err
 	}
 	if req.IsNFS() {
@@ -108,6 +114,18 @@ func (svc *migrationService) find(ctx context.Context, name string) (*member.Vol
 		return nil, x, cluster.ENOENT.Errorf("%s is not the destination of a migration: see `hawser migrate list`", name)
 	}
 	return v, x, nil
+}
+
+// AddToMigrationList stores a part of the list of changes that a pass waits for.
+func (svc *migrationService) AddToMigrationList(ctx context.Context, req api.MigrationListPart) (api.Migration, error) {
+	v, x, err := svc.find(ctx, req.Exact())
+	if err == nil {
+		err = migrate.AddToList(ctx, v, x.Root, req.Pass, req.Paths, req.Last)
+	}
+	if err != nil {
+		return api.Migration{}, err
+	}
+	return svc.Migration(ctx, req.Exact())
 }
 
 // Migration describes the migration into a directory.

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -186,6 +187,15 @@ type Location struct {
 
 // IsNFS reports whether the location is a URL, and not a directory.
 func (l Location) IsNFS() bool { return strings.Contains(l.Source, "://") }
+
+// Directory returns the path of the source on its node or server.
+func (l Location) Directory() string {
+	if !l.IsNFS() {
+		return path.Clean(l.Source)
+	}
+	_, export, _ := parseURL(l.Source) // Open reports an error
+	return export
+}
 
 // A Fingerprint is what a later pass, or another node, must find at a location.
 type Fingerprint struct {

@@ -10,6 +10,7 @@ import (
 
 func init() {
 	goldenStates = append(goldenStates, goldenState{"v6/migrate", volume.New, migrateCommands, describeMigration})
+	goldenStates = append(goldenStates, goldenState{"v7/migrate-move", volume.New, migrateMoveCommands, describeMigrationMove})
 }
 
 // migrateCommands runs each action of a migration, and forgets one of two notes.
@@ -40,4 +41,27 @@ func describeMigration(m *fsm.Machine) string {
 	n := v.Migrated(v.LinkedCopy(job, 11))
 	return describeVolume(m) + fmt.Sprintf("inode %d is a copy of %+v, intact: %v\nnotes %v %v\nhash %x\n",
 		n.Ino, n.Source, n.Intact, v.JobNotes(job, 'a', "", 9), v.JobNotes(job, 'b', "", 9), fsm.StateHash(m.Reader()))
+}
+
+// migrateMoveCommands copies two directories, and moves one into the other.
+func migrateMoveCommands() [][]byte {
+	const outer, moved = cluster.RootIno + 1, cluster.RootIno + 2
+	l := &goldenLog{commands: volumeCommands()[:3]}
+	job := volume.Job{JobKey: volume.JobKey{Type: "migrate", Name: "1"}, Spec: []byte("{}")}
+	job.ID = l.add(volume.PutJob{Job: job})
+	attr := cluster.Attr{Gen: 5, Type: cluster.TypeDirectory, Mode: 0o750}
+	l.add(volume.Migrate{Fence: job.SpecFence(), Dir: cluster.RootIno, Steps: []volume.MigrationStep{
+		{Action: volume.MigrateCreate, Name: "outer", Attr: attr, Source: volume.SourceMark{ID: 11, Stamp: 3, State: volume.SettledCopy}},
+		{Action: volume.MigrateCreate, Name: "old", Attr: attr, Source: volume.SourceMark{ID: 12, Stamp: 5, State: volume.SettledCopy}},
+	}})
+	l.add(volume.Migrate{Fence: job.SpecFence(), Dir: outer, Steps: []volume.MigrationStep{
+		{Action: volume.MigrateMove, Name: "new", Ino: moved, From: "old", Source: volume.SourceMark{ID: 12, Stamp: 7, State: volume.SettledCopy}},
+	}, Notes: []volume.JobNote{{Kind: 'w', Key: "12", Value: "3 new"}}})
+	return l.commands
+}
+
+func describeMigrationMove(m *fsm.Machine) string {
+	v := volume.View{Reader: m.Reader()}
+	n := v.Migrated(v.DirAt("/outer/new"))
+	return describeVolume(m) + fmt.Sprintf("inode %d is a copy of %+v, intact: %v\nhash %x\n", n.Ino, n.Source, n.Intact, fsm.StateHash(m.Reader()))
 }

@@ -87,3 +87,25 @@ func TestMigrateProtectsClients(t *testing.T) {
 	w.must("", PutJob{Job: job})
 	w.try("of an earlier attempt", late, cluster.ECONFLICT)
 }
+
+// TestMigrateMovesOnlyItsCopy moves a directory that is not, or is no longer, what the proposer has seen.
+func TestMigrateMovesOnlyItsCopy(t *testing.T) {
+	w := newMetered(t, 0)
+	fence := w.migration().SpecFence()
+	command := func(s MigrationStep) Migrate {
+		return Migrate{Fence: fence, Dir: cluster.RootIno, Steps: []MigrationStep{s}}
+	}
+	dir := copyOf("old", 0, SettledCopy)
+	dir.Attr.Type = cluster.TypeDirectory
+	w.must("a", command(dir))
+	move := MigrationStep{Action: MigrateMove, Name: "new", Ino: w.named("old"), From: "old", Source: dir.Source}
+	otherName, otherSource := move, move
+	otherName.From, otherSource.Source.ID = "other", 99
+	w.try("from another name", command(otherName), cluster.ESTALE)
+	w.try("of another directory's copy", command(otherSource), cluster.ESTALE)
+	w.try("of the copy", command(move))
+
+	w.must("a", Rename{FromDir: cluster.RootIno, FromName: "old", ToDir: cluster.RootIno, ToName: "away"})
+	w.must("a", Rename{FromDir: cluster.RootIno, FromName: "away", ToDir: cluster.RootIno, ToName: "old"})
+	w.try("after a client's rename", command(move), cluster.ESTALE)
+}

@@ -221,6 +221,8 @@ type Endpoints struct {
 	MigrationReport func(context.Context, MigrationRef, func(MigrationFinding)) (Migration, error) `route:"POST /v1/migrations/report readonly" role:"admin" events:"finding" on:"FilePath"`
 	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"FilePath"`
 	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
+	// PreviewMigration streams what the pass of a request would do, and changes nothing.
+	PreviewMigration func(context.Context, MigrationRequest, func(MigrationFinding)) (MigrationPreview, error) `route:"POST /v1/migrations/preview readonly" role:"admin" events:"finding" on:"FilePath"`
 
 	// Caches. Warm returns each node's result, and never reports progress concurrently.
 	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" role:"read-only" on:"any"`

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // A MigrationRequest starts a pass of the migration into a directory.
@@ -16,6 +17,10 @@ type MigrationRequest struct {
 	migrate.Options
 	// Force accepts a directory that is not empty, and a source other than that of the last pass.
 	Force bool `json:"force,omitempty"`
+	// Trash is how long deletions can be undone. The default is volumes.keep_removed.
+	Trash *time.Duration `json:"trash_ns,omitempty"`
+	// Brake is the percentage of the tree that the pass may delete without confirmation, or 0 for the default.
+	Brake int64 `json:"brake_percent,omitempty"`
 }
 
 // A MigrationRef names the migration into a directory.
@@ -28,6 +33,7 @@ type MigrationState string
 const (
 	MigrationRunning    MigrationState = "running"
 	MigrationRetrying   MigrationState = "retrying"
+	MigrationHeld       MigrationState = "held" // its deletions wait for confirmation
 	MigrationDone       MigrationState = "done"
 	MigrationIncomplete MigrationState = "incomplete" // it has ended, but some entries have failed, or changed while they were read
 	MigrationFailed     MigrationState = "failed"
@@ -46,9 +52,14 @@ type Migration struct {
 	AsOf    time.Time      `json:"as_of"` // when it last recorded progress, or ended
 	migrate.Totals
 	migrate.Work
+	safety.Settings
+	Waiting  uint64 `json:"waiting_deletions,omitempty"` // entries whose deletion is held or paused
 	Error    string `json:"last_error,omitempty"`
 	Failures uint32 `json:"failures,omitempty"` // attempts since the last progress
 }
+
+// A MigrationPreview sums up a dry run.
+type MigrationPreview struct{ migrate.Preview }
 
 // A MigrationFinding is an entry of a migration's report.
 type MigrationFinding struct {

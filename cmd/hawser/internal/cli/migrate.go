@@ -35,6 +35,9 @@ func migrateCommand() *cobra.Command {
 	var req api.MigrationRequest
 	flags := cmd.Flags()
 	flags.BoolVar(&req.Delete, "delete", false, "delete the copies of files that the source no longer has")
+	dryRun := flags.Bool("dry-run", false, "list what the pass would copy, move and delete, and change nothing")
+	trash := flags.Duration("trash", 0, "how long hawser rm undo can restore what --delete removes; 0 frees it at once (default: volumes.keep_removed)")
+	flags.Int64Var(&req.Brake, "brake", 0, "wait for confirmation before deleting more than this `percent` of the copy; 100 never waits (default 50)")
 	flags.BoolVar(&req.Verify, "verify", false, "compare the contents of every file with its copy, and replace a copy that differs")
 	flags.BoolVar(&req.Overwrite, "overwrite", false, "also replace, and with --delete remove, what clients have created or changed in PATH")
 	flags.BoolVar(&req.Force, "force", false, "accept a PATH that is not empty, or that was copied from another source")
@@ -54,6 +57,10 @@ func migrateCommand() *cobra.Command {
 			if req.Source, err = filepath.Abs(req.Source); err != nil {
 				return err
 			}
+		}
+		req.Trash = ifChanged(cmd, "trash", *trash)
+		if *dryRun {
+			return previewMigration(c, req)
 		}
 		m, err := c.BeginMigration(ctx, req)
 		if err != nil {
@@ -100,6 +107,9 @@ func showMigration(c *call, m api.Migration, wait bool) error {
 	switch {
 	case m.Pass != pass:
 		return errors.New("another command has started a new pass")
+	case m.State == api.MigrationHeld:
+		return fmt.Errorf("the pass would delete %d entries, and has deleted none: list them with --dry-run, "+
+			"then run `hawser deletions confirm %s` or `hawser migrate cancel`", m.Waiting, quoteUnprintable(m.Path))
 	case m.State == api.MigrationRetrying:
 		return errors.New("the migration keeps failing; the cluster retries it until you run `hawser migrate cancel`")
 	case m.State == api.MigrationIncomplete:
@@ -117,6 +127,9 @@ func migrationProgress(m api.Migration) string {
 	}
 	if m.Failed > 0 {
 		line += fmt.Sprintf(", failed %d", m.Failed)
+	}
+	if m.Waiting > 0 {
+		line += fmt.Sprintf("; %d deletions wait (see `hawser health`)", m.Waiting)
 	}
 	if m.Error != "" {
 		line += "; will retry after: " + m.Error
@@ -137,6 +150,7 @@ func writeMigration(w io.Writer, m api.Migration) {
 	fmt.Fprintf(w, "found:    %d files and %d directories, %s\n", m.Files, m.Directories, humanize.IBytes(m.Bytes))
 	fmt.Fprintf(w, "copied:   %d files, %s (%s/s); updated %d, removed %d\n",
 		m.Copied, humanize.IBytes(m.CopiedBytes), humanize.IBytes(uint64(float64(m.CopiedBytes)/took.Seconds())), m.Updated, m.Removed)
+	writeMovesAndDeletions(w, m)
 	if m.Verify {
 		fmt.Fprintf(w, "verified: %s; repaired %d\n", humanize.IBytes(m.Verified), m.Repaired)
 	}

@@ -102,6 +102,12 @@ func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Mi
 	}, err
 }
 
+// DryRun runs migrate.Migrator.DryRun on this node.
+func (m *Migrations) DryRun(ctx context.Context, v *member.Volume, spec migrate.Spec, force bool, found func(string, migrate.Finding)) (migrate.Preview, error) {
+	migrator := migrate.Migrator{Destination: migrate.Destination{Volume: v}, Open: m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v)}
+	return migrator.DryRun(ctx, spec, force, found)
+}
+
 // nodeNotUp is the only result of unfit that starting the node ends.
 const nodeNotUp = "is not up"
 

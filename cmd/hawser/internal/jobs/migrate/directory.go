@@ -149,7 +149,9 @@ func (d *directory) step(action volume.MigrationAction) volume.MigrationStep {
 }
 
 // isMarked reports whether an inode has the mark that step gives it.
-func (d *directory) isMarked(n *volume.MigratedInode) bool { return d.hasCopied(n) && n.Source == d.mark() }
+func (d *directory) isMarked(n *volume.MigratedInode) bool {
+	return d.hasCopied(n) && n.Source == d.mark()
+}
 
 // prepare creates the directory. If it exists with other permissions, it admits nobody until finish:
 // neither the old permissions may expose its new entries, nor the new ones those that are to be removed.

@@ -8,12 +8,18 @@
 // Tasks. A task is a batch of small files, or a segment of a large one (transfer.go). The lanes
 // run tasks on this node and, for an NFS source, on the others (lanes.go). A worker executes a
 // task (worker.go): it packs a batch into one blob, and commits it in one volume.Migrate.
-// When a directory's entries are finished, the walk removes those that the source lacks
-// (prune.go), and sets the directory's own attributes.
+// When a directory's entries are finished, the walk sets the directory's own attributes.
+//
+// # Deleting
+//
+// The walk deletes nothing. It moves the copies of renamed directories (rename.go), and collects the
+// names that the source lacks in a backlog (prune.go). The pass then counts what it would delete, and
+// asks the safety net. A sweep of the directories with a backlog deletes those entries, and finishes
+// the directories (sweep.go). A dry run takes the same path without any command (dryrun.go).
 //
 // # Resuming
 //
-// Memory holds only the directories that are being read. The job's notes in the volume hold the
+// Memory holds only the directories that are being read or have a backlog. The job's notes in the volume hold the
 // rest: the copies of files with several names, the totals of finished subtrees, and the report.
 // After a crash, the walk begins again at the root and skips those subtrees. A large file keeps
 // the data that it has under its temporary name.
@@ -23,9 +29,9 @@
 // A file gets its name, data and permissions in one command. A directory whose permissions change
 // admits nobody until its entries are up to date (directory.prepare).
 //
-// An entry is deleted only if the source is the one that was first copied (Migrator.open), its
-// directory was listed without an error, and the source then says that the name does not exist
-// (directory.prune).
+// An entry is deleted only if the source is the one that was first copied (identity.go), its
+// directory was listed without an error and without that name, and the source then says that the name
+// does not exist (directory.deleteBacklog). Without Overwrite, it must be the migration's own copy (owner.go).
 //
 // Each attempt rewrites the job's Spec, which fences the commands of earlier attempts on all nodes.
 package migrate

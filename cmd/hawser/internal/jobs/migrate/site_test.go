@@ -25,6 +25,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -53,6 +54,12 @@ type site struct {
 	hidden source.Name // listings omit it
 	// opened, if set, can change what the source says about its root.
 	opened func(*source.Entry)
+	// broken is listed, but cannot be examined or looked up.
+	broken source.Name
+	// fingerprint, if set, replaces that of the source.
+	fingerprint *source.Fingerprint
+	level       cluster.Level
+	settings    safety.Settings
 	// version is the NFS version that passes claim to use.
 	version string
 	// propose, if set, is called before each command of the migration, which an error prevents.
@@ -66,6 +73,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{Volume: jobtest.NewVolume(t), t: t, dir: filepath.Join(t.TempDir(), "source"), blobs: [][]byte{nil}}
+	s.level = cluster.NewestLevel
 	s.Proposer = func(b fsm.Body) ([]byte, error) { return s.apply(0, b) }
 	check(os.Mkdir(s.dir, 0o755))
 	must(s.apply(0, volume.Format{Mode: 0o755, Class: cluster.Class{Copies: 1}}))
@@ -128,6 +136,9 @@ func (s *site) open(ctx context.Context, l source.Location) (*source.Tree, error
 		if s.opened != nil {
 			s.opened(&tree.Entry)
 		}
+		if s.fingerprint != nil {
+			tree.Fingerprint = *s.fingerprint
+		}
 	}
 	return tree, err
 }
@@ -159,12 +170,20 @@ func (f *watchedFile) List(ctx context.Context) ([]source.Entry, error) {
 		return nil, err
 	}
 	page, err := f.File.List(ctx)
+	for i := range page {
+		if page[i].Name == f.s.broken {
+			page[i] = source.Entry{Name: f.s.broken, Err: source.ErrChanged}
+		}
+	}
 	return slices.DeleteFunc(page, func(e source.Entry) bool { return e.Name == f.s.hidden }), err
 }
 
 func (f *watchedFile) Lookup(ctx context.Context, name source.Name) (source.Entry, error) {
 	if err := f.before("lookup", name); err != nil {
 		return source.Entry{}, err
+	}
+	if name == f.s.broken {
+		return source.Entry{}, source.ErrAbsent
 	}
 	return f.File.Lookup(ctx, name)
 }
@@ -194,11 +213,17 @@ func (s *site) when(op string, name source.Name, fn func() error) {
 	}
 }
 
-func (s *site) begin(o Options, force bool) error {
+func (s *site) spec(o Options) Spec {
 	l := source.Location{Source: s.dir, Version: s.version}
 	tree := must(s.open(s.t.Context(), l))
 	defer tree.Root.Close(s.t.Context())
-	return Begin(s.t.Context(), s, Spec{Location: l, Fingerprint: tree.Fingerprint.Root, Root: s.root, Path: "/main/copy", Options: o}, force)
+	return Spec{Location: l, Fingerprint: tree.Fingerprint.Root, Origin: tree.Origin, Root: s.root, Path: "/main/copy", Options: o, Settings: s.settings}
+}
+
+func (s *site) begin(o Options, force bool) error { return Begin(s.t.Context(), s, s.spec(o), force) }
+
+func (s *site) net() safety.Net {
+	return safety.Net{Volume: s, Level: func() cluster.Level { return s.level }}
 }
 
 // attempt runs the job once, and returns its record.
@@ -208,7 +233,7 @@ func (s *site) attempt() Migration {
 	x, _ := Find(s.View(), s.root)
 	m := Migrator{
 		Destination: Destination{Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil }},
-		Open:        s.open, Logger: slog.New(slog.DiscardHandler),
+		Open:        s.open, Logger: slog.New(slog.DiscardHandler), Net: s.net(),
 	}
 	_ = durable.NewRun(s, x.Job).Do(s.t.Context(), m.Run) // the record has the error
 	x, _ = Find(s.View(), s.root)

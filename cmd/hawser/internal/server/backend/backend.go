@@ -101,7 +101,7 @@ func New(c Config) (*Backend, error) {
 		&rollbackService{member: m, newWorker: c.Jobs.RollbackWorker},
 		&datasetService{member: m, remotes: c.Remotes},
 		&keyService{member: m, routed: routed, remotes: c.Remotes, stores: backups.stores},
-		&migrationService{member: m, migrations: c.Jobs.Migrations},
+		&migrationService{member: m, migrations: c.Jobs.Migrations, keep: c.Conf.Volumes.KeepRemoved},
 		&lifecycleService{member: m, routed: routed, remotes: c.Remotes, placement: placement, preview: c.Jobs.PreviewLifecycle, due: c.Jobs.DueFiles},
 		backups,
 	)

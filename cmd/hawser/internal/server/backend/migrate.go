@@ -28,18 +28,27 @@ const maxMigrationPath = 2048
 type migrationService struct {
 	member     *member.Node
 	migrations *jobs.Migrations
+	keep       time.Duration // the default time in the trash
 }
 
 // BeginMigration starts a pass.
 func (svc *migrationService) BeginMigration(ctx context.Context, req api.MigrationRequest) (api.Migration, error) {
 	name := path.Clean("/" + req.Exact())
-	if err := svc.begin(ctx, name, req); err != nil {
+	begin := func(v *member.Volume, spec migrate.Spec) (err error) {
+		_, rest := splitVolume(name)
+		if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
+			return err
+		}
+		return migrate.Begin(ctx, v, spec, req.Force)
+	}
+	if err := svc.withPass(ctx, name, req, begin); err != nil {
 		return api.Migration{}, fmt.Errorf("cannot migrate to %q: %w", name, err)
 	}
 	return svc.Migration(ctx, name)
 }
 
-func (svc *migrationService) begin(ctx context.Context, name string, req api.MigrationRequest) error {
+// withPass checks a request and examines its source. It calls use with the spec, which lacks its Root.
+func (svc *migrationService) withPass(ctx context.Context, name string, req api.MigrationRequest, use func(*member.Volume, migrate.Spec) error) error {
 	if err := cmp.Or(checkMigration(name, &req), req.Check()); err != nil {
 		return err
 	}
@@ -52,6 +61,9 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 		return err
 	}
 	spec := migrate.Spec{Location: req.Location, Path: bytename.Escape(name), Options: req.Options}
+	if spec.Settings, err = svc.deletionSettings(&req); err != nil {
+		return err
+	}
 	last, _ := migrate.Find(v.View(), inodeAt(v.View(), rest))
 	if err := spec.ChoosePatterns(svc.member.Level(), &last.Spec); err != nil {
 		return err
@@ -72,10 +84,7 @@ func (svc *migrationService) begin(ctx context.Context, name string, req api.Mig
 		return err
 	}
 	spec.Version, spec.Fingerprint, spec.Origin = found.Version, found.Root, found.Origin
-	if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
-		return err
-	}
-	return migrate.Begin(ctx, v, spec, req.Force)
+	return use(v, spec)
 }
 
 func checkMigration(name string, req *api.MigrationRequest) error {
@@ -140,9 +149,14 @@ func (svc *migrationService) describe(v *member.Volume, name string, x *migrate.
 	m := api.Migration{
 		Location: x.Location, FilePath: api.NewFilePath(name), Node: string(x.Node), Options: x.Options, Pass: x.Pass,
 		Started: time.Unix(0, int64(x.Started)), AsOf: time.Unix(0, int64(x.Job.Updated)), Totals: x.Totals, Work: x.Work,
-		Error: cmp.Or(svc.migrations.Stalled(v, x), x.Job.Error), Failures: x.Job.Failures,
+		Error: cmp.Or(svc.migrations.Stalled(v, x), x.Job.Error), Failures: x.Job.Failures, Settings: x.Settings,
+	}
+	if x.Active() {
+		m.Waiting = x.Waiting
 	}
 	switch {
+	case m.Waiting > 0 && v.View().DeletionGuard(x.Job.JobKey).IsHeld():
+		m.State = api.MigrationHeld
 	case x.Active() && m.Error != "":
 		m.State = api.MigrationRetrying
 	case x.Active():
@@ -167,14 +181,17 @@ func (svc *migrationService) MigrationReport(ctx context.Context, req api.Migrat
 		return api.Migration{}, err
 	}
 	err = x.Report(ctx, v.View(), func(below string, f migrate.Finding) {
-		if below != "." {
-			below = name + "/" + below // it may be a name that the volume has refused, so do not clean it
-		} else {
-			below = name
-		}
-		found(api.MigrationFinding{FilePath: api.NewFilePath(below), Finding: f})
+		found(findingAt(name, below, f))
 	})
 	return svc.describe(v, name, &x), err
+}
+
+// findingAt gives a finding its whole path. That may have a name which the volume has refused, so it is not cleaned.
+func findingAt(root, below string, f migrate.Finding) api.MigrationFinding {
+	if below != "." {
+		root += "/" + below
+	}
+	return api.MigrationFinding{FilePath: api.NewFilePath(root), Finding: f}
 }
 
 // CancelMigration stops a pass, or dismisses one that has failed.

@@ -1,0 +1,116 @@
+package faulttest
+
+import (
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+)
+
+// sharedCopyPrefix begins the names of the destinations of migrateBesideOthers. They have
+// subdirectories, so they lie beside the areas.
+const sharedCopyPrefix = "migrated"
+
+// migrateBesideOthers migrates with --delete into a tree that also has the files of a client and of a
+// forgotten migration, after the source has lost a file and renamed a directory. The pass must do what
+// its dry run says: move that directory, and delete only that file.
+func migrateBesideOthers(w *world) bool {
+	name, data := w.newName(sharedCopyPrefix), w.someData()
+	dir := filepath.Join(w.dir, migrationSources, name)
+	put := func(file string) {
+		w.must(os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
+		w.must(os.WriteFile(filepath.Join(dir, file), data, 0o644))
+	}
+	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: api.NewFilePath(inMain(name)), Force: true}
+	var last api.Migration
+	unlessEnded := func() (missing string) {
+		m, err := w.admin().Migration(w.ctx(), inMain(name))
+		if m.State != api.MigrationDone && m.State != api.MigrationIncomplete {
+			return fmt.Sprintf("the migration to %s is unfinished: %+v (error: %v)", name, m, err)
+		}
+		last = m
+		return ""
+	}
+	run := func() {
+		administer(w, w.admin().BeginMigration, req)
+		w.await(unlessEnded)
+	}
+	w.note("migrate %s beside the files of others", name)
+	put("forgotten")
+	run()
+	administer(w, w.admin().ForgetMigration, api.MigrationRef{FilePath: req.FilePath}, cluster.ENOENT)
+	w.must(os.Remove(filepath.Join(dir, "forgotten")))
+	put("old/kept")
+	put("old/gone")
+	run()
+	w.must(w.write(path.Join(name, "client"), 0, data))
+	w.must(os.Remove(filepath.Join(dir, "old/gone")))
+	w.must(os.Rename(filepath.Join(dir, "old"), filepath.Join(dir, "new")))
+	nfs := w.nfs()
+	kept := w.list(nfs, w.handle(nfs, inMain(path.Join(name, "old"))))["kept"].Fileid
+
+	req.Delete, req.Force = true, false
+	w.checkDryRun(req, "conflict client", "conflict forgotten", "delete new/gone", "move new")
+	administer(w, w.admin().BeginMigration, req)
+	w.expect(entryJob, func() string {
+		if missing := unlessEnded(); missing != "" {
+			return missing
+		}
+		administer(w, w.admin().CancelMigration, api.MigrationRef{FilePath: req.FilePath}) // dismisses the conflicts
+		nfs := w.nfs()
+		if got := sortedKeys(w.list(nfs, w.handle(nfs, inMain(name)))); !slices.Equal(got, []string{"client", "forgotten", "new"}) {
+			w.fail("%s has the entries %q after %+v", name, got, last)
+		}
+		want := &file{data: data}
+		w.checkEntry(nfs, inMain(path.Join(name, "new")), &entry{files: map[string]*file{"kept": want}}, map[*file]uint64{want: kept})
+		if len(administer(w, w.admin().Removals, inMain(name))) == 0 {
+			w.fail("the trash has nothing of %s", name)
+		}
+		return ""
+	})
+	return true
+}
+
+// checkDryRun compares the findings of a dry run, as "KIND PATH" in order, with want.
+func (w *world) checkDryRun(req api.MigrationRequest, want ...string) {
+	var got []string
+	w.retry("the dry run", func() error {
+		got = nil
+		admin := w.admin()
+		st, err := admin.Status(w.ctx())
+		if err != nil {
+			return err
+		}
+		req.Node = string(st.Node)
+		_, err = admin.PreviewMigration(w.ctx(), req, func(f api.MigrationFinding) {
+			got = append(got, string(f.Kind)+" "+strings.TrimPrefix(f.Exact(), req.Exact()+"/"))
+		})
+		return err
+	})
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
+		w.fail("the dry run for %s has found %q, want %q", req.Path, got, want)
+	}
+}
+
+func removeSharedCopies(w *world) {
+	nfs := w.nfs()
+	for _, name := range sortedKeys(w.list(nfs, w.handle(nfs, inMain("")))) {
+		if !strings.HasPrefix(name, sharedCopyPrefix) {
+			continue
+		}
+		at := api.NewFilePath(inMain(name))
+		administer(w, w.admin().ForgetMigration, api.MigrationRef{FilePath: at}, cluster.ENOENT)
+		for _, r := range administer(w, w.admin().Removals, inMain(name)) {
+			administer(w, w.admin().FreeRemoval, api.RemovalRequest{FilePath: r.FilePath, ID: r.ID}, cluster.ENOENT)
+		}
+		administer(w, w.admin().RemoveTree, api.RemoveTreeRequest{FilePath: at, Now: true, MissingOK: true})
+		w.await(func() string { return w.unlessFreed(name) })
+	}
+}

@@ -163,6 +163,7 @@ func makeDirLike(tx *fsm.Tx, parent *inode, name string, model *inode) (inode, c
 	n.touch(tx)
 	if IsStandIn(&model.Attr) {
 		n.inheritQuota(tx, parent)
+		n.disown()
 	} else {
 		n.Size += uint64(model.Ino)
 	}
@@ -269,6 +270,7 @@ func (c *RestoreEntries) restore(tx *fsm.Tx, e RestoredEntry) cluster.Errno {
 	size, _ := View{Reader: tx}.sizeOfUnit(n.Ino)
 	resizeRemoval(tx, c.Bin, size, -1)
 	n.discarded = false
+	n.disown()
 	if n.Type == cluster.TypeRegular && !(View{Reader: tx}).UnderSeal(n.Ino) {
 		n.Atime = max(n.Atime, tx.Time()) // or a purge rule would delete it again at once
 	}

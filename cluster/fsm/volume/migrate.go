@@ -122,6 +122,9 @@ func (n *inode) setSource(s SourceMark) {
 	n.copied, n.imported = copyMark{s, n.Change}, importMark{}
 }
 
+// disown makes the mark of a restored copy older than any migration, so that none deletes it again.
+func (n *inode) disown() { n.copied.change = 0 }
+
 func (n *inode) intact() bool {
 	return n.copied.State != 0 && (n.Type == cluster.TypeDirectory || n.copied.change == n.Change)
 }

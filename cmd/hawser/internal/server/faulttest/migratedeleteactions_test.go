@@ -87,7 +87,7 @@ func (w *world) checkDryRun(req api.MigrationRequest, want ...string) {
 		if err != nil {
 			return err
 		}
-		req.Node = string(st.Node)
+		req.Node = string(st.Cluster.Self)
 		_, err = admin.PreviewMigration(w.ctx(), req, func(f api.MigrationFinding) {
 			got = append(got, string(f.Kind)+" "+strings.TrimPrefix(f.Exact(), req.Exact()+"/"))
 		})

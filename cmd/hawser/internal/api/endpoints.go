@@ -223,6 +223,8 @@ type Endpoints struct {
 	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
 	// The audit log has the start of the pass. Its list would displace the other entries.
 	AddToMigrationList func(context.Context, MigrationListPart) (Migration, error) `route:"POST /v1/migrations/list readonly" role:"admin" on:"FilePath"`
+	// PreviewMigration streams what the pass of a request would do, and changes nothing.
+	PreviewMigration func(context.Context, MigrationRequest, func(MigrationFinding)) (MigrationPreview, error) `route:"POST /v1/migrations/preview readonly" role:"admin" events:"finding" on:"FilePath"`
 
 	// Caches. Warm returns each node's result, and never reports progress concurrently.
 	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" role:"read-only" on:"any"`

@@ -14,11 +14,10 @@ import (
 // listPartBytes bounds the paths in one request. In JSON, a byte can take six.
 const listPartBytes = 128 << 10
 
-// beginMigration starts a pass. Unless listFile is empty, it reads a list of changes from there, and sends it.
+// beginMigration starts a pass. If that needs a list of changes, it reads listFile first, and then sends it in parts.
 func beginMigration(c *call, req api.MigrationRequest, listFile string) (m api.Migration, err error) {
 	var paths []source.Name
-	if listFile != "" {
-		req.FilesFrom = true
+	if req.FilesFrom {
 		paths, err = readChangeList(c, listFile, req.Location)
 		if err != nil {
 			return m, fmt.Errorf("--files-from: %w", err)

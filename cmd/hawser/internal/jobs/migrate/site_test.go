@@ -52,6 +52,8 @@ type site struct {
 	// An error becomes the operation's.
 	before func(op string, name source.Name) error
 	hidden source.Name // listings omit it
+	// wrap, if set, replaces the source's root.
+	wrap func(source.File) source.File
 	// opened, if set, can change what the source says about its root.
 	opened func(*source.Entry)
 	// broken is listed, but cannot be examined or looked up.
@@ -132,6 +134,9 @@ func (s *site) readFile(ctx context.Context, v volume.View, ino cluster.Ino, off
 func (s *site) open(ctx context.Context, l source.Location) (*source.Tree, error) {
 	tree, err := source.Opener{Directories: []string{filepath.Dir(s.dir)}}.Open(ctx, l)
 	if err == nil {
+		if s.wrap != nil {
+			tree.Root = s.wrap(tree.Root)
+		}
 		tree.Root = &watchedFile{tree.Root, s, "."}
 		if s.opened != nil {
 			s.opened(&tree.Entry)

@@ -256,24 +256,45 @@ func TestImmutableFileLosesTheWriteRightsOfItsACL(t *testing.T) {
 	}
 }
 
+// TestNamedAttributesAreReported checks that only a file that may really have named attributes is reported.
+// nfs-ganesha sets named_attr for every file, and does not support OPENATTR.
 func TestNamedAttributesAreReported(t *testing.T) {
-	// The server answers PUTFH and GETATTR. The handle is the value of named_attr.
+	// The handle says how the server answers.
+	const plainFile, noDirectory, emptyDirectory, hasOne, forbidden, ganesha = 0, 1, 2, 3, 4, 5
+	var opened atomic.Int32
 	addr := serve(t, 4, map[uint32]oncrpc.HandlerFunc{proto.Program: func(c *oncrpc.Call, e *xdr.Encoder) oncrpc.AcceptStat {
+		const putfh, getattr, openattr, readdir = uint32(proto.OpPutfh), uint32(proto.OpGetattr), uint32(proto.OpOpenattr), uint32(proto.OpReaddir)
 		c.Args.Opaque(proto.OpaqueLimit) // the tag
 		c.Args.Skip(4 * 4)               // the minor version, the count, PUTFH and the handle's length
-		named := c.Args.Uint32()
-		c.Args.Uint32()
-		if !slices.Contains(client.GetBitmap(c.Args), proto.AttrNamedAttr) {
-			named = 0
+		file := c.Args.Uint32()
+		if c.Args.Uint32() == getattr {
+			if !slices.Contains(client.GetBitmap(c.Args), proto.AttrNamedAttr) {
+				file = plainFile
+			}
+			return words(e, 0, 0, 2, putfh, 0, getattr, 0, 1, 1<<proto.AttrType|1<<proto.AttrNamedAttr, 8, proto.TypeReg, min(file, 1))
 		}
-		return words(e, 0, 0, 2, uint32(proto.OpPutfh), 0, uint32(proto.OpGetattr), 0, 1, 1<<proto.AttrType|1<<proto.AttrNamedAttr, 8, proto.TypeReg, named)
+		opened.Add(1)
+		if c.Args.Bool() {
+			t.Error("the source was asked to create a directory")
+		}
+		status := uint32(map[uint32]proto.Status{noDirectory: proto.ErrNoent, forbidden: proto.ErrAccess, ganesha: proto.ErrNotsupp}[file])
+		switch {
+		case status != 0:
+			return words(e, status, 0, 2, putfh, 0, openattr, status)
+		case file == emptyDirectory:
+			return words(e, 0, 0, 3, putfh, 0, openattr, 0, readdir, 0, 0, 0, 0, 1)
+		}
+		return words(e, 0, 0, 3, putfh, 0, openattr, 0, readdir, 0, 0, 0, 1, 0, 3, 1, 'x'<<24, 0, 0, 0, 1)
 	}})
 	p := &nfs4{client: client.DialRaw(addr.String(), client.Options{V40: true})}
 	defer p.client.Abort()
-	for named := range 2 {
-		d, err := p.details(t.Context(), &Entry{Type: cluster.TypeRegular, Handle: []byte{0, 0, 0, byte(named)}})
-		if err != nil || len(d.Lost) != named {
-			t.Errorf("named_attr %d: got the losses %q and %v", named, d.Lost, err)
+	for _, file := range []byte{plainFile, noDirectory, emptyDirectory, hasOne, forbidden, ganesha, ganesha} {
+		d, err := p.details(t.Context(), &Entry{Type: cluster.TypeRegular, Handle: []byte{0, 0, 0, file}})
+		if err != nil || (len(d.Lost) == 1) != (file == hasOne || file == forbidden) {
+			t.Errorf("file %d: got the losses %q and %v", file, d.Lost, err)
 		}
+	}
+	if opened.Load() != 5 {
+		t.Errorf("the server got %d OPENATTR, want none for a plain file and none after a refusal as unsupported", opened.Load())
 	}
 }

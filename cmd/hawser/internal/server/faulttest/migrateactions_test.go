@@ -76,6 +76,7 @@ func (w *world) beginMigration(name string) {
 		Options: migrate.Options{Delete: true, Overwrite: true, Exclude: []string{excludedPattern}, Verify: w.rng.IntN(2) == 0}, Force: true,
 	}
 	req.Trash = new(time.Duration) // a name in the trash would still count as a hard link
+	req.Groups = w.groupMap()
 	w.note("migrate %s with verify=%v", name, req.Verify)
 	administer(w, w.admin().BeginMigration, req)
 	w.expect(entryJob, func() string {

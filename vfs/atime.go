@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -17,15 +18,20 @@ type touchSet struct {
 	proposer *proposer
 	sealed   *sealLease
 
+	purges        atomic.Bool // see purged
+	purgesChecked atomic.Int64
+
 	mu   sync.Mutex
 	inos map[Ino]uint64 // wasRead, or the change attribute at an open
+	// spilled has a bit for each file that inos had no room for, in words of 64 inode numbers.
+	// They count as read, and wait for later rounds.
+	spilled map[Ino]uint64
 }
 
 const (
-	maxTouched = 1 << 20 // files per round; further ones are skipped
-	touchStep  = 512     // files per command
-	wasRead    = 0
-	// openSettle is how long after a change an open counts as a read. Earlier opens are usually the writer's.
+	touchStep = 512 // files per command
+	wasRead   = 0
+	// openSettle is how long after a change any open or close counts as a read. Earlier ones are usually the writer's.
 	openSettle = cluster.Time(2 * time.Second)
 )
 
@@ -42,20 +48,22 @@ func (t *touchSet) opened(a *Attr) {
 
 func (t *touchSet) settled(a *Attr) bool { return t.cfg.Now()-a.Ctime >= openSettle }
 
-// opening is opened for attributes as a client sees them, whose change attribute is not the stored one.
+// opening is opened for a reader, which counts however recent the last change is. It takes the
+// attributes as a client sees them, whose change attribute is not the stored one.
 func (t *touchSet) opening(shown *Attr) {
-	if t.upToDate(shown) || !t.settled(shown) {
+	if t.upToDate(shown) {
 		return
 	}
 	if a, ok := t.View.Inode(shown.Ino); ok {
-		t.opened(&a)
+		t.schedule(&a, a.Change)
 	}
 }
 
-// closing is opened for a file that has stayed open or delegated for longer than its times show.
+// closing is opened for the end of an open or a delegation, up to which the client may have read
+// from its cache. Its beginning may not have counted, because it was close to a change.
 func (t *touchSet) closing(ino Ino) {
-	if a, ok := t.View.Inode(ino); ok && t.cfg.Now()-max(a.Atime, a.Ctime) >= volume.AtimeResolution {
-		t.schedule(&a, a.Change)
+	if a, ok := t.View.Inode(ino); ok && a.Nlink > 0 {
+		t.opened(&a)
 	}
 }
 
@@ -70,8 +78,26 @@ func (t *touchSet) schedule(a *Attr, change uint64) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if old, ok := t.inos[a.Ino]; ok && old != wasRead || !ok && len(t.inos) < maxTouched {
+	switch old, ok := t.inos[a.Ino]; {
+	case !ok && len(t.inos) >= t.cfg.MaxTouched:
+		t.spilled[a.Ino/64] |= 1 << (a.Ino % 64)
+	case !ok || old != wasRead:
 		t.inos[a.Ino] = change
+	}
+}
+
+// unspill moves spilled files into the next round. The caller holds mu.
+func (t *touchSet) unspill() {
+	for word, bits := range t.spilled {
+		if len(t.inos) >= t.cfg.MaxTouched {
+			return
+		}
+		for bit := range Ino(64) {
+			if bits&(1<<bit) != 0 {
+				t.inos[word*64+bit] = wasRead
+			}
+		}
+		delete(t.spilled, word)
 	}
 }
 
@@ -80,7 +106,7 @@ func (t *touchSet) has(ino Ino) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, ok := t.inos[ino]
-	return ok
+	return ok || t.spilled[ino/64]&(1<<(ino%64)) != 0
 }
 
 // commit commits the access times. After a failure, the next round repeats the rest.
@@ -100,6 +126,7 @@ func (t *touchSet) commit() {
 		for _, ino := range part {
 			delete(t.inos, ino)
 		}
+		t.unspill()
 		t.mu.Unlock()
 	}
 }

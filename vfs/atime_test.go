@@ -3,6 +3,7 @@ package vfs_test
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,4 +73,45 @@ func TestRemovedDirectoriesAreStale(t *testing.T) {
 	if _, err := e.Getattr(req(), inner); err != nil {
 		t.Errorf("after the undo: %v", err)
 	}
+}
+
+// TestCachedReadsCount checks the uses that a client can serve from its cache: an open just after a
+// change, and GETATTR in a volume with a purge rule. There are more of them than one round takes.
+func TestCachedReadsCount(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var purges atomic.Bool
+		e := newEnv(t, strict, func(cfg *vfs.Config) {
+			cfg.TouchEvery, cfg.ReleaseEvery, cfg.MaxTouched = time.Minute, time.Hour, 1
+			cfg.Purges = func(volume.View) bool { return purges.Load() }
+		})
+		shown := func(f vfs.File) vfs.Attr {
+			a, err := e.Getattr(req(), f)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return a
+		}
+		held, accessed, reread, listed := e.create("held"), e.create("accessed"), e.create("reread"), e.create("listed")
+		if err := e.Open(req(), held); err != nil {
+			t.Fatal(err)
+		}
+		e.Preload(accessed, shown(accessed))
+		time.Sleep(10 * time.Second)
+		e.Close(held)
+		e.Revalidated(listed, shown(listed))
+		purges.Store(true)
+		time.Sleep(10 * time.Second)
+		e.Revalidated(reread, shown(reread))
+
+		used := []cluster.Ino{held.Ino, accessed.Ino, reread.Ino}
+		if got, err := e.FilesInUse(1, append(used, listed.Ino)); err != nil || !slices.Equal(got, used) {
+			t.Errorf("the files %v are in use, want %v; error: %v", got, used, err)
+		}
+		time.Sleep(3 * time.Minute)
+		for _, f := range []vfs.File{held, accessed, reread, listed} {
+			if a := shown(f); a.Atime > a.Ctime != (f != listed) {
+				t.Errorf("inode %d was changed at %d and has the access time %d", f.Ino, a.Ctime, a.Atime)
+			}
+		}
+	})
 }

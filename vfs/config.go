@@ -120,6 +120,10 @@ type Config struct {
 	HeldTotal  int64          // dirty bytes of all files; 0: 1 GiB
 	ReadAhead  int64          // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
 
+	MaxTouched int // files whose access times one round commits; 0: 1<<20
+	// Purges reports whether a volume has a purge rule; see Revalidator. It may be nil.
+	Purges func(volume.View) bool
+
 	HoldFor      time.Duration // longest time that dirty data is buffered; 0: 5 s
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s
 	ReleaseEvery time.Duration // how often unlinked files are released and freed; 0: 1 s
@@ -150,6 +154,9 @@ func (c Config) withDefaults() Config {
 	def(&c.HeldFile, 64<<20)
 	def(&c.HeldTotal, 1<<30)
 	def(&c.ReadAhead, 8<<20)
+	if c.MaxTouched == 0 {
+		c.MaxTouched = 1 << 20
+	}
 	dur(&c.HoldFor, 5*time.Second)
 	dur(&c.TouchEvery, 10*time.Second)
 	dur(&c.ReleaseEvery, time.Second)

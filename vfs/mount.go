@@ -96,7 +96,7 @@ func newMount(s *System, v Mount) *mount {
 	}
 	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
 
-	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed, inos: map[Ino]uint64{}}
+	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed, inos: map[Ino]uint64{}, spilled: map[Ino]uint64{}}
 	m.reaper = &reaper{env: e, proposer: m.proposer}
 	m.quotas = &quotaWorker{
 		env: e, proposer: m.proposer, quotaLog: m.quotaLog,

@@ -63,6 +63,8 @@ const (
 	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
+	DeletionsHeld   Kind = "deletions-held"
+	DeletionsPaused Kind = "deletions-paused"
 	BackupLag       Kind = "backup-lag"
 	SealWaiting     Kind = "seal-waiting"
 
@@ -242,6 +244,14 @@ var kinds = map[Kind]definition{
 	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
 	JobFailing:    {causes: append([]Kind{SelfSick, MetadataFull}, anyOutage...)},
 	BackupLag:     {causes: []Kind{JobFailing}},
+	DeletionsHeld: {
+		runbook: "deletions.md#the-brake",
+		remedy:  "Check with a dry run that the deletions are intended, and then run `hawser deletions confirm PATH`.",
+	},
+	DeletionsPaused: {
+		runbook: "deletions.md#pausing",
+		remedy:  "Run `hawser deletions resume`, with the path if one job is paused.",
+	},
 	SealWaiting: {
 		runbook: "training.md#sealing",
 		remedy:  "Close the file on that client, or cancel the seal with `hawser dataset unseal`.",

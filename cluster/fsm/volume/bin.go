@@ -92,7 +92,7 @@ func (d *deleter) openBin(origins []cluster.Ino, names []string) (cluster.Ino, c
 	g := loadGuard(tx, d.job)
 	rec, _ := loadRecord(tx)
 	trash := openTrash(tx, &rec)
-	r, ok := v.Removal(g.bin)
+	r, ok := v.Removal(g.Bin)
 	if !ok || r.Freeing || g.batch != d.Batch || r.Path != d.Path || !v.hasRoom(r.Ino, origins, names) {
 		if trash.Entries >= MaxRemovals-binReserve {
 			return 0, cluster.ENOSPC
@@ -103,7 +103,7 @@ func (d *deleter) openBin(origins []cluster.Ino, names []string) (cluster.Ino, c
 			return 0, errno
 		}
 		r = Removal{Ino: root.Ino, Path: d.Path, Removed: tx.Time(), ancestors: appendAncestors(nil, tx, origin.Ino)}
-		g.bin, g.batch = r.Ino, d.Batch
+		g.Bin, g.batch = r.Ino, d.Batch
 		storeGuard(tx, d.job, &g)
 		storeRemovalSize(tx, r.Ino, Usage{})
 	}

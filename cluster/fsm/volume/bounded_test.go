@@ -166,7 +166,7 @@ func (w *world) fence(name string) JobFence {
 // can meet in a world. Add a new command to the case of its feature, or add a case.
 var boundedCases = []func(w *world){
 	(*world).measureTree, (*world).measureJunctions, (*world).measureData, (*world).measureState, (*world).measureTier, (*world).measureImport,
-	(*world).measureTrash, (*world).measureMigration,
+	(*world).measureTrash, (*world).measureDeletions, (*world).measureMigration,
 	(*world).measureCrowds, (*world).measureLifecycle, (*world).measureAudit, (*world).measureQuotas, (*world).measureSeals, (*world).measureSnapshots,
 	(*world).measureMirror,
 }

@@ -76,6 +76,11 @@ type DeleteEntries struct {
 	Entries []DoomedEntry
 }
 
+// deletionGrowth refuses only deletions into a bin, which add names and free nothing.
+func deletionGrowth(_ View, body []byte) growth {
+	return refusedIf(decodeBody[DeleteEntries](body).Trash > 0)
+}
+
 // A deleter is the state of a running DeleteEntries.
 type deleter struct {
 	*DeleteEntries
@@ -136,7 +141,7 @@ func (d *deleter) deleteName(e *DoomedEntry) cluster.Errno {
 	if d.Cause == CausePurge && !preparePurge(tx, &dir, &n, d.Before) || d.Cause == CauseMigration && !d.mayPrune(&dir, &n) {
 		return cluster.OK
 	}
-	size := n.sizeOfName()
+	size := Usage{}.WithName(&n.Attr)
 	d.record(e, &n, size)
 	if d.Trash > 0 {
 		return d.moveToBin(e, dir.Ino, name, size)
@@ -149,11 +154,6 @@ func (d *deleter) mayPrune(dir, n *inode) bool {
 	v := View{Reader: d.tx}
 	return (n.intact() || d.Overwrite) && n.Entries == 0 && !v.Immutable(dir.Ino) && !v.Immutable(n.Ino) &&
 		!v.ContainsJunction(n.Ino) && !awaitWriters(d.tx, n.Ino)
-}
-
-// sizeOfName returns what a name of n adds to a tree. A file's bytes are divided among its names.
-func (n *inode) sizeOfName() Usage {
-	return Usage{Bytes: n.Used / uint64(max(n.Nlink, 1)), Inodes: 1}
 }
 
 // discardName removes a name of n. Its other names stay as idle and as intact as they were.
@@ -201,9 +201,8 @@ func (d *deleter) deleteUnit(e *DoomedEntry) cluster.Errno {
 // written there, or -1 if the unit is not idle.
 func (v View) sizeOfUnit(root cluster.Ino) (size Usage, written cluster.Time) {
 	u := v.Unit(root, func(_ string, a *cluster.Attr) {
-		size.Inodes++
+		size = size.WithName(a)
 		if a.Type != cluster.TypeDirectory {
-			size.Bytes += a.Used / uint64(max(a.Nlink, 1))
 			written = max(written, lastWritten(a))
 		}
 	})

@@ -15,7 +15,7 @@ type DeletionGuard struct {
 	Held      DeletionShare // what a pass waits to delete
 	Confirmed bool          // the brake is released until the pass ends
 
-	bin   cluster.Ino // the root of the job's latest bin
+	Bin   cluster.Ino // the root of the job's latest bin
 	batch uint64      // of that bin
 }
 

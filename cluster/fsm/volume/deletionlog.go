@@ -18,6 +18,7 @@ import (
 const (
 	deletionGuards       = 'g' // job ID: a DeletionGuard
 	deletionSizes        = 's' // root: the size of a removal
+	deletionRestores     = 'r' // time: see KeepRestoreTimes
 	deletionEnds         = 'e' // cause: the first and the next position in its queue
 	deletionFingerprints = 'f' // fingerprint: the latest position in the queue of lifecycle rules that has it
 	// The entries of a queue have its cause as their kind, and their position as their number.
@@ -154,6 +155,8 @@ func (c *checker) checkDeletions() {
 			valid = ok && deletion.fingerprint == number
 		case kind == deletionGuards:
 			_, valid = parseGuard(val)
+		case kind == deletionRestores:
+			valid = len(val) == 0
 		case kind == deletionSizes:
 			valid = parseNumbers(val, new(uint64), new(uint64))
 		}

@@ -27,14 +27,14 @@ func parseDeletion(val []byte) (r Deletion, ok bool) {
 
 func appendGuard(dst []byte, g *DeletionGuard) []byte {
 	dst = codec.AppendBool(codec.AppendBool(append(dst, deletionFormat), g.Paused), g.Confirmed)
-	return codec.AppendString(appendUvarints(dst, g.Held.Doomed, g.Held.Total, uint64(g.bin), g.batch), g.Title)
+	return codec.AppendString(appendUvarints(dst, g.Held.Doomed, g.Held.Total, uint64(g.Bin), g.batch), g.Title)
 }
 
 func parseGuard(val []byte) (g DeletionGuard, ok bool) {
 	d := codec.NewDec(val)
 	format := d.Uint8()
 	g.Paused, g.Confirmed, g.Held = d.Bool(), d.Bool(), DeletionShare{d.Uvarint(), d.Uvarint()}
-	g.bin, g.batch, g.Title = cluster.Ino(d.Uvarint()), d.Uvarint(), d.String(MaxJobText)
+	g.Bin, g.batch, g.Title = cluster.Ino(d.Uvarint()), d.Uvarint(), d.String(MaxJobText)
 	return g, format == deletionFormat && d.Done() == nil
 }
 

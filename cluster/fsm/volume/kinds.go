@@ -50,11 +50,12 @@ const (
 	KindPinJunction   fsm.Kind = 57
 	KindUnpinJunction fsm.Kind = 58
 	// 59 to 63 are free.
-	KindSetQuota    fsm.Kind = 64
-	KindRemoveQuota fsm.Kind = 65
-	KindCountQuotas fsm.Kind = 66
-	KindSizeRemoval fsm.Kind = 67
-	// 68 to 71 are free.
+	KindSetQuota         fsm.Kind = 64
+	KindRemoveQuota      fsm.Kind = 65
+	KindCountQuotas      fsm.Kind = 66
+	KindSizeRemoval      fsm.Kind = 67
+	KindKeepRestoreTimes fsm.Kind = 68
+	// 69 to 71 are free.
 	KindCreateSnapshot         fsm.Kind = 72
 	KindDeleteSnapshot         fsm.Kind = 73
 	KindSweepSnapshot          fsm.Kind = 74

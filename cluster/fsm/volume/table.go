@@ -172,10 +172,11 @@ func commandRows() [256]row {
 		KindFreeRemoval: {featureRemovals, command(applyFreeRemoval), exempt, unscoped, uncharged},
 		KindPurgeFiles:  {featurePurges, command(applyPurgeFiles), exempt, unscoped, uncharged},
 
-		KindDeleteEntries:  {FeatureSafetyNet, command(applyDeleteEntries), exempt, unscoped, uncharged},
-		KindChangeGuard:    {FeatureSafetyNet, command(applyChangeGuard), exempt, noInodes, uncharged},
-		KindRestoreEntries: {FeatureSafetyNet, command(applyRestoreEntries), exempt, unscoped, uncharged},
-		KindSizeRemoval:    {FeatureSafetyNet, command(applySizeRemoval), exempt, noInodes, uncharged},
+		KindDeleteEntries:    {FeatureSafetyNet, command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
+		KindChangeGuard:      {FeatureSafetyNet, command(applyChangeGuard), exempt, noInodes, uncharged},
+		KindRestoreEntries:   {FeatureSafetyNet, command(applyRestoreEntries), grows, unscoped, rootCharge},
+		KindKeepRestoreTimes: {FeatureSafetyNet, command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
+		KindSizeRemoval:      {FeatureSafetyNet, command(applySizeRemoval), exempt, noInodes, uncharged},
 
 		KindDetachUnit:   {featureLifecycle, command(applyDetachUnit), noGrowth, unscoped, uncharged},
 		KindReattachUnit: {featureLifecycle, command(applyReattachUnit), noGrowth, unscoped, uncharged},

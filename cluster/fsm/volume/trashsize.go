@@ -12,6 +12,15 @@ type SizeRemoval struct {
 	Size Usage
 }
 
+// WithName returns u plus one name of an inode. A file's bytes are divided among its names, and a
+// stand-in does not count.
+func (u Usage) WithName(a *cluster.Attr) Usage {
+	if IsStandIn(a) {
+		return u
+	}
+	return Usage{Bytes: u.Bytes + a.Used/uint64(max(a.Nlink, 1)), Inodes: u.Inodes + 1}
+}
+
 func removalSizeKey(root cluster.Ino) []byte { return deletionKey(deletionSizes, uint64(root)) }
 
 func applySizeRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *SizeRemoval, dst []byte) ([]byte, cluster.Errno) {

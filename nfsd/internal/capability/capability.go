@@ -8,27 +8,28 @@ import "github.com/hawserfs/hawser/vfs"
 type FS struct {
 	vfs.FS
 
-	ACLs       vfs.ACLFS
-	Fencer     vfs.LayoutFencer
-	Holders    vfs.HolderFS
-	Immutables vfs.ImmutableFS
-	Parents    vfs.ParentFS
-	Peeker     vfs.PeekFS
-	Preloader  vfs.Preloader
-	Quotas     vfs.QuotaFS
-	Referrals  vfs.ReferralFS
-	Reserver   vfs.ReserveFS
-	Results    vfs.ResultFS
-	SealFinder vfs.SealFinder
-	Seals      vfs.SealFS
-	Slots      vfs.SlotFS
-	Snapshots  vfs.SnapshotFinder
-	Striper    vfs.Striper
+	ACLs        vfs.ACLFS
+	Fencer      vfs.LayoutFencer
+	Holders     vfs.HolderFS
+	Immutables  vfs.ImmutableFS
+	Parents     vfs.ParentFS
+	Peeker      vfs.PeekFS
+	Preloader   vfs.Preloader
+	Quotas      vfs.QuotaFS
+	Referrals   vfs.ReferralFS
+	Reserver    vfs.ReserveFS
+	Results     vfs.ResultFS
+	Revalidator vfs.Revalidator
+	SealFinder  vfs.SealFinder
+	Seals       vfs.SealFS
+	Slots       vfs.SlotFS
+	Snapshots   vfs.SnapshotFinder
+	Striper     vfs.Striper
 }
 
 // The cluster's file system must have every capability, or a feature would be switched off
 // silently. The literal has no keys, so that it does not compile if it omits a field.
-var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
+var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
 
 // Resolve finds the optional interfaces of fs.
 func Resolve(fs vfs.FS) *FS {
@@ -44,6 +45,7 @@ func Resolve(fs vfs.FS) *FS {
 	c.Referrals, _ = fs.(vfs.ReferralFS)
 	c.Reserver, _ = fs.(vfs.ReserveFS)
 	c.Results, _ = fs.(vfs.ResultFS)
+	c.Revalidator, _ = fs.(vfs.Revalidator)
 	c.SealFinder, _ = fs.(vfs.SealFinder)
 	c.Seals, _ = fs.(vfs.SealFS)
 	c.Slots, _ = fs.(vfs.SlotFS)

@@ -15,6 +15,9 @@ func (r *request) getattr() error {
 	if err := r.recallTimes(r.obj.File, &r.obj.attr); err != nil {
 		return err
 	}
+	if fs := r.fs.Revalidator; fs != nil && r.obj.attr.Type == cluster.TypeRegular {
+		fs.Revalidated(r.obj.File, r.obj.attr)
+	}
 	return r.putAttr(r.obj.File, &r.obj.attr)
 }
 

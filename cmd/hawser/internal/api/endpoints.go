@@ -155,6 +155,13 @@ type Endpoints struct {
 	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"parent:FilePath parent:To"`
 	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin" on:"parent:FilePath"`
 
+	// Automatic deletions. ChangeDeletions returns the jobs that it has changed, as they were before.
+	ClusterPause    func(context.Context) (ClusterPause, error)                                        `route:"GET /v1/deletions/pause local" role:"read-only"`
+	SetClusterPause func(context.Context, ClusterPause) error                                          `route:"PUT /v1/deletions/pause local" role:"admin"`
+	DeletionStops   func(context.Context) ([]DeletionStop, error)                                      `route:"GET /v1/deletions" role:"read-only" on:"pools partial"`
+	ChangeDeletions func(context.Context, DeletionsRequest) ([]DeletionStop, error)                    `route:"POST /v1/deletions" role:"admin" on:"FilePath"`
+	DeletionLog     func(context.Context, DeletionQuery, func(DeletionEvent)) (DeletionSummary, error) `route:"POST /v1/deletions/log readonly" role:"admin" events:"deleted" on:"FilePath"`
+
 	// Classes. ClassRoots reads every inode to list the directories whose class differs from
 	// their parent's. CheckClass validates a class and ignores its path.
 	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" role:"read-only csi" query:"path" on:"path"`

@@ -30,4 +30,5 @@ type DueEvent struct {
 // A DueSummary adds up the files that are due for each owner, the largest first.
 type DueSummary struct {
 	Users []lifecycle.UserDue `json:"users"`
+	Total uint64              `json:"total_files"` // in the rule's directories, whether due or not
 }

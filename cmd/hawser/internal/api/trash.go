@@ -23,10 +23,22 @@ type Removal struct {
 	Freeing    bool   `json:"freeing"`
 	FreedFiles uint64 `json:"freed_files"` // including directories
 	FreedBytes uint64 `json:"freed_bytes"`
+	// Size is missing until the volume's leader has counted the tree.
+	Size *RemovalSize `json:"size,omitempty"`
+	// Automatic means that it holds what a migration or a rule has deleted below the path.
+	Automatic bool `json:"automatic,omitempty"`
+	// Restored is how many of those entries an undo has brought back.
+	Restored uint64 `json:"restored,omitempty"`
+}
+
+// A RemovalSize is the size of a removal before freeing. A file's bytes are divided among its hard links.
+type RemovalSize struct {
+	Files uint64 `json:"files"` // including directories
+	Bytes uint64 `json:"bytes"`
 }
 
 // A RemovalRequest selects a removal of a path by its ID. Without one, UndoRemoval takes the
-// latest, and FreeRemoval the only one.
+// latest, and FreeRemoval the only one. UndoRemoval also takes a path within an automatic removal.
 type RemovalRequest struct {
 	FilePath
 	ID string `json:"id,omitempty"`

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 func lifecycleCommand() *cobra.Command {
@@ -157,7 +158,9 @@ func previewLifecycle(ctx context.Context, c *call, r api.LifecycleRule, footer 
 		}
 		t.flush()
 		n, bytes := p.Deletions()
-		fmt.Fprintf(w, "to delete: %d of %d (%s)\n%s", n, len(p.Entries), humanize.IBytes(bytes), footer)
+		fmt.Fprintf(w, "to delete: %d of %d (%s)\n", n, len(p.Entries), humanize.IBytes(bytes))
+		writeBrake(w, r.Safety(), safety.Share{Doomed: uint64(n), Total: uint64(len(p.Entries))})
+		fmt.Fprint(w, footer)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -64,7 +65,9 @@ func summarizeDueFiles(c *call, req api.DueRequest, footer string) error {
 			files, bytes = files+u.Files, bytes+u.Bytes
 		}
 		t.flush()
-		fmt.Fprintf(w, "to delete: %d files (%s)\n%s", files, humanize.IBytes(bytes), footer)
+		fmt.Fprintf(w, "to delete: %d files (%s)\n", files, humanize.IBytes(bytes))
+		writeBrake(w, req.Safety(), safety.Share{Doomed: files, Total: summary.Total})
+		fmt.Fprint(w, footer)
 	})
 }
 

@@ -68,29 +68,47 @@ func rmList() *cobra.Command {
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Removal, error) {
 		return c.Removals(ctx, c.optionalArg(0))
 	}, asList("no removed trees", func(t io.Writer, list []api.Removal) {
-		fmt.Fprintln(t, "PATH\tID\tREMOVED\tSTATE")
+		fmt.Fprintln(t, "PATH\tID\tREMOVED\tFILES\tSIZE\tSTATE")
 		for _, r := range list {
 			state := "can be undone until " + r.Due.Local().Format(time.DateTime)
 			if r.Freeing {
 				state = fmt.Sprintf("freeing: %d files, %s so far", r.FreedFiles, humanize.IBytes(r.FreedBytes))
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", quoteUnprintable(r.Path), r.ID, r.Removed.Local().Format(time.DateTime), state)
+			if r.Automatic {
+				state = "automatic deletions; " + state
+			}
+			size := "-\t-"
+			if r.Size != nil {
+				size = fmt.Sprintf("%d\t%s", r.Size.Files, humanize.IBytes(r.Size.Bytes))
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", quoteUnprintable(r.Path), r.ID, r.Removed.Local().Format(time.DateTime), size, state)
 		}
 	}))
 }
+
+// undoTimeout is long, because automatic deletions are restored a few at a time.
+const undoTimeout = 10 * time.Minute
 
 const removalIDHelp = "the `id` from hawser rm list, if PATH was removed several times"
 
 func rmUndo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "undo PATH", Short: "Restore a removed tree; it replaces nothing", Args: cobra.ExactArgs(1),
+		Long: "Restore a tree that `hawser rm` has removed, or what a migration or a rule has deleted at and below PATH.\n" +
+			"The latter takes many steps, so repeat the command if it is interrupted.",
 		Example: "  hawser rm undo /main/scratch/run1\n  hawser rm undo /main/scratch/run1 --to /main/scratch/run1-old",
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp+" (default: the latest)")
 	to := cmd.Flags().String("to", "", "restore it at this new `path` in the same volume")
-	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
+	return report(cmd, undoTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
 		return c.UndoRemoval(ctx, api.RemovalRequest{FilePath: api.NewFilePath(c.args[0]), ID: *id, To: ifChanged(cmd, "to", api.NewFilePath(*to))})
-	}, func(w io.Writer, r api.Removal) { fmt.Fprintln(w, "restored", quoteUnprintable(r.Path)) })
+	}, func(w io.Writer, r api.Removal) {
+		if r.Automatic {
+			fmt.Fprintf(w, "restored %d entries at %s\n", r.Restored, quoteUnprintable(r.Path))
+		} else {
+			fmt.Fprintln(w, "restored", quoteUnprintable(r.Path))
+		}
+	})
 }
 
 func rmFree() *cobra.Command {

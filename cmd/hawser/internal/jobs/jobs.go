@@ -82,7 +82,10 @@ func New(ctx context.Context, c Config) *Jobs {
 
 // StartVolume runs a volume's jobs in wg until ctx ends or the volume is purged.
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
-	for _, run := range []func(context.Context, *member.Volume){j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.cfg.runJunctions, j.cfg.runTrash, j.runRecords, j.Migrations.run} {
+	for _, run := range []func(context.Context, *member.Volume){
+		j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.cfg.runJunctions,
+		j.cfg.runTrash, j.cfg.runTrashSizes, j.runRecords, j.Migrations.run,
+	} {
 		wg.Go(func() {
 			ctx, end := v.While(ctx)
 			defer end()

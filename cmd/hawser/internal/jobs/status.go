@@ -17,6 +17,7 @@ func (j *Jobs) Problems() problem.List {
 			list = append(list, j.Migrations.problems(v)...)
 		}
 	}
+	list = append(list, j.cfg.deletionProblems()...)
 	return append(list, j.cfg.Runner.Problems()...)
 }
 

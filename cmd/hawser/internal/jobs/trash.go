@@ -29,7 +29,7 @@ func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "freeing removed trees", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) (err error) {
-			for _, r := range dueRemovals(v) {
+			for _, r := range cfg.dueRemovals(v) {
 				if failure := cfg.freeRemoval(ctx, v, r); failure != nil {
 					err = fmt.Errorf("failed to free the removed %q: %w", "/"+v.Name()+r.Path, failure)
 				} else {
@@ -42,7 +42,7 @@ func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 			return err
 		},
 		Progress: func() string {
-			if due := dueRemovals(v); len(due) > 0 {
+			if due := cfg.dueRemovals(v); len(due) > 0 {
 				return fmt.Sprintf("%d due; %d files of the oldest are freed", len(due), due[0].Freed.Inodes)
 			}
 			return ""
@@ -50,13 +50,16 @@ func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 	})
 }
 
-// dueRemovals returns the removals to free now. A mirror and a deleted volume keep theirs.
-func dueRemovals(v *member.Volume) (due []volume.Removal) {
+// dueRemovals returns the removals to free now. A mirror and a deleted volume keep theirs, and
+// bins stay while the cluster's deletions are paused.
+func (cfg *Config) dueRemovals(v *member.Volume) (due []volume.Removal) {
 	if _, mirror := v.View().Mirror(); mirror || v.Record().State != registry.VolumeLive {
 		return nil
 	}
+	settings, err := cfg.Member.Registry()
+	paused := err != nil || settings.DeletionsPaused()
 	for _, r := range v.View().Removals() {
-		if r.Freeing || r.Due <= v.ConfirmedTime() {
+		if r.Freeing || r.Due <= v.ConfirmedTime() && !(paused && v.View().IsBin(&r)) {
 			due = append(due, r)
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/event"
 )
 
@@ -23,10 +25,17 @@ type deletion struct {
 	Reason    string       `json:"reason"`
 	Confirmed bool         `json:"confirmed,omitempty"`
 	Rel       []byte       `json:"rel,omitempty"` // the path of Dir below the rule's base
+	// These need cluster.Level7. Base and Trash are the rule's, which may be changed or removed meanwhile.
+	Fingerprint uint64        `json:"fingerprint,omitempty"` // for the record of deletions
+	Base        string        `json:"base,omitempty"`
+	Trash       time.Duration `json:"trash_ns,omitempty"`
 }
 
 // delete deletes a unit, unless it or one of its successors has changed since the scan.
 func (p *pass) delete(ctx context.Context, u *unit) error {
+	if err := p.net.CheckPause(ctx); err != nil {
+		return p.noteWait(err)
+	}
 	successors := u.ranking.successors(u)
 	mayDelete := func() (bool, error) {
 		if ok, err := p.unchanged(ctx, u.dir, append([]volume.UnitRef{u.ref}, successors...)...); !ok || p.recentFailover() {
@@ -40,6 +49,9 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 	}
 	activity := fmt.Sprintf("deleting %q", u.Name)
 	p.Deleting = &deletion{Dir: u.dir.attr.Ino, Rel: []byte(u.dir.rel), Name: []byte(u.ref.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
+	if p.Net.Active() {
+		p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.Trash
+	}
 	if err := p.save(ctx, activity); err != nil {
 		return err
 	}
@@ -113,8 +125,22 @@ func (p *pass) reattach(ctx context.Context, d *deletion, name string) error {
 // reclaim emits the event first, so a crash can repeat it but not omit it.
 func (p *pass) reclaim(ctx context.Context, d *deletion) (err error) {
 	p.Logger.Info("deleted an entry", event.Lifecycle.Attr(), "path", p.deletionPath(d), "bytes", d.Bytes, "match", p.Match, "reason", d.Reason)
+	if d.Fingerprint != 0 {
+		err = p.recordOrTrash(ctx, d)
+	}
 	for err == nil && p.detached(d) {
 		err = p.commit(ctx, volume.ReclaimUnit{UnitTarget: p.target(d.Dir, volume.UnitRef{Ino: d.Ino}), Written: d.Written})
 	}
+	return err
+}
+
+// recordOrTrash adds a confirmed deletion to the record, and moves the unit to the trash if the rule has one.
+func (p *pass) recordOrTrash(ctx context.Context, d *deletion) error {
+	net := *p.net
+	net.Cause, net.Path, net.Trash = volume.CauseLifecycle, d.Base, d.Trash
+	_, err := net.Delete(ctx, safety.Request{
+		Reason: d.Reason, PauseChecked: true, DeletionTerms: volume.DeletionTerms{Version: p.run.Job().Version, Before: d.Written},
+		Entries: []volume.DoomedEntry{{Path: string(d.Rel) + string(d.Name), Ino: d.Ino, Dir: d.Dir, Fingerprint: d.Fingerprint}},
+	})
 	return err
 }

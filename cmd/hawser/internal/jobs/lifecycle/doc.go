@@ -6,7 +6,7 @@
 // or a volume's read-only state (lift.go) is in its grace period.
 //
 // A purge rule has no units. It scans the whole tree for files that nobody has used (idle.go), and
-// deletes them singly (purge.go).
+// deletes them singly (purge.go). Both kinds of rule delete through the safety net (net.go).
 //
 // # Invariants
 //
@@ -16,5 +16,5 @@
 // frees only claimed objects that no manifest has listed (claim.go).
 //
 // A purge rule deletes a file only if no node reports it in use (pass.purgeSome), and the state
-// machine then finds it still unused and at its path (volume.PurgeFiles).
+// machine then finds it still unused and at its path (volume.DeleteEntries).
 package lifecycle

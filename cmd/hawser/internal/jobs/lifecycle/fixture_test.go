@@ -26,6 +26,8 @@ type fixture struct {
 	seq      uint64 // of the writer
 	now      time.Time
 	held     time.Duration // how far the confirmed time is behind now
+	level    cluster.Level
+	paused   bool // the cluster's deletions
 	spec     Spec
 	dir      cluster.Ino
 	dirty    map[cluster.Ino]bool
@@ -36,7 +38,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
-	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New()}
+	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New(), level: cluster.NewestLevel}
 	f.Proposer = f.propose
 	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
 	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})
@@ -137,7 +139,7 @@ func (f *fixture) rename(dir cluster.Ino, from, to string) {
 
 func (f *fixture) worker() Worker {
 	return Worker{
-		Volume: f, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+		Volume: f, Net: f.net(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 		Dirty:     func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
 		InUse:     func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error) { return f.dirty, nil },
 		Source:    func() (volume.View, func(), error) { return f.View(), func() {}, nil },

@@ -37,7 +37,7 @@ type IdleFile struct {
 // leaves out those that the volume shows to be in use, or that another rule covers.
 func (p *pass) scanIdle(ctx context.Context, within time.Duration, visit func([]IdleFile) error) error {
 	dirs, err := p.directories(ctx)
-	p.missing, p.yielded = len(dirs) == 0, map[string]bool{}
+	p.missing, p.yielded, p.files, p.visited = len(dirs) == 0, map[string]bool{}, 0, 0
 	p.refreshLocal()
 	for _, d := range dirs {
 		if err == nil && !p.view.Immutable(d.attr.Ino) && !p.inside(d, p.imports) {
@@ -57,7 +57,13 @@ func (p *pass) scanIdleIn(ctx context.Context, d *directory, within time.Duratio
 		Descend: func(n *treewalk.Node) bool {
 			return !sealed[n.Ino] && !p.imports[n.Ino] && !strings.HasPrefix(n.Name, reservedPrefix)
 		},
-		Want: func(n *treewalk.Node) bool { return n.Type == cluster.TypeRegular && purgeMatches(p.Match, n.Name) },
+		Want: func(n *treewalk.Node) bool {
+			if n.Type != cluster.TypeRegular {
+				return false
+			}
+			p.files++
+			return purgeMatches(p.Match, n.Name)
+		},
 		Batch: func(files []treescan.File, visited int) error {
 			for first := 0; first == 0 || first < len(files); first += idlePage {
 				if err := visit(p.idleAmong(d, files[first:min(first+idlePage, len(files))], within)); err != nil {
@@ -114,16 +120,6 @@ func (s *Spec) above(name string) bool {
 	return len(patterns) < len(names) && slices.EqualFunc(patterns, names[:len(patterns)], s.scope().matchesComponent)
 }
 
-// PurgeOfMoved returns a purge rule under which a tree would come by a move between two paths.
-func PurgeOfMoved(v volume.View, from, to string) (Spec, bool) {
-	for _, r := range All(v) {
-		if r.Purges() && r.above(to) && !r.above(from) {
-			return r.Spec, true
-		}
-	}
-	return Spec{}, false
-}
-
 // covers reports whether the rule s, which may claim files of the purge rule own, decides about the
 // file at a path. Of two purge rules the inner one does, or in one directory the one with the higher age.
 func (s *Spec) covers(own *Spec, file string) bool {
@@ -154,6 +150,7 @@ type DueQuery struct {
 	Within time.Duration    // includes those that become due in this time
 	UID    *uint32          // selects one owner
 	Report func([]IdleFile) // may be nil
+	Total  *uint64          // if not nil, receives the number of files in the rule's directories
 }
 
 // UserDue adds up the files of one owner that are due.
@@ -192,6 +189,9 @@ func (p *pass) due(ctx context.Context, q DueQuery) ([]UserDue, error) {
 		}
 		return nil
 	})
+	if q.Total != nil {
+		*q.Total = p.files
+	}
 	list := slices.AppendSeq([]UserDue{}, maps.Values(users))
 	slices.SortFunc(list, func(a, b UserDue) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.UID, b.UID)) })
 	return list, err

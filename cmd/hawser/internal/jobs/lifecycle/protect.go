@@ -14,7 +14,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
-	"github.com/hawserfs/hawser/internal/event"
 )
 
 const (
@@ -81,11 +80,16 @@ func (u *unit) fingerprint() uint32 {
 	return uint32(siphash.Hash(uint64(u.Time.Unix()), u.Bytes, []byte(u.Name)))
 }
 
+// recordedFingerprint is fingerprint for the volume's record of deletions, which all rules share.
+func (u *unit) recordedFingerprint() uint64 {
+	return siphash.Hash(uint64(u.Time.Unix()), u.Bytes, []byte(u.dir.path+"/"+u.ref.Name))
+}
+
 // wasRestored reports whether a restore from a snapshot or a backup created a unit, or a
 // client has brought back one that this rule deleted.
 func (p *pass) wasRestored(u *unit) bool {
-	return slices.Contains(p.Restored, u.ref.Ino) || slices.Contains(p.Fingerprints, u.fingerprint()) ||
-		p.restores[u.born] || p.restoredWithParent(u)
+	return p.remembersRestored(u.ref.Ino) || slices.Contains(p.Fingerprints, u.fingerprint()) ||
+		p.view.WasDeleted(u.recordedFingerprint()) || p.restoredAt(u.born) || p.restoredWithParent(u)
 }
 
 // recentRestores returns when the roots of the restores that still have records were created.
@@ -106,27 +110,13 @@ func recentRestores(v volume.View) map[cluster.Time]bool {
 // entry that was written there later, it has a modification time from before the restore.
 func (p *pass) restoredWithParent(u *unit) bool {
 	a := u.dir.attr
-	for depth := strings.Count(u.dir.path, "/"); depth >= 0 && u.ref.Mtime < u.born && len(p.restores) > 0; depth-- {
-		if p.restores[a.Btime] && u.ref.Mtime < a.Btime && a.Btime <= u.born {
+	for depth := strings.Count(u.dir.path, "/"); depth >= 0 && u.ref.Mtime < u.born; depth-- {
+		if u.ref.Mtime < a.Btime && a.Btime <= u.born && p.restoredAt(a.Btime) {
 			return true
 		}
 		a, _ = p.view.Inode(a.Parent)
 	}
 	return false
-}
-
-// rememberRestored records the restored units, because the evidence for them expires.
-func (p *pass) rememberRestored(units []*unit) {
-	var restored []cluster.Ino
-	for _, u := range units {
-		if !p.Deletes() || len(restored) == maxRemembered || !p.wasRestored(u) {
-			continue
-		}
-		if restored = append(restored, u.ref.Ino); !slices.Contains(p.Restored, u.ref.Ino) {
-			p.Logger.Info("an entry was restored; its rule will not delete it", event.Lifecycle.Attr(), "path", p.unitPath(u), "match", p.Match)
-		}
-	}
-	p.Restored = restored
 }
 
 // unfinishedImports returns the roots of the datasets that an import has yet to seal. A

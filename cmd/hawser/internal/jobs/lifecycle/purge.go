@@ -9,7 +9,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 const (
@@ -18,18 +20,14 @@ const (
 	purgeSaveEvery   = 10 * time.Second
 )
 
-// purge is one pass of a purge rule. It deletes as it scans, so an interrupted pass keeps what it
-// has achieved, and the next one begins again.
+// purge is one pass of a purge rule. It scans once to count for the brake, and again to delete. An
+// interrupted pass keeps what it has achieved, and the next one begins again.
 func (p *pass) purge(ctx context.Context) error {
-	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = 0, 0, 0, time.Time{}
-	before, saved := p.Status, p.Scanned
-	err := p.scanIdle(ctx, 0, func(files []IdleFile) error {
-		if err := p.purgeAll(ctx, files); err != nil || p.Now().Sub(saved) < purgeSaveEvery {
-			return err
-		}
-		saved = p.Now()
-		return p.save(ctx, fmt.Sprintf("scanning: %d files so far", p.visited))
-	})
+	before := p.Status
+	err := p.noteWait(p.countAndPurge(ctx))
+	if err == nil {
+		err = p.endDeletions(ctx)
+	}
 	if n := p.Deleted - before.Deleted; n > 0 {
 		p.Logger.Info("purged unused files", event.Lifecycle.Attr(), "path", p.path(p.Dir), "match", p.Match, "files", n, "bytes", p.DeletedBytes-before.DeletedBytes)
 	}
@@ -40,23 +38,81 @@ func (p *pass) purge(ctx context.Context) error {
 	if p.backlog {
 		pause = min(pause, defaultSettle)
 	}
+	if errors.Is(p.waiting, safety.ErrPaused) {
+		pause = min(pause, pausePoll)
+	}
 	if p.Postponed > 0 {
 		pause = min(pause, p.GraceUntil.Sub(p.Confirmed()))
 	}
 	return p.finish(ctx, max(pause, minInterval, scanPause*p.Now().Sub(p.Scanned)))
 }
 
-// purgeAll deletes the files that no grace period holds back, in bounded commands.
-func (p *pass) purgeAll(ctx context.Context, files []IdleFile) error {
-	p.Entries += len(files)
-	files = slices.DeleteFunc(files, func(f IdleFile) bool {
-		until := p.notBefore(&f)
-		if until.IsZero() || f.wasSealed {
-			return false
-		}
-		p.Postponed, p.GraceUntil = p.Postponed+1, until
-		return true
+func (p *pass) countAndPurge(ctx context.Context) error {
+	if err := p.net.CheckPause(ctx); err != nil {
+		return err
+	}
+	if !p.net.Armed() {
+		return p.scanDue(ctx, func(files []IdleFile) error { return p.purgeAll(ctx, files) })
+	}
+	var share safety.Share
+	found := false
+	err := p.scanDue(ctx, func(files []IdleFile) error {
+		found, share.Doomed = found || len(files) > 0, share.Doomed+countDoomed(files)
+		return nil
 	})
+	if err != nil || !found {
+		return err
+	}
+	share.Total = p.files
+	if err := p.net.Admit(ctx, share); err != nil {
+		return err
+	}
+	share.Doomed = 0 // more files may become due during the second scan
+	return p.scanDue(ctx, func(files []IdleFile) error {
+		share.Doomed += countDoomed(files)
+		if p.net.Brakes(share) {
+			if err := p.net.Admit(ctx, share); err != nil {
+				return err
+			}
+		}
+		return p.purgeAll(ctx, files)
+	})
+}
+
+// countDoomed counts the files whose age does not begin again.
+func countDoomed(files []IdleFile) (n uint64) {
+	for i := range files {
+		if !files[i].wasSealed {
+			n++
+		}
+	}
+	return n
+}
+
+// scanDue passes visit the files that are due, and that no grace period holds back. It shows its progress.
+func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error {
+	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = 0, 0, 0, time.Time{}
+	saved := p.Now()
+	return p.scanIdle(ctx, 0, func(files []IdleFile) error {
+		p.Entries += len(files)
+		files = slices.DeleteFunc(files, func(f IdleFile) bool {
+			until := p.notBefore(&f)
+			if until.IsZero() || f.wasSealed {
+				return false
+			}
+			p.Postponed, p.GraceUntil = p.Postponed+1, until
+			return true
+		})
+		if err := visit(files); err != nil || p.Now().Sub(saved) < purgeSaveEvery {
+			return err
+		}
+		saved = p.Now()
+		return p.save(ctx, fmt.Sprintf("scanning: %d files so far", p.visited))
+	})
+}
+
+// purgeAll deletes files in bounded commands.
+func (p *pass) purgeAll(ctx context.Context, files []IdleFile) error {
 	for len(files) > 0 {
 		n := 0
 		for size := 0; n < min(len(files), volume.MaxPurgeFiles) && size+len(files[n].Path) <= volume.MaxPurgeBytes; n++ {
@@ -75,6 +131,9 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 	if err := p.Wait(ctx, commandCost); err != nil { // nothing may wait between the question and the command
 		return err
 	}
+	if err := p.net.CheckPause(ctx); err != nil {
+		return err
+	}
 	inos := make([]cluster.Ino, len(files))
 	for i, f := range files {
 		inos[i] = f.Ino
@@ -85,19 +144,17 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 	}
 	p.now = p.judgedAt()
 	held := p.recentFailover() // the failed node's clients may have yet to show their opens
-	c := volume.PurgeFiles{Fence: p.run.Job().Fence(), Before: p.now - cluster.Time(p.PurgeAfter)}
-	for _, f := range files {
-		if !inUse[f.Ino] && !held {
-			c.Files = append(c.Files, f.PurgeFile)
-		}
+	p.backlog = p.backlog || held
+	unused := slices.DeleteFunc(slices.Clone(files), func(f IdleFile) bool { return inUse[f.Ino] || held })
+	p.Skipped += len(files) - len(unused)
+	if len(unused) == 0 {
+		return nil
 	}
-	if p.backlog = p.backlog || held; len(c.Files) > 0 {
-		if err := p.commitNow(ctx, c); err != nil {
-			return err
-		}
+	if err := p.commitPurge(ctx, unused); err != nil {
+		return err
 	}
-	for _, f := range files {
-		if a, _ := p.view.Inode(f.Ino); a.Nlink >= f.links || inUse[f.Ino] || held {
+	for _, f := range unused {
+		if !p.wasPurged(&f) {
 			p.Skipped++
 			continue
 		}
@@ -105,4 +162,34 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 		p.Logger.Debug("purged a file", "path", p.path(f.Path), "uid", f.UID, "bytes", f.Bytes)
 	}
 	return nil
+}
+
+// commitPurge deletes files through the safety net or, until the cluster has that, as earlier releases did.
+func (p *pass) commitPurge(ctx context.Context, files []IdleFile) error {
+	job, before := p.run.Job(), p.now-cluster.Time(p.PurgeAfter)
+	if !p.Net.Active() {
+		c := volume.PurgeFiles{Fence: job.Fence(), Before: before}
+		for _, f := range files {
+			c.Files = append(c.Files, f.PurgeFile)
+		}
+		return p.commitNow(ctx, c)
+	}
+	req := safety.Request{
+		Reason: "unused for " + parse.FormatAge(p.PurgeAfter), PauseChecked: true,
+		DeletionTerms: volume.DeletionTerms{Version: job.Version, Before: before},
+	}
+	for _, f := range files {
+		req.Entries = append(req.Entries, volume.DoomedEntry{Path: f.Path[len(p.net.Path)+1:], Ino: f.Ino})
+	}
+	_, err := p.net.Delete(ctx, req)
+	return err
+}
+
+// wasPurged reports whether a file has lost a name since the scan, or is in the rule's bin.
+func (p *pass) wasPurged(f *IdleFile) bool {
+	if p.Trash > 0 {
+		return p.view.InodeBelow(p.view.DeletionGuard(p.key()).Bin, f.Path[len(p.net.Path):]) == f.Ino
+	}
+	a, _ := p.view.Inode(f.Ino)
+	return a.Nlink < f.links
 }

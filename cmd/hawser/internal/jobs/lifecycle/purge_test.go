@@ -54,12 +54,13 @@ func TestPurgeKeepsWhatIsUsed(t *testing.T) {
 		many = append(many, fmt.Sprint("many/", i))
 	}
 	f := newPurgeFixture(t, many...)
+	f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
 	f.read("a/read")
 	f.open("a/open")
 	f.write("written=2")
 	f.must(volume.Create{Dir: f.dir, Name: "migrated", Type: cluster.TypeRegular, Gen: 1, Attr: cluster.SetAttr{Mask: cluster.SetAtime | cluster.SetMtime}})
 	f.dirty = map[cluster.Ino]bool{f.ino("in-use"): true}
-	f.once(volume.KindPurgeFiles, func(fsm.Body) { // after the scan
+	f.once(volume.KindDeleteEntries, func(fsm.Body) { // after the scan
 		f.read("late/read")
 		f.must(volume.Rename{FromDir: f.dir, FromName: "moved", ToDir: cluster.RootIno, ToName: "moved"})
 	})
@@ -143,15 +144,6 @@ func TestMistypedPurgeAgeDeletesNothingAtOnce(t *testing.T) {
 	f.runPurge("new recent")
 	f.sleep(2 * time.Minute)
 	f.runPurge("")
-}
-
-func TestPurgeOfMoved(t *testing.T) {
-	f := newPurgeFixture(t)
-	for move, want := range map[[2]string]bool{{"/home/a", "/run/x/a"}: true, {"/run/a", "/run/b"}: false, {"/run/a", "/running/a"}: false} {
-		if _, got := PurgeOfMoved(f.View(), move[0], move[1]); got != want {
-			t.Errorf("%q: got %t", move, got)
-		}
-	}
 }
 
 func TestGoldenPurgeRule(t *testing.T) {

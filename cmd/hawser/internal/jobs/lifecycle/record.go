@@ -54,6 +54,8 @@ type cursor struct {
 	// Fingerprints are those of the last deleted units. Restored are the roots of restored ones.
 	Fingerprints []uint32      `json:"fingerprints,omitempty"`
 	Restored     []cluster.Ino `json:"restored,omitempty"`
+	// RestoredRanges contain the roots that Restored has no room for. They need cluster.Level7.
+	RestoredRanges []inoRange `json:"restored_ranges,omitempty"`
 }
 
 // A Record is a stored rule.
@@ -89,6 +91,17 @@ func All(v volume.View) (all []Record) {
 		}
 	}
 	return all
+}
+
+// HasPurgeRule reports whether a volume has a purge rule. Unlike All, it decodes no cursors.
+func HasPurgeRule(v volume.View) bool {
+	for _, j := range v.Jobs(JobType) {
+		var s Spec
+		if json.Unmarshal(j.Spec, &s) == nil && s.Purges() {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *Record) replace(spec Spec) {

@@ -40,6 +40,8 @@ type Rule struct {
 	RemoteAfter time.Duration `json:"remote_after_ns,omitempty"`
 	CopyTo      string        `json:"copy_to,omitempty"`
 	PurgeAfter  time.Duration `json:"purge_after_ns,omitempty"`
+	Trash       time.Duration `json:"trash_ns,omitempty"`
+	Brake       int64         `json:"brake_percent,omitempty"`
 }
 
 // Deletes reports whether r can delete entries.
@@ -59,8 +61,9 @@ func (r *Rule) settle() time.Duration {
 // Relaxes reports whether r differs from old only by keeping more entries, or for longer.
 func (r *Rule) Relaxes(old Rule) bool {
 	longer := !r.Deletes() || old.Deletes() && r.Keep >= old.Keep && r.DeleteAfter >= old.DeleteAfter &&
-		r.Purges() == old.Purges() && r.PurgeAfter >= old.PurgeAfter
-	old.Keep, old.DeleteAfter, old.PurgeAfter = r.Keep, r.DeleteAfter, r.PurgeAfter
+		r.Purges() == old.Purges() && r.PurgeAfter >= old.PurgeAfter &&
+		r.Trash >= old.Trash && r.Safety().Percent() <= old.Safety().Percent()
+	old.Keep, old.DeleteAfter, old.PurgeAfter, old.Trash, old.Brake = r.Keep, r.DeleteAfter, r.PurgeAfter, r.Trash, r.Brake
 	return longer && *r == old
 }
 
@@ -87,12 +90,12 @@ func (r *Rule) Check(dir string) error {
 		return fmt.Errorf("keep is %d: it must be 1 to %d, or 0 for off", r.Keep, volume.MaxSuccessors)
 	case r.CodeAfter != 0 && r.Code == "", r.DiskAfter != 0 && r.Disk == "", r.RemoteAfter != 0 && r.Remote == "":
 		return errors.New("an age for a move needs its destination: give ec, disk or remote with it")
-	case r.Purges() && *r != Rule{Match: r.Match, PurgeAfter: r.PurgeAfter}:
-		return errors.New("a rule with purge_after takes no other setting than its pattern: use a separate rule, with another pattern or directory")
+	case r.Purges() && *r != Rule{Match: r.Match, PurgeAfter: r.PurgeAfter, Trash: r.Trash, Brake: r.Brake}:
+		return errors.New("a rule with purge_after takes only a pattern, trash and brake: use a separate rule, with another pattern or directory")
 	case !r.Deletes() && !r.Moves() && r.CopyTo == "":
 		return errors.New("the rule has no action: give a number to keep, an age to delete after, or a destination to move or copy to")
 	}
-	return r.checkClass()
+	return cmp.Or(r.Safety().Check(), r.checkClass())
 }
 
 func (r *Rule) checkClass() (err error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
@@ -30,6 +31,7 @@ const (
 // A Worker runs the rules of a volume.
 type Worker struct {
 	Volume Volume
+	Net    safety.Net
 	// Dirty returns the files with uncommitted data on any node. Afterwards, the volume's
 	// View shows all other writes that were acknowledged before the call.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
@@ -55,6 +57,7 @@ type pass struct {
 	Worker
 	Record
 	run  *durable.Run // nil in a preview
+	net  *safety.Pass // nil in a preview
 	view volume.View
 	lift Lift // what a preview takes for gone
 
@@ -67,7 +70,9 @@ type pass struct {
 	missing bool  // the rule has no directory
 	backlog bool  // a move is waiting for other conversions, or a purge for the clients of a failed node
 	fatal   error // a failure that is not confined to one unit, and ends the pass
+	waiting error // why the safety net holds back the deletions
 
+	files   uint64          // in the directories of a purge rule, by its last scan
 	visited int             // entries, by a purge rule
 	yielded map[string]bool // the other rules that keep files from it
 }
@@ -112,6 +117,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return err
 	}
 	p := w.newPass(r, run)
+	p.net = p.openNet()
 	stuck := p.finishDeletion(ctx) // copies and moves continue despite it
 	if p.fatal != nil || p.Removed && stuck != nil {
 		return stuck
@@ -131,7 +137,12 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 	}
 	pause := max(minInterval, scanPause*w.Now().Sub(p.Scanned))
 	p.summarize(units)
-	if err := cmp.Or(stuck, p.actOnAll(ctx, units)); err != nil {
+	err = p.admitUnits(ctx, units)
+	if err == nil {
+		err = p.actOnAll(ctx, units)
+		err = cmp.Or(err, p.endDeletions(ctx))
+	}
+	if err := cmp.Or(stuck, err); err != nil {
 		return errors.Join(err, p.saveProgress(ctx))
 	}
 	if !p.backlog {
@@ -144,6 +155,8 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 func (p *pass) finish(ctx context.Context, pause time.Duration) error {
 	p.run.RepeatAt(p.Now().Add(pause))
 	switch {
+	case p.waiting != nil:
+		return p.save(ctx, p.waiting.Error())
 	case p.missing && p.Glob:
 		return p.save(ctx, "no directory matches")
 	case p.missing:
@@ -187,7 +200,7 @@ func (p *pass) actOnAll(ctx context.Context, units []*unit) error {
 			}
 		}
 		if p.fatal == nil {
-			err = cmp.Or(err, p.act(ctx, u, safe && !stuck))
+			err = cmp.Or(err, p.act(ctx, u, safe && !stuck && p.waiting == nil))
 		}
 		if p.fatal != nil || ctx.Err() != nil || p.Deleting != nil && !stuck { // the retry first finishes that deletion
 			return cmp.Or(err, p.fatal, ctx.Err())

@@ -21,7 +21,7 @@ type Setting struct {
 // Settings returns the fields of r other than Match.
 func (r *Rule) Settings() []Setting {
 	return []Setting{
-		setting("keep", "keep the newest `N` finished entries and delete the others", &r.Keep, parse.Int, func(n int64) string { return strconv.FormatInt(n, 10) }),
+		setting("keep", "keep the newest `N` finished entries and delete the others", &r.Keep, parse.Int, formatInt),
 		age("delete_after", "delete entries at this `age`, except those to keep", &r.DeleteAfter),
 		toggle("by_name", "take the entry with the highest number in its name for the newest", &r.ByName),
 		toggle("any_size", "let smaller entries replace larger ones", &r.AnySize),
@@ -34,7 +34,10 @@ func (r *Rule) Settings() []Setting {
 		text("remote", "move the data of entries to the remote with this `name`", &r.Remote),
 		age("remote_after", "move to the remote at this `age`", &r.RemoteAfter),
 		text("copy_to", "copy finished entries to this `location`: s3://BUCKET/PREFIX or REMOTE:PREFIX", &r.CopyTo),
-		age("purge_after", "delete files at any depth that were not read or changed for this `age`; excludes the other settings", &r.PurgeAfter),
+		age("purge_after", "delete files at any depth that were not read or changed for this `age`; excludes the settings above", &r.PurgeAfter),
+		age("trash", "keep what the rule deletes in the trash for this `duration`, so that it can be undone", &r.Trash),
+		setting("brake", "wait for confirmation before a pass deletes more than this `percentage` of the tree (default 50; 100 never waits)",
+			&r.Brake, parse.Int, formatInt),
 	}
 }
 
@@ -62,6 +65,8 @@ func setting[T comparable](key, help string, field *T, read func(string) (T, err
 	}
 	return s
 }
+
+func formatInt(n int64) string { return strconv.FormatInt(n, 10) }
 
 func age(key, help string, field *time.Duration) Setting {
 	return setting(key, help, field, parse.Duration, parse.FormatAge)

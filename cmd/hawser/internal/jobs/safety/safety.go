@@ -5,6 +5,7 @@
 //     an administrator confirms that. A dry run asks Settings.Brakes instead.
 //   - Pass.Admit and Pass.Delete refuse while the job's deletions, or the cluster's, are paused.
 //   - Pass.Delete records each entry in the command that deletes it, and can move it to the trash.
+//     An Undo brings it back from there.
 //
 // The state of the brake and the pause is a volume.DeletionGuard, which lives as long as the job's
 // record. Health reports it, so a job that waits need not.
@@ -71,9 +72,12 @@ func (s Settings) Check() error {
 // A Share is how many of its tree's entries a pass deletes. The job chooses what an entry is.
 type Share = volume.DeletionShare
 
+// Percent returns the percentage of a tree that a pass may delete without confirmation.
+func (s Settings) Percent() uint64 { return uint64(cmp.Or(s.Brake, DefaultBrake)) }
+
 // Brakes reports whether a pass needs confirmation to delete a share.
 func (s Settings) Brakes(share Share) bool {
-	percent := uint64(cmp.Or(s.Brake, DefaultBrake))
+	percent := s.Percent()
 	return percent < BrakeOff && share.Doomed > BrakeFloor && share.Doomed*100 > share.Total*percent
 }
 
@@ -161,6 +165,9 @@ func (p *Pass) Admit(ctx context.Context, share Share) error {
 	return ErrHeld
 }
 
+// Armed reports whether the brake can hold the pass. Otherwise the job need not count its share.
+func (p *Pass) Armed() bool { return p.Active() && p.Percent() < BrakeOff && !p.guard().Confirmed }
+
 // Await is like Admit, but waits while the pass is held or paused. One goroutine at a time may call it.
 func (p *Pass) Await(ctx context.Context, share Share) error {
 	for {
@@ -191,6 +198,8 @@ func Rearm(ctx context.Context, v Volume, job volume.JobKey) error {
 type Request struct {
 	Reason string // for the record, such as "the source no longer has it"
 	volume.DeletionTerms
+	// PauseChecked means that the caller has called CheckPause, and that nothing may delay the command now.
+	PauseChecked bool
 	// Entries may be any number, in the order of their deletion: a directory follows its contents.
 	Entries []volume.DoomedEntry
 }
@@ -228,8 +237,10 @@ func fitting(entries []volume.DoomedEntry) (n int) {
 }
 
 func (p *Pass) deleteSome(ctx context.Context, req *Request, entries []volume.DoomedEntry) error {
-	if err := p.CheckPause(ctx); err != nil {
-		return err
+	if !req.PauseChecked {
+		if err := p.CheckPause(ctx); err != nil {
+			return err
+		}
 	}
 	err := p.commit(ctx, volume.DeleteEntries{
 		Fence: p.Fence, Cause: p.Cause, Title: p.Title, Reason: req.Reason, Root: p.Root, Path: p.Path,

@@ -94,6 +94,7 @@ func New(c Config) (*Backend, error) {
 		&directoryService{member: m},
 		&scanService{member: m},
 		&trashService{member: m, keep: c.Conf.Volumes.KeepRemoved},
+		&deletionService{member: m},
 		&classService{member: m, placement: placement, namedRemote: buckets.namedRemote},
 		&junctionService{member: m},
 		&quotaService{member: m},

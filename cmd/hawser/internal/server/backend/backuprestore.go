@@ -63,5 +63,8 @@ func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repositor
 	if dir.Type != cluster.TypeDirectory {
 		return job, cluster.ENOTDIR.Errorf("%q is not a directory", path.Dir(target))
 	}
+	if err := keepRestores(ctx, svc.member, v); err != nil {
+		return job, err
+	}
 	return r.Extract(ctx, v, req.Options, req.Source.Exact(), dir.Ino, target)
 }

@@ -11,11 +11,13 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
@@ -72,7 +74,7 @@ func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
 }
 
 // SetLifecycleRule adds or replaces a rule. Unless the request is confirmed, the deletions that
-// a changed rule causes wait for a grace period.
+// a changed rule causes wait for a grace period, and the brake applies to its first pass.
 func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	spec, err := svc.resolveRule(ctx, r)
 	if err != nil {
@@ -82,10 +84,17 @@ func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.Lifecyc
 	if err != nil {
 		return r, err
 	}
-	if r.Confirmed {
-		return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
+	if err := safety.Rearm(ctx, v, spec.Key()); err != nil { // a confirmation was for the old rule
+		return r, err
 	}
-	return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
+	if !r.Confirmed {
+		return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
+	}
+	err = lifecycle.Set(ctx, v, spec)
+	if err == nil && spec.Deletes() && svc.member.Level() >= volume.FeatureSafetyNet.Level {
+		err = lifecycle.ChangeGuard(ctx, v, spec.Key(), volume.GuardConfirm)
+	}
+	return describeRule(v, spec), err
 }
 
 // PreviewLifecycleRule lists what a rule would do, without storing it.
@@ -139,6 +148,9 @@ func (svc *lifecycleService) resolveRule(ctx context.Context, r api.LifecycleRul
 		return spec, err
 	}
 	if err := featurePurges.Check(svc.member.Level()); err != nil && r.Purges() {
+		return spec, err
+	}
+	if err := volume.FeatureSafetyNet.Check(svc.member.Level()); err != nil && r.Safety() != (safety.Settings{}) {
 		return spec, err
 	}
 	if r.Remote != "" {
@@ -231,6 +243,14 @@ func (svc *lifecycleService) checkMoves(spec lifecycle.Spec, from cluster.Class)
 		}
 	}
 	return nil
+}
+
+// keepRestores precedes a restore into a volume, so that rules still recognize the entries of earlier ones.
+func keepRestores(ctx context.Context, m *member.Node, v *member.Volume) error {
+	if m.Level() < volume.FeatureSafetyNet.Level {
+		return nil
+	}
+	return lifecycle.KeepRestores(ctx, v)
 }
 
 // lifecycleUsers describes the rules of a volume that use a remote.

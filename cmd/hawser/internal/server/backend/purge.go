@@ -27,7 +27,7 @@ func (svc *lifecycleService) DueFiles(ctx context.Context, req api.DueRequest, r
 	}
 	ctx, end := v.While(ctx)
 	defer end()
-	summary.Users, err = svc.due(ctx, v, spec, lifecycle.DueQuery{Within: req.Within, UID: req.UID, Report: func(files []lifecycle.IdleFile) {
+	summary.Users, err = svc.due(ctx, v, spec, lifecycle.DueQuery{Within: req.Within, UID: req.UID, Total: &summary.Total, Report: func(files []lifecycle.IdleFile) {
 		if !req.List {
 			return
 		}

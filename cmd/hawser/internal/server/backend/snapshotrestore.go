@@ -56,6 +56,9 @@ func (svc *snapshotService) BeginRestore(ctx context.Context, req api.RestoreReq
 	if err != nil {
 		return api.Restore{}, err
 	}
+	if err := keepRestores(ctx, svc.member, v); err != nil {
+		return api.Restore{}, err
+	}
 	id, err := v.BeginRestore(ctx, c)
 	switch {
 	case errors.Is(err, cluster.EEXIST):

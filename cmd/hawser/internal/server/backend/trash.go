@@ -137,14 +137,19 @@ func explainRemoval(v *member.Volume, c *volume.RemoveTree, busy map[cluster.Ino
 }
 
 func describeRemoval(v *member.Volume, r *volume.Removal) api.Removal {
-	return api.Removal{
+	described := api.Removal{
 		FilePath: api.NewFilePath("/" + v.Name() + r.Path), ID: strconv.FormatUint(uint64(r.Ino), 10),
 		Removed: time.Unix(0, int64(r.Removed)), Due: time.Unix(0, int64(max(r.Due, r.Removed))),
-		Freeing: r.Freeing, FreedFiles: r.Freed.Inodes, FreedBytes: r.Freed.Bytes,
+		Freeing: r.Freeing, FreedFiles: r.Freed.Inodes, FreedBytes: r.Freed.Bytes, Automatic: v.View().IsBin(r),
 	}
+	if size, known := v.View().RemovalSize(r.Ino); known {
+		described.Size = &api.RemovalSize{Files: size.Inodes, Bytes: size.Bytes}
+	}
+	return described
 }
 
-// Removals lists the removals at and below a path, or all if it is empty. Each volume's oldest is first.
+// Removals lists the removals at and below a path and the bins that hold it, or all if it is
+// empty. Each volume's oldest is first.
 func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Removal, error) {
 	volumes, prefix := liveVolumes(svc.member), strings.TrimSuffix(path.Clean("/"+name), "/")+"/"
 	if _, err := svc.member.RegistryAt(ctx); err != nil {
@@ -163,7 +168,8 @@ func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Remov
 			return nil, err
 		}
 		for _, r := range v.View().Removals() {
-			if strings.HasPrefix("/"+v.Name()+r.Path+"/", prefix) {
+			_, held := pathInBin(v.View(), &r, strings.TrimPrefix(prefix, "/"+v.Name()))
+			if held || strings.HasPrefix("/"+v.Name()+r.Path+"/", prefix) {
 				list = append(list, describeRemoval(v, &r))
 			}
 		}
@@ -172,7 +178,8 @@ func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Remov
 }
 
 // findRemovals returns the removals that a request matches, the latest first. There is at least one.
-func (svc *trashService) findRemovals(ctx context.Context, req api.RemovalRequest) (_ *member.Volume, found []volume.Removal, _ error) {
+// With parts, a bin also matches the paths in it.
+func (svc *trashService) findRemovals(ctx context.Context, req api.RemovalRequest, parts bool) (_ *member.Volume, found []volume.Removal, _ error) {
 	vol, rest := splitVolume(req.Exact())
 	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	if err != nil {
@@ -182,7 +189,8 @@ func (svc *trashService) findRemovals(ctx context.Context, req api.RemovalReques
 		return nil, nil, cluster.EROFS.Errorf("volume %s is read-only while it is restored or follows backups", vol)
 	}
 	for _, r := range slices.Backward(v.View().Removals()) {
-		if r.Path == "/"+rest && (req.ID == "" || req.ID == describeRemoval(v, &r).ID) {
+		below, held := pathInBin(v.View(), &r, "/"+rest)
+		if (r.Path == "/"+rest || held && (parts || below == "")) && (req.ID == "" || req.ID == describeRemoval(v, &r).ID) {
 			found = append(found, r)
 		}
 	}
@@ -194,24 +202,23 @@ func (svc *trashService) findRemovals(ctx context.Context, req api.RemovalReques
 
 // UndoRemoval restores a removed tree, and returns it with its new path. It replaces nothing.
 func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest) (api.Removal, error) {
-	v, found, err := svc.findRemovals(ctx, req)
+	v, found, err := svc.findRemovals(ctx, req, true)
 	if err != nil {
 		return api.Removal{}, err
 	}
 	r := found[0]
+	_, rest := splitVolume(req.Exact())
+	from, to := "/"+rest, "/"+rest
 	if req.To != nil {
-		vol, rest := splitVolume(req.To.Exact())
-		if vol != v.Name() || rest == "" {
-			return api.Removal{}, cluster.EXDEV.Errorf("%q is not a path below /%s: a tree can only be restored in its own volume", req.To.Exact(), v.Name())
-		}
-		if rule, ok := lifecycle.PurgeOfMoved(v.View(), r.Path, "/"+rest); ok {
-			return api.Removal{}, cluster.ECONFLICT.Errorf("the purge rule of %q would delete the old files of the tree: restore it outside that directory", "/"+vol+rule.Dir)
-		}
-		r.Path = "/" + rest
-		if err := api.CheckDirectoryName(path.Base(rest)); err != nil {
+		to, err = undoDestination(v, from, req.To.Exact())
+		if err != nil {
 			return api.Removal{}, err
 		}
 	}
+	if v.View().IsBin(&r) {
+		return undoDeletions(ctx, v, &r, from, to)
+	}
+	r.Path = to
 	c := volume.UndoRemoval{Ino: r.Ino, Dir: v.View().DirAt(path.Dir(r.Path)), Name: path.Base(r.Path)}
 	name := "/" + v.Name() + r.Path
 	if req.To == nil && c.Dir != 0 && c.Dir != r.Dir() { // the tree may rely on the permissions of its directory
@@ -232,9 +239,25 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	return describeRemoval(v, &r), err
 }
 
+// undoDestination checks the path at which an undo is to restore what was at from, and returns it without its volume.
+func undoDestination(v *member.Volume, from, to string) (string, error) {
+	vol, rest := splitVolume(to)
+	if vol != v.Name() || rest == "" {
+		return "", cluster.EXDEV.Errorf("%q is not a path below /%s: a tree can only be restored in its own volume", to, v.Name())
+	}
+	if rule, ok := lifecycle.ThreatToMoved(v.View(), from, "/"+rest); ok {
+		kind := "lifecycle"
+		if rule.Purges() {
+			kind = "purge"
+		}
+		return "", cluster.ECONFLICT.Errorf("the %s rule of %q would delete the old files of the tree: restore it outside that directory", kind, "/"+vol+rule.Dir)
+	}
+	return "/" + rest, api.CheckDirectoryName(path.Base(rest))
+}
+
 // FreeRemoval ends the time in which a removal can be undone. The volume's leader then frees it.
 func (svc *trashService) FreeRemoval(ctx context.Context, req api.RemovalRequest) (api.Removal, error) {
-	v, found, err := svc.findRemovals(ctx, req)
+	v, found, err := svc.findRemovals(ctx, req, false)
 	if err != nil {
 		return api.Removal{}, err
 	}

@@ -45,6 +45,7 @@ var features = []feature{
 	{name: "rm", actions: []action{rmEntry, rmEntry, undoRm}, remove: freeRemoved},
 	{name: "scans", actions: []action{scanEntry, scanEntry}},
 	{name: "purge", actions: []action{purgeScratch}, remove: removeScratch},
+	{name: "undo", actions: []action{purgeAndUndo}, remove: removeNetted},
 	{name: "lifecycle", actions: []action{setRule, finishEntry, finishEntry, pinEntry}, remove: removeRules},
 }
 

@@ -39,6 +39,7 @@ type world struct {
 	live      tree
 	removed   tree // by `hawser rm`, and kept for an undo
 	purging   bool // the scratch area exists
+	netted    bool // nettedArea exists
 	snapshots map[string]tree
 	backup    tree     // the newest, which may be unfinished
 	standby   bool     // the volume that follows the backups exists

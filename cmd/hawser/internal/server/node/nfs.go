@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 	"github.com/hawserfs/hawser/conf"
@@ -24,7 +25,7 @@ func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
-			Objects: n.objectReader(), ThrottleWarm: n.remotes.Throttle, Runner: n.runner,
+			Objects: n.objectReader(), ThrottleWarm: n.remotes.Throttle, Runner: n.runner, Purges: lifecycle.HasPurgeRule,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
 			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.conf.Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.conf.Cache.Dirty),
 		},

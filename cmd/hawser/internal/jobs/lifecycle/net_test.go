@@ -1,0 +1,303 @@
+package lifecycle
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+)
+
+func (f *fixture) net() safety.Net {
+	return safety.Net{
+		Volume: f, Level: func() cluster.Level { return f.level },
+		ClusterPaused: func(context.Context) (bool, error) { return f.paused, nil },
+	}
+}
+
+func numbered(format string, n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf(format, i))
+	}
+	return names
+}
+
+// runCounting runs the rule once, and compares the number of remaining entries.
+func (f *fixture) runCounting(want uint64) {
+	f.Helper()
+	f.check(f.attempt())
+	if got := f.View().EntryCount(f.dir); got != want {
+		f.Fatalf("%d entries remain, want %d", got, want)
+	}
+}
+
+func (f *fixture) expectRecord(want ...string) {
+	f.Helper()
+	var got []string
+	for d := range safety.Log(f.View(), 0) {
+		got = append(got, fmt.Sprintf("%s: %s, %d bytes", d.Path, d.Reason, d.Size.Bytes))
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		f.Errorf("the record has %q, want %q", got, want)
+	}
+}
+
+// undo restores a path from the latest bin, and compares the counts.
+func (f *fixture) undo(below string, restored, blocked uint64) {
+	f.Helper()
+	u := safety.Undo{Volume: f, Bin: f.View().DeletionGuard(f.spec.key()).Bin}
+	f.check(u.InPlace(f.Context(), below, f.dir))
+	if u.Restored != restored || u.Blocked != blocked {
+		f.Errorf("restored %d and left %d, want %d and %d", u.Restored, u.Blocked, restored, blocked)
+	}
+}
+
+var bothKinds = []Rule{{PurgeAfter: time.Minute}, {DeleteAfter: time.Minute}}
+
+// TestBrake makes most of a tree expire. Neither kind of rule may delete anything before a
+// confirmation, and that must last for one pass. Half of a tree needs none.
+func TestBrake(t *testing.T) {
+	const n = safety.BrakeFloor + 1
+	for _, rule := range bothKinds {
+		f := newFixture(t, rule, numbered("a%d=1", n)...)
+		f.write("new=1")
+		f.runCounting(n + 1)
+		if stops := safety.Stops(f.View()); len(stops) != 1 || stops[0].Held != (safety.Share{Doomed: n, Total: n + 1}) {
+			t.Errorf("%+v: got the stops %+v", rule, stops)
+		}
+		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+		f.runCounting(1)
+
+		f.write(numbered("b%d=1", n-1)...)
+		f.sleep(time.Hour)
+		f.runCounting(n)
+		f.write(numbered("c%d=1", n)...)
+		f.runCounting(n)
+		if stops := safety.Stops(f.View()); stops != nil || f.View().InodeBelow(f.dir, "new") != 0 {
+			t.Errorf("%+v: half of the tree was held: %+v", rule, stops)
+		}
+		f.spec.Brake = safety.BrakeOff
+		f.check(Set(t.Context(), f, f.spec))
+		f.sleep(time.Hour)
+		f.runCounting(0)
+	}
+}
+
+// TestPause pauses a rule, and then the cluster. The rule must delete only when both have ended.
+func TestPause(t *testing.T) {
+	for _, rule := range bothKinds {
+		f := newFixture(t, rule, "a=1")
+		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardPause))
+		f.check(Set(t.Context(), f, f.spec))
+		f.run("a")
+		f.paused = true
+		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardResume))
+		f.run("a")
+		if r := All(f.View())[0]; !strings.Contains(r.Activity, "paused") {
+			t.Errorf("%+v: got the status %+v", rule, r.Status)
+		}
+		f.paused = false
+		f.run("")
+	}
+}
+
+// TestPauseStopsRunningPass pauses the cluster during the first deletion. No other may follow.
+func TestPauseStopsRunningPass(t *testing.T) {
+	for i, left := range []uint64{2, volume.MaxPurgeFiles + 1} {
+		f := newFixture(t, bothKinds[i], numbered("%d=1", volume.MaxPurgeFiles+2)...)
+		f.once(volume.KindDeleteEntries, func(fsm.Body) { f.paused = true })
+		f.runCounting(left)
+	}
+}
+
+// TestRulesRecordAndFreeAtOnce checks that rules without a trash record their deletions once, even
+// if they are interrupted, and put nothing into the trash.
+func TestRulesRecordAndFreeAtOnce(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=12", "b/f=34")
+	f.before = func(c fsm.Body) error {
+		if c.Kind() == volume.KindReclaimUnit {
+			return cluster.EIO
+		}
+		return nil
+	}
+	if f.attempt() == nil {
+		t.Fatal("the deletion was not interrupted")
+	}
+	f.before = nil
+	f.run("b")
+	f.expectRecord("/run/a: not among the newest 1, 2 bytes")
+
+	g := newPurgeFixture(t, "a/f=123")
+	g.runPurge("")
+	g.expectRecord("/run/a/f: unused for 30d, 3 bytes")
+	if f.View().Removals() != nil || g.View().Removals() != nil {
+		t.Error("a rule without a trash has kept its deletions")
+	}
+}
+
+// TestRulesBelowLevel7 checks that rules delete with the commands of earlier releases until the upgrade is finished.
+func TestRulesBelowLevel7(t *testing.T) {
+	for _, rule := range bothKinds {
+		f := newFixture(t, rule, numbered("%d=1", safety.BrakeFloor+1)...)
+		f.level = cluster.Level6
+		f.before = func(c fsm.Body) error { return volume.New().(fsm.FeatureLister).Feature(c.Kind()).Check(f.level) }
+		f.run("")
+	}
+}
+
+// TestUndoOfPurge restores purged files: one by its path, and then the others. Their directory must
+// come back with its permissions, they must not enter one with other permissions or replace a
+// file, and the rule must keep them for another period.
+func TestUndoOfPurge(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: time.Minute, Trash: time.Hour}, "gone/deep/f=1", "one/f=1", "one/g=1", "other/f=1", "taken=1")
+	private := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetMode, UID: 7, Mode: 0o710}
+	f.must(volume.SetAttr{Ino: f.ino("gone"), Attr: private})
+	f.must(volume.SetAttr{Ino: f.ino("other"), Attr: private})
+	f.runPurge("")
+	if r := All(f.View())[0]; r.Deleted != 5 || len(f.View().Removals()) != 1 {
+		t.Errorf("got the status %+v and the removals %+v", r.Status, f.View().Removals())
+	}
+	f.remove(f.ino("gone"), "deep")
+	f.remove(f.dir, "gone")
+	f.remove(f.dir, "other")
+	f.ino("other")
+	f.write("taken=2")
+
+	f.undo("one/g", 1, 0)
+	f.runPurge("one/g taken")
+	f.undo("", 2, 2)
+	f.runPurge("gone/deep/f one/f one/g taken")
+	if a, _ := f.View().Inode(f.ino("gone")); a.UID != 7 || a.Mode != 0o710 || volume.IsStandIn(&a) {
+		t.Errorf("the directory came back as %+v", a)
+	}
+	f.write("one/f=2")
+
+	u := safety.Undo{Volume: f, Bin: f.View().Removals()[0].Ino}
+	f.check(u.As(t.Context(), "", f.dir, "rest"))
+	f.runPurge("gone/deep/f one/f one/g rest/other/f rest/taken taken")
+	if list := f.View().Removals(); list != nil {
+		t.Errorf("the empty bin stays: %+v", list)
+	}
+}
+
+// TestUndoOfEntry restores entries of a rule from the trash. One must come back whole and stay, and
+// one whose name is taken must not be merged into the new entry.
+func TestUndoOfEntry(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, Trash: 24 * time.Hour}, "a/d/f=1", "b/f=1", "c/d/f=1")
+	a := f.ino("a")
+	f.run("c")
+	bin := f.View().Removals()[0].Ino
+	if size, _ := f.View().RemovalSize(bin); size != (volume.Usage{Bytes: 2, Inodes: 5}) || safety.Holds(f.View(), bin, "a/d") {
+		t.Errorf("the bin has the size %+v, or offers a part of an entry", size)
+	}
+	f.write("b/g=1")
+	f.undo("", 1, 1)
+	f.sleep(time.Hour)
+	f.run("a b")
+	if f.ino("a") != a || f.View().EntryCount(f.ino("b")) != 1 {
+		t.Error("the entry is another inode, or was merged")
+	}
+}
+
+// TestEntryWrittenOnItsWayToTheTrash checks that an entry is kept if a client writes to it after its deletion is confirmed.
+func TestEntryWrittenOnItsWayToTheTrash(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, Trash: time.Hour}, "a/f=1", "b/f=1")
+	a := f.ino("a")
+	f.once(volume.KindDeleteEntries, func(fsm.Body) { f.write(volume.DetachedName(a) + "/f=2") })
+	f.run(fmt.Sprintf(".hawser-kept-%d b", a))
+	f.expectRecord()
+}
+
+// TestManyDeletedEntriesComeBack brings back more deleted entries than a cursor has fingerprints
+// and restored roots. All must stay, also while their directory is away.
+func TestManyDeletedEntriesComeBack(t *testing.T) {
+	const n = maxRemembered + 2*maxRanges
+	f := newFixture(t, Rule{DeleteAfter: time.Minute, Trash: time.Hour, Brake: safety.BrakeOff}, numbered("%d=1", n)...)
+	f.runCounting(0)
+	f.undo("", n, 0)
+	f.write("new=1")
+	f.sleep(time.Hour)
+	f.runCounting(n)
+
+	for _, name := range numbered("%d=22", n) { // the fingerprints no longer match
+		f.write(name)
+	}
+	f.rename(cluster.RootIno, "run", "away")
+	f.runCounting(n)
+	f.rename(cluster.RootIno, "away", "run")
+	f.write("new=333")
+	f.sleep(time.Hour)
+	f.runCounting(n)
+	if r := All(f.View())[0]; len(r.RestoredRanges) != maxRanges {
+		t.Errorf("the cursor has %d ranges", len(r.RestoredRanges))
+	}
+}
+
+// TestBurstOfRestores restores more entries between two passes than the volume has records of restores. All must stay.
+func TestBurstOfRestores(t *testing.T) {
+	const n = volume.MaxRestores + 2
+	f := newFixture(t, Rule{DeleteAfter: time.Minute}, "a/f=1")
+	f.must(volume.CreateSnapshot{Name: "s"})
+	for _, name := range numbered("%d", n) {
+		f.check(KeepRestores(t.Context(), f))
+		f.must(volume.BeginRestore{Snapshot: 1, Source: f.ino("a"), Dir: f.dir, Name: name})
+		f.must(volume.StepRestore{ID: f.Index()})
+	}
+	f.sleep(time.Hour)
+	f.runCounting(n)
+}
+
+// TestRangesSpareOtherUnits joins ranges, of which the closest two have another unit between them.
+func TestRangesSpareOtherUnits(t *testing.T) {
+	ranges := []inoRange{{1, 1}, {3, 3}}
+	for i := range cluster.Ino(maxRanges) {
+		ranges = append(ranges, inoRange{10 + 10*i, 10 + 10*i})
+	}
+	c := cursor{RestoredRanges: joinRanges(slices.Clone(ranges), []cluster.Ino{2})}
+	forgotten := slices.ContainsFunc(ranges, func(r inoRange) bool { return !c.remembersRestored(r[0]) })
+	if forgotten || c.remembersRestored(2) || len(c.RestoredRanges) != maxRanges {
+		t.Errorf("got %v", c.RestoredRanges)
+	}
+}
+
+// TestThreatToMoved moves a tree into, above, within and beside the directories of rules.
+func TestThreatToMoved(t *testing.T) {
+	f := newPurgeFixture(t)
+	for _, s := range []Spec{
+		{Dir: "/run/long", Rule: Rule{Match: "*", PurgeAfter: 2 * purgeAge}},
+		{Dir: "/site/scratch/*", Glob: true, Rule: Rule{Match: "*", PurgeAfter: purgeAge}},
+		{Dir: "/ckpt", Rule: Rule{Match: "step-*", Keep: 1}},
+		{Dir: "/cold", Rule: Rule{Match: "*", Code: "2+1"}},
+	} {
+		f.check(Set(t.Context(), f, s))
+	}
+	for move, want := range map[[2]string]bool{
+		{"/home/a", "/run/x/a"}: true, {"/run/a", "/run/b"}: false, {"/run/a", "/running/a"}: false, {"/run/long/a", "/run/a"}: true,
+		{"/home/a", "/run"}: true, {"/home/a", "/site/scratch/a"}: true, {"/home/a", "/site"}: true, {"/home/a", "/site/home"}: false,
+		{"/site/scratch/a", "/site/scratch/b"}: false, {"/home/a", "/cold/a"}: false,
+		{"/home/a", "/ckpt"}: true, {"/home/a", "/ckpt/step-1"}: true, {"/home/a", "/ckpt/best"}: false, {"/ckpt/step-1", "/ckpt/step-2"}: false,
+	} {
+		if _, got := ThreatToMoved(f.View(), move[0], move[1]); got != want {
+			t.Errorf("%q: got %t", move, got)
+		}
+	}
+}
+
+func TestGoldenNet(t *testing.T) {
+	want, err := os.ReadFile("../../../../../testdata/golden/v7/lifecycle-net.jsonl")
+	first, second, _ := strings.Cut(string(want), "\n")
+	var r Record
+	err = errors.Join(err, json.Unmarshal([]byte(first), &r.Spec), json.Unmarshal([]byte(second), &r.cursor))
+	if got := fmt.Sprintf("%s\n%s\n", encode(r.Spec), encode(r.cursor)); err != nil || got != string(want) {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}

@@ -104,8 +104,10 @@ func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Mi
 }
 
 // DryRun runs migrate.Migrator.DryRun on this node.
-func (m *Migrations) DryRun(ctx context.Context, v *member.Volume, spec migrate.Spec, force bool, found func(string, migrate.Finding)) (migrate.Preview, error) {
-	migrator := migrate.Migrator{Destination: migrate.Destination{Volume: v}, Open: m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v)}
+func (m *Migrations) DryRun(
+	ctx context.Context, v *member.Volume, spec migrate.Spec, force bool, found func(string, migrate.Finding),
+) (migrate.Preview, error) {
+	migrator := migrate.Migrator{Destination: migrate.Destination{Volume: v}, Open: m.cfg.Sources.Open, Net: m.cfg.safetyNet(v)}
 	return migrator.DryRun(ctx, spec, force, found)
 }
 

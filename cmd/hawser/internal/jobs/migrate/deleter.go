@@ -18,13 +18,9 @@ var errNotDeleted = &Finding{Conflict, "it was not deleted, because a client has
 
 func (p *pass) newNetPass() *safety.Pass {
 	dir := p.Volume.View().DirPaths([]cluster.Ino{p.Root})[p.Root]
-	title := dir
-	if p.Root == cluster.RootIno {
-		title = "/"
-	}
 	return &safety.Pass{
 		Net: p.migrator.Net, Settings: p.Settings, Cause: volume.CauseMigration, Fence: p.fence,
-		Title: title, Root: p.Root, Path: dir, Batch: p.Pass,
+		Title: dir, Root: p.Root, Path: dir, Batch: p.Pass,
 	}
 }
 

@@ -192,7 +192,8 @@ func (d *directory) finish(ctx context.Context) error {
 	if d.dryRun != nil {
 		return nil
 	}
-	c := volume.Migrate{Overwrite: d.parent == nil, Notes: d.missingPlaceNote()} // only the root may have been renamed meanwhile
+	c := volume.Migrate{Overwrite: d.parent == nil} // only the root may have been renamed meanwhile
+	c.Notes = d.missingPlaceNote()
 	if n := d.Volume.View().Migrated(d.ino); !d.isMarked(&n) || !hasDetails(d.Volume.View(), &n, &d.details) {
 		c.Steps = append(c.Steps, d.step(volume.MigrateUpdate))
 	}

@@ -98,8 +98,9 @@ func (d *directory) previewMove(former cluster.Ino, from string, old *volume.Mig
 	d.dryRun.moved[former] = true
 	d.dryRun.mu.Unlock()
 	if old.Type == cluster.TypeDirectory {
+		e := volume.Dirent{Ino: old.Ino, Type: old.Type, Name: string(d.entry.Name)}
 		d.parent.guard.Lock()
-		d.parent.backlog.displaced = append(d.parent.backlog.displaced, volume.Dirent{Ino: old.Ino, Type: old.Type, Name: string(d.entry.Name)})
+		d.parent.backlog.displaced = append(d.parent.backlog.displaced, e)
 		d.parent.guard.Unlock()
 	}
 	d.ino = former

@@ -235,7 +235,9 @@ func (d *directory) moveCopy(ctx context.Context) error {
 		return nil
 	}
 	name, old := string(d.entry.Name), d.occupant()
-	move := volume.MigrationStep{Action: volume.MigrateMove, Name: name, Old: old.Ino, Ino: former.Ino, From: names[len(names)-1], Source: d.mark()}
+	move := volume.MigrationStep{
+		Action: volume.MigrateMove, Name: name, Old: old.Ino, Ino: former.Ino, From: names[len(names)-1], Source: d.mark(),
+	}
 	c := volume.Migrate{Dir: d.parent.ino, Notes: []volume.JobNote{placeNote(d.entry.ID, former.Ino, name)}}
 	if old.Ino != 0 && !d.mayDisplace(ctx, &old) {
 		return nil

@@ -48,7 +48,9 @@ func (svc *migrationService) BeginMigration(ctx context.Context, req api.Migrati
 }
 
 // withPass checks a request and examines its source. It calls use with the spec, which lacks its Root.
-func (svc *migrationService) withPass(ctx context.Context, name string, req api.MigrationRequest, use func(*member.Volume, migrate.Spec) error) error {
+func (svc *migrationService) withPass(
+	ctx context.Context, name string, req api.MigrationRequest, use func(*member.Volume, migrate.Spec) error,
+) error {
 	if err := cmp.Or(checkMigration(name, &req), req.Check()); err != nil {
 		return err
 	}

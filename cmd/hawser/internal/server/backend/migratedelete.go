@@ -34,7 +34,9 @@ func (svc *migrationService) deletionSettings(req *api.MigrationRequest) (s safe
 }
 
 // PreviewMigration sends what a pass would copy, move, delete and report.
-func (svc *migrationService) PreviewMigration(ctx context.Context, req api.MigrationRequest, found func(api.MigrationFinding)) (p api.MigrationPreview, _ error) {
+func (svc *migrationService) PreviewMigration(
+	ctx context.Context, req api.MigrationRequest, found func(api.MigrationFinding),
+) (p api.MigrationPreview, _ error) {
 	name := path.Clean("/" + req.Exact())
 	preview := func(v *member.Volume, spec migrate.Spec) (err error) {
 		if spec.Node != "" && spec.Node != svc.member.Self() {

@@ -63,7 +63,7 @@ const (
 	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
-	DeletionsHeld   Kind = "deletions-held"
+	DeletionsBraked Kind = "deletions-braked"
 	DeletionsPaused Kind = "deletions-paused"
 	BackupLag       Kind = "backup-lag"
 	SealWaiting     Kind = "seal-waiting"
@@ -244,7 +244,7 @@ var kinds = map[Kind]definition{
 	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
 	JobFailing:    {causes: append([]Kind{SelfSick, MetadataFull}, anyOutage...)},
 	BackupLag:     {causes: []Kind{JobFailing}},
-	DeletionsHeld: {
+	DeletionsBraked: {
 		runbook: "deletions.md#the-brake",
 		remedy:  "Check with a dry run that the deletions are intended, and then run `hawser deletions confirm PATH`.",
 	},

@@ -110,7 +110,7 @@ func keepsOldVersion(key string) bool {
 // They hold totals, the places of blobs, layouts, the queues and records of jobs, and old versions.
 var outsideScopes = []byte{
 	prefixUsage, prefixBlob, prefixSetBlob, prefixGarbage, prefixOwner, prefixRemote, prefixLayout,
-	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixHistory, prefixSnapshot,
+	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixDeletion, prefixHistory, prefixSnapshot,
 }
 
 func (c *columnChecker) checkScope(kind fsm.Kind, inos []uint64, changed []string) {

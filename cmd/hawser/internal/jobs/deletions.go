@@ -37,7 +37,7 @@ func (cfg *Config) deletionProblems() (list problem.List) {
 				list.Add(problem.DeletionsPaused, v.Name(), "the deletions of %s job %q are paused", s.Type, name)
 			}
 			if s.IsHeld() {
-				list.Add(problem.DeletionsHeld, v.Name(), "%s job %q waits for confirmation to delete %d of %d entries",
+				list.Add(problem.DeletionsBraked, v.Name(), "%s job %q waits for confirmation to delete %d of %d entries",
 					s.Type, name, s.Held.Doomed, s.Held.Total)
 			}
 		}

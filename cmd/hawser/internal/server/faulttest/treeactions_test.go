@@ -70,6 +70,7 @@ func undoRm(w *world) bool {
 }
 
 func freeRemoved(w *world) {
+	removeSharedCopies(w) // their deletions are in the trash too
 	for _, name := range sortedKeys(w.removed) {
 		administer(w, w.admin().FreeRemoval, api.RemovalRequest{FilePath: api.NewFilePath(inMain(name))}, cluster.ENOENT)
 	}

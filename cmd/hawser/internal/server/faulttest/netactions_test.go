@@ -31,12 +31,12 @@ func purgeAndUndo(w *world) bool {
 	dir, at := path.Join(top, "user"), api.NewFilePath(inMain(top)+"/*")
 	w.note("clone %s into %s, and undo its purge", from, dir)
 	w.mkdir(top)
-	rule := api.LifecycleRule{Path: at.Path, Rule: lifecycle.Rule{Match: "*", PurgeAfter: 5 * time.Second, Trash: time.Hour}, Confirmed: true}
+	rule := api.LifecycleRule{Path: at.Path, Rule: lifecycle.Rule{Match: "*", PurgeAfter: time.Second, Trash: time.Hour}, Confirmed: true}
 	administer(w, w.admin().SetLifecycleRule, rule)
 	administer(w, w.admin().ChangeDeletions, api.DeletionsRequest{FilePath: at, Action: api.PauseDeletions})
 	w.mkdir(dir)
 	w.must(w.copyRange(inMain(from), f, 0, len(f.data), path.Join(dir, "f"), 0))
-	kept, expires := &entry{files: map[string]*file{"f": {data: f.data}}}, time.Now().Add(3*rule.PurgeAfter)
+	kept, expires := &entry{files: map[string]*file{"f": {data: f.data}}}, time.Now().Add(7*time.Second) // after the next pass
 	w.refuseUndoUnder(top)
 
 	purged := func() bool {

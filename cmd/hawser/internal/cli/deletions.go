@@ -67,6 +67,12 @@ func deletionsList() *cobra.Command {
 
 func describeDeletingJob(j api.DeletionStop) string { return j.Job + " " + quoteUnprintable(j.Exact()) }
 
+// pauseResult is the new state of some jobs or, if there are none, of the cluster.
+type pauseResult struct {
+	Paused bool               `json:"paused"`
+	Jobs   []api.DeletionStop `json:"jobs,omitempty"`
+}
+
 func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: string(act) + " [PATH]", Short: short, Args: cobra.MaximumNArgs(1),
@@ -75,22 +81,26 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 		Example: fmt.Sprintf("  hawser deletions %s\n  hawser deletions %[1]s /main/run1 --match 'step-*'", act),
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)
-	return action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
-		if len(c.args) == 0 {
-			if *match != "" {
-				return errors.New("--match needs the path of the rule")
-			}
-			err := c.SetClusterPause(ctx, api.ClusterPause{Paused: act == api.PauseDeletions})
-			if err == nil {
-				fmt.Fprintln(cmd.OutOrStdout(), done, "the deletions of the cluster")
-			}
-			return err
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (r pauseResult, err error) {
+		r.Paused = act == api.PauseDeletions
+		switch {
+		case len(c.args) == 0 && *match != "":
+			return r, errors.New("--match needs the path of the rule")
+		case len(c.args) == 0:
+			return r, c.SetClusterPause(ctx, api.ClusterPause{Paused: r.Paused})
 		}
-		jobs, err := c.ChangeDeletions(ctx, api.DeletionsRequest{FilePath: api.NewFilePath(c.args[0]), Match: *match, Action: act})
-		for _, j := range jobs {
-			fmt.Fprintln(cmd.OutOrStdout(), done, "the deletions of", describeDeletingJob(j))
+		r.Jobs, err = c.ChangeDeletions(ctx, api.DeletionsRequest{FilePath: api.NewFilePath(c.args[0]), Match: *match, Action: act})
+		for i := range r.Jobs {
+			r.Jobs[i].Paused = r.Paused
 		}
-		return err
+		return r, err
+	}, func(w io.Writer, r pauseResult) {
+		if len(r.Jobs) == 0 {
+			fmt.Fprintln(w, done, "the deletions of the cluster")
+		}
+		for _, j := range r.Jobs {
+			fmt.Fprintln(w, done, "the deletions of", describeDeletingJob(j))
+		}
 	})
 }
 

@@ -20,8 +20,8 @@ func (s *site) wantKey(destination, requested, want string) {
 	}
 }
 
-// wantRefusal checks that a call fails without writing anything.
-func (s *site) wantRefusal(destination, requested, text string) {
+// wantKeyRefused checks that a call fails without writing anything.
+func (s *site) wantKeyRefused(destination, requested, text string) {
 	s.t.Helper()
 	s.useDestination(destination)
 	before := s.store.Keys()
@@ -47,7 +47,7 @@ func TestRecoveredVolumeStaysEncrypted(t *testing.T) {
 	standby.wantKey("promoted", "", "new")
 
 	must(0, s.store.Delete(t.Context(), "main/"+headerKey))
-	late.wantRefusal("late", "", "restored from encrypted backups")
+	late.wantKeyRefused("late", "", "restored from encrypted backups")
 	late.wantKey("late", NoKey, "")
 }
 
@@ -59,11 +59,11 @@ func TestFurtherDestinations(t *testing.T) {
 	s.wantKey("plain", NoKey, "")
 	s.wantKey("plain", "", "")
 	s.wantKey("third", "new", "new")
-	s.wantRefusal("fourth", "", "the keys")
-	s.wantRefusal("main", NoKey, "cannot be converted")
+	s.wantKeyRefused("fourth", "", "the keys")
+	s.wantKeyRefused("main", NoKey, "cannot be converted")
 	must(0, s.store.Delete(t.Context(), "main/"+headerKey))
-	s.wantRefusal("main", NoKey, "cannot be converted")
+	s.wantKeyRefused("main", NoKey, "cannot be converted")
 	keys.ofRemote = keys.byName["new"].ID()
-	s.wantRefusal("fourth", NoKey, "takes no plaintext")
+	s.wantKeyRefused("fourth", NoKey, "takes no plaintext")
 	s.wantKey("fourth", "", "new")
 }

@@ -138,7 +138,8 @@ func scanSet(pattern string, c rune) (s scannedSet) {
 		}
 		var low, high rune
 		low, high, text = cutRange(text)
-		if low > high {
+		endsInClass := low != high && high == '[' && strings.IndexAny(text, ":.=") == 0
+		if low > high || endsInClass {
 			s.flaw = errRange
 		}
 		s.matches = s.matches || low <= c && c <= high

@@ -73,14 +73,14 @@ func TestPaths(t *testing.T) {
 // TestUnsupportedPatternsAreRefused checks the patterns that are malformed, or that another program would read differently.
 func TestUnsupportedPatternsAreRefused(t *testing.T) {
 	for _, pattern := range []string{
-		"", "\xff", "a[", "[]", "[!]", "[a-", `[a\`, "[[:digit:]", "[[:number:]]", "[:digit:]", "[[.a.]]", "[[=a=]]", "[9-0]",
+		"", "\xff", "a[", "[]", "[!]", "[a-", `[a\`, "[[:digit:]", "[[:number:]]", "[:digit:]", "[[.a.]]", "[[=a=]]", "[9-0]", "[+-[:digit:]]",
 		`a\`, `step-\d`, "*.{tmp,log}", "step-{1..9}", "!(keep)", "@(a|b)", "*(a|b)", "[a/b]",
 	} {
 		if Check(pattern) == nil || CheckPath(pattern) == nil {
 			t.Errorf("%q is accepted", pattern)
 		}
 	}
-	for _, pattern := range []string{"/", "./a", "a//b", "a/../b", "- *.o", "+ */", "!"} {
+	for _, pattern := range []string{"/", "./a", "a//b", "a/../b", "- *.o", "+ */", "!", "a/****"} {
 		if CheckPath(pattern) == nil {
 			t.Errorf("the path %q is accepted", pattern)
 		}

@@ -10,6 +10,9 @@ func CheckPath(pattern string) error {
 	if pattern == "!" || strings.HasPrefix(pattern, "- ") || strings.HasPrefix(pattern, "+ ") {
 		return errors.New("the filter rules of rsync are not supported: give only a pattern")
 	}
+	if strings.Contains(pattern, "****") {
+		return errors.New("it has more than three stars in a row")
+	}
 	for name := range strings.SplitSeq(strings.TrimPrefix(strings.TrimSuffix(pattern, "/"), "/"), "/") {
 		if name == "" || name == "." || name == ".." {
 			return errors.New("no path has an empty name, . or ..: write /a/b for a path from the root")

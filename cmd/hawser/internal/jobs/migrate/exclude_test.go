@@ -52,7 +52,8 @@ func TestPatternsAcrossAnUpgrade(t *testing.T) {
 	}
 	old := Spec{Options: Options{Exclude: []string{"cache/", "a/b"}}}
 	check(old.ChoosePatterns(cluster.Level6, &Spec{}))
-	if !old.excludes(".", "cache", cluster.TypeRegular) || !old.excludes("a", "b", cluster.TypeRegular) || old.excludes("x/a", "b", cluster.TypeRegular) {
+	const file = cluster.TypeRegular
+	if !old.excludes(".", "cache", file) || !old.excludes("a", "b", file) || old.excludes("x/a", "b", file) {
 		t.Error("a pass at level 6 must read slashes as the nodes of that release do")
 	}
 	next := old

@@ -55,13 +55,17 @@ func (w *world) unlessFreed(name string) string {
 	return ""
 }
 
-// undoRm restores a removed entry into any area.
+// undoRm restores a removed entry into any area, except under another area's rule, which an undo refuses.
 func undoRm(w *world) bool {
 	name, ok := oneOf(w.rng, sortedKeys(w.removed))
 	if !ok {
 		return false
 	}
-	to := w.newEntryName(w.someArea())
+	area := w.someArea()
+	if w.rules[area] {
+		area = path.Dir(name)
+	}
+	to := w.newEntryName(area)
 	w.note("undo the removal of %s as %s", name, to)
 	administer(w, w.admin().UndoRemoval, api.RemovalRequest{FilePath: api.NewFilePath(inMain(name)), To: new(api.NewFilePath(inMain(to)))}, cluster.ENOENT)
 	w.live[to] = w.removed[name]

@@ -167,7 +167,8 @@ func (d *directory) reportMissingLinks(ctx context.Context) error {
 			if n.Ino == 0 || n.Type == cluster.TypeDirectory || uint64(n.Nlink) >= nlink || v.Removed(&parent) {
 				continue
 			}
-			reason := fmt.Sprintf("only %d of its %d hard links are up to date: list the others, or run a pass without --files-from", n.Nlink, nlink)
+			const remedy = "list the others, or run a pass without --files-from"
+			reason := fmt.Sprintf("only %d of its %d hard links are up to date: %s", n.Nlink, nlink, remedy)
 			if err := d.record(ctx, name, Totals{}, &Finding{Failed, reason}); err != nil {
 				return err
 			}

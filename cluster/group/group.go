@@ -135,7 +135,7 @@ func (g *Group) start() error {
 	}
 	g.layer = newStreamLayer(cfg)
 	g.layer.mute.blocked = &g.log.retry
-	g.trans = newTransport(cfg, g.layer, g.log, g.votes)
+	g.trans = newTransport(cfg, g.layer, g.log, g.votes, &g.applied)
 	g.initLeases()
 	if cfg.Heartbeats != nil {
 		g.trans.idle = &quiescer{g: g, links: map[raft.ServerID]*idleLink{}}
@@ -172,6 +172,8 @@ func (g *Group) start() error {
 	g.trans.state.Store(&state)
 	commit := g.commitIndex
 	g.trans.commit.Store(&commit)
+	members := g.Members
+	g.trans.first.members.Store(&members)
 	g.raft.RegisterObserver(raft.NewObserver(g.observe, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok

@@ -14,12 +14,16 @@ import (
 
 // LogHealth describes whether a member can write its Raft log, term and vote.
 type LogHealth struct {
-	Err     error         // the current write error; it clears when the disk recovers
+	Err     error         // the current write error, which clears when the disk recovers, or a conflict with the leader's history
 	Stalled time.Duration // age of the oldest write in flight; 0 if there is none
 }
 
 // LogHealth reports the state of the member's log. It never waits for the disk.
-func (g *Group) LogHealth() LogHealth { return g.log.monitor.health(g.Applied()) }
+func (g *Group) LogHealth() LogHealth {
+	h := g.log.monitor.health(g.Applied())
+	h.Err = cmp.Or(g.trans.forkError(), h.Err)
+	return h
+}
 
 // A monitoredLog records the errors and the progress of a disk log's writes.
 type monitoredLog struct {

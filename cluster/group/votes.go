@@ -186,7 +186,7 @@ func (v *voteStore) admit(rpc raft.RPC) error {
 
 // RequestPreVote asks a member whether it would vote for this one.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.votes.mayVote() != nil {
+	if t.votes.mayVote() != nil || t.mustConsult(args) && t.refusedByOthers(args) {
 		*resp = raft.RequestPreVoteResponse{Term: args.Term}
 		return nil
 	}

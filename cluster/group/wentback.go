@@ -88,3 +88,37 @@ func (t *transport) receiveLengths(req *raft.AppendEntriesRequest) error {
 	t.lost.Notify()
 	return nil
 }
+
+// checkHistory refuses an append that would replace an entry which this member has applied. Only a
+// leader that was elected by a member whose log went back sends one. Raft would overwrite the log
+// and leave the state as it is, so that this replica would differ from the others unnoticed. The
+// member keeps both instead, and refuses all requests until it stops.
+func (t *transport) checkHistory(req *raft.AppendEntriesRequest) error {
+	if req.Term < t.votes.term.Load() {
+		return nil // a deposed leader's entries may conflict, and Raft rejects them
+	}
+	applied := t.applied.index.Load()
+	for _, theirs := range req.Entries {
+		if theirs.Index > applied {
+			break
+		}
+		var ours raft.Log
+		err := t.log.GetLog(theirs.Index, &ours)
+		if err == nil && ours.Term != theirs.Term {
+			err = fmt.Errorf("this node applied entries %d to %d, which the leader %s lacks, as after another node returned to a snapshot: "+
+				"keep its node.data, and see docs/recovery.md#a-node-returned-to-a-snapshot", theirs.Index, applied, req.ID)
+			t.logger.Error("the leader lacks changes that this node has applied; it no longer follows that leader", event.Node.Attr(), "err", err)
+			t.forked.Store(&err)
+			return err
+		}
+	}
+	return nil
+}
+
+// forkError returns the error of checkHistory, once there has been one.
+func (t *transport) forkError() error {
+	if err := t.forked.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A member that has just started cannot know whether its log went back (wentback.go). If it did,
@@ -44,7 +45,7 @@ type firstVote struct {
 func (t *transport) mustConsult(req *raft.RequestPreVoteRequest) bool {
 	since := t.first.since.Load()
 	expired := since != nil && time.Since(*since) >= t.first.deferFor
-	return req.Term != consultTerm && t.committed() == 0 && !expired
+	return req.Term != consultTerm && t.committed() == 0 && !expired && mutation.FirstVote.Holds()
 }
 
 // refusedByOthers asks the other voters about a candidate. A voter that does not answer in time

@@ -241,6 +241,7 @@ type coalescer struct {
 
 	mu      sync.Mutex
 	next    *round // the round that has not begun
+	current *round // the round that has begun, if any
 	running bool
 	wg      sync.WaitGroup
 }
@@ -259,6 +260,9 @@ func (c *coalescer) join(ctx context.Context) (uint64, error) {
 		c.next = &round{done: make(chan struct{})}
 	}
 	r := c.next
+	if mutation.FreshRound.Broken() && c.current != nil {
+		r = c.current
+	}
 	if !c.running {
 		c.running = true
 		c.wg.Add(1)
@@ -279,7 +283,7 @@ func (c *coalescer) loop() {
 	for {
 		c.mu.Lock()
 		r := c.next
-		c.next = nil
+		c.current, c.next = r, nil
 		if r == nil {
 			c.running = false
 			c.mu.Unlock()

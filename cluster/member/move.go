@@ -65,7 +65,7 @@ func (s *ClientState) Add(other ClientState) {
 // obstacle returns the reason why s delays a move, or "".
 func (s ClientState) obstacle(m registry.Move) string {
 	switch {
-	case s.Delegations > 0:
+	case s.Delegations > 0 && mutation.MoveAwaitsDelegations.Holds():
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)

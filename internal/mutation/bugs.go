@@ -23,6 +23,8 @@ func Bugs() []Bug {
 		bug("restore", "a replica keeps its old table of writers when it installs a snapshot", RestoreWriters),
 		bug("resend", "a command that is proposed again executes again", LaneOnce),
 		bug("noconfirm", "a leader gives out read indexes without asking a quorum", ConfirmLeader),
+		bug("joinlate", "a read takes the read index of a round that began before it", FreshRound),
+		bug("firstvote", "a member whose log went back helps to elect a leader that lacks entries", FirstVote),
 		bug("leasegate", "the leader does not wait for the holders of read leases", LeaseGate),
 		bug("forever", "a read lease never expires", LeaseExpires),
 		bug("stale", "strict reads never synchronize", StrictReads),
@@ -51,5 +53,6 @@ func Bugs() []Bug {
 		// Moves between pools.
 		bug("movefence", "a move does not fence the old pool", MoveFences),
 		bug("movelocks", "a move does not wait for locks", MoveAwaitsLocks),
+		bug("movedeleg", "a move does not wait for delegations", MoveAwaitsDelegations),
 	}
 }

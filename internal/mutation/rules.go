@@ -22,6 +22,8 @@ const (
 	AppendReplied  // only a follower's reply counts towards a quorum
 	FollowerSyncs  // a follower acknowledges only what is on its disk
 	ConfirmLeader  // a leader confirms its term with a quorum before it gives out a read index
+	FreshRound     // a read shares only a round that begins after it
+	FirstVote      // a member that has just started consults the other voters before it supports a candidate
 
 	// The engine of the state machines (cluster/fsm).
 	FencedWriter   // the commands of a fenced writer do not execute
@@ -35,8 +37,9 @@ const (
 	TakeoverKeepsLocks // a takeover leaves the clients' locks in place
 
 	// Moves of a volume between pools (cluster/member).
-	MoveFences      // a move fences the writers of the old pool
-	MoveAwaitsLocks // a move switches only while no client holds a lock
+	MoveFences            // a move fences the writers of the old pool
+	MoveAwaitsLocks       // a move switches only while no client holds a lock
+	MoveAwaitsDelegations // and none a delegation
 
 	// A volume's state machine (cluster/fsm/volume).
 	OwnBlob        // a commit has blobs of its own writer only

@@ -143,10 +143,7 @@ func (m *machine) revert(disks diskSet) {
 // them. So the machine stays off until the others have all that it acknowledged.
 func (m *machine) takeBack(disks diskSet) {
 	c := m.c
-	c.note("take a snapshot of %s", m)
-	synctest.Wait() // nothing writes to the disks while they are copied
-	data := filepath.Join(c.dir, string(m.name), fmt.Sprint("snapshot", m.dirs))
-	c.must(powerloss.Copy(m.conf.Node.Data, data))
+	data := m.snapshotData()
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], false)
 	c.must(err)
 	c.run(2 * time.Second)
@@ -158,10 +155,25 @@ func (m *machine) takeBack(disks diskSet) {
 		m.store = store
 	}
 	if disks&dataOnly != 0 {
-		c.note("node.data of %s returns to the snapshot", m)
-		m.wipeData()
-		c.must(powerloss.Copy(data, m.conf.Node.Data))
+		m.revertData(data)
 	}
 	c.must(os.RemoveAll(data))
 	m.reverted |= disks
+}
+
+// snapshotData copies node.data of a running machine, and returns the directory of the copy.
+func (m *machine) snapshotData() string {
+	m.c.note("take a snapshot of %s", m)
+	synctest.Wait() // nothing writes to the disks while they are copied
+	dir := filepath.Join(m.c.dir, string(m.name), fmt.Sprint("snapshot", m.dirs))
+	m.c.must(powerloss.Copy(m.conf.Node.Data, dir))
+	return dir
+}
+
+// revertData returns node.data of a stopped machine to a snapshot.
+func (m *machine) revertData(snapshot string) {
+	m.c.note("node.data of %s returns to the snapshot", m)
+	m.wipeData()
+	m.c.must(powerloss.Copy(snapshot, m.conf.Node.Data))
+	m.reverted |= dataOnly
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -46,19 +47,52 @@ func (w *world) whileLocked(move func()) {
 	w.must(f.Lock(w.ctx(), owner, whole))
 	w.must(w.remove(name)) // the model has no such file
 	move()
-	w.await(func() string {
-		status, err := w.admin().MoveStatus(w.ctx(), "main")
-		if err == nil && status.Pool == awayPool {
-			w.fail("the volume has moved although a client holds a lock: %+v", status)
-		}
-		if !strings.Contains(status.Waiting, "hold locks") {
-			return fmt.Sprintf("the move does not wait for the lock: %+v (error: %v)", status, err)
-		}
-		return ""
-	})
+	w.awaitObstacle("a lock", "hold locks")
 	w.must(f.Unlock(w.ctx(), owner, whole))
 	_ = nfs.Abort() // never fails; a CLOSE would race with the switch
 	maps.DeleteFunc(w.sessions, func(_ *machine, c *client.Client) bool { return c == nfs })
+}
+
+// whileDelegated starts a move while a client holds a read delegation, and checks that the move waits
+// for it. The volume records a write delegation as a lock.
+func (w *world) whileDelegated(move func()) {
+	const name = "delegated"
+	var nfs *client.Client
+	server := netip.AddrPortFrom(w.someServer().addr, nfsPort).String()
+	w.retry("mount", func() (err error) {
+		nfs, err = client.Dial(w.ctx(), server, client.Options{Slots: 2, Dial: w.clients.Dial, Callbacks: true})
+		return err
+	})
+	dir := w.handle(nfs, inMain("two")) // the relaxed area
+	f, _, err := nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessWrite | proto.ShareAccessWantNoDeleg, Create: true})
+	w.must(err)
+	w.must(f.Close(w.ctx()))
+	f, _, err = nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessRead | proto.ShareAccessWantReadDeleg})
+	w.must(err)
+	if f.Delegation().Type != proto.OpenDelegateRead {
+		w.fail("the client has got no delegation")
+	}
+	w.must(f.Close(w.ctx()))
+	_, err = nfs.Remove(w.ctx(), dir, name) // the model has no such file
+	w.must(err)
+	move()
+	w.awaitObstacle("a delegation", "have yet to return")
+	w.must(nfs.Delegreturn(w.ctx(), f.FH(), f.Delegation().Stateid))
+	_ = nfs.Abort() // never fails
+}
+
+// awaitObstacle waits until the status of the move gives the reason, which is what a client holds.
+func (w *world) awaitObstacle(held, reason string) {
+	w.await(func() string {
+		status, err := w.admin().MoveStatus(w.ctx(), "main")
+		if err == nil && status.Pool == awayPool {
+			w.fail("the volume has moved although a client holds %s: %+v", held, status)
+		}
+		if !strings.Contains(status.Waiting, reason) {
+			return fmt.Sprintf("the move does not wait for %s: %+v (error: %v)", held, status, err)
+		}
+		return ""
+	})
 }
 
 // moveAndReturn moves the volume away and back, because the model's client follows no referrals.
@@ -66,10 +100,13 @@ func moveAndReturn(w *world) bool {
 	for _, pool := range []string{awayPool, registry.DefaultPool} {
 		w.note("move the volume to pool %s", pool)
 		move := func() { administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: pool}) }
-		if pool == awayPool {
-			w.whileLocked(move)
-		} else {
+		switch {
+		case pool != awayPool:
 			move()
+		case w.rng.IntN(2) == 0:
+			w.whileLocked(move)
+		default:
+			w.whileDelegated(move)
 		}
 		w.await(func() string {
 			if move, err := w.admin().MoveStatus(w.ctx(), "main"); err != nil || move.To != "" || move.Pool != pool {

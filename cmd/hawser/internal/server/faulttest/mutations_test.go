@@ -25,6 +25,8 @@ var detectedBy = map[string][]string{
 	"restore":    {"TestReplyLostAfterSnapshot/three"},
 	"resend":     {"TestLostReplies/kill/follower"},
 	"noconfirm":  {"TestFrozen/long/both-leader"},
+	"joinlate":   {"TestDegraded/slow-node/follower"},
+	"firstvote":  {"TestRestartAllWithOldData/together/both-leader", "TestRestartAllWithOldData/together/follower"},
 	"leasegate":  {"TestThreeNodeLinks/drop/apart/bc-cb"},
 	"forever":    {"TestThreeNodeLinks/drop/apart/bc-cb"},
 	"stale":      {"TestThreeNodeLinks/drop/apart/bc-cb"},
@@ -44,6 +46,7 @@ var detectedBy = map[string][]string{
 	"fillshort":  {"TestBusyJobs/replace"},
 	"fillopen":   {"TestBusyJobs/replace"},
 	"movefence":  {"TestFeaturesWithMoves"},
+	"movedeleg":  {"TestFeaturesWithMoves"},
 	"movelocks":  {"TestFeaturesWithMoves"},
 }
 
@@ -66,7 +69,7 @@ var oracles = []oracle{
 	{"silence without a quorum", `cannot have a serving lease`},
 	{"mutual exclusion", `mutual exclusion is broken|the counter under the lock is|although a client holds a lock`},
 	{"release of locks", `although nobody holds a conflicting lock`},
-	{"delegations", `without a recall|under a write delegation|after another client has written`},
+	{"delegations", `without a recall|under a write delegation|after another client has written|although a client holds a delegation`},
 }
 
 // maxAttempts is the number of runs after which a bug has survived. A bug that one run in five

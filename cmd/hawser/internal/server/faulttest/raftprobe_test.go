@@ -16,10 +16,9 @@ import (
 // The front-ends have safeguards of their own, which would hide many faults of Raft from the clients.
 
 // probeReadIndexes asks every replica for a read index in the background, also those of frozen
-// nodes. The index must cover all that any node has applied by now.
+// nodes. It asks again after the next commit, when the first question may still be on its way.
 func (c *testCluster) probeReadIndexes() {
 	for _, id := range []cluster.GroupID{cluster.ClusterGroup, mainVolume} {
-		applied := c.audit.lastApplied(id)
 		for _, m := range c.machines {
 			if m.node == nil {
 				continue
@@ -28,15 +27,29 @@ func (c *testCluster) probeReadIndexes() {
 			if err != nil {
 				continue
 			}
+			applied := c.audit.lastApplied(id)
+			c.background.Go(func() { c.probeReadIndex(m, r.Group) })
 			c.background.Go(func() {
-				ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
-				defer cancel()
-				index, err := r.Group.ReadIndex(ctx)
-				if err == nil && index < applied {
-					c.audit.report(fmt.Errorf("a stale read index: %s has got %d in group %d after %d was applied", m, index, id, applied))
+				for range 20 {
+					time.Sleep(10 * time.Millisecond)
+					if c.audit.lastApplied(id) > applied {
+						c.probeReadIndex(m, r.Group)
+						return
+					}
 				}
 			})
 		}
+	}
+}
+
+// probeReadIndex checks that a read index covers all that any node has applied by now.
+func (c *testCluster) probeReadIndex(m *machine, g *group.Group) {
+	applied := c.audit.lastApplied(g.ID())
+	ctx, cancel := context.WithTimeout(context.Background(), 400*time.Millisecond)
+	defer cancel()
+	index, err := g.ReadIndex(ctx)
+	if err == nil && index < applied {
+		c.audit.report(fmt.Errorf("a stale read index: %s has got %d in group %d after %d was applied", m, index, g.ID(), applied))
 	}
 }
 

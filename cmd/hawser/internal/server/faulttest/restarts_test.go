@@ -112,6 +112,25 @@ func TestRestartAll(t *testing.T) {
 	})
 }
 
+// TestRestartAllWithOldData cuts the power of all nodes while one is behind, and returns node.data of
+// another to a snapshot. When all start again, the third must win, since it alone has every change.
+func TestRestartAllWithOldData(t *testing.T) {
+	onEachRole(t, "together", func(c *testCluster, m *machine) {
+		snapshot := m.snapshotData()
+		c.isolate(c.pick(c.except(m)), memnet.Refuse)
+		c.run(serveWithin)
+		for _, m := range c.machines {
+			m.powerOff()
+		}
+		m.revertData(snapshot)
+		c.repairLinks()
+		for _, m := range c.machines {
+			m.start()
+		}
+		c.observe(time.Second)
+	})
+}
+
 // TestWipedReplica deletes one replica of a node that is down.
 func TestWipedReplica(t *testing.T) {
 	for _, id := range testtier.Slice(t, 1, []cluster.GroupID{cluster.ClusterGroup, mainVolume}) {

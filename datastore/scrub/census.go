@@ -45,7 +45,6 @@ type census struct {
 	suspect []cluster.BlobKey // seem to be missing, and are checked before the next page
 
 	again    []cluster.GroupID // need another round
-	lacking  bool              // a copy of this round could not be restored
 	restored uint64
 	rounds   int
 	began    time.Time // of this round
@@ -200,7 +199,6 @@ func (r *Runner) restoreSuspect(ctx context.Context) error {
 	if res.Failed+res.Uncompared > 0 {
 		c.repeat(key.Group)
 	}
-	c.lacking = c.lacking || res.Failed > 0
 	c.restored += res.Repaired
 	c.suspect = c.suspect[1:]
 	return nil
@@ -210,13 +208,14 @@ func (r *Runner) restoreSuspect(ctx context.Context) error {
 // may be lost permanently, so those rounds take at most a tenth of the time.
 func (r *Runner) endRound(now time.Time) {
 	c := &r.census
-	if !c.lacking && r.setIncomplete(false) {
+	// A store that has lost copies has probably lost those of a group that did not answer too.
+	if len(c.again) == 0 && r.setIncomplete(false) {
 		r.cfg.Logger.Info("store has all its copies again", event.Repair.Attr(), "store", uint32(r.cfg.ID), "restored", c.restored)
 	}
 	r.mu.Lock()
 	r.answered = c.request
 	r.mu.Unlock()
-	c.groups, c.again, c.lacking, c.next = c.again, nil, false, time.Time{}
+	c.groups, c.again, c.next = c.again, nil, time.Time{}
 	if len(c.groups) > 0 {
 		pause := max(wait.Backoff{First: time.Second, Max: faultPause}.Delay(c.rounds), 10*now.Sub(c.began))
 		c.next = now.Add(min(pause, r.Retry))

@@ -70,6 +70,33 @@ func TestCensusSurvivesRestart(t *testing.T) {
 	w.mustHave()
 }
 
+// TestCensusWithUnavailableGroup takes copies of two groups from a store, and one group does not
+// answer. The store must stay incomplete until that group's copy is restored too.
+func TestCensusWithUnavailableGroup(t *testing.T) {
+	w := newWorld(t, 2)
+	run(t, w.runner(), Status.over)
+	for _, k := range []cluster.BlobKey{key(1, 1), key(2, 1)} {
+		w.put(k, 1, 2)
+		w.drop(1, k)
+	}
+	r := w.runner(func(c *RunConfig) {
+		c.Sync = func(context.Context) error { return nil }
+		c.Scrubber = w.scrubber(1, func(c *Config) { c.Catalog = withoutGroup{mapCatalog{w}, 2} })
+	})
+	run(t, r, func(Status) bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.answered == r.requested
+	})
+	if got := r.Completeness(); got != Incomplete {
+		t.Errorf("while a group does not answer: %q", got)
+	}
+
+	r = w.counting()
+	run(t, r, func(Status) bool { return r.Completeness() == Complete })
+	w.mustHave()
+}
+
 func TestGoldenIncomplete(t *testing.T) {
 	const golden = "../../testdata/golden/v7/store"
 	s, err := load(vfs.Default, golden)

@@ -40,6 +40,17 @@ func (e *Endpoint) received(addr string) (n int64) {
 			n += c.read.Load()
 		}
 	}
+	return n + e.receivedFromLocked(node)
+}
+
+// receivedFrom returns the bytes read on the open call connections that a node has dialed.
+func (e *Endpoint) receivedFrom(node cluster.NodeID) int64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.receivedFromLocked(node)
+}
+
+func (e *Endpoint) receivedFromLocked(node cluster.NodeID) (n int64) {
 	for conn := range e.conns {
 		if s, ok := conn.(*serverConn); ok && s.node == node {
 			n += s.read.Load()

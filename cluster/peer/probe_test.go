@@ -147,3 +147,34 @@ func TestBlockedStreamWriteFails(t *testing.T) {
 		}
 	})
 }
+
+// TestReplyWaitsForSlowReader writes a reply that the dialer does not read, as when the output of a
+// relayed command goes to a pager. The write must wait until the dialer freezes, and fail soon after.
+func TestReplyWaitsForSlowReader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, a, b, host := lanPair(t)
+		streams := a.Streams(1)
+		defer must(b.DialRequest(t.Context(), a.Addr().String(), 1)).Close()
+		conn := must(streams.Accept())
+		defer conn.Close()
+		failed := make(chan struct{})
+		go func() {
+			defer close(failed)
+			for err := error(nil); err == nil; {
+				_, err = conn.Write(padding)
+			}
+		}()
+		select {
+		case <-failed:
+			t.Fatal("the write has failed although the dialer runs")
+		case <-time.After(time.Minute):
+		}
+		host.Freeze()
+		defer host.Thaw()
+		select {
+		case <-failed:
+		case <-time.After(15 * time.Second):
+			t.Error("the write still waits")
+		}
+	})
+}

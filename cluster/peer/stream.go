@@ -48,7 +48,7 @@ func (c *streamConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write writes to the stream. It fails if it blocks for stalledTicks.
+// Write writes to the stream. It fails if it stalls; see checkProgress.
 func (c *streamConn) Write(p []byte) (int, error) {
 	c.watch.asked.Store(true)
 	c.watch.writes.Add(1)

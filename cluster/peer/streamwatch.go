@@ -22,8 +22,8 @@ type streamWatch struct {
 	missed  atomic.Int32 // pings in a row that have failed
 
 	// Only Endpoint.keeper uses these fields.
-	lastWrites, lastRead int64
-	blocked              int // ticks
+	lastWrites, lastRead, lastHeard int64
+	blocked                         int // ticks
 }
 
 // awaitsReply reports whether this node has dialed the stream and expects data on it.
@@ -35,7 +35,7 @@ func (c *streamConn) checkProgress() {
 	w := &c.watch
 	writes, read := w.writes.Load(), c.read.Load()
 	w.blocked++
-	if w.writing.Load() == 0 || writes != w.lastWrites {
+	if w.writing.Load() == 0 || writes != w.lastWrites || c.dialerLives() {
 		w.blocked = 0
 	}
 	silent := c.awaitsReply() && read == w.lastRead && writes == w.lastWrites
@@ -48,6 +48,17 @@ func (c *streamConn) checkProgress() {
 	case w.pinging.CompareAndSwap(false, true):
 		c.e.spawn(c.ping)
 	}
+}
+
+// dialerLives reports whether another node has dialed the stream, and has been heard since the last
+// look. It may read a reply as slowly as it likes: the output of a relayed command may go to a pager.
+func (c *streamConn) dialerLives() bool {
+	if !c.accepted {
+		return false
+	}
+	before := c.watch.lastHeard
+	c.watch.lastHeard = c.e.receivedFrom(c.node)
+	return c.watch.lastHeard > before
 }
 
 func (c *streamConn) ping() {

@@ -16,6 +16,8 @@ const (
 	syncSamples = 31
 	syncBudget  = time.Second
 	syncBytes   = 4096
+
+	testFilePattern = ".hawser-write-test-*"
 )
 
 // diskFacts describe the file system of a directory, or of its nearest existing parent.
@@ -35,7 +37,7 @@ func probeDisk(dir string) (d diskFacts, _ error) {
 	for errors.Is(unix.Stat(dir, &st), fs.ErrNotExist) && dir != filepath.Dir(dir) {
 		d.missing, dir = true, filepath.Dir(dir)
 	}
-	file, err := os.CreateTemp(dir, ".hawser-write-test-*")
+	file, err := os.CreateTemp(dir, testFilePattern)
 	if err != nil {
 		return d, errors.Unwrap(err) // without the temporary name
 	}
@@ -63,7 +65,23 @@ func inspectDisk(dir string) (d diskFacts, _ error) {
 	if err != nil {
 		return d, err
 	}
-	return diskFacts{magic: uint32(space.Type)}, unix.Access(dir, unix.W_OK)
+	return diskFacts{magic: uint32(space.Type)}, unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS)
+}
+
+// writeOnce writes and syncs one block in a temporary file.
+func writeOnce(dir string) error {
+	file, err := os.CreateTemp(dir, testFilePattern)
+	if err != nil {
+		return errors.Unwrap(err) // without the temporary name
+	}
+	defer func() { _ = file.Close() }()
+	if err := os.Remove(file.Name()); err != nil {
+		return errors.Unwrap(err)
+	}
+	if _, err := file.Write(make([]byte, syncBytes)); err != nil {
+		return errors.Unwrap(err)
+	}
+	return unix.Fdatasync(int(file.Fd()))
 }
 
 // medianSync times small synced appends, like those of a Raft log.

@@ -74,7 +74,19 @@ func reviewExports(list []api.Export, authSys bool) (f findings) {
 }
 
 // checkSecrets checks the modes of the files that give control of the node.
-func checkSecrets(ctx context.Context, c conf.Config, file string) (f findings) {
+func checkSecrets(ctx context.Context, c conf.Config, file string) findings {
+	return reviewSecrets(c, file, func(path string) (fs.FileInfo, error) {
+		return bounded(ctx, func() (fs.FileInfo, error) { return os.Stat(path) })
+	})
+}
+
+func reviewUnchecked(path string, err error) (f findings) {
+	f.add(Error, "security", "cannot check %s: %v", path, cmp.Or(errors.Unwrap(err), err)).fix("install the file, or correct the setting that names it")
+	return f
+}
+
+// reviewSecrets is checkSecrets with the caller's way to look at a file.
+func reviewSecrets(c conf.Config, file string, stat func(string) (fs.FileInfo, error)) (f findings) {
 	const secret, trusted = 0o006, 0o002
 	nodeKey := filepath.Join(c.Node.Data, "node.key")
 	for _, want := range []struct {
@@ -92,10 +104,10 @@ func checkSecrets(ctx context.Context, c conf.Config, file string) (f findings) 
 		if want.path == "" {
 			continue
 		}
-		switch info, err := bounded(ctx, func() (fs.FileInfo, error) { return os.Stat(want.path) }); {
+		switch info, err := stat(want.path); {
 		case err != nil && want.path == nodeKey: // optional, and checkDisks reports on its directory
 		case err != nil:
-			f.add(Error, "security", "cannot check %s: %v", want.path, cmp.Or(errors.Unwrap(err), err)).fix("install the file, or correct the setting that names it")
+			f = append(f, reviewUnchecked(want.path, err)...)
 		case info.Mode()&want.forbid != 0:
 			f.add(Warning, "security", "%s is open to all local users (mode %04o)", want.path, info.Mode().Perm()).fix("run `chmod o=` on it")
 		}

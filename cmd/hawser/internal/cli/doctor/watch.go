@@ -2,12 +2,16 @@ package doctor
 
 import (
 	"context"
+	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -25,34 +29,42 @@ type Watch struct {
 	// Load reads the configuration again, as the next start would, and returns its error.
 	Load func() error
 
-	found atomic.Pointer[findings]
+	found   atomic.Pointer[findings]
+	running atomic.Pointer[step]
 }
 
 // Run checks the machine until ctx ends. A file system that hangs can block it beyond that.
 func (w *Watch) Run(ctx context.Context) {
 	for pause := time.Second; wait.Sleep(ctx, pause); {
 		pause = watchEvery
-		if w.check(ctx) {
+		if w.check() {
 			pause = recheckEvery
 		}
 	}
 }
 
+// A step is a part of a check that may block in the kernel.
+type step struct {
+	began time.Time
+	hung  findings // what to report if it takes longer than stepTimeout
+}
+
+// begin records that a step starts, and that the previous one has ended. A Watch waits for a step
+// however long it hangs, because each abandoned one would keep a thread.
+func (w *Watch) begin(hung findings) { w.running.Store(&step{time.Now(), hung}) }
+
 // check checks the machine once, and reports whether it has a problem.
-func (w *Watch) check(ctx context.Context) bool {
+func (w *Watch) check() bool {
+	defer w.running.Store(nil)
 	var f findings
 	for _, d := range directories(w.Conf) {
-		d.diskFacts, d.err = inspectDisk(d.path)
-		if d.err == nil {
-			f = append(f, reviewFileSystem(w.Conf, d)...)
-		} else if d.setting == cacheDir { // the server's own writes test the other directories
-			f = append(f, reviewUnwritable(d)...)
-		}
+		f = append(f, w.checkDirectory(d)...)
 	}
+	w.begin(reviewUnloadable(fmt.Errorf("cannot read the configuration: %w", errTimeout)))
 	if err := w.Load(); err != nil {
 		f = append(f, reviewUnloadable(err)...)
 	}
-	f = append(f, checkSecrets(ctx, w.Conf, "")...)
+	f = append(f, reviewSecrets(w.Conf, "", w.stat)...)
 	// A process that has no descriptor left sees no interface at all.
 	if subnets := localSubnets(); len(subnets) > 0 {
 		f = append(f, reviewAddresses(w.Conf, subnets)...)
@@ -61,12 +73,35 @@ func (w *Watch) check(ctx context.Context) bool {
 	return slices.ContainsFunc(f, func(x Finding) bool { return x.Severity == Error && !x.risk })
 }
 
+// checkDirectory checks one directory. It writes only to the cache's, because the server probes the others.
+func (w *Watch) checkDirectory(d directory) findings {
+	d.err = errTimeout
+	w.begin(reviewUnwritable(d))
+	d.diskFacts, d.err = inspectDisk(d.path)
+	if d.err == nil && !d.missing && d.setting == cacheDir {
+		d.err = writeOnce(d.path)
+	}
+	if d.err != nil && !descriptors.Exhausted(d.err) {
+		return reviewUnwritable(d)
+	}
+	return reviewFileSystem(w.Conf, d)
+}
+
+// stat is os.Stat as a step.
+func (w *Watch) stat(path string) (fs.FileInfo, error) {
+	w.begin(reviewUnchecked(path, errTimeout))
+	return os.Stat(path)
+}
+
 // Annotate adds the errors of the last check to a status, and those of the cluster's security.
 // It does not block.
 func (w *Watch) Annotate(s *api.Status, exports []api.Export) {
 	var f findings
 	if found := w.found.Load(); found != nil {
 		f = *found
+	}
+	if running := w.running.Load(); running != nil && time.Since(running.began) > stepTimeout {
+		f = slices.Concat(f, running.hung)
 	}
 	if s.Cluster.Member {
 		f = slices.Concat(f, reviewPeerTLS(s.Cluster), reviewExports(exports, slices.Contains(w.Conf.NFS.Sec, "sys")))

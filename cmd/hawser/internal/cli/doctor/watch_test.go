@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -37,7 +39,6 @@ type counterpart struct {
 // counterparts has, for each function, an entry for each error that it can report.
 var counterparts = map[string][]counterpart{
 	"reviewUnloadable": {{text: "unknown key", cause: func(s *server) { s.Load = func() error { return errors.New("unknown key") } }}},
-	// For node.data and the stores, the kinds are SelfSick and StoreFailed.
 	"reviewUnwritable": {{text: "cannot write to", cause: func(s *server) { s.Conf.Cache.Disk = "/dev/null/cache" }}},
 	"reviewFileSystem": {
 		{text: "does not exist", cause: func(s *server) { s.Conf.Cache.Disk = filepath.Join(s.Conf.Node.Data, "cache") }},
@@ -47,12 +48,12 @@ var counterparts = map[string][]counterpart{
 		{text: "no interface absent0", cause: func(s *server) { s.Conf.Addresses.Interface = "absent0" }},
 		{text: "none of this machine's subnets", cause: func(s *server) { s.Conf.Addresses.Floating = []string{"2001:db8:dead::50/64"} }},
 	},
-	"checkSecrets":  {{text: "cannot check", cause: func(s *server) { s.Conf.NFS.Keytab = filepath.Join(s.Conf.Node.Data, "keytab") }}},
-	"reviewPeerTLS": {{text: "peer port", cause: func(s *server) { s.status.Cluster.PeerTLS = "off" }}},
-	"reviewExports": {{text: "any host write", cause: func(s *server) { s.exports = []api.Export{{Path: "/", Clients: []string{"*(rw)"}}} }}},
-	"reviewSpace":   {{kind: problem.StoreFull}},
-	"reviewClocks":  {{kind: problem.ClockOffset}},
-	"reviewStatus":  {{exempt: "it repeats health"}},
+	"reviewUnchecked": {{text: "cannot check", cause: func(s *server) { s.Conf.NFS.Keytab = filepath.Join(s.Conf.Node.Data, "keytab") }}},
+	"reviewPeerTLS":   {{text: "peer port", cause: func(s *server) { s.status.Cluster.PeerTLS = "off" }}},
+	"reviewExports":   {{text: "any host write", cause: func(s *server) { s.exports = []api.Export{{Path: "/", Clients: []string{"*(rw)"}}} }}},
+	"reviewSpace":     {{kind: problem.StoreFull}},
+	"reviewClocks":    {{kind: problem.ClockOffset}},
+	"reviewStatus":    {{exempt: "it repeats health"}},
 	"checkServer": {
 		{exempt: "health is critical if the server does not answer"}, {exempt: "or if it answers with an error"}, {kind: problem.NodeDataMissing},
 	},
@@ -121,7 +122,7 @@ func TestWatchShowsErrorsInHealth(t *testing.T) {
 		s.status.Cluster = member.Status{Self: "n1", Member: true, PeerTLS: "required"}
 		assess := func() health.Report {
 			status := s.status
-			s.check(t.Context())
+			s.check()
 			s.Annotate(&status, s.exports)
 			return health.Assess(status)
 		}
@@ -136,4 +137,45 @@ func TestWatchShowsErrorsInHealth(t *testing.T) {
 			t.Errorf("with %q, health is %+v", c.text, r)
 		}
 	}
+}
+
+// problems returns what a Watch adds to the problems of a status.
+func (w *Watch) problems() string {
+	var status api.Status
+	w.Annotate(&status, nil)
+	return strings.Join(status.Cluster.Problems, "\n")
+}
+
+// TestWatchFindsUnwritableDirectories gives the server a store and a cache in which no file can be created.
+func TestWatchFindsUnwritableDirectories(t *testing.T) {
+	w := &Watch{Conf: conf.Default(), Load: func() error { return nil }}
+	w.Conf.Node.Data, w.Conf.Node.Disks, w.Conf.Cache.Disk = t.TempDir(), []string{"/dev/null/store"}, "/proc"
+	w.check()
+	for _, want := range []string{"cannot write to /dev/null/store", "cannot write to /proc"} {
+		if got := w.problems(); !strings.Contains(got, want) {
+			t.Errorf("the problems are %q, want %q", got, want)
+		}
+	}
+}
+
+// TestWatchReportsHungCheck lets a check hang, as on a frozen file system. That must be a problem
+// from the time at which doctor would give up, until the check ends.
+func TestWatchReportsHungCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		thaw := make(chan error)
+		w := &Watch{Conf: conf.Default(), Load: func() error { return <-thaw }}
+		w.Conf.Node.Data = t.TempDir()
+		go w.check()
+		for _, want := range []bool{false, true} {
+			time.Sleep(stepTimeout * 3 / 4)
+			if got := w.problems(); strings.Contains(got, "no response") != want {
+				t.Errorf("the problems are %q; want a hang: %t", got, want)
+			}
+		}
+		close(thaw)
+		synctest.Wait()
+		if got := w.problems(); got != "" {
+			t.Errorf("afterwards, the problems are %q", got)
+		}
+	})
 }

@@ -224,6 +224,9 @@ func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
 	if err == nil && q.From != nil {
 		err = l.accept(ctx, r, q.From)
 	}
+	if err == nil && q.From != nil {
+		err = l.refuseBorrowedAddress(ctx, r, q.From)
+	}
 	if err != nil {
 		return reply{}, err
 	}

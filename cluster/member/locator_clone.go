@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -48,8 +50,9 @@ func (l *locator) detectClone() error {
 	}
 	peers := l.saved()
 	previous := peers[l.cfg.Self]
-	// The copy of a cluster of one node is a cluster of its own.
-	if len(peers) > 1 && previous != "" && previous != l.cfg.PeerAddr && l.runsAt(l.ctx, previous, l.self()) {
+	// The copy of a cluster of one node is a cluster of its own. A clone may give the previous address
+	// as its own, if it listens on all of its machine's.
+	if len(peers) > 1 && previous != "" && l.runsAt(l.ctx, previous, l.self()) {
 		_, err := l.markClone()
 		return err
 	}
@@ -60,7 +63,16 @@ func (l *locator) detectClone() error {
 func (l *locator) runsAt(ctx context.Context, addr string, node *location) bool {
 	ctx, cancel := context.WithTimeout(ctx, oldAddressTimeout)
 	defer cancel()
-	a, _ := l.ask(ctx, addr, request{Locate: &locateRequest{}})
+	to := peer.Target{Addr: addr, Service: peer.ServiceMember}
+	if addr == l.cfg.PeerAddr { // an ordinary connection to this node itself would stay open, and send pings
+		probe, err := l.cfg.Peer.DialProbe(ctx, addr)
+		if err != nil {
+			return false
+		}
+		defer probe.Close()
+		to.Via = probe
+	}
+	a, _ := peer.CallJSON[reply](ctx, l.cfg.Peer, to, request{Locate: &locateRequest{}})
 	at := a.Location
 	return at != nil && at.Node == node.Node && at.Incarnation == node.Incarnation && at.Process != node.Process
 }
@@ -108,9 +120,7 @@ func (l *locator) announceClone() {
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, addr := range l.saved() {
-		if addr != l.cfg.PeerAddr {
-			wg.Go(func() { _, _ = l.ask(ctx, addr, request{Locate: &locateRequest{Clone: l.self()}}) })
-		}
+		wg.Go(func() { _, _ = l.ask(ctx, addr, request{Locate: &locateRequest{Clone: l.self()}}) })
 	}
 	wg.Wait()
 }
@@ -131,6 +141,17 @@ func (l *locator) refuseClone(ctx context.Context, old string, from *location) e
 		return cluster.ECONFLICT.Errorf("node %s was running at %s beside the copy at %s; stop the copy", from.Node, old, from.Addr)
 	}
 	return nil
+}
+
+// refuseBorrowedAddress returns EEXIST if from gives its node's recorded address, and the original
+// answers there. It records no sighting, because from may be an earlier process whose announcement
+// was delayed. A clone announces itself as one after this refusal.
+func (l *locator) refuseBorrowedAddress(ctx context.Context, r registry.View, from *location) error {
+	node, _ := r.Node(from.Node)
+	if node.PeerAddr != from.Addr || !l.runsAt(ctx, from.Addr, from) {
+		return nil
+	}
+	return cluster.EEXIST.Errorf("node %s is still running at %s; stop the copy that gives the same address", from.Node, from.Addr)
 }
 
 // noteClone records that a clone is running.
@@ -158,6 +179,10 @@ func (l *locator) runningClones() (list []sighting) {
 // clones reports the running clones.
 func (d *diagnosis) clones() {
 	for _, s := range d.n.locator.runningClones() {
-		d.Add(problem.NodeCloned, string(s.Node), "a clone of node %s is running at %s, with a copy of its data directory", s.Node, s.Addr)
+		place := "at " + s.Addr
+		if node, _ := d.r.Node(s.Node); node.PeerAddr == s.Addr {
+			place = "on another machine than the original at " + s.Addr
+		}
+		d.Add(problem.NodeCloned, string(s.Node), "a clone of node %s is running %s, with a copy of its data directory", s.Node, place)
 	}
 }

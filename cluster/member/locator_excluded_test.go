@@ -85,6 +85,45 @@ func TestOldMachineOfMovedNode(t *testing.T) {
 	})
 }
 
+// TestCloneWithOriginalsAddress starts a clone that gives the original's peer address as its own, as
+// it does with an unchanged listen.advertise. It must open no group, and the members must name it.
+func TestCloneWithOriginalsAddress(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, threeCopies)
+		original := nodes[2]
+		clone := startNode(t, "n3", original.copyDir(t), loopback.Any(), func(c *Config) { c.PeerAddr = original.addr })
+		if _, err := clone.Registry(); err == nil {
+			t.Fatal("the clone has opened group 0")
+		}
+		clone.awaitExcluded(t, "clone")
+		for _, n := range nodes {
+			eventually(t, "the clone is named", func() bool {
+				return strings.Contains(strings.Join(n.Status().Problems, "\n"), "a clone of node n3 is running on another machine")
+			})
+		}
+		if original.Excluded() {
+			t.Error("the original is excluded")
+		}
+	})
+}
+
+// TestCloneWithOriginalsAddressStartsFirst starts such a clone while the original is stopped. The
+// members must tell it what it is when the original has returned.
+func TestCloneWithOriginalsAddressStartsFirst(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, threeCopies)
+		dir, addr := nodes[2].copyDir(t), nodes[2].addr
+		nodes[2].stop(t)
+		eventually(t, "n3 is down", func() bool { return nodes[0].Status().Details.Has(problem.NodeDown) })
+		clone := startNode(t, "n3", dir, loopback.Any(), func(c *Config) { c.PeerAddr = addr })
+		original := startNode(t, "n3", nodes[2].dir, addr)
+		clone.awaitExcluded(t, "clone")
+		if original.Excluded() {
+			t.Error("the original is excluded")
+		}
+	})
+}
+
 // TestReplacedNodeSaysSo starts a node again after another has taken its name.
 func TestReplacedNodeSaysSo(t *testing.T) {
 	for _, secure := range []bool{false, true} {

@@ -141,7 +141,7 @@ func (d *diagnosis) clientNetwork(node cluster.NodeID, network netip.Prefix, s c
 		case s.State.Failed():
 			d.Add(problem.AddressOffNetwork, i.Addr.String(), "clients of address %s wait: its node %s has lost their network", i.Addr, node)
 		case slices.Contains(s.Silent, i.Addr.Addr()):
-			d.Add(problem.AddressSilent, i.Addr.String(), "other nodes no longer reach address %s, although they reach its node %s", i.Addr, node)
+			d.Add(problem.AddressSilent, i.Addr.String(), "other nodes do not reach the NFS port of address %s, although its node %s is on their network", i.Addr, node)
 		}
 	}
 }

@@ -80,4 +80,6 @@ func TestGoldenFailoverCalls(t *testing.T) {
 	checkGoldenCall(t, lines[2], request{Heartbeat: &heartbeat{Node: "n1", Clients: lost}})
 	view := table{Clients: map[cluster.NodeID]clientnet.Report{"n1": silent}, Disarmed: &disarmed{Leader: "n2", Cause: "refused"}}
 	checkGoldenCall(t, lines[3], reply{Table: &view})
+	checkGoldenCall(t, lines[4], request{Witness: &clientnet.Question{Network: network, Probe: netip.MustParseAddrPort("10.0.0.50:2049")}})
+	checkGoldenCall(t, lines[5], reply{Witness: clientnet.Answer{Probed: clientnet.Unanswered}})
 }

@@ -140,7 +140,7 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 		a.Time = n.clock.Read(n.cfg.Self)
 	case q.Witness != nil:
 		if w := n.health.clients; w != nil {
-			a.Witness = w.Answer(*q.Witness)
+			a.Witness = w.Answer(ctx, *q.Witness)
 		}
 	case q.Release != nil:
 		err = n.failover.serveRelease(ctx, *q.Release)

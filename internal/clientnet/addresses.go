@@ -18,8 +18,8 @@ type addressChecks map[netip.Addr]addressCheck
 
 type addressCheck struct {
 	at     time.Time // of the last check
-	known  bool      // a probe from it has been answered; only clients may have a route to it
-	misses int       // unanswered probes since then
+	known  bool      // it has answered a probe
+	misses int       // unanswered probes in a row
 }
 
 // keep forgets the addresses that are no longer held.
@@ -42,19 +42,22 @@ func (c addressChecks) checkOne(ctx context.Context, n *network, held []netip.Ad
 	}
 	check.at = time.Now()
 	defer func() { c[addr] = check }()
-	if check.known && time.Since(n.w.Heard(addr, n.link.Own)) <= recent {
+	// Only clients may have a route to an address outside the witness's subnet.
+	expected := check.known || n.name.Contains(n.witnesses.at.Addr())
+	if expected && time.Since(n.w.Heard(addr, n.link.Own)) <= recent {
 		check.misses = 0
 		return
 	}
-	switch answered, err := n.w.Probe(ctx, netip.AddrPortFrom(addr, n.w.Port), n.witnesses.at); {
-	case answered:
+	result := n.askToProbe(ctx, n.witnesses.node, addr)
+	switch {
+	case result == Answered:
 		check.known, check.misses = true, 0
-	case err == nil && check.known:
+	case result == Unanswered && expected:
 		check.misses++
 	}
 }
 
-// silent returns, in order, the addresses that have stopped answering.
+// silent returns, in order, the addresses that do not answer.
 func (c addressChecks) silent() (all []netip.Addr) {
 	for addr, check := range c {
 		if check.misses >= silentAfter {

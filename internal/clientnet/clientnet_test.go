@@ -25,6 +25,7 @@ type host struct {
 	own                               netip.Addr
 	dead, unplugged, off, busy, alone atomic.Bool // alone: it is isolated from the other nodes, but not from clients
 	filtered                          atomic.Bool // its floating address gets no answers
+	closed                            atomic.Bool // its firewall admits only the answers to its own probes
 	heard                             atomic.Pointer[time.Time]
 	probes                            atomic.Int32
 }
@@ -40,8 +41,11 @@ func newHosts(count int) hosts {
 		h.Machine = Machine{Port: 2049, Link: h.link, Heard: h.lastHeard}
 		h.Probe = func(ctx context.Context, local, remote netip.AddrPort) (bool, error) {
 			h.probes.Add(1)
-			other := all[remote.Addr().As4()[3]]
-			filtered := h.filtered.Load() && local.Addr() != h.own
+			other := all[0]
+			if remote.Addr() != floating.Addr() {
+				other = all[remote.Addr().As4()[3]]
+			}
+			filtered := other.closed.Load() || all[0].filtered.Load() && (local.Addr() == floating.Addr() || remote.Addr() == floating.Addr())
 			answered := h.connected() && other.connected() && !h.alone.Load() && !other.alone.Load() && !filtered
 			if !answered {
 				wait.Sleep(ctx, 500*time.Millisecond)
@@ -54,7 +58,7 @@ func newHosts(count int) hosts {
 				<-ctx.Done()
 				return Answer{}, errors.New("no answer")
 			}
-			return other.Answer(q), nil
+			return other.Answer(ctx, q), nil
 		}
 		h.Logger, all[i] = slog.New(slog.DiscardHandler), h
 	}
@@ -113,6 +117,7 @@ func (all hosts) set(letters string) {
 		h.off.Store(is("o"))
 		h.busy.Store(is("bID"))
 		h.alone.Store(is("iI"))
+		h.closed.Store(is("c"))
 	}
 }
 
@@ -129,7 +134,8 @@ func (all hosts) states() (letters string) {
 }
 
 // TestFaults changes the conditions of some nodes: . works, b has busy clients, d has a dead port, D
-// too but had busy clients, u is unplugged, o is off, i is isolated by design, and I also has clients.
+// too but had busy clients, u is unplugged, o is off, i is isolated by design, I also has clients,
+// and c has closed its port.
 // It checks their states 5 s and 2 min later, and which of them must give up their addresses.
 func TestFaults(t *testing.T) {
 	for _, c := range []struct{ name, before, after, states, leavers string }{
@@ -150,6 +156,8 @@ func TestFaults(t *testing.T) {
 		{"two nodes and a client", "..", "db", "L.", "a"},
 		{"isolated by design", "iIi", "iIi", "u.u", ""},
 		{"isolated, and a cable", "iii", "uii", "Duu", "a"},
+		{"all others close their ports", "...", ".cc", "...", ""},
+		{"the only open port from the start", ".cc", ".cc", "...", ""},
 		{"the likeliest witnesses fail together", "............", ".ddddddddd..", ".LLLLLLLLL..", "bcdefghij"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -219,10 +227,49 @@ func TestSilentAddress(t *testing.T) {
 	})
 }
 
-// TestProbeRate counts the probes of a node in 100 s. They must not grow with the cluster, and must
+// TestClosedPort gives the address to a node whose firewall refuses new connections, but admits the
+// answers to its own probes. The address must be reported until the port is open.
+func TestClosedPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newHosts(3)
+		for _, conditions := range []string{"c..", "...", "c..", "..."} {
+			all.set(conditions)
+			all.run(25)
+			if silent := all[0].Report()[floating].Silent; slices.Contains(silent, floating.Addr()) != all[0].closed.Load() {
+				t.Errorf("%s: the silent addresses are %v", conditions, silent)
+			}
+		}
+	})
+}
+
+// TestMutualProbes lets two nodes probe each other behind stateful firewalls. Those take a SYN for
+// invalid if they track a connection with the same addresses and ports in the other direction.
+func TestMutualProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newHosts(2)
+		var tracked sync.Map
+		for _, h := range all {
+			probe := h.Probe
+			h.Probe = func(ctx context.Context, local, remote netip.AddrPort) (bool, error) {
+				tracked.Store([2]netip.AddrPort{local, remote}, true)
+				if _, reversed := tracked.Load([2]netip.AddrPort{remote, local}); reversed {
+					return false, nil
+				}
+				return probe(ctx, local, remote)
+			}
+		}
+		all.run(15)
+		if got := all.states(); got != ".." {
+			t.Errorf("the states are %s", got)
+		}
+	})
+}
+
+// TestProbeRate counts the probes of a node in 100 s, with those for the holder of the address.
+// They must not grow with the cluster, and must
 // mostly be skipped if clients are busy or if they are never answered.
 func TestProbeRate(t *testing.T) {
-	for conditions, most := range map[string]int32{"...": 100, "....................": 115, "bbb": 12, "iii": 20} {
+	for conditions, most := range map[string]int32{"...": 110, "....................": 125, "bbb": 12, "iii": 20} {
 		synctest.Test(t, func(t *testing.T) {
 			all := newHosts(len(conditions))
 			all.set(conditions)

@@ -96,16 +96,21 @@ func (n *network) consult(ctx context.Context, peers []string, heard time.Time, 
 	t, err := ws.survey(ctx, n, peers)
 	vouched := !silence.IsZero() && heard.After(silence) && time.Since(heard) < vouchFor
 	// A routed address may be waiting for its hook, so the success of others says nothing about it.
-	outvoted := t.othersLinked && n.source == n.link.Own
+	outvoted := t.linked != "" && n.source == n.link.Own
 	switch {
 	case ws.linked(), busy, vouched && !outvoted:
 		return Status{}, nil
 	case err != nil:
 		return Status{}, err
-	case len(t.silent) > 0 && (outvoted || ws.known):
-		return Status{State: Lost, Cause: fmt.Sprintf("no client is heard on %s, and the nodes %s do not answer there", n.link.Name, t.silent)}, nil
+	case len(t.silent) == 0, !outvoted && !ws.known:
+		return Status{State: Unproved}, nil
 	}
-	return Status{State: Unproved}, nil
+	// The witnesses may have closed their ports, and get their answers from this very node.
+	if t.linked != "" && n.askToProbe(ctx, t.linked, n.source) == Answered {
+		ws.known, ws.futile = true, false
+		return Status{}, nil
+	}
+	return Status{State: Lost, Cause: fmt.Sprintf("no client is heard on %s, and the nodes %s do not answer there", n.link.Name, t.silent)}, nil
 }
 
 // lastHeard returns when a client last sent a request over the network.

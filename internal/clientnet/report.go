@@ -6,8 +6,9 @@
 //
 // Silence alone proves nothing, because nodes may be isolated from each other by design. It counts
 // against a node only if a witness is running, has a carrier, and either gets answers from other
-// nodes or is on a network on which this node has had answers before. If that is true of every node,
-// all report the loss, none is better than another, and no address moves.
+// nodes or is on a network on which this node has had answers before, and only if the witness
+// cannot probe this node either. If that is true of every node, all report the loss, none is better
+// than another, and no address moves.
 //
 // The package affects availability only. Addresses move by the usual handoff or failover.
 package clientnet
@@ -39,7 +40,7 @@ func (s State) suspect() bool { return s == Doubtful || s.Failed() }
 type Status struct {
 	State State  `json:"state,omitempty"`
 	Cause string `json:"cause,omitempty"` // of Lost and Down
-	// Silent lists the node's floating addresses that have stopped answering, although the network works.
+	// Silent lists the node's floating addresses that do not answer, although the network works.
 	Silent []netip.Addr `json:"silent,omitempty"`
 }
 

@@ -39,7 +39,19 @@ type Machine struct {
 // A Question asks a node to be a witness on the network of a floating address.
 type Question struct {
 	Network netip.Prefix `json:"network"`
+	// Probe, if valid, is an address of the asking node that the witness is to probe.
+	Probe netip.AddrPort `json:"probe,omitzero"`
 }
+
+// A ProbeResult is the outcome of a witness's probe. The values are sent to other nodes and never change.
+type ProbeResult string
+
+// The results.
+const (
+	NotProbed  ProbeResult = ""
+	Answered   ProbeResult = "answered"
+	Unanswered ProbeResult = "unanswered"
+)
 
 // An Answer is the reply to a Question.
 type Answer struct {
@@ -47,6 +59,8 @@ type Answer struct {
 	At netip.AddrPort `json:"at,omitzero"`
 	// Linked says that the node's own latest probe on that network was answered.
 	Linked bool `json:"linked,omitempty"`
+	// Probed answers Question.Probe.
+	Probed ProbeResult `json:"probed,omitempty"`
 }
 
 // A Scope is what a node has to check.
@@ -82,18 +96,35 @@ func (w *Watcher) Report() Report {
 }
 
 // Answer answers another node's question, also for a network that this node does not check.
-func (w *Watcher) Answer(q Question) (a Answer) {
+// It probes only on one that it checks: a node that serves no clients there may have another firewall.
+func (w *Watcher) Answer(ctx context.Context, q Question) (a Answer) {
 	link, err := w.Link(q.Network)
 	if err != nil || link.Fault != "" {
 		return Answer{}
 	}
+	checked := false
 	if o := w.latest.Load(); o != nil {
-		a = o.answers[q.Network]
+		a, checked = o.answers[q.Network]
 	}
 	if link.Own.IsValid() {
 		a.At = netip.AddrPortFrom(link.Own, w.Port)
 	}
+	if checked && q.Probe.IsValid() && a.At.IsValid() && w.Probe != nil {
+		a.Probed = w.probeFor(ctx, netip.AddrPortFrom(a.At.Addr(), sourcePort), q.Probe)
+	}
 	return a
+}
+
+// probeFor probes an address for the node that has it.
+func (w *Watcher) probeFor(ctx context.Context, local, remote netip.AddrPort) ProbeResult {
+	answered, err := w.Probe(ctx, local, remote)
+	switch {
+	case answered:
+		return Answered
+	case err != nil:
+		return NotProbed
+	}
+	return Unanswered
 }
 
 // Check checks each network once, and reports whether the Report has changed. Calls must not overlap.

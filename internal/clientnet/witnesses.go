@@ -14,6 +14,11 @@ const (
 	maxSurveyed = 8
 	// askTimeout bounds a question. A node that does not answer it is no witness.
 	askTimeout = 500 * time.Millisecond
+	// probeTime is the longest that Machine.Probe takes.
+	probeTime = 500 * time.Millisecond
+	// sourcePort is the port from which probes are sent. With the NFS port, two nodes would probe
+	// each other with the same pair of ports, and a stateful firewall would drop one direction.
+	sourcePort = 9
 	// rememberFor is how long a witness's address is probed before the witness is asked for it again.
 	rememberFor = time.Minute
 )
@@ -34,7 +39,7 @@ func (ws *witnesses) linked() bool { return ws.at.IsValid() }
 // probeLast reports whether the last witness answers again.
 func (ws *witnesses) probeLast(ctx context.Context, n *network, peers []string) (answered bool) {
 	if ws.linked() && slices.Contains(peers, ws.node) && time.Since(ws.asked) < rememberFor {
-		answered, _ = n.w.Probe(ctx, netip.AddrPortFrom(n.source, n.w.Port), ws.at) // the survey that follows gets the error too
+		answered, _ = n.w.Probe(ctx, netip.AddrPortFrom(n.source, sourcePort), ws.at) // the survey that follows gets the error too
 	}
 	if !answered {
 		ws.at = netip.AddrPort{}
@@ -44,8 +49,8 @@ func (ws *witnesses) probeLast(ctx context.Context, n *network, peers []string) 
 
 // A testimony is what a survey learns from the witnesses that do not answer its probes.
 type testimony struct {
-	silent       []string
-	othersLinked bool // one of them gets answers to its own probes
+	silent []string
+	linked string // one of them that gets answers to its own probes, if any
 }
 
 // survey asks some peers for their addresses and probes those. It remembers the first that answers.
@@ -66,7 +71,7 @@ func (ws *witnesses) survey(ctx context.Context, n *network, peers []string) (t 
 		wg.Go(func() {
 			r.Answer, r.running = n.ask(ctx, r.node)
 			if r.At.IsValid() {
-				r.answered, r.err = n.w.Probe(ctx, netip.AddrPortFrom(n.source, n.w.Port), r.At)
+				r.answered, r.err = n.w.Probe(ctx, netip.AddrPortFrom(n.source, sourcePort), r.At)
 			}
 		})
 	}
@@ -79,7 +84,10 @@ func (ws *witnesses) survey(ctx context.Context, n *network, peers []string) (t 
 		}
 		err, ws.futile = cmp.Or(err, r.err), ws.futile && r.running
 		if r.At.IsValid() {
-			t.silent, t.othersLinked = append(t.silent, r.node), t.othersLinked || r.Linked
+			t.silent = append(t.silent, r.node)
+		}
+		if r.At.IsValid() && r.Linked {
+			t.linked = cmp.Or(t.linked, r.node)
 		}
 	}
 	slices.Sort(t.silent)
@@ -118,4 +126,16 @@ func (n *network) ask(ctx context.Context, node string) (_ Answer, ok bool) {
 		return Answer{}, false
 	}
 	return a, true
+}
+
+// askToProbe has a witness probe one of this node's addresses. That is the direction in which clients
+// connect. A stateful firewall admits the answers to this node's own probes even if it admits no client.
+func (n *network) askToProbe(ctx context.Context, witness string, addr netip.Addr) ProbeResult {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+probeTime)
+	defer cancel()
+	a, err := n.w.Ask(ctx, witness, Question{Network: n.name, Probe: netip.AddrPortFrom(addr, n.w.Port)})
+	if err != nil {
+		return NotProbed
+	}
+	return a.Probed
 }

@@ -65,7 +65,7 @@ func inspectDisk(dir string) (d diskFacts, _ error) {
 	if err != nil {
 		return d, err
 	}
-	return diskFacts{magic: uint32(space.Type)}, unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS)
+	return diskFacts{magic: uint32(space.Type)}, unix.Access(dir, unix.W_OK)
 }
 
 // writeOnce writes and syncs one block in a temporary file.

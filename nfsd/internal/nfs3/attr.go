@@ -15,10 +15,16 @@ func (r *request) getattr() error {
 	if err := r.recallTimes(r.obj.File, &r.obj.attr); err != nil {
 		return err
 	}
-	if fs := r.fs.Revalidator; fs != nil && r.obj.attr.Type == cluster.TypeRegular {
-		fs.Revalidated(r.obj.File, r.obj.attr)
-	}
+	r.noteRevalidation(r.obj.File, &r.obj.attr)
 	return r.putAttr(r.obj.File, &r.obj.attr)
+}
+
+// noteRevalidation reports a request that may be all that the server sees of an open. Linux sends
+// GETATTR for a cached file, or only LOOKUP if its directory has changed.
+func (r *request) noteRevalidation(f vfs.File, a *vfs.Attr) {
+	if fs := r.fs.Revalidator; fs != nil && a.Type == cluster.TypeRegular {
+		fs.Revalidated(f, *a)
+	}
 }
 
 // setattr is SETATTR (RFC 1813 §3.3.2).

@@ -20,6 +20,7 @@ func (r *request) lookup() error {
 	if err != nil {
 		return err
 	}
+	r.noteRevalidation(found.File, &attr)
 	r.putHandle(found.Handle)
 	r.putPostOp(found.File, &attr)
 	r.putOperand(&r.obj)

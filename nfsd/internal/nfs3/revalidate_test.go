@@ -23,3 +23,14 @@ func TestGetattrRevalidates(t *testing.T) {
 	r.attr(f)
 	equal(t, "revalidations", calls, 1)
 }
+
+// TestLookupRevalidates checks the same for LOOKUP, which replaces that GETATTR if the directory has changed.
+func TestLookupRevalidates(t *testing.T) {
+	r, calls := newRig(t), 0
+	r.create("f", 0o644)
+	r.mkdir("d")
+	r.p.id.FS = capability.Resolve(revalidationCounter{r.fs, &calls})
+	r.lookup(r.root, "d")
+	r.lookup(r.root, "f")
+	equal(t, "revalidations", calls, 1)
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -50,20 +51,13 @@ func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 	})
 }
 
-// dueRemovals returns the removals to free now. A mirror and a deleted volume keep theirs, and
-// bins stay while the cluster's deletions are paused.
-func (cfg *Config) dueRemovals(v *member.Volume) (due []volume.Removal) {
+// dueRemovals returns the removals to free now. A mirror and a deleted volume keep theirs.
+func (cfg *Config) dueRemovals(v *member.Volume) []volume.Removal {
 	if _, mirror := v.View().Mirror(); mirror || v.Record().State != registry.VolumeLive {
 		return nil
 	}
 	settings, err := cfg.Member.Registry()
-	paused := err != nil || settings.DeletionsPaused()
-	for _, r := range v.View().Removals() {
-		if r.Freeing || r.Due <= v.ConfirmedTime() && !(paused && v.View().IsBin(&r)) {
-			due = append(due, r)
-		}
-	}
-	return due
+	return safety.Expired(v.View(), v.ConfirmedTime(), err != nil || settings.DeletionsPaused())
 }
 
 // freeRemoval takes one turn at freeing a removal.

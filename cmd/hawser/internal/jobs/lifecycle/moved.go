@@ -33,8 +33,19 @@ func (s *Spec) reachOf(tree string) reach {
 	return reachesNone
 }
 
+// judgesAnew reports whether a move takes the entries of a lifecycle rule, or a part of one, to another
+// path. An entry there has other neighbors, and is not recognized as one that has come back.
+func (s *Spec) judgesAnew(from, to string) bool {
+	entryOf := func(tree string) []string {
+		names := components(tree)
+		return names[:min(len(names), len(components(s.Dir))+1)]
+	}
+	return !s.Purges() && !slices.Equal(entryOf(from), entryOf(to))
+}
+
 // ThreatToMoved returns a rule that could delete parts of a tree because of a move between two
-// paths: one that the tree comes under, or a purge rule from which another rule no longer shields it.
+// paths: one that the tree comes under, a lifecycle rule that judges it anew, or a purge rule from
+// which another rule no longer shields it.
 func ThreatToMoved(v volume.View, from, to string) (Spec, bool) {
 	rules := All(v)
 	for _, r := range rules {
@@ -44,7 +55,7 @@ func ThreatToMoved(v volume.View, from, to string) (Spec, bool) {
 		shielded := func(other Record) bool {
 			return other.scope().mayClaim(r.scope()) && other.reachOf(from) != reachesNone && other.reachOf(from) != other.reachOf(to)
 		}
-		if r.reachOf(from) != r.reachOf(to) || slices.ContainsFunc(rules, shielded) {
+		if r.reachOf(from) != r.reachOf(to) || r.judgesAnew(from, to) || slices.ContainsFunc(rules, shielded) {
 			return r.Spec, true
 		}
 	}

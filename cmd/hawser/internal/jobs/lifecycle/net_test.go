@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func (f *fixture) net() safety.Net {
@@ -217,6 +219,62 @@ func TestEntryWrittenOnItsWayToTheTrash(t *testing.T) {
 	f.expectRecord()
 }
 
+// TestFullTrash fills all but one of the places that jobs may take in the trash. A rule must take that
+// one, and then fail without deleting until a place is free. The others must remain for RemoveTree.
+func TestFullTrash(t *testing.T) {
+	if testtier.Gate() {
+		t.Skip("filling the trash takes too long for the gate")
+	}
+	const places = 9000
+	f := newFixture(t, Rule{PurgeAfter: time.Minute, Trash: time.Hour}, "a=1")
+	removeTree := func(name string) cluster.Ino {
+		f.must(volume.Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeDirectory, Gen: 1})
+		ino := f.View().InodeBelow(cluster.RootIno, name)
+		f.must(volume.RemoveTree{Dir: cluster.RootIno, Name: name, Ino: ino, Path: "/" + name, Due: math.MaxInt64})
+		return ino
+	}
+	var last cluster.Ino
+	for _, name := range numbered("%d", places-1) {
+		last = removeTree(name)
+	}
+	f.runCounting(0)
+
+	f.write("a=2") // the bin has this path already
+	f.sleep(time.Hour)
+	err := f.attempt()
+	if !errors.Is(err, cluster.ENOSPC) || !strings.Contains(err.Error(), "hawser rm free") || f.View().EntryCount(f.dir) != 1 {
+		t.Fatalf("got %v, and %d files remain", err, f.View().EntryCount(f.dir))
+	}
+	for _, ino := range []cluster.Ino{removeTree("more"), last} {
+		f.must(volume.FreeRemoval{Ino: ino, Max: 16, Early: true})
+	}
+	f.runCounting(0)
+}
+
+// TestPauseKeepsBins lets a rule's bin and a removed tree expire. While the cluster's deletions are
+// paused, the bin must stay, unless an administrator has begun to free it.
+func TestPauseKeepsBins(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: time.Minute, Trash: time.Hour}, "tree/a=1", "b=1", "c=1")
+	f.runPurge("")
+	bin, tree := f.View().Removals()[0], f.ino("tree")
+	f.must(volume.RemoveTree{Dir: f.dir, Name: "tree", Ino: tree, Path: "/run/tree", Due: bin.Due})
+	expect := func(now cluster.Time, paused bool, want ...cluster.Ino) {
+		t.Helper()
+		var got []cluster.Ino
+		for _, r := range safety.Expired(f.View(), now, paused) {
+			got = append(got, r.Ino)
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("paused: %t; the removals %v have expired, want %v", paused, got, want)
+		}
+	}
+	expect(bin.Due-1, false)
+	expect(bin.Due, false, tree, bin.Ino)
+	expect(bin.Due, true, tree)
+	f.must(volume.FreeRemoval{Ino: bin.Ino, Max: 1, Early: true})
+	expect(bin.Due, true, tree, bin.Ino)
+}
+
 // TestManyDeletedEntriesComeBack brings back more deleted entries than a cursor has fingerprints
 // and restored roots. All must stay, also while their directory is away.
 func TestManyDeletedEntriesComeBack(t *testing.T) {
@@ -269,13 +327,15 @@ func TestRangesSpareOtherUnits(t *testing.T) {
 	}
 }
 
-// TestThreatToMoved moves a tree into, above, within and beside the directories of rules.
+// TestThreatToMoved moves a tree into, above, within and beside the directories of rules. A
+// lifecycle rule judges an entry by its name and its neighbors, so another place in its reach is a threat too.
 func TestThreatToMoved(t *testing.T) {
 	f := newPurgeFixture(t)
 	for _, s := range []Spec{
 		{Dir: "/run/long", Rule: Rule{Match: "*", PurgeAfter: 2 * purgeAge}},
 		{Dir: "/site/scratch/*", Glob: true, Rule: Rule{Match: "*", PurgeAfter: purgeAge}},
 		{Dir: "/ckpt", Rule: Rule{Match: "step-*", Keep: 1}},
+		{Dir: "/jobs/*", Glob: true, Rule: Rule{Match: "step-*", Keep: 1}},
 		{Dir: "/cold", Rule: Rule{Match: "*", Code: "2+1"}},
 	} {
 		f.check(Set(t.Context(), f, s))
@@ -284,7 +344,9 @@ func TestThreatToMoved(t *testing.T) {
 		{"/home/a", "/run/x/a"}: true, {"/run/a", "/run/b"}: false, {"/run/a", "/running/a"}: false, {"/run/long/a", "/run/a"}: true,
 		{"/home/a", "/run"}: true, {"/home/a", "/site/scratch/a"}: true, {"/home/a", "/site"}: true, {"/home/a", "/site/home"}: false,
 		{"/site/scratch/a", "/site/scratch/b"}: false, {"/home/a", "/cold/a"}: false,
-		{"/home/a", "/ckpt"}: true, {"/home/a", "/ckpt/step-1"}: true, {"/home/a", "/ckpt/best"}: false, {"/ckpt/step-1", "/ckpt/step-2"}: false,
+		{"/home/a", "/ckpt"}: true, {"/home/a", "/ckpt/step-1"}: true, {"/home/a", "/ckpt/best"}: false,
+		{"/ckpt/step-1", "/ckpt/step-2"}: true, {"/ckpt/step-1/a", "/ckpt/step-2/a"}: true, {"/ckpt/step-1/a", "/ckpt/step-1/b"}: false,
+		{"/jobs/a/step-1", "/jobs/b/step-1"}: true, {"/jobs/a", "/jobs/b"}: true, {"/jobs/a", "/jobs/a"}: false,
 	} {
 		if _, got := ThreatToMoved(f.View(), move[0], move[1]); got != want {
 			t.Errorf("%q: got %t", move, got)

@@ -36,6 +36,16 @@ func Stops(v volume.View) (stops []Stop) {
 	return stops
 }
 
+// Expired returns the removals to free at a time. While the cluster's deletions are paused, bins do not expire.
+func Expired(v volume.View, now cluster.Time, paused bool) (due []volume.Removal) {
+	for _, r := range v.Removals() {
+		if r.Freeing || r.Due <= now && !(paused && v.IsBin(&r)) {
+			due = append(due, r)
+		}
+	}
+	return due
+}
+
 // Log yields the recorded deletions of a volume from a time on, oldest first.
 func Log(v volume.View, since cluster.Time) iter.Seq[volume.Deletion] {
 	return func(yield func(volume.Deletion) bool) {

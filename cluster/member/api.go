@@ -62,6 +62,12 @@ func (n *Node) Rebalance(ctx context.Context, d time.Duration) error {
 	return n.membership.Rebalance(ctx, d)
 }
 
+// PauseDeletions commits registry.PauseDeletions.
+func (n *Node) PauseDeletions(ctx context.Context, paused bool) error {
+	_, err := n.groups.propose0(ctx, &registry.PauseDeletions{Paused: paused})
+	return err
+}
+
 // DrainFrontEnd excludes a node from serving floating addresses, or admits it again if drain is
 // false. Its addresses are handed off gracefully if another node can serve them. It returns
 // ENOENT for an unknown node.

@@ -69,6 +69,7 @@ const (
 	SealWaiting     Kind = "seal-waiting"
 
 	BackupIncomplete Kind = "backup-incomplete"
+	BackupPlain      Kind = "backup-plain"
 )
 
 // Kinds whose subject is a floating address.
@@ -257,6 +258,10 @@ var kinds = map[Kind]definition{
 		remedy:  "Close the file on that client, or cancel the seal with `hawser dataset unseal`.",
 	},
 
+	BackupPlain: {
+		runbook: "encryption.md#what-is-encrypted",
+		remedy:  "Back up to a new destination and cancel this schedule, or confirm it with `hawser backup create VOLUME DEST --key none`.",
+	},
 	BackupIncomplete: {
 		runbook: "backup.md#unreadable-files",
 		remedy:  "Repair, replace or delete those files in the volume that is backed up, then run `hawser backup create`.",

@@ -109,6 +109,9 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			}
 		}
 		spec.Location, spec.Repository, spec.Cluster = r.location, r.header, s.Cluster
+		if keyName == NoKey && s.Level >= cluster.Level7 {
+			spec.PlainOnRequest = true
+		}
 		if err := change(r, spec); err != nil {
 			return err
 		}

@@ -67,6 +67,8 @@ type Spec struct {
 	Extraction  extraction   `json:"extraction,omitzero"`
 	Grace       grace        `json:"grace,omitzero"`
 	Claim       *keyClaim    `json:"key_claim,omitempty"`
+	// PlainOnRequest means that a command has given NoKey. It needs cluster.Level7.
+	PlainOnRequest bool `json:"plain_on_request,omitempty"`
 }
 
 // A cursor is the stored state of a job.

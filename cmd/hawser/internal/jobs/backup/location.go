@@ -28,6 +28,8 @@ type Stores struct {
 	// Directories confines locations that are directories. It comes from the node's own
 	// configuration, because peers can write job records.
 	Directories []string
+	// Level is the cluster's feature level. Only Create and CreateWithGrace use it.
+	Level cluster.Level
 }
 
 // Check returns an error unless this node may use a location. It makes no request.

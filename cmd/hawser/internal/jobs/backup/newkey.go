@@ -63,6 +63,23 @@ func (s Stores) inheritedKey(ctx context.Context, v volume.View) (cluster.KeyID,
 	return origin.keyID, nil
 }
 
+// UnintendedPlaintext returns the destinations to which a volume that was restored from encrypted
+// backups sends plain ones on a schedule, although nobody has given NoKey. Earlier releases created those.
+func UnintendedPlaintext(v volume.View) (locations []string) {
+	restore, _ := v.Job(restoreKey)
+	origin, _, _ := decodeJob(&restore) // the job reports an error itself
+	if !origin.Repository.Encrypted {
+		return nil
+	}
+	for _, j := range v.Jobs(TypeBackup) {
+		spec, _, _ := decodeJob(&j)
+		if j.State == volume.JobActive && spec.Every > 0 && !spec.Repository.Encrypted && !spec.PlainOnRequest {
+			locations = append(locations, spec.Location.Name)
+		}
+	}
+	return locations
+}
+
 // plainRefusal explains why a request with NoKey fails.
 func plainRefusal(l Location) error {
 	return cluster.EPERM.Errorf("%q is an encrypted destination, and cannot be converted: choose a new one for plain backups", l.Name)

@@ -1,8 +1,14 @@
 package backup
 
 import (
+	"bytes"
+	"os"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // useDestination makes the site's further calls go to another prefix of its remote.
@@ -49,6 +55,38 @@ func TestRecoveredVolumeStaysEncrypted(t *testing.T) {
 	must(0, s.store.Delete(t.Context(), "main/"+headerKey))
 	late.wantKeyRefused("late", "", "restored from encrypted backups")
 	late.wantKey("late", NoKey, "")
+}
+
+// TestUnintendedPlaintext gives a recovered volume a plain schedule without a record of consent, as
+// earlier releases did. It must be reported until a command gives NoKey at level 7.
+func TestUnintendedPlaintext(t *testing.T) {
+	s, _ := newEncryptedSource(t)
+	s.backUp()
+	schedule := func(s *site, destination, key string, want ...string) {
+		t.Helper()
+		s.useDestination(destination)
+		must(s.Stores.Create(t.Context(), s, s.location, OnSchedule, func(o *Options) { o.Key, o.Every = key, time.Hour }))
+		if got := UnintendedPlaintext(s.View()); !slices.Equal(got, want) {
+			t.Errorf("after %s with the key %q: got %q, want %q", destination, key, got, want)
+		}
+	}
+	restored := s.restored(0)
+	restored.Stores.Level = cluster.Level6
+	schedule(restored, "encrypted", "")
+	schedule(restored, "plain", NoKey, "vault:plain")
+	restored.Stores.Level = cluster.Level7
+	schedule(restored, "plain", "", "vault:plain")
+	schedule(restored, "plain", NoKey)
+	schedule(restored, "plain", "")
+	schedule(s, "not-restored", NoKey)
+}
+
+func TestGoldenPlainOnRequest(t *testing.T) {
+	stored := bytes.TrimSpace(must(os.ReadFile(goldenV6Dir + "/../v7/backup-plain.json")))
+	got, _, err := decodeJob(&volume.Job{Spec: stored})
+	if err != nil || !got.PlainOnRequest || !bytes.Equal(marshal(got), stored) {
+		t.Errorf("got %s, %v", marshal(got), err)
+	}
 }
 
 // TestFurtherDestinations checks which key a new destination of a volume with encrypted backups gets,

@@ -41,7 +41,7 @@ const (
 func (svc *backupService) stores() backup.Stores {
 	return backup.Stores{
 		Node: svc.member.Self(), Cluster: svc.member.Obituary().Cluster, Remote: svc.remotes.Open, Directories: svc.directories,
-		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey,
+		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey, Level: svc.member.Level(),
 	}
 }
 
@@ -331,6 +331,13 @@ func addBackupStatus(s *api.Status, m *member.Node) {
 			if text := j.LagProblem(); text != "" {
 				s.Cluster.Report(problem.BackupLag.New(v.Name(), "%s", text))
 			}
+		}
+		if m.Level() < cluster.Level7 { // nobody could confirm a plain destination
+			continue
+		}
+		for _, location := range backup.UnintendedPlaintext(v.View()) {
+			s.Cluster.Report(problem.BackupPlain.New(v.Name(),
+				"volume %s was restored from encrypted backups, but its backups to %q are not encrypted", v.Name(), location))
 		}
 	}
 }

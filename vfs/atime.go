@@ -60,9 +60,16 @@ func (t *touchSet) opening(shown *Attr) {
 }
 
 // closing is opened for the end of an open or a delegation, up to which the client may have read
-// from its cache. Its beginning may not have counted, because it was close to a change.
+// from its cache. Its beginning may not have counted, because it was close to a change. Without a
+// purge rule only a long open counts, so that a writer's late close keeps the times that it has set.
 func (t *touchSet) closing(ino Ino) {
-	if a, ok := t.View.Inode(ino); ok && a.Nlink > 0 {
+	a, ok := t.View.Inode(ino)
+	if !ok || a.Nlink == 0 {
+		return
+	}
+	if t.cfg.Now()-max(a.Atime, a.Ctime) >= volume.AtimeResolution {
+		t.schedule(&a, a.Change)
+	} else if t.purged() {
 		t.opened(&a)
 	}
 }

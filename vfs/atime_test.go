@@ -76,7 +76,7 @@ func TestRemovedDirectoriesAreStale(t *testing.T) {
 }
 
 // TestCachedReadsCount checks the uses that a client can serve from its cache: an open just after a
-// change, and GETATTR in a volume with a purge rule. There are more of them than one round takes.
+// change, and a close or GETATTR in a volume with a purge rule. There are more of them than one round takes.
 func TestCachedReadsCount(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var purges atomic.Bool
@@ -92,15 +92,18 @@ func TestCachedReadsCount(t *testing.T) {
 			return a
 		}
 		held, accessed, reread, listed := e.create("held"), e.create("accessed"), e.create("reread"), e.create("listed")
-		if err := e.Open(req(), held); err != nil {
-			t.Fatal(err)
+		for _, f := range []vfs.File{held, listed} {
+			if err := e.Open(req(), f); err != nil {
+				t.Fatal(err)
+			}
 		}
 		e.Preload(accessed, shown(accessed))
 		time.Sleep(10 * time.Second)
-		e.Close(held)
+		e.Close(listed)
 		e.Revalidated(listed, shown(listed))
 		purges.Store(true)
 		time.Sleep(10 * time.Second)
+		e.Close(held)
 		e.Revalidated(reread, shown(reread))
 
 		used := []cluster.Ino{held.Ino, accessed.Ino, reread.Ino}

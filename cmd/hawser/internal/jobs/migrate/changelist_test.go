@@ -56,30 +56,30 @@ func TestParseList(t *testing.T) {
 }
 
 // TestListedPassVisitsOnlyItsList changes files inside and outside a list. The pass must not touch the
-// others, nor list a directory that only leads to a change.
+// others, nor list a directory that only leads to a file that it copies.
 func TestListedPassVisitsOnlyItsList(t *testing.T) {
 	s := newSite(t)
-	for _, name := range []string{"a/written", "a/gone", "a/unlisted", "a/unlisted-gone", "a/sub/f", "b/gone", "b/sub/f", "other/f"} {
+	for _, name := range []string{"a/written", "a/gone", "a/unlisted", "a/unlisted-gone", "a/sub/f", "b/gone", "b/sub/f", "c/written", "other/f"} {
 		s.write(name, 10)
 	}
 	full := s.migrate(Options{})
-	paths := []source.Name{"a/written", "a/gone", "a/never", "b", "new"}
+	paths := []source.Name{"a/written", "a/gone", "a/never", "b", "c/written", "new"}
 	for i := range 2 * listPage {
 		s.write(fmt.Sprint("a/many", i), 1)
 		paths = append(paths, source.Name(fmt.Sprint("a/many", i)))
 	}
-	for _, name := range []string{"a/written", "a/unlisted", "b/added/deep/f", "new/deep/f"} {
+	for _, name := range []string{"a/written", "a/unlisted", "b/added/deep/f", "c/written", "new/deep/f"} {
 		s.write(name, 20)
 	}
 	check(errors.Join(os.Remove(s.path("a/gone")), os.Remove(s.path("a/unlisted-gone")), os.Remove(s.path("b/gone"))))
 	s.before = func(op string, name source.Name) error {
-		if op == "list" && name == "a" || op == "open" && (name == "sub" || name == "other") {
+		if op == "list" && name == "c" || op == "open" && (name == "sub" || name == "other") {
 			t.Errorf("the pass has sent %s for %s", op, name)
 		}
 		return nil
 	}
 	x := s.migrateListed(Options{Delete: true}, "skipped a/never", paths...)
-	if x.Copied != 3+2*listPage || x.Removed != 2 || x.Skipped != 1 || s.copyOf("a/unlisted").Size != 10 || s.copyOf("a/unlisted-gone").Ino == 0 {
+	if x.Copied != 4+2*listPage || x.Removed != 2 || x.Skipped != 1 || s.copyOf("a/unlisted").Size != 10 || s.copyOf("a/unlisted-gone").Ino == 0 {
 		t.Errorf("the pass ended as %+v, with the names %q", x.Cursor, s.names())
 	}
 	x = s.migrateListed(Options{Delete: true}, "", "a/unlisted", "a/unlisted-gone")
@@ -198,5 +198,22 @@ func TestGoldenLists(t *testing.T) {
 	}
 	if id, _ := options.Users.translate(2001); id != 12001 {
 		t.Errorf("the user 2001 becomes %d", id)
+	}
+}
+
+// TestListedPassKeepsANameThatCannotBeExamined lets the source list a name whose lookup says that it does
+// not exist. Its copy must stay, whether the list has that name or the last pass's report supplies it.
+func TestListedPassKeepsANameThatCannotBeExamined(t *testing.T) {
+	for _, dir := range []string{"dir/", ""} {
+		s := newSite(t)
+		for _, name := range []string{"gone", "kept", "lost"} {
+			s.write(dir+name, 10)
+		}
+		s.migrate(Options{})
+		check(os.Remove(s.path(dir + "gone")))
+		s.broken = "lost"
+		s.migrateListed(withDelete, "changed "+dir+"lost", source.Name(dir+"gone"), source.Name(dir+"lost"))
+		s.migrateListed(withDelete, "changed "+dir+"lost")
+		s.expectEqual()
 	}
 }

@@ -27,8 +27,9 @@ var errListedInVain = &Finding{Skipped, "it is in the list, but neither the sour
 // A listWalk is the state of a directory in a pass with a list. The zero value visits everything.
 type listWalk struct {
 	scope  scope
-	last   string           // the name that has been looked up last
-	nlinks []volume.JobNote // that are not committed yet
+	last   string               // the name that has been looked up last
+	absent map[source.Name]bool // names that have a copy, and that a lookup has not found
+	nlinks []volume.JobNote     // that are not committed yet
 }
 
 // rootScope returns the scope of the source's root.
@@ -65,7 +66,7 @@ func (d *directory) nextPage(ctx context.Context) ([]source.Entry, error) {
 	}
 	names := d.nextListed()
 	if len(names) == 0 {
-		return nil, d.findContent(ctx)
+		return d.listBeforeDeleting(ctx)
 	}
 	found, errs := make([]source.Entry, len(names)), make([]error, len(names))
 	var lookups sync.WaitGroup
@@ -85,6 +86,10 @@ func (d *directory) nextPage(ctx context.Context) ([]source.Entry, error) {
 				d.abort(err)
 				return nil, err
 			}
+		case d.absent == nil:
+			d.absent = map[source.Name]bool{name: true}
+		default:
+			d.absent[name] = true
 		}
 	}
 	return page, nil
@@ -108,19 +113,24 @@ func (d *directory) nextListed() (names []source.Name) {
 	return slices.Compact(names) // a name can have several scopes
 }
 
-// findContent lists the root until it is known not to be empty, which deletions need. It returns io.EOF
-// unless that fails.
-func (d *directory) findContent(ctx context.Context) error {
-	for d.parent == nil && d.Delete && !d.present.hasContent {
+// listBeforeDeleting lists as much of the directory as deletions need. A lookup also fails for a file
+// that is only damaged, so an absent name must be missing from the whole listing too. The root must be
+// known not to be empty. It returns the next entries that have absent names, or io.EOF.
+func (d *directory) listBeforeDeleting(ctx context.Context) ([]source.Entry, error) {
+	for d.Delete && (len(d.absent) > 0 || d.parent == nil && !d.present.hasContent) {
 		page, err := d.file.List(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for i := range page {
 			d.notePresent(&page[i])
 		}
+		page = slices.DeleteFunc(page, func(e source.Entry) bool { return !d.absent[e.Name] })
+		if len(page) > 0 {
+			return page, nil
+		}
 	}
-	return io.EOF
+	return nil, io.EOF
 }
 
 // noteNlink remembers a file whose other names must become links to its new copy. A list need not have them all.

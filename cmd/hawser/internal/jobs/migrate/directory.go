@@ -35,6 +35,7 @@ type directory struct {
 	file    source.File
 	details source.Details
 	ino     cluster.Ino
+	foreign bool // its copy gets foreignStamp
 	batch   []Part
 	pending uint64 // bytes that the batch may have to read
 	maxBlob uint64
@@ -141,7 +142,10 @@ func lossOf(lost []string) *Finding {
 // mark returns the mark of the directory's copy.
 func (d *directory) mark() volume.SourceMark {
 	m := volume.SourceMark{ID: d.entry.ID, Stamp: rootStamp, State: volume.SettledCopy}
-	if d.parent != nil {
+	switch {
+	case d.foreign:
+		m.Stamp = foreignStamp
+	case d.parent != nil:
 		m.Stamp = d.placeStamp(d.parent.ino, string(d.entry.Name))
 	}
 	return m
@@ -165,10 +169,12 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 	old, moved := d.occupant(), d.dryRun.hasMoved(d.ino)
 	isDir := old.Type == cluster.TypeDirectory
 	empty := isDir && isEmpty(v, old.Ino)
+	inTheWay := d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old)
+	d.foreign = isDir && !empty && (inTheWay || d.parent != nil && d.parent.foreign)
 	switch d.ino = old.Ino; {
 	case d.parent == nil && !isDir && d.dryRun == nil:
 		return &Finding{Failed, "its directory was deleted"}
-	case d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old):
+	case inTheWay && !d.Overwrite:
 		return errClientsFile
 	case d.dryRun != nil:
 	case !isDir:

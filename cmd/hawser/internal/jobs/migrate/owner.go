@@ -13,11 +13,15 @@ import (
 //   - The marks of earlier migrations, forgotten or not, are older than this one's record.
 //   - The copies of later migrations lie below a root with rootStamp. A directory that is moved out
 //     of there, or within this tree, has the placeStamp of its former place.
+//
+// With Overwrite, a pass also enters such directories. Their files would then look like its own, so
+// they have foreignStamp until it has matched each of those with the source, or deletes it.
 
 // The stamps of directories besides placeStamp, which is odd.
 const (
-	noStamp   = 0 // of a directory that an earlier release has copied
-	rootStamp = 2 // marks the destination of a migration, and outlasts its record
+	noStamp      = 0 // of a directory that an earlier release has copied
+	rootStamp    = 2 // marks the destination of a migration, and outlasts its record
+	foreignStamp = 4 // of a directory that may hold copies which this migration has not put there
 )
 
 // placeStamp returns the stamp of a directory that this migration has given a name in parent.
@@ -42,10 +46,11 @@ func (x *Migration) owns(name string, n *volume.MigratedInode) bool {
 	return n.Source.Stamp == x.placeStamp(n.Parent, name)
 }
 
-// mayTakeOver reports whether the inode that has the directory's name may become its copy, or make way for that.
+// mayTakeOver reports whether the inode that has the directory's name may become its copy, or make
+// way for that, without Overwrite.
 func (d *directory) mayTakeOver(old *volume.MigratedInode) bool {
 	switch {
-	case d.Overwrite, d.owns(string(d.entry.Name), old):
+	case d.owns(string(d.entry.Name), old):
 		return true
 	case old.Type != cluster.TypeDirectory, !old.Intact, old.Source.Stamp == rootStamp:
 		return false
@@ -53,6 +58,12 @@ func (d *directory) mayTakeOver(old *volume.MigratedInode) bool {
 		return old.Source.Stamp == noStamp
 	}
 	return old.Source.ID == d.entry.ID // an earlier migration has copied the same directory
+}
+
+// looksOwned reports whether a pass would take an entry of the directory for its own copy.
+func (d *directory) looksOwned(e volume.Dirent) bool {
+	n := d.Volume.View().Migrated(e.Ino)
+	return d.owns(e.Name, &n)
 }
 
 // beingCopied returns the active migration whose walk can enter a directory below its root.

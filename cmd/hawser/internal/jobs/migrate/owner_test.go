@@ -121,3 +121,36 @@ func TestBeginWaitsForAnOuterPass(t *testing.T) {
 	}
 	check(Begin(t.Context(), s, Spec{Root: s.create(s.root, "new", cluster.TypeDirectory)}, false))
 }
+
+// TestOverwriteAdoptsNoStrayCopy lets a pass that overwrites, but does not delete, update a directory that a
+// client has renamed, or that a later migration has left. The copies there that the source never had in that
+// place must outlast a pass that only deletes.
+func TestOverwriteAdoptsNoStrayCopy(t *testing.T) {
+	for _, renamed := range []bool{true, false} {
+		s := newSite(t)
+		first := s.root
+		s.write("top", 1)
+		if renamed {
+			s.write("old/sub/stray", 1)
+			s.migrate(Options{})
+			s.do(volume.Rename{FromDir: first, FromName: "old", ToDir: first, ToName: "dir"})
+			check(os.RemoveAll(s.path("old")))
+		} else {
+			s.migrate(Options{})
+			s.useSource("other", s.create(first, "dir", cluster.TypeDirectory))
+			s.write("sub/stray", 1)
+			s.migrate(Options{})
+			check(Forget(t.Context(), s, s.root))
+			s.useSource("source", first)
+		}
+		s.write("dir/sub/new", 1)
+		s.migrate(Options{Overwrite: true})
+		s.migrate(withDelete, "conflict dir/sub")
+		s.expectNames("dir", "dir/sub", "dir/sub/new", "dir/sub/stray", "top")
+
+		s.migrate(Options{Overwrite: true, Delete: true})
+		check(os.Remove(s.path("dir/sub/new")))
+		s.migrate(withDelete)
+		s.expectEqual()
+	}
+}

@@ -23,7 +23,7 @@ type listing struct {
 var listingSeed = maphash.MakeSeed()
 
 func (d *directory) notePresent(e *source.Entry) {
-	if !d.Delete {
+	if !d.Delete && !d.foreign {
 		return
 	}
 	l := &d.present
@@ -54,10 +54,12 @@ func (b *backlog) isEmpty() bool {
 }
 
 // prune removes abandoned partial copies. If the pass deletes, it adds the entries that the source
-// lacks to the backlog. The directory must have been listed completely.
+// lacks to the backlog. A foreign directory becomes the migration's own unless a stray copy remains
+// in it. The directory must have been listed completely.
 func (d *directory) prune(ctx context.Context) error {
 	v, partial := d.Volume.View(), deleter{directory: d}
 	slices.Sort(d.present.digests)
+	strays := d.scope != wholeTree || d.subtree.Failed+d.subtree.Changed > 0
 	for e := range treewalk.Entries(v.ReadDir, d.ino) {
 		switch {
 		case isPartial(v, e):
@@ -66,8 +68,11 @@ func (d *directory) prune(ctx context.Context) error {
 			}
 		case d.Delete && !d.present.has(e.Name) && d.covers(e) && !d.spares(d.name, e):
 			d.backlog.unlisted = append(d.backlog.unlisted, e.Name)
+		case d.foreign && (!d.present.has(e.Name) || d.spares(d.name, e)) && d.looksOwned(e):
+			strays = true
 		}
 	}
+	d.foreign = d.foreign && strays
 	d.present.digests = nil
 	return partial.flush(ctx)
 }

@@ -43,7 +43,7 @@ const (
 	MigrationRetrying   MigrationState = "retrying"
 	MigrationHeld       MigrationState = "held" // its deletions wait for confirmation
 	MigrationDone       MigrationState = "done"
-	MigrationIncomplete MigrationState = "incomplete" // it has ended, but some entries have failed, or changed while they were read
+	MigrationIncomplete MigrationState = "incomplete" // it has ended, but some entries have failed, changed while they were read, or are mount points
 	MigrationFailed     MigrationState = "failed"
 	MigrationCancelled  MigrationState = "cancelled"
 )

@@ -116,8 +116,11 @@ func showMigration(c *call, m api.Migration, wait bool) error {
 			"then run `hawser deletions confirm %s` or `hawser migrate cancel`", m.Waiting, quoteUnprintable(m.Path))
 	case m.State == api.MigrationRetrying:
 		return errors.New("the migration keeps failing; the cluster retries it until you run `hawser migrate cancel`")
+	case m.State == api.MigrationIncomplete && m.Mounts > 0:
+		return fmt.Errorf("entries that are not up to date: %d, including mounted file systems that were skipped: %d; "+
+			"migrate each with a command of its own, or exclude it", m.Outstanding(), m.Mounts)
 	case m.State == api.MigrationIncomplete:
-		return fmt.Errorf("entries that are not up to date: %d", m.Failed+m.Changed)
+		return fmt.Errorf("entries that are not up to date: %d", m.Outstanding())
 	case m.State != api.MigrationDone:
 		return fmt.Errorf("the migration ended as %s", m.State)
 	}

@@ -109,7 +109,7 @@ func (x *Migration) CheckList(next *Spec) error {
 	case !next.FilesFrom:
 	case x.Job.Version == 0, !x.FilesFrom && x.Phase != Done:
 		return cluster.EINVAL.Errorf("the last pass over the whole source has not reached its end: %s", remedy)
-	case x.Failed+x.Changed > MaxFindings:
+	case x.Outstanding() > MaxFindings:
 		return cluster.EINVAL.Errorf("the last pass had more problems than its report holds: %s", remedy)
 	case x.idDigest() != next.idDigest():
 		return cluster.EINVAL.Errorf("other maps of ids concern every file: %s", remedy)

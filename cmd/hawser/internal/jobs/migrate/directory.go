@@ -205,7 +205,7 @@ func (d *directory) finish(ctx context.Context) error {
 	}
 	t := d.subtree
 	large := t.Files+t.Directories >= notedEntries || t.Bytes >= notedBytes
-	if d.parent != nil && large && t.Failed+t.Changed == 0 && d.backlog.isEmpty() { // a sweep has added some totals twice
+	if d.parent != nil && large && t.Outstanding() == 0 && d.backlog.isEmpty() { // a sweep has added some totals twice
 		c.Notes = append(c.Notes, volume.JobNote{Kind: subtreeNotes, Key: subtreeKey(d.ino), Value: string(encode(t))})
 	}
 	if len(c.Steps)+len(c.Notes) == 0 {
@@ -258,7 +258,7 @@ func (d *directory) take(ctx context.Context, e *source.Entry) error {
 	case e.Mount && boundary != nil:
 		return nil // the administrator has taken care of it
 	case e.Mount:
-		return &Finding{Skipped, "another file system is mounted there: migrate it separately"}
+		return d.record(ctx, d.pathOf(e.Name), Totals{Mounts: 1}, errMounted)
 	case boundary != nil:
 		return boundary
 	case e.Err != nil:

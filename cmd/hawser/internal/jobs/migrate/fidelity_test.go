@@ -177,3 +177,37 @@ func TestMappedIDs(t *testing.T) {
 		}
 	})
 }
+
+// A mountingDir has another file system mounted on its entry "mnt".
+type mountingDir struct{ source.File }
+
+func (d mountingDir) List(ctx context.Context) ([]source.Entry, error) {
+	page, err := d.File.List(ctx)
+	for i := range page {
+		page[i].Mount = page[i].Name == "mnt"
+	}
+	return page, err
+}
+
+func (d mountingDir) Lookup(ctx context.Context, name source.Name) (source.Entry, error) {
+	e, err := d.File.Lookup(ctx, name)
+	e.Mount = name == "mnt"
+	return e, err
+}
+
+// TestSkippedFileSystemIsOutstanding checks that each pass, even one with an empty list, counts a mount
+// point as outstanding until it is excluded or has a migration of its own.
+func TestSkippedFileSystemIsOutstanding(t *testing.T) {
+	s := newSite(t)
+	s.write("mnt/f", 1)
+	s.wrap = func(root source.File) source.File { return mountingDir{root} }
+	passes := []Migration{s.migrate(Options{}, "skipped mnt"), s.migrateListed(Options{}, "skipped mnt")}
+	passes = append(passes, s.migrate(Options{Exclude: []string{"mnt"}}))
+	check(Begin(t.Context(), s, Spec{Root: s.create(s.root, "mnt", cluster.TypeDirectory)}, false))
+	passes = append(passes, s.migrate(Options{}))
+	for i, want := range []uint64{1, 1, 0, 0} {
+		if got := passes[i].Outstanding(); got != want {
+			t.Errorf("pass %d has %d outstanding entries, want %d", i+1, got, want)
+		}
+	}
+}

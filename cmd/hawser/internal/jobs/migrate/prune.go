@@ -59,7 +59,7 @@ func (b *backlog) isEmpty() bool {
 func (d *directory) prune(ctx context.Context) error {
 	v, partial := d.Volume.View(), deleter{directory: d}
 	slices.Sort(d.present.digests)
-	strays := d.scope != wholeTree || d.subtree.Failed+d.subtree.Changed > 0
+	strays := d.scope != wholeTree || d.subtree.Outstanding() > 0
 	for e := range treewalk.Entries(v.ReadDir, d.ino) {
 		switch {
 		case isPartial(v, e):

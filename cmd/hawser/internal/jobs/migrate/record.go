@@ -75,12 +75,17 @@ type Totals struct {
 	Lossy       uint64 `json:"lossy"`   // entries that were skipped, or copied without some attribute
 	// Skipped counts the part of Lossy that was not copied at all. Earlier releases ignore it.
 	Skipped uint64 `json:"skipped,omitempty"`
+	// Mounts counts the part of Skipped that is other file systems without a migration of their own.
+	Mounts uint64 `json:"skipped_mounts,omitempty"`
 }
+
+// Outstanding returns the number of entries that make a pass incomplete.
+func (t *Totals) Outstanding() uint64 { return t.Failed + t.Changed + t.Mounts }
 
 func (t *Totals) add(o Totals) {
 	*t = Totals{
 		t.Files + o.Files, t.Directories + o.Directories, t.Bytes + o.Bytes, t.Verified + o.Verified,
-		t.Failed + o.Failed, t.Changed + o.Changed, t.Lossy + o.Lossy, t.Skipped + o.Skipped,
+		t.Failed + o.Failed, t.Changed + o.Changed, t.Lossy + o.Lossy, t.Skipped + o.Skipped, t.Mounts + o.Mounts,
 	}
 }
 

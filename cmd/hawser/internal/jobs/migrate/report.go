@@ -112,6 +112,7 @@ func (f *Finding) Error() string { return f.Reason }
 
 var (
 	errClientsFile = &Finding{Conflict, "a client or another migration has created or changed it in the cluster: use --overwrite to discard that"}
+	errMounted     = &Finding{Skipped, "another file system is mounted there: migrate it separately, or exclude it"}
 	errChanged     = &Finding{Changed, source.ErrChanged.Error()}
 	errTooDeep     = &Finding{Failed, fmt.Sprintf("it is more than %d directories deep", maxDepth)}
 	errOtherQuota  = &Finding{Lossy, "it is a separate copy, because a hard link cannot cross a directory quota"}
@@ -153,7 +154,7 @@ func (f *Finding) note(name string) volume.JobNote {
 	}
 	text := string(f.Kind) + " " + f.Reason
 	note := volume.JobNote{Kind: remarkNotes, Key: name, Value: text[:min(len(text), volume.MaxJobNote)]}
-	if f.Kind.isProblem() {
+	if f.Kind.isProblem() || f == errMounted {
 		note.Kind = problemNotes
 	}
 	return note

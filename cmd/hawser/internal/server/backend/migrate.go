@@ -187,7 +187,7 @@ func (svc *migrationService) describe(v *member.Volume, name string, x *migrate.
 		m.State = api.MigrationRetrying
 	case x.Active():
 		m.State = api.MigrationRunning
-	case x.Phase == migrate.Done && x.Failed+x.Changed > 0:
+	case x.Phase == migrate.Done && x.Outstanding() > 0:
 		m.State = api.MigrationIncomplete
 	case x.Phase == migrate.Done:
 		m.State = api.MigrationDone

@@ -27,13 +27,14 @@ const (
 	clientAddressHeader = "Hawser-Client-Address"
 )
 
-// WithAudit records every request that may change something, whatever its route.
+// WithAudit records every request that may change something, unless its route is unaudited.
 // Of the response, only the error is recorded.
 func WithAudit(log *audit.Log) Option {
 	log.NameActions(actionName)
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodGet || anyRoute(r.URL.Path, func(x *Route) bool { return x.Method == r.Method && x.readOnly }) {
+			omitted := func(x *Route) bool { return x.Method == r.Method && (x.readOnly || x.unaudited) }
+			if r.Method == http.MethodGet || anyRoute(r.URL.Path, omitted) {
 				next.ServeHTTP(w, r)
 				return
 			}

@@ -39,6 +39,7 @@ func TestAuditCoversNewRoutes(t *testing.T) {
 	for _, c := range [][3]string{
 		{"GET", "/issue"},
 		{"POST", "/v1/disks/needed"},
+		{"POST", "/v1/migrations/list"},
 		{"POST", "/issue?path=/a&token=hidden"},
 		{"PUT", "/join", `{"name":"a","token":"hidden"}`},
 		{"POST", "/stream"},

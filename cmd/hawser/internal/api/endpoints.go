@@ -20,7 +20,8 @@ import (
 //
 //	route     The method and the path, followed by any of these options:
 //	            local     concerns this node or group 0, so it is never relayed
-//	            readonly  is not recorded in the audit log, although it is not a GET
+//	            readonly  changes nothing, although it is not a GET, so the audit log omits it
+//	            unaudited continues a change that the audit log has, and is not recorded itself
 //	            startup   makes the client wait for a server that is still starting
 //	role      Which tokens of the remote admin API may make the call; see below. It has no default.
 //	query     The names of the parameters, in order. NAME=Field is a field of the last one.
@@ -229,7 +230,7 @@ type Endpoints struct {
 	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"FilePath"`
 	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
 	// The audit log has the start of the pass. Its list would displace the other entries.
-	AddToMigrationList func(context.Context, MigrationListPart) (Migration, error) `route:"POST /v1/migrations/list readonly" role:"admin" on:"FilePath"`
+	AddToMigrationList func(context.Context, MigrationListPart) (Migration, error) `route:"POST /v1/migrations/list unaudited" role:"admin" on:"FilePath"`
 	// PreviewMigration streams what the pass of a request would do, and changes nothing.
 	PreviewMigration func(context.Context, MigrationRequest, func(MigrationFinding)) (MigrationPreview, error) `route:"POST /v1/migrations/preview readonly" role:"admin" events:"finding" on:"FilePath"`
 

@@ -20,6 +20,7 @@ type Route struct {
 	Type   reflect.Type // of the function
 
 	local, readOnly, startup bool
+	unaudited                bool
 	query                    []string
 	defaults                 url.Values
 	eventKey                 string
@@ -43,7 +44,7 @@ func parseRoutes(table reflect.Type) (routes []*Route) {
 			Name: f.Name, Method: words[0], Path: words[1], Type: f.Type,
 			local: slices.Contains(words, "local"), readOnly: words[0] == "GET" || slices.Contains(words, "readonly"),
 			startup: slices.Contains(words, "startup"), query: strings.Fields(f.Tag.Get("query")), eventKey: f.Tag.Get("events"),
-			params: slices.Collect(f.Type.Ins())[1:],
+			params: slices.Collect(f.Type.Ins())[1:], unaudited: slices.Contains(words, "unaudited"),
 		}
 		r.defaults, _ = url.ParseQuery(f.Tag.Get("defaults")) // a test checks the values
 		if n := len(r.params); n > 0 && r.params[n-1].Kind() == reflect.Func {

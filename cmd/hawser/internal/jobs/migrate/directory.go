@@ -35,6 +35,7 @@ type directory struct {
 	file    source.File
 	details source.Details
 	ino     cluster.Ino
+	foreign bool // its copy gets foreignStamp
 	batch   []Part
 	pending uint64 // bytes that the batch may have to read
 	maxBlob uint64
@@ -141,7 +142,10 @@ func lossOf(lost []string) *Finding {
 // mark returns the mark of the directory's copy.
 func (d *directory) mark() volume.SourceMark {
 	m := volume.SourceMark{ID: d.entry.ID, Stamp: rootStamp, State: volume.SettledCopy}
-	if d.parent != nil {
+	switch {
+	case d.foreign:
+		m.Stamp = foreignStamp
+	case d.parent != nil:
 		m.Stamp = d.placeStamp(d.parent.ino, string(d.entry.Name))
 	}
 	return m
@@ -165,10 +169,12 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 	old, moved := d.occupant(), d.dryRun.hasMoved(d.ino)
 	isDir := old.Type == cluster.TypeDirectory
 	empty := isDir && isEmpty(v, old.Ino)
+	inTheWay := d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old)
+	d.foreign = isDir && !empty && (inTheWay || d.parent != nil && d.parent.foreign)
 	switch d.ino = old.Ino; {
 	case d.parent == nil && !isDir && d.dryRun == nil:
 		return &Finding{Failed, "its directory was deleted"}
-	case d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old):
+	case inTheWay && !d.Overwrite:
 		return errClientsFile
 	case d.dryRun != nil:
 	case !isDir:
@@ -199,7 +205,7 @@ func (d *directory) finish(ctx context.Context) error {
 	}
 	t := d.subtree
 	large := t.Files+t.Directories >= notedEntries || t.Bytes >= notedBytes
-	if d.parent != nil && large && t.Failed+t.Changed == 0 && d.backlog.isEmpty() { // a sweep has added some totals twice
+	if d.parent != nil && large && t.Outstanding() == 0 && d.backlog.isEmpty() { // a sweep has added some totals twice
 		c.Notes = append(c.Notes, volume.JobNote{Kind: subtreeNotes, Key: subtreeKey(d.ino), Value: string(encode(t))})
 	}
 	if len(c.Steps)+len(c.Notes) == 0 {
@@ -252,7 +258,7 @@ func (d *directory) take(ctx context.Context, e *source.Entry) error {
 	case e.Mount && boundary != nil:
 		return nil // the administrator has taken care of it
 	case e.Mount:
-		return &Finding{Skipped, "another file system is mounted there: migrate it separately"}
+		return d.record(ctx, d.pathOf(e.Name), Totals{Mounts: 1}, errMounted)
 	case boundary != nil:
 		return boundary
 	case e.Err != nil:

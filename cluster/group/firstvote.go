@@ -26,8 +26,9 @@ const (
 	// consultTerm marks a pre-vote as such a question. No voter refuses it for its term, and none
 	// passes it on.
 	consultTerm = math.MaxUint64
-	// deferTimeouts is the number of election timeouts after which a member ignores refusals. A
-	// voter with a longer log may be unable to win, for example because its disk has failed.
+	// deferTimeouts is the number of election timeouts after which a member stops asking. A voter
+	// with a longer log may be unable to win, for example because its disk has failed, and on an
+	// overloaded machine the questions may make every election too slow.
 	deferTimeouts = 4
 )
 
@@ -37,8 +38,14 @@ var errBetterCandidate = errors.New("the member has just started, and another vo
 type firstVote struct {
 	members  atomic.Pointer[func() ([]Member, error)]
 	patience time.Duration             // for the answers; a candidate and then its voter may each use it up
-	deferFor time.Duration             // from the first refusal
-	since    atomic.Pointer[time.Time] // the first refusal
+	deferFor time.Duration             // counted from since
+	since    atomic.Pointer[time.Time] // the first refusal, or the first request of another candidate
+}
+
+// begin starts the time for which the member consults, unless it has begun.
+func (f *firstVote) begin() {
+	now := time.Now()
+	f.since.CompareAndSwap(nil, &now)
 }
 
 // mustConsult reports whether the member has to ask the other voters before it supports a request.
@@ -75,8 +82,7 @@ func (t *transport) refusedByOthers(req *raft.RequestPreVoteRequest) bool {
 		select {
 		case refused := <-refusals:
 			if refused {
-				now := time.Now()
-				t.first.since.CompareAndSwap(nil, &now)
+				t.first.begin()
 				return true
 			}
 		case <-deadline.C:
@@ -111,6 +117,7 @@ func (t *transport) refuses(id raft.ServerID, req *raft.RequestPreVoteRequest) b
 // deliverAfterConsulting passes a pre-vote to Raft unless another voter refuses its candidate. It
 // runs outside deliver's lock, because two members may ask each other at the same time.
 func (t *transport) deliverAfterConsulting(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
+	t.first.begin()
 	if t.refusedByOthers(req) {
 		reject(rpc, errBetterCandidate)
 		return

@@ -196,6 +196,11 @@ func TestKeyIsClaimedBeforeUse(t *testing.T) {
 	if err := s.createWithKey(OnSchedule, "new"); !errors.Is(err, cluster.ENOENT) || s.repo().KeyName() != "old" {
 		t.Fatalf("a rotation: got %v and the key %s, want a refusal and the old key", err, s.repo().KeyName())
 	}
+	s.ahead = 2 * claimLifetime
+	if users := s.Stores.KeyUsers(t.Context(), s, keys.byName["new"].ID()); len(users) == 0 {
+		t.Error("a clock that has jumped ahead ends the claim")
+	}
+	s.ahead = 0
 	s.expireClaim()
 	if users := s.Stores.KeyUsers(t.Context(), s, keys.byName["new"].ID()); len(users) > 0 {
 		t.Errorf("the abandoned key is still used by %q", users)

@@ -123,6 +123,36 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
+// TestWrongClockDuringGrace lowers the snapshot schedule, and sets the clock of the volume's leader
+// beyond the grace period. The snapshots that the old schedule kept must remain.
+func TestWrongClockDuringGrace(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.leader(mainVolume)
+		admin := m.node.Backend()
+		schedule := func(keep uint16) {
+			c.must(errOf(admin.ScheduleSnapshots(c.ctx(), api.ScheduleRequest{Volume: "main", Hourly: &keep})))
+		}
+		snapshots := func() int {
+			list, err := admin.Snapshots(c.ctx(), "main")
+			c.must(err)
+			return len(list[0].Snapshots)
+		}
+		schedule(3)
+		c.run(11 * time.Second) // the interval of the job
+		c.skipped.Add(int64(time.Hour))
+		c.run(11 * time.Second)
+		c.must(admin.ConfirmTime(c.ctx()))
+		schedule(1)
+		before := snapshots()
+		m.stepClock(clockStep)
+		c.run(11 * time.Second)
+		if after := snapshots(); before != 2 || after != 2 {
+			c.fail("there are %d snapshots before the jump and %d after it, want 2", before, after)
+		}
+	})
+}
+
 // awaitClockProblem waits until every node reports a kind of problem.
 func (c *testCluster) awaitClockProblem(kind problem.Kind) {
 	c.await(func() string {

@@ -43,10 +43,9 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 // snapshotRound commits each pending command once, and reports whether any succeeded.
 func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, log *slog.Logger) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
-	if v.Record().State == registry.VolumeLive && !graceEndsUnconfirmed(v) { // a deleted volume keeps its snapshots
-		for _, p := range v.View().DueSnapshots(v.Group.Now()) {
-			commands = append(commands, volume.RunSnapshotSchedule{Period: p})
-		}
+	due, err := duePeriods(ctx, v)
+	for _, p := range due {
+		commands = append(commands, volume.RunSnapshotSchedule{Period: p})
 	}
 	for _, c := range commands {
 		if step, ok := c.(volume.StepRestore); ok && level < cluster.Level5 {
@@ -68,6 +67,22 @@ func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, l
 		}
 	}
 	return progress, err
+}
+
+// duePeriods returns the periods whose scheduled snapshot may be taken now.
+func duePeriods(ctx context.Context, v *member.Volume) ([]volume.Period, error) {
+	due := v.View().DueSnapshots(v.Group.Now())
+	if len(due) == 0 || v.Record().State != registry.VolumeLive { // a deleted volume keeps its snapshots
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	// A new leader may not have applied the command that began a grace period yet.
+	err := v.Sync(ctx)
+	if err != nil || graceEndsUnconfirmed(v) {
+		return nil, err
+	}
+	return due, nil
 }
 
 // graceEndsUnconfirmed reports whether a scheduled run would end the grace period of a lowered

@@ -123,33 +123,38 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
-// TestWrongClockDuringGrace lowers the snapshot schedule, and sets the clock of the volume's leader
-// beyond the grace period. The snapshots that the old schedule kept must remain.
-func TestWrongClockDuringGrace(t *testing.T) {
+// TestLongOutageDuringGrace lowers the snapshot schedule, and starts all nodes with their clocks beyond
+// the grace period. The snapshots that the old schedule kept must remain until the time is confirmed.
+func TestLongOutageDuringGrace(t *testing.T) {
 	single(t, func(c *testCluster) {
 		c.form(3)
-		m := c.leader(mainVolume)
-		admin := m.node.Backend()
+		m := c.pick(c.machines)
 		schedule := func(keep uint16) {
-			c.must(errOf(admin.ScheduleSnapshots(c.ctx(), api.ScheduleRequest{Volume: "main", Hourly: &keep})))
+			c.must(errOf(m.node.Backend().ScheduleSnapshots(c.ctx(), api.ScheduleRequest{Volume: "main", Hourly: &keep})))
 		}
-		snapshots := func() int {
-			list, err := admin.Snapshots(c.ctx(), "main")
+		expect := func(want int, when string) {
+			c.run(15 * time.Second) // longer than the interval of the job
+			list, err := m.node.Backend().Snapshots(c.ctx(), "main")
 			c.must(err)
-			return len(list[0].Snapshots)
+			if got := list[0].Snapshots; len(got) != want {
+				c.fail("%s, the snapshots are %+v, want %d", when, got, want)
+			}
 		}
 		schedule(3)
-		c.run(11 * time.Second) // the interval of the job
 		c.skipped.Add(int64(time.Hour))
-		c.run(11 * time.Second)
-		c.must(admin.ConfirmTime(c.ctx()))
+		expect(1, "at first")
+		c.must(m.node.Backend().ConfirmTime(c.ctx()))
+		expect(2, "an hour later")
+
 		schedule(1)
-		before := snapshots()
-		m.stepClock(clockStep)
-		c.run(11 * time.Second)
-		if after := snapshots(); before != 2 || after != 2 {
-			c.fail("there are %d snapshots before the jump and %d after it, want 2", before, after)
+		c.cutPower(c.machines...)
+		c.skipped.Add(int64(clockStep))
+		for _, m := range c.machines {
+			m.start()
 		}
+		expect(2, "while the time is not confirmed")
+		c.must(m.node.Backend().ConfirmTime(c.ctx()))
+		expect(1, "once the time is confirmed")
 	})
 }
 

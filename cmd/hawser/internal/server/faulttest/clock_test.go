@@ -123,6 +123,41 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
+// TestLongOutageDuringGrace lowers the snapshot schedule, and starts all nodes with their clocks beyond
+// the grace period. The snapshots that the old schedule kept must remain until the time is confirmed.
+func TestLongOutageDuringGrace(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.pick(c.machines)
+		schedule := func(keep uint16) {
+			c.must(errOf(m.node.Backend().ScheduleSnapshots(c.ctx(), api.ScheduleRequest{Volume: "main", Hourly: &keep})))
+		}
+		expect := func(want int, when string) {
+			c.run(15 * time.Second) // longer than the interval of the job
+			list, err := m.node.Backend().Snapshots(c.ctx(), "main")
+			c.must(err)
+			if got := list[0].Snapshots; len(got) != want {
+				c.fail("%s, the snapshots are %+v, want %d", when, got, want)
+			}
+		}
+		schedule(3)
+		c.skipped.Add(int64(time.Hour))
+		expect(1, "at first")
+		c.must(m.node.Backend().ConfirmTime(c.ctx()))
+		expect(2, "an hour later")
+
+		schedule(1)
+		c.cutPower(c.machines...)
+		c.skipped.Add(int64(clockStep))
+		for _, m := range c.machines {
+			m.start()
+		}
+		expect(2, "while the time is not confirmed")
+		c.must(m.node.Backend().ConfirmTime(c.ctx()))
+		expect(1, "once the time is confirmed")
+	})
+}
+
 // awaitClockProblem waits until every node reports a kind of problem.
 func (c *testCluster) awaitClockProblem(kind problem.Kind) {
 	c.await(func() string {

@@ -2,6 +2,8 @@ package group
 
 import (
 	"errors"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -150,4 +152,31 @@ func TestReadsAfterARepeatedBarrier(t *testing.T) {
 	leader.group.repeatBarrier()
 	soon(t, "no barrier commits", func() bool { return leader.group.commitIndex() > last })
 	c.settle()
+}
+
+// TestFailedAppendIsAnError sends a follower whose disk fails the entry that continues its log. The
+// leader must not take the reply for a mismatch, which would make it fall back to snapshots.
+func TestFailedAppendIsAnError(t *testing.T) {
+	var failing atomic.Bool
+	c, leader := patient(t, func(cfg *Config) {
+		cfg.WriteFault = func() error {
+			if failing.Load() {
+				return syscall.EIO
+			}
+			return nil
+		}
+	})
+	follower := c.followers()[0]
+	s := follower.group.Stats()
+	req := raft.AppendEntriesRequest{
+		RPCHeader: headerOf(leader.id), Term: s.Term, PrevLogEntry: s.LastLog, PrevLogTerm: s.Term,
+		Entries: []*raft.Log{{Index: s.LastLog + 1, Term: s.Term, Type: raft.LogNoop}},
+	}
+	failing.Store(true)
+	defer failing.Store(false)
+	var resp raft.AppendEntriesResponse
+	err := leader.group.trans.AppendEntries(raft.ServerID(follower.id), raft.ServerAddress(follower.id), &req, &resp)
+	if !errors.Is(err, errNotStored) {
+		t.Errorf("got the error %v and the reply %+v", err, resp)
+	}
 }

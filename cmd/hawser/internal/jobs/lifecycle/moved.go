@@ -44,7 +44,7 @@ func (s *Spec) judgesAnew(from, to string) bool {
 }
 
 // ThreatToMoved returns a rule that could delete parts of a tree because of a move between two
-// paths: one that the tree comes under, a lifecycle rule that judges it anew, or a purge rule from
+// paths: one that the tree comes under, a lifecycle rule that judges it again, or a purge rule from
 // which another rule no longer shields it.
 func ThreatToMoved(v volume.View, from, to string) (Spec, bool) {
 	rules := All(v)

@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
-// deletionSettings returns how a pass uses the safety net. Below the net's feature level, it deletes for good.
+// deletionSettings returns how a pass uses the safety net. Below the net's feature level, it deletes permanently.
 func (svc *migrationService) deletionSettings(req *api.MigrationRequest) (s safety.Settings, _ error) {
 	chosen := req.Trash != nil || req.Brake != 0
 	missing := volume.FeatureSafetyNet.Check(svc.member.Level())

@@ -55,19 +55,24 @@ func (w *world) unlessFreed(name string) string {
 	return ""
 }
 
-// undoRm restores a removed entry into any area, except under another area's rule, which an undo refuses.
+// undoRm restores a removed entry under a new name in any area. Under a rule, an undo must refuse
+// that, and the entry gets its old name.
 func undoRm(w *world) bool {
 	name, ok := oneOf(w.rng, sortedKeys(w.removed))
 	if !ok {
 		return false
 	}
 	area := w.someArea()
-	if w.rules[area] {
-		area = path.Dir(name)
-	}
 	to := w.newEntryName(area)
+	req := api.RemovalRequest{FilePath: api.NewFilePath(inMain(name)), To: new(api.NewFilePath(inMain(to)))}
+	if w.rules[area] {
+		if _, err := w.admin().UndoRemoval(w.ctx(), req); err == nil {
+			w.fail("%s was restored as %s, which is under a rule", name, to)
+		}
+		to, req.To = name, &req.FilePath
+	}
 	w.note("undo the removal of %s as %s", name, to)
-	administer(w, w.admin().UndoRemoval, api.RemovalRequest{FilePath: api.NewFilePath(inMain(name)), To: new(api.NewFilePath(inMain(to)))}, cluster.ENOENT)
+	administer(w, w.admin().UndoRemoval, req, cluster.ENOENT)
 	w.live[to] = w.removed[name]
 	delete(w.removed, name)
 	return true
@@ -114,7 +119,8 @@ func scanEntry(w *world) bool {
 		})
 		return err
 	})
-	if slices.Sort(names); got.Files != want.Files || got.Logical != want.Logical || got.Cold > got.Bytes || !slices.Equal(names, sortedKeys(e.files)) {
+	slices.Sort(names)
+	if got.Files != want.Files || got.Logical != want.Logical || got.Cold > got.Bytes || !slices.Equal(names, sortedKeys(e.files)) {
 		w.fail("%s has %+v and %q, want %+v and %q", name, got.Usage, names, want, sortedKeys(e.files))
 	}
 	return true

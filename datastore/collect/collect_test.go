@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -479,6 +481,30 @@ func TestRunSoon(t *testing.T) {
 			synctest.Wait()
 		})
 	}
+}
+
+// TestRunAfterFailedSearch lets the search of a store fail for an hour. The job must keep its pace
+// meanwhile, so that it succeeds again within a minute of the store's recovery.
+func TestRunAfterFailedSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		c, jobs := New(Config{Volume: f, Stores: f}), runner.New(slog.New(slog.DiscardHandler))
+		job, recovers := c.Job(nil, Pace{}), time.Now().Add(time.Hour)
+		step := job.Step
+		job.Step = func(ctx context.Context) error {
+			f.broken[2] = time.Now().Before(recovers)
+			return step(ctx)
+		}
+		go jobs.Run(t.Context(), job)
+		time.Sleep(time.Until(recovers))
+		if got := jobs.Problems(); len(got) != 1 {
+			t.Errorf("during the failure, the problems are %v", got)
+		}
+		time.Sleep(time.Minute)
+		if got := jobs.Problems(); len(got) != 0 {
+			t.Errorf("after the failure, the problems are %v", got)
+		}
+	})
 }
 
 // TestGarbageCoded: what the members of a coded set have of a blob is deleted

@@ -42,6 +42,7 @@ func (c *Collector) Job(lead func() bool, pace Pace) runner.Job {
 	var s *Schedule
 	return runner.Job{
 		Name: "garbage collection", Leads: lead, Every: pace.Garbage,
+		Steady:   true, // a backoff would delay the delete queues, and the search that ends a failure
 		Begin:    func() { s = c.Schedule(pace) },
 		Step:     func(ctx context.Context) error { return s.Step(ctx) },
 		Pause:    func() time.Duration { return s.Pause() },

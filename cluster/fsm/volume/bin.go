@@ -14,7 +14,8 @@ import (
 //
 // The directories on the way are stand-ins: new inodes with the permissions of their origins, and
 // in no quota tree. A stand-in never enters the namespace. RestoreEntries moves its entries back
-// singly, and creates a real directory in its likeness if the origin is gone.
+// singly, and creates a real directory in its likeness if the origin is gone. A stand-in therefore
+// admits nobody whom its origin kept out at any of the deletions below it.
 
 const (
 	// binReserve is how many places in the trash bins leave to RemoveTree. It must not change: logs replay with it.
@@ -132,18 +133,43 @@ func (v View) hasRoom(dir cluster.Ino, origins []cluster.Ino, names []string) bo
 	return false
 }
 
-// makeStandIns returns the stand-in that is to hold the last of some names, and creates those that are missing.
+// makeStandIns returns the stand-in that is to hold the last of some names. It creates those on the
+// way that are missing, and restricts the others.
 func makeStandIns(tx *fsm.Tx, bin cluster.Ino, origins []cluster.Ino, names []string) (dir inode, errno cluster.Errno) {
-	dir, _ = loadInode(tx, bin)
-	for i := 1; i < len(names) && errno == cluster.OK; i++ {
-		next := childInode(tx, dir.Ino, names[i-1])
+	for i := 0; i < len(names) && errno == cluster.OK; i++ {
+		var next inode
+		if i == 0 {
+			next, _ = loadInode(tx, bin)
+		} else {
+			next = childInode(tx, dir.Ino, names[i-1])
+		}
+		origin, _ := loadInode(tx, origins[i])
 		if next.Ino == 0 {
-			origin, _ := loadInode(tx, origins[i])
 			next, errno = makeDirLike(tx, &dir, names[i-1], &origin)
+		} else {
+			restrictStandIn(tx, &next, &origin.Attr)
 		}
 		dir = next
 	}
 	return dir, errno
+}
+
+// restrictStandIn takes from a stand-in the rights that its origin no longer gives. Modes can be
+// intersected. After any other change, only an owner who has remained the same keeps rights.
+func restrictStandIn(tx *fsm.Tx, n *inode, origin *cluster.Attr) {
+	before := n.Attr
+	switch {
+	case n.UID != origin.UID:
+		n.UID, n.Mode, n.ACL = 0, 0o700, ""
+	case n.GID != origin.GID, n.ACL != origin.ACL, n.ACL != "" && n.Mode != origin.Mode:
+		n.Mode, n.ACL = n.Mode&origin.Mode&0o700, ""
+	default:
+		n.Mode = n.Mode&origin.Mode | (n.Mode|origin.Mode)&cluster.ModeSticky
+	}
+	if n.Attr != before {
+		n.touch(tx)
+		storeInode(tx, n)
+	}
 }
 
 // makeDirLike creates a directory with the attributes of model, and stores its parent. It is a real

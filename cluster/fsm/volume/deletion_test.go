@@ -86,6 +86,37 @@ func TestBinKeepsQuotasAndExports(t *testing.T) {
 	}
 }
 
+// TestStandInsFollowPermissions changes a directory between two deletions into one bin. Its stand-in,
+// from which an undo may create it again, must admit only those who could enter it both times.
+func TestStandInsFollowPermissions(t *testing.T) {
+	type permissions struct{ uid, gid, mode uint32 }
+	for _, x := range []struct{ first, second, want permissions }{
+		{permissions{7, 7, 0o2755}, permissions{7, 7, 0o2755}, permissions{7, 7, 0o2755}},
+		{permissions{7, 7, 0o755}, permissions{7, 7, 0o700}, permissions{7, 7, 0o700}},
+		{permissions{7, 7, 0o750}, permissions{7, 7, 0o1777}, permissions{7, 7, 0o1750}},
+		{permissions{7, 7, 0o750}, permissions{7, 8, 0o750}, permissions{7, 7, 0o700}},
+		{permissions{7, 7, 0o700}, permissions{8, 7, 0o700}, permissions{0, 7, 0o700}},
+	} {
+		w := newMetered(t, 0)
+		dirs := w.mkdirs(cluster.RootIno, "a", "b")
+		for i, p := range []permissions{x.first, x.second} {
+			set := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID | cluster.SetMode, UID: p.uid, GID: p.gid, Mode: p.mode}
+			for _, dir := range append(dirs, cluster.RootIno) {
+				w.must("", SetAttr{Ino: dir, Attr: set})
+			}
+			w.add(dirs[1], fmt.Sprint(i), cluster.TypeRegular)
+			w.must("", w.purgeOf("job", 1<<60, fmt.Sprint("a/b/", i)))
+		}
+		w.check()
+		for _, below := range []string{"", "a", "a/b"} {
+			a, _ := w.view.Inode(w.view.InodeBelow(w.view.Removals()[0].Ino, below))
+			if got := (permissions{a.UID, a.GID, a.Mode}); got != x.want {
+				t.Errorf("after %o and %o, the stand-in of %q has %o, want %o", x.first, x.second, below, got, x.want)
+			}
+		}
+	}
+}
+
 // TestBinsNeverReplace deletes a path twice, and another in a new batch. Each needs its own bin.
 func TestBinsNeverReplace(t *testing.T) {
 	w := newMetered(t, 0)

@@ -48,7 +48,8 @@ func (f *fixture) expectRecord(want ...string) {
 	for d := range safety.Log(f.View(), 0) {
 		got = append(got, fmt.Sprintf("%s: %s, %d bytes", d.Path, d.Reason, d.Size.Bytes))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		f.Errorf("the record has %q, want %q", got, want)
 	}
 }
@@ -264,7 +265,8 @@ func TestPauseKeepsBins(t *testing.T) {
 		for _, r := range safety.Expired(f.View(), now, paused) {
 			got = append(got, r.Ino)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("paused: %t; the removals %v have expired, want %v", paused, got, want)
 		}
 	}
@@ -273,6 +275,20 @@ func TestPauseKeepsBins(t *testing.T) {
 	expect(bin.Due, true, tree)
 	f.must(volume.FreeRemoval{Ino: bin.Ino, Max: 1, Early: true})
 	expect(bin.Due, true, tree, bin.Ino)
+}
+
+// TestUndoneEntryNeedsNoRecord restores a directory and a file from the trash, and changes them before
+// the next pass, so that no recorded deletion matches them. They must stay.
+func TestUndoneEntryNeedsNoRecord(t *testing.T) {
+	f := newFixture(t, Rule{DeleteAfter: time.Minute, Trash: 24 * time.Hour}, "a/f=1", "b=1")
+	f.run("")
+	u := NewUndo(f, &f.View().Removals()[0])
+	f.check(u.InPlace(t.Context(), "", f.dir))
+	f.write("a/f=22")
+	f.write("b=22")
+	f.write("new=1")
+	f.sleep(time.Hour)
+	f.run("a b")
 }
 
 // TestManyDeletedEntriesComeBack brings back more deleted entries than a cursor has fingerprints

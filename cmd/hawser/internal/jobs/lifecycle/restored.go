@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/event"
 )
 
@@ -27,6 +28,13 @@ func KeepRestores(ctx context.Context, v Volume) error {
 		}
 	}
 	return nil
+}
+
+// NewUndo returns the undo of a bin. If that may be a lifecycle rule's, its entries will count as
+// restored, whatever the record of deletions still has.
+func NewUndo(v safety.Volume, bin *volume.Removal) safety.Undo {
+	mayOwn := func(r Record) bool { return !r.Purges() && r.Base() == bin.Path }
+	return safety.Undo{Volume: v, Bin: bin.Ino, Protect: slices.ContainsFunc(All(v.View()), mayOwn)}
 }
 
 // restoredAt reports whether the root of a restore was created at a time.

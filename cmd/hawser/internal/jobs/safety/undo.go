@@ -17,6 +17,8 @@ import (
 type Undo struct {
 	Volume Volume
 	Bin    cluster.Ino
+	// Protect marks the entries as restored, so that no lifecycle rule deletes them again.
+	Protect bool
 
 	Restored uint64 // entries that are back
 	Blocked  uint64 // entries and directories that stay in the bin, because their names are taken
@@ -125,6 +127,9 @@ func (u *Undo) restoreAll(ctx context.Context, from, to cluster.Ino) (err error)
 
 // move restores entries that are not stand-ins, and counts the outcomes.
 func (u *Undo) move(ctx context.Context, from, to cluster.Ino, entries ...volume.RestoredEntry) error {
+	if err := u.protect(ctx, from, entries); err != nil {
+		return err
+	}
 	if err := u.commit(ctx, from, to, entries...); err != nil {
 		return err
 	}
@@ -136,6 +141,22 @@ func (u *Undo) move(ctx context.Context, from, to cluster.Ino, entries ...volume
 		}
 	}
 	return nil
+}
+
+// protect stores the creation times by which rules recognize restored entries. It precedes their
+// move, so that no pass can see them without that.
+func (u *Undo) protect(ctx context.Context, from cluster.Ino, entries []volume.RestoredEntry) error {
+	if !u.Protect {
+		return nil
+	}
+	v := u.Volume.View()
+	var c volume.KeepRestoreTimes
+	for _, e := range entries {
+		if a, ok := v.Inode(v.InodeBelow(from, e.Name)); ok {
+			c.Times = append(c.Times, a.Btime)
+		}
+	}
+	return u.Volume.Commit(ctx, c)
 }
 
 func (u *Undo) commit(ctx context.Context, from, to cluster.Ino, entries ...volume.RestoredEntry) error {

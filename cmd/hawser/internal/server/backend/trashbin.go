@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
@@ -26,7 +27,7 @@ func undoDeletions(ctx context.Context, v *member.Volume, r *volume.Removal, fro
 	view, root := v.View(), "/"+v.Name()
 	below, _ := pathInBin(view, r, from)
 	result := describeRemoval(v, r)
-	u := safety.Undo{Volume: v, Bin: r.Ino}
+	u := lifecycle.NewUndo(v, r)
 	var err error
 	switch {
 	case from != to:

@@ -39,6 +39,7 @@ func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
 		if err == nil {
 			err = spec.follow(&last, force || isEmpty(v.View(), spec.Root))
 		}
+		spec.Nested = last.Nested || j.Version == 0 && !isEmpty(v.View(), spec.Root) && isInCopy(v.View(), spec.Root)
 		spec.Pass, spec.Started = last.Pass+1, cluster.Time(time.Now().UnixNano())
 		j.Spec, j.Cursor, j.Progress = encode(spec), encode(Cursor{Phase: Starting}), volume.JobProgress{}
 		j.State, j.Due, j.Error, j.Failures = volume.JobActive, 0, "", 0

@@ -152,7 +152,7 @@ func (d *directory) mark() volume.SourceMark {
 }
 
 func (d *directory) step(action volume.MigrationAction) volume.MigrationStep {
-	s := stepWith(action, &d.details, volume.SourceMark{})
+	s := d.stepWith(action, &d.details, volume.SourceMark{})
 	s.Ino, s.Source = d.ino, d.mark()
 	return s
 }
@@ -382,7 +382,8 @@ func (d *directory) record(ctx context.Context, name string, t Totals, f *Findin
 		return nil
 	}
 	d.guard.Lock()
-	if d.subtree.add(t); f != nil && d.reported.admit(f) {
+	d.subtree.add(t)
+	if f != nil && d.reported.admit(f) {
 		d.findings = append(d.findings, f.note(name))
 	}
 	full := len(d.findings) >= batchFiles

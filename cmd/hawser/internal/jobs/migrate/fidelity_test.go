@@ -172,7 +172,8 @@ func TestMappedIDs(t *testing.T) {
 		}
 		last, _ := Find(s.View(), s.root)
 		var next IDMaps
-		if check(next.InheritIDMaps(last.IDMaps)); next.idDigest() != o.idDigest() {
+		check(next.InheritIDMaps(last.IDMaps))
+		if next.idDigest() != o.idDigest() {
 			t.Errorf("the next pass has the maps %+v", next)
 		}
 	})

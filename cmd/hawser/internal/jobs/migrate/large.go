@@ -53,7 +53,7 @@ func (d *directory) copyLarge(ctx context.Context, f *Part, old cluster.Ino, o *
 		} else if changed != nil {
 			return changed
 		}
-		complete := stepWith(volume.MigrateUpdate, &details, mark)
+		complete := d.stepWith(volume.MigrateUpdate, &details, mark)
 		complete.Ino, complete.Shared = f.Copy, f.shared()
 		_, err = d.commit(ctx, volume.Migrate{Dir: d.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{
 			complete,
@@ -70,11 +70,11 @@ func (d *directory) copyLarge(ctx context.Context, f *Part, old cluster.Ino, o *
 func (d *directory) partialCopy(ctx context.Context, name string, a cluster.Attr, mark volume.SourceMark) (cluster.Ino, error) {
 	mark.State = volume.PartialCopy
 	old := lookup(d.Volume.View(), d.ino, name)
-	if old.Intact && old.Source == mark && mark.Stamp != 0 {
+	if old.Intact && old.Source == mark && mark.Stamp != d.tagged(0) {
 		return old.Ino, nil
 	}
 	a.Mode, a.ACL = 0, ""
-	s := stepWith(volume.MigrateCreate, &source.Details{Attr: a}, mark)
+	s := d.stepWith(volume.MigrateCreate, &source.Details{Attr: a}, mark)
 	s.Name, s.Old = name, old.Ino
 	return d.commit(ctx, volume.Migrate{Dir: d.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{s}})
 }

@@ -45,6 +45,34 @@ func TestKeepsTheCopiesOfAnEarlierMigration(t *testing.T) {
 	}
 }
 
+// TestKeepsTheHardLinksOfAnOuterMigration forces a migration into a part of another's copy. Its files there
+// have further names outside, which the outer migration then changes. The inner one must still keep them.
+func TestKeepsTheHardLinksOfAnOuterMigration(t *testing.T) {
+	s := newSite(t)
+	outer := s.root
+	for _, name := range []string{"unlinked", "updated"} {
+		s.write(path.Join("inner", name), 10)
+		check(os.Link(s.path(path.Join("inner", name)), s.path(name)))
+	}
+	s.migrate(Options{})
+	inner := s.copyOf("inner").Ino
+	s.useSource("other", inner)
+	s.write("own", 1)
+	s.write("gone", 1)
+	check(s.begin(Options{}, true))
+	s.attempt()
+
+	s.useSource("source", outer)
+	check(errors.Join(os.Remove(s.path("unlinked")), os.Chmod(s.path("updated"), 0o600), s.begin(withDelete, false)))
+	if x := s.attempt(); x.Removed != 1 || x.Updated != 1 {
+		t.Fatalf("the outer pass has done %+v", x.Cursor)
+	}
+	s.useSource("other", inner)
+	check(os.Remove(s.path("gone")))
+	s.migrate(withDelete, "conflict unlinked", "conflict updated")
+	s.expectNames("own", "unlinked", "updated")
+}
+
 // TestTakesOverIdenticalCopies repeats a forgotten migration. It must read no file again, and from
 // then on treat those that the source still had as its own.
 func TestTakesOverIdenticalCopies(t *testing.T) {

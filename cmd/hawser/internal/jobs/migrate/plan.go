@@ -98,7 +98,7 @@ func (s *Spec) stamp(e *source.Entry) uint64 {
 	if e.Mode&cluster.ModeSetGID != 0 {
 		reading |= 2 // earlier releases have dropped the bit of some copies without a report
 	}
-	return siphash.Hash(stampOf(e), reading^s.idDigest(), []byte(s.Version)) | 1
+	return s.tagged(siphash.Hash(stampOf(e), reading^s.idDigest(), []byte(s.Version)) | 1)
 }
 
 // stampOf returns a digest of a file's attributes. Stamps are stored, so a change of this function
@@ -120,19 +120,19 @@ func (s *Spec) markOf(e *source.Entry) volume.SourceMark {
 		m.State = volume.RecentCopy
 	}
 	if isRecent(e.Ctime) {
-		m.Stamp = 0
+		m.Stamp = s.tagged(0)
 	}
 	return m
 }
 
 // stepWith returns a step that sets a file's details.
-func stepWith(action volume.MigrationAction, d *source.Details, mark volume.SourceMark) volume.MigrationStep {
-	s := volume.MigrationStep{Action: action, Attr: d.Attr, Target: d.Target, Xattrs: d.Xattrs, Source: mark}
-	s.Attr.Gen = rand.Uint32() | 1
+func (s *Spec) stepWith(action volume.MigrationAction, d *source.Details, mark volume.SourceMark) volume.MigrationStep {
+	step := volume.MigrationStep{Action: action, Attr: d.Attr, Target: d.Target, Xattrs: d.Xattrs, Source: mark}
+	step.Attr.Gen = rand.Uint32() | 1
 	if len(d.Lost) > 0 {
-		s.Source.Stamp = 0 // every pass then inspects the file, and reports its losses
+		step.Source.Stamp = s.tagged(0) // every pass then inspects the file, and reports its losses
 	}
-	return s
+	return step
 }
 
 func samePermissions(a, b *cluster.Attr) bool {

@@ -58,6 +58,8 @@ type Spec struct {
 	// that the last finished pass has found, or 0. Begin sets both.
 	Recognized bool   `json:"recognized,omitempty"`
 	Baseline   uint64 `json:"baseline,omitempty"`
+	// Nested says that the first pass has found entries in another migration's copy. Begin sets it.
+	Nested bool `json:"nested,omitempty"`
 
 	Pass    uint64       `json:"pass"`              // set by Begin
 	Started cluster.Time `json:"started"`           // set by Begin

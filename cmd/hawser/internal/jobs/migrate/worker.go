@@ -242,7 +242,7 @@ func (w *worker) read(ctx context.Context, file source.File, f *Part, p *plan, d
 	if d.Written { // as in copyLarge, an inexact copy is better than none
 		mark.State, c.outcome.Problem = volume.RecentCopy, errChanged
 	}
-	s := stepWith(volume.MigrateCreate, &d, mark)
+	s := w.stepWith(volume.MigrateCreate, &d, mark)
 	s.Shared, c.outcome.Lost = f.shared(), d.Lost
 	switch {
 	case p.action == inspect && d.Target == p.old.Target:

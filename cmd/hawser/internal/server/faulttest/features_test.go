@@ -32,7 +32,7 @@ var features = []feature{
 	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota}},
 	{name: "seals", actions: []action{sealEntry, sealEntry, unsealEntry}},
 	{name: "import", actions: []action{importDataset, refreshDataset}},
-	{name: "migrate", actions: []action{migrateEntry, migrateAgain, migrateList, migrateBesideOthers}, remove: removeSharedCopies},
+	{name: "migrate", actions: []action{migrateEntry, migrateAgain, migrateList, migrateBesideOthers, migrateIntoBrake}, remove: removeSharedCopies},
 	{name: "conversions", actions: []action{convert, convert}, nodes: 4},
 	{name: "cold", actions: []action{offload, offload, recall}},
 	{name: "snapshots", actions: []action{takeSnapshot, readSnapshot, deleteSnapshot}},

@@ -51,11 +51,16 @@ func migrateEntry(w *world) bool {
 	return true
 }
 
-// migrateAgain changes a source, and makes its entry equal to it, whatever clients have done there.
-func migrateAgain(w *world) bool {
-	name, e := w.someEntry(func(e *entry) bool {
+// someMigratedEntry returns an entry that a further pass can make equal to its source.
+func (w *world) someMigratedEntry() (string, *entry) {
+	return w.someEntry(func(e *entry) bool {
 		return e.origin != nil && e.files[marker] == nil && !e.sealed && !w.live.sharesFiles(e)
 	})
+}
+
+// migrateAgain changes a source, and makes its entry equal to it, whatever clients have done there.
+func migrateAgain(w *world) bool {
+	name, e := w.someMigratedEntry()
 	if e == nil {
 		return false
 	}

@@ -10,11 +10,14 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// sharedCopyPrefix begins the names of the destinations of migrateBesideOthers. They have
-// subdirectories, so they lie beside the areas.
+// sharedCopyPrefix begins the names of the destinations of the actions below. The model has no
+// entries like them, so they lie beside the areas.
 const sharedCopyPrefix = "migrated"
 
 // migrateBesideOthers migrates with --delete into a tree that also has the files of a client and of a
@@ -72,6 +75,57 @@ func migrateBesideOthers(w *world) bool {
 		if len(administer(w, w.admin().Removals, inMain(name))) == 0 {
 			w.fail("the trash has nothing of %s", name)
 		}
+		return ""
+	})
+	return true
+}
+
+// migrateIntoBrake migrates with --delete after the source has lost most of its files. Whatever fails
+// meanwhile, the pass must keep them all and tell health until it is confirmed. An undo must bring them back.
+func migrateIntoBrake(w *world) bool {
+	const lost = safety.BrakeFloor + 1
+	name := w.newName(sharedCopyPrefix)
+	dir, at := filepath.Join(w.dir, migrationSources, name), api.NewFilePath(inMain(name))
+	w.note("migrate %s into the brake", name)
+	w.must(os.MkdirAll(dir, 0o755))
+	for i := range lost + 1 {
+		w.must(os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o644))
+	}
+	unlessIn := func(state api.MigrationState, entries int) string {
+		m, err := w.admin().Migration(w.ctx(), inMain(name))
+		if m.State != state {
+			return fmt.Sprintf("the migration to %s is not %s: %+v (error: %v)", name, state, m, err)
+		}
+		nfs := w.nfs()
+		if got := len(w.list(nfs, w.handle(nfs, inMain(name)))); got != entries {
+			w.fail("%s has %d entries while its migration is %s, want %d", name, got, state, entries)
+		}
+		return ""
+	}
+	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: at, Options: migrate.Options{Delete: true}}
+	administer(w, w.admin().BeginMigration, req)
+	w.await(func() string { return unlessIn(api.MigrationDone, lost+1) })
+	for i := range lost {
+		w.must(os.Remove(filepath.Join(dir, fmt.Sprint(i))))
+	}
+	administer(w, w.admin().BeginMigration, req)
+	confirmed := false
+	w.expect(entryJob, func() string {
+		if !confirmed {
+			if missing := unlessIn(api.MigrationHeld, lost+1); missing != "" {
+				return missing
+			}
+			if s, err := w.admin().Status(w.ctx()); err != nil || !s.Cluster.Details.Has(problem.DeletionsBraked) {
+				return "health does not report the brake"
+			}
+			administer(w, w.admin().ChangeDeletions, api.DeletionsRequest{FilePath: at, Action: api.ConfirmDeletions}, cluster.ENOENT)
+			confirmed = true
+		}
+		if missing := unlessIn(api.MigrationDone, 1); missing != "" {
+			return missing
+		}
+		administer(w, w.admin().UndoRemoval, api.RemovalRequest{FilePath: at}, cluster.ENOENT)
+		w.await(func() string { return unlessIn(api.MigrationDone, lost+1) })
 		return ""
 	})
 	return true

@@ -24,9 +24,7 @@ func (w *world) groupMap() (m migrate.IDMap) {
 // migrateList changes a source, and brings its entry up to date with a list of the names that either
 // of them has had. The pass must keep the map of groups, although the request has none.
 func migrateList(w *world) bool {
-	name, e := w.someEntry(func(e *entry) bool {
-		return e.origin != nil && e.files[marker] == nil && !e.sealed && !w.live.sharesFiles(e)
-	})
+	name, e := w.someMigratedEntry()
 	if e == nil {
 		return false
 	}

@@ -154,7 +154,7 @@ func (m *machine) powerOff() {
 func (m *machine) crash(powerCut bool) {
 	synctest.Wait() // nothing writes to the disks while they are copied
 	m.c.load.timeOutAfterCrash(m)
-	old, data := m.node, m.conf.Node.Data
+	old, data, term := m.node, m.conf.Node.Data, m.term()
 	m.wipeData()
 	if powerCut && m.synced != nil {
 		m.c.must(m.synced.Cut(m.conf.Node.Data))
@@ -165,7 +165,7 @@ func (m *machine) crash(powerCut bool) {
 	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
 	m.c.must(err)
 	m.crashed.Store(true)
-	m.noteDurable()
+	m.noteDurable(term)
 	if powerCut {
 		m.host.PowerOff()
 	} else {

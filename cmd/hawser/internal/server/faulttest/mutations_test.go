@@ -58,7 +58,7 @@ var oracles = []oracle{
 	{"agreement of the logs", `the replicas disagree`},
 	{"exactly-once execution", `has executed again|has executed twice`},
 	{"fencing", `although its writer .* is fenced|before the replaced writer .* is fenced`},
-	{"durability of the log", `has lost durable entries`},
+	{"durability of the log", `has lost durable entries|has lost its durable term`},
 	{"read indexes", `a stale read index`},
 	{"consistent metadata", `finds the metadata inconsistent`},
 	{"check --data", `check --data finds`},

@@ -34,6 +34,33 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
+// TestPowerCutDuringElection ends the leader, and cuts the power of each other node as soon as that has
+// entered a new term. They restart at once, while the election may still be open.
+func TestPowerCutDuringElection(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.volatile = true
+		c.form(3)
+		leader := c.arrange(false)[0]
+		term, waiting := leader.term(), c.except(leader)
+		for _, m := range waiting {
+			m.data.latency.Store(1 + c.rng.Int64N(40))
+		}
+		leader.kill()
+		for end := time.Now().Add(10 * time.Second); len(waiting) > 0; time.Sleep(tick) {
+			if time.Now().After(end) {
+				c.fail("%v have not left term %d", waiting, term)
+			}
+			i := slices.IndexFunc(waiting, func(m *machine) bool { return m.term() > term })
+			if i >= 0 {
+				waiting[i].powerOff()
+				waiting[i].start()
+				waiting = slices.Delete(waiting, i, i+1)
+			}
+		}
+		c.observe(watchFor)
+	})
+}
+
 // cutPower powers machines off within half a second. First their node.data gets a latency,
 // so that messages can overtake writes. In a volatile cluster, each machine then loses power
 // just before one of its next syncs, which may be in the middle of any sequence of writes.

@@ -53,19 +53,30 @@ func (c *testCluster) probeReadIndex(m *machine, g *group.Group) {
 	}
 }
 
-// A durablePoint says how far a crashed process had applied the log of group 0.
+// A durablePoint says how far a crashed process had applied the log of group 0, and which term it had reached.
 type durablePoint struct {
-	dir   string // the node.data that it has left
-	index uint64
+	dir         string // the node.data that it has left
+	index, term uint64
 }
 
-// noteDurable is called after a crash.
-func (m *machine) noteDurable() {
-	m.durable = durablePoint{m.conf.Node.Data, m.c.audit.appliedBy(m.name)}
+// term returns the current term of the machine's member of group 0. It is 0 if there is none,
+// or if the process runs on after the loss of its disks.
+func (m *machine) term() uint64 {
+	r, err := m.node.Member().Replica(cluster.ClusterGroup)
+	if err != nil || m.crashed.Load() {
+		return 0
+	}
+	return r.Group.Stats().Term
+}
+
+// noteDurable is called after a crash, with the term from before it.
+func (m *machine) noteDurable(term uint64) {
+	m.durable = durablePoint{m.conf.Node.Data, m.c.audit.appliedBy(m.name), term}
 }
 
 // expectDurable is called before a start, and returns the check that follows it. A member applies only
 // what is on its own disk, so it must still have those entries, unless the scenario has removed them.
+// The same holds for its term, or it could vote twice in one.
 func (m *machine) expectDurable() (check func()) {
 	want := m.durable
 	m.durable = durablePoint{}
@@ -80,6 +91,9 @@ func (m *machine) expectDurable() (check func()) {
 		}
 		if has := max(r.Group.Applied(), r.Group.Stats().LastLog); has < want.index {
 			m.c.fail("%s has lost durable entries in a crash: it had applied %d in group 0, and now has %d", m, want.index, has)
+		}
+		if has := m.term(); has < want.term {
+			m.c.fail("%s has lost its durable term in a crash: it was %d in group 0, and is now %d", m, want.term, has)
 		}
 	}
 }

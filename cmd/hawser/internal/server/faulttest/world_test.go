@@ -183,6 +183,14 @@ func (w *world) awaitJobs(kinds ...jobKind) {
 	})
 }
 
+// awaitWell waits until health is OK. A migration that is held or incomplete stays a problem until
+// its outcome has attended to it.
+func (w *world) awaitWell() {
+	w.t.Helper()
+	w.awaitJobs(entryJob)
+	w.testCluster.awaitWell()
+}
+
 // disturb lets some time pass after an action, and regularly injects a fault.
 func (w *world) disturb() {
 	if w.steps++; w.steps%5 == 0 {

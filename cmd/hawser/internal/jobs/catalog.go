@@ -71,10 +71,13 @@ func (c catalog) query(ctx context.Context, q catalogQuery) (a catalogReply, err
 		return a, err
 	}
 	v, known := r.Volume(q.Key.Group)
-	if v.Orphaned() && v.State != registry.VolumePurged {
+	if v.State == registry.VolumePurged { // its blobs may go before its replica closes
+		return a, nil
+	}
+	if v.Orphaned() {
 		return a, fmt.Errorf("%w: it has no replica", scrub.ErrGroupUnavailable)
 	}
-	if !known || v.State == registry.VolumePurged || m.Metadata().Replicates(v.ID) {
+	if !known || m.Metadata().Replicates(v.ID) {
 		return c.answer(ctx, q)
 	}
 	if !r.Pooled() { // then no other volume's metadata is available either

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -26,6 +27,43 @@ func (n *testNode) blobsOf(g cluster.GroupID) (blobs int) {
 		blobs += len(infos)
 	}
 	return blobs
+}
+
+// TestScrubDuringPurge checks a copy again and again while its volume is purged. The store loses it
+// while the volume's replica may still be open, and the scrub must not count that as a missing copy.
+func TestScrubDuringPurge(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1, nil).nodes[0]
+	store := n.disks.Server.Stores()[0]
+	for _, name := range []string{"a", "b", "c"} {
+		v, err := n.CreateVolume(within(t), api.Volume{Name: name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := cluster.VolumeID(v.ID)
+		n.use(func(c *client.Client) { writeFiles(t, c, "/"+name) })
+		infos, err := n.disks.All()[0].List(id, cluster.BlobKey{Group: id}, 1)
+		if err != nil || len(infos) == 0 {
+			t.Fatalf("the volume has the blobs %v (error: %v)", infos, err)
+		}
+		ctx, purged := within(t), make(chan error, 1)
+		go func() {
+			_, err := n.DeleteVolume(ctx, api.VolumeRequest{Volume: name, Now: true})
+			purged <- err
+		}()
+		check := jobs.ScrubRequest{Op: jobs.ScrubCheck, Store: store, Keys: []cluster.BlobKey{infos[0].Key}}
+		for open := true; open || n.blobsOf(id) > 0; {
+			reply, err := n.jobs.Scrubs.Ask(ctx, store, check, testtier.Guard)
+			if err != nil || ctx.Err() != nil || reply.Result.Missing > 0 {
+				t.Fatalf("the check has the result %+v (error: %v)", reply, err)
+			}
+			_, err = n.member.Volume(id)
+			open = err == nil
+		}
+		if err := <-purged; err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // TestDeleteVolume is the life of a deleted volume, as clients see it and on the stores:

@@ -45,10 +45,16 @@ func New(fs vfs.FS) *Watch { return &Watch{FS: fs, failed: make(chan error, 1)} 
 
 // Create creates a file. After an error, it first sleeps for Pause.
 func (w *Watch) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	w.DelayRetry()
+	return descriptors.Await(func() (vfs.File, error) { return w.FS.Create(name, category) })
+}
+
+// DelayRetry sleeps for Pause if it is the first call since an error. A file system whose reads can
+// fail at once must call it then, because a compaction that cannot read its input creates no file.
+func (w *Watch) DelayRetry() {
 	if w.again.CompareAndSwap(true, false) {
 		time.Sleep(Pause)
 	}
-	return descriptors.Await(func() (vfs.File, error) { return w.FS.Create(name, category) })
 }
 
 // Unwrap implements vfs.FS.

@@ -122,6 +122,7 @@ func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 		return err
 	}})
 	if errors.Is(err, errUnresponsive) {
+		t.store.indexing.DelayRetry()
 		return 0, err
 	}
 	return copy(p, own[:n]), err

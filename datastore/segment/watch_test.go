@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
@@ -130,6 +132,36 @@ func TestCallersLeaveHungDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestCompactionPausesOnHungDisk hangs the reads of an index whose tables need compaction. Pebble must
+// pause between its attempts, or the test's time could not advance.
+func TestCompactionPausesOnHungDisk(t *testing.T) {
+	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
+		released := make(chan struct{})
+		var tables atomic.Int32
+		d.set(func(op errorfs.Op) error {
+			switch {
+			case !strings.HasSuffix(op.Path, ".sst"):
+			case op.Kind == errorfs.OpCreate:
+				tables.Add(1)
+			case op.Kind == errorfs.OpFileReadAt && tables.Load() > 1:
+				<-released
+			}
+			return nil
+		})
+		for range 4 { // each table overlaps the others
+			if err := errors.Join(d.idx.db.Delete([]byte("\xffnone"), pebble.NoSync), d.flushIndex()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(2 * noticed)
+		if n := d.idx.db.Metrics().Compact.FailedCount; n == 0 || n > int64(2*noticed/background.Pause) {
+			t.Errorf("%d compactions have failed", n)
+		}
+		close(released)
+		d.mustRecover(t)
+	})
 }
 
 // TestNoWriteBesideAbandonedOne abandons two writes, of which only one ends. The store must refuse

@@ -65,7 +65,9 @@ func inspectDisk(dir string) (d diskFacts, _ error) {
 	if err != nil {
 		return d, err
 	}
-	return diskFacts{magic: uint32(space.Type)}, unix.Access(dir, unix.W_OK)
+	d.magic = uint32(space.Type)
+	d.size, d.free = space.Blocks*uint64(space.Bsize), space.Bavail*uint64(space.Bsize)
+	return d, unix.Access(dir, unix.W_OK)
 }
 
 // writeOnce writes and syncs one block in a temporary file.

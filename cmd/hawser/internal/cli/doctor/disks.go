@@ -128,7 +128,8 @@ func reviewSpace(c conf.Config, d directory) (f findings) {
 	case d.setting == dataDir && d.free < minDataFree:
 		f.add(Warning, "disks", "%v has only %s free", d, free).fix("enlarge the file system: a node cannot serve once it is full")
 	case d.setting == storeDir && d.free <= reserve:
-		f.add(Error, "disks", "%v has %s free, within store.reserve (%v)", d, free, c.Store.Reserve).fix("use a larger disk, or delete files through a mount")
+		f.add(Error, "disks", "%v has %s free, within store.reserve (%v)", d, free, c.Store.Reserve).asFullStore(d.path).
+			fix("move other programs' files off the disk, use a larger one, or delete files through a mount")
 	case d.setting == storeDir && d.free-reserve < (d.size-reserve)/100*uint64(100-c.Store.HighWater):
 		f.add(Warning, "disks", "%v is over %v full, with %s free", d, c.Store.HighWater, free).fix("delete files through a mount, or add disks and run `hawser rebalance`")
 	case d.setting == cacheDir && d.size < uint64(c.Cache.DiskSize):

@@ -29,7 +29,8 @@ type Finding struct {
 	Message  string   `json:"message"`
 	Remedy   string   `json:"remedy,omitempty"`
 
-	risk bool // it is an error that follows from a deliberate choice, and does not hinder service
+	risk      bool   // it is an error that follows from a deliberate choice, and does not hinder service
+	fullStore string // the directory of the store whose lack of space it reports
 }
 
 // A Report is the result of all checks.
@@ -50,6 +51,12 @@ func (f *Finding) fix(format string, args ...any) { f.Remedy = fmt.Sprintf(forma
 // asRisk marks an error that health lists without changing its severity.
 func (f *Finding) asRisk() *Finding {
 	f.risk = true
+	return f
+}
+
+// asFullStore marks an error that health omits while the store itself reports that it is full.
+func (f *Finding) asFullStore(dir string) *Finding {
+	f.fullStore = dir
 	return f
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/descriptors"
@@ -84,7 +85,12 @@ func (w *Watch) checkDirectory(d directory) findings {
 	if d.err != nil && !descriptors.Exhausted(d.err) {
 		return reviewUnwritable(d)
 	}
-	return reviewFileSystem(w.Conf, d)
+	if d.size == 0 { // it is missing, or its file system reports no size
+		return reviewFileSystem(w.Conf, d)
+	}
+	// A store still accepts writes into the segments that it has allocated when another program
+	// has used up its reserve.
+	return slices.Concat(reviewFileSystem(w.Conf, d), reviewSpace(w.Conf, d))
 }
 
 // stat is os.Stat as a step.
@@ -114,10 +120,18 @@ func (w *Watch) Annotate(s *api.Status, exports []api.Export) {
 		}
 		switch {
 		case x.Severity != Error:
+		case x.fullStore != "" && reportsFull(s.Cluster, x.fullStore):
 		case x.risk:
 			s.Risks = append(s.Risks, text)
 		default:
 			s.Cluster.Report(problem.CheckFailed.New(self, "node %s fails the %s check: %s", self, x.Check, text))
 		}
 	}
+}
+
+// reportsFull reports whether a status shows this node's store in a directory as full.
+func reportsFull(s member.Status, dir string) bool {
+	return slices.ContainsFunc(s.Stores, func(store member.StoreStatus) bool {
+		return store.Full && store.Node == s.Self && store.Path == dir
+	})
 }

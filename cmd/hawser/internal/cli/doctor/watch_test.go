@@ -51,7 +51,7 @@ var counterparts = map[string][]counterpart{
 	"reviewUnchecked": {{text: "cannot check", cause: func(s *server) { s.Conf.NFS.Keytab = filepath.Join(s.Conf.Node.Data, "keytab") }}},
 	"reviewPeerTLS":   {{text: "peer port", cause: func(s *server) { s.status.Cluster.PeerTLS = "off" }}},
 	"reviewExports":   {{text: "any host write", cause: func(s *server) { s.exports = []api.Export{{Path: "/", Clients: []string{"*(rw)"}}} }}},
-	"reviewSpace":     {{kind: problem.StoreFull}},
+	"reviewSpace":     {{text: "within store.reserve", cause: useUpReserve}},
 	"reviewClocks":    {{kind: problem.ClockOffset}},
 	"reviewStatus":    {{exempt: "it repeats health"}},
 	"checkServer": {
@@ -62,6 +62,12 @@ var counterparts = map[string][]counterpart{
 	"Mount":              {{exempt: "it runs on a client"}, {exempt: "it runs on a client"}},
 	"checkMountedServer": {{exempt: "it runs on a client"}},
 	"reviewSafety":       {{exempt: "it runs on a client"}},
+}
+
+// useUpReserve gives the server a store on a file system that has less space than the reserve.
+func useUpReserve(s *server) {
+	s.Conf.Node.Disks = []string{s.Conf.Node.Data}
+	s.Conf.Store.Reserve = 1 << 60
 }
 
 // TestEveryErrorHasACounterpart counts the errors in the source of each check. One that is missing
@@ -154,6 +160,27 @@ func TestWatchFindsUnwritableDirectories(t *testing.T) {
 	for _, want := range []string{"cannot write to /dev/null/store", "cannot write to /proc"} {
 		if got := w.problems(); !strings.Contains(got, want) {
 			t.Errorf("the problems are %q, want %q", got, want)
+		}
+	}
+}
+
+// TestWatchReportsFullStoreOnce checks that a used-up reserve is a problem unless that very store
+// already reports that it is full.
+func TestWatchReportsFullStoreOnce(t *testing.T) {
+	s := &server{Watch: Watch{Conf: conf.Default(), Load: func() error { return nil }}}
+	s.Conf.Node.Data = t.TempDir()
+	useUpReserve(s)
+	s.check()
+	for store, want := range map[member.StoreStatus]int{
+		{Node: "n1", Path: s.Conf.Node.Data}:             1,
+		{Node: "n1", Path: s.Conf.Node.Data, Full: true}: 0,
+		{Node: "n2", Path: s.Conf.Node.Data, Full: true}: 1,
+		{Node: "n1", Path: "/another", Full: true}:       1,
+	} {
+		status := api.Status{Cluster: member.Status{Self: "n1", Stores: []member.StoreStatus{store}}}
+		s.Annotate(&status, nil)
+		if got := status.Cluster.Problems; len(got) != want {
+			t.Errorf("with the store %+v, the problems are %q, want %d", store, got, want)
 		}
 	}
 }

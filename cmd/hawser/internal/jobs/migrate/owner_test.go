@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
 var withDelete = Options{Delete: true}
@@ -47,7 +49,32 @@ func TestKeepsTheCopiesOfAnEarlierMigration(t *testing.T) {
 
 // TestKeepsTheHardLinksOfAnOuterMigration forces a migration into a part of another's copy. Its files there
 // have further names outside, which the outer migration then changes. The inner one must still keep them.
+// So must one that an earlier release began, once it has been forgotten and repeated.
 func TestKeepsTheHardLinksOfAnOuterMigration(t *testing.T) {
+	t.Run("new", func(t *testing.T) { keepHardLinksOfOuter(t, func(*site) {}) })
+	t.Run("upgraded", func(t *testing.T) {
+		keepHardLinksOfOuter(t, func(s *site) {
+			s.removeTag()
+			s.attempt()
+			check(Forget(t.Context(), s, s.root))
+			check(s.begin(Options{}, true))
+		})
+	})
+}
+
+// removeTag makes the migration look like one that an earlier release has begun.
+func (s *site) removeTag() {
+	_, err := durable.Update(context.Background(), s, jobKey(s.root), func(j *volume.Job) error {
+		x, err := Decode(*j)
+		x.Nested = false
+		j.Spec = encode(x.Spec)
+		return err
+	})
+	check(err)
+}
+
+// keepHardLinksOfOuter calls prepare between the start of the inner migration and its first pass.
+func keepHardLinksOfOuter(t *testing.T, prepare func(*site)) {
 	s := newSite(t)
 	outer := s.root
 	for _, name := range []string{"unlinked", "updated"} {
@@ -60,6 +87,7 @@ func TestKeepsTheHardLinksOfAnOuterMigration(t *testing.T) {
 	s.write("own", 1)
 	s.write("gone", 1)
 	check(s.begin(Options{}, true))
+	prepare(s)
 	s.attempt()
 
 	s.useSource("source", outer)

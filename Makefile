@@ -41,16 +41,13 @@ package-rdma: packages $(BIN)/nfpm
 run: build
 	@exec $(BIN)/hawser dev --dir $(BIN)/dev
 
-# Packages that the gate runs without the race detector: they are single-threaded, or
+# Packages that test-race leaves out: they are single-threaded, or
 # they drive servers that their own packages test with it.
 FAULTTEST  := cmd/hawser/internal/server/faulttest
 SEQUENTIAL := tools/sim $(FAULTTEST) cluster/fsm/volume datastore/pack tools/smallmodel tools/powercut tools/lin \
 	cmd/hawser/internal/csidriver tools/conformance conf cluster/fsm/codec cluster/fsm/registry datastore/checksum datastore/erasure nfsd/xdr
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
-# The packages that run whole nodes or members, and the rest of the program, are slow to build and
-# to run under the race detector. The gate runs them without it, and test-race with it.
-PROGRAM     = $(filter %/cluster/member $(addprefix $(shell $(GO) list -m)/,cmd/% tools/%),$(CONCURRENT))
 # Tests of concurrent packages that are too slow under the race detector,
 # which also turns on Pebble's invariant checks, or that count allocations.
 NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
@@ -61,37 +58,35 @@ GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
 # Property tests use a fixed seed everywhere but in the soak.
 test test-race test-wide test-full test-short latency: export RAPID_SEED ?= 1
 
-## test: the gate: install what the tests need, then run unit, race, simulator, fault and short kernel-client tests
-# The race detector clears the shadow of a large buffer faster than it maps a new one.
-test test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
+## test: the gate: install what the tests need, then run unit, simulator, fault and short kernel-client tests
 test test-race: export GOGC ?= 300
 test: packages
+	@$(GO) build -tags mutation ./...
 	@$(MAKE) --no-print-directory -j2 gate-main gate-side
 
-# The gate runs in two lanes, so that one computes while the other waits. They begin with
-# different builds (with and without the race detector), so that little is compiled twice.
-# The main lane starts its slowest packages first. It runs two more packages than there
-# are CPUs, because many tests wait for timers.
-SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastore/segment cmd/hawser/internal/cli nfsd/nfs4
+# The gate runs in two lanes, so that one computes while the other waits. They start after the
+# build, because both would compile the same packages. The main lane starts its slowest packages
+# first. It runs two more packages than there are CPUs, because many tests wait for timers.
+SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastore/segment cmd/hawser/internal/cli vfs nfsd/nfs4
 slowestFirst = $(foreach p,$(SLOWEST),$(filter %/$p,$1)) $(filter-out $(addprefix %/,$(SLOWEST)),$1)
 OVERLAPPED   = -timeout 30m -p $$(($$(nproc) + 2))
 gate-main:
-	@$(GOTEST) $(OVERLAPPED) -race $(call slowestFirst,$(filter-out $(PROGRAM) $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT)))
-	@$(GOTEST) $(OVERLAPPED) $(call slowestFirst,$(PROGRAM))
+	@$(GOTEST) $(OVERLAPPED) $(call slowestFirst,$(CONCURRENT))
 	@$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The side lane ends with the tests that only compute. They overlap the kernel clients and yield to them.
 REALTIME := tools/lin tools/conformance
 gate-side:
 	@$(GOTEST) -timeout 30m $(addprefix ./,$(REALTIME))
-	@$(GOTEST) -timeout 30m -p 1 -race -skip '$(NORACE)' $(NORACE_IN)
-	@nice -n 5 $(GOTEST) -timeout 30m -p 1 -run '$(NORACE)' $(NORACE_IN)
 	@nice -n 5 $(GOTEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
 
-## test-race: the gate's tests of whole nodes and of the program, under the race detector
+## test-race: the gate's tests of concurrent code, under the race detector
+# The race detector clears the shadow of a large buffer faster than it maps a new one.
+test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test-race: export HAWSER_TIER = gate
 test-race:
-	@$(GOTEST) $(OVERLAPPED) -race $(call slowestFirst,$(PROGRAM))
+	@$(GOTEST) $(OVERLAPPED) -race $(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT)))
+	@$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(NORACE_IN)
 
 ## test-kubernetes: run csi-sanity, and the Helm chart and the CSI driver under real kubelets; needs root and micromamba
 ## test-tls: mount with RPC-with-TLS, with the kernel and the tlshd of Debian 13; needs root

@@ -73,7 +73,7 @@ type compound struct {
 	fenced       bool // an operation was refused since another front-end serves the identity
 	weak         bool // the credential's flavor is not allowed
 	fresh        bool // a file was opened: its attributes are not withheld
-	delayWhole   bool // the client must repeat the whole request; see delaySequence
+	repeatWhole  bool // the client must repeat the whole request; see failSequence
 	restoreTried bool // the operation has already tried to restore its stateid
 
 	// origin is the request's idempotency key in the file system. replay says that a previous
@@ -155,8 +155,8 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		return oncrpc.SystemErr, exports.Pause{}, true
 	}
 	c.e.PutUint32At(final, uint32(st))
-	if c.delayWhole {
-		c.delaySequence(results)
+	if c.repeatWhole {
+		c.failSequence(results, st)
 		return oncrpc.Success, c.pause, false
 	}
 	c.e.PutUint32At(count, c.index)

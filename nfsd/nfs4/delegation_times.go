@@ -19,7 +19,7 @@ import (
 // setDelegatedTimes is SETATTR of time_deleg_access and time_deleg_modify.
 func (c *compound) setDelegatedTimes(sid state.Stateid, set vfs.SetAttr) (done bitmap, st proto.Status) {
 	// After any error of an operation, Linux repeats the DELEGRETURN without the SETATTR.
-	defer func() { c.delayWhole = st == proto.ErrDelay }()
+	defer func() { c.repeatWhole = st == proto.ErrDelay }()
 	sid = c.resolve(sid)
 	if sid.Kind() != state.KindDelegation {
 		return done, proto.ErrBadStateid

@@ -51,6 +51,10 @@ func (c *compound) enterFound(o guard.Object, attr vfs.Attr, err error) proto.St
 // state there, which would otherwise block others for as long as it renews its lease.
 func (c *compound) enterHandle(h guard.Handle) proto.Status {
 	st := c.enter(c.view.Enter(&c.req, h))
+	if c.needsNewSession(st) {
+		c.repeatWhole = true
+		return proto.ErrBadsession
+	}
 	if st == proto.ErrStale && releases(c.following()) {
 		st = c.enter(guard.Object{Handle: h}, nil)
 		c.revoked = true

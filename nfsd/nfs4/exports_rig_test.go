@@ -134,7 +134,7 @@ type exportClient struct {
 
 func (x *exportRig) client(host byte, port int) *exportClient {
 	c := &exportClient{x: x, from: net.TCPAddr{IP: net.IPv4(127, 0, 0, host), Port: port}, cred: user(0)}
-	w := x.r.dialFrom(c.from.IP.String())
+	w := x.r.dialFromPort(c.from)
 	if x.minor == 0 {
 		c.s.clientID = w.client40(c.from.String(), 1, "0.0.0.0.0.0")
 	} else {

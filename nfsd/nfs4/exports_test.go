@@ -339,7 +339,8 @@ func TestExportStateOfAnotherHost(t *testing.T) {
 			a.want(proto.OK, request...)
 			if x.minor == 2 {
 				request = append([]op{a.s.sequence(0, a.s.seq[0])}, request...)
-				high.raw(request...).is(proto.ErrSeqFalseRetry)
+				high.want(proto.OK, putRoot)
+				a.raw(high.s.sequence(0, high.s.seq[0]), putRoot).is(proto.ErrSeqFalseRetry)
 				b.raw(bindOp(a.s.id, proto.CDFCBackOrBoth)).is(proto.ErrAccess)
 				b.raw(createSession(a.s.clientID, 2, linuxFore)).is(proto.ErrAccess)
 				b.raw(func(e *xdr.Encoder) { e.Uint32(uint32(proto.OpDestroySession)); e.FixedOpaque(a.s.id[:]) }).is(proto.ErrAccess)

@@ -83,7 +83,12 @@ func (r *rig) dial() *wire {
 // dialFrom connects from an address of the loopback.
 func (r *rig) dialFrom(ip string) *wire {
 	r.t.Helper()
-	nc, err := connect(r.ln, net.TCPAddr{IP: net.ParseIP(ip)})
+	return r.dialFromPort(net.TCPAddr{IP: net.ParseIP(ip)})
+}
+
+func (r *rig) dialFromPort(from net.TCPAddr) *wire {
+	r.t.Helper()
+	nc, err := connect(r.ln, from)
 	if err != nil {
 		r.t.Fatal(err)
 	}

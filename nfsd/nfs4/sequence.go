@@ -72,6 +72,7 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		// SEQUENCE needs no user and still renews the lease.
 		return proto.ErrDelay, false
 	}
+	c.trustSession(s)
 	if err := c.view.ActFor(s.Client.Peer); err != nil {
 		return status(err), false
 	}
@@ -113,14 +114,14 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 	}
 }
 
-// delaySequence replaces the array of results, which starts at the given offset, with
-// NFS4ERR_DELAY from SEQUENCE. The client then sends the same request again, here or to the next
+// failSequence replaces the array of results, which starts at the given offset, with the error
+// st from SEQUENCE. The client then sends the same request again, here or to the next
 // front-end. compound.done gives up the slot, so the repetition is treated as after a lost reply.
-func (c *compound) delaySequence(results int) {
+func (c *compound) failSequence(results int, st proto.Status) {
 	c.e.Truncate(results)
 	c.e.Uint32(1)
 	c.e.Uint32(uint32(proto.OpSequence))
-	c.e.Uint32(uint32(proto.ErrDelay))
+	c.e.Uint32(uint32(st))
 }
 
 // sequenceLate is SEQUENCE in any position but the first. allowed normally refuses it earlier.

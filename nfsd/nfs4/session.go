@@ -199,6 +199,7 @@ func (c *compound) createSession() proto.Status {
 	}
 	a.CBCred = sec.cred
 	a.Principal = c.principal()
+	a.Source = c.source()
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
 	if err := c.p.releasePrevious(ctx, old); err != nil {

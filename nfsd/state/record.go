@@ -24,6 +24,9 @@ const (
 // recordProtected is a flag in the version: a MachineCred follows. It needs cluster.Level3.
 const recordProtected = 1 << 8
 
+// recordSources is a flag in the version: each session ends with its Source. It needs cluster.Level7.
+const recordSources = 1 << 9
+
 // delegatingVersion is the version of the record of a client that may have delegations.
 func delegatingVersion(write bool) uint32 {
 	if write {
@@ -96,7 +99,11 @@ func (m *Manager) SetExtension(c *Client, x Extension) {
 // encode returns c's record, omitting the session without. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))
-	if v := max(c.delegating, recordPlain); c.protected() {
+	v, sources := max(c.delegating, recordPlain), c.hasSources()
+	if sources {
+		v |= recordSources
+	}
+	if c.protected() {
 		e.Uint32(v | recordProtected)
 		e.FixedOpaque(c.machine[:])
 	} else {
@@ -137,6 +144,9 @@ func (c *Client) encode(without *Session) []byte {
 		e.Uint32(s.CBCred.UID)
 		e.Uint32(s.CBCred.GID)
 		e.String(s.CBCred.Machine)
+		if sources {
+			s.Source.encode(e)
+		}
 	}
 	var ext []byte
 	if c.ext != nil {
@@ -164,6 +174,8 @@ var errRecord = errors.New("state: corrupt client record")
 func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byte, err error) {
 	d := xdr.NewDecoder(record)
 	v := d.Uint32()
+	sources := v&recordSources != 0
+	v &^= recordSources
 	var machine MachineCred
 	if v&recordProtected != 0 {
 		v &^= recordProtected
@@ -202,6 +214,9 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		s.BackAsked = d.Bool()
 		s.CBProgram = d.Uint32()
 		s.CBCred = CallbackCred{d.Bool(), d.Uint32(), d.Uint32(), string(d.Opaque(maxRecordText))}
+		if sources {
+			s.Source = decodeSource(d)
+		}
 		if n := s.Fore.MaxRequests; n == 0 || n > maxRecordSlots {
 			return nil, nil, nil, errRecord
 		}

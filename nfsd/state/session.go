@@ -38,7 +38,8 @@ type Session struct {
 	BackAsked bool // CREATE_SESSION4_FLAG_CONN_BACK_CHAN
 	CBProgram uint32
 	CBCred    CallbackCred // the credential for callbacks; under Manager.mu
-	Attached  any          // the result of Config.Attach
+	Source    Source
+	Attached  any // the result of Config.Attach
 	slots     []slot
 }
 
@@ -59,6 +60,7 @@ type CreateSessionArgs struct {
 	CBProgram  uint32
 	CBCred     CallbackCred
 	Principal  Principal
+	Source     Source
 }
 
 // CreateSessionResult is the result of CREATE_SESSION. It is cached to answer a retry.
@@ -97,11 +99,9 @@ func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSe
 	binary.BigEndian.PutUint64(r.ID[:], c.ID)
 	binary.BigEndian.PutUint32(r.ID[8:], m.cfg.Epoch)
 	binary.BigEndian.PutUint32(r.ID[12:], m.nextSession)
-	if c.protected() {
-		m.makeUnguessable(&r.ID)
-	}
+	m.makeUnguessable(&r.ID, a.Source)
 	m.addSession(c, &Session{
-		ID: r.ID, Fore: r.Fore, Back: r.Back, CBProgram: a.CBProgram, CBCred: a.CBCred,
+		ID: r.ID, Fore: r.Fore, Back: r.Back, CBProgram: a.CBProgram, CBCred: a.CBCred, Source: a.Source,
 		BackAsked: r.Flags&proto.CreateSessionFlagConnBackChan != 0,
 	})
 	return r, gone
@@ -143,6 +143,8 @@ func (c *Client) mayCreate(a *CreateSessionArgs) proto.Status {
 	switch {
 	case c == nil:
 		return proto.ErrStaleClientid
+	case c.repeats(a) && !c.mayRepeatTo(a.Source):
+		return proto.ErrSeqMisordered
 	case c.repeats(a):
 		return proto.OK
 	case a.Sequence != c.seq+1 && (a.Sequence != c.seq || c.cached == nil):

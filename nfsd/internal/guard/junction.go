@@ -170,14 +170,12 @@ func (v *View) Follow(r *vfs.Request, root Object, path string) (_ Object, rest 
 }
 
 // JunctionPath returns the path on this server of the junction that a volume is placed in. It
-// returns "" if there is none, or if several paths lead there, because the outer volume is itself
-// placed in a volume that is served here.
+// returns "" if there is none, or if a client can know it by several paths, because the outer
+// volume is itself in a junction. That junction need not be served here: a client that has followed
+// the outer volume from another pool keeps the path that it had there.
 func (v *View) JunctionPath(r *vfs.Request, id vfs.VolumeID) string {
 	j := v.junctions.Of(id)
-	if j == nil {
-		return ""
-	}
-	if above := v.junctions.Of(j.Parent); above != nil && v.Absent(above.Parent) == nil {
+	if j == nil || v.junctions.Of(j.Parent) != nil {
 		return ""
 	}
 	outer, err := v.guard.fs.Volume(r, rootOf(j.Parent))

@@ -32,6 +32,9 @@ func (who caller) refusedByRDMA(r *exports.Rule) bool {
 // cannot get the cached replies of TCP requests.
 const securityNoRDMA = 1 << 7
 
+// securityTrustedPort is set in View.Security if the caller satisfies the option secure.
+const securityTrustedPort = 1
+
 // A grant is one export's decision for a caller.
 type grant struct {
 	exports.Permissions
@@ -98,6 +101,8 @@ type View struct {
 	host     string
 	security uint8
 
+	refusesPort bool // an export refuses the caller because of the option secure
+
 	all       *grant // of "/", or nil
 	volumes   map[vfs.VolumeID]volumeGrants
 	junctions *exports.Junctions
@@ -115,6 +120,9 @@ func newView(guard *Guard, access *exports.Access, who caller) *View {
 		g, dir := newGrant(from, who), vfs.File(from.Export.Dir)
 		if who.refusedByRDMA(from.Rule) {
 			v.security = securityNoRDMA
+		}
+		if errors.Is(g.refusal, cluster.EPERM) {
+			v.refusesPort = true
 		}
 		if g.reachable {
 			v.admission = nil
@@ -172,6 +180,15 @@ func (v *View) Untrusted() bool {
 	return errors.Is(v.admission, cluster.EACCES) && len(v.access.Grants) > 0
 }
 
+// IsUnprivilegedAt reports whether the caller has the address host, and does not satisfy the
+// option secure.
+func (v *View) IsUnprivilegedAt(host string) bool {
+	return v.security&securityTrustedPort == 0 && host != "" && host == v.host
+}
+
+// RefusesPort reports whether one of the caller's exports refuses its port.
+func (v *View) RefusesPort() bool { return v.refusesPort }
+
 // Security identifies the caller's flavor, transport and kind of port. A cached reply may
 // be replayed only to a caller with the same value.
 func (v *View) Security() uint8 { return v.security }
@@ -199,7 +216,7 @@ type peerCheck struct {
 }
 
 // ActFor returns nil if the caller may use client state that was created from the address
-// host. Client and session ids are guessable, but one client can have several addresses.
+// host. Client ids are guessable, but one client can have several addresses.
 // So another address qualifies if it has every export of host, with the same options.
 func (v *View) ActFor(host string) error {
 	if host == v.host || v.access == nil {

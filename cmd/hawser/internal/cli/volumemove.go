@@ -22,8 +22,8 @@ func volumeMove() *cobra.Command {
 		Long: "File data stays on its disks. NFSv4 clients pause for a moment and follow the volume; NFSv3 clients\n" +
 			"must remount. The command first lists what clients would lose, and asks on a terminal.\n\n" +
 			"Locks cannot follow, so the move waits until the volume has none, unless you pass --force.\n" +
-			"Linux follows from an unprivileged port, so an export with the option secure needs --force too,\n" +
-			"and its clients must then remount.\n\n" +
+			"NFSv4.0 clients cannot follow under the export option secure. If the pool has any, the move needs\n" +
+			"--force, and they must then remount.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +
 			"command shows its progress.",
 	}

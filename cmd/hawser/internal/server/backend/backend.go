@@ -83,7 +83,7 @@ func New(c Config) (*Backend, error) {
 		&clusterService{member: m, data: c.Data, disks: c.Disks},
 		&diskService{member: m, conf: c.Conf, reload: c.Reload, disks: c.Disks, removeDisk: removals.RemoveDisk},
 		&poolService{member: m},
-		&moveService{member: m, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},
+		&moveService{member: m, exports: c.Exports, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},
 		&repairService{member: m, routed: routed, repairs: c.Jobs.Repairs},
 		&scrubService{member: m, scrubs: c.Jobs.Scrubs},
 		&inspectionService{member: m, data: c.Data, remotes: c.Remotes},

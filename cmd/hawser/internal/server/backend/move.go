@@ -19,6 +19,7 @@ import (
 // moveService moves volumes between pools.
 type moveService struct {
 	member    *member.Node
+	exports   *exports.Service
 	servesV3  bool
 	servesTLS bool
 }
@@ -65,50 +66,15 @@ func (svc *moveService) start(ctx context.Context, v *member.Volume, req api.Mov
 		return err
 	}
 	if !req.Force && v.Record().Pool != pool {
-		if warning, err := svc.portWarning(ctx, v); err != nil {
+		ports, err := svc.checkPorts(ctx, v.Record())
+		if err != nil {
 			return err
-		} else if warning != "" {
-			return cluster.ECONFLICT.Errorf("%s", warning)
+		}
+		if ports.needsForce {
+			return cluster.ECONFLICT.Errorf("%s", ports.warning)
 		}
 	}
 	return svc.member.MoveVolume(ctx, v.Info.ID, pool, req.Force)
-}
-
-// portWarning explains why the exports would refuse the clients that follow a volume, or returns "".
-// Linux opens the connection of a migrated mount from an unprivileged port. If the server refuses
-// that, the mount fails permanently.
-func (svc *moveService) portWarning(ctx context.Context, v *member.Volume) (string, error) {
-	table, err := svc.member.Exports().Latest(ctx)
-	if err != nil {
-		return "", err
-	}
-	paths := needingPrivilegedPorts(table, v.Info.ID)
-	if len(paths) == 0 {
-		return "", nil
-	}
-	subject := "the export " + exports.QuotePath(paths[0])
-	if len(paths) > 1 {
-		subject += fmt.Sprintf(" and %d more", len(paths)-1)
-	}
-	return fmt.Sprintf("Linux follows a volume from an unprivileged port, which the option secure of %s refuses, so its mounts would fail: "+
-		"unmount the volume on those clients and pass --force, or see docs/volume-move.md", subject), nil
-}
-
-// needingPrivilegedPorts returns the paths of the exports that can apply in a volume, and that
-// admit some clients only from a privileged port.
-func needingPrivilegedPorts(table *exports.Table, id cluster.VolumeID) (paths []string) {
-	needsPort := func(r exports.Rule) bool {
-		_, sys := r.Options.For(exports.Sys)
-		_, none := r.Options.For(exports.None)
-		return r.Options.Secure && (sys || none)
-	}
-	above := append(table.Junctions.Above(id), exports.Root)
-	for _, e := range table.Exports {
-		if (e.Dir.Volume == id || slices.Contains(above, e.Dir)) && slices.ContainsFunc(e.Rules, needsPort) {
-			paths = append(paths, e.Path)
-		}
-	}
-	return paths
 }
 
 func parseTarget(pool string) (string, error) {
@@ -141,9 +107,9 @@ func (svc *moveService) PreviewMove(ctx context.Context, name, pool string) (api
 		return out, err
 	}
 	out.Warnings = svc.warnings(r, v, pool)
-	warning, err := svc.portWarning(ctx, v)
-	if warning != "" {
-		out.Warnings, out.NeedsForce = append(out.Warnings, warning), true
+	ports, err := svc.checkPorts(ctx, info)
+	if ports.warning != "" {
+		out.Warnings, out.NeedsForce = append(out.Warnings, ports.warning), ports.needsForce
 	}
 	return out, err
 }

@@ -82,7 +82,7 @@ func TestReferrals(t *testing.T) {
 		a := namespace{a.testNode, nfs}
 		a.refers("/", "far", "/far", "/far", b)
 		a.refers("/main/sets", "far", "/main/sets/far", "/far", b)
-		a.refers("/back", "deep", "/back/deep", "/deep", b)
+		a.refers("/back", "deep", "/", "/deep", b)
 
 		// Any handle of the volume is absent here, as after a move.
 		_, err = nfs.Mkdir(ctx, file, "x", 0o755)
@@ -107,7 +107,8 @@ func TestReferrals(t *testing.T) {
 		}
 		a.is("unmount", nfs.Close(ctx), nil)
 	}
-	b.refers("/far", "back", "/far/back", "/back", a)
+	// A client that has followed far from the pool a knows this junction as /main/sets/far/back.
+	b.refers("/far", "back", "/", "/back", a)
 	up := client.NewCompound().PutFH(b.walk("/far")).Plain(proto.OpLookupp)
 	if got, err := b.locations(up, proto.OpPutfh, proto.OpLookupp); err != nil || got.FSLocations.Locations[0].Path != "/main" {
 		t.Errorf("the parent of the junction is at %+v, %v", got.FSLocations, err)

@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// TestMoveUnderSecure moves a volume that has a secure export. Only an NFSv4.0 client that the export
+// admits in the old pool is a reason to refuse. A client then follows as Linux does.
+func TestMoveUnderSecure(t *testing.T) {
+	testtier.FullOnly(t) // it binds privileged ports
+	t.Parallel()
+	nodes, _ := startNodes(t, 2, func(i int, c *conf.Config) { c.Node.Pool = []string{"a", "b"}[i] })
+	a, b, ctx := newNamespace(nodes[0]), newNamespace(nodes[1]), within(t)
+	dial := func(at namespace, options client.Options) *client.Client {
+		t.Helper()
+		nfs, err := client.Dial(ctx, at.conf.Listen.NFS[0], options)
+		a.is("mount", err, nil)
+		t.Cleanup(func() { _ = nfs.Abort() }) // never fails
+		return nfs
+	}
+	export := func(clients ...string) {
+		t.Helper()
+		_, err := a.ChangeExports(ctx, api.ExportRequest{Action: api.ExportApply, Exports: []api.Export{{Path: "/", Clients: clients}}})
+		a.is("export", err, nil)
+	}
+	expect := func(needsForce bool, warning string) {
+		t.Helper()
+		move, err := a.PreviewMove(ctx, "main", "b")
+		if err != nil || move.NeedsForce != needsForce || !strings.Contains(fmt.Sprint(move.Warnings), warning) {
+			t.Fatalf("the preview is %+v, %v", move, err)
+		}
+	}
+	root, move := a.walk("/main"), api.MoveRequest{Volume: "main", Pool: "b"}
+	export("*(rw,no_root_squash)")
+	dial(b, client.Options{V40: true})
+	expect(false, "NFSv4.0 clients cannot follow")
+	old := dial(a, client.Options{V40: true})
+	expect(true, "has such clients at 127.")
+	_, err := a.MoveVolume(ctx, move)
+	a.is("move", err, cluster.ECONFLICT)
+	export("127.0.0.0/8(rw,no_root_squash,insecure)", "*(rw)")
+	expect(false, "NFSv4.0 clients cannot follow")
+	_, err = a.MoveVolume(ctx, move)
+	a.is("move", err, nil)
+	eventually(t, "the volume has moved", func() bool {
+		status, err := b.MoveStatus(ctx, "main")
+		return err == nil && status.Pool == "b" && status.To == ""
+	})
+	_, err = old.Getattr(ctx, root, proto.AttrSize)
+	a.is("GETATTR in the old pool", err, proto.ErrMoved)
+
+	// Both sessions are created under insecure. Each client then reconnects from an unprivileged port.
+	unprivileged := func(ctx context.Context, addr string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
+	var followed atomic.Bool
+	kernel := dial(b, client.Options{Dial: func(ctx context.Context, addr string) (nc net.Conn, err error) {
+		if followed.Swap(true) {
+			return unprivileged(ctx, addr)
+		}
+		for port := 600; port < 665; port++ {
+			d := net.Dialer{LocalAddr: &net.TCPAddr{Port: port}}
+			if nc, err = d.DialContext(ctx, "tcp", addr); err == nil {
+				break
+			}
+		}
+		return nc, err
+	}})
+	user := dial(b, client.Options{Dial: unprivileged})
+	export("*(rw,no_root_squash)")
+	eventually(t, "the user is refused", func() bool {
+		_, err := user.Getattr(ctx, root, proto.AttrSize)
+		return errors.Is(err, proto.ErrPerm)
+	})
+	kernel.Drop(0)
+	_, err = kernel.Mkdir(ctx, root, "followed", 0o755)
+	b.is("CREATE from an unprivileged port", err, nil)
+}

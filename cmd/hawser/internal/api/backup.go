@@ -27,6 +27,7 @@ type CreateBackupRequest struct {
 	Every      *time.Duration `json:"every_ns,omitempty"`
 	Keep       *uint32        `json:"keep,omitempty"`
 	KeepWithin *time.Duration `json:"keep_within_ns,omitempty"`
+	Junctions  *bool          `json:"junctions,omitempty"` // include the volumes in the junctions
 	// Key, unless it is empty, names the key that encrypts a new destination, or that replaces the key of an encrypted one.
 	// backup.NoKey asks for a plain destination.
 	Key string `json:"encryption,omitempty"`
@@ -57,6 +58,8 @@ type CancelBackupRequest struct {
 	Location string `json:"location"`
 	Type     string `json:"type,omitempty"`   // only jobs of this type
 	Forget   bool   `json:"forget,omitempty"` // also delete the backup job's snapshots and unfinished backup
+	// Junctions also stops the jobs of the inner volumes that are backed up there.
+	Junctions bool `json:"junctions,omitempty"`
 }
 
 // A MaintenanceRequest starts a verify or prune job, whose record is kept in Volume.

@@ -51,6 +51,8 @@ import (
 //	pool:     It names a pool.
 //	parent:   A junction at the last element is not followed.
 //	typed:    The handler gets the path unchanged.
+//	covered:  If the call fails with ENOENT, it is repeated for the directory that the path's last
+//	          junction covers, so that what was set there earlier can be removed.
 //
 // One of these words says where a call runs that has no path, or whose path is empty or "/":
 //
@@ -138,6 +140,13 @@ type Endpoints struct {
 	AddJunction    func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions" role:"admin" on:"typed:parent:FilePath"`
 	RemoveJunction func(context.Context, JunctionRequest) (Junction, error)   `route:"POST /v1/junctions/remove local" role:"admin"`
 
+	// Trees that span junctions. The commands repeat their calls for each of TreeVolumes, and a
+	// backup job calls IncludeInBackup for each volume in a junction.
+	TreeVolumes     func(ctx context.Context, path string) ([]TreeVolume, error)                        `route:"GET /v1/junctions/volumes local" role:"read-only" query:"path"`
+	IncludeInBackup func(context.Context, backup.Inclusion) error                                       `route:"POST /v1/backups/include" role:"admin" on:"volume:Volume"`
+	BackupJunctions func(ctx context.Context, location string, number uint64) (backup.Junctions, error) `route:"GET /v1/backups/junctions" role:"read-only" query:"location backup" on:"any"`
+	InnerBackups    func(ctx context.Context, location string) ([]string, error)                        `route:"GET /v1/backups/inner" role:"read-only" query:"location" on:"any"`
+
 	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
 	// type of file. CreateDirectory leaves an existing directory unchanged. SetPermissions
 	// refuses a directory that is not empty.
@@ -146,21 +155,21 @@ type Endpoints struct {
 	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" role:"admin csi" on:"parent:FilePath"`
 
 	// Scans of any tree. They stream their results, and end with their requests.
-	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" role:"admin" query:"path=Path depth=Depth by=By top=Top" events:"usage" on:"path"`
-	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" role:"admin" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs" events:"found" on:"path"`
+	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" role:"admin" query:"path=Path depth=Depth by=By top=Top omit_covered=OmitCovered" events:"usage" on:"path"`
+	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" role:"admin" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs omit_covered=OmitCovered root_name=RootName" events:"found" on:"path"`
 
 	// Removed trees. RemoveTree and FreeRemoval return before any file is freed. An empty path
 	// lists the removals of all volumes.
 	RemoveTree  func(context.Context, RemoveTreeRequest) (Removal, error) `route:"POST /v1/rm" role:"admin csi" on:"parent:FilePath"`
 	Removals    func(ctx context.Context, path string) ([]Removal, error) `route:"GET /v1/rm" role:"read-only" query:"path" on:"path pools partial"`
-	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"parent:FilePath parent:To"`
+	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"covered:parent:FilePath parent:To"`
 	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin" on:"parent:FilePath"`
 
 	// Automatic deletions. ChangeDeletions returns the jobs that it has changed, as they were before.
 	ClusterPause    func(context.Context) (ClusterPause, error)                                        `route:"GET /v1/deletions/pause local" role:"read-only"`
 	SetClusterPause func(context.Context, ClusterPause) error                                          `route:"PUT /v1/deletions/pause local" role:"admin"`
 	DeletionStops   func(context.Context) ([]DeletionStop, error)                                      `route:"GET /v1/deletions" role:"read-only" on:"pools partial"`
-	ChangeDeletions func(context.Context, DeletionsRequest) ([]DeletionStop, error)                    `route:"POST /v1/deletions" role:"admin" on:"FilePath"`
+	ChangeDeletions func(context.Context, DeletionsRequest) ([]DeletionStop, error)                    `route:"POST /v1/deletions" role:"admin" on:"covered:FilePath"`
 	DeletionLog     func(context.Context, DeletionQuery, func(DeletionEvent)) (DeletionSummary, error) `route:"POST /v1/deletions/log readonly" role:"admin" events:"deleted" on:"FilePath"`
 
 	// Classes. ClassRoots reads every inode to list the directories whose class differs from
@@ -170,7 +179,7 @@ type Endpoints struct {
 	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" role:"admin" query:"volume" on:"volume:volume"`
 	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly" role:"read-only" on:"any"`
 	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions" role:"read-only" on:"pools partial"`
-	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel" role:"admin" on:"Path"`
+	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel" role:"admin" on:"covered:Path"`
 
 	// Verification. The streams report each problem, and their progress periodically.
 	Check       func(context.Context, CheckRequest, func(CheckEvent)) (CheckSummary, error) `route:"POST /v1/check readonly" role:"admin" on:"pools"`
@@ -193,7 +202,7 @@ type Endpoints struct {
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.
 	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi" query:"path=Path kind=Kind id=ID" on:"path"`
 	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" role:"admin csi" on:"Path"`
-	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin" on:"Path"`
+	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin" on:"covered:Path"`
 	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" role:"read-only" query:"path" on:"path pools partial"`
 	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" role:"read-only" query:"path" on:"path"`
 
@@ -219,7 +228,7 @@ type Endpoints struct {
 	Unseal              func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" role:"admin" query:"path=Path confirmed=Confirmed" on:"path"`
 	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" role:"admin" query:"path" on:"path"`
 	BeginImport         func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import" role:"admin" on:"FilePath"`
-	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel" role:"admin" on:"FilePath"`
+	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel" role:"admin" on:"covered:FilePath"`
 	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" role:"admin" query:"path" on:"path"`
 
 	// Migrations. BeginMigration only starts a pass. MigrationReport streams what the latest pass has found.
@@ -227,8 +236,8 @@ type Endpoints struct {
 	Migrations      func(context.Context) ([]Migration, error)                                     `route:"GET /v1/migrations" role:"read-only" on:"pools partial"`
 	Migration       func(ctx context.Context, path string) (Migration, error)                      `route:"GET /v1/migration" role:"read-only" query:"path" on:"path"`
 	MigrationReport func(context.Context, MigrationRef, func(MigrationFinding)) (Migration, error) `route:"POST /v1/migrations/report readonly" role:"admin" events:"finding" on:"FilePath"`
-	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"FilePath"`
-	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"FilePath"`
+	CancelMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/cancel" role:"admin" on:"covered:FilePath"`
+	ForgetMigration func(context.Context, MigrationRef) (Migration, error)                         `route:"POST /v1/migrations/forget" role:"admin" on:"covered:FilePath"`
 	// The audit log has the start of the pass. Its list would displace the other entries.
 	AddToMigrationList func(context.Context, MigrationListPart) (Migration, error) `route:"POST /v1/migrations/list unaudited" role:"admin" on:"FilePath"`
 	// PreviewMigration streams what the pass of a request would do, and changes nothing.
@@ -255,7 +264,7 @@ type Endpoints struct {
 	// Lifecycle rules. An empty path lists the rules of all directories.
 	LifecycleRules       func(ctx context.Context, path string) ([]LifecycleStatus, error) `route:"GET /v1/lifecycle" role:"read-only" query:"path" on:"path pools partial"`
 	SetLifecycleRule     func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle" role:"admin" on:"Path"`
-	RemoveLifecycleRule  func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle/remove" role:"admin" on:"Path"`
+	RemoveLifecycleRule  func(context.Context, LifecycleRule) (LifecycleRule, error)       `route:"POST /v1/lifecycle/remove" role:"admin" on:"covered:Path"`
 	PreviewLifecycleRule func(context.Context, LifecycleRule) (LifecyclePreview, error)    `route:"POST /v1/lifecycle/preview readonly" role:"admin" on:"Path"`
 
 	// Purge rules. DueFiles scans the rule's directories.

@@ -5,7 +5,7 @@ type Junction struct {
 	FilePath        // starts with a volume that is in no junction
 	Volume   string `json:"volume"`
 	State    string `json:"state"` // adding, active, removing or removed
-	// Notices say how AddJunction or RemoveJunction has changed the access to the volume.
+	// Notices say how AddJunction or RemoveJunction has changed the access to the volume, and its protection.
 	Notices []string `json:"notices,omitempty"`
 }
 

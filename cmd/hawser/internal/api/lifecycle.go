@@ -18,6 +18,8 @@ type LifecycleStatus struct {
 	LifecycleRule
 	lifecycle.Status
 	Error string `json:"last_error,omitempty"`
+	// Covered means that a junction covers the rule's directory, so the rule does nothing.
+	Covered bool `json:"covered,omitempty"`
 }
 
 // A LifecyclePreview lists what a rule would do now, newest entry first.

@@ -51,6 +51,8 @@ type Quota struct {
 	UsedFiles uint64     `json:"used_files"`
 	Counting  bool       `json:"counting"` // the usage is incomplete
 	State     QuotaState `json:"state"`
+	// Covered means that a junction covers the directory, so the quota limits nothing. Only lists have it.
+	Covered bool `json:"covered,omitempty"`
 }
 
 // DiskUsage is the usage of a tree that has counters.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net"
 	"path"
 	"reflect"
@@ -91,12 +92,29 @@ func (rt *Router) byPlace(ctx context.Context, c *Call, places []place) error {
 	if places[0].pool {
 		return rt.inNamedPool(ctx, c, layout, pathIn(places[0].in(c.args)))
 	}
+	typed := path.Clean("/" + pathIn(places[0].in(c.args)))
 	first := c.resolve(places[0], layout)
 	for _, p := range places[1:] {
 		c.resolve(p, layout)
 	}
+	err = rt.inVolume(ctx, c, layout, places[0], first)
+	if !places[0].covered || first.junction == "" || !errors.Is(err, cluster.ENOENT) {
+		return err
+	}
+	// The inner volume has nothing of the kind, but the directory that it covers may have.
+	above := path.Dir(first.junction)
+	outer := newResolution(above, layout.Resolve(above))
+	setPath(places[0].in(c.args), layout.Resolve(above)+typed[len(above):])
+	if again := rt.inVolume(ctx, c, layout, places[0], outer); !errors.Is(again, cluster.ENOENT) && !errors.Is(again, cluster.EINVAL) {
+		return again
+	}
+	return err
+}
+
+// inVolume runs a call whose first place has been resolved.
+func (rt *Router) inVolume(ctx context.Context, c *Call, layout Layout, p place, first resolution) error {
 	// A result about a whole volume has paths within it, which must not be taken for full ones.
-	if first.junction != "" && !places[0].typed && !places[0].volume {
+	if first.junction != "" && !p.typed && !p.volume {
 		c.onEvent(func(event reflect.Value, report func()) {
 			first.restore(event)
 			report()
@@ -146,6 +164,14 @@ type resolution struct {
 	junction string // the path by which the caller reached the volume's root; empty if it named the volume
 }
 
+func newResolution(typed, resolved string) (r resolution) {
+	r.volume, _, _ = strings.Cut(resolved[1:], "/")
+	if resolved != typed {
+		r.junction = strings.TrimSuffix(typed, resolved[1+len(r.volume):])
+	}
+	return r
+}
+
 // resolve follows the junctions in an argument, and rewrites it if there are any.
 func (c *Call) resolve(p place, layout Layout) (r resolution) {
 	arg := p.in(c.args)
@@ -154,11 +180,10 @@ func (c *Call) resolve(p place, layout Layout) (r resolution) {
 	if p.parent {
 		resolved = path.Join(layout.Resolve(path.Dir(typed)), path.Base(typed))
 	}
-	r.volume, _, _ = strings.Cut(resolved[1:], "/")
+	r = newResolution(typed, resolved)
 	if resolved == typed {
 		return r
 	}
-	r.junction = strings.TrimSuffix(typed, resolved[1+len(r.volume):])
 	if p.volume {
 		resolved = resolved[1:]
 	}

@@ -30,6 +30,7 @@ type place struct {
 
 	volume, pool  bool
 	parent, typed bool
+	covered       bool
 }
 
 var filePathType = reflect.TypeFor[FilePath]()
@@ -68,7 +69,7 @@ func (r *Route) parseRule(tag string) (x rule, _ error) {
 func (r *Route) parsePlace(word string) (p place, _ error) {
 	prefixes := strings.Split(word, ":")
 	prefixes, name := prefixes[:len(prefixes)-1], prefixes[len(prefixes)-1]
-	flags := map[string]*bool{"volume": &p.volume, "pool": &p.pool, "parent": &p.parent, "typed": &p.typed}
+	flags := map[string]*bool{"volume": &p.volume, "pool": &p.pool, "parent": &p.parent, "typed": &p.typed, "covered": &p.covered}
 	for _, prefix := range prefixes {
 		if flags[prefix] == nil {
 			return p, fmt.Errorf("%s has the unknown prefix %q", r.Name, prefix)

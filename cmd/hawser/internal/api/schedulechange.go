@@ -7,6 +7,28 @@ func (r *ScheduleRequest) Apply(old SnapshotSchedule) SnapshotSchedule {
 	return SnapshotSchedule{Hourly: *cmp.Or(r.Hourly, &old.Hourly), Daily: *cmp.Or(r.Daily, &old.Daily), Weekly: *cmp.Or(r.Weekly, &old.Weekly)}
 }
 
+// RaisedTo returns the lowest schedule that has at least the current counts and those of least.
+// A period that it turns on has room for its existing snapshots.
+func (v *VolumeSnapshots) RaisedTo(least SnapshotSchedule) SnapshotSchedule {
+	existing := map[string]uint16{}
+	for _, s := range v.Snapshots {
+		if !s.Deleting {
+			existing[s.Period]++
+		}
+	}
+	raise := func(period string, from, to uint16) uint16 {
+		if from == 0 && to > 0 {
+			return max(to, existing[period])
+		}
+		return max(from, to)
+	}
+	return SnapshotSchedule{
+		Hourly: raise("hourly", v.Schedule.Hourly, least.Hourly),
+		Daily:  raise("daily", v.Schedule.Daily, least.Daily),
+		Weekly: raise("weekly", v.Schedule.Weekly, least.Weekly),
+	}
+}
+
 // Displaced returns the names of the snapshots that the next run of each period deletes
 // under the schedule next, but not under the current one.
 func (v *VolumeSnapshots) Displaced(next SnapshotSchedule) (names []string) {

@@ -18,3 +18,12 @@ func TestDisplacedSnapshots(t *testing.T) {
 		}
 	}
 }
+
+// TestRaisedScheduleKeepsSnapshots checks that the schedule of an outer volume lowers no count of
+// an inner one, and leaves room for the snapshots of a period that was off.
+func TestRaisedScheduleKeepsSnapshots(t *testing.T) {
+	v := VolumeSnapshots{Schedule: SnapshotSchedule{Hourly: 48}, Snapshots: []Snapshot{{Period: "daily"}, {Period: "daily"}, {Period: "daily"}, {Period: "weekly"}}}
+	if got, want := v.RaisedTo(SnapshotSchedule{Hourly: 24, Daily: 1}), (SnapshotSchedule{Hourly: 48, Daily: 3}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}

@@ -32,6 +32,9 @@ type VolumeSnapshots struct {
 	Restores     []Restore        `json:"restores"`
 	// GraceUntil is set while the counts of an earlier schedule are still in force.
 	GraceUntil time.Time `json:"grace_until,omitzero"`
+	// Junctions means that the schedule includes the volumes in the junctions. Otherwise Omits names them.
+	Junctions bool     `json:"junctions,omitempty"`
+	Omits     []string `json:"omits,omitempty"`
 }
 
 // A SnapshotSchedule is the number of snapshots to keep of each period; 0 means off.
@@ -47,6 +50,10 @@ type ScheduleRequest struct {
 	Hourly *uint16 `json:"hourly,omitempty"`
 	Daily  *uint16 `json:"daily,omitempty"`
 	Weekly *uint16 `json:"weekly,omitempty"`
+	// Junctions says whether the volumes in the junctions keep at least as many snapshots.
+	Junctions *bool `json:"junctions,omitempty"`
+	// AtLeast lowers no count, and turns a period on only with room for the snapshots that it has.
+	AtLeast bool `json:"at_least,omitempty"`
 	// Confirmed lets lower counts delete snapshots without a grace period.
 	Confirmed bool `json:"confirmed,omitempty"`
 }

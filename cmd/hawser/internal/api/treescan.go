@@ -9,6 +9,8 @@ type UsageRequest struct {
 	Depth int
 	By    string // "user", "group", "age" or "class"
 	Top   int    // keeps the largest rows; without By, it implies a Depth of at least 1
+	// OmitCovered leaves out the directories that junctions cover, for a caller that scans their volumes.
+	OmitCovered bool
 }
 
 // A UsageRow is the usage of a directory, or of a group of files.
@@ -29,6 +31,9 @@ type FindRequest struct {
 	Path string
 	treescan.Filter
 	Attrs bool // return attributes as well as names
+	// OmitCovered is as in UsageRequest. RootName, if set, is the name by which Path itself matches.
+	OmitCovered bool
+	RootName    string
 }
 
 // A FindEvent holds the next matches. Their paths are relative to that of the request.

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -56,11 +58,12 @@ func backupCreate() *cobra.Command {
 		Use: "create VOLUME DEST", Short: "Back up a volume, once or on a schedule", Args: cobra.ExactArgs(2),
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
 			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n\n" + graceHelp,
-		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d",
+		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d --junctions",
 	}
 	var o backup.Options
 	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
+	junctions := junctionsFlag(cmd, "include the volumes in the junctions, now and later, each from its own snapshot; --junctions=false ends that")
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
@@ -69,6 +72,7 @@ func backupCreate() *cobra.Command {
 		return api.CreateBackupRequest{
 			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
 			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), Key: o.Key, Confirmed: confirmed,
+			Junctions: ifChanged(cmd, junctionsFlagName, *junctions),
 		}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
@@ -76,6 +80,12 @@ func backupCreate() *cobra.Command {
 		writeGrace(cmd.ErrOrStderr(), job.GraceUntil)
 		if err == nil && job.Options.Key == "" && o.Key == "" {
 			warnOfPlaintext(ctx, c, job.Location)
+		}
+		if err == nil && !job.Options.Junctions {
+			noteUncovered(ctx, c, "the backup", c.args[0])
+		}
+		if err == nil && !*junctions && cmd.Flags().Changed(junctionsFlagName) {
+			noteInnerSchedules(ctx, c, job.Location)
 		}
 		return job, err
 	})
@@ -98,7 +108,9 @@ func backupRestore() *cobra.Command {
 		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
 		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
 			"To choose its class, create the volume first and leave it unused.\n" +
-			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.",
+			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
+			"With --junctions, also restore the volumes in its junctions, and add those. They keep their names if NEWVOLUME\n" +
+			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.",
 		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow\n" +
 			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42",
 	}
@@ -110,12 +122,16 @@ func backupRestore() *cobra.Command {
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupKeyFlag(cmd, &o, insistOnKey)
 	backupRateFlag(cmd, &o)
-	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+	request := func(args []string) api.BackupRequest {
 		if cmd.Flags().Changed("path") {
-			return c.RestoreBackup(ctx, api.BackupRequest{Location: c.args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(c.args[1])), Options: o})
+			return api.BackupRequest{Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Options: o}
 		}
-		return c.RestoreBackup(ctx, api.BackupRequest{Location: c.args[0], Volume: c.args[1], Options: o})
+		return api.BackupRequest{Location: args[0], Volume: args[1], Options: o}
+	}
+	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		return c.RestoreBackup(ctx, request(c.args))
 	})
+	return withInnerBackups(cmd, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
 }
 
 func backupPromote() *cobra.Command {
@@ -143,9 +159,10 @@ func backupVerify() *cobra.Command {
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: all)")
 	backupKeyFlag(cmd, &o, insistOnKey)
 	backupRateFlag(cmd, &o)
-	return backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		return c.VerifyBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})
 	})
+	return withInnerBackups(cmd, func(ctx context.Context, c *call) error { return maintainTree(ctx, c, o, c.VerifyBackups) })
 }
 
 func backupPrune() *cobra.Command {
@@ -162,9 +179,6 @@ func backupPrune() *cobra.Command {
 		return c.PruneBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if o.Retention == (backup.Retention{}) {
-			return errors.New("say which backups to keep: set --keep or --keep-within above 0")
-		}
 		if !*dryRun {
 			return prune(cmd, args)
 		}
@@ -176,40 +190,65 @@ func backupPrune() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printResult(cmd, numbers, func(w io.Writer) { fmt.Fprintf(w, "backups to delete: %d %v\n", len(numbers), numbers) })
+			return printResult(cmd, numbers, func(w io.Writer) { writeExpired(w, numbers) })
 		})
 	}
+	run := withInnerBackups(cmd, func(ctx context.Context, c *call) error {
+		if !*dryRun {
+			return maintainTree(ctx, c, o, c.PruneBackups)
+		}
+		return reportDestinations(ctx, c, func(ctx context.Context, location string) ([]uint64, error) {
+			return c.ExpiredBackups(ctx, location, o.Retention)
+		}, writeExpired)
+	}).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.Retention == (backup.Retention{}) {
+			return errors.New("say which backups to keep: set --keep or --keep-within above 0")
+		}
+		return run(cmd, args)
+	}
 	return cmd
+}
+
+func writeExpired(w io.Writer, numbers []uint64) {
+	fmt.Fprintf(w, "backups to delete: %d %v\n", len(numbers), numbers)
 }
 
 func backupList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list DEST", Short: "List finished backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
 	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
-	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.BackupList, error) {
+	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.BackupList, error) {
 		return c.ListBackups(ctx, c.args[0], *limit)
-	}, func(w io.Writer, list api.BackupList) {
-		t := newTable(w)
-		fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
-		for _, b := range list.Backups {
-			if b.Error != "" {
-				fmt.Fprintf(t, "%d\t%s\n", b.Number, b.Error)
-				continue
-			}
-			fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b), b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent))
-		}
-		t.flush()
-		for _, b := range list.Backups {
-			if b.Gaps != nil {
-				fmt.Fprintf(w, "backup %d is incomplete: %s\n", b.Number, quoteUnprintable(b.Gaps.String()))
-			}
-		}
-		if list.Key != "" {
-			fmt.Fprintf(w, "encrypted with key %s\n", list.Key)
-		}
-		if list.Total > len(list.Backups) {
-			fmt.Fprintf(w, "showing %d of %d backups; raise --limit for more\n", len(list.Backups), list.Total)
-		}
+	}, writeBackups)
+	return withInnerBackups(cmd, func(ctx context.Context, c *call) error {
+		return reportDestinations(ctx, c, func(ctx context.Context, location string) (api.BackupList, error) {
+			return c.ListBackups(ctx, location, *limit)
+		}, writeBackups)
 	})
+}
+
+func writeBackups(w io.Writer, list api.BackupList) {
+	t := newTable(w)
+	fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
+	for _, b := range list.Backups {
+		if b.Error != "" {
+			fmt.Fprintf(t, "%d\t%s\n", b.Number, b.Error)
+			continue
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b), b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent))
+	}
+	t.flush()
+	for _, b := range list.Backups {
+		if b.Gaps != nil {
+			fmt.Fprintf(w, "backup %d is incomplete: %s\n", b.Number, quoteUnprintable(b.Gaps.String()))
+		}
+	}
+	if list.Key != "" {
+		fmt.Fprintf(w, "encrypted with key %s\n", list.Key)
+	}
+	if list.Total > len(list.Backups) {
+		fmt.Fprintf(w, "showing %d of %d backups; raise --limit for more\n", len(list.Backups), list.Total)
+	}
 }
 
 func backupStatus() *cobra.Command {
@@ -224,6 +263,7 @@ func backupStatus() *cobra.Command {
 			if j.Error != "" || j.Gaps() != nil {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
+			writeOmitted(w, fmt.Sprintf("the scheduled backups of /%s to %s", j.Volume, j.Location), j.Omits, fmt.Sprintf("backup create /%s %s", j.Volume, j.Location))
 			if !j.GraceUntil.IsZero() {
 				fmt.Fprintf(w, "%s: ", j.Location)
 				writeGrace(w, j.GraceUntil)
@@ -241,9 +281,17 @@ func backupCancel() *cobra.Command {
 	var req api.CancelBackupRequest
 	cmd.Flags().StringVar(&req.Type, "job", "", "stop only this `type` of job: backup, verify, prune or extract (restore --path)")
 	cmd.Flags().BoolVar(&req.Forget, "forget", false, "also delete the snapshots kept for DEST and an unfinished backup there; the next backup there then needs --full")
+	junctions := junctionsFlag(cmd, alsoInnerBackups)
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
 		req.Location = c.args[0]
-		return c.CancelBackup(ctx, req)
+		if *junctions {
+			return tree.CancelBackups(cmd.Context(), &c.Endpoints, req)
+		}
+		jobs, err := c.CancelBackup(ctx, req)
+		if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Options.Junctions }); i >= 0 {
+			noteInnerSchedules(ctx, c, jobs[i].Location)
+		}
+		return jobs, err
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {
 			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)

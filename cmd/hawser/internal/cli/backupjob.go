@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -35,16 +36,32 @@ func backupJobCommand(cmd *cobra.Command, start func(context.Context, *call) (ap
 		if err != nil {
 			return err
 		}
+		result := backupResult{BackupJob: j}
 		var failure error
-		if (j.Waiting || j.Gaps() != nil && !j.Options.Follow) && !*noWait {
-			failure = errors.New(describeBackupJob(j))
+		if !*noWait {
+			failure = backupFailure(j)
 		}
-		return errors.Join(failure, printResult(cmd, j, func(w io.Writer) {
-			if failure == nil {
-				fmt.Fprintln(w, describeBackupJob(j))
-			}
+		if j.Type == backup.TypeBackup && j.Options.Junctions && !j.Waiting && !*noWait {
+			result.Inner, err = tree.AwaitBackups(cmd.Context(), &c.Endpoints, j, finishJob(c))
+		}
+		return errors.Join(failure, err, printResult(cmd, result, func(w io.Writer) {
+			writeJobs(c, w, append([]api.BackupJob{j}, result.Inner...))
 		}))
 	}))
+}
+
+// A backupResult is a job, with those of the volumes in its junctions.
+type backupResult struct {
+	api.BackupJob
+	Inner []api.BackupJob `json:"inner,omitempty"`
+}
+
+// backupFailure returns an error if a job that was awaited has not done all its work.
+func backupFailure(j api.BackupJob) error {
+	if j.Waiting || j.Gaps() != nil && !j.Options.Follow {
+		return errors.New(describeBackupJob(j))
+	}
+	return nil
 }
 
 func awaitBackupJob(c *call, j *api.BackupJob) error {
@@ -124,6 +141,7 @@ func backupSettings(o backup.Options) string {
 	add(o.Within > 0, fmt.Sprint("keep within ", parse.FormatDuration(o.Within)))
 	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
 	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
+	add(o.Junctions, "with junctions")
 	add(o.Key != "", "encrypted with key "+o.Key)
 	return strings.Join(parts, ", ")
 }

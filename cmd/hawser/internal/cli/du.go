@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/internal/userdb"
 )
 
@@ -41,32 +42,45 @@ func duCommand() *cobra.Command {
 	cmd.Flags().StringVar(&req.By, "by", "", "show the usage of each user, group, age or class")
 	cmd.Flags().IntVar(&req.Top, "top", 0, "show only the `N` largest rows")
 	cmd.Flags().Bool("scan", false, "scan the tree even if it has counters")
+	junctionsFlag(cmd, alsoInner)
 	cmd.MarkFlagsMutuallyExclusive("depth", "by")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		req.Path = c.args[0]
+		counters, scan := c.DiskUsage, c.ScanUsage
+		if includesJunctions(cmd) {
+			t, err := c.openTree(ctx)
+			if err != nil {
+				return err
+			}
+			counters, scan = func(ctx context.Context, _ string) (api.DiskUsage, error) { return t.DiskUsage(ctx) }, t.ScanUsage
+		}
 		if !slices.ContainsFunc([]string{"depth", "by", "top", "scan"}, cmd.Flags().Changed) {
-			if err := printCounters(ctx, c); !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
+			err := printCounters(ctx, c, counters)
+			if errors.Is(err, tree.ErrIncomplete) || !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR) {
 				return err
 			}
 		}
-		return scanUsage(ctx, c, req)
+		return scanUsage(ctx, c, req, scan)
 	}))
 }
 
 // printCounters prints the usage of a volume or a quota tree. It fails with ENOENT for another directory.
-func printCounters(ctx context.Context, c *call) error {
+func printCounters(ctx context.Context, c *call, counters func(context.Context, string) (api.DiskUsage, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, shortTimeout)
 	defer cancel()
-	u, err := c.DiskUsage(ctx, c.args[0])
-	if err != nil {
+	u, err := counters(ctx, c.args[0])
+	if err != nil && !errors.Is(err, tree.ErrIncomplete) {
 		return err
 	}
-	return printResult(c.cmd, u, func(w io.Writer) {
+	return errors.Join(err, printResult(c.cmd, u, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s, files and directories: %d%s\n", u.Path, humanize.IBytes(u.Bytes), u.Files, countingNote(u.Counting))
-	})
+	}))
 }
 
-func scanUsage(ctx context.Context, c *call, req api.UsageRequest) (err error) {
+// A usageScanner is api.Endpoints.ScanUsage.
+type usageScanner = func(context.Context, api.UsageRequest, func(api.UsageEvent)) (api.UsageRow, error)
+
+func scanUsage(ctx context.Context, c *call, req api.UsageRequest, scan usageScanner) (err error) {
 	var result usageReport
 	headed := false
 	write := func(r api.UsageRow) {
@@ -77,7 +91,7 @@ func scanUsage(ctx context.Context, c *call, req api.UsageRequest) (err error) {
 		size := humanize.IBytes
 		fmt.Fprintf(c.out, usageColumns, r.Files, size(r.Logical), size(r.Bytes), size(r.Stored), size(r.Cold), size(r.Snapshots), usageRowName(req.By, r))
 	}
-	result.UsageRow, err = c.ScanUsage(ctx, req, func(e api.UsageEvent) {
+	result.UsageRow, err = scan(ctx, req, func(e api.UsageEvent) {
 		if len(e.Rows) == 0 && isTerminal(fileOf(c.errOut)) {
 			fmt.Fprintf(c.errOut, "scanning: %d files so far\n", e.Files)
 		}
@@ -89,10 +103,10 @@ func scanUsage(ctx context.Context, c *call, req api.UsageRequest) (err error) {
 			write(r)
 		}
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, tree.ErrIncomplete) {
 		return err
 	}
-	return printResult(c.cmd, result, func(io.Writer) { write(result.UsageRow) })
+	return errors.Join(err, printResult(c.cmd, result, func(io.Writer) { write(result.UsageRow) }))
 }
 
 func usageRowName(by string, r api.UsageRow) string {

@@ -46,6 +46,7 @@ func findCommand() *cobra.Command {
 	flags.Var(timeFlag{&req.AccessedBefore}, "accessed-before", "last read before this time")
 	relative := flags.Bool("relative", false, "print the paths relative to PATH")
 	null := flags.BoolP("print0", "0", false, "end each path with a NUL byte, and escape nothing")
+	junctionsFlag(cmd, alsoInner)
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		req.Path, req.Attrs = c.args[0], wantsJSON(cmd)
 		p, err := newPathPrinter(c, *null)
@@ -56,10 +57,18 @@ func findCommand() *cobra.Command {
 		if *relative {
 			root, prefix = ".", ""
 		}
+		find := c.Find
+		if includesJunctions(cmd) {
+			t, err := c.openTree(ctx)
+			if err != nil {
+				return err
+			}
+			find = t.Find
+		}
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
 		var name []byte
-		_, err = c.Find(ctx, req, func(e api.FindEvent) {
+		_, err = find(ctx, req, func(e api.FindEvent) {
 			for _, l := range e.Listings {
 				for i, base := range l.All() {
 					if name = append(append(append(name[:0], prefix...), l.Dir...), base...); len(base) == 0 {

@@ -32,7 +32,8 @@ func junctionAdd() *cobra.Command {
 	return report(&cobra.Command{
 		Use: "add PATH VOLUME", Short: "Place a volume on an empty directory", Args: cobra.ExactArgs(2),
 		Long: "Place VOLUME on the empty directory PATH. The exports around PATH then cover VOLUME too. Until the\n" +
-			"junction is removed, nobody can rename or remove PATH or the directories above it.",
+			"junction is removed, nobody can rename or remove PATH or the directories above it.\n" +
+			"The command names the schedules, quotas, classes and rules around PATH that do not apply to VOLUME.",
 		Example: "  hawser junction add /main/datasets/laion laion",
 	}, junctionTimeout, func(ctx context.Context, c *call) (api.Junction, error) {
 		return c.AddJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath(c.args[0]), Volume: c.args[1]})
@@ -73,12 +74,12 @@ func junctionRemove() *cobra.Command {
 // stopAtJunctions lists the commands whose first argument is a tree and whose effect ends at the
 // junctions in it, with a name for that effect.
 var stopAtJunctions = map[string]string{
-	"snapshot create": "the snapshot", "snapshot schedule": "the schedule", "snapshot diff": "the comparison",
+	"snapshot create": "the snapshot", "snapshot diff": "the comparison",
 	"snapshot restore": "the restore", "snapshot rollback": "the rollback",
 	"quota set": "the quota", "quota get": "the quota", "du": "the usage", "find": "the search",
 	"dataset seal": "the seal", "dataset status": "the dataset", "dataset warm": "warming",
 	"lifecycle set": "the rule", "lifecycle show": "the rule", "lifecycle due": "the rule",
-	"backup create": "the backup", "class set": "the class",
+	"class set":  "the class",
 	"quota list": "the list", "rm list": "the list",
 }
 
@@ -98,18 +99,26 @@ func noteJunctions(root *cobra.Command) {
 			// If this fails, so does the command, with a better message.
 			_ = callServer(cmd, args, noteTimeout, func(ctx context.Context, c *call) error {
 				tree := c.optionalArg(0)
-				if cmd.Name() == "list" && path.Clean("/"+tree) == "/" {
+				if includesJunctions(cmd) || cmd.Name() == "list" && path.Clean("/"+tree) == "/" {
 					return nil // it covers all volumes
 				}
 				if i := strings.IndexAny(tree, "*?["); i >= 0 && cmd.Parent().Name() == "lifecycle" {
 					tree = path.Dir(tree[:i+1])
 				}
-				list, err := c.Junctions(ctx, tree)
-				writeUncovered(c.errOut, effect, list)
-				return err
+				noteUncovered(ctx, c, effect, tree)
+				return nil
 			})
 			return run(cmd, args)
 		}
+	}
+}
+
+// noteUncovered names the junctions in a tree, if it can list them.
+func noteUncovered(ctx context.Context, c *call, effect, tree string) {
+	list, _ := c.Junctions(ctx, tree) // a notice must not fail the command
+	writeUncovered(c.errOut, effect, list)
+	if len(list) > 0 && c.cmd.Flag(junctionsFlagName) != nil {
+		fmt.Fprintln(c.errOut, "notice: --junctions includes those volumes")
 	}
 }
 

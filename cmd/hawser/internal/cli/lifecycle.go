@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -42,6 +43,20 @@ func findLifecycleRule(ctx context.Context, c *call, match string) (api.Lifecycl
 		err = fmt.Errorf("%q has %d lifecycle rules: give a pattern, such as --match 'step-*'", path, len(list))
 	}
 	return api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
+}
+
+// findCoveredRule returns the only rule of the directory that a junction covers at the command's
+// path. Otherwise, or if the inner volume has a rule there, it returns notFound.
+func findCoveredRule(ctx context.Context, c *call, notFound error) (api.LifecycleRule, error) {
+	resolved := withoutJunctions(ctx, c.Client, c.args[0])
+	rules, err := c.LifecycleRules(ctx, "")
+	rules = slices.DeleteFunc(rules, func(r api.LifecycleStatus) bool {
+		return r.Path != resolved && (!r.Covered || withoutJunctions(ctx, c.Client, r.Path) != resolved)
+	})
+	if err != nil || len(rules) != 1 || !rules[0].Covered {
+		return api.LifecycleRule{}, notFound
+	}
+	return rules[0].LifecycleRule, nil
 }
 
 func lifecycleSet() *cobra.Command {
@@ -195,7 +210,7 @@ func lifecycleList() *cobra.Command {
 			if !r.Scanned.IsZero() {
 				state = "last scan: " + humanize.Time(r.Scanned)
 			}
-			fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule),
+			fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule)+coveredNote(r.Covered),
 				r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
 			if r.Postponed > 0 {
 				fmt.Fprintf(w, "  to delete: %d; ", r.Postponed)
@@ -215,6 +230,9 @@ func lifecycleRemove() *cobra.Command {
 	var confirmed bool
 	report(cmd, time.Minute, func(ctx context.Context, c *call) (api.LifecycleRule, error) {
 		r, err := findLifecycleRule(ctx, c, *match)
+		if err != nil {
+			r, err = findCoveredRule(ctx, c, err)
+		}
 		if err != nil {
 			return r, err
 		}

@@ -114,7 +114,7 @@ func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest)
 	if len(names) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("because of this change, the next scheduled snapshots delete %d existing ones: %s", len(names), listLosses(names))}
+	return []string{fmt.Sprintf("in /%s, because of this change, the next scheduled snapshots delete %d existing ones: %s", list[0].Volume, len(names), listLosses(names))}
 }
 
 // retentionLosses describes the backups that a change of retention deletes.

@@ -94,6 +94,14 @@ func countingNote(counting bool) string {
 	return ""
 }
 
+// coveredNote marks a setting of a directory that a junction covers.
+func coveredNote(covered bool) string {
+	if covered {
+		return " (no effect: a junction covers the directory)"
+	}
+	return ""
+}
+
 func quotaName(kind api.QuotaKind, id uint32) string {
 	if kind == api.QuotaUser || kind == api.QuotaGroup {
 		return fmt.Sprint(kind, " ", id)
@@ -120,6 +128,6 @@ func quotaRows(t io.Writer, list []api.Quota) {
 		fmt.Fprintf(t, "%s\t%s\t", quoteUnprintable(q.Path), quotaName(q.Kind, q.ID))
 		columns(humanize.IBytes, q.UsedBytes, q.SoftSize, q.Size)
 		columns(func(n uint64) string { return fmt.Sprint(n) }, q.UsedFiles, q.SoftFiles, q.Files)
-		fmt.Fprintf(t, "%s%s\n", q.State, countingNote(q.Counting))
+		fmt.Fprintf(t, "%s%s%s\n", q.State, countingNote(q.Counting), coveredNote(q.Covered))
 	}
 }

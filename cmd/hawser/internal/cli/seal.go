@@ -2,14 +2,17 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path"
+	"sync"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 )
 
 func datasetSeal() *cobra.Command {
@@ -21,8 +24,8 @@ func datasetSeal() *cobra.Command {
 			"interrupt the command; `hawser dataset unseal` cancels it.",
 		Example: "  hawser dataset seal /main/imagenet",
 	}
-	return datasetChange(cmd, api.DatasetSealing, api.DatasetSealed, func(ctx context.Context, c *call) (api.Dataset, error) {
-		return c.Seal(ctx, c.args[0])
+	return datasetChange(cmd, api.DatasetSealing, api.DatasetSealed, func(ctx context.Context, c *call, path string) (api.Dataset, error) {
+		return c.Seal(ctx, path)
 	})
 }
 
@@ -35,11 +38,20 @@ func datasetUnseal() *cobra.Command {
 		Example: "  hawser dataset unseal /main/imagenet",
 	}
 	var consent liftConsent
-	datasetChange(cmd, api.DatasetUnsealing, api.DatasetWritable, func(ctx context.Context, c *call) (api.Dataset, error) {
-		d, err := c.Unseal(ctx, api.UnsealRequest{Path: c.args[0], Confirmed: consent.confirmed})
-		return d, consent.report(c, err)
+	var reported sync.Once
+	datasetChange(cmd, api.DatasetUnsealing, api.DatasetWritable, func(ctx context.Context, c *call, path string) (api.Dataset, error) {
+		d, err := c.Unseal(ctx, api.UnsealRequest{Path: path, Confirmed: consent.confirmed})
+		if err == nil {
+			reported.Do(func() { _ = consent.report(c, nil) }) // it returns its argument
+		}
+		return d, err
 	})
-	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) { return c.PreviewUnseal(ctx, c.args[0]) })
+	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) {
+		return inTree(ctx, c, func(ctx context.Context, path string) []api.Exposure {
+			exposures, _ := c.PreviewUnseal(ctx, path) // the server grants the grace period even if this fails
+			return exposures
+		}), nil
+	})
 }
 
 func datasetStatus() *cobra.Command {
@@ -47,7 +59,7 @@ func datasetStatus() *cobra.Command {
 		Use: "status PATH", Short: "Show the state of a dataset and the nodes' cache hit rates", Args: cobra.ExactArgs(1),
 		Example: "  hawser dataset status /main/imagenet",
 	}
-	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Dataset, error) {
+	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Dataset, error) {
 		d, err := c.Dataset(ctx, c.args[0])
 		if err == nil {
 			d.Caches, err = c.Caches(ctx)
@@ -57,18 +69,19 @@ func datasetStatus() *cobra.Command {
 		writeDataset(w, d)
 		writeCaches(w, d.Caches)
 	})
+	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
+		return tree.Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
+			return c.Dataset(ctx, tree.Address(v))
+		})
+	}, writeDatasetAt)
 }
 
 // datasetChange makes cmd call begin, show progress while the state is pending, and fail
 // unless it ends as goal.
-func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin func(context.Context, *call) (api.Dataset, error)) *cobra.Command {
+func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin func(ctx context.Context, c *call, path string) (api.Dataset, error)) *cobra.Command {
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	cmd.Args = cobra.ExactArgs(1)
-	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Dataset, error) {
-		d, err := begin(ctx, c)
-		if err != nil {
-			return d, err
-		}
+	finish := func(c *call, d api.Dataset) (api.Dataset, error) {
 		if d.State == pending && !*noWait {
 			if err := awaitDataset(c, &d); err != nil {
 				return d, fmt.Errorf("%s continues in the background (see `hawser dataset status`): %w", pending, err)
@@ -81,7 +94,38 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 			return d, fmt.Errorf("failed to seal %s: %s", d.Path, d.Reason)
 		}
 		return d, fmt.Errorf("another command has reversed the %s: %s is %s", pending, d.Path, d.State)
+	}
+	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Dataset, error) {
+		d, err := begin(ctx, c, c.args[0])
+		if err != nil {
+			return d, err
+		}
+		return finish(c, d)
 	}, func(w io.Writer, d api.Dataset) { fmt.Fprintln(w, datasetLine(d)) })
+	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
+		begun, _ := tree.Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
+			return begin(ctx, c, tree.Address(v))
+		})
+		results, err := tree.InTurn(t, func(i int, _ api.TreeVolume) (api.Dataset, error) {
+			if begun[i].Result == nil {
+				return api.Dataset{}, errors.New(begun[i].Error)
+			}
+			return finish(c, *begun[i].Result)
+		})
+		if err != nil {
+			return results, err
+		}
+		return results, t.CheckUnchanged(ctx) // a sealed tree gets no more junctions
+	}, writeDatasetAt)
+}
+
+// writeDatasetAt describes one volume's part of a tree.
+func writeDatasetAt(w io.Writer, at string, d api.Dataset) {
+	if d.Root == path.Clean("/"+d.Path) {
+		d.Root = at
+	}
+	d.Path = at
+	fmt.Fprintln(w, datasetLine(d))
 }
 
 // awaitDataset shows progress until the state of d changes.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -22,17 +24,32 @@ func snapshotCommand() *cobra.Command {
 }
 
 func snapshotCreate() *cobra.Command {
-	return report(&cobra.Command{
+	cmd := report(&cobra.Command{
 		Use: "create VOLUME NAME", Short: "Take a snapshot of a volume", Args: cobra.ExactArgs(2),
 		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged as stable.\nClients read it at .snapshot/NAME in any directory.",
-		Example: "  hawser snapshot create /main monday",
+		Example: "  hawser snapshot create /main monday\n  hawser snapshot create /main monday --junctions",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
 		return c.CreateSnapshot(ctx, api.SnapshotRequest{Volume: c.args[0], Name: c.args[1]})
 	}, func(w io.Writer, x api.Snapshot) { fmt.Fprintf(w, "created snapshot %q\n", x.Name) })
+	return reportTree(cmd, alsoInner+"; each has its own snapshot, and they are not atomic", snapshotTree, func(w io.Writer, path string, x tree.SnapshotChange) {
+		if x.Unchanged {
+			fmt.Fprintf(w, "%s: kept the existing snapshot %q, taken %s\n", path, x.Name, x.Created.Format(time.RFC3339))
+		} else {
+			fmt.Fprintf(w, "%s: created snapshot %q\n", path, x.Name)
+		}
+	})
+}
+
+func snapshotTree(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
+	results, err := t.CreateSnapshot(ctx, c.args[1])
+	if len(results) > 1 && (err == nil || errors.Is(err, tree.ErrIncomplete)) {
+		fmt.Fprintln(c.errOut, "notice: the snapshot is not atomic across volumes: each has the state of its own moment")
+	}
+	return results, err
 }
 
 func snapshotDelete() *cobra.Command {
-	return report(&cobra.Command{
+	cmd := report(&cobra.Command{
 		Use: "delete VOLUME NAME", Short: "Delete a snapshot permanently", Args: cobra.ExactArgs(2),
 		Example: "  hawser snapshot delete /main monday",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
@@ -40,28 +57,48 @@ func snapshotDelete() *cobra.Command {
 	}, func(w io.Writer, x api.Snapshot) {
 		fmt.Fprintf(w, "deleted snapshot %q; its space is freed in the background (see `hawser snapshot list`)\n", x.Name)
 	})
+	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
+		return t.DeleteSnapshot(ctx, c.args[1])
+	}, func(w io.Writer, path string, x tree.SnapshotChange) {
+		if x.Unchanged {
+			fmt.Fprintf(w, "%s: has no snapshot %q\n", path, x.Name)
+		} else {
+			fmt.Fprintf(w, "%s: deleted snapshot %q\n", path, x.Name)
+		}
+	})
 }
 
 func snapshotList() *cobra.Command {
-	return report(&cobra.Command{
+	cmd := report(&cobra.Command{
 		Use: "list [VOLUME]", Short: "List snapshots, the space they hold, and incomplete restores", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser snapshot list /main",
 	}, shortTimeout, func(ctx context.Context, c *call) ([]api.VolumeSnapshots, error) {
 		return c.Snapshots(ctx, c.optionalArg(0))
 	}, func(w io.Writer, list []api.VolumeSnapshots) {
 		for _, v := range list {
-			writeSnapshots(w, &v)
-			if v.Schedule != (api.SnapshotSchedule{}) {
-				writeSchedule(w, v.Schedule)
-				writeGrace(w, v.GraceUntil)
-			}
-			for _, r := range v.Restores {
-				if r.Partial != "" {
-					writeRestore(w, r)
-				}
-			}
+			writeVolumeSnapshots(w, &v)
 		}
 	})
+	return reportTree(cmd, alsoInner, func(ctx context.Context, _ *call, t *tree.Tree) ([]tree.Result[api.VolumeSnapshots], error) {
+		return t.Snapshots(ctx)
+	}, func(w io.Writer, _ string, v api.VolumeSnapshots) { writeVolumeSnapshots(w, &v) })
+}
+
+func writeVolumeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
+	writeSnapshots(w, v)
+	if v.Schedule != (api.SnapshotSchedule{}) {
+		writeSchedule(w, v.Schedule)
+		if v.Junctions {
+			fmt.Fprintln(w, "the schedule includes the volumes in junctions")
+		}
+		writeOmitted(w, "the scheduled snapshots", v.Omits, "snapshot schedule /"+v.Volume)
+		writeGrace(w, v.GraceUntil)
+	}
+	for _, r := range v.Restores {
+		if r.Partial != "" {
+			writeRestore(w, r)
+		}
+	}
 }
 
 func writeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
@@ -93,11 +130,13 @@ func snapshotSchedule() *cobra.Command {
 	for _, period := range periods {
 		counts[period] = cmd.Flags().Uint16(period, 0, "`number` of "+period+" snapshots to keep")
 	}
-	cmd.MarkFlagsOneRequired(periods...)
 	given := func(period string) *uint16 { return ifChanged(cmd, period, *counts[period]) }
 	var confirmed bool
 	request := func(args []string) api.ScheduleRequest {
-		return api.ScheduleRequest{Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly"), Confirmed: confirmed}
+		return api.ScheduleRequest{
+			Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly"), Confirmed: confirmed,
+			Junctions: ifChanged(cmd, junctionsFlagName, includesJunctions(cmd)),
+		}
 	}
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.SnapshotSchedule, error) {
 		schedule, err := c.ScheduleSnapshots(ctx, request(c.args))
@@ -106,12 +145,40 @@ func snapshotSchedule() *cobra.Command {
 		}
 		if list, _ := c.Snapshots(ctx, c.args[0]); len(list) == 1 { // the change has succeeded in any case
 			writeGrace(cmd.ErrOrStderr(), list[0].GraceUntil)
+			if !list[0].Junctions {
+				noteUncovered(ctx, c, "the schedule", c.args[0])
+			}
 		}
 		return schedule, nil
 	}, writeSchedule)
-	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
-		return scheduleLosses(ctx, c.Client, request(c.args))
+	reportTree(cmd, alsoInner+", now and later; --junctions=false ends that", func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.SnapshotSchedule], error) {
+		results, err := t.ScheduleSnapshots(ctx, request(c.args))
+		if err == nil {
+			noteTreeGrace(ctx, c, t)
+		}
+		return results, err
+	}, func(w io.Writer, path string, s api.SnapshotSchedule) {
+		fmt.Fprint(w, path, ": ")
+		writeSchedule(w, s)
 	})
+	cmd.MarkFlagsOneRequired(append(periods, junctionsFlagName)...)
+	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
+		return inTree(ctx, c, func(ctx context.Context, volume string) []string {
+			return scheduleLosses(ctx, c.Client, request([]string{volume}))
+		})
+	})
+}
+
+// noteTreeGrace shows when the last grace period of a tree's schedules ends.
+func noteTreeGrace(ctx context.Context, c *call, t *tree.Tree) {
+	results, _ := t.Snapshots(ctx) // the change has succeeded in any case
+	var until time.Time
+	for _, r := range results {
+		if r.Result != nil && r.Result.GraceUntil.After(until) {
+			until = r.Result.GraceUntil
+		}
+	}
+	writeGrace(c.errOut, until)
 }
 
 func writeSchedule(w io.Writer, s api.SnapshotSchedule) {

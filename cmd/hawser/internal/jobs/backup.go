@@ -8,8 +8,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
 
-// HandleBackups registers the backup jobs, which may use the given directories.
-func (j *Jobs) HandleBackups(directories []string) {
+// HandleBackups registers the backup jobs, which may use the given directories. include is backup.Worker.Include.
+func (j *Jobs) HandleBackups(directories []string, include func(context.Context, backup.Inclusion) error) {
 	cfg := j.cfg
 	run := func(ctx context.Context, v *member.Volume, r *durable.Run) error {
 		writer, err := cfg.writer(ctx, v.Info.ID)
@@ -19,7 +19,7 @@ func (j *Jobs) HandleBackups(directories []string) {
 		return backup.Worker{
 			Volume: v, Writer: writer, Logger: cfg.Logger, Level: cfg.Member.Level(),
 			Stores:   backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Keys: cfg.Remotes, Directories: directories},
-			ReadBlob: cfg.blobsOf(v),
+			ReadBlob: cfg.blobsOf(v), Inner: cfg.innerVolumes(v), Include: include,
 		}.Run(ctx, r)
 	}
 	for _, jobType := range backup.Types {

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
@@ -28,5 +30,27 @@ func (cfg *Config) runJunctions(ctx context.Context, v *member.Volume) {
 			defer cancel()
 			return cfg.Member.Junctions().Settle(ctx, v)
 		},
+	})
+}
+
+// innerVolumes returns the function that lists the volumes in the junctions of v.
+func (cfg *Config) innerVolumes(v *member.Volume) inner.Lister {
+	return func(ctx context.Context) ([]inner.Volume, error) {
+		pins := v.View().Junctions()
+		if len(pins) == 0 {
+			return nil, nil
+		}
+		r, err := cfg.Member.RegistryAt(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return inner.Of(pins, r), nil
+	}
+}
+
+// HandleInnerSnapshots registers the job that passes a snapshot schedule on to the volumes in junctions.
+func (j *Jobs) HandleInnerSnapshots(raise inner.RaiseFunc) {
+	j.Handle(inner.JobType, func(ctx context.Context, v *member.Volume, r *durable.Run) error {
+		return inner.PassOnSnapshots(ctx, r, v, j.cfg.innerVolumes(v), raise)
 	})
 }

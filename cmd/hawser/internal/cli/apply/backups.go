@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -27,11 +29,11 @@ func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
 	if !ok {
 		return
 	}
-	p.eachEntry(ctx, list, []string{"volume", "to", "every", "keep", "keep_within", "rate", "key"}, func(ctx context.Context, e *entry) error {
+	p.eachEntry(ctx, list, []string{"volume", "to", "every", "keep", "keep_within", "rate", "key", "junctions"}, func(ctx context.Context, e *entry) error {
 		return planBackup(ctx, p, e, jobs)
 	})
 	for _, j := range jobs {
-		if j.Options.Every > 0 {
+		if j.Options.Every > 0 && !p.junctions.includes(jobs, j) {
 			p.noticeUnlisted(backupKind, j.Location)
 		}
 	}
@@ -49,8 +51,21 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if err = cmp.Or(e.err, err, p.declare(e, backupKind, to), next.Check(), p.needDirectory(ctx, "/"+name)); err != nil {
 		return err
 	}
+	next.Junctions = value(e, "junctions", slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return j.Location == to && j.Options.Junctions }), parse.Bool)
+	if e.err != nil {
+		return e.err
+	}
 	req := api.CreateBackupRequest{
 		Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within, Key: next.Key,
+	}
+	if e.has("junctions") && p.level >= inner.Feature.Level { // an older server refuses the field
+		req.Junctions = &next.Junctions
+	}
+	if next.Junctions {
+		err = p.needLevel(inner.Feature.Level, "backups with junctions")
+	}
+	if err != nil {
+		return err
 	}
 	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
 	wantsPlain := next.Key == backup.NoKey
@@ -78,7 +93,7 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 		return err
 	}
 	keepsFewer := next.KeepsFewer(old.Retention)
-	if old.Every > 0 && (keepsFewer || next.Every == 0 || next.Every > old.Every) {
+	if old.Every > 0 && (keepsFewer || next.Every == 0 || next.Every > old.Every || old.Junctions && !next.Junctions) {
 		c.Risk = "fewer backups are taken or kept from now on"
 	}
 	if p.add(c); !keepsFewer {
@@ -122,6 +137,15 @@ func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error
 	return slices.DeleteFunc(jobs, func(j api.BackupJob) bool { return j.Type != backup.TypeBackup }), err
 }
 
+// includes reports whether a job follows from the schedule of the volume that has its volume's junction.
+func (m junctionMap) includes(jobs []api.BackupJob, j api.BackupJob) bool {
+	place := m.placeOf(j.Volume)
+	return place != "" && slices.ContainsFunc(jobs, func(outer api.BackupJob) bool {
+		return outer.Volume == volumeOf(place) && outer.Options.Junctions && outer.Options.Every > 0 &&
+			strings.HasPrefix(j.Location, backup.InnerLocations(outer.Location))
+	})
+}
+
 func backupRecord(volume string, o backup.Options) record {
 	r := record{text("volume", volume), plain("every", parse.FormatDuration(o.Every))}
 	if o.Keep > 0 {
@@ -136,6 +160,9 @@ func backupRecord(volume string, o backup.Options) record {
 	if o.Key != "" {
 		r = append(r, text("key", o.Key))
 	}
+	if o.Junctions {
+		r = append(r, plain("junctions", "true"))
+	}
 	return r
 }
 
@@ -145,7 +172,7 @@ func dumpBackups(ctx context.Context, d *dumper) (list []record, _ error) {
 	}
 	jobs, err := backupJobs(ctx, d.client)
 	for _, j := range jobs {
-		if j.Options.Every > 0 {
+		if j.Options.Every > 0 && !d.junctions.includes(jobs, j) {
 			list = append(list, slices.Insert(backupRecord(j.Volume, j.Options), 1, text("to", j.Location)))
 		}
 	}

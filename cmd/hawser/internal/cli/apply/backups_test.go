@@ -34,3 +34,23 @@ func TestBackupSchedules(t *testing.T) {
 		}
 	}
 }
+
+// TestSchedulesWithJunctions checks that the key junctions is set, dumped and kept, and that clearing it is a risk.
+func TestSchedulesWithJunctions(t *testing.T) {
+	testtier.FullOnly(t)
+	dir := t.TempDir()
+	c := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
+	for _, entry := range []string{"backups: [{volume: main, every: 1h, to: " + dir, "snapshots: [{volume: main, daily: 2"} {
+		before := strings.Count(c.dump(), "junctions: true")
+		c.apply(entry + ", junctions: true}]")
+		dump := c.dump()
+		if strings.Count(dump, "junctions: true") != before+1 {
+			t.Errorf("%s: the dump lacks the key:\n%s", entry, dump)
+		}
+		c.wantNoDiff(dump)
+		c.wantNoDiff(entry + "}]")
+		if err := c.plan(entry+", junctions: false}]").Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", entry, err)
+		}
+	}
+}

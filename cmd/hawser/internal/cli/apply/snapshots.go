@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -17,7 +18,7 @@ var snapshotSection = section{name: "snapshots", plan: planSchedules, dump: dump
 
 func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 	const kind = "snapshot schedule"
-	p.eachEntry(ctx, list, []string{"volume", "hourly", "daily", "weekly"}, func(ctx context.Context, e *entry) (err error) {
+	p.eachEntry(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"}, func(ctx context.Context, e *entry) (err error) {
 		name := value(e, "volume", "", parseVolumeName)
 		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}
 		if err := cmp.Or(p.declare(e, kind, name), p.needLevel(cluster.Level4, "snapshots"), p.needDirectory(ctx, "/"+name)); err != nil {
@@ -30,15 +31,25 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		if !p.creates("/" + name) {
 			old, err = volumeSnapshots(ctx, p.client, name)
 		}
-		if err != nil || old.Schedule == next {
+		junctions := value(e, "junctions", old.Junctions, parse.Bool)
+		if err = cmp.Or(err, e.err); err != nil || old.Schedule == next && junctions == old.Junctions {
 			return err
 		}
 		req := api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly}
-		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next).String(), run: send(p.client.ScheduleSnapshots, req)}
+		if junctions != old.Junctions {
+			if err := p.needLevel(inner.Feature.Level, "snapshot schedules with junctions"); err != nil {
+				return err
+			}
+			req.Junctions = &junctions
+		}
+		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next, junctions).String(), run: send(p.client.ScheduleSnapshots, req)}
 		if old.Schedule != (api.SnapshotSchedule{}) {
-			c.Action, c.From = Update, scheduleRecord(old.Schedule).String()
+			c.Action, c.From = Update, scheduleRecord(old.Schedule, old.Junctions).String()
 		}
 		c.Risk, err = retentionRisk(old, next)
+		if old.Junctions && !junctions {
+			c.Risk = cmp.Or(c.Risk, "the volumes of later junctions get no snapshots")
+		}
 		p.add(c)
 		return err
 	})
@@ -84,8 +95,12 @@ func volumeSnapshots(ctx context.Context, client *api.Client, name string) (api.
 	return list[0], err
 }
 
-func scheduleRecord(s api.SnapshotSchedule) record {
-	return record{plain("hourly", s.Hourly), plain("daily", s.Daily), plain("weekly", s.Weekly)}
+func scheduleRecord(s api.SnapshotSchedule, junctions bool) record {
+	r := record{plain("hourly", s.Hourly), plain("daily", s.Daily), plain("weekly", s.Weekly)}
+	if junctions {
+		r = append(r, plain("junctions", "true"))
+	}
+	return r
 }
 
 func dumpSchedules(ctx context.Context, d *dumper) (list []record, _ error) {
@@ -98,7 +113,7 @@ func dumpSchedules(ctx context.Context, d *dumper) (list []record, _ error) {
 			return nil, err
 		}
 		if s.Schedule != (api.SnapshotSchedule{}) {
-			list = append(list, append(record{text("volume", name)}, scheduleRecord(s.Schedule)...))
+			list = append(list, append(record{text("volume", name)}, scheduleRecord(s.Schedule, s.Junctions)...))
 		}
 	}
 	return list, nil

@@ -112,10 +112,12 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 		if keyName == NoKey && s.Level >= cluster.Level7 {
 			spec.PlainOnRequest = true
 		}
+		hadJunctions := spec.Junctions
 		if err := change(r, spec); err != nil {
 			return err
 		}
-		if spec.Key = r.KeyName(); when != OnSchedule {
+		spec.Key = r.KeyName()
+		if when != OnSchedule || spec.Junctions && !hadJunctions { // only a new backup has the junctions
 			spec.Request++
 		}
 		if when == NowFull {

@@ -49,6 +49,11 @@ func (t *task) backUp(ctx context.Context) error {
 	}
 	c := &t.cursor
 	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && t.scheduled(c.Last.Time)
+	if !due && c.Last.Request >= t.spec.Request {
+		if err := t.includeInner(ctx); err != nil { // the retries for a pool that is down need no prune each
+			return err
+		}
+	}
 	for ; due || c.Last.Request < t.spec.Request; due = false {
 		if err := t.create(ctx); errors.Is(err, errDamaged) {
 			return fmt.Errorf("%w: run `hawser backup create --full`", err)
@@ -62,6 +67,17 @@ func (t *task) backUp(ctx context.Context) error {
 	if t.spec.Every > 0 {
 		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
 	}
+	if t.spec.Junctions && t.missed == nil && c.Included != t.spec.Request {
+		c.Included = t.spec.Request
+		if err := t.save(ctx); err != nil {
+			return err
+		}
+	}
+	return errors.Join(t.missed, t.applyRetention(ctx))
+}
+
+func (t *task) applyRetention(ctx context.Context) error {
+	c := &t.cursor
 	confirmed := timeOf(t.Volume.ConfirmedTime())
 	retention := t.spec.retentionAt(confirmed)
 	if retention == (Retention{}) {
@@ -97,6 +113,7 @@ func (t *task) create(ctx context.Context) error {
 	if err := t.repo.checkSame(ctx, s.witnesses()...); err != nil {
 		return err
 	}
+	t.missed = t.includeInner(ctx) // right after the snapshot, and without holding up this volume's backup
 	w := &layerWriter{uploader: &uploader{repo: t.repo, backup: s}, draft: &s.Draft, fanout: t.tuning.fanout}
 	defer w.wait() // uploads remain only after another error
 	if !s.Scanned {
@@ -171,9 +188,9 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 		s.Number = max(s.Number, last.Number+1)
 	}
 	j := t.run.Job()
-	id, err := t.Volume.CreateSnapshot(ctx, fmt.Sprint(snapshotPrefix(j.ID), j.Version))
+	id, err := t.snapshotWithJunctions(ctx, s, fmt.Sprint(snapshotPrefix(j.ID), j.Version))
 	if err != nil {
-		return fmt.Errorf("create a snapshot: %w", err)
+		return err
 	}
 	info, _ := t.Volume.View().Snapshot(id) // the scan notices if it is gone
 	s.Snapshot, s.Volume, s.Time, s.Every = id, t.Volume.Name(), time.Unix(0, int64(info.Created)).UTC(), t.spec.Every

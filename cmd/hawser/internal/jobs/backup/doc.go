@@ -6,6 +6,8 @@
 //	backups/NUMBER-CHAIN        the manifest of a finished backup, written last
 //	backups/NUMBER-floor        backups below NUMBER are pruned
 //	objects/CHAIN/XX/NUMBER-ID  a pack, segment or index, written once for backup NUMBER
+//	junctions/HASH              a list of the volume's junctions, which manifests name; never deleted
+//	volumes/NAME-ID/            the repository of a volume in one of those junctions
 //
 // A backup is a sorted set of records: one per inode, extended attribute, directory entry
 // and 4 MiB chunk of data. Its manifest lists layers of records, oldest first; later layers
@@ -25,6 +27,9 @@
 // In an encrypted repository, the header has version 3. It names the administrator's key, and
 // holds the identity and a random data key, encrypted with that. Every other object is what it would
 // be in a plain repository, encrypted with the data key under its name (package objcrypt).
+//
+// A job that includes junctions gives each inner volume a job of its own, after each snapshot
+// (junctions.go and package inner). The repositories share nothing, and number their backups separately.
 //
 // A backup refers only to its own objects and to those that its predecessor refers to.
 // Prune relies on that instead of locks.

@@ -50,7 +50,12 @@ func (s *Spec) retentionAt(now time.Time) Retention {
 // CreateWithGrace is like Create, but if the change of retention would delete existing
 // backups, the earlier retention also stays in force for durable.GracePeriod.
 func (s Stores) CreateWithGrace(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
-	return s.configure(ctx, v, l, when, requestedKey(change), func(r *Repository, spec *Spec) error {
+	return s.configure(ctx, v, l, when, requestedKey(change), changeWithGrace(ctx, v, change))
+}
+
+// changeWithGrace returns the change of a spec that CreateWithGrace makes.
+func changeWithGrace(ctx context.Context, v Volume, change func(*Options)) func(*Repository, *Spec) error {
+	return func(r *Repository, spec *Spec) error {
 		now := timeOf(v.Now())
 		old, inForce := spec.Retention, spec.retentionAt(timeOf(v.ConfirmedTime()))
 		if change(&spec.Options); !spec.KeepsFewer(old) {
@@ -71,5 +76,5 @@ func (s Stores) CreateWithGrace(ctx context.Context, v Volume, l Location, when 
 			spec.Grace = grace{inForce, now.Add(durable.GracePeriod)}
 		}
 		return nil
-	})
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 // The types of job records. A record is named after its location, except for restoreKey
@@ -50,6 +51,8 @@ type Options struct {
 	// Key names an encryption key, which needs cluster.Level6. For a backup job, it is that of the
 	// repository. Other jobs find their key by its id, and a request that names one only insists on it.
 	Key string `json:"encryption,omitempty"`
+	// Junctions makes a backup job include the volumes in the junctions. It needs inner.Feature.
+	Junctions bool `json:"junctions,omitempty"`
 }
 
 // A Spec is the stored description of a job.
@@ -69,6 +72,8 @@ type Spec struct {
 	Claim       *keyClaim    `json:"key_claim,omitempty"`
 	// PlainOnRequest means that a command has given NoKey. It needs cluster.Level7.
 	PlainOnRequest bool `json:"plain_on_request,omitempty"`
+	// Outer is the last request of the job that includes this volume.
+	Outer outerRequest `json:"outer,omitzero"`
 }
 
 // A cursor is the stored state of a job.
@@ -77,6 +82,8 @@ type cursor struct {
 	Pending *source `json:"pending,omitempty"`
 	// Abandoned is a backup that will never be published, and whose objects are being deleted.
 	Abandoned *backupID `json:"abandoned,omitempty"`
+	// Included is the last Spec.Request that all inner volumes have received.
+	Included uint64 `json:"included,omitempty"`
 
 	Target  *manifest   `json:"target,omitempty"` // being restored or verified
 	After   position    `json:"after,omitzero"`
@@ -167,6 +174,9 @@ type Worker struct {
 	Stores   Stores
 	Logger   *slog.Logger
 	Level    cluster.Level // of the cluster
+	// Inner and Include serve the jobs with Options.Junctions. Include runs Stores.Include in the volume's pool.
+	Inner   inner.Lister
+	Include func(context.Context, Inclusion) error
 
 	tuning tuning
 }
@@ -183,6 +193,7 @@ type task struct {
 
 	impatient  bool   // many attempts in a row have failed to read a file
 	lastDamage string // that was logged
+	missed     error  // names the inner volumes that the last backup has not reached
 }
 
 // Run is the durable.Handler for all Types.

@@ -69,6 +69,8 @@ type manifest struct {
 	Layers []layer       `json:"layers"`
 	// Missing is one layer that names the chunks in Gaps, or none.
 	Missing []layer `json:"missing,omitempty"`
+	// Junctions names the list of the volume's junctions, if the backup includes them.
+	Junctions string `json:"junctions,omitempty"`
 }
 
 func (m *manifest) point() volume.MirrorPoint {

@@ -56,6 +56,8 @@ type Status struct {
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"`
 	// GraceUntil is set while an earlier retention is still in force.
 	GraceUntil time.Time `json:"grace_until,omitzero"`
+	// Omits names the volumes in junctions that a scheduled backup does not include. Only lists of jobs have it.
+	Omits []string `json:"omits,omitempty"`
 }
 
 // Ended reports whether the job will not run again by itself.
@@ -105,7 +107,7 @@ func describe(v Volume, j *volume.Job) Status {
 		s.Waiting = true
 	case j.Type == TypeBackup:
 		s.Last = &Backup{Number: c.Last.Number, Summary: c.Last.Summary}
-		s.Waiting = c.Last.Request < spec.Request || s.Waiting && spec.Every == 0
+		s.Waiting = c.Last.Request < spec.Request || spec.Junctions && c.Included < spec.Request || s.Waiting && spec.Every == 0
 		if s.setLag(spec.Every); c.Pending == nil && !s.Waiting && s.Lag < spec.Every {
 			s.State = Scheduled
 		}

@@ -111,6 +111,11 @@ func (t *task) verifyBackup(ctx context.Context, id backupID) error {
 			return err
 		}
 	}
+	if name := c.Target.Junctions; name != "" {
+		if _, err := t.repo.readJunctions(ctx, name); err != nil {
+			return err
+		}
+	}
 	if *c = (cursor{Reached: c.Target, Backups: c.Backups, Incomplete: c.Incomplete, Damage: c.Damage}); len(c.Damage) == 0 {
 		c.Backups++ // after damage, a backup may share it
 		if c.Reached.Gaps != nil {

@@ -109,6 +109,7 @@ type Search struct {
 	Filter
 	RootName string
 	Attrs    bool
+	Omit     map[cluster.Ino]bool // directories that never match
 	Report   func([]Listing) error
 }
 
@@ -166,7 +167,9 @@ func (f *finder) descends(n *treewalk.Node) bool { return f.MaxDepth == nil || n
 func (f *finder) scanInodes(ctx context.Context, root cluster.Attr) error {
 	return Scan{
 		Source: f.Source, Attrs: true, Descend: f.descends,
-		Want: func(n *treewalk.Node) bool { return f.matchesEntry(cmp.Or(n.Name, f.RootName), n.Type) },
+		Want: func(n *treewalk.Node) bool {
+			return f.matchesEntry(cmp.Or(n.Name, f.RootName), n.Type) && !f.Omit[n.Ino]
+		},
 		Batch: func(files []File, _ int) error {
 			for i := range files {
 				file := &files[i]
@@ -204,7 +207,7 @@ func (f *finder) scanNames(ctx context.Context, root cluster.Attr) error {
 	read := func(ino cluster.Ino, after uint64, fn func(*volume.Dirent) bool) (eof bool) {
 		for more := true; more && !eof && failed == nil; {
 			eof = r.view.ReadDir(ino, after, func(e *volume.Dirent) bool {
-				if f.matchesEntry(e.Name, e.Type) {
+				if f.matchesEntry(e.Name, e.Type) && !f.Omit[e.Ino] {
 					f.add(dir, e.Name)
 				}
 				r.visited++

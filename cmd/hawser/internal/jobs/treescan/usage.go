@@ -25,7 +25,8 @@ type Usage struct {
 	Snapshots uint64 `json:"snapshot_bytes"`
 }
 
-func (u *Usage) add(o *Usage) {
+// Add adds o to u.
+func (u *Usage) Add(o *Usage) {
 	u.Files += o.Files
 	u.Logical += min(o.Logical, ^u.Logical) // a few sparse files can overflow it
 	u.Bytes += o.Bytes
@@ -49,6 +50,8 @@ type Survey struct {
 	Group func(*cluster.Attr) string
 	// Top, unless it is 0, keeps only that many of the largest rows.
 	Top int
+	// Omit has directories that do not count themselves. They still get their rows.
+	Omit map[cluster.Ino]bool
 	// Report receives the next rows, if any, and the number of files so far. They are valid during the call.
 	Report func(rows []Row, files uint64) error
 }
@@ -69,7 +72,7 @@ func (s Survey) Run(ctx context.Context, root cluster.Attr) (Usage, error) {
 	for _, name := range slices.Sorted(maps.Keys(t.groups)) {
 		t.rows = append(t.rows, Row{name, *t.groups[name]})
 	}
-	t.rank()
+	t.rows = Rank(t.rows, t.Top)
 	return t.open[0], s.Report(t.rows, t.files)
 }
 
@@ -92,7 +95,7 @@ func (t *tally) measure(v volume.View, files []File) {
 	t.usage = append(t.usage[:0], make([]Usage, len(files))...)
 	for i := range files {
 		f, u := &files[i], &t.usage[i]
-		if f.Event != Entered || f.Attr.Nlink > 1 && !f.IsDir() && !t.linked.add(f.Ino) {
+		if f.Event != Entered || t.Omit[f.Ino] || f.Attr.Nlink > 1 && !f.IsDir() && !t.linked.add(f.Ino) {
 			continue
 		}
 		if u.Files = 1; f.Type != cluster.TypeRegular {
@@ -143,18 +146,18 @@ func (t *tally) count(files []File, _ int) error {
 			if f.Event == Left {
 				u, t.open = &t.open[f.Depth], t.open[:f.Depth]
 				t.rows = append(t.rows, Row{f.Path(), *u})
-				t.open[f.Depth-1].add(u)
+				t.open[f.Depth-1].Add(u)
 				continue
 			}
 			t.open = append(t.open, Usage{})
 		}
-		t.open[len(t.open)-1].add(u)
+		t.open[len(t.open)-1].Add(u)
 		if t.files += u.Files; t.Group != nil && *u != (Usage{}) {
-			t.groupOf(&f.Attr).add(u)
+			t.groupOf(&f.Attr).Add(u)
 		}
 	}
 	if t.Top > 0 {
-		t.rank()
+		t.rows = Rank(t.rows, t.Top)
 		return t.Report(nil, t.files)
 	}
 	rows := t.rows
@@ -173,12 +176,13 @@ func (t *tally) groupOf(a *cluster.Attr) *Usage {
 	return t.groups[name]
 }
 
-// rank orders the rows by the data that they keep, and applies Top.
-func (t *tally) rank() {
-	slices.SortStableFunc(t.rows, func(a, b Row) int {
+// Rank orders rows by the data that they keep, and returns the first top of them, or all for 0.
+func Rank(rows []Row, top int) []Row {
+	slices.SortStableFunc(rows, func(a, b Row) int {
 		return cmp.Or(cmp.Compare(b.Bytes+b.Snapshots, a.Bytes+a.Snapshots), cmp.Compare(b.Files, a.Files))
 	})
-	if t.Top > 0 {
-		t.rows = t.rows[:min(t.Top, len(t.rows))]
+	if top > 0 {
+		return rows[:min(top, len(rows))]
 	}
+	return rows
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -76,6 +77,7 @@ func New(c Config) (*Backend, error) {
 	removals := &removalService{member: m, routed: routed, repairs: c.Jobs.Repairs, lostAfter: c.Conf.Repair.After}
 	buckets := &remoteService{member: m, routed: routed, remotes: c.Remotes, purge: c.Jobs.PurgeRemote}
 	backups := &backupService{member: m, routed: routed, remotes: c.Remotes, directories: c.Conf.Backup.Directories}
+	classes := &classService{member: m, placement: placement, namedRemote: buckets.namedRemote}
 
 	handlers.ServeMonitor(c.Monitor)
 	unset := handlers.Bind(
@@ -95,8 +97,8 @@ func New(c Config) (*Backend, error) {
 		&scanService{member: m},
 		&trashService{member: m, keep: c.Conf.Volumes.KeepRemoved},
 		&deletionService{member: m},
-		&classService{member: m, placement: placement, namedRemote: buckets.namedRemote},
-		&junctionService{member: m},
+		classes,
+		&junctionService{member: m, routed: routed, describeClass: classes.describeClass},
 		&quotaService{member: m},
 		&snapshotService{member: m},
 		&rollbackService{member: m, newWorker: c.Jobs.RollbackWorker},
@@ -117,6 +119,14 @@ func New(c Config) (*Backend, error) {
 // ServePeers executes the calls that other nodes relay, until the server is closed.
 func (b *Backend) ServePeers(log *slog.Logger, options ...api.Option) *api.Server {
 	return api.ServePeers(b.topology.peer, b.topology, b.handlers, log, options...)
+}
+
+// RaiseSnapshotSchedule is an inner.RaiseFunc for a volume of any pool.
+func (b *Backend) RaiseSnapshotSchedule(ctx context.Context, name string, s volume.SnapshotSchedule) error {
+	_, err := b.ScheduleSnapshots(ctx, api.ScheduleRequest{
+		Volume: name, Hourly: &s.Hourly, Daily: &s.Daily, Weekly: &s.Weekly, Junctions: new(true), AtLeast: true,
+	})
+	return err
 }
 
 // LocalStatus returns the status without the volumes of other pools. It asks no other node.

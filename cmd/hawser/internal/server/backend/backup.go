@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -91,7 +92,7 @@ func (svc *backupService) BackupJobs(ctx context.Context, name string) ([]api.Ba
 		if err != nil {
 			return nil, err
 		}
-		return append(list, backup.Statuses(v)...), nil
+		return append(list, svc.statuses(v)...), nil
 	}
 	if !svc.member.Member() {
 		return nil, member.ErrNotMember
@@ -100,7 +101,7 @@ func (svc *backupService) BackupJobs(ctx context.Context, name string) ([]api.Ba
 		if err := v.Sync(ctx); err != nil {
 			return nil, err
 		}
-		list = append(list, backup.Statuses(v)...)
+		list = append(list, svc.statuses(v)...)
 	}
 	return list, nil
 }
@@ -144,12 +145,18 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
 		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
 		o.Key = req.Key
+		if req.Junctions != nil {
+			o.Junctions = *req.Junctions
+		}
 	}
 	var requested backup.Options
 	change(&requested)
 	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
 	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
+		return job, err
+	}
+	if err := inner.Feature.Check(svc.member.Level()); err != nil && requested.Junctions {
 		return job, err
 	}
 	when := backup.Now
@@ -169,6 +176,9 @@ func (svc *backupService) checkedRepository(ctx context.Context, req api.BackupR
 	r, err := svc.repository(ctx, req.Location)
 	if err = cmp.Or(req.Check(), err); err != nil {
 		return nil, err
+	}
+	if req.Junctions {
+		return nil, cluster.EINVAL.Errorf("this request concerns one volume: make one for each location of the inner volumes")
 	}
 	if err := r.CheckKey(req.Key); err != nil {
 		return nil, err
@@ -289,11 +299,14 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 		req.Location = l.Name
 	}
 	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
-		return j.Location != req.Location || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
+		selected := j.Location == req.Location || req.Junctions && strings.HasPrefix(j.Location, backup.InnerLocations(req.Location))
+		return !selected || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
 	})
 	if len(list) == 0 {
 		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
 	}
+	// An outer job comes first, or it could start an inner one again.
+	slices.SortStableFunc(list, func(a, b api.BackupJob) int { return strings.Compare(a.Location, b.Location) })
 	for _, j := range list {
 		v, err := svc.wholeVolume(ctx, j.Volume)
 		if err == nil {

@@ -11,11 +11,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 // junctionService adds, lists and removes junctions.
 type junctionService struct {
-	member *member.Node
+	member        *member.Node
+	routed        *api.Endpoints
+	describeClass func(name string, c cluster.Class) api.Class
 }
 
 // Junctions lists the junctions below a path, also the nested ones, by their full paths.
@@ -99,6 +102,12 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 	}
 	var j registry.Junction
 	err = whileInVolume(ctx, v, func(ctx context.Context) (err error) {
+		if err := v.Sync(ctx); err != nil {
+			return err
+		}
+		if err := newCovering(v, at, target.Name).checkJobs(); err != nil {
+			return err
+		}
 		j, err = svc.member.Junctions().Add(ctx, v, at, target)
 		return err
 	})
@@ -110,6 +119,11 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 	added.Notices = slices.Concat(change.inherited(), change.bypassedModes(v.View()), change.leftBehind(), change.overlaps())
 	if parent.Pool != target.Pool {
 		added.Notices = append(added.Notices, portNotices(r, target.Pool)...)
+	}
+	c := newCovering(v, at, target.Name)
+	added.Notices = slices.Concat(added.Notices, c.schedules(), c.quotas(), svc.classNotices(ctx, c), c.rules(), c.copies())
+	if err := inner.WakeSnapshots(ctx, v); err != nil {
+		added.Notices = append(added.Notices, fmt.Sprintf("its scheduled snapshots begin only at the next full hour: %v", err))
 	}
 	return added, nil
 }

@@ -53,9 +53,12 @@ func (svc *lifecycleService) LifecycleRules(ctx context.Context, name string) ([
 		if err := v.Sync(ctx); err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
+		pins := v.View().Junctions()
 		for _, r := range lifecycle.All(v.View()) {
 			if name == "" || r.Dir == dir {
-				list = append(list, api.LifecycleStatus{LifecycleRule: describeRule(v, r.Spec), Status: r.Status, Error: r.Error})
+				list = append(list, api.LifecycleStatus{
+					LifecycleRule: describeRule(v, r.Spec), Status: r.Status, Error: r.Error, Covered: isCovered(pins, r.Base()),
+				})
 			}
 		}
 	}

@@ -183,10 +183,10 @@ func volumeQuotas(v volume.View, root string) (list []api.Quota) {
 			}
 		}
 	})
-	paths := v.DirPaths(dirs)
+	paths, pins := v.DirPaths(dirs), v.Junctions()
 	for i, q := range found {
 		if p, ok := paths[dirs[i]]; ok {
-			q.Path = root + p
+			q.Path, q.Covered = root+p, isCovered(pins, p)
 			list = append(list, q)
 		}
 	}

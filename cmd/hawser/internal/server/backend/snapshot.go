@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 // snapshotService takes, schedules, compares and restores snapshots.
@@ -71,6 +72,10 @@ func (svc *snapshotService) Snapshots(ctx context.Context, name string) ([]api.V
 		out := api.VolumeSnapshots{
 			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
 			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
+		}
+		out.Junctions = inner.InSnapshots(view)
+		if !out.Junctions && out.Schedule != (api.SnapshotSchedule{}) {
+			out.Omits = innerNames(svc.member, v)
 		}
 		if until := timeOf(view.SnapshotGrace()); until.After(timeOf(v.ConfirmedTime())) {
 			out.GraceUntil = until
@@ -140,12 +145,22 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	if err != nil {
 		return api.SnapshotSchedule{}, err
 	}
+	include := req.Junctions != nil && *req.Junctions
+	if err := inner.Feature.Check(svc.member.Level()); err != nil && (include || req.AtLeast) {
+		return api.SnapshotSchedule{}, err
+	}
 	old := v.View().SnapshotSchedule()
 	current := api.VolumeSnapshots{Schedule: api.SnapshotSchedule(old)}
 	for _, s := range v.View().Snapshots() {
 		current.Snapshots = append(current.Snapshots, describeSnapshot(s))
 	}
 	next := req.Apply(current.Schedule)
+	if req.AtLeast {
+		next = current.RaisedTo(next)
+		if next == current.Schedule && include == inner.InSnapshots(v.View()) {
+			return next, nil
+		}
+	}
 	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
 	var c fsm.Body = swap
 	switch level := svc.member.Level(); {
@@ -160,5 +175,11 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) && !errors.As(err, new(fsm.LevelError)) {
 		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 	}
-	return next, err
+	switch {
+	case err != nil:
+		return next, err
+	case req.Junctions != nil:
+		return next, inner.SetInSnapshots(ctx, v, include)
+	}
+	return next, inner.WakeSnapshots(ctx, v)
 }

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"strconv"
@@ -41,6 +42,9 @@ func (svc *scanService) ScanUsage(ctx context.Context, req api.UsageRequest, rep
 	}
 	ctx, end := v.While(ctx)
 	defer end()
+	if req.OmitCovered {
+		s.Omit = coveredDirs(v)
+	}
 	reported := time.Now()
 	s.Source, s.Report = treescan.Of(v.Machine), func(rows []treescan.Row, files uint64) error {
 		e := api.UsageEvent{Files: files}
@@ -59,6 +63,15 @@ func (svc *scanService) ScanUsage(ctx context.Context, req api.UsageRequest, rep
 	}
 	total.Usage, err = s.Run(ctx, root)
 	return total, err
+}
+
+// coveredDirs returns the directories of a volume's junctions.
+func coveredDirs(v *member.Volume) map[cluster.Ino]bool {
+	dirs := map[cluster.Ino]bool{}
+	for _, pin := range v.View().Junctions() {
+		dirs[pin.Dirs[len(pin.Dirs)-1]] = true
+	}
+	return dirs
 }
 
 // grouping returns the function that names a file's group, or nil if there is no such grouping.
@@ -111,8 +124,13 @@ func (svc *scanService) Find(ctx context.Context, req api.FindRequest, report fu
 	}
 	ctx, end := v.While(ctx)
 	defer end()
+	var omit map[cluster.Ino]bool
+	if req.OmitCovered {
+		omit = coveredDirs(v)
+	}
 	summary.Matches, err = treescan.Search{
-		Source: treescan.Of(v.Machine), Filter: req.Filter, RootName: path.Base(path.Clean("/" + req.Path)), Attrs: req.Attrs,
+		Source: treescan.Of(v.Machine), Filter: req.Filter, Attrs: req.Attrs, Omit: omit,
+		RootName: cmp.Or(req.RootName, path.Base(path.Clean("/"+req.Path))),
 		Report: func(list []treescan.Listing) error {
 			report(api.FindEvent{Listings: list})
 			return nil

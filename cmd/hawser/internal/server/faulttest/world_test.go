@@ -45,6 +45,7 @@ type world struct {
 	standby   bool     // the volume that follows the backups exists
 	guest     bool     // the volume for junctions exists
 	junction  string   // the entry that has it
+	guestData []byte   // of its file
 	keys      []string // the encryption keys, of which the last is in use
 	quotas    map[string]bool
 	rules     map[string]bool

@@ -167,6 +167,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err != nil {
 		return nil, err
 	}
+	n.startVolumeJobs()
 	n.wg.Go(n.run)
 	n.wg.Go(n.keepDescriptors)
 	if err := n.listenAdmin(); err != nil {

@@ -40,7 +40,6 @@ func (n *Node) startStorage() {
 		Recode:  jobs.Schedule{After: c.EC.After, Every: c.EC.Every, Rate: int64(c.EC.Rate)},
 		Sources: source.Opener{Node: cluster.NodeID(c.Node.Name), Directories: c.Migrate.Directories, Names: names(&c.NFS, nil, n.log)},
 	})
-	n.jobs.HandleBackups(c.Backup.Directories)
 	n.jobs.HandleLifecycle()
 	n.peer.Handle(peer.ServiceMigrate, n.jobs.Migrations.Handle)
 	n.wg.Go(n.jobs.Migrations.Wait)
@@ -50,6 +49,15 @@ func (n *Node) startStorage() {
 	n.peer.Handle(peer.ServiceScrub, n.jobs.Scrubs.Handle)
 	n.wg.Go(func() { n.jobs.Scrubs.ForwardReports(n.ctx) })
 	n.wg.Go(func() { n.jobs.Repairs.Poll(n.ctx) })
+	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
+	local.Refuses(n.member.Purged)
+	n.wg.Go(func() { n.jobs.Purge(n.ctx, local) })
+}
+
+// startVolumeJobs runs the jobs of each volume. Some reach other pools through the backend.
+func (n *Node) startVolumeJobs() {
+	n.jobs.HandleBackups(n.conf.Backup.Directories, n.backend.IncludeInBackup)
+	n.jobs.HandleInnerSnapshots(n.backend.RaiseSnapshotSchedule)
 	n.member.OnVolume(func(v *member.Volume) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -57,9 +65,6 @@ func (n *Node) startStorage() {
 			n.jobs.StartVolume(n.ctx, &n.wg, v)
 		}
 	})
-	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
-	local.Refuses(n.member.Purged)
-	n.wg.Go(func() { n.jobs.Purge(n.ctx, local) })
 }
 
 // startScrub scrubs a local store until the node stops.

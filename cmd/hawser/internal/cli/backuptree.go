@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+)
+
+const alsoInnerBackups = "include the backups of the volumes in junctions"
+
+// withInnerBackups is withJunctions for a command whose first argument is a destination. Without
+// the flag, the command begins by naming the volumes there that it leaves out.
+func withInnerBackups(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
+	single := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// If this fails, so does the command, with a better message.
+		_ = callServer(cmd, args, noteTimeout, func(ctx context.Context, c *call) error {
+			newest, err := c.BackupJunctions(ctx, args[0], 0)
+			var names []string
+			for _, j := range newest.Junctions {
+				names = append(names, j.Volume)
+			}
+			if len(names) > 0 {
+				fmt.Fprintf(c.errOut, "notice: without --junctions, the command leaves out the backups of %s\n", inner.Names(names))
+			}
+			return err
+		})
+		return single(cmd, args)
+	}
+	return withJunctions(cmd, alsoInnerBackups, backupTimeout, run)
+}
+
+// printJobs prints the jobs of a tree, and returns failure, which describes those that have failed.
+func printJobs(c *call, jobs []api.BackupJob, failure error) error {
+	if len(jobs) == 0 {
+		return failure
+	}
+	return errors.Join(failure, printResult(c.cmd, jobs, func(w io.Writer) { writeJobs(c, w, jobs) }))
+}
+
+func writeJobs(c *call, w io.Writer, jobs []api.BackupJob) {
+	for _, j := range jobs {
+		if !waitsForJobs(c) || backupFailure(j) == nil {
+			fmt.Fprintln(w, describeBackupJob(j))
+		}
+	}
+}
+
+func waitsForJobs(c *call) bool { return flagText(c.cmd, "no-wait") != "true" }
+
+// finishJob returns the tree.AwaitFunc of a command.
+func finishJob(c *call) tree.AwaitFunc {
+	return func(j *api.BackupJob) error {
+		if err := awaitBackupJob(c, j); err != nil {
+			return err
+		}
+		return backupFailure(*j)
+	}
+}
+
+func restoreTree(ctx context.Context, c *call, req api.BackupRequest) error {
+	r := tree.Restore{Client: &c.Endpoints, Request: req, Notice: func(text string) { fmt.Fprintln(c.errOut, "notice:", text) }}
+	if waitsForJobs(c) {
+		r.Await = finishJob(c)
+	}
+	jobs, err := r.Run(ctx)
+	switch {
+	case len(jobs) > 1 && r.Await == nil:
+		r.Notice("repeat the command without --no-wait to add the junctions")
+	case len(jobs) > 1 && err == nil:
+		r.Notice("the junctions are in place; each volume has the state of its own backup's time")
+	}
+	return printJobs(c, jobs, err)
+}
+
+// maintainTree starts a verify or prune job for each destination of a tree, and then waits for them.
+func maintainTree(ctx context.Context, c *call, o backup.Options, start func(context.Context, api.BackupRequest) (api.BackupJob, error)) error {
+	if o.Backup != 0 {
+		return errors.New("each volume numbers its own backups: use either --backup or --junctions")
+	}
+	var jobs []api.BackupJob
+	failure := tree.EachDestination(ctx, &c.Endpoints, c.args[0], func(location string) error {
+		return c.bounded(func(ctx context.Context) error {
+			j, err := start(ctx, api.BackupRequest{Location: location, Options: o})
+			if err == nil {
+				jobs = append(jobs, j)
+			}
+			return err
+		})
+	})
+	for i := 0; i < len(jobs) && waitsForJobs(c) && ctx.Err() == nil; i++ {
+		failure = errors.Join(failure, finishJob(c)(&jobs[i]))
+	}
+	return printJobs(c, jobs, failure)
+}
+
+// A destinationResult is the result for one volume's destination.
+type destinationResult[T any] struct {
+	Location string `json:"location"`
+	Result   T      `json:"result"`
+}
+
+// reportDestinations prints a result for each destination of a tree.
+func reportDestinations[T any](ctx context.Context, c *call, fetch func(ctx context.Context, location string) (T, error), text func(io.Writer, T)) error {
+	results := []destinationResult[T]{}
+	failure := tree.EachDestination(ctx, &c.Endpoints, c.args[0], func(location string) error {
+		return c.bounded(func(ctx context.Context) error {
+			result, err := fetch(ctx, location)
+			if err == nil {
+				results = append(results, destinationResult[T]{location, result})
+			}
+			return err
+		})
+	})
+	return errors.Join(failure, printResult(c.cmd, results, func(w io.Writer) {
+		for _, r := range results {
+			fmt.Fprintf(w, "%s:\n", r.Location)
+			text(w, r.Result)
+		}
+	}))
+}
+
+// noteInnerSchedules names the inner volumes of a destination whose scheduled backups go on.
+func noteInnerSchedules(ctx context.Context, c *call, location string) {
+	jobs, _ := c.BackupJobs(allowPartial(ctx, new(error)), "") // the command has succeeded in any case
+	var names []string
+	for _, j := range jobs {
+		if j.Options.Every > 0 && strings.HasPrefix(j.Location, backup.InnerLocations(location)) {
+			names = append(names, j.Volume)
+		}
+	}
+	if len(names) > 0 {
+		slices.Sort(names)
+		fmt.Fprintf(c.errOut, "notice: the scheduled backups of %s continue: `hawser backup cancel DEST --junctions` stops all\n", inner.Names(names))
+	}
+}

@@ -1,0 +1,182 @@
+package tree
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+)
+
+// listedBackups is how many of an inner volume's backups are compared with an older one of the outer volume.
+const listedBackups = 10000
+
+// A Restore brings back the volumes of a backup and their junctions. It needs only the destination.
+//
+// An inner volume keeps its name if the top one does, and otherwise gets the top one's new name as
+// a prefix. Since the names follow from the request, a repetition finds the jobs of the first run.
+type Restore struct {
+	Client  *api.Endpoints
+	Request api.BackupRequest // for the top volume
+	// Await is nil to only start the jobs. A junction needs its outer volume to be complete.
+	Await  AwaitFunc
+	Notice func(string)
+
+	top       backup.Junctions
+	prefix    string
+	locations map[string]string        // by the names that have been given out
+	started   map[string]api.BackupJob // by location
+	jobs      []api.BackupJob
+	failed    inner.Failures
+}
+
+// A part is one volume of a Restore.
+type part struct {
+	location, volume string
+	number           uint64 // of the backup; 0 is the newest
+}
+
+// Run returns the job of each volume that has one, outer ones first.
+func (r *Restore) Run(ctx context.Context) (_ []api.BackupJob, err error) {
+	if r.Request.Follow || r.Request.Source != nil {
+		return nil, cluster.EINVAL.Errorf("--follow and --path concern one volume: use them with its own destination, which `hawser backup list DEST --junctions` shows")
+	}
+	if r.top, err = junctionsOf(ctx, r.Client, r.Request.Location, r.Request.Backup); err != nil {
+		return nil, err
+	}
+	if !r.top.Included {
+		return nil, cluster.EINVAL.Errorf("backup %d at %s was made without --junctions, and has only volume %s: restore it without that flag",
+			r.top.Backup.Number, r.top.Location, r.top.Backup.Volume)
+	}
+	top := part{r.top.Location, r.Request.Volume, r.Request.Backup}
+	r.started = map[string]api.BackupJob{}
+	if err := r.start(ctx, top); err != nil {
+		return nil, err
+	}
+	top.volume = r.started[top.location].Volume // the request may have named it by a junction
+	if top.volume != r.top.Backup.Volume {
+		r.prefix = top.volume + "-"
+	}
+	r.locations = map[string]string{top.volume: top.location}
+	r.visit(ctx, top, nil) // so that all volumes are restored at the same time
+	if r.Await != nil {
+		r.jobs, r.failed = nil, inner.Failures{}
+		r.visit(ctx, top, r.Await)
+	}
+	if err := r.failed.Err(); err != nil {
+		return r.jobs, fmt.Errorf("%w\nthe other volumes and junctions are restored, or continue in the background: remove the cause, and repeat the command", err)
+	}
+	return r.jobs, nil
+}
+
+// visit restores the inner volumes of p, whose job has started. With await, it also adds their junctions.
+func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
+	j := r.started[p.location]
+	if await != nil {
+		r.failed.Add(p.volume, await(&j))
+	}
+	r.jobs = append(r.jobs, j)
+	restored := j.Last != nil && !j.Waiting
+	if restored {
+		p.number = j.Last.Number // which may be newer than the newest was at the start
+	}
+	found, err := junctionsOf(ctx, r.Client, p.location, p.number)
+	if err != nil {
+		r.failed.Add(p.volume, fmt.Errorf("its junctions are unknown: %w", err))
+		return
+	}
+	var parts []part
+	for _, junction := range found.Junctions {
+		at := path.Join("/", p.volume, string(junction.Path))
+		next, err := r.startInner(ctx, p, junction)
+		if err != nil {
+			r.failed.Add(next.volume, fmt.Errorf("cannot restore it for the junction %q: %w", at, err))
+			continue
+		}
+		parts = append(parts, next)
+		if restored && await != nil { // at once, before clients can put files into the directory
+			r.failed.Add(next.volume, r.addJunction(ctx, at, next.volume))
+		}
+	}
+	for _, next := range parts {
+		r.visit(ctx, next, await)
+	}
+}
+
+func (r *Restore) startInner(ctx context.Context, outer part, j backup.Junction) (p part, err error) {
+	p.location = backup.InnerLocation(outer.location, j.Volume, j.ID)
+	p.volume = r.nameFor(j.Volume, p.location)
+	if r.Request.Backup != 0 {
+		if p.number, err = r.nearest(ctx, p.location); err != nil {
+			return p, err
+		}
+	}
+	return p, r.start(ctx, p)
+}
+
+// nameFor returns the new name of an inner volume. One that is too long, or that the backups have
+// twice because the volume has changed junctions, ends with a hash of its location.
+func (r *Restore) nameFor(old, location string) string {
+	name := r.prefix + old
+	if other, taken := r.locations[name]; taken && other != location || len(name) > registry.MaxVolumeName {
+		sum := sha256.Sum256([]byte(strings.TrimPrefix(location, r.top.Location)))
+		suffix := fmt.Sprintf("-%x", sum[:4])
+		name = name[:min(len(name), registry.MaxVolumeName-len(suffix))] + suffix
+	}
+	r.locations[name] = location
+	return name
+}
+
+// nearest returns the backup at a location whose time is closest to that of the top volume's.
+func (r *Restore) nearest(ctx context.Context, location string) (uint64, error) {
+	list, err := request(ctx, func(ctx context.Context, location string) (api.BackupList, error) {
+		return r.Client.ListBackups(ctx, location, listedBackups)
+	}, location)
+	intact := slices.DeleteFunc(list.Backups, func(b backup.Backup) bool { return b.Error != "" })
+	if err != nil || len(intact) == 0 {
+		return 0, err // the restore explains what is missing
+	}
+	distance := func(b backup.Backup) time.Duration { return b.Time.Sub(r.top.Backup.Time).Abs() }
+	return slices.MinFunc(intact, func(a, b backup.Backup) int { return cmp.Compare(distance(a), distance(b)) }).Number, nil
+}
+
+// start begins to restore a volume, or finds that an earlier run has.
+func (r *Restore) start(ctx context.Context, p part) error {
+	if _, ok := r.started[p.location]; ok {
+		return nil
+	}
+	req := r.Request
+	req.Location, req.Volume, req.Backup = p.location, p.volume, p.number
+	j, err := request(ctx, r.Client.RestoreBackup, req)
+	if errors.Is(err, cluster.EEXIST) {
+		earlier, _ := findJob(ctx, r.Client, p.volume, backup.TypeRestore, p.location) // otherwise, EEXIST stands
+		if earlier.Last != nil && earlier.Ended() && (p.number == 0 || p.number == earlier.Last.Number) {
+			j, err = earlier, nil
+		}
+	}
+	if err == nil {
+		r.started[p.location] = j
+	}
+	return err
+}
+
+func (r *Restore) addJunction(ctx context.Context, at, volume string) error {
+	added, err := request(ctx, r.Client.AddJunction, api.JunctionRequest{FilePath: api.NewFilePath(at), Volume: volume})
+	if err != nil {
+		return fmt.Errorf("it is restored as /%s, but its junction was not added: %w", volume, err)
+	}
+	for _, notice := range added.Notices {
+		r.Notice(notice)
+	}
+	return nil
+}

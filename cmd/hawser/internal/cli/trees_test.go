@@ -1,0 +1,292 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// A forest is a cluster for commands on trees. They run on its first node.
+type forest struct {
+	t       *testing.T
+	first   *node.Node
+	configs []conf.Config
+	stop    []func()
+}
+
+// startForest starts a node in each of some pools. Backups and the sources of migrations may be in dir.
+func startForest(t *testing.T, dir string, pools ...string) *forest {
+	f := &forest{t: t}
+	for i, pool := range pools {
+		c := nodetest.Config(t, fmt.Sprint("n", i+1), t.TempDir())
+		c.Node.Pool, c.Backup.Directories, c.Migrate.Directories = pool, []string{dir}, []string{dir}
+		if err := c.CheckFolders(); err != nil {
+			t.Fatal(err)
+		}
+		n, stop := nodetest.Start(t, node.Start, c)
+		f.configs, f.stop = append(f.configs, c), append(f.stop, stop)
+		if i == 0 {
+			f.first = n
+		}
+	}
+	nodetest.Form(t, api.InitRequest{Name: "test", Class: api.Class{Copies: 1}}, f.configs...)
+	return f
+}
+
+func (f *forest) try(command string) (string, error) {
+	out, notices, err := run(append(strings.Fields(command), "--socket", f.configs[0].Listen.Admin)...)
+	if err != nil {
+		notices += err.Error()
+	}
+	return out + notices, err
+}
+
+// has checks that text contains each of want, or lacks one that begins with "!".
+func (f *forest) has(command, text string, want []string) {
+	f.t.Helper()
+	for _, part := range want {
+		if part, absent := strings.CutPrefix(part, "!"); strings.Contains(text, part) == absent {
+			f.t.Errorf("%s: the presence of %q is wrong in:\n%s", command, part, text)
+		}
+	}
+}
+
+func (f *forest) says(command string, want ...string) string {
+	f.t.Helper()
+	text, err := f.try(command)
+	if err != nil {
+		f.t.Fatalf("%s: %s", command, text)
+	}
+	f.has(command, text, want)
+	return text
+}
+
+func (f *forest) fails(command string, want ...string) {
+	f.t.Helper()
+	text, err := f.try(command)
+	if err == nil {
+		f.t.Fatalf("%s has succeeded: %s", command, text)
+	}
+	f.has(command, text, want)
+}
+
+func (f *forest) awaits(command, want string) {
+	f.t.Helper()
+	testtier.Eventually(f.t, command+" says "+want, func() bool {
+		text, _ := f.try(command)
+		return strings.Contains(text, want)
+	})
+}
+
+// lists compares the lines of a command's output, in any order.
+func (f *forest) lists(command, want string) {
+	f.t.Helper()
+	if got := strings.Join(slices.Sorted(strings.FieldsSeq(f.says(command))), " "); got != want {
+		f.t.Errorf("%s: got %q, want %q", command, got, want)
+	}
+}
+
+// counts compares the first and the last column of du's rows, in order.
+func (f *forest) counts(command, want string) {
+	f.t.Helper()
+	var rows []string
+	for line := range strings.Lines(f.says(command)) {
+		columns := strings.Fields(line)
+		rows = append(rows, columns[0]+" "+columns[len(columns)-1])
+	}
+	if got := strings.Join(rows[1:], ", "); got != want {
+		f.t.Errorf("%s: got %q, want %q", command, got, want)
+	}
+}
+
+func (f *forest) mkdir(paths ...string) {
+	f.t.Helper()
+	for _, p := range paths {
+		req := api.DirectoryRequest{FilePath: api.NewFilePath(p), Permissions: api.Permissions{Mode: 0o755}}
+		if err := f.first.Backend().CreateDirectory(f.t.Context(), req); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+}
+
+// attach creates a volume with the directory x, and places it at a path.
+func (f *forest) attach(at, name, pool string, notices ...string) {
+	f.t.Helper()
+	f.says("volume create " + name + " --copies 1 --pool " + pool)
+	f.mkdir(at, "/"+name+"/x")
+	f.says("junction add "+at+" "+name, notices...)
+}
+
+// TestJunctionAddNamesLosses covers a directory that has settings of every kind on and above it, and removes them afterwards.
+func TestJunctionAddNamesLosses(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	if err := os.Mkdir(dir+"/source", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	f.mkdir("/main/a", "/main/a/j")
+	for _, command := range []string{
+		"migrate " + dir + "/source /main/a/j", "class set /main/a/j --consistency relaxed",
+		"quota set /main/a --size 1GiB", "quota set /main/a/j --size 1GiB", "quota set /main/a/j --each-child --files 9", "quota set /main --user 7 --files 9",
+		"lifecycle set /main/a --purge-after 30d", "lifecycle set /main/a/j --match step-* --keep 3", "lifecycle set /main/a/j/* --match * --keep 3",
+		"snapshot schedule /main --daily 2", "backup create /main " + dir + "/main --every 1h",
+	} {
+		f.says(command)
+	}
+	f.attach("/main/a/j", "v", "a",
+		"backups of /main to "+dir+"/main omit volume v", "snapshots of /main omit volume v", "quota of /main/a does not count volume v",
+		"the quota of /main/a/j stays", "each-child quota of /main/a/j stays", "user and group quotas", "instead of (consistency=relaxed",
+		"purge rule of /main/a does not apply", "lifecycle rule of /main/a/j stays", "migration to /main/a/j stays")
+	f.says("backup status", "omit volume v")
+	f.says("snapshot list", "omit volume v")
+	f.says("quota list", "no effect")
+	f.says("lifecycle list", "no effect")
+
+	// What the inner volume has goes first.
+	f.says("quota set /main/a/j --files 77")
+	f.says("quota remove /main/a/j")
+	f.says("quota list", "!/v", "/main/a/j")
+	for _, command := range []string{
+		"quota remove /main/a/j", "quota remove /main/a/j --each-child", "lifecycle remove /main/a/j", "lifecycle remove /main/a/j/* --match *", "migrate forget /main/a/j",
+	} {
+		f.says(command)
+		f.fails(command)
+	}
+	for _, command := range []string{"quota list", "lifecycle list", "migrate list"} {
+		f.says(command, "!/main/a/j", "!no effect")
+	}
+}
+
+// TestJunctionAddSparesRunningJobs gives a directory the record of a job that is active, but not due.
+func TestJunctionAddSparesRunningJobs(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.says("volume create v --copies 1")
+	for jobType, command := range map[string]string{importer.JobType: "dataset cancel", migrate.JobType: "migrate cancel"} {
+		f.mkdir("/main/" + jobType)
+		v, dir, err := backend.Lookup(t.Context(), f.first.Member(), "/main/"+jobType)
+		if err != nil {
+			t.Fatal(err)
+		}
+		j := volume.Job{JobKey: durable.DirKey(jobType, dir.Ino), Due: 2 * v.Now(), Spec: []byte("{}"), Cursor: []byte("{}")}
+		if _, err := v.PutJob(t.Context(), j); err != nil {
+			t.Fatal(err)
+		}
+		f.fails("junction add /main/"+jobType+" v", command)
+	}
+}
+
+// TestCommandsOnATree has the volume b at /main/a/j, and the volume c at /main/a/j/n.
+func TestCommandsOnATree(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.mkdir("/main/a", "/main/other")
+	f.attach("/main/a/j", "b", "a")
+	f.attach("/main/a/j/n", "c", "a")
+
+	f.lists("find /main/a --junctions --relative", ". j j/n j/n/x j/x")
+	f.lists("find /main --junctions --max-depth 3 --name [jnxb]", "/main/a/j /main/a/j/n /main/a/j/x")
+	f.lists("find /main/a/j --junctions --min-size 0 --name [jn]", "/main/a/j /main/a/j/n")
+	f.says("du /main --junctions", "directories: 7", "!notice")
+	f.counts("du /main/a --junctions --depth 1", "4 /main/a/j, 5 /main/a")
+	f.counts("du /main/a --junctions --depth 2 --top 9", "4 /main/a/j, 2 /main/a/j/n, 1 /main/a/j/x, 5 /main/a")
+	f.counts("du /main --junctions --depth 3 --top 2", "5 /main/a, 4 /main/a/j, 7 /main")
+	f.counts("du /main --junctions --by age", "7 day, 7 /main")
+	f.fails("du /main --junctions --by colour", "cannot group", "!volume")
+
+	f.fails("snapshot create /main/a s --junctions", "whole volume")
+	f.says("snapshot create /c s")
+	f.says("snapshot create /main s --junctions", "not atomic", "/main/a/j: created", "/main/a/j/n: kept the existing", "!does not cover")
+	f.fails("snapshot create /main s --junctions", "already exists")
+	f.says("snapshot delete /b s")
+	f.says("snapshot delete /main s --junctions", "/main/a/j: has no snapshot", "/main/a/j/n: deleted")
+	f.fails("snapshot delete /main s --junctions", "no volume of the tree")
+
+	// A later volume gets the schedule, and keeps what it has beyond that.
+	f.says("snapshot schedule /main --daily 2 --junctions", "/main/a/j/n: schedule: hourly off, daily keeps 2")
+	f.says("volume create late --copies 1")
+	f.says("snapshot schedule /late --hourly 5")
+	f.says("junction add /main/a/j/x late", "schedule of /b includes volume late")
+	f.awaits("snapshot list /late", "hourly keeps 5, daily keeps 2")
+	f.awaits("snapshot list /late", "daily-")
+	f.says("snapshot schedule /main --weekly 1", "!notice")
+	f.awaits("snapshot list /late", "weekly keeps 1")
+	f.says("snapshot schedule /main --junctions=false", "does not cover volume b")
+	f.says("snapshot list /main", "omit volumes b, c, late")
+
+	f.says("dataset seal /main/a --junctions", "/main/a: sealed", "/main/a/j/n: sealed", "/main/a/j/x: sealed")
+	f.says("dataset status /c/x", "sealed")
+	f.says("dataset status /main/other", "writable")
+	f.says("dataset unseal /main/a --junctions --no-wait", "!: sealed", "/main/a/j/n: ")
+}
+
+// TestTreeAcrossPools backs a tree up, stops a pool, and restores the tree on a new cluster.
+func TestTreeAcrossPools(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	dir := t.TempDir()
+	f, dest := startForest(t, dir, "a", "a", "b"), filepath.Join(dir, "main")
+	f.attach("/main/j", "far", "b")
+	f.says("backup create /main "+dest+" --every 1h --junctions", "backup 1 of /main", "backup 1 of /far", "!notice")
+	f.attach("/main/j/n", "near", "a", "include volume near from the next one on")
+	f.says("backup create /main "+dest, "backup 2 of /far", "backup 1 of /near", "!notice")
+	f.says("backup status", "!omit")
+	f.says("cluster dump", "junctions: true", "!/volumes/")
+	f.says("backup list "+dest+" --junctions", "/volumes/far-2/volumes/near-3:")
+	f.says("backup verify "+dest, "leaves out the backups of volume far")
+	f.says("backup verify "+dest+" --junctions", "near-3: done (backups intact: 1")
+	f.says("snapshot schedule /main --daily 2 --junctions")
+
+	f.awaits("status", "all is well") // group 0 can then spare a node
+	f.stop[2]()
+	f.fails("snapshot create /main s --junctions", "volume far:", "pool b", "/main/j/n: created", "repeat the command")
+	f.fails("du /main --junctions --scan", "volume far:", "FILES")
+	f.fails("find /main --junctions", "volume far:", "/main/j/n/x")
+	f.says("snapshot schedule /main --daily 3")
+	f.says("backup create /main " + dest + " --no-wait")
+	f.awaits("health", "but misses volume far")
+	f.awaits("health", "the scheduled snapshots miss volume far")
+	nodetest.Start(t, node.Start, f.configs[2])
+	f.awaits("snapshot create /main s --junctions", "/main/j: created")
+	f.awaits("backup list "+dest+"/volumes/far-2/volumes/near-3", "\n2 ")
+	f.says("backup cancel "+dest, "backups of volumes far, near continue")
+	f.says("backup cancel "+dest+" --junctions", "near-3")
+	f.says("backup status", "!every")
+
+	g := startForest(t, dir, "a", "a", "a")
+	g.says("backup restore "+dest+" /main --junctions --no-wait", "repeat the command")
+	for range 2 {
+		g.says("backup restore "+dest+" /main --junctions", "/near is writable")
+	}
+	g.lists("find /main --junctions --relative", ". j j/n j/n/x j/x")
+	g.says("backup restore "+dest+" /old --junctions --backup 1", "/old-far is writable; it has backup 1", "!near")
+	g.lists("find /old --junctions --relative", ". j j/x")
+
+	// A restore neither overwrites nor attaches a volume that is in use.
+	g.says("volume create again-far")
+	g.mkdir("/again-far/mine")
+	g.fails("backup restore "+dest+" /again --junctions", "volume again-far has been used")
+	g.says("junction list", "!again")
+
+	g.says("backup prune "+dest+" --junctions --keep 1 --dry-run", "near-3:\nbackups to delete: 1 [1]")
+	g.says("backup prune "+dest+" --junctions --keep 1", "near-3: done (backups deleted: 1")
+	if err := os.RemoveAll(dest + "/volumes/far-2/volumes"); err != nil {
+		t.Fatal(err)
+	}
+	g.fails("backup verify "+dest+" --junctions", "no backup repository", "near-3")
+}

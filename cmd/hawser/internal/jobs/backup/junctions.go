@@ -1,0 +1,213 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/internal/objstore"
+)
+
+const (
+	junctionsPrefix = "junctions/"
+	innerPrefix     = "volumes/"
+)
+
+// A Junction is one that a volume had when a backup's snapshot was taken.
+type Junction struct {
+	Path   []byte           `json:"path_base64"` // in the outer volume, such as "/a/b"
+	Volume string           `json:"volume"`
+	ID     cluster.VolumeID `json:"volume_id"`
+}
+
+// InnerLocation returns the location of an inner volume's backups, given the Location.Name of the
+// outer one's. The id tells apart the volumes that have had the same name.
+func InnerLocation(outer, name string, id cluster.VolumeID) string {
+	return fmt.Sprintf("%s%s-%d", InnerLocations(outer), name, id)
+}
+
+// InnerLocations returns the prefix of the locations of all inner volumes, at any depth.
+func InnerLocations(outer string) string {
+	isWholeRemote := !path.IsAbs(outer) && strings.Index(outer, ":") == len(outer)-1
+	if isWholeRemote || outer == "/" {
+		return outer + innerPrefix
+	}
+	return outer + "/" + innerPrefix
+}
+
+// storeJunctions uploads the list of the volume's junctions, and returns its name. Equal lists
+// have equal names, so a deposed leader can only write the same bytes.
+func (t *task) storeJunctions(ctx context.Context, overwrite bool) (name string, _ error) {
+	volumes, err := t.Inner(ctx)
+	if err != nil {
+		return "", err
+	}
+	list := []Junction{}
+	for _, v := range volumes {
+		list = append(list, Junction{Path: []byte(v.Path), Volume: v.Name, ID: v.ID})
+	}
+	body := marshal(list)
+	sum := sha256.Sum256(slices.Concat(marshal(t.repo.header), body)) // an encrypted header is secret, so a name confirms no guess
+	name = fmt.Sprintf("%x", sum[:16])
+	object := wrap(junctionsPrefix+name, body)
+	if len(object) > maxObject {
+		return "", fmt.Errorf("the paths of the volume's %d junctions exceed %d bytes: remove or shorten some", len(list), maxObject)
+	}
+	exists, err := t.repo.exists(ctx, junctionsPrefix+name)
+	if err != nil || exists && !overwrite {
+		return name, err
+	}
+	return name, t.repo.put(ctx, junctionsPrefix+name, object)
+}
+
+// snapshotWithJunctions takes the snapshot of a new backup. If the job includes junctions, it also
+// stores those that the snapshot has: pins are not part of it, so they must not change meanwhile.
+func (t *task) snapshotWithJunctions(ctx context.Context, s *source, name string) (_ volume.SnapshotID, err error) {
+	pins := t.Volume.View().Junctions()
+	if t.spec.Junctions {
+		if s.Junctions, err = t.storeJunctions(ctx, s.Full); err != nil {
+			return 0, fmt.Errorf("store the junctions: %w", err)
+		}
+	}
+	id, err := t.Volume.CreateSnapshot(ctx, name)
+	if err != nil {
+		return 0, fmt.Errorf("create a snapshot: %w", err)
+	}
+	if t.spec.Junctions && !slices.EqualFunc(pins, t.Volume.View().Junctions(), func(a, b volume.Junction) bool { return a.ID == b.ID }) {
+		changed := errors.New("a junction was added or removed, so the backup starts again")
+		return 0, errors.Join(changed, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: id}))
+	}
+	return id, nil
+}
+
+// readJunctions returns a stored list.
+func (r *Repository) readJunctions(ctx context.Context, name string) ([]Junction, error) {
+	list, err := getJSON[[]Junction](ctx, r.bucket, junctionsPrefix+name)
+	if err != nil {
+		return nil, err
+	}
+	for _, j := range list {
+		at := string(j.Path)
+		if at == "/" || at != path.Clean("/"+at) || registry.CheckName(j.Volume, registry.MaxVolumeName) != nil {
+			return nil, r.damaged(junctionsPrefix+name, "malformed")
+		}
+	}
+	return list, nil
+}
+
+// Junctions describes what a backup includes.
+type Junctions struct {
+	Location string `json:"location"`
+	Backup   Backup `json:"backup"`
+	// Included is false if the backup was made without junctions. It then does not say which there were.
+	Included  bool       `json:"included"`
+	Junctions []Junction `json:"junctions"`
+}
+
+// Junctions returns the junctions of a backup. 0 means the newest.
+func (r *Repository) Junctions(ctx context.Context, number uint64) (Junctions, error) {
+	m, err := r.find(ctx, number)
+	if err != nil {
+		return Junctions{}, err
+	}
+	found := Junctions{Location: r.location.Name, Backup: Backup{Number: m.Number, Summary: m.Summary}, Included: m.Junctions != ""}
+	if found.Included {
+		found.Junctions, err = r.readJunctions(ctx, m.Junctions)
+	}
+	return found, err
+}
+
+// InnerLocations returns the locations of the volumes that any backup has had in its junctions,
+// also a pruned or unfinished one. It skips a damaged list, which verify reports if a backup needs it.
+func (r *Repository) InnerLocations(ctx context.Context) ([]string, error) {
+	locations := []string{}
+	for o, err := range objstore.All(ctx, r.store, r.prefix+junctionsPrefix, "") {
+		if err != nil {
+			return nil, err
+		}
+		list, err := r.readJunctions(ctx, strings.TrimPrefix(o.Key, r.prefix+junctionsPrefix))
+		if err != nil && !errors.Is(err, errDamaged) {
+			return nil, err
+		}
+		for _, j := range list {
+			locations = append(locations, InnerLocation(r.location.Name, j.Volume, j.ID))
+		}
+		slices.Sort(locations)
+		locations = slices.Compact(locations)
+	}
+	return locations, nil
+}
+
+// An Inclusion is the request of an outer volume's backup job to an inner volume.
+type Inclusion struct {
+	Volume   string           `json:"volume"`
+	VolumeID cluster.VolumeID `json:"volume_id"`
+	Location string           `json:"location"`
+	Options  Options          `json:"options"`
+	Outer    outerRequest     `json:"outer"`
+	// Full means that Outer is for a full backup, and has not reached all inner volumes yet. A
+	// volume that joins later must not take it for consent to replace newer backups.
+	Full bool `json:"full,omitempty"`
+}
+
+// An outerRequest identifies the latest request to the outer job, so that it takes effect once.
+type outerRequest struct {
+	Job     uint64 `json:"job"`
+	Request uint64 `json:"request,omitempty"`
+}
+
+// includeInner passes the job's options and requests on to the inner volumes. A retention is passed
+// on only after its grace period. It returns which volumes have not received them.
+func (t *task) includeInner(ctx context.Context) error {
+	if !t.spec.Junctions {
+		return nil
+	}
+	req := Inclusion{
+		Options: t.spec.Options, Full: t.spec.FullRequest == t.spec.Request && t.cursor.Included < t.spec.Request,
+		Outer: outerRequest{Job: t.run.Job().ID, Request: t.spec.Request},
+	}
+	req.Options.Retention = t.spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
+	err := t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {
+		req := req
+		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(t.spec.Location.Name, v.Name, v.ID)
+		return t.Include(ctx, req)
+	})
+	if err != nil {
+		return fmt.Errorf("the backup covers its other volumes, but misses %w", err)
+	}
+	return nil
+}
+
+// Include sets up the backups of an inner volume, unless that is done. Nobody has confirmed its
+// retention for this volume, so one that deletes existing backups waits for a grace period.
+func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion) error {
+	j, _ := v.View().Job(volume.JobKey{Type: TypeBackup, Name: l.Name})
+	old, _, _ := decodeJob(&j) // configure reports an error
+	want := req.Options
+	if want.Key == "" { // a volume whose other backups are encrypted has chosen a key itself
+		want.Key = old.Key
+	}
+	when := OnSchedule
+	switch {
+	case req.Outer != old.Outer && req.Full:
+		when = NowFull
+	case req.Outer != old.Outer:
+		when = Now
+	case want == old.Options:
+		return nil
+	}
+	change := changeWithGrace(ctx, v, func(o *Options) { *o = want })
+	_, err := s.configure(ctx, v, l, when, req.Options.Key, func(r *Repository, spec *Spec) error {
+		spec.Outer = req.Outer
+		return change(r, spec)
+	})
+	return err
+}

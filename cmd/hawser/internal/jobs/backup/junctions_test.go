@@ -1,0 +1,201 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+)
+
+// A nest is a site whose backups include the volume of a second one, once that is in its junction.
+type nest struct {
+	*site
+	guest *site
+	down  error // of the guest's pool
+}
+
+func newNest(t *testing.T) *nest {
+	n := &nest{site: newSource(t).withoutCheckpoints()}
+	n.guest = n.second()
+	n.guest.location = Location{Name: "vault:main/volumes/guest-2", Remote: 1, Path: "main/volumes/guest-2/"}
+	n.guest.Inner = func(context.Context) ([]inner.Volume, error) { return nil, nil }
+	n.guest.file("g", 10)
+	n.Inner = func(context.Context) (list []inner.Volume, _ error) {
+		for _, pin := range n.View().Junctions() {
+			list = append(list, inner.Volume{Name: "guest", ID: pin.Target, Path: pin.Path})
+		}
+		return list, nil
+	}
+	n.Worker.Include = func(ctx context.Context, req Inclusion) error {
+		if req.Location != n.guest.location.Name {
+			t.Errorf("the inner location is %q", req.Location)
+		}
+		if n.down != nil {
+			return n.down
+		}
+		return n.Stores.Include(ctx, n.guest, n.guest.location, req)
+	}
+	return n
+}
+
+func (n *nest) addJunction() {
+	dir := n.make(volume.Create{Dir: root, Name: "j\xff", Type: cluster.TypeDirectory})
+	n.do(volume.PinJunction{Junction: volume.Junction{ID: 1, Target: 2, Path: "/j\xff", Dirs: []cluster.Ino{dir}}})
+}
+
+// create requests a backup with junctions, and runs the outer job once.
+func (n *nest) create(when Trigger, keep uint32) error {
+	must(n.Stores.CreateWithGrace(n.t.Context(), n, n.location, when, func(o *Options) { o.Junctions, o.Every, o.Keep = true, time.Hour, keep }))
+	return n.attempt(n.t.Context(), TypeBackup)
+}
+
+// wantBackups runs the inner job, and counts the backups of both volumes.
+func (n *nest) wantBackups(outer, guest int) {
+	n.t.Helper()
+	n.guest.finish(TypeBackup)
+	count := func(s *site) int { return len(must(s.repo().list(n.t.Context(), 0))) }
+	if count(n.site) != outer || count(n.guest) != guest {
+		n.t.Fatalf("the volumes have %d and %d backups, want %d and %d", count(n.site), count(n.guest), outer, guest)
+	}
+}
+
+// TestScheduleIncludesLaterJunction checks that each backup lists the junctions of its own snapshot.
+func TestScheduleIncludesLaterJunction(t *testing.T) {
+	n := newNest(t)
+	must(0, n.create(Now, 0))
+	n.addJunction()
+	n.ahead = time.Hour
+	n.finish(TypeBackup)
+	n.wantBackups(2, 1)
+	n.guest.restored(0).wantTree(n.guest.tree())
+	first, second := must(n.repo().Junctions(t.Context(), 1)), must(n.repo().Junctions(t.Context(), 2))
+	if !first.Included || len(first.Junctions) != 0 || len(second.Junctions) != 1 || string(second.Junctions[0].Path) != "/j\xff" {
+		t.Errorf("the backups have the junctions %+v and %+v", first, second)
+	}
+	if o := n.guest.status(TypeBackup).Options; o.Every != time.Hour || !o.Junctions {
+		t.Errorf("the inner job has the options %+v", o)
+	}
+
+	// The outer volume's prune spares the inner volume's objects and the lists, which still lead to them.
+	n.do(volume.UnpinJunction{ID: 1})
+	must(0, n.create(NowFull, 0))
+	must(0, n.maintain(TypePrune, keep(1)))
+	must(0, n.guest.maintain(TypeVerify, Options{}))
+	must(0, n.maintain(TypeVerify, Options{}))
+	if got := must(n.repo().InnerLocations(t.Context())); !slices.Equal(got, []string{n.guest.location.Name}) {
+		t.Errorf("the inner locations are %q", got)
+	}
+	n.finish(TypeBackup)
+	must(0, n.store.Delete(t.Context(), "main/"+junctionsPrefix+must(n.repo().find(t.Context(), 0)).Junctions))
+	wantError(t, n.maintain(TypeVerify, Options{}), "is missing")
+}
+
+// TestInnerVolumeIsDown checks that the outer backup is made, that its job fails until the inner
+// volume has the request, and that no retry makes a further backup.
+func TestInnerVolumeIsDown(t *testing.T) {
+	n := newNest(t)
+	n.addJunction()
+	must(0, n.create(Now, 0))
+	n.wantBackups(1, 1)
+	n.down = errors.New("no answer from its pool")
+	wantError(t, n.create(Now, 0), "misses volume guest: no answer")
+	wantError(t, n.attempt(t.Context(), TypeBackup), "misses volume guest")
+	if s := n.status(TypeBackup); !s.Waiting || s.State != Retrying {
+		t.Errorf("the outer job is %+v", s)
+	}
+	n.wantBackups(2, 1)
+	n.down = nil
+	for range 2 {
+		n.finish(TypeBackup)
+		n.wantBackups(2, 2)
+	}
+	if s := n.status(TypeBackup); s.Waiting || s.State != Scheduled {
+		t.Errorf("the outer job is %+v", s)
+	}
+}
+
+// TestInnerRetentionWaits checks that an inner volume gets no retention that is in its grace period,
+// and then has a grace period of its own.
+func TestInnerRetentionWaits(t *testing.T) {
+	n := newNest(t)
+	n.addJunction()
+	for i := range 3 {
+		must(0, n.create(Now, 0))
+		n.wantBackups(i+1, i+1)
+	}
+	must(0, n.create(OnSchedule, 1))
+	if o := n.guest.status(TypeBackup).Options; o.Keep != 0 {
+		t.Errorf("the inner job has %+v during the outer one's grace period", o)
+	}
+	must(n.Stores.Create(t.Context(), n, n.location, OnSchedule, func(*Options) {}))
+	n.finish(TypeBackup)
+	n.wantBackups(1, 3)
+	if s := n.guest.status(TypeBackup); s.Options.Keep != 1 || s.GraceUntil.IsZero() {
+		t.Errorf("the inner job is %+v", s)
+	}
+}
+
+// TestEarlierFullRequestIsNoConsent joins a volume whose destination has backups that its job did not write.
+func TestEarlierFullRequestIsNoConsent(t *testing.T) {
+	n := newNest(t)
+	n.guest.backUp()
+	must(0, Cancel(t.Context(), n.guest, n.guest.status(TypeBackup), true))
+	must(0, n.create(NowFull, 0))
+	n.addJunction()
+	n.finish(TypeBackup)
+	wantError(t, n.guest.attempt(t.Context(), TypeBackup), "has written backup 1")
+	must(0, n.create(NowFull, 0))
+	n.wantBackups(2, 2)
+}
+
+func TestJunctionAddedDuringSnapshot(t *testing.T) {
+	n := newNest(t)
+	n.applied = func(b fsm.Body) {
+		if _, ok := b.(volume.CreateSnapshot); ok {
+			n.applied = nil
+			n.addJunction()
+		}
+	}
+	wantError(t, n.create(Now, 0), "starts again")
+	if left := n.View().Snapshots(); len(left) != 0 {
+		t.Errorf("the attempt has left the snapshots %+v", left)
+	}
+	n.finish(TypeBackup)
+	if got := must(n.repo().Junctions(t.Context(), 0)); len(got.Junctions) != 1 {
+		t.Errorf("the backup has %+v", got)
+	}
+}
+
+func TestGoldenJunctions(t *testing.T) {
+	const dir = "../../../../../testdata/golden/v7/"
+	spec := Spec{Options: Options{Junctions: true}, Outer: outerRequest{Job: 3, Request: 4}}
+	c := cursor{Included: 4, Reached: &manifest{Junctions: "00ff"}}
+	req := Inclusion{Volume: "guest", VolumeID: 2, Location: "vault:main/volumes/guest-2", Options: spec.Options, Outer: spec.Outer, Full: true}
+	lines := bytes.Join([][]byte{marshal(spec), marshal(c), marshal(req), nil}, []byte("\n"))
+	if want := must(os.ReadFile(dir + "backup-junctions.jsonl")); !bytes.Equal(lines, want) {
+		t.Errorf("got\n%swant\n%s", lines, want)
+	}
+
+	s := newSource(t)
+	s.backUp()
+	must(0, s.repo().put(t.Context(), junctionsPrefix+"00ff", must(os.ReadFile(dir+"backup-junction-list"))))
+	list := must(s.repo().readJunctions(t.Context(), "00ff"))
+	if len(list) != 1 || string(list[0].Path) != "/j\xff" || InnerLocation("vault:main", list[0].Volume, list[0].ID) != req.Location {
+		t.Errorf("the list is %+v", list)
+	}
+	for _, bad := range []Junction{{Path: []byte("/../x"), Volume: "v"}, {Path: []byte("/"), Volume: "v"}, {Path: []byte("/x"), Volume: "../v"}} {
+		must(0, s.repo().put(t.Context(), junctionsPrefix+"bad", wrap(junctionsPrefix+"bad", marshal([]Junction{bad}))))
+		if _, err := s.repo().readJunctions(t.Context(), "bad"); err == nil || !strings.Contains(err.Error(), "malformed") {
+			t.Errorf("%+v: got %v", bad, err)
+		}
+	}
+}

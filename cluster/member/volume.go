@@ -55,6 +55,12 @@ func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.Replic
 	return r.Set, err
 }
 
+// PutSets is PutSet for up to volume.MaxSetBatch sets, in one command.
+func (v *Volume) PutSets(ctx context.Context, sets []volume.ReplicaSet) error {
+	_, err := propose(ctx, v.Group, &volume.PutReplicaSets{Sets: sets})
+	return err
+}
+
 // Collected removes blobs from a replica set's delete queue, after its members have deleted
 // them.
 func (v *Volume) Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error {

@@ -212,6 +212,7 @@ func (w *world) measureData() {
 	w.try("", Recode{Blob: w.shared.ID, From: w.shared.ID, To: to})
 	w.try("", Relocate{Blobs: []NewBlob{to}, Moves: []Move{{Ino: w.small, Len: 100, Blob: w.shared.ID, NewBlob: to.ID}}})
 	w.try("", PutReplicaSet{Set: w.set})
+	w.try("", PutReplicaSets{Sets: []ReplicaSet{w.set, {Members: w.set.Members, Copies: 2}}})
 	w.try("", SkipIDs{})
 	w.try("", Collected{Set: w.set.ID, Blobs: []cluster.BlobID{to.ID}})
 }

@@ -414,6 +414,12 @@ type PutReplicaSetResult struct {
 	Set ReplicaSet
 }
 
+// PutReplicaSets is PutReplicaSet for up to MaxSetBatch sets, in order. If one is refused, none
+// changes.
+type PutReplicaSets struct {
+	Sets []ReplicaSet
+}
+
 // A SetState says what may be done with a replica set.
 type SetState uint8
 

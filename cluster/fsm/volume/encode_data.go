@@ -280,6 +280,28 @@ func DecodePutReplicaSetResult(body []byte) (PutReplicaSetResult, error) {
 	return r, d.Done()
 }
 
+// Kind returns KindPutReplicaSets.
+func (PutReplicaSets) Kind() fsm.Kind { return KindPutReplicaSets }
+
+// AppendTo appends the command's encoding to dst.
+func (c PutReplicaSets) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(c.Sets)))
+	for i := range c.Sets {
+		dst = appendSet(dst, &c.Sets[i])
+	}
+	return dst
+}
+
+func (c *PutReplicaSets) decode(d *codec.Dec) {
+	const minSet = 5 // bytes
+	if n := d.Count(minSet); n > 0 {
+		c.Sets = make([]ReplicaSet, n)
+	}
+	for i := range c.Sets {
+		decodeSet(d, &c.Sets[i])
+	}
+}
+
 // Kind returns KindCollected.
 func (Collected) Kind() fsm.Kind { return KindCollected }
 

@@ -133,6 +133,7 @@ var examples = []struct {
 	{CountQuotas{}, decodeAs[CountQuotas]()},
 	{Reap{Max: 1}, decodeAs[Reap]()},
 	{PutReplicaSet{Set: someSetRep}, decodeAs[PutReplicaSet]()},
+	{PutReplicaSets{Sets: []ReplicaSet{someSetRep, ecSet}}, decodeAs[PutReplicaSets]()},
 	{Collected{Set: 1, Blobs: []cluster.BlobID{1 << 33, 2}}, decodeAs[Collected]()},
 	{Touch{Inos: []cluster.Ino{1, 2}, Atime: 3}, decodeAs[Touch]()},
 	{SetXattr{Cred: someCred, Ino: 1, Name: "n", Value: []byte("v"), How: Exclusive}, decodeAs[SetXattr]()},
@@ -220,6 +221,7 @@ func TestEncodeAnything(t *testing.T) {
 	again[CommitExtents](t, decodeAs[CommitExtents]())
 	again[Lock](t, decodeAs[Lock]())
 	again[PutReplicaSet](t, decodeAs[PutReplicaSet]())
+	again[PutReplicaSets](t, decodeAs[PutReplicaSets]())
 	again[CreateResult](t, resultAs(DecodeCreateResult))
 	again[RenameResult](t, resultAs(DecodeRenameResult))
 }

@@ -103,5 +103,7 @@ const (
 	KindIfUnchanged  fsm.Kind = 120 | byteNames
 	KindPinSnapshots fsm.Kind = 121
 	KindIndexParents fsm.Kind = 122
-	// 123 to 127 are free.
+	// 123 to 126 are free.
+
+	KindPutReplicaSets fsm.Kind = 127
 )

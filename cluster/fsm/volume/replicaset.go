@@ -17,6 +17,12 @@ const (
 	maxCopies  = 3
 )
 
+// FeatureSetBatches is the feature of PutReplicaSets.
+var FeatureSetBatches = fsm.Feature{Name: "changing several replica sets in one command", Level: cluster.Level7}
+
+// MaxSetBatch is the most sets in a PutReplicaSets. It must not change: logs replay with it.
+const MaxSetBatch = 256
+
 // loadSet returns a replica set, and whether there is one.
 func loadSet(r fsm.Reader, id cluster.ReplicaSetID) (ReplicaSet, bool) {
 	s := scratches.Get().(*scratch)
@@ -91,6 +97,18 @@ func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byt
 	storeSet(tx, &set)
 	tx.Publish(EventReplicaSets{})
 	return PutReplicaSetResult{Set: set}.AppendTo(dst), cluster.OK
+}
+
+func applyPutReplicaSets(tx *fsm.Tx, env *fsm.Envelope, c *PutReplicaSets, dst []byte) ([]byte, cluster.Errno) {
+	if len(c.Sets) > MaxSetBatch {
+		return dst, cluster.EINVAL
+	}
+	for _, set := range c.Sets {
+		if _, errno := applyPutReplicaSet(tx, env, &PutReplicaSet{Set: set}, nil); errno != cluster.OK {
+			return dst, errno
+		}
+	}
+	return dst, cluster.OK
 }
 
 func validSet(s *ReplicaSet) bool {

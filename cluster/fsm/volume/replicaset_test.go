@@ -2,7 +2,10 @@ package volume
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -88,4 +91,37 @@ func TestReplicaSets(t *testing.T) {
 		t.Errorf("sets %+v", got)
 	}
 	e.check()
+}
+
+// TestSetBatch checks the encoding of PutReplicaSets, and that it changes all its sets or none.
+func TestSetBatch(t *testing.T) {
+	e := newData(t)
+	defer e.close()
+	sets := []ReplicaSet{
+		{Members: []cluster.StoreID{1, 2}, Copies: 2},
+		{Members: []cluster.StoreID{3, 1, 2}, Copies: 1, Code: cluster.Code{K: 2, M: 1}, Disk: cluster.SSD},
+	}
+	create := PutReplicaSets{Sets: sets}
+	want, err := os.ReadFile("../../../testdata/golden/v7/replica-sets.txt")
+	if got := fmt.Sprintf("%x\n", create.AppendTo(nil)); err != nil || got != string(want) {
+		t.Errorf("the command has changed (%v):\n%s", err, got)
+	}
+	e.must("", create)
+	before := e.view.ReplicaSets()
+	if len(before) != 2 || before[0].ID != 1 || before[1].Code != sets[1].Code {
+		t.Fatalf("the sets are %+v", before)
+	}
+	stale := before[1]
+	stale.Epoch++
+	for want, refused := range map[cluster.Errno][]ReplicaSet{
+		cluster.ECONFLICT: {sets[0], before[0], stale},
+		cluster.EINVAL:    slices.Repeat(sets[:1], MaxSetBatch+1),
+	} {
+		if _, err := e.apply("", PutReplicaSets{Sets: refused}); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+		if after := e.view.ReplicaSets(); !reflect.DeepEqual(after, before) {
+			t.Errorf("after %v, the sets are %+v", want, after)
+		}
+	}
 }

@@ -133,6 +133,8 @@ func commandRows() [256]row {
 		KindGrantLayout:  {featureLayouts, command(applyGrantLayout), exempt, noInodes, uncharged},
 		KindFenceLayouts: {featureLayouts, command(applyFenceLayouts), exempt, noInodes, uncharged},
 
+		KindPutReplicaSets: {FeatureSetBatches, command(applyPutReplicaSets), exempt, unscoped, uncharged},
+
 		KindSkipIDs: {featureSkippedIDs, command(applySkipIDs), exempt, unscoped, uncharged},
 
 		KindPutJob:    {featureJobs, command(applyPutJob), exempt, noInodes, uncharged},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -123,6 +124,8 @@ type Collector struct {
 	// none is, for each set, an index below which the last full scan found no entry in its
 	// delete queue. It avoids scans, which must also skip recently removed entries.
 	none map[cluster.ReplicaSetID]uint64
+	// missed has the stores that were skipped by a deletion or a search, and not searched since.
+	missed map[cluster.StoreID]bool
 
 	garbage, orphans, moved, listed, errors atomic.Uint64
 }
@@ -139,7 +142,9 @@ func New(cfg Config) *Collector {
 	cfg.Delay = cmp.Or(cfg.Delay, 60*time.Second)
 	cfg.Batch = cmp.Or(cfg.Batch, 1000)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Collector{cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}}
+	return &Collector{
+		cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}, missed: map[cluster.StoreID]bool{},
+	}
 }
 
 // Counters returns the current totals. It may be called concurrently with a step.
@@ -223,6 +228,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 	keys := make([]cluster.BlobKey, len(blobs))
 	for i, id := range set.Members {
 		if !c.cfg.Stores.Up(id) {
+			c.missed[id] = true
 			continue
 		}
 		for j, b := range blobs {
@@ -231,6 +237,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 		if err := c.cfg.Stores.Delete(ctx, id, c.cfg.Group, keys); err != nil {
 			// The store is unreachable after all, so its copies become orphans.
 			c.cfg.Logger.Debug("failed to delete garbage", "store", id, "blobs", len(keys), "err", err)
+			c.missed[id] = true
 			c.errors.Add(1)
 			if ctx.Err() != nil {
 				return false, ctx.Err()
@@ -274,7 +281,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 	}
 	var orphans []cluster.BlobKey
 	var moved []Copy
-	sets := setsOf(c.cfg.Volume.Sets(), id)
+	sets := sync.OnceValue(func() []Set { return setsOf(c.cfg.Volume.Sets(), id) }) // most batches need none
 	for i := range copies {
 		x := &copies[i]
 		switch {
@@ -282,7 +289,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 			if c.elsewhere(ctx, id, x) {
 				moved = append(moved, *x)
 			}
-		case !c.queued(sets, x.Key.Blob):
+		case !c.queued(sets(), x.Key.Blob):
 			orphans = append(orphans, x.Key)
 		}
 	}

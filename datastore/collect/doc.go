@@ -13,6 +13,10 @@
 // A moved copy belongs to a live blob, but is on a store that has been replaced in the blob's
 // set. The same listing finds it.
 //
+// A search runs in bursts, so that it ends within hours even for tens of millions of blobs. The rest
+// after it is longer by the time that the bursts have saved, unless the volume changes meanwhile.
+// So an idle volume costs one batch per Pace.Orphans at most, on average.
+//
 // # Invariants
 //
 // A blob is deleted only if no record names it and its writer is fenced, has passed it, or was

@@ -4,21 +4,32 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // Pace says how often a Schedule takes its steps.
 type Pace struct {
 	Garbage time.Duration // between checks of the delete queues; 0: 5 s
-	Orphans time.Duration // between batches of the search for orphans; 0: 2 s
-	Rest    time.Duration // between two searches of all stores; 0: 10 min
+	Orphans time.Duration // between bursts of the search for orphans; 0: 2 s
+	Rest    time.Duration // least time between two routine searches of all stores; 0: 10 min
 	// Soon is the delay of a search after a replica set has changed. Blobs that were in
 	// flight to that set were refused, and their copies remain. There are many when disks
 	// are full or nodes fail under load. 0: 15 s.
 	Soon time.Duration
 }
+
+const (
+	// A burst has at most maxBurst batches, and begins none after Pace.Orphans/burstShare.
+	maxBurst   = 64
+	burstShare = 4
+	// copiesPerCommit is how many copies each commit entitles the search to examine, beyond what it
+	// may for an idle volume. That costs a small part of what the commit did.
+	copiesPerCommit = 8
+)
 
 func (p *Pace) defaults() {
 	for d, def := range map[*time.Duration]time.Duration{
@@ -58,8 +69,11 @@ type Schedule struct {
 	more   bool   // the delete queues have more garbage that is due
 	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
 
-	due       time.Time // when the search's next batch is due
-	turn      int       // the store that is being searched
+	due       time.Time                // when the search's next burst is due
+	left      []cluster.StoreID        // the store that is being searched, and those after it
+	members   map[cluster.StoreID]bool // of the replica sets, when the search began
+	saved     time.Duration            // by bursts, and not yet made up for
+	applied   uint64                   // the commits up to this index have been deducted from saved
 	searching bool
 	again     bool  // the next search should begin soon
 	failure   error // the last error of the current search
@@ -84,7 +98,8 @@ func (s *Schedule) Step(ctx context.Context) (err error) {
 		s.epochs, s.again = e, true
 	}
 	if !now.Before(s.due) {
-		s.due = now.Add(s.search(ctx))
+		pause := s.search(ctx)
+		s.due = time.Now().Add(pause)
 	}
 	return errors.Join(err, s.failed)
 }
@@ -98,28 +113,93 @@ func (s *Schedule) Pause() time.Duration {
 	return min(s.pace.Garbage, max(time.Until(s.due), s.pace.Orphans/8))
 }
 
-// search examines one batch, and returns the pause before the next.
+// search runs one burst unless it must rest longer, and returns the pause before the next.
 func (s *Schedule) search(ctx context.Context) time.Duration {
 	if !s.searching {
-		s.searching, s.again, s.turn = true, false, 0
-	}
-	stores := s.c.cfg.Stores
-	all := stores.All()
-	if s.turn >= len(all) {
-		s.searching, s.failed, s.failure = false, s.failure, nil
-		if s.again || s.failed != nil {
-			return s.pace.Soon
+		if rest := s.extendRest(); rest > 0 {
+			return rest
 		}
-		return s.pace.Rest
+		s.begin()
 	}
-	if id := all[s.turn]; !stores.Up(id) {
-		s.turn++
-	} else if done, err := s.c.StepOrphans(ctx, id); err != nil {
-		s.turn, s.failure = s.turn+1, fmt.Errorf("search store %d for orphans: %w", id, err)
-	} else if done {
-		s.turn++
+	end := time.Now().Add(s.pace.Orphans / burstShare)
+	for n := 1; len(s.left) > 0; n++ {
+		hurry := s.examine(ctx)
+		if !hurry || n == maxBurst || !time.Now().Before(end) || ctx.Err() != nil {
+			return s.pace.Orphans
+		}
+		s.saved += s.pace.Orphans
 	}
-	return s.pace.Orphans
+	s.searching, s.failed, s.failure = false, s.failure, nil
+	if s.again || s.failed != nil {
+		return s.pace.Soon
+	}
+	return s.pace.Rest
+}
+
+// extendRest returns a further pause that makes up for the last search's bursts, or 0 if none is
+// due. Commits shorten it, and a reason to expect orphans ends it.
+func (s *Schedule) extendRest() time.Duration {
+	if s.again || s.saved <= 0 {
+		return 0
+	}
+	applied := s.c.cfg.Volume.Applied()
+	perCommit := s.pace.Orphans * copiesPerCommit / time.Duration(s.c.cfg.Batch)
+	s.saved -= time.Duration(applied-s.applied) * perCommit
+	s.applied = applied
+	if s.saved <= 0 {
+		return 0
+	}
+	for id := range s.c.missed {
+		if s.c.cfg.Stores.Up(id) {
+			return 0
+		}
+	}
+	rest := min(s.saved, s.pace.Rest)
+	s.saved -= rest
+	return rest
+}
+
+// begin starts a search. The members of the volume's sets come first, because in a large cluster
+// most other stores have nothing.
+func (s *Schedule) begin() {
+	s.searching, s.again, s.saved, s.applied = true, false, 0, s.c.cfg.Volume.Applied()
+	clear(s.c.missed)
+	s.members = map[cluster.StoreID]bool{}
+	for _, set := range s.c.cfg.Volume.Sets() {
+		for _, id := range set.Members {
+			s.members[id] = true
+		}
+	}
+	var members, others []cluster.StoreID
+	for _, id := range s.c.cfg.Stores.All() {
+		if s.members[id] {
+			members = append(members, id)
+		} else {
+			others = append(others, id)
+		}
+	}
+	s.left = slices.Concat(members, others)
+}
+
+// examine searches the next batch, and reports whether the burst may go on. It ends at a failure,
+// and at a store that has nothing to do with the volume, so that many volumes do not flood the
+// cluster with vain requests.
+func (s *Schedule) examine(ctx context.Context) (hurry bool) {
+	id, listed := s.left[0], s.c.listed.Load()
+	if !s.c.cfg.Stores.Up(id) {
+		s.c.missed[id] = true
+		s.left = s.left[1:]
+		return s.members[id]
+	}
+	done, err := s.c.StepOrphans(ctx, id)
+	if done || err != nil {
+		s.left = s.left[1:]
+	}
+	if err != nil {
+		s.failure = fmt.Errorf("search store %d for orphans: %w", id, err)
+		return false
+	}
+	return s.members[id] || s.c.listed.Load() > listed
 }
 
 func (c *Collector) epochs() (sum uint64) {

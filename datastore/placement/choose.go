@@ -12,13 +12,17 @@ type rank int
 // What each drawback adds to a rank. Each outweighs any number of those before it.
 const (
 	remoteRank  rank = 1       // no member is on this node
-	suspectRank rank = 1 << 1  // a member was recently slow or returned an error
-	missingRank rank = 1 << 10 // a copy is missing
+	aheadRank   rank = 1 << 1  // a member is fuller than most stores
+	suspectRank rank = 1 << 6  // a member was recently slow or returned an error
+	missingRank rank = 1 << 12 // a copy is missing
 	failedRank  rank = 1 << 20 // a member is unreachable or has failed
 )
 
 // suspect reports whether the set has a suspect or failed member.
 func (r rank) suspect() bool { return r >= failedRank || r%missingRank >= suspectRank }
+
+// ahead reports whether the set has a member that is fuller than most stores.
+func (r rank) ahead() bool { return r%suspectRank >= aheadRank }
 
 // choose returns the set of the best rank that is not in tried; of two random
 // equals the less loaded wins. Sets with a member that is down or full are left
@@ -124,12 +128,22 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 		} else if late || st.suspect(p.cfg.Suspect) {
 			r += suspectRank
 		}
+		if p.cfg.Ahead(id) {
+			r += aheadRank
+		}
 		local = local || isLocal
 	}
-	if !local {
+	if !local || !p.favorsLocal(s) {
 		r += remoteRank
 	}
 	return r, true
+}
+
+// favorsLocal reports whether sets of the kind of s are preferred for having a member on this
+// node. They are not if the volume uses less than half of the stores. It may then have just one
+// of this node's, which would get a copy of everything that the node writes.
+func (p *Placement) favorsLocal(s *SetInfo) bool {
+	return s.Breadth == 0 || 2*int(s.Breadth) >= p.cfg.Stores(s.Disk)
 }
 
 // noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or

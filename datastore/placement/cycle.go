@@ -54,6 +54,7 @@ type cycleKey struct {
 	count int
 	disk  cluster.DiskClass
 	share uint32
+	local bool // the result of favorsLocal
 }
 
 type cycleCache struct {
@@ -71,7 +72,7 @@ func (p *Placement) cyclesOf(g cluster.GroupID, o Options) *cyclePair {
 		return nil
 	}
 	shares := (all[first].Places + cycleLen - 1) / cycleLen
-	key := cycleKey{&all[0], len(all), o.Disk, uint32(Stripe{Of: o.Cycle.Of}.slot() / cycleLen % uint64(shares))}
+	key := cycleKey{&all[0], len(all), o.Disk, uint32(Stripe{Of: o.Cycle.Of}.slot() / cycleLen % uint64(shares)), p.favorsLocal(&all[first])}
 	p.cycles.mu.Lock()
 	defer p.cycles.mu.Unlock()
 	if c := p.cycles.pairs[key]; c != nil {
@@ -84,7 +85,7 @@ func (p *Placement) cyclesOf(g cluster.GroupID, o Options) *cyclePair {
 		if suitable(*s) && s.Place%shares == key.share {
 			share = append(share, s)
 		}
-		if suitable(*s) && hasLocal(s) {
+		if key.local && suitable(*s) && hasLocal(s) {
 			local = append(local, s)
 		}
 	}
@@ -107,7 +108,7 @@ func (p *Placement) cyclesOf(g cluster.GroupID, o Options) *cyclePair {
 }
 
 // preferred returns the set that o.Near or else o.Cycle asks for, if it is among sets, has
-// the full size, is healthy and has not been tried.
+// the full size, is healthy and has not been tried. The cycle's set must not be ahead either.
 func (p *Placement) preferred(g cluster.GroupID, o Options, sets []SetInfo, tried []cluster.ReplicaSetID) (SetInfo, bool) {
 	if o.Cycle == (Stripe{}) {
 		return SetInfo{}, false
@@ -121,7 +122,7 @@ func (p *Placement) preferred(g cluster.GroupID, o Options, sets []SetInfo, trie
 		if i < 0 || sets[i].Places == 0 || slices.Contains(tried, id) {
 			continue
 		}
-		if r, ok := p.rank(&sets[i], o.Upkeep); ok && !r.suspect() {
+		if r, ok := p.rank(&sets[i], o.Upkeep); ok && !r.suspect() && (id == o.Near || !r.ahead()) {
 			return sets[i], true
 		}
 	}

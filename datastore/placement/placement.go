@@ -28,6 +28,8 @@ type SetInfo struct {
 	// Sets that are not writable now are counted too, so that positions are stable. Places is 0
 	// if the set takes no stripes.
 	Place, Places uint32
+	// Breadth is how many stores the sets of its kind have together, or 0 if that is unknown.
+	Breadth uint32
 }
 
 // A Map lists the replica sets and locates the stores. Its methods are called for each blob, so
@@ -85,6 +87,9 @@ type Config struct {
 	// Full, if not nil, reports whether a store is known to have reached the watermark for
 	// client writes. It is called for each blob.
 	Full func(id cluster.StoreID) bool
+	// Ahead, if not nil, reports whether a store is fuller than most. Puts prefer other stores,
+	// except for a stripe unit. It is called for each blob.
+	Ahead func(id cluster.StoreID) bool
 	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case
 	// sets of that class will be created shortly.
 	Has func(cluster.DiskClass) bool
@@ -111,6 +116,9 @@ func (c Config) withDefaults() Config {
 	c.Attempts = cmp.Or(c.Attempts, 4)
 	if c.Full == nil {
 		c.Full = func(cluster.StoreID) bool { return false }
+	}
+	if c.Ahead == nil {
+		c.Ahead = func(cluster.StoreID) bool { return false }
 	}
 	if c.Has == nil {
 		c.Has = func(cluster.DiskClass) bool { return false }

@@ -66,7 +66,7 @@ func (p *planner) evenOut(stores []*disk, sets []*Set, level map[cluster.StoreID
 			if gap <= even {
 				break
 			}
-			if to.Full {
+			if to.Full || to.Ahead {
 				continue
 			}
 			var most float64

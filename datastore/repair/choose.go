@@ -1,9 +1,7 @@
 package repair
 
 import (
-	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -29,28 +27,53 @@ type chosenSet struct {
 	copies  uint8
 }
 
-func (c chosenSet) key() string { return fmt.Sprint(c.copies, c.members) }
+// key identifies the members of a replicated set.
+func (c chosenSet) key() (members [maxCopies]cluster.StoreID) {
+	copy(members[:], c.members)
+	return members
+}
 
-// domain returns a function that names a disk's failure domain, at the highest level (rack, node
-// or disk) that has at least n domains.
-func domain(disks []disk, n int) func(*disk) string {
-	levels := []func(*disk) string{
-		func(d *disk) string { return "rack " + d.Rack },
-		func(d *disk) string { return "node " + string(d.Node) },
+// A level is a kind of failure domain.
+type level uint8
+
+const (
+	rackLevel level = iota
+	nodeLevel
+	diskLevel
+)
+
+// same reports whether two disks are in one domain of the level.
+func (l level) same(a, b *disk) bool {
+	switch l {
+	case rackLevel:
+		return a.Rack == b.Rack
+	case nodeLevel:
+		return a.Node == b.Node
 	}
-	for i, level := range levels {
-		distinct := map[string]bool{}
-		for j := range disks {
-			if i == 0 && disks[j].Rack == "" {
-				continue // a node without a rack is in no known rack
-			}
-			distinct[level(&disks[j])] = true
-		}
-		if len(distinct) >= n {
-			return level
-		}
+	return a.ID == b.ID
+}
+
+// A variety counts the racks and nodes of some disks.
+type variety struct{ racks, nodes int }
+
+func varietyOf(disks []disk) variety {
+	racks, nodes := map[string]bool{}, map[cluster.NodeID]bool{}
+	for i := range disks {
+		racks[disks[i].Rack], nodes[disks[i].Node] = true, true
 	}
-	return func(d *disk) string { return fmt.Sprint("disk ", d.ID) }
+	delete(racks, "") // a node without a rack is in no known rack
+	return variety{len(racks), len(nodes)}
+}
+
+// level returns the highest level that has at least n domains.
+func (v variety) level(n int) level {
+	switch {
+	case v.racks >= n:
+		return rackLevel
+	case v.nodes >= n:
+		return nodeLevel
+	}
+	return diskLevel
 }
 
 // shared returns the penalty for two members that share a failure domain. Sharing a node is much
@@ -77,12 +100,11 @@ func sharing(members []*disk) (n int) {
 
 // choose plans sets of width members, in addition to the existing ones in there, until each
 // store is in about perStore sets. It prefers pairs of stores that share few sets. again allows
-// several sets to have the same members.
-func choose(disks []disk, width int, copies uint8, there []chosenSet, perStore int, again bool, rule poolRule) []chosenSet {
-	level := domain(disks, width)
+// several sets to have the same members. The members of a set are in different domains of level.
+func choose(disks []disk, level level, width int, copies uint8, there []chosenSet, perStore int, again bool, rule poolRule) []chosenSet {
 	uses := map[cluster.StoreID]int{}
 	pairs := map[[2]cluster.StoreID]int{}
-	seen := map[string]int{}
+	seen := map[[maxCopies]cluster.StoreID]int{}
 	count := func(s chosenSet) {
 		seen[s.key()]++
 		for i, a := range s.members {
@@ -134,29 +156,27 @@ func choose(disks []disk, width int, copies uint8, there []chosenSet, perStore i
 
 // extend adds disks from other failure domains to chosen, cheapest first, until it has width
 // disks that accept approves. It returns nil if there is no such combination.
-func extend(disks []disk, chosen []*disk, width int, level func(*disk) string, cost func([]*disk, *disk) int, accept func([]*disk) bool) []*disk {
+func extend(disks []disk, chosen []*disk, width int, level level, cost func([]*disk, *disk) int, accept func([]*disk) bool) []*disk {
 	if len(chosen) == width {
 		if accept(chosen) {
 			return slices.Clone(chosen)
 		}
 		return nil
 	}
-	var open []*disk
+	open, costs := make([]*disk, 0, len(disks)), make([]int, 0, len(disks))
 	for i := range disks {
 		d := &disks[i]
-		if !slices.ContainsFunc(chosen, func(c *disk) bool { return level(c) == level(d) }) {
-			open = append(open, d)
+		if !slices.ContainsFunc(chosen, func(c *disk) bool { return level.same(c, d) }) {
+			open, costs = append(open, d), append(costs, cost(chosen, d))
 		}
 	}
-	costs := make(map[cluster.StoreID]int, len(open))
-	for _, d := range open {
-		costs[d.ID] = cost(chosen, d)
-	}
-	sort.SliceStable(open, func(i, j int) bool { return costs[open[i].ID] < costs[open[j].ID] })
-	for _, d := range open {
-		if found := extend(disks, append(chosen, d), width, level, cost, accept); found != nil {
+	// The cheapest disk nearly always works, so sorting them would be wasted.
+	for len(open) > 0 {
+		i := slices.Index(costs, slices.Min(costs))
+		if found := extend(disks, append(chosen, open[i]), width, level, cost, accept); found != nil {
 			return found
 		}
+		open, costs = slices.Delete(open, i, i+1), slices.Delete(costs, i, i+1)
 	}
 	return nil
 }
@@ -178,10 +198,10 @@ func pair(a, b cluster.StoreID) [2]cluster.StoreID {
 }
 
 // distinct reports whether members are all in different domains at a level.
-func distinct(members []*disk, level func(*disk) string) bool {
+func distinct(members []*disk, level level) bool {
 	for i, a := range members {
 		for _, b := range members[i+1:] {
-			if level(a) == level(b) {
+			if level.same(a, b) {
 				return false
 			}
 		}

@@ -106,11 +106,14 @@ type coding struct {
 	disk cluster.DiskClass
 }
 
-// makeCoded plans the writable sets of a code. An empty set that no longer fits is reused with
-// other members, and keeps its code.
-func (p *planner) makeCoded(code coding) {
+// copiesCode returns the code with which spread chooses the members of a replicated set: any of
+// them may share a node.
+func copiesCode(width int) cluster.Code { return cluster.Code{M: uint8(width)} }
+
+// makeCoded plans the writable sets of a code on the disks in pool. An empty set that no longer
+// fits is reused with other members, and keeps its code.
+func (p *planner) makeCoded(code coding, pool []disk) {
 	var up []disk
-	pool := p.pool(code.disk)
 	for i := range pool {
 		if d := &pool[i]; d.Up && !d.Full {
 			up = append(up, *d)
@@ -131,7 +134,7 @@ func (p *planner) makeCoded(code coding) {
 	for i := range pool {
 		if node := pool[i].Node; !nodes[node] {
 			nodes[node] = true
-			m.without(node)
+			m.without(pool, node)
 		}
 	}
 	if !m.writable {
@@ -186,6 +189,8 @@ func (m *codedSets) look(s *Set) {
 	if !m.fits(s) {
 		if idle {
 			m.spare = append(m.spare, s)
+		} else {
+			m.unfit = append(m.unfit, s)
 		}
 		return
 	}
@@ -241,13 +246,13 @@ func (m *codedSets) cover(disks []disk, perStore, share int) {
 
 // without plans a set that avoids a node, if none exists and one with the lowest sharing is
 // possible.
-func (m *codedSets) without(node cluster.NodeID) {
+func (m *codedSets) without(disks []disk, node cluster.NodeID) {
 	if slices.ContainsFunc(m.sets, func(members []cluster.StoreID) bool {
 		return !slices.ContainsFunc(members, func(id cluster.StoreID) bool { return m.stores[id].Node == node })
 	}) {
 		return
 	}
-	rest := slices.DeleteFunc(slices.Clone(m.pool(m.code.disk)), func(d disk) bool { return d.Node == node })
+	rest := slices.DeleteFunc(slices.Clone(disks), func(d disk) bool { return d.Node == node })
 	m.make(rest, m.leastUsed(rest), m.best)
 }
 

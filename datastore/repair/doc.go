@@ -13,6 +13,9 @@
 // Every referenced blob is therefore durable on every member of its set at all times, and never
 // on fewer stores than before.
 //
+// In a large cluster, a volume has sets on only some of the disks (footprint.go). A plan that
+// finds nothing to do is not repeated until something changes that it depends on (settled.go).
+//
 // The set records are the only persistent state. A leader that finds a read-only set resumes its
 // move or makes it writable again.
 //

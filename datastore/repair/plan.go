@@ -12,7 +12,7 @@ import (
 type planner struct {
 	in     *Input
 	stores map[cluster.StoreID]*Store
-	disks  []disk                      // stores eligible for new sets, by id
+	disks  []disk                      // stores eligible for new sets, in order of preference
 	pools  [cluster.DiskClasses][]disk // the eligible stores of each disk class
 	used   map[cluster.StoreID]int
 	plan   Plan
@@ -20,9 +20,13 @@ type planner struct {
 	filled map[cluster.StoreID]int // moves to each store
 	shares map[coding]int          // cached results of least
 	begun  int
+	unfit  []*Set // sets that would be reused if they were empty
 
-	largestPool [cluster.DiskClasses]float64 // the largestShare of each disk class
-	survivors   [cluster.DiskClasses][]disk  // the lastPool of each disk class
+	largestPool   [cluster.DiskClasses]float64   // the largestShare of each disk class
+	survivors     [cluster.DiskClasses][]disk    // the lastPool of each disk class
+	survivorLevel [cluster.DiskClasses]level     // at which two survivors can be apart
+	varieties     [cluster.DiskClasses]variety   // cached for level
+	footprints    [cluster.DiskClasses]footprint // cached results of footprint
 }
 
 // A need is a member of a set that should be replaced or added.
@@ -36,8 +40,9 @@ type need struct {
 }
 
 // NewPlan returns the next steps. It is a pure function.
-func NewPlan(in *Input) Plan {
-	p := newPlanner(in)
+func NewPlan(in *Input) Plan { return newPlanner(in).run() }
+
+func (p *planner) run() Plan {
 	needs := p.look()
 	p.makeSets()
 	p.move(needs)
@@ -57,7 +62,7 @@ func newPlanner(in *Input) *planner {
 			p.disks = append(p.disks, *s)
 		}
 	}
-	slices.SortFunc(p.disks, func(a, b disk) int { return cmp.Compare(a.ID, b.ID) })
+	sortDisks(p.disks, in.Seed)
 	for c := range p.pools {
 		for _, d := range p.disks {
 			if suits(cluster.DiskClass(c), &d) {
@@ -65,6 +70,7 @@ func newPlanner(in *Input) *planner {
 			}
 		}
 		p.largestPool[c], p.survivors[c] = largestShare(p.pools[c]), lastPool(p.pools[c])
+		p.survivorLevel[c] = varietyOf(p.survivors[c]).level(2)
 	}
 	for i := range in.Sets {
 		for _, m := range in.Sets[i].Members {
@@ -169,7 +175,8 @@ func (p *planner) needOf(s *Set) (n need, ok bool) {
 func (p *planner) apart(s *Set) (from, to cluster.StoreID) {
 	members := p.members(s)
 	best := p.crowding(s, members)
-	if best == 0 || !s.Code.IsZero() && best <= sharingWeight*p.least(coding{s.Code, s.Disk}) {
+	code := cmp.Or(s.Code, copiesCode(len(members)))
+	if best == 0 || best <= sharingWeight*p.least(coding{code, s.Disk}) {
 		return 0, 0
 	}
 	for i, m := range members {
@@ -195,12 +202,13 @@ func (p *planner) members(s *Set) (members []*disk) {
 // crowding. best is 0 if there is no candidate.
 func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen int) {
 	type choice struct {
-		id    cluster.StoreID
-		avoid int
-		share int
-		begun int // 0 if an earlier leader began to fill this store
-		busy  int
-		used  int
+		id       cluster.StoreID
+		avoid    int
+		share    int
+		begun    int // 0 if an earlier leader began to fill this store
+		drawback int
+		busy     int
+		used     int
 	}
 	var least choice
 	rule, kept := p.poolRule(s), p.crowding(s, keep)
@@ -214,7 +222,7 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 		if !s.Code.IsZero() && same >= int(s.Code.M) {
 			continue // the set would not survive the loss of that node
 		}
-		c := choice{d.ID, 0, kept + share*sharingWeight, 1, p.filled[d.ID], p.used[d.ID]}
+		c := choice{d.ID, 0, kept + share*sharingWeight, 1, p.drawback(s.Disk, d), p.filled[d.ID], p.used[d.ID]}
 		if rule.full(keep, d) {
 			c.share++
 		}
@@ -225,7 +233,7 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 			c.begun = 0
 		}
 		if best == 0 || cmp.Or(cmp.Compare(c.avoid, least.avoid), cmp.Compare(c.share, least.share), cmp.Compare(c.begun, least.begun),
-			cmp.Compare(c.busy, least.busy), cmp.Compare(c.used, least.used)) < 0 {
+			cmp.Compare(c.drawback, least.drawback), cmp.Compare(c.busy, least.busy), cmp.Compare(c.used, least.used)) < 0 {
 			best, least = d.ID, c
 		}
 	}
@@ -323,12 +331,17 @@ func Needed(in *Input, m *Move) bool {
 	if i < 0 || !slices.Equal(in.Sets[i].Members, m.Set.Members) {
 		return true // the move is finishing
 	}
-	p := newPlanner(&Input{Stores: in.Stores})
-	to := p.stores[m.To]
+	find := func(id cluster.StoreID) *Store {
+		if i := slices.IndexFunc(in.Stores, func(s Store) bool { return s.ID == id }); i >= 0 {
+			return &in.Stores[i]
+		}
+		return nil
+	}
+	to := find(m.To)
 	if to == nil || !to.takes() || !to.Up || !suits(m.Set.Disk, to) {
 		return false
 	}
-	from := p.stores[m.From]
+	from := find(m.From)
 	switch m.Reason {
 	case Lost:
 		return from == nil || from.Lost

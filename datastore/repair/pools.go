@@ -69,6 +69,30 @@ func PoolLimit(stores []Store, class cluster.Class) int {
 	return int(p.copiesRule(class.Copies, p.width(class.Copies, class.Disk), class.Disk))
 }
 
+// MaxPoolShare returns the percentage of the capacity that the largest pool may have, if sets like s
+// are to be spread over the pools.
+func MaxPoolShare(s *Set) int {
+	width := max(int(s.Copies), s.Code.Shards())
+	return (100 + poolSlack) * (width - s.Code.Takes()) / width
+}
+
+// VitalPools returns the pools without which the blobs of a set cannot be read. poolOf has the pool
+// of each store.
+func VitalPools(s *Set, poolOf map[cluster.StoreID]string) (pools []string) {
+	members := map[string]int{}
+	for _, id := range s.Members {
+		pool, known := poolOf[id]
+		if !known {
+			continue
+		}
+		members[pool]++
+		if members[pool] == len(s.Members)-s.Code.Takes()+1 {
+			pools = append(pools, pool)
+		}
+	}
+	return pools
+}
+
 // largestShare returns the largest fraction of the disks' capacity that one pool has.
 func largestShare(disks []disk) float64 {
 	if !slices.ContainsFunc(disks, func(d disk) bool { return d.Pool != disks[0].Pool }) {
@@ -109,9 +133,10 @@ func lastPool(disks []disk) []disk {
 // up. Every set that obeys the rule then has a member that is down, and has no reduced form.
 func (p *planner) standsIn(members []cluster.StoreID, copies uint8, class cluster.DiskClass) bool {
 	absent := func(id cluster.StoreID) bool {
-		return !slices.ContainsFunc(p.survivors[class], func(d disk) bool { return d.ID == id })
+		d := p.stores[id]
+		return d == nil || !d.Up || !d.takes() || !suits(class, d)
 	}
-	return copies == 2 && !slices.ContainsFunc(members, absent)
+	return copies == 2 && len(p.survivors[class]) > 0 && !slices.ContainsFunc(members, absent)
 }
 
 // crowding rates how much the members of a set share failure domains. Lower is better.

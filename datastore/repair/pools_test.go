@@ -128,3 +128,17 @@ func TestSmallPoolAttractsNoData(t *testing.T) {
 		t.Errorf("%d sets moved", moves)
 	}
 }
+
+// TestStandInsInOneRack loses one of two pools that are also the two racks. The sets that stand in
+// for two copies must then be made once, and not by every plan.
+func TestStandInsInOneRack(t *testing.T) {
+	in := &Input{Stores: storesIn("ababab", 2)}
+	runPlans(t, in)
+	for i := range in.Stores {
+		in.Stores[i].Up = in.Stores[i].Pool == "a"
+	}
+	runPlans(t, in)
+	if !slices.ContainsFunc(in.Sets, func(s Set) bool { return s.State == Writable && s.Copies == 2 && outside(in, s, "a") == 0 }) {
+		t.Error("no set takes two copies without pool b")
+	}
+}

@@ -43,6 +43,16 @@ type Config struct {
 	// Version returns a number that grows after each change to the volume, so that Run
 	// can skip plans for an idle one. nil: it skips none.
 	Version func() uint64
+	// SetsVersion returns a number that grows after each change to a set's record, so that Run
+	// can skip plans for a busy volume too. nil: any change to the volume causes a plan.
+	SetsVersion func() uint64
+	// Seed is Input.Seed.
+	Seed uint64
+	// Bytes returns Input.Bytes. nil: 0.
+	Bytes func() uint64
+	// PutSets is Volume.PutSet for many sets, in fewer commands. If it is nil or returns
+	// errors.ErrUnsupported, they are put singly.
+	PutSets func(context.Context, []Set) error
 }
 
 // A Runner repairs one volume.
@@ -53,6 +63,7 @@ type Runner struct {
 	mu      sync.Mutex
 	leads   bool
 	settled settled // only Run writes it
+	polled  bool    // Poll woke Run only because the volume has changed
 	moves   map[cluster.ReplicaSetID]*running
 	failed  map[cluster.ReplicaSetID]failure
 	sizes   map[cluster.ReplicaSetID]size
@@ -146,7 +157,7 @@ func (r *Runner) Job(lead func() bool, every time.Duration) runner.Job {
 func (r *Runner) resign() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.leads = false
+	r.leads, r.settled = false, settled{}
 	for _, m := range r.moves {
 		m.cancel()
 	}
@@ -175,8 +186,8 @@ func (r *Runner) report() []runner.Status {
 // to the next call.
 func (r *Runner) look(ctx context.Context) (put bool) {
 	r.mu.Lock()
-	led := r.leads
-	r.leads = true
+	led, polled := r.leads, r.polled
+	r.leads, r.polled = true, false
 	r.mu.Unlock()
 	if !led && r.cfg.Volume.Sync(ctx) != nil {
 		r.mu.Lock()
@@ -184,41 +195,57 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 		r.mu.Unlock()
 		return false
 	}
+	unchanged := r.volumeUnchanged()
+	if unchanged && polled {
+		return false
+	}
 	stores, ok := r.cfg.Look()
-	if !ok {
+	if !ok || unchanged && r.settled.covers(stores, r.balancing()) {
 		return false
 	}
-	now := r.inputsNow(slices.Clone(stores), r.balancing())
-	if r.settled.covers(now) {
-		return false
-	}
+	versions := r.versions() // before the input, so that no later change is missed
 	r.mu.Lock()
 	r.settled = settled{}
+	r.total.Plans++
 	r.mu.Unlock()
 	in := r.input(ctx, stores)
 	r.abandon(&in)
-	plan := NewPlan(&in)
-	for _, s := range plan.Put {
-		if _, err := r.cfg.Volume.PutSet(ctx, s); err != nil {
-			if ctx.Err() == nil {
-				r.cfg.Logger.Debug("failed to update a replica set; will retry", "set", uint32(s.ID), "err", err)
-			}
-			break
-		}
-		put = true
+	p := newPlanner(&in)
+	plan := p.run()
+	if r.putSets(ctx, plan.Put) {
+		return true // plan the moves from the changed sets
+	}
+	var now settled
+	if len(plan.Put)+len(plan.Moves)+len(in.Busy)+len(in.Pause) == 0 {
+		now = p.settle(versions)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if put {
-		return true // plan the moves from the changed sets
-	}
-	if len(plan.Put)+len(plan.Moves)+len(in.Busy)+len(in.Pause) == 0 {
-		r.settled = now
-	}
+	r.settled = now
 	for _, m := range plan.Moves {
 		r.begin(ctx, m)
 	}
 	return false
+}
+
+// putSets creates or changes sets until one fails, and reports whether it is known to have put any.
+func (r *Runner) putSets(ctx context.Context, sets []Set) (put bool) {
+	err := errors.ErrUnsupported
+	if len(sets) > 1 && r.cfg.PutSets != nil {
+		err = r.cfg.PutSets(ctx, sets)
+		put = err == nil
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = nil
+		for i := 0; i < len(sets) && err == nil; i++ {
+			_, err = r.cfg.Volume.PutSet(ctx, sets[i])
+			put = put || err == nil
+		}
+	}
+	if err != nil && ctx.Err() == nil {
+		r.cfg.Logger.Debug("failed to update a replica set; will retry", "err", err)
+	}
+	return put
 }
 
 // input gathers the input for a plan.
@@ -237,9 +264,8 @@ func (r *Runner) input(ctx context.Context, stores []Store) Input {
 
 func (r *Runner) balancing() bool { return r.cfg.Balance != nil && r.cfg.Balance() }
 
-// localInput is the part of input that asks no store and counts no blobs.
-func (r *Runner) localInput(stores []Store) Input {
-	in := Input{Sets: r.cfg.Volume.Sets(), Stores: stores, Parallel: r.cfg.Parallel, Pause: map[cluster.ReplicaSetID]string{}}
+// demands returns the part of the input that says which sets the volume needs.
+func (r *Runner) demands() (in Input) {
 	if r.cfg.Codes != nil {
 		in.Codes = r.cfg.Codes()
 	}
@@ -249,6 +275,17 @@ func (r *Runner) localInput(stores []Store) Input {
 	if r.cfg.Minimums != nil {
 		in.Minimums = r.cfg.Minimums()
 	}
+	if r.cfg.Bytes != nil {
+		in.Bytes = r.cfg.Bytes()
+	}
+	return in
+}
+
+// localInput is the part of input that asks no store and counts no blobs.
+func (r *Runner) localInput(stores []Store) Input {
+	in := r.demands()
+	in.Sets, in.Stores, in.Pause = r.cfg.Volume.Sets(), stores, map[cluster.ReplicaSetID]string{}
+	in.Parallel, in.Seed = r.cfg.Parallel, r.cfg.Seed
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()

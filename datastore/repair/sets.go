@@ -10,9 +10,10 @@ import (
 func (p *planner) makeSets() {
 	for _, disk := range p.classes() {
 		put := len(p.plan.Put)
-		p.makeCopies(disk)
+		disks := p.disksFor(disk)
+		p.makeCopies(disk, disks)
 		for _, code := range p.codes() {
-			p.makeCoded(coding{code, disk})
+			p.makeCoded(coding{code, disk}, disks)
 		}
 		if disk != cluster.AnyDisk && len(p.plan.Put) == put {
 			p.leave(disk)
@@ -53,9 +54,9 @@ func (p *planner) misplaced(s *Set) bool {
 	return slices.ContainsFunc(p.members(s), func(m *disk) bool { return !suits(s.Disk, m) })
 }
 
-// makeCopies plans the replicated sets of a disk class. It reuses empty sets that no longer fit
-// before it creates new ones.
-func (p *planner) makeCopies(disk cluster.DiskClass) {
+// makeCopies plans the replicated sets of a disk class on some of its disks. It reuses empty sets
+// that no longer fit before it creates new ones.
+func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 	type kind struct {
 		copies uint8
 		width  int
@@ -71,6 +72,8 @@ func (p *planner) makeCopies(disk cluster.DiskClass) {
 		if !p.fits(s) {
 			if !s.Used && !p.busy[s.ID] {
 				spare = append(spare, s)
+			} else {
+				p.unfit = append(p.unfit, s)
 			}
 			continue
 		}
@@ -83,27 +86,35 @@ func (p *planner) makeCopies(disk cluster.DiskClass) {
 			p.become(s, Writable)
 		}
 	}
-	add := func(k kind, perStore int, again bool) {
-		for _, c := range choose(p.pool(disk), k.width, k.copies, there[k], perStore, again, p.copiesRule(k.copies, k.width, disk)) {
+	put := len(p.plan.Put)
+	add := func(sets []chosenSet) {
+		for _, c := range sets {
 			spare = p.make(Set{Members: c.members, Copies: c.copies, Disk: disk}, spare)
 		}
+	}
+	cover := func(k kind, perStore int, again bool) {
+		add(choose(disks, p.level(disk, k.width), k.width, k.copies, there[k], perStore, again, p.copiesRule(k.copies, k.width, disk)))
 	}
 	for copies := uint8(1); copies <= maxCopies; copies++ {
 		width := p.width(copies, disk)
 		if width == 0 {
 			continue
 		}
-		add(kind{copies, width}, setsPerStore, width == int(copies) && width > 1)
+		cover(kind{copies, width}, setsPerStore, width == int(copies) && width > 1)
 		for n := width - 1; n >= p.minWidth(copies, disk); n-- {
 			// Reduced sets, so that writing continues at once while a node is down.
-			add(kind{copies, n}, reservePerStore, false)
+			cover(kind{copies, n}, reservePerStore, false)
+		}
+	}
+	if len(p.plan.Put) == put { // there lacks the sets of this plan
+		for copies := uint8(2); copies <= maxCopies; copies++ {
+			add(p.chooseWithRoom(disk, copies, there[kind{copies, int(copies)}]))
 		}
 	}
 	if len(p.survivors[disk]) > 1 && p.copiesRule(2, 2, disk) != 0 {
 		ready := slices.DeleteFunc(there[kind{2, 2}], func(c chosenSet) bool { return !p.standsIn(c.members, c.copies, disk) })
-		for _, c := range choose(p.survivors[disk], 2, 2, ready, reservePerStore, false, 0) {
-			spare = p.make(Set{Members: c.members, Copies: c.copies, Disk: disk}, spare)
-		}
+		up := slices.DeleteFunc(slices.Clone(disks), func(d Store) bool { return !d.Up })
+		add(choose(up, p.survivorLevel[disk], 2, 2, ready, reservePerStore, false, 0))
 	}
 	p.idle(spare)
 }
@@ -150,6 +161,16 @@ func (p *planner) fits(s *Set) bool {
 			return false
 		}
 	}
-	return distinct(members, domain(p.pool(s.Disk), len(members))) &&
-		(p.copiesRule(s.Copies, len(members), s.Disk).excess(members) == 0 || p.standsIn(s.Members, s.Copies, s.Disk))
+	if p.copiesRule(s.Copies, len(members), s.Disk).excess(members) > 0 {
+		return p.standsIn(s.Members, s.Copies, s.Disk) && distinct(members, p.survivorLevel[s.Disk])
+	}
+	return distinct(members, p.level(s.Disk, len(members)))
+}
+
+// level returns the level at which the members of a set of some width must be in different domains.
+func (p *planner) level(disk cluster.DiskClass, width int) level {
+	if p.varieties[disk] == (variety{}) {
+		p.varieties[disk] = varietyOf(p.pool(disk))
+	}
+	return p.varieties[disk].level(width)
 }

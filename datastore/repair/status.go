@@ -16,6 +16,7 @@ type Totals struct {
 	Failed uint64 `json:"failed"` // moves, which are retried
 	Blobs  uint64 `json:"blobs"`  // copied
 	Bytes  uint64 `json:"bytes"`  // copied
+	Plans  uint64 `json:"plans"`
 }
 
 // A Status lists the running and pending moves.

@@ -24,6 +24,12 @@ type Store struct {
 	Capacity uint64 // bytes
 	// Disk is the store's disk class, or AnyDisk if that is unknown.
 	Disk cluster.DiskClass
+	// NoRoom means that it refuses the writes of clients. Unless it is Full, it takes repairs.
+	NoRoom bool
+	// Fill is the percentage of its capacity that is not free.
+	Fill uint8
+	// Ahead means that it is fuller than most stores of a large cluster; see MarkAhead.
+	Ahead bool
 }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.
@@ -145,6 +151,10 @@ type Input struct {
 	Parallel int
 	// Minimums are the policies with an explicit MinCopies that need replica sets.
 	Minimums []cluster.Replication
+	// Seed differs between volumes, so that they choose different stores of a large cluster.
+	Seed uint64
+	// Bytes is the size of the volume's files. It decides how many of those stores it uses.
+	Bytes uint64
 }
 
 // A Plan lists the next steps.

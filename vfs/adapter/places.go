@@ -22,6 +22,7 @@ func kindOf(r *volume.ReplicaSet) setKind { return setKind{r.Copies, r.Code, r.D
 type ring struct {
 	members int // members in each set
 	sets    []cluster.ReplicaSetID
+	stores  map[cluster.StoreID]bool // the members of all sets
 }
 
 // ringsOf returns the ring of each kind. all must be sorted by id.
@@ -31,6 +32,9 @@ func ringsOf(all []volume.ReplicaSet) map[setKind]ring {
 		if r := &all[i]; r.State == volume.Writable {
 			x := rings[kindOf(r)]
 			x.members = max(x.members, len(r.Members))
+			if x.stores == nil {
+				x.stores = map[cluster.StoreID]bool{}
+			}
 			rings[kindOf(r)] = x
 		}
 	}
@@ -38,6 +42,9 @@ func ringsOf(all []volume.ReplicaSet) map[setKind]ring {
 		r := &all[i]
 		if x := rings[kindOf(r)]; r.State != volume.Retired && len(r.Members) == x.members {
 			x.sets = append(x.sets, r.ID)
+			for _, m := range r.Members {
+				x.stores[m] = true
+			}
 			rings[kindOf(r)] = x
 		}
 	}

@@ -39,6 +39,9 @@ func (c *SetCache) Event(_ uint64, events []fsm.Event) {
 	}
 }
 
+// Version returns a number that grows whenever a set has changed.
+func (c *SetCache) Version() uint64 { return c.version.Load() }
+
 // Writable returns the writable sets for a number of copies. A stale result is safe, because a
 // changed set has a new epoch and the commit is refused.
 func (c *SetCache) Writable(copies uint8) []placement.SetInfo { return c.now().byCopies[copies] }
@@ -62,7 +65,9 @@ func (c *SetCache) now() *cachedSets {
 				continue
 			}
 			set := placement.SetInfo{ID: r.ID, Epoch: r.Epoch, Members: r.Members, Copies: r.Copies, Code: r.Code, Disk: r.Disk}
-			set.Place, set.Places = rings[kindOf(r)].of(r.ID)
+			ring := rings[kindOf(r)]
+			set.Place, set.Places = ring.of(r.ID)
+			set.Breadth = uint32(len(ring.stores))
 			if r.Code.IsZero() {
 				s.byCopies[r.Copies] = append(s.byCopies[r.Copies], set)
 			} else {

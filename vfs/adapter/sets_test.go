@@ -154,3 +154,20 @@ func TestPlaces(t *testing.T) {
 	m.set(one)
 	want(map[cluster.ReplicaSetID][2]uint32{2: {0, 2}, 4: {0, 1}, 5: {1, 2}})
 }
+
+// TestBreadth checks that each set, even a reduced one, knows how many stores its kind uses.
+func TestBreadth(t *testing.T) {
+	m := newSetMachine(t)
+	m.do(volume.Format{HashKey: [16]byte{1}, Class: cluster.Class{Copies: 2}, Mode: 0o755})
+	version := m.cache.Version()
+	m.do(volume.PutReplicaSets{Sets: []volume.ReplicaSet{
+		{Members: []cluster.StoreID{1, 2}, Copies: 2},
+		{Members: []cluster.StoreID{2, 3}, Copies: 2},
+		{Members: []cluster.StoreID{1}, Copies: 2},
+		{Members: []cluster.StoreID{4}, Copies: 1},
+	}})
+	sets := m.cache.Writable(2)
+	if len(sets) != 3 || sets[0].Breadth != 3 || sets[2].Breadth != 3 || m.cache.Version() == version {
+		t.Errorf("the sets are %+v, and the version went from %d to %d", sets, version, m.cache.Version())
+	}
+}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
@@ -23,15 +25,27 @@ type Repairs struct {
 	runners active[cluster.VolumeID, repair.Runner]
 }
 
-// repairEvery is the interval between repair plans.
+// repairEvery is the interval at which Poll looks for work.
 const repairEvery = 250 * time.Millisecond
+
+// storesAge is how old the stores that Poll uses may be, for each store of the cluster. So the cost
+// of reading them does not grow with their number.
+const storesAge = 500 * time.Microsecond
+
+// putTimeout bounds one command that changes replica sets.
+const putTimeout = 10 * time.Second
 
 // run maintains a volume's replica sets while this node leads it, until ctx ends.
 func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	cfg := r.cfg
+	sets := adapter.NewSetCache(v.View)
+	stopListening := v.Machine.Listen(sets.Event)
+	defer stopListening()
 	x := repair.New(repair.Config{
 		Volume: repairVolume{v, v.View}, Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up},
-		Look: r.Stores, Balance: r.balance, Version: v.Group.Applied,
+		Look: r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
+		PutSets:  func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
+		Bytes:    func() uint64 { return v.View().Usage().Bytes },
 		Codes:    func() []cluster.Code { return v.View().Codes() },
 		Disks:    func() []cluster.DiskClass { return v.View().Disks() },
 		Minimums: func() []cluster.Replication { return v.View().Minimums() },
@@ -47,16 +61,45 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	cfg.runOn(ctx, v, x.Job(func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute)) // see Poll
 }
 
-// Poll wakes the runners that have work, until ctx ends. It reads the stores once for all.
+// putSets implements repair.Config.PutSets.
+func (r *Repairs) putSets(ctx context.Context, v *member.Volume, sets []repair.Set) error {
+	if volume.FeatureSetBatches.Check(r.cfg.Member.Level()) != nil {
+		return errors.ErrUnsupported
+	}
+	for batch := range slices.Chunk(sets, volume.MaxSetBatch) {
+		records := make([]volume.ReplicaSet, len(batch))
+		for i, s := range batch {
+			records[i] = adapter.SetRecord(s)
+		}
+		putting, cancel := context.WithTimeout(ctx, putTimeout)
+		err := v.PutSets(putting, records)
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Poll wakes the runners that have work, until ctx ends. It reads the stores once for all, and
+// only if this node leads a volume.
 func (r *Repairs) Poll(ctx context.Context) {
+	var stores []repair.Store
+	var read time.Time
 	for wait.NextTick(ctx, repairEvery) {
-		stores, _ := r.Stores() // a runner that wakes checks that they are known
-		balancing := r.balance()
+		now, balancing := time.Now(), r.balance()
 		// This node can still lead a volume that has moved to another pool.
 		for id, x := range r.runners.byID() {
-			if v, err := r.cfg.Member.Volume(id); err == nil {
-				x.Poll(v.Group.IsLeader(), stores, balancing)
+			v, err := r.cfg.Member.Volume(id)
+			if err != nil {
+				continue
 			}
+			leads := v.Group.IsLeader()
+			if leads && now.Sub(read) > time.Duration(len(stores))*storesAge {
+				stores, _ = r.Stores() // a runner that wakes checks that they are known
+				read = now
+			}
+			x.Poll(leads, stores, balancing)
 		}
 	}
 }
@@ -90,14 +133,7 @@ func (r *Repairs) Problems() (list problem.List) {
 // unknown.
 func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
 	views, ok := r.cfg.Member.StoreViews(r.cfg.LostAfter)
-	for _, v := range views {
-		stores = append(stores, repair.Store{
-			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Draining: v.Draining,
-			// A store above the client watermark can still receive repairs.
-			Full: r.cfg.Data.Space.FullForRepair(&v), Capacity: v.Capacity, Disk: v.Disk,
-		})
-	}
-	return stores, ok
+	return r.cfg.Data.Space.RepairStores(views), ok
 }
 
 // balance reports whether rebalancing is enabled now.
@@ -114,7 +150,7 @@ type repairVolume struct {
 
 // PutSet implements repair.Volume.
 func (v repairVolume) PutSet(ctx context.Context, s repair.Set) (repair.Set, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
 	put, err := v.Volume.PutSet(ctx, adapter.SetRecord(s))
 	if err != nil {

@@ -79,6 +79,24 @@ func (s *Space) FullForRepair(v *member.StoreView) bool {
 	return v.Capacity > 0 && s.marks.Full(segment.Usage{Capacity: v.Capacity, Free: v.Free}, true)
 }
 
+// RepairStores describes stores for repair plans.
+func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
+	stores := make([]repair.Store, len(views))
+	for i := range views {
+		v := &views[i]
+		stores[i] = repair.Store{
+			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Draining: v.Draining,
+			// A store above the client watermark can still receive repairs.
+			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk,
+		}
+		if v.Capacity > v.Free {
+			stores[i].Fill = uint8(100 * float64(v.Capacity-v.Free) / float64(v.Capacity))
+		}
+	}
+	repair.MarkAhead(stores)
+	return stores
+}
+
 // has implements placement.Config.Has.
 func (s *Space) has(disk cluster.DiskClass) bool {
 	views, ok := s.views()
@@ -91,6 +109,7 @@ type storeSummary struct {
 	nodes  map[cluster.StoreID]cluster.NodeID
 	full   map[cluster.StoreID]bool // accept no more client writes
 	down   map[cluster.StoreID]bool // are confirmed down
+	ahead  map[cluster.StoreID]bool // are fuller than most
 	usable [cluster.DiskClasses]int // are neither lost nor draining
 }
 
@@ -106,6 +125,12 @@ func (s *Space) summary() *storeSummary {
 		f.nodes[v.ID] = v.Node
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
 	}
+	f.ahead = map[cluster.StoreID]bool{}
+	for _, store := range s.RepairStores(views) {
+		if store.Ahead {
+			f.ahead[store.ID] = true
+		}
+	}
 	for disk := range f.usable {
 		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
 		if known {
@@ -118,6 +143,9 @@ func (s *Space) summary() *storeSummary {
 
 // isFull implements placement.Config.Full.
 func (s *Space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
+
+// isAhead implements placement.Config.Ahead.
+func (s *Space) isAhead(id cluster.StoreID) bool { return s.summary().ahead[id] }
 
 // isDown implements placement.Config.Down.
 func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }

@@ -37,6 +37,7 @@ func (rt *Router) status(ctx context.Context) (Status, error) {
 		other := a.result.Interface().(Status)
 		other.keepVolumes(func(v member.VolumeStatus) bool { return v.Pool == a.pool })
 		s.Merge(other)
+		s.pool(a.pool).addAdvice(other.pool(a.pool).Advice)
 	}
 	slices.SortFunc(s.Cluster.Volumes, func(a, b member.VolumeStatus) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(s.Cluster.Groups, func(a, b member.GroupStatus) int { return cmp.Compare(a.ID, b.ID) })
@@ -53,6 +54,15 @@ func (s *Status) pool(name string) *Pool {
 		return &s.Pools[i]
 	}
 	return &Pool{}
+}
+
+// addAdvice adds the advice of one of the pool's own nodes, which alone know its volumes' classes.
+func (p *Pool) addAdvice(advice []string) {
+	for _, text := range advice {
+		if !slices.Contains(p.Advice, text) {
+			p.Advice = append(p.Advice, text)
+		}
+	}
 }
 
 // Pooled reports whether some node names a pool.

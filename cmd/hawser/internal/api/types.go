@@ -63,6 +63,8 @@ type Class struct {
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the id of the conversion that was started.
 	Conversion uint64 `json:"conversion,omitempty"`
+	// Warning says, in the reply to a change, which other pools the data would depend on.
+	Warning string `json:"warning,omitempty"`
 	Tier
 }
 

@@ -18,6 +18,8 @@ type Volume struct {
 	Pool string `json:"pool,omitempty"`
 	// Until is when a deleted volume is purged.
 	Until *time.Time `json:"until,omitempty"`
+	// Warning is Class.Warning for a new volume.
+	Warning string `json:"warning,omitempty"`
 }
 
 // A VolumeRequest deletes or undeletes a volume.

@@ -112,6 +112,13 @@ func (c *call) announce(err error, format string, args ...any) error {
 	return err
 }
 
+// warn prints a warning, unless it is empty.
+func (c *call) warn(text string) {
+	if text != "" {
+		fmt.Fprintln(c.errOut, "warning:", text)
+	}
+}
+
 // pollBackoff spaces the requests that follow a background job.
 var pollBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 

@@ -75,6 +75,7 @@ func classSet() *cobra.Command {
 		if class, err = c.SetClass(ctx, class); err != nil {
 			return err
 		}
+		c.warn(class.Warning)
 		if err := printResult(cmd, class, func(w io.Writer) { writeClass(w, class) }); err != nil || !*convert || *noWait {
 			return err
 		}

@@ -36,7 +36,9 @@ func volumeCreate() *cobra.Command {
 		if err != nil {
 			return api.Volume{}, err
 		}
-		return createVolume(ctx, c.Client, c.args[0], *pool, class)
+		v, err := createVolume(ctx, c.Client, c.args[0], *pool, class)
+		c.warn(v.Warning)
+		return v, err
 	}, writeVolume)
 }
 
@@ -82,9 +84,11 @@ func createVolume(ctx context.Context, c *api.Client, name, pool string, class a
 		return v, err
 	}
 	class.Path = "/" + name
-	if _, err := c.SetClass(ctx, class); err != nil {
+	set, err := c.SetClass(ctx, class)
+	if err != nil {
 		return v, fmt.Errorf("volume %s was created, but its class is incomplete (%w): run `hawser class set`", name, err)
 	}
+	v.Warning = set.Warning
 	return v, nil
 }
 

@@ -83,10 +83,12 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
 		set := svc.describeClass(class.Path, c)
-		set.Conversion = x.ID
+		set.Conversion, set.Warning = x.ID, svc.placement.poolWarning(v, c)
 		return set, nil
 	}
-	return svc.Class(ctx, class.Path)
+	set, err := svc.Class(ctx, class.Path)
+	set.Warning = svc.placement.poolWarning(v, c)
+	return set, err
 }
 
 const maxClassRoots = 20_000

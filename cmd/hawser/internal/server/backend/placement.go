@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -52,6 +53,15 @@ func (p *placementCheck) check(c cluster.Class) error {
 		err = fmt.Errorf("on disks of class %v: %w", c.Disk, err)
 	}
 	return err
+}
+
+// poolWarning says which other pools a volume's data of a class would depend on, or returns "".
+func (p *placementCheck) poolWarning(v *member.Volume, c cluster.Class) string {
+	if !hasPools(p.member) {
+		return ""
+	}
+	stores, _ := p.repairs.Stores()
+	return replication.ClassWarning(v, c, stores)
 }
 
 // waitForStripeSupport waits a moment until all nodes are known to understand a class with a

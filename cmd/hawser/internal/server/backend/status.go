@@ -2,8 +2,10 @@ package backend
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
@@ -11,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -38,6 +41,7 @@ func (svc *statusService) current() api.Status {
 	if svc.member.Excluded() { // whatever else fails here follows from that
 		return s
 	}
+	svc.adviseOnClasses(s.Pools)
 	c := &s.Cluster
 	svc.disks.Annotate(c)
 	if shortage := descriptors.Shortage(); shortage != "" {
@@ -67,6 +71,16 @@ func (svc *statusService) current() api.Status {
 		}
 	}
 	return s
+}
+
+// adviseOnClasses tells this node's pool which other pools the data of its volumes depends on.
+func (svc *statusService) adviseOnClasses(pools []api.Pool) {
+	own := registry.PoolTitle(svc.member.Pool())
+	i := slices.IndexFunc(pools, func(p api.Pool) bool { return p.Name == own })
+	if len(pools) > 1 && i >= 0 {
+		stores, _ := svc.jobs.Repairs.Stores()
+		pools[i].Advice = append(pools[i].Advice, replication.PoolAdvice(svc.member.Volumes(), stores)...)
+	}
 }
 
 func (svc *statusService) addFrontEndStatus(s *api.Status) {

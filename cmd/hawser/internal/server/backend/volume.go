@@ -80,7 +80,9 @@ func (svc *volumeService) CreateVolume(ctx context.Context, req api.Volume) (api
 	if err != nil {
 		return api.Volume{}, err
 	}
-	return describe(v), nil
+	created := describe(v)
+	created.Warning = svc.placement.poolWarning(v, c)
+	return created, nil
 }
 
 func describe(v *member.Volume) api.Volume {

@@ -23,6 +23,7 @@ func TestWritesCauseNoPlans(t *testing.T) {
 	t.Parallel()
 	n := startSingle(t, config(t, "n1"), api.Class{})
 	c := n.mount()
+	defer c.Close(within(t))
 	dir, err := c.Walk(within(t), "/main")
 	if err != nil {
 		t.Fatal(err)
@@ -85,6 +86,7 @@ func TestVolumesInLargeCluster(t *testing.T) {
 	}
 
 	c := n.mount()
+	defer c.Close(within(t))
 	dir, err := c.Walk(within(t), "/b")
 	if err != nil {
 		t.Fatal(err)

@@ -42,6 +42,8 @@ type Mount struct {
 	// Changes counts how often the volume was deleted or restored. It contributes to the change
 	// attribute of Root, which must be the same on all nodes.
 	Changes uint64
+	// MoveStep changes whenever the volume may have got new migrants. It is 0 if it has never moved.
+	MoveStep uint32
 	// Listen is fsm.Machine.Listen. It registers fn to receive the events of each applied batch.
 	Listen func(fn fsm.Listener) (cancel func())
 	// Subscribe is used if Listen is nil.

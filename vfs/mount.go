@@ -39,6 +39,7 @@ type mount struct {
 	unlinks  *unlinkReporter
 	drops    *dropQueue
 	notifier *notifier
+	migrants migrantCache
 
 	// Seals.
 	sealed    *sealLease
@@ -87,6 +88,7 @@ func newMount(s *System, v Mount) *mount {
 		wake: wait.NewSignal(), refs: map[volume.StateRef]struct{}{},
 	}
 	m.notifier = newNotifier(e, m.opens, &s.watchers)
+	m.migrants.moveStep.Store(v.MoveStep)
 
 	m.sealed = &sealLease{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal()}
 	m.steps = &stepTable{env: e, replica: m.replica, proposer: m.proposer}

@@ -43,13 +43,15 @@ func (s *System) Switching() bool {
 	return s.suspended.Load() != nil && time.Duration(int64(s.cfg.Now())-s.switched.Load()) < briefSuspension
 }
 
-// FlushVolume commits the dirty data of a volume. If the volume is being unmounted, it waits until
-// that has ended, after which this front-end proposes no more commands to it.
+// FlushVolume commits the dirty data of a volume, and deletes the states that are queued for that. If
+// the volume is being unmounted, it waits until that has ended, after which this front-end
+// proposes no more commands to it.
 func (s *System) FlushVolume(ctx context.Context, id VolumeID) error {
 	s.mu.Lock()
 	m, e := (*s.mounts.Load())[id], s.ending[id]
 	s.mu.Unlock()
 	if m != nil {
+		m.drops.flush(ctx)
 		return m.buffer.flushAll(ctx)
 	}
 	if e == nil {

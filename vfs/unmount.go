@@ -22,13 +22,16 @@ type unmounted struct {
 	absent  *Absent
 }
 
-// Mount starts to serve a volume. It does nothing if the volume is already mounted, unless it
-// has been deleted and restored since.
+// Mount starts to serve a volume. It only notes the MoveStep if the volume is already mounted,
+// unless it has been deleted and restored since.
 func (s *System) Mount(v Mount) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := *s.mounts.Load()
-	if was := old[v.ID]; s.base.Err() != nil || was != nil && was.Changes == v.Changes {
+	if s.base.Err() != nil {
+		return
+	}
+	if was := (*s.mounts.Load())[v.ID]; was != nil && was.Changes == v.Changes {
+		was.migrants.moveStep.Store(v.MoveStep)
 		return
 	} else if was != nil {
 		s.unmount(v.ID, unmounted{changes: v.Changes})

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -21,12 +22,13 @@ import (
 //
 //   - Copying: the reconcile loop adds the target pool's nodes to the group. Once they are current,
 //     the old front-ends recall their delegations and end their asynchronous copies, and the move
-//     waits until no client holds a lock.
+//     waits until no client holds a lock that cannot follow.
 //   - Switching: the old front-ends delay new requests, finish the others and commit their dirty
-//     data. If that fails, or a client has taken a lock meanwhile, the move returns to copying.
-//   - Fencing: the old front-ends unmount the volume. The leader fences all writers and releases
-//     all clients, so that a front-end that did not answer can change nothing any more. The new
-//     front-ends delay requests too, so that none refers a client back.
+//     data. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
+//   - Fencing: the old front-ends unmount the volume. The leader fences all writers, so that a
+//     front-end that did not answer can change nothing any more. It then passes the clients' state to
+//     their migrants (move_clients.go), and releases the rest. The new front-ends delay requests
+//     too, so that none refers a client back.
 //   - Finishing: the new pool serves. The reconcile loop moves the votes, and removes the old nodes.
 type mover struct {
 	*env
@@ -178,7 +180,7 @@ func (mv *mover) quiesce(ctx context.Context, v *Volume, info registry.Volume) e
 	return nil
 }
 
-// evict ends everything that the old pool has in the volume.
+// evict ends or hands over everything that the old pool has in the volume.
 func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) error {
 	if _, err := mv.prepare(ctx, info, info.Move.From, info.Move.To); err != nil {
 		mv.log.Warn("some front-ends did not confirm the switch of a volume; fencing them", "volume", info.Name, "err", err)
@@ -191,13 +193,7 @@ func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) err
 		if mutation.MoveFences.Broken() {
 			writers = nil
 		}
-		var clients []uint64
-		for client, ok := v.View().AnyClient(); ok && len(clients) < releaseAtOnce; client, ok = v.View().NextClient(client + 1) {
-			clients = append(clients, client)
-		}
-		if len(writers)+len(clients) == 0 {
-			return nil
-		}
+		clients := identifiedClients(v, volume.MaxMigrants)
 		// If another leader has completed this phase, these may belong to the new pool.
 		r, err := mv.groups.RegistryAt(ctx)
 		if err != nil {
@@ -206,10 +202,20 @@ func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) err
 		if now, _ := r.Volume(info.ID); now.Move.Step != info.Move.Step {
 			return cluster.ECONFLICT
 		}
-		if err := mv.failover.fenceWriters(ctx, v, writers); err != nil {
+		if len(writers) > 0 {
+			if err := mv.failover.fenceWriters(ctx, v, writers); err != nil {
+				return err
+			}
+			continue // they may have added state until now
+		}
+		migrants := mv.poolMigrants(r, info.Move.From)
+		if _, open := r.Volume(info.ID); !open {
+			return cluster.ECONFLICT // the node is stopping, and has read no records
+		}
+		if err := v.listMigrants(ctx, migrants); err != nil || len(clients) == 0 {
 			return err
 		}
-		if err := v.releaseClients(ctx, clients); err != nil {
+		if err := v.handOver(ctx, clients, migrants); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ import (
 
 // MoveVolume starts to move a volume's metadata to another pool, and returns at once. If the volume
 // is already moving there, it only sets force. Without force, the move waits until no client holds a
-// lock. It returns the errors of CheckMove.
+// lock that cannot follow. It returns the errors of CheckMove.
 func (n *Node) MoveVolume(ctx context.Context, id cluster.VolumeID, pool string, force bool) error {
 	return n.mover.change(ctx, id, func(r registry.View, info registry.Volume) (*registry.MoveVolume, error) {
 		undecided := info.Move.Phase == registry.MoveCopying || info.Move.Phase == registry.MoveSwitching
@@ -92,7 +92,8 @@ func CheckMove(r registry.View, info registry.Volume, pool string) error {
 // The obstacles that the code tells apart.
 const (
 	obstacleCopying = "the new replicas are being filled"
-	obstacleLocks   = "clients hold locks or write delegations: wait until they release them (see `hawser locks list`), or repeat the command with --force, which breaks the locks"
+	obstacleLocks   = "clients hold locks or write delegations that cannot follow the volume: wait until they release them (see `hawser locks list`), or repeat the command with --force, which breaks the locks"
+	obstacleOpens   = "NFSv4.0 or TLS clients have files open that they could not open again, because those are removed or read-only: wait until they close them, or repeat the command with --force, after which their I/O fails"
 )
 
 // obstacle returns the reason why a move cannot leave its phase, as far as the cluster's state shows
@@ -132,8 +133,8 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 		return obstacleCopying
 	case frontEnds == 0:
 		return fmt.Sprintf("no front-end of pool %s is up", target)
-	case !info.Move.Force && v.View().HasLocks() && mutation.MoveAwaitsLocks.Holds():
-		return obstacleLocks
+	case !info.Move.Force && mutation.MoveAwaitsLocks.Holds():
+		return mv.strandedState(r, v)
 	}
 	return ""
 }

@@ -66,8 +66,11 @@ func (w watcher) Unlinked(f vfs.File) []vfs.State { return w.p.state.Unrecorded(
 // Unlocked wakes the lock waiters of f.
 func (w watcher) Unlocked(f vfs.File) { w.p.waiters.Released(lockwait.File(f)) }
 
-// Unmounted drops what clients hold in a volume that was deleted.
-func (w watcher) Unmounted(id vfs.VolumeID) { w.p.state.DropVolume(id) }
+// Unmounted forgets what clients hold in a volume that was deleted or has moved.
+func (w watcher) Unmounted(id vfs.VolumeID) {
+	w.p.state.NoteDeparture(id, w.p.cfg.Now())
+	w.p.state.DropVolume(id)
+}
 
 // tick is how often Run calls Tick.
 const tick = time.Second

@@ -91,6 +91,10 @@ type compound struct {
 	cache   bool // sa_cachethis
 	limit   int  // the maximum size of the reply, in bytes
 
+	statusFlags   uint32       // of SEQUENCE
+	statusFlagsAt xdr.Mark     // their offset in the reply
+	recognized    vfs.VolumeID // see recognize
+
 	handle [vfs.MaxHandle]byte
 	flat   func() []byte
 }
@@ -160,6 +164,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		return oncrpc.Success, c.pause, false
 	}
 	c.e.PutUint32At(count, c.index)
+	c.announceMoves()
 	if c.minor == 0 {
 		c.p.v40.end(c)
 	}
@@ -213,6 +218,9 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	}
 	if st == proto.OK {
 		st = c.checkExport(op, o.flags)
+	}
+	if st == proto.OK && o.flags&needCur != 0 && c.at.Absent() == nil {
+		st = c.recognize(c.cur.Volume)
 	}
 	if st == proto.OK && c.layout != nil && o.flags&needCur != 0 {
 		st = c.checkDirectOp(op)

@@ -103,10 +103,10 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 
 // authorize checks the permission of a user who is not known to have opened f for access.
 //
-// After a takeover no opener is known. The file's owner then passes whatever the mode
+// After a takeover or a move, no opener is known. The file's owner then passes whatever the mode
 // is, because it may have created the file read-only, and a user is checked only once.
 func (c *compound) authorize(sid state.Stateid, f vfs.File, access uint32) proto.Status {
-	if !c.client.Loaded() {
+	if !c.client.Restores() {
 		return c.mayAccess(f, access)
 	}
 	st := c.mayAccessOrOwns(f, access)

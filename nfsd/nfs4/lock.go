@@ -94,7 +94,12 @@ func (c *compound) lock() proto.Status {
 	if !fresh && c.inheritedLock(la.Open) {
 		return c.relockInherited(la.Open, want.Exclusive)
 	}
-	la.Digest = c.p.digest(c.client.LockName(), string(owner))
+	if fresh {
+		la.Digest, st = c.lockDigest(owner)
+		if st != proto.OK {
+			return st
+		}
+	}
 	l, st := c.lockState(&la, fresh)
 	if c.restoreUnknown(&st, la.Open, c.cur) {
 		l, st = c.lockState(&la, fresh)
@@ -124,10 +129,10 @@ func (c *compound) lockState(a *state.LockArgs, fresh bool) (*state.Lock, proto.
 	mu := c.p.fileLock(c.client.ID, a.File)
 	mu.Lock()
 	defer mu.Unlock()
-	if c.client.Loaded() && !c.restoreTried {
+	if c.client.Restores() && !c.restoreTried {
 		// The owner may have locks from before the failover, even if the open is already known.
 		c.restoreTried = true
-		if st := c.restoreFile(a.File, a.Open); st != proto.OK {
+		if st := c.restoreFile(a.File, a.Open, nil); st != proto.OK {
 			return nil, st
 		}
 	}
@@ -245,7 +250,11 @@ func (c *compound) lockt() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	want.Owner, want.Client = c.p.digest(c.client.LockName(), string(owner)), c.client.ID
+	want.Client = c.client.ID
+	want.Owner, st = c.lockDigest(owner)
+	if st != proto.OK {
+		return st
+	}
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}

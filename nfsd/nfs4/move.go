@@ -3,6 +3,7 @@ package nfs4
 import (
 	"context"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -11,11 +12,12 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// State does not follow a volume to another pool. The new server answers the old stateids with
-// NFS4ERR_BAD_STATEID, and clients then open their files again (RFC 8881 §8.2.4). A client that
-// holds a delegation would not ask, so delegations are recalled before the volume leaves.
-// Neither would one that waits for CB_OFFLOAD, so asynchronous copies end early with a short count,
-// and the client copies the rest synchronously.
+// The opens and locks of NFSv4.1 and 4.2 clients follow a volume to another pool; see migrant.go.
+// Other stateids get NFS4ERR_BAD_STATEID there, and clients then open their files again.
+//
+// Delegations are recalled before the volume leaves, because the new pool could not recall them from
+// a client that has yet to connect. Nor could it send CB_OFFLOAD, so asynchronous copies end early
+// with a short count, and the client copies the rest synchronously.
 
 func (p *Program) moving(id vfs.VolumeID) bool { return p.cfg.Moving != nil && p.cfg.Moving(id) }
 
@@ -30,8 +32,14 @@ func (p *Program) RecallVolume(id vfs.VolumeID) int {
 // learn the result.
 func (p *Program) Copies(id vfs.VolumeID) int { return p.copies.count(id) }
 
-// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots.
-func (p *Program) SnapshotLocks(id vfs.VolumeID) int { return p.state.SnapshotLocks(id) }
+// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots,
+// and that would not follow the volume.
+func (p *Program) SnapshotLocks(id vfs.VolumeID) int {
+	if !p.atLevel(cluster.Level7) {
+		return p.state.SnapshotLocks(id)
+	}
+	return p.state.StrandedSnapshotLocks(id)
+}
 
 // AwaitRequests waits until the requests that are in progress in any protocol of the identity have ended.
 func (p *Program) AwaitRequests(ctx context.Context) error { return p.gate.Settle(ctx) }

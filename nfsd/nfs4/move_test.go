@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -66,7 +67,7 @@ func (fs *switchingFS) Absent(id vfs.VolumeID) *vfs.Absent {
 	if !fs.moved.Load() {
 		return nil
 	}
-	return &vfs.Absent{Volume: vfs.Volume{ID: id}}
+	return &vfs.Absent{Volume: vfs.Volume{ID: id}, Locate: func() vfs.Location { return vfs.Location{} }}
 }
 
 func (*switchingFS) VolumeRoot(*vfs.Request, vfs.VolumeID) (vfs.File, vfs.Attr, error) {
@@ -107,5 +108,43 @@ func TestCopyInMovedVolume(t *testing.T) {
 	}
 	if err := dst.Truncate(soon(t), 1); !errors.Is(err, proto.ErrMoved) {
 		t.Errorf("SETATTR: got %v, want NFS4ERR_MOVED", err)
+	}
+}
+
+// TestLeaseMoved checks that only a client with state in a departed volume gets SEQ4_STATUS_LEASE_MOVED:
+// not in the reply with the volume's locations, not afterwards, and not forever if it does not ask.
+func TestLeaseMoved(t *testing.T) {
+	fs := new(switchingFS)
+	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
+	follower, deaf, bystander := r.newSession("follower"), r.newSession("deaf"), r.newSession("bystander")
+	root := follower.root()
+	for _, s := range []*sess{follower, deaf} {
+		s.mustOpen(root, openHow{owner: "o", access: proto.ShareAccessRead, create: true, name: "f"})
+	}
+	told := func(s *sess, ops ...op) bool {
+		r.advance(3 * time.Second)
+		d := s.wait(s.start(ops...)).ok(proto.OpSequence)
+		d.Skip(sequenceResult - 4)
+		return d.Uint32()&proto.Seq4StatusLeaseMoved != 0
+	}
+	watcher{r.p}.Unmounted(mustFile(t, r, root).Volume)
+	if told(follower) {
+		t.Error("a client is told of a volume that is not absent")
+	}
+	fs.moved.Store(true)
+	if !told(follower) || told(bystander) {
+		t.Error("the wrong client is told")
+	}
+	if told(follower, putfh(root), getattr(proto.AttrFSLocations)) || told(follower) {
+		t.Error("the flag is set with the locations, or afterwards")
+	}
+	notices := 0
+	for range 10 {
+		if told(deaf) {
+			notices++
+		}
+	}
+	if notices < 2 || told(deaf) {
+		t.Errorf("a client that does not respond has got %d notices", notices)
 	}
 }

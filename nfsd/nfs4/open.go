@@ -409,8 +409,8 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 
 func (c *compound) holdAs(a *state.OpenArgs, reclaim bool) (o state.Opened, st proto.Status) {
 	m := c.p.state
-	if c.client.Loaded() && !m.HasOpen(c.client, a.Owner, a.File) {
-		if st := c.restoreFile(a.File, state.Stateid{}); st != proto.OK {
+	if c.client.Restores() && !m.HasOpen(c.client, a.Owner, a.File) {
+		if st := c.restoreFile(a.File, state.Stateid{}, a.Owner); st != proto.OK {
 			return o, st
 		}
 	}
@@ -574,9 +574,9 @@ func (c *compound) close() proto.Status {
 			return c.wireStatus(st)
 		}
 		c.fs.Close(c.cur)
-	case (st == state.Unknown || st == proto.ErrStale) && c.replay && c.p.state.Genuine(c.client, sid, c.cur):
-		// An earlier execution of this request closed the file before a failover. If the file
-		// was unlinked, that also deleted it.
+	case (st == state.Unknown || st == proto.ErrStale) && (c.replay || c.client.Migrated()) && c.p.state.Genuine(c.client, sid, c.cur):
+		// An earlier execution of this request closed the file before a failover or a move. If
+		// the file was unlinked, that also deleted it.
 	default:
 		return c.wireStatus(st)
 	}

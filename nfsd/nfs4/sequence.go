@@ -52,7 +52,8 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	if c.client.Revoked() {
 		flags |= c.p.state.Revoked(s, slot, seq, c.p.cfg.Now())
 	}
-	c.e.Uint32(flags)
+	c.statusFlags, c.statusFlagsAt = flags, c.e.Reserve32()
+	c.e.PutUint32At(c.statusFlagsAt, flags)
 	return proto.OK, false
 }
 

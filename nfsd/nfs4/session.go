@@ -3,6 +3,7 @@ package nfs4
 import (
 	"net"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -66,6 +67,7 @@ func (c *compound) exchangeID() proto.Status {
 	a.Machine = c.machineCred()
 	a.Peer = c.peer()
 	a.Minor = c.minor
+	a.TLS = c.call.Transport != oncrpc.TransportNone && c.p.atLevel(cluster.Level7)
 	a.Update = flags&proto.ExchgIDFlagUpdConfirmedRecA != 0
 	r, gone, st := c.p.state.ExchangeID(c.p.cfg.Now(), a)
 	c.p.expire(c.call.Context(), gone)
@@ -325,7 +327,7 @@ func (c *compound) reclaimComplete() proto.Status {
 	case oneFS && !c.hasCur:
 		return proto.ErrNofilehandle
 	case oneFS:
-		return proto.OK // file systems do not move between servers
+		return proto.OK // a volume that moves here needs no reclaim
 	}
 	if st := c.p.state.ReclaimComplete(c.client, c.replay); st != proto.OK {
 		return st
@@ -339,6 +341,9 @@ func (c *compound) testStateid() proto.Status {
 	n := c.d.Count(maxTest, 16)
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
+	}
+	if st := c.recognizeEverywhere(); st != proto.OK {
+		return st
 	}
 	c.e.Uint32(uint32(n))
 	for range n {
@@ -364,6 +369,9 @@ func (c *compound) freeStateid() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
+	if st := c.recognizeEverywhere(); st != proto.OK {
+		return st
+	}
 	f, drop, st := c.p.state.Free(c.client, c.resolve(sid))
 	if st == state.Unknown {
 		if f, drop, st = c.freeUnknown(c.resolve(sid)); st == state.Unknown && c.replay {
@@ -387,17 +395,21 @@ func (c *compound) freeStateid() proto.Status {
 func (c *compound) freeUnknown(sid state.Stateid) (f vfs.File, drop []vfs.StateID, st proto.Status) {
 	found := false
 	c.req.Fresh()
-	err := c.fs.ClientStates(&c.req, c.client.ID, func(of vfs.File, s vfs.State) bool {
+	match := func(of vfs.File, s vfs.State) bool {
 		f, found = of, s.Other == sid.Other
 		return !found
-	})
+	}
+	err := c.fs.ClientStates(&c.req, c.client.ID, match)
+	if err == nil && !found && c.client.Migrated() {
+		err = c.fs.ClientStates(&c.req, c.client.Migrant(), match)
+	}
 	switch {
 	case err != nil:
 		return f, nil, status(err)
 	case !found:
 		return f, nil, state.Unknown
 	}
-	if st := c.restoreFile(f, state.Stateid{}); st != proto.OK {
+	if st := c.restoreFile(f, sid, nil); st != proto.OK {
 		return f, nil, st
 	}
 	return c.p.state.Free(c.client, sid)

@@ -26,6 +26,12 @@ type Client struct {
 	Peer      string // the client's address, for the log
 
 	machine MachineCred // set at creation; zero without SP4_MACH_CRED
+	usesTLS bool        // set at creation
+	migrant uint64      // set when it is confirmed; see Migrant
+
+	former    atomic.Pointer[[]uint64] // its ids in other pools; written under mu
+	notices   map[vfs.VolumeID]int     // how often each departed volume is yet to be announced; under mu
+	noticeDue atomic.Int64             // cluster.Time of the next notice, or 0
 
 	// Under Manager.mu.
 	confirmedRec bool
@@ -235,7 +241,7 @@ func (m *Manager) remove(c *Client) Gone {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.loaded || c.dropped || c.opened || len(c.locks) > 0 || len(c.delegations) > 0 {
+	if c.Restores() || c.dropped || c.opened || len(c.locks) > 0 || len(c.delegations) > 0 {
 		g.Client = c.ID
 	}
 	c.dead = true

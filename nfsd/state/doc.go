@@ -26,4 +26,7 @@
 //   - Write delegations are recorded with their files. Adopt restores them.
 //   - Read delegations end, and Revoked reports that to the client. Those in sealed trees are
 //     the exception: RestoreSealed restores them from their stateids.
+//
+// Learn also restores the opens and locks of a client that has followed a volume from another pool.
+// See migrant.go.
 package state

@@ -55,14 +55,23 @@ func (m *Manager) RecallVolume(id vfs.VolumeID, now cluster.Time) (outstanding i
 
 // SnapshotLocks returns the number of lock states that hold a range of a file in a volume's
 // snapshots. The file system does not record those, so any from before a failover are missing.
-func (m *Manager) SnapshotLocks(id vfs.VolumeID) (n int) {
+func (m *Manager) SnapshotLocks(id vfs.VolumeID) int {
+	return m.snapshotLocks(id, func(*Client) bool { return true })
+}
+
+// StrandedSnapshotLocks is SnapshotLocks for the clients that have no Migrant.
+func (m *Manager) StrandedSnapshotLocks(id vfs.VolumeID) int {
+	return m.snapshotLocks(id, func(c *Client) bool { return c.migrant == 0 })
+}
+
+func (m *Manager) snapshotLocks(id vfs.VolumeID, counts func(*Client) bool) (n int) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
 	m.mu.Unlock()
 	for _, c := range clients {
 		c.mu.Lock()
 		for _, l := range c.locks {
-			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 {
+			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 && counts(c) {
 				n++
 			}
 		}

@@ -91,7 +91,7 @@ func (m *Manager) opener(c *Client, owner []byte, f vfs.File) (*Open, openKey) {
 		o := c.opens[k]
 		switch {
 		case o == nil:
-			return nil, k
+			return m.migratedOpen(c, owner, f), k
 		case !o.named: // a restored open belongs to the first owner with its hash
 			o.owner, o.named = string(owner), true
 			return o, k
@@ -222,7 +222,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 		}
 		o = &Open{key: k, owner: string(a.Owner), named: true, access: a.Access, deny: a.Deny}
 		o.stateEntry = stateEntry{other: ans.Other, client: c, file: a.File, continued: c.loaded && c.v40() != nil, open: o}
-		if o.inherits = c.loaded; o.inherits {
+		if o.inherits = c.Restores(); o.inherits {
 			o.asked = mode(proto.ShareAccessRead, 0)
 		}
 		m.enter(o)

@@ -27,6 +27,9 @@ const recordProtected = 1 << 8
 // recordSources is a flag in the version: each session ends with its Source. It needs cluster.Level7.
 const recordSources = 1 << 9
 
+// recordTLS is a flag in the version: the client was created over TLS. It needs cluster.Level7.
+const recordTLS = 1 << 10
+
 // delegatingVersion is the version of the record of a client that may have delegations.
 func delegatingVersion(write bool) uint32 {
 	if write {
@@ -103,6 +106,9 @@ func (c *Client) encode(without *Session) []byte {
 	if sources {
 		v |= recordSources
 	}
+	if c.usesTLS {
+		v |= recordTLS
+	}
 	if c.protected() {
 		e.Uint32(v | recordProtected)
 		e.FixedOpaque(c.machine[:])
@@ -176,6 +182,8 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	v := d.Uint32()
 	sources := v&recordSources != 0
 	v &^= recordSources
+	usesTLS := v&recordTLS != 0
+	v &^= recordTLS
 	var machine MachineCred
 	if v&recordProtected != 0 {
 		v &^= recordProtected
@@ -184,7 +192,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	if d.Err() == nil && (v < recordPlain || v > recordVersion) {
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
-	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
+	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine, usesTLS: usesTLS}
 	if v > recordPlain {
 		c.delegating = v
 		c.lost.Store(true)
@@ -265,7 +273,7 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 	if m.confirmed[c.name()] != nil {
 		return fmt.Errorf("state: duplicate client name %q", c.Owner)
 	}
-	c.loadedAt = now
+	c.loadedAt, c.migrant = now, c.deriveMigrant()
 	c.Renew(now)
 	m.insert(c)
 	m.nextSlot = max(m.nextSlot, c.Slot)

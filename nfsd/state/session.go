@@ -121,7 +121,7 @@ func (m *Manager) confirm(c *Client) (gone []Gone) {
 	}
 	delete(m.unconfirmed, c.name())
 	m.confirmed[c.name()] = c
-	c.confirmedRec = true
+	c.confirmedRec, c.migrant = true, c.deriveMigrant()
 	c.changes++
 	return gone
 }

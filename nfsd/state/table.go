@@ -70,7 +70,7 @@ func (m *Manager) find(c *Client, sid Stateid) (*stateEntry, proto.Status) {
 	switch {
 	case c.dead:
 		return nil, proto.ErrExpired
-	case h == nil && c.loaded && otherSlot(sid.Other) == c.Slot:
+	case h == nil && c.mayHaveIssued(sid.Other):
 		return nil, Unknown
 	case h == nil || h.client != c:
 		return nil, proto.ErrBadStateid

@@ -15,7 +15,7 @@ const maxUnrestorable = 1024
 func (m *Manager) NoteUnrestorable(c *Client, sid Stateid) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if otherSlot(sid.Other) != c.Slot || m.table.get(sid.Other) != nil {
+	if !c.mayHaveIssued(sid.Other) || m.table.get(sid.Other) != nil {
 		return
 	}
 	if c.unrestorable == nil || len(c.unrestorable) >= maxUnrestorable {
@@ -26,7 +26,7 @@ func (m *Manager) NoteUnrestorable(c *Client, sid Stateid) {
 
 // refuse returns OPENMODE for a request that needs access which o lacks. c.mu is held.
 //
-// A volume that has left the pool and returned has lost its records, so Learn restores an open for
+// If a move has released the client's records, Learn restores an open for
 // writing as a read-only one. Test then reports its stateid as bad, until the client reopens the file.
 func (o *Open) refuse(access uint32) proto.Status {
 	if access == proto.ShareAccessWrite && o.continued && o.with == 0 {

@@ -85,13 +85,13 @@ func TestVolumeMove(t *testing.T) {
 	}
 }
 
-// A lock delays a move. With --force, its holder gets an error, and others can take the lock.
+// A lock of an NFSv4.0 client delays a move. With --force, its holder gets an error, and others can take the lock.
 func TestVolumeMoveWithLock(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c, clients := startTwoPools(t)
 	k, other := clients[0], clients[1]
-	holder := k.start(5*testtier.Guard, refused+"mount -t nfs4 "+c.lab.HostAddr(1)+`:/main /mnt/nfs; exec 3>>/mnt/nfs/locked; flock 3; touch /tmp/locked
+	holder := k.start(5*testtier.Guard, refused+"mount -t nfs4 -o vers=4.0 "+c.lab.HostAddr(1)+`:/main /mnt/nfs; exec 3>>/mnt/nfs/locked; flock 3; touch /tmp/locked
 		until test -e /tmp/moved; do sleep 0.1; done; refused 'Input/output' sh -c '/bin/echo late >&3 && sync /proc/self/fd/3 && exec 3>&-'`)
 	k.run(testtier.Guard, "until test -e /tmp/locked; do sleep 0.1; done")
 	other.run(testtier.Guard, "mount -t nfs -o vers=3,nolock "+c.lab.HostAddr(2)+":/main /mnt/nfs; ls /mnt/nfs")
@@ -196,13 +196,13 @@ func TestVolumeMoveAndBackAfterFailover(t *testing.T) {
 	}
 }
 
-// A lock on a file in a snapshot delays a move too, because Linux would fail the holder's reads.
+// An NFSv4.0 client's lock on a file in a snapshot delays a move too, because Linux would fail the holder's reads.
 func TestVolumeMoveWithSnapshotLock(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startInPools(t, 1, nodeConfig, "a", "b")
 	k := c.client(1, "256M")
-	k.run(testtier.Guard, "mount -t nfs4 "+c.lab.HostAddr(1)+":/main /mnt/nfs; echo old >/mnt/nfs/f")
+	k.run(testtier.Guard, "mount -t nfs4 -o vers=4.0 "+c.lab.HostAddr(1)+":/main /mnt/nfs; echo old >/mnt/nfs/f")
 	c.must(1, "snapshot", "create", "main", "s")
 	holder := k.start(5*testtier.Guard, `exec 3</mnt/nfs/.snapshot/s/f; flock -s 3; touch /tmp/locked
 		until test -e /tmp/release; do sleep 0.1; done; flock -u 3

@@ -114,10 +114,8 @@ func (v View) Clients(id cluster.IdentityID) []ClientRecord {
 
 // Client returns the record of a client, whichever identity serves it.
 func (v View) Client(client uint64) (ClientRecord, bool) {
-	for _, id := range v.Identities() {
-		if value, _ := v.Get(nil, clientKey(id.ID, client)); len(value) > 0 {
-			return ClientRecord{ID: client, Record: value[1:]}, true
-		}
+	if value, _ := v.Get(nil, clientKey(cluster.ClientIdentity(client), client)); len(value) > 0 {
+		return ClientRecord{ID: client, Record: value[1:]}, true
 	}
 	return ClientRecord{}, false
 }

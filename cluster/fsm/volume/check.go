@@ -88,6 +88,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkStates()
 	c.checkStateIndex()
 	c.checkLayouts()
+	c.checkMigrants()
 	c.checkUnlinked()
 	c.checkUsage()
 	c.checkQuotas()

@@ -126,6 +126,8 @@ var examples = []struct {
 	{WriteLayout{Client: 1, Generation: 1 << 40}, resultAs(DecodeWriteLayout)},
 	{RecallDelegations{Ino: 1 << 40}, decodeAs[RecallDelegations]()},
 	{Unlock{Ino: 1, Owner: someOwner, Start: 3, End: 1<<64 - 1}, decodeAs[Unlock]()},
+	{ListMigrants{Add: []Migrant{{1, 2}, {3, 4}}, Remove: []Migrant{{5, 6}}}, decodeAs[ListMigrants]()},
+	{TransferClients{Ino: 1 << 40, Transfers: []Transfer{{1, 2}, {3, 4}}}, decodeAs[TransferClients]()},
 	{ReleaseClient{Client: 1, Ino: 2}, decodeAs[ReleaseClient]()},
 	{ReleaseUnlinked{Inos: []cluster.Ino{1, 1 << 40}}, decodeAs[ReleaseUnlinked]()},
 	{SetQuota{QuotaTarget{QuotaUser, 1}, Limits{Usage{2, 3}, Usage{4, 1 << 50}}}, decodeAs[SetQuota]()},

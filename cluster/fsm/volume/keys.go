@@ -37,6 +37,7 @@ const (
 	prefixParent     = 'p' // ino …: see parents.go
 	prefixJunction   = 'j' // kind …: see junction.go
 	prefixAudit      = 'a' // kind …: see audit.go
+	prefixMigrant    = 'g' // migrant former: see migrant.go
 	prefixTrash      = 't' // see trashstore.go
 	prefixDeletion   = 'd' // kind …: see deletionlog.go
 	prefixRemote     = 'Z' // kind …: see object.go
@@ -46,6 +47,7 @@ const (
 // prefix can be any unused byte that fsm.IsCorePrefix accepts; the capital letters are taken.
 var knownPrefixes = [256]bool{
 	prefixJobNote:  true,
+	prefixMigrant:  true,
 	prefixJunction: true,
 	prefixMirror:   true, prefixJob: true, prefixVolume: true, prefixInode: true, prefixDirent: true,
 	prefixXattr: true, prefixExtent: true, prefixBlob: true, prefixSetBlob: true, prefixGarbage: true,

@@ -100,10 +100,12 @@ const (
 	KindStepAudit    fsm.Kind = 116
 	KindReviewBlobs  fsm.Kind = 117
 	// 118 and 119 are free.
-	KindIfUnchanged  fsm.Kind = 120 | byteNames
-	KindPinSnapshots fsm.Kind = 121
-	KindIndexParents fsm.Kind = 122
-	// 123 to 126 are free.
+	KindIfUnchanged     fsm.Kind = 120 | byteNames
+	KindPinSnapshots    fsm.Kind = 121
+	KindIndexParents    fsm.Kind = 122
+	KindListMigrants    fsm.Kind = 123
+	KindTransferClients fsm.Kind = 124
+	// 125 and 126 are free.
 
 	KindPutReplicaSets fsm.Kind = 127
 )

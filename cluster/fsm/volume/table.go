@@ -130,6 +130,9 @@ func commandRows() [256]row {
 		KindChangeSnapshotSchedule: {featureGrace, command(applyChangeSnapshotSchedule), exempt, unscoped, uncharged},
 		KindSwapQuota:              {featureSwaps, command(applySwapQuota), exempt, unscoped, uncharged},
 
+		KindListMigrants:    {FeatureMigrants, command(applyListMigrants), exempt, unscoped, uncharged},
+		KindTransferClients: {FeatureMigrants, command(applyTransferClients), noGrowth, unscoped, uncharged},
+
 		KindGrantLayout:  {featureLayouts, command(applyGrantLayout), exempt, noInodes, uncharged},
 		KindFenceLayouts: {featureLayouts, command(applyFenceLayouts), exempt, noInodes, uncharged},
 

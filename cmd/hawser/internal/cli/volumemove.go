@@ -21,7 +21,7 @@ func volumeMove() *cobra.Command {
 		Use: "move NAME", Short: "Move a volume's metadata to another pool while clients use it", Args: cobra.ExactArgs(1),
 		Long: "File data stays on its disks. NFSv4 clients pause for a moment and follow the volume; NFSv3 clients\n" +
 			"must remount. The command first lists what clients would lose, and asks on a terminal.\n\n" +
-			"Locks cannot follow, so the move waits until the volume has none, unless you pass --force.\n" +
+			"NFSv4.1 and 4.2 clients keep their locks. The move waits for those of others, unless you pass --force.\n" +
 			"NFSv4.0 clients cannot follow under the export option secure. If the pool has any, the move needs\n" +
 			"--force, and they must then remount.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +

@@ -207,7 +207,7 @@ func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.L
 	return holder, front.BreakLocks(ctx, client)
 }
 
-// clientRecords holds the records of NFSv4 clients by id.
+// clientRecords holds the records of NFSv4 clients by id, and by that of their migrants.
 type clientRecords map[uint64]cluster.ClientRecord
 
 func (svc *lockService) clientRecords(ctx context.Context) (clientRecords, error) {
@@ -219,6 +219,9 @@ func (svc *lockService) clientRecords(ctx context.Context) (clientRecords, error
 	for _, id := range r.Identities() {
 		for _, c := range r.Clients(id.ID) {
 			all[c.ID] = c
+			if migrant := state.MigrantOf(c); migrant != 0 {
+				all[migrant] = c
+			}
 		}
 	}
 	return all, nil

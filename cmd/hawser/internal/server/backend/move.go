@@ -137,8 +137,8 @@ func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string)
 	if from.DNSName != "" && to.DNSName == "" {
 		add("Kerberos clients cannot follow the volume, because pool %s has no DNS name: set one with `hawser pool set`", location.Pool)
 	}
-	if v.View().HasLocks() {
-		add("clients hold locks or write delegations (see `hawser locks list /%s`): the move waits until they hold none, and with --force they lose their locks", info.Name)
+	if obstacle := svc.member.MoveObstacle(r, v); obstacle != "" {
+		add("the move would have to wait, because %s", obstacle)
 	}
 	for _, x := range migrate.All(v.View()) {
 		if x.Active() && x.Node != "" {

@@ -161,6 +161,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		Listen:   v.Machine.Listen,
 		Snapshot: v.Machine.Snapshot,
 		Changes:  uint64(info.Changes),
+		MoveStep: info.Move.Step,
 	})
 }
 

@@ -24,6 +24,7 @@ func (a wish) conflicts(b wish) bool {
 type lockRequest struct {
 	wish
 	by      *life
+	isPost  bool      // the lock of the locker's own byte
 	began   int64     // on the history's clock
 	ended   int64     // when it was refused or released; 0 while the server may hold it
 	granted time.Time // zero unless the client relies on it now
@@ -45,10 +46,10 @@ type lockBook struct {
 }
 
 // ask records that a request is about to be sent.
-func (b *lockBook) ask(by *life, w wish) *lockRequest {
+func (b *lockBook) ask(by *life, w wish, isPost bool) *lockRequest {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r := &lockRequest{wish: w, by: by, began: b.history.now()}
+	r := &lockRequest{wish: w, by: by, isPost: isPost, began: b.history.now()}
 	b.requests = append(b.requests, r)
 	return r
 }
@@ -63,6 +64,13 @@ func (b *lockBook) grant(r *lockRequest) {
 		}
 	}
 	r.granted = time.Now()
+}
+
+// reliedOn returns the matching locks that clients rely on now.
+func (b *lockBook) reliedOn(match func(*lockRequest) bool) []*lockRequest {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(b.requests), func(r *lockRequest) bool { return r.granted.IsZero() || !r.by.leased() || !match(r) })
 }
 
 // refuse checks that another client may have had a conflicting lock during the request. Otherwise a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
@@ -17,6 +18,7 @@ import (
 // post through all faults: a lock of its own byte, and in NFSv4 a share reservation of its own file.
 // It tries to take the posts of the others, and competes with them for the lock of a counter.
 // Its two processes take turns, so that its own later requests meet a lock that outlives its release.
+// Those of NFSv4.2 go on during a move of the volume. The others release their locks and wait for its end.
 const (
 	counterFile = "counter"
 	counterSize = 8
@@ -54,7 +56,10 @@ type lockers struct {
 
 func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 	all := &lockers{dir: dir, fh: w.create(nfs, dir, counterFile, counterSize), total: uint64(max(len(w.c.floating), int(versions)))}
-	all.book.history = &w.history
+	if w.c.pool != "" {
+		all.total++ // so that at least two compete during a move
+	}
+	all.book.history, w.lockers = &w.history, all
 	for v := range versions {
 		all.counted[v] = w.duties.expect("raised the counter under a lock in %s", v)
 		all.refused[v] = w.duties.expect("been refused a lock in %s", v)
@@ -65,6 +70,10 @@ func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 	for number := range all.total {
 		m := w.newSpecialist("locker", w.c.floating[int(number)%len(w.c.floating)], nil)
 		m.version, m.wake = w.version(int(number)+2), w.race.join()
+		if w.c.pool != "" && number == all.total-1 {
+			m.version = v42
+		}
+		m.follows = m.version == v42
 		w.run(m, func(ctx context.Context) {
 			m.live(ctx, func(l *life) error {
 				defer all.book.giveUpAll(l)
@@ -77,8 +86,8 @@ func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 
 // work takes the posts and competes for locks, until an error.
 func (k *locker) work() error {
-	if k.w.moving() {
-		return errors.New("a volume cannot move while it has locks")
+	if k.blocksMove() {
+		return errors.New("a volume cannot move while it has locks of this version")
 	}
 	if k.version != v3 {
 		err := k.do("OPEN of the counter", func(ctx context.Context) (err error) {
@@ -90,9 +99,9 @@ func (k *locker) work() error {
 		}
 	}
 	posts := map[wish]*heldLock{}
-	for !k.w.moving() {
+	for !k.blocksMove() {
 		err := k.takePosts(posts)
-		if err == nil && k.rng.IntN(4) == 0 {
+		if err == nil && !k.w.midMove() && (k.w.moving() || k.rng.IntN(4) == 0) {
 			err = k.passPost(posts)
 		}
 		if err == nil {
@@ -118,12 +127,53 @@ func (k *locker) work() error {
 	return nil
 }
 
+// blocksMove reports whether a move would wait for the locker's locks.
+func (k *locker) blocksMove() bool { return !k.follows && k.w.midMove() }
+
 // stayIdle sends nothing until well after a failover, so that the next node must keep the locks of a
 // client from which it has not heard. It ends early if the scenario waits for the clients.
 func (k *locker) stayIdle() {
 	end := time.Now().Add(2 * burstFor)
 	for time.Now().Before(end) && !k.w.awaited.Load() && k.ctx.Err() == nil {
 		wait.Sleep(k.ctx, 250*time.Millisecond)
+	}
+}
+
+// awaitFollowerPosts returns the locks of their own bytes that two clients hold, which keep them
+// during a move. It must be called when that is about to begin.
+func (w *workload) awaitFollowerPosts() (posts []*lockRequest) {
+	w.awaited.Store(true)
+	defer w.awaited.Store(false)
+	w.c.await(func() string {
+		posts = w.lockers.book.reliedOn(func(r *lockRequest) bool {
+			return r.by.follows && r.isPost
+		})
+		if len(posts) < 2 {
+			return "two lockers that follow a volume have yet to take their posts"
+		}
+		return ""
+	})
+	return posts
+}
+
+// testPosts checks that a new client of an address finds those posts locked that their holders still rely on.
+func (w *workload) testPosts(addr netip.Addr, posts []*lockRequest) {
+	m := w.newMount(addr, nil)
+	m.version = v42
+	defer m.close()
+	for _, post := range posts {
+		var conflict *client.Denied
+		tested := m.insist(w.c.ctx(), "LOCKT", func(ctx context.Context) (err error) {
+			conflict, err = m.nfs.TestLock(ctx, w.lockers.fh, "tester", post.lockRange())
+			return err
+		})
+		if !tested {
+			w.c.fail("a lock cannot be tested after the move: %s", m.progress())
+		}
+		held := w.lockers.book.reliedOn(func(r *lockRequest) bool { return r == post })
+		if conflict == nil && len(held) > 0 {
+			w.c.fail("mutual exclusion is broken: the move has released %s", post)
+		}
 	}
 }
 
@@ -246,7 +296,7 @@ func (k *locker) doFirmly(what string, r request) error {
 
 // acquire asks for a lock without waiting. It returns nil if the lock is not granted.
 func (k *locker) acquire(w wish, process uint32) (*heldLock, error) {
-	r := k.book.ask(k.life, w)
+	r := k.book.ask(k.life, w, w == k.postsOf(k.number)[0])
 	lock, unlock := k.requestsFor(w, process)
 	var refused bool
 	err := k.doFirmly(fmt.Sprintf("the lock %+v", w), func(ctx context.Context) error {

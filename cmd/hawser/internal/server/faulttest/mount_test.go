@@ -30,6 +30,7 @@ type mount struct {
 	version   version
 	owner     []byte      // names an NFSv4 client that keeps its name when it restarts; otherwise nil
 	callbacks bool        // it has a back channel
+	follows   bool        // it keeps its state when the volume moves
 	wake      wait.Signal // is notified at each step of the scenario; may be nil
 
 	// Only the mount's goroutine uses these.
@@ -161,8 +162,11 @@ func (m *mount) send(ctx context.Context, r request) (inDoubt bool, err error) {
 	repeated := after != before
 	if errors.Is(err, proto.ErrMoved) || m.version == v3 && errors.Is(err, proto.ErrStale) && m.w.moving() {
 		to := *m.w.movingTo.Load()
-		m.close()
 		m.referred = to[m.id%len(to)]
+		if m.follows && !repeated {
+			return false, err // life.do follows the volume
+		}
+		m.close()
 		// Without a session, the referral can be the answer to a retransmission.
 		return repeated || m.version != v42, err
 	}

@@ -2,7 +2,6 @@ package faulttest
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"net/netip"
 	"strconv"
@@ -37,11 +36,12 @@ func addAwayPool(w *world) {
 	w.awaitWell()
 }
 
-// whileLocked starts a move while a client holds a lock, and checks that the move waits for it.
+// whileLocked starts a move while an NFSv4.0 client holds a lock, and checks that the move waits for it.
+// It must then wait for the client to close the file, which is removed.
 func (w *world) whileLocked(move func()) {
 	const name, owner = "lock", "model"
 	whole := client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
-	nfs := w.nfs()
+	nfs := w.dialWith(client.Options{V40: true})
 	f, err := nfs.CreateFile(w.ctx(), w.parent(nfs, name), name, 0o644)
 	w.must(err)
 	w.must(f.Lock(w.ctx(), owner, whole))
@@ -49,20 +49,27 @@ func (w *world) whileLocked(move func()) {
 	move()
 	w.awaitObstacle("a lock", "hold locks")
 	w.must(f.Unlock(w.ctx(), owner, whole))
-	_ = nfs.Abort() // never fails; a CLOSE would race with the switch
-	maps.DeleteFunc(w.sessions, func(_ *machine, c *client.Client) bool { return c == nfs })
+	w.awaitObstacle("a removed file open", "could not open again")
+	w.must(f.Close(w.ctx()))
+	_ = nfs.Abort() // never fails
+}
+
+// dialWith returns a new client of some node.
+func (w *world) dialWith(options client.Options) (nfs *client.Client) {
+	options.Slots, options.Dial = 2, w.clients.Dial
+	server := netip.AddrPortFrom(w.someServer().addr, nfsPort).String()
+	w.retry("mount", func() (err error) {
+		nfs, err = client.Dial(w.ctx(), server, options)
+		return err
+	})
+	return nfs
 }
 
 // whileDelegated starts a move while a client holds a read delegation, and checks that the move waits
 // for it. The volume records a write delegation as a lock.
 func (w *world) whileDelegated(move func()) {
 	const name = "delegated"
-	var nfs *client.Client
-	server := netip.AddrPortFrom(w.someServer().addr, nfsPort).String()
-	w.retry("mount", func() (err error) {
-		nfs, err = client.Dial(w.ctx(), server, client.Options{Slots: 2, Dial: w.clients.Dial, Callbacks: true})
-		return err
-	})
+	nfs := w.dialWith(client.Options{Callbacks: true})
 	dir := w.handle(nfs, inMain("two")) // the relaxed area
 	f, _, err := nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessWrite | proto.ShareAccessWantNoDeleg, Create: true})
 	w.must(err)

@@ -39,7 +39,9 @@ type workload struct {
 	tokens   atomic.Uint64                // numbers what is written
 	entries  atomic.Int64                 // blocks of the journal
 	movingTo atomic.Pointer[[]netip.Addr] // where clients go after NFS4ERR_MOVED
-	awaited  atomic.Bool                  // the scenario waits for the clients, so none may stay idle
+	moved    atomic.Bool                  // the move has ended, and the locks that crossed it have been tested
+	lockers  *lockers
+	awaited  atomic.Bool // the scenario waits for the clients, so none may stay idle
 	ledgers  []*ledger
 	race     race
 	duties   duties
@@ -94,6 +96,9 @@ func (w *workload) version(i int) version { return version(i+w.rotation) % versi
 // moving reports whether the volume moves, or has moved since the clients have started.
 func (w *workload) moving() bool { return w.movingTo.Load() != nil }
 
+// midMove reports whether the volume moves, or its locks have yet to be tested afterwards.
+func (w *workload) midMove() bool { return w.moving() && !w.moved.Load() }
+
 func (w *workload) mkdir(nfs *client.Client, parent client.FH, name string) client.FH {
 	dir, err := nfs.Mkdir(w.c.ctx(), parent, name, 0o777)
 	w.c.must(err)
@@ -117,6 +122,7 @@ func (w *workload) start() {
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.specialists = nil
 	w.movingTo.Store(nil)
+	w.moved.Store(false)
 	nfs := w.connect()
 	defer nfs.Abort()
 	name := fmt.Sprint("specialists", w.mounted)

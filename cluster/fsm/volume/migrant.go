@@ -1,0 +1,184 @@
+package volume
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
+
+// A client has another id at each server. When a volume changes pools, the opens and locks of a
+// client that can follow it pass to a migrant: an id that stands for that incarnation of the client
+// at every server. They keep their stateids and stay in force. The client takes them over, file by
+// file, under the id with which it next uses them.
+
+// FeatureMigrants is the feature of ListMigrants and TransferClients.
+var FeatureMigrants = fsm.Feature{Name: "opens and locks that follow a volume", Level: cluster.Level7}
+
+// firstMigrant begins the ids of migrants. They belong to no identity, and end before those of NLM.
+const firstMigrant = cluster.FirstNLMClient / 2
+
+// MigrantID returns the migrant of the incarnation with the given hash.
+func MigrantID(hash uint64) uint64 { return firstMigrant + hash%firstMigrant }
+
+// IsMigrant reports whether a client id is that of a migrant.
+func IsMigrant(client uint64) bool { return firstMigrant <= client && client < cluster.FirstNLMClient }
+
+// MaxMigrants is how many entries a list in a command of this file can have.
+const MaxMigrants = 1024
+
+// A Migrant names one of the ids that a client had in the volume's earlier pools.
+type Migrant struct{ ID, Former uint64 }
+
+// ListMigrants changes the volume's list of migrants. It releases no state.
+type ListMigrants struct{ Add, Remove []Migrant }
+
+// A Transfer passes opens and locks from one client id to another.
+type Transfer struct{ From, To uint64 }
+
+// TransferClients executes transfers on the file Ino, atomically. If Ino is 0, it works on all
+// files, but only on a bounded number of records: repeat it while a From has some left.
+//
+// It deletes the delegations, copies and layouts of From, which only its server could use. It skips
+// a migrant that is not listed, because part of its state may have been released.
+type TransferClients struct {
+	Ino       cluster.Ino
+	Transfers []Transfer
+}
+
+func migrantPrefix(id uint64) []byte { return codec.AppendUint64([]byte{prefixMigrant}, id) }
+
+func (m Migrant) key() []byte { return codec.AppendUint64(migrantPrefix(m.ID), m.Former) }
+
+func parseMigrantKey(key []byte) (Migrant, bool) {
+	d := codec.NewDec(key[1:])
+	m := Migrant{ID: d.Uint64(), Former: d.Uint64()}
+	return m, d.Done() == nil && IsMigrant(m.ID)
+}
+
+// Migrants returns the former ids of each listed migrant.
+func (v View) Migrants() map[uint64][]uint64 {
+	all := map[uint64][]uint64{}
+	v.Ascend([]byte{prefixMigrant}, []byte{prefixMigrant + 1}, func(key, _ []byte) bool {
+		m, ok := parseMigrantKey(key)
+		if !ok {
+			damaged("the record of migrant", m.ID)
+		}
+		all[m.ID] = append(all[m.ID], m.Former)
+		return true
+	})
+	return all
+}
+
+// NextMigrant returns the lowest migrant from first on that has a lock or a state.
+func (v View) NextMigrant(first uint64) (id uint64, ok bool) {
+	id, ok = v.NextClient(max(first, firstMigrant))
+	return id, ok && IsMigrant(id)
+}
+
+func isListed(r fsm.Reader, id uint64) (listed bool) {
+	r.Ascend(migrantPrefix(id), migrantPrefix(id+1), func(_, _ []byte) bool {
+		listed = true
+		return false
+	})
+	return listed
+}
+
+func applyListMigrants(tx *fsm.Tx, _ *fsm.Envelope, c *ListMigrants, dst []byte) ([]byte, cluster.Errno) {
+	for _, m := range c.Add {
+		if !IsMigrant(m.ID) {
+			return dst, cluster.EINVAL
+		}
+		tx.Set(m.key(), nil)
+	}
+	for _, m := range c.Remove {
+		tx.Delete(m.key())
+	}
+	return dst, cluster.OK
+}
+
+func applyTransferClients(tx *fsm.Tx, _ *fsm.Envelope, c *TransferClients, dst []byte) ([]byte, cluster.Errno) {
+	budget := maxRelease
+	if c.Ino != 0 {
+		budget = maxLocks.value() + maxStates.value()
+	}
+	for _, t := range c.Transfers {
+		if t.From == t.To {
+			return dst, cluster.EINVAL
+		}
+		if IsMigrant(t.From) && !isListed(tx, t.From) {
+			continue
+		}
+		if t.run(tx, c.Ino, &budget) {
+			continue
+		}
+		if c.Ino != 0 {
+			return dst, cluster.ENOSPC
+		}
+		break
+	}
+	return dst, cluster.OK
+}
+
+// run transfers at most *budget records of a file, or of all if ino is 0. It subtracts them from
+// the budget, and reports whether that was enough.
+func (t Transfer) run(tx *fsm.Tx, ino cluster.Ino, budget *int) (done bool) {
+	done = true
+	each := func(prefix []byte, transfer func(tx *fsm.Tx, key []byte)) {
+		if ino != 0 {
+			prefix = codec.AppendUint64(prefix, uint64(ino))
+		}
+		tx.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, _ []byte) bool {
+			if *budget == 0 {
+				done = false
+				return false
+			}
+			*budget--
+			transfer(tx, key)
+			return true
+		})
+	}
+	each(appendClientLocks(nil, t.From), t.transferLock)
+	each(appendClientStates(nil, t.From), t.transferState)
+	return done
+}
+
+// transferLock transfers the lock with the given key in the index by client.
+func (t Transfer) transferLock(tx *fsm.Tx, indexKey []byte) {
+	indexed, _ := parseHolderKey(indexKey)
+	key := appendLockKey(nil, indexed.Ino, indexed.Start, &indexed.Owner)
+	val, _ := tx.Get(nil, key)
+	l, ok := decodeLock(key, val)
+	if !ok || l.Client != t.From {
+		damaged("the lock index of client", t.From)
+	}
+	deleteLock(tx, &l)
+	l.Client = t.To
+	putLock(tx, &l)
+}
+
+// transferState transfers the state with the given key in the index by client.
+func (t Transfer) transferState(tx *fsm.Tx, indexKey []byte) {
+	_, ino, other, _ := parseClientStateKey(indexKey)
+	key := appendStateKey(nil, ino, &other)
+	val, _ := tx.Get(nil, key)
+	_, s, ok := decodeStored(key, val)
+	if !ok || s.Client != t.From {
+		damaged("the state index of client", t.From)
+	}
+	if s.Kind != StateOpen && s.Kind != StateLock {
+		dropState(tx, ino, &s)
+		return
+	}
+	deleteState(tx, ino, &s)
+	releaseLayouts(tx, ino, t.From)
+	s.Client = t.To
+	putState(tx, ino, &s)
+}
+
+func (c *checker) checkMigrants() {
+	c.each(prefixMigrant, func(key, val []byte) {
+		if _, ok := parseMigrantKey(key); !ok || len(val) > 0 {
+			c.problem(Problem{Text: "the list of migrants is damaged"})
+		}
+	})
+}

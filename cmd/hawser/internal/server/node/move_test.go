@@ -1,0 +1,172 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+var firstBytes = client.Range{Type: proto.WriteLt, Length: 10}
+
+// dialAs connects a client of an ordinary user, with the given name and incarnation.
+func (ns namespace) dialAs(name string, verifier uint64) *client.Client {
+	ns.t.Helper()
+	nfs, err := client.Dial(within(ns.t), ns.conf.Listen.NFS[0], client.Options{Owner: []byte(name), Verifier: verifier, UID: 1000})
+	ns.is("mount", err, nil)
+	ns.t.Cleanup(func() { _ = nfs.Abort() }) // never fails
+	return nfs
+}
+
+// lockNew creates a file and locks its first bytes.
+func (ns namespace) lockNew(nfs *client.Client, dir client.FH, name string, mode uint32) *client.File {
+	ns.t.Helper()
+	f, err := nfs.CreateFile(within(ns.t), dir, name, mode)
+	ns.is("create", err, nil)
+	ns.is("lock", f.Lock(within(ns.t), "p", firstBytes), nil)
+	return f
+}
+
+// isLocked checks whether another client finds the first bytes of a file locked.
+func (ns namespace) isLocked(when string, f *client.File, want bool) {
+	ns.t.Helper()
+	conflict, err := ns.nfs.TestLock(within(ns.t), f.FH(), "p", firstBytes)
+	if err != nil || (conflict != nil) != want {
+		ns.t.Fatalf("%s: the conflicting lock is %v (%v), want one: %v", when, conflict, err, want)
+	}
+}
+
+// moveMain moves the volume main from one node's pool to that of another, without force.
+func (ns namespace) moveMain(to namespace) {
+	ns.t.Helper()
+	ns.is("move", ns.member.MoveVolume(within(ns.t), 1, to.conf.Node.Pool, false), nil)
+	eventually(ns.t, "the move has ended", func() bool {
+		v, err := to.member.Volume(1)
+		return err == nil && v.Record().Pool == to.conf.Node.Pool && v.Record().Move.Phase == registry.MoveNone
+	})
+}
+
+// endLease ends a client's lease at the node, as an unmount or an expiry does.
+func (ns namespace) endLease(id uint64) {
+	ns.t.Helper()
+	ns.is("ending a lease", ns.frontEnd().BreakLocks(within(ns.t), id), nil)
+}
+
+// follow makes a client follow the volume to another node, and then ends its old lease as Linux does.
+func (ns namespace) follow(nfs *client.Client, to namespace) {
+	ns.t.Helper()
+	old := nfs.ID()
+	ns.is("following", nfs.Follow(within(ns.t), to.conf.Listen.NFS[0]), nil)
+	ns.endLease(old)
+}
+
+// testStateid returns the result of TEST_STATEID.
+func (ns namespace) testStateid(nfs *client.Client, sid client.Stateid) proto.Status {
+	ns.t.Helper()
+	ops := client.NewCompound()
+	e := ops.Op(proto.OpTestStateid)
+	e.Uint32(1)
+	e.Uint32(sid.Seqid)
+	e.FixedOpaque(sid.Other[:])
+	r, err := nfs.Do(within(ns.t), ops)
+	ns.is("TEST_STATEID", err, nil)
+	defer r.Release()
+	d, err := r.OK(proto.OpTestStateid)
+	ns.is("TEST_STATEID", err, nil)
+	d.Uint32() // the number of results
+	return proto.Status(d.Uint32())
+}
+
+// TestStateFollowsVolume moves a volume away and back under clients with open files and locks.
+func TestStateFollowsVolume(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	nodes, _ := startNodes(t, 3, func(i int, c *conf.Config) { c.Node.Pool = []string{"a", "b", "b"}[i] })
+	a, b, b2, ctx := newNamespace(nodes[0]), newNamespace(nodes[1]), newNamespace(nodes[2]), within(t)
+	dir, err := a.nfs.Mkdir(ctx, a.walk("/main"), "d", 0o777)
+	a.is("mkdir", err, nil)
+
+	busy, idle, dead := a.dialAs("busy", 1), a.dialAs("idle", 1), a.dialAs("dead", 1)
+	readOnly, temporary := a.lockNew(busy, dir, "read-only", 0o444), a.lockNew(busy, dir, "temporary", 0o600)
+	_, err = busy.Remove(ctx, dir, "temporary")
+	a.is("remove", err, nil)
+	sameOwner := &client.OpenHow{Access: proto.ShareAccessBoth, Owner: []byte("o"), Create: true}
+	reopened, _, err := busy.Open(ctx, dir, "reopened", sameOwner)
+	a.is("open", err, nil)
+	unused := a.lockNew(busy, dir, "unused", 0o666)
+	reading, _, err := busy.Open(ctx, dir, "read-only", nil)
+	a.is("open for reading", err, nil)
+	ofIdle, ofDead := a.lockNew(idle, dir, "idle", 0o666), a.lockNew(dead, dir, "dead", 0o666)
+
+	a.moveMain(b)
+	for _, f := range []*client.File{readOnly, temporary, unused, ofIdle, ofDead} {
+		b.isLocked("before its holder follows", f, true)
+	}
+	list, err := b.Locks(ctx, "/main/d/idle")
+	if err != nil || len(list.Locks) != 1 || list.Locks[0].Name != "idle" {
+		t.Errorf("the list of locks is %+v: %v", list, err)
+	}
+	restarted := b.dialAs("dead", 2)
+	r, err := restarted.Do(ctx, client.NewCompound().PutFH(ofDead.FH()).Read(ofDead.Stateid(), 0, 1))
+	b.is("READ", err, nil)
+	b.is("a stateid of the previous incarnation", r.Status, proto.ErrBadStateid)
+	r.Release()
+	a.endLease(dead.ID())
+	b.isLocked("after its holder's only lease has ended", ofDead, false)
+
+	// Another mount of the same client opens a file, and goes away. It must not take the lock with it.
+	second := b2.dialAs("busy", 1)
+	_, _, err = second.Open(ctx, dir, "unused", &client.OpenHow{Access: proto.ShareAccessBoth, Owner: []byte("second")})
+	b2.is("open in a second mount", err, nil)
+	b2.endLease(second.ID())
+
+	a.follow(busy, b)
+	b.isLocked("after the old lease has ended", unused, true)
+	lock, _ := unused.LockStateid("p")
+	if st := b.testStateid(busy, lock); st != proto.OK {
+		t.Errorf("TEST_STATEID of a lock that has moved: %v", st)
+	}
+	use := func(ns namespace) {
+		t.Helper()
+		if conflict, err := busy.TestLock(ctx, readOnly.FH(), "p", firstBytes); conflict != nil || err != nil {
+			t.Errorf("the owner conflicts with its own lock: %v, %v", conflict, err)
+		}
+		for _, f := range []*client.File{readOnly, temporary} {
+			ns.is("write", f.WriteAll(ctx, 0, []byte("data")), nil)
+			ns.isLocked("after a write", f, true)
+		}
+		_, err := reading.ReadAll(ctx)
+		ns.is("read", err, nil)
+		again, _, err := busy.Open(ctx, dir, "reopened", sameOwner)
+		ns.is("another open", err, nil)
+		if was, now := reopened.Stateid(), again.Stateid(); now.Other != was.Other || now.Seqid != was.Seqid+1 {
+			t.Errorf("the stateid %+v is continued by %+v", was, now)
+		}
+		reopened = again
+	}
+	use(b)
+
+	// The idle client never notices. The busy one returns under a third id.
+	b.moveMain(a)
+	a.isLocked("after the return", ofIdle, true)
+	a.is("write of the idle client", ofIdle.WriteAll(ctx, 0, []byte("data")), nil)
+	b.follow(busy, a)
+	use(a)
+	for _, f := range []*client.File{readOnly, unused, ofIdle} {
+		a.isLocked("before its release", f, true)
+		a.is("unlock", f.Unlock(ctx, "p", firstBytes), nil)
+		a.isLocked("after its release", f, false)
+	}
+	for _, f := range []*client.File{readOnly, temporary, reopened, unused, reading, ofIdle} {
+		a.is("close", f.Close(ctx), nil)
+	}
+	v, err := a.member.Volume(1)
+	a.is("volume", err, nil)
+	a.is("sync", v.Sync(ctx), nil)
+	if id, ok := v.View().AnyClient(); ok {
+		t.Errorf("client %x has state left", id)
+	}
+}

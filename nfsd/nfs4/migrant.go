@@ -1,0 +1,81 @@
+package nfs4
+
+import (
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// This file is the part of Transparent State Migration (RFC 8881 §11.14.2) that runs in a COMPOUND.
+// state/migrant.go explains the mechanism.
+
+// recognize finds out whether the client comes from an earlier pool of a volume. It must precede the
+// use of any stateid there. Nothing needs to be stored, because the next front-end finds out again.
+func (c *compound) recognize(id vfs.VolumeID) proto.Status {
+	if c.session == nil || c.fs.Migrants == nil || c.recognized == id {
+		return proto.OK
+	}
+	former, err := c.fs.Migrants.FormerIDs(&c.req, id, c.client.Migrant())
+	if err != nil {
+		return status(err)
+	}
+	c.client.NoteFormerIDs(former)
+	c.recognized = id
+	return proto.OK
+}
+
+// recognizeEverywhere is recognize for an operation that has a stateid but no file.
+func (c *compound) recognizeEverywhere() proto.Status {
+	if c.fs.Migrants == nil || c.client.Migrated() {
+		return proto.OK
+	}
+	for _, id := range c.fs.Migrants.MovedVolumes() {
+		if st := c.recognize(id); st != proto.OK {
+			return st
+		}
+	}
+	return proto.OK
+}
+
+// claimedStates returns the states of f. If the stateid or open-owner of the request continues state
+// that has moved here, the client takes that over first.
+func (c *compound) claimedStates(f vfs.File, sid state.Stateid, owner []byte) ([]vfs.State, error) {
+	states, err := c.fs.States(&c.req, f)
+	if err != nil || !c.p.state.Claims(c.client, states, sid, owner) {
+		return states, err
+	}
+	if err := c.fs.Migrants.ClaimStates(&c.req, f, c.client.Migrant(), c.client.ID); err != nil {
+		return nil, err
+	}
+	return c.fs.States(&c.req, f)
+}
+
+// lockDigest returns the id of a lock-owner on the current file.
+func (c *compound) lockDigest(owner []byte) (vfs.LockOwner, proto.Status) {
+	if c.client.Migrated() {
+		states, err := c.fs.States(&c.req, c.cur)
+		if err != nil {
+			return vfs.LockOwner{}, status(err)
+		}
+		if digest, ok := c.client.RecordedDigest(states, owner); ok {
+			return digest, proto.OK
+		}
+	}
+	return c.p.digest(c.client.LockName(), string(owner)), proto.OK
+}
+
+// announceMoves adds SEQ4_STATUS_LEASE_MOVED to the result of SEQUENCE if that is due. It runs after
+// the last operation, because Linux gives up a mount if the reply with its fs_locations has the flag.
+func (c *compound) announceMoves() {
+	if c.session == nil || c.fs.Referrals == nil || !c.client.HasDepartures() {
+		return
+	}
+	if c.hasCur && c.at.Absent() != nil {
+		c.client.NoteReferred(c.cur.Volume)
+		return
+	}
+	absent := func(id vfs.VolumeID) bool { return c.fs.Referrals.Absent(id) != nil }
+	if c.client.LeaseMoved(c.p.cfg.Now(), absent) {
+		c.e.PutUint32At(c.statusFlagsAt, c.statusFlags|proto.Seq4StatusLeaseMoved)
+	}
+}

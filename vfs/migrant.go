@@ -1,0 +1,80 @@
+package vfs
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// A MigrantFS is an FS whose volumes can arrive from another pool with their clients' opens and
+// locks. Those belong to migrants (see volume.MigrantID) until the clients claim them.
+type MigrantFS interface {
+	// MovedVolumes returns the mounted volumes that may have migrants.
+	MovedVolumes() []VolumeID
+	// FormerIDs returns the ids that a migrant had in the earlier pools of a volume. It is cheap, and
+	// can include ids of a migrant that has been released. The result must not be modified.
+	FormerIDs(r *Request, id VolumeID, migrant uint64) ([]uint64, error)
+	// ClaimStates atomically gives a migrant's opens and locks of f to a client. It can be repeated.
+	ClaimStates(r *Request, f File, migrant, client uint64) error
+}
+
+// MigrantID is volume.MigrantID.
+func MigrantID(hash uint64) uint64 { return volume.MigrantID(hash) }
+
+// A migrantCache holds a volume's list of migrants, which grows only during a move.
+type migrantCache struct {
+	moveStep atomic.Uint32 // the latest Mount.MoveStep
+	list     atomic.Pointer[migrantList]
+}
+
+type migrantList struct {
+	moveStep uint32
+	former   map[uint64][]uint64
+}
+
+// MovedVolumes implements MigrantFS.
+func (s *System) MovedVolumes() (ids []VolumeID) {
+	for id, m := range *s.mounts.Load() {
+		if m.migrants.moveStep.Load() > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// FormerIDs implements MigrantFS.
+func (s *System) FormerIDs(r *Request, id VolumeID, migrant uint64) ([]uint64, error) {
+	m, err := s.mount(File{Volume: id})
+	if errors.Is(err, cluster.ESTALE) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	step := m.migrants.moveStep.Load()
+	if step == 0 {
+		return nil, nil
+	}
+	list := m.migrants.list.Load()
+	if list == nil || list.moveStep != step {
+		// The request's own read index may be older than the step.
+		if err := m.replica.syncWithQuorum(r.ctx); err != nil {
+			return nil, err
+		}
+		list = &migrantList{moveStep: step, former: m.View.Migrants()}
+		m.migrants.list.Store(list)
+	}
+	return list.former[migrant], nil
+}
+
+// ClaimStates implements MigrantFS.
+func (s *System) ClaimStates(r *Request, f File, migrant, client uint64) error {
+	m, _, err := s.regularMount(r, f)
+	if err != nil || !f.Live() {
+		return err
+	}
+	_, err = m.proposer.propose(r, volume.TransferClients{Ino: f.Ino, Transfers: []volume.Transfer{{From: migrant, To: client}}})
+	return err
+}

@@ -263,6 +263,9 @@ func backupStatus() *cobra.Command {
 			if j.Error != "" || j.Gaps() != nil {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
+			if j.Missed != "" {
+				fmt.Fprintf(w, "%s job for %s: %s\n", j.Type, j.Location, quoteUnprintable(j.Missed))
+			}
 			writeOmitted(w, fmt.Sprintf("the scheduled backups of /%s to %s", j.Volume, j.Location), j.Omits, fmt.Sprintf("backup create /%s %s", j.Volume, j.Location))
 			if !j.GraceUntil.IsZero() {
 				fmt.Fprintf(w, "%s: ", j.Location)

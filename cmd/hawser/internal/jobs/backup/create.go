@@ -50,8 +50,11 @@ func (t *task) backUp(ctx context.Context) error {
 	c := &t.cursor
 	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && t.scheduled(c.Last.Time)
 	if !due && c.Last.Request >= t.spec.Request {
-		if err := t.includeInner(ctx); err != nil { // the retries for a pool that is down need no prune each
+		if err := t.includeInner(ctx); err != nil {
 			return err
+		}
+		if c.Missed != "" { // the retries for a pool that is down need no prune each
+			return c.missedInner()
 		}
 	}
 	for ; due || c.Last.Request < t.spec.Request; due = false {
@@ -67,13 +70,13 @@ func (t *task) backUp(ctx context.Context) error {
 	if t.spec.Every > 0 {
 		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
 	}
-	if t.spec.Junctions && t.missed == nil && c.Included != t.spec.Request {
+	if t.spec.Junctions && c.Missed == "" && c.Included != t.spec.Request {
 		c.Included = t.spec.Request
 		if err := t.save(ctx); err != nil {
 			return err
 		}
 	}
-	return errors.Join(t.missed, t.applyRetention(ctx))
+	return errors.Join(c.missedInner(), t.applyRetention(ctx))
 }
 
 func (t *task) applyRetention(ctx context.Context) error {
@@ -113,7 +116,9 @@ func (t *task) create(ctx context.Context) error {
 	if err := t.repo.checkSame(ctx, s.witnesses()...); err != nil {
 		return err
 	}
-	t.missed = t.includeInner(ctx) // right after the snapshot, and without holding up this volume's backup
+	if err := t.includeInner(ctx); err != nil { // right after the snapshot, so that theirs are close to it
+		return err
+	}
 	w := &layerWriter{uploader: &uploader{repo: t.repo, backup: s}, draft: &s.Draft, fanout: t.tuning.fanout}
 	defer w.wait() // uploads remain only after another error
 	if !s.Scanned {

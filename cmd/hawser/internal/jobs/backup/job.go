@@ -84,6 +84,8 @@ type cursor struct {
 	Abandoned *backupID `json:"abandoned,omitempty"`
 	// Included is the last Spec.Request that all inner volumes have received.
 	Included uint64 `json:"included,omitempty"`
+	// Missed describes the inner volumes that the last attempt has not reached.
+	Missed string `json:"missed,omitempty"`
 
 	Target  *manifest   `json:"target,omitempty"` // being restored or verified
 	After   position    `json:"after,omitzero"`
@@ -193,7 +195,6 @@ type task struct {
 
 	impatient  bool   // many attempts in a row have failed to read a file
 	lastDamage string // that was logged
-	missed     error  // names the inner volumes that the last backup has not reached
 }
 
 // Run is the durable.Handler for all Types.

@@ -164,26 +164,45 @@ type outerRequest struct {
 	Request uint64 `json:"request,omitempty"`
 }
 
-// includeInner passes the job's options and requests on to the inner volumes. A retention is passed
-// on only after its grace period. It returns which volumes have not received them.
+// includeInner passes the job's options and requests on to the inner volumes. The cursor keeps which
+// have not received them, because the job's error lasts only until its next progress.
 func (t *task) includeInner(ctx context.Context) error {
-	if !t.spec.Junctions {
+	missed := ""
+	if err := t.askInner(ctx); err != nil {
+		missed = fmt.Sprintf("the backup covers its other volumes, but misses %.2000v", err)
+	}
+	if missed == t.cursor.Missed {
 		return nil
 	}
-	req := Inclusion{
-		Options: t.spec.Options, Full: t.spec.FullRequest == t.spec.Request && t.cursor.Included < t.spec.Request,
-		Outer: outerRequest{Job: t.run.Job().ID, Request: t.spec.Request},
+	t.cursor.Missed = missed
+	return t.run.Note(ctx, marshal(t.cursor))
+}
+
+// askInner sends an Inclusion to each inner volume. It has a retention only after its grace period.
+func (t *task) askInner(ctx context.Context) error {
+	j := t.run.Job()
+	spec, _, err := decodeJob(&j) // t.spec has defaults in place of the options that are not set
+	if err != nil || !spec.Junctions {
+		return err
 	}
-	req.Options.Retention = t.spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
-	err := t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {
+	req := Inclusion{
+		Options: spec.Options, Full: spec.FullRequest == spec.Request && t.cursor.Included < spec.Request,
+		Outer: outerRequest{Job: j.ID, Request: spec.Request},
+	}
+	req.Options.Retention = spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
+	return t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {
 		req := req
-		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(t.spec.Location.Name, v.Name, v.ID)
+		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(spec.Location.Name, v.Name, v.ID)
 		return t.Include(ctx, req)
 	})
-	if err != nil {
-		return fmt.Errorf("the backup covers its other volumes, but misses %w", err)
+}
+
+// missedInner returns the error of a job that has not reached all inner volumes, or nil.
+func (c *cursor) missedInner() error {
+	if c.Missed == "" {
+		return nil
 	}
-	return nil
+	return errors.New(c.Missed)
 }
 
 // Include sets up the backups of an inner volume, unless that is done. Nobody has confirmed its

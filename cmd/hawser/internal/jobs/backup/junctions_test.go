@@ -107,18 +107,33 @@ func TestInnerVolumeIsDown(t *testing.T) {
 	must(0, n.create(Now, 0))
 	n.wantBackups(1, 1)
 	n.down = errors.New("no answer from its pool")
+	silent := 0 // commands after which the status does not say so, although it did before
+	said := false
+	n.applied = func(fsm.Body) {
+		s := n.status(TypeBackup)
+		says := strings.Contains(s.Error+s.Missed, "misses")
+		if said && !says {
+			silent++
+		}
+		said = said || says
+	}
 	wantError(t, n.create(Now, 0), "misses volume guest: no answer")
+	wantError(t, n.create(Now, 0), "misses volume guest")
+	n.applied = nil
+	if silent > 0 {
+		t.Errorf("the status has hidden the missed volume %d times", silent)
+	}
 	wantError(t, n.attempt(t.Context(), TypeBackup), "misses volume guest")
 	if s := n.status(TypeBackup); !s.Waiting || s.State != Retrying {
 		t.Errorf("the outer job is %+v", s)
 	}
-	n.wantBackups(2, 1)
+	n.wantBackups(3, 1)
 	n.down = nil
 	for range 2 {
 		n.finish(TypeBackup)
-		n.wantBackups(2, 2)
+		n.wantBackups(3, 2)
 	}
-	if s := n.status(TypeBackup); s.Waiting || s.State != Scheduled {
+	if s := n.status(TypeBackup); s.Waiting || s.State != Scheduled || s.Missed != "" {
 		t.Errorf("the outer job is %+v", s)
 	}
 }
@@ -178,7 +193,7 @@ func TestJunctionAddedDuringSnapshot(t *testing.T) {
 func TestGoldenJunctions(t *testing.T) {
 	const dir = "../../../../../testdata/golden/v7/"
 	spec := Spec{Options: Options{Junctions: true}, Outer: outerRequest{Job: 3, Request: 4}}
-	c := cursor{Included: 4, Reached: &manifest{Junctions: "00ff"}}
+	c := cursor{Included: 4, Missed: "m", Reached: &manifest{Junctions: "00ff"}}
 	req := Inclusion{Volume: "guest", VolumeID: 2, Location: "vault:main/volumes/guest-2", Options: spec.Options, Outer: spec.Outer, Full: true}
 	lines := bytes.Join([][]byte{marshal(spec), marshal(c), marshal(req), nil}, []byte("\n"))
 	if want := must(os.ReadFile(dir + "backup-junctions.jsonl")); !bytes.Equal(lines, want) {

@@ -3,6 +3,7 @@ package backup
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -56,6 +57,8 @@ type Status struct {
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"`
 	// GraceUntil is set while an earlier retention is still in force.
 	GraceUntil time.Time `json:"grace_until,omitzero"`
+	// Missed describes the inner volumes that a job with junctions has not reached, unless Error does.
+	Missed string `json:"missed,omitempty"`
 	// Omits names the volumes in junctions that a scheduled backup does not include. Only lists of jobs have it.
 	Omits []string `json:"omits,omitempty"`
 }
@@ -98,6 +101,9 @@ func describe(v Volume, j *volume.Job) Status {
 		Volume: v.Name(), ID: j.ID, Type: j.Type, Location: spec.Location.Name, Remote: spec.Location.Remote, Options: spec.Options,
 		State: Running, Error: j.Error, Failures: j.Failures, Waiting: j.State != volume.JobDone,
 		Files: p.Files, TotalFiles: p.TotalFiles, Bytes: p.Bytes, TotalBytes: p.TotalBytes, Backups: c.Backups, Incomplete: c.Incomplete,
+	}
+	if j.State == volume.JobActive && !strings.Contains(j.Error, c.Missed) {
+		s.Missed = c.Missed
 	}
 	if spec.retentionAt(timeOf(v.ConfirmedTime())) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until

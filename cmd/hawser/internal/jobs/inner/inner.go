@@ -30,6 +30,8 @@ const (
 	parallelism = 16
 	// maxNamed bounds the names in a message.
 	maxNamed = 10
+	// maxCauses bounds the different errors in a message.
+	maxCauses = 5
 )
 
 // A Volume is in a junction.
@@ -87,10 +89,11 @@ func InParallel(ctx context.Context, n int, do func(ctx context.Context, i int) 
 	return outcomes
 }
 
-// Failures collects the errors of volumes. Those of a pool that is down are equal, and are reported once.
+// Failures collects the errors of volumes. Equal ones are reported once.
 type Failures struct {
 	causes  []error
 	volumes map[string][]string // by the text of their cause
+	others  []string            // the volumes whose causes exceed maxCauses
 }
 
 // Add records the outcome for a volume, unless it is nil.
@@ -102,6 +105,10 @@ func (f *Failures) Add(name string, err error) {
 		f.volumes = map[string][]string{}
 	}
 	text := err.Error()
+	if f.volumes[text] == nil && len(f.causes) == maxCauses {
+		f.others = append(f.others, name)
+		return
+	}
 	if f.volumes[text] == nil {
 		f.causes = append(f.causes, err)
 	}
@@ -116,6 +123,9 @@ func (f *Failures) Err() (err error) {
 			next = fmt.Errorf("%w; %w", err, next)
 		}
 		err = next
+	}
+	if len(f.others) > 0 {
+		return fmt.Errorf("%w; and also %s", err, Names(f.others))
 	}
 	return err
 }

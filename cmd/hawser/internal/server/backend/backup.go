@@ -341,6 +341,9 @@ func addBackupStatus(s *api.Status, m *member.Node) {
 			if text := j.GapProblem(); text != "" {
 				s.Cluster.Report(problem.BackupIncomplete.New(v.Name(), "%s", text))
 			}
+			if j.Missed != "" {
+				s.Cluster.Report(problem.JobFailing.New(v.Name(), "volume %s: backup job %q: %s", v.Name(), j.Location, j.Missed))
+			}
 			if text := j.LagProblem(); text != "" {
 				s.Cluster.Report(problem.BackupLag.New(v.Name(), "%s", text))
 			}

@@ -1,30 +1,82 @@
 package fsm
 
-// A derivedValue is a result of Derive, and the version of the recordCache at which it holds.
+// A Revision identifies a state of some of a machine's records. The zero value is an unknown state.
+type Revision struct {
+	cache   *recordCache
+	version uint64 // of cache
+}
+
+// Same reports whether two revisions are known to stand for the same records.
+func (r Revision) Same(other Revision) bool { return r.cache != nil && r.version%2 == 0 && r == other }
+
+// RevisionOf returns the revision of the records whose keys begin with one of the bytes of prefixes.
+// Call it before reading them. It is known only for a Machine's Reader, and not while they are changing.
+func RevisionOf(r Reader, prefixes string) Revision {
+	c := cacheOf(r)
+	if c == nil {
+		return Revision{}
+	}
+	revision := Revision{cache: c}
+	for i := range len(prefixes) {
+		version := c.changed[prefixes[i]].Load()
+		if version%2 == 1 {
+			return Revision{}
+		}
+		revision.version = max(revision.version, version)
+	}
+	return revision
+}
+
+// cacheOf returns the cache of a Machine's Reader, or nil.
+func cacheOf(r Reader) *recordCache {
+	live, ok := r.(*reader)
+	if !ok {
+		return nil
+	}
+	s := live.current.Load()
+	if s == nil {
+		return nil
+	}
+	return s.cache
+}
+
+// A derivedValue is a result of Derive or DeriveFrom, and the revision at which it holds.
 type derivedValue[T any] struct {
-	version uint64
-	value   T
+	revision Revision
+	value    T
 }
 
 // Derive returns the result of compute, which must depend only on the records in r. A Machine's
 // Reader keeps that result until the next commit, so the caller must not modify it. key identifies
 // compute among those of a Core, and always goes with the same type.
 func Derive[T any](r Reader, key byte, compute func() T) T {
-	live, ok := r.(*reader)
-	if !ok {
+	return derive(key, compute, func() Revision {
+		c := cacheOf(r)
+		if c == nil {
+			return Revision{}
+		}
+		return Revision{c, c.version.Load()}
+	})
+}
+
+// DeriveFrom is Derive for a result that depends only on the records whose keys begin with key. It
+// outlasts the commits that change none of them.
+func DeriveFrom[T any](r Reader, key byte, compute func() T) T {
+	return derive(key, compute, func() Revision { return RevisionOf(r, string([]byte{key})) })
+}
+
+func derive[T any](key byte, compute func() T, current func() Revision) T {
+	revision := current()
+	if revision.cache == nil {
 		return compute()
 	}
-	s := live.current.Load()
-	if s == nil {
-		return compute()
-	}
-	slot, version := &s.cache.derived[key], s.cache.version.Load()
-	if d, ok := slot.Load().(*derivedValue[T]); ok && d.version == version {
+	slot := &revision.cache.derived[key]
+	if d, ok := slot.Load().(*derivedValue[T]); ok && d.revision.Same(revision) {
 		return d.value
 	}
 	value := compute()
-	if s.cache.unchanged(version) && live.current.Load() == s {
-		slot.Store(&derivedValue[T]{version, value})
+	if revision.Same(current()) {
+		slot.Store(&derivedValue[T]{revision, value})
 	}
 	return value
 }

@@ -22,7 +22,10 @@ type recordCache struct {
 	version         atomic.Uint64 // odd during a commit
 	stale           []uint32      // overlay nodes whose entries endCommit updates
 
-	derived [256]atomic.Value // by key: see Derive
+	// changed has, by a key's first byte, the version during or after the last commit of such a key.
+	changed  [256]atomic.Uint64
+	changing []byte            // the first bytes of the current commit's keys
+	derived  [256]atomic.Value // by key: see Derive
 }
 
 func newRecordCache(c *Cache, core Core) *recordCache {
@@ -71,13 +74,17 @@ func (c *recordCache) load(db pebble.Reader, dst, key []byte) ([]byte, bool) {
 
 // beginCommit must be called before the changes in o become visible in the database.
 func (c *recordCache) beginCommit(o *overlay) {
-	c.version.Add(1)
+	version := c.version.Add(1)
 	var prefix []byte
 	for n := o.nodes[0].next[0]; n != 0; n = o.nodes[n].next[0] {
 		if o.nodes[n].state == ovAbsent {
 			continue
 		}
 		key := o.key(n)
+		if len(key) > 0 && c.changed[key[0]].Load() != version {
+			c.changed[key[0]].Store(version)
+			c.changing = append(c.changing, key[0])
+		}
 		slot := c.records.lock(c.space, key)
 		if e, ok := slot.get(); ok && o.nodes[n].state == ovSet && len(o.value(n)) <= maxCachedValue {
 			e.stale = true
@@ -96,7 +103,11 @@ func (c *recordCache) beginCommit(o *overlay) {
 
 // endCommit must be called once the changes in o are visible in the database.
 func (c *recordCache) endCommit(o *overlay) {
-	c.version.Add(1)
+	version := c.version.Add(1)
+	for _, first := range c.changing {
+		c.changed[first].Store(version)
+	}
+	c.changing = c.changing[:0]
 	for _, n := range c.stale {
 		slot := c.records.lock(c.space, o.key(n))
 		if e, ok := slot.get(); ok && len(o.value(n)) <= cap(e.value()) {

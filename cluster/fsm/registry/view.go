@@ -26,6 +26,9 @@ func (v View) Lead() (nonce uint64, ok bool) {
 	return h.lead, ok
 }
 
+// Revision returns the revision of the nodes, stores, volumes and identities. Client records do not affect it.
+func (v View) Revision() fsm.Revision { return fsm.RevisionOf(v.Reader, "NSVI") }
+
 // Node returns a node, even a removed one.
 func (v View) Node(id cluster.NodeID) (Node, bool) {
 	return load(v.Reader, nodeKey(id), decodeNode)
@@ -138,9 +141,9 @@ func list[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
 }
 
 // cachedList is list for the records that every node reads several times a second. It decodes them
-// once for each commit. The caller may modify the result, but not the slices within its records.
+// once for each change. The caller may modify the result, but not the slices within its records.
 func cachedList[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
-	return slices.Clone(fsm.Derive(v.Reader, prefix, func() []T { return list(v, prefix, decode) }))
+	return slices.Clone(fsm.DeriveFrom(v.Reader, prefix, func() []T { return list(v, prefix, decode) }))
 }
 
 // load returns the record under a key, if it exists and is well-formed.

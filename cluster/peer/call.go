@@ -136,7 +136,12 @@ func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr st
 // connect dials a slot's connection. After a failure, calls return its error until the backoff
 // ends.
 func (e *Endpoint) connect(slot *connSlot, addr string, dialing chan struct{}) {
+	slow := time.AfterFunc(e.cfg.PingInterval/4, func() { e.noteFailure(addr) })
 	conn, a, err := e.dial(e.ctx, addr, useCalls, 0, nil)
+	slow.Stop()
+	if err != nil {
+		e.noteFailure(addr)
+	}
 	var c *clientConn
 	if err == nil {
 		var ok bool

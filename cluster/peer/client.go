@@ -77,6 +77,9 @@ type clientConn struct {
 	lastRead, lastSent int64
 	missed             int
 	draining           int // ticks
+	lastGen            uint32
+	unused             time.Duration
+	retired            bool // it has left its slot, because it was unused
 
 	mu      sync.Mutex
 	calls   []*call
@@ -113,7 +116,9 @@ func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *h
 // fail ends the connection and the calls on it.
 func (c *clientConn) fail(err error) {
 	c.once.Do(func() {
-		c.slot.cur.CompareAndSwap(c, nil)
+		if inUse := c.slot.cur.CompareAndSwap(c, nil); inUse {
+			c.e.noteFailure(c.addr)
+		}
 		err = lost(c.addr, err)
 		c.mu.Lock()
 		c.err = err
@@ -142,6 +147,7 @@ func (c *clientConn) tick() {
 	if reason := c.e.outdated(c.conn); reason != nil {
 		c.drain(reason)
 	}
+	c.retireIfUnused()
 	read, sent := c.read.Load(), c.w.sent.Load()
 	idle := read == c.lastRead || sent == c.lastSent
 	if read == c.lastRead {

@@ -34,7 +34,8 @@ type Endpoint struct {
 	security   atomic.Pointer[Security]
 	enrollment atomic.Pointer[Enrollment]
 
-	peers sync.Map // addr string -> *remote
+	peers       sync.Map     // addr string -> *remote
+	unusedLimit atomic.Int64 // a time.Duration: see CloseUnused
 
 	surveying sync.Mutex // held by Traffic and Segments
 
@@ -43,6 +44,7 @@ type Endpoint struct {
 	accepted int                   // accepted connections that are open
 	conns    map[liveConn]struct{} // all open connections
 	streams  map[cluster.GroupID]*streamListener
+	failed   map[string]bool // see Failed
 }
 
 // A liveConn is an open connection. The endpoint calls tick every PingInterval, and fail when it

@@ -60,6 +60,25 @@ func (e *Endpoint) Traffic() map[cluster.NodeID]Traffic {
 	return all
 }
 
+// Failed returns the addresses to which a connection for calls has ended, or has not opened promptly,
+// since its previous call. Only one component may use it.
+func (e *Endpoint) Failed() map[string]bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	failed := e.failed
+	e.failed = nil
+	return failed
+}
+
+func (e *Endpoint) noteFailure(addr string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.failed == nil {
+		e.failed = map[string]bool{}
+	}
+	e.failed[addr] = true
+}
+
 // Segments returns the TCP segments that the open connections have sent to each node since its
 // previous call, so only one component may use it.
 func (e *Endpoint) Segments() map[cluster.NodeID]tcpopt.Segments {

@@ -69,18 +69,41 @@ func (m *Monitor) receiveEvents(events []eventlog.Event) (struct{}, error) {
 	return struct{}{}, nil
 }
 
-// shareEvents sends this node's events to the others, so that they outlive it. A query asks
+// eventCopies is the most nodes to which a node sends its events. Every node records some events at
+// the same moment, such as a new leader of group 0.
+const eventCopies = 4
+
+// keepers returns the nodes that get this node's events. Nodes with similar names often fail together,
+// so these are spread over the order of names. Each round selects others.
+func (m *Monitor) keepers(round int) []Node {
+	nodes := m.nodes()
+	own := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == m.cfg.Self })
+	others := slices.Concat(nodes[own+1:], nodes[:own])
+	if len(others) <= eventCopies {
+		return others
+	}
+	var keepers []Node
+	for i := range eventCopies {
+		keepers = append(keepers, others[(round+i*len(others)/eventCopies)%len(others)])
+	}
+	return keepers
+}
+
+// shareEvents sends this node's events to others, so that they outlive it. A query asks
 // every node, so one copy is enough; a batch that no node took is retried.
 func (m *Monitor) shareEvents(ctx context.Context) {
 	var batch []eventlog.Event
+	failures := 0
 	send := func(ctx context.Context) {
 		batch = append(batch, m.cfg.Events.TakeUnsent()...)
 		if batch = batch[max(len(batch)-eventlog.Keep, 0):]; len(batch) == 0 {
 			return
 		}
-		if took, _ := shareMethod.gather(ctx, m, m.cfg.Catalog.Peers(), batch); len(took) > 0 {
-			batch = nil
+		if took, _ := shareMethod.gather(ctx, m, m.keepers(failures), batch); len(took) == 0 {
+			failures++
+			return
 		}
+		batch = nil
 	}
 	for ctx.Err() == nil {
 		var retry <-chan time.Time

@@ -161,6 +161,20 @@ func TestEventsOutliveTheirNode(t *testing.T) {
 	})
 }
 
+// TestEventKeepers checks that a node of a large cluster sends its events to few nodes, which are far
+// apart, and to others after a failure.
+func TestEventKeepers(t *testing.T) {
+	catalog := &testNode{}
+	for i := range 21 {
+		if i != 18 {
+			catalog.peers = append(catalog.peers, Node{ID: cluster.NodeID(fmt.Sprintf("n%02d", i))})
+		}
+	}
+	m := &Monitor{cfg: Config{Self: "n18", Catalog: catalog}}
+	want(t, "keepers", fmt.Sprint(m.keepers(0)), "[{n19 } {n03 } {n08 } {n13 }]")
+	want(t, "after a failure", fmt.Sprint(m.keepers(1)), "[{n20 } {n04 } {n09 } {n14 }]")
+}
+
 func TestNoCallsBelowLevel5(t *testing.T) {
 	withCluster(t, cluster.Level4, func(t *testing.T, n []*testNode) {
 		n[1].cfg.Logger.Warn("local", event.Node.Attr())

@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,7 @@ func (g *Group) Members() ([]Member, error) {
 }
 
 func membersOf(c raft.Configuration) (members []Member) {
+	members = slices.Grow(members, len(c.Servers))
 	for _, s := range c.Servers {
 		members = append(members, Member{ID: cluster.NodeID(s.ID), Voter: s.Suffrage == raft.Voter})
 	}

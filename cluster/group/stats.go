@@ -37,6 +37,9 @@ type Stats struct {
 // Commits returns the latency histogram of this member's successful Propose calls.
 func (g *Group) Commits() meter.Snapshot { return g.commits.Snapshot() }
 
+// Term returns the member's current term.
+func (g *Group) Term() uint64 { return g.raft.CurrentTerm() }
+
 // Stats describes the member.
 func (g *Group) Stats() Stats {
 	s := Stats{

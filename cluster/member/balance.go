@@ -49,7 +49,7 @@ func (b *balancer) balance() {
 	if err != nil || r.Level() < cluster.Level4 {
 		return
 	}
-	nodes := nodesIn(r.Nodes(), r.NodePool(b.cfg.Self))
+	nodes := b.groups.roster(r).pools[r.NodePool(b.cfg.Self)]
 	groups := b.groups.seatings(nodes, b.settledView(now, nodes))
 	tenures := make(map[cluster.GroupID]tenure, len(groups))
 	for i, g := range groups {

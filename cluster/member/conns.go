@@ -194,7 +194,7 @@ func (cs *connSharer) broadcast(ctx context.Context) {
 	cs.conns.drop(r)
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxParallel)
-	for _, node := range otherFrontEnds(r, cs.cfg.Self) {
+	for _, node := range cs.groups.roster(r).frontEnds {
 		due := cs.conns.due(time.Now(), node.ID)
 		if len(due) == 0 {
 			continue

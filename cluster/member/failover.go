@@ -61,7 +61,7 @@ func (fo *failover) reconcile(zero *groupMember) (failures error) {
 	if !founded {
 		return nil
 	}
-	term := zero.group.Stats().Term
+	term := zero.group.Term()
 	fo.leader.checkNonce(term, recorded)
 	armed := fo.leader.begun(term)
 	fo.leader.proof.Begin(time.Now(), term)

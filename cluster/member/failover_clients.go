@@ -37,6 +37,7 @@ func (hc *health) watchClients() {
 	if hc.clients == nil || !hc.cfg.Roles.Has(registry.RoleNFS) {
 		return
 	}
+	var scopes registryMemo[clientnet.Scope]
 	for next := wait.Tick(clientnet.Interval); ; {
 		select {
 		case <-next:
@@ -48,7 +49,8 @@ func (hc *health) watchClients() {
 		if err != nil || hc.local.Level() < cluster.Level7 {
 			continue
 		}
-		changed := hc.clients.Check(hc.ctx, clientScope(r, hc.cfg.Self))
+		scope := scopes.get(r, func() clientnet.Scope { return clientScope(r, hc.cfg.Self) })
+		changed := hc.clients.Check(hc.ctx, scope)
 		if changed {
 			hc.beatSoon()
 		}

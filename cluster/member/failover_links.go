@@ -25,8 +25,14 @@ func (v *linkView) restrict(places []place) []place {
 		return places
 	}
 	restricted := slices.Clone(places)
+	best := map[string]int{} // by pool
+	for _, p := range places {
+		if p.ready && !p.draining {
+			best[p.pool] = max(best[p.pool], v.Rank(p.id))
+		}
+	}
 	for i := range restricted {
-		if p := &restricted[i]; v.outranks(placesIn(places, p.pool), p.id) {
+		if p := &restricted[i]; best[p.pool] > v.Rank(p.id) {
 			p.ready, p.steady, p.draining = false, false, p.draining || v.settled
 		}
 	}
@@ -35,11 +41,16 @@ func (v *linkView) restrict(places []place) []place {
 
 // places returns a pool's nodes with the nfs role, by name, as the leader of group 0 last reported
 // them.
-func (t *table) places(r registry.View, pool string) (places []place) {
-	for _, node := range r.Nodes() {
-		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) && node.Pool == pool {
+func (t *table) places(r registry.View, pool string) []place {
+	return t.placesOf(nodesIn(r.Nodes(), pool))
+}
+
+// placesOf is places for the given nodes.
+func (t *table) placesOf(nodes []registry.Node) (places []place) {
+	for _, node := range nodes {
+		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) {
 			places = append(places, place{
-				id: node.ID, pool: pool, ready: t.FrontEnds[node.ID], draining: node.Draining, rdma: t.RDMA[node.ID], clients: t.Clients[node.ID],
+				id: node.ID, pool: node.Pool, ready: t.FrontEnds[node.ID], draining: node.Draining, rdma: t.RDMA[node.ID], clients: t.Clients[node.ID],
 			})
 		}
 	}
@@ -55,7 +66,7 @@ func (hc *health) stranded(r registry.View) bool {
 	v, t, self := hc.links.view(), hc.view(), hc.cfg.Self
 	var outranked, offNetwork bool
 	if !v.Intact() || t.Clients[self].Failed() {
-		places := preferReached(t.places(r, r.NodePool(self)))
+		places := preferReached(t.placesOf(hc.groups.roster(r).pools[r.NodePool(self)]))
 		outranked = !v.Intact() && v.outranks(places, self)
 		offNetwork = slices.ContainsFunc(places, func(p place) bool { return p.id == self && p.offNetwork })
 	}

@@ -18,8 +18,16 @@ import (
 // lanCluster starts three voters with the default timeouts.
 func lanCluster(t *testing.T, changes ...func(*Config)) (nodes []*testNode, lan *memnet.LAN) {
 	t.Helper()
+	nodes, lan = formOnLAN(t, 3, changes...)
+	awaitVoters(t, nodes...)
+	return nodes, lan
+}
+
+// formOnLAN starts a cluster with the default timeouts. Its nodes may not vote yet.
+func formOnLAN(t *testing.T, size int, changes ...func(*Config)) (nodes []*testNode, lan *memnet.LAN) {
+	t.Helper()
 	lan = memnet.NewLAN(1)
-	for i := range 3 {
+	for i := range size {
 		ip := netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)})
 		testNetwork = lan.Boot(ip)
 		n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), ip.String()+":7420", func(c *Config) {
@@ -31,7 +39,6 @@ func lanCluster(t *testing.T, changes ...func(*Config)) (nodes []*testNode, lan 
 		nodes = append(nodes, n)
 	}
 	form(t, oneCopy, nodes...)
-	awaitVoters(t, nodes...)
 	return nodes, lan
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
@@ -25,9 +26,10 @@ type frontEnd struct {
 	move    []*moveFunc
 	handing map[cluster.IdentityID]bool // identities whose handoff is in progress
 
-	notifying  chanMutex // guards onIdentity and notified, and serializes the callbacks
+	notifying  chanMutex // guards the fields below, and serializes the callbacks
 	onIdentity []*func(registry.Identity)
 	notified   map[cluster.IdentityID]registry.Identity
+	revision   fsm.Revision // of notified
 }
 
 // A chanMutex is a mutex that lets virtual time advance while goroutines wait for it
@@ -114,6 +116,11 @@ func (fe *frontEnd) notifyIdentities() {
 	if err != nil {
 		return
 	}
+	revision := r.Revision()
+	if revision.Same(fe.revision) {
+		return
+	}
+	fe.revision = revision
 	now := map[cluster.IdentityID]registry.Identity{}
 	changed := []registry.Identity{}
 	for _, i := range r.Identities() {

@@ -24,7 +24,8 @@ import (
 type groupSet struct {
 	*env
 
-	wake chan struct{} // wakes the reconcile loop
+	wake       chan struct{} // wakes the reconcile loop
+	rosterMemo registryMemo[*roster]
 
 	mu       sync.RWMutex
 	zero     *groupMember

@@ -73,7 +73,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	m, r := hc.monitor, registry.View{Reader: zero.machine.Reader()}
 	stranded := hc.stranded(r)
 	b.FrontEnd = b.FrontEnd && !stranded
-	m.latest.Store(&heartbeatCopy{beat: b, nodes: r.Nodes()})
+	m.latest.Store(&heartbeatCopy{beat: b, roster: hc.groups.roster(r)})
 	// The leader reassigns the addresses of a node that has stepped aside although it
 	// acknowledges its heartbeats. These must therefore not renew the serving lease.
 	aside := m.stamp(&b) || stranded
@@ -97,7 +97,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	}
 	base := hc.view()
 	if base.Digest != 0 {
-		b.View = &viewRequest{Digest: base.Digest, Turn: hc.turn}
+		b.View = &viewRequest{Digest: base.Digest, Turn: hc.turn, Changes: true}
 	}
 	a, err := hc.askUntil(ctx, led, addr, request{Heartbeat: &b})
 	if err != nil {

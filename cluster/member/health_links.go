@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -34,11 +33,16 @@ type linkMonitor struct {
 	commits group.CommitProber // for run only
 
 	mu      sync.Mutex
-	peers   map[cluster.NodeID]*probedPeer
+	roster  *roster
+	sparse  bool                           // see health_links_sparse.go
+	peers   map[cluster.NodeID]*probedPeer // those that are being probed
+	faulty  links.Report                   // has the lists of peers for this node's report
 	reports links.Table
+	news    []links.Report    // what a sparse monitor relays
+	swept   int               // counts the turns of sweepLocked
 	stalled []cluster.GroupID // see checkCommits
 	// These are the latest times of their events.
-	updated, resumed, surveyed, idleProbed, lossCounted time.Time
+	updated, resumed, surveyed, idleProbed, lossCounted, sweptAt time.Time
 }
 
 // A linkView is the graph, and whether it has been stable for long enough to move anything.
@@ -47,13 +51,13 @@ type linkView struct {
 	settled bool
 }
 
-// A probedPeer is another member. linkMonitor.mu guards the fields from addr on.
+// A probedPeer is another member. linkMonitor.mu guards the fields from wanted on.
 type probedPeer struct {
 	probeNow wait.Signal
 	widthNow wait.Signal // starts a full-size probe
 	stop     context.CancelFunc
 
-	addr       string // as recorded in group 0
+	wanted     time.Time // when there was last a reason to probe it
 	reach      links.Reach
 	width      links.Width
 	loss       links.Loss
@@ -62,10 +66,15 @@ type probedPeer struct {
 
 func (p *probedPeer) broken() bool { return p.reach.Broken() || p.width.Narrow() }
 
+// suspect reports whether the link has a fault, or a history that the judgment of one needs.
+func (p *probedPeer) suspect(now time.Time) bool {
+	return p.reach.Suspect(now) || p.width.Doubtful() || p.loss.Suspect()
+}
+
 func newLinkMonitor(e *env, local *nodeFile, groups *groupSet, l *locator, m *monitor) *linkMonitor {
 	lm := &linkMonitor{
 		env: e, local: local, groups: groups, locator: l, monitor: m,
-		started: time.Now(), changed: wait.NewSignal(), peers: map[cluster.NodeID]*probedPeer{}, reports: links.Table{},
+		started: time.Now(), changed: wait.NewSignal(), roster: &roster{}, peers: map[cluster.NodeID]*probedPeer{}, reports: links.Table{},
 	}
 	lm.current.Store(&linkView{Graph: links.NewGraph(nil, nil, links.Report{}, nil)})
 	return lm
@@ -75,9 +84,13 @@ func newLinkMonitor(e *env, local *nodeFile, groups *groupSet, l *locator, m *mo
 func (e *env) probeTimeout() time.Duration { return max(e.cfg.TakeoverAfter*2/3, time.Second) }
 
 // intervalLocked returns the time between two probes of one node. Beyond five nodes, both this
-// time and a node's rate of probes grow with the square root of the cluster's size.
+// time and a node's rate of probes grow with the square root of the size of the full mesh.
 func (lm *linkMonitor) intervalLocked() time.Duration {
-	return maxHeartbeatEvery * time.Duration(math.Sqrt(float64(max(len(lm.peers)-1, 1))))
+	nodes := len(lm.roster.members)
+	if lm.sparse {
+		nodes = meshNodes
+	}
+	return maxHeartbeatEvery * time.Duration(math.Sqrt(float64(max(nodes-2, 1))))
 }
 
 // view returns the latest graph.
@@ -98,62 +111,102 @@ func (lm *linkMonitor) run(act func(*linkView)) {
 			continue
 		}
 		if members, err := zero.group.Members(); err == nil {
-			act(lm.update(latest.nodes, votersOf(members)))
+			act(lm.update(latest.roster, votersOf(members)))
 		}
 	}
 }
 
-// update probes the given nodes from now on, and publishes a new view.
-func (lm *linkMonitor) update(nodes []registry.Node, voters []cluster.NodeID) *linkView {
+// update chooses the nodes to probe, and publishes a new view.
+func (lm *linkMonitor) update(ro *roster, voters []cluster.NodeID) *linkView {
 	health, stalled := lm.monitor.health(), lm.checkCommits()
+	sparse, needed := len(ro.members) > meshNodes && lm.local.Level() >= cluster.Level7, ro.members
+	if sparse {
+		needed = lm.raftPeers(ro, voters)
+	}
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
-	var ids []cluster.NodeID
-	for _, node := range nodes {
-		if node.State != registry.NodeRemoved {
-			ids = append(ids, node.ID)
-			lm.watchLocked(node)
+	now, graph := time.Now(), lm.view().Graph
+	if ro != lm.roster {
+		lm.roster, graph = ro, nil
+		for id := range lm.reports {
+			if !lm.isPeerLocked(id) {
+				delete(lm.reports, id)
+			}
 		}
 	}
-	for id, p := range lm.peers {
-		if !slices.Contains(ids, id) {
-			p.stop()
-			delete(lm.peers, id)
-			delete(lm.reports, id)
-		}
+	lm.setSparseLocked(sparse)
+	for _, id := range needed {
+		lm.watchLocked(id, now)
 	}
-	now := time.Now()
 	if lm.pausedLocked(now) {
 		lm.resumed = now
 	}
 	lm.updated, lm.stalled = now, stalled
 	lm.surveyLocked(now)
-	v := &linkView{Graph: links.NewGraph(ids, voters, lm.reportLocked(health), lm.reports.Current(now))}
+	if sparse {
+		lm.watchOthersLocked(voters, now)
+	}
+	lm.unwatchLocked(now)
+	lm.listFaultyLocked(now)
+	own := lm.reportLocked(health)
+	var others []links.Report
+	if sparse {
+		lm.news = lm.reports.News(own, lm.runningSince(now))
+		own = lm.reports.WithStopped(own, voters, now)
+		others = lm.reports.Relevant(own, now)
+	} else {
+		others = lm.reports.Current(now)
+	}
+	if graph == nil || !graph.Matches(voters, own, others) {
+		graph = links.NewGraph(ro.members, voters, own, others)
+	}
+	v := &linkView{Graph: graph}
 	v.settled = lm.settler.Observe(now, v.Graph, lm.probeTimeout()+lm.intervalLocked()-maxHeartbeatEvery)
 	lm.current.Store(v)
 	return v
 }
 
-// watchLocked makes sure that a node is being probed, unless it is this one.
-func (lm *linkMonitor) watchLocked(node registry.Node) {
-	if node.ID == lm.cfg.Self {
-		return
-	}
-	if lm.peers[node.ID] == nil {
+// isPeerLocked reports whether a node is another member.
+func (lm *linkMonitor) isPeerLocked(id cluster.NodeID) bool {
+	_, member := lm.roster.addrs[id]
+	return member
+}
+
+// watchLocked makes sure that a node is probed for a while. It returns nil unless that is another member.
+func (lm *linkMonitor) watchLocked(id cluster.NodeID, now time.Time) *probedPeer {
+	p := lm.peers[id]
+	if p == nil {
+		if !lm.isPeerLocked(id) {
+			return nil
+		}
 		ctx, stop := context.WithCancel(lm.ctx)
-		p := &probedPeer{probeNow: wait.NewSignal(), widthNow: wait.NewSignal(), stop: stop}
-		lm.peers[node.ID] = p
-		lm.wg.Go(func() { lm.probeLoop(ctx, node.ID, p) })
-		lm.wg.Go(func() { lm.widthLoop(ctx, node.ID, p) })
+		p = &probedPeer{probeNow: wait.NewSignal(), widthNow: wait.NewSignal(), stop: stop}
+		if lm.sparse {
+			p.idleProbed = now // the links that stay watched come first
+		}
+		lm.peers[id] = p
+		lm.wg.Go(func() { lm.probeLoop(ctx, id, p) })
+		lm.wg.Go(func() { lm.widthLoop(ctx, id, p) })
 	}
-	lm.peers[node.ID].addr = node.PeerAddr
+	p.wanted = now
+	return p
+}
+
+// unwatchLocked stops probing the nodes that have left, and those for which there is no reason any more.
+func (lm *linkMonitor) unwatchLocked(now time.Time) {
+	for id, p := range lm.peers {
+		if !lm.isPeerLocked(id) || now.Sub(p.wanted) > watchedTimeouts*lm.probeTimeout() && !p.suspect(now) {
+			p.stop()
+			delete(lm.peers, id)
+		}
+	}
 }
 
 // probeLoop sends small probes to a node until ctx ends.
 func (lm *linkMonitor) probeLoop(ctx context.Context, id cluster.NodeID, p *probedPeer) {
 	for {
 		began := time.Now()
-		err := lm.probe(ctx, id, p, nil)
+		err := lm.probe(ctx, id, nil)
 		if ctx.Err() != nil {
 			return
 		}
@@ -185,20 +238,20 @@ func (lm *linkMonitor) recordLocked(p *probedPeer, began time.Time, err error) <
 	return wait.TickFrom(began, lm.intervalLocked())
 }
 
-func (lm *linkMonitor) addrOf(id cluster.NodeID, p *probedPeer) string {
+func (lm *linkMonitor) addrOf(id cluster.NodeID) string {
 	if announced, ok := lm.locator.lookup(id); ok {
 		return announced
 	}
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
-	return p.addr
+	return lm.roster.addrs[id]
 }
 
 // probe exchanges reports with a node. If via is nil, it uses the connection of all small calls.
-func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, p *probedPeer, via *peer.Probe) error {
+func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, via *peer.Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, lm.probeTimeout())
 	defer cancel()
-	to := peer.Target{Addr: lm.addrOf(id, p), Service: peer.ServiceMember, Via: via}
+	to := peer.Target{Addr: lm.addrOf(id), Service: peer.ServiceMember, Via: via}
 	a, err := peer.CallJSON[reply](ctx, lm.cfg.Peer, to, request{Links: lm.message(id)})
 	if err != nil {
 		return err
@@ -214,9 +267,12 @@ func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, p *probedPe
 // or recovers, it announces that at once.
 func (lm *linkMonitor) judge(id cluster.NodeID, p *probedPeer, cause error, record func()) {
 	lm.mu.Lock()
-	before := p.broken()
+	before, wasNarrow := p.broken(), p.width.Narrow()
 	record()
 	broken := p.broken()
+	if broken != before || p.width.Narrow() != wasNarrow {
+		lm.listFaultyLocked(time.Now())
+	}
 	if broken != before {
 		for _, other := range lm.peers {
 			other.probeNow.Notify()
@@ -241,12 +297,15 @@ func (lm *linkMonitor) serve(m *links.Message) *links.Message {
 func (lm *linkMonitor) receive(m *links.Message) {
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
+	if lm.sparse && slices.Contains(m.Own.Unreachable, lm.cfg.Self) {
+		lm.watchLocked(m.Own.Node, time.Now())
+	}
 	if p := lm.peers[m.Own.Node]; p != nil {
 		lm.heedLocked(p, m.Own)
 	}
 	// A report must outlast the detection of a broken link, after which others relay it.
 	lifetime := 3*lm.probeTimeout() + 2*lm.intervalLocked()
-	if lm.reports.Receive(time.Now(), lifetime, *m, func(id cluster.NodeID) bool { return lm.peers[id] != nil }) {
+	if lm.reports.Receive(time.Now(), lifetime, *m, lm.isPeerLocked) {
 		lm.changed.Notify()
 	}
 }
@@ -266,7 +325,11 @@ func (lm *linkMonitor) message(to cluster.NodeID) *links.Message {
 	health := lm.monitor.health()
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
-	return &links.Message{Own: lm.reportLocked(health), Relayed: lm.reports.RelayTo(time.Now(), to)}
+	relayed := lm.news
+	if !lm.sparse {
+		relayed = lm.reports.RelayTo(time.Now(), to)
+	}
+	return &links.Message{Own: lm.reportLocked(health), Relayed: relayed}
 }
 
 func (lm *linkMonitor) reportLocked(health nodeHealth) links.Report {
@@ -274,17 +337,25 @@ func (lm *linkMonitor) reportLocked(health nodeHealth) links.Report {
 		Node: lm.cfg.Self, Version: lm.started.UnixNano() + int64(time.Since(lm.started)),
 		Sick: health.Sick != "", Abstains: slices.Sorted(maps.Keys(health.CatchingUp)),
 	}
-	r.Unreachable = lm.peersLocked((*probedPeer).broken)
+	r.Unreachable = lm.faulty.Unreachable
 	if lm.local.Level() < cluster.Level7 {
 		return r
 	}
 	now := time.Now()
-	r.Narrow = lm.peersLocked(func(p *probedPeer) bool { return p.width.Narrow() })
-	r.Lossy = lm.peersLocked(func(p *probedPeer) bool { return p.loss.Steady() })
-	r.Flapping = lm.peersLocked(func(p *probedPeer) bool { return p.reach.Flapping(now) })
+	r.Narrow, r.Lossy, r.Flapping = lm.faulty.Narrow, lm.faulty.Lossy, lm.faulty.Flapping
 	r.Stalled = lm.stalled
 	r.Resumed = lm.pausedLocked(now) || now.Sub(lm.resumed) < resumedTimeouts*lm.probeTimeout()
 	return r
+}
+
+// listFaultyLocked updates the lists of faulty links, which every probe and reply carries.
+func (lm *linkMonitor) listFaultyLocked(now time.Time) {
+	lm.faulty = links.Report{
+		Unreachable: lm.peersLocked((*probedPeer).broken),
+		Narrow:      lm.peersLocked(func(p *probedPeer) bool { return p.width.Narrow() }),
+		Lossy:       lm.peersLocked(func(p *probedPeer) bool { return p.loss.Steady() }),
+		Flapping:    lm.peersLocked(func(p *probedPeer) bool { return p.reach.Flapping(now) }),
+	}
 }
 
 // resumedTimeouts is for how many probe timeouts a node says that it has started or resumed.

@@ -26,6 +26,9 @@ func (lm *linkMonitor) surveyLocked(now time.Time) {
 	}
 	for id, t := range lm.cfg.Peer.Traffic() {
 		p := lm.peers[id]
+		if t.Stalled {
+			p = lm.watchLocked(id, now)
+		}
 		if p == nil {
 			continue
 		}
@@ -46,7 +49,7 @@ func (lm *linkMonitor) surveyLocked(now time.Time) {
 	}
 	if now.Sub(lm.lossCounted) >= links.LossInterval {
 		lm.lossCounted = now
-		lm.countLossLocked()
+		lm.countLossLocked(now)
 	}
 }
 
@@ -69,8 +72,13 @@ func (lm *linkMonitor) probeOldestLocked(now time.Time) {
 	}
 }
 
-func (lm *linkMonitor) countLossLocked() {
+func (lm *linkMonitor) countLossLocked(now time.Time) {
 	segments := lm.cfg.Peer.Segments()
+	for id, s := range segments {
+		if s.Lost() > 0 {
+			lm.watchLocked(id, now)
+		}
+	}
 	for id, p := range lm.peers {
 		if p.broken() {
 			p.loss = links.Loss{} // health reports the broken link instead
@@ -109,13 +117,13 @@ func (lm *linkMonitor) widthLoop(ctx context.Context, id cluster.NodeID, p *prob
 func (lm *linkMonitor) probeWidth(ctx context.Context, id cluster.NodeID, p *probedPeer) {
 	dialCtx, cancel := context.WithTimeout(ctx, lm.probeTimeout())
 	defer cancel()
-	probe, err := lm.cfg.Peer.DialProbe(dialCtx, lm.addrOf(id, p))
+	probe, err := lm.cfg.Peer.DialProbe(dialCtx, lm.addrOf(id))
 	if err != nil {
 		return // the small probes judge a node that cannot be called
 	}
 	defer probe.Close()
 	began := time.Now()
-	if lm.probe(ctx, id, p, probe) != nil {
+	if lm.probe(ctx, id, probe) != nil {
 		return
 	}
 	prompt := links.Prompt(time.Since(began), lm.probeTimeout())

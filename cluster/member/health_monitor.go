@@ -54,8 +54,8 @@ type monitor struct {
 // A heartbeatCopy is the last heartbeat and the cluster's nodes at that time. Building
 // either may block on a disk.
 type heartbeatCopy struct {
-	beat  heartbeat
-	nodes []registry.Node
+	beat heartbeat
+	*roster
 }
 
 func (m *monitor) run() {
@@ -162,7 +162,7 @@ func (m *monitor) broadcast() {
 // exchange records the health of a heartbeat's sender and adds this node's to the reply.
 func (m *monitor) exchange(b *heartbeat, a *reply) {
 	latest := m.latest.Load()
-	if latest != nil && slices.ContainsFunc(latest.nodes, func(node registry.Node) bool { return node.ID == b.Node }) {
+	if latest != nil && latest.lists(b.Node) {
 		m.peers.record(time.Now(), b.Node, b.nodeHealth)
 	}
 	a.nodeHealth = m.health()

@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -98,11 +99,11 @@ func (hc *health) StoreViews(lostAfter time.Duration) (views []StoreView, ok boo
 	if t.Stores == nil {
 		return nil, false
 	}
-	return storeViews(r.Nodes(), r.Stores(), t, hc.Now(), lostAfter), true
+	return storeViews(hc.groups.roster(r).nodes, r.Stores(), t, hc.Now(), lostAfter), true
 }
 
 func storeViews(nodes []registry.Node, stores []registry.Store, t table, now cluster.Time, lostAfter time.Duration) (views []StoreView) {
-	of := map[cluster.NodeID]registry.Node{}
+	views, of := slices.Grow(views, len(stores)), make(map[cluster.NodeID]registry.Node, len(nodes))
 	for _, node := range nodes {
 		of[node.ID] = node
 	}

@@ -11,7 +11,8 @@ import (
 // From feature level 4 on, the size of a heartbeat's reply does not depend on the number
 // of nodes. It has the counters (applied indexes and disk usage) of a window of nodes,
 // which advances with every heartbeat. Which nodes and stores are up or full is sent
-// whenever the requester's digest of that is out of date.
+// whenever the requester's digest of that is out of date. If the leader remembers that digest, it
+// leaves out the stores that have not changed since.
 
 // viewWindow is the number of nodes whose counters one reply carries.
 const viewWindow = 8
@@ -20,6 +21,8 @@ const viewWindow = 8
 type viewRequest struct {
 	Digest uint64 `json:"digest"` // of the requester's table
 	Turn   uint32 `json:"turn"`   // selects the window
+	// Changes says that the requester understands table.ChangedStores. Earlier releases ignore it.
+	Changes bool `json:"changes,omitempty"`
 }
 
 var processSeed = maphash.MakeSeed()
@@ -45,27 +48,66 @@ func (t *table) digest() (sum uint64) {
 	return sum
 }
 
+// rememberedDigests is the number of recent states from which the leader can send the changes.
+const rememberedDigests = 8
+
+// An earlierTable has the stores of the leader's first table with some digest.
+type earlierTable struct {
+	digest uint64
+	stores map[cluster.StoreID]storeUp
+}
+
+// follow prepares the leader's new table for partial. previous may be nil.
+func (t *table) follow(previous *table) {
+	t.Digest, t.nodes = t.digest(), slices.Sorted(maps.Keys(t.Up))
+	if previous != nil {
+		t.earlier = previous.earlier
+	}
+	if previous == nil || previous.Digest != t.Digest {
+		kept := t.earlier[max(len(t.earlier)+1-rememberedDigests, 0):]
+		t.earlier = append(slices.Clone(kept), earlierTable{t.Digest, t.Stores})
+	}
+}
+
 // partial returns the part of the leader's table that answers q. A nil q asks for all.
 func (t *table) partial(q *viewRequest) *table {
-	if t == nil || q == nil || len(t.Up) <= viewWindow {
+	if t == nil || q == nil || len(t.nodes) <= viewWindow {
 		return t
 	}
-	nodes := slices.Sorted(maps.Keys(t.Up))
-	windows := (len(nodes) + viewWindow - 1) / viewWindow
-	nodes = nodes[int(q.Turn%uint32(windows))*viewWindow:]
+	windows := (len(t.nodes) + viewWindow - 1) / viewWindow
+	nodes := t.nodes[int(q.Turn%uint32(windows))*viewWindow:]
 	p := *t
 	p.Window = nodes[:min(len(nodes), viewWindow)]
-	p.Applied = replaceRows(nil, t.Applied, p.Window)
-	p.CatchingUp = replaceRows(nil, t.CatchingUp, p.Window)
-	if q.Digest == t.Digest {
+	p.Applied = replaceRows(nil, t.Applied, p.Window, maps.Equal)
+	p.CatchingUp = replaceRows(nil, t.CatchingUp, p.Window, maps.Equal)
+	known := slices.IndexFunc(t.earlier, func(e earlierTable) bool { return e.digest == q.Digest })
+	switch {
+	case q.Digest == t.Digest:
 		p.Up, p.FrontEnds, p.RDMA, p.Stores = nil, nil, nil, map[cluster.StoreID]storeUp{}
-		for _, node := range p.Window {
-			for _, id := range t.storesOf[node] {
-				p.Stores[id] = t.Stores[id]
-			}
+	case q.Changes && known >= 0:
+		p.ChangedStores, p.Stores = true, t.storesChangedSince(t.earlier[known].stores)
+	default:
+		return &p
+	}
+	for _, node := range p.Window {
+		for _, id := range t.storesOf[node] {
+			p.Stores[id] = t.Stores[id]
 		}
 	}
 	return &p
+}
+
+// storesChangedSince returns the stores that differ from old in more than their usage.
+func (t *table) storesChangedSince(old map[cluster.StoreID]storeUp) map[cluster.StoreID]storeUp {
+	changed := map[cluster.StoreID]storeUp{}
+	for id, s := range t.Stores {
+		before, known := old[id]
+		before.Used, before.Free = s.Used, s.Free
+		if !known || before != s {
+			changed[id] = s
+		}
+	}
+	return changed
 }
 
 // merged returns t updated with the reply p. own holds this node's applied indexes.
@@ -74,26 +116,40 @@ func (t *table) merged(p table, own map[cluster.GroupID]uint64) *table {
 	if p.Window == nil {
 		updated = slices.Collect(maps.Keys(p.Applied))
 	} else {
-		p.Applied = replaceRows(t.Applied, p.Applied, p.Window)
-		p.CatchingUp = replaceRows(t.CatchingUp, p.CatchingUp, p.Window)
+		p.Applied = replaceRows(t.Applied, p.Applied, p.Window, maps.Equal)
+		p.CatchingUp = replaceRows(t.CatchingUp, p.CatchingUp, p.Window, maps.Equal)
+	}
+	if p.Up == nil || p.ChangedStores {
+		p.Stores = replaceRows(t.Stores, p.Stores, slices.Collect(maps.Keys(p.Stores)), func(a, b storeUp) bool { return a == b })
 	}
 	if p.Up == nil {
 		p.Up, p.FrontEnds, p.RDMA = t.Up, t.FrontEnds, t.RDMA
-		p.Stores = replaceRows(t.Stores, p.Stores, slices.Collect(maps.Keys(p.Stores)))
 	}
 	if len(p.Up) > viewWindow {
-		p.ownThen = maps.Collect(maps.All(t.ownThen))
+		now := map[cluster.NodeID]map[cluster.GroupID]uint64{}
 		for _, node := range updated {
-			p.ownThen[node] = own
+			now[node] = own
 		}
+		p.ownThen = replaceRows(t.ownThen, now, updated, maps.Equal)
 	}
 	return &p
 }
 
-// replaceRows returns a copy of base in which the given keys are as in from.
-func replaceRows[K comparable, V any](base, from map[K]V, keys []K) map[K]V {
-	out := make(map[K]V, len(base))
-	maps.Copy(out, base)
+// replaceRows returns a map like base in which the given keys are as in from. It copies base only
+// if one of them differs.
+func replaceRows[K comparable, V any](base, from map[K]V, keys []K, equal func(V, V) bool) map[K]V {
+	differs := func(k K) bool {
+		old, had := base[k]
+		v, has := from[k]
+		return had != has || !equal(old, v)
+	}
+	if base != nil && !slices.ContainsFunc(keys, differs) {
+		return base
+	}
+	out := maps.Clone(base)
+	if out == nil {
+		out = map[K]V{}
+	}
 	for _, k := range keys {
 		if v, ok := from[k]; ok {
 			out[k] = v

@@ -1,9 +1,11 @@
 package member
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
 	"reflect"
 	"testing"
 
@@ -30,7 +32,7 @@ func leaderTable(nodes, volumes int, count uint64, change func(*table)) *table {
 	if change != nil {
 		change(t)
 	}
-	t.Digest = t.digest()
+	t.follow(nil)
 	return t
 }
 
@@ -78,4 +80,42 @@ func TestPartialTables(t *testing.T) {
 			t.Errorf("%s: not delivered by the next reply", name)
 		}
 	}
+}
+
+// TestReplyHasOnlyChangedStores loses a node of a large cluster. A requester with a remembered digest must
+// get few stores, any other all of them, and both must end with the leader's view.
+func TestReplyHasOnlyChangedStores(t *testing.T) {
+	before := leaderTable(100, 1, 1000, nil)
+	after := leaderTable(100, 1, 1000, func(t *table) {
+		t.Up["n99"] = false
+		t.Stores[399], t.Stores[400] = storeUp{}, storeUp{}
+	})
+	after.follow(before)
+	for _, c := range []struct {
+		q      viewRequest
+		stores int
+	}{
+		{viewRequest{Digest: before.Digest, Changes: true}, 4*viewWindow + 2},
+		{viewRequest{Digest: before.Digest}, 401},
+		{viewRequest{Digest: 1, Changes: true}, 401},
+	} {
+		wire, err := json.Marshal(after.partial(&c.q))
+		succeed(t, err)
+		var p table
+		succeed(t, json.Unmarshal(wire, &p))
+		got := before.merged(p, nil)
+		if len(p.Stores) != c.stores || !maps.Equal(got.Stores, after.Stores) || !maps.Equal(got.Up, after.Up) {
+			t.Errorf("%+v: the reply has %d stores, want %d; or the merged view differs from the leader's", c.q, len(p.Stores), c.stores)
+		}
+	}
+}
+
+func TestGoldenChangedStores(t *testing.T) {
+	golden, err := os.ReadFile("../../testdata/golden/v7/changed-stores.jsonl")
+	succeed(t, err)
+	lines := bytes.Split(golden, []byte("\n"))
+	checkGoldenCall(t, lines[0], request{Heartbeat: &heartbeat{Node: "n1", View: &viewRequest{Digest: 5, Turn: 2, Changes: true}}})
+	checkGoldenCall(t, lines[1], reply{Table: &table{
+		Up: map[cluster.NodeID]bool{"n2": false}, Stores: map[cluster.StoreID]storeUp{3: {}}, Digest: 6, ChangedStores: true,
+	}})
 }

@@ -92,13 +92,14 @@ const tableLifetime = 50 * time.Millisecond
 
 // buildTable returns the view of all nodes. The caller holds mu.
 func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
+	nodes := ld.groups.roster(r).nodes
 	t := &table{
 		storesOf:   map[cluster.NodeID][]cluster.StoreID{},
 		Hooks:      map[cluster.NodeID]HookFaults{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
-		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(r.Nodes()),
-		RDMA: ld.rdmaStates(r.Nodes()),
+		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(nodes),
+		RDMA: ld.rdmaStates(nodes),
 	}
 	if cause := ld.proof.Failure(now); cause != "" {
 		t.Disarmed = &disarmed{Leader: ld.cfg.Self, Cause: cause}
@@ -106,8 +107,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	if r.Pooled() {
 		t.Leaderless = map[cluster.NodeID][]cluster.VolumeID{}
 	}
-	reports := map[string]StoreReport{}
-	for _, node := range r.Nodes() {
+	reports, states := map[string]StoreReport{}, map[cluster.NodeID]registry.NodeState{}
+	for _, node := range nodes {
+		states[node.ID] = node.State
 		// A removed node is not watched, so the watcher would report it as up.
 		t.Up[node.ID] = node.State != registry.NodeRemoved && ld.watcher.up(now, node.ID)
 		if w := ld.watcher.nodes[node.ID]; w != nil && w.seen {
@@ -135,8 +137,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		w := ld.watcher.nodes[s.Node]
 		up := t.Up[s.Node] && !report.Failed && report.Unresponsive == "" && (reported || w == nil || !w.seen)
 		// Missed heartbeats do not end a bypass, because writers would try the store and fail.
-		node, _ := r.Node(s.Node)
-		bypassed := report.Full && !report.Failed && report.Unresponsive == "" && w != nil && w.beat.Aside && (t.Up[s.Node] || node.State == registry.NodeUp)
+		bypassed := report.Full && !report.Failed && report.Unresponsive == "" && w != nil && w.beat.Aside && (t.Up[s.Node] || states[s.Node] == registry.NodeUp)
 		t.storesOf[s.Node] = append(t.storesOf[s.Node], s.ID)
 		t.Stores[s.ID] = storeUp{
 			Up: up && !bypassed, Bypassed: bypassed,
@@ -145,7 +146,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		}
 	}
 	if r.Level() >= cluster.Level4 {
-		t.Digest = t.digest()
+		t.follow(ld.table)
 	}
 	return t
 }
@@ -259,7 +260,7 @@ func (ld *leadership) places(r registry.View) []place {
 	now := time.Now()
 	patience := ld.patience(now)
 	var places []place
-	for _, node := range r.Nodes() {
+	for _, node := range ld.groups.roster(r).nodes {
 		if node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
 			continue
 		}
@@ -336,7 +337,7 @@ func (ld *leadership) lacking(nodes []registry.Node, f Features) []cluster.NodeI
 func (ld *leadership) serveEnded(zero *groupMember, q endedRequest) bool {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
-	if ld.lead.term != zero.group.Stats().Term {
+	if ld.lead.term != zero.group.Term() {
 		return false // the watcher's state is from an earlier term
 	}
 	if ld.watcher.ended(q) {

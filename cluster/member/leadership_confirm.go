@@ -61,7 +61,7 @@ type confirmReply struct {
 // serveConfirm answers a confirmRequest.
 func (ld *leadership) serveConfirm(zero *groupMember, q confirmRequest) confirmReply {
 	now := time.Now()
-	before, ok := ld.confirmed.confirm(now, q, func() uint64 { return zero.group.Stats().Term })
+	before, ok := ld.confirmed.confirm(now, q, func() uint64 { return zero.group.Term() })
 	if !ok {
 		return confirmReply{}
 	}
@@ -100,7 +100,7 @@ func (ld *leadership) confirm(ctx context.Context, zero *groupMember) (confirmRo
 	case <-ctx.Done():
 		return confirmRound{}, ctx.Err()
 	}
-	if c.last.begun.After(asked) && zero.group.IsLeader() && zero.group.Stats().Term == c.last.term {
+	if c.last.begun.After(asked) && zero.group.IsLeader() && zero.group.Term() == c.last.term {
 		return c.last, nil
 	}
 	if !wait.Sleep(ctx, time.Until(c.last.begun.Add(confirmSpacing))) {
@@ -128,7 +128,7 @@ func (ld *leadership) runConfirm(ctx context.Context, zero *groupMember) (confir
 	if err != nil {
 		return confirmRound{}, err
 	}
-	round := confirmRound{term: zero.group.Stats().Term, begun: time.Now()}
+	round := confirmRound{term: zero.group.Term(), begun: time.Now()}
 	q := confirmRequest{Term: round.term, Leader: ld.cfg.Self, Process: ld.process}
 	voters, yes := 0, 0
 	answers := make(chan confirmReply, len(members))
@@ -170,7 +170,7 @@ func (ld *leadership) runConfirm(ctx context.Context, zero *groupMember) (confir
 	for ; asked > 0 && yes <= voters/2; asked-- {
 		take(<-answers)
 	}
-	if yes <= voters/2 || !zero.group.IsLeader() || zero.group.Stats().Term != round.term {
+	if yes <= voters/2 || !zero.group.IsLeader() || zero.group.Term() != round.term {
 		return confirmRound{}, cluster.EAGAIN.Errorf("node %s failed to confirm its leadership of group 0 with a quorum", ld.cfg.Self)
 	}
 	return round, nil

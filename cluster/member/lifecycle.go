@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,6 +33,7 @@ type volumeLifecycle struct {
 	gate     *fenceGate
 
 	records volumeRecords
+	nearby  registryMemo[[]registry.Volume] // see nearbyVolumes
 
 	mu      sync.Mutex
 	removed map[cluster.VolumeID]bool // purged volumes whose local removal has begun
@@ -123,12 +125,12 @@ func (vl *volumeLifecycle) openVolumes() {
 	}
 	r := registry.View{Reader: zero.machine.Reader()}
 	id := vl.local.get()
-	vl.faults.Set("replica ledger", errors.Join(vl.replicas.recordPeers(r, vl.cfg.Self), vl.replicas.recordJoin(r, id)))
+	vl.faults.Set("replica ledger", errors.Join(vl.replicas.ledger.SetPeers(vl.groups.roster(r).peerAddrs), vl.replicas.recordJoin(r, id)))
 	if !vl.replicas.ledger.Joined() {
 		return
 	}
 	wanted := vl.metadata.wanted(r)
-	for _, info := range r.Volumes() {
+	for _, info := range vl.nearby.get(r, func() []registry.Volume { return vl.nearbyVolumes(r) }) {
 		if info.State == registry.VolumePurged {
 			vl.reportOpen(info, nil)
 			vl.removePurged(info)
@@ -150,6 +152,20 @@ func (vl *volumeLifecycle) openVolumes() {
 		vl.front.notifyIdentities()
 		vl.reportOpen(info, vl.openVolume(r, info))
 	}
+}
+
+// nearbyVolumes returns the volumes for which openVolumes may have work before the registry changes.
+// It leaves out the live volumes of other pools, unless this node may have a replica.
+func (vl *volumeLifecycle) nearbyVolumes(r registry.View) []registry.Volume {
+	pool := r.NodePool(vl.cfg.Self)
+	return slices.DeleteFunc(r.Volumes(), func(info registry.Volume) bool {
+		recovered := info.Orphaned() || info.Adopter != registry.UUID{}
+		distant := info.State != registry.VolumePurged && !recovered && !slices.Contains(replicaPools(info), pool) && !vl.mayBeMember(info)
+		if distant {
+			vl.record(openingTask(info), nil)
+		}
+		return distant
+	})
 }
 
 // reportOpen makes the node sick while a volume waits for a rebuild, and records any other error.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -96,7 +97,8 @@ func (l *locator) previous(r registry.View) (addr string, moved bool) {
 func (l *locator) run() {
 	var moving bool
 	var warned time.Time
-	var durable int // the number of nodes in the flushed state of group 0
+	var durable int     // the number of nodes in the flushed state of group 0
+	var current *roster // node.json has its addresses
 	for delay := time.Duration(0); wait.Sleep(l.ctx, delay); delay = announceEvery {
 		if l.isClone.Load() {
 			l.announceClone()
@@ -118,7 +120,7 @@ func (l *locator) run() {
 		moving = moved
 		_, led := zero.group.Leader()
 		if moved || !led {
-			if err := l.announce(r); moved && time.Since(warned) >= locateWarnEvery && l.ctx.Err() == nil {
+			if err := l.announce(r, moved); moved && time.Since(warned) >= locateWarnEvery && l.ctx.Err() == nil {
 				warned = time.Now()
 				l.log.Warn("the cluster has not recorded the new peer address; a quorum must be able to reach it. "+
 					"If the other nodes moved too, run `hawser cluster join ADDRESS` here with the new address of one of them",
@@ -126,13 +128,52 @@ func (l *locator) run() {
 			}
 		}
 		// Without a quorum, a restarted node has only its flushed state to tell which peers it misses.
-		if n := len(r.Nodes()); n != durable {
+		ro := l.groups.roster(r)
+		if n := len(ro.nodes); n != durable {
 			if _, _, err := zero.machine.Flush(); err == nil {
 				durable = n
 			}
 		}
-		l.record(runner.Task{Name: "saving peer addresses"}, l.save(r, led))
+		settled := led && !l.hasAnnouncements()
+		if settled && ro == current {
+			continue
+		}
+		err = l.save(r, led)
+		l.record(runner.Task{Name: "saving peer addresses"}, err)
+		current = nil
+		if settled && err == nil {
+			current = ro
+		}
 	}
+}
+
+func (l *locator) hasAnnouncements() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.moved) > 0
+}
+
+// randomContacts is how many nodes besides the voters a node of a large cluster asks in one round.
+const randomContacts = 3
+
+// contacts returns those of some nodes that this one asks while group 0 has no leader. All nodes ask
+// at once, so of many it takes only the voters and a few others, which differ every time.
+func (l *locator) contacts(ids []cluster.NodeID) []cluster.NodeID {
+	if len(ids) <= meshNodes {
+		return ids
+	}
+	var voters []cluster.NodeID
+	if zero, err := l.groups.group0(); err == nil {
+		members, _ := zero.group.Members() // the others suffice in the end
+		voters = votersOf(members)
+	}
+	var chosen []cluster.NodeID
+	for turn, i := range rand.Perm(len(ids)) {
+		if turn < randomContacts || slices.Contains(voters, ids[i]) {
+			chosen = append(chosen, ids[i])
+		}
+	}
+	return chosen
 }
 
 // addresses returns the address in use for each member.
@@ -172,19 +213,27 @@ func (l *locator) save(r registry.View, led bool) error {
 }
 
 // announce exchanges locations with every known address, and then with the
-// addresses that those nodes use.
-func (l *locator) announce(r registry.View) error {
+// addresses that those nodes use. Unless this node has moved, it asks only its contacts among them.
+func (l *locator) announce(r registry.View, moved bool) error {
 	var faults []error
 	tried := map[string]bool{l.cfg.PeerAddr: true}
 	lists := []map[cluster.NodeID]string{l.addresses(r), l.saved()}
 	for range 2 {
-		var addrs []string
+		untried := map[cluster.NodeID][]string{}
 		for _, list := range lists {
 			for id, addr := range list {
 				if id != l.cfg.Self && !tried[addr] {
-					tried[addr], addrs = true, append(addrs, addr)
+					tried[addr], untried[id] = true, append(untried[id], addr)
 				}
 			}
+		}
+		ids := slices.Collect(maps.Keys(untried))
+		if !moved {
+			ids = l.contacts(ids)
+		}
+		var addrs []string
+		for _, id := range ids {
+			addrs = append(addrs, untried[id]...)
 		}
 		slices.Sort(addrs)
 		lists = make([]map[cluster.NodeID]string, len(addrs))

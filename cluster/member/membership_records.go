@@ -40,9 +40,10 @@ func (ms *membership) updateNodeStates(r registry.View) (failures error) {
 
 // updateRecords commits changes reported in heartbeats, such as a new address or disk.
 func (ms *membership) updateRecords(r registry.View) (failures error) {
-	stores := map[string]registry.Store{}
+	stores, uuidsOf := map[string]registry.Store{}, map[cluster.NodeID][]string{}
 	for _, s := range r.Stores() {
-		stores[hex.EncodeToString(s.UUID[:])] = s
+		uuid := hex.EncodeToString(s.UUID[:])
+		stores[uuid], uuidsOf[s.Node] = s, append(uuidsOf[s.Node], uuid)
 	}
 	beats, there, knowDisks := ms.leader.reports(r, stores)
 	for _, b := range beats {
@@ -100,8 +101,8 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 				failures = errors.Join(failures, err)
 			}
 		}
-		for uuid, s := range stores {
-			if s.Node == b.Node && s.State == registry.StoreUp && !reported[uuid] {
+		for _, uuid := range uuidsOf[b.Node] {
+			if s := stores[uuid]; s.State == registry.StoreUp && !reported[uuid] {
 				ms.log.Warn("store is missing from its node, or unresponsive", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(s.ID, registry.StoreDown))
 			}
@@ -168,7 +169,11 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) error {
 	if step.what == removeMember && g.ID() == cluster.ClusterGroup && ms.votesInVolume(r, step.node) {
 		return nil
 	}
-	return ms.apply(g, step)
+	err = ms.apply(g, step)
+	if err == nil && step.what == addMember {
+		ms.groups.wakeReconciler() // many nodes may be joining
+	}
+	return err
 }
 
 // apply takes a step in a group that this node leads.

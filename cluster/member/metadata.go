@@ -111,7 +111,8 @@ func (md *Metadata) Remote() bool {
 	if err != nil {
 		return false
 	}
-	holders, err := md.holders(r.Nodes(), md.pool())
+	pool := md.pool()
+	holders, err := md.holders(md.groups.roster(r).pools[pool], pool)
 	return err != nil || !holders[md.cfg.Self]
 }
 

@@ -50,7 +50,7 @@ func (n *Node) leadCluster() {
 	if !zero.group.IsLeader() {
 		return
 	}
-	term := zero.group.Stats().Term
+	term := zero.group.Term()
 	if !n.leader.begun(term) {
 		return
 	}
@@ -89,8 +89,8 @@ func (n *Node) leadVolume(v *Volume) error {
 
 // leadsThisTerm returns a runner.Task.Due that holds while this node leads g in the current term.
 func leadsThisTerm(g *group.Group) func() bool {
-	term := g.Stats().Term
-	return func() bool { return g.IsLeader() && g.Stats().Term == term }
+	term := g.Term()
+	return func() bool { return g.IsLeader() && g.Term() == term }
 }
 
 // notifyLoop notifies the front-end of changes to identities and volume records.

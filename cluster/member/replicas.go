@@ -94,17 +94,6 @@ func (s *replicas) recordJoin(r registry.View, id identity) error {
 	return s.ledger.SetJoined(last)
 }
 
-// recordPeers stores the other nodes' addresses, for when group 0 cannot be read.
-func (s *replicas) recordPeers(r registry.View, self cluster.NodeID) error {
-	var addrs []string
-	for _, node := range r.Nodes() {
-		if node.ID != self && node.State != registry.NodeRemoved {
-			addrs = append(addrs, node.PeerAddr)
-		}
-	}
-	return s.ledger.SetPeers(addrs)
-}
-
 // promotable reports whether g's leader may make this node a voter. A voter that
 // abstains could cost the group its quorum.
 func (s *replicas) promotable(g *group.Group) bool {

@@ -154,7 +154,8 @@ func (ts *trustSync) follow(ctx context.Context) error {
 	newest := registry.View{Reader: zero.machine.Reader()}.Trust()
 	if _, led := zero.group.Leader(); !led && ts.keys.trust().Mode >= cluster.TLSPreferred {
 		ctx, cancel := context.WithTimeout(ctx, announceTimeout)
-		replies, _ := ts.survey(ctx, slices.Collect(maps.Keys(ts.locator.saved())), trustRequest{})
+		contacts := ts.locator.contacts(slices.Collect(maps.Keys(ts.locator.saved())))
+		replies, _ := ts.survey(ctx, contacts, trustRequest{})
 		cancel()
 		for _, a := range replies {
 			if a.Trust.Version > newest.Version {

@@ -101,8 +101,14 @@ type table struct {
 	// counters a partial table has.
 	Digest uint64           `json:"digest,omitempty"`
 	Window []cluster.NodeID `json:"window,omitempty"`
+	// ChangedStores says that Stores has only the window's, and those that have changed since the requester's digest.
+	ChangedStores bool `json:"changed_stores,omitempty"`
 
-	storesOf map[cluster.NodeID][]cluster.StoreID // on the leader only
+	// Only the leader has these.
+	storesOf map[cluster.NodeID][]cluster.StoreID
+	nodes    []cluster.NodeID // the keys of Up, sorted
+	earlier  []earlierTable   // the latest is last
+
 	// ownThen holds this node's applied indexes as of each row of Applied, if rows can be old.
 	ownThen map[cluster.NodeID]map[cluster.GroupID]uint64
 	// unreachable holds the removed nodes that failed a probe.

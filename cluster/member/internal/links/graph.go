@@ -21,9 +21,10 @@ type Graph struct {
 	nodes   []cluster.NodeID // sorted
 	voters  []cluster.NodeID // of group 0
 	reports map[cluster.NodeID]Report
-	silent  map[cluster.NodeID]bool // unreachable from here, and without a report
-	cut     map[Link]bool           // holds both directions of each pair that is not linked
-	hub     cluster.NodeID          // empty if no voter is linked with a quorum
+	silent  map[cluster.NodeID]bool             // unreachable from here, and without a report
+	cut     map[Link]bool                       // holds both directions of each pair that is not linked
+	apart   map[cluster.NodeID][]cluster.NodeID // cut, by node
+	hub     cluster.NodeID                      // empty if no voter is linked with a quorum
 	rank    map[cluster.NodeID]int
 }
 
@@ -47,6 +48,15 @@ func NewGraph(nodes, voters []cluster.NodeID, own Report, others []Report) *Grap
 	return g
 }
 
+// Matches reports whether NewGraph would return the same graph for these voters and reports.
+func (g *Graph) Matches(voters []cluster.NodeID, own Report, others []Report) bool {
+	differs := func(r Report) bool {
+		old, known := g.reports[r.Node]
+		return !known || !old.saysSame(r)
+	}
+	return slices.Equal(voters, g.voters) && len(others)+1 == len(g.reports) && !differs(own) && !slices.ContainsFunc(others, differs)
+}
+
 // Without returns the graph as it would be after a node has stopped.
 func (g *Graph) Without(id cluster.NodeID) *Graph {
 	rest := &Graph{nodes: g.nodes, voters: g.voters, reports: maps.Clone(g.reports), silent: maps.Clone(g.silent)}
@@ -56,19 +66,10 @@ func (g *Graph) Without(id cluster.NodeID) *Graph {
 	return rest
 }
 
+// rankNodes takes time in proportion to the nodes and the broken links.
 func (g *Graph) rankNodes() {
-	g.cut, g.rank = map[Link]bool{}, map[cluster.NodeID]int{}
-	for _, a := range g.nodes {
-		unreachable := g.reports[a].Unreachable
-		if g.silent[a] {
-			unreachable = g.nodes
-		}
-		for _, b := range unreachable {
-			if _, member := slices.BinarySearch(g.nodes, b); member && a != b {
-				g.cut[Link{a, b}], g.cut[Link{b, a}] = true, true
-			}
-		}
-	}
+	g.findCuts()
+	g.rank = map[cluster.NodeID]int{}
 	if g.Intact() {
 		return
 	}
@@ -77,16 +78,16 @@ func (g *Graph) rankNodes() {
 	})
 	most := 0
 	for _, id := range hubs {
-		most = max(most, len(g.neighbours(id, g.nodes)))
+		most = max(most, g.countNeighbours(id, g.nodes))
 	}
 	// A node that has lost most of its links does not count. Otherwise the last node to reach
 	// it would be given all the work of a large cluster.
 	counted := slices.DeleteFunc(slices.Clone(g.nodes), func(id cluster.NodeID) bool {
-		return 2*len(g.neighbours(id, g.nodes)) <= most
+		return 2*g.countNeighbours(id, g.nodes) <= most
 	})
 	var core []cluster.NodeID
 	for _, id := range hubs {
-		if near := g.neighbours(id, counted); len(near) > len(core) && slices.Contains(counted, id) {
+		if near := g.neighbours(id, counted); len(near) > len(core) && has(counted, id) {
 			g.hub, core = id, near
 		}
 	}
@@ -94,8 +95,8 @@ func (g *Graph) rankNodes() {
 		return
 	}
 	for _, id := range g.nodes {
-		g.rank[id] = len(g.neighbours(id, core))
-		if slices.Contains(core, id) {
+		g.rank[id] = g.countNeighbours(id, core)
+		if has(core, id) {
 			g.rank[id] += len(g.nodes)
 		}
 		if g.Linked(id, g.hub) {
@@ -103,6 +104,41 @@ func (g *Graph) rankNodes() {
 		}
 	}
 }
+
+func (g *Graph) findCuts() {
+	g.cut, g.apart = map[Link]bool{}, map[cluster.NodeID][]cluster.NodeID{}
+	for _, a := range g.nodes {
+		unreachable := g.reports[a].Unreachable
+		if g.silent[a] {
+			unreachable = g.nodes
+		}
+		for _, b := range unreachable {
+			if has(g.nodes, b) && a != b && g.Linked(a, b) {
+				g.cut[Link{a, b}], g.cut[Link{b, a}] = true, true
+				g.apart[a], g.apart[b] = append(g.apart[a], b), append(g.apart[b], a)
+			}
+		}
+	}
+}
+
+func has(sorted []cluster.NodeID, id cluster.NodeID) bool {
+	_, found := slices.BinarySearch(sorted, id)
+	return found
+}
+
+// countNeighbours returns the length of the result of neighbours.
+func (g *Graph) countNeighbours(id cluster.NodeID, sorted []cluster.NodeID) int {
+	count := len(sorted)
+	for _, other := range g.apart[id] {
+		if has(sorted, other) {
+			count--
+		}
+	}
+	return count
+}
+
+// Apart returns the nodes with which a node is not linked. The caller must not modify the result.
+func (g *Graph) Apart(id cluster.NodeID) []cluster.NodeID { return g.apart[id] }
 
 // neighbours returns those of among that are linked with id. A node is linked with itself.
 func (g *Graph) neighbours(id cluster.NodeID, among []cluster.NodeID) []cluster.NodeID {
@@ -194,11 +230,8 @@ func (g *Graph) Narrow(l Link) bool {
 
 // Broken returns the links that are reported to be broken, ordered by target.
 func (g *Graph) Broken() (broken []Link) {
-	if g.Intact() {
-		return nil
-	}
 	for _, to := range g.nodes {
-		for _, from := range g.nodes {
+		for _, from := range slices.Sorted(slices.Values(g.apart[to])) {
 			if !g.Reaches(from, to) {
 				broken = append(broken, Link{from, to})
 			}
@@ -211,8 +244,8 @@ func (g *Graph) Broken() (broken []Link) {
 // linked with every node of the highest rank.
 func (g *Graph) CutOff() (ids []cluster.NodeID) {
 	for _, id := range g.nodes {
-		if !g.silent[id] && slices.ContainsFunc(g.nodes, func(top cluster.NodeID) bool {
-			return !g.silent[top] && g.rank[top] == g.rank[g.hub] && !g.Linked(id, top)
+		if !g.silent[id] && slices.ContainsFunc(g.apart[id], func(top cluster.NodeID) bool {
+			return !g.silent[top] && g.rank[top] == g.rank[g.hub]
 		}) {
 			ids = append(ids, id)
 		}

@@ -283,3 +283,29 @@ func checkGolden(t *testing.T, set string, want Message) {
 		t.Errorf("encoded %s, %v", encoded, err)
 	}
 }
+
+// TestNews checks which reports a node of a large cluster relays, and which nodes it takes to have stopped.
+func TestNews(t *testing.T) {
+	table, start := Table{}, time.Unix(1, 0)
+	receive := func(second time.Duration, reports ...Report) {
+		for _, r := range reports {
+			r.Version = 1
+			table.Receive(start.Add(second*time.Second), 5*time.Second, Message{Own: r}, func(cluster.NodeID) bool { return true })
+		}
+	}
+	receive(0, Report{Node: "dead", Sick: true})
+	receive(6, Report{Node: "v1", Unreachable: ids{"dead", "far"}}, Report{Node: "v2", Unreachable: ids{"dead"}},
+		Report{Node: "a", Unreachable: ids{"b"}}, Report{Node: "b"}, Report{Node: "sick", Sick: true}, Report{Node: "well"})
+	own, now := Report{Node: "self"}, start.Add(7*time.Second)
+	var authors ids
+	for _, r := range table.News(own, now.Add(-2*time.Second)) {
+		authors = append(authors, r.Node)
+	}
+	slices.Sort(authors)
+	if want := (ids{"a", "b", "sick"}); !slices.Equal(authors, want) {
+		t.Errorf("relays the reports of %v, want %v", authors, want)
+	}
+	if got := table.WithStopped(own, ids{"v1", "v2", "dead"}, now).Unreachable; !slices.Equal(got, ids{"dead"}) {
+		t.Errorf("%v have stopped, want only the node that no voter reaches", got)
+	}
+}

@@ -35,3 +35,6 @@ func (l *Loss) Observe(sent, lost uint32) {
 
 // Steady reports whether the link loses packets steadily.
 func (l *Loss) Steady() bool { return l.steady }
+
+// Suspect reports whether the link has lost packets in one of the remembered intervals.
+func (l *Loss) Suspect() bool { return l.history != 0 }

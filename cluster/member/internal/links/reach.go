@@ -70,6 +70,11 @@ func (r *Reach) Answered(began, now time.Time, timeout time.Duration) (again boo
 // Excuse forgets the link's breaks, because the node was not running. Its next answer suffices.
 func (r *Reach) Excuse() { r.breaks, r.relapsed = nil, false }
 
+// Suspect reports whether the link is failing, or has broken so recently that it may be flapping.
+func (r *Reach) Suspect(now time.Time) bool {
+	return r.broken || !r.failing.IsZero() || len(r.breaks) > 0 && now.Sub(r.breaks[len(r.breaks)-1]) < flapWindow
+}
+
 // Flapping reports whether the link keeps breaking.
 func (r *Reach) Flapping(now time.Time) bool {
 	return len(r.breaks) == flapBreaks && now.Sub(r.breaks[0]) < flapWindow && now.Sub(r.recovered) < flapQuiet

@@ -3,6 +3,7 @@
 // Each node probes the others, judges each link with a Reach, a Width and a Loss, and publishes a
 // Report of the results. A Table collects the reports, directly or through other nodes. A Graph
 // ranks the nodes by them, and a Settler says when the graph has been stable for long enough to act on it.
+// In a large cluster, a node probes only some of the others (sparse.go).
 //
 // The ranking depends only on the reports and the membership, never on where leaders and
 // addresses are. Every node therefore arrives at the same ranking, and because leaderships and
@@ -44,6 +45,12 @@ type Report struct {
 	Resumed bool `json:"resumed,omitempty"`
 }
 
+// saysSame reports whether two reports of a node differ at most in their versions.
+func (r Report) saysSame(o Report) bool {
+	return r.Sick == o.Sick && r.Resumed == o.Resumed && slices.Equal(r.Unreachable, o.Unreachable) && slices.Equal(r.Abstains, o.Abstains) &&
+		slices.Equal(r.Narrow, o.Narrow) && slices.Equal(r.Lossy, o.Lossy) && slices.Equal(r.Flapping, o.Flapping) && slices.Equal(r.Stalled, o.Stalled)
+}
+
 // A Message is both a probe and its reply, so one working direction informs both ends.
 type Message struct {
 	Own     Report   `json:"own"`
@@ -55,7 +62,7 @@ type Table map[cluster.NodeID]received
 
 type received struct {
 	Report
-	expires time.Time
+	at, expires time.Time
 }
 
 // Receive stores the new reports in m, each for lifetime. It ignores those of nodes for which
@@ -67,7 +74,7 @@ func (t Table) Receive(now time.Time, lifetime time.Duration, m Message, member 
 		// because relayed copies of an old report would otherwise renew each other forever.
 		restarted := i == 0 && !now.Before(old.expires)
 		if member(r.Node) && (r.Version > old.Version || restarted) {
-			t[r.Node] = received{r, now.Add(lifetime)}
+			t[r.Node] = received{r, now, now.Add(lifetime)}
 			changed = changed || !slices.Equal(r.Unreachable, old.Unreachable)
 		}
 	}

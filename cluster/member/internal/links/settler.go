@@ -13,6 +13,7 @@ const healTime = 5 * time.Second
 // between, a node that stops or starts looks like one with broken links.
 type Settler struct {
 	settled, last map[Link]bool // the cuts that were last acted on, and last seen
+	stable        *Graph        // the last graph, if it was settled
 	workable      bool          // the settled graph had a hub
 	changed       time.Time     // when last changed
 	pending       time.Time     // since when new cuts have waited; zero if none do
@@ -21,6 +22,10 @@ type Settler struct {
 // Observe reports whether g has been unchanged for quiet. If links have only come up, nothing is
 // urgent and it waits longer. A link that keeps flapping delays other changes by three times quiet.
 func (s *Settler) Observe(now time.Time, g *Graph, quiet time.Duration) bool {
+	if g == s.stable {
+		return true
+	}
+	s.stable = nil
 	if !maps.Equal(g.cut, s.last) {
 		s.last, s.changed = g.cut, now
 	}
@@ -44,5 +49,6 @@ func (s *Settler) Observe(now time.Time, g *Graph, quiet time.Duration) bool {
 		}
 	}
 	s.settled, s.workable, s.pending = g.cut, g.hub != "", time.Time{}
+	s.stable = g
 	return true
 }

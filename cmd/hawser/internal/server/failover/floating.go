@@ -36,6 +36,7 @@ const (
 	retryFloating    = 100 * time.Millisecond // pause after a failed takeover
 	passOnAfter      = 3 * time.Second        // how long takeovers may fail before the address is offered to another node
 	reportConnsEvery = 250 * time.Millisecond
+	standbyEvery     = 10 * time.Second // replaces reportConnsEvery while another node has the address
 )
 
 // identityChanged handles a new registry record. It does not block. After it returns, no
@@ -91,7 +92,7 @@ func (x *floatingIP) part() string { return "floating address " + x.prefix.Addr(
 // run follows the identity until the front-end ends or the address is removed.
 func (x *floatingIP) run() {
 	f := x.f
-	conns := time.NewTicker(reportConnsEvery)
+	conns, serving := time.NewTicker(standbyEvery), false
 	defer conns.Stop()
 	defer f.cfg.Faults.Set(x.part(), "")
 	defer x.stopServing()
@@ -99,6 +100,14 @@ func (x *floatingIP) run() {
 	var retry <-chan time.Time
 	var failing time.Time
 	for {
+		switch served := x.current() != nil; {
+		case served && !serving:
+			conns.Reset(reportConnsEvery)
+			serving = true
+		case !served && serving:
+			conns.Reset(standbyEvery)
+			serving = false
+		}
 		select {
 		case <-f.ctx.Done():
 			return

@@ -58,7 +58,7 @@ func (c *compound) lookup() proto.Status {
 }
 
 func (c *compound) lookupp() proto.Status {
-	return c.enterFound(c.view.Parent(&c.req, &c.at))
+	return c.enterFound(c.view.Parent(&c.req, &c.at, c.user))
 }
 
 // xattrRights maps the access bits of RFC 8276 §8.5 to the file rights that they need.

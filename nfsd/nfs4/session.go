@@ -431,7 +431,7 @@ func (c *compound) secinfoNoName() proto.Status {
 	case c.d.Err() != nil:
 		return proto.ErrBadxdr
 	case style == proto.SecinfoStyleParent:
-		return c.flavors(c.view.Parent(&c.req, &c.at))
+		return c.flavors(c.view.Parent(&c.req, &c.at, c.user))
 	case style != proto.SecinfoStyleCurrentFH:
 		return proto.ErrBadxdr
 	}

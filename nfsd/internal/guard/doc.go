@@ -17,7 +17,8 @@
 // Object.Origin).
 //
 // A volume in a junction has the same export under both of its paths, and in every pool
-// (junction.go).
+// (junction.go). ".." leads out of it only to a directory that the user could look up
+// (junction_parent.go).
 //
 // A directory in a snapshot belongs to the export that enclosed it in that snapshot
 // (snapshot.go).

@@ -120,16 +120,6 @@ func (v *View) MountedOn(f vfs.File) vfs.Ino {
 	return v.guard.fs.MountedOn(f)
 }
 
-// aboveJunction returns the directory that contains a junction.
-func (v *View) aboveJunction(r *vfs.Request, j *exports.Junction) (vfs.File, vfs.Attr, error) {
-	if len(j.Dirs) == 1 || v.Absent(j.Parent) != nil {
-		return v.guard.fs.Referrals.VolumeRoot(r, j.Parent)
-	}
-	f := vfs.File(j.Dirs[len(j.Dirs)-2])
-	attr, err := v.guard.fs.Getattr(r, f)
-	return f, attr, err
-}
-
 // leadsThroughJunction is leadsToExport for the volumes that are placed at or below dir.
 func (v *View) leadsThroughJunction(r *vfs.Request, dir vfs.File) error {
 	result := cluster.ESTALE

@@ -162,11 +162,11 @@ func (v *View) found(r *vfs.Request, o Object, attr vfs.Attr) (Object, vfs.Attr,
 }
 
 // Parent is vfs.FS.LookupParent, with credentials as for Lookup. It locates the parent
-// from scratch, because dir may have been moved out of its export.
-func (v *View) Parent(r *vfs.Request, dir *Object) (o Object, attr vfs.Attr, err error) {
+// from scratch, because dir may have been moved out of its export. user is the caller before squashing.
+func (v *View) Parent(r *vfs.Request, dir *Object, user vfs.Cred) (o Object, attr vfs.Attr, err error) {
 	f, attr, err := v.guard.fs.LookupParent(r, dir.File)
 	if err == nil && v.InJunction(dir.File) {
-		f, attr, err = v.aboveJunction(r, v.junctions.Of(dir.File.Volume))
+		f, attr, err = v.aboveJunction(r, v.junctions.Of(dir.File.Volume), user)
 	}
 	switch {
 	case err != nil:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -59,4 +60,60 @@ func TestJunctionIdentity(t *testing.T) {
 
 	r.export(r.file(r.root), "rw")
 	r.want(errStale, r.message(procGetattr, inner)) // the prefix grants nothing
+}
+
+// TestJunctionParent has the volume inner at /main/private/team/j, and enters it by its own name.
+// LOOKUP and READDIRPLUS must give the handle of team only to a user who can look it up in main.
+func TestJunctionParent(t *testing.T) {
+	r := newRig(t)
+	g := r.newGroup(cluster.Class{Copies: 1})
+	r.fs.Mount(vfs.Mount{
+		Volume: vfs.Volume{ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2}},
+		Group:  g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+	})
+	defer func() { r.must(r.fs.Shutdown(context.Background())) }() // before g closes
+	inner := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "inner")
+	r.uid = 1
+	private := r.mkdir("private")
+	team := r.ok(procMkdir, private, "team", withMode(0o777)).opaque
+	covered := r.ok(procMkdir, team, "j", withMode(0o777)).opaque
+	dir := func(handle []byte) exports.Dir { return exports.Dir(r.file(handle)) }
+	junction := exports.Junction{Parent: 1, Target: 2, Path: "/private/team/j", Dirs: []exports.Dir{dir(private), dir(team), dir(covered)}, Active: true}
+	export := func(handle []byte, options string) exports.Export {
+		rule, err := exports.ParseRule("*(insecure," + options + ")")
+		r.must(err)
+		return exports.Export{Dir: dir(handle), Rules: []exports.Rule{rule}}
+	}
+	mode := func(mode uint32) vfs.SetAttr { return vfs.SetAttr{Mask: cluster.SetMode, Mode: mode} }
+	denyUser2 := vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(
+		acl.Entry{Deny: true, Who: acl.User, ID: 2, Rights: acl.AllRights}, acl.Entry{Who: acl.Everyone, Rights: acl.AllRights},
+	)}
+	open := []exports.Export{export(r.root, "no_root_squash")}
+	for i, c := range []struct {
+		name          string
+		root, private vfs.SetAttr
+		exports       []exports.Export
+		uid           uint32
+		want          []byte
+	}{
+		{"a user whom the mode excludes", mode(0o755), mode(0o700), open, 2, inner},
+		{"the owner", mode(0o755), mode(0o700), open, 1, team},
+		{"a user who can only search", mode(0o711), mode(0o711), open, 2, team},
+		{"a user whom the outer root excludes", mode(0o700), mode(0o777), open, 2, inner},
+		{"root", mode(0o755), mode(0o700), open, 0, team},
+		{"root, squashed only outside", mode(0o755), mode(0o700), []exports.Export{export(r.root, "root_squash"), export(inner, "no_root_squash")}, 0, inner},
+		{"the owner, squashed only inside", mode(0o755), mode(0o700), append(open, export(inner, "all_squash")), 1, team},
+		{"the owner, squashed only in private", mode(0o755), mode(0o700), append(open, export(private, "all_squash")), 1, inner},
+		{"a user with an export of team alone", mode(0o700), mode(0o700), []exports.Export{export(team, "rw")}, 2, team},
+		{"a user whom the outer export refuses", mode(0o755), mode(0o755), []exports.Export{export(r.root, "xprtsec=tls"), export(team, "rw")}, 2, inner},
+		{"a user whom an ACL excludes", mode(0o755), denyUser2, open, 2, inner},
+		{"a user whom an ACL admits", mode(0o755), denyUser2, open, 3, team},
+	} {
+		r.group.do(volume.SetAttr{Ino: cluster.RootIno, Attr: c.root}, volume.SetAttr{Ino: r.file(private).Ino, Attr: c.private})
+		r.table.Store(&exports.Table{Version: uint64(i + 1), Exports: c.exports, Junctions: exports.NewJunctions(1, []exports.Junction{junction})})
+		r.uid = c.uid
+		equal(t, "LOOKUP by "+c.name, r.file(r.lookup(inner, "..")), r.file(c.want))
+		listed := r.ok(procReaddirplus, inner, uint64(0), uint64(0), 4096, 4096).entries[1]
+		equal(t, "READDIRPLUS by "+c.name, r.file(listed.handle), r.file(c.want))
+	}
 }

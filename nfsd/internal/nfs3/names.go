@@ -41,7 +41,7 @@ func (r *request) find(name string) (guard.Object, vfs.Attr, error) {
 		}
 		return found, attr, err
 	case name == "..":
-		parent, attr, err := r.view.Parent(&r.req, &dir.Object)
+		parent, attr, err := r.view.Parent(&r.req, &dir.Object, r.user)
 		if err == nil && !parent.Pseudo() || statusOf(err) == errJukebox {
 			return parent, attr, err
 		}

@@ -41,6 +41,7 @@ type request struct {
 	args args
 
 	req       vfs.Request
+	user      vfs.Cred // before squashing
 	view      *guard.View
 	obj, obj2 operand
 
@@ -117,6 +118,7 @@ func (r *request) execute(began time.Duration) status {
 func (r *request) prepare() error {
 	r.obj, r.obj2 = operand{}, operand{}
 	user, userErr := r.p.id.User(r.call)
+	r.user = user
 	r.req.Reset(r.call.Context(), user)
 	r.req.SetTrace(r.call.Trace)
 	err := r.enter(&r.obj, r.args.handle)

@@ -79,7 +79,7 @@ func (c *compound) getattrOp() proto.Status {
 		return st
 	}
 	if s.absent != nil {
-		c.encodeAttrs(asked.and(ofAbsent), &s)
+		c.encodeAttrs(c.absentAttrs(asked), &s)
 		return proto.OK
 	}
 	if st := c.askHolder(asked, &s); st != proto.OK {

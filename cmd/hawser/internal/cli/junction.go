@@ -21,7 +21,9 @@ func junctionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "junction", Short: "Place volumes on directories of other volumes",
 		Long: "A junction makes a volume appear at a directory of another volume, which can be in another pool.\n" +
-			"Clients cross it without any configuration.",
+			"Clients cross it without any configuration.\n\n" +
+			"`rm --one-file-system`, `find -xdev` and `rsync -x` do not stop at a junction that the client has not\n" +
+			"entered yet, and can delete the files in that volume's root. See docs/junctions.md.",
 		Example: "  hawser junction add /main/datasets/laion laion\n  hawser junction list",
 	}
 	cmd.AddCommand(junctionAdd(), junctionList(), junctionRemove())
@@ -61,12 +63,13 @@ func junctionRemove() *cobra.Command {
 	return report(&cobra.Command{
 		Use: "remove PATH", Short: "Remove a junction; the volume and its files stay", Args: cobra.ExactArgs(1),
 		Long: "Make PATH an empty directory again. The volume stays available under its own name, but the exports\n" +
-			"around PATH no longer cover it.",
+			"around PATH no longer cover it. Clients notice within acdirmax, 60 s by default.",
 		Example: "  hawser junction remove /main/datasets/laion",
 	}, junctionTimeout, func(ctx context.Context, c *call) (api.Junction, error) {
 		return c.RemoveJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath(c.args[0])})
 	}, func(w io.Writer, j api.Junction) {
 		fmt.Fprintf(w, "removed the junction %s; its files stay in /%s\n", quoteUnprintable(j.Exact()), j.Volume)
+		fmt.Fprintf(w, "notice: programs that work in the junction, and mounts of its own path, stay in /%s: restart or remount them\n", j.Volume)
 		writeEach(w, "notice:", j.Notices)
 	})
 }

@@ -42,6 +42,8 @@ func junctionAdd() *cobra.Command {
 	}, func(w io.Writer, j api.Junction) {
 		fmt.Fprintf(w, "volume %s is now at %s\n", j.Volume, quoteUnprintable(j.Exact()))
 		writeEach(w, "notice:", j.Notices)
+		fmt.Fprintln(w, "warning: on a client, `rm --one-file-system`, `find -xdev -delete` and `rsync -x --delete` "+
+			"above a junction can delete the files in its root: see docs/junctions.md")
 	})
 }
 

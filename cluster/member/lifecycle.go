@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -33,7 +32,6 @@ type volumeLifecycle struct {
 	gate     *fenceGate
 
 	records volumeRecords
-	nearby  registryMemo[[]registry.Volume] // see nearbyVolumes
 
 	mu      sync.Mutex
 	removed map[cluster.VolumeID]bool // purged volumes whose local removal has begun
@@ -130,7 +128,7 @@ func (vl *volumeLifecycle) openVolumes() {
 		return
 	}
 	wanted := vl.metadata.wanted(r)
-	for _, info := range vl.nearby.get(r, func() []registry.Volume { return vl.nearbyVolumes(r) }) {
+	for _, info := range r.Volumes() {
 		if info.State == registry.VolumePurged {
 			vl.reportOpen(info, nil)
 			vl.removePurged(info)
@@ -152,20 +150,6 @@ func (vl *volumeLifecycle) openVolumes() {
 		vl.front.notifyIdentities()
 		vl.reportOpen(info, vl.openVolume(r, info))
 	}
-}
-
-// nearbyVolumes returns the volumes for which openVolumes may have work before the registry changes.
-// It leaves out the live volumes of other pools, unless this node may have a replica.
-func (vl *volumeLifecycle) nearbyVolumes(r registry.View) []registry.Volume {
-	pool := r.NodePool(vl.cfg.Self)
-	return slices.DeleteFunc(r.Volumes(), func(info registry.Volume) bool {
-		recovered := info.Orphaned() || info.Adopter != registry.UUID{}
-		distant := info.State != registry.VolumePurged && !recovered && !slices.Contains(replicaPools(info), pool) && !vl.mayBeMember(info)
-		if distant {
-			vl.record(openingTask(info), nil)
-		}
-		return distant
-	})
 }
 
 // reportOpen makes the node sick while a volume waits for a rebuild, and records any other error.

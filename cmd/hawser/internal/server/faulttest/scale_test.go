@@ -45,12 +45,17 @@ var (
 // TestScale runs clusters of several sizes with the same load on each pool. An idle node must cost
 // about the same in all of them, a mount must not get dearer with the number of clients, and the
 // address of a lost node must serve within maxFailover. The costs are counts; CPU time is only logged.
+// HAWSER_NODES replaces the larger size.
 func TestScale(t *testing.T) {
 	testtier.FullOnly(t)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(9 << 30))
 	load := testtier.Pick(shortLoad, fullLoad)
 	var smallest *cost
-	for _, nodes := range testtier.Pick([]int{22, 45}, []int{30, 100, 300}) {
+	sizes := testtier.Pick([]int{22, 45}, []int{30, 100})
+	if nodes, err := strconv.Atoi(os.Getenv("HAWSER_NODES")); err == nil {
+		sizes[1] = nodes
+	}
+	for _, nodes := range sizes {
 		largeScenario(t, nodes, load, func(c *largeCluster) {
 			idle := c.measureIdle()
 			if smallest == nil {
@@ -138,17 +143,22 @@ func (c *largeCluster) form(nodes int) {
 	c.note("joining has cost %v", c.meter.read().minus(began))
 	began = c.meter.read()
 	c.inParallel(len(c.pools), func(ctx context.Context, i int) error { return c.equip(ctx, c.pools[i]) })
+	c.awaitPoolsWell()
+	time.Sleep(time.Second)
+	c.note("volumes and addresses have cost %v", c.meter.read().minus(began))
+	c.run(13 * time.Second) // the connections of all this are closed
+}
+
+// awaitPoolsWell waits until a node of each pool reports no problem.
+func (c *largeCluster) awaitPoolsWell() {
 	c.await(func() string {
 		for _, pool := range c.pools {
 			if r := c.inPool(pool)[0].health(); r.Status != problem.OK {
 				return fmt.Sprintf("pool %s is not well: %.500q", pool, slices.Concat(r.Critical, r.Problems))
 			}
 		}
-		time.Sleep(time.Second)
 		return ""
 	})
-	c.note("volumes and addresses have cost %v", c.meter.read().minus(began))
-	c.run(13 * time.Second) // the connections of all this are closed
 }
 
 // startMachine starts a node of a pool. Each pool has a subnet.
@@ -180,8 +190,12 @@ func volumeIn(pool string, number int) string { return fmt.Sprint(pool, "-", num
 func (c *largeCluster) equip(ctx context.Context, pool string) error {
 	members := c.inPool(pool)
 	backend := members[0].node.Backend()
-	for i := range c.volumes {
-		if _, err := backend.CreateVolume(ctx, api.Volume{Name: volumeIn(pool, i), Pool: pool}); err != nil {
+	for i := 0; i < c.volumes; {
+		_, err := backend.CreateVolume(ctx, api.Volume{Name: volumeIn(pool, i), Pool: pool})
+		switch {
+		case err == nil:
+			i++
+		case !errors.Is(err, cluster.EAGAIN) || !wait.Sleep(ctx, time.Second): // news of the newest nodes may still be on its way
 			return err
 		}
 	}

@@ -262,7 +262,7 @@ func (c *largeCluster) measureMounts() {
 	time.Sleep(2 * time.Second)
 	last := c.measureMount()
 	c.checkGrowth("a mount", first, last)
-	if last.commits > first.commits {
+	if last.commits > first.commits+0.5 { // the nodes may commit something else meanwhile
 		c.t.Errorf("a mount costs %v commits, against %v at first", last.commits, first.commits)
 	}
 }

@@ -28,6 +28,8 @@ const (
 	ServiceDirtyFiles Service = 41 // the files of a volume with uncommitted data on another node
 	ServiceFilesInUse Service = 57 // which of some files the clients of another node are using
 
+	ServiceStrayCall Service = 61 // an NFS request that came to another pool than that of its session
+
 	ServiceMigrate Service = 50 // examine the source of a migration, or copy a part of it
 )
 

@@ -122,6 +122,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	p.release(ctx, again)
 	p.expire(ctx, p.state.Expire(now))
 	p.v40.tick(ctx, now)
+	p.followers.expire(now)
 }
 
 // maxEnded bounds the ended sessions for which Tick retries deleting the stored results.

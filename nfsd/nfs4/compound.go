@@ -28,6 +28,10 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 	case proto.ProcCompound:
 		arrived := time.Since(lapEpoch)
 		p.awaitSwitch(call)
+		p.awaitStrays(call)
+		if p.relayStray(call, reply) {
+			return oncrpc.Success
+		}
 		return p.shared.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) {
 			c := p.pool.Get().(*compound)
 			c.arrived = arrived
@@ -74,6 +78,7 @@ type compound struct {
 	weak         bool // the credential's flavor is not allowed
 	fresh        bool // a file was opened: its attributes are not withheld
 	repeatWhole  bool // the client must repeat the whole request; see failSequence
+	refusedStray bool // see admitTo
 	restoreTried bool // the operation has already tried to restore its stateid
 
 	// origin is the request's idempotency key in the file system. replay says that a previous

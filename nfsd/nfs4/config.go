@@ -73,6 +73,9 @@ type Config struct {
 	// Moving reports whether a volume is about to move to another pool. Its files then get no
 	// delegations and no asynchronous copies. It may be nil.
 	Moving func(vfs.VolumeID) bool
+	// Relay, if not nil, passes on the requests that a client sends in another pool's session while it
+	// follows a volume.
+	Relay Relay
 	// HideACLs withholds the acl attribute from clients. Stored ACLs are still enforced.
 	HideACLs bool
 	// Flavors lists the flavors that clients may use, in order of preference. The default is
@@ -196,6 +199,8 @@ type Program struct {
 	reach   *pnfs.Reach
 	probes  *pnfs.Probes
 	fences  layoutFences
+
+	followers followers
 
 	// records serializes the writes of each client's record. For files, see fileLock.
 	records  [64]slowMutex

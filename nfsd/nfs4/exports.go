@@ -16,6 +16,7 @@ type exportState struct {
 	at, savedAt guard.Object // of the current and saved file handles
 	revoked     bool         // at is not exported, and serves only to release state
 	crossed     bool         // LOOKUP has reached at through a junction
+	presented   bool         // PUTFH has set at
 
 	charged *exports.Limiter // the last one that counted this request
 	pause   exports.Pause    // by which the reply is delayed
@@ -27,7 +28,7 @@ func (c *compound) enter(o guard.Object, err error) proto.Status {
 	if err != nil && !errors.Is(err, guard.ErrFlavor) {
 		return status(err)
 	}
-	c.at, c.revoked, c.crossed = o, false, false
+	c.at, c.revoked, c.crossed, c.presented = o, false, false, false
 	c.setCur(o.File)
 	c.weak = err != nil || !c.flavorEnabled()
 	o.ActAs(&c.req, c.user)
@@ -59,6 +60,7 @@ func (c *compound) enterHandle(h guard.Handle) proto.Status {
 		st = c.enter(guard.Object{Handle: h}, nil)
 		c.revoked = true
 	}
+	c.presented = true
 	return st
 }
 

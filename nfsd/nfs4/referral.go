@@ -43,7 +43,7 @@ func (c *compound) checkPresent(op proto.Op, flags int) proto.Status {
 	case c.at.Absent() != nil && (op == proto.OpCopy || op == proto.OpClone):
 		return proto.ErrXdev
 	case c.at.Absent() != nil:
-		return proto.ErrMoved
+		return c.movedStatus()
 	case flags&needSaved == 0 || c.savedAt.Absent() == nil:
 		return proto.OK
 	case c.saved.Volume == c.cur.Volume: // the volume has arrived during this request
@@ -55,8 +55,9 @@ func (c *compound) checkPresent(op proto.Op, flags int) proto.Status {
 // absentSubject is subject for a current file handle in an absent file system.
 func (c *compound) absentSubject(asked bitmap) (subject, proto.Status) {
 	if !asked.has(proto.AttrFSLocations) {
-		return subject{}, proto.ErrMoved
+		return subject{}, c.movedStatus()
 	}
+	c.noteFollower()
 	a := c.at.Absent()
 	return subject{file: c.cur, fsid: a.FSID, mountedOn: c.view.MountedOn(c.cur), absent: a, inJunction: c.crossed}, proto.OK
 }

@@ -74,8 +74,8 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		return proto.ErrDelay, false
 	}
 	c.trustSession(s)
-	if err := c.view.ActFor(s.Client.Peer); err != nil {
-		return status(err), false
+	if st := c.admitTo(s); st != proto.OK {
+		return st, false
 	}
 	// If the result of SEQUENCE does not fit, the slot must not change (RFC 8881 §18.46.3).
 	switch size := rpcHeader + c.e.Len() + sequenceResult; {

@@ -124,7 +124,11 @@ func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string)
 	to, _ := r.Pool(pool)
 	location := failover.LocatePool(r, pool)
 	remount := "remount " + strings.Join(location.Sources("/"+info.Name), " or ")
-	add("a Linux NFSv4 client that still has reads or writes queued at the switch can hang, and must then %s: prefer a time of little I/O", remount)
+	exposed := "a Linux client with NFSv4.0, Kerberos or RDMA"
+	if svc.member.Level() < cluster.Level7 {
+		exposed = "a Linux NFSv4 client"
+	}
+	add("%s that still has reads or writes queued at the switch can hang or crash, and must then %s: prefer a time of little I/O", exposed, remount)
 	if svc.servesV3 {
 		add("NFSv3 clients cannot follow the volume: they get \"stale file handle\", and must %s", remount)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd"
@@ -18,6 +19,7 @@ import (
 type Config struct {
 	Self   cluster.NodeID
 	Member *member.Node
+	Peer   *peer.Endpoint
 	// FS configures the file system. Start sets Key, Node, Level, Now, Nonce and Fenced.
 	FS vfs.Config
 	// Protocol returns the settings of the listeners and of NFSv4. Start calls it once,

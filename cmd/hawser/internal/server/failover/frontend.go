@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
@@ -173,6 +174,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	}
 	program.DataServers, program.ClientsAt, program.ProbeClient = f.dataServers, f.clientsAt, f.probeClient
 	program.ResetClient, program.Moving = f.resetClient, f.isMoving
+	program.Relay = f.relay
 	program.ServesRDMA = func(node cluster.NodeID) bool { return f.cfg.Member.RDMA(node) == member.RDMAServing }
 	f.nfs4 = program
 	own, err := f.open(f.ctx, id, nil)
@@ -208,6 +210,8 @@ func (f *FrontEnd) follow() {
 	f.hook(m.OnExpire(f.expire))
 	f.hook(m.OnMessage(f.message))
 	f.hook(m.OnMove(f.prepareMove))
+	f.cfg.Peer.Handle(peer.ServiceStrayCall, f.serveStray)
+	f.hook(func() { f.cfg.Peer.Handle(peer.ServiceStrayCall, nil) })
 	if f.holder != nil {
 		if err := f.holder.Clean(addrs); err != nil {
 			f.cfg.Logger.Warn("failed to remove floating addresses of the previous process; they will expire", "err", err)

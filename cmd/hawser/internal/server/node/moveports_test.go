@@ -62,30 +62,41 @@ func TestMoveUnderSecure(t *testing.T) {
 	_, err = old.Getattr(ctx, root, proto.AttrSize)
 	a.is("GETATTR in the old pool", err, proto.ErrMoved)
 
-	// Both sessions are created under insecure. Each client then reconnects from an unprivileged port.
-	unprivileged := func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", addr)
-	}
-	var followed atomic.Bool
-	kernel := dial(b, client.Options{Dial: func(ctx context.Context, addr string) (nc net.Conn, err error) {
-		if followed.Swap(true) {
-			return unprivileged(ctx, addr)
+	// Both sessions are created under insecure, but only the first from a privileged port.
+	var privileged atomic.Bool
+	var server atomic.Pointer[string]
+	options := client.Options{Dial: func(ctx context.Context, _ string) (nc net.Conn, err error) {
+		if !privileged.Swap(false) {
+			return new(net.Dialer).DialContext(ctx, "tcp", *server.Load())
 		}
 		for port := 600; port < 665; port++ {
 			d := net.Dialer{LocalAddr: &net.TCPAddr{Port: port}}
-			if nc, err = d.DialContext(ctx, "tcp", addr); err == nil {
+			if nc, err = d.DialContext(ctx, "tcp", *server.Load()); err == nil {
 				break
 			}
 		}
 		return nc, err
-	}})
-	user := dial(b, client.Options{Dial: unprivileged})
+	}}
+	privileged.Store(true)
+	server.Store(&b.conf.Listen.NFS[0])
+	kernel := dial(b, options)
+	user := dial(b, options)
 	export("*(rw,no_root_squash)")
-	eventually(t, "the user is refused", func() bool {
+	refused := func() bool {
 		_, err := user.Getattr(ctx, root, proto.AttrSize)
 		return errors.Is(err, proto.ErrPerm)
-	})
-	kernel.Drop(0)
-	_, err = kernel.Mkdir(ctx, root, "followed", 0o755)
-	b.is("CREATE from an unprivileged port", err, nil)
+	}
+	eventually(t, "the user is refused", refused)
+
+	// They reconnect from unprivileged ports: to the new pool, and then to the old one, which relays.
+	for _, at := range []namespace{b, a} {
+		server.Store(&at.conf.Listen.NFS[0])
+		kernel.Drop(0)
+		user.Drop(0)
+		_, err = kernel.Mkdir(ctx, root, at.conf.Node.Pool, 0o755)
+		at.is("CREATE from an unprivileged port", err, nil)
+		if !refused() {
+			t.Errorf("pool %s does not refuse the user", at.conf.Node.Pool)
+		}
+	}
 }

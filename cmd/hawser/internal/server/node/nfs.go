@@ -21,7 +21,7 @@ import (
 
 func (n *Node) startFrontEnd() (*failover.FrontEnd, error) {
 	return failover.Start(n.ctx, failover.Config{
-		Self: n.member.Self(), Member: n.member, Protocol: n.protocol, Interface: n.conf.Addresses.Interface, Device: n.host.Device,
+		Self: n.member.Self(), Member: n.member, Peer: n.peer, Protocol: n.protocol, Interface: n.conf.Addresses.Interface, Device: n.host.Device,
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases,

@@ -89,15 +89,15 @@ func TestReferrals(t *testing.T) {
 		a.is("CREATE", err, proto.ErrMoved)
 		_, err = nfs.Getattr(ctx, file, proto.AttrFsid)
 		a.is("GETATTR", err, proto.ErrMoved)
-		if got, err := a.locations(client.NewCompound().PutFH(file), proto.OpPutfh); err != nil || got.FSLocations.Root != "/far" {
-			t.Errorf("fs_locations of a handle: %+v, %v", got.FSLocations, err)
-		}
 		want := proto.ErrMoved
 		if options.Minor == 2 {
 			want = proto.ErrXdev // as for a COPY, which Linux then does by itself
 		}
 		_, err = nfs.Link(ctx, file, a.walk("/main"), "x")
 		a.is("an absent saved handle", err, want)
+		if got, err := a.locations(client.NewCompound().PutFH(file), proto.OpPutfh); err != nil || got.FSLocations.Root != "/far" {
+			t.Errorf("fs_locations of a handle: %+v, %v", got.FSLocations, err)
+		}
 
 		_, err = nfs.ReadAllDir(ctx, a.walk("/main/sets"), proto.AttrType)
 		a.is("READDIR without rdattr_error", err, proto.ErrMoved)

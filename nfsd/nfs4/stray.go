@@ -1,0 +1,244 @@
+package nfs4
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// Linux ties a request to a connection when it creates it, and to a session when it gets a slot. While
+// it follows a volume, it replaces first the connection and then the session, and meanwhile queues
+// requests for the old session's slots. These strays need care in three ways:
+//
+//  1. A stray can come to one pool with the session of the other. After NFS4ERR_BADSESSION, Linux would
+//     reset a session that works, and repeat a READ or WRITE on the same connection forever. So the
+//     request is relayed to its session's front-end, which executes it as if it had arrived there.
+//  2. After NFS4ERR_MOVED in the old session, Linux would try to follow the volume again, fail, and
+//     from then on answer EIO whenever the mount has waited for a recovery. So a stray gets
+//     NFS4ERR_DELAY, and is repeated in the new session.
+//  3. Linux frees the old session when DESTROY_SESSION returns, even if strays still hold or await its
+//     slots. So that reply waits until they have ceased.
+
+const (
+	// followTime is for how long after asking for a volume's location a client is taken to be following
+	// it. If it has a second mount of the volume, that one can pause for as long.
+	followTime = 10 * time.Second
+	// strayPause is the silence after which a session is taken to have no more strays.
+	strayPause = 500 * time.Millisecond
+)
+
+// followers holds the clients that have asked where a volume has gone, by client id.
+type followers struct {
+	mu      sync.Mutex
+	clients map[uint64]*follower
+}
+
+type follower struct {
+	until  map[vfs.VolumeID]cluster.Time
+	strays int // how many it has sent
+}
+
+func (f *followers) add(client uint64, volume vfs.VolumeID, now cluster.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.clients == nil {
+		f.clients = map[uint64]*follower{}
+	}
+	if f.clients[client] == nil {
+		f.clients[client] = &follower{until: map[vfs.VolumeID]cluster.Time{}}
+	}
+	f.clients[client].until[volume] = now + cluster.Time(followTime)
+}
+
+// countStray counts a client's request in an absent volume, and returns true, if it is following that volume.
+func (f *followers) countStray(client uint64, volume vfs.VolumeID, now cluster.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := f.clients[client]
+	if c == nil || now >= c.until[volume] {
+		return false
+	}
+	c.strays++
+	return true
+}
+
+// strays returns the number of a client's strays, or false if it is not a follower.
+func (f *followers) strays(client uint64) (_ int, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if c := f.clients[client]; c != nil {
+		return c.strays, true
+	}
+	return 0, false
+}
+
+func (f *followers) expire(now cluster.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, c := range f.clients {
+		maps.DeleteFunc(c.until, func(_ vfs.VolumeID, until cluster.Time) bool { return now >= until })
+		if len(c.until) == 0 {
+			delete(f.clients, id)
+		}
+	}
+}
+
+// noteFollower records that the client has asked for the location of the current, absent volume. A
+// referral asks by name, and has no strays. If they could not be relayed, delaying them would hang them.
+func (c *compound) noteFollower() {
+	if c.session != nil && c.presented && c.p.mayRelay(c.call) {
+		c.p.followers.add(c.client.ID, c.cur.Volume, c.p.cfg.Now())
+	}
+}
+
+// movedStatus is the status of an operation in the current, absent volume.
+func (c *compound) movedStatus() proto.Status {
+	if c.session != nil && c.presented && c.p.followers.countStray(c.client.ID, c.cur.Volume, c.p.cfg.Now()) {
+		return proto.ErrDelay
+	}
+	return proto.ErrMoved
+}
+
+// isStray reports whether a request in session s continues, after SEQUENCE, with a handle in a volume
+// that the client is following.
+func (c *compound) isStray(s *state.Session) bool {
+	args := *c.d
+	if proto.Op(args.Uint32()) != proto.OpPutfh {
+		return false
+	}
+	h, err := c.p.guard.ParseHandle(args.Opaque(proto.FHSize))
+	if err != nil || c.view.Absent(h.File.Volume) == nil {
+		return false
+	}
+	return c.p.followers.countStray(s.Client.ID, h.File.Volume, c.p.cfg.Now())
+}
+
+// admitTo checks that the caller may use a session. A stray has come on the connection to the new pool,
+// whose port or source address the exports may refuse in this session. It is admitted only to get
+// NFS4ERR_DELAY from its PUTFH, and from another address only if the session's id is a secret.
+func (c *compound) admitTo(s *state.Session) proto.Status {
+	err := c.view.ActFor(s.Client.Peer)
+	if err != nil && !s.Source.Known {
+		return status(err)
+	}
+	if (err != nil || c.view.RefusesPort()) && c.isStray(s) {
+		c.refusedStray = true
+		return proto.OK
+	}
+	return status(err)
+}
+
+// firstOperation skips to the arguments of a COMPOUND's first operation, and returns it.
+func firstOperation(args *xdr.Decoder) proto.Op {
+	args.Opaque(maxTag)
+	args.Skip(2 * 4) // the minor version and the number of operations
+	return proto.Op(args.Uint32())
+}
+
+// awaitStrays holds a follower's DESTROY_SESSION. It must run outside the request gate.
+func (p *Program) awaitStrays(call *oncrpc.Call) {
+	args := *call.Args
+	if firstOperation(&args) != proto.OpDestroySession {
+		return
+	}
+	client := args.Uint64() // a session id starts with a client id
+	for seen := -1; ; {
+		n, ok := p.followers.strays(client)
+		if !ok || n == seen || !wait.Sleep(call.Context(), strayPause) {
+			return
+		}
+		seen = n
+	}
+}
+
+// A Relay passes a call from a client's address to the front-end of an identity in another pool, and
+// returns its reply. Both are RPC messages without a record mark. The error is ENOENT if no other
+// pool has that identity.
+type Relay func(ctx context.Context, to cluster.IdentityID, from netip.AddrPort, call []byte) (reply []byte, _ error)
+
+// mayRelay reports whether another front-end could judge a call by its bytes and its source alone.
+// A call that has been relayed is a datagram.
+func (p *Program) mayRelay(call *oncrpc.Call) bool {
+	if p.cfg.Relay == nil || call.Conn == nil || call.Conn.RDMA() || call.Conn.Datagram() {
+		return false
+	}
+	return call.Cred.GSS == nil && call.Transport == oncrpc.TransportNone && p.atLevel(cluster.Level7)
+}
+
+// strayTarget returns the identity whose session a COMPOUND names, if that is another one and a genuine
+// file handle follows. A client whose server was really replaced still learns that when it renews its lease.
+func (p *Program) strayTarget(call *oncrpc.Call) (_ cluster.IdentityID, ok bool) {
+	args := *call.Args
+	if firstOperation(&args) != proto.OpSequence {
+		return 0, false
+	}
+	identity := cluster.ClientIdentity(args.Uint64())
+	args.Skip(8 + 4*4)
+	if identity == p.cfg.Identity || proto.Op(args.Uint32()) != proto.OpPutfh || !p.mayRelay(call) {
+		return 0, false
+	}
+	_, err := p.guard.ParseHandle(args.Opaque(proto.FHSize))
+	return identity, err == nil
+}
+
+// relayTimeout bounds the wait for another front-end.
+const relayTimeout = 30 * time.Second
+
+// relayStray answers a COMPOUND if it is a stray in another pool's session. It needs neither the request
+// gate nor the serving lease, because the front-end that executes the request has its own.
+func (p *Program) relayStray(call *oncrpc.Call, reply *xdr.Encoder) (answered bool) {
+	identity, ok := p.strayTarget(call)
+	if !ok {
+		return false
+	}
+	results, err := p.relay(call, identity)
+	switch {
+	case err == nil:
+		reply.Raw(results)
+	case errno(err) == cluster.ENOENT:
+		return false
+	default:
+		// The request may have been executed. After this error, the client repeats it on the same slot.
+		p.log.Debug("failed to relay a request to the pool of its session", "identity", identity, "err", err)
+		reply.Uint32(uint32(proto.ErrDelay))
+		reply.Opaque(call.Args.Opaque(maxTag))
+		reply.Uint32(1)
+		reply.Uint32(uint32(proto.OpSequence))
+		reply.Uint32(uint32(proto.ErrDelay))
+	}
+	return true
+}
+
+// relay returns the results of a call at another identity.
+func (p *Program) relay(call *oncrpc.Call, identity cluster.IdentityID) ([]byte, error) {
+	from, err := netip.ParseAddrPort(call.Conn.RemoteAddr().String())
+	if err != nil {
+		return nil, err
+	}
+	args := *call.Args
+	request := oncrpc.Request{
+		Program: proto.Program, Version: proto.Version, Procedure: proto.ProcCompound, Cred: call.Cred, XID: call.XID,
+		Encode: func(e *xdr.Encoder) { e.Raw(args.FixedOpaque(args.Remaining() &^ 3)) },
+	}
+	ctx, cancel := context.WithTimeout(call.Context(), relayTimeout)
+	defer cancel()
+	message, err := p.cfg.Relay(ctx, identity, from, request.Marshal())
+	if err != nil {
+		return nil, err
+	}
+	_, results, err := oncrpc.ParseReply(message)
+	if err != nil {
+		return nil, err
+	}
+	return message[results.Offset():], nil
+}

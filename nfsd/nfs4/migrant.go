@@ -24,9 +24,10 @@ func (c *compound) recognize(id vfs.VolumeID) proto.Status {
 	return proto.OK
 }
 
-// recognizeEverywhere is recognize for an operation that has a stateid but no file.
-func (c *compound) recognizeEverywhere() proto.Status {
-	if c.fs.Migrants == nil || c.client.Migrated() {
+// recognizeEverywhere is recognize for an operation that has a stateid but no file. It looks only
+// for a stateid that would be refused otherwise, so that a volume without a quorum delays no others.
+func (c *compound) recognizeEverywhere(sid state.Stateid) proto.Status {
+	if c.fs.Migrants == nil || c.client.Migrated() || c.p.state.Test(c.client, sid) != proto.ErrBadStateid {
 		return proto.OK
 	}
 	for _, id := range c.fs.Migrants.MovedVolumes() {

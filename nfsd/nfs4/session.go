@@ -342,13 +342,13 @@ func (c *compound) testStateid() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
-	if st := c.recognizeEverywhere(); st != proto.OK {
-		return st
-	}
 	c.e.Uint32(uint32(n))
 	for range n {
 		sid := state.DecodeStateid(c.d)
 		if st := c.restoreSealed(sid); st != proto.OK {
+			return st
+		}
+		if st := c.recognizeEverywhere(sid); st != proto.OK {
 			return st
 		}
 		st := c.p.state.Test(c.client, sid)
@@ -369,7 +369,7 @@ func (c *compound) freeStateid() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
-	if st := c.recognizeEverywhere(); st != proto.OK {
+	if st := c.recognizeEverywhere(c.resolve(sid)); st != proto.OK {
 		return st
 	}
 	f, drop, st := c.p.state.Free(c.client, c.resolve(sid))

@@ -37,6 +37,10 @@ type Config struct {
 	Admit   func(cmd []byte) error // an error makes Propose fail at once; nil admits every command
 	Leases  *LeaseConfig           // nil disables read leases
 
+	// Channel is the id under which the members call each other; default ID. A group that replaces
+	// another one needs a channel of its own, so that the members of the two never meet.
+	Channel cluster.GroupID
+
 	Heartbeats *Heartbeats // shared by the groups on Peer; if nil, an idle group sends its own heartbeats
 	Budget     *LogBudget  // shared by the groups on one disk; if nil, only the number of entries is limited
 
@@ -87,6 +91,7 @@ func (c Config) withDefaults() (Config, error) {
 	default:
 		return c, fmt.Errorf("group: unknown log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
 	}
+	c.Channel = cmp.Or(c.Channel, c.ID)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Runner = cmp.Or(c.Runner, runner.New(c.Logger))
 	c.Logger = c.Logger.With("group", uint32(c.ID))

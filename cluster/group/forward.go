@@ -46,7 +46,7 @@ func (g *Group) sendToLeader(ctx context.Context, s peer.Service, head, body []b
 	if !ok {
 		return nil, cluster.EAGAIN.Errorf("no known address for node %s", l.leader)
 	}
-	return g.cfg.Peer.CallUntil(ctx, l.changed, addr, s, g.cfg.ID, head, body)
+	return g.cfg.Peer.CallUntil(ctx, l.changed, addr, s, g.cfg.Channel, head, body)
 }
 
 func (g *Group) forwardOne(ctx context.Context, cmd []byte) (uint64, []byte, error) {

@@ -197,7 +197,7 @@ func (g *Group) start() error {
 		g.wg.Go(func() { cfg.Heartbeats.receiveFor(g) })
 	}
 	for s, h := range g.handlers() {
-		cfg.Peer.HandleGroup(s, cfg.ID, h)
+		cfg.Peer.HandleGroup(s, cfg.Channel, h)
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func (g *Group) Close() error {
 func (g *Group) stop() error {
 	g.reads.stopped.Store(true)
 	for s := range g.handlers() {
-		g.cfg.Peer.HandleGroup(s, g.cfg.ID, nil)
+		g.cfg.Peer.HandleGroup(s, g.cfg.Channel, nil)
 	}
 	g.cancel()
 	g.applied.close()

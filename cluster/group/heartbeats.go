@@ -79,11 +79,11 @@ func NewHeartbeats(e *peer.Endpoint) *Heartbeats {
 func (h *Heartbeats) receiveFor(g *Group) {
 	h.peer.Handle(peer.ServiceHeartbeats, h.serve)
 	h.mu.Lock()
-	h.groups[g.cfg.ID] = g
+	h.groups[g.cfg.Channel] = g
 	h.mu.Unlock()
 	<-g.ctx.Done()
 	h.mu.Lock()
-	delete(h.groups, g.cfg.ID)
+	delete(h.groups, g.cfg.Channel)
 	h.mu.Unlock()
 }
 

@@ -64,7 +64,7 @@ func (q *quiescer) holdReplication(id raft.ServerID, s followerState, replies ch
 	}
 	ctx, end := context.WithCancel(g.ctx)
 	defer end()
-	l := &idleLink{g: g, beat: beat{g.cfg.ID, s.term, s.index}, replies: replies, ended: ctx.Done(), end: end}
+	l := &idleLink{g: g, beat: beat{g.cfg.Channel, s.term, s.index}, replies: replies, ended: ctx.Done(), end: end}
 	q.mu.Lock()
 	current := s.index == q.last
 	if current {

@@ -226,7 +226,7 @@ func (g *Group) askTerm(id cluster.NodeID, term uint64, answers chan<- bool) boo
 
 // inTerm reports whether the member id at addr replies that it is in the term.
 func (g *Group) inTerm(ctx context.Context, id cluster.NodeID, addr string, term uint64) bool {
-	r, err := g.cfg.Peer.Call(ctx, addr, peer.ServiceTerm, g.cfg.ID, nil)
+	r, err := g.cfg.Peer.Call(ctx, addr, peer.ServiceTerm, g.cfg.Channel, nil)
 	if err != nil {
 		return false
 	}

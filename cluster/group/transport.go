@@ -45,7 +45,7 @@ type streamLayer struct {
 
 func newStreamLayer(cfg *Config) *streamLayer {
 	return &streamLayer{
-		Listener: cfg.Peer.Streams(cfg.ID), group: cfg.ID, self: cfg.Self, peer: cfg.Peer,
+		Listener: cfg.Peer.Streams(cfg.Channel), group: cfg.Channel, self: cfg.Self, peer: cfg.Peer,
 		resolve: cfg.Resolve, ended: make(chan struct{}), conns: make(map[*trackedConn]struct{}),
 	}
 }

@@ -8,7 +8,7 @@
 //   - volumeLifecycle: creating, opening, deleting and purging volumes
 //   - mover: moving volumes between pools
 //   - [Exports], [Security] and [Upgrade]: the export table, node keys and the feature level
-//   - recoveryGuard and [Recoverer]: recovery after the loss of a quorum
+//   - recoveryGuard, keeper and [Recoverer]: recovery after the loss of a quorum
 //
 // They build on groupSet (the open Raft groups), nodeFile (node.json), locator (peer addresses),
 // leadership (the state of group 0's leader) and frontEnd (the NFS server's callbacks). None of
@@ -68,6 +68,10 @@
 // The front-ends of two pools never write to a volume at the same time. A volume changes pools
 // only after all its writers are fenced and all its clients released (mover.evict).
 //
-// After a recovery, a volume of another pool has no group until group 0 has accepted one node's
-// replica. It is never bootstrapped again, which would make all its data garbage (recovery_pools.go).
+// A recovery gives a volume a group of a new generation, on a channel of its own. It continues from
+// the one replica that group 0 has chosen, and is never bootstrapped again, which would make all its
+// data garbage. Replicas of other generations are closed, kept and offered (recovery_keeper.go).
+//
+// Nothing of a volume is collected while a replica with further changes may exist, nor by a node that
+// may not know of a recovery yet (Volume.MayCollect).
 package member

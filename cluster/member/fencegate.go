@@ -64,55 +64,71 @@ func (fg *fenceGate) wait(ctx context.Context, id cluster.VolumeID) error {
 }
 
 // A GatedGroup is a volume's group whose commands and reads wait while the volume has a
-// deferred fence.
+// deferred fence. Once a recovery has replaced the group, they wait until they are cancelled, so that
+// clients repeat them with the next front-end instead of getting an error.
 type GatedGroup struct {
 	*group.Group
-	gate *fenceGate
+	volume *Volume
 }
 
 // Gated returns the group as a front-end must use it with Config.DeferFences.
-func (v *Volume) Gated() GatedGroup { return GatedGroup{v.Group, v.gate} }
+func (v *Volume) Gated() GatedGroup { return GatedGroup{v.Group, v} }
+
+// gated returns the error of call, which uses the volume's group, as GatedGroup describes.
+func (v *Volume) gated(ctx context.Context, call func() error) error {
+	err := v.gate.wait(ctx, v.Info.ID)
+	if err == nil && !v.Replaced() {
+		err = call()
+	}
+	if v.Replaced() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return err
+}
 
 // Propose is like [group.Group.Propose].
 func (g GatedGroup) Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
-	if err := g.gate.wait(ctx, g.ID()); err != nil {
-		return 0, nil, err
-	}
-	return g.Group.Propose(ctx, cmd)
+	err = g.volume.gated(ctx, func() (err error) {
+		index, result, err = g.Group.Propose(ctx, cmd)
+		return err
+	})
+	return index, result, err
 }
 
 // ReadIndex is like [group.Group.ReadIndex].
-func (g GatedGroup) ReadIndex(ctx context.Context) (uint64, error) {
-	if err := g.gate.wait(ctx, g.ID()); err != nil {
-		return 0, err
-	}
-	return g.Group.ReadIndex(ctx)
+func (g GatedGroup) ReadIndex(ctx context.Context) (index uint64, err error) {
+	err = g.volume.gated(ctx, func() (err error) {
+		index, err = g.Group.ReadIndex(ctx)
+		return err
+	})
+	return index, err
 }
 
 // LeasedReads is like [group.Group.LeasedReads].
 func (g GatedGroup) LeasedReads() GatedReads {
-	return GatedReads{g.Group.LeasedReads(), g.gate, g.ID()}
+	return GatedReads{g.Group.LeasedReads(), g.volume}
 }
 
 // GatedReads are the leased reads of a GatedGroup.
 type GatedReads struct {
-	reads *group.LeasedReads
-	gate  *fenceGate
-	id    cluster.VolumeID
+	reads  *group.LeasedReads
+	volume *Volume
 }
 
 // Current is like [group.LeasedReads.Current].
 func (r GatedReads) Current(ino uint64) (forInode, forAll bool) {
-	if r.gate.pending(r.id) != nil {
+	if r.volume.gate.pending(r.volume.Info.ID) != nil || r.volume.Replaced() {
 		return false, false
 	}
 	return r.reads.Current(ino)
 }
 
 // ReadIndex is like [group.LeasedReads.ReadIndex].
-func (r GatedReads) ReadIndex(ctx context.Context) (uint64, error) {
-	if err := r.gate.wait(ctx, r.id); err != nil {
-		return 0, err
-	}
-	return r.reads.ReadIndex(ctx)
+func (r GatedReads) ReadIndex(ctx context.Context) (index uint64, err error) {
+	err = r.volume.gated(ctx, func() (err error) {
+		index, err = r.reads.ReadIndex(ctx)
+		return err
+	})
+	return index, err
 }

@@ -33,11 +33,11 @@ type groupOpener struct {
 
 // openGroup opens this node's replica of a group, and rebuilds it if it is damaged.
 // founders are the group's first voters if this data directory is one of them, or nil.
-func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []group.Member) (*groupMember, error) {
+func (op *groupOpener) openGroup(id, channel cluster.GroupID, core fsm.Core, founders []group.Member) (*groupMember, error) {
 	dir, log, ledger := op.groupDir(id), op.log.With("group", uint32(id)), op.replicas.ledger
 	cfg := replica.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id), Log: op.cfg.LogStore,
-		Peer: op.cfg.Peer, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
+		Peer: op.cfg.Peer, Channel: channel, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
 		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
 		OthersCanElect: func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },
 		Fault: func(err error) {
@@ -61,9 +61,9 @@ func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []g
 	}
 	cfg.OpenGroup = func(machine *fsm.Machine, rebuilt bool) (*group.Group, error) {
 		if rebuilt || cfg.Existed {
-			return op.startRaft(id, machine, nil, "the replica is being rebuilt")
+			return op.startRaft(id, channel, machine, nil, "the replica is being rebuilt")
 		}
-		return op.startRaft(id, machine, founders, "the replica is new")
+		return op.startRaft(id, channel, machine, founders, "the replica is new")
 	}
 	r, err := replica.Open(op.ctx, cfg)
 	if err != nil {
@@ -78,7 +78,7 @@ func (op *groupOpener) openGroup(id cluster.GroupID, core fsm.Core, founders []g
 
 // startRaft starts the Raft member over machine. An empty member bootstraps with
 // founders. If there are none, it abstains from elections for the given reason.
-func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, founders []group.Member, reason string) (*group.Group, error) {
+func (op *groupOpener) startRaft(id, channel cluster.GroupID, machine *fsm.Machine, founders []group.Member, reason string) (*group.Group, error) {
 	dir := op.groupDir(id)
 	// An empty member may have acknowledged entries before, and the start of the log
 	// that it receives may name an earlier node of the same name as the only voter.
@@ -93,6 +93,9 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		}
 	}
 	machine.Listen(func(_ uint64, events []fsm.Event) {
+		if id == cluster.ClusterGroup && slices.ContainsFunc(events, mayReplaceGroup) {
+			op.groups.retireReplaced(registry.View{Reader: machine.Reader()})
+		}
 		if slices.ContainsFunc(events, needsReconcile) {
 			op.groups.wakeReconciler()
 		}
@@ -104,7 +107,7 @@ func (op *groupOpener) startRaft(id cluster.GroupID, machine *fsm.Machine, found
 		silence = op.cfg.TakeoverAfter / 2
 	}
 	g, err := group.Open(group.Config{
-		ID: id, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
+		ID: id, Channel: channel, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id),
 		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
 		Runner: op.cfg.Runner, HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		// The timeout of group 0 differs, so its voters would share no call.
@@ -179,7 +182,7 @@ func (op *groupOpener) openZero() error {
 	if id.mayFound() && !hasVolumeReplicas(op.cfg.Dir) {
 		founders = []group.Member{{ID: op.cfg.Self, Voter: true}}
 	}
-	m, err := op.openGroup(cluster.ClusterGroup, registry.New(), founders)
+	m, err := op.openGroup(cluster.ClusterGroup, cluster.ClusterGroup, registry.New(), founders)
 	if err != nil {
 		return err
 	}

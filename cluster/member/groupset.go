@@ -30,6 +30,7 @@ type groupSet struct {
 	mu       sync.RWMutex
 	zero     *groupMember
 	volumes  map[cluster.VolumeID]*Volume
+	replaced []*Volume // no longer published, but still running; see retireReplaced
 	onVolume []*volumeHook
 	opened   chan struct{} // closed and replaced when a group opens
 }
@@ -160,8 +161,8 @@ func (gs *groupSet) addZero(m *groupMember) {
 // closeAll closes the volumes' groups, then group 0.
 func (gs *groupSet) closeAll() error {
 	gs.mu.Lock()
-	volumes, zero := gs.volumes, gs.zero
-	gs.volumes, gs.zero = map[cluster.VolumeID]*Volume{}, nil
+	volumes, zero := slices.AppendSeq(gs.replaced, maps.Values(gs.volumes)), gs.zero
+	gs.volumes, gs.replaced, gs.zero = map[cluster.VolumeID]*Volume{}, nil, nil
 	gs.mu.Unlock()
 	// Each leadership transfer takes a moment, so close the groups in parallel.
 	var wg sync.WaitGroup
@@ -232,14 +233,14 @@ func (gs *groupSet) awaitVolume(ctx context.Context, info registry.Volume) (*Vol
 	return gs.Volume(info.ID)
 }
 
-// departed reports whether a volume has been purged or has changed pools since info was read.
+// departed reports whether a volume has been purged, orphaned or moved to another pool since info was read.
 func (gs *groupSet) departed(info registry.Volume) bool {
 	r, err := gs.Registry()
 	if err != nil {
 		return false
 	}
 	now, ok := r.Volume(info.ID)
-	return ok && (now.State == registry.VolumePurged || now.Pool != info.Pool)
+	return ok && (now.State == registry.VolumePurged || now.Orphaned() || now.Pool != info.Pool)
 }
 
 // concurrently calls do for each volume, at most parallel at a time, and joins the errors.
@@ -315,6 +316,10 @@ type Volume struct {
 	foreign atomic.Bool      // another pool serves the volume
 	moving  atomic.Bool      // the mover is at work
 	stalled atomic.Pointer[moveStall]
+
+	lease      *servingLease
+	generation uint64      // registry.Recovery.Generation at the time it was opened
+	replaced   atomic.Bool // a recovery has ended that generation
 }
 
 // Volume implements [Node.Volume].
@@ -384,5 +389,9 @@ func (gs *groupSet) dropVolume(id cluster.VolumeID) *Volume {
 	defer gs.mu.Unlock()
 	v := gs.volumes[id]
 	delete(gs.volumes, id)
+	if i := slices.IndexFunc(gs.replaced, func(v *Volume) bool { return v.Info.ID == id }); i >= 0 {
+		v = gs.replaced[i]
+		gs.replaced = slices.Delete(gs.replaced, i, i+1)
+	}
 	return v
 }

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -30,6 +31,8 @@ type volumeLifecycle struct {
 	health   *health
 	metadata *Metadata
 	gate     *fenceGate
+	lease    *servingLease
+	keeper   *keeper
 
 	records volumeRecords
 
@@ -127,28 +130,35 @@ func (vl *volumeLifecycle) openVolumes() {
 	if !vl.replicas.ledger.Joined() {
 		return
 	}
-	wanted := vl.metadata.wanted(r)
+	wanted, recoveries := vl.metadata.wanted(r), recoveriesByVolume(r)
+	// The groups that those records have replaced must be closed before their files move.
+	vl.groups.retireReplaced(r)
+	for _, v := range vl.groups.takeReplaced() {
+		vl.closeVolume(v)
+	}
 	for _, info := range r.Volumes() {
 		if info.State == registry.VolumePurged {
 			vl.reportOpen(info, nil)
 			vl.removePurged(info)
 			continue
 		}
-		if _, err := vl.groups.Volume(info.ID); err == nil {
+		rec := recoveries[info.ID]
+		vl.record(runner.Task{Name: "offer of kept replicas", ID: uint32(info.ID), Subject: info.Title}, vl.keeper.offer(r, info, rec))
+		if vl.groups.running(info.ID) {
 			continue
 		}
-		if err := vl.adoptKept(info); err != nil {
+		if err := vl.keeper.prepare(r, info, rec); err != nil {
 			vl.reportOpen(info, err)
 			continue
 		}
-		if info.Orphaned() || !wanted(info) && !vl.mayBeMember(info) {
+		if info.Orphaned() || rec.Stopped() || !wanted(info) && !vl.mayBeMember(info) {
 			vl.record(openingTask(info), nil)
 			continue
 		}
 		// A front-end that lost an identity before the volume was created must learn of that
 		// before it opens a writer there, because Takeover has not fenced this volume.
 		vl.front.notifyIdentities()
-		vl.reportOpen(info, vl.openVolume(r, info))
+		vl.reportOpen(info, vl.openVolume(r, info, rec))
 	}
 }
 
@@ -167,7 +177,7 @@ func openingTask(info registry.Volume) runner.Task {
 	return runner.Task{Name: "opening", ID: uint32(info.ID), Subject: info.Title}
 }
 
-func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) error {
+func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume, rec registry.Recovery) error {
 	// Every first voter bootstraps with the same list, which Raft allows; the
 	// others are added by the leader.
 	var founders []group.Member
@@ -176,15 +186,17 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume) err
 			founders = append(founders, group.Member{ID: id, Voter: true})
 		}
 	}
-	m, err := vl.opener.openGroup(info.ID, volume.New(), founders)
+	m, err := vl.opener.openGroup(info.ID, cmp.Or(rec.Channel, info.ID), volume.New(), founders)
 	if err != nil {
 		return err
 	}
 	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, gate: vl.gate, clock: vl.clock, cluster: r}
+	v.lease, v.generation = vl.lease, rec.Generation
 	v.open, v.end = context.WithCancel(vl.ctx)
 	v.foreign.Store(info.Pool != r.NodePool(vl.cfg.Self))
 	m.replica.Start(v.open, &vl.wg)
 	vl.groups.addVolume(v)
+	vl.groups.retireReplaced(r) // rec may have become obsolete meanwhile
 	if founders != nil && founders[0].ID == vl.cfg.Self {
 		vl.wg.Go(func() {
 			v.Group.Campaign(v.open)

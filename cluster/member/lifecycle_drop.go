@@ -50,7 +50,7 @@ func (vl *volumeLifecycle) mayBeMember(info registry.Volume) bool {
 
 // founds reports whether this data directory is one of a volume's first voters.
 func (vl *volumeLifecycle) founds(info registry.Volume) bool {
-	return slices.Contains(info.Voters, vl.cfg.Self) && vl.replicas.ledger.CreatedSinceJoin(info.ID)
+	return slices.Contains(info.Voters, vl.cfg.Self) && info.Adopter == registry.UUID{} && vl.replicas.ledger.CreatedSinceJoin(info.ID)
 }
 
 // dropReplicas deletes the replicas that this node should not have, once it has left their

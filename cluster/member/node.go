@@ -271,7 +271,8 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.lifecycle = &volumeLifecycle{
 		env: e, faults: n.faults, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, front: n.front, leader: n.leader, health: n.health,
-		metadata: n.metadata, gate: n.gate, removed: map[cluster.VolumeID]bool{},
+		metadata: n.metadata, gate: n.gate, lease: n.lease, removed: map[cluster.VolumeID]bool{},
+		keeper: &keeper{env: e, replicas: n.replicas, local: n.local, groups: n.groups, health: n.health},
 	}
 	n.secrets = &Secrets{env: e, SecretReader: NewSecretReader(n.groups.Registry, cfg.Dir), local: n.local, groups: n.groups, keys: n.keys, trust: n.trust}
 	n.membership = &membership{

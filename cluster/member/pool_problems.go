@@ -24,11 +24,6 @@ func (d *diagnosis) pools() {
 	}
 	pools := d.r.Pools()
 	for _, p := range pools {
-		for _, v := range p.Volumes {
-			if v.Orphaned() {
-				d.Add(problem.VolumeOrphaned, v.Title(), "volume %s of pool %s has had no replica since the cluster was recovered", v.Title(), registry.PoolTitle(p.Name))
-			}
-		}
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(v registry.Volume) bool { return v.Orphaned() })
 		// Without a leader of group 0, the states of other nodes are not known.
 		if len(pools) > 1 && len(p.Volumes) > 0 && d.t.Up != nil && d.s.Groups[0].Leader != "" && !d.n.metadata.Holds(p.Name) {
@@ -52,6 +47,7 @@ func (d *diagnosis) otherPool(p registry.Pool) {
 	for _, v := range p.Volumes {
 		if !slices.ContainsFunc(up, func(n registry.Node) bool { return !slices.Contains(d.t.Leaderless[n.ID], v.ID) }) {
 			d.Add(problem.NoLeader, fmt.Sprint(v.ID), "group %d, volume %s of pool %s, has no leader: a quorum of its voters must be up and connected", v.ID, v.Title(), name)
+			d.advisePoolRecovery(v.ID)
 		}
 	}
 }

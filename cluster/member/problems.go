@@ -48,6 +48,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	}
 	d.volumes()
 	d.pools()
+	d.recoveries()
 	d.moves()
 	return d.List
 }
@@ -153,6 +154,7 @@ func (d *diagnosis) group(g GroupStatus) {
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and store states shown may be stale", g.ID)
 	default:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
+		d.advisePoolRecovery(g.ID)
 	}
 }
 

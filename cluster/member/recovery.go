@@ -41,6 +41,7 @@ type RecoveryPlan struct {
 	ClusterID string // the id among peers
 	Name      string
 	Pool      string // of Self
+	Pooled    bool   // other nodes may have volumes that this one lacks
 	Begun     bool   // an earlier run was interrupted
 	Dropped   []registry.Node
 	Groups    []GroupPlan
@@ -48,6 +49,8 @@ type RecoveryPlan struct {
 	// The highest ids that a volume refers to.
 	lastStore  cluster.StoreID
 	lastRemote cluster.RemoteID
+
+	level cluster.Level
 }
 
 // A GroupPlan describes the node's replica of one group.
@@ -58,10 +61,12 @@ type GroupPlan struct {
 	group.Position
 	Empty bool // the replica is missing or has no entries
 	// Elsewhere means that the recovery leaves the volume to another node, in a cluster with pools.
-	// Only ID, Volume and Pool are then set.
+	// Only ID, Volume, Pool and Spare are then set.
 	Elsewhere bool
 	Pool      string
-	Newest    cluster.Time // time of the newest command in its log; 0 if unknown
+	// Spare means that this node has a replica of a volume that is Elsewhere, which may be stale.
+	Spare  bool
+	Newest cluster.Time // time of the newest command in its log; 0 if unknown
 	// Sets counts the replica sets that hold data. Unreadable counts those that have too few
 	// members on this node to be read.
 	Sets, Unreadable int
@@ -86,6 +91,9 @@ type recoveryIntent struct {
 
 	Elsewhere []cluster.VolumeID `json:"elsewhere,omitempty"` // see GroupPlan
 	Rejoin    *rejoinIntent      `json:"rejoin,omitempty"`
+	Sources   *recoverySources   `json:"sources,omitempty"` // nil below the level of registry.FeatureRecoveries
+	// Generation is set in the intent of a kept replica, and is the one that it is recovered for.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 func (in *recoveryIntent) encode(body fsm.Body) []byte {
@@ -97,7 +105,10 @@ type recoveryTarget struct {
 	Term uint64 `json:"term"`
 }
 
-const recoveryFile = "recover.json"
+const (
+	recoveryFile = "recover.json"
+	scratchDir   = "recover.tmp" // holds copies of the states that are inspected
+)
 
 func loadIntent(dir string) (in *recoveryIntent, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, recoveryFile))
@@ -165,7 +176,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		return p, err
 	}
 	// Inspect copies of the states, with the rest of each log replayed into them.
-	scratch := filepath.Join(r.Dir, "recover.tmp")
+	scratch := filepath.Join(r.Dir, scratchDir)
 	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
 		return p, err
 	}
@@ -174,6 +185,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	own := map[cluster.StoreID]bool{}
 	var volumes, lost []registry.Volume
 	var dataOnly, pooled bool
+	var recoveries map[cluster.VolumeID]registry.Recovery
 	var remotes []registry.Remote
 	var lastStore cluster.StoreID
 	err = r.plan(scratch, cluster.ClusterGroup, registry.New, func(m *fsm.Machine, g GroupPlan) error {
@@ -184,6 +196,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 		}
 		self, _ := v.Node(r.Self)
 		p.Pool, pooled = self.Pool, hasPools(v)
+		p.level, p.Pooled, recoveries = v.Level(), pooled, recoveriesByVolume(v)
 		// An interrupted recovery has passed these checks, and must be finished.
 		if dataOnly = in == nil && self.Roles == registry.RoleData && v.Level() >= cluster.Level4; dataOnly {
 			if err := r.checkHasVolumes(m); err != nil {
@@ -205,17 +218,28 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 	if in != nil {
 		p.Dropped = in.Dropped
 	}
+	if err != nil {
+		return p, err
+	}
+	kept, err := r.shelf(id.Cluster).list()
 	for _, info := range volumes {
 		if err != nil {
 			return p, err
 		}
+		var generation uint64
+		if generation, err = readGeneration(r.Dir, info.ID); err != nil {
+			return p, err
+		}
 		_, missing := os.Stat(r.groupDir(info.ID))
 		elsewhere := func() {
-			p.Groups = append(p.Groups, GroupPlan{ID: info.ID, Volume: info.Title(), Elsewhere: true, Pool: info.Pool})
+			spare := missing == nil || len(kept[info.ID]) > 0
+			p.Groups = append(p.Groups, GroupPlan{ID: info.ID, Volume: info.Title(), Elsewhere: true, Pool: info.Pool, Spare: spare})
 			p.lastStore = max(p.lastStore, lastStore+unseenStores)
 		}
+		foreign := pooled && (missing != nil || info.Pool != p.Pool || info.Orphaned())
+		replaced := generation < recoveries[info.ID].Generation
 		// An interrupted recovery has changed the registry, and keeps its earlier decisions.
-		if in != nil && slices.Contains(in.Elsewhere, info.ID) || in == nil && pooled && (missing != nil || info.Pool != p.Pool || info.Orphaned()) {
+		if in != nil && slices.Contains(in.Elsewhere, info.ID) || in == nil && (foreign || replaced) {
 			elsewhere()
 			continue
 		}
@@ -416,9 +440,13 @@ func (r *Recoverer) Run() error {
 			return err
 		}
 		in.Gap, in.LastStore, in.LastRemote = newGap(in.Recovery), p.lastStore, p.lastRemote
-		in.Elsewhere, in.Groups = p.volumes(true), map[cluster.GroupID]recoveryTarget{}
+		in.Elsewhere, in.Groups = p.elsewhere(), map[cluster.GroupID]recoveryTarget{}
+		if in.Sources, err = r.sources(p); err != nil {
+			return err
+		}
 	}
 	var volumes []registry.Volume
+	var recoveries map[cluster.VolumeID]registry.Recovery
 	err = r.with(cluster.ClusterGroup, registry.New(), func(m *fsm.Machine) error {
 		v := registry.View{Reader: m.Reader()}
 		skip := func() ([]fsm.Body, error) { return r.skipInRegistry(in, v) }
@@ -441,7 +469,7 @@ func (r *Recoverer) Run() error {
 		if t := v.Trust(); t.Version > id.Trust.Version {
 			id.Trust = t
 		}
-		volumes = v.Kept()
+		volumes, recoveries = v.Kept(), recoveriesByVolume(v)
 		return err
 	})
 	if err != nil {
@@ -452,6 +480,9 @@ func (r *Recoverer) Run() error {
 			err = r.setAside(id, info.ID)
 		} else {
 			err = r.volume(in, info)
+		}
+		if err == nil {
+			err = writeGeneration(r.Dir, info.ID, recoveries[info.ID].Generation)
 		}
 		if err != nil {
 			return fmt.Errorf("volume %s: %w", info.Name, err)

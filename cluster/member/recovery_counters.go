@@ -43,6 +43,8 @@ func newGap(recovery string) gap {
 	return minGap + gap(crc32.ChecksumIEEE([]byte(recovery)))%(maxGap-minGap)
 }
 
+func randomGap() gap { return newGap(newUUID()) }
+
 // indexes returns how many log indexes to skip.
 func (g gap) indexes() uint64 { return uint64(g) << 20 }
 

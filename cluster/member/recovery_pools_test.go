@@ -1,74 +1,275 @@
 package member
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-func TestRecoveryWithPools(t *testing.T) { simulate(t, testRecoveryWithPools) }
+// A stoppedNode is a node of a cluster that is being recovered.
+type stoppedNode struct {
+	*Recoverer
+	addr, pool string
+}
 
-func testRecoveryWithPools(t *testing.T) {
-	nodes, ctx := pooledCluster(t, "abb"), within(t, 10*time.Minute)
-	info, err := nodes[0].CreateVolumeIn(ctx, "far", oneCopy, "b")
+func stopForRecovery(t *testing.T, n *testNode) stoppedNode {
+	s := stoppedNode{&Recoverer{Self: n.Self(), Dir: n.dir, CacheBytes: 8 << 20, Now: time.Now}, n.addr, n.Pool()}
+	n.stop(t)
+	return s
+}
+
+func (s stoppedNode) start(t *testing.T) *testNode {
+	return startNode(t, s.Self, s.Dir, s.addr, inPool(s.pool))
+}
+
+func (s stoppedNode) recoverCluster(t *testing.T) *testNode {
+	succeed(t, s.Run())
+	n := s.start(t)
+	succeed(t, n.Ready(within(t, time.Minute)))
+	return n
+}
+
+// rejoin returns once the node has had time to offer its replicas.
+func (s stoppedNode) rejoin(t *testing.T, through *testNode) *testNode {
+	succeed(t, s.Rejoin())
+	return s.join(t, through)
+}
+
+func (s stoppedNode) join(t *testing.T, through *testNode) *testNode {
+	n := s.start(t)
+	eventually(t, "it has joined", func() bool { return n.Join(within(t, time.Minute), through.addr) == nil })
+	time.Sleep(5 * time.Second)
+	return n
+}
+
+// interruptEachStep repeats run, and ends it each time at the first step that no earlier run has reached.
+func interruptEachStep(t *testing.T, r *Recoverer, run func() error) {
+	stop, seen := errors.New("interrupted"), map[string]bool{}
+	r.Step = func(what string) error {
+		if seen[what] {
+			return nil
+		}
+		seen[what] = true
+		return stop
+	}
+	err := stop
+	for errors.Is(err, stop) {
+		err = run()
+	}
+	succeed(t, err)
+}
+
+func (n *testNode) create(t *testing.T, id cluster.VolumeID, name string) cluster.Ino {
+	t.Helper()
+	return lockFor(t, within(t, time.Minute), n.open(t, id), n.Self(), name, cluster.FirstNLMClient)
+}
+
+func (n *testNode) awaitInode(t *testing.T, id cluster.VolumeID, ino cluster.Ino) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s has inode %d", n.Self(), ino), func() bool {
+		v, err := n.Volume(id)
+		if err != nil || v.Sync(within(t, time.Second)) != nil {
+			return false
+		}
+		_, ok := v.View().Inode(ino)
+		return ok
+	})
+}
+
+func (n *testNode) recoveryOf(t *testing.T, id cluster.VolumeID) (registry.Volume, registry.Recovery) {
+	t.Helper()
+	r, err := n.RegistryAt(within(t, time.Minute))
+	succeed(t, err)
+	info, _ := r.Volume(id)
+	return info, r.Recovery(id)
+}
+
+// wantProblem checks that a volume has a problem, and that this node would not collect its garbage.
+func (n *testNode) wantProblem(t *testing.T, info registry.Volume, kind problem.Kind) {
+	t.Helper()
+	time.Sleep(2 * time.Second) // for the serving lease
+	s := n.Status()
+	if !slices.ContainsFunc(s.Details, func(p problem.Problem) bool { return p.Kind == kind && p.Subject == info.Name }) {
+		t.Fatalf("%s does not report %s for volume %s: %q", n.Self(), kind, info.Name, s.Problems)
+	}
+	if v, err := n.Volume(info.ID); err == nil && v.MayCollect() {
+		t.Fatalf("%s may collect the garbage of volume %s", n.Self(), info.Name)
+	}
+}
+
+func TestRecoveryWithPools(t *testing.T) {
+	for _, level := range []cluster.Level{cluster.Level6, cluster.NewestLevel} {
+		t.Run(fmt.Sprint("level", level), simulated(func(t *testing.T) { testRecoveryWithPools(t, level) }))
+	}
+}
+
+func testRecoveryWithPools(t *testing.T, level cluster.Level) {
+	var nodes []*testNode
+	for i, pool := range []string{"a", "b", "b"} {
+		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), loopback.Any(), inPool(pool), atLevel(level)))
+	}
+	form(t, oneCopy, nodes...)
+	info, err := nodes[0].CreateVolumeIn(within(t, time.Minute), "far", oneCopy, "b")
 	succeed(t, err)
 	awaitReplicas(t, nodes, info.ID, nodes[1:]...)
-	ino := lockFor(t, ctx, nodes[1].open(t, info.ID), "n2", "f", cluster.FirstNLMClient)
-	succeed(t, nodes[2].open(t, info.ID).Sync(ctx))
-	var recoverers []*Recoverer
+	ino := nodes[1].create(t, info.ID, "f")
+	nodes[2].awaitInode(t, info.ID, ino)
+	var stopped []stoppedNode
 	for _, n := range nodes {
-		recoverers = append(recoverers, &Recoverer{Self: n.Self(), Dir: n.dir, CacheBytes: 8 << 20, Now: time.Now})
-		n.stop(t)
+		stopped = append(stopped, stopForRecovery(t, n))
 	}
-	// Each run is interrupted at the first step that no earlier run has reached.
-	interrupted := func(r *Recoverer, run func() error) {
-		stop, seen := errors.New("interrupted"), map[string]bool{}
-		r.Step = func(what string) error {
-			if seen[what] {
-				return nil
-			}
-			seen[what] = true
-			return stop
-		}
-		err := stop
-		for errors.Is(err, stop) {
-			err = run()
-		}
-		succeed(t, err)
-	}
-	interrupted(recoverers[0], recoverers[0].Run)
-	nodes[0] = startNode(t, "n1", nodes[0].dir, nodes[0].addr, inPool("a"))
-	succeed(t, nodes[0].Ready(ctx))
-	if !nodes[0].Status().Details.Has(problem.VolumeOrphaned) || nodes[0].hasGroup(info.ID) {
-		t.Fatalf("the other pool's volume is not an orphan: %q", nodes[0].Status().Problems)
+	// The survivor has a replica of the other pool's volume, as if that had been moving.
+	succeed(t, os.CopyFS(stopped[0].groupDir(info.ID), os.DirFS(stopped[2].groupDir(info.ID))))
+	interruptEachStep(t, stopped[0].Recoverer, stopped[0].Run)
+	nodes[0] = stopped[0].start(t)
+	succeed(t, nodes[0].Ready(within(t, time.Minute)))
+	nodes[0].wantProblem(t, info, problem.VolumeOrphaned)
+	if nodes[0].hasGroup(info.ID) {
+		t.Fatal("the other pool's volume has a replica")
 	}
 
-	// Both nodes offer their replicas by mistake. Only the first one's may continue.
-	succeed(t, os.MkdirAll(recoverers[1].groupDir(1), 0o750)) // as if main had been moving to this pool
-	interrupted(recoverers[1], recoverers[1].Rejoin)
-	if _, err := os.Stat(unusedDir(recoverers[1].Dir, 1)); err != nil {
-		t.Errorf("the replica of another pool's volume was deleted: %v", err)
-	}
-	succeed(t, recoverers[2].Rejoin())
-	var later cluster.Ino
-	for i := 1; i < 3; i++ {
-		nodes[i] = startNode(t, recoverers[i].Self, nodes[i].dir, nodes[i].addr, inPool("b"))
-		eventually(t, "it has joined", func() bool { return nodes[i].Join(ctx, nodes[0].addr) == nil })
-		awaitReplicas(t, nodes[:i+1], info.ID, nodes[1:i+1]...)
-		v := nodes[i].open(t, info.ID)
-		if i == 1 {
-			later = lockFor(t, ctx, v, "n2", "g", cluster.FirstNLMClient+1)
-		}
-		succeed(t, v.Sync(ctx))
-		for _, ino := range []cluster.Ino{ino, later} {
-			if _, ok := v.View().Inode(ino); !ok {
-				t.Errorf("n%d lacks inode %d", i+1, ino)
-			}
-		}
-	}
+	// Both nodes offer their replicas. Only one may continue.
+	interruptEachStep(t, stopped[1].Recoverer, stopped[1].Rejoin)
+	nodes[1] = stopped[1].join(t, nodes[0])
+	later := nodes[1].create(t, info.ID, "g")
+	nodes[2] = stopped[2].rejoin(t, nodes[0])
+	awaitReplicas(t, nodes, info.ID, nodes[1:]...)
+	nodes[2].awaitInode(t, info.ID, ino)
+	nodes[2].awaitInode(t, info.ID, later)
 	eventually(t, "all is well", func() bool { return len(nodes[0].Status().Problems) == 0 })
+}
+
+// A movedVolume has moved from pool a to pool b without one node of pool a, and then got a file.
+// The other nodes of pool a are lost, and all are stopped.
+type movedVolume struct {
+	info  registry.Volume
+	newer cluster.Ino
+	// stale has missed the move, target is in pool b, and other is in pool c.
+	stale, target, other stoppedNode
+}
+
+func moveAndLose(t *testing.T) (m movedVolume) {
+	nodes, ctx := pooledCluster(t, "aaabc"), within(t, 10*time.Minute)
+	attach(t, nodes[3])
+	info, err := nodes[0].CreateVolumeIn(ctx, "v", oneCopy, "a")
+	succeed(t, err)
+	awaitReplicas(t, nodes, info.ID, nodes[:3]...)
+	time.Sleep(10 * time.Second) // group 0 gets its voters
+	m.info, m.stale = info, stopForRecovery(t, nodes[2])
+	time.Sleep(10 * time.Second)
+	succeed(t, nodes[0].MoveVolume(ctx, info.ID, "b", true))
+	awaitReplicas(t, nodes, info.ID, nodes[3])
+	m.newer = nodes[3].create(t, info.ID, "new")
+	m.target, m.other = stopForRecovery(t, nodes[3]), stopForRecovery(t, nodes[4])
+	nodes[0].stop(t)
+	nodes[1].stop(t)
+	return m
+}
+
+// TestRecoveryOfAMovedVolume checks that the replica in a volume's old pool does not win by joining first.
+func TestRecoveryOfAMovedVolume(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		m := moveAndLose(t)
+		other := m.other.recoverCluster(t)
+		m.stale.rejoin(t, other)
+		other.wantProblem(t, m.info, problem.VolumeOrphaned)
+		target := m.target.rejoin(t, other)
+		target.awaitInode(t, m.info.ID, m.newer)
+		eventually(t, "the hold ends", target.open(t, m.info.ID).MayCollect)
+		eventually(t, "the stale replica is left for an export", func() bool {
+			_, err := os.Stat(unusedDir(m.stale.Dir, m.info.ID))
+			return err == nil
+		})
+	})
+}
+
+// TestRecoveryFromANodeThatMissedAMove recovers from a node whose replicas of the volume and of group 0 are both stale.
+func TestRecoveryFromANodeThatMissedAMove(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := moveAndLose(t)
+		stale := m.stale.recoverCluster(t)
+		stale.wantProblem(t, m.info, problem.RecoveryUnconfirmed)
+		abandoned := stale.create(t, m.info.ID, "meanwhile")
+		target := m.target.rejoin(t, stale)
+		stale.wantProblem(t, m.info, problem.ReplicaNewer)
+
+		info, rec := stale.recoveryOf(t, m.info.ID)
+		succeed(t, stale.ContinueVolume(within(t, time.Minute), info, rec.Newer()[0]))
+		target.awaitInode(t, info.ID, m.newer)
+		awaitReplicas(t, []*testNode{stale, target}, info.ID, target)
+		if ino := target.create(t, info.ID, "after"); ino <= abandoned {
+			t.Errorf("inode %d does not follow inode %d of the replaced group", ino, abandoned)
+		}
+		target.wantProblem(t, info, problem.RecoveryUnconfirmed)
+		info, _ = target.recoveryOf(t, info.ID)
+		succeed(t, target.AcceptRecovery(within(t, time.Minute), info, false))
+		eventually(t, "the hold ends", target.open(t, info.ID).MayCollect)
+	})
+}
+
+// TestShelf converts a replica that an earlier release has kept, and restores it with an interruption at each step.
+// The first attempt is for a generation that is then abandoned.
+func TestShelf(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := startCluster(t, 1, oneCopy)[0]
+		ino := n.create(t, 1, "f")
+		info, _ := n.recoveryOf(t, 1)
+		stopped := stopForRecovery(t, n)
+		s := stopped.shelf("uuid")
+		succeed(t, moveReplica(stopped.groupDir(1), s.in(s.dir).groupDir(1)))
+		succeed(t, s.convert())
+		kept, err := s.list()
+		if err != nil || len(kept[1]) != 1 || !slices.Equal(kept[1][0].Voters, []cluster.NodeID{"n1"}) {
+			t.Fatalf("the shelf has %+v: %v", kept, err)
+		}
+		s.node.Step = func(what string) error {
+			if what == "group 1: the log" {
+				return cluster.EAGAIN
+			}
+			return nil
+		}
+		if err := s.restore(info, kept[1][0], 5, 2*minGap); !errors.Is(err, cluster.EAGAIN) {
+			t.Fatalf("the first attempt was not interrupted: %v", err)
+		}
+		interruptEachStep(t, &s.node, func() error { return s.restore(info, kept[1][0], 6, minGap) })
+		if kept, err = s.list(); err != nil || len(kept) > 0 {
+			t.Errorf("the shelf still has %+v: %v", kept, err)
+		}
+		stopped.start(t).awaitInode(t, 1, ino)
+	})
+}
+
+// TestGoldenKeptReplica reads the files of a node that keeps a replica, and re-encodes a reply with a replica's log.
+func TestGoldenKeptReplica(t *testing.T) {
+	const golden = "../../testdata/golden/v7/kept"
+	s := (&Recoverer{Self: "n1", Dir: t.TempDir()}).shelf("uuid")
+	want := registry.KeptReplica{Node: "n1", Generation: 40, Term: 3, Index: 20, Newest: 7, Voters: []cluster.NodeID{"n1", "n2"}, Incomplete: true}
+	succeed(t, os.CopyFS(s.place(2, want).Dir, os.DirFS(golden)))
+	succeed(t, os.Mkdir(s.place(2, want).groupDir(2), 0o700))
+	if kept, err := s.list(); err != nil || !reflect.DeepEqual(kept[2], []registry.KeptReplica{want}) {
+		t.Errorf("the shelf has %+v: %v", kept, err)
+	}
+	if generation, err := readGeneration(golden, 2); generation != 41 {
+		t.Errorf("the generation is %d: %v", generation, err)
+	}
+	text, err := os.ReadFile(filepath.Join(golden, "reply.json"))
+	succeed(t, err)
+	var state replicaState
+	succeed(t, json.Unmarshal(text, &state))
+	if again, err := json.Marshal(state); string(again)+"\n" != string(text) {
+		t.Errorf("the reply is now %s: %v", again, err)
+	}
 }

@@ -21,6 +21,8 @@ type replicaState struct {
 	Complete bool `json:"complete"`
 	// Voters is set only by the leader.
 	Voters []cluster.NodeID `json:"voters,omitempty"`
+	// Log is set if the replica is open. Releases before feature level 7 leave it out.
+	Log *ReplicaLog `json:"log,omitempty"`
 }
 
 // replicaState answers a replicaRequest.
@@ -36,6 +38,8 @@ func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
 	}
 	_, abstains := g.CatchingUp()
 	state.Complete = !abstains
+	stats := g.Stats()
+	state.Log = &ReplicaLog{Last: stats.LastLog, Voters: votersOf(stats.Members)}
 	if members, err := g.Members(); err == nil && g.IsLeader() {
 		state.Voters = votersOf(members)
 	}

@@ -103,6 +103,12 @@ const (
 	MoveBlocked    Kind = "move-blocked"    // the subject is a volume
 )
 
+// Kinds whose subject is a recovered volume. Its garbage collection is held.
+const (
+	ReplicaNewer        Kind = "replica-newer"        // a node keeps a newer replica
+	RecoveryUnconfirmed Kind = "recovery-unconfirmed" // a newer replica may exist
+)
+
 // RDMAUnavailable has as its subject a node that has listen.rdma and cannot serve it.
 const RDMAUnavailable Kind = "rdma-unavailable"
 
@@ -306,6 +312,14 @@ var kinds = map[Kind]definition{
 		remedy: "Run `hawser cluster recover --rejoin` on a node that has the metadata of volume {}, and join that node again.",
 	},
 	MoveBlocked: {causes: nodeLoss},
+	ReplicaNewer: {
+		outage: "volume {} lacks the changes of a newer replica", runbook: "recovery.md#a-recovered-volume-may-lack-changes",
+		remedy: "Decide which changes volume {} should keep: `hawser pool recover --from` gives up those since the recovery, and `--accept` those of the newer replica.",
+	},
+	RecoveryUnconfirmed: {
+		runbook: "recovery.md#a-recovered-volume-may-lack-changes",
+		remedy:  "Bring back every node that still has its node.data. If there is no other, run `hawser pool recover --accept` for the pools named.",
+	},
 
 	RDMAUnavailable: {remedy: "Fix the cause on {}; it then serves RDMA again by itself.", runbook: "rdma.md#when-a-node-cannot-serve-rdma"},
 	AddressWithoutRDMA: {

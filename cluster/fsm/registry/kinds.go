@@ -53,5 +53,10 @@ const (
 	// 89 to 95 are free.
 	KindAddAPIToken    fsm.Kind = 96
 	KindRevokeAPIToken fsm.Kind = 97
-	// 98 to 255 are free.
+	// 98 to 103 are free.
+	KindStopVolume     fsm.Kind = 104
+	KindOfferReplicas  fsm.Kind = 105
+	KindContinueVolume fsm.Kind = 106
+	KindAcceptRecovery fsm.Kind = 107
+	// 108 to 255 are free.
 )

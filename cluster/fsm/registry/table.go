@@ -54,6 +54,10 @@ var commands = [256]struct {
 	KindSetNodePool:    {FeaturePools, empty[SetNodePool]},
 	KindMoveVolume:     {FeaturePools, empty[MoveVolume]},
 	KindAdoptVolume:    {FeaturePools, empty[AdoptVolume]},
+	KindStopVolume:     {FeatureRecoveries, empty[StopVolume]},
+	KindOfferReplicas:  {FeatureRecoveries, empty[OfferReplicas]},
+	KindContinueVolume: {FeatureRecoveries, empty[ContinueVolume]},
+	KindAcceptRecovery: {FeatureRecoveries, empty[AcceptRecovery]},
 
 	KindSetTrust:          {FeatureTrust, empty[SetTrust]},
 	KindSetExports:        {FeatureExports, empty[SetExports]},

@@ -209,5 +209,5 @@ type StoreChanged struct{ Store Store }
 // A VolumeCreated event reports a new volume.
 type VolumeCreated struct{ Volume Volume }
 
-// A VolumeChanged event reports that a volume was deleted, undeleted, purged or moved.
+// A VolumeChanged event reports that a volume was deleted, undeleted, purged, moved or recovered.
 type VolumeChanged struct{ Volume Volume }

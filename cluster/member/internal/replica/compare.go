@@ -180,7 +180,7 @@ func (r *Replica) call(ctx context.Context, node cluster.NodeID, q request) (rep
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	// If another node answered at the address, its digest would count twice.
-	return peer.CallJSON[reply](ctx, r.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceReplica, Group: r.cfg.ID, Node: node}, q)
+	return peer.CallJSON[reply](ctx, r.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceReplica, Group: r.cfg.Channel, Node: node}, q)
 }
 
 func (r *Replica) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {

@@ -117,7 +117,7 @@ func (r *Replica) open(ctx context.Context, known *damage) error {
 func (r *Replica) othersHaveQuorum(ctx context.Context) bool {
 	for begun := time.Now(); len(r.cfg.Others) > 0; {
 		round, cancel := context.WithTimeout(ctx, probeTimeout)
-		found := group.HasLeader(round, r.cfg.Peer, r.cfg.ID, r.cfg.Others) && r.cfg.OthersCanElect(round)
+		found := group.HasLeader(round, r.cfg.Peer, r.cfg.Channel, r.cfg.Others) && r.cfg.OthersCanElect(round)
 		cancel()
 		if found || time.Since(begun) >= r.cfg.QuorumWait || !wait.Sleep(ctx, probePause) {
 			return found

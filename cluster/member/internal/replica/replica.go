@@ -33,6 +33,7 @@ type Config struct {
 	Log      group.LogStore
 
 	Peer    *peer.Endpoint
+	Channel cluster.GroupID // as in group.Config, but without a default
 	Resolve func(cluster.NodeID) (addr string, ok bool)
 	Others  []string // peer addresses of the other nodes
 	Level   func() cluster.Level
@@ -71,10 +72,10 @@ type Replica struct {
 // ends. ctx must end before Machine is closed.
 func (r *Replica) Start(ctx context.Context, wg *sync.WaitGroup) {
 	stopDigests := r.digests.start(ctx, r.Machine)
-	r.cfg.Peer.HandleGroup(peer.ServiceReplica, r.cfg.ID, r.serve)
+	r.cfg.Peer.HandleGroup(peer.ServiceReplica, r.cfg.Channel, r.serve)
 	wg.Go(func() {
 		defer stopDigests()
-		defer r.cfg.Peer.HandleGroup(peer.ServiceReplica, r.cfg.ID, nil)
+		defer r.cfg.Peer.HandleGroup(peer.ServiceReplica, r.cfg.Channel, nil)
 		r.comparePeriodically(ctx)
 	})
 }

@@ -19,7 +19,7 @@ func (r *Replica) inheritTerm(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	term := group.ReportedTerm(ctx, r.cfg.Peer, r.cfg.ID, r.cfg.Others)
+	term := group.ReportedTerm(ctx, r.cfg.Peer, r.cfg.Channel, r.cfg.Others)
 	for _, name := range []string{originalCopy, latestCopy} {
 		old, err := group.StoredTerm(filepath.Join(r.cfg.AsideDir, name))
 		if err != nil {

@@ -110,6 +110,10 @@ type Endpoints struct {
 	ResolvePath func(ctx context.Context, path string) (FilePath, error) `route:"GET /v1/resolve local" role:"read-only" query:"path"`
 	SetPool     func(context.Context, PoolRequest) error                 `route:"PUT /v1/pool local" role:"admin"`
 
+	// The recovery of a pool's volumes, which needs only group 0.
+	PreviewPoolRecovery func(context.Context, PoolRecoveryRequest) ([]VolumeRecovery, error) `route:"POST /v1/pool/recover/preview local readonly" role:"read-only"`
+	RecoverPool         func(context.Context, PoolRecoveryRequest) ([]VolumeRecovery, error) `route:"POST /v1/pool/recover local" role:"admin"`
+
 	// The parts of other calls that need a volume's metadata. Handlers reach other pools with them.
 	// NodeNeeded, CheckDrain and RemoteUsers can read every inode, and PreviewRebalance every blob's record.
 	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" role:"admin" query:"node" on:"pools"`

@@ -18,12 +18,12 @@ import (
 
 func poolCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "pool", Short: "List and configure pools, which divide the volumes among the nodes",
+		Use: "pool", Short: "List, configure and recover pools, which divide the volumes among the nodes",
 		Long: "Only the nodes of a pool replicate and serve its volumes. node.pool puts a node in a pool, and a pool\n" +
 			"exists while it has a node. Nodes without that setting are in the pool named default.",
 		Example: "  hawser pool list\n  hawser pool set training --dns training.nfs.example.com",
 	}
-	cmd.AddCommand(poolList(), poolSet())
+	cmd.AddCommand(poolList(), poolSet(), poolRecover())
 	return withSocket(cmd)
 }
 

@@ -31,11 +31,12 @@ func clusterRecover() *cobra.Command {
 			"The command shows its plan and asks for confirmation. If it is interrupted, run it again.\n\n" +
 			"If several nodes survive, run --dry-run on each and use the one with the most recent logs. Given\n" +
 			"several configuration files, --dry-run compares the nodes for you.\n\n" +
-			"A node has only the volumes of its own pool. After the recovery, run this command with --rejoin on one\n" +
-			"node of each other pool. That node then brings its volumes along when it joins.",
+			"A node has only the volumes of its own pool. After the recovery, run this command with --rejoin on every\n" +
+			"other node that survives. Each then offers its replicas when it joins, and the cluster compares them.\n" +
+			"If group 0 still has its quorum, use `hawser pool recover` instead, which stops no other pool.",
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the recovery plan and change nothing")
-	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "keep this pool's volumes, for joining a cluster that a node of another pool has recovered")
+	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "keep this node's replicas, for joining a cluster that another node has recovered")
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := refuseServer(cmd); err != nil {
@@ -73,7 +74,11 @@ func clusterRecover() *cobra.Command {
 		if rejoin {
 			return prepareRejoin(cmd, configs[0], yes)
 		}
+		advice := "On former members, move node.data aside, but keep the stores in place."
 		err = offline.Recover(cmd.Context(), configs[0], func(p member.RecoveryPlan) error {
+			if p.Pooled {
+				advice = "On former members that have their node.data, first run `hawser cluster recover --rejoin`."
+			}
 			writeRecovery(w, p)
 			if yes {
 				return nil
@@ -83,8 +88,8 @@ func clusterRecover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`\n(in a secure cluster, with a new token). On former members, move node.data aside, but keep the stores in place. Finally, run `hawser check --data`.\n",
-			configs[0].Node.Name, configs[0].Listen.Advertise)
+		fmt.Fprintf(w, "Recovery complete. Start the server of node %s. Then add nodes one at a time with `hawser cluster join %s`\n(in a secure cluster, with a new token). %s Finally, run `hawser check --data`.\n",
+			configs[0].Node.Name, configs[0].Listen.Advertise, advice)
 		return nil
 	}
 	return withJSON(cmd)
@@ -130,7 +135,7 @@ func writeRecovery(w io.Writer, p member.RecoveryPlan) {
 	fmt.Fprintln(w, "Kept: this node's entire log. Uncommitted entries are applied, even if no client received a reply.")
 	for _, g := range p.Groups {
 		if g.Elsewhere {
-			fmt.Fprintf(w, "Volume %s is not on this node. BEFORE you empty any node.data in pool %s, run `hawser cluster recover --rejoin` on one of its nodes.\n", g.Volume, registry.PoolTitle(g.Pool))
+			fmt.Fprintf(w, "Volume %s is not on this node. BEFORE you empty any node.data in pool %s, run `hawser cluster recover --rejoin` on each of its nodes.\n", g.Volume, registry.PoolTitle(g.Pool))
 		}
 		if g.Damage != "" {
 			fmt.Fprintf(w, "WARNING: group %d continues from index %d without any later changes: %s.\n", g.ID, g.Last, g.Damage)
@@ -209,8 +214,10 @@ func prepareRejoin(cmd *cobra.Command, c conf.Config, yes bool) error {
 	w := cmd.OutOrStdout()
 	err := offline.Rejoin(cmd.Context(), c, func(p member.RecoveryPlan) error {
 		for _, g := range p.Groups[1:] {
-			if !g.Elsewhere {
-				fmt.Fprintf(w, "Volume %s continues from index %d of this node's log. Changes committed without this node are lost.\n", g.Volume, g.Last)
+			if g.Spare {
+				fmt.Fprintf(w, "This node keeps its replica of volume %s of pool %s, which may be stale.\n", g.Volume, registry.PoolTitle(g.Pool))
+			} else if !g.Elsewhere {
+				fmt.Fprintf(w, "This node keeps its replica of volume %s, which ends at index %d.\n", g.Volume, g.Last)
 			}
 			if g.Damage != "" {
 				fmt.Fprintf(w, "WARNING: %s.\n", g.Damage)

@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 // formPools creates a cluster with a node for each letter, which names its pool. The first pool
@@ -44,6 +49,81 @@ func drillLostPool(d *drill) {
 	d.awaitWell(n1, d.nodes[2], d.nodes[3])
 }
 
+// formLargePool creates a cluster whose group 0 survives the loss of n3 and n4, two of the three nodes of pool b.
+func (d *drill) formLargePool() {
+	d.Helper()
+	d.formPools("abbbc")
+	d.await(d.nodes[0], "can be stopped safely", "safe-to-stop", "n3")
+	d.until("all nodes vote in both groups", func() (string, bool) {
+		st, err := api.Dial(d.nodes[1].conf.Listen.Admin).Status(d.Context())
+		votes := 0
+		for _, g := range st.Cluster.Groups {
+			for _, m := range g.Members {
+				if m.Voter {
+					votes++
+				}
+			}
+		}
+		return fmt.Sprint(st.Cluster.Groups, err), votes >= 5+3
+	})
+}
+
+func drillPoolQuorum(d *drill) {
+	d.formLargePool()
+	n1, n2 := d.nodes[0], d.nodes[1]
+	d.wantOutput(d.do(n1, "hawser pool recover POOL", "POOL=b", "--yes"), "nothing to do")
+	d.stop(d.nodes[2], d.nodes[3])
+	d.awaitStatus(n1, "run `hawser pool recover b`")
+	d.await(n1, "volume far has lost its quorum", d.documented("hawser pool recover POOL --dry-run", "POOL=b")...)
+	d.awaitRefusal(n1, "not confirmed", "pool", "recover", "b")
+	d.wantOutput(d.do(n1, "hawser pool recover POOL", "POOL=b", "--yes"), "frees no space")
+	d.wantFile(n1, "main")
+	d.wantFile(n2, "far")
+	d.do(n1, "hawser pool recover POOL --accept", "POOL=b", "--yes")
+	for _, name := range []string{"n3", "n4"} {
+		d.await(n1, "", "node", "remove", name, "--force")
+	}
+	d.awaitWell(n1, n2)
+	d.do(n1, "hawser check --data")
+}
+
+// drillNewerReplica recovers pool b from a node that has missed a file, and then gets the others back.
+func drillNewerReplica(d *drill) {
+	d.formLargePool()
+	n1, n2, n3, n4 := d.nodes[0], d.nodes[1], d.nodes[2], d.nodes[3]
+	d.stop(n2)
+	d.mount(n3, "far", func(c *client.Client, root client.FH) {
+		dir, err := c.Mkdir(d.Context(), root, "newer", 0o755)
+		d.must(err)
+		d.writeFile(c, slices.Clone(dir))
+	})
+	d.stop(n3, n4)
+	d.start(n2)
+	d.await(n1, "frees no space", "pool", "recover", "b", "--yes")
+	d.start(n3, n4)
+	d.awaitStatus(n1, "keeps a newer replica")
+	d.until("both nodes offer their replicas", func() (string, bool) {
+		out := d.do(n1, "hawser pool recover POOL --dry-run", "POOL=b")
+		return out, len(regexp.MustCompile(`n[34] +newer`).FindAllString(out, -1)) == 2
+	})
+	d.awaitRefusal(n1, "--accept --volume far", "pool", "recover", "b", "--accept", "--yes")
+
+	d.stop(n3)
+	kept, err := filepath.Glob(filepath.Join(n3.conf.Node.Data, "kept", "*", "2-*"))
+	d.must(err)
+	to := filepath.Join(d.dir, "export")
+	_, progress, err := run("data", "export", "--to", to, "--data", kept[0], "--volume", "2", "--disk", n3.conf.Node.Disks[0])
+	if files, _ := filepath.Glob(filepath.Join(to, "newer", "file*")); len(files) != 1 {
+		d.Errorf("the export of the kept replica lacks the newer file: %v\n%s", err, progress)
+	}
+	d.start(n3)
+
+	d.do(n1, "hawser pool recover POOL --from NODE", "POOL=b", "NODE=n4", "--yes")
+	d.do(n1, "hawser pool recover POOL --accept", "POOL=b", "--volume", "far", "--yes")
+	d.awaitWell(d.nodes...)
+	d.wantFile(n2, "far/newer")
+}
+
 func drillRecoverPools(d *drill) {
 	d.formPools("abb")
 	n1, n2, n3 := d.nodes[0], d.nodes[1], d.nodes[2]
@@ -64,9 +144,8 @@ func drillRecoverPools(d *drill) {
 	d.do(n1, "hawser cluster recover", "--yes")
 	d.start(n1)
 	d.awaitStatus(n1, "volume far of pool b has had no replica")
-	d.do(n2, "hawser cluster recover --rejoin", "--yes")
-	d.must(os.RemoveAll(n3.conf.Node.Data))
 	for _, n := range d.nodes[1:] {
+		d.do(n, "hawser cluster recover --rejoin", "--yes")
 		d.start(n)
 		d.do(n, "hawser cluster join ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
 	}

@@ -19,10 +19,10 @@ type Collectors struct {
 func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	cfg := cs.cfg
 	c := collect.New(collect.Config{
-		Group: v.Info.ID, Volume: CollectVolume(v), Stores: cfg.Data, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
+		Group: v.Info.ID, Volume: CollectVolume(v), Stores: guardedStores{cfg.Data, v}, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
 	})
 	defer cs.of.add(v.Info.ID, c)()
-	cfg.runOn(ctx, v, c.Job(v.Group.IsLeader, cfg.Collect))
+	cfg.runOn(ctx, v, guardCollection(v, c.Job(v.Group.IsLeader, cfg.Collect)))
 }
 
 // Counters returns the counters of a volume's collector, if the volume is open.

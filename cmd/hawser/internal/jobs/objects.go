@@ -55,10 +55,10 @@ func (cfg *Config) tierPrefix(id cluster.VolumeID) tier.Prefix {
 // objectCollection is the job that deletes a volume's unused objects from the remotes.
 func (cfg *Config) objectCollection(v *member.Volume) runner.Job {
 	sweeps := map[cluster.RemoteID]listingSchedule{}
-	return runner.Job{
+	return guardCollection(v, runner.Job{
 		Name: "object deletion", Leads: v.Group.IsLeader, Every: cfg.Recode.Every, Begin: func() { clear(sweeps) },
 		Step: func(ctx context.Context) error { return cfg.collectObjects(ctx, v, sweeps) },
-	}
+	})
 }
 
 func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume, sweeps map[cluster.RemoteID]listingSchedule) (failure error) {
@@ -75,7 +75,7 @@ func (cfg *Config) collectObjects(ctx context.Context, v *member.Volume, sweeps 
 		if err != nil {
 			continue // the pool reports it
 		}
-		c := tier.Collector{Volume: v, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
+		c := tier.Collector{Volume: guardedObjects{v}, Remote: u.Remote, Store: store, Prefix: cfg.tierPrefix(v.Info.ID)}
 		err = c.Collect(ctx, v.ConfirmedTime()-cluster.Time(cfg.FreeDelay))
 		// The remote may refuse to delete only some objects.
 		if s := sweeps[u.Remote]; (err == nil || errors.Is(err, objstore.ErrDenied)) && s.due() {

@@ -147,7 +147,7 @@ func majority(p member.RecoveryPlan, alive []bool) (string, bool) {
 	return "", false
 }
 
-// Rejoin prepares a stopped node to join a recovered cluster with the volumes of its pool; see
+// Rejoin prepares a stopped node to join a recovered cluster with its replicas; see
 // member.Recoverer.Rejoin. It refuses while a node of the old cluster responds, and calls confirm
 // before it changes anything, unless it resumes.
 func Rejoin(ctx context.Context, c conf.Config, confirm func(member.RecoveryPlan) error) (err error) {
@@ -162,7 +162,7 @@ func Rejoin(ctx context.Context, c conf.Config, confirm func(member.RecoveryPlan
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(p.Groups, func(g member.GroupPlan) bool { return g.ID != cluster.ClusterGroup && !g.Elsewhere }) {
+		if !slices.ContainsFunc(p.Groups, func(g member.GroupPlan) bool { return g.ID != cluster.ClusterGroup && (!g.Elsewhere || g.Spare) }) {
 			return fmt.Errorf("node %s has no volumes to keep: move its node.data aside but keep its stores in place, and join it again", p.Self)
 		}
 		security, err := member.PeerSecurity(r.Dir, r.Self)

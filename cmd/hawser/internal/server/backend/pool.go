@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// poolService changes the settings of pools, and resolves paths. It needs only group 0.
+// poolService changes the settings of pools, recovers them, and resolves paths. It needs only group 0.
 type poolService struct {
 	member *member.Node
 }

@@ -161,6 +161,15 @@ func (svc *removalService) unknownData() (reasons []string) {
 	for _, v := range orphanedVolumes(svc.member) {
 		reasons = append(reasons, fmt.Sprintf("volume %s may have data there, and has no replica that could tell", v.Title()))
 	}
+	r, err := svc.member.Registry()
+	if err != nil {
+		return reasons
+	}
+	for _, v := range r.Kept() {
+		if rec := r.Recovery(v.ID); !v.Orphaned() && len(rec.Newer()) > 0 {
+			reasons = append(reasons, fmt.Sprintf("a newer replica of volume %s may have data there", v.Title()))
+		}
+	}
 	return reasons
 }
 

@@ -122,9 +122,22 @@ func (f *FrontEnd) openFS() (err error) {
 	if err != nil {
 		return err
 	}
+	f.hook(f.cfg.Member.OnVolume(f.restartOnRecovery))
 	f.hook(f.cfg.Member.OnVolumeRecord(f.syncMount))
 	f.hook(f.cfg.Member.OnVolume(func(v *member.Volume) { f.syncMount(v.Info.ID) }))
 	return nil
+}
+
+// restartOnRecovery replaces the front-end when a recovery gives a volume another group. Its clients'
+// state and its dirty data belong to the old one.
+func (f *FrontEnd) restartOnRecovery(v *member.Volume) {
+	open, release := v.While(f.ctx)
+	context.AfterFunc(open, func() {
+		release()
+		if v.Replaced() {
+			f.restart("a recovery has replaced the group of volume " + v.Name())
+		}
+	})
 }
 
 // syncMount mounts, refers or unmounts a volume to match its registry record. It is called when

@@ -38,6 +38,7 @@ type logAudit struct {
 type auditedGroup struct {
 	entries map[uint64]auditedEntry
 	last    uint64
+	first   uint64 // lower indexes belong to a group that a recovery has replaced
 	writers map[cluster.WriterID]*auditedWriter
 }
 
@@ -129,6 +130,9 @@ func (a *logAudit) group(id cluster.GroupID) *auditedGroup {
 
 func (a *logAudit) apply(id cluster.GroupID, e cluster.Entry, result []byte) error {
 	g := a.group(id)
+	if e.Index < g.first {
+		return nil
+	}
 	env, command, err := fsm.ParseCommand(e.Command)
 	if err != nil {
 		return fmt.Errorf("a command is malformed: %w", err)
@@ -234,6 +238,14 @@ func (a *logAudit) checkFences(kind fsm.Kind, command, result []byte) error {
 			return err
 		}
 		return requireFenced(a.takeovers[i.ID], fmt.Sprintf("%s serves %s", i.Node, i.Addr))
+	case registry.KindContinueVolume: // it fences all writers, and skips at least 2^40 indexes
+		v, err := registry.DecodeVolume(result)
+		g := a.group(v.ID)
+		for _, w := range g.writers {
+			w.fenced = true
+		}
+		g.first = max(g.first, g.last) + 1<<39
+		return err
 	case registry.KindMoveVolume:
 		v, err := registry.DecodeVolume(result)
 		if err != nil || v.ID != mainVolume {

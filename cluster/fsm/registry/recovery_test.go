@@ -1,0 +1,149 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+)
+
+// A recoveryFixture is a registry with volume 1 in pool a of the nodes n1 to n3, and n4 in pool b.
+type recoveryFixture struct {
+	*testing.T
+	x   *fixture
+	log strings.Builder
+}
+
+func newRecoveryFixture(t *testing.T) *recoveryFixture {
+	f := &recoveryFixture{T: t, x: open(t)}
+	f.do(&InitCluster{UUID: uuid(1), Name: "c"}, nil)
+	for i, pool := range []string{"a", "a", "a", "b"} {
+		f.do(&PutNode{ID: cluster.NodeID(fmt.Sprint("n", i+1)), PeerAddr: "a:1", Roles: AllRoles, Pool: pool, Incarnation: uuid(uint64(i + 2))}, nil)
+	}
+	f.do(&CreateVolume{Name: "v", Class: cluster.Class{Copies: 1}, Voters: []cluster.NodeID{"n1"}, Pool: "a"}, nil)
+	f.log.Reset()
+	return f
+}
+
+func (f *recoveryFixture) do(b fsm.Body, want error) {
+	f.Helper()
+	if _, err := f.x.do(b); !errors.Is(err, want) {
+		f.Fatalf("%T%+v: got %v, want %v", b, b, err, want)
+	}
+	fmt.Fprintf(&f.log, "command %d %x\n", b.Kind(), b.AppendTo(nil))
+}
+
+func (f *recoveryFixture) view() View { return View{f.x.m.Reader()} }
+
+func (f *recoveryFixture) step() VolumeStep {
+	v, _ := f.view().Volume(1)
+	return VolumeStep{ID: 1, Step: v.Move.Step}
+}
+
+func (f *recoveryFixture) offer(k KeptReplica) {
+	f.Helper()
+	f.do(&OfferReplicas{VolumeStep: f.step(), Node: k.Node, Replicas: []KeptReplica{k}}, nil)
+}
+
+func (f *recoveryFixture) continueFrom(k KeptReplica) {
+	f.Helper()
+	f.do(&ContinueVolume{VolumeStep: f.step(), Source: k, Gap: 100}, nil)
+}
+
+func (f *recoveryFixture) want(held bool, newer int) {
+	f.Helper()
+	if r := f.view().Recovery(1); r.Held != held || len(r.Newer()) != newer {
+		f.Fatalf("want held=%v and %d newer replicas, got %+v", held, newer, r)
+	}
+}
+
+func replicaAt(node cluster.NodeID, term, index uint64) KeptReplica {
+	return KeptReplica{Node: node, Term: term, Index: index, Newest: 7, Voters: []cluster.NodeID{"n1", "n2", "n3"}}
+}
+
+// TestRecoveryHold continues a volume from n1, and checks which further offers end its hold.
+func TestRecoveryHold(t *testing.T) {
+	incomplete, otherGroup := replicaAt("n2", 2, 9), replicaAt("n2", 2, 9)
+	incomplete.Incomplete, otherGroup.Generation = true, 3
+	for name, c := range map[string]struct {
+		offer KeptReplica
+		held  bool
+		newer int
+	}{
+		"a voter is behind":               {replicaAt("n2", 2, 9), false, 0},
+		"a voter is equal":                {replicaAt("n2", 2, 10), false, 0},
+		"a longer log of an earlier term": {replicaAt("n2", 1, 99), false, 0},
+		"a voter is ahead":                {replicaAt("n2", 2, 11), true, 1},
+		"a shorter log of a later term":   {replicaAt("n4", 3, 8), true, 1},
+		"another node is behind":          {replicaAt("n4", 2, 9), true, 0},
+		"a voter has lost entries":        {incomplete, true, 0},
+		"a recovery that was forgotten":   {otherGroup, true, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newRecoveryFixture(t)
+			f.do(&StopVolume{VolumeStep: f.step()}, nil)
+			f.continueFrom(replicaAt("n1", 2, 10))
+			f.want(true, 0)
+			f.offer(c.offer)
+			f.want(c.held, c.newer)
+		})
+	}
+}
+
+// TestRecoveryOfARecoveredVolume checks that a majority of an earlier group proves nothing about a later one.
+func TestRecoveryOfARecoveredVolume(t *testing.T) {
+	f := newRecoveryFixture(t)
+	f.do(&StopVolume{VolumeStep: f.step()}, nil)
+	f.continueFrom(replicaAt("n1", 2, 10))
+	f.do(&AcceptRecovery{VolumeStep: f.step()}, nil)
+	f.do(&StopVolume{VolumeStep: f.step()}, nil)
+	f.offer(replicaAt("n3", 2, 9))
+	f.continueFrom(replicaAt("n2", 2, 9))
+	f.want(true, 0)
+}
+
+// TestRecoverySwitch switches a volume to a newer replica, and compares the commands and records with the golden ones.
+func TestRecoverySwitch(t *testing.T) {
+	f := newRecoveryFixture(t)
+	stop := &StopVolume{VolumeStep: f.step(), Awaited: []cluster.NodeID{"n1"}}
+	f.do(stop, nil)
+	f.do(stop, cluster.ECONFLICT)
+	f.do(&AcceptRecovery{VolumeStep: f.step(), Force: true}, cluster.EAGAIN)
+	f.offer(replicaAt("n1", 2, 10))
+	f.continueFrom(replicaAt("n1", 2, 10))
+	first := f.view().Recovery(1)
+
+	moved := KeptReplica{Node: "n4", Term: 3, Index: 20, Voters: []cluster.NodeID{"n4"}}
+	f.offer(moved)
+	f.do(&AcceptRecovery{VolumeStep: f.step()}, cluster.EEXIST)
+	f.continueFrom(moved)
+	second := f.view().Recovery(1)
+	if v, _ := f.view().Volume(1); v.Pool != "b" || second.Generation <= first.Generation || second.Channel == first.Channel || second.Gap != 200 {
+		t.Errorf("after the switch to pool %s: %+v, which follows %+v", v.Pool, second, first)
+	}
+	f.want(true, 0) // the replaced group has changes of its own
+	replaced := KeptReplica{Node: "n1", Generation: first.Generation, Term: 1002, Index: 1 << 40}
+	f.offer(replaced)
+	f.want(true, 0)
+	f.do(&AcceptRecovery{VolumeStep: f.step()}, nil)
+	replaced.Node = "n3"
+	f.offer(replaced) // it comes late
+	f.want(false, 0)
+	f.offer(replicaAt("n2", 4, 30))
+	f.want(true, 1)
+	if !f.view().Recovery(1).Released {
+		t.Error("the record does not say that garbage collection has run")
+	}
+
+	for _, key := range [][]byte{recoveryKey(1), keyChannels} {
+		value, _ := f.view().Get(nil, key)
+		fmt.Fprintf(&f.log, "record %x=%x\n", key, value)
+	}
+	if want, err := os.ReadFile("../../../testdata/golden/v7/recovery.txt"); err != nil || f.log.String() != string(want) {
+		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, &f.log, want)
+	}
+}

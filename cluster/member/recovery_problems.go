@@ -1,0 +1,71 @@
+package member
+
+import (
+	"fmt"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// recoveries reports the volumes whose recovery is unfinished.
+func (d *diagnosis) recoveries() {
+	all := recoveriesByVolume(d.r)
+	for _, info := range d.r.Kept() {
+		if p, ok := RecoveryProblem(d.r, info, all[info.ID]); ok {
+			d.List = append(d.List, p)
+		}
+	}
+}
+
+// RecoveryProblem describes the recovery of a volume, unless there is none or it is finished.
+func RecoveryProblem(r registry.View, info registry.Volume, rec registry.Recovery) (_ problem.Problem, ok bool) {
+	if info.Orphaned() {
+		return orphanProblem(r, info, rec), true
+	}
+	if !rec.Held {
+		return problem.Problem{}, false
+	}
+	name, pool := info.Title(), registry.PoolTitle(info.Pool)
+	held := fmt.Sprintf("volume %s of pool %s frees no space", name, pool)
+	see := fmt.Sprintf("see `hawser pool recover %s --dry-run`", pool)
+	if newer := rec.Newer(); len(newer) > 0 {
+		return problem.ReplicaNewer.New(name, "%s, because node %s keeps a newer replica than the one that it was recovered from: %s", held, newer[0].Node, see), true
+	}
+	if unheard, _ := rec.Unheard(rec.Source); len(unheard) > 0 {
+		return problem.RecoveryUnconfirmed.New(name, "%s, because it was recovered from node %s, and the nodes %v may have a newer replica: %s", held, rec.Source.Node, unheard, see), true
+	}
+	return problem.RecoveryUnconfirmed.New(name, "%s, because replicas from before its last recovery may have changes that it lacks: %s", held, see), true
+}
+
+func orphanProblem(r registry.View, info registry.Volume, rec registry.Recovery) problem.Problem {
+	name, pool := info.Title(), registry.PoolTitle(info.Pool)
+	p := problem.VolumeOrphaned.New(name, "volume %s of pool %s has had no replica since the recovery began", name, pool)
+	source, chosen := chooseSource(r, info, rec)
+	switch awaited := awaitedNodes(r, rec); {
+	case len(awaited) > 0:
+		p.Text += fmt.Sprintf(": it waits for the replicas of the nodes %v", awaited)
+		p.Remedy = "Wait. If this lasts, run `hawser status` on those nodes for the cause."
+	case chosen:
+		p.Text += fmt.Sprintf(": it waits for node %s, which has the newest", source.Node)
+		p.Remedy = fmt.Sprintf("Keep node %s running. If it is lost, choose another replica with `hawser pool recover %s --from NODE`.", source.Node, pool)
+	case source.Node != "":
+		p.Text += fmt.Sprintf(": node %s of another pool keeps one, which may be stale", source.Node)
+		p.Remedy += fmt.Sprintf(" If pool %s has none left, run `hawser pool recover %s --from %s`.", pool, pool, source.Node)
+	}
+	return p
+}
+
+// advisePoolRecovery adds to the last problem, which is that a volume has no leader,
+// if group 0 has one. The other volumes need not stop then.
+func (d *diagnosis) advisePoolRecovery(id cluster.VolumeID) {
+	info, ok := d.r.Volume(id)
+	if !ok || d.s.Groups[0].Leader == "" || d.r.Level() < registry.FeatureRecoveries.Level {
+		return
+	}
+	p := &d.List[len(d.List)-1]
+	advice := fmt.Sprintf("those nodes are lost permanently, run `hawser pool recover %s`", registry.PoolTitle(info.Pool))
+	p.Text += "; if " + advice
+	p.Remedy += " If " + advice + "."
+	p.Runbook = "docs/recovery.md#a-pool-has-lost-its-quorum"
+}

@@ -1,0 +1,260 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+const (
+	// recoveryWait is how long RecoverPool waits for the volumes. They go on by themselves afterwards.
+	recoveryWait = 45 * time.Second
+	recoveryPoll = 250 * time.Millisecond
+	// surveysAtOnce limits the volumes whose nodes are asked concurrently.
+	surveysAtOnce = 32
+)
+
+// A volumeRecovery is what a request finds in one volume, and what it would do there.
+type volumeRecovery struct {
+	api.VolumeRecovery
+	info    registry.Volume
+	record  registry.Recovery
+	survey  member.GroupSurvey
+	source  registry.KeptReplica // of api.SwitchReplica
+	pending bool                 // the volume should become available by itself
+}
+
+// PreviewPoolRecovery says what RecoverPool would do.
+func (svc *poolService) PreviewPoolRecovery(ctx context.Context, req api.PoolRecoveryRequest) ([]api.VolumeRecovery, error) {
+	plan, err := svc.planRecovery(ctx, req)
+	return publishRecoveries(plan), err
+}
+
+// RecoverPool commits one command for each volume concerned, and waits for the nodes to do the rest.
+func (svc *poolService) RecoverPool(ctx context.Context, req api.PoolRecoveryRequest) ([]api.VolumeRecovery, error) {
+	plan, err := svc.planRecovery(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range plan {
+		switch v.Action {
+		case api.RecoverVolume:
+			err = svc.member.StopVolume(ctx, v.info, v.survey)
+		case api.SwitchReplica:
+			err = svc.member.ContinueVolume(ctx, v.info, v.source)
+		case api.AcceptRecovery:
+			err = svc.member.AcceptRecovery(ctx, v.info, req.Volume != "")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("volume %s: %w", v.Volume, err)
+		}
+	}
+	err = svc.awaitRecovery(ctx, plan)
+	return publishRecoveries(plan), err
+}
+
+// awaitRecovery updates the volumes that the plan has changed, until none is pending.
+func (svc *poolService) awaitRecovery(ctx context.Context, plan []*volumeRecovery) error {
+	changed := slices.DeleteFunc(slices.Clone(plan), func(v *volumeRecovery) bool { return v.Action == "" })
+	for deadline := time.Now().Add(recoveryWait); ; {
+		r, err := svc.member.RegistryAt(ctx)
+		if err != nil {
+			return err
+		}
+		svc.examine(ctx, r, changed)
+		changed = slices.DeleteFunc(changed, func(v *volumeRecovery) bool { return !v.pending })
+		if len(changed) == 0 || time.Now().After(deadline) || !wait.Sleep(ctx, recoveryPoll) {
+			return ctx.Err()
+		}
+	}
+}
+
+func (svc *poolService) planRecovery(ctx context.Context, req api.PoolRecoveryRequest) (plan []*volumeRecovery, _ error) {
+	pool, err := registry.ParsePool(req.Pool)
+	if err != nil {
+		return nil, err
+	}
+	if req.From != "" && req.Accept {
+		return nil, cluster.EINVAL.Errorf("a recovery is either switched to another replica or accepted: give only one of the two")
+	}
+	r, err := svc.member.RegistryAt(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("group 0 must have a quorum; if that is lost too, use `hawser cluster recover`: %w", err)
+	}
+	if err := registry.FeatureRecoveries.Check(r.Level()); err != nil {
+		return nil, err
+	}
+	if _, ok := r.Pool(pool); !ok {
+		return nil, cluster.ENOENT.Errorf("there is no pool %s: `hawser pool list` lists them", registry.PoolTitle(pool))
+	}
+	for _, info := range r.Kept() {
+		if info.Involves(pool) && (req.Volume == "" || req.Volume == info.Name) {
+			plan = append(plan, &volumeRecovery{info: info})
+		}
+	}
+	if req.Volume != "" && len(plan) == 0 {
+		return nil, cluster.ENOENT.Errorf("pool %s has no volume %q: `hawser volume list` lists them", registry.PoolTitle(pool), req.Volume)
+	}
+	svc.examine(ctx, r, plan)
+	if req.From != "" {
+		return plan, planSwitches(r, plan, req.From)
+	}
+	for _, v := range plan {
+		if req.Accept {
+			v.planAcceptance(req.Volume != "")
+		} else {
+			v.planStop(r)
+		}
+	}
+	return plan, nil
+}
+
+// examine updates the state of volumes.
+func (svc *poolService) examine(ctx context.Context, r registry.View, volumes []*volumeRecovery) {
+	var g errgroup.Group
+	g.SetLimit(surveysAtOnce)
+	for _, v := range volumes {
+		g.Go(func() error {
+			v.info, _ = r.Volume(v.info.ID)
+			v.record = r.Recovery(v.info.ID)
+			v.survey = member.GroupSurvey{}
+			if !v.info.Orphaned() {
+				v.survey = svc.member.Survey(ctx, r, v.info)
+			}
+			v.describe(r)
+			return nil
+		})
+	}
+	_ = g.Wait() // none fails
+}
+
+func isUp(r registry.View, id cluster.NodeID) bool {
+	node, ok := r.Node(id)
+	return ok && node.State == registry.NodeUp
+}
+
+// describe sets the state of a volume from its records and its survey.
+func (v *volumeRecovery) describe(r registry.View) {
+	v.Volume, v.Pool, v.Held = v.info.Title(), registry.PoolTitle(v.info.Pool), v.record.Held
+	v.Replicas = v.listReplicas()
+	s := v.survey
+	v.Blocked, v.pending = !s.Led, !s.Led
+	unfinished, recovering := member.RecoveryProblem(r, v.info, v.record)
+	switch source := v.record.Source.Node; {
+	case v.info.Orphaned() || s.Led && recovering:
+		v.State = unfinished.Text
+	case s.Led:
+		v.State = fmt.Sprintf("volume %s has a leader", v.Volume)
+	case len(s.Silent) > 0:
+		v.State = fmt.Sprintf("volume %s has no leader, but the nodes %v are not down, although they do not answer: fix their links, or stop them", v.Volume, s.Silent)
+	case 2*len(s.Able) > len(s.Voters):
+		v.State = fmt.Sprintf("volume %s has no leader, but has not lost its quorum: its voters %v are running; see `hawser health` for their links and disks", v.Volume, s.Able)
+	case len(s.Voters) == 0 && isUp(r, source) && !slices.ContainsFunc(s.Open, func(l member.ReplicaLog) bool { return l.Node == source }):
+		v.State = fmt.Sprintf("volume %s waits for node %s to open its replica: see `hawser status` there", v.Volume, source)
+	default:
+		v.State = fmt.Sprintf("volume %s has lost its quorum: %d of its voters %v can vote", v.Volume, len(s.Able), s.Voters)
+		v.pending = false
+	}
+}
+
+func (v *volumeRecovery) listReplicas() (list []api.RecoveryReplica) {
+	for _, log := range v.survey.Open {
+		if !v.survey.Led {
+			list = append(list, api.RecoveryReplica{Node: log.Node, Use: "running", LastIndex: log.Last})
+		}
+	}
+	if !v.record.Held {
+		return list
+	}
+	add := func(k registry.KeptReplica, use string) {
+		replica := api.RecoveryReplica{Node: k.Node, Use: use, LastTerm: k.Term, LastIndex: k.Index}
+		if k.Newest > 0 {
+			replica.Newest = time.Unix(0, int64(k.Newest)).UTC()
+		}
+		list = append(list, replica)
+	}
+	var newer []registry.KeptReplica
+	if source := v.record.Source; source.Node != "" {
+		add(source, "source")
+		newer = v.record.Newer()
+	}
+	for _, k := range v.record.Kept {
+		if slices.ContainsFunc(newer, k.Same) {
+			add(k, "newer")
+		} else {
+			add(k, "kept")
+		}
+	}
+	return list
+}
+
+// planStop recovers a volume that has lost its quorum, if a running node has something to continue from.
+func (v *volumeRecovery) planStop(r registry.View) {
+	if v.survey.Led || v.pending {
+		return
+	}
+	running := slices.ContainsFunc(v.survey.Open, func(l member.ReplicaLog) bool { return l.Last > 0 })
+	kept := slices.ContainsFunc(v.record.Kept, func(k registry.KeptReplica) bool { return !k.Dismissed && isUp(r, k.Node) })
+	if !running && !kept {
+		v.State = fmt.Sprintf("no running node has a replica of volume %s: start one that has its node.data", v.Volume)
+		return
+	}
+	v.Action, v.Blocked = api.RecoverVolume, false
+	v.Loss = fmt.Sprintf("volume %s continues from the newest replica of a running node, without the changes that only other nodes have", v.Volume)
+}
+
+// planSwitches switches the volumes of which a node keeps a newer replica.
+func planSwitches(r registry.View, plan []*volumeRecovery, from cluster.NodeID) error {
+	if !isUp(r, from) {
+		return cluster.ENOENT.Errorf("node %q is not a running member: see `hawser status`", from)
+	}
+	found := false
+	for _, v := range plan {
+		newer := v.record.Newer()
+		i := slices.IndexFunc(newer, func(k registry.KeptReplica) bool { return k.Node == from })
+		found = found || i >= 0 || v.record.Source.Node == from
+		if i < 0 {
+			continue
+		}
+		v.Action, v.Blocked, v.source = api.SwitchReplica, false, newer[i]
+		v.Loss = fmt.Sprintf("volume %s continues in pool %s from the replica of node %s, without any later change", v.Volume, registry.PoolTitle(r.NodePool(from)), from)
+		if v.record.Released {
+			v.Loss += "; garbage collection has run since the recovery, so FILES OF THAT REPLICA MAY LACK DATA: export it first to find out"
+		}
+	}
+	if !found {
+		return cluster.ENOENT.Errorf("node %s keeps no newer replica of these volumes: `--dry-run` without `--from` lists the replicas", from)
+	}
+	return nil
+}
+
+// planAcceptance ends a volume's hold. It gives up a replica that is known to be newer only if the volume was named.
+func (v *volumeRecovery) planAcceptance(named bool) {
+	newer := v.record.Newer()
+	switch {
+	case !v.Held || v.info.Orphaned():
+	case len(newer) > 0 && !named:
+		v.Blocked = true
+		v.State += fmt.Sprintf(": switch to it with `--from %s`, or give it up with `--accept --volume %s`", newer[0].Node, v.info.Name)
+	default:
+		v.Action = api.AcceptRecovery
+		v.Loss = fmt.Sprintf("the data of the changes that volume %s lacks is deleted, so that no other replica can bring them back", v.Volume)
+	}
+}
+
+func publishRecoveries(plan []*volumeRecovery) []api.VolumeRecovery {
+	list := make([]api.VolumeRecovery, len(plan))
+	for i, v := range plan {
+		list[i] = v.VolumeRecovery
+	}
+	return list
+}

@@ -1,0 +1,199 @@
+package faulttest
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// recoveredPools leaves group 0 a quorum without pool a.
+const recoveredPools = "aaabbcc"
+
+// TestPoolRecover loses two of the three nodes of the clients' pool, and recovers it while the others run.
+func TestPoolRecover(t *testing.T) {
+	plays := map[string]func(*testCluster){
+		"lost": (*testCluster).recoverLostPool, "interrupted": (*testCluster).interruptPoolRecovery, "stale": (*testCluster).recoverStalePool,
+	}
+	for _, name := range testtier.Slice(t, 1, sortedKeys(plays)) {
+		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+			c.hurryJobs()
+			plays[name](c)
+		})
+	}
+}
+
+// recoverLostPool continues from the volume's leader, which has every acknowledged change, so the
+// clients' history stays linearizable. The other nodes never return.
+func (c *testCluster) recoverLostPool() {
+	c.formPools(recoveredPools)
+	if v := c.recoverPool(api.PoolRecoveryRequest{}); v.Action != "" {
+		c.fail("a volume with a quorum was recovered: %+v", v)
+	}
+	other, err := c.inPool("b")[0].node.Member().Volume(mainVolume + 1)
+	c.must(err)
+	lost := c.loseQuorum((*machine).powerOff)
+	if v := c.recoverPool(api.PoolRecoveryRequest{}); v.Action != api.RecoverVolume || v.Blocked || !v.Held {
+		c.fail("after the recovery: %+v", v)
+	}
+	c.awaitProblemOnRunning(problem.RecoveryUnconfirmed)
+	for _, m := range lost {
+		c.forget(m)
+	}
+	c.load.awaitProgress()
+	c.must(other.Sync(c.ctx())) // its group was never closed
+	c.recoverPool(api.PoolRecoveryRequest{Accept: true})
+	for _, m := range lost {
+		m.wipeData()
+		c.retry("node remove", func() error {
+			_, err := c.pick(c.running()).node.Backend().RemoveNode(c.ctx(), api.NodeRequest{Node: string(m.name), Force: true})
+			return err
+		})
+	}
+	for _, m := range lost {
+		c.join(m)
+	}
+	c.heal()
+	c.awaitCollected()
+}
+
+// interruptPoolRecovery crashes the survivor during its part of the recovery. The lost nodes return
+// later, with a quorum of the old group.
+func (c *testCluster) interruptPoolRecovery() {
+	c.formPools(recoveredPools)
+	lost := c.loseQuorum((*machine).kill)
+	survivor, admin := slices.DeleteFunc(c.inPool("a"), func(m *machine) bool { return m.node == nil })[0], c.inPool("b")[0].node.Member()
+	r, err := admin.RegistryAt(c.ctx())
+	c.must(err)
+	info, _ := r.Volume(mainVolume)
+	c.note("pool recover, without waiting")
+	c.must(admin.StopVolume(c.ctx(), info, admin.Survey(c.ctx(), r, info)))
+	for range 3 {
+		c.runUpTo(100 * time.Millisecond)
+		survivor.kill()
+		survivor.start()
+		c.runUpTo(time.Second)
+	}
+	c.leader(mainVolume)
+	c.awaitProblemOnRunning(problem.RecoveryUnconfirmed)
+	for _, m := range lost {
+		m.start()
+	}
+	// The old group may elect a leader before it learns of the recovery, which makes its replicas newer.
+	c.await(func() string {
+		if rec := r.Recovery(mainVolume); rec.Held && len(rec.Kept) < len(lost) {
+			return fmt.Sprintf("the replicas on offer are %+v", rec.Kept)
+		}
+		return ""
+	})
+	c.recoverPool(api.PoolRecoveryRequest{Accept: true, Volume: "main"})
+}
+
+// recoverStalePool continues from a node that lacks a file, while the two others keep the old group
+// running behind a partition. The file's data must survive until the volume is switched to them.
+func (c *testCluster) recoverStalePool() {
+	// The blobs that the survivor still needs become due in the old group only after the partition.
+	hurry := c.tune
+	c.tune = func(cfg *conf.Config) {
+		hurry(cfg)
+		cfg.Store.FreeDelay = serveWithin + 8*time.Second
+	}
+	c.formPools(recoveredPools)
+	survivor := c.pick(c.inPool("a"))
+	lost := slices.DeleteFunc(c.inPool("a"), func(m *machine) bool { return m == survivor })
+	c.load.stop()
+	c.must(c.load.history.check())
+	c.isolate(survivor, memnet.Lose)
+	c.run(serveWithin)
+	data, nfs := bytes.Repeat([]byte("newer"), 50_000), c.load.connect()
+	file := target{fh: c.load.create(nfs, c.load.dir, "newer", 0)}
+	c.must(errOf(calls4{nfs}.write(c.ctx(), file, 0, data, proto.FileSync)))
+	nfs.Abort()
+
+	// The survivor has no link to the old group at any time, so it does not catch up.
+	for _, m := range c.except(c.inPool("a")...) {
+		c.setLinks(m, lost, memnet.Drop)
+		c.setLinks(m, []*machine{survivor}, memnet.Working)
+	}
+	c.retry("pool recover", func() error {
+		if v := c.recoverPool(api.PoolRecoveryRequest{}); v.Action == "" || v.Blocked {
+			return fmt.Errorf("%+v", v)
+		}
+		return nil
+	})
+	c.run(10 * time.Second) // both groups would have collected their garbage by now
+	for _, m := range lost {
+		if v, err := m.node.Member().Volume(mainVolume); err != nil || v.MayCollect() {
+			c.fail("the old group has ended on %s, or may delete the blobs of the new one: %v", m, err)
+		}
+	}
+	c.repairLinks()
+	c.awaitProblemOnRunning(problem.ReplicaNewer)
+	c.run(10 * time.Second)
+	if v := c.recoverPool(api.PoolRecoveryRequest{Accept: true}); v.Action != "" || !v.Blocked {
+		c.fail("a newer replica was given up although its volume was not named: %+v", v)
+	}
+	for i, want := range []api.RecoveryAction{api.SwitchReplica, ""} {
+		if v := c.recoverPool(api.PoolRecoveryRequest{From: lost[0].name}); v.Action != want || v.Blocked || !v.Held {
+			c.fail("after switch %d: %+v", i+1, v)
+		}
+	}
+	c.recoverPool(api.PoolRecoveryRequest{Accept: true, Volume: "main"})
+	c.awaitWell()
+	c.checkStored()
+	c.load = startWorkload(c)
+	c.awaitCollected()
+	nfs = c.load.connect()
+	defer nfs.Abort()
+	if got, err := (calls4{nfs}).read(c.ctx(), file, 0, len(data)); !bytes.Equal(got, data) {
+		c.fail("the file of the newer replica has %d bytes of other content: %v", len(got), err)
+	}
+}
+
+// loseQuorum ends the nodes of the clients' pool but the volume's leader, and waits until health advises a recovery.
+func (c *testCluster) loseQuorum(end func(*machine)) []*machine {
+	survivor := c.leader(mainVolume)
+	lost := slices.DeleteFunc(c.inPool(c.pool), func(m *machine) bool { return m == survivor })
+	for _, m := range lost {
+		end(m)
+	}
+	c.run(serveWithin)
+	for _, m := range c.running() {
+		if !slices.ContainsFunc(m.health().Remedies(), func(r health.Remedy) bool { return strings.Contains(r.Action, "`hawser pool recover a`") }) {
+			c.fail("%s advises only %q", m, m.health().Remedies())
+		}
+	}
+	return lost
+}
+
+// recoverPool runs `hawser pool recover` for the clients' pool on a node of another one, and returns the state of their volume.
+func (c *testCluster) recoverPool(req api.PoolRecoveryRequest) api.VolumeRecovery {
+	c.t.Helper()
+	req.Pool = c.pool
+	c.note("pool recover %+v", req)
+	volumes, err := c.pick(c.except(c.inPool(c.pool)...)).node.Backend().RecoverPool(c.ctx(), req)
+	c.must(err)
+	return volumes[0]
+}
+
+func (c *testCluster) awaitProblemOnRunning(kind problem.Kind) {
+	c.t.Helper()
+	c.await(func() string {
+		for _, m := range c.running() {
+			if r := m.health(); !r.Details.Has(kind) {
+				return fmt.Sprintf("%s does not report %s, but %q", m, kind, r.Problems)
+			}
+		}
+		return ""
+	})
+}

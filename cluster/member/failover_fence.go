@@ -35,8 +35,17 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 		return err
 	}
 	volumes, defers := volumesOf(r, r.NodePool(fo.cfg.Self)), fo.defersFences(r)
+	var open []registry.Volume
+	for _, info := range volumes {
+		// A recovered volume may fail to open for a long time, and must not hold up the others.
+		if _, err := fo.groups.Volume(info.ID); err == nil || !defers || !wasRecovered(info) {
+			open = append(open, info)
+		} else if err := fo.deferFence(ctx, info.ID, nodes); err != nil && !fo.groups.departed(info) {
+			return err
+		}
+	}
 	// All at once, so that volumes without a quorum cannot use up the time of the others.
-	return fo.groups.forVolumes(ctx, volumes, len(volumes), func(ctx context.Context, v *Volume) error {
+	return fo.groups.forVolumes(ctx, open, len(open), func(ctx context.Context, v *Volume) error {
 		attempt := ctx
 		if defers {
 			var cancel context.CancelFunc
@@ -51,13 +60,18 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 			return err
 		}
 		fo.log.Warn("a volume does not respond; its clients wait until its leader has fenced the replaced front-ends", "volume", v.Name(), "peers", nodes)
-		for _, node := range nodes {
-			if _, err := fo.groups.propose0(ctx, &registry.DeferFence{Volume: v.Info.ID, Node: node}); err != nil {
-				return err
-			}
-		}
-		return nil
+		return fo.deferFence(ctx, v.Info.ID, nodes)
 	})
+}
+
+// deferFence leaves the fence of the nodes' writers to the volume's leader.
+func (fo *failover) deferFence(ctx context.Context, id cluster.VolumeID, nodes []cluster.NodeID) error {
+	for _, node := range nodes {
+		if _, err := fo.groups.propose0(ctx, &registry.DeferFence{Volume: id, Node: node}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // completeFence carries out the deferred fence of a volume that this node leads.

@@ -237,18 +237,20 @@ func (vl *volumeLifecycle) CreateVolume(ctx context.Context, name string, class 
 }
 
 // waitVolume waits until a volume is open here, formatted, and has a leader, unless this
-// node does not replicate it or it has been purged. After giveUp, if that is set, it accepts
-// one without a leader.
+// node does not replicate it or it has been purged or orphaned. After giveUp, if that is set, it
+// accepts one without a leader, and a recovered one that is not open.
 func (vl *volumeLifecycle) waitVolume(ctx context.Context, id cluster.VolumeID, giveUp time.Time) error {
 	return vl.groups.until(ctx, fmt.Sprintf("volume %d to be ready", id), func() bool {
+		late := !giveUp.IsZero() && time.Now().After(giveUp)
 		v, err := vl.groups.Volume(id)
 		if err != nil {
-			return !vl.metadata.Replicates(id) || vl.groups.Purged(id)
+			info, known := vl.groups.volumeRecord(id)
+			return !vl.metadata.Replicates(id) || vl.groups.Purged(id) || known && info.Orphaned() || late && wasRecovered(info)
 		}
 		if _, led := v.Group.Leader(); led {
 			return v.View().Formatted() || v.foreign.Load()
 		}
-		return !giveUp.IsZero() && time.Now().After(giveUp)
+		return late
 	})
 }
 

@@ -60,7 +60,7 @@ type GroupPlan struct {
 	Voters []cluster.NodeID
 	group.Position
 	Empty bool // the replica is missing or has no entries
-	// Elsewhere means that the recovery leaves the volume to another node, in a cluster with pools.
+	// Elsewhere means that the recovery leaves the volume to another node, or to a kept replica.
 	// Only ID, Volume, Pool and Spare are then set.
 	Elsewhere bool
 	Pool      string
@@ -236,7 +236,9 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			p.Groups = append(p.Groups, GroupPlan{ID: info.ID, Volume: info.Title(), Elsewhere: true, Pool: info.Pool, Spare: spare})
 			p.lastStore = max(p.lastStore, lastStore+unseenStores)
 		}
-		foreign := pooled && (missing != nil || info.Pool != p.Pool || info.Orphaned())
+		// An empty replica must not continue, and so rank above one on the shelf.
+		mayBeElsewhere := pooled || len(kept[info.ID]) > 0
+		foreign := mayBeElsewhere && (missing != nil || info.Pool != p.Pool || info.Orphaned())
 		replaced := generation < recoveries[info.ID].Generation
 		// An interrupted recovery has changed the registry, and keeps its earlier decisions.
 		if in != nil && slices.Contains(in.Elsewhere, info.ID) || in == nil && (foreign || replaced) {
@@ -249,7 +251,7 @@ func (r *Recoverer) Plan() (p RecoveryPlan, err error) {
 			continue
 		}
 		err = r.plan(scratch, info.ID, volume.New, func(m *fsm.Machine, g GroupPlan) error {
-			if in == nil && pooled && g.Empty {
+			if in == nil && mayBeElsewhere && g.Empty {
 				elsewhere()
 				return nil
 			}

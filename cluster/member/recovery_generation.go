@@ -64,3 +64,15 @@ func (v *Volume) MayCollect() bool {
 	// The lease is read first. It shows that this node's copy of group 0 is recent.
 	return v.lease.Valid() && !v.Held() && v.open.Err() == nil
 }
+
+// wasRecovered reports whether a volume continues from a kept replica. It may then take long to open.
+func wasRecovered(info registry.Volume) bool { return info.Adopter != registry.UUID{} }
+
+// volumeRecord returns the record of a volume, if this node has it.
+func (gs *groupSet) volumeRecord(id cluster.VolumeID) (info registry.Volume, known bool) {
+	r, err := gs.Registry()
+	if err != nil {
+		return info, false
+	}
+	return r.Volume(id)
+}

@@ -151,10 +151,13 @@ func (kp *keeper) offer(r registry.View, info registry.Volume, rec registry.Reco
 	if rec.Generation == 0 && kp.hasAdopted(info) && kp.lacksReplica(info.ID) {
 		return nil // adoptUncompared has yet to finish
 	}
-	listed := slices.DeleteFunc(slices.Clone(rec.Kept), func(k registry.KeptReplica) bool { return k.Node != kp.cfg.Self })
-	for _, k := range kept {
+	// A recovery that compared no replicas has left these behind. Their blobs may be long gone.
+	// The record is read again, because rec may be older than info.
+	leftovers := !info.Orphaned() && r.Recovery(info.ID).Generation == 0
+	listed := kp.own(rec.Kept)
+	for _, k := range slices.SortedFunc(slices.Values(kept), registry.KeptReplica.Compare) {
 		dismissed := slices.ContainsFunc(listed, func(x registry.KeptReplica) bool { return x.Dismissed && x.Same(k) })
-		if !rec.Held && (dismissed || !rec.Differs(k)) {
+		if leftovers || !rec.Held && (dismissed || !rec.Differs(k)) {
 			if v, err := kp.groups.Volume(info.ID); err == nil && v.Group.Applied() == 0 {
 				return nil // the source may still be lost before this node has its replacement
 			}
@@ -162,7 +165,7 @@ func (kp *keeper) offer(r registry.View, info registry.Volume, rec registry.Reco
 		}
 	}
 	at := registry.VolumeStep{ID: info.ID, Step: info.Move.Step}
-	if slices.Contains(rec.Awaited, kp.cfg.Self) || !slices.EqualFunc(listed, kept, registry.KeptReplica.Same) {
+	if slices.Contains(rec.Awaited, kp.cfg.Self) || !slices.EqualFunc(listed, kp.own(rec.KeptAfter(kp.cfg.Self, kept)), registry.KeptReplica.Same) {
 		return kp.propose("offering a kept replica", &registry.OfferReplicas{VolumeStep: at, Node: kp.cfg.Self, Replicas: kept})
 	}
 	if !info.Orphaned() {
@@ -172,6 +175,11 @@ func (kp *keeper) offer(r registry.View, info registry.Volume, rec registry.Reco
 		return kp.propose("continuing a volume", &registry.ContinueVolume{VolumeStep: at, Source: source, Gap: uint32(randomGap())})
 	}
 	return nil
+}
+
+// own returns this node's replicas in a list.
+func (kp *keeper) own(list []registry.KeptReplica) []registry.KeptReplica {
+	return slices.DeleteFunc(slices.Clone(list), func(k registry.KeptReplica) bool { return k.Node != kp.cfg.Self })
 }
 
 // propose commits a command of a recovery. If the volume has changed, the next pass sees how.

@@ -99,7 +99,7 @@ func (r *Recoverer) placeVolumes(in *recoveryIntent, v registry.View) (commands 
 // replaceGroup returns the commands that end a volume's group, and continue this node's replica if that is a source.
 func (r *Recoverer) replaceGroup(in *recoveryIntent, info registry.Volume, before registry.Recovery) []fsm.Body {
 	step := func(n uint32) registry.VolumeStep { return registry.VolumeStep{ID: info.ID, Step: info.Move.Step + n} }
-	commands := []fsm.Body{&registry.StopVolume{VolumeStep: step(0)}}
+	commands := []fsm.Body{&registry.StopVolume{VolumeStep: step(0), Offline: true}}
 	source, here := in.Sources.Replicas[info.ID]
 	if !here {
 		return commands

@@ -273,3 +273,64 @@ func TestGoldenKeptReplica(t *testing.T) {
 		t.Errorf("the reply is now %s: %v", again, err)
 	}
 }
+
+// TestUnfinishedRecoveryBlocksNoOtherVolume checks that a front-end can start while a replica cannot be shelved.
+func TestUnfinishedRecoveryBlocksNoOtherVolume(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := startCluster(t, 1, oneCopy, func(c *Config) { c.DeferFences = true })[0]
+		ctx := within(t, time.Minute)
+		info, _ := n.recoveryOf(t, 1)
+		succeed(t, os.WriteFile(filepath.Join(n.dir, "kept"), nil, 0o600))
+		succeed(t, n.StopVolume(ctx, info, GroupSurvey{}))
+		time.Sleep(time.Second)
+		succeed(t, n.lifecycle.waitVolume(ctx, 1, time.Time{}))
+
+		info, _ = n.recoveryOf(t, 1)
+		succeed(t, n.ContinueVolume(ctx, info, registry.KeptReplica{Node: n.Self(), Term: 1, Index: 1}))
+		succeed(t, n.Ready(ctx))
+		_, err := n.ClaimOwnIdentity(ctx)
+		succeed(t, err)
+		r, err := n.RegistryAt(ctx)
+		succeed(t, err)
+		if _, err := n.Volume(1); err == nil || len(r.DeferredFence(1).Nodes) == 0 {
+			t.Errorf("the volume is open (%v), or has no deferred fence", err)
+		}
+	})
+}
+
+// TestLeftoverReplicaIsNoRival keeps a replica beside a volume without a Recovery, as an earlier release's recovery does.
+func TestLeftoverReplicaIsNoRival(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := startCluster(t, 1, oneCopy)[0]
+		uuid := n.local.get().Cluster
+		stopped := stopForRecovery(t, n)
+		s := stopped.shelf(uuid)
+		succeed(t, os.CopyFS(s.in(s.dir).groupDir(1), os.DirFS(stopped.groupDir(1))))
+		n = stopped.start(t)
+		eventually(t, "the replica is left for an export", func() bool {
+			_, err := os.Stat(unusedDir(stopped.Dir, 1))
+			return err == nil
+		})
+		if _, rec := n.recoveryOf(t, 1); rec.Held || len(rec.Kept) > 0 {
+			t.Errorf("it was offered: %+v", rec)
+		}
+	})
+}
+
+// TestRecoveryPrefersTheShelfToAnEmptyReplica recovers a cluster without pools from a node that has
+// shelved its replica, and has not received another.
+func TestRecoveryPrefersTheShelfToAnEmptyReplica(t *testing.T) {
+	for _, state := range []string{"missing", "empty"} {
+		t.Run(state, simulated(func(t *testing.T) {
+			n := startCluster(t, 1, oneCopy)[0]
+			ino, uuid := n.create(t, 1, "f"), n.local.get().Cluster
+			info, _ := n.recoveryOf(t, 1)
+			stopped := stopForRecovery(t, n)
+			succeed(t, stopped.shelf(uuid).keep(stopped.Dir, info.ID))
+			if state == "empty" {
+				succeed(t, os.Mkdir(stopped.groupDir(info.ID), 0o750))
+			}
+			stopped.recoverCluster(t).awaitInode(t, info.ID, ino)
+		}))
+	}
+}

@@ -64,6 +64,8 @@ type Recovery struct {
 	Manual bool
 	// Released means that the hold has ended once, so that a replica that comes later may lack data.
 	Released bool
+	// Offline means that group 0 was recovered too, and may have missed an earlier recovery of the volume.
+	Offline bool
 }
 
 // Stopped reports whether no replica has been chosen since StopVolume.
@@ -78,20 +80,52 @@ func (r *Recovery) Differs(k KeptReplica) bool {
 	return k.Generation != r.Source.Generation || k.Compare(r.Source) > 0
 }
 
-// Newer returns the kept replicas that would be a better source, the newest first.
-func (r *Recovery) Newer() (newer []KeptReplica) {
-	for _, k := range r.Kept {
-		if !k.Dismissed && r.Differs(k) && k.Compare(r.Source) > 0 {
-			newer = append(newer, k)
-		}
+// Rivals returns the kept replicas that differ and have not been dismissed, the newest first.
+// One of an earlier generation ranks below Source, but may have changes that an earlier recovery left out.
+func (r *Recovery) Rivals() []KeptReplica {
+	rivals := slices.DeleteFunc(slices.Clone(r.Kept), func(k KeptReplica) bool { return k.Dismissed || !r.Differs(k) })
+	slices.SortStableFunc(rivals, func(a, b KeptReplica) int { return b.Compare(a) })
+	return rivals
+}
+
+// Newer returns the rivals that would be a better source, the newest first.
+func (r *Recovery) Newer() []KeptReplica {
+	return slices.DeleteFunc(r.Rivals(), func(k KeptReplica) bool { return k.Compare(r.Source) <= 0 })
+}
+
+// KeptAfter returns what Kept becomes when a node offers its replicas. If they are too many, it leaves
+// out the oldest ones of nodes without a vote. Among equals the last offer loses, so that repeating it changes nothing.
+func (r *Recovery) KeptAfter(node cluster.NodeID, offer []KeptReplica) []KeptReplica {
+	kept := slices.DeleteFunc(slices.Clone(r.Kept), func(k KeptReplica) bool { return k.Node == node })
+	for _, k := range offer {
+		k.Node = node
+		k.Dismissed = slices.ContainsFunc(r.Kept, func(old KeptReplica) bool { return old.Dismissed && old.Same(k) })
+		kept = append(kept, k)
 	}
-	slices.SortStableFunc(newer, func(a, b KeptReplica) int { return b.Compare(a) })
-	return newer
+	for len(kept) > maxKept {
+		least := 0
+		for i, k := range kept {
+			if cmp.Or(cmp.Compare(k.votes(), kept[least].votes()), k.Compare(kept[least])) <= 0 {
+				least = i
+			}
+		}
+		kept = slices.Delete(kept, least, least+1)
+	}
+	return kept
+}
+
+// votes returns 1 for the replica of a voter, and otherwise 0.
+func (k KeptReplica) votes() int {
+	if slices.Contains(k.Voters, k.Node) {
+		return 1
+	}
+	return 0
 }
 
 // Unheard returns the voters of a replica's group that could have committed an entry that it lacks.
 // There are none, and proven is true, if a majority have offered complete replicas that are no
 // newer: the majority that committed a further entry would share a voter with these.
+// If Offline is set it takes all of them, because a single one may have continued the volume.
 func (r *Recovery) Unheard(source KeptReplica) (unheard []cluster.NodeID, proven bool) {
 	known := append(slices.Clone(r.Kept), source)
 	for _, voter := range source.Voters {
@@ -101,7 +135,7 @@ func (r *Recovery) Unheard(source KeptReplica) (unheard []cluster.NodeID, proven
 			unheard = append(unheard, voter)
 		}
 	}
-	if 2*len(unheard) < len(source.Voters) {
+	if 2*len(unheard) < len(source.Voters) && (!r.Offline || len(unheard) == 0) {
 		return nil, true
 	}
 	return unheard, false
@@ -109,7 +143,7 @@ func (r *Recovery) Unheard(source KeptReplica) (unheard []cluster.NodeID, proven
 
 // reviewHold begins the hold if a replica differs, and ends it if Source has every committed entry.
 func (r *Recovery) reviewHold() {
-	if r.Stopped() || slices.ContainsFunc(r.Kept, func(k KeptReplica) bool { return !k.Dismissed && r.Differs(k) }) {
+	if r.Stopped() || len(r.Rivals()) > 0 {
 		r.Held = true
 		return
 	}
@@ -143,7 +177,8 @@ func appendRecovery(dst []byte, r *Recovery) []byte {
 	dst = appendReplicas(dst, r.Kept)
 	dst = appendNodes(dst, r.Awaited)
 	dst = codec.AppendBool(dst, r.Held)
-	return codec.AppendBool(codec.AppendBool(dst, r.Manual), r.Released)
+	dst = codec.AppendBool(dst, r.Manual)
+	return codec.AppendBool(codec.AppendBool(dst, r.Released), r.Offline)
 }
 
 func decodeRecovery(value []byte) (Recovery, bool) {
@@ -161,6 +196,7 @@ func decodeRecovery(value []byte) (Recovery, bool) {
 	r.Held = d.Bool()
 	r.Manual = d.Bool()
 	r.Released = d.Bool()
+	r.Offline = d.Bool()
 	return r, format == recordFormat && d.Done() == nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -145,5 +146,52 @@ func TestRecoverySwitch(t *testing.T) {
 	}
 	if want, err := os.ReadFile("../../../testdata/golden/v7/recovery.txt"); err != nil || f.log.String() != string(want) {
 		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, &f.log, want)
+	}
+}
+
+// TestSecondRecoveryKeepsARival checks that a newer replica is not given up by accident after a further recovery.
+func TestSecondRecoveryKeepsARival(t *testing.T) {
+	f := newRecoveryFixture(t)
+	f.do(&StopVolume{VolumeStep: f.step()}, nil)
+	f.continueFrom(replicaAt("n1", 2, 10))
+	f.offer(replicaAt("n2", 2, 11))
+	continued := KeptReplica{Node: "n1", Generation: f.view().Recovery(1).Generation, Term: 1002, Index: 1 << 40, Voters: []cluster.NodeID{"n1"}}
+	f.do(&StopVolume{VolumeStep: f.step()}, nil)
+	f.continueFrom(continued)
+	f.do(&AcceptRecovery{VolumeStep: f.step()}, cluster.EEXIST)
+	f.want(true, 0)
+	f.do(&AcceptRecovery{VolumeStep: f.step(), Force: true}, nil)
+	f.want(false, 0)
+}
+
+// TestOfflineRecoveryHearsEveryVoter checks that a majority is no proof if group 0 may have missed a recovery.
+func TestOfflineRecoveryHearsEveryVoter(t *testing.T) {
+	f := newRecoveryFixture(t)
+	f.do(&StopVolume{VolumeStep: f.step(), Offline: true}, nil)
+	f.continueFrom(replicaAt("n1", 2, 10))
+	f.offer(replicaAt("n2", 2, 10))
+	f.want(true, 0)
+	f.offer(replicaAt("n3", 2, 10))
+	f.want(false, 0)
+}
+
+// TestRecoveryWithTooManyOffers checks that a full list still takes the newest replica and those of voters.
+func TestRecoveryWithTooManyOffers(t *testing.T) {
+	f := newRecoveryFixture(t)
+	f.do(&StopVolume{VolumeStep: f.step(), Awaited: []cluster.NodeID{"n1", "n4"}}, nil)
+	many := &OfferReplicas{VolumeStep: f.step(), Node: "n2"}
+	for i := range uint64(maxKept) {
+		many.Replicas = append(many.Replicas, KeptReplica{Term: 2, Index: 10 + i})
+	}
+	f.do(many, nil)
+	voter, newest := replicaAt("n1", 1, 1), replicaAt("n4", 3, 1)
+	f.offer(voter)
+	f.offer(newest)
+	r := f.view().Recovery(1)
+	if newer := r.Newer(); len(r.Awaited) > 0 || len(newer) != maxKept || !newer[0].Same(newest) || !newer[maxKept-1].Same(voter) {
+		t.Fatalf("got %+v", r)
+	}
+	if again := r.KeptAfter("n3", many.Replicas[2:3]); !slices.EqualFunc(again, r.Kept, KeptReplica.Same) {
+		t.Error("an offer displaces an equal one, whose node would offer it again")
 	}
 }

@@ -67,17 +67,21 @@ func putRecovery(tx *fsm.Tx, v *Volume, r *Recovery) (cluster.Errno, []byte) {
 type StopVolume struct {
 	VolumeStep
 	Awaited []cluster.NodeID
+	Offline bool // see Recovery.Offline
 }
 
 // Kind implements fsm.Body.
 func (*StopVolume) Kind() fsm.Kind { return KindStopVolume }
 
 // AppendTo implements fsm.Body.
-func (c *StopVolume) AppendTo(dst []byte) []byte { return appendNodes(c.appendStep(dst), c.Awaited) }
+func (c *StopVolume) AppendTo(dst []byte) []byte {
+	return codec.AppendBool(appendNodes(c.appendStep(dst), c.Awaited), c.Offline)
+}
 
 func (c *StopVolume) decode(d *codec.Dec) {
 	c.VolumeStep = readStep(d)
 	c.Awaited = readNodes(d)
+	c.Offline = d.Bool()
 }
 
 func (c *StopVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
@@ -86,8 +90,9 @@ func (c *StopVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		return e, nil
 	}
 	if !r.Held {
-		r.Kept, r.Released = nil, false
+		r.Kept, r.Released, r.Offline = nil, false, false
 	}
+	r.Offline = r.Offline || c.Offline
 	if !r.Stopped() {
 		r.Ended = r.Generation
 		r.Manual = r.Held // a proof for this group says nothing about the one before
@@ -99,7 +104,7 @@ func (c *StopVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 }
 
 // OfferReplicas replaces the list of the replicas that a node keeps of a volume. It fails with ENOENT
-// or EPERM unless the node is a member, and with ENOSPC if the volume has too many.
+// or EPERM unless the node is a member.
 type OfferReplicas struct {
 	VolumeStep
 	Node     cluster.NodeID
@@ -128,16 +133,7 @@ func (c *OfferReplicas) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if e != cluster.OK {
 		return e, nil
 	}
-	kept := slices.DeleteFunc(slices.Clone(r.Kept), func(k KeptReplica) bool { return k.Node == c.Node })
-	for _, k := range c.Replicas {
-		k.Node = c.Node
-		k.Dismissed = slices.ContainsFunc(r.Kept, func(old KeptReplica) bool { return old.Dismissed && old.Same(k) })
-		kept = append(kept, k)
-	}
-	if len(kept) > maxKept {
-		return cluster.ENOSPC, nil
-	}
-	r.Kept = kept
+	r.Kept = r.KeptAfter(c.Node, c.Replicas)
 	r.Awaited = slices.DeleteFunc(r.Awaited, func(id cluster.NodeID) bool { return id == c.Node })
 	return putRecovery(tx, &v, &r)
 }
@@ -185,7 +181,7 @@ func (c *ContinueVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 }
 
 // AcceptRecovery ends a hold, and gives up the changes of the kept replicas. It fails with EAGAIN for
-// an orphan, and with EEXIST if one of the replicas is newer, unless Force is set.
+// an orphan, and with EEXIST if there are Recovery.Rivals, unless Force is set.
 type AcceptRecovery struct {
 	VolumeStep
 	Force bool
@@ -211,7 +207,7 @@ func (c *AcceptRecovery) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		return e, nil
 	case v.Orphaned():
 		return cluster.EAGAIN, nil
-	case len(r.Newer()) > 0 && !c.Force:
+	case len(r.Rivals()) > 0 && !c.Force:
 		return cluster.EEXIST, nil
 	}
 	for i := range r.Kept {

@@ -13,7 +13,9 @@ type PoolRecoveryRequest struct {
 	Volume string `json:"volume,omitempty"` // empty: all of the pool
 	// From switches each volume to the newer replica that this node keeps.
 	From cluster.NodeID `json:"from,omitempty"`
-	// Accept gives up the changes that other replicas may have. If one is known to be newer, Volume must be set.
+	// Index, with From and Volume, names any replica that the node keeps, by RecoveryReplica.LastIndex.
+	Index uint64 `json:"index,omitempty"`
+	// Accept gives up the changes that other replicas may have. If one is known to differ, Volume must be set.
 	Accept bool `json:"accept,omitempty"`
 }
 

@@ -32,6 +32,7 @@ func poolRecover() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&req.Volume, "volume", "", "act only on the volume of this `name`")
 	f.StringVar((*string)(&req.From), "from", "", "switch to the newer replicas that this `node` keeps")
+	f.Uint64Var(&req.Index, "index", 0, "with --from and --volume, switch to the kept replica with this last `index`, even if it is not newer")
 	f.BoolVar(&req.Accept, "accept", false, "give up the changes that other replicas may have, and free space again")
 	f.BoolVar(&dryRun, "dry-run", false, "show the replicas and the plan, and change nothing")
 	f.BoolVar(&yes, "yes", false, "skip the confirmation prompt")

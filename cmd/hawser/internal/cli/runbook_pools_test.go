@@ -100,12 +100,24 @@ func drillNewerReplica(d *drill) {
 	d.stop(n3, n4)
 	d.start(n2)
 	d.await(n1, "frees no space", "pool", "recover", "b", "--yes")
+	d.mount(n2, "far", func(c *client.Client, root client.FH) {
+		dir, err := c.Mkdir(d.Context(), root, "meanwhile", 0o755)
+		d.must(err)
+		d.writeFile(c, slices.Clone(dir))
+	})
 	d.start(n3, n4)
 	d.awaitStatus(n1, "keeps a newer replica")
-	d.until("both nodes offer their replicas", func() (string, bool) {
-		out := d.do(n1, "hawser pool recover POOL --dry-run", "POOL=b")
-		return out, len(regexp.MustCompile(`n[34] +newer`).FindAllString(out, -1)) == 2
-	})
+	lastIndex := func(node, use string) string {
+		var row []string
+		d.until(node+" offers a "+use+" replica", func() (string, bool) {
+			out := d.do(n1, "hawser pool recover POOL --dry-run", "POOL=b")
+			row = regexp.MustCompile(node + " +" + use + ` +\d+ +(\d+)`).FindStringSubmatch(out)
+			return out, row != nil
+		})
+		return row[1]
+	}
+	newer := lastIndex("n3", "newer")
+	lastIndex("n4", "newer")
 	d.awaitRefusal(n1, "--accept --volume far", "pool", "recover", "b", "--accept", "--yes")
 
 	d.stop(n3)
@@ -119,6 +131,13 @@ func drillNewerReplica(d *drill) {
 	d.start(n3)
 
 	d.do(n1, "hawser pool recover POOL --from NODE", "POOL=b", "NODE=n4", "--yes")
+	d.awaitRefusal(n1, "offers no replica", "pool", "recover", "b", "--from", "n2", "--volume", "far", "--index", "1", "--yes")
+	const switchByIndex = "hawser pool recover POOL --from NODE --volume NAME --index LAST"
+	d.do(n1, switchByIndex, "POOL=b", "NODE=n2", "NAME=far", "LAST="+lastIndex("n2", "kept"), "--yes")
+	d.wantFile(n2, "far/meanwhile")
+	d.awaitRefusal(n1, "--accept --volume far", "pool", "recover", "b", "--accept", "--yes")
+	d.do(n1, switchByIndex, "POOL=b", "NODE=n3", "NAME=far", "LAST="+newer, "--yes")
+	d.wantOutput(d.do(n1, switchByIndex, "POOL=b", "NODE=n3", "NAME=far", "LAST="+newer, "--yes"), "nothing to do")
 	d.do(n1, "hawser pool recover POOL --accept", "POOL=b", "--volume", "far", "--yes")
 	d.awaitWell(d.nodes...)
 	d.wantFile(n2, "far/newer")

@@ -86,6 +86,9 @@ func (svc *poolService) planRecovery(ctx context.Context, req api.PoolRecoveryRe
 	if req.From != "" && req.Accept {
 		return nil, cluster.EINVAL.Errorf("a recovery is either switched to another replica or accepted: give only one of the two")
 	}
+	if req.Index != 0 && (req.From == "" || req.Volume == "") {
+		return nil, cluster.EINVAL.Errorf("an index names a replica only together with its node and its volume")
+	}
 	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("group 0 must have a quorum; if that is lost too, use `hawser cluster recover`: %w", err)
@@ -106,7 +109,7 @@ func (svc *poolService) planRecovery(ctx context.Context, req api.PoolRecoveryRe
 	}
 	svc.examine(ctx, r, plan)
 	if req.From != "" {
-		return plan, planSwitches(r, plan, req.From)
+		return plan, planSwitches(r, plan, req)
 	}
 	for _, v := range plan {
 		if req.Accept {
@@ -212,42 +215,55 @@ func (v *volumeRecovery) planStop(r registry.View) {
 	v.Loss = fmt.Sprintf("volume %s continues from the newest replica of a running node, without the changes that only other nodes have", v.Volume)
 }
 
-// planSwitches switches the volumes of which a node keeps a newer replica.
-func planSwitches(r registry.View, plan []*volumeRecovery, from cluster.NodeID) error {
-	if !isUp(r, from) {
-		return cluster.ENOENT.Errorf("node %q is not a running member: see `hawser status`", from)
+// planSwitches switches the volumes of which a node keeps the replica that req asks for.
+func planSwitches(r registry.View, plan []*volumeRecovery, req api.PoolRecoveryRequest) error {
+	if !isUp(r, req.From) {
+		return cluster.ENOENT.Errorf("node %q is not a running member: see `hawser status`", req.From)
+	}
+	wanted := func(k registry.KeptReplica) bool {
+		return k.Node == req.From && !k.Dismissed && (req.Index == 0 || k.Index == req.Index)
 	}
 	found := false
 	for _, v := range plan {
-		newer := v.record.Newer()
-		i := slices.IndexFunc(newer, func(k registry.KeptReplica) bool { return k.Node == from })
-		found = found || i >= 0 || v.record.Source.Node == from
+		offers := v.record.Newer()
+		if req.Index != 0 && v.record.Held {
+			offers = v.record.Kept
+		}
+		i := slices.IndexFunc(offers, wanted)
+		found = found || i >= 0 || wanted(v.record.Source)
 		if i < 0 {
 			continue
 		}
-		v.Action, v.Blocked, v.source = api.SwitchReplica, false, newer[i]
-		v.Loss = fmt.Sprintf("volume %s continues in pool %s from the replica of node %s, without any later change", v.Volume, registry.PoolTitle(r.NodePool(from)), from)
+		v.Action, v.Blocked, v.source = api.SwitchReplica, false, offers[i]
+		v.Loss = fmt.Sprintf("volume %s continues in pool %s from the replica of node %s, without any later change", v.Volume, registry.PoolTitle(r.NodePool(req.From)), req.From)
 		if v.record.Released {
 			v.Loss += "; garbage collection has run since the recovery, so FILES OF THAT REPLICA MAY LACK DATA: export it first to find out"
 		}
 	}
-	if !found {
-		return cluster.ENOENT.Errorf("node %s keeps no newer replica of these volumes: `--dry-run` without `--from` lists the replicas", from)
+	switch {
+	case found:
+		return nil
+	case req.Index != 0:
+		return cluster.ENOENT.Errorf("node %s offers no replica of volume %s with the last index %d: `--dry-run` without `--from` lists the replicas", req.From, req.Volume, req.Index)
 	}
-	return nil
+	return cluster.ENOENT.Errorf("node %s keeps no newer replica of these volumes: `--dry-run` without `--from` lists the replicas, and `--index` chooses any of them", req.From)
 }
 
-// planAcceptance ends a volume's hold. It gives up a replica that is known to be newer only if the volume was named.
+// planAcceptance ends a volume's hold. It gives up a replica that is known to differ only if the volume was named.
 func (v *volumeRecovery) planAcceptance(named bool) {
-	newer := v.record.Newer()
-	switch {
-	case !v.Held || v.info.Orphaned():
-	case len(newer) > 0 && !named:
+	if !v.Held || v.info.Orphaned() {
+		return
+	}
+	rivals := v.record.Rivals()
+	if len(rivals) > 0 && !named {
 		v.Blocked = true
-		v.State += fmt.Sprintf(": switch to it with `--from %s`, or give it up with `--accept --volume %s`", newer[0].Node, v.info.Name)
-	default:
-		v.Action = api.AcceptRecovery
-		v.Loss = fmt.Sprintf("the data of the changes that volume %s lacks is deleted, so that no other replica can bring them back", v.Volume)
+		v.State += fmt.Sprintf(": switch to the other replica with `--from %[1]s --volume %[2]s --index %[3]d`, or give it up with `--accept --volume %[2]s`", rivals[0].Node, v.info.Name, rivals[0].Index)
+		return
+	}
+	v.Action = api.AcceptRecovery
+	v.Loss = fmt.Sprintf("the data of the changes that volume %s lacks is deleted, so that no other replica can bring them back", v.Volume)
+	if len(rivals) > 0 {
+		v.Loss += fmt.Sprintf("; that gives up the replica that node %s keeps, which may have such changes", rivals[0].Node)
 	}
 }
 

@@ -166,8 +166,8 @@ func (svc *removalService) unknownData() (reasons []string) {
 		return reasons
 	}
 	for _, v := range r.Kept() {
-		if rec := r.Recovery(v.ID); !v.Orphaned() && len(rec.Newer()) > 0 {
-			reasons = append(reasons, fmt.Sprintf("a newer replica of volume %s may have data there", v.Title()))
+		if rec := r.Recovery(v.ID); !v.Orphaned() && len(rec.Rivals()) > 0 {
+			reasons = append(reasons, fmt.Sprintf("a kept replica of volume %s may have data there, which no drain moves: settle its recovery with `hawser pool recover %s`", v.Title(), registry.PoolTitle(v.Pool)))
 		}
 	}
 	return reasons

@@ -39,8 +39,9 @@ type FrontEnd struct {
 	unhook    []func() // cancel the callbacks; in the order of registration
 	wg        sync.WaitGroup
 
-	mountMu sync.Mutex // serializes syncMount
-	moving  sync.Map   // holds the ids of the volumes that are about to leave this pool
+	mountMu sync.Mutex                // serializes syncMount
+	served  map[cluster.VolumeID]bool // the volumes that have been mounted; guarded by mountMu
+	moving  sync.Map                  // holds the ids of the volumes that are about to leave this pool
 
 	own     atomic.Pointer[servedIdentity] // the identity of the node's own addresses
 	waiters *lockwait.Table
@@ -90,6 +91,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 		return nil, errors.New("the cluster's record is missing")
 	}
 	f := &FrontEnd{cfg: cfg, cluster: c, obsolete: make(chan struct{}), floatingIPs: map[cluster.IdentityID]*floatingIP{}}
+	f.served = map[cluster.VolumeID]bool{}
 	f.waiters = lockwait.NewTable(nil, f.broadcastWaiters)
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	defer func() {
@@ -140,6 +142,23 @@ func (f *FrontEnd) restartOnRecovery(v *member.Volume) {
 	})
 }
 
+// suspendForRecovery reports whether a recovered volume of this pool has yet to open. Its clients
+// must then wait, also those that look up its name. The caller must hold mountMu.
+func (f *FrontEnd) suspendForRecovery(info registry.Volume, pool string) bool {
+	recovered := info.Orphaned() || info.Adopter != registry.UUID{}
+	if !recovered || info.State != registry.VolumeLive || info.Pool != pool || info.Move.Phase != registry.MoveNone {
+		return false
+	}
+	if _, err := f.cfg.Member.Volume(info.ID); err == nil {
+		return false
+	}
+	f.fs.Suspend(info.ID, true)
+	if !f.served[info.ID] { // otherwise it is listed already, and an unmount would fail requests in progress
+		f.refer(info)
+	}
+	return true
+}
+
 // syncMount mounts, refers or unmounts a volume to match its registry record. It is called when
 // the volume opens and when the record changes.
 func (f *FrontEnd) syncMount(id cluster.VolumeID) {
@@ -154,6 +173,9 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		return // the node is stopping
 	}
 	pool := r.NodePool(f.cfg.Self)
+	if f.suspendForRecovery(info, pool) {
+		return
+	}
 	defer f.followMove(info, pool)()
 	if info.State != registry.VolumeLive {
 		f.fs.Unmount(id, uint64(info.Changes))
@@ -167,6 +189,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	if err != nil {
 		return // it opens later
 	}
+	f.served[id] = true
 	f.fs.Mount(vfs.Mount{
 		Volume:   vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
 		Group:    v.Gated(),

@@ -2,7 +2,10 @@ package faulttest
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +27,7 @@ const recoveredPools = "aaabbcc"
 func TestPoolRecover(t *testing.T) {
 	plays := map[string]func(*testCluster){
 		"lost": (*testCluster).recoverLostPool, "interrupted": (*testCluster).interruptPoolRecovery, "stale": (*testCluster).recoverStalePool,
+		"blocked": (*testCluster).blockPoolRecovery,
 	}
 	for _, name := range testtier.Slice(t, 1, sortedKeys(plays)) {
 		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
@@ -97,6 +101,48 @@ func (c *testCluster) interruptPoolRecovery() {
 		return ""
 	})
 	c.recoverPool(api.PoolRecoveryRequest{Accept: true, Volume: "main"})
+}
+
+// blockPoolRecovery keeps the survivor from shelving its replica for a while. A client that looks up
+// the volume meanwhile must wait.
+func (c *testCluster) blockPoolRecovery() {
+	c.formPools(recoveredPools)
+	c.load.stop()
+	c.must(c.load.history.check())
+	lost := c.loseQuorum((*machine).kill)
+	survivor, admin := slices.DeleteFunc(c.inPool("a"), func(m *machine) bool { return m.node == nil })[0], c.inPool("b")[0].node.Member()
+	obstacle := filepath.Join(survivor.conf.Node.Data, "kept")
+	c.must(os.WriteFile(obstacle, nil, 0o600))
+	r, err := admin.RegistryAt(c.ctx())
+	c.must(err)
+	info, _ := r.Volume(mainVolume)
+	c.must(admin.StopVolume(c.ctx(), info, admin.Survey(c.ctx(), r, info)))
+	c.run(serveWithin)
+	nfs := c.load.connect()
+	c.must(errOf(nfs.Root(c.ctx())))
+	ctx, cancel := context.WithTimeout(c.ctx(), 2*time.Second)
+	defer cancel()
+	if _, err := nfs.Walk(ctx, "main"); ctx.Err() == nil {
+		c.fail("the lookup of the volume did not wait: %v", err)
+	}
+	nfs.Abort()
+	c.must(os.Remove(obstacle))
+	c.leader(mainVolume)
+	c.recoverPool(api.PoolRecoveryRequest{Accept: true})
+	for _, m := range lost {
+		m.start()
+	}
+	c.await(func() string {
+		c.recoverPool(api.PoolRecoveryRequest{Accept: true, Volume: "main"})
+		for _, m := range lost {
+			if _, err := os.Stat(filepath.Join(m.conf.Node.Data, "unused")); err != nil {
+				return fmt.Sprintf("%s has not given up its old replica", m)
+			}
+		}
+		return ""
+	})
+	c.awaitWell()
+	c.load = startWorkload(c)
 }
 
 // recoverStalePool continues from a node that lacks a file, while the two others keep the old group

@@ -13,9 +13,10 @@ import (
 
 // A ReplicaLog describes the log of a replica that is open.
 type ReplicaLog struct {
-	Node   cluster.NodeID   `json:"-"`
-	Last   uint64           `json:"last"` // the index of its last entry
-	Voters []cluster.NodeID `json:"voters"`
+	Node       cluster.NodeID   `json:"-"`
+	Generation uint64           `json:"generation,omitempty"` // of its group
+	Last       uint64           `json:"last"`                 // the index of its last entry
+	Voters     []cluster.NodeID `json:"voters"`
 }
 
 // A GroupSurvey is what the running nodes say about the group of a volume.
@@ -44,13 +45,14 @@ func (n *Node) Survey(ctx context.Context, r registry.View, info registry.Volume
 	}
 	wg.Wait()
 	var longest uint64
+	generation := r.Recovery(info.ID).Generation
 	for i, state := range states {
 		if state == nil || state.Node != nodes[i].ID {
 			s.Silent = append(s.Silent, nodes[i].ID)
 			continue
 		}
-		if state.Log == nil {
-			continue
+		if state.Log == nil || state.Log.Generation != generation {
+			continue // a node may not have learned yet that its group was replaced
 		}
 		state.Log.Node = state.Node
 		s.Open = append(s.Open, *state.Log)

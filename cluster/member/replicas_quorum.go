@@ -29,17 +29,18 @@ type replicaState struct {
 func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
 	state := &replicaState{Node: op.cfg.Self}
 	var g *group.Group
+	var generation uint64
 	if zero, err := op.groups.group0(); err == nil && id == cluster.ClusterGroup {
 		g = zero.group
 	} else if v, err := op.groups.Volume(id); err == nil {
-		g = v.Group
+		g, generation = v.Group, v.generation
 	} else {
 		return state
 	}
 	_, abstains := g.CatchingUp()
 	state.Complete = !abstains
 	stats := g.Stats()
-	state.Log = &ReplicaLog{Last: stats.LastLog, Voters: votersOf(stats.Members)}
+	state.Log = &ReplicaLog{Generation: generation, Last: stats.LastLog, Voters: votersOf(stats.Members)}
 	if members, err := g.Members(); err == nil && g.IsLeader() {
 		state.Voters = votersOf(members)
 	}

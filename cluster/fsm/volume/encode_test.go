@@ -203,7 +203,11 @@ func TestEncode(t *testing.T) {
 
 // again checks that what is encoded, decoded and encoded again stays the same.
 func again[C appender](t *testing.T, decode func([]byte) (any, error)) {
-	gen := rapid.Make[C]()
+	// No State has the kind stateOpenSeq, which exists only in encodings.
+	kinds := rapid.Uint8().Filter(func(kind uint8) bool { return kind != stateOpenSeq })
+	gen := rapid.MakeCustom[C](rapid.MakeConfig{
+		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{reflect.TypeFor[State](): {"Kind": kinds.AsAny()}},
+	})
 	rapid.Check(t, func(t *rapid.T) {
 		enc := gen.Draw(t, "value").AppendTo(nil)
 		got, err := decode(enc)

@@ -127,27 +127,27 @@ func TestCalls(t *testing.T) {
 		call  func() (any, error)
 		want  string
 	}{
-		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}} Secure:false}", func() (any, error) {
+		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}} Secure:false}", func() (any, error) {
 			return nil, c.Init(ctx, InitRequest{Name: "c", Class: Class{Consistency: "relaxed", Copies: 2}})
 		}, "<nil>"},
 		{"join {Address:a:1 Token:}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
-		{"volumes", func() (any, error) { return c.Volumes(ctx) }, "[{Name:main ID:1 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State: Pool: Until:<nil>}]"},
-		{"create v 2", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Pool: Until:<nil>}"},
+		{"volumes", func() (any, error) { return c.Volumes(ctx) }, "[{Name:main ID:1 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State: Pool: Until:<nil> Warning:}]"},
+		{"create v 2", func() (any, error) { return c.CreateVolume(ctx, Volume{Name: "v", Copies: 2}) }, "{Name:v ID:2 Consistency: Copies:2 MinCopies:0 Files:0 Bytes:0 State: Pool: Until:<nil> Warning:}"},
 		{
 			"delete {Volume:v Now:true As:}", func() (any, error) { return c.DeleteVolume(ctx, VolumeRequest{Volume: "v", Now: true}) },
-			"{Name:v ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:deleted Pool: Until:<nil>}",
+			"{Name:v ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:deleted Pool: Until:<nil> Warning:}",
 		},
 		{
 			"undelete {Volume:2 Now:false As:w}", func() (any, error) { return c.UndeleteVolume(ctx, VolumeRequest{Volume: "2", As: "w"}) },
-			"{Name:w ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:live Pool: Until:<nil>}",
+			"{Name:w ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:live Pool: Until:<nil> Warning:}",
 		},
-		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{Path:/main/a b&c Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Tier:{Remote: RemoteAfter:}}"},
+		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{Path:/main/a b&c Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}"},
 		{
-			"set class {Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Tier:{Remote: RemoteAfter:}}",
+			"set class {Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
 			func() (any, error) {
 				return c.SetClass(ctx, Class{Path: "/main", Copies: 1, Code: "4+2", Convert: true})
 			},
-			"{Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Tier:{Remote: RemoteAfter:}}",
+			"{Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
 		},
 		{"conversions", func() (any, error) { return c.Conversions(ctx) }, "[]"},
 		{"cancel conversion {Path:/main}", func() (any, error) { return nil, c.CancelConversion(ctx, ConversionRequest{Path: "/main"}) }, "<nil>"},

@@ -116,7 +116,7 @@ func TestIdleGroupsShareHeartbeats(t *testing.T) {
 		var second []*Group
 		for _, n := range c.nodes {
 			cfg := n.group.cfg
-			cfg.ID, cfg.Dir, cfg.openDisk = 8, t.TempDir(), nil
+			cfg.ID, cfg.Channel, cfg.Dir, cfg.openDisk = 8, 8, t.TempDir(), nil
 			machine, err := openTestMachine(t.TempDir())
 			cfg.Machine = machine
 			g, openErr := Open(cfg)

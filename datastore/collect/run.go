@@ -69,15 +69,20 @@ type Schedule struct {
 	more   bool   // the delete queues have more garbage that is due
 	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
 
-	due       time.Time                // when the search's next burst is due
-	left      []cluster.StoreID        // the store that is being searched, and those after it
-	members   map[cluster.StoreID]bool // of the replica sets, when the search began
-	saved     time.Duration            // by bursts, and not yet made up for
-	applied   uint64                   // the commits up to this index have been deducted from saved
+	due       time.Time     // when the search's next burst is due
+	route     *route        // of the current search; a pointer keeps Schedule comparable
+	saved     time.Duration // by bursts, and not yet made up for
+	applied   uint64        // the commits up to this index have been deducted from saved
 	searching bool
 	again     bool  // the next search should begin soon
 	failure   error // the last error of the current search
 	failed    error // the last error of the previous search
+}
+
+// A route has the stores that a search visits.
+type route struct {
+	left    []cluster.StoreID        // the store that is being searched, and those after it
+	members map[cluster.StoreID]bool // of the replica sets, when the search began
 }
 
 // Schedule returns the schedule for a node that has just become the leader. Its first
@@ -122,7 +127,7 @@ func (s *Schedule) search(ctx context.Context) time.Duration {
 		s.begin()
 	}
 	end := time.Now().Add(s.pace.Orphans / burstShare)
-	for n := 1; len(s.left) > 0; n++ {
+	for n := 1; len(s.route.left) > 0; n++ {
 		hurry := s.examine(ctx)
 		if !hurry || n == maxBurst || !time.Now().Before(end) || ctx.Err() != nil {
 			return s.pace.Orphans
@@ -164,42 +169,42 @@ func (s *Schedule) extendRest() time.Duration {
 func (s *Schedule) begin() {
 	s.searching, s.again, s.saved, s.applied = true, false, 0, s.c.cfg.Volume.Applied()
 	clear(s.c.missed)
-	s.members = map[cluster.StoreID]bool{}
+	s.route = &route{members: map[cluster.StoreID]bool{}}
 	for _, set := range s.c.cfg.Volume.Sets() {
 		for _, id := range set.Members {
-			s.members[id] = true
+			s.route.members[id] = true
 		}
 	}
 	var members, others []cluster.StoreID
 	for _, id := range s.c.cfg.Stores.All() {
-		if s.members[id] {
+		if s.route.members[id] {
 			members = append(members, id)
 		} else {
 			others = append(others, id)
 		}
 	}
-	s.left = slices.Concat(members, others)
+	s.route.left = slices.Concat(members, others)
 }
 
 // examine searches the next batch, and reports whether the burst may go on. It ends at a failure,
 // and at a store that has nothing to do with the volume, so that many volumes do not flood the
 // cluster with vain requests.
 func (s *Schedule) examine(ctx context.Context) (hurry bool) {
-	id, listed := s.left[0], s.c.listed.Load()
+	id, listed := s.route.left[0], s.c.listed.Load()
 	if !s.c.cfg.Stores.Up(id) {
 		s.c.missed[id] = true
-		s.left = s.left[1:]
-		return s.members[id]
+		s.route.left = s.route.left[1:]
+		return s.route.members[id]
 	}
 	done, err := s.c.StepOrphans(ctx, id)
 	if done || err != nil {
-		s.left = s.left[1:]
+		s.route.left = s.route.left[1:]
 	}
 	if err != nil {
 		s.failure = fmt.Errorf("search store %d for orphans: %w", id, err)
 		return false
 	}
-	return s.members[id] || s.c.listed.Load() > listed
+	return s.route.members[id] || s.c.listed.Load() > listed
 }
 
 func (c *Collector) epochs() (sum uint64) {

@@ -82,7 +82,9 @@ type largeCluster struct {
 }
 
 func largeScenario(t *testing.T, nodes int, load poolLoad, play func(*largeCluster)) {
+	suspendSyncsAfter(t)
 	t.Run(strconv.Itoa(nodes), func(t *testing.T) {
+		resumeSyncs(t)
 		log, dir := &logBuffer{}, scratchDir(t)
 		t.Cleanup(func() {
 			if t.Failed() {

@@ -19,21 +19,31 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// scenario runs play as a subtest, on a cluster that it must form first, and then makes
-// the final checks.
-func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
-	t.Cleanup(func() { // a later test may run scenarios in child processes
+// resumeSyncs makes syncs work, which fail if an earlier test has cut the power and has ended.
+func resumeSyncs(t *testing.T) {
+	if err := powerloss.Resume(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// suspendSyncsAfter stops watching syncs when a test ends, because a later one may run scenarios in child processes.
+func suspendSyncsAfter(t *testing.T) {
+	t.Cleanup(func() {
 		if err := powerloss.Suspend(); err != nil {
 			t.Error(err)
 		}
 	})
+}
+
+// scenario runs play as a subtest, on a cluster that it must form first, and then makes
+// the final checks.
+func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
+	suspendSyncsAfter(t)
 	t.Run(name, func(t *testing.T) {
 		if !slices.Contains(gate, t.Name()) {
 			testtier.FullOnly(t)
 		}
-		if err := powerloss.Resume(); err != nil {
-			t.Fatal(err)
-		}
+		resumeSyncs(t)
 		log := &logBuffer{}
 		t.Cleanup(func() {
 			if t.Failed() {

@@ -3,10 +3,12 @@ package faulttest
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -20,7 +22,8 @@ func TestUnprobedLinkBreaks(t *testing.T) {
 	testtier.FullOnly(t)
 	largeScenario(t, 20, shortLoad, func(c *largeCluster) {
 		for i, fault := range []memnet.Fault{memnet.Drop, memnet.LoseLarge} {
-			from, to := c.plainFrontEnd(), c.inPool(c.pools[0])[poolFrontEnds+i]
+			from := c.plainFrontEnd()
+			to := c.writtenBy(from, c.inPool(c.pools[0])[poolFrontEnds:poolNodes-1])[i]
 			if from.pool() == to.pool() {
 				c.fail("%s and %s share a pool", from, to)
 			}
@@ -31,6 +34,25 @@ func TestUnprobedLinkBreaks(t *testing.T) {
 			c.awaitPoolsWell()
 		}
 	})
+}
+
+// writtenBy returns those of some machines to which a front-end sends copies. It prefers the replica
+// sets that have one of its own stores, and those do not include every other node.
+func (c *largeCluster) writtenBy(from *machine, among []*machine) []*machine {
+	r, err := from.node.Member().Registry()
+	c.must(err)
+	partners := map[cluster.NodeID]bool{}
+	for _, set := range from.node.Member().Volumes()[0].View().ReplicaSets() {
+		nodes := map[cluster.NodeID]bool{}
+		for _, id := range set.Members {
+			store, _ := r.Store(id)
+			nodes[store.Node] = true
+		}
+		if set.Copies == 3 && len(nodes) == 3 && nodes[from.name] {
+			maps.Copy(partners, nodes)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(among), func(m *machine) bool { return !partners[m.name] })
 }
 
 // writeUntilReported writes blobs through a front-end, until a third node reports its broken

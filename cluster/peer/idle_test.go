@@ -34,6 +34,7 @@ func TestUnusedConnectionIsClosed(t *testing.T) {
 		time.Sleep(time.Minute)
 		expect(1, false)
 
+		call() // otherwise a tick could retire the connection just as the next call takes it
 		a.CloseUnused(10 * time.Second)
 		call()
 		time.Sleep(5 * time.Second)

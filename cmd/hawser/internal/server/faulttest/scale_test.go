@@ -300,7 +300,7 @@ func (c *largeCluster) heldBy(m *machine) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(c.addresses[m.pool()]), func(addr netip.Addr) bool { return c.holder(addr) != m })
 }
 
-// lose cuts a node's power for good. Each connected client of its addresses must then change a volume
+// lose cuts a node's power permanently. Each connected client of its addresses must then change a volume
 // within maxFailover, and a data-only node must report the loss.
 func (c *largeCluster) lose(m *machine) {
 	var clients []*client.Client

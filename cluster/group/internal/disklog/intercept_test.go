@@ -64,7 +64,9 @@ func intercept(t *testing.T, decide func(call) unix.Errno, work func()) {
 			_        [3]uint32
 			argument [6]uint64
 		}
-		must(t, ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&request)))
+		if !ioctl(t, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&request)) {
+			continue
+		}
 		path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", request.argument[0]))
 		reply := struct {
 			id, _ uint64
@@ -74,18 +76,22 @@ func intercept(t *testing.T, decide func(call) unix.Errno, work func()) {
 		if reply.errno == 0 {
 			reply.flags = unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE
 		}
-		must(t, ioctl(listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply)))
+		ioctl(t, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply))
 	}
 }
 
-func ioctl(fd int, request uintptr, argument unsafe.Pointer) error {
+// ioctl returns false if the stopped call has been interrupted, after which the kernel repeats it. That
+// happens when a ring is closed that the thread had used before it got its filter.
+func ioctl(t *testing.T, fd int, request uintptr, argument unsafe.Pointer) bool {
 	for {
 		switch _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument)); errno {
 		case 0:
-			return nil
+			return true
+		case unix.ENOENT:
+			return false
 		case unix.EINTR:
 		default:
-			return errno
+			t.Fatal(errno)
 		}
 	}
 }
@@ -97,7 +103,12 @@ func filterThread() (int, error) {
 	if err := errors.Join(unix.PthreadSigmask(unix.SIG_BLOCK, &preempt, nil), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)); err != nil {
 		return 0, err
 	}
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}}
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: unix.SYS_IO_URING_SETUP, Jt: 1},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: unix.SYS_IO_URING_ENTER, Jf: 1}, // it would hide writes
+		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM)},
+	}
 	for number := range callNames {
 		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ, K: number, Jf: 1},
 			unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF})

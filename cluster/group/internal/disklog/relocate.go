@@ -73,6 +73,6 @@ func (w *WAL) rewrite() error {
 		return errors.Join(err, s.file.Close()) // the stored table may list the file
 	}
 	w.mark = watermark{s.ID, last, logs[len(logs)-1].Term}
-	w.mark.write(w.markFile)
+	w.markFile.write(w.mark)
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/syncwrite"
 )
 
 // WALDir is the subdirectory of a log directory that holds a WAL.
@@ -37,7 +38,7 @@ const (
 type WAL struct {
 	dir         string
 	segmentSize uint32
-	markFile    *os.File
+	markFile    markFile
 	size        atomic.Int64 // see Size
 
 	writeMu    sync.Mutex // taken before mu
@@ -47,6 +48,7 @@ type WAL struct {
 	tableStale bool // a commit failed: the stored table may differ from segments
 	mark       watermark
 	buf        bytes.Buffer
+	writer     syncwrite.Writer
 
 	mu       sync.RWMutex // never held during a write to disk
 	segments []segmentFile
@@ -80,10 +82,10 @@ func (w *WAL) load(logDir string) error {
 	if err != nil {
 		return err
 	}
-	if w.markFile, err = os.OpenFile(filepath.Join(w.dir, watermarkFile), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if w.markFile.file, err = os.OpenFile(filepath.Join(w.dir, watermarkFile), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
-	if w.mark, err = readWatermark(w.markFile); err != nil {
+	if w.mark, err = readWatermark(w.markFile.file); err != nil {
 		return err
 	}
 	w.nextID = table.NextSegmentID
@@ -215,9 +217,8 @@ func (w *WAL) StoreLogs(logs []*raft.Log) error {
 	if w.buf.Cap() > maxIdleBuffer {
 		w.buf = bytes.Buffer{}
 	}
-	t.reserve(len(data))
-	t.zeroAhead(len(data))
-	if err := t.write(data, t.end); err != nil {
+	blocked, err := t.writeBatch(&w.writer, data)
+	if err != nil {
 		return err
 	}
 	t.end += int64(len(data))
@@ -226,7 +227,11 @@ func (w *WAL) StoreLogs(logs []*raft.Log) error {
 	t.refs = append(t.refs, refs...)
 	w.mu.Unlock()
 	w.mark = watermark{t.ID, t.next() - 1, logs[len(logs)-1].Term}
-	w.mark.write(w.markFile)
+	if blocked {
+		w.markFile.write(w.mark)
+	} else {
+		w.markFile.writeSoon(w.mark)
+	}
 	return nil
 }
 
@@ -371,7 +376,7 @@ func (w *WAL) GetUint64(key []byte) (uint64, error) {
 func (w *WAL) Close() error {
 	w.writeMu.Lock()
 	defer w.writeMu.Unlock()
-	err := errors.Join(w.meta.Close(), w.markFile.Close())
+	err := errors.Join(w.meta.Close(), w.markFile.close())
 	for _, s := range w.segments {
 		if s.file != nil {
 			err = errors.Join(err, s.file.Close())

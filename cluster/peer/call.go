@@ -15,28 +15,10 @@ import (
 // dialBackoff spaces the attempts to connect.
 var dialBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
 
-// A remote is a peer's address and the connections to it.
-type remote struct {
-	small connSlot
-	relay connSlot // its calls must overtake bulk data, but last as long as bulk calls
-	bulk  []connSlot
-	next  atomic.Uint32
-}
-
-// slot returns the connection for the next call of a service.
-func (r *remote) slot(s Service) *connSlot {
-	switch {
-	case s.bulk():
-		return &r.bulk[r.next.Add(1)%uint32(len(r.bulk))]
-	case s == ServiceRelay:
-		return &r.relay
-	}
-	return &r.small
-}
-
 // A connSlot holds a connection, and redials after it is lost.
 type connSlot struct {
-	cur atomic.Pointer[clientConn]
+	cur  atomic.Pointer[clientConn]
+	bulk bool // it is one of several that share the traffic
 
 	mu       sync.Mutex
 	dialing  chan struct{} // closed when the current dial ends; nil if there is none
@@ -61,7 +43,7 @@ func (e *Endpoint) CallUntil(ctx context.Context, stop <-chan struct{}, addr str
 	if err != nil {
 		return nil, err
 	}
-	c, err := e.connection(ctx, stop, addr, s)
+	c, err := e.connection(ctx, stop, addr, e.slotFor(addr, s, size))
 	if err != nil {
 		return nil, err
 	}
@@ -83,13 +65,8 @@ func requestHeader(ctx context.Context, s Service, g cluster.GroupID, head []byt
 	return h, size, nil
 }
 
-// connection returns a live connection to addr, and dials one if necessary.
-func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr string, s Service) (*clientConn, error) {
-	v, ok := e.peers.Load(addr)
-	if !ok {
-		v, _ = e.peers.LoadOrStore(addr, &remote{bulk: make([]connSlot, e.cfg.BulkConns)})
-	}
-	slot := v.(*remote).slot(s)
+// connection returns the live connection of a slot for addr, and dials one if necessary.
+func (e *Endpoint) connection(ctx context.Context, stop <-chan struct{}, addr string, slot *connSlot) (*clientConn, error) {
 	if c := slot.cur.Load(); c != nil {
 		return c, nil
 	}

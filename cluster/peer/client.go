@@ -81,6 +81,8 @@ type clientConn struct {
 	unused             time.Duration
 	retired            bool // it has left its slot, because it was unused
 
+	dst destination // the memory of filling; its mutex is taken after mu
+
 	mu      sync.Mutex
 	calls   []*call
 	filling *call // the call into whose memory readLoop is reading
@@ -91,10 +93,14 @@ type clientConn struct {
 // newClientConn wraps a connection that has exchanged hellos, and starts its goroutines.
 func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *hello) (*clientConn, bool) {
 	calls := min(int(a.calls), e.cfg.MaxCalls)
+	window := min(int64(a.bytes), e.cfg.MaxBytes)
+	if slot.bulk { // the receiver holds the bodies of all of them in memory
+		window = min(window, max(window/2, MaxBody))
+	}
 	c := &clientConn{
 		e: e, slot: slot, addr: addr, flow: flow{node: a.node}, conn: conn,
 		free:   make(chan uint32, calls),
-		window: semaphore.NewWeighted(min(int64(a.bytes), e.cfg.MaxBytes)),
+		window: semaphore.NewWeighted(window),
 		stop:   make(chan struct{}),
 		calls:  make([]*call, calls),
 	}
@@ -129,7 +135,7 @@ func (c *clientConn) fail(err error) {
 		_ = c.conn.Close()
 		c.w.fail(err)
 		for _, k := range calls {
-			if k != nil && !k.abandoned && k != filling {
+			if k != nil && k != filling && !k.abandoned {
 				k.err = err
 				k.done <- struct{}{}
 			}
@@ -329,8 +335,12 @@ func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, 
 	f := newFrame(h, head, body)
 	refers := len(f.bodies) > 0
 	f.wait = refers
-	// An error means that the connection failed, which ends the call as well.
-	_ = c.w.send(f)
+	if into != nil {
+		c.w.sendLater(f) // a write to a full socket would not end with ctx
+	} else {
+		// An error means that the connection failed, which ends the call as well.
+		_ = c.w.send(f)
+	}
 
 	var err error
 	select {
@@ -400,10 +410,11 @@ func (c *clientConn) failure() error {
 // Once it returns true, the request's body is no longer used.
 func (c *clientConn) abandon(k *call, slot uint32, f *outFrame, refers bool) bool {
 	c.mu.Lock()
-	if c.filling == k { // readLoop is still writing to the caller's memory
+	if c.filling == k { // the response is arriving, so the server has nothing to cancel
+		k.abandoned = true
+		c.dst.detach()
 		c.mu.Unlock()
-		c.await(k.done, &c.read)
-		return false
+		return true
 	}
 	if c.calls == nil || c.calls[slot] != k {
 		c.mu.Unlock()
@@ -423,16 +434,16 @@ func (c *clientConn) abandon(k *call, slot uint32, f *outFrame, refers bool) boo
 	c.mu.Unlock()
 	c.w.sendLater(newFrame(&header{typ: frameCancel, id: id}, nil, nil))
 	if refers {
-		c.await(f.written, &c.w.sent)
+		c.awaitWritten(f)
 		f.recycle()
 	}
 	return true
 }
 
-// await waits for done, which readLoop or the writer signals at the end of a frame. It closes
-// the connection if the byte counter moved does not advance for stuckAfter, so it cannot block
-// indefinitely.
-func (c *clientConn) await(done <-chan struct{}, moved *atomic.Int64) {
+// awaitWritten waits until the writer has finished a frame. It closes the connection if no byte is
+// sent for stuckAfter, so it cannot block indefinitely.
+func (c *clientConn) awaitWritten(f *outFrame) {
+	done, moved := f.written, &c.w.sent
 	select {
 	case <-done:
 		return

@@ -22,8 +22,8 @@ type Config struct {
 	Network   Network     // nil: TCP
 
 	MaxCalls       int           // calls in flight on a connection; default 256, at most 65536
-	MaxBytes       int64         // bytes of request bodies in flight on a connection; default 32 MiB
-	BulkConns      int           // connections per address for ServiceBlob; default 2
+	MaxBytes       int64         // bytes of request bodies in flight on a connection, or on two bulk ones; default 32 MiB
+	BulkConns      int           // most connections per address for ServiceBlob; default 4 to 16, by the cores
 	MaxConnections int           // accepted connections; default 4096
 	DialTimeout    time.Duration // connect and hello; default 3 s
 	PingInterval   time.Duration // a connection that receives nothing for three intervals is closed; default 1 s
@@ -62,7 +62,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.MaxBytes = max(c.MaxBytes, MaxBody)
 	if c.BulkConns <= 0 {
-		c.BulkConns = 2
+		c.BulkConns = defaultBulkConns()
 	}
 	if c.MaxConnections <= 0 {
 		c.MaxConnections = 4096

@@ -35,6 +35,7 @@ type Endpoint struct {
 	enrollment atomic.Pointer[Enrollment]
 
 	peers       sync.Map     // addr string -> *remote
+	peerCount   atomic.Int32 // entries of peers
 	unusedLimit atomic.Int64 // a time.Duration: see CloseUnused
 
 	surveying sync.Mutex // held by Traffic and Segments

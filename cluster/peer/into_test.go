@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -68,7 +69,6 @@ func TestCallInto(t *testing.T) {
 
 // TestCallIntoEnds: once the call has returned, nothing is written to the caller's
 // memory, when it is cancelled or the connection fails with half of an answer there.
-// An answer that does not go on ends the connection instead of keeping the caller.
 func TestCallIntoEnds(t *testing.T) {
 	const size = 1 << 20
 	for _, c := range []struct {
@@ -81,7 +81,7 @@ func TestCallIntoEnds(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 			_, _ = conn.Write(make([]byte, size/2))
 		}, nil},
-		{"cancelled, and it stops", func(_ net.Conn, cancel context.CancelFunc) { cancel() }, ErrConnection},
+		{"cancelled, and it stops", func(_ net.Conn, cancel context.CancelFunc) { cancel() }, context.Canceled},
 		{"cut off", func(conn net.Conn, _ context.CancelFunc) { _ = conn.Close() }, ErrConnection},
 		{"another sum", nil, ErrConnection},
 	} {
@@ -148,4 +148,85 @@ func TestCallIntoEnds(t *testing.T) {
 			testtier.Limit(t, "the call", took, 5*time.Second)
 		})
 	}
+}
+
+// socketPair returns the two ends of a TCP connection.
+func socketPair() (a, b net.Conn) {
+	ln := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer ln.Close()
+	return must(net.Dial("tcp", ln.Addr().String())), must(ln.Accept())
+}
+
+// callInto starts a call on c, and returns the channel of its result.
+func callInto(ctx context.Context, c *clientConn, dst []byte) <-chan error {
+	result := make(chan error, 1)
+	go func() {
+		r, err := c.call(ctx, nil, &header{typ: frameRequest, service: ServiceBlob}, &Into{Dst: dst}, nil, nil, 0)
+		if err == nil {
+			r.Release()
+		}
+		result <- err
+	}()
+	return result
+}
+
+// callsOver returns a connection for calls over conn, which sends no pings.
+func callsOver(t *testing.T, conn net.Conn) *clientConn {
+	e := listen(t, "a", func(c *Config) { c.PingInterval = time.Hour })
+	c, _ := newClientConn(e, new(connSlot), "b", conn, &hello{calls: 1, bytes: 64 << 20})
+	return c
+}
+
+// TestCallIntoDetaches cancels a call whose response has stopped halfway. The call must return, the
+// rest of the response must not reach its memory, and the connection must serve the next call.
+func TestCallIntoDetaches(t *testing.T) {
+	const size = 1 << 20
+	for name, pair := range map[string]func() (a, b net.Conn){"socket": socketPair, "buffered, as with TLS": net.Pipe} {
+		t.Run(name, func(t *testing.T) {
+			near, far := pair()
+			defer far.Close()
+			c, requests := callsOver(t, near), bufio.NewReader(far)
+			respond := func(body []byte) {
+				var h header
+				if _, _, _, err := readFrame(requests, &h); err != nil {
+					t.Fatal(err)
+				}
+				f := newFrame(&header{typ: frameResponse, service: ServiceBlob, id: h.id}, nil, [][]byte{make([]byte, size)})
+				must(far.Write(append(f.small, body...)))
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			first, second := make([]byte, size), make([]byte, size)
+			result := callInto(ctx, c, first)
+			respond(bytes.Repeat([]byte{1}, size/2))
+			testtier.Eventually(t, "half of the response", func() bool { return c.read.Load() > size/2 })
+			cancel()
+			if err := <-result; !errors.Is(err, context.Canceled) {
+				t.Fatalf("got %v, want the context's error", err)
+			}
+			clear(first)
+			must(far.Write(bytes.Repeat([]byte{1}, size/2)))
+
+			result = callInto(t.Context(), c, second)
+			respond(bytes.Repeat([]byte{2}, size))
+			if err := <-result; err != nil || bytes.Count(second, []byte{2}) != size {
+				t.Errorf("the next call got wrong bytes, or error %v", err)
+			}
+			if bytes.Contains(first, []byte{1}) {
+				t.Error("the memory was written after the call had returned")
+			}
+		})
+	}
+}
+
+// TestCallIntoFullSocket checks that a cancelled call returns although its request cannot be written.
+func TestCallIntoFullSocket(t *testing.T) {
+	near, far := net.Pipe()
+	defer far.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	result := callInto(ctx, callsOver(t, near), make([]byte, 1))
+	must(far.Read(make([]byte, 1)))
+	cancel()
+	testtier.Eventually(t, "the end of the call", func() bool { return len(result) > 0 })
 }

@@ -30,6 +30,8 @@ const (
 
 	ServiceStrayCall Service = 61 // an NFS request that came to another pool than that of its session
 
+	ServiceSettleOpens Service = 89 // whether a client has closed a file whose record is still there
+
 	ServiceMigrate Service = 50 // examine the source of a migration, or copy a part of it
 )
 

@@ -30,6 +30,9 @@ func (c *Client) Local(id cluster.StoreID) bool {
 	return st != nil && (!ok || w.Unresponsive() == nil)
 }
 
+// Hosts reports whether the store is on this node, even if its disk does not respond.
+func (c *Client) Hosts(id cluster.StoreID) bool { return c.store(id) != nil }
+
 func (c *Client) store(id cluster.StoreID) Store {
 	if c.local == nil {
 		return nil
@@ -137,8 +140,8 @@ func damagedOnTheWay(addr string, id cluster.StoreID, key cluster.BlobKey) error
 // GetInto is like Get, but reads into dst. It makes no copy if the range consists of whole
 // blocks or ends with the blob. After an error, dst may contain any bytes.
 //
-// GetInto never writes to dst after it returns. A cancelled call may therefore block briefly, or
-// until a local store that hangs is found to be unresponsive.
+// GetInto never writes to dst after it returns. A cancelled call may therefore block until a local
+// store that hangs is found to be unresponsive.
 func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off uint32, dst []byte) error {
 	if st, ok := c.store(id).(directReader); ok {
 		return st.ReadInto(ctx, key, off, dst)

@@ -176,12 +176,12 @@ func TestPullVerify(t *testing.T) {
 // A slow store keeps pulls waiting; no more run or wait than the limits say.
 type slowStore struct {
 	Store
-	now, most atomic.Int32
-	go_       chan struct{}
+	now atomic.Int32
+	go_ chan struct{}
 }
 
 func (s *slowStore) Stat(cluster.BlobKey) (segment.Info, error) {
-	s.most.Store(max(s.most.Load(), s.now.Add(1)))
+	s.now.Add(1)
 	<-s.go_
 	s.now.Add(-1)
 	return segment.Info{}, cluster.EIO
@@ -217,8 +217,8 @@ func TestPullLimits(t *testing.T) {
 				})
 			}
 			synctest.Wait()
-			if slow.most.Load() != c.runs || refused.Load() != 4 {
-				t.Errorf("%d bytes: %d run, %d refused", c.len, slow.most.Load(), refused.Load())
+			if slow.now.Load() != c.runs || refused.Load() != 4 {
+				t.Errorf("%d bytes: %d run, %d refused", c.len, slow.now.Load(), refused.Load())
 			}
 			close(slow.go_)
 			wg.Wait()

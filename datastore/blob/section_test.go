@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -32,6 +33,20 @@ func (m *movingStore) Section(key cluster.BlobKey, off, n uint32) (segment.Secti
 	return s, ok
 }
 
+// A fillCounter counts the replies that were received without a copy.
+type fillCounter struct {
+	Filler
+	filled int
+}
+
+func (c *fillCounter) CallInto(ctx context.Context, addr string, g cluster.GroupID, head []byte, before int, dst []byte) (Response, bool, error) {
+	r, filled, err := c.Filler.CallInto(ctx, addr, g, head, before, dst)
+	if filled {
+		c.filled++
+	}
+	return r, filled, err
+}
+
 // TestSection: blobs are sent from where they lie. What was something else by then is
 // not taken for the blob, nor the blob for damaged.
 func TestSection(t *testing.T) {
@@ -49,7 +64,8 @@ func TestSection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mine.Close()
-	c, addr := NewClient(OverPeer(mine), nil), ep.Addr().String()
+	transport := &fillCounter{Filler: overPeer{mine}}
+	c, addr := NewClient(transport, nil), ep.Addr().String()
 	data := make([]byte, 1<<20)
 	for i := range data {
 		data[i] = byte(i >> 9)
@@ -70,6 +86,9 @@ func TestSection(t *testing.T) {
 		}
 	}
 	get(0, len(data)) // from the disk, the first time
+	if transport.filled != 1 {
+		t.Errorf("%d replies were received in place, want 1", transport.filled)
+	}
 	for _, st.moves = range []bool{false, true} {
 		st.sections = 0
 		get(0, len(data))

@@ -79,9 +79,9 @@ func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 	return hops
 }
 
-// chainOrder returns the healthy remote members in the cyclic order of their addresses,
-// after the local member or else from a random one. All writers thus send around the same
-// ring, which loads the links evenly and with few competing connections.
+// chainOrder returns the healthy remote members in the cyclic order of their addresses, from a
+// random one. The writes of one node thus spread over its connections to all the others, which
+// also share the forwarding.
 func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 	order := make([]blob.Source, 0, len(members))
 	for _, id := range members {
@@ -93,12 +93,8 @@ func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 		return order
 	}
 	slices.SortFunc(order, func(a, b blob.Source) int { return cmp.Compare(a.Addr, b.Addr) })
-	origin := slices.IndexFunc(members, p.cfg.Client.Local)
-	if origin < 0 {
-		origin = p.cfg.Rand(len(members))
-	}
-	addr, _ := p.cfg.Map.Addr(members[origin])
-	first := max(0, slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr >= addr }))
+	addr := order[p.cfg.Rand(len(order))].Addr
+	first := slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr == addr })
 	return slices.Concat(order[first:], order[:first])
 }
 

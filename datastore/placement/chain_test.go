@@ -24,7 +24,7 @@ import (
 )
 
 // A mesh is four nodes on an in-memory network. Node i has the stores i and 10+i.
-// Node 1 writes, and its chains run in ascending order.
+// Node 1 writes. Its chains run in ascending order, unless a test replaces Config.Rand.
 type mesh struct {
 	*world
 	p     *Placement
@@ -137,7 +137,7 @@ func TestChainTraffic(t *testing.T) {
 		level cluster.Level
 		want  [4]int
 	}{
-		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 6, 0, 0}},
+		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 3, 3, 0}},
 		{"no local member", set(1, 3, 2, 3, 4), cluster.Level4, [4]int{6, 4, 4, 4}},
 		{"two members on a node", set(1, 3, 2, 3, 12), cluster.Level4, [4]int{6, 4, 2, 0}},
 		{"older feature level", set(1, 3, 1, 2, 3), cluster.Level3, [4]int{12, 0, 0, 0}},
@@ -202,16 +202,6 @@ func TestChainBlame(t *testing.T) {
 					}
 				}
 			})
-		}
-	}
-}
-
-func TestChainOrderIsRing(t *testing.T) {
-	for local, want := range map[cluster.StoreID][2]cluster.StoreID{1: {2, 3}, 2: {3, 1}, 3: {1, 2}} {
-		w := newWorld(t, 0)
-		w.local[local] = true
-		if got := w.place().chainOrder([]cluster.StoreID{3, 2, 1}); len(got) != 2 || got[0].Store != want[0] || got[1].Store != want[1] {
-			t.Errorf("from store %d: got %v, want %v", local, got, want)
 		}
 	}
 }

@@ -134,9 +134,7 @@ func (r *codedGet) ask(ctx context.Context, i int, lo, hi uint32) {
 	key := r.key
 	key.Shard = uint8(i + 1)
 	s, id := &r.shards[i], r.c.Members[i]
-	// Do not read a local shard directly into dst, because a hung disk would then block the
-	// call.
-	if s.wanted && s.stop == nil && s.part == nil && !r.p.cfg.Client.Local(id) {
+	if s.wanted && s.stop == nil && s.part == nil && r.p.receivesInPlace(id, lo) {
 		if first, end := r.within(i); first == lo && end == hi {
 			dst := r.into(i)
 			get, stop := context.WithCancel(ctx)

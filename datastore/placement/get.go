@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
 // Get reads n bytes at offset off of a blob that is replicated on members. It asks the nearest
@@ -34,9 +36,9 @@ func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobI
 		if len(order) == 1 || ctx.Err() != nil {
 			return nil, verdict(id, []error{err})
 		}
-		return p.race(ctx, key, order[1:], []error{err}, off, n)
+		return p.race(ctx, key, order[1:], []error{err}, off, n, nil)
 	}
-	return p.race(ctx, key, order, nil, off, n)
+	return p.race(ctx, key, order, nil, off, n, nil)
 }
 
 // A Reader reads replicated and erasure-coded blobs. *Placement implements it.
@@ -59,6 +61,9 @@ func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32,
 			}
 			return p.fillLocal(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, i, off, dst)
 		}
+		if len(c.Members) > 0 {
+			return p.fillRemote(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, p.nearest(c.Members), nil, off, dst)
+		}
 	}
 	buf, err := r.Get(ctx, g, c.Blob, c.Members, off, uint32(len(dst)))
 	if err != nil {
@@ -78,11 +83,37 @@ func (p *Placement) fillLocal(ctx context.Context, key cluster.BlobKey, members 
 		return verdict(key.Blob, []error{err})
 	}
 	others := p.nearest(slices.Concat(members[:i], members[i+1:]))
-	buf, err := p.race(ctx, key, others, []error{err}, off, uint32(len(dst)))
-	if err != nil {
+	return p.fillRemote(ctx, key, others, []error{err}, off, dst)
+}
+
+// fillRemote is race into dst. It makes no copy if the first store wins.
+func (p *Placement) fillRemote(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off uint32, dst []byte) error {
+	buf, err := p.race(ctx, key, order, errs, off, uint32(len(dst)), dst)
+	if err != nil || buf == nil {
 		return err
 	}
 	return drain(dst, buf, key.Blob)
+}
+
+// leastInPlace is the smallest replicated read, in bytes, that is received in place. Copying a smaller
+// one costs less than the switch to the goroutine that sends its request.
+const leastInPlace = 64 << 10
+
+// A host is a Client that knows which stores are on this node, including those whose disks hang.
+type host interface {
+	Hosts(id cluster.StoreID) bool
+}
+
+var _ host = (*blob.Client)(nil)
+
+// receivesInPlace reports whether a read at off may go straight into memory that other stores could
+// also have to fill. It must then end as soon as it is cancelled. A read of this node's disk does
+// not, and Client.Local is false for just those disks that hang.
+func (p *Placement) receivesInPlace(id cluster.StoreID, off uint32) bool {
+	if h, ok := p.cfg.Client.(host); ok && h.Hosts(id) {
+		return false
+	}
+	return off%checksum.Block == 0 && !p.cfg.Client.Local(id)
 }
 
 // drain fills dst from buf and releases buf.
@@ -95,7 +126,10 @@ func drain(dst []byte, buf *blob.Buf, id cluster.BlobID) error {
 }
 
 // race asks the stores in order, the next one whenever one fails or is slow.
-func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off, n uint32) (*blob.Buf, error) {
+//
+// If dst is not nil, the first store may read straight into it, and the result is then nil if that store
+// wins. Otherwise race cancels that read and waits for it, so that the caller can overwrite dst.
+func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off, n uint32, dst []byte) (*blob.Buf, error) {
 	type answer struct {
 		buf *blob.Buf
 		err error
@@ -103,19 +137,26 @@ func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []clust
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	answers := make(chan answer, len(order))
 	asked, running := 0, 0
+	var filling sync.WaitGroup
 	ask := func() {
-		if asked < len(order) {
-			id := order[asked]
-			asked++
-			running++
-			go func() {
-				buf, err := p.getFrom(ctx, id, key, off, n)
-				answers <- answer{buf, err}
-			}()
+		if asked == len(order) {
+			return
 		}
+		id := order[asked]
+		asked++
+		running++
+		if asked == 1 && len(dst) >= leastInPlace && p.receivesInPlace(id, off) {
+			filling.Go(func() { answers <- answer{nil, p.getInto(ctx, id, key, off, dst)} })
+			return
+		}
+		go func() {
+			buf, err := p.getFrom(ctx, id, key, off, n)
+			answers <- answer{buf, err}
+		}()
 	}
 	defer func() {
 		cancel()
+		filling.Wait()
 		if running > 0 {
 			go func() {
 				for range running {

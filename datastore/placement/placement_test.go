@@ -34,6 +34,7 @@ type world struct {
 	mu       sync.Mutex
 	down     map[cluster.StoreID]bool
 	local    map[cluster.StoreID]bool
+	stuck    cluster.StoreID // it is on this node, but its disk does not respond
 	putErr   map[cluster.StoreID]error
 	getErr   map[cluster.StoreID]error
 	hang     map[cluster.StoreID]bool
@@ -115,6 +116,8 @@ func (w *world) Local(id cluster.StoreID) bool {
 	return w.local[id]
 }
 
+func (w *world) Hosts(id cluster.StoreID) bool { return w.Local(id) || id == w.stuck }
+
 func (w *world) before(ctx context.Context, errs map[cluster.StoreID]error, id cluster.StoreID) error {
 	w.mu.Lock()
 	hang, slow, err := w.hang[id], w.slow[id], errs[id]
@@ -160,6 +163,9 @@ func (w *world) Get(ctx context.Context, addr string, id cluster.StoreID, k clus
 
 // GetInto writes what is wrong into dst until it returns, where it fails.
 func (w *world) GetInto(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, off uint32, dst []byte) error {
+	if id == w.stuck {
+		time.Sleep(time.Minute) // a read of the disk cannot be cancelled
+	}
 	if w.Local(id) {
 		panic("a store of this node that hangs would be waited for")
 	}

@@ -101,7 +101,7 @@ func TestDataSurvivesTheLossOfAPool(t *testing.T) {
 // TestDocumentedPoolShares checks that the manual's limits are the exact points up to which a plan lets
 // the data of each class survive the loss of any pool.
 func TestDocumentedPoolShares(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/pools.md")
+	manual, err := os.ReadFile("../../docs/volumes.md")
 	if err != nil {
 		t.Fatal(err)
 	}

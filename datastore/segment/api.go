@@ -19,6 +19,8 @@ const (
 	Align = 4 << 10
 	// DefaultSegmentSize is the size of a segment, in bytes.
 	DefaultSegmentSize = 256 << 20
+	// DefaultIndexCache is the default of Options.IndexCache.
+	DefaultIndexCache = 32 << 20
 	// MaxPayload is the most bytes that a record holds.
 	MaxPayload = cluster.MaxBlob
 	// MaxDelete is the most blobs that one Delete takes.
@@ -44,7 +46,8 @@ type Options struct {
 	// Reserve is how many bytes of the file system are left for the index and other files. The
 	// default is 1 %, but between 64 MiB and 4 GiB.
 	Reserve uint64
-	// IndexCache is the size of the index's block cache in bytes. The default is 32 MiB.
+	// IndexCache is the size of the index's block cache in bytes, by default DefaultIndexCache. Half
+	// as much again holds the checksums of blobs that are read in parts.
 	IndexCache int64
 	// Buffered writes through the page cache even if the file system supports direct I/O.
 	Buffered bool

@@ -15,15 +15,17 @@ import (
 
 // Clients read their own node's stores on the goroutine of their request, and must get to another
 // copy if the disk hangs. A read therefore takes what the page cache has without waiting, and
-// leaves the rest to the store's read activity.
+// leaves the rest to the store's read activity. For a large read, the activity only waits until the
+// page cache has the rest too (pagecache.go).
 
 // readCached reads into parts for as long as no wait is needed, and returns the number of bytes.
-func readCached(fd int, parts [][]byte, off int64) int {
+// possible is false if the file system cannot read in that way.
+func readCached(fd int, parts [][]byte, off int64) (n int, possible bool) {
 	if fd < 0 {
-		return 0
+		return 0, false
 	}
-	n, _ := unix.Preadv2(fd, parts, off, unix.RWF_NOWAIT) // the ordinary read that follows reports errors
-	return max(n, 0)
+	n, err := unix.Preadv2(fd, parts, off, unix.RWF_NOWAIT) // the ordinary read that follows reports errors
+	return max(n, 0), err == nil || err == unix.EAGAIN
 }
 
 // readSegment fills a and then b from a segment. b may be empty.
@@ -31,18 +33,31 @@ func (s *Store) readSegment(f *file, a, b []byte, off int64) error {
 	if !s.reads.watched {
 		return f.readPair(a, b, off)
 	}
-	have := readCached(f.fd, [][]byte{a, b}, off)
-	if have == len(a)+len(b) {
+	takeCached := func() (possible bool) {
+		n, possible := readCached(f.fd, [][]byte{a, b}, off)
+		a, b, off = a[min(n, len(a)):], b[max(0, n-len(a)):], off+int64(n)
+		return possible
+	}
+	possible := takeCached()
+	if n := len(a) + len(b); possible && n >= smallRead && s.awaitPages(f, off, n) {
+		takeCached()
+	}
+	if len(a)+len(b) == 0 {
 		return nil
 	}
-	a, b = a[min(have, len(a)):], b[max(0, have-len(a)):]
+	return s.readDetached(f, a, b, off)
+}
+
+// readDetached is readSegment in the read activity. That must not use the caller's memory, so it
+// costs a copy.
+func (s *Store) readDetached(f *file, a, b []byte, off int64) error {
 	rest := bufpool.Get(len(a) + len(b))
 	release := func() {
 		rest.Release()
 		f.drop()
 	}
 	f.hold()
-	err := s.reads.run(operation{do: func() error { return f.readFull(rest.B, off+int64(have)) }, refused: release, abandoned: release})
+	err := s.reads.run(operation{do: func() error { return f.readFull(rest.B, off) }, refused: release, abandoned: release})
 	if errors.Is(err, errUnresponsive) {
 		return err
 	}
@@ -111,7 +126,7 @@ func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 	if t.store.rebuilding.Load() {
 		return t.File.ReadAt(p, off)
 	}
-	if readCached(t.fd, [][]byte{p}, off) == len(p) {
+	if n, _ := readCached(t.fd, [][]byte{p}, off); n == len(p) {
 		return len(p), nil
 	}
 	own, n := make([]byte, len(p)), 0

@@ -170,7 +170,7 @@ func (f *file) adviseRandom(random bool) {
 }
 
 // allocate extends the file to size bytes, and reserves the space if the file system supports
-// it.
+// it. It does not fill the file with zeros, which would double the bytes written.
 func (f *file) allocate(size int64) error {
 	if f.fd < 0 {
 		return nil

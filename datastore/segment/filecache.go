@@ -4,10 +4,13 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
-// maxCachedFiles is how many segments of one store stay open for reading.
-const maxCachedFiles = 128
+// minCachedFiles is how many segments of one store may always stay open for reading. More do if
+// the process has the descriptors for them.
+const minCachedFiles = 128
 
 // A fileCache keeps a bounded number of files open for reading. It evicts an
 // arbitrary file, so a hit needs no exclusive lock. An evicted file stays open
@@ -46,6 +49,7 @@ func (c *fileCache) get(no uint32) (*file, error) {
 		return nil, err
 	}
 	f = newFile(opened)
+	limit := max(minCachedFiles, descriptors.CacheShare(f.fd))
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,7 +58,7 @@ func (c *fileCache) get(no uint32) (*file, error) {
 		return f, nil
 	}
 	for victim := range c.files {
-		if len(c.files) < maxCachedFiles {
+		if len(c.files) < limit {
 			break
 		}
 		c.evict(victim)

@@ -2,6 +2,8 @@ package segment
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -56,7 +58,7 @@ func TestOpenFilesBounded(t *testing.T) {
 	}
 	s := open(t, fs, func(o *Options) { o.SegmentSize = 9 * Align })
 	var blobs []int
-	for n := 0; len(s.segs) < maxCachedFiles+10; n++ {
+	for n := 0; len(s.segs) < minCachedFiles+10; n++ {
 		mustPut(t, s, n)
 		blobs = append(blobs, n)
 	}
@@ -66,14 +68,14 @@ func TestOpenFilesBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	atMost("OpenSalvage", maxCachedFiles)
+	atMost("OpenSalvage", minCachedFiles)
 	if err := salvage.Close(); err != nil {
 		t.Fatal(err)
 	}
 	s = open(t, fs)
 	atMost("Open", 2)
 	mustHave(t, s, blobs...)
-	atMost("reading", maxCachedFiles+2)
+	atMost("reading", minCachedFiles+2)
 	mustDelete(t, s, blobs...)
 	mustReclaim(t, s)
 	atMost("Reclaim", 3)
@@ -98,4 +100,36 @@ func TestOutOfDescriptorsIsNotCorruption(t *testing.T) {
 	exhausted.Store(false)
 	mustPut(t, s, 2)
 	mustHave(t, s, 1, 2)
+}
+
+// TestOpenFilesFollowLimit reads more segments than minCachedFiles from a real disk. They must all
+// stay open if the descriptor limit is high, and not if it is low.
+func TestOpenFilesFollowLimit(t *testing.T) {
+	var original syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &original); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Setrlimit(syscall.RLIMIT_NOFILE, &original)
+	const files = minCachedFiles + 10
+	name := filepath.Join(t.TempDir(), "segment")
+	if err := os.WriteFile(name, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ limit, want int }{{1024, minCachedFiles}, {128 * files, files}} {
+		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: uint64(c.limit), Max: original.Max}); err != nil {
+			t.Skip(err)
+		}
+		cache := newFileCache(vfs.Default, func(uint32) string { return name })
+		for no := range uint32(files) {
+			f, err := cache.get(no)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.drop()
+		}
+		if got := len(cache.files); got != c.want {
+			t.Errorf("with %d descriptors, %d files stay open, want %d", c.limit, got, c.want)
+		}
+		cache.clear()
+	}
 }

@@ -18,6 +18,10 @@ import (
 // kernel's read-ahead.
 const smallRead = 64 << 10
 
+// maxGap is the most bytes between a record's head and the wanted data that are read only to save
+// a second request. An SSD transfers them in about the time that a request takes.
+const maxGap = 256 << 10
+
 // Read reads and verifies the checksum blocks that contain n bytes of a blob at offset off. The
 // caller releases the result.
 //
@@ -99,18 +103,25 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 	head := headLen(int(info.Len))
 	first, last := blocksOf(off, n)
 	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
+	// A read from the start never uses the cache, so that the scrubber verifies the head on the disk.
+	together := start == 0 || start <= maxGap && s.heads.get(loc) == nil
+	before := int(head)
+	if together {
+		before += start
+	}
 	var buf *bufpool.Buffer
 	data := dst
 	if len(dst) == end-start {
-		buf = bufpool.Get(int(head))
+		buf = bufpool.Get(before)
 	} else {
-		buf = bufpool.Get(int(head) + end - start)
-		data = buf.B[head:]
+		buf = bufpool.Get(before + end - start)
+		data, dst = buf.B[before:], nil
 	}
 	f.adviseRandom(n < smallRead && n < info.Len)
-	if start == 0 {
-		err = s.readSegment(f, buf.B[:head], data, loc.off)
-	} else if err = s.readSegment(f, buf.B[:head], nil, loc.off); err == nil {
+	header := buf.B[:head]
+	if together {
+		err = s.readSegment(f, buf.B, dst, loc.off)
+	} else if header, err = s.readHead(f, loc, header); err == nil {
 		err = s.readSegment(f, data, nil, loc.off+head+int64(start))
 	}
 	if err != nil {
@@ -120,7 +131,7 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		}
 		return Blocks{}, fmt.Errorf("segment: blob %v in segment %d at %d: %w: %w", key.Blob, loc.seg, loc.off, err, cluster.EIO)
 	}
-	sums, ok := s.decodeAt(buf.B[:head], info, loc)
+	sums, ok := s.sumsOf(header, info, loc, len(data))
 	if !ok {
 		buf.Release()
 		return Blocks{}, fmt.Errorf("segment: blob %v: no such record in segment %d at %d: %w", key.Blob, loc.seg, loc.off, cluster.ECORRUPT)
@@ -131,6 +142,25 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is corrupt: %w", key.Blob, first+i, loc.seg, loc.off, cluster.ECORRUPT)
 	}
 	return NewBlocks(uint32(start), info.Len, data, sums, buf), nil
+}
+
+// readHead returns the head of a record from the cache, or else reads it into buf.
+func (s *Store) readHead(f *file, loc location, buf []byte) ([]byte, error) {
+	if head := s.heads.get(loc); head != nil {
+		return head, nil
+	}
+	return buf, s.readSegment(f, buf, nil, loc.off)
+}
+
+// sumsOf is decodeAt for a read of n bytes. It caches the head if the blob has more than those.
+func (s *Store) sumsOf(head []byte, info Info, loc location, n int) (checksum.Sums, bool) {
+	sums, ok := s.decodeAt(head, info, loc)
+	if !ok {
+		s.heads.remove(loc)
+	} else if n < int(info.Len) {
+		s.heads.add(loc, head[:headerSize+len(sums)])
+	}
+	return sums, ok
 }
 
 // blocksOf returns the first and last checksum block of n bytes at off.

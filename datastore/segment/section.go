@@ -27,10 +27,11 @@ func (s *Section) Release() {
 }
 
 // Section is an alternative to Read for sendfile. The space may be reused before the data is
-// sent, so the receiver must verify it and fall back to Read on a mismatch. Section returns
-// false if the data is not in the page cache or anything fails, and the caller must then use
-// Read.
+// sent, so the receiver must verify it and fall back to Read on a mismatch. Section waits
+// until the data is in the page cache, so that sending it does not wait for the disk. It returns
+// false if that is not possible or anything fails, and the caller must then use Read.
 func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
+	defer s.ioLog.End(s.ioLog.Begin(key))
 	if s.enter() != nil {
 		return Section{}, false
 	}
@@ -47,19 +48,35 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	first, last := blocksOf(off, n)
 	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
 	r := Section{Off: uint32(start), Len: info.Len, FD: f.fd, At: loc.off + head + int64(start), N: end - start, file: f, buf: bufpool.Get(int(head))}
-	if f.cached(r.At) && f.cached(r.At+int64(r.N)-1) && s.readSegment(f, r.buf.B, nil, loc.off) == nil {
-		if sums, ok := s.decodeAt(r.buf.B, info, loc); ok {
-			r.Sums = sums[4*first : 4*(last+1)]
-			s.read.Add(uint64(r.N))
-			return r, true
+	f.adviseRandom(false)
+	if s.makeCached(f, r.At, r.N) {
+		if header, err := s.readHead(f, loc, r.buf.B); err == nil {
+			if sums, ok := s.sumsOf(header, info, loc, r.N); ok {
+				r.Sums = sums[4*first : 4*(last+1)]
+				s.read.Add(uint64(r.N))
+				return r, true
+			}
 		}
 	}
 	r.Release()
 	return Section{}, false
 }
 
-// cached reports whether the byte at off can be read without waiting for a disk.
-func (f *file) cached(off int64) bool {
+// makeCached reports whether n bytes at off are in the page cache, or could be brought there. It
+// judges by the first and the last.
+func (s *Store) makeCached(f *file, off int64, n int) bool {
+	first, possible := f.cached(off)
+	if first {
+		if last, _ := f.cached(off + int64(n) - 1); last {
+			return true
+		}
+	}
+	return possible && s.awaitPages(f, off, n)
+}
+
+// cached reports whether the byte at off can be read without waiting for a disk; see readCached.
+func (f *file) cached(off int64) (cached, possible bool) {
 	var b [1]byte
-	return readCached(f.fd, [][]byte{b[:]}, off) == 1
+	n, possible := readCached(f.fd, [][]byte{b[:]}, off)
+	return n == 1, possible
 }

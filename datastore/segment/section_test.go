@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// TestSection: what lies at a section's place is what Read returns; and there is none
-// for what a disk would have to be waited for, nor for what is not there.
+// TestSection: what lies at a section's place is what Read returns. There is none for what is
+// not there. A section of what was only on the disk is in the page cache.
 func TestSection(t *testing.T) {
 	s, err := Open(t.TempDir(), Options{SegmentSize: 8 << 20, Manual: true})
 	if err != nil {
@@ -62,10 +62,15 @@ func TestSection(t *testing.T) {
 	if err := unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED); err != nil {
 		t.Fatal(err)
 	}
-	if f.cached(loc.off) {
-		t.Skip("this file system has nothing but its cache")
+	got, ok := s.Section(key(1), 0, uint32(len(data)))
+	if _, possible := f.cached(loc.off); !possible {
+		t.Skip("this file system cannot tell what is cached")
 	}
-	if _, ok := s.Section(key(1), 0, 1); ok {
-		t.Error("there is a section of what is only on the disk")
+	if !ok {
+		t.Fatal("there is no section of what is only on the disk")
+	}
+	defer got.Release()
+	if n, _ := readCached(got.FD, [][]byte{make([]byte, got.N)}, got.At); n != len(data) {
+		t.Errorf("%d of the section's %d bytes are cached", n, len(data))
 	}
 }

@@ -56,6 +56,7 @@ type Store struct {
 	rebuilds   int         // completed since Open
 
 	files *fileCache // segments that are open for reading
+	heads headCache
 
 	staging staging
 
@@ -121,11 +122,12 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	opts.FS = cmp.Or(opts.FS, vfs.Default)
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.SegmentSize = cmp.Or(opts.SegmentSize, DefaultSegmentSize)
-	opts.IndexCache = cmp.Or(opts.IndexCache, 32<<20)
+	opts.IndexCache = cmp.Or(opts.IndexCache, DefaultIndexCache)
 	s := &Store{
 		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},
 		staging:  staging{window: semaphore.NewWeighted(bulkWindow)},
+		heads:    headCache{limit: opts.IndexCache / 2},
 		segs:     map[uint32]*seg{},
 		wake:     wait.NewSignal(),
 		stop:     make(chan struct{}),

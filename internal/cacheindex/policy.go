@@ -19,6 +19,9 @@ const (
 //   - A known range replaces an entry if this is its third read since that entry's last,
 //     which cannot happen between two ranges of one shuffled dataset.
 //   - Two reads suffice while the cache has few hits, as after a change of dataset.
+//
+// The cache thus keeps a stable subset of a dataset that does not fit. If the dataset is twice its
+// size, at least 45% of the reads hit from the second shuffled epoch on.
 func (x *Index[V]) Admit(e *Entry[V]) bool {
 	x.expirePins()
 	past, known := x.history.take(e.Range)

@@ -49,6 +49,17 @@ func limits() (limit, reserved int) {
 	return limit, limit - min(limit/3, maxReserve)
 }
 
+// CacheShare returns how many files one disk's cache may keep open, given the descriptor that it
+// has just received. The share is 0 if fd is invalid or in the upper half of the range, so that the
+// caches shrink long before clients are refused or the reserve runs out.
+func CacheShare(fd int) int {
+	limit, _ := limits()
+	if fd < 0 || fd >= limit/2 {
+		return 0
+	}
+	return min(limit, 1<<20) / 128
+}
+
 // Admit reports whether a client's new connection may stay open. If it may, Shed can close it later.
 func Admit(c net.Conn) bool {
 	fd, ok := descriptorOf(c)

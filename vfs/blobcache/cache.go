@@ -21,7 +21,7 @@ const (
 
 	// A cache has a shard per shardSize bytes, up to shards. Smaller shards would hold
 	// too few frames for the admission policy.
-	shards    = 16
+	shards    = 64
 	shardSize = 128 << 20
 	// frameOverhead is the memory of a frame's entry, channel and share of the index and history.
 	frameOverhead = 608

@@ -37,6 +37,7 @@ func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logge
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
 		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout,
+		IndexCache: indexCacheSize(usableMemory(), len(c.Node.Disks)),
 	})
 	if err != nil {
 		return Disk{}, err

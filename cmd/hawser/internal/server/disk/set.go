@@ -302,6 +302,10 @@ func (s *Set) Add(a Addition, r Registered) (Disk, error) {
 	if err != nil {
 		return Disk{}, s.explain(absolute(dir), err, r)
 	}
+	if id, ok := r[d.HexUUID()]; ok && d.hidden() {
+		return Disk{}, cluster.EINVAL.Errorf("store %d is still open in %s, but that path now leads to another file system: "+
+			"mount the store's disk there again or, if a new disk has taken its place, run `hawser disk remove %[1]d` and then `hawser disk add %[2]s`", id, dir)
+	}
 	if replaces != 0 && r[d.HexUUID()] == replaces && d.Failed() == nil {
 		return Disk{}, cluster.EINVAL.Errorf("%s holds store %d itself, which stays in use: name the directory of the new disk", dir, replaces)
 	}

@@ -1,0 +1,80 @@
+package segment
+
+import (
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+// Linux has no call that only waits until a range of a file is cached. Splicing the range into a
+// pipe does that: the kernel reads the disk as it would for a read of that size, and gives the pipe
+// references to the pages instead of copies. Closing the pipe drops them.
+
+const (
+	// pipeSize is the default of fs.pipe-max-size, in bytes.
+	pipeSize = 1 << 20
+	// maxPipes keeps the process within the default of fs.pipe-user-pages-soft, and bounds the
+	// descriptors that it uses.
+	maxPipes = 48
+)
+
+var openPipes atomic.Int32
+
+// A pipe holds the descriptors for reading and for writing.
+type pipe [2]int
+
+// openPipe returns a pipe that takes pipeSize bytes, if the limits allow one.
+func openPipe() (p pipe, ok bool) {
+	if openPipes.Add(1) > maxPipes || unix.Pipe2(p[:], unix.O_CLOEXEC) != nil {
+		openPipes.Add(-1)
+		return p, false
+	}
+	if _, err := unix.FcntlInt(uintptr(p[1]), unix.F_SETPIPE_SZ, pipeSize); err != nil {
+		p.close()
+		return p, false
+	}
+	return p, true
+}
+
+func (p pipe) close() {
+	unix.Close(p[0])
+	unix.Close(p[1])
+	openPipes.Add(-1)
+}
+
+// awaitPages brings n bytes of a segment into the page cache, without copying them. If it returns
+// false, the caller makes an ordinary read, which reports any fault of the disk.
+func (s *Store) awaitPages(f *file, off int64, n int) bool {
+	for n > 0 {
+		got := s.spliceOnce(f, off, min(n, pipeSize))
+		if got <= 0 {
+			return false
+		}
+		off, n = off+int64(got), n-got
+	}
+	return true
+}
+
+// spliceOnce waits for up to n bytes, and returns their number.
+func (s *Store) spliceOnce(f *file, off int64, n int) int {
+	p, ok := openPipe()
+	if !ok {
+		return 0
+	}
+	f.hold()
+	release := func() {
+		p.close()
+		f.drop()
+	}
+	var got int
+	err := s.reads.run(operation{refused: release, do: func() error {
+		defer release()
+		spliced, err := unix.Splice(f.fd, &off, p[1], nil, n, 0) // the pipe is empty, so only the disk can block
+		got = int(spliced)
+		return err
+	}})
+	if err != nil {
+		return 0
+	}
+	return got
+}

@@ -1,7 +1,6 @@
 package tier
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -23,7 +23,8 @@ const (
 	maxFirstReads = 1024      // objects; the one that was read least recently is forgotten
 	maxSpans      = 1024      // separate ranges read from one object
 	maxEarly      = 128 << 20 // bytes that wait for earlier ones, of all objects
-	// earlyReach is how far ahead of the checked bytes others may wait. It covers read-ahead.
+	maxBacklog    = 64 << 20  // bytes that arrived in order and wait to be hashed, of all objects
+	// earlyReach is how far ahead of the ordered bytes others may wait. It covers read-ahead.
 	earlyReach = 96 << 20
 	// earlyAge is how long an object may be idle before others take its memory.
 	earlyAge = 10 * time.Second
@@ -36,7 +37,11 @@ const (
 // checksums. A mismatch fails the read that completes the object, and marks the object corrupt.
 //
 // A digest needs the bytes in order, so those that arrive early wait in memory. If they do
-// not fit, they are downloaded again once all have been read. It is safe for concurrent use.
+// not fit, they are downloaded again once all have been read.
+//
+// Each object is hashed by a background task, which holds no lock meanwhile. A read waits for that
+// task only if it completes the object, or if the tasks are more than maxBacklog behind.
+// FirstReads is safe for concurrent use.
 type FirstReads struct {
 	Reader // serves the reads themselves
 	// OpenForJob opens the store for digests and repeated downloads.
@@ -45,7 +50,7 @@ type FirstReads struct {
 	// Go runs a task in the background, under a context that ends when the node stops.
 	Go func(func(context.Context))
 
-	early atomic.Int64 // bytes
+	early, backlog atomic.Int64 // bytes
 
 	mu      sync.Mutex // taken before that of a firstRead, never after
 	objects map[firstReadKey]*firstRead
@@ -68,11 +73,37 @@ type firstRead struct {
 	mu     sync.Mutex
 	spans  []span // the ranges read so far, sorted and disjoint
 	blobs  map[BlobAt]bool
-	early  map[int64][]byte // by offset
-	asked  bool             // the digest was requested
-	summer *Summer          // nil until the digest is known, and after the end
+	early  map[int64]heldRead // by offset
+	asked  bool               // the digest was requested
+	summer *Summer            // nil until the digest is known, and after the end
 	ended  bool
 	err    error // set on a mismatch
+
+	queue   []heldRead // the reads to hash next, without gaps
+	ordered int64      // the end of the bytes that have entered queue
+	// hashing is nil unless a task works on queue. That task alone may add to summer. It closes
+	// the channel after each read.
+	hashing chan struct{}
+}
+
+// A heldRead is a copy of the bytes of a read.
+type heldRead struct {
+	off     int64
+	buf     *bufpool.Buffer
+	account *atomic.Int64 // counts the bytes until release
+}
+
+func holdRead(account *atomic.Int64, off int64, data []byte) heldRead {
+	h := heldRead{off, bufpool.Get(len(data)), account}
+	account.Add(int64(copy(h.buf.B, data)))
+	return h
+}
+
+func (h heldRead) end() int64 { return h.off + int64(len(h.buf.B)) }
+
+func (h heldRead) release() {
+	h.account.Add(-int64(len(h.buf.B)))
+	h.buf.Release()
 }
 
 // ObserveRead implements vfs.ImportVerifier.
@@ -87,8 +118,31 @@ func (f *FirstReads) ObserveRead(ctx context.Context, v cluster.VolumeID, blob c
 			return failure{cluster.EAGAIN, ctx.Err()}
 		}
 	}
-	return f.advance(r)
+	for {
+		step, err := f.stepToAwait(r)
+		if step == nil {
+			return err
+		}
+		select {
+		case <-step:
+		case <-ctx.Done():
+			return failure{cluster.EAGAIN, ctx.Err()}
+		}
+	}
 }
+
+// stepToAwait returns the channel for which a read must wait, or else the result of the read.
+func (f *FirstReads) stepToAwait(r *firstRead) (<-chan struct{}, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.hashing != nil && (r.complete() || f.backlog.Load() > maxBacklog) {
+		return r.hashing, nil
+	}
+	return nil, r.err
+}
+
+// complete reports whether every byte has been read. r.summer must not be nil.
+func (r *firstRead) complete() bool { return r.spans[0] == span{0, r.summer.Digest.Size} }
 
 func (f *FirstReads) object(key firstReadKey) *firstRead {
 	f.mu.Lock()
@@ -105,7 +159,7 @@ func (f *FirstReads) object(key firstReadKey) *firstRead {
 	r := f.objects[key]
 	if r == nil {
 		f.makeRoom()
-		r = &firstRead{key: key, have: make(chan struct{}), blobs: map[BlobAt]bool{}, early: map[int64][]byte{}}
+		r = &firstRead{key: key, have: make(chan struct{}), blobs: map[BlobAt]bool{}, early: map[int64]heldRead{}}
 		f.objects[key] = r
 	}
 	r.used = now
@@ -129,17 +183,19 @@ func (f *FirstReads) makeRoom() {
 	delete(f.objects, oldest.key)
 }
 
-// release frees the bytes that wait, and ends the verification if end is set.
+// release frees the bytes that wait, and ends the verification if end is set. That of an object
+// which only remains to be hashed continues, because a read waits for its result.
 func (f *FirstReads) release(r *firstRead, end bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f.dropEarly(r)
-	r.ended = r.ended || end
+	r.dropEarly()
+	finishing := r.hashing != nil && r.complete()
+	r.ended = r.ended || end && !finishing
 }
 
-func (f *FirstReads) dropEarly(r *firstRead) {
-	for _, data := range r.early {
-		f.early.Add(-int64(len(data)))
+func (r *firstRead) dropEarly() {
+	for _, h := range r.early {
+		h.release()
 	}
 	clear(r.early)
 }
@@ -163,23 +219,36 @@ func (f *FirstReads) add(r *firstRead, blob BlobAt, off int64, data []byte) bool
 	}
 	r.blobs[blob] = true
 	r.cover(span{off, off + int64(len(data))})
-	var checked int64
-	if r.summer != nil {
-		checked = r.summer.off
+	switch end := off + int64(len(data)); {
+	case end <= r.ordered:
+	case r.summer != nil && off <= r.ordered:
+		r.enqueue(holdRead(&f.backlog, off, data))
+	case off < r.ordered+earlyReach && f.early.Load()+int64(len(data)) <= maxEarly:
+		r.keepEarly(holdRead(&f.early, off, data))
 	}
-	switch n := int64(len(data)); {
-	case r.summer != nil && off <= checked:
-		r.summer.add(data[min(checked-off, n):])
-	case off < checked+earlyReach && len(r.early[off]) < len(data) && f.early.Load()+n <= maxEarly:
-		f.early.Add(n - int64(len(r.early[off])))
-		r.early[off] = bytes.Clone(data)
-	}
+	f.advance(r)
 	// A reader of only the header costs no further request.
 	if first := r.spans[0]; !r.asked && first.off == 0 && first.end >= cluster.MaxBlob {
 		r.asked = true
 		f.Go(func(ctx context.Context) { f.fetchDigest(ctx, r) })
 	}
 	return r.asked && r.summer == nil && len(r.spans) == 1
+}
+
+// enqueue queues a read that begins within the ordered bytes, or at their end.
+func (r *firstRead) enqueue(h heldRead) {
+	r.queue, r.ordered = append(r.queue, h), max(r.ordered, h.end())
+}
+
+// keepEarly keeps h, or an earlier read at the same offset if that is longer.
+func (r *firstRead) keepEarly(h heldRead) {
+	if old, ok := r.early[h.off]; ok {
+		if old.end() > h.end() {
+			h, old = old, h
+		}
+		old.release()
+	}
+	r.early[h.off] = h
 }
 
 // cover adds s to the spans, unless there are too many.
@@ -202,40 +271,69 @@ func (f *FirstReads) fetchDigest(ctx context.Context, r *firstRead) {
 		return
 	}
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.summer = summer
-	r.mu.Unlock()
-	_ = f.advance(r) // readers get the error from r
+	f.advance(r)
 }
 
-// advance checks the bytes that are now in order, and finishes an object that has been read in full.
-func (f *FirstReads) advance(r *firstRead) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+// advance has the bytes hashed that are now in order. Once there are no more, it finishes an
+// object that has been read in full. The caller holds r.mu.
+func (f *FirstReads) advance(r *firstRead) {
 	s := r.summer
 	if s == nil || r.ended {
-		return r.err
+		return
 	}
 	for progress := true; progress; {
 		progress = false
-		for off, data := range r.early {
-			if off <= s.off {
-				s.add(data[min(s.off-off, int64(len(data))):])
-				f.early.Add(-int64(len(data)))
+		for off, h := range r.early {
+			if off <= r.ordered {
+				r.enqueue(h)
 				delete(r.early, off)
 				progress = true
 			}
 		}
 	}
-	if r.spans[0] != (span{0, s.Digest.Size}) {
-		return nil
+	switch {
+	case r.hashing != nil:
+	case len(r.queue) > 0:
+		r.hashing = make(chan struct{})
+		f.Go(func(context.Context) { f.hash(r, s) })
+	case r.complete():
+		r.ended, r.summer = true, nil
+		r.dropEarly()
+		if s.off == s.Digest.Size && !s.check.Matches() {
+			r.err = failure{cluster.EIO, mismatch(r.key.Key)}
+		}
+		f.Go(func(ctx context.Context) { f.record(ctx, r, s) })
 	}
-	r.ended, r.summer = true, nil
-	f.dropEarly(r)
-	if s.off == s.Digest.Size && !s.check.Matches() {
-		r.err = failure{cluster.EIO, mismatch(r.key.Key)}
+}
+
+// hash adds the reads in r.queue to s, until there are none.
+func (f *FirstReads) hash(r *firstRead, s *Summer) {
+	for {
+		h, ok := f.nextToHash(r)
+		if !ok {
+			return
+		}
+		s.add(h.buf.B[min(s.off, h.end())-h.off:])
+		h.release()
 	}
-	f.Go(func(ctx context.Context) { f.record(ctx, r, s) })
-	return r.err
+}
+
+// nextToHash wakes the reads that wait, and takes the first read from r.queue. If there is none,
+// the hashing task has ended.
+func (f *FirstReads) nextToHash(r *firstRead) (heldRead, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	close(r.hashing)
+	if len(r.queue) == 0 {
+		r.hashing = nil
+		f.advance(r)
+		return heldRead{}, false
+	}
+	h := r.queue[0]
+	r.queue, r.hashing = slices.Delete(r.queue, 0, 1), make(chan struct{})
+	return h, true
 }
 
 func mismatch(key string) error {

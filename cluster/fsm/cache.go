@@ -16,25 +16,45 @@ const recordShare = 16
 // A Cache holds blocks and records for several machines. Their memtables count
 // against its size. It holds memory only while a machine is open.
 type Cache struct {
-	bytes   int64 // for blocks
 	records recordTable
 	ranges  recordTable
 	spaces  atomic.Uint64 // allocates key spaces in both tables
 
 	mu     sync.Mutex
+	size   int64
 	users  int
 	blocks *pebble.Cache
 }
 
 // NewCache returns a cache of the given size; 0 means 64 MiB.
 func NewCache(bytes int64) *Cache {
-	bytes = cmp.Or(bytes, 64<<20)
-	shardBytes := int(bytes / recordShare / recordShards)
-	return &Cache{
-		bytes:   bytes - 2*bytes/recordShare,
-		records: recordTable{seed: maphash.MakeSeed(), shardBytes: shardBytes},
-		ranges:  recordTable{seed: maphash.MakeSeed(), shardBytes: shardBytes},
+	c := &Cache{records: recordTable{seed: maphash.MakeSeed()}, ranges: recordTable{seed: maphash.MakeSeed()}}
+	c.Resize(cmp.Or(bytes, 64<<20))
+	return c
+}
+
+// blockBytes returns the part of a cache's size that is for Pebble's blocks.
+func blockBytes(size int64) int64 { return size - 2*size/recordShare }
+
+// Size returns how many bytes the cache may use.
+func (c *Cache) Size() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.size
+}
+
+// Resize changes the size, and evicts what no longer fits. The memtables of open machines keep theirs.
+func (c *Cache) Resize(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.users > 0 && bytes != c.size {
+		// Pebble subtracts the sum of all reservations from its size. That a negative one enlarges
+		// the cache is not documented, so TestResizeCache checks it.
+		c.blocks.Reserve(int(blockBytes(c.size) - blockBytes(bytes)))
 	}
+	c.size = bytes
+	c.records.resize(bytes / recordShare)
+	c.ranges.resize(bytes / recordShare)
 }
 
 // Used returns the bytes of cached blocks and records.
@@ -51,7 +71,7 @@ func (c *Cache) acquire() *pebble.Cache {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.users++; c.users == 1 {
-		c.blocks = pebble.NewCache(c.bytes)
+		c.blocks = pebble.NewCache(blockBytes(c.size))
 	}
 	return c.blocks
 }

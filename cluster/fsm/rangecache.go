@@ -56,6 +56,9 @@ func (c *recordCache) covering(db pebble.Reader, lower, upper []byte) packedRang
 	if prefix == nil || !withinRange(prefix, upper) {
 		return nil
 	}
+	if r := c.cachedRange(prefix); r != nil {
+		return r
+	}
 	slot := c.ranges.lock(c.space, prefix)
 	e, ok := slot.get()
 	limit := maxCachedRange
@@ -89,6 +92,18 @@ func (c *recordCache) covering(db pebble.Reader, lower, upper []byte) packedRang
 		slot.put(cacheEntry{cost: cost}, nil)
 	}
 	return r
+}
+
+// cachedRange returns a range if it is in the cache. It shares the lock, because all readers of a
+// file want the same range.
+func (c *recordCache) cachedRange(prefix []byte) packedRange {
+	slot := c.ranges.slot(c.space, prefix)
+	slot.RLock()
+	defer slot.RUnlock()
+	if e, _ := slot.get(); e.found {
+		return e.value()
+	}
+	return nil
 }
 
 // dropRange removes a range's records and keeps its cost.

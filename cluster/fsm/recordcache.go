@@ -46,12 +46,13 @@ func (c *recordCache) unchanged(version uint64) bool {
 
 // lookup is like Reader.Get if hit is true.
 func (c *recordCache) lookup(dst, key []byte) (value []byte, found, hit bool) {
-	slot := c.records.lock(c.space, key)
+	slot := c.records.slot(c.space, key)
+	slot.RLock() // many readers want the same record, such as that of their directory
 	e, ok := slot.get()
 	if hit = ok && !e.stale; hit {
 		dst = append(dst, e.value()...)
 	}
-	slot.Unlock()
+	slot.RUnlock()
 	return dst, e.found, hit
 }
 

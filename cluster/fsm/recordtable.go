@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -18,16 +19,16 @@ const (
 // exceeds the table still gets hits.
 type recordTable struct {
 	seed       maphash.Seed
-	shardBytes int
+	shardBytes atomic.Int64
 	shards     [recordShards]recordShard
 }
 
 // A recordShard's methods require its lock.
 type recordShard struct {
-	sync.Mutex
+	sync.RWMutex
 	entries map[uint64]cacheEntry // by hash; colliding keys evict each other
 	bytes   int
-	_       [40]byte // fills a cache line
+	_       [24]byte // fills a cache line
 }
 
 // A cacheEntry is a cached record or range.
@@ -52,12 +53,18 @@ type cacheSlot struct {
 	limit       int
 }
 
-// lock locks and returns the slot of key. Keys in different spaces are unrelated.
-func (t *recordTable) lock(space uint64, key []byte) cacheSlot {
+// slot returns the slot of key, for reading. Keys in different spaces are unrelated.
+func (t *recordTable) slot(space uint64, key []byte) cacheSlot {
 	hash := maphash.Bytes(t.seed, key) + space
-	s := &t.shards[hash%recordShards]
+	return cacheSlot{recordShard: &t.shards[hash%recordShards], key: key, space: space, hash: hash}
+}
+
+// lock locks and returns the slot of key.
+func (t *recordTable) lock(space uint64, key []byte) cacheSlot {
+	s := t.slot(space, key)
 	s.Lock()
-	return cacheSlot{s, key, space, hash, t.shardBytes}
+	s.limit = int(t.shardBytes.Load())
+	return s
 }
 
 func (s *cacheSlot) get() (cacheEntry, bool) {
@@ -86,6 +93,23 @@ func (s *cacheSlot) put(e cacheEntry, value []byte) {
 		}
 	}
 	s.entries[s.hash] = e
+}
+
+// resize changes the table's size, and evicts what no longer fits.
+func (t *recordTable) resize(bytes int64) {
+	limit := bytes / recordShards
+	t.shardBytes.Store(limit)
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.Lock()
+		for hash := range s.entries {
+			if s.bytes <= int(limit) {
+				break
+			}
+			s.remove(hash)
+		}
+		s.Unlock()
+	}
 }
 
 func (s *recordShard) remove(hash uint64) {

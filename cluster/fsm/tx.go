@@ -22,6 +22,7 @@ type Tx struct {
 	memo    memo
 	gaps    gapSet
 	touched uint64
+	missed  uint64
 	writers *writerTable
 	index   uint64
 	env     Envelope
@@ -97,6 +98,10 @@ func (tx *Tx) LastFenced() (last Writer, ok bool) {
 // measurements and must not influence a command.
 func (tx *Tx) Touched() uint64 { return tx.touched }
 
+// Missed returns how many records the machine's commands have had to look up in the database,
+// because they were not cached. Like Touched, it is only for measurements.
+func (tx *Tx) Missed() uint64 { return tx.missed }
+
 // Get implements Reader.
 func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 	tx.touched++
@@ -110,6 +115,7 @@ func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 	if value, found, hit := tx.cache.lookup(dst, key); hit {
 		return value, found
 	}
+	tx.missed++
 	return tx.cache.load(tx.db, dst, key)
 }
 

@@ -137,6 +137,7 @@ func (g *Group) start() error {
 	g.layer.mute.blocked = &g.log.retry
 	g.trans = newTransport(cfg, g.layer, g.log, g.votes, &g.applied)
 	g.initLeases()
+	g.log.prefetcher, _ = cfg.Machine.(prefetcher)
 	if cfg.Heartbeats != nil {
 		g.trans.idle = &quiescer{g: g, links: map[raft.ServerID]*idleLink{}}
 		g.log.appending = g.trans.idle.appending

@@ -127,6 +127,7 @@ type logStore struct {
 	pins       retention
 	appending  func(last uint64) // runs before each append; may be nil
 	received   func([]*raft.Log) // sees entries before StoreLogs returns; may be nil
+	prefetcher prefetcher        // may be nil
 	throttle   func()            // may delay an append of commands; may be nil
 	unreadable atomic.Bool       // an entry after the durable index could not be read
 	retry      retrier
@@ -217,6 +218,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if s.appending != nil {
 		s.appending(logs[len(logs)-1].Index)
 	}
+	s.prefetch(logs)
 	if err := s.append(logs); err != nil {
 		return err
 	}

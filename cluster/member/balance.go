@@ -14,13 +14,20 @@ import (
 const (
 	balanceEvery = 2 * time.Second
 	// settleAfter is how long a node must be healthy, and a group keep its leader, before
-	// they take part in balancing.
+	// they take part in the spreading.
 	settleAfter = time.Minute
+	// followAfter is how long after a change of its leader a volume may follow its sender.
+	followAfter = 10 * time.Minute
+	// A volume with fewer than busyEntries in busyWindow has no sender. So the nodes come to
+	// agree again after one of them has forgotten the sender in a restart.
+	busyEntries = 2000
+	busyWindow  = 5 * time.Minute
 )
 
 // balancer spreads the volumes' votes and leaderships over the meta nodes of a pool. Each of
 // those replicates all its volumes, so all plan the same step, and that group's leader takes it.
-// Only the reconcile loop uses it.
+// A leader also hands its volume to the voter that sends most of the changes, which saves each
+// change a round trip. Only the reconcile loop uses it.
 type balancer struct {
 	*env
 	groups     *groupSet
@@ -30,12 +37,28 @@ type balancer struct {
 	last    time.Time
 	healthy map[cluster.NodeID]time.Time // when each node became healthy
 	tenures map[cluster.GroupID]tenure
+	busy    map[cluster.GroupID]busyMark
+}
+
+// A busyMark is a group's applied index at the time when that last grew by busyEntries.
+type busyMark struct {
+	applied uint64
+	since   time.Time
 }
 
 // A tenure is a group's leader and the time at which this node first saw it lead.
 type tenure struct {
 	leader cluster.NodeID
 	since  time.Time
+	held   time.Time // until then, the leadership does not follow the sender
+}
+
+// next returns the tenure that begins when the leader changes, or an attempt to change it does.
+func (t tenure) next(leader cluster.NodeID, now time.Time) tenure {
+	if t.leader == "" {
+		return tenure{leader, now, t.held}
+	}
+	return tenure{leader, now, now.Add(followAfter)}
 }
 
 // balance takes the next step if it is due and this node leads the group concerned.
@@ -51,16 +74,28 @@ func (b *balancer) balance() {
 	}
 	nodes := b.groups.roster(r).pools[r.NodePool(b.cfg.Self)]
 	groups := b.groups.seatings(nodes, b.settledView(now, nodes))
-	tenures := make(map[cluster.GroupID]tenure, len(groups))
+	tenures, busy := make(map[cluster.GroupID]tenure, len(groups)), make(map[cluster.GroupID]busyMark, len(groups))
 	for i, g := range groups {
 		t := b.tenures[g.id]
 		if t.leader != g.leader {
-			t = tenure{g.leader, now}
+			t = t.next(g.leader, now)
 		}
 		tenures[g.id], groups[i].settled = t, now.Sub(t.since) >= settleAfter
+		v, err := b.groups.Volume(g.id)
+		if err != nil {
+			continue
+		}
+		mark := b.busy[g.id]
+		if applied := v.Group.Applied(); applied >= mark.applied+busyEntries {
+			mark = busyMark{applied, now}
+		}
+		busy[g.id] = mark
+		if sender := v.Machine.MainSender(); now.Sub(mark.since) < busyWindow && b.fitToLead(sender, g, nodes) {
+			groups[i].sender = sender
+		}
 	}
-	b.tenures = tenures
-	id, step := planBalance(groups)
+	b.tenures, b.busy = tenures, busy
+	id, step := b.plan(groups, now)
 	task := runner.Task{Name: "metadata balancing"}
 	v, err := b.groups.Volume(id)
 	if err != nil || !v.Group.IsLeader() {
@@ -68,10 +103,28 @@ func (b *balancer) balance() {
 		return
 	}
 	if step.what == transferLead {
-		delete(b.tenures, id) // a failed transfer stalls writes, so it is not retried soon
+		// A failed transfer stalls writes, so it is not retried soon.
+		b.tenures[id] = b.tenures[id].next(b.cfg.Self, now)
 	}
 	task.Subject, task.Due = v.Name, leadsThisTerm(v.Group)
 	b.record(task, b.membership.apply(v.Group, step))
+}
+
+// plan returns the next step. Only a volume's leader decides that it follows its sender.
+func (b *balancer) plan(groups []seating, now time.Time) (cluster.GroupID, memberStep) {
+	for _, g := range groups {
+		if g.leader == b.cfg.Self && g.sender != "" && g.sender != g.leader && !now.Before(b.tenures[g.id].held) {
+			return g.id, memberStep{transferLead, g.sender}
+		}
+	}
+	return planBalance(groups)
+}
+
+// fitToLead reports whether a node is a healthy voter of g that has the best links and is not draining.
+func (b *balancer) fitToLead(id cluster.NodeID, g seating, nodes []registry.Node) bool {
+	_, healthy := b.healthy[id]
+	return healthy && slices.Contains(g.voters, id) &&
+		slices.ContainsFunc(nodes, func(n registry.Node) bool { return n.ID == id && n.Roles.Has(registry.RoleMeta) && !n.Draining })
 }
 
 // settledView returns the cluster view in which only settled nodes are up.

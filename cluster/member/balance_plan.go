@@ -17,6 +17,8 @@ type seating struct {
 	nodes []candidate
 	// settled says that the leader has not changed recently.
 	settled bool
+	// sender is the voter that sends most of the volume's changes, if that is fit to lead.
+	sender cluster.NodeID
 	// arrived says that the volume has just moved to its pool, which may have too few nodes to
 	// tolerate a failure.
 	arrived bool
@@ -42,7 +44,7 @@ func countSeats(groups []seating) (votes, leads map[cluster.NodeID]int) {
 // planBalance returns the cluster's next step towards evenly spread votes and
 // leaderships. Either moves only to a node that has at least two fewer, so every move
 // lowers the sum of their squares and the process ends. A vote moves by a promotion,
-// after which planShrink demotes the surplus voter.
+// after which planShrink demotes the surplus voter. A leadership stays with the sender.
 func planBalance(groups []seating) (cluster.GroupID, memberStep) {
 	votes, leads := countSeats(groups)
 	for _, g := range groups {
@@ -73,7 +75,7 @@ func planBalance(groups []seating) (cluster.GroupID, memberStep) {
 				return g.id, memberStep{promoteMember, to.id}
 			}
 		}
-		if to := slices.MinFunc(voters, fewest(leads)); leads[g.leader] >= leads[to.id]+2 {
+		if to := slices.MinFunc(voters, fewest(leads)); g.leader != g.sender && leads[g.leader] >= leads[to.id]+2 {
 			return g.id, memberStep{transferLead, to.id}
 		}
 	}

@@ -5,11 +5,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -108,4 +112,110 @@ func TestBalance(t *testing.T) {
 			t.Errorf("a balanced cluster changed from %v to %v", before, after)
 		}
 	})
+}
+
+// TestPlanBalanceLeavesSenders checks that the leaderships are spread around those that have
+// followed their senders.
+func TestPlanBalanceLeavesSenders(t *testing.T) {
+	groups := make([]seating, 3)
+	for i := range groups {
+		groups[i] = seating{id: cluster.GroupID(i + 1), leader: "a", sender: "a", voters: []cluster.NodeID{"a", "b", "c"}, nodes: nodes("a b c"), settled: true}
+	}
+	if id, step := planBalance(groups); step.what != "" {
+		t.Errorf("group %d leaves its sender: %v", id, step)
+	}
+	groups[2].sender = ""
+	if id, step := planBalance(groups); id != 3 || step.what != transferLead {
+		t.Errorf("got %v in group %d, want a transfer of group 3", step, id)
+	}
+}
+
+// sendChanges commits 3,200 commands of a new writer of n to the first volume.
+func sendChanges(t *testing.T, n *testNode) {
+	t.Helper()
+	ctx, g := within(t, time.Hour), replicaOf(t, n, 1).Group
+	result, err := propose(ctx, g, &fsm.OpenWriter{Node: n.Self(), Nonce: uint64(time.Now().UnixNano())})
+	succeed(t, err)
+	writer, err := fsm.DecodeOpenWriter(result)
+	succeed(t, err)
+	var wg sync.WaitGroup
+	for lane := range uint16(200) {
+		wg.Go(func() {
+			for seq := range uint64(16) {
+				cmd := fsm.AppendCommand(nil, fsm.Envelope{Writer: writer, Lane: lane, Seq: seq + 1, Time: g.Now()}, volume.DropStates{})
+				if _, _, err := g.Propose(ctx, cmd); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// TestLeaderFollowsSender checks that a volume's leadership moves to the node that sends its
+// changes, but neither again within followAfter nor once the volume is idle.
+func TestLeaderFollowsSender(t *testing.T) {
+	testtier.FullOnly(t)
+	simulate(t, func(t *testing.T) {
+		all := votingCluster(t, 3, threeCopies)
+		leads := func(n *testNode) bool { return replicaOf(t, n, 1).Group.IsLeader() }
+		time.Sleep(3 * balanceEvery)
+		followers := slices.DeleteFunc(slices.Clone(all), leads)
+
+		sendChanges(t, followers[0])
+		time.Sleep(3 * balanceEvery)
+		if !leads(followers[0]) {
+			t.Fatal("the sender does not lead")
+		}
+		sendChanges(t, followers[1])
+		time.Sleep(followAfter + 3*balanceEvery)
+		if !leads(followers[0]) {
+			t.Fatal("the leadership has moved again too soon, or after the volume became idle")
+		}
+		sendChanges(t, followers[1])
+		time.Sleep(3 * balanceEvery)
+		if !leads(followers[1]) {
+			t.Fatal("the second sender does not lead")
+		}
+	})
+}
+
+// TestLeaderAvoidsUnfitSender checks that a sender does not lead while it is draining or has a broken
+// link, and that it does once it is fit again.
+func TestLeaderAvoidsUnfitSender(t *testing.T) {
+	testtier.FullOnly(t)
+	for _, fault := range []string{"draining", "link"} {
+		t.Run(fault, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				all, lan := lanCluster(t)
+				leads := func(n *testNode) bool { return replicaOf(t, n, 1).Group.IsLeader() }
+				time.Sleep(3 * balanceEvery)
+				followers := slices.DeleteFunc(slices.Clone(all), leads)
+				sender := followers[0]
+				setFault := func(on bool) {
+					switch {
+					case fault == "draining":
+						succeed(t, sender.DrainFrontEnd(t.Context(), sender.Self(), on))
+					case on:
+						lan.SetLink(sender.ip(), followers[1].ip(), memnet.Lose)
+					default:
+						lan.SetLink(sender.ip(), followers[1].ip(), memnet.Working)
+					}
+				}
+				setFault(true)
+				time.Sleep(15 * time.Second)
+				term := replicaOf(t, sender, 1).Group.Stats().Term
+				sendChanges(t, sender)
+				time.Sleep(3 * balanceEvery)
+				if got := replicaOf(t, sender, 1).Group.Stats().Term; got != term || leads(sender) {
+					t.Fatalf("the leadership has moved: term %d follows %d", got, term)
+				}
+				setFault(false)
+				time.Sleep(2 * settleAfter)
+				if !leads(sender) {
+					t.Fatal("the sender does not lead although it is fit")
+				}
+			})
+		})
+	}
 }

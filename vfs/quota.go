@@ -36,7 +36,7 @@ func (s *System) OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, e
 	if group {
 		target.Kind = volume.QuotaGroup
 	}
-	return m.View.Quota(target), nil
+	return m.View.Quota(target).At(s.cfg.Now()), nil
 }
 
 // limitTo makes st show the innermost hard limits of a file's trees. What is available
@@ -70,6 +70,7 @@ func (st *Statfs) limitTo(quotas []Quota) {
 func (rep *replica) headroom(ino Ino) (bytes uint64, tightest volume.QuotaKey) {
 	bytes = math.MaxUint64
 	for _, q := range rep.View.QuotasOf(ino) {
+		q = q.At(rep.cfg.Now())
 		if left := q.Headroom().Bytes; left < bytes {
 			bytes, tightest = left, q.QuotaKey
 		}

@@ -189,3 +189,38 @@ func TestStatfsSoftLimit(t *testing.T) {
 		}
 	}
 }
+
+// TestGraceEndsBuffering checks that a write is refused, and not buffered and lost, once the
+// front-end's time is past the grace period of a default quota.
+func TestGraceEndsBuffering(t *testing.T) {
+	for _, class := range []cluster.Class{strict, relaxed} {
+		var ahead atomic.Int64
+		var mu sync.Mutex
+		var log bytes.Buffer
+		e := newEnv(t, class, func(c *vfs.Config) {
+			c.Now = func() cluster.Time { return now() + cluster.Time(ahead.Load()) }
+			c.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil))
+		})
+		f := e.create("f")
+		e.group.do(e, volume.SetAttr{Ino: f.Ino, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}})
+		limits := volume.Limits{Soft: volume.Usage{Bytes: 1}}
+		e.group.do(e, volume.SwapDefaultQuota{Owners: volume.QuotaUser, New: volume.DefaultQuota{Limits: limits, Grace: time.Hour}})
+		e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
+		before := e.write(f, 0, make([]byte, quotaBlock), vfs.FileSync)
+		q, err := e.OwnerQuota(req(), f, 7, false)
+		if left := q.Until(q.GraceEnds.Bytes); err != nil || !q.Set || left <= 0 || left > time.Hour {
+			t.Errorf("got %+v, %v; want a grace period of up to an hour", q, err)
+		}
+		ahead.Store(int64(time.Hour))
+		e.wantErrno(e.writeBlock(f, 1), cluster.EDQUOT)
+		e.wantErrno(e.writeBlock(f, 0), cluster.OK)
+		if after, err := e.Commit(req(), f); err != nil || after != before {
+			t.Errorf("commit: got %x, %v; want %x", after, err, before)
+		}
+		mu.Lock()
+		if got := log.String(); !strings.Contains(got, "longer than the grace period") || !strings.Contains(got, "user=7") {
+			t.Errorf("the log has %s", got)
+		}
+		mu.Unlock()
+	}
+}

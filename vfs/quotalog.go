@@ -17,16 +17,25 @@ type quotaLog struct {
 	refusals rate.Sometimes
 }
 
-// refused reports that a request for an inode, which may be 0, has hit a hard limit.
+// refused reports that a request for an inode, which may be 0, has hit an enforced limit.
 func (w *quotaLog) refused(r *Request, ino Ino) {
 	w.refusals.Do(func() {
 		view := w.View
 		candidates := append(view.QuotasOf(ino),
 			view.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(r.cred.UID)}),
 			view.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(r.cred.GID)}))
+		for i, q := range candidates {
+			candidates[i] = q.At(w.cfg.Now())
+		}
+		q := slices.MaxFunc(candidates, func(a, b Quota) int { return cmp.Compare(fullness(a), fullness(b)) })
 		log := w.cfg.Logger.With("volume", w.Name)
-		if q := slices.MaxFunc(candidates, func(a, b Quota) int { return cmp.Compare(fullness(a), fullness(b)) }); q.Hard != (volume.Usage{}) {
+		if q.Enforced() != (volume.Usage{}) {
 			log = w.logger(q).With("bytes", q.Used.Bytes, "files", q.Used.Inodes, "hard_bytes", q.Hard.Bytes, "hard_files", q.Hard.Inodes)
+		}
+		if q.Enforced() != q.Hard {
+			log.Warn("soft quota limit exceeded for longer than the grace period; see `hawser quota list`",
+				event.Quota.Attr(), "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes, "uid", r.cred.UID)
+			return
 		}
 		log.Warn("hard quota limit reached; see `hawser quota list`", event.Quota.Attr(), "uid", r.cred.UID)
 	})
@@ -41,14 +50,14 @@ func (w *quotaLog) logger(q Quota) *slog.Logger {
 	return log.With(q.Kind.String(), q.ID)
 }
 
-// fullness returns the largest share that a quota has used of a hard limit, or -1 if it has none.
+// fullness returns the largest share that a quota has used of an enforced limit, or -1 if it has none.
 func fullness(q Quota) float64 {
-	share := -1.0
-	if q.Hard.Bytes != 0 {
-		share = float64(q.Used.Bytes) / float64(q.Hard.Bytes)
+	share, limits := -1.0, q.Enforced()
+	if limits.Bytes != 0 {
+		share = float64(q.Used.Bytes) / float64(limits.Bytes)
 	}
-	if q.Hard.Inodes != 0 {
-		share = max(share, float64(q.Used.Inodes)/float64(q.Hard.Inodes))
+	if limits.Inodes != 0 {
+		share = max(share, float64(q.Used.Inodes)/float64(limits.Inodes))
 	}
 	return share
 }

@@ -28,6 +28,8 @@ func Bugs() []Bug {
 		bug("leasegate", "the leader does not wait for the holders of read leases", LeaseGate),
 		bug("forever", "a read lease never expires", LeaseExpires),
 		bug("stale", "strict reads never synchronize", StrictReads),
+		bug("createscope", "a read under a lease ignores the creates in its directory", CreateScope),
+		bug("newinode", "a read under a lease takes an inode that is being created for a deleted one", UnknownInode),
 
 		// Failover and locks.
 		bug("nofence", "the commands of a fenced writer execute", FencedWriter),
@@ -36,6 +38,7 @@ func Bugs() []Bug {
 		bug("twice", "a request that is repeated at another node executes again", OriginOnce),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
+		bug("rollcall", "a roll call releases the client's locks before it has reclaimed them", RollCallKeeps),
 
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),

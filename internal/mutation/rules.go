@@ -17,6 +17,8 @@ const (
 	LeaseInherit   // a new leader honors the read leases of earlier terms
 	LeaseExpires   // a read lease ends after its duration
 	StrictReads    // a strict read waits for the entries that were committed before it
+	CreateScope    // a read of a directory under a lease waits for the creates in it
+	UnknownInode   // a read under a lease obtains a read index before it reports that an inode is gone
 	SyncLog        // the log is synced before an append counts as stored
 	PipelineTerm   // a pipeline sends no commit index of a later term
 	AppendReplied  // only a follower's reply counts towards a quorum
@@ -35,6 +37,7 @@ const (
 	ServingLease       // a front-end replies only while its node has the serving lease
 	TakeoverFences     // a takeover fences the writers of the previous node
 	TakeoverKeepsLocks // a takeover leaves the clients' locks in place
+	RollCallKeeps      // a client's locks stay in force while it answers a roll call
 
 	// Moves of a volume between pools (cluster/member).
 	MoveFences            // a move fences the writers of the old pool

@@ -102,3 +102,15 @@ func FormatAge(d time.Duration) string {
 	}
 	return d.String()
 }
+
+// DurationLimit reads a duration, or "none" as 0.
+func DurationLimit(s string) (time.Duration, error) {
+	if strings.EqualFold(s, "none") {
+		return 0, nil
+	}
+	d, err := Duration(s)
+	if err == nil && d < time.Second {
+		return 0, errors.New("must be at least 1s, or none for no limit")
+	}
+	return d, err
+}

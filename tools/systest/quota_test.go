@@ -53,6 +53,22 @@ func TestQuotas(t *testing.T) {
 	has(on4("$user fallocate -l 1M old/mine; refused quota $user fallocate -l 3M old/mine; $user quota -w"), "1024 0 2048 1 0 10")
 	has(on3("$user quota -wg"), "1024 0 3072 1 0 0")
 
+	// User 1003 has only the default, and then an exemption from it.
+	const other = `other="setpriv --reuid 1003 --regid 1003 --clear-groups"; mkdir -p shared; `
+	has(hawser("quota set /main --each-user --size 3MiB --soft-size 1MiB --grace 7d"), "each-user - 1.0 MiB 3.0 MiB - - - ok (grace period 7d)")
+	has(on4(other+"$other fallocate -l 2M shared/a; refused quota $other fallocate -l 2M shared/b; $other quota -w || true"), "2048* 1024 3072 7days 2 0 0")
+	has(on3("$user quota -w"), "1024 0 2048 1 0 10")
+	has(hawser("quota list"), "user 1003 2.0 MiB 1.0 MiB 3.0 MiB 2 - - over-soft-limit (default) (grace until ")
+	hawser("quota set /main --each-user --grace 1s")
+	if !testtier.Within(testtier.Guard, func() bool { return strings.Contains(hawser("quota get /main --user 1003"), " full ") }) {
+		t.Fatal("the grace period does not end")
+	}
+	has(on3(other+"refused quota $other dd if=/dev/zero of=shared/b bs=4k count=1 conv=fsync; $other quota -w || true"), "2048* 1024 3072 none 2 0 0")
+	on4(other + "refused quota $other fallocate -l 4k shared/b")
+	hawser("quota set /main --user 1003 --user 1004 --size none")
+	has(hawser("quota list"), "user 1003 2.0 MiB - - 2 - - ok /main user 1004 0 B - - 0 - - ok")
+	on3(other + "$other dd if=/dev/zero of=shared/c bs=1M count=2 conv=fsync status=none")
+
 	c.kill(1)
 	c.start(1)
 	c.waitHealthy(testtier.Guard)

@@ -11,6 +11,7 @@ import (
 type quotaCheck struct {
 	*checker
 	state     quotaState
+	defaults  uint64 // how many default quotas exist
 	quotas    map[QuotaKey]Quota
 	queue     map[cluster.Ino]uint64 // the last cookie counted
 	reserved  map[cluster.Ino]uint64 // bytes in reservations
@@ -22,7 +23,7 @@ type quotaCheck struct {
 
 // isQuotaKey reports whether a key under prefixUsage is one for checkQuotas.
 func isQuotaKey(key []byte) bool {
-	return len(key) > 1 && key[1] != usageVolume && key[1] <= usageReserved
+	return len(key) > 1 && key[1] != usageVolume && key[1] <= usageDefault
 }
 
 // checkQuotas verifies reservations, the tree of each inode, and that each counter equals a recount.
@@ -55,6 +56,10 @@ func (k *quotaCheck) load(key, val []byte) (ok bool) {
 		k.queue[cluster.Ino(id)] = cookie
 	case usageReserved:
 		ok = id < cluster.DiskClasses && parseNumbers(val, &k.footprint[id])
+	case usageDefault:
+		_, ok = parseDefault(val)
+		ok = ok && (id == uint64(QuotaUser) || id == uint64(QuotaGroup))
+		k.defaults++
 	case usageReservation:
 		f, r, ok := parseReservation(key, val)
 		if ok {
@@ -121,7 +126,7 @@ func (k *quotaCheck) recount() {
 }
 
 func (k *quotaCheck) compare() {
-	var owners uint64
+	owners := k.defaults
 	for _, q := range k.quotas {
 		k.refs[QuotaKey{QuotaTree, q.parent}]++
 		if q.Set && q.Kind != QuotaTree {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"encoding/binary"
 	"maps"
 	"math"
 	"slices"
@@ -61,15 +62,15 @@ func (c *columnChecker) watch(tx *fsm.Tx, kind fsm.Kind, body []byte) func() {
 	before, usage, snapshots := readRecords(tx), v.Usage(), v.Snapshots()
 	declared, charged := r.growth(v, body), r.charged(v, body)
 	_, chargedExists := v.Inode(charged)
+	record, _ := loadRecord(tx)
 	return func() {
 		after := readRecords(tx)
-		changed := before.changedKeys(after)
-		if len(changed) > 0 {
+		if len(before.changedKeys(after)) > 0 {
 			c.effective[kind] = true
 		}
 		c.checkGrowth(kind, declared, before, after)
 		if inos, scoped := r.scope(nil, body); scoped {
-			c.checkScope(kind, inos, changed)
+			c.checkScope(kind, inos, record.NextIno, before, after)
 			if !slices.Equal(snapshots, v.Snapshots()) {
 				c.t.Errorf("kind %d has a scope, but changed the list of snapshots", kind)
 			}
@@ -113,16 +114,52 @@ var outsideScopes = []byte{
 	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixDeletion, prefixHistory, prefixSnapshot,
 }
 
-func (c *columnChecker) checkScope(kind fsm.Kind, inos []uint64, changed []string) {
-	for _, key := range changed {
-		ino, ofFile := parseInodeKey([]byte(key))
-		if f, _, ok := parseExtentKey([]byte(key)); ok {
-			ino, ofFile = f.ino, true
-		}
-		if !slices.Contains(outsideScopes, key[0]) && !(ofFile && slices.Contains(inos, uint64(ino))) {
+// checkScope checks the changes of a command with the scope inos. The inodes from firstNew on did not exist before it.
+func (c *columnChecker) checkScope(kind fsm.Kind, inos []uint64, firstNew cluster.Ino, before, after records) {
+	for _, key := range before.changedKeys(after) {
+		old, val := before[key], after[key]
+		ino, ofFile := fileOfKey([]byte(key))
+		switch {
+		case slices.Contains(outsideScopes, key[0]), ofFile && ino >= firstNew:
+		case key[0] == prefixVolume && kind&^byteNames == KindCreate: // it has the next inode number
+		case key[0] == prefixState && ino == 0: // the index by client, and the count that follows the states
+		case key[0] == prefixState && kind&^byteNames == KindCreate && !deniesAccess(key, old) && !deniesAccess(key, val):
+		case !ofFile || !slices.Contains(inos, uint64(ino)):
 			c.t.Errorf("kind %d has the scope %v, but changed the record %q", kind, inos, key)
+		case changesRights(key, old, val) && !slices.Contains(inos, RightsScope):
+			c.t.Errorf("kind %d has the scope %v, but changed rights in the record %q", kind, inos, key)
 		}
 	}
+}
+
+// fileOfKey returns the inode that a record belongs to, if it belongs to one.
+func fileOfKey(key []byte) (cluster.Ino, bool) {
+	switch key[0] {
+	case prefixInode, prefixExtent, prefixDirent, prefixState, prefixParent:
+		return cluster.Ino(binary.BigEndian.Uint64(key[1:])), true
+	case prefixUnlinked:
+		_, ino, ok := parseUnlinkedKey(key)
+		return ino, ok
+	}
+	return 0, false
+}
+
+func deniesAccess(key, val string) bool {
+	_, s, ok := decodeStored([]byte(key), []byte(val))
+	return ok && s.Deny != 0
+}
+
+// changesRights reports whether a change of a record from old to val changes who can use its inode.
+func changesRights(key, old, val string) bool {
+	switch key[0] {
+	case prefixState:
+		return deniesAccess(key, old) || deniesAccess(key, val)
+	case prefixInode:
+		a, _ := decodeInode([]byte(old))
+		b, _ := decodeInode([]byte(val))
+		return a.UID != b.UID || a.GID != b.GID || a.ACL != b.ACL || (a.Mode^b.Mode)&0o1777 != 0
+	}
+	return false
 }
 
 // TestColumnsMatchBehavior runs the commands of boundedCases in a small world, and compares the
@@ -162,6 +199,11 @@ func (w *world) runSmallCases() {
 	w.must("a", ReleaseUnlinked{}) // records the low-water mark
 	w.run("", Collected{Set: w.set.ID, Blobs: []cluster.BlobID{b.ID}})
 	w.run("", ObjectsDeleted{Remote: offload.Object.Remote, Blobs: []cluster.BlobID{offload.To}})
+
+	w.run("", SetAttr{Ino: file, Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o640}})
+	reopen := worldState(1)
+	w.run("", Create{Dir: cluster.RootIno, Name: "file", Type: cluster.TypeRegular, Gen: 1, Open: &reopen})
+	w.run("", DropStates{Refs: []StateRef{{Ino: file, Other: reopen.Other}}})
 
 	w.run("", PutState{Ino: file, State: worldState(0)})
 	w.run("", GrantLayout{Ino: file, Client: worldClient})

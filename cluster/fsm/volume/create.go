@@ -125,7 +125,7 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 	if errno := c.open(tx, &n.Attr, false); errno != cluster.OK {
 		return dst, errno
 	}
-	if c.Attr.Mask&cluster.SetSize != 0 && c.Attr.Size == 0 {
+	if c.Truncates() {
 		if !Allowed(&n.Attr, &c.Cred, MayWrite) {
 			return dst, cluster.EACCES
 		}
@@ -139,6 +139,11 @@ func createExisting(tx *fsm.Tx, c *Create, dir *inode, e *Dirent, dst []byte) ([
 	}
 	res.Attr = n.Attr
 	return res.AppendTo(dst), cluster.OK
+}
+
+// Truncates reports whether c empties the file if its name exists.
+func (c *Create) Truncates() bool {
+	return c.How == Unchecked && c.Type == cluster.TypeRegular && c.Attr.Mask&cluster.SetSize != 0 && c.Attr.Size == 0
 }
 
 // Owner returns the user who owns what c creates.

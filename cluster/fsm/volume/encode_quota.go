@@ -46,13 +46,25 @@ func (CountQuotas) AppendTo(dst []byte) []byte { return dst }
 
 func (*CountQuotas) decode(*codec.Dec) {}
 
-// quotaFormat is the first byte of a stored quota.
-const quotaFormat = 1
+// The first byte of a stored quota.
+const (
+	quotaFormat        = 1
+	quotaFormatCrossed = 2 // ends with Quota.crossed, which is not zero
+)
 
 func appendQuota(dst []byte, q *Quota) []byte {
-	dst = appendFlags(append(dst, quotaFormat), q.Set, q.walked)
+	format := byte(quotaFormat)
+	if q.crossed != (GraceTimes{}) {
+		format = quotaFormatCrossed
+	}
+	dst = appendFlags(append(dst, format), q.Set, q.walked)
 	dst = appendLimits(appendLimits(dst, q.Limits), q.EachChild)
-	return appendNumbers(dst, &q.Used.Bytes, &q.Used.Inodes, (*uint64)(&q.Dir), &q.parent, &q.refs)
+	dst = appendNumbers(dst, &q.Used.Bytes, &q.Used.Inodes, (*uint64)(&q.Dir), &q.parent, &q.refs)
+	if format == quotaFormatCrossed {
+		dst = codec.AppendUvarint(dst, uint64(q.crossed.Bytes))
+		dst = codec.AppendUvarint(dst, uint64(q.crossed.Inodes))
+	}
+	return dst
 }
 
 func parseQuota(key QuotaKey, val []byte) (Quota, bool) {
@@ -61,5 +73,8 @@ func parseQuota(key QuotaKey, val []byte) (Quota, bool) {
 	q.Set, q.walked = decodeFlags(&d)
 	q.Limits, q.EachChild = decodeLimits(&d), decodeLimits(&d)
 	q.Used, q.Dir, q.parent, q.refs = Usage{d.Uvarint(), d.Uvarint()}, cluster.Ino(d.Uvarint()), d.Uvarint(), d.Uvarint()
-	return q, d.Done() == nil && format == quotaFormat
+	if format == quotaFormatCrossed {
+		q.crossed = GraceTimes{cluster.Time(d.Uvarint()), cluster.Time(d.Uvarint())}
+	}
+	return q, d.Done() == nil && (format == quotaFormat || format == quotaFormatCrossed)
 }

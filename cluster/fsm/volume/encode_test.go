@@ -155,6 +155,7 @@ var examples = []struct {
 	{ChangeSnapshotSchedule{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, 7}, decodeAs[ChangeSnapshotSchedule]()},
 	{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, decodeAs[SwapSnapshotSchedule]()},
 	{SwapQuota{QuotaTarget{QuotaUser, 1}, Limits{Hard: Usage{2, 3}}, Limits{Soft: Usage{4, 5}}}, decodeAs[SwapQuota]()},
+	{SwapDefaultQuota{QuotaGroup, DefaultQuota{Limits{Hard: Usage{2, 3}}, 4}, DefaultQuota{Limits{Soft: Usage{5, 6}}, 1 << 50}}, decodeAs[SwapDefaultQuota]()},
 	{CancelRestore{ID: 1}, decodeAs[CancelRestore]()},
 	{LinkResult{Attr: someAttr, Dir: someChange}, resultAs(DecodeLinkResult)},
 	{RemoveResult{Attr: someAttr, Dir: someChange}, resultAs(DecodeRemoveResult)},

@@ -93,19 +93,19 @@ const (
 	KindMigrate       fsm.Kind = 109 | byteNames
 	KindForgetNotes   fsm.Kind = 110
 	// 111 is free.
-	KindDetachUnit   fsm.Kind = 112
-	KindReattachUnit fsm.Kind = 113
-	KindReclaimUnit  fsm.Kind = 114
-	KindConvertUnit  fsm.Kind = 115
-	KindStepAudit    fsm.Kind = 116
-	KindReviewBlobs  fsm.Kind = 117
-	KindClaimStates  fsm.Kind = 118
-	// 119 is free.
-	KindIfUnchanged     fsm.Kind = 120 | byteNames
-	KindPinSnapshots    fsm.Kind = 121
-	KindIndexParents    fsm.Kind = 122
-	KindListMigrants    fsm.Kind = 123
-	KindTransferClients fsm.Kind = 124
+	KindDetachUnit       fsm.Kind = 112
+	KindReattachUnit     fsm.Kind = 113
+	KindReclaimUnit      fsm.Kind = 114
+	KindConvertUnit      fsm.Kind = 115
+	KindStepAudit        fsm.Kind = 116
+	KindReviewBlobs      fsm.Kind = 117
+	KindClaimStates      fsm.Kind = 118
+	KindSwapDefaultQuota fsm.Kind = 119
+	KindIfUnchanged      fsm.Kind = 120 | byteNames
+	KindPinSnapshots     fsm.Kind = 121
+	KindIndexParents     fsm.Kind = 122
+	KindListMigrants     fsm.Kind = 123
+	KindTransferClients  fsm.Kind = 124
 	// 125 and 126 are free.
 
 	KindPutReplicaSets fsm.Kind = 127

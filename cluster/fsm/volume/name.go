@@ -35,6 +35,9 @@ const byteNames fsm.Kind = 0x80
 // UTF-8. They need cluster.Level2.
 func HasByteNames(kind fsm.Kind) bool { return kind&byteNames != 0 }
 
+// IsCreate reports whether commands of a kind are Creates.
+func IsCreate(kind fsm.Kind) bool { return kind&^byteNames == KindCreate }
+
 // kindFor returns the variant of kind that accepts name.
 func kindFor(kind fsm.Kind, name string) fsm.Kind {
 	if utf8.ValidString(name) {

@@ -40,6 +40,10 @@ type Quota struct {
 	Used Usage // of a tree: includes its root and nested trees
 	// Set is false if the record only supports other quotas.
 	Set bool
+	// Inherited means that a user or group has the limits of the DefaultQuota. GraceEnds says when
+	// the soft limits that it exceeds begin to be enforced. Neither is stored.
+	Inherited bool
+	GraceEnds GraceTimes
 
 	// Dir is the root of a tree. It is 0 once the tree was removed; the record then
 	// passes charges to its parent until nothing refers to it.
@@ -49,9 +53,12 @@ type Quota struct {
 	parent uint64 // the enclosing tree, or 0
 	refs   uint64 // inodes and trees that refer to this tree
 	walked bool   // Dir was not empty when the tree was created
+
+	crossed GraceTimes   // when the usage rose above the soft limits; see quotagrace.go
+	now     cluster.Time // see At; not stored
 }
 
-// Headroom returns what can be added before a hard limit; math.MaxUint64 without one.
+// Headroom returns what can be added before an enforced limit; math.MaxUint64 without one.
 func (q *Quota) Headroom() Usage {
 	left := func(limit, used uint64) uint64 {
 		if limit == 0 {
@@ -59,10 +66,11 @@ func (q *Quota) Headroom() Usage {
 		}
 		return limit - min(limit, used)
 	}
-	return Usage{Bytes: left(q.Hard.Bytes, q.Used.Bytes), Inodes: left(q.Hard.Inodes, q.Used.Inodes)}
+	limits := q.Enforced()
+	return Usage{Bytes: left(limits.Bytes, q.Used.Bytes), Inodes: left(limits.Inodes, q.Used.Inodes)}
 }
 
-// Full reports whether the usage has reached a hard limit.
+// Full reports whether the usage has reached an enforced limit.
 func (q *Quota) Full() bool {
 	h := q.Headroom()
 	return h.Bytes == 0 || h.Inodes == 0
@@ -125,36 +133,59 @@ func applyRemoveQuota(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveQuota, dst []byte) (
 }
 
 func configureQuota(tx *fsm.Tx, t QuotaTarget, limits Limits, set bool) cluster.Errno {
+	return changeQuotaTree(tx, t, set, func(tree *Quota) {
+		switch t.Kind {
+		case QuotaTree:
+			tree.Limits, tree.Set = limits, set
+		case QuotaEachChild:
+			tree.EachChild = limits
+		default:
+			configureOwner(tx, QuotaKey(t), limits, set)
+		}
+	})
+}
+
+// configureOwner sets or removes the own quota of a user or group.
+func configureOwner(tx *fsm.Tx, key QuotaKey, limits Limits, set bool) {
+	q, d := loadQuota(tx, key), loadDefault(tx, key.Kind)
+	countOwnerQuota(tx, q.Set, set)
+	oldSoft := q.inherit(d).Soft
+	q.Limits, q.Set = limits, set
+	if q.inherit(d).Soft != oldSoft {
+		q.noteCrossings(d, Usage{}, tx.Time()) // the grace periods begin again
+	}
+	storeQuota(tx, &q)
+}
+
+// countOwnerQuota keeps quotaState.owners up to date when a quota or a default is set or removed.
+func countOwnerQuota(tx *fsm.Tx, existed, exists bool) {
+	state := loadQuotaState(tx)
+	if existed {
+		state.owners--
+	}
+	if exists {
+		state.owners++
+	}
+	state.store(tx)
+}
+
+// changeQuotaTree calls change with the tree that counts for t. If there is none, it creates one or
+// does nothing. Afterwards it removes the tree if no quota needs it.
+func changeQuotaTree(tx *fsm.Tx, t QuotaTarget, create bool, change func(tree *Quota)) cluster.Errno {
 	refuseOnMirror(tx)
 	dir, errno := t.dir(tx)
 	if errno != cluster.OK {
 		return errno
 	}
 	if _, ok := dir.ownTree(tx); !ok {
-		if !set {
+		if !create {
 			return cluster.OK
 		}
 		dir.moveToTree(tx, createQuotaTree(tx, &dir, Limits{}), false)
 	}
-	tree, state := loadTree(tx, dir.quota.tree), loadQuotaState(tx)
-	switch t.Kind {
-	case QuotaTree:
-		tree.Limits, tree.Set = limits, set
-	case QuotaEachChild:
-		tree.EachChild = limits
-	default:
-		q := loadQuota(tx, QuotaKey(t))
-		if q.Set {
-			state.owners--
-		}
-		if set {
-			state.owners++
-		}
-		q.Limits, q.Set = limits, set
-		storeQuota(tx, &q)
-		state.store(tx)
-	}
-	if tree.Set || tree.EachChild != (Limits{}) || dir.Ino == cluster.RootIno && state.owners > 0 {
+	tree := loadTree(tx, dir.quota.tree)
+	change(&tree)
+	if tree.Set || tree.EachChild != (Limits{}) || dir.Ino == cluster.RootIno && loadQuotaState(tx).owners > 0 {
 		storeQuota(tx, &tree)
 		return cluster.OK
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -23,6 +24,7 @@ type quotaModel struct {
 	names              []quotaName
 	// straddled holds the files that have had names in different trees.
 	straddled map[cluster.Ino]bool
+	owners    [2]ownerModel
 }
 
 type quotaName struct {
@@ -38,6 +40,7 @@ func TestQuotaModel(t *testing.T) {
 			m := quotaModel{
 				quotaEnv: newQuotaEnv(t), rng: rand.New(rand.NewPCG(first+i, 0)), links: (first+i)%2 == 0,
 				written: map[cluster.Ino]uint64{}, allocated: map[cluster.Ino]uint64{}, straddled: map[cluster.Ino]bool{},
+				owners: [2]ownerModel{{target: QuotaTarget{QuotaUser, 1}}, {target: QuotaTarget{QuotaGroup, 1}}},
 			}
 			for step := range testtier.Pick(200, 500) {
 				m.verify()
@@ -109,7 +112,14 @@ func (m *quotaModel) verify() {
 
 // try applies a command that may be refused, and reports whether it succeeded.
 func (m *quotaModel) try(b fsm.Body) bool {
+	counted := m.view.Uncounted() == 0 // a count adds usage whatever the limits are
 	_, err := m.apply("w", b)
+	if err == nil {
+		enforced := counted && b.Kind() != KindSetQuota && b.Kind() != KindSwapDefaultQuota
+		for i := range m.owners {
+			m.owners[i].follow(m.t.(*testing.T), m.view, b, m.now+cluster.Time(m.index), enforced)
+		}
+	}
 	if errors.Is(err, cluster.EINTERNAL) || b.Kind() == KindRemove && errors.Is(err, cluster.EDQUOT) {
 		m.t.Fatalf("%T%+v: %v", b, b, err)
 	}
@@ -123,11 +133,17 @@ func (m *quotaModel) step() {
 	if target.isOwner() {
 		target.ID = 1
 	}
-	switch k := r.IntN(30); {
+	switch k := r.IntN(32); {
 	case k < 4 || n.above == nil:
 		m.try(Create{Dir: dir, Name: name, Type: cluster.FileType(1 + r.IntN(3)/2), Gen: 1})
 	case k < 5:
-		m.try(SetQuota{target, Limits{Hard: Usage{r.Uint64N(400), r.Uint64N(60)}}})
+		m.try(SetQuota{target, m.someLimits()})
+	case k == 30:
+		owners := QuotaUser + QuotaKind(r.IntN(2))
+		next := DefaultQuota{m.someLimits(), time.Duration(r.IntN(3) * 10)} // a command takes 1 ns
+		m.try(SwapDefaultQuota{owners, m.view.DefaultQuota(owners), []DefaultQuota{{}, next, next, next}[r.IntN(4)]})
+	case k == 31:
+		m.try(chown(n.Ino, 1))
 	case k < 9:
 		m.try(RemoveQuota{target})
 	case k < 13:
@@ -146,6 +162,10 @@ func (m *quotaModel) step() {
 	default:
 		m.changeData(n.Ino, m.names[r.IntN(len(m.names))].Ino)
 	}
+}
+
+func (m *quotaModel) someLimits() Limits {
+	return Limits{Hard: Usage{m.rng.Uint64N(400), m.rng.Uint64N(60)}, Soft: Usage{m.rng.Uint64N(20), m.rng.Uint64N(4)}}
 }
 
 func (m *quotaModel) changeData(f, src cluster.Ino) {

@@ -34,7 +34,7 @@ func (n *inode) charge() charge {
 }
 
 // chargeInode accounts for the difference between n, which is about to be stored, and its
-// stored version. It fails the command with EDQUOT if usage grows past a hard limit.
+// stored version. It fails the command with EDQUOT if usage grows past an enforced limit.
 func chargeInode(tx *fsm.Tx, n *inode) {
 	if n.quota.tree == 0 {
 		return
@@ -106,11 +106,14 @@ func (l quotaChanges) store(tx *fsm.Tx, enforce bool) {
 		if e.Used == e.previous {
 			continue
 		}
-		if enforce && e.Used.grewPast(e.previous, e.Hard) {
+		d := loadDefault(tx, e.Kind)
+		e.noteCrossings(d, e.previous, tx.Time())
+		q := e.inherit(d).At(tx.Time())
+		if enforce && q.Used.grewPast(e.previous, q.Enforced()) {
 			tx.Refuse(cluster.EDQUOT)
 		}
-		if e.OverSoft() && !e.previous.grewPast(Usage{}, e.Soft) {
-			tx.Publish(EventSoftLimit{e.Quota})
+		if q.OverSoft() && !e.previous.grewPast(Usage{}, q.Soft) {
+			tx.Publish(EventSoftLimit{q})
 		}
 		storeQuota(tx, &e.Quota)
 	}

@@ -12,6 +12,7 @@ const (
 	usageUncounted   uint8 = 5 // id: a directory; value: the last cookie that was counted
 	usageReservation uint8 = 6 // id: a file, followed by its epoch and the range's end; value: its start
 	usageReserved    uint8 = 7 // id: a disk class; value: the footprint of all reservations
+	usageDefault     uint8 = 8 // id: QuotaUser or QuotaGroup; value: a defaultRecord
 )
 
 // appendNumbers appends the value of one of these records: a sequence of varints.
@@ -61,7 +62,7 @@ type quotaState struct {
 	counted  uint64 // lastTree when the queue was last empty
 	queued   uint64 // directories in the queue
 	cursor   uint64 // the directory at which CountQuotas continues
-	owners   uint64 // quotas of users and groups
+	owners   uint64 // quotas of users and groups, and their defaults
 }
 
 func (s *quotaState) fields() [5]*uint64 {
@@ -138,10 +139,11 @@ func moveTreeRef(tx *fsm.Tx, from, to uint64) {
 	}
 }
 
-// Quota returns the record of a target. If there is none, it has no usage and no limits.
+// Quota returns the record of a target. If there is none, it has no usage and no limits of its own.
+// Like Quotas and QuotasOf, it applies the defaults of users and groups.
 func (v View) Quota(t QuotaTarget) Quota {
 	if t.isOwner() {
-		return loadQuota(v.Reader, QuotaKey(t))
+		return loadQuota(v.Reader, QuotaKey(t)).inherit(loadDefault(v.Reader, t.Kind))
 	}
 	dir, _ := t.dir(v.Reader)
 	q, _ := dir.ownTree(v.Reader)
@@ -151,8 +153,9 @@ func (v View) Quota(t QuotaTarget) Quota {
 // Quotas calls fn for each record of a tree, user or group.
 func (v View) Quotas(fn func(q *Quota)) {
 	for kind := QuotaTree; kind <= QuotaGroup; kind++ {
+		d := loadDefault(v.Reader, kind)
 		ascendUsage(v.Reader, uint8(kind), 0, func(id uint64, val []byte) bool {
-			q := mustParseQuota(QuotaKey{kind, id}, val)
+			q := mustParseQuota(QuotaKey{kind, id}, val).inherit(d)
 			fn(&q)
 			return true
 		})
@@ -167,8 +170,8 @@ func (v View) QuotasOf(ino cluster.Ino) (all []Quota) {
 	}
 	n, _ := loadInode(v.Reader, ino)
 	for _, e := range quotaChanges(nil).addInode(v.Reader, n.charge(), 0) {
-		if e.Set {
-			all = append(all, e.Quota)
+		if q := e.inherit(loadDefault(v.Reader, e.Kind)); q.Set {
+			all = append(all, q)
 		}
 	}
 	return all

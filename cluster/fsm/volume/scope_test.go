@@ -9,6 +9,8 @@ import (
 )
 
 func TestScope(t *testing.T) {
+	plain, denying := State{Access: ShareWrite}, State{Access: ShareRead, Deny: ShareWrite}
+	empty := cluster.SetAttr{Mask: cluster.SetSize}
 	for _, c := range []struct {
 		body   fsm.Body
 		inos   []uint64
@@ -18,7 +20,16 @@ func TestScope(t *testing.T) {
 		{Punch{Ino: 301, Off: 5}, []uint64{301}, true},
 		{Touch{Inos: []cluster.Ino{7, 900}}, []uint64{7, 900}, true},
 		{Collected{Set: 3}, nil, true},
-		{Create{Dir: 1, Name: "f"}, nil, false},
+		{Create{Dir: 8, Name: "f"}, []uint64{8}, true},
+		{Create{Dir: 8, Name: "\xff", Type: cluster.TypeRegular, Open: &plain}, []uint64{8}, true},
+		{Create{Dir: 8, Name: "f", Type: cluster.TypeRegular, How: Guarded, Attr: empty, Open: &denying}, []uint64{8}, true},
+		{Create{Dir: 8, Name: "f", Type: cluster.TypeRegular, Attr: empty}, nil, false},
+		{Create{Dir: 8, Name: "f", Type: cluster.TypeRegular, Open: &denying}, nil, false},
+		{Create{Dir: 8, Name: "f", Type: cluster.TypeRegular, How: Exclusive, Open: &denying}, nil, false},
+		{SetAttr{Ino: 302, Attr: empty}, []uint64{302, RightsScope}, true},
+		{PutState{Ino: 303, State: plain}, []uint64{303, RightsScope}, true},
+		{PutState{Ino: 303, State: denying}, nil, false},
+		{DropStates{Refs: []StateRef{{Ino: 7}, {Ino: 900}}}, []uint64{7, 900, RightsScope}, true},
 		{Remove{Dir: 1, Name: "f"}, nil, false},
 	} {
 		cmd := fsm.AppendCommand(nil, fsm.Envelope{}, c.body)

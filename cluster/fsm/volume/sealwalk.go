@@ -86,14 +86,20 @@ func awaitWriters(tx *fsm.Tx, ino cluster.Ino) (busy bool) {
 
 // AwaitedClient returns a client that has a seal's Obstacle open for writing, if there is one.
 func (v View) AwaitedClient(s *Seal) (client uint64, ok bool) {
+	ino, ok := v.AwaitedFile(s)
+	if !ok {
+		return 0, false
+	}
+	return v.writerOf(ino)
+}
+
+// AwaitedFile returns a seal's Obstacle, if it has one.
+func (v View) AwaitedFile(s *Seal) (cluster.Ino, bool) {
 	if s.Obstacle == "" || len(s.walk) == 0 {
 		return 0, false
 	}
 	e, ok := v.Lookup(s.walk[len(s.walk)-1].dir, path.Base(s.Obstacle))
-	if !ok {
-		return 0, false
-	}
-	return v.writerOf(e.Ino)
+	return e.Ino, ok
 }
 
 // AwaitedDelegations returns the files with a write delegation among the next entries of a seal's

@@ -53,6 +53,9 @@ func (v View) QuotaLimits(t QuotaTarget) Limits {
 	if t.Kind == QuotaEachChild {
 		return v.Quota(t).EachChild
 	}
+	if t.isOwner() {
+		return loadQuota(v.Reader, QuotaKey(t)).Limits
+	}
 	return v.Quota(t).Limits
 }
 

@@ -68,11 +68,11 @@ func checkRows(rows *[256]row) error {
 func commandRows() [256]row {
 	return [256]row{
 		KindFormat:      {fsm.Base, command(applyFormat), exempt, unscoped, uncharged},
-		KindCreate:      {fsm.Base, command(applyCreate), createGrowth, unscoped, createCharge},
+		KindCreate:      {fsm.Base, command(applyCreate), createGrowth, createScope, createCharge},
 		KindLink:        {fsm.Base, command(applyLink), grows, unscoped, linkCharge},
 		KindRemove:      {fsm.Base, command(applyRemove), exempt, unscoped, uncharged},
 		KindRename:      {fsm.Base, command(applyRename), exempt, unscoped, renameCharge},
-		KindSetAttr:     {fsm.Base, command(applySetAttr), setAttrGrowth, unscoped, setAttrCharge},
+		KindSetAttr:     {fsm.Base, command(applySetAttr), setAttrGrowth, setAttrScope, setAttrCharge},
 		KindSetClass:    {fsm.Base, command(applySetClass), exempt, unscoped, uncharged},
 		KindTouch:       {fsm.Base, command(applyTouch), noGrowth, listedInodes, uncharged},
 		KindSetXattr:    {fsm.Base, command(applySetXattr), grows, unscoped, uncharged},
@@ -92,12 +92,12 @@ func commandRows() [256]row {
 		KindLock:              {fsm.Base, command(applyLock), exempt, unscoped, uncharged},
 		KindUnlock:            {fsm.Base, command(applyUnlock), exempt, unscoped, uncharged},
 		KindReleaseClient:     {fsm.Base, command(applyReleaseClient), noGrowth, unscoped, uncharged},
-		KindPutState:          {fsm.Base, command(applyPutState), exempt, unscoped, uncharged},
+		KindPutState:          {fsm.Base, command(applyPutState), exempt, putStateScope, uncharged},
 		KindPutStates:         {fsm.Base, command(applyPutStates), exempt, unscoped, uncharged},
-		KindDropStates:        {fsm.Base, command(applyDropStates), noGrowth, unscoped, uncharged},
+		KindDropStates:        {fsm.Base, command(applyDropStates), noGrowth, dropStatesScope, uncharged},
 		KindRecallDelegations: {fsm.Base, command(applyRecallDelegations), noGrowth, unscoped, uncharged},
 
-		KindCreate | byteNames:      {featureByteNames, command(applyCreate), createGrowth, unscoped, createCharge},
+		KindCreate | byteNames:      {featureByteNames, command(applyCreate), createGrowth, createScope, createCharge},
 		KindLink | byteNames:        {featureByteNames, command(applyLink), grows, unscoped, linkCharge},
 		KindRemove | byteNames:      {featureByteNames, command(applyRemove), exempt, unscoped, uncharged},
 		KindRename | byteNames:      {featureByteNames, command(applyRename), exempt, unscoped, renameCharge},
@@ -114,6 +114,8 @@ func commandRows() [256]row {
 		KindSetQuota:    {featureQuotas, command(applySetQuota), exempt, unscoped, uncharged},
 		KindRemoveQuota: {featureQuotas, command(applyRemoveQuota), exempt, unscoped, uncharged},
 		KindCountQuotas: {featureQuotas, command(applyCountQuotas), exempt, unscoped, uncharged},
+
+		KindSwapDefaultQuota: {FeatureDefaultQuotas, command(applySwapDefaultQuota), exempt, unscoped, uncharged},
 
 		KindCreateSnapshot:      {featureSnapshots, command(applyCreateSnapshot), exempt, unscoped, uncharged},
 		KindDeleteSnapshot:      {featureSnapshots, command(applyDeleteSnapshot), exempt, unscoped, uncharged},

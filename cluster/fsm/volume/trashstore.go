@@ -112,7 +112,8 @@ func (v View) Removed(a *cluster.Attr) bool {
 	if a.Type != cluster.TypeDirectory || a.Ino == cluster.RootIno {
 		return false
 	}
-	trash := trashIno(v.Reader)
+	// Every use of a directory needs this key, so it is not read through the locks of the cache.
+	trash := fsm.DeriveFrom(v.Reader, prefixTrash, func() cluster.Ino { return trashIno(v.Reader) })
 	return trash != 0 && (a.Ino == trash || a.Parent == trash || removedRoot(v.Reader, trash, a.Parent) != 0)
 }
 

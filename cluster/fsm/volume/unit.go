@@ -83,6 +83,15 @@ func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
 // lastWritten confines the modification time, which clients can set, to the inode's life.
 func lastWritten(a *cluster.Attr) cluster.Time { return max(a.Btime, min(a.Mtime, a.Ctime)) }
 
+// OpenForWriting reports whether a file has a recorded open for writing, or a write delegation.
+func (v View) OpenForWriting(ino cluster.Ino) (is bool) {
+	v.States(ino, func(s *State) bool {
+		is = s.Kind == StateDelegation || s.Kind == StateOpen && s.Access&ShareWrite != 0
+		return !is
+	})
+	return is
+}
+
 // writerOf returns a client that has a file open for writing, delegated or locked exclusively.
 func (v View) writerOf(ino cluster.Ino) (client uint64, found bool) {
 	v.States(ino, func(s *State) bool {

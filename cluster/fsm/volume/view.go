@@ -26,11 +26,17 @@ func (v View) Inode(ino cluster.Ino) (cluster.Attr, bool) {
 // Lookup returns the entry of name in dir, and whether it exists. It does not check that dir is
 // a directory.
 func (v View) Lookup(dir cluster.Ino, name string) (Dirent, bool) {
-	rec, ok := loadRecord(v.Reader)
-	if !ok {
+	// Every lookup needs the volume's record, so it is not read through the locks of the cache.
+	rec := fsm.DeriveFrom(v.Reader, prefixVolume, func() *record {
+		if rec, ok := loadRecord(v.Reader); ok {
+			return &rec
+		}
+		return nil
+	})
+	if rec == nil {
 		return Dirent{}, false
 	}
-	e, ok := findDirent(v.Reader, &rec, dir, name)
+	e, ok := findDirent(v.Reader, rec, dir, name)
 	return e.Dirent, ok
 }
 

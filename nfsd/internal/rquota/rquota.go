@@ -124,13 +124,28 @@ func encode(e *xdr.Encoder, q *vfs.Quota) {
 		block *= 2
 	}
 	blocks := func(n uint64) uint64 { return n/block + min(1, n%block) }
-	const active, noGrace = 1, 0
+	const active = 1
 	for _, n := range [...]uint64{
 		statusOK, block, active,
 		blocks(q.Hard.Bytes), blocks(q.Soft.Bytes), blocks(q.Used.Bytes),
 		q.Hard.Inodes, q.Soft.Inodes, q.Used.Inodes,
-		noGrace, noGrace,
 	} {
 		e.Uint32(uint32(min(n, math.MaxUint32)))
 	}
+	e.Uint32(graceLeft(q, q.GraceEnds.Bytes))
+	e.Uint32(graceLeft(q, q.GraceEnds.Inodes))
+}
+
+// graceLeft returns the seconds until a grace period ends, or 0 if none has begun. Linux reads the
+// field as a signed number, and shows a negative one as an expired period.
+func graceLeft(q *vfs.Quota, end cluster.Time) uint32 {
+	if end == 0 {
+		return 0
+	}
+	left := q.Until(end)
+	seconds := int32(-1)
+	if left > 0 {
+		seconds = int32(min(math.Ceil(left.Seconds()), math.MaxInt32))
+	}
+	return uint32(seconds)
 }

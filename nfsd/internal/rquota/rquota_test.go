@@ -3,7 +3,9 @@ package rquota
 import (
 	"net/netip"
 	"testing"
+	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
@@ -77,6 +79,17 @@ func TestGetQuota(t *testing.T) {
 		status, block, _, hard := d.Uint32(), d.Uint32(), d.Bool(), d.Uint32()
 		if status != x.want || status == statusOK && uint64(block)*uint64(hard) != limit {
 			t.Errorf("%+v: got status %d, %d blocks of %d bytes", x, status, hard, block)
+		}
+	}
+}
+
+// TestGraceLeft checks that only a quota without a grace period reports 0 seconds.
+func TestGraceLeft(t *testing.T) {
+	const now = cluster.Time(1000 * time.Hour)
+	q := vfs.Quota{}.At(now)
+	for end, want := range map[cluster.Time]int32{0: 0, 1: -1, now: -1, now + 1: 1, now + cluster.Time(time.Hour): 3600} {
+		if got := int32(graceLeft(&q, end)); got != want {
+			t.Errorf("%v before the end: got %d, want %d", q.Until(end), got, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"time"
 )
 
 // A QuotaKind says what a quota applies to.
@@ -14,7 +15,15 @@ const (
 	QuotaEachChild QuotaKind = "each-child" // the limits that new subdirectories get
 	QuotaUser      QuotaKind = "user"
 	QuotaGroup     QuotaKind = "group"
+	QuotaEachUser  QuotaKind = "each-user"  // the default for the users of a volume
+	QuotaEachGroup QuotaKind = "each-group" // the default for its groups
 )
+
+// IsDefault reports whether k is the default quota of users or of groups.
+func (k QuotaKind) IsDefault() bool { return k == QuotaEachUser || k == QuotaEachGroup }
+
+// HasUsage reports whether a quota of kind k limits a usage, and does not only give limits to others.
+func (k QuotaKind) HasUsage() bool { return k != QuotaEachChild && !k.IsDefault() }
 
 // A QuotaState compares a quota's usage with its limits.
 type QuotaState string
@@ -35,10 +44,12 @@ type QuotaRequest struct {
 	Files     *uint64   `json:"files,omitempty"`
 	SoftSize  *uint64   `json:"soft_size,omitempty"`
 	SoftFiles *uint64   `json:"soft_files,omitempty"`
+	// Grace is only for a default quota. It is how long any user or group may exceed a soft limit.
+	Grace *time.Duration `json:"grace_ns,omitempty"`
 }
 
 // A Quota describes limits, of which 0 means none, and their usage. Files include
-// directories. For QuotaEachChild, the usage is that of the whole tree.
+// directories. For QuotaEachChild and for defaults, the usage is that of the whole tree.
 type Quota struct {
 	Path      string     `json:"path"`
 	Kind      QuotaKind  `json:"kind"`
@@ -53,6 +64,12 @@ type Quota struct {
 	State     QuotaState `json:"state"`
 	// Covered means that a junction covers the directory, so the quota limits nothing. Only lists have it.
 	Covered bool `json:"covered,omitempty"`
+	// Grace is the grace period of a default quota.
+	Grace time.Duration `json:"grace_ns,omitempty"`
+	// Inherited means that a user or group has no quota of its own, and that the limits are the default's.
+	Inherited bool `json:"inherited,omitempty"`
+	// GraceUntil is when a soft limit that a user or group exceeds begins or began to be enforced.
+	GraceUntil time.Time `json:"grace_until,omitzero"`
 }
 
 // DiskUsage is the usage of a tree that has counters.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -25,17 +26,22 @@ func quotaSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set PATH", Short: "Create a quota or change its limits", Args: cobra.ExactArgs(1),
 		Long: "Limit the directory tree at PATH, which starts with the volume name. Writes beyond a hard limit\n" +
-			"fail with EDQUOT; a soft limit only warns. Limits that you omit stay, and `none` removes one.\n" +
+			"fail with EDQUOT; a soft limit warns. Limits that you omit stay, and `none` removes one.\n" +
 			"A quota without limits only tracks usage.\n\n" +
+			"--each-user and --each-group limit every id except 0. A quota set with --user or --group replaces all\n" +
+			"limits of that default, so one without limits exempts its owner. With --grace, a user or group that\n" +
+			"has exceeded a soft limit for that long gets EDQUOT until its usage is within the limit again.\n\n" +
 			"Existing files are counted online. That continues in the background if you interrupt the command.",
 		Example: "  hawser quota set /main/projects --size 10GiB --soft-size 8GiB --files 100000\n" +
-			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user 1001 --user 1002 --size 1TiB",
+			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user 1001 --user 1002 --size 1TiB\n" +
+			"  hawser quota set /main --each-user --size 100GiB --soft-size 80GiB --grace 7d",
 	}
 	req, flags := quotaSelector(cmd), cmd.Flags()
 	flags.Var(optional(&req.Size, "size", parse.SizeLimit), "size", "hard limit on data, before replication")
 	flags.Var(optional(&req.Files, "count", parse.CountLimit), "files", "hard limit on files and directories")
 	flags.Var(optional(&req.SoftSize, "size", parse.SizeLimit), "soft-size", "warn above this size")
 	flags.Var(optional(&req.SoftFiles, "count", parse.CountLimit), "soft-files", "warn above this number of files")
+	flags.Var(optional(&req.Grace, "duration", parse.DurationLimit), "grace", "with --each-user or --each-group: enforce the soft limits of all users or groups after this time")
 	noWait := flags.Bool("no-wait", false, "do not wait for existing files to be counted")
 	return report(cmd, shortTimeout, func(_ context.Context, c *call) (perQuota[api.Quota], error) {
 		list, err := eachQuota(c, req, c.SetQuota)
@@ -106,6 +112,24 @@ func countingNote(counting bool) string {
 	return ""
 }
 
+func inheritedNote(inherited bool) string {
+	if inherited {
+		return " (default)"
+	}
+	return ""
+}
+
+// graceNote shows the grace period of a default, or when that of a user or group ends.
+func graceNote(q api.Quota) string {
+	switch {
+	case q.Grace != 0:
+		return fmt.Sprintf(" (grace period %s)", parse.FormatDuration(q.Grace))
+	case !q.GraceUntil.IsZero():
+		return fmt.Sprintf(" (grace until %s)", q.GraceUntil.Local().Format(time.DateTime))
+	}
+	return ""
+}
+
 // coveredNote marks a setting of a directory that a junction covers.
 func coveredNote(covered bool) string {
 	if covered {
@@ -130,7 +154,7 @@ func quotaRows(t io.Writer, list []api.Quota) {
 	for _, q := range list {
 		columns := func(format func(uint64) string, used, soft, hard uint64) {
 			for i, n := range []uint64{used, soft, hard} {
-				if i == 0 && q.Kind == api.QuotaEachChild || i > 0 && n == 0 {
+				if i == 0 && !q.Kind.HasUsage() || i > 0 && n == 0 {
 					fmt.Fprint(t, "-\t")
 				} else {
 					fmt.Fprint(t, format(n), "\t")
@@ -140,6 +164,6 @@ func quotaRows(t io.Writer, list []api.Quota) {
 		fmt.Fprintf(t, "%s\t%s\t", quoteUnprintable(q.Path), quotaName(q.Kind, q.ID))
 		columns(humanize.IBytes, q.UsedBytes, q.SoftSize, q.Size)
 		columns(func(n uint64) string { return fmt.Sprint(n) }, q.UsedFiles, q.SoftFiles, q.Files)
-		fmt.Fprintf(t, "%s%s%s\n", q.State, countingNote(q.Counting), coveredNote(q.Covered))
+		fmt.Fprintf(t, "%s%s%s%s%s\n", q.State, inheritedNote(q.Inherited), graceNote(q), countingNote(q.Counting), coveredNote(q.Covered))
 	}
 }

@@ -15,8 +15,8 @@ import (
 // quotaFlags holds the requests that the flags of a quota command describe.
 type quotaFlags struct {
 	api.QuotaRequest
-	owners    []uint32 // the users or groups, each once
-	eachChild bool
+	owners                         []uint32 // the users or groups, each once
+	eachChild, eachUser, eachGroup bool
 }
 
 // quotaSelector adds the flags that select quotas.
@@ -25,8 +25,10 @@ func quotaSelector(cmd *cobra.Command) *quotaFlags {
 	cmd.Flags().Var(ownerFlag{f, api.QuotaUser}, "user", "the quota of a user (name or id) in the volume PATH; can be repeated")
 	cmd.Flags().Var(ownerFlag{f, api.QuotaGroup}, "group", "the quota of a group (name or id) in the volume PATH; can be repeated")
 	cmd.Flags().BoolVar(&f.eachChild, "each-child", false, "the quota that each new subdirectory of PATH gets")
+	cmd.Flags().BoolVar(&f.eachUser, "each-user", false, "the default quota of the users in the volume PATH")
+	cmd.Flags().BoolVar(&f.eachGroup, "each-group", false, "the default quota of the groups in the volume PATH")
 	allowRepeats(cmd, "user", "group")
-	cmd.MarkFlagsMutuallyExclusive("user", "group", "each-child")
+	cmd.MarkFlagsMutuallyExclusive("user", "group", "each-child", "each-user", "each-group")
 	return f
 }
 
@@ -34,8 +36,13 @@ func quotaSelector(cmd *cobra.Command) *quotaFlags {
 func (f *quotaFlags) at(path string) (requests []api.QuotaRequest) {
 	req := f.QuotaRequest
 	req.Path = path
-	if f.eachChild {
+	switch {
+	case f.eachChild:
 		req.Kind = api.QuotaEachChild
+	case f.eachUser:
+		req.Kind = api.QuotaEachUser
+	case f.eachGroup:
+		req.Kind = api.QuotaEachGroup
 	}
 	if len(f.owners) == 0 {
 		return []api.QuotaRequest{req}

@@ -92,7 +92,7 @@ type planner struct {
 	surplus []*surplus             // in paired directories
 }
 
-func makePlan(ctx context.Context, live, present volume.View, t Target) (*plan, error) {
+func makePlan(ctx context.Context, live, present volume.View, t Target, now cluster.Time) (*plan, error) {
 	if err := checkWritable(live, t); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func makePlan(ctx context.Context, live, present volume.View, t Target) (*plan, 
 		return nil, errDeleted
 	}
 	p := &planner{
-		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live: live, quotas: map[volume.QuotaKey]*quotaChange{}},
+		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live: live, now: now, quotas: map[volume.QuotaKey]*quotaChange{}},
 		seen: map[cluster.Ino]sighting{}, linked: map[cluster.Ino]*node{}, kept: map[cluster.Ino]*node{}, removed: map[cluster.Ino]uint32{},
 	}
 	if load(present, t.Dir).Ino == 0 {

@@ -32,6 +32,7 @@ func quotaTree(live volume.View, dir cluster.Ino) cluster.Ino {
 // cannot fit is refused before it removes anything. The state machine enforces the limits.
 type usageChange struct {
 	live     volume.View
+	now      cluster.Time // for grace periods
 	quotas   map[volume.QuotaKey]*quotaChange
 	children []*childQuota
 }
@@ -71,14 +72,14 @@ func (u usageChange) add(at cluster.Ino, a *cluster.Attr, sign int64) {
 	}
 	for _, q := range quotas {
 		if u.quotas[q.QuotaKey] == nil {
-			u.quotas[q.QuotaKey] = &quotaChange{Quota: q}
+			u.quotas[q.QuotaKey] = &quotaChange{Quota: q.At(u.now)}
 		}
 		u.quotas[q.QuotaKey].bytes += sign * int64(a.Used)
 		u.quotas[q.QuotaKey].inodes += sign
 	}
 }
 
-// check returns EDQUOT if the change exceeds a hard limit.
+// check returns EDQUOT if the change exceeds an enforced limit.
 func (u usageChange) check() error {
 	for _, q := range u.children {
 		if q.exceeded() {

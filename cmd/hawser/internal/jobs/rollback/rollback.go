@@ -34,6 +34,7 @@ const unpinTimeout = 2 * time.Second
 // A Volume is this node's replica of a volume.
 type Volume interface {
 	View() volume.View
+	Now() cluster.Time
 	// Sync waits until View shows every command that has completed.
 	Sync(context.Context) error
 	CreateSnapshot(ctx context.Context, name string) (volume.SnapshotID, error)
@@ -77,8 +78,8 @@ type Worker struct {
 }
 
 // Preview returns what a rollback would change now, or why it would be refused.
-func Preview(ctx context.Context, live volume.View, t Target) (Summary, error) {
-	p, err := makePlan(ctx, live, live, t)
+func Preview(ctx context.Context, v Volume, t Target) (Summary, error) {
+	p, err := makePlan(ctx, v.View(), v.View(), t, v.Now())
 	if err != nil {
 		return Summary{}, err
 	}
@@ -104,7 +105,7 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 		return Summary{}, "", err
 	}
 	// A rollback that is refused or has nothing to do leaves no snapshot behind.
-	p, err := makePlan(ctx, live, live, t)
+	p, err := makePlan(ctx, live, live, t, w.Volume.Now())
 	if err != nil || p.steps() == 0 {
 		return Summary{}, "", err
 	}
@@ -117,7 +118,7 @@ func (w Worker) Run(ctx context.Context, t Target) (_ Summary, undo string, _ er
 	}
 	undo = before.Info.Name
 	w.Report(Progress{Undo: undo, Total: p.steps()})
-	if p, err = makePlan(ctx, live, before.View, t); err != nil {
+	if p, err = makePlan(ctx, live, before.View, t, w.Volume.Now()); err != nil {
 		return Summary{}, undo, err
 	}
 	x := execution{Worker: w, plan: p, before: before, progress: Progress{Undo: undo, Total: p.steps()}}

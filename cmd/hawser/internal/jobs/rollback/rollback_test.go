@@ -114,7 +114,7 @@ func TestUnchangedInodesStay(t *testing.T) {
 	f.rename("d/y", "d/x")
 	f.must(volume.SetAttr{Ino: f.ino("d/chmod"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o777}})
 	f.remove("d/gone")
-	got, err := Preview(t.Context(), f.View(), f.target("s"))
+	got, err := Preview(t.Context(), f, f.target("s"))
 	if slices.Sort(got.Losses); err != nil || strings.Join(got.Losses, " ") != "/d/a /d/a/new /d/edited /d/new" {
 		t.Errorf("preview: got %+v, %v", got, err)
 	}
@@ -201,6 +201,13 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		"quota":             {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
 		"each_child bytes":  {eachChild(volume.Usage{Bytes: 2}), cluster.EDQUOT},
 		"each_child inodes": {eachChild(volume.Usage{Inodes: 2}), cluster.EDQUOT},
+		"expired grace period": {func(f *fixture) { // the fixture's commands have times long ago
+			soft := volume.Limits{Soft: volume.Usage{Bytes: 1}}
+			f.must(volume.SwapDefaultQuota{Owners: volume.QuotaUser, New: volume.DefaultQuota{Limits: soft, Grace: volume.MaxQuotaGrace}})
+			for f.View().Uncounted() > 0 {
+				f.must(volume.CountQuotas{})
+			}
+		}, cluster.EDQUOT},
 		"link across quotas": {func(f *fixture) {
 			f.remove("d/sub/link")
 			f.setQuota("d/sub", volume.Usage{Bytes: 1000})
@@ -209,6 +216,9 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, "d/big=0123456789", "d/f=1", "d/home/u/sub/f=123")
 			f.link("d/f", "d/sub/link")
+			for _, name := range []string{"d/big", "d/f", "d/home/u/sub/f"} {
+				f.must(volume.SetAttr{Ino: f.ino(name), Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}})
+			}
 			f.snapshot("s")
 			f.remove("d/big")
 			f.write("d/new=2")

@@ -14,17 +14,18 @@ import (
 func (e *Exporter) fillQuotas(s metrics.Sink) {
 	for _, v := range e.Member.Volumes() {
 		if v.Group.IsLeader() {
-			fillVolumeQuotas(s, v.Name(), v.View())
+			fillVolumeQuotas(s, v.Name(), v.View(), v.Now())
 		}
 	}
 }
 
-func fillVolumeQuotas(s metrics.Sink, name string, v volume.View) {
+func fillVolumeQuotas(s metrics.Sink, name string, v volume.View, now cluster.Time) {
 	var (
 		ok, overSoft, full float64
 		fullest            []volume.Quota
 	)
 	v.Quotas(func(q *volume.Quota) {
+		*q = q.At(now)
 		switch {
 		case !q.Set:
 			return

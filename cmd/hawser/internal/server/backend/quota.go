@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // quotaService manages quotas and reports usage.
@@ -27,25 +29,29 @@ const maxQuotaNesting = 32
 var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
 	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
 	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,
+	api.QuotaEachUser: volume.QuotaUser, api.QuotaEachGroup: volume.QuotaGroup,
 }
 
 // A quotaRef is the quota that a request selects. It may not exist.
 type quotaRef struct {
 	volume *member.Volume
-	target volume.QuotaTarget
+	kind   api.QuotaKind
+	target volume.QuotaTarget // of a default: has the kind of its owners
 	path   string
 }
 
 func (svc *quotaService) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
 	v, a, err := Lookup(ctx, svc.member, req.Path)
-	ref := quotaRef{v, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
+	ref := quotaRef{v, req.Kind, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
 	owner := req.Kind == api.QuotaUser || req.Kind == api.QuotaGroup
 	switch {
 	case err != nil:
 	case ref.target.Kind == 0:
-		err = cluster.EINVAL.Errorf("unknown kind of quota %q: use tree, each-child, user or group", req.Kind)
+		err = cluster.EINVAL.Errorf("unknown kind of quota %q: use tree, each-child, user, group, each-user or each-group", req.Kind)
 	case a.Type != cluster.TypeDirectory:
 		err = cluster.ENOTDIR.Errorf("%s is not a directory", req.Path)
+	case req.Kind.IsDefault() && a.Ino != cluster.RootIno:
+		err = cluster.EINVAL.Errorf("a default quota applies to a whole volume: use the path /%s", v.Name())
 	case owner && a.Ino != cluster.RootIno:
 		err = cluster.EINVAL.Errorf("a %s quota applies to a whole volume: use the path /%s", req.Kind, v.Name())
 	case owner:
@@ -58,8 +64,11 @@ func (svc *quotaService) resolveQuota(ctx context.Context, req api.QuotaRequest)
 
 // get returns the quota. If it does not exist, the error is ENOENT and the limits are 0.
 func (r quotaRef) get() (api.Quota, error) {
-	record := r.volume.View().Quota(r.target)
+	record := r.volume.View().Quota(r.target).At(r.volume.Now())
 	q, exists := describeQuota(r.volume.View(), &record, r.target.Kind)
+	if r.kind.IsDefault() {
+		q, exists = describeDefault(r.volume.View(), r.kind)
+	}
 	if q.Path = r.path; exists {
 		return q, nil
 	}
@@ -77,7 +86,11 @@ func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (
 		UsedBytes: record.Used.Bytes, UsedFiles: record.Used.Inodes, Counting: v.Counting(record),
 	}
 	if record.Kind != volume.QuotaTree {
-		q.ID = uint32(record.ID)
+		q.ID, q.Inherited = uint32(record.ID), record.Inherited
+	}
+	if ends := record.GraceEnds; ends != (volume.GraceTimes{}) {
+		first := min(cmp.Or(ends.Bytes, ends.Inodes), cmp.Or(ends.Inodes, ends.Bytes))
+		q.GraceUntil = time.Unix(0, int64(first)).UTC()
 	}
 	limits, exists := record.Limits, record.Set
 	switch {
@@ -90,6 +103,16 @@ func describeQuota(v volume.View, record *volume.Quota, kind volume.QuotaKind) (
 	}
 	q.Size, q.Files, q.SoftSize, q.SoftFiles = limits.Hard.Bytes, limits.Hard.Inodes, limits.Soft.Bytes, limits.Soft.Inodes
 	return q, exists
+}
+
+// describeDefault describes the default quota of users or of groups, without its path.
+func describeDefault(v volume.View, kind api.QuotaKind) (_ api.Quota, exists bool) {
+	d := v.DefaultQuota(quotaKinds[kind])
+	root := v.Quota(volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)})
+	return api.Quota{
+		Kind: kind, State: api.QuotaOK, UsedBytes: root.Used.Bytes, UsedFiles: root.Used.Inodes, Counting: v.Counting(&root),
+		Size: d.Hard.Bytes, Files: d.Hard.Inodes, SoftSize: d.Soft.Bytes, SoftFiles: d.Soft.Inodes, Grace: d.Grace,
+	}, d != volume.DefaultQuota{}
 }
 
 // Quota returns the limits and usage of one quota, or ENOENT.
@@ -111,7 +134,11 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 	if err != nil {
 		return api.Quota{}, err
 	}
-	old := ref.volume.View().QuotaLimits(ref.target)
+	old := volume.DefaultQuota{Limits: ref.volume.View().QuotaLimits(ref.target)}
+	if req.Kind.IsDefault() {
+		old = ref.volume.View().DefaultQuota(ref.target.Kind)
+	}
+	grace := *cmp.Or(req.Grace, &old.Grace)
 	hard := volume.Usage{Bytes: *cmp.Or(req.Size, &old.Hard.Bytes), Inodes: *cmp.Or(req.Files, &old.Hard.Inodes)}
 	soft := volume.Usage{Bytes: *cmp.Or(req.SoftSize, &old.Soft.Bytes), Inodes: *cmp.Or(req.SoftFiles, &old.Soft.Inodes)}
 	switch limits := (volume.Limits{Hard: hard, Soft: soft}); {
@@ -121,12 +148,20 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 		err = cluster.EINVAL.Errorf("the soft limit of %d files exceeds the hard limit of %d", soft.Inodes, hard.Inodes)
 	case req.Kind == api.QuotaEachChild && limits == volume.Limits{}:
 		err = cluster.EINVAL.Errorf("an each-child quota needs a limit; to remove it, run `hawser quota remove --each-child`")
+	case grace != 0 && !req.Kind.IsDefault():
+		err = cluster.EINVAL.Errorf("a grace period applies to all users or all groups of a volume: set it with --each-user or --each-group")
+	case grace < 0 || grace > volume.MaxQuotaGrace:
+		err = cluster.EINVAL.Errorf("the grace period must be between 0 and %s", parse.FormatDuration(volume.MaxQuotaGrace))
+	case req.Kind.IsDefault() && limits == volume.Limits{} && grace == 0:
+		err = cluster.EINVAL.Errorf("a default quota needs a limit or a grace period; to remove it, run `hawser quota remove --%s`", req.Kind)
 	case ref.volume.View().QuotasNestBeyond(ref.target, maxQuotaNesting):
 		err = cluster.EINVAL.Errorf("a quota on %s would nest more than %d quotas: remove one above or below it (see `hawser quota list`)", ref.path, maxQuotaNesting)
+	case req.Kind.IsDefault():
+		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
 	case svc.member.Level() < cluster.Level5:
 		err = ref.volume.SetQuota(ctx, ref.target, limits)
 	default:
-		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old, New: limits})
+		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
 	}
 	if err != nil {
 		return api.Quota{}, err
@@ -137,11 +172,17 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 // RemoveQuota removes a quota. It returns ENOENT if there is none.
 func (svc *quotaService) RemoveQuota(ctx context.Context, req api.QuotaRequest) error {
 	ref, err := svc.resolveQuota(ctx, req)
-	if err == nil {
-		_, err = ref.get() // no quota exists below feature level 4
-	}
 	if err != nil {
 		return err
+	}
+	q, err := ref.get() // no quota exists below feature level 4
+	switch {
+	case err != nil:
+		return err
+	case q.Inherited:
+		return cluster.ENOENT.Errorf("%s %d has only the default quota of %s: to exempt it, run `hawser quota set` with `--%[1]s %[2]d --size none`", q.Kind, q.ID, ref.path)
+	case req.Kind.IsDefault():
+		return ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind})
 	}
 	return ref.volume.RemoveQuota(ctx, ref.target)
 }
@@ -164,21 +205,27 @@ func (svc *quotaService) Quotas(ctx context.Context, name string) ([]api.Quota, 
 		if err := v.Sync(ctx); err != nil {
 			return nil, err
 		}
-		list = append(list, volumeQuotas(v.View(), "/"+v.Name())...)
+		list = append(list, volumeQuotas(v.View(), "/"+v.Name(), v.Now())...)
 	}
 	list = slices.DeleteFunc(list, func(q api.Quota) bool { return !strings.HasPrefix(q.Path+"/", prefix) })
 	slices.SortStableFunc(list, func(a, b api.Quota) int { return cmp.Compare(a.Path, b.Path) })
 	return list, nil
 }
 
-func volumeQuotas(v volume.View, root string) (list []api.Quota) {
+func volumeQuotas(v volume.View, root string, now cluster.Time) (list []api.Quota) {
 	var (
 		found []api.Quota
 		dirs  []cluster.Ino
 	)
-	v.Quotas(func(record *volume.Quota) {
+	for _, kind := range []api.QuotaKind{api.QuotaEachUser, api.QuotaEachGroup} {
+		if q, exists := describeDefault(v, kind); exists {
+			found, dirs = append(found, q), append(dirs, cluster.RootIno)
+		}
+	}
+	v.Quotas(func(stored *volume.Quota) {
+		record := stored.At(now)
 		for _, kind := range []volume.QuotaKind{record.Kind, volume.QuotaEachChild} {
-			if q, exists := describeQuota(v, record, kind); exists {
+			if q, exists := describeQuota(v, &record, kind); exists {
 				found, dirs = append(found, q), append(dirs, cmp.Or(record.Dir, cluster.RootIno))
 			}
 		}

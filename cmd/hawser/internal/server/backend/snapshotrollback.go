@@ -27,7 +27,7 @@ func (svc *rollbackService) PreviewRollback(ctx context.Context, req api.Rollbac
 	if err != nil {
 		return api.Rollback{}, err
 	}
-	summary, err := rollback.Preview(ctx, v.View(), target)
+	summary, err := rollback.Preview(ctx, v, target)
 	return describeRollback(summary, ""), err
 }
 

@@ -79,7 +79,7 @@ func (ad *admission) quota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 		h.admitted += int64(n)
 		h.mu.Unlock()
 		buffered := quotaAdmission{table: ad.dirty, file: h, bytes: int64(n)}
-		if left/2 > uint64(ad.cfg.HeldTotal) || ad.dirtyFits(a.Ino, quota) {
+		if left/2 > uint64(ad.buffer.space.limit.Load()) || ad.dirtyFits(a.Ino, quota) {
 			return buffered, nil
 		}
 		buffered.release()

@@ -3,7 +3,6 @@ package vfs
 import (
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,11 +20,23 @@ type touchSet struct {
 	purges        atomic.Bool // see purged
 	purgesChecked atomic.Int64
 
-	mu   sync.Mutex
+	files  sharded[touchShard]
+	listed atomic.Int64 // entries in the inos of all shards
+}
+
+// A touchShard holds the files of one shard of a touchSet.
+type touchShard struct {
 	inos map[Ino]uint64 // wasRead, or the change attribute at an open
-	// spilled has a bit for each file that inos had no room for, in words of 64 inode numbers.
-	// They count as read, and wait for later rounds.
+	// spilled has a bit for each file that inos had no room for; see spillBit. They count as read,
+	// and wait for later rounds.
 	spilled map[Ino]uint64
+}
+
+// spillBit locates a file in touchShard.spilled. A word covers 64 successive inode numbers of one
+// shard, and its key is the first of them.
+func spillBit(ino Ino) (first Ino, mask uint64) {
+	bit := ino / fileShards % 64
+	return ino - bit*fileShards, 1 << bit
 }
 
 const (
@@ -83,44 +94,73 @@ func (t *touchSet) schedule(a *Attr, change uint64) {
 	if t.upToDate(a) {
 		return
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch old, ok := t.inos[a.Ino]; {
-	case !ok && len(t.inos) >= t.cfg.MaxTouched:
-		t.spilled[a.Ino/64] |= 1 << (a.Ino % 64)
+	s := t.files.lock(a.Ino)
+	defer s.Unlock()
+	if s.part.inos == nil {
+		s.part = touchShard{inos: map[Ino]uint64{}, spilled: map[Ino]uint64{}}
+	}
+	switch old, ok := s.part.inos[a.Ino]; {
+	case !ok && t.full():
+		first, mask := spillBit(a.Ino)
+		s.part.spilled[first] |= mask
 	case !ok || old != wasRead:
-		t.inos[a.Ino] = change
+		t.list(&s.part, a.Ino, change)
 	}
 }
 
-// unspill moves spilled files into the next round. The caller holds mu.
+// full reports whether the next round has all the files that it may have.
+func (t *touchSet) full() bool { return t.listed.Load() >= int64(t.cfg.MaxTouched) }
+
+// list puts a file into the next round. The caller holds the lock of s.
+func (t *touchSet) list(s *touchShard, ino Ino, change uint64) {
+	if _, ok := s.inos[ino]; !ok {
+		t.listed.Add(1)
+	}
+	s.inos[ino] = change
+}
+
+// unspill moves spilled files into the next round.
 func (t *touchSet) unspill() {
-	for word, bits := range t.spilled {
-		if len(t.inos) >= t.cfg.MaxTouched {
-			return
-		}
-		for bit := range Ino(64) {
-			if bits&(1<<bit) != 0 {
-				t.inos[word*64+bit] = wasRead
+	for s := range t.files.each() {
+		for first, bits := range s.spilled {
+			if t.full() {
+				return
 			}
+			for bit := range Ino(64) {
+				if bits&(1<<bit) != 0 {
+					t.list(s, first+bit*fileShards, wasRead)
+				}
+			}
+			delete(s.spilled, first)
 		}
-		delete(t.spilled, word)
 	}
 }
 
 // has reports whether the file's update is not committed yet.
 func (t *touchSet) has(ino Ino) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	_, ok := t.inos[ino]
-	return ok || t.spilled[ino/64]&(1<<(ino%64)) != 0
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	_, ok := s.part.inos[ino]
+	first, mask := spillBit(ino)
+	return ok || s.part.spilled[first]&mask != 0
+}
+
+// remove takes a file out of the round.
+func (t *touchSet) remove(ino Ino) {
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	if _, ok := s.part.inos[ino]; ok {
+		delete(s.part.inos, ino)
+		t.listed.Add(-1)
+	}
 }
 
 // commit commits the access times. After a failure, the next round repeats the rest.
 func (t *touchSet) commit() {
-	t.mu.Lock()
-	inos := slices.Collect(maps.Keys(t.inos))
-	t.mu.Unlock()
+	var inos []Ino
+	for s := range t.files.each() {
+		inos = slices.AppendSeq(inos, maps.Keys(s.inos))
+	}
 	slices.Sort(inos)
 	for part := range slices.Chunk(inos, touchStep) {
 		if read := slices.DeleteFunc(slices.Clone(part), t.changedInstead); len(read) > 0 {
@@ -129,20 +169,18 @@ func (t *touchSet) commit() {
 				return
 			}
 		}
-		t.mu.Lock()
 		for _, ino := range part {
-			delete(t.inos, ino)
+			t.remove(ino)
 		}
 		t.unspill()
-		t.mu.Unlock()
 	}
 }
 
 // changedInstead reports whether a file was only opened, and has been changed since.
 func (t *touchSet) changedInstead(ino Ino) bool {
-	t.mu.Lock()
-	change := t.inos[ino]
-	t.mu.Unlock()
+	s := t.files.lock(ino)
+	change := s.part.inos[ino]
+	s.Unlock()
 	if change == wasRead {
 		return false
 	}

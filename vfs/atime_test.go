@@ -118,3 +118,33 @@ func TestCachedReadsCount(t *testing.T) {
 		}
 	})
 }
+
+// TestSpilledReadsCount reads every third of many files, although a round takes only one. Exactly
+// those files must be in use until later rounds have updated their access times.
+func TestSpilledReadsCount(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.TouchEvery, cfg.MaxTouched = time.Minute, 1 })
+		var files []vfs.File
+		var all, read []cluster.Ino
+		for i := range 200 {
+			f := e.create(fmt.Sprint("f", i))
+			files, all = append(files, f), append(all, f.Ino)
+		}
+		time.Sleep(10 * time.Second)
+		for i := 0; i < len(files); i += 3 {
+			if _, err := e.Read(req(), files[i], 0, 1); err != nil {
+				t.Fatal(err)
+			}
+			read = append(read, files[i].Ino)
+		}
+		if got, err := e.FilesInUse(1, all); err != nil || !slices.Equal(got, read) {
+			t.Errorf("the files %v are in use, want %v; error: %v", got, read, err)
+		}
+		time.Sleep(time.Duration(len(read)+1) * time.Minute)
+		for i, f := range files {
+			if a, err := e.Getattr(req(), f); err != nil || a.Atime > a.Ctime != (i%3 == 0) {
+				t.Errorf("file %d was changed at %d and has the access time %d; error: %v", i, a.Ctime, a.Atime, err)
+			}
+		}
+	})
+}

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -27,6 +28,9 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		cmd.Delegation, cmd.DelegationOnly = storedState(args.Delegation), args.DelegationOnly
 	}
 	body, done, err := c.executed(cmd.Kind())
+	if foundName(&cmd, err) {
+		done, err = false, nil
+	}
 	if err != nil {
 		return Created{}, err
 	}
@@ -49,12 +53,47 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 			return Created{}, err
 		}
 	}
+	if err := m.closes.beforeRecord(r.ctx, args.Open); err != nil {
+		return Created{}, err
+	}
 	m.drops.beforeShare(r, args.Open)
-	body, err = c.propose(cmd)
+	body, err = c.proposeCreate(cmd)
 	if err != nil {
 		return Created{}, err
 	}
 	return s.created(&c, &cmd, body, h)
+}
+
+// proposeCreate executes a Create. One that may truncate a file delays all reads under a lease
+// (volume.Scope), and programs create most new files with O_TRUNC. So if the name is unknown here, the
+// first step is a guarded Create, which does the same for a new name and nothing for an existing
+// one. Below cluster.Level7, the next front-end might give that step's EEXIST to the client.
+func (c *call) proposeCreate(cmd volume.Create) ([]byte, error) {
+	if !cmd.Truncates() {
+		return c.propose(cmd)
+	}
+	first := cmd
+	if _, exists := c.m.View.Lookup(cmd.Dir, cmd.Name); !exists && c.m.cfg.Level() >= cluster.Level7 {
+		first.How = volume.Guarded
+	}
+	body, err := c.propose(first)
+	if errors.Is(err, cluster.EREPLAY) { // an earlier attempt may have reached the second step
+		c.replay = true
+		if stored, done, err := c.executed(cmd.Kind()); done {
+			return stored, err
+		}
+	}
+	if !foundName(&cmd, err) {
+		return body, err
+	}
+	c.origin.Step = 1
+	return c.propose(cmd)
+}
+
+// foundName reports whether err is the result of a guarded first step of cmd, which never fails
+// with EEXIST itself.
+func foundName(cmd *volume.Create, err error) bool {
+	return cmd.Truncates() && errors.Is(err, cluster.EEXIST)
 }
 
 // created decodes the result of a Create. h is the dirty state of the file that had the name

@@ -101,6 +101,7 @@ type batch struct {
 	ino     Ino
 	session *writer.Session
 	data    *dirty.Map
+	loans   *loans // of the buffers of data
 	pieces  []*piece
 	mtime   cluster.Time
 	kill    setIDKill
@@ -270,7 +271,7 @@ func (w *committer) putUnits(b *batch, units []unit) {
 		g.Go(func() error {
 			// The data was already acknowledged, so it may exceed the watermark.
 			o := upkeepOptions(b.class, b.ino, u.runs[0].Off, u.n)
-			u.placed, u.err = w.put(w.base, b.session, b.class, o, data, func() {})
+			u.placed, u.err = w.put(w.base, b.session, b.class, o, data, b.loans.begin().end)
 			return nil
 		})
 	}

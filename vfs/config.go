@@ -180,8 +180,8 @@ func (c Config) withDefaults() Config {
 // A ReadLease orders a volume's reads without a quorum round; *group.LeasedReads is one.
 type ReadLease interface {
 	// Current reports whether the local replica can serve linearizable reads as it is.
-	// forInode covers names, opens, locks, and the attributes and data of ino; forAll
-	// covers the whole volume. It does not block.
+	// forInode covers the commands that have ino in their volume.Scope, or have no scope;
+	// forAll covers the whole volume. It does not block.
 	Current(ino uint64) (forInode, forAll bool)
 	// ReadIndex is like Group.ReadIndex, but may rely on the lease.
 	ReadIndex(ctx context.Context) (uint64, error)

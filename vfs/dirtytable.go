@@ -21,18 +21,20 @@ const maxDirtyWrites = 1<<(changeShift-1) - 1
 // it again, and more, through another front-end.
 type dirtyFile struct {
 	ino  Ino
-	refs int           // number of users; guarded by dirtyTable.mu
+	refs int           // number of users; guarded by its shard of the dirtyTable
 	busy chan struct{} // holds a token during a flush
 
 	mu       sync.Mutex
 	session  *writer.Session
-	active   *dirty.Map // data that no flush has taken
-	flushing *dirty.Map // data being flushed; active overrides it
-	pieces   []*piece   // the pieces of active
-	charged  int64      // bytes counted in writeBuffer.space
-	taken    int64      // the part of charged that is being flushed
-	writes   int        // writes since the last flush began
-	change   uint64     // at least the last change attribute shown
+	active   *dirty.Map  // data that no flush has taken
+	flushing *dirty.Map  // data being flushed; active overrides it
+	memory   dirtyMemory // the buffers of active
+	lent     *loans      // of the buffers of flushing
+	pieces   []*piece    // the pieces of active
+	charged  int64       // bytes counted in writeBuffer.space
+	taken    int64       // the part of charged that is being flushed
+	writes   int         // writes since the last flush began
+	change   uint64      // at least the last change attribute shown
 	mtime    cluster.Time
 	since    cluster.Time // time of the oldest write in active
 	kill     setIDKill    // set-id bits that the writes in active clear
@@ -54,8 +56,7 @@ type piece struct {
 // A dirtyTable lists a volume's files with dirty data.
 type dirtyTable struct {
 	count atomic.Int32
-	mu    sync.Mutex
-	files map[Ino]*dirtyFile
+	files sharded[map[Ino]*dirtyFile]
 }
 
 // any reports whether the table has any file.
@@ -67,15 +68,18 @@ func (t *dirtyTable) get(ino Ino, create bool) *dirtyFile {
 	if !create && !t.any() {
 		return nil
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.files[ino]
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	h := s.part[ino]
 	if h == nil {
 		if !create {
 			return nil
 		}
 		h = &dirtyFile{ino: ino, busy: make(chan struct{}, 1), active: &dirty.Map{}}
-		t.files[ino] = h
+		if s.part == nil {
+			s.part = map[Ino]*dirtyFile{}
+		}
+		s.part[ino] = h
 		t.count.Add(1)
 	}
 	h.refs++
@@ -87,8 +91,8 @@ func (t *dirtyTable) put(h *dirtyFile) {
 	if h == nil {
 		return
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	s := t.files.lock(h.ino)
+	defer s.Unlock()
 	h.refs--
 	if h.refs > 0 {
 		return
@@ -96,7 +100,7 @@ func (t *dirtyTable) put(h *dirtyFile) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.active.Empty() && h.flushing.Empty() && !h.lost {
-		delete(t.files, h.ino)
+		delete(s.part, h.ino)
 		t.count.Add(-1)
 	}
 }
@@ -106,12 +110,12 @@ func (t *dirtyTable) all() []*dirtyFile {
 	if !t.any() {
 		return nil
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	list := make([]*dirtyFile, 0, len(t.files))
-	for _, h := range t.files {
-		h.refs++
-		list = append(list, h)
+	list := make([]*dirtyFile, 0, t.count.Load())
+	for files := range t.files.each() {
+		for _, h := range *files {
+			h.refs++
+			list = append(list, h)
+		}
 	}
 	return list
 }

@@ -38,8 +38,8 @@
 //
 // The mount receives the events of its state machine and wakes the parts that they concern. The
 // notifier calls the Watchers. The unlinkReporter reports which unlinked files are in the
-// openTable, and the reaper frees the others. The dropQueue deletes closed opens in batches, the
-// touchSet updates access times, the sealer advances seals, and the quotaWorker counts usage.
+// openTable, and the reaper frees the others. The closeQueue and the dropQueue delete states in
+// batches, the touchSet updates access times, the sealer advances seals, and the quotaWorker counts usage.
 //
 // # Invariants
 //

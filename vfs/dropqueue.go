@@ -24,6 +24,7 @@ type dropQueue struct {
 	replica  *replica
 	proposer *proposer
 	opens    *openTable
+	closes   *closeQueue
 
 	wake wait.Signal // the queue has its first state, or a full batch
 
@@ -45,11 +46,12 @@ func (q *dropQueue) add(ref volume.StateRef) bool {
 	return true
 }
 
+// has reports whether the deletion of a state is queued, here or as a close.
 func (q *dropQueue) has(ino Ino, other StateID) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	_, ok := q.refs[volume.StateRef{Ino: ino, Other: other}]
-	return ok
+	return ok || q.closes.has(ino, other)
 }
 
 func (q *dropQueue) remove(ino Ino, other StateID) {

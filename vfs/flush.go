@@ -53,9 +53,11 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		return nil
 	}
 	b := batch{
-		ino: h.ino, session: h.session, data: h.active, pieces: h.pieces,
+		ino: h.ino, session: h.session, data: h.active, loans: h.memory.loans, pieces: h.pieces,
 		mtime: h.mtime, kill: h.kill, writes: h.writes, trace: r.trace,
 	}
+	memory := h.memory
+	h.lent, h.memory = memory.loans, dirtyMemory{}
 	h.flushing, h.active, h.pieces = h.active, &dirty.Map{}, nil
 	h.taken, h.writes, h.kill, h.killing = h.charged, 0, killNone, h.kill
 	h.mu.Unlock()
@@ -68,7 +70,7 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.killing = killNone
+	h.killing, h.lent = killNone, nil
 	if transient(err, behind) && !b.session.Fenced() {
 		// Return the data to the buffer for a later retry.
 		h.flushing.Cover(h.active)
@@ -82,9 +84,10 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		}
 		return again("committing unstable data", err)
 	}
-	wb.space.Release(h.taken)
+	wb.space.release(h.taken)
 	h.charged -= h.taken
 	h.flushing, h.taken = nil, 0
+	memory.recycle()
 	if err != nil {
 		if errors.Is(err, cluster.ESTALE) {
 			return cluster.ESTALE // the file is gone, so nobody can observe the loss
@@ -135,10 +138,7 @@ func (wb *writeBuffer) advanceChange(h *dirtyFile) error {
 // flushOld commits dirty data that is older than Config.HoldFor, or all of it if the buffer is
 // nearly full.
 func (wb *writeBuffer) flushOld() {
-	full := !wb.space.TryAcquire(wb.cfg.HeldTotal / 4)
-	if !full {
-		wb.space.Release(wb.cfg.HeldTotal / 4)
-	}
+	full := wb.space.nearlyFull()
 	now := wb.cfg.Now()
 	const parallel = 8
 	var g errgroup.Group

@@ -26,6 +26,9 @@ func (s *System) flush(ctx context.Context) error {
 			first = fmt.Errorf("vfs: committing unstable data of volume %s: %w", m.Name, err)
 		}
 		m.drops.flush(ctx)
+		if err := m.closes.finish(ctx); err != nil && first == nil {
+			first = err
+		}
 	}
 	return first
 }

@@ -20,7 +20,7 @@ type inodeReader struct {
 
 // get returns the stored attributes of f, with every change that completed before r
 // began, in both consistency classes. It fails with ESTALE if f is gone or a removed directory.
-// The attributes and data of other files may still lag; see strictFor.
+// Other files and directories may still lag; see strictFor.
 func (in *inodeReader) get(r *Request, f File) (Attr, error) {
 	if !f.Live() {
 		return in.past(r, f)
@@ -28,10 +28,10 @@ func (in *inodeReader) get(r *Request, f File) (Attr, error) {
 	if a, ok := in.sealed.inode(f); ok {
 		return a, nil
 	}
-	if err := in.replica.strictFor(r, f.Ino); err != nil {
+	a, ok, err := in.replica.findCurrent(r, f)
+	if err != nil {
 		return Attr{}, err
 	}
-	a, ok := in.replica.peek(f)
 	if !ok || a.Nlink == 0 && !in.accessible(&a) || in.View.Removed(&a) {
 		return Attr{}, cluster.ESTALE
 	}

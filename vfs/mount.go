@@ -38,6 +38,7 @@ type mount struct {
 	opens    *openTable
 	unlinks  *unlinkReporter
 	drops    *dropQueue
+	closes   *closeQueue
 	notifier *notifier
 	migrants migrantCache
 
@@ -72,19 +73,20 @@ func newMount(s *System, v Mount) *mount {
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: base,
 	})}
 
-	m.dirty = &dirtyTable{files: map[Ino]*dirtyFile{}}
+	m.dirty = &dirtyTable{}
 	m.committer = &committer{env: e, replica: m.replica, proposer: m.proposer}
 	m.buffer = &writeBuffer{
 		env: e, replica: m.replica, mirror: m.mirror, proposer: m.proposer, committer: m.committer, dirty: m.dirty,
-		space: s.dirtyBytes, transfers: s.ahead, flushVolumes: s.flushSoon, flusher: wait.NewSignal(),
+		space: &s.dirtyBytes, transfers: s.ahead, flushVolumes: s.flushSoon, flusher: wait.NewSignal(),
 	}
 	m.proposer.discard = m.buffer.discard
 	m.admission = &admission{env: e, replica: m.replica, buffer: m.buffer, dirty: m.dirty, quotaLog: m.quotaLog, space: m.space}
 
 	m.opens = newOpenTable()
 	m.unlinks = &unlinkReporter{env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, watchers: &s.watchers}
+	m.closes = &closeQueue{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal(), closes: map[StateID]*queuedClose{}}
 	m.drops = &dropQueue{
-		env: e, replica: m.replica, proposer: m.proposer, opens: m.opens,
+		env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, closes: m.closes,
 		wake: wait.NewSignal(), refs: map[volume.StateRef]struct{}{},
 	}
 	m.notifier = newNotifier(e, m.opens, &s.watchers)
@@ -98,7 +100,7 @@ func newMount(s *System, v Mount) *mount {
 	}
 	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
 
-	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed, inos: map[Ino]uint64{}, spilled: map[Ino]uint64{}}
+	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed}
 	m.reaper = &reaper{env: e, proposer: m.proposer}
 	m.quotas = &quotaWorker{
 		env: e, proposer: m.proposer, quotaLog: m.quotaLog,
@@ -128,6 +130,9 @@ func (m *mount) start() {
 	m.startJob(m.reaper.job())
 	m.startJob(runner.Job{Name: "blob release", Every: 5 * cfg.ReleaseEvery, Quiet: true, Step: m.proposer.publishLowWater})
 	m.tasks.Go(m.drops.run)
+	m.tasks.Go(m.closes.run)
+	m.every(time.Minute, n.awaited.wake, n.notifyAwaited)
+	m.every(awaitUnlinkedEvery, nil, n.awaitUnlinked)
 	m.every(time.Minute, n.woken.wake, n.notifyUnlocked)
 	m.every(time.Minute, n.changes.wake, n.notifyChanged)
 	m.every(time.Minute, n.recalls.wake, n.notifyDelegations)
@@ -170,6 +175,7 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:
 			m.notifier.delegation(m.notifier.recalls, e.Ino)
+			m.notifier.awaited.add(e.Ino)
 		case volume.EventSeal:
 			m.sealsChanged()
 		case volume.EventSnapshots:

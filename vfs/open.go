@@ -4,7 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -18,106 +18,113 @@ type openTable struct {
 	wake wait.Signal   // signals that there are files to report on
 	busy chan struct{} // holds a token while opens are recorded
 
-	mu      sync.Mutex
+	files     sharded[openFiles]
+	releasing atomic.Int32 // files in all release sets
+	look      atomic.Bool  // events may have been missed
+}
+
+// openFiles is one shard of an openTable.
+type openFiles struct {
 	open    map[Ino]int
 	gone    map[Ino]struct{} // unlinked and open here: the opens must be recorded
 	release map[Ino]struct{} // unlinked and not open here: queued for release, or being released
-	look    bool             // events may have been missed
 }
 
 // maxRelease is how many files one command releases. Clients wait while it is applied.
 const maxRelease = 128
 
 func newOpenTable() *openTable {
-	return &openTable{
-		wake: wait.NewSignal(), busy: make(chan struct{}, 1), look: true,
-		open: map[Ino]int{}, gone: map[Ino]struct{}{}, release: map[Ino]struct{}{},
+	t := &openTable{wake: wait.NewSignal(), busy: make(chan struct{}, 1)}
+	t.look.Store(true)
+	for files := range t.files.each() {
+		*files = openFiles{open: map[Ino]int{}, gone: map[Ino]struct{}{}, release: map[Ino]struct{}{}}
 	}
+	return t
 }
 
 // unlinked records that a file has lost its last name.
 func (t *openTable) unlinked(ino Ino) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.open[ino] > 0 {
-		t.gone[ino] = struct{}{}
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	if s.part.open[ino] > 0 {
+		s.part.gone[ino] = struct{}{}
 		t.wake.Notify()
 		return
 	}
-	t.queueRelease(ino)
+	t.queueRelease(&s.part, ino)
 }
 
-// queueRelease queues a file for release. The caller holds t.mu.
-func (t *openTable) queueRelease(ino Ino) {
-	t.release[ino] = struct{}{}
-	if len(t.release) >= maxRelease {
+// queueRelease queues a file for release. The caller has locked its shard.
+func (t *openTable) queueRelease(files *openFiles, ino Ino) {
+	if _, ok := files.release[ino]; !ok {
+		files.release[ino] = struct{}{}
+		t.releasing.Add(1)
+	}
+	if t.releasing.Load() >= maxRelease {
 		t.wake.Notify()
 	}
 }
 
 // answered removes the files whose opens have been recorded.
 func (t *openTable) answered(inos []volume.FileStates) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	for i := range inos {
-		delete(t.gone, inos[i].Ino)
+		s := t.files.lock(inos[i].Ino)
+		delete(s.part.gone, inos[i].Ino)
+		s.Unlock()
 	}
 }
 
-func (t *openTable) lookAll() {
-	t.mu.Lock()
-	t.look = true
-	t.mu.Unlock()
-}
+func (t *openTable) lookAll() { t.look.Store(true) }
 
 // add counts an open, unless the file is being released. A file that is already open here, as
 // after a handoff, does not count as released.
 func (t *openTable) add(ino Ino) (released, first bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if _, ok := t.release[ino]; ok && t.open[ino] == 0 {
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	if _, ok := s.part.release[ino]; ok && s.part.open[ino] == 0 {
 		return true, false
 	}
-	t.open[ino]++
-	return false, t.open[ino] == 1
+	s.part.open[ino]++
+	return false, s.part.open[ino] == 1
 }
 
 // readd counts an open of a file that is being released but is kept alive otherwise, and reports
 // whether it is the first.
 func (t *openTable) readd(ino Ino) (first bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.open[ino]++
-	return t.open[ino] == 1
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	s.part.open[ino]++
+	return s.part.open[ino] == 1
 }
 
 // has reports whether the file is open here.
 func (t *openTable) has(ino Ino) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.open[ino] > 0
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	return s.part.open[ino] > 0
 }
 
 // all returns the files that are open here.
-func (t *openTable) all() []Ino {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Collect(maps.Keys(t.open))
+func (t *openTable) all() (inos []Ino) {
+	for files := range t.files.each() {
+		inos = slices.AppendSeq(inos, maps.Keys(files.open))
+	}
+	return inos
 }
 
 // remove ends one open, and reports whether it was the last.
 func (t *openTable) remove(ino Ino) (last bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	n := t.open[ino]
+	s := t.files.lock(ino)
+	defer s.Unlock()
+	n := s.part.open[ino]
 	if n > 1 {
-		t.open[ino] = n - 1
+		s.part.open[ino] = n - 1
 		return false
 	}
-	delete(t.open, ino)
-	if _, ok := t.gone[ino]; ok {
-		delete(t.gone, ino)
-		t.queueRelease(ino)
+	delete(s.part.open, ino)
+	if _, ok := s.part.gone[ino]; ok {
+		delete(s.part.gone, ino)
+		t.queueRelease(&s.part, ino)
 	}
 	return true
 }
@@ -145,43 +152,41 @@ func (t *openTable) recorded(ctx context.Context) error {
 }
 
 func (t *openTable) inherit(inos []Ino) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	for _, ino := range inos {
-		t.open[ino]++
+		t.readd(ino)
 	}
 }
 
 // releasable returns at most maxRelease of the files that are queued for release.
-func (t *openTable) releasable() []Ino {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return someKeys(t.release, maxRelease)
+func (t *openTable) releasable() (inos []Ino) {
+	for files := range t.files.each() {
+		inos = append(inos, someKeys(files.release, maxRelease-len(inos))...)
+	}
+	return inos
 }
 
 // released removes files whose release has been applied.
 func (t *openTable) released(inos []Ino) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	for _, ino := range inos {
-		delete(t.release, ino)
+		s := t.files.lock(ino)
+		if _, ok := s.part.release[ino]; ok {
+			delete(s.part.release, ino)
+			t.releasing.Add(-1)
+		}
+		s.Unlock()
 	}
 }
 
 // unrecorded returns the unlinked files whose opens must be recorded.
-func (t *openTable) unrecorded() []Ino {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Collect(maps.Keys(t.gone))
+func (t *openTable) unrecorded() (inos []Ino) {
+	for files := range t.files.each() {
+		inos = slices.AppendSeq(inos, maps.Keys(files.gone))
+	}
+	return inos
 }
 
 // takeLook reports whether events may have been missed since its last call.
-func (t *openTable) takeLook() (look bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	look, t.look = t.look, false
-	return look
-}
+func (t *openTable) takeLook() bool { return t.look.Swap(false) }
 
 // someKeys returns at most n arbitrary members of a set.
 func someKeys[K comparable](set map[K]struct{}, n int) []K {

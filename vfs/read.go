@@ -32,6 +32,7 @@ var zeros [64 << 10]byte
 type reading struct {
 	segs  []segment
 	over  []segment
+	loans []*loans // of the dirty data in over
 	parts []blobcache.Part
 	bufs  [][]byte
 	holes []Hole
@@ -76,6 +77,11 @@ func (rd *reading) reset() {
 	for i := range rd.parts {
 		rd.parts[i].Ref().Release()
 	}
+	for _, l := range rd.loans {
+		l.end()
+	}
+	clear(rd.loans)
+	rd.loans = rd.loans[:0]
 	clear(rd.parts)
 	clear(rd.segs)
 	clear(rd.over)
@@ -155,7 +161,7 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
 	dirtyEnd := uint64(0)
 	if h := fr.dirty.get(f.Ino, false); h != nil {
-		rd.over, dirtyEnd = h.snapshot(rd.over, off, end)
+		dirtyEnd = h.lend(rd, off, end)
 		fr.dirty.put(h)
 	}
 	a, err := fr.inodes.forRead(r, f)

@@ -1,6 +1,7 @@
 package vfs_test
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -18,10 +19,10 @@ type pendingLease struct {
 	pending atomic.Pointer[[]byte]
 }
 
-func (l *pendingLease) commit(t *testing.T, body fsm.Body) {
+func (l *pendingLease) commit(t *testing.T, body fsm.Body) []byte {
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{}, body)
 	l.pending.Store(&cmd)
-	l.do(t, body)
+	return l.do(t, body)
 }
 
 func (l *pendingLease) Current(ino uint64) (forInode, forAll bool) {
@@ -95,5 +96,119 @@ func TestLeaseSkipsOnlyUnrelatedWrites(t *testing.T) {
 	r.SetRightsOnly(true)
 	if a, err := e.Getattr(r, checkpoint); a.Mode != 0o400 {
 		t.Errorf("got mode %o, %v; want the pending 400", a.Mode, err)
+	}
+}
+
+// newLeasedVolume mounts a volume with the directories "quiet" and "busy", each with a file "old".
+func newLeasedVolume(t *testing.T) (e *env, l *pendingLease, quiet, busy vfs.File) {
+	l = &pendingLease{lazyFollower: &lazyFollower{group: &group{leader: newMachine(t), machine: newMachine(t), log: make(chan cluster.Entry, 64)}}}
+	l.commit(t, volume.Format{Class: strict, Mode: 0o755})
+	e = newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
+	e.Mount(vfs.Mount{
+		Volume: vfs.Volume{ID: 2, Name: "leased"}, Group: l.lazyFollower, Lease: l,
+		View: volume.View{Reader: l.machine.Reader()}, Listen: l.machine.Listen,
+	})
+	quiet = l.create(t, cluster.RootIno, "quiet", cluster.TypeDirectory)
+	busy = l.create(t, cluster.RootIno, "busy", cluster.TypeDirectory)
+	l.create(t, quiet.Ino, "old", cluster.TypeRegular)
+	l.create(t, busy.Ino, "old", cluster.TypeRegular)
+	return e, l, quiet, busy
+}
+
+// create makes the follower apply all earlier commands, and commits a Create.
+func (l *pendingLease) create(t *testing.T, dir vfs.Ino, name string, kind vfs.FileType) vfs.File {
+	l.catchUp(t)
+	res, err := volume.DecodeCreateResult(l.commit(t, volume.Create{Dir: dir, Name: name, Type: kind, Gen: 1}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return vfs.File{Volume: 2, Ino: res.Attr.Ino, Gen: res.Attr.Gen}
+}
+
+func (l *pendingLease) catchUp(t *testing.T) {
+	last, _ := l.leader.Applied()
+	if err := l.WaitApplied(t.Context(), last); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestLeaseSkipsOnlyUnrelatedCreates checks that a pending Create does not delay reads in another
+// directory, and that its name and its handle are valid at once.
+func TestLeaseSkipsOnlyUnrelatedCreates(t *testing.T) {
+	e, l, quiet, busy := newLeasedVolume(t)
+	for name, find := range map[string]func(r *vfs.Request, name string, f vfs.File) error{
+		"Lookup": func(r *vfs.Request, name string, _ vfs.File) error {
+			_, _, err := e.Lookup(r, busy, name)
+			return err
+		},
+		"ReadDir": func(r *vfs.Request, name string, _ vfs.File) error {
+			eof, err := e.ReadDir(r, busy, 0, false, func(d *vfs.Dirent) bool { return d.Name != name })
+			if eof {
+				return cluster.ENOENT
+			}
+			return err
+		},
+		"Getattr": func(r *vfs.Request, _ string, f vfs.File) error {
+			_, err := e.Getattr(r, f)
+			return err
+		},
+		"rights": func(r *vfs.Request, _ string, f vfs.File) error {
+			r.SetRightsOnly(true)
+			_, err := e.Getattr(r, f)
+			return err
+		},
+		"Read": func(r *vfs.Request, _ string, f vfs.File) error {
+			_, err := e.Read(r, f, 0, 1)
+			return err
+		},
+	} {
+		f := l.create(t, busy.Ino, name, cluster.TypeRegular)
+		r, rounds := req(), l.reads.Load()
+		if _, _, err := e.Lookup(r, quiet, "old"); err != nil {
+			t.Fatal(err)
+		}
+		if got := l.reads.Load() - rounds; got != 0 {
+			t.Errorf("a lookup in another directory took %d read indexes, want 0", got)
+		}
+		if err := find(r, name, f); err != nil {
+			t.Errorf("%s does not find the new file: %v", name, err)
+		}
+	}
+}
+
+// TestLeaseSeesChangesOfAnExistingFile checks the pending commands that truncate a file through its
+// name, or change who may write to it.
+func TestLeaseSeesChangesOfAnExistingFile(t *testing.T) {
+	e, l, _, busy := newLeasedVolume(t)
+	f := l.create(t, busy.Ino, "f", cluster.TypeRegular)
+	l.commit(t, volume.Punch{Ino: f.Ino, Len: 10, Extend: true})
+	l.catchUp(t)
+	create := volume.Create{Dir: busy.Ino, Name: "f", Type: cluster.TypeRegular, Gen: 1}
+	truncate := create
+	truncate.Attr.Mask = cluster.SetSize
+	l.commit(t, truncate)
+	if a, err := e.Getattr(req(), f); a.Size != 0 || err != nil {
+		t.Errorf("got size %d, %v after a truncating create", a.Size, err)
+	}
+
+	plain := volume.State{Other: vfs.StateID{1}, Client: 1, Access: volume.ShareRead}
+	denying := plain
+	denying.Deny = volume.ShareWrite
+	create.Open = &denying
+	for _, step := range []struct {
+		body fsm.Body
+		want error
+	}{
+		{create, cluster.ELOCKED},
+		{volume.PutState{Ino: f.Ino, State: plain}, nil},
+		{volume.PutState{Ino: f.Ino, State: denying}, cluster.ELOCKED},
+		{volume.DropStates{Refs: []volume.StateRef{{Ino: f.Ino, Other: plain.Other}}}, nil},
+	} {
+		l.commit(t, step.body)
+		r := req()
+		r.SetRightsOnly(true)
+		if err := e.Denied(r, f, vfs.StateID{}, vfs.AccessModify); !errors.Is(err, step.want) {
+			t.Errorf("after %T: got %v, want %v", step.body, err, step.want)
+		}
 	}
 }

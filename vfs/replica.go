@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
@@ -52,13 +53,11 @@ func (rep *replica) strict(r *Request) error {
 	return nil
 }
 
-// noInode is an inode number that no write affects.
-const noInode Ino = 0
-
-// strictFor is like strict, but does not wait for writes to files other than ino.
+// strictFor is like strict, but does not wait for commands that affect only inodes other than ino,
+// nor for the one that creates ino. volume/scope.go says what may be read afterwards.
 func (rep *replica) strictFor(r *Request, ino Ino) error {
 	if r.rightsOnly {
-		ino = noInode
+		ino = volume.RightsScope
 	}
 	if a := r.on(rep.ID); !a.strict && rep.Lease != nil {
 		if forInode, forAll := rep.Lease.Current(uint64(ino)); forInode {
@@ -67,6 +66,23 @@ func (rep *replica) strictFor(r *Request, ino Ino) error {
 		}
 	}
 	return rep.strict(r)
+}
+
+// findCurrent returns a live inode, or false if it was gone when r began or has gone since.
+func (rep *replica) findCurrent(r *Request, f File) (Attr, bool, error) {
+	if err := rep.strictFor(r, f.Ino); err != nil {
+		return Attr{}, false, err
+	}
+	a, ok := rep.peek(f)
+	if ok || mutation.UnknownInode.Broken() {
+		return a, ok, nil
+	}
+	// Another node may have given out the handle of a file whose Create this one has yet to apply.
+	if err := rep.strict(r); err != nil {
+		return Attr{}, false, err
+	}
+	a, ok = rep.peek(f)
+	return a, ok, nil
 }
 
 // readIndex returns an index at which a client's read is linearizable.
@@ -93,7 +109,7 @@ func (rep *replica) settle(r *Request) error { return rep.wait(r, r.on(rep.ID)) 
 // settleOwn waits until the local replica has applied the changes of this front-end and of r.
 func (rep *replica) settleOwn(r *Request) error {
 	if r.rightsOnly {
-		return rep.strictFor(r, noInode)
+		return rep.strictFor(r, volume.RightsScope)
 	}
 	a := r.on(rep.ID)
 	if own := rep.own.Load(); own > a.index {

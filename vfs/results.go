@@ -6,12 +6,13 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // A ResultFS is an FS that can be asked which results it stores for retransmitted requests.
 type ResultFS interface {
 	// Executed reports whether f's volume has a result of the first mutating call of
-	// the request with origin o.
+	// the request with origin o. A Create that has failed with EEXIST does not count.
 	Executed(r *Request, f File, o Origin) (bool, error)
 	// Sessions yields the sessions with results whose ids start with prefix, once per
 	// volume, according to this node's applied state.
@@ -31,8 +32,15 @@ func (s *System) Executed(r *Request, f File, o Origin) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, ok, err := c.stored()
-	return ok, err
+	result, ok, err := c.stored()
+	return ok && !isNameTaken(result), err
+}
+
+// isNameTaken reports whether s is the EEXIST of a Create. That has changed nothing, and may be
+// followed by a step that truncates the file (proposeCreate), so the request's checks still apply.
+func isNameTaken(s fsm.StoredResult) bool {
+	_, err := fsm.SplitResult(s.Result)
+	return volume.IsCreate(s.Kind) && errors.Is(err, cluster.EEXIST)
 }
 
 // Sessions implements ResultFS.

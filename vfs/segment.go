@@ -95,23 +95,26 @@ func locate(view volume.View, segs []segment) bool {
 	return true
 }
 
-// snapshot appends the dirty data in [off, end) to dst, and returns the end offset of all the
-// file's dirty data.
-func (h *dirtyFile) snapshot(dst []segment, off, end uint64) ([]segment, uint64) {
+// lend sets rd.over to the dirty data in [off, end), which stays valid until rd is reset. It returns
+// the end offset of all the file's dirty data.
+func (h *dirtyFile) lend(rd *reading, off, end uint64) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	add := func(r dirty.Run) {
-		dst = append(dst, segment{off: r.Off, n: uint32(len(r.Bytes)), bytes: r.Bytes})
+	borrow := func(dst []segment, data *dirty.Map, l *loans) []segment {
+		data.Slice(off, end, func(r dirty.Run) {
+			dst = append(dst, segment{off: r.Off, n: uint32(len(r.Bytes)), bytes: r.Bytes})
+		})
+		if len(dst) > 0 {
+			rd.loans = append(rd.loans, l.begin())
+		}
+		return dst
 	}
-	h.flushing.Slice(off, end, add)
 	if h.flushing.Empty() {
-		h.active.Slice(off, end, add)
-		return dst, h.active.End()
+		rd.over = borrow(rd.over, h.active, h.memory.loans)
+		return h.active.End()
 	}
-	lower := dst
-	dst = nil
-	h.active.Slice(off, end, add)
-	return compose(lower, dst), max(h.active.End(), h.flushing.End())
+	rd.over = compose(borrow(rd.over, h.flushing, h.lent), borrow(nil, h.active, h.memory.loans))
+	return max(h.active.End(), h.flushing.End())
 }
 
 // compose returns lower with upper on top of it. Both are in order and without

@@ -47,6 +47,9 @@ func (s *System) PutState(r *Request, f File, st State) error {
 	if _, err := c.m.inodes.regular(r, f); err != nil {
 		return err
 	}
+	if err := c.m.closes.beforeRecord(r.ctx, &st); err != nil {
+		return err
+	}
 	c.m.drops.remove(f.Ino, st.Other)
 	c.m.drops.beforeShare(r, &st)
 	_, err = c.propose(volume.PutState{Ino: f.Ino, State: *storedState(&st)})
@@ -100,24 +103,38 @@ func (s *System) States(r *Request, f File) ([]State, error) {
 // ClientStates implements FS.
 func (s *System) ClientStates(r *Request, client uint64, fn func(File, State) bool) error {
 	for _, m := range s.list() {
-		if err := m.replica.strict(r); err != nil {
+		more, err := m.clientStates(r, client, fn)
+		if err != nil || !more {
 			return err
-		}
-		more := true
-		m.View.ClientStates(client, func(ino Ino, st *volume.State) bool {
-			if m.drops.has(ino, st.Other) {
-				return true
-			}
-			if a, ok := m.View.Inode(ino); ok {
-				more = fn(m.file(&a), showState(st))
-			}
-			return more
-		})
-		if !more {
-			break
 		}
 	}
 	return nil
+}
+
+// ClientStatesIn implements LateCloseFS.
+func (s *System) ClientStatesIn(r *Request, id VolumeID, client uint64, fn func(File, State) bool) (err error) {
+	if m := (*s.mounts.Load())[id]; m != nil {
+		_, err = m.clientStates(r, client, fn)
+	}
+	return err
+}
+
+// clientStates calls fn for the states of a client, and reports whether it has always returned true.
+func (m *mount) clientStates(r *Request, client uint64, fn func(File, State) bool) (more bool, _ error) {
+	if err := m.replica.strict(r); err != nil {
+		return false, err
+	}
+	more = true
+	m.View.ClientStates(client, func(ino Ino, st *volume.State) bool {
+		if m.drops.has(ino, st.Other) {
+			return true
+		}
+		if a, ok := m.View.Inode(ino); ok {
+			more = fn(m.file(&a), showState(st))
+		}
+		return more
+	})
+	return more, nil
 }
 
 // Denied implements FS.

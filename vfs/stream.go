@@ -1,8 +1,6 @@
 package vfs
 
 import (
-	"sync"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -92,16 +90,19 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 }
 
 // streamTable detects sequential readers of a volume's files. Its zero value is ready.
-type streamTable struct {
-	mu    sync.Mutex
-	files map[Ino]*[fileStreams]stream // most recently used first
-}
+type streamTable struct{ shards sharded[streamFiles] }
+
+// streamFiles holds the streams of each file, the most recently used first.
+type streamFiles map[Ino]*[fileStreams]stream
 
 // advance records a read of [off, end) of a file of size bytes.
 func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	streams := t.of(ino)
+	shard := t.shards.lock(ino)
+	defer shard.Unlock()
+	if shard.part == nil {
+		shard.part = streamFiles{}
+	}
+	streams := shard.part.of(ino)
 	s, slot := stream{start: off, next: end}, fileStreams-1
 	for i := range streams {
 		if streams[i].near(off, end) {
@@ -115,21 +116,18 @@ func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan
 	return streams[0].plan(w, end-off, size)
 }
 
-// of returns a file's streams. If the table is full, it forgets an arbitrary file.
-func (t *streamTable) of(ino Ino) *[fileStreams]stream {
-	if streams := t.files[ino]; streams != nil {
+// of returns a file's streams. If the shard is full, it forgets an arbitrary file.
+func (files streamFiles) of(ino Ino) *[fileStreams]stream {
+	if streams := files[ino]; streams != nil {
 		return streams
 	}
-	if t.files == nil {
-		t.files = make(map[Ino]*[fileStreams]stream)
-	}
-	for victim := range t.files {
-		if len(t.files) < maxStreamFiles {
+	for victim := range files {
+		if len(files) < maxStreamFiles/fileShards {
 			break
 		}
-		delete(t.files, victim)
+		delete(files, victim)
 	}
 	streams := new([fileStreams]stream)
-	t.files[ino] = streams
+	files[ino] = streams
 	return streams
 }

@@ -52,6 +52,9 @@ func (s *System) FlushVolume(ctx context.Context, id VolumeID) error {
 	s.mu.Unlock()
 	if m != nil {
 		m.drops.flush(ctx)
+		if err := m.closes.finish(ctx); err != nil {
+			return err
+		}
 		return m.buffer.flushAll(ctx)
 	}
 	if e == nil {

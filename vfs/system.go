@@ -28,7 +28,7 @@ type System struct {
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 
-	dirtyBytes *semaphore.Weighted // bytes of unstable data
+	dirtyBytes dirtySpace
 	ahead      *semaphore.Weighted // blobs being read ahead or streamed
 	gates      remoteGates
 
@@ -54,11 +54,11 @@ func New(cfg Config) (*System, error) {
 	}
 	cfg = cfg.withDefaults()
 	s := &System{
-		cfg:        cfg,
-		cache:      blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
-		dirtyBytes: semaphore.NewWeighted(cfg.HeldTotal),
-		ahead:      semaphore.NewWeighted(maxBackground),
+		cfg:   cfg,
+		cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
+		ahead: semaphore.NewWeighted(maxBackground),
 	}
+	s.dirtyBytes.resize(cfg.HeldTotal)
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.space = spaceLedger{cfg: &s.cfg, mounts: &s.mounts}
 	s.ending = map[VolumeID]*ending{}

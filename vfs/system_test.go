@@ -1,6 +1,7 @@
 package vfs_test
 
 import (
+	"bytes"
 	"context"
 	"hash/crc32"
 	"log/slog"
@@ -225,4 +226,17 @@ func TestSuiteFollower(t *testing.T) {
 			vfstest.Run(t, open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, nil))
 		})
 	}
+}
+
+// TestLowerDirtyLimit checks that dirty data above a new limit is committed, and not dropped.
+func TestLowerDirtyLimit(t *testing.T) {
+	e := newEnv(t, relaxed, func(c *vfs.Config) { c.HoldFor = time.Hour })
+	f, data := e.create("f"), bytes.Repeat([]byte("dirty"), 200_000)
+	before := e.write(f, 0, data, vfs.Unstable)
+	e.SetDirtyLimit(1000)
+	e.eventually("the flush", func() bool { return e.view().Usage().Bytes == uint64(len(data)) })
+	if after := e.write(f, 0, data[:1000], vfs.Unstable); after != before {
+		t.Errorf("the verifier has changed from %x to %x", before, after)
+	}
+	e.wantContent(f, data)
 }

@@ -23,7 +23,7 @@ type writeBuffer struct {
 	dirty     *dirtyTable
 
 	// All volumes share these.
-	space        *semaphore.Weighted // bytes of dirty data
+	space        *dirtySpace
 	transfers    *semaphore.Weighted // blobs being read ahead or streamed
 	flushVolumes func()              // asks the buffers of all volumes to free space
 
@@ -50,7 +50,7 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	if err := wb.reserve(r, int64(len(p))); err != nil {
 		return err
 	}
-	own := append([]byte(nil), p...)
+	own, pooled := copyWrite(p)
 	now := wb.cfg.Now()
 
 	h.mu.Lock()
@@ -61,7 +61,7 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	}
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
 	if s.Fenced() || wb.mirror.immutable(a.Ino) {
-		wb.space.Release(int64(len(p)))
+		wb.space.release(int64(len(p)))
 		return cluster.EAGAIN
 	}
 	h.session = s
@@ -69,6 +69,7 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 		h.since = now
 	}
 	h.active.Write(off, own)
+	h.memory.add(pooled)
 	h.charged += int64(len(p))
 	h.writes++
 	// Read the stored change attribute under h.mu, where no flush can finish, so that the new
@@ -115,15 +116,14 @@ func (wb *writeBuffer) storedChange(a *Attr) uint64 {
 
 // reserve waits for n bytes of space in the write buffer.
 func (wb *writeBuffer) reserve(r *Request, n int64) error {
-	if n > wb.cfg.HeldTotal {
+	if n > wb.space.limit.Load() {
 		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
 	}
-	if wb.space.TryAcquire(n) {
+	if wb.space.tryAcquire(n) {
 		return nil
 	}
-	wb.flushVolumes()
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
-	if err := wb.space.Acquire(r.ctx, n); err != nil {
+	if err := wb.space.acquire(r.ctx, n, wb.flushVolumes); err != nil {
 		return again("waiting for write buffer space", err)
 	}
 	return nil
@@ -140,10 +140,11 @@ func (wb *writeBuffer) stream(h *dirtyFile, class cluster.Class, off uint64) {
 		data := h.active.Mark(lo, lo+size, p)
 		h.pieces = append(h.pieces, p)
 		o := upkeepOptions(class, h.ino, lo, int(size))
+		loan := h.memory.loans.begin()
 		wb.tasks.Go(func() {
 			defer wb.transfers.Release(1)
 			defer close(p.done)
-			p.placed, p.err = wb.committer.put(wb.base, p.session, class, o, data, func() {})
+			p.placed, p.err = wb.committer.put(wb.base, p.session, class, o, data, loan.end)
 		})
 	}
 }
@@ -165,10 +166,10 @@ func (wb *writeBuffer) abandon(h *dirtyFile) {
 	if !h.active.Empty() {
 		h.lost = true
 	}
-	h.active, h.session = &dirty.Map{}, nil
+	h.active, h.memory, h.session = &dirty.Map{}, dirtyMemory{}, nil
 	wb.committer.finishPieces(h.pieces)
 	h.pieces = nil
-	wb.space.Release(h.charged - h.taken)
+	wb.space.release(h.charged - h.taken)
 	h.charged = h.taken
 	h.writes = 0
 }

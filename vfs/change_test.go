@@ -1,0 +1,83 @@
+package vfs_test
+
+import (
+	"sync"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// truncatingCreate is a create with O_TRUNC.
+var truncatingCreate = vfs.CreateArgs{Type: cluster.TypeRegular, Attr: vfs.SetAttr{Mask: cluster.SetSize}}
+
+// createOnce creates "f", always with the same origin.
+func (e *env) createOnce(args vfs.CreateArgs, replay bool) (vfs.Created, error) {
+	r := req()
+	r.SetOrigin(vfs.Origin{Session: [16]byte{1}, Seq: 1}, replay)
+	return e.Create(r, e.root(), "f", args)
+}
+
+// TestTruncatingCreateHasScopeFromLevel7 checks that O_TRUNC does not make the Create of a new file
+// delay other reads, once all front-ends know its steps.
+func TestTruncatingCreateHasScopeFromLevel7(t *testing.T) {
+	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
+		var scopes []bool
+		e.group.faults(func(cmd []byte) fault {
+			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindCreate {
+				_, scoped := volume.Scope(nil, cmd)
+				scopes = append(scopes, scoped)
+			}
+			return none
+		})
+		made, err := e.createOnce(truncatingCreate, false)
+		if !made.Created || err != nil || len(scopes) != 1 || scopes[0] != (level == cluster.Level7) {
+			t.Errorf("level %d: got %+v, %v from commands with the scopes %v", level, made, err, scopes)
+		}
+	}
+}
+
+// TestTruncatingCreateLosesRace lets another front-end create the name first. The request must empty
+// that file, and its retransmissions must not do so again.
+func TestTruncatingCreateLosesRace(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	e.before(volume.KindCreate, sync.OnceFunc(func() {
+		e.group.do(t, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1, Attr: vfs.SetAttr{Mask: cluster.SetSize, Size: 10}})
+	}))
+	made, err := e.createOnce(truncatingCreate, false)
+	if made.Created || made.Attr.Size != 0 || err != nil {
+		t.Fatalf("got %+v, %v; want the other's file, emptied", made, err)
+	}
+	e.write(made.File, 0, []byte("later"), vfs.FileSync)
+	for _, replay := range []bool{false, true} {
+		again, err := e.createOnce(truncatingCreate, replay)
+		if again != made || err != nil {
+			t.Errorf("replay %v: got %+v, %v; want %+v", replay, again, err, made)
+		}
+		e.wantContent(made.File, []byte("later"))
+	}
+}
+
+// TestTruncatingCreateResumes repeats a request whose front-end has died after the guarded step had
+// found the name. The next one may not yet know of level 7.
+func TestTruncatingCreateResumes(t *testing.T) {
+	for _, replay := range []bool{false, true} {
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return cluster.Level6 } })
+		f := e.create("f")
+		e.write(f, 0, []byte("earlier"), vfs.FileSync)
+		guarded := truncatingCreate
+		guarded.How = vfs.Guarded
+		_, err := e.createOnce(guarded, false)
+		e.wantErrno(err, cluster.EEXIST)
+		if done, err := e.Executed(req(), e.root(), vfs.Origin{Session: [16]byte{1}, Seq: 1}); done || err != nil {
+			t.Errorf("got %v, %v; a request that has yet to truncate the file must be checked again", done, err)
+		}
+		made, err := e.createOnce(truncatingCreate, replay)
+		if made.File != f || made.Attr.Size != 0 || err != nil {
+			t.Errorf("replay %v: got %+v, %v; want the existing file, emptied", replay, made, err)
+		}
+	}
+}

@@ -1,0 +1,229 @@
+package vfs
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs/writer"
+)
+
+// A LateCloseFS is an FS that can delete the record of an open after the reply to its CLOSE.
+type LateCloseFS interface {
+	// MayCloseLater reports whether the opens of f may be closed with CloseLater.
+	MayCloseLater(f File) bool
+	// CloseLater queues the deletion of an open that denies nothing. If it returns false, the caller
+	// must use DropState instead. The deletion is lost if this front-end dies or is fenced first, and
+	// an OpenWatcher is told when such a record may be in the way.
+	CloseLater(f File, other StateID) bool
+	// FinishCloses waits for the deletions that are queued for f.
+	FinishCloses(ctx context.Context, f File) error
+	// ClientStatesIn is FS.ClientStates for one volume. It finds nothing in one that is not mounted.
+	ClientStatesIn(r *Request, id VolumeID, client uint64, fn func(File, State) bool) error
+}
+
+// An OpenWatcher is a Watcher that is notified when the recorded opens of a file delay something.
+type OpenWatcher interface {
+	Watcher
+	// Awaited reports that a seal, a rule or the freeing of f waits until f is closed. It is called
+	// again from time to time, and a call may be spurious.
+	Awaited(f File)
+}
+
+// closeBatch is how many closes are committed at once without waiting for dropEvery. It is small,
+// because each one that a crash loses can delay its client's next open of that file.
+const closeBatch = 8
+
+// A closeQueue deletes the records of closed opens in batches.
+//
+// A late deletion must not hit a later open that has the same stateid. There are two such opens:
+//
+//   - The next front-end takes the record for a live open, and continues it. But a deletion is proposed
+//     only by the writer session that was current at the CLOSE. A takeover fences that session before
+//     it serves a request, and a handoff fails unless the queue is empty.
+//   - This front-end happens to derive the same stateid again. beforeRecord then waits for the deletion.
+type closeQueue struct {
+	*env
+	replica  *replica
+	proposer *proposer
+
+	wake wait.Signal
+
+	mu     sync.Mutex
+	closes map[StateID]*queuedClose
+	urgent bool // somebody waits for a close that is not being committed yet
+}
+
+type queuedClose struct {
+	ref     volume.StateRef
+	session *writer.Session
+	done    chan struct{} // closed when it leaves the queue
+}
+
+// MayCloseLater implements LateCloseFS. A client that has to reclaim its state would lose what it has
+// in another pool, and a lost deletion would keep the space of an unlinked file.
+func (s *System) MayCloseLater(f File) bool {
+	m, err := s.mount(f)
+	if err != nil || s.hasAbsentVolume() {
+		return false
+	}
+	a, ok := m.replica.peek(f)
+	return !ok || a.Nlink > 0
+}
+
+// CloseLater implements LateCloseFS.
+func (s *System) CloseLater(f File, other StateID) bool {
+	m, err := s.mount(f)
+	return err == nil && m.closes.add(volume.StateRef{Ino: f.Ino, Other: other})
+}
+
+func (s *System) hasAbsentVolume() bool {
+	for _, u := range *s.unmounted.Load() {
+		if u.absent != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// FinishCloses implements LateCloseFS.
+func (s *System) FinishCloses(ctx context.Context, f File) error {
+	m, err := s.mount(f)
+	if err != nil || !f.Live() {
+		return err
+	}
+	return m.closes.finishIf(ctx, func(ref volume.StateRef) bool { return ref.Ino == f.Ino })
+}
+
+// add queues a close, or returns false.
+func (q *closeQueue) add(ref volume.StateRef) bool {
+	session := q.proposer.writer.Current()
+	if session == nil || q.proposer.leasedID.Load() != uint32(session.ID()) {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.closes) >= dropBatch || q.closes[ref.Other] != nil {
+		return false
+	}
+	q.closes[ref.Other] = &queuedClose{ref, session, make(chan struct{})}
+	if len(q.closes) == 1 || len(q.closes) == closeBatch {
+		q.wake.Notify()
+	}
+	return true
+}
+
+func (q *closeQueue) has(ino Ino, other StateID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := q.closes[other]
+	return c != nil && c.ref.Ino == ino
+}
+
+// beforeRecord waits for the closes that could delete st, or conflict with it. st may be nil.
+func (q *closeQueue) beforeRecord(ctx context.Context, st *State) error {
+	if st == nil {
+		return nil
+	}
+	q.mu.Lock()
+	reused := q.closes[st.Other] != nil
+	q.mu.Unlock()
+	if !reused && st.Deny == 0 {
+		return nil
+	}
+	return q.finish(ctx)
+}
+
+// finish waits for the closes that are queued now.
+func (q *closeQueue) finish(ctx context.Context) error {
+	return q.finishIf(ctx, func(volume.StateRef) bool { return true })
+}
+
+// finishIf waits for those of the queued closes that match.
+func (q *closeQueue) finishIf(ctx context.Context, match func(volume.StateRef) bool) error {
+	var queued []*queuedClose
+	q.mu.Lock()
+	for _, c := range q.closes {
+		if match(c.ref) {
+			queued, q.urgent = append(queued, c), true
+		}
+	}
+	q.mu.Unlock()
+	if len(queued) > 0 {
+		q.wake.Notify()
+	}
+	for _, c := range queued {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			return again("waiting for closes to be committed", ctx.Err())
+		case <-q.base.Done():
+			return again("waiting for closes to be committed", q.base.Err())
+		}
+	}
+	return nil
+}
+
+// run commits the closes. It runs no timer while the queue is empty.
+func (q *closeQueue) run() {
+	var due <-chan time.Time
+	for {
+		q.mu.Lock()
+		n, urgent := len(q.closes), q.urgent
+		q.mu.Unlock()
+		if n < closeBatch && !urgent {
+			if due == nil && n > 0 {
+				due = time.After(dropEvery)
+			}
+			select {
+			case <-due:
+			case <-q.wake:
+				continue
+			case <-q.base.Done():
+				return
+			}
+		}
+		due = nil
+		if !q.commit() && !wait.Sleep(q.base, dropEvery) {
+			return
+		}
+	}
+}
+
+// commit deletes the records of the closes of one session. It returns false if that must be retried.
+func (q *closeQueue) commit() bool {
+	var session *writer.Session
+	var refs []volume.StateRef
+	q.mu.Lock()
+	q.urgent = false
+	for _, c := range q.closes {
+		if session == nil || c.session == session {
+			session, refs = c.session, append(refs, c.ref)
+		}
+	}
+	q.mu.Unlock()
+	if session == nil {
+		return true
+	}
+	slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
+	r := NewRequest(q.base, Cred{})
+	_, _, err := q.proposer.proposeBy(session, r, volume.DropStates{Refs: refs})
+	if err == nil {
+		err = q.replica.settle(r) // the records stay hidden until they are gone here
+	}
+	if err != nil && !session.Fenced() {
+		q.cfg.Logger.Debug("failed to delete the records of closed files; will retry", "volume", q.Name, "err", err)
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, ref := range refs {
+		close(q.closes[ref.Other].done)
+		delete(q.closes, ref.Other)
+	}
+	return true
+}

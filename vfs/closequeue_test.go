@@ -1,0 +1,76 @@
+package vfs_test
+
+import (
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+var writeOpen = vfs.State{Other: vfs.StateID{1}, Client: 7, Access: vfs.ShareWrite}
+
+// closeLater opens a new file, and queues its close.
+func (e *env) closeLater() vfs.File {
+	f := e.create("f")
+	if err := e.PutState(req(), f, writeOpen); err != nil {
+		e.Fatal(err)
+	}
+	if !e.CloseLater(f, writeOpen.Other) {
+		e.Fatal("the close was not queued")
+	}
+	return f
+}
+
+func (e *env) wantOpenAfterCloses(f vfs.File, want bool) {
+	e.Helper()
+	if err := e.Flush(e.Context()); err != nil {
+		e.Fatal(err)
+	}
+	if got := e.view().OpenForWriting(f.Ino); got != want {
+		e.Errorf("the file has a recorded open: %v, want %v", got, want)
+	}
+}
+
+// TestHandoffFinishesCloses checks that no close is left for the time after Flush.
+func TestHandoffFinishesCloses(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	e.wantOpenAfterCloses(e.closeLater(), false)
+}
+
+// TestLateCloseSparesLaterOpen records an open under the stateid of a queued close, in both ways.
+func TestLateCloseSparesLaterOpen(t *testing.T) {
+	for _, byName := range []bool{false, true} {
+		e := newEnv(t, strict, nil)
+		f := e.closeLater()
+		var err error
+		if byName {
+			_, err = e.Create(req(), e.root(), "f", vfs.CreateArgs{Type: cluster.TypeRegular, Open: &writeOpen})
+		} else {
+			err = e.PutState(req(), f, writeOpen)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.wantOpenAfterCloses(f, true)
+	}
+}
+
+// TestLateCloseEndsWithItsWriter fences a front-end with a queued close. The next one may have continued
+// the open, so the record must stay, even when the first has a new writer.
+func TestLateCloseEndsWithItsWriter(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	fence := true
+	e.group.faults(func(cmd []byte) fault {
+		if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindDropStates && fence {
+			fence = false
+			e.group.do(t, &fsm.FenceWriter{Writer: env.Writer})
+		}
+		return none
+	})
+	f := e.closeLater()
+	e.wantOpenAfterCloses(f, true)
+	e.create("g")
+	e.wantOpenAfterCloses(f, true)
+}

@@ -1,0 +1,45 @@
+package vfs
+
+import (
+	"context"
+	"errors"
+	"testing"
+)
+
+// TestDirtySpace checks that writes wait in order, that one which gives up lets the next one in, and
+// that none waits forever after the limit has changed.
+func TestDirtySpace(t *testing.T) {
+	var s dirtySpace
+	s.resize(10)
+	enqueue := func(ctx context.Context, n int64) <-chan error {
+		queued, done := make(chan struct{}), make(chan error, 1)
+		go func() { done <- s.acquire(ctx, n, func() { close(queued) }) }()
+		<-queued
+		return done
+	}
+	expect := func(done <-chan error, want error, used int64) {
+		t.Helper()
+		if err := <-done; !errors.Is(err, want) || s.used != used {
+			t.Fatalf("got %v with %d bytes in use, want %v with %d", err, s.used, want, used)
+		}
+	}
+	if !s.tryAcquire(6) || s.tryAcquire(5) || s.nearlyFull() {
+		t.Fatal("6 of 10 bytes must fit, and leave no space for 5")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	large, small := enqueue(ctx, 5), enqueue(t.Context(), 1)
+	if s.tryAcquire(1) || !s.nearlyFull() {
+		t.Error("a write has passed those that wait, or no flush is due")
+	}
+	cancel()
+	expect(large, context.Canceled, 7)
+	expect(small, nil, 7)
+
+	waiting := enqueue(t.Context(), 5)
+	s.resize(12)
+	expect(waiting, nil, 12)
+	waiting = enqueue(t.Context(), 5)
+	s.resize(4)
+	s.release(12)
+	expect(waiting, nil, 5)
+}

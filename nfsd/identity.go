@@ -72,6 +72,9 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	return id, nil
 }
 
+// VanishedHostDelay is how long NotifyRestart waits for a client that answers nothing.
+const VanishedHostDelay = nlm.VanishedHostDelay
+
 // NotifyRestart tells an NFSv3 client to reclaim the locks that it has at the address server, which
 // must be local. The client does so once for each value of recovery.
 func NotifyRestart(ctx context.Context, server, client netip.Addr, recovery uint64) error {

@@ -69,6 +69,12 @@ func (n *Node) PauseDeletions(ctx context.Context, paused bool) error {
 	return err
 }
 
+// SwapBackupRecord commits registry.SwapBackupRecord.
+func (n *Node) SwapBackupRecord(ctx context.Context, r registry.BackupRecord) error {
+	_, err := n.groups.propose0(ctx, &registry.SwapBackupRecord{BackupRecord: r})
+	return err
+}
+
 // BeginMaintenance commits registry.BeginMaintenance.
 func (n *Node) BeginMaintenance(ctx context.Context, c registry.BeginMaintenance) error {
 	_, err := n.groups.propose0(ctx, &c)

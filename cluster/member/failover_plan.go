@@ -25,8 +25,11 @@ type place struct {
 	steady bool
 	// draining means that the node must give up its addresses.
 	draining bool
-	rdma     RDMAState
-	clients  clientnet.Report
+	// lastResort means that it is draining only for its maintenance, and so takes an address that
+	// no other node can serve.
+	lastResort bool
+	rdma       RDMAState
+	clients    clientnet.Report
 	// offNetwork means that it is draining because clients cannot reach it.
 	offNetwork bool
 }
@@ -34,6 +37,15 @@ type place struct {
 // placesIn returns the places of a pool.
 func placesIn(places []place, pool string) []place {
 	return slices.DeleteFunc(slices.Clone(places), func(p place) bool { return p.pool != pool })
+}
+
+// admitLastResorts returns places in which a maintenance excludes no node.
+func admitLastResorts(places []place) []place {
+	admitted := slices.Clone(places)
+	for i, p := range places {
+		admitted[i].draining = p.draining && !p.lastResort
+	}
+	return admitted
 }
 
 // A move gives a floating address to another node.
@@ -73,6 +85,9 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 			to = load.best(i.Group, placesIn(places, i.Pool), i.Node)
 		case failback && homeFree && home.steady && i.Home != i.Node:
 			to = i.Home
+		}
+		if to == "" && lost {
+			to = load.best(i.Group, admitLastResorts(placesIn(places, i.Pool)), i.Node)
 		}
 		if to == "" {
 			continue

@@ -16,11 +16,12 @@ import (
 )
 
 // places reads "n1 n2+ n3- n4! n5d": + for one that is steady, - for one that
-// is not ready and not lost, ! for one that is lost, d for one that drains.
+// is not ready and not lost, ! for one that is lost, d for one that drains, m for one in maintenance.
 func readPlaces(text string) (out []place) {
 	for _, w := range strings.Fields(text) {
-		p := place{id: cluster.NodeID(strings.TrimRight(w, "+-!d")), ready: !strings.ContainsAny(w, "-!")}
-		p.steady, p.lost, p.draining = strings.Contains(w, "+"), strings.Contains(w, "!"), strings.Contains(w, "d")
+		p := place{id: cluster.NodeID(strings.TrimRight(w, "+-!dm")), ready: !strings.ContainsAny(w, "-!")}
+		p.steady, p.lost, p.draining = strings.Contains(w, "+"), strings.Contains(w, "!"), strings.ContainsAny(w, "dm")
+		p.lastResort = strings.Contains(w, "m")
 		out = append(out, p)
 	}
 	return out
@@ -80,6 +81,8 @@ func TestPlanIdentities(t *testing.T) {
 		{name: "not to another draining one", places: "n1d n2d", identities: "n1"},
 		{name: "a draining node gets none", places: "n1d n2", identities: "- -@n1", want: "1>n2! 2>n2!"},
 		{name: "not if it is the only one", places: "n1d", identities: "-"},
+		{name: "one in maintenance gets none", places: "n1m n2 n3!", identities: "n2 n3@n1", want: "2>n2!"},
+		{name: "unless no other can serve them", places: "n1m n2d n3!", identities: "n2 n3", want: "2>n1!"},
 		{name: "a lost draining node", places: "n1d! n2", identities: "n1", want: "1>n2!"},
 		{name: "away from home by hand stays", places: "n1+ n2+", identities: "n2@n1"},
 		{name: "failback", places: "n1+ n2+", identities: "n2@n1", failback: true, want: "1>n1"},

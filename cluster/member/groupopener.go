@@ -56,7 +56,7 @@ func (op *groupOpener) openGroup(id, channel cluster.GroupID, core fsm.Core, fou
 	cfg.OpenMachine = func(onCorrupt func(error)) (*fsm.Machine, error) {
 		return fsm.Open(fsm.Options{
 			Dir: filepath.Join(dir, "state"), Core: core, Logger: log, OnCorrupt: onCorrupt, OnUnknown: exitOnUnknown(log),
-			Cache: op.replicas.cache, MemTableBytes: memTableBytes(op.cfg.CacheBytes, id, volumes),
+			Cache: op.replicas.cache, MemTableBytes: memTableBytes(op.replicas.cache.Size(), id, volumes),
 		})
 	}
 	cfg.OpenGroup = func(machine *fsm.Machine, rebuilt bool) (*group.Group, error) {

@@ -194,7 +194,8 @@ func (m *monitor) stepAside(groups []*groupMember, sick bool) {
 		if g.group.ID() == cluster.ClusterGroup && latest != nil {
 			pool := poolOf(latest.nodes, m.cfg.Self)
 			aside = slices.ContainsFunc(latest.nodes, func(node registry.Node) bool {
-				return healthy(node.ID) && node.Roles.Has(registry.RoleNFS) && !node.Draining && node.Pool == pool
+				takesAddresses := !node.Draining || latest.lastResort[node.ID]
+				return healthy(node.ID) && node.Roles.Has(registry.RoleNFS) && takesAddresses && node.Pool == pool
 			})
 		}
 	}

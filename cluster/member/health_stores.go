@@ -127,7 +127,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 			v.Lost = true
 		case s.State == registry.StoreDown && long(s.Since):
 			m, inMaintenance := planned.Of(s.Node)
-			v.Excused = inMaintenance && s.Since >= m.Since // it does not cover an earlier fault
+			v.Excused = inMaintenance && s.Since >= m.Began // it does not cover an earlier fault
 			v.Lost = !v.Excused
 		case node.State == registry.NodeDown && long(node.Since):
 			_, inMaintenance := planned.Of(s.Node)

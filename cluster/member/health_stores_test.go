@@ -64,7 +64,7 @@ func TestExcusedStores(t *testing.T) {
 	const minute = cluster.Time(time.Minute)
 	const now, began = 1000 * minute, 900 * minute
 	of := func(c registry.BeginMaintenance) registry.Maintenances {
-		return registry.Maintenances{{BeginMaintenance: c, Since: began}}
+		return registry.Maintenances{{BeginMaintenance: c, Began: began, Since: began + 30*minute}} // it has been renewed
 	}
 	own, powerDown := of(registry.BeginMaintenance{Node: "n1"}), of(registry.BeginMaintenance{})
 	down := registry.Node{State: registry.NodeDown, Since: began + minute}

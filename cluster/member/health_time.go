@@ -101,6 +101,9 @@ func (n *Node) ConfirmTime(ctx context.Context) error {
 	return n.clock.Accept(ctx, n.clockPeers())
 }
 
+// ConfirmedTime is Volume.ConfirmedTime for work that belongs to no volume.
+func (n *Node) ConfirmedTime() cluster.Time { return n.clock.Confirmed() }
+
 // Now returns the cluster's time, for stamps and deadlines.
 func (v *Volume) Now() cluster.Time { return v.clock.Now() }
 

@@ -69,7 +69,7 @@ func testAddresses(t *testing.T) {
 	wait.Sleep(ctx, 400*time.Millisecond)
 	s := n.Status()
 	if !slices.ContainsFunc(s.Problems, func(p string) bool {
-		return p == "no node serves address 10.0.0.50/24: a node with the nfs role must be up, and neither draining nor in maintenance"
+		return p == "no node serves address 10.0.0.50/24: a node with the nfs role must be up and not draining"
 	}) {
 		t.Errorf("it is no problem that nobody serves an address: %q", s.Problems)
 	}

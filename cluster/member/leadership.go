@@ -264,15 +264,16 @@ func (ld *leadership) places(r registry.View) []place {
 	now := time.Now()
 	patience := ld.patience(now)
 	var places []place
-	for _, node := range ld.groups.roster(r).nodes {
+	roster := ld.groups.roster(r)
+	for _, node := range roster.nodes {
 		if node.State == registry.NodeRemoved || !node.Roles.Has(registry.RoleNFS) {
 			continue
 		}
 		p := ld.watcher.place(now, node.ID, ld.cfg.TakeoverAfter, steadyAfter)
 		p.lost = p.lost && ld.watcher.place(now, node.ID, ld.cfg.TakeoverAfter+patience, steadyAfter).lost
-		p.pool, p.draining = node.Pool, node.Draining
+		p.pool, p.draining, p.lastResort = node.Pool, node.Draining, roster.lastResort[node.ID]
 		if w := ld.watcher.nodes[node.ID]; w.seen && changesPool(r, node, w.beat.Pool) {
-			p.draining = true
+			p.draining, p.lastResort = true, false
 		}
 		places = append(places, p)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -55,7 +56,37 @@ func (vl *volumeLifecycle) submit(ctx context.Context, q lifecycleRequest) (v re
 	v, _ = r.Volume(q.Volume)
 	vl.notifyVolumes()
 	vl.waitPropagated(ctx)
+	vl.awaitFrontEnds(ctx, r)
 	return v, nil
+}
+
+// mountTimeout bounds the wait for the other nodes' front-ends to follow a volume's record.
+const mountTimeout = 10 * time.Second
+
+// awaitFrontEnds waits until the other front-ends that are up have mounted or unmounted their volumes,
+// which a node does only after it has applied a change. The change is made, so failures are ignored.
+func (vl *volumeLifecycle) awaitFrontEnds(ctx context.Context, r registry.View) {
+	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
+	defer cancel()
+	t := vl.health.view()
+	var wg sync.WaitGroup
+	for _, node := range currentNodes(r) {
+		if node.ID == vl.cfg.Self || !t.Up[node.ID] || !node.Roles.Has(registry.RoleNFS) {
+			continue
+		}
+		addr, _ := vl.locator.resolve(node.ID)
+		wg.Go(func() { _, _ = vl.ask(ctx, addr, request{Mount: true}) })
+	}
+	wg.Wait()
+}
+
+// serveMount returns when this node's front-end has followed every change from before the call.
+func (vl *volumeLifecycle) serveMount(ctx context.Context) error {
+	if _, err := vl.groups.RegistryAt(ctx); err != nil {
+		return err
+	}
+	vl.notifyVolumes()
+	return nil
 }
 
 // propagationTimeout bounds the wait for the nodes that are up to apply a change.

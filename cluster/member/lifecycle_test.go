@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -97,6 +99,28 @@ func testDeletedVolume(t *testing.T) {
 	}
 	if _, err := n.PurgeVolume(ctx, 1); !errors.Is(err, cluster.EPERM) {
 		t.Errorf("purging a live volume: %v", err)
+	}
+}
+
+// TestUndeleteAwaitsFrontEnds checks that UndeleteVolume returns only when another node's front-end has
+// mounted the volume, which here takes longer than that node needs to report that it has applied the change.
+// It runs in real time, because the slow callback holds a mutex.
+func TestUndeleteAwaitsFrontEnds(t *testing.T) {
+	nodes := startCluster(t, 2, cluster.Class{Copies: 1})
+	ctx := within(t, testtier.Guard)
+	_, err := nodes[0].DeleteVolume(ctx, 1, time.Hour)
+	succeed(t, err)
+	var mounted atomic.Bool
+	defer nodes[1].OnVolumeRecord(func(id cluster.VolumeID) {
+		if nodes[1].state(id) == registry.VolumeLive {
+			time.Sleep(1500 * time.Millisecond)
+			mounted.Store(true)
+		}
+	})()
+	_, err = nodes[0].UndeleteVolume(ctx, 1, "")
+	succeed(t, err)
+	if !mounted.Load() {
+		t.Error("the other node has not mounted the volume yet")
 	}
 }
 

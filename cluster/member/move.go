@@ -31,6 +31,9 @@ import (
 //     their migrants (move_clients.go), and releases the rest. The new front-ends delay requests
 //     too, so that none refers a client back.
 //   - Finishing: the new pool serves. The reconcile loop moves the votes, and removes the old nodes.
+//
+// Delegations do not move. The new pool has no record of read delegations, and Linux 7.2 crashes if
+// an unmount returns a delegation and is referred to another server.
 type mover struct {
 	*env
 	groups   *groupSet
@@ -58,6 +61,8 @@ type ClientState struct {
 	Delegations   int `json:"delegations,omitempty"`
 	Copies        int `json:"copies,omitempty"`         // asynchronous, from or to the volume
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
+
+	RollCall uint64 `json:"roll_call,omitempty"` // one of the clients that are asked which files they have open
 }
 
 // Add adds the counts of other to s.
@@ -65,6 +70,7 @@ func (s *ClientState) Add(other ClientState) {
 	s.Delegations += other.Delegations
 	s.Copies += other.Copies
 	s.SnapshotLocks += other.SnapshotLocks
+	s.RollCall = max(s.RollCall, other.RollCall)
 }
 
 // obstacle returns the reason why s delays a move, or "".
@@ -72,6 +78,8 @@ func (s ClientState) obstacle(m registry.Move) string {
 	switch {
 	case s.Delegations > 0 && mutation.MoveAwaitsDelegations.Holds():
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
+	case s.RollCall != 0:
+		return fmt.Sprintf("client %016x has yet to say which files it closed before a failover", s.RollCall)
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:

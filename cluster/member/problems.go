@@ -50,6 +50,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.volumes()
 	d.pools()
 	d.recoveries()
+	d.gracePeriods()
 	d.findings()
 	d.moves()
 	d.movedLocks()
@@ -146,7 +147,7 @@ func (d *diagnosis) addresses() {
 		}
 		switch s := identityStatus(d.r, i); {
 		case s.State == stateUnserved:
-			d.Add(problem.AddressUnserved, addr, "no node serves address %s: a node with the nfs role must be up, and neither draining nor in maintenance", addr)
+			d.Add(problem.AddressUnserved, addr, "no node serves address %s: a node with the nfs role must be up and not draining", addr)
 		case s.State == stateTaking && time.Since(s.Since) > slowTakeover:
 			d.Add(problem.SlowTakeover, addr, "node %s has been taking over address %s since %s: check that every volume's group has a leader", i.Node, addr, s.Since.Format(time.RFC3339))
 		}

@@ -45,12 +45,12 @@ func (n *Node) EndGrace(ctx context.Context, pool string, index uint64) error {
 	return err
 }
 
-// ListLockHost makes sure that a host is told of future grace periods, if the cluster can record that.
-func (n *Node) ListLockHost(ctx context.Context, h registry.LockHost) error {
+// PutLockHost lists a host as one that knows of the grace period with an index, if the cluster can record that.
+func (n *Node) PutLockHost(ctx context.Context, h registry.LockHost, index uint64) error {
 	r, err := n.groups.Registry()
-	if err != nil || r.HasLockHost(h) || r.Level() < registry.FeatureRecoveries.Level {
+	if err != nil || r.Level() < registry.FeatureRecoveries.Level {
 		return err
 	}
-	_, err = n.groups.propose0(ctx, &registry.UpdateGrace{Host: h})
+	_, err = n.groups.propose0(ctx, &registry.UpdateGrace{Host: h, Knows: index})
 	return err
 }

@@ -18,6 +18,21 @@ func (d *diagnosis) recoveries() {
 	}
 }
 
+// gracePeriods reports the pools whose clients cannot take locks.
+func (d *diagnosis) gracePeriods() {
+	for _, pool := range d.r.Pools() {
+		if !d.r.ExpectsReclaims(pool.Name) {
+			continue
+		}
+		name := registry.PoolTitle(pool.Name)
+		p := problem.GracePeriod.New(name, "new locks in pool %s wait while its clients reclaim theirs after a recovery", name)
+		if _, untold, _ := d.r.LockHosts(pool.Name); len(untold) > 0 {
+			p.Text += fmt.Sprintf("; NFSv3 clients not reached yet: %d, such as %s", len(untold), untold[0].Client)
+		}
+		d.List = append(d.List, p)
+	}
+}
+
 // RecoveryProblem describes the recovery of a volume, unless there is none or it is finished.
 func RecoveryProblem(r registry.View, info registry.Volume, rec registry.Recovery) (_ problem.Problem, ok bool) {
 	if info.Orphaned() {
@@ -41,9 +56,6 @@ func RecoveryProblem(r registry.View, info registry.Volume, rec registry.Recover
 func orphanProblem(r registry.View, info registry.Volume, rec registry.Recovery) problem.Problem {
 	name, pool := info.Title(), registry.PoolTitle(info.Pool)
 	p := problem.VolumeOrphaned.New(name, "volume %s of pool %s has had no replica since the recovery began", name, pool)
-	if r.ExpectsReclaims(info.Pool) {
-		p.Text += ", and new locks in its pool wait for it"
-	}
 	source, chosen := chooseSource(r, info, rec)
 	switch awaited := awaitedNodes(r, rec); {
 	case len(awaited) > 0:

@@ -40,12 +40,20 @@ type roster struct {
 	peerAddrs []string                  // the same addresses, in the order of members
 	pools     map[string][]registry.Node
 	frontEnds []registry.Node // see otherFrontEnds
+	// lastResort has the nodes that are Draining only because they are in maintenance.
+	lastResort map[cluster.NodeID]bool
 }
 
 // roster returns the current roster.
 func (gs *groupSet) roster(r registry.View) *roster {
 	return gs.rosterMemo.get(r, func() *roster {
 		ro := &roster{nodes: r.Maintenances().Drain(r.Nodes()), addrs: map[cluster.NodeID]string{}, pools: map[string][]registry.Node{}, frontEnds: otherFrontEnds(r, gs.cfg.Self)}
+		ro.lastResort = map[cluster.NodeID]bool{}
+		for _, m := range r.Maintenances() {
+			if node, ok := r.Node(m.Node); ok && !node.Draining {
+				ro.lastResort[m.Node] = true
+			}
+		}
 		for _, node := range ro.nodes {
 			ro.pools[node.Pool] = append(ro.pools[node.Pool], node)
 			if node.State == registry.NodeRemoved {

@@ -71,6 +71,9 @@ func memTableBytes(cache int64, id cluster.GroupID, volumes int) uint64 {
 	return uint64(min(max(cache/8/int64(max(volumes, 1)), least), most))
 }
 
+// MetadataCache returns the cache that the state machines of all groups share.
+func (n *Node) MetadataCache() *fsm.Cache { return n.replicas.cache }
+
 // recordJoin stores which volumes are older than this node's membership, as soon as r
 // has the node's own record. The node opens no volume and is made no voter before.
 func (s *replicas) recordJoin(r registry.View, id identity) error {

@@ -30,6 +30,8 @@ type request struct {
 	Links   *links.Message  `json:"links,omitempty"`
 	Replica *replicaRequest `json:"replica,omitempty"`
 	Time    bool            `json:"time,omitempty"` // from feature level 7 on
+	// Mount asks a node to follow the volumes' records before it answers. An older node ignores it.
+	Mount bool `json:"mount,omitempty"`
 	// Witness needs feature level 7.
 	Witness *clientnet.Question `json:"witness,omitempty"`
 	// These are for a node that replicates the volumes concerned, from feature level 6 on.
@@ -152,6 +154,8 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 		a, err = n.locator.serve(ctx, *q.Locate)
 	case q.Exports != nil:
 		a.Done = n.exports.serve(ctx, *q.Exports)
+	case q.Mount:
+		err = n.lifecycle.serveMount(ctx)
 	case q.Trust != nil:
 		a.Trust, err = n.serveTrust(ctx, *q.Trust)
 	case q.Left != nil:

@@ -38,7 +38,6 @@ var reviewed = map[string]string{
 	"Never erase a disk":                         "a warning",
 	"delete it with --clean":                     "hawser dev makes clusters for practice",
 	"empty it with hawser volume move":           "a pool is emptied by moving its volumes",
-	"to resume, or remove that directory":        "a partial copy of a backup",
 	"to resume it, or remove that directory":     "a partial copy of a backup",
 	"You can delete that directory at any time":  "the disk cache",
 	"These commands erase the device":            "a warning about a new disk",

@@ -70,6 +70,7 @@ const (
 
 	BackupIncomplete Kind = "backup-incomplete"
 	BackupPlain      Kind = "backup-plain"
+	BackupUncovered  Kind = "backup-uncovered" // the subject is / for the configuration
 )
 
 // Kinds whose subject is a floating address.
@@ -104,6 +105,7 @@ const (
 
 	MovedLocksHeld Kind = "moved-locks-held" // the subject is a volume
 	VolumeMissed   Kind = "volume-missed"    // the subject is a node that keeps a replica of a volume that a recovery has missed
+	GracePeriod    Kind = "grace-period"     // the subject is a pool whose clients reclaim their locks after a recovery
 	JunctionLost   Kind = "junction-lost"    // the subject is the path of a junction whose directory a recovery has lost
 )
 
@@ -132,6 +134,9 @@ const (
 	Restarting  Kind = "restarting"   // the subject is a node that `hawser cluster restart` has reached
 	PoweredDown Kind = "powered-down" // it has no subject
 )
+
+// RestoreUnfinished concerns the restore of a whole cluster, and has no subject.
+const RestoreUnfinished Kind = "restore-unfinished"
 
 // SettingsDiffer has as its subject a setting that must be the same on all nodes.
 const SettingsDiffer Kind = "settings-differ"
@@ -275,11 +280,11 @@ var kinds = map[Kind]definition{
 	JobFailing:    {causes: append([]Kind{SelfSick, MetadataFull}, anyOutage...)},
 	BackupLag:     {causes: []Kind{JobFailing}},
 	DeletionsBraked: {
-		runbook: "deletions.md#the-brake",
+		runbook: "lifecycle.md#the-brake",
 		remedy:  "Check with a dry run that the deletions are intended, and then run `hawser deletions confirm PATH`.",
 	},
 	DeletionsPaused: {
-		runbook: "deletions.md#pausing",
+		runbook: "lifecycle.md#pausing",
 		remedy:  "Run `hawser deletions resume`, with the path if one job is paused.",
 	},
 	SealWaiting: {
@@ -290,6 +295,14 @@ var kinds = map[Kind]definition{
 	BackupPlain: {
 		runbook: "encryption.md#what-is-encrypted",
 		remedy:  "Back up to a new destination and cancel this schedule, or confirm it with `hawser backup create VOLUME DEST --key none`.",
+	},
+	BackupUncovered: {
+		runbook: "recovery.md#a-volume-is-not-backed-up", causes: []Kind{JobFailing},
+		remedy: "Remove the cause that `hawser backup status` shows, then run `hawser backup create / DEST`.",
+	},
+	RestoreUnfinished: {
+		runbook: "recovery.md#a-restore-is-unfinished",
+		remedy:  "If `hawser backup restore DEST /` is no longer running, repeat it.",
 	},
 	BackupIncomplete: {
 		runbook: "backup.md#unreadable-files",
@@ -336,15 +349,19 @@ var kinds = map[Kind]definition{
 	},
 	MoveBlocked: {causes: nodeLoss},
 	MovedLocksHeld: {
-		runbook: "volume-move.md#open-files-and-locks",
+		runbook: "volumes.md#open-files-and-locks",
 		remedy:  "Start the nodes of the pool that volume {} has left. If a client named is down, release its locks with `hawser locks break CLIENT`.",
 	},
 	VolumeMissed: {
 		runbook: "recovery.md#recovering-a-cluster-with-pools",
 		remedy:  "On node {}, save the files of that volume with `hawser data export --volume NUMBER`, and then move its directory out of kept/.",
 	},
+	GracePeriod: {
+		runbook: "locks.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
+		remedy: "Wait. The grace period ends once all volumes of pool {} have been available for about `nfs.lease`.",
+	},
 	JunctionLost: {
-		runbook: "junctions.md#after-a-recovery",
+		runbook: "volumes.md#after-a-recovery",
 		remedy:  "Run `hawser junction remove {}`, create an empty directory there, and run `hawser junction add` again.",
 	},
 	ReplicaNewer: {

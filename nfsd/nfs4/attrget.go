@@ -186,6 +186,7 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrAclsupport:
 		e.Uint32(c.p.aclSupport())
 	case proto.AttrFilehandle:
+		c.sendsHandle(s.file)
 		e.Opaque(c.p.guard.AppendHandle(c.handle[:0], guard.Handle{File: s.file, Scope: s.scope}))
 	case proto.AttrFileid:
 		e.Uint64(uint64(s.file.ID()))

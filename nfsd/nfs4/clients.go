@@ -119,6 +119,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 		}
 	}
 	p.adopt(ctx)
+	p.advanceRollCalls(ctx)
 	p.recalls.Wake()
 	p.retryRecords(ctx)
 	p.release(ctx, again)
@@ -189,6 +190,12 @@ func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 // releaseOne releases a client's state and only then deletes its record, so that after a
 // failover the record shows that state may remain.
 func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
+	if g.Predecessor != 0 {
+		if err := p.fs.ReleaseClient(ctx, g.Predecessor); err != nil {
+			return err
+		}
+		g.Predecessor = 0
+	}
 	if g.Client != 0 {
 		if err := p.fs.ReleaseClient(ctx, g.Client); err != nil {
 			return err
@@ -261,13 +268,18 @@ func (p *Program) fileLock(client uint64, f vfs.File) *slowMutex {
 }
 
 // releasePrevious releases the state of a restarted client's previous incarnation, unless old is
-// 0. It comes first, while the old record still shows that state may remain.
-func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
+// 0. id is its new one. It comes first, while the old record still shows that state may remain.
+func (p *Program) releasePrevious(ctx context.Context, id, old uint64) error {
 	if old == 0 {
 		return nil
 	}
-	if p.inGrace() && p.state.IsObsolete(old) {
+	if p.inGrace() && p.state.IsObsolete(old) || p.keepsStateOf(id, old) {
 		return p.clearForReclaim(ctx, old)
+	}
+	if c := p.state.Client(old); c != nil && c.Predecessor() != 0 {
+		if err := p.fs.ReleaseClient(ctx, c.Predecessor()); err != nil {
+			return err
+		}
 	}
 	return p.fs.ReleaseClient(ctx, old)
 }

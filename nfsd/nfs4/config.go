@@ -50,8 +50,8 @@ type Config struct {
 	// one cannot reclaim.
 	EndedRecovery uint64
 	// Monitor, if not nil, durably lists an NFSv3 client that asks the address server for a lock, so
-	// that it can be told of a recovery.
-	Monitor func(ctx context.Context, server, client netip.Addr) error
+	// that it can be told of a recovery. It reports whether a grace period has ended without that.
+	Monitor func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
 	// Level returns the feature level of the cluster. If it is nil, the newest level applies.
 	Level func() cluster.Level
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
@@ -66,6 +66,8 @@ type Config struct {
 	// Conflict asks the front-end of another identity to expire a client with conflicting state
 	// if its lease has ended, and reports whether it did. It may be nil.
 	Conflict func(ctx context.Context, clientID uint64) bool
+	// SettleOpens calls Program.SettleOpens on the front-end of another identity. It may be nil.
+	SettleOpens func(ctx context.Context, clientID uint64, f vfs.File) (pending bool, _ error)
 	// TellWaiter sends a lock waiter to the nodes that may serve the identity next, which pass
 	// it to Program.Waited. It returns when they have it, or after a short time. If it is nil,
 	// waiters get their locks after a crash only by polling.
@@ -235,6 +237,7 @@ type Program struct {
 	settled func(context.Context) error // the result of FS.Inherit; set by Start
 
 	undropped  []droppedState // records of ended delegations, for dropLater
+	awaited    []vfs.File     // for advanceRollCalls
 	unrecorded []uint64       // clients, for retryRecords
 }
 

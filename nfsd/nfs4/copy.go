@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -49,6 +50,10 @@ func (c *compound) checkPair(p *pair) (srcSize uint64, st proto.Status) {
 	}
 	c.restoreTried = false // the destination may need restoring too
 	if st := c.checkIO(p.dst, c.cur, proto.ShareAccessWrite); st != proto.OK {
+		return 0, st
+	}
+	// Linux 6.12 does not advance a delegated time for a copy, so its report would date the file back.
+	if st := c.undelegate(c.cur, recall.ModifyOpen|recall.OwnTimes); st != proto.OK {
 		return 0, st
 	}
 	left := src.Size - min(src.Size, p.srcOff)

@@ -63,9 +63,9 @@ func TestTrap26HolderNeverWaits(t *testing.T) {
 	}
 }
 
-// A holder's second mount opens the file for writing. The first mount must return its delegation,
-// or it would keep its cached data.
-func TestOwnOpenForWritingRecalls(t *testing.T) {
+// A holder's second mount opens the file. The first mount must return a delegation that conflicts,
+// or it would keep its cached data and its local locks.
+func TestOwnOpenRecalls(t *testing.T) {
 	for name, delegate := range map[string]func(*sess, []byte, string, []byte) state.Stateid{
 		"read": (*sess).mustDelegate, "write": (*sess).mustWrite,
 	} {
@@ -74,11 +74,65 @@ func TestOwnOpenForWritingRecalls(t *testing.T) {
 			sid := delegate(s, root, "f", fh)
 			for _, access := range []uint32{proto.ShareAccessRead, proto.ShareAccessWrite} {
 				_, st := s.openFor(root, openHow{owner: "second", name: "f", access: access})
-				if st != proto.OK || cb.recalled(sid) != (access == proto.ShareAccessWrite) {
+				if st != proto.OK || cb.recalled(sid) != (access == proto.ShareAccessWrite || name == "write") {
 					t.Errorf("access %d: got %v, and a recall: %v", access, st, cb.recalled(sid))
 				}
 			}
 		})
+	}
+}
+
+// A file that a client's second mount has open is not delegated to the first for writing.
+func TestOwnOpenPreventsWriteDelegation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, s, _, root, _ := delegRig(t, writes)
+		s.mustOpen(root, openHow{owner: "second", name: "f", access: proto.ShareAccessBoth | proto.ShareAccessWantNoDeleg})
+		d, st := s.openFor(root, openHow{name: "f", access: proto.ShareAccessBoth})
+		if st != proto.OK || d.kind != proto.OpenDelegateNone {
+			t.Errorf("got %v and %+v, want no delegation", st, d)
+		}
+	})
+}
+
+// A holder's change recalls its write delegation if a second mount can have sent it. Except to
+// replace the file, that needs its handle, which only the creator has at first.
+func TestOwnChangeRecallsIfAnotherCacheCanExist(t *testing.T) {
+	for _, how := range []string{"created", "looked up", "listed", "opened"} {
+		for _, change := range []string{"chmod", "truncate", "link", "remove", "rename", "replace"} {
+			bubble.Run(t, how+"/"+change, func(t *testing.T) {
+				_, s, cb, root, fh := delegRig(t, writes)
+				name, other := "new", "f"
+				d, created := s.createFor(root, name, xorWrite)
+				sid := d.sid
+				switch how {
+				case "looked up":
+					s.ends(proto.OK, putfh(root), named(proto.OpLookup, name), simple(proto.OpGetfh))
+				case "listed":
+					s.ends(proto.OK, putfh(root), readdirOp(0, 4096, proto.AttrFilehandle))
+				}
+				if how == "opened" {
+					name, other = other, name
+					sid = s.mustWrite(root, name, fh)
+				} else {
+					fh = created
+				}
+				s.ends(proto.OK, putfh(fh), setSize(sid, 1))
+				if cb.recalled(sid) {
+					t.Fatal("a change under the delegation has recalled it")
+				}
+				s.ends(proto.OK, map[string][]op{
+					"chmod":    {putfh(fh), setMode(0o600)},
+					"truncate": {putfh(fh), setSize(state.Anonymous, 2)},
+					"link":     {putfh(fh), simple(proto.OpSavefh), putfh(root), named(proto.OpLink, "g")},
+					"remove":   {putfh(root), named(proto.OpRemove, name)},
+					"rename":   {putfh(root), simple(proto.OpSavefh), named(proto.OpRename, name, "g")},
+					"replace":  {putfh(root), simple(proto.OpSavefh), named(proto.OpRename, other, name)},
+				}[change]...)
+				if got, want := cb.recalled(sid), how != "created" || change == "replace"; got != want {
+					t.Errorf("got a recall: %v, want %v", got, want)
+				}
+			})
+		}
 	}
 }
 

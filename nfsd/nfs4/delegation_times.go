@@ -14,7 +14,7 @@ import (
 // and READDIR recalls it.
 //
 // The report overwrites the stored times. So whatever changes them without the holder's cache must
-// wait for it, even if it comes from the same client (recall.OwnTimes).
+// wait for it, even if it comes from the same client (recall.OwnTimes). That includes COPY and CLONE.
 //
 // Other delegations never include the times. Storing them costs a commit at the return, which
 // pays off only if it replaces a SETATTR, as when files are unpacked or copied.

@@ -152,6 +152,23 @@ func TestOwnChangeWaitsForDelegatedTimes(t *testing.T) {
 	}
 }
 
+// A copy into a file waits for the report of its times, which some kernels do not advance for it.
+func TestCopyWaitsForDelegatedTimes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, s, cb, root, _ := delegRig(t, withTimes)
+		src := s.mustOpen(root, openHow{name: "f", access: proto.ShareAccessRead})
+		sid, fh := s.createWithTimes(root, "new")
+		copied := s.start(putfh(src.fh), simple(proto.OpSavefh), putfh(fh), copyOp(src, opened{sid: sid}))
+		until(t, "the delegation is recalled", func() bool { return cb.recalled(sid) })
+		s.slot++
+		s.ends(proto.OK, putfh(fh), reportTimes(sid), delegreturnOp(sid))
+		s.slot--
+		if st := s.wait(copied).status; st != proto.OK || mtimeOf(t, s, fh) == archived {
+			t.Errorf("got %v and the time %d, want that of the copy", st, mtimeOf(t, s, fh))
+		}
+	})
+}
+
 // listMtimes decodes the reply to a PUTFH and a READDIR of time_modify.
 func listMtimes(t *testing.T, rep *reply) (mtimes []vfs.Time, cookie uint64, eof bool) {
 	t.Helper()

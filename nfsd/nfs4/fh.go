@@ -32,6 +32,7 @@ func (c *compound) putrootfh() proto.Status {
 }
 
 func (c *compound) getfh() proto.Status {
+	c.sendsHandle(c.cur)
 	c.e.Opaque(c.p.guard.AppendHandle(c.handle[:0], c.at.Handle))
 	return proto.OK
 }

@@ -3,9 +3,11 @@ package nfs4
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -15,7 +17,9 @@ import (
 func (p *Program) inGrace() bool { return p.cfg.Grace != nil && p.cfg.Grace() }
 
 // reclaimsLost reports whether the client may reclaim state of which the server has no record.
-func (c *compound) reclaimsLost() bool { return c.p.inGrace() && c.p.state.Reclaims(c.client) }
+func (c *compound) reclaimsLost() bool {
+	return c.client.Predecessor() != 0 || c.p.inGrace() && c.p.state.Reclaims(c.client)
+}
 
 // admitClaim checks whether a reclaim, or else a new request that could conflict with one, may be
 // executed now. lost is the result of reclaimsLost for a reclaim.
@@ -44,9 +48,7 @@ func (p *Program) clearForReclaim(ctx context.Context, id uint64) error {
 	var files []vfs.File
 	var states []vfs.State
 	err := p.fs.ClientStates(r, id, func(f vfs.File, s vfs.State) bool {
-		// A reclaim replaces a lock, unless that has come from another pool and so has another digest.
-		moved := s.Kind == vfs.StateLock && len(s.Owner) >= len(s.Other) && s.Digest != p.digest(old.LockName(), string(s.Owner[len(s.Other):]))
-		if moved || s.Kind == vfs.StateDelegation || s.Deny != 0 {
+		if p.isMovedLock(old, &s) || s.Kind == vfs.StateDelegation || s.Deny != 0 {
 			files, states = append(files, f), append(states, s)
 		}
 		return true
@@ -60,6 +62,36 @@ func (p *Program) clearForReclaim(ctx context.Context, id uint64) error {
 		}
 	}
 	return nil
+}
+
+// replaceMoved is holdAs for a lost open of a client that comes from another pool. Its migrant may still
+// have the old open. That must not be continued: its deny modes would refuse the reclaim, and Linux waits
+// 5 s for each reclaimed stateid that is not new, so that it would miss the end of the grace period.
+func (c *compound) replaceMoved(a *state.OpenArgs) (state.Opened, proto.Status) {
+	r := vfs.NewRequest(c.call.Context(), vfs.Cred{})
+	states, err := c.fs.States(r, a.File)
+	if err != nil {
+		return state.Opened{}, status(err)
+	}
+	old := c.p.state.Claims(c.client, states, state.Stateid{}, a.Owner)
+	for _, s := range states {
+		if !slices.Contains(old, s.Other) {
+			continue
+		}
+		if err := c.p.disarm(r, a.File, s); err != nil {
+			return state.Opened{}, status(err)
+		}
+		if s.Kind == vfs.StateOpen {
+			a.Replaces = append(a.Replaces, s.Other)
+		}
+	}
+	return c.holdAs(a, nil)
+}
+
+// isMovedLock reports whether s is a lock state of c that has come from another pool. It has another digest,
+// so a reclaim would not replace its locks.
+func (p *Program) isMovedLock(c *state.Client, s *vfs.State) bool {
+	return s.Kind == vfs.StateLock && len(s.Owner) >= len(s.Other) && s.Digest != p.digest(c.LockName(), string(s.Owner[len(s.Other):]))
 }
 
 // disarm drops a state with its locks. An open stays, without access or deny modes, to keep its file.

@@ -294,6 +294,9 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 		}
 	}
 	conflict := recall.Modify
+	if sid.Kind() != state.KindDelegation {
+		conflict |= recall.OwnAttrs
+	}
 	if bypassesTimes(sid, a.set.Mask) {
 		conflict |= recall.OwnTimes
 	}

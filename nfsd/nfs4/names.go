@@ -64,7 +64,7 @@ func (c *compound) link() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegate(c.saved, recall.Modify); st != proto.OK {
+	if st := c.undelegate(c.saved, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
 	_, change, err := c.fs.Link(&c.req, c.saved, c.cur, name)
@@ -80,7 +80,7 @@ func (c *compound) remove() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegateName(c.cur, name, recall.Modify); st != proto.OK {
+	if st := c.undelegateName(c.cur, name, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Remove(&c.req, c.cur, name)
@@ -105,10 +105,10 @@ func (c *compound) rename() proto.Status {
 	case st2 != proto.OK:
 		return st2
 	}
-	if st := c.undelegateName(c.saved, from, recall.Modify); st != proto.OK {
+	if st := c.undelegateName(c.saved, from, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
-	if st := c.undelegateName(c.cur, to, recall.Modify); st != proto.OK {
+	if st := c.undelegateName(c.cur, to, recall.Modify|recall.OwnName); st != proto.OK {
 		return st
 	}
 	source, target, err := c.fs.Rename(&c.req, c.saved, from, c.cur, to)

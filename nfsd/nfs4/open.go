@@ -25,6 +25,7 @@ type openArgs struct {
 
 	other    vfs.StateID // the stateid under which Create recorded the open; valid if recorded
 	recorded bool
+	unlinked bool // it is lost, and its file has no name
 	created  bool // the request has created the file
 	lost     bool // it reclaims an open that a recovery has dropped, which is granted like a new one
 }
@@ -106,6 +107,15 @@ func (c *compound) open() proto.Status {
 		return st
 	}
 	a.lost = lost
+	if st := c.settleForOpen(&a); st != proto.OK {
+		return st
+	}
+	if a.deny != 0 {
+		if !c.p.state.BeginDeny(c.client) {
+			return proto.ErrDelay
+		}
+		defer c.p.state.EndDeny(c.client)
+	}
 	if c.at.ReadOnly() {
 		if st := c.checkReadOnlyOpen(&a); st != proto.OK {
 			return st
@@ -161,6 +171,10 @@ func (c *compound) find(a *openArgs) (o foundFile, st proto.Status) {
 	}
 	switch st = openable(o.attr.Type); {
 	case st == proto.OK && a.lost:
+		a.unlinked = o.attr.Nlink == 0 && c.client.Predecessor() != 0
+		if c.predecessorHas(a, o.file) {
+			return o, proto.OK
+		}
 		return o, c.mayAccessOrOwns(o.file, a.access)
 	case st != proto.OK || a.claim == proto.ClaimPrevious:
 		return o, st
@@ -194,14 +208,14 @@ func (a *openArgs) disturbs() bool {
 // does not know of the delegation, such as a second mount with other options, unless it repeats the
 // OPEN that was granted the delegation.
 func (c *compound) openConflict(a *openArgs) recall.Access {
-	others, own := recall.Read, recall.OwnTimes
+	access := recall.Read
 	if a.disturbs() {
-		others, own = recall.Modify, recall.OwnTimes|recall.OwnData
+		access = recall.Modify
 	}
 	if c.replay {
-		return others
+		return access
 	}
-	return others | own
+	return access | recall.OwnTimes | recall.OwnData
 }
 
 // openable checks that a file type can be opened. All special files get SYMLINK, which makes
@@ -406,14 +420,23 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
 	defer mu.Unlock()
+	if st := c.finishCloses(a, f); st != proto.OK {
+		return state.Stateid{}, st
+	}
 	if err := c.fs.Open(&c.req, f); err != nil {
 		return state.Stateid{}, status(err)
 	}
 	args := state.OpenArgs{
 		Owner: a.owner, File: f, Access: a.access, Deny: a.deny, UID: c.req.Cred().UID, Other: a.other, Recorded: a.recorded,
-		Reclaim: a.claim == proto.ClaimPrevious && !a.lost, Repeated: c.replay, Created: a.created, Now: c.p.cfg.Now(),
+		Reclaim: a.claim == proto.ClaimPrevious && !a.lost, Repeated: c.replay, Created: a.created, Unlinked: a.unlinked, Now: c.p.cfg.Now(),
 	}
-	o, st := c.holdAs(&args, args.Reclaim)
+	var o state.Opened
+	var st proto.Status
+	if a.lost && c.client.Migrated() {
+		o, st = c.replaceMoved(&args)
+	} else {
+		o, st = c.holdAs(&args, args.Owner)
+	}
 	if st != proto.OK || !o.Fresh {
 		c.fs.Close(f) // the open failed, or already holds the file
 	}
@@ -426,14 +449,16 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	return o.Stateid, st
 }
 
-func (c *compound) holdAs(a *state.OpenArgs, reclaim bool) (o state.Opened, st proto.Status) {
+// holdAs registers an open. The client first takes over what its migrant has of the file under
+// movedOwner, unless that is nil.
+func (c *compound) holdAs(a *state.OpenArgs, movedOwner []byte) (o state.Opened, st proto.Status) {
 	m := c.p.state
 	if c.client.Restores() && !m.HasOpen(c.client, a.Owner, a.File) {
-		if st := c.restoreFile(a.File, state.Stateid{}, a.Owner); st != proto.OK {
+		if st := c.restoreFile(a.File, state.Stateid{}, movedOwner); st != proto.OK {
 			return o, st
 		}
 	}
-	if reclaim && !m.Reclaimable(c.client, a) {
+	if a.Reclaim && !m.Reclaimable(c.client, a) {
 		return o, proto.ErrNoGrace // no state was lost, and others may hold what this client does not
 	}
 	if !a.Recorded {
@@ -522,6 +547,10 @@ func (c *compound) openDowngrade() proto.Status {
 	if ch.Regain && c.permitted(c.cur, vfs.AccessRead) != proto.OK {
 		return proto.ErrInval
 	}
+	if ch.Releases {
+		c.p.state.BeginRelease(c.cur)
+		defer c.p.state.EndRelease(c.cur)
+	}
 	switch st := c.apply(&ch); st {
 	case proto.OK:
 	case proto.ErrShareDenied: // another open denies the access that it would regain
@@ -575,6 +604,10 @@ func (c *compound) close() proto.Status {
 	if c.restoreUnknown(&st, sid, c.cur) {
 		ch, st = c.p.state.PlanClose(c.client, sid, c.cur)
 	}
+	if ch.Releases {
+		c.p.state.BeginRelease(c.cur)
+		defer c.p.state.EndRelease(c.cur)
+	}
 	switch {
 	case st == proto.OK && ch.Outdated:
 	case st == proto.OK && c.p.cfg.Now() < ch.NotBefore:
@@ -586,6 +619,9 @@ func (c *compound) close() proto.Status {
 		if len(ch.Drop) > 0 && c.publish(c.cur) != proto.OK {
 			return proto.ErrDelay
 		}
+		if c.closeLater(&ch) {
+			ch.Drop = nil
+		}
 		if st := c.apply(&ch); st != proto.OK {
 			return st
 		}
@@ -596,6 +632,8 @@ func (c *compound) close() proto.Status {
 	case (st == state.Unknown || st == proto.ErrStale) && (c.replay || c.client.Migrated()) && c.p.state.Genuine(c.client, sid, c.cur):
 		// An earlier execution of this request closed the file before a failover or a move. If
 		// the file was unlinked, that also deleted it.
+	case st == proto.ErrStale && !c.cur.Live() && c.p.state.Genuine(c.client, sid, c.cur):
+		// The snapshot was deleted before this front-end had restored the open, so nothing is left of it.
 	default:
 		return c.wireStatus(st)
 	}

@@ -60,6 +60,14 @@ func (c *compound) reopened(f vfs.File) {
 	}
 }
 
+// sendsHandle notes that the reply has the handle of f, which lets another of the client's caches
+// change the file. An OPEN does not count, because it has created f or recalled its delegation.
+func (c *compound) sendsHandle(f vfs.File) {
+	if !c.fresh {
+		c.p.state.SentHandle(c.client, f)
+	}
+}
+
 // A changeWatcher is a watcher that also recalls read delegations.
 type changeWatcher struct{ watcher }
 

@@ -203,11 +203,16 @@ func (c *compound) createSession() proto.Status {
 	a.Source = c.source()
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
-	if err := c.p.releasePrevious(ctx, old); err != nil {
+	if err := c.p.releasePrevious(ctx, a.ClientID, old); err != nil {
 		return status(err)
 	}
+	answers := c.p.state.Succeeds(a.ClientID, old)
 	r, gone := c.p.state.CreateSession(c.p.cfg.Now(), a)
-	c.p.restarted(ctx, gone, old, c.peer())
+	if answers {
+		c.p.release(ctx, gone)
+	} else {
+		c.p.restarted(ctx, gone, old, c.peer())
+	}
 	if st := c.p.record(ctx, a.ClientID); st != proto.OK {
 		return st
 	}
@@ -327,6 +332,9 @@ func (c *compound) reclaimComplete() proto.Status {
 		return proto.ErrNofilehandle
 	case oneFS:
 		return proto.OK // a volume that moves here needs no reclaim
+	}
+	if st := c.endRollCall(); st != proto.OK {
+		return st
 	}
 	if st := c.p.state.ReclaimComplete(c.client, c.replay); st != proto.OK {
 		return st

@@ -20,7 +20,7 @@ func (p *Program) newShared() *shared.Identity {
 		ID: c.Identity, Key: c.StateKey,
 		FS: p.fs, Guard: p.guard, Exports: c.Exports, MaxIO: c.MaxIO,
 		Gate: &p.gate, Valid: c.Valid, Lose: p.lose,
-		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield, Grace: c.Grace, Monitor: c.Monitor,
+		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield, Settle: p.settleBeforeDeny, Grace: c.Grace, Monitor: c.Monitor,
 		Sessions: replay.NewSessions(c.ServerOwner, c.Epoch > 1, c.Now()),
 		Level:    c.Level, Now: c.Now, Logger: p.log,
 		WarnAbsent: rate.Sometimes{First: 10, Interval: 10 * time.Second},

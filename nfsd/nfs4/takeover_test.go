@@ -340,6 +340,57 @@ func TestDenyAcrossFrontEnds(t *testing.T) {
 	b.mustOpen(root, openHow{name: "f"})
 }
 
+// A hookedFS calls after, if that is set, once a state has been stored or dropped.
+type hookedFS struct {
+	vfs.FS
+	after *atomic.Pointer[func()]
+}
+
+func (f hookedFS) runHook() {
+	if after := f.after.Swap(nil); after != nil {
+		(*after)()
+	}
+}
+
+func (f hookedFS) PutState(r *vfs.Request, x vfs.File, s vfs.State) error {
+	defer f.runHook()
+	return f.FS.PutState(r, x, s)
+}
+
+func (f hookedFS) DropState(r *vfs.Request, x vfs.File, other vfs.StateID, wait bool) error {
+	defer f.runHook()
+	return f.FS.DropState(r, x, other, wait)
+}
+
+// TestReleasedDenyModeRefusesNothing stops a CLOSE or OPEN_DOWNGRADE just after it has changed the record.
+// Once another front-end has granted what the open denied, the first must not refuse that any more.
+func TestReleasedDenyModeRefusesNothing(t *testing.T) {
+	for _, code := range []proto.Op{proto.OpClose, proto.OpOpenDowngrade} {
+		var after atomic.Pointer[func()]
+		far := newRig(t, func(c *Config) { c.Identity, c.Epoch = 1, 1 })
+		near := newRig(t, func(c *Config) { c.FS, c.Identity, c.Epoch = hookedFS{far.fs, &after}, 2, 1 })
+		holder, neighbour, stranger := near.newSession("a"), near.newSession("b"), far.newSession("c")
+		root := holder.root()
+		holder.mustOpen(root, openHow{create: true, name: "f", access: toRead})
+		o := holder.mustOpen(root, openHow{name: "f", access: toRead, deny: proto.ShareDenyWrite})
+		write := openHow{name: "f", access: toWrite}
+		there, here := proto.ErrIO, proto.ErrIO
+		race := func() {
+			_, there = stranger.tryOpen(root, write)
+			_, here = neighbour.tryOpen(root, write)
+		}
+		after.Store(&race)
+		release := closeOp(o.sid)
+		if code == proto.OpOpenDowngrade {
+			release = downgradeOp(o.sid, toRead, 0)
+		}
+		if st, _ := holder.one(o.fh, code, release); st != proto.OK || there != proto.OK || here != proto.ErrDelay {
+			t.Errorf("%v: %v; meanwhile an open gets %v on another front-end, and then %v on this one", code, st, there, here)
+		}
+		neighbour.mustOpen(root, write)
+	}
+}
+
 // What a silent client of another identity holds is asked for where that is served.
 func TestConflictAcrossIdentities(t *testing.T) {
 	var r2 *rig

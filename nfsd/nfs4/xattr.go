@@ -45,7 +45,7 @@ func (c *compound) setxattr() proto.Status {
 	case st != proto.OK:
 		return st
 	}
-	if st := c.undelegate(c.cur, recall.Modify); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Setxattr(&c.req, c.cur, name, value, xattrHow[how])
@@ -61,7 +61,7 @@ func (c *compound) removexattr() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if st := c.undelegate(c.cur, recall.Modify); st != proto.OK {
+	if st := c.undelegate(c.cur, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
 	change, err := c.fs.Removexattr(&c.req, c.cur, name)

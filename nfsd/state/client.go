@@ -32,6 +32,18 @@ type Client struct {
 	obsolete bool   // set when it is loaded; see grace.go
 	reclaims bool   // it has replaced an obsolete client without a reboot; under Manager.mu
 
+	// See rollcall.go.
+	closesLate         bool          // under Manager.mu
+	closesLateRecorded atomic.Bool   // the stored value of closesLate
+	doubted            bool          // closesLate was set when it was loaded
+	wanted             atomic.Bool   // something waits for one of its doubtful records
+	summoned           bool          // under Manager.mu
+	refused            atomic.Bool   // the stored value of summoned
+	denying, denied    int           // the OPENs with a deny mode that are in progress, and have ended; under Manager.mu
+	toldStale          bool          // a CREATE_SESSION has been refused here; under Manager.mu
+	predecessor        atomic.Uint64 // written under Manager.mu
+	kept               []vfs.File    // the files that its predecessor had open here; under Manager.mu
+
 	transport atomic.Uint32 // a Transport; written under Manager.mu
 
 	former    atomic.Pointer[[]uint64] // its ids in other pools; written under mu
@@ -193,6 +205,9 @@ func (m *Manager) insert(c *Client) {
 	c.sealed = make(map[vfs.File]bool)
 	m.clients[c.ID] = c
 	m.slots[c.Slot] = c
+	if old := c.Predecessor(); old != 0 {
+		m.successors[old] = c
+	}
 	if c.confirmedRec {
 		m.confirmed[c.name()] = c
 	} else {
@@ -224,12 +239,15 @@ type Gone struct {
 	Peer     string      // the client's address
 	Files    []vfs.File  // close once for each occurrence
 	Sessions []SessionID // the client's sessions
+
+	Predecessor uint64 // another client whose locks and states to release, or 0
 }
 
 // remove drops c with all its state. m.mu is held.
 func (m *Manager) remove(c *Client) Gone {
 	delete(m.clients, c.ID)
 	delete(m.slots, c.Slot)
+	delete(m.successors, c.Predecessor())
 	name := c.name()
 	if m.confirmed[name] == c {
 		delete(m.confirmed, name)
@@ -237,7 +255,7 @@ func (m *Manager) remove(c *Client) Gone {
 	if m.unconfirmed[name] == c {
 		delete(m.unconfirmed, name)
 	}
-	g := Gone{Owner: c.Owner, Peer: c.Peer}
+	g := Gone{Owner: c.Owner, Peer: c.Peer, Files: c.kept, Predecessor: c.Predecessor()}
 	for _, s := range c.sessions {
 		m.sessions.drop(s.ID)
 		g.Sessions = append(g.Sessions, s.ID)
@@ -306,7 +324,7 @@ func (m *Manager) Expire(now cluster.Time) []Gone {
 func (m *Manager) ExpireClient(id uint64, now cluster.Time) []Gone {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c := m.clients[id]; c != nil && m.lapsed(c, now) {
+	if c := m.holder(id); c != nil && m.lapsed(c, now) {
 		return []Gone{m.remove(c)}
 	}
 	return nil

@@ -61,6 +61,7 @@ type Manager struct {
 	mu          sync.Mutex // guards the fields below, and the marked fields of Client
 	clients     map[uint64]*Client
 	slots       map[uint16]*Client // by Client.Slot
+	successors  map[uint64]*Client // by Client.Predecessor
 	confirmed   map[clientName]*Client
 	unconfirmed map[clientName]*Client
 	nextClient  uint32
@@ -76,6 +77,7 @@ func New(cfg Config) *Manager {
 		unseals:     unseals{m: make(map[vfs.SealID][]*bulkRecall)},
 		clients:     make(map[uint64]*Client),
 		slots:       make(map[uint16]*Client),
+		successors:  make(map[uint64]*Client),
 		confirmed:   make(map[clientName]*Client),
 		unconfirmed: make(map[clientName]*Client),
 	}

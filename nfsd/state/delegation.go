@@ -33,6 +33,7 @@ type Delegation struct {
 	own    bool        // the holder has changed the file or may do so; under client.mu
 	idle   bool        // not used since the takeover; under client.mu
 	wrote  atomic.Bool // used for a write since Recalls last checked
+	single atomic.Bool // see SingleCache
 	holds  Holds       // the holder's last report; under client.mu
 	heldAt cluster.Time
 	ended  chan struct{} // closed when the delegation no longer blocks others
@@ -234,6 +235,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	}
 	d = &Delegation{other: other, client: c, file: f, access: access, attr: new(*attr), uid: uid, ended: make(chan struct{})}
 	d.own = d.Write()
+	d.single.Store(hasDelegationFlag(other, flagCreated))
 	if !m.delegations.enter(d, now) {
 		return nil, proto.WNDContention
 	}
@@ -243,7 +245,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 
 // mayOffer reports whether c may get another delegation. c.mu is held.
 func (m *Manager) mayOffer(c *Client) bool {
-	return !c.dead && !c.lost.Load() && len(c.delegations) < m.cfg.MaxDelegations
+	return !c.dead && !c.lost.Load() && !c.inRollCall() && len(c.delegations) < m.cfg.MaxDelegations
 }
 
 // quiet reports whether no local open writes f or denies reading.
@@ -261,8 +263,15 @@ func (m *Manager) OpenBesides(f vfs.File, c uint64) (has bool) {
 	return has
 }
 
+// countOpens returns the number of opens of f on this front-end.
+func (m *Manager) countOpens(f vfs.File) (n int) {
+	m.shares.each(f, func(*Open) { n++ })
+	return n
+}
+
 // Grant turns an offer into a delegation. It withdraws the offer and returns false if the offer
-// was recalled, its client is gone, or it is for writing and another client has opened the file.
+// was recalled, its client is gone, or it is for writing and the file has another open. That
+// includes an open by another owner of the same client, which may have a cache of its own.
 //
 // OPEN checks for delegations after it has registered its open, so when the two race, at least
 // one sees the other.
@@ -273,7 +282,7 @@ func (m *Manager) Grant(d *Delegation) bool {
 	if c.delegations[d.other] != d {
 		return false
 	}
-	if d.phase != offered || d.Write() && m.OpenBesides(d.file, c.ID) {
+	if d.phase != offered || d.Write() && (m.OpenBesides(d.file, c.ID) || m.countOpens(d.file) > 1) {
 		m.forgetDelegation(d)
 		return false
 	}

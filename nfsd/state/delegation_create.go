@@ -53,3 +53,16 @@ func (d *Delegation) Times() bool { return hasDelegationFlag(d.other, flagTimes)
 
 // UID returns the user who opened the file.
 func (d *Delegation) UID() uint32 { return d.uid }
+
+// SingleCache reports whether the holder can have the file in only one cache: it has created the
+// file, and has not been sent its handle again. It is false after a failover.
+func (d *Delegation) SingleCache() bool { return d.single.Load() }
+
+// SentHandle notes that c has looked f up, perhaps for a cache that does not know of its delegation.
+func (m *Manager) SentHandle(c *Client, f vfs.File) {
+	for _, d := range m.delegations.of(f) {
+		if d.client == c {
+			d.single.Store(false)
+		}
+	}
+}

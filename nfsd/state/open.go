@@ -76,10 +76,15 @@ type OpenArgs struct {
 	// Repeated says that a previous front-end may have executed the request, so the owner's deny
 	// modes may result from this same request.
 	Repeated bool
+	// Unlinked says that the open needs a record at once, because it may be all that keeps its file.
+	Unlinked bool
 	// Created says that the request has created the file.
 	Created bool
 	// Now is the time of the request.
 	Now cluster.Time
+	// Replaces lists records that are obsolete once the open is registered. The open then gets a record of
+	// its own, because they may be all that keeps a file without a name.
+	Replaces []vfs.StateID
 
 	planned answer // from PlanOpen
 }
@@ -148,8 +153,8 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 		return record, false, proto.ErrShareDenied // also by the same owner (RFC 8881 §18.16.3)
 	}
 	access, deny := was.access|a.Access, was.deny|a.Deny
-	if !m.shares.possible(a.File, was.access, was.deny, access, deny) {
-		return record, false, proto.ErrShareDenied
+	if st := m.shares.check(a.File, was.access, was.deny, access, deny); st != proto.OK {
+		return record, false, st
 	}
 	a.planned = m.answerOpen(c, o, a)
 	other := a.planned.Other
@@ -171,7 +176,7 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 		// A restored open is recorded again, because Learn may have raced with its CLOSE.
 		covered = !o.unknown && o.covers(access, deny)
 	}
-	return record, mustRecord(access, deny) && !covered, proto.OK
+	return record, (mustRecord(access, deny) || len(a.Replaces) > 0 || a.Unlinked) && !covered, proto.OK
 }
 
 // Undo is called when an OPEN fails after record was stored. It returns the state that the owner
@@ -245,6 +250,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 	if recorded {
 		o.with, o.without = o.access, o.deny
 	}
+	r.Drop = append(r.Drop, a.Replaces...)
 	if r.Stateid = o.stateid(); ans.repeated {
 		r.Stateid = ans.Stateid
 	}
@@ -301,6 +307,8 @@ type Change struct {
 	Unlock []vfs.Lock    // the locks to release
 	Drop   []vfs.StateID // the records to delete
 	Wait   bool          // finish before replying, because the old state blocks others
+	// Late says that Wait can be ignored if the client can be asked to a roll call. See rollcall.go.
+	Late bool
 	// Outdated says that the CLOSE was sent before an OPEN returned a newer stateid, so the open
 	// must remain.
 	Outdated bool
@@ -310,6 +318,8 @@ type Change struct {
 	// Regain says that the client claims read access from before a failover. The caller must
 	// check the user's permission.
 	Regain bool
+	// Releases says that the open gives up a deny mode. The caller must use BeginRelease.
+	Releases bool
 }
 
 // PlanDowngrade returns the Change for an OPEN_DOWNGRADE (RFC 8881 §18.18). The caller applies
@@ -332,6 +342,7 @@ func (m *Manager) PlanDowngrade(c *Client, sid Stateid, f vfs.File, access, deny
 		return ch, proto.ErrInval
 	}
 	ch.Regain = access&^o.access != 0
+	ch.Releases = deny != o.deny
 	all := o.records()
 	same := access == o.access && deny == o.deny && sid.Other == o.other
 	if !o.recordsSeq() && (len(all) == 0 || same && o.covers(access, deny) && len(all) == 1) {
@@ -408,6 +419,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	if o.overtaken(sid) {
 		return ch, proto.ErrOldStateid
 	}
+	ch.Releases = o.deny != 0
 	for _, l := range c.locks {
 		if l.open != o {
 			continue
@@ -429,8 +441,8 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	}
 	ch.Drop = append(ch.Drop, names...)
 	// The next front-end could not tell a closed file from an idle one, so a deletion that a crash
-	// loses would block seals and lifecycle rules for as long as the client exists.
-	ch.Wait = len(names) > 0
+	// loses blocks seals and lifecycle rules until a roll call.
+	ch.Wait, ch.Late = len(names) > 0, c.mayCloseLate(o)
 	return ch, proto.OK
 }
 

@@ -39,6 +39,14 @@ const recordUnrelayed = 1 << 12
 // recordRecovery is a flag in the version: Client.recovery and Client.reclaims end the record. It needs cluster.Level7.
 const recordRecovery = 1 << 13
 
+// These flags in the version belong to roll calls. With the last, Client.predecessor ends the record.
+// They need cluster.Level7.
+const (
+	recordClosesLate  = 1 << 14
+	recordSummoned    = 1 << 15
+	recordPredecessor = 1 << 16
+)
+
 // delegatingVersion is the version of the record of a client that may have delegations.
 func delegatingVersion(write bool) uint32 {
 	if write {
@@ -61,6 +69,8 @@ type Record struct {
 	Bytes    []byte
 	Replaces uint64 // the client whose record is deleted atomically with this write, or 0
 	change   uint64
+
+	closesLate, summoned bool // these take effect once they are stored
 }
 
 // Record returns a client's record if it has changed since the last call to Recorded.
@@ -72,15 +82,19 @@ func (m *Manager) Record(id uint64) (r Record, changed bool) {
 	if c == nil || !c.confirmedRec || c.recorded == c.changes {
 		return r, false
 	}
-	return Record{ID: id, Bytes: c.encode(nil), Replaces: c.replaces, change: c.changes}, true
+	return c.recordWithout(nil), true
+}
+
+// recordWithout returns c's record, omitting the session s. Manager.mu is held.
+func (c *Client) recordWithout(s *Session) Record {
+	return Record{ID: c.ID, Bytes: c.encode(s), Replaces: c.replaces, change: c.changes, closesLate: c.closesLate, summoned: c.summoned}
 }
 
 // RecordWithout returns the record of s's client, with s omitted.
 func (m *Manager) RecordWithout(s *Session) Record {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := s.Client
-	return Record{ID: c.ID, Bytes: c.encode(s), Replaces: c.replaces, change: c.changes}
+	return s.Client.recordWithout(s)
 }
 
 // Recorded notes that r has been stored.
@@ -90,6 +104,8 @@ func (m *Manager) Recorded(r Record) {
 	if c := m.clients[r.ID]; c != nil {
 		c.recorded = max(c.recorded, r.change)
 		c.replaces = 0
+		c.closesLateRecorded.CompareAndSwap(false, r.closesLate)
+		c.refused.CompareAndSwap(false, r.summoned)
 	}
 }
 
@@ -121,6 +137,15 @@ func (c *Client) encode(without *Session) []byte {
 	}
 	if c.recovery != 0 {
 		v |= recordRecovery
+	}
+	if c.closesLate {
+		v |= recordClosesLate
+	}
+	if c.summoned {
+		v |= recordSummoned
+	}
+	if c.Predecessor() != 0 {
+		v |= recordPredecessor
 	}
 	if c.protected() {
 		e.Uint32(v | recordProtected)
@@ -179,6 +204,9 @@ func (c *Client) encode(without *Session) []byte {
 		e.Uint64(c.recovery)
 		e.Bool(c.reclaims)
 	}
+	if c.Predecessor() != 0 {
+		e.Uint64(c.Predecessor())
+	}
 	return e.Bytes()
 }
 
@@ -208,6 +236,8 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	v &^= recordUnrelayed
 	recovered := v&recordRecovery != 0
 	v &^= recordRecovery
+	closesLate, summoned, succeeds := v&recordClosesLate != 0, v&recordSummoned != 0, v&recordPredecessor != 0
+	v &^= recordClosesLate | recordSummoned | recordPredecessor
 	var machine MachineCred
 	if v&recordProtected != 0 {
 		v &^= recordProtected
@@ -217,6 +247,9 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
 	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
+	c.closesLate, c.doubted, c.summoned = closesLate, closesLate, summoned
+	c.closesLateRecorded.Store(closesLate)
+	c.refused.Store(summoned)
 	c.transport.Store(transport)
 	if v > recordPlain {
 		c.delegating = v
@@ -261,6 +294,9 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	}
 	if recovered {
 		c.recovery, c.reclaims = d.Uint64(), d.Bool()
+	}
+	if succeeds {
+		c.predecessor.Store(d.Uint64())
 	}
 	if d.Err() != nil || d.Remaining() != 0 || slot == 0 || slot > 1<<16-1 || c.Minor > 2 {
 		return nil, nil, nil, errRecord

@@ -10,12 +10,14 @@ import (
 // sharing lists the opens of a file, and counts them by access and deny mode.
 type sharing struct {
 	read, write, denyRead, denyWrite int32
+	releasing                        int32 // the opens between BeginRelease and EndRelease
 	first                            *Open
 }
 
 // shares indexes opens by file, and enforces share reservations (RFC 8881 §9.7) among this
 // front-end's opens. Read-only opens are known only here. The file system checks for conflicts
-// between recorded opens.
+// between recorded opens. So a deny mode ignores earlier read-only opens on other nodes, and an
+// OPEN can get NFS4ERR_SHARE_DENIED because of a concurrent one that then fails.
 type shares struct {
 	shards [tableShards]shareShard
 }
@@ -60,14 +62,37 @@ func (c *sharing) conflicts(access, deny uint32) bool {
 		deny&proto.ShareDenyWrite != 0 && c.write > 0
 }
 
-// possible reports whether change would succeed.
-func (s *shares) possible(f vfs.File, access, deny, newAccess, newDeny uint32) bool {
+// check returns OK if change would succeed, and otherwise the status for the OPEN.
+func (s *shares) check(f vfs.File, access, deny, newAccess, newDeny uint32) proto.Status {
 	sh := &s.shards[s.shard(f)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	c := sh.m[f]
 	c.add(access, deny, -1)
-	return (newAccess|access) == access && (newDeny|deny) == deny || !c.conflicts(newAccess, newDeny)
+	switch {
+	case (newAccess|access) == access && (newDeny|deny) == deny, !c.conflicts(newAccess, newDeny):
+		return proto.OK
+	case c.releasing > 0:
+		return proto.ErrDelay
+	}
+	return proto.ErrShareDenied
+}
+
+// BeginRelease notes that a Change with Releases is about to be applied to f. Other front-ends see it
+// before Close or Downgrade registers it here, and may grant what the open has denied. So until
+// EndRelease, an OPEN that conflicts here is delayed instead of refused.
+func (m *Manager) BeginRelease(f vfs.File) { m.shares.addReleasing(f, 1) }
+
+// EndRelease undoes BeginRelease.
+func (m *Manager) EndRelease(f vfs.File) { m.shares.addReleasing(f, -1) }
+
+func (s *shares) addReleasing(f vfs.File, n int32) {
+	sh := &s.shards[s.shard(f)]
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	c := sh.m[f]
+	c.releasing += n
+	sh.put(f, c)
 }
 
 // change replaces the modes of one open of f, unless the new modes conflict with another open. A

@@ -125,7 +125,7 @@ func TestGoneClient(t *testing.T) {
 	if _, st := m.CheckIO(c, sid, f, 1, 0); st != proto.ErrExpired {
 		t.Fatal(st)
 	}
-	if !m.shares.possible(f, 0, 0, proto.ShareAccessWrite, 0) {
+	if m.shares.check(f, 0, 0, proto.ShareAccessWrite, 0) != proto.OK {
 		t.Fatal("its reservation is still there")
 	}
 }
@@ -201,7 +201,7 @@ func TestSpans(t *testing.T) {
 // A slot runs each sequence id once: requests come in any order, again and again.
 func TestSlotModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := &Session{slots: make([]slot, 1)}
+		s := &Session{Client: &Client{}, slots: make([]slot, 1)}
 		var last uint32
 		busy, kept, unknown := false, false, false
 		var buf [1]byte // where each reply is made

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,6 +33,9 @@ func floating(i int) string { return fmt.Sprintf("%s.%d", kclient.Subnet, 50+i) 
 
 // labName is the environment variable that names the lab on whose bridge this process runs.
 const labName = "HAWSER_LIN_LAB"
+
+// testMessage matches the first line of what a test logs. The nodes' logs would hide those lines.
+var testMessage = regexp.MustCompile(`\w+_test\.go:\d+: .*`)
 
 // runInLab reruns the test in a child process on the bridge of a lab with three hosts, between
 // which floating addresses can move. It returns the lab in the child, and nil in the parent.
@@ -75,10 +79,11 @@ func runInLab(t *testing.T) *kclient.Lab {
 	err = cmd.Run()
 	switch {
 	case err != nil:
-		t.Errorf("at the bridge: %v", err)
 		if !testing.Verbose() {
 			t.Log(said.String())
 		}
+		messages := testMessage.FindAllString(said.String(), -1)
+		t.Errorf("at the bridge: %v, after these messages:\n%s", err, strings.Join(messages[max(0, len(messages)-15):], "\n"))
 	case !strings.Contains(said.String(), "--- PASS: "+t.Name()):
 		t.Errorf("at the bridge nothing was tested:\n%s", said.String())
 	}
@@ -88,6 +93,7 @@ func runInLab(t *testing.T) *kclient.Lab {
 // A scene holds the files that the survivors work on during one part of the test.
 type scene struct {
 	trees [][]client.FH // the directories of each tree
+	dir   client.FH     // of the other files
 	share []client.FH
 	lock  client.FH
 }
@@ -106,7 +112,7 @@ func makeScene(t *testing.T, name string) (sc scene) {
 		sc.trees = append(sc.trees, makePlace(t, floating(0)+":2049", "main", fmt.Sprint(name, "-", i), proto.FileSync).dirs)
 	}
 	p := makePlace(t, floating(1)+":2049", "main", name, proto.FileSync)
-	sc.share = p.files
+	sc.dir, sc.share = p.dirs[0], p.files
 	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 	defer cancel()
 	c, err := client.Dial(ctx, floating(1)+":2049", client.Options{})
@@ -145,7 +151,7 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 		if forgetful {
 			break // only names are tested
 		}
-		add(shared, &shareWorker{owner: i, files: sc.share})
+		add(shared, &shareWorker{owner: i, dir: sc.dir, files: sc.share})
 	}
 	for i := range lockCount {
 		if forgetful {

@@ -41,16 +41,17 @@ func one(writes, ids uint8, b Budget, tasks ...string) Config {
 // TestAll searches several models exhaustively, and checks that every 16th state settles.
 // HAWSER_MODEL=1 allows one more fault.
 func TestAll(t *testing.T) {
-	for i, c := range []struct {
+	type model struct {
 		name string
 		cfg  Config
-	}{
+	}
+	for i, c := range testtier.Slice(t, 2, []model{
 		{"write, fence, collect", world(Budget{Faults: 2, Stray: 2, Fence: 2}, "orphans", "garbage")},
 		{"write, move", world(Budget{Faults: 1, Away: 1, Destroy: 1, Stray: 1, Fence: 1}, "garbage", "repair")},
 		{"write, move, collect", world(Budget{Faults: 1, Away: 1, Stray: 1, Fence: 1}, "orphans", "garbage", "repair")},
 		{"move, collect", written(Budget{Faults: 2, Away: 2, Stray: 1, Drain: 1}, "orphans", "garbage", "repair")},
 		{"move twice at a time", written(Budget{Faults: 2, Away: 1, Destroy: 1, Stray: 1}, "repair", "repair")},
-	} {
+	}) {
 		t.Run(c.name, func(t *testing.T) {
 			if i > 0 { // the gate searches only the first world
 				testtier.FullOnly(t)

@@ -47,6 +47,13 @@ for size in range(1, 41):
         kept_open = open(b/"f")
     (a/str(size)).write_text("x" * size)
     expect("size", (b/str(size)).stat().st_size, size)`},
+	{"two nodes create one name with O_TRUNC", `
+def create(path):
+    with open(path, "w") as f:
+        return os.fstat(f.fileno()).st_ino
+with ThreadPoolExecutor(2) as pool:
+    for i in range(100):
+        expect("inode", *pool.map(create, (a/str(i), b/str(i))))`},
 	{"a lock waiter on another node gets its turns", `
 (a/"lock").touch()
 turns = []

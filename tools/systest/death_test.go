@@ -51,6 +51,22 @@ func TestNodeDeath(t *testing.T) {
 		}
 		return 0
 	}
+	otherLeader := func() int {
+		i := other(true)
+		if i != 0 {
+			return i
+		}
+		// The client's own node is the leader, so restart it to move the leadership.
+		c.stop(on)
+		c.start(on)
+		c.wait(30*time.Second, "another leader", func() error {
+			if i = other(true); i == 0 {
+				return fmt.Errorf("node %d leads", on)
+			}
+			return nil
+		})
+		return i
+	}
 	restart := func(i int) {
 		time.Sleep(3 * time.Second)
 		c.start(i)
@@ -61,18 +77,7 @@ func TestNodeDeath(t *testing.T) {
 		restart(i)
 	})
 	during("the leader is killed", func(t *testing.T) {
-		i := other(true)
-		if i == 0 {
-			// The client's own node is the leader, so restart it to move the leadership.
-			c.stop(on)
-			c.start(on)
-			c.wait(30*time.Second, "another leader", func() error {
-				if i = other(true); i == 0 {
-					return fmt.Errorf("node %d leads", on)
-				}
-				return nil
-			})
-		}
+		i := otherLeader()
 		c.kill(i)
 		restart(i)
 	})
@@ -102,10 +107,7 @@ func TestNodeDeath(t *testing.T) {
 		}
 	})
 	during("the leader is cut off", func(t *testing.T) {
-		i := other(true)
-		if i == 0 {
-			i = other(false)
-		}
+		i := otherLeader()
 		if err := c.lab.Cut(i); err != nil {
 			t.Fatal(err)
 		}

@@ -32,11 +32,6 @@ func TestWriteDelegations(t *testing.T) {
 		t.Errorf("the holder of before does not see what another has appended: %s lines", got)
 	}
 
-	// The holder sees what it has written through another mount.
-	a.run(time.Minute, secondMount(c)+`
-		echo one >/mnt/nfs/main/twice; echo two >/mnt/second/twice; test $(cat /mnt/nfs/main/twice) = two
-		umount /mnt/second`)
-
 	// A file's times come from the server's clock, not the holder's.
 	a.run(time.Minute, "date -s '+1 day'; echo new >/mnt/nfs/main/ahead; date -s '-1 day'")
 	b.run(time.Minute, "cd /mnt/nfs/main; cat ahead; echo newer >later; test later -nt ahead")
@@ -101,6 +96,40 @@ func TestUnpackUnderDelegations(t *testing.T) {
 	a.run(time.Minute, secondMount(c)+`
 		cp -p /tmp/tree/1000000000 /mnt/nfs/main/appended; echo more >>/mnt/second/appended`)
 	b.run(time.Minute, "cat /mnt/nfs/main/appended; test $(stat -c %Y /mnt/nfs/main/appended) -gt 1000000000")
+
+	// Linux 6.12 does not advance the delegated time for a COPY.
+	a.run(time.Minute, `
+		cd /mnt/nfs/main; cp -p /tmp/tree/1000000000 copied
+		/usr/bin/python3 -c 'import os; os.copy_file_range(0, 1, 5)' <appended 1<>copied`)
+	b.run(time.Minute, "cat /mnt/nfs/main/copied; test $(stat -c %Y /mnt/nfs/main/copied) -gt 1000000000")
+}
+
+// TestSecondMountUnderDelegations checks that a mount with write delegations sees what the same
+// client changes through another mount, which has a cache of its own.
+func TestSecondMountUnderDelegations(t *testing.T) {
+	c, a, b := startDelegating(t, "write")
+	a.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; "+secondMount(c))
+	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))
+	for _, x := range []struct{ name, change, look, want string }{
+		{"write", "echo two >$f", "cat $f", "two\n"},
+		{"truncate", `perl -e 'truncate($ARGV[0], 2) or die' $f`, "cat $f", "on"},
+		{"replace", `echo two >$f.new; perl -e 'rename($ARGV[0], $ARGV[1]) or die' $f.new $f`, "cat $f", "two\n"},
+		{"remove", "rm $f", ": >>$f; stat -c %s $f", "0\n"},
+		{"chmod", "chmod 600 $f", ": <$f; stat -c %a $f", "600\n"},
+	} {
+		t.Run(x.name, func(t *testing.T) {
+			a, b := a.of(t), b.of(t)
+			in := func(dir string) string { return "cd " + dir + "; f=" + x.name + "; " }
+			a.run(time.Minute, in("/mnt/nfs/main")+"echo one >$f; cat $f")
+			a.run(time.Minute, in("/mnt/second")+x.change)
+			if got := a.run(time.Minute, in("/mnt/nfs/main")+x.look); got != x.want {
+				t.Errorf("the holder got %q, want %q", got, x.want)
+			}
+			if got := b.run(time.Minute, in("/mnt/nfs/main")+x.look); got != x.want {
+				t.Errorf("another client got %q, want %q", got, x.want)
+			}
+		})
+	}
 }
 
 // secondMount returns the command that mounts node 1 again, with a cache of its own.

@@ -43,7 +43,7 @@ const junctionShell = `
 // intact is what left prints if the inner volume has lost nothing.
 const intact = "d d/g empty f"
 
-// A junctionPromise is a statement of docs/junctions.md. Its script starts before the client has
+// A junctionPromise is a statement of docs/volumes.md. Its script starts before the client has
 // entered the junction.
 type junctionPromise struct {
 	name, script string
@@ -95,7 +95,7 @@ var junctionPromises = []junctionPromise{
 	{name: "linked", script: `mkdir tree; ln -s ../top/j tree/j; rm -r tree; left`, want: intact},
 }
 
-// TestJunctionPromises checks what docs/junctions.md says about Linux and its tools.
+// TestJunctionPromises checks what docs/volumes.md says about Linux and its tools.
 func TestJunctionPromises(t *testing.T) {
 	testtier.FullOnly(t)
 	testtier.MayRepeat(t)

@@ -1,8 +1,6 @@
 package systest
 
 import (
-	"errors"
-	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -46,13 +44,7 @@ EOF`)
 	c.killAll(3, 4)
 	c.start(2)
 	near.run(testtier.Guard, "echo during >/mnt/nfs/f; sync /mnt/nfs/f")
-	c.wait(testtier.Guard, "the recovery", func() error {
-		out, err := c.admin(1, "pool", "recover", "b", "--yes")
-		if err == nil && !strings.Contains(out, "frees no space") {
-			return errors.New(out)
-		}
-		return err
-	})
+	c.awaitPoolRecovery("b")
 	near.run(testtier.Guard, `test "$(cat /mnt/nfs/f)" = during; mount -t nfs4 `+c.lab.HostAddr(2)+`:/far /mnt/nfs; cd /mnt/nfs
 		for f in granted3 granted4.0 granted4.2 log; do s=0; flock -n -E 42 9 9>>$f || s=$?; echo $f $s; test $s = 42; done
 		for f in released3 released4.0 released4.2; do echo $f; flock -n 9 9>>$f; done`)

@@ -57,7 +57,10 @@ func TestSnapshotDirectory(t *testing.T) {
 		}
 	}
 
-	// Each reader keeps a file open and locked, and bypasses its cache.
+	// Each reader keeps a file open and locked, and bypasses its cache. The NFSv4.2 client first returns its
+	// delegations, so that it sends OPEN. It then reads with new delegations, and the next front-end first
+	// sees an open's stateid in the CLOSE.
+	on(v4, "echo 3 >/proc/sys/vm/drop_caches")
 	var readers []func() (string, error)
 	for i, r := range []struct {
 		*client

@@ -28,6 +28,7 @@ func TestDeletedVolume(t *testing.T) {
 
 	c.must(2, "volume", "delete", "scratch", "--yes")
 	out := k.run(30*time.Second, fmt.Sprintf(`
+		ls /mnt/nfs
 		timeout 20 cat %s /tmp/alone/data 2>&1 >/dev/null || true
 		touch /tmp/end
 		echo after >>/mnt/nfs/main/goes-on; cat /mnt/nfs/main/goes-on
@@ -42,7 +43,8 @@ func TestDeletedVolume(t *testing.T) {
 	}
 
 	c.must(2, "volume", "undelete", "scratch")
-	k.run(30*time.Second, fmt.Sprintf("ls /mnt/nfs/scratch >/dev/null; sha256sum -c /mnt/nfs/main/sum; cmp %s /tmp/alone/data; flock -n /mnt/nfs/scratch/held true", file))
+	// The client has cached the absence of the name, for up to acdirmax. Listing the directory revalidates that.
+	k.run(30*time.Second, fmt.Sprintf("ls /mnt/nfs | grep -x scratch; ls /mnt/nfs/scratch >/dev/null; sha256sum -c /mnt/nfs/main/sum; cmp %s /tmp/alone/data; flock -n /mnt/nfs/scratch/held true", file))
 
 	used := func() (n uint64) {
 		s, err := c.status(1)

@@ -46,6 +46,7 @@ var laterExamples = []fsm.Body{
 	&PauseDeletions{Paused: true},
 	&BeginMaintenance{Node: "m2", For: 1},
 	&EndMaintenance{Node: "m2"},
+	&SwapBackupRecord{BackupRecord{Name: "b", Data: []byte("x")}},
 	&SetTrust{Trust: cluster.Trust{Version: 1}},
 	&PutRemote{Remote{ID: 1, Version: 1, Name: "r", Bucket: "b"}},
 	&SetSecrets{TrustVersion: 1, Remote: Remote{ID: 1, Version: 2, Name: "r", Bucket: "b"}},

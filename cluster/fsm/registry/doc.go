@@ -29,6 +29,7 @@
 //	J id, XJ           junction; the version of the junctions
 //	XS                 the exports that directory handles can name
 //	Z                  the encrypted credentials and keys
+//	b name             the state of a backup or restore of the whole cluster
 //	m node             maintenance; without a node, the power-down of the cluster
 //
 // # Invariants

@@ -33,9 +33,12 @@ func (v View) Grace(pool string) Grace {
 
 // ExpectsReclaims reports whether a pool's grace period is open, and it has clients that could use it.
 func (v View) ExpectsReclaims(pool string) bool {
-	return v.Grace(pool).Open() && slices.ContainsFunc(v.Identities(), func(i Identity) bool {
-		return v.IdentityPool(i) == pool && (v.HasClients(i.ID) || len(v.LockHosts(i.ID)) > 0)
-	})
+	if !v.Grace(pool).Open() {
+		return false
+	}
+	hasClients := func(i Identity) bool { return v.IdentityPool(i) == pool && v.HasClients(i.ID) }
+	told, untold, _ := v.LockHosts(pool)
+	return len(told)+len(untold) > 0 || slices.ContainsFunc(v.Identities(), hasClients)
 }
 
 func decodeGrace(value []byte) (Grace, bool) {
@@ -57,6 +60,10 @@ func beginGrace(tx *fsm.Tx, v *Volume) {
 }
 
 // A LockHost is an NFSv3 client that has asked for a lock. It must be told when a grace period begins.
+//
+// Its record has the Index of the latest grace period of which it was told, or which preceded its listing.
+// If a later one has ended, the host has missed that: it may still rely on locks that others have had since,
+// and must not reclaim them (RFC 8881 §8.4.3 describes the same condition for NFSv4).
 type LockHost struct {
 	Identity       cluster.IdentityID
 	Server, Client netip.Addr // Server is the address that it has mounted
@@ -84,27 +91,52 @@ func readLockHost(d *codec.Dec) LockHost {
 
 func (h LockHost) key() []byte { return h.appendTo(slices.Clone(hostPrefix)) }
 
-// HasLockHost reports whether a host is listed.
-func (v View) HasLockHost(h LockHost) bool {
-	_, ok := v.Get(nil, h.key())
-	return ok
+// LockHost returns the latest grace period of which a host knows, if it is listed.
+func (v View) LockHost(h LockHost) (knows uint64, listed bool) {
+	return load(v.Reader, h.key(), decodeKnownGrace)
 }
 
-// LockHosts returns the listed hosts of an identity.
-func (v View) LockHosts(id cluster.IdentityID) (hosts []LockHost) {
-	prefix := codec.AppendUint16(slices.Clone(hostPrefix), uint16(id))
-	v.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, _ []byte) bool {
-		d := codec.NewDec(key[len(hostPrefix):])
-		hosts = append(hosts, readLockHost(&d))
-		return true
-	})
-	return hosts
+func decodeKnownGrace(value []byte) (uint64, bool) {
+	d := codec.NewDec(value)
+	format := d.Uint8()
+	index := d.Uvarint()
+	return index, format == recordFormat && d.Done() == nil
 }
 
-func listLockHost(tx *fsm.Tx, h LockHost) {
-	if (View{tx}).HasLockHost(h) {
-		return
+// LockHosts returns the hosts of a pool that know of its latest grace period, those that have yet
+// to be told, and those that have missed one.
+func (v View) LockHosts(pool string) (told, untold, missed []LockHost) {
+	g := v.Grace(pool)
+	for _, i := range v.Identities() {
+		if v.IdentityPool(i) != pool {
+			continue
+		}
+		prefix := codec.AppendUint16(slices.Clone(hostPrefix), uint16(i.ID))
+		v.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, value []byte) bool {
+			d := codec.NewDec(key[len(hostPrefix):])
+			switch knows, _ := decodeKnownGrace(value); {
+			case knows >= g.Index:
+				told = append(told, readLockHost(&d))
+			case knows >= g.Ended:
+				untold = append(untold, readLockHost(&d))
+			default:
+				missed = append(missed, readLockHost(&d))
+			}
+			return true
+		})
 	}
+	return told, untold, missed
+}
+
+func putLockHost(tx *fsm.Tx, h LockHost, knows uint64) {
+	knew, listed := View{tx}.LockHost(h)
+	if !listed {
+		takeHostSlot(tx, h)
+	}
+	tx.Set(h.key(), codec.AppendUvarint([]byte{recordFormat}, max(knew, knows)))
+}
+
+func takeHostSlot(tx *fsm.Tx, h LockHost) {
 	var slot uint16
 	if value, ok := tx.Get(nil, keyNextHostSlot); ok {
 		d := codec.NewDec(value)
@@ -115,16 +147,16 @@ func listLockHost(tx *fsm.Tx, h LockHost) {
 		tx.Delete(oldest)
 	}
 	tx.Set(slotKey, h.key())
-	tx.Set(h.key(), []byte{recordFormat})
 	tx.Set(keyNextHostSlot, codec.AppendUint16(nil, slot+1))
 }
 
-// UpdateGrace lists Host for future grace periods, unless that is zero. It also ends the grace
-// period of Pool if that has the Index End.
+// UpdateGrace lists Host, unless that is zero, and records that it knows of the grace period with the
+// Index Knows. It also ends the grace period of Pool if that has the Index End.
 type UpdateGrace struct {
-	Host LockHost
-	Pool string
-	End  uint64
+	Host  LockHost
+	Knows uint64
+	Pool  string
+	End   uint64
 }
 
 // Kind implements fsm.Body.
@@ -132,18 +164,20 @@ func (*UpdateGrace) Kind() fsm.Kind { return KindUpdateGrace }
 
 // AppendTo implements fsm.Body.
 func (c *UpdateGrace) AppendTo(dst []byte) []byte {
-	return codec.AppendUvarint(codec.AppendString(c.Host.appendTo(dst), c.Pool), c.End)
+	dst = codec.AppendUvarint(c.Host.appendTo(dst), c.Knows)
+	return codec.AppendUvarint(codec.AppendString(dst, c.Pool), c.End)
 }
 
 func (c *UpdateGrace) decode(d *codec.Dec) {
 	c.Host = readLockHost(d)
+	c.Knows = d.Uvarint()
 	c.Pool = d.String(MaxPoolName)
 	c.End = d.Uvarint()
 }
 
 func (c *UpdateGrace) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if c.Host != (LockHost{}) {
-		listLockHost(tx, c.Host)
+		putLockHost(tx, c.Host, c.Knows)
 	}
 	if g := (View{tx}).Grace(c.Pool); g.Open() && g.Index == c.End {
 		putGrace(tx, c.Pool, Grace{Index: g.Index, Ended: g.Index})

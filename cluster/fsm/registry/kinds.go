@@ -58,10 +58,10 @@ const (
 	KindUpdateGrace      fsm.Kind = 100
 	KindBeginMaintenance fsm.Kind = 101
 	KindEndMaintenance   fsm.Kind = 102
-	// 103 is free.
-	KindStopVolume     fsm.Kind = 104
-	KindOfferReplicas  fsm.Kind = 105
-	KindContinueVolume fsm.Kind = 106
-	KindAcceptRecovery fsm.Kind = 107
+	KindSwapBackupRecord fsm.Kind = 103
+	KindStopVolume       fsm.Kind = 104
+	KindOfferReplicas    fsm.Kind = 105
+	KindContinueVolume   fsm.Kind = 106
+	KindAcceptRecovery   fsm.Kind = 107
 	// 108 to 255 are free.
 )

@@ -18,8 +18,9 @@ var FeatureMaintenance = fsm.Feature{Name: "maintenance and power-downs", Level:
 // force for as long as its record exists, so its readers need no clock. A job ends it in time.
 type Maintenance struct {
 	BeginMaintenance
-	ID    uint64 // the log index of its command
-	Since cluster.Time
+	ID    uint64       // the log index of its command
+	Since cluster.Time // the time of its command
+	Began cluster.Time // the Since of the first record, if this one is a renewal
 }
 
 // Until returns when the maintenance of a node expires.
@@ -80,8 +81,13 @@ func (c *BeginMaintenance) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 			return cluster.ECONFLICT, nil
 		}
 	}
+	began := tx.Time()
+	if renewed, ok := (View{tx}).Maintenance(c.Node); ok {
+		began = renewed.Began
+	}
 	record := codec.AppendUvarint([]byte{recordFormat}, tx.Index())
 	record = codec.AppendVarint(record, int64(tx.Time()))
+	record = codec.AppendVarint(record, int64(began))
 	tx.Set(maintenanceKey(c.Node), c.AppendTo(record))
 	return cluster.OK, nil
 }
@@ -120,6 +126,7 @@ func decodeMaintenance(value []byte) (m Maintenance, ok bool) {
 	format := d.Uint8()
 	m.ID = d.Uvarint()
 	m.Since = cluster.Time(d.Varint())
+	m.Began = cluster.Time(d.Varint())
 	m.decode(&d)
 	return m, format == recordFormat && d.Done() == nil
 }

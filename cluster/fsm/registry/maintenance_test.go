@@ -34,7 +34,7 @@ func TestMaintenance(t *testing.T) {
 	do(&BeginMaintenance{Node: "n1", For: 2 * time.Hour}, nil)
 	do(&EndMaintenance{Node: "n1", ID: first.ID}, nil)
 	renewed, ok := v.Maintenances().Of("n1")
-	if !ok || renewed.Until() != renewed.Since+cluster.Time(2*time.Hour) {
+	if !ok || renewed.Began != first.Since || renewed.Since == first.Since || renewed.Until() != renewed.Since+cluster.Time(2*time.Hour) {
 		t.Fatalf("after its renewal, the maintenance is %+v", renewed)
 	}
 

@@ -245,10 +245,10 @@ func TestGrace(t *testing.T) {
 	}
 
 	host := LockHost{Identity: 7, Server: netip.MustParseAddr("192.0.2.1"), Client: netip.MustParseAddr("2001:db8::1")}
-	f.do(&UpdateGrace{Host: host}, nil)
-	f.do(&UpdateGrace{Host: host}, nil)
-	if got := f.view().LockHosts(7); !slices.Equal(got, []LockHost{host}) || f.view().LockHosts(6) != nil {
-		t.Errorf("the hosts are %v", got)
+	f.do(&UpdateGrace{Host: host, Knows: second.Index}, nil)
+	f.do(&UpdateGrace{Host: host, Knows: first.Index}, nil)
+	if knows, listed := f.view().LockHost(host); !listed || knows != second.Index {
+		t.Errorf("the host is listed: %v; it knows of the grace period %d, want %d", listed, knows, second.Index)
 	}
 	f.view().Ascend([]byte{'L'}, []byte{'L' + 1}, func(key, value []byte) bool {
 		fmt.Fprintf(&f.log, "record %x=%x\n", key, value)
@@ -256,6 +256,36 @@ func TestGrace(t *testing.T) {
 	})
 	if want, err := os.ReadFile("../../../testdata/golden/v7/grace.txt"); err != nil || f.log.String() != string(want) {
 		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, &f.log, want)
+	}
+}
+
+// TestLockHostRing fills the list of hosts. Each further host must displace only the oldest one, and
+// neither a repeated listing nor a notice may take a slot.
+func TestLockHostRing(t *testing.T) {
+	const slots = 1 << 16
+	x := newRecoveryFixture(t).x
+	host := func(i int) LockHost {
+		return LockHost{Identity: 1, Client: netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})}
+	}
+	list := func(first, end int, knows uint64) {
+		var batch []cluster.Entry
+		for i := first; i < end; i++ {
+			x.index++
+			command := fsm.AppendCommand(nil, fsm.Envelope{Time: 1}, &UpdateGrace{Host: host(i), Knows: knows})
+			batch = append(batch, cluster.Entry{Index: x.index, Term: 1, Command: command})
+		}
+		for part := range slices.Chunk(batch, 1024) {
+			x.m.Apply(part)
+		}
+	}
+	list(0, slots, 0)
+	list(0, 10, 1)
+	list(slots, slots+2, 1)
+	list(0, 1, 1) // a displaced host asks for another lock
+	for i := range slots + 2 {
+		if _, listed := (View{x.m.Reader()}).LockHost(host(i)); listed != (i != 1 && i != 2) {
+			t.Fatalf("host %d is listed: %v", i, listed)
+		}
 	}
 }
 

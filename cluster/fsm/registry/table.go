@@ -74,6 +74,7 @@ var commands = [256]struct {
 	KindPauseDeletions:    {featurePauses, empty[PauseDeletions]},
 	KindBeginMaintenance:  {FeatureMaintenance, empty[BeginMaintenance]},
 	KindEndMaintenance:    {FeatureMaintenance, empty[EndMaintenance]},
+	KindSwapBackupRecord:  {FeatureClusterBackups, empty[SwapBackupRecord]},
 	KindSetSecrets:        {featureSecrets, empty[SetSecrets]},
 }
 

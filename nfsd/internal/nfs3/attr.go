@@ -27,7 +27,8 @@ func (r *request) noteRevalidation(f vfs.File, a *vfs.Attr) {
 	}
 }
 
-// setattr is SETATTR (RFC 1813 §3.3.2).
+// setattr is SETATTR (RFC 1813 §3.3.2). The guard is atomic with the change, except for a file
+// with buffered writes, where it is only checked first.
 func (r *request) setattr() error {
 	if err := r.submit(r.checkSetattr()); err != nil {
 		return err

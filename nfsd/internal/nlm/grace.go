@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"net/netip"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/portmap"
@@ -13,16 +14,28 @@ import (
 func (s *Server) inGrace() bool { return s.cfg.Grace != nil && s.cfg.Grace() }
 
 // admitClaim returns EAGAIN for a new lock or share during a grace period. Otherwise it makes sure
-// that the host is told of the next one.
-func (r *request) admitClaim() error {
-	if !r.reclaim && r.inGrace() {
-		return cluster.EAGAIN
+// that the host is told of the next one. onlyHeld is set for a reclaim that must not be granted anything
+// new, because there is no grace period, or because others may have had the lock since an earlier one.
+func (r *request) admitClaim() (onlyHeld bool, err error) {
+	grace := r.inGrace()
+	if grace && !r.reclaim {
+		return false, cluster.EAGAIN
 	}
-	if r.cfg.Monitor != nil && r.cfg.Monitor(r.ctx, r.server, r.Addr) != nil {
-		return cluster.EAGAIN
+	missed := false
+	if r.cfg.Monitor != nil {
+		missed, err = r.cfg.Monitor(r.ctx, r.server, r.Addr)
+		if err != nil {
+			return false, cluster.EAGAIN
+		}
 	}
-	return nil
+	return r.reclaim && (!grace || missed), nil
 }
+
+// dialTimeout is short, because it is all that a host costs which no longer exists.
+const dialTimeout = time.Second
+
+// VanishedHostDelay is how long NotifyRestart waits for a host that answers nothing.
+const VanishedHostDelay = 2 * dialTimeout
 
 // NotifyRestart tells the status monitor of a client that the server at an address has lost its locks.
 // The client reclaims them once for each value of recovery.
@@ -39,13 +52,15 @@ func NotifyRestart(ctx context.Context, server, client netip.Addr, recovery uint
 }
 
 func callMonitor(ctx context.Context, r Route, args []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
-	defer cancel()
-	conn, err := portmap.Dial(ctx, r.Network, r.Local, r.Host, nsmProgram, nsmVersion)
+	dialing, cancelDial := context.WithTimeout(ctx, dialTimeout)
+	defer cancelDial()
+	conn, err := portmap.Dial(dialing, r.Network, r.Local, r.Host, nsmProgram, nsmVersion)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
+	defer cancel()
 	_, err = conn.Call(ctx, smNotify, args)
 	return err
 }

@@ -20,3 +20,20 @@ func TestGrace(t *testing.T) {
 		r.b.do(procTest, denied)
 	})
 }
+
+// TestMissedGrace checks that a host which has missed a grace period can reclaim only what it still has in the next.
+func TestMissedGrace(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.grace.Store(true)
+		r.missed.Store(true)
+		r.a.reclaim = true
+		r.a.do(procLock, denied)
+		r.a.expect(r.a.share(procShare, 1, 2), denied)
+		r.grace.Store(false)
+		r.a.reclaim = false
+		r.a.do(procLock, granted)
+		r.grace.Store(true)
+		r.a.reclaim = true
+		r.a.do(procLock, granted)
+	})
+}

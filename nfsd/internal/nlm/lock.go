@@ -26,10 +26,11 @@ func (r *request) lock() status {
 	if err := r.releaseEarlierBoots(r.ctx, r.Host); err != nil {
 		return retryLater
 	}
-	if err := r.admitClaim(); err != nil {
+	onlyHeld, err := r.admitClaim()
+	if err != nil {
 		return statusOf(err)
 	}
-	if r.reclaim && !r.inGrace() { // no lock has been lost, so only one that is still held can be reclaimed
+	if onlyHeld {
 		held, err := r.held()
 		if err == nil && !held {
 			return denied

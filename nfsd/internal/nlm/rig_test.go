@@ -44,6 +44,7 @@ type rig struct {
 
 	suspended atomic.Bool // the volume is changing pools
 	grace     atomic.Bool
+	missed    atomic.Bool // the hosts have missed a grace period
 }
 
 // movableFS lets a rig suspend its volume.
@@ -99,6 +100,7 @@ func (r *rig) start(id cluster.IdentityID) {
 		Exports: exports.NewService(exports.Config{Table: r.exports.Load}),
 		Level:   func() cluster.Level { return r.level },
 		Grace:   r.grace.Load,
+		Monitor: func(context.Context, netip.Addr, netip.Addr) (bool, error) { return r.missed.Load(), nil },
 		Conflict: func(ctx context.Context, client uint64) bool {
 			return client == r.lapsed && r.fs.ReleaseClient(ctx, client) == nil
 		},
@@ -227,7 +229,7 @@ func (h *host) share(proc uint32, access, deny uint8) []byte {
 		h.encodeNames(e)
 		e.Uint32(uint32(deny))
 		e.Uint32(uint32(access))
-		e.Bool(false)
+		e.Bool(h.reclaim)
 	})
 }
 

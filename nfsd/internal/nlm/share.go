@@ -33,18 +33,24 @@ func (r *request) share() error {
 	if err := r.authorize(rights, share.Disturbs()); err != nil {
 		return err
 	}
-	if err := r.admitClaim(); err != nil {
+	onlyHeld, err := r.admitClaim()
+	if err != nil {
 		return err
 	}
 	if err := r.undelegate(share.Disturbs()); err != nil {
 		return err
+	}
+	if share.Deny != 0 && r.cfg.Settle != nil {
+		if err := r.cfg.Settle(r.ctx, r.file, share.Deny); err != nil {
+			return err
+		}
 	}
 	states, err := r.cfg.FS.States(r.req, r.file)
 	switch {
 	case err != nil:
 		return err
 	case r.hasShare(states):
-	case r.reclaim && !r.inGrace():
+	case onlyHeld:
 		return cluster.ESHARE
 	case len(states) >= maxFileStates:
 		return cluster.ENOSPC

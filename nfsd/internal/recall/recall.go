@@ -36,14 +36,21 @@ const (
 	ModifyOpen Access = state.ToRead
 )
 
-// These flags extend Modify or Read to the caller's own delegation. They are for requests that
+// These flags extend an Access to the caller's own delegation. They are for requests that
 // bypass the cache in which its client keeps the delegated file.
 const (
 	// OwnTimes conflicts with a delegation that includes the file's times.
 	OwnTimes Access = (state.All + 1) << iota
-	// OwnData recalls any delegation, but goes on if it is not returned promptly. The client may
-	// have only one cache after all, and be unable to return it until the request has ended.
+	// OwnData recalls a conflicting delegation, but goes on if it is not returned promptly. The client
+	// may have only one cache after all, and be unable to return it until the request has ended.
 	OwnData
+	// OwnAttrs is OwnData for a change that looks the same from all caches. It spares a new file that
+	// no other cache can know, so that tar and rsync keep their delegations. It also spares read
+	// delegations, which the change itself recalls.
+	OwnAttrs
+	// OwnName is OwnAttrs for a file that is replaced, and does not spare a new file. Another cache
+	// needs only the name for that, and the holder's cache returns its delegation beforehand.
+	OwnName
 )
 
 // FS is the part of vfs.FS that a Coordinator uses.
@@ -92,15 +99,17 @@ func (by Caller) id() uint64 {
 // must hold no lock that a holder needs to return a delegation.
 func (c *Coordinator) Resolve(ctx context.Context, by Caller, f vfs.File, access Access) error {
 	err := c.resolveOthers(ctx, by, f, access&state.All)
-	if err != nil || access&(OwnTimes|OwnData) == 0 || !c.state.Delegated() {
+	if err != nil || access&^state.All == 0 || !c.state.Delegated() {
 		return err
 	}
 	stranger := Caller{Request: by.Request}
-	if d := c.state.Writer(f, nil); access&OwnTimes != 0 && d != nil && d.Times() {
+	switch d := c.state.Writer(f, nil); {
+	case access&OwnTimes != 0 && d != nil && d.Times():
 		return c.resolveOthers(ctx, stranger, f, Modify)
-	}
-	if access&OwnData != 0 {
-		_ = c.resolveOthers(ctx, stranger, f, Modify)
+	case access&OwnData != 0,
+		access&OwnAttrs != 0 && d != nil && !d.SingleCache(),
+		access&OwnName != 0 && d != nil:
+		_ = c.resolveOthers(ctx, stranger, f, access&state.All)
 	}
 	return nil
 }

@@ -85,6 +85,9 @@ func (p *pass) recentFailover() (recent bool) {
 }
 
 // finishDeletion completes the recorded deletion if it is confirmed, and otherwise undoes it.
+// If a client has written into the unit or reused its name, what remains is renamed to
+// .hawser-kept-INODE. That also happens to a file that has several names in the unit and a
+// modification time in the future.
 func (p *pass) finishDeletion(ctx context.Context) (err error) {
 	d := p.Deleting
 	switch {

@@ -251,6 +251,8 @@ func (f *FrontEnd) follow() {
 	f.hook(m.OnMove(f.prepareMove))
 	f.cfg.Peer.Handle(peer.ServiceStrayCall, f.serveStray)
 	f.hook(func() { f.cfg.Peer.Handle(peer.ServiceStrayCall, nil) })
+	f.cfg.Peer.Handle(peer.ServiceSettleOpens, f.serveSettle)
+	f.hook(func() { f.cfg.Peer.Handle(peer.ServiceSettleOpens, nil) })
 	if f.holder != nil {
 		if err := f.holder.Clean(addrs); err != nil {
 			f.cfg.Logger.Warn("failed to remove floating addresses of the previous process; they will expire", "err", err)

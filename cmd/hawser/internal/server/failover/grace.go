@@ -3,7 +3,6 @@ package failover
 import (
 	"context"
 	"math"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +13,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
-	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -22,17 +20,14 @@ import (
 // A recovery drops the locks of its volume, and begins a registry.Grace in the pool. The pool's
 // front-ends restart, and make their clients reclaim. Any of them ends the grace period once no client
 // needs it, or once all volumes have been available for a lease, within which every client calls.
+// NFSv3 clients must be called instead, which can add to that time; see lockhosts.go.
 
 const (
 	graceEvery   = 500 * time.Millisecond
 	graceTimeout = 5 * time.Second // of a step
 	// sweepAfter lets the other front-ends learn that the grace period has ended.
 	sweepAfter = 5 * time.Second
-	maxNotices = 128 // in flight
 )
-
-// A Notifier is nfsd.NotifyRestart.
-type Notifier func(ctx context.Context, server, client netip.Addr, recovery uint64) error
 
 // gracePeriod is the latest registry.Grace of a front-end's pool when it started.
 type gracePeriod struct {
@@ -40,12 +35,24 @@ type gracePeriod struct {
 	index uint64
 	ended uint64
 	open  atomic.Bool
+
+	returned     sync.Map // holds the registry.LockHosts that have missed a grace period, and have called since
+	hostReturned wait.Signal
 }
 
 func (g *gracePeriod) load(r registry.View, pool string) {
 	current := r.Grace(pool)
 	g.pool, g.index, g.ended = pool, current.Index, current.Ended
 	g.open.Store(current.Open())
+	g.hostReturned = wait.NewSignal()
+}
+
+// lastEnded returns the index of the latest grace period that has ended.
+func (g *gracePeriod) lastEnded() uint64 {
+	if g.open.Load() {
+		return g.ended
+	}
+	return g.index
 }
 
 // restartOnGrace replaces the front-end, and returns true, if its pool has begun another grace period.
@@ -66,6 +73,7 @@ func (f *FrontEnd) runGrace() {
 	if f.grace.open.Load() {
 		f.awaitReclaims()
 	}
+	f.wg.Go(f.notifyReturnedHosts)
 	for wait.Sleep(f.ctx, sweepAfter) {
 		err := f.releaseUnrecorded()
 		if err == nil {
@@ -81,6 +89,7 @@ func (f *FrontEnd) awaitReclaims() {
 	defer cancel()
 	// Linux gives up a lock if its reclaim has to wait, so NFSv3 clients are told only when all volumes work.
 	notify := sync.OnceFunc(func() { f.wg.Go(func() { f.notifyHosts(ctx) }) })
+	reported := false
 	for available := time.Now(); wait.Sleep(ctx, graceEvery); {
 		r, err := f.cfg.Member.Registry()
 		if err != nil || f.restartOnGrace(r, f.grace.pool) {
@@ -96,9 +105,16 @@ func (f *FrontEnd) awaitReclaims() {
 		} else {
 			available = time.Now()
 		}
-		if time.Since(available) > f.nfs4.Lease || !f.needsGrace(r) {
-			f.endGrace()
+		told, untold, missed := r.LockHosts(f.grace.pool)
+		unneeded := len(told)+len(untold) == 0 && !f.hasReclaimingClients(r)
+		if !unneeded && time.Since(available) <= f.nfs4.Lease+timeToNotify(len(untold)) {
+			continue
 		}
+		if !reported {
+			f.reportUntoldHosts(slices.Concat(missed, untold))
+			reported = true
+		}
+		f.endGrace()
 	}
 }
 
@@ -132,57 +148,12 @@ func (f *FrontEnd) servesVolume(id cluster.VolumeID) bool {
 	return err == nil
 }
 
-// needsGrace reports whether any client of the pool may have more to reclaim.
-func (f *FrontEnd) needsGrace(r registry.View) bool {
+// hasReclaimingClients reports whether any NFSv4 client of the pool may have more to reclaim.
+func (f *FrontEnd) hasReclaimingClients(r registry.View) bool {
 	unfinished := func(record cluster.ClientRecord) bool { return state.MayNeedGrace(record, f.grace.index) }
 	return slices.ContainsFunc(r.Identities(), func(i registry.Identity) bool {
-		return r.IdentityPool(i) == f.grace.pool && (len(r.LockHosts(i.ID)) > 0 || slices.ContainsFunc(r.Clients(i.ID), unfinished))
+		return r.IdentityPool(i) == f.grace.pool && slices.ContainsFunc(r.Clients(i.ID), unfinished)
 	})
-}
-
-// notifyHosts tells the NFSv3 clients of the identities that are served here to reclaim, until ctx ends.
-func (f *FrontEnd) notifyHosts(ctx context.Context) {
-	notify := f.cfg.Notify
-	if notify == nil {
-		notify = nfsd.NotifyRestart
-	}
-	told := map[registry.LockHost]bool{}
-	var untold []registry.LockHost
-	for ok := true; ok; ok = wait.Sleep(ctx, graceEvery) {
-		untold = slices.DeleteFunc(f.servedHosts(), func(h registry.LockHost) bool { return told[h] })
-		failures := make([]error, len(untold))
-		var wg sync.WaitGroup
-		slots := make(chan struct{}, maxNotices)
-		for i, h := range untold {
-			slots <- struct{}{}
-			wg.Go(func() {
-				failures[i] = notify(ctx, h.Server, h.Client, f.grace.index)
-				<-slots
-			})
-		}
-		wg.Wait()
-		for i, h := range untold {
-			told[h] = failures[i] == nil
-		}
-	}
-	for _, h := range untold {
-		if !told[h] && !f.grace.open.Load() {
-			f.cfg.Logger.Warn("an NFSv3 client could not be told to reclaim its locks; restart its programs that hold any", event.Client.Attr(), "client", h.Client)
-		}
-	}
-}
-
-func (f *FrontEnd) servedHosts() (hosts []registry.LockHost) {
-	r, err := f.cfg.Member.Registry()
-	if err != nil {
-		return nil
-	}
-	for _, i := range r.Identities() {
-		if f.serving(i.ID) != nil {
-			hosts = append(hosts, r.LockHosts(i.ID)...)
-		}
-	}
-	return hosts
 }
 
 // releaseUnrecorded releases the NFSv4 clients that have state but no record. A client is recorded
@@ -196,8 +167,14 @@ func (f *FrontEnd) releaseUnrecorded() error {
 	if err != nil || r.Grace(f.grace.pool).Open() {
 		return err
 	}
+	reclaiming := map[uint64]bool{} // the former ids of clients that are in a roll call
+	for _, i := range r.Identities() {
+		for _, record := range r.Clients(i.ID) {
+			reclaiming[state.PredecessorOf(record)] = true
+		}
+	}
 	for client := range holders {
-		if _, recorded := r.Client(client); recorded || volume.IsMigrant(client) {
+		if _, recorded := r.Client(client); recorded || reclaiming[client] || volume.IsMigrant(client) {
 			continue
 		}
 		if err := f.fs.ReleaseClient(f.ctx, client); err != nil {

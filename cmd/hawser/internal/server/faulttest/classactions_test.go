@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -102,5 +104,37 @@ func exceedQuota(w *world) bool {
 	}
 	w.addFile(to, &file{})
 	w.limit(area, ampleQuota)
+	return true
+}
+
+// outlastGrace gives a new user a file above the default's soft limit. Whichever nodes fail meanwhile,
+// the grace period must keep its end, and the file can then grow only after the user is exempted.
+// The default stays, so that the other features run while the whole volume is counted.
+func outlastGrace(w *world) bool {
+	each := api.QuotaRequest{Path: inMain(""), Kind: api.QuotaEachUser, SoftSize: new(uint64(ampleQuota)), Grace: new(2 * time.Second)}
+	name, data := w.newName("owned"), []byte("12")
+	user := api.QuotaRequest{Path: each.Path, Kind: api.QuotaUser, ID: uint32(70_000 + w.serial), SoftSize: new(uint64(1))}
+	w.note("user %d outlasts a grace period with %s", user.ID, name)
+	administer(w, w.admin().SetQuota, each)
+	w.must(w.write(name, 0, data))
+	w.must(w.nfs().Setattr(w.ctx(), w.handle(w.nfs(), inMain(name)), client.Stateid{}, &client.SetAttr{Owner: new(fmt.Sprint(user.ID))}))
+	if q := administer(w, w.admin().Quota, user); !q.Inherited || q.UsedBytes != 2 || q.SoftSize != ampleQuota {
+		w.fail("the user has the quota %+v", q)
+	}
+	end := administer(w, w.admin().SetQuota, user).GraceUntil
+	w.disturb()
+	w.await(func() string {
+		if q, err := w.admin().Quota(w.ctx(), user); err != nil || q.State != api.QuotaFull || !q.GraceUntil.Equal(end) {
+			return fmt.Sprintf("got %+v, %v; want a grace period that has ended at %v", q, err, end)
+		}
+		return ""
+	})
+	if err := w.write(name, len(data), data); !errors.Is(err, proto.ErrDquot) {
+		w.fail("a write after the grace period has the result %v", err)
+	}
+	user.SoftSize = new(uint64(0))
+	administer(w, w.admin().SetQuota, user)
+	w.must(w.write(name, len(data), data))
+	w.must(w.remove(name))
 	return true
 }

@@ -35,6 +35,9 @@
 // which of them the product does not yet pass observe. The seed chooses the options of each
 // cluster, such as mutual TLS (options_test.go).
 //
+// Only TestBusyJobs and the model-based test make repair and garbage collection act within the
+// seconds of a scenario.
+//
 // The model-based test in features_test.go uses the same nodes for another purpose. It
 // interleaves the actions of the data features under crashes and a failing bucket, and
 // compares the results with a model.

@@ -29,7 +29,7 @@ type action func(*world) bool
 var features = []feature{
 	{name: "clones", actions: []action{cloneFile, cloneFile, cloneRange}},
 	{name: "links", actions: []action{linkFile, linkFile}},
-	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota}},
+	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota, outlastGrace}},
 	{name: "seals", actions: []action{sealEntry, sealEntry, unsealEntry}},
 	{name: "import", actions: []action{importDataset, refreshDataset}},
 	{name: "migrate", actions: []action{migrateEntry, migrateAgain, migrateList, migrateBesideOthers, migrateIntoBrake}, remove: removeSharedCopies},

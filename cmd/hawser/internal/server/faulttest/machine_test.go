@@ -19,6 +19,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/memverbs"
 	"github.com/hawserfs/hawser/internal/testutil/powerloss"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd"
 )
 
 const (
@@ -95,7 +97,11 @@ func (m *machine) start() {
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
 	host.ProbeNode = m.probeNode
-	host.NotifyClient = func(_ context.Context, server, _ netip.Addr, recovery uint64) error {
+	host.NotifyClient = func(ctx context.Context, server, client netip.Addr, recovery uint64) error {
+		if vanishedHosts.Contains(client) {
+			wait.Sleep(ctx, nfsd.VanishedHostDelay)
+			return os.ErrDeadlineExceeded
+		}
 		m.c.notices.Store(server, recovery)
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -155,6 +156,46 @@ func TestMaintenance(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestMaintenanceLastResort loses the only front-end that is neither drained nor in maintenance. The
+// node in maintenance is still running, so it must serve the addresses until the other returns.
+func TestMaintenanceLastResort(t *testing.T) {
+	for _, name := range testtier.Slice(t, 1, []string{"dead", "sick"}) {
+		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+			c.form(3)
+			order := shuffled(c.rng, c.machines)
+			drained, reserve, last := order[0], order[1], order[2]
+			c.must(drained.node.Backend().Drain(c.ctx(), api.DrainRequest{Node: string(drained.name), Drain: true}))
+			c.awaitHeldBy(reserve, last)
+			c.beginMaintenance(reserve, time.Hour)
+			if name == "dead" {
+				last.powerOff()
+			} else {
+				last.breakData(syscall.EIO)
+			}
+			c.observe(watchFor)
+			last.data.set(0)
+			if last.node == nil {
+				last.start()
+			}
+			c.awaitHeldBy(last)
+			c.must(reserve.node.Backend().EndMaintenance(c.ctx(), string(reserve.name)))
+			c.must(drained.node.Backend().Drain(c.ctx(), api.DrainRequest{Node: string(drained.name)}))
+		})
+	}
+}
+
+// awaitHeldBy waits until each floating address is on one of some nodes.
+func (c *testCluster) awaitHeldBy(holders ...*machine) {
+	c.await(func() string {
+		for _, addr := range c.floating {
+			if m := c.holder(addr); !slices.Contains(holders, m) {
+				return fmt.Sprintf("address %s is on %v, want one of %v", addr, m, holders)
+			}
+		}
+		return ""
+	})
 }
 
 // awaitExit stops a node that has been asked to exit, as its process would.

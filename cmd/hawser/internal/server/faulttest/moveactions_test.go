@@ -115,13 +115,18 @@ func moveAndReturn(w *world) bool {
 		default:
 			w.whileDelegated(move)
 		}
-		w.await(func() string {
-			if move, err := w.admin().MoveStatus(w.ctx(), "main"); err != nil || move.To != "" || move.Pool != pool {
-				return fmt.Sprintf("the move is %+v: %v", move, err)
-			}
-			return ""
-		})
+		w.awaitMove(pool)
 	}
 	w.awaitWell()
 	return true
+}
+
+// awaitMove waits until the volume has moved to a pool.
+func (w *world) awaitMove(pool string) {
+	w.await(func() string {
+		if move, err := w.admin().MoveStatus(w.ctx(), "main"); err != nil || move.To != "" || move.Pool != pool {
+			return fmt.Sprintf("the move is %+v: %v", move, err)
+		}
+		return ""
+	})
 }

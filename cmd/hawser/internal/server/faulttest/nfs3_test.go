@@ -171,6 +171,19 @@ func (c calls3) list(ctx context.Context, dir client.FH) (names []string, err er
 	return names, err
 }
 
+func (c calls3) symlink(ctx context.Context, dir client.FH, name string) (fh client.FH, err error) {
+	err = c.nfs(ctx, procSymlink, dir, func(e *xdr.Encoder) {
+		e.String(name)
+		e.Raw(make([]byte, 6*4)) // an sattr3 that sets nothing
+		e.String(name)
+	}, func(d *xdr.Decoder) {
+		if d.Bool() {
+			fh = bytes.Clone(d.Opaque(64))
+		}
+	})
+	return fh, err
+}
+
 func (c calls3) onName(ctx context.Context, dir client.FH, n lin.Name, name, to string) (link string, err error) {
 	switch n.Op {
 	case lin.Create:

@@ -42,15 +42,18 @@ type race struct {
 }
 
 // A racer is what one writer changes: it appends to a ledger, renames a link from each number to the next,
-// and makes a sparse file longer by one byte at a time.
+// makes a sparse file longer by one byte at a time, and creates numbered links.
 type racer struct {
 	ledger  *ledger
 	dir     client.FH // has only the link
 	renames count
 	sparse  client.FH
 	resizes count
-	latest  atomic.Pointer[count] // of the latest change
-	readers []wait.Signal         // guarded by race.mu
+	growing client.FH // has the numbered links
+	creates count
+	newest  atomic.Pointer[client.FH] // of a link whose creation is complete
+	latest  atomic.Pointer[count]     // of the latest change
+	readers []wait.Signal             // guarded by race.mu
 }
 
 // beginBurst makes the clients race. If they were slow, it first lets them get their read leases.
@@ -130,6 +133,7 @@ func (w *workload) startRace(nfs *client.Client, dir client.FH) {
 		x := &racer{dir: w.mkdir(nfs, dir, addr.String())}
 		x.ledger = w.newLedger(name, w.create(nfs, dir, name, 0), 8)
 		x.sparse = w.create(nfs, dir, fmt.Sprint("the sparse file of ", addr), 0)
+		x.growing = w.mkdir(nfs, dir, fmt.Sprint("the links of ", addr))
 		w.c.must(errOf(nfs.Symlink(w.c.ctx(), x.dir, "0", "0")))
 		writers = append(writers, x)
 		w.startWriter(addr, w.version(i+1), x)
@@ -143,8 +147,8 @@ func (w *workload) startWriter(addr netip.Addr, v version, x *racer) {
 	m := w.newSpecialist("racing writer", addr, nil)
 	m.version, m.wake = v, w.race.join()
 	w.run(m, func(ctx context.Context) {
-		for entries, renames, resizes := 0, 0, 0; ctx.Err() == nil; {
-			switch m.rng.IntN(6) {
+		for entries, renames, resizes, creates := 0, 0, 0, 0; ctx.Err() == nil; {
+			switch m.rng.IntN(8) {
 			case 0, 1:
 				m.rename(ctx, x, renames)
 				renames++
@@ -153,6 +157,10 @@ func (w *workload) startWriter(addr netip.Addr, v version, x *racer) {
 				m.resize(ctx, x, resizes)
 				resizes++
 				x.latest.Store(&x.resizes)
+			case 3, 4:
+				m.createLink(ctx, x, creates)
+				creates++
+				x.latest.Store(&x.creates)
 			default:
 				m.appendTo(ctx, x.ledger, entries)
 				entries++
@@ -185,6 +193,25 @@ func (m *mount) resize(ctx context.Context, x *racer, n int) {
 	m.step(ctx, "the resizes", &x.resizes, n, func(ctx context.Context) error { return m.calls.setSize(ctx, x.sparse, uint64(n+1)) })
 }
 
+// createLink creates the link with the number n.
+func (m *mount) createLink(ctx context.Context, x *racer, n int) {
+	m.step(ctx, "the creates", &x.creates, n, func(ctx context.Context) error {
+		_, before, _ := m.nfs.Stats()
+		fh, err := m.calls.symlink(ctx, x.growing, strconv.Itoa(n))
+		if err == nil && fh != nil {
+			x.newest.Store(&fh)
+		}
+		if !errors.Is(err, proto.ErrExist) {
+			return err
+		}
+		_, after, _ := m.nfs.Stats()
+		if after == before && !x.creates.doubted(n) {
+			m.violate("create %d finds its link: it has executed twice", n)
+		}
+		return nil
+	})
+}
+
 // startReaders starts a reader for each writer on a node's own address. They have separate
 // mounts, so that a read which waits for a blocked write holds up no other.
 func (w *workload) startReaders(node *machine) {
@@ -208,6 +235,10 @@ func (m *mount) readChange(ctx context.Context, x *racer) bool {
 	switch latest := x.latest.Load(); {
 	case latest == &x.resizes:
 		return m.read(ctx, "GETATTR of the sparse file beside "+l.name, &x.resizes, m.readSparseSize(x))
+	case latest == &x.creates && heads:
+		return m.read(ctx, "GETATTR of the newest link beside "+l.name, &x.creates, m.useNewestHandle(x))
+	case latest == &x.creates:
+		return m.read(ctx, "LOOKUP of the newest link beside "+l.name, &x.creates, m.lookUpNewestName(x))
 	case latest == &x.renames && heads:
 		return m.read(ctx, "READDIR beside "+l.name, &x.renames, m.listLink(x))
 	case latest == &x.renames:
@@ -239,6 +270,32 @@ func (m *mount) lookUpOldName(x *racer) reading {
 			return known, nil
 		}
 		return known - 1, err
+	}
+}
+
+func (m *mount) lookUpNewestName(x *racer) reading {
+	return func(ctx context.Context, known int) (int, error) {
+		_, err := m.calls.onName(ctx, x.growing, lin.Name{Op: lin.Lookup}, strconv.Itoa(known-1), "")
+		if errors.Is(err, proto.ErrNoent) {
+			return max(known-1, 0), nil
+		}
+		return known, err
+	}
+}
+
+// useNewestHandle uses a handle that another node may have given out.
+func (m *mount) useNewestHandle(x *racer) reading {
+	return func(ctx context.Context, known int) (int, error) {
+		fh := x.newest.Load()
+		if fh == nil {
+			return known, nil
+		}
+		_, err := m.calls.size(ctx, *fh)
+		if !errors.Is(err, proto.ErrStale) || m.w.moving() {
+			return known, err
+		}
+		// The link is missing, unless the node refuses the handles of the whole volume.
+		return known - 1, errOf(m.calls.size(ctx, x.growing))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -35,6 +36,8 @@ type fileCalls interface {
 	setSize(ctx context.Context, fh client.FH, size uint64) error
 	// list returns the first names of a directory.
 	list(ctx context.Context, dir client.FH) ([]string, error)
+	// symlink creates a symbolic link, and returns its handle.
+	symlink(ctx context.Context, dir client.FH, name string) (client.FH, error)
 	// onName performs n on symbolic links. A lookup returns the link's target.
 	onName(ctx context.Context, dir client.FH, n lin.Name, name, to string) (link string, err error)
 }
@@ -125,6 +128,11 @@ func (c calls4) list(ctx context.Context, dir client.FH) (names []string, err er
 		names = append(names, e.Name)
 	}
 	return names, err
+}
+
+func (c calls4) symlink(ctx context.Context, dir client.FH, name string) (client.FH, error) {
+	fh, err := c.Symlink(ctx, dir, name, name)
+	return slices.Clone(fh), err
 }
 
 func (c calls4) onName(ctx context.Context, dir client.FH, n lin.Name, name, to string) (link string, err error) {

@@ -35,6 +35,7 @@ type world struct {
 	pending  []outcome
 	serial   int // makes names unique
 	steps    int
+	renewed  time.Time // the leases of the sessions
 
 	live      tree
 	removed   tree // by `hawser rm`, and kept for an undo
@@ -160,6 +161,27 @@ func (w *world) unmount() {
 		}
 		delete(w.sessions, m)
 	}
+}
+
+// await is testCluster.await, during which the clients renew their leases. They learn of a roll call that way.
+func (w *world) await(missing func() string) {
+	w.t.Helper()
+	w.testCluster.await(func() string {
+		w.renewLeases()
+		return missing()
+	})
+}
+
+func (w *world) renewLeases() {
+	if time.Since(w.renewed) < 3*time.Second {
+		return
+	}
+	for _, m := range w.running() {
+		if nfs := w.sessions[m]; nfs != nil {
+			_ = calls4{nfs}.renew(w.ctx()) // the client's next action meets a lasting error too
+		}
+	}
+	w.renewed = time.Now()
 }
 
 // expect records the outcome of a job that has been started.

@@ -1,0 +1,56 @@
+package failover
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// A settleRequest is a call of peer.ServiceSettleOpens.
+type settleRequest struct {
+	Client uint64           `json:"client"`
+	Volume cluster.VolumeID `json:"volume"`
+	Ino    cluster.Ino      `json:"ino"`
+	Gen    uint32           `json:"gen"`
+}
+
+type settleReply struct {
+	Pending bool `json:"pending"`
+}
+
+// settleOpens implements nfs4.Config.SettleOpens.
+func (f *FrontEnd) settleOpens(ctx context.Context, client uint64, file vfs.File) (pending bool, _ error) {
+	request := settleRequest{client, file.Volume, file.Ino, file.Gen}
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return false, err
+	}
+	id, _ := r.Identity(cluster.ClientIdentity(client))
+	node, ok := r.Node(id.Node)
+	if !ok {
+		return false, nil
+	}
+	var reply settleReply
+	if node.ID == f.cfg.Self {
+		reply, err = f.settleHere(ctx, request)
+	} else {
+		reply, err = peer.CallJSON[settleReply](ctx, f.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceSettleOpens, Node: node.ID}, request)
+	}
+	return reply.Pending, err
+}
+
+// serveSettle serves peer.ServiceSettleOpens.
+func (f *FrontEnd) serveSettle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	return peer.ServeJSON(ctx, req, f.settleHere)
+}
+
+func (f *FrontEnd) settleHere(ctx context.Context, q settleRequest) (reply settleReply, err error) {
+	s := f.serving(cluster.ClientIdentity(q.Client))
+	if s == nil {
+		return reply, cluster.EAGAIN.Errorf("the identity of client %016x is not served here", q.Client)
+	}
+	reply.Pending, err = s.program.SettleOpens(ctx, q.Client, vfs.File{Volume: q.Volume, Ino: q.Ino, Gen: q.Gen})
+	return reply, err
+}

@@ -6,28 +6,19 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
-const mountTable = "/proc/self/mountinfo"
-
-// A mountEntry is a line of the mount table.
-type mountEntry struct {
-	device, fsType string // the device is MAJOR:MINOR
-	readOnly       bool
-}
-
-func (m *mountEntry) isNFS() bool { return m.fsType == "nfs4" || m.fsType == "nfs" }
-
-func (m *mountEntry) setReadAhead(kilobytes string) error {
-	return os.WriteFile("/sys/class/bdi/"+m.device+"/read_ahead_kb", []byte(kilobytes), 0)
+func setReadAhead(m *mounts.Mount, kilobytes string) error {
+	return os.WriteFile("/sys/class/bdi/"+m.Device+"/read_ahead_kb", []byte(kilobytes), 0)
 }
 
 // findMount returns the topmost mount at a path, or nil. It does not touch the mount, which
 // would block during an outage and fail if the mount is stale.
-func findMount(path string) (*mountEntry, error) {
+func findMount(path string) (*mounts.Mount, error) {
 	path = filepath.Clean(path)
 	parent, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -35,23 +26,12 @@ func findMount(path string) (*mountEntry, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	table, err := os.ReadFile(mountTable)
-	return parseMount(string(table), filepath.Join(parent, filepath.Base(path))), err
-}
-
-var mountEscapes = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
-
-// parseMount finds a mount point in the format of proc_pid_mountinfo(5).
-func parseMount(table, path string) (found *mountEntry) {
-	path = mountEscapes.Replace(path)
-	for line := range strings.Lines(table) {
-		mount, fileSystem, _ := strings.Cut(line, " - ")
-		if f := strings.Split(mount, " "); len(f) >= 6 && f[4] == path {
-			fsType, _, _ := strings.Cut(fileSystem, " ")
-			found = &mountEntry{device: f[2], fsType: fsType, readOnly: strings.HasPrefix(f[5], "ro")}
-		}
+	table, err := mounts.Read()
+	m, found := table[filepath.Join(parent, filepath.Base(path))]
+	if !found {
+		return nil, err
 	}
-	return found
+	return &m, err
 }
 
 // bind creates target and mounts source there.

@@ -11,6 +11,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
 func TestMountOptions(t *testing.T) {
@@ -57,7 +59,7 @@ func TestMountOptionsOfMountCommand(t *testing.T) {
 // with the other transport.
 func TestAnAddressHasOneTransport(t *testing.T) {
 	mounted := func(server, transport string) string {
-		return "22 21 0:44 / /a rw shared:1 - nfs4 " + server + ":/main rw,vers=4.2,proto=" + transport + ",clientaddr=c,addr=" + server + "\n"
+		return "22 21 0:44 / /" + server + " rw shared:1 - nfs4 " + server + ":/main rw,vers=4.2,proto=" + transport + ",clientaddr=c,addr=" + server + "\n"
 	}
 	for _, x := range []struct {
 		servers, options, table, want, taken string
@@ -70,23 +72,10 @@ func TestAnAddressHasOneTransport(t *testing.T) {
 		{"a,b", "rdma", mounted("a", "rdma"), "a,b", ""},
 		{"a", "rdma", mounted("a", "tcp"), "a", "a"},
 	} {
-		ordered, taken := orderServers(strings.Split(x.servers, ","), usesRDMA([]string{x.options}), x.table)
+		ordered, taken := orderServers(strings.Split(x.servers, ","), usesRDMA([]string{x.options}), mounts.Parse(x.table))
 		if strings.Join(ordered, ",") != x.want || strings.Join(taken, ",") != x.taken {
 			t.Errorf("%+v: got %v, of which %v are taken", x, ordered, taken)
 		}
-	}
-}
-
-func TestParseMount(t *testing.T) {
-	const table = `21 1 0:20 / /a\040b rw - tmpfs none rw
-22 21 0:44 / /a\040b ro,relatime shared:1 - nfs4 10.0.0.1:/main rw,vers=4.2
-23 1 0:45 / /a rw - tmpfs none rw
-`
-	if m := parseMount(table, "/a b"); m == nil || *m != (mountEntry{"0:44", "nfs4", true}) {
-		t.Errorf("got %+v", m)
-	}
-	if m := parseMount(table, "/a/c"); m != nil {
-		t.Errorf("got %+v for a path that is not a mount point", m)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
 // A Node implements the CSI node service. It mounts a volume once, at its staging path, and binds
@@ -102,7 +103,7 @@ func (n *Node) NodeStageVolume(ctx context.Context, req *csi.NodeStageVolumeRequ
 		return nil, err
 	case m == nil:
 		return &csi.NodeStageVolumeResponse{}, n.mount(ctx, req)
-	case !m.isNFS():
+	case !m.IsNFS():
 		return nil, status.Errorf(codes.AlreadyExists, "another file system is mounted at %s", req.StagingTargetPath)
 	}
 	return &csi.NodeStageVolumeResponse{}, nil
@@ -116,13 +117,13 @@ func (n *Node) mount(ctx context.Context, req *csi.NodeStageVolumeRequest) error
 	if req.PublishContext[serversKey] == "" {
 		return invalid("the controller has not published the volume on this node")
 	}
-	table, err := os.ReadFile(mountTable)
+	table, err := mounts.Read()
 	if err != nil {
 		return err
 	}
 	given := req.VolumeCapability.GetMount().MountFlags
 	flags, options := mountOptions(isStatic(req.VolumeId), req.PublishContext[readOnlyKey] == "true", given)
-	servers, taken := orderServers(strings.Split(req.PublishContext[serversKey], ","), usesRDMA(given), string(table))
+	servers, taken := orderServers(strings.Split(req.PublishContext[serversKey], ","), usesRDMA(given), table)
 	for _, server := range servers {
 		source := strings.TrimSuffix(net.JoinHostPort(server, ""), ":") + ":" + dir
 		if err = unix.Mount(source, req.StagingTargetPath, "nfs", flags, options+",addr="+server); err == nil {
@@ -172,12 +173,12 @@ func (n *Node) NodePublishVolume(_ context.Context, req *csi.NodePublishVolumeRe
 	if err != nil {
 		return nil, err
 	}
-	if staged == nil || !staged.isNFS() { // the pod would write to this machine's disk
+	if staged == nil || !staged.IsNFS() { // the pod would write to this machine's disk
 		return nil, status.Errorf(codes.FailedPrecondition, "the volume is not mounted at the staging path %q", req.StagingTargetPath)
 	}
 	// A udev rule of nfs-utils resets the read-ahead just after a mount, so it is set here instead.
 	readAhead := cmp.Or(req.VolumeContext[readAheadAttribute], strconv.Itoa(defaultReadAheadKB))
-	if err := staged.setReadAhead(readAhead); err != nil {
+	if err := setReadAhead(staged, readAhead); err != nil {
 		n.log.Warn("failed to set the read-ahead", "volume", req.VolumeId, "err", err)
 	}
 	switch m, err := findMount(req.TargetPath); {
@@ -185,7 +186,7 @@ func (n *Node) NodePublishVolume(_ context.Context, req *csi.NodePublishVolumeRe
 		return nil, err
 	case m == nil:
 		return &csi.NodePublishVolumeResponse{}, bind(req.StagingTargetPath, req.TargetPath, req.Readonly)
-	case m.device != staged.device || m.readOnly != (req.Readonly || staged.readOnly):
+	case m.Device != staged.Device || m.ReadOnly != (req.Readonly || staged.ReadOnly):
 		return nil, status.Errorf(codes.AlreadyExists, "%s already has another volume, or this one with other access", req.TargetPath)
 	}
 	return &csi.NodePublishVolumeResponse{}, nil
@@ -220,7 +221,7 @@ func (n *Node) NodeGetVolumeStats(_ context.Context, req *csi.NodeGetVolumeStats
 	defer unlock()
 	if m, err := findMount(req.VolumePath); err != nil {
 		return nil, err
-	} else if m == nil || !m.isNFS() {
+	} else if m == nil || !m.IsNFS() {
 		return nil, status.Errorf(codes.NotFound, "no volume is mounted at %s", req.VolumePath)
 	}
 	var s unix.Statfs_t

@@ -2,7 +2,8 @@ package csidriver
 
 import (
 	"slices"
-	"strings"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
 // Linux gives all NFSv4 mounts of one address the transport of the first. A claim for TCP would then
@@ -11,7 +12,7 @@ import (
 // orderServers returns the addresses in the order in which to try them, and those that the mount
 // table shows in use with the other transport. They come last. Those in use with the same transport
 // come first, which leaves a free address to the other.
-func orderServers(servers []string, rdma bool, table string) (ordered, taken []string) {
+func orderServers(servers []string, rdma bool, table mounts.Table) (ordered, taken []string) {
 	if rdma { // also mounts that start at the same time must differ
 		servers = slices.Concat(servers[1:], servers[:1])
 	}
@@ -31,18 +32,11 @@ func orderServers(servers []string, rdma bool, table string) (ordered, taken []s
 }
 
 // serversUsing returns the addresses of the NFSv4 mounts that use RDMA, or that do not.
-func serversUsing(table string, rdma bool) map[string]bool {
+func serversUsing(table mounts.Table, rdma bool) map[string]bool {
 	servers := map[string]bool{}
-	for line := range strings.Lines(table) {
-		_, fileSystem, _ := strings.Cut(line, " - ")
-		fields := strings.Fields(fileSystem) // the type, the source and the options
-		if len(fields) != 3 || fields[0] != "nfs4" || usesRDMA(fields[2:]) != rdma {
-			continue
-		}
-		for _, option := range splitOptions(fields[2:]) {
-			if addr, ok := strings.CutPrefix(option, "addr="); ok {
-				servers[addr] = true
-			}
+	for _, m := range table {
+		if m.Type == "nfs4" && usesRDMA([]string{m.Options["proto"]}) == rdma {
+			servers[m.Options["addr"]] = true
 		}
 	}
 	return servers

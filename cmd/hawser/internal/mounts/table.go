@@ -16,7 +16,8 @@ const maxSymlinks = 40
 // A Mount is a file system at a mount point.
 type Mount struct {
 	Device, Point, Type, Source string
-	Options                     map[string]string
+	Options                     map[string]string // those of the mount and of its file system
+	ReadOnly                    bool              // this mount is, whatever its file system is
 }
 
 // IsNFS reports whether this is an NFS mount.
@@ -48,7 +49,10 @@ func Parse(text string) Table {
 		if len(head) < 6 || len(tail) < 3 {
 			continue
 		}
-		m := Mount{head[2], mountEscapes.Replace(head[4]), tail[0], mountEscapes.Replace(tail[1]), parseOptions(head[5] + "," + tail[2])}
+		m := Mount{
+			Device: head[2], Point: mountEscapes.Replace(head[4]), Type: tail[0], Source: mountEscapes.Replace(tail[1]),
+			Options: parseOptions(head[5] + "," + tail[2]), ReadOnly: strings.HasPrefix(head[5], "ro"),
+		}
 		table[m.Point] = m
 	}
 	return table
@@ -103,4 +107,16 @@ func (t Table) Find(path string) (Mount, error) {
 		}
 	}
 	return t.containing(at), nil
+}
+
+// SourceDevice returns the number of the block device that is mounted at or above a path. It is for a
+// file system, such as Btrfs, that has a number of its own and names its device only in the table.
+func (t Table) SourceDevice(path string) (device uint64, ok bool) {
+	m, err := t.Find(path)
+	if err != nil || !filepath.IsAbs(m.Source) {
+		return 0, false
+	}
+	var st unix.Stat_t
+	err = unix.Stat(m.Source, &st)
+	return st.Rdev, err == nil && st.Mode&unix.S_IFMT == unix.S_IFBLK
 }

@@ -31,13 +31,13 @@ func reviewEncryption(dirs []directory) (f findings) {
 
 // onDMCrypt reports whether the file system of dir, which has the given device number, is encrypted.
 func onDMCrypt(dir string, device uint64) bool {
-	if unix.Major(device) == 0 { // Btrfs has a number of its own, and names its device in the mount table
-		table, _ := mounts.Read()
-		var st unix.Stat_t
-		if m, err := table.Find(dir); err != nil || !filepath.IsAbs(m.Source) || unix.Stat(m.Source, &st) != nil {
+	if unix.Major(device) == 0 {
+		table, _ := mounts.Read() // an unreadable table is empty
+		source, ok := table.SourceDevice(dir)
+		if !ok {
 			return false
 		}
-		device = st.Rdev
+		device = source
 	}
 	return encryptedDevice(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(device), unix.Minor(device)))
 }

@@ -32,23 +32,14 @@ func deviceDir(devices, folder string) string {
 
 func deviceNumber(dev uint64) string { return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)) }
 
-// sourceDir is deviceDir for a file system, such as Btrfs, that names its device only in the mount table.
-func sourceDir(devices, folder string) string {
-	table, _ := mounts.Read() // an unreadable table is empty
-	m, err := table.Find(folder)
-	var st unix.Stat_t
-	if err != nil || !strings.HasPrefix(m.Source, "/dev/") || unix.Stat(m.Source, &st) != nil {
-		return ""
-	}
-	dir, _ := filepath.EvalSymlinks(filepath.Join(devices, deviceNumber(st.Rdev)))
-	return dir
-}
-
 // detectDevice returns what the sysfs directory devices says about the hardware of a directory.
 func detectDevice(devices, folder string) member.StoreDevice {
 	dir := deviceDir(devices, folder)
 	if dir == "" {
-		dir = sourceDir(devices, folder)
+		table, _ := mounts.Read() // an unreadable table is empty
+		if source, ok := table.SourceDevice(folder); ok {
+			dir, _ = filepath.EvalSymlinks(filepath.Join(devices, deviceNumber(source)))
+		}
 	}
 	if dir == "" {
 		return member.StoreDevice{}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -27,6 +28,20 @@ func checkMounted(at mounts.Place) error {
 		return fmt.Errorf("%w: /etc/fstab lists %s, which has no file system", errNotMounted, at.Planned.Point)
 	}
 	return nil
+}
+
+// CheckDataMounted refuses a node.data that lacks its disk. The server would start there as a new node,
+// and remain one after the disk is mounted. If it exits instead, its supervisor tries again. A node that
+// has its data below such a mount point still starts.
+func CheckDataMounted(dir string) error {
+	at := mounts.Locate(dir)
+	if !at.Unmounted() {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(dir, "node.json")); err == nil {
+		return nil
+	}
+	return fmt.Errorf("node.data is %s, but %s is not mounted: mount it, or remove it from /etc/fstab if its disk is lost", dir, at.Planned.Point)
 }
 
 // checkOwnDisk is checkMounted, and also refuses the root file system. A start accepts that, so the

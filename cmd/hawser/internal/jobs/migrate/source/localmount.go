@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
 // A Visibility says which attributes the mount of a local source shows. It is sent to other nodes in JSON.
@@ -64,18 +64,17 @@ func (t *localTree) askMount(fd int) (a mountAnswers, _ error) {
 	if a.fsType != unix.NFS_SUPER_MAGIC {
 		return a, nil
 	}
-	table, err := os.ReadFile("/proc/self/mountinfo")
-	a.isNFS4 = isNFS4Mount(string(table), t.major, t.minor)
+	table, err := mounts.Read()
+	a.isNFS4 = isNFS4Mount(table, t.major, t.minor)
 	return a, err
 }
 
-// isNFS4Mount finds a device in a table in the format of proc_pid_mountinfo(5).
-func isNFS4Mount(table string, major, minor uint32) bool {
+// isNFS4Mount reports whether a device is that of an NFSv4 mount.
+func isNFS4Mount(table mounts.Table, major, minor uint32) bool {
 	device := fmt.Sprintf("%d:%d", major, minor)
-	for line := range strings.Lines(table) {
-		fields := strings.Fields(line)
-		if len(fields) > 2 && fields[2] == device {
-			return strings.Contains(line, " - nfs4 ")
+	for _, m := range table {
+		if m.Device == device {
+			return m.Type == "nfs4"
 		}
 	}
 	return false

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
@@ -82,7 +83,7 @@ func TestRealMountWithoutACLs(t *testing.T) {
 }
 
 func TestNFS4MountIsFoundByItsDevice(t *testing.T) {
-	const table = "36 25 0:50 / /old rw shared:1 - nfs filer:/old rw,vers=3\n37 25 0:51 / /new rw - nfs4 filer:/new rw,vers=4.2\n"
+	table := mounts.Parse("36 25 0:50 / /old rw shared:1 - nfs filer:/old rw,vers=3\n37 25 0:51 / /new rw - nfs4 filer:/new rw,vers=4.2\n")
 	if isNFS4Mount(table, 0, 50) || !isNFS4Mount(table, 0, 51) || isNFS4Mount(table, 0, 5) {
 		t.Error("a device has the type of another")
 	}

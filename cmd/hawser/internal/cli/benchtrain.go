@@ -22,14 +22,15 @@ func benchTrain() *cobra.Command {
 			"  files       one sample per file, 1,000 files per directory, shuffled in each epoch\n" +
 			"  shards      large files in random order, each read sequentially\n" +
 			"  tree        like files, but 10 files per directory at the bottom of a deep tree\n" +
-			"  checkpoint  each accelerator writes, syncs and renames a file, then reads it\n\n" +
+			"  checkpoint  each accelerator writes, syncs and renames a file, then reads it\n" +
+			"  image       like files, but packed into EROFS images and mounted; needs root\n\n" +
 			"The dataset is temporary unless you create it with --prepare. Later runs on that DIR, from any\n" +
 			"client, only read it; they include checkpoints if you give --checkpoint-dir.",
 	}
 	f := cmd.Flags()
 	f.BoolVar(&prepare, "prepare", false, "only write a dataset to DIR, which must be new or empty; repeat to resume")
-	f.StringSliceVar(&cfg.Workloads, "workloads", nil, "workloads to prepare or run (default: all)")
-	f.IntVar(&cfg.Files, "files", cfg.Files, "number of files in each of the files and tree workloads")
+	f.StringSliceVar(&cfg.Workloads, "workloads", nil, "workloads to prepare or run (default: those that were prepared, or all but image)")
+	f.IntVar(&cfg.Files, "files", cfg.Files, "number of files in each of the files, tree and image workloads")
 	f.Var(newBytes(&cfg.SampleSize), "sample-size", "size of a sample")
 	f.IntVar(&cfg.Shards, "shards", cfg.Shards, "number of shards")
 	f.Var(newBytes(&cfg.ShardSize), "shard-size", "size of a shard")

@@ -7,7 +7,7 @@ func datasetCommand() *cobra.Command {
 		Use: "dataset", Short: "Prepare directory trees for training jobs",
 		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
 	}
-	cmd.AddCommand(datasetPack(), datasetImport(), datasetCancel())
+	cmd.AddCommand(datasetPack(), datasetMount(), datasetImport(), datasetCancel())
 	cmd.AddCommand(datasetWarm(), datasetUnpin())
 	cmd.AddCommand(datasetSeal(), datasetUnseal(), datasetStatus(), datasetList())
 	return cmd

@@ -1,13 +1,17 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/erofsimage"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/webdataset"
 	"github.com/hawserfs/hawser/tools/bench"
 )
@@ -15,39 +19,88 @@ import (
 func datasetPack() *cobra.Command {
 	o := webdataset.Options{ShardSize: 256 << 20}
 	cmd := &cobra.Command{
-		Use: "pack SRC DST", Short: "Pack small files into WebDataset tar shards", Args: cobra.ExactArgs(2),
-		Long: "Copy the files under SRC into tar shards of nearly equal size. SRC and DST are directories on this\n" +
-			"machine, on any file system; no server is needed. DST must be new or empty.\n\n" +
-			"Files whose paths match up to the first dot of the file name, such as cat/1.jpg and cat/1.cls, are\n" +
-			"one sample and stay together. Hidden files and files without an extension are skipped and reported.\n" +
-			"After an interruption, run the same command again to resume.",
+		Use: "pack SRC DST", Short: "Pack small files into WebDataset tar shards or EROFS images", Args: cobra.ExactArgs(2),
+		Long: "Copy the files under SRC into a few large ones. SRC and DST are directories on this machine, on any\n" +
+			"file system; no server is needed. DST must be new or empty. After an interruption, run the same\n" +
+			"command again to resume.\n\n" +
+			"The format webdataset writes tar shards of nearly equal size. Files whose paths match up to the first\n" +
+			"dot of the file name, such as cat/1.jpg and cat/1.cls, are one sample and stay together. Hidden files\n" +
+			"and files without an extension are skipped and reported.\n\n" +
+			"The format erofs writes file system images, which `hawser dataset mount` shows as the original tree.",
 	}
 	f := cmd.Flags()
-	f.Var(newBytes(&o.ShardSize), "shard-size", "target size of a shard")
+	format := f.String("format", "webdataset", "webdataset or erofs")
+	f.Var(newBytes(&o.ShardSize), "shard-size", "target size of a shard; for erofs, the default is 16GiB")
 	f.BoolVar(&o.Shuffle, "shuffle", true, "mix the samples of all directories; --shuffle=false sorts them by name")
 	f.Uint64Var(&o.Seed, "seed", 1, "random seed for --shuffle")
 	f.IntVarP(&o.Jobs, "jobs", "j", 8, "number of shards to write concurrently")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.Source, o.Dest = args[0], args[1]
-		show, stop := progressBar(cmd.Context(), cmd.ErrOrStderr())
-		if show != nil {
-			o.Progress = func(done float64, status string) { show(bench.Progress{Done: done, What: status}) }
-		}
-		r, err := webdataset.Pack(cmd.Context(), o)
-		stop()
-		if err != nil {
-			return withResumeHint(err)
-		}
-		return printResult(cmd, r, func(w io.Writer) {
-			fmt.Fprintf(w, "packed %d samples (%d files, %s) into %s/shard-{000000..%06d}.tar\n",
-				r.Samples, r.Files, humanize.IBytes(uint64(r.Bytes)), strings.TrimRight(o.Dest, "/"), len(r.Shards)-1)
-			if r.Reused > 0 {
-				fmt.Fprintf(w, "reused %d of %d shards from an earlier run\n", r.Reused, len(r.Shards))
+		switch *format {
+		case "webdataset":
+			return packShards(cmd, o)
+		case "erofs":
+			if f.Changed("shuffle") || f.Changed("seed") {
+				return errors.New("--shuffle and --seed apply only to --format webdataset")
 			}
-			for _, skipped := range r.Skipped {
-				fmt.Fprintf(w, "skipped %d (%s), such as %q\n", skipped.Count, skipped.Reason, skipped.Example)
+			if !f.Changed("shard-size") {
+				o.ShardSize = erofsimage.DefaultImageSize
 			}
-		})
+			return packImages(cmd, erofsimage.Options{Source: o.Source, Dest: o.Dest, ImageSize: o.ShardSize, Jobs: o.Jobs})
+		}
+		return fmt.Errorf("unknown format %q: use webdataset or erofs", *format)
 	}
 	return withJSON(cmd)
+}
+
+func packShards(cmd *cobra.Command, o webdataset.Options) error {
+	show, stop := packProgress(cmd)
+	o.Progress = show
+	r, err := webdataset.Pack(cmd.Context(), o)
+	stop()
+	if err != nil {
+		return withResumeHint(err)
+	}
+	return printResult(cmd, r, func(w io.Writer) {
+		fmt.Fprintf(w, "packed %d samples (%d files, %s) into %s/shard-{000000..%06d}.tar\n",
+			r.Samples, r.Files, humanize.IBytes(uint64(r.Bytes)), strings.TrimRight(o.Dest, "/"), len(r.Shards)-1)
+		if r.Reused > 0 {
+			fmt.Fprintf(w, "reused %d of %d shards from an earlier run\n", r.Reused, len(r.Shards))
+		}
+		writeTally(w, "skipped", r.Skipped)
+	})
+}
+
+func packImages(cmd *cobra.Command, o erofsimage.Options) error {
+	show, stop := packProgress(cmd)
+	o.Progress = show
+	r, err := erofsimage.Pack(cmd.Context(), o)
+	stop()
+	if err != nil {
+		return withResumeHint(err)
+	}
+	return printResult(cmd, r, func(w io.Writer) {
+		images := english.Plural(len(r.Images), "image", "")
+		fmt.Fprintf(w, "packed %d files into %s (%s) in %s\n", r.Files, images, humanize.IBytes(uint64(r.Bytes)), o.Dest)
+		if r.Reused > 0 {
+			fmt.Fprintf(w, "reused %d of %s from an earlier run\n", r.Reused, images)
+		}
+		writeTally(w, "skipped", r.Skipped)
+		writeTally(w, "included", r.Notes)
+	})
+}
+
+// packProgress starts a progress bar. show is nil if there is no terminal.
+func packProgress(cmd *cobra.Command) (show func(done float64, status string), stop func()) {
+	bar, stop := progressBar(cmd.Context(), cmd.ErrOrStderr())
+	if bar == nil {
+		return nil, stop
+	}
+	return func(done float64, status string) { bar(bench.Progress{Done: done, What: status}) }, stop
+}
+
+func writeTally(w io.Writer, verb string, tally shardset.Tally) {
+	for _, c := range tally {
+		fmt.Fprintf(w, "%s %d (%s), such as %q\n", verb, c.Count, c.Reason, c.Example)
+	}
 }

@@ -21,6 +21,14 @@ func TestBenchTrainAndPack(t *testing.T) {
 		{command: "dataset pack data/files out --shard-size 4KiB -o json", output: `"reused_shards": 2`},
 		{command: "dataset pack data data", err: "data is not empty"},
 		{command: "dataset pack data new --shard-size 256", err: "at least 4KiB"},
+		{command: "dataset pack data/files images --format erofs", output: "packed 4 files into 1 image ("},
+		{command: "dataset pack data/files images --format erofs -o json", output: `"reused_images": 1`},
+		{command: "dataset pack data/files out --format erofs", err: "was packed with other options"},
+		{command: "dataset pack data/files images", err: "was packed with other options"},
+		{command: "dataset pack data/files new --format erofs --seed 2", err: "only to --format webdataset"},
+		{command: "dataset pack data/files new --format zip", err: `unknown format "zip"`},
+		{command: "dataset mount out new", err: "not packed with --format erofs"},
+		{command: "dataset mount data new", err: "has no index.json"},
 	} {
 		out, _, err := run(strings.Fields(step.command)...)
 		if (err != nil) != (step.err != "") || err != nil && !strings.Contains(err.Error(), step.err) || !strings.Contains(out, step.output) {

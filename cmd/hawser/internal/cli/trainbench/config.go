@@ -18,16 +18,21 @@ const (
 	shardsWorkload     = "shards"
 	treeWorkload       = "tree"
 	checkpointWorkload = "checkpoint"
+	imageWorkload      = "image"
 
 	directAlignment = 4 << 10
 	maxBufferBytes  = 4 << 30
 )
 
-var allWorkloads = []string{filesWorkload, shardsWorkload, treeWorkload, checkpointWorkload}
+var (
+	// defaultWorkloads lacks the image, whose mount needs root.
+	defaultWorkloads = []string{filesWorkload, shardsWorkload, treeWorkload, checkpointWorkload}
+	allWorkloads     = append(slices.Clone(defaultWorkloads), imageWorkload)
+)
 
 // A Layout determines the names and contents of a dataset's files.
 type Layout struct {
-	Files      int   `json:"files"` // in each of the files and tree workloads
+	Files      int   `json:"files"` // in each of the files, tree and image workloads
 	SampleSize int   `json:"sample_size"`
 	Shards     int   `json:"shards"`
 	ShardSize  int64 `json:"shard_size"` // rounded up to whole samples
@@ -40,7 +45,7 @@ type Config struct {
 	Layout
 	// LayoutSet makes Run refuse a prepared dataset with another Layout instead of adopting it.
 	LayoutSet      bool          `json:"-"`
-	Workloads      []string      `json:"workloads"` // empty: all that are available
+	Workloads      []string      `json:"workloads"` // empty: those that were prepared, or else all but the image
 	Epochs         int           `json:"epochs"`
 	Jobs           int           `json:"jobs"`
 	Accelerators   int           `json:"accelerators"`

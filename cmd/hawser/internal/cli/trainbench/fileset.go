@@ -45,10 +45,14 @@ type fileSet struct {
 
 // fileSet returns the files of a dataset workload under root.
 func (l Layout) fileSet(root, workload string) fileSet {
-	dir := filepath.Join(root, workload)
+	return l.fileSetIn(filepath.Join(root, workload), workload)
+}
+
+// fileSetIn returns the files of a dataset workload whose own directory is dir.
+func (l Layout) fileSetIn(dir, workload string) fileSet {
 	s := fileSet{count: l.Files, size: int64(l.SampleSize), readSize: l.SampleSize}
 	switch workload {
-	case filesWorkload:
+	case filesWorkload, imageWorkload:
 		dirs := (l.Files + 999) / 1000
 		s.path = func(i int) string { return fmt.Sprintf("%s/%d/%d.bin", dir, i%dirs, i) }
 	case shardsWorkload:

@@ -63,8 +63,11 @@ func Prepare(ctx context.Context, cfg Config) (*Manifest, error) {
 		return nil, err
 	}
 	m := &Manifest{Version: manifestVersion, Layout: cfg.Layout}
+	if len(cfg.Workloads) == 0 {
+		cfg.Workloads = defaultWorkloads
+	}
 	for _, w := range allWorkloads {
-		if w != checkpointWorkload && (len(cfg.Workloads) == 0 || slices.Contains(cfg.Workloads, w)) {
+		if w != checkpointWorkload && slices.Contains(cfg.Workloads, w) {
 			m.Workloads = append(m.Workloads, w)
 		}
 	}
@@ -91,14 +94,22 @@ func Prepare(ctx context.Context, cfg Config) (*Manifest, error) {
 		return nil, fmt.Errorf("%s was prepared with %s; repeat these flags or use a new directory", cfg.Dir, old.flags())
 	}
 	for _, w := range m.Workloads {
-		files := cfg.fileSet(cfg.Dir, w)
-		if err := cfg.populate(ctx, w, files, old != nil); err != nil {
+		if err := cfg.writeDataset(ctx, cfg.Dir, w, old != nil); err != nil {
 			return nil, err
 		}
+		files := cfg.fileSet(cfg.Dir, w)
 		m.Bytes += int64(files.count) * files.size
 	}
 	m.Complete = true
 	return m, m.write(cfg.Dir)
+}
+
+// writeDataset writes a workload's dataset under root. With resume, it continues an earlier call.
+func (c *Config) writeDataset(ctx context.Context, root, workload string, resume bool) error {
+	if workload == imageWorkload {
+		return c.writeImages(ctx, root)
+	}
+	return c.populate(ctx, workload, c.fileSet(root, workload), resume)
 }
 
 // populate writes a workload's files. With resume, it keeps those that are intact.

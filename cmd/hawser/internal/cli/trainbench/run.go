@@ -24,7 +24,10 @@ func Run(ctx context.Context, cfg Config) (report *Report, err error) {
 			return nil, err
 		}
 	} else if len(cfg.Workloads) == 0 {
-		cfg.Workloads = allWorkloads
+		cfg.Workloads = defaultWorkloads
+	}
+	if slices.Contains(cfg.Workloads, imageWorkload) && os.Geteuid() != 0 {
+		return nil, errors.New("the image workload needs root; choose others with --workloads")
 	}
 
 	// Create the temporary directories first, so that a bad path fails at once.
@@ -54,23 +57,35 @@ func Run(ctx context.Context, cfg Config) (report *Report, err error) {
 			report.Workloads = append(report.Workloads, results...)
 			continue
 		}
-		files := cfg.fileSet(dataset, name)
 		if prepared == nil {
-			if err := cfg.populate(ctx, name, files, false); err != nil {
+			if err := cfg.writeDataset(ctx, dataset, name, false); err != nil {
 				return nil, err
 			}
 		}
-		result := Workload{Name: name}
-		for n := 1; n <= cfg.Epochs; n++ {
-			e, err := cfg.readEpoch(ctx, name, files, n)
-			if err != nil {
-				return nil, err
-			}
-			result.Epochs = append(result.Epochs, e)
+		var epochs []Epoch
+		if name == imageWorkload {
+			epochs, err = cfg.readImages(ctx, dataset)
+		} else {
+			epochs, err = cfg.readEpochs(ctx, name, cfg.fileSet(dataset, name))
 		}
-		report.Workloads = append(report.Workloads, result)
+		if err != nil {
+			return nil, err
+		}
+		report.Workloads = append(report.Workloads, Workload{Name: name, Epochs: epochs})
 	}
 	return report, nil
+}
+
+// readEpochs reads a workload's files once for each epoch.
+func (c *Config) readEpochs(ctx context.Context, workload string, files fileSet) (epochs []Epoch, err error) {
+	for n := 1; n <= c.Epochs; n++ {
+		e, err := c.readEpoch(ctx, workload, files, n)
+		if err != nil {
+			return nil, err
+		}
+		epochs = append(epochs, e)
+	}
+	return epochs, nil
 }
 
 // adopt takes the layout and the default workloads from a prepared dataset.

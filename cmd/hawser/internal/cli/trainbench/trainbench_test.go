@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/erofsimage"
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
@@ -149,5 +150,27 @@ device root mounted on / with fstype ext4
 		if got := parseCalls(stats, dir); !maps.Equal(got, want) || (got == nil) != (want == nil) {
 			t.Errorf("%s: got %v, want %v", dir, got, want)
 		}
+	}
+}
+
+// TestPrepareImages checks that preparing the image workload resumes, replaces damaged images, and
+// leaves only the images. TestImageCalls in tools/systest mounts them.
+func TestPrepareImages(t *testing.T) {
+	c := smallConfig(t)
+	c.Workloads = []string{imageWorkload}
+	ctx := cancelAt(t, &c, "image: writing 1 image")
+	_, err := Prepare(ctx, c)
+	wantError(t, err, "canceled")
+	c.Progress = nil
+	images := filepath.Join(c.Dir, imageWorkload)
+	for range 2 {
+		_, err = Prepare(t.Context(), c)
+		must(t, err)
+		index, err := erofsimage.ReadIndex(images)
+		must(t, err)
+		if left, _ := os.ReadDir(c.Dir); index.Files != 12 || len(left) != 2 {
+			t.Errorf("got %+v and the entries %v, want 12 files, and only the images and the manifest", index, left)
+		}
+		must(t, os.Truncate(filepath.Join(images, index.Images[0].Name), 10))
 	}
 }

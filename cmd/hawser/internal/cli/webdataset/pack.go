@@ -7,16 +7,11 @@ package webdataset
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"sync/atomic"
-	"time"
 
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
 
 // Options describes what to pack.
@@ -49,39 +44,31 @@ type Index struct {
 // A Result is what Pack did.
 type Result struct {
 	Index
-	Reused  int       `json:"reused_shards"` // finished by an earlier run
-	Skipped []Skipped `json:"skipped,omitempty"`
+	Reused  int            `json:"reused_shards"` // finished by an earlier run
+	Skipped shardset.Tally `json:"skipped,omitempty"`
 }
 
 // Pack writes the shards of o.Source to o.Dest, which must be new, empty, or the
 // destination of an earlier run with the same source and options.
 func Pack(ctx context.Context, o Options) (*Result, error) {
-	switch {
-	case o.ShardSize < 4<<10:
-		return nil, errors.New("--shard-size must be at least 4KiB")
-	case o.Jobs < 1 || o.Jobs > 256:
-		return nil, errors.New("--jobs must be from 1 to 256")
-	}
-	if info, err := os.Stat(o.Source); err != nil {
+	if err := shardset.CheckOptions(o.ShardSize, o.Jobs); err != nil {
 		return nil, err
-	} else if !info.IsDir() {
-		return nil, fmt.Errorf("%s is not a directory", o.Source)
 	}
-	dest, err := openDestination(o.Dest)
+	dest, err := shardset.OpenDestination(o.Source, o.Dest)
 	if err != nil {
 		return nil, err
 	}
-	defer dest.close()
-	spool, err := newSpool()
+	defer dest.Close()
+	spool, err := shardset.NewSpool[entry]()
 	if err != nil {
 		return nil, err
 	}
-	defer spool.close()
+	defer spool.Close()
 	if o.Progress == nil {
 		o.Progress = func(float64, string) {}
 	}
 
-	scan := scanner{Options: o, dest: dest.info, sorter: sorter{spool: spool, limit: sortMemory}}
+	scan := scanner{Options: o, dest: dest, sorter: shardset.NewSorter(spool, compareEntries)}
 	if err := scan.directory(ctx, ""); err != nil {
 		return nil, err
 	}
@@ -89,65 +76,36 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 		return nil, fmt.Errorf("%s has no files to pack; their names must have the form KEY.EXTENSION", o.Source)
 	}
 	o.Progress(0, fmt.Sprintf("sorting %d files", scan.files))
-	plan, err := makePlan(ctx, &scan.sorter, scan.bytes, o.ShardSize)
+	plan, err := makePlan(ctx, scan.sorter, spool, scan.bytes, o.ShardSize)
 	if err != nil {
 		return nil, err
 	}
-	if err := dest.claim(plan.fingerprint); err != nil {
+	if err := dest.Claim(plan.fingerprint); err != nil {
 		return nil, err
 	}
 	reused, err := writeShards(ctx, o, plan, dest)
 	if err != nil {
 		return nil, err
 	}
-	if err := dest.publish("index.json", func(w io.Writer) error { return json.NewEncoder(w).Encode(plan.Index) }); err != nil {
+	if err := shardset.PublishIndex(dest, plan.Index); err != nil {
 		return nil, err
 	}
 	return &Result{Index: plan.Index, Reused: reused, Skipped: scan.skipped}, nil
 }
 
 // writeShards writes the shards that dest lacks, and returns how many it already had.
-func writeShards(ctx context.Context, o Options, p *plan, dest *destination) (reused int, err error) {
-	var done atomic.Int64
-	throttle := rate.Sometimes{Interval: 100 * time.Millisecond}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(o.Jobs)
-	for i, shard := range p.Shards {
-		if err := ctx.Err(); err != nil {
-			g.Go(func() error { return err }) // Wait prefers an earlier error
-			break
+func writeShards(ctx context.Context, o Options, p *plan, dest *shardset.Destination) (reused int, err error) {
+	shards := make([]shardset.Shard, len(p.Shards))
+	for i, s := range p.Shards {
+		shards[i] = shardset.Shard{
+			Name: s.Name, Bytes: s.Bytes,
+			IsWhole: func(path string) bool {
+				info, err := os.Stat(path)
+				return err == nil && info.Mode().IsRegular() && info.Size() == s.Bytes
+			},
+			Write: func(_ context.Context, w io.WriteSeeker) error { return writeTar(w, o.Source, p.lists[i]) },
 		}
-		if dest.has(shard) {
-			reused++
-			done.Add(shard.Bytes)
-			continue
-		}
-		wrote := func(n int) error {
-			done.Add(int64(n))
-			throttle.Do(func() {
-				o.Progress(float64(done.Load())/float64(p.Bytes), fmt.Sprintf("writing %d shards", len(p.Shards)))
-			})
-			return ctx.Err()
-		}
-		g.Go(func() error {
-			return dest.publish(shard.Name, func(w io.Writer) error {
-				return writeTar(observedWriter{w, wrote}, o.Source, p.lists[i])
-			})
-		})
 	}
-	return reused, g.Wait()
-}
-
-// An observedWriter calls wrote after each write, and fails if that does.
-type observedWriter struct {
-	w     io.Writer
-	wrote func(n int) error
-}
-
-func (o observedWriter) Write(p []byte) (int, error) {
-	n, err := o.w.Write(p)
-	if err != nil {
-		return n, err
-	}
-	return n, o.wrote(n)
+	status := fmt.Sprintf("writing %d shards", len(shards))
+	return dest.WriteMissing(ctx, shards, o.Jobs, func(done float64) { o.Progress(done, status) })
 }

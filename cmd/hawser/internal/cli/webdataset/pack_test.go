@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
 
 func must(t *testing.T, err error) {
@@ -41,7 +42,7 @@ func readFiles(t *testing.T, dir string) map[string]string {
 		must(t, err)
 		files[e.Name()] = string(data)
 	}
-	delete(files, stateName)
+	delete(files, shardset.StateName)
 	return files
 }
 
@@ -175,7 +176,7 @@ func TestResumeMatchesUninterruptedRun(t *testing.T) {
 		t.Errorf("got %d files, want the %d finished shards", got, shards-1)
 	}
 	must(t, os.Rename(away, last))
-	writeFiles(t, o.Dest, map[string]string{"shard-000000.tar": "truncated", stateName + ".shard-000000.tar.tmp": "crash"})
+	writeFiles(t, o.Dest, map[string]string{"shard-000000.tar": "truncated", shardset.StateName + ".shard-000000.tar.tmp": "crash"})
 	o.Progress = nil
 	if r := pack(t, o); r.Reused != shards-2 {
 		t.Errorf("reused %d shards, want %d", r.Reused, shards-2)
@@ -206,25 +207,4 @@ func TestRefusals(t *testing.T) {
 	o.Progress = whenWriting(func() { _ = os.Chtimes(o.Source+"/c1/39.jpg", time.Time{}, time.Unix(1, 0)) })
 	wantFailure(t, o, "changed during packing")
 	wantFailure(t, o, "source has changed")
-}
-
-func TestSorterMergesRuns(t *testing.T) {
-	spool, err := newSpool()
-	must(t, err)
-	defer spool.close()
-	s := sorter{spool: spool, limit: 10 * entryOverhead}
-	var got, want []entry
-	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(200) {
-		e := entry{Order: uint64(i % 3), Key: fmt.Sprint(i), Size: int64(i % 2)}
-		want = append(want, e)
-		must(t, s.add(e))
-	}
-	must(t, s.merge(func(e entry) error {
-		got = append(got, e)
-		return spool.add(e)
-	}))
-	slices.SortFunc(want, compareEntries)
-	if len(s.runs) < 20 || !slices.Equal(got, want) {
-		t.Errorf("%d runs gave %v, want %v", len(s.runs), got, want)
-	}
 }

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
 
 const (
@@ -15,15 +17,15 @@ const (
 // A plan assigns every file to a shard.
 type plan struct {
 	Index
-	lists       []list // the files of each shard
-	fingerprint string // covers each file's shard, position, name, size and mtime
+	lists       []shardset.List[entry] // the files of each shard
+	fingerprint string                 // covers each file's shard, position, name, size and mtime
 }
 
 // A planner cuts sorted entries into shards. Each cut is at the sample boundary
 // nearest to an equal share of what remains, so the last shard is not a small remainder.
 type planner struct {
 	plan
-	spool      *spool
+	spool      *shardset.Spool[entry]
 	hash       hash.Hash
 	shardSize  int64
 	bytesLeft  int64 // including the current shard
@@ -33,18 +35,12 @@ type planner struct {
 }
 
 // makePlan divides the sorter's entries, whose tar sizes add up to total.
-func makePlan(ctx context.Context, s *sorter, total, shardSize int64) (*plan, error) {
-	p := planner{spool: s.spool, hash: sha256.New(), shardSize: shardSize, bytesLeft: total}
+func makePlan(ctx context.Context, s *shardset.Sorter[entry], spool *shardset.Spool[entry], total, shardSize int64) (*plan, error) {
+	p := planner{spool: spool, hash: sha256.New(), shardSize: shardSize, bytesLeft: total}
 	if p.shardsLeft = p.shardsNeeded(); p.shardsLeft > maxShards {
 		return nil, fmt.Errorf("%d shards exceed the limit of %d; increase --shard-size", p.shardsLeft, maxShards)
 	}
-	err := s.merge(func(e entry) error {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		return p.add(e)
-	})
-	if err != nil {
+	if err := s.Merge(ctx, p.add); err != nil {
 		return nil, err
 	}
 	if err := p.endSample(); err != nil {
@@ -85,7 +81,7 @@ func (p *planner) endSample() error {
 	}
 	for _, e := range p.sample {
 		fmt.Fprintf(p.hash, "%d %d %d %s\x00", len(p.Shards), e.Size, e.ModTime, e.path())
-		if err := p.spool.add(e); err != nil {
+		if err := p.spool.Add(e); err != nil {
 			return err
 		}
 	}
@@ -103,7 +99,7 @@ func (p *planner) endShard() error {
 	p.shard.Bytes += tarTrailer
 	p.Samples += p.shard.Samples
 	p.Bytes += p.shard.Bytes
-	files, err := p.spool.finish()
+	files, err := p.spool.Finish()
 	p.Shards, p.lists, p.shard = append(p.Shards, p.shard), append(p.lists, files), Shard{}
 	return err
 }

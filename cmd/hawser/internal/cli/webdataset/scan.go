@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/dchest/siphash"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
 
 // An entry is one source file.
@@ -35,20 +37,13 @@ func compareEntries(a, b entry) int {
 	return strings.Compare(a.field(), b.field())
 }
 
-// Skipped counts the files and directories that were left out for one reason.
-type Skipped struct {
-	Reason  string `json:"reason"`
-	Count   int64  `json:"count"`
-	Example string `json:"example"`
-}
-
 // A scanner feeds the source's files to a sorter.
 type scanner struct {
 	Options
-	dest         fs.FileInfo
-	sorter       sorter
+	dest         *shardset.Destination
+	sorter       *shardset.Sorter[entry]
 	files, bytes int64 // bytes includes tar headers and padding
-	skipped      []Skipped
+	skipped      shardset.Tally
 }
 
 func (s *scanner) directory(ctx context.Context, dir string) error {
@@ -57,7 +52,7 @@ func (s *scanner) directory(ctx context.Context, dir string) error {
 		return err
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err != nil || os.SameFile(info, s.dest) {
+	if info, err := f.Stat(); err != nil || s.dest.Is(info) {
 		return err // the destination may be inside the source
 	}
 	for {
@@ -82,13 +77,13 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 	stem, ext, hasExt := strings.Cut(name, ".")
 	switch {
 	case stem == "":
-		s.skip(rel, "hidden")
+		s.skipped.Add(rel, "hidden")
 		return nil
 	case strings.Contains(name, "\n"): // the reader's key pattern can fail to match
-		s.skip(rel, "newline in the name")
+		s.skipped.Add(rel, "newline in the name")
 		return nil
 	case dir == "" && reserved(name), !d.IsDir() && reserved(ext):
-		s.skip(rel, "name reserved by WebDataset")
+		s.skipped.Add(rel, "name reserved by WebDataset")
 		return nil
 	case d.IsDir():
 		return s.directory(ctx, rel)
@@ -98,11 +93,11 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		s.skip(rel, "symlink to a directory")
+		s.skipped.Add(rel, "symlink to a directory")
 	case !info.Mode().IsRegular():
-		s.skip(rel, "not a regular file")
+		s.skipped.Add(rel, "not a regular file")
 	case !hasExt:
-		s.skip(rel, "no extension")
+		s.skipped.Add(rel, "no extension")
 	default:
 		e := entry{Key: path.Join(dir, stem), Ext: ext, Size: info.Size(), ModTime: info.ModTime().UnixNano()}
 		if s.Shuffle {
@@ -110,7 +105,7 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 		}
 		s.files++
 		s.bytes += tarSize(e)
-		return s.sorter.add(e)
+		return s.sorter.Add(e, len(rel))
 	}
 	return nil
 }
@@ -118,14 +113,4 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 // reserved reports whether readers treat a top-level name or an extension as metadata.
 func reserved(name string) bool {
 	return strings.HasPrefix(name, "__") && strings.HasSuffix(name, "__")
-}
-
-func (s *scanner) skip(rel, reason string) {
-	for i := range s.skipped {
-		if s.skipped[i].Reason == reason {
-			s.skipped[i].Count++
-			return
-		}
-	}
-	s.skipped = append(s.skipped, Skipped{Reason: reason, Count: 1, Example: rel})
 }

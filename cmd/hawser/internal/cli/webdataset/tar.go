@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"syscall"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
 
 const (
@@ -24,8 +26,8 @@ func tarSize(e entry) int64 {
 }
 
 // writeTar archives files without their owners, modes and times.
-func writeTar(w io.Writer, source string, files list) error {
-	tw, buf, next := tar.NewWriter(w), make([]byte, 1<<20), files.reader()
+func writeTar(w io.Writer, source string, files shardset.List[entry]) error {
+	tw, buf, next := tar.NewWriter(w), make([]byte, 1<<20), files.Reader()
 	for {
 		e, err := next()
 		if err == io.EOF {

@@ -1,4 +1,6 @@
-package webdataset
+// Package shardset has what the formats of `hawser dataset pack` share: a list of files that is
+// sorted on disk, and an output directory in which each shard appears only when it is complete.
+package shardset
 
 import (
 	"bufio"
@@ -13,17 +15,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stateName is the file that holds the plan's fingerprint. A running Pack locks it.
-const stateName = ".hawser-pack"
+const (
+	// StateName is the file that holds the plan's fingerprint. A running pack locks it.
+	StateName = ".hawser-pack"
+	// IndexName is the file that lists the shards. A pack writes it last.
+	IndexName = "index.json"
+)
 
-// A destination is a locked output directory.
-type destination struct {
+// A Destination is a locked output directory.
+type Destination struct {
 	dir   *os.File
 	info  fs.FileInfo
 	state *os.File
 }
 
-func openDestination(path string) (*destination, error) {
+// OpenDestination checks that source is a directory, and creates and locks path for its shards.
+func OpenDestination(source, path string) (*Destination, error) {
+	info, err := os.Stat(source)
+	if err != nil {
+		return nil, err
+	}
+	if !info.IsDir() {
+		return nil, fmt.Errorf("%s is not a directory", source)
+	}
 	if err := os.MkdirAll(path, 0o777); err != nil {
 		return nil, err
 	}
@@ -31,31 +45,35 @@ func openDestination(path string) (*destination, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &destination{dir: dir}
+	d := &Destination{dir: dir}
 	if err := d.lock(); err != nil {
-		d.close()
+		d.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
-func (d *destination) path(name string) string { return d.dir.Name() + "/" + name }
+func (d *Destination) path(name string) string { return d.dir.Name() + "/" + name }
 
-func (d *destination) close() {
+// Is reports whether info describes the destination, which may be inside the source.
+func (d *Destination) Is(info fs.FileInfo) bool { return os.SameFile(info, d.info) }
+
+// Close unlocks the directory.
+func (d *Destination) Close() {
 	_ = d.state.Close() // synced already, or nil
 	_ = d.dir.Close()
 }
 
-func (d *destination) lock() (err error) {
+func (d *Destination) lock() (err error) {
 	if d.info, err = d.dir.Stat(); err != nil {
 		return err
 	}
-	if _, err := os.Lstat(d.path(stateName)); err != nil {
+	if _, err := os.Lstat(d.path(StateName)); err != nil {
 		if err := d.requireEmpty("is not empty"); err != nil {
 			return err
 		}
 	}
-	if d.state, err = os.OpenFile(d.path(stateName), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o666); err != nil {
+	if d.state, err = os.OpenFile(d.path(StateName), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o666); err != nil {
 		return err
 	}
 	if err := unix.Flock(int(d.state.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
@@ -67,7 +85,7 @@ func (d *destination) lock() (err error) {
 }
 
 // requireEmpty reports problem if the directory has more than the state file and temporary files.
-func (d *destination) requireEmpty(problem string) error {
+func (d *Destination) requireEmpty(problem string) error {
 	if _, err := d.dir.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -78,14 +96,14 @@ func (d *destination) requireEmpty(problem string) error {
 		} else if err != nil {
 			return err
 		}
-		if !strings.HasPrefix(names[0], stateName) && names[0] != "lost+found" {
+		if !strings.HasPrefix(names[0], StateName) && names[0] != "lost+found" {
 			return fmt.Errorf("%s %s; pack into a new directory", d.dir.Name(), problem)
 		}
 	}
 }
 
-// claim durably binds the directory to one plan, so that shards of different plans never mix.
-func (d *destination) claim(fingerprint string) error {
+// Claim durably binds the directory to one plan, so that shards of different plans never mix.
+func (d *Destination) Claim(fingerprint string) error {
 	old, err := io.ReadAll(io.LimitReader(d.state, int64(len(fingerprint))))
 	if err != nil {
 		return err
@@ -101,16 +119,10 @@ func (d *destination) claim(fingerprint string) error {
 	return cmp.Or(d.state.Sync(), d.dir.Sync())
 }
 
-// has reports whether an earlier run finished the shard.
-func (d *destination) has(s Shard) bool {
-	info, err := os.Stat(d.path(s.Name))
-	return err == nil && info.Mode().IsRegular() && info.Size() == s.Bytes
-}
-
-// publish gives a file its name only once it is complete and durable. The temporary
+// Publish gives a file its name only once it is complete and durable. The temporary
 // name is fixed, so that a resumed run reclaims the space that a crash left in use.
-func (d *destination) publish(name string, write func(io.Writer) error) (err error) {
-	temp := d.path(stateName + "." + name + ".tmp")
+func (d *Destination) Publish(name string, write func(io.WriteSeeker) error) (err error) {
+	temp := d.path(StateName + "." + name + ".tmp")
 	defer func() {
 		if err != nil {
 			_ = os.Remove(temp) // the next run retries
@@ -123,7 +135,7 @@ func (d *destination) publish(name string, write func(io.Writer) error) (err err
 		return err
 	}
 	defer f.Close()
-	buf := bufio.NewWriterSize(f, 1<<20)
+	buf := bufferedFile{bufio.NewWriterSize(f, 1<<20), f}
 	if err := write(buf); err != nil {
 		return err
 	}
@@ -134,4 +146,17 @@ func (d *destination) publish(name string, write func(io.Writer) error) (err err
 		return err
 	}
 	return d.dir.Sync()
+}
+
+// A bufferedFile flushes its buffer before it seeks.
+type bufferedFile struct {
+	*bufio.Writer
+	file *os.File
+}
+
+func (b bufferedFile) Seek(offset int64, whence int) (int64, error) {
+	if err := b.Flush(); err != nil {
+		return 0, err
+	}
+	return b.file.Seek(offset, whence)
 }

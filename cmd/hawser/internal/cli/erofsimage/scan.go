@@ -1,0 +1,96 @@
+package erofsimage
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"syscall"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
+)
+
+// minReportedHoles is the difference, in bytes, between a file's size and its allocated space from
+// which the file is reported as sparse.
+const minReportedHoles = 1 << 20
+
+// A scanner feeds the source's entries to a sorter.
+type scanner struct {
+	Options
+	dest           *shardset.Destination
+	sorter         *shardset.Sorter[entry]
+	files          int64 // includes symlinks
+	skipped, notes shardset.Tally
+}
+
+// visit adds the entry at rel and its descendants.
+func (s *scanner) visit(ctx context.Context, rel string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	info, err := os.Lstat(s.Source + "/" + rel)
+	if err != nil {
+		return err
+	}
+	e := entry{Path: rel, Attrs: attributesOf(info)}
+	switch {
+	case s.dest.Is(info):
+		return nil
+	case info.IsDir():
+		if err := s.list(ctx, rel); err != nil {
+			return err
+		}
+	case info.Mode().IsRegular():
+		s.files++
+		s.noteFile(rel, info)
+	case info.Mode().Type() == fs.ModeSymlink:
+		s.files++
+		e.Target, err = os.Readlink(s.Source + "/" + rel)
+		if err != nil {
+			return err
+		}
+		if path.IsAbs(e.Target) || !filepath.IsLocal(path.Join(path.Dir(rel), e.Target)) {
+			s.notes.Add(rel, "symlink to a path outside the images")
+		}
+	default:
+		s.skipped.Add(rel, "device, FIFO or socket")
+		return nil
+	}
+	return s.sorter.Add(e, len(e.Path)+len(e.Target))
+}
+
+func (s *scanner) list(ctx context.Context, dir string) error {
+	f, err := os.OpenFile(s.Source+"/"+dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for {
+		names, err := f.Readdirnames(1024)
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if err := s.visit(ctx, path.Join(dir, name)); err != nil {
+				return err
+			}
+		}
+		s.Progress(0, fmt.Sprintf("found %d files", s.files))
+	}
+}
+
+// noteFile reports a file that takes more space in an image than in the source.
+func (s *scanner) noteFile(rel string, info fs.FileInfo) {
+	stat := info.Sys().(*syscall.Stat_t)
+	if stat.Nlink > 1 {
+		s.notes.Add(rel, "hard link, stored as a copy")
+	}
+	if info.Size()-stat.Blocks*512 >= minReportedHoles {
+		s.notes.Add(rel, "sparse or compressed file, stored at its full size")
+	}
+}

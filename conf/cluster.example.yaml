@@ -30,6 +30,11 @@ quotas:
     size: 50GB
     files: 1000000
   - path: /scratch
+    each_user: true
+    size: 200GiB
+    soft_size: 100GiB
+    grace: 7d
+  - path: /scratch
     user: 1000
     size: 1TiB
 

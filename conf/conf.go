@@ -75,8 +75,8 @@ type Raft struct {
 // Cache sizes the caches.
 type Cache struct {
 	Data     Size `conf:"data" reload:"true" desc:"read cache for file data" min:"16MiB" max:"4TiB"`
-	Metadata Size `conf:"metadata" desc:"state machine cache, shared by all volumes on this node" min:"16MiB" max:"1TiB"`
-	Dirty    Size `conf:"dirty" desc:"limit on uncommitted writes in relaxed directories" min:"16MiB" max:"64GiB"`
+	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart" min:"16MiB" max:"1TiB"`
+	Dirty    Size `conf:"dirty" reload:"true" desc:"limit on uncommitted writes in relaxed directories" min:"16MiB" max:"64GiB"`
 
 	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache below cache.data; empty: disabled"`
 	DiskSize  Size   `conf:"disk_size" reload:"true" desc:"space that cache.disk may use" min:"16MiB" max:"64TiB"`
@@ -96,9 +96,9 @@ type NFS struct {
 	MaxClients     int           `conf:"max_clients" desc:"maximum clients with state" min:"1" max:"1000000"`
 	MaxSlots       int           `conf:"max_slots" desc:"maximum slots (in-flight requests) per session" min:"8" max:"1024"`
 	GroupLookup    bool          `conf:"group_lookup" desc:"look up groups in this node's user database, avoiding the 16-group limit of AUTH_SYS"`
-	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
+	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/locks.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
 	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
-	DelegatedTimes bool          `conf:"delegated_times" desc:"with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/delegations.md)"`
+	DelegatedTimes bool          `conf:"delegated_times" desc:"with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)"`
 
 	Activity bool `conf:"activity" desc:"count and time requests for hawser top, hawser clients and log.slow_ops"`
 

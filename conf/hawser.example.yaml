@@ -106,7 +106,7 @@ scrub:
 cache:
   # read cache for file data (16MiB to 4TiB)
   data: 512MiB
-  # state machine cache, shared by all volumes on this node (16MiB to 1TiB)
+  # state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart (16MiB to 1TiB)
   metadata: 256MiB
   # limit on uncommitted writes in relaxed directories (16MiB to 64GiB)
   dirty: 256MiB
@@ -138,11 +138,11 @@ nfs:
   max_slots: 128
   # look up groups in this node's user database, avoiding the 16-group limit of AUTH_SYS
   group_lookup: false
-  # delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/nfs.md); write includes read, and every node must run a version that supports it (off, read, write)
+  # delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/locks.md); write includes read, and every node must run a version that supports it (off, read, write)
   delegations: "off"
   # volumes to which nfs.delegations applies; empty: all
   delegation_volumes: []
-  # with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/delegations.md)
+  # with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)
   delegated_times: false
   # count and time requests for hawser top, hawser clients and log.slow_ops
   activity: true

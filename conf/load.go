@@ -58,6 +58,33 @@ func LoadWith(file string, overrides []string) (Config, Sources, error) {
 	return c, sources, errors.Join(errs...)
 }
 
+// AdminSocket returns the value of listen.admin despite any errors in other settings. It returns ""
+// if that value is invalid, or if the file is unreadable or is not YAML.
+func AdminSocket(file string) string {
+	c := Default()
+	all := fields(&c)
+	layers, _ := newLayers(file, nil, all) // Load reports the error
+	if layers == nil {
+		return ""
+	}
+	l := loader{&c, map[string]input{}}
+	for _, f := range all {
+		if f.Path != "node.data" && f.Path != "listen.admin" {
+			continue
+		}
+		in := layers.get(f)
+		if in.node == nil {
+			continue
+		}
+		err := l.set(f, in.node)
+		if err != nil {
+			return ""
+		}
+	}
+	c.derive()
+	return c.Listen.Admin
+}
+
 // A loader parses inputs into a Config.
 type loader struct {
 	config *Config

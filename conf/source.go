@@ -30,9 +30,11 @@ type layers struct {
 	file   string
 	fields []*Field
 	inFile map[string]input
-	empty  bool // the file has no content
+	empty  bool  // the file has no content
+	faults error // of the file's structure, such as unknown settings
 }
 
+// newLayers returns the layers together with an error if the file is valid YAML.
 func newLayers(file string, overrides []string, all []*Field) (*layers, error) {
 	l := &layers{file: file, fields: all}
 	l.viper = viper.NewWithOptions(viper.WithDecoderRegistry(l))
@@ -52,6 +54,9 @@ func newLayers(file string, overrides []string, all []*Field) (*layers, error) {
 		if err := l.viper.ReadConfig(bytes.NewReader(text)); err != nil {
 			return nil, errors.Unwrap(err) // viper adds a prefix
 		}
+	}
+	if l.faults != nil {
+		return l, l.faults
 	}
 	return l, l.override(overrides)
 }
@@ -89,7 +94,8 @@ func (l *layers) Decode(text []byte, out map[string]any) error {
 			out[f.Path] = in
 		}
 	}
-	return errors.Join(errs...)
+	l.faults = errors.Join(errs...) // viper would discard the settings with an error
+	return nil
 }
 
 // override applies KEY=VALUE arguments. The last one for a key wins.

@@ -52,10 +52,14 @@ func Reference() string {
 	fmt.Fprintf(&b, "\n## Reloadable settings\n\nA [reload](operations.md#changing-settings) applies %s. The others need a restart.\n", strings.Join(reloadable, ", "))
 	for _, f := range fields(&c) {
 		if f.section {
-			fmt.Fprintf(&b, "\n## %s: %s\n\n| Setting | Default | Allowed | Description | Environment |\n|---|---|---|---|---|\n", f.Path, f.Desc)
+			fmt.Fprintf(&b, "\n## %s: %s\n\n", f.Path, f.Desc)
 			continue
 		}
-		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s | `%s` |\n", f.Path, f.Default, f.Allowed, f.Desc, f.Env())
+		values := "default `" + f.Default + "`"
+		if f.Allowed != "" {
+			values += "; " + f.Allowed
+		}
+		fmt.Fprintf(&b, "- `%s` (%s): %s\n", f.Path, values, f.Desc)
 	}
 	return b.String()
 }

@@ -49,7 +49,7 @@ func TestEndpointNeedsAValidRole(t *testing.T) {
 	}
 }
 
-// TestRolesOfTheManual sends the calls that docs/remote-api.md promises or denies to each role
+// TestRolesOfTheManual sends the calls that docs/security.md promises or denies to each role
 // through the gateway. Unlike TestTokenLimitsOfEveryEndpoint, it does not consult the table.
 func TestRolesOfTheManual(t *testing.T) {
 	f := startGateway(t, Endpoints{})
@@ -67,8 +67,9 @@ func TestRolesOfTheManual(t *testing.T) {
 		{"exporting or deleting data", "ChangeExports CreateBackup DeleteVolume RemoveTree", []Role{RoleAdmin}},
 		{"processes", "Processes", []Role{RoleReadOnly, RoleAdmin}},
 		{"planned outages", "BeginMaintenance EndMaintenance PlanRestart RestartNode PowerDown", []Role{RoleAdmin}},
+		{"probes that write to the disks", "ProbeNode", []Role{RoleAdmin}},
 		{"migrations", "BeginMigration AddToMigrationList PreviewMigration", []Role{RoleAdmin}},
-		{"credentials and membership", "CreateAPIToken Token Init Join ReplaceNode", nil},
+		{"credentials and membership", "CreateAPIToken Token Init Join ReplaceNode CreateClusterBackup", nil},
 	} {
 		for _, role := range []Role{RoleReadOnly, RoleAdmin, RoleCSI} {
 			c, allowed := f.client(role), slices.Contains(x.allowed, role)

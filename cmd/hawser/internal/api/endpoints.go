@@ -308,6 +308,12 @@ type Endpoints struct {
 	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" role:"admin" query:"volume" on:"volume:volume"`
 	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel" role:"admin" on:"pools"`
 
+	// Backups of the whole cluster. No token may create one, because it stores the cluster's secrets under a
+	// key of the caller's choice. The caller of BeginClusterRestore restores the volumes and applies the dump.
+	CreateClusterBackup   func(context.Context, CreateBackupRequest) (BackupJob, error) `route:"POST /v1/backups/cluster local" role:"none"`
+	BeginClusterRestore   func(context.Context, BackupRequest) (ClusterRestore, error)  `route:"POST /v1/backups/cluster/restore local" role:"admin"`
+	AdvanceClusterRestore func(context.Context, backup.ClusterRestore) error            `route:"POST /v1/backups/cluster/progress local" role:"admin"`
+
 	// Monitoring. History covers at most an hour.
 	Top     func(context.Context, monitor.TopQuery) (monitor.Top, error)        `route:"GET /v1/top" role:"read-only" query:"sort=Sort limit=Limit" defaults:"sort=load&limit=10" on:"any"`
 	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local" role:"read-only"`
@@ -315,4 +321,7 @@ type Endpoints struct {
 	Events  func(context.Context, eventlog.Query) (monitor.Events, error)       `route:"GET /v1/events local" role:"read-only" query:"since=Since kind=Kinds after=After limit=Limit" defaults:"limit=100"`
 	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local" role:"read-only"`
 	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local" role:"read-only"`
+
+	// ProbeNode runs the disk and network checks of `hawser doctor` in the server of a node.
+	ProbeNode func(ctx context.Context, node string) ([]monitor.Finding, error) `route:"POST /v1/nodes/probe local readonly" role:"admin" query:"node"`
 }

@@ -19,6 +19,9 @@ type Export struct {
 	Claim   bool     `json:"claim,omitempty"`   // in a list: the CSI driver manages it, and ExportApply leaves it alone
 }
 
+// ExportMoved is the Problem of an export whose path no longer leads to its directory.
+const ExportMoved = "the exported directory was moved or deleted: set or remove this export"
+
 func (e *Export) extend() (extended, *string) {
 	type fields Export
 	return &struct {

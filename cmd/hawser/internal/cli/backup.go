@@ -20,7 +20,7 @@ import (
 func backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup", Short: "Back up volumes, restore them, and keep a copy at a second site",
-		Long: "Back up volumes, restore them, and keep a copy at a second site. DEST holds the backups of one volume.\n" +
+		Long: "Back up volumes, restore them, and keep a copy at a second site. DEST holds the backups of one volume or cluster.\n" +
 			"It is s3://BUCKET/PREFIX or REMOTE:PREFIX (see `hawser remote`), or a directory within backup.directories.\n" +
 			"Jobs run in the cluster, and continue if you interrupt the command.",
 		Example: "  hawser backup create /main s3://vault/main --every 1h --keep 48\n  hawser backup restore s3://vault/main /restored",
@@ -55,10 +55,12 @@ func retentionFlags(cmd *cobra.Command, o *backup.Options) {
 
 func backupCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create VOLUME DEST", Short: "Back up a volume, once or on a schedule", Args: cobra.ExactArgs(2),
+		Use: "create VOLUME DEST", Short: "Back up a volume or the whole cluster, once or on a schedule", Args: cobra.ExactArgs(2),
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
-			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n\n" + graceHelp,
-		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d --junctions",
+			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n" +
+			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n\n" + graceHelp,
+		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d --junctions\n" +
+			"  hawser backup create / s3://vault/site --every 1h --keep-within 7d --key vault",
 	}
 	var o backup.Options
 	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
@@ -76,6 +78,9 @@ func backupCreate() *cobra.Command {
 		}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		if isWholeCluster(c.args[0]) {
+			return createClusterBackup(ctx, c, request(c.args))
+		}
 		job, err := c.CreateBackup(ctx, request(c.args))
 		writeGrace(cmd.ErrOrStderr(), job.GraceUntil)
 		if err == nil && job.Options.Key == "" && o.Key == "" {
@@ -105,14 +110,15 @@ func warnOfPlaintext(ctx context.Context, c *call, location string) {
 
 func backupRestore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
+		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a cluster, volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
 		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
 			"To choose its class, create the volume first and leave it unused.\n" +
 			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
 			"With --junctions, also restore the volumes in its junctions, and add those. They keep their names if NEWVOLUME\n" +
-			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.",
+			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
+			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.",
 		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow\n" +
-			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42",
+			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42\n  hawser backup restore s3://vault/site /",
 	}
 	var o backup.Options
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: the newest)")
@@ -131,7 +137,8 @@ func backupRestore() *cobra.Command {
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		return c.RestoreBackup(ctx, request(c.args))
 	})
-	return withInnerBackups(cmd, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
+	withInnerBackups(cmd, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
+	return withClusterRestore(cmd, request)
 }
 
 func backupPromote() *cobra.Command {
@@ -307,7 +314,7 @@ func backupCancel() *cobra.Command {
 	junctions := junctionsFlag(cmd, alsoInnerBackups)
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
 		req.Location = c.args[0]
-		if *junctions {
+		if *junctions || hasClusterJob(ctx, c, req.Location) {
 			return tree.CancelBackups(cmd.Context(), &c.Endpoints, req)
 		}
 		jobs, err := c.CancelBackup(ctx, req)

@@ -44,6 +44,9 @@ func backupJobCommand(cmd *cobra.Command, start func(context.Context, *call) (ap
 		if j.Type == backup.TypeBackup && j.Options.Junctions && !j.Waiting && !*noWait {
 			result.Inner, err = tree.AwaitBackups(cmd.Context(), &c.Endpoints, j, finishJob(c))
 		}
+		if j.Volume == backup.WholeCluster && !j.Waiting && !*noWait {
+			result.Inner, err = tree.AwaitClusterBackups(cmd.Context(), &c.Endpoints, j, finishJob(c))
+		}
 		return errors.Join(failure, err, printResult(cmd, result, func(w io.Writer) {
 			writeJobs(c, w, append([]api.BackupJob{j}, result.Inner...))
 		}))
@@ -95,6 +98,8 @@ func backupKind(b *backup.Backup) string {
 
 func backupProgress(j api.BackupJob) string {
 	switch {
+	case j.Volume == backup.WholeCluster:
+		return "the configuration"
 	case j.Type == backup.TypePrune:
 		return fmt.Sprintf("backups deleted: %d, %s freed", j.Backups, humanize.IBytes(j.Bytes))
 	case j.Type == backup.TypeVerify && j.Incomplete > 0:
@@ -113,6 +118,8 @@ func describeBackupJob(j api.BackupJob) string {
 		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
 	case j.Waiting || b == nil:
 		return fmt.Sprintf("%s job for %s: %s (%s)", j.Type, j.Location, j.State, backupProgress(j))
+	case j.Volume == backup.WholeCluster:
+		return strings.TrimSuffix(fmt.Sprintf("backup %d of the cluster's configuration is complete at %s; %s", b.Number, j.Location, backupSettings(j.Options)), "; ")
 	case j.Type == backup.TypeBackup && b.Gaps != nil:
 		return fmt.Sprintf("backup %d of /%s at %s is incomplete: %s", b.Number, j.Volume, j.Location, quoteUnprintable(b.Gaps.String()))
 	case b.Gaps != nil:

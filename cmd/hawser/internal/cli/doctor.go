@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -36,15 +37,20 @@ func doctorCommand() *cobra.Command {
 			return fmt.Errorf("interrupted: %w", err)
 		}
 		err := printResult(cmd, report, func(w io.Writer) { writeDoctor(w, report) })
-		switch report.Status {
-		case doctor.Error:
-			return ExitStatus(2)
-		case doctor.Warning:
-			return ExitStatus(1)
-		}
-		return err
+		return cmp.Or(exitStatusOf(report.Status), err)
 	}
 	return withJSON(cmd)
+}
+
+// exitStatusOf returns the exit status for the worst finding of a report, or nil.
+func exitStatusOf(worst doctor.Severity) error {
+	switch worst {
+	case doctor.Error:
+		return ExitStatus(2)
+	case doctor.Warning:
+		return ExitStatus(1)
+	}
+	return nil
 }
 
 func writeDoctor(w io.Writer, r doctor.Report) {

@@ -18,6 +18,9 @@ import (
 // subcommands accept the same values as the configuration file.
 func useConfigSyntax(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
+		if _, hasOwnSyntax := f.Value.(spelledValue); hasOwnSyntax {
+			return
+		}
 		switch f.Value.Type() {
 		case "duration":
 			f.Value = parsedFlag[time.Duration]{f.Value, parse.Duration}

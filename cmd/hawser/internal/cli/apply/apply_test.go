@@ -1,4 +1,4 @@
-package apply
+package apply_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
@@ -43,9 +44,9 @@ func startCluster(t *testing.T, changes ...func(*conf.Config)) testCluster {
 	return testCluster{api.Dial(c.Listen.Admin), t}
 }
 
-func (c testCluster) plan(file string) *Plan {
+func (c testCluster) plan(file string) *apply.Plan {
 	c.t.Helper()
-	p, err := NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(file))
+	p, err := apply.NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(file))
 	check(c.t, err)
 	return p
 }
@@ -59,14 +60,14 @@ func (c testCluster) wantNoDiff(file string) {
 
 func (c testCluster) apply(file string) {
 	c.t.Helper()
-	check(c.t, c.plan(file).Run(c.t.Context(), Options{}))
+	check(c.t, c.plan(file).Run(c.t.Context(), apply.Options{}))
 	c.wantNoDiff(file)
 }
 
 func (c testCluster) dump() string {
 	c.t.Helper()
 	var b strings.Builder
-	doc, err := Dump(c.t.Context(), c.Client)
+	doc, err := apply.Dump(c.t.Context(), c.Client)
 	check(c.t, err)
 	check(c.t, doc.WriteYAML(&b))
 	return b.String()
@@ -81,7 +82,7 @@ func example(t *testing.T) string {
 func TestApply(t *testing.T) {
 	c := startCluster(t)
 	fresh := c.dump()
-	check(t, c.plan(example(t)).Run(t.Context(), Options{DryRun: true}))
+	check(t, c.plan(example(t)).Run(t.Context(), apply.Options{DryRun: true}))
 	if got := c.dump(); got != fresh {
 		t.Fatalf("a dry run changed the cluster to:\n%s", got)
 	}
@@ -96,7 +97,7 @@ func TestApply(t *testing.T) {
 			t.Errorf("the dump lacks %q:\n%s", want, applied)
 		}
 	}
-	doc, err := Dump(t.Context(), c.Client)
+	doc, err := apply.Dump(t.Context(), c.Client)
 	check(t, err)
 	asJSON, err := json.Marshal(doc)
 	check(t, err)
@@ -108,14 +109,14 @@ func TestApply(t *testing.T) {
 		"volumes: [{name: a}, {name: main, copies: 2}]", "classes: [{path: /main, min_copies: 1}]",
 		"classes: [{path: /main, consistency: relaxed}]", "snapshots: [{volume: main, hourly: 24, daily: 7}]",
 	} {
-		if err := c.plan(file).Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+		if err := c.plan(file).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
 			t.Errorf("%s: got %v, want ErrRisk", file, err)
 		}
 	}
 	if got := c.dump(); got != applied {
 		t.Fatalf("refused files changed the cluster to:\n%s", got)
 	}
-	check(t, c.plan("volumes: [{name: main, copies: 2}]").Run(t.Context(), Options{AllowRisk: true}))
+	check(t, c.plan("volumes: [{name: main, copies: 2}]").Run(t.Context(), apply.Options{AllowRisk: true}))
 	c.wantNoDiff("classes: [{path: /main, copies: 2}, {path: /main/home, copies: 3}]")
 	if list, err := c.Conversions(t.Context()); err != nil || len(list) > 0 {
 		t.Errorf("got conversions %v, %v; want none", list, err)
@@ -144,13 +145,18 @@ func (c testCluster) checkInvalidFiles() {
 		{"quotas: [{path: /main/a, user: 1}]", "whole volume"},
 		{"quotas: [{path: /main, user: 1, group: 1}]", "only one of"},
 		{"quotas: [{path: /main, each_child: yes}]", "needs a limit"},
+		{"quotas: [{path: /main, each_group: yes}]", "needs a limit"},
+		{"quotas: [{path: /main, each_user: yes, user: 1, files: 1}]", "only one of"},
+		{"quotas: [{path: /main/a, each_user: yes, files: 1}]", "whole volume"},
+		{"quotas: [{path: /main, user: 1, grace: 1d}]", "needs each_user"},
+		{"quotas: [{path: /main, each_user: yes, grace: 366d}]", "at most 365d"},
 		{"snapshots: [{volume: main, hourly: 1000, daily: 1000}]", "at most 1024"},
 		{"exports:\n- path: /main/a\n  clients: a(rx)", `f:3: option "rx"`},
 		{"addresses: [{address: 192.0.2.9}]", "no prefix length"},
 		{"addresses: [{address: 192.0.2.9/24, home: n1}]", "nfs role"},
 		{"addresses: [{address: 192.0.2.50/24, group: g}]", "cannot be changed"},
 	} {
-		if _, err := NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(x[0])); !strings.Contains(fmt.Sprint(err), x[1]) {
+		if _, err := apply.NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(x[0])); !strings.Contains(fmt.Sprint(err), x[1]) {
 			c.t.Errorf("%q: got %v, want %q", x[0], err, x[1])
 		}
 	}
@@ -169,7 +175,7 @@ seals: [{path: /main/set}]`)
 	if q, err := b.Quota(t.Context(), api.QuotaRequest{Path: "/main/home/bob"}); err != nil || q.Files != 9 {
 		t.Errorf("the quota of a child: got %+v, %v", q, err)
 	}
-	if list, err := b.Datasets(t.Context(), "main"); err != nil || len(list) != 1 || list[0].Path != "/main/set" || !protected(list[0]) {
+	if list, err := b.Datasets(t.Context(), "main"); err != nil || len(list) != 1 || list[0].Path != "/main/set" || !apply.Protected(list[0]) {
 		t.Errorf("the seals: got %+v, %v", list, err)
 	}
 	for dir, want := range map[string]api.Permissions{"/main": {Mode: 0o755, UID: 7}, "/v": {Mode: 0o1777}, "/main/home/bob": {Mode: 0o700, UID: 1002}} {
@@ -180,6 +186,33 @@ seals: [{path: /main/set}]`)
 	b.wantNoDiff("directories: [{path: /main/home, mode: 777}]") // it is not empty
 	if p := b.plan("classes: [{path: /main/home/bob/run, copies: 3}]"); len(p.Notices) != 1 || !strings.Contains(p.Notices[0], "created for root") {
 		t.Errorf("a directory that its user could not write to: got %q", p.Notices)
+	}
+}
+
+// TestDefaultQuotas checks that a default is set after its exceptions, and that a dump has both, but
+// does not turn a user under the default into an exception.
+func TestDefaultQuotas(t *testing.T) {
+	c := startCluster(t)
+	const file = `
+directories: [{path: /main/a, user: 7}, {path: /main/b, user: 8}, {path: /main/b/c, user: 8}]
+quotas: [{path: /main, each_user: true, files: 1, grace: 90m}, {path: /main, user: 8}]`
+	if changes := c.plan(file).Changes; !strings.Contains(changes[len(changes)-1].Name, "each_user") {
+		t.Errorf("the last change is %v", changes[len(changes)-1])
+	}
+	c.apply(file)
+	check(t, c.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/d"), Permissions: api.Permissions{Mode: 0o700, UID: 9}}))
+	if list, err := c.Quotas(t.Context(), "/main"); err != nil || !list[len(list)-1].Inherited {
+		t.Fatalf("got %+v, %v; want user 9 under the default", list, err)
+	}
+	dump := c.dump()
+	c.wantNoDiff(dump)
+	_, quotas, _ := strings.Cut(strings.Join(strings.Fields(dump), " "), "quotas: ")
+	if want := "- path: /main each_user: true files: 1 grace: 1h30m - path: /main user: 8"; !strings.HasPrefix(quotas, want) || strings.Contains(quotas, "user: 9") {
+		t.Errorf("got the dump:\n%s", dump)
+	}
+	c.apply("quotas: [{path: /main, each_user: true, files: 1}]")
+	if q, err := c.Quota(t.Context(), api.QuotaRequest{Path: "/main", Kind: api.QuotaEachUser}); err != nil || q.Grace != 0 {
+		t.Errorf("without the key grace: got %+v, %v", q, err)
 	}
 }
 
@@ -199,7 +232,7 @@ exports: [{path: *latin1, clients: "*"}]`)
 	a.wantNoDiff(file)
 	for range b.plan(file).Changes {
 		ctx, cancel := context.WithCancel(t.Context())
-		err := b.plan(file).Run(ctx, Options{Progress: func(done int) {
+		err := b.plan(file).Run(ctx, apply.Options{Progress: func(done int) {
 			if done == 1 {
 				cancel()
 			}
@@ -218,14 +251,14 @@ func TestExportsAreNotOverwritten(t *testing.T) {
 	c := startCluster(t)
 	stale := c.plan("exports: []")
 	c.apply("volumes: [{name: v}]\nexports: [{path: /v, clients: 192.0.2.1}]")
-	if err := stale.Run(t.Context(), Options{}); !strings.Contains(fmt.Sprint(err), "have changed") {
+	if err := stale.Run(t.Context(), apply.Options{}); !strings.Contains(fmt.Sprint(err), "have changed") {
 		t.Errorf("a stale plan: got %v, want a refusal", err)
 	}
 	_, err := c.DeleteVolume(t.Context(), api.VolumeRequest{Volume: "v"})
 	check(t, err)
 	c.wantNoDiff(c.dump())
 	c.apply("volumes: [{name: v}]")
-	_, err = NewPlan(t.Context(), c.Client, "f", strings.NewReader("exports: [{path: /v, clients: 192.0.2.1}, {path: /main, clients: 192.0.2.1}]"))
+	_, err = apply.NewPlan(t.Context(), c.Client, "f", strings.NewReader("exports: [{path: /v, clients: 192.0.2.1}, {path: /main, clients: 192.0.2.1}]"))
 	if !strings.Contains(fmt.Sprint(err), "moved or deleted") {
 		t.Errorf("another directory at an exported path: got %v, want a refusal", err)
 	}
@@ -238,7 +271,7 @@ func TestRetention(t *testing.T) {
 		risky, refused bool
 	}{{7, 9, false, false}, {7, 2, true, false}, {7, 0, true, false}, {7, 1, false, true}, {0, 1, false, true}, {0, 3, false, false}, {1, 1, false, false}} {
 		old.Schedule.Daily = x.from
-		if risk, err := retentionRisk(old, api.SnapshotSchedule{Daily: x.to}); (risk != "") != x.risky || (err != nil) != x.refused {
+		if risk, err := apply.RetentionRisk(old, api.SnapshotSchedule{Daily: x.to}); (risk != "") != x.risky || (err != nil) != x.refused {
 			t.Errorf("%+v: got %q, %v", x, risk, err)
 		}
 	}
@@ -246,7 +279,7 @@ func TestRetention(t *testing.T) {
 
 func TestErasureCodeRisk(t *testing.T) {
 	for codes, want := range map[[2]string]bool{{"none", "4+2"}: false, {"none", "4+1"}: true, {"8+3", "none"}: true, {"4+2", "none"}: false} {
-		if got := classRisk(api.Class{Copies: 3, Code: codes[0]}, api.Class{Copies: 3, Code: codes[1]}); (got != "") != want {
+		if got := apply.ClassRisk(api.Class{Copies: 3, Code: codes[0]}, api.Class{Copies: 3, Code: codes[1]}); (got != "") != want {
 			t.Errorf("%v: got %q, want a risk: %v", codes, got, want)
 		}
 	}

@@ -137,9 +137,18 @@ func parseBackupCount(text string) (uint32, error) {
 	return uint32(n), nil
 }
 
+// backupJobs returns the backup jobs that a file covers, which are all but those for the whole cluster.
 func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error) {
 	jobs, err := client.BackupJobs(ctx, "")
-	return slices.DeleteFunc(jobs, func(j api.BackupJob) bool { return j.Type != backup.TypeBackup }), err
+	jobs = slices.DeleteFunc(jobs, func(j api.BackupJob) bool { return j.Type != backup.TypeBackup })
+	for _, outer := range slices.Clone(jobs) {
+		if outer.Volume == backup.WholeCluster {
+			jobs = slices.DeleteFunc(jobs, func(j api.BackupJob) bool {
+				return j.Location == outer.Location || strings.HasPrefix(j.Location, backup.InnerLocations(outer.Location))
+			})
+		}
+	}
+	return jobs, err
 }
 
 // includes reports whether a job follows from the schedule of the volume that has its volume's junction.

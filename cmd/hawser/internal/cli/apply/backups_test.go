@@ -1,10 +1,11 @@
-package apply
+package apply_test
 
 import (
 	"errors"
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -21,7 +22,7 @@ func TestBackupSchedules(t *testing.T) {
 	}
 	c.wantNoDiff(file("every: 1h, keep: 5, keep_within: 7d, rate: 50MB, key: none"))
 	for _, keys := range []string{"every: 2h", "every: 0", "every: 1h, keep: 5"} {
-		if err := c.plan(file(keys)).Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+		if err := c.plan(file(keys)).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
 			t.Errorf("%s: got %v, want ErrRisk", keys, err)
 		}
 	}
@@ -29,7 +30,7 @@ func TestBackupSchedules(t *testing.T) {
 		file("keep: 1"): "needs the keys", file("every: 1s"): "too short", file("every: 1h, keep: -1"): "number of backups",
 		"backups: [{volume: main, every: 1h, to: " + t.TempDir() + "}]": "backup.directories",
 	} {
-		if _, err := NewPlan(t.Context(), c.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := apply.NewPlan(t.Context(), c.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
@@ -37,7 +38,7 @@ func TestBackupSchedules(t *testing.T) {
 	// To another cluster, as after a restore, the destination belongs to a volume that it does not have.
 	other := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
 	for _, text := range []string{dump, "volumes: [{name: new}]\nbackups: [{volume: new, every: 1h, to: " + dir + "/main}]"} {
-		if _, err := NewPlan(t.Context(), other.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), "choose a new destination") {
+		if _, err := apply.NewPlan(t.Context(), other.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), "choose a new destination") {
 			t.Errorf("%s: got %v, want a refusal of the destination", text, err)
 		}
 	}
@@ -59,7 +60,7 @@ func TestSchedulesWithJunctions(t *testing.T) {
 		}
 		c.wantNoDiff(dump)
 		c.wantNoDiff(entry + "}]")
-		if err := c.plan(entry+", junctions: false}]").Run(t.Context(), Options{}); !errors.Is(err, ErrRisk) {
+		if err := c.plan(entry+", junctions: false}]").Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
 			t.Errorf("%s: got %v, want ErrRisk", entry, err)
 		}
 	}

@@ -28,6 +28,9 @@ type dumper struct {
 	pools        []api.Pool // nil unless some node names a pool
 	junctions    junctionMap
 	junctionList []api.Junction
+
+	forBackup bool
+	omissions []string // from a backup
 }
 
 // use records that an entry refers to a directory.
@@ -42,6 +45,24 @@ type Document struct{ root *yaml.Node }
 
 // Dump reads the configuration of a cluster.
 func Dump(ctx context.Context, client *api.Client) (Document, error) {
+	d := &dumper{client: client}
+	return d.dump(ctx)
+}
+
+// DumpForBackup returns a dump in YAML for a Restorer, and describes what it omits.
+func DumpForBackup(ctx context.Context, client *api.Client) (dump string, omissions []string, _ error) {
+	d := &dumper{client: client, forBackup: true}
+	doc, err := d.dump(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	var text strings.Builder
+	err = doc.WriteYAML(&text)
+	return text.String(), d.omissions, err
+}
+
+func (d *dumper) dump(ctx context.Context) (Document, error) {
+	client := d.client
 	level, err := featureLevel(ctx, client)
 	if err != nil {
 		return Document{}, err
@@ -50,7 +71,7 @@ func Dump(ctx context.Context, client *api.Client) (Document, error) {
 	if err != nil {
 		return Document{}, err
 	}
-	d := &dumper{client: client, level: level, volumes: volumes, dirs: map[string]bool{}}
+	d.level, d.volumes, d.dirs = level, volumes, map[string]bool{}
 	if d.junctionList, d.junctions, err = loadJunctions(ctx, client, level); err != nil {
 		return Document{}, err
 	}

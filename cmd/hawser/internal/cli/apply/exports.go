@@ -142,8 +142,14 @@ func dumpExports(ctx context.Context, d *dumper) (list []record, _ error) {
 		if err := clients.Encode(e.Clients); err != nil {
 			return nil, err
 		}
-		if e.Problem == "" {
+		switch {
+		case e.Problem == "":
 			d.use(e.Path)
+		case d.forBackup && e.Problem == api.ExportMoved: // a restore would export whichever directory has the path
+			d.omissions = append(d.omissions, fmt.Sprintf("the export of %s is omitted, because its directory had been moved or deleted", display(e.Path)))
+			continue
+		case d.forBackup:
+			return nil, fmt.Errorf("export %s: %s", display(e.Path), e.Problem)
 		}
 		list = append(list, record{text("path", e.Path), {"clients", clients}})
 	}

@@ -57,7 +57,7 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	}
 	preview, err := p.client.PreviewLifecycleRule(ctx, next)
 	c.Risk = lifecycleRisk(old, preview)
-	next.Confirmed = c.Risk != "" // a risky change runs only with --allow-reduced-protection
+	next.Confirmed = c.Risk != "" && !p.restoring // a risky change runs only with --allow-reduced-protection
 	c.run = send(p.client.SetLifecycleRule, next)
 	p.add(c)
 	return err

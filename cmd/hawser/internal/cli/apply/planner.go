@@ -26,6 +26,8 @@ type planner struct {
 	*Plan
 	client *api.Client
 	level  cluster.Level
+	// restoring means that a Restorer runs the plan, so nobody has accepted its risks.
+	restoring bool
 
 	dirs     map[string]*api.Directory // those that the file uses; nil if the plan creates it
 	classes  map[string]api.Class      // as the plan leaves them
@@ -50,6 +52,21 @@ func NewPlan(ctx context.Context, client *api.Client, name string, file io.Reade
 	if err != nil {
 		return nil, err
 	}
+	p, err := newPlanner(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	p.planFile(ctx, root)
+	for _, e := range p.errs {
+		err = errors.Join(err, fmt.Errorf("%s:%d: %w", name, e.Line, e.Err))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p.Plan, nil
+}
+
+func newPlanner(ctx context.Context, client *api.Client) (_ *planner, err error) {
 	p := &planner{
 		Plan: &Plan{Changes: []*Change{}}, client: client,
 		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
@@ -63,19 +80,17 @@ func NewPlan(ctx context.Context, client *api.Client, name string, file io.Reade
 	if p.claimRoots, err = loadClaimRoots(ctx, client, p.level); err != nil {
 		return nil, err
 	}
+	return p, nil
+}
+
+// planFile plans all sections, and sorts the errors and the changes.
+func (p *planner) planFile(ctx context.Context, root *yaml.Node) {
 	p.planSections(ctx, root)
 	for _, step := range p.deferred {
 		step(ctx)
 	}
 	slices.SortStableFunc(p.errs, func(a, b *yamlfile.LineError) int { return a.Line - b.Line })
-	for _, e := range p.errs {
-		err = errors.Join(err, fmt.Errorf("%s:%d: %w", name, e.Line, e.Err))
-	}
-	if err != nil {
-		return nil, err
-	}
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(cmp.Or(a.path, noPath), cmp.Or(b.path, noPath)) })
-	return p.Plan, nil
 }
 
 // featureLevel first makes a linearizable read, because a node answers from its own replica

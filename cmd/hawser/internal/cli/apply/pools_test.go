@@ -1,10 +1,11 @@
-package apply
+package apply_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
@@ -67,7 +68,7 @@ func TestPoolsAndJunctions(t *testing.T) {
 		"volumes: [{name: n}]\njunctions: [{path: /main/sets, volume: n}]": "not empty",
 		"quotas: [{path: /laion/raw}, {path: /main/sets/laion/raw}]":       "also declared",
 	} {
-		if _, err := NewPlan(t.Context(), c.Client, "f", strings.NewReader(file)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := apply.NewPlan(t.Context(), c.Client, "f", strings.NewReader(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", file, err, want)
 		}
 	}

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/parse"
@@ -22,7 +24,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 	if !ok {
 		return
 	}
-	keys := []string{"path", "each_child", "user", "group", "size", "soft_size", "files", "soft_files"}
+	keys := []string{"path", "each_child", "each_user", "each_group", "user", "group", "size", "soft_size", "files", "soft_files", "grace"}
 	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		q := readQuota(e)
 		name := quotaName(q)
@@ -33,10 +35,17 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 			return p.skipClaim(q.Path)
 		}
 		req := api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
-		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path, run: send(p.client.SetQuota, req)}
+		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path}
+		if q.Kind.IsDefault() {
+			if err := volume.FeatureDefaultQuotas.Check(p.level); err != nil {
+				return err
+			}
+			req.Grace, c.path = &q.Grace, afterPaths // so that it never limits those whom the file exempts
+		}
+		c.run = send(p.client.SetQuota, req)
 		if old, ok := current.byName[name]; ok {
 			c.Action, c.From = Update, limitText(old)
-			if q.Kind != api.QuotaEachChild && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
+			if q.Kind.HasUsage() && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
 				p.notice("quota %s is below its usage: the files stay, but nothing can be added", name)
 			}
 		}
@@ -57,27 +66,39 @@ func readQuota(e *entry) api.Quota {
 		Path: e.path, Kind: api.QuotaTree, ID: cmp.Or(value(e, "user", 0, parse.User), value(e, "group", 0, parse.Group)),
 		Size: value(e, "size", 0, parse.SizeLimit), SoftSize: value(e, "soft_size", 0, parse.SizeLimit),
 		Files: value(e, "files", 0, parse.CountLimit), SoftFiles: value(e, "soft_files", 0, parse.CountLimit),
+		Grace: value(e, "grace", 0, parse.DurationLimit),
 	}
-	if value(e, "each_child", false, parse.Bool) {
-		q.Kind = api.QuotaEachChild
-	}
-	for _, kind := range []api.QuotaKind{api.QuotaUser, api.QuotaGroup} {
-		if e.has(string(kind)) {
-			if q.Kind != api.QuotaTree {
-				e.fail(e.line, "a quota can have only one of each_child, user and group")
-			}
-			q.Kind = kind
+	for _, kind := range []api.QuotaKind{api.QuotaEachChild, api.QuotaEachUser, api.QuotaEachGroup, api.QuotaUser, api.QuotaGroup} {
+		selected := e.has(selectorKey(kind))
+		if !kind.HasUsage() {
+			selected = value(e, selectorKey(kind), false, parse.Bool)
 		}
+		if !selected {
+			continue
+		}
+		if q.Kind != api.QuotaTree {
+			e.fail(e.line, "a quota can have only one of each_child, each_user, each_group, user and group")
+		}
+		q.Kind = kind
 	}
 	return q
 }
+
+// selectorKey returns the key that selects a kind of quota in a file.
+func selectorKey(kind api.QuotaKind) string { return strings.ReplaceAll(string(kind), "-", "_") }
 
 func checkQuota(q api.Quota) error {
 	switch {
 	case exceeds(q.SoftSize, q.Size) || exceeds(q.SoftFiles, q.Files):
 		return errors.New("a soft limit exceeds its hard limit")
-	case q.Kind == api.QuotaEachChild && len(limitRecord(q)) == 0:
-		return errors.New("an each_child quota needs a limit")
+	case q.Grace != 0 && !q.Kind.IsDefault():
+		return errors.New("grace needs each_user or each_group, because it applies to all users or all groups of a volume")
+	case q.Grace > volume.MaxQuotaGrace:
+		return fmt.Errorf("grace must be at most %s", parse.FormatDuration(volume.MaxQuotaGrace))
+	case !q.Kind.HasUsage() && len(limitRecord(q)) == 0:
+		return fmt.Errorf("an %s quota needs a limit", selectorKey(q.Kind))
+	case q.Kind.IsDefault() && path.Dir(q.Path) != "/":
+		return errors.New("a default quota applies to a whole volume: use the path /VOLUME")
 	case (q.Kind == api.QuotaUser || q.Kind == api.QuotaGroup) && path.Dir(q.Path) != "/":
 		return fmt.Errorf("a %s quota applies to a whole volume: use the path /VOLUME", q.Kind)
 	}
@@ -91,8 +112,8 @@ func quotaSelector(q api.Quota) record {
 	switch q.Kind {
 	case api.QuotaTree:
 		return nil
-	case api.QuotaEachChild:
-		return record{plain("each_child", "true")}
+	case api.QuotaEachChild, api.QuotaEachUser, api.QuotaEachGroup:
+		return record{plain(selectorKey(q.Kind), "true")}
 	}
 	return record{plain(string(q.Kind), q.ID)}
 }
@@ -114,6 +135,7 @@ func limitRecord(q api.Quota) (r record) {
 	add(q.SoftSize, plain("soft_size", exactSize(q.SoftSize)))
 	add(q.Files, plain("files", q.Files))
 	add(q.SoftFiles, plain("soft_files", q.SoftFiles))
+	add(uint64(q.Grace), plain("grace", parse.FormatDuration(q.Grace)))
 	return r
 }
 
@@ -145,12 +167,15 @@ type quotaSet struct {
 func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
 	s := quotaSet{byName: map[string]api.Quota{}}
 	volumes, err := liveVolumes(ctx, client)
-	for _, volume := range volumes {
-		list, err := client.Quotas(ctx, "/"+volume) // parents first
+	for _, name := range volumes {
+		list, err := client.Quotas(ctx, "/"+name) // parents first
 		if err != nil {
 			return s, err
 		}
 		for _, q := range list {
+			if q.Inherited {
+				continue
+			}
 			s.byName[quotaName(q)], s.all = q, append(s.all, q)
 			template, ok := s.byName[quotaName(api.Quota{Path: path.Dir(q.Path), Kind: api.QuotaEachChild})]
 			if !ok || q.Kind != api.QuotaTree || limitText(q) != limitText(template) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,6 +39,7 @@ func Facts(c conf.Config, version string) monitor.HostFacts {
 		settings["nfs.domain"] = strconv.Quote(c.NFS.Domain)
 	}
 	facts := monitor.HostFacts{Version: version, OpenFiles: openFileLimit(), Settings: settings}
+	facts.CPUs, facts.Memory, facts.Kernel = runtime.NumCPU(), memoryLimit(), kernelRelease()
 	host, _, _ := net.SplitHostPort(c.Listen.Advertise)
 	for _, s := range localSubnets() {
 		if s.IP.Equal(net.ParseIP(host)) {

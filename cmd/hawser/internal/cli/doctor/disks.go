@@ -70,7 +70,11 @@ func reviewFstab(dirs []directory) (f findings) {
 		entry := d.place.Planned
 		optional := d.setting != dataDir && len(entry.Point) > 1 && entry.Point != dirs[0].place.Planned.Point
 		if d.place.Unmounted() {
-			f.add(Warning, "disks", "%v lacks its disk: /etc/fstab lists %s, which is not mounted", d, entry.Point).fix("mount it, or correct /etc/fstab")
+			severity := Warning
+			if d.setting == dataDir {
+				severity = Error // the server does not start
+			}
+			f.add(severity, "disks", "%v lacks its disk: /etc/fstab lists %s, which is not mounted", d, entry.Point).fix("mount it, or correct /etc/fstab")
 		}
 		if optional && !entry.Has("nofail") && !entry.Has("noauto") {
 			f.add(Warning, "disks", "the machine does not boot if the disk of %v fails", d).fix("add the option nofail to %s in /etc/fstab", entry.Point)

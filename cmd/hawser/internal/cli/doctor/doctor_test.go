@@ -190,4 +190,5 @@ func TestFstab(t *testing.T) {
 	expect(t, reviewFstab([]directory{data, at(storeDir, "/var", "/var", "defaults"), at(storeDir, "/", "/", "defaults"), at(storeDir, "/d", "/d", "nofail")}))
 	expect(t, reviewFstab([]directory{data, at(storeDir, "/d", "/d", "defaults")}), "warning nofail to /d")
 	expect(t, reviewFstab([]directory{data, at(storeDir, "/", "/d", "nofail")}), "warning /d, which is not mounted")
+	expect(t, reviewFstab([]directory{at(dataDir, "/", "/d", "nofail")}), "error /d, which is not mounted")
 }

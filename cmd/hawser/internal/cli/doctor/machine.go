@@ -44,6 +44,12 @@ func reviewOpenFiles(c conf.Config, limit uint64, ifLow Severity, process string
 	return f.orOK("limits", "%s may open %d files", process, limit)
 }
 
+func kernelRelease() string {
+	var name unix.Utsname
+	_ = unix.Uname(&name) // fails only for invalid arguments
+	return unix.ByteSliceToString(name.Release[:]) + " " + unix.ByteSliceToString(name.Machine[:])
+}
+
 // memoryLimit returns the memory of this machine or container, in bytes.
 func memoryLimit() uint64 {
 	var info unix.Sysinfo_t

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
-// The values that docs/nfs.md advises.
+// The values that docs/nfs.md and docs/training.md advise.
 const (
 	advisedReadAheadKB = 16384
 	advisedIOSize      = 1 << 20

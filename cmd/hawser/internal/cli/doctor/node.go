@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/verbs"
@@ -33,6 +34,14 @@ func Node(ctx context.Context, file, version string) Report {
 	return report(f.orOK("config", "valid, for node %s", c.Node.Name),
 		checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), reviewAddresses(c, localSubnets()),
 		checkServer(ctx, c, version), checkSecrets(ctx, c, file), reviewListeners(c))
+}
+
+// Hardware runs, in a server, the checks that depend on its machine's disks, clock, memory and network.
+func Hardware(ctx context.Context, c conf.Config, s member.Status) (list []monitor.Finding) {
+	for _, f := range slices.Concat(checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), checkPaths(ctx, c, s)) {
+		list = append(list, monitor.Finding{Check: f.Check, Severity: string(f.Severity), Message: f.Message, Remedy: f.Remedy})
+	}
+	return list
 }
 
 // checkIdentity compares the configuration with the identity in node.data, as a start does.

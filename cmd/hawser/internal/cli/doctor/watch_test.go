@@ -59,6 +59,7 @@ var counterparts = map[string][]counterpart{
 	},
 
 	"checkFreePorts":     {{exempt: "the server is not running"}},
+	"reviewFstab":        {{exempt: "the server does not start"}},
 	"Mount":              {{exempt: "it runs on a client"}, {exempt: "it runs on a client"}},
 	"checkMountedServer": {{exempt: "it runs on a client"}},
 	"reviewSafety":       {{exempt: "it runs on a client"}},

@@ -124,7 +124,7 @@ func (r *Restore) startInner(ctx context.Context, outer part, j backup.Junction)
 	p.location = backup.InnerLocation(outer.location, j.Volume, j.ID)
 	p.volume = r.nameFor(j.Volume, p.location)
 	if r.Request.Backup != 0 {
-		if p.number, err = r.nearest(ctx, p.location); err != nil {
+		if p.number, err = nearestBackup(ctx, r.Client, p.location, r.top.Backup.Time); err != nil {
 			return p, err
 		}
 	}
@@ -144,16 +144,16 @@ func (r *Restore) nameFor(old, location string) string {
 	return name
 }
 
-// nearest returns the backup at a location whose time is closest to that of the top volume's.
-func (r *Restore) nearest(ctx context.Context, location string) (uint64, error) {
+// nearestBackup returns the backup at a location that is closest to a time.
+func nearestBackup(ctx context.Context, client *api.Endpoints, location string, at time.Time) (uint64, error) {
 	list, err := request(ctx, func(ctx context.Context, location string) (api.BackupList, error) {
-		return r.Client.ListBackups(ctx, location, listedBackups)
+		return client.ListBackups(ctx, location, listedBackups)
 	}, location)
 	intact := slices.DeleteFunc(list.Backups, func(b backup.Backup) bool { return b.Error != "" })
 	if err != nil || len(intact) == 0 {
 		return 0, err // the restore explains what is missing
 	}
-	distance := func(b backup.Backup) time.Duration { return b.Time.Sub(r.top.Backup.Time).Abs() }
+	distance := func(b backup.Backup) time.Duration { return b.Time.Sub(at).Abs() }
 	return slices.MinFunc(intact, func(a, b backup.Backup) int { return cmp.Compare(distance(a), distance(b)) }).Number, nil
 }
 

@@ -27,5 +27,9 @@ func (t *task) checkNewest(newest backupID) error {
 	if last.Request < t.spec.FullRequest || newest.Number <= last.Number || pending != nil && newest == pending.backupID {
 		return nil
 	}
-	return durable.Permanent(cluster.EEXIST.Errorf("another job or a copy of this cluster has written backup %d to %q: %s", newest.Number, t.spec.Location.Name, divergedHint))
+	return durable.Permanent(foreignBackup(newest, t.spec.Location))
+}
+
+func foreignBackup(id backupID, l Location) error {
+	return cluster.EEXIST.Errorf("another job or a copy of this cluster has written backup %d to %q: %s", id.Number, l.Name, divergedHint)
 }

@@ -31,6 +31,10 @@
 // A job that includes junctions gives each inner volume a job of its own, after each snapshot
 // (junctions.go and package inner). The repositories share nothing, and number their backups separately.
 //
+// The repository of a whole cluster is that of a volume "/" without files, whose junctions are all
+// volumes. Its manifests have version 4, and hold the configuration (configuration.go). Its job has a
+// record in group 0 (clusterjob.go), and so has a restore, which package tree carries out.
+//
 // A backup refers only to its own objects and to those that its predecessor refers to.
 // Prune relies on that instead of locks.
 //
@@ -53,4 +57,7 @@
 // A job that was created for an encrypted repository writes no plaintext, and no backup to a remote
 // with a key begins in plaintext (encryption.go). A volume that is backed up to an encrypted repository,
 // or was restored from one, gets a new plain one only on request (newkey.go).
+//
+// Only an encrypted repository gets the cluster's keys and credentials (Repository.putConfiguration).
+// A cluster writes only to a repository whose header names it (Stores.openForCluster).
 package backup

@@ -79,18 +79,22 @@ func (t *task) storeJunctions(ctx context.Context, overwrite bool) (name string,
 	if err != nil {
 		return "", err
 	}
+	return t.repo.putJunctions(ctx, list, overwrite)
+}
+
+func (r *Repository) putJunctions(ctx context.Context, list []Junction, overwrite bool) (name string, _ error) {
 	body := marshal(list)
-	sum := sha256.Sum256(slices.Concat(marshal(t.repo.header), body)) // an encrypted header is secret, so a name confirms no guess
+	sum := sha256.Sum256(slices.Concat(marshal(r.header), body)) // an encrypted header is secret, so a name confirms no guess
 	name = fmt.Sprintf("%x", sum[:16])
 	object := wrap(junctionsPrefix+name, body)
 	if len(object) > maxObject {
 		return "", fmt.Errorf("the paths of the volume's %d junctions exceed %d bytes: remove or shorten some", len(list), maxObject)
 	}
-	exists, err := t.repo.exists(ctx, junctionsPrefix+name)
+	exists, err := r.exists(ctx, junctionsPrefix+name)
 	if err != nil || exists && !overwrite {
 		return name, err
 	}
-	return name, t.repo.put(ctx, junctionsPrefix+name, object)
+	return name, r.put(ctx, junctionsPrefix+name, object)
 }
 
 // snapshotWithJunctions takes the snapshot of a new backup. If the job includes junctions, it also
@@ -181,6 +185,8 @@ type Inclusion struct {
 	// Full means that Outer is for a full backup, and has not reached all inner volumes yet. A
 	// volume that joins later must not take it for consent to replace newer backups.
 	Full bool `json:"full,omitempty"`
+	// Plain means that the backups of the whole cluster were requested with NoKey, so a new destination inherits no key.
+	Plain bool `json:"plain,omitempty"`
 }
 
 // An outerRequest identifies the latest request to the outer job, so that it takes effect once.
@@ -253,7 +259,11 @@ func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion
 		return nil
 	}
 	change := changeWithGrace(ctx, v, func(o *Options) { *o = want })
-	_, err := s.configure(ctx, v, l, when, req.Options.Key, func(r *Repository, spec *Spec) error {
+	keyName := req.Options.Key
+	if req.Plain && !old.Repository.Encrypted {
+		keyName = NoKey
+	}
+	_, err := s.configure(ctx, v, l, when, keyName, func(r *Repository, spec *Spec) error {
 		spec.Outer = req.Outer
 		return change(r, spec)
 	})

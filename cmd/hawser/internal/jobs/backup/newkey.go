@@ -24,17 +24,18 @@ func (s Stores) keyForNew(ctx context.Context, l Location, v volume.View, name s
 	_, restarts := v.Job(volume.JobKey{Type: TypeBackup, Name: l.Name})
 	switch {
 	case id != 0 && name == NoKey:
-		return 0, cluster.EPERM.Errorf("the remote of %q has a key, and takes no plaintext: choose another, or omit --key", l.Name)
+		return 0, keyedRemoteRefusal(l)
 	case err != nil, id != 0, name == NoKey, restarts:
 		return id, err
 	}
 	return s.inheritedKey(ctx, v)
 }
 
+const chooseKeyRemedy = "choose a key with --key NAME, or plain backups with --key " + NoKey
+
 // inheritedKey returns the key of a volume's backup jobs or, if they have none, that of the backups
 // from which it was restored. It returns 0 only if none of them is encrypted.
 func (s Stores) inheritedKey(ctx context.Context, v volume.View) (cluster.KeyID, error) {
-	const remedy = "choose a key with --key NAME, or plain backups with --key " + NoKey
 	var names []string
 	for _, j := range v.Jobs(TypeBackup) {
 		spec, _, _ := decodeJob(&j) // the job reports an error itself
@@ -43,7 +44,7 @@ func (s Stores) inheritedKey(ctx context.Context, v volume.View) (cluster.KeyID,
 		}
 	}
 	if len(names) > 1 {
-		return 0, cluster.EINVAL.Errorf("the volume's backups are encrypted with the keys %s: %s", strings.Join(names, ", "), remedy)
+		return 0, cluster.EINVAL.Errorf("the volume's backups are encrypted with the keys %s: %s", strings.Join(names, ", "), chooseKeyRemedy)
 	}
 	if len(names) == 1 {
 		return s.Keys.KeyNamed(names[0])
@@ -58,7 +59,7 @@ func (s Stores) inheritedKey(ctx context.Context, v volume.View) (cluster.KeyID,
 	defer cancel()
 	origin, err := s.reopen(ctx, &spec)
 	if err != nil {
-		return 0, cluster.EINVAL.Errorf("the volume was restored from encrypted backups, whose key is unknown (%v): %s", err, remedy)
+		return 0, cluster.EINVAL.Errorf("the volume was restored from encrypted backups, whose key is unknown (%v): %s", err, chooseKeyRemedy)
 	}
 	return origin.keyID, nil
 }
@@ -78,6 +79,10 @@ func UnintendedPlaintext(v volume.View) (locations []string) {
 		}
 	}
 	return locations
+}
+
+func keyedRemoteRefusal(l Location) error {
+	return cluster.EPERM.Errorf("the remote of %q has a key, and takes no plaintext: choose another, or omit --key", l.Name)
 }
 
 // plainRefusal explains why a request with NoKey fails.

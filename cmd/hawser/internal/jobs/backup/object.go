@@ -20,11 +20,13 @@ const (
 	gapsMagic = "hawser-backup 2\n"
 	// encryptedMagic begins the header of an encrypted repository.
 	encryptedMagic = "hawser-backup 3\n"
-	trailerLen     = 1 + 2*sha256.Size + 1
-	maxObject      = 4 << 20 // bytes in an object other than a pack, also after decompression
-	readAttempts   = 3       // to tell a bad transfer from a bad object
-	objectPrefix   = "objects/"
-	objectFormat   = objectPrefix + "%016x/%02x/%d-%016x"
+	// clusterMagic begins the manifest of a backup of the whole cluster.
+	clusterMagic = "hawser-backup 4\n"
+	trailerLen   = 1 + 2*sha256.Size + 1
+	maxObject    = 4 << 20 // bytes in an object other than a pack, also after decompression
+	readAttempts = 3       // to tell a bad transfer from a bad object
+	objectPrefix = "objects/"
+	objectFormat = objectPrefix + "%016x/%02x/%d-%016x"
 )
 
 // errDamaged means that an object is missing, truncated or corrupt.
@@ -127,6 +129,9 @@ func (b bucket) get(ctx context.Context, key string) (body []byte, _ error) {
 	body, ok := bytes.CutPrefix(body, []byte(magic))
 	if !ok && strings.HasPrefix(key, manifestPrefix) {
 		body, ok = bytes.CutPrefix(body, []byte(gapsMagic))
+	}
+	if !ok && strings.HasPrefix(key, manifestPrefix) {
+		body, ok = bytes.CutPrefix(body, []byte(clusterMagic))
 	}
 	if !ok && key == headerKey {
 		body, ok = bytes.CutPrefix(body, []byte(encryptedMagic))

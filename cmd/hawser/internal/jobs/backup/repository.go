@@ -32,6 +32,8 @@ type header struct {
 	// Encrypted follows from the format of the stored header. A job's record has it too, so
 	// the job refuses a plain repository that has taken the place of its own.
 	Encrypted bool `json:"encrypted,omitempty"`
+	// Cluster means that the repository is that of a whole cluster. HashKey and Created are then the cluster's UUID and time.
+	Cluster bool `json:"cluster,omitempty"`
 }
 
 // A backupID names a backup. Two chains share a number only if a job that was deleted
@@ -117,6 +119,17 @@ func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName 
 	if err := checkNoMirror(v); err != nil {
 		return nil, err
 	}
+	var owner header
+	owner.HashKey, owner.Created = v.Identity()
+	r, err := s.openOrCreate(ctx, l, owner, func() (cluster.KeyID, error) { return s.keyForNew(ctx, l, v, keyName) })
+	if err != nil {
+		return nil, err
+	}
+	return r, r.checkOwner(v)
+}
+
+// openOrCreate opens a repository. If there is none, it creates one for an owner, with the key that newKey returns.
+func (s Stores) openOrCreate(ctx context.Context, l Location, owner header, newKey func() (cluster.KeyID, error)) (*Repository, error) {
 	r, err := s.repository(l, 0)
 	if err != nil {
 		return nil, err
@@ -127,21 +140,17 @@ func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName 
 	case listErr != nil:
 		return nil, listErr
 	case err != nil:
+		return nil, err
 	case exists || len(ids) > 0:
-		err = r.loadHeader(ctx)
-	default:
-		var id cluster.KeyID
-		if id, err = s.keyForNew(ctx, l, v, keyName); err != nil {
-			return nil, err
-		}
-		r.header.ID = rand.Uint64()
-		r.header.HashKey, r.header.Created = v.Identity()
-		err = r.createHeader(ctx, id)
+		return r, r.loadHeader(ctx)
 	}
+	id, err := newKey()
 	if err != nil {
 		return nil, err
 	}
-	return r, r.checkOwner(v)
+	r.header = owner
+	r.header.ID = rand.Uint64()
+	return r, r.createHeader(ctx, id)
 }
 
 func checkNoMirror(v volume.View) error {
@@ -269,7 +278,7 @@ func (r *Repository) pruned(ctx context.Context, id backupID) bool {
 
 func (r *Repository) manifest(ctx context.Context, id backupID) (*manifest, error) {
 	m, err := getJSON[manifest](ctx, r.bucket, id.key())
-	if err == nil && (m.backupID != id || len(m.Layers) == 0 || len(m.Layers) > maxLayers || len(m.Missing) > 1) {
+	if err == nil && (m.backupID != id || (len(m.Layers) == 0) != r.header.Cluster || len(m.Layers) > maxLayers || len(m.Missing) > 1) {
 		err = r.damaged(id.key(), "malformed")
 	}
 	return &m, err

@@ -8,11 +8,14 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// HostFacts are what `hawser doctor` compares between nodes.
+// HostFacts are what `hawser doctor` compares between nodes, and what `hawser qualify` reports of each.
 type HostFacts struct {
 	Version   string `json:"version"`
 	MTU       int    `json:"mtu"`        // of the peer address's interface; 0: unknown
 	OpenFiles uint64 `json:"open_files"` // the server's limit
+	CPUs      int    `json:"cpus,omitempty"`
+	Memory    uint64 `json:"memory_bytes,omitempty"`
+	Kernel    string `json:"kernel,omitempty"` // its release and architecture
 	// Settings are those that must be equal on all nodes that report them.
 	Settings map[string]string `json:"settings"`
 }

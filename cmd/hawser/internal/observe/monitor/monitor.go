@@ -50,6 +50,7 @@ type Config struct {
 	Peer    *peer.Endpoint
 	Events  *eventlog.Log
 	Host    func() HostFacts
+	Probe   func() []Finding                 // see Monitor.Probe
 	Disks   func() map[string]*optrace.IOLog // by directory
 	Jobs    func() []runner.Status
 	Openers func([]cluster.VolumeID) []uint64 // see Monitor.Openers
@@ -69,6 +70,7 @@ type Monitor struct {
 	history  history
 	slow     *slowLog
 	slowFrom atomic.Int64 // the current value of Config.SlowOps
+	probing  atomic.Bool
 }
 
 // New returns a node's Monitor, which answers other nodes from then on.

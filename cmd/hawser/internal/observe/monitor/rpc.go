@@ -29,6 +29,13 @@ type Missing struct {
 type method[Q, R any] struct {
 	name    string
 	execute func(*Monitor, Q) (R, error)
+	timeout time.Duration
+}
+
+// withTimeout returns the method with another limit than callTimeout.
+func (f method[Q, R]) withTimeout(timeout time.Duration) method[Q, R] {
+	f.timeout = timeout
+	return f
 }
 
 var (
@@ -56,7 +63,7 @@ func newMethod[Q, R any](name string, execute func(*Monitor, Q) (R, error)) meth
 			return r, nil
 		})
 	}
-	return method[Q, R]{name, execute}
+	return method[Q, R]{name, execute, callTimeout}
 }
 
 func (m *Monitor) handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
@@ -73,11 +80,11 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	if err := featureRemoteQueries.Check(m.cfg.Catalog.Level()); err != nil {
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
 	r, err := peer.CallJSON[R](ctx, m.cfg.Peer, peer.Target{Addr: node.Addr, Service: peer.ServiceMonitor, Head: []byte(f.name)}, q)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer within %v", callTimeout)
+		err = fmt.Errorf("no answer within %v", f.timeout)
 	}
 	return r, err
 }

@@ -35,7 +35,7 @@ type quotaRow struct {
 func quotaTable(list []api.Quota) table[quotaRow] {
 	var rows []quotaRow
 	for _, q := range list {
-		if q.Kind != api.QuotaEachChild { // a default for new directories has no usage of its own
+		if q.Kind.HasUsage() {
 			rows = append(rows, quotaRow{q, max(ratio(q.UsedBytes, cmp.Or(q.Size, q.SoftSize)), ratio(q.UsedFiles, cmp.Or(q.Files, q.SoftFiles)))})
 		}
 	}

@@ -63,6 +63,7 @@ type Backend struct {
 	status    *statusService
 	addresses *addressService
 	tokens    *tokenService
+	backups   *backupService
 }
 
 // New builds the services, and binds each call to the service that has a method of its name.
@@ -83,6 +84,7 @@ func New(c Config) (*Backend, error) {
 	removals := &removalService{member: m, routed: routed, repairs: c.Jobs.Repairs, disks: c.Disks, lostAfter: c.LostAfter}
 	buckets := &remoteService{member: m, routed: routed, remotes: c.Remotes, purge: c.Jobs.PurgeRemote}
 	backups := &backupService{member: m, routed: routed, remotes: c.Remotes, directories: c.Conf.Backup.Directories}
+	b.backups = backups
 	classes := &classService{member: m, placement: placement, namedRemote: buckets.namedRemote}
 
 	handlers.ServeMonitor(c.Monitor)

@@ -83,11 +83,11 @@ func (svc *backupService) wholeVolume(ctx context.Context, name string) (*member
 	return v, err
 }
 
-// BackupJobs lists the backup, restore, verify and prune jobs of a volume, or of all live
-// volumes if name is empty.
+// BackupJobs lists the backup, restore, verify and prune jobs of a volume, or of the whole cluster
+// if name is "/". If name is empty, it lists those of the cluster and of all live volumes.
 func (svc *backupService) BackupJobs(ctx context.Context, name string) ([]api.BackupJob, error) {
 	list := []api.BackupJob{}
-	if name != "" {
+	if name != "" && name != backup.WholeCluster {
 		v, err := svc.wholeVolume(ctx, name)
 		if err != nil {
 			return nil, err
@@ -96,6 +96,16 @@ func (svc *backupService) BackupJobs(ctx context.Context, name string) ([]api.Ba
 	}
 	if !svc.member.Member() {
 		return nil, member.ErrNotMember
+	}
+	if inFirstPool(svc.member) {
+		r, err := svc.member.RegistryAt(ctx)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, clusterStatuses(svc.member, r)...)
+	}
+	if name == backup.WholeCluster {
+		return list, nil
 	}
 	for _, v := range liveVolumes(svc.member) {
 		if err := v.Sync(ctx); err != nil {
@@ -155,9 +165,9 @@ func (svc *backupService) CheckBackup(ctx context.Context, name, location string
 	return svc.stores().CheckDestination(ctx, l, new(v.View()))
 }
 
-// CreateBackup creates or updates the job that backs up a volume to a location.
-func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
-	change := func(o *backup.Options) {
+// optionChange returns the change that a request makes to the stored options.
+func optionChange(req api.CreateBackupRequest) func(*backup.Options) {
+	return func(o *backup.Options) {
 		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
 		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
 		o.Key = req.Key
@@ -165,7 +175,12 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 			o.Junctions = *req.Junctions
 		}
 	}
+}
+
+// CreateBackup creates or updates the job that backs up a volume to a location.
+func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
 	var requested backup.Options
+	change := optionChange(req)
 	change(&requested)
 	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
@@ -307,18 +322,22 @@ func (svc *backupService) PreviewPromote(ctx context.Context, name string) ([]ap
 // CancelBackup cancels the backup, verify and prune jobs of a location, and returns them. With
 // req.Forget it also deletes their records.
 func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
+	if l, err := svc.resolveLocation(ctx, req.Location); err == nil { // its remote may be gone
+		req.Location = l.Name
+	}
+	ofCluster, err := svc.cancelClusterJobs(ctx, req)
+	if err != nil {
+		return nil, err
+	}
 	list, err := svc.BackupJobs(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	if l, err := svc.resolveLocation(ctx, req.Location); err == nil { // its remote may be gone
-		req.Location = l.Name
-	}
 	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
 		selected := j.Location == req.Location || req.Junctions && strings.HasPrefix(j.Location, backup.InnerLocations(req.Location))
-		return !selected || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
+		return !selected || j.Volume == backup.WholeCluster || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
 	})
-	if len(list) == 0 {
+	if len(list)+len(ofCluster) == 0 {
 		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
 	}
 	// An outer job comes first, or it could start an inner one again.
@@ -335,7 +354,7 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 			return nil, err
 		}
 	}
-	return list, nil
+	return append(ofCluster, list...), nil
 }
 
 // forgetBackupJob deletes a cancelled job with its snapshots and its unfinished backup. It also

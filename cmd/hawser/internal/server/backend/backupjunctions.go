@@ -15,7 +15,7 @@ import (
 func (svc *backupService) statuses(v *member.Volume) []api.BackupJob {
 	jobs := backup.Statuses(v)
 	for i, j := range jobs {
-		if j.Type == backup.TypeBackup && j.Options.Every > 0 && !j.Options.Junctions {
+		if j.Type == backup.TypeBackup && j.Options.Every > 0 && !j.Options.Junctions && !isClusterLocation(svc.member, j.Location) {
 			jobs[i].Omits = innerNames(svc.member, v)
 		}
 	}

@@ -16,6 +16,9 @@ import (
 // RestoreBackup starts to restore a backup to a new volume, or one of its files or trees to a new path.
 func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupRequest) (job api.BackupJob, _ error) {
 	r, err := svc.checkedRepository(ctx, req)
+	if err == nil {
+		err = r.CheckVolume()
+	}
 	switch {
 	case err != nil:
 		return job, err

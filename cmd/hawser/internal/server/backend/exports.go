@@ -155,7 +155,7 @@ func (svc *exportService) exportProblem(ctx context.Context, e exports.Export) s
 	case err != nil && !errors.Is(err, cluster.ENOENT) && !errors.Is(err, cluster.ENOTDIR):
 		return "failed to check the path: " + bytename.Escape(err.Error())
 	case dir != e.Dir && !covered:
-		return "the exported directory was moved or deleted: set or remove this export"
+		return api.ExportMoved
 	}
 	return ""
 }

@@ -127,7 +127,7 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 		added.Notices = append(added.Notices, portNotices(r, target.Pool)...)
 	}
 	c := newCovering(v, at, target.Name)
-	added.Notices = slices.Concat(added.Notices, c.schedules(func() bool { return svc.isStandby(ctx, target.Name) }), c.quotas(), svc.classNotices(ctx, c), c.rules(), c.copies())
+	added.Notices = slices.Concat(added.Notices, c.schedules(svc.member, func() bool { return svc.isStandby(ctx, target.Name) }), c.quotas(), svc.classNotices(ctx, c), c.rules(), c.copies())
 	if err := inner.WakeSnapshots(ctx, v); err != nil {
 		added.Notices = append(added.Notices, fmt.Sprintf("its scheduled snapshots begin only at the next full hour: %v", err))
 	}

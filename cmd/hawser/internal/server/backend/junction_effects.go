@@ -69,13 +69,14 @@ func (c *covering) checkJobs() error {
 }
 
 // schedules says for each schedule of the outer volume whether it includes the new one.
-func (c *covering) schedules(isStandby func() bool) (notices []string) {
+func (c *covering) schedules(m *member.Node, isStandby func() bool) (notices []string) {
 	outer := c.outer.Name()
 	for _, j := range backup.Statuses(c.outer) {
 		switch {
 		case j.Type != backup.TypeBackup || j.Options.Every == 0:
 		case isStandby():
 			notices = append(notices, fmt.Sprintf("the backups of /%s to %s omit volume %s, which is a standby", outer, j.Location, c.target))
+		case isClusterLocation(m, j.Location):
 		case j.Options.Junctions:
 			notices = append(notices, fmt.Sprintf("the backups of /%s to %s include volume %s from the next one on", outer, j.Location, c.target))
 		default:
@@ -114,7 +115,7 @@ func (c *covering) quotas() (notices []string) {
 			notices = append(notices, c.stranded("each-child quota", c.pathOf(i), "quota remove --each-child"))
 		}
 	}
-	hasOwners := false
+	hasOwners := v.DefaultQuota(volume.QuotaUser).Limits != volume.Limits{} || v.DefaultQuota(volume.QuotaGroup).Limits != volume.Limits{}
 	v.Quotas(func(q *volume.Quota) { hasOwners = hasOwners || q.Set && q.Kind != volume.QuotaTree })
 	if hasOwners {
 		notices = append(notices, fmt.Sprintf("the user and group quotas of /%s do not count volume %s", c.outer.Name(), c.target))

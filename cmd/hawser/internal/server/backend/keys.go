@@ -100,6 +100,7 @@ func (svc *keyService) FenceKey(ctx context.Context, name string) ([]string, err
 		return nil, err
 	}
 	users := orphanedUsers(svc.member)
+	users = append(users, clusterBackupUsers(svc.member, func(j *backup.ClusterJob) bool { return j.UsesKey(name) })...)
 	err = eachPossibleUser(ctx, svc.member, "key "+name, func(v *member.Volume) {
 		if err := v.Commit(ctx, volume.FenceKey{Key: id}); err != nil {
 			users = append(users, fmt.Sprintf("possibly an upload of volume %s, which could not be stopped (%v)", v.Name(), err))

@@ -194,6 +194,11 @@ func (svc *lifecycleService) CheckCopyDestination(ctx context.Context, rule api.
 	if overlaps(tier.Root) {
 		return cluster.EINVAL.Errorf("cannot copy to %q: the copies need a prefix of their own within the remote, such as REMOTE:checkpoints", spec.CopyTo)
 	}
+	for _, j := range clusterJobs(svc.member) {
+		if l := j.Spec.Location; l.Remote == spec.CopyRemote && overlaps(l.Path) {
+			return cluster.EEXIST.Errorf("%q holds backups, which the copies could overwrite: choose a separate prefix", l.Name)
+		}
+	}
 	for _, v := range svc.member.Volumes() {
 		for _, j := range backup.Statuses(v) {
 			if remote, prefix, err := svc.remotes.Resolve(j.Location); err == nil && remote.ID == spec.CopyRemote && overlaps(prefix) {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -290,6 +291,10 @@ func (svc *remoteService) RemoteUsers(ctx context.Context, name string) ([]strin
 		return nil, err
 	}
 	users := orphanedUsers(svc.member)
+	users = append(users, clusterBackupUsers(svc.member, func(j *backup.ClusterJob) bool {
+		s := j.Status(0)
+		return s.Remote == r.ID && !s.Ended()
+	})...)
 	err = eachPossibleUser(ctx, svc.member, "remote "+r.Name, func(v *member.Volume) {
 		users = append(users, remoteUsers(v, r.ID)...)
 		users = append(users, backupUsers(v, r.ID)...)

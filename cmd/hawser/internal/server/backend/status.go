@@ -57,6 +57,7 @@ func (svc *statusService) current() api.Status {
 	c.Report(svc.member.Secrets().Problems()...)
 	c.Report(svc.member.Security().Problems()...)
 	addBackupStatus(&s, svc.member)
+	addClusterBackupStatus(&s, svc.member)
 	c.Report(waitingSeals(svc.member, time.Now())...)
 	c.Report(svc.hook.Problems()...)
 	s.Packing = svc.jobs.Packers.Status()

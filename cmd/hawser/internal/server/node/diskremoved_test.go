@@ -102,6 +102,13 @@ func TestHiddenStore(t *testing.T) {
 	if reports, problems := n.disks.Reports(), n.disks.Problems(nil); len(reports) > 0 || !strings.Contains(strings.Join(problems, ""), "another file system") {
 		t.Errorf("got the reports %+v and the problems %q", reports, problems)
 	}
+	n.Configured(func() (conf.Config, error) { return c, nil })
+	for _, replaces := range []cluster.StoreID{0, 1} {
+		_, err := n.AddDisk(within(t), api.FolderRequest{Folder: path, Replaces: replaces})
+		if err == nil || !strings.Contains(err.Error(), "hawser disk remove 1") {
+			t.Errorf("adding a disk in the path of the hidden store, in place of store %d: got %v", replaces, err)
+		}
+	}
 	link(store)
 	eventually(t, "the store is served", func() bool { _, served := n.disks.Server.Local(1); return served && len(n.disks.Reports()) == 1 })
 	n.use(func(c *client.Client) { readFiles(t, c, "main") })

@@ -21,6 +21,13 @@ func (n *Node) startDoctor() *doctor.Watch {
 	return w
 }
 
+// probeHardware checks this node's disks, and its paths to the other nodes.
+func (n *Node) probeHardware() []monitor.Finding {
+	c := n.conf
+	c.Node.Disks = n.disks.Listed()
+	return doctor.Hardware(n.ctx, c, n.member.Status())
+}
+
 // checkConfiguration returns the reason why the node could not start with its configuration as that is now.
 func (n *Node) checkConfiguration() error {
 	_, err := n.readNext()

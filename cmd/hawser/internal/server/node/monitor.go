@@ -14,7 +14,7 @@ func (n *Node) startMonitor(events *eventlog.File) {
 	n.monitor = monitor.New(monitor.Config{
 		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs, Jobs: n.jobs.List,
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Openers: n.openers, Logger: n.log,
-		Host: func() monitor.HostFacts { return doctor.Facts(*n.settings.Load(), n.version) },
+		Host: func() monitor.HostFacts { return doctor.Facts(*n.settings.Load(), n.version) }, Probe: n.probeHardware,
 	})
 	n.wg.Go(func() { n.monitor.Run(n.ctx) })
 	n.wg.Go(func() { events.Run(n.ctx) })

@@ -183,6 +183,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startVolumeJobs()
 	n.startServing()
 	n.startMaintenance()
+	n.startClusterBackups()
 	n.wg.Go(n.keepDescriptors)
 	if err := n.listenAdmin(); err != nil {
 		return nil, err

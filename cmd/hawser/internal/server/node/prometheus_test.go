@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
@@ -145,8 +146,15 @@ func TestDashboardAndAlertsInPrometheus(t *testing.T) {
 	for _, title := range []string{"Unreachable nodes", "Disks down", "Quotas exceeded"} {
 		p.await(panels[title][0] + " == 1")
 	}
+
+	const nodeAlerts = `ALERTS{alertname=~"HawserNodeSilent|HawserNodeDown"}`
+	if _, err := x.nodes[0].BeginMaintenance(within(t), api.NodeMaintenanceRequest{Node: "n3", For: time.Hour, Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	p.await("absent(" + nodeAlerts + ")")
 	x.nodes[1].stop()
 	p.await(`ALERTS{alertname="HawserNoLeader"}`)
+	p.await(fmt.Sprintf(`ALERTS{alertname="HawserNodeSilent",instance=%q}`, targets[1]))
 
 	groups := p.get("rules").Groups
 	if len(groups) != 1 || len(groups[0].Rules) != len(metrics.Alerts) {

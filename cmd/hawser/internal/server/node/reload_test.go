@@ -29,6 +29,7 @@ func TestReload(t *testing.T) {
 	n := startSingle(t, c, api.Class{})
 	n.serving()
 	c.Cache.Data, c.Cache.DiskSize, c.Cache.Metadata = 32<<20, 64<<20, 32<<20
+	c.Cache.Dirty, c.NFS.Lease = 48<<20, c.NFS.Lease+time.Second
 	c.Store.HighWater, c.Scrub.MaxErrors = 99, 1
 
 	renamed, device := c, c
@@ -40,11 +41,14 @@ func TestReload(t *testing.T) {
 	}
 
 	changes, err := n.reload(c)
-	if err != nil || len(changes.Applied) != 4 || !slices.Equal(changes.NeedsRestart, []string{"cache.metadata"}) {
+	if err != nil || len(changes.Applied) != 6 || !slices.Equal(changes.NeedsRestart, []string{"nfs.lease"}) {
 		t.Fatalf("got %+v, %v", changes, err)
 	}
 	if memory, ssd := n.fileSystem().Cache().Usage(); memory.Limit != 32<<20 || ssd.Limit != 64<<20 || n.disks.Marks().Data != 99 {
 		t.Errorf("the caches have %d and %d bytes, and the marks are %+v", memory.Limit, ssd.Limit, n.disks.Marks())
+	}
+	if metadata, dirty := n.member.MetadataCache().Size(), n.fileSystem().DirtyLimit(); metadata != 32<<20 || dirty != 48<<20 {
+		t.Errorf("the metadata cache has %d bytes, and the write buffer %d", metadata, dirty)
 	}
 	d := n.disks.All()[0]
 	d.Damaged(cluster.BlobKey{Group: 1, Blob: 1}, cluster.ECORRUPT)

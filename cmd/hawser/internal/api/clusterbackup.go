@@ -1,0 +1,15 @@
+package api
+
+import "github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+
+// A ClusterRestore is what a command needs to restore a whole cluster. It has no secrets.
+type ClusterRestore struct {
+	Progress  backup.ClusterRestore `json:"progress"`
+	Backup    backup.Backup         `json:"backup"`
+	Encrypted bool                  `json:"encrypted"`
+	Volumes   []backup.SavedVolume  `json:"volumes"`
+	Dump      string                `json:"dump"`
+	// Remotes has this cluster's name for each remote of the backup that is ready for use.
+	Remotes map[string]string `json:"remotes"`
+	Notices []string          `json:"notices,omitempty"`
+}

@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+)
+
+// isWholeCluster reports whether an argument stands for the cluster, and not for a volume.
+func isWholeCluster(arg string) bool { return path.Clean(arg) == backup.WholeCluster }
+
+func createClusterBackup(ctx context.Context, c *call, req api.CreateBackupRequest) (api.BackupJob, error) {
+	job, err := c.CreateClusterBackup(ctx, req)
+	writeGrace(c.errOut, job.GraceUntil)
+	if err == nil && job.Options.Key == "" && req.Key == "" {
+		fmt.Fprintf(c.errOut, "warning: the backups at %s are not encrypted, so they omit the keys and the remotes' credentials: "+
+			"use a new destination with --key NAME, or confirm with --key none\n", job.Location)
+	}
+	return job, err
+}
+
+// hasClusterJob reports whether the whole cluster is backed up to a destination.
+func hasClusterJob(ctx context.Context, c *call, destination string) bool {
+	location, _ := c.BackupLocation(ctx, destination) // the command itself reports errors
+	jobs, _ := c.BackupJobs(ctx, backup.WholeCluster)
+	return slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && j.Location == location })
+}
+
+// withClusterRestore makes `backup restore DEST /` restore the whole cluster.
+func withClusterRestore(cmd *cobra.Command, request func(args []string) api.BackupRequest) *cobra.Command {
+	takeOver := cmd.Flags().Bool("take-over", false, "with /, also restore the floating addresses, the pools' DNS names, and the classes and rules that write to remotes")
+	single := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if isWholeCluster(args[1]) {
+			return callServer(cmd, args, backupTimeout, func(_ context.Context, c *call) error {
+				return restoreCluster(cmd.Context(), c, request(args), *takeOver)
+			})
+		}
+		if *takeOver {
+			return usageError(cmd, errors.New("--take-over concerns the restore of a whole cluster, to /"))
+		}
+		return single(cmd, args)
+	}
+	return cmd
+}
+
+// A clusterRestoreResult is the output of the restore of a whole cluster.
+type clusterRestoreResult struct {
+	Backup   uint64          `json:"backup"`
+	Taken    time.Time       `json:"taken"`
+	Exported bool            `json:"exported"`
+	Finished bool            `json:"finished"`
+	Volumes  []api.BackupJob `json:"volumes,omitempty"`
+}
+
+func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOver bool) error {
+	noted := map[string]bool{}
+	r := tree.ClusterRestore{Client: c.Client, Request: req, TakeOver: takeOver, Notice: func(text string) {
+		if !noted[text] {
+			fmt.Fprintln(c.errOut, "notice:", quoteUnprintable(text))
+		}
+		noted[text] = true
+	}}
+	if waitsForJobs(c) {
+		r.Await = finishJob(c)
+	}
+	progress, jobs, failure := r.Run(ctx)
+	if progress.Repository == 0 {
+		return failure
+	}
+	result := clusterRestoreResult{
+		Backup: progress.Backup, Taken: r.Taken(), Exported: progress.Stage >= backup.ExportsRestored, Finished: !progress.Unfinished(), Volumes: jobs,
+	}
+	if failure == nil && !result.Exported {
+		r.Notice("repeat the command without --no-wait to restore the settings and exports")
+	}
+	return errors.Join(failure, printResult(c.cmd, result, func(w io.Writer) {
+		writeJobs(c, w, jobs)
+		if result.Finished {
+			fmt.Fprintf(w, "the cluster is restored from backup %d at %s; its configuration was taken %s\n", progress.Backup, progress.Location, result.Taken.Format(time.RFC3339))
+		}
+	}))
+}

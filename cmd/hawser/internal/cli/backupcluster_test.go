@@ -1,0 +1,266 @@
+package cli
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+const tellingSecret = "telling-secret"
+
+// addLake adds a remote that nothing uses.
+func (f *forest) addLake(name, endpoint string) {
+	f.t.Helper()
+	req := api.RemoteRequest{Name: name, URL: "s3://lake", Endpoint: &endpoint, Keys: &api.RemoteKeys{Access: "access", Secret: tellingSecret}, NoCheck: true}
+	if _, err := f.first.Backend().AddRemote(f.t.Context(), req); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// applies applies the text of a cluster file.
+func (f *forest) applies(text string) {
+	f.t.Helper()
+	file := filepath.Join(f.t.TempDir(), "cluster.yaml")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	f.says("apply --allow-reduced-protection -f " + file)
+}
+
+// filesBelow returns the contents of the files in a directory, by path.
+func filesBelow(t *testing.T, dir string) map[string][]byte {
+	files := map[string][]byte{}
+	if err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() {
+			files[name], err = os.ReadFile(name)
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+// TestRestoreOfACluster restores a cluster of two pools on one that lacks a pool, with only the latest key.
+func TestRestoreOfACluster(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	dir, keys := t.TempDir(), t.TempDir()
+	f, dest := startForest(t, dir, "a", "b"), filepath.Join(dir, "site")
+	for _, name := range []string{"first", "second", "cold"} {
+		if _, _, err := run("key", "generate", filepath.Join(keys, name)); err != nil {
+			t.Fatal(err)
+		}
+		f.says("key add " + name + " " + filepath.Join(keys, name))
+	}
+	f.addLake("lake", "http://"+loopback.Addr(t))
+	f.says("remote set lake --key cold --no-check")
+	f.attach("/main/j", "far", "b")
+	f.applies("classes: [{path: /main/set, min_copies: 1}]")
+	f.mkdir("/main/set/old", "/main/gone")
+	f.says("class get /main/set/old", "min_copies=1")
+	f.applies(`
+pools: [{name: a, dns: a.example}]
+classes: [{path: /main/cold, remote: lake}]
+quotas: [{path: /main/j/x, size: 5MiB}]
+snapshots: [{volume: far, daily: 3}]
+lifecycle: [{path: /main/runs, match: "step-*", keep: 2}]
+seals: [{path: /main/set}]
+exports: [{path: /main/j/x, clients: ["192.0.2.1(rw)"]}, {path: /main/gone, clients: [192.0.2.2]}]`)
+	v, root, err := backend.Lookup(t.Context(), f.first.Member(), "/main")
+	if err == nil {
+		err = v.Commit(t.Context(), &volume.Rename{FromDir: root.Ino, FromName: "gone", ToDir: root.Ino, ToName: "moved"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.mkdir("/main/gone")
+	f.says("backup create / "+dest+" --every 1h --key first", "backup 1 of the cluster's configuration", "backup 1 of /far", "!warning")
+	f.says("cluster dump", "!"+dest)
+
+	// A later volume joins, a deleted one leaves, and a renamed one keeps its backups.
+	for _, name := range []string{"deleted", "before"} {
+		f.says("volume create " + name + " --copies 1 --pool a")
+	}
+	f.says("backup create / "+dest, "backup 1 of /before")
+	f.says("volume delete deleted --yes")
+	f.says("volume delete before --yes")
+	f.says("volume undelete before --as after")
+	f.says("backup create / "+dest+" --key second", "backup 2 of /after is complete at "+dest+"/volumes/before-4", "!/deleted")
+	f.fails("key remove second", "the backup job of the cluster")
+	f.says("backup verify "+dest+" --junctions", "site: done (backups intact: 3", "far-2: done")
+	f.fails("backup restore "+dest+" /", "this cluster writes the backups")
+	f.fails("backup restore "+dest+" /copy", "whole cluster")
+	f.says("backup cancel " + dest + "/volumes/far-2")
+	f.awaits("health", "do not cover volume far: its job was cancelled")
+	f.says("backup cancel "+dest, "stopped the backup job for "+dest+"\n", "main-1")
+	f.says("backup status", "!every")
+	before := filesBelow(t, dest)
+
+	g := startForest(t, dir, "a")
+	g.fails("backup restore "+dest+" /", "is encrypted")
+	g.says("key add mine " + filepath.Join(keys, "second"))
+	g.says("backup restore "+dest+" / --no-wait", "repeat the command", "no pool b")
+	g.awaits("backup status /far", "done")
+	g.says("export list", "!(rw", "!192.0.2")
+	g.awaits("health", "its exports wait")
+	g.fails("backup create / "+dest+"-new", "being restored")
+	g.says("backup restore "+dest+" /", "is restored from backup 3", "deletions are paused", "withheld (2)", "export of /main/gone is omitted")
+	g.says("cluster dump", "name: after", "size: 5MiB", "daily: 3", "192.0.2.1(rw)", "step-*", "seals:\n  - path: /main/set",
+		"!name: deleted", "!192.0.2.2", "!remote: lake", "!a.example", "!"+dest)
+	g.lists("find /main/j --relative", ". x")
+	g.awaits("class get /main/set/old", "min_copies=1")
+	g.says("remote list", "lake", "cold")
+	if got, err := g.first.Member().Secrets().Credentials(1); err != nil || got.Secret != tellingSecret {
+		t.Errorf("the remote lacks its credentials (%v)", err)
+	}
+	health, _ := g.try("health")
+	g.has("health", health, []string{"paused", "!unfinished"})
+
+	// A repetition keeps the administrator's changes.
+	g.says("quota set /far/x --size 7MiB")
+	g.says("export remove /main/j/x")
+	g.says("backup restore "+dest+" / --take-over", "!withheld")
+	g.says("cluster dump", "size: 7MiB", "remote: lake", "a.example", "!192.0.2.1")
+
+	g.fails("backup create / "+dest+" --full", "another cluster")
+	after := filesBelow(t, dest)
+	for name, data := range after {
+		if !bytes.Equal(data, before[name]) || len(after) != len(before) {
+			t.Fatalf("the new cluster has changed the destination, perhaps %s", name)
+		}
+	}
+}
+
+// TestRestoreOfAClusterWithObstacles restores plain backups, which lack a volume, on a cluster that is too small for a class.
+func TestRestoreOfAClusterWithObstacles(t *testing.T) {
+	t.Parallel()
+	dir, endpoint := t.TempDir(), "http://"+loopback.Addr(t)
+	f, dest := startForest(t, dir, "a", "a"), filepath.Join(dir, "site")
+	f.addLake("lake", endpoint)
+	f.attach("/main/j", "lost", "a")
+	f.says("backup create /lost " + dir + "/lost")
+	f.says("backup restore " + dir + "/lost /standby --follow")
+	f.applies(`
+classes: [{path: /main/safe, copies: 2, min_copies: 2}, {path: /main/cold, remote: lake}]
+quotas: [{path: /main/safe, files: 9}]
+exports: [{path: /main, clients: [192.0.2.1]}, {path: /main/j/x, clients: [192.0.2.2]}, {path: /standby, clients: [192.0.2.3]}]`)
+	f.says("backup create / "+dest, "omit the keys and the remotes' credentials", "omits volume standby")
+	f.says("quota set /main/safe --files 10")
+	f.mkdir("/main/newer")
+	f.says("backup create / " + dest)
+	if err := os.RemoveAll(dest + "/volumes/lost-2"); err != nil {
+		t.Fatal(err)
+	}
+
+	g := startForest(t, dir, "a")
+	g.says("volume create used --copies 1")
+	g.mkdir("/used/mine")
+	g.fails("backup restore "+dest+" /", "volume used has files")
+	g.says("export list", "no_root_squash")
+	g.says("volume delete used --yes")
+	g.fails("backup restore "+dest+"/volumes/main-1 /", "backups of one volume")
+	g.fails("backup restore "+dest+" / --backup 1", "volume lost: there is no backup repository", "nothing is exported yet", "remote lake (s3://lake")
+	g.says("export list", "!(rw", "!192.0.2")
+	g.fails("backup restore "+dest+" / --backup 2", "restored from backup 1")
+	g.fails("backup restore "+dest+" / --partial --take-over", "the exports are open", "classes /main/safe", `classes /main/cold: remote "lake" is missing`)
+	g.says("cluster dump", "192.0.2.1", "files: 9", "!192.0.2.2", "!192.0.2.3", "!lost", "!standby")
+	g.lists("find /main --relative", ". cold j safe")
+	g.awaits("health", "2 of its settings have failed")
+
+	g.addLake("renamed", endpoint)
+	g.fails("backup restore "+dest+" /", "classes /main/safe", "!classes /main/cold")
+	g.says("class get /main/cold", "remote=renamed")
+	g.says("backup cancel "+dest, "stopped the restore job")
+	if health, _ := g.try("health"); strings.Contains(health, "unfinished") {
+		t.Errorf("after the cancellation, health says %s", health)
+	}
+}
+
+// TestKeysOfClusterBackups checks that a new destination inherits the key of the cluster's other backups, also
+// after a restore, and that --key none reaches the volumes.
+func TestKeysOfClusterBackups(t *testing.T) {
+	t.Parallel()
+	dir, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
+	if _, _, err := run("key", "generate", key); err != nil {
+		t.Fatal(err)
+	}
+	f := startForest(t, dir, "a")
+	f.says("key add vault " + key)
+	f.says("backup create / " + dir + "/first --key vault")
+	f.says("backup create / "+dir+"/second", "/second; encrypted with key vault", "!warning")
+
+	g := startForest(t, dir, "a")
+	g.says("key add mine " + key)
+	g.says("backup restore "+dir+"/second /", "its configuration was taken 20")
+	g.says("backup create / "+dir+"/plain --every 1h --key none", "backup 1 of /main", "!encrypted")
+	g.says("backup create / "+dir+"/third", "/third; encrypted with key mine", "!warning")
+	g.says("backup create / "+dir+"/plain", "backup 2 of /main", "!encrypted with")
+	health, _ := g.try("health")
+	g.has("health", health, []string{"!not encrypted"})
+}
+
+// TestClusterBackupsCoverJunctions checks that nothing claims that they omit the volume of a junction.
+func TestClusterBackupsCoverJunctions(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	f.says("backup create / " + dir + "/site --every 1h")
+	f.attach("/main/j", "inner", "a", "!omit")
+	f.says("backup status", "!omit")
+	f.says("backup create /main " + dir + "/main --every 1h")
+	f.says("backup status", "to "+dir+"/main omit volume inner", "!main-1 omit")
+}
+
+// TestRestoreOnATriedCluster restores on a cluster whose volume has had a file.
+func TestRestoreOnATriedCluster(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	f.mkdir("/main/saved")
+	f.says("backup create / " + dir + "/site")
+
+	g := startForest(t, dir, "a")
+	g.mkdir("/main/trial")
+	g.says("rm /main/trial --yes")
+	g.fails("backup restore "+dir+"/site /", "notice: the restore of volume main has not started", "run `hawser volume delete main`")
+	g.says("volume delete main --yes")
+	g.says("backup restore "+dir+"/site /", "the cluster is restored")
+	g.lists("find /main --relative", ". saved")
+}
+
+// TestRestoreOfDefaultQuotas checks that defaults, their grace period and their exceptions survive a restore.
+func TestRestoreOfDefaultQuotas(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	for i, name := range []string{"/main/inherits", "/main/excepted", "/main/exempt"} {
+		owner := api.Permissions{Mode: 0o755, UID: uint32(1000 + i), GID: 2000}
+		if err := f.first.Backend().CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath(name), Permissions: owner}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.says("quota set /main --each-user --size 100MiB --soft-size 80MiB --grace 7d")
+	f.says("quota set /main --each-group --files 50")
+	f.says("quota set /main --user 1001 --size 1GiB")
+	f.says("quota set /main --user 1002 --size none")
+	f.says("backup create / " + dir + "/site")
+
+	g := startForest(t, dir, "a")
+	g.says("backup restore " + dir + "/site /")
+	g.says("cluster dump", "each_user: true", "each_group: true", "grace: 7d", "user: 1002")
+	for _, command := range []string{"cluster dump", "quota list"} {
+		if got, want := g.says(command), f.says(command); got != want {
+			t.Errorf("%s prints\n%s\nwant\n%s", command, got, want)
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package backup
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// maxConfiguration bounds a Configuration in JSON, before compression.
+const maxConfiguration = 64 << 20
+
+// A Configuration is what a backup of the whole cluster holds apart from its volumes.
+type Configuration struct {
+	// Dump is a cluster file for package apply.
+	Dump    string        `json:"dump"`
+	Remotes []SavedRemote `json:"remotes,omitempty"`
+	// Keys is empty unless the repository is encrypted.
+	Keys []SavedKey `json:"keys,omitempty"`
+	// Omissions describes what the backup has had to leave out.
+	Omissions []string `json:"omissions,omitempty"`
+}
+
+// A SavedRemote is a remote in a Configuration.
+type SavedRemote struct {
+	Name        string        `json:"name"`
+	URL         string        `json:"url"`
+	Endpoint    string        `json:"endpoint"`
+	Region      string        `json:"region,omitempty"`
+	CA          string        `json:"ca,omitempty"`
+	VirtualHost bool          `json:"virtual_host,omitempty"`
+	OpaqueETags bool          `json:"opaque_etags,omitempty"`
+	Rate        uint64        `json:"rate,omitempty"`
+	Key         cluster.KeyID `json:"key,omitempty"`
+	Anonymous   bool          `json:"anonymous,omitempty"`
+	// Credentials is nil unless the repository is encrypted.
+	Credentials *SavedCredentials `json:"credentials,omitempty"`
+}
+
+// SavedCredentials are those of a remote.
+type SavedCredentials struct {
+	Access string `json:"access"`
+	Secret string `json:"secret"`
+	Token  string `json:"token,omitempty"`
+}
+
+// A SavedKey is an encryption key in a Configuration.
+type SavedKey struct {
+	Name   string `json:"name"`
+	Secret []byte `json:"secret"`
+}
+
+// A clusterManifest is one object, so a backup of the configuration is atomic.
+type clusterManifest struct {
+	manifest
+	Configuration []byte `json:"configuration"` // JSON, compressed with gzip
+}
+
+func (c *Configuration) hasSecrets() bool {
+	for _, r := range c.Remotes {
+		if r.Credentials != nil {
+			return true
+		}
+	}
+	return len(c.Keys) > 0
+}
+
+// putConfiguration publishes a backup of the whole cluster, and sets m.Sent.
+func (r *Repository) putConfiguration(ctx context.Context, m *manifest, c Configuration) error {
+	if c.hasSecrets() && r.key == nil {
+		return fmt.Errorf("%q is not encrypted, and takes no secrets", r.location.Name)
+	}
+	text := marshal(c)
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, err := w.Write(text)
+	if err = errors.Join(err, w.Close()); err != nil {
+		return err
+	}
+	m.Sent = uint64(compressed.Len())
+	object := wrapAs(clusterMagic, m.key(), marshal(clusterManifest{*m, compressed.Bytes()}))
+	if len(text) > maxConfiguration || len(object) > maxObject {
+		return fmt.Errorf("the configuration exceeds %d MiB, or %d MiB when stored: back up each volume alone", maxConfiguration>>20, maxObject>>20)
+	}
+	if err := r.put(ctx, m.key(), object); err != nil {
+		return err
+	}
+	return r.checkSame(ctx, m.key())
+}
+
+// A ClusterBackup is a backup of the whole cluster.
+type ClusterBackup struct {
+	Backup
+	Configuration
+	Volumes []SavedVolume
+}
+
+// A SavedVolume is a volume of a ClusterBackup.
+type SavedVolume struct {
+	Name     string `json:"name"`
+	Location string `json:"location"` // of its backups
+	// Follows is set for a standby, which has no backups of its own. It is the location that the volume follows.
+	Follows string `json:"follows,omitempty"`
+}
+
+// ClusterBackup reads a backup of the whole cluster. 0 means the newest.
+func (r *Repository) ClusterBackup(ctx context.Context, number uint64) (b ClusterBackup, _ error) {
+	if !r.header.Cluster {
+		return b, cluster.EINVAL.Errorf("%q holds the backups of one volume: restore them to /VOLUME", r.location.Name)
+	}
+	m, err := r.find(ctx, number)
+	if err != nil {
+		return b, err
+	}
+	stored, err := getJSON[clusterManifest](ctx, r.bucket, m.key())
+	if err != nil {
+		return b, err
+	}
+	text, err := gzip.NewReader(bytes.NewReader(stored.Configuration))
+	if err != nil || json.NewDecoder(io.LimitReader(text, maxConfiguration)).Decode(&b.Configuration) != nil {
+		return b, r.damaged(m.key(), "malformed")
+	}
+	list, err := r.readJunctions(ctx, m.Junctions)
+	for _, j := range list {
+		b.Volumes = append(b.Volumes, SavedVolume{Name: j.name(), Location: InnerLocation(r.location.Name, j.Volume, j.ID), Follows: j.Follows})
+	}
+	b.Backup = Backup{Number: m.Number, Summary: m.Summary}
+	return b, err
+}
+
+// name returns the name of the volume, if j is a junction of "/". Volume is the name that it had at its first backup.
+func (j *Junction) name() string { return string(j.Path[1:]) }
+
+// CheckVolume returns an error unless the repository holds the backups of a volume.
+func (r *Repository) CheckVolume() error {
+	if r.header.Cluster {
+		return cluster.EINVAL.Errorf("%q holds the backups of a whole cluster: restore them to /, "+
+			"or use one volume's destination, which `hawser backup list DEST --junctions` shows", r.location.Name)
+	}
+	return nil
+}

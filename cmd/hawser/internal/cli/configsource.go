@@ -58,6 +58,15 @@ func (s configSource) load() (conf.Config, error) {
 	return c, err
 }
 
+// likelySocket returns the admin socket that an invalid configuration seems to name, or "".
+func (s configSource) likelySocket() string {
+	socket := conf.AdminSocket(s.file())
+	if socket == "" && s.file() == defaultConfig {
+		return conf.AdminSocket("")
+	}
+	return socket
+}
+
 // loadFile loads a file with the source's overrides.
 func (s configSource) loadFile(file string) (conf.Config, conf.Sources, error) {
 	if err := checkOverrides(s.overrides); err != nil {

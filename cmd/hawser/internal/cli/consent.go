@@ -44,7 +44,7 @@ func askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobr
 		in, out := cmd.InOrStdin(), cmd.ErrOrStderr()
 		writeEach(out, "warning:", losses)
 		if len(losses) > 0 && !*confirmed && interactive(in, out) {
-			if err := askToContinue(in, out); err != nil {
+			if err := askToContinue(cmd.Context(), in, out); err != nil {
 				return err
 			}
 			*confirmed = true
@@ -69,7 +69,7 @@ func askOnTerminal(cmd *cobra.Command, describe lossFunc) *cobra.Command {
 				return nil
 			}
 			writeEach(c.errOut, "warning:", losses)
-			return askToContinue(cmd.InOrStdin(), c.errOut)
+			return askToContinue(cmd.Context(), cmd.InOrStdin(), c.errOut)
 		})
 		if err != nil {
 			return err
@@ -114,13 +114,29 @@ func (l *liftConsent) report(c *call, err error) error {
 }
 
 // askToContinue returns an error unless the user answers yes.
-func askToContinue(in io.Reader, out io.Writer) error {
+func askToContinue(ctx context.Context, in io.Reader, out io.Writer) error {
 	fmt.Fprint(out, "Continue? [y/N] ")
-	line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
-	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+	answer := strings.ToLower(readAnswer(ctx, in))
+	if answer != "y" && answer != "yes" {
 		return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
 	}
 	return nil
+}
+
+// readAnswer returns a line of input without the spaces around it, or "" if ctx ends first. The program
+// catches Ctrl-C, which therefore ends ctx but does not interrupt a read.
+func readAnswer(ctx context.Context, in io.Reader) string {
+	answer := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input ends the line
+		answer <- strings.TrimSpace(line)
+	}()
+	select {
+	case line := <-answer:
+		return line
+	case <-ctx.Done():
+		return ""
+	}
 }
 
 // interactive reports whether a person can both see a question and answer it.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // terminalWith returns a pseudo-terminal on which a user has typed some text.
@@ -188,6 +190,34 @@ func TestIrreversibleCommandsAsk(t *testing.T) {
 			if err := cmd.ExecuteContext(t.Context()); b.changes != x.changes || (err == nil) != (x.changes > 0) || shown.Len() > 0 {
 				t.Errorf("%s%s, typed %q: got %d changes, %v, and the script was shown %q", line, x.flags, x.typed, b.changes, err, &shown)
 			}
+		}
+	}
+}
+
+// An interruptingReader is a user who presses Ctrl-C at a prompt, and agrees only after the command has ended.
+type interruptingReader struct {
+	interrupt func()
+	ended     <-chan struct{}
+}
+
+func (r interruptingReader) Read(p []byte) (int, error) {
+	r.interrupt()
+	select {
+	case <-r.ended:
+	case <-time.After(testtier.Guard):
+	}
+	return copy(p, "y\n"), nil
+}
+
+// TestInterruptEndsPrompt checks that both kinds of prompt take Ctrl-C for a refusal.
+func TestInterruptEndsPrompt(t *testing.T) {
+	for name, ask := range map[string]func(context.Context, io.Reader) error{
+		"askToContinue": func(ctx context.Context, in io.Reader) error { return askToContinue(ctx, in, io.Discard) },
+		"confirm":       func(ctx context.Context, in io.Reader) error { return confirm(ctx, io.Discard, in, "the volume", "y") },
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		if err := ask(ctx, interruptingReader{cancel, t.Context().Done()}); err == nil {
+			t.Errorf("%s has waited for an answer after the interrupt", name)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func volumeDelete() *cobra.Command {
 			if err := describeLoss(ctx, c.Client, c.out, c.args[0], now); err != nil {
 				return err
 			}
-			if err := confirm(c.out, cmd.InOrStdin(), "the volume", c.args[0]); err != nil {
+			if err := confirm(cmd.Context(), c.out, cmd.InOrStdin(), "the volume", c.args[0]); err != nil {
 				return err
 			}
 		}

@@ -59,6 +59,8 @@ var examples = []string{
 	"hawser data serve n1.yaml n2.yaml n3.yaml",
 	"hawser data serve --data-dir /var/lib/hawser --disk /disk1 --volume main",
 	"hawser dataset pack ./images /mnt/main/datasets/images --shard-size 512MiB",
+	"hawser dataset pack ./images /mnt/main/datasets/images --format erofs",
+	"hawser dataset mount /mnt/main/datasets/images /images",
 	"hawser dataset warm /main/imagenet --pin",
 	"hawser dataset warm /main/imagenet --node n1,n2 --ttl 12h",
 	"hawser dataset unpin /main/imagenet",

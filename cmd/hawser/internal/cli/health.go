@@ -31,6 +31,7 @@ func healthCommand() *cobra.Command {
 			"               or a floating address is unserved or off the clients' network, or the takeover hook\n" +
 			"               has failed to route it\n\n" +
 			"Lines that begin with \"risk:\" name unsafe choices, and do not change the exit status.",
+		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}
 	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

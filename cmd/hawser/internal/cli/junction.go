@@ -23,7 +23,7 @@ func junctionCommand() *cobra.Command {
 		Long: "A junction makes a volume appear at a directory of another volume, which can be in another pool.\n" +
 			"Clients cross it without any configuration.\n\n" +
 			"`rm --one-file-system`, `find -xdev` and `rsync -x` do not stop at a junction that the client has not\n" +
-			"entered yet, and can delete the files in that volume's root. See docs/junctions.md.",
+			"entered yet, and can delete the files in that volume's root. See docs/volumes.md.",
 		Example: "  hawser junction add /main/datasets/laion laion\n  hawser junction list",
 	}
 	cmd.AddCommand(junctionAdd(), junctionList(), junctionRemove())
@@ -43,7 +43,7 @@ func junctionAdd() *cobra.Command {
 		fmt.Fprintf(w, "volume %s is now at %s\n", j.Volume, quoteUnprintable(j.Exact()))
 		writeEach(w, "notice:", j.Notices)
 		fmt.Fprintln(w, "warning: on a client, `rm --one-file-system`, `find -xdev -delete` and `rsync -x --delete` "+
-			"above a junction can delete the files in its root: see docs/junctions.md")
+			"above a junction can delete the files in its root: see docs/volumes.md")
 	})
 }
 

@@ -58,7 +58,7 @@ func poolRecover() *cobra.Command {
 			return volumes, blockedRecoveries(volumes)
 		}
 		if !yes {
-			if err := confirm(c.errOut, cmd.InOrStdin(), "the pool", req.Pool); err != nil {
+			if err := confirm(cmd.Context(), c.errOut, cmd.InOrStdin(), "the pool", req.Pool); err != nil {
 				return nil, err
 			}
 		}

@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -84,7 +84,7 @@ func clusterRecover() *cobra.Command {
 			if yes {
 				return nil
 			}
-			return confirm(w, cmd.InOrStdin(), "this node", string(p.Self))
+			return confirm(cmd.Context(), w, cmd.InOrStdin(), "this node", string(p.Self))
 		})
 		if err != nil {
 			return err
@@ -97,11 +97,11 @@ func clusterRecover() *cobra.Command {
 }
 
 // confirm makes the user type the name of the object that is affected.
-func confirm(w io.Writer, r io.Reader, what, name string) error {
+func confirm(ctx context.Context, w io.Writer, r io.Reader, what, name string) error {
 	fmt.Fprintf(w, "To continue, type the name of %s: ", what)
-	line, _ := bufio.NewReader(r).ReadString('\n') // incomplete input fails the comparison
+	answer := readAnswer(ctx, r)
 	fmt.Fprintln(w)
-	if strings.TrimSpace(line) != name {
+	if answer != name {
 		return errors.New("not confirmed, nothing was changed (--yes skips the prompt)")
 	}
 	return nil
@@ -228,7 +228,7 @@ func prepareRejoin(cmd *cobra.Command, c conf.Config, yes bool) error {
 		if yes {
 			return nil
 		}
-		return confirm(w, cmd.InOrStdin(), "this node", string(p.Self))
+		return confirm(cmd.Context(), w, cmd.InOrStdin(), "this node", string(p.Self))
 	})
 	if err == nil {
 		fmt.Fprintln(w, "Done. Do NOT empty node.data. Start the server, and run `hawser cluster join ADDRESS` with the address of the recovered node.")

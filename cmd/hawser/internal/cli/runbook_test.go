@@ -35,6 +35,8 @@ var drills = map[string]func(*drill){
 	"Recovering a cluster with pools":     drillRecoverPools,
 	"A recovered volume may lack changes": drillNewerReplica,
 	"Restoring from a backup":             drillRestore,
+	"A restore is unfinished":             drillUnfinishedRestore,
+	"A volume is not backed up":           drillUncoveredVolume,
 	"A data directory was cloned":         drillClone,
 	"A clock is wrong":                    drillClock,
 	"Mounting a stopped cluster":          drillServe,
@@ -362,6 +364,47 @@ func drillRestore(d *drill) {
 	d.do(n, "hawser backup restore DEST /NEW --backup N", "DEST="+dest, "/NEW=/restored", "N=1")
 	d.wantFile(n, "restored")
 	d.do(n, "hawser backup create", "restored", dest+"-restored", "--every", "1h")
+
+	n, site := d.loseCluster()
+	d.do(n, "hawser backup restore DEST /", "DEST="+site)
+	d.wantFile(n, "restored")
+}
+
+// loseCluster backs up a cluster of one node, and replaces it with an empty one.
+func (d *drill) loseCluster() (_ *drillNode, dest string) {
+	dest = filepath.Join(d.dir, "backups", "site")
+	d.exec(d.nodes[0], "backup", "create", "/", dest)
+	d.stop(d.nodes[0])
+	n := d.machine("n2")
+	d.start(n)
+	d.nodes = []*drillNode{n}
+	d.exec(n, "cluster", "init", "--copies", "1")
+	return n, dest
+}
+
+func drillUnfinishedRestore(d *drill) {
+	d.form(1)
+	n, dest := d.loseCluster()
+	d.exec(n, "backup", "restore", dest, "/", "--no-wait")
+	d.do(n, "hawser backup cancel DEST", "DEST="+dest)
+	d.awaitWell(n)
+	d.exec(n, "volume", "delete", "main", "--yes")
+	d.exec(n, "backup", "restore", dest, "/", "--no-wait")
+	d.awaitRefusal(n, "is unfinished", "health")
+	d.do(n, "hawser backup restore DEST /", "DEST="+dest)
+	d.wantFile(n, "main")
+	d.awaitWell(n)
+}
+
+func drillUncoveredVolume(d *drill) {
+	d.form(1)
+	n, dest := d.nodes[0], filepath.Join(d.dir, "backups", "site")
+	d.exec(n, "backup", "create", "/", dest, "--every", "1h")
+	d.exec(n, "backup", "cancel", dest+"/volumes/main-1")
+	d.awaitRefusal(n, "do not cover volume main", "health")
+	d.do(n, "hawser backup status")
+	d.do(n, "hawser backup create / DEST", "DEST="+dest)
+	d.awaitWell(n)
 }
 
 func drillClone(d *drill) {

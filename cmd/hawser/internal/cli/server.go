@@ -34,6 +34,9 @@ func serverCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("invalid configuration:\n%w", err)
 			}
+			if err := disk.CheckDataMounted(c.Node.Data); err != nil {
+				return err
+			}
 			log, setLevel := logging.NewAdjustable(c.Log, os.Stderr)
 			if lock, err := disk.LockDir(c.Node.Data); err == nil { // the start reports why it cannot be locked
 				if err := errors.Join(member.FreeSpaceToStart(c.Node.Data), lock.Close()); err != nil {

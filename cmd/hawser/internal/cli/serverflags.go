@@ -52,8 +52,18 @@ func dialNode(cmd *cobra.Command) (*api.Client, error) {
 		return api.Dial(socket), nil
 	}
 	c, err := configOf(cmd).load()
+	if _, tolerant := cmd.Annotations[toleratesInvalidConfig]; err != nil && tolerant {
+		if socket := configOf(cmd).likelySocket(); socket != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: invalid configuration:\n%v\n", err)
+			return api.Dial(socket), nil
+		}
+	}
 	return api.Dial(c.Listen.Admin), err
 }
+
+// toleratesInvalidConfig annotates a command that reports on a running server, which a mistake in its
+// file does not affect. A command that changes something must not guess which server is meant.
+const toleratesInvalidConfig = "tolerates-invalid-config"
 
 // refuseServer fails if --server is given to a command that works on this machine's files.
 func refuseServer(cmd *cobra.Command) error {

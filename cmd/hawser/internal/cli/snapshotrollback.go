@@ -36,7 +36,7 @@ func snapshotRollback() *cobra.Command {
 			return errors.New("nothing was changed: a rollback deletes data, so it needs --yes when there is no terminal to ask on")
 		}
 		if !*yes {
-			if err := askToContinue(in, out); err != nil {
+			if err := askToContinue(cmd.Context(), in, out); err != nil {
 				return err
 			}
 		}

@@ -21,7 +21,9 @@ import (
 func statusCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "status", Short: "Show nodes, groups, capacity and health", Args: cobra.NoArgs}
 	cmd.Flags().Duration("timeout", shortTimeout, "how long to wait for the server")
-	return report(withSocket(cmd), flagTimeout, func(ctx context.Context, c *call) (api.Status, error) { return c.Status(ctx) }, writeStatus)
+	report(withSocket(cmd), flagTimeout, func(ctx context.Context, c *call) (api.Status, error) { return c.Status(ctx) }, writeStatus)
+	cmd.Annotations[toleratesInvalidConfig] = ""
+	return cmd
 }
 
 func writeStatus(w io.Writer, st api.Status) {

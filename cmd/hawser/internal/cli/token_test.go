@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-// TestCommandsOfEachRole runs the commands that docs/remote-api.md names against a node's remote
+// TestCommandsOfEachRole runs the commands that docs/security.md names against a node's remote
 // API. A command can make several calls, and the role must allow all of them or refuse one.
 func TestCommandsOfEachRole(t *testing.T) {
 	write := func(contents []byte) string {

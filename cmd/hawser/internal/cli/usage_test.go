@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -149,6 +150,40 @@ func TestHealthExit(t *testing.T) {
 	} {
 		if out, _, err := run("health", "--socket", x.socket); !errors.Is(err, x.want) || !strings.HasPrefix(out, x.prefix) {
 			t.Errorf("got %q, %v, want %q, %v", out, err, x.prefix, x.want)
+		}
+	}
+}
+
+// TestHealthWithInvalidConfig checks that a mistake in the file of a running server is not reported as
+// an outage, and that it still stops a command that changes something.
+func TestHealthWithInvalidConfig(t *testing.T) {
+	degraded := sample()
+	degraded.Cluster.Groups, degraded.Cluster.Identities = nil, nil
+	socket := serveAdmin(t, fixedStatus{&fake{}, degraded})
+	data, file := t.TempDir(), filepath.Join(t.TempDir(), "hawser.yaml")
+	if err := os.Symlink(socket, filepath.Join(data, "admin.sock")); err != nil {
+		t.Fatal(err)
+	}
+	for text, reached := range map[string]bool{
+		"listen: {admin: " + socket + "}\ncache: {dta: 1GiB}": true,
+		"node: {data: " + data + "}\ncache: {data: much}":     true,
+		"listen: {admin: " + socket:                           false,
+	} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		want := ExitStatus(2)
+		if reached {
+			want = 1
+		}
+		if out, warning, err := run("health", "--config", file); !errors.Is(err, want) || !strings.Contains(out+warning, file) {
+			t.Errorf("health with %q: got %q, %q, %v; want %v", text, out, warning, err, want)
+		}
+		if _, _, err := run("status", "--config", file); (err == nil) != reached {
+			t.Errorf("status with %q: got %v", text, err)
+		}
+		if _, _, err := run("disk", "drain", "1", "--config", file); err == nil || !strings.Contains(err.Error(), file) {
+			t.Errorf("disk drain with %q: got %v", text, err)
 		}
 	}
 }

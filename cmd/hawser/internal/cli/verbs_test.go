@@ -265,7 +265,7 @@ func TestRecoverText(t *testing.T) {
 		ok    bool
 	}{{"n1\n", true}, {" n1", true}, {"yes\n", false}, {"", false}} {
 		var out bytes.Buffer
-		if err := confirm(&out, strings.NewReader(x.typed), "this node", "n1"); (err == nil) != x.ok {
+		if err := confirm(t.Context(), &out, strings.NewReader(x.typed), "this node", "n1"); (err == nil) != x.ok {
 			t.Errorf("typed %q: %v", x.typed, err)
 		}
 	}

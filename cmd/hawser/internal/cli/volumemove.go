@@ -54,7 +54,7 @@ func volumeMove() *cobra.Command {
 				return move, errors.New("nothing was changed: this move needs --force")
 			}
 			if in := cmd.InOrStdin(); len(move.Warnings) > 0 && !yes && interactive(in, c.errOut) {
-				if err := askToContinue(in, c.errOut); err != nil {
+				if err := askToContinue(cmd.Context(), in, c.errOut); err != nil {
 					return move, err
 				}
 			}

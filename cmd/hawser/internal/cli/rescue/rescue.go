@@ -2,6 +2,11 @@
 // executes the procedures on a billy view of the volumes. Hawser's RPC server owns the
 // sockets, because go-nfs checks neither program versions nor lengths, cannot reassemble
 // records, and does not wait for its calls when it stops.
+//
+// go-nfs cannot be the read-write server, because its procedures cannot be replaced. They hide
+// the caller's credentials, execute a retransmitted call again, and have no locks. An unchecked
+// CREATE truncates an existing file, exclusive CREATE and LINK fail, and any change to a
+// directory invalidates its cookies.
 package rescue
 
 import (

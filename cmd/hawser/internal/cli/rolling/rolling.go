@@ -45,7 +45,7 @@ type Restarted struct {
 	Version string         `json:"version,omitempty"`
 }
 
-// A run is one call of Run.
+// A run is one call of Run or RestartOne.
 type run struct {
 	Options
 	api  *api.Endpoints
@@ -69,15 +69,28 @@ func Run(ctx context.Context, e *api.Endpoints, o Options) ([]Restarted, error) 
 		}
 	}
 	if err == nil {
-		err = r.await(ctx, "the addresses to be spread", func(ctx context.Context) error {
-			_, err := e.SpreadAddresses(ctx, api.SpreadRequest{})
-			return err
-		})
+		err = r.spreadAddresses(ctx)
 	}
 	if err != nil {
 		return done, fmt.Errorf("%w\nthe restart has stopped: continue it with `hawser cluster restart --resume`", err)
 	}
 	return done, nil
+}
+
+// RestartOne restarts one node with the precautions of Run, and spreads the floating addresses again.
+func RestartOne(ctx context.Context, e *api.Endpoints, node cluster.NodeID, o Options) error {
+	r := &run{Options: o, api: e}
+	if err := r.restart(ctx, node); err != nil {
+		return err
+	}
+	return r.spreadAddresses(ctx)
+}
+
+func (r *run) spreadAddresses(ctx context.Context) error {
+	return r.await(ctx, "the addresses to be spread", func(ctx context.Context) error {
+		_, err := r.api.SpreadAddresses(ctx, api.SpreadRequest{})
+		return err
+	})
 }
 
 // plan waits until the cluster is well, and returns the nodes to restart.
@@ -89,6 +102,13 @@ func (r *run) plan(ctx context.Context) (todo []cluster.NodeID, _ error) {
 		return nil, err
 	case !s.Cluster.Member:
 		return nil, fmt.Errorf("node %s is not a member of a cluster", s.Cluster.Self)
+	}
+	if !r.Resume {
+		// The restarts are due from now on, so that a run which ends during the wait can be resumed. A node
+		// that does not answer is asked again below.
+		if err := r.api.PlanRestart(asking); errors.Is(err, cluster.EINVAL) {
+			return nil, err
+		}
 	}
 	if err := r.await(ctx, "the cluster to be well", r.settle); err != nil {
 		return nil, err
@@ -150,7 +170,8 @@ func (r *run) prepare(ctx context.Context, node cluster.NodeID) error {
 	return err
 }
 
-// replace returns nil once a node runs another process than old. Until then, it asks for the restart.
+// replace returns nil once a node runs another process than old. Until then, it asks for the restart,
+// unless something else has failed since prepare.
 func (r *run) replace(ctx context.Context, old api.RestartRequest) error {
 	s, err := r.survey(ctx)
 	if err != nil {
@@ -164,6 +185,9 @@ func (r *run) replace(ctx context.Context, old api.RestartRequest) error {
 	case p.ID != old.Process:
 		return nil
 	case r.Exec == nil && !p.Stopping:
+		if err := s.trouble(r.Ignore); err != nil {
+			return err
+		}
 		if err := r.api.RestartNode(ctx, old); err != nil {
 			return err
 		}

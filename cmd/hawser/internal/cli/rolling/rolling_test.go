@@ -32,6 +32,8 @@ type fakeCluster struct {
 	nodes     []*fakeNode
 	unsafe    []string
 	restarted []cluster.NodeID
+	// loseRequest is called in place of the next request to restart. It may be nil.
+	loseRequest func()
 }
 
 func newFakeCluster(t *testing.T, earlier bool) *fakeCluster {
@@ -101,6 +103,11 @@ func (c *fakeCluster) endpoints() *api.Endpoints {
 			return answer(true)
 		},
 		RestartNode: func(ctx context.Context, req api.RestartRequest) error {
+			if lose := c.loseRequest; lose != nil {
+				c.loseRequest = nil
+				lose()
+				return errors.New("the request was lost")
+			}
 			return errors.Join(c.restart(ctx, req.Node), errors.New("the reply was lost"))
 		},
 		SafeToStop: func(context.Context, string) (api.Consequences, error) {
@@ -147,6 +154,44 @@ func TestStopsAtProblem(t *testing.T) {
 		c.run(t.Context(), o, "would lose quorum", "[n2]")
 		o.Force = true
 		c.run(t.Context(), o, "", "[n2 n3 n1]")
+	})
+}
+
+// TestRestartOne checks that only the chosen node restarts, and only once it is safe to stop.
+func TestRestartOne(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, o := newFakeCluster(t, false), Options{Timeout: time.Minute, Progress: func(string) {}}
+		c.unsafe = []string{"group 0 would lose quorum"}
+		err := RestartOne(t.Context(), c.endpoints(), "n3", o)
+		if err == nil || len(c.restarted) > 0 {
+			t.Errorf("restarted %v while that was not safe, with the error %v", c.restarted, err)
+		}
+		c.unsafe = nil
+		err = RestartOne(t.Context(), c.endpoints(), "n3", o)
+		if err != nil || fmt.Sprint(c.restarted) != "[n3]" || !c.nodes[2].serving() {
+			t.Errorf("restarted %v, with the error %v; want n3 to serve again", c.restarted, err)
+		}
+	})
+}
+
+// TestSecondFailure loses the request to restart a node while another node fails. The request must not
+// be repeated until that one serves again.
+func TestSecondFailure(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		c.loseRequest = func() { c.nodes[2].up = time.Now().Add(10 * time.Second) }
+		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
+	})
+}
+
+// TestResumeBeforeFirstNode stops a run while it waits for the cluster to be well. Resuming it must restart every node.
+func TestResumeBeforeFirstNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		c.nodes[1].Problems.Add(problem.CheckFailed, "", "it has a problem")
+		c.run(t.Context(), Options{}, "no node was restarted", "[]")
+		c.nodes[1].Problems = nil
+		c.run(t.Context(), Options{Resume: true}, "", "[n2 n3 n1]")
 	})
 }
 

@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/qualify"
+	"github.com/hawserfs/hawser/tools/bench"
+	"github.com/hawserfs/hawser/tools/conformance"
+)
+
+func qualifyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "qualify PATH", Short: "Test a new cluster on its hardware, and print a report to share", Args: cobra.ExactArgs(1),
+		Long: "Check the disks and the network of every node, measure the throughput through each NFS node of the\n" +
+			"pool of PATH, and run `hawser bench nfs` and `hawser conformance`. Run it as root on a node. PATH must\n" +
+			"be exported to that node with rw,no_root_squash. The tests load the cluster for several minutes, and\n" +
+			"remove their files.\n\n" +
+			"The report has the nodes' names, addresses and disk paths, but no secret. The exit status is 2 for an\n" +
+			"error, 1 for a warning, and otherwise 0.",
+		Example: "  hawser qualify /main\n  hawser qualify /main/scratch --failover -o json",
+	}
+	o := qualify.Options{Bench: bench.Default()}
+	o.Bench.UID, o.Bench.GID = uint32(os.Getuid()), uint32(os.Getgid())
+	o.Bench.Jobs, o.Bench.Conns = 16, 4
+	f := cmd.Flags()
+	f.BoolVar(&o.Failover, "failover", false, "also restart one node, while a client uses its floating address")
+	f.DurationVar(&o.Bench.Duration, "duration", o.Bench.Duration, "duration of each run of a benchmark")
+	f.Var(newBytes(&o.Bench.FileSize), "size", "size of each job's large file")
+	f.IntVar(&o.Bench.Files, "files", o.Bench.Files, "files in the large directory, and small files in the tree")
+	f.IntVarP(&o.Bench.Jobs, "jobs", "j", o.Bench.Jobs, "number of concurrent workers")
+	withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		if serverURLs(cmd) != "" {
+			return usageError(cmd, errors.New("the command checks this machine, so it cannot use --server: run it on a node"))
+		}
+		o.Path, o.Progress = c.args[0], (&progressLog{w: c.errOut}).show
+		o.Doctor = func(ctx context.Context) doctor.Report {
+			return doctor.Node(ctx, configOf(cmd).file(), cmd.Root().Version)
+		}
+		r, err := qualify.Run(ctx, &c.Endpoints, o)
+		if err != nil {
+			fmt.Fprintln(c.errOut, "hawser:", err)
+			return exitStatusOf(doctor.Error) // the usual status of an error stands for a warning here
+		}
+		err = printResult(cmd, r, func(w io.Writer) { writeQualification(w, r) })
+		return cmp.Or(err, exitStatusOf(r.Status))
+	}))
+	return askOnTerminal(cmd, func(context.Context, *call) []string {
+		if !o.Failover {
+			return nil
+		}
+		return []string{"one node will restart, and the clients of its own address will wait meanwhile"}
+	})
+}
+
+func writeQualification(w io.Writer, r *qualify.Report) {
+	fmt.Fprintf(w, "Qualification of a Hawser %s cluster, run on node %s at %s\nResult: %s\n", r.Version, r.Client, r.Began.Format(time.RFC3339), r.Status)
+	writeEach(w, "error:", r.Errors)
+	for _, n := range r.Nodes {
+		writeQualifiedNode(w, n)
+	}
+	fmt.Fprint(w, "\n== Cluster\n\n")
+	writeDoctor(w, doctor.Report{Findings: r.Findings})
+	if r.Bench != nil {
+		fmt.Fprintf(w, "\n== Benchmark\n\nClass: %s\n", r.Class)
+		_ = r.Bench.WriteText(w) // like the other writes here
+	}
+	if c := r.Conformance; c != nil {
+		fmt.Fprintf(w, "\n== Conformance\n\n%d passed, %d failed, %d skipped\n", c.Passed, c.Failed, c.Skipped)
+		for _, result := range c.Results {
+			if result.Outcome == conformance.Failed {
+				fmt.Fprintln(w, result.String())
+			}
+		}
+	}
+	fmt.Fprint(w, "\n== Failover\n\n")
+	if f := r.Failover; f != nil {
+		fmt.Fprintf(w, "Node %s handed off %s and restarted. The client kept its lock and all %d writes, of which the slowest took %v.\n",
+			f.Node, f.Address, f.Writes, f.LongestWrite.Round(time.Millisecond))
+	} else {
+		fmt.Fprintln(w, "There is no result, because --failover was not given or because of an error above.")
+	}
+}
+
+func writeQualifiedNode(w io.Writer, n qualify.Node) {
+	fmt.Fprintf(w, "\n== Node %s (%s)\n\n", n.Name, n.Roles)
+	if n.CPUs > 0 {
+		fmt.Fprintf(w, "Machine: %d CPUs, %s of memory, Linux %s\n", n.CPUs, humanize.IBytes(n.Memory), n.Kernel)
+		fmt.Fprintf(w, "Network: MTU %d, round trip %v\n", n.MTU, n.RoundTrip.Round(time.Microsecond))
+	}
+	for _, d := range n.Disks {
+		fmt.Fprintf(w, "Disk: %s, %s, %s\n", d.Path, cmp.Or(d.Class, "unknown class"), humanize.IBytes(d.Capacity))
+	}
+	if t := n.Throughput; t != nil {
+		fmt.Fprintf(w, "Throughput through this node: write %.1f MB/s, read %.1f MB/s\n", t.Write, t.Read)
+	}
+	fmt.Fprintln(w)
+	writeDoctor(w, doctor.Report{Findings: n.Findings})
+}

@@ -2,11 +2,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	_ "embed"
 	"errors"
 	"os"
 	"os/signal"
-	"runtime/debug"
+	"strings"
 	"syscall"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
@@ -14,19 +16,15 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/gctune"
 )
 
-// version is set by the Makefile.
+// release is the number of the release. The packages and the Helm chart take it from the same file.
+//
+//go:embed VERSION
+var release string
+
+// version replaces release in a package that is built with PACKAGE_VERSION.
 var version string
 
-// buildVersion falls back to the module version that `go install` and `go build` record.
-func buildVersion() string {
-	if version != "" {
-		return version
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	return "devel"
-}
+func buildVersion() string { return cmp.Or(version, strings.TrimSpace(release)) }
 
 func main() {
 	gctune.Start()

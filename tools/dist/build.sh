@@ -1,6 +1,9 @@
 #!/bin/bash
 # build.sh OUT ARCH...: replaces the packages in OUT. Run by `make package`.
 # With RDMA=1, it builds hawser-rdma instead, which links rdma-core and so needs a native compiler.
+# SIGNING_KEY names a file with an OpenPGP secret key, which SIGNING_PASSPHRASE unlocks.
+#
+# Without a key, the output depends only on the source, the time of its commit and the Go toolchain.
 set -euo pipefail
 umask 022
 
@@ -9,10 +12,20 @@ fail() { echo "$*" >&2; exit 2; }
 out=$1 dist=$PWD/tools/dist
 shift
 [[ " $*" =~ ^( amd64| arm64)+$ ]] || fail "ARCHES is '$*': use amd64, arm64 or both, separated by a space"
-version=${PACKAGE_VERSION:-$("$dist/version.sh")}
+version=${PACKAGE_VERSION:-$(<cmd/hawser/VERSION)}
 [[ $version =~ ^[0-9][0-9A-Za-z.+~]*$ ]] || fail "invalid version '$version': set PACKAGE_VERSION to one such as 1.2.0 or 1.2.0~rc1"
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
-export SOURCE_DATE_EPOCH CGO_ENABLED=0
+if [ -e .git ]; then
+	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+else # `git archive` gives every file the time of the commit
+	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(stat -c %Y go.mod)}
+fi
+GOFLAGS="$("$GO" env GOFLAGS) -trimpath -buildvcs=false"
+export SOURCE_DATE_EPOCH GOFLAGS CGO_ENABLED=0 TZ=UTC LC_ALL=C
+if [ -n "${SIGNING_KEY:-}" ]; then
+	[ -f "$SIGNING_KEY" ] || fail "SIGNING_KEY is '$SIGNING_KEY': name a file with the output of 'gpg --export-secret-keys KEY'"
+	SIGNING_KEY=$(realpath "$SIGNING_KEY")
+	export SIGNING_KEY NFPM_PASSPHRASE=${SIGNING_PASSPHRASE:-}
+fi
 name=hawser cgo=0 tags=
 [ -z "${RDMA:-}" ] || name=hawser-rdma cgo=1 tags=rdmacore
 
@@ -37,17 +50,21 @@ for arch; do
 	echo "building $name $version for $arch"
 	CGO_ENABLED=$cgo GOOS=linux GOARCH=$arch "$GO" build -tags "$tags" -ldflags "-w -X main.version=$version" -o "$prefix/bin/hawser" ./cmd/hawser
 	CGO_ENABLED=$cgo GOOS=linux GOARCH=$arch "$dist/licenses.sh" >"$prefix/share/hawser/THIRD-PARTY-LICENSES"
+	cp "$prefix/share/hawser/THIRD-PARTY-LICENSES" "$work/out/${name}_${version}_licenses_$arch.txt"
+	# nfpm keeps the times of the files in a tree.
+	find "$prefix" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 	for format in deb rpm; do
 		(cd "$work" && ARCH=$arch VERSION=$version "$NFPM" package --packager $format --target out >/dev/null)
 	done
 	# Without directory entries, unpacking leaves the modes in /usr/local alone.
-	find "$prefix" -type f -printf '%P\n' | LC_ALL=C sort |
+	find "$prefix" -type f -printf '%P\n' | sort |
 		tar -C "$prefix" --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf - -T - |
 		gzip -n >"$work/out/${name}_${version}_linux_$arch.tar.gz"
 done
 
 (cd "$work/out" && sha256sum hawser* >SHA256SUMS)
+[ -z "${SIGNING_KEY:-}" ] || "$dist/sign.sh" "$work/out/SHA256SUMS"
 mkdir -p "$out"
-rm -f "$out"/hawser[-_]*.{deb,rpm,tar.gz}
+rm -f "$out"/hawser[-_]*.{deb,rpm,tar.gz,txt} "$out/SHA256SUMS.asc"
 mv "$work"/out/* "$out"
 ls -1d "$out"/*

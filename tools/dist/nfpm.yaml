@@ -28,5 +28,10 @@ scripts:
   postinstall: postinstall.sh
   preremove: preremove.sh
   postremove: postremove.sh
+deb:
+  signature:
+    key_file: ${SIGNING_KEY}
 rpm:
   buildhost: localhost
+  signature:
+    key_file: ${SIGNING_KEY}

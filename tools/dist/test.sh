@@ -1,16 +1,47 @@
 #!/bin/bash
-# Installs, upgrades and removes the packages in private roots, where systemctl only
-# records its arguments. Run by `make test-package`.
+# Checks that the packages are reproducible and can be signed. Then installs, upgrades and removes
+# them in private roots, where systemctl only records its arguments. Run by `make test-package`.
 set -Eeuo pipefail
 trap 'echo "FAIL: line $LINENO: $BASH_COMMAND" >&2' ERR
 
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-old=1.0.0~rc1 new=1.0.0+git1.abc
+export GNUPGHOME=$work/gnupg
+mkdir -m700 "$GNUPGHOME"
+trap 'gpgconf --kill gpg-agent; rm -rf "$work"' EXIT
+unset PACKAGE_VERSION SIGNING_KEY SOURCE_DATE_EPOCH
+arch=$("$GO" env GOHOSTARCH)
+
+# The release upgrades a candidate, which is signed with a key that exists only for this test.
+new=$(<cmd/hawser/VERSION)
+old=$new~rc1
+gpg() { command gpg --batch --quiet --pinentry-mode loopback --passphrase 'a test' "$@"; }
+gpg --quick-generate-key 'Hawser test' rsa3072 sign never
+gpg --export-secret-keys >"$work/secret.gpg"
+gpg --export >"$work/public.gpg"
+gpg --export --armor >"$work/public.asc"
+PACKAGE_VERSION=$old SIGNING_KEY=$work/secret.gpg SIGNING_PASSPHRASE='a test' tools/dist/build.sh "$work/$old" "$arch"
+tools/dist/build.sh "$work/$new" "$arch"
+
 for version in $old $new; do
-	PACKAGE_VERSION=$version tools/dist/build.sh "$work/$version" "$("$GO" env GOHOSTARCH)"
+	(cd "$work/$version" && sha256sum --check --quiet SHA256SUMS && [[ $(ls hawser* | wc -l) == $(wc -l <SHA256SUMS) ]])
 done
-(cd "$work/$new" && sha256sum --check --quiet SHA256SUMS)
+gpgv --quiet --keyring "$work/public.gpg" "$work/$old"/SHA256SUMS{.asc,}
+ar p "$work/$old"/*.deb _gpgorigin >"$work/deb.asc"
+ar p "$work/$old"/*.deb debian-binary control.tar.gz data.tar.gz | gpgv --quiet --keyring "$work/public.gpg" "$work/deb.asc" -
+rpmkeys --dbpath "$work/keys" --import "$work/public.asc"
+[[ $(rpmkeys --dbpath "$work/keys" --checksig "$work/$old"/*.rpm) == *': digests signatures OK' ]]
+[[ $(rpmkeys --dbpath "$work/keys" --checksig "$work/$new"/*.rpm) == *': digests OK' ]]
+
+# Build the release again as if from a source archive: in another directory, without git, and with
+# another umask and time zone. A user namespace, where there is one, also changes the user's id.
+copy=$work/elsewhere
+mkdir "$copy"
+git ls-files -z --cached --others --exclude-standard -- . :!testdata |
+	tar --null --ignore-failed-read --mtime="@$(git log -1 --format=%ct)" -cf - -T - | (umask 077 && tar -C "$copy" --no-same-permissions -xf -)
+as_other=(unshare --map-user=1234 --map-group=1234)
+"${as_other[@]}" true || as_other=()
+(cd "$copy" && umask 077 && TZ=EAST-14 GOFLAGS= "${as_other[@]}" tools/dist/build.sh "$work/again" "$arch")
+diff -r "$work/$new" "$work/again"
 
 install_deb() { dpkg --root "$root" --log /dev/null --path-include '*' --refuse-downgrade --install "$work/$1"/*.deb; }
 remove_deb() { dpkg --root "$root" --log /dev/null --purge hawser; }
@@ -31,6 +62,10 @@ root=$work/tar
 mkdir -p "$root/usr/local"
 tar -C "$root/usr/local" -xf "$work/$new"/*.tar.gz
 check_files /usr/local $new
+# The list names exactly the modules in the binary, each with a license.
+diff <("$GO" version -m "$root/usr/local/bin/hawser" | awk '$1 == "dep" { print $2 "@" $3 }' | LC_ALL=C sort) \
+	<(sed -n '/^===== The modules/,/^===== The Go/p' "$work/$new"/*_licenses_*.txt | awk '$1 ~ /@/ && NF > 1 { print $1 }')
+grep -qx 'github.com/hashicorp/raft@[^ ]* MPL-2.0' "$work/$new"/*_licenses_*.txt
 
 for format in deb rpm; do
 	root=$work/$format

@@ -1,4 +1,6 @@
 apiVersion: v2
 name: hawser
 description: Hawser, a clustered NFS server, and its CSI driver
-version: 0.2.0
+# `make generate` copies these from cmd/hawser/VERSION.
+version: 0.4.0
+appVersion: 0.4.0

@@ -2,8 +2,6 @@
 
 GO      ?= go
 BIN     := $(CURDIR)/bin
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-LDFLAGS := -X main.version=$(VERSION)
 
 SHELL       := bash
 .SHELLFLAGS := -o pipefail -c
@@ -24,9 +22,9 @@ help:
 
 ## build: build bin/hawser
 build:
-	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/hawser ./cmd/hawser
+	$(GO) build -o $(BIN)/hawser ./cmd/hawser
 
-## package: write static binaries for ARCHES (default amd64 arm64) as .deb, .rpm and .tar.gz to bin/dist
+## package: write static binaries for ARCHES (default amd64 arm64) as .deb, .rpm and .tar.gz to bin/dist; SIGNING_KEY=FILE signs them
 ARCHES ?= amd64 arm64
 package: $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/build.sh $(BIN)/dist $(ARCHES)
@@ -85,13 +83,13 @@ gate-side:
 test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test-race: export HAWSER_TIER = gate
 test-race:
-	@$(GOTEST) $(OVERLAPPED) -race $(call racePart,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
-	@$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(call racePart,$(NORACE_IN))
+	@$(GOTEST) $(OVERLAPPED) -race $(call racePart,6,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
+	@$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(call racePart,$(words $(NORACE_IN)),$(NORACE_IN))
 
-# If RACE_PART is a number, it chooses a quarter of the packages.
-racePart = $(if $(RACE_PART),$(shell printf '%s\n' $1 | awk 'NR % 4 == $(RACE_PART) % 4'),$1)
+# If RACE_PART is a number, it chooses one in $1 of the packages $2.
+racePart = $(if $(RACE_PART),$(shell printf '%s\n' $2 | awk 'NR % $1 == $(RACE_PART) % $1'),$2)
 
-## test-kubernetes: run csi-sanity, and the Helm chart and the CSI driver under real kubelets; needs root and micromamba
+## test-kubernetes: run csi-sanity, and the Helm chart, the CSI driver and its sidecars under real kubelets; needs root and micromamba
 ## test-tls: mount with RPC-with-TLS, with the kernel and the tlshd of Debian 13; needs root
 test-kubernetes test-tls:
 	@$(MAKE) --no-print-directory test-full SHARDS=$(@:test-%=%)
@@ -103,17 +101,24 @@ compare-rdma: GUEST_FLAGS = -test.run Against
 RDMA_TEST_PACKAGES := $(RDMA_PACKAGES) ibverbs-providers iproute2 qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring
 test-rdma compare-rdma: PACKAGES = $(RDMA_TEST_PACKAGES)
 test-rdma compare-rdma: $(BIN)/rdma/kernel/vmlinuz packages
-	$(GO) build -tags rdmacore -ldflags '-w $(LDFLAGS)' -o $(BIN)/rdma/hawser ./cmd/hawser
+	$(GO) build -tags rdmacore -ldflags -w -o $(BIN)/rdma/hawser ./cmd/hawser
 	$(GO) test -c -tags rdmacore -o $(BIN)/rdma/tests ./tools/rdmatest
 	tools/rdmatest/guest.sh $(BIN)/rdma/{kernel,hawser,tests} $(GUEST_FLAGS)
 
 $(BIN)/rdma/kernel/vmlinuz: tools/rdmatest/kernel.sh | packages
 	$< $(@D)
 
-## test-package: install, upgrade and remove this machine's packages in a private root; needs root
-test-package: PACKAGES = rpm
+## test-package: build this machine's packages twice, check their signatures, and install, upgrade and remove them in a private root; needs root
+test-package: PACKAGES = $(package_PACKAGES)
 test-package: packages $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
+
+## test-systemd: install the package as the README says in containers that run systemd, and take it through faults and an upgrade; needs root
+SYSTEMD_PACKAGES := systemd-container
+test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
+test-systemd: packages $(BIN)/nfpm
+	GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
+	HAWSER_TEST_PACKAGES=$(BIN)/systemd $(GOTEST) -tags mutation,systemd -timeout 30m -v ./tools/systemdtest
 
 include tools/testrun/shards.mk
 
@@ -122,7 +127,7 @@ test-short:
 	$(GO) test -tags mutation -short $(UNITS)
 
 ## lint: formatting, vet, staticcheck, the layer rules, the manual's links, a target for each test, and compatibility with the releases
-TAGGED_CODE := -tags rdmacore,kubernetes,tlshd ./internal/verbs ./tools/rdmatest ./tools/systest
+TAGGED_CODE := -tags rdmacore,kubernetes,tlshd,systemd ./internal/verbs ./tools/rdmatest ./tools/systemdtest ./tools/systest
 MUTATION_CODE := -tags mutation ./internal/mutation ./cluster/member ./vfs
 lint: PACKAGES += $(RDMA_PACKAGES)
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
@@ -162,6 +167,7 @@ fmt: $(BIN)/gofumpt
 ## generate: regenerate the generated files
 generate:
 	$(GO) generate ./...
+	sed -Ei "s/^(version|appVersion): .*/\1: $$(<cmd/hawser/VERSION)/" conf/kubernetes/chart/Chart.yaml
 
 ## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
@@ -190,10 +196,12 @@ latency: packages $(BIN)/minio
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-## compare: install nfs-ganesha, Ceph, MinIO and rclone, and benchmark Hawser in turns with them; needs an idle machine and 40 GB of disk
+## compare: install nfs-ganesha, Ceph, MinIO and rclone, benchmark Hawser in turns with them, and draw bin/results/cephfs.svg; needs an idle machine and 40 GB of disk
 compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs nfs-ganesha-ceph ceph-mon ceph-osd ceph-mds ceph-common
 compare: packages $(BIN)/minio $(BIN)/rclone
-	HAWSER_COMPARE=1 $(GO) test -count=1 -timeout 2h -run TestAgainst -v ./tools/systest
+	mkdir -p $(RESULTS) && rm -f $(RESULTS)/cephfs.{tsv,svg}
+	HAWSER_COMPARE=1 HAWSER_COMPARE_RATIOS=$(RESULTS)/cephfs.tsv $(GO) test -count=1 -timeout 2h -run TestAgainst -v ./tools/systest
+	$(GO) run ./tools/chart $(RESULTS)/cephfs.tsv $(RESULTS)/cephfs.svg
 
 ## fuzz: fuzz each decoder for FUZZTIME (default 10s)
 FUZZTIME ?= 10s
@@ -242,6 +250,9 @@ $(BIN)/govulncheck: tools/lint/go.mod
 $(BIN)/csi-sanity: tools/sanity/go.mod
 	cd tools/sanity && $(GO) build -o $@ github.com/kubernetes-csi/csi-test/v5/cmd/csi-sanity
 
+$(addprefix $(BIN)/,$(SIDECARS)) &: tools/sidecars/go.mod
+	cd tools/sidecars && $(GO) build -ldflags '-s -w' -o $(BIN)/ tool
+
 $(BIN)/nfpm: tools/dist/go.mod
 	cd tools/dist && $(GO) build -o $@ github.com/goreleaser/nfpm/v2/cmd/nfpm
 
@@ -249,5 +260,5 @@ $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
 .PHONY: package-rdma test-rdma compare-rdma
-.PHONY: package test-package test-kubernetes test-race gate-main gate-side
+.PHONY: package test-package test-systemd test-kubernetes test-race gate-main gate-side
 .PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages

@@ -13,7 +13,7 @@ import (
 // serialCount is how often a single-threaded workload repeats its operation.
 const serialCount = 1000
 
-// TestAgainstCephFSChanges benchmarks small changes and checkpoints through a follower, in turns
+// TestAgainstCephFSChanges benchmarks small changes and checkpoints through a node that starts as a follower, in turns
 // with nfs-ganesha on CephFS. It prints ratios and costs, and judges none.
 func TestAgainstCephFSChanges(t *testing.T) {
 	runs := compareRuns(t)
@@ -21,9 +21,9 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	c.asConfiguredByDefault()
 	ceph := c.addPeerHost()
 	ceph.startCephFS()
-	follower, cephFS := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}, contender{"CephFS", ceph.addr}
-	m := comparison{runs, []contender{follower}, []contender{cephFS}}
-	cpu := map[contender]func(*testing.T) float64{follower: c.cpuSeconds, cephFS: ceph.cpuSeconds}
+	ours, cephFS := contender{"Hawser", c.lab.HostAddr(c.leader(1)%3 + 1)}, contender{"CephFS", ceph.addr}
+	m := comparison{runs, []contender{ours}, []contender{cephFS}}
+	cpu := map[contender]func(*testing.T) float64{ours: c.cpuSeconds, cephFS: ceph.cpuSeconds}
 	here, work := c.workProgram()
 	guest := c.client(1, "1G")
 
@@ -50,7 +50,7 @@ func TestAgainstCephFSChanges(t *testing.T) {
 		spent := costs{}
 		m.run(t, func(s contender) rates {
 			r := serial(t, s, spent, newDir(), "mkdir", "create", "rename", "unlink")
-			if s == follower { // no change can take less than a call that commits nothing, plus a bare commit
+			if s == ours { // no change can take less than a call that commits nothing, plus a bare commit
 				spent.add("ms per statfs", s, 1000/serial(t, s, costs{}, newDir(), "statfs")["statfs"])
 				spent.addBareCommits(t, here)
 			}
@@ -61,7 +61,7 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	// The client's caches are cold, but the servers keep theirs.
 	t.Run("read", func(t *testing.T) {
 		dir, spent := newDir(), costs{}
-		for _, s := range []contender{follower, cephFS} {
+		for _, s := range []contender{ours, cephFS} {
 			serial(t, s, costs{}, dir, "mkdir", "create")
 		}
 		m.run(t, func(s contender) rates { return serial(t, s, spent, dir, "read") })

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
-
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
@@ -18,16 +16,29 @@ image: localhost/hawser:test
 csi:
   enabled: true
   registry: localhost
-  sidecars: {provisioner: "idle:test", attacher: "idle:test", resizer: "idle:test"}
+  sidecars: {attacher: "idle:test"}
+  storageClasses:
+    - name: hawser-csi
+      parameters: {path: /main/claims}
+      mountOptions: ` + mountProgramOptions + `
+    - name: team
+      parameters: {path: /main/claims, mode: "2770", gid: "2000"}
 `
 
-// TestKubelet installs the chart under real kubelets, and uses claims from pods on two nodes.
+// mountProgramOptions are options that only mount(8) understands.
+const mountProgramOptions = "[nfsvers=4, nofail, exec, atime]"
+
+// teamGroup is the only group that may use the claims of the class team.
+const teamGroup = 2000
+
+// TestKubelet installs the chart with its sidecars under real kubelets, and uses claims from pods on two nodes.
 func TestKubelet(t *testing.T) {
 	testtier.MayRepeat(t)
 	k := startKubernetes(startCSICluster(t, 2), 2)
 	k.api.must("POST", kubeCore+"secrets", fmt.Sprintf("{metadata: {name: credentials}, stringData: {token: %q, ca.crt: %q}}",
 		k.readFile(k.file("token")), k.readFile(k.file("ca.crt"))))
-	k.install("driver", "--set", "servers=false,csi.secret=credentials", "--set-literal", "csi.server="+k.urls)
+	k.startSnapshotController()
+	k.install("driver", "--set", "servers=false,csi.secret=credentials,csi.snapshots=true", "--set-literal", "csi.server="+k.urls)
 
 	t.Log("the driver registers")
 	for i, node := range []string{"client1", "client2"} {
@@ -36,14 +47,23 @@ func TestKubelet(t *testing.T) {
 		}
 	}
 	k.connectController()
+	k.packImages()
 	k.addDataset()
-	claim, server := k.shareClaim()
-	k.fillAndExpand(claim)
-	snapshot := retry(k, k.controller.CreateSnapshot, &csi.CreateSnapshotRequest{Name: "monday", SourceVolumeId: claim}).Snapshot
+	k.readImages()
+	server := k.shareClaim()
+	k.useSubPathAndGroup()
+	k.fillAndExpand()
+	if size := k.takeSnapshot("monday", "driver", "shared"); size != "64Mi" {
+		t.Errorf("the snapshot's size is %s, want the claim's 64Mi", size)
+	}
 	k.mustShell("a", "echo changed >/shared/greeting")
 	k.writeThroughFailures(server)
-	k.restoreAndRead(snapshot.SnapshotId)
-	k.deleteClaim(claim)
+	k.restoreAndRead()
+	k.checkPermissions("provisioner", "resizer", "snapshotter")
+	k.stopPods()
+	k.drainNode()
+	k.deleteAllClaims()
+	k.checkPermissions("provisioner", "resizer", "snapshotter")
 }
 
 func (k *kubeCluster) install(release string, flags ...string) {
@@ -61,28 +81,46 @@ func (k *kubeCluster) wantIn(got string, wants ...string) {
 	}
 }
 
-// shareClaim starts the pods a and b. It returns their claim's id, and the address that a has mounted.
-func (k *kubeCluster) shareClaim() (claim, server string) {
+// shareClaim starts the pods a and b. It returns the address that a has mounted.
+func (k *kubeCluster) shareClaim() (server string) {
 	k.t.Log("two pods share a claim")
-	claim = k.provision("shared", 8<<20, nil)
-	k.createPod("a", "client1", "shared")
-	k.createPod("b", "client2", "shared")
+	k.createClaim("shared", "ReadWriteMany", "8Mi", "storageClassName: hawser-csi")
+	k.createClaim("team", "ReadWriteOnce", "8Mi", "storageClassName: team")
+	k.createPod("a", workload{node: "client1", mounts: []claimMount{{claim: "shared"}, {claim: "team"}}})
+	k.createPod("b", workload{node: "client2", mounts: []claimMount{{claim: "shared"}}})
 	server = k.attach("shared", "client1")
+	k.attach("team", "client1")
 	k.attach("shared", "client2")
 	k.awaitPod("a")
 	k.awaitPod("b")
-	k.wantIn(k.mustShell("a", "echo hello >/shared/greeting; grep /shared /proc/mounts"), server+":/main/claims/shared/data", "vers=4.2", "nconnect=8", "lookupcache=pos")
+	k.wantIn(k.mustShell("a", "echo hello >/shared/greeting; grep /shared /proc/mounts"),
+		server+":"+k.volumeOf("shared").dir()+"/data", "vers=4.2", "nconnect=8", "lookupcache=pos")
 	k.wantIn(k.mustShell("b", "cat /shared/greeting"), "hello")
 	k.wantIn(k.guests[0].run(kubeLimit, "cat /sys/class/bdi/0:*/read_ahead_kb"), "16384")
-	return claim, server
+	return server
 }
 
-func (k *kubeCluster) fillAndExpand(claim string) {
+// useSubPathAndGroup starts the pod member, which has an fsGroup and a subPath that does not exist yet.
+func (k *kubeCluster) useSubPathAndGroup() {
+	k.t.Log("a pod with a subPath sees only that directory")
+	k.createPod("member", workload{node: "client1", fsGroup: new(teamGroup), mounts: []claimMount{{claim: "shared", subPath: "runs/1"}, {claim: "team"}}})
+	k.awaitPod("member")
+	k.mustShell("member", `[ -z "$(ls -A /shared)" ]; echo first >/shared/result`)
+	k.wantIn(k.mustShell("b", "cat /shared/runs/1/result"), "first")
+
+	k.t.Log("fsGroup gives a pod that group's access, and changes no files")
+	k.wantIn(k.mustShell("member", "touch /team/file; stat -c '%n %u:%g' /team/file"), "/team/file 1000:2000\n")
+	_, err := k.shell("a", "ls /team")
+	k.wantError(err, "Permission denied")
+	k.wantIn(k.mustShell("b", "stat --cached=never -c '%n %u:%g %a' /shared /shared/greeting"), "/shared 0:0 777\n", "/shared/greeting 1000:1000 644\n")
+}
+
+func (k *kubeCluster) fillAndExpand() {
 	k.t.Log("the quota holds, and is expanded")
 	const fill = "dd if=/dev/zero of=/shared/large bs=1M count=12 conv=fsync"
 	_, err := k.shell("a", fill)
 	k.wantError(err, "Disk quota exceeded")
-	retry(k, k.controller.ControllerExpandVolume, &csi.ControllerExpandVolumeRequest{VolumeId: claim, CapacityRange: &csi.CapacityRange{RequiredBytes: 64 << 20}})
+	k.expandClaim("shared", "64Mi")
 	k.wantIn(k.mustShell("a", "rm /shared/large; "+fill+"; df -h /shared"), " 64M ")
 }
 
@@ -113,7 +151,7 @@ done`)
 	}
 	k.kill(victim)
 	progress()
-	k.deletePods("--selector", "app.kubernetes.io/name=hawser-csi-node")
+	k.deleteObjects("pods", "--selector", "app.kubernetes.io/name=hawser-csi-node")
 	k.writeFile(k.file("cluster.yaml"), strings.Replace(csiClusterFile, "(rw,", "(rw,insecure,", 1))
 	k.wantIn(k.remote("apply", "-f", k.file("cluster.yaml")), "/main/datasets")
 	progress()
@@ -122,6 +160,8 @@ done`)
 		k.noError(<-result)
 	}
 	k.mustShell("b", `for pod in a b; do for ((i = 1; i <= $(</shared/$pod.count); i++)); do echo $i; done | cmp - /shared/$pod.log; done`)
+	k.mustShell("member", "echo second >>/shared/result")
+	k.wantIn(k.mustShell("b", "cat /shared/runs/1/result"), "first\nsecond\n")
 }
 
 // writeLoop appends numbered lines until it is told to stop. Any error ends it.
@@ -138,36 +178,101 @@ const datasetServer = kclient.Subnet + ".50"
 func (k *kubeCluster) addDataset() {
 	k.guests[0].run(kubeLimit, "mount -t nfs4 "+datasetServer+":/main/datasets /mnt/nfs; echo sample >/mnt/nfs/file; umount /mnt/nfs")
 	k.remote("dataset", "seal", "/main/datasets")
-	k.bind("dataset", "ReadOnlyMany", "/main/datasets")
+	k.api.must("POST", kubeVolumes, fmt.Sprintf(`{metadata: {name: dataset}, spec: {accessModes: [ReadOnlyMany], capacity: {storage: 1},
+  mountOptions: %s, csi: {driver: %s, volumeHandle: /main/datasets}, claimRef: {namespace: default, name: dataset}}}`, mountProgramOptions, driverName))
+	k.createClaim("dataset", "ReadOnlyMany", "1", `storageClassName: "", volumeName: dataset`)
 }
 
 // restoreAndRead runs while a server is down, and uses the restarted driver.
-func (k *kubeCluster) restoreAndRead(snapshot string) {
-	k.t.Log("a snapshot is restored, and a sealed dataset is mounted")
-	k.provision("restored", 64<<20, &csi.VolumeContentSource{
-		Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: snapshot}},
-	})
-	k.createPod("c", "client2", "restored:ro", "dataset")
+func (k *kubeCluster) restoreAndRead() {
+	k.t.Log("a snapshot is restored, a claim is cloned, and a sealed dataset is mounted")
+	k.createClaim("restored", "ReadWriteMany", "64Mi",
+		"storageClassName: hawser-csi, dataSource: {apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: monday}")
+	k.createClaim("clone", "ReadWriteMany", "64Mi", "storageClassName: hawser-csi, dataSource: {kind: PersistentVolumeClaim, name: shared}")
+	k.createPod("c", workload{node: "client2", mounts: []claimMount{{claim: "restored", readOnly: true}, {claim: "clone"}, {claim: "dataset"}}})
 	k.attach("restored", "client2")
+	k.attach("clone", "client2")
 	k.attach("dataset", "client2")
 	k.awaitPod("c")
 	k.wantIn(k.mustShell("c", "cat /restored/greeting /dataset/file; cmp -n 12M /restored/large /dev/zero; grep /dataset /proc/mounts"), "hello\nsample\n", " ro,", "nocto")
 	_, err := k.shell("c", "touch /restored/new")
 	k.wantError(err, "Read-only file system")
-	k.wantIn(k.guests[1].run(kubeLimit, "grep /restored/mount /proc/mounts"), " ro,")
+	k.wantIn(k.guests[1].run(kubeLimit, "grep /"+k.volumeOf("restored").Metadata.Name+"/mount /proc/mounts"), " ro,")
+	k.wantIn(k.mustShell("c", "echo cloned >>/clone/greeting; cat /clone/greeting; cmp -n 12M /clone/large /dev/zero"), "changed\ncloned\n")
+	k.mustShell("b", `[ "$(cat /shared/greeting)" = changed ]`)
 
 	k.t.Log("a node cannot mount a claim that is not published on it")
-	_, err = k.guests[0].try(kubeLimit, "mount -t nfs4 "+datasetServer+":/main/claims/restored/data /mnt/nfs")
+	k.wantNoAccess("restored", "client1")
+}
+
+func (k *kubeCluster) wantNoAccess(claim, node string) {
+	k.t.Helper()
+	guest, _ := k.guestOf(node)
+	_, err := guest.try(kubeLimit, "mount -t nfs4 "+datasetServer+":"+k.volumeOf(claim).dir()+"/data /mnt/nfs")
 	k.wantError(err, "No such file or directory")
 }
 
-func (k *kubeCluster) deleteClaim(claim string) {
-	k.t.Log("the claim is unmounted and deleted")
-	k.deletePods("a", "b", "c")
-	k.detach("shared", "client1")
-	k.detach("shared", "client2")
-	retry(k, k.controller.DeleteVolume, &csi.DeleteVolumeRequest{VolumeId: claim})
-	if out := k.remote("export", "list") + k.remote("quota", "list"); strings.Contains(out, "/main/claims/shared") {
-		k.t.Errorf("the claim remains:\n%s", out)
+func (k *kubeCluster) stopPods() {
+	k.t.Log("the claims are unmounted and detached")
+	k.deleteObjects("pods", "a", "b", "c", "member")
+	for _, claim := range []string{"shared", "team"} {
+		k.detach(claim, "client1")
+	}
+	for _, claim := range []string{"shared", "restored", "clone", "dataset"} {
+		k.detach(claim, "client2")
+	}
+}
+
+// trainerScript records in a claim where its pod starts and stops.
+const trainerScript = `trap 'echo stopped on $HOSTNAME >>/team/log; exit' TERM
+echo started on $HOSTNAME >>/team/log
+sleep infinity & wait`
+
+// drainNode drains a node that has both the controller and a pod with a ReadWriteOnce claim.
+func (k *kubeCluster) drainNode() {
+	k.t.Log("a drain moves a pod, its claim and the controller to the other node")
+	_, from := k.runningPod(controllerApp)
+	to := map[string]string{"client1": "client2", "client2": "client1"}[from]
+	trainer := workload{fsGroup: new(teamGroup), command: []string{"bash", "-euc", trainerScript}, mounts: []claimMount{{claim: "team", subPath: "job"}}}
+	k.mustKubectl("cordon", to)
+	k.api.must("POST", "/apis/apps/v1/namespaces/default/deployments", fmt.Sprintf(`{metadata: {name: trainer}, spec: {
+  selector: {matchLabels: {app.kubernetes.io/name: trainer}},
+  template: {metadata: {labels: {app.kubernetes.io/name: trainer}}, spec: %s}}}`, trainer.podSpec()))
+	k.attach("team", from)
+	pod, _ := k.runningPod("trainer")
+	k.mustShell(pod, "until [ -s /team/log ]; do sleep 1; done")
+	k.mustKubectl("uncordon", to)
+
+	// The controller's socket is in an emptyDir.
+	k.mustKubectl("drain", from, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout", kubeLimit.String())
+	k.connectController()
+	k.detach("team", from)
+	k.attach("team", to)
+	pod, _ = k.runningPod("trainer")
+	log := k.mustShell(pod, `until grep -q "started on $HOSTNAME" /team/log; do sleep 1; done; cat /team/log`)
+	if want := fmt.Sprintf("started on %s\nstopped on %[1]s\nstarted on %s\n", from, to); log != want {
+		k.t.Errorf("the pods wrote %q, want %q", log, want)
+	}
+	drained, _ := k.guestOf(from)
+	drained.run(kubeLimit, "! grep ' nfs4 ' /proc/mounts")
+	k.wantNoAccess("team", from)
+
+	k.mustKubectl("scale", "deployment", "trainer", "--replicas=0")
+	k.detach("team", to)
+}
+
+// deleteAllClaims runs after the drain, so the sidecars must take over the leases of the evicted ones.
+func (k *kubeCluster) deleteAllClaims() {
+	k.t.Log("the claims and the snapshot are deleted")
+	k.wantIn(k.remote("snapshot", "list"), k.volumeOf("shared").Metadata.Name)
+	k.deleteClaims("shared", "team", "restored", "clone")
+	k.deleteObjects("volumesnapshots", "monday")
+	for _, list := range []string{"export", "quota", "snapshot"} {
+		k.wait(testtier.Guard, "the claims to leave the "+list+" list", func() error {
+			if out := k.remote(list, "list"); strings.Contains(out, "pvc-") {
+				return fmt.Errorf("got %s", out)
+			}
+			return nil
+		})
 	}
 }

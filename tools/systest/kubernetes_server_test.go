@@ -5,8 +5,6 @@ package systest
 import (
 	"testing"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
-
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
@@ -20,11 +18,11 @@ config:
 `
 
 // TestServerPod installs the whole chart on one node, and makes its one running server a cluster
-// by hand. TestChart covers the forming of a cluster of three.
+// by hand. TestChart covers the forming of a cluster of three. The snapshot CRDs are not installed.
 func TestServerPod(t *testing.T) {
 	testtier.MayRepeat(t)
 	k := startKubernetes(&csiCluster{testCluster: startNodes(t, 0, 1, "")}, 1)
-	k.api.must("POST", "/api/v1/persistentvolumes", `{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 100Gi},
+	k.api.must("POST", kubeVolumes, `{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 100Gi},
   hostPath: {path: /var/lib/server, type: DirectoryOrCreate}, claimRef: {namespace: default, name: data-hawser-0}}}`)
 	k.writeFile(k.file("server.yaml"), serverPodValues)
 	k.install("hawser", "-f", k.file("server.yaml"))
@@ -39,19 +37,21 @@ grep -E 'CapEff|Seccomp:|NoNewPrivs' /proc/self/status; grep ' / ' /proc/mounts`
 
 	t.Log("the controller uses the token that the server issues, and the chart's certificate")
 	k.connectController()
-	claim := k.provision("local", 8<<20, nil)
+	k.createClaim("local", "ReadWriteMany", "8Mi", "storageClassName: hawser-csi")
+	dir := k.volumeOf("local").dir()
 
 	t.Log("a pod uses a claim that its own node serves")
-	k.createPod("a", "client1", "local")
+	k.createPod("a", workload{node: "client1", mounts: []claimMount{{claim: "local"}}})
 	k.attach("local", "client1")
 	k.awaitPod("a")
-	k.wantIn(k.mustShell("a", "echo hello >/local/greeting; cat /local/greeting; grep /local /proc/mounts"), "hello", kclient.Subnet+".60:/main/claims/local/data")
+	k.wantIn(k.mustShell("a", "echo hello >/local/greeting; cat /local/greeting; grep /local /proc/mounts"), "hello", kclient.Subnet+".60:"+dir+"/data")
 
 	t.Log("the mount survives a restart of the driver, which then unmounts it")
-	k.deletePods("--selector", "app.kubernetes.io/name=hawser-csi-node")
+	k.deleteObjects("pods", "--selector", "app.kubernetes.io/name=hawser-csi-node")
 	k.mustShell("a", "dd if=/dev/zero of=/local/file bs=1M count=1 conv=fsync")
-	k.deletePods("a")
+	k.deleteObjects("pods", "a")
 	k.detach("local", "client1")
-	retry(k, k.controller.DeleteVolume, &csi.DeleteVolumeRequest{VolumeId: claim})
-	k.wantIn(k.mustShell("hawser-0", "hawser rm list; hawser audit"), "/main/claims/local", "token chart-csi-")
+	k.deleteClaims("local")
+	k.wantIn(k.mustShell("hawser-0", "hawser rm list; hawser audit"), dir, "token chart-csi-")
+	k.checkPermissions("provisioner", "resizer")
 }

@@ -2,6 +2,7 @@ package systest
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -15,7 +16,7 @@ import (
 	"github.com/hawserfs/hawser/tools/bench"
 )
 
-// TestAgainstPeers benchmarks a three-node cluster, on a follower, in turns with nfs-ganesha on
+// TestAgainstPeers benchmarks a three-node cluster, on a node that starts as a follower, in turns with nfs-ganesha on
 // CephFS, and one node in turns with nfs-ganesha on a local disk. With HAWSER_COMPARE_ALL=1, the
 // leader and the local disk join the first comparison. It prints ratios and judges none.
 func TestAgainstPeers(t *testing.T) {
@@ -28,7 +29,7 @@ func TestAgainstPeers(t *testing.T) {
 	local.startGanesha("VFS", export)
 	single.startSingleNode()
 	leader, ext4 := c.leader(1), contender{"local", local.addr}
-	m := comparison{runs, []contender{{"follower", c.lab.HostAddr(leader%3 + 1)}}, []contender{{"CephFS", ceph.addr}}}
+	m := comparison{runs, []contender{{"Hawser", c.lab.HostAddr(leader%3 + 1)}}, []contender{{"CephFS", ceph.addr}}}
 	if os.Getenv("HAWSER_COMPARE_ALL") == "1" {
 		m.hawser, m.peers = append(m.hawser, contender{"leader", c.lab.HostAddr(leader)}), append(m.peers, ext4)
 	}
@@ -78,12 +79,12 @@ func TestAgainstPeers(t *testing.T) {
 		ceph.ceph("tell osd.* cache drop")
 		local.run("find", c.dir, export, "-ignore_readdir_race", "-type", "f", "-size", "+512k",
 			"-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";")
-		follower := contender{"follower", c.lab.HostAddr(c.leader(1)%3 + 1)}
-		comparison{1, []contender{follower}, m.peers}.run(t, epochs(t, "cold --jobs 8 --epochs 1"))
+		ours := contender{"Hawser", c.lab.HostAddr(c.leader(1)%3 + 1)}
+		comparison{1, []contender{ours}, m.peers}.run(t, epochs(t, "cold --jobs 8 --epochs 1"))
 	})
 }
 
-// TestAgainstNFSv4 benchmarks NFSv3 in turns with NFSv4.2, on a follower.
+// TestAgainstNFSv4 benchmarks NFSv3 in turns with NFSv4.2, on a node that starts as a follower.
 func TestAgainstNFSv4(t *testing.T) {
 	runs := compareRuns(t)
 	c := startCluster(t, 3, 1)
@@ -149,11 +150,30 @@ func (m comparison) run(t *testing.T, measure func(contender) rates) {
 					ratios[i] = row[h][i] / row[p][i]
 				}
 				fmt.Fprintf(w, "\t%.2f× %s (%.2f to %.2f)", median(ratios), p.name, slices.Min(ratios), slices.Max(ratios))
+				if h.name == "Hawser" && p.name == "CephFS" {
+					saveRatio(t, name, median(ratios))
+				}
 			}
 			fmt.Fprintln(w)
 		}
 	}
 	if err := w.Flush(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// saveRatio appends a line for tools/chart to the file that HAWSER_COMPARE_RATIOS names, if it is set.
+func saveRatio(t *testing.T, workload string, ratio float64) {
+	path := os.Getenv("HAWSER_COMPARE_RATIOS")
+	if path == "" {
+		return
+	}
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = fmt.Fprintf(file, "%s/%s\t%.2f\n", t.Name(), workload, ratio)
+	if err = errors.Join(err, file.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

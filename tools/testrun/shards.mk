@@ -3,8 +3,8 @@
 
 # The shard system keeps every CPU busy, and runs first. The others then run in two lanes: those
 # that wait for timers in real time, and with a lower priority those that only compute.
-REALTIME_SHARDS  := units race kubernetes tls
-COMPUTING_SHARDS := faults links model mutations simulators package rdma
+REALTIME_SHARDS  := units race kubernetes tls systemd package
+COMPUTING_SHARDS := faults links model mutations simulators rdma
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 SHARDS ?= $(ALL_SHARDS)
 SLICE  ?= $(shell git rev-parse HEAD 2>/dev/null)
@@ -40,7 +40,7 @@ SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
 # The wide tier does not repeat the tests of these packages that the gate has run whole.
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
 
-system_PACKAGES   := autofs curl jq libnfs-utils qemu-utils qemu-block-extra
+system_PACKAGES   := autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra
 system_PROGRAMS   := minio weed helm kube-apiserver etcd
 shard-system:
 	@$(SHARD_TEST) -parallel 4 -skip '^TestAgainst' ./tools/systest
@@ -54,13 +54,14 @@ shard-units:
 shard-simulators:
 	@$(SHARD_TEST) $(call beyondGate,$(addprefix ./,$(SIMULATORS)))
 
-# The wide tier races every fourth package.
+# The wide tier races only a part of the packages.
 shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(firstword $(shell cksum <<<'$(HAWSER_SLICE)')))
 shard-race:
 	@$(SHARD) $(MAKE_AGAIN) test-race
 
+SIDECARS := csi-provisioner csi-resizer csi-snapshotter snapshot-controller
 kubernetes_PACKAGES := containerd runc socat curl jq
-kubernetes_PROGRAMS := csi-sanity helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl
+kubernetes_PROGRAMS := csi-sanity $(SIDECARS) helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl
 shard-kubernetes:
 	@$(SHARD_TEST) -tags mutation,kubernetes -run '^Test(CSISanity|Kubelet|ServerPod)$$' ./tools/systest
 
@@ -83,10 +84,15 @@ shard-model:
 shard-mutations:
 	@$(SHARD_TEST) -run '^$(MUTATION_TESTS)$$' ./$(FAULTTEST)
 
-package_PACKAGES := rpm
+package_PACKAGES := rpm binutils gpg gpg-agent gpgv
 package_PROGRAMS := nfpm
 shard-package:
 	@$(SHARD) $(MAKE_AGAIN) test-package
+
+systemd_PACKAGES := $(SYSTEMD_PACKAGES)
+systemd_PROGRAMS := nfpm
+shard-systemd:
+	@$(SHARD) $(MAKE_AGAIN) test-systemd
 
 rdma_PACKAGES := $(RDMA_TEST_PACKAGES)
 rdma_PROGRAMS := rdma/kernel/vmlinuz

@@ -1,0 +1,118 @@
+//go:build systemd
+
+package systemdtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/kclient"
+)
+
+// packages is the directory that packages.sh has filled.
+var packages = os.Getenv("HAWSER_TEST_PACKAGES")
+
+// A site has three nodes and a client.
+type site struct {
+	t      *testing.T
+	nodes  []*machine
+	client *client
+}
+
+// readme has the blocks of commands in the section "Install a cluster" of README.md.
+type readme struct{ eachNode, firstNode, otherNodes, anyNode, client string }
+
+func readREADME(t *testing.T) readme {
+	text, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(text), "\n## Install a cluster\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	b := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1)
+	if len(b) != 5 {
+		t.Fatalf("the installation in README.md has %d blocks of commands, want 5", len(b))
+	}
+	return readme{b[0][1], b[1][1], b[2][1], b[3][1], b[4][1]}
+}
+
+// findPackage returns the .deb that packages.sh has built under a name.
+func findPackage(t *testing.T, name string) string {
+	found, _ := filepath.Glob(filepath.Join(packages, name, "*.deb")) // the pattern is valid
+	if packages == "" || len(found) != 1 {
+		testtier.Missing(t, "the packages of `make test-systemd`")
+	}
+	return found[0]
+}
+
+// copyPackage replaces the package in the machine's /root.
+func (m *machine) copyPackage(name string) {
+	m.t.Helper()
+	m.run("rm -f *.deb")
+	if out, err := exec.Command("cp", findPackage(m.t, name), m.path("/root")).CombinedOutput(); err != nil {
+		m.t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// install boots the machines, and runs the README's commands with a package. It changes only what the
+// reader must: each node's address, and the token.
+func install(t *testing.T, name string) *site {
+	if err := kclient.Available(); err != nil {
+		testtier.Missing(t, err.Error())
+	}
+	steps, deb := readREADME(t), findPackage(t, name)
+	lab, err := kclient.NewLab(fmt.Sprint("sd", os.Getpid()), 3, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := lab.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	s := &site{t: t}
+	for host := 1; host <= 3; host++ {
+		m := newMachine(t, lab, host)
+		s.nodes = append(s.nodes, m)
+		m.boot()
+		m.copyPackage(name)
+		m.run(strings.Replace(steps.eachNode, "IP=10.0.0.11", "IP="+m.ip, 1))
+	}
+	printed := s.nodes[0].run("{\n" + steps.firstNode + "} 2>/dev/null")
+	token := printed[strings.LastIndex(printed, "\n")+1:]
+	for _, m := range s.nodes[1:] {
+		m.run(strings.Replace(steps.otherNodes, "TOKEN", token, 1))
+	}
+	s.nodes[2].run(tolerateWarnings(steps.anyNode))
+
+	unpacked := t.TempDir()
+	if out, err := exec.Command("dpkg", "--extract", deb, unpacked).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	s.client = newClient(t, lab, unpacked+"/usr/bin")
+	s.client.run(tolerateWarnings(steps.client))
+	s.client.holdLock()
+	s.check()
+	return s
+}
+
+// tolerateWarnings lets `hawser doctor` exit 1 in a script. It warns that a test machine has no time
+// synchronization, for example. An error makes it exit 2.
+func tolerateWarnings(script string) string {
+	return `hawser() { command hawser "$@" || [ "$1 $?" = 'doctor 1' ]; }` + "\n" + script
+}
+
+// check waits until all nodes are well, and then checks the client's files and lock.
+func (s *site) check() {
+	s.t.Helper()
+	for _, m := range s.nodes {
+		m.await("hawser health")
+	}
+	s.client.check()
+}

@@ -1,0 +1,188 @@
+//go:build systemd
+
+package systemdtest
+
+import (
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// TestSystemd runs the scenarios. Only the full tier builds the last release.
+func TestSystemd(t *testing.T) {
+	t.Run("life", testLife)
+	if testtier.Full() {
+		t.Run("release", testUpgradeFromRelease)
+	}
+}
+
+// testLife installs a cluster as the README says, and takes it through routine work and faults. One
+// client stays mounted, and must keep its lock throughout.
+func testLife(t *testing.T) {
+	s := install(t, "current")
+	for _, step := range []struct {
+		name string
+		run  func()
+	}{
+		{"reload", s.reload},
+		{"crash", s.crash},
+		{"reboot", s.reboot},
+		{"missing data disk", s.missDisk},
+		{"missing node.data", s.missNodeData},
+		{"upgrade", s.upgrade},
+		{"power-down", s.powerDown},
+	} {
+		t.Log(time.Now().Format(time.TimeOnly), step.name)
+		step.run()
+		s.check()
+	}
+	s.nodes[0].run("hawser check --data")
+}
+
+// holder returns the node that serves the address which the client has mounted.
+func (s *site) holder() *machine {
+	for _, m := range s.nodes {
+		if m.run("ip -brief addr show to 10.0.0.50") != "" {
+			return m
+		}
+	}
+	s.t.Fatal("no node has the address")
+	return nil
+}
+
+// reload checks that `systemctl reload` applies a good file, fails with a wrong one, and restarts nothing.
+func (s *site) reload() {
+	m := s.holder()
+	pid := m.unit("MainPID")
+	m.run("echo 'repair: {rate: 77MiB}' >>/etc/hawser/hawser.yaml; cp /etc/hawser/hawser.yaml good; systemctl reload hawser")
+	m.awaitOutput("journalctl -u hawser", "applied: repair.rate")
+	m.run("echo 'scrub: {rate: quickly}' >>/etc/hawser/hawser.yaml; ! systemctl reload hawser")
+	m.awaitOutput("journalctl -u hawser", "quickly")
+	m.run("cp good /etc/hawser/hawser.yaml; systemctl is-active hawser")
+	if now := m.unit("MainPID"); now != pid {
+		s.t.Fatalf("the server was process %s, and is now %s", pid, now)
+	}
+}
+
+// crash checks that systemd restarts a server that is killed, and lets the watchdog process finish first.
+func (s *site) crash() {
+	m := s.holder()
+	m.run("systemctl kill --kill-whom main --signal KILL hawser")
+	m.awaitOutput("journalctl -u hawser", "server exited unexpectedly")
+	s.client.check()
+	m.awaitOutput("systemctl show hawser --property NRestarts", "NRestarts=1")
+}
+
+// reboot checks that a shutdown stops the server gracefully, and that the boot starts it.
+func (s *site) reboot() {
+	m := s.holder()
+	m.shutDown()
+	s.client.check()
+	m.boot()
+	m.want("journalctl -u hawser --boot -1 -n 3", "hawser.service: Deactivated successfully")
+}
+
+// missDisk checks that a node boots and serves without a data disk, and opens that once it is mounted.
+func (s *site) missDisk() {
+	m := s.nodes[2]
+	m.addDisk("/disk1")
+	m.run("echo 'node: {disks: [/var/lib/hawser/disk, /disk1/hawser]}' >>/etc/hawser/hawser.yaml; hawser disk add /disk1/hawser")
+	s.check()
+
+	restore := m.rebootWithout("/disk1")
+	m.awaitOutput("hawser health", "/disk1/hawser")
+	m.awaitOutput("hawser doctor", "/disk1")
+	m.await("hawser address move 10.0.0.50 " + m.name)
+	s.client.check()
+	m.run("[ ! -e /disk1/hawser ]")
+	restore()
+}
+
+// missNodeData checks that a node whose node.data is not mounted does not start as a new node on the
+// root file system, and that it returns by itself once that is mounted.
+func (s *site) missNodeData() {
+	m := s.nodes[1]
+	m.addDisk("/meta")
+	m.run(`systemctl stop hawser; cp -a /var/lib/hawser /meta; rm -r /var/lib/hawser
+		echo 'node: {data: /meta/hawser}' >>/etc/hawser/hawser.yaml; systemctl start hawser`)
+	s.check()
+
+	restore := m.rebootWithout("/meta")
+	m.awaitOutput("journalctl -u hawser --boot", "is not mounted")
+	s.client.check()
+	m.await("[ $(systemctl show hawser --value --property NRestarts) -gt 5 ]") // more than StartLimitBurst
+	m.run("[ ! -e /meta/hawser ]")
+	restore()
+}
+
+// installEverywhere installs a package on all nodes. That must not restart them.
+func (s *site) installEverywhere(name string) {
+	for _, m := range s.nodes {
+		before := m.unit("InvocationID")
+		m.copyPackage(name)
+		m.want("dpkg -i hawser_*.deb", "the node still runs the previous version")
+		if m.unit("InvocationID") != before {
+			s.t.Fatalf("the package has restarted %s", m.name)
+		}
+	}
+}
+
+// finishUpgrade checks that every server runs the installed program, and finishes the upgrade.
+func (s *site) finishUpgrade() {
+	for _, m := range s.nodes {
+		m.run("[ /proc/" + m.unit("MainPID") + "/exe -ef /usr/bin/hawser ]")
+	}
+	s.nodes[0].run("hawser upgrade finish")
+	s.nodes[1].awaitOutput("hawser upgrade status -o json | head -n 2", fmt.Sprintf(`"level": %d`, cluster.NewestLevel))
+}
+
+// upgrade follows docs/upgrading.md. Each server replaces itself, so systemd must still be able to reload it.
+func (s *site) upgrade() {
+	s.installEverywhere("next")
+	s.nodes[0].want("hawser cluster restart --timeout 2m", "Node n1 has restarted, and runs hawser 1.1.1.")
+	s.finishUpgrade()
+	s.nodes[1].run("systemctl reload hawser")
+}
+
+// powerDown checks that systemd neither restarts the servers after `hawser cluster stop` nor counts them
+// as failed, and that the next boot starts them. The client uses the cluster before the last node is back.
+func (s *site) powerDown() {
+	s.nodes[1].run("hawser cluster stop")
+	for _, m := range s.nodes {
+		m.awaitOutput("systemctl is-active hawser", "inactive") // a unit that waits for its restart is "activating"
+		if got := m.unit("ExecMainStatus") + " " + m.unit("Result"); got != "100 success" {
+			s.t.Fatalf("the unit of %s has ended with %q", m.name, got)
+		}
+		m.shutDown()
+	}
+	s.nodes[2].boot()
+	s.nodes[0].boot()
+	s.client.check()
+	s.nodes[0].awaitOutput("hawser health", "the cluster was powered down")
+	s.nodes[1].boot()
+}
+
+// testUpgradeFromRelease upgrades from the last release, whose servers systemd must restart. The command
+// of --exec names each node in a file, because the machines have no ssh.
+func testUpgradeFromRelease(t *testing.T) {
+	s := install(t, "released")
+	s.installEverywhere("current")
+	first, ended := s.nodes[0], make(chan error, 1)
+	go func() {
+		_, err := first.try("hawser cluster restart --timeout 2m --exec 'touch restart-{}'")
+		ended <- err
+	}()
+	for _, m := range s.nodes {
+		testtier.Retry(t, "the turn of "+m.name, func() error { return os.Remove(first.path("/root/restart-" + m.name)) })
+		m.run("systemctl restart hawser")
+	}
+	if err := <-ended; err != nil {
+		t.Fatal(err)
+	}
+	s.finishUpgrade()
+	s.check()
+}

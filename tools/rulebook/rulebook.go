@@ -1,4 +1,4 @@
-// Package rulebook numbers the safety rules that packages had up to commit 50a3365e.
+// Package rulebook numbers the safety rules that packages had up to release 0.3.
 //
 // Deprecated: Tests switch rules off by name, through the package internal/mutation.
 package rulebook

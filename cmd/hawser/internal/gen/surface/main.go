@@ -24,8 +24,8 @@ type names []string
 func main() {
 	var n names
 	n.command(cli.Root(""))
-	n.matches("setting", "(?m)^\\| `([a-z0-9_.]+)` \\|", conf.Reference())
-	n.matches("metric", "(?m)^\\| `(hawser_\\w+)", metrics.Docs())
+	n.matches("setting", "(?m)^- `([a-z0-9_.]+)` \\(", conf.Reference())
+	n.matches("metric", "(?m)^- `(hawser_\\w+)", metrics.Docs())
 	for _, r := range api.Routes {
 		n = append(n, "route "+r.Method+" "+r.Path)
 		n.fields("json "+r.Name, r.Type)

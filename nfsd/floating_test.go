@@ -78,7 +78,8 @@ func startHolding(t *testing.T, listen string, hold func(net.Conn) func()) (*Ser
 	t.Cleanup(func() {
 		a.rpc.Close()
 		s.Close()
-		if err := <-done; err != nil {
+		// A test that uses only floating addresses can end before Serve has begun.
+		if err := <-done; err != nil && !errors.Is(err, oncrpc.ErrClosed) {
 			t.Error(err)
 		}
 	})

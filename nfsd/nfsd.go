@@ -163,7 +163,8 @@ func (s *Server) Addrs() []net.Addr {
 	return all
 }
 
-// Serve serves clients until Shutdown or Close, and then returns nil.
+// Serve serves clients until Shutdown or Close, and then returns nil. If one of those came first,
+// it returns oncrpc.ErrClosed.
 func (s *Server) Serve() error {
 	s.side.Start()
 	errs := make([]error, len(s.lns))
@@ -172,7 +173,7 @@ func (s *Server) Serve() error {
 		s.logger.Info("serving NFS", "addr", ln.Addr())
 		wg.Go(func() {
 			errs[i] = s.rpc.Serve(ln)
-			if errs[i] != nil {
+			if errs[i] != nil && !errors.Is(errs[i], oncrpc.ErrClosed) {
 				s.logger.Error("NFS listener failed", "addr", ln.Addr(), "err", errs[i])
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -146,7 +147,8 @@ func serve(t testing.TB, s *service, cfg Config) (*Server, string) {
 	go func() { done <- srv.Serve(ln) }()
 	t.Cleanup(func() {
 		srv.Close()
-		if err := <-done; err != nil {
+		// A test that gets no reply through ln can end before Serve has begun.
+		if err := <-done; err != nil && !errors.Is(err, ErrClosed) {
 			t.Errorf("Serve: %v", err)
 		}
 		if n := len(s.refs); n != 0 {

@@ -63,7 +63,9 @@ func sendCalls(t *testing.T, nc net.Conn, procedure uint32, n int) {
 // TestBurstLeavesRoomForHeartbeats sends thousands of calls that compute. A heartbeat waits behind
 // the runnable goroutines, so their number must stay near the limit of the gate.
 func TestBurstLeavesRoomForHeartbeats(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	// With two processors, the kernel can suspend one that holds a mutex. The other then admits calls
+	// that wait for the mutex, so they are not runnable, and resume together.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	// Goroutines that wait for the garbage collector are not runnable, and resume together.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	data := make([]byte, 128<<10)

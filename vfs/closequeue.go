@@ -1,10 +1,9 @@
 package vfs
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -52,6 +51,8 @@ type closeQueue struct {
 	proposer *proposer
 
 	wake wait.Signal
+	// counts has the number of closes by a hash of their file, so that most opens need not take mu.
+	counts [1024]atomic.Int32
 
 	mu     sync.Mutex
 	closes map[StateID]*queuedClose
@@ -96,8 +97,11 @@ func (s *System) FinishCloses(ctx context.Context, f File) error {
 	if err != nil || !f.Live() {
 		return err
 	}
-	return m.closes.finishIf(ctx, func(ref volume.StateRef) bool { return ref.Ino == f.Ino })
+	return m.closes.finishFile(ctx, f.Ino)
 }
+
+// countOf returns a counter that is positive while a close of the file is queued.
+func (q *closeQueue) countOf(ino Ino) *atomic.Int32 { return &q.counts[ino%Ino(len(q.counts))] }
 
 // add queues a close, or returns false.
 func (q *closeQueue) add(ref volume.StateRef) bool {
@@ -111,6 +115,7 @@ func (q *closeQueue) add(ref volume.StateRef) bool {
 		return false
 	}
 	q.closes[ref.Other] = &queuedClose{ref, session, make(chan struct{})}
+	q.countOf(ref.Ino).Add(1)
 	if len(q.closes) == 1 || len(q.closes) == closeBatch {
 		q.wake.Notify()
 	}
@@ -141,6 +146,14 @@ func (q *closeQueue) beforeRecord(ctx context.Context, st *State) error {
 // finish waits for the closes that are queued now.
 func (q *closeQueue) finish(ctx context.Context) error {
 	return q.finishIf(ctx, func(volume.StateRef) bool { return true })
+}
+
+// finishFile waits for the queued closes of a file.
+func (q *closeQueue) finishFile(ctx context.Context, ino Ino) error {
+	if q.countOf(ino).Load() == 0 {
+		return nil
+	}
+	return q.finishIf(ctx, func(ref volume.StateRef) bool { return ref.Ino == ino })
 }
 
 // finishIf waits for those of the queued closes that match.
@@ -209,9 +222,8 @@ func (q *closeQueue) commit() bool {
 	if session == nil {
 		return true
 	}
-	slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
 	r := NewRequest(q.base, Cred{})
-	_, _, err := q.proposer.proposeBy(session, r, volume.DropStates{Refs: refs})
+	_, _, err := q.proposer.proposeBy(session, r, dropInKeyOrder(refs))
 	if err == nil {
 		err = q.replica.settle(r) // the records stay hidden until they are gone here
 	}
@@ -224,6 +236,7 @@ func (q *closeQueue) commit() bool {
 	for _, ref := range refs {
 		close(q.closes[ref.Other].done)
 		delete(q.closes, ref.Other)
+		q.countOf(ref.Ino).Add(-1)
 	}
 	return true
 }

@@ -39,6 +39,31 @@ func TestHandoffFinishesCloses(t *testing.T) {
 	e.wantOpenAfterCloses(e.closeLater(), false)
 }
 
+// TestFinishClosesOfFile checks that the record of a late close is gone when FinishCloses returns.
+func TestFinishClosesOfFile(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f := e.closeLater()
+	if err := e.FinishCloses(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	if e.view().OpenForWriting(f.Ino) {
+		t.Error("the file still has a recorded open")
+	}
+}
+
+// TestNoLateCloseWithSeveralPools checks that closes wait once another pool has a volume.
+func TestNoLateCloseWithSeveralPools(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f := e.create("f")
+	if !e.MayCloseLater(f) {
+		t.Error("a close waits although there is only one pool")
+	}
+	e.Refer(vfs.Absent{Volume: vfs.Volume{ID: f.Volume + 1, Name: "away"}})
+	if e.MayCloseLater(f) {
+		t.Error("a close does not wait although another pool has a volume")
+	}
+}
+
 // TestLateCloseSparesLaterOpen records an open under the stateid of a queued close, in both ways.
 func TestLateCloseSparesLaterOpen(t *testing.T) {
 	for _, byName := range []bool{false, true} {

@@ -96,10 +96,8 @@ func (q *dropQueue) flush(ctx context.Context) {
 		if len(refs) == 0 || q.opens.recorded(ctx) != nil {
 			return
 		}
-		// Key order is cheaper to apply.
-		slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
 		r := NewRequest(ctx, Cred{})
-		if _, err := q.proposer.propose(r, volume.DropStates{Refs: refs}); err != nil {
+		if _, err := q.proposer.propose(r, dropInKeyOrder(refs)); err != nil {
 			q.cfg.Logger.Debug("failed to delete state records; will retry", "volume", q.Name, "err", err)
 			return
 		}
@@ -114,6 +112,12 @@ func (q *dropQueue) flush(ctx context.Context) {
 		}
 		q.mu.Unlock()
 	}
+}
+
+// dropInKeyOrder returns the command that deletes refs. It sorts them, because that is cheaper to apply.
+func dropInKeyOrder(refs []volume.StateRef) volume.DropStates {
+	slices.SortFunc(refs, func(a, b volume.StateRef) int { return cmp.Compare(a.Ino, b.Ino) })
+	return volume.DropStates{Refs: refs}
 }
 
 // beforeShare deletes the queued states before a state with a deny mode is recorded, so that it

@@ -3,6 +3,7 @@ package systest
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -62,6 +63,12 @@ END`)
 			t.Fatal(err)
 		}
 	}
+
+	name := strings.TrimSpace(k.run(testtier.Guard, "uname -n"))
+	event := regexp.MustCompile("asking a client to reclaim.*" + regexp.QuoteMeta(name))
+	testtier.Eventually(t, "no event names the client of the roll call", func() bool {
+		return event.MatchString(c.must(victim%3+1, "events", "--kind", "client"))
+	})
 
 	rival.run(testtier.Guard, "touch /tmp/stop")
 	if _, err := thief(); err != nil {

@@ -91,6 +91,9 @@ func checkConfig(cmd *cobra.Command, args []string, reload bool) error {
 		client := api.Dial(c.Listen.Admin)
 		client.Command = subcommandOf(cmd)
 		changes, err := client.ReloadConfig(ctx)
+		if api.NotRunning(err) {
+			return fmt.Errorf("%w\nif you have changed listen.admin or node.data, restart the server instead", err)
+		}
 		if err != nil {
 			return err
 		}

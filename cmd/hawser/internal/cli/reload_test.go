@@ -43,4 +43,7 @@ func TestReloadServer(t *testing.T) {
 	if got, want := d.exec(n, "config", "check", "--reload"), "applied: scrub.rate\nneeds a restart: log.format\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+	n.conf.Listen.Admin += "2"
+	d.configure(n)
+	d.awaitRefusal(n, "restart the server instead", "config", "check", "--reload")
 }

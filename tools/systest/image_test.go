@@ -63,6 +63,7 @@ func TestImageMount(t *testing.T) {
 		got := reader.run(limit, shell+"images="+images+" kind="+kind+`
 			refused "needs root" setpriv --reuid 1000 $hawser dataset mount $images /tmp/images
 			$hawser dataset mount $images /tmp/images | grep -q "mounted 123 files"
+			refused "already mounted" $hawser dataset mount $images /tmp/images
 			grep -q " /tmp/images $kind ro,nosuid,nodev" /proc/mounts
 			test "$(losetup --noheadings --raw --output DIO | uniq)" = 1
 			refused "Read-only" touch /tmp/images/new

@@ -11,12 +11,14 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
 const mountFlags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV
 
 // Mount mounts the images in dir, read-only and as one tree, on target, which it creates if
-// necessary. Unmounting target frees the loop devices.
+// necessary. It refuses a target that has images already. Unmounting target frees the loop devices.
 func Mount(ctx context.Context, dir, target string) (*Index, error) {
 	index, err := ReadIndex(dir)
 	if err != nil {
@@ -32,7 +34,24 @@ func Mount(ctx context.Context, dir, target string) (*Index, error) {
 	if err := os.MkdirAll(target, 0o777); err != nil {
 		return nil, err
 	}
+	table, _ := mounts.Read() // a chroot may lack /proc, and can mount without it
+	if err := checkUnmounted(table, target); err != nil {
+		return nil, err
+	}
 	return index, mountImages(ctx, dir, index, target)
+}
+
+// checkUnmounted fails if the absolute path target has a mount of the kind that Mount makes. The
+// kernel would stack another on it, because each has new loop devices.
+func checkUnmounted(table mounts.Table, target string) error {
+	point, err := filepath.EvalSymlinks(target)
+	if err != nil {
+		return err
+	}
+	if m := table[point]; m.Type == "erofs" || m.Type == "overlay" && m.ReadOnly {
+		return fmt.Errorf("%s is already mounted; to replace its files, run `umount %[1]s` first", target)
+	}
+	return nil
 }
 
 func mountImages(ctx context.Context, dir string, index *Index, target string) error {

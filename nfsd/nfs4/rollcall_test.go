@@ -86,7 +86,10 @@ func TestWhichClosesWait(t *testing.T) {
 		closeWaits(r, s, s.mustOpen(root, create), true)
 	})
 	t.Run("Kerberos", func(t *testing.T) {
-		r := newRig(t, losesCloses)
+		r := newRig(t, func(c *Config) {
+			losesCloses(c)
+			c.Flavors = []Flavor{Sys, Krb5i}
+		})
 		s := r.newSession("a")
 		o := s.mustOpen(s.root(), create)
 		r.wantRecordedOpen(o.fh, true)
@@ -106,9 +109,10 @@ func TestWhichClosesWait(t *testing.T) {
 			x.level = cluster.Level7
 			x.r.p.fs.LateCloser = lostCloses{}
 			x.layout(x.file.sid, proto.LayoutIOModeRW)
-			x.r.wantRecordedOpen(x.file.fh, true)
+			unscoped := x.mem.AppendHandle(nil, x.files["/main/p/a/f"])
+			x.r.wantRecordedOpen(unscoped, true)
 			x.onFile(proto.OK, closeOp(x.file.sid))
-			x.r.wantRecordedOpen(x.file.fh, false)
+			x.r.wantRecordedOpen(unscoped, false)
 		})
 	})
 }

@@ -51,7 +51,12 @@ CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
 NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
 NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
-GOTEST     := $(GO) test -vet=off -count=1 -tags mutation
+TESTFLAGS  := -vet=off -count=1 -tags mutation
+# Tests are built like the packages, without cgo and debug information. That also spares them the
+# C compiler and the external linker. Programs that a test builds inherit these settings.
+GOSTATIC   := env CGO_ENABLED=0 GOFLAGS='$(GOFLAGS) -gcflags=all=-dwarf=false' $(GO)
+GOTEST     := $(GOSTATIC) test $(TESTFLAGS)
+RACETEST   := $(GO) test $(TESTFLAGS) -race
 
 # Property tests use a fixed seed everywhere but in the soak.
 test test-race test-wide test-full test-short latency: export RAPID_SEED ?= 1
@@ -59,7 +64,7 @@ test test-race test-wide test-full test-short latency: export RAPID_SEED ?= 1
 ## test: the gate: install what the tests need, then run unit, simulator, fault and short kernel-client tests
 test test-race: export GOGC ?= 300
 test: packages
-	@$(GO) build -tags mutation ./...
+	@$(GOSTATIC) build -tags mutation ./...
 	@$(MAKE) --no-print-directory -j2 gate-main gate-side
 
 # The gate runs in two lanes, so that one computes while the other waits. They start after the
@@ -83,8 +88,8 @@ gate-side:
 test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test-race: export HAWSER_TIER = gate
 test-race:
-	@$(GOTEST) $(OVERLAPPED) -race $(call racePart,6,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
-	@$(GOTEST) -timeout 30m -race -skip '$(NORACE)' $(call racePart,$(words $(NORACE_IN)),$(NORACE_IN))
+	@$(RACETEST) $(OVERLAPPED) $(call racePart,6,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
+	@$(RACETEST) -timeout 30m -skip '$(NORACE)' $(call racePart,$(words $(NORACE_IN)),$(NORACE_IN))
 
 # If RACE_PART is a number, it chooses one in $1 of the packages $2.
 racePart = $(if $(RACE_PART),$(shell printf '%s\n' $2 | awk 'NR % $1 == $(RACE_PART) % $1'),$2)
@@ -174,9 +179,9 @@ SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
 soak: packages $(BIN)/minio $(BIN)/weed
-	$(GOTEST) -timeout 24h -race $(CONCURRENT)
+	$(RACETEST) -timeout 24h $(CONCURRENT)
 	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))
-	HAWSER_SIM=$(SOAK) $(GOTEST) -timeout 24h -race -run Random ./$(FAULTTEST)
+	HAWSER_SIM=$(SOAK) $(RACETEST) -timeout 24h -run Random ./$(FAULTTEST)
 	HAWSER_LIN=$(SOAK) $(GOTEST) -timeout 24h -v ./tools/lin
 	HAWSER_SEEDS=2000 $(GOTEST) -timeout 24h -run Crash ./datastore/segment
 	HAWSER_CUTS=1 $(GOTEST) -count=100 -timeout 24h -run Cuts ./tools/powercut

@@ -77,6 +77,9 @@ func parseCommand(args []string) (c command, ok bool) {
 	if args[start] != "go" {
 		c.tool = "staticcheck"
 	}
+	if !slices.Contains(args[:start], "CGO_ENABLED=0") {
+		c.tags = append(c.tags, "cgo")
+	}
 	dir := ""
 	for args = args[start+1:]; len(args) > 0; args = args[1:] {
 		flag, value := args[0], ""
@@ -114,7 +117,7 @@ func (c command) compiles(f sourceFile) bool {
 		tree, isTree := strings.CutSuffix(pattern, "...")
 		return pattern == f.dir || isTree && strings.HasPrefix(f.dir+"/", tree) && len(tree) >= len(f.module)
 	})
-	hasTag := func(tag string) bool { return tag == "linux" || tag == "cgo" || slices.Contains(c.tags, tag) }
+	hasTag := func(tag string) bool { return tag == "linux" || slices.Contains(c.tags, tag) }
 	return named && (f.constraint == nil || f.constraint.Eval(hasTag))
 }
 

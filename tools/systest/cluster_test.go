@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
@@ -51,7 +52,13 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if hawser, err = serverproc.Build(dir); err != nil {
+	// The gate reuses the packages that were compiled for its other tests. The other tiers test
+	// the program as it is released.
+	var tags []string
+	if mutation.Enabled && testtier.Gate() {
+		tags = []string{"mutation"}
+	}
+	if hawser, err = serverproc.Build(dir, tags...); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -51,8 +52,7 @@ func qualifyCommand() *cobra.Command {
 			fmt.Fprintln(c.errOut, "hawser:", err)
 			return exitStatusOf(doctor.Error) // the usual status of an error stands for a warning here
 		}
-		err = printResult(cmd, r, func(w io.Writer) { writeQualification(w, r) })
-		return cmp.Or(err, exitStatusOf(r.Status))
+		return printQualification(cmd, r)
 	}))
 	return askOnTerminal(cmd, func(context.Context, *call) []string {
 		if !o.Failover {
@@ -60,6 +60,18 @@ func qualifyCommand() *cobra.Command {
 		}
 		return []string{"one node will restart, and the clients of its own address will wait meanwhile"}
 	})
+}
+
+// printQualification prints a report, and returns the command's exit status.
+func printQualification(cmd *cobra.Command, r *qualify.Report) error {
+	text := bufio.NewWriter(cmd.OutOrStdout()) // it keeps the first error of a write
+	err := printResult(cmd, r, func(io.Writer) { writeQualification(text, r) })
+	err = errors.Join(err, text.Flush())
+	if err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "hawser: the report was not written:", err)
+		return exitStatusOf(doctor.Error)
+	}
+	return exitStatusOf(r.Status)
 }
 
 func writeQualification(w io.Writer, r *qualify.Report) {

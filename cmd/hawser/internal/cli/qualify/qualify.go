@@ -50,9 +50,10 @@ type run struct {
 	api    *api.Endpoints
 	report *Report
 
-	status member.Status // at the start
-	dir    string        // Path without junctions, and without its first slash
-	pool   string        // of dir; empty for the default pool
+	status    member.Status // at the start
+	processes []api.Process // at the start
+	dir       string        // Path without junctions, and without its first slash
+	pool      string        // of dir; empty for the default pool
 }
 
 // Run tests the cluster. A test that fails appears in the report. An error means that no test has
@@ -63,6 +64,7 @@ func Run(ctx context.Context, e *api.Endpoints, o Options) (*Report, error) {
 		return nil, err
 	}
 	r.checkNodes(ctx)
+	r.warnOfUnreachableServers()
 	if err := r.exercise(ctx); err != nil {
 		r.report.Errors = append(r.report.Errors, err.Error())
 	}
@@ -100,6 +102,10 @@ func (r *run) prepare(ctx context.Context) error {
 	if len(r.frontEnds()) == 0 {
 		return fmt.Errorf("no node of the pool of %s serves NFS: see `hawser status`", r.Path)
 	}
+	r.processes, err = r.api.Processes(ctx)
+	if err != nil {
+		return err
+	}
 	r.report = newReport(status, class)
 	if r.Failover {
 		_, err = r.chooseAddress(r.status.Identities)
@@ -110,8 +116,22 @@ func (r *run) prepare(ctx context.Context) error {
 // frontEnds returns the nodes that serve the directory to this machine.
 func (r *run) frontEnds() []member.NodeStatus {
 	return slices.DeleteFunc(slices.Clone(r.status.Nodes), func(n member.NodeStatus) bool {
-		return n.Pool != r.pool || n.State != "up" || !strings.Contains(n.Roles, "nfs") || r.nfsAddress(n) == ""
+		return !r.servesDir(n) || r.nfsAddress(n) == ""
 	})
+}
+
+func (r *run) servesDir(n member.NodeStatus) bool {
+	return n.Pool == r.pool && n.State == "up" && strings.Contains(n.Roles, "nfs")
+}
+
+// warnOfUnreachableServers reports the running NFS nodes that frontEnds omits.
+func (r *run) warnOfUnreachableServers() {
+	for _, n := range r.status.Nodes {
+		if r.servesDir(n) && r.nfsAddress(n) == "" {
+			r.report.node(n.ID).warn("ports", "the throughput was not measured, because this node serves NFS on a loopback address",
+				"set listen.nfs to this machine's own address")
+		}
+	}
 }
 
 // nfsAddress returns where this machine reaches the NFS server of a node, or "". It prefers a floating
@@ -190,6 +210,9 @@ func (r *run) exercise(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the conformance suite did not finish: %w", err)
 	}
+	if err := r.recheckNodes(ctx); err != nil {
+		return err
+	}
 	if failed := r.report.Conformance.Failed; failed > 0 {
 		return fmt.Errorf("%d conformance rules failed: check that the command runs as root, and that the export has no_root_squash", failed)
 	}
@@ -202,6 +225,46 @@ func (r *run) exercise(ctx context.Context) error {
 		return fmt.Errorf("the failover test failed: %w", err)
 	}
 	return nil
+}
+
+// recheckNodes finds the faults under load that the cluster's redundancy has hidden from the tests. It
+// returns an error for a node that has stopped or restarted, and warns of each new kind of problem.
+func (r *run) recheckNodes(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	processes, err := r.api.Processes(ctx)
+	if err != nil {
+		return fmt.Errorf("the nodes were not checked after the tests: %w", err)
+	}
+	var faults []string
+	for i := range r.report.Nodes {
+		n := &r.report.Nodes[i]
+		before, after := processOf(r.processes, n.Name), processOf(processes, n.Name)
+		switch {
+		case after.Error != "":
+			faults = append(faults, fmt.Sprintf("node %s does not answer after the tests", n.Name))
+		case after.ID != before.ID:
+			faults = append(faults, fmt.Sprintf("node %s has restarted during the tests", n.Name))
+		}
+		causes, _ := after.Problems.Split()
+		for at, p := range causes {
+			if !before.Problems.Has(p.Kind) && !causes[:at].Has(p.Kind) {
+				// The text of a problem can be private.
+				n.warn("cluster", fmt.Sprintf("this node reports a new problem after the tests: %s", p.Kind), "see `hawser status` on this node")
+			}
+		}
+	}
+	if len(faults) > 0 {
+		return fmt.Errorf("%s: see `hawser events`", strings.Join(faults, "; "))
+	}
+	return nil
+}
+
+func processOf(all []api.Process, node cluster.NodeID) api.Process {
+	if i := slices.IndexFunc(all, func(p api.Process) bool { return p.Node == node }); i >= 0 {
+		return all[i]
+	}
+	return api.Process{Node: node, Error: "not a member"}
 }
 
 // benchmark measures some workloads, or all, through a node.

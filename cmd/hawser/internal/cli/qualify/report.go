@@ -94,6 +94,10 @@ func (n *Node) setFindings(found []monitor.Finding) {
 	n.Findings = withoutPrivateText(all)
 }
 
+func (n *Node) warn(check, message, remedy string) {
+	n.Findings = append(n.Findings, doctor.Finding{Check: check, Severity: doctor.Warning, Message: message, Remedy: remedy})
+}
+
 // addDoctor adds the findings of this machine's doctor. Its disks appear with its node instead.
 func (r *Report) addDoctor(d doctor.Report) {
 	ofDisk := func(f doctor.Finding) bool { return f.Check == "disks" || f.Check == "sync" }

@@ -27,7 +27,7 @@ func qualifyCommand() *cobra.Command {
 			"be exported to that node with rw,no_root_squash. The tests load the cluster for several minutes, and\n" +
 			"remove their files.\n\n" +
 			"The report has the nodes' names, addresses and disk paths, but no secret. The exit status is 2 for an\n" +
-			"error, 1 for a warning, and otherwise 0.",
+			"error, 1 for a warning or a usage error, and otherwise 0.",
 		Example: "  hawser qualify /main\n  hawser qualify /main/scratch --failover -o json",
 	}
 	o := qualify.Options{Bench: bench.Default()}

@@ -214,7 +214,8 @@ func (r *run) exercise(ctx context.Context) error {
 		return err
 	}
 	if failed := r.report.Conformance.Failed; failed > 0 {
-		return fmt.Errorf("%d conformance rules failed: check that the command runs as root, and that the export has no_root_squash", failed)
+		return fmt.Errorf("%d conformance rules failed: check that the command runs as root, that the export has no_root_squash, "+
+			"and that no node restarted in the minute before the suite", failed)
 	}
 
 	if !r.Failover {

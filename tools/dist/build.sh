@@ -20,7 +20,7 @@ else # `git archive` gives every file the time of the commit
 	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(stat -c %Y go.mod)}
 fi
 GOFLAGS="$("$GO" env GOFLAGS) -trimpath -buildvcs=false"
-export SOURCE_DATE_EPOCH GOFLAGS CGO_ENABLED=0 TZ=UTC LC_ALL=C
+export SOURCE_DATE_EPOCH GOFLAGS CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 TZ=UTC LC_ALL=C
 if [ -n "${SIGNING_KEY:-}" ]; then
 	[ -f "$SIGNING_KEY" ] || fail "SIGNING_KEY is '$SIGNING_KEY': name a file with the output of 'gpg --export-secret-keys KEY'"
 	SIGNING_KEY=$(realpath "$SIGNING_KEY")

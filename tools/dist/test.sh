@@ -40,7 +40,7 @@ git ls-files -z --cached --others --exclude-standard -- . :!testdata |
 	tar --null --ignore-failed-read --mtime="@$(git log -1 --format=%ct)" -cf - -T - | (umask 077 && tar -C "$copy" --no-same-permissions -xf -)
 as_other=(unshare --map-user=1234 --map-group=1234)
 "${as_other[@]}" true || as_other=()
-(cd "$copy" && umask 077 && TZ=EAST-14 GOFLAGS= "${as_other[@]}" tools/dist/build.sh "$work/again" "$arch")
+(cd "$copy" && umask 077 && TZ=EAST-14 GOFLAGS= GOAMD64=v2 GOARM64=v8.1 "${as_other[@]}" tools/dist/build.sh "$work/again" "$arch")
 diff -r "$work/$new" "$work/again"
 
 install_deb() { dpkg --root "$root" --log /dev/null --path-include '*' --refuse-downgrade --install "$work/$1"/*.deb; }

@@ -14,7 +14,7 @@ import (
 func TestQualificationOnFullDisk(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	defer full.Close()
 	for _, format := range []string{"text", "json"} {

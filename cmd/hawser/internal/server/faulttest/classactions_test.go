@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"path"
@@ -76,12 +77,17 @@ func removeQuota(w *world) bool {
 	return true
 }
 
+// leastUsage returns the bytes that a quota must count for f. Its zeros may be holes, which are free.
+func (f *file) leastUsage() int {
+	return len(f.data) - bytes.Count(f.data, []byte{0})
+}
+
 // exceedQuota lowers a limit for a while. A copy must then fail without changing anything,
 // and the jobs that move data must go on.
 func exceedQuota(w *world) bool {
 	from, f := w.someFile()
 	dir, e := w.someEntry(func(e *entry) bool { return !e.sealed })
-	if f == nil || len(f.data) < 2 || e == nil {
+	if f == nil || f.leastUsage() < 2 || e == nil {
 		return false
 	}
 	area, to := path.Dir(dir), path.Join(dir, w.newName("f"))

@@ -191,11 +191,13 @@ soak: packages $(BIN)/minio $(BIN)/weed
 
 ## latency: enforce the stall limits that tests only log, and time each kind of failover FAULTS times (default 100); needs an idle machine
 FAULTS ?= 100
+LATENCY_FILES = $(shell grep -rlE --include='*_test.go' 'testtier\.Limit|HAWSER_FAULTS' .)
+LATENCY_TESTS = $(shell grep -hoP '^func \KTest\w+' $(LATENCY_FILES) | paste -sd '|')
 latency: export HAWSER_TIER = full
 latency: export HAWSER_LATENCY = 1
 latency: packages $(BIN)/minio
 	HAWSER_FAULTS=$(FAULTS) HAWSER_SESSIONS=100 $(GOTEST) -timeout 24h -p 1 -parallel 1 -v \
-		$(sort $(dir $(shell grep -rl --include='*_test.go' 'testtier\.Limit' .)))
+		-run '^($(LATENCY_TESTS))$$' $(sort $(dir $(LATENCY_FILES)))
 
 ## bench: run the benchmarks
 bench:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,6 +65,7 @@ func migrateCommand() *cobra.Command {
 		}
 		req.Trash = ifChanged(cmd, "trash", *trash)
 		req.FilesFrom = *listFile != ""
+		warnOfDroppedExclusions(ctx, c, req)
 		if *dryRun {
 			return previewMigration(c, req)
 		}
@@ -73,6 +75,19 @@ func migrateCommand() *cobra.Command {
 		}
 		return showMigration(c, m, !*noWait)
 	}))
+}
+
+// warnOfDroppedExclusions names the patterns that the last pass excluded and req does not.
+func warnOfDroppedExclusions(ctx context.Context, c *call, req api.MigrationRequest) {
+	last, err := c.Migration(ctx, req.Exact())
+	if err != nil {
+		return // this is the first pass, or starting it will report the error
+	}
+	for _, pattern := range last.Exclude {
+		if !slices.Contains(req.Exclude, pattern) {
+			fmt.Fprintf(c.errOut, "warning: the last pass excluded %q, but this one does not: repeat --exclude in every pass\n", pattern)
+		}
+	}
 }
 
 func migrateStatus() *cobra.Command {

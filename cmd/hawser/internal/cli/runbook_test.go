@@ -440,9 +440,8 @@ func drillClock(d *drill) {
 	d.awaitWell(n1)
 }
 
-// stopAll stops a new cluster of three nodes, and returns the values of n1.yaml to n3.yaml.
+// stopAll stops the nodes, and returns the values of n1.yaml and so on.
 func (d *drill) stopAll() (files []string) {
-	d.form(3)
 	d.stop(d.nodes...)
 	for _, n := range d.nodes {
 		files = append(files, n.conf.Node.Name+".yaml="+n.Config())
@@ -451,6 +450,7 @@ func (d *drill) stopAll() (files []string) {
 }
 
 func drillServe(d *drill) {
+	d.form(3)
 	args := d.documented("hawser data serve n1.yaml n2.yaml", append(d.stopAll(), "--listen", loopback.Addr(d))...)
 	var r running
 	ctx, cancel := context.WithCancel(d.Context())
@@ -464,10 +464,21 @@ func drillServe(d *drill) {
 	r.stop(d.T)
 }
 
+// drillExport exports a volume with a junction, whose files must be reported as missing.
 func drillExport(d *drill) {
+	d.form(3)
+	d.exec(d.nodes[0], "volume", "create", "inner")
+	d.mount(d.nodes[0], "main", func(c *client.Client, root client.FH) {
+		_, err := c.Mkdir(d.Context(), root, "joined", 0o755)
+		d.must(err)
+	})
+	d.exec(d.nodes[0], "junction", "add", "/main/joined", "inner")
 	to := filepath.Join(d.dir, "exported")
 	values := append(d.stopAll(), "/backup/main="+to)
-	d.do(d.nodes[0], "hawser data export --to /backup/main --volume main n1.yaml n2.yaml n3.yaml", values...)
+	out := d.do(d.nodes[0], "hawser data export --to /backup/main --volume main n1.yaml n2.yaml n3.yaml", values...)
+	if !strings.Contains(out, "joined is a junction: export its files with --volume 2") {
+		d.Errorf("the export does not name the junction:\n%s", out)
+	}
 	if got, err := os.ReadFile(filepath.Join(to, "file")); err != nil || !bytes.Equal(got, drillData) {
 		d.Errorf("the exported file has %d bytes: %v", len(got), err)
 	}

@@ -78,11 +78,23 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 			ctx: ctx, blobReader: blobReader{view, info.ID, o.scanned, o.objects}, usage: usage, to: to, sum: &sum,
 			report: report, progress: progress, links: map[cluster.Ino]string{},
 		}
+		if req.Volume != "" {
+			x.omitted = junctionTargets(volume.View{Reader: m.Reader()})
+		}
 		if err := x.run(req.Path); err != nil {
 			return sum, err
 		}
 	}
 	return sum, nil
+}
+
+// junctionTargets returns the volume that each junction's directory leads to.
+func junctionTargets(view volume.View) map[cluster.Ino]cluster.VolumeID {
+	targets := map[cluster.Ino]cluster.VolumeID{}
+	for _, j := range view.Junctions() {
+		targets[j.Dirs[len(j.Dirs)-1]] = j.Target
+	}
+	return targets
 }
 
 // exported returns the volumes that name selects.

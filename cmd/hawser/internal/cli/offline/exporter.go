@@ -45,6 +45,8 @@ type exporter struct {
 	progress func(string)
 	ownerOff bool // owners cannot be set, which was reported
 	savedACL bool // the destination refused an ACL, which was reported
+	// omitted has the volumes of the junctions by directory, unless they are exported too.
+	omitted map[cluster.Ino]cluster.VolumeID
 }
 
 // run exports the file or tree at a path in the volume.
@@ -96,6 +98,9 @@ func (x *exporter) visit(n *treewalk.Node) error {
 	}
 	if n.Type = a.Type; !n.IsDir() { // the inode decides, even if a corrupt entry disagrees
 		return x.entry(a, path)
+	}
+	if target, ok := x.omitted[n.Ino]; ok {
+		x.lack("%s is a junction: export its files with --volume %d", path, target)
 	}
 	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err

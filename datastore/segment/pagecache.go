@@ -42,6 +42,18 @@ func (p pipe) close() {
 	openPipes.Add(-1)
 }
 
+// lacksPages reports whether a page of the n bytes at off is known to be missing from the page cache.
+// Linux tells that from version 6.5 on.
+func (f *file) lacksPages(off int64, n int) bool {
+	var stat unix.Cachestat_t
+	if unix.Cachestat(uint(f.fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &stat, 0) != nil {
+		return false
+	}
+	size := int64(unix.Getpagesize())
+	first, last := off/size, (off+int64(n)-1)/size
+	return int64(stat.Cache) <= last-first
+}
+
 // awaitPages brings n bytes of a segment into the page cache, without copying them. If it returns
 // false, the caller makes an ordinary read, which reports any fault of the disk.
 func (s *Store) awaitPages(f *file, off int64, n int) bool {

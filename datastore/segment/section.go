@@ -62,11 +62,11 @@ func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
 	return Section{}, false
 }
 
-// makeCached reports whether n bytes at off are in the page cache, or could be brought there. It
-// judges by the first and the last.
+// makeCached reports whether n bytes at off are in the page cache, or could be brought there.
+// The first and the last byte show whether the disk is still filling the pages.
 func (s *Store) makeCached(f *file, off int64, n int) bool {
 	first, possible := f.cached(off)
-	if first {
+	if first && !f.lacksPages(off, n) {
 		if last, _ := f.cached(off + int64(n) - 1); last {
 			return true
 		}

@@ -59,18 +59,31 @@ func TestSection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.drop()
-	if err := unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED); err != nil {
-		t.Fatal(err)
-	}
-	got, ok := s.Section(key(1), 0, uint32(len(data)))
 	if _, possible := f.cached(loc.off); !possible {
 		t.Skip("this file system cannot tell what is cached")
 	}
-	if !ok {
-		t.Fatal("there is no section of what is only on the disk")
+	start := loc.off + headLen(len(data))
+	cases := map[string][]int64{"nothing": nil}
+	if unix.Cachestat(uint(f.fd), &unix.CachestatRange{}, &unix.Cachestat_t{}, 0) == nil {
+		cases["both ends"] = []int64{start, start + int64(len(data)) - 1}
 	}
-	defer got.Release()
-	if n, _ := readCached(got.FD, [][]byte{make([]byte, got.N)}, got.At); n != len(data) {
-		t.Errorf("%d of the section's %d bytes are cached", n, len(data))
+	for what, cached := range cases {
+		if err := unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED); err != nil {
+			t.Fatal(err)
+		}
+		f.adviseRandom(true)
+		for _, off := range cached {
+			if _, err := unix.Pread(f.fd, make([]byte, 1), off); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got, ok := s.Section(key(1), 0, uint32(len(data)))
+		if !ok {
+			t.Fatalf("with %s cached, there is no section", what)
+		}
+		if n, _ := readCached(got.FD, [][]byte{make([]byte, got.N)}, got.At); n != len(data) {
+			t.Errorf("with %s cached before, %d of the section's %d bytes are cached", what, n, len(data))
+		}
+		got.Release()
 	}
 }

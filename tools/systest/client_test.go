@@ -32,7 +32,13 @@ func (c *testCluster) client(i int, memory string) *client {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return &client{t: c.t, c: c, guest: g}
+	k := &client{t: c.t, c: c, guest: g}
+	c.t.Cleanup(func() {
+		if k.t.Failed() {
+			k.logState()
+		}
+	})
+	return k
 }
 
 // mountCommand is the command that mounts node i at /mnt/nfs.
@@ -108,4 +114,17 @@ func firstLine(s string) string {
 		return s[:i] + " …"
 	}
 	return s
+}
+
+// logState logs the guest's network, its RPC transports, its kernel's messages and the stacks of
+// its blocked tasks. They tell a server's fault from one of user-mode Linux.
+func (k *client) logState() {
+	out, err := k.try(time.Minute, `set +e; hostname; ip -s link show vec0; tc -s qdisc show dev vec0; ip neigh; ss -tnao
+		grep '' /sys/kernel/sunrpc/xprt-switches/*/*/xprt_state
+		dmesg -c | tail -20; echo w >/proc/sysrq-trigger; dmesg | grep -v ' ? ' | head -200
+		sleep 0.2; echo its timers run`)
+	if err != nil {
+		out = err.Error()
+	}
+	k.t.Logf("a client's state:\n%s", out)
 }

@@ -112,6 +112,9 @@ func (s *soak) audit() {
 		rounds += o.Rounds
 		s.t.Logf("client %d: %v; %d files are left; the longest call took %.1f s: %s; got ENOSPC %d times",
 			i+1, o.Calls, len(o.Files), o.Longest, o.LongestAt, len(o.Full))
+		if o.Longest > recoveryLimit.Seconds() {
+			s.t.Errorf("a call of client %d took longer than %v", i+1, recoveryLimit)
+		}
 		for _, at := range o.Full {
 			at := time.Unix(0, at)
 			if !slices.ContainsFunc(s.full, func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }) {

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -262,5 +266,38 @@ func TestRestoreOfDefaultQuotas(t *testing.T) {
 		if got, want := g.says(command), f.says(command); got != want {
 			t.Errorf("%s prints\n%s\nwant\n%s", command, got, want)
 		}
+	}
+}
+
+// TestRestoreEndsWhileItIsRepeated lets a volume's job end between the moment at which a second
+// command finds it running and the request with which that command resumes it.
+func TestRestoreEndsWhileItIsRepeated(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	f.mkdir("/main/saved")
+	f.says("backup create / " + dir + "/site")
+
+	g := startForest(t, dir, "a")
+	g.says("backup restore " + dir + "/site / --no-wait")
+	backend := g.first.Backend()
+	testtier.Retry(t, "the volume's job", func() error {
+		jobs, err := backend.BackupJobs(t.Context(), "main")
+		if err == nil && !jobs[0].Ended() {
+			return errors.New("it is running")
+		}
+		return err
+	})
+	lagging := &api.Client{Endpoints: backend.Endpoints}
+	lagging.BackupJobs = func(ctx context.Context, volume string) ([]api.BackupJob, error) {
+		jobs, err := backend.BackupJobs(ctx, volume)
+		for i := range jobs { // a volume becomes writable just before its job is recorded as done
+			jobs[i].State = backup.Running
+		}
+		return jobs, err
+	}
+	again := tree.ClusterRestore{Client: lagging, Request: api.BackupRequest{Location: dir + "/site", Volume: "/"}, Notice: func(string) {}}
+	if _, jobs, err := again.Run(t.Context()); err != nil || len(jobs) != 1 {
+		t.Errorf("got the jobs %v and %v, want the job of the first command", jobs, err)
 	}
 }

@@ -191,7 +191,7 @@ func (r *ClusterRestore) start(ctx context.Context, v backup.SavedVolume) (err e
 			return err
 		}
 	}
-	j, err := request(ctx, r.Client.RestoreBackup, req)
+	j, err := restoreVolume(ctx, &r.Client.Endpoints, req)
 	if errors.Is(err, cluster.EEXIST) && r.isUsedAndEmpty(ctx, v.Name) {
 		return cluster.EEXIST.Errorf("it is empty, but has been used: run `hawser volume delete %s`, and the restore creates it again", v.Name)
 	}

@@ -164,18 +164,26 @@ func (r *Restore) start(ctx context.Context, p part) error {
 	}
 	req := r.Request
 	req.Location, req.Volume, req.Backup = p.location, p.volume, p.number
-	j, err := request(ctx, r.Client.RestoreBackup, req)
-	if errors.Is(err, cluster.EEXIST) {
-		jobs, _ := request(ctx, r.Client.BackupJobs, p.volume) // otherwise, EEXIST stands
-		earlier, _ := findJob(jobs, backup.TypeRestore, p.location)
-		if earlier.Last != nil && earlier.Ended() && (p.number == 0 || p.number == earlier.Last.Number) {
-			j, err = earlier, nil
-		}
-	}
+	j, err := restoreVolume(ctx, r.Client, req)
 	if err == nil {
 		r.started[p.location] = j
 	}
 	return err
+}
+
+// restoreVolume starts or resumes a restore. If an earlier run's job has made the volume writable,
+// the volume refuses another one, and restoreVolume returns that job, even if it has yet to end.
+func restoreVolume(ctx context.Context, client *api.Endpoints, req api.BackupRequest) (api.BackupJob, error) {
+	j, err := request(ctx, client.RestoreBackup, req)
+	if !errors.Is(err, cluster.EEXIST) {
+		return j, err
+	}
+	jobs, _ := request(ctx, client.BackupJobs, req.Volume) // otherwise, EEXIST stands
+	earlier, _ := findJob(jobs, backup.TypeRestore, req.Location)
+	if earlier.Last != nil && !earlier.Options.Follow && (req.Backup == 0 || req.Backup == earlier.Last.Number) {
+		return earlier, nil
+	}
+	return j, err
 }
 
 func (r *Restore) addJunction(ctx context.Context, at, volume string) error {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,7 +19,12 @@ const (
 	slowSeconds = 10
 	// shownLines limits the output that is printed for a failure. The log has all of it.
 	shownLines = 300
+	// reportedMessages limits the messages of a failed test that the final report repeats.
+	reportedMessages = 8
 )
+
+// testMessage matches the start of what a test has passed to Log, Error or Fatal.
+var testMessage = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: .{0,400}`)
 
 // An event is a line of `go test -json`.
 type event struct {
@@ -44,6 +50,7 @@ type attempt struct {
 	completed  map[string]bool // the packages that have run all their tests, and failed
 	passed     []testID
 	failed     []testID // tests, and packages in which no test failed
+	messages   []string // the last ones of each failed test
 	skipped    []string
 	err        error // of the command
 }
@@ -115,6 +122,8 @@ func (a *attempt) pass(id testID, seconds float64) {
 
 func (a *attempt) fail(verdict string, id testID) {
 	a.failed = append(a.failed, id)
+	messages := testMessage.FindAllString(strings.Join(a.output[id], ""), -1)
+	a.messages = append(a.messages, messages[max(0, len(messages)-reportedMessages):]...)
 	a.show(verdict, id)
 }
 

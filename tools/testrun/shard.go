@@ -17,6 +17,7 @@ type result struct {
 	Took                      time.Duration
 	Passed                    int
 	Failed, Skipped, Repeated []string
+	Messages                  []string // of the failed tests
 }
 
 func (r result) ok() bool { return len(r.Failed) == 0 && len(r.Skipped) == 0 }
@@ -41,6 +42,7 @@ func runShard(out io.Writer, dir, name string, command []string) error {
 		r.Skipped = append(r.Skipped, a.skipped...)
 	}
 	r.Took, r.Failed = time.Since(began).Round(time.Second), names(a.failed)
+	r.Messages = a.messages
 	fmt.Fprintf(out, "%s: %s\n", name, r)
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -90,6 +92,7 @@ func report(out io.Writer, dir string, shards []string) error {
 		fmt.Fprintf(out, "%-12s %s\n", name, r)
 		total.Passed += r.Passed
 		total.Failed = append(total.Failed, r.Failed...)
+		total.Messages = append(total.Messages, r.Messages...)
 		total.Skipped = append(total.Skipped, r.Skipped...)
 		total.Repeated = append(total.Repeated, r.Repeated...)
 	}
@@ -101,6 +104,7 @@ func report(out io.Writer, dir string, shards []string) error {
 	list("These tests failed and were repeated. Find the cause in the log", total.Repeated)
 	list("Skipped, which is a failure here", total.Skipped)
 	list("Failed", total.Failed)
+	list("Their last messages", total.Messages)
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", total.Passed, len(total.Failed), len(total.Skipped))
 	if !total.ok() {
 		return errors.New("not every shard has passed")

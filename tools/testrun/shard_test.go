@@ -27,6 +27,7 @@ func TestShard(t *testing.T) {
 		{"flaky", goTest("Passes|Flaky"), true, true, "2 passed, 0 failed"},
 		{"broken", goTest("Flaky|Broken"), false, true, "always wrong"},
 		{"safety", goTest("Safety"), false, false, "data is lost"},
+		{"cause in the report", goTest("Safety"), false, false, "data is lost\n0 passed, 1 failed"},
 		{"safety beside flaky", goTest("Flaky|Safety"), false, false, "0 passed, 2 failed"},
 		{"skip", goTest("Skips"), false, false, "a program is missing"},
 		{"panic", goTest("Panics"), false, false, "later tests do not run"},

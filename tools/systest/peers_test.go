@@ -193,10 +193,15 @@ func (m comparison) writeWithFsync(k *client) {
 }
 
 // benchNFS measures workloads ("" for all) with the cacheless client. Every write is durable before its reply.
-func (c *testCluster) benchNFS(t *testing.T, workloads string, flags ...string) func(contender) rates {
+func (c *testCluster) benchNFS(t *testing.T, workloads string) func(contender) rates {
+	return c.benchNFSFor(t, workloads, time.Second)
+}
+
+// benchNFSFor is benchNFS with another duration for each workload.
+func (c *testCluster) benchNFSFor(t *testing.T, workloads string, duration time.Duration) func(contender) rates {
 	return func(s contender) rates {
 		cmd := c.lab.Command(t.Context(), 0, hawser, strings.Fields("bench nfs "+s.addr+"/main -o json --sync "+
-			"--jobs 16 --depth 1 --size 4MiB --files 1000 --runs 1 --duration 1s --workloads="+workloads+" "+strings.Join(flags, " "))...)
+			"--jobs 16 --depth 1 --size 4MiB --files 1000 --runs 1 --duration "+duration.String()+" --workloads="+workloads)...)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()

@@ -44,7 +44,7 @@ func TestAgainstNoSnapshots(t *testing.T) {
 	t.Run("one replaced every second", func(t *testing.T) {
 		m.run(t, func(s contender) rates {
 			defer clusters[s].takeEvery(t, time.Second, true)()
-			return clusters[s].benchNFS(t, "rand-write", "--duration=2s")(s)
+			return clusters[s].benchNFSFor(t, "rand-write", 2*time.Second)(s)
 		})
 	})
 }

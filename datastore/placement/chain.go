@@ -79,9 +79,10 @@ func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 	return hops
 }
 
-// chainOrder returns the healthy remote members in the cyclic order of their addresses, from a
-// random one. The writes of one node thus spread over its connections to all the others, which
-// also share the forwarding.
+// chainOrder returns the healthy remote members in the cyclic order of their addresses, after the
+// local member or else from a random one. All writers thus send around one ring. A random start
+// puts twice as many connections on each link and leaves links idle between blobs, which costs
+// throughput where the links are the limit (TestAgainstLinkRate).
 func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 	order := make([]blob.Source, 0, len(members))
 	for _, id := range members {
@@ -93,8 +94,13 @@ func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 		return order
 	}
 	slices.SortFunc(order, func(a, b blob.Source) int { return cmp.Compare(a.Addr, b.Addr) })
-	addr := order[p.cfg.Rand(len(order))].Addr
-	first := slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr == addr })
+	var start string
+	if local := slices.IndexFunc(members, p.cfg.Client.Local); local >= 0 && !p.cfg.SpreadChains {
+		start, _ = p.cfg.Map.Addr(members[local])
+	} else {
+		start = order[p.cfg.Rand(len(order))].Addr
+	}
+	first := max(0, slices.IndexFunc(order, func(s blob.Source) bool { return s.Addr >= start }))
 	return slices.Concat(order[first:], order[:first])
 }
 

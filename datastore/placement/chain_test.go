@@ -137,7 +137,7 @@ func TestChainTraffic(t *testing.T) {
 		level cluster.Level
 		want  [4]int
 	}{
-		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 3, 3, 0}},
+		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 6, 0, 0}},
 		{"no local member", set(1, 3, 2, 3, 4), cluster.Level4, [4]int{6, 4, 4, 4}},
 		{"two members on a node", set(1, 3, 2, 3, 12), cluster.Level4, [4]int{6, 4, 2, 0}},
 		{"older feature level", set(1, 3, 1, 2, 3), cluster.Level3, [4]int{12, 0, 0, 0}},
@@ -204,6 +204,37 @@ func TestChainBlame(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestChainOrderIsRing checks that all writers send in one direction, whatever Config.Rand returns.
+func TestChainOrderIsRing(t *testing.T) {
+	for local, want := range map[cluster.StoreID][2]cluster.StoreID{1: {2, 3}, 2: {3, 1}, 3: {1, 2}} {
+		w := newWorld(t, 0)
+		w.local[local] = true
+		p := w.place()
+		for i := range 3 {
+			p.cfg.Rand = func(n int) int { return i % n }
+			got := p.chainOrder([]cluster.StoreID{3, 2, 1})
+			if len(got) != 2 || got[0].Store != want[0] || got[1].Store != want[1] {
+				t.Errorf("from store %d: got %v, want %v", local, got, want)
+			}
+		}
+	}
+}
+
+// TestSpreadChains checks that both neighbors of a writer forward half of its blobs.
+func TestSpreadChains(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		m := newMesh(t, set(1, 3, 3, 1, 2))
+		m.p.cfg.SpreadChains = true
+		for i := range 6 {
+			m.p.cfg.Rand = func(n int) int { return i % n }
+			m.mustPut(t, m.p)
+		}
+		if got, want := m.blobsSent(), [4]int{6, 3, 3, 0}; got != want {
+			t.Errorf("the nodes sent %v blobs, want %v", got, want)
+		}
+	})
 }
 
 func TestChainRetriesRoute(t *testing.T) {

@@ -62,6 +62,9 @@ type Config struct {
 	// Relay lets the members of a set forward large blobs to each other. nil: this
 	// node sends every replica.
 	Relay Relay
+	// SpreadChains starts each forwarding chain at a random member. This node's writes then use its
+	// connections to all its neighbors, but load the links less evenly than one ring does.
+	SpreadChains bool
 	// Hedge is the minimum delay before a second put or get is started. The delay grows with the
 	// average latency, so that slow disks get no extra load. The default is 200 ms.
 	Hedge time.Duration

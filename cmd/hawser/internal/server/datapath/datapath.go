@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -20,6 +21,10 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
+
+// spreadChainsCores is the number of cores from which a node spreads its writes over its neighbors.
+// Up to that size, its connections to one neighbor grow with its cores (peer.Config.BulkConns).
+const spreadChainsCores = 64
 
 // Config configures a Path.
 type Config struct {
@@ -55,7 +60,7 @@ func New(cfg Config) *Path {
 	p.Placement = placement.New(placement.Config{
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
-		Ahead: p.Space.isAhead,
+		Ahead: p.Space.isAhead, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
 	})
 	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {

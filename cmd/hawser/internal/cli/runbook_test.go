@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -204,7 +205,12 @@ func drillDisks(d *drill) {
 
 	restart(func() { n.conf.Node.Disks = []string{path + "2"} })
 	d.awaitStatus(n, "the configuration no longer includes it")
-	d.await(n, path+"2", "disk", "list")
+	// An unlisted disk opens in the background, so the first heartbeat may have only the new one.
+	d.until("the cluster sees both disks", func() (string, bool) {
+		out, _, _ := run("disk", "list", "--config", n.Config())
+		fields := strings.Fields(out)
+		return out, slices.Contains(fields, path) && slices.Contains(fields, path+"2")
+	})
 	d.do(n, "hawser disk drain STORE", "STORE=4")
 	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove STORE", "STORE=4")...)
 	restart(func() { d.must(os.RemoveAll(path)) })

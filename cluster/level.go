@@ -18,7 +18,8 @@ const (
 	Level5 Level = 5
 	Level6 Level = 6
 	Level7 Level = 7
+	Level8 Level = 8
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level7
+	NewestLevel = Level8
 )

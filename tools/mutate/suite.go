@@ -1,0 +1,178 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/tools/mutate/probe"
+)
+
+const (
+	// firstRound is the time of the tests that a mutant meets first. Most mutants do not survive them.
+	firstRound = 100 * time.Millisecond
+	// A run of tests hangs if it takes longer than hangMargin plus hangFactor times their usual time.
+	hangMargin = 10 * time.Second
+	hangFactor = 5
+	// traceLimit bounds a test that runs without a mutant.
+	traceLimit = 10 * time.Minute
+	// progressStep is the number of mutants between two lines that show progress.
+	progressStep = 250
+)
+
+// A program is the instrumented test program of the package in dir.
+type program struct{ dir, path string }
+
+// A test is a top-level test that passes without a mutant.
+type test struct {
+	program
+	name string
+	took time.Duration
+}
+
+// A suite has the tests of a target.
+type suite struct {
+	options
+	work string
+
+	mu       sync.Mutex
+	affected map[int][]test // by the number of a mutant, the tests in which it changes a value
+}
+
+// workers returns a group for runs of tests. It has more members than CPUs, because tests also wait.
+func workers() *errgroup.Group {
+	g := new(errgroup.Group)
+	g.SetLimit(runtime.NumCPU() + 1)
+	return g
+}
+
+// prepare builds the test programs, and traces each of their tests.
+func (s *suite) prepare(t target, overlay string) error {
+	s.affected = map[int][]test{}
+	for i, dir := range append([]string{t.dir}, t.users...) {
+		p := program{dir, filepath.Join(s.work, fmt.Sprint(i, ".test"))}
+		if _, err := goCommand("test", "-c", "-vet=off", "-overlay", overlay, "-o", p.path, "./"+dir); err != nil {
+			return err
+		}
+		list, _, err := s.run(p, traceLimit, nil, "-test.list", cmp.Or(s.again, "."))
+		if err != nil {
+			return fmt.Errorf("listing the tests of %s: %w\n%s", dir, err, list)
+		}
+		_, start, _ := s.run(p, traceLimit, nil, "-test.run", "^$") // it has just worked
+		g := workers()
+		for name := range strings.FieldsSeq(list) {
+			if strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") {
+				g.Go(func() error { return s.trace(p, name, start) })
+			}
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// trace runs a test without a mutant, and records the mutants that affect it. start is the time
+// that its program takes without any test.
+func (s *suite) trace(p program, name string, start time.Duration) error {
+	path := p.path + "." + name
+	out, took, err := s.run(p, traceLimit, []string{probe.TraceEnv + "=" + path}, "-test.run", "^"+name+"$")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil { // the probes can change a count of allocations
+		fmt.Fprintf(s.out, "%s %s fails without a mutant, and is left out: %v\n%s", p.dir, name, err, out)
+		return nil
+	}
+	numbers, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for field := range strings.FieldsSeq(string(numbers)) {
+		number, err := strconv.Atoi(field)
+		if err != nil {
+			return err
+		}
+		s.affected[number] = append(s.affected[number], test{p, name, max(took-start, time.Millisecond)})
+	}
+	return nil
+}
+
+// survivors returns the mutants that no test kills, in their order.
+func (s *suite) survivors(mutants []mutant) ([]mutant, error) {
+	killed := map[int]bool{}
+	g := workers()
+	for _, m := range mutants {
+		g.Go(func() error {
+			isKilled, err := s.kills(m)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			killed[m.number] = isKilled
+			if len(killed)%progressStep == 0 {
+				fmt.Fprintf(s.out, "%d of %d mutants tried\n", len(killed), len(mutants))
+			}
+			return err
+		})
+	}
+	err := g.Wait()
+	return slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return killed[m.number] }), err
+}
+
+// kills reports whether one of the quickest tests that a mutant affects fails with it.
+func (s *suite) kills(m mutant) (bool, error) {
+	tests := s.affected[m.number]
+	slices.SortFunc(tests, func(a, b test) int { return cmp.Compare(a.took, b.took) })
+	var usual time.Duration // of the tests so far
+	for _, budget := range []time.Duration{firstRound, s.budget / 4, s.budget} {
+		names := map[program][]string{}
+		for ; len(tests) > 0 && usual+tests[0].took <= budget; tests = tests[1:] {
+			names[tests[0].program] = append(names[tests[0].program], tests[0].name)
+			usual += tests[0].took
+		}
+		for p, chosen := range names {
+			active := []string{fmt.Sprint(probe.ActiveEnv, "=", m.number)}
+			_, _, err := s.run(p, hangMargin+hangFactor*usual, active, "-test.failfast", "-test.run", "^("+strings.Join(chosen, "|")+")$")
+			if _, failed := errors.AsType[*exec.ExitError](err); failed {
+				return true, nil
+			}
+			if err != nil {
+				return false, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// run runs a test program in the directory of its package, with a temporary directory of its own.
+// It kills the program and its children at the limit.
+func (s *suite) run(p program, limit time.Duration, env []string, args ...string) (out string, took time.Duration, err error) {
+	temp, err := os.MkdirTemp(s.work, "")
+	if err != nil {
+		return "", 0, err
+	}
+	defer os.RemoveAll(temp)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, p.path, args...)
+	cmd.Dir = p.dir
+	// A property test that fails need not look for a smaller example, or save it in the source tree.
+	cmd.Env = slices.Concat(os.Environ(), env, []string{"TMPDIR=" + temp, "RAPID_SHRINKTIME=1ns", "RAPID_NOFAILFILE=true"})
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	began := time.Now()
+	text, err := cmd.CombinedOutput()
+	return string(text), time.Since(began), err
+}

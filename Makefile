@@ -59,7 +59,7 @@ GOTEST     := $(GOSTATIC) test $(TESTFLAGS)
 RACETEST   := $(GO) test $(TESTFLAGS) -race
 
 # Property tests use a fixed seed everywhere but in the soak.
-test test-race test-wide test-full test-short latency: export RAPID_SEED ?= 1
+test test-race test-wide test-full test-short latency mutants stress: export RAPID_SEED ?= 1
 
 ## test: the gate: install what the tests need, then run unit, simulator, fault and short kernel-client tests
 test test-race: export GOGC ?= 300
@@ -199,6 +199,22 @@ latency: packages $(BIN)/minio
 	HAWSER_FAULTS=$(FAULTS) HAWSER_SESSIONS=100 $(GOTEST) -timeout 24h -p 1 -parallel 1 -v \
 		-run '^($(LATENCY_TESTS))$$' $(sort $(dir $(LATENCY_FILES)))
 
+## stress: run the tests RUN of the package PKG COUNT times (default 20), beside LOAD busy threads (default two for each CPU); HAWSER_TIER defaults to wide
+COUNT ?= 20
+LOAD  ?= $$(($$(nproc) * 2))
+stress: export HAWSER_TIER ?= wide
+stress: packages $(BIN)/testrun
+	$(if $(and $(PKG),$(value RUN)),,$(error name a package and its tests, as in: make stress PKG=cluster/group RUN=TestLease))
+	@$(BIN)/testrun stress $(RESULTS) $(LOAD) $(GOTEST) -json -timeout 24h -failfast -count=$(COUNT) -run '$(value RUN)' ./$(PKG)
+
+## slowest: run the gate without the test cache, and list its slowest tests with their CPU and waiting time
+slowest: $(BIN)/testrun
+	@$(BIN)/testrun slowest $(RESULTS) $(MAKE_AGAIN) test GATEFLAGS='-count=1 -json'
+
+## mutants: list the small changes to the safety code that no test notices, in PKG or in all of tools/mutate/targets.go; FILES=PATTERN chooses files, and AGAIN=TESTS retries the last survivors
+mutants:
+	$(GOSTATIC) run ./tools/mutate -files '$(value FILES)' -again '$(value AGAIN)' $(RESULTS)/mutants $(PKG)
+
 ## bench: run the benchmarks
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./...
@@ -268,4 +284,4 @@ $(BIN)/gofumpt: tools/lint/go.mod
 
 .PHONY: package-rdma test-rdma compare-rdma
 .PHONY: package test-package test-systemd test-kubernetes test-race gate-main gate-side
-.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak bench compare fuzz clean packages
+.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak stress slowest mutants bench compare fuzz clean packages

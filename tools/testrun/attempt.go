@@ -15,6 +15,7 @@ import (
 )
 
 const (
+	module = "github.com/hawserfs/hawser"
 	// slowSeconds is the duration from which a test that passes gets a line, which shows progress.
 	slowSeconds = 10
 	// shownLines limits the output that is printed for a failure. The log has all of it.
@@ -36,7 +37,7 @@ type event struct {
 type testID struct{ pkg, name string }
 
 func (id testID) String() string {
-	return strings.TrimSpace(strings.TrimPrefix(id.pkg, "github.com/hawserfs/hawser/") + " " + id.name)
+	return strings.TrimSpace(strings.TrimPrefix(id.pkg, module+"/") + " " + id.name)
 }
 
 // An attempt is one run of a shard's command.
@@ -44,6 +45,9 @@ type attempt struct {
 	shard    string
 	command  []string
 	out, log io.Writer
+	meter    *cpuMeter
+	// testBegins is called whenever a test begins.
+	testBegins func()
 
 	output     map[testID][]string // the last lines of each test that has not ended
 	repeatable map[testID]bool
@@ -55,14 +59,20 @@ type attempt struct {
 	err        error // of the command
 }
 
-// runAttempt runs the command and follows its output.
-func runAttempt(out, log io.Writer, shard string, command []string) *attempt {
-	a := &attempt{
-		shard: shard, command: command, out: out, log: log,
+func newAttempt(out, log io.Writer, shard string, command []string) *attempt {
+	return &attempt{
+		shard: shard, command: command, out: out, log: log, meter: newCPUMeter(), testBegins: func() {},
 		output: map[testID][]string{}, repeatable: map[testID]bool{}, completed: map[string]bool{},
 	}
-	fmt.Fprintln(log, strings.Join(command, " "))
-	cmd := exec.Command(command[0], command[1:]...)
+}
+
+// run runs the command and follows its output.
+func (a *attempt) run() {
+	fmt.Fprintln(a.log, strings.Join(a.command, " "))
+	done := make(chan struct{})
+	defer close(done)
+	go a.meter.watch(done)
+	cmd := exec.Command(a.command[0], a.command[1:]...)
 	reader, writer := io.Pipe()
 	cmd.Stdout, cmd.Stderr = writer, writer
 	go func() {
@@ -78,7 +88,6 @@ func runAttempt(out, log io.Writer, shard string, command []string) *attempt {
 		}
 	}
 	a.finish()
-	return a
 }
 
 func (a *attempt) readLine(line string) {
@@ -87,6 +96,7 @@ func (a *attempt) readLine(line string) {
 		e = event{Action: "output", Output: line}
 	}
 	fmt.Fprint(a.log, e.Output)
+	a.meter.follow(e)
 	name, _, isSubtest := strings.Cut(e.Test, "/")
 	id := testID{e.Package, name}
 	switch {
@@ -94,6 +104,8 @@ func (a *attempt) readLine(line string) {
 		a.completed[e.Package] = a.completed[e.Package] || name == "" && e.Output == "FAIL\n"
 		lines := append(a.output[id], e.Output)
 		a.output[id] = lines[max(0, len(lines)-shownLines):]
+	case e.Action == "run":
+		a.testBegins()
 	case e.Action == "attr" && e.Key == testtier.RepeatAttr && !isSubtest:
 		a.repeatable[id] = true
 	case e.Action == "skip" && name != "":

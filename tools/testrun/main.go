@@ -3,15 +3,21 @@
 //	testrun shard DIR NAME COMMAND...
 //	testrun report DIR NAME...
 //	testrun beyond-gate PACKAGE_DIR...
+//	testrun slowest DIR COMMAND...
+//	testrun stress DIR THREADS COMMAND...
 //
 // The first form runs a command, usually `go test -json`. It prints a line for each slow test and
 // the output of those that fail, and keeps all output in DIR/NAME.log. A skipped test is a
 // failure. If all failed tests have called testtier.MayRepeat, they run once more.
 //
-// The second form prints the result of each shard and the tests that were repeated. It fails
-// unless every shard has passed.
+// The second form prints the result of each shard, the slowest tests and those that were repeated.
+// It fails unless every shard has passed.
 //
 // The third form prints the arguments with which `go test` omits the tests that the gate has run whole.
+//
+// The fourth form runs a command whose tests may be skipped, and prints the slowest ones.
+//
+// The fifth form runs a command beside threads that keep the CPUs busy. No test runs once more.
 package main
 
 import (
@@ -35,6 +41,10 @@ func run(args []string) error {
 		return report(os.Stdout, args[1], args[2:])
 	case len(args) >= 2 && args[0] == "beyond-gate":
 		return printBeyondGate(os.Stdout, args[1:])
+	case len(args) >= 3 && args[0] == "slowest":
+		return runSlowest(os.Stdout, args[1], args[2:])
+	case len(args) >= 4 && args[0] == "stress":
+		return runStress(os.Stdout, args[1], args[2], args[3:])
 	}
-	return errors.New("usage: testrun shard DIR NAME COMMAND [ARG] | testrun report DIR NAME [NAME] | testrun beyond-gate DIR [DIR]")
+	return errors.New("wrong arguments: see `go doc ./tools/testrun`")
 }

@@ -18,26 +18,25 @@ type result struct {
 	Passed                    int
 	Failed, Skipped, Repeated []string
 	Messages                  []string // of the failed tests
+	Slowest                   []timing
 }
 
 func (r result) ok() bool { return len(r.Failed) == 0 && len(r.Skipped) == 0 }
 
 func runShard(out io.Writer, dir, name string, command []string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	log, err := os.Create(filepath.Join(dir, name+".log"))
+	log, err := createLog(out, dir, name)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "%s: begins; its log is %s\n", name, log.Name())
 	began := time.Now()
-	a := runAttempt(out, log, name, command)
-	r := result{Passed: len(a.passed), Skipped: a.skipped}
+	a := newAttempt(out, log, name, command)
+	a.run()
+	r := result{Passed: len(a.passed), Skipped: a.skipped, Slowest: a.meter.slowest()}
 	if a.mayRepeat() {
 		r.Repeated = names(a.failed)
 		fmt.Fprintf(out, "%s: repeating %s\n", name, strings.Join(r.Repeated, ", "))
-		a = runAttempt(out, log, name, onlyTests(command, a.failed))
+		a = newAttempt(out, log, name, onlyTests(command, a.failed))
+		a.run()
 		r.Passed += len(a.passed)
 		r.Skipped = append(r.Skipped, a.skipped...)
 	}
@@ -55,6 +54,16 @@ func runShard(out io.Writer, dir, name string, command []string) error {
 		return fmt.Errorf("the shard %s has failed", name)
 	}
 	return nil
+}
+
+// createLog creates the log of a run, and announces the run.
+func createLog(out io.Writer, dir, name string) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	path := filepath.Join(dir, name+".log")
+	fmt.Fprintf(out, "%s: begins; its log is %s\n", name, path)
+	return os.Create(path)
 }
 
 // onlyTests restricts a `go test` command to some tests. Of two -run flags, the last one counts.
@@ -95,7 +104,9 @@ func report(out io.Writer, dir string, shards []string) error {
 		total.Messages = append(total.Messages, r.Messages...)
 		total.Skipped = append(total.Skipped, r.Skipped...)
 		total.Repeated = append(total.Repeated, r.Repeated...)
+		total.Slowest = append(total.Slowest, r.Slowest...)
 	}
+	printSlowest(out, total.Slowest)
 	list := func(heading string, tests []string) {
 		if len(tests) > 0 {
 			fmt.Fprintf(out, "%s:\n  %s\n", heading, strings.Join(tests, "\n  "))

@@ -5,18 +5,26 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestShard runs real tests that fail in different ways. Only a test that allows it may be
-// repeated, and no other kind of failure may end in a report that passes.
-func TestShard(t *testing.T) {
+// sampleTests builds the sample tests, and returns a function that gives the command to run some of them.
+func sampleTests(t *testing.T) func(tests string) []string {
+	testtier.FullOnly(t) // it builds test2json
 	binary := filepath.Join(t.TempDir(), "sample.test")
 	if out, err := exec.Command("go", "test", "-vet=off", "-c", "-o", binary, "./testdata/sample").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	// This script stands in for `go test -json`, which would link the tests for each run.
 	const script = `exec go tool test2json -p sample "$0" -test.v=test2json -test.run "${@: -1}"`
-	goTest := func(tests string) []string { return []string{"bash", "-c", script, binary, "-json", "-run", tests} }
+	return func(tests string) []string { return []string{"bash", "-c", script, binary, "-json", "-run", tests} }
+}
+
+// TestShard runs real tests that fail in different ways. Only a test that allows it may be
+// repeated, and no other kind of failure may end in a report that passes.
+func TestShard(t *testing.T) {
+	goTest := sampleTests(t)
 	for _, c := range []struct {
 		name            string
 		command         []string

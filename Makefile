@@ -150,7 +150,7 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 
 # compat fails if a name of a released baseline is gone or has changed, or if the
 # binary contains a switch for a safety check. Only NewestLevel changes with each release.
-BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6
+BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7
 compat: packages build $(BIN)/apidiff
 	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
 	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt

@@ -3,7 +3,7 @@
 # full tier, it also builds that of the last release into OUT/released.
 set -euo pipefail
 
-release=50a3365e5f78dc06000d8d62aae22fd7547f53f4 # 0.3
+release=b18c3c956276db0a39ae9a294e9d2123505f1792 # 0.4
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"

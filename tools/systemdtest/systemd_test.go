@@ -166,7 +166,7 @@ func (s *site) powerDown() {
 	s.nodes[1].boot()
 }
 
-// testUpgradeFromRelease upgrades from the last release, whose servers systemd must restart. The command
+// testUpgradeFromRelease upgrades from the last release, and lets systemd restart its servers. The command
 // of --exec names each node in a file, because the machines have no ssh.
 func testUpgradeFromRelease(t *testing.T) {
 	s := install(t, "released")

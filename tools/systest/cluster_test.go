@@ -172,10 +172,11 @@ func (c *testCluster) path(i int, name string) string {
 	return filepath.Join(c.dir, fmt.Sprintf("n%d", i), name)
 }
 
-// binary returns the program linked into node i's directory, or else the one under test.
+// binary returns the link to a program in node i's directory, or else the program under test.
 func (c *testCluster) binary(i int) string {
-	if target, err := os.Readlink(c.path(i, "hawser")); err == nil {
-		return target
+	link := c.path(i, "hawser")
+	if _, err := os.Lstat(link); err == nil {
+		return link
 	}
 	return hawser
 }

@@ -24,6 +24,7 @@ var releases = []release{
 	{"74141295ad98524e9a09b0a98e0c1467268c3826", 1},
 	{"f15564cf5e0cf496c5c98a57faae2801c462f874", 5},
 	{"50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
+	{"b18c3c956276db0a39ae9a294e9d2123505f1792", 7},
 }
 
 const newestLevel = int(cluster.NewestLevel)
@@ -47,6 +48,12 @@ func (r release) build(t *testing.T) string {
 func (c *testCluster) install(i int, binary string) {
 	c.t.Helper()
 	c.stop(i)
+	c.relink(i, binary)
+}
+
+// relink replaces node i's binary, as a package does while the server runs.
+func (c *testCluster) relink(i int, binary string) {
+	c.t.Helper()
 	if err := errors.Join(os.Remove(c.path(i, "hawser")), os.Symlink(binary, c.path(i, "hawser"))); err != nil {
 		c.t.Fatal(err)
 	}
@@ -62,14 +69,26 @@ func (c *testCluster) roll(binary string, nodes ...int) {
 	}
 }
 
-// rollByCommand installs a binary everywhere and runs `hawser cluster restart`. Its --exec names each
-// node in a file, and the test restarts that node as systemd would.
+// rollByCommand installs a binary everywhere and runs `hawser cluster restart`. Each server must replace itself.
 func (c *testCluster) rollByCommand(binary string) {
 	c.t.Helper()
 	for i := 1; i <= 3; i++ {
-		if err := errors.Join(os.Remove(c.path(i, "hawser")), os.Symlink(binary, c.path(i, "hawser"))); err != nil {
-			c.t.Fatal(err)
+		c.relink(i, binary)
+	}
+	c.t.Log(c.must(2, "cluster", "restart"))
+	for _, n := range c.nodes {
+		if running, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", n.Cmd.Process.Pid)); err != nil || running != binary {
+			c.t.Fatalf("node %d runs %s (%v), want %s", n.i, running, err, binary)
 		}
+	}
+}
+
+// rollByExec is rollByCommand for servers that cannot replace themselves. The command of --exec names
+// each node in a file, and the test restarts that node as systemd would.
+func (c *testCluster) rollByExec(binary string) {
+	c.t.Helper()
+	for i := 1; i <= 3; i++ {
+		c.relink(i, binary)
 	}
 	c.wantRefusal(2, "cannot restart itself", "cluster", "restart")
 	named, ended := c.path(2, "restart-"), make(chan error, 1)
@@ -176,10 +195,13 @@ func testRollingUpgrade(t *testing.T, from release) {
 		c.must(1, "quota", "set", "/main/mixed", "--size", "100GiB")
 	}
 	c.roll(old, 3, 2, 1)
-	if from == releases[len(releases)-1] {
+	switch {
+	case from.level >= 7:
 		c.rollByCommand(hawser)
+	case from.level == 6:
+		c.rollByExec(hawser)
 		c.wantRefusal(1, "need feature level 7", "cluster", "stop")
-	} else {
+	default:
 		c.roll(hawser, 1, 2, 3)
 	}
 	t.Log(c.must(2, "upgrade", "status"))

@@ -6,6 +6,7 @@
 //
 // A mutant drops a part of a condition, fixes a condition as true or false, moves the boundary of a
 // comparison, swaps min and max, uses another field of the same type, or omits a statement.
+// A condition that is dropped or fixed keeps its side effects.
 //
 // All mutants of a package are compiled into one program with -overlay (see package probe), so no
 // source file changes. Each test first runs alone, to find the mutants that would change a value in
@@ -42,7 +43,7 @@ type options struct {
 
 func main() {
 	o := options{out: os.Stdout, files: new(regexp.Regexp), equivalent: "tools/mutate/equivalent"}
-	flag.DurationVar(&o.budget, "budget", time.Second, "the time of the tests that one mutant meets")
+	flag.DurationVar(&o.budget, "budget", time.Second, "the CPU time of the tests that one mutant meets")
 	flag.StringVar(&o.again, "again", "", "try only the survivors of the last run, with the tests that match this `regexp`")
 	flag.TextVar(o.files, "files", regexp.MustCompile(""), "mutate only the files whose names match this `regexp`")
 	flag.Parse()

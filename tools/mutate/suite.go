@@ -23,11 +23,14 @@ import (
 )
 
 const (
-	// firstRound is the time of the tests that a mutant meets first. Most mutants do not survive them.
+	// firstRound is the cost of the tests that a mutant meets first. Most mutants do not survive them.
 	firstRound = 100 * time.Millisecond
 	// A run of tests hangs if it takes longer than hangMargin plus hangFactor times their usual time.
 	hangMargin = 10 * time.Second
 	hangFactor = 5
+	// waitDiscount makes a second of waiting count for less than a second of CPU time, so that
+	// other load on the machine seldom decides which tests a mutant meets.
+	waitDiscount = 10
 	// traceLimit bounds a test that runs without a mutant.
 	traceLimit = 10 * time.Minute
 	// progressStep is the number of mutants between two lines that show progress.
@@ -40,8 +43,14 @@ type program struct{ dir, path string }
 // A test is a top-level test that passes without a mutant.
 type test struct {
 	program
-	name string
-	took time.Duration
+	name       string
+	took, cost time.Duration
+}
+
+// An outcome describes a run of a test program.
+type outcome struct {
+	output    string
+	took, cpu time.Duration
 }
 
 // A suite has the tests of a target.
@@ -68,15 +77,14 @@ func (s *suite) prepare(t target, overlay string) error {
 		if _, err := goCommand("test", "-c", "-vet=off", "-overlay", overlay, "-o", p.path, "./"+dir); err != nil {
 			return err
 		}
-		list, _, err := s.run(p, traceLimit, nil, "-test.list", cmp.Or(s.again, "."))
+		list, err := s.run(p, traceLimit, nil, "-test.list", cmp.Or(s.again, "."))
 		if err != nil {
-			return fmt.Errorf("listing the tests of %s: %w\n%s", dir, err, list)
+			return fmt.Errorf("listing the tests of %s: %w\n%s", dir, err, list.output)
 		}
-		_, start, _ := s.run(p, traceLimit, nil, "-test.run", "^$") // it has just worked
 		g := workers()
-		for name := range strings.FieldsSeq(list) {
+		for name := range strings.FieldsSeq(list.output) {
 			if strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") {
-				g.Go(func() error { return s.trace(p, name, start) })
+				g.Go(func() error { return s.trace(p, name, list.cpu) })
 			}
 		}
 		if err := g.Wait(); err != nil {
@@ -86,27 +94,28 @@ func (s *suite) prepare(t target, overlay string) error {
 	return nil
 }
 
-// trace runs a test without a mutant, and records the mutants that affect it. start is the time
+// trace runs a test without a mutant, and records the mutants that affect it. start is the CPU time
 // that its program takes without any test.
 func (s *suite) trace(p program, name string, start time.Duration) error {
 	path := p.path + "." + name
-	out, took, err := s.run(p, traceLimit, []string{probe.TraceEnv + "=" + path}, "-test.run", "^"+name+"$")
+	run, err := s.run(p, traceLimit, []string{probe.TraceEnv + "=" + path}, "-test.run", "^"+name+"$")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil { // the probes can change a count of allocations
-		fmt.Fprintf(s.out, "%s %s fails without a mutant, and is left out: %v\n%s", p.dir, name, err, out)
+		fmt.Fprintf(s.out, "%s %s fails without a mutant, and is left out: %v\n%s", p.dir, name, err, run.output)
 		return nil
 	}
 	numbers, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	cost := max(run.cpu-start, run.took/waitDiscount)
 	for field := range strings.FieldsSeq(string(numbers)) {
 		number, err := strconv.Atoi(field)
 		if err != nil {
 			return err
 		}
-		s.affected[number] = append(s.affected[number], test{p, name, max(took-start, time.Millisecond)})
+		s.affected[number] = append(s.affected[number], test{p, name, run.took, cost})
 	}
 	return nil
 }
@@ -134,17 +143,18 @@ func (s *suite) survivors(mutants []mutant) ([]mutant, error) {
 // kills reports whether one of the quickest tests that a mutant affects fails with it.
 func (s *suite) kills(m mutant) (bool, error) {
 	tests := s.affected[m.number]
-	slices.SortFunc(tests, func(a, b test) int { return cmp.Compare(a.took, b.took) })
-	var usual time.Duration // of the tests so far
+	slices.SortFunc(tests, func(a, b test) int { return cmp.Compare(a.cost, b.cost) })
+	var usual, cost time.Duration // of the tests so far
 	for _, budget := range []time.Duration{firstRound, s.budget / 4, s.budget} {
 		names := map[program][]string{}
-		for ; len(tests) > 0 && usual+tests[0].took <= budget; tests = tests[1:] {
+		for ; len(tests) > 0 && cost+tests[0].cost <= budget; tests = tests[1:] {
 			names[tests[0].program] = append(names[tests[0].program], tests[0].name)
 			usual += tests[0].took
+			cost += tests[0].cost
 		}
 		for p, chosen := range names {
 			active := []string{fmt.Sprint(probe.ActiveEnv, "=", m.number)}
-			_, _, err := s.run(p, hangMargin+hangFactor*usual, active, "-test.failfast", "-test.run", "^("+strings.Join(chosen, "|")+")$")
+			_, err := s.run(p, hangMargin+hangFactor*usual, active, "-test.failfast", "-test.run", "^("+strings.Join(chosen, "|")+")$")
 			if _, failed := errors.AsType[*exec.ExitError](err); failed {
 				return true, nil
 			}
@@ -158,10 +168,10 @@ func (s *suite) kills(m mutant) (bool, error) {
 
 // run runs a test program in the directory of its package, with a temporary directory of its own.
 // It kills the program and its children at the limit.
-func (s *suite) run(p program, limit time.Duration, env []string, args ...string) (out string, took time.Duration, err error) {
+func (s *suite) run(p program, limit time.Duration, env []string, args ...string) (outcome, error) {
 	temp, err := os.MkdirTemp(s.work, "")
 	if err != nil {
-		return "", 0, err
+		return outcome{}, err
 	}
 	defer os.RemoveAll(temp)
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -174,5 +184,9 @@ func (s *suite) run(p program, limit time.Duration, env []string, args ...string
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	began := time.Now()
 	text, err := cmd.CombinedOutput()
-	return string(text), time.Since(began), err
+	o := outcome{output: string(text), took: time.Since(began)}
+	if ended := cmd.ProcessState; ended != nil {
+		o.cpu = ended.UserTime() + ended.SystemTime()
+	}
+	return o, err
 }

@@ -51,21 +51,24 @@ CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
 NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
 NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
-TESTFLAGS  := -vet=off -count=1 -tags mutation
+TESTFLAGS  := -vet=off -tags mutation
 # Tests are built like the packages, without cgo and debug information. That also spares them the
 # C compiler and the external linker. Programs that a test builds inherit these settings.
-GOSTATIC   := env CGO_ENABLED=0 GOFLAGS='$(GOFLAGS) -gcflags=all=-dwarf=false' $(GO)
-GOTEST     := $(GOSTATIC) test $(TESTFLAGS)
-RACETEST   := $(GO) test $(TESTFLAGS) -race
+STATIC     := env CGO_ENABLED=0 GOFLAGS='$(GOFLAGS) -gcflags=all=-dwarf=false'
+GOSTATIC   := $(STATIC) $(GO)
+GOTEST     := $(GOSTATIC) test $(TESTFLAGS) -count=1
+RACETEST   := $(GO) test $(TESTFLAGS) -count=1 -race
+# Only the gate uses Go's test cache. tools/testrun/inputs.sh tells it about the inputs that it cannot see.
+GATETEST    = $(GOSTATIC) test $(TESTFLAGS) $(GATEFLAGS)
 
 # Property tests use a fixed seed everywhere but in the soak.
 test test-race test-wide test-full test-short latency mutants stress: export RAPID_SEED ?= 1
 
-## test: the gate: install what the tests need, then run unit, simulator, fault and short kernel-client tests
+## test: the gate: install what the tests need, then run the unit, simulator, fault and short kernel-client tests whose inputs have changed; GATEFLAGS=-count=1 runs all
 test test-race: export GOGC ?= 300
 test: packages
 	@$(GOSTATIC) build -tags mutation ./...
-	@$(MAKE) --no-print-directory -j2 gate-main gate-side
+	@$(STATIC) GO=$(GO) tools/testrun/inputs.sh $(MAKE) --no-print-directory -j2 gate-main gate-side
 
 # The gate runs in two lanes, so that one computes while the other waits. They start after the
 # build, because both would compile the same packages. The main lane starts its slowest packages
@@ -74,14 +77,14 @@ SLOWEST := cmd/hawser/internal/server/node cluster/member cluster/group datastor
 slowestFirst = $(foreach p,$(SLOWEST),$(filter %/$p,$1)) $(filter-out $(addprefix %/,$(SLOWEST)),$1)
 OVERLAPPED   = -timeout 30m -p $$(($$(nproc) + 2))
 gate-main:
-	@$(GOTEST) $(OVERLAPPED) $(call slowestFirst,$(CONCURRENT))
-	@$(GOTEST) -timeout 30m -parallel 2 ./tools/systest
+	@$(GATETEST) $(OVERLAPPED) $(call slowestFirst,$(CONCURRENT))
+	@$(GATETEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The side lane ends with the tests that only compute. They overlap the kernel clients and yield to them.
 REALTIME := tools/lin tools/conformance
 gate-side:
-	@$(GOTEST) -timeout 30m $(addprefix ./,$(REALTIME))
-	@nice -n 5 $(GOTEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
+	@$(GATETEST) -timeout 30m $(addprefix ./,$(REALTIME))
+	@nice -n 5 $(GATETEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
 
 ## test-race: the gate's tests of concurrent code, under the race detector
 # The race detector clears the shadow of a large buffer faster than it maps a new one.

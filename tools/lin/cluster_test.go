@@ -48,21 +48,10 @@ health: {takeover_after: 1s, down_after: 2s, fence_after: 5s}
 log: {level: info}
 `
 
-// dependOnSource walks hawser's source tree, so that go test records it as an input of the test.
-// Otherwise it would reuse a cached result after the source has changed.
-func dependOnSource(t *testing.T) {
-	t.Helper()
-	for _, dir := range []string{"cmd", "conf", "nfsd", "vfs", "cluster", "datastore", "internal"} {
-		if err := filepath.WalkDir(filepath.Join("..", "..", dir), func(string, os.DirEntry, error) error { return nil }); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, dir: t.TempDir(), lab: lab}
-	dependOnSource(t)
+	serverproc.DependOnSource(t)
 	// With the test's own tags, the servers obey mutation.Env, and the compiler reuses the packages
 	// that it has built for other tests. A second build of the whole program takes minutes.
 	var tags []string

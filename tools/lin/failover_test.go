@@ -20,6 +20,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/hawserfs/hawser/internal/testutil/serverproc"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -66,7 +67,7 @@ func runInLab(t *testing.T) *kclient.Lab {
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-10*time.Second))
 		defer cancel()
 	}
-	dependOnSource(t)
+	serverproc.DependOnSource(t)
 	cmd := lab.Command(ctx, 0, os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = append(os.Environ(), labName+"="+name)

@@ -106,6 +106,7 @@ func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory 
 // startNodes starts n nodes that belong to no cluster.
 func startNodes(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
+	serverproc.DependOnSource(t)
 	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), n, clients)
 	if err != nil {
 		t.Fatal(err)

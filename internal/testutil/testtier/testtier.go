@@ -28,6 +28,10 @@ var (
 )
 
 func tier() string {
+	// Go's test cache sees only the variables that are read while tests run.
+	for _, name := range []string{Env, SliceEnv, mutation.Env} {
+		_ = os.Getenv(name)
+	}
 	switch v := tierName; v {
 	case "":
 		return "gate"

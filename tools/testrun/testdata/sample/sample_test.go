@@ -51,3 +51,5 @@ func TestExits(t *testing.T) {
 		os.Exit(3)
 	}
 }
+
+func TestBeyondGate(t *testing.T) { testtier.FullOnly(t) }

@@ -43,7 +43,7 @@ type options struct {
 
 func main() {
 	o := options{out: os.Stdout, files: new(regexp.Regexp), equivalent: "tools/mutate/equivalent"}
-	flag.DurationVar(&o.budget, "budget", time.Second, "the CPU time of the tests that one mutant meets")
+	flag.DurationVar(&o.budget, "budget", 30*time.Second, "the CPU time of the tests that one mutant meets")
 	flag.StringVar(&o.again, "again", "", "try only the survivors of the last run, with the tests that match this `regexp`")
 	flag.TextVar(o.files, "files", regexp.MustCompile(""), "mutate only the files whose names match this `regexp`")
 	flag.Parse()
@@ -95,6 +95,10 @@ func (o options) measure(t target) (score, error) {
 	if len(mutants) == 0 {
 		return score{}, fmt.Errorf("no file with mutants matches %q", o.files)
 	}
+	gone, err := o.markEquivalent(t, mutants)
+	if err != nil {
+		return score{}, err
+	}
 	toTry, err := o.mutantsToTry(t, mutants)
 	if err != nil {
 		return score{}, err
@@ -108,5 +112,5 @@ func (o options) measure(t target) (score, error) {
 	if err != nil {
 		return score{}, err
 	}
-	return o.judge(t, mutants, survivors)
+	return o.judge(t, mutants, survivors, gone), o.saveSurvivors(t, mutants, survivors)
 }

@@ -17,12 +17,12 @@ func TestSample(t *testing.T) {
 	sample := target{dir: "testdata/sample", code: "sample.go"}
 	var out strings.Builder
 	o := options{out: &out, files: regexp.MustCompile(""), budget: testtier.Guard, results: t.TempDir(), equivalent: t.TempDir()}
-	list := []string{"# Nothing reads it.", "Valid: l.uses++ => omitted", "Valid: now < l.End => true"}
+	list := []string{"# Nothing reads it.", "Valid: l.uses++ => omitted", "Valid: now < l.End => true", "Gone: x => omitted"}
 	if err := writeList(sample.listPath(o.equivalent, "sample.go"), list); err != nil {
 		t.Fatal(err)
 	}
 	got, err := o.measure(sample)
-	if want := (score{dir: sample.dir, mutants: 12, equivalent: 1, survivors: 4, outOfDate: 1}); err != nil || got != want {
+	if want := (score{dir: sample.dir, mutants: 12, equivalent: 1, survivors: 4, outOfDate: 2}); err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 	for _, want := range []string{

@@ -19,6 +19,8 @@ type mutant struct {
 	name string
 	file string
 	line int
+	// equivalent means that the mutant is listed as one that no test can kill.
+	equivalent bool
 }
 
 // An edit replaces the bytes in [from, to) of a file.

@@ -48,38 +48,58 @@ func (o options) mutantsToTry(t target, mutants []mutant) ([]mutant, error) {
 	return slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return !slices.Contains(last[m.file], m.name) }), nil
 }
 
-// judge saves the names of the survivors, and compares them with the lists of equivalent mutants.
-func (o options) judge(t target, mutants, survivors []mutant) (score, error) {
-	s := score{dir: t.dir, mutants: len(mutants)}
+// markEquivalent marks the mutants that are listed as equivalent. It returns the entries of the
+// lists that name no mutant.
+func (o options) markEquivalent(t target, mutants []mutant) (gone []mutant, err error) {
 	for _, file := range filesOf(mutants) {
 		listed, err := readEquivalent(t.listPath(o.equivalent, file))
 		if err != nil {
-			return s, err
-		}
-		var names []string
-		for _, m := range survivors {
-			if m.file != file {
-				continue
-			}
-			names = append(names, m.name)
-			if slices.Contains(listed, m.name) {
-				s.equivalent++
-				continue
-			}
-			s.survivors++
-			fmt.Fprintf(o.out, "%s:%d: survives: %s\n", file, m.line, m.name)
+			return nil, err
 		}
 		for _, name := range listed {
-			if !slices.Contains(names, name) {
-				s.outOfDate++
-				fmt.Fprintf(o.out, "%s: listed as equivalent, but killed or gone: %s\n", file, name)
+			i := slices.IndexFunc(mutants, func(m mutant) bool { return m.file == file && m.name == name })
+			if i < 0 {
+				gone = append(gone, mutant{file: file, name: name})
+				continue
+			}
+			mutants[i].equivalent = true
+		}
+	}
+	return gone, nil
+}
+
+// judge prints the survivors that are not listed as equivalent, and the entries of the lists that are out of date.
+func (o options) judge(t target, mutants, survivors, gone []mutant) score {
+	s := score{dir: t.dir, mutants: len(mutants)}
+	for _, m := range slices.Concat(mutants, gone) {
+		switch survives := slices.Contains(survivors, m); {
+		case survives && m.equivalent:
+			s.equivalent++
+		case survives:
+			s.survivors++
+			fmt.Fprintf(o.out, "%s:%d: survives: %s\n", m.file, m.line, m.name)
+		case m.equivalent || slices.Contains(gone, m):
+			s.outOfDate++
+			fmt.Fprintf(o.out, "%s: listed as equivalent, but killed or gone: %s\n", m.file, m.name)
+		}
+	}
+	return s
+}
+
+// saveSurvivors writes the lists that mutantsToTry reads.
+func (o options) saveSurvivors(t target, mutants, survivors []mutant) error {
+	for _, file := range filesOf(mutants) {
+		var names []string
+		for _, m := range survivors {
+			if m.file == file {
+				names = append(names, m.name)
 			}
 		}
 		if err := writeList(t.listPath(o.results, file), names); err != nil {
-			return s, err
+			return err
 		}
 	}
-	return s, nil
+	return nil
 }
 
 func writeList(path string, lines []string) error {

@@ -23,8 +23,12 @@ import (
 )
 
 const (
-	// firstRound is the cost of the tests that a mutant meets first. Most mutants do not survive them.
-	firstRound = 100 * time.Millisecond
+	// A mutant meets its tests in rounds, because most mutants do not survive the quickest tests.
+	// firstRound is the cost of the first round, and each further one costs roundFactor times as much.
+	firstRound  = 100 * time.Millisecond
+	roundFactor = 3
+	// equivalentBudget replaces the budget for a mutant that is expected to survive.
+	equivalentBudget = 500 * time.Millisecond
 	// A run of tests hangs if it takes longer than hangMargin plus hangFactor times their usual time.
 	hangMargin = 10 * time.Second
 	hangFactor = 5
@@ -145,9 +149,13 @@ func (s *suite) kills(m mutant) (bool, error) {
 	tests := s.affected[m.number]
 	slices.SortFunc(tests, func(a, b test) int { return cmp.Compare(a.cost, b.cost) })
 	var usual, cost time.Duration // of the tests so far
-	for _, budget := range []time.Duration{firstRound, s.budget / 4, s.budget} {
+	budget := s.budget
+	if m.equivalent {
+		budget = min(budget, equivalentBudget)
+	}
+	for round := firstRound; round < roundFactor*budget; round *= roundFactor {
 		names := map[program][]string{}
-		for ; len(tests) > 0 && cost+tests[0].cost <= budget; tests = tests[1:] {
+		for ; len(tests) > 0 && cost+tests[0].cost <= min(round, budget); tests = tests[1:] {
 			names[tests[0].program] = append(names[tests[0].program], tests[0].name)
 			usual += tests[0].took
 			cost += tests[0].cost

@@ -133,11 +133,10 @@ func (c *Client) Delegating(write bool) bool {
 
 // DelegatingRecorded notes that the change made by SetDelegating has been stored.
 func (c *Client) DelegatingRecorded(write bool) {
-	for v := delegatingVersion(write); ; {
-		old := c.delegatingRecorded.Load()
-		if old >= v || c.delegatingRecorded.CompareAndSwap(old, v) {
-			return
-		}
+	if write {
+		c.delegatingRecorded.Store(recordVersion)
+	} else {
+		c.delegatingRecorded.CompareAndSwap(0, recordReads) // the value only grows
 	}
 }
 

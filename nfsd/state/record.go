@@ -327,8 +327,6 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 		return err
 	case m.clients[c.ID] != nil, m.slots[c.Slot] != nil:
 		return fmt.Errorf("state: duplicate client number %d", c.Slot)
-	case len(m.clients) >= 1<<16-1:
-		return errors.New("state: too many clients")
 	case m.cfg.Extend == nil:
 	case len(ext) > 0:
 		if c.ext, err = m.cfg.Extend(c, ext); err != nil {

@@ -196,8 +196,7 @@ func (m *Manager) given(id uint64) bool {
 		return false
 	}
 	// The ids of this epoch end at nextClient, and no later epoch exists.
-	first, last := cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, 0), cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, m.nextClient)
-	return id < first || id <= last
+	return id <= cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, m.nextClient)
 }
 
 // Holder40 returns the NFSv4.0 client that a stateid names, and renews its lease. RFC 7530 §9.5

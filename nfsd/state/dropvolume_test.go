@@ -107,3 +107,85 @@ func TestDropVolumeForgetsOwners(t *testing.T) {
 		}
 	}
 }
+
+// TestDropVolumeFreesHoldings drops one of two volumes. The client's locks there must no longer count
+// against its limit, and its delegation in the other volume must stay.
+func TestDropVolumeFreesHoldings(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "a", 1)
+	l, _ := enrolledLock(t, m, c, enrolledOpen(t, m, c, "o", theFile, proto.ShareAccessRead), theFile)
+	d, _ := delegate(m, c, vfs.File{Volume: 2, Ino: 5}, 0)
+	m.DropVolume(theFile.Volume)
+	m.cfg.MaxHoldings = 1
+	if _, st := m.Unlocked(l, 0, 9); st != proto.ErrBadStateid || m.Full(c) || m.Test(c, d.Stateid()) != proto.OK {
+		t.Errorf("the lock yields %v, the client is full: %v, and the delegation is %v", st, m.Full(c), m.Test(c, d.Stateid()))
+	}
+}
+
+// TestDropVolumeSparesOtherOwners drops a volume under an NFSv4.0 client that was taken over. Only owners whose last
+// open was there, and that have none elsewhere, must be forgotten, and only unconfirmed opens there must be cancelled.
+func TestDropVolumeSparesOtherOwners(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "a", 0)
+	m = failOver(t, m)
+	c = m.Client(c.ID)
+	elsewhere := vfs.File{Volume: 2, Ino: 5}
+	owners := map[string]*Owner{}
+	for name, volume := range map[string]vfs.VolumeID{"there": 1, "also elsewhere": 1, "elsewhere": 2} {
+		o, _ := m.OpenOwner(c, []byte(name), 0)
+		o.Uses(volume)
+		o.Leave()
+		owners[name] = o
+	}
+	closed := enrolledOpen(t, m, c, "there", theFile, proto.ShareAccessRead)
+	m.Close(c, closed, theFile)
+	owners["there"].Closed(closed)
+	held := enrolledOpen(t, m, c, "also elsewhere", elsewhere, proto.ShareAccessRead)
+	owners["also elsewhere"].confirmed, owners["elsewhere"].confirmed = false, false
+	m.Opened(owners["also elsewhere"], held)
+	m.Opened(owners["elsewhere"], enrolledOpen(t, m, c, "elsewhere", theFile, proto.ShareAccessRead))
+
+	m.DropVolume(1)
+	if _, st := m.OwnerOf(c, closed, 0); st != Unknown {
+		t.Errorf("a retransmitted CLOSE yields %v", st)
+	}
+	if m.GivenTo(c, held, elsewhere, 0) != owners["also elsewhere"] {
+		t.Error("an owner that stays is not found by its stateid")
+	}
+	for name, old := range owners {
+		o, _ := m.OpenOwner(c, []byte(name), 0)
+		if _, _, pending := o.Pending(); (o == old) != (name != "there") || pending != (name == "also elsewhere") {
+			t.Errorf("the owner %q is kept: %v, and has an unconfirmed open: %v", name, o == old, pending)
+		}
+	}
+}
+
+// TestRecallVolumeCountsItsDelegations recalls a volume in which a client has a plain, a sealed and a revoked
+// delegation. The first two must be recalled and counted, and a delegation in another volume must not.
+func TestRecallVolumeCountsItsDelegations(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "a", 1)
+	delegate(m, c, another, 0)
+	m.DropVolume(1)
+	plain, _ := delegate(m, c, theFile, 0)
+	sealed := enrolledSealed(t, m, c, vfs.File{Volume: 1, Ino: 7})
+	elsewhere, _ := delegate(m, c, vfs.File{Volume: 2, Ino: 5}, 0)
+	outstanding := m.RecallVolume(1, 0)
+	m.Recalls(0)
+	if outstanding != 2 || !plain.Recalled() || !sealed.Recalled() || elsewhere.Recalled() {
+		t.Errorf("%d are outstanding; recalled: %v, %v and %v", outstanding, plain.Recalled(), sealed.Recalled(), elsewhere.Recalled())
+	}
+}
+
+// TestStrandedSnapshotLocks checks that a lock in a snapshot is stranded unless its client is known to follow a volume.
+func TestStrandedSnapshotLocks(t *testing.T) {
+	f := vfs.File{Volume: 1, Ino: 5, Snapshot: 1}
+	for transport, want := range map[Transport]int{TransportPlain: 0, TransportTLS: 1} {
+		m := enrolManager()
+		c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Minor: 1, Transport: transport})
+		enrolledLock(t, m, c, enrolledOpen(t, m, c, "o", f, proto.ShareAccessRead), f)
+		if got := m.StrandedSnapshotLocks(1); got != want {
+			t.Errorf("with the transport %d, got %d, want %d", transport, got, want)
+		}
+	}
+}

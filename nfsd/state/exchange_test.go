@@ -203,3 +203,22 @@ func TestUnconfirmedExpires(t *testing.T) {
 		t.Fatalf("%+v", gone)
 	}
 }
+
+// TestExchangeIDKeepsNameOfIdleClient asks for the name of a client without sessions as another principal. The name must be
+// refused if the client may have state from before a failover, or has negotiated protection.
+func TestExchangeIDKeepsNameOfIdleClient(t *testing.T) {
+	for _, k := range []struct {
+		takenOver, protect bool
+		want               proto.Status
+	}{{false, false, proto.OK}, {true, false, proto.ErrClidInuse}, {false, true, proto.ErrClidInuse}} {
+		m := enrolManager()
+		c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Minor: 1, Machine: NewMachineCred("nfs/host"), Protect: k.protect})
+		endClientSessions(m, c)
+		if k.takenOver {
+			m = failOver(t, m)
+		}
+		if _, _, st := m.ExchangeID(0, ExchangeArgs{Owner: []byte("a"), Minor: 1, Principal: bob}); st != k.want {
+			t.Errorf("%+v: got %v", k, st)
+		}
+	}
+}

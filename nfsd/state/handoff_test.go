@@ -103,3 +103,65 @@ func TestManyOpens(t *testing.T) {
 		t.Errorf("%d opens, want %d", n, many)
 	}
 }
+
+// TestHandoffOmitsWhatIsRestoredOtherwise changes one thing about a read-only open. It must be handed
+// over only if it is confirmed, keeps a live file, and has nothing that must be or has been recorded.
+func TestHandoffOmitsWhatIsRestoredOtherwise(t *testing.T) {
+	for name, k := range map[string]struct {
+		change func(*Open, *Lock)
+		want   int
+	}{
+		"a first lock in flight": {func(*Open, *Lock) {}, 1},
+		"an earlier lock record": {func(_ *Open, l *Lock) { l.before = []vfs.StateID{{1}} }, 0},
+		"write access":           {func(o *Open, _ *Lock) { o.access = proto.ShareAccessBoth }, 0},
+		"a record":               {func(o *Open, _ *Lock) { o.with = proto.ShareAccessRead }, 0},
+		"no confirmation":        {func(o *Open, _ *Lock) { o.unconfirmed = true }, 0},
+		"a file in a snapshot":   {func(o *Open, _ *Lock) { o.file.Snapshot = 1 }, 0},
+	} {
+		m := enrolManager()
+		c := enrolled(t, m, "a", 1)
+		sid := enrolledOpen(t, m, c, "o", theFile, proto.ShareAccessRead)
+		l, _ := m.LockOpen(c, &LockArgs{Open: sid, File: theFile})
+		k.change(l.open, l)
+		parts := m.Opens(newPart().Len() + maxOpenSize) // just enough for any one open
+		if files, err := failOver(t, m).Inherit(parts[0]); err != nil || len(parts) != 1 || len(files) != k.want {
+			t.Errorf("with %s, got %v in %d parts, and %v", name, files, len(parts), err)
+		}
+	}
+	if _, err := enrolManager().Inherit(nil); !errors.Is(err, errOpens) {
+		t.Errorf("an empty part yields %v", err)
+	}
+}
+
+// TestHandoffJoinsKnownOpens inherits several stateids of one file. A stateid must make a new open only for
+// a live client that was taken over, and only if neither its owner's name nor its hash has an open.
+func TestHandoffJoinsKnownOpens(t *testing.T) {
+	m, c, formerly := migratedClient(t)
+	issued := func(owner, salt string) vfs.StateID {
+		return m.NewOther(c, KindOpen, proto.ShareAccessRead, []byte(owner), theFile, []byte(salt))
+	}
+	if m.inherit(c, theFile, issued("o", ""), []byte("o")) {
+		t.Error("a client inherits without a failover")
+	}
+	n := failOver(t, m)
+	loaded := n.Client(c.ID)
+	for i, k := range []struct {
+		other vfs.StateID
+		file  vfs.File
+		owner string
+		want  bool
+	}{
+		{issued("o", ""), theFile, "o", true},
+		{issued("o", ""), another, "o", false},
+		{issued("o", "nameless"), theFile, "", false},
+		{formerly("o", "").Other, theFile, "o", false},
+	} {
+		if got := n.inherit(loaded, k.file, k.other, []byte(k.owner)); got != k.want {
+			t.Errorf("stateid %d makes a new open: %v", i, got)
+		}
+	}
+	n.Evict(c.ID)
+	if n.inherit(loaded, theFile, issued("x", ""), []byte("x")) {
+		t.Error("a client that is gone inherits")
+	}
+}

@@ -121,3 +121,150 @@ func TestMoveAwaitsUntestedDelegations(t *testing.T) {
 		t.Errorf("%d delegations are outstanding during the lease, and %d after it", during, after)
 	}
 }
+
+// TestMigrantNeedsSessionsWithoutTLS checks which clients have a migrant, and which are known to follow a volume.
+func TestMigrantNeedsSessionsWithoutTLS(t *testing.T) {
+	for _, k := range []struct {
+		minor            uint32
+		transport        Transport
+		migrant, follows bool
+	}{
+		{1, TransportPlain, true, true},
+		{1, TransportUnknown, true, false},
+		{1, TransportTLS, false, false},
+		{0, TransportPlain, false, false},
+	} {
+		c := &Client{Slot: 1, Minor: k.minor}
+		c.transport.Store(uint32(k.transport))
+		if id, follows := MigrantOf(enrolledRecord(c)); (id != 0) != k.migrant || follows != k.follows {
+			t.Errorf("%+v: got %#x and %v", k, id, follows)
+		}
+	}
+	if id, follows := MigrantOf(vfs.ClientRecord{}); id != 0 || follows {
+		t.Errorf("an unreadable record yields %#x and %v", id, follows)
+	}
+	migrantAs := func(p Principal) uint64 { return migrantOf(enrolledRecord(&Client{Slot: 1, Minor: 1, Principal: p})) }
+	if migrantAs(Principal{Flavor: 1}) == migrantAs(Principal{Flavor: 6}) {
+		t.Error("two flavors share a migrant")
+	}
+}
+
+// TestMigrantFormerIDsAreBounded notes each of many ids twice. The first ones must be kept, once each.
+func TestMigrantFormerIDsAreBounded(t *testing.T) {
+	var c Client
+	for id := range uint64(maxFormer + 1) {
+		c.NoteFormerIDs([]uint64{id, id})
+	}
+	if ids := c.formerIDs(); len(ids) != maxFormer || ids[maxFormer-1] != maxFormer-1 {
+		t.Errorf("got %v", ids)
+	}
+}
+
+// migratedClient returns a client that has followed a volume, and a source of the stateids that its
+// open-owners were given for reading theFile in the former pool.
+func migratedClient(t *testing.T) (m *Manager, c *Client, issued func(owner, salt string) Stateid) {
+	t.Helper()
+	m = enrolManager()
+	c = enrolled(t, m, "a", 1)
+	former := &Client{ID: 9, Slot: 5}
+	c.NoteFormerIDs([]uint64{8, former.ID})
+	return m, c, func(owner, salt string) Stateid {
+		return Stateid{1, m.NewOther(former, KindOpen, proto.ShareAccessRead, []byte(owner), theFile, []byte(salt))}
+	}
+}
+
+// TestMigrantStateidsAreRecognized checks that a stateid with another slot may be unrestored state only of a client
+// that has followed a volume, and is genuine only for its own file.
+func TestMigrantStateidsAreRecognized(t *testing.T) {
+	m, c, issued := migratedClient(t)
+	sid := issued("o", "")
+	if m.Test(c, sid) != proto.OK || !m.Genuine(c, sid, theFile) || m.Genuine(c, sid, another) {
+		t.Error("the stateid is refused, or is accepted for another file")
+	}
+	if st := m.Test(c, Stateid{1, vfs.StateID{sid.Other[0]}}); st != proto.ErrBadStateid {
+		t.Errorf("the slot 0 yields %v", st)
+	}
+	stayed := enrolled(t, m, "b", 1)
+	m = failOver(t, m)
+	if st := m.Test(m.Client(stayed.ID), sid); st != proto.ErrBadStateid {
+		t.Errorf("for a client that has followed no volume, got %v", st)
+	}
+}
+
+// TestMigrantOpensJoinTheirOwners restores stateids of the former pool. Each owner must have one open of the
+// file, whether it first uses an old stateid or opens the file again.
+func TestMigrantOpensJoinTheirOwners(t *testing.T) {
+	m, c, issued := migratedClient(t)
+	enrolledOpen(t, m, c, "reopens", theFile, proto.ShareAccessRead)
+	for _, k := range []struct {
+		owner, salt string
+		opens       int
+	}{{"reopens", "", 0}, {"o", "", 1}, {"o", "later", 0}, {"", "", 1}} {
+		if got := m.Learn(c, &Lesson{File: theFile}, issued(k.owner, k.salt)); got != k.opens {
+			t.Errorf("%+v: got %d new opens", k, got)
+		}
+	}
+	for range 2 {
+		if !m.HasOpen(c, []byte("o"), theFile) || m.HasOpen(c, []byte("x"), theFile) {
+			t.Error("the wrong owner has the file open")
+		}
+	}
+	o := c.opens[openKey{ownerHashIn(issued("o", "").Other), theFile}]
+	if o.owner != "o" || !o.named {
+		t.Errorf("the open has the owner %q", o.owner)
+	}
+	o.owner = "another with the same hash"
+	if m.HasOpen(c, []byte("o"), theFile) {
+		t.Error("two owners share an open")
+	}
+}
+
+// TestMigrantLockOwnerKeepsItsDigest looks for a lock-owner among records. Only a lock state of that owner
+// counts, under the client's id or its migrant.
+func TestMigrantLockOwnerKeepsItsDigest(t *testing.T) {
+	c := enrolled(t, enrolManager(), "a", 1)
+	const parent = "123456789012"
+	for _, k := range []struct {
+		client          uint64
+		kind            vfs.StateKind
+		recorded, owner string
+		want            bool
+	}{
+		{c.ID, vfs.StateLock, parent + "p", "p", true},
+		{c.Migrant(), vfs.StateLock, parent + "p", "p", true},
+		{c.ID, vfs.StateLock, parent, "", true},
+		{c.ID + 1, vfs.StateLock, parent + "p", "p", false},
+		{c.ID, vfs.StateOpen, parent + "p", "p", false},
+		{c.ID, vfs.StateLock, parent + "q", "p", false},
+		{c.ID, vfs.StateLock, "p", "p", false},
+	} {
+		s := vfs.State{Client: k.client, Kind: k.kind, Owner: []byte(k.recorded), Digest: vfs.LockOwner{7}}
+		if digest, found := c.RecordedDigest([]vfs.State{s}, []byte(k.owner)); found != k.want || (digest == s.Digest) != k.want {
+			t.Errorf("%+v: got %x and %v", k, digest, found)
+		}
+	}
+}
+
+// TestMigrantClaimsOnlyItsOwn offers one record to an OPEN. The OPEN must claim the record only if it is the
+// migrant's, and belongs to the open-owner or to a lock through one of its opens.
+func TestMigrantClaimsOnlyItsOwn(t *testing.T) {
+	m, c, issued := migratedClient(t)
+	const long = "an owner that is longer than a stateid"
+	parent, stayed := issued("o", "").Other, enrolled(t, m, "b", 1)
+	for name, k := range map[string]struct {
+		by      *Client
+		owner   string
+		record  vfs.State
+		claimed int
+	}{
+		"an open":                {c, long, vfs.State{Client: c.Migrant(), Kind: vfs.StateOpen, Owner: []byte(long)}, 1},
+		"a nameless lock-owner":  {c, "o", vfs.State{Client: c.Migrant(), Kind: vfs.StateLock, Owner: parent[:]}, 1},
+		"a truncated lock-owner": {c, "o", vfs.State{Client: c.Migrant(), Kind: vfs.StateLock, Owner: []byte("o")}, 0},
+		"another client's open":  {c, "o", vfs.State{Client: stayed.Migrant(), Kind: vfs.StateOpen, Owner: []byte("o")}, 0},
+		"without a former id":    {stayed, "o", vfs.State{Client: stayed.Migrant(), Kind: vfs.StateOpen, Owner: []byte("o")}, 0},
+	} {
+		if got := m.Claims(k.by, []vfs.State{k.record}, Stateid{}, []byte(k.owner)); len(got) != k.claimed {
+			t.Errorf("%s: claimed %x", name, got)
+		}
+	}
+}

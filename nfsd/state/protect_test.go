@@ -2,6 +2,8 @@ package state
 
 import (
 	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
 	"os"
 	"testing"
 
@@ -29,5 +31,26 @@ func TestGoldenProtectedRecord(t *testing.T) {
 	}
 	if got := c.encode(nil); !bytes.Equal(got, record) {
 		t.Errorf("encoded %x, want %x", got, record)
+	}
+}
+
+// TestSessionIDIsAKeyedHash checks that the second half of a session's id depends on the key, and has a
+// label that separates it from other hashes under that key.
+func TestSessionIDIsAKeyedHash(t *testing.T) {
+	m, id := newManager(), SessionID{1, 15: 2}
+	mac := hmac.New(sha256.New, m.cfg.Key[:])
+	mac.Write([]byte("session" + string(id[:]) + "192.0.2.1"))
+	want := SessionID(mac.Sum(bytes.Clone(id[:8])))
+	m.makeUnguessable(&id, Source{Known: true, Root: "192.0.2.1"})
+	if id != want {
+		t.Errorf("got %x, want %x", id, want)
+	}
+}
+
+// TestUnprotectedClientAdmitsAnyCaller checks that a client without SP4_MACH_CRED can be managed by a caller with a machine credential.
+func TestUnprotectedClientAdmitsAnyCaller(t *testing.T) {
+	c := enrolled(t, enrolManager(), "a", 1)
+	if !c.ManagedBy(NewMachineCred("nfs/host")) {
+		t.Error("the caller is refused")
 	}
 }

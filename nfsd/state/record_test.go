@@ -167,3 +167,112 @@ func FuzzRecord(f *testing.F) {
 type rawExt []byte
 
 func (r rawExt) AppendRecord(b []byte) []byte { return append(b, r...) }
+
+// TestRecordKeepsEveryField gives all fields of a client, its session and its cached reply different
+// values. The next front-end must have each of them, and equal clients must have equal records.
+func TestRecordKeepsEveryField(t *testing.T) {
+	m := enrolManager()
+	a := ExchangeArgs{Owner: []byte("a"), Verifier: 41, Minor: 1, Peer: "192.0.2.1", Principal: Principal{6, 7}, Transport: TransportPlain}
+	c, _ := enrolWith(t, m, a)
+	c.seq = 20
+	args := CreateSessionArgs{
+		ClientID: c.ID, Sequence: 21, Flags: proto.CreateSessionFlagConnBackChan,
+		CBProgram: 12, CBCred: CallbackCred{true, 13, 14, "host"},
+		Fore: ChannelAttrs{5000, 4000, 3000, 15, 8}, Back: ChannelAttrs{2000, 1000, 0, 4, 3},
+	}
+	reply, _ := m.CreateSession(0, args)
+	n := failOver(t, m)
+	got, s := n.Client(c.ID), n.Session(&reply.ID)
+	if got.Minor != a.Minor || got.Peer != a.Peer || got.Principal != a.Principal || got.Transport() != a.Transport {
+		t.Errorf("the client is %+v", got)
+	}
+	if got.Migrant() != c.Migrant() || got.Revoked() || got.ClosesLate() || !n.MayReclaim(got, 0) {
+		t.Errorf("the client is %+v", got)
+	}
+	if s.Fore != args.Fore || s.Back != args.Back || s.CBProgram != args.CBProgram || s.CBCred != args.CBCred || !s.BackAsked {
+		t.Errorf("the session is %+v", s)
+	}
+	if again, _ := n.CreateSession(0, args); again != reply {
+		t.Errorf("a retry gets %+v, want %+v", again, reply)
+	}
+	for range 200 {
+		if !bytes.Equal(got.encode(nil), c.encode(nil)) {
+			t.Fatal("the records differ")
+		}
+	}
+}
+
+// TestRecordIsStoredAfterEachChange checks that each change asks for the record to be stored, until a
+// record that has the change is. Only the first write may delete the record of the old incarnation.
+func TestRecordIsStoredAfterEachChange(t *testing.T) {
+	m := enrolManager()
+	old := enrolled(t, m, "a", 1)
+	c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Verifier: 42, Minor: 1})
+	first, _ := m.Record(c.ID)
+	m.Recorded(first)
+	for name, change := range map[string]func(){
+		"SetCallback":   func() { m.SetCallback(m.Sessions(c)[0], 5, CallbackCred{}) },
+		"SetExtension":  func() { m.SetExtension(c, rawExt("x")) },
+		"SetClosesLate": func() { m.SetClosesLate(c) },
+		"CreateSession": func() { m.CreateSession(0, CreateSessionArgs{ClientID: c.ID, Sequence: 2, Fore: asks}) },
+	} {
+		change()
+		m.Recorded(first)
+		r, changed := m.Record(c.ID)
+		m.Recorded(r)
+		m.Recorded(first)
+		if again := storeClientRecord(m, c); !changed || again || r.Replaces != 0 {
+			t.Errorf("%s: changed %v, and again %v, replaces %#x", name, changed, again, r.Replaces)
+		}
+	}
+	if first.Replaces != old.ID || m.Extension(c) == nil {
+		t.Errorf("the first write replaces %#x, and the extension is %v", first.Replaces, m.Extension(c))
+	}
+	m.Evict(c.ID)
+	m.Recorded(first)
+	if _, changed := m.Record(c.ID); changed {
+		t.Error("a client that is gone has a record")
+	}
+}
+
+// TestRecordLimitsAreChecked loads a record beside a sound one. It must be refused if a value is out of range,
+// or if it shares an id, a slot or a name with the sound one.
+func TestRecordLimitsAreChecked(t *testing.T) {
+	withSlots := func(n uint32) map[SessionID]*Session {
+		return map[SessionID]*Session{{}: {Fore: ChannelAttrs{MaxRequests: n}}}
+	}
+	sound := enrolledRecord(&Client{ID: 1, Slot: 1, Minor: 1, Owner: "a"})
+	other := func() []byte { return (&Client{Slot: 2, Minor: 1}).encode(nil) }
+	patched := func(at int, value byte) vfs.ClientRecord {
+		b := other()
+		b[at] = value
+		return vfs.ClientRecord{Record: b}
+	}
+	for name, k := range map[string]struct {
+		record vfs.ClientRecord
+		usable bool
+	}{
+		"the highest values": {enrolledRecord(&Client{Slot: 1<<16 - 1, Minor: 2, seq: 3, sessions: withSlots(maxRecordSlots)}), true},
+		"too many slots":     {enrolledRecord(&Client{Slot: 2, Minor: 1, sessions: withSlots(maxRecordSlots + 1)}), false},
+		"no slots":           {enrolledRecord(&Client{Slot: 2, Minor: 1, sessions: withSlots(0)}), false},
+		"the client slot 0":  {enrolledRecord(&Client{Minor: 1}), false},
+		"a wide client slot": {patched(5, 1), false},
+		"the version 0":      {patched(3, 0), false},
+		"NFSv4.3":            {enrolledRecord(&Client{Slot: 2, Minor: 3}), false},
+		"trailing bytes":     {vfs.ClientRecord{Record: append(other(), 0, 0, 0, 0)}, false},
+		"no extension":       {enrolledRecord(&Client{Slot: 2, seq: 1}), false},
+		"a bad extension":    {enrolledRecord(&Client{Slot: 2, ext: rawExt("x")}), false},
+		"the same id":        {enrolledRecord(&Client{ID: 1, Slot: 2, Minor: 1}), false},
+		"the same slot":      {enrolledRecord(&Client{Slot: 1, Minor: 1}), false},
+		"the same name":      {enrolledRecord(&Client{Slot: 2, Minor: 1, Owner: "a"}), false},
+	} {
+		m := enrolManager()
+		err := m.Load(0, []vfs.ClientRecord{sound, k.record})
+		if clients, _, _ := m.Counts(); (err == nil) != k.usable || (clients == 2) != k.usable {
+			t.Errorf("%s: got %d clients and %v", name, clients, err)
+		}
+	}
+	if err := enrolManager().Load(0, []vfs.ClientRecord{{}}); !errors.Is(err, errRecord) {
+		t.Errorf("an empty record yields %v", err)
+	}
+}

@@ -31,3 +31,26 @@ func TestGoldenUnrelayed(t *testing.T) {
 		t.Errorf("a full list does not stand for all volumes: got %q", peer)
 	}
 }
+
+// TestUnrelayedIsListedOnce lists a volume for a Linux client. The request must be held back until the
+// record is stored, and only a move of that volume must wait for the client, unless it uses NFSv4.0.
+func TestUnrelayedIsListedOnce(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "Linux NFSv4.1 host", 1)
+	stored := m.ListUnrelayed(c, 3)
+	if !c.MustListUnrelayed(3) {
+		t.Error("the volume counts as listed before the record is stored")
+	}
+	stored()
+	if c.MustListUnrelayed(3) || !c.MustListUnrelayed(4) {
+		t.Error("the wrong volume counts as listed")
+	}
+	c.seq = 0 // it has wrapped around
+	v41, v40 := enrolledRecord(c), enrolledRecord(enrolled(t, m, "Linux NFSv4.0 host", 0))
+	if UnrelayedPeer(v41, 3) != c.Peer || UnrelayedPeer(v41, 4) != "" || UnrelayedPeer(v40, 4) != c.Peer {
+		t.Error("a move waits for the wrong clients")
+	}
+	if peer := UnrelayedPeer(vfs.ClientRecord{}, 3); peer != "" {
+		t.Errorf("an unreadable record has the address %q", peer)
+	}
+}

@@ -1,0 +1,67 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// TestDepartureConcernsFollowers unmounts a volume. Only a client that can follow it, and may have state in it, must be told.
+func TestDepartureConcernsFollowers(t *testing.T) {
+	for name, k := range map[string]struct {
+		minor     uint32
+		transport Transport
+		opens     vfs.VolumeID
+		takenOver bool
+		want      bool
+	}{
+		"an open in the volume":        {1, TransportPlain, 1, false, true},
+		"an unknown transport":         {1, TransportUnknown, 1, false, true},
+		"an open in another volume":    {1, TransportPlain, 2, false, false},
+		"state from before a failover": {1, TransportPlain, 2, true, true},
+		"TLS":                          {1, TransportTLS, 1, false, false},
+		"NFSv4.0":                      {0, TransportPlain, 1, false, false},
+	} {
+		m := enrolManager()
+		c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Minor: k.minor, Transport: k.transport})
+		enrolledOpen(t, m, c, "o", vfs.File{Volume: k.opens, Ino: 5}, proto.ShareAccessRead)
+		if k.takenOver {
+			m = failOver(t, m)
+			c = m.Client(c.ID)
+		}
+		m.NoteDeparture(1, 0)
+		toFollow := c.HasYetToFollow(func(id vfs.VolumeID) bool { return id == 1 })
+		if c.HasDepartures() != k.want || toFollow != k.want {
+			t.Errorf("a client with %s has departures: %v, and has yet to follow: %v", name, c.HasDepartures(), toFollow)
+		}
+	}
+}
+
+// TestDepartureNotices unmounts two volumes, of which one is absent. Its notices must be spaced and
+// bounded, and those of the other must end when the client has been referred.
+func TestDepartureNotices(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "a", 1)
+	c.NoteFormerIDs([]uint64{9})
+	m.NoteDeparture(1, second)
+	m.NoteDeparture(2, second)
+	first := func(id vfs.VolumeID) bool { return id == 1 }
+	for n := range cluster.Time(maxNotices + 1) {
+		due := second + (n+1)*noticePause
+		early := c.LeaseMoved(due-1, first)
+		told := c.LeaseMoved(due, first)
+		if early || told != (n < maxNotices) {
+			t.Errorf("notice %d is sent early: %v, and when it is due: %v", n, early, told)
+		}
+	}
+	if c.HasYetToFollow(first) || !c.HasDepartures() {
+		t.Error("the wrong volume has notices left")
+	}
+	c.NoteReferred(2)
+	told := c.LeaseMoved(100*second, func(vfs.VolumeID) bool { return true })
+	if told || c.HasDepartures() {
+		t.Error("the notices continue after the referral")
+	}
+}

@@ -42,6 +42,7 @@ func newRaw(t fataler) (*dataEnv, func(raw)) {
 	c := &rawCore{Core: New()}
 	m := newMachine(t, c, 4<<20)
 	e := &dataEnv{t: t, m: m, view: View{m.Reader()}, writers: make(map[string]*testWriter)}
+	m.Listen(func(_ uint64, events []fsm.Event) { e.events = append(e.events, events...) })
 	return e, func(r raw) {
 		c.next = r
 		e.must("", r)

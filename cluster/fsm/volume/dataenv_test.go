@@ -3,6 +3,7 @@ package volume
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -135,6 +136,24 @@ func (e *dataEnv) must(by string, b fsm.Body) []byte {
 		e.t.Fatalf("%T%+v: %v", b, b, err)
 	}
 	return body
+}
+
+// ends applies a command of the writer "a", which must end with an Errno. That may be OK.
+func (e *dataEnv) ends(name string, b fsm.Body, want cluster.Errno) {
+	e.t.Helper()
+	if _, err := e.apply("a", b); err != want.Err() {
+		e.t.Fatalf("%s: %T: got %v, want %v", name, b, err, want.Err())
+	}
+}
+
+// publishes applies a command of the writer "a", which must succeed and publish exactly some events.
+func (e *dataEnv) publishes(name string, b fsm.Body, want ...fsm.Event) {
+	e.t.Helper()
+	e.events = nil
+	e.ends(name, b, cluster.OK)
+	if !slices.Equal(e.events, want) {
+		e.t.Fatalf("%s: %T published %#v, want %#v", name, b, e.events, want)
+	}
 }
 
 // attr applies a command with an AttrResult.

@@ -92,7 +92,6 @@ func TestDelegationAloneProtectsFile(t *testing.T) {
 		t.Errorf("lifecycle rules see %+v, want a unit that client 1 has open", u)
 	}
 	e.fails(IfUnchanged{Ino: ino, Change: r.Attr.Change, Command: Remove{Dir: e.sub, Name: "new"}}, cluster.ECONFLICT)
-	e.m.Listen(func(_ uint64, events []fsm.Event) { e.events = append(e.events, events...) })
 	id := e.begin(e.top)
 	if s := e.advance(id, SealMarking); s.Obstacle != "sub/new" {
 		t.Errorf("obstacle = %q, want sub/new", s.Obstacle)

@@ -101,3 +101,41 @@ func TestLayoutFencesOverflow(t *testing.T) {
 	e.write(cluster.OK, current, 2*count, ahead)
 	e.check()
 }
+
+// TestLayoutFenceAtTheLimits fences no bytes, the end of a file, and a whole file. Only the last may end
+// the layout, and no fence may create a record for a client without a layout.
+func TestLayoutFenceAtTheLimits(t *testing.T) {
+	e := newLayoutEnv(t)
+	l := e.grant(1)
+	e.must("a", FenceLayouts{e.ino, 1, 11, 11})
+	e.must("a", FenceLayouts{e.ino, 1, 20, math.MaxUint64})
+	e.write(cluster.OK, l, 0, 10)
+	e.write(cluster.ECONFLICT, l, 20)
+	e.must("a", FenceLayouts{e.ino, 1, 0, math.MaxUint64})
+	e.must("a", FenceLayouts{e.ino, 2, 0, 10})
+	if e.view.HasWriteLayout(e.ino, 1) || e.view.HasWriteLayout(e.ino, 2) {
+		t.Error("a client without a valid layout has a record")
+	}
+}
+
+// TestLayoutMustHaveBeenGranted writes under layouts that no command has returned. Each write must fail.
+func TestLayoutMustHaveBeenGranted(t *testing.T) {
+	e := newLayoutEnv(t)
+	l := e.grant(1)
+	e.write(cluster.ECONFLICT, WriteLayout{Client: 1, Generation: l.Generation + 1}, 0)
+	e.write(cluster.ECONFLICT, WriteLayout{Client: 2}, 0)
+}
+
+// TestFullLayoutRecordJoinsFences overflows a record whose oldest fence lies after the next one in the
+// file. Both fences must still hold.
+func TestFullLayoutRecordJoinsFences(t *testing.T) {
+	e := newLayoutEnv(t)
+	l := e.grant(1)
+	e.must("a", FenceLayouts{e.ino, 1, 100, 110})
+	e.must("a", FenceLayouts{e.ino, 1, 0, 2})
+	for range maxLayoutFences - 1 {
+		e.must("a", FenceLayouts{e.ino, 1, 200, 210})
+	}
+	e.write(cluster.ECONFLICT, l, 0, 108)
+	e.write(cluster.OK, l, 110)
+}

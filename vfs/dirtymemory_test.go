@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -151,5 +152,120 @@ func TestDirtyMemoryOutlastsItsUsers(t *testing.T) {
 				t.Errorf("%d of %d bytes are intact", bytes.Count(data, []byte{1}), len(data))
 			}
 		})
+	}
+}
+
+// pooledWrite is the length of a write that gets a pooled buffer, and is too long to be stored inline.
+const pooledWrite = 32 << 10
+
+// borrow reads a byte of f, and returns the function that ends the read.
+func (e *env) borrow(f vfs.File, off uint64) (release func()) {
+	e.Helper()
+	d, err := e.Read(req(), f, off, 1)
+	if err != nil {
+		e.Error(err)
+		return func() {}
+	}
+	return d.Release
+}
+
+func (e *env) wantRecycled(buffers []*bufpool.Buffer, want bool) {
+	e.Helper()
+	if len(buffers) == 0 {
+		e.Error("the writes have no pooled buffers")
+	}
+	for _, buf := range buffers {
+		recycled := buf.B == nil
+		if recycled != want {
+			e.Errorf("got recycled %v, want %v", recycled, want)
+		}
+	}
+}
+
+// TestFlushRecyclesUnlessLent writes twice to a file that begins with a hole. The flush must return both buffers to the
+// pool, unless a read or a put still uses the data.
+func TestFlushRecyclesUnlessLent(t *testing.T) {
+	const hole, data = 0, pooledWrite
+	for name, c := range map[string]struct {
+		between  func(*env, vfs.File)
+		put      func(e *env, f vfs.File, release func())
+		recycled bool
+	}{
+		"unused":         {recycled: true},
+		"finished read":  {between: func(e *env, f vfs.File) { e.borrow(f, data)() }, recycled: true},
+		"read of a hole": {between: func(e *env, f vfs.File) { e.Cleanup(e.borrow(f, hole)) }, recycled: true},
+		"slow read":      {between: func(e *env, f vfs.File) { e.Cleanup(e.borrow(f, data)) }},
+		"slow put":       {put: func(e *env, _ vfs.File, release func()) { e.Cleanup(release) }},
+		"slow read during the flush": {put: func(e *env, f vfs.File, release func()) {
+			e.Cleanup(e.borrow(f, data))
+			release()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e, placer := newHookedEnv(t)
+			f := e.create("f")
+			e.write(f, data, fill(1, pooledWrite), vfs.Unstable)
+			if c.between != nil {
+				c.between(e, f)
+			}
+			e.write(f, data+pooledWrite, fill(2, pooledWrite), vfs.Unstable)
+			if c.put != nil {
+				placer.set(func(_ [][]byte, release func()) error {
+					c.put(e, f, release)
+					return nil
+				})
+			}
+			buffers := e.DirtyBuffers(f)
+			e.mustCommit(f)
+			e.wantRecycled(buffers, c.recycled)
+		})
+	}
+}
+
+// TestWritesDuringFlushHaveTheirOwnLoans writes while a flush is in progress, and may keep reading that write. Such a read
+// must hold back the buffers of the next flush, and not those of the first.
+func TestWritesDuringFlushHaveTheirOwnLoans(t *testing.T) {
+	for _, reading := range []bool{false, true} {
+		e, placer := newInterruptedEnv(t, relaxed)
+		f := e.create("f")
+		e.write(f, 0, fill(1, pooledWrite), vfs.Unstable)
+		placer.interrupt(func() error {
+			e.write(f, pooledWrite, fill(2, pooledWrite), vfs.Unstable)
+			if reading {
+				t.Cleanup(e.borrow(f, pooledWrite))
+			}
+			return nil
+		})
+		for _, recycled := range []bool{true, !reading} {
+			buffers := e.DirtyBuffers(f)
+			e.mustCommit(f)
+			e.wantRecycled(buffers, recycled)
+		}
+	}
+}
+
+// TestReadsReuseEvictedBuffers reads a file again and again through a cache that keeps nothing. Each released read must
+// return its buffers, so that the next one need not allocate.
+func TestReadsReuseEvictedBuffers(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector makes pools drop buffers")
+	}
+	const size, reads = 128 << 10, 64
+	e := newEnv(t, strict, func(c *vfs.Config) { c.CacheBytes = 1 })
+	f := e.create("f")
+	e.write(f, 0, fill(1, size), vfs.FileSync)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range reads {
+		d, err := e.Read(req(), f, 0, size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Release()
+	}
+	runtime.ReadMemStats(&after)
+	perByte := float64(after.TotalAlloc-before.TotalAlloc) / (reads * size)
+	if perByte > 0.5 {
+		t.Errorf("%.3f bytes allocated per byte, want at most 0.5", perByte)
 	}
 }

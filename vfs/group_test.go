@@ -33,7 +33,8 @@ type group struct {
 	fault atomic.Pointer[func(cmd []byte) fault]
 	strip atomic.Bool // origins are taken out of commands
 
-	tagged atomic.Int64 // commands with an origin
+	tagged   atomic.Int64 // commands with an origin
+	failWait atomic.Bool  // the next WaitApplied fails
 }
 
 // A fault is what becomes of a command.
@@ -147,6 +148,9 @@ func (g *group) ReadIndex(context.Context) (uint64, error) {
 }
 
 func (g *group) WaitApplied(ctx context.Context, index uint64) error {
+	if g.failWait.Swap(false) {
+		return errLost
+	}
 	for {
 		progress := g.progress.Load() // before the index, so that no entry is missed
 		if g.Applied() >= index {

@@ -78,7 +78,9 @@ func TestOpenSeqidFromRecord(t *testing.T) {
 			retry = first
 		}
 		retry.Repeated = k.repeated
-		rigWant(r, k.name, r.run(retry).Stateid, Stateid{k.retry, first.Other})
+		out := r.run(retry)
+		rigWant(r, k.name, out.Stateid, Stateid{k.retry, first.Other})
+		rigWant(r, k.name+": the seqid to record", out.record.Seq, k.retry)
 		rigWant(r, k.name+", then another", r.open("o", modeW, 0), Stateid{k.following, first.Other})
 	}
 }
@@ -117,7 +119,7 @@ func TestOpenStateidOfFirstOpen(t *testing.T) {
 		}
 		rigWant(r, k.name, r.run(a).Stateid, want)
 		rigWant(r, k.name+" has the stateid", r.use(want, k.modes.access), proto.OK)
-		// Only a derived stateid can have had seqids before, but NFSv4.0 accepts them for each open of a loaded client.
+		// After a takeover, an NFSv4.0 client may have a higher seqid from the previous front-end.
 		rigWant(r, k.name+" accepts a higher seqid", r.use(Stateid{9, want.Other}, k.modes.access) == proto.OK, k.loaded)
 	}
 	r := loadedOpenRig(t, rigV41)
@@ -168,7 +170,9 @@ func TestOpenStateidAfterTakeover(t *testing.T) {
 	sid := r.open("o", modeR, 0)
 	r.lock(sid, "p", span{0, 9})
 	r.use(sid, modeW)
-	rigWant(r, "a refused WRITE after two OPENs and a lock", r.open("o", modeW, 0), Stateid{3, sid.Other})
+	out := r.run(r.request("o", modeW, 0))
+	rigWant(r, "a refused WRITE after two OPENs and a lock", out.Stateid, Stateid{3, sid.Other})
+	rigWant(r, "the seqid to record", out.record.Seq, 3)
 }
 
 // TestOpenStateidUsedAfterPlan lets a READ present a seqid between the two steps of an OPEN. The OPEN must return the stateid
@@ -244,7 +248,7 @@ func TestOpenStateidOutdated(t *testing.T) {
 // seqid that was recorded under one must not apply to the other.
 func TestOpenStateidKeepsItsRecord(t *testing.T) {
 	r := loadedOpenRig(t, rigSeqids)
-	old := r.restore("o", modeW, modeR, issue{})
+	old := r.restore("o", modeW, 0, issue{})
 	create := repeatedOpen(r.request("o", modeR, modeRW))
 	create.Recorded = true
 	r.learn(r.recordOf(create, issue{1, requestOf(&create)}))
@@ -257,7 +261,7 @@ func TestOpenStateidKeepsItsRecord(t *testing.T) {
 	r.ok("PlanOpen", st)
 	rigWant(r, "the stateid of the retry", Stateid{record.Seq, record.Other}, Stateid{2, old.Other})
 	stored, last = r.stored("o", old.Other)
-	rigWant(r, "the modes of the old stateid", stored, sharePair{modeW, modeR})
+	rigWant(r, "the modes of the old stateid", stored, sharePair{modeW, 0})
 	rigWant(r, "the seqid of the old stateid", last, issue{})
 
 	sid, _ := r.downgrade(Stateid{1, create.Other}, modeR, 0)

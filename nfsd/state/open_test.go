@@ -60,6 +60,7 @@ func TestOpenConflictsWithItself(t *testing.T) {
 		{sharePair{modeRW, modeR}, sharePair{modeRW, modeR}, true},
 		{sharePair{modeR, modeR}, sharePair{modeRW, 0}, false},
 		{sharePair{modeR, 0}, sharePair{modeR, modeR}, false},
+		{sharePair{modeR, modeW}, sharePair{modeW, 0}, false},
 	} {
 		r := newOpenRig(t, rigV41)
 		r.open("o", k.has.access, k.has.deny)
@@ -165,6 +166,7 @@ func TestOpenRecordedByCreate(t *testing.T) {
 	rigWant(r, "an earlier stateid is known after CLOSE", r.knows(reader.Other), false)
 
 	r.learn(r.recordOf(a, issue{}))
+	r.revive("o")
 	kept, stale := r.restore("o", modeW, 0, issue{}), r.restore("o", modeW, 0, issue{})
 	unrecorded := a
 	unrecorded.Recorded = false

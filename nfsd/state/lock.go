@@ -225,14 +225,15 @@ func (m *Manager) relock(l *Lock, s span, took int, change func(*Lock, span)) (S
 	return l.stateid(), proto.OK
 }
 
-// Refused ends a LOCK that was denied. It drops the lock state if that has never held a range
+// Refused ends a LOCK that was denied. It drops the lock state unless that has a record, which
+// only CLOSE or the release of the state deletes. A state without any record has never held a range,
 // and its stateid was never sent.
 func (m *Manager) Refused(l *Lock) {
 	c := l.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.taking--
-	if !c.dead && l.taking == 0 && l.seq == 0 && !l.unknown && len(l.held) == 0 && len(l.before) == 0 && c.locks[l.key] == l {
+	if l.taking == 0 && !l.recorded && len(l.before) == 0 && c.locks[l.key] == l {
 		m.table.drop(l.other)
 		delete(c.locks, l.key)
 	}

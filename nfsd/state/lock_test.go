@@ -132,7 +132,6 @@ func TestLockOwnerWithTwoOpens(t *testing.T) {
 // must stay for another LOCK in flight, a stateid that the client may have, a range or a record.
 func TestLockRefusalDropsOnlyUnusedState(t *testing.T) {
 	r := newOpenRig(t, rigV41)
-	r.loseVolume()
 	open := r.open("o", modeR, 0)
 	a := r.lockRequest(open, "p")
 	r.m.Refused(r.beginLock(a))
@@ -162,6 +161,18 @@ func TestLockRefusalDropsOnlyUnusedState(t *testing.T) {
 	r.restoreLock(retry, span{0, 9})
 	r.m.Refused(r.beginLock(retry))
 	rigWant(r, "the ranges after a refused retry", r.planClose(open).Unlock, r.ranges("holds", span{0, 9}))
+}
+
+// TestLockRefusedRetryKeepsItsRecord retries a LOCK that was granted before a takeover, and whose range the owner has since
+// released through another open. If the retry is refused, CLOSE must still delete the record of its first execution.
+func TestLockRefusedRetryKeepsItsRecord(t *testing.T) {
+	r := loadedOpenRig(t, rigV41)
+	open := r.revive("o")
+	retry := r.lockRequest(open, "p")
+	sid := r.restoreLock(retry, span{0, 9})
+	r.unlock(r.restoreLock(r.lockRequest(r.revive("other"), "p"), span{0, 9}), span{0, 9})
+	r.m.Refused(r.beginLock(retry))
+	r.wantIDs("the records that CLOSE deletes", r.planClose(open).Drop, sid.Other)
 }
 
 // TestLockOutlivesItsOpen closes a file while LOCKs are in flight. A grant must be reported as void, and a refusal

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -64,107 +65,142 @@ func (f *FrontEnd) restartOnGrace(r registry.View, pool string) bool {
 	return true
 }
 
-// runGrace sees the grace period to its end, and then releases what no client has reclaimed. An earlier
-// front-end may have ended before it did the latter.
+// A graceKeeper ends the grace period of a front-end. It reaches the rest of the node only through these fields.
+type graceKeeper struct {
+	*FrontEnd
+	member         graceMember
+	files          graceFiles
+	readIndex      func(context.Context, *member.Volume) (uint64, error)
+	notify         func(context.Context) // FrontEnd.notifyHosts
+	notifyReturned func()                // FrontEnd.notifyReturnedHosts
+}
+
+// graceMember is what a graceKeeper uses of a member.Node.
+type graceMember interface {
+	Registry() (registry.View, error)
+	RegistryAt(context.Context) (registry.View, error)
+	EndGrace(ctx context.Context, pool string, index uint64) error
+	Volume(cluster.VolumeID) (*member.Volume, error)
+	Valid() bool
+}
+
+// graceFiles is what a graceKeeper uses of a vfs.System.
+type graceFiles interface {
+	Suspended(cluster.VolumeID) bool
+	Holders(r *vfs.Request, first, last uint64) (map[uint64][]byte, error)
+	ReleaseClient(ctx context.Context, client uint64) error
+}
+
+// runGrace runs a graceKeeper, unless the pool has never had a grace period.
 func (f *FrontEnd) runGrace() {
 	if f.grace.index == 0 {
 		return
 	}
-	if f.grace.open.Load() {
-		f.awaitReclaims()
+	k := &graceKeeper{
+		FrontEnd: f, member: f.cfg.Member, files: f.fs, notify: f.notifyHosts, notifyReturned: f.notifyReturnedHosts,
+		readIndex: func(ctx context.Context, v *member.Volume) (uint64, error) { return v.Gated().ReadIndex(ctx) },
 	}
-	f.wg.Go(f.notifyReturnedHosts)
-	for wait.Sleep(f.ctx, sweepAfter) {
-		err := f.releaseUnrecorded()
+	k.run()
+}
+
+// run sees the grace period to its end, and then releases what no client has reclaimed. An earlier
+// front-end may have ended before it did the latter.
+func (k *graceKeeper) run() {
+	if k.grace.open.Load() {
+		k.awaitReclaims()
+	}
+	k.wg.Go(k.notifyReturned)
+	for wait.Sleep(k.ctx, sweepAfter) {
+		err := k.releaseUnrecorded()
 		if err == nil {
 			return
 		}
-		f.cfg.Logger.Debug("failed to release the state that no client has reclaimed; will retry", "err", err)
+		k.cfg.Logger.Debug("failed to release the state that no client has reclaimed; will retry", "err", err)
 	}
 }
 
-func (f *FrontEnd) awaitReclaims() {
-	f.cfg.Logger.Info("new locks wait while the clients reclaim theirs after a recovery", event.Client.Attr())
-	ctx, cancel := context.WithCancel(f.ctx)
+func (k *graceKeeper) awaitReclaims() {
+	k.cfg.Logger.Info("new locks wait while the clients reclaim theirs after a recovery", event.Client.Attr())
+	ctx, cancel := context.WithCancel(k.ctx)
 	defer cancel()
 	// Linux gives up a lock if its reclaim has to wait, so NFSv3 clients are told only when all volumes work.
-	notify := sync.OnceFunc(func() { f.wg.Go(func() { f.notifyHosts(ctx) }) })
+	notify := sync.OnceFunc(func() { k.wg.Go(func() { k.notify(ctx) }) })
 	reported := false
 	for available := time.Now(); wait.Sleep(ctx, graceEvery); {
-		r, err := f.cfg.Member.Registry()
-		if err != nil || f.restartOnGrace(r, f.grace.pool) {
+		r, err := k.member.Registry()
+		if err != nil || k.restartOnGrace(r, k.grace.pool) {
 			return
 		}
-		if !r.Grace(f.grace.pool).Open() {
-			f.grace.open.Store(false)
-			f.cfg.Logger.Info("the grace period for reclaiming locks has ended", event.Client.Attr())
+		if !r.Grace(k.grace.pool).Open() {
+			k.grace.open.Store(false)
+			k.cfg.Logger.Info("the grace period for reclaiming locks has ended", event.Client.Attr())
 			return
 		}
-		if f.servesAllVolumes(r) {
+		if k.servesAllVolumes(r) {
 			notify()
 		} else {
 			available = time.Now()
 		}
-		told, untold, missed := r.LockHosts(f.grace.pool)
-		unneeded := len(told)+len(untold) == 0 && !f.hasReclaimingClients(r)
-		if !unneeded && time.Since(available) <= f.nfs4.Lease+timeToNotify(len(untold)) {
+		told, untold, missed := r.LockHosts(k.grace.pool)
+		unneeded := len(told)+len(untold) == 0 && !k.hasReclaimingClients(r)
+		if !unneeded && time.Since(available) <= k.nfs4.Lease+timeToNotify(len(untold)) {
 			continue
 		}
 		if !reported {
-			f.reportUntoldHosts(slices.Concat(missed, untold))
+			k.reportUntoldHosts(slices.Concat(missed, untold))
 			reported = true
 		}
-		f.endGrace()
+		k.endGrace()
 	}
 }
 
-func (f *FrontEnd) endGrace() {
-	ctx, cancel := context.WithTimeout(f.ctx, graceTimeout)
+func (k *graceKeeper) endGrace() {
+	ctx, cancel := context.WithTimeout(k.ctx, graceTimeout)
 	defer cancel()
-	if err := f.cfg.Member.EndGrace(ctx, f.grace.pool, f.grace.index); err != nil {
-		f.cfg.Logger.Debug("failed to end the grace period; will retry", "err", err)
+	if err := k.member.EndGrace(ctx, k.grace.pool, k.grace.index); err != nil {
+		k.cfg.Logger.Debug("failed to end the grace period; will retry", "err", err)
 	}
 }
 
 // servesAllVolumes reports whether a reclaim in any volume of the pool would be answered.
-func (f *FrontEnd) servesAllVolumes(r registry.View) bool {
+func (k *graceKeeper) servesAllVolumes(r registry.View) bool {
 	for _, info := range r.Kept() {
-		if info.Pool == f.grace.pool && info.State == registry.VolumeLive && !f.servesVolume(info.ID) {
+		if info.Pool == k.grace.pool && info.State == registry.VolumeLive && !k.servesVolume(info.ID) {
 			return false
 		}
 	}
-	return f.cfg.Member.Valid()
+	return k.member.Valid()
 }
 
 // servesVolume has its own timeout, because a pool with many volumes would never meet a shared one.
-func (f *FrontEnd) servesVolume(id cluster.VolumeID) bool {
-	v, err := f.cfg.Member.Volume(id)
-	if err != nil || f.fs.Suspended(id) {
+func (k *graceKeeper) servesVolume(id cluster.VolumeID) bool {
+	v, err := k.member.Volume(id)
+	if err != nil || k.files.Suspended(id) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(f.ctx, graceTimeout)
+	ctx, cancel := context.WithTimeout(k.ctx, graceTimeout)
 	defer cancel()
-	_, err = v.Gated().ReadIndex(ctx)
+	_, err = k.readIndex(ctx, v)
 	return err == nil
 }
 
 // hasReclaimingClients reports whether any NFSv4 client of the pool may have more to reclaim.
-func (f *FrontEnd) hasReclaimingClients(r registry.View) bool {
-	unfinished := func(record cluster.ClientRecord) bool { return state.MayNeedGrace(record, f.grace.index) }
+func (k *graceKeeper) hasReclaimingClients(r registry.View) bool {
+	unfinished := func(record cluster.ClientRecord) bool { return state.MayNeedGrace(record, k.grace.index) }
 	return slices.ContainsFunc(r.Identities(), func(i registry.Identity) bool {
-		return r.IdentityPool(i) == f.grace.pool && slices.ContainsFunc(r.Clients(i.ID), unfinished)
+		return r.IdentityPool(i) == k.grace.pool && slices.ContainsFunc(r.Clients(i.ID), unfinished)
 	})
 }
 
 // releaseUnrecorded releases the NFSv4 clients that have state but no record. A client is recorded
 // before it gets any state, so these have been replaced or have ended.
-func (f *FrontEnd) releaseUnrecorded() error {
-	holders, err := f.fs.Holders(vfs.NewRequest(f.ctx, vfs.Cred{}), cluster.MakeClientID(1, 0, 0), math.MaxUint64-1)
+func (k *graceKeeper) releaseUnrecorded() error {
+	holders, err := k.files.Holders(vfs.NewRequest(k.ctx, vfs.Cred{}), cluster.MakeClientID(1, 0, 0), math.MaxUint64-1)
 	if err != nil {
 		return err
 	}
-	r, err := f.cfg.Member.RegistryAt(f.ctx)
-	if err != nil || r.Grace(f.grace.pool).Open() {
+	r, err := k.member.RegistryAt(k.ctx)
+	if err != nil || r.Grace(k.grace.pool).Open() {
 		return err
 	}
 	reclaiming := map[uint64]bool{} // the former ids of clients that are in a roll call
@@ -177,7 +213,7 @@ func (f *FrontEnd) releaseUnrecorded() error {
 		if _, recorded := r.Client(client); recorded || reclaiming[client] || volume.IsMigrant(client) {
 			continue
 		}
-		if err := f.fs.ReleaseClient(f.ctx, client); err != nil {
+		if err := k.files.ReleaseClient(k.ctx, client); err != nil {
 			return err
 		}
 	}

@@ -39,22 +39,29 @@ const VanishedHostDelay = 2 * dialTimeout
 
 // NotifyRestart tells the status monitor of a client that the server at an address has lost its locks.
 // The client reclaims them once for each value of recovery.
-func NotifyRestart(ctx context.Context, server, client netip.Addr, recovery uint64) (err error) {
+func NotifyRestart(ctx context.Context, server, client netip.Addr, recovery uint64) error {
+	return notifyRestart(ctx, portmap.Dial, server, client, recovery)
+}
+
+// A programDialer is portmap.Dial.
+type programDialer func(ctx context.Context, network string, local, host netip.Addr, prog, version uint32) (*portmap.Client, error)
+
+func notifyRestart(ctx context.Context, dial programDialer, server, client netip.Addr, recovery uint64) (err error) {
 	var e xdr.Encoder
 	e.String(server.String())
 	e.Uint32(uint32(recovery<<1|1) & math.MaxInt32) // an odd state means up
 	for _, network := range []string{"udp", "tcp"} {
-		if err = callMonitor(ctx, Route{network, server, client}, e.Bytes()); err == nil {
+		if err = callMonitor(ctx, dial, Route{network, server, client}, e.Bytes()); err == nil {
 			break
 		}
 	}
 	return err
 }
 
-func callMonitor(ctx context.Context, r Route, args []byte) error {
+func callMonitor(ctx context.Context, dial programDialer, r Route, args []byte) error {
 	dialing, cancelDial := context.WithTimeout(ctx, dialTimeout)
 	defer cancelDial()
-	conn, err := portmap.Dial(dialing, r.Network, r.Local, r.Host, nsmProgram, nsmVersion)
+	conn, err := dial(dialing, r.Network, r.Local, r.Host, nsmProgram, nsmVersion)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,20 @@
 package nlm
 
-import "testing"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/portmap"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+)
 
 // TestGrace checks that a lock without a record can be reclaimed only during a grace period, and
 // that no new lock or share is granted meanwhile.
@@ -36,4 +50,98 @@ func TestMissedGrace(t *testing.T) {
 		r.a.reclaim = true
 		r.a.do(procLock, granted)
 	})
+}
+
+var mountedAddr, clientAddr = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
+
+// TestAdmitClaim checks that a claim must wait while its host cannot be listed, because that host would not be told
+// of the next recovery, and what a reclaim may be granted. A server without grace periods admits every new claim.
+func TestAdmitClaim(t *testing.T) {
+	monitored := func(grace, missed bool, err error) *shared.Identity {
+		return &shared.Identity{
+			Grace: func() bool { return grace },
+			Monitor: func(_ context.Context, server, client netip.Addr) (bool, error) {
+				if server != mountedAddr || client != clientAddr {
+					t.Errorf("listed the client %v of the server %v", client, server)
+				}
+				return missed, err
+			},
+		}
+	}
+	for name, x := range map[string]struct {
+		cfg               *shared.Identity
+		reclaim, onlyHeld bool
+		err               error
+	}{
+		"a claim without grace periods":   {cfg: &shared.Identity{}},
+		"a reclaim without grace periods": {cfg: &shared.Identity{}, reclaim: true, onlyHeld: true},
+		"the host cannot be listed":       {cfg: monitored(false, false, cluster.EIO), err: cluster.EAGAIN},
+		"a reclaim in time":               {cfg: monitored(true, false, nil), reclaim: true},
+		"a reclaim after a missed period": {cfg: monitored(true, true, nil), reclaim: true, onlyHeld: true},
+		"a claim after a missed period":   {cfg: monitored(false, true, nil)},
+	} {
+		r := &request{Server: &Server{cfg: x.cfg}}
+		r.reclaim, r.server, r.Addr = x.reclaim, mountedAddr, clientAddr
+		if onlyHeld, err := r.admitClaim(); onlyHeld != x.onlyHeld || !errors.Is(err, x.err) {
+			t.Errorf("%s: got %v, %v, want %v, %v", name, onlyHeld, err, x.onlyHeld, x.err)
+		}
+	}
+}
+
+// startMonitor serves a client's status monitor on the loopback. It sends the name and the state of each notice to a channel.
+func startMonitor(t *testing.T, notices chan<- string) netip.AddrPort {
+	serve := func(call *oncrpc.Call, _ *xdr.Encoder) oncrpc.AcceptStat {
+		if call.Procedure != smNotify {
+			return oncrpc.ProcUnavail
+		}
+		notices <- fmt.Sprint(call.Args.String(maxNetobj), " ", call.Args.Uint32())
+		return oncrpc.Success
+	}
+	server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{
+		{Number: nsmProgram, MinVersion: nsmVersion, MaxVersion: nsmVersion, Handler: oncrpc.HandlerFunc(serve)},
+	}})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(listener) }()
+	t.Cleanup(func() {
+		server.Close()
+		<-served
+	})
+	return netip.MustParseAddrPort(listener.Addr().String())
+}
+
+// TestNotifyRestart checks that a client's status monitor gets one notice from the address that the client has mounted,
+// over TCP only if UDP fails. The notice names that address and an odd state, and no connection stays open.
+func TestNotifyRestart(t *testing.T) {
+	for works, tried := range map[string][]string{"udp": {"udp"}, "tcp": {"udp", "tcp"}, "neither": {"udp", "tcp"}} {
+		notices := make(chan string, 2)
+		monitor := startMonitor(t, notices)
+		var networks []string
+		var conn *portmap.Client
+		dial := func(ctx context.Context, network string, local, host netip.Addr, prog, vers uint32) (_ *portmap.Client, err error) {
+			networks = append(networks, network)
+			if network != works || local != mountedAddr || host != clientAddr {
+				return nil, net.ErrClosed
+			}
+			conn, err = portmap.DialPort(ctx, "tcp", monitor.Addr(), monitor, prog, vers)
+			return conn, err
+		}
+		err := notifyRestart(t.Context(), dial, mountedAddr, clientAddr, 1<<30+21)
+		reached := works != "neither"
+		if (err == nil) != reached || (len(notices) == 1) != reached || !slices.Equal(networks, tried) {
+			t.Fatalf("%s works: got %v and %d notices after trying %v", works, err, len(notices), networks)
+		}
+		if !reached {
+			continue
+		}
+		if got := <-notices; got != "192.0.2.1 43" {
+			t.Errorf("%s works: got the notice %q", works, got)
+		}
+		if err := conn.Close(); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("%s works: the connection was still open", works)
+		}
+	}
 }

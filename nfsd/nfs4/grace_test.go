@@ -133,3 +133,27 @@ func TestGraceKeepsRemovedFile(t *testing.T) {
 	_, st := w.r.mount(w.r.dial(), "a", 1).tryOpen(file.fh, how)
 	w.want("the reclaim", st, proto.OK)
 }
+
+// TestReclaimAfterGrace checks that a client which has returned in time cannot reclaim once the grace period
+// has ended, although it has not sent RECLAIM_COMPLETE. Others may have its locks by then.
+func TestReclaimAfterGrace(t *testing.T) {
+	w := newRecoveredWorld(t)
+	old := w.r.newSession("a")
+	file := old.mustOpen(old.root(), openHow{create: true, name: "f", owner: "o"})
+	w.beginGrace()
+	s := w.r.mount(w.r.dial(), "a", 1)
+	w.grace.Store(false)
+	_, st := s.tryOpen(file.fh, reclaimOpen)
+	w.want("the reclaim", st, proto.ErrNoGrace)
+}
+
+// TestReclaimInRollCall checks that a client which answers a roll call can reclaim without a grace period.
+func TestReclaimInRollCall(t *testing.T) {
+	w := newRecoveredWorld(t)
+	old := w.r.newSession("a")
+	file := old.mustOpen(old.root(), openHow{create: true, name: "f", owner: "o"})
+	w.r.p.summon(t.Context(), w.r.p.state.Client(old.clientID))
+	old.compound(createSession(old.clientID, 2, linuxFore)).is(proto.ErrStaleClientid)
+	_, st := w.r.mount(w.r.dial(), "a", 1).tryOpen(file.fh, reclaimOpen)
+	w.want("the reclaim", st, proto.OK)
+}

@@ -98,6 +98,17 @@ func (f *fixture) once(kind fsm.Kind, fn func(fsm.Body)) {
 	}
 }
 
+// failOnce makes the job's first command of a kind fail with EIO.
+func (f *fixture) failOnce(kind fsm.Kind) {
+	f.before = func(c fsm.Body) error {
+		if c.Kind() != kind {
+			return nil
+		}
+		f.before = nil
+		return cluster.EIO
+	}
+}
+
 func (f *fixture) Name() string { return "main" }
 
 func (f *fixture) create(dir cluster.Ino, name string, typ cluster.FileType) cluster.Ino {
@@ -149,6 +160,16 @@ func (f *fixture) worker() Worker {
 		Now:       func() time.Time { return f.now },
 		Confirmed: func() time.Time { return f.now.Add(-f.held) },
 	}
+}
+
+// newPass returns a pass of the rule that has yet to scan.
+func (f *fixture) newPass() *pass {
+	j, _ := f.View().Job(f.spec.key())
+	r, err := decode(j)
+	f.check(err)
+	p := f.worker().newPass(r, durable.NewRun(f, j))
+	p.net = p.openNet()
+	return p
 }
 
 func (f *fixture) attempt() error {

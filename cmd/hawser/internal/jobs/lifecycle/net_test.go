@@ -379,3 +379,89 @@ func TestGoldenNet(t *testing.T) {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }
+
+// TestShareOfPass checks that the brake uses the rule's percentage, and counts only the units that are due among all units.
+// A pass without such a unit does not wait, even during a pause.
+func TestShareOfPass(t *testing.T) {
+	const due, total = safety.BrakeFloor + 1, 1000
+	f := newFixture(t, Rule{Keep: 90, Brake: 10})
+	units := slices.Repeat([]*unit{{}, {Entry: Entry{Delete: true, NotBefore: f.now}}}, total/2)
+	p := f.newPass()
+	f.paused = true
+	f.check(p.admitUnits(t.Context(), units))
+	if p.waiting != nil {
+		t.Errorf("without deletions: %v", p.waiting)
+	}
+	f.paused = false
+	for i := range due {
+		units[i] = &unit{Entry: Entry{Delete: true}}
+	}
+	f.check(p.admitUnits(t.Context(), units))
+	held := f.View().DeletionGuard(f.spec.key()).Held
+	if !errors.Is(p.waiting, safety.ErrHeld) || held != (safety.Share{Doomed: due, Total: total}) {
+		t.Errorf("got %v and the share %+v", p.waiting, held)
+	}
+}
+
+// TestConfirmationOutlastsUnfinishedPass checks that a confirmation ends with a pass only if that has made all its deletions.
+func TestConfirmationOutlastsUnfinishedPass(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	for name, interrupt := range map[string]func(*pass, context.CancelFunc){
+		"paused":    func(p *pass, _ context.CancelFunc) { p.waiting = safety.ErrPaused },
+		"failed":    func(p *pass, _ context.CancelFunc) { p.fatal = cluster.EIO },
+		"deleting":  func(p *pass, _ context.CancelFunc) { p.Deleting = &deletion{} },
+		"cancelled": func(_ *pass, cancel context.CancelFunc) { cancel() },
+		"finished":  func(*pass, context.CancelFunc) {},
+	} {
+		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+		ctx, cancel := context.WithCancel(t.Context())
+		p := f.newPass()
+		interrupt(p, cancel)
+		f.check(p.endDeletions(ctx))
+		cancel()
+		if g := f.View().DeletionGuard(f.spec.key()); g.Confirmed != (name != "finished") {
+			t.Errorf("%s: got the guard %+v", name, g)
+		}
+	}
+}
+
+// TestChangeGuard checks that a pause names its rule and makes the next pass due at once. It must report
+// that it could not be stored, or that the rule was removed meanwhile, which must not come back.
+func TestChangeGuard(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	f.run("")
+	pause := func() error { return ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardPause) }
+	f.failOnce(volume.KindChangeGuard)
+	if err := pause(); !errors.Is(err, cluster.EIO) {
+		t.Errorf("a pause that is not stored: got %v", err)
+	}
+	f.check(pause())
+	j, _ := f.View().Job(f.spec.key())
+	if g := f.View().DeletionGuard(j.JobKey); !g.Paused || g.Title != "/run/*" || j.Due != 0 {
+		t.Errorf("got the guard %+v, and the job is due at %v", g, j.Due)
+	}
+	f.once(volume.KindPutJob, func(fsm.Body) { f.removeRule() })
+	if err := pause(); !errors.Is(err, cluster.ENOENT) || len(f.View().Jobs(JobType)) != 0 {
+		t.Errorf("a removed rule: got %v and the jobs %+v", err, f.View().Jobs(JobType))
+	}
+}
+
+// TestBinsFollowTheClock deletes entries in three passes. Those within an eighth of the time in the trash must share
+// a bin, and a later one must open another, also while the confirmed time stands still.
+func TestBinsFollowTheClock(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 4, Trash: binsPerTrash * time.Hour}, "a=1", "b=1", "c=1", "d=1")
+	for _, x := range []struct {
+		pause time.Duration
+		left  string
+		bins  int
+	}{{0, "b c d", 1}, {time.Minute, "c d", 1}, {time.Hour, "d", 2}} {
+		f.sleep(x.pause)
+		f.held += x.pause
+		f.spec.Keep--
+		f.check(Set(t.Context(), f, f.spec))
+		f.run(x.left)
+		if bins := f.View().Removals(); len(bins) != x.bins {
+			t.Errorf("%+v: got the bins %+v", x, bins)
+		}
+	}
+}

@@ -2,7 +2,10 @@ package lifecycle
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +14,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -169,4 +174,154 @@ func TestEntriesOfRestoredDirectoryStay(t *testing.T) {
 	f.write("c/f=1")
 	f.sleep(time.Hour)
 	f.run("a b")
+}
+
+// TestLinkOutOfDirectory checks that a relative link which leaves its directory protects no entry there.
+func TestLinkOutOfDirectory(t *testing.T) {
+	if got := linkedEntries("/main/run", "../other/a"); got != nil {
+		t.Errorf("got %q", got)
+	}
+}
+
+// directory returns a directory below /run, as a scan of a rule for that directory would see it.
+func (f *fixture) directory(name string) *directory {
+	attr, _ := f.View().Inode(f.ino(name))
+	return &directory{path: path.Join("/run", name), attr: attr}
+}
+
+// TestWhenLinksAreReadAgain replaces an entry of the largest small directory with a link, which must be noticed although
+// the number of entries is the same. A larger directory must not be listed again until it changes, and a failure is returned.
+func TestWhenLinksAreReadAgain(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, numbered("%d", smallDirectory)...)
+	p, u := f.newPass(), &unit{dir: f.directory("."), ref: volume.UnitRef{Name: "1"}}
+	_, err := p.list(t.Context(), u.dir)
+	f.check(err)
+	var cost int
+	var failure error
+	p.Wait = func(_ context.Context, inodes int) (err error) {
+		cost += inodes
+		err, failure = failure, nil
+		return err
+	}
+	expect := func(what string, wantListed bool, wantErr error) {
+		t.Helper()
+		cost = 0
+		linked, err := p.isLinked(t.Context(), u)
+		if listed := cost >= smallDirectory; !linked || listed != wantListed || !errors.Is(err, wantErr) {
+			t.Errorf("%s: got %v, %v after reading %d inodes", what, linked, err, cost)
+		}
+	}
+	f.remove(f.dir, "0")
+	f.symlink("best", "1")
+	expect("a small directory", true, nil)
+	f.write("more")
+	failure = cluster.EIO
+	expect("a failure", false, cluster.EIO)
+	expect("another entry", true, nil)
+	expect("no change", false, nil)
+}
+
+// writeDated writes files, given as PATH=DATA, that all have the same modification time.
+func (f *fixture) writeDated(files ...string) {
+	f.write(files...)
+	for _, file := range files {
+		name, _, _ := strings.Cut(file, "=")
+		f.must(volume.SetAttr{Ino: f.ino(name), Attr: cluster.SetAttr{Mask: cluster.SetMtime, Mtime: cluster.Time(time.Hour)}})
+	}
+	f.sleep(time.Hour)
+}
+
+// TestDeletedEntryIsRecognized brings back deleted entries with their modification times. An entry must stay only if it has
+// its old size and directory. Below level 7 the rule recognizes it, and from then on also a new rule, by the volume's record.
+func TestDeletedEntryIsRecognized(t *testing.T) {
+	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
+		f := newFixture(t, Rule{DeleteAfter: time.Minute})
+		f.level = level
+		f.writeDated("a=1", "b=1")
+		f.run("")
+		if level == cluster.Level7 {
+			f.removeRule()
+			f.check(Set(t.Context(), f, f.spec))
+		}
+		f.writeDated("a=1", "b=22")
+		f.run("a")
+
+		f.dir, f.spec.Dir = f.create(cluster.RootIno, "other", cluster.TypeDirectory), "/other"
+		f.check(Set(t.Context(), f, f.spec))
+		f.writeDated("a=1")
+		f.run("")
+	}
+}
+
+// putJob stores a job record whose Spec and Cursor are JSON.
+func (f *fixture) putJob(key volume.JobKey, state volume.JobState, spec, cursor string) {
+	f.Helper()
+	_, err := f.PutJob(f.Context(), volume.Job{JobKey: key, State: state, Spec: []byte(spec), Cursor: []byte(cursor)})
+	f.check(err)
+}
+
+// TestVanishedExtraction checks that an extraction whose root has been deleted does not count as a restore.
+func TestVanishedExtraction(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	f.putJob(volume.JobKey{Type: backup.TypeExtract, Name: "/main/run/a"}, volume.JobDone, "", `{"staging":{"copy":4711}}`)
+	if times := recentRestores(f.View()); len(times) != 0 {
+		t.Errorf("got %v", times)
+	}
+}
+
+// TestRestoredWithAncestor checks that a unit belongs to a restored tree only if the root of that tree is above it,
+// and the unit was modified before the restore but not created before it.
+func TestRestoredWithAncestor(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "x/y/z/f=1", "sibling/f=1")
+	p, d := f.newPass(), f.directory("x/y")
+	for root, above := range map[cluster.Ino]bool{d.attr.Ino: true, f.ino("x"): true, cluster.RootIno: true, f.ino("sibling"): false} {
+		a, _ := f.View().Inode(root)
+		p.restores = map[cluster.Time]bool{a.Btime: true}
+		for _, x := range []struct {
+			modified, born cluster.Time // since the restore
+			want           bool
+		}{{-1, 1, true}, {-1, 0, true}, {0, 1, false}, {-2, -1, false}, {-1e9, 1e9, true}} {
+			u := &unit{dir: d, ref: volume.UnitRef{Mtime: a.Btime + x.modified}, born: a.Btime + x.born, changed: a.Btime + 2e9}
+			if got := p.restoredWithParent(u); got != (above && x.want) {
+				t.Errorf("the root %d and the unit %+v: got %v", root, x, got)
+			}
+		}
+	}
+}
+
+// TestInside checks that a directory is inside itself and each of its ancestors, and inside no other directory.
+func TestInside(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "x/y/z/f=1", "sibling/f=1")
+	p, d := f.newPass(), f.directory("x/y")
+	for root, want := range map[cluster.Ino]bool{
+		d.attr.Ino: true, f.ino("x"): true, cluster.RootIno: true, f.ino("x/y/z"): false, f.ino("sibling"): false,
+	} {
+		if got := p.inside(d, map[cluster.Ino]bool{root: true}); got != want {
+			t.Errorf("the root %d: got %v", root, got)
+		}
+	}
+}
+
+// TestWhichImportsAreUnfinished checks that a running import counts until it has sealed its dataset, and a migration while it runs.
+func TestWhichImportsAreUnfinished(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	want := map[cluster.Ino]bool{}
+	for phase, unfinished := range map[importer.Phase]bool{
+		importer.Listing: true, importer.Pruning: true, importer.Sealing: true, importer.Verifying: false, importer.Copying: false,
+	} {
+		root := f.ino(string(phase))
+		spec, cursor := fmt.Sprintf(`{"remote":1,"root":%d,"pass":1}`, root), fmt.Sprintf(`{"phase":%q}`, phase)
+		f.putJob(durable.DirKey(importer.JobType, root), volume.JobActive, spec, cursor)
+		if unfinished {
+			want[root] = true
+		}
+	}
+	for name, state := range map[string]volume.JobState{"migrating": volume.JobActive, "migrated": volume.JobDone} {
+		root := f.ino(name)
+		f.putJob(durable.DirKey(migrate.JobType, root), state, fmt.Sprintf(`{"root":%d}`, root), "{}")
+	}
+	want[f.ino("migrating")] = true
+	if got := unfinishedImports(f.View()); !maps.Equal(got, want) {
+		t.Errorf("got the roots %v, want %v", got, want)
+	}
 }

@@ -37,7 +37,7 @@ type options struct {
 	budget     time.Duration
 	files      *regexp.Regexp // chooses among the files of the targets
 	again      string         // if set, only the last run's survivors meet the tests that match it
-	results    string         // the directory with the survivors of the last run
+	results    string         // the directory with the names of the mutants that the last run has killed
 	equivalent string         // the directory with the lists of equivalent mutants
 }
 
@@ -112,5 +112,5 @@ func (o options) measure(t target) (score, error) {
 	if err != nil {
 		return score{}, err
 	}
-	return o.judge(t, mutants, survivors, gone), o.saveSurvivors(t, mutants, survivors)
+	return o.judge(t, mutants, survivors, gone), o.saveKilled(t, mutants, survivors)
 }

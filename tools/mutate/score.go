@@ -32,20 +32,20 @@ func filesOf(mutants []mutant) (files []string) {
 	return slices.Compact(files)
 }
 
-// mutantsToTry returns all mutants, or with the option again only the survivors of the last run.
+// mutantsToTry returns all mutants, or with the option again only those that the last run has not killed.
 func (o options) mutantsToTry(t target, mutants []mutant) ([]mutant, error) {
 	if o.again == "" {
 		return mutants, nil
 	}
-	last := map[string][]string{}
+	killed := map[string][]string{}
 	for _, file := range filesOf(mutants) {
 		text, err := os.ReadFile(t.listPath(o.results, file))
 		if err != nil {
 			return nil, fmt.Errorf("run all tests first: %w", err)
 		}
-		last[file] = strings.Split(string(text), "\n")
+		killed[file] = strings.Split(string(text), "\n")
 	}
-	return slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return !slices.Contains(last[m.file], m.name) }), nil
+	return slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return slices.Contains(killed[m.file], m.name) }), nil
 }
 
 // markEquivalent marks the mutants that are listed as equivalent. It returns the entries of the
@@ -86,12 +86,12 @@ func (o options) judge(t target, mutants, survivors, gone []mutant) score {
 	return s
 }
 
-// saveSurvivors writes the lists that mutantsToTry reads.
-func (o options) saveSurvivors(t target, mutants, survivors []mutant) error {
+// saveKilled writes the lists that mutantsToTry reads.
+func (o options) saveKilled(t target, mutants, survivors []mutant) error {
 	for _, file := range filesOf(mutants) {
 		var names []string
-		for _, m := range survivors {
-			if m.file == file {
+		for _, m := range mutants {
+			if m.file == file && !slices.Contains(survivors, m) {
 				names = append(names, m.name)
 			}
 		}

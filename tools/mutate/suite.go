@@ -82,6 +82,9 @@ func (s *suite) prepare(t target, overlay string) error {
 			return err
 		}
 		list, err := s.run(p, traceLimit, nil, "-test.list", cmp.Or(s.again, "."))
+		if errors.Is(err, fs.ErrNotExist) { // the package has no tests
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("listing the tests of %s: %w\n%s", dir, err, list.output)
 		}

@@ -79,14 +79,12 @@ type Client struct {
 	loadedAt cluster.Time // valid if loaded
 	renewed  atomic.Int64 // cluster.Time of the last lease renewal
 
-	mu   sync.Mutex
-	dead bool
-	// dropped is set if some state was dropped with a deleted volume. The volume may be
-	// restored, and its records of that state with it.
-	dropped bool
-	opens   map[openKey]*Open
+	mu    sync.Mutex
+	dead  bool
+	opens map[openKey]*Open
 	// opened is set once it has opened a file. The records of closed files are deleted in
-	// batches, which a crash can lose, so the client's own record must outlast them.
+	// batches, which a crash can lose, so the client's own record must outlast them. The same holds
+	// for the records in a deleted volume, which may be restored. A client with a lock has opened a file.
 	opened bool
 	locks  map[lockKey]*Lock
 	// reopens is set once it has tested an open's stateid that a failover may have replaced. See
@@ -266,7 +264,7 @@ func (m *Manager) remove(c *Client) Gone {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.Restores() || c.dropped || c.opened || len(c.locks) > 0 || len(c.delegations) > 0 {
+	if c.Restores() || c.opened || len(c.delegations) > 0 {
 		g.Client = c.ID
 	}
 	c.dead = true

@@ -95,14 +95,12 @@ func (m *Manager) dropFiles(c *Client, id vfs.VolumeID) (delegations []*Delegati
 		if l.file.Volume == id {
 			m.forgetLock(l)
 			delete(c.locks, k)
-			c.dropped = true
 		}
 	}
 	for k, o := range c.opens {
 		if o.file.Volume == id {
 			m.forget(o)
 			delete(c.opens, k)
-			c.dropped = true
 		}
 	}
 	if x := c.v40(); x != nil {

@@ -54,7 +54,7 @@ var extremes = map[string]struct{ probe, mutated string }{"min": {"Min", "max"},
 // allocations or are test switches, or they are mutexes, which the race detector checks.
 var ignoredCalls = []string{
 	"fmt.Errorf", "fmt.Sprintf", "cluster.Errorf", "slog.Debug", "slog.Info", "slog.Warn", "slog.Error", "panic", "make",
-	"mutation.Holds", "sync.Lock", "sync.Unlock", "sync.RLock", "sync.RUnlock",
+	"mutation.Holds", "mutation.Broken", "sync.Lock", "sync.Unlock", "sync.RLock", "sync.RUnlock",
 }
 
 func (m *mutator) mutateFunction(function *ast.FuncDecl) {

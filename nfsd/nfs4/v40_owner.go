@@ -128,6 +128,9 @@ func (c *compound) close40() proto.Status {
 	switch st {
 	case proto.OK:
 	case state.Unknown, proto.ErrStale: // it may have been closed just before a failover
+		if st == proto.ErrStale && !c.cur.Live() {
+			c.restoreTried = false // close must also find that the snapshot is deleted
+		}
 		return c.orderedAnyway(proto.OpClose, sid, seq, func() proto.Status {
 			*c.d = args
 			return c.close()

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A lifecycleRequest asks the leader of group 0 to delete, undelete or purge a volume. The
@@ -64,20 +65,34 @@ func (vl *volumeLifecycle) submit(ctx context.Context, q lifecycleRequest) (v re
 const mountTimeout = 10 * time.Second
 
 // awaitFrontEnds waits until the other front-ends that are up have mounted or unmounted their volumes,
-// which a node does only after it has applied a change. The change is made, so failures are ignored.
+// which a node does only after it has applied a change. The change is made, so a timeout is ignored.
 func (vl *volumeLifecycle) awaitFrontEnds(ctx context.Context, r registry.View) {
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()
-	t := vl.health.view()
 	var wg sync.WaitGroup
 	for _, node := range currentNodes(r) {
-		if node.ID == vl.cfg.Self || !t.Up[node.ID] || !node.Roles.Has(registry.RoleNFS) {
+		if node.ID == vl.cfg.Self || !node.Roles.Has(registry.RoleNFS) {
 			continue
 		}
-		addr, _ := vl.locator.resolve(node.ID)
-		wg.Go(func() { _, _ = vl.ask(ctx, addr, request{Mount: true}) })
+		wg.Go(func() { vl.awaitFrontEnd(ctx, node.ID) })
 	}
 	wg.Wait()
+}
+
+// mountBackoff spaces the requests to a front-end that has not answered.
+var mountBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+
+// awaitFrontEnd asks a node to follow the volumes' records until it has done so, or is no longer up.
+// A node goes on serving clients when one of its connections breaks.
+func (vl *volumeLifecycle) awaitFrontEnd(ctx context.Context, id cluster.NodeID) {
+	backoff := mountBackoff
+	for vl.health.view().Up[id] {
+		addr, _ := vl.locator.resolve(id)
+		_, err := vl.ask(ctx, addr, request{Mount: true})
+		if err == nil || !backoff.Sleep(ctx) {
+			return
+		}
+	}
 }
 
 // serveMount returns when this node's front-end has followed every change from before the call.

@@ -1,11 +1,14 @@
 package member
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -122,6 +126,59 @@ func TestUndeleteAwaitsFrontEnds(t *testing.T) {
 	if !mounted.Load() {
 		t.Error("the other node has not mounted the volume yet")
 	}
+}
+
+// A mountLosingNetwork breaks the connection that carries the next Mount request, while lose is set.
+type mountLosingNetwork struct {
+	peer.Network
+	lose      atomic.Bool
+	delivered atomic.Bool // a Mount request was sent intact
+}
+
+func (n *mountLosingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := n.Network.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return mountLosingConn{conn, n}, nil
+}
+
+type mountLosingConn struct {
+	net.Conn
+	network *mountLosingNetwork
+}
+
+func (c mountLosingConn) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte(`"mount":true`)) {
+		if c.network.lose.Swap(false) {
+			return 0, syscall.ECONNRESET
+		}
+		c.network.delivered.Store(true)
+	}
+	return c.Conn.Write(p)
+}
+
+// TestUndeleteRepeatsLostMountRequest breaks the connection over which UndeleteVolume asks another node to
+// mount the volume. That node is still up, so UndeleteVolume must ask it again before it returns.
+func TestUndeleteRepeatsLostMountRequest(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		network := &mountLosingNetwork{Network: testNetwork}
+		testNetwork = network
+		nodes := startCluster(t, 2, oneCopy)
+		ctx := within(t, time.Minute)
+		_, err := nodes[0].DeleteVolume(ctx, 1, time.Hour)
+		succeed(t, err)
+		network.delivered.Store(false)
+		network.lose.Store(true)
+		_, err = nodes[0].UndeleteVolume(ctx, 1, "")
+		succeed(t, err)
+		if network.lose.Load() {
+			t.Fatal("no request was lost")
+		}
+		if !network.delivered.Load() {
+			t.Error("the other node was not asked again")
+		}
+	})
 }
 
 // TestPurgedWhileAway: the group of a purged volume ends on every node, also on one that

@@ -125,13 +125,22 @@ const maxPool = 3
 // RequestVote asks a member for its vote. It retries after an error, because pooled connections
 // from before the member's last restart fail on first use, and a lost election costs seconds.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.retryPooled(func() error {
+		*resp = raft.RequestVoteResponse{}
+		return t.NetworkTransport.RequestVote(id, target, args, resp)
+	})
+}
+
+// retryPooled repeats a call that fails, until the call has had a new connection even if the pool
+// was full of broken ones. It gives up after a heartbeat timeout, or if this member has stepped aside.
+func (t *transport) retryPooled(call func() error) error {
 	begun := time.Now()
 	for try := 0; ; try++ {
-		err := t.NetworkTransport.RequestVote(id, target, args, resp)
-		if err == nil || try == maxPool || time.Since(begun) >= t.heartbeat {
+		err := call()
+		exhausted := try == maxPool || time.Since(begun) >= t.heartbeat
+		if err == nil || exhausted || t.layer.mute.active() {
 			return err
 		}
-		*resp = raft.RequestVoteResponse{}
 	}
 }
 

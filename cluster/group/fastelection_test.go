@@ -4,6 +4,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -139,4 +141,38 @@ func TestRequestVoteAgain(t *testing.T) {
 	if err := from.askVote(voter, old); err != nil {
 		t.Error(err)
 	}
+}
+
+// TestHeartbeatReplacesClosedConnections fills the leader's pool of connections to a follower and closes
+// them, as a rotation of the node keys does. The next heartbeat must reach the follower all the same.
+func TestHeartbeatReplacesClosedConnections(t *testing.T) {
+	c, leader := patient(t)
+	follower, g := c.followers()[0], leader.group
+	heartbeat := func() error {
+		req := followerState{term: g.raft.CurrentTerm()}.request(headerOf(leader.id))
+		return g.trans.AppendEntries(raft.ServerID(follower.id), raft.ServerAddress(follower.id), req, new(raft.AppendEntriesResponse))
+	}
+
+	// No heartbeat is answered before all have arrived, so each needs a connection of its own.
+	var arrived, answered sync.WaitGroup
+	arrived.Add(maxPool)
+	var count atomic.Int32
+	follower.group.trans.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if count.Add(1) <= maxPool {
+			arrived.Done()
+		}
+		arrived.Wait()
+		follower.group.trans.answerHeartbeat(rpc)
+	})
+	for range maxPool {
+		answered.Go(func() {
+			if err := heartbeat(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	answered.Wait()
+
+	g.layer.closeFrom("") // the outgoing connections
+	noError(t, heartbeat())
 }

@@ -12,10 +12,12 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/pki"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -49,19 +51,49 @@ const (
 	// resumeRotationEvery is the interval at which the leader of group 0 continues an unfinished rotation.
 	resumeRotationEvery = 5 * time.Second
 	rotationPausedAfter = time.Minute
+	// rotationPatience is how long after its first failure Rotate may repeat a step.
+	rotationPatience = 20 * time.Second
 )
+
+// rotationBackoff spaces the attempts of a step of Rotate.
+var rotationBackoff = wait.Backoff{First: 100 * time.Millisecond, Max: time.Second}
 
 // Rotate replaces the cluster's CA and the keys of all nodes, or finishes a rotation that has
 // begun. Every node must be up. If it fails midway, the cluster finishes it as soon as it can.
 func (s Security) Rotate(ctx context.Context) error {
-	err := s.rotation.advance(ctx, true)
+	err := outlastStall(ctx, func(ctx context.Context) error { return s.rotation.advance(ctx, true) })
 	if err == nil {
-		err = s.rotation.finish(ctx)
+		err = outlastStall(ctx, s.rotation.finish)
 	}
 	if err != nil && s.ms.keys.trust().Rotation != cluster.NotRotating {
 		return fmt.Errorf("the rotation is paused, and continues by itself: %w", err)
 	}
 	return err
+}
+
+// outlastStall repeats a step of a rotation while a node may only be stalled. A stall that deposes a
+// leader can also break the connections to that node. Proposals and reads of group 0 wait for the next
+// leader by themselves, but confirm needs a reply from the stalled node too. Each attempt starts from
+// the current record, so repeating a step is as safe as continuing on another node.
+func outlastStall(ctx context.Context, step func(context.Context) error) error {
+	err := step(ctx)
+	backoff, deadline := rotationBackoff, time.Now().Add(rotationPatience)
+	for mayBeStall(err) && time.Now().Before(deadline) {
+		if !backoff.Sleep(ctx) {
+			break
+		}
+		err = step(ctx)
+	}
+	return err
+}
+
+// mayBeStall reports whether a slow node can explain err. A node that refuses connections is not running.
+func mayBeStall(err error) bool {
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, peer.ErrRevoked) {
+		return false
+	}
+	disconnected := errors.Is(err, peer.ErrConnection) || errors.Is(err, peer.ErrUnreachable)
+	return disconnected || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, cluster.EAGAIN)
 }
 
 // Problems reports a rotation that does not finish.

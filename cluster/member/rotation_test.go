@@ -2,7 +2,10 @@ package member
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,7 +14,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -70,6 +75,89 @@ func TestRotation(t *testing.T) {
 		wantRefusal(t, startNode(t, "n4", t.TempDir(), loopback.Any()).Security().Join(ctx, n1.addr, token), "token")
 		awaitSecrets(t, n3.enrollNew(t, "n4"))
 	})
+}
+
+// A slowNetwork takes as long to connect as a busy machine needs for a TLS handshake.
+type slowNetwork struct{ peer.Network }
+
+func (n slowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if !wait.Sleep(ctx, 240*time.Millisecond) {
+		return nil, ctx.Err()
+	}
+	return n.Network.Dial(ctx, addr)
+}
+
+// TestRotationKeepsLeader rotates the keys on a network whose connections are slow to open. Each
+// rotation closes Raft's connections. The leader must replace them before it has to step down.
+func TestRotationKeepsLeader(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		testNetwork = slowNetwork{testNetwork}
+		n1, n2, _ := secureCluster3(t)
+		zero, err := n1.groups.group0()
+		succeed(t, err)
+		term := zero.group.Stats().Term
+		for i := range 20 {
+			succeed(t, n2.Security().Rotate(within(t, time.Minute)))
+			time.Sleep(3 * time.Second) // an election would end
+			if zero.group.Stats().Term != term {
+				t.Fatalf("rotation %d caused an election", i+1)
+			}
+		}
+	})
+}
+
+// A lanHost listens on its own address, and not on the loopback address that the fixture asks for.
+type lanHost struct {
+	*memnet.Host
+	addr string
+}
+
+func (h lanHost) Listen(string) (net.Listener, error) { return h.Host.Listen(h.addr) }
+
+// TestRotationSurvivesStalledLeader stalls the leader of group 0 just before a rotation, or in the
+// middle of it. The stall is long enough for an election, and for the other nodes to close their
+// connections to the leader. Rotate runs on a follower, and must finish the rotation.
+func TestRotationSurvivesStalledLeader(t *testing.T) {
+	for name, stage := range map[string]cluster.Rotation{
+		"before": cluster.NotRotating, "announced": cluster.RotationAnnounced, "switched": cluster.RotationSwitched,
+	} {
+		t.Run(name, simulated(func(t *testing.T) {
+			lan := memnet.NewLAN(1)
+			boot := func(ip string) *memnet.Host {
+				host := lan.Boot(netip.MustParseAddr(ip))
+				testNetwork = lanHost{host, net.JoinHostPort(ip, "7000")}
+				return host
+			}
+			leaderHost := boot("10.0.0.1")
+			n1 := secureFounder(t)
+			boot("10.0.0.2")
+			n2 := n1.enrollNew(t, "n2")
+			boot("10.0.0.3")
+			n3 := n1.enrollNew(t, "n3")
+			awaitVoters(t, n1, n2, n3)
+			n1.addSecrets(t)
+			zero, err := n1.groups.group0()
+			succeed(t, err)
+			if !zero.group.IsLeader() {
+				t.Fatal("the founder does not lead group 0")
+			}
+			before, term := n2.keys.trust(), zero.group.Stats().Term
+
+			ctx, rotated := within(t, 2*time.Minute), make(chan error, 1)
+			go func() { rotated <- n2.Security().Rotate(ctx) }()
+			for n2.keys.trust().Rotation != stage && ctx.Err() == nil {
+				time.Sleep(100 * time.Microsecond) // less than the latency of a message
+			}
+			leaderHost.Freeze()
+			time.Sleep(8 * time.Second)
+			leaderHost.Thaw()
+			succeed(t, <-rotated)
+			awaitRotation(t, before, n1, n2, n3)
+			if zero.group.Stats().Term == term {
+				t.Error("the stall caused no election")
+			}
+		}))
+	}
 }
 
 // interruptRotation commits a number of changes. The victim confirms the last of them, and stops before it is committed.

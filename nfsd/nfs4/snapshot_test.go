@@ -74,6 +74,7 @@ func TestCloseInDeletedSnapshot(t *testing.T) {
 		s := w.r.newSession("a")
 		o := s.mustOpen(s.root(), old)
 		w.takeover(s)
+		s.root() // only the first request in a slot can be a retransmission from before the takeover
 		fs.deleted.Store(true)
 		s.do(putfh(o.fh), getattr(proto.AttrChange), closeOp(o.sid)).is(proto.OK)
 		s.do(putfh(o.fh), getattr(proto.AttrChange), closeOp(forge(o.sid))).is(proto.ErrStale)

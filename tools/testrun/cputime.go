@@ -15,7 +15,7 @@ import (
 
 const (
 	// sampleInterval is the time between two readings of the processes' CPU time.
-	sampleInterval = 250 * time.Millisecond
+	sampleInterval = 500 * time.Millisecond
 	// clockTick is the unit of the times in /proc/PID/stat.
 	clockTick = 10 * time.Millisecond
 	// listedTests is the length of the list of the slowest tests.

@@ -2,6 +2,7 @@ package kclient
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -29,6 +30,9 @@ type Options struct {
 	Kernel string
 	// Memory is the memory size in UML's notation, including the page cache. The default is 1G.
 	Memory string
+	// PollEvery is the longest delay of a reply whose interrupt the guest has missed. The default
+	// of 2 ms suits measurements, and costs several percent of a processor while a command runs.
+	PollEvery time.Duration
 }
 
 // A Guest is a running kernel. It can run several commands concurrently.
@@ -41,6 +45,8 @@ type Guest struct {
 	exited  chan struct{}
 	ready   chan struct{}
 	polling chan struct{} // full while pollDevices sends signals
+
+	pollEvery time.Duration
 
 	mu      sync.Mutex
 	next    int
@@ -79,11 +85,12 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 		memory = "1G"
 	}
 	g := &Guest{
-		lab: l, tap: i, scratch: scratch,
+		lab: l, tap: i, scratch: scratch, pollEvery: cmp.Or(o.PollEvery, 2*time.Millisecond),
 		exited: make(chan struct{}), ready: make(chan struct{}), polling: make(chan struct{}, 1), waiting: map[int]chan int{},
 	}
 	g.process = l.Command(context.WithoutCancel(ctx), 0, "taskset", "-c", cpu, linux,
 		"mem="+memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "init="+init,
+		"lpj=5000000", "initcall_blacklist=raid6_select_algo,calibrate_xor_blocks", // skips the benchmarks of a boot, which take a second
 		"k_scratch="+scratch, "k_modules="+modules, "k_ip="+GuestAddr(i)+"/24", fmt.Sprintf("k_name=client%d", i), "k_end=1",
 		fmt.Sprintf("vec0:transport=tap,ifname=tap%d,depth=128,gro=1,mtu=%s", i, mtu), "con=null", "con0=fd:0,fd:1")
 	g.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -161,7 +168,7 @@ func (g *Guest) Console() string {
 	return strings.Join(g.tail, "\n")
 }
 
-// pollDevices makes the guest check its devices every 2 ms, until ctx ends. User-mode Linux
+// pollDevices makes the guest check its devices regularly, until ctx ends. User-mode Linux
 // misses the interrupt for about 1% of replies, more often the faster the server is, and
 // would otherwise wait 200 ms for TCP to retransmit.
 func (g *Guest) pollDevices(ctx context.Context) {
@@ -172,7 +179,7 @@ func (g *Guest) pollDevices(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	for range time.Tick(2 * time.Millisecond) {
+	for range time.Tick(g.pollEvery) {
 		if ctx.Err() != nil || g.process.Process.Signal(syscall.SIGIO) != nil {
 			return
 		}

@@ -2,20 +2,27 @@
 # First process of a guest: mounts what a shell needs, loads the NFS client,
 # brings up the network, and then runs the commands whose numbers it reads
 # from the console, each in the background, reporting the exit status of each.
-export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C.UTF-8
+#
+# The variables k_* come from the kernel's command line. Each program that a
+# guest starts and each file that it opens is expensive, so this script starts
+# few programs, and sets only the one category of the locale that differs from C.
+export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_CTYPE=C.UTF-8
 mount -t proc proc /proc
-mount -t sysfs sys /sys
-mount -t devtmpfs dev /dev 2>/dev/null
-mkdir -p /dev/shm 2>/dev/null && mount -t tmpfs tmpfs /dev/shm
-option() { sed -n "s#.* k_$1=\([^ ]*\).*#\1#p" /proc/cmdline; }
-scratch=$(option scratch)
-for d in /run /tmp /mnt /var/lib/nfs /root; do mount -t tmpfs tmpfs $d; done
-modules=/run/kmod/lib/modules/$(uname -r)
-mkdir -p /mnt/nfs /mnt/scratch /mnt/host "$modules"
-mount -t hostfs none /mnt/scratch -o "$scratch"
-mount -t hostfs -o ro none /mnt/host
-mount -t hostfs -o ro none "$modules" -o "$(option modules)"
-for m in nfsv4 nfsv3; do modprobe -q -d /run/kmod $m; done
+mount -t tmpfs tmpfs /run
+read -r release </proc/sys/kernel/osrelease
+echo "sys /sys sysfs defaults
+dev /dev devtmpfs defaults
+tmpfs /dev/shm tmpfs X-mount.mkdir
+tmpfs /tmp tmpfs defaults
+tmpfs /mnt tmpfs defaults
+tmpfs /var/lib/nfs tmpfs defaults
+tmpfs /root tmpfs defaults
+none /mnt/scratch hostfs X-mount.mkdir,$k_scratch
+none /mnt/host hostfs X-mount.mkdir,ro
+none /run/kmod/lib/modules/$release hostfs X-mount.mkdir,ro,$k_modules" >/run/fstab
+mount --all --fstab /run/fstab
+mkdir /mnt/nfs
+modprobe -q -d /run/kmod -a nfsv4 nfsv3
 # The kernel loads further modules on demand, such as ciphers.
 printf '#!/bin/sh\nexec modprobe -d /run/kmod "$@"\n' >/run/modprobe
 chmod +x /run/modprobe
@@ -24,11 +31,12 @@ echo /run/modprobe >/proc/sys/kernel/modprobe
 # permanently: it reads the frame into a buffer that the host cannot write to,
 # treats the error as a device failure, and sends nothing more. Reserve a
 # sixteenth of the memory for frames.
-echo $(($(sed -n 's/MemTotal: *\([0-9]*\).*/\1/p' /proc/meminfo) / 16)) >/proc/sys/vm/min_free_kbytes
-ip link set lo up
-ip addr add "$(option ip)" dev vec0
-ip link set vec0 up
-hostname "$(option name)"
+read -r _ memory _ </proc/meminfo
+echo $((memory / 16)) >/proc/sys/vm/min_free_kbytes
+echo "link set lo up
+addr add $k_ip dev vec0
+link set vec0 up" | ip -batch -
+echo "$k_name" >/proc/sys/kernel/hostname
 stty -echo 2>/dev/null
 # Opening /run/tick for reading waits for the next tick, which comes every 0.1 s.
 mkfifo -m 644 /run/tick /run/never

@@ -23,12 +23,20 @@ type client struct {
 // installed kernel.
 var kernel = os.Getenv("HAWSER_TEST_KERNEL")
 
+// pollInterval returns the guests' PollEvery. Only measurements need the default, which is expensive.
+func pollInterval() time.Duration {
+	if os.Getenv("HAWSER_COMPARE") != "" || os.Getenv("HAWSER_LATENCY") != "" {
+		return 0
+	}
+	return 15 * time.Millisecond
+}
+
 // client boots a kernel on tap i.
 func (c *testCluster) client(i int, memory string) *client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	g, err := c.lab.StartGuest(ctx, i, kclient.Options{Kernel: kernel, Memory: memory})
+	g, err := c.lab.StartGuest(ctx, i, kclient.Options{Kernel: kernel, Memory: memory, PollEvery: pollInterval()})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/parse"
@@ -153,18 +155,39 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 	if len(unused) == 0 {
 		return nil
 	}
-	if err := p.commitPurge(ctx, unused); err != nil {
-		return err
-	}
+	err = p.commitPurge(ctx, unused) // a command that is interrupted may have been applied
 	for _, f := range unused {
-		if !p.wasPurged(&f) {
+		switch {
+		case p.wasPurged(&f):
+			p.Deleted, p.DeletedBytes = p.Deleted+1, p.DeletedBytes+f.Bytes
+			p.Logger.Debug("purged a file", "path", p.path(f.Path), "uid", f.UID, "bytes", f.Bytes)
+		case err == nil:
 			p.Skipped++
-			continue
 		}
-		p.Deleted, p.DeletedBytes = p.Deleted+1, p.DeletedBytes+f.Bytes
-		p.Logger.Debug("purged a file", "path", p.path(f.Path), "uid", f.UID, "bytes", f.Bytes)
 	}
-	return nil
+	return err
+}
+
+// keepTotals copies the pass's totals of deletions to a record that someone else has written
+// meanwhile. That write has ended ctx, and makes the pass's own saves fail.
+func (p *pass) keepTotals(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout)
+	defer cancel()
+	own, unneeded := p.run.Job(), errors.New("the record needs no change")
+	_, err := durable.Update(ctx, p.Volume, p.key(), func(j *volume.Job) error {
+		r, err := decode(*j)
+		superseded := j.ID == own.ID && j.Version != own.Version
+		if err != nil || !superseded || r.Deleted >= p.Deleted {
+			return cmp.Or(err, unneeded)
+		}
+		r.Deleted, r.DeletedBytes = p.Deleted, p.DeletedBytes
+		j.Cursor = encode(r.cursor)
+		return nil
+	})
+	if errors.Is(err, unneeded) {
+		return nil
+	}
+	return err
 }
 
 // commitPurge deletes files through the safety net or, until the cluster has that, as earlier releases did.

@@ -163,3 +163,47 @@ func TestPurgeWaitsForConfirmedTime(t *testing.T) {
 	f.held = 0
 	f.runPurge("")
 }
+
+// TestPurgeCountsAcrossChange changes a rule between a pass's deletion and its save, as `lifecycle set --yes`
+// does with its second step. The rule must keep both the change and the count. A rule that was removed
+// meanwhile must stay removed, and one that has replaced it must begin at zero.
+func TestPurgeCountsAcrossChange(t *testing.T) {
+	set := func(f *fixture) {
+		f.spec.PurgeAfter = 2 * purgeAge
+		f.check(Set(t.Context(), f, f.spec))
+	}
+	remove := func(f *fixture) {
+		_, err := Remove(t.Context(), f, f.spec.Dir, f.spec.Match)
+		f.check(err)
+	}
+	for name, c := range map[string]struct {
+		changes []func(*fixture)
+		want    string
+	}{
+		"changed":  {[]func(*fixture){set}, "1440h0m0s: 2 files, 3 bytes"},
+		"removed":  {[]func(*fixture){remove}, ""},
+		"replaced": {[]func(*fixture){remove, set}, "1440h0m0s: 0 files, 0 bytes"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newPurgeFixture(t, "a=1", "b=22")
+			f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+			f.once(volume.KindDeleteEntries, func(fsm.Body) {
+				f.once(volume.KindPutJob, func(fsm.Body) {
+					for _, change := range c.changes {
+						change(f)
+					}
+				})
+			})
+			if err := f.attempt(); err == nil {
+				t.Fatal("the pass has saved over the change")
+			}
+			got := ""
+			for _, r := range All(f.View()) {
+				got += fmt.Sprintf("%v: %d files, %d bytes", r.PurgeAfter, r.Deleted, r.DeletedBytes)
+			}
+			if got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}

@@ -130,7 +130,8 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return p.commit(ctx, volume.DeleteJob{JobKey: p.key(), ID: run.Job().ID})
 	}
 	if p.Scanned = w.Now(); p.Purges() {
-		return cmp.Or(stuck, p.purge(ctx))
+		err := p.purge(ctx)
+		return cmp.Or(stuck, err, p.keepTotals(ctx))
 	}
 	units, err := p.scan(ctx)
 	if err != nil {

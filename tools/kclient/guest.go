@@ -33,6 +33,8 @@ type Options struct {
 	// PollEvery is the longest delay of a reply whose interrupt the guest has missed. The default
 	// of 2 ms suits measurements, and costs several percent of a processor while a command runs.
 	PollEvery time.Duration
+	// Label, which consists of letters and digits, appears in the arguments of the kernel's process.
+	Label string
 }
 
 // A Guest is a running kernel. It can run several commands concurrently.
@@ -72,7 +74,7 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	if err != nil {
 		return nil, err
 	}
-	scratch, err := os.MkdirTemp("", "kclient-")
+	scratch, err := os.MkdirTemp("", "kclient-"+o.Label)
 	if err != nil {
 		return nil, err
 	}

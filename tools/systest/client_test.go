@@ -36,7 +36,8 @@ func (c *testCluster) client(i int, memory string) *client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	g, err := c.lab.StartGuest(ctx, i, kclient.Options{Kernel: kernel, Memory: memory, PollEvery: pollInterval()})
+	test, _, _ := strings.Cut(c.t.Name(), "/") // the label lets testrun charge the guest's CPU time to the test
+	g, err := c.lab.StartGuest(ctx, i, kclient.Options{Kernel: kernel, Memory: memory, PollEvery: pollInterval(), Label: test})
 	if err != nil {
 		c.t.Fatal(err)
 	}

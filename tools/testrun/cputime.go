@@ -27,17 +27,18 @@ type timing struct {
 	Test string
 	// Took leaves out the time in which a parallel test waited for its turn.
 	Took, CPU time.Duration
-	// Shared means that other tests of the same program ran meanwhile, so that CPU is an estimate.
+	// Shared means that other tests of the same program ran meanwhile, so that CPU is partly an estimate.
 	Shared bool
 }
 
-// A cpuMeter charges the CPU time of each test program and its descendants, such as servers and
-// guests, in equal parts to the tests that the program is running. It is safe for concurrent use.
+// A cpuMeter charges the CPU time of each test program to the tests that it is running. A child, such
+// as a server or a guest, belongs to the test whose name is in its arguments, as it is in the path of
+// a temporary directory. The tests share the remaining time equally. It is safe for concurrent use.
 type cpuMeter struct {
 	mu      sync.Mutex
 	running map[string]map[string]bool // by package, the tests and subtests that have begun and not paused
 	timings map[testID]*timing
-	used    map[int]time.Duration // by process of a test program, the CPU time at the last sample
+	used    map[int]time.Duration // by process, the CPU time at the last sample
 	sampled time.Time
 }
 
@@ -73,11 +74,18 @@ func (m *cpuMeter) watch(done <-chan struct{}) {
 	}
 }
 
+// A process is a test program or one of its children.
+type process struct {
+	pid  int
+	args string
+	cpu  time.Duration // with that of its descendants
+}
+
 // A testProgram is a process that `go test` has started.
 type testProgram struct {
-	pid int
-	dir string        // that of its package
-	cpu time.Duration // with that of its descendants
+	process
+	dir      string // that of its package
+	children []process
 }
 
 func (m *cpuMeter) sample(programs []testProgram) {
@@ -87,20 +95,32 @@ func (m *cpuMeter) sample(programs []testProgram) {
 	m.sampled = time.Now()
 	before := m.used
 	m.used = map[int]time.Duration{}
-	for _, p := range programs {
+	usedSince := func(p process) time.Duration {
 		m.used[p.pid] = max(p.cpu, before[p.pid]) // an orphan takes its time with it
+		return m.used[p.pid] - before[p.pid]
+	}
+	for _, p := range programs {
 		tests := m.activeIn(p.dir)
+		common, own := usedSince(p.process), map[testID]time.Duration{}
+		for _, child := range p.children {
+			used := usedSince(child)
+			if i := slices.IndexFunc(tests, func(id testID) bool { return strings.Contains(child.args, id.name) }); i >= 0 {
+				own[tests[i]] += used
+				common -= used
+			}
+		}
 		for _, id := range tests {
 			t := cmp.Or(m.timings[id], &timing{Test: id.String()})
 			t.Took += elapsed
-			t.CPU += (m.used[p.pid] - before[p.pid]) / time.Duration(len(tests))
+			t.CPU += own[id] + max(0, common)/time.Duration(len(tests))
 			t.Shared = t.Shared || len(tests) > 1
 			m.timings[id] = t
 		}
 	}
 }
 
-// activeIn returns the top-level tests that the program in a directory is running.
+// activeIn returns the top-level tests that the program in a directory is running. Longer names come
+// first, because they may contain shorter ones.
 func (m *cpuMeter) activeIn(dir string) (active []testID) {
 	root, _ := os.Getwd() // without it, no directory matches
 	pkg := module + strings.TrimPrefix(dir, root)
@@ -110,6 +130,7 @@ func (m *cpuMeter) activeIn(dir string) (active []testID) {
 			active = append(active, id)
 		}
 	}
+	slices.SortFunc(active, func(a, b testID) int { return len(b.name) - len(a.name) })
 	return active
 }
 
@@ -145,7 +166,7 @@ func printSlowest(out io.Writer, timings []timing) {
 	if len(timings) == 0 {
 		return
 	}
-	fmt.Fprintf(out, "The slowest tests, in seconds (~ marks a share of the CPU time of parallel tests):\n%6s %6s  %7s\n", "total", "CPU", "waiting")
+	fmt.Fprintf(out, "The slowest tests, in seconds (~ marks CPU time that is partly a share of that of parallel tests):\n%6s %6s  %7s\n", "total", "CPU", "waiting")
 	for _, t := range slowest(timings) {
 		mark := " "
 		if t.Shared {
@@ -181,7 +202,12 @@ func testPrograms() (programs []testProgram) {
 			continue
 		}
 		dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", p.PID))
-		programs = append(programs, testProgram{p.PID, dir, cpu(p)})
+		program := testProgram{process: process{pid: p.PID, cpu: cpu(p)}, dir: dir}
+		for _, child := range children[p.PID] {
+			args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", child.PID))
+			program.children = append(program.children, process{child.PID, string(args), cpu(child)})
+		}
+		programs = append(programs, program)
 	}
 	return programs
 }

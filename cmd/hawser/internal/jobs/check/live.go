@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -73,10 +74,15 @@ func (s liveStores) All() []cluster.StoreID {
 	return slices.DeleteFunc(s.data.All(), func(id cluster.StoreID) bool { return !s.Reachable(id) })
 }
 
-// Reachable implements Stores.
+// Reachable implements Stores. A removed store is closed at once, but health can still show it as up.
 func (s liveStores) Reachable(id cluster.StoreID) bool {
+	r, err := s.member.Registry()
+	if err != nil {
+		return false
+	}
+	record, _ := r.Store(id)
 	_, up := s.member.Addr(id)
-	return up
+	return up && record.State != registry.StoreRemoved
 }
 
 // Lost implements Stores.

@@ -113,3 +113,16 @@ func TestHiddenStore(t *testing.T) {
 	eventually(t, "the store is served", func() bool { _, served := n.disks.Server.Local(1); return served && len(n.disks.Reports()) == 1 })
 	n.use(func(c *client.Client) { readFiles(t, c, "main") })
 }
+
+// TestCheckAfterDiskRemoval removes a disk that empty replica sets still name. A check right
+// afterwards must not report the closed disk as a problem.
+func TestCheckAfterDiskRemoval(t *testing.T) {
+	t.Parallel()
+	n := startSingle(t, config(t, "n1"), api.Class{Copies: 1})
+	n.serving()
+	eventually(t, "a replica set names the disk", func() bool { return len(n.member.Volumes()[0].View().ReplicaSets()) > 0 })
+	if _, err := n.RemoveDisk(within(t), api.DiskRequest{Store: 1, Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	n.clean()
+}

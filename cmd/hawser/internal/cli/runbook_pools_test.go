@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
@@ -58,15 +59,16 @@ func (d *drill) formLargePool() {
 	d.await(d.nodes[0], "can be stopped safely", "safe-to-stop", "n3")
 	d.until("all nodes vote in both groups", func() (string, bool) {
 		st, err := api.Dial(d.nodes[1].conf.Listen.Admin).Status(d.Context())
-		votes := 0
+		voters := map[cluster.GroupID]int{}
 		for _, g := range st.Cluster.Groups {
 			for _, m := range g.Members {
 				if m.Voter {
-					votes++
+					voters[g.ID]++
 				}
 			}
 		}
-		return fmt.Sprint(st.Cluster.Groups, err), votes >= 5+3
+		const far = 2 // the group of the second volume
+		return fmt.Sprint(st.Cluster.Groups, err), voters[cluster.ClusterGroup] == 5 && voters[far] == 3
 	})
 }
 

@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"fmt"
 	"go/ast"
 	"go/build/constraint"
 	"go/parser"
@@ -67,11 +68,22 @@ func ciTargets(t *testing.T) (targets []string) {
 	return targets
 }
 
+// turns is the number of groups of shards that take turns in CI. See TURN in tools/testrun/shards.mk.
+const turns = 3
+
+// ciCommands returns the commands that CI runs in any of its turns.
+func ciCommands(t *testing.T) (commands []command) {
+	for turn := range turns {
+		commands = append(commands, commandsOf(t, append(ciTargets(t), fmt.Sprint("TURN=", turn))...)...)
+	}
+	return commands
+}
+
 // TestEveryTestRuns checks that CI and `make test-full` select each test. Benchmarks need an idle
 // machine, and must belong to a target of their own. A test that is selected and then skips itself
 // fails `make test-wide`.
 func TestEveryTestRuns(t *testing.T) {
-	ci := commandsOf(t, ciTargets(t)...)
+	ci := ciCommands(t)
 	full := commandsOf(t, "test-full", "lint")
 	benchmarks := commandsOf(t, "bench", "compare", "compare-rdma")
 	count := 0
@@ -102,7 +114,7 @@ var toolchainTags = []string{"linux", "cgo", "race", "osusergo"}
 // TestEveryTagIsBuilt checks that CI tests, vets and runs staticcheck on each file that has one of
 // the project's build tags.
 func TestEveryTagIsBuilt(t *testing.T) {
-	ci := commandsOf(t, ciTargets(t)...)
+	ci := ciCommands(t)
 	for _, f := range sourceFiles(t) {
 		ownTags := ownTags(f.constraint)
 		for _, tag := range ownTags {

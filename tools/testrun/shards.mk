@@ -1,16 +1,25 @@
 # The shards of `make test-wide` and `make test-full`. The Makefile includes this file.
 # Each has a target shard-NAME, and lists the Debian packages and the programs that it needs.
 
-# The shard system keeps every CPU busy, and runs first. The others then run in two lanes: those
-# that wait for timers in real time, and with a lower priority those that only compute.
-REALTIME_SHARDS  := units race kubernetes tls systemd package
-COMPUTING_SHARDS := faults links model mutations simulators rdma
+# The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
+# time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
+REALTIME_SHARDS  := units race kubernetes tls systemd
+COMPUTING_SHARDS := faults links rdma model simulators mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
-SHARDS ?= $(ALL_SHARDS)
-SLICE  ?= $(shell git rev-parse HEAD 2>/dev/null)
+SLICE ?= $(shell git rev-parse HEAD 2>/dev/null)
+SLICE_NUMBER = $(firstword $(shell cksum <<<'$(SLICE)'))
+
+# These shards test Hawser on other platforms, which few changes affect. In the wide tier they take turns.
+TURN0 := kubernetes
+TURN1 := rdma tls
+TURN2 := systemd package
+TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 3)))
+WIDE_SHARDS = $(filter-out $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
+SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
+
 RESULTS := $(BIN)/results
 
-## test-wide: CI's second stage: the tests beyond the gate in a short form, with the slice of each matrix that SLICE chooses (default: the commit); needs root and micromamba
+## test-wide: CI's second stage: the tests beyond the gate in a short form, with the slice of each matrix and the platform that SLICE chooses (default: the commit); needs root and micromamba
 ## test-full: every test with its whole matrices and long runs; for both, SHARDS="NAME ..." selects shards
 test-wide: export HAWSER_TIER = wide
 test-wide: export HAWSER_SLICE = $(SLICE)
@@ -25,14 +34,14 @@ test-wide test-full: packages $(BIN)/testrun
 	@rm -f $(SHARDS:%=$(RESULTS)/%.json)
 	@$(MAKE) -s $(BIN)/testrun $(addprefix $(BIN)/,$(foreach s,$(SHARDS),$($s_PROGRAMS)))
 	@for s in $(filter system,$(SHARDS)); do $(MAKE) --no-print-directory shard-$$s TIMEOUT=$(TIMEOUT) || true; done
-	@$(MAKE) --no-print-directory -k -j2 lane-realtime lane-computing TIMEOUT=$(TIMEOUT) || true
+	@$(MAKE) --no-print-directory -k -j3 lane-realtime $(addprefix computing-,$(filter $(SHARDS),$(COMPUTING_SHARDS))) TIMEOUT=$(TIMEOUT) || true
 	@echo 'To repeat a shard: $(strip make $@ $(REPLAY) SHARDS=NAME)'
 	@$(BIN)/testrun report $(RESULTS) $(SHARDS)
 
 lane-realtime:
 	@for s in $(filter $(SHARDS),$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
-lane-computing:
-	@for s in $(filter $(SHARDS),$(COMPUTING_SHARDS)); do nice -n 5 $(MAKE) --no-print-directory shard-$$s; done
+$(COMPUTING_SHARDS:%=computing-%): computing-%:
+	@nice -n 5 $(MAKE) --no-print-directory shard-$*
 
 SHARD      = $(BIN)/testrun shard $(RESULTS) $(@:shard-%=%)
 SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
@@ -55,7 +64,7 @@ shard-simulators:
 	@$(SHARD_TEST) $(call beyondGate,$(addprefix ./,$(SIMULATORS)))
 
 # The wide tier races only a part of the packages.
-shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(firstword $(shell cksum <<<'$(HAWSER_SLICE)')))
+shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(SLICE_NUMBER))
 shard-race:
 	@$(SHARD) $(MAKE_AGAIN) test-race
 
@@ -108,4 +117,4 @@ $(BIN)/testrun: $(wildcard tools/testrun/*.go)
 $(BIN)/kernels/trixie/tlshd: tools/kclient/kernels.sh
 	bash $< $(BIN)/kernels trixie
 
-.PHONY: test-wide test-full lane-realtime lane-computing $(addprefix shard-,$(ALL_SHARDS))
+.PHONY: test-wide test-full lane-realtime $(COMPUTING_SHARDS:%=computing-%) $(addprefix shard-,$(ALL_SHARDS))

@@ -58,7 +58,7 @@ STATIC     := env CGO_ENABLED=0 GOFLAGS='$(GOFLAGS) -gcflags=all=-dwarf=false'
 GOSTATIC   := $(STATIC) $(GO)
 GOTEST     := $(GOSTATIC) test $(TESTFLAGS) -count=1
 RACETEST   := $(GO) test $(TESTFLAGS) -count=1 -race
-# Only the gate uses Go's test cache. tools/testrun/inputs.sh tells it about the inputs that it cannot see.
+# The gate uses Go's test cache. tools/testrun/inputs.sh tells it about the inputs that it cannot see.
 GATETEST    = $(GOSTATIC) test $(TESTFLAGS) $(GATEFLAGS)
 
 # Property tests use a fixed seed everywhere but in the soak.

@@ -16,7 +16,8 @@ machine() {
 }
 
 programs() {
-	"${GO:-go}" list -tags mutation -deps -export -f '{{.BuildID}}' ./cmd/hawser ./tools/systest/work
+	# A stamp of the commit would change the digest with every edit of any file.
+	"${GO:-go}" list -buildvcs=false -tags mutation -deps -export -f '{{.BuildID}}' ./cmd/hawser ./tools/systest/work
 	cat tools/systest/testdata/*
 }
 

@@ -39,6 +39,13 @@ type drillNode struct {
 // drillData is the content of /main/file. It is too large to be stored in the metadata.
 var drillData = bytes.Repeat([]byte("a checkpoint\n"), 20_000)
 
+// Context returns a context for one request. It has a limit, because an NFS call waits for as long as its volume has no quorum.
+func (d *drill) Context() context.Context {
+	ctx, cancel := context.WithTimeout(d.T.Context(), testtier.Guard)
+	d.Cleanup(cancel)
+	return ctx
+}
+
 func (d *drill) must(err error) {
 	d.Helper()
 	if err != nil {
@@ -182,7 +189,7 @@ func (d *drill) awaitRefusal(n *drillNode, want string, args ...string) {
 func (d *drill) forward(from, to string) (block func()) {
 	ln, err := net.Listen("tcp", from)
 	d.must(err)
-	ctx, cancel := context.WithCancel(d.Context())
+	ctx, cancel := context.WithCancel(d.T.Context())
 	pipe := func(dst, src net.Conn) {
 		defer context.AfterFunc(ctx, func() { _ = src.Close() })()
 		_, _ = io.Copy(dst, src) // either side may hang up

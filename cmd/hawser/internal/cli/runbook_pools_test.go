@@ -11,9 +11,13 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
+
+// farGroup is the group of the volume far.
+const farGroup cluster.GroupID = 2
 
 // formPools creates a cluster with a node for each letter, which names its pool. The first pool
 // has /main/file, and pool b has /far/file.
@@ -33,6 +37,14 @@ func (d *drill) formPools(pools string) {
 	d.awaitWell(d.nodes...)
 	d.mount(d.nodes[0], "main", d.writeFile)
 	d.mount(d.nodes[1], "far", d.writeFile)
+}
+
+// leadsFar reports whether a node leads the volume far.
+func (d *drill) leadsFar(n *drillNode) bool {
+	d.Helper()
+	st, err := api.Dial(n.conf.Listen.Admin).Status(d.Context())
+	d.must(err)
+	return slices.ContainsFunc(st.Cluster.Groups, func(g member.GroupStatus) bool { return g.ID == farGroup && g.Leader == st.Cluster.Self })
 }
 
 func drillLostPool(d *drill) {
@@ -67,8 +79,7 @@ func (d *drill) formLargePool() {
 				}
 			}
 		}
-		const far = 2 // the group of the second volume
-		return fmt.Sprint(st.Cluster.Groups, err), voters[cluster.ClusterGroup] == 5 && voters[far] == 3
+		return fmt.Sprint(st.Cluster.Groups, err), voters[cluster.ClusterGroup] == 5 && voters[farGroup] == 3
 	})
 }
 
@@ -216,6 +227,10 @@ func TestSwitchToDoubtfulReplicas(t *testing.T) {
 	d := newDrill(t, nil)
 	d.formPools("abb")
 	n1, voter, stale := d.nodes[0], d.nodes[1], d.nodes[2]
+	if !d.leadsFar(voter) { // either node can be the only voter
+		voter, stale = stale, voter
+	}
+	voterName, staleName := voter.conf.Node.Name, stale.conf.Node.Name
 	d.stop(stale)
 	d.mount(voter, "far", func(c *client.Client, root client.FH) {
 		_, err := c.Mkdir(d.Context(), root, "newer", 0o755)
@@ -240,17 +255,17 @@ func TestSwitchToDoubtfulReplicas(t *testing.T) {
 	recoverCluster()
 	stale.conf.Node.Pool = "c"
 	rejoin(stale)
-	d.awaitRefusal(n1, "node n3 of another pool keeps one, which may be stale", "pool", "recover", "b", "--yes")
-	if warnings := switchTo("b", "n3"); !strings.Contains(warnings, "continues in pool c") || strings.Contains(warnings, lacksData) {
+	d.awaitRefusal(n1, "node "+staleName+" of another pool keeps one, which may be stale", "pool", "recover", "b", "--yes")
+	if warnings := switchTo("b", staleName); !strings.Contains(warnings, "continues in pool c") || strings.Contains(warnings, lacksData) {
 		t.Errorf("the first switch warns %q", warnings)
 	}
 	d.wantFile(stale, "far")
 	d.exec(n1, "pool", "recover", "c", "--accept", "--yes")
 
 	rejoin(voter)
-	d.await(n1, "node n2 keeps a newer replica", "pool", "recover", "c", "--dry-run")
+	d.await(n1, "node "+voterName+" keeps a newer replica", "pool", "recover", "c", "--dry-run")
 	d.stop(stale)
-	d.wantOutput(switchTo("c", "n2"), lacksData)
+	d.wantOutput(switchTo("c", voterName), lacksData)
 	d.await(n1, "/far/newer", "find", "/far")
 	d.exec(n1, "pool", "recover", "b", "--accept", "--yes")
 
@@ -259,5 +274,5 @@ func TestSwitchToDoubtfulReplicas(t *testing.T) {
 	rejoin(voter)
 	d.await(n1, "/far/newer", "find", "/far")
 	rejoin(stale)
-	d.wantOutput(switchTo("b", "n3", "--volume", "far", "--index", d.lastIndex("n3", "kept")), lacksData)
+	d.wantOutput(switchTo("b", staleName, "--volume", "far", "--index", d.lastIndex(staleName, "kept")), lacksData)
 }

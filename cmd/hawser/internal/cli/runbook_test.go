@@ -459,7 +459,7 @@ func drillServe(d *drill) {
 	d.form(3)
 	args := d.documented("hawser data serve n1.yaml n2.yaml", append(d.stopAll(), "--listen", loopback.Addr(d))...)
 	var r running
-	ctx, cancel := context.WithCancel(d.Context())
+	ctx, cancel := context.WithCancel(d.T.Context())
 	r.cancel, r.ended = cancel, make(chan error, 1)
 	cmd := Root("test")
 	cmd.SetArgs(args)

@@ -209,3 +209,19 @@ func TestLockStatesAndOpensShareLimit(t *testing.T) {
 	r.lock(open, "p", span{3, 3})
 	r.open("a", modeW, 0)
 }
+
+// TestLockRetryFindsEitherRecord restores two records of one lock-owner that holds no range. A retry of the LOCK
+// that has made either record must not store that record again.
+func TestLockRetryFindsEitherRecord(t *testing.T) {
+	for retried := range 2 {
+		r := loadedOpenRig(t, rigV41)
+		open := r.revive("o")
+		requests := []LockArgs{r.lockRequest(open, "p"), r.lockRequest(open, "p")}
+		for _, a := range requests {
+			r.restoreLock(a)
+		}
+		if record := r.beginLock(requests[retried]).Record(); record != nil {
+			t.Errorf("the retry of LOCK %d stores %+v again", retried, record)
+		}
+	}
+}

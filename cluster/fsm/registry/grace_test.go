@@ -141,3 +141,14 @@ func TestNewHostDisplacesOldest(t *testing.T) {
 		}
 	}
 }
+
+// TestRecoveryDuringGrace begins a grace period while the last one is open. Nobody could take a lock in
+// between, so the first one must not count as ended, or its clients would lose their right to reclaim.
+func TestRecoveryDuringGrace(t *testing.T) {
+	f := newGraceFixture(t)
+	first := f.beginGrace()
+	second := f.beginGrace()
+	if got := f.view().Grace("a"); second <= first || got != (Grace{Index: second}) {
+		t.Errorf("got %+v after the grace periods %d and %d", got, first, second)
+	}
+}

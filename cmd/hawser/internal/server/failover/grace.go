@@ -56,6 +56,9 @@ func (g *gracePeriod) lastEnded() uint64 {
 	return g.index
 }
 
+// missedBy reports whether a host has missed a grace period. knows is the latest one that the host was told of.
+func (g *gracePeriod) missedBy(knows uint64) bool { return knows < g.lastEnded() }
+
 // restartOnGrace replaces the front-end, and returns true, if its pool has begun another grace period.
 func (f *FrontEnd) restartOnGrace(r registry.View, pool string) bool {
 	if r.Grace(pool).Index == f.grace.index {

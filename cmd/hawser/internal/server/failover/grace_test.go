@@ -386,3 +386,18 @@ func TestGraceRunsOnlyAfterRecovery(t *testing.T) {
 		}
 	})
 }
+
+// TestMissedGrace checks that a host which knows only of the first of two grace periods has missed the
+// second as soon as that has ended, also if the front-end began while it was open.
+func TestMissedGrace(t *testing.T) {
+	const first, second = 10, 20
+	g := &gracePeriod{index: second, ended: first}
+	g.open.Store(true)
+	if !g.missedBy(first-1) || g.missedBy(first) {
+		t.Error("while the second is open, only a host that does not know the first must have missed one")
+	}
+	g.open.Store(false)
+	if !g.missedBy(first) || g.missedBy(second) {
+		t.Error("after the second, only a host that does not know it must have missed one")
+	}
+}

@@ -41,7 +41,7 @@ func (f *FrontEnd) monitorHost(ctx context.Context, h registry.LockHost) (missed
 	if !listed {
 		return false, f.cfg.Member.PutLockHost(ctx, h, f.grace.index)
 	}
-	if knows >= f.grace.lastEnded() {
+	if !f.grace.missedBy(knows) {
 		return false, nil
 	}
 	f.grace.returned.Store(h, nil)

@@ -230,3 +230,20 @@ func TestOnlyIdleUnitsGoToTheTrash(t *testing.T) {
 	e.records("a unit without files", e.detach("empty", 1000), 1)
 	e.check()
 }
+
+// TestBinLastsForItsLatestDeletion puts three files into one bin. The bin must stay for as long as any
+// of their records promises an undo, even if the last file has a shorter time in the trash.
+func TestBinLastsForItsLatestDeletion(t *testing.T) {
+	e := newDeletionEnv(t)
+	var promised cluster.Time
+	for i, trash := range []cluster.Time{1000, 1000, 10} {
+		name := string(rune('a' + i))
+		e.add(e.top, name, cluster.TypeRegular)
+		c := e.deletion(CausePurge, name)
+		c.Trash = trash
+		promised = max(promised, e.records("a purge", c, 1)[0].UndoUntil)
+		if bins := e.view.Removals(); len(bins) != 1 || bins[0].Due != promised {
+			t.Fatalf("after file %s: got the bins %+v, want one that is due at %d", name, bins, promised)
+		}
+	}
+}

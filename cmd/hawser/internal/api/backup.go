@@ -31,8 +31,14 @@ type CreateBackupRequest struct {
 	// Key, unless it is empty, names the key that encrypts a new destination, or that replaces the key of an encrypted one.
 	// backup.NoKey asks for a plain destination.
 	Key string `json:"encryption,omitempty"`
-	// Confirmed lets a reduced retention delete backups without a grace period.
+	// Confirmed lets a reduced retention delete backups without a grace period. See SkipsGrace.
 	Confirmed bool `json:"confirmed,omitempty"`
+}
+
+// SkipsGrace reports whether the request confirms a retention. A request that gives none leaves the
+// grace period of an earlier change alone.
+func (r CreateBackupRequest) SkipsGrace() bool {
+	return r.Confirmed && (r.Keep != nil || r.KeepWithin != nil)
 }
 
 // A BackupRequest starts a restore, verify or prune job.

@@ -9,7 +9,7 @@ type LifecycleRule struct {
 	Path string `json:"path"`
 	lifecycle.Rule
 	// Confirmed, in a request to set or remove the rule, skips the grace period of the
-	// deletions that this causes.
+	// deletions that this causes. It does not release the brake.
 	Confirmed bool `json:"confirmed,omitempty"`
 }
 

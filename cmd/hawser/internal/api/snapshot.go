@@ -54,8 +54,14 @@ type ScheduleRequest struct {
 	Junctions *bool `json:"junctions,omitempty"`
 	// AtLeast lowers no count, and turns a period on only with room for the snapshots that it has.
 	AtLeast bool `json:"at_least,omitempty"`
-	// Confirmed lets lower counts delete snapshots without a grace period.
+	// Confirmed lets lower counts delete snapshots without a grace period. See SkipsGrace.
 	Confirmed bool `json:"confirmed,omitempty"`
+}
+
+// SkipsGrace reports whether the request confirms a count. A request that gives none leaves the
+// grace period of an earlier change alone.
+func (r *ScheduleRequest) SkipsGrace() bool {
+	return r.Confirmed && (r.Hourly != nil || r.Daily != nil || r.Weekly != nil)
 }
 
 // A FilePath carries a path in any encoding through JSON.

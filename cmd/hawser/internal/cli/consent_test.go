@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -120,6 +121,61 @@ func TestLiftingAProtectionShowsLosses(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestYesDoesNotReleaseTheBrake sets a rule with --yes that deletes nearly all of a directory, and then
+// sets it again. The entries must stay until `deletions confirm`.
+func TestYesDoesNotReleaseTheBrake(t *testing.T) {
+	t.Parallel()
+	const entries = safety.BrakeFloor + 2
+	dir := t.TempDir()
+	for i := range entries {
+		if err := os.WriteFile(fmt.Sprint(dir, "/step-", i), []byte("x"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := startForest(t, dir, "a")
+	f.says("migrate " + dir + " /main/run")
+	f.says("migrate forget /main/run")
+	const rule = "lifecycle set /main/run --match step-* --keep 1 --settle 1s"
+	f.awaits(rule+" --dry-run", fmt.Sprintf("to delete: %d of", entries-1))
+	left := func() int { return len(strings.Fields(f.says("find /main/run --type f"))) }
+	for range 2 {
+		f.says(rule + " --yes")
+		testtier.Eventually(t, "the pass is held, or deletes", func() bool {
+			return left() < entries || strings.Contains(f.says("deletions list"), "waits for confirmation")
+		})
+		if n := left(); n != entries {
+			t.Fatalf("%d of %d entries are left", n, entries)
+		}
+	}
+	f.says("deletions confirm /main/run")
+	testtier.Eventually(t, "the pass deletes", func() bool { return left() < entries })
+}
+
+// TestYesConfirmsOnlyAGivenRetention lowers the retention of backups without a confirmation. A command
+// with --yes must end the grace period only if it gives a retention, and must then count the backups.
+func TestYesConfirmsOnlyAGivenRetention(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	for _, create := range []string{"backup create /main " + dir + "/main", "backup create / " + dir + "/site"} {
+		f.says(create)
+		f.says(create+" --keep 1", "grace period")
+		f.says(create+" --yes", "grace period")
+		f.says(create+" --keep 1 --yes", "deletes the oldest 3 of the 3", "!grace period")
+	}
+}
+
+// TestYesConfirmsOnlyAGivenSchedule does the same with the counts of scheduled snapshots.
+func TestYesConfirmsOnlyAGivenSchedule(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.says("snapshot schedule /main --hourly 5")
+	f.awaits("snapshot list", "hourly-")
+	f.says("snapshot schedule /main --hourly 1", "grace period")
+	f.says("snapshot schedule /main --junctions=false --yes", "grace period", "!existing ones")
+	f.says("snapshot schedule /main --hourly 1 --yes", "delete 1 existing ones", "!grace period")
 }
 
 // An irreversible is a backend that counts the changes that cannot be undone.

@@ -153,6 +153,6 @@ func deletionsLog() *cobra.Command {
 // writeBrake tells in a dry run that the brake would hold a pass.
 func writeBrake(w io.Writer, s safety.Settings, share safety.Share) {
 	if s.Brakes(share) {
-		fmt.Fprintf(w, "that is %d%% of the tree, so the pass needs --yes or `hawser deletions confirm`\n", 100*share.Doomed/max(share.Total, 1))
+		fmt.Fprintf(w, "that is %d%% of the tree, so the pass waits for `hawser deletions confirm`\n", 100*share.Doomed/max(share.Total, 1))
 	}
 }

@@ -64,7 +64,8 @@ func lifecycleSet() *cobra.Command {
 		Use: "set PATH", Short: "Create or change a rule", Args: cobra.ExactArgs(1),
 		Long: "Change the given settings and keep the others; the value none turns one off. A new rule applies\n" +
 			"at once, also to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
-			"directory that matches, now or later, separately.\n\n" + graceHelp,
+			"directory that matches, now or later, separately.\n\n" + graceHelp + "\n" +
+			"A pass that would delete a large share of its tree waits for `hawser deletions confirm`, even with --yes.",
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
 			"  hawser lifecycle set '/main/runs/*' --match 'step-*' --keep 3 --copy-to lake:runs\n" +
 			"  hawser lifecycle set /main/run2 --match '*.pt' --ec 4+2 --ec-after 1d --delete-after 90d\n" +

@@ -110,7 +110,12 @@ func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest)
 	if err != nil || len(list) != 1 {
 		return nil
 	}
-	names := list[0].Displaced(req.Apply(list[0].Schedule))
+	next := req.Apply(list[0].Schedule)
+	req.Confirmed = true
+	if req.SkipsGrace() && !list[0].GraceUntil.IsZero() { // a confirmation also allows the deletions that wait
+		list[0].Schedule = api.SnapshotSchedule{}
+	}
+	names := list[0].Displaced(next)
 	if len(names) == 0 {
 		return nil
 	}
@@ -128,12 +133,16 @@ func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupReq
 		return nil
 	}
 	var old backup.Retention
+	var waits bool
 	for _, j := range jobs {
 		if j.Type == backup.TypeBackup && j.Location == location {
-			old = j.Options.Retention
+			old, waits = j.Options.Retention, !j.GraceUntil.IsZero()
 		}
 	}
 	next := backup.Retention{Keep: *cmp.Or(req.Keep, &old.Keep), Within: *cmp.Or(req.KeepWithin, &old.Within)}
+	if waits { // a confirmation also allows the deletions that wait
+		old = backup.Retention{}
+	}
 	if !next.KeepsFewer(old) {
 		return nil
 	}

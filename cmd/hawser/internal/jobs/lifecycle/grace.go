@@ -28,6 +28,10 @@ type grace struct {
 
 func (g *grace) until() time.Time { return g.Since.Add(durable.GracePeriod) }
 
+// endsWithSet reports whether a confirmed change of the rule ends a grace. It does unless the
+// grace is known to be that of a Lift, or of another rule's removal.
+func endsWithSet(g grace) bool { return g.Dataset == 0 && g.Removed == nil }
+
 // mayDeleteMore reports whether r can delete an entry that old keeps, or copies first.
 func (r *Rule) mayDeleteMore(old Rule) bool {
 	return r.Deletes() && (!old.Deletes() || r.Keep < old.Keep || r.DeleteAfter < old.DeleteAfter ||

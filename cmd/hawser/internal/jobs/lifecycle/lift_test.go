@@ -147,6 +147,33 @@ func TestRepeatedUnsealCanBeConfirmed(t *testing.T) {
 	f.run("b")
 }
 
+// TestSettingARuleKeepsOtherGraces exposes an entry by an unseal, or by the removal of another rule, and
+// then sets the unchanged rule with a confirmation. The entry must stay until the grace period ends.
+func TestSettingARuleKeepsOtherGraces(t *testing.T) {
+	for name, expose := range map[string]func(*fixture){
+		"unseal": func(f *fixture) {
+			s := f.seal("a")
+			f.sleep(time.Hour)
+			f.postpone(Unsealing(&s))
+			f.unseal(s)
+		},
+		"removal": func(f *fixture) {
+			f.check(Set(f.Context(), f, Spec{Dir: "/run", Rule: Rule{Match: "a", Keep: 9}}))
+			_, err := RemoveWithGrace(f.Context(), f, "/run", "a", f.now)
+			f.check(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+			expose(f)
+			f.check(Set(t.Context(), f, f.spec))
+			f.run("a b")
+			f.sleep(durable.GracePeriod)
+			f.run("b")
+		})
+	}
+}
+
 // beginImport starts a first import into a directory below /run, which a user then writes to.
 func (f *fixture) beginImport(root string, files ...string) cluster.Ino {
 	f.check(importer.Begin(f.Context(), f, importer.Spec{Remote: 1, Root: f.ino(root)}, false))

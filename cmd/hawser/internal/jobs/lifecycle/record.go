@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -124,9 +125,13 @@ func update(ctx context.Context, v Volume, key volume.JobKey, change func(*Recor
 }
 
 // Set creates or replaces the rule with the directory and pattern of spec, and starts a scan.
-// The rule applies at once, which also ends its grace periods.
+// The rule applies at once, which also ends the grace periods of its earlier changes. Those that
+// other commands have begun continue.
 func Set(ctx context.Context, v Volume, spec Spec) error {
-	return set(ctx, v, spec, func(r *Record) { r.replace(spec) })
+	return set(ctx, v, spec, func(r *Record) {
+		spec.Graces = slices.DeleteFunc(slices.Clone(r.Graces), endsWithSet)
+		r.replace(spec)
+	})
 }
 
 func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error {

@@ -196,7 +196,7 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 	} else if req.IfDue {
 		when = backup.OnSchedule
 	}
-	if req.Confirmed {
+	if req.SkipsGrace() {
 		return svc.stores().Create(ctx, v, l, when, change)
 	}
 	return svc.stores().CreateWithGrace(ctx, v, l, when, change)

@@ -28,7 +28,8 @@ func (svc *backupService) CreateClusterBackup(ctx context.Context, req api.Creat
 	if req.Junctions != nil && !*req.Junctions {
 		return job, cluster.EINVAL.Errorf("a backup of the cluster covers every volume: omit --junctions")
 	}
-	return svc.stores().CreateForCluster(ctx, svc.member, backup.ClusterRequest{Location: l, Full: req.Full, Confirmed: req.Confirmed, Change: change})
+	request := backup.ClusterRequest{Location: l, Full: req.Full, Confirmed: req.SkipsGrace(), Change: change}
+	return svc.stores().CreateForCluster(ctx, svc.member, request)
 }
 
 // clusterJobs returns the jobs that back up the whole cluster, as this node knows them.

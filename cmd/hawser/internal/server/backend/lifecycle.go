@@ -77,7 +77,8 @@ func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
 }
 
 // SetLifecycleRule adds or replaces a rule. Unless the request is confirmed, the deletions that
-// a changed rule causes wait for a grace period, and the brake applies to its first pass.
+// a changed rule causes wait for a grace period. The brake applies in either case, because a pass
+// can delete far more than the caller has seen.
 func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	spec, err := svc.resolveRule(ctx, r)
 	if err != nil {
@@ -93,11 +94,7 @@ func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.Lifecyc
 	if !r.Confirmed {
 		return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
 	}
-	err = lifecycle.Set(ctx, v, spec)
-	if err == nil && spec.Deletes() && svc.member.Level() >= volume.FeatureSafetyNet.Level {
-		err = lifecycle.ChangeGuard(ctx, v, spec.Key(), volume.GuardConfirm)
-	}
-	return describeRule(v, spec), err
+	return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
 }
 
 // PreviewLifecycleRule lists what a rule would do, without storing it.

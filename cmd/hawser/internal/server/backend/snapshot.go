@@ -167,7 +167,7 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	case level < cluster.Level5:
 		c = volume.SetSnapshotSchedule{Schedule: swap.New}
 	case level < cluster.Level6:
-	case req.Confirmed:
+	case req.SkipsGrace():
 		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap}
 	case len(current.Displaced(next)) > 0:
 		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap, Grace: cluster.Time(durable.GracePeriod)}

@@ -28,8 +28,8 @@ func (l *listTaker) AddToMigrationList(_ context.Context, part api.MigrationList
 	return api.Migration{Pass: 7}, nil
 }
 
-// TestMigrateSendsItsListInParts sends an empty list, and one whose JSON is too long for one request.
-// A list with a bad path must not start a pass.
+// TestMigrateSendsItsListInParts sends a short list, and one whose JSON is too long for one request.
+// A list that is empty or has a bad path must not start a pass.
 func TestMigrateSendsItsListInParts(t *testing.T) {
 	name, file := strings.Repeat("<", 200)+"\xff", filepath.Join(t.TempDir(), "list")
 	migrate := func(list string) (*listTaker, error) {
@@ -40,7 +40,7 @@ func TestMigrateSendsItsListInParts(t *testing.T) {
 		_, _, err := run("migrate", "/src", "/main/copy", "--files-from", file, "--map-users", "1:2", "--no-wait", "--socket", serveAdmin(t, server))
 		return server, err
 	}
-	for _, n := range []int{0, 2000} {
+	for _, n := range []int{1, 2000} {
 		server, err := migrate(strings.Repeat("/src/"+name+"\n", n))
 		if err != nil || len(server.begun) != 1 || !server.begun[0].FilesFrom || server.begun[0].Users.String() != "1:2" || server.parts == nil {
 			t.Fatalf("the requests are %+v: %v", server.begun, err)
@@ -56,8 +56,10 @@ func TestMigrateSendsItsListInParts(t *testing.T) {
 			t.Errorf("%d of %d paths have arrived, or others", len(paths), n)
 		}
 	}
-	if server, err := migrate("a\n/elsewhere/b\n"); err == nil || server.begun != nil {
-		t.Errorf("a path outside the source has started %d passes: %v", len(server.begun), err)
+	for _, list := range []string{"a\n/elsewhere/b\n", ""} {
+		if server, err := migrate(list); err == nil || server.begun != nil {
+			t.Errorf("the list %q has started %d passes: %v", list, len(server.begun), err)
+		}
 	}
 }
 

@@ -81,27 +81,6 @@ func isListPath(name string) bool {
 	return name == "." || len(parts) <= maxDepth+1 && !slices.ContainsFunc(parts, invalid)
 }
 
-// ParseList returns the paths of a list of changes, relative to the root of a source. They are separated by
-// NUL bytes if there are any, and otherwise by newlines. An absolute path must lie within the source.
-func ParseList(text string, l source.Location) (paths []source.Name, _ error) {
-	separator := "\n"
-	if strings.Contains(text, "\x00") {
-		separator = "\x00"
-	}
-	root := strings.TrimSuffix(l.Directory(), "/") + "/"
-	for line := range strings.SplitSeq(text, separator) {
-		if line == "" {
-			continue
-		}
-		name := path.Clean(strings.TrimPrefix(line+"/", root))
-		if !isListPath(name) || slices.Contains(strings.Split(line, "/"), "..") {
-			return nil, cluster.EINVAL.Errorf("the list has %.300q: each path must lie within %s, and must not contain ..", line, root)
-		}
-		paths = append(paths, source.Name(name))
-	}
-	return paths, nil
-}
-
 // CheckList returns an error if the next pass has a list of changes, and that cannot bring the last one up to date.
 func (x *Migration) CheckList(next *Spec) error {
 	const remedy = "run a pass without --files-from first"
@@ -173,8 +152,13 @@ func storeList(ctx context.Context, v Volume, j volume.Job, paths []source.Name,
 	return nil
 }
 
-// start deletes the notes of the last pass. A pass with a list first adds the problems of that one to it.
+// start deletes the notes of the last pass. A pass with a list first checks the list, and adds the problems of the last pass to it.
 func (p *pass) start(ctx context.Context) error {
+	if p.FilesFrom {
+		if err := p.checkListNames(ctx); err != nil {
+			return err
+		}
+	}
 	for from := ""; p.FilesFrom; {
 		page := p.Volume.View().JobNotes(p.Job.ID, problemNotes, from, reportPage)
 		if len(page) == 0 {

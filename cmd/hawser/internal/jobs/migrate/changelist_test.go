@@ -41,11 +41,14 @@ func (s *site) migrateListed(o Options, report string, paths ...source.Name) Mig
 	return x
 }
 
+// TestParseList reads lists in the forms that programs and editors write. Those without paths in the table must be refused.
 func TestParseList(t *testing.T) {
 	local, remote := source.Location{Source: "/src/"}, source.Location{Source: "nfs://filer/src"}
 	for text, want := range map[string][]source.Name{
 		"./a//b/\n\n/src/c\n/src\n.": {"a/b", "c", ".", "."}, "a\nb\x00\xff\x00": {"a\nb", "\xff"},
 		"/other/a": nil, "/src2": nil, "../a": nil, "a/../b": nil, strings.Repeat("x", 256): nil,
+		"\ufeffa/b\r\n/src/c\rd\n \r\n": {"a/b", "c", "d"}, "a/b \t\n": {"a/b", "a/b \t"}, " a\r\x00": {" a\r"}, "\xff\n": {"\xff"},
+		"": nil, "\ufeff \r\n": nil, "\xff\xfea\x00": nil, "\xfe\xff\x00a": nil,
 	} {
 		for _, l := range []source.Location{local, remote} {
 			if got, err := ParseList(text, l); !slices.Equal(got, want) || (err != nil) != (want == nil) {
@@ -87,6 +90,50 @@ func TestListedPassVisitsOnlyItsList(t *testing.T) {
 	if x.Files != 1 || x.Baseline != full.Files+full.Directories {
 		t.Errorf("the next pass has found %d files, and its brake counts %d entries", x.Files, x.Baseline)
 	}
+}
+
+// TestListWithBlanks pads some lines of a list, and lists a name that ends with a space. The pass must copy all of those files.
+func TestListWithBlanks(t *testing.T) {
+	s := newSite(t)
+	names := []string{"a/padded", "a/indented", "a/spaced ", "dir/f"}
+	for _, name := range names {
+		s.write(name, 10)
+	}
+	s.migrate(Options{})
+	for _, name := range names {
+		s.write(name, 20)
+	}
+	paths := must(ParseList("a/padded  \r\n\ta/indented\r\na/spaced \r\ndir/ \r\n", source.Location{Source: s.dir}))
+	s.migrateListed(Options{}, "skipped a/spaced", paths...)
+	s.expectEqual()
+}
+
+// TestListThatNamesNothing gives lists with the wrong base, after a pass that has left a problem. Each
+// pass must fail. The next one must remember the problem, but not the wrong paths.
+func TestListThatNamesNothing(t *testing.T) {
+	s := newSite(t)
+	s.write("a/f", 10)
+	s.write("failed/f", 10)
+	s.when("list", "failed", func() error { return unix.EIO })
+	s.migrate(Options{}, "failed failed")
+	s.before = nil
+	s.write("a/f", 20)
+	for _, wrong := range []source.Name{"source/a/f", "a/a/f", "a/f/f", "f"} {
+		s.beginListed(withDelete, wrong)
+		if x := s.attempt(); x.Job.State != volume.JobFailed || x.Phase == Done || !strings.Contains(x.Job.Error, "no path in the list") {
+			t.Errorf("%s: the pass ended as %+v, with the error %q", wrong, x.Cursor, x.Job.Error)
+		}
+	}
+	s.migrateListed(Options{}, "", "a/f")
+	s.expectEqual()
+
+	// A path that only one side has is enough.
+	s.write("new/sub/f", 10)
+	s.migrateListed(withDelete, "", "new/sub/f")
+	check(os.RemoveAll(s.path("new")))
+	s.migrateListed(withDelete, "", "new/sub/f")
+	s.migrateListed(withDelete, "", ".")
+	s.expectEqual()
 }
 
 // TestListedPassFollowsRenames lists only the parent of some renamed directories, and then only their names.

@@ -27,7 +27,7 @@ var errListedInVain = &Finding{Skipped, "it is in the list, but neither the sour
 // A listWalk is the state of a directory in a pass with a list. The zero value visits everything.
 type listWalk struct {
 	scope  scope
-	last   string               // the name that has been looked up last
+	last   source.Name          // the name that has been looked up last
 	absent map[source.Name]bool // names that have a copy, and that a lookup has not found
 	nlinks []volume.JobNote     // that are not committed yet
 }
@@ -64,10 +64,11 @@ func (d *directory) nextPage(ctx context.Context) ([]source.Entry, error) {
 	if d.scope != listedNames {
 		return d.file.List(ctx)
 	}
-	names := d.nextListed()
+	names := d.listedAfter(d.name, d.last)
 	if len(names) == 0 {
 		return d.listBeforeDeleting(ctx)
 	}
+	d.last = names[len(names)-1]
 	found, errs := make([]source.Entry, len(names)), make([]error, len(names))
 	var lookups sync.WaitGroup
 	for i, name := range names {
@@ -82,6 +83,9 @@ func (d *directory) nextPage(ctx context.Context) ([]source.Entry, error) {
 		case !errors.Is(err, source.ErrAbsent):
 			page = append(page, source.Entry{Name: name, Err: err})
 		case lookup(d.Volume.View(), d.ino, string(name)).Ino == 0:
+			if d.isPadded(name) {
+				continue
+			}
 			if err := d.record(ctx, d.pathOf(name), Totals{}, errListedInVain); err != nil {
 				d.abort(err)
 				return nil, err
@@ -95,20 +99,20 @@ func (d *directory) nextPage(ctx context.Context) ([]source.Entry, error) {
 	return page, nil
 }
 
-// nextListed returns the next names that the list has in the directory.
-func (d *directory) nextListed() (names []source.Name) {
-	prefix := listPrefix(d.name)
+// listedAfter returns the next names that the list has in a directory: those after last, or the first if that is empty.
+func (p *pass) listedAfter(dir string, last source.Name) (names []source.Name) {
+	prefix := listPrefix(dir)
 	from := prefix
-	if d.last != "" {
-		from += d.last + "/\xff"
+	if last != "" {
+		from += string(last) + "/\xff"
 	}
-	for _, note := range d.Volume.View().JobNotes(d.Job.ID, listNotes, from, listPage) {
+	for _, note := range p.Volume.View().JobNotes(p.Job.ID, listNotes, from, listPage) {
 		rest, inside := strings.CutPrefix(note.Key, prefix)
 		if !inside {
 			break
 		}
-		d.last, _, _ = strings.Cut(rest, "/")
-		names = append(names, source.Name(d.last))
+		name, _, _ := strings.Cut(rest, "/")
+		names = append(names, source.Name(name))
 	}
 	return slices.Compact(names) // a name can have several scopes
 }

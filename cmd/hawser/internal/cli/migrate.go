@@ -128,8 +128,8 @@ func showMigration(c *call, m api.Migration, wait bool) error {
 	case m.Pass != pass:
 		return errors.New("another command has started a new pass")
 	case m.State == api.MigrationHeld:
-		return fmt.Errorf("the pass would delete %d entries, and has deleted none: list them with --dry-run, "+
-			"then run `hawser deletions confirm %s` or `hawser migrate cancel`", m.Waiting, quoteUnprintable(m.Path))
+		return fmt.Errorf("the pass would delete %d entries, and has deleted %d of them: list them with --dry-run, "+
+			"then run `hawser deletions confirm %s` or `hawser migrate cancel`", m.Waiting, m.Removed, quoteUnprintable(m.Path))
 	case m.State == api.MigrationRetrying:
 		return errors.New("the migration keeps failing; the cluster retries it until you run `hawser migrate cancel`")
 	case m.State == api.MigrationIncomplete && m.Mounts > 0:

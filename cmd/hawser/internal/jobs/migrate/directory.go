@@ -46,6 +46,8 @@ type directory struct {
 	backlog   backlog
 	listWalk
 
+	wasDeferred bool // see displace.go
+
 	guard    sync.Mutex
 	subtree  Totals
 	findings []volume.JobNote // that are not committed yet
@@ -166,7 +168,7 @@ func (d *directory) isMarked(n *volume.MigratedInode) bool {
 // neither the old permissions may expose its new entries, nor the new ones those that are to be removed.
 func (d *directory) prepare(ctx context.Context) (err error) {
 	v := d.Volume.View()
-	old, moved := d.occupant(), d.dryRun.hasMoved(d.ino)
+	old, moved := d.occupant(), d.dryRun.hasLeft(d.ino)
 	isDir := old.Type == cluster.TypeDirectory
 	empty := isDir && isEmpty(v, old.Ino)
 	inTheWay := d.parent != nil && old.Ino != 0 && !empty && !moved && !d.mayTakeOver(&old)
@@ -309,15 +311,21 @@ func (d *directory) descend(ctx context.Context, e *source.Entry, old cluster.In
 	}
 	sub := &directory{pass: d.pass, parent: d, entry: *e, name: d.pathOf(e.Name), depth: d.depth + 1}
 	sub.scope = below
-	return d.visit(ctx, sub, func(listed func()) error {
-		err := sub.sync(ctx, listed)
-		if !sub.backlog.isEmpty() {
-			d.guard.Lock()
-			defer d.guard.Unlock()
-			d.backlog.below = append(d.backlog.below, sub)
-		}
-		return err
-	})
+	return d.visit(ctx, sub, func(listed func()) error { return sub.syncBelowParent(ctx, listed) })
+}
+
+// syncBelowParent is sync for a subdirectory, whose backlog it adds to that of its parent.
+func (d *directory) syncBelowParent(ctx context.Context, listed func()) error {
+	err := d.sync(ctx, listed)
+	if errors.Is(err, errDeferred) {
+		return nil
+	}
+	if !d.backlog.isEmpty() {
+		d.parent.guard.Lock()
+		defer d.parent.guard.Unlock()
+		d.parent.backlog.below = append(d.parent.backlog.below, d)
+	}
+	return err
 }
 
 // visit opens a subdirectory and calls work: in a new goroutine if there is a token, and otherwise in

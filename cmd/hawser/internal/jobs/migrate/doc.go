@@ -15,7 +15,8 @@
 // The walk deletes nothing. It moves the copies of renamed directories (rename.go), and collects the
 // names that the source lacks in a backlog (prune.go). The pass then counts what it would delete, and
 // asks the safety net. A sweep of the directories with a backlog deletes those entries, and finishes
-// the directories (sweep.go). A dry run takes the same path without any command (dryrun.go).
+// the directories (sweep.go). A move that displaces an entry is a deletion too, so it precedes the sweep
+// and follows a question of its own (displace.go). A dry run takes the same path without any command (dryrun.go).
 //
 // A pass with a list of changes visits only a part of the source (changelist.go, listwalk.go).
 //
@@ -33,7 +34,8 @@
 //
 // An entry is deleted only if the source is the one that was first copied (identity.go), its
 // directory was listed without an error and without that name, and the source then says that the name
-// does not exist (directory.deleteBacklog). Without Overwrite, it must be the migration's own copy (owner.go).
+// does not exist (directory.deleteBacklog). For a displaced entry, the source must say that another directory
+// has the name (directory.reopen). Without Overwrite, the entry must be the migration's own copy (owner.go).
 //
 // Each attempt rewrites the job's Spec, which fences the commands of earlier attempts on all nodes.
 package migrate

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // The kinds of findings that only a dry run has.
@@ -25,12 +24,21 @@ type Preview struct {
 	Held bool `json:"held"`
 }
 
+// A fate is what a dry run pretends to have done with a directory.
+type fate uint8
+
+const (
+	inPlace fate = iota
+	wasMoved
+	wasDeleted
+)
+
 // A dryRun takes the place of the commands of a pass. It is nil in a real one.
 type dryRun struct {
-	share safety.Share
+	held bool // the brake would hold the pass
 
 	mu    sync.Mutex
-	moved map[cluster.Ino]bool
+	fates map[cluster.Ino]fate // of the directories that have left their places
 
 	turn  chan struct{} // has a token during a call of found, which may wait for a client
 	found func(name string, f Finding)
@@ -50,7 +58,7 @@ func (m Migrator) DryRun(ctx context.Context, spec Spec, force bool, found func(
 	if !exists {
 		last.Job.ID = math.MaxUint64 // its record would be newer than all marks
 	}
-	dry := &dryRun{moved: map[cluster.Ino]bool{}, turn: make(chan struct{}, 1), found: found}
+	dry := &dryRun{fates: map[cluster.Ino]fate{}, turn: make(chan struct{}, 1), found: found}
 	p := &pass{worker: worker{Destination: m.Destination, Migration: Migration{Job: last.Job, Spec: spec}}, migrator: &m, dryRun: dry}
 	tree, err := m.open(ctx, &spec)
 	if err != nil {
@@ -65,7 +73,7 @@ func (m Migrator) DryRun(ctx context.Context, spec Spec, force bool, found func(
 	if working.Err() != nil {
 		err = context.Cause(working)
 	}
-	return Preview{p.progress.Totals, p.progress.Work, m.Net.Active() && spec.Brakes(dry.share)}, err
+	return Preview{p.progress.Totals, p.progress.Work, m.Net.Active() && dry.held}, err
 }
 
 func (r *dryRun) report(name string, f Finding) {
@@ -82,27 +90,46 @@ func (r *dryRun) reportDeletions(victims []victim) {
 	}
 }
 
-// hasMoved reports whether a dry run pretends that a directory has left its place.
-func (r *dryRun) hasMoved(dir cluster.Ino) bool {
+func (r *dryRun) pretend(dir cluster.Ino, f fate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fates[dir] = f
+}
+
+// pretendDeletion pretends that a displaced directory is deleted, unless it was only set aside. A file may have other names.
+func (r *dryRun) pretendDeletion(n *volume.MigratedInode) {
+	if n.Type == cluster.TypeDirectory && !r.hasLeft(n.Ino) {
+		r.pretend(n.Ino, wasDeleted)
+	}
+}
+
+func (r *dryRun) fateOf(dir cluster.Ino) fate {
 	if r == nil {
-		return false
+		return inPlace
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.moved[dir]
+	return r.fates[dir]
 }
 
-// previewMove pretends that the copy former, whose path is from, takes the place of old.
-func (d *directory) previewMove(former cluster.Ino, from string, old *volume.MigratedInode) {
-	d.dryRun.mu.Lock()
-	d.dryRun.moved[former] = true
-	d.dryRun.mu.Unlock()
-	if old.Type == cluster.TypeDirectory {
-		e := volume.Dirent{Ino: old.Ino, Type: old.Type, Name: string(d.entry.Name)}
-		d.parent.guard.Lock()
-		d.parent.backlog.displaced = append(d.parent.backlog.displaced, e)
-		d.parent.guard.Unlock()
+// hasLeft reports whether a dry run pretends that a directory has left its place.
+func (r *dryRun) hasLeft(dir cluster.Ino) bool { return r.fateOf(dir) != inPlace }
+
+// hasDeleted reports whether a dry run pretends that a directory is deleted, alone or with one above it.
+func (r *dryRun) hasDeleted(v volume.View, dir cluster.Ino) bool {
+	if r == nil {
+		return false
 	}
+	n, _ := v.Inode(dir)
+	for !r.hasLeft(n.Ino) && n.Ino != n.Parent {
+		n, _ = v.Inode(n.Parent)
+	}
+	return r.fateOf(n.Ino) == wasDeleted
+}
+
+// previewMove pretends that the copy former, whose path is from, becomes that of the directory.
+func (d *directory) previewMove(former cluster.Ino, from string) {
+	d.dryRun.pretend(former, wasMoved)
 	d.ino = former
 	d.count(Totals{}, Work{Moved: 1})
 	d.dryRun.report(d.name, Finding{WouldMove, "it was " + from})

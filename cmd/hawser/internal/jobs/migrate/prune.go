@@ -42,15 +42,15 @@ func (l *listing) has(name string) bool {
 // A backlog is what the walk has left in a directory for the sweep, which follows once all
 // deletions are known. The directory keeps its present attributes until then.
 type backlog struct {
-	unlisted  []string        // names that the source's listing lacks
-	replaced  []source.Name   // directories whose names belong to other files in the source
-	displaced []volume.Dirent // in a dry run, directories that a pass would have set aside
-	below     []*directory    // that have a backlog
-	finishes  bool            // the walk has done all else, so the sweep sets the attributes
+	unlisted    []string      // names that the source's listing lacks
+	replaced    []source.Name // directories whose names belong to other files in the source
+	below       []*directory  // that have a backlog
+	hasDeferred bool          // the walk has deferred a subdirectory
+	finishes    bool          // the walk has done all else, so the sweep sets the attributes
 }
 
 func (b *backlog) isEmpty() bool {
-	return len(b.unlisted)+len(b.replaced)+len(b.displaced)+len(b.below) == 0
+	return len(b.unlisted)+len(b.replaced)+len(b.below) == 0 && !b.hasDeferred
 }
 
 // prune removes abandoned partial copies. If the pass deletes, it adds the entries that the source
@@ -59,8 +59,13 @@ func (b *backlog) isEmpty() bool {
 func (d *directory) prune(ctx context.Context) error {
 	v, partial := d.Volume.View(), deleter{directory: d}
 	slices.Sort(d.present.digests)
-	strays := d.scope != wholeTree || d.subtree.Outstanding() > 0
+	strays := d.scope != wholeTree || d.subtree.Outstanding() > 0 || d.backlog.hasDeferred
 	for e := range treewalk.Entries(v.ReadDir, d.ino) {
+		if !d.Delete && e.Type == cluster.TypeDirectory && e.Name == asideName(e.Ino) {
+			if err := d.record(ctx, path.Join(d.name, e.Name), Totals{}, errLeftAside); err != nil {
+				return err
+			}
+		}
 		switch {
 		case isPartial(v, e):
 			if err := partial.add(ctx, victim{Dirent: e, dir: d.ino, path: path.Join(d.name, e.Name), partial: true}); err != nil {
@@ -104,6 +109,7 @@ type verdictFunc func(victim, *Finding) error
 
 // judge decides about an entry and all that is below it, contents first, and reports whether all
 // can be deleted. It passes over excluded entries, and over the directories that hold what stays.
+// A reserved copy counts as gone.
 func (p *pass) judge(ctx context.Context, x victim, verdict verdictFunc) (whole bool, _ error) {
 	v := p.Volume.View()
 	n := v.Migrated(x.Ino)
@@ -111,7 +117,7 @@ func (p *pass) judge(ctx context.Context, x victim, verdict verdictFunc) (whole 
 	switch {
 	case ctx.Err() != nil:
 		return false, ctx.Err()
-	case n.Ino == 0, p.dryRun.hasMoved(n.Ino):
+	case n.Ino == 0, p.dryRun.hasLeft(n.Ino), p.places.reserved[n.Ino]:
 		return true, nil
 	case !x.partial && !p.Overwrite && !p.owns(x.Name, &n):
 		return false, verdict(x, errClientsFile)
@@ -138,15 +144,20 @@ func (p *pass) judge(ctx context.Context, x victim, verdict verdictFunc) (whole 
 	return true, verdict(x, nil)
 }
 
-// countDoomed returns how many entries the sweep of the directory deletes at most.
-func (d *directory) countDoomed(ctx context.Context) (doomed uint64, _ error) {
-	count := func(x victim, stays *Finding) error {
+// countTree returns how many entries the deletion of x removes at most.
+func (p *pass) countTree(ctx context.Context, x victim) (doomed uint64, _ error) {
+	_, err := p.judge(ctx, x, func(x victim, stays *Finding) error {
 		if stays == nil && !x.partial {
 			doomed++
 		}
 		return nil
-	}
-	entries := slices.Clone(d.backlog.displaced)
+	})
+	return doomed, err
+}
+
+// countDoomed returns how many entries the sweep of the directory deletes at most.
+func (d *directory) countDoomed(ctx context.Context) (doomed uint64, _ error) {
+	var entries []volume.Dirent
 	for _, name := range d.backlog.unlisted {
 		e, _ := d.Volume.View().Lookup(d.ino, name) // judge passes over one that is gone
 		entries = append(entries, e)
@@ -156,9 +167,11 @@ func (d *directory) countDoomed(ctx context.Context) (doomed uint64, _ error) {
 		entries = append(entries, e)
 	}
 	for _, e := range entries {
-		if _, err := d.judge(ctx, d.victimOf(e), count); err != nil {
+		n, err := d.countTree(ctx, d.victimOf(e))
+		if err != nil {
 			return 0, err
 		}
+		doomed += n
 	}
 	for _, sub := range d.backlog.below {
 		n, err := sub.countDoomed(ctx)

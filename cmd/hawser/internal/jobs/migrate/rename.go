@@ -17,7 +17,7 @@ import (
 
 // A pass that deletes follows the renames of directories. When it meets a directory that has a copy
 // in another place, it moves that copy, and brings it up to date like any other. Whenever that is in
-// doubt or fails, it copies the directory again.
+// doubt or fails, it copies the directory again. A move to a name that is taken waits (displace.go).
 
 // placeNotes has the inode number and the name of each directory's copy, by the number in the
 // source. These notes outlast a pass, and may be out of date. They need volume.FeatureMigrationMoves.
@@ -62,9 +62,14 @@ func (d *directory) missingPlaceNote() []volume.JobNote {
 type places struct {
 	turn chan struct{}  // has a token while it is locked, which is also during a move
 	busy map[uint64]int // by the number in the source
+
+	deferred []*directory
+	reserved map[cluster.Ino]bool // the copies that deferred directories have in other places
 }
 
-func newPlaces() places { return places{make(chan struct{}, 1), map[uint64]int{}} }
+func newPlaces() places {
+	return places{turn: make(chan struct{}, 1), busy: map[uint64]int{}, reserved: map[cluster.Ino]bool{}}
+}
 
 func (p *places) lock()   { p.turn <- struct{}{} }
 func (p *places) unlock() { <-p.turn }
@@ -96,7 +101,7 @@ func (d *directory) descendPostponed(ctx context.Context) error {
 }
 
 // enter moves the directory's copy to its place if it has been renamed. Until leave is called, nothing
-// moves that copy, or the one that the directory takes over.
+// moves that copy, or the one that the directory takes over. It fails with errDeferred if the name is not free yet.
 func (d *directory) enter(ctx context.Context) (leave func(), err error) {
 	if d.parent == nil || !d.followsRenames() {
 		return func() {}, nil
@@ -104,11 +109,20 @@ func (d *directory) enter(ctx context.Context) (leave func(), err error) {
 	renamed := d.wasRenamed(ctx)
 	d.places.lock()
 	defer d.places.unlock()
-	if renamed && d.places.busy[d.entry.ID] == 0 {
-		err = d.moveCopy(ctx)
+	old, waits := d.occupant(), false
+	switch {
+	case !renamed || d.places.busy[d.entry.ID] > 0:
+	case old.Ino == 0:
+		err = unlessRefused(d.moveCopy(ctx))
+	case !d.wasDeferred:
+		waits = d.reserveCopy(ctx, &old)
 	}
-	if _, refused := errors.AsType[*Finding](err); err != nil && !refused {
+	if err != nil {
 		return nil, err
+	}
+	if waits || !d.wasDeferred && d.places.reserved[old.Ino] {
+		d.deferWalk()
+		return nil, errDeferred
 	}
 	ids := [...]uint64{d.entry.ID, d.occupant().Source.ID}
 	for _, id := range ids {
@@ -133,7 +147,7 @@ func (d *directory) occupant() volume.MigratedInode {
 		return v.Migrated(d.ino)
 	}
 	n := lookup(v, d.parent.ino, string(d.entry.Name))
-	if d.dryRun.hasMoved(n.Ino) {
+	if d.dryRun.hasLeft(n.Ino) {
 		return volume.MigratedInode{}
 	}
 	return n
@@ -145,7 +159,7 @@ func (d *directory) formerCopy() (former volume.MigratedInode, names []string) {
 	v := d.Volume.View()
 	ino, _ := d.notedPlace(d.entry.ID)
 	former = v.Migrated(ino)
-	if former.Type != cluster.TypeDirectory || former.Source.ID != d.entry.ID {
+	if former.Type != cluster.TypeDirectory || former.Source.ID != d.entry.ID || d.dryRun.hasDeleted(v, former.Ino) {
 		return former, nil
 	}
 	for n := former; n.Ino != d.Root; n = v.Migrated(n.Parent) {
@@ -224,37 +238,37 @@ func hasLeft(ctx context.Context, dir source.File, names []string, id uint64) (l
 }
 
 // asideName returns the name of a directory that has made way for another, until it is moved or deleted.
+// Release 0.4 also gave it to the directories that a move displaced.
 func asideName(ino cluster.Ino) string { return fmt.Sprintf("%sreplaced-%d", partialPrefix, ino) }
 
-// moveCopy gives the directory's former copy its name, unless something is in the way. The copy admits
-// nobody until finish, because its new place must not expose what the source has deleted from it.
-// The caller holds places.
+// reserveCopy reserves the directory's former copy if that can take the place of old. The caller holds places.
+func (d *directory) reserveCopy(ctx context.Context, old *volume.MigratedInode) bool {
+	former, names := d.formerCopy()
+	if len(names) == 0 || !d.mayMove(&former) || !d.mayDisplace(ctx, old) {
+		return false
+	}
+	d.places.reserved[former.Ino] = true
+	return true
+}
+
+// moveCopy gives the directory's former copy its name, which must be free. The copy admits nobody
+// until finish, because its new place must not expose what the source has deleted from it.
+// The caller holds places, unless no walk is running.
 func (d *directory) moveCopy(ctx context.Context) error {
 	former, names := d.formerCopy()
 	if len(names) == 0 || !d.mayMove(&former) {
 		return nil
 	}
-	name, old := string(d.entry.Name), d.occupant()
-	move := volume.MigrationStep{
-		Action: volume.MigrateMove, Name: name, Old: old.Ino, Ino: former.Ino, From: names[len(names)-1], Source: d.mark(),
-	}
-	c := volume.Migrate{Dir: d.parent.ino, Notes: []volume.JobNote{placeNote(d.entry.ID, former.Ino, name)}}
-	if old.Ino != 0 && !d.mayDisplace(ctx, &old) {
-		return nil
-	}
-	if old.Type == cluster.TypeDirectory {
-		aside, mark := asideName(old.Ino), old.Source
-		mark.Stamp, move.Old = d.placeStamp(d.parent.ino, aside), 0
-		c.Steps = append(c.Steps, volume.MigrationStep{Action: volume.MigrateMove, Name: aside, Ino: old.Ino, From: name, Source: mark})
-		c.Notes = append(c.Notes, placeNote(mark.ID, old.Ino, aside))
-	}
 	if d.dryRun != nil {
-		d.previewMove(former.Ino, path.Join(names...), &old)
+		d.previewMove(former.Ino, path.Join(names...))
 		return nil
 	}
+	name := string(d.entry.Name)
+	move := volume.MigrationStep{Action: volume.MigrateMove, Name: name, Ino: former.Ino, From: names[len(names)-1], Source: d.mark()}
+	c := volume.Migrate{Dir: d.parent.ino, Notes: []volume.JobNote{placeNote(d.entry.ID, former.Ino, name)}}
 	closing := d.step(volume.MigrateUpdate)
 	closing.Ino, closing.Attr.Mode, closing.Attr.ACL = former.Ino, 0, ""
-	c.Steps = append(c.Steps, move, closing)
+	c.Steps = []volume.MigrationStep{move, closing}
 	_, err := d.commit(ctx, c)
 	if err == nil {
 		d.count(Totals{}, Work{Moved: 1})
@@ -274,11 +288,4 @@ func (d *directory) mayMove(former *volume.MigratedInode) bool {
 	from, _ := v.Inode(former.Parent)
 	to, exists := v.Inode(d.parent.ino) // in a dry run, it may not
 	return errno == cluster.OK && (!exists || from.Class == to.Class)
-}
-
-// mayDisplace reports whether the inode with the directory's name is the migration's own, with all that it contains.
-func (d *directory) mayDisplace(ctx context.Context, old *volume.MigratedInode) bool {
-	e := volume.Dirent{Ino: old.Ino, Type: old.Type, Name: string(d.entry.Name)}
-	whole, err := d.judge(ctx, d.parent.victimOf(e), func(victim, *Finding) error { return nil })
-	return err == nil && whole && d.owns(e.Name, old)
 }

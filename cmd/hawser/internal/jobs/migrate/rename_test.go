@@ -26,6 +26,10 @@ func TestRenamedDirectoriesAreNotCopiedAgain(t *testing.T) {
 		"archived":         "a>b/old +a",
 		"swapped":          "a>t b>a t>b",
 		"published":        "-b a>b",
+		"staged again":     "-b a>b +a",
+		"hoisted":          "a/sub>t -a t>a",
+		"swapped nested":   "a/sub>t b>a/sub t>b",
+		"shifted":          "-b a/sub>t a>b t>a",
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)

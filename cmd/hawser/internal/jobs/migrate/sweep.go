@@ -14,12 +14,20 @@ func (d *directory) clearBacklog(ctx context.Context) error {
 	if !d.present.hasContent {
 		return errEmptySource
 	}
+	var displaced uint64
+	for len(d.places.deferred) > 0 {
+		n, err := d.resumeDeferred(ctx, displaced)
+		if err != nil {
+			return err
+		}
+		displaced += n
+	}
 	doomed, err := d.countDoomed(ctx)
 	if err != nil {
 		return err
 	}
 	if doomed > 0 {
-		if err := d.admit(ctx, d.shareOf(doomed)); err != nil {
+		if err := d.admit(ctx, d.shareOf(displaced+doomed)); err != nil {
 			return err
 		}
 	}
@@ -44,7 +52,7 @@ func (p *pass) shareOf(doomed uint64) safety.Share {
 // admit waits until the pass may delete a share of its tree.
 func (p *pass) admit(ctx context.Context, share safety.Share) error {
 	if p.dryRun != nil {
-		p.dryRun.share = share
+		p.dryRun.held = p.dryRun.held || p.Brakes(share)
 		return nil
 	}
 	p.net = p.newNetPass()
@@ -110,11 +118,6 @@ func (d *directory) deleteBacklog(ctx context.Context) error {
 			err = inSource(ctx, err)
 		}
 		if err != nil {
-			return err
-		}
-	}
-	for _, e := range d.backlog.displaced {
-		if _, err := del.addTree(ctx, e); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,8 @@ package api
 import "github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 
 // A ClusterRestore is what a command needs to restore a whole cluster. It has no secrets.
+//
+// Backup is a later one than that of Progress if the latter was pruned after the exports had opened.
 type ClusterRestore struct {
 	Progress  backup.ClusterRestore `json:"progress"`
 	Backup    backup.Backup         `json:"backup"`

@@ -86,8 +86,13 @@ func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOve
 	}
 	return errors.Join(failure, printResult(c.cmd, result, func(w io.Writer) {
 		writeJobs(c, w, jobs)
-		if result.Finished {
-			fmt.Fprintf(w, "the cluster is restored from backup %d at %s; its configuration was taken %s\n", progress.Backup, progress.Location, result.Taken.Format(time.RFC3339))
+		if !result.Finished || failure != nil {
+			return
 		}
+		detail := "its configuration was taken " + result.Taken.Format(time.RFC3339)
+		if result.Taken.IsZero() {
+			detail = "that backup has been pruned"
+		}
+		fmt.Fprintf(w, "the cluster is restored from backup %d at %s; %s\n", progress.Backup, progress.Location, detail)
 	}))
 }

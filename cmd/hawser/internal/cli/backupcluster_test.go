@@ -242,6 +242,46 @@ func TestRestoreOnATriedCluster(t *testing.T) {
 	g.lists("find /main --relative", ". saved")
 }
 
+// TestTakeOverAfterARehearsal restores a cluster that then makes newer backups. A repetition must name
+// them and change nothing, unless it gives the old backup's number. With that, it must take over even after the
+// backup is pruned. Once the volumes are deleted, the same command must restore the newest files.
+func TestTakeOverAfterARehearsal(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
+	f.mkdir("/main/before")
+	f.applies("pools: [{name: a, dns: a.example}]")
+	f.says("backup create / " + dest)
+	g, restore := startForest(t, dir, "a"), "backup restore "+dest+" /"
+	g.says(restore, "withheld (1)", "!newer")
+	g.says(restore, "is restored from backup 1", "!newer")
+
+	f.mkdir("/main/since")
+	f.says("backup create /main " + dest + "/volumes/main-1")
+	g.fails(restore+" --take-over", "backup 2 of volume main", "!of the configuration", "--backup 1", "!is restored")
+	f.addLake("lake", "http://"+loopback.Addr(t))
+	f.applies("volumes: [{name: later, copies: 1, remote: lake}]")
+	f.says("backup create / " + dest)
+	g.fails(restore, "backup 2 of the configuration", "backup 3 of volume main")
+	g.says(restore+" --backup 1", "newer backups", "is restored from backup 1")
+
+	f.says("backup create / " + dest + " --keep 1 --yes")
+	testtier.Eventually(t, "backup 1 is pruned", func() bool {
+		list, err := f.first.Backend().ListBackups(t.Context(), dest, 1)
+		return err == nil && list.Total == 1
+	})
+	g.fails(restore+" --take-over", "backup 3 of the configuration", "--backup 1")
+	g.says("cluster dump", "!a.example")
+	g.says(restore+" --take-over --backup 1", "those of backup 3", "is restored from backup 1", "has been pruned")
+	g.says("cluster dump", "a.example", "!later")
+	g.lists("find /main --relative", ". before")
+
+	g.addLake("lake", "http://"+loopback.Addr(t))
+	g.says("volume delete main --now --yes")
+	g.says(restore+" --take-over", "is restored from backup 3", "!newer")
+	g.lists("find /main --relative", ". before since")
+}
+
 // TestRestoreOfDefaultQuotas checks that defaults, their grace period and their exceptions survive a restore.
 func TestRestoreOfDefaultQuotas(t *testing.T) {
 	t.Parallel()

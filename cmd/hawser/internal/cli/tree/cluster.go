@@ -40,6 +40,7 @@ func AwaitClusterBackups(ctx context.Context, client *api.Endpoints, outer api.B
 // Nothing is exported until all volumes are complete and their settings are in force. The cluster
 // records when that is so. A repetition before then does every step again, and one after then
 // leaves the volumes, the exports and the applied settings alone, because they are in use.
+// No repetition replaces the files of a volume with newer ones; see checkRepetition.
 type ClusterRestore struct {
 	Client   *api.Client
 	Request  api.BackupRequest
@@ -59,12 +60,24 @@ func (r *ClusterRestore) Run(ctx context.Context) (backup.ClusterRestore, []api.
 	return r.saved.Progress, r.jobs, err
 }
 
-// Taken returns the time of the configuration that Run has used.
-func (r *ClusterRestore) Taken() time.Time { return r.saved.Backup.Time }
+// Taken returns the time of the restored configuration, or zero if its backup is pruned.
+func (r *ClusterRestore) Taken() time.Time {
+	if r.isPruned() {
+		return time.Time{}
+	}
+	return r.saved.Backup.Time
+}
 
 func (r *ClusterRestore) run(ctx context.Context) error {
 	if err := r.begin(ctx); err != nil {
 		return err
+	}
+	if err := r.checkRepetition(ctx); err != nil {
+		r.saved = api.ClusterRestore{} // the earlier restore is not the result of this request
+		return err
+	}
+	if r.isPruned() {
+		return r.continuePruned(ctx)
 	}
 	p := &r.saved.Progress
 	if p.Stage == backup.RestoringVolumes {
@@ -250,15 +263,19 @@ func (r *ClusterRestore) finish(ctx context.Context) error {
 		}
 		r.Notice("no backup schedule is restored, because the destinations belong to the old cluster: run `hawser backup create / NEWDEST --every ...`")
 	}
-	if n := r.settings.Withheld(); n > 0 {
-		r.Notice(fmt.Sprintf("addresses, DNS names, and classes and rules that write to remotes are withheld (%d): "+
-			"when the old cluster is gone permanently, repeat the command with --take-over", n))
-	}
+	r.noteWithheld()
 	if _, err := r.settings.Skipped(); err != nil {
 		return fmt.Errorf("the exports are open, but these settings have failed:\n%w\n"+
 			"remove the causes and repeat the command, or give them up with `hawser backup cancel DEST`", err)
 	}
 	return nil
+}
+
+func (r *ClusterRestore) noteWithheld() {
+	if n := r.settings.Withheld(); n > 0 {
+		r.Notice(fmt.Sprintf("addresses, DNS names, and classes and rules that write to remotes are withheld (%d): "+
+			"when the old cluster is gone permanently, repeat the command with --take-over", n))
+	}
 }
 
 // record stores that a stage is reached.

@@ -51,6 +51,15 @@ func (p *ClusterRestore) Unfinished() bool {
 	return p.Repository != 0 && (p.Stage < ClassesRestored || len(p.Skipped) > 0)
 }
 
+// WayToStartAgain tells the administrator how to restore another backup.
+func (p *ClusterRestore) WayToStartAgain() string {
+	const deleteAll = "delete every volume with `hawser volume delete NAME --now`, and repeat the command"
+	if p.Stage == RestoringVolumes {
+		return "run `hawser backup cancel DEST`, " + deleteAll
+	}
+	return deleteAll
+}
+
 // Problem describes an unfinished restore.
 func (p *ClusterRestore) Problem() string {
 	state := fmt.Sprintf("%d of its settings have failed", len(p.Skipped))
@@ -70,6 +79,9 @@ func (p *ClusterRestore) Status() Status {
 
 // PlanClusterRestore returns the progress and the backup of the cluster's restore from r, which may have
 // begun earlier. number is that of a backup, or 0. It changes nothing.
+//
+// If the restore has opened the exports and its backup has been pruned since, b is the oldest that is left.
+// Once all restored volumes are deleted, the restore begins again.
 func (r *Repository) PlanClusterRestore(ctx context.Context, v registry.View, number uint64) (p ClusterRestore, b ClusterBackup, err error) {
 	for _, j := range ClusterJobs(v) {
 		if j.Spec.Repository.ID == r.header.ID {
@@ -80,17 +92,35 @@ func (r *Repository) PlanClusterRestore(ctx context.Context, v registry.View, nu
 	switch {
 	case p.Repository != r.header.ID && p.Unfinished():
 		return p, b, cluster.EEXIST.Errorf("the cluster is being restored from %q: finish that, or end it with `hawser backup cancel`", p.Location)
-	case p.Repository != r.header.ID:
+	case p.Repository != r.header.ID, p.Stage > RestoringVolumes && len(liveVolumes(v)) == 0:
 		p = ClusterRestore{Repository: r.header.ID, Backup: number, Pinned: number != 0}
 	case number != 0 && number != p.Backup:
-		return p, b, cluster.EEXIST.Errorf("the cluster is restored from backup %d: omit --backup, or use a new cluster", p.Backup)
+		return p, b, cluster.EEXIST.Errorf("the cluster is restored from backup %d: omit --backup, or %s", p.Backup, p.WayToStartAgain())
 	}
 	b, err = r.ClusterBackup(ctx, p.Backup)
-	if errors.Is(err, cluster.ENOENT) && !p.Pinned && p.Stage == RestoringVolumes { // the old cluster has pruned it
+	switch pruned := errors.Is(err, cluster.ENOENT); {
+	case pruned && p.Stage > RestoringVolumes:
+		b, err = r.clusterBackupAfter(ctx, p.Backup)
+	case pruned && !p.Pinned:
 		b, err = r.ClusterBackup(ctx, 0)
+		p.Backup = b.Number
+	default:
+		p.Backup = b.Number
 	}
-	p.Location, p.Backup, p.Key = r.location.Name, b.Number, r.KeyName()
+	p.Location, p.Key = r.location.Name, r.KeyName()
 	return p, b, err
+}
+
+// clusterBackupAfter reads the oldest backup of the whole cluster that is newer than a number.
+func (r *Repository) clusterBackupAfter(ctx context.Context, number uint64) (ClusterBackup, error) {
+	ids, err := r.list(ctx, number+1)
+	if err != nil {
+		return ClusterBackup{}, err
+	}
+	if len(ids) == 0 {
+		return ClusterBackup{}, cluster.ENOENT.Errorf("%q has neither backup %d nor a newer one", r.location.Name, number)
+	}
+	return r.ClusterBackup(ctx, ids[0].Number)
 }
 
 // BeginClusterRestore records the result of PlanClusterRestore, provided that the record is still old.

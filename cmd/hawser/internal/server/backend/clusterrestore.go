@@ -35,7 +35,7 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 	if err != nil {
 		return out, err
 	}
-	if old.Repository != progress.Repository {
+	if old.Repository != progress.Repository || progress.Stage < old.Stage {
 		if err := svc.closeUnusedCluster(ctx, r); err != nil {
 			return out, err
 		}

@@ -30,6 +30,7 @@ func healthCommand() *cobra.Command {
 			"               leader; data is unreadable; a volume's writes are blocked or have no space;\n" +
 			"               or a floating address is unserved or off the clients' network, or the takeover hook\n" +
 			"               has failed to route it\n\n" +
+			"A line that begins with \"->\" says what to do about the problem above it.\n" +
 			"Lines that begin with \"risk:\" name unsafe choices, and do not change the exit status.",
 		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}
@@ -57,16 +58,17 @@ func healthCommand() *cobra.Command {
 
 // writeHealth puts the summary on the first line, which monitoring systems display.
 func writeHealth(w io.Writer, r health.Report) {
-	details := r.Problems
+	texts, advice := r.Problems, newAdvice(r.Details)
 	switch r.Status {
 	case problem.OK:
 		fmt.Fprintln(w, "OK: all is well")
 	case problem.Warning:
-		fmt.Fprintln(w, "WARNING:", details[0])
-		details = details[1:]
+		fmt.Fprintln(w, "WARNING:", texts[0])
+		advice.writeRemedy(w, texts[0])
+		texts = texts[1:]
 	case problem.Critical:
 		fmt.Fprintln(w, "CRITICAL:", strings.Join(r.Critical, "; "))
 	}
-	writeEach(w, "problem:", details)
+	advice.writeProblems(w, texts)
 	writeEach(w, "risk:", r.Risks)
 }

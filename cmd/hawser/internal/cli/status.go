@@ -27,10 +27,10 @@ func statusCommand() *cobra.Command {
 }
 
 func writeStatus(w io.Writer, st api.Status) {
-	c := st.Cluster
+	c, advice := st.Cluster, newAdvice(st.Problems())
 	if !c.Member && c.Details.Has(problem.NodeDataMissing) {
 		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster\n", c.Self, st.Version)
-		writeEach(w, "problem:", c.Problems)
+		advice.writeProblems(w, c.Problems)
 		return
 	}
 	if !c.Member {
@@ -40,7 +40,7 @@ func writeStatus(w io.Writer, st api.Status) {
 	if len(c.Problems) == 0 {
 		fmt.Fprintln(w, "all is well")
 	}
-	writeEach(w, "problem:", c.Problems)
+	advice.writeProblems(w, c.Problems)
 	fmt.Fprintf(w, "\ncluster %s, seen from node %s (hawser %s), which serves ", c.Name, c.Self, st.Version)
 	if len(st.Serving) > 0 {
 		fmt.Fprintf(w, "NFS on %s\n\n", strings.Join(st.Serving, ", "))

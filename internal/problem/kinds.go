@@ -151,6 +151,12 @@ const (
 	RotationPaused    Kind = "rotation-paused"    // it has no subject
 )
 
+// Kinds about the certificates that the site supplies. The subject is the node that has the file, or a remote.
+const (
+	CertificateExpiring Kind = "certificate-expiring"
+	CertificateInvalid  Kind = "certificate-invalid" // it has expired, or is not valid yet
+)
+
 // Kinds without a subject.
 const (
 	AllStoresFull  Kind = "all-stores-full"
@@ -183,6 +189,8 @@ const (
 	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
 	fixLink     = "Check the cables, ports and load between node {} and the others named."
 	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
+
+	renewCertificate = "Replace that certificate, or remove it if it is no longer used. The server rereads its files without a restart."
 )
 
 var kinds = map[Kind]definition{
@@ -398,6 +406,12 @@ var kinds = map[Kind]definition{
 	RotationPaused: {
 		runbook: "security.md#rotating-the-ca-and-the-node-keys", causes: nodeLoss,
 		remedy: "Run `hawser cert rotate` to see which node it waits for, and start or remove that node.",
+	},
+
+	CertificateExpiring: {remedy: renewCertificate, runbook: "security.md#expiring-certificates"},
+	CertificateInvalid: {
+		outage: "TLS clients cannot connect to node {}, because a certificate is not valid", local: true,
+		remedy: renewCertificate, runbook: "security.md#expiring-certificates",
 	},
 
 	AllStoresFull:  {outage: "all stores are full", causes: []Kind{StoreFull}},

@@ -66,8 +66,14 @@ func (k Kind) Each(subject string, texts []string) (list List) {
 func (p Problem) ReportedBy(node string) Problem {
 	p.Text = fmt.Sprintf("node %s reports: %s", node, p.Text)
 	if kinds[p.Kind].local {
-		p.Severity, p.Outage = Warning, ""
+		return p.AsWarning()
 	}
+	return p
+}
+
+// AsWarning returns p for a case in which it causes no outage.
+func (p Problem) AsWarning() Problem {
+	p.Severity, p.Outage = Warning, ""
 	return p
 }
 

@@ -1,4 +1,5 @@
 // Package tlsfiles loads a server's TLS credentials and reloads them when their files change.
+// It also reports the certificates that expire.
 package tlsfiles
 
 import (
@@ -31,28 +32,46 @@ func OpenSection(section string, p Paths, log *slog.Logger) (*tls.Config, error)
 	if p.Cert == "" {
 		return nil, nil
 	}
-	pair := &watched[tls.Certificate]{
-		setting: section + ".tls_cert and " + section + ".tls_key", paths: []string{p.Cert, p.Key}, log: log,
-		parse: func(files [][]byte) (tls.Certificate, error) { return parsePair(files[0], files[1]) },
+	pair, cas, err := load(section, p, log)
+	if err != nil {
+		return nil, err
 	}
-	cas := &watched[*x509.CertPool]{
+	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		cfg := &tls.Config{Certificates: []tls.Certificate{pair.current().Certificate}}
+		if p.ClientCA != "" {
+			cfg.ClientAuth, cfg.ClientCAs = tls.VerifyClientCertIfGiven, cas.current().pool
+		}
+		return cfg, nil
+	}}, nil
+}
+
+// A keyPair is a server's key and certificates.
+type keyPair struct {
+	tls.Certificate
+	chain []*x509.Certificate
+}
+
+// authorities are the trusted CAs.
+type authorities struct {
+	pool *x509.CertPool
+	list []*x509.Certificate
+}
+
+// load reads the files for the first time. A value that fails to load stays empty.
+func load(section string, p Paths, log *slog.Logger) (*watched[keyPair], *watched[authorities], error) {
+	pair := &watched[keyPair]{
+		setting: section + ".tls_cert and " + section + ".tls_key", paths: []string{p.Cert, p.Key}, log: log,
+		parse: func(files [][]byte) (keyPair, error) { return parsePair(files[0], files[1]) },
+	}
+	cas := &watched[authorities]{
 		setting: section + ".tls_client_ca", paths: []string{p.ClientCA}, log: log,
-		parse: func(files [][]byte) (*x509.CertPool, error) { return parseCerts(files[0]) },
+		parse: func(files [][]byte) (authorities, error) { return parseAuthorities(files[0]) },
 	}
 	err := pair.load()
 	if p.ClientCA != "" {
 		err = errors.Join(err, cas.load())
 	}
-	if err != nil {
-		return nil, err
-	}
-	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		cfg := &tls.Config{Certificates: []tls.Certificate{pair.current()}}
-		if p.ClientCA != "" {
-			cfg.ClientAuth, cfg.ClientCAs = tls.VerifyClientCertIfGiven, cas.current()
-		}
-		return cfg, nil
-	}}, nil
+	return pair, cas, err
 }
 
 // A watched is a value parsed from files. Contents are compared because a
@@ -100,32 +119,40 @@ func (w *watched[T]) current() T {
 	return w.value
 }
 
-func parsePair(chain, key []byte) (tls.Certificate, error) {
-	if _, err := parseCerts(chain); err != nil {
-		return tls.Certificate{}, err
+func parsePair(chain, key []byte) (pair keyPair, err error) {
+	if pair.chain, err = parseCerts(chain); err != nil {
+		return pair, err
 	}
-	return tls.X509KeyPair(chain, key)
+	pair.Certificate, err = tls.X509KeyPair(chain, key)
+	return pair, err
+}
+
+func parseAuthorities(file []byte) (authorities, error) {
+	list, err := parseCerts(file)
+	pool := x509.NewCertPool()
+	for _, cert := range list {
+		pool.AddCert(cert)
+	}
+	return authorities{pool, list}, err
 }
 
 // parseCerts rejects a damaged or partly written certificate, which the standard library skips.
-func parseCerts(file []byte) (*x509.CertPool, error) {
-	pool, n := x509.NewCertPool(), 0
+func parseCerts(file []byte) (list []*x509.Certificate, _ error) {
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
-		n++
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("certificate %d: %w", n, err)
+			return nil, fmt.Errorf("certificate %d: %w", len(list)+1, err)
 		}
-		pool.AddCert(cert)
+		list = append(list, cert)
 	}
 	switch {
-	case n < bytes.Count(file, []byte("-----BEGIN CERTIFICATE-----")):
+	case len(list) < bytes.Count(file, []byte("-----BEGIN CERTIFICATE-----")):
 		return nil, errors.New("a certificate is truncated or corrupt")
-	case n == 0:
+	case len(list) == 0:
 		return nil, errors.New("no certificate in PEM format found")
 	}
-	return pool, nil
+	return list, nil
 }

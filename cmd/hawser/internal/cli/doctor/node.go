@@ -33,7 +33,7 @@ func Node(ctx context.Context, file, version string) Report {
 	}
 	return report(f.orOK("config", "valid, for node %s", c.Node.Name),
 		checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), reviewAddresses(c, localSubnets()),
-		checkServer(ctx, c, version), checkSecrets(ctx, c, file), reviewListeners(c))
+		checkServer(ctx, c, version), checkSecrets(ctx, c, file), checkCredentials(ctx, c), reviewListeners(c))
 }
 
 // Hardware runs, in a server, the checks that depend on its machine's disks, clock, memory and network.

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/tlsfiles"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -35,6 +36,8 @@ type Watch struct {
 	found       atomic.Pointer[findings]
 	running     atomic.Pointer[step]
 	differences atomic.Pointer[problem.List] // set by Compare
+
+	certificates atomic.Pointer[[]tlsfiles.Bundle]
 }
 
 // Run checks the machine until ctx ends. A file system that hangs can block it beyond that.
@@ -73,12 +76,19 @@ func (w *Watch) check() bool {
 		f = append(f, reviewUnloadable(err)...)
 	}
 	f = append(f, reviewSecrets(w.Conf, "", w.stat)...)
+	w.begin(reviewCredentials(fmt.Errorf("cannot read the certificates and keys: %w", errTimeout)))
+	bundles, err := loadCredentials(w.Conf)
+	w.certificates.Store(&bundles)
+	if !descriptors.Exhausted(err) {
+		f = append(f, reviewCredentials(err)...)
+	}
 	// A process that has no descriptor left sees no interface at all.
 	if subnets := localSubnets(); len(subnets) > 0 {
 		f = append(f, reviewAddresses(w.Conf, subnets)...)
 	}
 	w.found.Store(&f)
-	return slices.ContainsFunc(f, func(x Finding) bool { return x.Severity == Error && !x.risk })
+	failed := slices.ContainsFunc(f, func(x Finding) bool { return x.Severity == Error && !x.risk })
+	return failed || certificateProblems(bundles, c.Node.Name).Has(problem.CertificateInvalid)
 }
 
 // checkDirectory checks one directory. It writes only to the cache's, because the server probes the others.
@@ -106,8 +116,8 @@ func (w *Watch) stat(path string) (fs.FileInfo, error) {
 	return os.Stat(path)
 }
 
-// Annotate adds the errors of the last check to a status, those of the cluster's security, and the
-// settings that differ between nodes. It does not block.
+// Annotate adds the errors of the last check to a status, those of the cluster's security, the settings
+// that differ between nodes, and the certificates that expire. It does not block.
 func (w *Watch) Annotate(s *api.Status, exports []api.Export) {
 	var f findings
 	if found := w.found.Load(); found != nil {
@@ -123,6 +133,9 @@ func (w *Watch) Annotate(s *api.Status, exports []api.Export) {
 		s.Cluster.Report(*differences...)
 	}
 	self := string(s.Cluster.Self)
+	if bundles := w.certificates.Load(); bundles != nil {
+		s.Cluster.Report(certificateProblems(*bundles, self)...)
+	}
 	for _, x := range f {
 		text := x.Message
 		if x.Remedy != "" {

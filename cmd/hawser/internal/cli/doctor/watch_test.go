@@ -54,6 +54,9 @@ var counterparts = map[string][]counterpart{
 	"reviewSpace":     {{text: "within store.reserve", cause: useUpReserve}},
 	"reviewClocks":    {{kind: problem.ClockOffset}},
 	"reviewStatus":    {{exempt: "it repeats health"}},
+
+	"reviewCredentials": {{text: "failed to load nfs.tls_cert", cause: func(s *server) { s.Conf.NFS.TLSCert = "/dev/null" }}},
+	"checkCredentials":  {{kind: problem.CertificateInvalid}},
 	"checkServer": {
 		{exempt: "health is critical if the server does not answer"}, {exempt: "or if it answers with an error"}, {kind: problem.NodeDataMissing},
 	},

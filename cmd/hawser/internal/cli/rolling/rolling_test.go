@@ -157,6 +157,15 @@ func TestStopsAtProblem(t *testing.T) {
 	})
 }
 
+// TestExpiringCertificate checks that the warning about a certificate that is still valid holds up no restart.
+func TestExpiringCertificate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		c.nodes[1].problem = problem.CertificateExpiring
+		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
+	})
+}
+
 // TestRestartOne checks that only the chosen node restarts, and only once it is safe to stop.
 func TestRestartOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

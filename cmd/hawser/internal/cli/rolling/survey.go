@@ -61,8 +61,10 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 	return slices.ContainsFunc(s.problems, func(p problem.Problem) bool { return p.Kind == problem.Restarting && p.Subject == string(node) })
 }
 
-// trouble returns the first reason not to restart another node, or nil. Settings may differ, because
-// the restart may be what changes them.
+// harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
+var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring}
+
+// trouble returns the first reason not to restart another node, or nil.
 func (s *survey) trouble(ignore []problem.Kind) error {
 	problems := slices.Clone(s.problems)
 	for _, p := range s.processes {
@@ -77,7 +79,7 @@ func (s *survey) trouble(ignore []problem.Kind) error {
 		}
 	}
 	for _, p := range problems {
-		if p.Kind != problem.Restarting && p.Kind != problem.SettingsDiffer && !slices.Contains(ignore, p.Kind) {
+		if !slices.Contains(harmless, p.Kind) && !slices.Contains(ignore, p.Kind) {
 			return fmt.Errorf("%s (%s)", p.Text, p.Kind)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/tlsfiles"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -81,8 +82,25 @@ func (p *Pool) Problems() (list problem.List) {
 		if text := p.Problem(r.ID); text != "" {
 			list.Add(problem.RemoteFailing, r.Name, "remote %s: %s", r.Name, text)
 		}
+		if expiry, ok := caProblem(r); ok {
+			list = append(list, expiry)
+		}
 	}
 	return list
+}
+
+// caProblem describes a CA of a remote that expires soon, or has expired.
+func caProblem(r registry.Remote) (_ problem.Problem, ok bool) {
+	if r.CA == "" || r.Removed {
+		return problem.Problem{}, false
+	}
+	cas, err := tlsfiles.Authorities("the settings of remote "+r.Name, []byte(r.CA))
+	if err != nil { // requests fail if that matters
+		return problem.Problem{}, false
+	}
+	p, ok := cas.Problem(r.Name, time.Now())
+	p.Remedy = fmt.Sprintf("Run `hawser remote set %s --ca-file FILE` with the current CAs.", r.Name)
+	return p, ok
 }
 
 // Handle serves peer.ServiceRemotes.

@@ -2,6 +2,7 @@ package remotes
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"log/slog"
@@ -18,7 +19,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
+	"github.com/hawserfs/hawser/internal/testutil/testcert"
 )
 
 // newPool returns a pool, and a function that stores the next version of a remote.
@@ -41,6 +44,23 @@ func newPool(t *testing.T) (*Pool, func(*registry.Remote)) {
 	return p, func(r *registry.Remote) {
 		r.Version++
 		apply(&registry.PutRemote{Remote: *r})
+	}
+}
+
+// TestCAExpires gives a remote a CA with ten days left. That must be a warning until the CA is replaced.
+func TestCAExpires(t *testing.T) {
+	p, put := newPool(t)
+	ca := testcert.NewCA(t)
+	old := ca.Issue(t, "old", func(c *x509.Certificate) { c.NotAfter = time.Now().AddDate(0, 0, 10) })
+	r := registry.Remote{ID: 1, Name: "lake", Endpoint: "https://s3.invalid", Bucket: "bucket", CA: string(old.CertPEM)}
+	put(&r)
+	if got := p.Problems(); len(got) != 1 || got[0].Kind != problem.CertificateExpiring || !strings.Contains(got[0].Remedy, "set lake --ca") {
+		t.Errorf("got the problems %+v", got)
+	}
+	r.CA = string(ca.CertPEM)
+	put(&r)
+	if got := p.Problems(); len(got) > 0 {
+		t.Errorf("with a new CA, the problems are %+v", got)
 	}
 }
 

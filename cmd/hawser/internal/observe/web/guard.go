@@ -85,3 +85,9 @@ func readToken(path string) (string, error) {
 	}
 	return token, nil
 }
+
+// CheckTokenFile returns an error unless a file can serve as web.token_file.
+func CheckTokenFile(path string) error {
+	_, err := readToken(path)
+	return err
+}

@@ -40,6 +40,8 @@ type Process struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Problems are those in its own status.
 	Problems problem.List `json:"problems,omitempty"`
+	// Changed lists the settings that a restart would change. It is set only if there are Problems.
+	Changed []string `json:"changed_settings,omitempty"`
 }
 
 // A RestartRequest restarts a node if it still runs the process with an ID, so it can be repeated.

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -62,8 +63,10 @@ func loadConfigArg(cmd *cobra.Command, args []string) (conf.Config, conf.Sources
 func configCheck() *cobra.Command {
 	cmd := withOverrides(withJSON(&cobra.Command{
 		Use: "check [FILE]", Short: "Validate a configuration, and optionally reload it", Args: cobra.MaximumNArgs(1),
-		Long: "Validate a configuration. With --reload, which `systemctl reload hawser` uses, this node's server then\n" +
-			"reads its own file again. It applies the settings that it can, and names those that need a restart.",
+		Long: "Validate a configuration, and load its certificates, keys, keytab and token. If they cannot be loaded,\n" +
+			"that is only a warning for a FILE, which may be meant for another machine.\n\n" +
+			"With --reload, which `systemctl reload hawser` uses, only the settings are validated, and this node's server\n" +
+			"then reads its own file again. It applies the settings that it can, and names those that need a restart.",
 	}))
 	reload := cmd.Flags().Bool("reload", false, "if the configuration is valid, make the running server apply it")
 	cmd.MarkFlagsMutuallyExclusive("reload", "set")
@@ -80,6 +83,14 @@ func checkConfig(cmd *cobra.Command, args []string, reload bool) error {
 	c, _, invalid := loadConfigArg(cmd, args)
 	if invalid == nil && !reload { // the server checks the new disks; an old one may hang
 		invalid = c.CheckDisks()
+		unloadable := doctor.CheckCredentials(c)
+		if len(args) == 0 {
+			invalid = errors.Join(invalid, unloadable)
+		} else if unloadable != nil { // the file may be meant for another machine
+			warnings := strings.Split(unloadable.Error(), "\n")
+			writeEach(cmd.ErrOrStderr(), "warning:", warnings)
+			c.Warnings = append(c.Warnings, warnings...)
+		}
 	}
 	report := configReport{Valid: invalid == nil, Warnings: c.Warnings}
 	if invalid != nil {

@@ -55,6 +55,27 @@ func TestConfigCheckJSON(t *testing.T) {
 	}
 }
 
+// TestConfigCheckCredentials names files that do not exist. That must be an error for the node's own
+// configuration, which a restart checks, and a warning for a file that is given as an argument.
+func TestConfigCheckCredentials(t *testing.T) {
+	for settings, want := range map[string]string{
+		"nfs: {tls_cert: /absent/crt, tls_key: /absent/key}":                              "nfs.tls_cert",
+		"nfs: {sec: [krb5], keytab: /absent/keytab}":                                      "/absent/keytab",
+		"listen: {api: 127.0.0.1}\napi: {tls_cert: /absent/crt, tls_key: /absent/key}":    "api.tls_cert",
+		"listen: {web: 127.0.0.1}\nweb: {tls_cert: /absent/crt, tls_key: /absent/key}":    "web.tls_cert",
+		"listen: {web: 127.0.0.1}\nweb: {token_file: /absent/token}":                      "web.token_file",
+		"node: {roles: [meta, data]}\nnfs: {tls_cert: /absent/crt, tls_key: /absent/key}": "",
+	} {
+		file := writeConfigFile(t, settings)
+		if _, _, err := run("config", "check", "--config", file); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", settings, err, want)
+		}
+		if _, warnings, err := run("config", "check", file); err != nil || !strings.Contains(warnings, want) {
+			t.Errorf("%s as an argument: got %q, %v; want the warning %q", settings, warnings, err, want)
+		}
+	}
+}
+
 // TestConfigCheckDisks checks that a disk which cannot work is an error, that a relative one is a
 // warning, and that a server could still load either file.
 func TestConfigCheckDisks(t *testing.T) {

@@ -61,6 +61,25 @@ func TestPlannedOutages(t *testing.T) {
 	d.await(n2, "cluster stop", "audit")
 }
 
+// TestRestartCuresNode starts a server with a certificate that does not exist. A restart must be refused
+// while the file names it, and afterwards must not wait for the problem that only the restart cures.
+func TestRestartCuresNode(t *testing.T) {
+	d := newDrill(t, nil)
+	d.form(1)
+	n := d.nodes[0]
+	n.conf.NFS.TLSCert, n.conf.NFS.TLSKey = "/absent/nfs.crt", "/absent/nfs.key"
+	d.configure(n)
+	d.awaitRefusal(n, "failed to load nfs.tls_cert", "cluster", "restart", "--force")
+
+	d.stop(n)
+	d.start(n)
+	d.awaitStatus(n, "does not serve NFS")
+	n.conf.NFS.TLSCert, n.conf.NFS.TLSKey = "", ""
+	d.configure(n)
+	d.wantOutput(d.exec(n, "cluster", "restart", "--resume", "--force"), "Node n1 has restarted")
+	d.awaitWell(n)
+}
+
 // TestUnitStaysPoweredDown checks that systemd does not start a server again after `hawser cluster stop`.
 func TestUnitStaysPoweredDown(t *testing.T) {
 	unit, err := os.ReadFile("../../../../conf/hawser.service")

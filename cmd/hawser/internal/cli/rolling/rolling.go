@@ -25,7 +25,7 @@ import (
 
 // Options says how to restart the nodes.
 type Options struct {
-	// Resume omits the nodes that have restarted since the last run began.
+	// Resume omits the nodes that have restarted since the last run began, unless they have a fault and new settings.
 	Resume bool
 	// Force restarts a node even if that interrupts clients.
 	Force bool
@@ -50,6 +50,8 @@ type run struct {
 	Options
 	api  *api.Endpoints
 	last survey // the latest that was complete
+	// curable has the nodes that plan has found curable, until they restart. Their faults must be gone afterwards.
+	curable []cluster.NodeID
 }
 
 // Run restarts the nodes, and spreads the floating addresses again. It stops at the first node that
@@ -62,7 +64,7 @@ func Run(ctx context.Context, e *api.Endpoints, o Options) ([]Restarted, error) 
 		return done, fmt.Errorf("no node was restarted: %w", err)
 	}
 	for len(todo) > 0 && err == nil {
-		node := r.last.next(todo)
+		node := r.last.next(todo, r.curable)
 		todo = slices.DeleteFunc(todo, func(id cluster.NodeID) bool { return id == node })
 		if err = r.restart(ctx, node); err == nil {
 			done = append(done, Restarted{node, r.last.process(node).Version})
@@ -110,14 +112,14 @@ func (r *run) plan(ctx context.Context) (todo []cluster.NodeID, _ error) {
 			return nil, err
 		}
 	}
-	if err := r.await(ctx, "the cluster to be well", r.settle); err != nil {
+	if err := r.await(ctx, "the cluster to be well", r.settleFirst); err != nil {
 		return nil, err
 	}
 	for _, p := range r.last.processes {
 		if p.Earlier && r.Exec == nil {
 			return nil, fmt.Errorf("node %s runs a release that cannot restart itself: say how to restart it, as in --exec 'ssh {} systemctl restart hawser'", p.Node)
 		}
-		if !r.Resume || p.RestartDue || p.Earlier {
+		if !r.Resume || p.RestartDue || p.Earlier || slices.Contains(r.curable, p.Node) {
 			todo = append(todo, p.Node)
 		}
 	}
@@ -146,6 +148,7 @@ func (r *run) restart(ctx context.Context, node cluster.NodeID) error {
 	if err != nil {
 		return err
 	}
+	r.curable = slices.DeleteFunc(r.curable, func(id cluster.NodeID) bool { return id == node })
 	return r.await(ctx, fmt.Sprintf("the cluster to be well after the restart of node %s", node), r.settle)
 }
 
@@ -185,7 +188,7 @@ func (r *run) replace(ctx context.Context, old api.RestartRequest) error {
 	case p.ID != old.Process:
 		return nil
 	case r.Exec == nil && !p.Stopping:
-		if err := s.trouble(r.Ignore); err != nil {
+		if err := s.trouble(r.Ignore, r.curable); err != nil {
 			return err
 		}
 		if err := r.api.RestartNode(ctx, old); err != nil {
@@ -195,18 +198,33 @@ func (r *run) replace(ctx context.Context, old api.RestartRequest) error {
 	return errors.New("its old process is still running")
 }
 
-// settle returns nil if every node runs and none reports a problem. It then ends the maintenance of
-// those that have restarted, even in an earlier run.
+// settleFirst is settle for the beginning of a run, which also finds the curable nodes.
+func (r *run) settleFirst(ctx context.Context) error {
+	s, err := r.survey(ctx)
+	if err != nil {
+		return err
+	}
+	r.curable = s.curable()
+	return r.accept(ctx, s)
+}
+
+// settle returns nil if the cluster is well.
 func (r *run) settle(ctx context.Context) error {
 	s, err := r.survey(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.trouble(r.Ignore); err != nil {
+	return r.accept(ctx, s)
+}
+
+// accept returns nil if every node runs and none reports a problem. It then ends the maintenance of
+// those that have restarted, even in an earlier run, unless they are to restart again.
+func (r *run) accept(ctx context.Context, s survey) error {
+	if err := s.trouble(r.Ignore, r.curable); err != nil {
 		return err
 	}
 	for _, p := range s.processes {
-		if s.restarting(p.Node) && !p.RestartDue {
+		if s.restarting(p.Node) && !p.RestartDue && !slices.Contains(r.curable, p.Node) {
 			if err := r.api.EndMaintenance(ctx, string(p.Node)); err != nil {
 				return err
 			}

@@ -58,7 +58,7 @@ func (c *fakeCluster) restart(_ context.Context, name cluster.NodeID) error {
 	n := c.nodes[slices.IndexFunc(c.nodes, func(n *fakeNode) bool { return n.Node == name })]
 	n.Process, n.up = api.Process{Node: name, ID: fmt.Sprint(len(c.restarted)), Level: cluster.Level6}, time.Now().Add(20*time.Second)
 	if n.problem != "" {
-		n.Problems.Add(n.problem, "", "it has a problem")
+		n.Problems.Add(n.problem, string(name), "it has a problem")
 	}
 	return nil
 }
@@ -154,6 +154,43 @@ func TestStopsAtProblem(t *testing.T) {
 		c.run(t.Context(), o, "would lose quorum", "[n2]")
 		o.Force = true
 		c.run(t.Context(), o, "", "[n2 n3 n1]")
+	})
+}
+
+// TestResumeCuresNode lets a node return with a fault of its own. Resuming must wait while its settings
+// are unchanged. Once they have changed, it must restart that node first, and only once in each run.
+func TestResumeCuresNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, resume := newFakeCluster(t, false), Options{Resume: true}
+		n2 := c.nodes[1]
+		n2.problem = problem.NotServing
+		c.run(t.Context(), Options{}, "(not-serving)", "[n2]")
+		c.run(t.Context(), resume, "no node was restarted", "[n2]")
+
+		n2.Changed = []string{"nfs.tls_cert"}
+		staysChanged := Options{Resume: true, Exec: func(ctx context.Context, node cluster.NodeID) error {
+			err := c.restart(ctx, node)
+			n2.Changed = []string{"nfs.tls_cert"}
+			return err
+		}}
+		c.run(t.Context(), staysChanged, "after the restart of node n2", "[n2 n2]")
+
+		n2.Problems.Add(problem.DataDegraded, "main", "degraded")
+		c.run(t.Context(), resume, "(data-degraded)", "[n2 n2]")
+
+		n2.Problems, n2.problem = n2.Problems[:1], ""
+		n2.Problems.Add(problem.AddressUnserved, "192.0.2.1/24", "unserved")
+		c.run(t.Context(), resume, "", "[n2 n2 n2 n3 n1]")
+	})
+}
+
+// TestCurableNodeComesFirst gives the node that answers, which would come last, a fault and new settings.
+func TestCurableNodeComesFirst(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		c.nodes[0].Problems.Add(problem.CheckFailed, "n1", "its old key is missing")
+		c.nodes[0].Changed = []string{"nfs.tls_key"}
+		c.run(t.Context(), Options{}, "", "[n1 n2 n3]")
 	})
 }
 

@@ -64,8 +64,36 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
 var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring}
 
-// trouble returns the first reason not to restart another node, or nil.
-func (s *survey) trouble(ignore []problem.Kind) error {
+// ownFaults are the problems that a node's settings can cause, and that have that node as their subject.
+var ownFaults = []problem.Kind{
+	problem.NotServing, problem.Component, problem.CheckFailed, problem.CertificateInvalid, problem.RDMAUnavailable, problem.WrongPool,
+}
+
+func isOwnFault(p problem.Problem, node cluster.NodeID) bool {
+	return p.Subject == string(node) && slices.Contains(ownFaults, p.Kind)
+}
+
+// curable returns the nodes that have a fault of their own, and whose settings have changed since
+// they started. Only their restart can show whether the change cures the fault.
+func (s *survey) curable() (nodes []cluster.NodeID) {
+	for _, p := range s.processes {
+		faulty := slices.ContainsFunc(p.Problems, func(own problem.Problem) bool { return isOwnFault(own, p.Node) })
+		if faulty && len(p.Changed) > 0 {
+			nodes = append(nodes, p.Node)
+		}
+	}
+	return nodes
+}
+
+// awaitsRestart reports whether the restart of one of some curable nodes may end a problem.
+func (s *survey) awaitsRestart(p problem.Problem, curable []cluster.NodeID) bool {
+	return slices.ContainsFunc(curable, func(node cluster.NodeID) bool {
+		return isOwnFault(p, node) || p.Kind == problem.AddressUnserved && s.process(node).Problems.Has(problem.NotServing)
+	})
+}
+
+// trouble returns the first reason not to restart another node, or nil. The faults of the curable nodes are no reason.
+func (s *survey) trouble(ignore []problem.Kind, curable []cluster.NodeID) error {
 	problems := slices.Clone(s.problems)
 	for _, p := range s.processes {
 		switch {
@@ -79,19 +107,22 @@ func (s *survey) trouble(ignore []problem.Kind) error {
 		}
 	}
 	for _, p := range problems {
-		if !slices.Contains(harmless, p.Kind) && !slices.Contains(ignore, p.Kind) {
+		if !slices.Contains(harmless, p.Kind) && !slices.Contains(ignore, p.Kind) && !s.awaitsRestart(p, curable) {
 			return fmt.Errorf("%s (%s)", p.Text, p.Kind)
 		}
 	}
 	return nil
 }
 
-// next chooses among the nodes that are left. One that an interrupted run has prepared comes first.
+// next chooses among the nodes that are left. One that an interrupted run has prepared comes first, and then the curable ones.
 // The node that answers comes last, so that it can report the failure of another, unless it is of an
 // earlier release, which cannot tell when another has restarted.
-func (s *survey) next(todo []cluster.NodeID) cluster.NodeID {
+func (s *survey) next(todo, curable []cluster.NodeID) cluster.NodeID {
 	if i := slices.IndexFunc(todo, s.restarting); i >= 0 {
 		return todo[i]
+	}
+	if len(curable) > 0 {
+		return curable[0]
 	}
 	selfFirst := s.process(s.self).Earlier
 	if i := slices.IndexFunc(todo, func(id cluster.NodeID) bool { return (id == s.self) == selfFirst }); i >= 0 {

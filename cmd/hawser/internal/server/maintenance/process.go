@@ -30,6 +30,8 @@ type Config struct {
 	Version string
 	// Problems returns those in the node's own status.
 	Problems func() problem.List
+	// Changed returns the settings that a restart would change, or nil if that is unknown when its context ends.
+	Changed func(context.Context) []string
 	// CheckRestart returns an error if the server would not start again. It may be nil.
 	CheckRestart func(context.Context) error
 	// StopServing closes the front-end permanently, and returns when that has flushed its writes.
@@ -147,6 +149,11 @@ func (p *Process) execute(ctx context.Context, from cluster.NodeID, q request) (
 	switch q.Action {
 	case inspect:
 		reply.Problems = p.cfg.Problems()
+		if len(reply.Problems) > 0 {
+			reading, cancel := context.WithTimeout(ctx, inspectTimeout/2)
+			defer cancel()
+			reply.Changed = p.cfg.Changed(reading)
+		}
 	case plan:
 		p.restartDue.Store(true)
 		err = p.checkRestart(ctx)

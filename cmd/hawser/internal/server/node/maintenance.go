@@ -19,6 +19,7 @@ func (n *Node) newProcess() *maintenance.Process {
 	return maintenance.NewProcess(maintenance.Config{
 		Member: n.member, Peer: n.peer, Version: n.version, CheckRestart: n.checkRestart, StopServing: n.serving.stop, Logger: n.log,
 		Problems: func() problem.List { return n.backend.LocalStatus().Cluster.Details },
+		Changed:  n.changedSettings,
 	})
 }
 

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
@@ -93,6 +95,7 @@ type Node struct {
 	setLogLevel func(string)                // may be nil
 	reloading   sync.Mutex                  // serializes Reload
 	resizing    sync.Mutex                  // serializes resizeCaches
+	comparing   singleflight.Group          // for changedSettings
 
 	rdmaFailing atomic.Bool // set by watchRDMA
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,6 +47,25 @@ func (n *Node) readNext() (conf.Config, error) {
 		return c, err
 	}
 	return c, member.CheckIdentity(c.Node.Data, cluster.NodeID(c.Node.Name))
+}
+
+// changedSettings implements maintenance.Config.Changed. Calls share one read, so that a file that hangs keeps only one thread.
+func (n *Node) changedSettings(ctx context.Context) []string {
+	read := n.comparing.DoChan("", func() (any, error) {
+		next, err := n.readNext()
+		if err != nil {
+			return nil, err
+		}
+		_, changes := n.settings.Load().Reloaded(next)
+		return slices.Concat(changes.NeedsRestart, changes.Applied), nil
+	})
+	select {
+	case result := <-read:
+		changed, _ := result.Val.([]string) // nil for a file that does not load, which health reports
+		return changed
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // reread implements backend.Config.Reread.

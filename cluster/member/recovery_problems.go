@@ -18,6 +18,12 @@ func (d *diagnosis) recoveries() {
 	}
 }
 
+// WasRecovered reports whether a recovery has ever replaced a volume's group. It returns true if that is unknown.
+func (n *Node) WasRecovered(id cluster.VolumeID) bool {
+	r, err := n.Registry()
+	return err != nil || r.Recovery(id).Generation != 0
+}
+
 // gracePeriods reports the pools whose clients cannot take locks.
 func (d *diagnosis) gracePeriods() {
 	for _, pool := range d.r.Pools() {

@@ -18,11 +18,18 @@ func (j *Jobs) HandleBackups(directories []string, calls backup.InnerCalls) {
 		}
 		return backup.Worker{
 			Volume: v, Writer: writer, Logger: cfg.Logger, Level: cfg.Member.Level(),
-			Stores:   backup.Stores{Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Remote: cfg.Remotes.OpenForJob, Keys: cfg.Remotes, Directories: directories},
+			Stores:   cfg.backupStores(directories),
 			ReadBlob: cfg.blobsOf(v), Inner: cfg.innerVolumes(v), InnerCalls: calls,
 		}.Run(ctx, r)
 	}
 	for _, jobType := range backup.Types {
 		j.Handle(jobType, run)
+	}
+}
+
+func (cfg *Config) backupStores(directories []string) backup.Stores {
+	return backup.Stores{
+		Node: cfg.Member.Self(), Cluster: cfg.Member.Obituary().Cluster, Recovered: cfg.Member.WasRecovered,
+		Remote: cfg.Remotes.OpenForJob, Keys: cfg.Remotes, Directories: directories,
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 )
@@ -18,6 +19,9 @@ func (j *Jobs) Handle(jobType string, h Handler) { j.handlers[jobType] = h }
 // runRecords runs a volume's job records while this node maintains it.
 func (j *Jobs) runRecords(ctx context.Context, v *member.Volume) {
 	s := durable.Scheduler{Records: v, Title: migrate.Title, Handlers: map[string]durable.Handler{}, Logger: j.cfg.Logger.With("volume", v.Name())}
+	s.Early = func(record volume.Job) bool {
+		return record.Type == backup.TypeBackup && j.cfg.backupStores(nil).MayHaveToStop(v, record)
+	}
 	for jobType, h := range j.handlers {
 		s.Handlers[jobType] = func(ctx context.Context, r *durable.Run) error { return h(ctx, v, r) }
 	}

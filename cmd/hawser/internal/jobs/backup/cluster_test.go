@@ -173,6 +173,56 @@ func TestTwoClustersAtOneDestination(t *testing.T) {
 	c.wantBackups(1, 2)
 }
 
+// TestRecoveredVolumeStopsClusterJob returns a volume to a state from before its last backup, with and without
+// its job. The cluster's job must then neither add nor prune a backup until a full one is requested.
+func TestRecoveredVolumeStopsClusterJob(t *testing.T) {
+	for _, losesJob := range []bool{false, true} {
+		store, o := objtest.New(), Options{Every: time.Hour, Retention: Retention{Keep: 1}}
+		c, v := newTestCluster(t, store, 1), newSite(t, store, 1)
+		v.location = Location{Name: "vault:site/volumes/main-1", Remote: 1, Path: "site/volumes/main-1/"}
+		v.Stores.Recovered = func(cluster.VolumeID) bool { return true }
+		c.worker.Include = func(ctx context.Context, req Inclusion) error { return v.Stores.Include(ctx, v, v.location, req) }
+		backUp := func(full bool) {
+			t.Helper()
+			must(0, c.create(full, o))
+			if failure := c.stepAfter(time.Hour); failure != "" {
+				t.Fatal(failure)
+			}
+			must(0, v.attempt(t.Context(), TypeBackup))
+		}
+		backUp(false)
+		stale := v.View().Jobs(TypeBackup)[0]
+		backUp(false)
+		c.wantBackups(2)
+
+		stale.Version = v.View().Jobs(TypeBackup)[0].Version
+		must(v.PutJob(t.Context(), stale))
+		if losesJob {
+			must(0, Cancel(t.Context(), v, v.status(TypeBackup), true))
+		}
+		for range 2 {
+			if got := c.stepAfter(2 * time.Hour); !strings.Contains(got, "has written backup 2") {
+				t.Errorf("the job has the error %q", got)
+			}
+			c.wantBackups(2)
+			must(0, c.create(false, o))
+		}
+		backUp(true)
+		c.wantBackups(3)
+	}
+}
+
+// TestRecoveryShowsBeforeClusterJobIsDue checks that a job has its error right after a recovery of the cluster.
+func TestRecoveryShowsBeforeClusterJobIsDue(t *testing.T) {
+	c := newTestCluster(t, objtest.New(), 1)
+	must(0, c.create(false, Options{Every: 24 * time.Hour}))
+	c.stepAfter(0)
+	c.stores.Cluster = "recovered"
+	if got := c.stepAfter(time.Second); !strings.Contains(got, "was recovered") {
+		t.Errorf("the job has the error %q", got)
+	}
+}
+
 // TestClusterSecrets checks that a plain repository gets no secrets even if they are offered, and that
 // a rotation holds the old key until the header has the new one.
 func TestClusterSecrets(t *testing.T) {

@@ -48,13 +48,18 @@ func (w *ClusterWorker) Step(ctx context.Context, v registry.View) (failures err
 		case j.Cancelled:
 		case j.Failures > 0 && time.Since(w.failed[j.ID]) < pause:
 			failed[j.ID] = w.failed[j.ID]
-		case j.Failures > 0 || j.waiting() || j.needsBackup(v, timeOf(w.Cluster.Now())):
+		case j.Failures > 0 || j.waiting() || j.needsBackup(v, timeOf(w.Cluster.Now())) || w.mustStop(&j):
 			failures = errors.Join(failures, w.attempt(ctx, j))
 			failed[j.ID] = time.Now()
 		}
 	}
 	w.failed = failed
 	return failures
+}
+
+// mustStop reports whether a recovery of the cluster has stopped a job's schedule. An attempt then records that.
+func (w *ClusterWorker) mustStop(j *ClusterJob) bool {
+	return j.Spec.Every > 0 && w.Stores().checkCluster(&j.Spec) != nil
 }
 
 // attempt returns an error only if it cannot store the outcome.
@@ -154,9 +159,9 @@ func (a *clusterAttempt) run(ctx context.Context) (err error) {
 		return err
 	}
 	volumes, now := liveVolumes(v), timeOf(a.Cluster.Now())
-	list, unknown, missed := a.includeVolumes(ctx, volumes)
+	list, unfit, missed := a.includeVolumes(ctx, volumes)
 	if a.job.needsBackup(v, now) {
-		if unknown {
+		if unfit {
 			return missed
 		}
 		if err := a.publish(ctx, list, newest, now); err != nil {
@@ -198,8 +203,10 @@ func (a *clusterAttempt) adoptKey(ctx context.Context) error {
 }
 
 // includeVolumes passes the job's options and requests on to the volumes, and describes them as
-// the junctions of "/". unknown means that a volume has not answered, so that the list is incomplete.
-func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume) (list []Junction, unknown bool, _ error) {
+// the junctions of "/". unfit means that no backup must be published: a volume has not answered, so that the
+// list is incomplete, or its destination has backups that it does not know. A restore would combine those
+// with the newest configuration, so that must stay the one from before the loss.
+func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume) (list []Junction, unfit bool, _ error) {
 	spec := &a.job.Spec
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && a.job.Included < spec.Request,
@@ -225,10 +232,10 @@ func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Vol
 	var failed inner.Failures
 	for i, err := range outcomes {
 		failed.Add(volumes[i].Name, err)
-		unknown = unknown || list[i].ID == 0
+		unfit = unfit || list[i].ID == 0 || errors.Is(err, cluster.EEXIST)
 	}
 	if err := failed.Err(); err != nil {
-		return list, unknown, fmt.Errorf("it misses %w", err)
+		return list, unfit, fmt.Errorf("it misses %w", err)
 	}
 	return list, false, nil
 }

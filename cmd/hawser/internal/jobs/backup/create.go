@@ -47,6 +47,9 @@ func (t *task) backUp(ctx context.Context) error {
 	if err := t.Stores.checkCluster(&t.spec); err != nil {
 		return durable.Permanent(err)
 	}
+	if err := t.checkRecovered(ctx); err != nil {
+		return err
+	}
 	c := &t.cursor
 	due := c.Pending != nil || c.Last == nil || t.spec.Every > 0 && t.scheduled(c.Last.Time)
 	if !due && c.Last.Request >= t.spec.Request {

@@ -3,6 +3,9 @@ package backup
 import (
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 func (s *site) wantRefusal(text string) {
@@ -41,6 +44,26 @@ func TestUnknownBackupStopsBackups(t *testing.T) {
 	s.request(NowFull)
 	s.finish(TypeBackup)
 	s.restored(3).wantTree(s.tree())
+}
+
+// TestRecoveredVolumeStopsBeforeItIsDue runs the job of a recovered volume between two scheduled backups.
+// It must go on if it knows the last backup, and otherwise fail.
+func TestRecoveredVolumeStopsBeforeItIsDue(t *testing.T) {
+	s := newSource(t)
+	must(s.Stores.Create(t.Context(), s, s.location, Now, func(o *Options) { o.Every = time.Hour }))
+	must(0, s.attempt(t.Context(), TypeBackup))
+	stale := s.View().Jobs(TypeBackup)[0]
+	if s.Stores.MayHaveToStop(s, stale) {
+		t.Error("the job would run early without a recovery")
+	}
+	s.request(Now)
+	must(0, s.attempt(t.Context(), TypeBackup))
+
+	s.Stores.Recovered = func(cluster.VolumeID) bool { return true }
+	must(0, s.attempt(t.Context(), TypeBackup))
+	stale.Version = s.View().Jobs(TypeBackup)[0].Version
+	must(s.PutJob(t.Context(), stale))
+	s.wantRefusal("has written backup 2")
 }
 
 func TestNewJobDoesNotAdoptBackups(t *testing.T) {

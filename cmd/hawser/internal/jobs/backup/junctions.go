@@ -239,6 +239,7 @@ func (c *cursor) missedInner() error {
 // Include sets up the backups of an inner volume, unless that is done. Nobody has confirmed its
 // retention for this volume, so one that deletes existing backups waits for a grace period.
 // A standby is left out until it is promoted.
+// It fails with EEXIST while a recovery keeps the volume's job stopped.
 func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion) error {
 	if _, standby := FollowingJob(Statuses(v)); standby {
 		return nil
@@ -249,9 +250,15 @@ func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion
 	if want.Key == "" { // a volume whose other backups are encrypted has chosen a key itself
 		want.Key = old.Key
 	}
+	full := req.Outer != old.Outer && req.Full
+	if !full {
+		if err := s.checkIncludable(ctx, v, l); err != nil {
+			return err
+		}
+	}
 	when := OnSchedule
 	switch {
-	case req.Outer != old.Outer && req.Full:
+	case full:
 		when = NowFull
 	case req.Outer != old.Outer:
 		when = Now

@@ -23,6 +23,8 @@ type Stores struct {
 	Cluster string // its id, including the last recovery
 	Remote  func(cluster.RemoteID) (objstore.Store, error)
 	Keys    Keyring
+	// Recovered reports whether a recovery has ever replaced a volume's group. It may be nil.
+	Recovered func(cluster.VolumeID) bool
 	// RetainKey is member.Secrets.RetainKey. Only Create and CreateWithGrace use it.
 	RetainKey func(context.Context, cluster.KeyID) error
 	// Directories confines locations that are directories. It comes from the node's own

@@ -29,12 +29,17 @@ type Scheduler struct {
 	Logger   *slog.Logger
 	// Runs, if set, says whether this node may start an attempt at a job.
 	Runs func(volume.Job) bool
+	// Early, if set, selects the jobs whose first attempt by this Scheduler does not wait until they are due.
+	Early func(volume.Job) bool
 	// Title names a job in reports and logs. The default is the name of its record.
 	Title Title
 
 	running map[volume.JobKey]attempt
 	wake    wait.Signal
 	wg      sync.WaitGroup
+
+	began     time.Time
+	attempted map[uint64]bool // the ids of the early jobs that have had an attempt
 }
 
 type attempt struct {
@@ -47,6 +52,7 @@ type attempt struct {
 // a record is active, so the caller must notify its Wake after each change of a record.
 func (s *Scheduler) Job(leads func() bool) runner.Job {
 	s.running, s.wake = map[volume.JobKey]attempt{}, wait.NewSignal()
+	s.began, s.attempted = time.Now(), map[uint64]bool{}
 	return runner.Job{
 		Name: "job records", Leads: leads, Immediate: true, Wake: s.wake, Step: s.reconcile,
 		Pause: s.pause, Recheck: s.pause, End: s.cancelAll, Close: s.wg.Wait, Report: s.report,
@@ -75,6 +81,11 @@ func (s *Scheduler) untilDue(j *volume.Job) time.Duration {
 	return time.Duration(j.Due - now)
 }
 
+// isEarly reports whether a job still needs its early attempt.
+func (s *Scheduler) isEarly(j volume.Job) bool {
+	return s.Early != nil && !s.attempted[j.ID] && s.Early(j)
+}
+
 func (s *Scheduler) forgetEnded() {
 	maps.DeleteFunc(s.running, func(_ volume.JobKey, a attempt) bool { return a.ended.Load() })
 }
@@ -89,7 +100,11 @@ func (s *Scheduler) reconcile(ctx context.Context) error {
 		}
 	}
 	for j, left := range s.waiting {
-		if left <= 0 && perType[j.Type] < maxPerType && (s.Runs == nil || s.Runs(j)) {
+		early := s.isEarly(j)
+		if (left <= 0 || early) && perType[j.Type] < maxPerType && (s.Runs == nil || s.Runs(j)) {
+			if early {
+				s.attempted[j.ID] = true
+			}
 			perType[j.Type]++
 			s.start(ctx, j)
 		}
@@ -103,7 +118,11 @@ func (s *Scheduler) pause() time.Duration {
 		return leaderPoll
 	}
 	pause := runner.Never
-	for _, left := range s.waiting {
+	for j, left := range s.waiting {
+		// The first election may be under way. A node that stays a follower must not poll for ever.
+		if time.Since(s.began) < maxSleep && s.isEarly(j) {
+			left = 0
+		}
 		pause = min(pause, maxSleep, max(left, leaderPoll))
 	}
 	return pause

@@ -42,7 +42,7 @@ const (
 func (svc *backupService) stores() backup.Stores {
 	return backup.Stores{
 		Node: svc.member.Self(), Cluster: svc.member.Obituary().Cluster, Remote: svc.remotes.Open, Directories: svc.directories,
-		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey, Level: svc.member.Level(),
+		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey, Level: svc.member.Level(), Recovered: svc.member.WasRecovered,
 	}
 }
 

@@ -96,6 +96,9 @@ const FailoverDisarmed Kind = "failover-disarmed"
 // DataServerUnreachable has as its subject a floating address that some pNFS clients cannot reach.
 const DataServerUnreachable Kind = "data-server-unreachable"
 
+// ClientNameClash has as its subject an NFSv4 client name that several machines use.
+const ClientNameClash Kind = "client-name-clash"
+
 // Kinds that concern pools.
 const (
 	PoolDown       Kind = "pool-down"       // the subject is the pool
@@ -344,6 +347,10 @@ var kinds = map[Kind]definition{
 	DataServerUnreachable: {
 		runbook: "nfs.md#dropped-packets", causes: nodeLoss,
 		remedy: "Fix the routes and firewalls between those clients and {}. If the problem remains a minute later, remount them.",
+	},
+	ClientNameClash: {
+		runbook: "recovery.md#two-clients-have-one-name",
+		remedy:  "Give each of those machines its own host name or `nfs4_unique_id`, and mount again there.",
 	},
 
 	PoolDown: {

@@ -285,20 +285,21 @@ func (p *Program) releasePrevious(ctx context.Context, id, old uint64) error {
 }
 
 // restarted logs and releases the clients that a new incarnation has replaced, after
-// releasePrevious of old. It warns if the address differs, because two machines with one name
-// would keep evicting each other.
+// releasePrevious of old. Two machines with one name keep evicting each other, which is logged only once.
 func (p *Program) restarted(ctx context.Context, gone []state.Gone, old uint64, from string) {
 	for i := range gone {
 		g := &gone[i]
 		if g.Client == old {
 			g.Client = 0 // already released
 		}
-		if g.Peer == from {
-			p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
+		if p.noteName(nameEvent{name: g.Owner, from: from, holder: g.Peer}) {
 			continue
 		}
-		p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id", event.Client.Attr(),
-			"client", g.Owner, "from", from, "previous", g.Peer, "dropped_opens", len(g.Files))
+		p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))
+		if g.Peer != from {
+			p.log.Warn("client restarted with a different address; if these are two machines, give each a distinct nfs4_unique_id",
+				"client", g.Owner, "from", from, "previous", g.Peer)
+		}
 	}
 	p.release(ctx, gone)
 }

@@ -139,12 +139,17 @@ type Config struct {
 
 	// Meter, if not nil, counts the operations.
 	Meter *Meter
+	// Clashes records the client names that several machines use. By default, each Program has its own.
+	Clashes *NameClashes
 
 	Now    func() cluster.Time // must not go backwards; default the monotonic clock
 	Logger *slog.Logger
 }
 
 func (c *Config) defaults() error {
+	if c.Clashes == nil {
+		c.Clashes = &NameClashes{}
+	}
 	if c.FS == nil {
 		return errors.New("nfs4: Config.FS is missing")
 	}

@@ -72,8 +72,7 @@ func (c *compound) exchangeID() proto.Status {
 	c.p.expire(c.call.Context(), gone)
 	if st != proto.OK {
 		if st == proto.ErrClidInuse {
-			c.p.log.Warn("client name is in use by another principal; give each client a distinct nfs4_unique_id",
-				"client", string(a.Owner), "from", c.peer())
+			c.p.refusedName(a.Owner, false, a.Peer)
 		}
 		return st
 	}

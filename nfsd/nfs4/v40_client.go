@@ -35,8 +35,7 @@ func (c *compound) setclientid() proto.Status {
 		c.e.Uint64(id)
 		c.e.Uint64(a.Confirm)
 	case proto.ErrClidInuse:
-		c.p.log.Warn("client name is in use by another principal; give each client a distinct nfs4_unique_id",
-			"client", string(a.ID), "from", a.Peer)
+		c.p.refusedName(a.ID, true, a.Peer)
 		c.keepBody = true
 		c.e.String(using.Netid)
 		c.e.String(using.Addr)

@@ -111,6 +111,16 @@ type clientName struct {
 
 func (c *Client) name() clientName { return clientName{c.v40() != nil, c.Owner} }
 
+// PeerOf returns the address of the confirmed client with a name, or "". NFSv4.0 has its own names.
+func (m *Manager) PeerOf(owner string, v40 bool) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c := m.confirmed[clientName{v40, owner}]; c != nil {
+		return c.Peer
+	}
+	return ""
+}
+
 // LockName returns a string that distinguishes c's lock-owners from those of other clients. It
 // is stable across failovers and restarts of the client.
 func (c *Client) LockName() string {

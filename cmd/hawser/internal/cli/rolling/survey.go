@@ -62,7 +62,7 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 }
 
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
-var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring}
+var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash}
 
 // ownFaults are the problems that a node's settings can cause, and that have that node as their subject.
 var ownFaults = []problem.Kind{

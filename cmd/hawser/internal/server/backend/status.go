@@ -114,6 +114,7 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 		s.Serving = f.Addrs()
 		s.Notices = append(s.Notices, f.Notices()...)
 		c.Report(f.DataServerProblems()...)
+		c.Report(f.NameProblems()...)
 		c.Report(f.RDMAProblems()...)
 		if f.Stats().Stuck > 0 {
 			c.Report(problem.StuckRequests.New(self, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`"))

@@ -2,9 +2,11 @@ package failover
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -44,6 +46,20 @@ func (f *FrontEnd) RDMAProblems() (list problem.List) {
 	faults := f.server.RDMAAddressFaults()
 	for _, addr := range slices.SortedFunc(maps.Keys(faults), netip.Addr.Compare) {
 		list.Add(problem.AddressWithoutRDMA, addr.String(), "RDMA clients cannot reach address %s on node %s: %v", addr, self, faults[addr])
+	}
+	return list
+}
+
+// maxNameClashes bounds the result of NameProblems.
+const maxNameClashes = 10
+
+// NameProblems describes the client names that several machines use at this node's addresses.
+func (f *FrontEnd) NameProblems() (list problem.List) {
+	clashes := f.own.Load().program.NameClashes()
+	for _, c := range clashes[:min(len(clashes), maxNameClashes)] {
+		name := fmt.Sprintf("%.200q", c.Name)
+		list.Add(problem.ClientNameClash, name[1:len(name)-1],
+			"the clients %s have the same name %s, so they take each other's locks or cannot mount", strings.Join(c.Addresses, " and "), name)
 	}
 	return list
 }

@@ -84,7 +84,7 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 		Names: names(nc, realms, n.log), Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",
 		DelegateTimes: nc.DelegatedTimes, DelegateSealed: nc.SealedDelegations, HideACLs: !nc.ACLs, Exports: n.exports,
 		MaxDelegations: nc.DelegationWatermark - 1, // Linux starts to return them at the watermark
-		Lease:          nc.Lease, MaxSlots: nc.MaxSlots, MaxClients: nc.MaxClients, Meter: &n.nfs, Logger: n.log,
+		Lease:          nc.Lease, MaxSlots: nc.MaxSlots, MaxClients: nc.MaxClients, Meter: &n.nfs, Clashes: &n.clashes, Logger: n.log,
 	}
 	return server, program, nil
 }

@@ -85,6 +85,7 @@ type Node struct {
 	web     *web.Server     // may be nil
 	nfs     nfs4.Meter      // shared by all front-ends of this process
 	nfs3    nfsd.V3Meter
+	clashes nfs4.NameClashes
 	hook    *hook.Runner
 	process *maintenance.Process
 

@@ -35,6 +35,12 @@ func (d *diagnosis) pools() {
 // otherPool reports the volumes of a pool that are unavailable according to its heartbeats.
 func (d *diagnosis) otherPool(p registry.Pool) {
 	name := registry.PoolTitle(p.Name)
+	var possibleVoters []cluster.NodeID
+	for _, n := range p.Nodes {
+		if n.Roles.Has(registry.RoleMeta) {
+			possibleVoters = append(possibleVoters, n.ID)
+		}
+	}
 	up := slices.DeleteFunc(p.Nodes, func(n registry.Node) bool { return !d.t.Up[n.ID] || !n.Roles.Has(registry.RoleMeta) })
 	if len(up) == 0 {
 		var titles []string
@@ -47,7 +53,7 @@ func (d *diagnosis) otherPool(p registry.Pool) {
 	for _, v := range p.Volumes {
 		if !slices.ContainsFunc(up, func(n registry.Node) bool { return !slices.Contains(d.t.Leaderless[n.ID], v.ID) }) {
 			d.Add(problem.NoLeader, fmt.Sprint(v.ID), "group %d, volume %s of pool %s, has no leader: a quorum of its voters must be up and connected", v.ID, v.Title(), name)
-			d.advisePoolRecovery(v.ID)
+			d.advisePoolRecovery(v.ID, lostQuorumAmong(possibleVoters, d.s.Nodes))
 		}
 	}
 }

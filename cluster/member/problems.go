@@ -116,6 +116,8 @@ func (d *diagnosis) stores() {
 		case s.Unresponsive != "":
 		case !s.Up && d.n.monitor.cause(s.Node) != "":
 			d.Add(problem.StoreIdle, id, "store %d is not in use while node %s is sick", s.ID, s.Node)
+		case !s.Up && d.t.Up[s.Node] && mayBeOpening(record, d.r.Maintenances(), d.n.Now()):
+			d.Add(problem.StoreDown, id, "store %d is down: node %s has not opened it yet", s.ID, s.Node)
 		case !s.Up && d.t.Up[s.Node]:
 			d.Add(problem.StoreDown, id, "store %d is down: its disk is missing on node %s; run `hawser status` there for the cause", s.ID, s.Node)
 		case s.Full:
@@ -125,6 +127,18 @@ func (d *diagnosis) stores() {
 	if len(d.s.Stores) > 0 && !slices.ContainsFunc(d.s.Stores, func(s StoreStatus) bool { return !s.Full }) {
 		d.Add(problem.AllStoresFull, "", "all stores are full")
 	}
+}
+
+// openingTime is how long a node that has started usually needs to open a store.
+const openingTime = 10 * time.Second
+
+// mayBeOpening reports whether it is too early to blame the disk of a store that its node does not report.
+func mayBeOpening(s registry.Store, planned registry.Maintenances, now cluster.Time) bool {
+	if s.State != registry.StoreDown {
+		return true
+	}
+	m, inMaintenance := planned.Of(s.Node)
+	return time.Duration(now-s.Since) < openingTime || inMaintenance && m.Restart && s.Since >= m.Began
 }
 
 func (d *diagnosis) addresses() {
@@ -175,7 +189,7 @@ func (d *diagnosis) group(g GroupStatus) {
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and store states shown may be stale", g.ID)
 	default:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
-		d.advisePoolRecovery(g.ID)
+		d.advisePoolRecovery(g.ID, lostQuorum(g, d.s.Nodes))
 	}
 }
 

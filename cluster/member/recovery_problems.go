@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -77,16 +78,52 @@ func orphanProblem(r registry.View, info registry.Volume, rec registry.Recovery)
 	return p
 }
 
-// advisePoolRecovery adds to the last problem, which is that a volume has no leader,
-// if group 0 has one. The other volumes need not stop then.
-func (d *diagnosis) advisePoolRecovery(id cluster.VolumeID) {
+// advisePoolRecovery adds to the remedy of the last problem, which is that a volume has no leader, if its
+// quorum is lost with some nodes and group 0 has a leader. The other volumes need not stop then.
+func (d *diagnosis) advisePoolRecovery(id cluster.VolumeID, lost []cluster.NodeID) {
 	info, ok := d.r.Volume(id)
-	if !ok || d.s.Groups[0].Leader == "" || d.r.Level() < registry.FeatureRecoveries.Level {
+	if !ok || len(lost) == 0 || d.s.Groups[0].Leader == "" || d.r.Level() < registry.FeatureRecoveries.Level {
 		return
 	}
 	p := &d.List[len(d.List)-1]
-	advice := fmt.Sprintf("those nodes are lost permanently, run `hawser pool recover %s`", registry.PoolTitle(info.Pool))
-	p.Text += "; if " + advice
-	p.Remedy += " If " + advice + "."
+	p.Remedy += fmt.Sprintf(" Only if the nodes %v are lost permanently, run `hawser pool recover %s`.", lost, registry.PoolTitle(info.Pool))
 	p.Runbook = "docs/recovery.md#a-pool-has-lost-its-quorum"
+}
+
+// mayVote reports whether a node runs and is not sick, or is expected back from a maintenance.
+func mayVote(n NodeStatus) bool {
+	return n.State == registry.NodeUp.String() && n.Sick == "" || n.InMaintenance()
+}
+
+// lostQuorum returns the voters that may never vote again, if the others are no majority.
+func lostQuorum(g GroupStatus, nodes []NodeStatus) (lost []cluster.NodeID) {
+	voters := 0
+	for _, m := range g.Members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		expected := slices.ContainsFunc(nodes, func(n NodeStatus) bool { return n.ID == m.Node && mayVote(n) })
+		if !expected || m.CatchingUp != "" {
+			lost = append(lost, m.Node)
+		}
+	}
+	if 2*len(lost) < voters {
+		return nil
+	}
+	return lost
+}
+
+// lostQuorumAmong is lostQuorum for a group of another pool, of which only the possible voters are known.
+// A group has at least three voters if there are that many.
+func lostQuorumAmong(possible []cluster.NodeID, nodes []NodeStatus) (lost []cluster.NodeID) {
+	for _, n := range nodes {
+		if slices.Contains(possible, n.ID) && !mayVote(n) {
+			lost = append(lost, n.ID)
+		}
+	}
+	if 2*len(lost) < min(len(possible), 3) {
+		return nil
+	}
+	return lost
 }

@@ -315,9 +315,10 @@ func (p *planner) wait(n need, why string) {
 	}
 }
 
-// noTargetReason explains why target found no new member.
+// noTargetReason explains why target found no new member. It advises new hardware only if no store can return.
 func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 	full, down, apart := 0, 0, 0
+	remedy := "add a node or a disk"
 	pool := p.pool(s.Disk)
 	for i := range pool {
 		d := &pool[i]
@@ -326,6 +327,7 @@ func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 		case s.has(d.ID):
 		case !d.Up:
 			down++
+			remedy = fmt.Sprintf("start node %s, or bring back its store %d", d.Node, d.ID)
 		case d.Full:
 			full++
 		case !s.Code.IsZero() && same >= int(s.Code.M):
@@ -340,7 +342,7 @@ func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 	if apart > 0 {
 		why += fmt.Sprintf(", %d are on nodes with %d of its shards", apart, s.Code.M)
 	}
-	return why + "; add a node or a disk"
+	return why + "; " + remedy
 }
 
 // Needed reports whether a running move is still necessary and its target still usable, given

@@ -249,6 +249,9 @@ func (r *run) await(ctx context.Context, what string, attempt func(context.Conte
 		trying, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := attempt(trying)
 		cancel()
+		if api.NotRunning(err) { // its advice is for a command that has never reached the server
+			err = errors.New("the server that this command uses is not running")
+		}
 		switch waited := time.Since(began); {
 		case err == nil, errors.Is(err, cluster.EINVAL), errors.Is(err, cluster.EACCES), errors.Is(err, cluster.ENOENT):
 			return err

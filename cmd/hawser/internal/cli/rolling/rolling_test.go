@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -67,7 +68,7 @@ func (c *fakeCluster) endpoints() *api.Endpoints {
 	answer := func(since7 bool) error {
 		switch self := c.nodes[0]; {
 		case self.down():
-			return errors.New("cannot connect to the server")
+			return fmt.Errorf("this command must run on a node of the cluster: %w", syscall.ECONNREFUSED)
 		case self.Earlier && since7:
 			return cluster.ENOTSUP
 		}
@@ -200,6 +201,18 @@ func TestExpiringCertificate(t *testing.T) {
 		c := newFakeCluster(t, false)
 		c.nodes[1].problem = problem.CertificateExpiring
 		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
+	})
+}
+
+// TestProgressWhileOwnNodeRestarts checks that the command does not blame the machine on which it runs while its server is away.
+func TestProgressWhileOwnNodeRestarts(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var shown string
+		o := Options{Timeout: time.Minute, Progress: func(line string) { shown += line + "\n" }}
+		err := RestartOne(t.Context(), newFakeCluster(t, false).endpoints(), "n1", o)
+		if err != nil || strings.Contains(shown, "must run on") || !strings.Contains(shown, "n1 to return: the server that this command uses") {
+			t.Errorf("got the error %v, and the progress\n%s", err, shown)
+		}
 	})
 }
 

@@ -97,7 +97,7 @@ func (svc *poolService) planRecovery(ctx context.Context, req api.PoolRecoveryRe
 	}
 	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("group 0 must have a quorum; if that is lost too, use `hawser cluster recover`: %w", err)
+		return nil, fmt.Errorf("group 0 must have a quorum: start its voters, or if they are gone, use `hawser cluster recover`: %w", err)
 	}
 	if err := registry.FeatureRecoveries.Check(r.Level()); err != nil {
 		return nil, err

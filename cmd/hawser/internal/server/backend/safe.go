@@ -54,6 +54,29 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 	for _, x := range p.status.Nodes {
 		up[x.ID] = x.State == "up" && x.Sick == "" && !slices.Contains(lost, x.ID)
 	}
+	reasons = append(reasons, p.lostQuorums(node, up)...)
+	for _, i := range p.status.Identities {
+		if i.Address == "" || i.Node != node {
+			continue
+		}
+		others := slices.DeleteFunc(slices.Clone(p.status.Nodes), func(x member.NodeStatus) bool {
+			return !up[x.ID] || !x.FrontEnd || x.Draining || x.Pool != i.Pool
+		})
+		switch own, _ := p.node(string(node)); {
+		case len(others) == 0:
+			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: every other front-end is down or drained", i.Address))
+		case servesRDMA(own) && !slices.ContainsFunc(others, servesRDMA):
+			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable over RDMA, which no other front-end serves: if it has no such clients, run `hawser address drain %s`", i.Address, node))
+		}
+	}
+	return reasons
+}
+
+// lostQuorums describes the groups that would lose their quorum without a node, given the nodes that would
+// stay up. Groups that lose it for the same reason share a line.
+func (p *clusterState) lostQuorums(node cluster.NodeID, up map[cluster.NodeID]bool) (reasons []string) {
+	var causes []string
+	groups := map[string][]cluster.GroupID{} // by cause
 	for _, g := range p.status.Groups {
 		voters, left := 0, 0
 		var others []cluster.NodeID
@@ -68,27 +91,28 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 				others = append(others, m.Node)
 			}
 		}
-		if left < voters/2+1 {
-			why := fmt.Sprintf("group %d would lose quorum: %d of its %d voters would be left", g.ID, left, voters)
-			if len(others) > 0 {
-				why += fmt.Sprintf(" (%v are down, cut off or cannot vote)", others)
-			}
-			reasons = append(reasons, why)
-		}
-	}
-	for _, i := range p.status.Identities {
-		if i.Address == "" || i.Node != node {
+		if left >= voters/2+1 {
 			continue
 		}
-		others := slices.DeleteFunc(slices.Clone(p.status.Nodes), func(x member.NodeStatus) bool {
-			return !up[x.ID] || !x.FrontEnd || x.Draining || x.Pool != i.Pool
-		})
-		switch own, _ := p.node(string(node)); {
-		case len(others) == 0:
-			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: every other front-end is down or drained", i.Address))
-		case servesRDMA(own) && !slices.ContainsFunc(others, servesRDMA):
-			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable over RDMA, which no other front-end serves: if it has no such clients, run `hawser address drain %s`", i.Address, node))
+		cause := fmt.Sprintf("%d of its %d voters would be left", left, voters)
+		if len(others) > 0 {
+			slices.Sort(others)
+			cause += fmt.Sprintf(" (%v are down, cut off or cannot vote)", others)
 		}
+		if groups[cause] == nil {
+			causes = append(causes, cause)
+		}
+		groups[cause] = append(groups[cause], g.ID)
+	}
+	for _, cause := range causes {
+		ids := groups[cause]
+		reason := fmt.Sprintf("group %d would lose quorum: %s", ids[0], cause)
+		if len(ids) == 2 {
+			reason += fmt.Sprintf(", and the same holds for group %d", ids[1])
+		} else if len(ids) > 2 {
+			reason += fmt.Sprintf(", and the same holds for %d other groups", len(ids)-1)
+		}
+		reasons = append(reasons, reason)
 	}
 	return reasons
 }

@@ -74,6 +74,20 @@ func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
 	}
 }
 
+// TestSafeGivesEachReasonOnce stops a node while another is down. The groups with the same voters must share one reason.
+func TestSafeGivesEachReasonOnce(t *testing.T) {
+	three := []member.MemberStatus{{Node: "a", Voter: true}, {Node: "b", Voter: true}, {Node: "c", Voter: true}}
+	p := &clusterState{cutOff: func(cluster.NodeID) []cluster.NodeID { return nil }, status: member.Status{
+		Nodes:  []member.NodeStatus{{ID: "a", State: "up"}, {ID: "b", State: "up"}, {ID: "c", State: "down"}},
+		Groups: []member.GroupStatus{{ID: 0, Members: three}, {ID: 1, Members: three}, {ID: 2, Members: three[:1]}, {ID: 3, Members: three}},
+	}}
+	const want = "group 0 would lose quorum: 1 of its 3 voters would be left ([c] are down, cut off or cannot vote), " +
+		"and the same holds for 2 other groups\ngroup 2 would lose quorum: 0 of its 1 voters would be left"
+	if got := strings.Join(p.without("a"), "\n"); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
 func TestSafeCountsOnlyLinkedNodes(t *testing.T) {
 	type ids = []cluster.NodeID
 	for _, c := range []struct {

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/internal/mutation"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestCommitChecksBlobs commits blobs that are malformed, or that their replica set may not hold.
@@ -131,9 +132,7 @@ func TestCommitReplacesBoundedRecords(t *testing.T) {
 // TestRulesCanBeSwitchedOff sends commands that one rule refuses. Each must pass without its rule, or
 // the tests that break the rule would plant no bug.
 func TestRulesCanBeSwitchedOff(t *testing.T) {
-	if !mutation.Enabled {
-		t.Skip("breaking a rule needs -tags mutation")
-	}
+	testtier.Mutation(t)
 	e := newSealEnv(t)
 	blob := e.blob("a", e.set(1, 2), 100)
 	e.must("a", commitOf(e.file, blob))

@@ -11,7 +11,8 @@
 // All mutants of a package are compiled into one program with -overlay (see package probe), so no
 // source file changes. Each test first runs alone, to find the mutants that would change a value in
 // it. Each mutant then meets only those tests, the quickest first, until they have used its budget.
-// A test that fails, panics or hangs kills the mutant.
+// A test that fails, panics or hangs twice in a row kills the mutant. Waiting for a CPU does not count
+// towards a hang, so other load on the machine does not raise the score.
 //
 // A survivor needs a test, or shows that the code is redundant. If it cannot change any result, as
 // with a shortcut that only saves work, it is listed with that reason in equivalent/PACKAGE/FILE.txt.

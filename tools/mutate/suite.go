@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -29,17 +30,15 @@ const (
 	roundFactor = 3
 	// equivalentBudget replaces the budget for a mutant that is expected to survive.
 	equivalentBudget = 500 * time.Millisecond
-	// A run of tests hangs if it takes longer than hangMargin plus hangFactor times their usual time.
-	hangMargin = 10 * time.Second
-	hangFactor = 5
 	// waitDiscount makes a second of waiting count for less than a second of CPU time, so that
 	// other load on the machine seldom decides which tests a mutant meets.
 	waitDiscount = 10
-	// traceLimit bounds a test that runs without a mutant.
-	traceLimit = 10 * time.Minute
 	// progressStep is the number of mutants between two lines that show progress.
 	progressStep = 250
 )
+
+// failedTest finds the name of a top-level test that has failed in the output of its program.
+var failedTest = regexp.MustCompile(`(?m)^--- FAIL: (\w+)`)
 
 // A program is the instrumented test program of the package in dir.
 type program struct{ dir, path string }
@@ -47,14 +46,15 @@ type program struct{ dir, path string }
 // A test is a top-level test that passes without a mutant.
 type test struct {
 	program
-	name       string
-	took, cost time.Duration
+	name  string
+	usual usage // of its program, if that runs only this test
+	cost  time.Duration
 }
 
 // An outcome describes a run of a test program.
 type outcome struct {
-	output    string
-	took, cpu time.Duration
+	usage
+	output string
 }
 
 // A suite has the tests of a target.
@@ -122,7 +122,7 @@ func (s *suite) trace(p program, name string, start time.Duration) error {
 		if err != nil {
 			return err
 		}
-		s.affected[number] = append(s.affected[number], test{p, name, run.took, cost})
+		s.affected[number] = append(s.affected[number], test{p, name, run.usage, cost})
 	}
 	return nil
 }
@@ -151,7 +151,8 @@ func (s *suite) survivors(mutants []mutant) ([]mutant, error) {
 func (s *suite) kills(m mutant) (bool, error) {
 	tests := s.affected[m.number]
 	slices.SortFunc(tests, func(a, b test) int { return cmp.Compare(a.cost, b.cost) })
-	var usual, cost time.Duration // of the tests so far
+	var usual usage // of the tests so far
+	var cost time.Duration
 	budget := s.budget
 	if m.equivalent {
 		budget = min(budget, equivalentBudget)
@@ -160,32 +161,45 @@ func (s *suite) kills(m mutant) (bool, error) {
 		names := map[program][]string{}
 		for ; len(tests) > 0 && cost+tests[0].cost <= min(round, budget); tests = tests[1:] {
 			names[tests[0].program] = append(names[tests[0].program], tests[0].name)
-			usual += tests[0].took
+			usual.took += tests[0].usual.took
+			usual.cpu += tests[0].usual.cpu
 			cost += tests[0].cost
 		}
 		for p, chosen := range names {
-			active := []string{fmt.Sprint(probe.ActiveEnv, "=", m.number)}
-			_, err := s.run(p, hangMargin+hangFactor*usual, active, "-test.failfast", "-test.run", "^("+strings.Join(chosen, "|")+")$")
-			if _, failed := errors.AsType[*exec.ExitError](err); failed {
-				return true, nil
-			}
-			if err != nil {
-				return false, err
+			killed, err := s.failsTwice(p, m, chosen, hangLimit(usual))
+			if killed || err != nil {
+				return killed, err
 			}
 		}
 	}
 	return false, nil
 }
 
+// failsTwice reports whether some tests of a program fail with a mutant, and do so again. A single
+// failure proves nothing, because a test that runs in real time can fail on a busy machine.
+func (s *suite) failsTwice(p program, m mutant, names []string, limit usage) (bool, error) {
+	active := []string{fmt.Sprint(probe.ActiveEnv, "=", m.number)}
+	for range 2 {
+		run, err := s.run(p, limit, active, "-test.failfast", "-test.run", "^("+strings.Join(names, "|")+")$")
+		if _, failed := errors.AsType[*exec.ExitError](err); !failed {
+			return false, err
+		}
+		if match := failedTest.FindStringSubmatch(run.output); match != nil {
+			names = match[1:]
+		}
+	}
+	return true, nil
+}
+
 // run runs a test program in the directory of its package, with a temporary directory of its own.
 // It kills the program and its children at the limit.
-func (s *suite) run(p program, limit time.Duration, env []string, args ...string) (outcome, error) {
+func (s *suite) run(p program, limit usage, env []string, args ...string) (outcome, error) {
 	temp, err := os.MkdirTemp(s.work, "")
 	if err != nil {
 		return outcome{}, err
 	}
 	defer os.RemoveAll(temp)
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.path, args...)
 	cmd.Dir = p.dir
@@ -193,9 +207,18 @@ func (s *suite) run(p program, limit time.Duration, env []string, args ...string
 	cmd.Env = slices.Concat(os.Environ(), env, []string{"TMPDIR=" + temp, "RAPID_SHRINKTIME=1ns", "RAPID_NOFAILFILE=true"})
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	var text strings.Builder
+	cmd.Stdout, cmd.Stderr = &text, &text
 	began := time.Now()
-	text, err := cmd.CombinedOutput()
-	o := outcome{output: string(text), took: time.Since(began)}
+	if err := cmd.Start(); err != nil {
+		return outcome{}, err
+	}
+	go func() {
+		awaitLimit(ctx, cmd.Process.Pid, limit)
+		cancel()
+	}()
+	err = cmd.Wait()
+	o := outcome{output: text.String(), usage: usage{took: time.Since(began)}}
 	if ended := cmd.ProcessState; ended != nil {
 		o.cpu = ended.UserTime() + ended.SystemTime()
 	}

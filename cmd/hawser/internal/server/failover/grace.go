@@ -74,8 +74,8 @@ type graceKeeper struct {
 	member         graceMember
 	files          graceFiles
 	readIndex      func(context.Context, *member.Volume) (uint64, error)
-	notify         func(context.Context) // FrontEnd.notifyHosts
-	notifyReturned func()                // FrontEnd.notifyReturnedHosts
+	notify         func(context.Context) // hostMonitor.notifyHosts
+	notifyReturned func()                // hostMonitor.notifyReturnedHosts
 }
 
 // graceMember is what a graceKeeper uses of a member.Node.
@@ -99,8 +99,9 @@ func (f *FrontEnd) runGrace() {
 	if f.grace.index == 0 {
 		return
 	}
+	hosts := f.hosts()
 	k := &graceKeeper{
-		FrontEnd: f, member: f.cfg.Member, files: f.fs, notify: f.notifyHosts, notifyReturned: f.notifyReturnedHosts,
+		FrontEnd: f, member: f.cfg.Member, files: f.fs, notify: hosts.notifyHosts, notifyReturned: hosts.notifyReturnedHosts,
 		readIndex: func(ctx context.Context, v *member.Volume) (uint64, error) { return v.Gated().ReadIndex(ctx) },
 	}
 	k.run()

@@ -25,6 +25,28 @@ const maxNotices = 256
 // A Notifier is nfsd.NotifyRestart.
 type Notifier func(ctx context.Context, server, client netip.Addr, recovery uint64) error
 
+// A hostMonitor lists the NFSv3 clients of a front-end, and tells them of recoveries. It reaches
+// the rest of the node and the network only through these fields.
+type hostMonitor struct {
+	*FrontEnd
+	member hostMember
+	notify Notifier
+}
+
+// hostMember is what a hostMonitor uses of a member.Node.
+type hostMember interface {
+	Registry() (registry.View, error)
+	PutLockHost(ctx context.Context, h registry.LockHost, index uint64) error
+}
+
+func (f *FrontEnd) hosts() hostMonitor {
+	m := hostMonitor{FrontEnd: f, member: f.cfg.Member, notify: f.cfg.Notify}
+	if m.notify == nil {
+		m.notify = nfsd.NotifyRestart
+	}
+	return m
+}
+
 // timeToNotify returns how long one front-end needs to call some hosts if none of them answers. The grace
 // period lasts that much longer, so that vanished hosts cannot keep the others from reclaiming.
 func timeToNotify(hosts int) time.Duration {
@@ -32,33 +54,33 @@ func timeToNotify(hosts int) time.Duration {
 }
 
 // monitorHost implements nfs4.Config.Monitor.
-func (f *FrontEnd) monitorHost(ctx context.Context, h registry.LockHost) (missed bool, _ error) {
-	r, err := f.cfg.Member.Registry()
+func (m hostMonitor) monitorHost(ctx context.Context, h registry.LockHost) (missed bool, _ error) {
+	r, err := m.member.Registry()
 	if err != nil {
 		return false, err
 	}
 	knows, listed := r.LockHost(h)
 	if !listed {
-		return false, f.cfg.Member.PutLockHost(ctx, h, f.grace.index)
+		return false, m.member.PutLockHost(ctx, h, m.grace.index)
 	}
-	if !f.grace.missedBy(knows) {
+	if !m.grace.missedBy(knows) {
 		return false, nil
 	}
-	f.grace.returned.Store(h, nil)
-	f.grace.hostReturned.Notify()
+	m.grace.returned.Store(h, nil)
+	m.grace.hostReturned.Notify()
 	return true, nil
 }
 
 // notifyHosts tells the NFSv3 clients of the identities that are served here to reclaim, until ctx ends.
-func (f *FrontEnd) notifyHosts(ctx context.Context) {
+func (m hostMonitor) notifyHosts(ctx context.Context) {
 	for ok := true; ok; ok = wait.Sleep(ctx, graceEvery) {
-		r, err := f.cfg.Member.Registry()
-		if err != nil || !r.Grace(f.grace.pool).Open() {
+		r, err := m.member.Registry()
+		if err != nil {
 			continue // awaitReclaims is about to end ctx
 		}
-		_, untold, _ := r.LockHosts(f.grace.pool)
-		served := slices.DeleteFunc(untold, func(h registry.LockHost) bool { return f.serving(h.Identity) == nil })
-		f.notifyAll(ctx, served)
+		_, untold, _ := r.LockHosts(m.grace.pool)
+		served := slices.DeleteFunc(untold, func(h registry.LockHost) bool { return m.serving(h.Identity) == nil })
+		m.notifyAll(ctx, served)
 	}
 }
 
@@ -72,41 +94,41 @@ func (f *FrontEnd) reportUntoldHosts(hosts []registry.LockHost) {
 
 // notifyReturnedHosts tells the hosts that have missed a grace period and have asked for a lock since,
 // until the front-end ends. A host that cannot be reached is tried again after its next request.
-func (f *FrontEnd) notifyReturnedHosts() {
-	for wait.Sleep(f.ctx, graceEvery) {
+func (m hostMonitor) notifyReturnedHosts() {
+	for wait.Sleep(m.ctx, graceEvery) {
 		select {
-		case <-f.grace.hostReturned:
-		case <-f.ctx.Done():
+		case <-m.grace.hostReturned:
+		case <-m.ctx.Done():
 			return
 		}
-		r, err := f.cfg.Member.Registry()
+		r, err := m.member.Registry()
 		if err != nil {
 			return
 		}
 		var hosts []registry.LockHost
-		for key := range f.grace.returned.Range {
-			f.grace.returned.Delete(key)
+		for key := range m.grace.returned.Range {
+			m.grace.returned.Delete(key)
 			h := key.(registry.LockHost)
-			if knows, _ := r.LockHost(h); knows < f.grace.index {
+			if knows, _ := r.LockHost(h); knows < m.grace.index {
 				hosts = append(hosts, h)
 			}
 		}
-		told := f.notifyAll(f.ctx, hosts)
+		told := m.notifyAll(m.ctx, hosts)
 		for _, h := range told {
-			f.cfg.Logger.Info("told an NFSv3 client of a recovery that it had missed; restart its programs that have held locks since before then", event.Client.Attr(), "client", h.Client)
+			m.cfg.Logger.Info("told an NFSv3 client of a recovery that it had missed; restart its programs that have held locks since before then", event.Client.Attr(), "client", h.Client)
 		}
 	}
 }
 
 // notifyAll calls notifyHost once for each host, in parallel.
-func (f *FrontEnd) notifyAll(ctx context.Context, hosts []registry.LockHost) (told []registry.LockHost) {
+func (m hostMonitor) notifyAll(ctx context.Context, hosts []registry.LockHost) (told []registry.LockHost) {
 	failures := make([]error, len(hosts))
 	slots := make(chan struct{}, maxNotices)
 	var wg sync.WaitGroup
 	for i, h := range hosts {
 		slots <- struct{}{}
 		wg.Go(func() {
-			failures[i] = f.notifyHost(ctx, h)
+			failures[i] = m.notifyHost(ctx, h)
 			<-slots
 		})
 	}
@@ -120,16 +142,12 @@ func (f *FrontEnd) notifyAll(ctx context.Context, hosts []registry.LockHost) (to
 }
 
 // notifyHost tells a host of the latest recovery, and records that.
-func (f *FrontEnd) notifyHost(ctx context.Context, h registry.LockHost) error {
-	notify := f.cfg.Notify
-	if notify == nil {
-		notify = nfsd.NotifyRestart
-	}
-	if err := notify(ctx, h.Server, h.Client, f.grace.index); err != nil {
+func (m hostMonitor) notifyHost(ctx context.Context, h registry.LockHost) error {
+	if err := m.notify(ctx, h.Server, h.Client, m.grace.index); err != nil {
 		return err
 	}
 	// The host has been told, also if the grace period ends now.
-	ctx, cancel := context.WithTimeout(f.ctx, graceTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, graceTimeout)
 	defer cancel()
-	return f.cfg.Member.PutLockHost(ctx, h, f.grace.index)
+	return m.member.PutLockHost(ctx, h, m.grace.index)
 }

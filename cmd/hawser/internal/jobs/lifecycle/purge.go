@@ -155,10 +155,11 @@ func (p *pass) purgeSome(ctx context.Context, files []IdleFile) error {
 	if len(unused) == 0 {
 		return nil
 	}
+	formerBin := p.bin()
 	err = p.commitPurge(ctx, unused) // a command that is interrupted may have been applied
 	for _, f := range unused {
 		switch {
-		case p.wasPurged(&f):
+		case p.wasPurged(&f, formerBin):
 			p.Deleted, p.DeletedBytes = p.Deleted+1, p.DeletedBytes+f.Bytes
 			p.Logger.Debug("purged a file", "path", p.path(f.Path), "uid", f.UID, "bytes", f.Bytes)
 		case err == nil:
@@ -211,10 +212,15 @@ func (p *pass) commitPurge(ctx context.Context, files []IdleFile) error {
 	return err
 }
 
-// wasPurged reports whether a file has lost a name since the scan, or is in the rule's bin.
-func (p *pass) wasPurged(f *IdleFile) bool {
+// bin returns the rule's latest bin, or 0.
+func (p *pass) bin() cluster.Ino { return p.view.DeletionGuard(p.key()).Bin }
+
+// wasPurged reports whether a file has lost a name since the scan, or is in a bin of the rule. A command
+// begins with formerBin, and opens another bin if the path of one of its files is taken there.
+func (p *pass) wasPurged(f *IdleFile, formerBin cluster.Ino) bool {
 	if p.Trash > 0 {
-		return p.view.InodeBelow(p.view.DeletionGuard(p.key()).Bin, f.Path[len(p.net.Path):]) == f.Ino
+		below := f.Path[len(p.net.Path):]
+		return p.view.InodeBelow(p.bin(), below) == f.Ino || p.view.InodeBelow(formerBin, below) == f.Ino
 	}
 	a, _ := p.view.Inode(f.Ino)
 	return a.Nlink < f.links

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -162,6 +163,22 @@ func TestPurgeWaitsForConfirmedTime(t *testing.T) {
 	f.runPurge("a")
 	f.held = 0
 	f.runPurge("")
+}
+
+// TestPurgeCountsAcrossBins deletes files with one command, of which a later one needs a new bin. All must count.
+func TestPurgeCountsAcrossBins(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: time.Minute, Trash: safety.MaxTrash}, "b/f=1")
+	f.runPurge("")
+	f.write("b/f=1", "b/g=1", "b/h=1", "b/e=1")
+	f.sleep(time.Hour)
+	f.runPurge("")
+	bins := f.View().Removals()
+	if len(bins) != 2 || f.View().EntryCount(f.View().InodeBelow(bins[0].Ino, "b")) == 1 {
+		t.Fatalf("the command has not used two bins: %+v", bins)
+	}
+	if got := All(f.View())[0]; got.Deleted != 5 || got.Skipped != 0 {
+		t.Errorf("got the status %+v", got.Status)
+	}
 }
 
 // TestPurgeCountsAcrossChange changes a rule between a pass's deletion and its save, as `lifecycle set --yes`

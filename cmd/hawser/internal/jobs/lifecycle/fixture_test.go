@@ -172,9 +172,18 @@ func (f *fixture) newPass() *pass {
 	return p
 }
 
-func (f *fixture) attempt() error {
+func (f *fixture) attempt() error { return f.attemptWith(f.worker()) }
+
+func (f *fixture) attemptWith(w Worker) error {
 	j, _ := f.View().Job(f.spec.key())
-	return durable.NewRun(f, j).Do(f.Context(), f.worker().Run)
+	return durable.NewRun(f, j).Do(f.Context(), w.Run)
+}
+
+func (f *fixture) expectLogged(text string, times int) {
+	f.Helper()
+	if got := strings.Count(f.log.String(), text); got != times {
+		f.Errorf("%q was logged %d times, want %d:\n%s", text, got, times, &f.log)
+	}
 }
 
 func (f *fixture) expect(want string) {

@@ -1,0 +1,159 @@
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// dueUnit scans the rule's directory, and returns the pass and its oldest unit.
+func (f *fixture) dueUnit() (*pass, *unit) {
+	f.Helper()
+	p := f.newPass()
+	units, err := p.scan(f.Context())
+	f.check(err)
+	return p, units[len(units)-1]
+}
+
+// TestDeletionIsCounted deletes a unit. The pass must count and log its bytes, and know that it has left its directory.
+func TestDeletionIsCounted(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=123", "b/f=456")
+	p, u := f.dueUnit()
+	f.check(p.delete(t.Context(), u))
+	if got := All(f.View())[0].Status; got != (Status{Deleted: 1, DeletedBytes: 3}) || !u.deleted || u.dir.entries != 1 {
+		t.Errorf("got the status %+v; the unit is deleted: %t; its directory has %d entries", got, u.deleted, u.dir.entries)
+	}
+	f.expectLogged("path=/main/run/a bytes=3", 1)
+}
+
+// TestChangedUnitIsNotDetached writes to a unit after the scan. Clients must not see it vanish even for a moment.
+func TestChangedUnitIsNotDetached(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	p, u := f.dueUnit()
+	f.dirty = map[cluster.Ino]bool{f.ino("a/f"): true}
+	first := f.Index()
+	f.check(p.delete(t.Context(), u))
+	if f.Index() != first {
+		t.Errorf("the pass has proposed %d commands", f.Index()-first)
+	}
+}
+
+// TestRefusedDetachmentIsNotCounted lets the state machine refuse a detachment. The unit must stay, and not count as deleted.
+func TestRefusedDetachmentIsNotCounted(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	f.once(volume.KindDetachUnit, func(fsm.Body) { f.rename(cluster.RootIno, "run", "moved") })
+	f.run("a b")
+	if r := All(f.View())[0]; r.Deleted != 0 || r.Deleting != nil {
+		t.Errorf("got the record %+v", r)
+	}
+}
+
+// TestDeletionStopsAtFailure lets each command of a deletion, and each wait for the rate limit, fail in turn.
+// The deletion must report the failure, and propose no further command.
+func TestDeletionStopsAtFailure(t *testing.T) {
+	for failing := 1; ; failing++ {
+		f := newFixture(t, Rule{Keep: 1}, "a=1", "b=1")
+		p, u := f.dueUnit()
+		steps := 0
+		step := func() error {
+			steps++
+			if steps == failing {
+				return cluster.EIO
+			}
+			return nil
+		}
+		f.before = func(c fsm.Body) error {
+			if steps >= failing {
+				t.Errorf("%T follows the failure of step %d", c, failing)
+			}
+			return step()
+		}
+		p.Wait = func(context.Context, int) error { return step() }
+		err := p.delete(t.Context(), u)
+		if steps < failing {
+			f.check(err)
+			f.expect("b")
+			return
+		}
+		if !errors.Is(err, cluster.EIO) {
+			t.Errorf("step %d has failed: got %v", failing, err)
+		}
+	}
+}
+
+// TestLengthOfFailoverDelay fences the second of three writers. Deletions must wait for the rule's time to settle,
+// but at most for defaultSettle.
+func TestLengthOfFailoverDelay(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	f.must(&fsm.OpenWriter{Node: "n2", Nonce: 2})
+	f.must(&fsm.OpenWriter{Node: "n3", Nonce: 3})
+	f.must(&fsm.FenceWriter{Writer: 2})
+	p, fenced := f.newPass(), cluster.Time(f.now.UnixNano())
+	for settle, delay := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: defaultSettle} {
+		p.Settle = settle
+		for since, want := range map[time.Duration]bool{delay - 1: true, delay: false} {
+			p.now = fenced + cluster.Time(since)
+			if got := p.recentFailover(); got != want {
+				t.Errorf("with %v to settle, after %v: got %t", settle, since, got)
+			}
+		}
+	}
+}
+
+// TestLiveWriterIsNoFailover checks that a writer which is not fenced delays nothing, even before any time is confirmed.
+func TestLiveWriterIsNoFailover(t *testing.T) {
+	if newFixture(t, Rule{Keep: 1}).newPass().recentFailover() {
+		t.Error("deletions wait")
+	}
+}
+
+// TestUnitIsKeptUnderAnotherName keeps a deletion from being undone or finished. What remains of the unit must get another
+// name, and the rule must say so once that has succeeded.
+func TestUnitIsKeptUnderAnotherName(t *testing.T) {
+	for _, confirmed := range []bool{false, true} {
+		f := newFixture(t, Rule{Keep: 1}, "a/d/f=1")
+		a := f.ino("a")
+		f.rename(f.dir, "a", volume.DetachedName(a))
+		f.write("a=2")
+		if confirmed {
+			f.seal(volume.DetachedName(a) + "/d")
+		}
+		p := f.newPass()
+		p.Deleting = &deletion{Dir: f.dir, Name: []byte("a"), Ino: a, Written: cluster.Time(f.now.UnixNano()), Confirmed: confirmed}
+		f.before = func(c fsm.Body) error {
+			if r, ok := c.(volume.ReattachUnit); ok && r.Name != "a" {
+				return cluster.EIO
+			}
+			return nil
+		}
+		if err := p.finishDeletion(t.Context()); !errors.Is(err, cluster.EIO) {
+			t.Errorf("confirmed: %t; got %v, want EIO", confirmed, err)
+		}
+		f.before = nil
+		f.check(p.finishDeletion(t.Context()))
+		f.expect(fmt.Sprintf(".hawser-kept-%d a", a))
+		f.expectLogged("kept the remaining files", 1)
+	}
+}
+
+// TestDeletionOutlastsItsRule interrupts the confirmed deletion of an empty unit, and removes the rule. The unit must
+// still go to the trash, and be recorded with its path.
+func TestDeletionOutlastsItsRule(t *testing.T) {
+	f := newFixture(t, Rule{DeleteAfter: time.Minute, Trash: time.Hour}, "x/a/f")
+	f.useGlob("/run/*")
+	file := f.ino("x/a/f")
+	f.failOnce(volume.KindDeleteEntries)
+	if err := f.attempt(); !errors.Is(err, cluster.EIO) {
+		t.Fatalf("got %v, want EIO", err)
+	}
+	f.removeRule()
+	if bins := f.View().Removals(); len(bins) != 1 || bins[0].Path != "/run" || f.View().InodeBelow(bins[0].Ino, "x/a/f") != file {
+		t.Errorf("the trash has %+v", bins)
+	}
+}

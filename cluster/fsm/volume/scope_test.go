@@ -41,3 +41,14 @@ func TestScope(t *testing.T) {
 		}
 	}
 }
+
+// TestNoScopeWithoutBody checks that every read waits for a command whose body is missing, and for a command of the engine.
+func TestNoScopeWithoutBody(t *testing.T) {
+	for _, body := range []fsm.Body{Punch{}, Touch{}, Create{}, SetAttr{}, PutState{}, DropStates{}, &fsm.FenceWriter{}} {
+		cmd := fsm.AppendCommand(nil, fsm.Envelope{}, body)
+		envelope := cmd[:len(cmd)-len(body.AppendTo(nil))]
+		if inos, scoped := Scope(nil, envelope); scoped {
+			t.Errorf("%T: got the scope %v", body, inos)
+		}
+	}
+}

@@ -17,22 +17,23 @@ type target struct {
 }
 
 var targets = []target{
-	// Read leases.
+	// Read leases and read indexes.
 	{dir: "internal/readlease", code: "*.go"},
-	{dir: "cluster/group", code: "leasegate.go leasegrant.go leaseread.go"},
+	{dir: "cluster/group", code: "leasegate.go leasegrant.go leaseread.go readindex.go"},
 
 	// Clients' state and grace periods.
 	{dir: "nfsd/state", code: "*.go", users: []string{"nfsd/nfs4"}},
 	{dir: "nfsd/nfs4", code: "grace.go"},
 	{dir: "nfsd/internal/nlm", code: "grace.go"},
 	{dir: "cluster/fsm/registry", code: "grace.go"},
-	{dir: "cmd/hawser/internal/server/failover", code: "grace.go"},
+	{dir: "cmd/hawser/internal/server/failover", code: "grace.go lockhosts.go"},
 
-	// Locks, fencing, and the guards of deletions.
+	// Locks, fencing, the scopes of commands, and deletions.
 	{dir: "cluster/fsm", code: "writercmd.go"},
 	{dir: "cluster/fsm/volume", code: `lock.go lockstore.go state.go statestore.go delegation.go clients.go holders.go
-		commit.go keyfence.go layout.go layoutstore.go unlinked.go deletion.go deletionguard.go ifunchanged.go purge.go`},
-	{dir: "cmd/hawser/internal/jobs/lifecycle", code: "grace.go net.go protect.go"},
+		commit.go keyfence.go layout.go layoutstore.go unlinked.go deletion.go deletionguard.go ifunchanged.go purge.go
+		bin.go scope.go`},
+	{dir: "cmd/hawser/internal/jobs/lifecycle", code: "delete.go grace.go net.go protect.go purge.go"},
 	{dir: "cmd/hawser/internal/jobs/safety", code: "safety.go", users: []string{"cmd/hawser/internal/jobs/lifecycle"}},
 	{dir: "datastore/collect", code: "collect.go"},
 

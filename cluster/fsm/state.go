@@ -20,6 +20,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/internal/fatal"
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
@@ -340,7 +341,7 @@ func (s *state) failed(err error) {
 			log.Error("failed to compact the state: it is corrupt")
 		}
 	case !retriable(err):
-		log.Error("stopping: failed to write the state database; check the disk that holds node.data")
+		log.ErrorContext(fatal.Context(), "stopping: failed to write the state database; check the disk that holds node.data")
 		s.m.opts.exit()
 	case s.flushing.Tell():
 		log.Error("failed to write the state database; will retry. If the disk is full, free some space")

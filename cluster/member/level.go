@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/fatal"
 )
 
 // Level implements [Node.Level].
@@ -16,7 +17,7 @@ func (nf *nodeFile) Level() cluster.Level {
 // process at once: a graceful stop would wait for commands that can never be applied.
 func exitOnUnknown(log *slog.Logger) func(error) {
 	return func(err error) {
-		log.Error("stopping: cannot apply a committed command", "err", err)
+		log.ErrorContext(fatal.Context(), "stopping: cannot apply a committed command", "err", err)
 		os.Exit(1)
 	}
 }

@@ -17,6 +17,7 @@ const (
 	NodeDataShort   Kind = "node-data-short"
 	StuckRequests   Kind = "stuck-requests"
 	Descriptors     Kind = "descriptors"
+	LogBlocked      Kind = "log-blocked"
 	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
 	Component       Kind = "component"    // a disk, cache or address of the node cannot be used
 )
@@ -227,6 +228,10 @@ var kinds = map[Kind]definition{
 	Descriptors: {
 		runbook: "recovery.md#a-node-is-short-of-file-descriptors",
 		remedy:  "Raise the limit on open files of the server on node {}, or find the clients that open so many connections.",
+	},
+	LogBlocked: {
+		runbook: "monitoring.md#the-log",
+		remedy:  "Check the reader of the log on node {}, such as journald or the container runtime, and its disk.",
 	},
 	StuckRequests: {causes: anyOutage},
 	Component:     {},

@@ -21,6 +21,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -36,7 +37,7 @@ func TestMain(m *testing.M) {
 			os.Exit(int(status))
 		}
 		if err != nil {
-			fmt.Fprintln(os.Stderr, "hawser:", err)
+			logging.PrintError(os.Stderr, err)
 			os.Exit(1)
 		}
 		os.Exit(0)

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/fatal"
 )
 
 // poweredDown is the exit status of a server after `hawser cluster stop`. hawser.service does not restart it.
@@ -19,12 +21,12 @@ const poweredDown ExitStatus = 100
 // supervisor is needed. To clients, peers and the watchdog process this is a crash: a
 // graceful stop would go on using the damaged state that the restart is for.
 func restartProcess(log *slog.Logger) {
-	log.Warn("restarting the server")
+	log.WarnContext(fatal.Context(), "restarting the server")
 	program, err := os.Executable()
 	if err == nil {
 		err = syscall.Exec(program, os.Args, os.Environ())
 	}
-	log.Error("failed to restart the server; start it again", "err", err)
+	log.ErrorContext(fatal.Context(), "failed to restart the server; start it again", "err", err)
 	os.Exit(1)
 }
 

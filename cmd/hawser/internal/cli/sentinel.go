@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/address"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 )
 
@@ -26,7 +25,7 @@ func sentinelCommand() *cobra.Command {
 		Short:  "Run the watchdog process of a server (internal)",
 		Hidden: true,
 		Args:   cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			c, err := configOf(cmd).load()
 			if err != nil {
 				return err
@@ -34,7 +33,9 @@ func sentinelCommand() *cobra.Command {
 			// Use another process name, so that killing every process named hawser spares the
 			// watchdog.
 			_ = os.WriteFile("/proc/self/comm", []byte(sentinelVerb), 0)
-			log := logging.New(c.Log, os.Stderr)
+			output := openLog(c.Log)
+			defer func() { err = output.Finish(err) }()
+			log := output.Logger
 			holder, err := address.New(address.Config{Interface: c.Addresses.Interface, Logger: log})
 			if err != nil {
 				return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
@@ -16,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/maintenance"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
+	"github.com/hawserfs/hawser/conf"
 )
 
 func serverCommand() *cobra.Command {
@@ -25,7 +27,7 @@ func serverCommand() *cobra.Command {
 		Long: "Run a node in the foreground until SIGTERM or Ctrl-C. SIGHUP reloads its configuration, as\n" +
 			"`hawser config check --reload` does.",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			hangups := make(chan os.Signal, 1) // one that arrives during the start waits here
 			signal.Notify(hangups, syscall.SIGHUP)
 			defer signal.Stop(hangups)
@@ -37,7 +39,9 @@ func serverCommand() *cobra.Command {
 			if err := disk.CheckDataMounted(c.Node.Data); err != nil {
 				return err
 			}
-			log, setLevel := logging.NewAdjustable(c.Log, os.Stderr)
+			output := openLog(c.Log)
+			defer func() { err = output.Finish(err) }()
+			log := output.Logger
 			if lock, err := disk.LockDir(c.Node.Data); err == nil { // the start reports why it cannot be locked
 				if err := errors.Join(member.FreeSpaceToStart(c.Node.Data), lock.Close()); err != nil {
 					log.Error("failed to free the space that a start needs", "err", err)
@@ -55,7 +59,7 @@ func serverCommand() *cobra.Command {
 			// /proc/self/exe is this program, even if an upgrade has replaced its file.
 			beside := watchdog.New(log, append([]string{"/proc/self/exe", sentinelVerb}, source.flags()...)...)
 			n, err := node.Start(c, cmd.Root().Version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }),
-				node.WithSource(source.load), node.WithLogLevel(setLevel),
+				node.WithSource(source.load), node.WithLogLevel(output.SetLevel), node.WithLogOutput(output),
 				node.WithRestartCheck(func(ctx context.Context) error { return program.check(ctx, source) }))
 			if err != nil {
 				beside.Close()
@@ -84,9 +88,20 @@ func serverCommand() *cobra.Command {
 			if exit == maintenance.PowerDown {
 				return poweredDown
 			}
+			output.Flush()
 			return program.exec()
 		},
 	})
+}
+
+// openLog returns the log of a process that must outlive the reader of its standard error.
+func openLog(c conf.Log) *logging.Log {
+	// Go ends a process whose standard error is a broken pipe, unless it catches the signal. If the
+	// signal were ignored instead, hooks would inherit that.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	log := logging.New(c, os.Stderr)
+	slog.SetDefault(log.Logger) // for the libraries that use package log
+	return log
 }
 
 // reloadOn reloads a node's configuration after each signal, until ctx ends.

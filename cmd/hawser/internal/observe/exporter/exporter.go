@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
@@ -37,6 +38,8 @@ type Exporter struct {
 	Hook    *hook.Runner
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
+	// LogOutput may be nil.
+	LogOutput *logging.Log
 }
 
 // Fill writes the current values to s.
@@ -46,6 +49,7 @@ func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillHook(s)
 	e.fillRequests(s)
 	e.fillEvents(s)
+	s.Set(metrics.LogDropped, float64(e.LogOutput.Dropped()))
 	e.fillDisks(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)

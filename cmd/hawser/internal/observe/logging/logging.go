@@ -1,10 +1,14 @@
 // Package logging writes the program's logs and final error. When the output is
 // the systemd journal, each line gets a syslog priority prefix (sd-daemon(3)).
+//
+// Nothing that serves or fails over may wait for the reader of the log, so records pass through a
+// bounded queue (queue.go).
 package logging
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,35 +17,115 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/fatal"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// New returns a logger that writes to out. c must have been validated.
-func New(c conf.Log, out *os.File) *slog.Logger {
-	log, _ := NewAdjustable(c, out)
-	return log
+// A Log is a logger that never waits for its output, except for a record that package fatal marks.
+type Log struct {
+	*slog.Logger
+	level   slog.LevelVar
+	queue   queue
+	journal bool
 }
 
-// NewAdjustable is New, and also returns a function that changes log.level.
-func NewAdjustable(c conf.Log, out *os.File) (log *slog.Logger, setLevel func(name string)) {
-	level := new(slog.LevelVar)
-	setLevel = func(name string) { _ = level.UnmarshalText([]byte(name)) } // it has been validated
-	setLevel(c.Level)
-	if !isJournal(out) {
-		return slog.New(newHandler(c.Format, level, out)), setLevel
+// New returns a Log that writes to out. c must have been validated. The process must call Finish before it ends.
+func New(c conf.Log, out io.Writer) *Log {
+	l := &Log{journal: isJournal(out)}
+	l.queue.out = out
+	l.queue.resumed = func(dropped uint64) { l.Warn("some lines are missing from this log", "lines", dropped) }
+	l.SetLevel(c.Level)
+	h := newHandler(c.Format, &l.level, &l.queue)
+	if l.journal {
+		w := &journalWriter{out: &l.queue}
+		h = journalHandler{newHandler(c.Format, &l.level, w), w}
 	}
-	w := &journalWriter{out: out}
-	return slog.New(journalHandler{newHandler(c.Format, level, w), w}), setLevel
+	l.Logger = slog.New(flushingHandler{h, &l.queue})
+	return l
 }
 
-// PrintError writes the error that ends the program.
-func PrintError(out *os.File, err error) {
-	var w io.Writer = out
-	if isJournal(out) {
-		w = &journalWriter{out: out, priority: syslog.LOG_ERR}
+// SetLevel changes log.level to a name that has been validated.
+func (l *Log) SetLevel(name string) { _ = l.level.UnmarshalText([]byte(name)) }
+
+// Dropped counts the records that were not written. A nil Log has none.
+func (l *Log) Dropped() uint64 {
+	if l == nil {
+		return 0
 	}
-	fmt.Fprintln(w, "hawser:", bytename.Printable(err.Error()))
+	return l.queue.droppedRecords()
+}
+
+// Problems reports an output that is blocked, or that has recently lost records. A nil Log has none.
+func (l *Log) Problems(self cluster.NodeID) (list problem.List) {
+	if l == nil {
+		return nil
+	}
+	if trouble := l.queue.trouble(); trouble != "" {
+		list.Add(problem.LogBlocked, string(self), "the log of node %s is incomplete: %s", self, trouble)
+	}
+	return list
+}
+
+// Flush waits for a bounded time until the queued records are written.
+func (l *Log) Flush() { l.queue.flush() }
+
+// Finish flushes the log at the end of the process. It wraps err, if there is one, so that PrintError
+// does not wait without a bound either.
+func (l *Log) Finish(err error) error {
+	l.Flush()
+	if err == nil {
+		return nil
+	}
+	return finalError{err, l}
+}
+
+// A finalError ends a process that has a Log.
+type finalError struct {
+	error
+	log *Log
+}
+
+func (e finalError) Unwrap() error { return e.error }
+
+// PrintError writes the error that ends the program to out, or to the Log whose Finish returned it.
+func PrintError(out io.Writer, err error) {
+	journal := isJournal(out)
+	if final, ok := errors.AsType[finalError](err); ok {
+		out, journal = &final.log.queue, final.log.journal
+		defer final.log.Flush()
+	}
+	if journal {
+		out = &journalWriter{out: out, priority: syslog.LOG_ERR}
+	}
+	fmt.Fprintln(out, "hawser:", bytename.Printable(err.Error()))
+}
+
+// A flushingHandler flushes the queue after a record that package fatal marks.
+type flushingHandler struct {
+	slog.Handler
+	queue *queue
+}
+
+// Handle implements slog.Handler.
+func (h flushingHandler) Handle(ctx context.Context, r slog.Record) error {
+	err := h.Handler.Handle(ctx, r)
+	if fatal.Is(ctx) {
+		h.queue.flush()
+	}
+	return err
+}
+
+// WithAttrs implements slog.Handler.
+func (h flushingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return flushingHandler{h.Handler.WithAttrs(attrs), h.queue}
+}
+
+// WithGroup implements slog.Handler.
+func (h flushingHandler) WithGroup(name string) slog.Handler {
+	return flushingHandler{h.Handler.WithGroup(name), h.queue}
 }
 
 func newHandler(format string, level slog.Leveler, w io.Writer) slog.Handler {
@@ -53,9 +137,13 @@ func newHandler(format string, level slog.Leveler, w io.Writer) slog.Handler {
 	return slog.NewTextHandler(w, o)
 }
 
-// isJournal reports whether f is the stream that JOURNAL_STREAM identifies. The
+// isJournal reports whether out is the stream that JOURNAL_STREAM identifies. The
 // variable alone proves nothing: processes with redirected output inherit it.
-func isJournal(f *os.File) bool {
+func isJournal(out io.Writer) bool {
+	f, isFile := out.(*os.File)
+	if !isFile {
+		return false
+	}
 	info, err := f.Stat()
 	if err != nil {
 		return false

@@ -10,8 +10,10 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
+// TestPriorities logs at each level. Each line must have a priority if the output is the journal, and only then.
 func TestPriorities(t *testing.T) {
 	for _, x := range []struct {
 		format  string
@@ -41,7 +43,12 @@ func TestPriorities(t *testing.T) {
 		log.Info("b\nc")
 		log.With("node", "n1").Warn("d")
 		log.WithGroup("raft").Error("e")
-		PrintError(f, errors.New("first\nsecond"))
+		PrintError(f, log.Finish(errors.New("first\nsecond")))
+		testtier.Eventually(t, "the queue is empty", func() bool {
+			log.queue.mu.Lock()
+			defer log.queue.mu.Unlock()
+			return log.queue.drained == nil
+		})
 
 		text, err := os.ReadFile(f.Name())
 		got := ""

@@ -1,6 +1,6 @@
 package metrics
 
-// Metrics of events, and of clients' requests unless nfs.activity is off.
+// Metrics of events and the log, and of clients' requests unless nfs.activity is off.
 var (
 	NFSVolumeBytes    = counter("hawser_nfs_bytes_total", "File data that clients read or write here, with any protocol.", "volume", "direction")
 	NFSVolumeRequests = counter("hawser_nfs_requests_total", "NFSv3 calls and NFSv4 COMPOUNDs on a volume.", "volume")
@@ -8,4 +8,5 @@ var (
 	NFSSlowRequests   = counter("hawser_nfs_slow_requests_total", "Requests that reached log.slow_ops, logged or not.")
 	NFSActiveClients  = gauge("hawser_nfs_active_clients", "Client addresses with a request in the last minute.")
 	Events            = counter("hawser_events_total", "Events of this node.", "kind")
+	LogDropped        = counter("hawser_log_dropped_lines_total", "Log lines lost because standard error was blocked or failed.")
 )

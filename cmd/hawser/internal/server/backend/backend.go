@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
@@ -51,6 +52,7 @@ type Config struct {
 	// LostAfter returns the current value of repair.after.
 	LostAfter func() time.Duration
 	Logger    *slog.Logger
+	LogOutput *logging.Log // may be nil
 }
 
 // A Backend executes the admin calls of a node.
@@ -73,7 +75,7 @@ func New(c Config) (*Backend, error) {
 		tokens:   &tokenService{member: m},
 		topology: topology{m, c.Peer},
 		status: &statusService{
-			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs,
+			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs, logOutput: c.LogOutput,
 			remotes: c.Remotes, disks: c.Disks, space: &c.Data.Space, hook: c.Hook, frontEnd: c.FrontEnd, diagnose: c.Diagnose,
 		},
 		addresses: &addressService{member: m, conf: c.Conf.Addresses, servesNFS: servesNFS, frontEnd: c.FrontEnd, faults: c.Faults, log: c.Logger},

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
@@ -31,6 +32,7 @@ type statusService struct {
 	disks     *disk.Service
 	space     *datapath.Space
 	hook      *hook.Runner
+	logOutput *logging.Log // may be nil
 	frontEnd  func() *failover.FrontEnd
 	diagnose  func(*api.Status, []api.Export) // may be nil
 }
@@ -60,6 +62,7 @@ func (svc *statusService) current() api.Status {
 	addClusterBackupStatus(&s, svc.member)
 	c.Report(waitingSeals(svc.member, time.Now())...)
 	c.Report(svc.hook.Problems()...)
+	c.Report(svc.logOutput.Problems(c.Self)...)
 	s.Packing = svc.jobs.Packers.Status()
 	s.Recoding = svc.jobs.Recoders.Status()
 	addExportStatus(&s, svc.member)

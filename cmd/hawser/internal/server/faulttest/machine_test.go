@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
@@ -43,6 +44,7 @@ type machine struct {
 	synced  *powerloss.Disk // knows what is durable in node.data; nil unless the cluster is volatile
 	durable durablePoint
 	freezer *freezer
+	output  *logging.Log // if it is not nil, the next process logs through it
 	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
 	dirs    int // data directories used so far
@@ -118,10 +120,14 @@ func (m *machine) start() {
 		}
 		freezer.stopAtTimeout(message)
 	}
-	log := slog.New(hookedHandler{m.c.log.Handler(), freezer.engaged, hook}).With("on", m.name)
+	handler := m.c.log.Handler()
+	if m.output != nil {
+		handler = m.output.Handler()
+	}
+	log := slog.New(hookedHandler{handler, freezer.engaged, hook}).With("on", m.name)
 	host.OnApply, host.Collect = m.c.audit.observer(m.name, m.crashed), m.c.collect
 	checkDurable := m.expectDurable()
-	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host))
+	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host), node.WithLogOutput(m.output))
 	m.c.must(err)
 	m.node, m.started = n, time.Now()
 	checkDurable()

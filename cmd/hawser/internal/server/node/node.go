@@ -25,6 +25,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/exporter"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
@@ -54,6 +55,7 @@ type Node struct {
 	version string
 	restart func() // may be nil
 	log     *slog.Logger
+	output  *logging.Log // behind log; may be nil
 
 	portmapper bool // nfs.portmapper applies
 	host       Host
@@ -111,6 +113,9 @@ type Option func(*Node)
 
 // WithRestart sets member.Config.Restart, for a node that has a process of its own.
 func WithRestart(restart func()) Option { return func(n *Node) { n.restart = restart } }
+
+// WithLogOutput makes health and the metrics report on the Log behind the node's logger.
+func WithLogOutput(output *logging.Log) Option { return func(n *Node) { n.output = output } }
 
 // WithPortmapper lets nfs.portmapper use the host's port 111 or rpcbind, for a node that has
 // a process of its own.
@@ -179,7 +184,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.backend, err = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Peer: n.peer, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, Process: n.process, FrontEnd: n.frontEnd, Logger: log,
-		Reread: n.reread, Reload: n.Reload, LostAfter: n.lostAfter, Diagnose: n.startDoctor().Annotate,
+		Reread: n.reread, Reload: n.Reload, LostAfter: n.lostAfter, Diagnose: n.startDoctor().Annotate, LogOutput: n.output,
 	})
 	if err != nil {
 		return nil, err
@@ -232,7 +237,7 @@ func (n *Node) listenMetrics() (err error) {
 func (n *Node) exporter() *exporter.Exporter {
 	return &exporter.Exporter{
 		Version: n.version, Status: n.backend.LocalStatus, Member: n.member, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
-		NFS: &n.nfs, NFS3: &n.nfs3, Hook: n.hook, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd,
+		NFS: &n.nfs, NFS3: &n.nfs3, Hook: n.hook, Monitor: n.monitor, Events: n.events, FrontEnd: n.frontEnd, LogOutput: n.output,
 	}
 }
 

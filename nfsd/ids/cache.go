@@ -32,6 +32,9 @@ func (l *Limits) defaults() {
 // failTTL is the time before a failed lookup is retried.
 const failTTL = 10 * time.Second
 
+// retryWait replaces Limits.Wait for a key that has an earlier answer, while its lookups hang or fail.
+const retryWait = 100 * time.Millisecond
+
 // A cache holds the answers of lookups that may hang. A hit takes no lock.
 type cache[K comparable, V any] struct {
 	Limits
@@ -49,6 +52,7 @@ type answer[V any] struct {
 	value    V
 	ok       bool
 	definite bool // the user database gave this answer; false: it has not answered
+	overdue  bool // the latest attempt to refresh it has timed out or failed
 	expires  time.Time
 }
 
@@ -67,23 +71,37 @@ func (c *cache[K, V]) get(ctx context.Context, k K) (V, bool) {
 // resolve returns a fresh answer if it can get one in time, else the previous one.
 func (c *cache[K, V]) resolve(ctx context.Context, k K) answer[V] {
 	var old answer[V]
-	if v, ok := c.known.Load(k); ok {
-		old = *v.(*answer[V])
+	cached, ok := c.known.Load(k)
+	if ok {
+		old = *cached.(*answer[V])
 		if c.now().Before(old.expires) {
 			return old
 		}
 	}
 	ch := c.one.DoChan(c.flight(k), func() (any, error) { return c.ask(k, old), nil })
-	t := time.NewTimer(c.Wait)
+	limit := c.Wait
+	if old.definite && old.overdue {
+		limit = min(limit, retryWait)
+	}
+	t := time.NewTimer(limit)
 	defer t.Stop()
 	select {
 	case r := <-ch:
-		old = r.Val.(answer[V])
+		return r.Val.(answer[V])
 	case <-t.C:
-		c.Logger.Warn("user database lookup timed out; using the cached result, if any", "key", k, "waited", c.Wait)
+		c.Logger.Warn("user database lookup timed out; using the cached result, if any", "key", k, "waited", limit)
+		if old.definite { // later calls must not each wait for the same lookup
+			c.known.CompareAndSwap(k, cached, new(c.postponed(old)))
+		}
 	case <-ctx.Done():
 	}
 	return old
+}
+
+// postponed returns an answer that could not be refreshed, for use until the next attempt.
+func (c *cache[K, V]) postponed(a answer[V]) answer[V] {
+	a.overdue, a.expires = true, c.now().Add(failTTL)
+	return a
 }
 
 // ask looks k up and caches the answer. If the lookup fails, the old answer stays for failTTL.
@@ -105,8 +123,7 @@ func (c *cache[K, V]) ask(k K, old answer[V]) answer[V] {
 	a := answer[V]{value: v, ok: err == nil, definite: true, expires: c.now().Add(c.TTL)}
 	if err != nil && !errors.Is(err, ErrUnknown) {
 		c.Logger.Warn("user database lookup failed; using the cached result, if any", "key", k, "err", err)
-		a = old
-		a.expires = c.now().Add(failTTL)
+		a = c.postponed(old)
 	}
 	if c.n.Load() >= int64(c.Max) {
 		// Clearing the whole cache is crude, but rare, and costs one more lookup per key.

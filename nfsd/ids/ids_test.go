@@ -104,6 +104,35 @@ func TestSlow(t *testing.T) {
 	})
 }
 
+// TestKnownUserWaitsOnce hangs the directory after it has answered for a user. For a minute of that
+// user's calls, only the first may wait long. The directory's next answer must then replace the old one.
+func TestKnownUserWaitsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &directory{gids: []uint32{7}}
+		g := New(Config{Lookup: d.lookup})
+		g.Of(t.Context(), 5)
+		time.Sleep(g.TTL)
+		d.gids, d.gate = []uint32{8}, make(chan struct{})
+		var waited time.Duration
+		for range 60 {
+			began := time.Now()
+			if got, _ := g.Of(t.Context(), 5); !slices.Equal(got, []uint32{7}) {
+				t.Errorf("the groups are %v while the directory hangs", got)
+			}
+			waited += time.Since(began)
+			time.Sleep(time.Second)
+		}
+		if waited > g.Wait+time.Second {
+			t.Errorf("the calls waited for %v in all", waited)
+		}
+		close(d.gate)
+		synctest.Wait()
+		if got, _ := g.Of(t.Context(), 5); !slices.Equal(got, []uint32{8}) {
+			t.Errorf("the groups are %v after the directory has answered", got)
+		}
+	})
+}
+
 func TestHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := make([]uint32, 40)

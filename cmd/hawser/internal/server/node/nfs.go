@@ -78,7 +78,7 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 		server.Observe = n.monitor.Observe
 	}
 	if nc.GroupLookup {
-		server.Groups = ids.New(ids.Config{})
+		server.Groups = ids.New(ids.Config{Limits: ids.Limits{Logger: n.log}})
 	}
 	program = nfs4.Config{
 		Names: names(nc, realms, n.log), Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",

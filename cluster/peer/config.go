@@ -53,6 +53,9 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("peer: the cluster id is longer than %d bytes", maxClusterID)
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.Network == nil {
+		c.Network = newTCPNetwork()
+	}
 	if c.MaxCalls <= 0 {
 		c.MaxCalls = 256
 	}

@@ -75,7 +75,7 @@ func Listen(cfg Config) (*Endpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	ln, err := cfg.network().Listen(cfg.Listen)
+	ln, err := cfg.Network.Listen(cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("peer: cannot listen on %s: %w", cfg.Listen, err)
 	}
@@ -354,7 +354,7 @@ func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.DialTimeout)
 	defer cancel()
 	defer context.AfterFunc(e.ctx, cancel)()
-	raw, err := e.cfg.network().Dial(ctx, addr)
+	raw, err := e.cfg.Network.Dial(ctx, addr)
 	if err != nil {
 		return nil, hello{}, err
 	}

@@ -34,7 +34,7 @@ func (e *Endpoint) serveEnrollment(conn net.Conn) bool {
 
 // Enroll connects to the enrollment handler at addr and calls run. conf must verify the server.
 func (e *Endpoint) Enroll(ctx context.Context, addr string, conf *tls.Config, run Enrollment) error {
-	raw, err := e.cfg.network().Dial(ctx, addr)
+	raw, err := e.cfg.Network.Dial(ctx, addr)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}

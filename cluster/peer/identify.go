@@ -13,7 +13,7 @@ func (e *Endpoint) Identify(ctx context.Context, addr string) (cluster.NodeID, e
 		p, err := e.Probe(ctx, addr)
 		return p.Node, err
 	}
-	conn, err := e.cfg.network().Dial(ctx, addr)
+	conn, err := e.cfg.Network.Dial(ctx, addr)
 	if err != nil {
 		return "", err
 	}

@@ -59,6 +59,8 @@ func (d deviceKernel) sendIP(to netip.Addr, packet []byte) error {
 
 // A Device has no sockets and no table of neighbours.
 
+func (deviceKernel) tracksConnections() bool { return false }
+
 func (deviceKernel) disconnect([]netip.Addr) error { return nil }
 
 func (deviceKernel) solicit(link, netip.Addr) error { return nil }

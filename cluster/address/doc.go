@@ -11,8 +11,8 @@
 // because its front-end is fenced.
 //
 // A new holder announces the address with gratuitous ARP or unsolicited neighbour
-// advertisements. It then tickles each client of the old holder: it sends a TCP acknowledgement
-// that is outside the client's window. The client responds with the sequence number that it
+// advertisements. It then tickles each client of the old holder: it sends TCP segments
+// that are outside the client's window. The client responds with the sequence number that it
 // expects, and this machine's kernel, which has no such connection, responds with a reset. The
 // client then reconnects at once instead of waiting for its retransmission timer. An old holder that is
 // cut off from the other nodes tickles its clients too, because the new one may not know them.

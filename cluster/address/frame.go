@@ -85,15 +85,23 @@ func ipv4Header(from, to netip.Addr, proto byte, n int) []byte {
 	return append(p, t[:]...)
 }
 
-// tickle returns an IP packet with a TCP acknowledgement. A peer responds to a segment outside
-// its window with an acknowledgement that has the expected numbers (RFC 9293 §3.10.7.4).
-func tickle(from, to netip.AddrPort, seq uint32) []byte {
+// tcpFlags are the control bits of a TCP segment.
+type tcpFlags byte
+
+const (
+	flagSYN tcpFlags = 0x02
+	flagACK tcpFlags = 0x10
+)
+
+// tickle returns an IP packet with an empty TCP segment. A peer responds to a segment outside
+// its window, and to any SYN, with an acknowledgement that has the expected numbers (RFC 9293 §3.10.7.4).
+func tickle(from, to netip.AddrPort, flags tcpFlags, seq uint32) []byte {
 	s := make([]byte, 20)
 	binary.BigEndian.PutUint16(s[0:], from.Port())
 	binary.BigEndian.PutUint16(s[2:], to.Port())
 	binary.BigEndian.PutUint32(s[4:], seq)
 	s[12] = 5 << 4 // 20 bytes of header
-	s[13] = 0x10   // ACK
+	s[13] = byte(flags)
 	binary.BigEndian.PutUint16(s[14:], 1024)
 	binary.BigEndian.PutUint16(s[16:], checksum(from.Addr(), to.Addr(), protoTCP, s))
 	if from.Addr().Is4() {

@@ -30,9 +30,15 @@ func TestFrames(t *testing.T) {
 				"88005954" + "20000000" + "fd000000000000000000000000000050" + "02010200000000aa",
 		},
 		{
-			"tickle", tickle(netip.MustParseAddrPort("10.0.0.50:2049"), netip.MustParseAddrPort("10.0.0.9:789"), 0x01020304),
+			"tickle", tickle(netip.MustParseAddrPort("10.0.0.50:2049"), netip.MustParseAddrPort("10.0.0.9:789"), flagACK, 0x01020304),
 			"450000280000400040060000" + "0a0000320a000009" +
 				"08010315" + "01020304" + "00000000" + "50100400" + "887e" + "0000",
+		},
+		{
+			"tickle with SYN",
+			tickle(netip.MustParseAddrPort("10.0.0.50:2049"), netip.MustParseAddrPort("10.0.0.9:789"), flagSYN|flagACK, 0x01020304),
+			"450000280000400040060000" + "0a0000320a000009" +
+				"08010315" + "01020304" + "00000000" + "50120400" + "887c" + "0000",
 		},
 	} {
 		if got := hex.EncodeToString(x.got); got != x.want {
@@ -44,7 +50,7 @@ func TestFrames(t *testing.T) {
 // TestChecksum: what carries its checksum sums up to nothing (RFC 1071 §1).
 func TestChecksum(t *testing.T) {
 	a, b := netip.MustParseAddrPort("[fd00::1]:2049"), netip.MustParseAddrPort("[fd00::2]:700")
-	if p := tickle(a, b, 7); checksum(a.Addr(), b.Addr(), protoTCP, p[40:]) != 0 {
+	if p := tickle(a, b, flagSYN|flagACK, 7); checksum(a.Addr(), b.Addr(), protoTCP, p[40:]) != 0 {
 		t.Errorf("TCP over IPv6: %x", p)
 	}
 	if p := unsolicitedNA(a.Addr(), mac); checksum(a.Addr(), allNodes, protoICMPv6, p[40:]) != 0 {

@@ -46,6 +46,7 @@ type kernel interface {
 	remove(l link, p netip.Prefix) error
 	send(l link, etherType uint16, to [6]byte, packet []byte) error // to neighbours
 	sendIP(to netip.Addr, packet []byte) error
+	tracksConnections() bool
 	disconnect(addrs []netip.Addr) error
 	solicit(l link, addr netip.Addr) error
 	neighbour(l link, addr netip.Addr) (net.HardwareAddr, error)
@@ -295,13 +296,28 @@ func (h *Holder) TickleExpired(local netip.AddrPort, remotes []netip.AddrPort) e
 }
 
 // tickleOnce returns the last failure.
+//
+// A stateful firewall on the client drops a bare ACK that is outside the window. Linux's connection
+// tracking lets a SYN|ACK from the server pass whatever its numbers, because it may be a late
+// retransmission (tcp_conntracks in nf_conntrack_proto_tcp.c). The bare ACK is for the firewalls
+// that do the opposite.
+//
+// If this machine tracks connections, a bare ACK makes it record one that the server has opened. The
+// client's next SYN from the same port, which NFSv3 and 4.0 reuse, is then invalid for 10 s, or for
+// five minutes if the client has not answered. A SYN|ACK leaves no record. Such a machine therefore
+// sends the bare ACK only if its own firewall has refused the SYN|ACK.
 func (h *Holder) tickleOnce(local netip.AddrPort, remotes []netip.AddrPort) (last error) {
+	tracking := h.kernel.tracksConnections()
 	for _, r := range remotes {
 		if r.Addr().Is4() != local.Addr().Is4() {
 			continue
 		}
 		// A sequence number within the window gets no response, so use a new one each time.
-		if err := h.kernel.sendIP(r.Addr(), tickle(local, r, rand.Uint32())); err != nil {
+		err := h.kernel.sendIP(r.Addr(), tickle(local, r, flagSYN|flagACK, rand.Uint32()))
+		if !tracking || errors.Is(err, syscall.EPERM) {
+			err = h.kernel.sendIP(r.Addr(), tickle(local, r, flagACK, rand.Uint32()))
+		}
+		if err != nil {
 			last = fmt.Errorf("%s: %w", r, err)
 		}
 	}

@@ -89,6 +89,8 @@ func (k *fakeKernel) told() (sent []string) {
 	return sent
 }
 
+func (k *fakeKernel) tracksConnections() bool { return false }
+
 func (k *fakeKernel) disconnect([]netip.Addr) error { return nil }
 
 func (k *fakeKernel) solicit(link, netip.Addr) error { return nil }
@@ -282,7 +284,7 @@ func TestTelling(t *testing.T) {
 		}
 		h.Tickle(local, remotes)
 		time.Sleep(10 * time.Second)
-		if got := strings.Trim(fmt.Sprint(k.told()), "[]"); got != strings.TrimSpace(strings.Repeat("0806 0806 10.0.0.9 ", 4)) {
+		if got := strings.Trim(fmt.Sprint(k.told()), "[]"); got != strings.TrimSpace(strings.Repeat("0806 0806 10.0.0.9 10.0.0.9 ", 4)) {
 			t.Errorf("tickled %s", got)
 		}
 		h.Announce(floating)
@@ -313,7 +315,7 @@ func TestNoAnnouncementWhileInvalid(t *testing.T) {
 		}
 		valid.Store(true)
 		time.Sleep(5 * time.Second)
-		if sent, want := k.told(), 2*len(announceAt)+3*len(tickleAt); len(sent) != want {
+		if sent, want := k.told(), 2*len(announceAt)+4*len(tickleAt); len(sent) != want {
 			t.Errorf("sent %v after the lease returned, want %d packets", sent, want)
 		}
 	})

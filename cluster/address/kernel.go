@@ -20,12 +20,13 @@ type linux struct {
 	packet  int              // AF_PACKET
 	raw4    int
 	raw6    int // -1 without IPv6
+	tracked int // trackedPath; -1 if connection tracking was not loaded at the start
 }
 
 // openKernel opens all sockets in advance, so that a missing capability is reported at startup
 // and not at the first failover.
 func openKernel() (_ *linux, err error) {
-	k := &linux{packet: -1, raw4: -1, raw6: -1}
+	k := &linux{packet: -1, raw4: -1, raw6: -1, tracked: -1}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("address: floating addresses need CAP_NET_ADMIN and CAP_NET_RAW (see conf/hawser.service): %w", err), k.close())
@@ -52,6 +53,7 @@ func openKernel() (_ *linux, err error) {
 	if err != nil {
 		return nil, err
 	}
+	k.tracked, _ = openTracked() // tracksConnections tries again
 	return k, netAdmin()
 }
 
@@ -148,6 +150,27 @@ func (k *linux) sendIP(to netip.Addr, packet []byte) error {
 	return unix.Sendto(k.raw6, packet, 0, &unix.SockaddrInet6{Addr: to.As16()})
 }
 
+// trackedPath has the number of tracked connections in the network namespace of the thread that opens it.
+const trackedPath = "/proc/sys/net/netfilter/nf_conntrack_count"
+
+func openTracked() (int, error) { return unix.Open(trackedPath, unix.O_RDONLY|unix.O_CLOEXEC, 0) }
+
+// tracksConnections reports whether netfilter tracks any connection. Under a stateful firewall, it
+// tracks at least those to the other nodes.
+func (k *linux) tracksConnections() bool {
+	fd := k.tracked
+	if fd < 0 {
+		var err error
+		if fd, err = openTracked(); err != nil {
+			return false
+		}
+		defer unix.Close(fd)
+	}
+	var count [16]byte
+	n, err := unix.Pread(fd, count[:], 0)
+	return err == nil && n > 0 && count[0] != '0'
+}
+
 func (k *linux) close() error {
 	if k.netlink != nil {
 		k.netlink.Close()
@@ -156,7 +179,7 @@ func (k *linux) close() error {
 		k.diag.Socket.Close()
 	}
 	var faults []error
-	for _, fd := range []int{k.packet, k.raw4, k.raw6} {
+	for _, fd := range []int{k.packet, k.raw4, k.raw6, k.tracked} {
 		if fd >= 0 {
 			faults = append(faults, unix.Close(fd))
 		}

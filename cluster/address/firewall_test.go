@@ -1,0 +1,165 @@
+package address
+
+import (
+	"encoding/binary"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+func be32(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
+
+func attr(kind int, value []byte) []byte { return nl.NewRtAttr(kind, value).Serialize() }
+
+func nested(kind int, attrs ...[]byte) []byte {
+	return attr(kind|unix.NLA_F_NESTED, slices.Concat(attrs...))
+}
+
+// nftMessage returns a netlink message for nf_tables.
+func nftMessage(kind, flags int, family byte, attrs ...[]byte) []byte {
+	r := nl.NewNetlinkRequest(kind, flags)
+	r.AddRawData(append([]byte{family, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}, slices.Concat(attrs...)...))
+	return r.Serialize()
+}
+
+// dropInvalid gives a namespace the rule `ct state invalid drop` at a hook, for IPv4 and IPv6. firewalld
+// and ufw have that rule for input. It uses netlink, so that the test needs no firewall program.
+func (l *lab) dropInvalid(t *testing.T, name string, hook uint32) {
+	t.Helper()
+	const verdictDrop, stateInvalid = 0, 1
+	label, register := nl.ZeroTerminated("firewall"), be32(unix.NFT_REG_1)
+	create := func(kind, flags int, attrs ...[]byte) []byte {
+		return nftMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, unix.NLM_F_CREATE|flags, unix.NFPROTO_INET, attrs...)
+	}
+	expression := func(name string, attrs ...[]byte) []byte {
+		return nested(unix.NFTA_LIST_ELEM, attr(unix.NFTA_EXPR_NAME, nl.ZeroTerminated(name)), nested(unix.NFTA_EXPR_DATA, attrs...))
+	}
+	rule := nested(unix.NFTA_RULE_EXPRESSIONS,
+		expression("ct", attr(unix.NFTA_CT_KEY, be32(unix.NFT_CT_STATE)), attr(unix.NFTA_CT_DREG, register)),
+		expression("cmp", attr(unix.NFTA_CMP_SREG, register), attr(unix.NFTA_CMP_OP, be32(unix.NFT_CMP_EQ)),
+			nested(unix.NFTA_CMP_DATA, attr(unix.NFTA_DATA_VALUE, nl.Uint32Attr(stateInvalid)))),
+		expression("immediate", attr(unix.NFTA_IMMEDIATE_DREG, be32(unix.NFT_REG_VERDICT)),
+			nested(unix.NFTA_IMMEDIATE_DATA, nested(unix.NFTA_DATA_VERDICT, attr(unix.NFTA_VERDICT_CODE, be32(verdictDrop))))))
+	batch := slices.Concat(
+		nftMessage(unix.NFNL_MSG_BATCH_BEGIN, 0, unix.AF_UNSPEC),
+		create(unix.NFT_MSG_NEWTABLE, 0, attr(unix.NFTA_TABLE_NAME, label)),
+		create(unix.NFT_MSG_NEWCHAIN, 0, attr(unix.NFTA_CHAIN_TABLE, label), attr(unix.NFTA_CHAIN_NAME, label),
+			nested(unix.NFTA_CHAIN_HOOK, attr(unix.NFTA_HOOK_HOOKNUM, be32(hook)), attr(unix.NFTA_HOOK_PRIORITY, be32(0)))),
+		create(unix.NFT_MSG_NEWRULE, unix.NLM_F_ACK, attr(unix.NFTA_RULE_TABLE, label), attr(unix.NFTA_RULE_CHAIN, label), rule),
+		nftMessage(unix.NFNL_MSG_BATCH_END, 0, unix.AF_UNSPEC))
+
+	var refusal error
+	l.do(t, name, func() error {
+		refusal = sendBatch(batch)
+		return nil
+	})
+	if slices.Contains([]error{unix.EPROTONOSUPPORT, unix.EOPNOTSUPP, unix.ENOENT}, refusal) {
+		testtier.Missing(t, "a kernel with nf_tables and connection tracking")
+	}
+	if refusal != nil {
+		t.Fatalf("adding the firewall of %s: %v", name, refusal)
+	}
+}
+
+// sendBatch sends messages to netfilter, and returns the error in the first reply.
+func sendBatch(batch []byte) error {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	if err := unix.Sendto(fd, batch, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return err
+	}
+	reply := make([]byte, 4096)
+	if _, _, err := unix.Recvfrom(fd, reply, unix.MSG_DONTWAIT); err != nil { // the kernel replies within Sendto
+		return err
+	}
+	if code := int32(binary.NativeEndian.Uint32(reply[unix.NLMSG_HDRLEN:])); code != 0 {
+		return unix.Errno(-code)
+	}
+	return nil
+}
+
+// awaitReset calls tickle until a connection is reset, and then closes it.
+func awaitReset(t *testing.T, c net.Conn, tickle func()) {
+	t.Helper()
+	testtier.Eventually(t, "the old connection is reset", func() bool {
+		tickle()
+		if err := c.SetReadDeadline(time.Now().Add(tickleAt[1])); err != nil {
+			t.Fatal(err)
+		}
+		_, err := c.Read(make([]byte, 1))
+		return errors.Is(err, unix.ECONNRESET)
+	})
+	_ = c.Close()
+}
+
+// TestTickleThroughFirewalls moves an address while stateful firewalls drop invalid packets. The client's
+// connections must be reset, and the client must reach the new node from the same ports, as NFSv3 does.
+// It has many connections, because recent kernels let a bare ACK pass on about half of them.
+func TestTickleThroughFirewalls(t *testing.T) {
+	const in, out = unix.NF_INET_LOCAL_IN, unix.NF_INET_LOCAL_OUT
+	for name, hooks := range map[string]map[string]uint32{
+		"client":          {"cl": in},
+		"client and node": {"cl": in, "n2": in},
+		"node's output":   {"n2": out},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t)
+			for host, hook := range hooks {
+				l.dropInvalid(t, host, hook)
+			}
+			peer := netip.MustParseAddrPort("10.78.0.11:7420") // a node always has connections to the others
+			l.greet(t, "n1", peer)
+			l.dialFrom(t, "n2", peer)
+			l.eachTakeover(t, func(t *testing.T, p netip.Prefix, at netip.AddrPort, old, young *Holder) {
+				l.awaitLocal(t, "n1", p.Addr().String())
+				var conns []net.Conn
+				var remotes []netip.AddrPort
+				for range 16 {
+					c, _ := l.dial(t, at)
+					if err := c.(*net.TCPConn).SetKeepAlive(false); err != nil { // a probe would find the new node too
+						t.Fatal(err)
+					}
+					conns, remotes = append(conns, c), append(remotes, netip.MustParseAddrPort(c.LocalAddr().String()))
+				}
+				l.in(t, "n1", "route add blackhole "+remotes[0].Addr().String()) // the old node must not reset them itself
+				if err := errors.Join(old.Remove(p), young.Add(p)); err != nil {
+					t.Fatal(err)
+				}
+				l.awaitLocal(t, "n2", p.Addr().String())
+				round := func() {
+					if err := errors.Join(young.announce(young.held[p.Addr()]), young.tickleOnce(at, remotes)); err != nil {
+						t.Fatal(err)
+					}
+				}
+				for _, c := range conns {
+					awaitReset(t, c, round)
+				}
+				if hooks["n2"] == out {
+					return // this node has had to send bare ACKs, and has recorded them
+				}
+				round() // the later rounds go out although the client has answered
+				for _, from := range remotes {
+					l.do(t, "cl", func() error {
+						d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(from), Timeout: testtier.Guard}
+						c, err := d.DialContext(t.Context(), "tcp", at.String())
+						if err != nil {
+							return err
+						}
+						return c.Close()
+					})
+				}
+			})
+		})
+	}
+}

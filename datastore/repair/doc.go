@@ -13,6 +13,8 @@
 // Every referenced blob is therefore durable on every member of its set at all times, and never
 // on fewer stores than before.
 //
+// If an outage leaves enough disks but no set on them, other sets stand in (standin.go).
+//
 // In a large cluster, a volume has sets on only some of the disks (footprint.go). A plan that
 // finds nothing to do is not repeated until something changes that it depends on (settled.go).
 //

@@ -22,11 +22,9 @@ type planner struct {
 	begun  int
 	unfit  []*Set // sets that would be reused if they were empty
 
-	largestPool   [cluster.DiskClasses]float64   // the largestShare of each disk class
-	survivors     [cluster.DiskClasses][]disk    // the lastPool of each disk class
-	survivorLevel [cluster.DiskClasses]level     // at which two survivors can be apart
-	varieties     [cluster.DiskClasses]variety   // cached for level
-	footprints    [cluster.DiskClasses]footprint // cached results of footprint
+	largestPool [cluster.DiskClasses]float64   // the largestShare of each disk class
+	varieties   [cluster.DiskClasses]variety   // cached for level
+	footprints  [cluster.DiskClasses]footprint // cached results of footprint
 }
 
 // A need is a member of a set that should be replaced or added.
@@ -66,8 +64,7 @@ func newPlanner(in *Input) *planner {
 	p.disks = sortedDisks(eligible, in.Seed)
 	for c := range p.pools {
 		p.pools[c] = filter(p.disks, func(d *disk) bool { return suits(cluster.DiskClass(c), d) })
-		p.largestPool[c], p.survivors[c] = largestShare(p.pools[c]), lastPool(p.pools[c])
-		p.survivorLevel[c] = varietyOf(p.survivors[c]).level(2)
+		p.largestPool[c] = largestShare(p.pools[c])
 	}
 	for i := range in.Sets {
 		for _, m := range in.Sets[i].Members {

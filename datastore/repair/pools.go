@@ -117,29 +117,6 @@ func (p *planner) copiesRule(copies uint8, width int, disk cluster.DiskClass) po
 	return p.poolRule(&Set{Copies: copies, Disk: disk})
 }
 
-// lastPool returns the disks that are up, if they are all in one of several pools.
-func lastPool(disks []disk) []disk {
-	first := slices.IndexFunc(disks, func(d disk) bool { return d.Up })
-	if first < 0 {
-		return nil
-	}
-	elsewhere := func(d disk) bool { return d.Pool != disks[first].Pool }
-	if !slices.ContainsFunc(disks, elsewhere) || slices.ContainsFunc(disks, func(d disk) bool { return d.Up && elsewhere(d) }) {
-		return nil
-	}
-	return filter(disks, func(d *disk) bool { return d.Up })
-}
-
-// standsIn reports whether a set of two copies is exempt from its rule because only one pool is
-// up. Every set that obeys the rule then has a member that is down, and has no reduced form.
-func (p *planner) standsIn(members []cluster.StoreID, copies uint8, class cluster.DiskClass) bool {
-	absent := func(id cluster.StoreID) bool {
-		d := p.stores[id]
-		return d == nil || !d.Up || !d.takes() || !suits(class, d)
-	}
-	return copies == 2 && len(p.survivors[class]) > 0 && !slices.ContainsFunc(members, absent)
-}
-
 // crowding rates how much the members of a set share failure domains. Lower is better.
 func (p *planner) crowding(s *Set, members []*disk) int {
 	return sharing(members)*sharingWeight + p.poolRule(s).excess(members)

@@ -62,6 +62,7 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 		width  int
 	}
 	there := map[kind][]chosenSet{}
+	var ready []chosenSet // the sets that fit, and are writable after this plan
 	var spare []*Set
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
@@ -85,9 +86,13 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 		if !s.Used && s.State == ReadOnly && !p.busy[s.ID] {
 			p.become(s, Writable)
 		}
+		if !p.busy[s.ID] && (s.State == Writable || !s.Used) {
+			ready = append(ready, chosenSet{s.Members, s.Copies})
+		}
 	}
 	put := len(p.plan.Put)
 	add := func(sets []chosenSet) {
+		ready = append(ready, sets...)
 		for _, c := range sets {
 			spare = p.make(Set{Members: c.members, Copies: c.copies, Disk: disk}, spare)
 		}
@@ -111,11 +116,7 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 			add(p.chooseWithRoom(disk, copies, there[kind{copies, int(copies)}]))
 		}
 	}
-	if len(p.survivors[disk]) > 1 && p.copiesRule(2, 2, disk) != 0 {
-		ready := slices.DeleteFunc(there[kind{2, 2}], func(c chosenSet) bool { return !p.standsIn(c.members, c.copies, disk) })
-		up := slices.DeleteFunc(slices.Clone(disks), func(d Store) bool { return !d.Up })
-		add(choose(up, p.survivorLevel[disk], 2, 2, ready, reservePerStore, false, 0))
-	}
+	spare = p.makeStandIns(disk, disks, ready, spare)
 	p.idle(spare)
 }
 
@@ -162,7 +163,7 @@ func (p *planner) fits(s *Set) bool {
 		}
 	}
 	if p.copiesRule(s.Copies, len(members), s.Disk).excess(members) > 0 {
-		return p.standsIn(s.Members, s.Copies, s.Disk) && distinct(members, p.survivorLevel[s.Disk])
+		return false
 	}
 	return distinct(members, p.level(s.Disk, len(members)))
 }

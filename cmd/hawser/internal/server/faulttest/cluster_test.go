@@ -146,7 +146,7 @@ func (c *testCluster) found(nodes int) *machine {
 
 // initialize makes the machines a cluster, whose first volume is in c.pool.
 func (c *testCluster) initialize() *machine {
-	founder := c.pick(c.inPool(c.pool))
+	founder := c.pick(c.servers())
 	c.note("the options are %+v", c.options)
 	c.must(founder.node.Backend().Init(c.ctx(), api.InitRequest{Name: "test", Secure: c.options.secure}))
 	if c.options.secure {
@@ -188,7 +188,7 @@ func (c *testCluster) serve(founder *machine) {
 // spreadAddresses moves the floating addresses to the members in turn.
 func (c *testCluster) spreadAddresses() {
 	for i, addr := range c.floating {
-		members := c.inPool(c.pool)
+		members := c.servers()
 		m := members[i%len(members)]
 		c.await(func() string {
 			if c.holder(addr) == m {
@@ -231,7 +231,7 @@ func (c *testCluster) awaitWell() {
 				c.failIfCopiesLost(r, began)
 				return fmt.Sprintf("%s is not well: %q", m, slices.Concat(r.Critical, r.Problems))
 			}
-			if stores := m.node.Member().Status().Stores; len(stores) < len(c.machines) {
+			if stores := m.node.Member().Status().Stores; len(stores) < len(withRole("data", c.machines)) {
 				return fmt.Sprintf("%s knows only %d stores", m, len(stores))
 			}
 		}
@@ -351,6 +351,13 @@ func (c *testCluster) holder(addr netip.Addr) *machine {
 // running returns the members whose process exists and is not frozen.
 func (c *testCluster) running() []*machine {
 	return slices.DeleteFunc(slices.Clone(c.machines), func(m *machine) bool { return m.node == nil || m.frozen() })
+}
+
+// servers returns the members that can serve the clients' volume.
+func (c *testCluster) servers() []*machine { return withRole("nfs", c.inPool(c.pool)) }
+
+func withRole(role string, among []*machine) []*machine {
+	return slices.DeleteFunc(slices.Clone(among), func(m *machine) bool { return !slices.Contains(m.conf.Node.Roles, role) })
 }
 
 func (c *testCluster) failedStores() []*machine {

@@ -134,7 +134,7 @@ func (w *workload) start() {
 	for _, addr := range w.c.floating {
 		w.mount(addr, nil)
 	}
-	for _, m := range w.c.inPool(w.c.pool) {
+	for _, m := range w.c.servers() {
 		w.mount(m.addr, m)
 	}
 }
@@ -237,7 +237,7 @@ func (w *workload) awaitDuties() {
 
 // readBack adds a read of every block and name that the clients have used to the history, and checks the ledgers.
 func (w *workload) readBack() {
-	m := w.newMount(w.c.pick(w.c.inPool(w.c.pool)).addr, nil)
+	m := w.newMount(w.c.pick(w.c.servers()).addr, nil)
 	defer m.close()
 	var ops []operation
 	blocks, names := w.history.touched()

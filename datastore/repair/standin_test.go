@@ -1,0 +1,138 @@
+package repair
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// randomCluster returns up to 8 nodes with random racks, pools and disks, and random policies.
+func randomCluster(rng *rand.Rand) *Input {
+	in := &Input{Disks: []cluster.DiskClass{cluster.SSD}, Parallel: 1000}
+	racks, pools := rng.IntN(4), 1+rng.IntN(3)
+	for n := range 1 + rng.IntN(8) {
+		s := Store{Node: cluster.NodeID(fmt.Sprint("n", n)), Pool: fmt.Sprint("p", rng.IntN(pools)), Up: true, Capacity: 100}
+		if racks > 0 {
+			s.Rack = fmt.Sprint("r", rng.IntN(racks))
+		}
+		for range 1 + rng.IntN(2) {
+			s.ID = cluster.StoreID(len(in.Stores) + 1)
+			s.Disk = []cluster.DiskClass{cluster.SSD, cluster.HDD}[rng.IntN(2)]
+			in.Stores = append(in.Stores, s)
+		}
+	}
+	for range rng.IntN(4) {
+		copies := 1 + rng.IntN(maxCopies)
+		disk := []cluster.DiskClass{cluster.AnyDisk, cluster.SSD}[rng.IntN(2)]
+		in.Minimums = append(in.Minimums, cluster.Replication{Copies: uint8(copies), MinCopies: uint8(1 + rng.IntN(copies)), Disk: disk})
+	}
+	return in
+}
+
+// randomOutage leaves up all but one rack, only one rack, node or pool, or a random half of the disks.
+func randomOutage(rng *rand.Rand, in *Input) {
+	x, kind := in.Stores[rng.IntN(len(in.Stores))], rng.IntN(5)
+	for i := range in.Stores {
+		s := &in.Stores[i]
+		s.Up = []bool{s.Rack != x.Rack, s.Rack == x.Rack, s.Node == x.Node, s.Pool == x.Pool, rng.IntN(2) == 0}[kind]
+	}
+}
+
+// wantWritable checks that each policy has a writable set whose members are up, if it has enough disks that are.
+func wantWritable(t *testing.T, in *Input) {
+	t.Helper()
+	policies := slices.Clone(in.Minimums)
+	for _, disk := range append([]cluster.DiskClass{cluster.AnyDisk}, in.Disks...) {
+		for copies := uint8(1); copies <= maxCopies; copies++ {
+			least := min(2, copies, uint8(min(len(OfClass(in.Stores, disk)), maxCopies)))
+			policies = append(policies, cluster.Replication{Copies: copies, MinCopies: max(1, least), Disk: disk})
+		}
+	}
+	for _, r := range policies {
+		up := slices.DeleteFunc(OfClass(in.Stores, r.Disk), func(s Store) bool { return !s.Up })
+		isDown := func(id cluster.StoreID) bool { return !in.Stores[id-1].Up }
+		takesWrites := func(s Set) bool {
+			suitable := s.Copies == r.Copies && s.Disk == r.Disk && len(s.Members) >= int(r.MinCopies)
+			return suitable && s.State == Writable && !slices.ContainsFunc(s.Members, isDown)
+		}
+		if len(up) >= int(r.MinCopies) && !slices.ContainsFunc(in.Sets, takesWrites) {
+			t.Fatalf("no set takes writes with %+v, although these disks are up: %+v", r, up)
+		}
+	}
+}
+
+// wantSpread checks that no data is in one rack or on one node if there are others, and that no empty
+// set takes writes unless it has as many nodes and racks as a new set would.
+func wantSpread(t *testing.T, in *Input) {
+	t.Helper()
+	for _, s := range in.Sets {
+		var members []Store
+		for _, id := range s.Members {
+			members = append(members, in.Stores[id-1])
+		}
+		has, could, width := varietyOf(members), varietyOf(OfClass(in.Stores, s.Disk)), len(members)
+		inOneDomain := has.nodes == 1 && could.nodes > 1 || has.racks == 1 && could.racks > 1
+		if s.Used && width > 1 && inOneDomain {
+			t.Fatalf("the data of the set %+v stays on %+v", s, members)
+		}
+		if !s.Used && s.State == Writable && has.level(width) > could.level(width) {
+			t.Fatalf("the set %+v still takes writes on %+v", s, members)
+		}
+	}
+}
+
+// TestEnoughDisksAreWritable takes random clusters through outages, during which clients write. The
+// plans must end, and leave a writable set for each policy that has enough disks. When all disks are
+// back, the sets must be spread again.
+func TestEnoughDisksAreWritable(t *testing.T) {
+	rng := rand.New(rand.NewPCG(testtier.Seed(t), 0))
+	for range testtier.Pick(100, 3000) {
+		in := randomCluster(rng)
+		runPlans(t, in)
+		for range 3 {
+			randomOutage(rng, in)
+			for range 2 {
+				runPlans(t, in)
+				wantWritable(t, in)
+				for i := range in.Sets {
+					s := &in.Sets[i]
+					s.Used = s.Used || s.State == Writable && rng.IntN(8) == 0
+				}
+			}
+		}
+		for i := range in.Stores {
+			in.Stores[i].Up = true
+		}
+		runPlans(t, in)
+		wantSpread(t, in)
+	}
+}
+
+// TestStandInsOutsideFootprint takes down all disks that a volume uses in a large cluster. Others must stand in.
+func TestStandInsOutsideFootprint(t *testing.T) {
+	in := &Input{Stores: manyStores(20, 20, 2)}
+	runPlans(t, in)
+	used := disksOf(in.Sets)
+	for i := range in.Stores {
+		in.Stores[i].Up = !used[in.Stores[i].ID]
+	}
+	runPlans(t, in)
+	wantWritable(t, in)
+}
+
+// TestNoNeedlessStandIns takes down one of three racks. The reduced sets in the other two take the
+// writes, so the plan must not put copies closer together.
+func TestNoNeedlessStandIns(t *testing.T) {
+	in := &Input{Stores: storesIn("aaaaaa", 3)}
+	runPlans(t, in)
+	for i := range in.Stores {
+		in.Stores[i].Up = in.Stores[i].Rack != "r0"
+	}
+	if plan := NewPlan(in); len(plan.Put) > 0 {
+		t.Errorf("the plan makes the sets %+v", plan.Put)
+	}
+}

@@ -16,6 +16,7 @@ const (
 	ReplicaBehind   Kind = "replica-behind"
 	NodeDataShort   Kind = "node-data-short"
 	StuckRequests   Kind = "stuck-requests"
+	RequestPanicked Kind = "request-panicked"
 	Descriptors     Kind = "descriptors"
 	LogBlocked      Kind = "log-blocked"
 	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
@@ -236,6 +237,10 @@ var kinds = map[Kind]definition{
 	StuckRequests: {causes: anyOutage},
 	Component:     {},
 	CheckFailed:   {remedy: "Run `hawser doctor` on node {}.", runbook: "operations.md#doctor"},
+	RequestPanicked: {
+		runbook: "monitoring.md#internal-errors",
+		remedy:  "Search the log of node {} for \"panicked\". If the errors continue, run `hawser address drain {}`.",
+	},
 
 	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},
 	NodeUnreachable: {remedy: "Start node {} or fix its network.", runbook: "recovery.md#a-node-is-down"},

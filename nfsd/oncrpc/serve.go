@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -164,6 +165,7 @@ func (s *Server) handle(h Handler, call *Call, reply *xdr.Encoder) (stat AcceptS
 	defer func() {
 		if e := recover(); e != nil {
 			s.stats.panics.Add(1)
+			s.stats.lastPanic.Store(new(time.Now()))
 			s.cfg.Logger.Error("RPC handler panicked; replying SYSTEM_ERR",
 				"peer", call.Conn.RemoteAddr(), "program", call.Program, "procedure", call.Procedure,
 				"panic", fmt.Sprint(e), "stack", string(debug.Stack()))

@@ -1,12 +1,16 @@
 package oncrpc
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // counters holds the totals since a Server started.
 type counters struct {
 	calls, replies, rejected, refused, closed, panics atomic.Uint64
 
-	stuck atomic.Int64 // at the last check
+	stuck     atomic.Int64 // at the last check
+	lastPanic atomic.Pointer[time.Time]
 }
 
 // Stats holds a Server's counters and gauges.
@@ -21,6 +25,8 @@ type Stats struct {
 	RequestMemory int64  // bytes of requests being served
 	ReplyMemory   int64  // bytes of replies not yet written
 	Stuck         int    // calls whose handlers have run for over a minute
+
+	LastPanic time.Time // zero if no handler has panicked
 
 	RDMA RDMAStats
 }
@@ -42,6 +48,10 @@ func (s *Server) Stats() Stats {
 	s.mu.Lock()
 	n := len(s.conns)
 	s.mu.Unlock()
+	var lastPanic time.Time
+	if at := s.stats.lastPanic.Load(); at != nil {
+		lastPanic = *at
+	}
 	return Stats{
 		Conns:         n,
 		Calls:         s.stats.calls.Load(),
@@ -49,6 +59,7 @@ func (s *Server) Stats() Stats {
 		Refused:       s.stats.refused.Load(),
 		Closed:        s.stats.closed.Load(),
 		Panics:        s.stats.panics.Load(),
+		LastPanic:     lastPanic,
 		IdleWorkers:   s.workers.count(),
 		RequestMemory: s.requests.used.Load(),
 		ReplyMemory:   s.unsent.Load(),

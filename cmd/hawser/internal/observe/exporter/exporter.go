@@ -150,6 +150,7 @@ func (e *Exporter) fillFront(s metrics.Sink) {
 	s.Set(metrics.NFSRefused, float64(x.Refused))
 	s.Set(metrics.NFSReqMemory, float64(x.RequestMemory))
 	s.Set(metrics.NFSStuck, float64(x.Stuck))
+	s.Set(metrics.NFSPanics, float64(x.Panics))
 	s.Set(metrics.RDMAConns, float64(x.RDMA.Conns))
 	s.Set(metrics.RDMAMemory, float64(x.RDMA.Registered))
 	s.Set(metrics.RDMACalls, float64(x.RDMA.Calls))

@@ -54,6 +54,7 @@ var (
 	NFSRefused   = counter("hawser_nfs_connections_refused_total", "Connections over nfs.max_connections, or refused for lack of file descriptors.")
 	NFSReqMemory = gauge("hawser_nfs_request_memory_bytes", "Memory of in-flight requests.")
 	NFSStuck     = gauge("hawser_nfs_stuck_requests", "Requests that have been running for over a minute.")
+	NFSPanics    = counter("hawser_nfs_panics_total", "Requests that failed with an internal error.")
 	NFSClients   = gauge("hawser_nfs_clients", "Clients with state.", "identity")
 	NFSSessions  = gauge("hawser_nfs_sessions", "Sessions.", "identity")
 	NFSOpens     = gauge("hawser_nfs_opens", "Opens.", "identity")

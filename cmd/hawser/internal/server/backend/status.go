@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
 // statusService gathers the state and the problems of this node's components.
@@ -119,12 +120,26 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 		c.Report(f.DataServerProblems()...)
 		c.Report(f.NameProblems()...)
 		c.Report(f.RDMAProblems()...)
-		if f.Stats().Stuck > 0 {
-			c.Report(problem.StuckRequests.New(self, "NFS requests on this node have been running for over a minute: see `hawser events --kind slow`"))
-		}
+		c.Report(requestProblems(self, f.Stats())...)
 	}
 	explained := c.Details.Has(problem.NotMember) || c.Details.Has(problem.NodeDataMissing) || c.Details.Has(problem.SelfSick)
 	if len(s.Serving) == 0 && svc.servesNFS && !explained {
 		c.Report(problem.NotServing.New(self, "node %s is not serving NFS", self))
 	}
+}
+
+// panicShownFor is how long a recovered panic remains a problem.
+const panicShownFor = 10 * time.Minute
+
+// requestProblems reports the NFS requests that are stuck, and those whose handler has recently panicked.
+func requestProblems(self string, stats oncrpc.Stats) (list problem.List) {
+	if stats.Stuck > 0 {
+		list.Add(problem.StuckRequests, self,
+			"NFS requests on this node have been running for over a minute: see `hawser events --kind slow`")
+	}
+	if time.Since(stats.LastPanic) < panicShownFor {
+		list.Add(problem.RequestPanicked, self, "NFS requests on node %s have failed with an internal error (%d so far, the last at %s)",
+			self, stats.Panics, stats.LastPanic.UTC().Format(time.RFC3339))
+	}
+	return list
 }

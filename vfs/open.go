@@ -56,14 +56,17 @@ func (t *openTable) unlinked(ino Ino) {
 
 // queueRelease queues a file for release. The caller has locked its shard.
 func (t *openTable) queueRelease(files *openFiles, ino Ino) {
-	if _, ok := files.release[ino]; !ok {
-		files.release[ino] = struct{}{}
-		t.releasing.Add(1)
+	if _, ok := files.release[ino]; ok {
+		return
 	}
-	if t.releasing.Load() >= maxRelease {
+	files.release[ino] = struct{}{}
+	if t.releasing.Add(1) == maxRelease { // beyond that, the unlinkReporter is already at work
 		t.wake.Notify()
 	}
 }
+
+// hasFullBatch reports whether enough files are queued for release to fill a command.
+func (t *openTable) hasFullBatch() bool { return t.releasing.Load() >= maxRelease }
 
 // answered removes the files whose opens have been recorded.
 func (t *openTable) answered(inos []volume.FileStates) {

@@ -48,6 +48,10 @@ func (x *unlinkReporter) run() {
 			return
 		}
 		x.opens.released(inos)
+		// During steady deletes, some files are always queued. They wait for a full batch or the next round.
+		if !x.opens.hasFullBatch() {
+			return
+		}
 	}
 }
 

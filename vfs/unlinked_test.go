@@ -1,8 +1,11 @@
 package vfs_test
 
 import (
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -180,6 +183,41 @@ func testClosesWhileRecorded(t *testing.T) {
 	}) {
 		t.Error("the file is still there")
 	}
+}
+
+// TestReleasesInBatches removes files steadily, faster than a release commits. Only full batches may be
+// released meanwhile, and the next round must release the rest.
+func TestReleasesInBatches(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const files, fullBatches = 300, 2
+		e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.ReleaseEvery = time.Minute })
+		var releases atomic.Int32
+		e.group.faults(func(cmd []byte) fault {
+			if env, _, err := fsm.ParseCommand(cmd); err == nil && env.Kind == volume.KindReleaseUnlinked {
+				releases.Add(1)
+				time.Sleep(5 * time.Millisecond)
+			}
+			return none
+		})
+		for i := range files {
+			e.create(fmt.Sprint(i))
+			if _, err := e.Remove(req(), e.root(), fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if got := releases.Load(); got != fullBatches {
+			t.Errorf("%d deletes took %d releases, want %d", files, got, fullBatches)
+		}
+		time.Sleep(90 * time.Second)
+		synctest.Wait()
+		e.view().Unlinked(func(u volume.Unlinked) bool {
+			if !u.Ready {
+				t.Errorf("inode %d is not released", u.Ino)
+			}
+			return u.Ready
+		})
+	})
 }
 
 var _ vfs.Watcher = (*comer)(nil)

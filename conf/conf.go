@@ -189,7 +189,8 @@ type Log struct {
 	SlowOps time.Duration `conf:"slow_ops" reload:"true" desc:"latency from which an NFS request is logged, with where its time went; 0s: never" min:"0s" max:"1h"`
 }
 
-// Default returns the configuration in which every setting has its default.
+// Default returns the configuration in which every setting has its default. Load lowers the
+// memory settings of a process that may use less than 4 GiB.
 func Default() Config {
 	return Config{
 		Node:   Node{Roles: []string{"meta", "data", "nfs"}, Data: "/var/lib/hawser"},

@@ -163,7 +163,7 @@ func TestDefaultsLoadBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := Load("")
+	want, _, err := loadFor(fullMemory, "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

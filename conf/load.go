@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/internal/memlimit"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/yamlfile"
 )
@@ -26,7 +27,13 @@ func Load(file string) (Config, error) {
 // LoadWith is Load with overrides of the form KEY=VALUE, which take precedence over the
 // environment. It also returns the source of each setting.
 func LoadWith(file string, overrides []string) (Config, Sources, error) {
+	return loadFor(memlimit.Bytes(), file, overrides)
+}
+
+// loadFor is LoadWith for a process that may use some bytes of memory.
+func loadFor(memory uint64, file string, overrides []string) (Config, Sources, error) {
 	c := Default()
+	c.fitDefaults(memory)
 	all := fields(&c)
 	layers, err := newLayers(file, overrides, all)
 	if err != nil {

@@ -14,10 +14,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/gctune"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/maintenance"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/memlimit"
 )
 
 func serverCommand() *cobra.Command {
@@ -42,6 +44,7 @@ func serverCommand() *cobra.Command {
 			output := openLog(c.Log)
 			defer func() { err = output.Finish(err) }()
 			log := output.Logger
+			gctune.LimitMemory(memlimit.Bytes())
 			if lock, err := disk.LockDir(c.Node.Data); err == nil { // the start reports why it cannot be locked
 				if err := errors.Join(member.FreeSpaceToStart(c.Node.Data), lock.Close()); err != nil {
 					log.Error("failed to free the space that a start needs", "err", err)

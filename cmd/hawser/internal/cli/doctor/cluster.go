@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/memlimit"
 )
 
 const (
@@ -39,7 +40,7 @@ func Facts(c conf.Config, version string) monitor.HostFacts {
 		settings["nfs.domain"] = strconv.Quote(c.NFS.Domain)
 	}
 	facts := monitor.HostFacts{Version: version, OpenFiles: openFileLimit(), Settings: settings}
-	facts.CPUs, facts.Memory, facts.Kernel = runtime.NumCPU(), memoryLimit(), kernelRelease()
+	facts.CPUs, facts.Memory, facts.Kernel = runtime.NumCPU(), memlimit.Bytes(), kernelRelease()
 	host, _, _ := net.SplitHostPort(c.Listen.Advertise)
 	for _, s := range localSubnets() {
 		if s.IP.Equal(net.ParseIP(host)) {

@@ -50,17 +50,6 @@ func kernelRelease() string {
 	return unix.ByteSliceToString(name.Release[:]) + " " + unix.ByteSliceToString(name.Machine[:])
 }
 
-// memoryLimit returns the memory of this machine or container, in bytes.
-func memoryLimit() uint64 {
-	var info unix.Sysinfo_t
-	_ = unix.Sysinfo(&info) // fails only for invalid arguments
-	total := uint64(info.Totalram) * uint64(info.Unit)
-	if limit, err := readNumber("/sys/fs/cgroup/memory.max"); err == nil {
-		return min(total, limit)
-	}
-	return total
-}
-
 func reviewMemory(c conf.Config, total uint64) (f findings) {
 	need := uint64(c.Cache.Metadata)
 	if hasRole(c, "nfs") {

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/memlimit"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/verbs"
 )
@@ -32,13 +33,13 @@ func Node(ctx context.Context, file, version string) Report {
 			fix("on a node, write /etc/hawser/hawser.yaml; on a client, run `hawser doctor --mount PATH`")
 	}
 	return report(f.orOK("config", "valid, for node %s", c.Node.Name),
-		checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), reviewAddresses(c, localSubnets()),
+		checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memlimit.Bytes()), reviewAddresses(c, localSubnets()),
 		checkServer(ctx, c, version), checkSecrets(ctx, c, file), checkCredentials(ctx, c), reviewListeners(c))
 }
 
 // Hardware runs, in a server, the checks that depend on its machine's disks, clock, memory and network.
 func Hardware(ctx context.Context, c conf.Config, s member.Status) (list []monitor.Finding) {
-	for _, f := range slices.Concat(checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memoryLimit()), checkPaths(ctx, c, s)) {
+	for _, f := range slices.Concat(checkDisks(ctx, c), checkClockSync(), reviewMemory(c, memlimit.Bytes()), checkPaths(ctx, c, s)) {
 		list = append(list, monitor.Finding{Check: f.Check, Severity: string(f.Severity), Message: f.Message, Remedy: f.Remedy})
 	}
 	return list

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/memlimit"
 	"github.com/hawserfs/hawser/internal/stall"
 )
 
@@ -37,7 +38,7 @@ func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logge
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
 		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout,
-		IndexCache: indexCacheSize(usableMemory(), len(c.Node.Disks)),
+		IndexCache: indexCacheSize(memlimit.Bytes(), len(c.Node.Disks)),
 	})
 	if err != nil {
 		return Disk{}, err

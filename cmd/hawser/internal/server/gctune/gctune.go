@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -19,11 +20,15 @@ const (
 	minHeap = 4 << 20
 )
 
-var once sync.Once
+var (
+	once    sync.Once
+	started atomic.Bool // the process is the program, and not a test
+)
 
 // Start adjusts the collector after every cycle for the rest of the process's life.
-// It does nothing if the environment sets GOGC.
+// It leaves the headroom alone if the environment sets GOGC.
 func Start() {
+	started.Store(true)
 	if os.Getenv("GOGC") == "" {
 		once.Do(adjust)
 	}

@@ -19,8 +19,8 @@
 // The replica waits until this node's copy of the volume is recent enough for a request; a
 // ReadLease or the sealLease can save the read index. The inodeReader then returns attributes,
 // and the namespace finds names. The fileReader looks up extents and overlays this front-end's
-// dirty data, and the blobLoader brings the bytes into the cache. The prefetcher reads ahead of
-// sequential readers.
+// dirty data, and the blobLoader brings the bytes into the cache, once the read has its turn
+// (readqueue.go). The prefetcher reads ahead of sequential readers.
 //
 // # Changes
 //

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -14,8 +15,9 @@ import (
 // remote (remote.go).
 type blobLoader struct {
 	*env
-	cache *blobcache.Cache
-	gates *remoteGates
+	cache  *blobcache.Cache
+	gates  *remoteGates
+	queues *readQueues
 
 	near neighbours
 }
@@ -35,20 +37,10 @@ func (l *blobLoader) acquireCached(rd *reading) bool {
 }
 
 // fetch fills rd.bufs with the bytes of [off, end), which segs describe.
-func (l *blobLoader) fetch(ctx context.Context, rd *reading, segs []segment, off, end uint64, b breadth) error {
-	// Load all missing parts in parallel, the last one in this goroutine.
+func (l *blobLoader) fetch(r *Request, rd *reading, segs []segment, off, end uint64, b breadth) error {
 	defer rd.loads.Wait()
-	for i := range segs {
-		if s := &segs[i]; s.blob != 0 && s.parts == nil {
-			first := len(rd.parts)
-			if s.object != nil {
-				rd.parts = l.acquireRemote(rd.parts, s, b)
-			} else {
-				rd.parts = l.cache.Acquire(rd.parts, blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n,
-					l.widen(s, b), l.loadFunc(s), rd.start)
-			}
-			s.parts = rd.parts[first:]
-		}
+	if err := l.acquire(r, rd, segs, b); err != nil {
+		return err
 	}
 	if rd.traceLoads(segs) {
 		defer rd.endLoads(segs)
@@ -68,7 +60,7 @@ func (l *blobLoader) fetch(ctx context.Context, rd *reading, segs []segment, off
 		}
 		got := 0
 		for j := range s.parts {
-			b, err := l.await(ctx, s, &s.parts[j])
+			b, err := l.await(r.ctx, s, &s.parts[j])
 			if err != nil {
 				return l.readError(s, err)
 			}
@@ -80,6 +72,35 @@ func (l *blobLoader) fetch(ctx context.Context, rd *reading, segs []segment, off
 		}
 	}
 	rd.zero(at, end-at)
+	return nil
+}
+
+// acquire waits for the read's turn, acquires the parts of its segments, and starts to load the
+// missing ones in parallel. It leaves the last load from a store in rd.last.
+func (l *blobLoader) acquire(r *Request, rd *reading, segs []segment, b breadth) error {
+	for i := range segs {
+		if s := &segs[i]; s.unacquired() {
+			s.wide = l.prefetchWhole(s) || l.widen(s, b)
+		}
+	}
+	turns, err := l.admit(r, segs)
+	if err != nil {
+		return err
+	}
+	defer turns.release()
+	for i := range segs {
+		s := &segs[i]
+		if !s.unacquired() {
+			continue
+		}
+		load, start := l.loadFunc(r.user(), s), rd.start
+		if s.object != nil { // its loads outlive the read
+			load, start = l.gates.of(s.object.Remote).limit(load), l.tasks.Go
+		}
+		first, key := len(rd.parts), blobcache.Key{Group: l.ID, Blob: s.blob}
+		rd.parts = l.cache.Acquire(rd.parts, key, s.blobLen, s.blobOff, s.n, s.wide, load, turns.at(s.queue).starter(start))
+		s.parts = rd.parts[first:]
+	}
 	return nil
 }
 
@@ -95,19 +116,20 @@ func (l *blobLoader) readError(s *segment, err error) error {
 	return again("reading data", err)
 }
 
-// loadFunc returns the function that loads parts of s's blob.
-func (l *blobLoader) loadFunc(s *segment) blobcache.Load {
+// loadFunc returns the function that loads parts of s's blob for a user.
+func (l *blobLoader) loadFunc(user ioqueue.User, s *segment) blobcache.Load {
 	if s.object != nil {
 		return l.objectLoader(s)
 	}
-	c := placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
+	c, store := s.location(), s.store
 	return func(ctx context.Context, dst []byte, off uint32) error {
+		ctx = ioqueue.WithUser(ctx, user)
 		// A Placement has its own timeouts, and a local read is cheaper without a timer.
-		if _, ok := l.cfg.Blobs.(*placement.Placement); !ok {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, loadTimeout)
-			defer cancel()
+		if p, ok := l.cfg.Blobs.(*placement.Placement); ok {
+			return p.FillFrom(ctx, store, l.ID, c, off, dst)
 		}
+		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+		defer cancel()
 		return placement.Fill(ctx, l.cfg.Blobs, l.ID, c, off, dst)
 	}
 }

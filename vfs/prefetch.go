@@ -19,7 +19,7 @@ func (s *System) Prefetch(r *Request, f File, off, n uint64) error {
 	n = cmp.Or(n, math.MaxUint64)
 	n = min(n, cmp.Or(s.cfg.window(a.Class.ReadAhead, s.cache.Limit()).bytes, uint64(s.cfg.ReadAhead)))
 	if off < a.Size {
-		m.prefetcher.readAhead(f, off, off+min(n, a.Size-off), exact)
+		m.prefetcher.readAhead(r.user(), f, off, off+min(n, a.Size-off), exact)
 	}
 	return nil
 }

@@ -1,6 +1,10 @@
 package vfs
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/internal/ioqueue"
+)
 
 // A Preloader is an FS that can start loading a file when a client opens it.
 type Preloader interface {
@@ -21,7 +25,7 @@ func (s *System) Preload(f File, a Attr) {
 	}
 	w := s.cfg.window(a.Class.ReadAhead, s.cache.Limit())
 	if a.Size > 0 && w.small(a.Size) && (w.fixed || m.prefetcher.preloads.spend()) {
-		m.prefetcher.readAhead(f, 0, a.Size, packed)
+		m.prefetcher.readAhead(ioqueue.Client(a.UID), f, 0, a.Size, packed) // the reader is unknown, so the owner pays
 	}
 }
 

@@ -184,9 +184,9 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	segs := compose(rd.segs, rd.over)
 	b := exact
 	if !r.striped {
-		b = fr.prefetcher.noteRead(f, fr.prefetcher.windowFor(&a, segs), off, end, size)
+		b = fr.prefetcher.noteRead(r.user(), f, fr.prefetcher.windowFor(&a, segs), off, end, size)
 	}
-	if err := fr.loader.fetch(r.ctx, rd, segs, off, end, b); err != nil {
+	if err := fr.loader.fetch(r, rd, segs, off, end, b); err != nil {
 		return Data{}, err
 	}
 	fr.touches.add(&a)
@@ -266,9 +266,9 @@ func (fr *fileReader) readSnapshot(r *Request, rd *reading, f File, off uint64, 
 	}
 	b := exact
 	if !r.striped {
-		b = fr.prefetcher.noteRead(f, fr.prefetcher.windowFor(&a, rd.segs), off, end, a.Size)
+		b = fr.prefetcher.noteRead(r.user(), f, fr.prefetcher.windowFor(&a, rd.segs), off, end, a.Size)
 	}
-	if err := fr.loader.fetch(r.ctx, rd, rd.segs, off, end, b); err != nil {
+	if err := fr.loader.fetch(r, rd, rd.segs, off, end, b); err != nil {
 		return Data{}, err
 	}
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil

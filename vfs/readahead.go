@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -74,16 +75,16 @@ func (pf *prefetcher) windowFor(a *Attr, segs []segment) window {
 
 // noteRead records a read of [off, end) of a file of size bytes, and starts the
 // read-ahead that it calls for. It returns how the read itself is to be loaded.
-func (pf *prefetcher) noteRead(f File, w window, off, end, size uint64) breadth {
+func (pf *prefetcher) noteRead(user ioqueue.User, f File, w window, off, end, size uint64) breadth {
 	switch {
 	case w.bytes == 0 || off == end:
 		return exact
 	case off == 0 && w.remote && size <= cluster.MaxBlob:
-		pf.readAhead(f, 0, size, exact) // one request instead of several in a row
+		pf.readAhead(user, f, 0, size, exact) // one request instead of several in a row
 		return exact
 	case off == 0 && w.small(size):
 		pf.preloads.earn()
-		pf.readAhead(f, end, size, exact)
+		pf.readAhead(user, f, end, size, exact)
 		return packed
 	case off == 0 && end == size:
 		return exact
@@ -92,13 +93,13 @@ func (pf *prefetcher) noteRead(f File, w window, off, end, size uint64) breadth 
 	if p.wide {
 		b = wide
 	}
-	pf.readAhead(f, p.from, p.to, b)
+	pf.readAhead(user, f, p.from, p.to, b)
 	return b
 }
 
 // readAhead loads [from, to) of a file into the cache, in the background. It stops
-// early if maxBackground loads are in flight.
-func (pf *prefetcher) readAhead(f File, from, to uint64, b breadth) {
+// early if maxBackground loads are in flight, and skips what a busy source holds.
+func (pf *prefetcher) readAhead(user ioqueue.User, f File, from, to uint64, b breadth) {
 	if from >= to {
 		return
 	}
@@ -126,7 +127,12 @@ func (pf *prefetcher) readAhead(f File, from, to uint64, b breadth) {
 			return
 		}
 		pf.transfers.Release(1)
-		pf.cache.Prefetch(blobcache.Key{Group: pf.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, pf.loader.widen(s, b), pf.loader.loadFunc(s), pf.background)
+		s.wide = pf.loader.widen(s, b)
+		if t, ok := pf.loader.tryAdmit(s); ok {
+			key := blobcache.Key{Group: pf.ID, Blob: s.blob}
+			pf.cache.Prefetch(key, s.blobLen, s.blobOff, s.n, s.wide, pf.loader.loadFunc(user, s), t.starter(pf.background))
+			t.release()
+		}
 	}
 }
 

@@ -43,14 +43,14 @@ func (l *blobLoader) objectLoader(s *segment) blobcache.Load {
 	}
 }
 
-// acquireRemote appends the parts of a remote segment to dst. Their loads outlive the read.
-func (l *blobLoader) acquireRemote(dst []blobcache.Part, s *segment, b breadth) []blobcache.Part {
-	if wholeObject(s.object) && (s.n < s.blobLen || s.n > blobcache.Frame) {
-		l.prefetchRemote(s)
-		b = wide
+// prefetchWhole starts to load all of a segment's blob, and returns true, if that is a whole object
+// of which the segment alone would need several loads or only a part.
+func (l *blobLoader) prefetchWhole(s *segment) bool {
+	if s.object == nil || !wholeObject(s.object) || s.n == s.blobLen && s.n <= blobcache.Frame {
+		return false
 	}
-	load := l.gates.of(s.object.Remote).limit(l.objectLoader(s))
-	return l.cache.Acquire(dst, blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, l.widen(s, b), load, l.tasks.Go)
+	l.prefetchRemote(s)
+	return true
 }
 
 // await returns the bytes of a part of s.
@@ -81,8 +81,11 @@ func (l *blobLoader) prefetchRemote(s *segment) {
 	if wholeObject(s.object) {
 		s = &segment{n: s.blobLen, blob: s.blob, blobLen: s.blobLen, object: s.object}
 	}
-	g, cost := l.gates.of(s.object.Remote), int64(max(s.n, blobcache.Frame))
-	if g.failing() || !g.ahead.take(cost, remoteAheadBytes) {
+	if l.gates.of(s.object.Remote).failing() {
+		return
+	}
+	t, ok := l.tryAdmit(s)
+	if !ok {
 		return
 	}
 	key, load := blobcache.Key{Group: l.ID, Blob: s.blob}, l.objectLoader(s)
@@ -91,7 +94,7 @@ func (l *blobLoader) prefetchRemote(s *segment) {
 	span := spanLoader{load: load, end: end}
 	l.cache.Prefetch(key, s.blobLen, start, end-start, false, span.fill, func(fill func()) { fills = append(fills, fill) })
 	l.tasks.Go(func() {
-		defer g.ahead.give(cost)
+		defer t.release()
 		for _, fill := range fills {
 			fill()
 		}

@@ -11,14 +11,14 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
 // The limits of a front-end for each remote.
 const (
-	remoteLoads      = 256       // loads for readers, each of at most a frame
-	remoteProbes     = 4         // the same while the remote is failing
-	remoteAheadBytes = 128 << 20 // read-ahead in flight
+	remoteLoads  = 256 // loads, each of at most a frame
+	remoteProbes = 4   // the same while the remote is failing
 	// remoteWaiters is how many reads wait for a congested remote. It leaves most of a
 	// Linux client's 64 session slots to other requests.
 	remoteWaiters = 16
@@ -31,12 +31,12 @@ const (
 
 var errRemoteBusy = fmt.Errorf("vfs: the remote is slow or unavailable: %w", cluster.EAGAIN)
 
-// A remoteGate bounds the memory and requests that one remote can tie up. A read that it
-// turns away gets EAGAIN; the load goes on, and the client's retry finds it in the cache.
+// A remoteGate bounds the NFS requests that one remote can tie up, in its queue or in a load. A read
+// that it turns away gets EAGAIN; a load goes on, and the client's retry finds it in the cache.
 type remoteGate struct {
-	loads, ahead, waiters budget
-	overdue               atomic.Int32              // loads in flight for longer than remoteOverdue
-	failedAt              atomic.Pointer[time.Time] // nil unless the last load found the remote unavailable
+	loads, waiters budget
+	overdue        atomic.Int32              // loads in flight for longer than remoteOverdue
+	failedAt       atomic.Pointer[time.Time] // nil unless the last load found the remote unavailable
 
 	whole singleflight.Group // see blobLoader.readObject
 }
@@ -93,6 +93,31 @@ func (g *remoteGate) observe(request func() error) error {
 	return err
 }
 
+// patience returns a context that ends when a read must stop waiting in the remote's queue. It
+// follows the rules of wait, but the read keeps its place in the line throughout.
+func (g *remoteGate) patience(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(g.freeWait(), func() {
+		defer cancel()
+		if g.waiters.take(1, remoteWaiters) {
+			wait.Sleep(ctx, remoteWait)
+			g.waiters.give(1)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// freeWait returns how long a read waits before it counts against remoteWaiters.
+func (g *remoteGate) freeWait() time.Duration {
+	if g.overdue.Load() <= 0 && !g.failing() {
+		return remoteOverdue
+	}
+	return remoteGrace
+}
+
 // wait is p.Wait for a limited time.
 func (g *remoteGate) wait(ctx context.Context, p *blobcache.Part) ([]byte, error) {
 	await := func(d time.Duration) {
@@ -100,11 +125,7 @@ func (g *remoteGate) wait(ctx context.Context, p *blobcache.Part) ([]byte, error
 		defer cancel()
 		_, _ = p.Wait(ctx) // the result is taken below
 	}
-	if g.overdue.Load() <= 0 && !g.failing() {
-		await(remoteOverdue)
-	} else {
-		await(remoteGrace)
-	}
+	await(g.freeWait())
 	if !p.Ready() && g.waiters.take(1, remoteWaiters) {
 		await(remoteWait)
 		g.waiters.give(1)

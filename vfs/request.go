@@ -3,6 +3,7 @@ package vfs
 import (
 	"context"
 
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 )
 
@@ -50,6 +51,9 @@ func (r *Request) Context() context.Context { return r.ctx }
 
 // Cred returns the caller's credential.
 func (r *Request) Cred() *Cred { return &r.cred }
+
+// user returns whose turn r's reads take in the queues of disks and remotes.
+func (r *Request) user() ioqueue.User { return ioqueue.Client(r.cred.UID) }
 
 // Fresh makes r's later reads of file data see everything that was committed before r
 // began, also in relaxed directories. Names and attributes are always read that way.

@@ -5,6 +5,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/dirty"
 )
@@ -17,6 +19,10 @@ type segment struct {
 	blob    cluster.BlobID // in a blob, if not 0
 	blobOff uint32
 	parts   []blobcache.Part // its bytes in the cache, once a read has acquired them
+	// The next fields say how its missing bytes are loaded.
+	wide  bool            // to the end of the frame
+	store cluster.StoreID // the member to ask first, or 0
+	queue *ioqueue.Queue  // where the read has its turn; nil if nothing was missing
 	// The remaining fields describe the blob, and are set by locate.
 	blobLen uint32
 	stored  cluster.BlobID // the id under which the stores hold it
@@ -26,6 +32,14 @@ type segment struct {
 }
 
 func (s *segment) end() uint64 { return s.off + uint64(s.n) }
+
+// unacquired reports whether s is in a blob, and the read does not hold its parts yet.
+func (s *segment) unacquired() bool { return s.blob != 0 && s.parts == nil }
+
+// location returns where the stores hold the blob of a located segment.
+func (s *segment) location() placement.Coded {
+	return placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
+}
 
 // cut returns the part of s in [off, end), which lies within it.
 func (s segment) cut(off, end uint64) segment {

@@ -31,6 +31,7 @@ type System struct {
 	dirtyBytes dirtySpace
 	ahead      *semaphore.Weighted // blobs being read ahead or streamed
 	gates      remoteGates
+	queues     *readQueues
 
 	watchers watchList
 	space    spaceLedger
@@ -58,6 +59,7 @@ func New(cfg Config) (*System, error) {
 		cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
 		ahead: semaphore.NewWeighted(maxBackground),
 	}
+	s.queues = newReadQueues(s.cache)
 	s.dirtyBytes.resize(cfg.HeldTotal)
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.space = spaceLedger{cfg: &s.cfg, mounts: &s.mounts}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -21,13 +22,19 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 		return err
 	}
 	for range remaps {
-		segs := []segment{{blob: k.Blob}}
+		segs := []segment{{blob: k.Blob, blobOff: off}}
 		if !locate(m.View, segs) || off >= segs[0].blobLen {
 			return nil
 		}
 		var fetched atomic.Int64
-		load := m.loader.loadFunc(&segs[0])
+		queue := s.queues.of(m.loader.origin(&segs[0]))
+		load := m.loader.loadFunc(ioqueue.Background, &segs[0])
 		err = s.cache.Warm(ctx, k, off, min(segs[0].blobLen-off, blobcache.Frame), pinUntil, func(ctx context.Context, dst []byte, off uint32) error {
+			cost := ioqueue.Cost{Reads: 1, Bytes: int64(len(dst))}
+			if err := queue.Enter(ctx, ioqueue.Background, cost); err != nil {
+				return err
+			}
+			defer queue.Leave(cost)
 			fetched.Add(int64(len(dst)))
 			return load(ctx, dst, off)
 		})

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A Client stores and reads blobs on local and remote stores. It is safe for concurrent use.
@@ -110,7 +111,7 @@ func (c *Client) Get(ctx context.Context, addr string, id cluster.StoreID, key c
 		}
 		return &Buf{Bytes: b.Data[off-b.Off:][:n:n], Sums: b.Sums, blocks: b}, nil
 	}
-	for _, h := range getHeads(id, key, off, n) {
+	for _, h := range getHeads(ioqueue.UserOf(ctx), id, key, off, n) {
 		r, err := c.call(ctx, addr, key.Group, &h)
 		if err != nil {
 			return nil, err
@@ -126,10 +127,13 @@ func (c *Client) Get(ctx context.Context, addr string, id cluster.StoreID, key c
 // getHeads returns the two requests for a range of a blob. The second is sent if the first reply
 // fails verification. It makes the store verify the data, because only the store can tell a
 // corrupt copy from one that was moved during the read.
-func getHeads(id cluster.StoreID, key cluster.BlobKey, off, n uint32) [2]head {
-	h := head{op: opGet, store: id, blob: key.Blob, shard: key.Shard, off: off, n: n}
+func getHeads(u ioqueue.User, id cluster.StoreID, key cluster.BlobKey, off, n uint32) [2]head {
+	h := head{op: opGet, store: id, blob: key.Blob, shard: key.Shard, epoch: u.ID, off: off, n: n}
+	if !u.Client {
+		h.flags = getBackground
+	}
 	first := h
-	first.flags = getUnchecked
+	first.flags |= getUnchecked
 	return [2]head{first, h}
 }
 
@@ -156,7 +160,7 @@ func (c *Client) GetInto(ctx context.Context, addr string, id cluster.StoreID, k
 		copy(dst, b.Bytes)
 		return nil
 	}
-	for _, h := range getHeads(id, key, off, uint32(len(dst))) {
+	for _, h := range getHeads(ioqueue.UserOf(ctx), id, key, off, uint32(len(dst))) {
 		r, filled, err := f.CallInto(ctx, addr, key.Group, h.append(make([]byte, 0, headLen)), checksum.Size(len(dst)), dst)
 		if err != nil {
 			return err

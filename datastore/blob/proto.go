@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // The operations. Their numbers are part of the wire format, so only append.
@@ -36,7 +37,7 @@ type head struct {
 	blob   cluster.BlobID
 	shard  uint8
 	set    cluster.ReplicaSetID // put, pull
-	epoch  uint32               // put, pull
+	epoch  uint32               // put, pull; get: the user id of the client
 	flags  byte                 // put, get, pull
 	off, n uint32               // get: the range; put: n is the length; list, delete: n is the count; pull, forward: crc32c and length
 }
@@ -45,9 +46,10 @@ const headLen = 35
 
 // Flags.
 const (
-	putUpkeep    = 1 // the put may use the upkeep reserve
-	pullUrgent   = 1 // the pull is not throttled for clients
-	getUnchecked = 1 // only the client verifies the data; on a mismatch it retries without the flag
+	putUpkeep     = 1 // the put may use the upkeep reserve
+	pullUrgent    = 1 // the pull is not throttled for clients
+	getUnchecked  = 1 // only the client verifies the data; on a mismatch it retries without the flag
+	getBackground = 2 // the read is not for a client; older nodes ignore this flag and the user id
 )
 
 func putHead(id cluster.StoreID, key cluster.BlobKey, o PutOptions, n uint32) head {
@@ -60,6 +62,14 @@ func putHead(id cluster.StoreID, key cluster.BlobKey, o PutOptions, n uint32) he
 
 func (h *head) key(g cluster.GroupID) cluster.BlobKey {
 	return cluster.BlobKey{Group: g, Blob: h.blob, Shard: h.shard}
+}
+
+// user returns whom a get is for.
+func (h *head) user() ioqueue.User {
+	if h.flags&getBackground != 0 {
+		return ioqueue.Background
+	}
+	return ioqueue.Client(h.epoch)
 }
 
 func (h *head) append(dst []byte) []byte {

@@ -22,8 +22,8 @@ type movingStore struct {
 	moves    bool
 }
 
-func (m *movingStore) Section(key cluster.BlobKey, off, n uint32) (segment.Section, bool) {
-	s, ok := m.Store.Section(key, off, n)
+func (m *movingStore) SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool) {
+	s, ok := m.Store.SectionContext(ctx, key, off, n)
 	if ok {
 		m.sections++
 		if m.moves {

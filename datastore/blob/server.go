@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A Store holds the blobs of one disk. *segment.Store implements it.
@@ -40,7 +41,7 @@ type watched interface {
 
 // A sectioned Store can expose a blob's location in a file, for sendfile.
 type sectioned interface {
-	Section(key cluster.BlobKey, off, n uint32) (segment.Section, bool)
+	SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool)
 }
 
 // leastSection is the smallest read, in bytes, that uses sendfile.
@@ -112,7 +113,7 @@ func (s *Server) refuses(g cluster.GroupID) bool {
 
 // Serve answers one request. An error is a cluster.Errno: ENOBLOB, ECORRUPT,
 // ECONFLICT, ENOSPC, EDISK (also for a store that is not here), ESTALE (see Refuses),
-// EINVAL, EVERSION.
+// EAGAIN, EINVAL, EVERSION.
 func (s *Server) Serve(ctx context.Context, req *Request) (Reply, error) {
 	h, err := parseHead(req.Head)
 	if err != nil {
@@ -127,7 +128,9 @@ func (s *Server) Serve(ctx context.Context, req *Request) (Reply, error) {
 		return r, nil
 	}
 	e := errnoOf(err)
-	if e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
+	// A read that is still queued is cancelled whenever another copy has answered first.
+	gaveUp := h.op == opGet && (ctx.Err() != nil || errors.Is(err, ioqueue.ErrBusy))
+	if !gaveUp && e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
 		s.log.Warn("blob request failed", "op", h.op, "store", h.store, "group", req.Group, "blob", h.blob, "err", err)
 	}
 	return Reply{}, e
@@ -151,8 +154,9 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 		}
 		return Reply{Head: appendUsage(nil, u)}, nil
 	case opGet:
+		ctx := ioqueue.WithUser(ctx, h.user())
 		if f, ok := st.(sectioned); ok && h.flags&getUnchecked != 0 && h.n >= leastSection {
-			if b, ok := f.Section(key, h.off, h.n); ok {
+			if b, ok := f.SectionContext(ctx, key, h.off, h.n); ok {
 				return Reply{Head: rangeHead(b.Off, b.Len), Body: [][]byte{b.Sums}, File: peer.FileRange{FD: b.FD, Off: b.At, Len: b.N}, Done: b.Release}, nil
 			}
 		}

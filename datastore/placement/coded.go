@@ -195,7 +195,7 @@ func (r *codedGet) run(ctx context.Context) error {
 			hi = r.size // include the padding, which reconstruction needs
 		}
 		r.shards[i].wanted = true
-		r.shards[i].slow = r.doubtful(r.c.Members[i])
+		r.shards[i].slow = r.p.doubtful(r.c.Members[i])
 		r.left++
 		r.ask(ctx, i, lo, hi)
 	}
@@ -301,15 +301,6 @@ func (r *codedGet) into(i int) []byte {
 	return r.dst[begin+lo-r.off : begin+hi-r.off]
 }
 
-// doubtful reports whether a store is down or has recently failed.
-func (r *codedGet) doubtful(id cluster.StoreID) bool {
-	if r.p.cfg.Client.Local(id) {
-		return false
-	}
-	_, up := r.p.cfg.Map.Addr(id)
-	return !up || r.p.stores.get(id).suspect(r.p.cfg.Suspect)
-}
-
 func (r *codedGet) isLost() bool {
 	for i := range r.shards {
 		if s := &r.shards[i]; s.wanted && (s.err != nil || s.slow) {
@@ -335,7 +326,7 @@ func (r *codedGet) askParts(ctx context.Context) {
 			if have >= r.enough {
 				return
 			}
-			if s.asked || s.skip || s.err != nil || sure && (s.slow || r.doubtful(r.c.Members[i])) {
+			if s.asked || s.skip || s.err != nil || sure && (s.slow || r.p.doubtful(r.c.Members[i])) {
 				continue
 			}
 			have++

@@ -31,7 +31,8 @@
 // segments without an index, for disaster recovery.
 //
 // A disk that hangs makes the store unresponsive until it works again (watch.go). Callers then get
-// EDISK, also those that were already waiting (activity.go).
+// EDISK, also those that were already waiting (activity.go). Reads take turns at the disk
+// (readqueue.go).
 //
 // # Invariants
 //

@@ -27,7 +27,7 @@ const maxGap = 256 << 10
 //
 // Errors: ENOBLOB, ECORRUPT (the copy is corrupt), EIO, EINVAL (the range is empty or outside
 // the blob), EDISK (the store is closed or rebuilding its index, or its reads hang), EAGAIN (the
-// process is out of file descriptors).
+// process is out of file descriptors, or the read has waited too long for its turn).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
 	return s.readBlocks(ctx, key, off, n, nil)
 }
@@ -49,6 +49,11 @@ func (s *Store) ReadInto(ctx context.Context, key cluster.BlobKey, off uint32, d
 // readBlocks implements Read. The result's Data is dst if their lengths are equal.
 func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint32, dst []byte) (Blocks, error) {
 	defer s.ioLog.End(s.ioLog.Begin(key))
+	cost, err := s.admitRead(ctx, n)
+	if err != nil {
+		return Blocks{}, err
+	}
+	defer s.readQueue.Leave(cost)
 	if err := s.enter(); err != nil {
 		return Blocks{}, err
 	}

@@ -1,6 +1,8 @@
 package segment
 
 import (
+	"context"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
@@ -31,7 +33,17 @@ func (s *Section) Release() {
 // until the data is in the page cache, so that sending it does not wait for the disk. It returns
 // false if that is not possible or anything fails, and the caller must then use Read.
 func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
+	return s.SectionContext(context.Background(), key, off, n)
+}
+
+// SectionContext is Section for a read that waits for its turn until ctx ends.
+func (s *Store) SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (Section, bool) {
 	defer s.ioLog.End(s.ioLog.Begin(key))
+	cost, err := s.admitRead(ctx, n)
+	if err != nil {
+		return Section{}, false
+	}
+	defer s.readQueue.Leave(cost)
 	if s.enter() != nil {
 		return Section{}, false
 	}

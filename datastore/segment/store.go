@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -42,6 +43,8 @@ type Store struct {
 	closed bool
 
 	failure atomic.Pointer[error]
+
+	readQueue *ioqueue.Queue // see readqueue.go
 
 	reads, writes activity
 	detached      sync.WaitGroup        // writes, which may outlast their callers
@@ -134,6 +137,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		probing:  make(chan struct{}, 2),
 		released: make(chan struct{}),
 	}
+	s.readQueue = ioqueue.New(readLimit(cluster.SSD), nil)
 	// Close need not wait for reads, which use only files that they hold open.
 	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() })
 	s.writes.init("writing", opts.Timeout > 0, s.detached.Go)

@@ -153,15 +153,27 @@ func (c *Cache) Prefetch(k Key, size, off, n uint32, wide bool, load Load, start
 
 // frameAt returns the frame for the start of [off, end). If missed, the frame is new
 // and the caller must fill it.
+func (s *shard) frameAt(k cacheindex.Key, size, off, end uint32, wide bool) (f *frame, missed bool) {
+	f, r := s.find(k, size, off, end, wide)
+	if f != nil {
+		return f, false
+	}
+	f = newFrame(r)
+	s.index.Admit(f)
+	s.index.Add(f)
+	return f, true
+}
+
+// find returns the frame for the start of [off, end) and its range, or nil and the range to load.
 //
 // Files that are packed together share their boundary blocks. Each file's frame gets its
 // own copy of those, so that a hit does not depend on the neighbours being cached.
-func (s *shard) frameAt(k cacheindex.Key, size, off, end uint32, wide bool) (f *frame, missed bool) {
+func (s *shard) find(k cacheindex.Key, size, off, end uint32, wide bool) (*frame, cacheindex.Range) {
 	frameEnd := min(size, off/Frame*Frame+Frame)
 	end = min(end, frameEnd)
-	f = s.index.Find(k, off)
+	f := s.index.Find(k, off)
 	if f != nil && (f.End >= end || f.End-off >= Block || s.index.Find(k, f.End) != nil) {
-		return f, false
+		return f, f.Range
 	}
 	r := cacheindex.Range{Key: k, Off: off / Block * Block, End: frameEnd}
 	if !wide {
@@ -170,10 +182,7 @@ func (s *shard) frameAt(k cacheindex.Key, size, off, end uint32, wide bool) (f *
 	for next := s.index.Find(k, r.End-1); next != nil && next.Off > off && r.End-next.Off > Block; next = s.index.Find(k, r.End-1) {
 		r.End = next.Off
 	}
-	f = newFrame(r)
-	s.index.Admit(f)
-	s.index.Add(f)
-	return f, true
+	return nil, r
 }
 
 // newFrame returns a frame with references for the cache and for fill.

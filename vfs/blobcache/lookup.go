@@ -18,6 +18,32 @@ func (c *Cache) Contains(k Key, off, n uint32) bool {
 	return true
 }
 
+// A Miss describes the loads that a read needs.
+type Miss struct {
+	Loads int
+	Bytes int64 // of their buffers
+	Lower bool  // the lower tier is expected to serve them all
+}
+
+// Missing returns what Acquire would load now. It does not count as a use.
+func (c *Cache) Missing(k Key, size, off, n uint32, wide bool) Miss {
+	lower, indexed := c.lower.(IndexedTier)
+	m := Miss{Lower: indexed}
+	for end := min(off+n, size); off < end; {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		f, r := s.find(cacheindex.Key(k), size, off, end, wide)
+		s.mu.Unlock()
+		if f == nil {
+			m.Loads++
+			m.Bytes += int64(bufferSize(r.Len()))
+			m.Lower = m.Lower && lower.Contains(k, r.Off, r.Len())
+		}
+		off = r.End
+	}
+	return m
+}
+
 // Lookup is Acquire without loading. If any byte is missing, it returns dst and false,
 // and counts nothing.
 func (c *Cache) Lookup(dst []Part, k Key, off, n uint32) ([]Part, bool) {

@@ -19,6 +19,13 @@ type Tier interface {
 	Usage() Usage
 }
 
+// An IndexedTier is a Tier that knows its contents without I/O.
+type IndexedTier interface {
+	Tier
+	// Contains reports whether Get would try to read n bytes at off. It does not count as a use.
+	Contains(k Key, off, n uint32) bool
+}
+
 // Usage holds the counters and sizes of one tier.
 type Usage struct {
 	Hits       uint64 `json:"hits"`

@@ -51,6 +51,7 @@ func (e *Exporter) Fill(s metrics.Sink) {
 	e.fillEvents(s)
 	s.Set(metrics.LogDropped, float64(e.LogOutput.Dropped()))
 	e.fillDisks(s)
+	e.fillReadQueues(s)
 	e.fillJobs(s)
 	e.fillQuotas(s)
 	e.fillRemotes(s)

@@ -45,6 +45,7 @@ func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logge
 	}
 	w.store.Store(s)
 	d := Disk{Store: s, Class: ClassOf(*settings(), dir), tracker: w, path: new(pathWatch)}
+	s.SetDiskClass(d.Class)
 	if fsys == nil {
 		d.Device, d.path.fileSystem = detectDevice(sysDevices, dir), fileSystemOf(dir)
 	}

@@ -65,5 +65,6 @@ func (s *Set) updateClass(dir string) {
 	defer s.mu.Unlock()
 	if i := Find(s.open, dir); i >= 0 {
 		s.open[i].Class = class
+		s.open[i].SetDiskClass(class)
 	}
 }

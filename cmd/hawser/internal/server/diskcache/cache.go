@@ -30,7 +30,8 @@ const (
 	// maxBuffered bounds the bytes being read, and also those waiting to be written.
 	maxBuffered = 32 << 20
 	// minReadCharge is the least that a read counts against maxBuffered, which bounds the
-	// threads that a hung disk can block.
+	// threads that a hung disk can block. Reads take turns in the front-end's queue, which admits
+	// half as much, so that their wait does not count against readTimeout.
 	minReadCharge = maxBuffered / 128
 	readTimeout   = 100 * time.Millisecond
 	closeTimeout  = 2 * time.Second
@@ -76,7 +77,7 @@ type Cache struct {
 // sizes are the current values of Config.Size and Config.IndexMemory.
 type sizes struct{ disk, index int64 }
 
-var _ blobcache.Tier = (*Cache)(nil)
+var _ blobcache.IndexedTier = (*Cache)(nil)
 
 // New returns a cache that misses until Start.
 func New(cfg Config) *Cache {

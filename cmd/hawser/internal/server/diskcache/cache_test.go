@@ -223,6 +223,24 @@ func TestHungDisk(t *testing.T) {
 	})
 }
 
+// TestContains checks that the cache offers only what it holds, and nothing while its reads are suspended.
+func TestContains(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		r.wantHits(1+maxFailures, 0)
+		if !r.Contains(key(0), block, block) || r.Contains(key(0), 0, blobSize+1) || r.Contains(key(9), 0, 1) {
+			t.Error("Contains disagrees with the cached ranges")
+		}
+		r.disk.broken.Store(true)
+		for blob := range maxFailures {
+			r.Get(key(1+blob), 0, make([]byte, blobSize))
+		}
+		if r.Contains(key(0), block, block) {
+			t.Error("a failing disk is still offered")
+		}
+	})
+}
+
 func TestMissingDirectory(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		r := open(t, dir+"/ssd", "a", 10)

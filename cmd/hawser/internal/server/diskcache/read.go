@@ -30,19 +30,35 @@ func (c *Cache) Get(k blobcache.Key, off uint32, dst []byte) bool {
 	return false
 }
 
-// lookup returns the entries that make up r and records their use; nil if there is a gap.
-func (c *Cache) lookup(r cacheindex.Range) (entries []*entry) {
+// Contains implements blobcache.IndexedTier.
+func (c *Cache) Contains(k blobcache.Key, off, n uint32) bool {
+	if c.reads.suspended() {
+		return false
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.entriesOf(rangeOf(k, off, int(n))) != nil
+}
+
+// lookup is entriesOf, and records the use of the entries.
+func (c *Cache) lookup(r cacheindex.Range) []*entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entries := c.entriesOf(r)
+	for _, e := range entries {
+		c.index.Read(e, e.Len()) // the first read of these bytes preceded their Offer
+	}
+	return entries
+}
+
+// entriesOf returns the entries that make up r, or nil if there is a gap. The caller holds mu.
+func (c *Cache) entriesOf(r cacheindex.Range) (entries []*entry) {
 	for off := r.Off; off < r.End; {
 		e := c.index.Find(r.Key, off)
 		if e == nil || !e.Value.readable {
 			return nil
 		}
 		entries, off = append(entries, e), e.End
-	}
-	for _, e := range entries {
-		c.index.Read(e, e.Len()) // the first read of these bytes preceded their Offer
 	}
 	return entries
 }

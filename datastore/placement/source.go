@@ -1,0 +1,47 @@
+package placement
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Source returns the store that a read of a blob at offset off should ask first, or 0 if there is
+// none. For a coded blob, that is the store of the shard with this offset.
+func (p *Placement) Source(c Coded, off uint32) cluster.StoreID {
+	switch {
+	case len(c.Members) == 0:
+		return 0
+	case c.Code.IsZero():
+		return p.nearest(c.Members)[0]
+	case !c.Code.Valid() || len(c.Members) != c.Code.Shards() || off >= c.Len:
+		return 0
+	}
+	return c.Members[off/c.Code.ShardLen(c.Len)]
+}
+
+// FillFrom is Fill for a read that has waited for its turn at source. It asks that store first,
+// unless the store has failed meanwhile, so that the read does not spend this turn on another disk.
+func (p *Placement) FillFrom(ctx context.Context, source cluster.StoreID, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
+	i, key := slices.Index(c.Members, source), cluster.BlobKey{Group: g, Blob: c.Blob}
+	switch {
+	case i < 0 || !c.Code.IsZero() || p.doubtful(source):
+		return Fill(ctx, p, g, c, off, dst)
+	case p.cfg.Client.Local(source):
+		return p.fillLocal(ctx, key, c.Members, i, off, dst)
+	}
+	order := p.nearest(c.Members)
+	copy(order[1:], order[:slices.Index(order, source)])
+	order[0] = source
+	return p.fillRemote(ctx, key, order, nil, off, dst)
+}
+
+// doubtful reports whether a store is down or has recently failed.
+func (p *Placement) doubtful(id cluster.StoreID) bool {
+	if p.cfg.Client.Local(id) {
+		return false
+	}
+	_, up := p.cfg.Map.Addr(id)
+	return !up || p.stores.get(id).suspect(p.cfg.Suspect)
+}

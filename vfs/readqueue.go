@@ -1,0 +1,232 @@
+package vfs
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/vfs/blobcache"
+)
+
+// A read that misses the cache waits for its turn at the source of the data before the cache
+// allocates a frame for it, and before any timeout of the source begins. Each source has its own
+// queue. A store has a second queue on its own node, for the reads of all front-ends and jobs. A
+// load enters that one while it holds its turn here, and never the other way round.
+//
+// A turn belongs to the loads that it admitted. A reader that waits for another reader's load
+// holds none.
+
+// A SourceKind is a kind of place that a front-end loads data from.
+type SourceKind string
+
+// The kinds of sources.
+const (
+	FromStore     SourceKind = "store"
+	FromRemote    SourceKind = "remote"
+	FromDiskCache SourceKind = "cache"
+)
+
+// A Source is a place that a front-end loads data from.
+type Source struct {
+	Kind SourceKind
+	ID   uint32 // of the store or the remote
+}
+
+// limit returns how much a front-end loads from a kind of source at a time.
+func (k SourceKind) limit() ioqueue.Cost {
+	switch k {
+	case FromRemote:
+		return ioqueue.Cost{Reads: remoteLoads, Bytes: remoteLoads * blobcache.Frame}
+	case FromDiskCache:
+		return ioqueue.Cost{Reads: 64, Bytes: 16 << 20}
+	}
+	return ioqueue.Cost{Reads: 64, Bytes: 32 << 20}
+}
+
+// minLoadMemory is the least memory for the loads from all sources, in bytes.
+const minLoadMemory = 32 << 20
+
+// readQueues holds the queue of each source, for all volumes.
+type readQueues struct {
+	pool   *ioqueue.Pool
+	queues sync.Map // Source -> *ioqueue.Queue
+}
+
+// newReadQueues returns queues whose loads together may fill half of a cache.
+func newReadQueues(cache *blobcache.Cache) *readQueues {
+	return &readQueues{pool: ioqueue.NewPool(func() int64 { return max(cache.Limit()/2, minLoadMemory) })}
+}
+
+func (t *readQueues) of(s Source) *ioqueue.Queue {
+	q, ok := t.queues.Load(s)
+	if !ok {
+		q, _ = t.queues.LoadOrStore(s, ioqueue.New(s.Kind.limit(), t.pool))
+	}
+	return q.(*ioqueue.Queue)
+}
+
+// ReadQueues describes the queue of each source that has been read from.
+func (s *System) ReadQueues() map[Source]ioqueue.Stats {
+	all := map[Source]ioqueue.Stats{}
+	for source, q := range s.queues.queues.Range {
+		all[source.(Source)] = q.(*ioqueue.Queue).Stats()
+	}
+	return all
+}
+
+// A turn is a place in the queue of a source. It ends when its holder has released it and the loads
+// that it started have ended. A nil turn belongs to a read that was expected to need no load.
+type turn struct {
+	need  ioqueue.Need
+	loads atomic.Int32 // running loads, less 1 once the holder has released the turn
+}
+
+// starter returns a function that starts loads by calling start, as part of the turn.
+func (t *turn) starter(start func(func())) func(func()) {
+	if t == nil {
+		return start
+	}
+	return func(load func()) {
+		t.loads.Add(1)
+		start(func() {
+			load()
+			t.release()
+		})
+	}
+}
+
+func (t *turn) release() {
+	if t != nil && t.loads.Add(-1) < 0 {
+		t.need.Leave()
+	}
+}
+
+// A turnSet holds the turns of one read, with one turn for each of its sources.
+type turnSet []turn
+
+// at returns the turn in a queue, or nil.
+func (turns turnSet) at(q *ioqueue.Queue) *turn {
+	for i := range turns {
+		if turns[i].need.Queue == q {
+			return &turns[i]
+		}
+	}
+	return nil
+}
+
+func (turns turnSet) release() {
+	for i := range turns {
+		turns[i].release()
+	}
+}
+
+// origin returns the store or remote that a located segment is loaded from, and records a store in s.
+func (l *blobLoader) origin(s *segment) Source {
+	if s.object != nil {
+		return Source{FromRemote, uint32(s.object.Remote)}
+	}
+	if p, ok := l.cfg.Blobs.(*placement.Placement); ok {
+		s.store = p.Source(s.location(), s.blobOff)
+	} else if len(s.members) > 0 {
+		s.store = s.members[0]
+	}
+	return Source{FromStore, uint32(s.store)}
+}
+
+// estimate returns what it costs to load the missing parts of a located segment, and from where.
+// The cost is zero if nothing is missing.
+func (l *blobLoader) estimate(s *segment) (Source, ioqueue.Cost) {
+	miss := l.cache.Missing(blobcache.Key{Group: l.ID, Blob: s.blob}, s.blobLen, s.blobOff, s.n, s.wide)
+	cost := ioqueue.Cost{Reads: miss.Loads, Bytes: miss.Bytes}
+	switch {
+	case miss.Loads == 0:
+		return Source{}, cost
+	case miss.Lower:
+		return Source{Kind: FromDiskCache}, cost
+	case s.object != nil && wholeObject(s.object):
+		cost.Bytes = max(cost.Bytes, int64(s.blobLen))
+	}
+	return l.origin(s), cost
+}
+
+// tryAdmit returns a turn for reading a segment ahead, if its source has room. Read-ahead never waits.
+func (l *blobLoader) tryAdmit(s *segment) (t *turn, ok bool) {
+	source, cost := l.estimate(s)
+	if cost.Reads == 0 {
+		return nil, true
+	}
+	q := l.queues.of(source)
+	if !q.TryEnter(cost) {
+		return nil, false
+	}
+	return &turn{need: ioqueue.Need{Queue: q, Cost: cost}}, true
+}
+
+// admit waits until a read may load the missing parts of its segments, and sets their queues.
+// The caller releases the turns once it has started the loads.
+func (l *blobLoader) admit(r *Request, segs []segment) (turnSet, error) {
+	var needs []ioqueue.Need
+	var gate *remoteGate
+	for i := range segs {
+		s := &segs[i]
+		if !s.unacquired() {
+			continue
+		}
+		source, cost := l.estimate(s)
+		if cost.Reads == 0 {
+			continue
+		}
+		if earlier := widenedOver(segs[:i], s); earlier != nil {
+			s.queue = earlier.queue
+			continue
+		}
+		if source.Kind == FromRemote {
+			gate = l.gates.of(s.object.Remote)
+		}
+		s.queue = l.queues.of(source)
+		needs = addNeed(needs, s.queue, cost)
+	}
+	if len(needs) == 0 {
+		return nil, nil
+	}
+	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
+	ctx := r.ctx
+	if gate != nil {
+		var stop func()
+		ctx, stop = gate.patience(ctx)
+		defer stop()
+	}
+	if err := ioqueue.EnterAll(ctx, r.user(), needs); err != nil {
+		return nil, again("waiting to read data", err)
+	}
+	turns := make(turnSet, len(needs))
+	for i := range needs {
+		turns[i].need = needs[i]
+	}
+	return turns, nil
+}
+
+func addNeed(needs []ioqueue.Need, q *ioqueue.Queue, cost ioqueue.Cost) []ioqueue.Need {
+	i := slices.IndexFunc(needs, func(n ioqueue.Need) bool { return n.Queue == q })
+	if i < 0 {
+		return append(needs, ioqueue.Need{Queue: q, Cost: cost})
+	}
+	needs[i].Cost = needs[i].Cost.Plus(cost)
+	return needs
+}
+
+// widenedOver returns an earlier segment whose load will also bring the bytes of s, or nil. Small
+// overwrites cut one frame into many segments, and the read must pay for that frame only once.
+func widenedOver(earlier []segment, s *segment) *segment {
+	lastFrame := func(s *segment) uint32 { return (s.blobOff + s.n - 1) / blobcache.Frame }
+	for i := range earlier {
+		e := &earlier[i]
+		if e.blob == s.blob && e.wide && e.queue != nil && e.blobOff <= s.blobOff && lastFrame(e) == lastFrame(s) {
+			return e
+		}
+	}
+	return nil
+}

@@ -17,18 +17,20 @@ type window struct {
 	bytes  uint64 // the most that is read ahead; 0: nothing
 	fixed  bool   // it applies in full from the start
 	remote bool   // the data is in object storage
+	shared uint64 // the most that is read ahead of a crowd of readers together
 }
 
 // window returns the window of files whose class says r, with a cache of cacheBytes.
 func (c *Config) window(r cluster.ReadAhead, cacheBytes int64) window {
+	shared := uint64(max(0, cacheBytes/2))
 	switch {
 	case c.ReadAhead < 0 || r == cluster.NoReadAhead:
 		return window{}
 	case r == cluster.AdaptiveReadAhead:
-		return window{bytes: uint64(c.ReadAhead)}
+		return window{bytes: uint64(c.ReadAhead), shared: shared}
 	}
 	// More would be evicted before it is read.
-	return window{bytes: min(r.Bytes(), uint64(max(0, cacheBytes/4))), fixed: true}
+	return window{bytes: min(r.Bytes(), uint64(max(0, cacheBytes/4))), fixed: true, shared: shared}
 }
 
 // small reports whether a file of size bytes is loaded whole.

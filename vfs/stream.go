@@ -8,7 +8,7 @@ import (
 const (
 	// maxStreamFiles bounds the files of a volume whose readers are tracked.
 	maxStreamFiles = 4096
-	// fileStreams is how many readers of one file are told apart.
+	// fileStreams is how many recent readers of one file every read is compared with; see crowd.go.
 	fileStreams = 8
 	// Clients keep several reads in flight, which arrive in any order. A read belongs
 	// to a stream if it is at most reorderReads of its length away, or as far as the
@@ -25,6 +25,10 @@ type stream struct {
 	next  uint64 // end of the furthest read
 	gap   uint64 // bytes between the two that were skipped
 	ahead uint64 // end of what was read ahead
+
+	lastLen  uint32 // length of the latest read
+	lastRead uint32 // readers.reads at that time
+	crowd    uint32 // about how many readers the file has, or 0 if the stream was not parked lately
 }
 
 // run returns how many bytes the stream has read.
@@ -33,8 +37,9 @@ func (s *stream) run() uint64 { return s.next - s.start - s.gap }
 // slack returns how far from s.next a read of n bytes may be.
 func (s *stream) slack(n uint64) uint64 { return min(maxReorder, max(reorderReads*n, s.run())) }
 
-func (s *stream) near(off, end uint64) bool {
-	slack := s.slack(end - off)
+func (s *stream) near(off, end uint64) bool { return s.within(s.slack(end-off), off, end) }
+
+func (s *stream) within(slack, off, end uint64) bool {
 	return s.next != 0 && off <= s.next+slack && end+slack >= s.next
 }
 
@@ -79,6 +84,11 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 		length = min(length, 2*run)
 	}
 	p := readPlan{wide: w.fixed || run >= wideRun}
+	if s.crowd > 0 { // more than its share of the cache would be evicted before it is read
+		share := w.shared / uint64(s.crowd)
+		length, p.wide = min(length, share), p.wide && share >= blobcache.Frame
+		w.remote = w.remote && share >= cluster.MaxBlob
+	}
 	from, to := max(s.ahead, s.next), min(size, s.next+length)
 	if w.remote && run >= wideRun { // whole blobs need the fewest requests
 		to = min(size, (to+cluster.MaxBlob-1)/cluster.MaxBlob*cluster.MaxBlob)
@@ -90,10 +100,21 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 }
 
 // streamTable detects sequential readers of a volume's files. Its zero value is ready.
-type streamTable struct{ shards sharded[streamFiles] }
+type streamTable struct {
+	shards sharded[streamFiles]
+	parked parkedStreams
+}
 
-// streamFiles holds the streams of each file, the most recently used first.
-type streamFiles map[Ino]*[fileStreams]stream
+type streamFiles map[Ino]*readers
+
+// readers holds the streams of one file.
+type readers struct {
+	recent [fileStreams]stream // the most recently used first
+	reads  uint32              // counts the file's reads, and wraps around
+	// trust rises with each read that resumes a parked stream, and falls with each that begins a
+	// stream. Random reads also resume one by chance, but fewer than half of them do.
+	trust int8
+}
 
 // advance records a read of [off, end) of a file of size bytes.
 func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan {
@@ -102,22 +123,47 @@ func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan
 	if shard.part == nil {
 		shard.part = streamFiles{}
 	}
-	streams := shard.part.of(ino)
-	s, slot := stream{start: off, next: end}, fileStreams-1
-	for i := range streams {
-		if streams[i].near(off, end) {
-			s, slot = streams[i], i
+	file := shard.part.of(ino)
+	file.reads++
+	s, slot := t.streamOf(ino, file, off, end)
+	s.lastLen, s.lastRead = uint32(end-off), file.reads
+	copy(file.recent[1:], file.recent[:slot])
+	file.recent[0] = s
+	if s.crowd > 0 && file.trust <= 0 && s.run() < provenRun*(end-off) {
+		return readPlan{}
+	}
+	return file.recent[0].plan(w, end-off, size)
+}
+
+// streamOf returns the stream of a read, with the read added, and the slot of file.recent that it frees.
+func (t *streamTable) streamOf(ino Ino, file *readers, off, end uint64) (s stream, slot int) {
+	for i := range file.recent {
+		if file.recent[i].near(off, end) {
+			s = file.recent[i]
 			s.add(off, end)
-			break
+			s.crowd -= (s.crowd + 15) / 16 // the other readers may have finished
+			return s, i
 		}
 	}
-	copy(streams[1:], streams[:slot])
-	streams[0] = s
-	return streams[0].plan(w, end-off, size)
+	slot = fileStreams - 1
+	oldest := file.recent[slot]
+	if oldest.next == 0 {
+		return stream{start: off, next: end}, slot
+	}
+	s, resumed := t.parked.resume(ino, off, end)
+	t.parked.park(ino, oldest)
+	if !resumed {
+		file.trust = max(file.trust-1, -maxTrust)
+		return stream{start: off, next: end}, slot
+	}
+	file.trust = min(file.trust+1, maxTrust)
+	s.crowd = min(file.reads-s.lastRead, maxParked) // each other reader has read about once meanwhile
+	s.add(off, end)
+	return s, slot
 }
 
 // of returns a file's streams. If the shard is full, it forgets an arbitrary file.
-func (files streamFiles) of(ino Ino) *[fileStreams]stream {
+func (files streamFiles) of(ino Ino) *readers {
 	if streams := files[ino]; streams != nil {
 		return streams
 	}
@@ -127,7 +173,7 @@ func (files streamFiles) of(ino Ino) *[fileStreams]stream {
 		}
 		delete(files, victim)
 	}
-	streams := new([fileStreams]stream)
+	streams := new(readers)
 	files[ino] = streams
 	return streams
 }

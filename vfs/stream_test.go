@@ -27,7 +27,7 @@ func TestStreamDetection(t *testing.T) {
 			var ahead uint64
 			for i := range uint64(reads) {
 				off := c.block(i) * n
-				p := table.advance(1, window{bytes: 8 << 20}, off, off+n, c.blocks*n)
+				p := table.advance(1, window{bytes: 8 << 20, shared: 1 << 30}, off, off+n, c.blocks*n)
 				ahead += p.to - p.from
 			}
 			if percent := 100 * ahead / (reads * n); c.sequential && percent < 90 || !c.sequential && percent > 5 {

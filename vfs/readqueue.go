@@ -92,8 +92,8 @@ func (t *turn) starter(start func(func())) func(func()) {
 	return func(load func()) {
 		t.loads.Add(1)
 		start(func() {
+			defer t.release() // the RPC server recovers from a panic in a reader's own load
 			load()
-			t.release()
 		})
 	}
 }

@@ -124,6 +124,30 @@ func TestWaitingReadsHoldNoMemory(t *testing.T) {
 	})
 }
 
+// A panickingStore is a store whose loads panic.
+type panickingStore struct{ vfs.BlobReader }
+
+func (panickingStore) Get(context.Context, cluster.GroupID, cluster.BlobID, []cluster.StoreID, uint32, uint32) (*blob.Buf, error) {
+	panic("the load has failed")
+}
+
+// TestPanicEndsTurn recovers from a panic in a load, as the RPC server does. The load must not keep its
+// place in the queue, or a few such reads would stop all others from that store.
+func TestPanicEndsTurn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const block = 4 << 10
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Blobs, c.ReadAhead = panickingStore{c.Blobs}, -1 })
+		f, _ := e.randomFile("f", 8*block, 8*block)
+		defer func() {
+			if recover() == nil {
+				t.Error("the read did not panic")
+			}
+			e.wantQueue(vfs.Source{Kind: vfs.FromStore, ID: 1}, 0, 0)
+		}()
+		_, _ = e.tryRead(f, 0, block)
+	})
+}
+
 // A oneBlobTier is a disk cache that holds one blob.
 type oneBlobTier struct {
 	blobcache.Tier

@@ -29,24 +29,34 @@ func (p *planner) makeStandIns(class cluster.DiskClass, disks []disk, ready []ch
 			if !p.isMinimum(copies, width, class) || slices.ContainsFunc(ready, serves) {
 				continue
 			}
+			up := p.survivors(class, disks, width)
+			if len(up) < width {
+				continue
+			}
+			level := varietyOf(up).level(width)
+			var rule poolRule
+			if largestShare(up) < 1 { // the disks of any two pools can obey the rule
+				rule = p.copiesRule(copies, width, class)
+			}
 			var there []chosenSet
 			keep := func(s *Set) bool {
 				c := chosenSet{slices.Sorted(slices.Values(s.Members)), s.Copies}
-				kept := s.Disk == class && s.Code.IsZero() && s.State == Writable && !p.busy[s.ID] && len(s.Members) == width && serves(c)
-				if kept {
-					there = append(there, c)
+				if s.Disk != class || !s.Code.IsZero() || s.State != Writable || p.busy[s.ID] || len(s.Members) != width || !serves(c) {
+					return false
 				}
-				return kept
+				// More disks may have returned since the set was made.
+				members := p.members(s)
+				if !distinct(members, level) || rule.excess(members) > 0 {
+					return false
+				}
+				there = append(there, c)
+				return true
 			}
 			spare = slices.DeleteFunc(spare, keep)
 			for _, s := range p.unfit {
 				keep(s)
 			}
-			up := p.survivors(class, disks, width)
-			if len(up) < width {
-				continue
-			}
-			sets := choose(up, varietyOf(up).level(width), width, copies, there, reservePerStore, false, 0)
+			sets := choose(up, level, width, copies, there, reservePerStore, false, rule)
 			wanted = append(wanted, sets...)
 			ready = slices.Concat(ready, there, sets) // they serve the lower minimums too
 		}

@@ -136,3 +136,40 @@ func TestNoNeedlessStandIns(t *testing.T) {
 		t.Errorf("the plan makes the sets %+v", plan.Put)
 	}
 }
+
+// twoRooms returns a cluster with its sets planned. Each room has two nodes in each of two pools, and each
+// node has two disks.
+func twoRooms(t *testing.T) *Input {
+	in := new(Input)
+	for i := range 16 {
+		in.Stores = append(in.Stores, Store{
+			ID: cluster.StoreID(i + 1), Node: cluster.NodeID(fmt.Sprint("n", i/2)), Pool: fmt.Sprint("p", i/4%2), Rack: fmt.Sprint("r", i/8),
+			Up: true, Capacity: 100,
+		})
+	}
+	runPlans(t, in)
+	return in
+}
+
+// TestStandInsStayApart takes down all nodes but one, and brings back a node of its pool and then the rest of its
+// room. At each step, the sets that take writes with two copies must be as far apart as the disks that are up allow.
+func TestStandInsStayApart(t *testing.T) {
+	in := twoRooms(t)
+	for _, step := range []struct{ disksUp, nodes, pools int }{{2, 1, 1}, {4, 2, 1}, {8, 2, 2}} {
+		for i := range in.Stores {
+			in.Stores[i].Up = i < step.disksUp
+		}
+		runPlans(t, in)
+		wantWritable(t, in)
+		for _, s := range in.Sets {
+			if s.Copies != 2 || s.State != Writable {
+				continue
+			}
+			a, b := in.Stores[s.Members[0]-1], in.Stores[s.Members[1]-1]
+			tooClose := a.Node == b.Node && step.nodes > 1 || a.Pool == b.Pool && step.pools > 1
+			if a.Up && b.Up && tooClose {
+				t.Errorf("with %d disks up, a set takes writes on the stores %d and %d", step.disksUp, a.ID, b.ID)
+			}
+		}
+	}
+}

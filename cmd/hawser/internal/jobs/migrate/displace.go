@@ -33,9 +33,9 @@ func (d *directory) deferWalk() {
 	d.parent.backlog.hasDeferred = true
 }
 
-// resumeDeferred moves and walks the directories that are deferred so far, and returns the number of entries
-// that they displace. earlier is the sum of its earlier results. d is the root, and no walk is running.
-func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) (displaced uint64, err error) {
+// resumeDeferred moves and walks the directories that are deferred so far. earlier is the number of
+// entries that its earlier calls have deleted. d is the root, and no walk is running.
+func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) error {
 	var first, last []*directory
 	for _, sub := range d.places.deferred {
 		if d.places.reserved[sub.occupant().Ino] { // its name may become free without a temporary one
@@ -45,9 +45,8 @@ func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) (displac
 		}
 	}
 	d.places.deferred = nil
-	displaced, err = d.admitDisplacing(ctx, first, earlier)
-	if err != nil {
-		return 0, err
+	if err := d.admitDisplacing(ctx, first, earlier); err != nil {
+		return err
 	}
 	var current []*directory
 	for _, sub := range slices.Concat(first, last) {
@@ -56,21 +55,22 @@ func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) (displac
 			return sub.displace(ctx)
 		})
 		if err != nil {
-			return 0, err
+			return err
 		}
 	}
 	clear(d.places.reserved)
 	for _, sub := range current {
 		if err := sub.revisit(ctx, func() error { return sub.syncBelowParent(ctx, func() {}) }); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	return displaced, nil
+	return nil
 }
 
-// admitDisplacing waits until the pass may delete the entries that have the names of some directories, and
-// counts them. The safety net is also told of the backlog, so that it holds a pass as early as possible.
-func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory, earlier uint64) (displaced uint64, _ error) {
+// admitDisplacing waits until the pass may delete the entries that have the names of some directories.
+// The safety net is also told of the backlog, so that it holds a pass as early as possible.
+func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory, earlier uint64) error {
+	var displaced uint64
 	deletes := false
 	for _, sub := range deferred {
 		old := sub.occupant()
@@ -79,22 +79,22 @@ func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory, 
 		}
 		n, err := d.countTree(ctx, sub.parent.victimOf(sub.entryOf(&old)))
 		if err != nil {
-			return 0, err
+			return err
 		}
 		displaced += n
 		deletes = true
 	}
 	if !deletes {
-		return 0, nil
+		return nil
 	}
 	doomed, err := d.countDoomed(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	if err := d.admit(ctx, d.shareOf(earlier+displaced+doomed)); err != nil {
-		return 0, err
+		return err
 	}
-	return displaced, d.checkSource(ctx)
+	return d.checkSource(ctx)
 }
 
 // revisit opens a deferred directory and calls work, unless the source has changed while the pass waited.

@@ -119,6 +119,34 @@ func TestBrakeAddsDisplacedEntries(t *testing.T) {
 	})
 }
 
+// TestConfirmationCoversOnlyCountedEntries replaces a large directory by one that has lost entries, which
+// the pass finds only after the confirmation. It must ask again before it deletes many more than it had counted.
+func TestConfirmationCoversOnlyCountedEntries(t *testing.T) {
+	const many = 2 * safety.BrakeFloor
+	for lost, asksAgain := range map[int]bool{safety.BrakeFloor - 1: false, safety.BrakeFloor: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			s.writeMany("data", many)
+			s.write("data.new/kept", 10)
+			s.writeMany("data.new/lost", lost)
+			s.migrate(Options{})
+			check(os.RemoveAll(s.path("data.new/lost")))
+			s.replace("data", "data.new")
+			end := s.waitingAttempt(many + 1)
+			s.changeGuard(volume.GuardConfirm)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			if kept := s.copyOf("data/lost/0").Ino != 0; kept != asksAgain {
+				t.Errorf("%d lost files: kept is %t after one confirmation", lost, kept)
+			} else if kept {
+				s.changeGuard(volume.GuardConfirm)
+			}
+			end()
+			s.expectEqual()
+		})
+	}
+}
+
 // TestDisplacingResumes fails an attempt at each of its commands in turn, while it swaps two directories and
 // replaces a third with its own subdirectory. The next attempt must finish, and delete only that third one.
 func TestDisplacingResumes(t *testing.T) {

@@ -267,7 +267,7 @@ func (d *directory) take(ctx context.Context, e *source.Entry) error {
 		return inSource(ctx, e.Err)
 	case e.Type == 0 || volume.CheckName(string(e.Name)) != cluster.OK:
 		return &Finding{Failed, "a volume cannot have its name or type"}
-	case e.Type == cluster.TypeDirectory && d.mustPostpone(e, old):
+	case e.Type == cluster.TypeDirectory && d.mustPostpone(ctx, e, old):
 		d.postponed = append(d.postponed, *e)
 		return nil
 	case e.Type == cluster.TypeDirectory:

@@ -76,7 +76,7 @@ func (p *places) unlock() { <-p.turn }
 
 // mustPostpone reports whether a subdirectory is new, and has taken the name of another that may only
 // have been renamed, as by `mv logs logs.1; mkdir logs`. The others then get the chance to move that copy.
-func (d *directory) mustPostpone(e *source.Entry, old volume.Dirent) bool {
+func (d *directory) mustPostpone(ctx context.Context, e *source.Entry, old volume.Dirent) bool {
 	if old.Type != cluster.TypeDirectory || !d.followsRenames() || len(d.postponed) == maxPostponed {
 		return false
 	}
@@ -84,7 +84,16 @@ func (d *directory) mustPostpone(e *source.Entry, old volume.Dirent) bool {
 		return false
 	}
 	ino, _ := d.notedPlace(e.ID)
-	return d.Volume.View().Migrated(ino).Source.ID != e.ID
+	if d.Volume.View().Migrated(ino).Source.ID != e.ID {
+		return true
+	}
+	// A new directory may have the number of a deleted one, as after `rm -r data; mv next data; mkdir next`.
+	isNew := false
+	err := withFile(ctx, d.file, e, func(file source.File) error {
+		isNew = !d.sharesAnEntry(ctx, file, ino)
+		return nil
+	})
+	return err == nil && isNew
 }
 
 func (d *directory) descendPostponed(ctx context.Context) error {
@@ -190,7 +199,7 @@ func (d *directory) wasRenamed(ctx context.Context) bool {
 	d.places.lock()
 	former, names := d.formerCopy()
 	d.places.unlock()
-	if len(names) == 0 || !d.sharesAnEntry(ctx, former.Ino) {
+	if len(names) == 0 || !d.sharesAnEntry(ctx, d.file, former.Ino) {
 		return false
 	}
 	root := d
@@ -200,12 +209,12 @@ func (d *directory) wasRenamed(ctx context.Context) bool {
 	return hasLeft(ctx, root.file, names, d.entry.ID)
 }
 
-// sharesAnEntry reports whether the source's directory has one of the first entries of a copy.
-func (d *directory) sharesAnEntry(ctx context.Context, dir cluster.Ino) bool {
-	v, samples := d.Volume.View(), 0
+// sharesAnEntry reports whether a directory of the source has one of the first entries of a copy.
+func (p *pass) sharesAnEntry(ctx context.Context, file source.File, dir cluster.Ino) bool {
+	v, samples := p.Volume.View(), 0
 	for e := range treewalk.Entries(v.ReadDir, dir) {
 		n := v.Migrated(e.Ino)
-		found, err := d.file.Lookup(ctx, source.Name(e.Name))
+		found, err := file.Lookup(ctx, source.Name(e.Name))
 		if err == nil && found.ID == n.Source.ID && found.Type == n.Type && (found.Mtime == n.Mtime || n.Type == cluster.TypeDirectory) {
 			return true
 		}

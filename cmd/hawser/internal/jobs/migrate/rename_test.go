@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -59,6 +61,31 @@ func TestRenamedDirectoriesAreNotCopiedAgain(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestNewDirectoryWithAnOldNumber publishes a staged directory, and stages a new one that has the inode number
+// of the replaced one. Even if the walk reaches the new one first, it must move the staged copy and read no file.
+func TestNewDirectoryWithAnOldNumber(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.write("data/old", 10)
+		s.write("next/new", 10)
+		s.migrate(Options{})
+		staged := s.copyOf("next").Ino
+		check(os.Remove(s.path("data/old")))
+		for _, rename := range [][2]string{{"data", "t"}, {"next", "data"}, {"t", "next"}} {
+			check(os.Rename(s.path(rename[0]), s.path(rename[1])))
+		}
+		s.when("details", "data", func() error {
+			time.Sleep(time.Second)
+			return nil
+		})
+		x := s.migrate(withDelete)
+		s.expectEqual()
+		if s.read.Load() != 0 || s.copyOf("data").Ino != staged {
+			t.Errorf("the pass has read %d bytes for %+v", s.read.Load(), x.Work)
+		}
+	})
 }
 
 // TestCopiesThatMustStayAreNotMoved renames a directory whose copy the pass could not delete.

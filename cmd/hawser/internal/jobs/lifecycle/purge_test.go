@@ -181,9 +181,9 @@ func TestPurgeCountsAcrossBins(t *testing.T) {
 	}
 }
 
-// TestPurgeCountsAcrossChange changes a rule between a pass's deletion and its save, as `lifecycle set --yes`
-// does with its second step. The rule must keep both the change and the count. A rule that was removed
-// meanwhile must stay removed, and one that has replaced it must begin at zero.
+// TestPurgeCountsAcrossChange changes a rule between a pass's deletion and its save. The rule must keep
+// both the change and the count. A rule that was removed meanwhile must stay removed, and one that has
+// replaced it must begin at zero.
 func TestPurgeCountsAcrossChange(t *testing.T) {
 	set := func(f *fixture) {
 		f.spec.PurgeAfter = 2 * purgeAge

@@ -167,7 +167,7 @@ func (s *site) powerDown() {
 }
 
 // testUpgradeFromRelease upgrades from the last release, and lets systemd restart its servers. The command
-// of --exec names each node in a file, because the machines have no ssh.
+// of --exec names each node in a file, because the machines have no ssh. The node that runs the command comes last.
 func testUpgradeFromRelease(t *testing.T) {
 	s := install(t, "released")
 	s.installEverywhere("current")
@@ -176,7 +176,7 @@ func testUpgradeFromRelease(t *testing.T) {
 		_, err := first.try("hawser cluster restart --timeout 2m --exec 'touch restart-{}'")
 		ended <- err
 	}()
-	for _, m := range s.nodes {
+	for _, m := range []*machine{s.nodes[1], s.nodes[2], first} {
 		testtier.Retry(t, "the turn of "+m.name, func() error { return os.Remove(first.path("/root/restart-" + m.name)) })
 		m.run("systemctl restart hawser")
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/statetest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -198,6 +201,8 @@ func drillDisks(d *drill) {
 	// The new disk has the old one's path, which must not be named for erasing.
 	restart(func() { d.must(os.RemoveAll(path)) })
 	d.awaitStatus(n, "store 3 is missing")
+	// The node reports its own disk before it knows the others' health, which the replacement needs too.
+	d.await(n, "can be stopped safely", "safe-to-stop", "n3")
 	if out := d.do(n, "hawser disk replace STORE PATH", "STORE=3", "PATH="+path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
 		d.Errorf("the live store is to be erased: %s", out)
 	}
@@ -205,13 +210,26 @@ func drillDisks(d *drill) {
 
 	restart(func() { n.conf.Node.Disks = []string{path + "2"} })
 	d.awaitStatus(n, "the configuration no longer includes it")
-	// An unlisted disk opens in the background, so the first heartbeat may have only the new one.
-	d.until("the cluster sees both disks", func() (string, bool) {
-		out, _, _ := run("disk", "list", "--config", n.Config())
-		fields := strings.Fields(out)
-		return out, slices.Contains(fields, path) && slices.Contains(fields, path+"2")
-	})
+	// An unlisted disk opens in the background, so the first heartbeat may lack it. The leader then records
+	// it as down until the next one, and the removal of a store that is down names no directory.
+	awaitOldDisk := func() {
+		for _, asked := range d.nodes {
+			d.until("the cluster sees both disks up", func() (string, bool) {
+				out, _, _ := run("status", "-o", "json", "--config", asked.Config())
+				var status api.Status
+				err := json.Unmarshal([]byte(out), &status)
+				isUp := func(dir string) bool {
+					return slices.ContainsFunc(status.Cluster.Stores, func(s member.StoreStatus) bool {
+						return s.Path == dir && strings.HasPrefix(s.State, "up")
+					})
+				}
+				return out, err == nil && isUp(path) && isUp(path+"2")
+			})
+		}
+	}
+	awaitOldDisk()
 	d.do(n, "hawser disk drain STORE", "STORE=4")
+	awaitOldDisk() // a record that the leader had already proposed precedes the drain
 	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove STORE", "STORE=4")...)
 	restart(func() { d.must(os.RemoveAll(path)) })
 	d.awaitWell(d.nodes...)

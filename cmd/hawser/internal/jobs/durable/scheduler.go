@@ -119,7 +119,7 @@ func (s *Scheduler) pause() time.Duration {
 	}
 	pause := runner.Never
 	for j, left := range s.waiting {
-		// The first election may be under way. A node that stays a follower must not poll for ever.
+		// The first election may be in progress. A node that stays a follower must not poll forever.
 		if time.Since(s.began) < maxSleep && s.isEarly(j) {
 			left = 0
 		}

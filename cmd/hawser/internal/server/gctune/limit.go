@@ -35,7 +35,7 @@ func adjustLimit(usable uint64) {
 
 // memoryLimit returns Go's memory limit for a process that needs some bytes after a collection. It
 // leaves a tenth of the usable memory for what the runtime does not count. If the process needs
-// about that much, the limit gives way: the collector would run all the time and free nothing.
+// about that much, the limit rises, or the collector would run all the time and free nothing.
 func memoryLimit(usable, needed uint64) uint64 {
 	return max(usable-usable/10, needed+max(needed/8, minLimitHeadroom))
 }

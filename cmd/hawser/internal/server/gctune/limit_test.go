@@ -19,7 +19,7 @@ func TestMemoryLimit(t *testing.T) {
 }
 
 // TestLimitMemory checks that only the program sets a limit, that GOMEMLIMIT takes precedence, and that
-// the limit gives way to a live heap that outgrows it.
+// the limit rises with a live heap that outgrows it.
 func TestLimitMemory(t *testing.T) {
 	const usable = 100 << 20
 	current := func() int64 { return debug.SetMemoryLimit(-1) }

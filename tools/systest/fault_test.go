@@ -106,7 +106,8 @@ func TestDiskLost(t *testing.T) {
 	k.run(time.Minute, fresh+fmt.Sprintf(`
 		for n in 1 2 3; do cmp /mnt/n$n/main/again /mnt/host%s; done
 		rm -r /mnt/n1/main/many /mnt/n1/main/big`, path))
-	c.alive()
+	// The check fails until repair has replaced all copies of the lost disk.
+	c.waitHealthy(time.Minute)
 	t.Log(strings.TrimSpace(c.must(1, "check", "--data")))
 }
 

@@ -19,6 +19,8 @@ cp /etc/libibverbs.d/rxe.driver "$root/etc/libibverbs.d"
 provider=$(echo /usr/lib/x86_64-linux-gnu/libibverbs/librxe-*.so)
 { echo "$provider"; ldd "$provider" "$root"/bin/* 2>/dev/null || true; } | grep -o '/[^ :]*\.so[^ :]*' | sort -u | xargs cp -L --parents -t "$root"
 
+# The tests stop at their first failure. They share one kernel, so a hang there would fail the others
+# too, and its messages would be overwritten meanwhile.
 cat >"$root/init" <<END
 #!/bin/busybox sh
 /bin/busybox --install -s /bin
@@ -27,8 +29,13 @@ mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
 mount -t tmpfs tmpfs /tmp
 for module in /modules/*; do insmod \$module; done
-PATH=/bin HAWSER_RDMA_GUEST=1 tests -test.v ${*@Q}
-echo "guest status \$?"
+PATH=/bin HAWSER_RDMA_GUEST=1 tests -test.v -test.failfast ${*@Q}
+status=\$?
+if [ \$status != 0 ]; then
+	echo w >/proc/sysrq-trigger
+	dmesg | grep -v 'speed is unknown' | tail -n 300
+fi
+echo "guest status \$status"
 reboot -f
 END
 chmod 755 "$root" "$root/init"

@@ -83,6 +83,8 @@ var gate = []string{
 	"TestStoreFaults/failing/follower",
 	"TestNodeDataFaults/full/both-leader",
 	"TestRecover/three",
+	"TestHoldersInRecovery/unlisted",
+	"TestHoldersInRecovery/moved",
 	"TestPoolLost/small",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",

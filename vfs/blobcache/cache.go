@@ -193,18 +193,32 @@ func newFrame(r cacheindex.Range) *frame {
 	return f
 }
 
+var errLoadPanicked = cluster.EINTERNAL.Errorf("the load of a cached frame has panicked")
+
 // fill loads a frame. The first reader cannot cancel it, because others may be waiting.
+// They must not wait for a load that has panicked either, since the RPC server recovers from that.
 func (c *Cache) fill(s *shard, f *frame, load Load) {
 	d, k := &f.Value, Key(f.Key)
-	d.buf = getBuffer(f.Len())
-	if d.lower = c.lower != nil && c.lower.Get(k, f.Off, d.buf); !d.lower {
-		if d.err = load(context.Background(), d.buf, f.Off); d.err != nil {
-			s.mu.Lock()
-			s.index.Remove(f)
-			s.mu.Unlock()
-		} else if c.lower != nil {
-			c.lower.Offer(k, f.Off, d.buf)
-		}
+	d.buf, d.err = getBuffer(f.Len()), errLoadPanicked
+	defer s.complete(f)
+	d.lower = c.lower != nil && c.lower.Get(k, f.Off, d.buf)
+	if d.lower {
+		d.err = nil
+		return
+	}
+	d.err = load(context.Background(), d.buf, f.Off)
+	if d.err == nil && c.lower != nil {
+		c.lower.Offer(k, f.Off, d.buf)
+	}
+}
+
+// complete wakes the readers of a frame whose load has ended. It drops the frame if the load has failed.
+func (s *shard) complete(f *frame) {
+	d := &f.Value
+	if d.err != nil {
+		s.mu.Lock()
+		s.index.Remove(f)
+		s.mu.Unlock()
 	}
 	d.ready.Store(true)
 	close(d.done)

@@ -117,6 +117,31 @@ func TestOneLoad(t *testing.T) {
 	}
 }
 
+// TestLoadPanics recovers from a panic in a load, as the RPC server does. A reader that waits for the
+// frame must get an error, and the next one must load the frame again.
+func TestLoadPanics(t *testing.T) {
+	c, k := New(4<<20), Key{Group: 1, Blob: 1}
+	var fill func()
+	broken := func(context.Context, []byte, uint32) error { panic("a bug") }
+	waiting := c.Acquire(nil, k, size, 0, Block, false, broken, func(f func()) { fill = f })[0]
+	func() {
+		defer func() { _ = recover() }()
+		fill()
+	}()
+	if !waiting.Ready() {
+		t.Fatal("the frame is still being loaded")
+	}
+	if _, err := waiting.Wait(t.Context()); !errors.Is(err, cluster.EINTERNAL) {
+		t.Errorf("the waiting reader got %v, want EINTERNAL", err)
+	}
+	waiting.Ref().Release()
+	want := content(k)[:Block]
+	got, err := read(c, k, 0, Block, false, func(_ context.Context, dst []byte, _ uint32) error { copy(dst, want); return nil })
+	if err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the next reader got %v, or wrong bytes", err)
+	}
+}
+
 // The frames of blobs that were made one after the other, as those of a large
 // file are, spread over all shards: else the cache holds less than its limit.
 func TestShardsAreEven(t *testing.T) {

@@ -64,7 +64,15 @@ type Identity struct {
 // limits delay the reply.
 func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, exports.Pause)) oncrpc.AcceptStat {
 	call.Trace.SetUser(UID(call))
+	panicked := true
+	defer func() {
+		// The RPC server answers a panic with an error, which needs the lease like any other reply.
+		if panicked && id.Valid != nil && !id.Valid() {
+			Drop(call)
+		}
+	}()
 	stat, pause, ok := id.admit(call.Context(), call.Trace, execute)
+	panicked = false
 	if ok && pause != (exports.Pause{}) { // outside the gate, so that it does not delay a handoff
 		call.Trace.Enter(optrace.Queue)
 		call.Throttle(pause.Client)

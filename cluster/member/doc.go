@@ -29,9 +29,9 @@
 // membership (replica.Ledger, identity.mayFound).
 //
 // A replica is replaced only while the other voters have a quorum of complete replicas
-// (groupOpener.othersCanElect), and the old copy stays until the new one matches the majority. A
-// rebuilt replica starts in the highest term of its old copy and of the nodes that respond, and
-// does not vote in that term (internal/replica).
+// and a leader without known damage (groupOpener.othersCanElect), and the old copy stays until the
+// new one matches the majority. A rebuilt replica starts in the highest term of its old copy and of
+// the nodes that respond, and does not vote in that term (internal/replica).
 //
 // A removed node's name is reused only when no group's applied configuration contains it
 // (membership.checkRemoved). A removal commits only if no node or store was added or removed

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -39,7 +40,9 @@ func (op *groupOpener) openGroup(id, channel cluster.GroupID, core fsm.Core, fou
 		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id), Log: op.cfg.LogStore,
 		Peer: op.cfg.Peer, Channel: channel, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
 		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
-		OthersCanElect: func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },
+		OthersCanElect:  func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },
+		OthersAreIntact: func(ctx context.Context, members []group.Member) bool { return op.othersAreIntact(ctx, id, members) },
+		Sick:            func(err error) { op.faults.Set(fmt.Sprintf("reading group %d", id), err) },
 		Fault: func(err error) {
 			op.lease.revoke()
 			op.faults.Set(replicaFault(id), err)
@@ -53,11 +56,11 @@ func (op *groupOpener) openGroup(id, channel cluster.GroupID, core fsm.Core, fou
 	if r, err := op.groups.Registry(); err == nil {
 		volumes = len(volumesOf(r, r.NodePool(op.cfg.Self)))
 	}
-	cfg.OpenMachine = func(onCorrupt func(error)) (*fsm.Machine, error) {
-		return fsm.Open(fsm.Options{
-			Dir: filepath.Join(dir, "state"), Core: core, Logger: log, OnCorrupt: onCorrupt, OnUnknown: exitOnUnknown(log),
-			Cache: op.replicas.cache, MemTableBytes: memTableBytes(op.replicas.cache.Size(), id, volumes),
-		})
+	cfg.OpenMachine = func(o fsm.Options) (*fsm.Machine, error) {
+		o.Dir, o.FS = filepath.Join(dir, "state"), op.cfg.StateFS
+		o.Core, o.Logger, o.OnUnknown = core, log, exitOnUnknown(log)
+		o.Cache, o.MemTableBytes = op.replicas.cache, memTableBytes(op.replicas.cache.Size(), id, volumes)
+		return fsm.Open(o)
 	}
 	cfg.OpenGroup = func(machine *fsm.Machine, rebuilt bool) (*group.Group, error) {
 		if rebuilt || cfg.Existed {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -70,6 +72,8 @@ type Config struct {
 	ProbeDisk func(size int) error
 	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
 	WriteFault func() error
+	// StateFS is fsm.Options.FS for every group. It must pass its calls on to the disk of Dir.
+	StateFS vfs.FS
 	// TimeOfDay replaces the machine's clock, from which Node.Now derives.
 	TimeOfDay func() cluster.Time
 	// OnApply is group.Config.OnApply for every group.

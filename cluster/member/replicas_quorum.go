@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"sync"
 
@@ -19,6 +20,8 @@ type replicaState struct {
 	Node cluster.NodeID `json:"node"`
 	// Complete says that the replica is open and has every entry that it acknowledged.
 	Complete bool `json:"complete"`
+	// Damaged says that it is marked for a rebuild, or cannot be read. Releases before feature level 8 leave it out.
+	Damaged bool `json:"damaged,omitempty"`
 	// Voters is set only by the leader.
 	Voters []cluster.NodeID `json:"voters,omitempty"`
 	// Log is set if the replica is open. Releases before feature level 7 leave it out.
@@ -28,17 +31,18 @@ type replicaState struct {
 // replicaState answers a replicaRequest.
 func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
 	state := &replicaState{Node: op.cfg.Self}
-	var g *group.Group
+	var own *Replica
 	var generation uint64
 	if zero, err := op.groups.group0(); err == nil && id == cluster.ClusterGroup {
-		g = zero.group
+		own = zero.replica
 	} else if v, err := op.groups.Volume(id); err == nil {
-		g, generation = v.Group, v.generation
+		own, generation = v.replica, v.generation
 	} else {
 		return state
 	}
+	g := own.Group
 	_, abstains := g.CatchingUp()
-	state.Complete = !abstains
+	state.Complete, state.Damaged = !abstains, own.Damaged()
 	stats := g.Stats()
 	state.Log = &ReplicaLog{Generation: generation, Last: stats.LastLog, Voters: votersOf(stats.Members)}
 	if members, err := g.Members(); err == nil && g.IsLeader() {
@@ -47,31 +51,63 @@ func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
 	return state
 }
 
+// otherReplicas asks all other nodes about their replicas of a group, and yields the answers as they
+// arrive. A state is empty if its node does not answer, and nil if its release cannot tell.
+func (op *groupOpener) otherReplicas(ctx context.Context, id cluster.GroupID) iter.Seq[*replicaState] {
+	return func(yield func(*replicaState) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer cancel()
+		addrs := op.replicas.ledger.Peers()
+		replies := make(chan *replicaState, len(addrs))
+		for _, addr := range addrs {
+			wg.Go(func() {
+				a, err := op.ask(ctx, addr, request{Replica: &replicaRequest{Group: id}})
+				if err != nil {
+					a.Replica = &replicaState{}
+				}
+				replies <- a.Replica
+			})
+		}
+		for range addrs {
+			if !yield(<-replies) {
+				return
+			}
+		}
+	}
+}
+
+// othersAreIntact implements replica.Config.OthersAreIntact. Damaged replicas do not count, because
+// their nodes would restart together, and then find no quorum to rebuild from.
+func (op *groupOpener) othersAreIntact(ctx context.Context, id cluster.GroupID, members []group.Member) bool {
+	intact := map[cluster.NodeID]bool{}
+	for state := range op.otherReplicas(ctx, id) {
+		if state == nil || state.Node == op.cfg.Self {
+			continue
+		}
+		intact[state.Node] = state.Complete && !state.Damaged
+		if healthyQuorum(members, func(node cluster.NodeID) bool { return intact[node] }) != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // othersCanElect reports whether the other voters of a group could elect a leader without
 // this node's replica, which must be closed. That the group has a leader does not prove it:
 // a replica that is still being rebuilt confirms the present leader, but votes for no other.
+// The answer is no while the leader is damaged, because this node may have the better copy.
 func (op *groupOpener) othersCanElect(ctx context.Context, id cluster.GroupID) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	addrs := op.replicas.ledger.Peers()
-	replies := make(chan *replicaState, len(addrs))
-	for _, addr := range addrs {
-		wg.Go(func() {
-			a, err := op.ask(ctx, addr, request{Replica: &replicaRequest{Group: id}})
-			if err != nil {
-				a.Replica = &replicaState{}
-			}
-			replies <- a.Replica
-		})
-	}
 	var voters, complete []cluster.NodeID
 	older := 0 // nodes that cannot tell, and are presumed to be complete voters
-	for range addrs {
-		if state := <-replies; state == nil {
+	for state := range op.otherReplicas(ctx, id) {
+		switch {
+		case state == nil:
 			older++
-		} else if state.Complete {
+		case state.Damaged && state.Voters != nil:
+			return false
+		case state.Complete:
 			complete = append(complete, state.Node)
 			if state.Voters != nil {
 				voters = state.Voters

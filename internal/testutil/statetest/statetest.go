@@ -14,11 +14,20 @@ import (
 // Diverge stores value under a key that no command uses, in a table of its own.
 func Diverge(t *testing.T, dir, value string) {
 	t.Helper()
+	Set(t, dir, map[string]string{"\xfeunused": value})
+}
+
+// Set stores records, in a table of their own.
+func Set(t *testing.T, dir string, records map[string]string) {
+	t.Helper()
 	db, err := pebble.Open(newest(t, dir, "state-*"), &pebble.Options{DisableWAL: true, DisableAutomaticCompactions: true, ErrorIfNotExists: true, Logger: logger{t}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(db.Set([]byte("\xfeunused"), []byte(value), pebble.NoSync), db.Flush(), db.Close()); err != nil {
+	for key, value := range records {
+		err = errors.Join(err, db.Set([]byte(key), []byte(value), pebble.NoSync))
+	}
+	if err := errors.Join(err, db.Flush(), db.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	pollWait     = 5 * time.Second  // for a digest, before progress is returned instead
+	pollWait     = time.Second      // for a digest, before progress is returned instead
 	stallTimeout = 30 * time.Second // without progress, after which a replica is skipped
 	firstRetry   = time.Second      // doubles while a problem persists
 )
@@ -191,6 +191,9 @@ func (r *Replica) handle(ctx context.Context, q request) (reply, error) {
 	if q.Report != nil {
 		r.accept(*q.Report)
 		return reply{}, nil
+	}
+	if cause := r.reads.failure(reportedAfter); cause != nil {
+		return reply{Digest: Digest{Corrupt: oneLine(cause)}}, nil // applying and hashing may both wait for that read
 	}
 	wait, cancel := context.WithTimeout(ctx, pollWait)
 	defer cancel()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
@@ -39,7 +40,7 @@ const (
 // ErrDamaged means that a replica can be neither used nor rebuilt at present.
 var ErrDamaged = errors.New("damaged")
 
-// Open opens a replica. A damaged or missing one is replaced by an empty one if the
+// Open opens a replica. A damaged, unreadable or missing one is replaced by an empty one if the
 // other members have a quorum without it. Otherwise its files stay in place.
 func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	r := &Replica{cfg: cfg, comparing: make(chan struct{}, 1), compared: time.Now()}
@@ -54,10 +55,10 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	case cfg.Existed && missing(cfg.Dir):
 		cause = fmt.Errorf("%s is missing", cfg.Dir)
 	default:
-		if cause = r.open(ctx, nil); cause == nil {
+		if cause = r.openPatiently(ctx); cause == nil {
 			return r, nil
 		}
-		if !errors.Is(cause, cluster.ECORRUPT) {
+		if !isDamage(cause) {
 			return nil, cause
 		}
 	}
@@ -68,19 +69,26 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 			err = r.open(ctx, nil)
 		}
 	case recorded != nil && !recorded.Diverged:
-		if err = r.open(ctx, recorded); !errors.Is(err, cluster.ECORRUPT) {
+		if err = r.open(ctx, recorded); !isDamage(err) {
 			break
 		}
 		fallthrough
 	default:
-		err = fmt.Errorf("the replica of group %d is %w (%w) and is left in place until the other voters have a quorum: "+
-			"start them, or run `hawser cluster recover` on a node with an intact copy", cfg.ID, ErrDamaged, cause)
+		remedy := "start them, or run `hawser cluster recover` on a node with an intact copy"
+		if fsm.Unreadable(cause) {
+			remedy = "check the disk of node.data; if its errors remain, " + remedy
+		}
+		err = fmt.Errorf("the replica of group %d is %w (%w) and is left in place until the other voters have a quorum: %s",
+			cfg.ID, ErrDamaged, cause, remedy)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return r, nil
 }
+
+// isDamage reports whether a rebuild would cure an error of open.
+func isDamage(err error) bool { return errors.Is(err, cluster.ECORRUPT) || fsm.Unreadable(err) }
 
 func (r *Replica) open(ctx context.Context, known *damage) error {
 	if err := os.MkdirAll(r.cfg.Dir, 0o750); err != nil {
@@ -93,7 +101,10 @@ func (r *Replica) open(ctx context.Context, known *damage) error {
 	}
 	rebuilt := !missing(r.cfg.AsideDir)
 	r.damage, r.unverified = known, rebuilt
-	m, err := r.cfg.OpenMachine(r.corrupt)
+	m, err := r.cfg.OpenMachine(fsm.Options{
+		OnCorrupt:    r.corrupt,
+		OnUnreadable: func(cause error, retry func() bool) { r.awaitRead(ctx, cause, retry) },
+	})
 	if err != nil {
 		return err
 	}
@@ -184,10 +195,21 @@ func (r *Replica) hasOtherVotersLocked() bool {
 // is not restarted, because it would serve the same state again; the next comparison
 // retries.
 func (r *Replica) stopLocked(d damage) {
+	r.withdrawLocked(d)
+	if r.recordLocked(d) {
+		r.restart()
+	}
+}
+
+// withdrawLocked makes the node stop serving for the rest of the process's life.
+func (r *Replica) withdrawLocked(d damage) {
 	r.stopped = true
 	r.cfg.Logger.Error("the replica stops serving; the node must restart to rebuild it", event.Repair.Attr(), "reason", d.Reason)
 	r.cfg.Fault(fmt.Errorf("%s; waiting for a restart to rebuild it", d.Reason))
-	if r.recordLocked(d) && r.cfg.Restart != nil {
+}
+
+func (r *Replica) restart() {
+	if r.cfg.Restart != nil {
 		r.cfg.Restart()
 	}
 }

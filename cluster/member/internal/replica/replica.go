@@ -7,7 +7,8 @@
 // restarts the process, which also drops everything that was derived from its state.
 // Open then sets the directory aside, provided that the other members have a quorum,
 // and the leader fills the empty replica. The old directory is deleted once a
-// comparison has verified the new one.
+// comparison has verified the new one. A replica that the disk cannot read takes the
+// same path; see unreadable.go.
 package replica
 
 import (
@@ -39,14 +40,19 @@ type Config struct {
 	Level   func() cluster.Level
 	// OthersCanElect reports whether a quorum of the other voters has complete replicas.
 	OthersCanElect func(context.Context) bool
+	// OthersAreIntact reports whether the other voters among some members have a quorum of complete
+	// replicas without known damage.
+	OthersAreIntact func(context.Context, []group.Member) bool
 
-	OpenMachine func(onCorrupt func(error)) (*fsm.Machine, error)
+	// OpenMachine completes options that have only the replica's callbacks, and opens the machine.
+	OpenMachine func(fsm.Options) (*fsm.Machine, error)
 	// OpenGroup starts the Raft member. rebuilt says that it replaces a lost one.
 	OpenGroup func(m *fsm.Machine, rebuilt bool) (*group.Group, error)
 
 	QuorumWait   time.Duration // how long Open waits for the others to elect a leader
 	CompareEvery time.Duration
 	Fault        func(error) // makes the node stop serving and give up its leaderships
+	Sick         func(error) // makes the node sick, until it is called with nil
 	Restart      func()      // restarts the process; may be nil
 	Logger       *slog.Logger
 }
@@ -59,6 +65,7 @@ type Replica struct {
 	cfg       Config
 	digests   digests
 	comparing chan struct{} // admits one comparison at a time
+	reads     failingReads
 
 	mu         sync.Mutex
 	damage     *damage // nil if none is known
@@ -78,6 +85,16 @@ func (r *Replica) Start(ctx context.Context, wg *sync.WaitGroup) {
 		defer r.cfg.Peer.HandleGroup(peer.ServiceReplica, r.cfg.Channel, nil)
 		r.comparePeriodically(ctx)
 	})
+}
+
+// Damaged reports whether the replica is known to be damaged, or cannot be read at present.
+func (r *Replica) Damaged() bool {
+	if r.reads.failure(0) != nil {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.damage != nil
 }
 
 // Problems describes what is known to be wrong with the group's replicas.

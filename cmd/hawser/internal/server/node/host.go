@@ -25,6 +25,7 @@ type Host struct {
 	Network peer.Network
 	Device  address.Device // holds the floating addresses
 	Stores  vfs.FS         // holds node.disks
+	States  vfs.FS         // passes on the I/O of the state machines in node.data
 	// WriteFault delays or fails the writes of the Raft logs and the test write in node.data.
 	WriteFault func() error
 	// TimeOfDay replaces the clock from which the cluster's time derives: the time that stamps commands

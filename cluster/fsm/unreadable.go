@@ -1,0 +1,88 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawserfs/hawser/internal/descriptors"
+)
+
+// Unreadable reports whether err says that the disk could not deliver a file's contents or its inode.
+// That is so for a bad sector, but also for a disk that fails only for a moment.
+func Unreadable(err error) bool {
+	failed, ok := errors.AsType[*fs.PathError](err)
+	if !ok {
+		return false
+	}
+	errno, ok := errors.AsType[syscall.Errno](failed.Err)
+	switch failed.Op {
+	case "read":
+		return ok
+	case "open", "stat":
+		return errno == syscall.EIO || errno == syscall.EBADMSG || errno == syscall.EUCLEAN
+	}
+	return false
+}
+
+// A rereadFS passes the failed reads of a state to Options.OnUnreadable. It lies below Pebble, so that
+// a lookup, a scan, a command or a compaction continues unharmed if the read succeeds later.
+type rereadFS struct {
+	vfs.FS
+	s *state
+}
+
+// Open implements vfs.FS.
+func (r rereadFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := reread(r.s, func() (vfs.File, error) {
+		return descriptors.Await(func() (vfs.File, error) { return r.FS.Open(name, opts...) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	return rereadFile{f, r.s}, nil
+}
+
+// Unwrap implements vfs.FS.
+func (r rereadFS) Unwrap() vfs.FS { return r.FS }
+
+type rereadFile struct {
+	vfs.File
+	s *state
+}
+
+// Read implements vfs.File. A failed read does not advance the file's offset.
+func (f rereadFile) Read(p []byte) (int, error) {
+	return reread(f.s, func() (int, error) { return f.File.Read(p) })
+}
+
+// ReadAt implements vfs.File.
+func (f rereadFile) ReadAt(p []byte, off int64) (int, error) {
+	return reread(f.s, func() (int, error) { return f.File.ReadAt(p, off) })
+}
+
+// reread calls read, and again for as long as Options.OnUnreadable wants. A state that is being
+// opened or closed needs no repetition, because the callers can return the error.
+func reread[T any](s *state, read func() (T, error)) (T, error) {
+	v, err := read()
+	if err == nil || !Unreadable(err) {
+		return v, err
+	}
+	if inUse := s.m.current.Load() == s || s.obsolete.Load(); !inUse {
+		return v, err
+	}
+	s.m.opts.OnUnreadable(err, func() bool {
+		v, err = read()
+		return !Unreadable(err)
+	})
+	if !Unreadable(err) {
+		return v, err
+	}
+	s.flushing.DelayRetry()
+	s.corrupt(err)
+	return v, fmt.Errorf("%w: %w", pebble.ErrCorruption, err)
+}

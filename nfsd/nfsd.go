@@ -217,5 +217,5 @@ func (s *Server) Close() {
 // Notices describes failures of UDP and the portmapper, which do not stop the server.
 func (s *Server) Notices() []string { return s.side.Notices() }
 
-// Stats returns the statistics of the RPC layer.
-func (s *Server) Stats() oncrpc.Stats { return s.rpc.Stats() }
+// Stats returns the statistics of the RPC layer. Its panics include those of the portmapper.
+func (s *Server) Stats() oncrpc.Stats { return s.side.AddPanics(s.rpc.Stats()) }

@@ -179,6 +179,10 @@ func (d *diagnosis) group(g GroupStatus) {
 		for _, text := range own.Problems() {
 			d.Add(problem.ReplicaDiffers, id, "group %d: %s", g.ID, text)
 		}
+		if at := own.LastPanic(); time.Since(at) < problem.PanicShownFor {
+			d.Add(problem.CommandPanicked, string(d.s.Self), "a change to group %d has failed with an internal error on node %s (at %s)",
+				g.ID, d.s.Self, at.UTC().Format(time.RFC3339))
+		}
 	}
 	switch {
 	case g.Leader != "":

@@ -1,5 +1,10 @@
 package problem
 
+import "time"
+
+// PanicShownFor is how long a recovered panic remains a problem.
+const PanicShownFor = 10 * time.Minute
+
 // A Kind identifies a class of problems. The values appear in JSON and as a metric's label,
 // so they never change.
 type Kind string
@@ -17,6 +22,7 @@ const (
 	NodeDataShort   Kind = "node-data-short"
 	StuckRequests   Kind = "stuck-requests"
 	RequestPanicked Kind = "request-panicked"
+	CommandPanicked Kind = "command-panicked"
 	Descriptors     Kind = "descriptors"
 	LogBlocked      Kind = "log-blocked"
 	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
@@ -240,6 +246,10 @@ var kinds = map[Kind]definition{
 	RequestPanicked: {
 		runbook: "monitoring.md#internal-errors",
 		remedy:  "Search the log of node {} for \"panicked\". If the errors continue, run `hawser address drain {}`.",
+	},
+	CommandPanicked: {
+		runbook: "monitoring.md#internal-errors",
+		remedy:  "Search the log of node {} for \"internal error\", and run `hawser check`.",
 	},
 
 	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},

@@ -36,6 +36,19 @@ func (p *Ports) listenMapper() error {
 	return nil
 }
 
+// AddPanics returns stats with the panics of the portmapper, which has an RPC server of its own.
+func (p *Ports) AddPanics(stats oncrpc.Stats) oncrpc.Stats {
+	if p.mapper == nil {
+		return stats
+	}
+	own := p.mapper.Stats()
+	stats.Panics += own.Panics
+	if own.LastPanic.After(stats.LastPanic) {
+		stats.LastPanic = own.LastPanic
+	}
+	return stats
+}
+
 // mapperHosts returns the listeners' distinct addresses, or only the wildcard if there is one.
 func (p *Ports) mapperHosts() (hosts []netip.Addr) {
 	for _, a := range p.cfg.Addrs {

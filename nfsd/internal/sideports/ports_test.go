@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 // listen serves program 1, whose procedure n returns the local address n times.
@@ -80,6 +81,21 @@ func TestGrowthBudget(t *testing.T) {
 		if n, err := conn.Read(buf); n != 24 || err != nil {
 			t.Fatalf("got %d bytes, %v; want only the reply without results", n, err)
 		}
+	}
+}
+
+// TestMapperPanicIsCounted makes the portmapper's handler panic. The server's statistics must include that.
+func TestMapperPanicIsCounted(t *testing.T) {
+	addr := netip.MustParseAddrPort(loopback.Addr(t))
+	p := listen(t, netip.AddrPortFrom(addr.Addr(), 0).String(), addr.Port())
+	if p.mapper == nil {
+		t.Fatal(p.bindErr)
+	}
+	p.cfg.Addrs = nil // the handler needs one
+	const portmapper = 100000
+	p.mapper.ServeDatagram((&oncrpc.Request{Program: portmapper, Version: 2}).Marshal(), addr, addr)
+	if got := p.AddPanics(oncrpc.Stats{Panics: 2}); got.Panics != 3 || got.LastPanic.IsZero() {
+		t.Errorf("got %+v, want one more panic and its time", got)
 	}
 }
 

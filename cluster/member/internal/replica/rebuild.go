@@ -104,6 +104,7 @@ func (r *Replica) open(ctx context.Context, known *damage) error {
 	m, err := r.cfg.OpenMachine(fsm.Options{
 		OnCorrupt:    r.corrupt,
 		OnUnreadable: func(cause error, retry func() bool) { r.awaitRead(ctx, cause, retry) },
+		OnPanic:      func() { r.lastPanic.Store(new(time.Now())) },
 	})
 	if err != nil {
 		return err

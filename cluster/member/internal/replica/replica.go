@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -66,6 +67,7 @@ type Replica struct {
 	digests   digests
 	comparing chan struct{} // admits one comparison at a time
 	reads     failingReads
+	lastPanic atomic.Pointer[time.Time]
 
 	mu         sync.Mutex
 	damage     *damage // nil if none is known
@@ -95,6 +97,14 @@ func (r *Replica) Damaged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.damage != nil
+}
+
+// LastPanic returns when a command last failed with an internal error, or the zero time.
+func (r *Replica) LastPanic() time.Time {
+	if at := r.lastPanic.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }
 
 // Problems describes what is known to be wrong with the group's replicas.

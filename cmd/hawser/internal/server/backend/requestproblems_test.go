@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// TestPanicIsAProblem calls an RPC handler that panics. Health must warn from then on, for panicShownFor.
+// TestPanicIsAProblem calls an RPC handler that panics. Health must warn from then on, for problem.PanicShownFor.
 func TestPanicIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const program = 400000
@@ -33,7 +33,7 @@ func TestPanicIsAProblem(t *testing.T) {
 		}
 		addr := netip.MustParseAddrPort("127.0.0.1:2049")
 		server.ServeRelayed(call, addr, addr)
-		time.Sleep(panicShownFor - time.Second)
+		time.Sleep(problem.PanicShownFor - time.Second)
 		want("after the panic", true)
 		time.Sleep(time.Second)
 		want("long after the panic", false)

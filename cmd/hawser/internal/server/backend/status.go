@@ -128,16 +128,13 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 	}
 }
 
-// panicShownFor is how long a recovered panic remains a problem.
-const panicShownFor = 10 * time.Minute
-
 // requestProblems reports the NFS requests that are stuck, and those whose handler has recently panicked.
 func requestProblems(self string, stats oncrpc.Stats) (list problem.List) {
 	if stats.Stuck > 0 {
 		list.Add(problem.StuckRequests, self,
 			"NFS requests on this node have been running for over a minute: see `hawser events --kind slow`")
 	}
-	if time.Since(stats.LastPanic) < panicShownFor {
+	if time.Since(stats.LastPanic) < problem.PanicShownFor {
 		list.Add(problem.RequestPanicked, self, "NFS requests on node %s have failed with an internal error (%d so far, the last at %s)",
 			self, stats.Panics, stats.LastPanic.UTC().Format(time.RFC3339))
 	}

@@ -59,6 +59,12 @@ type Options struct {
 	// Timeout is how long the disk may take to complete any write, or any read, before it is
 	// unresponsive; see Store.Unresponsive. If it is 0, the disk is neither watched nor probed.
 	Timeout time.Duration
+	// HoldDown is how long the disk of a failed store must pass its probes before the store is
+	// reopened. Each relapse doubles it. With MustExist, it also lets Open return a failed but readable
+	// store if the disk refuses writes. If it is 0, a failure lasts until the next Open.
+	HoldDown time.Duration
+	// Reopened is called, if not nil, just before a failed store returns to service.
+	Reopened func()
 	// Damaged is called, if not nil, by each Read that finds its copy damaged
 	// (ECORRUPT) or unreadable (EIO). It must be quick.
 	Damaged func(key cluster.BlobKey, err error)

@@ -1,8 +1,8 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
-	"runtime"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -14,8 +14,8 @@ import (
 // indexing is the state of the index's background work.
 type indexing struct {
 	*background.Watch
-	open atomic.Bool // the index is open
-	lost atomic.Bool // the index has failed and cannot be closed
+	inUse    atomic.Bool           // the index is loaded
+	detached atomic.Pointer[error] // see detach.go
 
 	corrupt atomic.Bool // the index must be rebuilt
 }
@@ -32,28 +32,32 @@ func (s *Store) indexFailed(err error) {
 	}
 }
 
-// indexLost handles an error after which Pebble cannot continue without being reopened. It ends
-// the calling goroutine, which releases its locks. That goroutine's work stays in progress
-// forever, so the index is never written again and cannot be closed (see unload), but it can
-// still be read. If the index is still being opened, indexLost returns, and the error surfaces
-// there.
-func (s *Store) indexLost(err error) {
-	opened := s.indexing.open.Load()
-	s.indexing.lost.Store(opened) // before fail, because whoever sees the failure may close the store
-	_ = s.fail("writing the index", err)
-	if !opened {
-		return
+// indexUnreadable handles a failed read of the index, and reports whether it has taken the store out of
+// service. Reopening the store then finds out whether the index must be rebuilt.
+func (s *Store) indexUnreadable(err error) bool {
+	if !s.recovers() || !s.indexing.inUse.Load() {
+		return false
 	}
-	s.indexing.Failed(err)
-	runtime.Goexit()
+	_ = s.fail("reading the index", err)
+	return true
+}
+
+// indexIsToBlame reports whether an error in loading the index calls for a new one. That can take hours,
+// and does not help if the whole disk fails.
+func (s *Store) indexIsToBlame(err error) bool {
+	if descriptors.Exhausted(err) || s.indexing.detachedBy() != nil {
+		return false
+	}
+	return !isDiskError(err) || s.readsFail() == nil
 }
 
 // flushIndex makes the index durable. A failure loses nothing, because the log has all unflushed
 // updates.
 func (s *Store) flushIndex() error {
 	// Pebble is already retrying; each further request would queue a memtable.
-	if err := s.idx.flushError(); err != nil {
+	if err := cmp.Or(s.indexing.detachedBy(), s.idx.flushError()); err != nil {
 		return err
 	}
-	return s.indexing.Flush(s.idx.db)
+	err := s.indexing.Flush(s.idx.db)
+	return cmp.Or(s.indexing.detachedBy(), err) // Pebble takes the flush that detaches the index for a success
 }

@@ -100,6 +100,9 @@ type indexFS struct {
 // Open implements vfs.FS.
 func (x indexFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := x.FS.Open(name, opts...)
+	if isDiskError(err) {
+		x.store.indexing.DelayRetry()
+	}
 	if err != nil || !x.store.reads.watched || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
@@ -124,7 +127,11 @@ func (t indexTable) Close() error {
 // ReadAt implements vfs.File. Nobody waits for the reads of a rebuild, so they are never given up.
 func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 	if t.store.rebuilding.Load() {
-		return t.File.ReadAt(p, off)
+		n, err := t.File.ReadAt(p, off)
+		if isDiskError(err) {
+			t.store.indexing.DelayRetry()
+		}
+		return n, err
 	}
 	if n, _ := readCached(t.fd, [][]byte{p}, off); n == len(p) {
 		return len(p), nil
@@ -136,7 +143,7 @@ func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 		n, err = t.File.ReadAt(own, off)
 		return err
 	}})
-	if errors.Is(err, errUnresponsive) {
+	if errors.Is(err, errUnresponsive) || isDiskError(err) {
 		t.store.indexing.DelayRetry()
 		return 0, err
 	}

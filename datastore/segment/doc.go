@@ -4,6 +4,7 @@
 //	seg-XXXXXXXX   fixed-size segments, numbered from 1
 //	free-XXXXXXXX  empty segments that are ready for reuse
 //	probe          a block that is overwritten to test an idle disk
+//	retired        an empty file that keeps a corrupting disk out of service
 //	idx/           a Pebble index of the segments, which can be rebuilt
 //
 // The segments form one log in the order of their numbers, and a segment is written only after
@@ -27,12 +28,13 @@
 // punched but their tombstones stay, so that replay deletes them from the older index again.
 //
 // A failed sync takes the store out of service, because the kernel may have dropped the pages
-// and a second sync would falsely succeed. Its blobs can still be read. A Salvage reads the
-// segments without an index, for disaster recovery.
+// and a second sync would falsely succeed. Its blobs can still be read. Once the disk works again,
+// the store is reopened from what is on the disk (reopen.go), unless it is retired (retire.go).
+// A Salvage reads the segments without an index, for disaster recovery.
 //
 // A disk that hangs makes the store unresponsive until it works again (watch.go). Callers then get
 // EDISK, also those that were already waiting (activity.go). Reads take turns at the disk
-// (readqueue.go).
+// (readqueue.go). A lack of inodes makes the store unresponsive too (inodes.go).
 //
 // # Invariants
 //

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,7 +30,7 @@ func faulty(fs vfs.FS, fn func(op errorfs.Op) error) vfs.FS {
 	}))
 }
 
-// A sync that fails takes the store out of service, for good: it is not tried
+// A sync that fails takes the store out of service: it is not tried
 // again, nothing of the batch is acknowledged, and what was there can be read.
 func TestSyncFails(t *testing.T) {
 	mem := vfs.NewMem()
@@ -130,15 +128,6 @@ func TestCloseFails(t *testing.T) {
 // service, and not the process with it. What it has can be read, and is all there when the
 // store is opened again.
 func TestManifestFails(t *testing.T) {
-	if os.Getenv(lostIndex) == "" {
-		// In a process of its own: what is lost is not closed, and its goroutines stay.
-		child := exec.Command(os.Args[0], "-test.run=^TestManifestFails$", "-test.v")
-		child.Env = append(os.Environ(), lostIndex+"=1")
-		if out, err := child.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: TestManifestFails") {
-			t.Errorf("%v\n%s", err, out)
-		}
-		return
-	}
 	for _, with := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, kind := range []errorfs.OpKind{errorfs.OpFileWrite, errorfs.OpFileSync} {
 			t.Run(fmt.Sprint(with, kind), func(t *testing.T) {

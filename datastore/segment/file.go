@@ -169,6 +169,14 @@ func (f *file) adviseRandom(random bool) {
 	f.random.Store(random)
 }
 
+// dropCache removes the file's clean pages from the page cache.
+func (f *file) dropCache() error {
+	if f.fd < 0 {
+		return nil
+	}
+	return unix.Fadvise(f.fd, 0, 0, unix.FADV_DONTNEED)
+}
+
 // allocate extends the file to size bytes, and reserves the space if the file system supports
 // it. It does not fill the file with zeros, which would double the bytes written.
 func (f *file) allocate(size int64) error {

@@ -26,8 +26,8 @@ const maxGap = 256 << 10
 // caller releases the result.
 //
 // Errors: ENOBLOB, ECORRUPT (the copy is corrupt), EIO, EINVAL (the range is empty or outside
-// the blob), EDISK (the store is closed or rebuilding its index, or its reads hang), EAGAIN (the
-// process is out of file descriptors, or the read has waited too long for its turn).
+// the blob), EDISK (the store is closed or rebuilding its index, or all its reads hang or fail),
+// EAGAIN (the process is out of file descriptors, or the read has waited too long for its turn).
 func (s *Store) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (Blocks, error) {
 	return s.readBlocks(ctx, key, off, n, nil)
 }
@@ -70,6 +70,9 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 			return Blocks{}, fmt.Errorf("segment: range %d+%d is outside blob %v of %d bytes: %w", off, n, key.Blob, info.Len, cluster.EINVAL)
 		}
 		b, err := s.readAt(key, info, loc, off, n, dst)
+		if errors.Is(err, cluster.EIO) && s.recovers() {
+			b, err = s.readAgain(key, info, loc, off, n, dst)
+		}
 		if err == nil {
 			s.read.Add(uint64(len(b.Data)))
 			return b, nil
@@ -90,6 +93,21 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 		}
 		info, loc = info2, loc2
 	}
+}
+
+// readAgain follows a readAt that has failed with EIO. A copy counts as unreadable only if it fails again
+// while the disk answers other reads. A brief fault of the whole disk would otherwise give clients
+// errors instead of a delay, and get the store retired.
+func (s *Store) readAgain(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
+	err := s.readsFail()
+	if err == nil {
+		return s.readAt(key, info, loc, off, n, dst)
+	}
+	if isDiskError(err) {
+		_ = s.fail("reading", err)
+		err = s.outOfService("reading", err)
+	}
+	return Blocks{}, err
 }
 
 func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {

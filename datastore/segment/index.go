@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -60,6 +61,8 @@ type index struct {
 	cache   *pebble.Cache
 	corrupt func(error) // reports corruption to the store
 
+	unreadable func(error) bool // see Store.indexUnreadable
+
 	flushErr  atomic.Pointer[error] // set while flushes fail for lack of space or descriptors
 	unflushed atomic.Int64          // updates since the last successful flush
 }
@@ -67,7 +70,11 @@ type index struct {
 // openIndex opens the index, or creates a new one if it is unreadable.
 func (s *Store) openIndex() (*index, error) {
 	dir := s.indexDir()
-	x := &index{cache: pebble.NewCache(s.opts.IndexCache), corrupt: s.indexCorrupt}
+	x := &index{cache: pebble.NewCache(s.opts.IndexCache), corrupt: s.indexCorrupt, unreadable: s.indexUnreadable}
+	s.indexing.detached.Store(nil)
+	if s.mode == readOnly {
+		s.indexing.detached.Store(&errDetached)
+	}
 	open := func() (*pebble.DB, error) {
 		o := &pebble.Options{
 			FS:                          s.indexing.Watch,
@@ -78,7 +85,8 @@ func (s *Store) openIndex() (*index, error) {
 			MemTableStopWritesThreshold: neverStall,
 			L0StopWritesThreshold:       neverStall,
 			MaxOpenFiles:                256,
-			Logger:                      pebbleLog{s.log, s.indexLost},
+			Logger:                      pebbleLog{s.log},
+			DisableAutomaticCompactions: s.mode == readOnly,
 			EventListener: &pebble.EventListener{
 				BackgroundError: s.indexFailed,
 				DataCorruption:  func(i pebble.DataCorruptionInfo) { s.indexCorrupt(i.Details) },
@@ -93,7 +101,7 @@ func (s *Store) openIndex() (*index, error) {
 		return pebble.Open(dir, o)
 	}
 	db, err := open()
-	if err != nil && !descriptors.Exhausted(err) {
+	if err != nil && s.indexIsToBlame(err) {
 		s.log.Warn("index is unreadable and will be rebuilt from the segments", "dir", dir, "err", err)
 		if err = s.removeIndex(); err == nil {
 			db, err = open()
@@ -101,7 +109,7 @@ func (s *Store) openIndex() (*index, error) {
 	}
 	if err != nil {
 		x.cache.Unref()
-		return nil, fmt.Errorf("opening the index: %w", err)
+		return nil, fmt.Errorf("opening the index: %w", cmp.Or(s.indexWriteError(), err))
 	}
 	x.db = db
 	return x, nil
@@ -145,6 +153,8 @@ func (x *index) readError(err error) error {
 		return errRebuilding
 	case errors.Is(err, errUnresponsive):
 		return err
+	case errors.Is(err, syscall.EIO) && x.unreadable(err):
+		return fmt.Errorf("segment: index: %w: %w", err, cluster.EDISK)
 	}
 	return fmt.Errorf("segment: index: %w: %w", err, cluster.EIO)
 }
@@ -155,13 +165,9 @@ func (x *index) close() error {
 	return err
 }
 
-// pebbleLog logs Pebble's errors. Pebble calls Fatalf when it cannot continue. If a system call
-// failed, Fatalf calls failed, which must not return once the index is open, because Pebble's
-// state is then inconsistent. Any other cause is a bug and panics.
-type pebbleLog struct {
-	log    *slog.Logger
-	failed func(error)
-}
+// pebbleLog logs Pebble's errors. Pebble calls Fatalf when it cannot continue. It never sees the errors
+// of the disk that would cause that (detach.go), so the cause is a bug, and Fatalf panics.
+type pebbleLog struct{ log *slog.Logger }
 
 func (l pebbleLog) Infof(string, ...any) {}
 func (l pebbleLog) Errorf(f string, args ...any) {
@@ -169,13 +175,6 @@ func (l pebbleLog) Errorf(f string, args ...any) {
 }
 
 func (l pebbleLog) Fatalf(f string, args ...any) {
-	for _, a := range args {
-		var errno syscall.Errno
-		if err, ok := a.(error); ok && errors.As(err, &errno) {
-			l.failed(err)
-			return
-		}
-	}
 	l.log.Error("index", "err", fmt.Sprintf(f, args...))
 	panic(fmt.Sprintf("segment: index: "+f, args...))
 }

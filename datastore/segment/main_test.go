@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
-	"os"
 	"sync"
 	"testing"
 
@@ -16,15 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// lostIndex is set where tests leave an index open that can't be closed.
-const lostIndex = "HAWSER_TEST_LOST_INDEX"
-
-func TestMain(m *testing.M) {
-	if os.Getenv(lostIndex) != "" {
-		os.Exit(m.Run())
-	}
-	goleak.VerifyTestMain(m)
-}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const testSegment = 128 << 10
 

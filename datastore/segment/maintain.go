@@ -27,6 +27,7 @@ func (s *Store) wakeUp() {
 // maintain is the store's maintenance goroutine.
 func (s *Store) maintain() {
 	defer s.stopped.Done()
+	defer s.saveRetirement()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	last := time.Now()
@@ -36,6 +37,12 @@ func (s *Store) maintain() {
 			return
 		case <-timer.C:
 		case <-s.wake:
+		case result := <-s.reopenRequests:
+			result <- s.reopenOnRequest()
+		}
+		s.saveRetirement()
+		if s.mayReturn() {
+			s.reviewFailure()
 		}
 		if s.Failed() == nil && (s.indexing.corrupt.Load() || s.rebuilding.Load()) {
 			s.rebuild()
@@ -46,14 +53,19 @@ func (s *Store) maintain() {
 				last = time.Now()
 			}
 		}
-		timer.Reset(reclaimEvery)
+		if s.mayReturn() || s.noInodes.Load() {
+			timer.Reset(probeAfter)
+		} else {
+			timer.Reset(reclaimEvery)
+		}
 	}
 }
 
 // upkeep prepares a segment, flushes the index and reclaims space. Small amounts are reclaimed
 // only if due is set.
 func (s *Store) upkeep(due bool) {
-	if err := s.Prepare(); err != nil {
+	s.checkInodes()
+	if err := s.Prepare(); err != nil && !s.noInodes.Load() {
 		s.log.Warn("failed to prepare a spare segment", "err", err)
 	}
 	if no := s.applied.Load(); no != s.flushed && s.idx.flushError() == nil {
@@ -63,7 +75,7 @@ func (s *Store) upkeep(due bool) {
 			s.log.Warn("failed to flush the index", "err", err)
 		}
 	}
-	if due || s.dead.Load() >= reclaimBytes || s.short() {
+	if due || !s.noInodes.Load() && (s.dead.Load() >= reclaimBytes || s.short()) {
 		if _, err := s.Reclaim(); err != nil {
 			s.log.Warn("failed to reclaim space", "err", err)
 		}

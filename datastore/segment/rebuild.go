@@ -1,8 +1,10 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/descriptors"
@@ -10,7 +12,7 @@ import (
 )
 
 // maxRebuilds is how often an open store rebuilds its index. A disk that
-// corrupts the index more often has failed.
+// corrupts the index more often is retired.
 const maxRebuilds = 3
 
 var errRebuilding = fmt.Errorf("segment: store is unavailable until its corrupt index is rebuilt: %w", cluster.EDISK)
@@ -28,27 +30,51 @@ func (s *Store) indexCorrupt(err error) {
 	}
 }
 
-// load opens the index and the segments and replays the log. It replaces an
+// A loadMode says whether loading a store may write to its disk.
+type loadMode uint8
+
+const (
+	readWrite loadMode = iota
+	readOnly           // for a store that is out of service
+)
+
+// load opens the index and the segments and replays the log. If it may write, it replaces an
 // index that is known or found to be corrupt.
-func (s *Store) load() (err error) {
+func (s *Store) load(mode loadMode) (err error) {
 	for range 2 {
-		if err = s.unload(); err != nil {
-			return err
+		if err := s.unload(); err != nil {
+			s.log.Warn("failed to close the index", "err", err)
+		}
+		s.mode = mode
+		if mode == readWrite && s.indexing.corrupt.Load() {
+			if err := s.removeIndex(); err != nil {
+				return err
+			}
 		}
 		if s.idx, err = s.openIndex(); err != nil {
 			return err
 		}
-		s.indexing.open.Store(true)
-		if err = s.recover(); !s.indexing.corrupt.Load() || s.Failed() != nil {
+		if err = s.recover(); !s.indexing.corrupt.Load() || s.currentFailure() != nil {
 			break
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	s.indexing.inUse.Store(true) // first, so that no error falls between the two
+	return s.indexWriteError()
 }
 
-// unload undoes load, and deletes the index if it is corrupt. No operation may
-// be in flight.
-func (s *Store) unload() (err error) {
+// indexWriteError returns the error that has detached an index which was meant to be written, or nil.
+func (s *Store) indexWriteError() error {
+	if s.mode == readOnly {
+		return nil
+	}
+	return s.indexing.detachedBy()
+}
+
+// unload undoes load. No operation may be in flight.
+func (s *Store) unload() error {
 	for _, g := range s.segs {
 		g.closeFile()
 	}
@@ -58,19 +84,28 @@ func (s *Store) unload() (err error) {
 	s.blobs.Store(0)
 	s.used.Store(0)
 	s.dead.Store(0)
-	if s.indexing.lost.Load() {
+	if s.idx == nil {
 		return nil
 	}
-	if s.idx != nil {
-		err = s.idx.close()
-		s.idx = nil
-		s.indexing.open.Store(false)
-	}
-	// A failed disk may not be able to write a new index: keep what is readable.
-	if s.indexing.corrupt.Load() && s.Failed() == nil {
-		return s.removeIndex()
+	s.indexing.inUse.Store(false)
+	attached := s.indexing.detachedBy() == nil
+	err := s.idx.close()
+	s.idx = nil
+	if attached {
+		return cmp.Or(err, s.indexing.detachedBy())
 	}
 	return err
+}
+
+// suspend refuses further operations, and waits for those in flight. It does not queue for the lock,
+// because new operations would then wait behind a slow one instead of failing.
+func (s *Store) suspend() {
+	s.rebuilding.Store(true)
+	for !s.ops.TryLock() {
+		time.Sleep(10 * time.Millisecond)
+	}
+	s.ops.Unlock()
+	s.detached.Wait()
 }
 
 // removeIndex durably deletes the closed index.
@@ -90,14 +125,11 @@ func (s *Store) removeIndex() error {
 // the next Open resumes from the new index's position.
 func (s *Store) rebuild() {
 	if s.rebuilds == maxRebuilds {
-		_ = s.fail("reading the index", fmt.Errorf("corrupt again after %d rebuilds", maxRebuilds))
+		s.Retire(fmt.Sprintf("its index is corrupt again after %d rebuilds", maxRebuilds))
 		return
 	}
-	s.ops.Lock() // waits for the operations in flight
-	s.rebuilding.Store(true)
-	s.ops.Unlock()
-	s.detached.Wait()
-	switch err := s.load(); {
+	s.suspend()
+	switch err := s.load(readWrite); {
 	case err == nil:
 		s.rebuilds++
 		s.rebuilding.Store(false)

@@ -3,17 +3,19 @@ package segment
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
-	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/fsync"
 )
 
 // replayCheckpoint is how many segments a long replay reads between saving and
@@ -26,7 +28,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	if err := s.loadIndex(); err != nil {
-		if !descriptors.Exhausted(err) {
+		if s.indexIsToBlame(err) {
 			s.indexCorrupt(err)
 		}
 		return err
@@ -52,7 +54,7 @@ func (s *Store) recover() error {
 		if err := s.replay(s.segs[no], unsynced); err != nil {
 			return err
 		}
-		if (i+1)%replayCheckpoint == 0 {
+		if (i+1)%replayCheckpoint == 0 && s.mode == readWrite {
 			s.log.Info("replaying segments into the index", "done", i+1, "total", len(nos))
 			if err := s.flushIndex(); err != nil && !outOfSpace(err) {
 				return err
@@ -60,33 +62,90 @@ func (s *Store) recover() error {
 		}
 	}
 	s.arrange(nos)
-	for _, g := range []*seg{s.active, s.next} {
-		if g == nil {
-			continue
-		}
-		var err error
-		if g.f, err = s.openSegment(g.no); err != nil {
-			return err
-		}
-	}
 	s.applied.Store(s.pos.seg)
 	// Skip far ahead in the sequence. A record from before the crash that replay did not find,
 	// because an earlier one was torn, must never be accepted after the records that are written
 	// from now on.
-	s.seq = s.pos.seq + 1<<32
+	s.seq = max(s.seq, s.pos.seq) + 1<<32
+	if s.mode == readOnly {
+		return nil
+	}
+	return s.openTail()
+}
+
+// openTail opens the segments that receive the next records.
+func (s *Store) openTail() (err error) {
+	for _, g := range []*seg{s.active, s.next} {
+		if g == nil {
+			continue
+		}
+		if g.f, err = s.openSegment(g.no); err != nil {
+			return err
+		}
+	}
+	if s.next == nil {
+		return nil
+	}
+	// A sync may have failed while this segment was made. The disk may then lack its name, or still have the
+	// header of a free segment, which would hide its future records.
+	if err := fsync.DirOn(s.fs, s.dir); err != nil {
+		return err
+	}
+	if err := s.writeHeader(s.next.f, s.next.no); err != nil {
+		return err
+	}
+	return s.next.f.Sync()
+}
+
+// segmentToReplay opens a segment as the load's mode allows. The caller drops it.
+func (s *Store) segmentToReplay(no uint32) (*file, error) {
+	if s.mode == readWrite {
+		return s.openSegment(no)
+	}
+	f, err := s.fs.Open(s.segmentPath(no))
+	if err != nil {
+		return nil, err
+	}
+	return newFile(f), nil
+}
+
+// readLog reads from a segment that is being loaded. If the store is only to be read, a bad sector reads as
+// zeros, so that it costs one record and not all the others.
+func (s *Store) readLog(f vfs.File, p []byte, off int64) error {
+	err := readFullAt(f, p, off)
+	if err == nil || s.mode == readWrite {
+		return err
+	}
+	for block := range slices.Chunk(p, Align) {
+		if err := readFullAt(f, block, off); err != nil {
+			if !isDiskError(err) || s.readsFail() != nil {
+				return err
+			}
+			clear(block)
+		}
+		off += Align
+	}
 	return nil
 }
 
+// syncSegment makes sure that replay reads only what is durable. After a failed sync, the page cache can
+// hold records that are not on the disk, and that no later sync writes. Such a record must not enter the
+// index, because a repeated put would be acknowledged without a write.
 func (s *Store) syncSegment(no uint32) error {
 	if err := s.interrupted(); err != nil {
 		return err
 	}
-	f, err := s.openSegment(no)
+	f, err := s.segmentToReplay(no)
 	if err != nil {
 		return err
 	}
 	defer f.drop()
-	return f.Sync()
+	if s.mode == readWrite {
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	return f.dropCache()
 }
 
 // interrupted returns the reason to abandon recovery, if there is one.
@@ -95,8 +154,14 @@ func (s *Store) interrupted() error {
 	case <-s.stop:
 		return errClosed
 	default:
-		return cmp.Or(s.Failed(), s.idx.admit())
 	}
+	if s.mode == readWrite {
+		return cmp.Or(s.currentFailure(), s.indexWriteError(), s.idx.admit())
+	}
+	if s.idx.unflushed.Load() >= maxUnflushed {
+		return errors.New("the index lacks too many records to keep them in memory")
+	}
+	return nil
 }
 
 // listSegments reads the files' headers and tells free segments from those of the log.
@@ -121,7 +186,7 @@ func (s *Store) listSegments() error {
 			return err
 		}
 		var h [Align]byte
-		if err := cmp.Or(readFullAt(f, h[:], 0), f.Close()); err != nil {
+		if err := cmp.Or(s.readLog(f, h[:], 0), f.Close()); err != nil {
 			return fmt.Errorf("reading %s: %w", name, err)
 		}
 		if err := checkSegmentVersion(h[:], &s.super.uuid); err != nil {
@@ -201,7 +266,7 @@ func (s *Store) replay(g *seg, unsynced bool) error {
 	if err := s.interrupted(); err != nil {
 		return err
 	}
-	f, err := s.openSegment(g.no)
+	f, err := s.segmentToReplay(g.no)
 	if err != nil {
 		return err
 	}
@@ -330,7 +395,7 @@ func (sc *scanner) bytes(off int64, n int) ([]byte, error) {
 	if off < sc.at || off+int64(n) > sc.at+int64(sc.have) {
 		sc.at, sc.have = off, 0
 		k := min(scanSize, sc.s.segSize-off)
-		if err := sc.g.f.readFull(sc.buf.B[:k], off); err != nil {
+		if err := sc.s.readLog(sc.g.f, sc.buf.B[:k], off); err != nil {
 			return nil, fmt.Errorf("reading segment %d at %d: %w", sc.g.no, off, err)
 		}
 		sc.have = int(k)
@@ -392,7 +457,7 @@ func (sc *scanner) payload(e *entry, sums checksum.Sums) (bool, error) {
 	}
 	p := bufpool.Get(int(r.info.Len))
 	defer p.Release()
-	if err := sc.g.f.readFull(p.B, r.off+r.head); err != nil {
+	if err := sc.s.readLog(sc.g.f, p.B, r.off+r.head); err != nil {
 		return false, fmt.Errorf("reading segment %d at %d: %w", r.seg, r.off, err)
 	}
 	if sums.Verify(p.B) >= 0 {
@@ -407,6 +472,9 @@ func (sc *scanner) payload(e *entry, sums checksum.Sums) (bool, error) {
 // void erases a corrupt record's header, so that a later scan that does not verify payloads
 // cannot accept it.
 func (sc *scanner) void(off int64) error {
+	if sc.s.mode == readOnly {
+		return nil
+	}
 	sc.have = 0
 	err := sc.g.f.write(off, zeros[:Align])
 	if err == nil {

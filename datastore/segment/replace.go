@@ -106,9 +106,3 @@ func (s *Store) ListAll(after cluster.BlobKey, n int) ([]Info, error) {
 	})
 	return infos, err
 }
-
-// Retire takes the store out of service for the given reason. It accepts no more blobs, but the
-// existing ones can still be read.
-func (s *Store) Retire(reason string) {
-	_ = s.fail("retired", errors.New(reason))
-}

@@ -77,6 +77,10 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 		}
 	}
 	f, err := openFile(s.fs, name, s.opts.Buffered)
+	if s.lacksInodes(err) {
+		s.noInodes.Store(true)
+		return nil, s.unresponsiveError(errNoInodes)
+	}
 	if err != nil {
 		return nil, s.ioError("making a segment", err)
 	}
@@ -88,9 +92,7 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 	}
 	// A reused segment has holes, so it needs allocating too.
 	if err = f.allocate(s.segSize); err == nil {
-		var h [Align]byte
-		encodeSegmentHeader(h[:], segmentMagic, no, &s.super.uuid)
-		err = f.write(0, h[:])
+		err = s.writeHeader(f, no)
 	}
 	if err != nil {
 		// The file has no records, so it can be removed.
@@ -103,6 +105,13 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 		return nil, s.fail("syncing a new segment", err)
 	}
 	return f, nil
+}
+
+// writeHeader marks a file as a segment of the log.
+func (s *Store) writeHeader(f *file, no uint32) error {
+	var h [Align]byte
+	encodeSegmentHeader(h[:], segmentMagic, no, &s.super.uuid)
+	return f.write(0, h[:])
 }
 
 func (s *Store) fullError() error {

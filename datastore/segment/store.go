@@ -33,7 +33,7 @@ type Store struct {
 	log      *slog.Logger
 	super    super
 	cluster  atomic.Pointer[string] // super.clusterID, for readers without a lock
-	lock     io.Closer
+	lock     io.Closer              // nil if the disk has refused it
 	idx      *index
 	indexing indexing
 	segSize  int64
@@ -42,20 +42,28 @@ type Store struct {
 	ops    sync.RWMutex // held for reading by each operation, for writing by Close
 	closed bool
 
-	failure atomic.Pointer[error]
+	failure atomic.Pointer[error] // the first since the store was opened or reopened
+	outage  atomic.Pointer[error] // an earlier failure, until reopening has succeeded
+	retired atomic.Pointer[error]
+
+	reopenRequests  chan chan error // see Reopen
+	holdDown        holdDown
+	retirementSaved bool     // owned by the maintenance goroutine
+	mode            loadMode // of the last load
 
 	readQueue *ioqueue.Queue // see readqueue.go
 
 	reads, writes activity
 	detached      sync.WaitGroup        // writes, which may outlast their callers
 	unresponsive  atomic.Pointer[error] // see Unresponsive
+	noInodes      atomic.Bool           // see inodes.go
 	probing       chan struct{}         // holds a token for each probe in flight
 	released      chan struct{}         // closed when Close has finished
 
 	measuring atomic.Bool           // see RecentUsage
 	measured  atomic.Pointer[Usage] // the result of the last measurement
 
-	rebuilding atomic.Bool // operations are refused; set under ops
+	rebuilding atomic.Bool // operations are refused; see suspend
 	rebuilds   int         // completed since Open
 
 	files *fileCache // segments that are open for reading
@@ -136,13 +144,15 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		stop:     make(chan struct{}),
 		probing:  make(chan struct{}, 2),
 		released: make(chan struct{}),
+
+		reopenRequests: make(chan chan error),
 	}
 	s.readQueue = ioqueue.New(readLimit(cluster.SSD), nil)
 	// Close need not wait for reads, which use only files that they hold open.
 	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() })
 	s.writes.init("writing", opts.Timeout > 0, s.detached.Go)
 	s.drained = sync.NewCond(&s.mu)
-	s.indexing.Watch = background.New(indexFS{opts.FS, s})
+	s.indexing.Watch = background.New(indexFS{detachableFS{opts.FS, s}, s})
 	s.files = newFileCache(s.fs, s.segmentPath)
 	if opts.MustExist {
 		names, err := s.fs.List(dir)
@@ -152,12 +162,13 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		if !slices.ContainsFunc(names, isStoreFile) {
 			return nil, fmt.Errorf("segment: %s: %w", dir, ErrNoStore)
 		}
-	}
-	if err := s.fs.MkdirAll(dir, 0o700); err != nil {
+	} else if err := s.fs.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
-	if s.lock, err = s.fs.Lock(s.fs.PathJoin(dir, "LOCK")); err != nil {
-		return nil, fmt.Errorf("segment: store %s is not writable, or is in use by another process: %w", dir, err)
+	mayBeReadable := func(err error) bool { return opts.MustExist && s.recovers() && refusesWrites(err) }
+	lockErr := s.takeLock()
+	if lockErr != nil && !mayBeReadable(lockErr) {
+		return nil, fmt.Errorf("segment: store %s is not writable, or is in use by another process: %w", dir, lockErr)
 	}
 	defer func() {
 		if err != nil {
@@ -168,7 +179,16 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
 	s.spare = max(2*Align, min(s.segSize/1024, 256<<10)&^(Align-1))
-	if err := s.load(); err != nil {
+	if err = lockErr; err == nil {
+		err = s.load(readWrite)
+	}
+	if mayBeReadable(err) {
+		err = s.loadToRead(err)
+	}
+	if err == nil {
+		err = s.loadRetirement()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("segment: store %s: %w", dir, err)
 	}
 	s.measured.Store(new(s.Usage()))
@@ -180,6 +200,25 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		go s.maintain()
 	}
 	return s, nil
+}
+
+// takeLock locks the store's directory, in place of any earlier lock.
+func (s *Store) takeLock() error {
+	_ = s.releaseLock() // the descriptor is closed even after an error
+	lock, err := s.fs.Lock(s.fs.PathJoin(s.dir, "LOCK"))
+	if err == nil {
+		s.lock = lock
+	}
+	return err
+}
+
+func (s *Store) releaseLock() error {
+	lock := s.lock
+	if lock == nil {
+		return nil
+	}
+	s.lock = nil
+	return lock.Close()
 }
 
 func (s *Store) openSuper() error {
@@ -261,21 +300,34 @@ func (s *Store) SetClusterID(id string) error {
 }
 
 // Failed returns the reason why the store is out of service, or nil. The failure lasts until the
-// store is reopened.
+// store is reopened; see Options.HoldDown.
 func (s *Store) Failed() error {
-	if p := s.failure.Load(); p != nil {
-		return *p
+	// reopen sets outage before it clears failure, so they are read in the opposite order.
+	return cmp.Or(loadError(&s.retired), s.currentFailure(), loadError(&s.outage))
+}
+
+// currentFailure is Failed without what happened before the store began to reopen.
+func (s *Store) currentFailure() error { return loadError(&s.failure) }
+
+func loadError(p *atomic.Pointer[error]) error {
+	if err := p.Load(); err != nil {
+		return *err
 	}
 	return nil
 }
 
 // fail takes the store out of service.
 func (s *Store) fail(what string, err error) error {
-	err = fmt.Errorf("segment: store %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
+	err = s.outOfService(what, err)
 	if s.failure.CompareAndSwap(nil, &err) {
 		s.log.Error("disk failed, store is out of service", event.Disk.Attr(), "what", what, "err", err)
+		s.wakeUp()
 	}
-	return s.Failed()
+	return cmp.Or(s.Failed(), err)
+}
+
+func (s *Store) outOfService(what string, err error) error {
+	return fmt.Errorf("segment: store %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
 }
 
 var errClosed = fmt.Errorf("segment: store is closed: %w", cluster.EDISK)
@@ -309,9 +361,9 @@ func (s *Store) Close() error {
 	s.ops.Unlock()
 	defer close(s.released)
 	close(s.stop)
+	s.stopped.Wait() // first, because the maintenance goroutine starts writes
 	s.detached.Wait()
 	s.awaitProbes()
-	s.stopped.Wait()
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
 	if s.Failed() != nil {
@@ -330,8 +382,15 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.release())
 }
 
-// release closes the segments, the index, the staging memory and the lock file.
-func (s *Store) release() error { return errors.Join(s.unload(), s.staging.close(), s.lock.Close()) }
+// release closes the segments, the index, the staging memory and the lock file. It deletes a corrupt index.
+func (s *Store) release() error {
+	err := s.unload()
+	// A failed disk may not be able to write a new index: keep what is readable.
+	if s.indexing.corrupt.Load() && s.Failed() == nil {
+		err = s.removeIndex()
+	}
+	return errors.Join(err, s.staging.close(), s.releaseLock())
+}
 
 func (s *Store) indexDir() string { return s.fs.PathJoin(s.dir, "idx") }
 

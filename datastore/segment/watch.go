@@ -88,7 +88,7 @@ func (s *Store) watch() {
 		}
 		s.judge(&writes)
 		s.judge(&reads)
-		s.setUnresponsive(cmp.Or(writes.fault, reads.fault))
+		s.setUnresponsive(cmp.Or(writes.fault, reads.fault, s.inodeFault()))
 	}
 }
 
@@ -135,7 +135,7 @@ func (s *Store) runProbe(a *activity, probe func() error) {
 		return
 	}
 	err := probe()
-	if errors.Is(err, unix.EIO) || errors.Is(err, unix.EROFS) {
+	if isDiskError(err) {
 		a.probeErr.Store(&err)
 	} else {
 		a.probeErr.Store(nil)
@@ -150,11 +150,16 @@ func (s *Store) awaitProbes() {
 	}
 }
 
-// probeWrite writes and syncs a block in the way that records are written.
+// probeWrite is the watch's test of writes. A failed store needs it only while it is being reopened, which may hang.
 func (s *Store) probeWrite() error {
-	if s.Failed() != nil {
+	if s.Failed() != nil && !s.rebuilding.Load() {
 		return nil
 	}
+	return s.writeProbeFile()
+}
+
+// writeProbeFile writes and syncs a block in the way that records are written.
+func (s *Store) writeProbeFile() error {
 	f, err := openFile(s.fs, s.fs.PathJoin(s.dir, probeFile), s.opts.Buffered)
 	if err != nil {
 		return err
@@ -169,6 +174,16 @@ func (s *Store) probeWrite() error {
 		return err
 	}
 	return f.SyncData()
+}
+
+// readsFail returns an error if the disk fails or hangs even for the probe's read. That tells a fault of
+// the whole disk from a bad sector.
+func (s *Store) readsFail() error {
+	err := s.reads.run(operation{do: s.probeRead})
+	if isDiskError(err) || errors.Is(err, errUnresponsive) {
+		return err
+	}
+	return nil
 }
 
 // probeRead reads the superblock, which exists even on a full disk, past the page cache.

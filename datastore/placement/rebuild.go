@@ -12,37 +12,52 @@ import (
 )
 
 // Shard fills dst with the whole shard i+1 of a coded blob. It copies the shard from member i,
-// and rebuilds it if that fails. crc is the recorded checksum of the whole blob. Before each
-// read, pay is called with its size and may block to limit the rate.
+// and rebuilds it if that fails. A member that is down is tried last. crc is the recorded checksum
+// of the whole blob. Before each read, pay is called with its size and may block to limit the rate.
 //
 // The errors are those of Rebuild and pay.
 func (p *Placement) Shard(ctx context.Context, g cluster.GroupID, c Coded, crc uint32, i int, dst []byte, pay func(bytes int) error) error {
 	if err := c.check(i, dst); err != nil {
 		return err
 	}
-	if id := c.Members[i]; id != 0 {
-		if _, up := p.cfg.Map.Addr(id); up || p.cfg.Client.Local(id) {
-			if err := pay(len(dst)); err != nil {
-				return err
-			}
-			key := cluster.BlobKey{Group: g, Blob: c.Blob, Shard: uint8(i + 1)}
-			get, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
-			buf, err := p.getFrom(get, id, key, 0, uint32(len(dst)))
-			cancel()
-			if err == nil {
-				copy(dst, buf.Bytes)
-				buf.Release()
-				return nil
-			}
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
+	id := c.Members[i]
+	up := false
+	if id != 0 {
+		_, heard := p.cfg.Map.Addr(id)
+		up = heard || p.cfg.Client.Local(id)
+	}
+	if up {
+		if copied, err := p.copyShard(ctx, g, c, i, dst, pay); copied || err != nil {
+			return err
 		}
 	}
 	if err := pay(len(dst) * int(c.Code.K)); err != nil {
 		return err
 	}
-	return p.Rebuild(ctx, g, c, crc, i, dst)
+	err := p.Rebuild(ctx, g, c, crc, i, dst)
+	if err != nil && id != 0 && !up {
+		// A store that has failed may still answer.
+		if copied, _ := p.copyShard(ctx, g, c, i, dst, pay); copied {
+			return nil
+		}
+	}
+	return err
+}
+
+// copyShard reads shard i+1 from its member into dst. A failed read is no error.
+func (p *Placement) copyShard(ctx context.Context, g cluster.GroupID, c Coded, i int, dst []byte, pay func(int) error) (copied bool, _ error) {
+	if err := pay(len(dst)); err != nil {
+		return false, err
+	}
+	get, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
+	defer cancel()
+	buf, err := p.getFrom(get, c.Members[i], cluster.BlobKey{Group: g, Blob: c.Blob, Shard: uint8(i + 1)}, 0, uint32(len(dst)))
+	if err != nil {
+		return false, ctx.Err()
+	}
+	defer buf.Release()
+	copy(dst, buf.Bytes)
+	return true, nil
 }
 
 // Rebuild reconstructs the whole shard i+1 of a coded blob into dst, from the shards of the

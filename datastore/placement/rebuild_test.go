@@ -175,6 +175,33 @@ func TestShard(t *testing.T) {
 	}
 }
 
+// TestShardOfFailedStore loses two shards, and has a third on a store that is down but answers. That shard cannot
+// be rebuilt, and must be copied.
+func TestShardOfFailedStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 100_000
+		w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
+		b, _ := w.putCoded(t, w.place(), code42, pattern(n))
+		want, dst := w.shardAt(t, b, 1), make([]byte, code42.ShardLen(n))
+		w.getErr = map[cluster.StoreID]error{3: cluster.EDISK, 4: cluster.EDISK}
+		p := New(Config{Map: downMap{w, 2}, Client: w, Hedge: time.Minute})
+		if err := p.Shard(bg, 1, b, checksum.Sum(pattern(n)), 1, dst, func(int) error { return nil }); err != nil || !bytes.Equal(dst, want) {
+			t.Errorf("the shard is wrong, or the error is %v", err)
+		}
+	})
+}
+
+// A downMap says that one store is down, without keeping it from answering.
+type downMap struct {
+	Map
+	down cluster.StoreID
+}
+
+func (m downMap) Addr(id cluster.StoreID) (string, bool) {
+	addr, up := m.Map.Addr(id)
+	return addr, up && id != m.down
+}
+
 // move gives a store a member's shard, which that has no more then.
 func (w *world) move(b *Coded, i int, to cluster.StoreID) {
 	key := cluster.BlobKey{Group: 1, Blob: b.Blob, Shard: uint8(i + 1)}

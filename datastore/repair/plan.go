@@ -35,6 +35,8 @@ type need struct {
 	to     cluster.StoreID // 0 if not chosen yet
 	up     int             // reachable members
 	spare  int             // how many more members the set can lose; negative if data is unreadable now
+
+	readable int // lost members that may answer reads
 }
 
 // NewPlan returns the next steps. It is a pure function.
@@ -149,6 +151,9 @@ func (p *planner) needOf(s *Set) (n need, ok bool) {
 	var lost, excused, draining, misplaced cluster.StoreID
 	for _, m := range s.Members {
 		st := p.stores[m]
+		if st != nil && st.Readable {
+			n.readable++
+		}
 		switch {
 		case st == nil || st.Lost:
 			if lost == 0 || s.BegunShard > 0 && s.shard(m) == s.BegunShard {
@@ -294,10 +299,10 @@ func (p *planner) move(needs []need) {
 // unreachable returns the reason why the set's data cannot be read for a move, or "".
 func (p *planner) unreachable(n *need) string {
 	switch from := p.stores[n.from]; {
-	case n.set.Code.IsZero() && n.up == 0:
+	case n.set.Code.IsZero() && n.up+n.readable == 0:
 		return "no member can be reached"
-	case !n.set.Code.IsZero() && n.spare < 0 && (n.reason == Lost || from == nil || !from.Up):
-		return fmt.Sprintf("only %d members are reachable, and decoding needs %d", n.up, n.set.Code.Takes())
+	case !n.set.Code.IsZero() && n.spare+n.readable < 0 && (n.reason == Lost || from == nil || !from.Up):
+		return fmt.Sprintf("only %d members are reachable, and decoding needs %d", n.up+n.readable, n.set.Code.Takes())
 	}
 	return ""
 }

@@ -21,6 +21,8 @@ func (s *Store) is(word string) bool {
 		s.Up = false
 	case "lost":
 		s.Up, s.Lost = false, true
+	case "readable":
+		s.Up, s.Lost, s.Readable = false, true, true
 	case "excused":
 		s.Up, s.Excused = false, true
 	case "draining":

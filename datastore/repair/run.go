@@ -128,11 +128,11 @@ func (r *Runner) forget() {
 	r.begun = map[cluster.ReplicaSetID]begun{}
 }
 
-// others returns all reachable stores, which are searched for blobs that no member has.
+// others returns all stores that may answer, which are searched for blobs that no member has.
 func (r *Runner) others(Set) (ids []cluster.StoreID) {
 	stores, _ := r.cfg.Look()
 	for i := range stores {
-		if stores[i].Up {
+		if stores[i].Up || stores[i].Readable {
 			ids = append(ids, stores[i].ID)
 		}
 	}

@@ -33,6 +33,8 @@ type Store struct {
 	Fill uint8
 	// Ahead means that it is fuller than most stores of a large cluster; see MarkAhead.
 	Ahead bool
+	// Readable means that it is lost, but may still answer reads. Its copies are a last resort.
+	Readable bool
 }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.

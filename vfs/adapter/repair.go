@@ -55,6 +55,8 @@ type RepairStores struct {
 	Group cluster.GroupID
 	// Up reports whether a store's shards count as available.
 	Up func(cluster.StoreID) bool
+	// Readable, if not nil, reports whether a store that is not up may still answer reads.
+	Readable func(cluster.StoreID) bool
 }
 
 // List implements repair.Stores.
@@ -71,21 +73,40 @@ func (p RepairStores) List(ctx context.Context, id cluster.StoreID, after cluste
 	return copies, err
 }
 
-// Pull implements repair.Stores. It skips sources that are down. The pull is urgent if one
-// more failure would lose data.
+// Pull implements repair.Stores. It reads from a failed store only if no store that is up has the
+// blob, and skips those that are down.
 func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, from []cluster.StoreID) (bool, error) {
-	q := &blob.PullRequest{
-		Key: cluster.BlobKey{Group: p.Group, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,
-	}
+	var working, failed []blob.Source
 	for _, id := range from {
-		if addr, up := p.Blobs.Locate(id); up && len(q.Sources) < blob.MaxSources {
-			q.Sources = append(q.Sources, blob.Source{Store: id, Addr: addr})
+		switch addr, up := p.Blobs.Locate(id); {
+		case up:
+			working = append(working, blob.Source{Store: id, Addr: addr})
+		case p.Readable != nil && p.Readable(id):
+			failed = append(failed, blob.Source{Store: id, Addr: addr})
 		}
 	}
-	if len(q.Sources) == 0 {
+	if len(working) == 0 {
+		return p.pullFrom(ctx, to, b, set, failed)
+	}
+	copied, err := p.pullFrom(ctx, to, b, set, working)
+	if err != nil && len(failed) > 0 {
+		// The first error stands. A dead disk must not make a blob that is gone seem out of reach, which would end the move.
+		if copied, err := p.pullFrom(ctx, to, b, set, failed); err == nil {
+			return copied, nil
+		}
+	}
+	return copied, err
+}
+
+// pullFrom makes a store fetch a blob from sources. The pull is urgent if one more failure would lose data.
+func (p RepairStores) pullFrom(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, sources []blob.Source) (bool, error) {
+	if len(sources) == 0 {
 		return false, cluster.EAGAIN.Errorf("no store with a copy of blob %v is reachable", b.ID)
 	}
-	q.Urgent = set.Copies > 1 && len(q.Sources) == 1
+	q := &blob.PullRequest{
+		Key: cluster.BlobKey{Group: p.Group, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,
+		Sources: sources[:min(len(sources), blob.MaxSources)], Urgent: set.Copies > 1 && len(sources) == 1,
+	}
 	addr, _ := p.Blobs.Locate(to)
 	r, err := p.Blobs.Client.Pull(ctx, addr, to, q)
 	if errors.Is(err, cluster.ECONFLICT) {

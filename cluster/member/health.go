@@ -170,6 +170,7 @@ func (hc *health) beat() heartbeat {
 	if hc.cfg.HookFaults != nil && hc.local.Level() >= cluster.Level5 {
 		b.Hooks = hc.cfg.HookFaults()
 	}
+	b.Crashes = hc.crashes(hc.cfg.Self)
 	if hc.cfg.RDMA != nil {
 		b.RDMA = hc.cfg.RDMA()
 	}
@@ -188,6 +189,17 @@ func (hc *health) beat() heartbeat {
 		}
 	}
 	return b
+}
+
+// crashes returns the result of a node's Config.Crashes, as far as it is known here.
+func (hc *health) crashes(id cluster.NodeID) int {
+	switch {
+	case id != hc.cfg.Self:
+		return hc.view().Crashes[id]
+	case hc.cfg.Crashes != nil:
+		return hc.cfg.Crashes()
+	}
+	return 0
 }
 
 // Know implements [Node.Know].

@@ -97,6 +97,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		storesOf:   map[cluster.NodeID][]cluster.StoreID{},
 		Hooks:      map[cluster.NodeID]HookFaults{},
 		Findings:   map[cluster.NodeID]findings{},
+		Crashes:    map[cluster.NodeID]int{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(nodes),
@@ -125,6 +126,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			}
 			if f := w.beat.Findings; len(f.Unknown)+len(f.Junctions) > 0 && t.Up[node.ID] {
 				t.Findings[node.ID] = f
+			}
+			if w.beat.Crashes > 0 && node.State == registry.NodeUp {
+				t.Crashes[node.ID] = w.beat.Crashes
 			}
 			if len(w.beat.CatchingUp) > 0 {
 				t.CatchingUp[node.ID] = w.beat.CatchingUp

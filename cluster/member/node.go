@@ -43,6 +43,9 @@ type Config struct {
 	Busy func() bool
 	// HookFaults, if not nil, is called with every heartbeat and must not block.
 	HookFaults func() HookFaults
+	// Crashes, if not nil, returns the number of recent crashes while the node keeps crashing, and otherwise 0.
+	// It is called with every heartbeat and must not block.
+	Crashes func() int
 	// RDMA, if not nil, is called with every heartbeat and must not block.
 	RDMA func() RDMAState
 	// ClientNetwork, if not nil, lets the node check that clients can reach it, from feature level 7 on.

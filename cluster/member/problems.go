@@ -100,6 +100,9 @@ func (d *diagnosis) nodes() {
 			}
 			d.Add(kind, string(node.ID), "node %s is sick: %s", node.ID, cause)
 		}
+		if crashes := d.n.health.crashes(node.ID); crashes > 0 {
+			d.Add(problem.NodeCrashing, string(node.ID), "node %s keeps crashing (%d times in the last few minutes)", node.ID, crashes)
+		}
 		if _, expected := planned.Of(node.ID); node.State == registry.NodeDown && !expected {
 			d.Add(problem.NodeDown, string(node.ID), "node %s is down (since %s)", node.ID, time.Unix(0, int64(node.Since)).UTC().Format(time.RFC3339))
 		}

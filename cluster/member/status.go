@@ -49,6 +49,8 @@ type NodeStatus struct {
 	// A sick node still sends heartbeats, so its State stays "up".
 	Sick string    `json:"sick,omitempty"`
 	RDMA RDMAState `json:"rdma,omitempty"` // as last reported to the leader
+	// Crashes is the number of its recent crashes while it keeps crashing, and otherwise 0.
+	Crashes int `json:"crashes,omitempty"`
 	// MaintenanceUntil is when its maintenance expires, if it has one.
 	MaintenanceUntil time.Time `json:"maintenance_until,omitzero"`
 }
@@ -171,6 +173,7 @@ func (n *Node) Status() Status {
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
 			FrontEnd: t.FrontEnds[node.ID] && !t.Clients[node.ID].Failed(),
 			Draining: node.Draining, Sick: n.monitor.cause(node.ID), RDMA: t.RDMA[node.ID], MaintenanceUntil: until,
+			Crashes: n.health.crashes(node.ID),
 		})
 	}
 	for _, store := range r.Stores() {

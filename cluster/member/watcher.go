@@ -75,6 +75,8 @@ type heartbeat struct {
 	Clients clientnet.Report `json:"clients,omitempty"`
 	// Findings is ignored by earlier releases.
 	Findings findings `json:"findings,omitzero"`
+	// Crashes is the result of Config.Crashes. Earlier releases ignore it.
+	Crashes int `json:"crashes,omitempty"`
 }
 
 // A table is the reply of the leader of group 0: its current view of which nodes and stores are
@@ -100,6 +102,9 @@ type table struct {
 
 	// Findings has the nodes with any heartbeat.Findings, like Hooks in full.
 	Findings map[cluster.NodeID]findings `json:"findings,omitempty"`
+
+	// Crashes has the nodes with any heartbeat.Crashes until they count as down, like Hooks in full.
+	Crashes map[cluster.NodeID]int `json:"crashes,omitempty"`
 
 	// RDMA has the nodes that are configured for RDMA, also while they are down.
 	RDMA map[cluster.NodeID]RDMAState `json:"rdma,omitempty"`

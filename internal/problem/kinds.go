@@ -17,6 +17,7 @@ const (
 	SelfSick        Kind = "self-sick"
 	NodeSick        Kind = "node-sick"
 	NodeDown        Kind = "node-down"
+	NodeCrashing    Kind = "node-crashing"
 	NodeCloned      Kind = "node-cloned"
 	ReplicaBehind   Kind = "replica-behind"
 	NodeDataShort   Kind = "node-data-short"
@@ -216,6 +217,10 @@ var kinds = map[Kind]definition{
 	NodeDown: {
 		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
 		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
+	},
+	NodeCrashing: {
+		runbook: "recovery.md#a-node-keeps-crashing",
+		remedy:  "Look for the cause in the server's log and the kernel's log on node {}. If the fix will take long, stop that node.",
 	},
 	Maintenance: {
 		runbook: "operations.md#maintenance",

@@ -107,6 +107,9 @@ func (svc *removalService) SafeToStop(ctx context.Context, name string) (api.Con
 	if others := p.mayStop(node.ID); len(reasons) > 0 && len(others) > 0 {
 		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they are in maintenance", others))
 	}
+	if others := p.crashing(node.ID); len(reasons) > 0 && len(others) > 0 {
+		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they keep crashing", others))
+	}
 	return api.Consequences{Reasons: reasons}, err
 }
 

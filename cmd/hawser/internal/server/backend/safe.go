@@ -28,13 +28,23 @@ type usedSet struct {
 
 // lostWith returns a node, those that broken links would cut off without it, and those that may stop at any time.
 func (p *clusterState) lostWith(node cluster.NodeID) []cluster.NodeID {
-	return append(slices.Concat(p.cutOff(node), p.mayStop(node)), node)
+	return append(slices.Concat(p.cutOff(node), p.mayStop(node), p.crashing(node)), node)
 }
 
 // mayStop returns the nodes, other than one, that are in maintenance but still up.
 func (p *clusterState) mayStop(except cluster.NodeID) (nodes []cluster.NodeID) {
 	for _, x := range p.status.Nodes {
 		if x.ID != except && x.State == "up" && x.InMaintenance() {
+			nodes = append(nodes, x.ID)
+		}
+	}
+	return nodes
+}
+
+// crashing returns the nodes, other than one, that keep crashing.
+func (p *clusterState) crashing(except cluster.NodeID) (nodes []cluster.NodeID) {
+	for _, x := range p.status.Nodes {
+		if x.ID != except && x.Crashes > 0 {
 			nodes = append(nodes, x.ID)
 		}
 	}

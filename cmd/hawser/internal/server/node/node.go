@@ -31,6 +31,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/crashloop"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/diskcache"
@@ -166,6 +167,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults, WriteFault: n.host.WriteFault,
+		Crashes: crashloop.Read(events, cluster.NodeID(c.Node.Name)).Crashes,
 		OnApply: n.host.OnApply,
 		StateFS: n.host.States,
 		Pool:    c.Node.Pool, RDMA: n.rdmaState, LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
@@ -207,7 +209,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err := n.listenWeb(); err != nil {
 		return nil, err
 	}
-	log.Info("hawser started", event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
+	log.Info(crashloop.Started, event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
 	return n, nil
 }
 
@@ -260,7 +262,7 @@ const handoverTimeout = 5 * time.Second
 // transfers its leaderships, and closes its groups and stores.
 func (n *Node) Close() error {
 	if n.monitor != nil && n.ctx.Err() == nil {
-		n.log.Info("hawser is stopping", event.Node.Attr())
+		n.log.Info(crashloop.Stopping, event.Node.Attr())
 	}
 	if n.process != nil {
 		n.process.Close()

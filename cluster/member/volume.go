@@ -76,6 +76,9 @@ func (v *Volume) SetClass(ctx context.Context, ino cluster.Ino, class cluster.Cl
 
 // PutConversion starts a conversion or records its progress, and returns the stored record.
 func (v *Volume) PutConversion(ctx context.Context, c volume.Conversion) (volume.Conversion, error) {
+	if c.ID == 0 {
+		c.KeepsRivals = v.cluster.Level() >= cluster.Level8
+	}
 	body, err := propose(ctx, v.Group, &volume.PutConversion{Conversion: c})
 	if err != nil {
 		return c, err

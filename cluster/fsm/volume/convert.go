@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -54,6 +56,10 @@ type Conversion struct {
 	Remote       cluster.RemoteID // of the new class; 0 brings offloaded data back
 	RemoteAfter  uint32           // of the new class
 	CopyImported bool             // also copy imported data into the cluster
+
+	// KeepsRivals means that the records of later conversions to other classes stay while this one
+	// runs. Only those records keep it from converting their files again. It needs cluster.Level8.
+	KeepsRivals bool
 }
 
 // NewConversion returns the argument of a PutConversion that applies class below dir.
@@ -91,7 +97,7 @@ func (c *Conversion) Produces(class cluster.Class) bool {
 // restarted, so that its job stops.
 //
 // The command also fails with EINVAL for an invalid class, with ESTALE or ENOTDIR for Dir, and
-// with ENOSPC if too many conversions are running or the volume has used too many codes.
+// with ENOSPC if the volume needs the records of all its conversions or has used too many codes.
 type PutConversion struct {
 	Conversion Conversion
 }
@@ -129,7 +135,7 @@ func appendConversion(dst []byte, c *Conversion) []byte {
 	for _, n := range [...]uint64{c.Walked, c.Files, c.Blobs, c.Bytes, c.Kept, c.Errors} {
 		dst = codec.AppendUvarint(dst, n)
 	}
-	return optionImported.appendIf(dst, c.CopyImported)
+	return optionKeepsRivals.appendIf(optionImported.appendIf(dst, c.CopyImported), c.KeepsRivals)
 }
 
 func decodeConversion(d *codec.Dec) (c Conversion) {
@@ -142,6 +148,7 @@ func decodeConversion(d *codec.Dec) (c Conversion) {
 		*n = d.Uvarint()
 	}
 	c.CopyImported = optionImported.take(d)
+	c.KeepsRivals = optionKeepsRivals.take(d)
 	return c
 }
 
@@ -162,6 +169,7 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 			return dst, cluster.ENOENT
 		}
 		x.Path, x.CopyImported, x.Begun, x.Ended = was.Path, was.CopyImported, was.Begun, 0
+		x.KeepsRivals = was.KeepsRivals
 		x.setClass(was.class())
 		if x.State != Converting {
 			x.Ended = tx.Time()
@@ -176,7 +184,7 @@ func applyPutConversion(tx *fsm.Tx, _ *fsm.Envelope, c *PutConversion, dst []byt
 }
 
 // beginConversion validates and initializes a new conversion. At the limit, it deletes the
-// oldest finished one.
+// oldest finished one that no running conversion needs.
 func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	if x.State != Converting || !validClass(x.class()) {
 		return cluster.EINVAL
@@ -188,20 +196,17 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	case n.Type != cluster.TypeDirectory && tx.Kind() != KindConvertUnit:
 		return cluster.ENOTDIR
 	}
-	all := View{Reader: tx}.Conversions()
-	var over *Conversion // the oldest finished one
-	others := 0
-	for i := range all {
-		y := &all[i]
-		if y.Dir == x.Dir {
-			continue // the new one replaces it
+	others := View{Reader: tx}.Conversions()
+	others = slices.DeleteFunc(others, func(y Conversion) bool { return y.Dir == x.Dir }) // the new one replaces it
+	if len(others) >= maxConversions {
+		var over *Conversion
+		for i := range others {
+			y := &others[i]
+			needed := y.State == Converting || slices.ContainsFunc(others, func(c Conversion) bool { return c.needs(y) })
+			if !needed && (over == nil || y.ID < over.ID) {
+				over = y
+			}
 		}
-		others++
-		if y.State != Converting && (over == nil || y.ID < over.ID) {
-			over = y
-		}
-	}
-	if others >= maxConversions {
 		if over == nil {
 			return cluster.ENOSPC
 		}
@@ -212,8 +217,16 @@ func beginConversion(tx *fsm.Tx, x *Conversion) cluster.Errno {
 	}
 	begun := NewConversion(x.Dir, x.Path, x.class())
 	begun.ID, begun.Begun, begun.CopyImported = tx.Index(), tx.Time(), x.CopyImported
+	begun.KeepsRivals = x.KeepsRivals
 	*x = begun
 	return cluster.OK
+}
+
+// needs reports whether c must still see the record of a finished conversion. The two can share
+// files through hard links and moves, so their directories do not matter.
+func (c *Conversion) needs(finished *Conversion) bool {
+	isRival := finished.ID > c.ID && finished.State == Converted && !finished.Produces(c.class())
+	return c.KeepsRivals && c.State == Converting && isRival
 }
 
 // Conversion returns the last conversion of a directory, and whether there is one.

@@ -112,3 +112,50 @@ func TestConversion(t *testing.T) {
 	e.check()
 	e.replay()
 }
+
+// TestRunningConversionKeepsItsRivals fills the table with finished conversions while an earlier one runs.
+// The records of those to another class must stay, or the earlier one would convert their files again.
+func TestRunningConversionKeepsItsRivals(t *testing.T) {
+	for _, keeps := range []bool{false, true} {
+		e := newData(t)
+		put := func(c Conversion) (Conversion, error) {
+			body, err := e.apply("", PutConversion{Conversion: c})
+			if err != nil {
+				return c, err
+			}
+			r, err := DecodePutConversionResult(body)
+			return r.Conversion, err
+		}
+		convert := func(name string, copies uint8) (cluster.Ino, error) {
+			dir, _ := DecodeCreateResult(e.must("", Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeDirectory, Gen: 1}))
+			c, err := put(Conversion{Dir: dir.Attr.Ino, Copies: copies})
+			if err == nil {
+				c.State = Converted
+				_, err = put(c)
+			}
+			return c.Dir, err
+		}
+		outer, err := put(Conversion{Dir: cluster.RootIno, Copies: 1, KeepsRivals: keeps})
+		first, firstErr := convert("first", 3)
+		_, sameErr := convert("same", 1)
+		err = errors.Join(err, firstErr, sameErr)
+		for i := range maxConversions - 2 { // the last one needs the place of another
+			_, next := convert(fmt.Sprint(i), 3)
+			err = errors.Join(err, next)
+		}
+		if _, kept := e.view.Conversion(first); kept != keeps || err != nil {
+			t.Errorf("KeepsRivals is %t: the first rival is kept: %t (%v)", keeps, kept, err)
+		}
+		if _, err := convert("too many", 3); errors.Is(err, cluster.ENOSPC) != keeps {
+			t.Errorf("KeepsRivals is %t: with only rivals in the table, got %v", keeps, err)
+		}
+		outer.State = Converted
+		_, err = put(outer)
+		if _, later := convert("later", 3); err != nil || later != nil {
+			t.Errorf("after the end of the earlier one, got %v and %v", err, later)
+		}
+		e.check()
+		e.replay()
+		e.close()
+	}
+}

@@ -13,6 +13,7 @@ const (
 	optionEncrypted     option = 'E'
 	optionKeyFence      option = 'F'
 	optionImported      option = 'I'
+	optionKeepsRivals   option = 'K'
 	optionLayout        option = 'L'
 	optionVisibleMode   option = 'M'
 	optionNonDirectory  option = 'N'

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -56,7 +57,7 @@ func (r *run) classIsChanging() bool {
 func (r *run) beginCopy(ctx context.Context) error {
 	root, _ := r.Volume.View().Inode(r.Root)
 	c := volume.NewConversion(r.Root, r.Path, root.Class)
-	c.CopyImported = true
+	c.CopyImported, c.KeepsRivals = true, r.Level >= cluster.Level8
 	if err := r.Volume.Commit(ctx, volume.PutConversion{Conversion: c}); err != nil {
 		return fmt.Errorf("start the copy: %w", err)
 	}

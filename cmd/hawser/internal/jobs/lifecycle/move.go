@@ -81,6 +81,10 @@ func (p *pass) move(ctx context.Context, u *unit) error {
 	if errors.Is(err, cluster.ECONFLICT) {
 		return nil
 	}
+	if errors.Is(err, cluster.ENOSPC) && running > 0 { // a running conversion needs all records
+		p.backlog = true
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -79,6 +80,10 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	}
 	if class.Convert {
 		x, err := v.PutConversion(ctx, volume.NewConversion(a.Ino, class.Path, c))
+		if errors.Is(err, cluster.ENOSPC) { // SetClass has accepted the code
+			err = cluster.ENOSPC.Errorf("the volume has too many conversions: " +
+				"wait for the oldest running one in `hawser class conversions`, or cancel it, and repeat the command")
+		}
 		if err != nil {
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}

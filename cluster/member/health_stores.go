@@ -88,6 +88,8 @@ type StoreView struct {
 	Bypassed bool
 	// Excused says that Lost is false only because of a maintenance or a power-down.
 	Excused bool
+	// Readable says that it is lost, but still open on a node that is up. It may answer reads.
+	Readable bool
 	StoreCondition
 }
 
@@ -136,6 +138,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 		}
 		// A recent heartbeat does not override the state in group 0.
 		v.Up = !v.Lost && !v.Excused && (!heard || soft.Up)
+		v.Readable = v.Lost && !v.Removed && t.Up[s.Node] && soft.Capacity > 0
 		v.Bypassed = !v.Lost && soft.Bypassed
 		v.Late = !v.Up && !v.Lost && !v.Bypassed && node.State == registry.NodeUp && !t.Up[s.Node]
 		views = append(views, v)

@@ -3,6 +3,8 @@ package member
 import (
 	"bytes"
 	"os"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,6 +48,35 @@ func TestStoreViews(t *testing.T) {
 	if v := storeViews(nil, []registry.Store{{ID: 1, Node: "gone"}}, nil, table{}, now, time.Minute); !v[0].Lost {
 		t.Error("a store of a node that nobody knows is not lost")
 	}
+}
+
+// TestFailedStoreReturns has a node report its store as failed, then as reopened, and then as verified. The store
+// must be lost but readable until the last report, and up after it.
+func TestFailedStoreReturns(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var failed, unverified atomic.Bool
+		n := startCluster(t, 1, oneCopy, func(c *Config) {
+			healthy := c.Stores
+			c.Stores = func() []StoreReport {
+				reports := healthy()
+				reports[0].Failed, reports[0].Unverified = failed.Load(), unverified.Load()
+				return reports
+			}
+		})[0]
+		for _, step := range []struct {
+			failed, unverified bool
+			problem            string
+		}{{true, false, "has failed"}, {false, true, "has been reopened"}, {false, false, ""}} {
+			unverified.Store(step.unverified)
+			failed.Store(step.failed)
+			time.Sleep(10 * time.Second)
+			views, _ := n.StoreViews(time.Hour)
+			v, problems, up := views[0], strings.Join(n.Status().Problems, "\n"), step.problem == ""
+			if v.Up != up || v.Lost == up || v.Readable == up || !strings.Contains(problems, step.problem) {
+				t.Errorf("after the report %+v: got %+v and the problems %q", step, v, problems)
+			}
+		}
+	})
 }
 
 func TestGoldenStoreConditions(t *testing.T) {

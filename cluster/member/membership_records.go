@@ -85,12 +85,17 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
 				// This is a copy of the store's directory, which this node does not serve.
-			case known.Node != b.Node && !s.Failed:
+			case known.Node != b.Node && (!s.Failed || node.State == registry.NodeUp):
 				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
 				err := ms.step("recording a store's new node", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			case !s.Failed && known.State == registry.StoreDown:
 				ms.log.Info("store is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
+				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreUp))
+			case !s.Failed && known.State == registry.StoreFailed && !s.Unverified && there[s.UUID]:
+				// The store has been reopened, and its census has restored what it could. To repair and garbage
+				// collection, it is like a store that was down for too long.
+				ms.log.Info("store is up after a failure", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreUp))
 			case s.Failed && known.State != registry.StoreFailed:
 				ms.log.Error("store failed", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)

@@ -114,8 +114,10 @@ func (d *diagnosis) stores() {
 		id := fmt.Sprint(s.ID)
 		d.List = append(d.List, s.Problems()...)
 		switch record, _ := d.r.Store(s.ID); {
+		case record.State == registry.StoreFailed && s.Unverified:
+			d.Add(problem.StoreFailed, id, "store %d on node %s has been reopened after a failure, and is up once its copies are checked", s.ID, s.Node)
 		case record.State == registry.StoreFailed:
-			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: replace its disk, and keep the old one until repair has finished", s.ID, s.Node)
+			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: run `hawser status` there for the cause", s.ID, s.Node)
 		case s.Unresponsive != "":
 		case !s.Up && d.n.monitor.cause(s.Node) != "":
 			d.Add(problem.StoreIdle, id, "store %d is not in use while node %s is sick", s.ID, s.Node)

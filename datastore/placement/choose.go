@@ -146,13 +146,13 @@ func (p *Placement) favorsLocal(s *SetInfo) bool {
 	return s.Breadth == 0 || 2*int(s.Breadth) >= p.cfg.Stores(s.Disk)
 }
 
-// noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no sets, or
+// noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no stores, or
 // if a set whose members are all up is full and no store's return would bring space. It is EAGAIN
 // if stores are down, or if the sets of an existing disk class have not been created yet. Both
 // are temporary, and ENOSPC would make the client discard its data needlessly.
 func (p *Placement) noSetReason(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
 	if len(sets) == 0 {
-		if disk != cluster.AnyDisk && p.cfg.Has(disk) {
+		if p.cfg.Has(disk) {
 			return cluster.EAGAIN
 		}
 		return cluster.ENOSPC

@@ -84,6 +84,12 @@ func TestNoRoomOnDisks(t *testing.T) {
 	if err := put(cluster.SSD); !errors.Is(err, cluster.EAGAIN) || p.NoSpace(1, 2, cluster.SSD) {
 		t.Errorf("there is one, and no set yet: %v", err)
 	}
+	all := w.sets
+	w.sets = nil
+	if err := put(cluster.AnyDisk); !errors.Is(err, cluster.EAGAIN) || p.NoSpace(1, 2, cluster.AnyDisk) {
+		t.Errorf("all stores have failed, and may return: %v", err)
+	}
+	w.sets = all
 	for _, s := range w.sets {
 		if s.Disk != cluster.SSD && w.puts[1] > 0 {
 			t.Errorf("store 1 got %d blobs", w.puts[1])

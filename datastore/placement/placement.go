@@ -94,7 +94,7 @@ type Config struct {
 	// except for a stripe unit. It is called for each blob.
 	Ahead func(id cluster.StoreID) bool
 	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case
-	// sets of that class will be created shortly.
+	// sets of that class will be created shortly, or when the store returns.
 	Has func(cluster.DiskClass) bool
 	// Report, if not nil, is called for each copy that a read finds missing or corrupt. It must
 	// not block.

@@ -75,6 +75,13 @@ func (r *Runner) Completeness() Completeness {
 	return Complete
 }
 
+// Counting reports whether the latest census has yet to go through all groups once. It does not block.
+func (r *Runner) Counting() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.answered != r.requested
+}
+
 // takeCensus takes the census's next step, and reports whether one was due.
 func (r *Runner) takeCensus(ctx context.Context, now time.Time) bool {
 	r.mu.Lock()

@@ -203,6 +203,9 @@ func (r *Runner) Job() runner.Job {
 			case r.Failed():
 				r.settle(r.takeDoubts(MaxDoubts)) // a failed store cannot be repaired
 				pause = idlePause
+				if r.Counting() {
+					pause = failedPause
+				}
 			case r.doubts(ctx):
 			case r.takeCensus(ctx, now):
 			case now.Sub(retried) >= r.Retry:
@@ -309,6 +312,9 @@ func (r *Runner) stuck(err error) {
 
 // faultPause is how long the pass waits after a step that failed.
 const faultPause = 10 * time.Second
+
+// failedPause is how often a census checks whether its store has returned to service.
+const failedPause = time.Second
 
 // idlePause is how often an idle runner checks whether a pass is due.
 const idlePause = time.Minute

@@ -269,7 +269,8 @@ var kinds = map[Kind]definition{
 
 	StoreFailed: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
-		remedy:  "Replace the disk of store {}, then run `hawser disk replace {} PATH` on its node. Keep the old disk until repair has finished.",
+		remedy: "Check the disk of store {} and the kernel's log. Unless it is retired, the store returns by itself when the disk works. " +
+			"Otherwise run `hawser disk replace {} PATH` on its node, and keep the old disk until repair has finished.",
 	},
 	StoreDown: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing", causes: []Kind{NoLeader},
@@ -277,7 +278,7 @@ var kinds = map[Kind]definition{
 	},
 	StoreUnresponsive: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
-		remedy:  "Check the disk of store {}, its path and the kernel's log. The store returns by itself when the disk works.",
+		remedy:  "Check the disk of store {}, its path, its free inodes and the kernel's log. The store returns by itself when the disk works.",
 	},
 	StoreIncomplete: {
 		runbook: "recovery.md#a-node-returned-to-a-snapshot",

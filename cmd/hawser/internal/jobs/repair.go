@@ -42,8 +42,9 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	stopListening := v.Machine.Listen(sets.Event)
 	defer stopListening()
 	x := repair.New(repair.Config{
-		Volume: repairVolume{v, v.View}, Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up},
-		Look: r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
+		Volume: repairVolume{v, v.View},
+		Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up, Readable: cfg.Data.Readable},
+		Look:   r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
 		PutSets:         func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
 		Bytes:           func() uint64 { return v.View().Usage().Bytes },
 		Codes:           func() []cluster.Code { return v.View().Codes() },

@@ -196,7 +196,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 
 func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	addr, up := s.cfg.Member.Addr(id)
-	if !up {
+	if !up && !s.cfg.Data.Readable(id) {
 		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the store is down")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)

@@ -29,7 +29,7 @@ type diskService struct {
 }
 
 // AddDisk rereads the configuration, opens or creates the store in a directory of node.disks,
-// and waits until it is served.
+// and waits until it is served. It reopens a failed store without waiting for its hold-down.
 func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api.Disk, error) {
 	if !svc.member.Member() {
 		return api.Disk{}, member.ErrNotMember
@@ -58,8 +58,13 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 		return api.Disk{}, err
 	}
 	_, before := own[d.HexUUID()]
-	if err := d.Failed(); err != nil {
-		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): use another directory, or run `hawser disk remove` on its store, mount a new disk there and run `hawser disk add`", dir, err)
+	err = d.Failed()
+	if err != nil && req.Replaces == 0 {
+		err = d.Reopen(ctx)
+	}
+	if err != nil {
+		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): for a new disk, use another directory, "+
+			"or run `hawser disk remove` on its store, mount the new disk there and run `hawser disk add`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster assigns its id within a heartbeat or two
 		if r, err := svc.member.Registry(); err == nil {

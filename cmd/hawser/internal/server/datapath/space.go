@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,7 +88,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 		stores[i] = repair.Store{
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
-			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk,
+			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable,
 		}
 		if v.Capacity > v.Free {
 			stores[i].Fill = uint8(100 * float64(v.Capacity-v.Free) / float64(v.Capacity))
@@ -97,10 +98,10 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 	return stores
 }
 
-// has implements placement.Config.Has.
+// has implements placement.Config.Has. A lost store counts, because it may return.
 func (s *Space) has(disk cluster.DiskClass) bool {
 	views, ok := s.views()
-	return !ok || replication.Usable(views, disk) > 0
+	return !ok || slices.ContainsFunc(views, func(v member.StoreView) bool { return disk.Suits(v.Disk) && !v.Removed && !v.Draining })
 }
 
 // A storeSummary caches what placement asks about the stores for each blob.
@@ -111,6 +112,8 @@ type storeSummary struct {
 	down   map[cluster.StoreID]bool // are confirmed down
 	ahead  map[cluster.StoreID]bool // are fuller than most
 	usable [cluster.DiskClasses]int // are neither lost nor draining
+
+	readable []cluster.StoreID // are lost, but may answer reads
 }
 
 func (s *Space) summary() *storeSummary {
@@ -124,6 +127,9 @@ func (s *Space) summary() *storeSummary {
 	for _, v := range views {
 		f.nodes[v.ID] = v.Node
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
+		if v.Readable {
+			f.readable = append(f.readable, v.ID)
+		}
 	}
 	f.ahead = map[cluster.StoreID]bool{}
 	for _, store := range s.RepairStores(views) {
@@ -152,6 +158,11 @@ func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
 
 // stores implements placement.Config.Stores.
 func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+
+// Readable reports whether a store is lost, but may still answer reads.
+func (p *Path) Readable(id cluster.StoreID) bool {
+	return slices.Contains(p.Space.summary().readable, id)
+}
 
 // NodeOf implements vfs.Locator.
 func (p *Path) NodeOf(id cluster.StoreID) cluster.NodeID { return p.Space.summary().nodes[id] }

@@ -35,19 +35,29 @@ func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) {
 
 func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool) (Disk, error) {
 	c, w := settings(), &errorTracker{log: log, settings: settings}
+	path := new(pathWatch)
+	reopened := func() {
+		if fsys == nil {
+			path.expect(dir) // the disk may have returned as another device
+		}
+		if r := w.scrub.Load(); r != nil {
+			r.Recount()
+		}
+	}
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
-		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout,
+		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout, HoldDown: holdDown, Reopened: reopened,
 		IndexCache: indexCacheSize(memlimit.Bytes(), len(c.Node.Disks)),
 	})
 	if err != nil {
 		return Disk{}, err
 	}
 	w.store.Store(s)
-	d := Disk{Store: s, Class: ClassOf(*settings(), dir), tracker: w, path: new(pathWatch)}
+	d := Disk{Store: s, Class: ClassOf(*settings(), dir), tracker: w, path: path}
 	s.SetDiskClass(d.Class)
 	if fsys == nil {
-		d.Device, d.path.fileSystem = detectDevice(sysDevices, dir), fileSystemOf(dir)
+		d.Device = detectDevice(sysDevices, dir)
+		path.expect(dir)
 	}
 	return d, nil
 }
@@ -81,21 +91,19 @@ func (d Disk) closeUnlessHung() error {
 	}
 }
 
-// condition returns what heartbeats say about the store beyond its usage.
-func (d Disk) condition() member.StoreCondition {
-	var c member.StoreCondition
+// condition returns what heartbeats say about the store beyond its usage. It looks for a failure first,
+// because a store begins a census before its failure ends.
+func (d Disk) condition() (c member.StoreCondition, failed bool) {
 	if d.Failed() != nil {
-		return c
+		return c, true
 	}
 	if err := d.Unresponsive(); err != nil {
 		c.Unresponsive = err.Error()
 	}
-	copies := scrub.Unverified
-	if r := d.tracker.scrub.Load(); r != nil {
-		copies = r.Completeness()
-	}
-	c.Unverified, c.Incomplete = copies == scrub.Unverified, copies == scrub.Incomplete
-	return c
+	r := d.tracker.scrub.Load()
+	c.Unverified = r == nil || r.Counting()
+	c.Incomplete = r != nil && r.Completeness() == scrub.Incomplete
+	return c, false
 }
 
 // ScrubbedBy sets the scrubber that rechecks the copies that are found to be corrupt.

@@ -37,7 +37,7 @@ func (w *errorTracker) damaged(key cluster.BlobKey, _ error) {
 	w.tally.Max, w.tally.Window = n, window
 	tooMany := w.tally.Note(key, time.Now())
 	w.mu.Unlock()
-	if s := w.store.Load(); tooMany && s != nil && s.Failed() == nil {
+	if s := w.store.Load(); tooMany && s != nil && !s.Retired() {
 		w.log.Error("disk taken out of service after too many corrupt copies; it remains readable", event.Disk.Attr(), "disk", s.Dir(), "copies", n, "within", window)
 		s.Retire(fmt.Sprintf("%d damaged copies were found on it within %v", n, window))
 	}

@@ -19,8 +19,14 @@ import (
 
 // A pathWatch remembers where the path of an open store has to lead.
 type pathWatch struct {
-	fileSystem uint64 // its device number when the store was opened; 0 if unknown
+	fileSystem atomic.Uint64 // its device number when the store was opened; 0 if unknown
 	elsewhere  atomic.Bool
+}
+
+// expect notes that a store has just been opened in dir.
+func (w *pathWatch) expect(dir string) {
+	w.fileSystem.Store(fileSystemOf(dir))
+	w.elsewhere.Store(false)
 }
 
 // hidden reports whether the store is hidden. A failed one is not, since the cluster must learn of its failure.
@@ -49,9 +55,9 @@ func (s *Set) watchMounts(ctx context.Context) {
 // findHidden updates which of the open stores are hidden.
 func (s *Set) findHidden() {
 	for _, d := range s.All() {
-		now := fileSystemOf(d.Dir())
-		elsewhere := now != d.path.fileSystem
-		if now == 0 || d.path.fileSystem == 0 || d.path.elsewhere.Swap(elsewhere) == elsewhere {
+		now, expected := fileSystemOf(d.Dir()), d.path.fileSystem.Load()
+		elsewhere := now != expected
+		if now == 0 || expected == 0 || d.path.elsewhere.Swap(elsewhere) == elsewhere {
 			continue
 		}
 		if elsewhere {

@@ -76,31 +76,37 @@ func (d *Service) Annotate(st *member.Status) {
 }
 
 // annotateConditions reports the conditions of this node's stores that the cluster's view lacks,
-// as it does without a leader or below feature level 7.
+// as it does without a leader or below feature level 7. It never has the cause of a failure.
 func (d *Service) annotateConditions(st *member.Status) {
 	for _, disk := range d.All() {
 		i := slices.IndexFunc(st.Stores, func(s member.StoreStatus) bool { return s.UUID == disk.HexUUID() })
-		if i < 0 || st.Stores[i].Unresponsive != "" || st.Stores[i].Incomplete {
+		if i < 0 {
 			continue
 		}
 		own := st.Stores[i]
-		own.StoreCondition = disk.condition()
-		st.Report(own.Problems()...)
+		if failure := disk.Failure(); failure != "" {
+			st.Report(problem.StoreFailed.New(fmt.Sprint(own.ID), "store %d on node %s: %s", own.ID, own.Node, failure))
+		} else if own.Unresponsive == "" && !own.Incomplete {
+			own.StoreCondition, _ = disk.condition()
+			st.Report(own.Problems()...)
+		}
 	}
 }
 
 // Reports returns the state of the stores for heartbeats. It does not wait for a disk.
 func (d *Service) Reports() []member.StoreReport {
-	// A rebuilding or hidden store is omitted, so that it counts as down. That is temporary, whereas
-	// failed is permanent.
+	// A rebuilding or hidden store is omitted, so that it counts as down. Reporting it as failed
+	// would start its repair at once.
 	stores := slices.DeleteFunc(d.All(), func(s Disk) bool { return s.Rebuilding() || s.hidden() })
 	out := make([]member.StoreReport, len(stores))
 	for i, s := range stores {
+		condition, failed := s.condition()
 		u := s.RecentUsage()
+		full := !failed && d.Marks().Full(u, false) // writers must wait for a failed store, and not get ENOSPC
 		out[i] = member.StoreReport{
-			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: s.Failed() != nil,
-			Free: u.Free, Full: d.Marks().Full(u, false), Disk: s.Class, Path: d.Path(s.HexUUID()),
-			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: s.condition(),
+			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: failed,
+			Free: u.Free, Full: full, Disk: s.Class, Path: d.Path(s.HexUUID()),
+			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: condition,
 		}
 	}
 	return out
@@ -118,6 +124,7 @@ func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, 
 			first = false
 			d.openUnlisted(func(uuid string) bool { return released(m, self, uuid) })
 		}
+		d.retryErring(time.Now())
 		all := true
 		for _, s := range d.All() {
 			all = d.serve(s, self, m, f, onServe) && all
@@ -211,7 +218,7 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 		return false
 	}
 	f.Set(part, "")
-	d.Server.Add(record.ID, s.Store)
+	d.Server.Add(record.ID, servedStore{s.Store})
 	stopJobs := onServe(record.ID, s)
 	d.stopServing[s.Store] = func() {
 		d.Server.Remove(record.ID)

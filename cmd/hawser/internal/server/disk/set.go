@@ -60,6 +60,7 @@ type Set struct {
 	closeOnRemoval map[*segment.Store]bool // see removal.go
 	closedPaths    map[string]bool         // paths whose store was closed while it was listed
 	places         map[string]mounts.Place // where each path was when it was last opened or tried
+	retries        map[string]openRetry    // by absolute path; see retryErring
 	inventory      inventory
 }
 
@@ -76,7 +77,7 @@ func openSet(c conf.Config, fsys vfs.FS, locate func(string) mounts.Place, log *
 	s := &Set{
 		conf: c, fs: fsys, locate: locate, log: log, changed: wait.NewSignal(),
 		unavailable: map[string]error{}, closeOnRemoval: map[*segment.Store]bool{}, closedPaths: map[string]bool{},
-		places: map[string]mounts.Place{},
+		places: map[string]mounts.Place{}, retries: map[string]openRetry{},
 	}
 	s.settings.Store(&c)
 	var err error
@@ -193,6 +194,7 @@ func (s *Set) publish(path string, d Disk) error {
 	}
 	delete(s.unavailable, path)
 	delete(s.closedPaths, path)
+	delete(s.retries, path)
 	switch twin := slices.IndexFunc(s.open, func(o Disk) bool { return o.UUID() == d.UUID() }); {
 	case twin >= 0 && !s.isListed(path):
 		s.inventory[path] = unknownStore

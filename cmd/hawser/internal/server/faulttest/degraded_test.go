@@ -36,6 +36,7 @@ var degradations = []degradation{
 	{name: "no-clients", observedWithOthers: true, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
 	{name: "clock-ahead", begin: func(m *machine) { m.stepClock(clockStep) }},
 	{name: "clock-behind", begin: func(m *machine) { m.stepClock(-clockStep) }},
+	{name: "erring-store", begin: (*machine).errForAWhile, needsHealth: true},
 	{name: "old-store", begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},
 	{name: "old-data", begin: func(m *machine) { m.revert(dataOnly) }, needsHealth: true},
 	{name: "old-disks", begin: func(m *machine) { m.revert(storeOnly | dataOnly) }, needsHealth: true},

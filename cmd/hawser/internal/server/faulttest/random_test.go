@@ -96,7 +96,7 @@ func (c *testCluster) randomFault() {
 	case 9:
 		c.loseReplies(3 * time.Second)
 	case 10:
-		if m.store.err() == nil { // a store that has failed must be replaced
+		if m.store.err() == nil { // a disk that fails stays so until heal replaces it
 			m.breakStore(syscall.ENOSPC)
 		}
 	case 11:

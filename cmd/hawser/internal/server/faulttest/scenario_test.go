@@ -81,6 +81,7 @@ var gate = []string{
 	"TestCounts/reads-beside-creates",
 	"TestCounts/commits",
 	"TestStoreFaults/failing/follower",
+	"TestStoreErrorsPass/running",
 	"TestNodeDataFaults/full/both-leader",
 	"TestRecover/three",
 	"TestPoolLost/small",

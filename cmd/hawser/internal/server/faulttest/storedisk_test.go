@@ -49,6 +49,7 @@ type storeDisk struct {
 	vfs.FS
 	diskFault
 	onlyReads atomic.Bool // a hang spares the writes
+	erring    atomic.Bool // every operation fails with EIO
 	mem       *vfs.MemFS
 	volatile  bool // it tracks what is synced, which copies a whole file at each sync
 }
@@ -79,6 +80,9 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 // inject fails the writes to segment files. A full disk can still overwrite, because
 // segments are preallocated. A hung disk blocks only calls that are made without a mutex.
 func (d *storeDisk) inject(op errorfs.Op) error {
+	if d.erring.Load() {
+		return syscall.EIO
+	}
 	probed := strings.HasSuffix(op.Path, "/probe") || strings.HasSuffix(op.Path, "/super")
 	if probed || strings.Contains(op.Path, "seg-") {
 		switch {

@@ -356,9 +356,6 @@ func (n *Node) run(ctx context.Context) (flushed error) {
 			wait.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
-		if n.data.WaitWritable(ctx) != nil {
-			continue
-		}
 		f, err := n.startFrontEnd(ctx)
 		if err != nil {
 			if ctx.Err() == nil && n.faults.Set(partNFS, err.Error()) {

@@ -253,8 +253,12 @@ func TestScrub(t *testing.T) {
 		}
 		eventually(t, "the cluster knows", func() bool {
 			st, err := nodes[0].Status(within(t))
-			return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "has failed: replace its disk")
+			return err == nil && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "on node n3 has failed")
 		})
+		st, err := nodes[2].Status(within(t))
+		if err != nil || !strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "is retired and will not return: replace it") {
+			t.Errorf("its own node reports %q, %v", st.Cluster.Problems, err)
+		}
 	})
 }
 

@@ -90,6 +90,8 @@ type StoreView struct {
 	Excused bool
 	// Readable says that it is lost, but still open on a node that is up. It may answer reads.
 	Readable bool
+	// Awaited says that it has failed, but not for too long to expect its return.
+	Awaited bool
 	StoreCondition
 }
 
@@ -139,6 +141,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 		// A recent heartbeat does not override the state in group 0.
 		v.Up = !v.Lost && !v.Excused && (!heard || soft.Up)
 		v.Readable = v.Lost && !v.Removed && t.Up[s.Node] && soft.Capacity > 0
+		v.Awaited = s.State == registry.StoreFailed && !v.Removed && s.Since != 0 && !long(s.Since)
 		v.Bypassed = !v.Lost && soft.Bypassed
 		v.Late = !v.Up && !v.Lost && !v.Bypassed && node.State == registry.NodeUp && !t.Up[s.Node]
 		views = append(views, v)

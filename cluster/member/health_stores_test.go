@@ -50,6 +50,24 @@ func TestStoreViews(t *testing.T) {
 	}
 }
 
+// TestAwaitedStores checks that a failed store is awaited only for as long as a store may be down.
+func TestAwaitedStores(t *testing.T) {
+	const minute = cluster.Time(time.Minute)
+	now := 100 * minute
+	stores := []registry.Store{
+		{ID: 1, Node: "n1", State: registry.StoreFailed, Since: now - 9*minute},
+		{ID: 2, Node: "n1", State: registry.StoreFailed, Since: now - 11*minute},
+		{ID: 3, Node: "n1", State: registry.StoreFailed},
+		{ID: 4, Node: "n1", State: registry.StoreRemoved, Since: now},
+		{ID: 5, Node: "removed", State: registry.StoreFailed, Since: now},
+	}
+	for _, v := range storeViews([]registry.Node{{ID: "n1"}}, stores, nil, table{}, now, 10*time.Minute) {
+		if v.Awaited != (v.ID == 1) {
+			t.Errorf("got %+v, want only store 1 to be awaited", v)
+		}
+	}
+}
+
 // TestFailedStoreReturns has a node report its store as failed, then as reopened, and then as verified. The store
 // must be lost but readable until the last report, and up after it.
 func TestFailedStoreReturns(t *testing.T) {

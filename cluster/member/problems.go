@@ -115,7 +115,7 @@ func (d *diagnosis) stores() {
 		d.List = append(d.List, s.Problems()...)
 		switch record, _ := d.r.Store(s.ID); {
 		case record.State == registry.StoreFailed && s.Unverified:
-			d.Add(problem.StoreFailed, id, "store %d on node %s has been reopened after a failure, and is up once its copies are checked", s.ID, s.Node)
+			d.Add(problem.StoreFailed, id, "store %d on node %s has been reopened, and is up once its copies are checked", s.ID, s.Node)
 		case record.State == registry.StoreFailed:
 			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: run `hawser status` there for the cause", s.ID, s.Node)
 		case s.Unresponsive != "":

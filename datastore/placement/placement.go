@@ -82,7 +82,7 @@ type Config struct {
 	// that only the Map says is down may just have sent a heartbeat late: puts avoid
 	// it, but try it before they write fewer copies. nil: the Map is always right.
 	Down func(cluster.StoreID) bool
-	// Stores returns how many stores of a disk class are neither lost nor draining.
+	// Stores returns how many stores of a disk class are neither draining nor lost for long.
 	// Without it, Options.MinCopies defaults to one.
 	Stores func(cluster.DiskClass) int
 	// Attempts is the most sets that one put tries. The default is 4.

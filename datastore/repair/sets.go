@@ -102,7 +102,7 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 	}
 	for copies := uint8(1); copies <= maxCopies; copies++ {
 		width := p.width(copies, disk)
-		if width == 0 {
+		if width == 0 || p.awaitsSecondStore(copies, disk) {
 			continue
 		}
 		cover(kind{copies, width}, setsPerStore, width == int(copies) && width > 1)
@@ -126,6 +126,15 @@ func (p *planner) minWidth(copies uint8, disk cluster.DiskClass) int {
 		return 1
 	}
 	return 2
+}
+
+// awaitsSecondStore reports whether writes should wait for a failed store, instead of getting one copy
+// on the only eligible store. Disks that have failed together return one after another.
+func (p *planner) awaitsSecondStore(copies uint8, disk cluster.DiskClass) bool {
+	if copies == 1 || len(p.pool(disk)) != 1 || p.minWidth(copies, disk) == 1 {
+		return false
+	}
+	return slices.ContainsFunc(p.in.Stores, func(s Store) bool { return s.Awaited && !s.Draining && suits(disk, &s) })
 }
 
 // make plans a set, reusing the first spare set if there is one, and returns the remaining
@@ -155,6 +164,9 @@ func (p *planner) fits(s *Set) bool {
 	width := p.width(s.Copies, s.Disk)
 	reserve := len(s.Members) < width && len(s.Members) >= p.minWidth(s.Copies, s.Disk)
 	if len(members) != len(s.Members) || len(members) != width && !reserve {
+		return false
+	}
+	if p.awaitsSecondStore(s.Copies, s.Disk) {
 		return false
 	}
 	for _, m := range members {

@@ -112,6 +112,36 @@ func TestEnoughDisksAreWritable(t *testing.T) {
 	}
 }
 
+// TestAwaitsSecondStore fails two of three stores. While they are awaited, only copies=1 and min_copies=1 may have
+// writable sets, even if the store has had others earlier. Afterwards the remaining store must take all writes.
+func TestAwaitsSecondStore(t *testing.T) {
+	in := &Input{Stores: readStores("1 a\n2 b\n3 c")}
+	runPlans(t, in)
+	check := func(awaited bool, want ...uint8) {
+		t.Helper()
+		for i := 1; i < len(in.Stores); i++ {
+			s := &in.Stores[i]
+			s.Up, s.Lost, s.Awaited = false, true, awaited
+		}
+		runPlans(t, in)
+		var got []uint8
+		for _, s := range in.Sets {
+			if s.State == Writable {
+				got = append(got, s.Copies)
+			}
+		}
+		slices.Sort(got)
+		if got = slices.Compact(got); !slices.Equal(got, want) {
+			t.Errorf("awaited: %t, minimums %v: got writable sets for %v copies, want %v", awaited, in.Minimums, got, want)
+		}
+	}
+	check(true, 1)
+	check(false, 1, 2, 3)
+	check(true, 1)
+	in.Minimums = []cluster.Replication{{Copies: 3, MinCopies: 1}}
+	check(true, 1, 3)
+}
+
 // TestStandInsOutsideFootprint takes down all disks that a volume uses in a large cluster. Others must stand in.
 func TestStandInsOutsideFootprint(t *testing.T) {
 	in := &Input{Stores: manyStores(20, 20, 2)}

@@ -35,6 +35,8 @@ type Store struct {
 	Ahead bool
 	// Readable means that it is lost, but may still answer reads. Its copies are a last resort.
 	Readable bool
+	// Awaited means that it is lost, but has failed so recently that it may soon return.
+	Awaited bool
 }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.

@@ -88,7 +88,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 		stores[i] = repair.Store{
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
-			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable,
+			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable, Awaited: v.Awaited,
 		}
 		if v.Capacity > v.Free {
 			stores[i].Fill = uint8(100 * float64(v.Capacity-v.Free) / float64(v.Capacity))
@@ -111,7 +111,7 @@ type storeSummary struct {
 	full   map[cluster.StoreID]bool // accept no more client writes
 	down   map[cluster.StoreID]bool // are confirmed down
 	ahead  map[cluster.StoreID]bool // are fuller than most
-	usable [cluster.DiskClasses]int // are neither lost nor draining
+	usable [cluster.DiskClasses]int // see placement.Config.Stores
 
 	readable []cluster.StoreID // are lost, but may answer reads
 }
@@ -140,7 +140,7 @@ func (s *Space) summary() *storeSummary {
 	for disk := range f.usable {
 		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
 		if known {
-			f.usable[disk] = replication.Usable(views, cluster.DiskClass(disk))
+			f.usable[disk] = replication.Expected(views, cluster.DiskClass(disk))
 		}
 	}
 	s.cached.Store(f)

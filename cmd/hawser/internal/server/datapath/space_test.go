@@ -90,6 +90,19 @@ func TestAheadReachesWriters(t *testing.T) {
 	}
 }
 
+// TestAwaitedStoreCounts checks that a store that has just failed keeps the default min_copies at two, for the
+// writers and for the planner, and that one which has been lost for long does not count.
+func TestAwaitedStoreCounts(t *testing.T) {
+	views := []member.StoreView{{ID: 1, Up: true}, {ID: 2, Lost: true, Awaited: true}, {ID: 3, Lost: true}}
+	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return views, true }}
+	if got := s.stores(cluster.AnyDisk); got != 2 {
+		t.Errorf("the writers count %d stores, want 2", got)
+	}
+	if got := s.RepairStores(views); !got[1].Awaited || got[2].Awaited {
+		t.Errorf("the planner sees %+v", got)
+	}
+}
+
 // What is full for clients is not for repair, until it is.
 func TestFullFor(t *testing.T) {
 	views := []member.StoreView{

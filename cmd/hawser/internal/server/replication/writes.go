@@ -39,6 +39,11 @@ func Usable(stores []member.StoreView, disk cluster.DiskClass) int {
 	return count(stores, disk, func(s member.StoreView) bool { return !s.Lost && !s.Draining })
 }
 
+// Expected is Usable, but also counts the failed stores that may soon return.
+func Expected(stores []member.StoreView, disk cluster.DiskClass) int {
+	return count(stores, disk, func(s member.StoreView) bool { return (!s.Lost || s.Awaited) && !s.Draining })
+}
+
 // width returns the copies that a write would get without some stores, whether
 // or not the others have free space.
 func (v Volume) width(r cluster.Replication, gone Selector) int {

@@ -98,10 +98,14 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 	return stores
 }
 
-// has implements placement.Config.Has. A lost store counts, because it may return.
+// has implements placement.Config.Has. A lost store counts, because it may return. So does a new cluster's
+// first store before it is registered, because the NFS port may already be open.
 func (s *Space) has(disk cluster.DiskClass) bool {
 	views, ok := s.views()
-	return !ok || slices.ContainsFunc(views, func(v member.StoreView) bool { return disk.Suits(v.Disk) && !v.Removed && !v.Draining })
+	if !ok || len(views) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(views, func(v member.StoreView) bool { return disk.Suits(v.Disk) && !v.Removed && !v.Draining })
 }
 
 // A storeSummary caches what placement asks about the stores for each blob.

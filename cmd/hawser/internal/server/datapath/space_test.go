@@ -103,6 +103,14 @@ func TestAwaitedStoreCounts(t *testing.T) {
 	}
 }
 
+// TestWritersAwaitFirstStore checks that writers wait, and do not get ENOSPC, in a cluster that has no store yet.
+func TestWritersAwaitFirstStore(t *testing.T) {
+	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return nil, true }}
+	if !s.has(cluster.AnyDisk) {
+		t.Error("no store is expected")
+	}
+}
+
 // What is full for clients is not for repair, until it is.
 func TestFullFor(t *testing.T) {
 	views := []member.StoreView{

@@ -28,14 +28,14 @@ func TestSealAfterLostCloses(t *testing.T) {
 	c.must(1, "dataset", "seal", "/main/old")
 	k.run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/main /mnt/nfs", floating(0)))
 
-	holder := k.start(5*testtier.Guard, `bash -eu <<'END'
+	holder := k.start(10*testtier.Guard, `bash -eu <<'END'
 		cd /mnt/nfs; exec 3>idle 4>lock 5>unlinked 6<unlinked 7<old/f; flock 4; rm unlinked; touch /tmp/ready
 		until test -e /tmp/stop; do sleep 0.5; done
 		echo a >&3; echo b >&4; sync idle lock; echo c | dd conv=fsync status=none >&5
 		test "$(cat <&6)" = c; test "$(cat <&7)" = d
 END`)
 	k.run(testtier.Guard, "until test -e /tmp/ready; do sleep 0.1; done")
-	thief := rival.start(5*testtier.Guard, `exec 9>>/mnt/nfs/lock; until test -e /tmp/stop; do
+	thief := rival.start(10*testtier.Guard, `exec 9>>/mnt/nfs/lock; until test -e /tmp/stop; do
 		if flock -n 9; then echo stolen; exit 1; fi; sleep 0.05; done`)
 
 	// The queue of closes is empty for a moment after each batch, so a round is repeated until one is lost.

@@ -122,7 +122,7 @@ func moveAddress(c *testCluster, address string) {
 
 func killTwice(c *testCluster, address string) {
 	killServer(c, address)
-	c.waitHealthy(time.Minute)
+	c.waitHealthy(2 * time.Minute) // after earlier kills, health may report a crash loop for 45 s
 	killServer(c, address)
 }
 

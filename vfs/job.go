@@ -50,6 +50,19 @@ func (j *Job) PutData(ctx context.Context, class cluster.Class, ino Ino, off uin
 	return j.put(ctx, class, writeOptions(class, ino, off, length(data)), data)
 }
 
+// PutSettled is PutData for data that is not new. It erasure-codes at once every blob that the
+// class would encode later, unless too few stores are available.
+func (j *Job) PutSettled(ctx context.Context, class cluster.Class, ino Ino, off uint64, data [][]byte) (volume.NewBlob, error) {
+	n := length(data)
+	o := writeOptions(class, ino, off, n)
+	if !class.Code.IsZero() && n >= cluster.MinCoded && n < class.Unit.Blob() { // put encodes a full blob itself
+		if placed, err := j.m.committer.putCoded(ctx, j.s, class.Code, o, data, nil); err == nil {
+			return newBlob(&placed), nil
+		}
+	}
+	return j.put(ctx, class, o, data)
+}
+
 func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
 	placed, err := j.m.committer.put(ctx, j.s, class, o, data, nil)
 	if err != nil {

@@ -39,14 +39,25 @@ func (t *Table) NestingNotice(e Export) string {
 func (e *Export) widerThan(inner *Rule) *Rule {
 	for i := range e.Rules {
 		r := &e.Rules[i]
-		if r.network.IsValid() && inner.network.IsValid() && !r.network.Overlaps(inner.network) {
-			continue // a name, in contrast, can resolve to any address
-		}
-		if !r.Options.within(&inner.Options) || !r.Options.limitsWithin(&inner.Options) {
+		if r.MayGrantMore(inner) || r.mayShareClients(inner) && !r.Options.limitsWithin(&inner.Options) {
 			return r
 		}
 	}
 	return nil
+}
+
+// MayGrantMore reports whether r may give a client of other some access that other does not.
+// It ignores limits on the rate of requests.
+func (r *Rule) MayGrantMore(other *Rule) bool {
+	return r.mayShareClients(other) && !r.Options.within(&other.Options)
+}
+
+// Precedes reports whether r applies to a client that matches both rules in one export, whatever their order.
+func (r *Rule) Precedes(other *Rule) bool { return r.kind < other.kind }
+
+// mayShareClients is false only for disjoint networks. A name can resolve to any address.
+func (r *Rule) mayShareClients(other *Rule) bool {
+	return !r.network.IsValid() || !other.network.IsValid() || r.network.Overlaps(other.network)
 }
 
 // limitsWithin reports whether o limits every client and user at least as tightly as other.

@@ -125,8 +125,7 @@ func (m *Mover) Offload(ctx context.Context, id cluster.BlobID, remote cluster.R
 }
 
 func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteID) error {
-	if err := m.failed.free(ctx, m.Blobs.Open, remote); err != nil {
-		m.backOff(remote)
+	if err := m.freeFailed(ctx, remote); err != nil {
 		return err
 	}
 	if err := m.Wait(ctx, int(b.Len)); err != nil {
@@ -145,22 +144,54 @@ func (m *Mover) move(ctx context.Context, b *volume.Blob, remote cluster.RemoteI
 	if c.CRC != b.CRC {
 		return failure{cluster.EIO, ErrChecksum}
 	}
-	if c.To, err = w.Alloc(); err != nil {
-		return err
-	}
 	defer m.unannounced.Store(true)
-	c.Object = volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}, Len: b.Len, Sums: ChunkSums(data)}
-	if err := m.upload(ctx, &c, data); err != nil {
-		w.Finish(c.To)
-		m.backOff(remote)
-		if !errors.Is(err, errNotStored) {
-			m.failed.add(c.Object.ObjectSource)
-			_ = m.failed.free(ctx, m.Blobs.Open, remote) // the next upload tries again
-		}
+	if err := m.store(ctx, w, &c, remote, data); err != nil {
 		return err
 	}
 	_, err = w.Propose(ctx, c, []volume.NewBlob{{ID: c.To}})
 	return err
+}
+
+// Upload stores data that no blob has yet in a remote, and reads it back. The result has neither
+// Blob nor From. The caller must commit its To with the Mover's writer, or finish that id.
+func (m *Mover) Upload(ctx context.Context, remote cluster.RemoteID, data []byte) (volume.Offload, error) {
+	c := volume.Offload{CRC: checksum.Sum(data)}
+	if err := m.freeFailed(ctx, remote); err != nil {
+		return c, err
+	}
+	w, err := m.Writer(ctx)
+	if err != nil {
+		return c, err
+	}
+	err = m.store(ctx, w, &c, remote, data)
+	return c, err
+}
+
+func (m *Mover) freeFailed(ctx context.Context, remote cluster.RemoteID) error {
+	err := m.failed.free(ctx, m.Blobs.Open, remote)
+	if err != nil {
+		m.backOff(remote)
+	}
+	return err
+}
+
+// store uploads data under a new id, and describes the object in c. After an error, that id is finished.
+func (m *Mover) store(ctx context.Context, w Writer, c *volume.Offload, remote cluster.RemoteID, data []byte) (err error) {
+	if c.To, err = w.Alloc(); err != nil {
+		return err
+	}
+	source := volume.ObjectSource{Remote: remote, Key: m.Prefix.key(c.To)}
+	c.Object = volume.Object{ObjectSource: source, Len: uint32(len(data)), Sums: ChunkSums(data)}
+	if err := m.upload(ctx, c, data); err != nil {
+		w.Finish(c.To)
+		m.backOff(remote)
+		if !errors.Is(err, errNotStored) {
+			m.failed.add(source)
+			_ = m.failed.free(ctx, m.Blobs.Open, remote) // the next upload tries again
+		}
+		return err
+	}
+	return nil
 }
 
 // announce commits an empty command for its low-water mark. Without it, the last uploads

@@ -11,6 +11,13 @@ const (
 	minUpdate    = 5 // encoded bytes of an update, or of one of its extents
 )
 
+// The flags of an encoded Update.
+const (
+	updateRemoves = 1 << iota
+	updateHasWholeClass
+	updateHasObject
+)
+
 // Kind returns KindBeginMirror.
 func (BeginMirror) Kind() fsm.Kind { return KindBeginMirror }
 
@@ -86,9 +93,21 @@ func DecodeUpdateKey(d *codec.Dec) UpdateKey {
 	return UpdateKey{Kind: UpdateKind(d.Uint8()), Ino: cluster.Ino(d.Uvarint()), Pos: d.Uvarint(), Xattr: d.String(cluster.MaxName)}
 }
 
+func (u *Update) flags() byte {
+	switch {
+	case u.Remove:
+		return updateRemoves
+	case u.Kind == UpdateInode && u.WholeClass:
+		return updateHasWholeClass
+	case u.Kind == UpdateData && u.Object != nil:
+		return updateHasObject
+	}
+	return 0
+}
+
 // AppendTo appends the update's encoding to dst. Backups store it too.
 func (u *Update) AppendTo(dst []byte) []byte {
-	dst = codec.AppendBool(AppendUpdateKey(dst, u.UpdateKey), u.Remove)
+	dst = append(AppendUpdateKey(dst, u.UpdateKey), u.flags())
 	switch {
 	case u.Remove:
 		return dst
@@ -96,6 +115,9 @@ func (u *Update) AppendTo(dst []byte) []byte {
 		dst = codec.AppendUvarint(appendNewBlobs(dst, u.Blobs), uint64(len(u.Extents)))
 		for _, e := range u.Extents {
 			dst = codec.AppendBytes(appendUvarints(dst, e.Off-u.Pos, uint64(e.Len), uint64(e.Blob), uint64(e.BlobOff)), e.Bytes)
+		}
+		if u.Object != nil {
+			dst = codec.AppendUvarint(codec.AppendBytes(dst, appendObject(nil, u.Object)), u.KeyFence)
 		}
 		return dst
 	case u.Kind == UpdateInode:
@@ -108,9 +130,14 @@ func (u *Update) AppendTo(dst []byte) []byte {
 
 // DecodeUpdate reverses Update.AppendTo. The bytes of extents alias the input.
 func DecodeUpdate(d *codec.Dec) Update {
-	u := Update{UpdateKey: DecodeUpdateKey(d), Remove: d.Bool()}
+	u := Update{UpdateKey: DecodeUpdateKey(d)}
+	flags := d.Uint8()
+	u.Remove, u.WholeClass = flags == updateRemoves, flags == updateHasWholeClass
+	if flags == updateHasObject {
+		u.Object = &Object{}
+	}
 	switch {
-	case u.Kind < UpdateInode || u.Kind > UpdateData:
+	case u.Kind < UpdateInode || u.Kind > UpdateData || flags != u.flags():
 		d.FailUnknown()
 	case u.Remove:
 		return u
@@ -118,6 +145,9 @@ func DecodeUpdate(d *codec.Dec) Update {
 		u.Blobs = decodeNewBlobs(d)
 		for range d.Count(minUpdate) {
 			u.Extents = append(u.Extents, NewExtent{u.Pos + d.Uvarint(), d.Uvarint32(), cluster.BlobID(d.Uvarint()), d.Uvarint32(), d.Bytes(cluster.MaxInline)})
+		}
+		if u.Object != nil {
+			u.decodeObject(d)
 		}
 		return u
 	case u.Kind == UpdateInode:
@@ -127,6 +157,16 @@ func DecodeUpdate(d *codec.Dec) Update {
 	}
 	u.Value = d.String(MaxXattrValue)
 	return u
+}
+
+// decodeObject reads an object that has its length before it, because it ends with an optional field.
+func (u *Update) decodeObject(d *codec.Dec) {
+	inner := codec.NewDec(d.Bytes(cluster.MaxCommand))
+	*u.Object = decodeObject(&inner)
+	if inner.Done() != nil {
+		d.Fail()
+	}
+	u.KeyFence = d.Uvarint()
 }
 
 func parseUpdate(val []byte) (Update, bool) {

@@ -160,6 +160,9 @@ func applyStageUpdates(tx *fsm.Tx, env *fsm.Envelope, c *StageUpdates, dst []byt
 		if w.ID == 0 || !u.valid(tx) {
 			return dst, cluster.EINVAL
 		}
+		if u.WholeClass && !wantSets(tx, u.Attr.Class) {
+			return dst, cluster.ENOSPC
+		}
 		errno, done := u.pinBlob(tx, &w), false
 		for errno == cluster.OK && !done && budget > 0 && u.phase() == phaseContents {
 			done, errno = u.apply(tx)

@@ -40,14 +40,21 @@ type Update struct {
 	UpdateKey
 	Remove bool // not for UpdateData
 
-	Attr  cluster.Attr // of UpdateInode; of its class, only consistency and read-ahead apply
+	Attr  cluster.Attr // of UpdateInode
 	Value string       // a symbolic link's target, an attribute's value or an entry's name
 	Child cluster.Ino  // of UpdateEntry
+	// WholeClass gives the inode all of Attr.Class, and not only its consistency and read-ahead.
+	// It needs cluster.Level8.
+	WholeClass bool
 
 	// UpdateData maps Extents, which lie within cluster.MaxBlob bytes from Pos. One with
 	// neither a blob nor bytes is a hole.
 	Blobs   []NewBlob // at most one
 	Extents []NewExtent
+	// Object, unless it is nil, holds the blob in place of a replica set. It and KeyFence follow
+	// the rules of Offload, and need cluster.Level8.
+	Object   *Object
+	KeyFence uint64
 
 	replaced int // extents that apply has freed; not encoded
 }
@@ -75,6 +82,8 @@ func (u *Update) valid(r fsm.Reader) bool {
 	switch {
 	case u.Ino == 0 || u.Ino > math.MaxInt64:
 		return false
+	case u.WholeClass && !validClass(u.Attr.Class), u.Object != nil && !u.validObject():
+		return false
 	case u.Kind == UpdateInode && u.Remove:
 		return u.Ino != cluster.RootIno
 	case u.Kind == UpdateInode:
@@ -97,6 +106,10 @@ func (u *Update) validInode() bool {
 		(u.Ino != cluster.RootIno || a.Type == cluster.TypeDirectory && a.Gen == rootGen && a.Parent == u.Ino)
 }
 
+func (u *Update) validObject() bool {
+	return len(u.Blobs) == 1 && u.Object.valid() && !u.Object.Imported() && u.Object.Len == u.Blobs[0].Len
+}
+
 func (u *Update) invalidExtent(x NewExtent) bool {
 	switch {
 	case x.Len == 0 || x.Off < u.Pos || x.Off > cluster.MaxFileSize || x.Off-u.Pos+uint64(x.Len) > cluster.MaxBlob:
@@ -113,6 +126,9 @@ func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
 	if len(u.Blobs) == 0 {
 		return cluster.OK
 	}
+	if u.Object != nil {
+		return u.pinObject(tx, w)
+	}
 	if errno := checkNewBlob(tx, w, &u.Blobs[0]); errno != cluster.OK {
 		return errno
 	}
@@ -120,6 +136,23 @@ func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
 	led.begin(tx, cluster.Class{})
 	led.append(ledgerEntry{id: u.Blobs[0].ID, fresh: &u.Blobs[0], ino: u.Ino, history: 1})
 	return led.settle()
+}
+
+// pinObject is pinBlob for a blob that the writer has uploaded and verified.
+func (u *Update) pinObject(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
+	fresh := &u.Blobs[0]
+	_, discarded := tx.Get(nil, remoteKey(remoteGarbage, u.Object.Remote, uint64(fresh.ID)))
+	switch {
+	case u.KeyFence != (View{Reader: tx}).KeyFence(u.Object.KeyID):
+		return cluster.ECONFLICT
+	case discarded || !unusedID(tx, w, fresh.ID):
+		return cluster.ERETRY
+	}
+	b := Blob{ID: fresh.ID, Len: fresh.Len, CRC: fresh.CRC, Counted: true, Ino: u.Ino, Refs: 1, HistoryRefs: 1}
+	noteTier(tx, u.Object.Remote)
+	storeObject(tx, &b, b.ID, u.Object)
+	addSnapshotSpace(tx, b.snapshotBytes(), 0)
+	return cluster.OK
 }
 
 func (u *Update) unpinBlob(tx *fsm.Tx) cluster.Errno {
@@ -204,6 +237,14 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	class.Consistency, class.ReadAhead = u.Attr.Class.Consistency, u.Attr.Class.ReadAhead
 	n.Attr, n.Target = u.Attr, u.Value
 	n.Ino, n.Class, n.Used = u.Ino, class, used
+	switch {
+	case !u.WholeClass:
+	case n.Type == cluster.TypeRegular:
+		n.setFileClass(tx, u.Attr.Class)
+	default:
+		n.requeue(tx, cluster.Class{}) // a file may have had the number
+		n.Class = u.Attr.Class
+	}
 	return true, cluster.OK
 }
 

@@ -37,6 +37,13 @@ func (v View) Reserved(disk cluster.DiskClass) (n uint64) {
 	return n
 }
 
+// WrittenBytes returns the bytes that a file uses apart from its reservations. Unlike
+// ReservedIn, it works in a snapshot.
+func (v View) WrittenBytes(ino cluster.Ino) uint64 {
+	n, _ := loadInode(v.Reader, ino)
+	return n.Used - min(n.Used, n.Reserved)
+}
+
 // Unallocated returns how many bytes in [off, end) of a file are neither written nor reserved.
 func (v View) Unallocated(ino cluster.Ino, off, end uint64) (n uint64) {
 	for _, g := range gaps(v.Reader, loadFileMap(v.Reader, ino), off, end) {

@@ -27,6 +27,16 @@ func (v View) KeepsRestoreTime(t cluster.Time) bool {
 	return ok
 }
 
+// RestoreTimes returns the times that KeepRestoreTimes has stored.
+func (v View) RestoreTimes() (times []cluster.Time) {
+	v.Ascend(deletionKey(deletionRestores, 0), []byte{prefixDeletion, deletionRestores + 1}, func(key, _ []byte) bool {
+		d := codec.NewDec(key[2:])
+		times = append(times, cluster.Time(d.Uint64()))
+		return true
+	})
+	return times
+}
+
 // Kind returns KindKeepRestoreTimes.
 func (KeepRestoreTimes) Kind() fsm.Kind { return KindKeepRestoreTimes }
 

@@ -14,6 +14,8 @@ type BackupList struct {
 	Backups []backup.Backup `json:"backups"`
 	Total   int             `json:"total"`
 	Key     string          `json:"encryption,omitempty"` // the name of the key, if the backups are encrypted
+	// Need is set by `hawser backup list` for the backups of a whole cluster. It covers the newest one of each volume.
+	Need *backup.Need `json:"need,omitempty"`
 }
 
 // A CreateBackupRequest takes a backup, and changes the stored options that are not nil.
@@ -48,6 +50,8 @@ type BackupRequest struct {
 	// Source and Target, instead of Volume, restore one file or tree of the backup to a new path.
 	Source *FilePath `json:"source,omitempty"`
 	Target *FilePath `json:"target,omitempty"`
+	// Settings makes the restore of a volume bring back its classes, quotas, seals and rules.
+	Settings *backup.SettingsRequest `json:"settings,omitempty"`
 	backup.Options
 }
 

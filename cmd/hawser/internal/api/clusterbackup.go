@@ -13,5 +13,10 @@ type ClusterRestore struct {
 	Dump      string                `json:"dump"`
 	// Remotes has this cluster's name for each remote of the backup that is ready for use.
 	Remotes map[string]string `json:"remotes"`
-	Notices []string          `json:"notices,omitempty"`
+	Notices []string          `json:"notices,omitempty"` // what the backup or this cluster lacks
+	backup.Facts
+	// WithSettings means that this cluster has backup.FeatureSettings.
+	WithSettings bool `json:"with_settings,omitempty"`
+	// WasPaused means that the automatic deletions of the old cluster were paused.
+	WasPaused bool `json:"was_paused,omitempty"`
 }

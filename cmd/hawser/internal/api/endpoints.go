@@ -314,6 +314,9 @@ type Endpoints struct {
 	BeginClusterRestore   func(context.Context, BackupRequest) (ClusterRestore, error)  `route:"POST /v1/backups/cluster/restore local" role:"admin"`
 	AdvanceClusterRestore func(context.Context, backup.ClusterRestore) error            `route:"POST /v1/backups/cluster/progress local" role:"admin"`
 
+	// RestoredAccess says how clients reached the files of a volume that the cluster's restore has brought back.
+	RestoredAccess func(ctx context.Context, volume string) (backup.Access, error) `route:"GET /v1/backups/cluster/access" role:"admin" query:"volume" on:"volume:volume"`
+
 	// Monitoring. History covers at most an hour.
 	Top     func(context.Context, monitor.TopQuery) (monitor.Top, error)        `route:"GET /v1/top" role:"read-only" query:"sort=Sort limit=Limit" defaults:"sort=load&limit=10" on:"any"`
 	Clients func(context.Context) (monitor.Clients, error)                      `route:"GET /v1/clients local" role:"read-only"`

@@ -90,6 +90,8 @@ type ExportRoot struct {
 	Volume cluster.VolumeID `json:"volume"`
 	Ino    cluster.Ino      `json:"ino"`
 	Gen    uint32           `json:"gen"`
+	// Created is when the directory was created. A restore keeps that.
+	Created cluster.Time `json:"created_ns,omitempty"`
 }
 
 // ExportRules yields the rules of all exports in a list.

@@ -116,7 +116,8 @@ func backupRestore() *cobra.Command {
 			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
 			"With --junctions, also restore the volumes in its junctions, and add those. They keep their names if NEWVOLUME\n" +
 			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
-			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.",
+			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.\n" +
+			"It ends with a list of what it could not bring back, and fails unless that is empty.",
 		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow\n" +
 			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42\n  hawser backup restore s3://vault/site /",
 	}
@@ -124,6 +125,7 @@ func backupRestore() *cobra.Command {
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: the newest)")
 	source := cmd.Flags().String("path", "", "restore only the file or tree that had this `path`")
 	cmd.Flags().BoolVar(&o.Partial, "partial", false, "leave holes where file data in DEST is damaged, and name those files, instead of failing")
+	cmd.Flags().Bool("ignore-space", false, "begin although the free space seems too small")
 	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupKeyFlag(cmd, &o, insistOnKey)
@@ -135,6 +137,13 @@ func backupRestore() *cobra.Command {
 		return api.BackupRequest{Location: args[0], Volume: args[1], Options: o}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		if !ignoresSpace(c) {
+			room := tree.Room{Client: &c.Endpoints}
+			room.Add(ctx, request(c.args))
+			if err := room.Check(ctx); err != nil {
+				return api.BackupJob{}, err
+			}
+		}
 		return c.RestoreBackup(ctx, request(c.args))
 	})
 	withInnerBackups(cmd, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
@@ -245,30 +254,68 @@ func backupList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list DEST", Short: "List finished backups", Args: cobra.ExactArgs(1), Example: "  hawser backup list s3://vault/main"}
 	limit := cmd.Flags().Int("limit", 100, "list this `number` of the newest backups")
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.BackupList, error) {
-		return c.ListBackups(ctx, c.args[0], *limit)
+		return listBackups(ctx, c, c.args[0], *limit)
 	}, writeBackups)
 	return withInnerBackups(cmd, func(ctx context.Context, c *call) error {
 		return reportDestinations(ctx, c, func(ctx context.Context, location string) (api.BackupList, error) {
-			return c.ListBackups(ctx, location, *limit)
+			return listBackups(ctx, c, location, *limit)
 		}, writeBackups)
 	})
 }
 
+// listBackups adds the need of a whole cluster to the list, if it can. A disaster must not keep it from listing.
+func listBackups(ctx context.Context, c *call, location string, limit int) (api.BackupList, error) {
+	list, err := c.ListBackups(ctx, location, limit)
+	if err != nil || !slices.ContainsFunc(list.Backups, func(b backup.Backup) bool { return b.Volume == backup.WholeCluster }) {
+		return list, err
+	}
+	if list.Need, err = tree.ClusterNeed(ctx, &c.Endpoints, location); err != nil {
+		fmt.Fprintln(c.errOut, "notice: the space that a restore needs is unknown:", quoteUnprintable(err.Error()))
+	}
+	return list, nil
+}
+
+// backupNeed describes the space that a volume's backup needs in its saved classes.
+func backupNeed(b *backup.Backup) string {
+	if b.Contents == nil {
+		return "-"
+	}
+	var need backup.Need
+	need.Add(&b.Summary)
+	if need.Remotes == 0 {
+		return humanize.IBytes(need.Disks)
+	}
+	return fmt.Sprintf("%s + %s cold", humanize.IBytes(need.Disks), humanize.IBytes(need.Remotes))
+}
+
+func writeNeed(w io.Writer, need *backup.Need) {
+	fmt.Fprintf(w, "a restore of the newest backups needs %s on disks", humanize.IBytes(need.Disks))
+	if need.Remotes > 0 {
+		fmt.Fprintf(w, " and %s in remotes, or %s on disks without --take-over",
+			humanize.IBytes(need.Remotes), humanize.IBytes(need.DisksOnly))
+	}
+	fmt.Fprintln(w)
+}
+
 func writeBackups(w io.Writer, list api.BackupList) {
 	t := newTable(w)
-	fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT")
+	fmt.Fprintln(t, "BACKUP\tTAKEN\tVOLUME\tKIND\tFILES\tDATA\tSENT\tNEEDS")
 	for _, b := range list.Backups {
 		if b.Error != "" {
 			fmt.Fprintf(t, "%d\t%s\n", b.Number, b.Error)
 			continue
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b), b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent))
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b),
+			b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent), backupNeed(&b))
 	}
 	t.flush()
 	for _, b := range list.Backups {
 		if b.Gaps != nil {
 			fmt.Fprintf(w, "backup %d is incomplete: %s\n", b.Number, quoteUnprintable(b.Gaps.String()))
 		}
+	}
+	if list.Need != nil {
+		writeNeed(w, list.Need)
 	}
 	if list.Key != "" {
 		fmt.Fprintf(w, "encrypted with key %s\n", list.Key)

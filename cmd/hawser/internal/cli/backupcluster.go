@@ -61,6 +61,7 @@ type clusterRestoreResult struct {
 	Exported bool            `json:"exported"`
 	Finished bool            `json:"finished"`
 	Volumes  []api.BackupJob `json:"volumes,omitempty"`
+	Missing  []string        `json:"missing,omitempty"` // what the restore could not bring back
 }
 
 func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOver bool) error {
@@ -71,6 +72,7 @@ func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOve
 		}
 		noted[text] = true
 	}}
+	r.IgnoreSpace = ignoresSpace(c)
 	if waitsForJobs(c) {
 		r.Await = finishJob(c)
 	}
@@ -80,13 +82,14 @@ func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOve
 	}
 	result := clusterRestoreResult{
 		Backup: progress.Backup, Taken: r.Taken(), Exported: progress.Stage >= backup.ExportsRestored, Finished: !progress.Unfinished(), Volumes: jobs,
+		Missing: r.Missing(),
 	}
 	if failure == nil && !result.Exported {
 		r.Notice("repeat the command without --no-wait to restore the settings and exports")
 	}
 	return errors.Join(failure, printResult(c.cmd, result, func(w io.Writer) {
 		writeJobs(c, w, jobs)
-		if !result.Finished || failure != nil {
+		if !result.Finished || failure != nil && len(result.Missing) == 0 {
 			return
 		}
 		detail := "its configuration was taken " + result.Taken.Format(time.RFC3339)

@@ -118,11 +118,12 @@ exports: [{path: /main/j/x, clients: ["192.0.2.1(rw)"]}, {path: /main/gone, clie
 	g.says("export list", "!(rw", "!192.0.2")
 	g.awaits("health", "its exports wait")
 	g.fails("backup create / "+dest+"-new", "being restored")
-	g.says("backup restore "+dest+" /", "is restored from backup 3", "deletions are paused", "withheld (2)", "export of /main/gone is omitted")
+	g.fails("backup restore "+dest+" /", "is restored from backup 3", "deletions are paused", "withheld (2)",
+		"export of /main/gone is omitted")
 	g.says("cluster dump", "name: after", "size: 5MiB", "daily: 3", "192.0.2.1(rw)", "step-*", "seals:\n  - path: /main/set",
 		"!name: deleted", "!192.0.2.2", "!remote: lake", "!a.example", "!"+dest)
 	g.lists("find /main/j --relative", ". x")
-	g.awaits("class get /main/set/old", "min_copies=1")
+	g.says("class get /main/set/old", "min_copies=1")
 	g.says("remote list", "lake", "cold")
 	if got, err := g.first.Member().Secrets().Credentials(1); err != nil || got.Secret != tellingSecret {
 		t.Errorf("the remote lacks its credentials (%v)", err)
@@ -133,7 +134,7 @@ exports: [{path: /main/j/x, clients: ["192.0.2.1(rw)"]}, {path: /main/gone, clie
 	// A repetition keeps the administrator's changes.
 	g.says("quota set /far/x --size 7MiB")
 	g.says("export remove /main/j/x")
-	g.says("backup restore "+dest+" / --take-over", "!withheld")
+	g.fails("backup restore "+dest+" / --take-over", "!withheld", "export of /main/gone is omitted")
 	g.says("cluster dump", "size: 7MiB", "remote: lake", "a.example", "!192.0.2.1")
 
 	g.fails("backup create / "+dest+" --full", "another cluster")
@@ -176,13 +177,15 @@ exports: [{path: /main, clients: [192.0.2.1]}, {path: /main/j/x, clients: [192.0
 	g.fails("backup restore "+dest+" / --backup 1", "volume lost: there is no backup repository", "nothing is exported yet", "remote lake (s3://lake")
 	g.says("export list", "!(rw", "!192.0.2")
 	g.fails("backup restore "+dest+" / --backup 2", "restored from backup 1")
-	g.fails("backup restore "+dest+" / --partial --take-over", "the exports are open", "classes /main/safe", `classes /main/cold: remote "lake" is missing`)
+	const reduced = "volume main: the files with copies=2 min_copies=2 have copies=2 instead"
+	g.fails("backup restore "+dest+" / --partial --take-over", "the exports are open", reduced,
+		`on the disks, because remote "lake" is missing`, "volume lost is omitted", "volume standby is omitted")
 	g.says("cluster dump", "192.0.2.1", "files: 9", "!192.0.2.2", "!192.0.2.3", "!lost", "!standby")
 	g.lists("find /main --relative", ". cold j safe")
 	g.awaits("health", "2 of its settings have failed")
 
 	g.addLake("renamed", endpoint)
-	g.fails("backup restore "+dest+" /", "classes /main/safe", "!classes /main/cold")
+	g.fails("backup restore "+dest+" /", reduced, "!cold data")
 	g.says("class get /main/cold", "remote=renamed")
 	g.says("backup cancel "+dest, "stopped the restore job")
 	if health, _ := g.try("health"); strings.Contains(health, "unfinished") {
@@ -340,4 +343,47 @@ func TestRestoreEndsWhileItIsRepeated(t *testing.T) {
 	if _, jobs, err := again.Run(t.Context()); err != nil || len(jobs) != 1 {
 		t.Errorf("got the jobs %v and %v, want the job of the first command", jobs, err)
 	}
+}
+
+// TestRestoreOfOlderFiles saves the configuration later than the files. An export must stay closed if its directory
+// was replaced meanwhile or if it is newer than the files, and later settings must neither apply nor create a directory.
+func TestRestoreOfOlderFiles(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
+	f.mkdir("/main/share", "/main/share/records", "/main/set", "/main/kept", "/main/runs")
+	f.applies(`
+lifecycle: [{path: /main/runs, match: "step-*", keep: 2}]
+exports: [{path: /main/kept, clients: [192.0.2.1]}, {path: /main/share, clients: [192.0.2.2]}]`)
+	f.says("deletions pause /main/runs")
+	f.says("backup create / " + dest)
+	f.says("backup list "+dest, "a restore of the newest backups needs 0 B on disks")
+	older := filesBelow(t, dest+"/volumes")
+
+	f.says("export remove /main/share")
+	f.says("rm /main/share --yes")
+	f.mkdir("/main/share")
+	f.applies(`
+quotas: [{path: /main/later, files: 9}]
+seals: [{path: /main/set}]
+exports: [{path: /main/kept, clients: [192.0.2.1, 192.0.2.3]}, {path: /main/share, clients: [192.0.2.2]}]`)
+	f.says("backup create / " + dest)
+	for name := range filesBelow(t, dest+"/volumes") {
+		if older[name] != nil {
+			continue
+		}
+		if err := os.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	g := startForest(t, dir, "a")
+	for range 2 { // a repetition still has the list
+		g.fails("backup restore "+dest+" /", "could not bring back everything", "/main/share to 192.0.2.2", "another directory at that path",
+			"/main/kept to 192.0.2.3", "!to 192.0.2.1")
+	}
+	g.says("cluster dump", "192.0.2.1", "step-*", "!192.0.2.2", "!192.0.2.3", "seals: []", "!files: 9")
+	g.lists("find /main --relative", ". kept runs set share share/records")
+	g.says("deletions resume")
+	g.says("deletions list", "/main/runs", "paused", "!all deletions")
 }

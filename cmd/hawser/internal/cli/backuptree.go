@@ -62,6 +62,8 @@ func writeJobs(c *call, w io.Writer, jobs []api.BackupJob) {
 
 func waitsForJobs(c *call) bool { return flagText(c.cmd, "no-wait") != "true" }
 
+func ignoresSpace(c *call) bool { return flagText(c.cmd, "ignore-space") == "true" }
+
 // finishJob returns the tree.AwaitFunc of a command.
 func finishJob(c *call) tree.AwaitFunc {
 	return func(j *api.BackupJob) error {
@@ -74,6 +76,7 @@ func finishJob(c *call) tree.AwaitFunc {
 
 func restoreTree(ctx context.Context, c *call, req api.BackupRequest) error {
 	r := tree.Restore{Client: &c.Endpoints, Request: req, Notice: func(text string) { fmt.Fprintln(c.errOut, "notice:", text) }}
+	r.IgnoreSpace = ignoresSpace(c)
 	if waitsForJobs(c) {
 		r.Await = finishJob(c)
 	}

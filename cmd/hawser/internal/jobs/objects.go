@@ -52,6 +52,18 @@ func (cfg *Config) tierPrefix(id cluster.VolumeID) tier.Prefix {
 	return tier.PrefixOf(cfg.Member.Obituary().Cluster, id)
 }
 
+// newMover returns a mover for a volume, without its rate limit.
+func (cfg *Config) newMover(v *member.Volume) *tier.Mover {
+	return &tier.Mover{
+		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Now: v.Group.Now,
+		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
+		SyncKeys: func(ctx context.Context) error {
+			_, err := cfg.Member.RegistryAt(ctx)
+			return err
+		},
+	}
+}
+
 // objectCollection is the job that deletes a volume's unused objects from the remotes.
 func (cfg *Config) objectCollection(v *member.Volume) runner.Job {
 	sweeps := map[cluster.RemoteID]listingSchedule{}

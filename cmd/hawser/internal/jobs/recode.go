@@ -66,14 +66,8 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 		Volume: packing.View{View: v.View()}, Mover: mover, Home: mover.home, Wait: c.Wait, Lead: x.leads, Logger: c.Logger,
 	})
 	c.Stripe = adapter.Stripe(stripes)
-	x.tier = &tier.Mover{
-		ID: v.Info.ID, Volume: v, Prefix: cfg.tierPrefix(v.Info.ID), Blobs: cfg.blobs(), Wait: c.Wait, Now: v.Group.Now,
-		Writer: func(ctx context.Context) (tier.Writer, error) { return cfg.writer(ctx, v.Info.ID) },
-		SyncKeys: func(ctx context.Context) error {
-			_, err := cfg.Member.RegistryAt(ctx)
-			return err
-		},
-	}
+	x.tier = cfg.newMover(v)
+	x.tier.Wait = c.Wait
 	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
 	x.cold, x.walks = recode.New(c), recode.New(c)
 	defer rs.of.add(v.Info.ID, x)()

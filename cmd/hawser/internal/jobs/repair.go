@@ -137,6 +137,28 @@ func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
 	return r.cfg.Data.Space.RepairStores(views), ok
 }
 
+// CheckDisks returns EINVAL if the blobs of a class cannot be placed, or if its disk class would reduce their redundancy.
+func (r *Repairs) CheckDisks(c cluster.Class) error {
+	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
+		return nil
+	}
+	stores, ok := r.Stores()
+	if !ok {
+		return cluster.EAGAIN.Errorf("the state of the stores is not known yet; retry shortly")
+	}
+	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
+		return err
+	}
+	if err := repair.DisksFit(stores, c.Disk, c.Copies); err != nil || c.Code.IsZero() {
+		return err
+	}
+	err := repair.CodeFits(repair.OfClass(stores, c.Disk), c.Code)
+	if err != nil && c.Disk != cluster.AnyDisk {
+		err = fmt.Errorf("on disks of class %v: %w", c.Disk, err)
+	}
+	return err
+}
+
 // balance reports whether rebalancing is enabled now.
 func (r *Repairs) balance() bool {
 	reg, err := r.cfg.Member.Registry()

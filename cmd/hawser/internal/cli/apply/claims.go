@@ -12,7 +12,7 @@ import (
 )
 
 // The CSI driver creates, expands and deletes claims after a file was written, so the file cannot
-// be trusted about them. A dump still lists their quotas and classes, because a backup lacks those.
+// be trusted about them. A dump still lists their quotas and classes, because the restore of a single volume lacks those.
 
 // errClaim skips an entry. It is returned only after a notice.
 var errClaim = errors.New("the CSI driver manages this")

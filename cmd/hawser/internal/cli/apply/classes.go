@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -107,8 +108,12 @@ func coldFailures(c api.Class) int {
 }
 
 func dumpClasses(ctx context.Context, d *dumper) (list []record, _ error) {
-	for _, volume := range d.volumes {
+	for _, volume := range d.trees {
 		roots, err := d.client.ClassRoots(ctx, volume)
+		if d.forBackup && errors.Is(err, cluster.EFBIG) {
+			d.omissions = append(d.omissions, fmt.Sprintf("the classes of directories are omitted, because %v", err))
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -102,6 +102,9 @@ func (p *planner) createDirectory(ctx context.Context, dir string, perm api.Perm
 	if claim := p.claimOf(dir); claim != "" {
 		return p.skipClaim(claim)
 	}
+	if p.restoring {
+		return fmt.Errorf("the restored files lack %s, and a restore creates no directory", display(dir))
+	}
 	if err := api.CheckDirectoryName(name); err != nil {
 		return err
 	}

@@ -23,6 +23,7 @@ type dumper struct {
 	client  *api.Client
 	level   cluster.Level
 	volumes []string        // the live ones, sorted
+	trees   []string        // those of them whose classes, quotas, rules and seals are dumped
 	dirs    map[string]bool // for the section directories
 
 	pools        []api.Pool // nil unless some node names a pool
@@ -30,6 +31,7 @@ type dumper struct {
 	junctionList []api.Junction
 
 	forBackup bool
+	inVolumes []string // see backup.Facts
 	omissions []string // from a backup
 }
 
@@ -49,9 +51,10 @@ func Dump(ctx context.Context, client *api.Client) (Document, error) {
 	return d.dump(ctx)
 }
 
-// DumpForBackup returns a dump in YAML for a Restorer, and describes what it omits.
-func DumpForBackup(ctx context.Context, client *api.Client) (dump string, omissions []string, _ error) {
-	d := &dumper{client: client, forBackup: true}
+// DumpForBackup returns a dump in YAML for a Restorer, and describes what it omits. It leaves
+// the settings of the directories of inVolumes to those volumes' own backups.
+func DumpForBackup(ctx context.Context, client *api.Client, inVolumes []string) (dump string, omissions []string, _ error) {
+	d := &dumper{client: client, forBackup: true, inVolumes: inVolumes}
 	doc, err := d.dump(ctx)
 	if err != nil {
 		return "", nil, err
@@ -72,6 +75,7 @@ func (d *dumper) dump(ctx context.Context) (Document, error) {
 		return Document{}, err
 	}
 	d.level, d.volumes, d.dirs = level, volumes, map[string]bool{}
+	d.trees = slices.DeleteFunc(slices.Clone(volumes), func(name string) bool { return slices.Contains(d.inVolumes, name) })
 	if d.junctionList, d.junctions, err = loadJunctions(ctx, client, level); err != nil {
 		return Document{}, err
 	}

@@ -49,6 +49,17 @@ func (m junctionMap) placeOf(volume string) string {
 	return ""
 }
 
+// encloses reports whether a directory is outer or lies below it, also through junctions. Both paths are resolved.
+func (m junctionMap) encloses(outer, dir string) bool {
+	for left := len(m); dir != "" && left >= 0; left-- { // a saved map may have a cycle
+		if outer == "/" || strings.HasPrefix(dir+"/", outer+"/") {
+			return true
+		}
+		dir = m.placeOf(volumeOf(dir))
+	}
+	return false
+}
+
 // loadJunctions returns the cluster's active junctions, outermost first.
 func loadJunctions(ctx context.Context, client *api.Client, level cluster.Level) (list []api.Junction, m junctionMap, err error) {
 	if level >= cluster.Level6 {

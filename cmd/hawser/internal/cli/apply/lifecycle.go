@@ -100,6 +100,9 @@ func dumpLifecycle(ctx context.Context, d *dumper) (list []record, _ error) {
 		return nil, err
 	}
 	for _, r := range rules {
+		if slices.Contains(d.inVolumes, volumeOf(r.Path)) {
+			continue
+		}
 		name := ruleDirectory(ctx, d.client, r.Path)
 		if dir, _ := d.client.Directory(ctx, name); dir != nil { // a rule outlives its directory
 			d.use(name)

@@ -26,7 +26,7 @@ type planner struct {
 	*Plan
 	client *api.Client
 	level  cluster.Level
-	// restoring means that a Restorer runs the plan, so nobody has accepted its risks.
+	// restoring means that a Restorer runs the plan, so nobody has accepted its risks, and it creates no directory.
 	restoring bool
 
 	dirs     map[string]*api.Directory // those that the file uses; nil if the plan creates it

@@ -20,7 +20,13 @@ import (
 var quotaSection = section{name: "quotas", plan: planQuotas, dump: dumpQuotas}
 
 func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
-	current, ok := load(ctx, p, list, func(ctx context.Context) (quotaSet, error) { return loadQuotas(ctx, p.client) })
+	current, ok := load(ctx, p, list, func(ctx context.Context) (quotaSet, error) {
+		volumes, err := liveVolumes(ctx, p.client)
+		if err != nil {
+			return quotaSet{}, err
+		}
+		return loadQuotas(ctx, p.client, volumes)
+	})
 	if !ok {
 		return
 	}
@@ -156,7 +162,7 @@ func exactSize(n uint64) string {
 	return best
 }
 
-// A quotaSet holds the quotas of the live volumes.
+// A quotaSet holds the quotas of some volumes.
 type quotaSet struct {
 	byName map[string]api.Quota
 	all    []api.Quota // parents first
@@ -164,9 +170,8 @@ type quotaSet struct {
 	explicit []api.Quota
 }
 
-func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
+func loadQuotas(ctx context.Context, client *api.Client, volumes []string) (quotaSet, error) {
 	s := quotaSet{byName: map[string]api.Quota{}}
-	volumes, err := liveVolumes(ctx, client)
 	for _, name := range volumes {
 		list, err := client.Quotas(ctx, "/"+name) // parents first
 		if err != nil {
@@ -183,11 +188,11 @@ func loadQuotas(ctx context.Context, client *api.Client) (quotaSet, error) {
 			}
 		}
 	}
-	return s, err
+	return s, nil
 }
 
 func dumpQuotas(ctx context.Context, d *dumper) (list []record, _ error) {
-	quotas, err := loadQuotas(ctx, d.client)
+	quotas, err := loadQuotas(ctx, d.client, d.trees)
 	for _, q := range quotas.all {
 		d.use(q.Path)
 		list = append(list, append(append(record{text("path", q.Path)}, quotaSelector(q)...), limitRecord(q)...))

@@ -3,26 +3,22 @@ package apply
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/internal/wait"
 )
-
-// maxNamedSkips bounds the entries that the error of a Restorer names.
-const maxNamedSkips = 20
 
 // A Restorer applies the dump in a backup to the cluster that is restored from it. Unlike a Plan, it
 // skips the entries that this cluster cannot take, so that they do not keep the clients from their files.
 // It omits the backup schedules, whose destinations belong to the old cluster.
+//
+// The files are from other times than the dump. A Restorer therefore creates no directory, and gives
+// no client more than it had when the files were saved (restoredfiles.go).
 type Restorer struct {
 	client  *api.Client
 	options RestoreOptions
@@ -30,8 +26,10 @@ type Restorer struct {
 
 	entries   map[string][]savedEntry
 	junctions junctionMap
-	missing   map[string]bool // the roots of volumes and the directories of junctions that are not restored
-	skipped   map[int]error   // by the entry's number
+	missing   map[string]bool           // the roots of volumes and the directories of junctions that are not restored
+	skipped   map[int]error             // by the entry's number
+	files     map[string]*restoredFiles // by volume
+	lost      []string
 }
 
 // RestoreOptions configure a Restorer.
@@ -41,22 +39,21 @@ type RestoreOptions struct {
 	// TakeOver includes the addresses, the pools' DNS names, and the classes and rules that write to remotes.
 	TakeOver bool
 	Notice   func(string)
+	// Saved is the backup that has the dump.
+	Saved api.ClusterRestore
 }
 
 // NewRestorer reads a dump. Only the named volumes are restored.
 func NewRestorer(ctx context.Context, client *api.Client, dump string, volumes []string, o RestoreOptions) (_ *Restorer, err error) {
-	r := &Restorer{client: client, options: o, junctions: junctionMap{}, missing: map[string]bool{}, skipped: map[int]error{}}
+	r := &Restorer{client: client, options: o, missing: map[string]bool{}, skipped: map[int]error{}, files: map[string]*restoredFiles{}}
 	if r.entries, err = readSaved(dump); err != nil {
 		return nil, err
 	}
 	for _, e := range r.entries[volumeSection.name] {
 		r.missing[e.path()] = !slices.Contains(volumes, e.get("name"))
 	}
-	for _, e := range r.entries[junctionSection.name] { // outermost first
-		if _, err := parsePath(e.path()); err != nil {
-			return nil, fmt.Errorf("the saved configuration is malformed: %v: %w", e, err)
-		}
-		r.junctions[r.junctions.directoryOf(e.path())] = e.get("volume")
+	if r.junctions, err = savedJunctions(r.entries); err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -96,17 +93,11 @@ func (r *Restorer) CreateVolumes(ctx context.Context, names []string) error {
 	return err
 }
 
-// settingSections returns the sections that precede the exports, in their order. Each is a plan of
-// its own, so the directories come before the junctions, which would create them with default permissions.
-func settingSections() []string {
-	names := []string{volumeSection.name, directorySection.name}
-	others := []string{poolSection.name, backupSection.name, exportSection.name, addressSection.name}
-	for _, s := range sections {
-		if !slices.Contains(names, s.name) && !slices.Contains(others, s.name) {
-			names = append(names, s.name)
-		}
-	}
-	return names
+// settingSections are the sections that precede the exports, in their order. The restored files have
+// their own permissions, so directories is not among them.
+var settingSections = []string{
+	volumeSection.name, junctionSection.name, classSection.name, quotaSection.name, snapshotSection.name,
+	lifecycleSection.name, sealSection.name,
 }
 
 func everyEntry(e savedEntry) (savedEntry, bool) { return e, true }
@@ -114,7 +105,11 @@ func everyEntry(e savedEntry) (savedEntry, bool) { return e, true }
 // ApplySettings applies all that must be in force before clients come. The volumes must be complete.
 // It fails if a junction does, unless partial is set, because clients would find an ordinary directory there.
 func (r *Restorer) ApplySettings(ctx context.Context, partial bool) error {
-	for _, name := range settingSections() {
+	if err := r.readEarlierAccess(ctx); err != nil {
+		return err
+	}
+	r.omitNewerJunctions()
+	for _, name := range settingSections {
 		if err := r.applySection(ctx, name, everyEntry); err != nil {
 			return err
 		}
@@ -144,7 +139,7 @@ func (r *Restorer) ApplyAddresses(ctx context.Context) error {
 func (r *Restorer) ApplyRest(ctx context.Context, skipped []int, takeOver bool) error {
 	choose := func(e savedEntry) (savedEntry, bool) {
 		retried := slices.Contains(skipped, e.number)
-		if !retried && (!takeOver || !e.needsTakeOver()) {
+		if r.isSuperseded(e) || !retried && (!takeOver || !e.needsTakeOver()) {
 			return e, false
 		}
 		if e.isClass() {
@@ -155,35 +150,9 @@ func (r *Restorer) ApplyRest(ctx context.Context, skipped []int, takeOver bool) 
 		}
 		return e, true
 	}
-	for _, name := range append(settingSections(), poolSection.name, addressSection.name) {
+	for _, name := range slices.Concat(settingSections, []string{poolSection.name, addressSection.name}) {
 		if err := r.applySection(ctx, name, choose); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// ConvertClasses begins to give the restored files the classes of their directories, since a restore
-// gives them that of the volume. Parents come first, because the later of two conversions decides.
-func (r *Restorer) ConvertClasses(ctx context.Context) error {
-	list := r.prepareSection(classSection.name, func(e savedEntry) (savedEntry, bool) { return e, r.skipped[e.number] == nil })
-	for _, saved := range list {
-		class := overlayClass(newEntry(saved.node, withClassKeys("path")), api.Class{Path: saved.path(), Convert: true})
-		start := func() error {
-			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-			defer cancel()
-			_, err := r.client.SetClass(ctx, class)
-			return err
-		}
-		err := start()
-		if errors.Is(err, cluster.ENOSPC) {
-			r.options.Notice(fmt.Sprintf("the conversion of %s waits for earlier ones; the exports are open", display(saved.path())))
-		}
-		for errors.Is(err, cluster.ENOSPC) && wait.Sleep(ctx, time.Second) {
-			err = start()
-		}
-		if err != nil && !errors.Is(err, cluster.ENOENT) { // a client may have removed the directory
-			return fmt.Errorf("%v: %w", saved, err)
 		}
 	}
 	return nil
@@ -193,7 +162,7 @@ func (r *Restorer) ConvertClasses(ctx context.Context) error {
 func (r *Restorer) Withheld() (n int) {
 	for _, list := range r.entries {
 		for _, e := range list {
-			if e.needsTakeOver() && !r.options.TakeOver && !r.isMissing(e.path()) {
+			if e.needsTakeOver() && !r.options.TakeOver && !r.isMissing(e.path()) && !r.isSuperseded(e) {
 				n++
 			}
 		}
@@ -201,23 +170,27 @@ func (r *Restorer) Withheld() (n int) {
 	return n
 }
 
-// Skipped returns the numbers of the entries that have failed, and an error that describes them.
-func (r *Restorer) Skipped() (numbers []int, err error) {
+// Skipped returns the numbers of the entries that have failed, and describes them.
+func (r *Restorer) Skipped() (numbers []int, reasons []string) {
 	numbers = slices.Sorted(maps.Keys(r.skipped))
-	for _, number := range numbers[:min(len(numbers), maxNamedSkips)] {
-		err = errors.Join(err, r.skipped[number])
+	for _, number := range numbers {
+		reasons = append(reasons, r.skipped[number].Error())
 	}
-	if len(numbers) > maxNamedSkips {
-		err = errors.Join(err, fmt.Errorf("and %d more", len(numbers)-maxNamedSkips))
-	}
-	return numbers, err
+	return numbers, reasons
+}
+
+// Lost describes what the Restorer has left out, and what no repetition brings back.
+func (r *Restorer) Lost() []string { return r.lost }
+
+func (r *Restorer) lose(format string, args ...any) {
+	r.lost = append(r.lost, fmt.Sprintf(format, args...))
 }
 
 // prepareSection returns the chosen entries of a section in the form that this cluster can take, parents first.
 func (r *Restorer) prepareSection(name string, choose func(savedEntry) (savedEntry, bool)) (list []savedEntry) {
 	for _, e := range r.entries[name] {
 		e, chosen := choose(e)
-		if !chosen || r.isMissing(e.path()) {
+		if !chosen || r.isMissing(e.path()) || r.isSuperseded(e) {
 			continue
 		}
 		if e.needsTakeOver() && !r.options.TakeOver {
@@ -276,14 +249,8 @@ func (r *Restorer) skip(e savedEntry, cause error) {
 // applySection applies the chosen entries of a section, and skips those that fail.
 func (r *Restorer) applySection(ctx context.Context, name string, choose func(savedEntry) (savedEntry, bool)) error {
 	list := r.prepareSection(name, choose)
-	if name == lifecycleSection.name && len(list) > 0 {
-		// The restored files have old access times, and may be the only copies that are left.
-		pausing, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		if err := r.client.SetClusterPause(pausing, api.ClusterPause{Paused: true}); err != nil {
-			return err
-		}
-		r.options.Notice("automatic deletions are paused: check the rules with `hawser lifecycle show`, then run `hawser deletions resume`")
+	if slices.Contains(pathSections, name) {
+		return r.applyByPath(ctx, name, list)
 	}
 	return r.applyOrSkip(ctx, name, list)
 }

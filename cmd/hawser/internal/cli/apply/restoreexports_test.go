@@ -1,10 +1,15 @@
 package apply_test
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 )
 
 // TestRestoredExports checks that a rule that only an old cluster can have does not block the exports,
@@ -33,6 +38,7 @@ exports:
 		r, err := apply.NewRestorer(t.Context(), c.Client, test.dump, []string{"main"}, options)
 		check(t, err)
 		check(t, r.ApplyExports(t.Context()))
+		notices = append(notices, r.Lost()...)
 		list, err := c.Exports(t.Context())
 		check(t, err)
 		for _, e := range list {
@@ -41,5 +47,73 @@ exports:
 		if strings.Join(got, " ") != test.exports || !strings.Contains(strings.Join(notices, "\n"), test.notice) {
 			t.Errorf("%s\ngives the exports %q and the notices %q", test.dump, got, notices)
 		}
+	}
+}
+
+// earlierFiles returns a Restorer for a volume whose backup has no settings, and is older than the dump. earlier is the dump before it.
+func (c testCluster) earlierFiles(dump, earlier string) *apply.Restorer {
+	client := &api.Client{Endpoints: c.Endpoints}
+	client.RestoredAccess = func(context.Context, string) (backup.Access, error) { return backup.Access{Dump: earlier}, nil }
+	options := apply.RestoreOptions{Notice: func(string) {}}
+	options.Saved.Backup.Time = time.Now().Add(time.Hour)
+	r, err := apply.NewRestorer(c.t.Context(), client, dump, []string{"main"}, options)
+	check(c.t, err)
+	r.NoteRestored(api.BackupJob{Volume: "main", Last: &backup.Backup{}})
+	return r
+}
+
+// TestRestoreOfAnEarlierRelease applies a dump by path to older files. It must create no directory, seal and export only what
+// an earlier dump confirms, pause the rules that delete, and begin no conversion that reduces redundancy.
+func TestRestoreOfAnEarlierRelease(t *testing.T) {
+	c, ctx := startCluster(t), t.Context()
+	c.apply("directories: [{path: /main/old}, {path: /main/new}, {path: /main/runs}, {path: /main/weak}, {path: /main/wide}]")
+	r := c.earlierFiles(`
+volumes: [{name: main}]
+classes: [{path: /main/weak, copies: 1}, {path: /main/wide, copies: 3, unit: 4MiB}, {path: /main/gone, copies: 2}]
+quotas: [{path: /main/gone, files: 9}, {path: /main/runs, files: 8}]
+lifecycle: [{path: /main/gone, match: "*", keep: 1}, {path: /main/runs, match: "step-*", keep: 2}]
+seals: [{path: /main/old}, {path: /main/new}]
+exports: [{path: /main/old, clients: [192.0.2.1]}, {path: /main/new, clients: [192.0.2.2]}, {path: /main/gone, clients: [192.0.2.3]}]`, `
+seals: [{path: /main/old}]
+exports: [{path: /main/old, clients: [192.0.2.1]}, {path: /main/gone, clients: [192.0.2.3]}]`)
+	check(t, r.ApplySettings(ctx, false))
+	check(t, r.ApplyExports(ctx))
+	check(t, r.ConvertClasses(ctx))
+	dump, lost := c.dump(), strings.Join(r.Lost(), "\n")
+	for _, want := range []string{"files: 8", "step-*", "seals:\n  - path: /main/old\n", "192.0.2.1", "!/main/gone", "!/main/new"} {
+		if want, absent := strings.CutPrefix(want, "!"); strings.Contains(dump, want) == absent {
+			t.Errorf("the presence of %q is wrong in:\n%s", want, dump)
+		}
+	}
+	for _, want := range []string{
+		"lack its directory", "older than the seal", "/main/new to 192.0.2.2", "/main/runs/step-*", "classes of the files in /main/weak",
+	} {
+		if !strings.Contains(lost, want) {
+			t.Errorf("the list lacks %q:\n%s", want, lost)
+		}
+	}
+	if gone, err := c.Directory(ctx, "/main/gone"); gone != nil || err != nil {
+		t.Errorf("the restore has created a directory (%v)", err)
+	}
+	if stops, err := c.DeletionStops(ctx); err != nil || len(stops) != 1 || !stops[0].Paused {
+		t.Errorf("got %+v (%v), want a paused rule", stops, err)
+	}
+	if list, err := c.Conversions(ctx); err != nil || len(list) != 1 || list[0].Path != "/main/wide" {
+		t.Errorf("got the conversions %+v (%v)", list, err)
+	}
+}
+
+// TestLostExportWidensNoOther restores files that had a read-only export within a writable one. The dump lacks
+// the inner export, so the outer one must not open for that client.
+func TestLostExportWidensNoOther(t *testing.T) {
+	c := startCluster(t)
+	c.apply("directories: [{path: /main/records}]")
+	const outer = "{path: /main, clients: [192.0.2.1(rw), 192.0.2.2(rw)]}"
+	r := c.earlierFiles("exports: ["+outer+"]", "exports: ["+outer+", {path: /main/records, clients: [192.0.2.1(ro)]}]")
+	check(t, r.ApplySettings(t.Context(), false))
+	check(t, r.ApplyExports(t.Context()))
+	list, err := c.Exports(t.Context())
+	if err != nil || len(list) != 1 || !slices.Equal(list[0].Clients, []string{"192.0.2.2(rw)"}) || len(r.Lost()) != 1 {
+		t.Errorf("got the exports %+v (%v), and the list %q", list, err, r.Lost())
 	}
 }

@@ -46,6 +46,18 @@ func readSaved(dump string) (map[string][]savedEntry, error) {
 	return entries, nil
 }
 
+// savedJunctions returns the junctions among the entries of a dump.
+func savedJunctions(entries map[string][]savedEntry) (junctionMap, error) {
+	m := junctionMap{}
+	for _, e := range entries[junctionSection.name] { // outermost first
+		if _, err := parsePath(e.path()); err != nil {
+			return nil, fmt.Errorf("the saved configuration is malformed: %v: %w", e, err)
+		}
+		m[m.directoryOf(e.path())] = e.get("volume")
+	}
+	return m, nil
+}
+
 // get returns the value of a key, or "".
 func (e savedEntry) get(key string) string {
 	for pair := range slices.Chunk(e.node.Content, 2) {

@@ -41,7 +41,7 @@ func protected(d api.Dataset) bool {
 }
 
 func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
-	for _, volume := range d.volumes {
+	for _, volume := range d.trees {
 		datasets, err := d.client.Datasets(ctx, volume)
 		if errors.Is(err, cluster.ENOTSUP) {
 			return nil, nil // the server has not been restarted since an upgrade, and cannot list seals

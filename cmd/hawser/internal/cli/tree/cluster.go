@@ -45,6 +45,8 @@ type ClusterRestore struct {
 	Client   *api.Client
 	Request  api.BackupRequest
 	TakeOver bool // see apply.RestoreOptions
+	// IgnoreSpace skips the comparison with the free space.
+	IgnoreSpace bool
 	// Await is nil to only start the volumes' jobs.
 	Await  AwaitFunc
 	Notice func(string)
@@ -52,9 +54,12 @@ type ClusterRestore struct {
 	saved    api.ClusterRestore
 	settings *apply.Restorer
 	jobs     []api.BackupJob
+	restored []api.BackupJob // the jobs of all volumes, once they have their files
+	missing  []string
 }
 
-// Run returns the progress, and the jobs of the volumes that it has restored.
+// Run returns the progress, and the jobs of the volumes that it has restored. It also fails if the
+// restore has ended without some of what the old cluster had; see Missing.
 func (r *ClusterRestore) Run(ctx context.Context) (backup.ClusterRestore, []api.BackupJob, error) {
 	err := r.run(ctx)
 	return r.saved.Progress, r.jobs, err
@@ -81,7 +86,9 @@ func (r *ClusterRestore) run(ctx context.Context) error {
 	}
 	p := &r.saved.Progress
 	if p.Stage == backup.RestoringVolumes {
-		if err := r.restoreVolumes(ctx); err != nil {
+		if err := r.restoreVolumes(ctx); errors.Is(err, cluster.ENOSPC) && len(r.jobs) == 0 {
+			return err
+		} else if err != nil {
 			return fmt.Errorf("%w\nnothing is exported yet, and the other volumes continue: remove the cause, and repeat the command; "+
 				"--partial goes on without the data that the backups lack", err)
 		}
@@ -92,6 +99,9 @@ func (r *ClusterRestore) run(ctx context.Context) error {
 			return fmt.Errorf("%w\nthe volumes are restored: remove the cause, and repeat the command", err)
 		}
 	} else {
+		if err := r.completeVolumes(ctx); err != nil {
+			return err
+		}
 		if err := r.settings.ApplyRest(ctx, p.Skipped, r.TakeOver && !p.TakenOver); err != nil {
 			return err
 		}
@@ -111,16 +121,16 @@ func (r *ClusterRestore) begin(ctx context.Context) (err error) {
 	}
 	var names []string
 	for _, v := range r.saved.Volumes {
-		if v.Follows != "" {
-			r.Notice(fmt.Sprintf("volume %s is omitted, because it was a standby of %q: create it with `hawser backup restore --follow`", v.Name, v.Follows))
-		} else if !slices.Contains(r.saved.Progress.Omitted, v.Name) {
+		if v.Follows == "" && !slices.Contains(r.saved.Progress.Omitted, v.Name) {
 			names = append(names, v.Name)
 		}
 	}
-	options := apply.RestoreOptions{Remotes: r.saved.Remotes, TakeOver: r.TakeOver || r.saved.Progress.TakenOver, Notice: r.Notice}
+	options := apply.RestoreOptions{Remotes: r.saved.Remotes, TakeOver: r.takesOver(), Notice: r.Notice, Saved: r.saved}
 	r.settings, err = apply.NewRestorer(ctx, r.Client, r.saved.Dump, names, options)
 	return err
 }
+
+func (r *ClusterRestore) takesOver() bool { return r.TakeOver || r.saved.Progress.TakenOver }
 
 // restoreVolumes starts a job for each volume, or finds that of an earlier run, and waits for all.
 func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
@@ -145,7 +155,7 @@ func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
 		earlier, started := findJob(jobsOf[v.Name], backup.TypeRestore, v.Location)
 		switch {
 		case v.Follows != "":
-		case started && earlier.Last != nil && earlier.Ended():
+		case started && earlier.Last != nil && earlier.Ended() && !r.canComplete(earlier):
 			r.jobs = append(r.jobs, earlier)
 		case started:
 			wanted = append(wanted, v)
@@ -160,15 +170,28 @@ func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
 	if err := r.settings.CreateVolumes(ctx, unstarted); err != nil {
 		return err
 	}
+	var requests []api.BackupRequest
+	room := Room{Client: &r.Client.Endpoints}
 	for _, v := range wanted {
-		notStarted(v.Name, r.start(ctx, v))
+		req, err := r.requestFor(ctx, v)
+		notStarted(v.Name, err)
+		if err == nil {
+			requests = append(requests, req)
+			room.Add(ctx, req)
+		}
+	}
+	if !r.IgnoreSpace {
+		if err := room.Check(ctx); err != nil {
+			return err
+		}
+	}
+	for _, req := range requests {
+		notStarted(req.Volume, r.start(ctx, req))
 	}
 	for i := 0; i < len(r.jobs) && r.Await != nil; i++ {
 		j := &r.jobs[i]
 		err := r.Await(j)
-		if r.Request.Partial && j.State == backup.Incomplete {
-			r.Notice(err.Error())
-		} else {
+		if !r.Request.Partial || j.State != backup.Incomplete {
 			failed.Add(j.Volume, err)
 		}
 	}
@@ -190,23 +213,29 @@ func (r *ClusterRestore) checkBackup(ctx context.Context, v backup.SavedVolume) 
 	return err == nil, err
 }
 
-func (r *ClusterRestore) start(ctx context.Context, v backup.SavedVolume) (err error) {
-	req := r.Request
+// requestFor returns the request that starts or continues the restore of a volume.
+func (r *ClusterRestore) requestFor(ctx context.Context, v backup.SavedVolume) (req api.BackupRequest, err error) {
+	req = r.Request
 	// A volume that was deleted before a rotation has an older key, which the cluster's backup has supplied.
 	req.Location, req.Volume, req.Backup, req.Key = v.Location, v.Name, 0, ""
+	if r.saved.WithSettings {
+		req.Settings = &backup.SettingsRequest{TakeOver: r.takesOver(), Remotes: r.saved.Remotes}
+	}
 	if r.saved.Encrypted {
 		if req.Key, err = r.keyOf(ctx, v); err != nil {
-			return err
+			return req, err
 		}
 	}
 	if r.saved.Progress.Pinned {
-		if req.Backup, err = nearestBackup(ctx, &r.Client.Endpoints, v.Location, r.saved.Backup.Time); err != nil {
-			return err
-		}
+		req.Backup, err = nearestBackup(ctx, &r.Client.Endpoints, v.Location, r.saved.Backup.Time)
 	}
+	return req, err
+}
+
+func (r *ClusterRestore) start(ctx context.Context, req api.BackupRequest) error {
 	j, err := restoreVolume(ctx, &r.Client.Endpoints, req)
-	if errors.Is(err, cluster.EEXIST) && r.isUsedAndEmpty(ctx, v.Name) {
-		return cluster.EEXIST.Errorf("it is empty, but has been used: run `hawser volume delete %s`, and the restore creates it again", v.Name)
+	if errors.Is(err, cluster.EEXIST) && r.isUsedAndEmpty(ctx, req.Volume) {
+		return cluster.EEXIST.Errorf("it is empty, but has been used: run `hawser volume delete %s`, and the restore creates it again", req.Volume)
 	}
 	if err == nil {
 		r.jobs = append(r.jobs, j)
@@ -241,6 +270,9 @@ func (r *ClusterRestore) openExports(ctx context.Context) error {
 	if err := r.advance(ctx, begun); err != nil {
 		return err
 	}
+	if err := r.readRestored(ctx); err != nil {
+		return err
+	}
 	if err := r.settings.ApplySettings(ctx, r.Request.Partial); err != nil {
 		return err
 	}
@@ -263,26 +295,17 @@ func (r *ClusterRestore) finish(ctx context.Context) error {
 		}
 		r.Notice("no backup schedule is restored, because the destinations belong to the old cluster: run `hawser backup create / NEWDEST --every ...`")
 	}
-	r.noteWithheld()
-	if _, err := r.settings.Skipped(); err != nil {
-		return fmt.Errorf("the exports are open, but these settings have failed:\n%w\n"+
-			"remove the causes and repeat the command, or give them up with `hawser backup cancel DEST`", err)
-	}
-	return nil
-}
-
-func (r *ClusterRestore) noteWithheld() {
-	if n := r.settings.Withheld(); n > 0 {
-		r.Notice(fmt.Sprintf("addresses, DNS names, and classes and rules that write to remotes are withheld (%d): "+
-			"when the old cluster is gone permanently, repeat the command with --take-over", n))
-	}
+	return r.conclude(ctx)
 }
 
 // record stores that a stage is reached.
 func (r *ClusterRestore) record(ctx context.Context, stage backup.RestoreStage) error {
 	p := r.saved.Progress
+	if r.saved.WithSettings {
+		p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
+	}
 	p.Stage, p.TakenOver = stage, p.TakenOver || r.TakeOver
-	p.Skipped, _ = r.settings.Skipped() // finish reports the errors
+	p.Skipped, _ = r.settings.Skipped() // conclude reports the reasons
 	if err := r.advance(ctx, p); err != nil {
 		return err
 	}

@@ -80,23 +80,29 @@ func (r *ClusterRestore) isPruned() bool { return r.saved.Backup.Number != r.sav
 // settings of a later one. The other settings of that backup are not meant for the older files, and the
 // numbers of the skipped entries do not refer to it.
 func (r *ClusterRestore) continuePruned(ctx context.Context) error {
+	if err := r.completeVolumes(ctx); err != nil {
+		return err
+	}
 	p := r.saved.Progress
 	if r.TakeOver && !p.TakenOver {
 		if err := r.takeOverFromLater(ctx); err != nil {
 			return err
 		}
 		p.TakenOver = true
-		if err := r.advance(ctx, p); err != nil {
-			return err
-		}
-		r.saved.Progress = p
 	}
-	r.noteWithheld()
-	if p.Unfinished() {
-		return fmt.Errorf("%s, and backup %d is pruned: make those settings yourself, and run `hawser backup cancel DEST`",
-			p.Problem(), p.Backup)
+	if r.saved.WithSettings {
+		p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
 	}
-	return nil
+	if err := r.advance(ctx, p); err != nil {
+		return err
+	}
+	r.saved.Progress = p
+	missing := r.conclude(ctx)
+	if p.Stage < backup.ClassesRestored || len(p.Skipped) > 0 {
+		return errors.Join(fmt.Errorf("%s, and backup %d is pruned: make those settings yourself, and run `hawser backup cancel DEST`",
+			p.Problem(), p.Backup), missing)
+	}
+	return missing
 }
 
 // takeOverFromLater applies the withheld settings of r.saved to the volumes that the cluster has.
@@ -115,8 +121,9 @@ func (r *ClusterRestore) takeOverFromLater(ctx context.Context) error {
 	if err := r.settings.ApplyRest(ctx, nil, true); err != nil {
 		return err
 	}
-	if _, err := r.settings.Skipped(); err != nil {
-		return fmt.Errorf("these settings have failed, and the others are applied:\n%w\nremove the causes and repeat the command", err)
+	if _, reasons := r.settings.Skipped(); len(reasons) > 0 {
+		return fmt.Errorf("these settings have failed, and the others are applied:\n%s\nremove the causes and repeat the command",
+			strings.Join(reasons, "\n"))
 	}
 	return nil
 }

@@ -31,6 +31,8 @@ type Restore struct {
 	// Await is nil to only start the jobs. A junction needs its outer volume to be complete.
 	Await  AwaitFunc
 	Notice func(string)
+	// IgnoreSpace skips the comparison with the free space.
+	IgnoreSpace bool
 
 	top       backup.Junctions
 	prefix    string
@@ -38,6 +40,7 @@ type Restore struct {
 	started   map[string]api.BackupJob // by location
 	jobs      []api.BackupJob
 	failed    inner.Failures
+	room      Room
 }
 
 // A part is one volume of a Restore.
@@ -59,7 +62,7 @@ func (r *Restore) Run(ctx context.Context) (_ []api.BackupJob, err error) {
 			r.top.Backup.Number, r.top.Location, r.top.Backup.Volume)
 	}
 	top := part{r.top.Location, r.Request.Volume, r.Request.Backup}
-	r.started = map[string]api.BackupJob{}
+	r.started, r.room = map[string]api.BackupJob{}, Room{Client: r.Client}
 	if err := r.start(ctx, top); err != nil {
 		return nil, err
 	}
@@ -164,6 +167,14 @@ func (r *Restore) start(ctx context.Context, p part) error {
 	}
 	req := r.Request
 	req.Location, req.Volume, req.Backup = p.location, p.volume, p.number
+	if !r.IgnoreSpace {
+		room := r.room
+		room.Add(ctx, req)
+		if err := room.Check(ctx); err != nil {
+			return err
+		}
+		r.room = room
+	}
 	j, err := restoreVolume(ctx, r.Client, req)
 	if err == nil {
 		r.started[p.location] = j

@@ -18,7 +18,7 @@ type RestoreStage uint8
 const (
 	RestoringVolumes RestoreStage = iota // nothing is exported
 	ExportsRestored                      // clients may use the cluster, so no earlier step is repeated
-	ClassesRestored                      // the conversions have begun, which is the last step
+	ClassesRestored                      // the conversions for backups without classes have begun, which is the last step
 )
 
 // A ClusterRestore is the progress of the restore of a whole cluster. A command does the work, and
@@ -38,6 +38,12 @@ type ClusterRestore struct {
 	Skipped []int `json:"skipped,omitempty"`
 	// TakenOver means that the entries that concern the old cluster's addresses and buckets were applied.
 	TakenOver bool `json:"taken_over,omitempty"`
+
+	// The remaining fields need FeatureSettings. Unfit counts the settings of the volumes' backups
+	// that have failed, and that a repetition tries again.
+	Unfit int `json:"unfit,omitempty"`
+	// Lost describes what the steps that are not repeated have left out.
+	Lost []string `json:"lost,omitempty"`
 }
 
 // RestoreOf returns the cluster's last restore, or the zero value.
@@ -48,7 +54,7 @@ func RestoreOf(v registry.View) ClusterRestore {
 
 // Unfinished reports whether a repetition of the command has work to do.
 func (p *ClusterRestore) Unfinished() bool {
-	return p.Repository != 0 && (p.Stage < ClassesRestored || len(p.Skipped) > 0)
+	return p.Repository != 0 && (p.Stage < ClassesRestored || len(p.Skipped)+p.Unfit > 0)
 }
 
 // WayToStartAgain tells the administrator how to restore another backup.
@@ -62,12 +68,12 @@ func (p *ClusterRestore) WayToStartAgain() string {
 
 // Problem describes an unfinished restore.
 func (p *ClusterRestore) Problem() string {
-	state := fmt.Sprintf("%d of its settings have failed", len(p.Skipped))
+	state := fmt.Sprintf("%d of its settings have failed", len(p.Skipped)+p.Unfit)
 	switch p.Stage {
 	case RestoringVolumes:
 		state = "its exports wait for the volumes and settings"
 	case ExportsRestored:
-		state = "its files do not have their classes yet"
+		state = "its last step is missing, which gives the files of older backups their classes"
 	}
 	return fmt.Sprintf("the restore of the cluster from %q is unfinished: %s", p.Location, state)
 }
@@ -157,7 +163,7 @@ func CancelClusterRestore(ctx context.Context, c Cluster, location string) error
 		case p.Stage == RestoringVolumes:
 			*p = ClusterRestore{}
 		default:
-			p.Stage, p.Skipped = ClassesRestored, nil
+			p.Stage, p.Skipped, p.Unfit = ClassesRestored, nil, 0
 		}
 		return nil
 	})

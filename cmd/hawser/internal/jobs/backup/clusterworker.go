@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// attemptTimeout bounds one attempt of a ClusterJob, whose dump reads every inode.
+	// attemptTimeout bounds one attempt of a ClusterJob, whose dump reads every inode of a volume that is not in Facts.InVolumes.
 	attemptTimeout = 2 * time.Hour
 	maxRetryPause  = 5 * time.Minute
 	// newVolumePause is the least time after a backup before a new volume causes another.

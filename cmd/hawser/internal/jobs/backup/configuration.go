@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
 // maxConfiguration bounds a Configuration in JSON, before compression.
@@ -24,6 +26,44 @@ type Configuration struct {
 	Keys []SavedKey `json:"keys,omitempty"`
 	// Omissions describes what the backup has had to leave out.
 	Omissions []string `json:"omissions,omitempty"`
+
+	// The remaining fields need FeatureSettings.
+	Facts
+	DeletionsPaused bool `json:"deletions_paused,omitempty"`
+}
+
+// Facts relate a dump to the backups of the volumes, which are from other times.
+type Facts struct {
+	// InVolumes names the volumes whose classes, quotas, seals and rules the dump leaves to their backups.
+	InVolumes []string `json:"in_volumes,omitempty"`
+	// Exported identifies the directory of each export.
+	Exported []ExportedDir `json:"exported,omitempty"`
+}
+
+// VolumesWithSettings returns Facts.InVolumes, given the jobs of all volumes. After an upgrade, the
+// dump keeps the settings of a volume until it has a backup with its own at each destination.
+func VolumesWithSettings(v registry.View, jobs []Status) (names []string) {
+	outer := ClusterJobs(v)
+	lacking := map[string]bool{}
+	for _, j := range jobs {
+		included := slices.ContainsFunc(outer, func(o ClusterJob) bool { return !o.Cancelled && o.Includes(j.Location) })
+		if j.Type == TypeBackup && included && j.Last != nil && j.Last.Contents == nil {
+			lacking[j.Volume] = true
+		}
+	}
+	for _, x := range liveVolumes(v) {
+		if !lacking[x.Name] {
+			names = append(names, x.Name)
+		}
+	}
+	return names
+}
+
+// An ExportedDir is the directory that the path of an export led to.
+type ExportedDir struct {
+	Path []byte      `json:"path_base64"`
+	Ino  cluster.Ino `json:"inode"`
+	Gen  uint32      `json:"generation"`
 }
 
 // A SavedRemote is a remote in a Configuration.
@@ -83,7 +123,11 @@ func (r *Repository) putConfiguration(ctx context.Context, m *manifest, c Config
 		return err
 	}
 	m.Sent = uint64(compressed.Len())
-	object := wrapAs(clusterMagic, m.key(), marshal(clusterManifest{*m, compressed.Bytes()}))
+	version := clusterMagic
+	if len(c.InVolumes) > 0 {
+		version = leanMagic
+	}
+	object := wrapAs(version, m.key(), marshal(clusterManifest{*m, compressed.Bytes()}))
 	if len(text) > maxConfiguration || len(object) > maxObject {
 		return fmt.Errorf("the configuration exceeds %d MiB, or %d MiB when stored: back up each volume alone", maxConfiguration>>20, maxObject>>20)
 	}

@@ -167,8 +167,16 @@ func (r *Repository) Maintain(ctx context.Context, v Volume, jobType string, o O
 
 // Restore makes an unused volume a mirror of r, or changes the options of such a mirror.
 func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, error) {
-	next := Spec{Options: o, Location: r.location, Repository: r.header}
-	if _, ok := v.View().Mirror(); ok {
+	return r.RestoreWith(ctx, v, o, nil)
+}
+
+// RestoreWith is Restore, with the backup's settings unless settings is nil.
+func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
+	next := Spec{Options: o, Location: r.location, Repository: r.header, Settings: settings}
+	old, _ := v.View().Job(restoreKey)
+	earlier, _, _ := decodeJob(&old) // activate reports an error
+	completes := settings != nil && earlier.Settings != nil && earlier.Repository == r.header
+	if _, ok := v.View().Mirror(); ok || completes {
 		return activate(ctx, v, restoreKey, func(_ *volume.Job, s *Spec) error {
 			switch {
 			case s.Repository != r.header:
@@ -177,12 +185,14 @@ func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, 
 				return cluster.EEXIST.Errorf("volume %s follows these backups: restore backup %d to a new volume", v.Name(), o.Backup)
 			case s.Follow && !o.Follow:
 				return cluster.EEXIST.Errorf("volume %s follows these backups: add --follow, or run `hawser backup promote`", v.Name())
+			case s.Settings != nil && o.Follow:
+				return cluster.EEXIST.Errorf("volume %s is being restored with its cluster: let a new volume follow the backups", v.Name())
 			}
+			next.Settings = s.Settings.updated(settings)
 			*s = next
 			return nil
 		})
 	}
-	old, _ := v.View().Job(restoreKey)
 	j := volume.Job{JobKey: restoreKey, Version: old.Version, Spec: marshal(next)}
 	err := v.Commit(ctx, volume.BeginMirror{HashKey: r.header.HashKey, Job: volume.PutJob{Job: j}})
 	if errors.Is(err, cluster.ENOTEMPTY) {

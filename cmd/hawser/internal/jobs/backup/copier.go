@@ -176,7 +176,7 @@ func (x *copier) write(ctx context.Context, r *record) error {
 		updates = splitChunk(r, uint32(a.Class.Unit.Blob()))
 	}
 	for _, u := range updates {
-		err := x.storeData(ctx, a.Class, &u)
+		err := x.storeData(ctx, placing{Class: a.Class}, &u)
 		if err == nil {
 			_, err = x.proposeExtract(ctx, volume.Extract{Action: volume.ExtractContents, Update: u})
 		}

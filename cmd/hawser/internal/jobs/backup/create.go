@@ -26,6 +26,8 @@ type source struct {
 	Scanned  bool              `json:"scanned,omitempty"` // Draft, if any, is a merged layer
 	Skipped  draft             `json:"skipped,omitzero"`  // of manifest.Missing
 	Uploads  sequence          `json:"uploads,omitzero"`
+	// EveryInode is set in the first incremental backup with Contents, because the earlier layers lack the classes.
+	EveryInode bool `json:"every_inode,omitempty"`
 }
 
 // witnesses returns the newest objects of s, which a stale copy of the repository lacks.
@@ -159,7 +161,10 @@ func (t *task) hasSnapshot(id volume.SnapshotID) bool {
 
 func (t *task) canResume(newest backupID) bool {
 	s := t.cursor.Pending
-	return s != nil && s.Request >= t.spec.FullRequest && (newest.Number < s.Number || newest == s.backupID) &&
+	if s == nil || s.Contents != nil && len(s.Settings) == 0 {
+		return false
+	}
+	return s.Request >= t.spec.FullRequest && (newest.Number < s.Number || newest == s.backupID) &&
 		(s.Scanned || t.hasSnapshot(s.Snapshot) && (s.Full || t.hasSnapshot(s.Base)))
 }
 
@@ -195,6 +200,14 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if last := t.cursor.Last; last != nil { // a follower may have seen it
 		s.Number = max(s.Number, last.Number+1)
 	}
+	withSettings := t.Level >= FeatureSettings.Level
+	var before settings
+	if withSettings {
+		var err error
+		if before, err = t.currentSettings(); err != nil {
+			return err
+		}
+	}
 	j := t.run.Job()
 	id, err := t.snapshotWithJunctions(ctx, s, fmt.Sprint(snapshotPrefix(j.ID), j.Version))
 	if err != nil {
@@ -206,6 +219,11 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if t.cursor.Pending, t.progress = s, (volume.JobProgress{}); s.Full {
 		t.progress.TotalFiles, t.progress.TotalBytes = s.Files, s.Bytes
 	}
+	if withSettings {
+		if err := t.storeSettings(ctx, s, before); err != nil {
+			return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: id}))
+		}
+	}
 	return t.save(ctx)
 }
 
@@ -214,6 +232,7 @@ func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 	sc, err := scanSnapshots(t.Volume.View(), s.Base, s.Snapshot)
 	missing, sent := &layerWriter{uploader: w.uploader, draft: &s.Skipped, fanout: w.fanout}, s.Draft.After
 	if err == nil {
+		sc.wholeClasses, sc.everyInode = s.Contents != nil, s.EveryInode
 		stream := sc.differences(ctx, s.Draft.After)
 		if !s.Full {
 			stream = sc.withRetries(stream, t.repo.missing(ctx, &t.cursor.Last.manifest, s.Draft.After))
@@ -265,6 +284,9 @@ func (t *task) send(ctx context.Context, sc *scanner, w, missing *layerWriter, b
 		}
 		if d.Kind == volume.UpdateData && len(d.pieces) == 0 {
 			continue
+		}
+		if d.Kind == volume.UpdateInode && s.Contents != nil {
+			sc.tally(s.Contents, d.inode)
 		}
 		d.backup = s.Number
 		d.count(&t.progress)

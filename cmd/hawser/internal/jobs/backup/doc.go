@@ -24,6 +24,11 @@
 // A backup that could not read some chunks has holes there, and is incomplete. Its manifest
 // has version 2, and names one more layer that lists those chunks. The next backup reads them again.
 //
+// With FeatureSettings, each inode's record has its whole class, and the manifest names one more
+// layer with the quotas, seals, rules, exports and junctions at the time of the snapshot (settings.go).
+// Older releases ignore both. The restore of a whole cluster stores each file in its class
+// (placing.go), and applies the settings before its job ends (reinstate.go).
+//
 // In an encrypted repository, the header has version 3. It names the administrator's key, and
 // holds the identity and a random data key, encrypted with that. Every other object is what it would
 // be in a plain repository, encrypted with the data key under its name (package objcrypt).
@@ -32,7 +37,7 @@
 // (junctions.go and package inner). The repositories share nothing, and number their backups separately.
 //
 // The repository of a whole cluster is that of a volume "/" without files, whose junctions are all
-// volumes. Its manifests have version 4, and hold the configuration (configuration.go). Its job has a
+// volumes. Its manifests have version 4 or 5, and hold the configuration (configuration.go). Its job has a
 // record in group 0 (clusterjob.go), and so has a restore, which package tree carries out.
 //
 // A backup refers only to its own objects and to those that its predecessor refers to.

@@ -74,6 +74,8 @@ type Spec struct {
 	PlainOnRequest bool `json:"plain_on_request,omitempty"`
 	// Outer is the last request of the job that includes this volume.
 	Outer outerRequest `json:"outer,omitzero"`
+	// Settings, of a restore, is set from its beginning or never.
+	Settings *SettingsRequest `json:"settings,omitempty"`
 }
 
 // A cursor is the stored state of a job.
@@ -93,6 +95,9 @@ type cursor struct {
 	Reached *manifest   `json:"reached,omitempty"` // the last backup that was restored or verified
 	Gaps    *Gaps       `json:"gaps,omitempty"`    // what the restore of Target has left out
 	Staging staging     `json:"staging,omitzero"`
+	// These need FeatureSettings. Placing is that of the record at After.
+	Placing  placing       `json:"placing,omitzero"`
+	Settings settingsState `json:"settings,omitzero"`
 
 	Backups uint64   `json:"backups,omitempty"` // verified or pruned
 	Next    uint64   `json:"next,omitempty"`    // the backup to verify after one with damaged metadata
@@ -174,6 +179,7 @@ type Worker struct {
 	ReadBlob BlobReader
 	Writer   Writer
 	Stores   Stores
+	Host     Host
 	Logger   *slog.Logger
 	Level    cluster.Level // of the cluster
 	// Inner and InnerCalls serve the jobs with Options.Junctions.
@@ -201,6 +207,7 @@ type task struct {
 
 	impatient  bool   // many attempts in a row have failed to read a file
 	lastDamage string // that was logged
+	prepared   []Form // for which the volume has replica sets
 }
 
 // Run is the durable.Handler for all Types.

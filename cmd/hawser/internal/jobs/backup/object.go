@@ -22,6 +22,10 @@ const (
 	encryptedMagic = "hawser-backup 3\n"
 	// clusterMagic begins the manifest of a backup of the whole cluster.
 	clusterMagic = "hawser-backup 4\n"
+	// leanMagic replaces clusterMagic if the dump omits the settings that the volumes' backups have.
+	// Older releases would restore the cluster without them.
+	leanMagic = "hawser-backup 5\n"
+
 	trailerLen   = 1 + 2*sha256.Size + 1
 	maxObject    = 4 << 20 // bytes in an object other than a pack, also after decompression
 	readAttempts = 3       // to tell a bad transfer from a bad object
@@ -127,11 +131,10 @@ func (b bucket) get(ctx context.Context, key string) (body []byte, _ error) {
 		return nil, err
 	}
 	body, ok := bytes.CutPrefix(body, []byte(magic))
-	if !ok && strings.HasPrefix(key, manifestPrefix) {
-		body, ok = bytes.CutPrefix(body, []byte(gapsMagic))
-	}
-	if !ok && strings.HasPrefix(key, manifestPrefix) {
-		body, ok = bytes.CutPrefix(body, []byte(clusterMagic))
+	for _, version := range []string{gapsMagic, clusterMagic, leanMagic} {
+		if !ok && strings.HasPrefix(key, manifestPrefix) {
+			body, ok = bytes.CutPrefix(body, []byte(version))
+		}
 	}
 	if !ok && key == headerKey {
 		body, ok = bytes.CutPrefix(body, []byte(encryptedMagic))

@@ -191,7 +191,7 @@ func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dro
 // mark calls used for the objects that m needs beyond those of previous.
 func (p *pruner) mark(ctx context.Context, previous, m *manifest, used func(objectID)) error {
 	layers, stream := p.repo.added(ctx, previous, m, position{})
-	for _, l := range slices.Concat(layers, m.Missing) {
+	for _, l := range slices.Concat(layers, m.Missing, m.Settings) {
 		segments, indexes, err := p.repo.segments(ctx, m.Chain, l)
 		if err != nil {
 			return err

@@ -126,7 +126,7 @@ func appendRecord(dst []byte, r *record) []byte {
 
 func decodeRecord(d *codec.Dec) *record {
 	r := &record{Update: volume.DecodeUpdate(d), backup: d.Uvarint()}
-	if len(r.Blobs)+len(r.Extents) > 0 {
+	if len(r.Blobs)+len(r.Extents) > 0 || r.WholeClass || r.Object != nil {
 		d.Fail()
 	}
 	for n, end := d.Count(3), uint32(0); n > 0 && d.Err() == nil; n-- {

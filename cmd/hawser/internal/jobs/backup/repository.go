@@ -55,6 +55,8 @@ type Summary struct {
 	Sent   uint64    `json:"sent_bytes"`
 	// Gaps is nil unless the backup is incomplete.
 	Gaps *Gaps `json:"gaps,omitempty"`
+	// Contents is nil unless the backup has the volume's classes and settings.
+	Contents *Contents `json:"contents,omitempty"`
 }
 
 // A Backup is a finished backup.
@@ -73,6 +75,8 @@ type manifest struct {
 	Missing []layer `json:"missing,omitempty"`
 	// Junctions names the list of the volume's junctions, if the backup includes them.
 	Junctions string `json:"junctions,omitempty"`
+	// Settings is one layer whose values make up the settings in JSON, if there are Contents.
+	Settings []layer `json:"settings,omitempty"`
 }
 
 func (m *manifest) point() volume.MirrorPoint {
@@ -278,7 +282,8 @@ func (r *Repository) pruned(ctx context.Context, id backupID) bool {
 
 func (r *Repository) manifest(ctx context.Context, id backupID) (*manifest, error) {
 	m, err := getJSON[manifest](ctx, r.bucket, id.key())
-	if err == nil && (m.backupID != id || (len(m.Layers) == 0) != r.header.Cluster || len(m.Layers) > maxLayers || len(m.Missing) > 1) {
+	tooMany := len(m.Layers) > maxLayers || len(m.Missing) > 1 || len(m.Settings) > 1
+	if err == nil && (m.backupID != id || (len(m.Layers) == 0) != r.header.Cluster || tooMany) {
 		err = r.damaged(id.key(), "malformed")
 	}
 	return &m, err

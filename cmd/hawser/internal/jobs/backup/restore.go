@@ -16,7 +16,7 @@ import (
 func (t *task) restore(ctx context.Context) error {
 	m, ok := t.Volume.View().Mirror()
 	if !ok {
-		return nil // an earlier run promoted it
+		return t.reinstate(ctx) // an earlier run promoted it
 	}
 	// Readers wait for a switch, so it must not depend on the repository.
 	if target := t.cursor.Target; target != nil && (m.Switch != 0 || m.At == target.point()) {
@@ -32,11 +32,16 @@ func (t *task) restore(ctx context.Context) error {
 	if err := t.discard(ctx); err != nil {
 		return err
 	}
+	if reached := t.cursor.Reached; t.withSettings(reached) && reached.Contents.Rules > 0 { // the rules' bins must not expire either
+		if err := t.Host.PauseDeletions(ctx); err != nil {
+			return err
+		}
+	}
 	if err := t.step(ctx, volume.MirrorPromote, volume.MirrorPoint{}); err != nil {
 		return err
 	}
 	t.Logger.Info("restored volume is writable", event.Backup.Attr())
-	return nil
+	return t.reinstate(ctx)
 }
 
 func (t *task) follow(ctx context.Context) (err error) {
@@ -194,14 +199,14 @@ func (t *task) switchOver(ctx context.Context) error {
 	t.Logger.Info("restored backup", event.Backup.Attr(), "backup", target.Number)
 	t.cursor.Gaps.name(ctx, t.Volume.View(), cluster.RootIno)
 	target.Gaps = target.Gaps.plus(t.cursor.Gaps)
-	t.cursor = cursor{Reached: target}
+	t.cursor = cursor{Reached: target, Settings: t.cursor.Settings}
 	return t.save(ctx)
 }
 
 // discard drops the target, and only then its staged updates, so that no run resumes it.
 func (t *task) discard(ctx context.Context) error {
 	if t.cursor.Target != nil {
-		t.cursor = cursor{Reached: t.cursor.Reached}
+		t.cursor = cursor{Reached: t.cursor.Reached, Settings: t.cursor.Settings}
 		if err := t.save(ctx); err != nil {
 			return err
 		}

@@ -25,6 +25,9 @@ type scanner struct {
 	from, to volume.View
 	diff     *volume.Diff // nil: from is empty
 	check    func() error // confirms that all earlier reads were valid
+
+	wholeClasses bool // an inode's record has all of its class
+	everyInode   bool // unchanged inodes have their record too
 }
 
 // A difference is a record with its inode on both sides. A chunk has no pieces yet, and
@@ -54,7 +57,7 @@ func scanSnapshots(v volume.View, from, to volume.SnapshotID) (*scanner, error) 
 	if err != nil {
 		return nil, err
 	}
-	return &scanner{d.From, d.To, d, d.Err}, nil
+	return &scanner{from: d.From, to: d.To, diff: d, check: d.Err}, nil
 }
 
 // differences yields the differences after a position, in key order. The caller must call
@@ -83,6 +86,9 @@ func (s *scanner) differences(ctx context.Context, after position) iter.Seq2[*di
 }
 
 func (s *scanner) inodes(ctx context.Context, first cluster.Ino) (page []volume.Change, err error) {
+	if s.everyInode {
+		return pairInodes(linkedInodes(s.from, first), linkedInodes(s.to, first)), nil
+	}
 	add := func(c *volume.Change) error {
 		if page = append(page, *c); len(page) == scanPage {
 			return errPageFull
@@ -97,9 +103,65 @@ func (s *scanner) inodes(ctx context.Context, first cluster.Ino) (page []volume.
 	return page, err
 }
 
+// linkedInodes returns a page of the inodes that have a name, from first on.
+func linkedInodes(v volume.View, first cluster.Ino) (page []cluster.Attr) {
+	v.InodesFrom(first, func(a cluster.Attr) bool {
+		if a.Nlink > 0 {
+			page = append(page, a)
+		}
+		return len(page) < scanPage
+	})
+	return page
+}
+
+// pairInodes matches two pages by inode number. It stops at the end of a full page, because what follows that is unknown.
+func pairInodes(from, to []cluster.Attr) (page []volume.Change) {
+	limit := cluster.Ino(math.MaxUint64)
+	for _, side := range [][]cluster.Attr{from, to} {
+		if len(side) == scanPage {
+			limit = min(limit, side[scanPage-1].Ino)
+		}
+	}
+	first := func(side []cluster.Attr) cluster.Ino {
+		if len(side) == 0 {
+			return math.MaxUint64
+		}
+		return side[0].Ino
+	}
+	for len(from)+len(to) > 0 {
+		ino := min(first(from), first(to))
+		if ino > limit {
+			break
+		}
+		var c volume.Change
+		if first(from) == ino {
+			c.From, from = from[0], from[1:]
+		}
+		if first(to) == ino {
+			c.To, to = to[0], to[1:]
+		}
+		page = append(page, c)
+	}
+	return page
+}
+
+// tally updates the shares of the previous backup for an inode's record.
+func (s *scanner) tally(contents *Contents, c *volume.Change) {
+	if !s.everyInode { // otherwise the previous backup has no shares
+		contents.subtract(shareOf(s.from, &c.From))
+	}
+	contents.add(shareOf(s.to, &c.To))
+}
+
 // parts emits one inode's differences. A side that lacks it has inode 0, which has no parts.
 func (s *scanner) parts(c *volume.Change, ino cluster.Ino, after position, emit func(volume.Update) bool) bool {
-	if !emit(s.inodeUpdate(c.To)) || !s.xattrs(c, emit) {
+	if !emit(s.inodeUpdate(c.To)) {
+		return false
+	}
+	if s.everyInode && c.From.Ino == c.To.Ino && c.From.Change == c.To.Change {
+		return true
+	}
+	if !s.xattrs(c, emit) {
 		return false
 	}
 	start := func(kind volume.UpdateKind) uint64 {
@@ -123,7 +185,9 @@ func (s *scanner) inodeUpdate(a cluster.Attr) (u volume.Update) {
 		u.Value, _ = s.to.Readlink(a.Ino) // check reports a deleted snapshot
 	}
 	a.Ino, a.Used, a.Change, a.Seal = 0, 0, 0, 0
-	a.Class = cluster.Class{Consistency: a.Class.Consistency, ReadAhead: a.Class.ReadAhead}
+	if !s.wholeClasses {
+		a.Class = cluster.Class{Consistency: a.Class.Consistency, ReadAhead: a.Class.ReadAhead}
+	}
 	u.Attr = a
 	return u
 }

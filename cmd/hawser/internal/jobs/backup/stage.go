@@ -25,8 +25,13 @@ func (t *task) stage(ctx context.Context, batch []*record) error {
 	if err := t.fetchTarget(ctx, batch); err != nil {
 		return err
 	}
-	root, _ := t.Volume.View().Inode(cluster.RootIno)
+	placer, err := t.newPlacer()
+	if err != nil {
+		return err
+	}
 	var updates []volume.Update
+	var placings []placing // of the updates
+	to, placed := c.Placing, make([]placing, len(batch))
 	ends, removed := make([]int, len(batch)), c.Removed // the number of updates up to each record
 	for i, r := range batch {
 		if volume.IsTrash(&r.Attr) {
@@ -34,22 +39,31 @@ func (t *task) stage(ctx context.Context, batch []*record) error {
 				return err
 			}
 		}
+		if to, err = placer.place(ctx, r, to); err != nil {
+			return fmt.Errorf("choose the class of inode %d: %w", r.Ino, err)
+		}
 		switch {
 		case r.Kind == volume.UpdateInode && r.Remove:
 			removed, updates = r.Ino, append(updates, r.Update)
 		case r.Ino == removed && r.Kind != volume.UpdateEntry: // a client may have it open
 		case r.Kind == volume.UpdateData:
-			updates = append(updates, splitChunk(r, uint32(root.Class.Unit.Blob()))...)
+			updates = append(updates, splitChunk(r, uint32(to.Class.Unit.Blob()))...)
 		default:
 			updates = append(updates, r.Update)
 		}
-		ends[i] = len(updates)
+		for len(placings) < len(updates) {
+			placings = append(placings, to)
+		}
+		ends[i], placed[i] = len(updates), to
 	}
-	staged, err := t.commitUpdates(ctx, root.Class, updates)
+	staged, err := t.commitUpdates(ctx, updates, placings)
 	for i := 0; i < len(batch) && ends[i] <= staged; i++ {
 		r := batch[i]
 		if c.After = (position{r.UpdateKey}); r.Kind == volume.UpdateInode && r.Remove {
 			c.Removed = r.Ino
+		}
+		if placed[i].Ino != 0 {
+			c.Placing = placed[i]
 		}
 		r.count(&t.progress)
 		t.noteLoss(r)
@@ -76,8 +90,8 @@ func (t *task) admitTrash(ctx context.Context) error {
 }
 
 // commitUpdates stores the data of updates and stages them. It returns how many are staged.
-func (t *task) commitUpdates(ctx context.Context, class cluster.Class, updates []volume.Update) (staged int, err error) {
-	err = inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, class, &updates[i]) })
+func (t *task) commitUpdates(ctx context.Context, updates []volume.Update, placings []placing) (staged int, err error) {
+	err = inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, placings[i], &updates[i]) })
 	for err == nil && len(updates) > 0 {
 		n := commandLen(updates)
 		if _, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: updates[:n]}, blobsOf(updates[:n])); err == nil {
@@ -110,7 +124,7 @@ func splitChunk(r *record, unit uint32) (updates []volume.Update) {
 }
 
 // storeData moves an update's data to a blob, unless it is small enough to stay inline.
-func (t *task) storeData(ctx context.Context, class cluster.Class, u *volume.Update) error {
+func (t *task) storeData(ctx context.Context, to placing, u *volume.Update) error {
 	var data [][]byte
 	size := 0
 	for _, e := range u.Extents {
@@ -122,7 +136,7 @@ func (t *task) storeData(ctx context.Context, class cluster.Class, u *volume.Upd
 	if len(data) > 1 {
 		data = [][]byte{slices.Concat(data...)}
 	}
-	blob, err := t.Writer.PutData(ctx, class, u.Ino, u.Pos, data)
+	blob, err := t.putBlob(ctx, to, u, data[0])
 	if err != nil {
 		return err
 	}

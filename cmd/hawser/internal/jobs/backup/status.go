@@ -61,6 +61,8 @@ type Status struct {
 	Missed string `json:"missed,omitempty"`
 	// Omits names the volumes in junctions that a scheduled backup does not include. Only lists of jobs have it.
 	Omits []string `json:"omits,omitempty"`
+	// Settings is nil unless a restore brings back the settings of Last.
+	Settings *SettingsReport `json:"settings,omitempty"`
 }
 
 // Ended reports whether the job will not run again by itself.
@@ -124,6 +126,9 @@ func describe(v Volume, j *volume.Job) Status {
 			s.Staging = c.Staging.path(&spec)
 		}
 	case j.Type == TypeRestore && c.Reached != nil:
+		if spec.Settings != nil && c.Reached.Contents != nil {
+			s.Settings = &c.Settings.SettingsReport
+		}
 		if s.Last = (&Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}); !spec.Follow {
 			break
 		}

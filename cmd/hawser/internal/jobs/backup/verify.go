@@ -111,6 +111,11 @@ func (t *task) verifyBackup(ctx context.Context, id backupID) error {
 			return err
 		}
 	}
+	if c.Target.Contents != nil {
+		if _, err := t.repo.readSettings(ctx, c.Target); err != nil {
+			return err
+		}
+	}
 	if name := c.Target.Junctions; name != "" {
 		if _, err := t.repo.readJunctions(ctx, name); err != nil {
 			return err

@@ -24,6 +24,10 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 		return job, err
 	case (req.Partial || req.Source != nil) && svc.member.Level() < cluster.Level6:
 		return job, fsm.LevelError{Feature: fsm.Feature{Name: "restores of parts of a backup", Level: cluster.Level6}}
+	case req.Settings != nil && (req.Follow || req.Source != nil):
+		return job, cluster.EINVAL.Errorf("settings are restored only with a whole volume that follows no backups")
+	case req.Settings != nil && svc.member.Level() < backup.FeatureSettings.Level:
+		return job, fsm.LevelError{Feature: backup.FeatureSettings}
 	case req.Source != nil:
 		return svc.extractBackup(ctx, r, req)
 	}
@@ -45,7 +49,7 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 	if err != nil {
 		return job, err
 	}
-	return r.Restore(ctx, v, req.Options)
+	return r.RestoreWith(ctx, v, req.Options, req.Settings)
 }
 
 func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {

@@ -122,7 +122,8 @@ func clusterBackupUsers(m *member.Node, uses func(*backup.ClusterJob) bool) (use
 }
 
 // A DumpFunc returns the cluster's configuration as a file for `hawser apply`, and describes what that omits.
-type DumpFunc func(context.Context, *api.Client) (dump string, omissions []string, _ error)
+// inVolumes is that of backup.Facts.
+type DumpFunc func(_ context.Context, _ *api.Client, inVolumes []string) (dump string, omissions []string, _ error)
 
 // ClusterBackups returns the worker for the backups of the whole cluster.
 func (b *Backend) ClusterBackups(dump DumpFunc, log *slog.Logger) *backup.ClusterWorker {
@@ -131,7 +132,7 @@ func (b *Backend) ClusterBackups(dump DumpFunc, log *slog.Logger) *backup.Cluste
 		Cluster: svc.member, Stores: svc.jobStores, Logger: log,
 		InnerCalls: backup.InnerCalls{Include: b.IncludeInBackup, JobsOf: b.BackupJobs},
 		Describe: func(ctx context.Context, withSecrets bool) (c backup.Configuration, err error) {
-			if c.Dump, c.Omissions, err = dump(ctx, &api.Client{Endpoints: b.Endpoints}); err != nil {
+			if c, err = svc.describeSettings(ctx, dump); err != nil {
 				return c, err
 			}
 			if withSecrets {
@@ -140,6 +141,42 @@ func (b *Backend) ClusterBackups(dump DumpFunc, log *slog.Logger) *backup.Cluste
 			return c, errors.Join(err, svc.saveRemotes(ctx, &c, withSecrets))
 		},
 	}
+}
+
+// describeSettings returns the cluster's configuration without its remotes and keys.
+func (svc *backupService) describeSettings(ctx context.Context, dump DumpFunc) (c backup.Configuration, err error) {
+	client := &api.Client{Endpoints: *svc.routed}
+	if svc.member.Level() < backup.FeatureSettings.Level {
+		c.Dump, c.Omissions, err = dump(ctx, client, nil)
+		return c, err
+	}
+	before, err := svc.member.Exports().Latest(ctx)
+	if err != nil {
+		return c, err
+	}
+	r, err := svc.member.RegistryAt(ctx)
+	if err != nil {
+		return c, err
+	}
+	jobs, err := client.BackupJobs(ctx, "")
+	if err != nil {
+		return c, err
+	}
+	c.InVolumes, c.DeletionsPaused = backup.VolumesWithSettings(r, jobs), r.DeletionsPaused()
+	if c.Dump, c.Omissions, err = dump(ctx, client, c.InVolumes); err != nil {
+		return c, err
+	}
+	after, err := svc.member.Exports().Latest(ctx)
+	if err != nil {
+		return c, err
+	}
+	if after.Version != before.Version {
+		return c, cluster.EAGAIN.Errorf("the exports were changed meanwhile, so the backup starts again")
+	}
+	for _, e := range after.Exports {
+		c.Exported = append(c.Exported, backup.ExportedDir{Path: []byte(e.Path), Ino: e.Dir.Ino, Gen: e.Dir.Gen})
+	}
+	return c, nil
 }
 
 // jobStores is stores with the rate limits of the remotes.

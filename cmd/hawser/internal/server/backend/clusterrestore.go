@@ -35,6 +35,10 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 	if err != nil {
 		return out, err
 	}
+	levelErr := backup.FeatureSettings.Check(svc.member.Level())
+	if levelErr != nil && len(saved.InVolumes) > 0 {
+		return out, levelErr
+	}
 	if old.Repository != progress.Repository || progress.Stage < old.Stage {
 		if err := svc.closeUnusedCluster(ctx, r); err != nil {
 			return out, err
@@ -48,9 +52,15 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 			return out, err
 		}
 	}
+	if progress.Stage == backup.RestoringVolumes && saved.DeletionsPaused {
+		if err := svc.member.PauseDeletions(ctx, true); err != nil {
+			return out, err
+		}
+	}
 	out = api.ClusterRestore{
 		Progress: progress, Backup: saved.Backup, Encrypted: repo.KeyName() != "", Volumes: saved.Volumes, Dump: saved.Dump,
 		Remotes: map[string]string{}, Notices: saved.Omissions,
+		Facts: saved.Facts, WithSettings: levelErr == nil, WasPaused: saved.DeletionsPaused,
 	}
 	for _, remote := range saved.Remotes {
 		if err := svc.restoreRemote(ctx, remote, &out); err != nil {
@@ -63,6 +73,27 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 // AdvanceClusterRestore records the progress of the restore of a whole cluster.
 func (svc *backupService) AdvanceClusterRestore(ctx context.Context, progress backup.ClusterRestore) error {
 	return backup.AdvanceClusterRestore(ctx, svc.member, progress)
+}
+
+// RestoredAccess says how clients reached the files of a volume when its restored backup was taken.
+func (svc *backupService) RestoredAccess(ctx context.Context, name string) (backup.Access, error) {
+	v, err := svc.wholeVolume(ctx, name)
+	if err != nil {
+		return backup.Access{}, err
+	}
+	r, err := svc.member.RegistryAt(ctx)
+	if err != nil {
+		return backup.Access{}, err
+	}
+	restore := backup.RestoreOf(r)
+	if restore.Repository == 0 {
+		return backup.Access{}, cluster.ENOENT.Errorf("the cluster is not being restored")
+	}
+	outer, err := svc.repository(ctx, restore.Location)
+	if err != nil {
+		return backup.Access{}, err
+	}
+	return svc.stores().RestoredAccess(ctx, v, outer)
 }
 
 // closeUnusedCluster removes all exports, unless a volume has files. The export that a new cluster

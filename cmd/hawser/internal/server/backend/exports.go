@@ -103,7 +103,7 @@ func (svc *exportService) ExportRoot(ctx context.Context, name string) (api.Expo
 	if a.Type != cluster.TypeDirectory {
 		return api.ExportRoot{}, cluster.ENOTDIR.Errorf("%s is not a directory", name)
 	}
-	return api.ExportRoot{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen}, nil
+	return api.ExportRoot{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen, Created: a.Btime}, nil
 }
 
 // Exports lists the exports, and flags those whose directory was moved or deleted. It does not look

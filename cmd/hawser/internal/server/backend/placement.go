@@ -11,7 +11,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
-	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -32,27 +31,10 @@ func (p *placementCheck) check(c cluster.Class) error {
 	if err := featureReadAhead.Check(p.member.Level()); err != nil && c.ReadAhead != cluster.AdaptiveReadAhead {
 		return err
 	}
-	if c.Code.IsZero() && c.Disk == cluster.AnyDisk && c.MinCopies == 0 {
-		return nil
-	}
 	if err := featureMinCopies.Check(p.member.Level()); err != nil && c.MinCopies != 0 {
 		return err
 	}
-	stores, ok := p.repairs.Stores()
-	if !ok {
-		return cluster.EAGAIN.Errorf("the state of the stores is not known yet; retry shortly")
-	}
-	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
-		return err
-	}
-	if err := repair.DisksFit(stores, c.Disk, c.Copies); err != nil || c.Code.IsZero() {
-		return err
-	}
-	err := repair.CodeFits(repair.OfClass(stores, c.Disk), c.Code)
-	if err != nil && c.Disk != cluster.AnyDisk {
-		err = fmt.Errorf("on disks of class %v: %w", c.Disk, err)
-	}
-	return err
+	return p.repairs.CheckDisks(c)
 }
 
 // poolWarning says which other pools a volume's data of a class would depend on, or returns "".

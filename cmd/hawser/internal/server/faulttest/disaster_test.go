@@ -105,7 +105,7 @@ var errInterrupted = errors.New("the command was interrupted")
 // restoreClusterWithInterruptions repeats the restore until it ends. Each run stops at the first request
 // that no earlier one has stopped at, either before it is sent or before its reply arrives.
 func (w *world) restoreClusterWithInterruptions() {
-	changes := strings.Fields("BeginClusterRestore AdvanceClusterRestore CreateVolume RestoreBackup SetClass SetQuota ChangeExports")
+	changes := strings.Fields("BeginClusterRestore AdvanceClusterRestore CreateVolume RestoreBackup ChangeExports")
 	interruptions := map[string]int{}
 	w.retry("the restore", func() error {
 		for {

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"context"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// FeatureSettings is the feature of backups and restores with a volume's classes and settings.
+var FeatureSettings = fsm.Feature{Name: "backups with the classes, quotas, seals and rules of volumes", Level: cluster.Level8}
+
+// A Host is the cluster around a Worker's volume. The Worker uses it only with FeatureSettings.
+type Host interface {
+	// Remotes returns the ids of the cluster's remotes by name.
+	Remotes() (map[string]cluster.RemoteID, error)
+	// Exports returns the exports of the volume's directories, and that of "/".
+	Exports() ([]Export, error)
+	// Rules returns the volume's lifecycle rules.
+	Rules() Rules
+
+	// Fits reports whether the cluster has the disks for a form.
+	Fits(Form) (bool, error)
+	// AwaitSets waits a while for the replica sets of a form that is new to the volume.
+	AwaitSets(context.Context, Form)
+	// PutSettled is vfs.Job.PutSettled, and Upload is tier.Mover.Upload. Both use the Worker's Writer.
+	PutSettled(ctx context.Context, class cluster.Class, ino cluster.Ino, off uint64, data [][]byte) (volume.NewBlob, error)
+	Upload(ctx context.Context, remote cluster.RemoteID, data []byte) (volume.Offload, error)
+
+	// PauseDeletions pauses the automatic deletions of the whole cluster.
+	PauseDeletions(context.Context) error
+	// RestoreRule adds a rule, unless the volume has it. remotes has all those of the rule.
+	RestoreRule(ctx context.Context, rule Rule, remotes RemoteMap) error
+}
+
+// A RemoteMap has this cluster's remote for the ids in a backup.
+type RemoteMap map[cluster.RemoteID]Remote
+
+// A Remote is one of this cluster's remotes.
+type Remote struct {
+	ID   cluster.RemoteID
+	Name string
+}

@@ -1,0 +1,205 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// maxSettings bounds the settings of a volume in JSON. That is enough for millions of quotas.
+const maxSettings = 512 << 20
+
+// settings is the state of a volume that its snapshots do not hold, as it was when a backup's
+// snapshot was taken. It names directories by their inodes, which a restore keeps.
+type settings struct {
+	Quotas    []savedQuota                             `json:"quotas,omitempty"`
+	Defaults  map[volume.QuotaKind]volume.DefaultQuota `json:"default_quotas,omitempty"`
+	Seals     []savedSeal                              `json:"seals,omitempty"`
+	Lifecycle Rules                                    `json:"lifecycle,omitzero"`
+	// A restore takes exports and junctions from the cluster's configuration, and compares them with these.
+	Exports   []Export   `json:"exports,omitempty"`
+	Junctions []Junction `json:"junctions,omitempty"`
+}
+
+type savedQuota struct {
+	volume.QuotaTarget
+	volume.Limits
+}
+
+type savedSeal struct {
+	Dir  cluster.Ino `json:"dir"`
+	Path rawText     `json:"path"` // for display
+}
+
+// An Export has the rules for the clients of a directory.
+type Export struct {
+	Dir     cluster.Ino `json:"dir,omitempty"` // 0 for "/"
+	Clients []string    `json:"clients"`
+}
+
+// Rules holds the lifecycle rules of a volume, and what keeps them from deleting.
+type Rules struct {
+	Rules []Rule `json:"rules,omitempty"`
+	// RestoreTimes are those of volume.KeepRestoreTimes.
+	RestoreTimes []cluster.Time `json:"restore_times,omitempty"`
+	// Unfinished has the roots of the trees that a seal, an import or a migration had yet to finish.
+	Unfinished []cluster.Ino `json:"unfinished,omitempty"`
+}
+
+// A Rule is a lifecycle rule. Only package lifecycle interprets Spec and State.
+type Rule struct {
+	Name   string          `json:"name"` // its path in the volume, and its pattern
+	Spec   json.RawMessage `json:"spec"`
+	State  json.RawMessage `json:"state"`
+	Paused bool            `json:"paused,omitempty"`
+	// Remotes and Form are what the rule copies or moves data to.
+	Remotes []cluster.RemoteID `json:"remotes,omitempty"`
+	Form    Form               `json:"form"`
+	// YieldsTo has the indexes of the rules without which this one could delete more.
+	YieldsTo []int `json:"yields_to,omitempty"`
+}
+
+// currentSettings reads the settings of the live volume.
+func (t *task) currentSettings() (s settings, err error) {
+	v := t.Volume.View()
+	v.Quotas(func(q *volume.Quota) {
+		target := volume.QuotaTarget(q.QuotaKey)
+		if q.Kind == volume.QuotaTree {
+			target.ID = uint64(q.Dir)
+		}
+		if q.Set && !q.Inherited {
+			s.Quotas = append(s.Quotas, savedQuota{target, q.Limits})
+		}
+		if q.EachChild != (volume.Limits{}) {
+			target.Kind = volume.QuotaEachChild
+			s.Quotas = append(s.Quotas, savedQuota{target, q.EachChild})
+		}
+	})
+	s.Defaults = map[volume.QuotaKind]volume.DefaultQuota{}
+	for _, owners := range []volume.QuotaKind{volume.QuotaUser, volume.QuotaGroup} {
+		if d := v.DefaultQuota(owners); d != (volume.DefaultQuota{}) {
+			s.Defaults[owners] = d
+		}
+	}
+	for _, seal := range v.Seals() {
+		if seal.State == volume.Sealed || seal.State == volume.Unsealing {
+			s.Seals = append(s.Seals, savedSeal{seal.Dir, rawText(seal.Path)})
+		}
+	}
+	for _, pin := range v.Junctions() {
+		s.Junctions = append(s.Junctions, Junction{Path: []byte(pin.Path), ID: pin.Target})
+	}
+	s.Lifecycle = t.Host.Rules()
+	s.Exports, err = t.Host.Exports()
+	return s, err
+}
+
+// outline encodes the settings that must not change while a snapshot is taken. It omits those that
+// change without an administrator, because a busy volume would then never get its backup.
+func (s settings) outline() []byte {
+	s.Quotas, s.Lifecycle.RestoreTimes = nil, nil
+	s.Lifecycle.Rules = slices.Clone(s.Lifecycle.Rules)
+	for i := range s.Lifecycle.Rules {
+		s.Lifecycle.Rules[i].State = nil
+	}
+	return marshal(s)
+}
+
+// settingsSince returns the settings for a snapshot that was taken since before was read.
+func (t *task) settingsSince(before settings) (settings, error) {
+	s, err := t.currentSettings()
+	if err != nil {
+		return s, err
+	}
+	if !bytes.Equal(before.outline(), s.outline()) {
+		return s, errors.New("a setting of the volume was changed, so the backup starts again")
+	}
+	for _, q := range before.Quotas { // the snapshot may have a directory that is gone by now
+		if q.Kind != volume.QuotaTree && q.Kind != volume.QuotaEachChild {
+			continue
+		}
+		if _, exists := t.Volume.View().Inode(cluster.Ino(q.ID)); !exists {
+			s.Quotas = append(s.Quotas, q)
+		}
+	}
+	return s, nil
+}
+
+// storeSettings adds the settings to the pending backup, whose snapshot was taken since before was read.
+// The backup cannot be resumed until the job's record has them, because they cannot be read again later.
+func (t *task) storeSettings(ctx context.Context, s *source, before settings) error {
+	now, err := t.settingsSince(before)
+	if err != nil {
+		return err
+	}
+	if s.Contents, err = t.describeContents(now.Lifecycle.Rules); err != nil {
+		return err
+	}
+	if last := t.cursor.Last; !s.Full && last.Contents != nil {
+		s.Contents.Shares = slices.Clone(last.Contents.Shares)
+	} else {
+		s.EveryInode = !s.Full
+	}
+	if err := t.run.Note(ctx, marshal(t.cursor)); err != nil { // before the first upload; see sequence
+		return err
+	}
+	w := &layerWriter{uploader: &uploader{repo: t.repo, backup: s}, draft: &draft{}, fanout: t.tuning.fanout}
+	defer w.wait() // uploads remain only after another error
+	text := marshal(now)
+	if len(text) > maxSettings {
+		return fmt.Errorf("the volume's quotas and rules exceed %d MiB: remove some", maxSettings>>20)
+	}
+	key := volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateXattr}
+	for part := range slices.Chunk(text, volume.MaxXattrValue) {
+		if err := w.add(ctx, &record{Update: volume.Update{UpdateKey: key, Value: string(part)}, backup: s.Number}); err != nil {
+			return err
+		}
+		key.Pos += uint64(len(part))
+	}
+	s.Settings = w.finish(ctx)
+	return w.confirm(ctx)
+}
+
+// describeContents returns the volume's Contents without their shares.
+func (t *task) describeContents(rules []Rule) (*Contents, error) {
+	c := &Contents{Rules: len(rules), Remotes: map[cluster.RemoteID]string{}}
+	var used []cluster.RemoteID
+	for _, u := range t.Volume.View().RemoteUsage() {
+		c.Offloaded += u.Offloaded
+		used = append(used, u.Remote)
+	}
+	for _, r := range rules {
+		used = append(used, r.Remotes...)
+	}
+	remotes, err := t.Host.Remotes()
+	for name, id := range remotes {
+		if slices.Contains(used, id) {
+			c.Remotes[id] = name
+		}
+	}
+	return c, err
+}
+
+// readSettings returns the settings of a backup that has some.
+func (b bucket) readSettings(ctx context.Context, m *manifest) (s settings, _ error) {
+	var text []byte
+	for r, err := range b.records(ctx, m.Chain, m.Settings, position{}) {
+		if err != nil {
+			return s, err
+		}
+		text = append(text, r.Value...)
+		if len(text) > maxSettings {
+			break
+		}
+	}
+	if json.Unmarshal(text, &s) != nil {
+		return s, b.damaged(m.key(), "malformed")
+	}
+	return s, nil
+}

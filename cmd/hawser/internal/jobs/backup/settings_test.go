@@ -1,0 +1,156 @@
+package backup
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+)
+
+// TestSettingsAreThoseOfTheSnapshot changes the settings between two backups. Each backup must bring back
+// its own, also if the restore is interrupted after any command, and a tree in the trash must keep its quota and class.
+func TestSettingsAreThoseOfTheSnapshot(t *testing.T) {
+	s := newSource(t)
+	s.atLevel8(1)
+	safe := cluster.Class{Copies: 3}
+	home, set, removed := s.dir(root, "home", safe), s.dir(root, "set", safe), s.dir(root, "removed", safe)
+	shard := s.fileIn(set, "shard", 5000)
+	s.fileIn(home, "f", 5000)
+	eachChild, user := volume.QuotaTarget{Kind: volume.QuotaEachChild, ID: uint64(home)}, volume.QuotaTarget{Kind: volume.QuotaUser, ID: 7}
+	for _, target := range []volume.QuotaTarget{treeQuota(home), treeQuota(removed), eachChild, user} {
+		s.do(volume.SetQuota{Target: target, Limits: hardLimit(1 << 20)})
+	}
+	byDefault := volume.DefaultQuota{Limits: hardLimit(1 << 30), Grace: time.Hour}
+	s.do(volume.SwapDefaultQuota{Owners: volume.QuotaGroup, New: byDefault})
+	for s.View().Uncounted() > 0 {
+		s.do(volume.CountQuotas{})
+	}
+	s.do(volume.RemoveTree{Dir: root, Name: "removed", Ino: removed, Path: "/removed", Due: math.MaxInt64})
+	s.backUp()
+	s.seal(set)
+	s.do(volume.SetQuota{Target: treeQuota(home), Limits: hardLimit(2 << 20)})
+	s.backUp()
+
+	for number, interrupted := uint64(1), 1; ; number, interrupted = 2, interrupted+1 {
+		d := s.second().withoutCheckpoints()
+		d.atLevel8(1)
+		d.restoreWith(number, takeOver)
+		killed := d.runUntil(TypeRestore, after(interrupted))
+		if d.status(TypeRestore).State != Done {
+			d.finish(TypeRestore)
+		}
+		d.tree()
+		v := d.View()
+		if _, sealed := d.sealState(shard); sealed != (number == 2) {
+			t.Fatalf("backup %d: the shard is sealed: %t", number, sealed)
+		}
+		q := v.Quota(treeQuota(home))
+		if q.Hard.Bytes != number<<20 || q.Used != s.View().Quota(treeQuota(home)).Used || q.EachChild != hardLimit(1<<20) {
+			t.Fatalf("backup %d: got the quota %+v", number, q)
+		}
+		if v.Quota(user).Limits != hardLimit(1<<20) || v.DefaultQuota(volume.QuotaGroup) != byDefault {
+			t.Fatalf("got %+v for the user, and %+v for groups", v.Quota(user), v.DefaultQuota(volume.QuotaGroup))
+		}
+		d.do(volume.UndoRemoval{Ino: removed, Dir: root, Name: "back"})
+		if q := v.Quota(treeQuota(removed)); q.Limits != hardLimit(1<<20) || d.class(removed) != safe {
+			t.Fatalf("the undone tree has the quota %+v and the class %+v", q, d.class(removed))
+		}
+		if !killed {
+			break
+		}
+	}
+}
+
+// TestSettingChangesDuringSnapshot adds an export just after the snapshot. That attempt must leave nothing, because the
+// files of its snapshot may not be meant for the export. The restore then finds the export at its directory's later path.
+func TestSettingChangesDuringSnapshot(t *testing.T) {
+	s := newSource(t)
+	h := s.atLevel8(1)
+	dir := s.dir(root, "draft", cluster.Class{Copies: 1})
+	s.request(Now)
+	s.applied = func(b fsm.Body) {
+		if b.Kind() == volume.KindCreateSnapshot {
+			h.exports = []Export{{Dir: dir, Clients: []string{"192.0.2.1(ro)"}}, {Clients: []string{"192.0.2.2(rw)"}}}
+		}
+	}
+	wantError(t, s.attempt(t.Context(), TypeBackup), "starts again")
+	s.applied = nil
+	s.do(volume.Rename{FromDir: root, FromName: "draft", ToDir: root, ToName: "public"})
+	want := s.backUp()
+
+	d := s.second()
+	d.atLevel8(1)
+	d.restoreWith(0, takeOver)
+	d.finish(TypeRestore)
+	d.wantTree(want)
+	got := must(d.Stores.RestoredAccess(t.Context(), d, nil))
+	if len(got.Exports) != 1 || string(got.Exports[0].Path) != "/public" || !slices.Equal(got.Everywhere, h.exports[1].Clients) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// TestRulesWaitForThoseTheyYieldTo rehearses the restore of a rule that writes to a remote, and of a purge rule that
+// spares its entries. Both must wait for the take-over, which still works after the backup is pruned.
+func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
+	s := newSource(t)
+	importing := s.dir(root, "importing", cluster.Class{Copies: 1})
+	s.atLevel8(1).rules = Rules{
+		Rules: []Rule{
+			{Name: "/purge/*", YieldsTo: []int{1}},
+			{Name: "/purge/runs/*", Remotes: []cluster.RemoteID{1}},
+			{Name: "/plain/*", Paused: true},
+		},
+		RestoreTimes: []cluster.Time{5}, Unfinished: []cluster.Ino{importing},
+	}
+	s.backUp()
+	d := s.second()
+	h := d.atLevel8(7)
+	d.restoreWith(0, SettingsRequest{Remotes: takeOver.Remotes})
+	d.finish(TypeRestore)
+	report := d.status(TypeRestore).Settings
+	if got := h.rules.Rules; len(got) != 1 || !got[0].Paused || report.Withheld != 2 || !d.View().KeepsRestoreTime(5) {
+		t.Errorf("the rehearsal has the rules %+v and the report %+v", got, report)
+	}
+	if len(report.Lost) != 1 || !strings.Contains(report.Lost[0], "/main/importing") {
+		t.Errorf("the report does not name the unfinished tree: %+v", report)
+	}
+
+	s.file("later", 10)
+	s.backUp()
+	must(0, s.maintain(TypePrune, keep(1)))
+	must(0, s.maintain(TypeVerify, Options{}))
+	d.restoreWith(0, takeOver)
+	d.finish(TypeRestore)
+	if _, found := d.View().Lookup(root, "later"); found || len(h.rules.Rules) != 3 || d.status(TypeRestore).Settings.Withheld > 0 {
+		t.Errorf("the take-over has the later file (%t) and the rules %+v", found, h.rules.Rules)
+	}
+}
+
+// TestDamagedSettings deletes an object of a backup's settings. Verify must say so, and only a partial restore may end.
+func TestDamagedSettings(t *testing.T) {
+	s := newSource(t)
+	s.atLevel8(1)
+	s.file("f", 10)
+	want := s.backUp()
+	m := must(s.repo().find(t.Context(), 0))
+	must(0, s.store.Delete(t.Context(), s.location.Path+m.Settings[0].Index.key(m.Chain)))
+	_ = s.maintain(TypeVerify, Options{}) // the status has the error
+	if got := s.status(TypeVerify); !strings.Contains(got.Error, "backup 1: ") {
+		t.Errorf("verify finds nothing: %+v", got)
+	}
+	d := s.second()
+	d.atLevel8(1)
+	d.restoreWith(0, takeOver)
+	wantError(t, d.attempt(t.Context(), TypeRestore), "restore the settings")
+	must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &takeOver))
+	d.finish(TypeRestore)
+	d.wantTree(want)
+	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], "damaged") {
+		t.Errorf("the restore reports %q", lost)
+	}
+}

@@ -1,0 +1,99 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/tier"
+)
+
+// setsPatience is how long a restore waits for new replica sets. Without those of a code, it
+// writes copies. Without those of a disk class, it fails and is retried.
+const setsPatience = 30 * time.Second
+
+// backupHost implements backup.Host for one run of a job.
+type backupHost struct {
+	*vfs.Job
+	*tier.Mover
+	jobs *Jobs
+	v    *member.Volume
+}
+
+func (j *Jobs) newBackupHost(v *member.Volume, writer *vfs.Job) *backupHost {
+	mover := j.cfg.newMover(v)
+	mover.Writer = func(context.Context) (tier.Writer, error) { return writer, nil }
+	return &backupHost{Job: writer, Mover: mover, jobs: j, v: v}
+}
+
+func (h *backupHost) Remotes() (map[string]cluster.RemoteID, error) {
+	r, err := h.jobs.cfg.Member.Registry()
+	if err != nil {
+		return nil, err
+	}
+	ids := map[string]cluster.RemoteID{}
+	for _, remote := range r.Remotes() {
+		if !remote.Removed {
+			ids[remote.Name] = remote.ID
+		}
+	}
+	return ids, nil
+}
+
+// Exports reads this node's table, so that a volume's backups do not depend on the quorum of group 0.
+func (h *backupHost) Exports() (list []backup.Export, _ error) {
+	store := h.jobs.cfg.Member.Exports()
+	if err := store.Refresh(); err != nil {
+		return nil, err
+	}
+	for _, e := range store.Table().Exports {
+		switch e.Dir.Volume {
+		case exports.Root.Volume:
+			list = append(list, backup.Export{Clients: exports.Texts(e.Rules)})
+		case h.v.Info.ID:
+			list = append(list, backup.Export{Dir: e.Dir.Ino, Clients: exports.Texts(e.Rules)})
+		}
+	}
+	return list, nil
+}
+
+func (h *backupHost) Rules() backup.Rules { return lifecycle.Save(h.v.View()) }
+
+func (h *backupHost) RestoreRule(ctx context.Context, rule backup.Rule, remotes backup.RemoteMap) error {
+	return lifecycle.Restore(ctx, h.v, rule, remotes)
+}
+
+func (h *backupHost) PauseDeletions(ctx context.Context) error {
+	return h.jobs.cfg.Member.PauseDeletions(ctx, true)
+}
+
+func (h *backupHost) Fits(f backup.Form) (bool, error) {
+	err := h.jobs.Repairs.CheckDisks(f.Apply(cluster.Class{}))
+	if errors.Is(err, cluster.EINVAL) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (h *backupHost) AwaitSets(ctx context.Context, f backup.Form) {
+	ctx, cancel := context.WithTimeout(ctx, setsPatience)
+	defer cancel()
+	suits := func(s volume.ReplicaSet) bool {
+		return s.State == volume.Writable && s.Disk == f.Disk && s.Code == f.Code && (!f.Code.IsZero() || s.Copies == f.Copies)
+	}
+	special := !f.Code.IsZero() || f.Disk != cluster.AnyDisk
+	for special && !slices.ContainsFunc(h.v.View().ReplicaSets(), suits) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
+			return
+		}
+	}
+}

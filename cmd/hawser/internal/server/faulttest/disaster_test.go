@@ -96,8 +96,9 @@ func (w *world) replaceCluster() {
 	}
 	w.background.Wait()
 	w.must(w.audit.violated())
+	nodes := len(w.machines)
 	w.machines, w.voters, w.audit = nil, nil, logAudit{}
-	w.found(3)
+	w.found(nodes)
 }
 
 var errInterrupted = errors.New("the command was interrupted")

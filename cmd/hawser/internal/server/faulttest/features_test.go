@@ -110,6 +110,7 @@ func seeds(t *testing.T, count uint64, run func(seed uint64)) {
 
 // playFeatures runs all actions of some features in a random order, for at least a number
 // of rounds and until each feature has had an effect. Faults hit the jobs that they start.
+// At the end, the cluster is lost, and a new one must bring back the state before the removals.
 func playFeatures(c *testCluster, chosen []feature, rounds int) {
 	type step struct {
 		feature string
@@ -144,10 +145,17 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 		}
 	}
 	w.checkSettledState()
+	onePool, site := len(w.inPool("")) == len(w.machines), savedSite{}
+	if onePool {
+		site = w.backUpSite()
+	}
 	for _, f := range slices.Backward(features) {
 		if f.remove != nil {
 			f.remove(w)
 		}
 	}
 	w.deleteEverything()
+	if onePool {
+		w.restoreSite(site)
+	}
 }

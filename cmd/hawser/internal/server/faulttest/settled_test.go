@@ -222,7 +222,7 @@ func (w *world) forgetBackupJob() {
 }
 
 // leftovers describes what still takes space. The bucket may keep only the sources of
-// imports, the objects of copies that are or were complete, and the backup of an empty volume.
+// imports, the objects of copies that are or were complete, the cluster's backup, and the backup of an empty volume.
 func (w *world) leftovers() string {
 	time.Sleep(time.Second)
 	if s := w.mainSnapshots(); len(s.Snapshots) > 0 || s.HeldData > 0 {
@@ -244,7 +244,7 @@ func (w *world) leftovers() string {
 	backupBytes := 0
 	for _, key := range w.bucket.Keys() {
 		switch parts := strings.Split(key, "/"); parts[0] + "/" {
-		case sourcePrefix:
+		case sourcePrefix, sitePrefix:
 		case backupPrefix:
 			data, _ := w.bucket.Get(key)
 			backupBytes += len(data)

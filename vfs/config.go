@@ -44,6 +44,8 @@ type Mount struct {
 	Changes uint64
 	// MoveStep changes whenever the volume may have got new migrants. It is 0 if it has never moved.
 	MoveStep uint32
+	// Releasing is called before ReleaseClient releases the state of a client in the volume. It may be nil.
+	Releasing func(client uint64)
 	// Listen is fsm.Machine.Listen. It registers fn to receive the events of each applied batch.
 	Listen func(fn fsm.Listener) (cancel func())
 	// Subscribe is used if Listen is nil.

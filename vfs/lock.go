@@ -136,6 +136,9 @@ func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
 		if err := m.replica.strict(r); err != nil {
 			return err
 		}
+		if m.Releasing != nil {
+			m.Releasing(client)
+		}
 		if err := m.delistMigrant(r, client); err != nil {
 			return err
 		}

@@ -321,6 +321,8 @@ type Volume struct {
 	generation uint64      // registry.Recovery.Generation at the time it was opened
 	replaced   atomic.Bool // a recovery has ended that generation
 
+	releasing func(registry.View, *Volume, uint64) // Config.Releasing
+
 	lostJunctions atomic.Pointer[[]uint64] // see findings; set by Junctions.Settle
 }
 

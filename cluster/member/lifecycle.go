@@ -198,7 +198,7 @@ func (vl *volumeLifecycle) openVolume(r registry.View, info registry.Volume, rec
 		return err
 	}
 	v := &Volume{Info: info, Group: m.group, Machine: m.machine, replica: m.replica, gate: vl.gate, clock: vl.clock, cluster: r}
-	v.lease, v.generation = vl.lease, rec.Generation
+	v.lease, v.generation, v.releasing = vl.lease, rec.Generation, vl.cfg.Releasing
 	v.open, v.end = context.WithCancel(vl.ctx)
 	v.foreign.Store(info.Pool != r.NodePool(vl.cfg.Self))
 	m.replica.Start(v.open, &vl.wg)

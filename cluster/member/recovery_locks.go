@@ -17,14 +17,16 @@ const dropBatch = 1024
 func (in *recoveryIntent) hasGrace() bool { return in.Generation > 0 || in.Sources != nil }
 
 // dropLockState returns the commands that drop the locks, opens and delegations of a recovered volume,
-// because their clients may have released them since. The NFSv4 opens of files without a name stay, and
-// keep those files until the grace period has ended.
+// because their clients may have released them since. Each lock leaves a note (see volume.NoteClient).
+//
+// The NFSv4 opens of files without a name stay, and keep those files until the grace period has ended. All state
+// of migrants stays too: their clients may not know yet that this pool has the volume, and would reclaim nothing.
 func dropLockState(v volume.View) (commands []fsm.Body) {
-	for l := range v.AllLocks {
-		commands = append(commands, volume.Unlock{Ino: l.Ino, Owner: l.Owner, Start: l.Start, End: l.End})
-	}
 	var refs []volume.StateRef
 	for client, ok := v.AnyClient(); ok; client, ok = v.NextClient(client + 1) {
+		if volume.IsMigrant(client) || client == volume.NoteClient {
+			continue
+		}
 		v.ClientStates(client, func(ino cluster.Ino, s *volume.State) bool {
 			a, _ := v.Inode(ino)
 			if a.Nlink > 0 || s.Kind != volume.StateOpen || cluster.IsNLMClient(client) {
@@ -32,6 +34,14 @@ func dropLockState(v volume.View) (commands []fsm.Body) {
 			}
 			return true
 		})
+	}
+	for l := range v.AllLocks {
+		if volume.IsMigrant(l.Client) {
+			continue
+		}
+		note := volume.FileStates{Ino: l.Ino, States: []volume.State{l.Note()}}
+		commands = append(commands, volume.PutStates{Files: []volume.FileStates{note}})
+		commands = append(commands, volume.Unlock{Ino: l.Ino, Owner: l.Owner, Start: l.Start, End: l.End})
 	}
 	for part := range slices.Chunk(refs, dropBatch) {
 		commands = append(commands, volume.DropStates{Refs: part})

@@ -103,6 +103,9 @@ func (v *Volume) Sync(ctx context.Context) error {
 // releaseClients drops the locks and opens of clients, in steps.
 func (v *Volume) releaseClients(ctx context.Context, ids []uint64) error {
 	for _, id := range ids {
+		if v.releasing != nil {
+			v.releasing(v.cluster, v, id)
+		}
 		for more := true; more; {
 			body, err := propose(ctx, v.Group, &volume.ReleaseClient{Client: id})
 			if err != nil {

@@ -115,11 +115,29 @@ func (c *compound) lock() proto.Status {
 		}
 	}
 	want.Owner, want.Client, want.Wire = l.Digest(), c.client.ID, wireOwner(c.client.ID, l.Owner())
-	sid, st = c.takeLock(l, want, kind == proto.ReadwLt || kind == proto.WritewLt)
+	blocking := kind == proto.ReadwLt || kind == proto.WritewLt
+	if lost && c.p.inGrace() {
+		sid, st = c.retakeLock(l, want, blocking)
+	} else {
+		sid, st = c.takeLock(l, want, blocking)
+	}
 	if st != proto.OK {
 		return st
 	}
 	return c.returnStateid(sid)
+}
+
+// retakeLock is takeLock for a reclaim during a grace period.
+func (c *compound) retakeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stateid, proto.Status) {
+	if err := c.p.shared.BeginReclaim(c.call.Context(), c.cur, want); err != nil {
+		c.p.state.Refused(l)
+		return state.Stateid{}, c.lockStatus(err)
+	}
+	sid, st := c.takeLock(l, want, wait)
+	if st == proto.OK {
+		c.p.shared.EndReclaim(c.call.Context(), c.cur, want)
+	}
+	return sid, st
 }
 
 // lockState finds or creates the lock state for a LOCK.

@@ -26,7 +26,7 @@ var targets = []target{
 	{dir: "nfsd/nfs4", code: "grace.go"},
 	{dir: "nfsd/internal/nlm", code: "grace.go"},
 	{dir: "cluster/fsm/registry", code: "grace.go"},
-	{dir: "cmd/hawser/internal/server/failover", code: "grace.go lockhosts.go"},
+	{dir: "cmd/hawser/internal/server/failover", code: "grace.go lockhosts.go holders.go"},
 
 	// Locks, fencing, the scopes of commands, and deletions.
 	{dir: "cluster/fsm", code: "writercmd.go"},

@@ -20,21 +20,28 @@ func (v View) Holders(first, last uint64) map[uint64][]byte {
 		})
 	}
 	for client := range v.indexedClients(appendClientLocks, first, last) {
-		v.Ascend(appendClientLocks(nil, client), appendClientLocks(nil, client+1), func(key, _ []byte) bool {
-			l, ok := parseHolderKey(key)
-			if !ok {
-				damaged("the lock index of client", client)
-			}
-			key = appendLockKey(nil, l.Ino, l.Start, &l.Owner)
-			val, _ := v.Get(nil, key)
-			if l, ok = decodeLock(key, val); !ok || l.Client != client {
-				return true // released meanwhile
-			}
+		v.LocksOf(client, func(l *LockInfo) bool {
 			holders[client] = l.Wire
 			return false
 		})
 	}
 	return holders
+}
+
+// LocksOf calls fn for each lock of a client by inode, until it returns false.
+func (v View) LocksOf(client uint64, fn func(*LockInfo) bool) {
+	v.Ascend(appendClientLocks(nil, client), appendClientLocks(nil, client+1), func(key, _ []byte) bool {
+		l, ok := parseHolderKey(key)
+		if !ok {
+			damaged("the lock index of client", client)
+		}
+		key = appendLockKey(nil, l.Ino, l.Start, &l.Owner)
+		val, _ := v.Get(nil, key)
+		if l, ok = decodeLock(key, val); !ok || l.Client != client {
+			return true // released meanwhile
+		}
+		return fn(&l)
+	})
 }
 
 // indexedClients yields the clients in [first, last] of an index, with one seek for each.

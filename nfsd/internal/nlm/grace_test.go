@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // TestGrace checks that a lock without a record can be reclaimed only during a grace period, and
@@ -49,6 +50,32 @@ func TestMissedGrace(t *testing.T) {
 		r.grace.Store(true)
 		r.a.reclaim = true
 		r.a.do(procLock, granted)
+	})
+}
+
+// TestReclaimOutranksMigrant reclaims a lock of which a migrant has two parts. The reclaim must replace both, and delete only its own note.
+func TestReclaimOutranksMigrant(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.do(procLock, granted)
+		dropped, err := r.fs.TestLock(r.root(), r.file, vfs.Lock{Exclusive: true})
+		if dropped == nil {
+			r.t.Fatalf("the file has no lock: %v", err)
+		}
+		r.ok(r.fs.Unlock(r.root(), r.file, *dropped))
+		r.ok(r.fs.PutState(r.root(), r.file, dropped.Note()))
+		moved := vfs.Lock{Owner: vfs.LockOwner{1}, Client: vfs.MigrantID(1), Exclusive: true}
+		for _, offset := range []uint64{0, 5} {
+			moved.Start, moved.End = offset, offset
+			_, err := r.fs.Lock(r.root(), r.file, moved)
+			r.ok(err)
+		}
+		r.grace.Store(true)
+		r.a.reclaim = true
+		r.a.do(procLock, granted)
+		notes, err := r.fs.States(r.root(), r.file)
+		if err != nil || len(notes) != 1 || notes[0].Digest != moved.Owner {
+			r.t.Errorf("got the notes %+v (%v), want only the migrant's", notes, err)
+		}
 	})
 }
 

@@ -40,9 +40,17 @@ func (r *request) lock() status {
 	if err := r.checkLockLimit(); err != nil {
 		return statusOf(err)
 	}
-	r.block = r.block && !r.reclaim
+	if r.reclaim {
+		r.block = false
+		if err := r.cfg.BeginReclaim(r.ctx, r.file, r.want); err != nil {
+			return statusOf(err)
+		}
+	}
 	w := r.waiter()
 	st := statusOf(r.acquire(w))
+	if st == granted && r.reclaim {
+		r.cfg.EndReclaim(r.ctx, r.file, r.want)
+	}
 	switch {
 	case st == granted:
 		r.queue.Granted(r.ctx, w)

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/pathfind"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -151,7 +152,10 @@ func (svc *lockService) BreakLock(ctx context.Context, id string) (api.Lock, err
 			if front == nil {
 				return api.Lock{}, svc.notServing()
 			}
-			svc.log.Warn("breaking a lock", "client", h.Name, "addr", h.Address, "id", id, "volume", h.Volume, "inode", h.Inode)
+			paths := map[cluster.Ino]string{cluster.Ino(h.Inode): ""}
+			pathfind.Search(v.View(), "/"+h.Volume, paths, pathfind.SearchEntries)
+			svc.log.Warn("breaking a lock", event.Client.Attr(), "client", h.Name, "addr", h.Address, "id", id,
+				"volume", h.Volume, "inode", h.Inode, "file", paths[cluster.Ino(h.Inode)])
 			return h.Lock, h.release(vfs.NewRequest(ctx, vfs.Cred{}), front.FS(), v)
 		}
 	}

@@ -6,33 +6,63 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/state"
 )
 
 // Of returns a client's id, as `hawser locks break` takes it. It adds the name and address of an
 // NFSv4 client if the node has its record.
 func Of(node *member.Node, client uint64) string {
-	text := fmt.Sprintf("client %016x", client)
 	r, err := node.Registry()
 	if err != nil {
-		return text
+		return idOf(client)
 	}
-	if record, ok := recordOf(r, client); ok {
-		name, address := state.Describe(record)
-		text += fmt.Sprintf(" (%.100q at %s)", name, address)
-	}
-	return text
+	return In(r, client)
 }
 
-// recordOf returns the record of a client, which has another id while it answers a roll call.
+// In is Of for a registry.
+func In(r registry.View, client uint64) string {
+	record, ok := recordOf(r, client)
+	if !ok {
+		return idOf(client)
+	}
+	name, address := state.Describe(record)
+	return describe(client, name, address)
+}
+
+// OfHost is Of for an NFSv3 client.
+func OfHost(client uint64, h nlmhost.Host) string { return describe(client, h.Name, h.Addr.String()) }
+
+func idOf(client uint64) string { return fmt.Sprintf("client %016x", client) }
+
+func describe(client uint64, name, address string) string {
+	return fmt.Sprintf("%s (%.100q at %s)", idOf(client), name, address)
+}
+
+// recordOf returns the record of a client, which has another id if it is a migrant or answers a roll call.
 func recordOf(r registry.View, client uint64) (cluster.ClientRecord, bool) {
 	if record, ok := r.Client(client); ok {
 		return record, true
 	}
+	if volume.IsMigrant(client) {
+		return recordOfMigrant(r, client)
+	}
 	for _, record := range r.Clients(cluster.ClientIdentity(client)) {
 		if state.PredecessorOf(record) == client {
 			return record, true
+		}
+	}
+	return cluster.ClientRecord{}, false
+}
+
+func recordOfMigrant(r registry.View, migrant uint64) (cluster.ClientRecord, bool) {
+	for _, i := range r.Identities() {
+		for _, record := range r.Clients(i.ID) {
+			if id, _ := state.MigrantOf(record); id == migrant {
+				return record, true
+			}
 		}
 	}
 	return cluster.ClientRecord{}, false

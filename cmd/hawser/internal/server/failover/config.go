@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/lostlocks"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
@@ -35,6 +36,8 @@ type Config struct {
 	Probe Prober
 	// Notify tells NFSv3 clients of a recovery. If it is nil, nfsd.NotifyRestart does.
 	Notify Notifier
+	// LostLocks reports the locks that the front-end takes from their holders.
+	LostLocks *lostlocks.Reporter
 	// Hook routes each floating address to this node. It may be nil.
 	Hook *hook.Runner
 	// Watchdog receives the addresses to remove if the process dies.

@@ -201,6 +201,8 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		Snapshot: v.Machine.Snapshot,
 		Changes:  uint64(info.Changes),
 		MoveStep: info.Move.Step,
+
+		Releasing: func(client uint64) { f.cfg.LostLocks.Releasing(r, v, client) },
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/lostlocks"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -21,7 +22,7 @@ import (
 // A recovery drops the locks of its volume, and begins a registry.Grace in the pool. The pool's
 // front-ends restart, and make their clients reclaim. Any of them ends the grace period once no client
 // needs it, or once all volumes have been available for a lease, within which every client calls.
-// NFSv3 clients must be called instead, which can add to that time; see lockhosts.go.
+// NFSv3 clients must be called instead, which can add to that time; see lockhosts.go and holders.go.
 
 const (
 	graceEvery   = 500 * time.Millisecond
@@ -76,6 +77,11 @@ type graceKeeper struct {
 	readIndex      func(context.Context, *member.Volume) (uint64, error)
 	notify         func(context.Context) // hostMonitor.notifyHosts
 	notifyReturned func()                // hostMonitor.notifyReturnedHosts
+
+	listHolders       func(context.Context, registry.View, *member.Volume) error // hostMonitor.listHolders
+	reportUnreclaimed func(registry.View, lostlocks.Volume)                      // lostlocks.Reporter.Unreclaimed
+
+	listed map[cluster.VolumeID]bool // the volumes for which listHolders has succeeded
 }
 
 // graceMember is what a graceKeeper uses of a member.Node.
@@ -103,6 +109,13 @@ func (f *FrontEnd) runGrace() {
 	k := &graceKeeper{
 		FrontEnd: f, member: f.cfg.Member, files: f.fs, notify: hosts.notifyHosts, notifyReturned: hosts.notifyReturnedHosts,
 		readIndex: func(ctx context.Context, v *member.Volume) (uint64, error) { return v.Gated().ReadIndex(ctx) },
+		listHolders: func(ctx context.Context, r registry.View, v *member.Volume) error {
+			if err := v.Sync(ctx); err != nil {
+				return err
+			}
+			return hosts.listHolders(ctx, r, v.View().DroppedLocks)
+		},
+		reportUnreclaimed: f.cfg.LostLocks.Unreclaimed,
 	}
 	k.run()
 }
@@ -129,8 +142,9 @@ func (k *graceKeeper) awaitReclaims() {
 	defer cancel()
 	// Linux gives up a lock if its reclaim has to wait, so NFSv3 clients are told only when all volumes work.
 	notify := sync.OnceFunc(func() { k.wg.Go(func() { k.notify(ctx) }) })
-	reported := false
-	for available := time.Now(); wait.Sleep(ctx, graceEvery); {
+	k.listed = map[cluster.VolumeID]bool{}
+	reported, began := false, time.Now()
+	for available := began; wait.Sleep(ctx, graceEvery); {
 		r, err := k.member.Registry()
 		if err != nil || k.restartOnGrace(r, k.grace.pool) {
 			return
@@ -140,18 +154,22 @@ func (k *graceKeeper) awaitReclaims() {
 			k.cfg.Logger.Info("the grace period for reclaiming locks has ended", event.Client.Attr())
 			return
 		}
-		if k.servesAllVolumes(r) {
+		all, allButOrphans := k.servesVolumes(r)
+		if all {
 			notify()
 		} else {
 			available = time.Now()
 		}
 		told, untold, missed := r.LockHosts(k.grace.pool)
-		unneeded := len(told)+len(untold) == 0 && !k.hasReclaimingClients(r)
+		// Only a volume knows all holders of its locks. An orphan may never return, and begins another grace period if it does.
+		holdersKnown := all || allButOrphans && time.Since(began) > k.nfs4.Lease
+		unneeded := holdersKnown && len(told)+len(untold) == 0 && !k.hasReclaimingClients(r)
 		if !unneeded && time.Since(available) <= k.nfs4.Lease+timeToNotify(len(untold)) {
 			continue
 		}
 		if !reported {
 			k.reportUntoldHosts(slices.Concat(missed, untold))
+			k.reportLostLocks(r)
 			reported = true
 		}
 		k.endGrace()
@@ -166,26 +184,55 @@ func (k *graceKeeper) endGrace() {
 	}
 }
 
-// servesAllVolumes reports whether a reclaim in any volume of the pool would be answered.
-func (k *graceKeeper) servesAllVolumes(r registry.View) bool {
-	for _, info := range r.Kept() {
-		if info.Pool == k.grace.pool && info.State == registry.VolumeLive && !k.servesVolume(info.ID) {
-			return false
-		}
-	}
-	return k.member.Valid()
+// liveVolumes returns the volumes that the pool serves to clients.
+func (k *graceKeeper) liveVolumes(r registry.View) []registry.Volume {
+	return slices.DeleteFunc(r.Kept(), func(info registry.Volume) bool {
+		return info.Pool != k.grace.pool || info.State != registry.VolumeLive
+	})
 }
 
-// servesVolume has its own timeout, because a pool with many volumes would never meet a shared one.
-func (k *graceKeeper) servesVolume(id cluster.VolumeID) bool {
+// servesVolumes reports whether a reclaim in any volume of the pool would be answered, and whether that
+// holds at least for the volumes that have a replica.
+func (k *graceKeeper) servesVolumes(r registry.View) (all, allButOrphans bool) {
+	all = true
+	for _, info := range k.liveVolumes(r) {
+		if k.servesVolume(r, info.ID) {
+			continue
+		}
+		if !info.Orphaned() {
+			return false, false
+		}
+		all = false
+	}
+	valid := k.member.Valid()
+	return all && valid, valid
+}
+
+// servesVolume also lists the holders of the volume's dropped locks. It has its own timeout, because a pool
+// with many volumes would never meet a shared one.
+func (k *graceKeeper) servesVolume(r registry.View, id cluster.VolumeID) bool {
 	v, err := k.member.Volume(id)
 	if err != nil || k.files.Suspended(id) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, graceTimeout)
 	defer cancel()
-	_, err = k.readIndex(ctx, v)
-	return err == nil
+	if _, err := k.readIndex(ctx, v); err != nil {
+		return false
+	}
+	if !k.listed[id] {
+		k.listed[id] = k.listHolders(ctx, r, v) == nil
+	}
+	return k.listed[id]
+}
+
+// reportLostLocks must precede the end of the grace period, which deletes the records that name the clients.
+func (k *graceKeeper) reportLostLocks(r registry.View) {
+	for _, info := range k.liveVolumes(r) {
+		if v, err := k.member.Volume(info.ID); err == nil {
+			k.reportUnreclaimed(r, v)
+		}
+	}
 }
 
 // hasReclaimingClients reports whether any NFSv4 client of the pool may have more to reclaim.
@@ -196,8 +243,8 @@ func (k *graceKeeper) hasReclaimingClients(r registry.View) bool {
 	})
 }
 
-// releaseUnrecorded releases the NFSv4 clients that have state but no record. A client is recorded
-// before it gets any state, so these have been replaced or have ended.
+// releaseUnrecorded releases the NFSv4 clients that have state but no record, and the notes of the dropped
+// locks. A client is recorded before it gets any state, so these have been replaced or have ended.
 func (k *graceKeeper) releaseUnrecorded() error {
 	holders, err := k.files.Holders(vfs.NewRequest(k.ctx, vfs.Cred{}), cluster.MakeClientID(1, 0, 0), math.MaxUint64-1)
 	if err != nil {
@@ -221,5 +268,5 @@ func (k *graceKeeper) releaseUnrecorded() error {
 			return err
 		}
 	}
-	return nil
+	return k.files.ReleaseClient(k.ctx, volume.NoteClient)
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/lostlocks"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -181,7 +183,7 @@ func (n *graceNode) EndGrace(_ context.Context, pool string, index uint64) error
 }
 
 func (n *graceNode) Volume(id cluster.VolumeID) (*member.Volume, error) {
-	if id > 2 || id == 2 && n.failure("Volume") != nil {
+	if id > 2 || id == 2 && n.failure("Volume") != nil || id == 1 && n.failure("Orphan") != nil {
 		return nil, cluster.ENOENT
 	}
 	return &member.Volume{}, nil
@@ -216,6 +218,11 @@ func (n *graceNode) run() {
 		FrontEnd: n.front, member: n, files: n,
 		readIndex:      func(context.Context, *member.Volume) (uint64, error) { return 1, n.failure("ReadIndex") },
 		notifyReturned: func() { n.note("notify returned hosts") },
+		listHolders: func(context.Context, registry.View, *member.Volume) error {
+			n.note("list holders")
+			return n.failure("listHolders")
+		},
+		reportUnreclaimed: func(registry.View, lostlocks.Volume) { n.note("report") },
 		notify: func(ctx context.Context) {
 			n.note("notify")
 			<-ctx.Done()
@@ -233,7 +240,9 @@ func TestStepsOfGrace(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := newGraceNode(t)
 		n.run()
+		n.want("list holders", graceEvery, graceEvery)
 		n.want("notify", graceEvery)
+		n.want("report", graceEvery, graceEvery)
 		n.want("end", graceEvery)
 		n.want("stop notifying", 2*graceEvery)
 		n.want("notify returned hosts", 2*graceEvery)
@@ -276,7 +285,7 @@ func TestLengthOfGrace(t *testing.T) {
 // TestGraceWaitsForVolumes makes a volume unavailable in several ways. No NFSv3 client may be told
 // meanwhile, and the clients must have a whole lease afterwards.
 func TestGraceWaitsForVolumes(t *testing.T) {
-	for _, call := range []string{"Volume", "Suspended", "ReadIndex", "Valid"} {
+	for _, call := range []string{"Volume", "Suspended", "ReadIndex", "Valid", "listHolders", "Orphan"} {
 		bubble.Run(t, call, func(t *testing.T) {
 			n := newGraceNode(t)
 			n.putHost(1, n.second)
@@ -285,6 +294,22 @@ func TestGraceWaitsForVolumes(t *testing.T) {
 			available := outage.Truncate(graceEvery) + graceEvery
 			n.want("notify", available)
 			n.want("end", available+clientLease)
+		})
+	}
+}
+
+// TestGraceWaitsForHolders makes a volume unavailable in a pool without listed clients. The volume may name holders, so the
+// grace period must wait for it. For an orphan, it must wait only for a lease.
+func TestGraceWaitsForHolders(t *testing.T) {
+	const failsFor = 2*clientLease + graceEvery/2
+	for call, end := range map[string]time.Duration{
+		"Volume": 2 * clientLease, "listHolders": 2 * clientLease, "Valid": 2 * clientLease, "Orphan": clientLease,
+	} {
+		bubble.Run(t, call, func(t *testing.T) {
+			n := newGraceNode(t)
+			n.failing, n.failsFor = call, failsFor
+			n.run()
+			n.want("end", end+graceEvery)
 		})
 	}
 }
@@ -301,6 +326,7 @@ func TestEndOfGraceIsRetried(t *testing.T) {
 		n.run()
 		n.want("end", n.failsFor)
 		n.wantLogged("failed to end", 1)
+		n.want("report", clientLease+graceEvery, clientLease+graceEvery)
 		for number, times := range []int{1, 1, 0} {
 			n.wantLogged(fmt.Sprint("198.51.100.", number), times)
 		}
@@ -344,7 +370,7 @@ func TestUnreclaimedStateIsReleased(t *testing.T) {
 			for _, client := range []uint64{recorded, former, migrant} {
 				n.want(fmt.Sprint("release ", client))
 			}
-			for _, client := range []uint64{ourClient(3), ourClient(4)} {
+			for _, client := range []uint64{ourClient(3), ourClient(4), volume.NoteClient} {
 				n.want(fmt.Sprint("release ", client), attempts*sweepAfter)
 			}
 			n.want("notify returned hosts", 0)

@@ -84,6 +84,8 @@ var gate = []string{
 	"TestStoreErrorsPass/running",
 	"TestNodeDataFaults/full/both-leader",
 	"TestRecover/three",
+	"TestHoldersInRecovery/unlisted",
+	"TestHoldersInRecovery/moved",
 	"TestPoolLost/small",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",

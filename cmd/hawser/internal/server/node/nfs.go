@@ -32,7 +32,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 		Watchdog: func(held []netip.Prefix) {
 			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary()})
 		},
-		Probe: n.host.ProbeClient, Notify: n.host.NotifyClient, Hook: n.hook, Faults: &n.faults, Logger: n.log,
+		Probe: n.host.ProbeClient, Notify: n.host.NotifyClient, LostLocks: n.lostLocks, Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})
 }
 

@@ -37,6 +37,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/diskcache"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/lostlocks"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/maintenance"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 	"github.com/hawserfs/hawser/conf"
@@ -94,6 +95,7 @@ type Node struct {
 
 	checkRestart func(context.Context) error // may be nil
 	serving      servingRun
+	lostLocks    *lostlocks.Reporter
 
 	settings    atomic.Pointer[conf.Config] // conf with the changes of the reloads
 	setLogLevel func(string)                // may be nil
@@ -164,6 +166,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		nfsAddr = strings.Join(c.Listen.NFS, ",")
 	}
 	n.hook = n.newHook()
+	n.lostLocks = lostlocks.NewReporter(log)
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults, WriteFault: n.host.WriteFault,
@@ -176,6 +179,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
 		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, Failback: c.Addresses.Failback == "auto", DeferFences: true, Logger: log,
 		Runner: n.runner, ClientNetwork: n.clientNetwork(), MigrantOf: state.MigrantOf, UnrelayedPeer: state.UnrelayedPeer,
+		Releasing: func(r registry.View, v *member.Volume, client uint64) { n.lostLocks.Releasing(r, v, client) },
 	})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,168 @@
+package faulttest
+
+import (
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// TestHoldersInRecovery recovers a volume with locks whose holders group 0 does not list for its pool.
+func TestHoldersInRecovery(t *testing.T) {
+	scenario(t, "unlisted", testtier.Seed(t), recoverUnlistedHolder)
+	scenario(t, "moved", testtier.Seed(t), recoverMovedHolder)
+}
+
+var wholeFile = client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
+
+// formIdlePools forms the pools a, b and c of one node each, and stops the workload.
+func (c *testCluster) formIdlePools() {
+	c.shortenGrace()
+	c.formPools("abc")
+	c.load.stop()
+	c.load = &workload{c: c, cancel: func() {}}
+}
+
+func (c *testCluster) addressOf(pool string) string {
+	return netip.AddrPortFrom(c.addresses[pool][0], nfsPort).String()
+}
+
+func (c *testCluster) dialPool(pool string) *client.Client {
+	nfs, err := client.Dial(c.ctx(), c.addressOf(pool), client.Options{Slots: 2, Dial: c.clients.Dial})
+	c.must(err)
+	return nfs
+}
+
+// lockNew creates and locks a file in the root of a volume.
+func (c *testCluster) lockNew(nfs *client.Client, root, name string) *client.File {
+	dir, err := nfs.Walk(c.ctx(), root)
+	c.must(err)
+	f, err := nfs.CreateFile(c.ctx(), dir, name, 0o666)
+	c.must(err)
+	c.must(f.Lock(c.ctx(), "p", wholeFile))
+	return f
+}
+
+// recoverInPoolB recovers a volume of pool b, and returns the index of the grace period.
+func (c *testCluster) recoverInPoolB(id cluster.VolumeID) (r registry.View, grace uint64) {
+	admin := c.inPool("b")[0].node.Member()
+	r, err := admin.RegistryAt(c.ctx())
+	c.must(err)
+	info, _ := r.Volume(id)
+	c.must(admin.StopVolume(c.ctx(), info, admin.Survey(c.ctx(), r, info)))
+	return r, r.Grace("b").Index
+}
+
+// clientEvents counts the events of clients that have all of some texts.
+func (c *testCluster) clientEvents(texts ...string) (n int) {
+	page, err := c.running()[0].node.Backend().Events(c.ctx(), eventlog.Query{Kinds: []event.Kind{event.Client}, Limit: eventlog.Keep})
+	c.must(err)
+	for _, e := range page.Events {
+		line := fmt.Sprint(e.Message, e.Fields)
+		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
+			n++
+		}
+	}
+	return n
+}
+
+// recoverUnlistedHolder gives an NFSv3 client a lock without listing it, as release 0.3 did. The client must be told of the
+// recovery, and get a lease to reclaim. It does not, so an event must name its file, but not one that was reclaimed and unlocked.
+func recoverUnlistedHolder(c *testCluster) {
+	const id = mainVolume + 1
+	c.formIdlePools()
+	node, nfs := c.inPool("b")[0].node, c.dialPool("b")
+	defer nfs.Abort()
+	reclaimed := c.lockNew(nfs, "in-b", "reclaimed")
+	c.must(c.lockNew(nfs, "in-b", "old").Close(c.ctx()))
+	v, err := node.Member().Volume(id)
+	c.must(err)
+	e, _ := v.View().Lookup(cluster.RootIno, "old")
+	owner := nlmhost.Owner{Host: nlmhost.Host{Addr: netip.MustParseAddr("203.0.113.1"), Name: "daemon"}}
+	lock := volume.Lock{Ino: e.Ino, Owner: volume.LockOwner{1}, Client: cluster.FirstNLMClient, Wire: owner.Encode(), Exclusive: true}
+	c.must(v.Commit(c.ctx(), lock))
+
+	r, grace := c.recoverInPoolB(id)
+	c.await(func() string {
+		if notice, _ := c.notices.Load(c.addresses["b"][0]); notice != grace {
+			return "the holder has not been told"
+		}
+		return ""
+	})
+	c.must(errOf(nfs.Root(c.ctx())))
+	c.must(reclaimed.Unlock(c.ctx(), "p", wholeFile))
+	c.run(shortLease - 3*time.Second)
+	if !r.Grace("b").Open() {
+		c.fail("the holder had less than a lease to reclaim")
+	}
+	c.run(12 * time.Second)
+	if c.clientEvents("not reclaimed") != 1 || c.clientEvents("not reclaimed", "203.0.113.1", "/in-b/old") != 1 {
+		c.fail("%d events report a lock that was not reclaimed; want one with the holder and its file", c.clientEvents("not reclaimed"))
+	}
+	v, err = node.Member().Volume(id)
+	c.must(err)
+	if v.View().HasClient(volume.NoteClient) {
+		c.fail("the notes of the dropped locks remain")
+	}
+}
+
+// recoverMovedHolder moves a volume away from a client that keeps its lease in the old pool, and recovers the volume. The client's
+// locks must stay in force until it follows. An event must then name the lock that an administrator takes from it.
+func recoverMovedHolder(c *testCluster) {
+	const id = mainVolume + 2
+	c.formIdlePools()
+	admin, holder := c.inPool("b")[0].node, c.dialPool("c")
+	defer holder.Abort()
+	f := c.lockNew(holder, "in-c", "held")
+	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-c", Pool: "b"})))
+	r, err := admin.Member().RegistryAt(c.ctx())
+	c.must(err)
+	awaitRenewing := func(what string, done func() bool) {
+		c.await(func() string {
+			c.must(errOf(holder.Root(c.ctx())))
+			if !done() {
+				return what + " has not ended"
+			}
+			return ""
+		})
+	}
+	awaitRenewing("the move", func() bool {
+		now, _ := r.Volume(id)
+		return now.Pool == "b" && now.Move.To == ""
+	})
+	c.recoverInPoolB(id)
+	awaitRenewing("the grace period", func() bool { return !r.Grace("b").Open() })
+	c.run(7 * time.Second) // until what no client has reclaimed is released
+
+	rival := c.dialPool("b")
+	defer rival.Abort()
+	if conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict == nil {
+		c.fail("mutual exclusion is broken: the recovery has released a moved lock (error: %v)", err)
+	}
+	c.must(holder.Follow(c.ctx(), c.addressOf("b")))
+	c.must(f.WriteAll(c.ctx(), 0, []byte("x")))
+	c.must(f.Unlock(c.ctx(), "p", wholeFile))
+	if conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict != nil || err != nil {
+		c.fail("after the unlock, got %+v (error: %v)", conflict, err)
+	}
+
+	c.must(f.Lock(c.ctx(), "p", wholeFile))
+	c.must(errOf(admin.Backend().BreakLocks(c.ctx(), fmt.Sprintf("%016x", holder.ID()))))
+	if n := c.clientEvents("releasing a lock", "at 10.0.0.200", "/in-c/held"); n != 1 {
+		c.fail("%d events name the client and the file of the broken lock", n)
+	}
+}

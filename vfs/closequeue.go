@@ -16,26 +16,30 @@ type LateCloseFS interface {
 	// MayCloseLater reports whether the opens of f may be closed with CloseLater.
 	MayCloseLater(f File) bool
 	// CloseLater queues the deletion of an open that denies nothing. If it returns false, the caller
-	// must use DropState instead. The deletion is lost if this front-end dies or is fenced first, and
-	// an OpenWatcher is told when such a record may be in the way.
+	// must use DropState instead. The deletion is lost if this front-end dies or is fenced first.
 	CloseLater(f File, other StateID) bool
 	// FinishCloses waits for the deletions that are queued for f.
 	FinishCloses(ctx context.Context, f File) error
 	// ClientStatesIn is FS.ClientStates for one volume. It finds nothing in one that is not mounted.
+	//
+	// Deprecated: Use FS.ClientStates.
 	ClientStatesIn(r *Request, id VolumeID, client uint64, fn func(File, State) bool) error
 }
 
-// An OpenWatcher is a Watcher that is notified when the recorded opens of a file delay something.
+// An OpenWatcher is a Watcher with a further method.
+//
+// Deprecated: Nothing calls Awaited any more.
 type OpenWatcher interface {
 	Watcher
-	// Awaited reports that a seal, a rule or the freeing of f waits until f is closed. It is called
-	// again from time to time, and a call may be spurious.
 	Awaited(f File)
 }
 
 // closeBatch is how many closes are committed at once without waiting for dropEvery. It is small,
-// because each one that a crash loses can delay its client's next open of that file.
+// because each one that a crash loses leaves its file open.
 const closeBatch = 8
+
+// maxLateClose is the size in bytes of the largest file that is closed late. It bounds the space that a lost close can keep.
+const maxLateClose = 1 << 20
 
 // A closeQueue deletes the records of closed opens in batches.
 //
@@ -65,15 +69,15 @@ type queuedClose struct {
 	done    chan struct{} // closed when it leaves the queue
 }
 
-// MayCloseLater implements LateCloseFS. A client that has to reclaim its state would lose what it has
-// in another pool, and a lost deletion would keep the space of an unlinked file.
+// MayCloseLater implements LateCloseFS. It allows only the common case, because a lost close can need an
+// administrator: a small file with a name, in a cluster whose volumes are in one pool.
 func (s *System) MayCloseLater(f File) bool {
 	m, err := s.mount(f)
 	if err != nil || s.hasAbsentVolume() {
 		return false
 	}
 	a, ok := m.replica.peek(f)
-	return !ok || a.Nlink > 0
+	return !ok || a.Nlink > 0 && a.Size <= maxLateClose
 }
 
 // CloseLater implements LateCloseFS.

@@ -64,6 +64,20 @@ func TestNoLateCloseWithSeveralPools(t *testing.T) {
 	}
 }
 
+// TestNoLateCloseOfLargeFile checks that a close waits once its file has more than 1 MiB.
+func TestNoLateCloseOfLargeFile(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f := e.create("f")
+	for size, want := range map[uint64]bool{1 << 20: true, 1<<20 + 1: false} {
+		if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize, Size: size}, true); err != nil {
+			t.Fatal(err)
+		}
+		if got := e.MayCloseLater(f); got != want {
+			t.Errorf("with %d bytes, got %v", size, got)
+		}
+	}
+}
+
 // TestLateCloseSparesLaterOpen records an open under the stateid of a queued close, in both ways.
 func TestLateCloseSparesLaterOpen(t *testing.T) {
 	for _, byName := range []bool{false, true} {

@@ -131,8 +131,6 @@ func (m *mount) start() {
 	m.startJob(runner.Job{Name: "blob release", Every: 5 * cfg.ReleaseEvery, Quiet: true, Step: m.proposer.publishLowWater})
 	m.tasks.Go(m.drops.run)
 	m.tasks.Go(m.closes.run)
-	m.every(time.Minute, n.awaited.wake, n.notifyAwaited)
-	m.every(awaitUnlinkedEvery, nil, n.awaitUnlinked)
 	m.every(time.Minute, n.woken.wake, n.notifyUnlocked)
 	m.every(time.Minute, n.changes.wake, n.notifyChanged)
 	m.every(time.Minute, n.recalls.wake, n.notifyDelegations)
@@ -175,7 +173,6 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:
 			m.notifier.delegation(m.notifier.recalls, e.Ino)
-			m.notifier.awaited.add(e.Ino)
 		case volume.EventSeal:
 			m.sealsChanged()
 		case volume.EventSnapshots:

@@ -3,9 +3,7 @@ package vfs
 import (
 	"math"
 	"sync"
-	"time"
 
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -19,7 +17,6 @@ type notifier struct {
 	changes *fileSet // open files that changed; bounded by the number of opens
 	grants  *fileSet // open files that got a write delegation
 	recalls *fileSet // open files whose write delegations must be recalled
-	awaited *fileSet // files whose opens delay something
 }
 
 func newNotifier(e *env, opens *openTable, watchers *watchList) *notifier {
@@ -30,7 +27,6 @@ func newNotifier(e *env, opens *openTable, watchers *watchList) *notifier {
 		changes: newFileSet(math.MaxInt, wait.NewSignal()),
 		grants:  newFileSet(math.MaxInt, delegations),
 		recalls: newFileSet(math.MaxInt, delegations),
-		awaited: newFileSet(maxWoken, wait.NewSignal()),
 	}
 }
 
@@ -93,29 +89,6 @@ func (n *notifier) notifyDelegations() {
 		if w, ok := w.(DelegationWatcher); ok {
 			w.Recalled(f)
 		}
-	})
-}
-
-// notifyAwaited notifies the watchers of the files whose opens delay something.
-func (n *notifier) notifyAwaited() {
-	n.notify(n.awaited, func(w Watcher, f File) {
-		if w, ok := w.(OpenWatcher); ok {
-			w.Awaited(f)
-		}
-	})
-}
-
-// awaitUnlinkedEvery is long, because the scan visits every unlinked file that is held. A file that was
-// removed just after a crash is held for volume.HoldTime in any case.
-const awaitUnlinkedEvery = 5 * time.Minute
-
-// awaitUnlinked queues the unlinked files that only their recorded states keep alive.
-func (n *notifier) awaitUnlinked() {
-	n.View.Unlinked(func(u volume.Unlinked) bool {
-		if !u.Ready && len(u.Holders) == 0 {
-			n.awaited.add(u.Ino)
-		}
-		return !u.Ready // ready files are listed last
 	})
 }
 

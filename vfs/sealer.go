@@ -73,9 +73,6 @@ func (x *sealer) advance(ctx context.Context) error {
 		switch s.State {
 		case volume.SealMarking:
 			x.recallAhead(s)
-			if ino, ok := x.View.AwaitedFile(s); ok {
-				x.notifier.awaited.add(ino)
-			}
 			cmd = volume.AdvanceSeal{ID: s.ID}
 		case volume.SealFlushing:
 			cmd, err = x.flushStep(s, confirmed)

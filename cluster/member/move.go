@@ -62,7 +62,7 @@ type ClientState struct {
 	Copies        int `json:"copies,omitempty"`         // asynchronous, from or to the volume
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
 
-	RollCall uint64 `json:"roll_call,omitempty"` // one of the clients that are asked which files they have open
+	RollCall uint64 `json:"roll_call,omitempty"` // a client that is reclaiming its state at the request of release 0.4
 }
 
 // Add adds the counts of other to s.

@@ -38,7 +38,6 @@ func Bugs() []Bug {
 		bug("twice", "a request that is repeated at another node executes again", OriginOnce),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
-		bug("rollcall", "a roll call releases the client's locks before it has reclaimed them", RollCallKeeps),
 
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),

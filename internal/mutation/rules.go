@@ -37,7 +37,6 @@ const (
 	ServingLease       // a front-end replies only while its node has the serving lease
 	TakeoverFences     // a takeover fences the writers of the previous node
 	TakeoverKeepsLocks // a takeover leaves the clients' locks in place
-	RollCallKeeps      // a client's locks stay in force while it answers a roll call
 
 	// Moves of a volume between pools (cluster/member).
 	MoveFences            // a move fences the writers of the old pool

@@ -326,7 +326,8 @@ var kinds = map[Kind]definition{
 	},
 	SealWaiting: {
 		runbook: "training.md#sealing",
-		remedy:  "Close the file on that client, or cancel the seal with `hawser dataset unseal`.",
+		remedy: "Close the file on that client, or cancel the seal with `hawser dataset unseal`. " +
+			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the dataset.",
 	},
 
 	BackupPlain: {

@@ -27,6 +27,9 @@ func (p *Program) Start(ctx context.Context) error {
 		if err := p.state.Load(p.cfg.Now(), records); err != nil {
 			p.log.Error("failed to restore some clients after failover; remount on the affected clients", "err", err)
 		}
+		for _, r := range records {
+			p.recordEventually(ctx, r.ID) // only the record of a cancelled roll call has changed
+		}
 		clients, sessions, _ := p.state.Counts()
 		p.log.Info("serving identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
 			"restored_clients", clients, "sessions", sessions)
@@ -119,7 +122,6 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 		}
 	}
 	p.adopt(ctx)
-	p.advanceRollCalls(ctx)
 	p.recalls.Wake()
 	p.retryRecords(ctx)
 	p.release(ctx, again)
@@ -268,12 +270,12 @@ func (p *Program) fileLock(client uint64, f vfs.File) *slowMutex {
 }
 
 // releasePrevious releases the state of a restarted client's previous incarnation, unless old is
-// 0. id is its new one. It comes first, while the old record still shows that state may remain.
-func (p *Program) releasePrevious(ctx context.Context, id, old uint64) error {
+// 0. It comes first, while the old record still shows that state may remain.
+func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
 	if old == 0 {
 		return nil
 	}
-	if p.inGrace() && p.state.IsObsolete(old) || p.keepsStateOf(id, old) {
+	if p.inGrace() && p.state.IsObsolete(old) {
 		return p.clearForReclaim(ctx, old)
 	}
 	if c := p.state.Client(old); c != nil && c.Predecessor() != 0 {

@@ -242,7 +242,6 @@ type Program struct {
 	settled func(context.Context) error // the result of FS.Inherit; set by Start
 
 	undropped  []droppedState // records of ended delegations, for dropLater
-	awaited    []vfs.File     // for advanceRollCalls
 	unrecorded []uint64       // clients, for retryRecords
 }
 

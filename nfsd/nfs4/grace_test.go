@@ -177,14 +177,3 @@ func TestReclaimAfterGrace(t *testing.T) {
 	_, st := s.tryOpen(file.fh, reclaimOpen)
 	w.want("the reclaim", st, proto.ErrNoGrace)
 }
-
-// TestReclaimInRollCall checks that a client which answers a roll call can reclaim without a grace period.
-func TestReclaimInRollCall(t *testing.T) {
-	w := newRecoveredWorld(t)
-	old := w.r.newSession("a")
-	file := old.mustOpen(old.root(), openHow{create: true, name: "f", owner: "o"})
-	w.r.p.summon(t.Context(), w.r.p.state.Client(old.clientID))
-	old.compound(createSession(old.clientID, 2, linuxFore)).is(proto.ErrStaleClientid)
-	_, st := w.r.mount(w.r.dial(), "a", 1).tryOpen(file.fh, reclaimOpen)
-	w.want("the reclaim", st, proto.OK)
-}

@@ -110,12 +110,6 @@ func (c *compound) open() proto.Status {
 	if st := c.settleForOpen(&a); st != proto.OK {
 		return st
 	}
-	if a.deny != 0 {
-		if !c.p.state.BeginDeny(c.client) {
-			return proto.ErrDelay
-		}
-		defer c.p.state.EndDeny(c.client)
-	}
 	if c.at.ReadOnly() {
 		if st := c.checkReadOnlyOpen(&a); st != proto.OK {
 			return st

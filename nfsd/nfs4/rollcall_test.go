@@ -1,118 +1,55 @@
 package nfs4
 
 import (
-	"context"
+	"encoding/binary"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
-	"github.com/hawserfs/hawser/nfsd/xdr"
-	"github.com/hawserfs/hawser/vfs"
 )
 
-// lostCloses accepts every late close and never deletes its record, as if the node had crashed.
-type lostCloses struct{ vfs.LateCloseFS }
+// TestRollCallOfOldRelease takes over a client in each step of a roll call of release 0.4, and lets it reclaim. Its lock
+// must exclude a rival throughout. A summons must leave its record at once, and a predecessor's state at RECLAIM_COMPLETE.
+func TestRollCallOfOldRelease(t *testing.T) {
+	const summoned, hasPredecessor = 1 << 15, 1 << 16
+	for name, flag := range map[string]uint32{"summoned": summoned, "reclaiming": hasPredecessor} {
+		t.Run(name, func(t *testing.T) {
+			w := newRecoveredWorld(t)
+			holder, rival := w.r.mount(w.r.dial(), "holder", 1), w.r.newSession("rival")
+			root, old := holder.root(), holder.clientID
+			how := openHow{create: true, name: "f", owner: "o", access: proto.ShareAccessBoth}
+			file, contested := holder.mustOpen(root, how), rival.mustOpen(root, how)
+			how.name = "g"
+			other := holder.mustOpen(root, how)
+			lock := lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: file.sid}
+			_, st := holder.lock(file.fh, lock)
+			w.want("the lock", st, proto.OK)
+			wantExcluded := func() {
+				t.Helper()
+				_, st := rival.lock(file.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: contested.sid})
+				w.want("the rival's lock", st, proto.ErrDenied)
+			}
 
-func (lostCloses) MayCloseLater(vfs.File) bool                  { return true }
-func (lostCloses) CloseLater(vfs.File, vfs.StateID) bool        { return true }
-func (lostCloses) FinishCloses(context.Context, vfs.File) error { return nil }
-
-func losesCloses(c *Config) {
-	c.FS = struct {
-		vfs.FS
-		lostCloses
-	}{FS: c.FS}
-}
-
-func (r *rig) wantRecordedOpen(fh []byte, want bool) {
-	r.t.Helper()
-	got := false
-	for _, s := range r.states(fh) {
-		got = got || s.Kind == vfs.StateOpen
+			record := w.reg.records[old]
+			binary.BigEndian.PutUint32(record, binary.BigEndian.Uint32(record)|flag)
+			if flag == hasPredecessor {
+				holder.clientID += 10
+				w.reg.records[holder.clientID] = binary.BigEndian.AppendUint64(record, old)
+				delete(w.reg.records, old)
+			}
+			w.takeover(holder, rival)
+			if binary.BigEndian.Uint32(w.reg.records[holder.clientID])&summoned != 0 {
+				t.Error("the summons is still stored")
+			}
+			wantExcluded()
+			holder.mustOpen(file.fh, openHow{owner: "reader", access: proto.ShareAccessRead, claim: proto.ClaimPrevious})
+			lock.sid, lock.reclaim = holder.mustOpen(file.fh, reclaimOpen).sid, true
+			_, st = holder.lock(file.fh, lock)
+			w.want("the reclaim of the lock", st, proto.OK)
+			holder.do(reclaimComplete()).is(proto.OK)
+			wantExcluded()
+			w.r.wantRecordedOpen(other.fh, flag == summoned)
+			_, st = holder.tryOpen(other.fh, reclaimOpen)
+			w.want("a later reclaim", st, proto.ErrNoGrace)
+		})
 	}
-	if got != want {
-		r.t.Fatalf("the file has a recorded open: %v, want %v", got, want)
-	}
-}
-
-// TestWhichClosesWait checks that only the record of a plain open outlasts the reply to its CLOSE.
-// The other opens belong to clients that could not answer a roll call, or would lose something in it.
-func TestWhichClosesWait(t *testing.T) {
-	create := openHow{create: true, name: "new", access: toWrite}
-	closeWaits := func(r *rig, s *sess, o opened, waits bool) {
-		r.t.Helper()
-		r.wantRecordedOpen(o.fh, true)
-		s.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
-		r.wantRecordedOpen(o.fh, !waits)
-	}
-	t.Run("plain", func(t *testing.T) {
-		r := newRig(t, losesCloses)
-		s := r.newSession("a")
-		closeWaits(r, s, s.mustOpen(s.root(), create), false)
-	})
-	t.Run("unfinished upgrade", func(t *testing.T) {
-		r := newRig(t, func(c *Config) {
-			losesCloses(c)
-			c.Level = func() cluster.Level { return cluster.Level6 }
-		})
-		s := r.newSession("a")
-		closeWaits(r, s, s.mustOpen(s.root(), create), true)
-	})
-	t.Run("deny mode", func(t *testing.T) {
-		r := newRig(t, losesCloses)
-		s := r.newSession("a")
-		denying := create
-		denying.deny = proto.ShareDenyWrite
-		closeWaits(r, s, s.mustOpen(s.root(), denying), true)
-	})
-	t.Run("lock", func(t *testing.T) {
-		r := newRig(t, losesCloses)
-		s := r.newSession("a")
-		o := s.mustOpen(s.root(), create)
-		lock, st := s.lock(o.fh, lockArgs{kind: proto.WriteLt, len: 1, owner: "owner", sid: o.sid})
-		if st != proto.OK {
-			t.Fatal(st)
-		}
-		s.do(putfh(o.fh), unlockOp(lock, 0, 1)).is(proto.OK)
-		closeWaits(r, s, o, true)
-	})
-	t.Run("write delegation", func(t *testing.T) {
-		r, s, _, root, fh := delegRig(t, func(c *Config) {
-			losesCloses(c)
-			writes(c)
-		})
-		s.mustWrite(root, "f", fh)
-		closeWaits(r, s, s.mustOpen(root, create), true)
-	})
-	t.Run("Kerberos", func(t *testing.T) {
-		r := newRig(t, func(c *Config) {
-			losesCloses(c)
-			c.Flavors = []Flavor{Sys, Krb5i}
-		})
-		s := r.newSession("a")
-		o := s.mustOpen(s.root(), create)
-		r.wantRecordedOpen(o.fh, true)
-		minorCompoundAs(t, r.p, 2, withGSS(oncrpc.GSSIntegrity, 0), s.sequence(1, 1), putfh(o.fh), closeOp(o.sid)).is(proto.OK)
-		r.wantRecordedOpen(o.fh, false)
-	})
-	t.Run("NFSv4.0", func(t *testing.T) {
-		r := newRig(t, losesCloses)
-		w := r.dial()
-		fh, sid := w.opened40(w.client40("a", 1, "0.0.0.0.0.0"), "owner", "new", toWrite, 0)
-		r.wantRecordedOpen(fh, true)
-		w.do40(putfh(fh), stateidOp(proto.OpClose, func(e *xdr.Encoder) { e.Uint32(3) }, sid, nil)).is(proto.OK)
-		r.wantRecordedOpen(fh, false)
-	})
-	t.Run("pNFS", func(t *testing.T) {
-		layoutTest(t, func(_ *testing.T, x *layoutRig) {
-			x.level = cluster.Level7
-			x.r.p.fs.LateCloser = lostCloses{}
-			x.layout(x.file.sid, proto.LayoutIOModeRW)
-			unscoped := x.mem.AppendHandle(nil, x.files["/main/p/a/f"])
-			x.r.wantRecordedOpen(unscoped, true)
-			x.onFile(proto.OK, closeOp(x.file.sid))
-			x.r.wantRecordedOpen(unscoped, false)
-		})
-	})
 }

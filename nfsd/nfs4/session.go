@@ -202,16 +202,11 @@ func (c *compound) createSession() proto.Status {
 	a.Source = c.source()
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
-	if err := c.p.releasePrevious(ctx, a.ClientID, old); err != nil {
+	if err := c.p.releasePrevious(ctx, old); err != nil {
 		return status(err)
 	}
-	answers := c.p.state.Succeeds(a.ClientID, old)
 	r, gone := c.p.state.CreateSession(c.p.cfg.Now(), a)
-	if answers {
-		c.p.release(ctx, gone)
-	} else {
-		c.p.restarted(ctx, gone, old, c.peer())
-	}
+	c.p.restarted(ctx, gone, old, c.peer())
 	if st := c.p.record(ctx, a.ClientID); st != proto.OK {
 		return st
 	}

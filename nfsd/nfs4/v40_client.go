@@ -52,7 +52,7 @@ func (c *compound) setclientidConfirm() proto.Status {
 	}
 	ctx, p := c.call.Context(), c.principal()
 	old := c.p.state.Confirming(id, confirm, p)
-	if err := c.p.releasePrevious(ctx, 0, old); err != nil {
+	if err := c.p.releasePrevious(ctx, old); err != nil {
 		return status(err)
 	}
 	cb, gone, st := c.p.state.ConfirmClientID(c.p.cfg.Now(), id, confirm, p)

@@ -33,16 +33,8 @@ type Client struct {
 	reclaims bool   // it has replaced an obsolete client without a reboot; under Manager.mu
 
 	// See rollcall.go.
-	closesLate         bool          // under Manager.mu
-	closesLateRecorded atomic.Bool   // the stored value of closesLate
-	doubted            bool          // closesLate was set when it was loaded
-	wanted             atomic.Bool   // something waits for one of its doubtful records
-	summoned           bool          // under Manager.mu
-	refused            atomic.Bool   // the stored value of summoned
-	denying, denied    int           // the OPENs with a deny mode that are in progress, and have ended; under Manager.mu
-	toldStale          bool          // a CREATE_SESSION has been refused here; under Manager.mu
-	predecessor        atomic.Uint64 // written under Manager.mu
-	kept               []vfs.File    // the files that its predecessor had open here; under Manager.mu
+	summoned    bool          // set when it is loaded
+	predecessor atomic.Uint64 // written under Manager.mu
 
 	transport atomic.Uint32 // a Transport; written under Manager.mu
 
@@ -262,7 +254,7 @@ func (m *Manager) remove(c *Client) Gone {
 	if m.unconfirmed[name] == c {
 		delete(m.unconfirmed, name)
 	}
-	g := Gone{Owner: c.Owner, Peer: c.Peer, Files: c.kept, Predecessor: c.Predecessor()}
+	g := Gone{Owner: c.Owner, Peer: c.Peer, Predecessor: c.Predecessor()}
 	for _, s := range c.sessions {
 		m.sessions.drop(s.ID)
 		g.Sessions = append(g.Sessions, s.ID)

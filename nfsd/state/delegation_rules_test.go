@@ -42,7 +42,7 @@ func grantDelegation(t *testing.T, m *Manager, c *Client, f vfs.File, access uin
 // already has, or of a file that it holds under a seal.
 func TestDelegationRefusedForClientsState(t *testing.T) {
 	for name, prepare := range map[string]func(*Manager, *Client, vfs.StateID){
-		"roll call": func(_ *Manager, c *Client, _ vfs.StateID) { c.SetWanted(true) },
+		"roll call": func(_ *Manager, c *Client, _ vfs.StateID) { c.predecessor.Store(1) },
 		"sealed":    func(m *Manager, c *Client, _ vfs.StateID) { grantUnderSeal(t, m, c, theFile) },
 		"stateid in use": func(m *Manager, c *Client, other vfs.StateID) {
 			m.Offer(c, another, &vfs.Attr{}, both, 7, other, 0)

@@ -52,7 +52,7 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 			return ExchangeResult{}, nil, proto.ErrClidInuse
 		}
 		gone = append(gone, m.remove(conf))
-	case conf.Verifier == a.Verifier && !conf.obsolete && !conf.toldStale: // a repeated request
+	case conf.Verifier == a.Verifier && !conf.obsolete: // a repeated request
 		conf.Renew(now)
 		return conf.exchanged(), nil, proto.OK
 	}

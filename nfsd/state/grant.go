@@ -1,11 +1,6 @@
 package state
 
-import (
-	"slices"
-
-	"github.com/hawserfs/hawser/nfsd/proto"
-	"github.com/hawserfs/hawser/vfs"
-)
+import "github.com/hawserfs/hawser/vfs"
 
 // maxGrants bounds the users remembered for one open. The permissions of further
 // users are checked on each operation.
@@ -38,11 +33,6 @@ func (g grants) allow(uid, access uint32) bool {
 		}
 	}
 	return false
-}
-
-// anyWrites reports whether some user has write access.
-func (g grants) anyWrites() bool {
-	return slices.ContainsFunc(g, func(x grant) bool { return x.access&proto.ShareAccessWrite != 0 })
 }
 
 // restrict revokes everything but access from all users.

@@ -49,16 +49,3 @@ func TestUserGrantsEndWithDowngrade(t *testing.T) {
 	wantUserGranted(t, m, a, sid, proto.ShareAccessRead, 8, true)
 	wantUserGranted(t, m, a, sid, proto.ShareAccessWrite, 8, false)
 }
-
-// TestUserGrantsReportWriters checks that one writer among the readers of an open is noticed.
-func TestUserGrantsReportWriters(t *testing.T) {
-	var users grants
-	users.add(7, proto.ShareAccessRead)
-	if users.anyWrites() {
-		t.Error("a reader counts as a writer")
-	}
-	users.add(8, proto.ShareAccessWrite)
-	if !users.anyWrites() {
-		t.Error("the writer is overlooked")
-	}
-}

@@ -50,13 +50,6 @@ func (c *Client) hasOpenIn(id vfs.VolumeID) bool {
 // HasDepartures is a cheap check of whether LeaseMoved may return true.
 func (c *Client) HasDepartures() bool { return c.noticeDue.Load() != 0 }
 
-// HasYetToFollow reports whether c may have state in an absent volume, and has not been told of the move.
-func (c *Client) HasYetToFollow(absent func(vfs.VolumeID) bool) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Keys(c.notices)), absent)
-}
-
 // NoteReferred ends the notices of a volume, because c has found it absent.
 func (c *Client) NoteReferred(id vfs.VolumeID) {
 	c.mu.Lock()

@@ -307,7 +307,7 @@ type Change struct {
 	Unlock []vfs.Lock    // the locks to release
 	Drop   []vfs.StateID // the records to delete
 	Wait   bool          // finish before replying, because the old state blocks others
-	// Late says that Wait can be ignored if the client can be asked to a roll call. See rollcall.go.
+	// Late says that Wait can be ignored. See lateclose.go.
 	Late bool
 	// Outdated says that the CLOSE was sent before an OPEN returned a newer stateid, so the open
 	// must remain.
@@ -441,7 +441,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	}
 	ch.Drop = append(ch.Drop, names...)
 	// The next front-end could not tell a closed file from an idle one, so a deletion that a crash
-	// loses blocks seals and lifecycle rules until a roll call.
+	// loses blocks seals and lifecycle rules.
 	ch.Wait, ch.Late = len(names) > 0, c.mayCloseLate(o)
 	return ch, proto.OK
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // TestRecallRacesWithEnd ends a delegation after another goroutine has found it. That goroutine must not recall, revoke or
@@ -48,7 +49,9 @@ func TestRecallsInFlightCount(t *testing.T) {
 	m, a, _ := delegationHolders(t)
 	m.cfg.MaxDelegations = maxRecallsInFlight + 1
 	many(m, a, maxRecallsInFlight+1)
-	m.RecallClient(a, 0)
+	for i := range vfs.Ino(maxRecallsInFlight + 1) {
+		m.Recall(vfs.File{Volume: 2, Ino: i}, nil, All, 0)
+	}
 	first, _ := m.Recalls(0)
 	more, _ := m.Recalls(0)
 	if len(first) != maxRecallsInFlight || len(more) > 0 {

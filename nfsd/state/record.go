@@ -39,8 +39,8 @@ const recordUnrelayed = 1 << 12
 // recordRecovery is a flag in the version: Client.recovery and Client.reclaims end the record. It needs cluster.Level7.
 const recordRecovery = 1 << 13
 
-// These flags in the version belong to roll calls. With the last, Client.predecessor ends the record.
-// They need cluster.Level7.
+// These flags in the version belong to the roll calls of release 0.4. The first two are no longer written.
+// With the last, Client.predecessor ends the record.
 const (
 	recordClosesLate  = 1 << 14
 	recordSummoned    = 1 << 15
@@ -69,8 +69,6 @@ type Record struct {
 	Bytes    []byte
 	Replaces uint64 // the client whose record is deleted atomically with this write, or 0
 	change   uint64
-
-	closesLate, summoned bool // these take effect once they are stored
 }
 
 // Record returns a client's record if it has changed since the last call to Recorded.
@@ -87,7 +85,7 @@ func (m *Manager) Record(id uint64) (r Record, changed bool) {
 
 // recordWithout returns c's record, omitting the session s. Manager.mu is held.
 func (c *Client) recordWithout(s *Session) Record {
-	return Record{ID: c.ID, Bytes: c.encode(s), Replaces: c.replaces, change: c.changes, closesLate: c.closesLate, summoned: c.summoned}
+	return Record{ID: c.ID, Bytes: c.encode(s), Replaces: c.replaces, change: c.changes}
 }
 
 // RecordWithout returns the record of s's client, with s omitted.
@@ -104,8 +102,6 @@ func (m *Manager) Recorded(r Record) {
 	if c := m.clients[r.ID]; c != nil {
 		c.recorded = max(c.recorded, r.change)
 		c.replaces = 0
-		c.closesLateRecorded.CompareAndSwap(false, r.closesLate)
-		c.refused.CompareAndSwap(false, r.summoned)
 	}
 }
 
@@ -137,12 +133,6 @@ func (c *Client) encode(without *Session) []byte {
 	}
 	if c.recovery != 0 {
 		v |= recordRecovery
-	}
-	if c.closesLate {
-		v |= recordClosesLate
-	}
-	if c.summoned {
-		v |= recordSummoned
 	}
 	if c.Predecessor() != 0 {
 		v |= recordPredecessor
@@ -236,7 +226,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	v &^= recordUnrelayed
 	recovered := v&recordRecovery != 0
 	v &^= recordRecovery
-	closesLate, summoned, succeeds := v&recordClosesLate != 0, v&recordSummoned != 0, v&recordPredecessor != 0
+	summoned, succeeds := v&recordSummoned != 0, v&recordPredecessor != 0
 	v &^= recordClosesLate | recordSummoned | recordPredecessor
 	var machine MachineCred
 	if v&recordProtected != 0 {
@@ -246,10 +236,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	if d.Err() == nil && (v < recordPlain || v > recordVersion) {
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
-	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
-	c.closesLate, c.doubted, c.summoned = closesLate, closesLate, summoned
-	c.closesLateRecorded.Store(closesLate)
-	c.refused.Store(summoned)
+	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine, summoned: summoned}
 	c.transport.Store(transport)
 	if v > recordPlain {
 		c.delegating = v
@@ -340,6 +327,9 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 	}
 	c.loadedAt, c.migrant = now, c.deriveMigrant()
 	c.obsolete = c.recovery < m.cfg.Recovery
+	if c.summoned {
+		c.cancelRollCall()
+	}
 	c.Renew(now)
 	m.insert(c)
 	m.nextSlot = max(m.nextSlot, c.Slot)

@@ -186,7 +186,7 @@ func TestRecordKeepsEveryField(t *testing.T) {
 	if got.Minor != a.Minor || got.Peer != a.Peer || got.Principal != a.Principal || got.Transport() != a.Transport {
 		t.Errorf("the client is %+v", got)
 	}
-	if got.Migrant() != c.Migrant() || got.Revoked() || got.ClosesLate() || !n.MayReclaim(got, 0) {
+	if got.Migrant() != c.Migrant() || got.Revoked() || !n.MayReclaim(got, 0) {
 		t.Errorf("the client is %+v", got)
 	}
 	if s.Fore != args.Fore || s.Back != args.Back || s.CBProgram != args.CBProgram || s.CBCred != args.CBCred || !s.BackAsked {
@@ -213,7 +213,6 @@ func TestRecordIsStoredAfterEachChange(t *testing.T) {
 	for name, change := range map[string]func(){
 		"SetCallback":   func() { m.SetCallback(m.Sessions(c)[0], 5, CallbackCred{}) },
 		"SetExtension":  func() { m.SetExtension(c, rawExt("x")) },
-		"SetClosesLate": func() { m.SetClosesLate(c) },
 		"CreateSession": func() { m.CreateSession(0, CreateSessionArgs{ClientID: c.ID, Sequence: 2, Fore: asks}) },
 	} {
 		change()

@@ -79,9 +79,6 @@ func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSe
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.clients[a.ClientID]
-	if c != nil && c.refused.Load() {
-		c.toldStale = true
-	}
 	if st := c.mayCreate(&a); st != proto.OK {
 		return CreateSessionResult{Status: st}, nil
 	}
@@ -121,11 +118,6 @@ func (m *Manager) confirm(c *Client) (gone []Gone) {
 		c.reclaims = old.obsolete && old.Verifier == c.Verifier && !old.missedGrace(m.cfg.Ended)
 		g := m.remove(old)
 		g.Record = 0
-		if c.succeeds(old) {
-			c.predecessor.Store(old.ID)
-			m.successors[old.ID] = c
-			c.kept, g.Files, g.Client = g.Files, nil, 0
-		}
 		gone = append(gone, g)
 	}
 	delete(m.unconfirmed, c.name())
@@ -150,7 +142,7 @@ func (m *Manager) addSession(c *Client, s *Session) {
 // it, but others may add sessions afterwards.
 func (c *Client) mayCreate(a *CreateSessionArgs) proto.Status {
 	switch {
-	case c == nil || c.obsolete || c.refused.Load():
+	case c == nil || c.obsolete:
 		return proto.ErrStaleClientid
 	case c.repeats(a) && !c.mayRepeatTo(a.Source):
 		return proto.ErrSeqMisordered

@@ -68,8 +68,6 @@ func (s *Session) Begin(slotid, seq uint32, p Fingerprint) (Outcome, proto.Statu
 		l.seq, l.print = seq, p
 		l.busy, l.cached = true, false
 		return Maybe, proto.OK, nil, nil
-	case seq == l.seq+1 && s.Client.refused.Load():
-		return Refuse, proto.ErrBadsession, nil, nil
 	case seq == l.seq+1 && !l.busy:
 		l.seq, l.print = seq, p
 		l.busy, l.cached = true, false

@@ -22,7 +22,6 @@ type unseals struct {
 // A bulkRecall recalls one client's delegations under one seal.
 type bulkRecall struct {
 	client    *Client
-	rollCall  bool // it is for a roll call, and not a part of an unseal
 	queued    []*Delegation
 	window    []*Delegation // recalled
 	revoked   []*Delegation // the client may still rely on them
@@ -44,7 +43,7 @@ func (m *Manager) Unseal(seal vfs.SealID, now cluster.Time) (outstanding int) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
 	m.mu.Unlock()
-	started := slices.ContainsFunc(u.m[seal], func(b *bulkRecall) bool { return !b.rollCall })
+	started := len(u.m[seal]) > 0
 	for _, c := range clients {
 		if c.Hides(func() cluster.Time { return now }) && !m.lapsed(c, now) {
 			outstanding++
@@ -60,19 +59,6 @@ func (m *Manager) Unseal(seal vfs.SealID, now cluster.Time) (outstanding int) {
 		outstanding += b.outstanding()
 	}
 	return outstanding
-}
-
-// recallSealed starts to recall the delegations that one client has under a seal, unless that has begun.
-func (m *Manager) recallSealed(c *Client, seal vfs.SealID, now cluster.Time) {
-	u := &m.unseals
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if slices.ContainsFunc(u.m[seal], func(b *bulkRecall) bool { return b.client == c }) {
-		return
-	}
-	if list := m.grantedUnder(c, seal); len(list) > 0 {
-		u.m[seal] = append(u.m[seal], &bulkRecall{client: c, rollCall: true, queued: list, progress: now})
-	}
 }
 
 // grantedUnder returns c's delegations under a seal, and withdraws its offers.

@@ -27,25 +27,20 @@ func TestUnsealWaitsForLiveClientsAfterFailover(t *testing.T) {
 	wantUnsealWaitsFor(t, m, m.cfg.Lease+1, 0)
 }
 
-// TestUnsealWithdrawsOffers begins an unseal or a roll call while a delegation is only offered. The offer must not be
+// TestUnsealWithdrawsOffers begins an unseal while a delegation is only offered. The offer must not be
 // granted, and a later attempt must still find a delegation that was granted meanwhile.
 func TestUnsealWithdrawsOffers(t *testing.T) {
-	for name, recall := range map[string]func(*Manager, *Client){
-		"unseal":    func(m *Manager, _ *Client) { m.Unseal(treeSeal, 0) },
-		"roll call": func(m *Manager, c *Client) { m.RecallClient(c, 0) },
-	} {
-		m, a, _ := delegationHolders(t)
-		offer := offerUnderSeal(m, a, theFile)
-		recall(m, a)
-		if m.Grant(offer) {
-			t.Errorf("%s: the offer is granted", name)
-		}
-		d := grantUnderSeal(t, m, a, another)
-		recall(m, a)
-		m.Recalls(0)
-		if !d.Recalled() {
-			t.Errorf("%s: the later delegation is not recalled", name)
-		}
+	m, a, _ := delegationHolders(t)
+	offer := offerUnderSeal(m, a, theFile)
+	m.Unseal(treeSeal, 0)
+	if m.Grant(offer) {
+		t.Error("the offer is granted")
+	}
+	d := grantUnderSeal(t, m, a, another)
+	m.Unseal(treeSeal, 0)
+	m.Recalls(0)
+	if !d.Recalled() {
+		t.Error("the later delegation is not recalled")
 	}
 }
 
@@ -55,29 +50,6 @@ func TestUnsealIgnoresOrdinaryDelegations(t *testing.T) {
 	grantDelegation(t, m, a, theFile, proto.ShareAccessRead)
 	if m.Unseal(vfs.SealID{}, 0) != 0 {
 		t.Error("the unseal waits for an ordinary delegation")
-	}
-}
-
-// TestUnsealOverlapsRollCalls repeats the roll calls of two clients, and then unseals their tree. Each delegation must be
-// recalled and counted once, and nothing may remain after the returns.
-func TestUnsealOverlapsRollCalls(t *testing.T) {
-	m, a, b := delegationHolders(t)
-	held := []*Delegation{grantUnderSeal(t, m, a, theFile), grantUnderSeal(t, m, b, theFile)}
-	for _, c := range []*Client{a, b, a, b} {
-		m.RecallClient(c, 0)
-	}
-	if len(m.unseals.m[treeSeal]) != 2 {
-		t.Errorf("two clients have %d bulk recalls", len(m.unseals.m[treeSeal]))
-	}
-	m.Unseal(treeSeal, 0)
-	m.Recalls(0)
-	wantUnsealWaitsFor(t, m, 0, 2)
-	for _, d := range held {
-		m.Return(d.Client(), d.Stateid(), theFile)
-	}
-	m.Recalls(0)
-	if len(m.unseals.m) > 0 {
-		t.Errorf("bulk recalls remain: %v", m.unseals.m)
 	}
 }
 

@@ -94,7 +94,6 @@ func runInLab(t *testing.T) *kclient.Lab {
 // A scene holds the files that the survivors work on during one part of the test.
 type scene struct {
 	trees [][]client.FH // the directories of each tree
-	dir   client.FH     // of the other files
 	share []client.FH
 	lock  client.FH
 }
@@ -113,7 +112,7 @@ func makeScene(t *testing.T, name string) (sc scene) {
 		sc.trees = append(sc.trees, makePlace(t, floating(0)+":2049", "main", fmt.Sprint(name, "-", i), proto.FileSync).dirs)
 	}
 	p := makePlace(t, floating(1)+":2049", "main", name, proto.FileSync)
-	sc.dir, sc.share = p.dirs[0], p.files
+	sc.share = p.files
 	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 	defer cancel()
 	c, err := client.Dial(ctx, floating(1)+":2049", client.Options{})
@@ -152,7 +151,7 @@ func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struc
 		if forgetful {
 			break // only names are tested
 		}
-		add(shared, &shareWorker{owner: i, dir: sc.dir, files: sc.share})
+		add(shared, &shareWorker{owner: i, files: sc.share})
 	}
 	for i := range lockCount {
 		if forgetful {

@@ -270,7 +270,6 @@ func (w *treeWorker) step(s *survivor) {
 // A shareWorker is an owner that opens files with deny modes.
 type shareWorker struct {
 	owner int
-	dir   client.FH
 	files []client.FH
 	opens [files]shareOpen
 }
@@ -283,18 +282,7 @@ type shareOpen struct {
 	access, deny uint8
 }
 
-// begin takes a deny mode that the worker never releases. The server therefore never asks it to reclaim its
-// opens, which it could not do, and a close that a crash has lost lingers.
-func (w *shareWorker) begin(ctx context.Context, s *survivor) error {
-	how := &client.OpenHow{Access: proto.ShareAccessRead, Deny: proto.ShareDenyWrite, Create: true}
-	for {
-		_, _, err := s.c.Open(ctx, w.dir, fmt.Sprint("denied", w.owner), how)
-		if !errors.Is(err, proto.ErrDelay) {
-			return err
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
+func (w *shareWorker) begin(context.Context, *survivor) error { return nil }
 
 func (w *shareWorker) step(s *survivor) {
 	i := s.rng.IntN(len(w.files))

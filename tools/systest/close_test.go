@@ -1,9 +1,8 @@
 package systest
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -11,7 +10,7 @@ import (
 )
 
 // TestSealAfterLostCloses kills the node of a client that writes small files, and then seals their
-// directory. The seal must end by a roll call, while the client stays mounted. Meanwhile the client goes on
+// directory. The seal must end after `hawser locks close`, while the client stays mounted. Meanwhile the client goes on
 // writing files, and keeps an idle file, a lock, a file without a name and a delegated file of a sealed
 // dataset. A second client must never get that lock.
 func TestSealAfterLostCloses(t *testing.T) {
@@ -39,9 +38,10 @@ END`)
 		if flock -n 9; then echo stolen; exit 1; fi; sleep 0.05; done`)
 
 	// The queue of closes is empty for a moment after each batch, so a round is repeated until one is lost.
-	for round := 0; c.rollCalls() == 0; round++ {
+	name := strings.TrimSpace(k.run(testtier.Guard, "uname -n"))
+	for round, lost := 0, false; !lost; round++ {
 		if round == 20 {
-			t.Fatal("no seal has needed a roll call")
+			t.Fatal("no close has been lost")
 		}
 		if round > 0 {
 			c.start(victim)
@@ -56,19 +56,22 @@ END`)
 			until test -e /tmp/sealed; do i=$((i+1)); echo $i >busy/$i; sleep 0.05; done`)
 		k.run(testtier.Guard, "until test -e /tmp/began; do sleep 0.05; done")
 		c.kill(victim)
-		k.run(testtier.Guard, ": >/tmp/leave; until test -e /tmp/left; do sleep 0.05; done")
-		c.must(victim%3+1, "dataset", "seal", "/main/"+dir)
+		k.run(testtier.Guard, ": >/tmp/leave; until test -e /tmp/left; do sleep 0.05; done; sleep 1")
+		c.must(victim%3+1, "dataset", "seal", "/main/"+dir, "--no-wait")
+		closed := c.must(victim%3+1, "locks", "close", "/main/"+dir)
+		lost = strings.Contains(closed, "closed /main/"+dir) && strings.Contains(closed, name)
+		c.wait(testtier.Guard, "the seal", func() error {
+			out, err := c.admin(victim%3+1, "dataset", "status", "/main/"+dir, "--json")
+			if err == nil && !strings.Contains(out, `"sealed"`) {
+				return errors.New(out)
+			}
+			return err
+		})
 		k.run(testtier.Guard, "touch /tmp/sealed")
 		if _, err := writer(); err != nil {
 			t.Fatal(err)
 		}
 	}
-
-	name := strings.TrimSpace(k.run(testtier.Guard, "uname -n"))
-	event := regexp.MustCompile("asking a client to reclaim.*" + regexp.QuoteMeta(name))
-	testtier.Eventually(t, "no event names the client of the roll call", func() bool {
-		return event.MatchString(c.must(victim%3+1, "events", "--kind", "client"))
-	})
 
 	rival.run(testtier.Guard, "touch /tmp/stop")
 	if _, err := thief(); err != nil {
@@ -81,16 +84,4 @@ END`)
 	}
 	rival.run(testtier.Guard, `cd /mnt/nfs; flock -n lock true; test "$(cat idle lock | tr -d '\n')" = ab
 		for f in set*/* busy/*; do read n <$f; test $n = ${f#*/}; done`)
-}
-
-// rollCalls returns the number of roll calls in the nodes' logs.
-func (c *testCluster) rollCalls() (n int) {
-	for i := range c.nodes {
-		log, err := os.ReadFile(c.path(i+1, "log"))
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		n += strings.Count(string(log), "asking a client to reclaim")
-	}
-	return n
 }

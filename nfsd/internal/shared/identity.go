@@ -45,8 +45,8 @@ type Identity struct {
 	// Expire releases the state of an NFSv4 client of any identity if its lease has
 	// lapsed, and reports whether the client is gone.
 	Expire func(ctx context.Context, client uint64) bool
-	// Settle removes the opens of f that conflict with a deny mode although their clients have closed
-	// them. It returns EAGAIN while that is undecided. It may be nil.
+	// Settle waits for the queued closes of those opens of f that conflict with a deny
+	// mode. It returns EAGAIN while that is undecided. It may be nil.
 	Settle func(ctx context.Context, f vfs.File, deny uint8) error
 	// Grace and Monitor are those of nfs4.Config. Each may be nil.
 	Grace   func() bool

@@ -219,6 +219,8 @@ type Endpoints struct {
 	Locks      func(ctx context.Context, path string) (LockList, error)     `route:"GET /v1/locks" role:"read-only" query:"path" on:"path pools partial"`
 	BreakLocks func(ctx context.Context, client string) (LockHolder, error) `route:"POST /v1/locks/break" role:"admin" query:"client" on:"pools"`
 	BreakLock  func(ctx context.Context, id string) (Lock, error)           `route:"POST /v1/locks/break-one" role:"admin" query:"id" on:"search"`
+	// CloseFiles takes a file or a directory, and returns the opens that it has released.
+	CloseFiles func(ctx context.Context, path string) (LockList, error) `route:"POST /v1/locks/close" role:"admin" query:"path" on:"path"`
 
 	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.

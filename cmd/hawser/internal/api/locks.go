@@ -15,7 +15,7 @@ type Lock struct {
 	Volume string `json:"volume"`
 	Inode  uint64 `json:"inode"`
 	Path   string `json:"path,omitempty"` // for display; empty if it was not found
-	Type   string `json:"type"`           // "read", "write" or "share"
+	Type   string `json:"type"`           // "read", "write" or "share"; "open" in the result of CloseFiles
 	Start  uint64 `json:"start"`
 	Length uint64 `json:"length"` // 0: to the end of the file
 }

@@ -18,7 +18,7 @@ func locksCommand() *cobra.Command {
 		Use: "locks", Short: "List and break clients' file locks",
 		Example: "  hawser locks list\n  hawser locks break 000c41d27be0a913",
 	}
-	cmd.AddCommand(locksList(), locksBreak())
+	cmd.AddCommand(locksList(), locksBreak(), locksClose())
 	return cmd
 }
 
@@ -86,4 +86,28 @@ func breakLock(ctx context.Context, c *call, id string) error {
 	return printResult(c.cmd, l, func(w io.Writer) {
 		fmt.Fprintf(w, "released a %s lock of %s client %q at %s\n", l.Type, l.Protocol, l.Name, l.Address)
 	})
+}
+
+func locksClose() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "close PATH", Short: "Close the files that a crash has left open for writing", Args: cobra.ExactArgs(1),
+		Long: "Close the files at or below PATH that NFSv4.1 and 4.2 clients have open for writing without a lock.\n" +
+			"A node's crash can lose the last closes, and a seal or a lifecycle rule then waits for those files.\n\n" +
+			"The server cannot tell them from files that are in use, so make sure that no program writes there.",
+		Example: "  hawser locks close /main/datasets/images",
+	}
+	closeFiles := func(ctx context.Context, c *call) (api.LockList, error) { return c.CloseFiles(ctx, c.args[0]) }
+	return report(cmd, 10*time.Minute, closeFiles, writeClosedFiles)
+}
+
+func writeClosedFiles(w io.Writer, list api.LockList) {
+	if len(list.Locks) == 0 {
+		fmt.Fprintln(w, "no file is open for writing without a lock")
+	}
+	for _, l := range list.Locks {
+		fmt.Fprintf(w, "closed %s for client %q at %s\n", quoteUnprintable(l.Path), l.Name, l.Address)
+	}
+	if list.Truncated {
+		fmt.Fprintln(w, "more files may be open: repeat the command")
+	}
 }

@@ -81,33 +81,14 @@ func purgeMatches(pattern, name string) bool {
 	return glob.Match(pattern, name) && !strings.HasPrefix(name, reservedPrefix)
 }
 
-// recallPinned recalls the delegations of the files that the last page left out, which also makes the
-// front-ends settle the opens whose closes a crash may have lost.
-func (p *pass) recallPinned(ctx context.Context) error {
-	for _, ino := range p.pinned {
-		if !p.view.OpenForWriting(ino) {
-			continue
-		}
-		if err := p.commit(ctx, volume.RecallDelegations{Ino: ino}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Duration) (idle []IdleFile) {
 	p.refreshLocal()
-	p.pinned = p.pinned[:0]
 	others := slices.DeleteFunc(slices.Clone(p.rules), func(r Record) bool { return !r.scope().mayClaim(p.scope()) })
 	recorded, horizon := readsRecordedSince(p.view), timeOf(p.now).Add(within)
 	for i := range files {
 		a := &files[i].Attr
 		due := timeOf(max(volume.LastUse(a), recorded)).Add(p.PurgeAfter)
-		if !due.Before(horizon) {
-			continue
-		}
-		if p.view.Pinned(a.Ino) {
-			p.pinned = append(p.pinned, a.Ino)
+		if !due.Before(horizon) || p.view.Pinned(a.Ino) {
 			continue
 		}
 		f := volume.PurgeFile{Path: d.path + "/" + files[i].Path(), Ino: a.Ino}

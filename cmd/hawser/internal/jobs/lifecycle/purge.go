@@ -96,9 +96,6 @@ func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error 
 	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = 0, 0, 0, time.Time{}
 	saved := p.Now()
 	return p.scanIdle(ctx, 0, func(files []IdleFile) error {
-		if err := p.recallPinned(ctx); err != nil {
-			return err
-		}
 		p.Entries += len(files)
 		files = slices.DeleteFunc(files, func(f IdleFile) bool {
 			until := p.notBefore(&f)

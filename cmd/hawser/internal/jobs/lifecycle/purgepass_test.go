@@ -228,10 +228,6 @@ func TestFailedPurgeSkipsNothing(t *testing.T) {
 	for name, spoil := range map[string]func(*fixture, *Worker){
 		"the rate limit": func(_ *fixture, w *Worker) { onCommandWait(w, func() error { return cluster.EIO }) },
 		"the command":    func(f *fixture, _ *Worker) { f.failOnce(volume.KindDeleteEntries) },
-		"a recall": func(f *fixture, _ *Worker) {
-			f.open("b")
-			f.failOnce(volume.KindRecallDelegations)
-		},
 	} {
 		f := newPurgeFixture(t, "a=1", "b=1")
 		w := f.worker()

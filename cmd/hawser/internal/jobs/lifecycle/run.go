@@ -75,7 +75,6 @@ type pass struct {
 	files   uint64          // in the directories of a purge rule, by its last scan
 	visited int             // entries, by a purge rule
 	yielded map[string]bool // the other rules that keep files from it
-	pinned  []cluster.Ino   // the files of the last page that are due, but in use
 }
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
@@ -253,11 +252,10 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 	return err != nil
 }
 
-// recallDelegations recalls the write delegations that clients keep after closing a file. That also
-// makes the front-ends settle the opens whose closes a crash may have lost.
+// recallDelegations recalls the write delegations that clients keep after closing a file.
 func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
 	p.view.Unit(u.ref.Ino, func(_ string, a *cluster.Attr) {
-		if err == nil && p.view.OpenForWriting(a.Ino) {
+		if err == nil && p.view.WriteDelegated(a.Ino) {
 			err = p.commit(ctx, volume.RecallDelegations{Ino: a.Ino})
 		}
 	})

@@ -189,6 +189,9 @@ func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Se
 		if client, ok := v.AwaitedClient(s); ok {
 			d.Reason = fmt.Sprintf("waiting for %s to close %q", clientname.Of(svc.member, client), obstacle)
 		}
+		if ino, ok := v.AwaitedFile(s); ok && len(plainOpens(v, ino)) > 0 {
+			d.Reason += "; if no program has it open, run `hawser locks close` on the dataset"
+		}
 	case volume.SealFlushing:
 		d.Reason, d.Unconfirmed = "waiting for nodes to flush buffered writes", v.Unconfirmed(s)
 	case volume.Sealed:

@@ -71,7 +71,7 @@ func (w *world) interruptJunction(change func(*api.Endpoints) junctionCall, entr
 	w.runUpTo(20 * time.Millisecond)
 	victim.kill()
 	<-done
-	victim.start()
+	w.restartAfterCrash(victim)
 	w.awaitWell()
 	w.await(func() string {
 		list := administer(w, w.admin().Junctions, "")

@@ -38,7 +38,6 @@ var detectedBy = map[string][]string{
 	"twice":       {"TestLostReplies/kill/volume-leader"},
 	"locks":       {"TestNodeDown/kill/follower"},
 	"droplocks":   {"TestNodeDown/kill/follower"},
-	"rollcall":    {"TestCrashAfterClose/roll-call"},
 	"gcinflight":  {"TestBusyJobs/interrupt", "TestBusyJobs/away"},
 	"gcfilling":   {"TestBusyJobs/replace"},
 	"gcrecoded":   {"TestFeaturePairs/clones-conversions"},

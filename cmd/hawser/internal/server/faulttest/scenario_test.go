@@ -75,7 +75,7 @@ var gate = []string{
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
 	"TestCrashAfterClose/seal",
-	"TestCrashAfterClose/roll-call",
+	"TestCrashAfterClose/lost",
 	"TestCrashAfterClose/share",
 	"TestCrashAfterClose/reopen",
 	"TestCounts/reads-beside-creates",

@@ -163,7 +163,7 @@ func (w *world) unmount() {
 	}
 }
 
-// await is testCluster.await, during which the clients renew their leases. They learn of a roll call that way.
+// await is testCluster.await, during which the clients renew their leases.
 func (w *world) await(missing func() string) {
 	w.t.Helper()
 	w.testCluster.await(func() string {
@@ -235,7 +235,17 @@ func (w *world) disturb() {
 	}
 	[]func(){victim.kill, victim.powerOff}[w.rng.IntN(2)]()
 	w.runUpTo(4 * time.Second) // the others may or may not replace it meanwhile
-	victim.start()
+	w.restartAfterCrash(victim)
+}
+
+// restartAfterCrash starts a machine, and closes the files that its crash has left open, as the manual advises.
+// No action keeps a file open beyond its end.
+func (w *world) restartAfterCrash(m *machine) {
+	m.start()
+	administer(w, w.admin().CloseFiles, "/main")
+	if w.guest {
+		administer(w, w.admin().CloseFiles, "/"+guestVolume)
+	}
 }
 
 func (w *world) newName(prefix string) string {

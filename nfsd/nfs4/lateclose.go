@@ -1,0 +1,97 @@
+package nfs4
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// This file is the part of late closes that needs the file system or a COMPOUND.
+// state/lateclose.go explains the mechanism.
+
+// settleWait limits how long a deny mode waits for the queued closes of its file.
+const settleWait = 2 * time.Second
+
+// closeLater queues the deletion of the record that a CLOSE ends, or returns false.
+func (c *compound) closeLater(ch *state.Change) bool {
+	fs := c.fs.LateCloser
+	if !ch.Late || fs == nil || c.call.Cred.GSS != nil || !c.p.atLevel(cluster.Level7) || c.p.moving(c.cur.Volume) {
+		return false
+	}
+	return fs.MayCloseLater(c.cur) && fs.CloseLater(c.cur, ch.Drop[0])
+}
+
+// finishCloses precedes an open of f. If a crash left the record of a closed open beside a newer open by
+// the same owner, the next front-end could take the closed one for the current one, and ignore its CLOSE.
+func (c *compound) finishCloses(a *openArgs, f vfs.File) proto.Status {
+	if a.created || c.fs.LateCloser == nil {
+		return proto.OK
+	}
+	return status(c.fs.LateCloser.FinishCloses(c.call.Context(), f))
+}
+
+// SettleOpens waits for the closes of f that this front-end has queued. If pending is true, the client is
+// answering a roll call of release 0.4, and the caller should ask again later.
+func (p *Program) SettleOpens(ctx context.Context, client uint64, f vfs.File) (pending bool, _ error) {
+	if p.fs.LateCloser == nil {
+		return false, nil
+	}
+	if err := p.fs.LateCloser.FinishCloses(ctx, f); err != nil {
+		return false, err
+	}
+	return p.state.RollCallPending(client, p.cfg.Now()), nil
+}
+
+// settleBeforeDeny waits for the queued closes of those opens of f that would conflict with a deny mode.
+// It returns EAGAIN while SettleOpens is pending. The opens of an unreachable front-end stay.
+func (p *Program) settleBeforeDeny(ctx context.Context, f vfs.File, deny uint8) error {
+	if !p.atLevel(cluster.Level7) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleWait)
+	defer cancel()
+	states, _ := p.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), f) // the operation itself reports an error
+	asked := map[uint64]bool{}
+	for i := range states {
+		s := &states[i]
+		if s.Access&deny == 0 || !state.MayBeClosed(s) || asked[s.Client] {
+			continue
+		}
+		asked[s.Client] = true
+		settle := p.cfg.SettleOpens
+		if cluster.ClientIdentity(s.Client) == p.cfg.Identity {
+			settle = p.SettleOpens
+		}
+		if settle == nil {
+			continue
+		}
+		pending, err := settle(ctx, s.Client, f)
+		if err != nil {
+			p.log.Debug("failed to ask whether a conflicting open has been closed", "client", s.Client, "err", err)
+		}
+		if pending {
+			return cluster.EAGAIN
+		}
+	}
+	return nil
+}
+
+// settleForOpen is settleBeforeDeny for the file of an OPEN. A retry must get its stored result.
+func (c *compound) settleForOpen(a *openArgs) proto.Status {
+	if a.deny == 0 || c.replay || a.claim == proto.ClaimPrevious {
+		return proto.OK
+	}
+	f := c.cur
+	if a.name != "" {
+		var err error
+		f, _, err = c.fs.Lookup(vfs.NewRequest(c.call.Context(), *c.req.Cred()), c.cur, a.name)
+		if err != nil {
+			return proto.OK // the operation itself creates the file, or reports the error
+		}
+	}
+	return status(c.p.settleBeforeDeny(c.call.Context(), f, uint8(a.deny)))
+}

@@ -1,0 +1,27 @@
+package state
+
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// The record of a plain open is deleted shortly after the reply to its CLOSE. A crash can lose that, and the
+// next front-end cannot tell such a record from that of an idle file. So it treats the file as open, which is
+// always safe: the record holds no lock, and can only delay a seal, a rule, a deny mode or the freeing of the
+// file. It ends with its client, or when an administrator closes the file.
+//
+// The client is never asked. The protocol's only question is a reclaim of all its state, and Linux gives up
+// every lock whose reclaim fails, as it does in a volume that has moved or for a user without a Kerberos ticket.
+
+// MayBeClosed reports whether the record s can outlast the reply to the CLOSE of its open.
+func MayBeClosed(s *vfs.State) bool {
+	return s.Kind == vfs.StateOpen && s.Deny == 0 && s.Access&vfs.ShareWrite != 0 && !cluster.IsNLMClient(s.Client) && seqRecorded(s.Other)
+}
+
+// mayCloseLate reports whether the CLOSE of o need not wait for the deletion of its record. A lost close can need
+// an administrator, so this is only for a client without write delegations, layouts or moved state. c.mu is held.
+func (c *Client) mayCloseLate(o *Open) bool {
+	record := o.record()
+	plain := MayBeClosed(&record) && o.with != 0 && o.without == 0 && len(o.before) == 0 && !o.locked
+	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
+}

@@ -3,6 +3,7 @@ package group
 import (
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -14,7 +15,9 @@ var goldenDeleter = volume.JobKey{Type: "lifecycle", Name: "/*"}
 func init() {
 	goldenStates = append(goldenStates, goldenState{"v7/deletions", volume.New, deletionCommands, func(m *fsm.Machine) string {
 		v := volume.View{Reader: m.Reader()}
-		text := describeVolumeV2(m) + fmt.Sprintf("guard %+v, restore time %t\n", v.DeletionGuard(goldenDeleter), v.KeepsRestoreTime(5))
+		guard := fmt.Sprintf("%+v", v.DeletionGuard(goldenDeleter))
+		guard = strings.Replace(guard, " Covered:0", "", 1) // the description is older than that field
+		text := describeVolumeV2(m) + fmt.Sprintf("guard %s, restore time %t\n", guard, v.KeepsRestoreTime(5))
 		for _, r := range v.Removals() {
 			size, known := v.RemovalSize(r.Ino)
 			text += fmt.Sprintf("removal %d of %q, bin %t, due %d, size %+v %t\n", r.Ino, r.Path, v.IsBin(&r), r.Due, size, known)

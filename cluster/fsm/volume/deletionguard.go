@@ -14,6 +14,7 @@ type DeletionGuard struct {
 	Paused    bool          // DeleteEntries fails
 	Held      DeletionShare // what a pass waits to delete
 	Confirmed bool          // the brake is released until the pass ends
+	Covered   uint64        // the number of deletions that the confirmation was given for, or 0 for any
 
 	Bin   cluster.Ino // the root of the job's latest bin
 	batch uint64      // of that bin
@@ -30,8 +31,8 @@ const (
 	GuardPause GuardChange = iota + 1
 	GuardResume
 	GuardHold    // sets Held, unless the pass is confirmed
-	GuardConfirm // clears Held, and sets Confirmed
-	GuardRearm   // clears both
+	GuardConfirm // clears Held, and sets Confirmed and Covered
+	GuardRearm   // clears all three
 )
 
 // ChangeGuard changes the DeletionGuard of a job. It fails with ENOENT if there is no such job.
@@ -39,7 +40,7 @@ type ChangeGuard struct {
 	JobKey
 	Change GuardChange
 	Title  string        // replaces that of the guard, unless it is empty
-	Share  DeletionShare // for GuardHold
+	Share  DeletionShare // for GuardHold and, from cluster.Level8 on, for GuardConfirm
 }
 
 func applyChangeGuard(tx *fsm.Tx, _ *fsm.Envelope, c *ChangeGuard, dst []byte) ([]byte, cluster.Errno) {
@@ -55,8 +56,10 @@ func applyChangeGuard(tx *fsm.Tx, _ *fsm.Envelope, c *ChangeGuard, dst []byte) (
 		if !g.Confirmed {
 			g.Held = c.Share
 		}
-	case GuardConfirm, GuardRearm:
-		g.Held, g.Confirmed = DeletionShare{}, c.Change == GuardConfirm
+	case GuardConfirm:
+		g.Held, g.Confirmed, g.Covered = DeletionShare{}, true, c.Share.Doomed
+	case GuardRearm:
+		g.Held, g.Confirmed, g.Covered = DeletionShare{}, false, 0
 	default:
 		return dst, cluster.EINVAL
 	}

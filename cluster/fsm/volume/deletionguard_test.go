@@ -31,6 +31,7 @@ func TestGuardChanges(t *testing.T) {
 		{ChangeGuard{Change: GuardResume, Title: "b"}, DeletionGuard{Title: "b", Held: share}, true},
 		{ChangeGuard{Change: GuardConfirm}, DeletionGuard{Title: "b", Confirmed: true}, false},
 		{ChangeGuard{Change: GuardHold, Share: share}, DeletionGuard{Title: "b", Confirmed: true}, false},
+		{ChangeGuard{Change: GuardConfirm, Share: share}, DeletionGuard{Title: "b", Confirmed: true, Covered: 1}, false},
 		{ChangeGuard{Change: GuardRearm}, DeletionGuard{Title: "b"}, false},
 		{ChangeGuard{Change: GuardHold, Share: DeletionShare{Total: 2}}, DeletionGuard{Title: "b", Held: DeletionShare{Total: 2}}, false},
 	} {

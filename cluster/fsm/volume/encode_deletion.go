@@ -27,7 +27,11 @@ func parseDeletion(val []byte) (r Deletion, ok bool) {
 
 func appendGuard(dst []byte, g *DeletionGuard) []byte {
 	dst = codec.AppendBool(codec.AppendBool(append(dst, deletionFormat), g.Paused), g.Confirmed)
-	return codec.AppendString(appendUvarints(dst, g.Held.Doomed, g.Held.Total, uint64(g.Bin), g.batch), g.Title)
+	dst = codec.AppendString(appendUvarints(dst, g.Held.Doomed, g.Held.Total, uint64(g.Bin), g.batch), g.Title)
+	if g.Covered != 0 {
+		dst = codec.AppendUvarint(dst, g.Covered)
+	}
+	return dst
 }
 
 func parseGuard(val []byte) (g DeletionGuard, ok bool) {
@@ -35,6 +39,9 @@ func parseGuard(val []byte) (g DeletionGuard, ok bool) {
 	format := d.Uint8()
 	g.Paused, g.Confirmed, g.Held = d.Bool(), d.Bool(), DeletionShare{d.Uvarint(), d.Uvarint()}
 	g.Bin, g.batch, g.Title = cluster.Ino(d.Uvarint()), d.Uvarint(), d.String(MaxJobText)
+	if d.Len() > 0 {
+		g.Covered = d.Uvarint()
+	}
 	return g, format == deletionFormat && d.Done() == nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -124,7 +125,7 @@ func TestLiftingAProtectionShowsLosses(t *testing.T) {
 }
 
 // TestYesDoesNotReleaseTheBrake sets a rule with --yes that deletes nearly all of a directory, and then
-// sets it again. The entries must stay until `deletions confirm`.
+// sets it again. The entries must stay until `deletions confirm`, which must store the number that it prints.
 func TestYesDoesNotReleaseTheBrake(t *testing.T) {
 	t.Parallel()
 	const entries = safety.BrakeFloor + 2
@@ -149,7 +150,16 @@ func TestYesDoesNotReleaseTheBrake(t *testing.T) {
 			t.Fatalf("%d of %d entries are left", n, entries)
 		}
 	}
-	f.says("deletions confirm /main/run")
+	f.says("deletions pause /main/run") // so that the confirmation lasts
+	f.says("deletions confirm /main/run", fmt.Sprintf("deletes %d of", entries-1))
+	v, _, err := backend.Lookup(t.Context(), f.first.Member(), "/main")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if stops := safety.Stops(v.View()); len(stops) != 1 || stops[0].Covered != entries-1 || stops[0].Title != "/run/step-*" {
+		t.Errorf("the confirmation is stored as %+v", stops)
+	}
+	f.says("deletions resume /main/run")
 	testtier.Eventually(t, "the pass deletes", func() bool { return left() < entries })
 }
 

@@ -107,7 +107,8 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 func deletionsConfirm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "confirm PATH", Short: "Let a pass delete a large share of its tree", Args: cobra.ExactArgs(1),
-		Long:    "PATH is the destination of a migration or the path of a rule. The confirmation lasts for the pass that waits.",
+		Long: "PATH is the destination of a migration or the path of a rule. The confirmation lasts for the pass that waits.\n" +
+			"If that pass then finds many more deletions than this command prints, it waits again.",
 		Example: "  hawser deletions confirm /main/scratch",
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)

@@ -23,12 +23,8 @@ func (r *Rule) Safety() safety.Settings { return safety.Settings{Trash: r.Trash,
 // Key returns the key of the rule's job. Its name is the rule's path and pattern.
 func (s *Spec) Key() volume.JobKey { return s.key() }
 
-// ChangeGuard pauses, resumes or confirms the deletions of a rule, and starts a pass. That cancels a
-// deletion that is not yet confirmed.
-func ChangeGuard(ctx context.Context, v Volume, rule volume.JobKey, change volume.GuardChange) error {
-	if err := safety.Change(ctx, v, rule, rule.Name, change); err != nil {
-		return err
-	}
+// StartPass lets a rule notice a change of its guard. That cancels a deletion that is not yet confirmed.
+func StartPass(ctx context.Context, v Volume, rule volume.JobKey) error {
 	_, err := update(ctx, v, rule, func(r *Record) error {
 		if r.Match == "" {
 			return cluster.ENOENT.Errorf("the rule was removed at the same time")

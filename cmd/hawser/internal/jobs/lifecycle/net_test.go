@@ -26,6 +26,18 @@ func (f *fixture) net() safety.Net {
 	}
 }
 
+// changeGuard changes the rule's guard as `hawser deletions` does. If the rule is not held, a confirmation covers any share.
+func (f *fixture) changeGuard(change volume.GuardChange) {
+	f.Helper()
+	key := f.spec.key()
+	if change == volume.GuardConfirm {
+		f.check(safety.Confirm(f.Context(), f, f.level, safety.Stop{JobKey: key, DeletionGuard: f.View().DeletionGuard(key)}))
+	} else {
+		f.check(safety.Change(f.Context(), f, key, key.Name, change))
+	}
+	f.check(StartPass(f.Context(), f, key))
+}
+
 func numbered(format string, n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprintf(format, i))
@@ -77,7 +89,7 @@ func TestBrake(t *testing.T) {
 		if stops := safety.Stops(f.View()); len(stops) != 1 || stops[0].Held != (safety.Share{Doomed: n, Total: n + 1}) {
 			t.Errorf("%+v: got the stops %+v", rule, stops)
 		}
-		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+		f.changeGuard(volume.GuardConfirm)
 		f.runCounting(1)
 
 		f.write(numbered("b%d=1", n-1)...)
@@ -95,15 +107,31 @@ func TestBrake(t *testing.T) {
 	}
 }
 
+// TestConfirmationCoversWhatWasCounted lets many more entries expire after the brake has counted them. Neither kind of
+// rule may delete anything before a second confirmation.
+func TestConfirmationCoversWhatWasCounted(t *testing.T) {
+	const n = safety.BrakeFloor + 1
+	for _, rule := range bothKinds {
+		f := newFixture(t, rule, numbered("a%d=1", n)...)
+		f.runCounting(n)
+		f.write(numbered("b%d=1", n)...)
+		f.sleep(time.Hour)
+		f.changeGuard(volume.GuardConfirm)
+		f.runCounting(2 * n)
+		f.changeGuard(volume.GuardConfirm)
+		f.runCounting(0)
+	}
+}
+
 // TestPause pauses a rule, and then the cluster. The rule must delete only when both have ended.
 func TestPause(t *testing.T) {
 	for _, rule := range bothKinds {
 		f := newFixture(t, rule, "a=1")
-		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardPause))
+		f.changeGuard(volume.GuardPause)
 		f.check(Set(t.Context(), f, f.spec))
 		f.run("a")
 		f.paused = true
-		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardResume))
+		f.changeGuard(volume.GuardResume)
 		f.run("a")
 		if r := All(f.View())[0]; !strings.Contains(r.Activity, "paused") {
 			t.Errorf("%+v: got the status %+v", rule, r.Status)
@@ -413,7 +441,7 @@ func TestConfirmationOutlastsUnfinishedPass(t *testing.T) {
 		"cancelled": func(_ *pass, cancel context.CancelFunc) { cancel() },
 		"finished":  func(*pass, context.CancelFunc) {},
 	} {
-		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+		f.changeGuard(volume.GuardConfirm)
 		ctx, cancel := context.WithCancel(t.Context())
 		p := f.newPass()
 		interrupt(p, cancel)
@@ -425,23 +453,17 @@ func TestConfirmationOutlastsUnfinishedPass(t *testing.T) {
 	}
 }
 
-// TestChangeGuard checks that a pause names its rule and makes the next pass due at once. It must report
-// that it could not be stored, or that the rule was removed meanwhile, which must not come back.
-func TestChangeGuard(t *testing.T) {
+// TestStartPass checks that it makes the next pass due at once. It must report that the rule was removed
+// meanwhile, which must not come back.
+func TestStartPass(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1})
 	f.run("")
-	pause := func() error { return ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardPause) }
-	f.failOnce(volume.KindChangeGuard)
-	if err := pause(); !errors.Is(err, cluster.EIO) {
-		t.Errorf("a pause that is not stored: got %v", err)
-	}
-	f.check(pause())
-	j, _ := f.View().Job(f.spec.key())
-	if g := f.View().DeletionGuard(j.JobKey); !g.Paused || g.Title != "/run/*" || j.Due != 0 {
-		t.Errorf("got the guard %+v, and the job is due at %v", g, j.Due)
+	f.check(StartPass(t.Context(), f, f.spec.key()))
+	if j, _ := f.View().Job(f.spec.key()); j.Due != 0 {
+		t.Errorf("the job is due at %v", j.Due)
 	}
 	f.once(volume.KindPutJob, func(fsm.Body) { f.removeRule() })
-	if err := pause(); !errors.Is(err, cluster.ENOENT) || len(f.View().Jobs(JobType)) != 0 {
+	if err := StartPass(t.Context(), f, f.spec.key()); !errors.Is(err, cluster.ENOENT) || len(f.View().Jobs(JobType)) != 0 {
 		t.Errorf("a removed rule: got %v and the jobs %+v", err, f.View().Jobs(JobType))
 	}
 }

@@ -55,7 +55,7 @@ func TestPurgeKeepsWhatIsUsed(t *testing.T) {
 		many = append(many, fmt.Sprint("many/", i))
 	}
 	f := newPurgeFixture(t, many...)
-	f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+	f.changeGuard(volume.GuardConfirm)
 	f.read("a/read")
 	f.open("a/open")
 	f.write("written=2")
@@ -203,7 +203,7 @@ func TestPurgeCountsAcrossChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newPurgeFixture(t, "a=1", "b=22")
-			f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardConfirm))
+			f.changeGuard(volume.GuardConfirm)
 			f.once(volume.KindDeleteEntries, func(fsm.Body) {
 				f.once(volume.KindPutJob, func(fsm.Body) {
 					for _, change := range c.changes {

@@ -23,7 +23,7 @@ func (f *fixture) restoreRules(saved backup.Rules, remotes backup.RemoteMap) {
 func TestRestoredRuleKeepsItsPause(t *testing.T) {
 	for _, rule := range bothKinds {
 		f := newFixture(t, rule, "a=1")
-		f.check(ChangeGuard(t.Context(), f, f.spec.key(), volume.GuardPause))
+		f.changeGuard(volume.GuardPause)
 		saved := Save(f.View())
 
 		g := newFixture(t, rule, "a=1")
@@ -35,7 +35,7 @@ func TestRestoredRuleKeepsItsPause(t *testing.T) {
 		}
 		g.check(Restore(t.Context(), g, saved.Rules[0], nil))
 		g.run("a")
-		g.check(ChangeGuard(t.Context(), g, g.spec.key(), volume.GuardResume))
+		g.changeGuard(volume.GuardResume)
 		g.run("")
 	}
 }

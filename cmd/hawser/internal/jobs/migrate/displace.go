@@ -33,9 +33,8 @@ func (d *directory) deferWalk() {
 	d.parent.backlog.hasDeferred = true
 }
 
-// resumeDeferred moves and walks the directories that are deferred so far. earlier is the number of
-// entries that its earlier calls have deleted. d is the root, and no walk is running.
-func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) error {
+// resumeDeferred moves and walks the directories that are deferred so far. d is the root, and no walk is running.
+func (d *directory) resumeDeferred(ctx context.Context) error {
 	var first, last []*directory
 	for _, sub := range d.places.deferred {
 		if d.places.reserved[sub.occupant().Ino] { // its name may become free without a temporary one
@@ -45,7 +44,7 @@ func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) error {
 		}
 	}
 	d.places.deferred = nil
-	if err := d.admitDisplacing(ctx, first, earlier); err != nil {
+	if err := d.admitDisplacing(ctx, first); err != nil {
 		return err
 	}
 	var current []*directory
@@ -69,7 +68,7 @@ func (d *directory) resumeDeferred(ctx context.Context, earlier uint64) error {
 
 // admitDisplacing waits until the pass may delete the entries that have the names of some directories.
 // The safety net is also told of the backlog, so that it holds a pass as early as possible.
-func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory, earlier uint64) error {
+func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory) error {
 	var displaced uint64
 	deletes := false
 	for _, sub := range deferred {
@@ -91,7 +90,7 @@ func (d *directory) admitDisplacing(ctx context.Context, deferred []*directory, 
 	if err != nil {
 		return err
 	}
-	if err := d.admit(ctx, d.shareOf(earlier+displaced+doomed)); err != nil {
+	if err := d.admit(ctx, d.shareOf(displaced+doomed)); err != nil {
 		return err
 	}
 	return d.checkSource(ctx)

@@ -147,6 +147,43 @@ func TestConfirmationCoversOnlyCountedEntries(t *testing.T) {
 	}
 }
 
+// TestConfirmationAfterAnInterruption fails a confirmed attempt once it has deleted what it had counted. Meanwhile the source
+// loses as many entries again. The next attempt must wait for another confirmation, with the sum of both.
+func TestConfirmationAfterAnInterruption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const many = 2 * safety.BrakeFloor
+		s := newSite(t)
+		s.writeMany("first", many)
+		s.writeMany("second", many-safety.BrakeFloor/2)
+		s.write("kept", 1)
+		s.migrate(Options{})
+		check(os.RemoveAll(s.path("first")))
+		s.propose = func() error {
+			if s.copyOf("first").Ino == 0 {
+				return cluster.EIO
+			}
+			return nil
+		}
+		end := s.waitingAttempt(many + 1)
+		s.changeGuard(volume.GuardConfirm)
+		if x := end(); !x.Active() || x.Removed != many+1 {
+			t.Fatalf("the first attempt ended as %+v (%q)", x.Cursor, x.Job.Error)
+		}
+		s.propose = nil
+		check(os.RemoveAll(s.path("second")))
+		done := make(chan Migration, 1)
+		go func() { done <- s.attempt() }()
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if held := s.View().DeletionGuard(jobKey(s.root)).Held; held.Doomed <= many+1 || s.copyOf("second/0").Ino == 0 {
+			t.Errorf("the brake holds %+v", held)
+		}
+		s.changeGuard(volume.GuardConfirm)
+		<-done
+		s.expectEqual()
+	})
+}
+
 // TestDisplacingResumes fails an attempt at each of its commands in turn, while it swaps two directories and
 // replaces a third with its own subdirectory. The next attempt must finish, and delete only that third one.
 func TestDisplacingResumes(t *testing.T) {

@@ -63,7 +63,6 @@ type pass struct {
 	record   *durable.Run
 	abort    context.CancelCauseFunc
 	net      *safety.Pass // set before the sweep, if that has something to delete
-	asked    uint64       // the deletions for which this attempt has last needed a confirmation
 	dryRun   *dryRun
 
 	lanes  *lanes

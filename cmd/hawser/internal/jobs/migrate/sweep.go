@@ -14,19 +14,17 @@ func (d *directory) clearBacklog(ctx context.Context) error {
 	if !d.present.hasContent {
 		return errEmptySource
 	}
-	before, displaced := d.removed(), uint64(0)
 	for len(d.places.deferred) > 0 {
-		if err := d.resumeDeferred(ctx, displaced); err != nil {
+		if err := d.resumeDeferred(ctx); err != nil {
 			return err
 		}
-		displaced = d.removed() - before // an entry that has stayed may be in the backlog now
 	}
 	doomed, err := d.countDoomed(ctx)
 	if err != nil {
 		return err
 	}
 	if doomed > 0 {
-		if err := d.admit(ctx, d.shareOf(displaced+doomed)); err != nil {
+		if err := d.admit(ctx, d.shareOf(doomed)); err != nil {
 			return err
 		}
 	}
@@ -36,18 +34,12 @@ func (d *directory) clearBacklog(ctx context.Context) error {
 	return d.sweep(ctx, func() {})
 }
 
-// removed returns how many entries the pass has deleted.
-func (p *pass) removed() uint64 {
+// shareOf adds further deletions to those that any attempt at the pass has made, and compares the sum with the tree of the last
+// finished pass. What this pass has added does not count, or a source that was replaced by a larger one would get past the brake.
+func (p *pass) shareOf(further uint64) safety.Share {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.progress.Removed
-}
-
-// shareOf compares deletions with the tree of the last finished pass. What this pass has added does
-// not count, or a source that was replaced by a larger one would get past the brake.
-func (p *pass) shareOf(doomed uint64) safety.Share {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	doomed := p.progress.Removed + further
 	total := p.Baseline
 	if total == 0 {
 		total = p.progress.Files + p.progress.Directories + doomed
@@ -62,9 +54,6 @@ func (p *pass) admit(ctx context.Context, share safety.Share) error {
 		return nil
 	}
 	p.net = p.newNetPass()
-	if err := p.limitConfirmation(ctx, share); err != nil {
-		return err
-	}
 	err := p.net.Admit(ctx, share)
 	if !safety.Waits(err) {
 		return err
@@ -72,20 +61,6 @@ func (p *pass) admit(ctx context.Context, share safety.Share) error {
 	p.setWaiting(share.Doomed)
 	defer p.setWaiting(0)
 	return p.net.Await(ctx, share)
-}
-
-// limitConfirmation ends a confirmation if the pass has since found many more deletions than it had
-// counted for that, as it can within a deferred directory. The brake then holds the pass again.
-func (p *pass) limitConfirmation(ctx context.Context, share safety.Share) error {
-	switch {
-	case !p.net.Active() || !p.Brakes(share):
-	case p.asked == 0:
-		p.asked = share.Doomed
-	case share.Doomed > p.asked+safety.BrakeFloor:
-		p.asked = share.Doomed
-		return p.net.End(ctx)
-	}
-	return nil
 }
 
 func (p *pass) setWaiting(doomed uint64) {

@@ -93,7 +93,12 @@ func TestDryRunListsWhatAPassDoes(t *testing.T) {
 }
 
 func (s *site) changeGuard(change volume.GuardChange) {
-	s.do(volume.ChangeGuard{JobKey: jobKey(s.root), Change: change})
+	job := safety.Stop{JobKey: jobKey(s.root), DeletionGuard: s.View().DeletionGuard(jobKey(s.root))}
+	if change == volume.GuardConfirm {
+		check(safety.Confirm(s.t.Context(), s, s.level, job))
+	} else {
+		check(safety.Change(s.t.Context(), s, job.JobKey, "", change))
+	}
 }
 
 // waitingAttempt begins a pass that must wait with some deletions, and make none. It returns a function

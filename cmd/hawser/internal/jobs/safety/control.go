@@ -11,9 +11,19 @@ import (
 // logPage is how many recorded deletions are read at a time.
 const logPage = 256
 
-// Change pauses, resumes or confirms the deletions of a job. One that waits in Pass.Await notices that.
+// Change pauses or resumes the deletions of a job. One that waits in Pass.Await notices that.
 func Change(ctx context.Context, v Volume, job volume.JobKey, title string, change volume.GuardChange) error {
 	return v.Commit(ctx, volume.ChangeGuard{JobKey: job, Change: change, Title: title})
+}
+
+// Confirm releases the brake for the share that a job had when the caller read it, because the job may
+// have counted more since. Below cluster.Level8, it releases the brake for the whole pass.
+func Confirm(ctx context.Context, v Volume, level cluster.Level, job Stop) error {
+	c := volume.ChangeGuard{JobKey: job.JobKey, Change: volume.GuardConfirm, Title: job.Title}
+	if level >= cluster.Level8 {
+		c.Share = job.Held
+	}
+	return v.Commit(ctx, c)
 }
 
 // A Stop is a job whose deletions are paused, or wait for confirmation.

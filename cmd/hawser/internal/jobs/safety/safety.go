@@ -36,6 +36,7 @@ const (
 	// MaxTrash is the longest time in the trash.
 	MaxTrash = 365 * 24 * time.Hour
 
+	marginPercent = 10 // of a confirmation; see covers
 	awaitPoll     = time.Second
 	commitTimeout = 30 * time.Second
 )
@@ -147,14 +148,19 @@ func (p *Pass) CheckPause(ctx context.Context) error {
 // Admit returns nil if the pass may delete a share of its tree, and otherwise ErrPaused or ErrHeld.
 // A job should count first and ask once, so that a pass that is held has deleted nothing. One that
 // cannot do so asks before each Delete, with all that the pass has deleted and is about to delete.
-// A confirmation lasts until End.
+// A confirmation lasts until End, or until the pass asks for more than it covers.
 func (p *Pass) Admit(ctx context.Context, share Share) error {
 	if err := p.CheckPause(ctx); err != nil || !p.Active() {
 		return err
 	}
 	g := p.guard()
-	if g.Confirmed || !p.Brakes(share) {
+	if covers(g, share) || !p.Brakes(share) {
 		return nil
+	}
+	if g.Confirmed {
+		if err := p.End(ctx); err != nil {
+			return err
+		}
 	}
 	if g.Held != share {
 		err := p.commit(ctx, volume.ChangeGuard{JobKey: p.Fence.JobKey, Change: volume.GuardHold, Title: p.Title, Share: share})
@@ -165,8 +171,21 @@ func (p *Pass) Admit(ctx context.Context, share Share) error {
 	return ErrHeld
 }
 
+// covers reports whether a guard has a confirmation for a share. That has a margin, because a rule
+// counts again after the confirmation, and would never begin while entries keep becoming due.
+func covers(g volume.DeletionGuard, share Share) bool {
+	margin := max(BrakeFloor, g.Covered*marginPercent/100)
+	return g.Confirmed && (g.Covered == 0 || share.Doomed <= g.Covered+margin)
+}
+
 // Armed reports whether the brake can hold the pass. Otherwise the job need not count its share.
-func (p *Pass) Armed() bool { return p.Active() && p.Percent() < BrakeOff && !p.guard().Confirmed }
+func (p *Pass) Armed() bool {
+	if !p.Active() || p.Percent() >= BrakeOff {
+		return false
+	}
+	g := p.guard()
+	return !g.Confirmed || g.Covered != 0
+}
 
 // Await is like Admit, but waits while the pass is held or paused. One goroutine at a time may call it.
 func (p *Pass) Await(ctx context.Context, share Share) error {

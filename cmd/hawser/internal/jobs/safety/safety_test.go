@@ -157,6 +157,35 @@ func TestHoldAndConfirmation(t *testing.T) {
 	}
 }
 
+// TestLimitOfConfirmation confirms a share, and then asks for the largest one that this covers and for one more.
+// The second must be held, except at a level that cannot store the limit.
+func TestLimitOfConfirmation(t *testing.T) {
+	for _, x := range []struct {
+		level           cluster.Level
+		held, covered   uint64
+		beyond          error
+		beyondProposals int
+	}{
+		{cluster.Level8, 200, 200 + BrakeFloor, ErrHeld, 2},
+		{cluster.Level8, 5000, 5500, ErrHeld, 2},
+		{cluster.Level7, 200, 5000, nil, 0},
+	} {
+		f, ctx := newFixture(t), t.Context()
+		p := f.pass
+		whole := func(n uint64) Share { return Share{Doomed: n, Total: n} }
+		f.want("the first count", p.Admit(ctx, whole(x.held)), ErrHeld, 1)
+		f.want("the confirmation", Confirm(ctx, f, x.level, Stops(f.View())[0]), nil, 1)
+		if p.Armed() != (x.beyond != nil) {
+			t.Errorf("%+v: the brake is armed: %t", x, p.Armed())
+		}
+		f.want("a covered share", p.Admit(ctx, whole(x.covered)), nil, 0)
+		f.want("a larger share", p.Admit(ctx, whole(x.covered+1)), x.beyond, x.beyondProposals)
+		if g := p.guard(); x.beyond != nil && (g.Confirmed || g.Held != whole(x.covered+1)) {
+			t.Errorf("%+v: got the guard %+v", x, g)
+		}
+	}
+}
+
 // TestPausesStopPass checks that a pass neither is admitted nor deletes while its job or the cluster is paused,
 // or while the cluster's pause is unknown. A confirmation does not change that.
 func TestPausesStopPass(t *testing.T) {

@@ -83,10 +83,13 @@ func (svc *deletionService) ChangeDeletions(ctx context.Context, req api.Deletio
 		if change == volume.GuardConfirm && !job.IsHeld() {
 			continue
 		}
-		if job.Type == lifecycle.JobType {
-			err = lifecycle.ChangeGuard(ctx, v, job.JobKey, change)
+		if change == volume.GuardConfirm {
+			err = safety.Confirm(ctx, v, svc.member.Level(), job)
 		} else {
 			err = safety.Change(ctx, v, job.JobKey, job.Title, change)
+		}
+		if err == nil && job.Type == lifecycle.JobType {
+			err = lifecycle.StartPass(ctx, v, job.JobKey)
 		}
 		if err != nil {
 			return nil, err

@@ -368,14 +368,7 @@ quotas: [{path: /main/later, files: 9}]
 seals: [{path: /main/set}]
 exports: [{path: /main/kept, clients: [192.0.2.1, 192.0.2.3]}, {path: /main/share, clients: [192.0.2.2]}]`)
 	f.says("backup create / " + dest)
-	for name := range filesBelow(t, dest+"/volumes") {
-		if older[name] != nil {
-			continue
-		}
-		if err := os.Remove(name); err != nil {
-			t.Fatal(err)
-		}
-	}
+	removeNewerFiles(t, dest+"/volumes", older)
 
 	g := startForest(t, dir, "a")
 	for range 2 { // a repetition still has the list
@@ -386,4 +379,43 @@ exports: [{path: /main/kept, clients: [192.0.2.1, 192.0.2.3]}, {path: /main/shar
 	g.lists("find /main --relative", ". kept runs set share share/records")
 	g.says("deletions resume")
 	g.says("deletions list", "/main/runs", "paused", "!all deletions")
+}
+
+// removeNewerFiles removes the files below a directory that an earlier result of filesBelow lacks.
+func removeNewerFiles(t *testing.T, dir string, older map[string][]byte) {
+	for name := range filesBelow(t, dir) {
+		if older[name] != nil {
+			continue
+		}
+		if err := os.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestRestoreOfOlderInnerVolumes saves two volumes earlier than the one around their junctions. Neither an
+// export nor a junction that was added in between may lead a client to their older files.
+func TestRestoreOfOlderInnerVolumes(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
+	f.mkdir("/main/study", "/main/public", "/main/public/j")
+	f.attach("/main/study/j", "middle", "a")
+	f.attach("/middle/x/j", "records", "a")
+	f.says("volume create draft --copies 1")
+	f.applies("exports: [{path: /main/study, clients: [192.0.2.1]}, {path: /main/public, clients: [192.0.2.2]}]")
+	f.says("backup create / " + dest)
+	older := filesBelow(t, dest+"/volumes")
+
+	f.says("export add /main/study 192.0.2.3")
+	f.says("junction add /main/public/j draft")
+	f.says("backup create / " + dest)
+	removeNewerFiles(t, dest+"/volumes/records-3", older)
+	removeNewerFiles(t, dest+"/volumes/draft-4", older)
+
+	g := startForest(t, dir, "a")
+	g.fails("backup restore "+dest+" /", "/main/study to 192.0.2.3", "the backup of volume records was taken",
+		"junction /main/public/j to volume draft is omitted")
+	g.says("export list", "192.0.2.1", "192.0.2.2", "!192.0.2.3")
+	g.says("junction list", "middle", "records", "!draft")
 }

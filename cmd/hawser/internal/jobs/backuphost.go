@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -50,12 +51,13 @@ func (h *backupHost) Remotes() (map[string]cluster.RemoteID, error) {
 }
 
 // Exports reads this node's table, so that a volume's backups do not depend on the quorum of group 0.
-func (h *backupHost) Exports() (list []backup.Export, _ error) {
+func (h *backupHost) Exports() (list []backup.Export, _ []backup.OuterDir, _ error) {
 	store := h.jobs.cfg.Member.Exports()
 	if err := store.Refresh(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	for _, e := range store.Table().Exports {
+	table := store.Table()
+	for _, e := range table.Exports {
 		switch e.Dir.Volume {
 		case exports.Root.Volume:
 			list = append(list, backup.Export{Clients: exports.Texts(e.Rules)})
@@ -63,7 +65,28 @@ func (h *backupHost) Exports() (list []backup.Export, _ error) {
 			list = append(list, backup.Export{Dir: e.Dir.Ino, Clients: exports.Texts(e.Rules)})
 		}
 	}
-	return list, nil
+	return list, outerDirs(table, h.v.Info.ID), nil
+}
+
+// outerDirs returns the directory of a volume's junction, and the exported ones above that.
+func outerDirs(table *exports.Table, id cluster.VolumeID) (list []backup.OuterDir) {
+	rules := map[exports.Dir][]exports.Rule{}
+	for _, e := range table.Exports {
+		rules[e.Dir] = e.Rules
+	}
+	var path string
+	var outer cluster.VolumeID
+	for _, dir := range table.Junctions.Above(id) {
+		if dir.Volume == outer {
+			path = path[:strings.LastIndex(path, "/")]
+		} else {
+			path, outer = table.Junctions.At(dir).Path, dir.Volume
+		}
+		if len(list) == 0 || len(rules[dir]) > 0 {
+			list = append(list, backup.OuterDir{Volume: outer, Path: []byte(path), Clients: exports.Texts(rules[dir])})
+		}
+	}
+	return list
 }
 
 func (h *backupHost) Rules() backup.Rules { return lifecycle.Save(h.v.View()) }

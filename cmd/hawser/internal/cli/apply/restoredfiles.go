@@ -19,8 +19,10 @@ type restoredFiles struct {
 	older       bool // than the dump
 
 	// Only readEarlierAccess sets these. Their paths cross no junction.
-	exports   map[string][]string // the rules of "/" and of the volume's directories
+	exports   map[string][]string // the rules of "/", of the volume's directories, and of those that enclosed its junction
 	junctions junctionMap
+	place     string   // the directory of the junction that the volume was in, if that is known
+	inherits  bool     // it had exports from around that junction
 	seals     []string // unless hasSettings is true
 }
 
@@ -86,6 +88,19 @@ func (r *Restorer) readAccessOf(ctx context.Context, volume string, f *restoredF
 	for _, j := range access.Junctions {
 		f.junctions["/"+volume+string(j.Path)] = savedName(r.options.Saved.Volumes, j.ID)
 	}
+	for i, d := range access.Above {
+		f.inherits = f.inherits || len(d.Clients) > 0
+		outer := savedName(r.options.Saved.Volumes, d.Volume)
+		if outer == "" {
+			continue
+		}
+		dir := "/" + outer + string(d.Path)
+		if i == 0 {
+			f.place = dir
+		}
+		dir = r.junctions.resolve(dir)
+		f.exports[dir] = append(f.exports[dir], d.Clients...)
+	}
 	return nil
 }
 
@@ -110,9 +125,12 @@ func (f *restoredFiles) readDump(volume string, entries map[string][]savedEntry)
 			f.junctions[dir] = inner
 		}
 	}
+	f.place = junctions.placeOf(volume)
 	for _, e := range entries[exportSection.name] {
-		if dir := e.exported(junctions); dir == "/" || volumeOf(dir) == volume {
+		dir := e.exported(junctions)
+		if volumeOf(dir) == volume || junctions.encloses(dir, "/"+volume) {
 			f.exports[dir] = append(f.exports[dir], e.clients()...)
+			f.inherits = f.inherits || dir != "/" && volumeOf(dir) != volume
 		}
 	}
 	for _, e := range entries[sealSection.name] {
@@ -121,20 +139,26 @@ func (f *restoredFiles) readDump(volume string, entries map[string][]savedEntry)
 	return nil
 }
 
-// omitNewerJunctions leaves out the junctions that the restored files did not have, because the
+// omitNewerJunctions leaves out the junctions that the outer or the inner files did not have, because the
 // exports and permissions around them were not meant for the inner volume.
 func (r *Restorer) omitNewerJunctions() {
 	for _, e := range r.entries[junctionSection.name] { // outermost first
 		dir, inner := r.junctions.directoryOf(e.path()), e.get("volume")
-		f := r.filesAt(dir)
+		outerFiles, innerFiles := r.filesAt(dir), r.files[inner]
+		lacking := ""
 		switch {
 		case r.missing["/"+inner]:
 		case r.isMissing(e.path()):
 			r.lose("the junction %s to volume %s is omitted, because the volume or junction above it is not restored",
 				display(e.path()), inner)
-		case f != nil && f.junctions[dir] != inner:
+		case outerFiles != nil && outerFiles.junctions[dir] != inner:
+			lacking = volumeOf(dir)
+		case innerFiles != nil && innerFiles.place != dir:
+			lacking = inner
+		}
+		if lacking != "" {
 			r.lose("the junction %s to volume %s is omitted, because the backup of volume %s does not have it",
-				display(e.path()), inner, volumeOf(dir))
+				display(e.path()), inner, lacking)
 			r.missing[dir] = true
 		}
 	}

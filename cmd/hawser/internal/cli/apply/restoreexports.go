@@ -78,7 +78,7 @@ func (r *Restorer) exportObstacle(ctx context.Context, e savedEntry) (string, er
 	switch dir := e.exported(r.junctions); {
 	case r.isMissing(e.path()):
 		return "its volume or junction is not restored", nil
-	case dir == "/" && r.detachedVolume() != "" && len(r.entries[exportSection.name]) > 1:
+	case dir == "/" && r.detachedVolume() != "":
 		return fmt.Sprintf("it would cover volume %s, which has lost its junction and the exports that applied there",
 			r.detachedVolume()), nil
 	case path.Dir(dir) == "/": // nothing can replace the root of a volume
@@ -136,21 +136,21 @@ func (r *Restorer) grantObstacle(g *grant, earlier []earlierGrant) string {
 			granted = append(granted, e.volume)
 		}
 	}
-	lacking := ""
-	switch {
-	case g.dir == "/":
-		for _, volume := range slices.Sorted(maps.Keys(r.files)) {
-			if !slices.Contains(granted, volume) {
-				lacking = cmp.Or(lacking, volume)
-			}
+	attached := r.restoredJunctions()
+	for _, volume := range slices.Sorted(maps.Keys(r.files)) {
+		covered := volumeOf(g.dir) == volume || attached.encloses(g.dir, "/"+volume)
+		if covered && !slices.Contains(granted, volume) {
+			return fmt.Sprintf("nothing shows that it applied when the backup of volume %s was taken", volume)
 		}
-	case len(granted) == 0 && r.filesAt(g.dir) != nil:
-		lacking = volumeOf(g.dir)
 	}
-	if lacking == "" {
-		return ""
-	}
-	return fmt.Sprintf("nothing shows that it applied when the backup of volume %s was taken", lacking)
+	return ""
+}
+
+// restoredJunctions returns the saved junctions that are not omitted.
+func (r *Restorer) restoredJunctions() junctionMap {
+	restored := maps.Clone(r.junctions)
+	maps.DeleteFunc(restored, func(dir, _ string) bool { return r.missing[dir] })
+	return restored
 }
 
 // nameUnsaved names the rules that were added after the dump. Those that were removed before it are not missed.
@@ -185,10 +185,17 @@ func (r *Restorer) omitWidening(kept []grant, earlier []earlierGrant) []grant {
 	return kept
 }
 
-// detachedVolume returns a volume that is restored without its junction, or "".
+// detachedVolume returns a volume that is restored without its junction, where an export other than "/"
+// may have applied to it. Otherwise it returns "".
 func (r *Restorer) detachedVolume() string {
+	hasOthers := len(r.entries[exportSection.name]) > 1
 	for _, e := range r.entries[junctionSection.name] {
-		if volume := e.get("volume"); r.isMissing(e.path()) && !r.missing["/"+volume] {
+		if volume := e.get("volume"); hasOthers && r.isMissing(e.path()) && !r.missing["/"+volume] {
+			return volume
+		}
+	}
+	for _, volume := range slices.Sorted(maps.Keys(r.files)) {
+		if r.files[volume].inherits && r.junctions.placeOf(volume) == "" {
 			return volume
 		}
 	}

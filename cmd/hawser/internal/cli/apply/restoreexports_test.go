@@ -117,3 +117,29 @@ func TestLostExportWidensNoOther(t *testing.T) {
 		t.Errorf("got the exports %+v (%v), and the list %q", list, err, r.Lost())
 	}
 }
+
+// TestInnerVolumeOfAnEarlierRelease restores a volume whose backup has no settings, and is older than that of the
+// volume around it. It must inherit no export that the dump before it lacks. If it has lost its junction, the export
+// of / must not replace the one that it had there.
+func TestInnerVolumeOfAnEarlierRelease(t *testing.T) {
+	const junction = "junctions: [{path: /outer/j, volume: main}]\n"
+	for _, x := range []struct{ dump, earlier, lost string }{{
+		dump:    junction + "exports: [{path: /outer, clients: [192.0.2.1]}]",
+		earlier: junction,
+		lost:    "/outer to 192.0.2.1 is omitted, because nothing shows that it applied when the backup of volume main",
+	}, {
+		dump:    "exports: [{path: /, clients: [192.0.2.1(rw)]}]",
+		earlier: junction + "exports: [{path: /, clients: [192.0.2.1(rw)]}, {path: /outer, clients: [192.0.2.1(ro)]}]",
+		lost:    "/ to 192.0.2.1(rw) is omitted, because it would cover volume main",
+	}} {
+		c := startCluster(t)
+		c.apply("volumes: [{name: outer}]\ndirectories: [{path: /outer/j}]")
+		r := c.earlierFiles(x.dump, x.earlier)
+		check(t, r.ApplySettings(t.Context(), false))
+		check(t, r.ApplyExports(t.Context()))
+		list, err := c.Exports(t.Context())
+		if lost := strings.Join(r.Lost(), "\n"); err != nil || len(list) > 0 || !strings.Contains(lost, x.lost) {
+			t.Errorf("got the exports %+v (%v), and the list:\n%s", list, err, lost)
+		}
+	}
+}

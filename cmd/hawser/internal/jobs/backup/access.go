@@ -17,6 +17,8 @@ type Access struct {
 	Exports    []ExportedPath `json:"exports,omitempty"`
 	// Junctions have only their Path and ID.
 	Junctions []Junction `json:"junctions,omitempty"`
+	// Above is empty unless the volume was in a junction.
+	Above []OuterDir `json:"above,omitempty"`
 	// Dump replaces the other fields for a backup without settings. It is that of the last
 	// configuration before the backup, or empty if that is pruned.
 	Dump string `json:"dump,omitempty"`
@@ -62,7 +64,7 @@ func (s Stores) RestoredAccess(ctx context.Context, v Volume, outer *Repository)
 			a.Exports = append(a.Exports, ExportedPath{[]byte(path), e.Clients})
 		}
 	}
-	a.Junctions = saved.Junctions
+	a.Junctions, a.Above = saved.Junctions, saved.Above
 	return a, err
 }
 

@@ -87,6 +87,14 @@ func TestGoldenSettings(t *testing.T) {
 	}
 }
 
+// TestGoldenOuterDirs compares the stored settings of a volume in a junction with those that a backup writes.
+func TestGoldenOuterDirs(t *testing.T) {
+	s := settings{Above: []OuterDir{{Volume: 1, Path: []byte("/a/\xff")}, {Volume: 1, Clients: []string{"192.0.2.1(ro)"}}}}
+	if got := marshal(s); !bytes.Equal(got, must(os.ReadFile(goldenV8Dir+"/backup-outer-dirs.json"))) {
+		t.Errorf("got %s", got)
+	}
+}
+
 var (
 	goldenConfiguration = Configuration{
 		Dump: "volumes:\n  - name: main\n", DeletionsPaused: true,

@@ -15,8 +15,9 @@ var FeatureSettings = fsm.Feature{Name: "backups with the classes, quotas, seals
 type Host interface {
 	// Remotes returns the ids of the cluster's remotes by name.
 	Remotes() (map[string]cluster.RemoteID, error)
-	// Exports returns the exports of the volume's directories, and that of "/".
-	Exports() ([]Export, error)
+	// Exports returns the exports of the volume's directories, and that of "/". The second
+	// list is empty unless the volume is in a junction.
+	Exports() ([]Export, []OuterDir, error)
 	// Rules returns the volume's lifecycle rules.
 	Rules() Rules
 

@@ -39,7 +39,7 @@ func (s *site) restoreWith(number uint64, req SettingsRequest) {
 }
 
 func (h *testHost) Remotes() (map[string]cluster.RemoteID, error) { return h.remotes, nil }
-func (h *testHost) Exports() ([]Export, error)                    { return h.exports, nil }
+func (h *testHost) Exports() ([]Export, []OuterDir, error)        { return h.exports, nil, nil }
 func (h *testHost) Rules() Rules                                  { return h.rules }
 func (h *testHost) Fits(f Form) (bool, error)                     { return !slices.Contains(h.unfit, f), nil }
 func (h *testHost) AwaitSets(context.Context, Form)               {}

@@ -25,6 +25,7 @@ type settings struct {
 	// A restore takes exports and junctions from the cluster's configuration, and compares them with these.
 	Exports   []Export   `json:"exports,omitempty"`
 	Junctions []Junction `json:"junctions,omitempty"`
+	Above     []OuterDir `json:"above,omitempty"`
 }
 
 type savedQuota struct {
@@ -41,6 +42,14 @@ type savedSeal struct {
 type Export struct {
 	Dir     cluster.Ino `json:"dir,omitempty"` // 0 for "/"
 	Clients []string    `json:"clients"`
+}
+
+// An OuterDir is a directory of another volume, at or above the junction that a volume is in. The first
+// of a list is that of the junction itself. The others have exports, which the volume inherits.
+type OuterDir struct {
+	Volume  cluster.VolumeID `json:"volume"`
+	Path    []byte           `json:"path_base64,omitempty"` // empty for the root of Volume, or such as "/a/b"
+	Clients []string         `json:"clients,omitempty"`
 }
 
 // Rules holds the lifecycle rules of a volume, and what keeps them from deleting.
@@ -96,7 +105,7 @@ func (t *task) currentSettings() (s settings, err error) {
 		s.Junctions = append(s.Junctions, Junction{Path: []byte(pin.Path), ID: pin.Target})
 	}
 	s.Lifecycle = t.Host.Rules()
-	s.Exports, err = t.Host.Exports()
+	s.Exports, s.Above, err = t.Host.Exports()
 	return s, err
 }
 

@@ -47,7 +47,7 @@ func VolumesWithSettings(v registry.View, jobs []Status) (names []string) {
 	lacking := map[string]bool{}
 	for _, j := range jobs {
 		included := slices.ContainsFunc(outer, func(o ClusterJob) bool { return !o.Cancelled && o.Includes(j.Location) })
-		if j.Type == TypeBackup && included && j.Last != nil && j.Last.Contents == nil {
+		if j.Type == TypeBackup && included && j.LacksSettings {
 			lacking[j.Volume] = true
 		}
 	}

@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"bytes"
+	"context"
 	"math"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
 
 // TestSettingsAreThoseOfTheSnapshot changes the settings between two backups. Each backup must bring back
@@ -128,6 +131,43 @@ func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
 	d.finish(TypeRestore)
 	if _, found := d.View().Lookup(root, "later"); found || len(h.rules.Rules) != 3 || d.status(TypeRestore).Settings.Withheld > 0 {
 		t.Errorf("the take-over has the later file (%t) and the rules %+v", found, h.rules.Rules)
+	}
+}
+
+// TestFirstBackupSpansTheUpgrade begins a volume's first backup below level 8, and finishes it afterwards. The
+// cluster's dump must keep the volume's settings until a backup of the volume has them.
+func TestFirstBackupSpansTheUpgrade(t *testing.T) {
+	c := newTestCluster(t, objtest.New(), 1)
+	must(0, c.create(false, Options{}))
+	s := newSource(t)
+	inDump := func() bool {
+		j := s.status(TypeBackup)
+		j.Volume, j.Location = "main", InnerLocation(c.location.Name, "main", 1)
+		return len(VolumesWithSettings(c.view(), []Status{j})) == 0
+	}
+	s.Level = cluster.Level7
+	s.file("f", 10)
+	s.request(Now)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	s.applied = func(fsm.Body) {
+		if j, _ := s.View().Job(volume.JobKey{Type: TypeBackup, Name: s.location.Name}); bytes.Contains(j.Cursor, []byte(`"pending"`)) {
+			interrupt()
+		}
+	}
+	_ = s.attempt(ctx, TypeBackup) // it is interrupted
+	s.applied = nil
+	s.atLevel8(1)
+	if last := s.status(TypeBackup).Last; last != nil || !inDump() {
+		t.Errorf("while the first backup runs, the last is %+v, and the dump has the settings: %t", last, inDump())
+	}
+	s.finish(TypeBackup)
+	if !inDump() {
+		t.Error("the dump lacks the settings after a backup without them")
+	}
+	s.backUp()
+	if inDump() {
+		t.Error("the dump has the settings after a backup with them")
 	}
 }
 

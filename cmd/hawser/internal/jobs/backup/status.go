@@ -61,6 +61,8 @@ type Status struct {
 	Missed string `json:"missed,omitempty"`
 	// Omits names the volumes in junctions that a scheduled backup does not include. Only lists of jobs have it.
 	Omits []string `json:"omits,omitempty"`
+	// LacksSettings means that the last or the running backup of a backup job has no settings.
+	LacksSettings bool `json:"lacks_settings,omitempty"`
 	// Settings is nil unless a restore brings back the settings of Last.
 	Settings *SettingsReport `json:"settings,omitempty"`
 }
@@ -110,6 +112,7 @@ func describe(v Volume, j *volume.Job) Status {
 	if spec.retentionAt(timeOf(v.ConfirmedTime())) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until
 	}
+	s.LacksSettings = c.Last != nil && c.Last.Contents == nil || c.Pending != nil && c.Pending.Contents == nil
 	switch {
 	case j.Type == TypeBackup && c.Last == nil:
 		s.Waiting = true

@@ -241,7 +241,7 @@ func TestRestoreOnATriedCluster(t *testing.T) {
 	g.says("rm /main/trial --yes")
 	g.fails("backup restore "+dir+"/site /", "notice: the restore of volume main has not started", "run `hawser volume delete main`")
 	g.says("volume delete main --yes")
-	g.says("backup restore "+dir+"/site /", "the cluster is restored")
+	g.says("backup restore "+dir+"/site /", "the cluster is restored", "hold no snapshots")
 	g.lists("find /main --relative", ". saved")
 }
 

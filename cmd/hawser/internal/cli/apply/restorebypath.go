@@ -93,8 +93,8 @@ func (r *Restorer) applyPaused(ctx context.Context, rules []savedEntry) error {
 		if err != nil {
 			return fmt.Errorf("pause %v: %w", e, err)
 		}
-		r.lose("the backup lacks the pause and the protected entries of the rule %s, so that is paused: "+
-			"check it, and run `hawser deletions resume PATH`", display(e.path()+"/"+e.get("match")))
+		r.lose("the backup lacks the pause and the protected entries of the rule for %q, so that is paused: "+
+			"check it, and run `hawser deletions resume %s`", e.get("match"), display(e.path()))
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (r *Restorer) ConvertClasses(ctx context.Context) error {
 		switch {
 		case changes == "":
 		case LessRedundant(present, class), e.remote() != "" && e.remote() != present.Remote:
-			r.lose("the backup lacks the classes of the files in %s: `hawser class set PATH %s --convert` gives them that of the directory",
+			r.lose("the backup lacks the classes of the files in %s: `hawser class set %[1]s %s --convert` gives them that of the directory",
 				display(e.path()), changes)
 		default:
 			if err := r.beginConversion(ctx, class); err != nil {

@@ -86,7 +86,8 @@ exports: [{path: /main/old, clients: [192.0.2.1]}, {path: /main/gone, clients: [
 		}
 	}
 	for _, want := range []string{
-		"lack its directory", "older than the seal", "/main/new to 192.0.2.2", "/main/runs/step-*", "classes of the files in /main/weak",
+		"lack its directory", "older than the seal", "/main/new to 192.0.2.2", "`hawser deletions resume /main/runs`",
+		"`hawser class set /main/weak copies=1 --convert`",
 	} {
 		if !strings.Contains(lost, want) {
 			t.Errorf("the list lacks %q:\n%s", want, lost)

@@ -293,6 +293,7 @@ func (r *ClusterRestore) finish(ctx context.Context) error {
 		if err := r.record(ctx, backup.ClassesRestored); err != nil {
 			return err
 		}
+		r.Notice("backups hold no snapshots, API tokens, Kubernetes attachments, or records of imports and migrations")
 		r.Notice("no backup schedule is restored, because the destinations belong to the old cluster: run `hawser backup create / NEWDEST --every ...`")
 	}
 	return r.conclude(ctx)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -32,7 +33,7 @@ func (t *task) restore(ctx context.Context) error {
 	if err := t.discard(ctx); err != nil {
 		return err
 	}
-	if reached := t.cursor.Reached; t.withSettings(reached) && reached.Contents.Rules > 0 { // the rules' bins must not expire either
+	if t.needsPause() {
 		if err := t.Host.PauseDeletions(ctx); err != nil {
 			return err
 		}
@@ -42,6 +43,16 @@ func (t *task) restore(ctx context.Context) error {
 	}
 	t.Logger.Info("restored volume is writable", event.Backup.Attr())
 	return t.reinstate(ctx)
+}
+
+// needsPause reports whether the cluster's deletions must be paused before the promotion lets the volume's bins expire.
+// A backup without settings does not say whether a pause was keeping its bins.
+func (t *task) needsPause() bool {
+	if t.withSettings(t.cursor.Reached) {
+		return t.cursor.Reached.Contents.Rules > 0
+	}
+	v := t.Volume.View()
+	return t.spec.Settings != nil && slices.ContainsFunc(v.Removals(), func(r volume.Removal) bool { return v.IsBin(&r) })
 }
 
 func (t *task) follow(ctx context.Context) (err error) {

@@ -112,7 +112,9 @@ func (c *copier) contents() (m manifest, err error) {
 		case !mayRead(a, &reader):
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
-			m.Objects = append(m.Objects, object{Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change})
+			m.Objects = append(m.Objects, object{
+				Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change, ctime: a.Ctime,
+			})
 		case a.Type == cluster.TypeSymlink:
 			m.Links[key], _ = c.view.Readlink(a.Ino) // if it is gone, the final check fails
 			if !utf8.ValidString(m.Links[key]) {

@@ -34,6 +34,7 @@ type object struct {
 
 	ino       cluster.Ino
 	change    uint64
+	ctime     cluster.Time
 	exists    bool // the bucket has an object with this key
 	published bool // a manifest has listed this key
 }

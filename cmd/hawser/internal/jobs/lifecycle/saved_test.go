@@ -77,3 +77,24 @@ func TestSavedRules(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// TestRestoredFileKeepsNewerCopy restores files of which one was modified and copied again after their backup. The
+// rule must not replace that object with the older file, and must still update the copy of the other file later.
+func TestRestoredFileKeepsNewerCopy(t *testing.T) {
+	rule, files := Rule{CopyTo: "r:p"}, []string{"a/f=1", "b/f=1"}
+	f := newFixture(t, rule, files...)
+	saved := Save(f.View())
+	f.write("a/f=2", "b/f=1")
+	f.sleep(time.Hour)
+	f.run("a b")
+
+	g := newFixture(t, rule, files...)
+	g.bucket = f.bucket
+	g.restoreRules(saved, backup.RemoteMap{1: {ID: 1, Name: "r"}})
+	g.run("a b")
+	g.expectBucket("a/f=2 a~/f=1 b/f=1")
+	g.write("b/f=3")
+	g.sleep(time.Hour)
+	g.run("a b")
+	g.expectBucket("a/f=2 a~/f=1 b/f=3")
+}

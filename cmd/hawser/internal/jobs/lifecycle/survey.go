@@ -44,15 +44,27 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 		case ours && was.ETag == info.ETag && was.Version == o.Version:
 			o.ETag = info.ETag
 		case !ours || imported:
-			if err := c.verify(ctx, o); errors.Is(err, errDiffers) || errors.Is(err, objstore.ErrArchived) {
-				return nil, errTaken
-			} else if err != nil {
+			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
 			}
 			o.File, o.Version = 0, 0
+		case was.Version != o.Version && o.ctime < c.run.Job().Created:
+			// The file has not changed in this rule's time, so it may come from a backup that is older than the object.
+			if err := c.requireEqual(ctx, o); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return stored, nil
+}
+
+// requireEqual returns errTaken unless an object equals its file.
+func (c *copier) requireEqual(ctx context.Context, o *object) error {
+	err := c.verify(ctx, o)
+	if errors.Is(err, errDiffers) || errors.Is(err, objstore.ErrArchived) {
+		return errTaken
+	}
+	return err
 }
 
 // inheritManifest returns the objects of old by key, or errTaken if m lacks any of its contents.

@@ -76,6 +76,7 @@ const (
 	DeletionsPaused Kind = "deletions-paused"
 	BackupLag       Kind = "backup-lag"
 	SealWaiting     Kind = "seal-waiting"
+	RuleWaiting     Kind = "rule-waiting" // for a file whose close a crash may have lost
 
 	BackupIncomplete Kind = "backup-incomplete"
 	BackupPlain      Kind = "backup-plain"
@@ -328,6 +329,11 @@ var kinds = map[Kind]definition{
 		runbook: "training.md#sealing",
 		remedy: "Close the file on that client, or cancel the seal with `hawser dataset unseal`. " +
 			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the dataset.",
+	},
+	RuleWaiting: {
+		runbook: "locks.md#after-a-crash",
+		remedy: "Close the file on that client. " +
+			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the file or its directory.",
 	},
 
 	BackupPlain: {

@@ -88,10 +88,14 @@ func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Durati
 	for i := range files {
 		a := &files[i].Attr
 		due := timeOf(max(volume.LastUse(a), recorded)).Add(p.PurgeAfter)
-		if !due.Before(horizon) || p.view.Pinned(a.Ino) {
+		if !due.Before(horizon) {
 			continue
 		}
 		f := volume.PurgeFile{Path: d.path + "/" + files[i].Path(), Ino: a.Ino}
+		if p.view.Pinned(a.Ino) {
+			p.noteIdleOpen(p.path(f.Path), a)
+			continue
+		}
 		if j := slices.IndexFunc(others, func(r Record) bool { return r.covers(&p.Spec, f.Path) }); j >= 0 {
 			p.yielded[p.path(others[j].key().Name)] = true
 		} else if len(f.Path) <= volume.MaxPurgeBytes {

@@ -35,10 +35,9 @@ type Worker struct {
 	// Dirty returns the files with uncommitted data on any node. Afterwards, the volume's
 	// View shows all other writes that were acknowledged before the call.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
-	// InUse returns those of some files that are open, dirty or just read on any node. It and
-	// Source are for purge rules.
+	// InUse returns those of some files that are open, dirty or just read on any node.
 	InUse  func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error)
-	Source treescan.Source
+	Source treescan.Source // for purge rules
 	Open   func(cluster.RemoteID) (objstore.Store, error)
 	// Client names an NFS client in a message. It may be nil.
 	Client func(id uint64) string
@@ -71,6 +70,8 @@ type pass struct {
 	backlog bool  // a move is waiting for other conversions, or a purge for the clients of a failed node
 	fatal   error // a failure that is not confined to one unit, and ends the pass
 	waiting error // why the safety net holds back the deletions
+
+	idleOpens []idleOpen
 
 	files   uint64          // in the directories of a purge rule, by its last scan
 	visited int             // entries, by a purge rule
@@ -163,7 +164,7 @@ func (p *pass) finish(ctx context.Context, pause time.Duration) error {
 	case p.missing:
 		return p.save(ctx, "the directory is missing")
 	}
-	return p.save(ctx, "")
+	return p.save(ctx, p.awaitedClose(ctx))
 }
 
 // summarize counts the units, and forgets those that are gone.
@@ -252,9 +253,10 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 	return err != nil
 }
 
-// recallDelegations recalls the write delegations that clients keep after closing a file.
+// recallDelegations recalls the write delegations that clients keep after closing a file. It also notes the idle opens.
 func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
-	p.view.Unit(u.ref.Ino, func(_ string, a *cluster.Attr) {
+	p.view.Unit(u.ref.Ino, func(path string, a *cluster.Attr) {
+		p.noteIdleOpen(p.unitPath(u)+path, a)
 		if err == nil && p.view.WriteDelegated(a.Ino) {
 			err = p.commit(ctx, volume.RecallDelegations{Ino: a.Ino})
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -63,6 +64,18 @@ func (svc *lifecycleService) LifecycleRules(ctx context.Context, name string) ([
 		}
 	}
 	return list, nil
+}
+
+// waitingRules reports the rules that wait for a file whose close a crash may have lost.
+func waitingRules(m *member.Node) (list problem.List) {
+	for _, v := range liveVolumes(m) {
+		for _, r := range lifecycle.All(v.View()) {
+			if r.AwaitsClose() {
+				list.Add(problem.RuleWaiting, v.Name(), "the lifecycle rule of %q is %s", describeRule(v, r.Spec).Path, r.Activity)
+			}
+		}
+	}
+	return list
 }
 
 // splitRulePath returns /VOLUME and the rest, in the form of lifecycle.Spec.Dir.

@@ -62,6 +62,7 @@ func (svc *statusService) current() api.Status {
 	addBackupStatus(&s, svc.member)
 	addClusterBackupStatus(&s, svc.member)
 	c.Report(waitingSeals(svc.member, time.Now())...)
+	c.Report(waitingRules(svc.member)...)
 	c.Report(svc.hook.Problems()...)
 	c.Report(svc.logOutput.Problems(c.Self)...)
 	s.Packing = svc.jobs.Packers.Status()

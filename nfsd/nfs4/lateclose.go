@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -94,4 +95,34 @@ func (c *compound) settleForOpen(a *openArgs) proto.Status {
 		}
 	}
 	return status(c.p.settleBeforeDeny(c.call.Context(), f, uint8(a.deny)))
+}
+
+// CloseOpen ends a recorded open of a client of this identity for an administrator. A client that still
+// uses the open is told that its stateid is bad, and opens the file again. The error is ELOCKED if the
+// client has a lock state on the file, because its locks depend on its opens.
+func (p *Program) CloseOpen(ctx context.Context, client uint64, f vfs.File, other vfs.StateID) error {
+	if !p.gate.Enter(ctx) {
+		return cluster.EAGAIN.Errorf("the client's address is moving to another node: retry")
+	}
+	defer p.gate.Leave()
+	mu := p.fileLock(client, f)
+	mu.Lock()
+	defer mu.Unlock()
+	r := vfs.NewRequest(ctx, vfs.Cred{})
+	states, err := p.fs.States(r, f)
+	if err != nil {
+		return err
+	}
+	recordsLock := slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == client && s.Kind == vfs.StateLock })
+	c := p.state.Client(client)
+	if recordsLock || c != nil && c.HasLockState(f) {
+		return cluster.ELOCKED
+	}
+	if err := p.fs.DropState(r, f, other, true); err != nil {
+		return err
+	}
+	if c != nil && p.state.ForgetOpen(c, f, other) {
+		p.fs.Close(f)
+	}
+	return nil
 }

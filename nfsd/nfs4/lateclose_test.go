@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -114,4 +115,34 @@ func TestWhichClosesWait(t *testing.T) {
 			x.r.wantRecordedOpen(unscoped, false)
 		})
 	})
+}
+
+// TestCloseOpen lets an administrator close a file that a client is using. The client must have to open the file again before
+// it gets a lock, because a lock without a recorded open would not survive a failover. The locked file must then stay open.
+func TestCloseOpen(t *testing.T) {
+	r := newRig(t, nil)
+	s := r.newSession("a")
+	closeOpen := func(o opened) error { return r.p.CloseOpen(t.Context(), s.clientID, mustFile(t, r, o.fh), o.sid.Other) }
+	lock := func(o opened) proto.Status {
+		_, st := s.lock(o.fh, lockArgs{kind: proto.WriteLt, len: 1, owner: "owner", sid: o.sid})
+		return st
+	}
+	how := openHow{create: true, name: "f", access: toWrite}
+	o := s.mustOpen(s.root(), how)
+	if err := closeOpen(o); err != nil {
+		t.Fatal(err)
+	}
+	r.wantRecordedOpen(o.fh, false)
+	if st := lock(o); st != proto.ErrBadStateid {
+		t.Fatalf("a lock under the closed open has got %v", st)
+	}
+
+	o = s.mustOpen(s.root(), how)
+	if st := lock(o); st != proto.OK {
+		t.Fatalf("a lock under the new open has got %v", st)
+	}
+	if err := closeOpen(o); !errors.Is(err, cluster.ELOCKED) {
+		t.Errorf("closing the locked file: got %v, want ELOCKED", err)
+	}
+	r.wantRecordedOpen(o.fh, true)
 }

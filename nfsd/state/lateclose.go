@@ -25,3 +25,29 @@ func (c *Client) mayCloseLate(o *Open) bool {
 	plain := MayBeClosed(&record) && o.with != 0 && o.without == 0 && len(o.before) == 0 && !o.locked
 	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
 }
+
+// HasLockState reports whether c has a lock state on f. That includes one whose first LOCK is in progress.
+func (c *Client) HasLockState(f vfs.File) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.locks {
+		if l.file == f {
+			return true
+		}
+	}
+	return false
+}
+
+// ForgetOpen drops the open of f whose record an administrator has deleted, and reports whether c had that open
+// here. The caller holds the same exclusion as for PlanClose, and has checked HasLockState.
+func (m *Manager) ForgetOpen(c *Client, f vfs.File, other vfs.StateID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := m.table.get(other)
+	if c.dead || h == nil || h.client != c || h.file != f || h.open == nil {
+		return false
+	}
+	m.forget(h.open)
+	delete(c.opens, h.open.key)
+	return true
+}

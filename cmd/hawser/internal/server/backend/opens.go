@@ -2,19 +2,22 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"path"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// CloseFiles deletes the records of those opens at or below a path whose close a crash could have lost.
+// CloseFiles ends those opens at or below a path whose close a crash could have lost.
 func (svc *lockService) CloseFiles(ctx context.Context, name string) (api.LockList, error) {
 	list := api.LockList{Locks: []api.Lock{}}
 	v, root, err := Lookup(ctx, svc.member, name)
@@ -37,7 +40,11 @@ func (svc *lockService) CloseFiles(ctx context.Context, name string) (api.LockLi
 		}
 		delete(unvisited, n.Ino)
 		for _, s := range plainOpens(view, n.Ino) {
-			if err := v.Commit(ctx, volume.DropStates{Refs: []volume.StateRef{{Ino: n.Ino, Other: s.Other}}}); err != nil {
+			err := svc.closeOpen(ctx, v, n.Ino, &s)
+			if errors.Is(err, cluster.ELOCKED) {
+				continue
+			}
+			if err != nil {
 				return err
 			}
 			list.Locks = append(list.Locks, api.Lock{
@@ -49,6 +56,16 @@ func (svc *lockService) CloseFiles(ctx context.Context, name string) (api.LockLi
 	}
 	err = treewalk.Walk(ctx, view.ReadDir, treewalk.Entry{Ino: root.Ino, Type: root.Type}, treewalk.Rules{}, visit)
 	return list, err
+}
+
+// closeOpen ends an open. A front-end that still has the open must forget it too: it would otherwise
+// grant locks under an open without a record, and the next front-end could not restore those locks.
+func (svc *lockService) closeOpen(ctx context.Context, v *member.Volume, ino cluster.Ino, s *volume.State) error {
+	if volume.IsMigrant(s.Client) {
+		return v.Commit(ctx, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: s.Other}}})
+	}
+	a, _ := v.View().Inode(ino)
+	return failover.CloseOpen(ctx, svc.member, s.Client, vfs.File{Volume: v.Info.ID, Ino: ino, Gen: a.Gen}, s.Other)
 }
 
 func mayBeClosed(s *volume.State) bool {

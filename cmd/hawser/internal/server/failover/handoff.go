@@ -54,6 +54,8 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.waiterMessage(&m)
 	case msgEvictClient:
 		return f.evictClient(ctx, &m)
+	case msgCloseOpen:
+		return f.closeOpen(ctx, &m)
 	case msgResetClient:
 		return f.answerResetRequest(&m)
 	case msgProbeClient:

@@ -240,6 +240,7 @@ func rulesAfterLostClose(c *testCluster) {
 		w.loseClose(node, w.openNew(nfs, dir+"/f"))
 		administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain(dir), Rule: rule, Confirmed: true})
 		w.run(3 * time.Second)
+		w.await(func() string { return describe(calls4{nfs}.renew(w.ctx())) })
 		w.closeFiles(dir, dir+"/f")
 		w.await(func() string {
 			if w.remains(dir + "/f") {

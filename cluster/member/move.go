@@ -26,10 +26,11 @@ import (
 //     waits until no client holds a lock that cannot follow, and none could hang.
 //   - Switching: the old front-ends delay new requests, finish the others and commit their dirty
 //     data. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
+//     The new front-ends delay requests too, so that no client begins to follow an earlier move away from them.
 //   - Fencing: the old front-ends unmount the volume. The leader fences all writers, so that a
 //     front-end that did not answer can change nothing any more. It then passes the clients' state to
-//     their migrants (move_clients.go), and releases the rest. The new front-ends delay requests
-//     too, so that none refers a client back.
+//     their migrants (move_clients.go), and releases the rest. The new front-ends still delay
+//     requests, so that none refers a client back.
 //   - Finishing: the new pool serves. The reconcile loop moves the votes, and removes the old nodes.
 //
 // Delegations do not move. The new pool has no record of read delegations, and Linux 7.2 crashes if
@@ -63,6 +64,8 @@ type ClientState struct {
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
 
 	RollCall uint64 `json:"roll_call,omitempty"` // a client that is reclaiming its state at the request of release 0.4
+
+	Follower string `json:"follower,omitempty"` // names a client of the target pool that is following the previous move
 }
 
 // Add adds the counts of other to s.
@@ -71,6 +74,7 @@ func (s *ClientState) Add(other ClientState) {
 	s.Copies += other.Copies
 	s.SnapshotLocks += other.SnapshotLocks
 	s.RollCall = max(s.RollCall, other.RollCall)
+	s.Follower = max(s.Follower, other.Follower)
 }
 
 // obstacle returns the reason why s delays a move, or "".
@@ -80,6 +84,9 @@ func (s ClientState) obstacle(m registry.Move) string {
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
 	case s.RollCall != 0:
 		return fmt.Sprintf("client %016x has yet to say which files it closed before a failover", s.RollCall)
+	case s.Follower != "" && !m.Force:
+		return s.Follower + " may still be following the previous move, and its mount could fail: " +
+			"wait for its next request, or repeat the command with --force if it is down"
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:
@@ -137,7 +144,7 @@ func (mv *mover) step(v *Volume, info registry.Volume) (advanced bool, err error
 		if reason != "" && reason != obstacleLocks {
 			return false, nil
 		}
-		state, err := mv.prepare(ctx, info, info.Move.From)
+		state, err := mv.prepare(ctx, info, info.Move.From, info.Move.To)
 		if held := state.obstacle(info.Move); held != "" {
 			v.stall(held)
 			reason = held
@@ -175,7 +182,7 @@ func (mv *mover) enter(ctx context.Context, info registry.Volume, phase registry
 func (mv *mover) quiesce(ctx context.Context, v *Volume, info registry.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 	defer cancel()
-	state, err := mv.prepare(ctx, info, info.Move.From)
+	state, err := mv.prepare(ctx, info, info.Move.From, info.Move.To)
 	if err != nil {
 		return err
 	}

@@ -116,20 +116,66 @@ func (c *compound) lockDigest(owner []byte) (vfs.LockOwner, proto.Status) {
 	return c.p.digest(c.client.LockName(), string(owner)), proto.OK
 }
 
-// announceMoves adds SEQ4_STATUS_LEASE_MOVED to the result of SEQUENCE if that is due. Only a lone
-// SEQUENCE gets it, with which an idle client renews its lease. Linux gives up a mount if the reply with
-// its fs_locations has the flag. It also reacts by using the root of each mount of this server, and
-// could crash if the request came from an unmount that has freed one.
+// Remind tells the front-end that some of its clients have state in a volume that has moved to another pool.
+func (p *Program) Remind(id vfs.VolumeID, clients []uint64) {
+	if p.fs.Referrals == nil || p.fs.Referrals.Absent(id) == nil {
+		return
+	}
+	for _, client := range clients {
+		if c := p.state.Client(client); c != nil {
+			c.Remind(id, p.cfg.Now())
+		}
+	}
+}
+
+// announceMoves adds SEQ4_STATUS_LEASE_MOVED to the result of SEQUENCE if that is due. Linux gives up a mount if the
+// reply with its fs_locations has the flag. It also reacts by using the root of each mount of this server, and could
+// crash if the request came from a mount or an unmount, which has no root. So only these requests get the flag:
+//
+//   - A lone SEQUENCE, with which an idle client renews its lease.
+//   - A request that only a program sends, such as an OPEN or a WRITE.
+//   - A request for names or attributes, if the client has sent none of the others for a lease. It is then polling.
 func (c *compound) announceMoves() {
 	if c.session == nil || c.fs.Referrals == nil || !c.client.HasDepartures() {
 		return
 	}
+	now := c.p.cfg.Now()
 	if c.hasCur && c.at.Absent() != nil {
 		c.client.NoteReferred(c.cur.Volume)
+		c.client.PostponeNotices(now)
 		return
 	}
 	absent := func(id vfs.VolumeID) bool { return c.fs.Referrals.Absent(id) != nil }
-	if c.ops == 1 && c.client.LeaseMoved(c.p.cfg.Now(), absent) {
-		c.e.PutUint32At(c.statusFlagsAt, c.statusFlags|proto.Seq4StatusLeaseMoved)
+	due := false
+	switch op := c.operationOnHandle(); {
+	case c.ops == 1:
+		due = c.client.LeaseMoved(now, absent)
+	case comesFromProgram(op):
+		due = c.client.LeaseMovedWhileBusy(now, 0, absent)
+	case op == proto.OpLookup, op == proto.OpAccess, op == proto.OpGetattr && c.ops == 3: // more operations can end with CLOSE
+		due = c.client.LeaseMovedWhileBusy(now, cluster.Time(c.p.cfg.Lease), absent)
 	}
+	if due {
+		c.flagLeaseMoved()
+	}
+}
+
+// operationOnHandle returns the operation that follows SEQUENCE and PUTFH, or ILLEGAL if the request has another form.
+func (c *compound) operationOnHandle() proto.Op {
+	args := c.args
+	args.Skip(4 + 16 + 4*4) // SEQUENCE
+	if c.ops < 3 || proto.Op(args.Uint32()) != proto.OpPutfh {
+		return proto.OpIllegal
+	}
+	args.Opaque(proto.FHSize)
+	return proto.Op(args.Uint32())
+}
+
+// comesFromProgram reports whether Linux never begins a request with op while it mounts or unmounts. SAVEFH stands for RENAME and LINK.
+func comesFromProgram(op proto.Op) bool {
+	switch op {
+	case proto.OpOpen, proto.OpRead, proto.OpReadPlus, proto.OpWrite, proto.OpLock, proto.OpLockt, proto.OpReaddir, proto.OpCreate:
+		return true
+	}
+	return op == proto.OpSavefh
 }

@@ -131,8 +131,8 @@ func TestDelegreturnInMovedVolume(t *testing.T) {
 	s.do(fh, setTimes, size).is(proto.ErrMoved)
 }
 
-// TestLeaseMoved checks that only a client with state in a departed volume gets SEQ4_STATUS_LEASE_MOVED: only
-// when it renews its lease, not after it has got the volume's locations, and not forever if it does not ask.
+// TestLeaseMoved checks that only a client with state in a departed volume gets SEQ4_STATUS_LEASE_MOVED: not
+// in a mount or an unmount, not after it has got the volume's locations, and not forever if it does not ask.
 func TestLeaseMoved(t *testing.T) {
 	fs := new(switchingFS)
 	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
@@ -169,5 +169,57 @@ func TestLeaseMoved(t *testing.T) {
 	}
 	if notices < 2 || told(deaf) {
 		t.Errorf("a client that does not respond has got %d notices", notices)
+	}
+}
+
+// A departedFS has one absent volume, which no handle names.
+type departedFS struct{ switchingFS }
+
+const departed vfs.VolumeID = 99
+
+func (*departedFS) Absent(id vfs.VolumeID) *vfs.Absent {
+	if id != departed {
+		return nil
+	}
+	return &vfs.Absent{Volume: vfs.Volume{ID: id}}
+}
+
+// TestBusyClientIsToldOfMove reminds a front-end that has not seen a move of two clients that never renew their leases. The
+// writer must be told at once and the poller after a lease. No CLOSE gets the flag, and further reminders add no notices.
+func TestBusyClientIsToldOfMove(t *testing.T) {
+	fs := new(departedFS)
+	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
+	writer, poller, bystander := r.newSession("writer"), r.newSession("poller"), r.newSession("bystander")
+	root := writer.root()
+	o := writer.mustOpen(root, openHow{owner: "o", access: toWrite, create: true, name: "f"})
+	told := func(s *sess, ops ...op) bool {
+		d := s.wait(s.start(ops...)).ok(proto.OpSequence)
+		d.Skip(sequenceResult - 4)
+		return d.Uint32()&proto.Seq4StatusLeaseMoved != 0
+	}
+	write := []op{putfh(o.fh), writeOp(o.sid, 0, proto.FileSync, []byte("x"))}
+	poll := []op{putfh(root), getattr(proto.AttrSize)}
+	remind := func() {
+		r.p.Remind(departed, []uint64{writer.clientID, poller.clientID})
+		r.advance(3 * time.Second)
+	}
+	remind()
+	if !told(writer, write...) || told(poller, poll...) || told(bystander, write...) {
+		t.Error("the wrong client is told first")
+	}
+	r.advance(r.p.cfg.Lease)
+	if told(poller, putfh(root), getattr(proto.AttrSize), closeOp(o.sid)) {
+		t.Error("a CLOSE gets the flag, although an unmount can follow it")
+	}
+	if !told(poller, poll...) {
+		t.Error("the poller is not told")
+	}
+	for range 10 {
+		remind()
+		told(writer, write...)
+	}
+	remind()
+	if told(writer, write...) {
+		t.Error("the notices do not end")
 	}
 }

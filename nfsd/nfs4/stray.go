@@ -23,9 +23,9 @@ import (
 //  1. A stray can come to one pool with the session of the other. After NFS4ERR_BADSESSION, Linux would
 //     reset a session that works, and repeat a READ or WRITE on the same connection forever. So the
 //     request is relayed to its session's front-end, which executes it as if it had arrived there.
-//  2. After NFS4ERR_MOVED in the old session, Linux would try to follow the volume again, fail, and
-//     from then on answer EIO whenever the mount has waited for a recovery. So a stray gets
-//     NFS4ERR_DELAY, and is repeated in the new session.
+//  2. A stray must not be told of the move. NFS4ERR_MOVED would break the mount (see redirect.go), and
+//     SEQ4_STATUS_LEASE_MOVED would start a recovery of the old session, which Linux may be freeing. So a
+//     stray gets only NFS4ERR_DELAY, and is repeated in the new session.
 //  3. Linux frees the old session when DESTROY_SESSION returns, even if strays still hold or await its
 //     slots. So that reply waits until they have ceased.
 
@@ -40,7 +40,7 @@ const (
 	strayPause = 500 * time.Millisecond
 )
 
-// followers holds the clients that have asked where a volume has gone, by client id.
+// followers holds the clients that are being sent after a volume, or have asked where it has gone, by client id.
 type followers struct {
 	mu      sync.Mutex
 	clients map[uint64]*follower
@@ -51,19 +51,27 @@ type follower struct {
 	strays  int // how many it has sent
 }
 
-// A following is the period in which a client's requests in a volume are taken for strays.
-type following struct{ asked, until cluster.Time }
+// A following is how far a client has come with one volume.
+type following struct {
+	asked, until          cluster.Time // the period in which its requests are taken for strays
+	firstToldAt, toldTill cluster.Time // its current series of unheeded notices; see redirect.go
+}
 
 func (f *followers) add(client uint64, volume vfs.VolumeID, now cluster.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.volumesOf(client)[volume] = following{asked: now, until: now + cluster.Time(maxFollow)}
+}
+
+// volumesOf lists the client if necessary. f.mu is held.
+func (f *followers) volumesOf(client uint64) map[vfs.VolumeID]following {
 	if f.clients == nil {
 		f.clients = map[uint64]*follower{}
 	}
 	if f.clients[client] == nil {
 		f.clients[client] = &follower{volumes: map[vfs.VolumeID]following{}}
 	}
-	f.clients[client].volumes[volume] = following{now, now + cluster.Time(maxFollow)}
+	return f.clients[client].volumes
 }
 
 // forget ends what remains of a volume's previous move, so that its clients learn of the next at once.
@@ -84,7 +92,7 @@ func (f *followers) countStray(client uint64, volume vfs.VolumeID, now cluster.T
 		return false
 	}
 	if v := c.volumes[volume]; now >= v.asked+cluster.Time(drainTime) {
-		c.volumes[volume] = following{v.asked, min(v.until, now+cluster.Time(followTime))}
+		c.volumes[volume] = following{asked: v.asked, until: min(v.until, now+cluster.Time(followTime))}
 	}
 	c.strays++
 	return true
@@ -104,7 +112,7 @@ func (f *followers) expire(now cluster.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, c := range f.clients {
-		maps.DeleteFunc(c.volumes, func(_ vfs.VolumeID, v following) bool { return now >= v.until })
+		maps.DeleteFunc(c.volumes, func(_ vfs.VolumeID, v following) bool { return now >= max(v.until, v.toldTill) })
 		if len(c.volumes) == 0 {
 			delete(f.clients, id)
 		}
@@ -119,15 +127,23 @@ func (c *compound) noteFollower() {
 	}
 }
 
-// movedStatus is the status of an operation in the current, absent volume.
-func (c *compound) movedStatus() proto.Status {
-	if c.session != nil && c.returnsDelegation() {
-		return proto.ErrDelegRevoked
+// UnsettledFollower returns a client that has asked where a volume has gone, and may not have arrived yet, or 0. Linux
+// sends nothing else to this front-end until it has arrived. If the volume came back before that, the mount would fail or hang.
+func (p *Program) UnsettledFollower(id vfs.VolumeID) (client uint64) {
+	p.followers.mu.Lock()
+	asked := map[uint64]cluster.Time{}
+	for follower, c := range p.followers.clients {
+		if v := c.volumes[id]; v.until > p.cfg.Now() {
+			asked[follower] = v.asked
+		}
 	}
-	if c.session != nil && c.presented && c.p.followers.countStray(c.client.ID, c.cur.Volume, c.p.cfg.Now()) {
-		return proto.ErrDelay
+	p.followers.mu.Unlock()
+	for follower, at := range asked {
+		if c := p.state.Client(follower); c != nil && !c.RenewedSince(at+cluster.Time(drainTime)) {
+			client = max(client, follower)
+		}
 	}
-	return proto.ErrMoved
+	return client
 }
 
 // isStray reports whether a request in session s continues, after SEQUENCE, with a handle in a volume

@@ -39,7 +39,7 @@ type Client struct {
 	transport atomic.Uint32 // a Transport; written under Manager.mu
 
 	former    atomic.Pointer[[]uint64] // its ids in other pools; written under mu
-	notices   map[vfs.VolumeID]int     // how often each departed volume is yet to be announced; under mu
+	notices   map[vfs.VolumeID]notice  // of the departed volumes; under mu
 	noticeDue atomic.Int64             // cluster.Time of the next notice, or 0
 
 	unrelayed       volumeList                 // see unrelayed.go; under Manager.mu
@@ -121,6 +121,9 @@ func (c *Client) LockName() string {
 	}
 	return c.Owner
 }
+
+// RenewedSince reports whether the client has renewed its lease at or after a time.
+func (c *Client) RenewedSince(t cluster.Time) bool { return cluster.Time(c.renewed.Load()) >= t }
 
 // Renew renews the client's lease.
 func (c *Client) Renew(now cluster.Time) { c.renewed.Store(int64(now)) }

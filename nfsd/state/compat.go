@@ -1,9 +1,6 @@
 package state
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -76,5 +73,10 @@ func (m *Manager) Succeeds(_, _ uint64) bool { return false }
 func (c *Client) HasYetToFollow(absent func(vfs.VolumeID) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(slices.Collect(maps.Keys(c.notices)), absent)
+	for id, n := range c.notices {
+		if n.left > 0 && absent(id) {
+			return true
+		}
+	}
+	return false
 }

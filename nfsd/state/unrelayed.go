@@ -38,14 +38,14 @@ func decodeVolumeList(d *xdr.Decoder) (l volumeList) {
 	return l
 }
 
-// isLinux reports whether c has a name of the form that Linux uses, whatever its nfs4_unique_id.
-func (c *Client) isLinux() bool { return strings.HasPrefix(c.Owner, "Linux NFSv4") }
+// IsLinux reports whether c has a name of the form that Linux uses, whatever its nfs4_unique_id.
+func (c *Client) IsLinux() bool { return strings.HasPrefix(c.Owner, "Linux NFSv4") }
 
 // MustListUnrelayed reports whether ListUnrelayed must precede a request of c in a volume, if that
 // request could not be relayed.
 func (c *Client) MustListUnrelayed(id vfs.VolumeID) bool {
 	stored := c.unrelayedStored.Load()
-	return c.isLinux() && (stored == nil || !stored.covers(id))
+	return c.IsLinux() && (stored == nil || !stored.covers(id))
 }
 
 // ListUnrelayed adds a volume to c's record. The caller stores the record, and then calls stored.
@@ -64,7 +64,7 @@ func (m *Manager) ListUnrelayed(c *Client, id vfs.VolumeID) (stored func()) {
 // client, and otherwise "". Most NFSv4.0 requests name no client, so such a client counts for all volumes.
 func UnrelayedPeer(r vfs.ClientRecord, id vfs.VolumeID) string {
 	c, _, _, err := decode(r.ID, r.Record)
-	if err != nil || !c.isLinux() || c.Minor != 0 && !c.unrelayed.covers(id) {
+	if err != nil || !c.IsLinux() || c.Minor != 0 && !c.unrelayed.covers(id) {
 		return ""
 	}
 	return c.Peer

@@ -270,6 +270,7 @@ func (f *FrontEnd) follow() {
 		})
 	}
 	f.wg.Go(f.runGrace)
+	f.wg.Go(f.runReminders)
 	f.wg.Go(func() { _ = f.server.Serve() }) // Serve logs a listener's error itself
 }
 

@@ -56,6 +56,8 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.evictClient(ctx, &m)
 	case msgCloseOpen:
 		return f.closeOpen(ctx, &m)
+	case msgRemind:
+		return f.receiveReminder(&m)
 	case msgResetClient:
 		return f.answerResetRequest(&m)
 	case msgProbeClient:

@@ -6,6 +6,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
 )
 
 // followMove applies the phase of a volume's move on a node of the given pool. A suspension starts
@@ -20,7 +21,7 @@ func (f *FrontEnd) followMove(info registry.Volume, pool string) (mounted func()
 	} else {
 		f.moving.Store(info.ID, nil)
 	}
-	if m.Paused() && pool == m.From || m.Phase == registry.MoveFencing && pool == m.To {
+	if m.Paused() && (pool == m.From || pool == m.To) {
 		f.fs.Suspend(info.ID, true)
 		return func() {}
 	}
@@ -45,6 +46,13 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 			identities = append(identities, s)
 		}
 	}
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return state, err
+	}
+	if info, _ := r.Volume(id); info.Pool != r.NodePool(f.cfg.Self) && info.Move.Phase != registry.MoveFencing {
+		return unsettledFollowers(r, identities, id), nil
+	}
 	suspended := f.fs.Suspended(id)
 	for _, s := range identities {
 		if suspended {
@@ -63,4 +71,14 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		return state, nil
 	}
 	return state, f.fs.FlushVolume(ctx, id)
+}
+
+// unsettledFollowers is the part of the target pool before a switch. Its clients may be following the volume away from it.
+func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
+	for _, s := range identities {
+		if client := s.program.UnsettledFollower(id); client != 0 {
+			state.Follower = clientname.In(r, client)
+		}
+	}
+	return state
 }

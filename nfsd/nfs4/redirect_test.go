@@ -1,0 +1,74 @@
+package nfs4
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// expectMove sends a request, and compares its status and whether it has SEQ4_STATUS_LEASE_MOVED.
+func expectMove(t *testing.T, s *sess, want proto.Status, flagged bool, ops ...op) {
+	t.Helper()
+	r := s.wait(s.start(ops...))
+	d := r.ok(proto.OpSequence)
+	d.Skip(sequenceResult - 4)
+	if got := d.Uint32()&proto.Seq4StatusLeaseMoved != 0; got != flagged {
+		t.Errorf("the reply has the flag: %v, want %v", got, flagged)
+	}
+	r.is(want)
+}
+
+// TestLinuxIsRedirected sends the requests of a Linux client in a moved volume. Only its probe and its referrals may
+// get NFS4ERR_MOVED, however late a request comes. Its strays and its question for the locations must not get the flag.
+func TestLinuxIsRedirected(t *testing.T) {
+	x := newStrayRig(t)
+	s := x.from.newSession("Linux NFSv4.2 host")
+	fh, size, lookup := putfh(x.root), getattr(proto.AttrSize), named(proto.OpLookup, "f")
+	expectMove(t, s, proto.ErrDelay, true, fh, size)
+	expectMove(t, s, proto.ErrDelay, true, fh, lookup, simple(proto.OpGetfh), size)
+	expectMove(t, s, proto.ErrMoved, false, putRoot, named(proto.OpLookup, "main"), simple(proto.OpGetfh))
+	for range 2 { // for two mounts
+		expectMove(t, s, proto.ErrMoved, false, fh, simple(proto.OpGetfh))
+		expectMove(t, s, proto.OK, false, fh, getattr(proto.AttrFSLocations))
+		expectMove(t, s, proto.ErrDelay, false, fh, size)
+	}
+	x.from.advance(2 * maxFollow)
+	expectMove(t, s, proto.ErrDelay, true, fh, size)
+}
+
+// TestIgnoredNotices lets a Linux client repeat its requests without a probe, as its state recovery does.
+// They must get NFS4ERR_MOVED in the end, except a LOOKUP.
+func TestIgnoredNotices(t *testing.T) {
+	x := newStrayRig(t)
+	s, fh, size := x.from.newSession("Linux NFSv4.2 host"), putfh(x.root), getattr(proto.AttrSize)
+	for range 2 {
+		expectMove(t, s, proto.ErrDelay, true, fh, size)
+		x.from.advance(15 * time.Second)
+	}
+	expectMove(t, s, proto.ErrMoved, false, fh, size)
+	expectMove(t, s, proto.ErrDelay, true, fh, named(proto.OpLookup, "f"))
+}
+
+// TestUnsettledFollower lets a client probe a moved volume. It must hold back the return of that
+// volume from then on, until it calls again after the time that Linux needs to drain its session.
+func TestUnsettledFollower(t *testing.T) {
+	x := newStrayRig(t)
+	s, fh := x.from.newSession("Linux NFSv4.2 host"), putfh(x.root)
+	id := mustFile(t, x.from, x.root).Volume
+	expect := func(want uint64) {
+		t.Helper()
+		if got := x.from.p.UnsettledFollower(id); got != want {
+			t.Errorf("the volume waits for client %x, want %x", got, want)
+		}
+	}
+	expectMove(t, s, proto.ErrDelay, true, fh, getattr(proto.AttrSize))
+	expect(0)
+	s.do(fh, simple(proto.OpGetfh)).is(proto.ErrMoved)
+	expect(s.clientID)
+	s.do(fh, getattr(proto.AttrFSLocations)).is(proto.OK)
+	x.from.advance(time.Minute)
+	expect(s.clientID)
+	s.do(putRoot).is(proto.OK)
+	expect(0)
+}

@@ -32,7 +32,11 @@ func wireOwner(client uint64, owner string) []byte {
 	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(owner)), client), owner...)
 }
 
-// denied appends a LOCK4denied.
+// maxDeniedOwner is the size in bytes of Linux's own lock-owners. Linux 7.2 has no room for a longer one in a LOCK4denied,
+// and gives its program EIO.
+const maxDeniedOwner = 20
+
+// denied appends a LOCK4denied. The digest stands in for a long owner, such as that of an NFSv3 lock.
 func (c *compound) denied(l *vfs.Lock) proto.Status {
 	c.keepBody = true
 	length := uint64(math.MaxUint64)
@@ -50,6 +54,9 @@ func (c *compound) denied(l *vfs.Lock) proto.Status {
 	var owner []byte
 	if len(l.Wire) >= 8 {
 		client, owner = binary.BigEndian.Uint64(l.Wire), l.Wire[8:]
+	}
+	if len(owner) > maxDeniedOwner {
+		owner = l.Owner[:]
 	}
 	c.e.Uint64(client)
 	c.e.Opaque(owner)

@@ -46,6 +46,8 @@ type Mount struct {
 	MoveStep uint32
 	// Releasing is called before ReleaseClient releases the state of a client in the volume. It may be nil.
 	Releasing func(client uint64)
+	// Reclaiming reports whether clients may have yet to reclaim their opens after a recovery. It may be nil.
+	Reclaiming func() bool
 	// Listen is fsm.Machine.Listen. It registers fn to receive the events of each applied batch.
 	Listen func(fn fsm.Listener) (cancel func())
 	// Subscribe is used if Listen is nil.

@@ -72,6 +72,9 @@ func (x *sealer) advance(ctx context.Context) error {
 		confirmed := slices.Contains(s.Confirmed, session.ID())
 		switch s.State {
 		case volume.SealMarking:
+			if x.Reclaiming != nil && x.Reclaiming() {
+				continue // the volume does not show which files are open for writing
+			}
 			x.recallAhead(s)
 			cmd = volume.AdvanceSeal{ID: s.ID}
 		case volume.SealFlushing:

@@ -57,6 +57,10 @@ func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycl
 		Imported: cfg.importedPrefixes,
 		Client:   func(id uint64) string { return clientname.Of(cfg.Member, id) },
 		ReadBlob: cfg.blobsOf(v),
+		Reclaiming: func() bool {
+			r, err := cfg.Member.Registry()
+			return err != nil || r.Grace(v.Record().Pool).Open()
+		},
 	}
 }
 

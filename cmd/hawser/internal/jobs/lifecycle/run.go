@@ -49,6 +49,8 @@ type Worker struct {
 	// Confirmed returns the time by which a run judges ages and grace periods. It is never after Now.
 	Confirmed func() time.Time
 	Logger    *slog.Logger
+	// Reclaiming reports whether clients may have yet to reclaim their opens and locks after a recovery. It may be nil.
+	Reclaiming func() bool
 }
 
 // A pass is one scan of a rule's directories, with the actions that follow.
@@ -118,6 +120,10 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return err
 	}
 	p := w.newPass(r, run)
+	if w.Reclaiming != nil && w.Reclaiming() { // the volume does not show which files are in use
+		run.RepeatAt(w.Now().Add(minInterval))
+		return p.save(ctx, "waiting until the clients have reclaimed their files after a recovery")
+	}
 	p.net = p.openNet()
 	stuck := p.finishDeletion(ctx) // copies and moves continue despite it
 	if p.fatal != nil || p.Removed && stuck != nil {

@@ -202,7 +202,8 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		Changes:  uint64(info.Changes),
 		MoveStep: info.Move.Step,
 
-		Releasing: func(client uint64) { f.cfg.LostLocks.Releasing(r, v, client) },
+		Releasing:  func(client uint64) { f.cfg.LostLocks.Releasing(r, v, client) },
+		Reclaiming: f.grace.open.Load,
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -25,6 +26,7 @@ import (
 func TestHoldersInRecovery(t *testing.T) {
 	scenario(t, "unlisted", testtier.Seed(t), recoverUnlistedHolder)
 	scenario(t, "moved", testtier.Seed(t), recoverMovedHolder)
+	scenario(t, "jobs", testtier.Seed(t), recoverUnderSealAndRule)
 }
 
 var wholeFile = client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
@@ -164,5 +166,32 @@ func recoverMovedHolder(c *testCluster) {
 	c.must(errOf(admin.Backend().BreakLocks(c.ctx(), fmt.Sprintf("%016x", holder.ID()))))
 	if n := c.clientEvents("releasing a lock", "at 10.0.0.200", "/in-c/held"); n != 1 {
 		c.fail("%d events name the client and the file of the broken lock", n)
+	}
+}
+
+// recoverUnderSealAndRule recovers a volume in which a seal waits for one open file, and a rule for another. Their
+// client reclaims them late in the grace period. The rule must not have deleted its file, and the seal must still wait.
+func recoverUnderSealAndRule(c *testCluster) {
+	c.formIdlePools()
+	admin, nfs := c.inPool("b")[0].node.Backend(), c.dialPool("b")
+	defer nfs.Abort()
+	root, err := nfs.Walk(c.ctx(), "in-b")
+	c.must(err)
+	var files []*client.File
+	for _, name := range []string{"sealed", "ruled"} {
+		c.must(errOf(nfs.Mkdir(c.ctx(), root, name, 0o777)))
+		files = append(files, c.lockNew(nfs, "in-b/"+name, "f"))
+	}
+	rule := lifecycle.Rule{Match: "*", Settle: time.Second, DeleteAfter: time.Second}
+	c.must(errOf(admin.SetLifecycleRule(c.ctx(), api.LifecycleRule{Path: "/in-b/ruled", Rule: rule, Confirmed: true})))
+	c.must(errOf(admin.Seal(c.ctx(), "/in-b/sealed")))
+
+	c.recoverInPoolB(mainVolume + 1)
+	c.run(shortLease - 2*time.Second)
+	if _, err := nfs.Walk(c.ctx(), "in-b/ruled/f"); err != nil {
+		c.fail("the rule has deleted a locked file: %v", err)
+	}
+	for _, f := range files {
+		c.must(f.WriteAll(c.ctx(), 0, []byte("x")))
 	}
 }

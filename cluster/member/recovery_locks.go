@@ -19,7 +19,8 @@ func (in *recoveryIntent) hasGrace() bool { return in.Generation > 0 || in.Sourc
 // dropLockState returns the commands that drop the locks, opens and delegations of a recovered volume,
 // because their clients may have released them since. Each lock leaves a note (see volume.NoteClient).
 //
-// The NFSv4 opens of files without a name stay, and keep those files until the grace period has ended. All state
+// The NFSv4 opens of files without a name stay, and keep those files until the grace period has ended. So do the plain
+// opens of locked files, which entitle their clients to a reclaim whatever the files' permissions are now. All state
 // of migrants stays too: their clients may not know yet that this pool has the volume, and would reclaim nothing.
 func dropLockState(v volume.View) (commands []fsm.Body) {
 	var refs []volume.StateRef
@@ -27,9 +28,15 @@ func dropLockState(v volume.View) (commands []fsm.Body) {
 		if volume.IsMigrant(client) || client == volume.NoteClient {
 			continue
 		}
+		locked := map[cluster.Ino]bool{}
+		v.LocksOf(client, func(l *volume.LockInfo) bool {
+			locked[l.Ino] = true
+			return true
+		})
 		v.ClientStates(client, func(ino cluster.Ino, s *volume.State) bool {
 			a, _ := v.Inode(ino)
-			if a.Nlink > 0 || s.Kind != volume.StateOpen || cluster.IsNLMClient(client) {
+			needed := a.Nlink == 0 || locked[ino] && s.Deny == 0
+			if !needed || s.Kind != volume.StateOpen || cluster.IsNLMClient(client) {
 				refs = append(refs, volume.StateRef{Ino: ino, Other: s.Other})
 			}
 			return true

@@ -1,11 +1,14 @@
 package nfs4
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"math"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -35,6 +38,38 @@ func (c *compound) admitClaim(reclaim, conflicts bool) (lost bool, st proto.Stat
 		return false, proto.ErrNoGrace
 	}
 	return false, proto.OK
+}
+
+// lockedBefore reports whether the records of f show that the client had the open that a reclaims, and a lock. The open then
+// needs no permission, which the file may have lost since. Only Kerberos would identify its user.
+func (c *compound) lockedBefore(a *openArgs, f vfs.File) bool {
+	if c.call.Cred.GSS != nil {
+		return false
+	}
+	states, _ := c.fs.States(&c.req, f) // after an error, the permission decides
+	former := map[uint64]bool{c.client.Migrant(): true}
+	for i := range states {
+		if id, owner, ok := lockHolder(&states[i]); ok && states[i].Digest == c.p.digest(c.client.LockName(), string(owner)) {
+			former[id] = true
+		}
+	}
+	return slices.ContainsFunc(states, func(s vfs.State) bool {
+		return former[s.Client] && s.Kind == vfs.StateOpen && a.access&^uint32(s.Access) == 0 && bytes.Equal(s.Owner, a.owner)
+	})
+}
+
+// lockHolder returns the client and the lock-owner of a lock state, or of the lock that a note stands for.
+func lockHolder(s *vfs.State) (client uint64, owner []byte, ok bool) {
+	const noteHead = 2 * 8 // the lock's client, and the client id with which its Wire begins
+
+	switch {
+	case s.Kind != vfs.StateLock:
+	case s.Client == volume.NoteClient && len(s.Owner) >= noteHead:
+		return binary.BigEndian.Uint64(s.Owner), s.Owner[noteHead:], true
+	case s.Client != volume.NoteClient && len(s.Owner) >= len(s.Other):
+		return s.Client, s.Owner[len(s.Other):], true
+	}
+	return 0, nil, false
 }
 
 // clearForReclaim disarms those records of an obsolete client that would conflict with its own reclaims.

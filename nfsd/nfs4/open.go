@@ -169,7 +169,10 @@ func (c *compound) find(a *openArgs) (o foundFile, st proto.Status) {
 		if c.predecessorHas(a, o.file) {
 			return o, proto.OK
 		}
-		return o, c.mayAccessOrOwns(o.file, a.access)
+		if st = c.mayAccessOrOwns(o.file, a.access); st == proto.ErrAccess && c.lockedBefore(a, o.file) {
+			return o, proto.OK
+		}
+		return o, st
 	case st != proto.OK || a.claim == proto.ClaimPrevious:
 		return o, st
 	case a.claim == proto.ClaimDelegateCur || a.claim == proto.ClaimDelegCurFH:

@@ -2,13 +2,16 @@ package nlm
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 func (s *Server) inGrace() bool { return s.cfg.Grace != nil && s.cfg.Grace() }
@@ -29,6 +32,24 @@ func (r *request) admitClaim() (onlyHeld bool, err error) {
 		}
 	}
 	return r.reclaim && (!grace || missed), nil
+}
+
+// reclaimsOwnLock reports whether a reclaim may pass a refusal by the file's seal or permissions,
+// because the volume shows that its owner has a lock on the file, or had one until the recovery.
+func (r *request) reclaimsOwnLock(refusal error) bool {
+	byFile := errors.Is(refusal, cluster.EROFS) || errors.Is(refusal, cluster.EACCES)
+	if !r.reclaim || !byFile {
+		return false
+	}
+	if _, err := r.enter(); err != nil {
+		return false // the exports refuse the host
+	}
+	if held, _ := r.held(); held {
+		return true
+	}
+	note := r.want.Note()
+	states, _ := r.cfg.FS.States(r.req, r.file) // after an error, the refusal stands
+	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == note.Client && s.Digest == note.Digest })
 }
 
 // dialTimeout is short, because it is all that a host costs which no longer exists.

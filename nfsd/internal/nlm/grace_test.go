@@ -79,6 +79,26 @@ func TestReclaimOutranksMigrant(t *testing.T) {
 	})
 }
 
+// TestReclaimAfterLossOfPermission makes a locked file read-only, and drops its lock as
+// a recovery does. The holder must get the lock back, but the same reclaim by another host must be refused.
+func TestReclaimAfterLossOfPermission(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.do(procLock, granted)
+		dropped, err := r.fs.TestLock(r.root(), r.file, vfs.Lock{Exclusive: true})
+		if dropped == nil {
+			r.t.Fatalf("the file has no lock: %v", err)
+		}
+		r.ok(r.fs.Unlock(r.root(), r.file, *dropped))
+		r.ok(r.fs.PutState(r.root(), r.file, dropped.Note()))
+		r.export("*(ro,no_root_squash)")
+		r.grace.Store(true)
+		r.a.reclaim, r.b.reclaim = true, true
+		r.b.do(procLock, readOnly)
+		r.a.do(procLock, granted)
+		r.a.do(procLock, granted)
+	})
+}
+
 var mountedAddr, clientAddr = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
 
 // TestAdmitClaim checks that a claim must wait while its host cannot be listed, because that host would not be told

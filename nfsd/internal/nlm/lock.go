@@ -20,7 +20,7 @@ func (r *request) test() (status, *vfs.Lock) {
 }
 
 func (r *request) lock() status {
-	if err := r.authorize(anyAccess, r.exclusive); err != nil {
+	if err := r.authorize(anyAccess, r.exclusive); err != nil && !r.reclaimsOwnLock(err) {
 		return statusOf(err)
 	}
 	if err := r.releaseEarlierBoots(r.ctx, r.Host); err != nil {

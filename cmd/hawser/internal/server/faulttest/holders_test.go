@@ -26,6 +26,7 @@ import (
 func TestHoldersInRecovery(t *testing.T) {
 	scenario(t, "unlisted", testtier.Seed(t), recoverUnlistedHolder)
 	scenario(t, "moved", testtier.Seed(t), recoverMovedHolder)
+	scenario(t, "chmod", testtier.Seed(t), recoverAfterChmod)
 	scenario(t, "jobs", testtier.Seed(t), recoverUnderSealAndRule)
 }
 
@@ -193,5 +194,37 @@ func recoverUnderSealAndRule(c *testCluster) {
 	}
 	for _, f := range files {
 		c.must(f.WriteAll(c.ctx(), 0, []byte("x")))
+	}
+}
+
+// recoverAfterChmod takes away a user's permission for a file that the user has locked, and recovers the volume. The lock must hold.
+func recoverAfterChmod(c *testCluster) {
+	c.formIdlePools()
+	owner := c.dialPool("b")
+	defer owner.Abort()
+	options := client.Options{Slots: 2, Dial: c.clients.Dial, UID: 1000, GID: 1000}
+	user, err := client.Dial(c.ctx(), c.addressOf("b"), options)
+	c.must(err)
+	defer user.Abort()
+	created := c.lockNew(owner, "in-b", "f")
+	c.must(created.Close(c.ctx()))
+	dir, err := user.Walk(c.ctx(), "in-b")
+	c.must(err)
+	f, _, err := user.Open(c.ctx(), dir, "f", &client.OpenHow{Access: proto.ShareAccessBoth})
+	c.must(err)
+	c.must(f.Lock(c.ctx(), "p", wholeFile))
+	c.must(owner.Setattr(c.ctx(), f.FH(), client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o644))}))
+
+	r, grace := c.recoverInPoolB(mainVolume + 1)
+	c.await(func() string {
+		c.must(errOf(user.Root(c.ctx())))
+		if g := r.Grace("b"); g.Index != grace || g.Open() {
+			return "the grace period has not ended"
+		}
+		return ""
+	})
+	c.run(time.Second)
+	if conflict, err := owner.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict == nil {
+		c.fail("mutual exclusion is broken: the user could not reclaim its lock (error: %v)", err)
 	}
 }

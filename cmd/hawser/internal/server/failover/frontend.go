@@ -94,6 +94,9 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 	f := &FrontEnd{cfg: cfg, cluster: c, obsolete: make(chan struct{}), floatingIPs: map[cluster.IdentityID]*floatingIP{}}
 	f.served = map[cluster.VolumeID]bool{}
 	f.grace.load(r, r.NodePool(cfg.Self))
+	if f.grace.open.Load() {
+		cfg.LostLocks.RememberClients(r, f.grace.pool)
+	}
 	f.waiters = lockwait.NewTable(nil, f.broadcastWaiters)
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	defer func() {

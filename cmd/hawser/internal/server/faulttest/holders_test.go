@@ -26,6 +26,7 @@ import (
 func TestHoldersInRecovery(t *testing.T) {
 	scenario(t, "unlisted", testtier.Seed(t), recoverUnlistedHolder)
 	scenario(t, "moved", testtier.Seed(t), recoverMovedHolder)
+	scenario(t, "named", testtier.Seed(t), recoverWithRestartedHolder)
 	scenario(t, "chmod", testtier.Seed(t), recoverAfterChmod)
 	scenario(t, "jobs", testtier.Seed(t), recoverUnderSealAndRule)
 }
@@ -227,4 +228,26 @@ func recoverAfterChmod(c *testCluster) {
 	if conflict, err := owner.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict == nil {
 		c.fail("mutual exclusion is broken: the user could not reclaim its lock (error: %v)", err)
 	}
+}
+
+// recoverWithRestartedHolder lets the holder of a lock get a new id after a recovery, without a reclaim. The event must still name its host.
+func recoverWithRestartedHolder(c *testCluster) {
+	c.formIdlePools()
+	dial := func() *client.Client {
+		nfs, err := client.Dial(c.ctx(), c.addressOf("b"), client.Options{Owner: []byte("holder"), Slots: 2, Dial: c.clients.Dial})
+		c.must(err)
+		return nfs
+	}
+	first := dial()
+	c.lockNew(first, "in-b", "held")
+	first.Abort()
+	c.recoverInPoolB(mainVolume + 1)
+	c.run(3 * time.Second)
+	defer dial().Abort()
+	c.await(func() string {
+		if c.clientEvents("not reclaimed", "holder", "at 10.0.0.200", "/in-b/held") == 0 {
+			return "no event names the host and the file"
+		}
+		return ""
+	})
 }

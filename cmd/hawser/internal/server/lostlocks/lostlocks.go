@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -35,6 +36,7 @@ type Reporter struct {
 	paths    *pathfind.Finder
 	budget   *rate.Limiter
 	overflow rate.Sometimes
+	names    atomic.Pointer[map[uint64]string] // see RememberClients
 }
 
 // NewReporter returns a Reporter with a full budget.
@@ -72,9 +74,27 @@ func (x *loss) add(l *volume.LockInfo) bool {
 	return !x.more
 }
 
-func (x *loss) clientName(r registry.View) string {
+// RememberClients keeps the names of a pool's clients at the start of a grace period. A client
+// that returns gets another id, and no record names the holder of its dropped locks any more.
+func (rp *Reporter) RememberClients(r registry.View, pool string) {
+	names := map[uint64]string{}
+	for _, i := range r.Identities() {
+		if r.IdentityPool(i) != pool {
+			continue
+		}
+		for _, record := range r.Clients(i.ID) {
+			names[record.ID] = clientname.In(r, record.ID)
+		}
+	}
+	rp.names.Store(&names)
+}
+
+func (rp *Reporter) clientName(r registry.View, x *loss) string {
 	if o, ok := nlmhost.Decode(x.wire); ok {
 		return clientname.OfHost(x.client, o.Host)
+	}
+	if names := rp.names.Load(); names != nil && (*names)[x.client] != "" {
+		return (*names)[x.client]
 	}
 	return clientname.In(r, x.client)
 }
@@ -120,7 +140,7 @@ func (rp *Reporter) report(message string, r registry.View, v Volume, x *loss) {
 	if len(x.files) == 0 {
 		return
 	}
-	client := x.clientName(r)
+	client := rp.clientName(r, x)
 	hints := map[cluster.Ino]cluster.Ino{}
 	for _, ino := range x.files {
 		hints[ino] = 0

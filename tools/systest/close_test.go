@@ -61,7 +61,7 @@ END`)
 		closed := c.must(victim%3+1, "locks", "close", "/main/"+dir)
 		lost = strings.Contains(closed, "closed /main/"+dir) && strings.Contains(closed, name)
 		c.wait(testtier.Guard, "the seal", func() error {
-			out, err := c.admin(victim%3+1, "dataset", "status", "/main/"+dir, "--json")
+			out, err := c.admin(victim%3+1, "dataset", "status", "/main/"+dir, "-o", "json")
 			if err == nil && !strings.Contains(out, `"sealed"`) {
 				return errors.New(out)
 			}

@@ -84,9 +84,9 @@ func (s ClientState) obstacle(m registry.Move) string {
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
 	case s.RollCall != 0:
 		return fmt.Sprintf("client %016x has yet to say which files it closed before a failover", s.RollCall)
-	case s.Follower != "" && !m.Force:
+	case s.Follower != "": // also with Force, which any NFSv4.0 client of the pool makes necessary
 		return s.Follower + " may still be following the previous move, and its mount could fail: " +
-			"wait for its next request, or repeat the command with --force if it is down"
+			"wait for its next request, or for ten minutes if it is down"
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:

@@ -52,6 +52,7 @@ func TestIgnoredNotices(t *testing.T) {
 
 // TestUnsettledFollower lets a client probe a moved volume. It must hold back the return of that
 // volume from then on, until it calls again after the time that Linux needs to drain its session.
+// A silent client holds it back for ten minutes at most.
 func TestUnsettledFollower(t *testing.T) {
 	x := newStrayRig(t)
 	s, fh := x.from.newSession("Linux NFSv4.2 host"), putfh(x.root)
@@ -70,5 +71,9 @@ func TestUnsettledFollower(t *testing.T) {
 	x.from.advance(time.Minute)
 	expect(s.clientID)
 	s.do(putRoot).is(proto.OK)
+	expect(0)
+
+	s.do(fh, getattr(proto.AttrFSLocations)).is(proto.OK)
+	x.from.advance(10 * time.Minute)
 	expect(0)
 }

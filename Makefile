@@ -177,7 +177,7 @@ generate:
 	$(GO) generate ./...
 	sed -Ei "s/^(version|appVersion): .*/\1: $$(<cmd/hawser/VERSION)/" conf/kubernetes/chart/Chart.yaml
 
-## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults for SOAK_CLUSTER (default 1h)
+## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults and the mix of locks each for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
@@ -191,6 +191,7 @@ soak: packages $(BIN)/minio $(BIN)/weed
 	$(GOTEST) -count=3 -timeout 24h -v -run 'Death|PowerCut|Failover' ./tools/systest
 	$(GOTEST) -timeout 24h -v -run RealWork ./tools/systest
 	HAWSER_SOAK=$(SOAK_CLUSTER) $(GOTEST) -timeout 24h -v -run '^TestSoak$$' ./tools/systest
+	HAWSER_SOAK=$(SOAK_CLUSTER) $(GOTEST) -timeout 24h -v -run '^TestLockMix$$' ./tools/systest
 
 ## latency: enforce the stall limits that tests only log, and time each kind of failover FAULTS times (default 100); needs an idle machine
 FAULTS ?= 100

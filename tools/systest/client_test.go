@@ -34,6 +34,12 @@ func pollInterval() time.Duration {
 // client boots a kernel on tap i.
 func (c *testCluster) client(i int, memory string) *client {
 	c.t.Helper()
+	return c.clientWith(kernel, i, memory)
+}
+
+// clientWith is client for the kernel in a directory.
+func (c *testCluster) clientWith(kernel string, i int, memory string) *client {
+	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	test, _, _ := strings.Cut(c.t.Name(), "/") // the label lets testrun charge the guest's CPU time to the test
@@ -71,6 +77,16 @@ const shortSleeps = `sleep() { case $1 in 0.05 | 0.1) true </run/tick ;; *) comm
 
 // try runs a script in the guest, each command of which must succeed.
 func (k *client) try(limit time.Duration, script string) (string, error) {
+	began := time.Now()
+	out, err := k.tryQuietly(limit, script)
+	if err == nil {
+		k.t.Logf("%6.1f s  %s", time.Since(began).Seconds(), firstLine(script))
+	}
+	return out, err
+}
+
+// tryQuietly is try without a line in the test's log.
+func (k *client) tryQuietly(limit time.Duration, script string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	began := time.Now()
@@ -81,7 +97,6 @@ func (k *client) try(limit time.Duration, script string) (string, error) {
 	if err != nil {
 		return r.Output, fmt.Errorf("after %v: %w\nscript:\n%s\noutput:\n%s", time.Since(began).Round(time.Millisecond), err, script, r.Output)
 	}
-	k.t.Logf("%6.1f s  %s", time.Since(began).Seconds(), firstLine(script))
 	return r.Output, nil
 }
 

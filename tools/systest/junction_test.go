@@ -25,7 +25,14 @@ func startInPools(t *testing.T, clients int, config string, pools ...string) *te
 		withEnv(t, "HAWSER_NODE_POOL="+pools[0])(dir)
 		pools = pools[1:]
 	})
-	c.must(1, "cluster", "init", "--name", t.Name())
+	c.formPools()
+	return c
+}
+
+// formPools makes a cluster of nodes that have their pools in their settings.
+func (c *testCluster) formPools() {
+	c.t.Helper()
+	c.must(1, "cluster", "init", "--name", c.t.Name())
 	for i := 2; i <= len(c.nodes); i++ {
 		c.must(i, "cluster", "join", c.lab.HostAddr(1)+":7420")
 	}
@@ -35,7 +42,6 @@ func startInPools(t *testing.T, clients int, config string, pools ...string) *te
 			return err
 		})
 	}
-	return c
 }
 
 // logged reports whether a node has logged a line that contains text.

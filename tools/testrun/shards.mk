@@ -51,8 +51,10 @@ beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1
 
 system_PACKAGES   := autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra
 system_PROGRAMS   := minio weed helm kube-apiserver etcd
+# TestLockMix has no short form.
+SYSTEM_SKIP = ^TestAgainst$(if $(filter wide,$(HAWSER_TIER)),|^TestLockMix)
 shard-system:
-	@$(SHARD_TEST) -parallel 4 -skip '^TestAgainst' ./tools/systest
+	@$(SHARD_TEST) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 
 MODULE      = $(shell $(GO) list -m)
 SIMULATORS := tools/sim tools/smallmodel tools/powercut datastore/segment cluster/fsm/volume

@@ -34,6 +34,9 @@ var subcommands = map[string]struct {
 	"flood": {"HOST:PORT/VOLUME,... JOBS MILLISECONDS RATE: create empty files over NFS, without a mount, at most RATE a second in each job (0: no limit); print the creates per second", 4, func(a []string) error {
 		return flood(strings.Split(a[0], ","), number(a[1]), time.Duration(number(a[2]))*time.Millisecond, number(a[3]))
 	}},
+	"locker": {"DIR NAME RIVAL,...: count under locks, hold two locks and try those of the rivals", 3, func(a []string) error {
+		return runLocker(a[0], a[1], strings.Split(a[2], ","))
+	}},
 	"relay":    {"HOST:PORT NEXT,...: echo one connection's messages, each after one of the next relays has", 2, func(a []string) error { return relay(a[0], a[1]) }},
 	"serial":   {"DIR OPERATION COUNT: mkdir, create, read, rename, unlink or statfs in one thread; print the operations per second", 3, func(a []string) error { return serial(a[0], a[1], number(a[2])) }},
 	"mmap":     {"FILE: write a file through a shared mapping", 1, func(a []string) error { return mapped(a[0]) }},

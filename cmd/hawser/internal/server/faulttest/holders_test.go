@@ -230,7 +230,8 @@ func recoverAfterChmod(c *testCluster) {
 	}
 }
 
-// recoverWithRestartedHolder lets the holder of a lock get a new id after a recovery, without a reclaim. The event must still name its host.
+// recoverWithRestartedHolder lets the holder of a lock get a new id after a recovery, without a reclaim.
+// The event must still name its host.
 func recoverWithRestartedHolder(c *testCluster) {
 	c.formIdlePools()
 	dial := func() *client.Client {

@@ -13,7 +13,7 @@ import (
 )
 
 // TestMoveBackAwaitsFollower lets a client ask where a volume has gone, and then fall silent, as Linux
-// does until it has arrived. The move back must wait and name the client, and finish after its next request.
+// does until it has arrived. Even a forced move back must wait and name the client, and finish after its next request.
 func TestMoveBackAwaitsFollower(t *testing.T) {
 	scenario(t, "follower", testtier.Seed(t), func(c *testCluster) {
 		c.formIdlePools()
@@ -36,7 +36,7 @@ func TestMoveBackAwaitsFollower(t *testing.T) {
 		c.must(err)
 		reply.Release()
 
-		c.must(errOf(admin.MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-c", Pool: "c"})))
+		c.must(errOf(admin.MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-c", Pool: "c", Force: true})))
 		c.run(3 * time.Second)
 		awaitMove(func(m api.VolumeMove) bool {
 			return m.Phase == "copying" && strings.Contains(m.Waiting, "at 10.0.0.200) may still be following")

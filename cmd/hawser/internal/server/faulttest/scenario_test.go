@@ -86,6 +86,7 @@ var gate = []string{
 	"TestRecover/three",
 	"TestHoldersInRecovery/unlisted",
 	"TestHoldersInRecovery/moved",
+	"TestHoldersInRecovery/jobs",
 	"TestPoolLost/small",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",

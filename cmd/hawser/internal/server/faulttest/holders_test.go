@@ -181,8 +181,11 @@ func recoverUnderSealAndRule(c *testCluster) {
 	c.must(err)
 	var files []*client.File
 	for _, name := range []string{"sealed", "ruled"} {
-		c.must(errOf(nfs.Mkdir(c.ctx(), root, name, 0o777)))
-		files = append(files, c.lockNew(nfs, "in-b/"+name, "f"))
+		dir, err := nfs.Mkdir(c.ctx(), root, name, 0o777)
+		c.must(err)
+		f, err := nfs.CreateFile(c.ctx(), dir, "f", 0o666) // a recovery would keep the open of a locked file
+		c.must(err)
+		files = append(files, f)
 	}
 	rule := lifecycle.Rule{Match: "*", Settle: time.Second, DeleteAfter: time.Second}
 	c.must(errOf(admin.SetLifecycleRule(c.ctx(), api.LifecycleRule{Path: "/in-b/ruled", Rule: rule, Confirmed: true})))
@@ -190,8 +193,12 @@ func recoverUnderSealAndRule(c *testCluster) {
 
 	c.recoverInPoolB(mainVolume + 1)
 	c.run(shortLease - 2*time.Second)
-	if _, err := nfs.Walk(c.ctx(), "in-b/ruled/f"); err != nil {
-		c.fail("the rule has deleted a locked file: %v", err)
+	v, err := c.inPool("b")[0].node.Member().Volume(mainVolume + 1)
+	c.must(err)
+	_, kept := v.View().Lookup(v.View().DirAt("/ruled"), "f")
+	waits := v.View().Seals()[0].State == volume.SealMarking
+	if !kept || !waits {
+		c.fail("before the reclaim, the rule has kept its file: %v, and the seal waits: %v", kept, waits)
 	}
 	for _, f := range files {
 		c.must(f.WriteAll(c.ctx(), 0, []byte("x")))

@@ -77,3 +77,24 @@ func TestUnsettledFollower(t *testing.T) {
 	x.from.advance(10 * time.Minute)
 	expect(0)
 }
+
+// TestFollowerKeepsLease lets two clients ask for a location and fall silent. A conflict must not expire
+// such a client, unless it has called again since or ten minutes have passed.
+func TestFollowerKeepsLease(t *testing.T) {
+	x := newStrayRig(t)
+	silent, arrived := x.from.newSession("silent"), x.from.newSession("arrived")
+	for _, s := range []*sess{silent, arrived} {
+		s.do(putfh(x.root), getattr(proto.AttrFSLocations)).is(proto.OK)
+	}
+	expires := func(s *sess) bool { return x.from.p.ExpireClient(t.Context(), s.clientID) }
+	x.from.advance(drainTime)
+	arrived.do(putRoot).is(proto.OK)
+	x.from.advance(2 * x.from.p.cfg.Lease)
+	if expires(silent) || !expires(arrived) {
+		t.Error("the wrong client has expired")
+	}
+	x.from.advance(10 * time.Minute)
+	if !expires(silent) {
+		t.Error("a silent follower never expires")
+	}
+}

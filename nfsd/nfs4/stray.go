@@ -123,7 +123,10 @@ func (f *followers) expire(now cluster.Time) {
 // referral asks by name, and has no strays. If they could not be relayed, delaying them would hang them.
 func (c *compound) noteFollower() {
 	if c.session != nil && c.presented && c.p.mayRelay(c.call) {
-		c.p.followers.add(c.client.ID, c.cur.Volume, c.p.cfg.Now())
+		now := c.p.cfg.Now()
+		c.p.followers.add(c.client.ID, c.cur.Volume, now)
+		// Linux renews no lease here until it has reached the new pool, although it may have locks in other volumes.
+		c.client.Excuse(now+cluster.Time(drainTime), now+cluster.Time(maxFollow))
 	}
 }
 

@@ -71,6 +71,8 @@ type Client struct {
 	loadedAt cluster.Time // valid if loaded
 	renewed  atomic.Int64 // cluster.Time of the last lease renewal
 
+	excusedFrom, excusedUntil atomic.Int64 // cluster.Time; see Excuse
+
 	mu    sync.Mutex
 	dead  bool
 	opens map[openKey]*Open
@@ -122,6 +124,16 @@ func (c *Client) LockName() string {
 	return c.Owner
 }
 
+// Excuse keeps the lease of a client that cannot renew it from lapsing, until a time or its first renewal at or after from.
+func (c *Client) Excuse(from, until cluster.Time) {
+	c.excusedFrom.Store(int64(from))
+	c.excusedUntil.Store(int64(until))
+}
+
+func (c *Client) isExcused(now cluster.Time) bool {
+	return now < cluster.Time(c.excusedUntil.Load()) && !c.RenewedSince(cluster.Time(c.excusedFrom.Load()))
+}
+
 // RenewedSince reports whether the client has renewed its lease at or after a time.
 func (c *Client) RenewedSince(t cluster.Time) bool { return cluster.Time(c.renewed.Load()) >= t }
 
@@ -152,7 +164,7 @@ func (c *Client) Loaded() bool { return c.loaded }
 
 // lapsed reports whether the client's lease has ended.
 func (m *Manager) lapsed(c *Client, now cluster.Time) bool {
-	return now-cluster.Time(c.renewed.Load()) > m.cfg.Lease
+	return now-cluster.Time(c.renewed.Load()) > m.cfg.Lease && !c.isExcused(now)
 }
 
 // busy reports whether c holds sessions or state. m.mu is held.

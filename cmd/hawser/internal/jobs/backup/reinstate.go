@@ -168,15 +168,25 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 			return fmt.Errorf("seal %q: %w", seal.Path, err)
 		}
 	}
-	for _, path := range slices.Sorted(maps.Values(t.Volume.View().DirPaths(saved.Lifecycle.Unfinished))) {
-		t.report(&s.Lost, "%q was being sealed, imported or migrated, so it is left unsealed and the rules that cover it are paused",
-			t.shownPath(path))
-	}
+	t.reportUnfinished(saved.Lifecycle.Unfinished)
 	for _, rule := range saved.Lifecycle.Rules {
 		s.Rules = append(s.Rules, ruleID(&rule))
 	}
 	s.Protected = true
 	return t.save(ctx)
+}
+
+// reportUnfinished names the trees whose jobs no restore continues. A refresh leaves its dataset sealed until it changes a file.
+func (t *task) reportUnfinished(dirs []cluster.Ino) {
+	view := t.Volume.View()
+	paths := view.DirPaths(dirs)
+	for _, dir := range slices.Sorted(maps.Keys(paths)) {
+		outcome := "was being sealed, imported or migrated, so it is left unsealed"
+		if view.UnderSeal(dir) {
+			outcome = "was about to be refreshed, so it is sealed with its earlier files"
+		}
+		t.report(&t.cursor.Settings.Lost, "%q %s and the rules that cover it are paused", t.shownPath(paths[dir]), outcome)
+	}
 }
 
 // shownPath returns a path within the volume as a short text for a report.

@@ -134,6 +134,22 @@ func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
 	}
 }
 
+// TestRefreshThatHasChangedNothing backs up a dataset whose refresh has yet to lift its seal. The report must not call it unsealed.
+func TestRefreshThatHasChangedNothing(t *testing.T) {
+	s := newSource(t)
+	dataset := s.dir(root, "dataset", cluster.Class{Copies: 1})
+	s.atLevel8(1).rules = Rules{Unfinished: []cluster.Ino{dataset}}
+	s.seal(dataset)
+	s.backUp()
+	d := s.second()
+	d.atLevel8(1)
+	d.restoreWith(0, takeOver)
+	d.finish(TypeRestore)
+	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], "is sealed with its earlier files") {
+		t.Errorf("the report has %q", lost)
+	}
+}
+
 // TestFirstBackupSpansTheUpgrade begins a volume's first backup below level 8, and finishes it afterwards. The
 // cluster's dump must keep the volume's settings until a backup of the volume has them.
 func TestFirstBackupSpansTheUpgrade(t *testing.T) {

@@ -122,8 +122,13 @@ func (p *Program) Remind(id vfs.VolumeID, clients []uint64) {
 		return
 	}
 	for _, client := range clients {
-		if c := p.state.Client(client); c != nil {
-			c.Remind(id, p.cfg.Now())
+		c := p.state.Client(client)
+		if c == nil {
+			continue
+		}
+		c.Remind(id, p.cfg.Now())
+		if c.Loaded() { // it may have asked the previous front-end for the location
+			excuseFollower(c, c.LoadedAt())
 		}
 	}
 }

@@ -98,3 +98,43 @@ func TestFollowerKeepsLease(t *testing.T) {
 		t.Error("a silent follower never expires")
 	}
 }
+
+// TestUnrelayedFollowerKeepsLease lets a client whose requests could not be relayed, as with Kerberos, ask for a
+// location and fall silent. Neither a conflict nor the end of the courtesy time may expire it.
+func TestUnrelayedFollowerKeepsLease(t *testing.T) {
+	fs := new(switchingFS)
+	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
+	s := r.newSession("silent")
+	root := s.root()
+	fs.moved.Store(true)
+	s.do(putfh(root), getattr(proto.AttrFSLocations)).is(proto.OK)
+	r.advance(2 * r.p.cfg.Courtesy)
+	if gone := r.p.state.Expire(r.p.cfg.Now()); len(gone) > 0 || r.p.ExpireClient(t.Context(), s.clientID) {
+		t.Error("the follower has expired")
+	}
+}
+
+// TestFollowerKeepsLeaseAfterFailover reminds a new front-end of two clients with state in a moved volume. The one that
+// stays silent may be following, and must keep its lease for ten minutes. Further reminders must not extend that time.
+func TestFollowerKeepsLeaseAfterFailover(t *testing.T) {
+	w := newWorld(t)
+	silent, arrived, bystander := w.r.newSession("silent"), w.r.newSession("arrived"), w.r.newSession("bystander")
+	w.fnc.die()
+	w.r = newRig(t, func(c *Config) {
+		w.join(c)
+		c.FS = &departedFS{switchingFS{FS: c.FS}}
+	})
+	expiresAfter := func(d time.Duration, s *sess) bool {
+		w.r.advance(d)
+		w.r.p.Remind(departed, []uint64{silent.clientID, arrived.clientID})
+		return w.r.p.ExpireClient(t.Context(), s.clientID)
+	}
+	w.r.advance(drainTime)
+	w.r.p.state.Client(arrived.clientID).Renew(w.r.p.cfg.Now())
+	if expiresAfter(2*w.r.p.cfg.Lease, silent) || !expiresAfter(0, arrived) || !expiresAfter(0, bystander) {
+		t.Error("the wrong client has expired")
+	}
+	if expiresAfter(9*time.Minute, silent) || !expiresAfter(time.Minute, silent) {
+		t.Error("the silent client does not expire ten minutes after the failover")
+	}
+}

@@ -122,12 +122,20 @@ func (f *followers) expire(now cluster.Time) {
 // noteFollower records that the client has asked for the location of the current, absent volume. A
 // referral asks by name, and has no strays. If they could not be relayed, delaying them would hang them.
 func (c *compound) noteFollower() {
-	if c.session != nil && c.presented && c.p.mayRelay(c.call) {
-		now := c.p.cfg.Now()
-		c.p.followers.add(c.client.ID, c.cur.Volume, now)
-		// Linux renews no lease here until it has reached the new pool, although it may have locks in other volumes.
-		c.client.Excuse(now+cluster.Time(drainTime), now+cluster.Time(maxFollow))
+	if c.session == nil || !c.presented {
+		return
 	}
+	now := c.p.cfg.Now()
+	excuseFollower(c.client, now)
+	if c.p.mayRelay(c.call) {
+		c.p.followers.add(c.client.ID, c.cur.Volume, now)
+	}
+}
+
+// excuseFollower keeps the lease of a client that has asked for a location at some time. Linux renews no
+// lease here until it has reached the new pool, although it may have locks in other volumes.
+func excuseFollower(c *state.Client, asked cluster.Time) {
+	c.Excuse(asked+cluster.Time(drainTime), asked+cluster.Time(maxFollow))
 }
 
 // UnsettledFollower returns a client that has asked where a volume has gone, and may not have arrived yet, or 0. Linux

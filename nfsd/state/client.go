@@ -71,7 +71,7 @@ type Client struct {
 	loadedAt cluster.Time // valid if loaded
 	renewed  atomic.Int64 // cluster.Time of the last lease renewal
 
-	excusedFrom, excusedUntil atomic.Int64 // cluster.Time; see Excuse
+	excuse atomic.Pointer[excuse] // the one that ends last, or nil
 
 	mu    sync.Mutex
 	dead  bool
@@ -124,14 +124,22 @@ func (c *Client) LockName() string {
 	return c.Owner
 }
 
+// An excuse holds the arguments of Client.Excuse.
+type excuse struct{ from, until cluster.Time }
+
 // Excuse keeps the lease of a client that cannot renew it from lapsing, until a time or its first renewal at or after from.
+// It has no effect if an earlier call had a later time.
 func (c *Client) Excuse(from, until cluster.Time) {
-	c.excusedFrom.Store(int64(from))
-	c.excusedUntil.Store(int64(until))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if old := c.excuse.Load(); old == nil || old.until < until {
+		c.excuse.Store(&excuse{from, until})
+	}
 }
 
 func (c *Client) isExcused(now cluster.Time) bool {
-	return now < cluster.Time(c.excusedUntil.Load()) && !c.RenewedSince(cluster.Time(c.excusedFrom.Load()))
+	e := c.excuse.Load()
+	return e != nil && now < e.until && !c.RenewedSince(e.from)
 }
 
 // RenewedSince reports whether the client has renewed its lease at or after a time.
@@ -325,6 +333,9 @@ func (m *Manager) Expire(now cluster.Time) []Gone {
 	defer m.mu.Unlock()
 	var gone []Gone
 	for _, c := range m.clients {
+		if c.isExcused(now) {
+			continue
+		}
 		silent := now - cluster.Time(c.renewed.Load())
 		if silent > m.cfg.Lease+m.cfg.Courtesy || !c.confirmedRec && silent > m.cfg.Lease {
 			gone = append(gone, m.remove(c))

@@ -8,3 +8,9 @@ func (l Lock) Note() State {
 	note := stored.Note()
 	return showState(&note)
 }
+
+// DoubtMark returns the state which says that l's owner has reclaimed a lock without a note. See volume.LockOwner.DoubtMark.
+func (l Lock) DoubtMark() State {
+	mark := volume.LockOwner(l.Owner).DoubtMark()
+	return showState(&mark)
+}

@@ -52,6 +52,9 @@ type Config struct {
 	// Monitor, if not nil, durably lists an NFSv3 client that asks the address server for a lock, so
 	// that it can be told of a recovery. It reports whether a grace period has ended without that.
 	Monitor func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
+	// ReclaimLost, if not nil, is told of each lock that is reclaimed during a grace period, and is
+	// then refused or taken away because of another owner's lock.
+	ReclaimLost func(vfs.File, vfs.Lock)
 	// Level returns the feature level of the cluster. If it is nil, the newest level applies.
 	Level func() cluster.Level
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,

@@ -122,29 +122,23 @@ func (c *compound) lock() proto.Status {
 		}
 	}
 	want.Owner, want.Client, want.Wire = l.Digest(), c.client.ID, wireOwner(c.client.ID, l.Owner())
-	blocking := kind == proto.ReadwLt || kind == proto.WritewLt
-	if lost && c.p.inGrace() {
-		sid, st = c.retakeLock(l, want, blocking)
-	} else {
-		sid, st = c.takeLock(l, want, blocking)
+	take := c.tryLock // POSIX lets it fail only if the lock is held
+	switch {
+	case lost && c.p.inGrace():
+		take = c.retakeLock
+	case kind == proto.ReadwLt || kind == proto.WritewLt:
+		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
+	sid, st = c.takeLock(l, want, take)
 	if st != proto.OK {
 		return st
 	}
 	return c.returnStateid(sid)
 }
 
-// retakeLock is takeLock for a reclaim during a grace period.
-func (c *compound) retakeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stateid, proto.Status) {
-	if err := c.p.shared.BeginReclaim(c.call.Context(), c.cur, want); err != nil {
-		c.p.state.Refused(l)
-		return state.Stateid{}, c.lockStatus(err)
-	}
-	sid, st := c.takeLock(l, want, wait)
-	if st == proto.OK {
-		c.p.shared.EndReclaim(c.call.Context(), c.cur, want)
-	}
-	return sid, st
+// retakeLock is tryLock for a reclaim during a grace period.
+func (c *compound) retakeLock(want vfs.Lock) (*vfs.Lock, error) {
+	return c.p.shared.Reclaim(c.call.Context(), c.cur, want, func() (*vfs.Lock, error) { return c.tryLock(want) })
 }
 
 // lockState finds or creates the lock state for a LOCK.
@@ -193,15 +187,9 @@ func (c *compound) recordSeqid(l *state.Lock) proto.Status {
 
 // takeLock takes a lock and records it. A failure leaves no state behind, except that the owner
 // may be queued as a waiter.
-func (c *compound) takeLock(l *state.Lock, want vfs.Lock, wait bool) (state.Stateid, proto.Status) {
+func (c *compound) takeLock(l *state.Lock, want vfs.Lock, take func(vfs.Lock) (*vfs.Lock, error)) (state.Stateid, proto.Status) {
 	want.State = l.Record()
-	var conflict *vfs.Lock
-	var err error
-	if wait {
-		conflict, err = c.lockOrWait(want, l.Owner())
-	} else {
-		conflict, err = c.tryLock(want) // POSIX lets it fail only if the lock is held
-	}
+	conflict, err := take(want)
 	if err != nil {
 		c.p.state.Refused(l)
 		if conflict != nil && errno(err) == cluster.ELOCKED {

@@ -21,9 +21,20 @@ func (l *LockInfo) Note() State {
 	}
 }
 
+// DoubtMark returns the state which says that o has reclaimed a lock without a note. It is deleted
+// with the notes. Unlike a note, it has no Owner.
+func (o LockOwner) DoubtMark() State {
+	other := StateID(o[:len(StateID{})])
+	other[0] = ^other[0]
+	return State{Other: other, Kind: StateLock, Client: NoteClient, Digest: o}
+}
+
 // DroppedLocks yields the locks that have a note, by inode. They have no range. Wire is valid during the call.
 func (v View) DroppedLocks(yield func(*LockInfo) bool) {
 	v.ClientStates(NoteClient, func(ino cluster.Ino, s *State) bool {
+		if len(s.Owner) == 0 { // a DoubtMark
+			return true
+		}
 		d := codec.NewDec(s.Owner)
 		client := d.Uint64()
 		wire := s.Owner[min(len(s.Owner), 8):]

@@ -49,7 +49,7 @@ func (r *request) reclaimsOwnLock(refusal error) bool {
 	}
 	note := r.want.Note()
 	states, _ := r.cfg.FS.States(r.req, r.file) // after an error, the refusal stands
-	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == note.Client && s.Digest == note.Digest })
+	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == note.Client && s.Other == note.Other })
 }
 
 // dialTimeout is short, because it is all that a host costs which no longer exists.

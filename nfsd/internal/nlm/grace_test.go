@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -76,6 +77,83 @@ func TestReclaimOutranksMigrant(t *testing.T) {
 		if err != nil || len(notes) != 1 || notes[0].Digest != moved.Owner {
 			r.t.Errorf("got the notes %+v (%v), want only the migrant's", notes, err)
 		}
+	})
+}
+
+// dropLocks drops the locks of the file as a recovery does, and begins a grace period in which all hosts reclaim.
+func (r *rig) dropLocks() {
+	for {
+		l, _ := r.fs.TestLock(r.root(), r.file, vfs.Lock{End: math.MaxUint64, Exclusive: true})
+		if l == nil {
+			break
+		}
+		r.ok(r.fs.PutState(r.root(), r.file, l.Note()))
+		r.ok(r.fs.Unlock(r.root(), r.file, *l))
+	}
+	r.grace.Store(true)
+	r.a.reclaim, r.b.reclaim, r.c.reclaim = true, true, true
+}
+
+// TestReclaimWithoutNoteYields lets the host a reclaim a range for which b has the note. b must get
+// both of its ranges, whether a comes before, between or after them, and also if another recovery intervenes.
+func TestReclaimWithoutNoteYields(t *testing.T) {
+	for name, order := range map[string]string{"before": "a12", "between": "1a2", "after": "12a", "second recovery": "ara12"} {
+		t.Run(name, func(t *testing.T) {
+			rigTest(t, func(r *rig) {
+				lockByte := func(offset uint64) {
+					r.b.offset, r.b.length = offset, 1
+					r.b.do(procLock, granted)
+				}
+				lockByte(0)
+				lockByte(5)
+				r.dropLocks()
+				r.a.offset = 5
+				answer := granted
+				for _, step := range order {
+					switch step {
+					case 'a':
+						r.a.do(procLock, answer)
+					case 'r':
+						r.dropLocks()
+					case '1':
+						lockByte(0)
+					case '2':
+						lockByte(5)
+						answer = denied
+					}
+				}
+				r.a.do(procLock, denied)
+				r.a.holds("")
+				r.b.holds("w0:0 w5:5")
+			})
+		})
+	}
+}
+
+// TestReclaimAfterMissedGrant recovers a replica that has missed an unlock by b and a grant to a. The host a must get
+// its lock back in spite of b's note, and keep it against c, which has no note either.
+func TestReclaimAfterMissedGrant(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.b.do(procLock, granted)
+		r.dropLocks()
+		r.a.do(procLock, granted)
+		r.c.do(procLock, denied)
+		r.a.holds(wholeFile)
+	})
+}
+
+// TestNoteDisplacesOnlyDoubtfulLocks gives the host a a note for one range, and lets it reclaim another as well.
+// The host b, which has reclaimed that range with a note of its own, must keep it.
+func TestNoteDisplacesOnlyDoubtfulLocks(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.length, r.b.offset = 1, 5
+		r.a.do(procLock, granted)
+		r.b.do(procLock, granted)
+		r.dropLocks()
+		r.b.do(procLock, granted)
+		r.a.offset = 5
+		r.a.do(procLock, denied)
+		r.b.holds("w5:-1")
 	})
 }
 

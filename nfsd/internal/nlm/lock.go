@@ -40,17 +40,9 @@ func (r *request) lock() status {
 	if err := r.checkLockLimit(); err != nil {
 		return statusOf(err)
 	}
-	if r.reclaim {
-		r.block = false
-		if err := r.cfg.BeginReclaim(r.ctx, r.file, r.want); err != nil {
-			return statusOf(err)
-		}
-	}
+	r.block = r.block && !r.reclaim
 	w := r.waiter()
 	st := statusOf(r.acquire(w))
-	if st == granted && r.reclaim {
-		r.cfg.EndReclaim(r.ctx, r.file, r.want)
-	}
 	switch {
 	case st == granted:
 		r.queue.Granted(r.ctx, w)
@@ -74,6 +66,10 @@ func (r *request) dropSharedWaiter() {
 // acquire takes the lock. It returns ELOCKED if the lock is held, or if the request is
 // blocking and an earlier waiter has the turn.
 func (r *request) acquire(w lockwait.Waiter) error {
+	if r.reclaim {
+		_, err := r.cfg.Reclaim(r.ctx, r.file, r.want, func() (*vfs.Lock, error) { return r.attempt(r.fenced.Lock) })
+		return err
+	}
 	if r.block && r.queue.Contended(w) {
 		if _, err := r.attempt(r.cfg.FS.TestLock); err != nil {
 			return err

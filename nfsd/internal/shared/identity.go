@@ -48,9 +48,10 @@ type Identity struct {
 	// Settle waits for the queued closes of those opens of f that conflict with a deny
 	// mode. It returns EAGAIN while that is undecided. It may be nil.
 	Settle func(ctx context.Context, f vfs.File, deny uint8) error
-	// Grace and Monitor are those of nfs4.Config. Each may be nil.
-	Grace   func() bool
-	Monitor func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
+	// Grace, Monitor and ReclaimLost are those of nfs4.Config. Each may be nil.
+	Grace       func() bool
+	Monitor     func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
+	ReclaimLost func(vfs.File, vfs.Lock)
 
 	Level  func() cluster.Level // the feature level; nil: the newest
 	Now    func() cluster.Time

@@ -235,6 +235,17 @@ func (k *graceKeeper) reportLostLocks(r registry.View) {
 	}
 }
 
+// reportLostReclaim implements nfs4.Config.ReclaimLost.
+func (f *FrontEnd) reportLostReclaim(file vfs.File, l vfs.Lock) {
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return // the node is stopping
+	}
+	if v, err := f.cfg.Member.Volume(file.Volume); err == nil {
+		f.cfg.LostLocks.ReclaimLost(r, v, &volume.LockInfo{Ino: file.Ino, Client: l.Client, Wire: l.Wire})
+	}
+}
+
 // hasReclaimingClients reports whether any NFSv4 client of the pool may have more to reclaim.
 func (k *graceKeeper) hasReclaimingClients(r registry.View) bool {
 	unfinished := func(record cluster.ClientRecord) bool { return state.MayNeedGrace(record, k.grace.index) }

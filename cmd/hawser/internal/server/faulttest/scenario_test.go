@@ -87,6 +87,7 @@ var gate = []string{
 	"TestHoldersInRecovery/unlisted",
 	"TestHoldersInRecovery/moved",
 	"TestHoldersInRecovery/jobs",
+	"TestStaleReclaim/broken",
 	"TestPoolLost/small",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",

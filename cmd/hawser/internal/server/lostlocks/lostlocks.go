@@ -106,6 +106,13 @@ func (rp *Reporter) Releasing(r registry.View, v Volume, client uint64) {
 	rp.report("releasing a lock that its client has not unlocked", r, v, &x)
 }
 
+// ReclaimLost reports a reclaimed lock that is refused or taken away because of another owner's lock.
+func (rp *Reporter) ReclaimLost(r registry.View, v Volume, l *volume.LockInfo) {
+	var x loss
+	x.add(l)
+	rp.report("a client has lost a reclaimed lock to another holder; restart its program", r, v, &x)
+}
+
 // Unreclaimed reports the locks that a recovery has dropped in a volume, and that no client has reclaimed.
 func (rp *Reporter) Unreclaimed(r registry.View, v Volume) {
 	view, losses := v.View(), map[uint64]*loss{}

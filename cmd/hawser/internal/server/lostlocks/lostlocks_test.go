@@ -80,7 +80,7 @@ func TestReportsAreBounded(t *testing.T) {
 }
 
 // TestOnlyUnreclaimedLocksAreReported leaves the notes of three locks. The first has been reclaimed under another digest,
-// and another process has locked the file of the second. Only the second and the third may be reported.
+// and another process has locked the file of the second. Only the second and the third may be reported, and no doubt mark.
 func TestOnlyUnreclaimedLocksAreReported(t *testing.T) {
 	f := newFixture(t)
 	reclaimed, taken, free := f.newLock("reclaimed"), f.newLock("taken"), f.newLock("free")
@@ -88,6 +88,8 @@ func TestOnlyUnreclaimedLocksAreReported(t *testing.T) {
 		dropped := volume.LockInfo{Owner: volume.LockOwner{2}, Client: l.Client, Wire: l.Wire}
 		f.do(volume.PutState{Ino: l.Ino, State: dropped.Note()})
 	}
+	f.do(volume.PutState{Ino: reclaimed.Ino, State: volume.LockOwner{3}.DoubtMark()})
+	f.do(volume.PutState{Ino: free.Ino, State: volume.LockOwner{3}.DoubtMark()})
 	taken.Wire = nlmhost.Owner{SVID: 1}.Encode()
 	f.do(reclaimed)
 	f.do(taken)

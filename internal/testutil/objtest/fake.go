@@ -50,6 +50,15 @@ type Fake struct {
 // New returns an empty store.
 func New() *Fake { return &Fake{objects: map[string]object{}, counts: map[objstore.Op]int{}} }
 
+// Clone returns a Fake with the objects that f has at one moment. It has no fault, and has counted no request.
+func (f *Fake) Clone() *Fake {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	clone := New()
+	clone.objects, clone.deleted = maps.Clone(f.objects), maps.Clone(f.deleted)
+	return clone
+}
+
 // SetFault makes every request call fault first, unless that is nil. It may block or use f.
 func (f *Fake) SetFault(fault func(Request) error) {
 	f.mu.Lock()

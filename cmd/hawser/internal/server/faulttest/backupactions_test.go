@@ -1,11 +1,12 @@
 package faulttest
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 )
@@ -26,27 +27,50 @@ func backUp(w *world) bool {
 func (w *world) beginBackup(full bool, keep uint32) {
 	w.awaitJobs(backupJob)
 	w.note("back up with full=%v", full)
-	newest := func() (id uint32) {
-		for _, s := range w.mainSnapshots().Snapshots {
-			if strings.HasPrefix(s.Name, "hawser-backup-") {
-				id = max(id, s.ID)
-			}
-		}
-		return id
-	}
-	before := newest()
+	isOurs := func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && !isSiteJob(j) }
+	before := w.backupSnapshot("main", isOurs)
 	w.backup = w.capture()
 	administer(w, w.admin().CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Key: w.currentKey(), Confirmed: true})
-	w.await(func() string {
-		if newest() == before {
-			return fmt.Sprintf("the backup has no snapshot: %+v", w.backupJob("/main", backup.TypeBackup, ""))
-		}
-		return ""
-	})
+	w.awaitBackupSnapshot("main", isOurs, before)
 	w.expect(backupJob, func() string { return w.unlessDone("/main", backup.TypeBackup, "") })
 	if w.standby {
 		w.expectStandby()
 	}
+}
+
+// backupSnapshot returns the newest snapshot that the matching job of a volume is certain to back up, or 0. A job
+// that fails before it has stored the volume's settings takes another snapshot.
+func (w *world) backupSnapshot(name string, match func(api.BackupJob) bool) volume.SnapshotID {
+	jobs := administer(w, w.admin().BackupJobs, name)
+	i := slices.IndexFunc(jobs, match)
+	if i < 0 {
+		return 0
+	}
+	type source struct {
+		Snapshot           volume.SnapshotID
+		Contents, Settings json.RawMessage
+	}
+	var cursor struct{ Last, Pending source }
+	for _, j := range w.view(name).Jobs(backup.TypeBackup) {
+		if j.ID == jobs[i].ID && len(j.Cursor) > 0 {
+			w.must(json.Unmarshal(j.Cursor, &cursor))
+		}
+	}
+	if cursor.Pending.Contents != nil && cursor.Pending.Settings == nil {
+		return cursor.Last.Snapshot
+	}
+	return max(cursor.Last.Snapshot, cursor.Pending.Snapshot)
+}
+
+// awaitBackupSnapshot waits until backupSnapshot returns another snapshot than before.
+func (w *world) awaitBackupSnapshot(name string, match func(api.BackupJob) bool, before volume.SnapshotID) (id volume.SnapshotID) {
+	w.await(func() string {
+		if id = w.backupSnapshot(name, match); id == before {
+			return fmt.Sprintf("the backup has no snapshot: %+v", administer(w, w.admin().BackupJobs, name))
+		}
+		return ""
+	})
+	return id
 }
 
 // needBackup waits until there is a finished backup, and nothing else uses it.
@@ -59,7 +83,8 @@ func (w *world) needBackup() {
 
 func (w *world) backupJob(volume, jobType, target string) (job api.BackupJob) {
 	jobs := administer(w, w.admin().BackupJobs, volume)
-	if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Type == jobType && j.Target == target }); i >= 0 {
+	i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Type == jobType && j.Target == target && !isSiteJob(j) })
+	if i >= 0 {
 		job = jobs[i]
 	}
 	return job

@@ -55,8 +55,10 @@ var bucketFaults = []bucketFault{
 	{"fails deletions", objstore.OpDelete, 100, errOutage},
 }
 
-func newBucket(seed uint64) *bucket {
-	b := &bucket{Fake: objtest.New(), rng: rand.New(rand.NewPCG(seed, 0))}
+func newBucket(seed uint64) *bucket { return bucketWith(objtest.New(), seed) }
+
+func bucketWith(objects *objtest.Fake, seed uint64) *bucket {
+	b := &bucket{Fake: objects, rng: rand.New(rand.NewPCG(seed, 0))}
 	b.SetFault(func(r objtest.Request) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()

@@ -257,7 +257,7 @@ func moveAfterLostClose(c *testCluster) {
 	w := newWorld(c, 3)
 	defer w.unmount()
 	node := w.pick(w.machines)
-	addAwayPool(w)
+	w.addPools(awayPool)
 	nfs := w.clientOf(node)
 	defer nfs.Abort()
 	w.loseClose(node, w.openNew(nfs, "three/lost"))

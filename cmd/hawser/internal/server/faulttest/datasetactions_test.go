@@ -15,8 +15,9 @@ const sourcePrefix = "sources/"
 
 // A dataset is the source of an imported entry.
 type dataset struct {
-	prefix string
-	copied bool
+	prefix    string
+	copied    bool
+	refreshed bool
 	// needed means that a snapshot or a backup may read the objects, so none must change.
 	needed bool
 }
@@ -92,6 +93,7 @@ func refreshDataset(w *world) bool {
 		w.putSource(e, base)
 	}
 	w.putSource(e, w.newName("f"))
+	e.dataset.refreshed = true
 	w.beginImport(name, true)
 	return true
 }

@@ -88,7 +88,7 @@ func (w *world) awaitClusterBackup(volume string) {
 	})
 }
 
-// replaceCluster destroys all machines, and forms a cluster of new ones.
+// replaceCluster destroys all machines, and forms a cluster of new ones in the same pools.
 func (w *world) replaceCluster() {
 	w.unmount()
 	for _, m := range w.machines {
@@ -96,9 +96,15 @@ func (w *world) replaceCluster() {
 	}
 	w.background.Wait()
 	w.must(w.audit.violated())
-	nodes := len(w.machines)
+	lost := w.machines
 	w.machines, w.voters, w.audit = nil, nil, logAudit{}
-	w.found(nodes)
+	for _, old := range lost {
+		m := w.newMachine()
+		m.conf.Node.Pool = old.pool()
+		w.machines = append(w.machines, m)
+		m.start()
+	}
+	w.initialize()
 }
 
 var errInterrupted = errors.New("the command was interrupted")

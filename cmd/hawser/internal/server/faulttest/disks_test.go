@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -112,10 +111,9 @@ func (m *machine) replaceStore() {
 	c.note("replace store %d of %s", old, m)
 	m.wipeStore()
 	m.start()
-	cfg := m.conf
-	m.node.Configured(func() (conf.Config, error) { return cfg, nil })
+	m.saveConfig()
 	c.retry("disk add", func() error {
-		_, err := m.node.Backend().AddDisk(c.ctx(), api.FolderRequest{Folder: cfg.Node.Disks[0], Replaces: old})
+		_, err := m.node.Backend().AddDisk(c.ctx(), api.FolderRequest{Folder: m.conf.Node.Disks[0], Replaces: old})
 		return err
 	})
 	c.removeStore(old)

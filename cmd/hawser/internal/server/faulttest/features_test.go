@@ -32,7 +32,10 @@ var features = []feature{
 	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota, outlastGrace}},
 	{name: "seals", actions: []action{sealEntry, sealEntry, unsealEntry}},
 	{name: "import", actions: []action{importDataset, refreshDataset}},
-	{name: "migrate", actions: []action{migrateEntry, migrateAgain, migrateList, migrateBesideOthers, migrateIntoBrake}, remove: removeSharedCopies},
+	{
+		name: "migrate", remove: removeSharedCopies,
+		actions: []action{migrateEntry, migrateAgain, migrateList, migrateBesideOthers, migrateIntoBrake, migrateDisplacing},
+	},
 	{name: "conversions", actions: []action{convert, convert}, nodes: 4},
 	{name: "cold", actions: []action{offload, offload, recall}},
 	{name: "snapshots", actions: []action{takeSnapshot, readSnapshot, deleteSnapshot}},
@@ -47,6 +50,7 @@ var features = []feature{
 	{name: "purge", actions: []action{purgeScratch}, remove: removeScratch},
 	{name: "undo", actions: []action{purgeAndUndo}, remove: removeNetted},
 	{name: "lifecycle", actions: []action{setRule, finishEntry, finishEntry, pinEntry}, remove: removeRules},
+	{name: "operations", actions: []action{maintainNode, restartCluster, resizeCaches, replaceDisk}},
 }
 
 // fileActions are part of every scenario.
@@ -110,7 +114,7 @@ func seeds(t *testing.T, count uint64, run func(seed uint64)) {
 
 // playFeatures runs all actions of some features in a random order, for at least a number
 // of rounds and until each feature has had an effect. Faults hit the jobs that they start.
-// At the end, the cluster is lost, and a new one must bring back the state before the removals.
+// The cluster is also lost at a random moment, and at the end a new one must bring back its last backups.
 func playFeatures(c *testCluster, chosen []feature, rounds int) {
 	type step struct {
 		feature string
@@ -131,9 +135,16 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 			f.setUp(w)
 		}
 	}
+	firstBackup := c.rng.IntN(rounds) // the rounds before it need not have any snapshot
 	for round := 0; round < rounds || len(unused) > 0; round++ {
 		if round == rounds+10 {
 			c.fail("these features found nothing to work on: %v", unused)
+		}
+		if round == firstBackup {
+			w.beginSiteBackups()
+			for _, act := range siteActions {
+				steps = append(steps, step{"site", act})
+			}
 		}
 		for _, s := range shuffled(c.rng, steps) {
 			if s.act(w) {
@@ -144,18 +155,13 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 			}
 		}
 	}
+	w.endSiteBackups()
 	w.checkSettledState()
-	onePool, site := len(w.inPool("")) == len(w.machines), savedSite{}
-	if onePool {
-		site = w.backUpSite()
-	}
 	for _, f := range slices.Backward(features) {
 		if f.remove != nil {
 			f.remove(w)
 		}
 	}
 	w.deleteEverything()
-	if onePool {
-		w.restoreSite(site)
-	}
+	w.restoreSite()
 }

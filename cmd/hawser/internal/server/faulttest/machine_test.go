@@ -178,7 +178,7 @@ func (m *machine) crash(powerCut bool) {
 		m.c.must(powerloss.Copy(data, m.conf.Node.Data))
 	}
 	m.unwatchSyncs()
-	store, err := m.store.afterCrash(m.conf.Node.Disks[0], powerCut)
+	store, err := m.store.afterCrash(filepath.Dir(m.conf.Node.Disks[0]), powerCut)
 	m.c.must(err)
 	m.crashed.Store(true)
 	m.noteDurable(term)

@@ -131,6 +131,69 @@ func migrateIntoBrake(w *world) bool {
 	return true
 }
 
+// migrateDisplacing migrates with --delete after the source has renamed a directory over another one. That is a deletion: the
+// brake must hold a large one with both directories in place, and the record and the trash must have the files under their paths.
+func migrateDisplacing(w *world) bool {
+	name, data, braked := w.newName(sharedCopyPrefix), w.someData(), w.rng.IntN(3) == 0
+	dir, at := filepath.Join(w.dir, migrationSources, name), api.NewFilePath(inMain(name))
+	w.note("migrate %s with a displaced directory, braked=%v", name, braked)
+	next, current := &entry{files: map[string]*file{"new": {data: data}}}, &entry{files: map[string]*file{"old": {data: w.someData()}}}
+	for i := 0; braked && i <= safety.BrakeFloor; i++ {
+		current.files[fmt.Sprint(i)] = &file{}
+	}
+	for sub, e := range map[string]*entry{"next": next, "current": current} {
+		w.must(os.MkdirAll(filepath.Join(dir, sub), 0o755))
+		for base, f := range e.files {
+			w.must(os.WriteFile(filepath.Join(dir, sub, base), f.data, 0o644))
+		}
+	}
+	unlessIn := func(state api.MigrationState, want ...string) string {
+		m, err := w.admin().Migration(w.ctx(), inMain(name))
+		if m.State != state {
+			return fmt.Sprintf("the migration to %s is not %s: %+v (error: %v)", name, state, m, err)
+		}
+		nfs := w.nfs()
+		if got := sortedKeys(w.list(nfs, w.handle(nfs, inMain(name)))); !slices.Equal(got, want) {
+			w.fail("%s has the entries %q while its migration is %s, want %q", name, got, state, want)
+		}
+		return ""
+	}
+	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: at, Options: migrate.Options{Delete: true}}
+	administer(w, w.admin().BeginMigration, req)
+	w.await(func() string { return unlessIn(api.MigrationDone, "current", "next") })
+	nfs, displaced := w.nfs(), inMain(path.Join(name, "current"))
+	inodes := map[*file]uint64{next.files["new"]: w.list(nfs, w.handle(nfs, inMain(path.Join(name, "next"))))["new"].Fileid}
+	w.must(os.RemoveAll(filepath.Join(dir, "current")))
+	w.must(os.Rename(filepath.Join(dir, "next"), filepath.Join(dir, "current")))
+	administer(w, w.admin().BeginMigration, req)
+	w.expect(entryJob, func() string {
+		if braked {
+			if missing := unlessIn(api.MigrationHeld, "current", "next"); missing != "" {
+				return missing
+			}
+			nfs := w.nfs()
+			if got := len(w.list(nfs, w.handle(nfs, displaced))); got != len(current.files) {
+				w.fail("%s has %d of its %d files while the brake holds", displaced, got, len(current.files))
+			}
+			administer(w, w.admin().ChangeDeletions, api.DeletionsRequest{FilePath: at, Action: api.ConfirmDeletions}, cluster.ENOENT)
+			braked = false
+		}
+		if missing := unlessIn(api.MigrationDone, "current"); missing != "" {
+			return missing
+		}
+		w.checkEntry(w.nfs(), displaced, next, inodes)
+		old := path.Join(displaced, "old")
+		if got := w.deletedBelow(name); !slices.Contains(got, old) {
+			w.fail("the record of deletions has %q, but not %s", got, old)
+		}
+		administer(w, w.admin().UndoRemoval, api.RemovalRequest{FilePath: api.NewFilePath(old)}, cluster.ENOENT)
+		next.files["old"] = current.files["old"]
+		w.checkEntry(w.nfs(), displaced, next, inodes)
+		return ""
+	})
+	return true
+}
+
 // checkDryRun compares the findings of a dry run, as "KIND PATH" in order, with want.
 func (w *world) checkDryRun(req api.MigrationRequest, want ...string) {
 	var got []string

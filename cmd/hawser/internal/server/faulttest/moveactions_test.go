@@ -14,25 +14,34 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// awayPool has a single node, so new volumes are not placed there.
-const awayPool = "away"
+// The volume moves to awayPool, and thirdPool keeps the quorum of group 0 during a recovery. New volumes
+// are not placed in a pool with a single node.
+const awayPool, thirdPool = "away", "third"
 
-// TestFeaturesWithMoves moves the volume between pools while the jobs of random features run.
+// TestFeaturesWithMoves moves the volume between pools, and recovers its pool, while the jobs of random features run.
 func TestFeaturesWithMoves(t *testing.T) {
-	moves := feature{name: "moves", actions: []action{moveAndReturn, moveAndReturn}, setUp: addAwayPool}
+	moves := feature{name: "moves", actions: []action{moveAndReturn, moveAndReturn, recoverOwnPool}}
+	moves.setUp = func(w *world) { w.addPools(awayPool, thirdPool) }
 	seeds(t, 3, func(seed uint64) {
 		scenario(t, strconv.FormatUint(seed, 10), seed, func(c *testCluster) {
-			playFeatures(c, append(shuffled(c.rng, features)[:len(features)/2], moves), 2)
+			chosen := append(shuffled(c.rng, features)[:len(features)/2], moves)
+			for i := range chosen {
+				chosen[i].nodes = 0 // a recovery needs a pool of three, and the other pools have disks too
+			}
+			playFeatures(c, chosen, 2)
 		})
 	})
 }
 
-func addAwayPool(w *world) {
-	m := w.newMachine()
-	m.conf.Node.Pool = awayPool
-	m.start()
-	w.must(m.node.Backend().Join(w.ctx(), api.JoinRequest{Address: w.machines[0].peerAddr()}))
-	w.machines = append(w.machines, m)
+// addPools adds a node to each of some pools.
+func (w *world) addPools(pools ...string) {
+	for _, pool := range pools {
+		m := w.newMachine()
+		m.conf.Node.Pool = pool
+		m.start()
+		w.must(m.joinThrough(w.machines[0]))
+		w.machines = append(w.machines, m)
+	}
 	w.awaitWell()
 }
 
@@ -92,7 +101,7 @@ func (w *world) whileDelegated(move func()) {
 func (w *world) awaitObstacle(held, reason string) {
 	w.await(func() string {
 		status, err := w.admin().MoveStatus(w.ctx(), "main")
-		if err == nil && status.Pool == awayPool {
+		if err == nil && status.Pool != registry.PoolTitle(w.pool) {
 			w.fail("the volume has moved although a client holds %s: %+v", held, status)
 		}
 		if !strings.Contains(status.Waiting, reason) {

@@ -87,19 +87,23 @@ func (w *world) refuseUndoUnder(top string) {
 
 // checkRecorded checks that the record of deletions has a file once.
 func (w *world) checkRecorded(name string) {
-	var got []string
+	if got := w.deletedBelow(path.Dir(name)); !slices.Equal(got, []string{inMain(name)}) {
+		w.fail("the record of deletions has %q, want %s", got, name)
+	}
+}
+
+// deletedBelow returns the paths that the record of deletions has below a directory.
+func (w *world) deletedBelow(dir string) (got []string) {
 	w.retry("the record of deletions", func() error {
 		got = nil
-		_, err := w.admin().DeletionLog(w.ctx(), api.DeletionQuery{FilePath: api.NewFilePath(inMain(path.Dir(name)))}, func(e api.DeletionEvent) {
+		_, err := w.admin().DeletionLog(w.ctx(), api.DeletionQuery{FilePath: api.NewFilePath(inMain(dir))}, func(e api.DeletionEvent) {
 			for _, d := range e.Deletions {
 				got = append(got, d.Path)
 			}
 		})
 		return err
 	})
-	if !slices.Equal(got, []string{inMain(name)}) {
-		w.fail("the record of deletions has %q, want %s", got, name)
-	}
+	return got
 }
 
 func removeNetted(w *world) {

@@ -43,8 +43,10 @@ func removeRules(w *world) {
 }
 
 // finishEntry writes an entry's marker, in an area with a rule.
-func finishEntry(w *world) bool {
-	name, e := w.someEntry(func(e *entry) bool { return !e.sealed && e.files[marker] == nil })
+func finishEntry(w *world) bool { return w.finishSome(anyEntry) }
+
+func (w *world) finishSome(match func(*entry) bool) bool {
+	name, e := w.someEntry(func(e *entry) bool { return match(e) && !e.sealed && e.files[marker] == nil })
 	if e == nil {
 		return false
 	}

@@ -85,10 +85,10 @@ func (w *world) placement() string {
 	return text
 }
 
-// eachFile passes the output of `hawser file` for each live file to visit.
+// eachFile passes the output of `hawser file` for each file of the steady entries to visit.
 func (w *world) eachFile(visit func(name string, e *entry, f *file, got api.File)) {
 	w.t.Helper()
-	for _, dir := range sortedKeys(w.live) {
+	for _, dir := range w.live.names(isSteady) {
 		e := w.live[dir]
 		for _, base := range sortedKeys(e.files) {
 			name := path.Join(dir, base)
@@ -197,12 +197,7 @@ func (w *world) deleteEverything() {
 // removed files are no longer kept for the clients of a crashed node, and data that a rule has
 // left to the default remote_after is due. The new leaders also search for what crashes have left.
 func (w *world) skipHour() {
-	for m, nfs := range w.sessions { // their leases would expire
-		if nfs != nil {
-			w.must(nfs.Close(w.ctx()))
-		}
-		delete(w.sessions, m)
-	}
+	w.closeSessions()      // their leases would expire
 	w.run(2 * time.Second) // the running nodes release the files
 	for _, m := range w.machines {
 		m.powerOff()

@@ -52,6 +52,7 @@ type world struct {
 	quotas    map[string]bool
 	rules     map[string]bool
 	pinned    map[string]string // by area, the entry that its symbolic link points to
+	site      site
 }
 
 // An outcome is what a background job must achieve.
@@ -158,6 +159,16 @@ func (w *world) unmount() {
 	for m, nfs := range w.sessions {
 		if nfs != nil {
 			_ = nfs.Abort() // never fails
+		}
+		delete(w.sessions, m)
+	}
+}
+
+// closeSessions is unmount for clients that tell the servers.
+func (w *world) closeSessions() {
+	for m, nfs := range w.sessions {
+		if nfs != nil {
+			w.must(nfs.Close(w.ctx()))
 		}
 		delete(w.sessions, m)
 	}

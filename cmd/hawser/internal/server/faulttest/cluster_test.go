@@ -57,6 +57,7 @@ type testCluster struct {
 	volatile bool
 	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
 	collect  collect.Pace       // of the garbage collectors of new processes
+	level    cluster.Level      // of a new cluster, until it is upgraded; 0 is the newest
 	audit    logAudit
 	bucket   *bucket // behind every remote; may be nil
 

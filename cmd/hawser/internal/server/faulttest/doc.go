@@ -40,7 +40,8 @@
 //
 // The model-based test in features_test.go uses the same nodes for another purpose. It
 // interleaves the actions of the data features under crashes and a failing bucket, and
-// compares the results with a model. Each run ends with the restore of the cluster (sitebackup_test.go).
+// compares the results with a model. Each run ends with the restore of the cluster (sitebackup_test.go),
+// and some runs have clients with locks (lockoracle_test.go).
 //
 // The seed determines the faults, the workload and the latencies. It does not determine
 // how goroutines are scheduled, nor Raft's election timeouts, so a replay may need -count.

@@ -136,11 +136,15 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 		}
 	}
 	firstBackup := c.rng.IntN(rounds) // the rounds before it need not have any snapshot
+	if c.level != 0 {
+		firstBackup = rounds - 1
+	}
 	for round := 0; round < rounds || len(unused) > 0; round++ {
 		if round == rounds+10 {
 			c.fail("these features found nothing to work on: %v", unused)
 		}
 		if round == firstBackup {
+			w.upgrade() // the backups of earlier levels lack much of what the model checks
 			w.beginSiteBackups()
 			for _, act := range siteActions {
 				steps = append(steps, step{"site", act})
@@ -157,6 +161,9 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 	}
 	w.endSiteBackups()
 	w.checkSettledState()
+	if w.locks != nil {
+		stopLockHosts(w)
+	}
 	for _, f := range slices.Backward(features) {
 		if f.remove != nil {
 			f.remove(w)

@@ -367,6 +367,7 @@ const (
 	nlmProgram, nlmVersion = 100021, 4
 	nlmLock, nlmUnlock     = 2, 4
 	nlmGranted, nlmDenied  = 0, 1
+	nlmGrace               = 4
 	nlmStaleHandle         = 7
 )
 
@@ -389,34 +390,52 @@ func (k *locker) reclaimIfNotified(ctx context.Context) error {
 	return nil
 }
 
-// callNLM locks or unlocks a range. It never asks to wait, because the server would call back
-// over the real network.
+// callNLM locks or unlocks a range.
 func (k *locker) callNLM(ctx context.Context, proc uint32, w wish, process uint32, reclaim bool) error {
+	args := nlmArgs{host: "client", state: 1, fh: k.fh, owner: k.owner, process: 2*uint32(k.id) + process, wish: w, reclaim: reclaim}
+	return calls3{k.nfs, &k.xid}.nlm(ctx, proc, args)
+}
+
+// nlmArgs are the arguments of a lock or an unlock.
+type nlmArgs struct {
+	host    string
+	state   uint32 // of the host's status monitor
+	fh      client.FH
+	owner   []byte
+	process uint32
+	wish
+	reclaim bool
+}
+
+// nlm never asks to wait for a lock, because the server would call back over the real network.
+func (c calls3) nlm(ctx context.Context, proc uint32, a nlmArgs) error {
 	encode := func(e *xdr.Encoder) {
 		e.Opaque(nil) // the cookie
 		if proc == nlmLock {
 			e.Bool(false) // do not wait
-			e.Bool(w.exclusive)
+			e.Bool(a.exclusive)
 		}
-		e.String("client")
-		e.Opaque(k.fh)
-		e.Opaque(k.owner)
-		e.Uint32(2*uint32(k.id) + process)
-		e.Uint64(w.first)
-		e.Uint64(w.last - w.first + 1)
+		e.String(a.host)
+		e.Opaque(a.fh)
+		e.Opaque(a.owner)
+		e.Uint32(a.process)
+		e.Uint64(a.first)
+		e.Uint64(a.last - a.first + 1)
 		if proc == nlmLock {
-			e.Bool(reclaim)
-			e.Uint32(1) // the host's NSM state
+			e.Bool(a.reclaim)
+			e.Uint32(a.state)
 		}
 	}
 	r := oncrpc.Request{Program: nlmProgram, Version: nlmVersion, Procedure: proc, Encode: encode}
-	return calls3{k.nfs, &k.xid}.call(ctx, r, func(d *xdr.Decoder) error {
+	return c.call(ctx, r, func(d *xdr.Decoder) error {
 		d.Opaque(0) // the cookie
 		switch status := d.Uint32(); status {
 		case nlmGranted:
 			return nil
 		case nlmDenied:
 			return proto.ErrDenied
+		case nlmGrace:
+			return proto.ErrGrace
 		case nlmStaleHandle:
 			return proto.ErrStale
 		default:

@@ -126,6 +126,7 @@ func (m *machine) start() {
 	}
 	log := slog.New(hookedHandler{handler, freezer.engaged, hook}).With("on", m.name)
 	host.OnApply, host.Collect = m.c.audit.observer(m.name, m.crashed), m.c.collect
+	host.InitialLevel = m.c.level
 	checkDurable := m.expectDurable()
 	n, err := node.Start(m.conf, "test", nil, log, node.WithHost(host), node.WithLogOutput(m.output))
 	m.c.must(err)

@@ -51,6 +51,27 @@ func restartCluster(w *world) bool {
 	return true
 }
 
+// upgrade raises the feature level after a rolling restart, unless the cluster has the newest.
+func (w *world) upgrade() {
+	if w.level == 0 {
+		return
+	}
+	w.note("upgrade from level %d", w.level)
+	for _, m := range shuffled(w.rng, w.machines) {
+		m.stop()
+		m.start()
+		w.awaitVoters()
+	}
+	w.retry("upgrade finish", func() error { return errOf(w.admin().FinishUpgrade(w.ctx())) })
+	w.await(func() string {
+		if i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.node.Member().Level() < cluster.NewestLevel }); i >= 0 {
+			return fmt.Sprintf("%s does not have the new level", w.machines[i])
+		}
+		return ""
+	})
+	w.level = 0
+}
+
 // saveConfig gives the running process a configuration file with the machine's current settings.
 func (m *machine) saveConfig() {
 	cfg := m.conf

@@ -53,6 +53,7 @@ type world struct {
 	rules     map[string]bool
 	pinned    map[string]string // by area, the entry that its symbolic link points to
 	site      site
+	locks     *lockOracle // nil without locksFeature
 }
 
 // An outcome is what a background job must achieve.
@@ -144,8 +145,9 @@ func (w *world) someServer() *machine {
 }
 
 // nfs returns a client of a random node.
-func (w *world) nfs() *client.Client {
-	m := w.someServer()
+func (w *world) nfs() *client.Client { return w.nfsOf(w.someServer()) }
+
+func (w *world) nfsOf(m *machine) *client.Client {
 	if w.sessions[m] == nil {
 		w.retry("mount", func() (err error) {
 			w.sessions[m], err = client.Dial(w.ctx(), netip.AddrPortFrom(m.addr, nfsPort).String(), client.Options{Slots: 2, MaxIO: 128 << 10, Dial: w.clients.Dial})

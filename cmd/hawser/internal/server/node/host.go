@@ -43,6 +43,8 @@ type Host struct {
 	ProbeNode func(ctx context.Context, local, remote netip.AddrPort) (bool, error)
 	// OnApply sees each command that the node applies, with its result.
 	OnApply func(cluster.GroupID, cluster.Entry, []byte)
+	// InitialLevel replaces the feature level of a cluster that the node creates, so that a test can upgrade it.
+	InitialLevel cluster.Level
 	// Collect replaces the pace of garbage collection, which has no setting.
 	Collect collect.Pace
 }

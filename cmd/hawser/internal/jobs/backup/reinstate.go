@@ -169,6 +169,10 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 		}
 	}
 	t.reportUnfinished(saved.Lifecycle.Unfinished)
+	for _, path := range saved.Converting {
+		t.report(&s.Lost, "%q was being converted, so some files can have their earlier class: repeat `hawser class set --convert`",
+			gapText(bytename.Escape(string(path))))
+	}
 	for _, rule := range saved.Lifecycle.Rules {
 		s.Rules = append(s.Rules, ruleID(&rule))
 	}

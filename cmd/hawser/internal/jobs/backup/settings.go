@@ -22,6 +22,8 @@ type settings struct {
 	Defaults  map[volume.QuotaKind]volume.DefaultQuota `json:"default_quotas,omitempty"`
 	Seals     []savedSeal                              `json:"seals,omitempty"`
 	Lifecycle Rules                                    `json:"lifecycle,omitzero"`
+	// Converting has the paths of the running conversions, for display. No restore continues them.
+	Converting []rawText `json:"converting,omitempty"`
 	// A restore takes exports and junctions from the cluster's configuration, and compares them with these.
 	Exports   []Export   `json:"exports,omitempty"`
 	Junctions []Junction `json:"junctions,omitempty"`
@@ -101,6 +103,11 @@ func (t *task) currentSettings() (s settings, err error) {
 			s.Seals = append(s.Seals, savedSeal{seal.Dir, rawText(seal.Path)})
 		}
 	}
+	for _, c := range v.Conversions() {
+		if c.State == volume.Converting {
+			s.Converting = append(s.Converting, rawText(c.Path))
+		}
+	}
 	for _, pin := range v.Junctions() {
 		s.Junctions = append(s.Junctions, Junction{Path: []byte(pin.Path), ID: pin.Target})
 	}
@@ -112,7 +119,7 @@ func (t *task) currentSettings() (s settings, err error) {
 // outline encodes the settings that must not change while a snapshot is taken. It omits those that
 // change without an administrator, because a busy volume would then never get its backup.
 func (s settings) outline() []byte {
-	s.Quotas, s.Lifecycle.RestoreTimes = nil, nil
+	s.Quotas, s.Converting, s.Lifecycle.RestoreTimes = nil, nil, nil
 	s.Lifecycle.Rules = slices.Clone(s.Lifecycle.Rules)
 	for i := range s.Lifecycle.Rules {
 		s.Lifecycle.Rules[i].State = nil
@@ -128,6 +135,11 @@ func (t *task) settingsSince(before settings) (settings, error) {
 	}
 	if !bytes.Equal(before.outline(), s.outline()) {
 		return s, errors.New("a setting of the volume was changed, so the backup starts again")
+	}
+	for _, path := range before.Converting { // it may have finished just after the snapshot
+		if !slices.Contains(s.Converting, path) {
+			s.Converting = append(s.Converting, path)
+		}
 	}
 	for _, q := range before.Quotas { // the snapshot may have a directory that is gone by now
 		if q.Kind != volume.QuotaTree && q.Kind != volume.QuotaEachChild {

@@ -150,6 +150,27 @@ func TestRefreshThatHasChangedNothing(t *testing.T) {
 	}
 }
 
+// TestRunningConversionIsListed backs up a volume with a running and a cancelled conversion. The restore must list only the first.
+func TestRunningConversionIsListed(t *testing.T) {
+	s := newSource(t)
+	s.atLevel8(1)
+	for _, name := range []string{"running", "cancelled"} {
+		dir := s.dir(root, name, cluster.Class{Copies: 1})
+		s.do(volume.PutConversion{Conversion: volume.NewConversion(dir, "/main/"+name, cluster.Class{Copies: 1})})
+	}
+	cancelled := s.View().Conversions()[1]
+	cancelled.State = volume.ConversionCancelled
+	s.do(volume.PutConversion{Conversion: cancelled})
+	s.backUp()
+	d := s.second()
+	d.atLevel8(1)
+	d.restoreWith(0, takeOver)
+	d.finish(TypeRestore)
+	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], `"/main/running" was being converted`) {
+		t.Errorf("the report has %q", lost)
+	}
+}
+
 // TestFirstBackupSpansTheUpgrade begins a volume's first backup below level 8, and finishes it afterwards. The
 // cluster's dump must keep the volume's settings until a backup of the volume has them.
 func TestFirstBackupSpansTheUpgrade(t *testing.T) {

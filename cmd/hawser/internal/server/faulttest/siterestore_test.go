@@ -118,6 +118,7 @@ func (r *restoredSite) check() {
 	r.requireEqual("attributes", r.describeInodes(r.view("main"), r.live), r.files.attributes)
 	r.requireEqual("quotas and rules", r.describeSettings(), r.files.settings)
 	r.checkSeals()
+	r.explain("was being converted") // the model does not know when a conversion ends
 	if len(r.missing) > 0 {
 		r.fail("the restore lacks %q", r.missing)
 	}

@@ -176,6 +176,7 @@ func (t *task) storeSettings(ctx context.Context, s *source, before settings) er
 	if len(text) > maxSettings {
 		return fmt.Errorf("the volume's quotas and rules exceed %d MiB: remove some", maxSettings>>20)
 	}
+	sent := s.Sent
 	key := volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateXattr}
 	for part := range slices.Chunk(text, volume.MaxXattrValue) {
 		if err := w.add(ctx, &record{Update: volume.Update{UpdateKey: key, Value: string(part)}, backup: s.Number}); err != nil {
@@ -184,6 +185,7 @@ func (t *task) storeSettings(ctx context.Context, s *source, before settings) er
 		key.Pos += uint64(len(part))
 	}
 	s.Settings = w.finish(ctx)
+	s.Sent = sent // like the manifest, the settings are part of every backup, and do not count
 	return w.confirm(ctx)
 }
 

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -64,9 +63,9 @@ func lockHolder(s *vfs.State) (client uint64, owner []byte, ok bool) {
 
 	switch {
 	case s.Kind != vfs.StateLock:
-	case s.Client == volume.NoteClient && len(s.Owner) >= noteHead:
+	case s.Client == vfs.NoteClient && len(s.Owner) >= noteHead:
 		return binary.BigEndian.Uint64(s.Owner), s.Owner[noteHead:], true
-	case s.Client != volume.NoteClient && len(s.Owner) >= len(s.Other):
+	case s.Client != vfs.NoteClient && len(s.Owner) >= len(s.Other):
 		return s.Client, s.Owner[len(s.Other):], true
 	}
 	return 0, nil, false

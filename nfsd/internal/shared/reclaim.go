@@ -5,12 +5,11 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // An NFSv3 client is not told when it loses a lock, and reclaims that lock in every later recovery. Such a reclaim has no
-// note (see volume.NoteClient). But neither has the reclaim of a lock whose grant the recovery has missed. So an NFSv3
+// note (see vfs.NoteClient). But neither has the reclaim of a lock whose grant the recovery has missed. So an NFSv3
 // reclaim without a note is doubtful: it is granted if the range is free, and it displaces nothing.
 //
 // Any other reclaim displaces two kinds of conflicting locks:
@@ -75,7 +74,7 @@ func hasState(states []vfs.State, wanted vfs.State) bool {
 // displace releases a lock, and returns true, if it is a migrant's or doubtful.
 func (id *Identity) displace(ctx context.Context, f vfs.File, l vfs.Lock) (bool, error) {
 	r := vfs.NewRequest(ctx, vfs.Cred{})
-	if volume.IsMigrant(l.Client) {
+	if vfs.IsMigrant(l.Client) {
 		if err := id.FS.PutState(r, f, l.Note()); err != nil {
 			return false, err
 		}

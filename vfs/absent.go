@@ -28,6 +28,8 @@ type Location struct {
 	Pool    string // for display
 	DNSName string // leads to the Servers; may be empty
 	Servers []Server
+	// NoFailover means that the pool outlives the failure of a node, but that node's clients do not.
+	NoFailover bool
 }
 
 // A Server is an address at which a pool serves NFS.

@@ -151,14 +151,19 @@ func (c *compound) announceMoves() {
 		return
 	}
 	absent := func(id vfs.VolumeID) bool { return c.fs.Referrals.Absent(id) != nil }
+	// At an address that does not fail over, the failure of one node would cost the client its locks. They are safer with its migrant.
+	worthFollowing := func(id vfs.VolumeID) bool {
+		a := c.fs.Referrals.Absent(id)
+		return a != nil && !a.Locate().NoFailover
+	}
 	due := false
 	switch op := c.operationOnHandle(); {
 	case c.ops == 1:
 		due = c.client.LeaseMoved(now, absent)
 	case comesFromProgram(op):
-		due = c.client.LeaseMovedWhileBusy(now, 0, absent)
+		due = c.client.LeaseMovedWhileBusy(now, 0, worthFollowing)
 	case op == proto.OpLookup, op == proto.OpAccess, op == proto.OpGetattr && c.ops == 3: // more operations can end with CLOSE
-		due = c.client.LeaseMovedWhileBusy(now, cluster.Time(c.p.cfg.Lease), absent)
+		due = c.client.LeaseMovedWhileBusy(now, cluster.Time(c.p.cfg.Lease), worthFollowing)
 	}
 	if due {
 		c.flagLeaseMoved()

@@ -173,19 +173,23 @@ func TestLeaseMoved(t *testing.T) {
 }
 
 // A departedFS has one absent volume, which no handle names.
-type departedFS struct{ switchingFS }
+type departedFS struct {
+	switchingFS
+	noFailover atomic.Bool
+}
 
 const departed vfs.VolumeID = 99
 
-func (*departedFS) Absent(id vfs.VolumeID) *vfs.Absent {
+func (fs *departedFS) Absent(id vfs.VolumeID) *vfs.Absent {
 	if id != departed {
 		return nil
 	}
-	return &vfs.Absent{Volume: vfs.Volume{ID: id}}
+	return &vfs.Absent{Volume: vfs.Volume{ID: id}, Locate: func() vfs.Location { return vfs.Location{NoFailover: fs.noFailover.Load()} }}
 }
 
 // TestBusyClientIsToldOfMove reminds a front-end that has not seen a move of two clients that never renew their leases. The
 // writer must be told at once and the poller after a lease. No CLOSE gets the flag, and further reminders add no notices.
+// Nobody is told while the new pool's addresses do not fail over.
 func TestBusyClientIsToldOfMove(t *testing.T) {
 	fs := new(departedFS)
 	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
@@ -203,6 +207,12 @@ func TestBusyClientIsToldOfMove(t *testing.T) {
 		r.p.Remind(departed, []uint64{writer.clientID, poller.clientID})
 		r.advance(3 * time.Second)
 	}
+	fs.noFailover.Store(true)
+	remind()
+	if told(writer, write...) {
+		t.Error("the writer is sent to an address that does not fail over")
+	}
+	fs.noFailover.Store(false)
 	remind()
 	if !told(writer, write...) || told(poller, poll...) || told(bystander, write...) {
 		t.Error("the wrong client is told first")

@@ -359,7 +359,10 @@ func (s *site) runUntil(jobType string, stop func(fsm.Body) bool) (killed bool) 
 	s.t.Helper()
 	ctx, kill := context.WithCancel(s.t.Context())
 	defer kill()
+	var mu sync.Mutex // a job commits some commands in parallel
 	s.applied = func(b fsm.Body) {
+		mu.Lock()
+		defer mu.Unlock()
 		if stop(b) {
 			kill()
 		}

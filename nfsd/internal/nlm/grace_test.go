@@ -58,20 +58,13 @@ func TestMissedGrace(t *testing.T) {
 func TestReclaimOutranksMigrant(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		r.a.do(procLock, granted)
-		dropped, err := r.fs.TestLock(r.root(), r.file, vfs.Lock{Exclusive: true})
-		if dropped == nil {
-			r.t.Fatalf("the file has no lock: %v", err)
-		}
-		r.ok(r.fs.Unlock(r.root(), r.file, *dropped))
-		r.ok(r.fs.PutState(r.root(), r.file, dropped.Note()))
+		r.dropLocks()
 		moved := vfs.Lock{Owner: vfs.LockOwner{1}, Client: vfs.MigrantID(1), Exclusive: true}
 		for _, offset := range []uint64{0, 5} {
 			moved.Start, moved.End = offset, offset
 			_, err := r.fs.Lock(r.root(), r.file, moved)
 			r.ok(err)
 		}
-		r.grace.Store(true)
-		r.a.reclaim = true
 		r.a.do(procLock, granted)
 		notes, err := r.fs.States(r.root(), r.file)
 		if err != nil || len(notes) != 1 || notes[0].Digest != moved.Owner {
@@ -162,15 +155,8 @@ func TestNoteDisplacesOnlyDoubtfulLocks(t *testing.T) {
 func TestReclaimAfterLossOfPermission(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		r.a.do(procLock, granted)
-		dropped, err := r.fs.TestLock(r.root(), r.file, vfs.Lock{Exclusive: true})
-		if dropped == nil {
-			r.t.Fatalf("the file has no lock: %v", err)
-		}
-		r.ok(r.fs.Unlock(r.root(), r.file, *dropped))
-		r.ok(r.fs.PutState(r.root(), r.file, dropped.Note()))
+		r.dropLocks()
 		r.export("*(ro,no_root_squash)")
-		r.grace.Store(true)
-		r.a.reclaim, r.b.reclaim = true, true
 		r.b.do(procLock, readOnly)
 		r.a.do(procLock, granted)
 		r.a.do(procLock, granted)

@@ -279,7 +279,8 @@ func (w *world) exists(name string) bool {
 // the old ones would have deleted.
 func (r *restoredSite) checkDeletions() {
 	pause, err := r.admin().ClusterPause(r.ctx())
-	if r.must(err); len(r.rules) > 0 && !pause.Paused {
+	r.must(err)
+	if len(r.rules) > 0 && !pause.Paused {
 		r.fail("the restored cluster has not paused its deletions")
 	}
 	mayPause := map[string]bool{r.files.paused: true}

@@ -15,6 +15,8 @@ type entry struct {
 	Path   string // relative to the source
 	Target string // of a symlink
 	Attrs  attributes
+	// Withheld has the permission bits that the image omits, because it cannot have the entry's ACL.
+	Withheld fs.FileMode
 }
 
 // attributes are what an image stores of an inode, and the ctime, which reveals any change.

@@ -106,6 +106,9 @@ func (p *planner) include(e entry) error {
 	p.part.bytes += bytesFor(e)
 	p.part.memory += memoryFor(e)
 	fmt.Fprintf(p.hash, "%d %v %s\x00%s\x00", len(p.parts), e.Attrs, e.Path, e.Target)
+	if e.Withheld != 0 { // the images of release 0.4 have these bits, and must not be reused
+		fmt.Fprintf(p.hash, "-%o\x00", e.Withheld)
+	}
 	return p.spool.Add(e)
 }
 

@@ -59,7 +59,26 @@ func (s *scanner) visit(ctx context.Context, rel string) error {
 		s.skipped.Add(rel, "device, FIFO or socket")
 		return nil
 	}
+	if err := s.replaceACL(&e); err != nil {
+		return err
+	}
 	return s.sorter.Add(e, len(e.Path)+len(e.Target))
+}
+
+// noteACL is the reason under which entries with an ACL are counted.
+const noteACL = "has an ACL, stored with a mode that allows no more"
+
+// replaceACL withholds the permissions that an entry's ACL has restricted. A later change of the ACL also changes the ctime.
+func (s *scanner) replaceACL(e *entry) error {
+	if e.Attrs.Mode.Type() == fs.ModeSymlink {
+		return nil
+	}
+	bits, hasACL, err := overstatedBits(s.Source+"/"+e.Path, e.Attrs.Mode)
+	if hasACL {
+		e.Withheld = bits
+		s.notes.Add(e.Path, noteACL)
+	}
+	return err
 }
 
 func (s *scanner) list(ctx context.Context, dir string) error {

@@ -82,7 +82,7 @@ type node struct {
 
 func (n *node) Name() string       { return path.Base(n.Path) }
 func (n *node) Size() int64        { return n.Attrs.Size }
-func (n *node) Mode() fs.FileMode  { return n.Attrs.Mode }
+func (n *node) Mode() fs.FileMode  { return n.Attrs.Mode &^ n.Withheld }
 func (n *node) ModTime() time.Time { return time.Unix(n.Attrs.Mtime.Unix()) }
 func (n *node) IsDir() bool        { return n.Attrs.Mode.IsDir() }
 

@@ -1,0 +1,100 @@
+package erofsimage
+
+import (
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/erofs/go-erofs"
+	"golang.org/x/sys/unix"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
+	"github.com/hawserfs/hawser/internal/acl"
+)
+
+// posixValue encodes a POSIX ACL with one named user. The owner may do everything.
+func posixValue(user, group, mask, others uint16) []byte {
+	le := binary.LittleEndian
+	value := le.AppendUint32(nil, 2)
+	add := func(tag acl.POSIXTag, bits uint16) {
+		value = le.AppendUint16(value, uint16(tag))
+		value = le.AppendUint16(value, bits)
+		value = le.AppendUint32(value, uint32(os.Getuid()))
+	}
+	add(acl.POSIXOwner, 7)
+	add(acl.POSIXUser, user)
+	add(acl.POSIXOwningGroup, group)
+	add(acl.POSIXMask, mask)
+	add(acl.POSIXOthers, others)
+	return value
+}
+
+// TestImageNeverWidensAccess packs files and a directory with POSIX ACLs. Their modes in the image must give nobody
+// a right that the ACL has withheld, and the result must count them.
+func TestImageNeverWidensAccess(t *testing.T) {
+	o := Options{Source: t.TempDir(), Dest: t.TempDir(), ImageSize: 1 << 20, Jobs: 1}
+	cases := []struct {
+		name string
+		acl  []byte
+		want fs.FileMode
+	}{
+		{"dir/for one user", posixValue(4, 0, 4, 0), 0o700},
+		{"dir/for all but one user", posixValue(0, 4, 4, 4), 0o700},
+		{"dir/written by one user", posixValue(6, 4, 6, 4), 0o744},
+		{"dir", posixValue(7, 5, 7, 0), 0o750},
+	}
+	writeFile(t, o.Source+"/plain", "data")
+	for _, c := range cases[:3] {
+		writeFile(t, o.Source+"/"+c.name, "data")
+	}
+	for _, c := range cases {
+		err := unix.Setxattr(o.Source+"/"+c.name, posixACL, c.acl, 0)
+		if errors.Is(err, unix.ENOTSUP) {
+			t.Skip("the temporary directory has no POSIX ACLs")
+		}
+		must(t, err)
+	}
+	r := pack(t, o)
+	f, err := os.Open(o.Dest + "/" + r.Images[0].Name)
+	must(t, err)
+	defer f.Close()
+	image, err := erofs.Open(f)
+	must(t, err)
+	for _, c := range cases {
+		info, err := fs.Stat(image, c.name)
+		must(t, err)
+		if got := info.Mode().Perm(); got != c.want {
+			t.Errorf("%s has mode %o in the image, want %o", c.name, got, c.want)
+		}
+	}
+	counted := func(c shardset.Count) bool { return c.Reason == noteACL && c.Count == int64(len(cases)) }
+	if !slices.ContainsFunc(r.Notes, counted) {
+		t.Errorf("the notes are %+v, want %d files with an ACL", r.Notes, len(cases))
+	}
+}
+
+// TestOverstatedBits checks the ACLs that a local file system cannot have: those of an NFSv4 mount, and malformed ones.
+func TestOverstatedBits(t *testing.T) {
+	file := cluster.Attr{Type: cluster.TypeRegular, Mode: 0o644}
+	denial := acl.Entry{Deny: true, Who: acl.User, ID: 1002, Rights: acl.Read}
+	withDenial := file
+	withDenial.ACL = acl.New(append([]acl.Entry{denial}, acl.Entries(&file)...)...)
+	for name, c := range map[string]struct {
+		posix, nfs4 []byte
+		want        fs.FileMode
+	}{
+		"the equivalent of the mode": {nfs4: acl.XDR(&file)},
+		"a denial":                   {nfs4: acl.XDR(&withDenial), want: 0o044},
+		"a malformed NFSv4 ACL":      {nfs4: []byte{0, 0, 0, 1}, want: 0o044},
+		"a malformed POSIX ACL":      {posix: []byte{1}, want: 0o044},
+	} {
+		bits, hasACL := overstatedBy(0o644, c.posix, c.nfs4)
+		if bits != c.want || hasACL != (c.want != 0) {
+			t.Errorf("%s: got the bits %o and hasACL=%v, want %o", name, bits, hasACL, c.want)
+		}
+	}
+}

@@ -287,6 +287,9 @@ func restartHost(w *world) bool {
 		return false
 	}
 	w.note("restart %s", h)
+	if slices.ContainsFunc(locks, func(k *modelLock) bool { return k.moved }) { // the old pool may never hear of the restart
+		w.renewLastTime(h)
+	}
 	w.permitLoss(locks...)
 	h.powerOff()
 	w.bootHost(h)
@@ -303,10 +306,8 @@ func loseHost(w *world) bool {
 	w.note("power off %s", h)
 	lease := w.machines[0].conf.NFS.Lease
 	w.checkLocks() // both pools serve, so the renewals take no time
-	for _, k := range locks {
-		if h.version != v3 {
-			w.asHolder(k, "renew the client lease of", (*hostLease).renew)
-		}
+	if h.version != v3 {
+		w.renewLastTime(h)
 	}
 	h.powerOff()
 	if h.version == v3 {
@@ -323,6 +324,21 @@ func loseHost(w *world) bool {
 	w.awaitLoss(locks...)
 	w.bootHost(h)
 	return true
+}
+
+// renewLastTime renews each client lease of an NFSv4 host, which follows no move from then on. A host that is lost while it
+// may be following keeps its old lease for ten minutes. Only a renewal two seconds after its question or a failover rules that out.
+func (w *world) renewLastTime(h *lockHost) {
+	h.staysBehind.Store(true)
+	renewAll := func() {
+		for _, pool := range lockPools {
+			l := h.leases[pool]
+			w.must(l.inTurn(l.renewIfMounted))
+		}
+	}
+	renewAll()
+	w.run(3 * time.Second)
+	renewAll()
 }
 
 // crashFrontEnd crashes the node that has the floating address of a pool.

@@ -33,6 +33,7 @@ type lockHost struct {
 	home    string // the pool of a volume that it never unmounts
 
 	ticketExpired atomic.Bool
+	staysBehind   atomic.Bool // it ignores SEQ4_STATUS_LEASE_MOVED
 
 	// These change only while the host is down.
 	boots   uint32
@@ -52,6 +53,7 @@ func (h *lockHost) boot(mainPool string, every time.Duration, tend func(*hostLea
 	c := h.oracle.c
 	h.boots++
 	h.ticketExpired.Store(false)
+	h.staysBehind.Store(false)
 	h.mounts, h.leases = map[string]string{"main": mainPool, homeVolume(h.home): h.home}, map[string]*hostLease{}
 	h.ctx, h.cancel = context.WithCancel(c.load.ctx)
 	for pool := range c.addresses {
@@ -186,10 +188,18 @@ func (l *hostLease) keep() error {
 	if err := l.do(l.renew); err != nil && !errors.Is(err, errLeaseMoved) {
 		return err
 	}
-	if l.flags&proto.Seq4StatusLeaseMoved != 0 {
+	if l.flags&proto.Seq4StatusLeaseMoved != 0 && !h.staysBehind.Load() {
 		return l.followMain()
 	}
 	return nil
+}
+
+// renewIfMounted renews the client lease, if the host has one in the pool.
+func (l *hostLease) renewIfMounted() error {
+	if l.id == 0 {
+		return nil
+	}
+	return l.do(l.renew)
 }
 
 // noteLoss records that the server has dropped the host's locks in the pool.

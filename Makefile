@@ -162,6 +162,7 @@ compat: packages build $(BIN)/apidiff
 		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
+	LC_ALL=C sort -u testdata/api/roles/*.txt | LC_ALL=C comm -13 $(BIN)/names.txt - | sed 's/^/removed: /' | { ! grep .; }
 	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
 
 ## vulncheck: look for known vulnerabilities in the code that hawser uses; needs the Go vulnerability database, so CI does not run it

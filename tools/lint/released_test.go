@@ -10,6 +10,7 @@ import (
 
 // released has the digest of each directory of testdata that belongs to a release.
 var released = map[string]string{
+	"api/roles": "5cf1f976e984e3e7bda7a7d55530d420b4d654b8aac7eddd02194cd1c7d0367d",
 	"api/v1":    "53112f8fdf55902f59465589b6293bbb1a9a989e1d386f133da707152d4a464d",
 	"api/v5":    "c22c25c2c048bf987275910f066e296d5629c9e80333c589a7c5dbd23a33315c",
 	"api/v6":    "d911c91b264c5b4975a64633ef85c03ee7c70f4d2cfed34fedf2a89dee3a7046",

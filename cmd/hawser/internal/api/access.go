@@ -3,12 +3,14 @@ package api
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // An access says which tokens may make a call. It is the parsed tag "role" of Endpoints.
 type access struct {
 	admin, readOnly, csi bool
+	scan                 bool // see gateway.scans
 	unconfirmed          bool // see Grant.Unconfirmed
 }
 
@@ -28,6 +30,8 @@ func (r *Route) parseAccess(tag string) (a access, _ error) {
 		switch {
 		case option == "csi" && a.admin:
 			a.csi = true
+		case option == "scan" && a.readOnly:
+			a.scan = true
 		case option == "unconfirmed" && a.readOnly:
 			a.unconfirmed = true
 		default:
@@ -43,6 +47,11 @@ func (r *Route) parseAccess(tag string) (a access, _ error) {
 		return a, errors.New("it must have both the role csi and a method in claimScope, or neither")
 	}
 	return a, nil
+}
+
+// Roles returns the roles that may make the call.
+func (r *Route) Roles() []Role {
+	return slices.DeleteFunc([]Role{RoleReadOnly, RoleAdmin, RoleCSI}, func(role Role) bool { return !role.allows(r) })
 }
 
 // allows reports whether a role may make a call. The requests of RoleCSI must also pass the

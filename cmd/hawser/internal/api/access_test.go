@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +34,8 @@ func TestEndpointNeedsAValidRole(t *testing.T) {
 		{"New", plain, `route:"GET /v1/new local" role:"admin read-only"`, false},
 		{"New", plain, `route:"POST /v1/new local" role:"read-only"`, false},
 		{"New", plain, `route:"POST /v1/new local" role:"admin unconfirmed"`, false},
+		{"New", plain, `route:"GET /v1/new local" role:"read-only scan"`, true},
+		{"New", plain, `route:"GET /v1/new local" role:"admin scan"`, false},
 		{"New", stream, `route:"GET /v1/new local" role:"read-only"`, false},
 		{"New", plain, `route:"GET /v1/new local" role:"admin csi"`, false},
 		{"SetQuota", plain, `route:"PUT /v1/new local" role:"admin"`, false},
@@ -61,9 +64,10 @@ func TestRolesOfTheManual(t *testing.T) {
 		{"settings", "Volumes Addresses Exports Class Quota Snapshots LifecycleRules Remotes Keys Junctions", []Role{RoleReadOnly, RoleAdmin}},
 		{"usage", "DiskUsage Quotas Caches", []Role{RoleReadOnly, RoleAdmin}},
 		{"floating addresses", "VolumeAddresses", []Role{RoleReadOnly, RoleAdmin, RoleCSI}},
-		{"scans", "Check Scrub File Find ScanUsage DueFiles ClassRoots DiffSnapshots", []Role{RoleAdmin}},
-		{"previews that scan", "PreviewLifecycleRule PreviewRollback PreviewUnseal PreviewCancelImport PreviewPromote PreviewRebalance", []Role{RoleAdmin}},
-		{"checks that can scan", "SafeToStop DiskNeeded NodeNeeded CheckDrain RemoteUsers", []Role{RoleAdmin}},
+		{"scans", "Check Scrub File Find ScanUsage DueFiles DiffSnapshots", []Role{RoleAdmin}},
+		{"other previews and checks", "PreviewLifecycleRule PreviewRollback CheckDrain", []Role{RoleAdmin}},
+		{"previews that take turns", "PreviewUnseal PreviewCancelImport PreviewPromote PreviewRebalance", []Role{RoleReadOnly, RoleAdmin}},
+		{"scans that take turns", "SafeToStop DiskNeeded NodeNeeded RemoteUsers ClassRoots", []Role{RoleReadOnly, RoleAdmin}},
 		{"exporting or deleting data", "ChangeExports CreateBackup DeleteVolume RemoveTree", []Role{RoleAdmin}},
 		{"processes", "Processes", []Role{RoleReadOnly, RoleAdmin}},
 		{"planned outages", "BeginMaintenance EndMaintenance PlanRestart RestartNode PowerDown", []Role{RoleAdmin}},
@@ -80,6 +84,41 @@ func TestRolesOfTheManual(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestReadOnlyScansTakeTurns holds a scan of a read-only token. That role's next scan must not
+// start, but its other calls and an administrator's scans must. Cancelling the scan ends its turn.
+func TestReadOnlyScansTakeTurns(t *testing.T) {
+	started := make(chan struct{})
+	f := startGateway(t, Endpoints{ClassRoots: func(ctx context.Context, _ string) ([]FilePath, error) {
+		close(started)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}})
+	reader, admin := f.client(RoleReadOnly), f.client(RoleAdmin)
+	held, cancel := context.WithCancel(t.Context())
+	var scan sync.WaitGroup
+	defer scan.Wait()
+	defer cancel()
+	scan.Go(func() { _, _ = reader.ClassRoots(held, "main") })
+	<-started
+
+	brief, stop := context.WithTimeout(t.Context(), 200*time.Millisecond) // it expires on a machine of any speed
+	defer stop()
+	_, err := reader.SafeToStop(brief, "n1")
+	if f.reached("SafeToStop") || err == nil {
+		t.Errorf("a second scan has started: %v", err)
+	}
+	_, err = reader.Status(t.Context())
+	f.must(err)
+	_, err = admin.SafeToStop(t.Context(), "n1")
+	f.must(err)
+
+	cancel()
+	for range 2 { // a scan that has finished ends its turn too
+		_, err = reader.SafeToStop(t.Context(), "n1")
+		f.must(err)
 	}
 }
 

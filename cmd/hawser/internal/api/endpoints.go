@@ -33,8 +33,8 @@ import (
 // The tag "role" starts with one of these words. Choose it for the worst that any request can do.
 //
 //	read-only  Tokens of RoleReadOnly and RoleAdmin. The call changes nothing, returns neither a
-//	           secret nor the contents of a file, and scans no tree or volume. It may search a
-//	           bounded number of entries for the names of files, and count what repair must move.
+//	           secret nor the contents of a file, and scans no tree or volume unless "scan" follows. It may
+//	           search a bounded number of entries for the names of files, and count what repair must move.
 //	admin      Tokens of RoleAdmin.
 //	none       No token. The call creates or returns a credential, which would outlive the token's
 //	           revocation, or makes the node a member of another cluster.
@@ -42,6 +42,7 @@ import (
 // These words may follow:
 //
 //	csi          Tokens of RoleCSI too, within the limits of claimScope's method of the same name.
+//	scan         The call can read a whole tree or volume, so the tokens of RoleReadOnly take turns.
 //	unconfirmed  A node answers even if it cannot learn whether the token has been revoked.
 //
 // The tag "on" lists the query parameters or request fields that name a path. The call runs
@@ -97,11 +98,11 @@ type Endpoints struct {
 
 	// Nodes and disks. Consequences lists what would stop working, or what a forced removal lost.
 	// Finding them can need a scan for the files whose writes would block.
-	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" role:"admin" query:"node" on:"pools"`
+	SafeToStop   func(ctx context.Context, node string) (Consequences, error)   `route:"GET /v1/nodes/safe-to-stop" role:"read-only scan" query:"node" on:"pools"`
 	DrainNode    func(context.Context, NodeRequest) error                       `route:"POST /v1/nodes/drain" role:"admin" on:"any"`
 	RemoveNode   func(context.Context, NodeRequest) (Consequences, error)       `route:"POST /v1/nodes/remove" role:"admin" on:"any"`
 	AddDisk      func(context.Context, FolderRequest) (Disk, error)             `route:"POST /v1/disks/add local" role:"admin"`
-	DiskNeeded   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/needed readonly" role:"admin" on:"pools"`
+	DiskNeeded   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/needed readonly" role:"read-only scan" on:"pools"`
 	DrainDisk    func(context.Context, DiskRequest) error                       `route:"POST /v1/disks/drain" role:"admin" on:"any"`
 	RemoveDisk   func(context.Context, DiskRequest) (Consequences, error)       `route:"POST /v1/disks/remove" role:"admin" on:"any"`
 	Rebalance    func(context.Context, RebalanceRequest) ([]VolumeMoves, error) `route:"POST /v1/rebalance" role:"admin" on:"any"`
@@ -134,12 +135,12 @@ type Endpoints struct {
 
 	// The parts of other calls that need a volume's metadata. Handlers reach other pools with them.
 	// NodeNeeded, CheckDrain and RemoteUsers can read every inode, and PreviewRebalance every blob's record.
-	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" role:"admin" query:"node" on:"pools"`
+	NodeNeeded           func(ctx context.Context, node string) (Consequences, error) `route:"GET /v1/nodes/needed" role:"read-only scan" query:"node" on:"pools"`
 	CheckDrain           func(context.Context, DrainCheck) (Consequences, error)      `route:"POST /v1/drain/check readonly" role:"admin" on:"pools"`
-	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"admin" on:"pools"`
+	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"read-only scan" on:"pools"`
 	ExportRoot           func(ctx context.Context, path string) (ExportRoot, error)   `route:"GET /v1/exports/root" role:"admin" query:"path" on:"path"`
 	IndexParents         func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index" role:"admin" query:"path" on:"path"`
-	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" role:"admin" query:"name" on:"pools"`
+	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" role:"read-only scan" query:"name" on:"pools"`
 	CheckRemoteObjects   func(context.Context, RemoteRequest) error                   `route:"POST /v1/remotes/objects readonly" role:"admin" on:"pools"`
 	CheckCopyDestination func(context.Context, LifecycleRule) error                   `route:"POST /v1/lifecycle/destination readonly" role:"admin" on:"pools"`
 	DiscardBackups       func(ctx context.Context, location string) ([]string, error) `route:"POST /v1/backups/discard" role:"admin" query:"location" on:"pools"`
@@ -198,7 +199,7 @@ type Endpoints struct {
 	// their parent's. CheckClass validates a class and ignores its path.
 	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" role:"read-only csi" query:"path" on:"path"`
 	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class" role:"admin csi" on:"Path"`
-	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" role:"admin" query:"volume" on:"volume:volume"`
+	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" role:"read-only scan" query:"volume" on:"volume:volume"`
 	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly" role:"read-only" on:"any"`
 	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions" role:"read-only" on:"pools partial"`
 	CancelConversion func(context.Context, ConversionRequest) error               `route:"POST /v1/conversions/cancel" role:"admin" on:"covered:Path"`
@@ -250,10 +251,10 @@ type Endpoints struct {
 	Datasets            func(ctx context.Context, volume string) ([]Dataset, error) `route:"GET /v1/datasets" role:"read-only" query:"volume" on:"volume:volume"`
 	Seal                func(ctx context.Context, path string) (Dataset, error)     `route:"POST /v1/dataset/seal" role:"admin" query:"path" on:"path"`
 	Unseal              func(context.Context, UnsealRequest) (Dataset, error)       `route:"POST /v1/dataset/unseal" role:"admin" query:"path=Path confirmed=Confirmed" on:"path"`
-	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" role:"admin" query:"path" on:"path"`
+	PreviewUnseal       func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/unseal/preview" role:"read-only scan" query:"path" on:"path"`
 	BeginImport         func(context.Context, ImportRequest) (Dataset, error)       `route:"POST /v1/dataset/import" role:"admin" on:"FilePath"`
 	CancelImport        func(context.Context, CancelImportRequest) (Dataset, error) `route:"POST /v1/dataset/cancel" role:"admin" on:"covered:FilePath"`
-	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" role:"admin" query:"path" on:"path"`
+	PreviewCancelImport func(ctx context.Context, path string) ([]Exposure, error)  `route:"GET /v1/dataset/cancel/preview" role:"read-only scan" query:"path" on:"path"`
 
 	// Migrations. BeginMigration only starts a pass. MigrationReport streams what the latest pass has found.
 	BeginMigration  func(context.Context, MigrationRequest) (Migration, error)                     `route:"POST /v1/migrations" role:"admin" on:"FilePath"`
@@ -307,7 +308,7 @@ type Endpoints struct {
 	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify" role:"admin" on:"any"`
 	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune" role:"admin" on:"any"`
 	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote" role:"admin" on:"volume:Volume"`
-	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" role:"admin" query:"volume" on:"volume:volume"`
+	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" role:"read-only scan" query:"volume" on:"volume:volume"`
 	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel" role:"admin" on:"pools"`
 
 	// Backups of the whole cluster. No token may create one, because it stores the cluster's secrets under a

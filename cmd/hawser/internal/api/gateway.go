@@ -14,6 +14,7 @@ import (
 	"net/http/httputil"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -52,11 +53,17 @@ type GatewayConfig struct {
 // A gateway authenticates and authorizes remote requests, and then sends them to the admin
 // socket, where they are audited and routed like local ones. It forwards only the routes of
 // Endpoints, and of the client's headers only partialHeader.
-type gateway struct{ GatewayConfig }
+type gateway struct {
+	GatewayConfig
+	// scans has an element while a token of RoleReadOnly runs a scan. The other scans of that
+	// role wait, and each of them holds only its request.
+	scans chan struct{}
+}
 
 // ServeGateway serves the admin API over TLS on ln, to the holders of API tokens.
 func ServeGateway(ln net.Listener, c GatewayConfig) *Server {
-	return serveOn(tls.NewListener(netutil.LimitListener(ln, maxGatewayConns), c.TLS), &gateway{c}, c.Logger)
+	g := &gateway{GatewayConfig: c, scans: make(chan struct{}, 1)}
+	return serveOn(tls.NewListener(netutil.LimitListener(ln, maxGatewayConns), c.TLS), g, c.Logger)
 }
 
 func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -129,15 +136,38 @@ func (g *gateway) authorize(w http.ResponseWriter, r *http.Request, route *Route
 		scope.server = newClient(g.Socket, socket).Intercept(scope.confine)
 		route.serve(scope.handler(route), w, r)
 	default:
+		endTurn, err := g.awaitTurn(r.Context(), token.Role, route)
+		if err != nil {
+			answer(w, nil, err)
+			return
+		}
+		defer endTurn()
 		proxy := httputil.ReverseProxy{
 			Transport: socket, FlushInterval: -1, ErrorLog: slog.NewLogLogger(g.Logger.Handler(), slog.LevelDebug),
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.Out.URL.Scheme, p.Out.URL.Host, p.Out.URL.RawPath, p.Out.Header = "http", "hawser", "", http.Header{partialHeader: r.Header[partialHeader]}
+			},
+			ModifyResponse: func(*http.Response) error {
+				endTurn() // the scan is over, and a caller that reads slowly must not delay the next one
+				return nil
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 				answer(w, nil, fmt.Errorf("the node lost the connection to its admin socket (%w): check whether the command took effect", err))
 			},
 		}
 		proxy.ServeHTTP(w, r)
+	}
+}
+
+// awaitTurn waits until a call may run. The caller then calls end at least once.
+func (g *gateway) awaitTurn(ctx context.Context, role Role, route *Route) (end func(), _ error) {
+	if role != RoleReadOnly || !route.access.scan {
+		return func() {}, nil
+	}
+	select {
+	case g.scans <- struct{}{}:
+		return sync.OnceFunc(func() { <-g.scans }), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }

@@ -12,7 +12,7 @@ type Role string
 
 // The roles of API tokens.
 const (
-	RoleReadOnly Role = "read-only" // calls that change nothing, scan nothing and return no secret
+	RoleReadOnly Role = "read-only" // calls that change nothing and return no secret
 	RoleAdmin    Role = "admin"     // all calls except those that create or return credentials
 	RoleCSI      Role = "csi"       // the calls of the CSI driver, for the claims in the token's paths
 )

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 )
 
@@ -87,6 +88,9 @@ func clusterDump() *cobra.Command {
 		Example: "  hawser cluster dump",
 	}
 	return withJSON(action(cmd, flagTimeout, func(ctx context.Context, c *call) error {
+		if err := checkMayDump(ctx, c); err != nil {
+			return err
+		}
 		doc, err := apply.Dump(ctx, c.Client)
 		if err != nil {
 			return err
@@ -96,4 +100,17 @@ func clusterDump() *cobra.Command {
 		}
 		return doc.WriteYAML(c.out)
 	}))
+}
+
+// checkMayDump refuses a token without the role admin. A dump scans every volume, and would
+// delay the scans of monitoring scripts meanwhile. It hides nothing that single calls return.
+func checkMayDump(ctx context.Context, c *call) error {
+	if serverURLs(c.cmd) == "" {
+		return nil
+	}
+	_, err := c.APITokens(ctx) // a cheap call of that role
+	if errors.Is(err, cluster.EACCES) {
+		return fmt.Errorf("a dump needs a token with the role admin: %w", err)
+	}
+	return err
 }

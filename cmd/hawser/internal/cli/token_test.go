@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,6 +51,7 @@ func TestCommandsOfEachRole(t *testing.T) {
 
 	for _, command := range []string{
 		"status", "events", "jobs", "volume list", "export list", "quota list", "snapshot list", "remote list", "class get /main", "du /main",
+		"class list",
 	} {
 		if err := reader(command); err != nil {
 			t.Errorf("read-only: %s: %v", command, err)
@@ -57,7 +59,7 @@ func TestCommandsOfEachRole(t *testing.T) {
 	}
 	for _, command := range []string{
 		"snapshot create main first", "quota set /main --size 1GiB",
-		"check", "find /main", "du --scan /main", "class list", "cluster dump", "snapshot diff /main first",
+		"check", "find /main", "du --scan /main", "cluster dump", "snapshot diff /main first",
 	} {
 		if err := reader(command); !errors.Is(err, cluster.EACCES) {
 			t.Errorf("read-only: %s: got %v, want EACCES", command, err)
@@ -66,8 +68,8 @@ func TestCommandsOfEachRole(t *testing.T) {
 			t.Errorf("admin: %s: %v", command, err)
 		}
 	}
-	if err := reader("safe-to-stop n1"); !errors.Is(err, cluster.EACCES) {
-		t.Errorf("read-only: safe-to-stop: got %v, want EACCES", err)
+	if got, want := reader("safe-to-stop n1"), admin("safe-to-stop n1"); fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("read-only: safe-to-stop: got %v, want %v", got, want)
 	}
 	for _, command := range []string{"token create other", "cluster token"} {
 		if err := admin(command); !errors.Is(err, cluster.EACCES) {

@@ -1,5 +1,5 @@
 // Command surface lists the names that scripts depend on: commands, flags, settings,
-// admin routes, JSON fields and metrics. `make lint` checks
+// admin routes, the routes of each role, JSON fields and metrics. `make lint` checks
 // that every name of the released baseline is still there.
 package main
 
@@ -28,6 +28,9 @@ func main() {
 	n.matches("metric", "(?m)^- `(hawser_\\w+)", metrics.Docs())
 	for _, r := range api.Routes {
 		n = append(n, "route "+r.Method+" "+r.Path)
+		for _, role := range r.Roles() {
+			n = append(n, fmt.Sprintf("role %s %s %s", role, r.Method, r.Path))
+		}
 		n.fields("json "+r.Name, r.Type)
 	}
 	for pattern := range api.Profiles {

@@ -27,6 +27,8 @@ var (
 	ErrDenied = errors.New("request refused")
 	// ErrUnavailable means that the server is down, stalled, throttling or sending bad responses.
 	ErrUnavailable = errors.New("object storage unavailable")
+	// ErrThrottled is the ErrUnavailable of a server that asks for fewer requests.
+	ErrThrottled = fmt.Errorf("%w: the server is throttling requests", ErrUnavailable)
 )
 
 // Info describes an object.
@@ -36,10 +38,13 @@ type Info struct {
 	// ETag, without quotes, changes with the content. It is not always a digest of it.
 	ETag     string
 	Modified time.Time
+	// Archived means that the storage class is that of an archive. Only a read tells whether the
+	// object is available, because it may have been restored, and some servers only borrow the name.
+	Archived bool
 }
 
 // Store is a flat set of objects. Its methods are safe for concurrent use, and retry
-// transient failures a bounded number of times.
+// transient failures a bounded number of times, or for as long as a Transfer allows.
 type Store interface {
 	// Read fills all of p from offset off of an object, or fails. Unless etag is empty, it
 	// reads only that version. S3 has no checksums for ranges: callers verify what they can.

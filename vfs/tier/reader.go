@@ -87,7 +87,8 @@ func (r Reader) report(remote cluster.RemoteID, err error) {
 	}
 }
 
-// Verify checks the size and version of a blob's object or, if data is set, reads the blob.
+// Verify checks the size and version of a blob's object, and that no archive withholds it. If data
+// is set, it reads the blob instead.
 func (r Reader) Verify(ctx context.Context, o *volume.Object, data bool) error {
 	if data || o.Corrupt {
 		buf := bufpool.Get(int(o.Len))
@@ -101,6 +102,9 @@ func (r Reader) Verify(ctx context.Context, o *volume.Object, data bool) error {
 	info, err := store.Stat(ctx, o.Key)
 	if err == nil && (o.Imported() && info.ETag != o.ETag || !o.Imported() && info.Size != storedSize(o)) {
 		return fmt.Errorf("object %q has %d bytes and ETag %q: %w", o.Key, info.Size, info.ETag, objstore.ErrChanged)
+	}
+	if err == nil && info.Archived {
+		return store.Read(ctx, o.Key, info.ETag, 0, make([]byte, 1))
 	}
 	return err
 }

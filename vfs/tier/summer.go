@@ -66,7 +66,7 @@ func (s *Summer) add(p []byte) {
 }
 
 // Finish downloads the bytes that s has not seen, and returns the checksums of each blob.
-// It fails with objstore.ErrCorrupt if the data contradicts the digest.
+// It fails with objstore.ErrCorrupt if the data contradicts the digest. After a failed read, it can be called again.
 func (s *Summer) Finish(ctx context.Context) ([][]uint32, error) {
 	buf := bufpool.Get(int(min(s.Digest.Size, cluster.MaxBlob)))
 	defer buf.Release()

@@ -83,6 +83,7 @@ func (s *Store) listOnce(ctx context.Context, prefix string, from objstore.Posit
 		if err != nil {
 			return page, err
 		}
+		info.Archived = isArchive(o.StorageClass)
 		page.Objects, page.Next.After = append(page.Objects, info), info.Key
 	}
 	if page.More && page.Next == from {

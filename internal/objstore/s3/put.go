@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // S3 allows 10,000 parts of 5 MiB to 5 GiB. Parts are buffered, hence the lower maximum.
@@ -24,7 +26,7 @@ const (
 	maxObject     = 5 << 40
 	inFlightBytes = 96 << 20 // of one upload, but at least one part
 
-	completeTimeout = 15 * time.Minute // the server sends white space while it joins the parts
+	completeTimeout = 15 * time.Minute // for joining the parts; some servers send nothing meanwhile
 	abortTimeout    = 5 * time.Second
 )
 
@@ -112,18 +114,37 @@ func (s *Store) putMultipart(ctx context.Context, key string, src io.ReaderAt, s
 	}
 	parts, err := s.putParts(ctx, key, upload, src, size)
 	if err == nil {
-		// The library detects an error in the body of a 200 response.
-		err = s.retry(ctx, request{op: objstore.OpPut, key: key, extra: completeTimeout}, func(ctx context.Context) error {
-			info, err := s.core.CompleteMultipartUpload(ctx, s.cfg.Bucket, s.cfg.Prefix+key, upload, parts, minio.PutObjectOptions{})
-			etag, err = confirmed(info.ETag, err)
-			return err
-		})
+		etag, err = s.complete(ctx, key, upload, parts)
 	}
 	if err != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
 		_ = s.core.AbortMultipartUpload(ctx, s.cfg.Bucket, s.cfg.Prefix+key, upload) // a failure only leaves parts behind
 	}
+	return etag, err
+}
+
+// complete makes the server join the parts of an upload. Meanwhile it sends a listing now and
+// then, whose outcome tells Config.Observe whether a silent server is working or has stopped.
+func (s *Store) complete(ctx context.Context, key, upload string, parts []minio.CompletePart) (etag string, _ error) {
+	watching, stop := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop()
+	watcher.Go(func() {
+		for wait.Sleep(watching, stallTimeout) {
+			_ = s.attempt(watching, request{op: objstore.OpList, key: key, optional: true}, func(ctx context.Context) error {
+				_, err := s.listOnce(ctx, key, objstore.Position{}, 1)
+				return err
+			})
+		}
+	})
+	// The library detects an error in the body of a 200 response.
+	err := s.retry(ctx, request{op: objstore.OpPut, key: key, extra: completeTimeout}, func(ctx context.Context) error {
+		info, err := s.completer.CompleteMultipartUpload(ctx, s.cfg.Bucket, s.cfg.Prefix+key, upload, parts, minio.PutObjectOptions{})
+		etag, err = confirmed(info.ETag, err)
+		return err
+	})
 	return etag, err
 }
 

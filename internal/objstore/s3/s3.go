@@ -44,7 +44,10 @@ type Store struct {
 	endpoint  *url.URL
 	core      *minio.Core
 	transport *http.Transport
+	// completer is like core, but bears the silence of a server that joins the parts of an upload.
+	completer *minio.Core
 
+	closed    atomic.Bool  // the settings may be outdated, so no transfer waits with them
 	slack     atomic.Int32 // 0, or listingSlack once the server is known to need it
 	versioned atomic.Bool  // the bucket is known to keep versions
 }
@@ -65,18 +68,33 @@ func New(c Config) (*Store, error) {
 		return nil, errors.New("the credentials need both an access key and a secret key")
 	}
 	s := &Store{cfg: c, endpoint: u}
-	if s.transport, err = newTransport(c.CA, c.Dial); err != nil {
+	if s.transport, err = newTransport(c.CA, c.Dial, stallTimeout); err != nil {
 		return nil, err
 	}
-	s.core, err = s.newCore(plainS3{s.transport})
+	if s.core, err = s.newCore(plainS3{s.transport}); err != nil {
+		return nil, err
+	}
+	patient, err := newTransport(c.CA, c.Dial, completeTimeout)
+	if err != nil {
+		return nil, err
+	}
+	patient.DisableKeepAlives, patient.TLSHandshakeTimeout = true, stallTimeout
+	s.completer, err = s.newCore(plainS3{patient})
 	return s, err
+}
+
+func (s *Store) region() string {
+	return cmp.Or(s.cfg.Region, s3utils.GetRegionFromURL(*s.endpoint), "us-east-1")
 }
 
 func (s *Store) newCore(transport http.RoundTripper) (*minio.Core, error) {
 	c, u := &s.cfg, s.endpoint
+	if s3utils.IsAmazonEndpoint(*u) {
+		transport = givenHost{s, transport}
+	}
 	options := &minio.Options{
 		Creds: credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken), Secure: u.Scheme == "https", Transport: transport,
-		Region:     cmp.Or(c.Region, s3utils.GetRegionFromURL(*u), "us-east-1"),
+		Region:     s.region(),
 		MaxRetries: 1, // the library would not retry a body that fails, so Store.retry does it all
 	}
 	if c.VirtualHost {
@@ -98,8 +116,11 @@ func ParseEndpoint(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// Close closes the idle connections. Requests in flight continue.
-func (s *Store) Close() { s.transport.CloseIdleConnections() }
+// Close closes the idle connections. Requests in flight continue, but get only the usual attempts.
+func (s *Store) Close() {
+	s.closed.Store(true)
+	s.transport.CloseIdleConnections()
+}
 
 // Stat implements objstore.Store.
 func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
@@ -107,7 +128,9 @@ func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
 	if err != nil {
 		return objstore.Info{}, err
 	}
-	return describe(key, o.Size, o.ETag, o.LastModified)
+	info, err := describe(key, o.Size, o.ETag, o.LastModified)
+	info.Archived = isArchive(o.Headers.Get("X-Amz-Storage-Class")) || o.Headers.Get("X-Amz-Archive-Status") != ""
+	return info, err
 }
 
 // head describes an object or one of its parts. See request for optional.
@@ -119,6 +142,8 @@ func (s *Store) head(ctx context.Context, key string, options minio.StatObjectOp
 			return errNoSize
 		case r.StatusCode == http.StatusNotFound:
 			return cmp.Or(s.probe(ctx, key), errors.New("the server did not find an object that exists"))
+		case r.StatusCode == http.StatusBadRequest: // it can mean an expired token as well as throttling
+			return cmp.Or(s.probe(ctx, key), err)
 		case r.StatusCode >= 300 && r.StatusCode < 500 && r.RequestID == "":
 			if cause := s.probe(ctx, key); errors.Is(cause, errNotS3) {
 				return cause
@@ -142,6 +167,9 @@ func (s *Store) probe(ctx context.Context, key string) error {
 	}
 	return nil
 }
+
+// isArchive reports whether the objects of a storage class must be restored before they are read.
+func isArchive(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" }
 
 var errNoSize = errors.New("the response has no valid size")
 

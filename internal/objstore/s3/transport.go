@@ -23,7 +23,8 @@ func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // newTransport returns an HTTP/1.1 transport, so that parallel requests have their own connections.
-func newTransport(ca string, dial Dial) (*http.Transport, error) {
+// A request fails after a silence of stall.
+func newTransport(ca string, dial Dial, stall time.Duration) (*http.Transport, error) {
 	if dial == nil {
 		dial = dialTCP
 	}
@@ -39,22 +40,25 @@ func newTransport(ca string, dial Dial) (*http.Transport, error) {
 			if err != nil {
 				return nil, err
 			}
-			return stallConn{c}, nil
+			return stallConn{c, stall}, nil
 		},
 		TLSClientConfig: config, MaxConnsPerHost: 256, MaxIdleConnsPerHost: 256, IdleConnTimeout: stallTimeout * 3 / 4,
 		DisableCompression: true, // an object with Content-Encoding must arrive as it is stored
 	}, nil
 }
 
-// A stallConn fails when no byte has moved in either direction for stallTimeout.
-type stallConn struct{ net.Conn }
+// A stallConn fails when no byte has moved in either direction for its timeout.
+type stallConn struct {
+	net.Conn
+	timeout time.Duration
+}
 
 func (c stallConn) Read(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallTimeout)) // fails only if Read does too
+	_ = c.SetDeadline(time.Now().Add(c.timeout)) // fails only if Read does too
 	return c.Conn.Read(p)
 }
 
 func (c stallConn) Write(p []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(stallTimeout))
+	_ = c.SetDeadline(time.Now().Add(c.timeout))
 	return c.Conn.Write(p)
 }

@@ -79,6 +79,15 @@ func (f *Fake) set(key string, data []byte) objstore.Info {
 	return info
 }
 
+// Archive gives an object the storage class of an archive. Its reads fail only through SetFault.
+func (f *Fake) Archive(key string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	o := f.objects[key]
+	o.Archived = true
+	f.objects[key] = o
+}
+
 // Get returns a copy of an object without a request.
 func (f *Fake) Get(key string) ([]byte, bool) {
 	f.mu.Lock()

@@ -98,6 +98,10 @@ func writeDataset(w io.Writer, d api.Dataset) {
 	if more := d.Import.Skipped - uint64(len(d.Import.SkippedKeys)); more > 0 {
 		fmt.Fprintf(w, "skipped %d more: see the log of the volume's leader\n", more)
 	}
+	if x := d.Import; x.Archived > 0 {
+		fmt.Fprintf(w, "warning: objects in an archive storage class: %d, such as %q; the log of the volume's leader names more.\n"+
+			"Their files give EIO unless the objects are restored in the bucket.\n", x.Archived, x.FirstArchived)
+	}
 }
 
 func importLine(x *api.Import) string {

@@ -9,10 +9,13 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// runImport is the Handler of importer.JobType.
-func (cfg *Config) runImport(ctx context.Context, v *member.Volume, r *durable.Run) error {
-	return importer.Importer{
-		Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Report: cfg.Remotes.Report, Sleep: wait.Sleep, Logger: cfg.Logger,
-		Level: cfg.Member.Level(),
-	}.Run(ctx, r)
+// importHandler returns the Handler of importer.JobType.
+func (cfg *Config) importHandler() Handler {
+	downloads := new(importer.Downloads)
+	return func(ctx context.Context, v *member.Volume, r *durable.Run) error {
+		return importer.Importer{
+			Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Report: cfg.Remotes.Report, Sleep: wait.Sleep,
+			Logger: cfg.Logger, Level: cfg.Member.Level(), Downloads: downloads,
+		}.Run(ctx, r)
+	}
 }

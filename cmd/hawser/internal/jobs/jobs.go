@@ -86,7 +86,7 @@ type Jobs struct {
 func New(ctx context.Context, c Config) *Jobs {
 	return &Jobs{
 		cfg:        &c,
-		handlers:   map[string]Handler{importer.JobType: c.runImport},
+		handlers:   map[string]Handler{importer.JobType: c.importHandler()},
 		Collectors: &Collectors{cfg: &c},
 		Repairs:    &Repairs{cfg: &c},
 		Scrubs:     &Scrubs{cfg: &c, doubts: make(chan placement.Problem, maxDoubts)},

@@ -35,6 +35,8 @@ type fixture struct {
 	reported error
 	level    cluster.Level // Level6 if zero
 	mu       sync.Mutex    // serializes the job's commands
+
+	downloads Downloads
 }
 
 // newFixture stores objects, given as KEY or KEY=DATA, under the imported prefix.
@@ -119,7 +121,8 @@ func (f *fixture) begin() {
 func (f *fixture) attempt() error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return cmp.Or[objstore.Store](f.store, f.bucket), nil }
 	report := func(_ cluster.RemoteID, err error) { f.reported = err }
-	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), cmp.Or(f.level, cluster.Level6)}.Run)
+	im := Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), cmp.Or(f.level, cluster.Level6), &f.downloads}
+	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), im.Run)
 }
 
 // finish runs the import to its end, and expects a sealed tree.

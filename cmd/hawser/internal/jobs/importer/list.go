@@ -71,6 +71,9 @@ func (r *run) importable(page []objstore.Info) (objects []volume.ImportedObject)
 			r.skip(name, reason)
 			continue
 		}
+		if o.Archived && o.Size > 0 {
+			r.noteArchived(name)
+		}
 		objects = append(objects, volume.ImportedObject{Path: name, ETag: o.ETag, Size: uint64(o.Size), Modified: cluster.Time(max(o.Modified.UnixNano(), 0))})
 	}
 	return objects
@@ -102,6 +105,19 @@ func (r *run) skip(key, reason string) {
 	}
 	if r.Skipped <= maxSkippedLogs {
 		r.Logger.Info("import skipped an object", "path", r.Path, "key", key, "reason", reason)
+	}
+}
+
+func (r *run) noteArchived(key string) {
+	if r.Level < cluster.Level8 {
+		return
+	}
+	r.Archived++
+	if r.Archived == 1 {
+		r.FirstArchived = fmt.Sprintf("%.*s", maxSkippedText, key)
+	}
+	if r.Archived <= maxSkippedLogs {
+		r.Logger.Info("import found an archived object", "path", r.Path, "key", key)
 	}
 }
 

@@ -27,6 +27,7 @@ type Importer struct {
 	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
 	Logger    *slog.Logger
 	Level     cluster.Level
+	Downloads *Downloads // outlasts the attempts
 }
 
 // A run is one attempt at an import.

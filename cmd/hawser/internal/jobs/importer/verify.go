@@ -103,11 +103,20 @@ func (v *verifier) check(ctx context.Context, src volume.ObjectSource, o unverif
 	if o.corrupt && v.Job.Failures >= corruptRetries {
 		return objstore.Digest{}, nil, objstore.ErrCorrupt
 	}
-	s, err := tier.NewSummer(ctx, v.Open, src)
-	if err != nil {
-		return objstore.Digest{}, nil, err
+	ctx = objstore.WithTransfer(ctx, objstore.WaitForThrottling)
+	s := v.Downloads.take(src)
+	if s == nil {
+		var err error
+		s, err = tier.NewSummer(ctx, v.Open, src)
+		if err != nil {
+			return objstore.Digest{}, nil, err
+		}
 	}
 	sums, err := s.Finish(ctx)
+	interrupted := errors.Is(err, objstore.ErrUnavailable) || errors.Is(err, context.Canceled)
+	if interrupted && s.Digest.Size > cluster.MaxBlob {
+		v.Downloads.keep(src, s)
+	}
 	if errors.Is(err, objstore.ErrCorrupt) {
 		commit := func(ctx context.Context, c volume.RecordSums) error { return v.Volume.Commit(ctx, c) }
 		err = cmp.Or(tier.RecordSums(ctx, commit, o.blobs, nil), err)

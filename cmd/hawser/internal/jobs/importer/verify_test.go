@@ -2,6 +2,7 @@ package importer
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -64,6 +65,65 @@ func TestVerify(t *testing.T) {
 	f.corrupt("big")
 	if err := f.read(tail, 0, got); !errors.Is(err, tier.ErrChecksum) {
 		t.Errorf("read of wrong bytes: got %v, want a checksum error", err)
+	}
+}
+
+// A transfersOnly store refuses reads that have no budget for retries.
+type transfersOnly struct{ *objtest.Fake }
+
+func (s transfersOnly) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
+	if objstore.TransferOf(ctx) == nil {
+		return objstore.ErrDenied
+	}
+	return s.Fake.Read(ctx, key, etag, off, p)
+}
+
+// TestVerificationResumesAfterAnOutage fails the second read of an object. The attempt must report
+// that, and the next one must record the right checksums without reading the first blob again.
+func TestVerificationResumesAfterAnOutage(t *testing.T) {
+	f := newFixture(t)
+	data := make([]byte, cluster.MaxBlob+100)
+	rand.NewChaCha8([32]byte{}).Read(data)
+	f.bucket.Set("p/big", data)
+	f.store, f.spec.Verify = transfersOnly{f.bucket}, true
+	f.bucket.SetFault(func(r objtest.Request) error {
+		if r.Op == objstore.OpRead && f.bucket.Count(objstore.OpRead) == 2 {
+			return objstore.ErrUnavailable
+		}
+		return nil
+	})
+	f.begin()
+	if err := f.attempt(); !errors.Is(err, objstore.ErrUnavailable) {
+		t.Fatalf("got %v, want the outage", err)
+	}
+	if err := f.attempt(); err != nil || f.bucket.Count(objstore.OpRead) != 3 || f.record().Verified != uint64(len(data)) {
+		t.Errorf("got %v after %d reads, and %+v", err, f.bucket.Count(objstore.OpRead), f.record().Counts)
+	}
+	for _, off := range []uint64{0, cluster.MaxBlob} {
+		if err := f.read(f.blobAt("big", off), 0, make([]byte, 100)); err != nil {
+			t.Errorf("read at %d: %v", off, err)
+		}
+	}
+}
+
+// TestArchivedObjectsAreNamed imports an archived object. The import must name it and create its
+// file. A check without data must find it damaged, but only for as long as it cannot be read.
+func TestArchivedObjectsAreNamed(t *testing.T) {
+	f := newFixture(t, "cold=1", "hot=2")
+	f.level = cluster.Level8
+	f.bucket.Archive("p/cold")
+	f.begin()
+	err := f.attempt()
+	if x := f.record(); err != nil || x.Files != 2 || x.Archived != 1 || x.FirstArchived != "cold" {
+		t.Errorf("got %v and %+v", err, x.Counts)
+	}
+	r := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }}
+	o, _ := f.View().Unverified(f.blobAt("cold", 0))
+	for _, want := range []error{objstore.ErrArchived, nil} {
+		f.bucket.SetFault(func(r objtest.Request) error { return map[objstore.Op]error{objstore.OpRead: want}[r.Op] })
+		if err := r.Verify(t.Context(), &o, false); !errors.Is(err, want) || tier.Damaged(err) != (want != nil) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }
 

@@ -1,7 +1,9 @@
 package lifecycle
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -106,6 +108,39 @@ func TestImportedCopyIsNeverReplaced(t *testing.T) {
 	f.sleep(time.Hour)
 	f.run("a")
 	f.expectBucket("a/f=1 a~/f=2")
+}
+
+// A transferLog records the transfer of each upload and read of the file a/f.
+type transferLog struct {
+	objstore.Store
+	seen []*objstore.Transfer
+}
+
+func (l *transferLog) note(ctx context.Context, key string) {
+	if strings.HasSuffix(key, "a/f") {
+		l.seen = append(l.seen, objstore.TransferOf(ctx))
+	}
+}
+
+func (l *transferLog) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
+	l.note(ctx, key)
+	return l.Store.Put(ctx, key, src, size)
+}
+
+func (l *transferLog) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
+	l.note(ctx, key)
+	return l.Store.Read(ctx, key, etag, off, p)
+}
+
+// TestCopyOfAFileIsOneTransfer checks that the upload and the reading back share a budget for retries.
+func TestCopyOfAFileIsOneTransfer(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/f=1")
+	log, w := &transferLog{Store: f.bucket}, f.worker()
+	w.Open = func(cluster.RemoteID) (objstore.Store, error) { return log, nil }
+	f.check(f.attemptWith(w))
+	if len(log.seen) != 2 || log.seen[0] == nil || log.seen[0] != log.seen[1] {
+		t.Errorf("got the transfers %v, want the same one twice", log.seen)
+	}
 }
 
 func TestBadObjectStopsOnlyItsEntry(t *testing.T) {

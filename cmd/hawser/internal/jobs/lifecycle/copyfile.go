@@ -25,6 +25,7 @@ func (c *copier) uploadFile(ctx context.Context, o *object) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	ctx = objstore.WithTransfer(ctx, objstore.WaitForOutages)
 	if o.exists {
 		if err := c.verify(ctx, o); !errors.Is(err, objstore.ErrNotFound) && !errors.Is(err, errDiffers) && !errors.Is(err, objstore.ErrArchived) {
 			return err

@@ -19,7 +19,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/objstore/s3"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
 )
@@ -62,6 +64,40 @@ func TestCAExpires(t *testing.T) {
 	if got := p.Problems(); len(got) > 0 {
 		t.Errorf("with a new CA, the problems are %+v", got)
 	}
+}
+
+// TestThrottledTransferIsAProblem throttles the read of a job. Health must name the remote for as long as the read waits.
+func TestThrottledTransferIsAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		l, err := network.Listen("127.0.0.1:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusTooManyRequests) })}
+		go server.Serve(l)
+		defer server.Close()
+		p, put := newPool(t)
+		p.Connect = func(r registry.Remote, observe func(objstore.Op, int64, error)) (Client, error) {
+			return s3.New(s3.Config{Endpoint: r.Endpoint, Bucket: r.Bucket, Dial: network.Dial, Observe: observe})
+		}
+		put(&registry.Remote{ID: 1, Name: "lake", Endpoint: "http://127.0.0.1:1", Bucket: "bucket"})
+		s, err := p.OpenForJob(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		result := make(chan error, 1)
+		go func() {
+			result <- s.Read(objstore.WithTransfer(t.Context(), objstore.WaitForThrottling), "k", "", 0, make([]byte, 1))
+		}()
+		for _, pause := range []time.Duration{3 * time.Second, 2 * requestFaultAge} {
+			time.Sleep(pause)
+			if text := p.Problem(1); !strings.Contains(text, "throttling") || len(result) > 0 {
+				t.Errorf("after %v: got the problem %q, or the read has ended", pause, text)
+			}
+		}
+		<-result
+	})
 }
 
 func TestStoreFollowsSettings(t *testing.T) {

@@ -174,7 +174,8 @@ func (svc *remoteService) CheckRemoteObjects(ctx context.Context, req api.Remote
 	defer cancel()
 	reader := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return s, nil }}
 	for _, o := range sample {
-		if err := reader.Verify(ctx, &o, false); err != nil {
+		err := reader.Verify(ctx, &o, false)
+		if err != nil && !errors.Is(err, objstore.ErrArchived) { // an archived object is the right one too
 			return err
 		}
 	}

@@ -1,0 +1,31 @@
+package s3
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/minio/minio-go/v7/pkg/signer"
+)
+
+// givenHost is a transport for an endpoint of AWS. The library replaces such a host with the one
+// that its own table has for the region, or with that of us-east-1, and has no option against that.
+type givenHost struct {
+	store *Store
+	next  http.RoundTripper
+}
+
+// RoundTrip implements http.RoundTripper. The signature covers the host, so it signs a changed request again.
+func (t givenHost) RoundTrip(req *http.Request) (*http.Response, error) {
+	c, u := &t.store.cfg, t.store.endpoint
+	host := strings.TrimSuffix(u.Host, map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
+	if c.VirtualHost || s3utils.IsVirtualHostSupported(*u, c.Bucket) {
+		host = c.Bucket + "." + host
+	}
+	if req.URL.Host != host {
+		req = req.Clone(req.Context())
+		req.URL.Host, req.Host = host, host
+		req = signer.SignV4(*req, c.AccessKey, c.SecretKey, c.SessionToken, t.store.region())
+	}
+	return t.next.RoundTrip(req)
+}

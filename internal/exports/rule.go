@@ -96,6 +96,8 @@ func (r *Rule) parseClient(s string) error {
 		r.kind, r.Client = kindWildcard, strings.ReplaceAll(name, "[!", "[^")
 		_, err := path.Match(r.Client, "")
 		return err
+	case strings.Contains(hostList.FindString(name), ","):
+		return fmt.Errorf("lists of hosts are not supported: %s", hostRangeRemedy(name))
 	default:
 		return errors.New("expected an address, a network, a host name, a wildcard, @NETGROUP or *")
 	}

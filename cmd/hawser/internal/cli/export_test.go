@@ -70,6 +70,7 @@ func TestExportCommands(t *testing.T) {
 
 	const open = "/ *(rw,no_root_squash,insecure)\n"
 	s.want("status", "notice: the export / is open")
+	s.want("export add /main gpu[01-16](rw)", `error: client "gpu[01-16]": brackets match one character`)
 	s.want("export add /main 10.0.0.5-10.0.0.9(rw)", `error: client "10.0.0.5-10.0.0.9": ranges`)
 	const text = "/main 127.0.0.0/8(rw,no_root_squash,insecure,sync)\n/main/caf\\351 192.0.2.1\n"
 	s.want("export apply --dry-run -f "+writeConfigFile(t, text), "- "+open)

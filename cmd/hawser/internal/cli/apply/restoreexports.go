@@ -112,7 +112,7 @@ func (r *Restorer) earlierGrants() (list []earlierGrant) {
 		byDir := r.files[volume].exports
 		for _, dir := range slices.Sorted(maps.Keys(byDir)) {
 			for _, client := range byDir[dir] {
-				rule, err := exports.ParseRule(client)
+				rule, err := exports.ParseRule(exports.Respell(client))
 				if err == nil && checkUsable(rule) == nil {
 					list = append(list, earlierGrant{grant{dir, dir, rule}, volume})
 				}
@@ -204,8 +204,10 @@ func (r *Restorer) detachedVolume() string {
 
 // usableClients returns the rules of an export, except those that look like a range of addresses.
 // The old cluster has kept such a rule as a host name that matches nobody, but a new one refuses it.
+// A rule that looks like a range of hosts does match some hosts, so it stays in another spelling.
 func (r *Restorer) usableClients(e savedEntry) (clients []string) {
-	for _, client := range e.clients() {
+	for _, saved := range e.clients() {
+		client := exports.Respell(saved)
 		entry, _ := exports.ParseEntry(e.path(), []string{client}) // the caller reports the error
 		if err := checkUsable(entry.Rules...); err != nil {
 			r.options.Notice(fmt.Sprintf("a rule of the export of %s is omitted: %v", display(e.path()), err))

@@ -25,6 +25,12 @@ exports:
 		exports: "/main 192.0.2.1(ro)", notice: `client "10.0.0.5-10.0.0.9": ranges`,
 	}, {
 		dump: `
+volumes: [{name: main}]
+exports:
+  - {path: /main, clients: ["gpu[01-16](ro)"]}`,
+		exports: "/main gpu[016](ro)",
+	}, {
+		dump: `
 volumes: [{name: main}, {name: standby}]
 junctions: [{path: /standby/j, volume: main}]
 exports:

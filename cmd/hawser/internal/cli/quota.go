@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -28,12 +29,15 @@ func quotaSet() *cobra.Command {
 		Long: "Limit the directory tree at PATH, which starts with the volume name. Writes beyond a hard limit\n" +
 			"fail with EDQUOT; a soft limit warns. Limits that you omit stay, and `none` removes one.\n" +
 			"A quota without limits only tracks usage.\n\n" +
+			"--each-child gives each new subdirectory a quota of its own. With --existing, the present subdirectories\n" +
+			"get it too, except those that have a quota.\n\n" +
 			"--each-user and --each-group limit every id except 0. A quota set with --user or --group replaces all\n" +
 			"limits of that default, so one without limits exempts its owner. With --grace, a user or group that\n" +
 			"has exceeded a soft limit for that long gets EDQUOT until its usage is within the limit again.\n\n" +
 			"Existing files are counted online. That continues in the background if you interrupt the command.",
 		Example: "  hawser quota set /main/projects --size 10GiB --soft-size 8GiB --files 100000\n" +
-			"  hawser quota set /main/home --each-child --size 50GiB\n  hawser quota set /main --user 1001 --user 1002 --size 1TiB\n" +
+			"  hawser quota set /main/home --each-child --existing --size 50GiB\n" +
+			"  hawser quota set /main --user 1001 --user 1002 --size 1TiB\n" +
 			"  hawser quota set /main --each-user --size 100GiB --soft-size 80GiB --grace 7d",
 	}
 	req, flags := quotaSelector(cmd), cmd.Flags()
@@ -43,13 +47,28 @@ func quotaSet() *cobra.Command {
 	flags.Var(optional(&req.SoftFiles, "count", parse.CountLimit), "soft-files", "warn above this number of files")
 	flags.Var(optional(&req.Grace, "duration", parse.DurationLimit), "grace", "with --each-user or --each-group: enforce the soft limits of all users or groups after this time")
 	noWait := flags.Bool("no-wait", false, "do not wait for existing files to be counted")
+	existing := flags.Bool("existing", false, "with --each-child: also give the quota to the existing subdirectories that have none")
 	return report(cmd, shortTimeout, func(_ context.Context, c *call) (perQuota[api.Quota], error) {
+		if *existing && !req.eachChild {
+			return nil, usageError(cmd, errors.New("--existing needs --each-child"))
+		}
 		list, err := eachQuota(c, req, c.SetQuota)
+		switch {
+		case err != nil:
+		case *existing:
+			err = coverChildren(c, list[0])
+		case req.eachChild:
+			noteLeftOut(c, list[0])
+		}
 		if err != nil || *noWait {
 			return list, err
 		}
 		for i, r := range req.at(c.args[0]) {
-			if err := awaitCount(c, r, &list[i]); err != nil {
+			err := awaitCount(c, r, &list[i])
+			if err == nil && *existing {
+				err = awaitChildren(c)
+			}
+			if err != nil {
 				return nil, fmt.Errorf("the quota is set, and counting continues in the background (see `hawser quota get`): %w", err)
 			}
 		}

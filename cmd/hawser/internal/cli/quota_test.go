@@ -26,3 +26,28 @@ func TestGraceFlag(t *testing.T) {
 		}
 	}
 }
+
+// TestEachChildAndExistingDirectories sets a quota for each home, in a volume behind a junction. The command
+// must count the homes that it leaves out. With --existing, it must limit exactly those that had no quota.
+func TestEachChildAndExistingDirectories(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.attach("/main/home", "homes", "a")
+	f.mkdir("/homes/own", "/homes/x/deep", "/homes/caf\xe9")
+	f.attach("/homes/far", "far", "a")
+	f.says("quota set /main/home/own --size 5MiB")
+
+	const set = "quota set /main/home/ --each-child --size 1MiB --soft-files 7"
+	f.says(set, "without a quota: 2", "--existing", "own quota: 1", "junctions that are left out: 1")
+	f.fails("quota get /main/home/x", "has no tree quota")
+	f.fails("quota set /main/home --existing", "needs --each-child")
+
+	f.says(set+" --existing", "got the quota: 2", "own quota: 1")
+	f.says("quota get /main/home/x -o json", `"size": 1048576`, `"soft_files": 7`, `"used_files": 2`, `"counting": false`)
+	f.says("quota get /main/home/caf\xe9", "1.0 MiB")
+	f.says("quota get /main/home/own", "5.0 MiB")
+	for _, dir := range []string{"/main/home/x/deep", "/far"} {
+		f.fails("quota get "+dir, "has no tree quota")
+	}
+	f.says(set, "without a quota: 0", "own quota: 3")
+}

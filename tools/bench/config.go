@@ -109,6 +109,11 @@ func (cfg *Config) check() error {
 			return fmt.Errorf("unknown workload %q: choose from %s", name, strings.Join(Workloads(), ","))
 		}
 	}
+	return cfg.CheckLimits()
+}
+
+// CheckLimits validates the numbers and durations of cfg, as Run does. Its errors name the command-line flags.
+func (cfg *Config) CheckLimits() error {
 	for _, l := range []struct {
 		flag           string
 		v, least, most int64

@@ -19,7 +19,7 @@ import (
 
 func benchCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "bench", Short: "Run benchmarks"}
-	cmd.AddCommand(benchNFS(), benchTrain())
+	cmd.AddCommand(cleanUpOnHangup(benchNFS()), cleanUpOnHangup(benchTrain()))
 	return cmd
 }
 

@@ -43,6 +43,9 @@ func qualifyCommand() *cobra.Command {
 		if serverURLs(cmd) != "" {
 			return usageError(cmd, errors.New("the command checks this machine, so it cannot use --server: run it on a node"))
 		}
+		if err := o.Bench.CheckLimits(); err != nil {
+			return usageError(cmd, err)
+		}
 		o.Path, o.Progress = c.args[0], (&progressLog{w: c.errOut}).show
 		o.Doctor = func(ctx context.Context) doctor.Report {
 			return doctor.Node(ctx, configOf(cmd).file(), cmd.Root().Version)
@@ -77,6 +80,7 @@ func printQualification(cmd *cobra.Command, r *qualify.Report) error {
 func writeQualification(w io.Writer, r *qualify.Report) {
 	fmt.Fprintf(w, "Qualification of a Hawser %s cluster, run on node %s at %s\nResult: %s\n", r.Version, r.Client, r.Began.Format(time.RFC3339), r.Status)
 	writeEach(w, "error:", r.Errors)
+	writeReasons(w, r)
 	for _, n := range r.Nodes {
 		writeQualifiedNode(w, n)
 	}
@@ -101,6 +105,21 @@ func writeQualification(w io.Writer, r *qualify.Report) {
 	} else {
 		fmt.Fprintln(w, "There is no result, because --failover was not given or because of an error above.")
 	}
+}
+
+// writeReasons lists the findings that keep the result from being ok. The sections have their remedies.
+func writeReasons(w io.Writer, r *qualify.Report) {
+	write := func(subject string, findings []doctor.Finding) {
+		for _, f := range findings {
+			if f.Severity == doctor.Warning || f.Severity == doctor.Error {
+				fmt.Fprintf(w, "%s: %s, %s: %s\n", f.Severity, subject, f.Check, f.Message)
+			}
+		}
+	}
+	for _, n := range r.Nodes {
+		write("node "+string(n.Name), n.Findings)
+	}
+	write("cluster", r.Findings)
 }
 
 func writeQualifiedNode(w io.Writer, n qualify.Node) {

@@ -30,7 +30,7 @@ func Root(version string) *cobra.Command {
 	topic("Datasets and data protection", datasetCommand(), snapshotCommand(), lifecycleCommand(), backupCommand(), remoteCommand(), keyCommand())
 	topic("Monitoring", statusCommand(), healthCommand(), topCommand(), clientsCommand(), eventsCommand(), jobsCommand(), auditCommand())
 	topic("Checking and recovery", checkCommand(), scrubCommand(), repairCommand(), fileCommand(), dataCommand())
-	topic("Testing a server", qualifyCommand(), benchCommand(), conformanceCommand())
+	topic("Testing a server", cleanUpOnHangup(qualifyCommand()), benchCommand(), cleanUpOnHangup(conformanceCommand()))
 	cmd.AddCommand(versionCommand(), sentinelCommand())
 	cmd.InitDefaultCompletionCmd()
 	cmd.SetFlagErrorFunc(flagError)

@@ -9,7 +9,7 @@ umask 022
 
 fail() { echo "$*" >&2; exit 2; }
 
-out=$1 dist=$PWD/tools/dist
+out=$(realpath -m "$1") dist=$PWD/tools/dist
 shift
 [[ " $*" =~ ^( amd64| arm64)+$ ]] || fail "ARCHES is '$*': use amd64, arm64 or both, separated by a space"
 version=${PACKAGE_VERSION:-$(<cmd/hawser/VERSION)}
@@ -31,6 +31,11 @@ name=hawser cgo=0 tags=
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+if [ -e .git ]; then # untracked files must reach neither the program nor the manual
+	mkdir "$work/source"
+	git ls-files -z -- . :!testdata | tar --null --ignore-failed-read -cf - -T - | tar -C "$work/source" -xf -
+	cd "$work/source"
+fi
 # The tarball holds the prefix as it is. nfpm.yaml maps it to /usr.
 prefix=$work/prefix
 "$GO" run ./cmd/hawser/internal/gen/manual "$prefix/share" "$version"

@@ -19,7 +19,25 @@ gpg --quick-generate-key 'Hawser test' rsa3072 sign never
 gpg --export-secret-keys >"$work/secret.gpg"
 gpg --export >"$work/public.gpg"
 gpg --export --armor >"$work/public.asc"
-PACKAGE_VERSION=$old SIGNING_KEY=$work/secret.gpg SIGNING_PASSPHRASE='a test' tools/dist/build.sh "$work/$old" "$arch"
+
+# copy_source DIR copies the tracked files as `git archive` would, but with their uncommitted changes.
+copy_source() {
+	mkdir "$1"
+	git ls-files -z -- . :!testdata |
+		tar --null --ignore-failed-read --mtime="@$(git log -1 --format=%ct)" -cf - -T - | (umask 077 && tar -C "$1" --no-same-permissions -xf -)
+}
+
+# The candidate comes from a checkout with untracked files, which must stay out of it.
+copy_source "$work/checkout"
+(
+	cd "$work/checkout"
+	git init --quiet
+	git add --all
+	echo private | tee docs/untracked.md conf/untracked.yaml cmd/hawser/untracked.go >/dev/null
+	SOURCE_DATE_EPOCH=$(stat -c %Y go.mod) PACKAGE_VERSION=$old SIGNING_KEY=$work/secret.gpg SIGNING_PASSPHRASE='a test' \
+		tools/dist/build.sh "$work/$old" "$arch"
+)
+[[ $(tar -tf "$work/$old"/*.tar.gz) != *untracked* ]]
 tools/dist/build.sh "$work/$new" "$arch"
 
 for version in $old $new; do
@@ -35,9 +53,7 @@ rpmkeys --dbpath "$work/keys" --import "$work/public.asc"
 # Build the release again as if from a source archive: in another directory, without git, and with
 # another umask and time zone. A user namespace, where there is one, also changes the user's id.
 copy=$work/elsewhere
-mkdir "$copy"
-git ls-files -z --cached --others --exclude-standard -- . :!testdata |
-	tar --null --ignore-failed-read --mtime="@$(git log -1 --format=%ct)" -cf - -T - | (umask 077 && tar -C "$copy" --no-same-permissions -xf -)
+copy_source "$copy"
 as_other=(unshare --map-user=1234 --map-group=1234)
 "${as_other[@]}" true || as_other=()
 (cd "$copy" && umask 077 && TZ=EAST-14 GOFLAGS= GOAMD64=v2 GOARM64=v8.1 "${as_other[@]}" tools/dist/build.sh "$work/again" "$arch")

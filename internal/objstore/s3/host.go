@@ -8,6 +8,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 )
 
+// globalEndpoint names no region, and redirects for most buckets. It stands for the endpoint of the remote's region.
+const globalEndpoint = "s3.amazonaws.com"
+
 // givenHost is a transport for an endpoint of AWS. The library replaces such a host with the one
 // that its own table has for the region, or with that of us-east-1, and has no option against that.
 type givenHost struct {

@@ -41,10 +41,11 @@ func (*deadEnd) SetDeadline(time.Time) error { return nil }
 
 // TestOnlyTheGivenEndpointIsDialed names hosts that the library would replace. Dial connects to
 // nothing. It must get the given host, and the request must be signed for that host.
+// The global endpoint of AWS must still lead to the bucket's region, because stored remotes rely on that.
 func TestOnlyTheGivenEndpointIsDialed(t *testing.T) {
 	for _, c := range []struct{ endpoint, region, want string }{
 		{"s3.xx-new-1.amazonaws.com", "xx-new-1", "bucket.s3.xx-new-1.amazonaws.com:80"},
-		{"s3.amazonaws.com:80", "eu-west-1", "bucket.s3.amazonaws.com:80"},
+		{"s3.amazonaws.com", "eu-west-1", "bucket.s3.eu-west-1.amazonaws.com:80"},
 		{"s3.eu-west-1.amazonaws.com:8080", "eu-west-1", "bucket.s3.eu-west-1.amazonaws.com:8080"},
 		{"s3.eu-west-1.amazonaws.com", "eu-west-1", "bucket.s3.eu-west-1.amazonaws.com:80"},
 		{"s3.invalid", "eu-west-1", "s3.invalid:80"},

@@ -89,7 +89,7 @@ func (s *Store) region() string {
 
 func (s *Store) newCore(transport http.RoundTripper) (*minio.Core, error) {
 	c, u := &s.cfg, s.endpoint
-	if s3utils.IsAmazonEndpoint(*u) {
+	if s3utils.IsAmazonEndpoint(*u) && u.Hostname() != globalEndpoint {
 		transport = givenHost{s, transport}
 	}
 	options := &minio.Options{

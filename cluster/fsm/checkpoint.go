@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/fsync"
@@ -45,7 +46,7 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 		return cluster.Checkpoint{}, fmt.Errorf("fsm: checkpoint into %s: %w", dir, err)
 	}
 	// The checkpoint may include later flushes, so read its index from the checkpoint itself.
-	c, err := m.describe(dir)
+	c, err := m.describe(s.rereading(m.opts.FS), dir)
 	if err != nil {
 		return cluster.Checkpoint{}, errors.Join(err, m.opts.FS.RemoveAll(dir))
 	}
@@ -53,8 +54,7 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 }
 
 // describe reads a checkpoint's index, term and configuration without changing it.
-func (m *Machine) describe(dir string) (c cluster.Checkpoint, err error) {
-	fs := m.opts.FS
+func (m *Machine) describe(fs vfs.FS, dir string) (c cluster.Checkpoint, err error) {
 	o := &pebble.Options{
 		FS: fs, ReadOnly: true, ErrorIfNotExists: true, DisableWAL: true,
 		Logger: pebbleLogger{m.log}, FormatMajorVersion: pebble.FormatTableFormatV6, MaxOpenFiles: 100,
@@ -87,7 +87,7 @@ func (m *Machine) Restore(dir string) error {
 		return errClosed
 	}
 	fs := m.opts.FS
-	if _, err := m.describe(dir); err != nil {
+	if _, err := m.describe(m.opts.FS, dir); err != nil {
 		return err
 	}
 	// The files must be durable before READY is, and READY before the directory gets the name of

@@ -303,7 +303,7 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 		WriteStallEnd: func() { m.log.Info("state database writes resumed", "dir", path) },
 	}
 	o := &pebble.Options{
-		FS:           s.flushing,
+		FS:           s.rereading(s.flushing),
 		Cache:        cache,
 		DisableWAL:   true, // the Raft log is the write-ahead log
 		Logger:       logger,
@@ -319,9 +319,6 @@ func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble
 		LBaseMaxBytes:               64 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, min(3, runtime.GOMAXPROCS(0)/2)) },
 		EventListener:               &listener,
-	}
-	if m.opts.OnUnreadable != nil {
-		o.FS = rereadFS{o.FS, s}
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"syscall"
 
@@ -27,6 +28,24 @@ func Unreadable(err error) bool {
 		return errno == syscall.EIO || errno == syscall.EBADMSG || errno == syscall.EUCLEAN
 	}
 	return false
+}
+
+// OpenCheckpointFile opens a file of a checkpoint. Its tables are those of the state, so a failed read
+// has the same consequences as one of the state.
+func (m *Machine) OpenCheckpointFile(path string) (io.ReadCloser, error) {
+	s := m.current.Load()
+	if s == nil {
+		return nil, errClosed
+	}
+	return s.rereading(m.opts.FS).Open(path)
+}
+
+// rereading returns a file system whose failed reads reach Options.OnUnreadable, if that is set.
+func (s *state) rereading(disk vfs.FS) vfs.FS {
+	if s.m.opts.OnUnreadable == nil {
+		return disk
+	}
+	return rereadFS{disk, s}
 }
 
 // A rereadFS passes the failed reads of a state to Options.OnUnreadable. It lies below Pebble, so that

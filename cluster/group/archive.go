@@ -38,9 +38,11 @@ type archiveReader struct {
 	names []string
 	sizes []int64
 
+	openFile func(path string) (io.ReadCloser, error)
+
 	next int    // index of the next file
 	buf  []byte // framing bytes to return before more content
-	file *os.File
+	file io.ReadCloser
 	left int64
 	sum  uint32
 	done bool
@@ -48,6 +50,7 @@ type archiveReader struct {
 
 func newArchiveReader(dir string) (*archiveReader, error) {
 	r := &archiveReader{dir: dir, buf: []byte(archiveMagic), size: int64(len(archiveMagic)) + endFixed}
+	r.openFile = func(path string) (io.ReadCloser, error) { return os.Open(path) }
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -114,7 +117,7 @@ func (r *archiveReader) Read(p []byte) (n int, err error) {
 }
 
 func (r *archiveReader) open(name string, size int64) error {
-	f, err := os.Open(filepath.Join(r.dir, filepath.FromSlash(name)))
+	f, err := r.openFile(filepath.Join(r.dir, filepath.FromSlash(name)))
 	if err != nil {
 		return err
 	}

@@ -127,6 +127,12 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, &outgoingSnapshot{archive: archive, pins: pins, pin: p}, nil
 }
 
+// A checkpointOpener is a state machine that must learn of the failed reads of its checkpoints. Raft
+// would only repeat the transfer.
+type checkpointOpener interface {
+	OpenCheckpointFile(path string) (io.ReadCloser, error)
+}
+
 // checkpoint returns an archive of the current state.
 func (s *snapshotStore) checkpoint() (*raft.SnapshotMeta, *archiveReader, error) {
 	_, dir := s.newDir("out-")
@@ -144,6 +150,9 @@ func (s *snapshotStore) checkpoint() (*raft.SnapshotMeta, *archiveReader, error)
 	if err != nil {
 		_ = os.RemoveAll(dir)
 		return nil, nil, err
+	}
+	if opener, ok := s.sm.(checkpointOpener); ok {
+		r.openFile = opener.OpenCheckpointFile
 	}
 	meta.Size = r.size
 	return meta, r, nil

@@ -80,6 +80,7 @@ func (vl *volumeLifecycle) removePurged(info registry.Volume) {
 // closeVolume stops a replica that is about to be deleted.
 func (vl *volumeLifecycle) closeVolume(v *Volume) {
 	v.end()
+	v.replica.Discard()
 	if err := (&groupMember{group: v.Group, machine: v.Machine}).close(); err != nil {
 		vl.log.Warn("failed to close a volume's group", "id", uint32(v.Info.ID), "err", err)
 	}

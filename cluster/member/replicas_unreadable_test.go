@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member/internal/replica"
 	"github.com/hawserfs/hawser/internal/testutil/statetest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -109,6 +110,55 @@ func TestBadSectorIsRebuilt(t *testing.T) {
 		c.restart(i, nil)
 		eventually(t, "the rebuild", func() bool { return hasOldCopy(c.nodes[i], 1) })
 		wantEqualReplicas(t, c.nodes, 1)
+	})
+}
+
+// TestBadSectorInSnapshot lets only the transfer of a Raft snapshot meet a bad sector on the leader. The leader must
+// ask for a rebuild, instead of repeating the transfer while its follower stays behind.
+func TestBadSectorInSnapshot(t *testing.T) {
+	onBadDisks(t, 3, func(t *testing.T, c *badCluster) {
+		i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return replicaOf(t, n, 1).Group.IsLeader() })
+		leader := replicaOf(t, c.nodes[i], 1).Group
+		c.restart((i+1)%3, func(t *testing.T, _ string) {
+			for k := range 10 {
+				create := &volume.Create{Dir: cluster.RootIno, Name: fmt.Sprint(k), Type: cluster.TypeRegular, Gen: 1}
+				_, err := propose(within(t, time.Minute), leader, create)
+				succeed(t, err)
+			}
+			time.Sleep(20 * time.Second) // the leader no longer keeps entries for the follower
+			succeed(t, leader.Snapshot())
+			time.Sleep(time.Second) // compactions end
+			c.disks[i].FailSector(t, c.nodes[i].groupDir(1))
+		})
+		if !testtier.Within(time.Minute, func() bool { return c.restarts.Load() > 0 && isMarked(c.nodes[i]) }) {
+			t.Fatalf("the leader asks for no rebuild, and reports %q", c.nodes[i].Status().Problems)
+		}
+	})
+}
+
+// TestBadSectorInPurgedVolume purges a volume while reads wait for bad sectors on two of three nodes. No rebuild can end
+// those reads, so the nodes must ask for a restart, after which all must be well.
+func TestBadSectorInPurgedVolume(t *testing.T) {
+	onBadDisks(t, 3, func(t *testing.T, c *badCluster) {
+		c.readBadSector(1)
+		c.readBadSector(2)
+		time.Sleep(10 * time.Second)
+		if c.restarts.Load() > 0 {
+			t.Fatal("a node restarts before the purge")
+		}
+		_, err := c.nodes[0].DeleteVolume(within(t, time.Minute), 1, time.Hour)
+		succeed(t, err)
+		_, err = c.nodes[0].PurgeVolume(within(t, time.Minute), 1)
+		succeed(t, err)
+		if !testtier.Within(time.Minute, func() bool { return c.restarts.Load() >= 2 }) {
+			t.Fatalf("%d restarts, and the problems %q", c.restarts.Load(), c.nodes[1].Status().Problems)
+		}
+		c.repair() // a real restart ends the reads that wait
+		c.restart(1, nil)
+		c.restart(2, nil)
+		for _, n := range c.nodes {
+			eventually(t, "no problems", func() bool { return len(n.Status().Problems) == 0 })
+		}
 	})
 }
 

@@ -67,6 +67,7 @@ type Replica struct {
 	digests   digests
 	comparing chan struct{} // admits one comparison at a time
 	reads     failingReads
+	discarded atomic.Bool
 	lastPanic atomic.Pointer[time.Time]
 
 	mu         sync.Mutex

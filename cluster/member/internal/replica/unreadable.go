@@ -76,8 +76,22 @@ func (r *Replica) awaitRead(ctx context.Context, cause error, retry func() bool)
 			return
 		}
 		if time.Since(began) >= damagedAfter && r.reads.mayAsk() {
-			r.rebuildIfOthersAreIntact(ctx, cause)
+			r.escalate(ctx, cause)
 		}
+	}
+}
+
+// Discard announces that the replica is being closed for deletion or replacement, while the node keeps running.
+func (r *Replica) Discard() { r.discarded.Store(true) }
+
+// escalate reacts to a read that keeps failing. Such a read keeps a discarded replica from closing and its node
+// sick, and only a restart ends it.
+func (r *Replica) escalate(ctx context.Context, cause error) {
+	if !r.discarded.Load() {
+		r.rebuildIfOthersAreIntact(ctx, cause)
+	} else if ctx.Err() == nil {
+		r.cfg.Logger.Error("the node must restart to close a replica that it cannot read", event.Disk.Attr(), "err", cause)
+		r.restart()
 	}
 }
 

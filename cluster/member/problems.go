@@ -193,13 +193,21 @@ func (d *diagnosis) group(g GroupStatus) {
 	case g.Leader != "":
 		d.lag(g)
 	case d.n.monitor.aside.Load():
-		d.Add(problem.NoLeader, id, "this sick node knows no leader of group %d: run `hawser status` on a healthy node", g.ID)
+		d.List = append(d.List, leaderUnknownToSickNode(d.s.Self, g.ID))
 	case g.ID == cluster.ClusterGroup:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and store states shown may be stale", g.ID)
 	default:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
 		d.advisePoolRecovery(g.ID, lostQuorum(g, d.s.Nodes))
 	}
+}
+
+// leaderUnknownToSickNode has the remedy of a sick node, because the healthy nodes have a quorum.
+func leaderUnknownToSickNode(self cluster.NodeID, id cluster.GroupID) problem.Problem {
+	p := problem.NoLeader.New(fmt.Sprint(id), "this sick node knows no leader of group %d: run `hawser status` on a healthy node", id)
+	sick := problem.SelfSick.New(string(self), "")
+	p.Remedy, p.Runbook = sick.Remedy, sick.Runbook
+	return p
 }
 
 func (d *diagnosis) lag(g GroupStatus) {

@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,6 +37,14 @@ func TestRecoveryIsAdvisedOnlyWithoutQuorum(t *testing.T) {
 		if got := fmt.Sprint(lostQuorumAmong([]cluster.NodeID{"a", "b", "c"}, nodes)); c.catchingUp == "" && got != c.want {
 			t.Errorf("%s: another pool sees the lost voters %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+// TestSickNodeBlamesNoQuorum checks that a node which has stepped aside and knows no leader advises to cure that node.
+func TestSickNodeBlamesNoQuorum(t *testing.T) {
+	p := leaderUnknownToSickNode("n2", 1)
+	if p.Subject != "1" || !strings.Contains(p.Remedy, "sick node n2") || !strings.HasSuffix(p.Runbook, "#a-node-is-sick") {
+		t.Errorf("got %+v", p)
 	}
 }
 

@@ -104,13 +104,7 @@ func (svc *removalService) SafeToStop(ctx context.Context, name string) (api.Con
 	lost := p.lostWith(node.ID)
 	blocked, err := replication.BlockedByStop(ctx, svc.repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
 	reasons := append(p.without(node.ID), blocked...)
-	if others := p.mayStop(node.ID); len(reasons) > 0 && len(others) > 0 {
-		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they are in maintenance", others))
-	}
-	if others := p.crashing(node.ID); len(reasons) > 0 && len(others) > 0 {
-		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they keep crashing", others))
-	}
-	return api.Consequences{Reasons: reasons}, err
+	return api.Consequences{Reasons: p.explained(node.ID, reasons)}, err
 }
 
 // CheckDrain lists the volumes that a drain would leave with too few stores for min_copies.
@@ -196,7 +190,7 @@ func (svc *removalService) NodeNeeded(ctx context.Context, name string) (c api.C
 	if err != nil {
 		return c, err
 	}
-	c.Reasons = slices.Concat(p.without(node.ID), blocked, svc.unknownData())
+	c.Reasons = slices.Concat(p.explained(node.ID, p.without(node.ID)), blocked, svc.unknownData())
 	if node.State == "up" {
 		// A dead node is exempt, because its removal starts re-replication sooner.
 		c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)

@@ -51,6 +51,20 @@ func (p *clusterState) crashing(except cluster.NodeID) (nodes []cluster.NodeID) 
 	return nodes
 }
 
+// explained adds to the reasons against losing a node, if there are any, which running nodes count as stopped too.
+func (p *clusterState) explained(node cluster.NodeID, reasons []string) []string {
+	if len(reasons) == 0 {
+		return nil
+	}
+	if others := p.mayStop(node); len(others) > 0 {
+		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they are in maintenance", others))
+	}
+	if others := p.crashing(node); len(others) > 0 {
+		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they keep crashing", others))
+	}
+	return reasons
+}
+
 // without lists what would become unavailable without a node.
 func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 	lost, already := p.lostWith(node), p.cutOff("")

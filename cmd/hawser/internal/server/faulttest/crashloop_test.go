@@ -1,15 +1,19 @@
 package faulttest
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // TestCrashLoop restarts a node every 15 s. Graceful stops must raise no alarm. After crashes, every node must
-// name it while it runs, and safe-to-stop must approve no other node. All must be well once it keeps running.
+// name it while it runs, safe-to-stop must approve no other node, and a refused removal must say why.
+// All must be well once it keeps running.
 func TestCrashLoop(t *testing.T) {
 	single(t, func(c *testCluster) {
 		m := c.found(3)
@@ -38,6 +42,11 @@ func TestCrashLoop(t *testing.T) {
 		}
 		if approved := c.askSafeToStop(); len(approved) != 1 || approved[m] == nil {
 			c.fail("safe-to-stop approves %v, and %s keeps crashing", approved, m)
+		}
+		other := c.except(m)[0]
+		_, err := other.node.Backend().RemoveNode(c.ctx(), api.NodeRequest{Node: string(other.name)})
+		if !strings.Contains(fmt.Sprint(err), fmt.Sprintf("[%s] count as stopped, because they keep crashing", m)) {
+			c.fail("the removal of %s does not name %s: %v", other, m, err)
 		}
 	})
 }

@@ -204,6 +204,17 @@ func TestExpiringCertificate(t *testing.T) {
 	})
 }
 
+// TestInvalidCertificate checks that an invalid certificate on another node holds up a restart only if it stops clients.
+func TestInvalidCertificate(t *testing.T) {
+	critical := problem.CertificateInvalid.New("n2", "it has expired")
+	for _, p := range []problem.Problem{critical, critical.AsWarning()} {
+		s := survey{self: "n1", processes: []api.Process{{Node: "n1"}, {Node: "n2", Problems: problem.List{p}}}}
+		if err := s.trouble(nil, nil); (err != nil) != (p.Severity == problem.Critical) {
+			t.Errorf("with the severity %v: got %v", p.Severity, err)
+		}
+	}
+}
+
 // TestProgressWhileOwnNodeRestarts checks that the command does not blame the machine on which it runs while its server is away.
 func TestProgressWhileOwnNodeRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -64,6 +64,12 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
 var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash}
 
+// isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is
+// invalid without stopping clients is the same after the restart.
+func isHarmless(p problem.Problem) bool {
+	return slices.Contains(harmless, p.Kind) || p.Kind == problem.CertificateInvalid && p.Severity != problem.Critical
+}
+
 // ownFaults are the problems that a node's settings can cause, and that have that node as their subject.
 var ownFaults = []problem.Kind{
 	problem.NotServing, problem.Component, problem.CheckFailed, problem.CertificateInvalid, problem.RDMAUnavailable, problem.WrongPool,
@@ -94,7 +100,7 @@ func (s *survey) awaitsRestart(p problem.Problem, curable []cluster.NodeID) bool
 
 // trouble returns the first reason not to restart another node, or nil. The faults of the curable nodes are no reason.
 func (s *survey) trouble(ignore []problem.Kind, curable []cluster.NodeID) error {
-	problems := slices.Clone(s.problems)
+	problems := slices.DeleteFunc(slices.Clone(s.problems), isHarmless)
 	for _, p := range s.processes {
 		switch {
 		case p.Error != "":
@@ -103,11 +109,13 @@ func (s *survey) trouble(ignore []problem.Kind, curable []cluster.NodeID) error 
 			return fmt.Errorf("node %s is stopping", p.Node)
 		}
 		for _, own := range p.Problems {
-			problems = append(problems, own.ReportedBy(string(p.Node)))
+			if !isHarmless(own) {
+				problems = append(problems, own.ReportedBy(string(p.Node)))
+			}
 		}
 	}
 	for _, p := range problems {
-		if !slices.Contains(harmless, p.Kind) && !slices.Contains(ignore, p.Kind) && !s.awaitsRestart(p, curable) {
+		if !slices.Contains(ignore, p.Kind) && !s.awaitsRestart(p, curable) {
 			return fmt.Errorf("%s (%s)", p.Text, p.Kind)
 		}
 	}

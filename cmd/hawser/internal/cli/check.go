@@ -64,9 +64,18 @@ func checkOutcome(req api.CheckRequest, sum api.CheckSummary) error {
 	case sum.Problems > 0:
 		return fmt.Errorf("%d problems found", sum.Problems)
 	case req.Data && len(sum.Skipped)+len(sum.SkippedRemotes) > 0:
-		return errors.New("some data was not checked: repeat the check when its stores and remotes are available")
+		return errors.New("some data was not checked: " + whenToRepeat(sum))
 	}
 	return nil
+}
+
+// whenToRepeat advises on a check that has skipped stores or remotes. A store that was removed never returns.
+func whenToRepeat(sum api.CheckSummary) string {
+	advice := "repeat the check when its stores and remotes are available"
+	if len(sum.Skipped) > 0 {
+		advice += "; for a store that is removed or lost, repeat it when `hawser repair status` shows that repair has finished"
+	}
+	return advice
 }
 
 func writeSummary(w io.Writer, s api.CheckSummary) {

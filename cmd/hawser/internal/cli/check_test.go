@@ -26,3 +26,13 @@ func TestIncompleteDataCheckFails(t *testing.T) {
 		t.Errorf("a complete check: got %q, %v", out, err)
 	}
 }
+
+// TestCheckAdvisesRepair checks that an incomplete check names repair if it has skipped a store, but not for a remote.
+func TestCheckAdvisesRepair(t *testing.T) {
+	for _, sum := range []api.CheckSummary{{Skipped: []cluster.StoreID{2}}, {SkippedRemotes: []string{"lake"}}} {
+		err := checkOutcome(api.CheckRequest{Data: true}, sum)
+		if err == nil || strings.Contains(err.Error(), "hawser repair status") != (len(sum.Skipped) > 0) {
+			t.Errorf("%+v: got %v", sum, err)
+		}
+	}
+}

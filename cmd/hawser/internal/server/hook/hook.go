@@ -66,6 +66,7 @@ type State struct {
 type Runner struct {
 	cfg     Config
 	execute func(ctx context.Context, program string, args, env []string) result
+	program programCheck
 
 	mu                sync.Mutex
 	states            []*State
@@ -73,7 +74,9 @@ type Runner struct {
 }
 
 // New returns a Runner.
-func New(cfg Config) *Runner { return &Runner{cfg: cfg, execute: execute} }
+func New(cfg Config) *Runner {
+	return &Runner{cfg: cfg, execute: execute, program: programCheck{find: exec.LookPath}}
+}
 
 // Run runs the hook for t, one run at a time and only while t.Held, until ctx ends.
 func (r *Runner) Run(ctx context.Context, t Takeover) {
@@ -196,7 +199,9 @@ func (r *Runner) Problems() (list problem.List) {
 	if r.cfg.Program == "" {
 		return nil
 	}
-	if _, err := exec.LookPath(r.cfg.Program); err != nil {
+	if err := r.program.check(r.cfg.Program); errors.Is(err, errHung) {
+		list.Add(problem.HookFailing, "", "addresses.hook cannot run: %v", err)
+	} else if err != nil {
 		list.Add(problem.HookFailing, "", "addresses.hook cannot run (%v): give the path of an executable file, without arguments", err)
 	}
 	for _, s := range r.States() {

@@ -97,6 +97,59 @@ func TestMissingProgramIsReportedBeforeTakeover(t *testing.T) {
 	}
 }
 
+// TestHungProgramIsReported hangs the search for the program. Problems must say so after one wait and with one search,
+// and must be empty once the file system answers.
+func TestHungProgramIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var searches atomic.Int32
+		r, answers, began := newRunner(io.Discard), make(chan struct{}), time.Now()
+		r.program.find = func(path string) (string, error) {
+			searches.Add(1)
+			<-answers
+			return path, nil
+		}
+		for range 3 {
+			if got := fmt.Sprint(r.Problems().Texts()); !strings.Contains(got, errHung.Error()) {
+				t.Errorf("got the problems %s", got)
+			}
+		}
+		if waited := time.Since(began); waited != findWait || searches.Load() != 1 {
+			t.Errorf("waited %v for %d searches", waited, searches.Load())
+		}
+		close(answers)
+		synctest.Wait()
+		if got := r.Problems(); len(got) != 0 {
+			t.Errorf("got %q afterwards", got.Texts())
+		}
+	})
+}
+
+// TestProgramIsReadBeforeItStarts uses a FIFO as a program whose reads hang. The run must wait in a read,
+// where it can be cancelled.
+func TestProgramIsReadBeforeItStarts(t *testing.T) {
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	if err := syscall.Mkfifo(fifo, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	done := make(chan result, 1)
+	go func() { done <- execute(ctx, fifo, nil, nil) }()
+	var writer *os.File
+	testtier.Eventually(t, "the run reads the program", func() bool {
+		writer, _ = os.OpenFile(fifo, os.O_WRONLY|syscall.O_NONBLOCK, 0) // fails without a reader
+		return writer != nil || len(done) > 0
+	})
+	if writer == nil {
+		t.Fatalf("the run has ended without a read: %v", (<-done).err)
+	}
+	cancel()
+	_ = writer.Close() // nothing was written
+	if res := <-done; !errors.Is(res.err, context.Canceled) {
+		t.Errorf("got %v", res.err)
+	}
+}
+
 func TestOutputIsBounded(t *testing.T) {
 	res := execute(t.Context(), "/bin/sh", []string{"-c", `seq 50000; echo "$0 $X" >&2; exit 3`, "$(a);b"}, []string{"X=y"})
 	if fmt.Sprint(res.err) != "exit status 3" || len(res.output) > maxOutput || !strings.HasSuffix(res.output, "50000\n$(a);b y") {

@@ -40,7 +40,8 @@ func execute(ctx context.Context, program string, args, env []string) result {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		err = runInGroup(cmd)
+		awaitFileSystem(program)
+		err = runInGroup(cmd) // starts nothing if ctx has ended meanwhile
 	}()
 	select {
 	case <-done:

@@ -8,6 +8,8 @@ import (
 const (
 	maxFailures = 3
 	retryAfter  = 30 * time.Second
+	// forgetAfter ends the report of an activity that nobody has tried again, as on an idle node.
+	forgetAfter = 5 * time.Minute
 )
 
 // A breaker suspends an activity for retryAfter once it has failed maxFailures times in a row.
@@ -17,6 +19,7 @@ type breaker struct {
 	mu       sync.Mutex
 	failures int
 	until    time.Time
+	forget   *time.Timer // nil before the first failure
 }
 
 func (b *breaker) suspended() bool {
@@ -36,6 +39,10 @@ func (b *breaker) record(err error) {
 		return
 	}
 	b.until = time.Now().Add(retryAfter)
+	if b.forget == nil {
+		b.forget = time.AfterFunc(forgetAfter, func() { b.record(nil) })
+	}
+	b.forget.Reset(forgetAfter)
 	if b.failures++; b.failures == maxFailures {
 		b.report(err)
 	}

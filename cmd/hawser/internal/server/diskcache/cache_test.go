@@ -203,6 +203,21 @@ func TestFailingDisk(t *testing.T) {
 	}
 }
 
+// TestIdleCacheForgetsFailure fails the disk. The problem must last while further attempts fail, and end on an idle node.
+func TestIdleCacheForgetsFailure(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		r.disk.broken.Store(true)
+		for range 3 {
+			r.wantHits(maxFailures, 0)
+			time.Sleep(forgetAfter - time.Second)
+			r.want(0, 1)
+		}
+		time.Sleep(2 * time.Second)
+		r.want(0, 0)
+	})
+}
+
 func TestHungDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		r := open(t, dir, "a", 10)

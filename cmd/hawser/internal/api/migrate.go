@@ -64,6 +64,9 @@ type Migration struct {
 	Waiting  uint64 `json:"waiting_deletions,omitempty"` // entries whose deletion is held or paused
 	Error    string `json:"last_error,omitempty"`
 	Failures uint32 `json:"failures,omitempty"` // attempts since the last progress
+
+	// EarlierPatterns says that the pass began below feature level 7, where a pattern with an inner slash matches only at the top.
+	EarlierPatterns bool `json:"earlier_patterns,omitempty"`
 }
 
 // A MigrationPreview sums up a dry run.

@@ -83,11 +83,19 @@ func warnOfDroppedExclusions(ctx context.Context, c *call, req api.MigrationRequ
 	if err != nil {
 		return // this is the first pass, or starting it will report the error
 	}
-	for _, pattern := range last.Exclude {
-		if !slices.Contains(req.Exclude, pattern) {
-			fmt.Fprintf(c.errOut, "warning: the last pass excluded %q, but this one does not: repeat --exclude in every pass\n", pattern)
-		}
+	for _, pattern := range droppedExclusions(last, req.Exclude) {
+		fmt.Fprintf(c.errOut, "warning: the last pass excluded %q, but this one does not: repeat --exclude in every pass\n", pattern)
 	}
+}
+
+// droppedExclusions returns the patterns of the last pass that are not among some new ones. A pattern
+// remains if it is rewritten as migrate.Spec.ChoosePatterns advises.
+func droppedExclusions(last api.Migration, patterns []string) []string {
+	return slices.DeleteFunc(slices.Clone(last.Exclude), func(old string) bool {
+		onlyAtTop := last.EarlierPatterns && strings.Contains(strings.TrimSuffix(old, "/"), "/")
+		rewritten := slices.Contains(patterns, "/"+old) || slices.Contains(patterns, "**/"+old)
+		return slices.Contains(patterns, old) || onlyAtTop && rewritten
+	})
 }
 
 func migrateStatus() *cobra.Command {

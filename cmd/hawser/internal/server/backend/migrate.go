@@ -176,6 +176,7 @@ func (svc *migrationService) describe(v *member.Volume, name string, x *migrate.
 		Location: x.Location, FilePath: api.NewFilePath(name), Node: string(x.Node), Options: x.Options, Pass: x.Pass,
 		Started: time.Unix(0, int64(x.Started)), AsOf: time.Unix(0, int64(x.Job.Updated)), Totals: x.Totals, Work: x.Work,
 		Error: cmp.Or(svc.migrations.Stalled(v, x), x.Job.Error), Failures: x.Job.Failures, Settings: x.Settings,
+		EarlierPatterns: len(x.Exclude) > 0 && !x.RsyncPatterns,
 	}
 	if x.Active() {
 		m.Waiting = x.Waiting

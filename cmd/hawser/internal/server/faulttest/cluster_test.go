@@ -414,6 +414,7 @@ func (c *testCluster) close() {
 		c.load.stop()
 	}
 	for _, m := range c.built {
+		m.logHang.release()
 		m.unwatchSyncs()
 		if m.node != nil {
 			m.host.Kill()

@@ -37,6 +37,11 @@ var degradations = []degradation{
 	{name: "clock-ahead", begin: func(m *machine) { m.stepClock(clockStep) }},
 	{name: "clock-behind", begin: func(m *machine) { m.stepClock(-clockStep) }},
 	{name: "erring-store", begin: (*machine).errForAWhile, needsHealth: true},
+	{name: "erring-data", begin: (*machine).errDataForAWhile, observedWithOthers: true},
+	{name: "erring-all", begin: (*machine).errEverywhereForAWhile, needsHealth: true},
+	{name: "bad-range-store", begin: (*machine).spoilStore, needsHealth: true},
+	{name: "bad-range-data", begin: (*machine).spoilReplica, needsHealth: true},
+	{name: "blocked-log", begin: (*machine).blockLog, observedWithOthers: true},
 	{name: "old-store", begin: func(m *machine) { m.revert(storeOnly) }, needsHealth: true},
 	{name: "old-data", begin: func(m *machine) { m.revert(dataOnly) }, needsHealth: true},
 	{name: "old-disks", begin: func(m *machine) { m.revert(storeOnly | dataOnly) }, needsHealth: true},
@@ -68,6 +73,7 @@ func (c *testCluster) degradeAtRandom(m *machine, healthy bool) {
 // connections that they left silent, so the clients' own timeout does.
 func (c *testCluster) endDegradations() {
 	for _, m := range c.machines {
+		m.logHang.release()
 		m.releaseDisks()
 		m.setClientLink(memnet.Working)
 		m.stepClock(-time.Duration(m.clockOffset.Load()))

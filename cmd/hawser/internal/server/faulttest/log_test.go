@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"io"
+	"os"
 	"testing"
 	"time"
 
@@ -22,25 +23,30 @@ func (r logReader) Write(p []byte) (int, error) {
 	return r.out.Write(p)
 }
 
+// newLog returns the machine's log. With HAWSER_TEST_LOG, it prints debug records.
+func (m *machine) newLog() *logging.Log {
+	if os.Getenv("HAWSER_TEST_LOG") != "" {
+		return logging.New(conf.Log{Level: "debug"}, logReader{os.Stderr, &m.logHang})
+	}
+	return logging.New(conf.Log{Level: "info"}, logReader{m.c.logText, &m.logHang})
+}
+
+// blockLog stops reading the machine's log, until heal.
+func (m *machine) blockLog() {
+	m.c.note("the reader of the log of %s hangs", m)
+	m.logHang.engage()
+	m.output.Info("this line is not read")
+}
+
 // TestBlockedLog stops reading the logs of all nodes, and then kills one node. Its address must move,
 // the clients must work, and the other nodes must report their logs until those are read again.
 func TestBlockedLog(t *testing.T) {
 	for _, role := range testtier.Slice(t, 1, roles) {
 		scenario(t, role.name, testtier.Seed(t), func(c *testCluster) {
-			hang := new(freezer)
-			defer hang.release()
-			for range 3 {
-				m := c.newMachine()
-				m.output = logging.New(conf.Log{Level: "info"}, logReader{c.logText, hang})
-				c.machines = append(c.machines, m)
-				m.start()
-			}
-			c.serve(c.initialize())
+			c.form(3)
 			victim := c.arrange(role.apart)[role.victim]
-			c.note("the readers of the logs hang")
-			hang.engage()
 			for _, m := range c.machines {
-				m.output.Info("this line is not read")
+				m.blockLog()
 			}
 			victim.kill()
 			c.observe(time.Second)

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/memverbs"
 	"github.com/hawserfs/hawser/internal/testutil/powerloss"
+	"github.com/hawserfs/hawser/internal/testutil/statetest"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd"
 )
@@ -44,10 +45,13 @@ type machine struct {
 	synced  *powerloss.Disk // knows what is durable in node.data; nil unless the cluster is volatile
 	durable durablePoint
 	freezer *freezer
-	output  *logging.Log // if it is not nil, the next process logs through it
+	output  *logging.Log // of all its processes
+	logHang freezer      // of the reader of output
 	crashed *atomic.Bool // cuts the latest process off from the bucket
 	started time.Time
 	dirs    int // data directories used so far
+
+	states *statetest.BadDisk // passes on the I/O of the state machines
 
 	clockOffset atomic.Int64 // of its time of day, in nanoseconds; the node reads it
 	reverted    diskSet      // the disks that have gone back in time
@@ -70,7 +74,7 @@ func (c *testCluster) newMachine() *machine {
 	if c.tune != nil {
 		c.tune(&cfg)
 	}
-	m.conf = cfg
+	m.conf, m.states, m.output = cfg, statetest.NewBadDisk(), m.newLog()
 	m.wipeData()
 	m.wipeStore()
 	return m
@@ -98,6 +102,7 @@ func (m *machine) start() {
 	m.watchSyncs()
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
+	host.States = m.states
 	host.ProbeNode = m.probeNode
 	host.NotifyClient = func(ctx context.Context, server, client netip.Addr, recovery uint64) error {
 		if vanishedHosts.Contains(client) {
@@ -120,11 +125,7 @@ func (m *machine) start() {
 		}
 		freezer.stopAtTimeout(message)
 	}
-	handler := m.c.log.Handler()
-	if m.output != nil {
-		handler = m.output.Handler()
-	}
-	log := slog.New(hookedHandler{handler, freezer.engaged, hook}).With("on", m.name)
+	log := slog.New(hookedHandler{m.output.Handler(), freezer.engaged, hook}).With("on", m.name)
 	host.OnApply, host.Collect = m.c.audit.observer(m.name, m.crashed), m.c.collect
 	host.InitialLevel = m.c.level
 	checkDurable := m.expectDurable()

@@ -52,6 +52,8 @@ type storeDisk struct {
 	erring    atomic.Bool // every operation fails with EIO
 	mem       *vfs.MemFS
 	volatile  bool // it tracks what is synced, which copies a whole file at each sync
+
+	bad atomic.Pointer[badRange]
 }
 
 func newStoreDisk(volatile bool) *storeDisk {
@@ -80,7 +82,7 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 // inject fails the writes to segment files. A full disk can still overwrite, because
 // segments are preallocated. A hung disk blocks only calls that are made without a mutex.
 func (d *storeDisk) inject(op errorfs.Op) error {
-	if d.erring.Load() {
+	if d.erring.Load() || d.bad.Load().fails(op) {
 		return syscall.EIO
 	}
 	probed := strings.HasSuffix(op.Path, "/probe") || strings.HasSuffix(op.Path, "/super")

@@ -22,8 +22,7 @@ func (m *machine) setErring(erring bool) {
 // errForAWhile makes the store's disk return errors for some seconds, as during the failover of a SAN.
 func (m *machine) errForAWhile() {
 	m.setErring(true)
-	m.c.run(time.Second)
-	m.c.runUpTo(3 * time.Second)
+	m.c.runBriefly()
 	m.setErring(false)
 }
 

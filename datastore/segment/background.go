@@ -17,7 +17,8 @@ type indexing struct {
 	inUse    atomic.Bool           // the index is loaded
 	detached atomic.Pointer[error] // see detach.go
 
-	corrupt atomic.Bool // the index must be rebuilt
+	corrupt   atomic.Bool // the index must be rebuilt
+	lastFlush atomic.Bool // it is being flushed before its store is reopened
 }
 
 // indexFailed handles a background error from Pebble.

@@ -129,7 +129,9 @@ func (s *Store) reopen() {
 	s.holdDown.attempts++
 	s.holdDown.passing = time.Time{}
 	if !s.rebuilding.Load() {
+		s.indexing.lastFlush.Store(true)
 		_ = s.flushIndex() // it only shortens the replay
+		s.indexing.lastFlush.Store(false)
 	}
 	s.suspend()
 	_ = s.unload() // an error of the old index must not count against the new one

@@ -8,12 +8,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
@@ -163,6 +166,36 @@ func TestIndexErrorsPass(t *testing.T) {
 			mustReclaim(t, d.Store)
 		})
 	}
+}
+
+// TestHangWhileReopening lets all writes hang from the flush that begins the reopening of a store. The store must
+// report the hang, so that nobody waits for its Close. It must stay readable, and return with its disk.
+func TestHangWhileReopening(t *testing.T) {
+	onErringDisk(t, func(t *testing.T, d *erringDisk) {
+		d.failPut(func(op errorfs.Op) bool { return isWrite(op) && strings.Contains(op.Path, segPrefix) })
+		synctest.Wait() // the upkeep may flush the index, so it needs a new update afterwards
+		if err := d.idx.db.Delete([]byte("\xffunused"), pebble.NoSync); err != nil {
+			t.Fatal(err)
+		}
+		var hangs atomic.Bool
+		resumed := make(chan struct{})
+		d.set(func(op errorfs.Op) error {
+			if isWrite(op) && strings.HasSuffix(op.Path, ".sst") {
+				hangs.Store(true)
+			}
+			if isWrite(op) && hangs.Load() {
+				<-resumed
+			}
+			return nil
+		})
+		time.Sleep(returned + 3*testTimeout)
+		if err := d.Unresponsive(); !hangs.Load() || !errors.Is(err, stall.ErrStalled) {
+			t.Errorf("the disk hangs: %v, and the store reports %v", hangs.Load(), err)
+		}
+		mustHave(t, d.Store, ints(0, 20)...)
+		close(resumed)
+		d.wantFailedAfter(4*returned, false)
+	})
 }
 
 // TestHoldDown fails a store three times in a row, and again much later. Each relapse must double the

@@ -152,7 +152,7 @@ func (s *Store) awaitProbes() {
 
 // probeWrite is the watch's test of writes. A failed store needs it only while it is being reopened, which may hang.
 func (s *Store) probeWrite() error {
-	if s.Failed() != nil && !s.rebuilding.Load() {
+	if s.Failed() != nil && !s.rebuilding.Load() && !s.indexing.lastFlush.Load() {
 		return nil
 	}
 	return s.writeProbeFile()

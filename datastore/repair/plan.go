@@ -321,6 +321,11 @@ func (p *planner) wait(n need, why string) {
 func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 	full, down, apart := 0, 0, 0
 	remedy := "add a node or a disk"
+	for _, st := range p.in.Stores {
+		if st.Awaited && !st.Draining && suits(s.Disk, &st) {
+			remedy = fmt.Sprintf("wait until store %d on node %s works again, or replace its disk", st.ID, st.Node)
+		}
+	}
 	pool := p.pool(s.Disk)
 	for i := range pool {
 		d := &pool[i]

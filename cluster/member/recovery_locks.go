@@ -42,12 +42,12 @@ func dropLockState(v volume.View) (commands []fsm.Body) {
 			return true
 		})
 	}
-	for l := range v.AllLocks {
+	for l, note := range v.LocksWithNotes {
 		if volume.IsMigrant(l.Client) {
 			continue
 		}
-		note := volume.FileStates{Ino: l.Ino, States: []volume.State{l.Note()}}
-		commands = append(commands, volume.PutStates{Files: []volume.FileStates{note}})
+		file := volume.FileStates{Ino: l.Ino, States: []volume.State{note}}
+		commands = append(commands, volume.PutStates{Files: []volume.FileStates{file}})
 		commands = append(commands, volume.Unlock{Ino: l.Ino, Owner: l.Owner, Start: l.Start, End: l.End})
 	}
 	for part := range slices.Chunk(refs, dropBatch) {

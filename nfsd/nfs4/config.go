@@ -309,10 +309,15 @@ const maxCached = 16 << 10
 
 // digest returns a lock-owner's id in the file system. It is equal on all nodes that serve the
 // identity, and differs between clients.
-func (p *Program) digest(client, owner string) (d vfs.LockOwner) {
+func (p *Program) digest(client, owner string) vfs.LockOwner {
+	return digestAt(p.cfg.ServerOwner, client, owner)
+}
+
+// digestAt is Program.digest for any server.
+func digestAt(server, client, owner string) (d vfs.LockOwner) {
 	h := sha256.New()
 	var n [8]byte
-	for _, s := range []string{p.cfg.ServerOwner, client, owner} {
+	for _, s := range []string{server, client, owner} {
 		binary.BigEndian.PutUint64(n[:], uint64(len(s)))
 		h.Write(n[:])
 		h.Write([]byte(s))

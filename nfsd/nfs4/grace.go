@@ -3,7 +3,6 @@ package nfs4
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"math"
 	"slices"
 
@@ -48,7 +47,12 @@ func (c *compound) lockedBefore(a *openArgs, f vfs.File) bool {
 	states, _ := c.fs.States(&c.req, f) // after an error, the permission decides
 	former := map[uint64]bool{c.client.Migrant(): true}
 	for i := range states {
-		if id, owner, ok := lockHolder(&states[i]); ok && states[i].Digest == c.p.digest(c.client.LockName(), string(owner)) {
+		id, owner, ok := lockHolder(&states[i])
+		if !ok {
+			continue
+		}
+		digests := append(c.formerDigests(string(owner)), c.p.digest(c.client.LockName(), string(owner)))
+		if slices.Contains(digests, states[i].Digest) {
 			former[id] = true
 		}
 	}
@@ -59,12 +63,12 @@ func (c *compound) lockedBefore(a *openArgs, f vfs.File) bool {
 
 // lockHolder returns the client and the lock-owner of a lock state, or of the lock that a note stands for.
 func lockHolder(s *vfs.State) (client uint64, owner []byte, ok bool) {
-	const noteHead = 2 * 8 // the lock's client, and the client id with which its Wire begins
+	const wireHead = 8 // the client id; see wireOwner
 
-	switch {
+	switch noted, isNote := s.NotedLock(); {
 	case s.Kind != vfs.StateLock:
-	case s.Client == vfs.NoteClient && len(s.Owner) >= noteHead:
-		return binary.BigEndian.Uint64(s.Owner), s.Owner[noteHead:], true
+	case isNote && len(noted.Wire) >= wireHead:
+		return noted.Client, noted.Wire[wireHead:], true
 	case s.Client != vfs.NoteClient && len(s.Owner) >= len(s.Other):
 		return s.Client, s.Owner[len(s.Other):], true
 	}
@@ -135,9 +139,26 @@ func (p *Program) disarm(r *vfs.Request, f vfs.File, s vfs.State) error {
 		return p.fs.PutState(r, f, s)
 	}
 	if s.Kind == vfs.StateLock {
+		if err := p.noteLocks(r, f, s); err != nil {
+			return err
+		}
 		if err := p.fs.Unlock(r, f, vfs.Lock{Owner: s.Digest, Client: s.Client, End: math.MaxUint64}); err != nil {
 			return err
 		}
 	}
 	return p.fs.DropState(r, f, s.Other, true)
+}
+
+// noteLocks leaves notes for the locks of a lock state, as a recovery does. Only the end of a grace period deletes notes.
+func (p *Program) noteLocks(r *vfs.Request, f vfs.File, s vfs.State) error {
+	if !p.inGrace() {
+		return nil
+	}
+	locks, err := p.fs.Locks(r, f, s.Client)
+	for _, l := range locks {
+		if err == nil && l.Owner == s.Digest {
+			err = p.fs.PutState(r, f, l.Note())
+		}
+	}
+	return err
 }

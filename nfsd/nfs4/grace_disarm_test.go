@@ -200,6 +200,35 @@ func TestReclaimReplacesMovedOpen(t *testing.T) {
 	}
 }
 
+// TestMovedLockOutranksStaleReclaim lets a client reclaim a lock that it has lost, and that a migrant has now. That must be
+// refused. It succeeds between the migrant's own reclaims of the open and the lock, but the migrant's client must then prevail.
+func TestMovedLockOutranksStaleReclaim(t *testing.T) {
+	w := newRecoveredWorld(t)
+	old := w.r.newSession("a")
+	w.r.newSession("stale")
+	o := old.mustOpen(old.root(), openHow{create: true, name: "f"})
+	p := &plantedFile{recoveredWorld: w, req: vfs.NewRequest(t.Context(), vfs.Cred{}), fh: o.fh, file: mustFile(t, w.r, o.fh)}
+	w.beginGrace()
+	holder, stale := w.r.mount(w.r.dial(), "a", 1), w.r.mount(w.r.dial(), "stale", 1)
+	const formerIdentity cluster.IdentityID = 99
+	c := w.r.p.state.Client(holder.clientID)
+	c.NoteFormerIDs([]uint64{cluster.MakeClientID(formerIdentity, 0, 1)})
+	digest := digestAt(formerIdentity.ServerOwner(w.r.p.cfg.Scope), "a", "p")
+	p.plant(1, vfs.State{Kind: vfs.StateOpen, Client: c.Migrant(), Access: proto.ShareAccessBoth, Owner: []byte(reclaimOpen.owner)})
+	p.plant(2, vfs.State{Kind: vfs.StateLock, Client: c.Migrant(), Owner: lockOwnerOf(1, "p"), Digest: digest})
+	reclaim := func(s *sess, kind uint32, want proto.Status) {
+		t.Helper()
+		open := s.mustOpen(p.fh, reclaimOpen)
+		_, st := s.lock(p.fh, lockArgs{kind: kind, off: 2, len: 2, owner: "p", sid: open.sid, reclaim: true})
+		w.want("the reclaim", st, want)
+	}
+	reclaim(stale, proto.WriteLt, proto.ErrDenied)
+	holder.mustOpen(p.fh, reclaimOpen)
+	reclaim(stale, proto.WriteLt, proto.OK)
+	reclaim(holder, proto.ReadLt, proto.OK)
+	p.wantLeft(vfs.NoteClient, nil, nil, nil)
+}
+
 // TestReclaimOfMovedLockOnly lets a client from another pool reclaim an open for reading, of which its migrant has only
 // a lock. The lock must go, and the open needs no record, because it replaces none.
 func TestReclaimOfMovedLockOnly(t *testing.T) {

@@ -1,13 +1,10 @@
 package nfs4
 
 import (
-	"errors"
-	"slices"
 	"sync/atomic"
 	"testing"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 // A recoveredWorld is a world whose next front-ends follow a recovery.
@@ -76,34 +73,6 @@ func TestGrace(t *testing.T) {
 	w.grace.Store(false)
 	_, st = fresh.lock(file.fh, rival)
 	w.want("a lock of the reclaimed range", st, proto.ErrDenied)
-}
-
-// TestReclaimOutranksMigrant reclaims a lock that a migrant seems to hold, because the recovery has missed its
-// release. The reclaim must succeed, and leave a note of the migrant's lock in place of its own.
-func TestReclaimOutranksMigrant(t *testing.T) {
-	w := newRecoveredWorld(t)
-	old := w.r.newSession("holder")
-	file := old.mustOpen(old.root(), openHow{create: true, name: "f", owner: "o", access: proto.ShareAccessBoth})
-	f, err := w.fs.ParseHandle(file.fh)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := vfs.NewRequest(t.Context(), vfs.Cred{})
-	dropped := vfs.Lock{Owner: w.r.p.digest("holder", "p"), Client: old.clientID}
-	moved := vfs.Lock{Owner: vfs.LockOwner{1}, Client: vfs.MigrantID(1), Exclusive: true}
-	_, err = w.fs.Lock(r, f, moved)
-	if err := errors.Join(err, w.fs.PutState(r, f, dropped.Note())); err != nil {
-		t.Fatal(err)
-	}
-	w.beginGrace()
-	holder := w.r.mount(w.r.dial(), "holder", 1)
-	reclaimed := holder.mustOpen(file.fh, reclaimOpen)
-	_, st := holder.lock(file.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: reclaimed.sid, reclaim: true})
-	w.want("the reclaim", st, proto.OK)
-	notes := slices.DeleteFunc(w.r.states(file.fh), func(s vfs.State) bool { return s.Client != moved.Note().Client })
-	if len(notes) != 1 || notes[0].Digest != moved.Owner {
-		t.Errorf("got the notes %+v, want only the migrant's", notes)
-	}
 }
 
 // TestGraceChecksPermissions checks that a reclaim opens nothing for a user who could not open it.

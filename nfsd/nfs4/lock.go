@@ -125,7 +125,7 @@ func (c *compound) lock() proto.Status {
 	take := c.tryLock // POSIX lets it fail only if the lock is held
 	switch {
 	case lost && c.p.inGrace():
-		take = c.retakeLock
+		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.retakeLock(want, l.Owner()) }
 	case kind == proto.ReadwLt || kind == proto.WritewLt:
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
@@ -137,8 +137,9 @@ func (c *compound) lock() proto.Status {
 }
 
 // retakeLock is tryLock for a reclaim during a grace period.
-func (c *compound) retakeLock(want vfs.Lock) (*vfs.Lock, error) {
-	return c.p.shared.Reclaim(c.call.Context(), c.cur, want, func() (*vfs.Lock, error) { return c.tryLock(want) })
+func (c *compound) retakeLock(want vfs.Lock, owner string) (*vfs.Lock, error) {
+	take := func() (*vfs.Lock, error) { return c.tryLock(want) }
+	return c.p.shared.Reclaim(c.call.Context(), c.cur, want, c.formerDigests(owner), take)
 }
 
 // lockState finds or creates the lock state for a LOCK.

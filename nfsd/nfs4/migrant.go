@@ -116,6 +116,15 @@ func (c *compound) lockDigest(owner []byte) (vfs.LockOwner, proto.Status) {
 	return c.p.digest(c.client.LockName(), string(owner)), proto.OK
 }
 
+// formerDigests returns the ids that a lock-owner had at the client's servers in other pools. A moved lock keeps such an id.
+func (c *compound) formerDigests(owner string) (digests []vfs.LockOwner) {
+	for _, id := range c.client.FormerIDs() {
+		server := cluster.ClientIdentity(id).ServerOwner(c.p.cfg.Scope)
+		digests = append(digests, digestAt(server, c.client.LockName(), owner))
+	}
+	return digests
+}
+
 // Remind tells the front-end that some of its clients have state in a volume that has moved to another pool.
 func (p *Program) Remind(id vfs.VolumeID, clients []uint64) {
 	if p.fs.Referrals == nil || p.fs.Referrals.Absent(id) == nil {

@@ -56,7 +56,8 @@ func MigrantOf(r vfs.ClientRecord) (id uint64, follows bool) {
 // the client cannot follow a volume with its state.
 func (c *Client) Migrant() uint64 { return c.migrant }
 
-func (c *Client) formerIDs() []uint64 {
+// FormerIDs returns what NoteFormerIDs has recorded. The caller must not change it.
+func (c *Client) FormerIDs() []uint64 {
 	if ids := c.former.Load(); ids != nil {
 		return *ids
 	}
@@ -66,9 +67,9 @@ func (c *Client) formerIDs() []uint64 {
 // NoteFormerIDs records ids that c had in the earlier pools of a volume. They can include its own.
 func (c *Client) NoteFormerIDs(ids []uint64) {
 	for _, id := range ids {
-		if known := c.formerIDs(); len(known) < maxFormer && !slices.Contains(known, id) {
+		if known := c.FormerIDs(); len(known) < maxFormer && !slices.Contains(known, id) {
 			c.mu.Lock()
-			c.former.Store(new(append(slices.Clone(c.formerIDs()), id)))
+			c.former.Store(new(append(slices.Clone(c.FormerIDs()), id)))
 			c.mu.Unlock()
 		}
 	}
@@ -88,14 +89,14 @@ func (c *Client) mayHaveIssued(o vfs.StateID) bool {
 
 // genuineBefore is genuine for the ids that c had in other pools.
 func (m *Manager) genuineBefore(c *Client, o vfs.StateID, f vfs.File) bool {
-	return slices.ContainsFunc(c.formerIDs(), func(id uint64) bool {
+	return slices.ContainsFunc(c.FormerIDs(), func(id uint64) bool {
 		return m.mac(&Client{ID: id}, &o, f) == [3]byte(o[macAt:])
 	})
 }
 
 // formerHashes returns the hashes that an owner has in the stateids of c's former ids.
 func (m *Manager) formerHashes(c *Client, owner []byte) (hashes [][3]byte) {
-	for _, id := range c.formerIDs() {
+	for _, id := range c.FormerIDs() {
 		hashes = append(hashes, m.ownerHash(&Client{ID: id}, owner, 0))
 	}
 	return hashes

@@ -155,7 +155,7 @@ func TestMigrantFormerIDsAreBounded(t *testing.T) {
 	for id := range uint64(maxFormer + 1) {
 		c.NoteFormerIDs([]uint64{id, id})
 	}
-	if ids := c.formerIDs(); len(ids) != maxFormer || ids[maxFormer-1] != maxFormer-1 {
+	if ids := c.FormerIDs(); len(ids) != maxFormer || ids[maxFormer-1] != maxFormer-1 {
 		t.Errorf("got %v", ids)
 	}
 }

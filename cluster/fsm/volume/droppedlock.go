@@ -1,43 +1,69 @@
 package volume
 
 import (
+	"crypto/sha256"
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
 // A recovery drops the locks of a volume, because their clients may have released them since. It leaves a
-// note for each file and lock-owner, so that the volume itself says who must be told, and who has not
+// note for each lock, so that the volume itself says who must be told, whose reclaim prevails, and who has not
 // reclaimed a lock in the end. A note is an ordinary lock state without locks, and therefore excludes nobody.
+//
+// A recovery during a grace period can find a lock that was reclaimed against another owner's note. Such a lock
+// gets a contested note, which gives its owner no right. So no two of the other notes conflict.
 
 // NoteClient is the client of all notes. The id belongs to no identity, migrant or NLM client.
 const NoteClient = firstMigrant - 1
 
-// Note returns the state that stands for a dropped lock. Its Other depends only on the lock's owner.
-func (l *LockInfo) Note() State {
-	holder := append(codec.AppendUint64(nil, l.Client), l.Wire...)
+// Note returns the state that stands for a dropped lock. Its Other depends only on the lock's owner, range and mode.
+func (l *LockInfo) Note() State { return l.note(false) }
+
+func (l *LockInfo) note(contested bool) State {
+	text := codec.AppendBool(appendUvarints(nil, l.Start, l.End), l.Exclusive)
+	sum := sha256.Sum256(slices.Concat(l.Owner[:], text))
+	text = codec.AppendUint64(codec.AppendBool(text, contested), l.Client)
+	text = append(text, l.Wire...)
 	return State{
-		Other: StateID(l.Owner[:len(StateID{})]), Kind: StateLock, Client: NoteClient,
-		Owner: holder[:min(len(holder), maxOwner)], Digest: l.Owner,
+		Other: StateID(sum[:len(StateID{})]), Kind: StateLock, Client: NoteClient,
+		Owner: text[:min(len(text), maxOwner)], Digest: l.Owner,
 	}
 }
 
-// DoubtMark returns the state which says that o has reclaimed a lock without a note. It is deleted
-// with the notes. Unlike a note, it has no Owner.
-func (o LockOwner) DoubtMark() State {
-	other := StateID(o[:len(StateID{})])
-	other[0] = ^other[0]
-	return State{Other: other, Kind: StateLock, Client: NoteClient, Digest: o}
+// ParseNote returns the lock of a note with the given Owner and Digest. The lock has no Ino, and its Wire aliases text.
+func ParseNote(text []byte, digest LockOwner) (l LockInfo, contested bool) {
+	d := codec.NewDec(text)
+	l = LockInfo{Owner: digest, Start: d.Uvarint(), End: d.Uvarint(), Exclusive: d.Bool()}
+	contested = d.Bool()
+	l.Client = d.Uint64()
+	l.Wire = d.Rest()
+	return l, contested
 }
 
-// DroppedLocks yields the locks that have a note, by inode. They have no range. Wire is valid during the call.
+// DroppedLocks yields the locks that have a note, by inode. Wire is valid during the call.
 func (v View) DroppedLocks(yield func(*LockInfo) bool) {
 	v.ClientStates(NoteClient, func(ino cluster.Ino, s *State) bool {
-		if len(s.Owner) == 0 { // a DoubtMark
-			return true
-		}
-		d := codec.NewDec(s.Owner)
-		client := d.Uint64()
-		wire := s.Owner[min(len(s.Owner), 8):]
-		return yield(&LockInfo{Ino: ino, Owner: s.Digest, Client: client, Wire: wire})
+		l, _ := ParseNote(s.Owner, s.Digest)
+		l.Ino = ino
+		return yield(&l)
 	})
+}
+
+// LocksWithNotes yields each lock with the note that a recovery would leave for it.
+func (v View) LocksWithNotes(yield func(*LockInfo, State) bool) {
+	earlier := map[cluster.Ino][]*LockInfo{}
+	v.ClientStates(NoteClient, func(ino cluster.Ino, s *State) bool {
+		if l, contested := ParseNote(slices.Clone(s.Owner), s.Digest); !contested {
+			earlier[ino] = append(earlier[ino], &l)
+		}
+		return true
+	})
+	for l := range v.AllLocks {
+		contested := slices.ContainsFunc(earlier[l.Ino], l.conflicts)
+		if !yield(l, l.note(contested)) {
+			return
+		}
+	}
 }

@@ -35,7 +35,7 @@ func (r *request) admitClaim() (onlyHeld bool, err error) {
 }
 
 // reclaimsOwnLock reports whether a reclaim may pass a refusal by the file's seal or permissions,
-// because the volume shows that its owner has a lock on the file, or had one until the recovery.
+// because the volume shows that its owner has the lock, or had it until the recovery.
 func (r *request) reclaimsOwnLock(refusal error) bool {
 	byFile := errors.Is(refusal, cluster.EROFS) || errors.Is(refusal, cluster.EACCES)
 	if !r.reclaim || !byFile {
@@ -44,12 +44,16 @@ func (r *request) reclaimsOwnLock(refusal error) bool {
 	if _, err := r.enter(); err != nil {
 		return false // the exports refuse the host
 	}
-	if held, _ := r.held(); held {
-		return true
-	}
-	note := r.want.Note()
-	states, _ := r.cfg.FS.States(r.req, r.file) // after an error, the refusal stands
-	return slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == note.Client && s.Other == note.Other })
+	held, _ := r.held()
+	return held || r.hasNote()
+}
+
+// hasNote reports whether a recovery has dropped a lock of the owner that covers the request. It returns false after an error.
+func (r *request) hasNote() bool {
+	notes, _ := r.cfg.NotedLocks(r.ctx, r.file, r.want.Owner)
+	return slices.ContainsFunc(notes, func(l vfs.Lock) bool {
+		return l.Start <= r.want.Start && r.want.End <= l.End && (l.Exclusive || !r.want.Exclusive)
+	})
 }
 
 // dialTimeout is short, because it is all that a host costs which no longer exists.

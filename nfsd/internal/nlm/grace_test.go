@@ -54,25 +54,6 @@ func TestMissedGrace(t *testing.T) {
 	})
 }
 
-// TestReclaimOutranksMigrant reclaims a lock of which a migrant has two parts. The reclaim must replace both, and delete only its own note.
-func TestReclaimOutranksMigrant(t *testing.T) {
-	rigTest(t, func(r *rig) {
-		r.a.do(procLock, granted)
-		r.dropLocks()
-		moved := vfs.Lock{Owner: vfs.LockOwner{1}, Client: vfs.MigrantID(1), Exclusive: true}
-		for _, offset := range []uint64{0, 5} {
-			moved.Start, moved.End = offset, offset
-			_, err := r.fs.Lock(r.root(), r.file, moved)
-			r.ok(err)
-		}
-		r.a.do(procLock, granted)
-		notes, err := r.fs.States(r.root(), r.file)
-		if err != nil || len(notes) != 1 || notes[0].Digest != moved.Owner {
-			r.t.Errorf("got the notes %+v (%v), want only the migrant's", notes, err)
-		}
-	})
-}
-
 // dropLocks drops the locks of the file as a recovery does, and begins a grace period in which all hosts reclaim.
 func (r *rig) dropLocks() {
 	for {
@@ -88,9 +69,9 @@ func (r *rig) dropLocks() {
 }
 
 // TestReclaimWithoutNoteYields lets the host a reclaim a range for which b has the note. b must get
-// both of its ranges, whether a comes before, between or after them, and also if another recovery intervenes.
+// both of its ranges, whether a comes before, between or after them.
 func TestReclaimWithoutNoteYields(t *testing.T) {
-	for name, order := range map[string]string{"before": "a12", "between": "1a2", "after": "12a", "second recovery": "ara12"} {
+	for name, order := range map[string]string{"before": "a12", "between": "1a2", "after": "12a"} {
 		t.Run(name, func(t *testing.T) {
 			rigTest(t, func(r *rig) {
 				lockByte := func(offset uint64) {
@@ -100,14 +81,12 @@ func TestReclaimWithoutNoteYields(t *testing.T) {
 				lockByte(0)
 				lockByte(5)
 				r.dropLocks()
-				r.a.offset = 5
+				r.a.offset, r.a.length = 5, 1
 				answer := granted
 				for _, step := range order {
 					switch step {
 					case 'a':
 						r.a.do(procLock, answer)
-					case 'r':
-						r.dropLocks()
 					case '1':
 						lockByte(0)
 					case '2':
@@ -147,6 +126,31 @@ func TestNoteDisplacesOnlyDoubtfulLocks(t *testing.T) {
 		r.a.offset = 5
 		r.a.do(procLock, denied)
 		r.b.holds("w5:-1")
+	})
+}
+
+// TestNoteCoversOnlyItsRange gives the host a a note for its first byte, and b one for the rest. If a reclaims the whole
+// file first, b must get its part, and a must keep the first byte. A shared note must not displace a shared lock.
+func TestNoteCoversOnlyItsRange(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.length, r.b.offset = 1, 1
+		r.a.do(procLock, granted)
+		r.b.do(procLock, granted)
+		r.dropLocks()
+		r.a.length = 0
+		r.a.do(procLock, granted)
+		r.b.do(procLock, granted)
+		r.a.holds("w0:0")
+		r.b.holds("w1:-1")
+	})
+	rigTest(t, func(r *rig) {
+		r.a.shared, r.b.shared = true, true
+		r.a.do(procLock, granted)
+		r.b.do(procLock, granted)
+		r.dropLocks()
+		r.b.do(procLock, granted)
+		r.a.shared = false
+		r.a.do(procLock, denied)
 	})
 }
 

@@ -177,11 +177,27 @@ func (k *graceKeeper) awaitReclaims() {
 }
 
 func (k *graceKeeper) endGrace() {
-	ctx, cancel := context.WithTimeout(k.ctx, graceTimeout)
-	defer cancel()
-	if err := k.member.EndGrace(ctx, k.grace.pool, k.grace.index); err != nil {
+	err := k.dropNotes()
+	if err == nil {
+		ctx, cancel := context.WithTimeout(k.ctx, graceTimeout)
+		defer cancel()
+		err = k.member.EndGrace(ctx, k.grace.pool, k.grace.index)
+	}
+	if err != nil {
 		k.cfg.Logger.Debug("failed to end the grace period; will retry", "err", err)
 	}
+}
+
+// dropNotes deletes the notes of the locks that no client has reclaimed. That must precede the first new lock,
+// or the next recovery would take the note's owner for the rightful holder.
+func (k *graceKeeper) dropNotes() error {
+	ctx, cancel := context.WithTimeout(k.ctx, k.nfs4.Lease) // for all volumes
+	defer cancel()
+	r, err := k.member.RegistryAt(ctx)
+	if err != nil || r.Grace(k.grace.pool).Index != k.grace.index {
+		return err // the notes of a later recovery must stay
+	}
+	return k.files.ReleaseClient(ctx, volume.NoteClient)
 }
 
 // liveVolumes returns the volumes that the pool serves to clients.
@@ -254,8 +270,8 @@ func (k *graceKeeper) hasReclaimingClients(r registry.View) bool {
 	})
 }
 
-// releaseUnrecorded releases the NFSv4 clients that have state but no record, and the notes of the dropped
-// locks. A client is recorded before it gets any state, so these have been replaced or have ended.
+// releaseUnrecorded releases the NFSv4 clients that have state but no record, and any notes that
+// remain. A client is recorded before it gets any state, so these have been replaced or have ended.
 func (k *graceKeeper) releaseUnrecorded() error {
 	holders, err := k.files.Holders(vfs.NewRequest(k.ctx, vfs.Cred{}), cluster.MakeClientID(1, 0, 0), math.MaxUint64-1)
 	if err != nil {

@@ -333,6 +333,27 @@ func TestEndOfGraceIsRetried(t *testing.T) {
 	})
 }
 
+// TestNotesEndBeforeGrace lets the deletion of the notes fail for a while. The grace period must not end before it.
+// If another recovery has begun, its notes must stay.
+func TestNotesEndBeforeGrace(t *testing.T) {
+	releaseNotes := fmt.Sprint("release ", volume.NoteClient)
+	bubble.Test(t, func(t *testing.T) {
+		n := newGraceNode(t)
+		n.failing = "ReleaseClient"
+		n.run()
+		end := outage.Truncate(graceEvery) + graceEvery
+		n.want("end", end)
+		n.want(releaseNotes, end, end+graceEvery+sweepAfter)
+
+		n = newGraceNode(t)
+		n.start(time.Minute)
+		defer n.front.cancel()
+		n.beginGrace()
+		(&graceKeeper{FrontEnd: n.front, member: n, files: n}).endGrace()
+		n.want(releaseNotes)
+	})
+}
+
 // TestGraceIsInterrupted begins another grace period, or closes the registry, while a front-end waits for reclaims.
 // The front-end must keep refusing new locks and release nothing. It must restart for the new grace period.
 func TestGraceIsInterrupted(t *testing.T) {

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,12 +14,25 @@ import (
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
-// TestStaleReclaim lets an NFSv3 program lose a lock without noticing, and gives the lock to an NFSv4 client. In the next
-// recovery, the program reclaims first. The NFSv4 client must keep the lock, and an event must name the program's host and the file.
+// TestStaleReclaim lets a program lose a lock without noticing, and gives the lock to an NFSv4 client. In the next recovery,
+// the program reclaims first. The NFSv4 client must keep the lock, and an event must name the program's host and the file.
 func TestStaleReclaim(t *testing.T) {
-	scenario(t, "broken", testtier.Seed(t), func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseByBreak) })
-	scenario(t, "unreclaimed", testtier.Seed(t), func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseInRecovery) })
-	scenario(t, "migrant", testtier.Seed(t), reclaimAgainstMigrant)
+	for name, play := range map[string]func(*testCluster){
+		"broken":         func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseByBreak, 1) },
+		"unreclaimed":    func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseInRecovery, 1) },
+		"two recoveries": func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseByBreak, 2) },
+		"NFSv4":          reclaimBrokenLock4,
+		"migrant":        reclaimAgainstMigrant,
+	} {
+		scenario(t, name, testtier.Seed(t), play)
+	}
+}
+
+// The program has locks of two bytes of the file, and loses the first.
+const lostByte, keptByte = 0, 5
+
+func oneByte(offset uint64) client.Range {
+	return client.Range{Type: proto.WriteLt, Offset: offset, Length: 1}
 }
 
 // A staleHolder is an NFSv3 program that has locked /in-b/f in pool b.
@@ -35,13 +49,12 @@ func newStaleHolder(c *testCluster) *staleHolder {
 	f := c.lockNew(nfs, "in-b", "f")
 	c.must(f.Close(c.ctx()))
 	h := &staleHolder{c: c, fh: f.FH()}
-	if status := h.lock(false); status != nlmGranted {
-		c.fail("the first lock has the status %d", status)
-	}
+	h.lock(lostByte, false, nlmGranted)
+	h.lock(keptByte, false, nlmGranted)
 	return h
 }
 
-func (h *staleHolder) lock(reclaim bool) (status uint32) {
+func (h *staleHolder) lock(offset uint64, reclaim bool, want uint32) {
 	nfs := h.c.dialPool("b")
 	defer nfs.Close(h.c.ctx())
 	r := oncrpc.Request{Program: nlmProgram, Version: nlmVersion, Procedure: nlmLock, Encode: func(e *xdr.Encoder) {
@@ -52,17 +65,20 @@ func (h *staleHolder) lock(reclaim bool) (status uint32) {
 		e.Opaque(h.fh)
 		e.String("owner")
 		e.Uint32(1) // the process
-		e.Uint64(0) // the offset
-		e.Uint64(0) // the length
+		e.Uint64(offset)
+		e.Uint64(1) // the length
 		e.Bool(reclaim)
 		e.Uint32(1) // the host's NSM state
 	}}
+	var status uint32
 	h.c.must(calls3{nfs, &h.xid}.call(h.c.ctx(), r, func(d *xdr.Decoder) error {
 		d.Opaque(0) // the cookie
 		status = d.Uint32()
 		return nil
 	}))
-	return status
+	if status != want {
+		h.c.fail("the lock of byte %d with reclaim=%v has the status %d, want %d", offset, reclaim, status, want)
+	}
 }
 
 // recoverVolume returns when the host has been told to reclaim.
@@ -76,16 +92,37 @@ func (h *staleHolder) recoverVolume() {
 	})
 }
 
-func (h *staleHolder) loseByBreak() {
-	admin := h.c.inPool("b")[0].node.Backend()
-	list, err := admin.Locks(h.c.ctx(), "/in-b/f")
+// lockOfLostByte returns the listed lock of that byte.
+func (h *staleHolder) lockOfLostByte() api.Lock {
+	list, err := h.c.inPool("b")[0].node.Backend().Locks(h.c.ctx(), "/in-b/f")
 	h.c.must(err)
-	h.c.must(errOf(admin.BreakLock(h.c.ctx(), list.Locks[0].ID)))
+	i := slices.IndexFunc(list.Locks, func(l api.Lock) bool { return l.Start == lostByte })
+	if i < 0 {
+		h.c.fail("mutual exclusion is broken: the file has only the locks %+v", list.Locks)
+	}
+	return list.Locks[i]
 }
 
+func (h *staleHolder) loseByBreak() {
+	h.c.must(errOf(h.c.inPool("b")[0].node.Backend().BreakLock(h.c.ctx(), h.lockOfLostByte().ID)))
+}
+
+// loseInRecovery reclaims only the other lock, and returns as soon as the grace period has ended.
 func (h *staleHolder) loseInRecovery() {
 	h.recoverVolume()
-	h.c.run(shortLease + 12*time.Second) // until the notes are deleted
+	h.lock(keptByte, true, nlmGranted)
+	h.awaitEndOfGrace()
+}
+
+func (h *staleHolder) awaitEndOfGrace() {
+	r, err := h.c.inPool("b")[0].node.Member().RegistryAt(h.c.ctx())
+	h.c.must(err)
+	for end := time.Now().Add(2 * shortLease); r.Grace("b").Open(); h.c.run(time.Second / 2) {
+		if time.Now().After(end) {
+			h.c.fail("the grace period does not end")
+		}
+	}
+	h.c.run(time.Second / 2) // until the front-end knows that
 }
 
 // lockInstead takes the lock for an NFSv4 client.
@@ -94,32 +131,51 @@ func (h *staleHolder) lockInstead(nfs *client.Client) {
 	h.c.must(err)
 	f, _, err := nfs.Open(h.c.ctx(), dir, "f", &client.OpenHow{Access: proto.ShareAccessBoth})
 	h.c.must(err)
-	h.c.must(f.Lock(h.c.ctx(), "p", wholeFile))
+	h.c.must(f.Lock(h.c.ctx(), "p", oneByte(lostByte)))
 }
 
 func (h *staleHolder) expectDefeat() {
-	list, err := h.c.inPool("b")[0].node.Backend().Locks(h.c.ctx(), "/in-b/f")
-	h.c.must(err)
-	if len(list.Locks) != 1 || list.Locks[0].Protocol != "NFSv4" {
-		h.c.fail("mutual exclusion is broken: the rightful holder has lost its lock to %+v", list.Locks)
+	if l := h.lockOfLostByte(); l.Protocol != "NFSv4" {
+		h.c.fail("mutual exclusion is broken: the rightful holder has lost its lock to %+v", l)
 	}
 	if n := h.c.clientEvents("reclaimed lock", "stale-host", "/in-b/f"); n != 1 {
 		h.c.fail("%d events name the host and the file of the stale reclaim", n)
 	}
 }
 
-func reclaimLostLock(c *testCluster, lose func(*staleHolder)) {
+func reclaimLostLock(c *testCluster, lose func(*staleHolder), recoveries int) {
 	h := newStaleHolder(c)
 	lose(h)
 	holder := c.dialPool("b")
 	defer holder.Abort()
 	h.lockInstead(holder)
-	h.recoverVolume()
-	if status := h.lock(true); status != nlmGranted {
-		c.fail("a reclaim without a note or a rival has the status %d", status)
+	for range recoveries {
+		h.recoverVolume()
+		h.lock(lostByte, true, nlmGranted)
+		h.lock(keptByte, true, nlmGranted)
 	}
 	c.must(errOf(holder.Root(c.ctx()))) // it reclaims
 	h.expectDefeat()
+}
+
+func reclaimBrokenLock4(c *testCluster) {
+	h := newStaleHolder(c)
+	stale, holder := c.dialPool("b"), c.dialPool("b")
+	defer stale.Abort()
+	defer holder.Abort()
+	for _, nfs := range []*client.Client{stale, holder} {
+		h.loseByBreak()
+		h.lockInstead(nfs)
+	}
+	h.recoverVolume()
+	c.must(errOf(stale.Root(c.ctx()))) // it reclaims
+	c.must(errOf(holder.Root(c.ctx())))
+	if l := h.lockOfLostByte(); l.Client != fmt.Sprintf("%016x", holder.ID()) {
+		c.fail("mutual exclusion is broken: the rightful holder has lost its lock to %+v", l)
+	}
+	if n := c.clientEvents("reclaimed lock", fmt.Sprintf("%016x", stale.ID()), "/in-b/f"); n != 1 {
+		c.fail("%d events name the client and the file of the stale reclaim", n)
+	}
 }
 
 func reclaimAgainstMigrant(c *testCluster) {
@@ -142,8 +198,6 @@ func reclaimAgainstMigrant(c *testCluster) {
 	h.lockInstead(holder)
 	move("b")
 	h.recoverVolume()
-	if status := h.lock(true); status != nlmDenied {
-		c.fail("mutual exclusion is broken: the stale reclaim has the status %d", status)
-	}
+	h.lock(lostByte, true, nlmDenied)
 	h.expectDefeat()
 }

@@ -130,11 +130,12 @@ func (rp *Reporter) Unreclaimed(r registry.View, v Volume) {
 	}
 }
 
-// isHeld reports whether the owner of a dropped lock has a lock on the file again. The note outlasts a reclaim
+// isHeld reports whether the owner of a dropped lock has a lock in its range again. The note outlasts a reclaim
 // for a moment, and also if the lock has come from another pool, where its owner had another digest.
 func isHeld(view volume.View, dropped *volume.LockInfo) (held bool) {
 	view.Locks(dropped.Ino, func(l *volume.LockInfo) bool {
-		held = bytes.Equal(ownerIn(l.Wire), ownerIn(dropped.Wire))
+		overlaps := l.Start <= dropped.End && dropped.Start <= l.End
+		held = overlaps && bytes.Equal(ownerIn(l.Wire), ownerIn(dropped.Wire))
 		return !held
 	})
 	return held

@@ -80,7 +80,7 @@ func TestReportsAreBounded(t *testing.T) {
 }
 
 // TestOnlyUnreclaimedLocksAreReported leaves the notes of three locks. The first has been reclaimed under another digest,
-// and another process has locked the file of the second. Only the second and the third may be reported, and no doubt mark.
+// another process has locked the second, and the owner of the third has only another range. The last two must be reported.
 func TestOnlyUnreclaimedLocksAreReported(t *testing.T) {
 	f := newFixture(t)
 	reclaimed, taken, free := f.newLock("reclaimed"), f.newLock("taken"), f.newLock("free")
@@ -88,8 +88,8 @@ func TestOnlyUnreclaimedLocksAreReported(t *testing.T) {
 		dropped := volume.LockInfo{Owner: volume.LockOwner{2}, Client: l.Client, Wire: l.Wire}
 		f.do(volume.PutState{Ino: l.Ino, State: dropped.Note()})
 	}
-	f.do(volume.PutState{Ino: reclaimed.Ino, State: volume.LockOwner{3}.DoubtMark()})
-	f.do(volume.PutState{Ino: free.Ino, State: volume.LockOwner{3}.DoubtMark()})
+	free.Start, free.End = 5, 5
+	f.do(free)
 	taken.Wire = nlmhost.Owner{SVID: 1}.Encode()
 	f.do(reclaimed)
 	f.do(taken)

@@ -54,6 +54,27 @@ func TestMissedGrace(t *testing.T) {
 	})
 }
 
+// TestMissedGraceWithNote checks that a host which has missed a grace period can reclaim exactly what
+// the latest recovery has dropped, and only during the grace period.
+func TestMissedGraceWithNote(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.offset, r.a.length, r.a.shared = 1, 2, true
+		r.a.do(procLock, granted)
+		r.dropLocks()
+		r.missed.Store(true)
+		for _, r.a.offset = range []uint64{0, 2} {
+			r.a.do(procLock, denied)
+		}
+		r.a.offset, r.a.shared = 1, false
+		r.a.do(procLock, denied)
+		r.a.shared = true
+		r.grace.Store(false)
+		r.a.do(procLock, denied)
+		r.grace.Store(true)
+		r.a.do(procLock, granted)
+	})
+}
+
 // dropLocks drops the locks of the file as a recovery does, and begins a grace period in which all hosts reclaim.
 func (r *rig) dropLocks() {
 	for {

@@ -30,7 +30,7 @@ func (r *request) lock() status {
 	if err != nil {
 		return statusOf(err)
 	}
-	if onlyHeld {
+	if onlyHeld && (!r.inGrace() || !r.hasNote()) {
 		held, err := r.held()
 		if err == nil && !held {
 			return denied

@@ -38,6 +38,9 @@ type gracePeriod struct {
 	ended uint64
 	open  atomic.Bool
 
+	holders    sync.Map // holds the registry.LockHosts with dropped locks; one with only a Client stands for all its servers
+	reclaiming sync.Map // holds the registry.LockHosts that have sent a reclaim before their notice was recorded
+
 	returned     sync.Map // holds the registry.LockHosts that have missed a grace period, and have called since
 	hostReturned wait.Signal
 }
@@ -163,7 +166,8 @@ func (k *graceKeeper) awaitReclaims() {
 		told, untold, missed := r.LockHosts(k.grace.pool)
 		// Only a volume knows all holders of its locks. An orphan may never return, and begins another grace period if it does.
 		holdersKnown := all || allButOrphans && time.Since(began) > k.nfs4.Lease
-		unneeded := holdersKnown && len(told)+len(untold) == 0 && !k.hasReclaimingClients(r)
+		hosts := len(told) + len(untold) + len(k.grace.holdersAmong(missed))
+		unneeded := holdersKnown && hosts == 0 && !k.hasReclaimingClients(r)
 		if !unneeded && time.Since(available) <= k.nfs4.Lease+timeToNotify(len(untold)) {
 			continue
 		}

@@ -37,6 +37,12 @@ func (m hostMonitor) listHolders(ctx context.Context, r registry.View, dropped i
 		if hosts == nil {
 			hosts = m.serverOfLock(local(), o, digest)
 		}
+		holder := registry.LockHost{}
+		if hosts != nil {
+			holder = hosts[0]
+		}
+		holder.Client = o.Addr
+		m.grace.holders.Store(holder, nil)
 		if hosts == nil && !listed[o.Addr] {
 			hosts = inPool
 		}
@@ -51,6 +57,23 @@ func (m hostMonitor) listHolders(ctx context.Context, r registry.View, dropped i
 		}
 	}
 	return nil
+}
+
+// isHolder reports whether listHolders has found a dropped lock that may belong to a host.
+func (g *gracePeriod) isHolder(h registry.LockHost) bool {
+	_, atServer := g.holders.Load(h)
+	_, anywhere := g.holders.Load(registry.LockHost{Client: h.Client})
+	return atServer || anywhere
+}
+
+func (g *gracePeriod) holdersAmong(hosts []registry.LockHost) []registry.LockHost {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h registry.LockHost) bool { return !g.isHolder(h) })
+}
+
+// awaitsReclaim reports whether a host has dropped locks, and has sent no reclaim to this front-end.
+func (g *gracePeriod) awaitsReclaim(h registry.LockHost) bool {
+	_, reclaiming := g.reclaiming.Load(h)
+	return !reclaiming && g.isHolder(h)
 }
 
 // serverOfLock returns the server at which a Linux client would have taken the lock with a digest, or nil.

@@ -48,6 +48,9 @@ func TestHoldersAreListed(t *testing.T) {
 			if err := n.monitor.listHolders(t.Context(), n.view(), dropped); err != nil {
 				t.Fatal(err)
 			}
+			if h := lockHost(x.host); x.mounted == first && !n.front.grace.isHolder(h) {
+				t.Errorf("%v is not known as a holder", h)
+			}
 			var got []netip.Addr
 			_, untold, _ := n.view().LockHosts("a")
 			for _, h := range untold {

@@ -13,10 +13,12 @@ import (
 	"github.com/hawserfs/hawser/nfsd"
 )
 
-// An NFSv3 client reclaims all its locks when it is told of a recovery, and forgets those that it is refused.
-// Group 0 records each notice. A client that has missed a grace period is not told of later ones, because it
-// would reclaim locks that it has lost. If it asks for another lock, it is told outside a grace period,
-// where it can reclaim only what it still holds. From then on it is like any other client.
+// An NFSv3 client reclaims all its locks when it is told of a recovery, and forgets those that it is refused. Group 0
+// records each notice, but for a client whose locks the recovery has dropped only once that client has begun to reclaim.
+//
+// A client without such a record has missed the grace period. It may reclaim only what it still holds, and what a later
+// recovery drops, and only such a recovery calls it. If it asks for another lock, it is told outside a grace period,
+// so that it forgets its lost locks. From then on it is like any other client.
 
 // maxNotices bounds the notices in flight. One to a vanished host on the local network occupies an entry of
 // the kernel's neighbor table for 3 s, and that table has 1,024 by default.
@@ -64,6 +66,9 @@ func (m hostMonitor) monitorHost(ctx context.Context, h registry.LockHost) (miss
 		return false, m.member.PutLockHost(ctx, h, m.grace.index)
 	}
 	if !m.grace.missedBy(knows) {
+		if knows < m.grace.index {
+			m.grace.reclaiming.Store(h, nil) // a grace period admits no other request
+		}
 		return false, nil
 	}
 	m.grace.returned.Store(h, nil)
@@ -73,14 +78,21 @@ func (m hostMonitor) monitorHost(ctx context.Context, h registry.LockHost) (miss
 
 // notifyHosts tells the NFSv3 clients of the identities that are served here to reclaim, until ctx ends.
 func (m hostMonitor) notifyHosts(ctx context.Context) {
+	reached := map[registry.LockHost]bool{}
 	for ok := true; ok; ok = wait.Sleep(ctx, graceEvery) {
 		r, err := m.member.Registry()
 		if err != nil {
 			continue // awaitReclaims is about to end ctx
 		}
-		_, untold, _ := r.LockHosts(m.grace.pool)
-		served := slices.DeleteFunc(untold, func(h registry.LockHost) bool { return m.serving(h.Identity) == nil })
-		m.notifyAll(ctx, served)
+		_, untold, missed := r.LockHosts(m.grace.pool)
+		due := slices.DeleteFunc(slices.Concat(untold, m.grace.holdersAmong(missed)), func(h registry.LockHost) bool {
+			return reached[h] || m.serving(h.Identity) == nil
+		})
+		for _, h := range forEachHost(due, func(h registry.LockHost) error { return m.notifyHost(ctx, h) }) {
+			reached[h] = true
+		}
+		informed := slices.DeleteFunc(untold, func(h registry.LockHost) bool { return !reached[h] || m.grace.awaitsReclaim(h) })
+		forEachHost(informed, m.recordNotice)
 	}
 }
 
@@ -113,40 +125,41 @@ func (m hostMonitor) notifyReturnedHosts() {
 				hosts = append(hosts, h)
 			}
 		}
-		told := m.notifyAll(m.ctx, hosts)
-		for _, h := range told {
+		reached := forEachHost(hosts, func(h registry.LockHost) error { return m.notifyHost(m.ctx, h) })
+		for _, h := range forEachHost(reached, m.recordNotice) {
 			m.cfg.Logger.Info("told an NFSv3 client of a recovery that it had missed; restart its programs that have held locks since before then", event.Client.Attr(), "client", h.Client)
 		}
 	}
 }
 
-// notifyAll calls notifyHost once for each host, in parallel.
-func (m hostMonitor) notifyAll(ctx context.Context, hosts []registry.LockHost) (told []registry.LockHost) {
+// forEachHost calls fn for each host, in parallel, and returns the hosts for which that has succeeded.
+func forEachHost(hosts []registry.LockHost, fn func(registry.LockHost) error) (done []registry.LockHost) {
 	failures := make([]error, len(hosts))
 	slots := make(chan struct{}, maxNotices)
 	var wg sync.WaitGroup
 	for i, h := range hosts {
 		slots <- struct{}{}
 		wg.Go(func() {
-			failures[i] = m.notifyHost(ctx, h)
+			failures[i] = fn(h)
 			<-slots
 		})
 	}
 	wg.Wait()
 	for i, h := range hosts {
 		if failures[i] == nil {
-			told = append(told, h)
+			done = append(done, h)
 		}
 	}
-	return told
+	return done
 }
 
-// notifyHost tells a host of the latest recovery, and records that.
+// notifyHost tells a host of the latest recovery.
 func (m hostMonitor) notifyHost(ctx context.Context, h registry.LockHost) error {
-	if err := m.notify(ctx, h.Server, h.Client, m.grace.index); err != nil {
-		return err
-	}
-	// The host has been told, also if the grace period ends now.
+	return m.notify(ctx, h.Server, h.Client, m.grace.index)
+}
+
+// recordNotice records that a host knows of the latest recovery, also if the grace period ends now.
+func (m hostMonitor) recordNotice(h registry.LockHost) error {
 	ctx, cancel := context.WithTimeout(m.ctx, graceTimeout)
 	defer cancel()
 	return m.member.PutLockHost(ctx, h, m.grace.index)

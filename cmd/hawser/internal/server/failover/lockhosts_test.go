@@ -108,14 +108,15 @@ func TestHostsAskForLocks(t *testing.T) {
 }
 
 // TestHostsAreToldDuringGrace lets one step of a notice fail for a while. The host that has yet to be told must be called
-// until its notice is recorded. Neither a host that knows already nor one that has missed a grace period may be called.
+// until it answers, and the notice must be recorded. Neither a host that knows already nor one that has missed a grace
+// period may be called.
 func TestHostsAreToldDuringGrace(t *testing.T) {
 	repaired := outage.Truncate(graceEvery) + graceEvery
 	var eachStep []time.Duration
 	for at := time.Duration(0); at <= repaired; at += graceEvery {
 		eachStep = append(eachStep, at)
 	}
-	for call, notices := range map[string][]time.Duration{"none": {0}, "Registry": {repaired}, "Notify": eachStep, "PutLockHost": eachStep} {
+	for call, notices := range map[string][]time.Duration{"none": {0}, "Registry": {repaired}, "Notify": eachStep, "PutLockHost": {0}} {
 		bubble.Run(t, call, func(t *testing.T) {
 			n := newHostNode(t, false)
 			n.failing = call
@@ -126,6 +127,26 @@ func TestHostsAreToldDuringGrace(t *testing.T) {
 			n.wantKnows(1, n.second)
 		})
 	}
+}
+
+// TestHoldersMustReclaim gives two hosts dropped locks. Each must be called once. The host that has missed a grace period
+// must stay so, and the other must count as told only after its first reclaim.
+func TestHoldersMustReclaim(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newHostNode(t, false)
+		n.front.grace.holders.Store(lockHost(0), nil)
+		n.front.grace.holders.Store(registry.LockHost{Client: lockHost(1).Client}, nil)
+		n.front.wg.Go(func() { n.monitor.notifyHosts(n.front.ctx) })
+		time.Sleep(outage)
+		n.wantKnows(1, n.first)
+		n.asks(0, true)
+		n.asks(1, false)
+		n.front.wg.Wait()
+		n.wantNotices(0, 0)
+		n.wantNotices(1, 0)
+		n.wantKnows(0, 0)
+		n.wantKnows(1, n.second)
+	})
 }
 
 // TestHostIsToldByItsServer checks that a front-end calls a host only once it serves the identity that the host has mounted.
@@ -190,7 +211,8 @@ func TestNoticesAreBounded(t *testing.T) {
 		n := newHostNode(t, false)
 		defer n.front.cancel()
 		n.failing, n.answer = "Notify", func() { time.Sleep(time.Second) }
-		told := n.monitor.notifyAll(t.Context(), slices.Repeat([]registry.LockHost{lockHost(1)}, maxNotices+1))
+		notify := func(h registry.LockHost) error { return n.monitor.notifyHost(t.Context(), h) }
+		told := forEachHost(slices.Repeat([]registry.LockHost{lockHost(1)}, maxNotices+1), notify)
 		n.wantNotices(1, append(make([]time.Duration, maxNotices), time.Second)...)
 		if len(told) > 0 {
 			t.Errorf("%d hosts count as told", len(told))

@@ -41,6 +41,7 @@ var clientAddr = netip.MustParseAddr("10.0.0.200")
 type testCluster struct {
 	recovered atomic.Int64 // clients that have started before this time, in Unix nanoseconds, may meet a recovery
 	notices   sync.Map     // by server address, the last recovery of which its NFSv3 clients were told
+	muteHosts atomic.Bool  // no NFSv3 client can be told
 
 	t       *testing.T
 	dir     string

@@ -109,6 +109,9 @@ func (m *machine) start() {
 			wait.Sleep(ctx, nfsd.VanishedHostDelay)
 			return os.ErrDeadlineExceeded
 		}
+		if m.c.muteHosts.Load() {
+			return os.ErrDeadlineExceeded
+		}
 		m.c.notices.Store(server, recovery)
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
@@ -23,17 +24,22 @@ func (mv *mover) follows(r registry.View, client uint64) bool {
 
 // poolMigrants returns the clients of a pool whose state may follow a volume. It decodes all their records.
 func (mv *mover) poolMigrants(r registry.View, pool string) (list []volume.Migrant) {
+	for _, i := range r.Identities() {
+		if r.IdentityPool(i) == pool {
+			list = append(list, mv.identityMigrants(r, i.ID)...)
+		}
+	}
+	return list
+}
+
+// identityMigrants is poolMigrants for one identity.
+func (mv *mover) identityMigrants(r registry.View, identity cluster.IdentityID) (list []volume.Migrant) {
 	if mv.cfg.MigrantOf == nil || r.Level() < volume.FeatureMigrants.Level {
 		return nil
 	}
-	for _, i := range r.Identities() {
-		if r.IdentityPool(i) != pool {
-			continue
-		}
-		for _, record := range r.Clients(i.ID) {
-			if id, _ := mv.cfg.MigrantOf(record); id != 0 {
-				list = append(list, volume.Migrant{ID: id, Former: record.ID})
-			}
+	for _, record := range r.Clients(identity) {
+		if id, _ := mv.cfg.MigrantOf(record); id != 0 {
+			list = append(list, volume.Migrant{ID: id, Former: record.ID})
 		}
 	}
 	return list

@@ -115,6 +115,37 @@ func TestMigrantNeedsLease(t *testing.T) {
 	})
 }
 
+// TestSuccessorKeepsMovedLock replaces the id of a lock's holder in the old pool, as a recovery of that pool does. The lock
+// must stay while the new id has a lease, and health must name the holder unless it has a lease in the new pool too.
+func TestSuccessorKeepsMovedLock(t *testing.T) {
+	migrantTest(t, func(t *testing.T, x *migrantRig) {
+		a, b := x.a, x.b
+		old, ino := x.moveLock(a, b, "f")
+		reported := func() bool { return b.Status().Details.Has(problem.MovedLocksStranded) }
+		if reported() {
+			t.Fatal("the lock is reported while its holder can follow")
+		}
+		r, _ := a.Registry()
+		own, _ := r.OwnIdentity(a.Self())
+		succeed(t, a.ClientStore(own.ID, own.Epoch).Put(x.ctx, old+1, []byte("client"), old))
+		time.Sleep(2 * sweepEvery)
+		if gone, err := b.ExpireClient(x.ctx, testMigrant); gone || err != nil || !locked(b.open(t, 1), ino) {
+			t.Fatalf("the lock is gone despite the successor's lease: %v, %v", gone, err)
+		}
+		if !reported() {
+			t.Error("the lock is not reported")
+		}
+		x.lease(b)
+		if reported() {
+			t.Error("the lock of a client that may have followed is reported")
+		}
+		x.lapsed.Store(true)
+		if gone, err := b.ExpireClient(x.ctx, testMigrant); !gone || err != nil || locked(b.open(t, 1), ino) {
+			t.Fatalf("the lock outlasts its leases: %v, %v", gone, err)
+		}
+	})
+}
+
 // TestMoveAwaitsUnknownClient checks that a lock delays a move until its client is known to follow.
 func TestMoveAwaitsUnknownClient(t *testing.T) {
 	migrantTest(t, func(t *testing.T, x *migrantRig) {

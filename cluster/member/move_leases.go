@@ -19,6 +19,9 @@ import (
 // the volume's pool. A client gets the new lease before it gives up the old one, so the old ones are
 // examined first. A lease is a record in group 0, and therefore outlasts a crash of its front-end.
 //
+// A recovery of an old pool replaces the client's id there, and the client then gives up the state that it has not
+// followed. Its programs may still rely on their locks, so a migrant with locks also counts the lease of that successor.
+//
 // Finding the leases in the pool means decoding all its records. One lease is enough to keep the
 // state, so that search runs only when a migrant's known leases have ended.
 
@@ -111,10 +114,11 @@ func (mv *mover) currentMigrants(ctx context.Context, v *Volume, ids ...uint64) 
 		all = append(all, describeMigrant(r, v, id, mv.latestLeases(info.Pool)))
 	}
 	if slices.ContainsFunc(all, migrant.needsSearch) {
+		successors := mv.successorLeases(r, v, all)
 		index := mv.searchLeases(r, info.Pool)
 		for i, m := range all {
 			if m.needsSearch() {
-				all[i].leases = index.ids[m.id]
+				all[i].leases = slices.Concat(successors[m.id], index.ids[m.id])
 			}
 		}
 	}
@@ -123,6 +127,29 @@ func (mv *mover) currentMigrants(ctx context.Context, v *Volume, ids ...uint64) 
 		return nil, cluster.EAGAIN.Errorf("volume %s is changing pools", info.Name)
 	}
 	return all, nil
+}
+
+// successorLeases returns, by migrant, the leases that the identities of its former ids have for its client.
+// It looks only for the migrants that have locks and need a search.
+func (mv *mover) successorLeases(r registry.View, v *Volume, all []migrant) map[uint64][]uint64 {
+	leases, wanted, identities := map[uint64][]uint64{}, map[uint64]bool{}, map[cluster.IdentityID]bool{}
+	for _, m := range all {
+		if !m.needsSearch() || !v.View().HoldingsOf(m.id).Locks {
+			continue
+		}
+		wanted[m.id] = true
+		for _, e := range m.entries {
+			identities[cluster.ClientIdentity(e.Former)] = true
+		}
+	}
+	for identity := range identities {
+		for _, m := range mv.identityMigrants(r, identity) {
+			if wanted[m.ID] {
+				leases[m.ID] = append(leases[m.ID], m.Former)
+			}
+		}
+	}
+	return leases
 }
 
 // releaseLeaseless releases those migrants that have no lease. It takes them off the list first, so
@@ -223,10 +250,8 @@ func (mv *mover) expireLeases(ctx context.Context, leases []uint64) (bool, error
 	return err == nil, err
 }
 
-// movedLocks reports the locks of migrants that would stay even if their clients were dead.
+// movedLocks reports the locks of migrants that would stay even if their clients were dead, and those that no client can release.
 func (d *diagnosis) movedLocks() {
-	const maxNamed = 5
-
 	if d.t.Up == nil || d.s.Groups[0].Leader == "" {
 		return // the states of other nodes are not known
 	}
@@ -235,20 +260,45 @@ func (d *diagnosis) movedLocks() {
 		if info.State != registry.VolumeLive {
 			continue
 		}
-		var clients []string
-		for _, id := range holdingMigrants(v) {
-			if d.hasOnlyUnservedLeases(v, info.Pool, id) && v.View().HoldingsOf(id).Locks {
-				clients = append(clients, fmt.Sprintf("%016x", id))
-			}
-		}
-		if len(clients) > maxNamed {
-			clients = append(clients[:maxNamed], fmt.Sprintf("and %d more", len(clients)-maxNamed))
-		}
-		if len(clients) > 0 {
+		holders := slices.DeleteFunc(holdingMigrants(v), func(id uint64) bool { return !v.View().HoldingsOf(id).Locks })
+		unserved := slices.DeleteFunc(slices.Clone(holders), func(id uint64) bool { return !d.hasOnlyUnservedLeases(v, info.Pool, id) })
+		if len(unserved) > 0 {
 			d.Add(problem.MovedLocksHeld, info.Title(), "volume %s has moved with locks that cannot expire, because the nodes with their clients' leases are down: clients %s",
-				info.Title(), strings.Join(clients, ", "))
+				info.Title(), nameMigrants(unserved))
+		}
+		if stranded := d.strandedMigrants(v, info.Pool, holders); len(stranded) > 0 {
+			d.Add(problem.MovedLocksStranded, info.Title(), "volume %s has locks that their clients cannot release, because they lost their "+
+				"state in the old pool before they followed the move: clients %s", info.Title(), nameMigrants(stranded))
 		}
 	}
+}
+
+func nameMigrants(ids []uint64) string {
+	const maxNamed = 5
+
+	var names []string
+	for _, id := range ids[:min(len(ids), maxNamed)] {
+		names = append(names, fmt.Sprintf("%016x", id))
+	}
+	if len(ids) > maxNamed {
+		names = append(names, fmt.Sprintf("and %d more", len(ids)-maxNamed))
+	}
+	return strings.Join(names, ", ")
+}
+
+// strandedMigrants returns those of some migrants that have only the leases of successors.
+func (d *diagnosis) strandedMigrants(v *Volume, pool string, ids []uint64) []uint64 {
+	describe := func(index *leaseIndex) (all []migrant) {
+		for _, id := range ids {
+			all = append(all, describeMigrant(d.r, v, id, index))
+		}
+		return all
+	}
+	all := describe(d.n.mover.latestLeases(pool))
+	if slices.ContainsFunc(all, migrant.needsSearch) {
+		all = describe(d.n.mover.searchLeases(d.r, pool))
+	}
+	return slices.Sorted(maps.Keys(d.n.mover.successorLeases(d.r, v, all)))
 }
 
 // hasOnlyUnservedLeases reports whether a migrant has leases, but none that a front-end could end.

@@ -116,6 +116,8 @@ const (
 	VolumeOrphaned Kind = "volume-orphaned" // the subject is a volume that has had no replica since a recovery
 	MoveBlocked    Kind = "move-blocked"    // the subject is a volume
 
+	MovedLocksStranded Kind = "moved-locks-stranded" // the subject is a volume
+
 	MovedLocksHeld Kind = "moved-locks-held" // the subject is a volume
 	VolumeMissed   Kind = "volume-missed"    // the subject is a node that keeps a replica of a volume that a recovery has missed
 	GracePeriod    Kind = "grace-period"     // the subject is a pool whose clients reclaim their locks after a recovery
@@ -396,6 +398,10 @@ var kinds = map[Kind]definition{
 		remedy: "Run `hawser cluster recover --rejoin` on a node that has the metadata of volume {}, and join that node again.",
 	},
 	MoveBlocked: {causes: nodeLoss},
+	MovedLocksStranded: {
+		runbook: "volumes.md#open-files-and-locks",
+		remedy:  "On each client named, end the programs with locks in volume {}. Then release those locks with `hawser locks break CLIENT`.",
+	},
 	MovedLocksHeld: {
 		runbook: "volumes.md#open-files-and-locks",
 		remedy:  "Start the nodes of the pool that volume {} has left. If a client named is down, release its locks with `hawser locks break CLIENT`.",

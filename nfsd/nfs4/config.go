@@ -55,6 +55,9 @@ type Config struct {
 	// ReclaimLost, if not nil, is told of each lock that is reclaimed during a grace period, and is
 	// then refused or taken away because of another owner's lock.
 	ReclaimLost func(vfs.File, vfs.Lock)
+	// ReclaimMisdirected, if not nil, is told of each file in an absent volume that a Linux client
+	// tries to reclaim after a recovery. The client gives the file up, but its migrant keeps any locks.
+	ReclaimMisdirected func(ctx context.Context, f vfs.File, migrant uint64)
 	// Level returns the feature level of the cluster. If it is nil, the newest level applies.
 	Level func() cluster.Level
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,

@@ -43,6 +43,10 @@ func (c *compound) movedStatus() proto.Status {
 	if c.p.followers.countStray(c.client.ID, c.cur.Volume, now) {
 		return proto.ErrDelay
 	}
+	if op == proto.OpOpen && c.client.IsLinux() && c.p.state.Reclaims(c.client) {
+		c.reportMisdirected()
+		return proto.ErrMoved
+	}
 	// Linux repeats a delayed READ or WRITE on the old connection, from which it must be relayed.
 	if !c.client.IsLinux() || !c.p.mayRelay(c.call) || c.reclaimsLost() {
 		return proto.ErrMoved
@@ -52,6 +56,14 @@ func (c *compound) movedStatus() proto.Status {
 	}
 	c.flagLeaseMoved()
 	return proto.ErrDelay
+}
+
+// reportMisdirected reports the reclaim of the current, absent file. No answer could save the file: Linux marks all its
+// state for reclaim when it loses its client id, and from then on heeds only NFS4ERR_DELAY, by repeating the request here.
+func (c *compound) reportMisdirected() {
+	if report := c.p.cfg.ReclaimMisdirected; report != nil && c.client.Migrant() != 0 {
+		report(c.call.Context(), c.cur, c.client.Migrant())
+	}
 }
 
 // flagLeaseMoved adds SEQ4_STATUS_LEASE_MOVED to the result of SEQUENCE.

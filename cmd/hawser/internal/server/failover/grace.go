@@ -43,6 +43,8 @@ type gracePeriod struct {
 
 	returned     sync.Map // holds the registry.LockHosts that have missed a grace period, and have called since
 	hostReturned wait.Signal
+
+	spentTelling atomic.Int64 // in nanoseconds; see tellMisdirected
 }
 
 func (g *gracePeriod) load(r registry.View, pool string) {

@@ -58,6 +58,8 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.closeOpen(ctx, &m)
 	case msgRemind:
 		return f.receiveReminder(&m)
+	case msgMisdirected:
+		return f.receiveMisdirected(ctx, &m)
 	case msgResetClient:
 		return f.answerResetRequest(&m)
 	case msgProbeClient:

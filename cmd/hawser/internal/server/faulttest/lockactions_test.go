@@ -444,18 +444,34 @@ func (w *world) recoverLocks(pool string) bool {
 		return err
 	})
 	w.checkLocks()
+	w.breakStrandedLocks()
 	w.endRecovery(pool, lost)
 	if sealing != nil {
 		w.endSeal(sealing)
 	}
 	for _, k := range w.locks.watched(func(k *modelLock) bool { return !k.reliedOn.Load() }) {
 		w.note("%s is given up", k)
-		if k.moved { // the server may keep such a lock while its host has a client lease
-			k.ruled = false // and its open
-			w.revoke(k)
-		}
 		w.awaitLoss(k)
 	}
 	w.locks.recovering.Store(false)
 	return true
+}
+
+// breakStrandedLocks breaks the moved locks that their hosts have given up in a recovery. An event must ask for that,
+// unless the host has sent no reclaim.
+func (w *world) breakStrandedLocks() {
+	for _, k := range w.locks.held(func(k *modelLock) bool { return k.stranded.Load() }) {
+		w.note("%s is stranded", k)
+		w.await(func() string {
+			if w.clientEvents("break the lock", k.path(), k.host.addr.String()) == 0 {
+				return fmt.Sprintf("no event says that %s is stranded", k)
+			}
+			return ""
+		})
+		w.permitLoss(k)
+	}
+	for _, k := range w.locks.watched(func(k *modelLock) bool { return k.moved && !k.reliedOn.Load() }) {
+		k.ruled = false // the server may keep its open while the host has a client lease
+		w.revoke(k)
+	}
 }

@@ -213,7 +213,7 @@ func (l *hostLease) noteLoss() {
 
 // reclaim reclaims the locks that the server has dropped, and gives up those for which that fails.
 func (l *hostLease) reclaim() error {
-	for _, k := range slices.DeleteFunc(l.locks(), func(k *modelLock) bool { return k.progress == locked }) {
+	for _, k := range slices.DeleteFunc(l.locks(), func(k *modelLock) bool { return k.progress == locked || k.stranded.Load() }) {
 		err := errTicketExpired
 		if k.hasTicket() {
 			err = l.lock(k, true)

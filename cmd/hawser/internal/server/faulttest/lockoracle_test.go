@@ -27,7 +27,7 @@ type lockOracle struct {
 	roots      map[string]client.FH // by volume
 	recovering atomic.Bool
 	// tooEarly is set while a pool is recovered that has failed before it could tell its clients of a move. Linux then
-	// sends its reclaims to the wrong pool, which the manual lists as a limit.
+	// sends its reclaims to the wrong pool, and can no longer use those locks. They must stay in force all the same.
 	tooEarly atomic.Bool
 
 	mu    sync.Mutex
@@ -58,6 +58,7 @@ type modelLock struct {
 	openSeq, lockSeq uint32
 
 	reliedOn atomic.Bool
+	stranded atomic.Bool  // the host's kernel has given it up, but the program does not know that
 	seenHeld atomic.Int64 // when the rival began its latest test that found the lock, in Unix nanoseconds
 	seenFree atomic.Bool
 }
@@ -123,10 +124,13 @@ func (o *lockOracle) mustReclaim(k *modelLock) {
 	}
 }
 
-// giveUp is called when a reclaim has failed. That is permitted only if the host could not send it to the right pool.
+// giveUp is called when a reclaim has failed. That is permitted only without a ticket, or if it has gone to the wrong pool.
 func (o *lockOracle) giveUp(k *modelLock, cause error) {
-	misdirected := o.tooEarly.Load() && errors.Is(cause, proto.ErrMoved)
-	if !misdirected && !errors.Is(cause, errTicketExpired) {
+	if o.tooEarly.Load() && errors.Is(cause, proto.ErrMoved) {
+		k.stranded.Store(true)
+		return
+	}
+	if !errors.Is(cause, errTicketExpired) {
 		o.violate("the server has lost its state within its lease: %s cannot be reclaimed: %v", k, cause)
 	}
 	k.reliedOn.Store(false)

@@ -86,6 +86,7 @@ var gate = []string{
 	"TestRecover/three",
 	"TestHoldersInRecovery/unlisted",
 	"TestHoldersInRecovery/moved",
+	"TestHoldersInRecovery/stranded",
 	"TestHoldersInRecovery/jobs",
 	"TestStaleReclaim/broken",
 	"TestPoolLost/small",

@@ -113,6 +113,21 @@ func (rp *Reporter) ReclaimLost(r registry.View, v Volume, l *volume.LockInfo) {
 	rp.report("a client has lost a reclaimed lock to another holder; restart its program", r, v, &x)
 }
 
+// Stranded reports a migrant's locks of a file that its client has given up.
+func (rp *Reporter) Stranded(r registry.View, v Volume, ino cluster.Ino, migrant uint64) {
+	var x loss
+	v.View().Locks(ino, func(l *volume.LockInfo) bool { return l.Client != migrant || x.add(l) })
+	rp.report("a client can no longer use or release a moved lock; end its program, and then break the lock", r, v, &x)
+}
+
+// PossiblyStranded is Stranded for a volume whose locks cannot be read.
+func (rp *Reporter) PossiblyStranded(r registry.View, volumeName string, ino cluster.Ino, migrant uint64) {
+	const message = "a client can no longer use an open file in a moved volume; end its program, and then break any lock that it has left"
+	rp.emit(message, clientname.In(r, migrant), inodeName("/"+volumeName, ino))
+}
+
+func inodeName(root string, ino cluster.Ino) string { return fmt.Sprintf("inode %d in %s", ino, root) }
+
 // Unreclaimed reports the locks that a recovery has dropped in a volume, and that no client has reclaimed.
 func (rp *Reporter) Unreclaimed(r registry.View, v Volume) {
 	view, losses := v.View(), map[uint64]*loss{}
@@ -158,7 +173,7 @@ func (rp *Reporter) report(message string, r registry.View, v Volume, x *loss) {
 	for _, ino := range x.files {
 		file := paths[ino]
 		if file == "" {
-			file = fmt.Sprintf("inode %d in %s", ino, root)
+			file = inodeName(root, ino)
 		}
 		rp.emit(message, client, file)
 	}

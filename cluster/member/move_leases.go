@@ -267,8 +267,8 @@ func (d *diagnosis) movedLocks() {
 				info.Title(), nameMigrants(unserved))
 		}
 		if stranded := d.strandedMigrants(v, info.Pool, holders); len(stranded) > 0 {
-			d.Add(problem.MovedLocksStranded, info.Title(), "volume %s has locks that their clients cannot release, because they lost their "+
-				"state in the old pool before they followed the move: clients %s", info.Title(), nameMigrants(stranded))
+			d.Add(problem.MovedLocksStranded, info.Title(), "volume %s has locks that their clients cannot release, because they "+
+				"lost their state in the old pool before they followed the move: clients %s", info.Title(), nameMigrants(stranded))
 		}
 	}
 }

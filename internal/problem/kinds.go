@@ -400,7 +400,7 @@ var kinds = map[Kind]definition{
 	MoveBlocked: {causes: nodeLoss},
 	MovedLocksStranded: {
 		runbook: "volumes.md#open-files-and-locks",
-		remedy:  "On each client named, end the programs with locks in volume {}. Then release those locks with `hawser locks break CLIENT`.",
+		remedy:  "End those clients' programs with locks in volume {}, and then release the locks with `hawser locks break CLIENT`.",
 	},
 	MovedLocksHeld: {
 		runbook: "volumes.md#open-files-and-locks",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -75,6 +76,29 @@ func (f *FrontEnd) receiveMisdirected(ctx context.Context, m *member.Message) er
 	if err := v.Sync(ctx); err != nil {
 		return err
 	}
+	if err := f.detachLocks(ctx, v, q); err != nil {
+		return err
+	}
 	f.cfg.LostLocks.Stranded(r, v, q.Ino, q.Migrant)
+	return nil
+}
+
+// detachLocks deletes the lock states of a file that a client has given up, and keeps their locks. Linux has one open-owner
+// for each user, so another program would otherwise take the locks over with its OPEN, and release them with its CLOSE.
+func (f *FrontEnd) detachLocks(ctx context.Context, v *member.Volume, q misdirectedReclaim) error {
+	var states []vfs.StateID
+	v.View().States(q.Ino, func(s *volume.State) bool {
+		if s.Client == q.Migrant && s.Kind == volume.StateLock {
+			states = append(states, s.Other)
+		}
+		return true
+	})
+	a, _ := v.View().Inode(q.Ino)
+	file := vfs.File{Volume: q.Volume, Ino: q.Ino, Gen: a.Gen}
+	for _, id := range states {
+		if err := f.fs.DropState(vfs.NewRequest(ctx, vfs.Cred{}), file, id, true); err != nil {
+			return err
+		}
+	}
 	return nil
 }

@@ -184,7 +184,16 @@ func recoverOldPool(c *testCluster, newPoolUp bool) {
 	holder, err := client.Dial(c.ctx(), c.addressOf("b"), options)
 	c.must(err)
 	defer holder.Abort()
-	f := c.lockNew(holder, "in-b", "held")
+	c.must(c.lockNew(holder, "in-b", "held").Close(c.ctx()))
+	open := func(nfs *client.Client) *client.File {
+		dir, err := nfs.Walk(c.ctx(), "in-b")
+		c.must(err)
+		f, _, err := nfs.Open(c.ctx(), dir, "held", &client.OpenHow{Access: proto.ShareAccessBoth, Owner: []byte("user")})
+		c.must(err)
+		return f
+	}
+	f := open(holder)
+	c.must(f.Lock(c.ctx(), "p", wholeFile))
 	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c"})))
 	r, err := admin.Member().RegistryAt(c.ctx())
 	c.must(err)
@@ -221,8 +230,17 @@ func recoverOldPool(c *testCluster, newPoolUp bool) {
 	if !newPool.node.Member().Status().Details.Has(problem.MovedLocksStranded) {
 		c.fail("health does not name the lock")
 	}
+	if newPoolUp { // another program of the same user opens and closes the file
+		followed, err := client.Dial(c.ctx(), c.addressOf("c"), options)
+		c.must(err)
+		defer followed.Abort()
+		c.must(open(followed).Close(c.ctx()))
+	}
 	list, err := newPool.node.Backend().Locks(c.ctx(), "/in-b/held")
 	c.must(err)
+	if len(list.Locks) != 1 {
+		c.fail("mutual exclusion is broken: another program's close has released the lock")
+	}
 	c.must(errOf(newPool.node.Backend().BreakLocks(c.ctx(), list.Locks[0].Client)))
 }
 

@@ -14,7 +14,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
+
+// reloadWait is how long handshakes wait for the files, before they continue with the previous contents.
+const reloadWait = time.Second
 
 // Paths names PEM files.
 type Paths struct {
@@ -23,7 +29,7 @@ type Paths struct {
 }
 
 // Open returns a server configuration that checks the files for changes at every handshake,
-// or nil if p.Cert is empty. While a file is invalid, its last valid contents stay in use.
+// or nil if p.Cert is empty. While a file is invalid or its file system hangs, its last valid contents stay in use.
 // The key pair and the CAs reload independently.
 func Open(p Paths, log *slog.Logger) (*tls.Config, error) { return OpenSection("nfs", p, log) }
 
@@ -82,8 +88,10 @@ type watched[T any] struct {
 	parse   func(files [][]byte) (T, error)
 	log     *slog.Logger
 
+	reload wait.Flight
+	files  [][]byte // the source of value; only the running load uses it
+
 	mu      sync.Mutex
-	files   [][]byte // the source of value
 	value   T
 	failure string // the error that was logged last
 }
@@ -102,15 +110,22 @@ func (w *watched[T]) load() (err error) {
 	if err != nil {
 		return fmt.Errorf("failed to load %s from %s: %w", w.setting, strings.Join(w.paths, " and "), err)
 	}
-	w.files, w.value = files, value
+	w.files = files
+	w.mu.Lock()
+	w.value = value
+	w.mu.Unlock()
 	w.log.Info("loaded TLS certificates", "path", w.paths[0])
 	return nil
 }
 
 func (w *watched[T]) current() T {
+	err := w.reload.Do(reloadWait, w.load)
+	if errors.Is(err, wait.ErrHung) {
+		err = fmt.Errorf("failed to load %s: %w", w.setting, err)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.load(); err == nil {
+	if err == nil {
 		w.failure = ""
 	} else if err.Error() != w.failure {
 		w.failure = err.Error()

@@ -3,13 +3,16 @@ package tlsfiles
 import (
 	"bytes"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func write(t *testing.T, path string, data []byte) {
@@ -57,6 +60,36 @@ func TestReload(t *testing.T) {
 	if n := strings.Count(logged.String(), "failed to reload"); n != 2 {
 		t.Errorf("logged %d failures, want 2:\n%s", n, &logged)
 	}
+}
+
+// TestHandshakesOutlastAHungFile replaces the CAs with a FIFO, whose read hangs. Handshakes must continue with the previous CAs,
+// and use the new ones once the read has returned.
+func TestHandshakesOutlastAHungFile(t *testing.T) {
+	p, ca, _ := install(t)
+	var logged bytes.Buffer
+	cfg, err := Open(p, slog.New(slog.NewTextHandler(&logged, nil)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	trusts := func(ca *testcert.Cert) bool {
+		got, err := cfg.GetConfigForClient(nil)
+		return err == nil && got.ClientCAs.Equal(ca.Config(nil).ClientCAs)
+	}
+	fifo := p.ClientCA + ".fifo"
+	if err := errors.Join(syscall.Mkfifo(fifo, 0o600), os.Remove(p.ClientCA), os.Link(fifo, p.ClientCA)); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		if !trusts(ca) {
+			t.Error("a handshake does not use the previous CAs")
+		}
+	}
+	if n := strings.Count(logged.String(), "nfs.tls_client_ca: its file system does not respond"); n != 1 {
+		t.Errorf("logged the hang %d times, want once:\n%s", n, &logged)
+	}
+	next := testcert.NewCA(t)
+	write(t, fifo, next.CertPEM)
+	testtier.Eventually(t, "the new CAs", func() bool { return trusts(next) })
 }
 
 func TestOpenRefusesBadFiles(t *testing.T) {

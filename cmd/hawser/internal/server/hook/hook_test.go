@@ -109,7 +109,7 @@ func TestHungProgramIsReported(t *testing.T) {
 			return path, nil
 		}
 		for range 3 {
-			if got := fmt.Sprint(r.Problems().Texts()); !strings.Contains(got, errHung.Error()) {
+			if got := fmt.Sprint(r.Problems().Texts()); !strings.Contains(got, "does not respond") {
 				t.Errorf("got the problems %s", got)
 			}
 		}

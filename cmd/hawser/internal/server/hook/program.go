@@ -1,11 +1,11 @@
 package hook
 
 import (
-	"errors"
 	"io"
 	"os"
-	"sync"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // The program may be on a file system that hangs. Only its own runs may wait for that.
@@ -17,51 +17,18 @@ const (
 	headSize = 64 << 10
 )
 
-var errHung = errors.New("its file system does not respond")
-
 // A programCheck looks for the program, with one search at a time.
 type programCheck struct {
-	find func(path string) (string, error)
-
-	mu      sync.Mutex
-	running *search // nil between searches
+	find   func(path string) (string, error)
+	search wait.Flight
 }
 
-// A search is one call of programCheck.find.
-type search struct {
-	deadline time.Time
-	done     chan struct{}
-	err      error // valid once done is closed
-}
-
-// check returns why the program cannot run, or nil. It returns errHung once a search has taken findWait.
+// check returns why the program cannot run, or nil. It returns wait.ErrHung once a search has taken findWait.
 func (c *programCheck) check(path string) error {
-	s := c.join(path)
-	select {
-	case <-s.done:
-		return s.err
-	case <-time.After(time.Until(s.deadline)):
-		return errHung
-	}
-}
-
-// join returns the running search, and starts one if there is none.
-func (c *programCheck) join(path string) *search {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.running != nil {
-		return c.running
-	}
-	s := &search{deadline: time.Now().Add(findWait), done: make(chan struct{})}
-	c.running = s
-	go func() {
-		_, s.err = c.find(path)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.running = nil
-		close(s.done)
-	}()
-	return s
+	return c.search.Do(findWait, func() error {
+		_, err := c.find(path)
+		return err
+	})
 }
 
 // awaitFileSystem returns once the program's file system has answered a read. Go starts a process with vfork, and

@@ -1,0 +1,52 @@
+package wait
+
+import (
+	"errors"
+	"sync"
+	"time"
+)
+
+// ErrHung is the error of a call that has not returned in time.
+var ErrHung = errors.New("its file system does not respond")
+
+// A Flight makes a call that can hang in a file system, one at a time. The zero value is ready for use.
+type Flight struct {
+	mu      sync.Mutex
+	running *flightCall // nil between calls
+}
+
+type flightCall struct {
+	deadline time.Time
+	done     chan struct{}
+	err      error // valid once done is closed
+}
+
+// Do returns the error of the running call, and starts call if there is none. Once that call has
+// taken limit, Do returns ErrHung without waiting, so a hang costs only one thread and one delay.
+func (f *Flight) Do(limit time.Duration, call func() error) error {
+	c := f.join(limit, call)
+	select {
+	case <-c.done:
+		return c.err
+	case <-time.After(time.Until(c.deadline)):
+		return ErrHung
+	}
+}
+
+func (f *Flight) join(limit time.Duration, call func() error) *flightCall {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.running != nil {
+		return f.running
+	}
+	c := &flightCall{deadline: time.Now().Add(limit), done: make(chan struct{})}
+	f.running = c
+	go func() {
+		c.err = call()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.running = nil
+		close(c.done)
+	}()
+	return c
+}

@@ -138,8 +138,9 @@ func (b *balancer) settledView(now time.Time, nodes []registry.Node) table {
 		best = max(best, v.Rank(n.ID))
 	}
 	for _, n := range nodes {
-		// Steering would take a leadership away again from a node with worse links.
-		if t.Up[n.ID] = t.Up[n.ID] && v.Rank(n.ID) == best; t.Up[n.ID] {
+		// Steering would take a leadership away again from a node with worse links, or from a slow one.
+		t.Up[n.ID] = t.Up[n.ID] && v.Rank(n.ID) == best && !t.Speeds.slowNode(n.ID)
+		if t.Up[n.ID] {
 			healthy[n.ID] = cmp.Or(b.healthy[n.ID], now)
 			t.Up[n.ID] = !n.Draining && now.Sub(healthy[n.ID]) >= settleAfter
 		}

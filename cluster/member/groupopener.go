@@ -28,6 +28,7 @@ type groupOpener struct {
 	locator  *locator
 	recovery *recoveryGuard
 	space    *spaceWatch
+	speed    *speedWatch
 
 	heartbeats *group.Heartbeats
 }
@@ -166,7 +167,8 @@ func (op *groupOpener) leaseConfig(id cluster.GroupID) *group.LeaseConfig {
 		return nil
 	}
 	return &group.LeaseConfig{
-		Enabled: func() bool { return op.cfg.ReadLeases && op.local.Level() >= cluster.Level3 },
+		// Every commit waits for the holders of leases, so a slow node takes none.
+		Enabled: func() bool { return op.cfg.ReadLeases && op.local.Level() >= cluster.Level3 && !op.speed.slow() },
 		Scope:   volume.Scope,
 	}
 }

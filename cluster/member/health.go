@@ -165,7 +165,7 @@ func (hc *health) beat() heartbeat {
 		Node: hc.cfg.Self, Process: hc.process, Incarnation: incarnation, PeerAddr: hc.cfg.PeerAddr, NFSAddr: hc.cfg.NFSAddr,
 		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Pool: hc.cfg.Pool, Stores: hc.storeReports(), Applied: map[cluster.GroupID]uint64{},
 		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy != nil && hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
-		Findings: hc.findings(),
+		Findings: hc.findings(), Speed: hc.monitor.speed.report(),
 	}
 	if hc.cfg.HookFaults != nil && hc.local.Level() >= cluster.Level5 {
 		b.Hooks = hc.cfg.HookFaults()

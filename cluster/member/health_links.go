@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/slow"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -28,6 +29,7 @@ type linkMonitor struct {
 
 	started time.Time
 	changed wait.Signal // a report has changed
+	testNow wait.Signal // starts a test of the speed
 	current atomic.Pointer[linkView]
 	settler links.Settler      // for run only
 	commits group.CommitProber // for run only
@@ -61,6 +63,7 @@ type probedPeer struct {
 	reach      links.Reach
 	width      links.Width
 	loss       links.Loss
+	path       slow.Path
 	idleProbed time.Time // see probeOldestLocked
 }
 
@@ -73,7 +76,7 @@ func (p *probedPeer) suspect(now time.Time) bool {
 
 func newLinkMonitor(e *env, local *nodeFile, groups *groupSet, l *locator, m *monitor) *linkMonitor {
 	lm := &linkMonitor{
-		env: e, local: local, groups: groups, locator: l, monitor: m,
+		env: e, local: local, groups: groups, locator: l, monitor: m, testNow: wait.NewSignal(),
 		started: time.Now(), changed: wait.NewSignal(), roster: &roster{}, peers: map[cluster.NodeID]*probedPeer{}, reports: links.Table{},
 	}
 	lm.current.Store(&linkView{Graph: links.NewGraph(nil, nil, links.Report{}, nil)})
@@ -143,6 +146,7 @@ func (lm *linkMonitor) update(ro *roster, voters []cluster.NodeID) *linkView {
 	}
 	lm.updated, lm.stalled = now, stalled
 	lm.surveyLocked(now)
+	lm.doubtSpeedLocked(voters)
 	if sparse {
 		lm.watchOthersLocked(voters, now)
 	}
@@ -227,6 +231,8 @@ func (lm *linkMonitor) recordLocked(p *probedPeer, began time.Time, err error) <
 	if err != nil {
 		record = p.reach.Failed
 		p.widthNow.Notify() // with TLS, not even a handshake passes a link that loses large packets
+	} else {
+		p.path.Answered(time.Since(began), time.Duration(lm.monitor.speed.explained.Load()))
 	}
 	again := record(began, time.Now(), lm.probeTimeout())
 	if again {

@@ -16,7 +16,6 @@ import (
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/stall"
-	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const defaultDiskTimeout = 5 * time.Second
@@ -45,6 +44,7 @@ type monitor struct {
 	starved  bool // the current stall is a wait for a file descriptor; for run only
 	peers    peerHealth
 	space    *spaceWatch
+	speed    *speedWatch
 
 	latest  atomic.Pointer[heartbeatCopy]
 	aside   atomic.Bool // the node has given up serving clients
@@ -66,11 +66,12 @@ func (m *monitor) run() {
 	m.wg.Go(func() { m.probe.Run(m.ctx, write) })
 	m.startJob("metadata reserve", stall.Interval, m.measureSpace)
 	m.wg.Go(m.compactWhileShort)
-	for wasSick := false; wait.Sleep(m.ctx, stall.Interval); {
+	for wasSick := false; m.speed.sleep(stall.Interval); {
 		groups := m.groups.all()
 		m.checkDisk(groups)
 		cause := m.faults.Cause()
 		sick := cause != ""
+		m.speed.observe(m.latest.Load(), m.probe.Took(), sick)
 		if m.checkSpace(groups) || sick || wasSick {
 			m.broadcast()
 		}

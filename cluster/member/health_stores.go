@@ -92,6 +92,8 @@ type StoreView struct {
 	Readable bool
 	// Awaited says that it has failed, but not for too long to expect its return.
 	Awaited bool
+	// Slow says that it answers this node far more slowly than other stores do.
+	Slow bool
 	StoreCondition
 }
 
@@ -105,7 +107,12 @@ func (hc *health) StoreViews(lostAfter time.Duration) (views []StoreView, ok boo
 	if t.Stores == nil {
 		return nil, false
 	}
-	return storeViews(hc.groups.roster(r).nodes, r.Stores(), r.Maintenances(), t, hc.Now(), lostAfter), true
+	stores := r.Stores()
+	views = storeViews(hc.groups.roster(r).nodes, stores, r.Maintenances(), t, hc.Now(), lostAfter)
+	for i, s := range stores {
+		views[i].Slow = t.Speeds.slowStore(s, hc.cfg.Self)
+	}
+	return views, true
 }
 
 func storeViews(nodes []registry.Node, stores []registry.Store, planned registry.Maintenances, t table, now cluster.Time, lostAfter time.Duration) (views []StoreView) {

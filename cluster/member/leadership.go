@@ -139,6 +139,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			}
 		}
 	}
+	t.Speeds = ld.compareSpeeds(nodes, t.Up)
 	t.Clients = ld.clientReports(t.Up)
 	for _, s := range r.Stores() {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]

@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -13,10 +14,12 @@ import (
 
 // steering transfers this node's leaderships to voters with better links. Raft does not: a
 // leader stays while its own calls reach a quorum, even if nobody can call it, and its followers
-// refuse to elect another. Only the link monitor's loop uses it.
+// refuse to elect another. A slow node also transfers them to faster voters whose links are as good.
+// Only the link monitor's loop uses it.
 type steering struct {
 	*env
 	groups *groupSet
+	speed  *speedWatch
 
 	transfers map[cluster.GroupID]*transfer
 	withdrawn bool // this node may have withdrawn from some groups
@@ -36,7 +39,7 @@ const maxTransferDoublings = 5
 // steer starts the transfers that are due. It does not block.
 func (s *steering) steer(v *linkView) {
 	s.withdraw(v)
-	if v.Intact() || !v.settled {
+	if v.Intact() && !s.speed.slow() || !v.settled {
 		clear(s.transfers)
 		return
 	}
@@ -70,12 +73,30 @@ func (s *steering) withdraw(v *linkView) {
 	}
 }
 
+// successors returns the voters that should lead a group instead of this node, best first. Links come
+// before speed, and a leadership never moves to a slow node for speed, so it comes to rest.
+func (s *steering) successors(v *linkView, g *group.Group, voters []cluster.NodeID) (ids []cluster.NodeID, advantage string) {
+	t := s.speed.view()
+	if ids = v.Successors(s.cfg.Self, g.ID(), voters); len(ids) > 0 {
+		fast := slices.DeleteFunc(slices.Clone(ids), t.Speeds.slowNode)
+		if len(fast) > 0 && v.Rank(fast[0]) == v.Rank(ids[0]) {
+			ids = fast
+		}
+		return ids, "a node with better links"
+	}
+	if !s.speed.slow() {
+		return nil, ""
+	}
+	unfit := func(id cluster.NodeID) bool { return t.Speeds.slowNode(id) || !t.current(id, g.ID(), g.Applied()) }
+	return slices.DeleteFunc(v.Equals(s.cfg.Self, g.ID(), voters), unfit), "a faster node"
+}
+
 func (s *steering) steerGroup(v *linkView, g *group.Group) {
 	members, err := g.Members()
 	if err != nil {
 		return
 	}
-	successors := v.Successors(s.cfg.Self, g.ID(), votersOf(members))
+	successors, advantage := s.successors(v, g, votersOf(members))
 	if len(successors) == 0 {
 		return
 	}
@@ -96,12 +117,12 @@ func (s *steering) steerGroup(v *linkView, g *group.Group) {
 	to := successors[(int(g.ID())%best+t.attempts)%len(successors)]
 	t.next = now.Add(wait.Backoff{First: s.probeTimeout(), Max: s.probeTimeout() << maxTransferDoublings}.Delay(t.attempts))
 	t.attempts++
-	s.log.Warn("transferring leadership to a node with better links", event.Leader.Attr(), "group", uint32(g.ID()), "to", to)
+	s.log.Warn("transferring leadership to "+advantage, event.Leader.Attr(), "group", uint32(g.ID()), "to", to)
 	s.wg.Go(func() {
 		defer t.running.Store(false)
 		ctx, cancel := context.WithTimeout(s.ctx, proposeTimeout)
 		defer cancel()
-		// Health reports the broken links for as long as they last.
+		// Health reports the cause for as long as it lasts.
 		if err := g.TransferLeadershipTo(ctx, to); err != nil && s.ctx.Err() == nil {
 			s.log.Warn("failed to transfer leadership; will retry", "group", uint32(g.ID()), "to", to, "err", err)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/runner"
+	"github.com/hawserfs/hawser/internal/slow"
 	"github.com/hawserfs/hawser/internal/stall"
 )
 
@@ -73,6 +74,11 @@ type Config struct {
 	// ProbeDisk durably writes size bytes to the disk of Dir, to test it. Nil writes a
 	// temporary file.
 	ProbeDisk func(size int) error
+	// DirDisk and DirDevice describe the disk of Dir, as far as it is known, so that its speed is judged fairly.
+	DirDisk   cluster.DiskClass
+	DirDevice StoreDevice
+	// Machine replaces the system's scheduler and counters, by which the node judges its speed. It may be nil.
+	Machine slow.Machine
 	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
 	WriteFault func() error
 	// StateFS is fsm.Options.FS for every group. It must pass its calls on to the disk of Dir.
@@ -215,6 +221,7 @@ func Start(cfg Config) (*Node, error) {
 	n.wg.Go(n.health.watchClients)
 	n.wg.Go(n.monitor.run)
 	n.wg.Go(func() { n.links.run(n.steering.steer) })
+	n.wg.Go(n.links.speedLoop)
 	n.wg.Go(n.reconcileLoop)
 	n.wg.Go(n.notifyLoop)
 	n.wg.Go(n.failover.run)
@@ -249,14 +256,14 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.keys = &keyring{env: e, local: n.local}
 	n.trust = &trustSync{env: e, keys: n.keys, groups: n.groups, locator: n.locator}
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}
-	space := &spaceWatch{}
+	space, speed := &spaceWatch{}, newSpeedWatch(e, n.local)
 	n.opener = &groupOpener{
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
-		space: space, heartbeats: group.NewHeartbeats(cfg.Peer),
+		space: space, speed: speed, heartbeats: group.NewHeartbeats(cfg.Peer),
 	}
 	n.front = &frontEnd{env: e, lease: n.lease, groups: n.groups, locator: n.locator, notifying: make(chanMutex, 1)}
 	n.monitor = &monitor{
-		env: e, faults: n.faults, groups: n.groups, lease: n.lease, space: space,
+		env: e, faults: n.faults, groups: n.groups, lease: n.lease, space: space, speed: speed,
 		detector: stall.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
@@ -267,13 +274,13 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		watcher: newWatcher(suspectAfter, cfg.DownAfter), confirmer: newConfirmer(),
 	}
 	n.leader.confirmed.begin(started)
-	n.steering = &steering{env: e, groups: n.groups, transfers: map[cluster.GroupID]*transfer{}}
+	n.steering = &steering{env: e, groups: n.groups, speed: speed, transfers: map[cluster.GroupID]*transfer{}}
 	n.exports = newExports(e, n.local, n.groups, n.locator)
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
 		links: n.links, exports: n.exports, clients: newClientWatcher(e, n.locator), beatNow: make(chan struct{}, 1),
 	}
-	n.leader.view = n.health.view
+	n.leader.view, speed.view = n.health.view, n.health.view
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
 	n.metadata = &Metadata{env: e, local: n.local, groups: n.groups, locator: n.locator, health: n.health}
 	n.sharer = &connSharer{env: e, groups: n.groups, locator: n.locator, conns: connTable{wake: make(chan struct{}, 1)}}

@@ -38,6 +38,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.List = append(d.List, n.clock.Problems(s.Self)...)
 	d.links()
 	d.unsteadyLinks()
+	d.slowParts()
 	d.commits()
 	d.stores()
 	d.space()

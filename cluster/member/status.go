@@ -49,6 +49,8 @@ type NodeStatus struct {
 	// A sick node still sends heartbeats, so its State stays "up".
 	Sick string    `json:"sick,omitempty"`
 	RDMA RDMAState `json:"rdma,omitempty"` // as last reported to the leader
+	// Slow says that its node.data disk, its CPU or its link is far slower than those of the other nodes.
+	Slow bool `json:"slow,omitempty"`
 	// Crashes is the number of its recent crashes while it keeps crashing, and otherwise 0.
 	Crashes int `json:"crashes,omitempty"`
 	// MaintenanceUntil is when its maintenance expires, if it has one.
@@ -173,7 +175,7 @@ func (n *Node) Status() Status {
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
 			FrontEnd: t.FrontEnds[node.ID] && !t.Clients[node.ID].Failed(),
 			Draining: node.Draining, Sick: n.monitor.cause(node.ID), RDMA: t.RDMA[node.ID], MaintenanceUntil: until,
-			Crashes: n.health.crashes(node.ID),
+			Crashes: n.health.crashes(node.ID), Slow: t.Speeds.slowNode(node.ID),
 		})
 	}
 	for _, store := range r.Stores() {
@@ -192,6 +194,9 @@ func (n *Node) Status() Status {
 			state += ", unresponsive"
 		} else if soft.Incomplete {
 			state += ", incomplete"
+		}
+		if _, slow := t.Speeds.slowDisk(store); slow {
+			state += ", slow"
 		}
 		if store.Draining {
 			state += ", draining"

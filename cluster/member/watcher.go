@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/clientnet"
+	"github.com/hawserfs/hawser/internal/slow"
 )
 
 // A StoreReport is a node's report on one of its stores.
@@ -25,6 +26,8 @@ type StoreReport struct {
 	// Cluster is the id of the cluster that has used the store, if any. Only a request to join
 	// carries it.
 	Cluster string `json:"cluster,omitempty"`
+	// Speed is the latest measurement of its disk, which only its own node uses.
+	Speed slow.Sample `json:"-"`
 	// StoreCondition is sent from feature level 7.
 	StoreCondition
 }
@@ -73,6 +76,8 @@ type heartbeat struct {
 	RDMA RDMAState `json:"rdma,omitempty"`
 	// Clients is sent from feature level 7.
 	Clients clientnet.Report `json:"clients,omitempty"`
+	// Speed is sent from feature level 8.
+	Speed speedReport `json:"speed,omitzero"`
 	// Findings is ignored by earlier releases.
 	Findings findings `json:"findings,omitzero"`
 	// Crashes is the result of Config.Crashes. Earlier releases ignore it.
@@ -105,6 +110,9 @@ type table struct {
 
 	// Crashes has the nodes with any heartbeat.Crashes until they count as down, like Hooks in full.
 	Crashes map[cluster.NodeID]int `json:"crashes,omitempty"`
+
+	// Speeds is in full, like Hooks.
+	Speeds speeds `json:"speeds,omitzero"`
 
 	// RDMA has the nodes that are configured for RDMA, also while they are down.
 	RDMA map[cluster.NodeID]RDMAState `json:"rdma,omitempty"`

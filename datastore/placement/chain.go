@@ -86,7 +86,8 @@ func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 	order := make([]blob.Source, 0, len(members))
 	for _, id := range members {
-		if addr, up := p.cfg.Map.Addr(id); up && !p.cfg.Client.Local(id) && !p.stores.get(id).failed.isSet() {
+		healthy := !p.stores.get(id).failed.isSet() && !p.cfg.Slow(id)
+		if addr, up := p.cfg.Map.Addr(id); up && healthy && !p.cfg.Client.Local(id) {
 			order = append(order, blob.Source{Store: id, Addr: addr})
 		}
 	}

@@ -7,18 +7,19 @@ import (
 )
 
 // A rank orders replica sets by preference. Lower is better.
-type rank int
+type rank int64
 
 // What each drawback adds to a rank. Each outweighs any number of those before it.
 const (
 	remoteRank  rank = 1       // no member is on this node
 	aheadRank   rank = 1 << 1  // a member is fuller than most stores
 	suspectRank rank = 1 << 6  // a member was recently slow or returned an error
-	missingRank rank = 1 << 12 // a copy is missing
-	failedRank  rank = 1 << 20 // a member is unreachable or has failed
+	slowRank    rank = 1 << 12 // a member is far slower than its peers
+	missingRank rank = 1 << 18 // a copy is missing
+	failedRank  rank = 1 << 24 // a member is unreachable or has failed
 )
 
-// suspect reports whether the set has a suspect or failed member.
+// suspect reports whether the set has a suspect, slow or failed member.
 func (r rank) suspect() bool { return r >= failedRank || r%missingRank >= suspectRank }
 
 // ahead reports whether the set has a member that is fuller than most stores.
@@ -28,7 +29,7 @@ func (r rank) ahead() bool { return r%suspectRank >= aheadRank }
 // equals the less loaded wins. Sets with a member that is down or full are left
 // out. A reduced set is for when a store is unavailable, not slow or full.
 func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, upkeep bool) (SetInfo, bool) {
-	const worst = rank(1 << 30)
+	const worst = rank(1 << 40)
 	best, n := worst, 0
 	ranks := make([]rank, len(sets))
 	for i := range sets {
@@ -127,6 +128,9 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 			r += failedRank
 		} else if late || st.suspect(p.cfg.Suspect) {
 			r += suspectRank
+		}
+		if p.cfg.Slow(id) {
+			r += slowRank
 		}
 		if p.cfg.Ahead(id) {
 			r += aheadRank

@@ -197,7 +197,9 @@ func (r *codedGet) run(ctx context.Context) error {
 		r.shards[i].wanted = true
 		r.shards[i].slow = r.p.doubtful(r.c.Members[i])
 		r.left++
-		r.ask(ctx, i, lo, hi)
+		if !r.shards[i].slow || !r.p.cfg.Slow(r.c.Members[i]) { // askParts turns to a slow store if it must
+			r.ask(ctx, i, lo, hi)
+		}
 	}
 	lost := r.isLost()
 	if lost { // request the other shards at once

@@ -9,6 +9,8 @@
 // A slow store makes the put wait. After 200 ms, or four times the usual latency, the put may
 // hedge once, within a budget, to a set of the same size (hedge.go).
 //
+// A store that the cluster has found to be slow (Config.Slow) is the last choice for puts and reads.
+//
 // An unavailable store makes the put fail over. A store is unavailable if it is confirmed down,
 // it returns an error, its node does not respond to pings, or it has stopped completing puts
 // (health.go).

@@ -27,7 +27,7 @@ func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobI
 	}
 	key := cluster.BlobKey{Group: g, Blob: id}
 	order := p.nearest(members)
-	if p.cfg.Client.Local(order[0]) {
+	if p.nearby(order[0]) {
 		// Read a local store without a goroutine, and use the others only if it fails.
 		buf, err := p.getFrom(ctx, order[0], key, off, n)
 		if err == nil {
@@ -54,9 +54,9 @@ func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32,
 		return r.GetCoded(ctx, g, c, off, dst)
 	}
 	if p, ok := r.(*Placement); ok {
-		if i := slices.IndexFunc(c.Members, p.cfg.Client.Local); i >= 0 {
+		if i := slices.IndexFunc(c.Members, p.nearby); i >= 0 {
 			// With several local copies, use the fastest.
-			if slices.ContainsFunc(c.Members[i+1:], p.cfg.Client.Local) {
+			if slices.ContainsFunc(c.Members[i+1:], p.nearby) {
 				c.Members, i = p.nearest(c.Members), 0
 			}
 			return p.fillLocal(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, i, off, dst)
@@ -223,7 +223,10 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 	return err
 }
 
-// nearest sorts members into local, healthy, recently failed and down stores, each by latency.
+// nearby reports whether a store is on this node, and is not slow.
+func (p *Placement) nearby(id cluster.StoreID) bool { return p.cfg.Client.Local(id) && !p.cfg.Slow(id) }
+
+// nearest sorts members into local, healthy, recently failed, slow and down stores, each by latency.
 func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 	type near struct {
 		id    cluster.StoreID
@@ -237,9 +240,11 @@ func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 		v := near{id: id, class: 1, ns: st.latency.Load() / int64(100*time.Microsecond)}
 		_, up := p.cfg.Map.Addr(id)
 		switch {
-		case p.cfg.Client.Local(id):
+		case p.nearby(id):
 			v.class = 0
-		case !up:
+		case !up && !p.cfg.Client.Local(id):
+			v.class = 4
+		case p.cfg.Slow(id):
 			v.class = 3
 		case st.suspect(p.cfg.Suspect):
 			v.class = 2

@@ -109,7 +109,9 @@ func (w *put) congested(a *attempt) bool {
 // set of the same size has none of the slow stores.
 func (w *put) hedge(ctx context.Context, a *attempt) error {
 	slow := a.slow()
-	avoid := func(id cluster.StoreID) bool { return slices.Contains(slow, id) || w.p.unavailable(id) }
+	avoid := func(id cluster.StoreID) bool {
+		return slices.Contains(slow, id) || w.p.unavailable(id) || w.p.cfg.Slow(id)
+	}
 	set, ok := w.next(slices.DeleteFunc(slices.Clone(w.sets), func(s SetInfo) bool {
 		return len(s.Members) < len(a.set.Members) || slices.ContainsFunc(s.Members, avoid)
 	}))

@@ -93,6 +93,10 @@ type Config struct {
 	// Ahead, if not nil, reports whether a store is fuller than most. Puts prefer other stores,
 	// except for a stripe unit. It is called for each blob.
 	Ahead func(id cluster.StoreID) bool
+	// Slow, if not nil, reports whether a store is far slower than its peers. It is then read only if
+	// no other store can answer, and written only if no set of the same size is without such a store.
+	// It is called for each blob.
+	Slow func(id cluster.StoreID) bool
 	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case
 	// sets of that class will be created shortly, or when the store returns.
 	Has func(cluster.DiskClass) bool
@@ -122,6 +126,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Ahead == nil {
 		c.Ahead = func(cluster.StoreID) bool { return false }
+	}
+	if c.Slow == nil {
+		c.Slow = func(cluster.StoreID) bool { return false }
 	}
 	if c.Has == nil {
 		c.Has = func(cluster.DiskClass) bool { return false }

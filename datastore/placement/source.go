@@ -37,8 +37,11 @@ func (p *Placement) FillFrom(ctx context.Context, source cluster.StoreID, g clus
 	return p.fillRemote(ctx, key, order, nil, off, dst)
 }
 
-// doubtful reports whether a store is down or has recently failed.
+// doubtful reports whether a store is slow, is down or has recently failed.
 func (p *Placement) doubtful(id cluster.StoreID) bool {
+	if p.cfg.Slow(id) {
+		return true
+	}
 	if p.cfg.Client.Local(id) {
 		return false
 	}

@@ -3,6 +3,7 @@ package segment
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawserfs/hawser/internal/stall"
 )
@@ -13,6 +14,8 @@ type activity struct {
 	name    string
 	watched bool         // otherwise operations run on the caller's goroutine
 	detach  func(func()) // starts a goroutine
+	// measure records the time and the size of an operation that has used the disk.
+	measure func(took time.Duration, bytes int64)
 
 	running   atomic.Int32
 	completed atomic.Uint64
@@ -26,8 +29,8 @@ type period struct {
 	end context.CancelCauseFunc
 }
 
-func (a *activity) init(name string, watched bool, detach func(func())) {
-	a.name, a.watched, a.detach = name, watched, detach
+func (a *activity) init(name string, watched bool, detach func(func()), measure func(time.Duration, int64)) {
+	a.name, a.watched, a.detach, a.measure = name, watched, detach, measure
 	a.beginPeriod()
 }
 
@@ -51,6 +54,8 @@ func (a *activity) resume() {
 // An operation is work that may wait for the disk. It must not use its caller's memory.
 type operation struct {
 	do func() error
+	// bytes is how much it reads or writes, if that is significant.
+	bytes int64
 	// cached means that do may succeed without the disk, and so proves nothing.
 	cached bool
 	// refused, if not nil, is called instead of do while the activity hangs.
@@ -82,8 +87,10 @@ func (a *activity) run(op operation) error {
 func (a *activity) await(ctx context.Context, op operation) error {
 	result, gaveUp := make(chan error), make(chan struct{})
 	a.detach(func() {
+		began := time.Now()
 		err := op.do()
 		if !op.cached {
+			a.measure(time.Since(began), op.bytes)
 			a.completed.Add(1)
 			a.probeErr.Store(nil)
 		}

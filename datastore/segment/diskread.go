@@ -57,7 +57,8 @@ func (s *Store) readDetached(f *file, a, b []byte, off int64) error {
 		f.drop()
 	}
 	f.hold()
-	err := s.reads.run(operation{do: func() error { return f.readFull(rest.B, off) }, refused: release, abandoned: release})
+	read := func() error { return f.readFull(rest.B, off) }
+	err := s.reads.run(operation{do: read, bytes: int64(len(rest.B)), refused: release, abandoned: release})
 	if errors.Is(err, errUnresponsive) {
 		return err
 	}

@@ -79,7 +79,7 @@ func (s *Store) spliceOnce(f *file, off int64, n int) int {
 		f.drop()
 	}
 	var got int
-	err := s.reads.run(operation{refused: release, do: func() error {
+	err := s.reads.run(operation{bytes: int64(n), refused: release, do: func() error {
 		defer release()
 		spliced, err := unix.Splice(f.fd, &off, p[1], nil, n, 0) // the pipe is empty, so only the disk can block
 		got = int(spliced)

@@ -182,7 +182,7 @@ func (s *Store) put(e *entry, sums checksum.Sums, payload [][]byte, finish func(
 		return corruptPayload(r.info.Key, bad)
 	}
 	sums = slices.Clone(sums)
-	return s.writes.run(operation{refused: cancel, do: func() error {
+	return s.writes.run(operation{bytes: r.span(), refused: cancel, do: func() error {
 		defer finish()
 		return s.appendRecord(e, sums, b, release)
 	}})

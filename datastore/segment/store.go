@@ -22,6 +22,7 @@ import (
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/slow"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -54,6 +55,7 @@ type Store struct {
 	readQueue *ioqueue.Queue // see readqueue.go
 
 	reads, writes activity
+	speed         slow.Disk
 	detached      sync.WaitGroup        // writes, which may outlast their callers
 	unresponsive  atomic.Pointer[error] // see Unresponsive
 	noInodes      atomic.Bool           // see inodes.go
@@ -149,8 +151,8 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	}
 	s.readQueue = ioqueue.New(readLimit(cluster.SSD), nil)
 	// Close need not wait for reads, which use only files that they hold open.
-	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() })
-	s.writes.init("writing", opts.Timeout > 0, s.detached.Go)
+	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() }, s.speed.Read)
+	s.writes.init("writing", opts.Timeout > 0, s.detached.Go, s.speed.Wrote)
 	s.drained = sync.NewCond(&s.mu)
 	s.indexing.Watch = background.New(indexFS{detachableFS{opts.FS, s}, s})
 	s.files = newFileCache(s.fs, s.segmentPath)

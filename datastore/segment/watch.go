@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/slow"
 	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -40,6 +41,10 @@ func (s *Store) Unresponsive() error {
 	}
 	return nil
 }
+
+// Speed returns how long the disk has recently taken for its reads or writes, including the probes of an
+// idle disk. It needs Options.Timeout, and does not block.
+func (s *Store) Speed() slow.Sample { return s.speed.Sample() }
 
 // mayWrite returns why the store accepts no writes, or nil.
 func (s *Store) mayWrite() error {
@@ -77,11 +82,14 @@ type activityWatch struct {
 func (s *Store) watch() {
 	writes := activityWatch{activity: &s.writes, probe: s.probeWrite, detector: stall.Detector{Timeout: s.opts.Timeout}}
 	reads := activityWatch{activity: &s.reads, probe: s.probeRead, detector: stall.Detector{Timeout: s.opts.Timeout}}
-	for {
+	for ticks := 1; ; ticks++ {
 		select {
 		case <-wait.Tick(stall.Interval):
 		case <-s.released:
 			return
+		}
+		if ticks%int(slow.Interval/stall.Interval) == 0 {
+			s.speed.Roll()
 		}
 		if descriptors.Awaited() { // the index may be waiting for one, which is no fault of the disk
 			continue
@@ -134,7 +142,9 @@ func (s *Store) runProbe(a *activity, probe func() error) {
 	case <-s.released:
 		return
 	}
+	began := time.Now()
 	err := probe()
+	a.measure(time.Since(began), 0)
 	if isDiskError(err) {
 		a.probeErr.Store(&err)
 	} else {

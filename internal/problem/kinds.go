@@ -18,6 +18,7 @@ const (
 	NodeSick        Kind = "node-sick"
 	NodeDown        Kind = "node-down"
 	NodeCrashing    Kind = "node-crashing"
+	NodeSlow        Kind = "node-slow" // its node.data disk, CPU or link is far slower than its peers
 	NodeCloned      Kind = "node-cloned"
 	ReplicaBehind   Kind = "replica-behind"
 	NodeDataShort   Kind = "node-data-short"
@@ -46,6 +47,7 @@ const (
 	StoreDown   Kind = "store-down"
 	StoreIdle   Kind = "store-idle" // its node is sick
 	StoreFull   Kind = "store-full"
+	StoreSlow   Kind = "store-slow"
 	CorruptCopy Kind = "corrupt-copy"
 
 	StoreUnresponsive Kind = "store-unresponsive"
@@ -225,6 +227,10 @@ var kinds = map[Kind]definition{
 		runbook: "recovery.md#a-node-keeps-crashing",
 		remedy:  "Look for the cause in the server's log and the kernel's log on node {}. If the fix will take long, stop that node.",
 	},
+	NodeSlow: {
+		runbook: "recovery.md#a-node-or-disk-is-slow",
+		remedy:  "Check that part of node {}, and what else uses it. Until it is fixed, run `hawser address drain {}`, or stop that node.",
+	},
 	Maintenance: {
 		runbook: "operations.md#maintenance",
 		remedy:  "When the work is done, start node {} and run `hawser node maintenance cancel {}`.",
@@ -282,6 +288,10 @@ var kinds = map[Kind]definition{
 	StoreUnresponsive: {
 		runbook: "recovery.md#a-disk-failed-or-is-missing",
 		remedy:  "Check the disk of store {}, its path, its free inodes and the kernel's log. The store returns by itself when the disk works.",
+	},
+	StoreSlow: {
+		runbook: "recovery.md#a-node-or-disk-is-slow",
+		remedy:  "Check the disk of store {} and what else uses it. If it is failing, run `hawser disk replace {} PATH` on its node.",
 	},
 	StoreIncomplete: {
 		runbook: "recovery.md#a-node-returned-to-a-snapshot",

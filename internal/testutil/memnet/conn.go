@@ -29,6 +29,7 @@ type conn struct {
 	local   netip.AddrPort
 	dialed  bool
 	latency time.Duration
+	sentBy  time.Time // when a slow port has passed on all that this end has sent
 
 	inbound []segment // sent by the peer and not yet read
 	unread  int       // bytes in inbound
@@ -66,7 +67,7 @@ func (c *conn) transmit(data []byte) {
 	acknowledged := c.peer.reaches()
 	c.stalled = c.stalled || !c.reaches() || !acknowledged && c.window == 0 || c.tooLarge(data)
 	if !c.stalled {
-		s.arrives = time.Now().Add(c.latency + c.host.lan.delay(c.host, c.peer.host))
+		s.arrives = c.slowDown(time.Now().Add(c.latency+c.host.lan.delay(c.host, c.peer.host)), len(data))
 		if !acknowledged {
 			c.window--
 		}

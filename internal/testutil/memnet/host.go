@@ -22,6 +22,8 @@ type Host struct {
 	killed    bool
 	off       bool
 	frozen    *freeze // nil while the program runs
+	speed     Speed
+	queues    [2]time.Time // when its port has sent and received all that waits there
 }
 
 // Boot adds a host with a static address. It replaces an earlier one with that address,

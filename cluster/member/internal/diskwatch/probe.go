@@ -27,6 +27,7 @@ const (
 type Probe struct {
 	mu    sync.Mutex
 	state stall.Sample
+	took  time.Duration
 }
 
 // Run calls write with a number of bytes once a second until ctx ends.
@@ -35,12 +36,14 @@ func (p *Probe) Run(ctx context.Context, write func(size int) error) {
 		p.mu.Lock()
 		p.state.Pending = true
 		p.mu.Unlock()
+		began := time.Now()
 		err := write(size)
 		if descriptors.Exhausted(err) {
 			err = nil // caused by load, which would follow the clients to the next node
 		}
 		p.mu.Lock()
 		p.state = stall.Sample{Progress: p.state.Progress + 1, Err: err}
+		p.took = time.Since(began)
 		p.mu.Unlock()
 		if size = probeBytes; err != nil {
 			size = recoveryBytes
@@ -53,6 +56,13 @@ func (p *Probe) Sample() stall.Sample {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state
+}
+
+// Took returns how long the last write took. It does not block.
+func (p *Probe) Took() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.took
 }
 
 // Write writes and syncs size bytes to a new, unlinked file in dir.

@@ -202,6 +202,16 @@ func (g *Graph) Successors(leader cluster.NodeID, group cluster.GroupID, voters 
 	return better
 }
 
+// Equals returns the other voters that could lead a group with links as good as those of its leader.
+func (g *Graph) Equals(leader cluster.NodeID, group cluster.GroupID, voters []cluster.NodeID) (equal []cluster.NodeID) {
+	for _, id := range voters {
+		if id != leader && g.Linked(leader, id) && g.canLead(id, group, voters) && g.rank[id] == g.rank[leader] {
+			equal = append(equal, id)
+		}
+	}
+	return equal
+}
+
 // Obstructs reports whether a voter must keep out of a group's leadership, because it can neither
 // lead nor pass the leadership on, while the other voters can do without it. Raft alone would keep
 // or elect it if its small messages arrive.

@@ -128,6 +128,9 @@ func nodeRows(t io.Writer, nodes []member.NodeStatus) {
 		if n.Sick != "" {
 			state += ", sick"
 		}
+		if n.Slow {
+			state += ", slow"
+		}
 		if n.Draining {
 			state += ", drained"
 		}

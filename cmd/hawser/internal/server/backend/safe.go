@@ -79,6 +79,7 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 		up[x.ID] = x.State == "up" && x.Sick == "" && !slices.Contains(lost, x.ID)
 	}
 	reasons = append(reasons, p.lostQuorums(node, up)...)
+	reasons = append(reasons, p.slowQuorums(node, up)...)
 	for _, i := range p.status.Identities {
 		if i.Address == "" || i.Node != node {
 			continue
@@ -137,6 +138,44 @@ func (p *clusterState) lostQuorums(node cluster.NodeID, up map[cluster.NodeID]bo
 			reason += fmt.Sprintf(", and the same holds for %d other groups", len(ids)-1)
 		}
 		reasons = append(reasons, reason)
+	}
+	return reasons
+}
+
+// slowQuorums names the slow nodes for which commits would begin to wait without a node, given the nodes that would stay up.
+func (p *clusterState) slowQuorums(node cluster.NodeID, up map[cluster.NodeID]bool) (reasons []string) {
+	isSlow := func(id cluster.NodeID) bool {
+		return slices.ContainsFunc(p.status.Nodes, func(x member.NodeStatus) bool { return x.ID == id && x.Slow })
+	}
+	if isSlow(node) {
+		return nil
+	}
+	var needed []cluster.NodeID
+	for _, g := range p.status.Groups {
+		voters, fast, votes := 0, 0, false
+		var slow []cluster.NodeID
+		for _, m := range g.Members {
+			if !m.Voter {
+				continue
+			}
+			voters++
+			switch {
+			case m.Node == node:
+				votes = true
+			case !up[m.Node] || m.CatchingUp != "":
+			case isSlow(m.Node):
+				slow = append(slow, m.Node)
+			default:
+				fast++
+			}
+		}
+		if quorum := voters/2 + 1; votes && fast < quorum && fast+len(slow) >= quorum {
+			needed = append(needed, slow...)
+		}
+	}
+	slices.Sort(needed)
+	for _, id := range slices.Compact(needed) {
+		reasons = append(reasons, fmt.Sprintf("every change would wait for node %s, which is slow: see `hawser health`", id))
 	}
 	return reasons
 }

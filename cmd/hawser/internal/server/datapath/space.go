@@ -115,6 +115,7 @@ type storeSummary struct {
 	full   map[cluster.StoreID]bool // accept no more client writes
 	down   map[cluster.StoreID]bool // are confirmed down
 	ahead  map[cluster.StoreID]bool // are fuller than most
+	slow   map[cluster.StoreID]bool // are far slower than their peers
 	usable [cluster.DiskClasses]int // see placement.Config.Stores
 
 	readable []cluster.StoreID // are lost, but may answer reads
@@ -127,10 +128,14 @@ func (s *Space) summary() *storeSummary {
 	}
 	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}, down: map[cluster.StoreID]bool{}}
 	views, known := s.views()
+	f.slow = map[cluster.StoreID]bool{}
 	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
 	for _, v := range views {
 		f.nodes[v.ID] = v.Node
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
+		if v.Slow {
+			f.slow[v.ID] = true
+		}
 		if v.Readable {
 			f.readable = append(f.readable, v.ID)
 		}
@@ -156,6 +161,9 @@ func (s *Space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
 
 // isAhead implements placement.Config.Ahead.
 func (s *Space) isAhead(id cluster.StoreID) bool { return s.summary().ahead[id] }
+
+// isSlow implements placement.Config.Slow.
+func (s *Space) isSlow(id cluster.StoreID) bool { return s.summary().slow[id] }
 
 // isDown implements placement.Config.Down.
 func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }

@@ -32,6 +32,9 @@ func deviceDir(devices, folder string) string {
 
 func deviceNumber(dev uint64) string { return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)) }
 
+// DeviceOf returns what the kernel says about the hardware of a directory.
+func DeviceOf(folder string) member.StoreDevice { return detectDevice(sysDevices, folder) }
+
 // detectDevice returns what the sysfs directory devices says about the hardware of a directory.
 func detectDevice(devices, folder string) member.StoreDevice {
 	dir := deviceDir(devices, folder)

@@ -106,7 +106,7 @@ func (d *Service) Reports() []member.StoreReport {
 		out[i] = member.StoreReport{
 			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: failed,
 			Free: u.Free, Full: full, Disk: s.Class, Path: d.Path(s.HexUUID()),
-			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: condition,
+			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: condition, Speed: s.Speed(),
 		}
 	}
 	return out

@@ -75,6 +75,7 @@ func (c *testCluster) endDegradations() {
 	for _, m := range c.machines {
 		m.logHang.release()
 		m.releaseDisks()
+		m.setSpeed(memnet.Speed{})
 		m.setClientLink(memnet.Working)
 		m.stepClock(-time.Duration(m.clockOffset.Load()))
 	}
@@ -111,6 +112,7 @@ func (m *machine) hangReads() {
 func (m *machine) releaseDisks() {
 	m.data.hang.release()
 	m.store.hang.release()
+	m.speedUpDisks()
 }
 
 func (c *testCluster) slowAllLinks() {

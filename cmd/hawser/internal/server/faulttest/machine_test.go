@@ -53,6 +53,7 @@ type machine struct {
 
 	states *statetest.BadDisk // passes on the I/O of the state machines
 
+	speed       machineSpeed
 	clockOffset atomic.Int64 // of its time of day, in nanoseconds; the node reads it
 	reverted    diskSet      // the disks that have gone back in time
 }
@@ -104,6 +105,8 @@ func (m *machine) start() {
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
 	host.States = m.states
 	host.ProbeNode = m.probeNode
+	host.Machine = &m.speed
+	m.host.SetSpeed(m.speed.get())
 	host.NotifyClient = func(ctx context.Context, server, client netip.Addr, recovery uint64) error {
 		if vanishedHosts.Contains(client) {
 			wait.Sleep(ctx, nfsd.VanishedHostDelay)

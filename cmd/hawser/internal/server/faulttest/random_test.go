@@ -73,7 +73,7 @@ func (c *testCluster) randomFault() {
 	}
 	m, fault := c.pick(c.running()), linkFaults[c.rng.IntN(len(linkFaults))]
 	other, end := c.pick(c.except(m)), endings[c.rng.IntN(len(endings))].end
-	switch c.rng.IntN(19) {
+	switch c.rng.IntN(21) {
 	case 0, 1:
 		c.setLink(m, other, fault)
 	case 2:
@@ -114,7 +114,9 @@ func (c *testCluster) randomFault() {
 		m.thaw()
 	case 15, 16, 17:
 		c.degradeAtRandom(m, false)
-	case 18:
+	case 18, 19:
+		m.slowDownAtRandom()
+	case 20:
 		victims := shuffled(c.rng, c.running())
 		victims = victims[c.rng.IntN(len(victims)):]
 		c.cutPower(victims...)

@@ -83,6 +83,7 @@ var gate = []string{
 	"TestStoreFaults/failing/follower",
 	"TestStoreErrorsPass/running",
 	"TestNodeDataFaults/full/both-leader",
+	"TestSlowIdleLeader/three",
 	"TestRecover/three",
 	"TestHoldersInRecovery/unlisted",
 	"TestHoldersInRecovery/moved",

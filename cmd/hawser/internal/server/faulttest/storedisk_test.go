@@ -48,10 +48,11 @@ func (f *diskFault) err() error {
 type storeDisk struct {
 	vfs.FS
 	diskFault
-	onlyReads atomic.Bool // a hang spares the writes
-	erring    atomic.Bool // every operation fails with EIO
-	mem       *vfs.MemFS
-	volatile  bool // it tracks what is synced, which copies a whole file at each sync
+	readLatency atomic.Int64 // in ticks
+	onlyReads   atomic.Bool  // a hang spares the writes
+	erring      atomic.Bool  // every operation fails with EIO
+	mem         *vfs.MemFS
+	volatile    bool // it tracks what is synced, which copies a whole file at each sync
 
 	bad atomic.Pointer[badRange]
 }
@@ -93,6 +94,7 @@ func (d *storeDisk) inject(op errorfs.Op) error {
 			time.Sleep(time.Duration(d.latency.Load()) * tick)
 		case op.Kind == errorfs.OpFileReadAt:
 			d.hang.pass()
+			time.Sleep(time.Duration(d.readLatency.Load()) * tick)
 		}
 	}
 	if err := d.err(); err == syscall.EIO && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "seg-") {

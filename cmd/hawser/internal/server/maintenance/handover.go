@@ -39,11 +39,11 @@ func (p *Process) handOverLeaderships(ctx context.Context) (failures error) {
 	return failures
 }
 
-// successorsIn returns the voters of a group that work and are not in maintenance.
+// successorsIn returns the voters of a group that work, and are neither slow nor in maintenance.
 func successorsIn(g member.GroupStatus, nodes []member.NodeStatus) (successors []cluster.NodeID) {
 	for _, m := range g.Members {
 		works := func(n member.NodeStatus) bool {
-			return n.ID == m.Node && n.State == "up" && n.Sick == "" && !n.InMaintenance()
+			return n.ID == m.Node && n.State == "up" && n.Sick == "" && !n.Slow && !n.InMaintenance()
 		}
 		if m.Voter && m.CatchingUp == "" && slices.ContainsFunc(nodes, works) {
 			successors = append(successors, m.Node)

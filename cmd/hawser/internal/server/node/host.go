@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/internal/slow"
 	"github.com/hawserfs/hawser/internal/verbs"
 )
 
@@ -28,6 +29,8 @@ type Host struct {
 	States  vfs.FS         // passes on the I/O of the state machines in node.data
 	// WriteFault delays or fails the writes of the Raft logs and the test write in node.data.
 	WriteFault func() error
+	// Machine replaces the scheduler and the counters by which the node judges its speed.
+	Machine slow.Machine
 	// TimeOfDay replaces the clock from which the cluster's time derives: the time that stamps commands
 	// and files, and by which nodes count as lost and data is deleted. Certificates and logs keep the machine's.
 	TimeOfDay func() cluster.Time

@@ -171,6 +171,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
 		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults, WriteFault: n.host.WriteFault,
 		Crashes: crashloop.Read(events, cluster.NodeID(c.Node.Name)).Crashes,
+		DirDisk: disk.ClassOf(c, c.Node.Data), DirDevice: disk.DeviceOf(c.Node.Data), Machine: n.host.Machine,
 		OnApply: n.host.OnApply, InitialLevel: n.host.InitialLevel,
 		StateFS: n.host.States,
 		Pool:    c.Node.Pool, RDMA: n.rdmaState, LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,

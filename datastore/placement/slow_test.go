@@ -1,0 +1,79 @@
+package placement
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// avoiding returns a placement that knows some stores to be slow. Each of their operations takes a second.
+func (w *world) avoiding(slow ...cluster.StoreID) *Placement {
+	p := w.place()
+	p.cfg.Slow = func(id cluster.StoreID) bool { return slices.Contains(slow, id) }
+	for _, id := range slow {
+		w.slow[id] = time.Second
+	}
+	return p
+}
+
+// TestPutAvoidsSlowStore makes this node's store slow. A put must prefer any complete set without it,
+// but never a set with fewer copies.
+func TestPutAvoidsSlowStore(t *testing.T) {
+	for name, c := range map[string]struct {
+		sets []SetInfo
+		want cluster.ReplicaSetID
+	}{
+		"another set":  {[]SetInfo{set(1, 3, 1, 2, 3), set(2, 3, 2, 3, 4), set(3, 3, 2, 3)}, 2},
+		"only reduced": {[]SetInfo{set(1, 3, 1, 2, 3), set(3, 3, 2, 3)}, 1},
+	} {
+		run(t, name, func(t *testing.T) {
+			w := newWorld(t, 4, c.sets...)
+			w.local[1] = true
+			p := w.avoiding(1)
+			for range 10 {
+				if placed, _ := w.mustPut(t, p); placed.Set != c.want {
+					t.Fatalf("the blob is on set %d", placed.Set)
+				}
+			}
+		})
+	}
+}
+
+// TestReadsAvoidSlowStore reads a blob of which this node's slow store has a copy or a shard. The read must
+// not wait for that store while the others suffice, and must use it when they do not.
+func TestReadsAvoidSlowStore(t *testing.T) {
+	for _, coded := range []bool{false, true} {
+		run(t, map[bool]string{false: "copies", true: "shards"}[coded], func(t *testing.T) {
+			w := newWorld(t, 6, set(1, 3, 1, 2, 3))
+			want := bytes.Join(data, nil)
+			var b Coded
+			if coded {
+				w.sets = []SetInfo{codedSet(1, code42, 1, 2, 3, 4, 5, 6)}
+				b, _ = w.putCoded(t, w.place(), code42, want)
+			} else {
+				placed, _ := w.mustPut(t, w.place())
+				b = Coded{Blob: placed.Blob, Len: placed.Len, Members: w.sets[0].Members}
+			}
+			w.local[1] = true
+			p := w.avoiding(1)
+			check := func(wait time.Duration) {
+				t.Helper()
+				for _, n := range []int{100, 30_000} {
+					got, began := make([]byte, n), time.Now()
+					err := p.FillFrom(bg, 1, 1, b, 0, got)
+					if took := time.Since(began); err != nil || !bytes.Equal(got, want[:n]) || took != wait {
+						t.Errorf("reading %d bytes took %v, want %v; error: %v", n, took, wait, err)
+					}
+				}
+			}
+			check(0)
+			w.mu.Lock()
+			w.getErr[2], w.getErr[3] = cluster.EAGAIN, cluster.EAGAIN
+			w.mu.Unlock()
+			check(time.Second)
+		})
+	}
+}

@@ -1,0 +1,100 @@
+package slow
+
+import (
+	"testing"
+	"time"
+)
+
+const ms = time.Millisecond
+
+// TestDisk gives a disk the same work in each of ten seconds, and checks its sample.
+func TestDisk(t *testing.T) {
+	type work struct {
+		count int
+		took  time.Duration
+		bytes int64
+	}
+	for name, c := range map[string]struct {
+		reads, writes work
+		want          Sample
+	}{
+		"slow writes":                {work{}, work{3, 900 * ms, 1 << 20}, Sample{Time: 900 * ms}},
+		"slow reads":                 {work{3, 400 * ms, 4096}, work{100, ms, 4096}, Sample{Time: 400 * ms}},
+		"many share a slow sync":     {work{}, work{200, 600 * ms, 20 << 10}, Sample{Time: 600 * ms}},
+		"cached reads are no work":   {work{5000, 0, 1 << 20}, work{1, 300 * ms, 0}, Sample{Time: 300 * ms}},
+		"a hard disk seeks":          {work{80, 400 * ms, 4096}, work{1, 500 * ms, 0}, Sample{500 * ms, true}},
+		"a hard disk writes in bulk": {work{}, work{20, 800 * ms, 4 << 20}, Sample{800 * ms, true}},
+	} {
+		var d Disk
+		for range 10 {
+			for range c.reads.count {
+				d.Read(c.reads.took, c.reads.bytes)
+			}
+			for range c.writes.count {
+				d.Wrote(c.writes.took, c.writes.bytes)
+			}
+			d.Roll()
+		}
+		if got := d.Sample(); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+		d.Roll()
+		if got := d.Sample().Time; got != c.want.Time {
+			t.Errorf("%s: a second without work changes the time to %v", name, got)
+		}
+	}
+}
+
+// TestScheduler checks that neither one pause nor the process's own load looks like a starved CPU.
+func TestScheduler(t *testing.T) {
+	var s Scheduler
+	for range wakeUps {
+		s.Woke(ms, 20*ms)
+	}
+	s.Woke(time.Minute, 0)
+	if got := s.Sample(0, time.Second); got != (Sample{Time: ms}) || s.Explains() != 210*ms {
+		t.Errorf("after a pause, got %+v, which explains %v", got, s.Explains())
+	}
+	for range wakeUps {
+		s.Woke(50*ms, 0)
+	}
+	if starved, busy := s.Sample(50*ms, time.Second), s.Sample(300*ms, time.Second); starved != (Sample{Time: 50 * ms}) || !busy.Busy {
+		t.Errorf("got %+v with little CPU time, and %+v with much", starved, busy)
+	}
+}
+
+// TestPath answers probes after a first one, and checks the doubt and the result of a test that takes 400 ms.
+func TestPath(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, later, explained time.Duration
+		traffic                 int64
+		doubtful                bool
+		want                    Sample
+	}{
+		"has become slow": {first: ms, later: 100 * ms, doubtful: true, want: Sample{Time: 396 * ms}},
+		"far":             {first: 100 * ms, later: 150 * ms},
+		"waits for a CPU": {first: ms, later: 100 * ms, explained: 200 * ms, want: Sample{Time: 396 * ms}},
+		"saturated":       {first: ms, later: 100 * ms, traffic: 40 << 20, doubtful: true, want: Sample{396 * ms, true}},
+	} {
+		var p Path
+		p.Answered(c.first, 0)
+		for range lateProbes {
+			p.Answered(c.later, c.explained)
+		}
+		if got := p.Tested(400*ms, c.traffic); got != c.want || p.Doubtful() != c.doubtful {
+			t.Errorf("%s: got %+v and the doubt %v", name, got, p.Doubtful())
+		}
+	}
+}
+
+// TestSystemCounters checks that the kernel's counters are understood.
+func TestSystemCounters(t *testing.T) {
+	const table = "Inter-|   Receive |  Transmit\n face |bytes packets errs drop fifo frame compressed multicast|bytes packets\n" +
+		"    lo: 10 1 0 0 0 0 0 0 10 1 0 0 0 0 0 0\n  eth0:12345678900 9 0 0 0 0 0 0 300 2 0 0 0 0 0 0\n"
+	if got := sumTraffic(table); got != 12345679220 {
+		t.Errorf("got %d bytes of traffic", got)
+	}
+	if got := (System{}).CPUTime(); got <= 0 {
+		t.Errorf("the test has used %v", got)
+	}
+}

@@ -18,9 +18,9 @@ func writeOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Opt
 	return o
 }
 
-// upkeepOptions is writeOptions for data that was already acknowledged.
+// upkeepOptions is writeOptions for a client's data that was already acknowledged. Its commit waits for the put.
 func upkeepOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Options {
 	o := writeOptions(class, ino, off, n)
-	o.Upkeep = true
+	o.Upkeep, o.Urgent = true, true
 	return o
 }

@@ -157,7 +157,7 @@ func (c *call) writeThrough(s *writer.Session, a *Attr, off uint64, p []byte) er
 				continue
 			}
 			o := writeOptions(a.Class, a.Ino, at, n)
-			o.Upkeep = c.reserved
+			o.Upkeep, o.Urgent = c.reserved, true
 			phase := r.trace.Enter(optrace.Stores)
 			placed, err := m.committer.put(r.ctx, s, a.Class, o, [][]byte{part}, nil)
 			r.trace.Enter(phase)

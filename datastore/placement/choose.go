@@ -27,7 +27,7 @@ func (r rank) ahead() bool { return r%suspectRank >= aheadRank }
 
 // choose returns the set of the best rank that is not in tried; of two random
 // equals the less loaded wins. Sets with a member that is down or full are left
-// out. A reduced set is for when a store is unavailable, not slow or full.
+// out. It chooses a reduced set when a store is unavailable, not slow or full.
 func (p *Placement) choose(sets []SetInfo, tried []cluster.ReplicaSetID, upkeep bool) (SetInfo, bool) {
 	const worst = rank(1 << 40)
 	best, n := worst, 0

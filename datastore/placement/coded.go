@@ -17,7 +17,7 @@ import (
 func (w *put) encode() error {
 	usable := func(s SetInfo) bool {
 		r, ok := w.p.rank(&s, w.opts.Upkeep)
-		return ok && r < failedRank
+		return ok && r < failedRank && !w.mustAvoid(s)
 	}
 	if !slices.ContainsFunc(w.sets, usable) { // fail before the cost of encoding
 		return w.noSet()

@@ -32,6 +32,7 @@ func (o Options) merge(ctx context.Context) Options {
 		o.Stripe, o.Striped = c.Stripe, c.Striped
 	}
 	o.Upkeep = o.Upkeep || blob.IsUpkeep(ctx)
+	o.Urgent = o.Urgent || c.Urgent
 	return o
 }
 

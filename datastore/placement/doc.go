@@ -21,7 +21,7 @@
 // # Invariants
 //
 // A put uses a set with fewer members than Options.Copies only if no larger one is usable and
-// stores are unavailable or missing (mayReduce). It never writes fewer than Options.MinCopies
+// stores are unavailable or missing (mayReduce), or as Options.Urgent says. It never writes fewer than Options.MinCopies
 // (Options.eligible). A failed hop of a chain never makes a store unavailable (put.forward).
 //
 // A shard is rebuilt only from shards that decode to the recorded blob (rebuild.try).

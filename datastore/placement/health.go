@@ -21,8 +21,8 @@ func (p *Placement) responseTimeout() time.Duration {
 	return max(minResponseTimeout, p.puts.hedge(p.cfg.Hedge))
 }
 
-// unavailable reports whether a store is down, unreachable or failed. Only that
-// justifies writing fewer copies.
+// unavailable reports whether a store is down, unreachable or failed. Only that, and
+// Options.Urgent, justify writing fewer copies.
 func (p *Placement) unavailable(id cluster.StoreID) bool {
 	if p.cfg.Down != nil && p.cfg.Down(id) && p.cfg.Full(id) {
 		return true // even a local store, which no put would try and find failed

@@ -24,6 +24,9 @@ type Options struct {
 	// Upkeep lets the blob use the space reserved for acknowledged data and
 	// background jobs; see blob.Marks.
 	Upkeep bool
+	// Urgent marks new data for which a client waits. If every complete set has a slow store
+	// (Config.Slow), such a put uses a reduced set of at least two members, or fails if it is coded.
+	Urgent bool
 	// Cycle, if not zero, is a stripe of a file without a stripe unit. Its stripes prefer a
 	// repeating sequence of replica sets that have a member on this node.
 	Cycle Stripe

@@ -94,7 +94,7 @@ type Config struct {
 	// except for a stripe unit. It is called for each blob.
 	Ahead func(id cluster.StoreID) bool
 	// Slow, if not nil, reports whether a store is far slower than its peers. It is then read only if
-	// no other store can answer, and written only if no set of the same size is without such a store.
+	// no other store can answer, and written only if no set of the same size is without such a store; see also Options.Urgent.
 	// It is called for each blob.
 	Slow func(id cluster.StoreID) bool
 	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case

@@ -207,7 +207,29 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 	if set, ok := w.p.preferred(w.group, w.opts, sets, w.tried); ok {
 		return set, true
 	}
-	return w.p.choose(sets, w.tried, w.opts.Upkeep)
+	set, ok := w.p.choose(sets, w.tried, w.opts.Upkeep)
+	if ok && w.mustAvoid(set) {
+		return w.insteadOf(set, sets), true
+	}
+	return set, ok
+}
+
+// mustAvoid reports whether a client would wait for a slow member of a set.
+func (w *put) mustAvoid(s SetInfo) bool {
+	return w.opts.Urgent && slices.ContainsFunc(s.Members, w.p.cfg.Slow)
+}
+
+// insteadOf returns the best of the sets without a slow member, which is a reduced one, or else the slow set itself.
+// Speed never justifies a single copy.
+func (w *put) insteadOf(slow SetInfo, sets []SetInfo) SetInfo {
+	unfit := func(s SetInfo) bool {
+		return len(s.Members) < 2 || w.mustAvoid(s) || slices.ContainsFunc(s.Members, w.p.unavailable)
+	}
+	fast, ok := w.p.choose(slices.DeleteFunc(slices.Clone(sets), unfit), w.tried, w.opts.Upkeep)
+	if !ok {
+		return slow
+	}
+	return fast
 }
 
 // noSet returns the error for a put that has no set to go to.

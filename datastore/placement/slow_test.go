@@ -2,6 +2,8 @@ package placement
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -20,23 +22,44 @@ func (w *world) avoiding(slow ...cluster.StoreID) *Placement {
 }
 
 // TestPutAvoidsSlowStore makes this node's store slow. A put must prefer any complete set without it,
-// but never a set with fewer copies.
+// Only an urgent put may use a reduced set, and never one with a single copy or fewer than its minimum.
 func TestPutAvoidsSlowStore(t *testing.T) {
+	complete, other, reduced, single := set(1, 3, 1, 2, 3), set(2, 3, 2, 3, 4), set(3, 3, 2, 3), set(4, 3, 2)
 	for name, c := range map[string]struct {
-		sets []SetInfo
-		want cluster.ReplicaSetID
+		sets    []SetInfo
+		options Options
+		want    SetInfo
 	}{
-		"another set":  {[]SetInfo{set(1, 3, 1, 2, 3), set(2, 3, 2, 3, 4), set(3, 3, 2, 3)}, 2},
-		"only reduced": {[]SetInfo{set(1, 3, 1, 2, 3), set(3, 3, 2, 3)}, 1},
+		"another set":          {[]SetInfo{complete, other, reduced}, Options{Urgent: true}, other},
+		"a job":                {[]SetInfo{complete, reduced}, Options{}, complete},
+		"a client":             {[]SetInfo{complete, reduced}, Options{Urgent: true}, reduced},
+		"a minimum of three":   {[]SetInfo{complete, reduced}, Options{Urgent: true, MinCopies: 3}, complete},
+		"a single copy is all": {[]SetInfo{complete, single}, Options{Urgent: true, MinCopies: 1}, complete},
 	} {
 		run(t, name, func(t *testing.T) {
 			w := newWorld(t, 4, c.sets...)
 			w.local[1] = true
 			p := w.avoiding(1)
 			for range 10 {
-				if placed, _ := w.mustPut(t, p); placed.Set != c.want {
-					t.Fatalf("the blob is on set %d", placed.Set)
+				c.options.Copies = 3
+				placed, _, err := p.Place(bg, 1, c.options, w.alloc, data, nil)
+				if err != nil || placed.Set != c.want.ID {
+					t.Fatalf("the blob is on set %d; error: %v", placed.Set, err)
 				}
+			}
+		})
+	}
+}
+
+// TestCodedPutWithSlowStore has a slow member in the only coded set. An urgent put must fail at once, so that
+// its caller writes copies instead, and any other put must succeed.
+func TestCodedPutWithSlowStore(t *testing.T) {
+	for _, urgent := range []bool{false, true} {
+		run(t, fmt.Sprint("urgent=", urgent), func(t *testing.T) {
+			w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
+			_, _, err := w.avoiding(1).Place(bg, 1, Options{Code: code42, Urgent: urgent}, w.alloc, data, nil)
+			if refused := errors.Is(err, cluster.EAGAIN); refused != urgent {
+				t.Errorf("got the error %v", err)
 			}
 		})
 	}

@@ -225,6 +225,7 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 	type choice struct {
 		id       cluster.StoreID
 		avoid    int
+		slow     int
 		share    int
 		begun    int // 0 if an earlier leader began to fill this store
 		drawback int
@@ -243,18 +244,21 @@ func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen
 		if !s.Code.IsZero() && same >= int(s.Code.M) {
 			continue // the set would not survive the loss of that node
 		}
-		c := choice{d.ID, 0, kept + share*sharingWeight, 1, p.drawback(s.Disk, d), p.filled[d.ID], p.used[d.ID]}
+		c := choice{d.ID, 0, 0, kept + share*sharingWeight, 1, p.drawback(s.Disk, d), p.filled[d.ID], p.used[d.ID]}
 		if rule.full(keep, d) {
 			c.share++
 		}
 		if d.ID == s.Avoid {
 			c.avoid = 1
 		}
+		if d.Slow {
+			c.slow = 1
+		}
 		if d.ID == s.Begun {
 			c.begun = 0
 		}
-		if best == 0 || cmp.Or(cmp.Compare(c.avoid, least.avoid), cmp.Compare(c.share, least.share), cmp.Compare(c.begun, least.begun),
-			cmp.Compare(c.drawback, least.drawback), cmp.Compare(c.busy, least.busy), cmp.Compare(c.used, least.used)) < 0 {
+		if best == 0 || cmp.Or(cmp.Compare(c.avoid, least.avoid), cmp.Compare(c.share, least.share), cmp.Compare(c.slow, least.slow),
+			cmp.Compare(c.begun, least.begun), cmp.Compare(c.drawback, least.drawback), cmp.Compare(c.busy, least.busy), cmp.Compare(c.used, least.used)) < 0 {
 			best, least = d.ID, c
 		}
 	}
@@ -285,6 +289,8 @@ func (p *planner) move(needs []need) {
 		switch {
 		case to == 0:
 			p.wait(n, p.noTargetReason(n.set, keep))
+		case n.reason == Widen && n.up >= 2 && p.stores[to].Slow: // clients would have to move to another reduced set each time
+			p.wait(n, fmt.Sprintf("store %d on node %s is slow: fix that, or add another disk", to, p.stores[to].Node))
 		case room <= 0 || p.filled[to] > 0 && n.set.State == Writable:
 			p.wait(n, "") // a store is filled by one move at a time
 		default:

@@ -23,6 +23,8 @@ func (s *Store) is(word string) bool {
 		s.Up, s.Lost = false, true
 	case "readable":
 		s.Up, s.Lost, s.Readable = false, true, true
+	case "slow":
+		s.Slow = true
 	case "awaited":
 		s.Up, s.Lost, s.Awaited = false, true, true
 	case "excused":

@@ -37,6 +37,8 @@ type Store struct {
 	Readable bool
 	// Awaited means that it is lost, but has failed so recently that it may soon return.
 	Awaited bool
+	// Slow means that it is far slower than its peers. Clients then write to reduced sets without it.
+	Slow bool
 }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.

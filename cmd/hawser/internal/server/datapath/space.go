@@ -89,6 +89,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
 			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable, Awaited: v.Awaited,
+			Slow: v.Slow,
 		}
 		if v.Capacity > v.Free {
 			stores[i].Fill = uint8(100 * float64(v.Capacity-v.Free) / float64(v.Capacity))

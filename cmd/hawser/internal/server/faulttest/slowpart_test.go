@@ -232,9 +232,9 @@ func TestSlowIdleLeader(t *testing.T) {
 	})
 }
 
-// TestSlowPartIsNeeded slows both disks of the leader of three nodes and three volumes. All data must still
-// get three copies, and the spreading of leaders must give the node none. When another node is lost, the
-// slow one must keep the cluster working.
+// TestSlowPartIsNeeded slows both disks of the leader of three nodes and three volumes. A client of another node
+// must be within three times its normal latency, with two copies, and the spreading of leaders must give the node none. When another
+// node is lost, the slow one must keep the cluster working. After the repair, all data must have three copies again.
 func TestSlowPartIsNeeded(t *testing.T) {
 	single(t, func(c *testCluster) {
 		c.form(3)
@@ -242,21 +242,33 @@ func TestSlowPartIsNeeded(t *testing.T) {
 		for _, name := range []string{"second", "third"} {
 			c.must(errOf(m.node.Backend().CreateVolume(c.ctx(), api.Volume{Name: name})))
 		}
+		timer := newFileTimer(c, c.pick(c.except(m)))
+		defer timer.nfs.Abort()
+		normal := timer.measure()
 		m.slowData(300 * time.Millisecond)
 		m.slowStore(300 * time.Millisecond)
 		c.run(avoidWithin)
 		c.awaitProblemEverywhere(problem.StoreSlow)
 		c.holdFor(80*time.Second, func() { // longer than the delay before leaderships are spread
-			status := m.node.Member().Status()
-			if strings.Contains(m.leaders(), m.String()) || status.Volumes[0].Sets.Reduced > 0 {
-				c.fail("the leaders are %s, and the replica sets %+v", m.leaders(), status.Volumes[0].Sets)
+			if strings.Contains(m.leaders(), m.String()) {
+				c.fail("the leaders are %s", m.leaders())
 			}
 		})
+		if now := timer.measure(); now[0] > 3*normal[0] || now[1] > 3*normal[1] {
+			c.fail("a write and a read take %v, and normally %v", now, normal)
+		}
+		if sets := m.node.Member().Status().Volumes[0].Sets; sets.Reduced != 1 {
+			c.fail("the replica sets are %+v, want one that is reduced", sets)
+		}
 		c.pick(c.except(m)).kill()
 		c.run(serveWithin)
 		nfs, dir := mountNewDirectory(c, m, "needed")
 		defer nfs.Abort()
 		c.must(writeNewFile(c, nfs, dir, "file", timedBytes))
+		c.heal()
+		if sets := m.node.Member().Status().Volumes[0].Sets; sets.Reduced > 0 {
+			c.fail("some data has too few copies after the repair: %+v", sets)
+		}
 	})
 }
 

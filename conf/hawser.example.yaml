@@ -172,7 +172,7 @@ addresses:
   interface: ""
   # auto returns an address to its home node (hawser address add --home) once that node is healthy (auto, manual)
   failback: manual
-  # probe other nodes over the clients' network, to notice a dead switch port; if false, the node checks only its carrier
+  # probe other nodes over the clients' network, to notice a dead switch port or an unusable address; if false, the node checks only its carrier
   probe: true
   # program that routes an address to this node where ARP cannot; run after a takeover as PROGRAM ADDRESS NODE, and safe to repeat; empty: none
   hook: ""

@@ -84,6 +84,7 @@ func (s *Server) ForgetAddress(addr netip.Addr) {
 	s.routes.mu.Lock()
 	defer s.routes.mu.Unlock()
 	delete(s.routes.floating, addr)
+	delete(s.routes.arrivals, addr)
 }
 
 func (s *Server) end(x *service) {
@@ -134,6 +135,15 @@ func (s *Server) LastRequest(addr netip.Addr, ignore func(client netip.Addr) boo
 		last = at
 	}
 	return last
+}
+
+// LastArrival returns the client of the TCP connection to a local address that was the last to make its
+// first call, and the time of that call. Both are zero if there has been none.
+func (s *Server) LastArrival(addr netip.Addr) (client netip.Addr, at time.Time) {
+	s.routes.mu.Lock()
+	defer s.routes.mu.Unlock()
+	last := s.routes.arrivals[addr]
+	return last.client, last.at
 }
 
 // Disconnect resets a client's connections to a floating address.

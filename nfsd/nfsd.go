@@ -50,6 +50,8 @@ type Config struct {
 	// Portmapper advertises Programs: on port 111 if that can be bound, and otherwise
 	// through the system's rpcbind.
 	Portmapper bool
+	// Name, if set, is the answer to Hawser's probe of an address that the server serves.
+	Name string
 	// Observe is oncrpc.Config.Observe.
 	Observe func(*optrace.Trace)
 
@@ -111,7 +113,12 @@ func Listen(cfg Config) (*Server, error) {
 		}
 		s.lns = append(s.lns, ln)
 	}
+	var name func(net.Addr) string
+	if cfg.Name != "" {
+		name = func(local net.Addr) string { return s.routes.nameAt(local, cfg.Name) }
+	}
 	s.rpc = oncrpc.NewServer(oncrpc.Config{
+		Name:          name,
 		Programs:      programs,
 		MaxRecord:     cfg.MaxIO + recordOverhead,
 		MaxInFlight:   cfg.MaxInFlight,

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -20,6 +21,13 @@ type routes struct {
 	mu       sync.Mutex
 	own      *service                // serves all addresses except the floating ones
 	floating map[netip.Addr]*service // a nil value refuses the address
+	arrivals map[netip.Addr]arrival  // the latest at each local address
+}
+
+// An arrival is the first call of a TCP connection.
+type arrival struct {
+	client netip.Addr
+	at     time.Time
 }
 
 // A service holds the handlers and connections of an address.
@@ -39,6 +47,17 @@ func newService(handlers []oncrpc.Handler) *service {
 
 func (r *routes) init(own []oncrpc.Handler) {
 	r.own, r.floating = newService(own), map[netip.Addr]*service{}
+	r.arrivals = map[netip.Addr]arrival{}
+}
+
+// nameAt returns the server's name, or "" if the local address is refused.
+func (r *routes) nameAt(local net.Addr, name string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if x, floating := r.floating[addrPort(local).Addr()]; floating && x == nil {
+		return ""
+	}
+	return name
 }
 
 // A router passes each call of one program to the handler in its connection's service.
@@ -103,6 +122,9 @@ func (r *routes) join(c *oncrpc.Conn) *service {
 		return x
 	}
 	x.conns[c] = struct{}{}
+	if !c.Datagram() && !c.RDMA() {
+		r.arrivals[addrPort(c.LocalAddr()).Addr()] = arrival{addrPort(c.RemoteAddr()).Addr(), time.Now()}
+	}
 	r.byConn.Store(c, x)
 	c.OnClose(func() { r.leave(c, x) })
 	return x

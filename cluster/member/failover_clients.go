@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -15,6 +16,7 @@ import (
 // Floating addresses belong on the nodes that clients can reach. From feature level 7, each node
 // checks that with package clientnet and adds the result to its heartbeats. The leader of group 0 asks
 // a node that has lost a network to hand its addresses off, if its pool has a better one.
+// It also moves an address that fails alone, unless that has already failed on another node.
 
 // newClientWatcher returns the watcher of the clients' networks, or nil if the node has no access to them.
 func newClientWatcher(e *env, l *locator) *clientnet.Watcher {
@@ -37,6 +39,7 @@ func (hc *health) watchClients() {
 	if hc.clients == nil || !hc.cfg.Roles.Has(registry.RoleNFS) {
 		return
 	}
+	defer hc.clients.Wait()
 	var scopes registryMemo[clientnet.Scope]
 	for next := wait.Tick(clientnet.Interval); ; {
 		select {
@@ -50,6 +53,9 @@ func (hc *health) watchClients() {
 			continue
 		}
 		scope := scopes.get(r, func() clientnet.Scope { return clientScope(r, hc.cfg.Self) })
+		for _, report := range hc.view().Clients {
+			scope.Unusable = append(scope.Unusable, report.Unusable()...)
+		}
 		changed := hc.clients.Check(hc.ctx, scope)
 		if changed {
 			hc.beatSoon()
@@ -82,6 +88,7 @@ func clientScope(r registry.View, self cluster.NodeID) (s clientnet.Scope) {
 			others = append(others, string(node.ID))
 		}
 	}
+	s.FrontEnds = len(s.Peers)
 	s.Peers = append(s.Peers, others...)
 	return s
 }
@@ -120,8 +127,76 @@ func preferReached(places []place) []place {
 	return preferred
 }
 
+// preferUsable returns places in which a node on which an address has recently failed gets no more, and gives up
+// those that still fail, if its pool has a better one. An address that has failed on two nodes counts against neither.
+func preferUsable(places []place) []place {
+	failures := clientnet.CountFailures(func(yield func(clientnet.Report) bool) {
+		for _, p := range places {
+			if !yield(p.clients) {
+				return
+			}
+		}
+	})
+	if len(failures) == 0 {
+		return places
+	}
+	better := map[string]bool{} // by pool
+	for _, p := range places {
+		better[p.pool] = better[p.pool] || p.ready && !p.draining && !failures.Blames(p.clients)
+	}
+	preferred := slices.Clone(places)
+	for i := range preferred {
+		p := &preferred[i]
+		p.steady = p.steady && !p.clients.Troubled() // failback would be a second move
+		if better[p.pool] && failures.Blames(p.clients) {
+			p.ready, p.unusable = false, slices.DeleteFunc(p.clients.Unusable(), failures.Follows)
+		}
+	}
+	return preferred
+}
+
+// usable reports whether clients can be expected to reach an address that moves to a node.
+func (t *table) usable(id cluster.NodeID) bool {
+	report := t.Clients[id]
+	return !report.Troubled() || !report.Failed() && !clientnet.CountFailures(maps.Values(t.Clients)).Blames(report)
+}
+
+// UncheckedAddresses says why no other node checks that clients could use this node's addresses. It omits what
+// Status reports as a problem.
+func (n *Node) UncheckedAddresses() (reasons []string) {
+	for _, p := range n.health.uncheckedAddresses(false) {
+		reasons = append(reasons, p.Text)
+	}
+	return reasons
+}
+
+// uncheckedAddresses returns either the gaps in the check of this node's addresses that are warnings, or the others.
+// A firewall is a warning, because it may stop the clients too. The manual of release 0.4 described such a
+// firewall, so the warning waits until the upgrade is finished.
+func (hc *health) uncheckedAddresses(warnings bool) (list problem.List) {
+	if hc.clients == nil {
+		return nil
+	}
+	gaps, self := hc.clients.Gaps(), hc.cfg.Self
+	for _, network := range slices.SortedFunc(maps.Keys(gaps), netip.Prefix.Compare) {
+		gap := gaps[network]
+		if isWarning := gap == clientnet.Blocked && hc.local.Level() >= cluster.Level8; isWarning == warnings {
+			list.Add(problem.AddressesUnchecked, string(self),
+				"the check that clients can use node %s on the network of %s is off: %s", self, network, gapCauses[gap])
+		}
+	}
+	return list
+}
+
+var gapCauses = map[clientnet.Gap]string{
+	clientnet.Disabled:  "addresses.probe is false",
+	clientnet.NoWitness: "no other node of its pool can call it there",
+	clientnet.Blocked:   "a firewall keeps the other nodes from its NFS port, and may stop clients too",
+}
+
 // clientNetworks reports the nodes that have lost a network of the clients, and the addresses that they still hold.
 func (d *diagnosis) clientNetworks() {
+	d.List = append(d.List, d.n.health.uncheckedAddresses(true)...)
 	for _, node := range d.r.Nodes() {
 		report := d.t.Clients[node.ID]
 		if node.ID == d.s.Self && d.n.health.clients != nil {
@@ -133,13 +208,26 @@ func (d *diagnosis) clientNetworks() {
 	}
 }
 
+func (d *diagnosis) unusableAddress(i registry.Identity, cause string) {
+	if clientnet.CountFailures(maps.Values(d.t.Clients)).Follows(i.Addr.Addr()) {
+		cause += "; moving it has not helped, so another machine has probably taken the address"
+	}
+	d.Add(problem.AddressUnusable, i.Addr.String(), "clients cannot use address %s on node %s: %s", i.Addr, i.Node, cause)
+}
+
 func (d *diagnosis) clientNetwork(node cluster.NodeID, network netip.Prefix, s clientnet.Status) {
-	if s.State.Failed() {
+	if s.Closed {
+		d.Add(problem.NFSPortClosed, string(node), "new clients cannot use the NFS port of node %s: %s", node, s.Cause)
+	} else if s.State.Failed() {
 		d.Add(problem.ClientNetworkLost, string(node), "node %s has lost the clients' network of %s: %s", node, network, s.Cause)
 	}
 	for _, i := range d.r.Identities() {
 		switch {
 		case !i.Floating() || i.Node != node || !clientnet.SameNetwork(i.Addr, network):
+		case s.Closed:
+			d.Add(problem.AddressUnusable, i.Addr.String(), "new clients cannot use address %s: its node %s has a closed port", i.Addr, node)
+		case s.Unusable[i.Addr.Addr()] != "":
+			d.unusableAddress(i, s.Unusable[i.Addr.Addr()])
 		case s.State.Failed():
 			d.Add(problem.AddressOffNetwork, i.Addr.String(), "clients of address %s wait: its node %s has lost their network", i.Addr, node)
 		case slices.Contains(s.Silent, i.Addr.Addr()):

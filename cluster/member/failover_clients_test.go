@@ -2,6 +2,7 @@ package member
 
 import (
 	"bytes"
+	"fmt"
 	"net/netip"
 	"os"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -68,6 +70,36 @@ func TestAddressLeavesUnpluggedNode(t *testing.T) {
 	}
 }
 
+// TestUnusableAddressMovesOnce plans the moves of an address that fails on its node, n1. It must go to a node on which no
+// address has failed, and must stay if it has failed elsewhere too, if there is no such node, or if n1 runs release 0.4.
+func TestUnusableAddressMovesOnce(t *testing.T) {
+	network := netip.MustParsePrefix("10.0.0.50/24")
+	own, another := []netip.Addr{network.Addr()}, []netip.Addr{network.Addr().Next()}
+	unusable := clientnet.Status{Silent: own, Unusable: map[netip.Addr]string{own[0]: "no answer"}, Failed: own}
+	for name, c := range map[string]struct {
+		nodes []clientnet.Status
+		want  cluster.NodeID
+	}{
+		"first failure":    {[]clientnet.Status{unusable, {}, {}}, "n2"},
+		"n2 is blamed too": {[]clientnet.Status{unusable, {Failed: another}, {}}, "n3"},
+		"second failure":   {[]clientnet.Status{unusable, {Failed: own}, {}}, ""},
+		"no better node":   {[]clientnet.Status{unusable, {Failed: another}}, ""},
+		"release 0.4":      {[]clientnet.Status{{Silent: own}, {}, {}}, ""},
+	} {
+		var places []place
+		for i, s := range c.nodes {
+			places = append(places, place{id: cluster.NodeID(fmt.Sprint("n", i+1)), ready: true, clients: clientnet.Report{network: s}})
+		}
+		var got cluster.NodeID
+		for _, m := range planIdentities([]registry.Identity{{ID: 1, Addr: network, Node: "n1"}}, preferUsable(places), false) {
+			got = m.to
+		}
+		if got != c.want {
+			t.Errorf("%s: the address moves to %q, want %q", name, got, c.want)
+		}
+	}
+}
+
 // TestGoldenFailoverCalls compares the messages about the clients' network and a disarmed leader with the golden set.
 func TestGoldenFailoverCalls(t *testing.T) {
 	golden, err := os.ReadFile("../../testdata/golden/v7/failover-calls.jsonl")
@@ -82,4 +114,19 @@ func TestGoldenFailoverCalls(t *testing.T) {
 	checkGoldenCall(t, lines[3], reply{Table: &view})
 	checkGoldenCall(t, lines[4], request{Witness: &clientnet.Question{Network: network, Probe: netip.MustParseAddrPort("10.0.0.50:2049")}})
 	checkGoldenCall(t, lines[5], reply{Witness: clientnet.Answer{Probed: clientnet.Unanswered}})
+}
+
+// TestGoldenAddressCalls compares the messages about a witness's NFS calls with the golden set.
+func TestGoldenAddressCalls(t *testing.T) {
+	golden, err := os.ReadFile("../../testdata/golden/v8/address-calls.jsonl")
+	succeed(t, err)
+	lines, network := bytes.Split(golden, []byte("\n")), netip.MustParsePrefix("10.0.0.50/24")
+	failed := []netip.Addr{network.Addr()}
+	closed := clientnet.Report{network: {State: clientnet.Lost, Cause: "no answer", Closed: true}}
+	unusable := clientnet.Report{network: {Silent: failed, Unusable: map[netip.Addr]string{network.Addr(): "no answer"}, Failed: failed}}
+	question := clientnet.Question{Network: network, Probe: netip.MustParseAddrPort("10.0.0.50:2049"), Name: "NAME"}
+	checkGoldenCall(t, lines[0], request{Witness: &question})
+	checkGoldenCall(t, lines[1], reply{Witness: clientnet.Answer{Probed: clientnet.Stranger}})
+	checkGoldenCall(t, lines[2], request{Heartbeat: &heartbeat{Node: "n1", Clients: closed}})
+	checkGoldenCall(t, lines[3], request{Heartbeat: &heartbeat{Node: "n1", Clients: unusable}})
 }

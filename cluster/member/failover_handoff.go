@@ -105,7 +105,7 @@ func (fo *failover) canServe(r registry.View, i registry.Identity, to cluster.No
 	case !t.FrontEnds[to]:
 		return cluster.EAGAIN.Errorf("node %s or its NFS front-end is down", to)
 	case t.Clients[to].Failed():
-		return cluster.EAGAIN.Errorf("node %s has lost the clients' network: see `hawser health`", to)
+		return cluster.EAGAIN.Errorf("node %s has lost the clients' network, or its NFS port is closed: see `hawser health`", to)
 	case fo.health.links.view().outranks(preferReached(t.places(r, i.Pool)), to):
 		return cluster.EAGAIN.Errorf("node %s has broken links to other nodes: see `hawser health`", to)
 	case t.RDMA[to] == RDMAFailing && slices.ContainsFunc(t.places(r, i.Pool), place.takesRDMA):
@@ -119,7 +119,7 @@ func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.Nod
 	t := fo.health.view()
 	// The choice is among the others, even if the holder has better links: it may be stopping.
 	others := slices.DeleteFunc(t.places(r, i.Pool), func(p place) bool { return p.id == i.Node })
-	places := preferRDMA(fo.health.links.view().restrict(preferReached(others)))
+	places := preferUsable(preferRDMA(fo.health.links.view().restrict(preferReached(others))))
 	for _, p := range places {
 		if p.id == i.Home && p.ready && !p.draining {
 			return p.id, nil

@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -32,6 +33,8 @@ type place struct {
 	clients    clientnet.Report
 	// offNetwork means that it is draining because clients cannot reach it.
 	offNetwork bool
+	// unusable lists the addresses that it must give up because they fail on it.
+	unusable []netip.Addr
 }
 
 // placesIn returns the places of a pool.
@@ -78,10 +81,11 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 		lost := !known || holder.lost // unserved, or its node no longer exists
 		home, to := at[i.Home], cluster.NodeID("")
 		homeFree := home.ready && !home.draining && home.pool == i.Pool
+		leaves := holder.draining || slices.Contains(holder.unusable, i.Addr.Addr())
 		switch {
-		case homeFree && (lost || holder.draining && i.Home != i.Node):
+		case homeFree && (lost || leaves && i.Home != i.Node):
 			to = i.Home
-		case lost, holder.draining:
+		case lost, leaves:
 			to = load.best(i.Group, placesIn(places, i.Pool), i.Node)
 		case failback && homeFree && home.steady && i.Home != i.Node:
 			to = i.Home

@@ -289,7 +289,7 @@ func (ld *leadership) places(r registry.View) []place {
 			ld.watcher.node(now, p.id).ready = now // an address must not follow a flapping link home
 		}
 	}
-	return preferRDMA(restricted)
+	return preferUsable(preferRDMA(restricted))
 }
 
 // decided resumes acknowledging a node after a forced assignment that carried nonce. If the

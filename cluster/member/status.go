@@ -173,7 +173,7 @@ func (n *Node) Status() Status {
 		s.Nodes = append(s.Nodes, NodeStatus{
 			ID: node.ID, PeerAddr: node.PeerAddr, NFSAddr: node.NFSAddr, Roles: node.Roles.String(), Rack: node.Rack, Pool: node.Pool,
 			State: node.State.String(), Since: time.Unix(0, int64(node.Since)).UTC(),
-			FrontEnd: t.FrontEnds[node.ID] && !t.Clients[node.ID].Failed(),
+			FrontEnd: t.FrontEnds[node.ID] && t.usable(node.ID),
 			Draining: node.Draining, Sick: n.monitor.cause(node.ID), RDMA: t.RDMA[node.ID], MaintenanceUntil: until,
 			Crashes: n.health.crashes(node.ID), Slow: t.Speeds.slowNode(node.ID),
 		})

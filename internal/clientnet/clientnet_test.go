@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -17,7 +18,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-var floating = netip.MustParsePrefix("10.0.0.50/24")
+var floating, secondFloating = netip.MustParsePrefix("10.0.0.50/24"), netip.MustParsePrefix("10.0.0.51/24")
 
 // A host is a node on a simulated switch. The first one holds the floating address.
 type host struct {
@@ -26,27 +27,54 @@ type host struct {
 	dead, unplugged, off, busy, alone atomic.Bool // alone: it is isolated from the other nodes, but not from clients
 	filtered                          atomic.Bool // its floating address gets no answers
 	closed                            atomic.Bool // its firewall admits only the answers to its own probes
+	rejects, welcomes, taken, blind   atomic.Bool // see TestCalls
+	stopped, slow, old                atomic.Bool
+	holdsSecond                       bool
 	heard                             atomic.Pointer[time.Time]
-	probes                            atomic.Int32
+	probes, calls                     atomic.Int32
 }
 
 func (h *host) connected() bool { return !h.dead.Load() && !h.unplugged.Load() && !h.off.Load() }
 
+func (h *host) reaches(other *host) bool {
+	return h.connected() && other.connected() && !h.alone.Load() && !other.alone.Load()
+}
+
 type hosts []*host
+
+// at returns the host that has an address.
+func (all hosts) at(addr netip.Addr) *host { return all[addr.As4()[3]%50] }
+
+func (all hosts) wait() {
+	for _, h := range all {
+		h.Wait()
+	}
+}
 
 func newHosts(count int) hosts {
 	all := make(hosts, count)
 	for i := range all {
 		h := &host{own: netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})}
-		h.Machine = Machine{Port: 2049, Link: h.link, Heard: h.lastHeard}
+		h.Machine = Machine{Port: 2049, Link: h.link, Heard: h.lastHeard, Arrived: h.lastArrival, Name: h.own.String()}
+		h.OwnPort = func(netip.Addr) uint16 { return 2049 }
+		h.Serving = func() ([]netip.Addr, bool) {
+			return []netip.Addr{floating.Addr(), secondFloating.Addr()}, !h.stopped.Load()
+		}
+		h.Dial = func(ctx context.Context, _ netip.Addr, remote netip.AddrPort) (net.Conn, error) {
+			return all.dial(ctx, h, remote)
+		}
+		h.Neighbour = func(ctx context.Context, _ string, addr netip.Addr) (bool, error) {
+			answered := h.reaches(all.at(addr))
+			if !answered {
+				wait.Sleep(ctx, 400*time.Millisecond)
+			}
+			return answered, nil
+		}
 		h.Probe = func(ctx context.Context, local, remote netip.AddrPort) (bool, error) {
 			h.probes.Add(1)
-			other := all[0]
-			if remote.Addr() != floating.Addr() {
-				other = all[remote.Addr().As4()[3]]
-			}
+			other := all.at(remote.Addr())
 			filtered := other.closed.Load() || all[0].filtered.Load() && (local.Addr() == floating.Addr() || remote.Addr() == floating.Addr())
-			answered := h.connected() && other.connected() && !h.alone.Load() && !other.alone.Load() && !filtered
+			answered := h.reaches(other) && !filtered
 			if !answered {
 				wait.Sleep(ctx, 500*time.Millisecond)
 			}
@@ -57,6 +85,9 @@ func newHosts(count int) hosts {
 			if other.off.Load() {
 				<-ctx.Done()
 				return Answer{}, errors.New("no answer")
+			}
+			if other.old.Load() {
+				q.Name = ""
 			}
 			return other.Answer(ctx, q), nil
 		}
@@ -82,6 +113,13 @@ func (h *host) lastHeard(_, _ netip.Addr) time.Time {
 	return time.Time{}
 }
 
+func (h *host) lastArrival(_, _ netip.Addr) time.Time {
+	if h.welcomes.Load() {
+		return time.Now()
+	}
+	return time.Time{}
+}
+
 // run lets the hosts check for some seconds, and returns those that should have given up their addresses at any time.
 func (all hosts) run(seconds int) (leavers string) {
 	for range seconds {
@@ -93,6 +131,12 @@ func (all hosts) run(seconds int) (leavers string) {
 			}
 			if i == 0 {
 				s.Held = []netip.Addr{floating.Addr()}
+			}
+			if len(all) > 1 && all[1].holdsSecond {
+				s.Floating = append(s.Floating, secondFloating)
+			}
+			if h.holdsSecond {
+				s.Held = []netip.Addr{secondFloating.Addr()}
 			}
 			wg.Go(func() { h.Check(context.Background(), s) })
 		}
@@ -115,9 +159,17 @@ func (all hosts) set(letters string) {
 		h.dead.Store(is("dD"))
 		h.unplugged.Store(is("u"))
 		h.off.Store(is("o"))
-		h.busy.Store(is("bID"))
+		h.busy.Store(is("bBID"))
 		h.alone.Store(is("iI"))
-		h.closed.Store(is("c"))
+		h.closed.Store(is("cBk"))
+		h.welcomes.Store(is("k"))
+		h.rejects.Store(is("r"))
+		h.filtered.Store(is("f"))
+		h.taken.Store(is("t"))
+		h.blind.Store(is("e"))
+		h.stopped.Store(is("s"))
+		h.slow.Store(is("w"))
+		h.old.Store(is("4"))
 	}
 }
 
@@ -135,7 +187,7 @@ func (all hosts) states() (letters string) {
 
 // TestFaults changes the conditions of some nodes: . works, b has busy clients, d has a dead port, D
 // too but had busy clients, u is unplugged, o is off, i is isolated by design, I also has clients,
-// and c has closed its port.
+// c has closed its port, and B also has clients.
 // It checks their states 5 s and 2 min later, and which of them must give up their addresses.
 func TestFaults(t *testing.T) {
 	for _, c := range []struct{ name, before, after, states, leavers string }{
@@ -155,14 +207,14 @@ func TestFaults(t *testing.T) {
 		{"two nodes and no client", "..", "d.", "LL", ""},
 		{"two nodes and a client", "..", "db", "L.", "a"},
 		{"isolated by design", "iIi", "iIi", "u.u", ""},
+		{"all close their ports", "..b", "ccB", "...", ""},
 		{"isolated, and a cable", "iii", "uii", "Duu", "a"},
-		{"all others close their ports", "...", ".cc", "...", ""},
-		{"the only open port from the start", ".cc", ".cc", "...", ""},
 		{"the likeliest witnesses fail together", "............", ".ddddddddd..", ".LLLLLLLLL..", "bcdefghij"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				all := newHosts(len(c.before))
+				defer all.wait()
 				all.set(c.before)
 				all.run(15)
 				all.set(c.after)
@@ -187,6 +239,7 @@ func TestFaults(t *testing.T) {
 func TestShortOutagesMoveNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newHosts(3)
+		defer all.wait()
 		for _, step := range []string{"...", "d..", "...", "u..", "...", "uuu", "uuu", "uuu", ".uu", "...", "...", "...", "..."} {
 			all.set(step)
 			if leavers := all.run(2); leavers != "" {
@@ -203,6 +256,7 @@ func TestShortOutagesMoveNothing(t *testing.T) {
 func TestOneClientVouches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newHosts(2)
+		defer all.wait()
 		all.run(2)
 		all.set("d.")
 		all.run(20)
@@ -213,40 +267,12 @@ func TestOneClientVouches(t *testing.T) {
 	})
 }
 
-// TestSilentAddress filters one floating address. It must be reported, and must not move.
-func TestSilentAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := newHosts(3)
-		for _, filtered := range []bool{false, true, false} {
-			all[0].filtered.Store(filtered)
-			leavers := all.run(25)
-			if silent := all[0].Report()[floating].Silent; leavers != "" || slices.Contains(silent, floating.Addr()) != filtered {
-				t.Errorf("filtered: %v; the silent addresses are %v, and %q leave", filtered, silent, leavers)
-			}
-		}
-	})
-}
-
-// TestClosedPort gives the address to a node whose firewall refuses new connections, but admits the
-// answers to its own probes. The address must be reported until the port is open.
-func TestClosedPort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := newHosts(3)
-		for _, conditions := range []string{"c..", "...", "c..", "..."} {
-			all.set(conditions)
-			all.run(25)
-			if silent := all[0].Report()[floating].Silent; slices.Contains(silent, floating.Addr()) != all[0].closed.Load() {
-				t.Errorf("%s: the silent addresses are %v", conditions, silent)
-			}
-		}
-	})
-}
-
 // TestMutualProbes lets two nodes probe each other behind stateful firewalls. Those take a SYN for
 // invalid if they track a connection with the same addresses and ports in the other direction.
 func TestMutualProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newHosts(2)
+		defer all.wait()
 		var tracked sync.Map
 		for _, h := range all {
 			probe := h.Probe
@@ -272,6 +298,7 @@ func TestProbeRate(t *testing.T) {
 	for conditions, most := range map[string]int32{"...": 110, "....................": 125, "bbb": 12, "iii": 20} {
 		synctest.Test(t, func(t *testing.T) {
 			all := newHosts(len(conditions))
+			defer all.wait()
 			all.set(conditions)
 			all.run(100)
 			if got := all[1].probes.Load(); got > most+2 {

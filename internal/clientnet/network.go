@@ -41,9 +41,10 @@ type network struct {
 	owed     int    // checks that must pass before the node is trusted again
 }
 
-// check checks the network once.
-func (n *network) check(ctx context.Context, held []netip.Addr, peers []string) {
-	result, err := n.examine(ctx, held, peers)
+// check checks the network once. If surveyed is set, it probes even if clients are busy, because another
+// node may be counting this one's last answered probe against itself.
+func (n *network) check(ctx context.Context, held []netip.Addr, s Scope, surveyed bool) {
+	result, err := n.examine(ctx, held, s.Peers, surveyed)
 	if err != nil {
 		n.w.Logger.Debug("failed to check the clients' network", "addr", n.name, "err", err)
 		result = Status{State: Unproved}
@@ -54,21 +55,21 @@ func (n *network) check(ctx context.Context, held []netip.Addr, peers []string) 
 	} else {
 		n.failures, n.owed = 0, max(n.owed-1, 0)
 	}
-	n.addresses.keep(held)
-	if result.State == Reached && n.witnesses.linked() {
-		n.addresses.checkOne(ctx, n, held)
+	if n.w.Probe != nil {
+		n.addresses.step(ctx, n, held, s)
 	}
 }
 
 // examine gathers the evidence, the cheapest first.
-func (n *network) examine(ctx context.Context, held []netip.Addr, peers []string) (Status, error) {
+func (n *network) examine(ctx context.Context, held []netip.Addr, peers []string, surveyed bool) (Status, error) {
 	now := time.Now()
 	heard := n.lastHeard(held)
 	busy := now.Sub(heard) <= recent
 	thorough := now.Sub(n.thorough) >= thoroughEvery
 	if thorough {
 		n.thorough = now
-	} else if n.last.State == Reached && (busy || n.witnesses.probeLast(ctx, n, peers)) {
+		n.witnesses.forgetNeighbour()
+	} else if n.last.State == Reached && (busy && !surveyed || n.witnesses.probeLast(ctx, n, peers)) {
 		return Status{}, nil
 	}
 	if err := n.findLink(held); err != nil {
@@ -97,6 +98,9 @@ func (n *network) consult(ctx context.Context, peers []string, heard time.Time, 
 	vouched := !silence.IsZero() && heard.After(silence) && time.Since(heard) < vouchFor
 	// A routed address may be waiting for its hook, so the success of others says nothing about it.
 	outvoted := t.linked != "" && n.source == n.link.Own
+	if !outvoted {
+		ws.findNeighbour(ctx, n, t)
+	}
 	switch {
 	case ws.linked(), busy, vouched && !outvoted:
 		return Status{}, nil
@@ -149,9 +153,20 @@ func (n *network) status() Status {
 	case n.failures >= failAfter:
 		return n.last
 	case n.owed > 0:
-		return Status{State: Doubtful}
+		return n.addresses.addTo(Status{State: Doubtful})
 	}
-	return Status{State: n.last.State, Silent: n.addresses.silent()}
+	return n.addresses.addTo(Status{State: n.last.State})
+}
+
+// gap returns the reason why the node's addresses are not checked, or NoGap.
+func (n *network) gap() Gap {
+	switch {
+	case n.w.Probe == nil:
+		return Disabled
+	case n.failures > 0:
+		return NoGap
+	}
+	return n.addresses.gap(time.Now())
 }
 
 // answer returns what this node tells another one about the network.
@@ -159,5 +174,5 @@ func (n *network) answer() Answer {
 	if !n.source.IsValid() {
 		return Answer{}
 	}
-	return Answer{At: netip.AddrPortFrom(n.source, n.w.Port), Linked: n.witnesses.linked()}
+	return Answer{At: netip.AddrPortFrom(n.source, n.w.Port), Linked: n.witnesses.linked() && !n.witnesses.neighbour}
 }

@@ -10,10 +10,20 @@
 // cannot probe this node either. If that is true of every node, all report the loss, none is better
 // than another, and no address moves.
 //
+// A firewall may close the probed port to the nodes. If no witness gets answers either, a reply to ARP or
+// neighbour discovery therefore proves the network too.
+//
+// On a network that works, a witness also makes an NFS call to the node's own port and to each of its floating
+// addresses, and checks that this node replies. The node asks for these calls itself, and only while it serves, so
+// a start, a stop or a takeover is no failure. An address is unusable if all witnesses fail repeatedly, while
+// a comparable address answers and no new client arrives. Otherwise the failures show only that the check is off.
+// A node whose own port is unusable has lost the network. A floating address that fails alone moves once.
+//
 // The package affects availability only. Addresses move by the usual handoff or failover.
 package clientnet
 
 import (
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -40,12 +50,19 @@ func (s State) suspect() bool { return s == Doubtful || s.Failed() }
 type Status struct {
 	State State  `json:"state,omitempty"`
 	Cause string `json:"cause,omitempty"` // of Lost and Down
+	// Closed says that the state is Lost because the node's own NFS port is unusable, although the network works.
+	Closed bool `json:"closed,omitempty"`
 	// Silent lists the node's floating addresses that do not answer, although the network works.
 	Silent []netip.Addr `json:"silent,omitempty"`
+	// Unusable gives the cause for each of those. Release 0.4 omits it, and its evidence is too weak to move an address.
+	Unusable map[netip.Addr]string `json:"unusable,omitempty"`
+	// Failed lists the floating addresses that are or have recently been unusable on the node.
+	Failed []netip.Addr `json:"failed,omitempty"`
 }
 
 func (s Status) equal(o Status) bool {
-	return s.State == o.State && s.Cause == o.Cause && slices.Equal(s.Silent, o.Silent)
+	sameAddresses := slices.Equal(s.Silent, o.Silent) && maps.Equal(s.Unusable, o.Unusable) && slices.Equal(s.Failed, o.Failed)
+	return s.State == o.State && s.Cause == o.Cause && s.Closed == o.Closed && sameAddresses
 }
 
 // A Report holds the status of a node's networks, each named by its first floating address. It omits
@@ -63,10 +80,57 @@ func (r Report) Failed() bool { return r.some(func(s Status) bool { return s.Sta
 // Suspect reports whether the node has lost a network, or may have.
 func (r Report) Suspect() bool { return r.some(func(s Status) bool { return s.State.suspect() }) }
 
-// Troubled reports whether the node is suspect, or has a silent address.
+// Troubled reports whether the node is suspect, or has or had a silent address.
 func (r Report) Troubled() bool {
-	return r.some(func(s Status) bool { return s.State.suspect() || len(s.Silent) > 0 })
+	return r.some(func(s Status) bool { return s.State.suspect() || len(s.Silent)+len(s.Failed) > 0 })
 }
+
+// Unusable returns the floating addresses that fail on the node, although its network works.
+func (r Report) Unusable() (all []netip.Addr) {
+	for _, s := range r {
+		all = slices.AppendSeq(all, maps.Keys(s.Unusable))
+	}
+	return all
+}
+
+// Failures counts, for each floating address, the nodes on which it has recently been unusable.
+type Failures map[netip.Addr]int
+
+// CountFailures returns the failures in the reports of all nodes.
+func CountFailures(reports iter.Seq[Report]) (f Failures) {
+	for r := range reports {
+		for _, s := range r {
+			for _, addr := range s.Failed {
+				if f == nil {
+					f = Failures{}
+				}
+				f[addr]++
+			}
+		}
+	}
+	return f
+}
+
+// Follows reports whether the fault of an address has moved with it, so that another move would not help.
+func (f Failures) Follows(addr netip.Addr) bool { return f[addr] > 1 }
+
+// Blames reports whether an address has failed on the node with this report, and on no other.
+func (f Failures) Blames(r Report) bool {
+	return r.some(func(s Status) bool {
+		return slices.ContainsFunc(s.Failed, func(addr netip.Addr) bool { return !f.Follows(addr) })
+	})
+}
+
+// A Gap is a reason why a node's addresses on a network are not checked.
+type Gap int
+
+// The gaps.
+const (
+	NoGap     Gap = iota
+	Disabled      // the node is configured not to probe
+	NoWitness     // no other node can call them
+	Blocked       // the witnesses' calls fail, but that may be a firewall that admits only clients
+)
 
 func (r Report) some(match func(Status) bool) bool {
 	for _, s := range r {

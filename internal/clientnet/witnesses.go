@@ -28,6 +28,7 @@ type witnesses struct {
 	node        string         // the last witness that has answered
 	at          netip.AddrPort // its address; invalid if the last probe had no answer
 	asked       time.Time      // when it gave that address
+	neighbour   bool           // it answers only ARP or neighbour discovery
 	known       bool           // some probe has been answered
 	silentSince time.Time      // the end of the first of the surveys in which all witnesses were silent
 	futile      bool           // no probe has ever been answered, although all who were asked last are running
@@ -39,7 +40,12 @@ func (ws *witnesses) linked() bool { return ws.at.IsValid() }
 // probeLast reports whether the last witness answers again.
 func (ws *witnesses) probeLast(ctx context.Context, n *network, peers []string) (answered bool) {
 	if ws.linked() && slices.Contains(peers, ws.node) && time.Since(ws.asked) < rememberFor {
-		answered, _ = n.w.Probe(ctx, netip.AddrPortFrom(n.source, sourcePort), ws.at) // the survey that follows gets the error too
+		// The survey that follows an error gets it too.
+		if ws.neighbour {
+			answered, _ = n.w.Neighbour(ctx, n.link.Name, ws.at.Addr())
+		} else {
+			answered, _ = n.w.Probe(ctx, netip.AddrPortFrom(n.source, sourcePort), ws.at)
+		}
 	}
 	if !answered {
 		ws.at = netip.AddrPort{}
@@ -50,7 +56,35 @@ func (ws *witnesses) probeLast(ctx context.Context, n *network, peers []string) 
 // A testimony is what a survey learns from the witnesses that do not answer its probes.
 type testimony struct {
 	silent []string
-	linked string // one of them that gets answers to its own probes, if any
+	at     map[string]netip.AddrPort // their addresses
+	linked string                    // one of them that gets answers to its own probes, if any
+}
+
+// findNeighbour remembers one of the silent witnesses that answers ARP or neighbour discovery.
+func (ws *witnesses) findNeighbour(ctx context.Context, n *network, t testimony) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first sync.Once
+	var wg sync.WaitGroup
+	for node, at := range t.at {
+		wg.Go(func() {
+			answered, _ := n.w.Neighbour(ctx, n.link.Name, at.Addr()) // after an error, the silence stands
+			if answered {
+				first.Do(func() {
+					*ws = witnesses{node: node, at: at, asked: time.Now(), neighbour: true, known: true, skip: ws.skip}
+				})
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// forgetNeighbour causes a survey if the last witness has answered no probe, in case that has changed.
+func (ws *witnesses) forgetNeighbour() {
+	if ws.neighbour {
+		ws.at = netip.AddrPort{}
+	}
 }
 
 // survey asks some peers for their addresses and probes those. It remembers the first that answers.
@@ -77,6 +111,7 @@ func (ws *witnesses) survey(ctx context.Context, n *network, peers []string) (t 
 	}
 	wg.Wait()
 	ws.futile = !ws.known && len(results) > 0
+	t.at = map[string]netip.AddrPort{}
 	for _, r := range results {
 		if r.answered {
 			*ws = witnesses{node: r.node, at: r.At, asked: time.Now(), known: true}
@@ -84,7 +119,7 @@ func (ws *witnesses) survey(ctx context.Context, n *network, peers []string) (t 
 		}
 		err, ws.futile = cmp.Or(err, r.err), ws.futile && r.running
 		if r.At.IsValid() {
-			t.silent = append(t.silent, r.node)
+			t.silent, t.at[r.node] = append(t.silent, r.node), r.At
 		}
 		if r.At.IsValid() && r.Linked {
 			t.linked = cmp.Or(t.linked, r.node)

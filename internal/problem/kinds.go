@@ -99,7 +99,11 @@ const (
 const (
 	ClientNetworkLost Kind = "client-network-lost" // the subject is a node
 	AddressOffNetwork Kind = "address-off-network" // the subject is a floating address on such a node
-	AddressSilent     Kind = "address-silent"      // the subject is a floating address that fails alone
+	AddressSilent     Kind = "address-silent"      // the subject is a floating address that fails alone on a node of release 0.4
+
+	NFSPortClosed      Kind = "nfs-port-closed"     // the subject is a node
+	AddressUnusable    Kind = "address-unusable"    // the subject is a floating address
+	AddressesUnchecked Kind = "addresses-unchecked" // the subject is a node
 )
 
 // FailoverDisarmed has as its subject a leader of group 0 that could not fail an address over.
@@ -383,6 +387,18 @@ var kinds = map[Kind]definition{
 	AddressSilent: {
 		runbook: "recovery.md#a-node-has-lost-the-client-network",
 		remedy:  "Check the routes and filters for {}, and that no other host uses it.",
+	},
+	NFSPortClosed: {
+		outage: "new clients cannot reach node {}", runbook: "recovery.md#clients-cannot-use-an-address",
+		remedy: "Open the NFS port to the clients and to the other nodes in the firewall of node {}.",
+	},
+	AddressUnusable: {
+		outage: "clients cannot use address {}", runbook: "recovery.md#clients-cannot-use-an-address", causes: []Kind{NFSPortClosed},
+		remedy: "Look for another machine that uses {}, and check the routes and filters for that address.",
+	},
+	AddressesUnchecked: {
+		runbook: "recovery.md#clients-cannot-use-an-address",
+		remedy:  "Open the NFS port to the clients and to the other nodes in each node's firewall, or set `addresses.probe: false`.",
 	},
 	FailoverDisarmed: {
 		runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},

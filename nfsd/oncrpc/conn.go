@@ -22,6 +22,7 @@ type Conn struct {
 	client netip.Addr // invalid unless the transport is TCP or RDMA
 	share  *share     // set by Server.add; nil for a datagram
 	src    source     // owned by the read loop
+	used   bool       // a record has arrived; likewise
 	out    sink       // owned by the writer
 	closed chan struct{}
 	done   chan struct{} // closed when all work for the connection has ended
@@ -245,6 +246,13 @@ func (c *Conn) readRecord() error {
 	n, last := int(mark&^lastFrag), mark&lastFrag != 0
 	if n > c.s.cfg.MaxRecord {
 		return errBigRecord
+	}
+	if !c.used {
+		c.used = true
+		answered, err := c.answerProbe(n)
+		if answered || err != nil {
+			return err
+		}
 	}
 	if n >= 8 {
 		// Check the XID and the message type before allocating a buffer for the rest.

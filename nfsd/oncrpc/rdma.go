@@ -63,7 +63,7 @@ func (s *Server) ServeRDMA(ln verbs.Listener, admit func(local netip.Addr) bool)
 		}
 		r := newRDMAConn(s, qp)
 		if err := s.add(r.conn); err != nil {
-			s.stats.refused.Add(1)
+			s.countRefusal(r.conn.nc, err)
 			qp.Close()
 			continue
 		}

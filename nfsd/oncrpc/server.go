@@ -49,6 +49,10 @@ type Config struct {
 	// the reply is written or dropped. It must not block or retain the trace.
 	Observe func(*optrace.Trace)
 
+	// Name, if not nil, returns the name with which the server answers Hawser's probe of a local address,
+	// even beyond MaxConns. If the name is empty, the server closes the connection.
+	Name func(local net.Addr) string
+
 	// Accepted, if not nil, is called for each connection that Serve accepts. The function that
 	// it returns, if not nil, is called after the connection closes.
 	Accepted func(net.Conn) (closed func())
@@ -109,6 +113,7 @@ type Server struct {
 	listeners map[io.Closer]struct{}
 	conns     map[*Conn]struct{}
 	shares    map[netip.Addr]*share // of the clients that have connections
+	surplus   []net.Conn            // see refuse; the oldest first
 	closed    bool
 	wg        sync.WaitGroup // connections, Serve loops, the clock
 	start     sync.Once
@@ -161,8 +166,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		}
 		backoff.Reset()
 		if !descriptors.Admit(nc) {
-			s.stats.refused.Add(1)
-			_ = nc.Close()
+			s.refuse(nc, nil)
 			continue
 		}
 		closed := func() {}
@@ -173,8 +177,7 @@ func (s *Server) Serve(ln net.Listener) error {
 		}
 		c, err := s.Attach(nc)
 		if err != nil {
-			s.stats.refused.Add(1)
-			_ = nc.Close()
+			s.refuse(nc, err)
 			closed()
 			continue
 		}
@@ -229,8 +232,7 @@ func (s *Server) add(c *Conn) error {
 		return ErrClosed
 	}
 	if len(s.conns) >= s.cfg.MaxConns {
-		s.cfg.Logger.Warn("too many connections; closing the new one", "peer", c.RemoteAddr(), "max", s.cfg.MaxConns)
-		return errors.New("oncrpc: too many connections")
+		return errTooMany
 	}
 	s.start.Do(func() {
 		s.wg.Add(1)
@@ -267,6 +269,9 @@ func (s *Server) stop() {
 	s.closed = true
 	for ln := range s.listeners {
 		_ = ln.Close()
+	}
+	for _, nc := range s.surplus {
+		_ = nc.Close()
 	}
 }
 

@@ -208,7 +208,7 @@ func (h *Host) connect(port uint16, to netip.AddrPort) (*conn, *listener, error)
 		return nil, nil, syscall.ENETDOWN
 	}
 	server := l.owner(to.Addr())
-	if server == nil || !l.delivers(h, server, true) || !l.delivers(server, h, false) {
+	if server == nil || !l.delivers(h, server, true) || !l.delivers(server, h, false) || l.filters(h.addr, to) {
 		return nil, nil, nil
 	}
 	ln := server.listeners[to.Port()]

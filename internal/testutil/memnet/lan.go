@@ -60,7 +60,8 @@ type LAN struct {
 	rng    *rand.Rand
 	arp    map[netip.Addr]*Host // where packets for an address go
 	faults map[[2]netip.Addr]Fault
-	conns  map[*conn]struct{} // the ends of connections of which one end is open
+	drops  map[netip.AddrPort]func(from netip.Addr) bool // see Filter
+	conns  map[*conn]struct{}                            // the ends of connections of which one end is open
 	lose   func(Message) bool
 	ports  uint16 // assigned so far
 }
@@ -69,7 +70,7 @@ type LAN struct {
 func NewLAN(seed uint64) *LAN {
 	return &LAN{
 		rng: rand.New(rand.NewPCG(seed, 0)), arp: map[netip.Addr]*Host{},
-		faults: map[[2]netip.Addr]Fault{}, conns: map[*conn]struct{}{},
+		faults: map[[2]netip.Addr]Fault{}, conns: map[*conn]struct{}{}, drops: map[netip.AddrPort]func(netip.Addr) bool{},
 	}
 }
 
@@ -85,6 +86,30 @@ func (l *LAN) SetLink(from, to netip.Addr, f Fault) {
 		}
 	}
 	l.retransmit()
+}
+
+// Filter makes the host with a static address drop new connections to a port of any of its addresses, like a
+// stateful firewall. drops selects them by their source, and must not use the LAN. If it is nil, the port is open again.
+func (l *LAN) Filter(host netip.Addr, port uint16, drops func(from netip.Addr) bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.drops[netip.AddrPortFrom(host, port)] = drops
+}
+
+// Filters reports whether a filter would drop a new connection.
+func (l *LAN) Filters(from netip.Addr, to netip.AddrPort) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.filters(from, to)
+}
+
+func (l *LAN) filters(from netip.Addr, to netip.AddrPort) bool {
+	server := l.owner(to.Addr())
+	if server == nil {
+		return false
+	}
+	drops := l.drops[netip.AddrPortFrom(server.addr, to.Port())]
+	return drops != nil && drops(from)
 }
 
 // Link returns the state of a link.

@@ -28,10 +28,10 @@ func healthCommand() *cobra.Command {
 			"  1  WARNING   it lists a problem that is not critical, such as reduced redundancy\n" +
 			"  2  CRITICAL  this node is unreachable, sick, not a member or not serving NFS; a group has no\n" +
 			"               leader; data is unreadable; a volume's writes are blocked or have no space;\n" +
-			"               or a floating address is unserved or off the clients' network, or the takeover hook\n" +
-			"               has failed to route it\n\n" +
+			"               a node's NFS port is closed; or a floating address is unserved, unusable or off the\n" +
+			"               clients' network, or the takeover hook has failed to route it\n\n" +
 			"A line that begins with \"->\" says what to do about the problem above it.\n" +
-			"Lines that begin with \"risk:\" name unsafe choices, and do not change the exit status.",
+			"Lines that begin with \"risk:\" name unsafe choices and checks that are off, and do not change the exit status.",
 		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}
 	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")

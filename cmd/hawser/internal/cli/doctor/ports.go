@@ -129,7 +129,7 @@ func checkPaths(ctx context.Context, c conf.Config, s member.Status) findings {
 	addrs := nfsAddrs(s, exposed(c.Listen.Advertise))
 	for i, err := range parallel(addrs, func(addr string) error { return connect(ctx, addr) }) {
 		if err != nil {
-			f.add(Warning, "ports", "cannot reach NFS at %s: %v", addrs[i], err).fix("check that its node runs, and that firewalls admit the clients to that port")
+			f.add(Warning, "ports", "cannot reach NFS at %s: %v", addrs[i], err).fix("check that its node runs, and that firewalls admit the clients and the nodes to that port")
 		}
 	}
 	return append(checkMTU(ctx, peers), f.orOK("ports", "%d NFS addresses accept connections", len(addrs))...)

@@ -72,6 +72,7 @@ func (svc *statusService) current() api.Status {
 		s.Notices = append(s.Notices, referralNotices(r)...)
 	}
 	svc.addFrontEndStatus(&s)
+	s.Risks = append(s.Risks, svc.member.UncheckedAddresses()...)
 	if svc.diagnose != nil {
 		svc.diagnose(&s, currentExports(svc.member))
 	}

@@ -31,7 +31,32 @@ func (f *FrontEnd) Addrs() (out []string) {
 // LastRequest returns when a client on another machine last sent a request to an address, or the zero time.
 // own is this machine's address on that network, which its own clients use unless they use the same address.
 func (f *FrontEnd) LastRequest(addr, own netip.Addr) time.Time {
-	return f.server.LastRequest(addr, func(client netip.Addr) bool { return client == addr || client == own || client.IsLoopback() })
+	return f.server.LastRequest(addr, func(client netip.Addr) bool { return isLocal(client, addr, own) })
+}
+
+// LastArrival is like LastRequest, but counts only the first request of the latest connection.
+func (f *FrontEnd) LastArrival(addr, own netip.Addr) time.Time {
+	client, at := f.server.LastArrival(addr)
+	if isLocal(client, addr, own) {
+		return time.Time{}
+	}
+	return at
+}
+
+func isLocal(client, addr, own netip.Addr) bool {
+	return client == addr || client == own || client.IsLoopback()
+}
+
+// PortAt returns the port on which the front-end listens at a static address, or 0.
+func (f *FrontEnd) PortAt(own netip.Addr) uint16 {
+	for _, a := range f.server.Addrs() {
+		at, err := netip.ParseAddrPort(a.String())
+		wildcard := at.Addr().IsUnspecified() && (at.Addr().Is6() || own.Is4()) // an IPv6 wildcard socket also accepts IPv4
+		if err == nil && (wildcard || at.Addr() == own) {
+			return at.Port()
+		}
+	}
+	return 0
 }
 
 // Notices describes failures of UDP and the portmapper.

@@ -69,6 +69,7 @@ type testCluster struct {
 	addresses  map[string][]netip.Addr // of each pool
 	voters     [][]cluster.NodeID      // of each group, when all groups last had their voters
 	clients    *memnet.Host
+	intruder   *memnet.Host // may be nil
 	load       *workload
 	background sync.WaitGroup // crashed nodes that are shutting down
 }

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -34,6 +35,8 @@ var degradations = []degradation{
 	{name: "slow-node", begin: func(m *machine) { m.c.isolate(m, memnet.Slow) }},
 	{name: "slow-all", begin: func(m *machine) { m.c.slowAllLinks() }},
 	{name: "no-clients", observedWithOthers: true, begin: func(m *machine) { m.setClientLink(memnet.Lose) }},
+	{name: "filtered-port", begin: (*machine).filterPort},
+	{name: "taken-address", begin: (*machine).loseAddress},
 	{name: "clock-ahead", begin: func(m *machine) { m.stepClock(clockStep) }},
 	{name: "clock-behind", begin: func(m *machine) { m.stepClock(-clockStep) }},
 	{name: "erring-store", begin: (*machine).errForAWhile, needsHealth: true},
@@ -72,6 +75,7 @@ func (c *testCluster) degradeAtRandom(m *machine, healthy bool) {
 // endDegradations ends those that repairLinks does not. The product may not have reset the
 // connections that they left silent, so the clients' own timeout does.
 func (c *testCluster) endDegradations() {
+	c.endAddressFaults()
 	for _, m := range c.machines {
 		m.logHang.release()
 		m.releaseDisks()
@@ -130,7 +134,9 @@ func (m *machine) setClientLink(f memnet.Fault) {
 	}
 }
 
-func (m *machine) reachesClients() bool { return m.c.lan.Link(m.addr, clientAddr) == memnet.Working }
+func (m *machine) reachesClients() bool {
+	return m.c.lan.Link(m.addr, clientAddr) == memnet.Working && !m.c.lan.Filters(clientAddr, netip.AddrPortFrom(m.addr, nfsPort))
+}
 
 // A diskSet is some of a machine's two disks.
 type diskSet int

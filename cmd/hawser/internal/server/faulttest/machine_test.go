@@ -104,9 +104,9 @@ func (m *machine) start() {
 	host := node.Host{Network: m.host, Device: device{m.host}, Stores: m.store, WriteFault: m.data.write, Verbs: &m.rdma}
 	host.ProbeClient = func(context.Context, netip.AddrPort, netip.Addr) (bool, error) { return true, nil }
 	host.States = m.states
-	host.ProbeNode = m.probeNode
 	host.Machine = &m.speed
 	m.host.SetSpeed(m.speed.get())
+	host.ClientSide = m.newClientSide()
 	host.NotifyClient = func(ctx context.Context, server, client netip.Addr, recovery uint64) error {
 		if vanishedHosts.Contains(client) {
 			wait.Sleep(ctx, nfsd.VanishedHostDelay)

@@ -1,9 +1,6 @@
 package node
 
 import (
-	"context"
-	"net/netip"
-
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -42,8 +39,8 @@ type Host struct {
 	ProbeClient failover.Prober
 	// NotifyClient replaces the call that tells an NFSv3 client of a recovery.
 	NotifyClient failover.Notifier
-	// ProbeNode replaces the packets with which a node probes another over the clients' network. It is used with Device.
-	ProbeNode func(ctx context.Context, local, remote netip.AddrPort) (bool, error)
+	// ClientSide replaces the packets with which a node checks another over the clients' network. It is used with Device.
+	ClientSide ClientSide
 	// OnApply sees each command that the node applies, with its result.
 	OnApply func(cluster.GroupID, cluster.Entry, []byte)
 	// InitialLevel replaces the feature level of a cluster that the node creates, so that a test can upgrade it.

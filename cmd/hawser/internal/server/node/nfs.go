@@ -65,7 +65,7 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	}
 	server = nfsd.Config{
 		Listen: n.conf.Listen.NFS, Security: sec, Hold: n.beside.Hold, Portmapper: n.portmapper && nc.Portmapper && n.servesVersion("3"),
-		RDMA: n.conf.Listen.RDMA, RDMAMemory: int(nc.RDMAMemory), Verbs: n.host.Verbs,
+		Name: n.probeName, RDMA: n.conf.Listen.RDMA, RDMAMemory: int(nc.RDMAMemory), Verbs: n.host.Verbs,
 		MaxConns: nc.MaxConnections, MaxInFlight: nc.MaxRequests, RequestMemory: int(nc.MaxRequestMem), Logger: n.log,
 	}
 	if n.host.Network != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -96,6 +97,7 @@ type Node struct {
 	checkRestart func(context.Context) error // may be nil
 	serving      servingRun
 	lostLocks    *lostlocks.Reporter
+	probeName    string // see clientnet.Machine.Name
 
 	settings    atomic.Pointer[conf.Config] // conf with the changes of the reloads
 	setLogLevel func(string)                // may be nil
@@ -165,7 +167,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if n.role("nfs") {
 		nfsAddr = strings.Join(c.Listen.NFS, ",")
 	}
-	n.hook = n.newHook()
+	n.hook, n.probeName = n.newHook(), rand.Text()
 	n.lostLocks = lostlocks.NewReporter(log)
 	n.member, err = member.Start(member.Config{
 		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,

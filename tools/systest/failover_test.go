@@ -143,15 +143,15 @@ var disruptions = []disruption{
 // TestFailover disrupts the node that serves a client's floating address while
 // the client does all kinds of work. No call fails, nothing is executed twice
 // or not at all, no lock is held by two, and another client on another
-// address is not disturbed. The gate runs only the first disruption.
+// address is not disturbed. All machines have stateful firewalls. The gate runs only the first disruption.
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, 2)
+	c := startFirewalledCluster(t, 3, 2, nodeConfig)
 	_, work := c.workProgram()
 	for i := range 3 {
 		c.must(1, "address", "add", floating(i)+"/24")
 	}
-	a, b := c.client(1, "1G"), c.client(2, "512M")
+	a, b := c.firewalledClient(1, "1G"), c.firewalledClient(2, "512M")
 	entries := testtier.Pick(1_000, 5_000)
 	if testtier.Soak() {
 		entries = 100_000

@@ -74,10 +74,10 @@ func TestSickNode(t *testing.T) {
 	var disks []dataDisk
 	// As by default, the blob store shares the disk of node.data.
 	config := strings.Replace(nodeConfig, "%[2]s/disk", "%[2]s/data/disk", 1)
-	c := startClusterOf(t, 3, 2, config, func(dir string) { disks = append(disks, mountDataDisk(t, filepath.Join(dir, "data"))) })
+	c := startFirewalledCluster(t, 3, 2, config, func(dir string) { disks = append(disks, mountDataDisk(t, filepath.Join(dir, "data"))) })
 	address := floating(0)
 	c.must(1, "address", "add", address+"/24")
-	writer, reader := c.client(1, "256M"), c.client(2, "256M")
+	writer, reader := c.firewalledClient(1, "256M"), c.firewalledClient(2, "256M")
 	writer.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs", address))
 	for round, x := range testtier.Slice(t, 1, []struct {
 		cause           string

@@ -64,12 +64,12 @@ func TestStalls(t *testing.T) {
 	others, _ := strconv.Atoi(os.Getenv("HAWSER_SESSIONS"))
 	files, _ := strconv.Atoi(os.Getenv("HAWSER_FILES"))
 	only := os.Getenv("HAWSER_FAULT")
-	c := startCluster(t, 3, 2)
+	c := startFirewalledCluster(t, 3, 2, nodeConfig)
 	here, work := c.workProgram()
 	for i := range 2 {
 		c.must(1, "address", "add", floating(i)+"/24")
 	}
-	a, b := c.client(1, "1G"), c.client(2, "512M")
+	a, b := c.firewalledClient(1, "1G"), c.firewalledClient(2, "512M")
 	c.server(floating(0))
 	a.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs", floating(0)))
 	b.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs; mkdir /mnt/nfs/main/sessions", floating(1)))

@@ -167,7 +167,20 @@ func (n *Node) UncheckedAddresses() (reasons []string) {
 	for _, p := range n.health.uncheckedAddresses(false) {
 		reasons = append(reasons, p.Text)
 	}
+	if n.health.lacksNetworkToCheck() {
+		reasons = append(reasons, "the check that clients can use this node's NFS port is off: its pool has no floating address")
+	}
 	return reasons
+}
+
+// lacksNetworkToCheck reports whether other front-ends could call this one, if a floating address named the clients' network.
+func (hc *health) lacksNetworkToCheck() bool {
+	r, err := hc.groups.Registry()
+	if err != nil || hc.clients == nil || !hc.cfg.Roles.Has(registry.RoleNFS) {
+		return false
+	}
+	scope := clientScope(r, hc.cfg.Self)
+	return len(scope.Floating) == 0 && scope.FrontEnds > 0
 }
 
 // uncheckedAddresses returns either the gaps in the check of this node's addresses that are warnings, or the others.

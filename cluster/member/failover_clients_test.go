@@ -32,6 +32,32 @@ func withCable(unplugged *atomic.Value) func(*Config) {
 	}
 }
 
+// TestPortsUncheckedWithoutAddress forms a cluster without a floating address. Each node must say that its NFS port is
+// not checked, without making that a problem, until an address is added. A single node must say nothing.
+func TestPortsUncheckedWithoutAddress(t *testing.T) {
+	says := func(n *testNode) bool {
+		return strings.Contains(strings.Join(n.UncheckedAddresses(), "\n"), "its pool has no floating address")
+	}
+	t.Run("single", simulated(func(t *testing.T) {
+		if n := votingCluster(t, 1, oneCopy, withCable(new(atomic.Value)))[0]; says(n) {
+			t.Errorf("a single node reports %q", n.UncheckedAddresses())
+		}
+	}))
+	t.Run("three", simulated(func(t *testing.T) {
+		nodes := votingCluster(t, 3, oneCopy, withCable(new(atomic.Value)))
+		for _, n := range nodes {
+			attach(t, n)
+			eventually(t, "the node says that the check is off", func() bool { return says(n) })
+		}
+		eventually(t, "all is well", func() bool { return allWell(nodes) })
+		_, err := nodes[0].AddAddress(within(t, time.Minute), "10.0.0.50/24", "", "")
+		succeed(t, err)
+		for _, n := range nodes {
+			eventually(t, "the node no longer misses an address", func() bool { return !says(n) })
+		}
+	}))
+}
+
 // TestAddressLeavesUnpluggedNode unplugs the home of an address. The address must leave, by force if the
 // handoff fails. Every node must name the cause, and none may count on that node or move the address back.
 func TestAddressLeavesUnpluggedNode(t *testing.T) {

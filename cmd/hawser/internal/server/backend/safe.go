@@ -89,12 +89,25 @@ func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
 		})
 		switch own, _ := p.node(string(node)); {
 		case len(others) == 0:
-			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: every other front-end is down or drained", i.Address))
+			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: %s", i.Address, p.whyNoFrontEnd(i.Pool, up)))
 		case servesRDMA(own) && !slices.ContainsFunc(others, servesRDMA):
 			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable over RDMA, which no other front-end serves: if it has no such clients, run `hawser address drain %s`", i.Address, node))
 		}
 	}
 	return reasons
+}
+
+// whyNoFrontEnd says why none of the nodes that would stay up can take an address of a pool. It names a node
+// that looks healthy, because health no longer reports an address that has failed there and has moved.
+func (p *clusterState) whyNoFrontEnd(pool string, up map[cluster.NodeID]bool) string {
+	const cause = "every other front-end is down or drained"
+	for _, x := range p.status.Nodes {
+		if up[x.ID] && !x.Draining && x.Pool == pool && x.NFSAddr != "" {
+			return fmt.Sprintf("%s, or unusable for clients: see `hawser health`; "+
+				"if an address has failed on node %s and that is repaired, move it back with `hawser address move`", cause, x.ID)
+		}
+	}
+	return cause
 }
 
 // lostQuorums describes the groups that would lose their quorum without a node, given the nodes that would

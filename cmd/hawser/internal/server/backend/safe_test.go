@@ -74,6 +74,21 @@ func TestSafeCountsOnlyWorkingNodes(t *testing.T) {
 	}
 }
 
+// TestSafeNamesUnusableFrontEnd stops a node whose only alternative does not count as a front-end. The reason must
+// name that node and the remedy if it is up, because health may report nothing.
+func TestSafeNamesUnusableFrontEnd(t *testing.T) {
+	for state, named := range map[string]bool{"up": true, "down": false} {
+		p := &clusterState{cutOff: func(cluster.NodeID) []cluster.NodeID { return nil }, status: member.Status{
+			Nodes:      []member.NodeStatus{{ID: "a", State: "up", FrontEnd: true}, {ID: "b", State: state, NFSAddr: ":2049"}},
+			Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "a"}},
+		}}
+		got := p.without("a")
+		if len(got) != 1 || strings.Contains(got[0], "on node b and that is repaired, move it back") != named {
+			t.Errorf("with node b %s: got %q", state, got)
+		}
+	}
+}
+
 // TestSafeGivesEachReasonOnce stops a node while another is down. The groups with the same voters must share one reason.
 func TestSafeGivesEachReasonOnce(t *testing.T) {
 	three := []member.MemberStatus{{Node: "a", Voter: true}, {Node: "b", Voter: true}, {Node: "c", Voter: true}}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member/internal/progress"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/leaseclock"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -35,6 +36,7 @@ type health struct {
 	outranked time.Time     // when this node began to hold addresses that belong elsewhere; for run only
 
 	unknownVolumes atomic.Pointer[[]cluster.VolumeID] // see findings; set by the keeper
+	progress       progress.History
 
 	mu    sync.RWMutex
 	table table // from the latest reply of the leader of group 0
@@ -188,6 +190,7 @@ func (hc *health) beat() heartbeat {
 			b.Leaderless = append(b.Leaderless, v.Info.ID)
 		}
 	}
+	hc.progress.Record(time.Now(), b.Applied)
 	return b
 }
 

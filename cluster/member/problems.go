@@ -211,13 +211,16 @@ func leaderUnknownToSickNode(self cluster.NodeID, id cluster.GroupID) problem.Pr
 	return p
 }
 
+// lag reports the replicas of a group that lack entries which this node has had for some time.
 func (d *diagnosis) lag(g GroupStatus) {
+	earlier := d.n.health.progress.Earlier(g.ID)
 	for _, m := range g.Members {
+		late := d.t.Applied[m.Node][g.ID]+caughtUp < earlier
 		switch lag, runs := d.t.lag(m.Node, g.ID, g.Applied); {
 		case !d.t.Up[m.Node], d.n.monitor.cause(m.Node) != "":
 		case !runs:
 			d.Add(problem.ReplicaBehind, string(m.Node), "node %s has not started group %d yet", m.Node, g.ID)
-		case lag > caughtUp:
+		case lag > caughtUp && late:
 			d.Add(problem.ReplicaBehind, string(m.Node), "node %s is %d entries behind in group %d and is catching up", m.Node, lag, g.ID)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
 	"sync"
@@ -39,6 +40,10 @@ const (
 	connsAgain   = 2 * time.Second        // an unchanged list is resent after this, in case a node restarted
 	connsTimeout = time.Second
 )
+
+// finalConns is the version of a list in a process-exit notice. Such a list adds to the known one, because the watchdog
+// holds no connection from before its own start, and none beyond its limit of open files.
+const finalConns = math.MaxUint64
 
 // connTable holds the client addresses of each identity's connections, and which version was
 // sent to each node. It is soft state: a node that takes over an identity uses it to wake the
@@ -81,7 +86,8 @@ type connsRequest struct {
 
 // receive stores another node's list, unless a newer one is known.
 func (c *connTable) receive(q connsRequest) {
-	if _, err := unpackConns(q.Packed); err != nil {
+	conns, err := unpackConns(q.Packed)
+	if err != nil {
 		return
 	}
 	c.mu.Lock()
@@ -89,6 +95,12 @@ func (c *connTable) receive(q connsRequest) {
 	old := c.lists[q.ID]
 	if q.Epoch < old.epoch || q.Epoch == old.epoch && (old.own || q.Version < old.version) {
 		return
+	}
+	if q.Version == finalConns && q.Epoch == old.epoch {
+		known, _ := unpackConns(old.packed) // the table has only valid lists
+		conns = append(conns, known...)
+		slices.SortFunc(conns, netip.AddrPort.Compare)
+		q.Packed = packConns(slices.Compact(conns))
 	}
 	c.set(q.ID, connList{epoch: q.Epoch, version: q.Version, packed: q.Packed})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -25,6 +26,26 @@ type Obituary struct {
 	// Dir is the node's data directory. The sender reads its credentials there, since
 	// the cluster may have been secured after the notice was written.
 	Dir string `json:"dir,omitempty"`
+	// Floating lists the node's floating addresses; see AddConn.
+	Floating []LastConns `json:"floating,omitempty"`
+}
+
+// LastConns holds the connections that a floating address had when its node's process exited.
+type LastConns struct {
+	Addr     netip.Addr         `json:"addr"`
+	Identity cluster.IdentityID `json:"identity"`
+	Epoch    uint32             `json:"epoch"`
+	Clients  []netip.AddrPort   `json:"clients,omitempty"`
+}
+
+// AddConn adds a client's connection to a floating address to the notice. The other nodes do not know the
+// connections of the process's last half second, and could not wake those clients.
+func (o *Obituary) AddConn(local netip.Addr, client netip.AddrPort) {
+	for i := range o.Floating {
+		if f := &o.Floating[i]; f.Addr == local.Unmap().WithZone("") {
+			f.Clients = append(f.Clients, client)
+		}
+	}
 }
 
 // Obituary returns the process-exit notice for a watchdog to send when this process has
@@ -36,6 +57,11 @@ func (n *Node) Obituary() Obituary {
 		for _, node := range r.Nodes() {
 			if node.ID != n.cfg.Self && node.State != registry.NodeRemoved {
 				o.Peers = append(o.Peers, node.PeerAddr)
+			}
+		}
+		for _, i := range r.Identities() {
+			if i.Floating() && i.Node == n.cfg.Self {
+				o.Floating = append(o.Floating, LastConns{Addr: i.Addr.Addr(), Identity: i.ID, Epoch: i.Epoch})
 			}
 		}
 	}
@@ -78,6 +104,16 @@ func (o *Obituary) credentials() (peer.Security, error) {
 	}
 }
 
+// connLists returns the final list of each address.
+func (o *Obituary) connLists() (lists []connsRequest) {
+	for _, f := range o.Floating {
+		if len(f.Clients) > 0 {
+			lists = append(lists, connsRequest{ID: f.Identity, Epoch: f.Epoch, Version: finalConns, Packed: packConns(f.Clients)})
+		}
+	}
+	return lists
+}
+
 func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 	// Without credentials, an open cluster still accepts the notice; a secure one refuses the
 	// connection.
@@ -87,10 +123,14 @@ func (o *Obituary) send(ctx context.Context, network peer.Network) error {
 		return err
 	}
 	q := request{Ended: &endedRequest{o.Node, o.Process}}
+	lists := o.connLists()
 	ctx, known := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	for _, addr := range o.Peers {
 		wg.Go(func() {
+			for _, list := range lists {
+				_, _ = askFrom(ctx, nil, e, addr, request{Conns: &list}) // a failure only delays the newest clients
+			}
 			for again := true; again; again = wait.Sleep(ctx, exitNoticeEvery) {
 				if a, err := askFrom(ctx, nil, e, addr, q); err == nil && a.Done {
 					known(errKnown)

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -64,9 +66,17 @@ func testObituary(t *testing.T) {
 	if got := leader.over(n.Self()); got != "" {
 		t.Errorf("the leader was told of an earlier process, and takes %q for ended", got)
 	}
+	older, newest := netip.MustParseAddrPort("10.0.0.101:700"), netip.MustParseAddrPort("10.0.0.102:800")
+	n.SetConns(i.ID, []netip.AddrPort{older})
+	eventually(t, "the leader knows the older connection", func() bool { return len(leader.Conns(i.ID)) == 1 })
 	o := n.Obituary()
+	o.AddConn(netip.MustParseAddr("::ffff:10.0.0.50"), newest)
+	o.AddConn(netip.MustParseAddr("10.0.0.51"), netip.MustParseAddrPort("10.0.0.103:900"))
 	if err := o.send(ctx, testNetwork); err != nil {
 		t.Fatal(err)
+	}
+	if got, want := leader.Conns(i.ID), []netip.AddrPort{older, newest}; !slices.Equal(got, want) {
+		t.Errorf("the leader knows the connections %v, want %v", got, want)
 	}
 	eventually(t, "another one serves the address", func() bool {
 		now := leader.identity(t, i.ID)

@@ -10,7 +10,8 @@
 // server's latest Orders. The kernel closes the server's end of the socket between them only
 // once the server has fully exited. The watchdog then removes the addresses and closes the
 // connections, which no client can notice without the address. Finally it sends the process-exit
-// notice, so that the other nodes need not wait for health.takeover_after.
+// notice, so that the other nodes need not wait for health.takeover_after. The notice lists the
+// connections, so that the next node can also wake the clients that have only just connected.
 //
 // If the watchdog dies before or with the server, failover works as it does without one.
 package watchdog

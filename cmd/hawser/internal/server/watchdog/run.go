@@ -67,10 +67,23 @@ func Run(d Duties, log *slog.Logger) error {
 	}
 	faults := []error{d.TakeOff(orders.Addresses)}
 	for _, fd := range held {
+		orders.Obituary.AddConn(endOf(fd, unix.Getsockname).Addr(), endOf(fd, unix.Getpeername))
 		_ = unix.Close(fd)
 	}
 	log.Warn("server exited unexpectedly", "connections", len(held), "addresses", orders.Addresses)
 	return errors.Join(append(faults, d.Tell(orders.Obituary))...)
+}
+
+// endOf returns one end of a connection, or the zero value if the connection has been reset.
+func endOf(fd int, name func(int) (unix.Sockaddr, error)) netip.AddrPort {
+	end, _ := name(fd)
+	switch end := end.(type) {
+	case *unix.SockaddrInet4:
+		return netip.AddrPortFrom(netip.AddrFrom4(end.Addr), uint16(end.Port))
+	case *unix.SockaddrInet6:
+		return netip.AddrPortFrom(netip.AddrFrom16(end.Addr), uint16(end.Port))
+	}
+	return netip.AddrPort{}
 }
 
 // received returns the file descriptor that accompanied a message.

@@ -51,14 +51,17 @@ func beSentinel(dir string) error {
 				return err
 			})
 		},
-		Tell: func(o member.Obituary) error { return note("told", string(o.Node)) },
+		Tell: func(o member.Obituary) error {
+			return errors.Join(note("clients", fmt.Sprint(o.Floating[0].Clients)), note("told", string(o.Node)))
+		},
 	}, slog.New(slog.DiscardHandler))
 }
 
 // beServer serves one connection: it answers each letter, and does what it says.
 func beServer(string) error {
 	s := New(slog.New(slog.DiscardHandler), os.Args[0], "sentinel")
-	orders := Orders{Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.50/24")}, Obituary: member.Obituary{Node: "n1"}}
+	notice := member.Obituary{Node: "n1", Floating: []member.LastConns{{Addr: netip.MustParseAddr("127.0.0.1")}}}
+	orders := Orders{Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.50/24")}, Obituary: notice}
 	s.Instruct(orders)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -178,7 +181,7 @@ func (r *rig) noted(name, want string) {
 	})
 }
 
-// TestKilled: a client does not hear of its server's end while the address is on.
+// TestKilled kills a server. Its client must not hear of that while the address is on, and the notice must list the connection.
 func TestKilled(t *testing.T) {
 	for name, before := range map[string]string{"at once": "", "with a second sentinel": "l"} {
 		t.Run(name, func(t *testing.T) {
@@ -198,6 +201,9 @@ func TestKilled(t *testing.T) {
 			r.allow()
 			if !r.over(testtier.Guard) {
 				t.Error("the connection stays open")
+			}
+			if before == "" {
+				r.noted("clients", "["+r.conn.LocalAddr().String()+"]")
 			}
 			r.noted("told", "n1")
 		})

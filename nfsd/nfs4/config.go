@@ -64,6 +64,9 @@ type Config struct {
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
 	// and otherwise nil.
 	Opens [][]byte
+	// Floating says that the identity's address has come from another node, so that its clients may not
+	// know that their connections are gone. Their leases then last until they would have found out.
+	Floating bool
 	// Valid reports whether this node holds its serving lease. Replies are held back while it
 	// does not. If Valid is nil, they never are.
 	Valid func() bool
@@ -291,6 +294,7 @@ func New(cfg Config) (*Program, error) {
 			MaxRequest: size, MaxResponse: size, MaxCached: maxCached,
 			MaxOps: uint32(cfg.MaxOps), MaxRequests: uint32(cfg.MaxSlots),
 		},
+		Reconnect:      cluster.Time(cfg.shortestLease()),
 		MaxClients:     cfg.MaxClients,
 		MaxSessions:    cfg.MaxSessions,
 		MaxHoldings:    cfg.MaxHoldings,

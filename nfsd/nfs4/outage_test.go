@@ -61,3 +61,28 @@ func TestFreezeExpiresNoClient(t *testing.T) {
 		}
 	})
 }
+
+// TestUnwokenClientKeepsLease takes a floating address over. One client renews its lease once and falls silent, as Linux does
+// while a request waits on a dead connection. It must keep its lease until its keepalive has had time, unlike a new client.
+func TestUnwokenClientKeepsLease(t *testing.T) {
+	for lease, kept := range map[time.Duration]time.Duration{10 * time.Second: 90 * time.Second, 5 * time.Minute: 330 * time.Second} {
+		w := newWorld(t)
+		unwoken := w.r.newSession("unwoken")
+		w.fnc.die()
+		r := newRig(t, func(c *Config) {
+			w.join(c)
+			c.Floating, c.Lease = true, lease
+		})
+		newcomer := r.newSession("newcomer")
+		r.advance(3 * time.Second)
+		r.p.state.Client(unwoken.clientID).Renew(r.p.cfg.Now())
+		r.advance(kept - 4*time.Second)
+		if r.p.ExpireClient(t.Context(), unwoken.clientID) || !r.p.ExpireClient(t.Context(), newcomer.clientID) {
+			t.Errorf("with a lease of %v, the wrong client has expired", lease)
+		}
+		r.advance(time.Second)
+		if !r.p.ExpireClient(t.Context(), unwoken.clientID) {
+			t.Errorf("with a lease of %v, the silent client has not expired after %v", lease, kept)
+		}
+	}
+}

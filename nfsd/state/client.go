@@ -173,7 +173,8 @@ func (c *Client) Loaded() bool { return c.loaded }
 
 // lapsed reports whether the client's lease has ended.
 func (m *Manager) lapsed(c *Client, now cluster.Time) bool {
-	return m.silence(c, now) > m.cfg.Lease && !c.isExcused(now)
+	reconnecting := c.loaded && now < c.loadedAt+m.cfg.Reconnect
+	return m.silence(c, now) > m.cfg.Lease && !c.isExcused(now) && !reconnecting
 }
 
 // silence returns for how long the client has failed to renew its lease.

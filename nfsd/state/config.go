@@ -26,6 +26,8 @@ type Config struct {
 	// Courtesy is how long, in nanoseconds, a client keeps its state after its lease has ended,
 	// provided that nothing conflicts with that state.
 	Courtesy cluster.Time
+	// Reconnect is how long, in nanoseconds, the lease of a client that was taken over lasts at least.
+	Reconnect cluster.Time
 	// Fore holds the upper limits for a session's fore channel.
 	Fore ChannelAttrs
 	// MaxClients (at most 65535) and MaxSessions (of one client) bound the tables.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -232,6 +233,7 @@ func (q *queue) keepWriting() {
 		case <-q.stopping:
 			stop = true
 		}
+		runtime.Gosched() // one Raft commit completes many requests at once, and their records should share a write
 		b, marked := q.begin(spare[:0])
 		if len(b.lines) == 0 {
 			continue

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -44,7 +45,8 @@ func TestChangedTable(t *testing.T) {
 // the rate otherwise. A run that lacks a workload has no chart.
 func TestMeasuredChart(t *testing.T) {
 	var lines string
-	for _, w := range workloads {
+	measured := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return w.measured == "" })
+	for _, w := range measured {
 		value := 4.0
 		if w.label == "mkdir" {
 			value = 0.25
@@ -59,7 +61,7 @@ func TestMeasuredChart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, count := range map[string]int{`mkdir</text><rect x="290.0"`: 1, `<rect x="555.0"`: len(workloads) - 1, `width="265.0"`: len(workloads), ">0.25<": 1} {
+	for want, count := range map[string]int{`mkdir</text><rect x="290.0"`: 1, `<rect x="555.0"`: len(measured) - 1, `width="265.0"`: len(measured), ">0.25<": 1} {
 		if got := strings.Count(svg, want); got != count {
 			t.Errorf("the chart has %s %d times, want %d:\n%s", want, got, count, svg)
 		}
@@ -67,5 +69,31 @@ func TestMeasuredChart(t *testing.T) {
 	_, withoutFirst, _ := strings.Cut(lines, "\n")
 	if _, err := measuredRatios(withoutFirst); err == nil {
 		t.Error("a run without its first workload is accepted")
+	}
+}
+
+// TestReadmeCountsTheBars checks the README's summary of the chart. A difference under 20% counts as level.
+func TestReadmeCountsTheBars(t *testing.T) {
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ratios, err := publishedRatios(string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	faster, slower := 0, 0
+	for _, r := range ratios {
+		switch {
+		case r.value >= 1.2:
+			faster++
+		case r.value <= 0.8:
+			slower++
+		}
+	}
+	want := fmt.Sprintf("faster in %d of these %d tests, level in %d, and slower in %d.", faster, len(ratios), len(ratios)-faster-slower, slower)
+	readme, err := os.ReadFile("../../README.md")
+	if err != nil || !strings.Contains(string(readme), want) {
+		t.Errorf("README.md does not say that Hawser is %q (%v)", want, err)
 	}
 }

@@ -11,16 +11,18 @@ import (
 type workload struct {
 	group, label string
 	published    string // words of its row in the manual
-	measured     string // its test and its name there, without "TestAgainst"
+	measured     string // its test and its name there, without "TestAgainst"; empty if `make compare` does not measure it
 }
 
 const (
 	jobs   = "16 jobs without a client cache"
 	epochs = "Kernel client, a sealed dataset"
 	serial = "Kernel client, one thread"
+	ior    = "IOR, two kernel clients"
+	mdtest = "mdtest, two kernel clients"
 )
 
-// workloads has the order of the manual's table.
+// workloads has the order of the manual's tables.
 var workloads = []workload{
 	{jobs, "stat", "`stat`", "Peers/cluster/stat"},
 	{jobs, "read small files", "`small-read`", "Peers/cluster/small-read"},
@@ -39,6 +41,17 @@ var workloads = []workload{
 	{serial, "create a 4 KiB file", "create", "CephFSChanges/serial/create"},
 	{serial, "unpack a source tree", "untar", "CephFSChanges/tree/files of untar"},
 	{serial, "write 256 MiB with fsync", "256 MiB", "CephFSChanges/write/MiB written with fsync"},
+	{ior, "easy: write", "`ior-easy`: write", ""},
+	{ior, "easy: read", "read", ""},
+	{ior, "hard: write", "`ior-hard`: write", ""},
+	{ior, "hard: read", "read", ""},
+	{mdtest, "easy: create", "`mdtest-easy`: write", ""},
+	{mdtest, "easy: stat", "stat", ""},
+	{mdtest, "easy: delete", "delete", ""},
+	{mdtest, "hard: create", "`mdtest-hard`: write", ""},
+	{mdtest, "hard: stat", "stat", ""},
+	{mdtest, "hard: read", "read", ""},
+	{mdtest, "hard: delete", "delete", ""},
 }
 
 // A ratio is Hawser's rate divided by that of CephFS.
@@ -52,7 +65,7 @@ func parseRatio(w workload, text string) (ratio, error) {
 	text = strings.Trim(text, " *")
 	value, err := strconv.ParseFloat(text, 64)
 	if err != nil || !(value > 0) || math.IsInf(value, 0) {
-		return ratio{}, fmt.Errorf("the ratio of %q is %q, but must be a positive number", w.measured, text)
+		return ratio{}, fmt.Errorf("the ratio of %q is %q, but must be a positive number", w.group+": "+w.label, text)
 	}
 	return ratio{w, text, value}, nil
 }
@@ -65,6 +78,9 @@ func measuredRatios(lines string) (ratios []ratio, _ error) {
 		texts[name] = text
 	}
 	for _, w := range workloads {
+		if w.measured == "" {
+			continue
+		}
 		r, err := parseRatio(w, texts["TestAgainst"+w.measured])
 		if err != nil {
 			return nil, err
@@ -74,12 +90,15 @@ func measuredRatios(lines string) (ratios []ratio, _ error) {
 	return ratios, nil
 }
 
-// publishedRatios parses the first table of the manual's page that compares with CephFS. Semicolons
+// publishedRatios parses the tables of the manual's page that compare with CephFS. Semicolons
 // separate the workloads of a row, and their ratios.
 func publishedRatios(page string) (ratios []ratio, _ error) {
-	_, table, _ := strings.Cut(page, "| Hawser / CephFS |\n|---|---|---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for row := range strings.Lines(table) {
+	var rows strings.Builder
+	for _, text := range strings.Split(page, "| Hawser / CephFS |\n|---|---|---|\n")[1:] {
+		table, _, _ := strings.Cut(text, "\n\n")
+		rows.WriteString(table + "\n")
+	}
+	for row := range strings.Lines(rows.String()) {
 		cells := strings.Split(strings.Trim(row, "|\n"), "|")
 		names, texts := strings.Split(cells[0], ";"), strings.Split(cells[len(cells)-1], ";")
 		if len(names) != len(texts) {

@@ -21,7 +21,7 @@ type Forecast struct {
 // NewForecast returns the forecast for the tree at a path in the volume.
 func NewForecast(v volume.View, tree string) *Forecast {
 	rules := slices.DeleteFunc(All(v), func(r Record) bool { return r.reachOf(tree) == reachesNone })
-	return &Forecast{view: v, tree: tree, rules: rules, recorded: readsRecordedSince(v)}
+	return &Forecast{view: v, tree: tree, rules: rules, recorded: writableSince(v)}
 }
 
 // Any reports whether a rule covers some part of the tree.

@@ -84,7 +84,7 @@ func purgeMatches(pattern, name string) bool {
 func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Duration) (idle []IdleFile) {
 	p.refreshLocal()
 	others := slices.DeleteFunc(slices.Clone(p.rules), func(r Record) bool { return !r.scope().mayClaim(p.scope()) })
-	recorded, horizon := readsRecordedSince(p.view), timeOf(p.now).Add(within)
+	recorded, horizon := writableSince(p.view), timeOf(p.now).Add(within)
 	for i := range files {
 		a := &files[i].Attr
 		due := p.dueAt(a, recorded)
@@ -105,17 +105,17 @@ func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Durati
 	return idle
 }
 
-// dueAt returns when a file reaches the age of a purge rule. recorded is the result of readsRecordedSince.
+// dueAt returns when a file reaches the age of a purge rule. recorded is the result of writableSince.
 func (s *Spec) dueAt(a *cluster.Attr, recorded cluster.Time) time.Time {
 	return timeOf(max(volume.LastUse(a), recorded)).Add(s.PurgeAfter)
 }
 
 func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
 
-// readsRecordedSince returns when a volume that was filled from backups became writable. Its files
+// writableSince returns when a volume that was filled from backups became writable. Its files
 // have the times of their source, whose reads a backup does not carry. For any other volume, it
 // returns the time of creation.
-func readsRecordedSince(v volume.View) (since cluster.Time) {
+func writableSince(v volume.View) (since cluster.Time) {
 	_, since = v.Identity()
 	for _, j := range v.Jobs(backup.TypeRestore) {
 		since = max(since, j.Updated)

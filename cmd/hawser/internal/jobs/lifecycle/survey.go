@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -32,6 +33,7 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 		return nil, err
 	}
 	imported := c.imported()
+	since := max(c.run.Job().Created, writableSince(c.view))
 	for i := range m.Objects {
 		o := &m.Objects[i]
 		info, exists := existing[o.Key]
@@ -48,14 +50,22 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 				return nil, err
 			}
 			o.File, o.Version = 0, 0
-		case was.Version != o.Version && o.ctime < c.run.Job().Created:
-			// The file has not changed in this rule's time, so it may come from a backup that is older than the object.
+		case was.Version != o.Version && mayPrecede(o, &was, since):
 			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
 			}
 		}
 	}
 	return stored, nil
+}
+
+// mayPrecede reports whether a file can be older than the object that was written for it, which may then be
+// the only copy of the newer data. since is when the rule began to watch the file in a writable volume.
+//
+// A recovery from an older replica takes the file back to a lower version. A backup restores the file with a
+// version that says nothing, but with its old ctime. A rollback needs no check, because it creates a new file.
+func mayPrecede(file, recorded *object, since cluster.Time) bool {
+	return file.Version < recorded.Version || file.ctime < since
 }
 
 // requireEqual returns errTaken unless an object equals its file.

@@ -119,6 +119,15 @@ func TestExtractResumesAfterEachCommand(t *testing.T) {
 	}
 }
 
+// TestExtractFollowsNoSymbolicLink asks for a file through a link to its directory. That path must not be found.
+func TestExtractFollowsNoSymbolicLink(t *testing.T) {
+	s := newSource(t)
+	s.file("f", 1)
+	s.make(volume.Create{Dir: root, Name: "link", Type: cluster.TypeSymlink, Target: "."})
+	s.backUp()
+	wantError(t, s.beginExtract(Options{}, "link/f", "new"), "has no")
+}
+
 func TestExtractOverwritesNothing(t *testing.T) {
 	s := newSource(t)
 	s.file("f", 5000)

@@ -64,6 +64,42 @@ func TestPromotionYieldsACompleteBackup(t *testing.T) {
 	}
 }
 
+// TestRestoresOnlyRead restores a volume and a file, and follows and promotes a standby. None of them may
+// write to the destination, which another cluster can still be using.
+func TestRestoresOnlyRead(t *testing.T) {
+	s := newSource(t)
+	s.file("f", 5000)
+	want := s.backUp()
+	s.store.SetFault(func(r objtest.Request) error {
+		if r.Op == objstore.OpPut || r.Op == objstore.OpDelete {
+			t.Errorf("a restore made the request %v", r)
+		}
+		return nil
+	})
+	s.restored(1).wantTree(want)
+
+	d := s.second()
+	must(0, d.beginExtract(Options{}, "f", "copy"))
+	d.finish(TypeExtract)
+	d.wantCopy("copy", s.subtree("f"))
+
+	standby := s.mirror(Options{Follow: true})
+	standby.followTo(1)
+	must(standby.Stores.Promote(t.Context(), standby, false))
+	standby.finish(TypeRestore)
+	standby.wantTree(want)
+}
+
+// TestStandbyIsNotBackedUp asks for a backup of a standby to a new destination. That must be refused.
+func TestStandbyIsNotBackedUp(t *testing.T) {
+	s := newSource(t)
+	s.backUp()
+	d := s.mirror(Options{Follow: true})
+	d.followTo(1)
+	_, err := d.Stores.Create(t.Context(), d, Location{Name: "vault:other", Remote: 1, Path: "other/"}, Now, func(*Options) {})
+	wantError(t, err, "promote it first")
+}
+
 func TestFollowerIsReadOnly(t *testing.T) {
 	s := newSource(t).withoutCheckpoints()
 	ino := s.file("f", 5000)

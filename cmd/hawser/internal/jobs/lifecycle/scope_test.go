@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 // useGlob replaces the fixture's rule with one for a pattern of directories.
@@ -22,6 +24,34 @@ func (f *fixture) expectIn(dir, want string) {
 	f.Helper()
 	inner := &fixture{T: f.T, Volume: f.Volume, dir: f.ino(dir)}
 	inner.expect(want)
+}
+
+// TestRuleBelongsToItsPath renames the directory of a rule. The rule must leave the renamed directory alone,
+// and cover the next directory at its path.
+func TestRuleBelongsToItsPath(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a=1", "b=1")
+	renamed := f.dir
+	f.rename(cluster.RootIno, "run", "saved")
+	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
+	f.write("c=1", "d=1")
+	f.sleep(time.Hour)
+	f.run("d")
+	f.dir = renamed
+	f.expect("a b")
+}
+
+// TestNumberOfRulesIsLimited fills a volume with rules. It must refuse another, but still let a rule change.
+func TestNumberOfRulesIsLimited(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	for i := 1; i < maxRules; i++ {
+		f.check(Set(t.Context(), f, Spec{Dir: fmt.Sprint("/", i), Rule: f.spec.Rule}))
+	}
+	err := Set(t.Context(), f, Spec{Dir: "/another", Rule: f.spec.Rule})
+	if !errors.Is(err, cluster.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	f.spec.Keep = 2
+	f.check(Set(t.Context(), f, f.spec))
 }
 
 func TestOneRuleForAllRuns(t *testing.T) {

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"sync"
@@ -81,6 +82,19 @@ func TestKeepsTheFilesOfAForgottenMigration(t *testing.T) {
 	s.root = outer
 	s.migrate(Options{Delete: true}, "conflict inner")
 	s.expectNames("f", "inner", "inner/f")
+}
+
+// TestForgottenMigrationIsNotRepeated repeats the last pass of a cutover after the migration was forgotten.
+// That must be refused, because the pass would discard what clients have written since.
+func TestForgottenMigrationIsNotRepeated(t *testing.T) {
+	s := newSite(t)
+	s.write("f", 1)
+	s.migrate(Options{})
+	check(Forget(t.Context(), s, s.root))
+	err := s.begin(Options{Delete: true, Overwrite: true}, false)
+	if !errors.Is(err, cluster.EEXIST) {
+		t.Errorf("got %v, want EEXIST", err)
+	}
 }
 
 func TestSourceWithinTheDestinationIsRefused(t *testing.T) {

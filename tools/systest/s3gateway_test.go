@@ -92,7 +92,8 @@ func (c *testCluster) startGateway(i int, program, address string) *gateway {
 	// With a low limit of dirty pages, the kernel writes to the server before an upload ends.
 	g.run(testtier.Guard, "echo 65536 >/proc/sys/vm/dirty_background_bytes; install -D /mnt/host"+program+" /tmp/bin/versitygw")
 	serve, _ := c.gatewayCommands()
-	serve = strings.NewReplacer("ADDRESS", address, "HOST", g.host).Replace(serve)
+	// A mount on /mnt itself would hide the guest's /mnt/host.
+	serve = strings.NewReplacer("ADDRESS", address, "HOST", g.host, "/mnt", "/mnt/nfs").Replace(serve)
 	g.start(10*testtier.Guard, "PATH=/tmp/bin:$PATH; exec >/tmp/gateway.log 2>&1\n"+serve) // it ends with the guest
 	c.t.Cleanup(func() {
 		if c.t.Failed() {

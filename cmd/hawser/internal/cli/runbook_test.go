@@ -27,6 +27,7 @@ var drills = map[string]func(*drill){
 	"A node is down":                      drillNodeDown,
 	"A link is broken":                    drillBrokenLink,
 	"A disk failed or is missing":         drillDisks,
+	"Data lacks copies":                   drillLackingCopies,
 	"Replacing a dead node":               drillReplaceNode,
 	"A node or rack is lost permanently":  drillLostNode,
 	"A node is out of space":              drillFullNode,
@@ -181,6 +182,17 @@ func drillFullNode(d *drill) {
 	d.await(n1, "OK", "health")
 }
 
+// drillLackingCopies stops a node that has a copy of the file, which must stay readable.
+func drillLackingCopies(d *drill) {
+	d.form(3)
+	n1, n3 := d.nodes[0], d.nodes[2]
+	d.stop(n3)
+	d.await(n1, "replica sets have a member down", d.documented("hawser repair status")...)
+	d.wantFile(n1, "main")
+	d.start(n3)
+	d.repaired(d.nodes...)
+}
+
 func drillDisks(d *drill) {
 	d.form(3)
 	n := d.nodes[2]
@@ -203,7 +215,7 @@ func drillDisks(d *drill) {
 	d.awaitStatus(n, "store 3 is missing")
 	// The node reports its own disk before it knows the others' health, which the replacement needs too.
 	d.await(n, "can be stopped safely", "safe-to-stop", "n3")
-	if out := d.do(n, "hawser disk replace STORE PATH", "STORE=3", "PATH="+path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
+	if out := d.do(n, "hawser disk replace DISK PATH", "DISK=3", "PATH="+path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
 		d.Errorf("the live store is to be erased: %s", out)
 	}
 	d.awaitWell(n)
@@ -229,9 +241,9 @@ func drillDisks(d *drill) {
 		}
 	}
 	awaitOldDisk()
-	d.do(n, "hawser disk drain STORE", "STORE=4")
+	d.do(n, "hawser disk drain DISK", "DISK=4")
 	awaitOldDisk() // a record that the leader had already proposed precedes the drain
-	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove STORE", "STORE=4")...)
+	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove DISK", "DISK=4")...)
 	restart(func() { d.must(os.RemoveAll(path)) })
 	d.awaitWell(d.nodes...)
 	d.exec(n, "check", "--data")

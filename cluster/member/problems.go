@@ -132,7 +132,7 @@ func (d *diagnosis) stores() {
 		}
 	}
 	if len(d.s.Stores) > 0 && !slices.ContainsFunc(d.s.Stores, func(s StoreStatus) bool { return !s.Full }) {
-		d.Add(problem.AllStoresFull, "", "all stores are full")
+		d.Add(problem.AllStoresFull, "", "all disks are full")
 	}
 }
 

@@ -1,6 +1,9 @@
 package problem
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // PanicShownFor is how long a recovered panic remains a problem.
 const PanicShownFor = 10 * time.Minute
@@ -190,9 +193,12 @@ const (
 
 // A definition holds what all problems of a kind share. In its texts, {} stands for the subject.
 type definition struct {
+	subject string // what Problem.Subject names, if anything
+	meaning string // for the manual's list of kinds
 	outage  string // if set, the kind is critical
 	local   bool   // the outage affects only the clients of the reporting node
-	remedy  string
+	varies  bool   // some problems of the kind cause no outage, and are reported AsWarning
+	remedy  string // empty if the problem's text, or the problem that causes it, says what to do
 	runbook string // a section of the manual
 	causes  []Kind // the kinds that usually explain this one
 }
@@ -207,7 +213,7 @@ var (
 
 const (
 	fixSickNode = "Fix the cause on sick node {}; it then recovers by itself. If that will take long, stop the node so that repair can start."
-	freeSpace   = "Delete files or snapshots, or add disks. If other stores have free space, run `hawser rebalance`."
+	freeSpace   = "Delete files or snapshots, or add disks. If other disks have free space, run `hawser rebalance`."
 	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
 	fixLink     = "Check the cables, ports and load between node {} and the others named."
 	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
@@ -217,283 +223,531 @@ const (
 
 var kinds = map[Kind]definition{
 	NotMember: {
-		outage: "node {} is not an active member of a cluster", local: true, runbook: "operations.md#installing",
+		subject: "node", runbook: "operations.md#installing",
+		meaning: "The node belongs to no cluster: it has not joined one yet, was removed, or is a clone of a member.",
+		outage:  "node {} is not an active member of a cluster", local: true,
 		remedy: "Run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others.",
 	},
-	NodeDataMissing: {outage: "node {} has started without its node.data", local: true, runbook: "recovery.md#the-data-directory-is-missing", remedy: "Mount node.data on node {}, and restart its server."},
-	NotServing:      {outage: "node {} is not serving NFS", local: true, causes: []Kind{NotMember, NodeDataMissing, SelfSick, NoLeader}},
-	SelfSick:        {outage: "node {} is sick", local: true, remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
-	NodeSick:        {remedy: fixSickNode, runbook: "recovery.md#a-node-is-sick"},
+	NodeDataMissing: {
+		subject: "node", runbook: "recovery.md#the-data-directory-is-missing",
+		meaning: "The node has started without its `node.data`: that directory knows no cluster, although the disks belong to one.",
+		outage:  "node {} has started without its node.data", local: true,
+		remedy: "Mount node.data on node {}, and restart its server.",
+	},
+	NotServing: {
+		subject: "node", runbook: "recovery.md#a-part-of-a-node-does-not-work",
+		causes:  []Kind{NotMember, NodeDataMissing, SelfSick, NoLeader},
+		meaning: "The node has the role `nfs`, but serves no clients.",
+		outage:  "node {} is not serving NFS", local: true,
+	},
+	SelfSick: {
+		subject: "node", runbook: "recovery.md#a-node-is-sick",
+		meaning: "This node runs but cannot serve, usually because its `node.data` returns errors or hangs.",
+		outage:  "node {} is sick", local: true,
+		remedy: fixSickNode,
+	},
+	NodeSick: {
+		subject: "node", runbook: "recovery.md#a-node-is-sick",
+		meaning: "Another node runs but cannot serve, usually because its `node.data` returns errors or hangs.",
+		remedy:  fixSickNode,
+	},
 	NodeDown: {
-		runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
-		remedy: "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
+		subject: "node", runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
+		meaning: "The cluster has declared the node down, because it has stopped responding.",
+		remedy:  "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
 	NodeCrashing: {
-		runbook: "recovery.md#a-node-keeps-crashing",
+		subject: "node", runbook: "recovery.md#a-node-keeps-crashing",
+		meaning: "The node's server has crashed at least three times in a few minutes.",
 		remedy:  "Look for the cause in the server's log and the kernel's log on node {}. If the fix will take long, stop that node.",
 	},
 	NodeSlow: {
-		runbook: "recovery.md#a-node-or-disk-is-slow",
+		subject: "node", runbook: "recovery.md#a-node-or-disk-is-slow",
+		meaning: "The node's CPU, link or `node.data` disk is far slower than those of the other nodes.",
 		remedy:  "Check that part of node {}, and what else uses it. Until it is fixed, run `hawser address drain {}`, or stop that node.",
 	},
 	Maintenance: {
-		runbook: "operations.md#maintenance",
+		subject: "node", runbook: "operations.md#maintenance",
+		meaning: "The node is in maintenance, so the repair of its data is postponed.",
 		remedy:  "When the work is done, start node {} and run `hawser node maintenance cancel {}`.",
 	},
 	Restarting: {
-		runbook: "operations.md#restarting",
+		subject: "node", runbook: "operations.md#restarting",
+		meaning: "`hawser cluster restart` has reached the node, and has not finished with it yet.",
 		remedy:  "If `hawser cluster restart` is no longer running, continue it with `--resume`.",
 	},
-	PoweredDown:   {remedy: "Start every node.", runbook: "operations.md#powering-down"},
-	NodeCloned:    {remedy: "Stop the clone of node {}.", runbook: "recovery.md#a-data-directory-was-cloned"},
-	ReplicaBehind: {},
+	PoweredDown: {
+		runbook: "operations.md#powering-down",
+		meaning: "The cluster was stopped with `hawser cluster stop`, and waits for its remaining nodes to start.",
+		remedy:  "Start every node.",
+	},
+	NodeCloned: {
+		subject: "node", runbook: "recovery.md#a-data-directory-was-cloned",
+		meaning: "A second server is running with a copy of the node's `node.data`.",
+		remedy:  "Stop the clone of node {}.",
+	},
+	ReplicaBehind: {
+		subject: "node", runbook: "recovery.md#a-replica-is-behind",
+		meaning: "The node's replica of a Raft group lacks changes, and has yet to catch up.",
+	},
 	NodeDataShort: {
-		runbook: "recovery.md#a-node-is-out-of-space",
+		subject: "node", runbook: "recovery.md#a-node-is-out-of-space",
+		meaning: "The disk of the node's `node.data` is full or nearly full.",
 		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there, or small files and snapshots through a mount.",
 	},
 	Descriptors: {
-		runbook: "recovery.md#a-node-is-short-of-file-descriptors",
+		subject: "node", runbook: "recovery.md#a-node-is-short-of-file-descriptors",
+		meaning: "The node is short of file descriptors, so it refuses new client connections.",
 		remedy:  "Raise the limit on open files of the server on node {}, or find the clients that open so many connections.",
 	},
 	LogBlocked: {
-		runbook: "monitoring.md#the-log",
+		subject: "node", runbook: "monitoring.md#the-log",
+		meaning: "The node's log is late or has lost lines, because its reader does not keep up.",
 		remedy:  "Check the reader of the log on node {}, such as journald or the container runtime, and its disk.",
 	},
 	AccessLog: {
-		runbook: "security.md#an-incomplete-access-log",
+		subject: "node", runbook: "security.md#an-incomplete-access-log",
+		meaning: "The node's access log is late or has lost records, because its disk is slow, full or failing.",
 		remedy:  "Check the disk of audit.directory on node {}, its free space and its permissions. The log continues by itself.",
 	},
-	StuckRequests: {causes: anyOutage},
-	Component:     {},
-	CheckFailed:   {remedy: "Run `hawser doctor` on node {}.", runbook: "operations.md#doctor"},
+	StuckRequests: {
+		subject: "node", runbook: "monitoring.md#slow-operations", causes: anyOutage,
+		meaning: "NFS requests on the node have been running for over a minute.",
+	},
+	Component: {
+		subject: "node", runbook: "recovery.md#a-part-of-a-node-does-not-work",
+		meaning: "The node cannot use one of its parts, such as a disk, the disk cache or a floating address.",
+	},
+	CheckFailed: {
+		subject: "node", runbook: "operations.md#doctor",
+		meaning: "`hawser doctor` finds an error in the node's configuration or machine.",
+		remedy:  "Run `hawser doctor` on node {}.",
+	},
 	RequestPanicked: {
-		runbook: "monitoring.md#internal-errors",
+		subject: "node", runbook: "monitoring.md#internal-errors",
+		meaning: "An NFS request on the node has failed with an internal error in the last ten minutes.",
 		remedy:  "Search the log of node {} for \"panicked\". If the errors continue, run `hawser address drain {}`.",
 	},
 	CommandPanicked: {
-		runbook: "monitoring.md#internal-errors",
+		subject: "node", runbook: "monitoring.md#internal-errors",
+		meaning: "A change of metadata has failed with an internal error on the node in the last ten minutes.",
 		remedy:  "Search the log of node {} for \"internal error\", and run `hawser check`.",
 	},
 
-	LinkBroken:      {remedy: "Check the firewalls and routes between the nodes named and the peer port of node {}.", runbook: "recovery.md#a-link-is-broken"},
-	NodeUnreachable: {remedy: "Start node {} or fix its network.", runbook: "recovery.md#a-node-is-down"},
-	CutOff:          {outage: "node {} is cut off by broken links", local: true, causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable}},
+	LinkBroken: {
+		subject: "node", runbook: "recovery.md#a-link-is-broken",
+		meaning: "The node runs, but some other nodes cannot connect to its peer port.",
+		remedy:  "Check the firewalls and routes between the nodes named and the peer port of node {}.",
+	},
+	NodeUnreachable: {
+		subject: "node", runbook: "recovery.md#a-node-is-down",
+		meaning: "The node does not respond, and the cluster has not declared it down yet.",
+		remedy:  "Start node {} or fix its network.",
+	},
+	CutOff: {
+		subject: "node", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable},
+		meaning: "Broken links separate this node from the leader or the quorum of a Raft group, so the node's clients wait.",
+		outage:  "node {} is cut off by broken links", local: true,
+	},
 	LinkNarrow: {
-		runbook: "recovery.md#a-link-is-broken",
+		subject: "node", runbook: "recovery.md#a-link-is-broken",
+		meaning: "Large packets are lost between the node and some others, while small ones arrive.",
 		remedy:  "Set the same MTU on the nodes named and on the switches between them. `hawser doctor` on node {} tests it.",
 	},
-	LinkLossy:    {remedy: fixLink, runbook: "recovery.md#a-link-is-broken"},
-	LinkFlapping: {remedy: fixLink, runbook: "recovery.md#a-link-is-broken"},
+	LinkLossy: {
+		subject: "node", runbook: "recovery.md#a-link-is-broken",
+		meaning: "The link from another node to the node loses packets steadily.",
+		remedy:  fixLink,
+	},
+	LinkFlapping: {
+		subject: "node", runbook: "recovery.md#a-link-is-broken",
+		meaning: "The link from another node to the node keeps breaking and recovering.",
+		remedy:  fixLink,
+	},
 
 	StoreFailed: {
-		runbook: "recovery.md#a-disk-failed-or-is-missing",
-		remedy: "Check the disk of store {} and the kernel's log. Unless it is retired, the store returns by itself when the disk works. " +
+		subject: "disk", runbook: "recovery.md#a-disk-failed-or-is-missing",
+		meaning: "The disk is out of service because of I/O errors or too many corrupt copies.",
+		remedy: "Check disk {} and the kernel's log. Unless it is retired, the disk returns by itself when it works. " +
 			"Otherwise run `hawser disk replace {} PATH` on its node, and keep the old disk until repair has finished.",
 	},
 	StoreDown: {
-		runbook: "recovery.md#a-disk-failed-or-is-missing", causes: []Kind{NoLeader},
-		remedy: "Run `hawser status` on the node of store {} to see why it is down. If its disk is not mounted, mount it and run `hawser disk add PATH`.",
+		subject: "disk", runbook: "recovery.md#a-disk-failed-or-is-missing", causes: []Kind{NoLeader},
+		meaning: "The disk's node runs, but has not found or opened the disk.",
+		remedy:  "Run `hawser status` on the node of disk {} to see why it is down. If it is not mounted, mount it and run `hawser disk add PATH`.",
 	},
 	StoreUnresponsive: {
-		runbook: "recovery.md#a-disk-failed-or-is-missing",
-		remedy:  "Check the disk of store {}, its path, its free inodes and the kernel's log. The store returns by itself when the disk works.",
+		subject: "disk", runbook: "recovery.md#a-disk-failed-or-is-missing",
+		meaning: "The disk is out of service because it hangs, or fails its regular test.",
+		remedy:  "Check disk {}, its path, its free inodes and the kernel's log. The disk returns by itself when it works.",
 	},
 	StoreSlow: {
-		runbook: "recovery.md#a-node-or-disk-is-slow",
-		remedy:  "Check the disk of store {} and what else uses it. If it is failing, run `hawser disk replace {} PATH` on its node.",
+		subject: "disk", runbook: "recovery.md#a-node-or-disk-is-slow",
+		meaning: "The disk is far slower than the other disks of its kind.",
+		remedy:  "Check disk {} and what else uses it. If it is failing, run `hawser disk replace {} PATH` on its node.",
 	},
 	StoreIncomplete: {
-		runbook: "recovery.md#a-node-returned-to-a-snapshot",
-		remedy:  "Keep the other nodes running until store {} has its copies again. `hawser scrub status` lists those that cannot be restored.",
+		subject: "disk", runbook: "recovery.md#a-node-returned-to-a-snapshot",
+		meaning: "The disk lacks copies that it should have, for example after its machine was returned to a snapshot.",
+		remedy:  "Keep the other nodes running until disk {} has its copies again. `hawser scrub status` lists those that cannot be restored.",
 	},
-	StoreIdle:   {causes: nodeLoss},
-	StoreFull:   {remedy: freeSpace, runbook: "operations.md#capacity"},
-	CorruptCopy: {remedy: "Run `hawser scrub status`, and restore the affected files.", runbook: "recovery.md#file-data-is-corrupt"},
+	StoreIdle: {
+		subject: "disk", runbook: "recovery.md#a-node-is-sick", causes: nodeLoss,
+		meaning: "The disk is not in use, because its node is sick.",
+	},
+	StoreFull: {
+		subject: "disk", runbook: "operations.md#capacity",
+		meaning: "The disk has no room for clients' new data.",
+		remedy:  freeSpace,
+	},
+	CorruptCopy: {
+		subject: "disk", runbook: "recovery.md#file-data-is-corrupt",
+		meaning: "A scrub has found a corrupt or missing copy on the disk, and could not repair it.",
+		remedy:  "Run `hawser scrub status`, and restore the affected files.",
+	},
 
 	NoLeader: {
-		outage: "group {} has no leader", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick, LinkBroken, LinkNarrow},
-		remedy: "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
+		subject: "group", runbook: "recovery.md#quorum-is-lost", causes: []Kind{SelfSick, LinkBroken, LinkNarrow},
+		meaning: "The Raft group has no leader, so the requests that need it wait.",
+		outage:  "group {} has no leader",
+		remedy:  "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
 	},
 	GroupStalled: {
-		outage: "group {} completes no commit", runbook: "recovery.md#a-group-does-not-commit", causes: nodeLoss,
-		remedy: "Check the links and the node.data disks of the voters of group {}. If they work, restart its leader.",
+		subject: "group", runbook: "recovery.md#a-group-does-not-commit", causes: nodeLoss,
+		meaning: "The Raft group has a leader, but completes no changes.",
+		outage:  "group {} completes no commit",
+		remedy:  "Check the links and the node.data disks of the voters of group {}. If they work, restart its leader.",
 	},
-	ReplicaDiffers: {remedy: "Run `hawser check` to compare the replicas again.", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged"},
+	ReplicaDiffers: {
+		subject: "group", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged",
+		meaning: "A replica of the Raft group's metadata is damaged, or differs from the others.",
+		remedy:  "Run `hawser check` to compare the replicas again.",
+	},
 
-	FenceDeferred:   {causes: []Kind{NoLeader}},
-	DataUnavailable: {outage: "volume {} has unreadable data", causes: storeLoss},
-	DataDegraded:    {causes: storeLoss},
-	UnderReplicated: {causes: storeLoss},
-	WritesBlocked:   {outage: "writes to volume {} are blocked", causes: storeLoss},
-	ClassBlocked:    {causes: storeLoss},
+	FenceDeferred: {
+		subject: "volume", runbook: "recovery.md#a-pool-has-lost-its-quorum", causes: []Kind{NoLeader},
+		meaning: "The volume's clients wait after a failover, because the volume needs a quorum to complete it.",
+	},
+	DataUnavailable: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "Some of the volume's data cannot be read, because too many of the disks that hold it are down.",
+		outage:  "volume {} has unreadable data",
+	},
+	DataDegraded: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "A disk that holds some of the volume's data is down, but the data is still readable.",
+	},
+	UnderReplicated: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "Existing or new data of the volume has fewer copies than its class requires.",
+	},
+	WritesBlocked: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "Writes with the class of the volume's root wait, because too few disks are available.",
+		outage:  "writes to volume {} are blocked",
+	},
+	ClassBlocked: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "Writes with another class than that of the volume's root lack disks. That class may no longer be in use.",
+	},
 	SpaceHeld: {
-		runbook: "nfs.md#failover",
+		subject: "volume", runbook: "recovery.md#removed-files-keep-their-space",
+		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash.",
 		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
 	},
-	NoSpace: {outage: "writes to volume {} fail for lack of space", remedy: freeSpace, runbook: "operations.md#capacity", causes: []Kind{StoreFull}},
-	MetadataFull: {
-		outage: "writes to volume {} fail for lack of space in node.data", runbook: "recovery.md#a-node-is-out-of-space", causes: []Kind{NodeDataShort},
-		remedy: "Free space in node.data on the nodes that are full.",
+	NoSpace: {
+		subject: "volume", runbook: "operations.md#capacity", causes: []Kind{StoreFull},
+		meaning: "Writes to the volume fail, because every set of disks that could take them includes a full disk.",
+		outage:  "writes to volume {} fail for lack of space",
+		remedy:  freeSpace,
 	},
-	RepairBlocked: {causes: append([]Kind{StoreFull}, storeLoss...)},
-	JobFailing:    {causes: append([]Kind{SelfSick, MetadataFull}, anyOutage...)},
-	BackupLag:     {causes: []Kind{JobFailing}},
+	MetadataFull: {
+		subject: "volume", runbook: "recovery.md#a-node-is-out-of-space", causes: []Kind{NodeDataShort},
+		meaning: "Writes and new files in the volume fail, because `node.data` is full on a node that its quorum needs.",
+		outage:  "writes to volume {} fail for lack of space in node.data",
+		remedy:  "Free space in node.data on the nodes that are full.",
+	},
+	RepairBlocked: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: append([]Kind{StoreFull}, storeLoss...),
+		meaning: "A repair, drain or rebalance of the volume's data cannot continue, usually because no disk can take the data.",
+	},
+	JobFailing: {
+		subject: "volume, if the job has one", runbook: "monitoring.md#background-jobs",
+		causes:  slices.Concat([]Kind{MetadataFull}, storeLoss, anyOutage),
+		meaning: "A background job keeps failing, or cannot continue.",
+	},
+	BackupLag: {
+		subject: "volume", runbook: "backup.md#jobs", causes: []Kind{JobFailing},
+		meaning: "The volume's last backup, or the last backup that a standby has applied, is overdue.",
+	},
 	DeletionsBraked: {
-		runbook: "lifecycle.md#the-brake",
+		subject: "volume", runbook: "lifecycle.md#the-brake",
+		meaning: "A lifecycle rule, purge rule or migration would delete a large share of its tree, and waits for confirmation.",
 		remedy:  "Check with a dry run that the deletions are intended, and then run `hawser deletions confirm PATH`.",
 	},
 	DeletionsPaused: {
-		runbook: "lifecycle.md#pausing",
+		subject: "volume, or none for the cluster", runbook: "lifecycle.md#pausing",
+		meaning: "An administrator has paused the automatic deletions of one job or of the whole cluster.",
 		remedy:  "Run `hawser deletions resume`, with the path if one job is paused.",
 	},
 	SealWaiting: {
-		runbook: "training.md#sealing",
+		subject: "volume", runbook: "training.md#sealing",
+		meaning: "The seal of a dataset has waited for five minutes for a client to close a file.",
 		remedy: "Close the file on that client, or cancel the seal with `hawser dataset unseal`. " +
 			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the dataset.",
 	},
 	RuleWaiting: {
-		runbook: "locks.md#after-a-crash",
+		subject: "volume", runbook: "locks.md#after-a-crash",
+		meaning: "A lifecycle rule waits for a client to close a file that has been unchanged for an hour.",
 		remedy: "Close the file on that client. " +
 			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the file or its directory.",
 	},
 
 	BackupPlain: {
-		runbook: "encryption.md#what-is-encrypted",
+		subject: "volume", runbook: "encryption.md#what-is-encrypted",
+		meaning: "The volume was restored from encrypted backups, but its own backups are not encrypted.",
 		remedy:  "Back up to a new destination and cancel this schedule, or confirm it with `hawser backup create VOLUME DEST --key none`.",
 	},
 	BackupUncovered: {
-		runbook: "recovery.md#a-volume-is-not-backed-up", causes: []Kind{JobFailing},
-		remedy: "Remove the cause that `hawser backup status` shows, then run `hawser backup create / DEST`.",
+		subject: "volume, or `/` for the configuration", runbook: "recovery.md#a-volume-is-not-backed-up", causes: []Kind{JobFailing},
+		meaning: "The scheduled backups of the whole cluster have no recent copy of a volume or of the configuration.",
+		remedy:  "Remove the cause that `hawser backup status` shows, then run `hawser backup create / DEST`.",
 	},
 	RestoreUnfinished: {
 		runbook: "recovery.md#a-restore-is-unfinished",
+		meaning: "The restore of a whole cluster has begun, and has steps left.",
 		remedy:  "If `hawser backup restore DEST /` is no longer running, repeat it.",
 	},
 	BackupIncomplete: {
-		runbook: "backup.md#unreadable-files",
+		subject: "volume", runbook: "backup.md#unreadable-files",
+		meaning: "The volume's last backup lacks file data that could not be read.",
 		remedy:  "Repair, replace or delete those files in the volume that is backed up, then run `hawser backup create`.",
 	},
 
 	AddressUnserved: {
-		outage: "no node serves address {}", runbook: "recovery.md#a-floating-address-is-not-served",
-		remedy: "Start or undrain a node with the nfs role.",
+		subject: "address", runbook: "recovery.md#a-floating-address-is-not-served",
+		meaning: "No node serves the floating address, so its clients wait.",
+		outage:  "no node serves address {}",
+		remedy:  "Start or undrain a node with the nfs role.",
 	},
-	AddressCutOff:   {outage: "address {} is cut off by broken links", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable}},
-	AddressConflict: {},
-	SlowTakeover:    {causes: []Kind{NoLeader}},
-	AddressUnrouted: {outage: "the takeover hook has not routed address {}", remedy: fixHook, runbook: "operations.md#takeover-hook"},
-	HookFailing:     {remedy: fixHook, runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted}},
+	AddressCutOff: {
+		subject: "address", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable},
+		meaning: "Broken links separate the address's node from the leader or the quorum of a Raft group, so the address's clients wait.",
+		outage:  "address {} is cut off by broken links",
+	},
+	AddressConflict: {
+		subject: "address", runbook: "recovery.md#a-floating-address-is-not-served",
+		meaning: "The floating address is also a static address of a node.",
+	},
+	SlowTakeover: {
+		subject: "address", runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader},
+		meaning: "A node has been taking over the floating address for more than 10 s.",
+	},
+	AddressUnrouted: {
+		subject: "address", runbook: "operations.md#takeover-hook",
+		meaning: "The takeover hook has not routed the floating address to the node that serves it.",
+		outage:  "the takeover hook has not routed address {}",
+		remedy:  fixHook,
+	},
+	HookFailing: {
+		subject: "address, if one is affected", runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted},
+		meaning: "The takeover hook cannot run, has failed, or has not finished yet.",
+		remedy:  fixHook,
+	},
 
 	ClientNetworkLost: {
-		runbook: "recovery.md#a-node-has-lost-the-client-network",
+		subject: "node", runbook: "recovery.md#a-node-has-lost-the-client-network",
+		meaning: "The node has lost its connection to the network of a floating address.",
 		remedy:  "Check the cable, the interface and the switch port that connect node {} to the clients.",
 	},
-	AddressOffNetwork: {outage: "address {} is on a node without the clients' network", causes: []Kind{ClientNetworkLost}},
+	AddressOffNetwork: {
+		subject: "address", runbook: "recovery.md#a-node-has-lost-the-client-network", causes: []Kind{ClientNetworkLost},
+		meaning: "The floating address is on a node that has lost the clients' network, so its clients wait.",
+		outage:  "address {} is on a node without the clients' network",
+	},
 	AddressSilent: {
-		runbook: "recovery.md#a-node-has-lost-the-client-network",
+		subject: "address", runbook: "recovery.md#clients-cannot-use-an-address",
+		meaning: "Other nodes cannot reach the NFS port of a floating address on a node of release 0.4.",
 		remedy:  "Check the routes and filters for {}, and that no other host uses it.",
 	},
 	NFSPortClosed: {
-		outage: "new clients cannot reach node {}", runbook: "recovery.md#clients-cannot-use-an-address",
-		remedy: "Open the NFS port to the clients and to the other nodes in the firewall of node {}.",
+		subject: "node", runbook: "recovery.md#clients-cannot-use-an-address",
+		meaning: "New connections to the node's NFS port fail, usually because of a firewall.",
+		outage:  "new clients cannot reach node {}",
+		remedy:  "Open the NFS port to the clients and to the other nodes in the firewall of node {}.",
 	},
 	AddressUnusable: {
-		outage: "clients cannot use address {}", runbook: "recovery.md#clients-cannot-use-an-address", causes: []Kind{NFSPortClosed},
-		remedy: "Look for another machine that uses {}, and check the routes and filters for that address.",
+		subject: "address", runbook: "recovery.md#clients-cannot-use-an-address", causes: []Kind{NFSPortClosed},
+		meaning: "The other nodes' NFS calls to the floating address fail, so those of clients probably do too.",
+		outage:  "clients cannot use address {}",
+		remedy:  "Look for another machine that uses {}, and check the routes and filters for that address.",
 	},
 	AddressesUnchecked: {
-		runbook: "recovery.md#clients-cannot-use-an-address",
+		subject: "node", runbook: "recovery.md#clients-cannot-use-an-address",
+		meaning: "The other nodes cannot check whether clients can use the node, because a firewall blocks their calls.",
 		remedy:  "Open the NFS port to the clients and to the other nodes in each node's firewall, or set `addresses.probe: false`.",
 	},
 	FailoverDisarmed: {
-		runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},
-		remedy: "If `hawser safe-to-stop {}` approves, restart node {}, so that another node leads.",
+		subject: "node", runbook: "recovery.md#a-floating-address-is-not-served",
+		causes:  []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},
+		meaning: "The node leads the cluster group, but could not move a floating address if another node failed.",
+		remedy:  "If `hawser safe-to-stop {}` approves, restart node {}, so that another node leads.",
 	},
 
 	DataServerUnreachable: {
-		runbook: "nfs.md#dropped-packets", causes: nodeLoss,
-		remedy: "Fix the routes and firewalls between those clients and {}. If the problem remains a minute later, remount them.",
+		subject: "address", runbook: "nfs.md#dropped-packets", causes: nodeLoss,
+		meaning: "Some pNFS clients cannot reach the floating address, so they work without that data server.",
+		remedy:  "Fix the routes and firewalls between those clients and {}. If the problem remains a minute later, remount them.",
 	},
 	ClientNameClash: {
-		runbook: "recovery.md#two-clients-have-one-name",
+		subject: "client name", runbook: "recovery.md#two-clients-have-one-name",
+		meaning: "Several machines use the same NFSv4 client name, so they take each other's locks or cannot mount.",
 		remedy:  "Give each of those machines its own host name or `nfs4_unique_id`, and mount again there.",
 	},
 
 	PoolDown: {
-		outage: "pool {} is down", runbook: "recovery.md#a-pool-is-lost", causes: nodeLoss,
-		remedy: "Start the nodes of pool {} or fix their network. The clients of its volumes wait meanwhile.",
+		subject: "pool", runbook: "recovery.md#a-pool-is-lost", causes: nodeLoss,
+		meaning: "All nodes that keep the metadata of the pool are down, so its volumes are unavailable.",
+		outage:  "pool {} is down",
+		remedy:  "Start the nodes of pool {} or fix their network. The clients of its volumes wait meanwhile.",
 	},
-	WrongPool: {},
+	WrongPool: {
+		subject: "node", runbook: "volumes.md#adding-a-pool",
+		meaning: "The node has not moved to the pool that its `node.pool` names, because its old pool still needs it.",
+	},
 	VolumeOrphaned: {
-		outage: "volume {} has no replica", runbook: "recovery.md#recovering-a-cluster-with-pools",
-		remedy: "Run `hawser cluster recover --rejoin` on a node that has the metadata of volume {}, and join that node again.",
+		subject: "volume", runbook: "recovery.md#recovering-a-cluster-with-pools",
+		meaning: "No node has supplied a replica of the volume since a recovery began.",
+		outage:  "volume {} has no replica",
+		remedy:  "Run `hawser cluster recover --rejoin` on a node that has the metadata of volume {}, and join that node again.",
 	},
-	MoveBlocked: {causes: nodeLoss},
+	MoveBlocked: {
+		subject: "volume", runbook: "volumes.md#moving-a-volume-to-another-pool", causes: nodeLoss,
+		meaning: "The volume's move to another pool is waiting, for example for a node or a client.",
+	},
 	MovedLocksStranded: {
-		runbook: "volumes.md#open-files-and-locks",
+		subject: "volume", runbook: "volumes.md#open-files-and-locks",
+		meaning: "The volume has moved with locks that their clients can no longer release.",
 		remedy:  "End those clients' programs with locks in volume {}, and then release the locks with `hawser locks break CLIENT`.",
 	},
 	MovedLocksHeld: {
-		runbook: "volumes.md#open-files-and-locks",
+		subject: "volume", runbook: "volumes.md#open-files-and-locks",
+		meaning: "The volume has moved with locks that cannot expire while the nodes of its old pool are down.",
 		remedy:  "Start the nodes of the pool that volume {} has left. If a client named is down, release its locks with `hawser locks break CLIENT`.",
 	},
 	VolumeMissed: {
-		runbook: "recovery.md#recovering-a-cluster-with-pools",
+		subject: "node", runbook: "recovery.md#recovering-a-cluster-with-pools",
+		meaning: "The cluster was recovered without a volume of which the node keeps a replica.",
 		remedy:  "On node {}, save the files of that volume with `hawser data export --volume NUMBER`, and then move its directory out of kept/.",
 	},
 	GracePeriod: {
-		runbook: "locks.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
-		remedy: "Wait. The grace period ends once all volumes of pool {} have been available for about `nfs.lease`.",
+		subject: "pool", runbook: "locks.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
+		meaning: "New locks in the pool wait while its clients reclaim their locks after a recovery.",
+		remedy:  "Wait. The grace period ends once all volumes of pool {} have been available for about `nfs.lease`.",
 	},
 	JunctionLost: {
-		runbook: "volumes.md#after-a-recovery",
+		subject: "junction's path", runbook: "volumes.md#after-a-recovery",
+		meaning: "A recovery has lost the junction's directory, so backups of the outer volume omit the inner one.",
 		remedy:  "Run `hawser junction remove {}`, create an empty directory there, and run `hawser junction add` again.",
 	},
 	ReplicaNewer: {
-		outage: "volume {} lacks the changes of a newer replica", runbook: "recovery.md#a-recovered-volume-may-lack-changes",
-		remedy: "Decide which changes volume {} should keep: `hawser pool recover --from` gives up those since the recovery, and `--accept` those of the newer replica.",
+		subject: "volume", runbook: "recovery.md#a-recovered-volume-may-lack-changes",
+		meaning: "The volume was recovered from an older replica than one that a node keeps. It frees no space until you choose.",
+		outage:  "volume {} lacks the changes of a newer replica",
+		remedy:  "Decide which changes volume {} should keep: `hawser pool recover --from` gives up those since the recovery, and `--accept` those of the newer replica.",
 	},
 	RecoveryUnconfirmed: {
-		runbook: "recovery.md#a-recovered-volume-may-lack-changes",
+		subject: "volume", runbook: "recovery.md#a-recovered-volume-may-lack-changes",
+		meaning: "The recovered volume frees no space, because a newer replica of it may exist.",
 		remedy:  "Bring back every node that still has its node.data. If there is no other, run `hawser pool recover --accept` for the pools named.",
 	},
 
-	RDMAUnavailable: {remedy: "Fix the cause on {}; it then serves RDMA again by itself.", runbook: "rdma.md#when-a-node-cannot-serve-rdma"},
+	RDMAUnavailable: {
+		subject: "node", runbook: "rdma.md#when-a-node-cannot-serve-rdma",
+		meaning: "The node has `listen.rdma`, but cannot serve NFS over RDMA.",
+		remedy:  "Fix the cause on {}; it then serves RDMA again by itself.",
+	},
 	AddressWithoutRDMA: {
-		runbook: "rdma.md#when-a-node-cannot-serve-rdma", causes: []Kind{RDMAUnavailable},
-		remedy: "Set up RDMA on the node and the network interface of {}. If only its node lacks RDMA and another of its pool serves it, run `hawser address rebalance`.",
+		subject: "address", runbook: "rdma.md#when-a-node-cannot-serve-rdma", causes: []Kind{RDMAUnavailable},
+		meaning: "The floating address is on a node or interface without RDMA, so any RDMA clients of it wait.",
+		remedy:  "Set up RDMA on the node and the network interface of {}. If only its node lacks RDMA and another of its pool serves it, run `hawser address rebalance`.",
 	},
 
-	ClockOffset:   {remedy: "Synchronize the clock of node {}.", runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump}},
-	ClockJump:     {remedy: confirmTime, runbook: "recovery.md#a-clock-is-wrong"},
-	DeletionsHeld: {remedy: confirmTime, runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump, ClockOffset}},
+	ClockOffset: {
+		subject: "node", runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump},
+		meaning: "The node's clock differs from the time on which the cluster's nodes agree.",
+		remedy:  "Synchronize the clock of node {}.",
+	},
+	ClockJump: {
+		runbook: "recovery.md#a-clock-is-wrong",
+		meaning: "The clocks of most nodes have jumped, and the cluster's time has not followed them yet.",
+		remedy:  confirmTime,
+	},
+	DeletionsHeld: {
+		runbook: "recovery.md#a-clock-is-wrong", causes: []Kind{ClockJump, ClockOffset},
+		meaning: "Automatic deletions are delayed, because clocks have jumped or are behind, or all nodes were stopped.",
+		remedy:  confirmTime,
+	},
 
-	SettingsDiffer: {remedy: "Give {} the same value on all nodes, and reload or restart those that you change.", runbook: "operations.md#changing-settings"},
+	SettingsDiffer: {
+		subject: "setting", runbook: "operations.md#changing-settings",
+		meaning: "A setting that must be the same on all nodes has different values.",
+		remedy:  "Give {} the same value on all nodes, and reload or restart those that you change.",
+	},
 
-	RemoteFailing: {remedy: "Run `hawser remote check {}`.", runbook: "object-storage.md#failures"},
+	RemoteFailing: {
+		subject: "remote", runbook: "object-storage.md#failures",
+		meaning: "Requests to the remote's bucket fail.",
+		remedy:  "Run `hawser remote check {}`.",
+	},
 
 	SecretsUnreadable: {
-		runbook: "encryption.md#lost-secrets", causes: nodeLoss,
-		remedy: "Start the other nodes, or restore node.key on node {}.",
+		subject: "node", runbook: "encryption.md#lost-secrets", causes: nodeLoss,
+		meaning: "The node cannot decrypt the cluster's credentials and keys, so it cannot use remotes or encrypted backups.",
+		remedy:  "Start the other nodes, or restore node.key on node {}.",
 	},
 	SecretLost: {
-		runbook: "encryption.md#lost-secrets",
+		subject: "remote or key", runbook: "encryption.md#lost-secrets",
+		meaning: "No node can decrypt the remote's credentials, or the encryption key.",
 		remedy:  "Give it to the cluster again, with `hawser remote set` or `hawser key add`.",
 	},
 	RotationPaused: {
 		runbook: "security.md#rotating-the-ca-and-the-node-keys", causes: nodeLoss,
-		remedy: "Run `hawser cert rotate` to see which node it waits for, and start or remove that node.",
+		meaning: "A rotation of the CA and the node keys is unfinished, so the old keys are still accepted.",
+		remedy:  "Run `hawser cert rotate` to see which node it waits for, and start or remove that node.",
 	},
 
-	CertificateExpiring: {remedy: renewCertificate, runbook: "security.md#expiring-certificates"},
+	CertificateExpiring: {
+		subject: "node or remote", runbook: "security.md#expiring-certificates",
+		meaning: "A certificate that you have supplied expires within 30 days.",
+		remedy:  renewCertificate,
+	},
 	CertificateInvalid: {
-		outage: "TLS clients cannot connect to node {}, because a certificate is not valid", local: true,
-		remedy: renewCertificate, runbook: "security.md#expiring-certificates",
+		subject: "node or remote", runbook: "security.md#expiring-certificates",
+		meaning: "A certificate that you have supplied has expired, or is not valid yet. This is critical if TLS clients need it.",
+		outage:  "TLS clients cannot connect to node {}, because a certificate is not valid", local: true, varies: true,
+		remedy: renewCertificate,
 	},
 
-	AllStoresFull:  {outage: "all stores are full", causes: []Kind{StoreFull}},
-	Security:       {},
-	Exports:        {},
-	VolumesUnknown: {causes: nodeLoss},
-	Other:          {},
+	AllStoresFull: {
+		runbook: "operations.md#capacity", causes: []Kind{StoreFull},
+		meaning: "No disk has room for clients' new data.",
+		outage:  "all disks are full",
+	},
+	Security: {
+		runbook: "recovery.md#a-change-of-security-is-unfinished",
+		meaning: "The conversion to TLS, the revocation of a removed node's key, or the encryption of stored credentials is unfinished.",
+	},
+	Exports: {
+		subject: "token, if one is affected", runbook: "recovery.md#the-exports-are-near-their-limit",
+		meaning: "The exports cannot be loaded, or they or the attachments of Kubernetes claims are near their limit.",
+	},
+	VolumesUnknown: {
+		subject: "pool, if there are several", runbook: "recovery.md#a-pool-is-lost", causes: nodeLoss,
+		meaning: "No node with the metadata of some volumes responds, so this node does not know their state.",
+	},
+	Other: {
+		runbook: "recovery.md#finding-the-runbook",
+		meaning: "The problem comes from a node of an older release, which reports only its text.",
+	},
 }

@@ -33,7 +33,7 @@ type Problem struct {
 	Outage string `json:"outage,omitempty"`
 	// Remedy says what to do, with commands in backquotes. It is empty if Text says so.
 	Remedy string `json:"remedy,omitempty"`
-	// Runbook is the section of the manual that explains the remedy.
+	// Runbook is the section of the manual that says what to do.
 	Runbook string `json:"runbook,omitempty"`
 }
 

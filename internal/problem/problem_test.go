@@ -2,23 +2,30 @@ package problem
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-func TestRunbooksExist(t *testing.T) {
-	for k, d := range kinds {
-		if (d.remedy == "") != (d.runbook == "") {
-			t.Errorf("%s needs both a remedy and a runbook, or neither", k)
+// TestKindsAreDescribed finds the kinds that kinds.go declares. Each must have a row in the table, with a meaning
+// in whole sentences and a runbook. The generator of the list of kinds checks that the runbook exists.
+func TestKindsAreDescribed(t *testing.T) {
+	source, err := os.ReadFile("kinds.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	declared := regexp.MustCompile(`\bKind += "([^"]+)"`).FindAllSubmatch(source, -1)
+	if len(declared) != len(kinds) {
+		t.Errorf("%d kinds are declared, and the table has %d", len(declared), len(kinds))
+	}
+	for _, match := range declared {
+		d := kinds[Kind(match[1])]
+		if !strings.HasSuffix(d.meaning, ".") {
+			t.Errorf("%s needs a meaning, which is a sentence", match[1])
 		}
 		if d.runbook == "" {
-			continue
-		}
-		file, anchor, _ := strings.Cut(k.New("", "").Runbook, "#")
-		text, err := os.ReadFile("../../" + file)
-		if err != nil || !strings.Contains(strings.ToLower(string(text)), "# "+strings.ReplaceAll(anchor, "-", " ")) {
-			t.Errorf("%s: the manual lacks %s (%v)", k, d.runbook, err)
+			t.Errorf("%s needs a runbook", match[1])
 		}
 	}
 }
@@ -48,9 +55,10 @@ func TestDeadNodeIsOneCause(t *testing.T) {
 	l.Add(DataDegraded, "main", "degraded")
 	l.Add(NodeDown, "n2", "down")
 	l.Add(UnderReplicated, "main", "under-replicated")
+	l.Add(JobFailing, "main", "a job has failed")
 	l.Add(CorruptCopy, "1", "corrupt")
 	causes, effects := l.Split()
-	if !slices.Equal(causes.Texts(), []string{"down", "corrupt"}) || len(effects) != 2 {
+	if !slices.Equal(causes.Texts(), []string{"down", "corrupt"}) || len(effects) != 3 {
 		t.Errorf("got causes %q and effects %q", causes.Texts(), effects.Texts())
 	}
 	if !strings.Contains(causes[0].Remedy, "node n2") {

@@ -55,7 +55,7 @@ func TestServerWithoutTypedProblems(t *testing.T) {
 		"group 0 has no leader":                                 func(s *api.Status) { s.Cluster.Groups[0].Leader = "" },
 		"volume main has unreadable data":                       func(s *api.Status) { s.Cluster.Volumes[0].Sets.Lost = 1 },
 		"writes to volume main are blocked":                     func(s *api.Status) { s.WritesBlocked = []string{"main"} },
-		"all stores are full":                                   func(s *api.Status) { s.Cluster.Stores[0].Full = true },
+		"all disks are full":                                    func(s *api.Status) { s.Cluster.Stores[0].Full = true },
 		"the takeover hook has not routed address 10.0.0.50/24": func(s *api.Status) { s.Cluster.Identities[0].Hook = member.HookUnrouted },
 		"no node serves address 10.0.0.50/24":                   func(s *api.Status) { s.Cluster.Identities[0].State = "unserved" },
 	} {
@@ -74,7 +74,7 @@ func TestEachCauseHasOneRemedy(t *testing.T) {
 		"Start node 7":       {problem.NodeDown, problem.DataDegraded, problem.UnderReplicated},
 		"sick node 7":        {problem.NodeSick, problem.StoreIdle},
 		"disk replace 7":     {problem.StoreFailed, problem.DataDegraded},
-		"node of store 7":    {problem.StoreDown},
+		"node of disk 7":     {problem.StoreDown},
 		"add disks":          {problem.StoreFull, problem.NoSpace},
 		"undrain":            {problem.AddressUnserved},
 		"If this persists":   {problem.Other},

@@ -60,8 +60,7 @@ func benchRunner(cmd *cobra.Command, cfg *bench.Config) func(*cobra.Command, []s
 	f.Uint64Var(&cfg.Seed, "seed", cfg.Seed, "random seed for the data and the order of operations")
 	f.Uint32Var(&cfg.Minor, "minor", cfg.Minor, "NFSv4 minor version: 1 or 2")
 	f.IntVar(&cfg.Conns, "connections", cfg.Conns, "TCP connections of a session")
-	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user ID to send to the server")
-	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group ID to send to the server")
+	addUserFlags(f, &cfg.UID, &cfg.GID)
 	f.DurationVar(&cfg.Timeout, "timeout", cfg.Timeout, "fail if a server is unresponsive for this long")
 	f.StringVar(&drop, "drop-caches", "", "shell command that drops the caches of $SERVER before each read run")
 	return func(cmd *cobra.Command, args []string) error {

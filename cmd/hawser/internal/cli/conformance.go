@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 
 	"github.com/spf13/cobra"
@@ -28,8 +27,7 @@ func conformanceCommand() *cobra.Command {
 	f.IntSliceVar(&minors, "minor", []int{0, 1, 2}, "minor versions to check")
 	f.StringVar(&run, "run", "", "only the rules whose names match this regular expression")
 	f.BoolVar(&list, "list", false, "list the rules")
-	f.Uint32Var(&cfg.UID, "uid", uint32(os.Getuid()), "user ID to send to the server")
-	f.Uint32Var(&cfg.GID, "gid", uint32(os.Getgid()), "group ID to send to the server")
+	addUserFlags(f, &cfg.UID, &cfg.GID)
 	f.Uint32Var(&cfg.Other, "other-uid", 65533, "a second, unprivileged user ID for the permission rules")
 	f.DurationVar(&cfg.Timeout, "timeout", 0, "timeout per rule (default 1m)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -75,6 +75,15 @@ func ifChanged[T any](cmd *cobra.Command, flag string, value T) *T {
 	return &value
 }
 
+// addUserFlags adds --uid and --gid, which default to the ids of this process. Their help names no number,
+// because the generated manual must not depend on the user who builds it.
+func addUserFlags(flags *pflag.FlagSet, uid, gid *uint32) {
+	flags.Uint32Var(uid, "uid", uint32(os.Getuid()), "user ID to send to the server")
+	flags.Uint32Var(gid, "gid", uint32(os.Getgid()), "group ID to send to the server")
+	flags.Lookup("uid").DefValue = "yours"
+	flags.Lookup("gid").DefValue = "yours"
+}
+
 func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
 
 // readInput passes read the file that a flag names, or standard input for "-".

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
 )
 
-// TestPageIsCurrent checks that docs/commands.md lists the commands that the program has now.
+// TestPageIsCurrent checks that docs/commands.md lists the commands and flags that the program has now.
 func TestPageIsCurrent(t *testing.T) {
 	got, err := os.ReadFile("../../../../../docs/commands.md")
 	if err != nil || string(got) != page(cli.Root("")) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log"
 	"os"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,11 +57,6 @@ func toMarkdown(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if !done[f] {
 			f.Usage, done[f] = escape(f.Usage), true
-		}
-		// A page must not depend on the user who builds it.
-		own := f.Name == "uid" && f.DefValue == strconv.Itoa(os.Getuid()) || f.Name == "gid" && f.DefValue == strconv.Itoa(os.Getgid())
-		if own {
-			f.DefValue = "yours"
 		}
 	})
 	for _, sub := range cmd.Commands() {

@@ -35,7 +35,7 @@ type Options struct {
 	Timeout time.Duration
 	// Exec restarts a node. If it is nil, each node restarts itself.
 	Exec func(context.Context, cluster.NodeID) error
-	// Progress receives a line for each step, and repeatedly for a wait that lasts.
+	// Progress receives a line when a step begins, and repeatedly with the reason for a wait that lasts.
 	Progress func(string)
 }
 
@@ -52,7 +52,11 @@ type run struct {
 	last survey // the latest that was complete
 	// curable has the nodes that plan has found curable, until they restart. Their faults must be gone afterwards.
 	curable []cluster.NodeID
+	// position is the place in the run of the node that is being restarted, such as "3 of 6: ". It may be empty.
+	position string
 }
+
+func (r *run) show(format string, args ...any) { r.Progress(r.position + fmt.Sprintf(format, args...)) }
 
 // Run restarts the nodes, and spreads the floating addresses again. It stops at the first node that
 // is not well in time. It returns the nodes that it has restarted, also with an error.
@@ -63,18 +67,26 @@ func Run(ctx context.Context, e *api.Endpoints, o Options) ([]Restarted, error) 
 	if err != nil {
 		return done, fmt.Errorf("no node was restarted: %w", err)
 	}
+	total := len(r.last.processes)
+	earlier := total - len(todo) // the nodes that the interrupted run has restarted
+	if r.Resume {
+		r.show("resuming after %d of %d nodes", earlier, total)
+	}
 	for len(todo) > 0 && err == nil {
 		node := r.last.next(todo, r.curable)
 		todo = slices.DeleteFunc(todo, func(id cluster.NodeID) bool { return id == node })
+		r.position = fmt.Sprintf("%d of %d: ", total-len(todo), total)
 		if err = r.restart(ctx, node); err == nil {
 			done = append(done, Restarted{node, r.last.process(node).Version})
 		}
 	}
 	if err == nil {
+		r.position = ""
 		err = r.spreadAddresses(ctx)
 	}
 	if err != nil {
-		return done, fmt.Errorf("%w\nthe restart has stopped: continue it with `hawser cluster restart --resume`", err)
+		return done, fmt.Errorf("%w\nthe restart has stopped after %d of %d nodes: continue it with `hawser cluster restart --resume`",
+			err, earlier+len(done), total)
 	}
 	return done, nil
 }
@@ -135,7 +147,7 @@ func (r *run) restart(ctx context.Context, node cluster.NodeID) error {
 	if err != nil {
 		return err
 	}
-	r.Progress(fmt.Sprintf("restarting node %s", node))
+	r.show("restarting node %s", node)
 	old := api.RestartRequest{Node: node, Process: r.last.process(node).ID}
 	if r.Exec != nil {
 		running, cancel := context.WithTimeout(ctx, r.Timeout)
@@ -237,13 +249,14 @@ func (r *run) accept(ctx context.Context, s survey) error {
 const (
 	// attemptTimeout bounds the requests of one attempt. It covers a handover and two safety checks.
 	attemptTimeout = 2 * time.Minute
-	// quietFor is how long a wait lasts before it is shown.
+	// quietFor is how long a wait lasts before its reason is shown.
 	quietFor = 5 * time.Second
 )
 
 // await repeats an attempt until it succeeds, is refused permanently, or has failed for Timeout. Most
 // errors pass, because the node that answers may be the one that restarts.
 func (r *run) await(ctx context.Context, what string, attempt func(context.Context) error) error {
+	r.show("waiting for %s", what) // a single attempt can take minutes
 	began := time.Now()
 	for backoff := (wait.Backoff{First: 200 * time.Millisecond, Max: time.Second}); ; {
 		trying, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -258,7 +271,7 @@ func (r *run) await(ctx context.Context, what string, attempt func(context.Conte
 		case waited >= r.Timeout:
 			return fmt.Errorf("waited %v for %s: %w", r.Timeout, what, err)
 		case waited >= quietFor && ctx.Err() == nil:
-			r.Progress(fmt.Sprintf("waiting for %s: %v", what, err))
+			r.show("waiting for %s: %v", what, err)
 		}
 		if !backoff.Sleep(ctx) {
 			return fmt.Errorf("interrupted while waiting for %s", what)

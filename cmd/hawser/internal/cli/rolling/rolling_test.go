@@ -227,6 +227,41 @@ func TestProgressWhileOwnNodeRestarts(t *testing.T) {
 	})
 }
 
+// TestProgressCountsNodes lets the second of three nodes return with a problem, and then resumes the run. Each line
+// must give its node's place among all three, and a wait must be shown when it begins and later with its reason.
+func TestProgressCountsNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		expect := func(o Options, lines ...string) {
+			t.Helper()
+			shown := "\n"
+			o.Timeout, o.Progress = time.Minute, func(line string) { shown += line + "\n" }
+			_, err := Run(t.Context(), c.endpoints(), o)
+			shown += fmt.Sprint(err)
+			rest := shown
+			for _, line := range lines {
+				at := strings.Index(rest, "\n"+line)
+				if at < 0 {
+					t.Fatalf("%q is missing or out of order in%s", line, shown)
+				}
+				rest = rest[at+1:]
+			}
+		}
+		c.nodes[2].problem = problem.CheckFailed
+		expect(Options{},
+			"waiting for the cluster to be well\n",
+			"1 of 3: waiting for node n2 to be safe to stop\n",
+			"1 of 3: restarting node n2\n",
+			"1 of 3: waiting for node n2 to return\n",
+			"1 of 3: waiting for node n2 to return: unreachable\n",
+			"2 of 3: restarting node n3\n",
+			"2 of 3: waiting for the cluster to be well after the restart of node n3: node n3 reports: it has a problem",
+			"the restart has stopped after 1 of 3 nodes")
+		c.nodes[2].Problems = nil
+		expect(Options{Resume: true}, "resuming after 2 of 3 nodes\n", "3 of 3: restarting node n1\n", "waiting for the addresses to be spread\n")
+	})
+}
+
 // TestRestartOne checks that only the chosen node restarts, and only once it is safe to stop.
 func TestRestartOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

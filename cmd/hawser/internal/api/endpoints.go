@@ -328,6 +328,9 @@ type Endpoints struct {
 	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local" role:"read-only"`
 	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local" role:"read-only"`
 
+	// SupportFile returns a file of a node for `hawser support-bundle`. It fails with ENOTSUP if that node's release has none.
+	SupportFile func(ctx context.Context, node, name string) (monitor.SupportFile, error) `route:"GET /v1/support local" role:"admin" query:"node name"`
+
 	// FileAudit searches the access logs of all nodes.
 	FileAudit func(context.Context, FileAuditRequest) (monitor.FileAudit, error) `route:"GET /v1/audit/files local" role:"admin" query:"path=Path uid=UID since=Since until=Until limit=Limit" defaults:"limit=1000"`
 

@@ -26,7 +26,8 @@ const (
 const noNames = `address, backup cancel, backup promote, backup prune, bench, cert, clients, cluster confirm-time, cluster init, cluster join,
 cluster recover, cluster restart, cluster secure, cluster status, cluster stop, cluster token, completion, config, conformance, csi,
 data serve, dev, disk, export apply, help, key, locks break, node, pool, rebalance, remote, repair, safe-to-stop, server, snapshot cancel,
-snapshot delete, snapshot schedule, token, upgrade, version, volume delete, volume list, volume move, volume undelete`
+snapshot delete, snapshot schedule, support-bundle, token, upgrade, version, volume delete, volume list, volume move,
+volume undelete`
 
 // TestEveryCommandEscapesNames runs the commands on files whose names have a newline, control bytes and invalid UTF-8, and
 // also with a path that is missing and with a file for a directory. Neither output nor error may have such a name raw.

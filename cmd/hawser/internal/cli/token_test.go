@@ -60,6 +60,7 @@ func TestCommandsOfEachRole(t *testing.T) {
 	for _, command := range []string{
 		"snapshot create main first", "quota set /main --size 1GiB",
 		"check", "find /main", "du --scan /main", "cluster dump", "snapshot diff /main first",
+		"support-bundle " + filepath.Join(t.TempDir(), "bundle"),
 	} {
 		if err := reader(command); !errors.Is(err, cluster.EACCES) {
 			t.Errorf("read-only: %s: got %v, want EACCES", command, err)

@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 )
 
+// FileName is the name of the saved events in a data directory.
+const FileName = "events.log"
+
 // rewriteAfter is the number of appended events after which the file is compacted.
 const rewriteAfter = 5 * Keep
 
@@ -30,7 +33,7 @@ type File struct {
 // Load adds the events saved in dir, skipping corrupt lines. The caller must hold the
 // directory's lock. The File writes nothing unless enabled returns true.
 func (l *Log) Load(dir string, enabled func() bool, logger *slog.Logger) *File {
-	f := &File{log: l, path: filepath.Join(dir, "events.log"), enabled: enabled, logger: logger}
+	f := &File{log: l, path: filepath.Join(dir, FileName), enabled: enabled, logger: logger}
 	data, err := os.ReadFile(f.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		logger.Warn("failed to read the event log; continuing without the earlier events", "err", err)

@@ -59,6 +59,17 @@ func (l *Log) Dropped() uint64 {
 	return l.queue.droppedRecords()
 }
 
+// Recent returns the latest lines of this process. A nil Log has none.
+func (l *Log) Recent() []byte {
+	if l == nil {
+		return nil
+	}
+	return l.queue.recent.Lines()
+}
+
+// Journaled reports whether the output is the systemd journal. That of a nil Log is not.
+func (l *Log) Journaled() bool { return l != nil && l.journal }
+
 // Problems reports an output that is blocked, or that has recently lost records. A nil Log has none.
 func (l *Log) Problems(self cluster.NodeID) (list problem.List) {
 	if l == nil {

@@ -23,6 +23,7 @@ const (
 type queue struct {
 	out     io.Writer
 	resumed func(dropped uint64) // is called when the output has caught up after a loss; it may write
+	recent  Tail                 // also has the records that are dropped
 
 	mu        sync.Mutex
 	records   [][]byte      // the first one is being written
@@ -37,6 +38,7 @@ type queue struct {
 
 // Write queues one record. It never fails.
 func (q *queue) Write(record []byte) (int, error) {
+	_, _ = q.recent.Write(record) // it never fails
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.size+len(record) > maxQueued {

@@ -61,6 +61,8 @@ type Config struct {
 	// Totals may be nil. Its uses are shared with FrontEnds, which returns the other front-ends of this node's pool.
 	Totals    *totals.Table
 	FrontEnds func() []Node
+	// SupportFile returns one of this node's files for a support bundle, compressed.
+	SupportFile func(name string) ([]byte, error)
 	// AccessLog is searched by FileAudit.
 	AccessLog *accesslog.Log
 	// Activity says whether the front-end passes its requests to Observe.

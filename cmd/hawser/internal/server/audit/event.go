@@ -16,6 +16,9 @@ import (
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
+// ChangeFailed is the message of the event for a change that has failed. Earlier releases have saved it too, so it never changes.
+const ChangeFailed = "administrative change failed"
+
 // WithEvents makes l also emit each finished change as an event, and returns l.
 // Call it before Record.
 func (l *Log) WithEvents(to *slog.Logger) *Log {
@@ -105,7 +108,7 @@ func (l *Log) emit(e Entry) {
 		log = log.With("request", string(e.Request))
 	}
 	if e.Outcome == Failed {
-		log.Info("administrative change failed", "err", e.Error)
+		log.Info(ChangeFailed, "err", e.Error)
 	} else {
 		log.Info("administrative change")
 	}

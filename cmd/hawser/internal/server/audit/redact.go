@@ -25,6 +25,15 @@ var (
 	secretText = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY.*|hawser(?:1|api)_[\w-]{20,}|hawser-key-1:[\w-]+|://[^/\s:@]*:[^\s@]*@`)
 )
 
+// HideSecrets replaces the private keys, encryption keys, tokens and passwords of URLs in a text.
+func HideSecrets(text string) string {
+	mayMatch := strings.Contains(text, "hawser") || strings.Contains(text, "://") || strings.Contains(text, "-----BEGIN")
+	if !mayMatch { // this is much faster than the search
+		return text
+	}
+	return secretText.ReplaceAllString(text, redacted)
+}
+
 // A redactor removes the secrets from one request and from texts that may quote it.
 type redactor struct{ secrets []string }
 

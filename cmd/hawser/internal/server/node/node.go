@@ -29,6 +29,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/support"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
@@ -111,6 +112,8 @@ type Node struct {
 	reloading   sync.Mutex                  // serializes Reload
 	resizing    sync.Mutex                  // serializes resizeCaches
 	comparing   singleflight.Group          // for changedSettings
+
+	support atomic.Pointer[support.Node] // nil until all components have started
 
 	rdmaFailing atomic.Bool // set by watchRDMA
 
@@ -216,6 +219,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startServing()
 	n.startMaintenance()
 	n.startClusterBackups()
+	n.startSupport()
 	n.wg.Go(n.keepDescriptors)
 	if err := n.listenAdmin(audited); err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ func alsoInMount(cmd *cobra.Command, run func(mountedDir, *cobra.Command) error)
 			}
 		}
 		dir := mountedDir(args[0])
-		return untilInterrupted(cmd.Context(), func() error {
+		return untilInterrupted(cmd, func() error {
 			if err := dir.check(); err != nil {
 				return err
 			}
@@ -56,17 +56,21 @@ func alsoInMount(cmd *cobra.Command, run func(mountedDir, *cobra.Command) error)
 	return cmd
 }
 
-// untilInterrupted runs fn, but stops waiting for it when ctx ends. A system call on an NFS mount ignores
-// the signals that this program handles, and the read of a warm-up can take hours.
-func untilInterrupted(ctx context.Context, fn func() error) error {
+// untilInterrupted runs fn, but stops waiting for it when the command is interrupted. A system call on an NFS mount
+// ignores the signals that this program handles, and the read of a warm-up can take hours.
+func untilInterrupted(cmd *cobra.Command, fn func() error) error {
+	ctx := cmd.Context()
 	done := make(chan error, 1)
 	go func() { done <- fn() }()
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("interrupted, but a seal or unseal that has begun continues: %w", ctx.Err())
 	}
+	if verb := cmd.Name(); verb == "seal" || verb == "unseal" {
+		return fmt.Errorf("interrupted, but the %s continues if it has begun (see `hawser dataset status`): %w", verb, ctx.Err())
+	}
+	return fmt.Errorf("interrupted: %w", ctx.Err())
 }
 
 func inNFSMount(name string) bool {
@@ -107,7 +111,8 @@ func (d mountedDir) check() error {
 	}
 	entries, err := os.ReadDir(d.entry(""))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s has no %s: it must be outside .snapshot, in a Hawser export with the option self_service", d, vfs.ControlDir)
+		return fmt.Errorf("%s has no %s: it must be outside .snapshot, in a Hawser export with the option self_service; "+
+			"an administrator can instead give a path that starts with a volume name, such as /main/data", d, vfs.ControlDir)
 	}
 	hasStatus := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == string(vfs.ReportStatus) })
 	if errors.Is(err, unix.ENOTDIR) || err == nil && !hasStatus {

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -42,11 +44,38 @@ func TestVolumePathOutranksMount(t *testing.T) {
 	}
 }
 
-// TestMountWithoutSelfService checks that the errors name the export option, and a real directory that hides .hawser.
+// TestInterruptInMount interrupts commands whose system call hangs. Each must return, and only
+// seal and unseal may say that something continues, because the server abandons a scan or a warm-up.
+func TestInterruptInMount(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	hang := func() error {
+		<-t.Context().Done()
+		return nil
+	}
+	for cmd, want := range map[*cobra.Command]string{
+		duCommand():     "interrupted: ",
+		datasetWarm():   "interrupted: ",
+		datasetStatus(): "interrupted: ",
+		datasetSeal():   "interrupted, but the seal continues",
+		datasetUnseal(): "interrupted, but the unseal continues",
+	} {
+		cmd.SetContext(ctx)
+		err := untilInterrupted(cmd, hang)
+		if !errors.Is(err, context.Canceled) || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", cmd.Name(), err, want)
+		}
+	}
+}
+
+// TestMountWithoutSelfService checks that the errors name the export option and the administrator's
+// form of a path, and a real directory that hides .hawser.
 func TestMountWithoutSelfService(t *testing.T) {
 	dir := t.TempDir()
-	if err := mountedDir(dir).check(); err == nil || !strings.Contains(err.Error(), "self_service") {
-		t.Errorf("got %v", err)
+	for _, want := range []string{"self_service", "starts with a volume name"} {
+		if err := mountedDir(dir).check(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
 	if err := os.Mkdir(filepath.Join(dir, ".hawser"), 0o700); err != nil {
 		t.Fatal(err)

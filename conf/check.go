@@ -93,7 +93,7 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	}
 	for _, own := range append([]string{c.Listen.Advertise, c.Listen.Peer}, slices.Concat(c.Listen.NFS, c.Listen.RDMA)...) {
 		if p, err := netip.ParseAddrPort(own); err == nil && at[p.Addr()] {
-			fault("addresses.floating", "lists %s, which is this node's own address (%s): use an unassigned address", p.Addr(), own)
+			fault("addresses.floating", "lists %s, which is this node's static address (%s): use an unassigned address", p.Addr(), own)
 		}
 	}
 	if c.Addresses.Hook != "" && !filepath.IsAbs(c.Addresses.Hook) {

@@ -13,7 +13,7 @@ type Config struct {
 	Node    Node    `conf:"node" desc:"node identity and directories"`
 	Listen  Listen  `conf:"listen" desc:"network addresses"`
 	Raft    Raft    `conf:"raft" desc:"Raft consensus"`
-	Store   Store   `conf:"store" desc:"segment stores, one per disk"`
+	Store   Store   `conf:"store" desc:"data disks"`
 	Repair  Repair  `conf:"repair" desc:"re-replication, draining and rebalancing"`
 	Pack    Pack    `conf:"pack" desc:"small-file packing"`
 	EC      EC      `conf:"ec" desc:"erasure coding and class conversion"`
@@ -63,7 +63,7 @@ type Listen struct {
 
 // Raft configures the node's Raft groups.
 type Raft struct {
-	Log               string        `conf:"log" desc:"log store: wal syncs once per append, boltdb twice" oneof:"wal,boltdb"`
+	Log               string        `conf:"log" desc:"format of the Raft log: wal syncs once per append, boltdb twice" oneof:"wal,boltdb"`
 	HeartbeatTimeout  time.Duration `conf:"heartbeat_timeout" desc:"time without contact from the leader before an election" min:"100ms" max:"1m"`
 	SnapshotThreshold uint64        `conf:"snapshot_threshold" desc:"log entries between snapshots, which flush the state and truncate the log" min:"64" max:"100000000"`
 	TrailingLogs      uint64        `conf:"trailing_logs" desc:"log entries retained after a snapshot, so that a lagging node can catch up without a full state transfer" min:"16" max:"100000000"`
@@ -179,7 +179,7 @@ type Health struct {
 	TakeoverAfter time.Duration `conf:"takeover_after" desc:"time without heartbeats before a node's floating addresses fail over; a node cut off from the cluster leader for most of this time stops serving clients; less than health.down_after" min:"500ms" max:"1m"`
 
 	DownAfter  time.Duration `conf:"down_after" desc:"time without heartbeats before a node is marked down" min:"500ms" max:"10m"`
-	FenceAfter time.Duration `conf:"fence_after" desc:"downtime before a node's front-end is fenced and locks taken through its own addresses are released; at least health.down_after" min:"5s" max:"24h"`
+	FenceAfter time.Duration `conf:"fence_after" desc:"downtime before a node's front-end is fenced and locks taken through its static addresses are released; at least health.down_after" min:"5s" max:"24h"`
 
 	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down" min:"1s" max:"10m"`
 }

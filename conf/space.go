@@ -30,5 +30,5 @@ type Store struct {
 	HighWater   Percent       `conf:"high_water" reload:"true" desc:"disk usage above which client writes fail with ENOSPC" min:"10%" max:"100%"`
 	FreeDelay   time.Duration `conf:"free_delay" desc:"time that unreferenced blobs are kept for in-flight reads" min:"0s" max:"24h"`
 
-	RequireHoles bool `conf:"require_holes" reload:"true" desc:"refuse to create a store on a file system that does not free the space of holes, such as Btrfs"`
+	RequireHoles bool `conf:"require_holes" reload:"true" desc:"refuse a new disk on a file system that does not free the space of holes, such as Btrfs"`
 }

@@ -89,7 +89,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.Log = LogWAL
 	case LogWAL, LogBoltDB:
 	default:
-		return c, fmt.Errorf("group: unknown log store %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
+		return c, fmt.Errorf("group: unknown log format %q: use %q or %q", c.Log, LogWAL, LogBoltDB)
 	}
 	c.Channel = cmp.Or(c.Channel, c.ID)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))

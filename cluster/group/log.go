@@ -85,7 +85,7 @@ func openDiskLog(kind LogStore, dir string, segmentSize int) (diskLog, error) {
 		other = walDir
 	}
 	if _, err := os.Stat(other); err == nil {
-		return nil, fmt.Errorf("%s holds a different type of Raft log: restore the previous raft.log setting, or remove the node from the cluster, move its node.data aside but keep its stores in place, and join it again", other)
+		return nil, fmt.Errorf("%s holds a different type of Raft log: restore the previous raft.log setting, or remove the node from the cluster, move its node.data aside but keep its data disks in place, and join it again", other)
 	}
 	// The directories of the log and of the group may both be new.
 	group := filepath.Dir(dir)

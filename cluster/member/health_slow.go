@@ -227,7 +227,7 @@ func (d *diagnosis) slowParts() {
 	for _, s := range d.s.Stores {
 		record, _ := d.r.Store(s.ID)
 		if f, found := d.t.Speeds.slowDisk(record); found {
-			d.Add(problem.StoreSlow, fmt.Sprint(s.ID), "store %d on node %s has the slow disk %s: %s", s.ID, s.Node, s.Path, describeSlow(f))
+			d.Add(problem.StoreSlow, fmt.Sprint(s.ID), "disk %d on node %s is slow at %s: %s", s.ID, s.Node, s.Path, describeSlow(f))
 		}
 	}
 }

@@ -25,9 +25,9 @@ func (s StoreStatus) Problems() (list problem.List) {
 	id := fmt.Sprint(s.ID)
 	switch {
 	case s.Unresponsive != "":
-		list.Add(problem.StoreUnresponsive, id, "store %d on node %s is not in use while its disk %s is unresponsive: %s", s.ID, s.Node, s.Path, s.Unresponsive)
+		list.Add(problem.StoreUnresponsive, id, "disk %d on node %s is not in use while %s is unresponsive: %s", s.ID, s.Node, s.Path, s.Unresponsive)
 	case s.Incomplete:
-		list.Add(problem.StoreIncomplete, id, "store %d on node %s lacks copies, as after a return to a snapshot: data is under-replicated until they are restored", s.ID, s.Node)
+		list.Add(problem.StoreIncomplete, id, "disk %d on node %s lacks copies, as after a return to a snapshot: data is under-replicated until they are restored", s.ID, s.Node)
 	}
 	return list
 }
@@ -59,7 +59,7 @@ func checkStoresFit(r registry.View, b heartbeat) error {
 	c, _ := r.Cluster()
 	for _, s := range b.Stores {
 		if s.Cluster != "" && s.Cluster != c.ID() {
-			return cluster.EEXIST.Errorf("disk %s of node %s holds a store of cluster %s, and this is cluster %s: "+
+			return cluster.EEXIST.Errorf("disk %s of node %s holds data of cluster %s, and this is cluster %s: "+
 				"if the node's node.data is not mounted, mount it; otherwise list other directories in its node.disks", s.Path, b.Node, s.Cluster, c.ID())
 		}
 	}

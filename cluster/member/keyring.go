@@ -55,7 +55,7 @@ func openCredentials(dir string, self cluster.NodeID, t cluster.Trust) (c *pki.C
 		c, err = pki.Open(self, key, t)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot authenticate to the cluster: %w: restore %s, or remove this node, move its node.data aside but keep its stores in place, and join again", err, filepath.Join(dir, keyFile))
+		return nil, fmt.Errorf("cannot authenticate to the cluster: %w: restore %s, or remove this node, move its node.data aside but keep its data disks in place, and join again", err, filepath.Join(dir, keyFile))
 	}
 	return c, nil
 }

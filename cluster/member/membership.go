@@ -315,7 +315,7 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 	switch {
 	case !ok || known.Incarnation == record.Incarnation && known.State != registry.NodeRemoved:
 	case known.Incarnation == record.Incarnation:
-		return cluster.EPERM.Errorf("node %q was removed from the cluster: stop it, move its node.data aside but keep its stores in place, and join again", b.Node)
+		return cluster.EPERM.Errorf("node %q was removed from the cluster: stop it, move its node.data aside but keep its data disks in place, and join again", b.Node)
 	case known.State == registry.NodeRemoved:
 		if err := ms.checkRemoved(ctx, b.Node); err != nil {
 			return err

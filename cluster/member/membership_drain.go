@@ -42,7 +42,7 @@ func (ms *membership) RemoveStore(ctx context.Context, id cluster.StoreID) error
 
 func noStore(id cluster.StoreID, err error) error {
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
-		return cluster.ENOENT.Errorf("store %d not found or already removed: see `hawser status`", id)
+		return cluster.ENOENT.Errorf("disk %d not found or already removed: see `hawser status`", id)
 	}
 	return err
 }

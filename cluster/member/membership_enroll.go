@@ -129,7 +129,7 @@ func (ms *membership) enroll(ctx context.Context, state tls.ConnectionState, q e
 		case !pki.Certifies(state.PeerCertificates[0], q.Key):
 			err = errors.New("the key does not match the certificate")
 		case q.Cluster != "" && q.Cluster != self.peerID():
-			err = errors.New("this node belongs to another cluster, or was excluded by a recovery: move its node.data aside first, but keep its stores in place")
+			err = errors.New("this node belongs to another cluster, or was excluded by a recovery: move its node.data aside first, but keep its data disks in place")
 		}
 		return false, err
 	}

@@ -80,35 +80,35 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 			known, ok := stores[s.UUID]
 			switch {
 			case !ok:
-				err := ms.step("registering a store", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
+				err := ms.step("registering a disk", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			case known.State == registry.StoreRemoved:
 			case known.Node != b.Node && there[s.UUID]:
 				// This is a copy of the store's directory, which this node does not serve.
 			case known.Node != b.Node && (!s.Failed || node.State == registry.NodeUp):
-				ms.log.Info("store moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
-				err := ms.step("recording a store's new node", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
+				ms.log.Info("disk moved to another node", event.Disk.Attr(), "store", uint32(known.ID), "from", known.Node, "to", b.Node)
+				err := ms.step("recording a disk's new node", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			case !s.Failed && known.State == registry.StoreDown:
-				ms.log.Info("store is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
+				ms.log.Info("disk is up", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreUp))
 			case !s.Failed && known.State == registry.StoreFailed && !s.Unverified && there[s.UUID]:
 				// The store has been reopened, and its census has restored what it could. To repair and garbage
 				// collection, it is like a store that was down for too long.
-				ms.log.Info("store is up after a failure", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
+				ms.log.Info("disk is up after a failure", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreUp))
 			case s.Failed && known.State != registry.StoreFailed:
-				ms.log.Error("store failed", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
+				ms.log.Error("disk failed", event.Disk.Attr(), "store", uint32(known.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(known.ID, registry.StoreFailed))
 			case !s.Failed && known.State == registry.StoreUp && s.Disk != cluster.AnyDisk && s.Disk != known.Disk:
-				ms.log.Info("store's disk class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
-				err := ms.step("updating a store's disk class", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
+				ms.log.Info("disk's class changed", "store", uint32(known.ID), "from", known.Disk.String(), "to", s.Disk.String())
+				err := ms.step("updating a disk's class", func(ctx context.Context) error { return ms.updateStore(ctx, b.Node, s) })
 				failures = errors.Join(failures, err)
 			}
 		}
 		for _, uuid := range uuidsOf[b.Node] {
 			if s := stores[uuid]; s.State == registry.StoreUp && !reported[uuid] {
-				ms.log.Warn("store is missing from its node, or unresponsive", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
+				ms.log.Warn("disk is missing from its node, or unresponsive", event.Disk.Attr(), "store", uint32(s.ID), "peer", b.Node)
 				failures = errors.Join(failures, ms.setStore(s.ID, registry.StoreDown))
 			}
 		}
@@ -128,7 +128,7 @@ func (ms *membership) updateStore(ctx context.Context, node cluster.NodeID, s St
 
 // setStore commits the state of a store.
 func (ms *membership) setStore(id cluster.StoreID, state registry.StoreState) error {
-	return ms.step("updating a store's state", func(ctx context.Context) error {
+	return ms.step("updating a disk's state", func(ctx context.Context) error {
 		_, err := ms.groups.propose0AsLeader(ctx, &registry.SetStoreState{ID: id, State: state})
 		return err
 	})

@@ -57,7 +57,7 @@ func (ms *membership) removeIf(ctx context.Context, removal registry.RemoveIfUnc
 		switch _, err := ms.groups.propose0(ctx, command); {
 		case errors.Is(err, cluster.ECONFLICT):
 		case errors.Is(err, cluster.ENOENT):
-			return cluster.ENOENT.Errorf("no such node or store: see `hawser status`")
+			return cluster.ENOENT.Errorf("no such node or disk: see `hawser status`")
 		default:
 			return err
 		}

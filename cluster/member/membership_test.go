@@ -179,7 +179,7 @@ func testFullStore(t *testing.T) {
 	}
 	told := func() bool {
 		return slices.ContainsFunc(n.Status().Problems, func(p string) bool {
-			return strings.HasPrefix(p, "store 1 on node n1 is full: ")
+			return strings.HasPrefix(p, "disk 1 on node n1 is full: ")
 		})
 	}
 	n.full.Store(true)

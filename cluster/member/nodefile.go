@@ -154,7 +154,7 @@ func readIdentity(dir string, self cluster.NodeID) (identity, error) {
 	}
 	var id identity
 	if err := json.Unmarshal(text, &id); err != nil {
-		return identity{}, fmt.Errorf("%s is corrupt (%w): restore it from a backup, or, if the other nodes have a quorum, move node.data aside but keep its stores in place, and join under a new name", file, err)
+		return identity{}, fmt.Errorf("%s is corrupt (%w): restore it from a backup, or, if the other nodes have a quorum, move node.data aside but keep its data disks in place, and join under a new name", file, err)
 	}
 	if err := id.supported(dir); err != nil {
 		return identity{}, err

@@ -117,18 +117,18 @@ func (d *diagnosis) stores() {
 		d.List = append(d.List, s.Problems()...)
 		switch record, _ := d.r.Store(s.ID); {
 		case record.State == registry.StoreFailed && s.Unverified:
-			d.Add(problem.StoreFailed, id, "store %d on node %s has been reopened, and is up once its copies are checked", s.ID, s.Node)
+			d.Add(problem.StoreFailed, id, "disk %d on node %s has been reopened, and is up once its copies are checked", s.ID, s.Node)
 		case record.State == registry.StoreFailed:
-			d.Add(problem.StoreFailed, id, "store %d on node %s has failed: run `hawser status` there for the cause", s.ID, s.Node)
+			d.Add(problem.StoreFailed, id, "disk %d on node %s has failed: run `hawser status` there for the cause", s.ID, s.Node)
 		case s.Unresponsive != "":
 		case !s.Up && d.n.monitor.cause(s.Node) != "":
-			d.Add(problem.StoreIdle, id, "store %d is not in use while node %s is sick", s.ID, s.Node)
+			d.Add(problem.StoreIdle, id, "disk %d is not in use while node %s is sick", s.ID, s.Node)
 		case !s.Up && d.t.Up[s.Node] && mayBeOpening(record, d.r.Maintenances(), d.n.Now()):
-			d.Add(problem.StoreDown, id, "store %d is down: node %s has not opened it yet", s.ID, s.Node)
+			d.Add(problem.StoreDown, id, "disk %d is down: node %s has not opened it yet", s.ID, s.Node)
 		case !s.Up && d.t.Up[s.Node]:
-			d.Add(problem.StoreDown, id, "store %d is down: its disk is missing on node %s; run `hawser status` there for the cause", s.ID, s.Node)
+			d.Add(problem.StoreDown, id, "disk %d is down: it is missing on node %s; run `hawser status` there for the cause", s.ID, s.Node)
 		case s.Full:
-			d.Add(problem.StoreFull, id, "store %d on node %s is full: delete files or add disks", s.ID, s.Node)
+			d.Add(problem.StoreFull, id, "disk %d on node %s is full: delete files or add disks", s.ID, s.Node)
 		}
 	}
 	if len(d.s.Stores) > 0 && !slices.ContainsFunc(d.s.Stores, func(s StoreStatus) bool { return !s.Full }) {
@@ -197,7 +197,7 @@ func (d *diagnosis) group(g GroupStatus) {
 	case d.n.monitor.aside.Load():
 		d.List = append(d.List, leaderUnknownToSickNode(d.s.Self, g.ID))
 	case g.ID == cluster.ClusterGroup:
-		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and store states shown may be stale", g.ID)
+		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected; the node and disk states shown may be stale", g.ID)
 	default:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
 		d.advisePoolRecovery(g.ID, lostQuorum(g, d.s.Nodes))

@@ -72,14 +72,14 @@ func TestFailingClusterStepIsReported(t *testing.T) {
 		})
 		first := leader0(t, nodes)
 		broken.Store(true)
-		first.wantLasting(t, "cluster reconciliation", "registering a store")
+		first.wantLasting(t, "cluster reconciliation", "registering a disk")
 
 		second := nodes[(slices.Index(nodes, first)+1)%len(nodes)]
 		zero, err := first.groups.group0()
 		succeed(t, err)
 		succeed(t, zero.group.TransferLeadershipTo(t.Context(), second.Self()))
 		first.wantNoFailure(t)
-		second.wantLasting(t, "cluster reconciliation", "registering a store")
+		second.wantLasting(t, "cluster reconciliation", "registering a disk")
 		broken.Store(false)
 		second.wantNoFailure(t)
 	})

@@ -33,7 +33,7 @@ const probeTimeout = 300 * time.Millisecond
 
 func errRecovered(by peer.Recovered) error {
 	return fmt.Errorf("the cluster was recovered on %s without this node (reported by node %s at %s), so this data directory is obsolete. "+
-		"Stop this node, move node.data aside, keep the stores as they are, and rejoin with `hawser cluster join %s`. "+
+		"Stop this node, move node.data aside, keep the data disks as they are, and rejoin with `hawser cluster join %s`. "+
 		"If the recovery was a mistake, stop node %s and move its node.data aside instead",
 		by.At.UTC().Format(time.RFC3339), by.Node, by.Addr, by.Addr, by.Node)
 }

@@ -66,7 +66,7 @@ func (s helloStatus) String() string {
 	case helloTooMany:
 		return "it has too many connections"
 	case helloRecovered:
-		return "the cluster was recovered without this node's data directory (`hawser cluster recover`): stop the node, move node.data aside but keep its stores in place, and join again"
+		return "the cluster was recovered without this node's data directory (`hawser cluster recover`): stop the node, move node.data aside but keep its data disks in place, and join again"
 	case helloNeedsTLS:
 		return "the cluster is secure: run `hawser cluster token` on a member, and join with --token or --token-file"
 	case helloUntrusted:

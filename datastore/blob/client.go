@@ -139,7 +139,7 @@ func getHeads(u ioqueue.User, id cluster.StoreID, key cluster.BlobKey, off, n ui
 }
 
 func damagedOnTheWay(addr string, id cluster.StoreID, key cluster.BlobKey) error {
-	return fmt.Errorf("blob %v of store %d at %s: %w", key.Blob, id, addr, cluster.ECORRUPT)
+	return fmt.Errorf("blob %v of disk %d at %s: %w", key.Blob, id, addr, cluster.ECORRUPT)
 }
 
 // GetInto is like Get, but reads into dst. It makes no copy if the range consists of whole
@@ -299,7 +299,7 @@ func (c *Client) Usage(ctx context.Context, addr string, id cluster.StoreID) (se
 
 func (c *Client) call(ctx context.Context, addr string, g cluster.GroupID, h *head, body ...[]byte) (Response, error) {
 	if c.transport == nil || addr == "" {
-		return Response{}, fmt.Errorf("store %d has no address: %w", h.store, cluster.EAGAIN)
+		return Response{}, fmt.Errorf("disk %d has no address: %w", h.store, cluster.EAGAIN)
 	}
 	return c.transport.Call(ctx, addr, g, h.append(make([]byte, 0, headLen)), body...)
 }

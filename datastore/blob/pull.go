@@ -246,7 +246,7 @@ func (p *puller) fetch(ctx context.Context, q *PullRequest) (*Buf, error) {
 		default:
 			unreached++
 		}
-		errs = append(errs, fmt.Errorf("store %d: %w", s.Store, err))
+		errs = append(errs, fmt.Errorf("disk %d: %w", s.Store, err))
 	}
 	e := cluster.ECORRUPT
 	switch {

@@ -42,7 +42,7 @@ func (s *Server) admit(st Store, upkeep bool) error {
 		return nil
 	}
 	if u := st.Usage(); m.Full(u, upkeep) {
-		return fmt.Errorf("blob: the store is full: %d of %d bytes are free: %w", u.Free, u.Capacity, cluster.ENOSPC)
+		return fmt.Errorf("blob: the disk is full: %d of %d bytes are free: %w", u.Free, u.Capacity, cluster.ENOSPC)
 	}
 	return nil
 }

@@ -201,7 +201,7 @@ func (s *Schedule) examine(ctx context.Context) (hurry bool) {
 		s.route.left = s.route.left[1:]
 	}
 	if err != nil {
-		s.failure = fmt.Errorf("search store %d for orphans: %w", id, err)
+		s.failure = fmt.Errorf("search disk %d for orphans: %w", id, err)
 		return false
 	}
 	return s.route.members[id] || s.c.listed.Load() > listed

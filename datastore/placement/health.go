@@ -54,7 +54,7 @@ func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited tim
 	}()
 }
 
-var errStalled = errors.New("the store has stopped completing writes")
+var errStalled = errors.New("the disk has stopped completing writes")
 
 // probe returns nil if the node of a store responds. It pings at least twice, so
 // that one pause of this process is not mistaken for silence of the other.
@@ -90,7 +90,7 @@ func (p *Placement) transient(ctx context.Context, id cluster.StoreID, err error
 // markFailed makes a store unavailable until it completes a put, or for Config.Suspect.
 func (p *Placement) markFailed(id cluster.StoreID, err error) {
 	if !p.unavailable(id) {
-		p.cfg.Logger.Info("store unavailable for writes", "store", uint32(id), "err", err)
+		p.cfg.Logger.Info("disk unavailable for writes", "store", uint32(id), "err", err)
 	}
 	st := p.stores.get(id)
 	st.failed.set()

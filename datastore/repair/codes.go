@@ -30,8 +30,8 @@ func CodeFits(stores []Store, code cluster.Code) error {
 	for _, n := range nodes {
 		can += min(n, int(code.M))
 	}
-	return fmt.Errorf("code %v puts %d shards of each blob on as many stores, at most %d of them on one node, to survive the loss of a node: "+
-		"the %d stores on %d nodes that are neither lost nor drained can hold %d; add nodes, or choose a code with fewer shards: %w",
+	return fmt.Errorf("code %v puts %d shards of each blob on as many disks, at most %d of them on one node, to survive the loss of a node: "+
+		"the %d disks on %d nodes that are neither lost nor drained can hold %d; add nodes, or choose a code with fewer shards: %w",
 		code, code.Shards(), code.M, len(disks), len(nodes), can, cluster.EINVAL)
 }
 

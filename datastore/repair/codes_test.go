@@ -21,7 +21,7 @@ func TestCodeFits(t *testing.T) {
 	}{
 		{"a node for each shard", "1 n1\n2 n2\n3 n3\n4 n4\n5 n5\n6 n6", four, ""},
 		{"one node is down", "1 n1\n2 n2\n3 n3 down\n4 n4\n5 n5\n6 n6", four, ""},
-		{"one is lost", "1 n1\n2 n2\n3 n3 lost\n4 n4\n5 n5\n6 n6", four, "the 5 stores on 5 nodes that are neither lost nor drained can hold 5"},
+		{"one is lost", "1 n1\n2 n2\n3 n3 lost\n4 n4\n5 n5\n6 n6", four, "the 5 disks on 5 nodes that are neither lost nor drained can hold 5"},
 		{"one is drained", "1 n1\n2 n2\n3 n3 draining\n4 n4\n5 n5\n6 n6", four, "on 5 nodes"},
 		{"two disks on each of three nodes", "1 n1\n2 n1\n3 n2\n4 n2\n5 n3\n6 n3", four, ""},
 		{"three disks on each of two nodes", "1 n1\n2 n1\n3 n1\n4 n2\n5 n2\n6 n2", four, "can hold 4"},

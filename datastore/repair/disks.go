@@ -40,11 +40,11 @@ func DisksFit(stores []Store, disk cluster.DiskClass, copies uint8) error {
 	n := max(1, int(copies))
 	switch {
 	case of.stores == 0:
-		return fmt.Errorf("there is no store of class %v, of the %d that are neither lost nor drained: `hawser status` shows their classes, node.disks in the configuration sets them: %w",
+		return fmt.Errorf("there is no disk of class %v, of the %d that are neither lost nor drained: `hawser status` shows their classes, node.disks in the configuration sets them: %w",
 			disk, all.stores, cluster.EINVAL)
 	case of.stores < min(n, all.stores), len(of.nodes) < min(n, len(all.nodes)):
-		return fmt.Errorf("%d copies of class %v would be on the %d stores of that class that are neither lost nor drained, on %d nodes, and are less safe there than on all %d stores on %d nodes: "+
-			"add stores of that class on other nodes, or ask for fewer copies: %w", n, disk, of.stores, len(of.nodes), all.stores, len(all.nodes), cluster.EINVAL)
+		return fmt.Errorf("%d copies of class %v would be on the %d disks of that class that are neither lost nor drained, on %d nodes, and are less safe there than on all %d disks on %d nodes: "+
+			"add disks of that class on other nodes, or ask for fewer copies: %w", n, disk, of.stores, len(of.nodes), all.stores, len(all.nodes), cluster.EINVAL)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func OfClass(stores []Store, disk cluster.DiskClass) (of []Store) {
 // Lost and draining stores do not count; stores that are briefly down do.
 func MinCopiesFit(stores []Store, r cluster.Replication) error {
 	if n := len(newPlanner(&Input{Stores: stores}).pool(r.Disk)); n < int(r.MinCopies) {
-		return fmt.Errorf("min_copies=%d is more than the number of usable stores (%d with disk=%v): add a node or a disk, or lower min_copies: %w",
+		return fmt.Errorf("min_copies=%d is more than the number of usable disks (%d with disk=%v): add a node or a disk, or lower min_copies: %w",
 			r.MinCopies, n, r.Disk, cluster.EINVAL)
 	}
 	return nil

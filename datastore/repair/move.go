@@ -117,7 +117,7 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 		// before that store counts as down. Closing the set would leave them with none.
 		if x.Reason == Widen {
 			if _, err := m.stores.List(ctx, x.To, cluster.BlobKey{}, 1); err != nil {
-				return fmt.Errorf("listing store %d: %w", x.To, err)
+				return fmt.Errorf("listing disk %d: %w", x.To, err)
 			}
 		}
 		set.State = ReadOnly
@@ -132,7 +132,7 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 		return err
 	}
 	if !set.Code.IsZero() && !set.has(x.From) {
-		return fmt.Errorf("store %d is no longer a member of set %d: %w", x.From, set.ID, cluster.ECONFLICT)
+		return fmt.Errorf("disk %d is no longer a member of set %d: %w", x.From, set.ID, cluster.ECONFLICT)
 	}
 	if err := m.fill(ctx, set, set.shard(x.From), x.To, p); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	set.Members = (&Move{Set: set, From: x.From, To: x.To}).Members()
 	set.State = Writable
 	if _, err := m.volume.PutSet(ctx, set); err != nil {
-		return fmt.Errorf("making store %d a member of set %d: %w", x.To, set.ID, err)
+		return fmt.Errorf("making disk %d a member of set %d: %w", x.To, set.ID, err)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.Store
 		for _, b := range blobs {
 			c, there, err := stored.find(b.ID)
 			if err != nil {
-				return fmt.Errorf("listing store %d: %w", to, err)
+				return fmt.Errorf("listing disk %d: %w", to, err)
 			}
 			// A copy from another epoch does not count, because it may be about to be deleted as
 			// obsolete.
@@ -218,7 +218,7 @@ func (m *mover) pullOne(ctx context.Context, set Set, shard uint8, to cluster.St
 	copied, err := m.pull(ctx, set, shard, to, b)
 	if err != nil {
 		if !errors.Is(err, cluster.ENOBLOB) && !errors.Is(err, cluster.ECORRUPT) {
-			return fmt.Errorf("copying blob %v of set %d to store %d: %w", b.ID, set.ID, to, err)
+			return fmt.Errorf("copying blob %v of set %d to disk %d: %w", b.ID, set.ID, to, err)
 		}
 		if e := m.volume.Sync(ctx); e != nil {
 			return e

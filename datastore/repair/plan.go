@@ -290,7 +290,7 @@ func (p *planner) move(needs []need) {
 		case to == 0:
 			p.wait(n, p.noTargetReason(n.set, keep))
 		case n.reason == Widen && n.up >= 2 && p.stores[to].Slow: // clients would have to move to another reduced set each time
-			p.wait(n, fmt.Sprintf("store %d on node %s is slow: fix that, or add another disk", to, p.stores[to].Node))
+			p.wait(n, fmt.Sprintf("disk %d on node %s is slow: fix that, or add another disk", to, p.stores[to].Node))
 		case room <= 0 || p.filled[to] > 0 && n.set.State == Writable:
 			p.wait(n, "") // a store is filled by one move at a time
 		default:
@@ -329,7 +329,7 @@ func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 	remedy := "add a node or a disk"
 	for _, st := range p.in.Stores {
 		if st.Awaited && !st.Draining && suits(s.Disk, &st) {
-			remedy = fmt.Sprintf("wait until store %d on node %s works again, or replace its disk", st.ID, st.Node)
+			remedy = fmt.Sprintf("wait until disk %d on node %s works again, or replace that disk", st.ID, st.Node)
 		}
 	}
 	pool := p.pool(s.Disk)
@@ -340,16 +340,16 @@ func (p *planner) noTargetReason(s *Set, keep []*disk) string {
 		case s.has(d.ID):
 		case !d.Up:
 			down++
-			remedy = fmt.Sprintf("start node %s, or bring back its store %d", d.Node, d.ID)
+			remedy = fmt.Sprintf("start node %s, or bring back its disk %d", d.Node, d.ID)
 		case d.Full:
 			full++
 		case !s.Code.IsZero() && same >= int(s.Code.M):
 			apart++
 		}
 	}
-	kind := "store"
+	kind := "disk"
 	if s.Disk != cluster.AnyDisk {
-		kind = "store of class " + s.Disk.String()
+		kind = "disk of class " + s.Disk.String()
 	}
 	why := fmt.Sprintf("no other %s can take its data: %d are full, %d are down", kind, full, down)
 	if apart > 0 {

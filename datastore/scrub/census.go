@@ -197,7 +197,7 @@ func (r *Runner) restoreSuspect(ctx context.Context) error {
 	key := c.suspect[0]
 	res, err := r.Check(ctx, c.suspect[:1])
 	if res.Missing > 0 && r.setIncomplete(true) {
-		r.cfg.Logger.Error("store lacks copies that it has acknowledged, as after a return to a snapshot; restoring them",
+		r.cfg.Logger.Error("disk lacks copies that it has acknowledged, as after a return to a snapshot; restoring them",
 			event.Disk.Attr(), "store", uint32(r.cfg.ID))
 	}
 	if err != nil {
@@ -217,7 +217,7 @@ func (r *Runner) endRound(now time.Time) {
 	c := &r.census
 	// A store that has lost copies has probably lost those of a group that did not answer too.
 	if len(c.again) == 0 && r.setIncomplete(false) {
-		r.cfg.Logger.Info("store has all its copies again", event.Repair.Attr(), "store", uint32(r.cfg.ID), "restored", c.restored)
+		r.cfg.Logger.Info("disk has all its copies again", event.Repair.Attr(), "store", uint32(r.cfg.ID), "restored", c.restored)
 	}
 	r.mu.Lock()
 	r.answered = c.request

@@ -195,7 +195,7 @@ func (r *Runner) Run(ctx context.Context) { runner.New(r.Logger).Run(ctx, r.Job(
 func (r *Runner) Job() runner.Job {
 	retried, pause := time.Now(), time.Duration(0)
 	return runner.Job{
-		Name: "scrub", Subject: func() string { return fmt.Sprint("store ", r.cfg.ID) }, Report: r.report,
+		Name: "scrub", Subject: func() string { return fmt.Sprint("disk ", r.cfg.ID) }, Report: r.report,
 		Immediate: true, Exact: true, Wake: r.wake, Pause: func() time.Duration { return pause }, Close: func() { r.keep(true) },
 		Step: func(ctx context.Context) error {
 			now := time.Now()
@@ -359,7 +359,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration
 		r.cfg.Logger.Debug("scrub interrupted; will resume", "store", uint32(r.cfg.ID), "err", err)
 		r.next = time.Now().Add(faultPause)
 	case res.Done:
-		r.cfg.Logger.Info("scrubbed store", event.Repair.Attr(), "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
+		r.cfg.Logger.Info("scrubbed disk", event.Repair.Attr(), "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
 			"bad", counts.Bad, "missing", counts.Missing, "repaired", counts.Repaired, "failed", counts.Failed)
 	default:
 		r.next = time.Now().Add(Wait(res.Bytes, pace.RateAt(began, now, left(r.Used(), done)), took))

@@ -322,7 +322,7 @@ func (s *Scrubber) heal(ctx context.Context, r *Result, key cluster.BlobKey) err
 		r.Repaired++
 		r.Bytes += uint64(w.Len)
 		r.Well = append(r.Well, key)
-		s.cfg.Logger.Warn("repaired a replica from another store", "store", uint32(s.cfg.ID),
+		s.cfg.Logger.Warn("repaired a replica from another disk", "store", uint32(s.cfg.ID),
 			"volume", uint32(key.Group), "blob", key.Blob, "shard", key.Shard, "was", describe(cause))
 	case ctx.Err() != nil:
 		return ctx.Err()

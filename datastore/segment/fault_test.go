@@ -102,7 +102,7 @@ func TestCloseWithoutDisk(t *testing.T) {
 	if n := strings.Count(said.String(), "level=ERROR"); n != 1 {
 		t.Errorf("%d errors are logged, want the one that the disk failed:\n%s", n, &said)
 	}
-	if n := strings.Count(said.String(), "\n"); n != 2 || !strings.Contains(said.String(), "failed to close an out-of-service store") {
+	if n := strings.Count(said.String(), "\n"); n != 2 || !strings.Contains(said.String(), "failed to close an out-of-service disk") {
 		t.Errorf("%d lines are logged, want that the disk failed, and how the end was:\n%s", n, &said)
 	}
 }

@@ -35,7 +35,7 @@ func (s *Store) ReadQueue() ioqueue.Stats { return s.readQueue.Stats() }
 func (s *Store) admitRead(ctx context.Context, n uint32) (ioqueue.Cost, error) {
 	cost := ioqueue.Cost{Reads: 1, Bytes: int64(min(n, MaxPayload))}
 	if err := s.readQueue.Enter(ctx, ioqueue.UserOf(ctx), cost); err != nil {
-		return cost, fmt.Errorf("segment: store %s: %w", s.dir, err)
+		return cost, fmt.Errorf("segment: disk %s: %w", s.dir, err)
 	}
 	return cost, nil
 }

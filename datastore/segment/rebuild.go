@@ -15,7 +15,7 @@ import (
 // corrupts the index more often is retired.
 const maxRebuilds = 3
 
-var errRebuilding = fmt.Errorf("segment: store is unavailable until its corrupt index is rebuilt: %w", cluster.EDISK)
+var errRebuilding = fmt.Errorf("segment: disk is unavailable until its corrupt index is rebuilt: %w", cluster.EDISK)
 
 // Rebuilding reports whether the store found its index corrupt and is rebuilding
 // it from the segments. Operations fail with EDISK until that is complete. With

@@ -119,7 +119,7 @@ func (s *Store) probeToReopen() error {
 func (s *Store) checkPath() error {
 	found, ok, err := readSuper(s.fs, s.dir)
 	if err == nil && (!ok || found.uuid != s.super.uuid) {
-		return fmt.Errorf("%s no longer holds this store", s.dir)
+		return fmt.Errorf("%s no longer holds this disk", s.dir)
 	}
 	return err
 }
@@ -146,7 +146,7 @@ func (s *Store) reopen() {
 		err = s.loadToRead(err)
 	}
 	if err != nil {
-		s.log.Warn("failed to reopen an out-of-service store", "err", err)
+		s.log.Warn("failed to reopen an out-of-service disk", "err", err)
 		return
 	}
 	s.rebuilding.Store(false)
@@ -158,7 +158,7 @@ func (s *Store) reopen() {
 	}
 	s.outage.Store(nil)
 	s.holdDown.returned = time.Now()
-	s.log.Info("disk works again, store is reopened", event.Disk.Attr(), "blobs", s.blobs.Load())
+	s.log.Info("disk works again and is reopened", event.Disk.Attr(), "blobs", s.blobs.Load())
 }
 
 // loadToRead takes the store out of service because it could not be loaded for writing, and loads it for reading.

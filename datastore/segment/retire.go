@@ -20,7 +20,7 @@ const retiredFile = "retired"
 func (s *Store) Retire(reason string) {
 	err := s.outOfService("retired", errors.New(reason))
 	if s.retired.CompareAndSwap(nil, &err) {
-		s.log.Error("disk failed, store is out of service", event.Disk.Attr(), "what", "retired", "err", err)
+		s.log.Error("disk failed and is out of service", event.Disk.Attr(), "what", "retired", "err", err)
 		s.wakeUp()
 	}
 }

@@ -43,7 +43,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	})
 	slices.Sort(names)
 	if len(names) == 0 {
-		return nil, fmt.Errorf("segment: %s has no segments: is it a store's directory, and is its disk mounted?", dir)
+		return nil, fmt.Errorf("segment: %s has no segments: is it a directory of node.disks, and is its disk mounted?", dir)
 	}
 	s := &Salvage{
 		files:   newFileCache(fs, func(i uint32) string { return fs.PathJoin(dir, names[i]) }),

@@ -115,17 +115,17 @@ func (s *Store) writeHeader(f *file, no uint32) error {
 }
 
 func (s *Store) fullError() error {
-	return fmt.Errorf("segment: store %s is full: %w", s.dir, cluster.ENOSPC)
+	return fmt.Errorf("segment: disk %s is full: %w", s.dir, cluster.ENOSPC)
 }
 
 // ioError classifies a file system error. Lack of space becomes ENOSPC and lack of descriptors
 // EAGAIN. Any other error takes the store out of service.
 func (s *Store) ioError(what string, err error) error {
 	if outOfSpace(err) {
-		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.ENOSPC)
+		return fmt.Errorf("segment: disk %s: %s: %w: %w", s.dir, what, err, cluster.ENOSPC)
 	}
 	if descriptors.Exhausted(err) {
-		return fmt.Errorf("segment: store %s: %s: %w: %w", s.dir, what, err, cluster.EAGAIN)
+		return fmt.Errorf("segment: disk %s: %s: %w: %w", s.dir, what, err, cluster.EAGAIN)
 	}
 	return s.fail(what, err)
 }

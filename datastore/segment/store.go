@@ -126,7 +126,7 @@ func (g *seg) closeFile() {
 }
 
 // ErrNoStore reports that a directory holds no store; see Options.MustExist.
-var ErrNoStore = errors.New("no store found")
+var ErrNoStore = errors.New("no data disk found")
 
 // Open opens or creates the store in dir. It replays the end of the log into the index, or the
 // whole log if the index is lost or corrupt.
@@ -169,7 +169,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	mayBeReadable := func(err error) bool { return opts.MustExist && s.recovers() && refusesWrites(err) }
 	lockErr := s.takeLock()
 	if lockErr != nil && !mayBeReadable(lockErr) {
-		return nil, fmt.Errorf("segment: store %s is not writable, or is in use by another process: %w", dir, lockErr)
+		return nil, fmt.Errorf("segment: disk %s is not writable, or is in use by another process: %w", dir, lockErr)
 	}
 	defer func() {
 		if err != nil {
@@ -190,7 +190,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		err = s.loadRetirement()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("segment: store %s: %w", dir, err)
+		return nil, fmt.Errorf("segment: disk %s: %w", dir, err)
 	}
 	s.measured.Store(new(s.Usage()))
 	if opts.Timeout > 0 {
@@ -288,7 +288,7 @@ func (s *Store) SetClusterID(id string) error {
 		return nil
 	}
 	if s.super.clusterID != "" || id == "" || len(id) > maxClusterIDLen {
-		return fmt.Errorf("segment: store %s belongs to cluster %q, not %q: %w", s.dir, s.super.clusterID, id, cluster.EINVAL)
+		return fmt.Errorf("segment: disk %s belongs to cluster %q, not %q: %w", s.dir, s.super.clusterID, id, cluster.EINVAL)
 	}
 	sb := s.super
 	sb.clusterID = id
@@ -321,17 +321,17 @@ func loadError(p *atomic.Pointer[error]) error {
 func (s *Store) fail(what string, err error) error {
 	err = s.outOfService(what, err)
 	if s.failure.CompareAndSwap(nil, &err) {
-		s.log.Error("disk failed, store is out of service", event.Disk.Attr(), "what", what, "err", err)
+		s.log.Error("disk failed and is out of service", event.Disk.Attr(), "what", what, "err", err)
 		s.wakeUp()
 	}
 	return cmp.Or(s.Failed(), err)
 }
 
 func (s *Store) outOfService(what string, err error) error {
-	return fmt.Errorf("segment: store %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
+	return fmt.Errorf("segment: disk %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
 }
 
-var errClosed = fmt.Errorf("segment: store is closed: %w", cluster.EDISK)
+var errClosed = fmt.Errorf("segment: disk is closed: %w", cluster.EDISK)
 
 // enter begins an operation; leave ends it.
 func (s *Store) enter() error {
@@ -369,7 +369,7 @@ func (s *Store) Close() error {
 	defer s.maintainMu.Unlock()
 	if s.Failed() != nil {
 		if err := s.release(); err != nil {
-			s.log.Warn("failed to close an out-of-service store cleanly", "err", err)
+			s.log.Warn("failed to close an out-of-service disk cleanly", "err", err)
 		}
 		return nil
 	}

@@ -44,10 +44,10 @@ func (s *super) decode(b []byte) error {
 	const fixed = 8 + 4 + 16 + 8 + 2
 	le := binary.LittleEndian
 	if len(b) < fixed+4 || !bytes.HasPrefix(b, []byte(superMagic)) {
-		return errors.New("not a store's superblock")
+		return errors.New("not a disk's superblock")
 	}
 	if v := le.Uint32(b[8:]); v != formatVersion {
-		return fmt.Errorf("store has format %d, this program knows %d: %w", v, formatVersion, errNewerFormat)
+		return fmt.Errorf("disk has format %d, this program knows %d: %w", v, formatVersion, errNewerFormat)
 	}
 	n := int(le.Uint16(b[36:]))
 	if len(b) != fixed+n+4 || le.Uint32(b[fixed+n:]) != checksum.Sum(b[:fixed+n]) {

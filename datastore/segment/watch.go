@@ -55,7 +55,7 @@ func (s *Store) mayWrite() error {
 }
 
 func (s *Store) unresponsiveError(cause error) error {
-	return fmt.Errorf("segment: store %s: %v: %w", s.dir, cause, errUnresponsive)
+	return fmt.Errorf("segment: disk %s: %v: %w", s.dir, cause, errUnresponsive)
 }
 
 // WriteBeside calls write, which writes a file of the caller's in the store's directory. If the
@@ -126,7 +126,7 @@ func (s *Store) judge(w *activityWatch) {
 func (s *Store) setUnresponsive(fault error) {
 	switch before := s.unresponsive.Swap(&fault); {
 	case fault != nil && (before == nil || *before == nil):
-		s.log.Error("disk is unresponsive; its store is not used until it recovers", event.Disk.Attr(), "err", fault)
+		s.log.Error("disk is unresponsive, and is not used until it recovers", event.Disk.Attr(), "err", fault)
 	case fault == nil && before != nil && *before != nil:
 		s.log.Info("disk responds again", event.Disk.Attr())
 	}

@@ -125,7 +125,7 @@ func (l *entryList) addRule(e *Entry, text, defaults string) error {
 		return err
 	}
 	if l.size += len(r.String()); l.size > MaxFile {
-		return errors.New("too many rules: use networks or netgroups")
+		return errors.New("too many export rules: use networks or netgroups")
 	}
 	key, options := [2]string{e.Path, r.Client}, r.Options.String()
 	if earlier, ok := l.options[key]; !ok {

@@ -51,7 +51,7 @@ func parseRule(s, defaults string) (r Rule, err error) {
 	client, options, opened := strings.Cut(s, "(")
 	options, closed := strings.CutSuffix(options, ")")
 	if opened != closed || strings.ContainsFunc(client+defaults+options, reserved) {
-		return r, fmt.Errorf("invalid rule %q: expected CLIENT(OPTION,OPTION) without spaces", s)
+		return r, fmt.Errorf("invalid export rule %q: expected CLIENT(OPTION,OPTION) without spaces", s)
 	}
 	if client == "" {
 		return r, fmt.Errorf("missing client in %q: remove the space before the parenthesis, or write * for every host", s)
@@ -62,7 +62,7 @@ func parseRule(s, defaults string) (r Rule, err error) {
 	list := strings.FieldsFunc(defaults+","+options, func(c rune) bool { return c == ',' })
 	r.written = strings.Join(list, ",")
 	if len(r.String()) > maxRule {
-		return r, fmt.Errorf("rule is longer than %d bytes", maxRule)
+		return r, fmt.Errorf("export rule is longer than %d bytes", maxRule)
 	}
 	r.Options, r.Ignored, err = parseOptions(list)
 	return r, err

@@ -81,7 +81,7 @@ func TestDiskLost(t *testing.T) {
 		if replaced || old != 1 || new != 0 {
 			return fmt.Errorf("stores: %+v", s.Cluster.Stores)
 		}
-		if !strings.Contains(strings.Join(s.Cluster.Problems, "\n"), "its disk is missing") {
+		if !strings.Contains(strings.Join(s.Cluster.Problems, "\n"), "is down: it is missing") {
 			return fmt.Errorf("the lost disk is not among the problems: %q", s.Cluster.Problems)
 		}
 		return nil

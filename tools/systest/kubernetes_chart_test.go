@@ -132,7 +132,7 @@ func TestChart(t *testing.T) {
 
 	t.Log("the first pod joins once its old node is removed")
 	pods[1].await("", "hawser", "node", "remove", first.name)
-	first.await("store 1 is down", "hawser", "status")
+	first.await("disk 1 is down", "hawser", "status")
 	pods[1].await("", "hawser", "disk", "remove", "1")
 	formed()
 }

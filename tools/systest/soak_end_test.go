@@ -146,7 +146,7 @@ func (s *soak) audit() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if m := regexp.MustCompile(`NOT CHECKED.*stores ([\d ]+)`).FindStringSubmatch(out); m != nil {
+	if m := regexp.MustCompile(`NOT CHECKED.*disks ([\d ]+)`).FindStringSubmatch(out); m != nil {
 		for _, store := range st.Cluster.Stores {
 			if slices.Contains(strings.Fields(m[1]), fmt.Sprint(store.ID)) {
 				s.t.Errorf("store %d was not looked at", store.ID)

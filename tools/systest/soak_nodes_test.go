@@ -257,7 +257,7 @@ func (s *soak) storeOn(d *soakDisk) (uint32, error) {
 }
 
 // fullProblem matches the report of a full store, which does not make a node sick.
-var fullProblem = regexp.MustCompile(`^store \d+ on node \S+ is full`)
+var fullProblem = regexp.MustCompile(`^disk \d+ on node \S+ is full`)
 
 // checkRecovered returns an error unless all nodes are healthy and all data has its full redundancy. It
 // ignores moves that are not repairs. It also removes the stores whose disks were lost.

@@ -101,7 +101,7 @@ func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blo
 // pullFrom makes a store fetch a blob from sources. The pull is urgent if one more failure would lose data.
 func (p RepairStores) pullFrom(ctx context.Context, to cluster.StoreID, b repair.Blob, set repair.Set, sources []blob.Source) (bool, error) {
 	if len(sources) == 0 {
-		return false, cluster.EAGAIN.Errorf("no store with a copy of blob %v is reachable", b.ID)
+		return false, cluster.EAGAIN.Errorf("no disk with a copy of blob %v is reachable", b.ID)
 	}
 	q := &blob.PullRequest{
 		Key: cluster.BlobKey{Group: p.Group, Blob: b.ID}, Meta: segment.Meta{Set: set.ID, Epoch: set.Epoch}, Len: b.Len, CRC: b.CRC, Renew: true,

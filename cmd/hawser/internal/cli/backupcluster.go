@@ -55,18 +55,18 @@ func noteLostSeals(ctx context.Context, c *call, cancelled []api.BackupJob) {
 	slices.Sort(lacking)
 	slices.Sort(running)
 	if len(lacking) > 0 {
-		fmt.Fprintf(c.errOut, "warning: the rules of %s, and the seals above the junctions there, are not restored: set them again\n",
+		fmt.Fprintf(c.errOut, "warning: the lifecycle rules of %s, and the seals above the junctions there, are not restored: set them again\n",
 			inner.Names(lacking))
 	}
 	if len(running) > 0 {
-		fmt.Fprintf(c.errOut, "warning: the restore of %s continues, but may omit seals and rules: see `hawser backup status` afterwards\n",
+		fmt.Fprintf(c.errOut, "warning: the restore of %s continues, but may omit seals and lifecycle rules: see `hawser backup status` afterwards\n",
 			inner.Names(running))
 	}
 }
 
 // withClusterRestore makes `backup restore DEST /` restore the whole cluster.
 func withClusterRestore(cmd *cobra.Command, request func(args []string) api.BackupRequest) *cobra.Command {
-	takeOver := cmd.Flags().Bool("take-over", false, "with /, also restore the floating addresses, the pools' DNS names, and the classes and rules that write to remotes")
+	takeOver := cmd.Flags().Bool("take-over", false, "with /, also restore the floating addresses, the pools' DNS names, and the classes and lifecycle rules that write to remotes")
 	single := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if isWholeCluster(args[1]) {

@@ -249,13 +249,13 @@ seals: [{path: /main/set}, {path: /main/plain}]`)
 	g.says("backup restore "+dest+" /", "the cluster is restored")
 	g.says("junction list", "/main/set/j")
 	g.says("cluster dump", "seals:\n  - path: /main/plain\n  - path: /main/set", "step-*")
-	g.says("backup status", "!without its rules")
+	g.says("backup status", "!without its lifecycle rules")
 
 	h := startForest(t, dir, "a")
 	h.says("backup restore " + dest + " / --no-wait")
-	h.awaits("backup status /main", "without its rules")
-	h.says("backup cancel "+dest, "the rules of volume main, and the seals above the junctions there, are not restored")
-	h.says("backup status", "without its rules")
+	h.awaits("backup status /main", "without its lifecycle rules")
+	h.says("backup cancel "+dest, "the lifecycle rules of volume main, and the seals above the junctions there, are not restored")
+	h.says("backup status", "without its lifecycle rules")
 }
 
 // TestRestoreOnATriedCluster restores on a cluster whose volume has had a file.

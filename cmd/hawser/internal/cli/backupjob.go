@@ -168,7 +168,7 @@ func backupRows(t io.Writer, jobs []api.BackupJob) {
 		}
 		progress := backupProgress(j)
 		if tree.AwaitsJunctions(j) {
-			progress += "; without its rules, and the seals above its junctions"
+			progress += "; without its lifecycle rules, and the seals above its junctions"
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.Type, j.Volume, j.Location, j.State, last, lag, progress, backupSettings(j.Options))
 	}

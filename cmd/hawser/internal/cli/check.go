@@ -71,9 +71,9 @@ func checkOutcome(req api.CheckRequest, sum api.CheckSummary) error {
 
 // whenToRepeat advises on a check that has skipped stores or remotes. A store that was removed never returns.
 func whenToRepeat(sum api.CheckSummary) string {
-	advice := "repeat the check when its stores and remotes are available"
+	advice := "repeat the check when its disks and remotes are available"
 	if len(sum.Skipped) > 0 {
-		advice += "; for a store that is removed or lost, repeat it when `hawser repair status` shows that repair has finished"
+		advice += "; for a disk that is removed or lost, repeat it when `hawser repair status` shows that repair has finished"
 	}
 	return advice
 }
@@ -95,7 +95,7 @@ func writeSummary(w io.Writer, s api.CheckSummary) {
 		fmt.Fprintf(w, "%d copies are left over from moves and await garbage collection\n", s.Misplaced)
 	}
 	if len(s.Skipped) > 0 {
-		fmt.Fprintf(w, "NOT CHECKED (unreachable): stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
+		fmt.Fprintf(w, "NOT CHECKED (unreachable): disks %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
 	}
 }
 

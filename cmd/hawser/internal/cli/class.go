@@ -35,16 +35,17 @@ func classSet() *cobra.Command {
 		Long: "Set the class that new files and subdirectories of PATH inherit. Give each setting as KEY=VALUE or\nas a flag.\n\n" +
 			"  consistency  strict or relaxed\n" +
 			"  copies       number of replicas: 1, 2 or 3\n" +
-			"  min_copies   fewest replicas to acknowledge a write with while stores are unavailable:\n" +
-			"               1 to copies, or default (2; 1 with copies=1 or a single store)\n" +
+			"  min_copies   fewest replicas to acknowledge a write with while disks are unavailable:\n" +
+			"               1 to copies, or default (2; 1 with copies=1 or a single disk)\n" +
 			"  ec           erasure code, such as 4+2, or none\n" +
-			"  disk         the only disk type to use: ssd, hdd or any (see `hawser disk list`)\n" +
+			"  disk         the only class of disks to use: ssd, hdd or any (see `hawser disk list`)\n" +
 			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n" +
 			"  readahead    adaptive, none, or a fixed window: a power of two from 1MiB to 64MiB\n" +
 			"  remote       move the data of cold files to this remote (see `hawser remote list`), or none\n" +
 			"  remote_after time without a change that makes a file cold, such as 30d, or default:\n" +
 			"               one hour, but --convert moves all existing data\n\n" +
-			"With fewer stores than min_copies, writes wait. A slow store never reduces the number of copies.\n" +
+			"With fewer disks than min_copies, writes wait. A disk that health names as slow can reduce new data\n" +
+			"to two copies, but never to fewer than min_copies.\n" +
 			"Writes of up to 16 KiB go to the Raft log first, and need only its quorum.\n\n" +
 			"With ec, long sequential writes are erasure-coded immediately. Other data stays replicated until\n" +
 			"it has been cold for ec.after.\n\n" +

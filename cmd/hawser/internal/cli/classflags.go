@@ -19,7 +19,7 @@ import (
 var classKeys = []struct{ key, usage string }{
 	{"consistency", "strict (every write is durable before its reply) or relaxed"},
 	{"copies", "number of replicas of file data, 1 to 3"},
-	{"min_copies", "fewest copies to acknowledge a write with while stores are unavailable"},
+	{"min_copies", "fewest copies to acknowledge a write with while disks are unavailable"},
 	{"ec", "erasure code, such as 4+2, or none"},
 	{"disk", "the only disk type to use: ssd, hdd or any"},
 	{"unit", "stripe unit: 1MiB to 16MiB, or none"},
@@ -58,7 +58,7 @@ func classSettings(cmd *cobra.Command, words []string) ([]string, error) {
 func newVolumeFlags(cmd *cobra.Command) func(words []string) (api.Class, error) {
 	consistency := cmd.Flags().String("consistency", "strict", classKeys[0].usage)
 	copies := cmd.Flags().Uint8("copies", 3, classKeys[1].usage)
-	minimum := cmd.Flags().Uint8("min-copies", 0, classKeys[2].usage+" (default 2; 1 with --copies 1 or a single store)")
+	minimum := cmd.Flags().Uint8("min-copies", 0, classKeys[2].usage+" (default 2; 1 with --copies 1 or a single disk)")
 	addClassFlags(cmd)
 	return func(words []string) (class api.Class, err error) {
 		switch {

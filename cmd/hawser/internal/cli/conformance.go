@@ -70,7 +70,7 @@ func conformanceCommand() *cobra.Command {
 			fmt.Fprintf(w, "%d passed, %d failed, %d skipped\n", rep.Passed, rep.Failed, rep.Skipped)
 		})
 		if err == nil && rep.Failed > 0 {
-			return fmt.Errorf("%s breaks %d rules", rep.Server, rep.Failed)
+			return fmt.Errorf("%s breaks %d conformance rules", rep.Server, rep.Failed)
 		}
 		return err
 	}

@@ -18,20 +18,20 @@ import (
 
 func deletionsCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "deletions", Short: "Review, pause and confirm what migrations and rules delete",
+		Use: "deletions", Short: "Review, pause and confirm what migrations and lifecycle rules delete",
 		Long: "Migrations with --delete, purge rules and lifecycle rules record each deletion. A pass that would\n" +
 			"delete a large share of its tree waits for confirmation. `hawser rm undo` restores what went to the trash.",
 		Example: "  hawser deletions log /main/scratch --since 1d\n  hawser deletions pause\n  hawser deletions confirm /main/scratch",
 	}
 	cmd.AddCommand(
 		deletionsList(), deletionsLog(), deletionsConfirm(),
-		deletionsPause(api.PauseDeletions, "paused", "Pause the deletions of one migration or rule, or of the whole cluster"),
+		deletionsPause(api.PauseDeletions, "paused", "Pause the deletions of one migration or lifecycle rule, or of the whole cluster"),
 		deletionsPause(api.ResumeDeletions, "resumed", "End a pause of deletions"),
 	)
 	return cmd
 }
 
-const deletionsMatchHelp = "select only the rule with this `pattern`"
+const deletionsMatchHelp = "select only the lifecycle rule with this `pattern`"
 
 // deletionStatus is the result of `hawser deletions list`.
 type deletionStatus struct {
@@ -79,8 +79,8 @@ type pauseResult struct {
 func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: string(act) + " [PATH]", Short: short, Args: cobra.MaximumNArgs(1),
-		Long: "PATH is the destination of a migration or the path of a rule. Without it, the command concerns the\n" +
-			"pause of the whole cluster, which is separate from those of single jobs.",
+		Long: "PATH is the destination of a migration or the path of a lifecycle rule. Without it, the command\n" +
+			"concerns the pause of the whole cluster, which is separate from those of single jobs.",
 		Example: fmt.Sprintf("  hawser deletions %s\n  hawser deletions %[1]s /main/run1 --match 'step-*'", act),
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)
@@ -88,7 +88,7 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 		r.Paused = act == api.PauseDeletions
 		switch {
 		case len(c.args) == 0 && *match != "":
-			return r, errors.New("--match needs the path of the rule")
+			return r, errors.New("--match needs the path of the lifecycle rule")
 		case len(c.args) == 0:
 			return r, c.SetClusterPause(ctx, api.ClusterPause{Paused: r.Paused})
 		}
@@ -110,8 +110,8 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 func deletionsConfirm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "confirm PATH", Short: "Let a pass delete a large share of its tree", Args: cobra.ExactArgs(1),
-		Long: "PATH is the destination of a migration or the path of a rule. The confirmation lasts for the pass that waits.\n" +
-			"If that pass then finds many more deletions than this command prints, it waits again.",
+		Long: "PATH is the destination of a migration or the path of a lifecycle rule. The confirmation lasts for the\n" +
+			"pass that waits. If that pass then finds many more deletions than this command prints, it waits again.",
 		Example: "  hawser deletions confirm /main/scratch",
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)

@@ -21,7 +21,7 @@ import (
 func diskCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "disk", Short: "List, add, replace, drain and remove disks"}
 	cmd.AddCommand(
-		listCommand("List the disks, with the STORE number that identifies each", func(c member.Status) []member.StoreStatus { return c.Stores }, diskRows),
+		listCommand("List the disks, with the number that identifies each", func(c member.Status) []member.StoreStatus { return c.Stores }, diskRows),
 		diskAdd(), diskReplace(), diskDrain(), diskUndrain(), diskRemove(),
 	)
 	return withSocket(cmd)
@@ -40,29 +40,29 @@ func storeAction(cmd *cobra.Command, timeout time.Duration, run func(context.Con
 	return action(cmd, timeout, func(ctx context.Context, c *call) error {
 		id, err := strconv.ParseUint(c.args[0], 10, 32)
 		if err != nil || id == 0 {
-			return fmt.Errorf("invalid store ID %q: use a number from `hawser disk list`", c.args[0])
+			return fmt.Errorf("invalid disk number %q: use a number from `hawser disk list`", c.args[0])
 		}
 		return run(ctx, c, cluster.StoreID(id))
 	})
 }
 
 func diskDrain() *cobra.Command {
-	cmd := &cobra.Command{Use: "drain STORE", Short: "Move all data off a disk", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "drain DISK", Short: "Move all data off a disk", Args: cobra.ExactArgs(1)}
 	return storeAction(cmd, time.Minute, func(ctx context.Context, c *call, id cluster.StoreID) error {
-		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id}), "Store %d is draining. `hawser repair status` shows the progress.", id)
+		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id}), "Disk %d is draining. `hawser repair status` shows the progress.", id)
 	})
 }
 
 func diskUndrain() *cobra.Command {
-	cmd := &cobra.Command{Use: "undrain STORE", Short: "Allow data on a drained disk again", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "undrain DISK", Short: "Allow data on a drained disk again", Args: cobra.ExactArgs(1)}
 	return storeAction(cmd, time.Minute, func(ctx context.Context, c *call, id cluster.StoreID) error {
-		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id, Undo: true}), "Store %d accepts data again.", id)
+		return c.announce(c.DrainDisk(ctx, api.DiskRequest{Store: id, Undo: true}), "Disk %d accepts data again.", id)
 	})
 }
 
 func diskRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove STORE", Short: "Permanently remove a disk from the cluster", Args: cobra.ExactArgs(1),
+		Use: "remove DISK", Short: "Permanently remove a disk from the cluster", Args: cobra.ExactArgs(1),
 		Long: "The command refuses if data or a replica would be lost; --force overrides that and reports the loss.\n" +
 			"The disk's node then closes it. If that is this node, the command waits until the disk can be unmounted.",
 	}
@@ -83,7 +83,7 @@ func diskRemove() *cobra.Command {
 			return nil
 		}
 		needed, err := c.DiskNeeded(ctx, api.DiskRequest{Store: cluster.StoreID(id)})
-		return forcedLosses("store "+c.args[0], needed, err)
+		return forcedLosses("disk "+c.args[0], needed, err)
 	})
 }
 
@@ -91,8 +91,8 @@ func diskAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add DIR", Short: "Add a disk to this node without a restart", Args: cobra.ExactArgs(1),
 		Long: "Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n" +
-			"opens the store in DIR, or creates one. It refuses to create one on the root file system, or\n" +
-			"below a mount point of /etc/fstab that has no disk.",
+			"opens the disk in DIR, or sets up a new one. It refuses to set one up on the root file system, or\n" +
+			"below a mount point of /etc/fstab at which nothing is mounted.",
 	}
 	req := newDiskFlags(cmd)
 	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
@@ -104,7 +104,7 @@ func diskAdd() *cobra.Command {
 // newDiskFlags adds the flags of a command that adds a disk.
 func newDiskFlags(cmd *cobra.Command) *api.FolderRequest {
 	var req api.FolderRequest
-	cmd.Flags().BoolVar(&req.AllowUnmounted, "allow-unmounted", false, "create the store even if DIR is on the root file system, or its disk is not mounted")
+	cmd.Flags().BoolVar(&req.AllowUnmounted, "allow-unmounted", false, "use DIR even if it is on the root file system, or its device is not mounted")
 	return &req
 }
 
@@ -116,23 +116,23 @@ func addDisk(ctx context.Context, c *call, req api.FolderRequest) (err error) {
 	}
 	d, err := c.AddDisk(ctx, req)
 	if d.Removed {
-		return fmt.Errorf("%s holds store %d, which was removed and takes no data. It is now open, so that its remaining copies can be read: "+
+		return fmt.Errorf("%s holds disk %d, which was removed and takes no data. It is now open, so that its remaining copies can be read: "+
 			"close it with `hawser disk remove %[2]d`", d.Folder, d.Store)
 	}
 	c.setResult(d, err)
 	if d.Before {
-		return c.announce(err, "%s is in use as store %d.", d.Folder, d.Store)
+		return c.announce(err, "%s is in use as disk %d.", d.Folder, d.Store)
 	}
-	return c.announce(err, "%s is store %d. It accepts new data; run `hawser rebalance` to move existing data to it.", d.Folder, d.Store)
+	return c.announce(err, "%s is disk %d. It accepts new data; run `hawser rebalance` to move existing data to it.", d.Folder, d.Store)
 }
 
 func diskReplace() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "replace STORE DIR", Short: "Replace a disk with a new disk of this node", Args: cobra.ExactArgs(2),
-		Long: "Add DIR, drain STORE, and remove STORE when it is empty. A failed store is removed immediately. If\n" +
+		Use: "replace DISK DIR", Short: "Replace a disk with a new disk of this node", Args: cobra.ExactArgs(2),
+		Long: "Add DIR, drain DISK, and remove DISK when it is empty. A failed disk is removed immediately. If\n" +
 			"you interrupt the command, the drain continues; run it again to finish.\n\n" +
 			"DIR may be the path of an old disk that is missing. Like `hawser disk add`, the command refuses a DIR\n" +
-			"on the root file system, unless STORE is open there too and is not the default store.",
+			"on the root file system, unless DISK is open there too and is not the default disk in node.data.",
 	}
 	added := newDiskFlags(cmd)
 	every := cmd.Flags().Duration("every", 2*time.Second, "interval between progress checks")
@@ -163,9 +163,9 @@ func replaceDisk(ctx context.Context, c *call, added api.FolderRequest, every ti
 		if len(needed.Reasons) == 0 {
 			break
 		}
-		progress.show(fmt.Sprintf("Store %d is draining: %s.", id, strings.Join(needed.Reasons, "; ")))
+		progress.show(fmt.Sprintf("Disk %d is draining: %s.", id, strings.Join(needed.Reasons, "; ")))
 		if !wait.Sleep(ctx, every) {
-			return fmt.Errorf("store %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
+			return fmt.Errorf("disk %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
 		}
 	}
 	removed, err := c.RemoveDisk(ctx, req)
@@ -180,14 +180,14 @@ func replaceDisk(ctx context.Context, c *call, added api.FolderRequest, every ti
 // only if the removal has found that all its data has other copies.
 func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
 	if removed.Path == "" {
-		fmt.Fprintf(w, "Store %d is removed. Leave every directory that `hawser disk list` shows as it is.\n", id)
+		fmt.Fprintf(w, "Disk %d is removed. Leave every directory that `hawser disk list` shows as it is.\n", id)
 		return
 	}
-	disk := cmp.Or(removed.Device, "its disk")
+	disk := cmp.Or(removed.Device, "its device")
 	if removed.Serial != "" {
 		disk += " (serial number " + removed.Serial + ")"
 	}
-	fmt.Fprintf(w, "Store %d is removed, and no longer uses %s. On node %s, take %s out of node.disks and reload, unless a new disk takes its place. ", id, disk, removed.Node, removed.Path)
+	fmt.Fprintf(w, "Disk %d is removed, and no longer uses %s. On node %s, take %s out of node.disks and reload, unless a new disk takes its place. ", id, disk, removed.Node, removed.Path)
 	if len(removed.Reasons) > 0 {
 		fmt.Fprintln(w, "Keep that directory: it may hold the only copy of some data, which `hawser disk add` makes readable again.")
 		return

@@ -59,7 +59,7 @@ func writeFile(w io.Writer, f api.File) {
 		return
 	}
 	t = newTable(w)
-	fmt.Fprintln(t, "\nBLOB\tLENGTH\tCRC32C\tREFERENCES\tREPLICA SET\tSTORE\tNODE\tCOPY")
+	fmt.Fprintln(t, "\nBLOB\tLENGTH\tCRC32C\tREFERENCES\tREPLICA SET\tDISK\tNODE\tCOPY")
 	for _, b := range f.Blobs {
 		for i, c := range b.Copies {
 			set, place := fmt.Sprintf("%d, %s", b.Set, b.State), fmt.Sprintf("%d\t%s", c.Store, c.Node)

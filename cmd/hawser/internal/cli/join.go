@@ -72,7 +72,7 @@ func nodeReplace() *cobra.Command {
 		Use: "replace ADDRESS", Short: "Join this node in the place of a dead node of the same name", Args: cobra.ExactArgs(1),
 		Long: "Run it on the new node, which has an empty node.data and the dead node's name, with the peer address\n" +
 			"of a member. The cluster removes the dead node and admits this one. It refuses if that node is up.\n\n" +
-			"Disks of the dead node that this one lists in node.disks keep their data. Its other stores are\n" +
+			"Disks of the dead node that this one lists in node.disks keep their data. Its other disks are\n" +
 			"removed and their data is re-replicated, unless that would lose data. If the command is\n" +
 			"interrupted, run it again, in a secure cluster with a new token.",
 	}
@@ -84,14 +84,14 @@ func nodeReplace() *cobra.Command {
 		c.result = done
 		fmt.Fprintln(c.out, "This node has replaced its predecessor. `hawser repair status` shows the progress of re-replication.")
 		for _, id := range done.Removed {
-			fmt.Fprintf(c.out, "Store %d of the old node is removed.\n", id)
+			fmt.Fprintf(c.out, "Disk %d of the old node is removed.\n", id)
 		}
 		for _, kept := range done.Kept {
-			fmt.Fprintf(c.out, "Store %d of the old node is missing but was not removed: %s.\n"+
-				"Install its disk and run `hawser disk add`, or give it up with `hawser disk remove %[1]d --force`.\n", kept.Store, strings.Join(kept.Reasons, "; "))
+			fmt.Fprintf(c.out, "Disk %d of the old node is missing but was not removed: %s.\n"+
+				"Install it and run `hawser disk add`, or give it up with `hawser disk remove %[1]d --force`.\n", kept.Store, strings.Join(kept.Reasons, "; "))
 		}
 		if len(done.Kept) > 0 {
-			return fmt.Errorf("this node has joined, but %d stores of the old node are still needed", len(done.Kept))
+			return fmt.Errorf("this node has joined, but %d disks of the old node are still needed", len(done.Kept))
 		}
 		return nil
 	})

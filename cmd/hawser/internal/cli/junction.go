@@ -36,7 +36,7 @@ func junctionAdd() *cobra.Command {
 		Use: "add PATH VOLUME", Short: "Place a volume on an empty directory", Args: cobra.ExactArgs(2),
 		Long: "Place VOLUME on the empty directory PATH. The exports around PATH then cover VOLUME too. Until the\n" +
 			"junction is removed, nobody can rename or remove PATH or the directories above it.\n" +
-			"The command names the schedules, quotas, classes and rules around PATH that do not apply to VOLUME.",
+			"The command names the schedules, quotas, classes and lifecycle rules around PATH that do not apply to VOLUME.",
 		Example: "  hawser junction add /main/datasets/laion laion",
 	}, junctionTimeout, func(ctx context.Context, c *call) (api.Junction, error) {
 		return c.AddJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath(c.args[0]), Volume: c.args[1]})

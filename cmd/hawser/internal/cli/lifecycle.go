@@ -20,8 +20,8 @@ import (
 func lifecycleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lifecycle", Short: "Copy, move and delete old checkpoints and scratch files by rule",
-		Long: "A rule covers the entries of one directory that match a pattern. A subdirectory is one entry.\nEntries that are still being written are neither touched nor counted.\n\n" +
-			"A rule with --purge-after instead deletes single files that nobody uses, anywhere below its directory.",
+		Long: "A lifecycle rule covers the entries of one directory that match a pattern. A subdirectory is one entry.\nEntries that are still being written are neither touched nor counted.\n\n" +
+			"A purge rule, which has --purge-after, instead deletes single files that nobody uses, anywhere below its directory.",
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --dry-run\n  hawser lifecycle list",
 	}
 	cmd.AddCommand(lifecycleSet(), lifecycleList(), lifecycleShow(), lifecycleDue(), lifecycleRemove())
@@ -62,7 +62,7 @@ func findCoveredRule(ctx context.Context, c *call, notFound error) (api.Lifecycl
 
 func lifecycleSet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set PATH", Short: "Create or change a rule", Args: cobra.ExactArgs(1),
+		Use: "set PATH", Short: "Create or change a lifecycle or purge rule", Args: cobra.ExactArgs(1),
 		Long: "Change the given settings and keep the others; the value none turns one off. A new rule applies\n" +
 			"at once, also to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
 			"directory that matches, now or later, separately.\n\n" + graceHelp + "\n" +
@@ -139,7 +139,7 @@ func describeLifecycleRule(r api.LifecycleRule) string {
 
 func lifecycleShow() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show PATH", Short: "Show what a rule does with each entry, and why", Args: cobra.ExactArgs(1),
+		Use: "show PATH", Short: "Show what a lifecycle rule does with each entry, and why", Args: cobra.ExactArgs(1),
 		Example: "  hawser lifecycle show /main/run1",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
@@ -201,7 +201,7 @@ func lifecycleAction(e lifecycle.Entry) (action string) {
 
 func lifecycleList() *cobra.Command {
 	return report(&cobra.Command{
-		Use: "list", Short: "List the rules and their progress", Args: cobra.NoArgs, Example: "  hawser lifecycle list",
+		Use: "list", Short: "List the lifecycle and purge rules and their progress", Args: cobra.NoArgs, Example: "  hawser lifecycle list",
 	}, time.Minute, func(ctx context.Context, c *call) ([]api.LifecycleStatus, error) {
 		return c.LifecycleRules(ctx, "")
 	}, func(w io.Writer, list []api.LifecycleStatus) {
@@ -225,7 +225,7 @@ func lifecycleList() *cobra.Command {
 
 func lifecycleRemove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove PATH", Short: "Remove a rule; the entries and their copies stay", Args: cobra.ExactArgs(1),
+		Use: "remove PATH", Short: "Remove a lifecycle or purge rule; the entries and their copies stay", Args: cobra.ExactArgs(1),
 		Long:    "Remove a rule. Other rules then apply to the entries that they skipped because of it.\n\n" + graceHelp,
 		Example: "  hawser lifecycle remove /main/run1 --match 'step-*'",
 	}

@@ -90,7 +90,7 @@ func (d mountedDir) refused(verb string, err error) error {
 	case verb == "seal" && m.State == api.DatasetWritable && m.Reason != "":
 		reason = m.Reason
 	case errors.Is(err, unix.EPERM):
-		reason = "only its owner may do that, with an id that the export does not squash, and where no rule applies"
+		reason = "only its owner may do that, with an id that the export does not squash, and where no lifecycle rule applies"
 	}
 	return fmt.Errorf("failed to %s %w: %s", verb, d.failure(err), cmp.Or(reason, "see `hawser dataset status`"))
 }
@@ -116,5 +116,5 @@ func (d mountedDir) await(cmd *cobra.Command, pending, goal api.DatasetState) er
 	case m.Status["seal_root"] == "above":
 		return fmt.Errorf("%s is not the root of a dataset: unseal the directory above it that was sealed", d)
 	}
-	return fmt.Errorf("another command or a rule has reversed the %s: %s is %s", pending, d, m.State)
+	return fmt.Errorf("another command or a lifecycle rule has reversed the %s: %s is %s", pending, d, m.State)
 }

@@ -42,7 +42,7 @@ func (*echo) Datasets(context.Context, string) ([]api.Dataset, error) {
 
 func (*echo) CheckClass(_ context.Context, c api.Class) (api.ClassCheck, error) {
 	if c.Disk == "hdd" {
-		return api.ClassCheck{Problem: "no store is an hdd"}, nil
+		return api.ClassCheck{Problem: "no disk is an hdd"}, nil
 	}
 	return api.ClassCheck{Class: c}, nil
 }
@@ -75,7 +75,7 @@ func TestEitherSpellingWorks(t *testing.T) {
 		"class set /main/d copies=2 --ec 4+2":   "set /main/d 2 4+2",
 		"volume create /v copies=2":             "create v 2",
 		"volume create v --copies 2 ec=4+2":     "create v 2, set /v 2 4+2",
-		"volume create v --disk hdd":            "no store is an hdd",
+		"volume create v --disk hdd":            "no disk is an hdd",
 		"class set /main/d copies=2 --copies 1": "copies is given twice: use either --copies or copies=",
 	} {
 		var e echo

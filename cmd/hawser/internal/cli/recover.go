@@ -74,7 +74,7 @@ func clusterRecover() *cobra.Command {
 		if rejoin {
 			return prepareRejoin(cmd, configs[0], yes)
 		}
-		advice := "On former members, move node.data aside, but keep the stores in place."
+		advice := "On former members, move node.data aside, but keep the data disks in place."
 		err = offline.Recover(cmd.Context(), configs[0], func(p member.RecoveryPlan) error {
 			if p.Pooled {
 				advice = "On former members that have their node.data, first run `hawser cluster recover --rejoin`. " +

@@ -30,7 +30,7 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 			fmt.Fprintf(w, "volume %s: %s\n", v.Volume, v.Error)
 			continue
 		case len(v.Status.Moves)+len(v.Status.Waits) == 0 && len(v.Lacking) > 0:
-			fmt.Fprintf(w, "volume %s: no replica set is being moved; a store that is down is replaced only after repair.after, and only if another is free\n", v.Volume)
+			fmt.Fprintf(w, "volume %s: no replica set is being moved; a disk that is down is replaced only after repair.after, and only if another is free\n", v.Volume)
 			continue
 		case len(v.Status.Moves)+len(v.Status.Waits) == 0:
 			fmt.Fprintf(w, "volume %s: nothing to repair or move\n", v.Volume)

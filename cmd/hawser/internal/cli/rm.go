@@ -96,7 +96,7 @@ const removalIDHelp = "the `id` from hawser rm list, if PATH was removed several
 func rmUndo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "undo PATH", Short: "Restore a removed tree; it replaces nothing", Args: cobra.ExactArgs(1),
-		Long: "Restore a tree that `hawser rm` has removed, or what a migration or a rule has deleted at and below PATH.\n" +
+		Long: "Restore a tree that `hawser rm` has removed, or what a migration or a lifecycle rule has deleted at and below PATH.\n" +
 			"The latter takes many steps, so repeat the command if it is interrupted.",
 		Example: "  hawser rm undo /main/scratch/run1\n  hawser rm undo /main/scratch/run1 --to /main/scratch/run1-old",
 	}

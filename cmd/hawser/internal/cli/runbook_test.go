@@ -204,7 +204,7 @@ func drillDisks(d *drill) {
 	}
 
 	restart(func() { d.must(os.Rename(path, path+".unmounted")) })
-	d.awaitStatus(n, "store 3 is missing")
+	d.awaitStatus(n, "disk 3 is missing")
 	d.documented("hawser status")
 	d.must(os.Rename(path+".unmounted", path))
 	d.do(n, "hawser disk add PATH", "PATH="+path)
@@ -212,7 +212,7 @@ func drillDisks(d *drill) {
 
 	// The new disk has the old one's path, which must not be named for erasing.
 	restart(func() { d.must(os.RemoveAll(path)) })
-	d.awaitStatus(n, "store 3 is missing")
+	d.awaitStatus(n, "disk 3 is missing")
 	// The node reports its own disk before it knows the others' health, which the replacement needs too.
 	d.await(n, "can be stopped safely", "safe-to-stop", "n3")
 	if out := d.do(n, "hawser disk replace DISK PATH", "DISK=3", "PATH="+path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
@@ -262,7 +262,7 @@ func drillReplaceNode(d *drill) {
 		d.awaitStatus(n1, "node n3 is down")
 		d.start(n3)
 		out := d.do(n3, "hawser node replace ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
-		if removed := strings.Contains(out, "Store 3 of the old node is removed"); removed != (len(lost) == 2) {
+		if removed := strings.Contains(out, "Disk 3 of the old node is removed"); removed != (len(lost) == 2) {
 			d.Errorf("after the loss of %q: %s", lost, out)
 		}
 		d.repaired(d.nodes...)
@@ -280,7 +280,7 @@ func drillReplaceNode(d *drill) {
 	d.awaitStatus(n1, "node n3 is down")
 	d.start(n3)
 	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--config", n3.Config())
-	if err == nil || !strings.Contains(out, "Store 4 of the old node is missing but was not removed") {
+	if err == nil || !strings.Contains(out, "Disk 4 of the old node is missing but was not removed") {
 		d.Fatalf("got %q, %v; want store 4 kept", out, err)
 	}
 	n3.conf.Node.Disks = append(n3.conf.Node.Disks, disk+".found")

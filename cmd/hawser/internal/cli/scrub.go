@@ -17,13 +17,13 @@ func scrubCommand() *cobra.Command {
 	var req api.ScrubRequest
 	cmd := &cobra.Command{
 		Use: "scrub [PATH]", Short: "Verify stored data and repair corrupt or missing replicas", Args: cobra.MaximumNArgs(1),
-		Long: "Scrub the files under PATH, the stores of a node, one store, or everything, without waiting for the\n" +
+		Long: "Scrub the files under PATH, the disks of a node, one disk, or everything, without waiting for the\n" +
 			"background scrub (scrub.every). PATH starts with the volume name. Ctrl-C stops the scrub; completed\n" +
 			"repairs are kept.\n\n" +
 			"The exit status is 0 if the scrub finished and repaired all damage.",
 	}
-	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "scrub only the stores of this node")
-	cmd.Flags().Uint32Var((*uint32)(&req.Store), "store", 0, "scrub only the store with this ID (see 'hawser disk list')")
+	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "scrub only the disks of this node")
+	cmd.Flags().Uint32Var((*uint32)(&req.Store), "store", 0, "scrub only the disk with this number (see 'hawser disk list')")
 	action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		req.Path = c.optionalArg(0)
 		found := newFindings(cmd, "problem:")
@@ -43,7 +43,7 @@ func scrubCommand() *cobra.Command {
 			return err
 		}
 		if sum.Failed > 0 || len(sum.Skipped) > 0 {
-			return fmt.Errorf("scrub incomplete: %d copies could not be repaired, %d stores were not fully scrubbed; see `hawser scrub status`", sum.Failed, len(sum.Skipped))
+			return fmt.Errorf("scrub incomplete: %d copies could not be repaired, %d disks were not fully scrubbed; see `hawser scrub status`", sum.Failed, len(sum.Skipped))
 		}
 		return nil
 	})
@@ -53,16 +53,16 @@ func scrubCommand() *cobra.Command {
 }
 
 func writeScrub(w io.Writer, s api.ScrubSummary) {
-	fmt.Fprintf(w, "%d copies on %d stores read (%s): %d corrupt, %d missing; %d repaired, %d could not be repaired\n",
+	fmt.Fprintf(w, "%d copies on %d disks read (%s): %d corrupt, %d missing; %d repaired, %d could not be repaired\n",
 		s.Copies, len(s.Stores), humanize.IBytes(s.Bytes), s.Bad, s.Missing, s.Repaired, s.Failed)
 	if len(s.Skipped) > 0 {
-		fmt.Fprintf(w, "NOT FULLY SCRUBBED: stores %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
+		fmt.Fprintf(w, "NOT FULLY SCRUBBED: disks %s\n", strings.Trim(fmt.Sprint(s.Skipped), "[]"))
 	}
 }
 
 func writeScrubStatus(w io.Writer, list []api.NodeScrubs) {
 	t := newTable(w)
-	fmt.Fprintln(t, "STORE\tNODE\tPASS\tDONE\tRATE\tCOPIES\tBAD\tMISSING\tREPAIRED\tNOT REPAIRED")
+	fmt.Fprintln(t, "DISK\tNODE\tPASS\tDONE\tRATE\tCOPIES\tBAD\tMISSING\tREPAIRED\tNOT REPAIRED")
 	for _, n := range list {
 		if n.Error != "" {
 			fmt.Fprintf(t, "?\t%s\t%s\t\t\t\t\t\t\t\n", n.Node, n.Error)
@@ -85,16 +85,16 @@ func writeScrubStatus(w io.Writer, list []api.NodeScrubs) {
 	for _, n := range list {
 		for _, x := range n.Stores {
 			if x.Fault != "" {
-				fmt.Fprintf(w, "store %d: scrub is blocked: %s\n", x.Store, x.Fault)
+				fmt.Fprintf(w, "disk %d: scrub is blocked: %s\n", x.Store, x.Fault)
 			}
 			if x.State.Counts.Uncompared > 0 {
-				fmt.Fprintf(w, "store %d: a pool did not answer during this pass, so missing copies of its volumes may have gone unnoticed: run `hawser scrub --store %[1]d`\n", x.Store)
+				fmt.Fprintf(w, "disk %d: a pool did not answer during this pass, so missing copies of its volumes may have gone unnoticed: run `hawser scrub --store %[1]d`\n", x.Store)
 			}
 			for _, p := range x.State.Problems {
-				fmt.Fprintf(w, "problem: store %d: volume %d, blob %v %s\n", x.Store, p.Key.Group, p.Key.Blob, p.Text)
+				fmt.Fprintf(w, "problem: disk %d: volume %d, blob %v %s\n", x.Store, p.Key.Group, p.Key.Blob, p.Text)
 			}
 			if x.State.Lost > 0 {
-				fmt.Fprintf(w, "problem: store %d: %d more copies could not be repaired\n", x.Store, x.State.Lost)
+				fmt.Fprintf(w, "problem: disk %d: %d more copies could not be repaired\n", x.Store, x.State.Lost)
 			}
 		}
 	}

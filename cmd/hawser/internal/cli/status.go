@@ -141,7 +141,7 @@ func nodeRows(t io.Writer, nodes []member.NodeStatus) {
 	}
 }
 
-const storeHeading = "STORE\tNODE\tSTATE\tUSED\tCAPACITY\tFREE\tFULL\tDISK\tPATH"
+const storeHeading = "DISK\tNODE\tSTATE\tUSED\tCAPACITY\tFREE\tFULL\tCLASS\tPATH"
 
 func storeRows(t io.Writer, stores []member.StoreStatus) {
 	fmt.Fprintln(t, storeHeading)

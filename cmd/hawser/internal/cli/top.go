@@ -23,7 +23,7 @@ func topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "top", Short: "Show throughput and latency by node, volume, client or user, and file", Args: cobra.NoArgs,
 		Long: "Show the NFS requests of the last 2 seconds in the whole cluster. On a terminal the view refreshes\n" +
-			"until you press q or Ctrl-C. HIT is the share of reads that did not wait for a store.",
+			"until you press q or Ctrl-C. HIT is the share of reads that did not wait for a disk.",
 		Example: "  hawser top\n  hawser top --sort latency\n  hawser top --by user\n  hawser top --once --limit 50\n  hawser top -o json",
 	}
 	var q monitor.TopQuery

@@ -83,7 +83,7 @@ func TestCommandTree(t *testing.T) {
 	wantUsageError(t, "hawser node drian n2", "did you mean `drain`?")
 	wantUsageError(t, "hawser volume remove main", "did you mean `delete`?")
 	wantUsageError(t, "hawser volume rm", "hawser volume delete NAME")
-	wantUsageError(t, "hawser disk rm", "hawser disk remove STORE")
+	wantUsageError(t, "hawser disk rm", "hawser disk remove DISK")
 	wantUsageError(t, "hawser dev --nodes many", "must be a whole number")
 }
 

@@ -52,7 +52,7 @@ func (k *keeper) AddDisk(_ context.Context, r api.FolderRequest) (api.Disk, erro
 // DiskNeeded says each of what is left once.
 func (k *keeper) DiskNeeded(_ context.Context, r api.DiskRequest) (c api.Consequences, err error) {
 	if r.Store == 7 {
-		return c, errors.New("there is no store 7")
+		return c, errors.New("there is no disk 7")
 	}
 	if strings.HasPrefix(k.asked, "drain disk") && len(k.lost) > 0 {
 		c.Reasons, k.lost = k.lost[:1], k.lost[1:]
@@ -109,7 +109,7 @@ func (k *keeper) RepairStatus(context.Context) ([]api.VolumeRepair, error) {
 			Moves: []repair.MoveStatus{{Set: 3, Reason: "repair", From: 2, To: 4, Blobs: 118, AllBlobs: 512, Bytes: 472 << 20, AllBytes: 2 << 30, Rate: 46 << 20}},
 			Waits: []repair.WaitStatus{
 				{Set: 7, Reason: "repair", From: 2, Blobs: 480, Bytes: 1 << 30},
-				{Set: 9, Reason: "widen", Why: "no other store can take its data", Blobs: 1, Bytes: 4096},
+				{Set: 9, Reason: "widen", Why: "no other disk can take its data", Blobs: 1, Bytes: 4096},
 			},
 		}},
 		{Volume: "scratch"},
@@ -192,10 +192,10 @@ func TestKeepingVerbs(t *testing.T) {
 		{args: "disk add /d/4", lost: "it was there", asked: "add disk {Folder:/d/4 Replaces:0 AllowUnmounted:false}"},
 		{args: "disk replace 4 /d/5 --every 1ms", lost: "3 sets have a copy there", asked: "remove disk {Store:4 Undo:false Force:false}"},
 		{args: "disk replace 4 /d/5", asked: "remove disk {Store:4 Undo:false Force:false}"},
-		{args: "disk replace 7 /d/5", fails: "no store 7"},
-		{args: "disk replace x /d/5", fails: "invalid store ID"},
-		{args: "disk drain n2", fails: "invalid store ID"},
-		{args: "disk remove 0", fails: "invalid store ID"},
+		{args: "disk replace 7 /d/5", fails: "no disk 7"},
+		{args: "disk replace x /d/5", fails: "invalid disk number"},
+		{args: "disk drain n2", fails: "invalid disk number"},
+		{args: "disk remove 0", fails: "invalid disk number"},
 		{args: "rebalance", asked: "rebalance {DryRun:false Stop:false}"},
 		{args: "rebalance --dry-run", asked: "rebalance {DryRun:true Stop:false}"},
 		{args: "rebalance --stop", asked: "rebalance {DryRun:false Stop:true}"},
@@ -207,7 +207,7 @@ func TestKeepingVerbs(t *testing.T) {
 		{args: "scrub", asked: "scrub {Path: Node: Store:0}"},
 		{args: "scrub /main/a", asked: "scrub {Path:/main/a Node: Store:0}"},
 		{args: "scrub --node n2", asked: "scrub {Path: Node:n2 Store:0}"},
-		{args: "scrub --store 2", lost: "a copy", asked: "scrub {Path: Node: Store:2}", fails: "1 copies could not be repaired, 1 stores"},
+		{args: "scrub --store 2", lost: "a copy", asked: "scrub {Path: Node: Store:2}", fails: "1 copies could not be repaired, 1 disks"},
 		{args: "scrub status"},
 		{args: "volume list"},
 		{args: "volume delete main", fails: "not confirmed"},

@@ -63,7 +63,7 @@ func (p *purger) pass(ctx context.Context) (failure error) {
 			n, err := p.purge(ctx, k)
 			switch {
 			case err != nil:
-				failure = fmt.Errorf("volume %s, store %d: %w", v.Name, id, err)
+				failure = fmt.Errorf("volume %s, disk %d: %w", v.Name, id, err)
 			case n > 0:
 				p.log.Info("deleted the blobs of a purged volume", "volume", v.Name, "id", uint32(v.ID), "store", uint32(id), "blobs", n)
 			}

@@ -144,7 +144,7 @@ func (r *Repairs) CheckDisks(c cluster.Class) error {
 	}
 	stores, ok := r.Stores()
 	if !ok {
-		return cluster.EAGAIN.Errorf("the state of the stores is not known yet; retry shortly")
+		return cluster.EAGAIN.Errorf("the state of the disks is not known yet; retry shortly")
 	}
 	if err := repair.MinCopiesFit(stores, c.Replication()); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a
 	read, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	if _, err := r.cfg.Member.RegistryAt(read); err != nil {
-		return a, fmt.Errorf("reading the state of the stores: %w", err)
+		return a, fmt.Errorf("reading the state of the disks: %w", err)
 	}
 	if a.Status = x.Status(); what == QueryPreview {
 		a.Preview = x.Preview(ctx)

@@ -96,10 +96,10 @@ func (s *Scrubs) Problems() (out problem.List) {
 	for _, st := range s.Status() {
 		p := st.State.Problems
 		for i := range min(few, len(p)) {
-			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "store %d: volume %d, blob %v %s", st.Store, p[i].Key.Group, p[i].Key.Blob, p[i].Text)
+			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "disk %d: volume %d, blob %v %s", st.Store, p[i].Key.Group, p[i].Key.Blob, p[i].Text)
 		}
 		if n := uint64(len(p)) + st.State.Lost; n > few {
-			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "store %d: %d more copies could not be repaired: `hawser scrub status` lists them", st.Store, n-few)
+			out.Add(problem.CorruptCopy, fmt.Sprint(st.Store), "disk %d: %d more copies could not be repaired: `hawser scrub status` lists them", st.Store, n-few)
 		}
 	}
 	return out
@@ -147,7 +147,7 @@ func (s *Scrubs) ForwardReports(ctx context.Context) {
 		for id, keys := range by {
 			q := ScrubRequest{Op: scrubDoubt, Store: id, Keys: slices.Collect(maps.Keys(keys))}
 			if _, err := s.Ask(ctx, id, q, 5*time.Second); err != nil && ctx.Err() == nil {
-				s.cfg.Logger.Debug("failed to report suspect copies to the store's node", "store", uint32(id), "err", err)
+				s.cfg.Logger.Debug("failed to report suspect copies to the disk's node", "store", uint32(id), "err", err)
 			}
 		}
 	}
@@ -185,7 +185,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 		}
 		// A missing copy on a non-member is expected, and is not reported.
 		if slices.Contains(w.Members, id) || !errors.Is(err, cluster.ENOBLOB) {
-			errs = append(errs, fmt.Errorf("store %d: %w", id, err))
+			errs = append(errs, fmt.Errorf("disk %d: %w", id, err))
 		}
 	}
 	if len(errs) == 0 {
@@ -197,7 +197,7 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 func (s scrubSource) from(ctx context.Context, id cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	addr, up := s.cfg.Member.Addr(id)
 	if !up && !s.cfg.Data.Readable(id) {
-		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the store is down")
+		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the disk is down")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()

@@ -89,7 +89,7 @@ func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, ti
 	}
 	addr, up := s.cfg.Member.Addr(id)
 	if !up {
-		return ScrubReply{}, cluster.EAGAIN.Errorf("store %d is down", id)
+		return ScrubReply{}, cluster.EAGAIN.Errorf("disk %d is down", id)
 	}
 	return s.Call(ctx, addr, q, timeout)
 }
@@ -100,7 +100,7 @@ func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout 
 	defer cancel()
 	a, err := peer.CallJSON[ScrubReply](ctx, s.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceScrub}, q)
 	if errors.Is(err, cluster.EDISK) {
-		err = fmt.Errorf("the store is not served by its node: %w", err)
+		err = fmt.Errorf("the disk is not served by its node: %w", err)
 	}
 	return a, err
 }

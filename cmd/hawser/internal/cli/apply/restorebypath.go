@@ -23,7 +23,7 @@ var pathSections = []string{classSection.name, quotaSection.name, lifecycleSecti
 // noteOldBackup says what a volume's backup without settings lacks.
 func (r *Restorer) noteOldBackup(volume string) {
 	if slices.Contains(r.options.Saved.InVolumes, volume) {
-		r.lose("volume %s lacks its classes, quotas, seals and rules, because its backup is older than the upgrade that moved them there",
+		r.lose("volume %s lacks its classes, quotas, seals and lifecycle rules, because its backup is older than the upgrade that moved them there",
 			volume)
 		return
 	}
@@ -93,7 +93,7 @@ func (r *Restorer) applyPaused(ctx context.Context, rules []savedEntry) error {
 		if err != nil {
 			return fmt.Errorf("pause %v: %w", e, err)
 		}
-		r.lose("the backup lacks the pause and the protected entries of the rule for %q, so that is paused: "+
+		r.lose("the backup lacks the pause and the protected entries of the lifecycle rule for %q, so that rule is paused: "+
 			"check it, and run `hawser deletions resume %s`", e.get("match"), display(e.path()))
 	}
 	return nil

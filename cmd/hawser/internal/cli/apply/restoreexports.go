@@ -177,7 +177,7 @@ func (r *Restorer) omitWidening(kept []grant, earlier []earlierGrant) []grant {
 				if unaffected || !g.rule.MayGrantMore(&strict.rule) || !r.junctions.encloses(g.dir, strict.dir) {
 					return false
 				}
-				r.omitGrant(&g, fmt.Sprintf("the stricter rule %v of the files in %s is not restored", strict.rule, display(strict.dir)))
+				r.omitGrant(&g, fmt.Sprintf("the stricter export rule %v of the files in %s is not restored", strict.rule, display(strict.dir)))
 				return true
 			})
 		}

@@ -99,7 +99,7 @@ func reviewDisks(c conf.Config, dirs []directory) (f findings) {
 		problems := slices.Concat(reviewFileSystem(c, d), reviewSpace(c, d))
 		if other, shared := stores[d.device]; shared {
 			problems.add(Warning, "disks", "%v shares a file system with %v: they fail together and compete for space", d, other).
-				fix("give each a disk of its own; drain a store before you remove it")
+				fix("give each a device of its own; drain a disk before you remove it")
 		} else if d.setting == storeDir {
 			stores[d.device] = d
 		}
@@ -144,7 +144,7 @@ func reviewFileSystem(c conf.Config, d directory) (f findings) {
 	}
 	switch {
 	case d.keepsSpace && c.Store.RequireHoles:
-		f.add(Error, "disks", "%v: %v", d, holes.ErrKeepsSpace).asRisk().fix(remedy + "; replace a store that is already there")
+		f.add(Error, "disks", "%v: %v", d, holes.ErrKeepsSpace).asRisk().fix(remedy + "; if it is already in use, run `hawser disk replace`")
 	case d.keepsSpace:
 		f.add(Warning, "disks", "%v: %v", d, holes.ErrKeepsSpace).fix(remedy)
 	}
@@ -152,7 +152,7 @@ func reviewFileSystem(c conf.Config, d directory) (f findings) {
 	case d.onRoot && filepath.Dir(d.path) == filepath.Clean(c.Node.Data):
 		f.add(Note, "disks", "%v is on the root file system, with %s free", d, humanize.IBytes(d.free)).fix("for production, list dedicated disks in node.disks")
 	case d.onRoot:
-		f.add(Warning, "disks", "%v is on the root file system", d).fix("mount its disk, with the option nofail in /etc/fstab; drain and remove a store that is already there")
+		f.add(Warning, "disks", "%v is on the root file system", d).fix("mount its disk, with the option nofail in /etc/fstab; if the directory is already in use, first drain and remove it")
 	}
 	return f
 }

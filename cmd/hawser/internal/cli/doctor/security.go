@@ -57,7 +57,7 @@ func reviewExports(list []api.Export, authSys bool) (f findings) {
 				continue
 			}
 			anyHost := (rule.Client == "*" || strings.HasSuffix(rule.Client, "/0")) && rule.Options.Transports != exports.MutualTLS
-			const narrow = "export to your clients' network with `hawser export add`, then drop this rule with `hawser export remove`"
+			const narrow = "export to your clients' network with `hawser export add`, then drop this export rule with `hawser export remove`"
 			switch {
 			case anyHost && !p.ReadOnly:
 				f.add(Error, "security", "export %s %s lets any host write", path, text).asRisk().fix(narrow)

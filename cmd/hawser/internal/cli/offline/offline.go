@@ -60,7 +60,7 @@ func Check(ctx context.Context, configs []conf.Config, req api.CheckRequest, rep
 			}
 			s, err := disk.Open(c, dir, o.log)
 			if errors.Is(err, segment.ErrNoStore) {
-				report(api.CheckEvent{Progress: fmt.Sprintf("node %s: there is no store in %s: is the disk mounted?", c.Node.Name, dir)})
+				report(api.CheckEvent{Progress: fmt.Sprintf("node %s: there is no data disk in %s: is it mounted?", c.Node.Name, dir)})
 				continue
 			}
 			if err != nil {

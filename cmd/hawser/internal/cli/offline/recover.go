@@ -163,7 +163,7 @@ func Rejoin(ctx context.Context, c conf.Config, confirm func(member.RecoveryPlan
 			return err
 		}
 		if !slices.ContainsFunc(p.Groups, func(g member.GroupPlan) bool { return g.ID != cluster.ClusterGroup && (!g.Elsewhere || g.Spare) }) {
-			return fmt.Errorf("node %s has no volumes to keep: move its node.data aside but keep its stores in place, and join it again", p.Self)
+			return fmt.Errorf("node %s has no volumes to keep: move its node.data aside but keep its data disks in place, and join it again", p.Self)
 		}
 		security, err := member.PeerSecurity(r.Dir, r.Self)
 		if err != nil {

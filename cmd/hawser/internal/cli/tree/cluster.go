@@ -307,12 +307,12 @@ func (r *ClusterRestore) followJunctions(ctx context.Context) (err error) {
 		return err
 	}
 	if i := slices.IndexFunc(r.restored, AwaitsJunctions); i >= 0 {
-		return fmt.Errorf("volume %s still lacks seals or rules: see `hawser backup status`", r.restored[i].Volume)
+		return fmt.Errorf("volume %s still lacks seals or lifecycle rules: see `hawser backup status`", r.restored[i].Volume)
 	}
 	return nil
 }
 
-// AwaitsJunctions reports whether a restored volume lacks seals or rules, because its junctions are not restored.
+// AwaitsJunctions reports whether a restored volume lacks seals or lifecycle rules, because its junctions are not restored.
 func AwaitsJunctions(j api.BackupJob) bool { return j.Settings != nil && j.Settings.AwaitsJunctions }
 
 // repeatJob runs the finished job of a volume again, and waits for it.

@@ -146,7 +146,7 @@ func (r *ClusterRestore) noteNextSteps(ctx context.Context) error {
 		}
 	}
 	if withheld > 0 {
-		r.Notice(fmt.Sprintf("addresses, DNS names, and classes and rules that write to remotes are withheld (%d): "+
+		r.Notice(fmt.Sprintf("addresses, DNS names, and classes and lifecycle rules that write to remotes are withheld (%d): "+
 			"when the old cluster is gone permanently, repeat the command with --take-over", withheld))
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -156,7 +156,7 @@ func (r *ClusterRestore) noteNextSteps(ctx context.Context) error {
 	case pause.Paused && r.saved.WasPaused:
 		r.Notice("automatic deletions are paused, as they were in the old cluster: find out why before you run `hawser deletions resume`")
 	case pause.Paused:
-		r.Notice("automatic deletions are paused: check the rules with `hawser lifecycle show`, then run `hawser deletions resume`")
+		r.Notice("automatic deletions are paused: check the lifecycle rules with `hawser lifecycle show`, then run `hawser deletions resume`")
 	}
 	return err
 }

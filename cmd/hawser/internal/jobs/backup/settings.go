@@ -184,7 +184,7 @@ func (t *task) storeSettings(ctx context.Context, s *source, before settings) er
 	defer w.wait() // uploads remain only after another error
 	text := marshal(now)
 	if len(text) > maxSettings {
-		return fmt.Errorf("the volume's quotas and rules exceed %d MiB: remove some", maxSettings>>20)
+		return fmt.Errorf("the volume's quotas and lifecycle rules exceed %d MiB: remove some", maxSettings>>20)
 	}
 	sent := s.Sent
 	key := volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateXattr}

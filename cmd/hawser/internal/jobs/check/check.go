@@ -82,7 +82,7 @@ func (c *Checker) progress(format string, args ...any) {
 
 // skip records that a store was not checked completely.
 func (c *Checker) skip(volume string, id cluster.StoreID, why string) {
-	c.progress("volume %s: store %d %s", volume, id, why)
+	c.progress("volume %s: disk %d %s", volume, id, why)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !slices.Contains(c.sum.Skipped, id) {
@@ -142,11 +142,11 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 			err := c.store(ctx, v, id, sets)
 			switch {
 			case err == nil:
-				c.progress("volume %s: store %d is verified", v.Name, id)
+				c.progress("volume %s: disk %d is verified", v.Name, id)
 			case ctx.Err() == nil && c.stores.Lost(err):
 				c.skip(v.Name, id, fmt.Sprintf("stopped responding (%v); skipping its remaining copies", err))
 			case ctx.Err() == nil:
-				c.problem("volume %s: failed to finish checking store %d: %v", v.Name, id, err)
+				c.problem("volume %s: failed to finish checking disk %d: %v", v.Name, id, err)
 			default:
 				return ctx.Err()
 			}
@@ -226,7 +226,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 					return // freed or moved meanwhile
 				}
 			}
-			c.problem("volume %s: blob %v in replica set %d: store %d %s", v.Name, blob, set, id, fmt.Sprintf(format, args...))
+			c.problem("volume %s: blob %v in replica set %d: disk %d %s", v.Name, blob, set, id, fmt.Sprintf(format, args...))
 		}
 		switch {
 		case !there:

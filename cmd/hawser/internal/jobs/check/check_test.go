@@ -36,8 +36,8 @@ func TestCheckAnotherShard(t *testing.T) {
 		{"an earlier shard, too", [3][]int{{1}, {1, 2}, {3}}, 1, nil},
 		{"a later shard, too", [3][]int{{1, 3}, {2}, {3}}, 1, nil},
 		{"all of them", [3][]int{{1, 2, 3}, {1, 2, 3}, {1, 2, 3}}, 6, nil},
-		{"an earlier one only", [3][]int{{1}, {1}, {3}}, 1, []string{"store 7 has no copy"}},
-		{"a later one only", [3][]int{{1}, {3}, {3}}, 1, []string{"store 7 has no copy"}},
+		{"an earlier one only", [3][]int{{1}, {1}, {3}}, 1, []string{"disk 7 has no copy"}},
+		{"a later one only", [3][]int{{1}, {3}, {3}}, 1, []string{"disk 7 has no copy"}},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			sum, said := checked(t, f, holding(f, x.has))

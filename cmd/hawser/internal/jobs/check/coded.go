@@ -59,7 +59,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 			c.skip(v.Name, m, fmt.Sprintf("stopped responding (%v); skipping its remaining shards", err))
 		default:
 			if w, ok := adapter.Want(v.now(), v.ID, m, b.Stored); ok && w.Set == set.ID && w.Epoch == set.Epoch {
-				c.problem("volume %s: blob %v in replica set %d: store %d has an unreadable shard: %v", v.Name, b.Stored, set.ID, m, err)
+				c.problem("volume %s: blob %v in replica set %d: disk %d has an unreadable shard: %v", v.Name, b.Stored, set.ID, m, err)
 			}
 		}
 		missing[i] = buf.B

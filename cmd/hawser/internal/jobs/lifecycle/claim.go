@@ -126,7 +126,7 @@ func (p *pass) abandonClaims(ctx context.Context) error {
 	if p.Now().Before(p.AbandonBy) || p.fatal != nil || ctx.Err() != nil {
 		return fmt.Errorf("failed to remove an unfinished copy: %w", err)
 	}
-	p.Logger.Warn("a removed rule leaves unfinished copies in its bucket; delete the objects that their claims list",
+	p.Logger.Warn("a removed lifecycle rule leaves unfinished copies in its bucket; delete the objects that their claims list",
 		event.Lifecycle.Attr(), "claims", p.CopyPrefix+claimDir, "err", err)
 	return nil
 }

@@ -70,7 +70,7 @@ func (p *pass) rememberRestored(units []*unit) {
 			continue
 		}
 		if p.Deletes() {
-			p.Logger.Info("an entry was restored; its rule will not delete it", event.Lifecycle.Attr(), "path", p.unitPath(u), "match", p.Match)
+			p.Logger.Info("an entry was restored; its lifecycle rule will not delete it", event.Lifecycle.Attr(), "path", p.unitPath(u), "match", p.Match)
 		}
 	}
 	p.RestoredRanges = joinRanges(append(p.RestoredRanges, overflow...), others)

@@ -65,7 +65,7 @@ func (p *pass) endUserSeals(ctx context.Context) error {
 		case err != nil:
 			return err
 		default:
-			p.Logger.Info("ended a user's seal, because a rule covers its tree", event.Lifecycle.Attr(), "path", p.path(tree), "uid", s.User.UID)
+			p.Logger.Info("ended a user's seal, because a lifecycle rule covers its tree", event.Lifecycle.Attr(), "path", p.path(tree), "uid", s.User.UID)
 		}
 	}
 	return nil

@@ -3,7 +3,7 @@ package metrics
 // Metrics of the read queues.
 var (
 	ReadQueueRunning = gauge("hawser_read_queue_running",
-		"Reads in flight. The queue is a disk of this node, or this front-end's for a store, a remote, a home, "+
+		"Reads in flight. The queue is a disk's own (disk), or this front-end's for any node's disk (store), a remote, a home, "+
 			"the disk cache, listings or metadata.",
 		"queue", "id")
 	ReadQueueWaiting  = gauge("hawser_read_queue_waiting", "Reads that wait for their turn.", "queue", "id")

@@ -24,7 +24,7 @@ func (svc *clusterService) Init(ctx context.Context, req api.InitRequest) error 
 		return err
 	}
 	if class.Disk != cluster.AnyDisk {
-		return cluster.EINVAL.Errorf("cannot use disk=%v before any store exists: create the cluster, then run `hawser class set`", class.Disk)
+		return cluster.EINVAL.Errorf("cannot use disk=%v before any disk exists: create the cluster, then run `hawser class set`", class.Disk)
 	}
 	if class.ReadAhead != cluster.AdaptiveReadAhead {
 		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)

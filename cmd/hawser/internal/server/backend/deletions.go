@@ -76,7 +76,7 @@ func (svc *deletionService) ChangeDeletions(ctx context.Context, req api.Deletio
 	}
 	jobs := deletingJobs(v.View(), dir, req.Match)
 	if len(jobs) == 0 {
-		return nil, cluster.ENOENT.Errorf("%q has no such migration or rule: see `hawser lifecycle list` and `hawser migrate list`", req.Exact())
+		return nil, cluster.ENOENT.Errorf("%q has no such migration or lifecycle rule: see `hawser lifecycle list` and `hawser migrate list`", req.Exact())
 	}
 	var changed []api.DeletionStop
 	for _, job := range jobs {

@@ -64,7 +64,7 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 	}
 	if err != nil {
 		return api.Disk{}, fmt.Errorf("the disk in %s has failed (%w): for a new disk, use another directory, "+
-			"or run `hawser disk remove` on its store, mount the new disk there and run `hawser disk add`", dir, err)
+			"or run `hawser disk remove` on the failed disk, mount the new disk there and run `hawser disk add`", dir, err)
 	}
 	for ctx.Err() == nil { // the cluster assigns its id within a heartbeat or two
 		if r, err := svc.member.Registry(); err == nil {
@@ -72,7 +72,7 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 				removed := record.State == registry.StoreRemoved
 				if removed && req.Replaces != 0 {
 					svc.disks.AwaitClosed(ctx, record.UUID)
-					return api.Disk{}, cluster.EINVAL.Errorf("%s holds store %d, which was removed: mount a new disk there, or name another directory", dir, record.ID)
+					return api.Disk{}, cluster.EINVAL.Errorf("%s holds disk %d, which was removed: mount a new disk there, or name another directory", dir, record.ID)
 				}
 				if _, served := svc.disks.Server.Local(record.ID); served {
 					return api.Disk{Folder: dir, Store: record.ID, Before: before, Removed: removed}, nil
@@ -81,7 +81,7 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 		}
 		wait.Sleep(ctx, 50*time.Millisecond)
 	}
-	return api.Disk{}, cluster.EAGAIN.Errorf("the disk is open, but the cluster has not assigned its store id yet: see `hawser status`")
+	return api.Disk{}, cluster.EAGAIN.Errorf("the disk is open, but the cluster has not assigned its number yet: see `hawser status`")
 }
 
 // ReplaceNode joins this node in the place of the dead node of the same name. It then removes
@@ -113,7 +113,7 @@ func (svc *diskService) ReplaceNode(ctx context.Context, req api.JoinRequest) (d
 		case errors.Is(err, cluster.ENOTEMPTY):
 			done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: c.Reasons})
 		default:
-			return done, fmt.Errorf("this node has joined, but store %d of its predecessor is not removed yet; run the command again: %w", id, err)
+			return done, fmt.Errorf("this node has joined, but disk %d of its predecessor is not removed yet; run the command again: %w", id, err)
 		}
 	}
 	return done, nil
@@ -127,7 +127,7 @@ func (svc *diskService) awaitStoreDown(ctx context.Context, id cluster.StoreID) 
 			return nil
 		}
 		if !wait.Sleep(ctx, 50*time.Millisecond) {
-			return cluster.EAGAIN.Errorf("this node has joined, but store %d of its predecessor still counts as up: run the command again", id)
+			return cluster.EAGAIN.Errorf("this node has joined, but disk %d of its predecessor still counts as up: run the command again", id)
 		}
 	}
 }

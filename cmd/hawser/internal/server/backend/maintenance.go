@@ -70,7 +70,7 @@ func (svc *maintenanceService) BeginMaintenance(ctx context.Context, req api.Nod
 		out.Warnings = svc.awaitHandover(ctx, out.Node)
 	}
 	if own, ok := r.OwnIdentity(out.Node); ok && r.HasClients(own.ID) && !m.Restart {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%d NFSv4 clients use the node's own address: they wait while it is stopped, and lose their locks after health.fence_after", r.ClientCount(own.ID)))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%d NFSv4 clients use the node's static address: they wait while it is stopped, and lose their locks after health.fence_after", r.ClientCount(own.ID)))
 	}
 	return out, nil
 }

@@ -70,7 +70,7 @@ func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
 			}
 		}
 		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s and stores of that class must be up: %w", c.Disk, v.Name(), ctx.Err())
+			return fmt.Errorf("waiting for replica sets on disks of class %v: the leader of volume %s and disks of that class must be up: %w", c.Disk, v.Name(), ctx.Err())
 		}
 	}
 	return nil

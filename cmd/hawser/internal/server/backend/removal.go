@@ -215,7 +215,7 @@ func (svc *removalService) DiskNeeded(ctx context.Context, req api.DiskRequest) 
 		return c, err
 	}
 	if _, known := p.stores[req.Store]; !known {
-		return c, cluster.ENOENT.Errorf("there is no store %d: `hawser status` lists them", req.Store)
+		return c, cluster.ENOENT.Errorf("there is no disk %d: `hawser status` lists them", req.Store)
 	}
 	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.Store(req.Store))
 	if err != nil {

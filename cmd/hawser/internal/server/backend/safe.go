@@ -252,9 +252,9 @@ func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []st
 
 func describeUnsure(v member.StoreView) string {
 	if v.Incomplete {
-		return fmt.Sprintf("store %d on node %s lacks copies until they are restored", v.ID, v.Node)
+		return fmt.Sprintf("disk %d on node %s lacks copies until they are restored", v.ID, v.Node)
 	}
-	return fmt.Sprintf("store %d on node %s has been away, and is still being searched for missing copies", v.ID, v.Node)
+	return fmt.Sprintf("disk %d on node %s has been away, and is still being searched for missing copies", v.ID, v.Node)
 }
 
 // copiesOn describes the data that has a copy on the given stores.

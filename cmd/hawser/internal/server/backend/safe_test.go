@@ -133,7 +133,7 @@ func TestSafeDoesNotCountOnMissingCopies(t *testing.T) {
 			stores: map[cluster.StoreID]member.StoreView{1: {ID: 1, Up: true}, 2: {ID: 2, Up: true, StoreCondition: condition}},
 			sets:   []usedSet{{"v", 1, []cluster.StoreID{1, 2}, 1}},
 		}
-		if got := p.unreadable(func(id cluster.StoreID) bool { return id == 1 }); len(got) != 2 || !strings.HasPrefix(got[0], "store 2") {
+		if got := p.unreadable(func(id cluster.StoreID) bool { return id == 1 }); len(got) != 2 || !strings.HasPrefix(got[0], "disk 2") {
 			t.Errorf("%+v: without the complete store: %q", condition, got)
 		}
 		if got := p.unreadable(func(id cluster.StoreID) bool { return id == 2 }); len(got) != 0 {

@@ -85,7 +85,7 @@ func (svc *scrubService) Scrub(ctx context.Context, req api.ScrubRequest, report
 	d := &scrubRun{svc: svc, report: report, sum: api.ScrubSummary{Stores: []cluster.StoreID{}}}
 	if req.Path != "" {
 		if req.Node != "" || req.Store != 0 {
-			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or store: specify only one")
+			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or disk: specify only one")
 		}
 		err := d.path(ctx, req.Path)
 		return d.sum, err
@@ -104,7 +104,7 @@ func (svc *scrubService) Scrub(ctx context.Context, req api.ScrubRequest, report
 		}
 	}
 	if req.Store != 0 && len(ids) == 0 {
-		return d.sum, cluster.ENOENT.Errorf("there is no such store")
+		return d.sum, cluster.ENOENT.Errorf("there is no such disk")
 	}
 	var g errgroup.Group
 	for _, id := range ids {
@@ -129,14 +129,14 @@ func (d *scrubRun) record(id cluster.StoreID, r *scrub.Result) {
 		d.sum.Stores = slices.Insert(d.sum.Stores, i, id)
 	}
 	for _, p := range r.Problems {
-		d.report(api.ScrubEvent{Problem: fmt.Sprintf("store %d: volume %d, blob %v %s", id, p.Key.Group, p.Key.Blob, p.Text)})
+		d.report(api.ScrubEvent{Problem: fmt.Sprintf("disk %d: volume %d, blob %v %s", id, p.Key.Group, p.Key.Blob, p.Text)})
 	}
 }
 
 func (d *scrubRun) skip(id cluster.StoreID, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.report(api.ScrubEvent{Progress: fmt.Sprintf("store %d: scrub incomplete: %v", id, why)})
+	d.report(api.ScrubEvent{Progress: fmt.Sprintf("disk %d: scrub incomplete: %v", id, why)})
 	if i, there := slices.BinarySearch(d.sum.Skipped, id); !there {
 		d.sum.Skipped = slices.Insert(d.sum.Skipped, i, id)
 	}
@@ -178,11 +178,11 @@ func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 			d.skip(id, errUncompared)
 			return nil
 		case a.Result.Done:
-			d.progress("store %d: done, %d copies, %s", id, sum.Copies, humanize.IBytes(sum.Bytes))
+			d.progress("disk %d: done, %d copies, %s", id, sum.Copies, humanize.IBytes(sum.Bytes))
 			return nil
 		case time.Since(reported) >= progressEvery:
 			reported = time.Now()
-			d.progress("store %d: %s of %s", id, humanize.IBytes(sum.Bytes), humanize.IBytes(max(a.Used, sum.Bytes)))
+			d.progress("disk %d: %s of %s", id, humanize.IBytes(sum.Bytes), humanize.IBytes(max(a.Used, sum.Bytes)))
 		}
 	}
 }

@@ -16,7 +16,7 @@ func (s *Set) EarlierCluster() string {
 	var found []string
 	for _, d := range s.All() {
 		if id := d.ClusterID(); id != "" {
-			found = append(found, fmt.Sprintf("%s holds a store of cluster %s with %d blobs", d.Dir(), id, d.RecentUsage().Blobs))
+			found = append(found, fmt.Sprintf("%s holds %d blobs of cluster %s", d.Dir(), d.RecentUsage().Blobs, id))
 		}
 	}
 	if len(found) == 0 {
@@ -30,7 +30,7 @@ func (s *Set) EarlierCluster() string {
 // CheckUnused returns an error unless a new cluster can have the disks of a node that is not a member.
 func (s *Set) CheckUnused() error {
 	if s.opening() {
-		return cluster.EAGAIN.Errorf("a disk is still being opened, and may hold a store of an existing cluster: see the log, and retry")
+		return cluster.EAGAIN.Errorf("a disk is still being opened, and may hold data of an existing cluster: see the log, and retry")
 	}
 	if found := s.EarlierCluster(); found != "" {
 		return cluster.EEXIST.Errorf("refused to create a cluster: %s", found)

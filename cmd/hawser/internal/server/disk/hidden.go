@@ -61,9 +61,9 @@ func (s *Set) findHidden() {
 			continue
 		}
 		if elsewhere {
-			s.log.Error("the path of a disk leads to another file system; its store is not used until that is undone", event.Disk.Attr(), "disk", d.Dir())
+			s.log.Error("the path of a disk leads to another file system; the disk is not used until that is undone", event.Disk.Attr(), "disk", d.Dir())
 		} else {
-			s.log.Info("the path of a disk leads to its store again", event.Disk.Attr(), "disk", d.Dir())
+			s.log.Info("the path of a disk leads to its data again", event.Disk.Attr(), "disk", d.Dir())
 		}
 		s.changed.Notify()
 	}

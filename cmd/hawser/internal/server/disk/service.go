@@ -85,7 +85,7 @@ func (d *Service) annotateConditions(st *member.Status) {
 		}
 		own := st.Stores[i]
 		if failure := disk.Failure(); failure != "" {
-			st.Report(problem.StoreFailed.New(fmt.Sprint(own.ID), "store %d on node %s: %s", own.ID, own.Node, failure))
+			st.Report(problem.StoreFailed.New(fmt.Sprint(own.ID), "disk %d on node %s: %s", own.ID, own.Node, failure))
 		} else if own.Unresponsive == "" && !own.Incomplete {
 			own.StoreCondition, _ = disk.condition()
 			st.Report(own.Problems()...)
@@ -178,7 +178,7 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 		return false
 	}
 	if other := s.ClusterID(); other != "" && other != c.ID() {
-		reason := fmt.Sprintf("it holds a store of another cluster (%s), perhaps with the only copy of some data: "+
+		reason := fmt.Sprintf("it holds data of another cluster (%s), perhaps the only copy: "+
 			"take it out of node.disks and run `systemctl reload hawser`", other)
 		if d.isUnwanted(s) {
 			reason = ""
@@ -191,7 +191,7 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 	if !ok {
 		return false
 	}
-	part := fmt.Sprintf("store %d of this node is not served", record.ID)
+	part := fmt.Sprintf("disk %d of this node is not served", record.ID)
 	if record.State != registry.StoreRemoved {
 		d.expectRemoval(s)
 	} else if d.isUnwanted(s) {

@@ -32,9 +32,9 @@ const startupWait = 10 * time.Second
 var (
 	errOpening   = errors.New("it is still being opened; the log shows the progress of an index rebuild")
 	errUndecided = errors.New("it is empty; waiting for a quorum to confirm that it is a new disk")
-	errClosing   = errors.New("its removed store is still being closed")
+	errClosing   = errors.New("the removed disk at that path is still being closed")
 	errStopping  = errors.New("the node is stopping")
-	errCopy      = errors.New("it holds an old copy of a store that is in use elsewhere")
+	errCopy      = errors.New("it holds an old copy of a disk that is in use elsewhere")
 )
 
 // Registered maps the hex UUIDs of the stores that the cluster expects on this
@@ -157,7 +157,7 @@ func (s *Set) openDisk(dir string, mayCreate createRule) (Disk, error) {
 			err = s.machine.checkHoles(path)
 		}
 		if err == nil {
-			s.log.Info("creating a store", event.Disk.Attr(), "disk", path)
+			s.log.Info("setting up a new disk", event.Disk.Attr(), "disk", path)
 			d, err = open(s.settings.Load, s.fs, dir, s.log, true)
 		}
 	}
@@ -215,7 +215,7 @@ func (s *Set) publish(path string, d Disk) error {
 		s.inventory[path] = unknownStore
 		return errCopy
 	case twin >= 0 && s.closeOnRemoval[s.open[twin].Store]: // the cluster already uses the other
-		return fmt.Errorf("it holds a copy of the store in %s, which is in use: to move a store, copy it while the server is stopped", s.open[twin].Dir())
+		return fmt.Errorf("it holds a copy of the disk in %s, which is in use: to move a disk, copy it while the server is stopped", s.open[twin].Dir())
 	}
 	s.inventory.record(path, d.HexUUID())
 	s.open = append(s.open, d)
@@ -324,11 +324,11 @@ func (s *Set) Add(a Addition, r Registered) (Disk, error) {
 		return Disk{}, s.explain(absolute(dir), err, r)
 	}
 	if id, ok := r[d.HexUUID()]; ok && d.hidden() {
-		return Disk{}, cluster.EINVAL.Errorf("store %d is still open in %s, but that path now leads to another file system: "+
-			"mount the store's disk there again or, if a new disk has taken its place, run `hawser disk remove %[1]d` and then `hawser disk add %[2]s`", id, dir)
+		return Disk{}, cluster.EINVAL.Errorf("disk %d is still open in %s, but that path now leads to another file system: "+
+			"mount that disk there again or, if a new disk has taken its place, run `hawser disk remove %[1]d` and then `hawser disk add %[2]s`", id, dir)
 	}
 	if replaces != 0 && r[d.HexUUID()] == replaces && d.Failed() == nil {
-		return Disk{}, cluster.EINVAL.Errorf("%s holds store %d itself, which stays in use: name the directory of the new disk", dir, replaces)
+		return Disk{}, cluster.EINVAL.Errorf("%s holds disk %d itself, which stays in use: name the directory of the new disk", dir, replaces)
 	}
 	return d, nil
 }
@@ -348,11 +348,11 @@ func (s *Set) explain(path string, err error, r Registered) error {
 	case len(ids) == 0:
 		return fmt.Errorf("disk %s is empty, but may be the mount point of a disk: check that a disk is mounted there, then run `hawser disk add %[1]s`", path)
 	}
-	what, arg := fmt.Sprintf("store %d is", ids[0]), fmt.Sprint(uint32(ids[0]))
+	what, arg := fmt.Sprintf("disk %d is", ids[0]), fmt.Sprint(uint32(ids[0]))
 	if len(ids) > 1 {
-		what, arg = fmt.Sprintf("stores %d are", ids), "STORE"
+		what, arg = fmt.Sprintf("disks %d are", ids), "DISK"
 	}
-	return fmt.Errorf("disk %[1]s is empty and %[2]s missing: mount the disk and run `hawser disk add %[1]s`, or, if this is a new disk, run `hawser disk replace %[3]s %[1]s`", path, what, arg)
+	return fmt.Errorf("%[1]s is empty and %[2]s missing: mount the disk and run `hawser disk add %[1]s`, or, if this is a new disk, run `hawser disk replace %[3]s %[1]s`", path, what, arg)
 }
 
 // addCommand returns the command that creates a store in a path from which some stores are missing.
@@ -377,8 +377,8 @@ func (s *Set) Problems(r Registered) (problems []string) {
 			problems = append(problems, fmt.Sprintf("disk %s is rebuilding its corrupt index and will return to service by itself", d.Dir()))
 		}
 		if d.hidden() {
-			problems = append(problems, fmt.Sprintf("disk %s is not in use, because its path now leads to another file system than its store's: "+
-				"unmount what covers the store, or mount its disk again", d.Dir()))
+			problems = append(problems, fmt.Sprintf("disk %s is not in use, because its path now leads to another file system: "+
+				"unmount what covers the disk, or mount the disk again", d.Dir()))
 		}
 		if problem := s.unlistedProblem(d, r); problem != "" {
 			problems = append(problems, problem)

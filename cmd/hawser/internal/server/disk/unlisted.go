@@ -98,6 +98,6 @@ func (s *Set) unlistedProblem(d Disk, r Registered) string {
 	if !ok || s.isListed(d.Dir()) {
 		return ""
 	}
-	return fmt.Sprintf("disk %s holds store %d and stays in use, although the configuration no longer includes it: "+
+	return fmt.Sprintf("%s holds disk %d and stays in use, although the configuration no longer includes it: "+
 		"list it in node.disks, or retire it with `hawser disk drain %[2]d` and then `hawser disk remove %[2]d`", d.Dir(), id)
 }

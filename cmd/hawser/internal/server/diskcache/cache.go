@@ -131,7 +131,7 @@ func (c *Cache) Usage() blobcache.Usage {
 
 // report sets or clears a problem in the node's status.
 func (c *Cache) report(action string, err error) {
-	component := "cannot " + action + " cache.disk (reads fall back to the stores)"
+	component := "cannot " + action + " cache.disk (reads fall back to the data disks)"
 	if err == nil {
 		if c.cfg.Faults.Set(component, "") {
 			c.cfg.Logger.Info("disk cache recovered", event.Disk.Attr(), "action", action)

@@ -11,8 +11,8 @@ import (
 
 // lossMessages are what a node logs when it finds that its store or a Raft log went back.
 var lossMessages = map[string]diskSet{
-	"store lacks copies that it has acknowledged": storeOnly,
-	"the Raft log went back":                      dataOnly,
+	"disk lacks copies that it has acknowledged": storeOnly,
+	"the Raft log went back":                     dataOnly,
 }
 
 // checkLossMessage fails the scenario if a node reports the loss of what no fault has taken. The

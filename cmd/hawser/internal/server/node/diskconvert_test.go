@@ -184,7 +184,7 @@ func TestDiskClasses(t *testing.T) {
 	}
 	read(x.nodes[2])
 	// Two are too few for three copies on as many nodes, as there would be without.
-	if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Copies: 3}); err == nil || !strings.Contains(err.Error(), "3 copies of class hdd would be on the 2 stores") {
+	if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Copies: 3}); err == nil || !strings.Contains(err.Error(), "3 copies of class hdd would be on the 2 disks") {
 		t.Errorf("three copies on two stores: %v", err)
 	}
 	if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Code: "2+1"}); err == nil || !strings.Contains(err.Error(), "on disks of class hdd") {

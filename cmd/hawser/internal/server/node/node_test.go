@@ -317,7 +317,7 @@ func TestOneNode(t *testing.T) {
 			t.Errorf("without --data: %q", f)
 		}
 		sum, f := offlineCheck(t, true, conf)
-		if len(f) != 1 || !strings.Contains(f[0], "volume main: blob ") || !strings.Contains(f[0], "store 1 has an unreadable copy: ") {
+		if len(f) != 1 || !strings.Contains(f[0], "volume main: blob ") || !strings.Contains(f[0], "disk 1 has an unreadable copy: ") {
 			t.Errorf("got %+v, %q", sum, f)
 		}
 		n := start(t, conf)
@@ -365,7 +365,7 @@ func TestOneNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, f := offlineCheck(t, false, conf)
-		if len(f) != 1 || !strings.Contains(f[0], infos[0].Key.Blob.String()+" ") || !strings.HasSuffix(f[0], "store 1 has no copy") {
+		if len(f) != 1 || !strings.Contains(f[0], infos[0].Key.Blob.String()+" ") || !strings.HasSuffix(f[0], "disk 1 has no copy") {
 			t.Errorf("got %q", f)
 		}
 	})
@@ -456,7 +456,7 @@ func TestForeignDisk(t *testing.T) {
 	n := start(t, conf)
 	eventually(t, "the status says that the disk is another cluster's", func() bool {
 		st, err := n.Status(within(t))
-		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "a store of another cluster (another)")
+		return err == nil && len(st.Cluster.Problems) > 0 && strings.Contains(strings.Join(st.Cluster.Problems, "\n"), "data of another cluster (another)")
 	})
 	if stores := n.member.Status().Stores; len(stores) != 1 {
 		t.Errorf("the cluster has the stores %+v", stores)

@@ -97,7 +97,7 @@ func TestBlockedDrainIsReported(t *testing.T) {
 		t.Errorf("repair status right after the drain began: got %+v, %v, want a waiting set", list, err)
 	}
 	for _, m := range x.nodes {
-		m.awaitProblem("drain of store 2 is blocked")
+		m.awaitProblem("drain of disk 2 is blocked")
 	}
 	if err := n.DrainNode(within(t), api.NodeRequest{Node: "n2", Undo: true}); err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func TestMinCopiesOfVolume(t *testing.T) {
 	}
 	for want, err := range map[string]error{
 		"more than copies=1":       set(api.Class{Path: "/v", Copies: 1}),
-		"number of usable stores":  set(api.Class{Path: "/v", MinCopies: new(uint8(3))}),
+		"number of usable disks":   set(api.Class{Path: "/v", MinCopies: new(uint8(3))}),
 		"min_copies=2 would block": n.DrainNode(within(t), api.NodeRequest{Node: "n2"}),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {

@@ -74,17 +74,17 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 		}
 		switch n, fits := v.width(r, noStore), v.fits(r, noStore); {
 		case n == 0:
-			blocked("too few stores are available")
+			blocked("too few disks are available")
 		case !fits && v.Placement.AwaitsStores(v.Info.ID, placement.Replicas(r), v.down(noStore)):
-			blocked("every replica set with free space has a store that is down")
+			blocked("every replica set with free space has a disk that is down")
 		case !fits || v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk):
 			if r == root || slices.Contains(stored, r) {
-				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full store", describe(r))
+				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", describe(r))
 			} else {
-				blocked("every available replica set for them has a full store")
+				blocked("every available replica set for them has a full disk")
 			}
 		case r == root && n < v.target(r.Copies, r.Disk):
-			add(problem.UnderReplicated, "new data gets only %d of %d copies: stores are down, draining or joining", n, r.Copies)
+			add(problem.UnderReplicated, "new data gets only %d of %d copies: disks are down, draining or joining", n, r.Copies)
 		}
 	}
 }
@@ -158,9 +158,9 @@ func job(w repair.Wait) string {
 	case repair.Widen:
 		return "re-replication"
 	case repair.Lost, repair.Drain:
-		return fmt.Sprintf("%v of store %d", w.Reason, w.From)
+		return fmt.Sprintf("%v of disk %d", w.Reason, w.From)
 	default:
-		return fmt.Sprintf("moving data off store %d (%v)", w.From, w.Reason)
+		return fmt.Sprintf("moving data off disk %d (%v)", w.From, w.Reason)
 	}
 }
 

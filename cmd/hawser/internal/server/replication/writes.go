@@ -72,8 +72,8 @@ func (v Volume) down(gone Selector) func(cluster.StoreID) bool {
 
 // What would happen to the writes of a policy.
 const (
-	tooFewStores = "would block: too few stores would remain for min_copies"
-	onlyFull     = "would stop: every remaining replica set has a full store"
+	tooFewStores = "would block: too few disks would remain for min_copies"
+	onlyFull     = "would stop: every remaining replica set has a full disk"
 )
 
 // BlockedByStop describes the writes that would block, or find no space,

@@ -178,6 +178,11 @@ generate:
 	$(GO) generate ./...
 	sed -Ei "s/^(version|appVersion): .*/\1: $$(<cmd/hawser/VERSION)/" conf/kubernetes/chart/Chart.yaml
 
+## examples: rewrite the output that the manual shows for commands, from a run on a test cluster; needs root
+examples: PACKAGES += autofs
+examples: packages
+	HAWSER_TIER=wide $(GOTEST) -run '^TestTrainingTools$$' ./tools/systest -update
+
 ## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults and the mix of locks each for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
@@ -293,4 +298,4 @@ $(BIN)/gofumpt: tools/lint/go.mod
 
 .PHONY: package-rdma test-rdma compare-rdma
 .PHONY: package test-package test-systemd test-kubernetes test-race gate-main gate-side
-.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate soak stress slowest mutants bench compare fuzz clean packages
+.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate examples soak stress slowest mutants bench compare fuzz clean packages

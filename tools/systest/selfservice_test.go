@@ -1,7 +1,6 @@
 package systest
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -21,13 +20,9 @@ const selfServiceShell = `
 
 // firstRecipe returns the first block of commands of docs/training.md.
 func firstRecipe(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/training.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(page), "\n\n    ")
+	_, rest, _ := strings.Cut(readManual(t, "training.md"), "\n\n    ")
 	recipe, _, _ := strings.Cut(rest, "\n\n")
-	return strings.ReplaceAll(recipe, "/mnt/", "/mnt/nfs/")
+	return strings.ReplaceAll(recipe, "/mnt/", "/mnt/nfs/main/")
 }
 
 // checkSelfService runs the first recipe of docs/training.md as a user without a token on the writer, whose

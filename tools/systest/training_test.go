@@ -2,6 +2,7 @@ package systest
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,12 +10,16 @@ import (
 )
 
 // TestTrainingTools prepares and packs a dataset through one node and reads it through another.
-// The same clients then check self-service.
+// The same clients then check self-service, the manual's files for a compute node, and the output that
+// the manual shows. The cluster is secure and its disks have a class, so that this output is that of a usual site.
 func TestTrainingTools(t *testing.T) {
 	testtier.FullOnly(t)
 	testtier.MayRepeat(t)
 	t.Parallel()
-	c := startCluster(t, 3, 2)
+	c := startNodes(t, 3, 2, strings.Replace(nodeConfig, "/disk]", "/disk@ssd]", 1))
+	c.must(1, "cluster", "init", "--secure", "--name", "lab")
+	c.joinAll("--token", c.must(1, "cluster", "token"))
+	c.must(1, "export", "add", "/", "*(rw,no_root_squash)")
 	writer, reader := c.client(1, "512M"), c.client(2, "512M")
 	setup := "; cd /mnt/nfs/main; hawser=/mnt/host" + hawser
 	writer.run(3*time.Minute, c.mountCommand(1, "vers=4.2")+setup+`
@@ -39,4 +44,7 @@ func TestTrainingTools(t *testing.T) {
 		}
 	}
 	checkSelfService(t, c, writer, reader)
+	prepareSite(c, writer)
+	checkComputeNode(t, reader)
+	checkExamples(t, c, reader)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,26 +15,12 @@ import (
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
-// A tutorialStep is a command of docs/tutorial.md, with the output that the page shows for it.
-type tutorialStep struct{ command, output string }
-
-// tutorialBlocks returns the commands of each code block of the tutorial.
-func tutorialBlocks(t *testing.T) (blocks [][]tutorialStep) {
-	page, err := os.ReadFile("../../docs/tutorial.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, block := range regexp.MustCompile("(?s)```(\\w*)\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		var steps []tutorialStep
-		for line := range strings.Lines(block[2]) {
-			command, prompted := strings.CutPrefix(line, "# ")
-			if block[1] == "console" && !prompted {
-				steps[len(steps)-1].output += line
-			} else {
-				steps = append(steps, tutorialStep{command: strings.TrimSpace(command)})
-			}
-		}
-		blocks = append(blocks, steps)
+// tutorialBlocks returns the commands of each code block of the tutorial. They mount on /mnt/nfs instead of /mnt,
+// in which a guest keeps its own files.
+func tutorialBlocks(t *testing.T) (blocks [][]manualStep) {
+	page := strings.ReplaceAll(readManual(t, "tutorial.md"), "/mnt", "/mnt/nfs")
+	for _, block := range fencedBlock.FindAllStringSubmatch(page, -1) {
+		blocks = append(blocks, blockSteps(block[1], block[2]))
 	}
 	return blocks
 }
@@ -49,13 +34,13 @@ var tutorialProse = map[string]string{
 	"hawser file /main/demo/shard-1":     `for n in n1 n2 n3; do grep -qw $n ~/out; done`,
 	"pgrep -af 'server.*hawser-dev/n3/'": `test $(wc -l <~/out) = 1; PID=$(cut -d' ' -f1 ~/out)`,
 	"kill -9 PID":                        `until hawser health | grep 'n3 is down'; do sleep 0.5; done`,
-	"sha256sum -c demo.sha256":           `test $(grep -c OK ~/out) = 4; test "$(cat /mnt/main/hello.txt)" = hello`,
+	"sha256sum -c demo.sha256":           `test $(grep -c OK ~/out) = 4; test "$(cat /mnt/nfs/hello.txt)" = hello`,
 	"kill %1":                            `wait $!`,
 }
 
 // script returns shell commands that run the step and check it. A step whose output the page shows
 // must end with those lines, after any progress, and may then be a command that is refused.
-func (s tutorialStep) script() string {
+func (s manualStep) script() string {
 	script := fmt.Sprintf("{ %s\n} >~/out 2>&1 </dev/null", strings.ReplaceAll(s.command, " PID", " $PID"))
 	if s.output == "" {
 		script += " || { cat ~/out; exit 1; }\n"
@@ -108,7 +93,7 @@ func TestTutorial(t *testing.T) {
 		t.Fatalf("the tutorial does not begin with the installation and the first terminal: %q", blocks)
 	}
 	for command := range tutorialProse {
-		if !slices.ContainsFunc(slices.Concat(blocks...), func(s tutorialStep) bool { return s.command == command }) {
+		if !slices.ContainsFunc(slices.Concat(blocks...), func(s manualStep) bool { return s.command == command }) {
 			t.Fatalf("the tutorial does not have the command %q", command)
 		}
 	}

@@ -39,8 +39,11 @@ func (e *Endpoint) DialProbe(ctx context.Context, addr string) (*Probe, error) {
 func (p *Probe) Close() { p.conn.fail(ErrClosed) }
 
 // SendFullSize sends a full-size message, and waits for a small reply. It needs feature level 7.
-func (p *Probe) SendFullSize(ctx context.Context) error {
-	return p.exchange(ctx, nil, [][]byte{padding})
+func (p *Probe) SendFullSize(ctx context.Context) error { return p.Send(ctx, padding) }
+
+// Send sends up to MaxBody bytes, which the other node discards, and waits for a small reply. It needs feature level 7.
+func (p *Probe) Send(ctx context.Context, data []byte) error {
+	return p.exchange(ctx, nil, [][]byte{data})
 }
 
 // ReceiveFullSize asks for a full-size message, and waits for it. It needs feature level 7.

@@ -66,9 +66,14 @@ func TestQualify(t *testing.T) {
 	if out, _ := c.admin(1, "doctor"); !strings.Contains(out, privateClient) { // it exits 1 for that warning
 		t.Fatalf("doctor does not name the client, so the test cannot show that the report omits it:\n%s", out)
 	}
-	patterns := []string{"Result: warning", `warning +security +findings: 1`, `small-read +\d`, `\d\d\d passed, 0 failed`, "--failover was not given"}
+	patterns := []string{
+		"Result: warning", `warning: cluster, security: .hawser doctor. shows 1 warning`, `small-read +\d`, `\d\d\d passed, 0 failed`,
+		"--failover was not given", `== Links\s+FROM[^\n]*(\nn\d +n\d +[\d.]+ MB/s[^\n]*){6}\n\n`,
+	}
 	for i := 1; i <= 3; i++ {
-		patterns = append(patterns, fmt.Sprintf(`== Node n%d [^=]*\d CPUs[^=]*write [\d.]*[1-9][^=]*n%[1]d/disk \(node.disks\): median latency[^=]* mtu `, i))
+		patterns = append(patterns, fmt.Sprintf(`== Node n%d [^=]*\d CPUs[^=]*node: write [\d.]*[1-9][^=]*n%[1]d/disk \(node.disks\): median latency[^=]* mtu `, i))
+		// A test machine can be too full for the measurement.
+		patterns = append(patterns, fmt.Sprintf(`Disk: [^\n]*n%d/disk, [^\n]*; write \d|n%[1]d/disk was not measured: it has`, i))
 	}
 	qualify("", 1, patterns...)
 	wantRestarts(0)

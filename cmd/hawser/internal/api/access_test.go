@@ -71,7 +71,7 @@ func TestRolesOfTheManual(t *testing.T) {
 		{"exporting or deleting data", "ChangeExports CreateBackup DeleteVolume RemoveTree", []Role{RoleAdmin}},
 		{"processes", "Processes", []Role{RoleReadOnly, RoleAdmin}},
 		{"planned outages", "BeginMaintenance EndMaintenance PlanRestart RestartNode PowerDown", []Role{RoleAdmin}},
-		{"probes that write to the disks", "ProbeNode", []Role{RoleAdmin}},
+		{"probes that write to the disks", "ProbeNode MeasureDisk MeasureLink", []Role{RoleAdmin}},
 		{"support bundles", "SupportFile", []Role{RoleAdmin}},
 		{"migrations", "BeginMigration AddToMigrationList PreviewMigration", []Role{RoleAdmin}},
 		{"credentials and membership", "CreateAPIToken Token Init Join ReplaceNode CreateClusterBackup", nil},

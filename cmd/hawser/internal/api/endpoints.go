@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -333,6 +334,10 @@ type Endpoints struct {
 
 	// FileAudit searches the access logs of all nodes.
 	FileAudit func(context.Context, FileAuditRequest) (monitor.FileAudit, error) `route:"GET /v1/audit/files local" role:"admin" query:"path=Path uid=UID since=Since until=Until limit=Limit" defaults:"limit=1000"`
+
+	// MeasureDisk and MeasureLink load one part for a few seconds. They fail with ENOTSUP on a node of release 0.4.
+	MeasureDisk func(context.Context, monitor.DiskTest) (monitor.MeasuredDisk, error) `route:"POST /v1/disks/measure local readonly" role:"admin"`
+	MeasureLink func(context.Context, monitor.LinkTest) (speedtest.LinkSpeed, error)  `route:"POST /v1/links/measure local readonly" role:"admin"`
 
 	// ProbeNode runs the disk and network checks of `hawser doctor` in the server of a node.
 	ProbeNode func(ctx context.Context, node string) ([]monitor.Finding, error) `route:"POST /v1/nodes/probe local readonly" role:"admin" query:"node"`

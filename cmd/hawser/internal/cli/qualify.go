@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/qualify"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/tools/bench"
 	"github.com/hawserfs/hawser/tools/conformance"
 )
@@ -22,10 +24,10 @@ import (
 func qualifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "qualify PATH", Short: "Test a new cluster on its hardware, and print a report to share", Args: cobra.ExactArgs(1),
-		Long: "Check the disks and the network of every node, measure the throughput through each NFS node of the\n" +
-			"pool of PATH, and run `hawser bench nfs` and `hawser conformance`. Run it as root on a node. PATH must\n" +
-			"be exported to that node with rw,no_root_squash. The tests load the cluster for several minutes, and\n" +
-			"remove their files.\n\n" +
+		Long: "Check every node, measure its disks and its links one by one, and name those that are far slower than\n" +
+			"their peers. Then measure the throughput through each NFS node of the pool of PATH, and run\n" +
+			"`hawser bench nfs` and `hawser conformance`. Run it as root on a node. PATH must be exported to that\n" +
+			"node with rw,no_root_squash. The tests load the cluster for several minutes, and remove their files.\n\n" +
 			"The report has the nodes' names, addresses and disk paths, but no secret. The exit status is 2 for an\n" +
 			"error, 1 for a warning or a usage error, and otherwise 0.",
 		Example: "  hawser qualify /main\n  hawser qualify /main/scratch --failover -o json",
@@ -84,8 +86,12 @@ func writeQualification(w io.Writer, r *qualify.Report) {
 	for _, n := range r.Nodes {
 		writeQualifiedNode(w, n)
 	}
+	if len(r.Links) > 0 {
+		fmt.Fprint(w, "\n== Links\n\n")
+		asTable(writeLinkSpeeds)(w, r.Links)
+	}
 	fmt.Fprint(w, "\n== Cluster\n\n")
-	writeDoctor(w, doctor.Report{Findings: r.Findings})
+	writeQualifiedFindings(w, r.Findings)
 	if r.Bench != nil {
 		fmt.Fprintf(w, "\n== Benchmark\n\nClass: %s\n", r.Class)
 		_ = r.Bench.WriteText(w) // like the other writes here
@@ -112,7 +118,7 @@ func writeReasons(w io.Writer, r *qualify.Report) {
 	write := func(subject string, findings []doctor.Finding) {
 		for _, f := range findings {
 			if f.Severity == doctor.Warning || f.Severity == doctor.Error {
-				fmt.Fprintf(w, "%s: %s, %s: %s\n", f.Severity, subject, f.Check, f.Message)
+				fmt.Fprintf(w, "%s: %s, %s: %s\n", f.Severity, subject, f.Check, quoteUnprintable(f.Message))
 			}
 		}
 	}
@@ -128,12 +134,48 @@ func writeQualifiedNode(w io.Writer, n qualify.Node) {
 		fmt.Fprintf(w, "Machine: %d CPUs, %s of memory, Linux %s\n", n.CPUs, humanize.IBytes(n.Memory), n.Kernel)
 		fmt.Fprintf(w, "Network: MTU %d, round trip %v\n", n.MTU, n.RoundTrip.Round(time.Microsecond))
 	}
+	if d := n.Metadata; d != nil {
+		fmt.Fprintf(w, "Metadata disk: %s, %s%s\n", d.Path, cmp.Or(d.Class, "unknown class"), describeDiskSpeed(&d.Speed))
+	}
 	for _, d := range n.Disks {
-		fmt.Fprintf(w, "Disk: %s, %s, %s\n", d.Path, cmp.Or(d.Class, "unknown class"), humanize.IBytes(d.Capacity))
+		size := humanize.IBytes(d.Capacity)
+		fmt.Fprintf(w, "Disk: %s, %s, %s%s\n", d.Path, cmp.Or(d.Class, "unknown class"), size, describeDiskSpeed(d.Speed))
 	}
 	if t := n.Throughput; t != nil {
 		fmt.Fprintf(w, "Throughput through this node: write %.1f MB/s, read %.1f MB/s\n", t.Write, t.Read)
 	}
 	fmt.Fprintln(w)
-	writeDoctor(w, doctor.Report{Findings: n.Findings})
+	writeQualifiedFindings(w, n.Findings)
+}
+
+// describeDiskSpeed returns the end of a disk's line.
+func describeDiskSpeed(s *speedtest.DiskSpeed) string {
+	if s == nil {
+		return "; not measured"
+	}
+	return fmt.Sprintf("; write %s, read %s, sync %v", qualify.FormatRate(s.Write), qualify.FormatRate(s.Read), s.Sync)
+}
+
+func writeLinkSpeeds(w io.Writer, links []qualify.Link) {
+	fmt.Fprintln(w, "FROM\tTO\tRATE\tROUND TRIP")
+	for _, l := range links {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%v\n", l.From, l.To, qualify.FormatRate(l.Rate), l.RoundTrip)
+	}
+}
+
+// writeQualifiedFindings writes findings as doctor does, but with one line for all checks that say only that they passed.
+func writeQualifiedFindings(w io.Writer, findings []doctor.Finding) {
+	var shown []doctor.Finding
+	var passed []string
+	for _, f := range findings {
+		if f.Message == qualify.Passed {
+			passed = append(passed, f.Check)
+		} else {
+			shown = append(shown, f)
+		}
+	}
+	if len(passed) > 0 {
+		shown = append(shown, doctor.Finding{Check: "others", Severity: doctor.OK, Message: "passed: " + strings.Join(passed, ", ")})
+	}
+	writeDoctor(w, doctor.Report{Findings: shown})
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/qualify"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -59,6 +61,32 @@ func TestQualificationStartsWithItsReasons(t *testing.T) {
 	})
 	if want := "Result: warning\nwarning: node n1, sync: slow\nwarning: cluster, clocks: apart\n\n=="; !strings.Contains(text.String(), want) {
 		t.Errorf("want %q in:\n%s", want, &text)
+	}
+}
+
+// TestQualificationShowsItsParts checks that the text has the figures of each disk and link, and one line for the passed checks.
+func TestQualificationShowsItsParts(t *testing.T) {
+	speed := speedtest.DiskSpeed{Write: 1, Read: 2, Sync: time.Millisecond}
+	passed := func(check string) doctor.Finding {
+		return doctor.Finding{Check: check, Severity: doctor.OK, Message: qualify.Passed}
+	}
+	var text strings.Builder
+	writeQualification(&text, &qualify.Report{
+		Nodes: []qualify.Node{{
+			Metadata: &monitor.MeasuredDisk{Path: "/meta", Class: "ssd", Speed: speed},
+			Disks:    []qualify.Disk{{Path: "/a", Class: "hdd", Speed: &speed}, {Path: "/b", Class: "hdd"}},
+		}},
+		Links:    []qualify.Link{{From: "n1", To: "n2", LinkSpeed: speedtest.LinkSpeed{Rate: 3, RoundTrip: time.Second}}},
+		Findings: []doctor.Finding{passed("config"), passed("security")},
+	})
+	got := strings.Join(strings.Fields(text.String()), " ")
+	for _, want := range []string{
+		"Metadata disk: /meta, ssd; write 1.0 MB/s, read 2.0 MB/s, sync 1ms", "/a, hdd, 0 B; write 1.0", "/b, hdd, 0 B; not measured",
+		"n1 n2 3.0 MB/s 1s", "== Cluster ok others passed: config, security errors: 0",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in:\n%s", want, &text)
+		}
 	}
 }
 

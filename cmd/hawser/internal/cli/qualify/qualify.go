@@ -1,5 +1,6 @@
 // Package qualify tests a new cluster on its own hardware, for `hawser qualify`. It combines the checks
-// of doctor, the benchmark, the conformance suite and the restart of one node into a Report.
+// of doctor, the speeds of single disks and links, the benchmark, the conformance suite and the restart
+// of one node into a Report.
 package qualify
 
 import (
@@ -153,13 +154,14 @@ func (r *run) nfsAddress(n member.NodeStatus) string {
 	return net.JoinHostPort(host, port)
 }
 
-// checkNodes runs doctor, and then probes one node at a time, while the cluster has no load.
+// checkNodes runs doctor, probes one node at a time, and then measures their parts, while the cluster has no load.
 func (r *run) checkNodes(ctx context.Context) {
 	r.Progress("checking the cluster")
 	r.report.addDoctor(r.Doctor(ctx))
 	asking, cancel := context.WithTimeout(ctx, requestTimeout)
 	hosts, _ := r.api.Hosts(asking) // doctor has made the same request, and reports its failure
 	cancel()
+	var answering []*Node
 	for i := range r.report.Nodes {
 		n := &r.report.Nodes[i]
 		if ctx.Err() != nil {
@@ -174,9 +176,13 @@ func (r *run) checkNodes(ctx context.Context) {
 		cancel()
 		if err != nil {
 			r.report.Errors = append(r.report.Errors, fmt.Sprintf("node %s was not checked: %v", n.Name, err))
+			n.warn(diskCheck, "its disks and links were not measured, because it did not answer the check", "see `hawser status`")
+			continue
 		}
 		n.setFindings(found)
+		answering = append(answering, n)
 	}
+	r.measureParts(ctx, answering)
 }
 
 // exercise runs the tests that use NFS. It stops at the first that cannot finish, so no node of a

@@ -97,8 +97,23 @@ func TestReportOmitsPrivateText(t *testing.T) {
 	data, err := json.Marshal(r)
 	must(t, err)
 	text := string(data)
-	if r.Status != doctor.Error || strings.Contains(text, "hunter2") || !strings.Contains(text, "median latency 1s") || !strings.Contains(text, "findings: 2") {
+	if r.Status != doctor.Error || strings.Contains(text, "hunter2") || !strings.Contains(text, "median latency 1s") {
 		t.Errorf("got %s", text)
+	}
+	if !strings.Contains(text, "shows 2 errors about who can reach the data") {
+		t.Errorf("the omitted findings are not described in %s", text)
+	}
+}
+
+// TestOnlyCleanChecksPass checks that a check with private text counts as passed only if it has no warning.
+func TestOnlyCleanChecksPass(t *testing.T) {
+	got := withoutPrivateText([]doctor.Finding{
+		{Check: "config", Severity: doctor.OK, Message: "hunter2"},
+		{Check: "security", Severity: doctor.OK},
+		{Check: "security", Severity: doctor.Warning},
+	})
+	if len(got) != 2 || got[0].Message != Passed || got[1].Severity != doctor.Warning {
+		t.Errorf("got %+v", got)
 	}
 }
 

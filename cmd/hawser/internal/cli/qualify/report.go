@@ -5,10 +5,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/tools/bench"
 	"github.com/hawserfs/hawser/tools/conformance"
 )
@@ -23,6 +26,7 @@ type Report struct {
 	Client  cluster.NodeID  `json:"client"` // the node on which the command ran
 	Class   string          `json:"class"`  // of the directory
 	Nodes   []Node          `json:"nodes"`
+	Links   []Link          `json:"links,omitempty"`
 	// Findings are those of `hawser doctor` on Client, except for its disks.
 	Findings    []doctor.Finding    `json:"findings"`
 	Bench       *bench.Report       `json:"bench,omitempty"`
@@ -42,6 +46,10 @@ type Node struct {
 	Disks      []Disk           `json:"disks"`
 	Findings   []doctor.Finding `json:"findings"`
 	Throughput *Throughput      `json:"throughput,omitempty"` // nil unless it serves the directory
+	// Metadata is the disk of node.data, or nil if that was not measured.
+	Metadata *monitor.MeasuredDisk `json:"metadata_disk,omitempty"`
+
+	lacksTests bool // its release cannot measure disks and links
 }
 
 // A Disk is a data disk.
@@ -49,6 +57,15 @@ type Disk struct {
 	Path     string `json:"path"`
 	Class    string `json:"class,omitempty"` // ssd or hdd
 	Capacity uint64 `json:"capacity_bytes"`
+	// Speed is nil if the disk was not measured.
+	Speed *speedtest.DiskSpeed `json:"speed,omitempty"`
+}
+
+// A Link is one direction between two nodes.
+type Link struct {
+	From cluster.NodeID `json:"from"`
+	To   cluster.NodeID `json:"to"`
+	speedtest.LinkSpeed
 }
 
 // A Throughput is the median rate of large files through one node, in 10^6 bytes per second.
@@ -108,7 +125,11 @@ func (r *Report) addDoctor(d doctor.Report) {
 // configuration, export rules, or an error of a hook or a bucket.
 var publicChecks = []string{"disks", "sync", "clocks", "mtu", "ports", "limits", "versions"}
 
-// withoutPrivateText replaces the findings of the other checks with a count for each check and severity.
+// Passed is the whole message of a check that found nothing wrong, and whose text the report omits.
+const Passed = "passed"
+
+// withoutPrivateText replaces the findings of the other checks with one for each check and severity.
+// A check counts as passed only if it has neither a warning nor an error.
 func withoutPrivateText(all []doctor.Finding) (shown []doctor.Finding) {
 	var kinds []doctor.Finding // without text, in the order of their first finding
 	counts := map[doctor.Finding]int{}
@@ -124,13 +145,38 @@ func withoutPrivateText(all []doctor.Finding) (shown []doctor.Finding) {
 		counts[kind]++
 	}
 	for _, kind := range kinds {
-		kind.Message = fmt.Sprintf("findings: %d (`hawser doctor` shows their text)", counts[kind])
+		warnings := counts[doctor.Finding{Check: kind.Check, Severity: doctor.Warning}]
+		errs := counts[doctor.Finding{Check: kind.Check, Severity: doctor.Error}]
+		switch {
+		case kind.Severity != doctor.OK:
+			found := english.Plural(counts[kind], string(kind.Severity), "")
+			kind.Message = fmt.Sprintf("`hawser doctor` shows %s about %s, whose text can be private", found, subjectOf(kind.Check))
+		case warnings+errs > 0:
+			continue
+		default:
+			kind.Message = Passed
+		}
 		shown = append(shown, kind)
 	}
 	return shown
 }
 
-// judge sets the status. The throughput has no part in it, because only the site knows what to expect.
+// subjectOf says what a check of doctor examines.
+func subjectOf(check string) string {
+	switch check {
+	case "config":
+		return "the configuration"
+	case "cluster":
+		return "the cluster's health"
+	case "security":
+		return "who can reach the data or administer the cluster"
+	case "server":
+		return "the server's process"
+	}
+	return check
+}
+
+// judge sets the status. No speed counts by itself, because only the site knows what to expect.
 func (r *Report) judge() {
 	all := slices.Clone(r.Findings)
 	for _, n := range r.Nodes {

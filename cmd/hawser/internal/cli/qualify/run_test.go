@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/tools/bench"
 )
@@ -32,6 +33,8 @@ func TestFaultsThatClientsMiss(t *testing.T) {
 		Hosts:       func(context.Context) ([]monitor.Host, error) { return nil, nil },
 		ProbeNode:   func(context.Context, string) ([]monitor.Finding, error) { return nil, nil },
 		Processes:   func(context.Context) ([]api.Process, error) { return processes, nil },
+		MeasureDisk: func(context.Context, monitor.DiskTest) (d monitor.MeasuredDisk, _ error) { return d, nil },
+		MeasureLink: func(context.Context, monitor.LinkTest) (s speedtest.LinkSpeed, _ error) { return s, nil },
 	}
 	o := Options{Path: "/main", Bench: bench.Default(), Doctor: func(context.Context) doctor.Report { return doctor.Report{} }}
 	o.Bench.Duration, o.Bench.FileSize, o.Bench.Files, o.Bench.Jobs, o.Bench.Runs = time.Millisecond, 1<<20, 2, 1, 1

@@ -20,22 +20,34 @@ type Finding struct {
 // The timeout exceeds the sum of those after which the checks abandon their steps.
 var probeMethod = newMethod("probe", (*Monitor).localProbe).withTimeout(time.Minute)
 
-// localProbe runs one probe at a time, because two would distort each other's latencies.
 func (m *Monitor) localProbe(struct{}) ([]Finding, error) {
+	return probeAlone(m, func() ([]Finding, error) { return m.cfg.Probe(), nil })
+}
+
+// probeAlone runs one probe or measurement at a time, because two would distort each other's figures.
+func probeAlone[R any](m *Monitor, probe func() (R, error)) (zero R, _ error) {
 	busy := m.probing.Swap(true)
 	if busy {
-		return nil, errors.New("another command is probing the node: try again")
+		return zero, errors.New("another command is probing the node: try again")
 	}
 	defer m.probing.Store(false)
-	return m.cfg.Probe(), nil
+	return probe()
 }
 
 // Probe makes a node measure its disks and its paths to the other nodes.
 func (m *Monitor) Probe(ctx context.Context, name string) ([]Finding, error) {
-	nodes := m.nodes()
-	i := slices.IndexFunc(nodes, func(n Node) bool { return string(n.ID) == name })
-	if i < 0 {
-		return nil, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", name)
+	node, err := m.findNode(cluster.NodeID(name))
+	if err != nil {
+		return nil, err
 	}
-	return probeMethod.call(ctx, m, nodes[i], struct{}{})
+	return probeMethod.call(ctx, m, node, struct{}{})
+}
+
+func (m *Monitor) findNode(id cluster.NodeID) (Node, error) {
+	nodes := m.nodes()
+	i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == id })
+	if i < 0 {
+		return Node{}, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", id)
+	}
+	return nodes[i], nil
 }

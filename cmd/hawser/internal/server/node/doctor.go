@@ -6,9 +6,11 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 )
 
 // startDoctor starts to repeat the checks of `hawser doctor`, unless the machine is simulated.
@@ -26,6 +28,30 @@ func (n *Node) probeHardware() []monitor.Finding {
 	c := n.conf
 	c.Node.Disks = n.disks.Listed()
 	return doctor.Hardware(n.ctx, c, n.member.Status())
+}
+
+// measureDisk measures the disk of node.data or an open data disk. It writes to no other directory.
+func (n *Node) measureDisk(test monitor.DiskTest) (monitor.MeasuredDisk, error) {
+	c := *n.settings.Load()
+	dir, class := c.Node.Data, disk.ClassOf(c, c.Node.Data)
+	if test.Path != "" {
+		open := n.disks.All()
+		i := disk.Find(open, test.Path)
+		if i < 0 {
+			return monitor.MeasuredDisk{}, cluster.ENOENT.Errorf("the node has no open disk %q: `hawser status` lists its disks", test.Path)
+		}
+		if err := cmp.Or(open[i].Failed(), open[i].Unresponsive()); err != nil {
+			return monitor.MeasuredDisk{}, err
+		}
+		dir, class = open[i].Dir(), open[i].Class
+	}
+	measured := monitor.MeasuredDisk{Path: dir}
+	if class != cluster.AnyDisk {
+		measured.Class = class.String()
+	}
+	var err error
+	measured.Speed, err = doctor.MeasureDisk(n.ctx, c, dir, test.Bytes)
+	return measured, err
 }
 
 // checkConfiguration returns the reason why the node could not start with its configuration as that is now.

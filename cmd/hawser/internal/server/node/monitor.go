@@ -18,7 +18,7 @@ func (n *Node) startMonitor(events *eventlog.File) {
 		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs, Jobs: n.jobs.List,
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Openers: n.openers, Queues: parts.Queues, Logger: n.log,
 		Host: func() monitor.HostFacts { return doctor.Facts(*n.settings.Load(), n.version) }, Probe: n.probeHardware,
-		Totals: n.exports.Totals(), FrontEnds: n.otherFrontEnds,
+		Totals: n.exports.Totals(), FrontEnds: n.otherFrontEnds, MeasureDisk: n.measureDisk,
 		AccessLog: n.accessLog, SupportFile: n.supportFile,
 	})
 	n.wg.Go(func() { n.monitor.Run(n.ctx) })

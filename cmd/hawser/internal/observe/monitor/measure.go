@@ -1,0 +1,86 @@
+package monitor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
+)
+
+// A DiskTest asks a node to measure one of its disks.
+type DiskTest struct {
+	Node  cluster.NodeID `json:"node"`
+	Path  string         `json:"path,omitempty"` // of a data disk that the node has open; empty for node.data
+	Bytes int64          `json:"bytes"`          // to write and read, up to speedtest.MaxBytes
+}
+
+// A MeasuredDisk is the result of a DiskTest.
+type MeasuredDisk struct {
+	Path  string              `json:"path"`
+	Class string              `json:"class,omitempty"` // ssd or hdd
+	Speed speedtest.DiskSpeed `json:"speed"`
+}
+
+// A LinkTest asks a node to measure how fast it sends to another member.
+type LinkTest struct {
+	From  cluster.NodeID `json:"from"`
+	To    cluster.NodeID `json:"to"`
+	Bytes int64          `json:"bytes"` // to send, up to speedtest.MaxBytes
+}
+
+const (
+	linkTestTimeout = 10 * time.Second
+	// measureTimeout exceeds the times after which a node abandons the test of a disk or of a link.
+	measureTimeout = 15 * time.Second
+)
+
+var (
+	measureDiskMethod = newMethod("measure-disk", (*Monitor).localMeasureDisk).withTimeout(measureTimeout)
+	measureLinkMethod = newMethod("measure-link", (*Monitor).localMeasureLink).withTimeout(measureTimeout)
+)
+
+// MeasureDisk runs a DiskTest. It fails with ENOTSUP if the node's release lacks that test.
+func (m *Monitor) MeasureDisk(ctx context.Context, test DiskTest) (MeasuredDisk, error) {
+	return measureOn(ctx, m, test.Node, measureDiskMethod, test)
+}
+
+// MeasureLink runs a LinkTest. It fails with ENOTSUP if the sender's release lacks that test.
+func (m *Monitor) MeasureLink(ctx context.Context, test LinkTest) (speedtest.LinkSpeed, error) {
+	return measureOn(ctx, m, test.From, measureLinkMethod, test)
+}
+
+func measureOn[Q, R any](ctx context.Context, m *Monitor, id cluster.NodeID, f method[Q, R], test Q) (result R, _ error) {
+	node, err := m.findNode(id)
+	if err != nil {
+		return result, err
+	}
+	result, err = f.call(ctx, m, node, test)
+	if errors.Is(err, cluster.ENOTSUP) {
+		err = cluster.ENOTSUP.Errorf("node %s runs release 0.4 or earlier, which lacks these tests", id)
+	}
+	return result, err
+}
+
+func (m *Monitor) localMeasureDisk(test DiskTest) (MeasuredDisk, error) {
+	return probeAlone(m, func() (MeasuredDisk, error) { return m.cfg.MeasureDisk(test) })
+}
+
+func (m *Monitor) localMeasureLink(test LinkTest) (speed speedtest.LinkSpeed, _ error) {
+	if test.To == m.cfg.Self {
+		return speed, cluster.EINVAL.Errorf("node %s has no link to itself: name another node", test.To)
+	}
+	to, err := m.findNode(test.To)
+	if err != nil {
+		return speed, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), linkTestTimeout)
+	defer cancel()
+	speed, err = probeAlone(m, func() (speedtest.LinkSpeed, error) { return speedtest.Link(ctx, m.cfg.Peer, to.Addr, test.Bytes) })
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("the test did not finish within %v", linkTestTimeout)
+	}
+	return speed, err
+}

@@ -79,16 +79,24 @@ func (r *Report) measuredDisks() (disks []measuredDisk) {
 	return disks
 }
 
-// shortfalls describes how the disk is far slower than the others of its kind, or returns "". all includes the disk.
+// peers returns the disks of the same kind, including this one. As in package slow, an SSD that is the
+// only one of its kind is also compared with the hard disks, which it should exceed.
+func (d measuredDisk) peers(all []measuredDisk) []measuredDisk {
+	same := slices.DeleteFunc(slices.Clone(all), func(other measuredDisk) bool { return other.kind != d.kind })
+	if len(same) > 1 || d.kind.hardDisk {
+		return same
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(other measuredDisk) bool { return other.kind.metadata != d.kind.metadata })
+}
+
+// shortfalls describes how the disk is far slower than its peers, or returns "". all includes the disk.
 func (d measuredDisk) shortfalls(all []measuredDisk) string {
 	var writes, reads []float64
 	var syncs []time.Duration
-	for _, other := range all {
-		if other.kind == d.kind {
-			writes = append(writes, other.speed.Write)
-			reads = append(reads, other.speed.Read)
-			syncs = append(syncs, other.speed.Sync)
-		}
+	for _, other := range d.peers(all) {
+		writes = append(writes, other.speed.Write)
+		reads = append(reads, other.speed.Read)
+		syncs = append(syncs, other.speed.Sync)
 	}
 	var c comparison
 	c.rate("write", d.speed.Write, usualRate(writes))

@@ -108,6 +108,19 @@ func TestSlowDisksAreNamed(t *testing.T) {
 		"n3: the data disk /hdd is far slower than its peers: write 30.0 MB/s against 120.0 MB/s")
 }
 
+// TestOnlySSDIsComparedWithHardDisks has one SSD and one hard disk. The SSD must be named if it is far slower
+// than the hard disk, and the hard disk must not be named beside a healthy SSD.
+func TestOnlySSDIsComparedWithHardDisks(t *testing.T) {
+	wantWarnings(t, hardware{nodes: 1}.check(t))
+	r := hardware{nodes: 1, disk: func(test monitor.DiskTest, s *speedtest.DiskSpeed) error {
+		if test.Path == "/ssd" {
+			s.Write = 12
+		}
+		return nil
+	}}.check(t)
+	wantWarnings(t, r, "n1: the data disk /ssd is far slower than its peers: write 12.0 MB/s against 120.0 MB/s")
+}
+
 // TestSlowLinksAreNamed slows the links that match a pattern. The report must name the node that they have
 // in common, or else the link, and no healthy node.
 func TestSlowLinksAreNamed(t *testing.T) {

@@ -71,7 +71,8 @@ func TestQualify(t *testing.T) {
 		"--failover was not given", `== Links\s+FROM[^\n]*(\nn\d +n\d +[\d.]+ MB/s[^\n]*){6}\n\n`,
 	}
 	for i := 1; i <= 3; i++ {
-		patterns = append(patterns, fmt.Sprintf(`== Node n%d [^=]*\d CPUs[^=]*node: write [\d.]*[1-9][^=]*n%[1]d/disk \(node.disks\): median latency[^=]* mtu `, i))
+		patterns = append(patterns, fmt.Sprintf(
+			`== Node n%d [^=]*\d CPUs[^=]*node: write [\d.]*[1-9][^=]*n%[1]d/disk \(node.disks\): median latency[^=]* mtu `, i))
 		// A test machine can be too full for the measurement.
 		patterns = append(patterns, fmt.Sprintf(`Disk: [^\n]*n%d/disk, [^\n]*; write \d|n%[1]d/disk was not measured: it has`, i))
 	}

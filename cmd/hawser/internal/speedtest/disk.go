@@ -39,7 +39,8 @@ func Disk(ctx context.Context, dir string, bytes int64, keep func(size uint64) u
 	free := space.Bavail * uint64(space.Bsize)
 	need := keep(space.Blocks*uint64(space.Bsize)) + 2*uint64(bytes)
 	if free < need {
-		return DiskSpeed{}, fmt.Errorf("it has %s free, and the test runs only with %s or more", humanize.IBytes(free), humanize.IBytes(need))
+		return DiskSpeed{}, fmt.Errorf("it has %s free, and the test runs only with %s or more",
+			humanize.IBytes(free), humanize.IBytes(need))
 	}
 	file, err := TempFile(dir)
 	if err != nil {

@@ -105,6 +105,10 @@ func (d measuredDisk) shortfalls(all []measuredDisk) string {
 	return strings.Join(c, ", ")
 }
 
+func betterDisk(a, b speedtest.DiskSpeed) speedtest.DiskSpeed {
+	return speedtest.DiskSpeed{Write: max(a.Write, b.Write), Read: max(a.Read, b.Read), Sync: min(a.Sync, b.Sync)}
+}
+
 func betterLink(a, b speedtest.LinkSpeed) speedtest.LinkSpeed {
 	return speedtest.LinkSpeed{Rate: max(a.Rate, b.Rate), RoundTrip: min(a.RoundTrip, b.RoundTrip)}
 }

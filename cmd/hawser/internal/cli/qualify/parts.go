@@ -64,7 +64,8 @@ func (r *run) measureDisks(ctx context.Context, n *Node) {
 	switch {
 	case errors.Is(err, cluster.ENOTSUP):
 		n.lacksTests = true
-		n.warn(diskCheck, fmt.Sprintf("its disks and its sending were not measured: %v", err), "finish the upgrade, and run the command again")
+		n.warn(diskCheck, fmt.Sprintf("its disks and its sending were not measured: %v", err),
+			"finish the upgrade, and run the command again")
 		return
 	case err != nil:
 		n.warn(diskCheck, fmt.Sprintf("the metadata disk was not measured: %v", err), remedy)
@@ -95,8 +96,7 @@ func (r *run) judgeDisks(ctx context.Context) {
 		r.Progress(fmt.Sprintf("measuring the %s of node %s again", d.name, d.node.Name))
 		again, err := r.testDisk(ctx, d.node.Name, d.testPath)
 		if err == nil {
-			s := again.Speed
-			*d.speed = speedtest.DiskSpeed{Write: max(d.speed.Write, s.Write), Read: max(d.speed.Read, s.Read), Sync: min(d.speed.Sync, s.Sync)}
+			*d.speed = betterDisk(*d.speed, again.Speed)
 		}
 	}
 	for _, d := range disks {

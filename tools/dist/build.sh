@@ -43,6 +43,7 @@ gzip -9n "$prefix"/share/man/man1/*
 find conf -maxdepth 1 -regex '.*\.\(yaml\|json\)' -exec install -Dm644 -t "$prefix/share/hawser" {} +
 install -Dm644 -t "$prefix/share/doc/hawser" README.md LICENSE
 cp -r --no-preserve=mode docs "$prefix/share/doc/hawser"
+rm "$prefix"/share/doc/hawser/docs/*.go
 # The manual links to these files.
 find conf -regex '.*\.\(yaml\|json\|service\)' -not -path '*/templates/*' -exec cp --parents --no-preserve=mode -t "$prefix/share/doc/hawser" {} +
 install -Dm644 -t "$prefix/lib/systemd/system" conf/hawser.service

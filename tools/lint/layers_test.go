@@ -24,6 +24,7 @@ var layers = map[string][]string{
 	"cmd":                {"*"},
 	"tools":              {"*"},
 	"conf":               {},
+	"docs":               {},
 	"internal":           {},
 	"nfsd":               {"vfs"},
 	"nfsd/client":        {},

@@ -14,7 +14,7 @@ import (
 
 const historyStep = 10 * time.Second
 
-// History is each node's last hour, or the time since it started.
+// History is each node's last hour. It has no points for the time in which a node was not running.
 type History struct {
 	Step    time.Duration `json:"step_ns"`
 	Nodes   []NodeHistory `json:"nodes"`
@@ -47,9 +47,28 @@ func (m *Monitor) localHistory(since time.Time) ([]Point, error) {
 	if !m.cfg.Activity {
 		return nil, errActivityOff
 	}
+	return slices.DeleteFunc(m.Points(), func(p Point) bool { return !p.Time.After(since) }), nil
+}
+
+// Points returns this node's points, oldest first.
+func (m *Monitor) Points() []Point {
 	m.history.mu.RLock()
 	defer m.history.mu.RUnlock()
-	return slices.DeleteFunc(append([]Point{}, m.history.points...), func(p Point) bool { return !p.Time.After(since) }), nil
+	return append([]Point{}, m.history.points...)
+}
+
+// RestorePoints adds the points of an earlier process that belong to the last hour.
+func (m *Monitor) RestorePoints(earlier []Point) {
+	h := &m.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := time.Now()
+	end := now
+	if len(h.points) > 0 {
+		end = h.points[0].Time
+	}
+	earlier = slices.DeleteFunc(slices.Clone(earlier), func(p Point) bool { return now.Sub(p.Time) >= time.Hour || !p.Time.Before(end) })
+	h.points = append(earlier, h.points...)
 }
 
 type history struct {

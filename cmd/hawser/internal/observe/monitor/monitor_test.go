@@ -169,6 +169,19 @@ func TestTopSumsNodes(t *testing.T) {
 	})
 }
 
+// TestRestorePoints restores points into a node that has recorded one. History must have only those of the
+// last hour that precede that point, whatever the clock said when they were saved.
+func TestRestorePoints(t *testing.T) {
+	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+		time.Sleep(historyStep)
+		own := n[0].Points()[0]
+		recent := Point{Time: own.Time.Add(-time.Minute)}
+		n[0].RestorePoints([]Point{{Time: own.Time.Add(-time.Hour)}, recent, own, {Time: own.Time.Add(time.Minute)}})
+		got := n[1].History(t.Context(), time.Time{}).Nodes[0].Points
+		want(t, "points", fmt.Sprint(got), fmt.Sprint([]Point{recent, own}))
+	})
+}
+
 func TestTopSumsUsers(t *testing.T) {
 	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
 		as := func(uid uint32, x *optrace.Trace) *optrace.Trace {

@@ -75,25 +75,41 @@ func (l line) values(samples []sample) []float64 {
 	return values
 }
 
-func drawCharts(samples []sample, step time.Duration) (list []chart, err error) {
-	defer func() {
-		if p := recover(); p != nil { // a fault in the library must not stop a storage node
-			list, err = nil, fmt.Errorf("failed to draw the charts: %v", p)
-		}
-	}()
-	labels := make([]string, len(samples))
-	for i := range labels {
-		labels[i] = fmt.Sprintf("-%.0fm", step.Minutes()*float64(len(labels)-1-i))
-	}
-	labels[len(labels)-1] = "now"
+func drawCharts(samples []sample, step time.Duration) (list []chart, _ error) {
+	labels := agoLabels(len(samples), step.Minutes(), "m")
 	for _, spec := range chartSpecs {
-		c, err := spec.draw(samples, labels)
+		p := plot{title: spec.title, labels: labels, format: spec.format}
+		p.top = func(highest float64) float64 { return axisTop(max(highest, spec.minTop)) }
+		for _, l := range spec.lines {
+			p.legend, p.data = append(p.legend, l.name), append(p.data, l.values(samples))
+		}
+		c, err := p.draw()
 		if err != nil {
-			return nil, fmt.Errorf("failed to draw the chart %q: %w", spec.title, err)
+			return nil, err
 		}
 		list = append(list, c)
 	}
 	return list, nil
+}
+
+// agoLabels labels n steps that end now. step is in the unit that suffix names.
+func agoLabels(n int, step float64, suffix string) []string {
+	labels := make([]string, n)
+	for i := range labels {
+		labels[i] = fmt.Sprintf("-%.0f%s", step*float64(n-1-i), suffix)
+	}
+	labels[n-1] = "now"
+	return labels
+}
+
+// A plot is the input of a chart. Each line has a value for each label.
+type plot struct {
+	title  string
+	legend []string
+	data   [][]float64
+	labels []string
+	format func(float64) string
+	top    func(highest float64) float64 // of the y axis
 }
 
 // chartTheme suits light and dark backgrounds. style.css repeats the series colors.
@@ -105,32 +121,38 @@ var chartTheme = charts.MakeTheme(charts.ThemeOption{
 	SeriesColors:       []charts.Color{charts.ColorFromHex("#2f81d6"), charts.ColorFromHex("#e08a1e")},
 })
 
-func (spec chartSpec) draw(samples []sample, labels []string) (chart, error) {
-	c, top, symbol := chart{Title: spec.title}, spec.minTop, charts.Symbol{Shape: charts.SymbolNone}
-	var data [][]float64
-	for _, l := range spec.lines {
-		values := l.values(samples)
+func (p plot) draw() (c chart, err error) {
+	defer func() {
+		if fault := recover(); fault != nil { // a fault in the library must not stop a storage node
+			err = fmt.Errorf("%v", fault)
+		}
+		if err != nil {
+			err = fmt.Errorf("failed to draw the chart %q: %w", p.title, err)
+		}
+	}()
+	c = chart{Title: p.title, Legend: p.legend}
+	highest, symbol := 0.0, charts.Symbol{Shape: charts.SymbolNone}
+	for _, values := range p.data {
 		for i, v := range values {
 			if v == gap {
 				continue
 			}
-			top = max(top, v)
+			highest = max(highest, v)
 			if (i == 0 || values[i-1] == gap) && (i == len(values)-1 || values[i+1] == gap) {
 				symbol = charts.Symbol{Shape: charts.SymbolDot, Size: 1} // a lone point has no line
 			}
 		}
-		data, c.Legend = append(data, values), append(c.Legend, l.name)
 	}
 	font := charts.FontStyle{FontSize: 8.5}
-	opt := charts.NewLineChartOptionWithData(data)
+	opt := charts.NewLineChartOptionWithData(p.data)
 	opt.Theme, opt.Symbol, opt.LineStrokeWidth, opt.Padding = chartTheme, symbol, 1.6, charts.NewBox(8, 10, 8, 2)
-	opt.XAxis = charts.XAxisOption{Labels: labels, LabelCount: 5, BoundaryGap: new(false), LabelFontStyle: font}
-	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: new(axisTop(top)), LabelCount: 5, ValueFormatter: spec.format, LabelFontStyle: font}}
-	p := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 320, Height: 170, Theme: chartTheme})
-	if err := p.LineChart(opt); err != nil {
+	opt.XAxis = charts.XAxisOption{Labels: p.labels, LabelCount: 5, BoundaryGap: new(false), LabelFontStyle: font}
+	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: new(p.top(highest)), LabelCount: 5, ValueFormatter: p.format, LabelFontStyle: font}}
+	painter := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 320, Height: 170, Theme: chartTheme})
+	if err := painter.LineChart(opt); err != nil {
 		return c, err
 	}
-	svg, err := p.Bytes()
+	svg, err := painter.Bytes()
 	c.Image = template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString(svg))
 	return c, err
 }

@@ -14,7 +14,7 @@ import (
 
 // formats are the template's functions. None returns markup, so the template escapes every result.
 var formats = template.FuncMap{
-	"text": text, "spans": spans, "tone": tone, "ratio": ratio, "percent": percent, "rate": byteRate, "ops": opRate,
+	"text": text, "pieces": pieces, "spans": spans, "tone": tone, "ratio": ratio, "percent": percent, "rate": byteRate, "ops": opRate,
 	"bytes":    humanize.IBytes,
 	"size":     func(n int64) string { return humanize.IBytes(uint64(n)) },
 	"age":      age,
@@ -36,6 +36,22 @@ func text(s string) string {
 		return string(r[:maxTextRunes/2]) + "…" + string(r[len(r)-maxTextRunes/2:])
 	}
 	return s
+}
+
+// pieces splits a text at the places between words where browsers do not break a line by themselves: after the
+// slashes of a path and the commas of an export rule. It keeps a number or a network, such as 10.0.0.0/24, whole.
+func pieces(s string) (list []string) {
+	isDigit := func(b byte) bool { return '0' <= b && b <= '9' }
+	start := 0
+	for i := 1; i < len(s)-1; i++ {
+		before, after := s[i-1], s[i+1]
+		separates := (s[i] == '/' || s[i] == ',') && before != ' ' && after != ' ' && after != '/'
+		if separates && (!isDigit(before) || !isDigit(after)) {
+			list = append(list, s[start:i+1])
+			start = i + 1
+		}
+	}
+	return append(list, s[start:])
 }
 
 type span struct {

@@ -2,17 +2,19 @@ package web
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // An overview is a status, arranged for display. Its tables start with the unhealthy rows.
 type overview struct {
-	Name, Version string
+	Name, Version string // Name is empty if it would only repeat the name of the product
 	Self          cluster.NodeID
 	Severity      problem.Severity
 	Causes        table[problem.Problem]
@@ -27,6 +29,8 @@ type overview struct {
 	Nodes   table[nodeRow]
 	Stores  table[member.StoreStatus]
 	Volumes table[member.VolumeStatus]
+
+	Outlooks []outlook
 }
 
 type nodeRow struct {
@@ -41,13 +45,19 @@ func urgency(p problem.Problem) int {
 	return 0
 }
 
-func overviewOf(st api.Status) overview {
+func overviewOf(st api.Status, trends []history.Trend) overview {
 	c, report := st.Cluster, health.Assess(st)
 	causes, effects := report.Details.Split()
 	o := overview{
 		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
 		Causes: ranked(causes, urgency), Effects: ranked(effects, urgency), Remedies: tableOf(report.Remedies()),
 		Leaderless: slices.ContainsFunc(c.Groups, func(g member.GroupStatus) bool { return g.ID == cluster.ClusterGroup && g.Leader == "" }),
+	}
+	if strings.EqualFold(o.Name, "hawser") {
+		o.Name = ""
+	}
+	for _, t := range trends {
+		o.Outlooks = append(o.Outlooks, outlookOf(t))
 	}
 	if c.PeerTLS == cluster.TLSOff.String() {
 		o.Notices = append(slices.Clip(o.Notices), health.OpenClusterNotice)

@@ -12,7 +12,9 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -29,6 +31,8 @@ var pageTemplate string
 // A page renders on demand, and shares each rendering between all browsers.
 type page struct {
 	template *template.Template
+	source   *api.Endpoints
+	space    *history.Space
 	ctx      context.Context
 	cancel   context.CancelFunc
 	queries  sync.WaitGroup
@@ -63,15 +67,19 @@ type view struct {
 	Listings []*listing
 }
 
-func newPage(s *api.Endpoints) *page {
+func newPage(s *api.Endpoints, space *history.Space) *page {
 	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate)), listings: newListings(s)}
+	p.source, p.space = s, space
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.history.interval, p.repairs.interval = mediumInterval, mediumInterval
 	p.clients.interval, p.quotas.interval, p.locks.interval = slowInterval, slowInterval, slowInterval
 	p.history.query = (&timeline{source: s}).charts
 	p.status.query = func(ctx context.Context) (overview, error) {
 		st, err := s.Status(ctx)
-		return overviewOf(st), err
+		if err != nil {
+			return overview{}, err
+		}
+		return overviewOf(st, space.Record(st.Cluster)), nil
 	}
 	p.top.query = func(ctx context.Context) (monitor.Top, error) {
 		return s.Top(ctx, monitor.TopQuery{Sort: monitor.ByLoad, Limit: api.DefaultTopLimit})
@@ -101,6 +109,18 @@ func newPage(s *api.Endpoints) *page {
 		return tableOf(list.Locks), err
 	}
 	return p
+}
+
+// recordSpace records the usable space each minute until the page is closed, also while no browser shows it.
+func (p *page) recordSpace() {
+	for wait.Sleep(p.ctx, time.Minute) {
+		ctx, cancel := context.WithTimeout(p.ctx, queryTimeout)
+		st, err := p.source.Status(api.AllowPartial(ctx, func(string) {})) // the other pools still get their samples
+		cancel()
+		if err == nil { // otherwise the next sample covers this minute too
+			p.space.Record(st.Cluster)
+		}
+	}
 }
 
 func (p *page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -100,7 +101,10 @@ func (*fakeSource) Remotes(context.Context) ([]api.Remote, error) {
 }
 
 func (*fakeSource) Exports(context.Context) ([]api.Export, error) {
-	return []api.Export{{Path: hostile, Clients: []string{"gpu(rw)"}}}, nil
+	return []api.Export{{Path: hostile, Clients: []string{"gpu(rw)"}}, {
+		Path:    "/main/projects/astrophysics/simulations/checkpoints/experiment",
+		Clients: []string{"10.0.0.0/24(rw,no_root_squash,insecure,total_bandwidth=2GiB,total_user_bandwidth=500MiB)"},
+	}}, nil
 }
 
 func (*fakeSource) Jobs(context.Context) (monitor.Jobs, error) {
@@ -122,21 +126,22 @@ func (f *fakeSource) Locks(ctx context.Context, _ string) (api.LockList, error) 
 
 func wantPage(t *testing.T, p *page, parts ...string) string {
 	t.Helper()
-	html, err := p.render()
+	rendered, err := p.render()
 	if err != nil {
 		t.Fatal(err)
 	}
+	html := strings.ReplaceAll(string(rendered), "<wbr>", "")
 	for _, part := range parts {
-		if !strings.Contains(string(html), part) {
+		if !strings.Contains(html, part) {
 			t.Errorf("the page lacks %q", part)
 		}
 	}
-	return string(html)
+	return html
 }
 
 func TestPageShowsBoundedText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPage((&fakeSource{locks: 5000}).endpoints())
+		p := newPage((&fakeSource{locks: 5000}).endpoints(), history.NewSpace())
 		defer p.close()
 		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "serves 192.0.2.1/24", "11 B <small>of 66 B", "73%", "61%", "42%",
 			"1007<small>mostly on 192.0.2.7", "2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list",
@@ -155,10 +160,30 @@ func TestPageShowsBoundedText(t *testing.T) {
 	})
 }
 
+// TestHeaderOmitsTheDefaultName checks that the header does not read "Hawser hawser", and shows any other name.
+func TestHeaderOmitsTheDefaultName(t *testing.T) {
+	for name, want := range map[string]string{"hawser": "", "lab": "lab"} {
+		if got := overviewOf(api.Status{Cluster: member.Status{Name: name}}, nil).Name; got != want {
+			t.Errorf("cluster %s: got %q, want %q", name, got, want)
+		}
+	}
+}
+
+// TestPieces checks where lines may break in paths and export rules, which the cases mark with a bar.
+func TestPieces(t *testing.T) {
+	for _, want := range []string{
+		"", "/", "/main/|été/|x", "s3://|lake/|run1/", "10.0.0.0/24(rw,|pnfs) gpu(ro,|sec=krb5)", "in /main, 1,000 files",
+	} {
+		if got := strings.Join(pieces(strings.ReplaceAll(want, "|", "")), "|"); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestBrowsersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f fakeSource
-		p := newPage(f.endpoints())
+		p := newPage(f.endpoints(), history.NewSpace())
 		defer p.close()
 		for range 1000 {
 			wantPage(t, p)
@@ -174,7 +199,7 @@ func TestBrowsersShareQueries(t *testing.T) {
 func TestPageMarksOldData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fakeSource{locks: 1}
-		p := newPage(f.endpoints())
+		p := newPage(f.endpoints(), history.NewSpace())
 		defer p.close()
 		wantPage(t, p, "All is well")
 		f.noStatus.Store(true)
@@ -186,6 +211,7 @@ func TestPageMarksOldData(t *testing.T) {
 		for range 2 {
 			time.Sleep(slowInterval + staleAfter)
 			wantPage(t, p, "Critical", "<strong>group 0 has no leader: detail", "no report from n2", "Restore the quorum",
+				`detail</strong> <a href="docs/recovery.md#quorum-is-lost">Runbook</a>`,
 				"last known states", "has not answered", "10–19", "2.5 MB/s")
 		}
 		if got := f.lockCalls.Load(); got != 2 {

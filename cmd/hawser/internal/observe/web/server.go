@@ -1,5 +1,5 @@
 // Package web serves the read-only status page. The server renders the whole page from
-// the admin API; a small script reloads it in place.
+// the admin API; a small script reloads it in place. It also serves the manual.
 package web
 
 import (
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/tlsfiles"
@@ -34,15 +35,17 @@ type Server struct {
 }
 
 // Listen serves the page on addr. Without a token, addr must be a loopback address.
-func Listen(addr string, c conf.Web, source *api.Endpoints, log *slog.Logger) (*Server, error) {
+func Listen(addr string, c conf.Web, source *api.Endpoints, space *history.Space, log *slog.Logger) (*Server, error) {
 	l, err := listen(addr, c, log)
 	if err != nil {
 		return nil, fmt.Errorf("listen.web %s: %w", addr, err)
 	}
-	s := &Server{page: newPage(source), done: make(chan struct{})}
+	s := &Server{page: newPage(source, space), done: make(chan struct{})}
+	s.page.queries.Go(s.page.recordSpace)
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", s.page)
 	mux.Handle("GET /assets/{name}", http.FileServerFS(assets))
+	mux.HandleFunc("GET /docs/{name...}", serveManual)
 	s.http = &http.Server{
 		Handler:     &guard{tokenFile: c.TokenFile, log: log, next: mux},
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, MaxHeaderBytes: 32 << 10,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -68,7 +69,7 @@ func TestTokenAndTLS(t *testing.T) {
 	s, err := Listen(addr, conf.Web{
 		TokenFile: writeFile(t, dir, "token", "\ufeff"+token+"\r\n"),
 		TLSCert:   writeFile(t, dir, "cert", string(cert.CertPEM)), TLSKey: writeFile(t, dir, "key", string(cert.KeyPEM)),
-	}, new(fakeSource).endpoints(), slog.New(slog.NewTextHandler(&logged, nil)))
+	}, new(fakeSource).endpoints(), history.NewSpace(), slog.New(slog.NewTextHandler(&logged, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,6 +98,11 @@ func TestTokenAndTLS(t *testing.T) {
 	check("GET", "/", token+"x", 401)
 	check("GET", "/", token, 200)
 	check("GET", "/assets/style.css", "Bearer "+token, 200)
+	check("GET", "/docs/recovery.md", "", 401)
+	check("GET", "/docs/recovery.md", token, 200)
+	check("GET", "/docs/", token, 200)
+	check("GET", "/docs/architecture.svg", token, 200)
+	check("GET", "/docs/docs.go", token, 404)
 	check("POST", "/", token, 405)
 	check("GET", "/v1/status", token, 404)
 	writeFile(t, dir, "token", "")

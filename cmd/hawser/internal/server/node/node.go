@@ -26,6 +26,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/exporter"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
@@ -78,6 +79,7 @@ type Node struct {
 	runner  *runner.Runner
 	events  *eventlog.Log
 	monitor *monitor.Monitor
+	space   *history.Space
 	peer    *peer.Endpoint
 	disks   *disk.Service
 	member  *member.Node
@@ -202,6 +204,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Attachments: n.member.Exports().Attachments(), Logger: log})
 	n.startAccessLog()
 	n.startMonitor(eventFile)
+	n.keepHistory()
 	n.process = n.newProcess()
 	n.backend, err = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Peer: n.peer, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"html"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -14,12 +15,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/browser"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -84,23 +86,7 @@ func startHostileClient(t *testing.T, n *testNode) (stop func()) {
 // browse returns a page's DOM after its script has refreshed it twice, in virtual time.
 func browse(t *testing.T, address string) string {
 	t.Helper()
-	args := []string{
-		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*", "--user-data-dir=" + t.TempDir(),
-		"--enable-logging=stderr", "--virtual-time-budget=12000", "--dump-dom",
-	}
-	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox")
-	}
-	var log strings.Builder
-	cmd := exec.CommandContext(within(t), "chromium", append(args, address)...)
-	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	out, err := cmd.Output()
-	if err != nil || strings.Contains(log.String(), "Content Security Policy") || strings.Contains(log.String(), "Uncaught") {
-		t.Fatalf("chromium: %v\n%s", err, &log)
-	}
-	dom := string(out)
+	dom := strings.ReplaceAll(browser.DOM(t, address, "--virtual-time-budget=12000"), "<wbr>", "")
 	if strings.Count(dom, "<script") != 1 || strings.Contains(dom, `<img src="x"`) || strings.ContainsAny(dom, "\u202e\x1b") {
 		t.Fatalf("want the page, with every name as text:\n%s", dom)
 	}
@@ -144,10 +130,40 @@ func browseThrough(t *testing.T, hosts ...string) string {
 	return browse(t, proxy.URL)
 }
 
+// TestHistorySurvivesRestart gives a node a point of activity, has its web page record the usable space,
+// and restarts it. The new process must have both that point and that sample.
+func TestHistorySurvivesRestart(t *testing.T) {
+	t.Parallel()
+	c := config(t, "n1")
+	c.Listen.Web, c.Health.DiskTimeout = loopback.Addr(t), patience
+	n := startSingle(t, c, api.Class{Consistency: "strict", Copies: 1})
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	eventually(t, "the page shows the capacity", func() bool {
+		resp, err := web.Get("http://" + c.Listen.Web)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		page, err := io.ReadAll(resp.Body)
+		return err == nil && strings.Contains(string(page), "Chart: copies=1")
+	})
+	point := monitor.Point{Time: time.Now().Add(-30 * time.Minute), Rates: monitor.Rates{Throughput: monitor.Throughput{Read: 42}}}
+	n.monitor.RestorePoints([]monitor.Point{point})
+	n.stop()
+
+	n = start(t, c)
+	eventually(t, "the node has its earlier history", func() bool {
+		h, err := n.History(t.Context(), time.Time{})
+		hasPoint := err == nil && len(h.Nodes) == 1 && len(h.Nodes[0].Points) > 0 && h.Nodes[0].Points[0].Read == point.Read
+		trends := n.space.Record(n.backend.LocalStatus().Cluster)
+		return hasPoint && len(trends) == 1 && trends[0].Samples[0].At < 0
+	})
+}
+
 func TestWebPageInChromium(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	needProgram(t, "chromium")
+	browser.Need(t)
 	const token = "0123456789abcdef"
 	tokenFile := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(tokenFile, []byte(token), 0o600); err != nil {
@@ -164,6 +180,7 @@ func TestWebPageInChromium(t *testing.T) {
 		"health": {"All is well"}, "activity": {"Chart: Throughput"}, "nodes": {"n1", "n2", "n3"}, "disks": {"on n3"}, "volumes": {"main"},
 		"quotas": {"dir" + markup, "of 1.0 GiB"}, "files": {"file" + markup}, "busiest": {"client" + markup}, "clients": {"client" + markup},
 		"locks": {"file" + markup + `\u202e\n`, "client" + markup}, "events": {"hawser started"},
+		"capacity": {"Chart: copies=3", "No forecast yet"},
 	})
 	stop()
 
@@ -177,7 +194,10 @@ func TestWebPageInChromium(t *testing.T) {
 	})
 
 	x.nodes[2].stop()
-	awaitSections(t, page, map[string][]string{"health": {"Warning", "node n3 is down", "Start node n3"}, "nodes": {">down<"}, "disks": {">down<"}})
+	awaitSections(t, page, map[string][]string{
+		"health": {"Warning", "node n3 is down", "Start node n3", `href="docs/recovery.md#a-node-is-down"`},
+		"nodes":  {">down<"}, "disks": {">down<"},
+	})
 	x.nodes[1].stop()
 	awaitSections(t, page, map[string][]string{"health": {"Critical", "Restore the quorum"}, "nodes": {"last known"}, "events": {"n3"}})
 }

@@ -183,6 +183,11 @@ examples: PACKAGES += autofs
 examples: packages
 	HAWSER_TIER=wide $(GOTEST) -run '^TestTrainingTools$$' ./tools/systest -update
 
+## screenshot: take docs/web.png with Chromium, from a cluster on this machine under a light load; needs 4 minutes and an idle machine
+screenshot: PACKAGES = chromium
+screenshot: packages build
+	tools/screenshot.sh $(BIN)/hawser docs/web.png
+
 ## soak: all tests with random seeds; each simulation, fault and linearizability test for SOAK (default 10m), and a cluster under random faults and the mix of locks each for SOAK_CLUSTER (default 1h)
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
@@ -296,6 +301,6 @@ $(BIN)/nfpm: tools/dist/go.mod
 $(BIN)/gofumpt: tools/lint/go.mod
 	cd tools/lint && $(GO) build -o $@ mvdan.cc/gofumpt
 
-.PHONY: package-rdma test-rdma compare-rdma
+.PHONY: package-rdma test-rdma compare-rdma screenshot
 .PHONY: package test-package test-systemd test-kubernetes test-race gate-main gate-side
 .PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate examples soak stress slowest mutants bench compare fuzz clean packages

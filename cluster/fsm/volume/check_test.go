@@ -116,6 +116,10 @@ func TestCheckFinds(t *testing.T) {
 			val, _ := e.view.Get(nil, appendDirentKey(nil, 1, cookie))
 			return raw{key(appendDirentKey(nil, 1, cookie)): nil, key(appendDirentKey(nil, 1, cookie+1)): val}
 		}, "has no first one"},
+		{"name twice", func(e *dataEnv) raw {
+			val, _ := e.view.Get(nil, appendDirentKey(nil, 1, cookie))
+			return raw{key(appendDirentKey(nil, 1, cookie+1)): val}
+		}, `has the name "file" twice`},
 		{"entry record", func(*dataEnv) raw { return raw{key(appendDirentKey(nil, 1, cookie)): {0}} }, "is damaged"},
 		{"entry of an empty directory", func(*dataEnv) raw { return raw{key(appendDirentKey(nil, dir, 8)): {0}} }, "is damaged"},
 		{"usage record", func(*dataEnv) raw { return raw{key(appendUsageKey(nil, usageVolume, 0)): {1}} }, "or damaged"},

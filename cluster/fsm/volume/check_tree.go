@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/acl"
 )
@@ -75,6 +77,7 @@ func (c *checker) checkDirents() {
 	var head slotHead // first entry of the current hash
 	var headCookie uint64
 	var others int
+	var names []string // of the current hash
 	endHash := func() {
 		if headCookie == 0 {
 			return
@@ -105,7 +108,7 @@ func (c *checker) checkDirents() {
 		}
 		if cookie&(cookieSlots-1) == 0 {
 			endHash()
-			head, headCookie, others = h, cookie, 0
+			head, headCookie, others, names = h, cookie, 0, names[:0]
 		} else if others++; headCookie != cookie&^(cookieSlots-1) {
 			c.inodef(dir, "cookie %d has no first one", cookie)
 			headCookie = 0
@@ -119,6 +122,10 @@ func (c *checker) checkDirents() {
 		if errno := CheckName(name); errno != cluster.OK {
 			c.inodef(dir, "the name %q: %v", name, errno)
 		}
+		if slices.Contains(names, name) {
+			c.inodef(dir, "has the name %q twice", name)
+		}
+		names = append(names[:min(len(names), cookieSlots)], name) // a damaged chain can be longer
 		if first := c.rec.firstSlot(dir, name); first != cookie&^(cookieSlots-1) {
 			c.inodef(dir, "the name %q has the cookie %d, but belongs to %d", name, cookie, first)
 		}

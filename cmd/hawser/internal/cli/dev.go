@@ -240,9 +240,9 @@ const devPatience = 15 * time.Second
 func (d *devCluster) announce() {
 	fmt.Fprintf(d.out, "A cluster of %d nodes is running; its data is in %s. As root, mount any node:\n\n", d.nodes, d.dir)
 	for i := 1; i <= d.nodes; i++ {
-		fmt.Fprintf(d.out, "    mount -t nfs4 -o port=%d 127.0.0.1:/ /mnt\n", d.port+i-1)
+		fmt.Fprintf(d.out, "    mount -t nfs4 -o port=%d 127.0.0.1:/main /mnt\n", d.port+i-1)
 	}
-	fmt.Fprintf(d.out, "\nThe first volume is /mnt/main. To mount only that volume, with NFSv3 and client-local locks:\n\n"+
+	fmt.Fprintf(d.out, "\nTo mount that volume with NFSv3 and client-local locks:\n\n"+
 		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock 127.0.0.1:/main /mnt\n", d.port)
 	if d.pools > 1 {
 		fmt.Fprint(d.out, "\nLinux follows referrals only to port 2049, so use a node of the volume's pool: see `hawser node list`.\n")

@@ -13,7 +13,9 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/gctune"
+	"github.com/hawserfs/hawser/docs"
 )
 
 // release is the number of the release. The packages and the Helm chart take it from the same file.
@@ -28,6 +30,7 @@ func buildVersion() string { return cmp.Or(version, strings.TrimSpace(release)) 
 
 func main() {
 	gctune.Start()
+	web.SetManual(docs.Files)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal requests a graceful stop, and a second one kills the program.
 	context.AfterFunc(ctx, stop)

@@ -29,7 +29,8 @@ func tutorialBlocks(t *testing.T) (blocks [][]manualStep) {
 // after the command that is its key, whose output is in ~/out.
 var tutorialProse = map[string]string{
 	"hawser dev": `until grep -qs 'Ctrl-C stops it' ~/first; do kill -0 $first || { cat ~/first; exit 1; }; sleep 0.2; done
-		grep 'web page is at http://127.0.0.1:12099/' ~/first`,
+		grep 'web page is at http://127.0.0.1:12099/' ~/first
+		bash -c 'exec 3<>/dev/tcp/127.0.0.1/12099; printf "GET /docs/tutorial.md HTTP/1.0\r\nHost: 127.0.0.1:12099\r\n\r\n" >&3; grep "<h1.*Tutorial" <&3'`,
 	"hawser status":                      `until grep -q '^all is well' ~/out; do sleep 0.5; hawser status >~/out; done`,
 	"hawser file /main/demo/shard-1":     `for n in n1 n2 n3; do grep -qw $n ~/out; done`,
 	"pgrep -af 'server.*hawser-dev/n3/'": `test $(wc -l <~/out) = 1; PID=$(cut -d' ' -f1 ~/out)`,

@@ -17,8 +17,10 @@ machine() {
 
 programs() {
 	# A stamp of the commit would change the digest with every edit of any file.
-	"${GO:-go}" list -buildvcs=false -tags mutation -deps -export -f '{{.BuildID}}' ./cmd/hawser ./tools/systest/work
-	cat tools/systest/testdata/*
+	# The embedded manual would change it with every edit of a page, so package main counts by its source.
+	"${GO:-go}" list -buildvcs=false -tags mutation -deps -export -f '{{.ImportPath}} {{.BuildID}}' ./cmd/hawser ./tools/systest/work |
+		grep -vE '^github.com/hawserfs/hawser/(docs|cmd/hawser) '
+	cat cmd/hawser/*.go cmd/hawser/VERSION docs/*.go tools/systest/testdata/*
 }
 
 digest() { "$1" | sha256sum | cut -c -32; }

@@ -2,7 +2,7 @@ package web
 
 import (
 	"bytes"
-	_ "embed" // for the template
+	"embed"
 	"fmt"
 	"html/template"
 	"io/fs"
@@ -17,12 +17,17 @@ import (
 	"github.com/yuin/goldmark/extension"
 	"github.com/yuin/goldmark/parser"
 	mdtext "github.com/yuin/goldmark/text"
-
-	"github.com/hawserfs/hawser/docs"
 )
 
 //go:embed manual.html
 var manualTemplate string
+
+// manualFiles is empty until SetManual.
+var manualFiles embed.FS
+
+// SetManual sets the pages that all servers of the process show, and must precede their start. Only package main
+// imports the manual, so that a change to a page does not invalidate the cached tests of the server's packages.
+func SetManual(files embed.FS) { manualFiles = files }
 
 // A manualPage is a rendered page of the manual.
 type manualPage struct {
@@ -32,7 +37,7 @@ type manualPage struct {
 
 // manual returns the HTML of each page by its file name, and the list of pages by "". The first call renders them.
 var manual = sync.OnceValues(func() (map[string][]byte, error) {
-	files, err := fs.Glob(docs.Files, "*.md")
+	files, err := fs.Glob(manualFiles, "*.md")
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +69,7 @@ var manual = sync.OnceValues(func() (map[string][]byte, error) {
 func serveManual(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	if path.Ext(name) == ".svg" {
-		http.ServeFileFS(w, r, docs.Files, name)
+		http.ServeFileFS(w, r, manualFiles, name)
 		return
 	}
 	pages, err := manual()
@@ -80,7 +85,7 @@ func serveManual(w http.ResponseWriter, r *http.Request) {
 }
 
 func renderManualPage(file string) (manualPage, error) {
-	source, err := docs.Files.ReadFile(file)
+	source, err := manualFiles.ReadFile(file)
 	if err != nil {
 		return manualPage{}, err
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/hawserfs/hawser/docs"
 )
 
+func init() { SetManual(docs.Files) }
+
 // TestManualLinks renders the manual. Each link and image must lead to a page and heading, or a drawing,
 // that the node itself serves, and no text may be lost because it looks like HTML. Comments may be.
 func TestManualLinks(t *testing.T) {

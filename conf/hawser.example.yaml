@@ -32,7 +32,7 @@ listen:
   admin: ""
 # Raft consensus
 raft:
-  # log store: wal syncs once per append, boltdb twice (wal, boltdb)
+  # format of the Raft log: wal syncs once per append, boltdb twice (wal, boltdb)
   log: wal
   # time without contact from the leader before an election (100ms to 1m)
   heartbeat_timeout: 1s
@@ -48,7 +48,7 @@ raft:
   read_leases: true
   # interval between comparisons of each group's replicas; every node reads all its metadata (1s to 8760h)
   compare_every: 1h
-# segment stores, one per disk
+# data disks
 store:
   # size of a segment file (16MiB to 4GiB)
   segment_size: 256MiB
@@ -58,7 +58,7 @@ store:
   high_water: 92%
   # time that unreferenced blobs are kept for in-flight reads (0s to 24h)
   free_delay: 1m
-  # refuse to create a store on a file system that does not free the space of holes, such as Btrfs
+  # refuse a new disk on a file system that does not free the space of holes, such as Btrfs
   require_holes: true
 # re-replication, draining and rebalancing
 repair:
@@ -190,7 +190,7 @@ health:
   takeover_after: 1.5s
   # time without heartbeats before a node is marked down (500ms to 10m)
   down_after: 3s
-  # downtime before a node's front-end is fenced and locks taken through its own addresses are released; at least health.down_after (5s to 24h)
+  # downtime before a node's front-end is fenced and locks taken through its static addresses are released; at least health.down_after (5s to 24h)
   fence_after: 1m
   # time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down (1s to 10m)
   disk_timeout: 5s

@@ -113,7 +113,8 @@ func (c *copier) contents() (m manifest, err error) {
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
 			m.Objects = append(m.Objects, object{
-				Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change, ctime: a.Ctime,
+				Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change,
+				edited: min(a.Mtime, a.Ctime),
 			})
 		case a.Type == cluster.TypeSymlink:
 			m.Links[key], _ = c.view.Readlink(a.Ino) // if it is gone, the final check fails

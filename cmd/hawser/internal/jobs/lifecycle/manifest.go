@@ -34,9 +34,9 @@ type object struct {
 
 	ino       cluster.Ino
 	change    uint64
-	ctime     cluster.Time
-	exists    bool // the bucket has an object with this key
-	published bool // a manifest has listed this key
+	edited    cluster.Time // the file's mtime, or its ctime if that is earlier
+	exists    bool         // the bucket has an object with this key
+	published bool         // a manifest has listed this key
 }
 
 func (p *pass) manifestKey(name string) string { return p.CopyPrefix + manifestDir + name + ".json" }

@@ -43,7 +43,7 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 }
 
 // TestPromotedFileKeepsNewerCopy promotes a standby that lacks the last change of a file. Its rule is older than that
-// file, and its log is longer than the source's. The rule must keep the newer object, and still follow later edits.
+// file, and its log is longer than the source's. The rule must keep the newer object, also after a chmod, and still follow edits.
 func TestPromotedFileKeepsNewerCopy(t *testing.T) {
 	source, standby := newCopyingFixture(t), newCopyingFixture(t)
 	source.writeAndCopy("a/f=2")
@@ -55,6 +55,13 @@ func TestPromotedFileKeepsNewerCopy(t *testing.T) {
 
 	standby.bucket = source.bucket
 	standby.writeAndCopy("b/f=3")
+	standby.expectBucket("a/f=2 a~/f=1 b/f=3")
+
+	standby.must(volume.SetAttr{Ino: standby.ino("a/f"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o444}})
+	standby.writeAndCopy()
+	standby.spec.DeleteAfter = time.Minute
+	standby.check(Set(t.Context(), standby, standby.spec))
+	standby.run("")
 	standby.expectBucket("a/f=2 a~/f=1 b/f=3")
 }
 

@@ -63,9 +63,10 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 // the only copy of the newer data. since is when the rule began to watch the file in a writable volume.
 //
 // A recovery from an older replica takes the file back to a lower version. A backup restores the file with a
-// version that says nothing, but with its old ctime. A rollback needs no check, because it creates a new file.
+// version that says nothing, but with its old times. The ctime alone would take a later chmod for an edit.
+// A rollback needs no check, because it creates a new file.
 func mayPrecede(file, recorded *object, since cluster.Time) bool {
-	return file.Version < recorded.Version || file.ctime < since
+	return file.Version < recorded.Version || file.edited < since
 }
 
 // requireEqual returns errTaken unless an object equals its file.

@@ -643,7 +643,7 @@ var kinds = map[Kind]definition{
 	GracePeriod: {
 		subject: "pool", runbook: "locks.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
 		meaning: "New locks in the pool wait while its clients reclaim their locks after a recovery.",
-		remedy:  "Wait. The grace period ends once all volumes of pool {} have been available for about `nfs.lease`.",
+		remedy:  "Wait. The grace period ends once all volumes of pool {} have been available for 90 s, or 30 s over a longer `nfs.lease`.",
 	},
 	JunctionLost: {
 		subject: "junction's path", runbook: "volumes.md#after-a-recovery",

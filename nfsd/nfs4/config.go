@@ -64,9 +64,9 @@ type Config struct {
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
 	// and otherwise nil.
 	Opens [][]byte
-	// Floating says that the identity's address has come from another node, so that its clients may not
-	// know that their connections are gone. Their leases then last until they would have found out.
-	Floating bool
+	// Reconnect is how long a client may need to notice that its connection is gone. After a takeover or an outage,
+	// the clients keep their leases and recalled delegations for at least that long.
+	Reconnect time.Duration
 	// Valid reports whether this node holds its serving lease. Replies are held back while it
 	// does not. If Valid is nil, they never are.
 	Valid func() bool
@@ -294,7 +294,7 @@ func New(cfg Config) (*Program, error) {
 			MaxRequest: size, MaxResponse: size, MaxCached: maxCached,
 			MaxOps: uint32(cfg.MaxOps), MaxRequests: uint32(cfg.MaxSlots),
 		},
-		Reconnect:      cluster.Time(cfg.shortestLease()),
+		Reconnect:      cluster.Time(cfg.Reconnect),
 		MaxClients:     cfg.MaxClients,
 		MaxSessions:    cfg.MaxSessions,
 		MaxHoldings:    cfg.MaxHoldings,

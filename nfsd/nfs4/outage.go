@@ -45,21 +45,3 @@ func (w *outageWatch) check() {
 		w.served.Store(new(time.Now()))
 	}
 }
-
-// A client that awaits a reply sends nothing on that connection. If its address moves and no packet wakes it, Linux notices
-// only by a TCP keepalive, which follows after a lease or after keepaliveIdle, depending on its version and the connection.
-// Its other connections do not help: their reconnection makes it drain the session, which holds back its renewals too.
-// A renewal just after the takeover therefore does not show that the client has recovered. A handoff is no exception,
-// because it can follow a crash at once.
-const (
-	keepaliveIdle = time.Minute      // the default of the mount option timeo
-	reconnectTime = 30 * time.Second // covers the coarse timer of the keepalive, and the pause before the next connection
-)
-
-// shortestLease returns for how long the clients that are taken over keep their leases in any case.
-func (c *Config) shortestLease() time.Duration {
-	if !c.Floating {
-		return 0
-	}
-	return max(c.Lease, keepaliveIdle) + reconnectTime
-}

@@ -62,7 +62,7 @@ func TestFreezeExpiresNoClient(t *testing.T) {
 	})
 }
 
-// TestUnwokenClientKeepsLease takes a floating address over. One client renews its lease once and falls silent, as Linux does
+// TestUnwokenClientKeepsLease takes an identity over. One client renews its lease once and falls silent, as Linux does
 // while a request waits on a dead connection. It must keep its lease until its keepalive has had time, unlike a new client.
 func TestUnwokenClientKeepsLease(t *testing.T) {
 	for lease, kept := range map[time.Duration]time.Duration{10 * time.Second: 90 * time.Second, 5 * time.Minute: 330 * time.Second} {
@@ -71,7 +71,7 @@ func TestUnwokenClientKeepsLease(t *testing.T) {
 		w.fnc.die()
 		r := newRig(t, func(c *Config) {
 			w.join(c)
-			c.Floating, c.Lease = true, lease
+			c.Reconnect, c.Lease = kept, lease
 		})
 		newcomer := r.newSession("newcomer")
 		r.advance(3 * time.Second)

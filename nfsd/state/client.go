@@ -173,8 +173,15 @@ func (c *Client) Loaded() bool { return c.loaded }
 
 // lapsed reports whether the client's lease has ended.
 func (m *Manager) lapsed(c *Client, now cluster.Time) bool {
-	reconnecting := c.loaded && now < c.loadedAt+m.cfg.Reconnect
-	return m.silence(c, now) > m.cfg.Lease && !c.isExcused(now) && !reconnecting
+	return m.silence(c, now) > m.cfg.Lease && !c.isExcused(now) && !m.mayBeReconnecting(c, now)
+}
+
+// mayBeReconnecting reports whether the client may still be waiting on a connection from before a takeover or an outage.
+func (m *Manager) mayBeReconnecting(c *Client, now cluster.Time) bool {
+	restarted := cluster.Time(m.restarted.Load())
+	afterOutage := restarted != 0 && now < restarted+m.cfg.Reconnect
+	afterTakeover := c.loaded && now < c.loadedAt+m.cfg.Reconnect
+	return afterOutage || afterTakeover
 }
 
 // silence returns for how long the client has failed to renew its lease.

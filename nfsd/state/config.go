@@ -26,7 +26,7 @@ type Config struct {
 	// Courtesy is how long, in nanoseconds, a client keeps its state after its lease has ended,
 	// provided that nothing conflicts with that state.
 	Courtesy cluster.Time
-	// Reconnect is how long, in nanoseconds, the lease of a client that was taken over lasts at least.
+	// Reconnect is how long, in nanoseconds, a lease lasts at least after Load or RestartLeases.
 	Reconnect cluster.Time
 	// Fore holds the upper limits for a session's fore channel.
 	Fore ChannelAttrs

@@ -91,7 +91,7 @@ func (m *Manager) Recall(f vfs.File, except *Client, which int, now cluster.Time
 // from SEQUENCE.
 //
 // A holder has one lease time, the minimum in RFC 8881 §10.4.6, and longer while it keeps
-// writing under the delegation or is excused.
+// writing under the delegation, is excused or may be reconnecting.
 func (m *Manager) Recalls(now cluster.Time) (due, revoked []*Delegation) {
 	revoked = m.advanceUnseals(now)
 	var late []*Delegation
@@ -104,7 +104,7 @@ func (m *Manager) Recalls(now cluster.Time) (due, revoked []*Delegation) {
 	}
 	for d := range m.recalls.m {
 		switch {
-		case now >= d.until && d.extended < maxExtended && !m.lapsed(d.client, now) && d.needsTime(now):
+		case now >= d.until && d.extended < maxExtended && !m.lapsed(d.client, now) && m.needsTime(d, now):
 			d.extended++
 			d.until = now + m.cfg.Lease/2
 		case now >= d.until || m.lapsed(d.client, now):
@@ -124,9 +124,9 @@ func (m *Manager) Recalls(now cluster.Time) (due, revoked []*Delegation) {
 	return due, revoked
 }
 
-// needsTime reports whether the holder has written since the last call, or the server is delaying it.
-func (d *Delegation) needsTime(now cluster.Time) bool {
-	return d.wrote.Swap(false) || d.client.isExcused(now)
+// needsTime reports whether the holder has written since the last call, or the server or a dead connection is delaying it.
+func (m *Manager) needsTime(d *Delegation, now cluster.Time) bool {
+	return d.wrote.Swap(false) || d.client.isExcused(now) || m.mayBeReconnecting(d.client, now)
 }
 
 // revoke ends a delegation without the client's consent. It reports whether the delegation was

@@ -91,6 +91,28 @@ func TestRecallDeadline(t *testing.T) {
 	}
 }
 
+// TestRecallWaitsForReconnection recalls a write delegation just after an outage. Its silent holder must keep the
+// delegation and its lease until it has had the time to reconnect, and no longer.
+func TestRecallWaitsForReconnection(t *testing.T) {
+	const restartedAt, reconnect = 5 * second, 90 * second
+	m, a, _ := delegationHolders(t)
+	m.cfg.Reconnect = reconnect
+	grantDelegation(t, m, a, theFile, both)
+	m.RestartLeases(restartedAt)
+	m.Recall(theFile, nil, All, restartedAt)
+	now := restartedAt
+	for m.Delegated() && now <= restartedAt+reconnect {
+		if gone := m.ExpireClient(a.ID, now); gone != nil {
+			t.Fatalf("the lease has ended at %d", now)
+		}
+		now += second
+		m.Recalls(now)
+	}
+	if now != restartedAt+reconnect || m.ExpireClient(a.ID, now) == nil {
+		t.Errorf("the delegation has ended at %d, want it and the lease to end at %d", now, restartedAt+reconnect)
+	}
+}
+
 // TestDelegatingRecordOnlyRises checks that a client's record changes once for each stronger kind of delegation.
 func TestDelegatingRecordOnlyRises(t *testing.T) {
 	m, a, _ := delegationHolders(t)

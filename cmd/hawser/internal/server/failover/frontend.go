@@ -220,6 +220,7 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	program.DataServers, program.ClientsAt, program.ProbeClient = f.dataServers, f.clientsAt, f.probeClient
 	program.ResetClient, program.Moving = f.resetClient, f.isMoving
 	program.Relay = f.relay
+	program.Reconnect = timeToReconnect(program.Lease)
 	program.Recovery, program.EndedRecovery, program.Grace = f.grace.index, f.grace.ended, f.grace.open.Load
 	program.ServesRDMA = func(node cluster.NodeID) bool { return f.cfg.Member.RDMA(node) == member.RDMAServing }
 	f.nfs4 = program

@@ -21,8 +21,8 @@ import (
 
 // A recovery drops the locks of its volume, and begins a registry.Grace in the pool. The pool's
 // front-ends restart, and make their clients reclaim. Any of them ends the grace period once no client
-// needs it, or once all volumes have been available for a lease, within which every client calls.
-// NFSv3 clients must be called instead, which can add to that time; see lockhosts.go and holders.go.
+// needs it, or once all volumes have been available for as long as an NFSv4 client can take to call; see reconnect.go.
+// NFSv3 clients must be called instead, and then get a lease; see lockhosts.go and holders.go.
 
 const (
 	graceEvery   = 500 * time.Millisecond
@@ -169,8 +169,9 @@ func (k *graceKeeper) awaitReclaims() {
 		// Only a volume knows all holders of its locks. An orphan may never return, and begins another grace period if it does.
 		holdersKnown := all || allButOrphans && time.Since(began) > k.nfs4.Lease
 		hosts := len(told) + len(untold) + len(k.grace.holdersAmong(missed))
-		unneeded := holdersKnown && hosts == 0 && !k.hasReclaimingClients(r)
-		if !unneeded && time.Since(available) <= k.nfs4.Lease+timeToNotify(len(untold)) {
+		waited := time.Since(available)
+		awaitsHosts := (!holdersKnown || hosts > 0) && waited <= k.nfs4.Lease+timeToNotify(len(untold))
+		if awaitsHosts || waited <= timeToReconnect(k.nfs4.Lease) && k.hasReclaimingClients(r) {
 			continue
 		}
 		if !reported {

@@ -213,7 +213,7 @@ func (n *graceNode) start(lifetime time.Duration) {
 
 // run runs the graceKeeper of a new front-end until it has nothing more to do.
 func (n *graceNode) run() {
-	n.start(time.Minute)
+	n.start(2 * time.Minute)
 	k := &graceKeeper{
 		FrontEnd: n.front, member: n, files: n,
 		readIndex:      func(context.Context, *member.Volume) (uint64, error) { return 1, n.failure("ReadIndex") },
@@ -254,7 +254,7 @@ func TestStepsOfGrace(t *testing.T) {
 }
 
 // TestLengthOfGrace checks that a grace period ends at once unless a client of its pool may have more to reclaim.
-// Then it must last longer than a lease and the time to call the NFSv3 clients that have not been told.
+// Then it must outlast the keepalive of an NFSv4 client, or a lease and the time to call the NFSv3 clients that have not been told.
 func TestLengthOfGrace(t *testing.T) {
 	for name, x := range map[string]struct {
 		prepare func(*graceNode)
@@ -265,7 +265,7 @@ func TestLengthOfGrace(t *testing.T) {
 			n.putClient(cluster.MakeClientID(otherIdentity, 0, 1), 0, 0)
 			n.putHost(1, 0)
 		}, graceEvery},
-		"an NFSv4 client has not returned": {func(n *graceNode) { n.putClient(ourClient(1), n.first, 0) }, clientLease + graceEvery},
+		"an NFSv4 client has not returned": {func(n *graceNode) { n.putClient(ourClient(1), n.first, 0) }, 90*time.Second + graceEvery},
 		"an NFSv3 client has been told":    {func(n *graceNode) { n.putHost(1, n.second) }, clientLease + graceEvery},
 		"many NFSv3 clients have not been told": {func(n *graceNode) {
 			for i := range byte(maxNotices / 2) {

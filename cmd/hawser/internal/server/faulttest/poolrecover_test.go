@@ -280,7 +280,7 @@ func (c *testCluster) recoverStaleLocks() {
 		conflict, _ := rival.TestLock(ctx, files["granted"].FH(), "p", all) // an error yields nil
 		tested <- conflict
 	}()
-	for range 7 { // until the grace period has ended, and what no client has reclaimed is released
+	for range 21 { // until the grace period has ended without the stopped clients, and what no client has reclaimed is released
 		c.run(5 * time.Second)
 		c.must(errOf(holder.Root(ctx))) // like a renewal of its lease
 	}
@@ -399,7 +399,7 @@ func (c *testCluster) recoverAfterMove() {
 	wantLocked := func(want bool) {
 		rival, err := client.Dial(c.ctx(), at("b"), client.Options{Slots: 2, Dial: c.clients.Dial})
 		c.must(err)
-		defer rival.Abort()
+		defer rival.Close(c.ctx()) // or else the next grace period would wait for it
 		for i, f := range files {
 			conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", all)
 			if err != nil || (conflict != nil) != want || want && conflict.Client != holder.ID() {

@@ -69,7 +69,7 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 	}
 	if host, _, _ := net.SplitHostPort(c.Listen.Advertise); host == "" || net.ParseIP(host).IsUnspecified() {
 		source := cmp.Or(where("listen.advertise"), where("listen.peer"))
-		faults = append(faults, fmt.Errorf("%slisten.advertise is %q, which other nodes cannot connect to: set it to this node's own address", source, c.Listen.Advertise))
+		faults = append(faults, fmt.Errorf("%slisten.advertise is %q, which other nodes cannot connect to: set it to this node's static address", source, c.Listen.Advertise))
 	}
 	if slices.Contains(c.Node.Roles, "nfs") && len(c.Listen.NFS) == 0 {
 		fault("listen.nfs", "is empty: list the addresses that clients mount, or remove nfs from node.roles")

@@ -63,7 +63,7 @@ func qualifyCommand() *cobra.Command {
 		if !o.Failover {
 			return nil
 		}
-		return []string{"one node will restart, and the clients of its own address will wait meanwhile"}
+		return []string{"one node will restart, and the clients of its static address will wait meanwhile"}
 	})
 }
 

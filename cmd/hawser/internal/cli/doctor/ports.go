@@ -91,13 +91,13 @@ func localSubnets() (list []subnet) {
 
 func reviewAddresses(c conf.Config, subnets []subnet) (f findings) {
 	if parse.IsLoopback(c.Listen.Advertise) {
-		f.add(Warning, "ports", "other machines cannot reach the peer address %s", c.Listen.Advertise).fix("set listen.peer and listen.nfs to this machine's own address")
+		f.add(Warning, "ports", "other machines cannot reach the peer address %s", c.Listen.Advertise).fix("set listen.peer and listen.nfs to this machine's static address")
 	}
 	if !hasRole(c, "nfs") {
 		return f
 	}
 	if len(f) == 0 && len(c.Addresses.Floating) == 0 && !slices.ContainsFunc(c.Listen.NFS, exposed) {
-		f.add(Warning, "ports", "listen.nfs has only loopback addresses").fix("set it to this machine's own address")
+		f.add(Warning, "ports", "listen.nfs has only loopback addresses").fix("set it to this machine's static address")
 	}
 	if name := c.Addresses.Interface; name != "" {
 		if _, err := net.InterfaceByName(name); err != nil {

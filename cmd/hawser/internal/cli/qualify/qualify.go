@@ -131,7 +131,7 @@ func (r *run) warnOfUnreachableServers() {
 	for _, n := range r.status.Nodes {
 		if r.servesDir(n) && r.nfsAddress(n) == "" {
 			r.report.node(n.ID).warn("ports", "the throughput was not measured, because this node serves NFS on a loopback address",
-				"set listen.nfs to this machine's own address")
+				"set listen.nfs to this machine's static address")
 		}
 	}
 }

@@ -62,6 +62,8 @@ func Write(ctx context.Context, w io.Writer, created time.Time, o Options) (Summ
 			return s, err
 		}
 		s.Nodes = append(s.Nodes, nodes...)
+	case errors.Is(err, cluster.EACCES):
+		return s, needsAdmin(err)
 	case o.Local == nil:
 		return s, fmt.Errorf("%w\nrun this command on a node, where it needs neither a quorum nor a running server", err)
 	case errors.Is(err, fs.ErrPermission):
@@ -79,6 +81,11 @@ func Write(ctx context.Context, w io.Writer, created time.Time, o Options) (Summ
 	}
 	err := c.close(&s)
 	return s, err
+}
+
+// needsAdmin explains a server's refusal of the caller's token.
+func needsAdmin(refusal error) error {
+	return fmt.Errorf("a support bundle needs the role admin: %w", refusal)
 }
 
 func (c *collection) hosts(ctx context.Context) ([]monitor.Host, error) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -106,6 +107,15 @@ func TestFailures(t *testing.T) {
 			t.Error("an unknown node was accepted")
 		}
 	})
+}
+
+// TestRefusedToken uses a token that may not even list the nodes. The error must name the role that the command needs.
+func TestRefusedToken(t *testing.T) {
+	refuse := func(context.Context) ([]monitor.Host, error) { return nil, cluster.EACCES }
+	_, err := Write(t.Context(), io.Discard, time.Now(), Options{Server: &api.Endpoints{Hosts: refuse}, Timeout: time.Hour})
+	if !strings.Contains(fmt.Sprint(err), "needs the role admin") {
+		t.Errorf("got %v", err)
+	}
 }
 
 // TestArchiveIsBounded checks that an archive refuses a file that is too large, and one for which it has no room left.

@@ -176,7 +176,7 @@ func (c *collection) collectNode(ctx context.Context, host monitor.Host) (suppli
 func (c *collection) lackNode(host monitor.Host, cause error) error {
 	switch {
 	case errors.Is(cause, cluster.EACCES):
-		return fmt.Errorf("a support bundle needs the role admin: %w", cause)
+		return needsAdmin(cause)
 	case errors.Is(cause, cluster.ENOTSUP) && host.Error != "":
 		cause = errors.New(host.Error)
 	case errors.Is(cause, cluster.ENOTSUP) && host.Version == c.Version:

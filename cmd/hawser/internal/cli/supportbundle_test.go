@@ -27,6 +27,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
 	"github.com/hawserfs/hawser/internal/pki"
@@ -112,6 +113,34 @@ func (d *bundleDrill) noteNodeKeys(n *drillNode) {
 	d.secrets["the CA's key"], err = key.Unwrap(identity.Trust.CA, own.WrappedCA)
 	d.must(err)
 	d.secrets["the salt of the join tokens"] = []byte(identity.Trust.TokenSalt)
+}
+
+// noteRecordKeys adds the keys that have encrypted the cluster's stored secrets. No request returns them, but
+// the Raft log of group 0 has each one, encrypted for a node, just after that node's public key.
+func (d *bundleDrill) noteRecordKeys(n *drillNode) {
+	key, err := pki.LoadKey(filepath.Join(n.conf.Node.Data, "node.key"))
+	d.must(err)
+	purpose := []byte("hawser secrets")
+	sample, err := pki.Wrap(key.Public(), purpose, make([]byte, 32))
+	d.must(err)
+	files, err := filepath.Glob(filepath.Join(n.conf.Node.Data, "groups", "0", "log", "wal", "*"))
+	d.must(err)
+	found := 0
+	for _, file := range files {
+		log, err := os.ReadFile(file)
+		d.must(err)
+		for _, rest := range bytes.Split(log, key.Public())[1:] {
+			field := codec.NewDec(rest)
+			recordKey, err := key.Unwrap(purpose, field.Bytes(len(sample)))
+			if err == nil {
+				found++
+				d.secrets[fmt.Sprint("the record key ", found)] = recordKey
+			}
+		}
+	}
+	if found < 2 {
+		d.Fatalf("found %d record keys in %q, want one for the encryption key and one for the remote", found, files)
+	}
 }
 
 // plantInCluster gives the cluster its own secrets and some files, and makes requests that fail with secrets in the wrong places.
@@ -267,6 +296,7 @@ func TestSupportBundleHoldsNoSecret(t *testing.T) {
 	d.noteNodeKeys(n1)
 	d.noteNodeKeys(n2)
 	d.plantInCluster(n1, ca)
+	d.noteRecordKeys(n1)
 	d.awaitStatus(n2, "fails the security check")
 
 	// The search must find what the unfiltered sources have.

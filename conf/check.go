@@ -97,7 +97,8 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		}
 	}
 	if c.Addresses.Hook != "" && !filepath.IsAbs(c.Addresses.Hook) {
-		fault("addresses.hook", "is %q: must be the absolute path of a program, without arguments", c.Addresses.Hook)
+		// The value may be a command line with a password, and health quotes this error.
+		fault("addresses.hook", "must be the absolute path of a program, without arguments")
 	}
 	if c.Health.TakeoverAfter >= c.Health.DownAfter {
 		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", parse.FormatDuration(c.Health.DownAfter))

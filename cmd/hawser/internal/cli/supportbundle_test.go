@@ -306,9 +306,15 @@ func TestSupportBundleHoldsNoSecret(t *testing.T) {
 	inKeyFile, err := os.ReadFile(n1.conf.NFS.TLSKey)
 	d.must(err)
 	found := d.leaks(slices.Concat([]byte(status), log, inKeyFile))
-	for _, what := range []string{"the hook's argument on n2", "a secret in place of a name", "the query of a URL", "the TLS key of n1-nfs"} {
+	for _, what := range []string{"a secret in place of a name", "the TLS key of n1-nfs"} {
 		if !slices.Contains(found, what) {
 			t.Errorf("the search has not found %s, but only %q", what, found)
+		}
+	}
+	// A read-only token can read the status, and the events that the log has.
+	for _, what := range []string{"the hook's argument on n1", "the hook's argument on n2", "the query of a URL", "the password of a URL"} {
+		if slices.Contains(found, what) {
+			t.Errorf("the status or the log holds %s", what)
 		}
 	}
 

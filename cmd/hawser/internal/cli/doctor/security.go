@@ -81,7 +81,10 @@ func checkSecrets(ctx context.Context, c conf.Config, file string) findings {
 	})
 }
 
-func reviewUnchecked(path string, err error) (f findings) {
+func reviewUnchecked(c conf.Config, path string, err error) (f findings) {
+	if path == c.Addresses.Hook { // by mistake, it can be a command line with a password
+		path = "addresses.hook"
+	}
 	f.add(Error, "security", "cannot check %s: %v", path, cmp.Or(errors.Unwrap(err), err)).fix("install the file, or correct the setting that names it")
 	return f
 }
@@ -108,7 +111,7 @@ func reviewSecrets(c conf.Config, file string, stat func(string) (fs.FileInfo, e
 		switch info, err := stat(want.path); {
 		case err != nil && want.path == nodeKey: // optional, and checkDisks reports on its directory
 		case err != nil:
-			f = append(f, reviewUnchecked(want.path, err)...)
+			f = append(f, reviewUnchecked(c, want.path, err)...)
 		case info.Mode()&want.forbid != 0:
 			f.add(Warning, "security", "%s is open to all local users (mode %04o)", want.path, info.Mode().Perm()).fix("run `chmod o=` on it")
 		}

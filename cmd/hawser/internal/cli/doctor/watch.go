@@ -118,7 +118,7 @@ func (w *Watch) checkDirectory(d directory) findings {
 
 // stat is os.Stat as a step.
 func (w *Watch) stat(path string) (fs.FileInfo, error) {
-	w.begin(reviewUnchecked(path, errTimeout))
+	w.begin(reviewUnchecked(w.Conf, path, errTimeout))
 	return os.Stat(path)
 }
 

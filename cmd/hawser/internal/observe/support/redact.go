@@ -26,8 +26,7 @@ func after(phrase string) redaction {
 
 // redactions cover the texts of earlier releases too, which reach a bundle in saved events and from other nodes.
 var redactions = []redaction{
-	// The user and the query of a URL can each be a credential.
-	{"://", regexp.MustCompile(`://[^/\s"@]+@`), "://" + omitted + "@"},
+	// The query of a URL can be a credential. HideSecrets covers it only for some schemes.
 	{"://", regexp.MustCompile(`(://[^\s"?]*\?)[^\s"]+`), "${1}" + omitted},
 	// The arguments in a stack trace are the contents of memory.
 	{"0x", regexp.MustCompile(`(?m)\((?:0x[0-9a-f]+|[{}, _.?])+\)$`), "(...)"},

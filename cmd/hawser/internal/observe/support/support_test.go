@@ -45,7 +45,8 @@ func wantFiltered(t *testing.T, original, filtered []byte, kept ...string) {
 }
 
 // TestHookLeaksNothing runs a takeover hook that prints a secret, and one whose setting is a command line with a
-// secret. The log in both formats, the events and the problems must show the failure without the secret.
+// secret. The log in both formats, the events and the problems must show the failure without the secret. A read-only
+// token can read the events and the problems, so those must lack the secret even before they are filtered.
 func TestHookLeaksNothing(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "hook")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\necho \"a\\\" err="+secret+"\"; echo panic: "+secret+"; exit 1\n"), 0o700); err != nil {
@@ -61,15 +62,15 @@ func TestHookLeaksNothing(t *testing.T) {
 				runner.Run(ctx, hook.Takeover{Address: netip.MustParsePrefix("192.0.2.1/24"), Held: func() bool { return true }})
 			})
 			testtier.Eventually(t, "the hook fails", func() bool { return strings.Contains(string(log.Recent()), "will retry") })
-			problems, err := JSON(runner.Problems())
+			problems := fmt.Append(nil, runner.Problems().Texts())
 			cancel()
 			running.Wait()
-			if err != nil {
-				t.Fatal(err)
-			}
-			wantFiltered(t, log.Recent(), FilterLog(log.Recent()), `msg="takeover hook failed; will retry" addr=192.0.2.1/24`, "output=[omitted]")
-			wantFiltered(t, log.Recent(), Events(events.Query(eventlog.Query{Limit: 9}).Events), "takeover hook is failing")
-			wantFiltered(t, log.Recent(), problems, "the takeover hook for 192.0.2.1 failed")
+			planted := append(log.Recent(), program...)
+			recorded := events.Query(eventlog.Query{Limit: 9}).Events
+			wantFiltered(t, planted, FilterLog(log.Recent()), `msg="takeover hook failed; will retry" addr=192.0.2.1/24`, "output=[omitted]")
+			wantFiltered(t, planted, fmt.Append(nil, recorded), "takeover hook is failing")
+			wantFiltered(t, planted, Events(recorded), "takeover hook is failing")
+			wantFiltered(t, planted, problems, "the takeover hook for 192.0.2.1 failed")
 		}
 	}
 }
@@ -93,8 +94,14 @@ func TestStackTracesLoseTheirArguments(t *testing.T) {
 // TestMisplacedSecrets puts a secret where none belongs: into settings, whose errors quote it, and into URLs.
 func TestMisplacedSecrets(t *testing.T) {
 	_, _, invalid := conf.LoadWith("", []string{"addresses.hook=TOKEN=" + secret})
+	wantFiltered(t, []byte(secret), fmt.Append(nil, invalid), "addresses.hook") // health quotes this error
 	for _, text := range []string{
-		fmt.Sprint(invalid),
+		// Release 0.4 quotes the hook's setting.
+		`--set: addresses.hook is "TOKEN=` + secret + `": must be the absolute path of a program`,
+		`addresses.hook cannot run (exec: "/bin/route ` + secret + `": no such file or directory)`,
+		"fork/exec /bin/route " + secret + ": no such file or directory",
+		"node n1 fails the security check: cannot check /bin/route " + secret + ": no such file or directory",
+
 		fmt.Sprint(web.CheckTokenFile(secret)),
 		"get https://" + secret + "@host/bucket: denied",
 		"get https://user:a/" + secret + "@host/bucket: denied",

@@ -64,6 +64,9 @@ func TestRedaction(t *testing.T) {
 		{`{"a":[{"private_key":{"pem":["hidden"]}}]}`, "hidden"},
 		{`{"token":"hidden"`, ""},
 		{`{"dest":"s3://id:hidden/x@bucket/a"}`, `bad URL "s3://id:hidden/x@bucket/a"`},
+		{`{"location":"https://host/a?X-Amz-Signature=hidden"}`, `bad URL "https://host/a?X-Amz-Signature=hidden"`},
+		{`{"source":"nfs://host/a?password=hidden"}`, "get HTTP://host/?b=1&sig=hidden failed"},
+		{`{"location":"https://hidden@host/a"}`, "get https://hidden@host/a failed"},
 		{`{"address":"hawser1_AAAAAAAAAAAAAAAAAAAAhidden"}`, "lookup hawser1_AAAAAAAAAAAAAAAAAAAAhidden"},
 		{`{"name":"-----BEGIN EC PRIVATE KEY-----\nhidden"}`, ""},
 		{`{"token":"hidden","z":"` + strings.Repeat("x", 2*maxRequest) + `"}`, ""},
@@ -71,6 +74,19 @@ func TestRedaction(t *testing.T) {
 		var r redactor
 		if got := string(r.request([]byte(c.body))) + r.text(c.message); strings.Contains(got, "hidden") || len(got) > maxRequest+100 {
 			t.Errorf("%.80s became %.80s (%d bytes)", c.body, got, len(got))
+		}
+	}
+}
+
+// TestRedactionKeepsLocations checks that a URL keeps its host and path, and that a bucket's prefix, which
+// is literal, keeps a question mark and an at sign.
+func TestRedactionKeepsLocations(t *testing.T) {
+	for text, want := range map[string]string{
+		`"https://me@host/a@b?sig=1" failed`: `"https://[redacted]@host/a@b?[redacted]" failed`,
+		"s3://bucket/why?/a@b":               "s3://bucket/why?/a@b",
+	} {
+		if got := HideSecrets(text); got != want {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

@@ -23,15 +23,20 @@ var (
 	secretField = regexp.MustCompile(`(?i)token|secret|password|key`)
 	// secretText finds a private key, an encryption key, a token or a URL's password in another argument.
 	secretText = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY.*|hawser(?:1|api)_[\w-]{20,}|hawser-key-1:[\w-]+|://[^/\s:@]*:[^\s@]*@`)
+	// The user of a URL can be a token, and its query can be a signature. In s3:// locations, "?" is part of the prefix.
+	urlUser  = regexp.MustCompile(`://[^/\s"@]+@`)
+	urlQuery = regexp.MustCompile(`(?i)((?:https?|nfs)://[^\s"?]*\?)[^\s"]+`)
 )
 
-// HideSecrets replaces the private keys, encryption keys, tokens and passwords of URLs in a text.
+// HideSecrets replaces the private keys, encryption keys, tokens, and the users, passwords and queries of URLs in a text.
 func HideSecrets(text string) string {
 	mayMatch := strings.Contains(text, "hawser") || strings.Contains(text, "://") || strings.Contains(text, "-----BEGIN")
 	if !mayMatch { // this is much faster than the search
 		return text
 	}
-	return secretText.ReplaceAllString(text, redacted)
+	text = urlQuery.ReplaceAllString(text, "${1}"+redacted) // first, because a password's match includes the "://"
+	text = secretText.ReplaceAllString(text, redacted)
+	return urlUser.ReplaceAllString(text, "://"+redacted+"@")
 }
 
 // A redactor removes the secrets from one request and from texts that may quote it.
@@ -88,7 +93,7 @@ func (r *redactor) value(v any, secret bool) any {
 			r.secrets = append(r.secrets, strings.Fields(v)...) // an error may trim or quote it
 			return redacted
 		}
-		return secretText.ReplaceAllString(v, redacted)
+		return HideSecrets(v)
 	}
 	return v
 }
@@ -99,7 +104,7 @@ func (r *redactor) text(s string) string {
 	for _, secret := range r.secrets {
 		pairs = append(pairs, secret, redacted)
 	}
-	return strings.NewReplacer(pairs...).Replace(secretText.ReplaceAllString(s, redacted))
+	return strings.NewReplacer(pairs...).Replace(HideSecrets(s))
 }
 
 func truncate(s string, limit int) string {

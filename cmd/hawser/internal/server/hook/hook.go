@@ -202,7 +202,7 @@ func (r *Runner) Problems() (list problem.List) {
 	if err := r.program.check(r.cfg.Program); errors.Is(err, wait.ErrHung) {
 		list.Add(problem.HookFailing, "", "addresses.hook cannot run: %v", err)
 	} else if err != nil {
-		list.Add(problem.HookFailing, "", "addresses.hook cannot run (%v): give the path of an executable file, without arguments", err)
+		list.Add(problem.HookFailing, "", "addresses.hook cannot run: %v; give the path of an executable file, without arguments", err)
 	}
 	for _, s := range r.States() {
 		if s.Failure != "" {

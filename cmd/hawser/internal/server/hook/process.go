@@ -63,7 +63,7 @@ func runInGroup(cmd *exec.Cmd) error {
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
-		return err
+		return fmt.Errorf("the program cannot be started: %w", withoutPath(err))
 	}
 	// Until the program is reaped, no other process group can get its id.
 	var info unix.Siginfo

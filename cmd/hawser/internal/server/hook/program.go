@@ -1,8 +1,11 @@
 package hook
 
 import (
+	"errors"
 	"io"
+	"io/fs"
 	"os"
+	"os/exec"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
@@ -27,8 +30,20 @@ type programCheck struct {
 func (c *programCheck) check(path string) error {
 	return c.search.Do(findWait, func() error {
 		_, err := c.find(path)
-		return err
+		return withoutPath(err)
 	})
+}
+
+// withoutPath removes the program's path from an error. By mistake, addresses.hook can be a command line
+// with a password, and a read-only token can read the problems and events that quote the error.
+func withoutPath(err error) error {
+	if failed, ok := errors.AsType[*exec.Error](err); ok {
+		err = failed.Err
+	}
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		err = failed.Err
+	}
+	return err
 }
 
 // awaitFileSystem returns once the program's file system has answered a read. Go starts a process with vfork, and

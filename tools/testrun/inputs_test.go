@@ -67,17 +67,21 @@ func TestCacheSeesInputs(t *testing.T) {
 	}
 }
 
-// TestProgramsDigest checks that the digest of the programs follows the source of hawser.
+// TestProgramsDigest checks that the digest of the programs follows the source of hawser, but not its manual.
 func TestProgramsDigest(t *testing.T) {
 	testtier.FullOnly(t)
 	digest := func(env ...string) string {
 		return inRoot(t, env, "tools/testrun/inputs.sh", "printenv", serverproc.ProgramsEnv)
 	}
-	source := writeFile(t, "more.go", "package main\nfunc init() { println() }\n")
-	overlay := writeFile(t, "overlay.json", fmt.Sprintf(`{"Replace": {"cmd/hawser/more.go": %q}}`, source))
-	first, again, changed := digest(), digest(), digest("GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
-	if first != again || first == changed {
-		t.Errorf("got %q, then %q, and after a change %q", first, again, changed)
+	digestWith := func(path, content string) string {
+		overlay := writeFile(t, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, path, writeFile(t, "content", content)))
+		return digest("GOFLAGS=" + os.Getenv("GOFLAGS") + " -overlay=" + overlay)
+	}
+	first := digest()
+	edited := digestWith("docs/glossary.md", "# Glossary\n")
+	changed := digestWith("cmd/hawser/internal/server/gctune/more.go", "package gctune\nfunc init() { println() }\n")
+	if first != edited || first == changed {
+		t.Errorf("got %q, after an edit of the manual %q, and after a change of the source %q", first, edited, changed)
 	}
 }
 

@@ -18,7 +18,7 @@ func DependOnSource(t testing.TB) {
 	if os.Getenv(ProgramsEnv) != "" {
 		return
 	}
-	for _, dir := range []string{"go.mod", "cmd", "conf", "nfsd", "vfs", "cluster", "datastore", "internal", "tools"} {
+	for _, dir := range []string{"go.mod", "cmd", "conf", "docs", "nfsd", "vfs", "cluster", "datastore", "internal", "tools"} {
 		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(_ string, _ os.DirEntry, err error) error { return err })
 		if err != nil {
 			t.Fatal(err)

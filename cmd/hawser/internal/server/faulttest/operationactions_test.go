@@ -158,6 +158,15 @@ func (w *world) endRecovery(pool string, lost []*machine) {
 		m.start()
 		w.runUpTo(3 * time.Second)
 	}
+	w.acceptRecovery(pool)
+	// A node may report its replica only now. If it was the leader, it can have an uncommitted entry, which holds the volume again.
+	w.await(w.missingVoters)
+	w.acceptRecovery(pool)
+	w.awaitWell()
+}
+
+// acceptRecovery gives up the other replicas that the volumes of a pool know of.
+func (w *world) acceptRecovery(pool string) {
 	req := api.PoolRecoveryRequest{Pool: registry.PoolTitle(pool), Accept: true}
 	for _, v := range administer(w, w.admin().PreviewPoolRecovery, req) {
 		req.Volume = v.Volume
@@ -168,5 +177,4 @@ func (w *world) endRecovery(pool string, lost []*machine) {
 			return ""
 		})
 	}
-	w.awaitWell()
 }

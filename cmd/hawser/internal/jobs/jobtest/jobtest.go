@@ -52,6 +52,13 @@ func (v *Volume) Index() uint64 {
 	return v.index
 }
 
+// Skip advances the log index, as a recovery does.
+func (v *Volume) Skip(indexes uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.index += indexes
+}
+
 // Apply executes a command and returns its result. It calls envelope with the command's
 // log index, while no other command runs.
 func (v *Volume) Apply(c fsm.Body, envelope func(index uint64) fsm.Envelope) ([]byte, error) {

@@ -28,41 +28,93 @@ func (f *fixture) writeAndCopy(files ...string) {
 	f.check(f.attempt())
 }
 
-// TestRecoveredFileKeepsNewerCopy continues from a replica that has missed a change of a file and its copy. When the
-// entry is due, the rule must copy the older file under another name. It must still update the copy of an edited file.
-func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
-	lost, survivor := newCopyingFixture(t), newCopyingFixture(t)
-	lost.writeAndCopy("a/f=2")
-
-	survivor.bucket = lost.bucket
-	survivor.writeAndCopy("b/f=3")
-	survivor.spec.DeleteAfter = time.Minute
-	survivor.check(Set(t.Context(), survivor, survivor.spec))
-	survivor.run("")
-	survivor.expectBucket("a/f=2 a~/f=1 b/f=3")
+// takeOver makes f continue with the bucket and at the time of a fixture that is lost.
+func (f *fixture) takeOver(lost *fixture) {
+	f.bucket, f.now = lost.bucket, lost.now.Add(time.Minute)
+	f.bucket.Now = func() time.Time { return f.now }
 }
 
-// TestPromotedFileKeepsNewerCopy promotes a standby that lacks the last change of a file. Its rule is older than that
-// file, and its log is longer than the source's. The rule must keep the newer object, also after a chmod, and still follow edits.
-func TestPromotedFileKeepsNewerCopy(t *testing.T) {
+// laterChanges are what can happen to the older version of a/f before the rule meets it, with the file's data afterwards.
+var laterChanges = map[string]struct {
+	apply func(*fixture)
+	data  string
+}{
+	"none":  {func(*fixture) {}, "1"},
+	"chmod": {func(f *fixture) { f.setAttr("a/f", cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o444}) }, "1"},
+	"touch": {func(f *fixture) { f.setAttr("a/f", cluster.SetAttr{Mask: cluster.SetMtimeNow}) }, "1"},
+	"edit":  {func(f *fixture) { f.write("a/f=4") }, "4"},
+}
+
+func (f *fixture) setAttr(name string, attr cluster.SetAttr) {
+	f.Helper()
+	f.must(volume.SetAttr{Ino: f.ino(name), Attr: attr})
+}
+
+// deleteAll lets the rule delete every entry, for which each needs a copy.
+func (f *fixture) deleteAll() {
+	f.Helper()
+	f.sleep(time.Hour)
+	f.spec.DeleteAfter = time.Minute
+	f.check(Set(f.Context(), f, f.spec))
+	f.run("")
+}
+
+// TestRecoveredFileKeepsNewerCopy continues from a replica that has missed a change of a file and its copy. Whatever
+// happens to the older file, the rule must copy it under another name. A copy made after the recovery still follows edits.
+func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
+	for name, change := range laterChanges {
+		t.Run(name, func(t *testing.T) {
+			lost, survivor := newCopyingFixture(t), newCopyingFixture(t)
+			lost.writeAndCopy("a/f=2")
+
+			survivor.takeOver(lost)
+			survivor.Skip(1 << 40)
+			change.apply(survivor)
+			survivor.writeAndCopy("c/f=1")
+			survivor.writeAndCopy("c/f=3")
+			survivor.deleteAll()
+			survivor.expectBucket("a/f=2 a~/f=" + change.data + " b/f=1 c/f=3")
+		})
+	}
+}
+
+// newStandby returns a promoted standby that lacks the last change of a/f. Its rule is older than that file, and its
+// log is longer than the source's. The bucket's clock was ahead by skew when the source uploaded the change.
+func newStandby(t *testing.T, skew time.Duration) *fixture {
 	source, standby := newCopyingFixture(t), newCopyingFixture(t)
+	source.bucket.Now = func() time.Time { return source.now.Add(skew) }
 	source.writeAndCopy("a/f=2")
 	for standby.Index() <= source.Index() {
 		standby.write("b/f=1")
 	}
 	standby.write("a/f=1")
+	standby.takeOver(source)
 	standby.must(volume.PutJob{Job: volume.Job{JobKey: volume.JobKey{Type: backup.TypeRestore}, State: volume.JobDone}})
+	return standby
+}
 
-	standby.bucket = source.bucket
-	standby.writeAndCopy("b/f=3")
-	standby.expectBucket("a/f=2 a~/f=1 b/f=3")
+// TestPromotedFileKeepsNewerCopy promotes a standby with an older file. Whatever happens to that file, the rule must
+// keep the newer object. A copy made after the promotion still follows edits.
+func TestPromotedFileKeepsNewerCopy(t *testing.T) {
+	for name, change := range laterChanges {
+		t.Run(name, func(t *testing.T) {
+			standby := newStandby(t, 0)
+			change.apply(standby)
+			standby.writeAndCopy("c/f=1")
+			standby.writeAndCopy("c/f=3")
+			standby.deleteAll()
+			standby.expectBucket("a/f=2 a~/f=" + change.data + " b/f=1 c/f=3")
+		})
+	}
+}
 
-	standby.must(volume.SetAttr{Ino: standby.ino("a/f"), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o444}})
-	standby.writeAndCopy()
-	standby.spec.DeleteAfter = time.Minute
-	standby.check(Set(t.Context(), standby, standby.spec))
-	standby.run("")
-	standby.expectBucket("a/f=2 a~/f=1 b/f=3")
+// TestPromotedFileKeepsCopyWithLateTime promotes a standby whose bucket dates the newer object after the promotion.
+// The rule must keep that object, also after a chmod.
+func TestPromotedFileKeepsCopyWithLateTime(t *testing.T) {
+	standby := newStandby(t, time.Hour)
+	laterChanges["chmod"].apply(standby)
+	standby.deleteAll()
+	standby.expectBucket("a/f=2 a~/f=1 b/f=1")
 }
 
 // A rollbackVolume lets a rollback work on a fixture.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -33,7 +33,6 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 		return nil, err
 	}
 	imported := c.imported()
-	since := max(c.run.Job().Created, writableSince(c.view))
 	for i := range m.Objects {
 		o := &m.Objects[i]
 		info, exists := existing[o.Key]
@@ -50,7 +49,7 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 				return nil, err
 			}
 			o.File, o.Version = 0, 0
-		case was.Version != o.Version && mayPrecede(o, &was, since):
+		case was.Version != o.Version && c.mayPrecede(o, &was, info.Modified):
 			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
 			}
@@ -59,14 +58,22 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 	return stored, nil
 }
 
-// mayPrecede reports whether a file can be older than the object that was written for it, which may then be
-// the only copy of the newer data. since is when the rule began to watch the file in a writable volume.
+// maxVersionStep is the largest difference between two versions of a file that are taken to be of one history.
+// A version is a log index, and a recovery skips at least 2^40 of them.
+const maxVersionStep = 1 << 32
+
+// mayPrecede reports whether a file can lack data of the object that was written for it, which may then be
+// the only copy of that data. No later change of the file, such as a touch, may make that answer false.
 //
-// A recovery from an older replica takes the file back to a lower version. A backup restores the file with a
-// version that says nothing, but with its old times. The ctime alone would take a later chmod for an edit.
-// A rollback needs no check, because it creates a new file.
-func mayPrecede(file, recorded *object, since cluster.Time) bool {
-	return file.Version < recorded.Version || file.edited < since
+// A recovery from an older replica takes the file back to a lower version, and its next change has a far higher one.
+// A backup restores the file with a version that says nothing, in a volume that becomes writable after the upload.
+// The file's old times show that too, in case the bucket's clock is ahead. A rollback needs no check, because it
+// creates a new file.
+func (c *copier) mayPrecede(file, recorded *object, uploaded time.Time) bool {
+	recovered := file.Version < recorded.Version || file.Version-recorded.Version > maxVersionStep
+	writable := writableSince(c.view)
+	restored := uploaded.Before(timeOf(writable)) || file.edited < max(writable, c.run.Job().Created)
+	return recovered || restored
 }
 
 // requireEqual returns errTaken unless an object equals its file.

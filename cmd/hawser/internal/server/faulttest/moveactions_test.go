@@ -83,12 +83,16 @@ func (w *world) whileDelegated(move func()) {
 	f, _, err := nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessWrite | proto.ShareAccessWantNoDeleg, Create: true})
 	w.must(err)
 	w.must(f.Close(w.ctx()))
-	f, _, err = nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessRead | proto.ShareAccessWantReadDeleg})
-	w.must(err)
-	if f.Delegation().Type != proto.OpenDelegateRead {
-		w.fail("the client has got no delegation")
-	}
-	w.must(f.Close(w.ctx()))
+	// A node may refuse a delegation for a while, for example if it is notified of the file's creation during the offer.
+	w.await(func() string {
+		f, _, err = nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessRead | proto.ShareAccessWantReadDeleg})
+		w.must(err)
+		w.must(f.Close(w.ctx()))
+		if f.Delegation().Type != proto.OpenDelegateRead {
+			return fmt.Sprintf("the client has got no delegation: %+v", f.Delegation())
+		}
+		return ""
+	})
 	_, err = nfs.Remove(w.ctx(), dir, name) // the model has no such file
 	w.must(err)
 	move()

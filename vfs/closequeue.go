@@ -13,7 +13,7 @@ import (
 
 // A LateCloseFS is an FS that can delete the record of an open after the reply to its CLOSE.
 type LateCloseFS interface {
-	// MayCloseLater reports whether the opens of f may be closed with CloseLater.
+	// MayCloseLater reports whether the reply to a CLOSE of f may precede the deletion that CloseLater queues.
 	MayCloseLater(f File) bool
 	// CloseLater queues the deletion of an open that denies nothing. If it returns false, the caller
 	// must use DropState instead. The deletion is lost if this front-end dies or is fenced first.

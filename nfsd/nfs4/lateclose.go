@@ -17,13 +17,32 @@ import (
 // settleWait limits how long a deny mode waits for the queued closes of its file.
 const settleWait = 2 * time.Second
 
-// closeLater queues the deletion of the record that a CLOSE ends, or returns false.
-func (c *compound) closeLater(ch *state.Change) bool {
+// closeInBatch lets the deletion of the record that a CLOSE ends share a commit with others. It waits for that
+// commit unless the file may be closed late. If it returns false, the caller must delete the record.
+func (c *compound) closeInBatch(ch *state.Change) bool {
 	fs := c.fs.LateCloser
 	if !ch.Late || fs == nil || c.call.Cred.GSS != nil || !c.p.atLevel(cluster.Level7) || c.p.moving(c.cur.Volume) {
 		return false
 	}
-	return fs.MayCloseLater(c.cur) && fs.CloseLater(c.cur, ch.Drop[0])
+	mayBeLate := fs.MayCloseLater(c.cur)
+	if !fs.CloseLater(c.cur, ch.Drop[0]) {
+		return false
+	}
+	return mayBeLate || c.awaitClose(ch.Drop[0])
+}
+
+// awaitClose waits for a queued close of the current file, and reports whether its record is gone. A close also
+// leaves the queue when this front-end is fenced.
+func (c *compound) awaitClose(other vfs.StateID) bool {
+	ctx := c.call.Context()
+	if err := c.fs.LateCloser.FinishCloses(ctx, c.cur); err != nil {
+		return false
+	}
+	states, err := c.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), c.cur)
+	if err != nil {
+		return errno(err) == cluster.ESTALE // the close has freed a removed file
+	}
+	return !slices.ContainsFunc(states, func(s vfs.State) bool { return s.Other == other })
 }
 
 // finishCloses precedes an open of f. If a crash left the record of a closed open beside a newer open by

@@ -26,6 +26,60 @@ func losesCloses(c *Config) {
 	}{FS: c.FS}
 }
 
+// awaitedCloses allows no late close. It deletes the record of a queued close in FinishCloses, unless it is fenced.
+type awaitedCloses struct {
+	vfs.LateCloseFS
+	fs      vfs.FS
+	fenced  bool
+	queued  []vfs.StateID
+	deleted int
+}
+
+func (*awaitedCloses) MayCloseLater(vfs.File) bool { return false }
+
+func (a *awaitedCloses) CloseLater(_ vfs.File, other vfs.StateID) bool {
+	a.queued = append(a.queued, other)
+	return true
+}
+
+func (a *awaitedCloses) FinishCloses(ctx context.Context, f vfs.File) error {
+	queued := a.queued
+	a.queued = nil
+	if a.fenced {
+		return nil
+	}
+	for _, other := range queued {
+		if err := a.fs.DropState(vfs.NewRequest(ctx, vfs.Cred{}), f, other, true); err != nil {
+			return err
+		}
+		a.deleted++
+	}
+	return nil
+}
+
+// TestAwaitedCloseUsesTheQueue closes a file that may not be closed late. The queue must delete its record, so that
+// closes share commits. The record must be gone before the reply, also if the queue has dropped the close.
+func TestAwaitedCloseUsesTheQueue(t *testing.T) {
+	for fenced, want := range map[bool]int{false: 1, true: 0} {
+		queue := &awaitedCloses{fenced: fenced}
+		r := newRig(t, func(c *Config) {
+			queue.fs = c.FS
+			c.FS = struct {
+				vfs.FS
+				*awaitedCloses
+			}{c.FS, queue}
+		})
+		s := r.newSession("a")
+		o := s.mustOpen(s.root(), openHow{create: true, name: "new", access: toWrite})
+		r.wantRecordedOpen(o.fh, true)
+		s.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
+		r.wantRecordedOpen(o.fh, false)
+		if queue.deleted != want {
+			t.Errorf("with fenced %v, the queue has deleted %d records, want %d", fenced, queue.deleted, want)
+		}
+	}
+}
+
 func (r *rig) wantRecordedOpen(fh []byte, want bool) {
 	r.t.Helper()
 	got := false

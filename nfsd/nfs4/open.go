@@ -617,7 +617,7 @@ func (c *compound) close() proto.Status {
 		if len(ch.Drop) > 0 && c.publish(c.cur) != proto.OK {
 			return proto.ErrDelay
 		}
-		if c.closeLater(&ch) {
+		if c.closeInBatch(&ch) {
 			ch.Drop = nil
 		}
 		if st := c.apply(&ch); st != proto.OK {

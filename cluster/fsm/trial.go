@@ -41,6 +41,9 @@ func Try(core Core, r Reader, now cluster.Time, b Body) (errno cluster.Errno) {
 	return errno
 }
 
+// IsTrial reports whether Try runs the command. A Core may then omit work that cannot make the command fail.
+func (tx *Tx) IsTrial() bool { return tx.base != nil }
+
 // The arguments of Get and Ascend must not reach tx.base. The compiler moves whatever is passed to an
 // interface to the heap, so every command would allocate, also outside a trial.
 

@@ -18,8 +18,10 @@ func (v *Volume) Record() registry.Volume {
 
 // Name returns the volume's current name, in the form of registry.Volume.Title.
 func (v *Volume) Name() string {
-	r := v.Record()
-	return r.Title()
+	if title, ok := v.cluster.VolumeTitle(v.Info.ID); ok {
+		return title
+	}
+	return v.Info.Title() // the node is stopping
 }
 
 // While returns a context for background work on the volume. It ends with ctx, or when the

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
+	"sort"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -62,6 +63,16 @@ func (v View) Stores() []Store {
 // Volume returns a volume, even a deleted or purged one.
 func (v View) Volume(id cluster.VolumeID) (Volume, bool) {
 	return load(v.Reader, volumeKey(id), decodeVolume)
+}
+
+// VolumeTitle returns the Title of a volume. It usually decodes no record.
+func (v View) VolumeTitle(id cluster.VolumeID) (title string, ok bool) {
+	all := sharedList(v, 'V', decodeVolume)
+	i := sort.Search(len(all), func(i int) bool { return all[i].ID >= id })
+	if i == len(all) || all[i].ID != id {
+		return "", false
+	}
+	return all[i].Title(), true
 }
 
 // VolumeByName returns the live volume that has the name.
@@ -144,7 +155,12 @@ func list[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
 // cachedList is list for the records that every node reads several times a second. It decodes them
 // once for each change. The caller may modify the result, but not the slices within its records.
 func cachedList[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
-	return slices.Clone(fsm.DeriveFrom(v.Reader, prefix, func() []T { return list(v, prefix, decode) }))
+	return slices.Clone(sharedList(v, prefix, decode))
+}
+
+// sharedList is cachedList without the copy. The caller must not modify the result.
+func sharedList[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
+	return fsm.DeriveFrom(v.Reader, prefix, func() []T { return list(v, prefix, decode) })
 }
 
 // load returns the record under a key, if it exists and is well-formed.

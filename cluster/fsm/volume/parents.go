@@ -89,7 +89,7 @@ func applyIndexParents(tx *fsm.Tx, _ *fsm.Envelope, _ *IndexParents, dst []byte)
 
 // indexEntry precedes a change of the entry at e.Cookie to e. An Ino of 0 removes it.
 func indexEntry(tx *fsm.Tx, dir cluster.Ino, e *Dirent) {
-	if !indexesParents(tx) {
+	if tx.IsTrial() || !indexesParents(tx) { // the index refuses nothing
 		return
 	}
 	if old, _ := getSlot(tx, dir, e.Cookie); old.Ino != 0 && old.Ino != e.Ino && old.Type != cluster.TypeDirectory {

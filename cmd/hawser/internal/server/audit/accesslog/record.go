@@ -59,13 +59,11 @@ const (
 
 // marshal returns the JSON of a record without a time.
 func (r *Record) marshal() []byte {
-	encoded, _ := json.Marshal(r) // all its types can be encoded
-	for _, b := range encoded {
-		if b > '~' { // JSON escapes the control characters below the space
-			return []byte(audit.Printable(string(encoded)))
-		}
+	if encoded, ok := r.marshalPlain(); ok {
+		return encoded
 	}
-	return encoded
+	encoded, _ := json.Marshal(*r) // all its types can be encoded; the copy keeps r off the heap
+	return []byte(audit.Printable(string(encoded)))
 }
 
 // appendStamp appends linePrefix and a time in timeLayout. Package time is several times faster with the layout RFC3339.

@@ -85,7 +85,7 @@ func restoreGrowth(v View, body []byte) growth {
 	return refusedIf(ok && r.State == Restoring)
 }
 
-func indexGrowth(v View, _ []byte) growth { return refusedIf(!v.ParentsIndexed()) }
+func indexGrowth(v View, _ []byte) growth { return refusedIf(!v.NamesIndexed()) }
 
 // innerGrowth is the growth of the command in an IfUnchanged.
 func innerGrowth(v View, body []byte) growth {

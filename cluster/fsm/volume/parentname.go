@@ -7,7 +7,7 @@ import (
 )
 
 // NameOf returns one entry of a file that is not a directory, from the parent index. It can
-// fail for an older file until ParentsIndexed.
+// fail for an older file until NamesIndexed.
 func (v View) NameOf(ino cluster.Ino) (dir cluster.Ino, name string, ok bool) {
 	var cookie uint64
 	v.Ascend(appendParentBound(nil, ino), appendParentBound(nil, ino+1), func(key, _ []byte) bool {

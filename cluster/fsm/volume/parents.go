@@ -12,16 +12,18 @@ import (
 )
 
 // The parent index leads from a file that is not a directory to the directories that name it.
-// Exports of subdirectories need it, so a volume has none until its first IndexParents. From
+// Only exports of subdirectories and the access log need it, so a volume has none until its first IndexParents. From
 // then on, every change of an entry updates it, while further commands add the older entries.
 //
 // It has these keys under prefixParent:
 //
 //	0                 the first entry that is not indexed yet; empty if there is none
+//	0 MaxUint64       exists while the index keeps no ancestors
 //	ino dir cookie    an entry
 //	ino MaxUint64     the ancestors of the last entry that a regular file has lost, innermost first
 //
-// The ancestors locate a file that is open but unlinked, also if its directory is removed too.
+// The ancestors locate a file that is open but unlinked, also if its directory is removed too. They are
+// two of the three writes that the index adds to a removal, and the access log does not need them.
 
 // These limits must not change: logs replay with them.
 const (
@@ -32,19 +34,39 @@ const (
 // MaxParents is how many of a file's names View.Parents considers.
 const MaxParents = 64
 
-var parentCursorKey = appendParentBound(nil, 0)
+var (
+	parentCursorKey = appendParentBound(nil, 0)
+	namesOnlyKey    = ancestorsKey(0)
+)
 
 // IndexParents takes one bounded step in building the parent index, until View.ParentsIndexed.
 // Any node may propose it, any number of times.
-type IndexParents struct{}
+type IndexParents struct {
+	// NamesOnly builds only what View.NamesIndexed needs. It never reduces an index that has begun
+	// without it. It needs cluster.Level8.
+	NamesOnly bool
+}
+
+// Done reports whether a volume has the index that c builds.
+func (c IndexParents) Done(v View) bool {
+	if c.NamesOnly {
+		return v.NamesIndexed()
+	}
+	return v.ParentsIndexed()
+}
 
 // Kind returns KindIndexParents.
 func (IndexParents) Kind() fsm.Kind { return KindIndexParents }
 
 // AppendTo appends the command's encoding to dst.
-func (IndexParents) AppendTo(dst []byte) []byte { return dst }
+func (c IndexParents) AppendTo(dst []byte) []byte {
+	if c.NamesOnly {
+		return codec.AppendBool(dst, true)
+	}
+	return dst
+}
 
-func (*IndexParents) decode(*codec.Dec) {}
+func (c *IndexParents) decode(d *codec.Dec) { c.NamesOnly = d.Len() > 0 && d.Bool() }
 
 func appendParentBound(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixParent), uint64(ino))
@@ -63,8 +85,19 @@ func indexesParents(r fsm.Reader) bool {
 	return ok
 }
 
-func applyIndexParents(tx *fsm.Tx, _ *fsm.Envelope, _ *IndexParents, dst []byte) ([]byte, cluster.Errno) {
+func hasNamesOnly(r fsm.Reader) bool {
+	_, ok := r.Get(nil, namesOnlyKey)
+	return ok
+}
+
+func applyIndexParents(tx *fsm.Tx, _ *fsm.Envelope, c *IndexParents, dst []byte) ([]byte, cluster.Errno) {
 	cursor, begun := tx.Get(nil, parentCursorKey)
+	switch {
+	case c.NamesOnly && !begun:
+		tx.Set(namesOnlyKey, nil)
+	case !c.NamesOnly && hasNamesOnly(tx):
+		tx.Delete(namesOnlyKey)
+	}
 	if !begun {
 		cursor = []byte{prefixDirent}
 	} else if len(cursor) == 0 {
@@ -94,7 +127,7 @@ func indexEntry(tx *fsm.Tx, dir cluster.Ino, e *Dirent) {
 	}
 	if old, _ := getSlot(tx, dir, e.Cookie); old.Ino != 0 && old.Ino != e.Ino && old.Type != cluster.TypeDirectory {
 		tx.Delete(parentKey(old.Ino, dir, e.Cookie))
-		if old.Type == cluster.TypeRegular {
+		if old.Type == cluster.TypeRegular && !hasNamesOnly(tx) {
 			ancestors, removed := formerAncestors(tx, dir, old.Ino)
 			if !removed {
 				ancestors = appendAncestors(nil, tx, dir)
@@ -120,13 +153,16 @@ func appendAncestors(dst []byte, r fsm.Reader, dir cluster.Ino) []byte {
 // unindexInode follows the deletion of an inode. Any type can have ancestors, because a mirror
 // may have reused the number of a regular file.
 func unindexInode(tx *fsm.Tx, n *inode) {
-	if indexesParents(tx) {
+	if indexesParents(tx) && !hasNamesOnly(tx) {
 		tx.Delete(ancestorsKey(n.Ino))
 	}
 }
 
-// ParentsIndexed reports whether the parent index is complete.
-func (v View) ParentsIndexed() bool {
+// ParentsIndexed reports whether the parent index is complete, and keeps ancestors.
+func (v View) ParentsIndexed() bool { return v.NamesIndexed() && !hasNamesOnly(v.Reader) }
+
+// NamesIndexed reports whether the parent index has every entry.
+func (v View) NamesIndexed() bool {
 	cursor, begun := v.Get(nil, parentCursorKey)
 	return begun && len(cursor) == 0
 }
@@ -165,21 +201,23 @@ func firstExisting(r fsm.Reader, ancestors []byte) cluster.Ino {
 
 // checkParents verifies that the parent index has no surplus key and, if it is complete, lacks none.
 func (c *checker) checkParents() {
+	namesOnly := hasNamesOnly(c.Reader)
 	c.each(prefixParent, func(key, _ []byte) {
 		d := codec.NewDec(key[1:])
 		ino, dir, cookie := cluster.Ino(d.Uint64()), cluster.Ino(d.Uint64()), d.Uint64()
 		var valid bool
 		if bytes.Equal(key, ancestorsKey(ino)) {
 			_, valid = c.inode(ino)
+			valid = valid && !namesOnly
 		} else if val, ok := c.Get(nil, appendDirentKey(nil, dir, cookie)); ok && d.Done() == nil {
 			h, _ := decodeSlot(val)
 			valid = h.ino == ino
 		}
-		if !valid && !bytes.Equal(key, parentCursorKey) {
+		if !valid && !bytes.Equal(key, parentCursorKey) && !bytes.Equal(key, namesOnlyKey) {
 			c.inodef(ino, "has the surplus key %x in the parent index", key)
 		}
 	})
-	if !(View{Reader: c.Reader}).ParentsIndexed() {
+	if !(View{Reader: c.Reader}).NamesIndexed() {
 		return
 	}
 	c.each(prefixDirent, func(key, val []byte) {

@@ -58,6 +58,34 @@ func TestParentsOfUnlinkedFile(t *testing.T) {
 	w.check()
 }
 
+// TestNamesOnly begins an index for the access log. It must name files, keep no ancestors and not pass for a whole index
+// until that is asked for. From then on it must keep ancestors, whatever the access log asks for.
+func TestNamesOnly(t *testing.T) {
+	w := newMetered(t, 0)
+	dir := w.add(cluster.RootIno, "dir", cluster.TypeDirectory)
+	early := w.add(dir, "early", cluster.TypeRegular)
+	w.must("", IndexParents{NamesOnly: true})
+	late := w.add(dir, "late", cluster.TypeRegular)
+	for ino, want := range map[cluster.Ino]string{early: "early", late: "late"} {
+		if in, name, _ := w.view.NameOf(ino); in != dir || name != want {
+			t.Errorf("inode %d is %q in %d, want %q in %d", ino, name, in, want, dir)
+		}
+	}
+	w.must("a", Remove{Dir: dir, Name: "early"})
+	w.check()
+	if got := w.view.Parents(early); got != nil || !w.view.NamesIndexed() || w.view.ParentsIndexed() {
+		t.Fatalf("got the ancestors %v, NamesIndexed %t and ParentsIndexed %t", got, w.view.NamesIndexed(), w.view.ParentsIndexed())
+	}
+
+	w.must("", IndexParents{})
+	w.must("", IndexParents{NamesOnly: true})
+	w.must("a", Remove{Dir: dir, Name: "late"})
+	w.check()
+	if got := w.view.Parents(late); !slices.Equal(got, []cluster.Ino{dir}) || !w.view.ParentsIndexed() {
+		t.Errorf("got the ancestors %v and ParentsIndexed %t", got, w.view.ParentsIndexed())
+	}
+}
+
 // A mirror can give the number of a regular file to a file of another type.
 func TestParentIndexAfterChangeOfType(t *testing.T) {
 	w := newMetered(t, 0)

@@ -141,6 +141,7 @@ type Endpoints struct {
 	PreviewRebalance     func(context.Context) ([]VolumeMoves, error)                 `route:"GET /v1/rebalance" role:"read-only scan" on:"pools"`
 	ExportRoot           func(ctx context.Context, path string) (ExportRoot, error)   `route:"GET /v1/exports/root" role:"admin" query:"path" on:"path"`
 	IndexParents         func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index" role:"admin" query:"path" on:"path"`
+	IndexNames           func(ctx context.Context, path string) error                 `route:"POST /v1/exports/index-names" role:"admin" query:"path" on:"path"`
 	RemoteUsers          func(ctx context.Context, name string) ([]string, error)     `route:"GET /v1/remotes/users" role:"read-only scan" query:"name" on:"pools"`
 	CheckRemoteObjects   func(context.Context, RemoteRequest) error                   `route:"POST /v1/remotes/objects readonly" role:"admin" on:"pools"`
 	CheckCopyDestination func(context.Context, LifecycleRule) error                   `route:"POST /v1/lifecycle/destination readonly" role:"admin" on:"pools"`

@@ -257,10 +257,19 @@ func gainsClients(old *exports.Table, e exports.Export) bool {
 // IndexParents completes the parent index of the volume that has a path. With it, an export of a
 // subdirectory does not change the handles of the files below it.
 func (svc *exportService) IndexParents(ctx context.Context, name string) error {
+	return svc.index(ctx, name, volume.IndexParents{})
+}
+
+// IndexNames is IndexParents for the access log, which needs only a part of the index.
+func (svc *exportService) IndexNames(ctx context.Context, name string) error {
+	return svc.index(ctx, name, volume.IndexParents{NamesOnly: svc.member.Level() >= cluster.Level8})
+}
+
+func (svc *exportService) index(ctx context.Context, name string, step volume.IndexParents) error {
 	vol, _ := splitVolume(name)
 	v, _, err := Lookup(ctx, svc.member, vol)
-	for err == nil && !v.View().ParentsIndexed() {
-		err = v.Commit(ctx, volume.IndexParents{})
+	for err == nil && !step.Done(v.View()) {
+		err = v.Commit(ctx, step)
 	}
 	return err
 }

@@ -104,7 +104,7 @@ func (svc *exportService) indexAudited(ctx context.Context, r registry.View, old
 		}
 	}
 	for _, p := range paths {
-		if err := svc.routed.IndexParents(ctx, p); err != nil {
+		if err := svc.routed.IndexNames(ctx, p); err != nil {
 			return fmt.Errorf("failed to index the volume of %s for the access log, so the exports are unchanged; "+
 				"repeat the command to continue: %w", bytename.Path(p).Word(), err)
 		}

@@ -57,11 +57,11 @@ func (x *parentIndexer) want(id cluster.VolumeID) {
 func (x *parentIndexer) step(ctx context.Context) (failed error) {
 	for key := range x.wanted.Range {
 		v, err := x.member.Volume(key.(cluster.VolumeID))
-		if err != nil || v.View().ParentsIndexed() || x.member.Level() < cluster.Level6 {
+		if err != nil || v.View().NamesIndexed() || x.member.Level() < cluster.Level8 {
 			x.wanted.Delete(key)
 			continue
 		}
-		failed = errors.Join(failed, v.Commit(ctx, volume.IndexParents{}))
+		failed = errors.Join(failed, v.Commit(ctx, volume.IndexParents{NamesOnly: true}))
 		if failed == nil {
 			x.wake.Notify()
 		}

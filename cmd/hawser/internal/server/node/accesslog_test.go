@@ -257,8 +257,8 @@ func TestAccessLogPaths(t *testing.T) {
 	n.serving()
 	v, attr, err := backend.Lookup(u.ctx, n.member, "/main/a/b/kept")
 	u.must(err)
-	if !v.View().ParentsIndexed() {
-		t.Error("setting the option has not built the parent index")
+	if !v.View().NamesIndexed() || v.View().ParentsIndexed() {
+		t.Error("setting the option has not built a parent index with only the names")
 	}
 	u = dialAudited(t, n.Node, client.Options{UID: 7})
 	u.read(kept.FH())
@@ -289,7 +289,7 @@ func TestAccessLogPaths(t *testing.T) {
 	root.expect(n, "/new", "create ok f file", "write ok f")
 	v, _, err = backend.Lookup(u.ctx, n.member, "/new")
 	u.must(err)
-	testtier.Eventually(t, "the new volume is indexed", func() bool { return v.View().ParentsIndexed() })
+	testtier.Eventually(t, "the new volume is indexed", func() bool { return v.View().NamesIndexed() })
 
 	root.mkdir(root.walk("/main"), "j")
 	_, err = n.AddJunction(u.ctx, api.JunctionRequest{FilePath: api.NewFilePath("/main/j"), Volume: "new"})

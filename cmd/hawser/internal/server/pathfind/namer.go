@@ -112,7 +112,7 @@ func (n *Namer) Locate(t fileaudit.Target) Location {
 	if !ok {
 		return locationOf(append(names, Unnamed), Location{Partial: true})
 	}
-	if !v.View.ParentsIndexed() {
+	if !v.View.NamesIndexed() {
 		n.unindexed(f.Volume)
 	}
 	a := ascent{Namer: n, live: v.View, tree: v.View, at: inode{f.Volume, f.Snapshot, f.Ino}}

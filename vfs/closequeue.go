@@ -53,6 +53,7 @@ type closeQueue struct {
 	*env
 	replica  *replica
 	proposer *proposer
+	opens    *openTable
 
 	wake wait.Signal
 	// counts has the number of closes by a hash of their file, so that most opens need not take mu.
@@ -225,6 +226,9 @@ func (q *closeQueue) commit() bool {
 	q.mu.Unlock()
 	if session == nil {
 		return true
+	}
+	if q.opens.recorded(q.base) != nil {
+		return false
 	}
 	r := NewRequest(q.base, Cred{})
 	_, _, err := q.proposer.proposeBy(session, r, dropInKeyOrder(refs))

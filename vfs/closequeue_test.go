@@ -1,11 +1,14 @@
 package vfs_test
 
 import (
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -49,6 +52,37 @@ func TestFinishClosesOfFile(t *testing.T) {
 	if e.view().OpenForWriting(f.Ino) {
 		t.Error("the file still has a recorded open")
 	}
+}
+
+// TestQueuedCloseFollowsRecordingOfOpen closes a removed file while the command that records its open is delayed.
+// The record must not appear after its deletion, because it would keep the file for ever.
+func TestQueuedCloseFollowsRecordingOfOpen(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newEnv(t, strict, nil)
+		f := e.create("f")
+		defer e.Watch(&opener{opens: map[vfs.File][]vfs.State{f: {writeOpen}}, unlocked: map[vfs.File]int{}})()
+		recording := make(chan struct{})
+		begin := sync.OnceFunc(func() { close(recording) })
+		e.group.faults(func(cmd []byte) fault {
+			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindPutStates {
+				begin()
+				time.Sleep(time.Second)
+			}
+			return none
+		})
+		if err := e.Open(req(), f); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := e.Remove(req(), e.root(), "f"); err != nil {
+			t.Fatal(err)
+		}
+		<-recording
+		if !e.CloseLater(f, writeOpen.Other) {
+			t.Fatal("the close was not queued")
+		}
+		time.Sleep(2 * time.Second)
+		e.wantOpenAfterCloses(f, false)
+	})
 }
 
 // TestNoLateCloseWithSeveralPools checks that closes wait once another pool has a volume.

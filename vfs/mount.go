@@ -85,7 +85,10 @@ func newMount(s *System, v Mount) *mount {
 
 	m.opens = newOpenTable()
 	m.unlinks = &unlinkReporter{env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, watchers: &s.watchers}
-	m.closes = &closeQueue{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal(), closes: map[StateID]*queuedClose{}}
+	m.closes = &closeQueue{
+		env: e, replica: m.replica, proposer: m.proposer, opens: m.opens,
+		wake: wait.NewSignal(), closes: map[StateID]*queuedClose{},
+	}
 	m.drops = &dropQueue{
 		env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, closes: m.closes,
 		wake: wait.NewSignal(), refs: map[volume.StateRef]struct{}{},

@@ -39,8 +39,6 @@ type object struct {
 
 // Fake is an objstore.Store in memory. It does not retry.
 type Fake struct {
-	Now func() time.Time // the time of an upload; it may be replaced before the first
-
 	mu       sync.Mutex
 	objects  map[string]object
 	deleted  map[string]bool // keys with old versions; nil without versioning
@@ -50,9 +48,7 @@ type Fake struct {
 }
 
 // New returns an empty store.
-func New() *Fake {
-	return &Fake{Now: time.Now, objects: map[string]object{}, counts: map[objstore.Op]int{}}
-}
+func New() *Fake { return &Fake{objects: map[string]object{}, counts: map[objstore.Op]int{}} }
 
 // Clone returns a Fake with the objects that f has at one moment. It has no fault, and has counted no request.
 func (f *Fake) Clone() *Fake {
@@ -78,7 +74,7 @@ func (f *Fake) Set(key string, data []byte) objstore.Info {
 }
 
 func (f *Fake) set(key string, data []byte) objstore.Info {
-	info := objstore.Info{Key: key, Size: int64(len(data)), ETag: fmt.Sprintf("%x", md5.Sum(data)), Modified: f.Now()}
+	info := objstore.Info{Key: key, Size: int64(len(data)), ETag: fmt.Sprintf("%x", md5.Sum(data)), Modified: time.Now()}
 	f.objects[key] = object{info, data}
 	return info
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
@@ -93,14 +94,25 @@ func (c *copier) ensure(ctx context.Context) error {
 	return c.save(ctx, "")
 }
 
-// fileID distinguishes a file from all others that have had its path, in any volume.
-func fileID(a *cluster.Attr) uint64 {
-	return siphash.Hash(uint64(a.Ino), uint64(a.Btime), fmt.Append(nil, a.Gen)) | 1
+// fileID distinguishes a file from all others that have had its path, in any volume. restored is the result of
+// restoreMark for its volume.
+func fileID(a *cluster.Attr, restored string) uint64 {
+	return siphash.Hash(uint64(a.Ino), uint64(a.Btime), fmt.Append(nil, a.Gen, restored)) | 1
+}
+
+// restoreMark distinguishes a volume that was filled from backups from its source, and is empty for any other. The files of
+// such a volume have their source's attributes, but the source may have copied newer data, and may still be doing so.
+func restoreMark(v volume.View) (mark string) {
+	for _, j := range v.Jobs(backup.TypeRestore) {
+		mark += fmt.Sprintf("@%d", int64(j.Created))
+	}
+	return mark
 }
 
 // contents lists the unit's files and links.
 func (c *copier) contents() (m manifest, err error) {
 	m.Links = map[string]string{}
+	restored := restoreMark(c.view)
 	var reader cluster.Cred
 	m.Digest = c.view.Unit(c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
@@ -113,7 +125,7 @@ func (c *copier) contents() (m manifest, err error) {
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
 			m.Objects = append(m.Objects, object{
-				Key: key, Size: int64(a.Size), File: fileID(a), Version: a.Change, ino: a.Ino, change: a.Change,
+				Key: key, Size: int64(a.Size), File: fileID(a, restored), Version: a.Change, ino: a.Ino, change: a.Change,
 				edited: min(a.Mtime, a.Ctime),
 			})
 		case a.Type == cluster.TypeSymlink:

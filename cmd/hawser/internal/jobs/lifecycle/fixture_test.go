@@ -40,7 +40,6 @@ type fixture struct {
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
 	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New(), level: cluster.NewestLevel}
 	f.Proposer = f.propose
-	f.bucket.Now = func() time.Time { return f.now }
 	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
 	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})
 	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dchest/siphash"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -26,12 +28,6 @@ func (f *fixture) writeAndCopy(files ...string) {
 	f.write(files...)
 	f.sleep(time.Hour)
 	f.check(f.attempt())
-}
-
-// takeOver makes f continue with the bucket and at the time of a fixture that is lost.
-func (f *fixture) takeOver(lost *fixture) {
-	f.bucket, f.now = lost.bucket, lost.now.Add(time.Minute)
-	f.bucket.Now = func() time.Time { return f.now }
 }
 
 // laterChanges are what can happen to the older version of a/f before the rule meets it, with the file's data afterwards.
@@ -67,7 +63,7 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 			lost, survivor := newCopyingFixture(t), newCopyingFixture(t)
 			lost.writeAndCopy("a/f=2")
 
-			survivor.takeOver(lost)
+			survivor.bucket = lost.bucket
 			survivor.Skip(1 << 40)
 			change.apply(survivor)
 			survivor.writeAndCopy("c/f=1")
@@ -78,27 +74,22 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 	}
 }
 
-// newStandby returns a promoted standby that lacks the last change of a/f. Its rule is older than that file, and its
-// log is longer than the source's. The bucket's clock was ahead by skew when the source uploaded the change.
-func newStandby(t *testing.T, skew time.Duration) *fixture {
-	source, standby := newCopyingFixture(t), newCopyingFixture(t)
-	source.bucket.Now = func() time.Time { return source.now.Add(skew) }
-	source.writeAndCopy("a/f=2")
-	for standby.Index() <= source.Index() {
-		standby.write("b/f=1")
-	}
-	standby.write("a/f=1")
-	standby.takeOver(source)
-	standby.must(volume.PutJob{Job: volume.Job{JobKey: volume.JobKey{Type: backup.TypeRestore}, State: volume.JobDone}})
-	return standby
-}
-
-// TestPromotedFileKeepsNewerCopy promotes a standby with an older file. Whatever happens to that file, the rule must
-// keep the newer object. A copy made after the promotion still follows edits.
+// TestPromotedFileKeepsNewerCopy promotes a standby that lacks the last change of a file. Its rule is older than that file,
+// and its log is longer than the source's. Whatever happens to the file, the rule must keep the newer object, also if
+// the source has written it after the promotion. A copy that the standby has made still follows edits.
 func TestPromotedFileKeepsNewerCopy(t *testing.T) {
 	for name, change := range laterChanges {
 		t.Run(name, func(t *testing.T) {
-			standby := newStandby(t, 0)
+			source, standby := newCopyingFixture(t), newCopyingFixture(t)
+			for standby.Index() <= source.Index()+100 {
+				standby.write("b/f=1")
+			}
+			standby.write("a/f=1")
+			standby.must(volume.PutJob{Job: volume.Job{JobKey: volume.JobKey{Type: backup.TypeRestore}, State: volume.JobDone}})
+			source.sleep(time.Minute)
+			source.writeAndCopy("a/f=2")
+
+			standby.bucket = source.bucket
 			change.apply(standby)
 			standby.writeAndCopy("c/f=1")
 			standby.writeAndCopy("c/f=3")
@@ -108,13 +99,14 @@ func TestPromotedFileKeepsNewerCopy(t *testing.T) {
 	}
 }
 
-// TestPromotedFileKeepsCopyWithLateTime promotes a standby whose bucket dates the newer object after the promotion.
-// The rule must keep that object, also after a chmod.
-func TestPromotedFileKeepsCopyWithLateTime(t *testing.T) {
-	standby := newStandby(t, time.Hour)
-	laterChanges["chmod"].apply(standby)
-	standby.deleteAll()
-	standby.expectBucket("a/f=2 a~/f=1 b/f=1")
+// TestFileIDOfReleasedManifests checks the id of a file in a volume that was not restored. A rule replaces only an object
+// whose manifest has that id, also if an earlier release has written it.
+func TestFileIDOfReleasedManifests(t *testing.T) {
+	a := cluster.Attr{Ino: 7, Btime: 9, Gen: 11}
+	got := fileID(&a, restoreMark(newCopyingFixture(t).View()))
+	if want := siphash.Hash(7, 9, []byte("11")) | 1; got != want {
+		t.Errorf("got %d, want %d", got, want)
+	}
 }
 
 // A rollbackVolume lets a rollback work on a fixture.

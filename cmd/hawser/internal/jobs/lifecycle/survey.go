@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -33,6 +33,7 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 		return nil, err
 	}
 	imported := c.imported()
+	since := max(c.run.Job().Created, writableSince(c.view))
 	for i := range m.Objects {
 		o := &m.Objects[i]
 		info, exists := existing[o.Key]
@@ -49,7 +50,7 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 				return nil, err
 			}
 			o.File, o.Version = 0, 0
-		case was.Version != o.Version && c.mayPrecede(o, &was, info.Modified):
+		case was.Version != o.Version && mayPrecede(o, &was, since):
 			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
 			}
@@ -62,18 +63,15 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 // A version is a log index, and a recovery skips at least 2^40 of them.
 const maxVersionStep = 1 << 32
 
-// mayPrecede reports whether a file can lack data of the object that was written for it, which may then be
-// the only copy of that data. No later change of the file, such as a touch, may make that answer false.
+// mayPrecede reports whether a file can lack data of the object that was written for it, which may then be the
+// only copy of that data. since is when the rule began to watch the file in a writable volume.
 //
-// A recovery from an older replica takes the file back to a lower version, and its next change has a far higher one.
-// A backup restores the file with a version that says nothing, in a volume that becomes writable after the upload.
-// The file's old times show that too, in case the bucket's clock is ahead. A rollback needs no check, because it
-// creates a new file.
-func (c *copier) mayPrecede(file, recorded *object, uploaded time.Time) bool {
+// A recovery from an older replica takes the file back to a lower version, and its next change, even a touch, has a
+// far higher one. A file with a time from before since was given older data, as by `cp -p`. A rollback and a
+// restored volume need no check, because their files have other ids.
+func mayPrecede(file, recorded *object, since cluster.Time) bool {
 	recovered := file.Version < recorded.Version || file.Version-recorded.Version > maxVersionStep
-	writable := writableSince(c.view)
-	restored := uploaded.Before(timeOf(writable)) || file.edited < max(writable, c.run.Job().Created)
-	return recovered || restored
+	return recovered || file.edited < since
 }
 
 // requireEqual returns errTaken unless an object equals its file.

@@ -148,3 +148,44 @@ func TestSpilledReadsCount(t *testing.T) {
 		}
 	})
 }
+
+// TestSnapshotReadsDoNotCount uses a file only through a snapshot, in a volume with a purge rule. That file must
+// neither be in use nor get a new access time. The same calls on another, live file must count.
+func TestSnapshotReadsDoNotCount(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newEnv(t, strict, func(cfg *vfs.Config) {
+			cfg.TouchEvery, cfg.ReleaseEvery = time.Minute, time.Hour
+			cfg.Purges = func(volume.View) bool { return true }
+		})
+		unused, used := e.create("unused"), e.create("used")
+		for _, f := range []vfs.File{unused, used} {
+			e.write(f, 0, []byte("data"), vfs.FileSync)
+		}
+		past := unused.At(e.takeSnapshot("s"))
+		time.Sleep(10 * time.Second)
+		for _, f := range []vfs.File{past, used} {
+			shown, err := e.Getattr(req(), f)
+			if err != nil {
+				t.Fatal(err)
+			}
+			e.Revalidated(f, shown)
+			e.Preload(f, shown)
+			if err := e.Open(req(), f); err != nil {
+				t.Fatal(err)
+			}
+			e.wantContent(f, []byte("data"))
+		}
+		want := []cluster.Ino{used.Ino}
+		if got, err := e.FilesInUse(1, []cluster.Ino{unused.Ino, used.Ino}); err != nil || !slices.Equal(got, want) {
+			t.Errorf("the files %v are in use, want %v; error: %v", got, want, err)
+		}
+		e.Close(past)
+		e.Close(used)
+		time.Sleep(time.Minute)
+		for _, f := range []vfs.File{unused, used} {
+			if a, _ := e.view().Inode(f.Ino); a.Atime > a.Ctime != (f == used) {
+				t.Errorf("inode %d was changed at %d and has the access time %d", f.Ino, a.Ctime, a.Atime)
+			}
+		}
+	})
+}

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -18,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 func (n *testNode) beginMigration(req api.MigrationRequest, path string) {
@@ -44,7 +47,41 @@ func (n *testNode) migrate(req api.MigrationRequest, path string) (m api.Migrati
 	return m, report
 }
 
+// localState describes a local directory and its entries. Any write changes a ctime in the result.
+func localState(t *testing.T, dir string) (state []string) {
+	t.Helper()
+	err := filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
+		if err == nil {
+			state = append(state, fmt.Sprint(name, " ", info.Mode(), info.Size(), info.Sys().(*syscall.Stat_t).Ctim))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return state
+}
+
+// servedState is localState for a directory that the node serves. It holds the change attributes.
+func (n *testNode) servedState(path string) (state []string) {
+	n.t.Helper()
+	n.use(func(c *client.Client) {
+		dir, walkErr := c.Walk(within(n.t), path)
+		a, attrErr := c.Getattr(within(n.t), dir, proto.AttrChange)
+		entries, listErr := c.ReadAllDir(within(n.t), dir, proto.AttrChange)
+		if err := errors.Join(walkErr, attrErr, listErr); err != nil {
+			n.t.Fatal(err)
+		}
+		state = append(state, fmt.Sprint(". ", a.Change))
+		for _, e := range entries {
+			state = append(state, fmt.Sprint(e.Name, " ", e.Attrs.Change))
+		}
+	})
+	return state
+}
+
 // TestMigration copies a directory that only one node has, and then that copy over each version of NFS.
+// The copies must be complete, and no pass may write to its source.
 func TestMigration(t *testing.T) {
 	dir := t.TempDir()
 	want := map[string][]byte{"tiny": content(1, 10), "caf\xe9": content(2, 40<<10), "large": content(3, 4<<20+5)}
@@ -85,13 +122,18 @@ func TestMigration(t *testing.T) {
 		t.Errorf("from a directory that n1 may not read: %v", err)
 	}
 	local.Node = "n3"
+	before := localState(t, dir)
 	n.migrate(local, "/main/local")
+	if after := localState(t, dir); !slices.Equal(after, before) {
+		t.Errorf("the local source went from %q to %q", before, after)
+	}
 	check("/main/local")
 	eventually(t, "`hawser jobs` names the migration by its path", func() bool {
 		list, _ := n.Jobs(t.Context())
 		return slices.ContainsFunc(list.Jobs, func(j monitor.Job) bool { return j.Name == "migrate /main/local" })
 	})
 
+	before = n.servedState("/main/local")
 	for _, version := range source.Versions {
 		remote := api.MigrationRequest{
 			Location: source.Location{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/local", Version: version},
@@ -101,6 +143,9 @@ func TestMigration(t *testing.T) {
 		if check(m.Path); m.Files != 5 || m.Verified != m.Bytes || (version == "4.2") != (report == nil) {
 			t.Errorf("the migration is %+v, with the report %q", m, report)
 		}
+	}
+	if after := n.servedState("/main/local"); !slices.Equal(after, before) {
+		t.Errorf("the NFS source went from %q to %q", before, after)
 	}
 
 	// The source contains the destination.

@@ -3,8 +3,10 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,9 +14,11 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -193,8 +197,37 @@ exports: [{path: /main, clients: [192.0.2.1]}, {path: /main/j/x, clients: [192.0
 	}
 }
 
+// addClaim creates the token csi-driver and a claim, which it attaches to the node kube-worker at 192.0.2.2.
+func (f *forest) addClaim() {
+	f.t.Helper()
+	const data = "/main/claims/a/data"
+	f.mkdir("/main/claims", "/main/claims/a", data)
+	f.says("token create csi-driver --role csi --path /main/claims")
+	worker := api.AttachedNode{Name: "kube-worker", Address: netip.MustParseAddr("192.0.2.2")}
+	if err := f.first.Backend().Attach(f.t.Context(), api.AttachRequest{Path: data, Node: worker, Options: "rw"}); err != nil {
+		f.t.Fatal(err)
+	}
+	f.says("token list", "csi-driver")
+	f.says("export list", "192.0.2.2")
+}
+
+// savedConfiguration returns, as JSON, the configuration that an encrypted backup of the cluster gets.
+func (f *forest) savedConfiguration() string {
+	f.t.Helper()
+	c, err := f.first.Backend().ClusterBackups(apply.DumpForBackup, nodetest.Log()).Describe(f.t.Context(), true)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	text, err := json.Marshal(c)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return string(text)
+}
+
 // TestKeysOfClusterBackups checks that a new destination inherits the key of the cluster's other backups, also
-// after a restore, and that --key none reaches the volumes.
+// after a restore, and that --key none reaches the volumes. The cluster has an export, an API token and an
+// attached claim. Even an encrypted backup must hold and restore only the export, and not the token or the attachment.
 func TestKeysOfClusterBackups(t *testing.T) {
 	t.Parallel()
 	dir, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
@@ -203,12 +236,19 @@ func TestKeysOfClusterBackups(t *testing.T) {
 	}
 	f := startForest(t, dir, "a")
 	f.says("key add vault " + key)
+	f.mkdir("/main/share")
+	f.says("export add /main/share 192.0.2.1")
+	f.addClaim()
+	f.has("the saved configuration", f.savedConfiguration(), []string{"vault", "192.0.2.1", "!csi-driver", "!kube-worker", "!192.0.2.2"})
 	f.says("backup create / " + dir + "/first --key vault")
 	f.says("backup create / "+dir+"/second", "/second; encrypted with key vault", "!warning")
 
 	g := startForest(t, dir, "a")
 	g.says("key add mine " + key)
 	g.says("backup restore "+dir+"/second /", "its configuration was taken 20")
+	g.lists("find /main/claims --relative", ". a a/data")
+	g.says("token list", "!csi-driver")
+	g.says("export list", "192.0.2.1", "!192.0.2.2")
 	g.says("backup create / "+dir+"/plain --every 1h --key none", "backup 1 of /main", "!encrypted")
 	g.says("backup create / "+dir+"/third", "/third; encrypted with key mine", "!warning")
 	g.says("backup create / "+dir+"/plain", "backup 2 of /main", "!encrypted with")

@@ -99,6 +99,8 @@ var gate = []string{
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",
 	"TestPowerCuts/all/both-leader",
+	"TestImportedObjectsStay/one",
+	"TestColdObjectsStayAfterRecovery/one",
 }
 
 // single runs a test that is one scenario.

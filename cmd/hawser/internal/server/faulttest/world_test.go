@@ -70,8 +70,8 @@ const (
 	backupJob                // writes or reads the newest backup
 )
 
-// newWorld forms a cluster whose jobs act within seconds, and creates some entries.
-func newWorld(c *testCluster, nodes int) *world {
+// newEmptyWorld forms a cluster whose jobs act within seconds, and adds the remotes.
+func newEmptyWorld(c *testCluster, nodes int) *world {
 	c.options = options{}
 	c.bucket = newBucket(c.rng.Uint64())
 	if c.rng.IntN(2) == 0 {
@@ -93,6 +93,12 @@ func newWorld(c *testCluster, nodes int) *world {
 	for _, name := range []string{remoteName, copyRemoteName} {
 		c.must(errOf(founder.node.Backend().AddRemote(c.ctx(), bucketRequest(name))))
 	}
+	return w
+}
+
+// newWorld is newEmptyWorld with the areas and some entries.
+func newWorld(c *testCluster, nodes int) *world {
+	w := newEmptyWorld(c, nodes)
 	for _, area := range sortedKeys(areaClasses) {
 		w.mkdir(area)
 		class := areaClasses[area]

@@ -101,6 +101,8 @@ var gate = []string{
 	"TestPowerCuts/all/both-leader",
 	"TestImportedObjectsStay/one",
 	"TestColdObjectsStayAfterRecovery/one",
+	"TestPauseSparesRemovalsAndExpiry/one",
+	"TestBackupIsNoUse/one",
 }
 
 // single runs a test that is one scenario.

@@ -197,6 +197,12 @@ func (w *world) deleteEverything() {
 // removed files are no longer kept for the clients of a crashed node, and data that a rule has
 // left to the default remote_after is due. The new leaders also search for what crashes have left.
 func (w *world) skipHour() {
+	w.powerOffForAnHour()
+	w.awaitWell()
+}
+
+// powerOffForAnHour is skipHour for a cluster that is not going to be well.
+func (w *world) powerOffForAnHour() {
 	w.closeSessions()      // their leases would expire
 	w.run(2 * time.Second) // the running nodes release the files
 	for _, m := range w.machines {
@@ -207,7 +213,6 @@ func (w *world) skipHour() {
 		m.start()
 	}
 	w.retry("cluster confirm-time", func() error { return w.machines[0].node.Backend().ConfirmTime(w.ctx()) })
-	w.awaitWell()
 }
 
 func (w *world) forgetBackupJob() {

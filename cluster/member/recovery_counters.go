@@ -45,7 +45,7 @@ func newGap(recovery string) gap {
 
 func randomGap() gap { return newGap(newUUID()) }
 
-// indexes returns how many log indexes to skip. A lifecycle rule recognizes a recovery by so large a step in a file's version.
+// indexes returns how many log indexes to skip.
 func (g gap) indexes() uint64 { return uint64(g) << 20 }
 
 // skipInRegistry returns the commands that advance the counters of group 0.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/event"
@@ -109,10 +110,21 @@ func restoreMark(v volume.View) (mark string) {
 	return mark
 }
 
+// historyMark distinguishes the time since a volume's last recovery from all that came before it, and from any other
+// recovery of the same state. It is the last of the writer ids that the recovery has skipped, whose number is random.
+// It is 0 for a volume that was never recovered.
+func historyMark(v volume.View) cluster.WriterID {
+	id := fsm.NextWriter(v.Reader) - 1
+	for id > 0 && !fsm.WriterSkipped(v.Reader, id) {
+		id--
+	}
+	return id
+}
+
 // contents lists the unit's files and links.
 func (c *copier) contents() (m manifest, err error) {
 	m.Links = map[string]string{}
-	restored := restoreMark(c.view)
+	restored, history := restoreMark(c.view), historyMark(c.view)
 	var reader cluster.Cred
 	m.Digest = c.view.Unit(c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
@@ -125,8 +137,8 @@ func (c *copier) contents() (m manifest, err error) {
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
 			m.Objects = append(m.Objects, object{
-				Key: key, Size: int64(a.Size), File: fileID(a, restored), Version: a.Change, ino: a.Ino, change: a.Change,
-				edited: min(a.Mtime, a.Ctime),
+				Key: key, Size: int64(a.Size), File: fileID(a, restored), Version: a.Change, History: history,
+				ino: a.Ino, change: a.Change, edited: min(a.Mtime, a.Ctime),
 			})
 		case a.Type == cluster.TypeSymlink:
 			m.Links[key], _ = c.view.Readlink(a.Ino) // if it is gone, the final check fails

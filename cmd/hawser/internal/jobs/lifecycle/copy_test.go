@@ -236,6 +236,17 @@ func TestCopyInterruptedAtEachRequest(t *testing.T) {
 	}
 }
 
+// archiveBucket makes the objects that the bucket now has unreadable.
+func (f *fixture) archiveBucket() {
+	archived := f.bucket.Keys()
+	f.bucket.SetFault(func(r objtest.Request) error {
+		if r.Op == objstore.OpRead && slices.Contains(archived, r.Key) {
+			return objstore.ErrArchived
+		}
+		return nil
+	})
+}
+
 func TestArchivedManifestAllowsDeletion(t *testing.T) {
 	for want, tamper := range map[string]func(*fixture){
 		"a/f=1":        func(*fixture) {},
@@ -244,13 +255,7 @@ func TestArchivedManifestAllowsDeletion(t *testing.T) {
 		f := newFixture(t, Rule{CopyTo: "r:p", DeleteAfter: 2 * time.Hour}, "a/f=1")
 		f.run("a")
 		tamper(f)
-		archived := f.bucket.Keys()
-		f.bucket.SetFault(func(r objtest.Request) error {
-			if r.Op == objstore.OpRead && slices.Contains(archived, r.Key) {
-				return objstore.ErrArchived
-			}
-			return nil
-		})
+		f.archiveBucket()
 		f.sleep(2 * time.Hour)
 		f.run("")
 		f.expectBucket(want)

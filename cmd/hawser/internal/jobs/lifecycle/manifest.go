@@ -31,6 +31,8 @@ type object struct {
 	// was written for. They are 0 if the rule found an equal object, which it never replaces.
 	File    uint64 `json:"file,omitempty,string"`
 	Version uint64 `json:"version,omitempty,string"`
+	// History is the historyMark of the volume that had this version of the file.
+	History cluster.WriterID `json:"history,omitempty"`
 
 	ino       cluster.Ino
 	change    uint64
@@ -98,6 +100,12 @@ func (c *copier) checkArchived(ctx context.Context) error {
 		m.Objects[i].Size, m.Objects[i].ETag = info.Size, info.ETag
 	}
 	matches := func() bool { return fmt.Sprintf("%x", md5.Sum(encode(m))) == stored.ETag }
+	if matches() {
+		return nil
+	}
+	for i := range m.Objects { // the manifest may have been written before a recovery
+		m.Objects[i].History = 0
+	}
 	if matches() {
 		return nil
 	}

@@ -55,6 +55,14 @@ func (f *fixture) deleteAll() {
 	f.run("")
 }
 
+// recover skips writer ids and log indexes, as a recovery with this gap does.
+func (f *fixture) recover(gap cluster.WriterID) {
+	f.Helper()
+	f.Skip(uint64(gap) << 20)
+	f.must(&fsm.SkipWriters{Next: fsm.NextWriter(f.View().Reader) + gap})
+	f.must(&fsm.OpenWriter{Node: "n2", Nonce: uint64(gap)})
+}
+
 // TestRecoveredFileKeepsNewerCopy continues from a replica that has missed a change of a file and its copy. Whatever
 // happens to the older file, the rule must copy it under another name. A copy made after the recovery still follows edits.
 func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
@@ -64,7 +72,7 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 			lost.writeAndCopy("a/f=2")
 
 			survivor.bucket = lost.bucket
-			survivor.Skip(1 << 40)
+			survivor.recover(1 << 20)
 			change.apply(survivor)
 			survivor.writeAndCopy("c/f=1")
 			survivor.writeAndCopy("c/f=3")
@@ -72,6 +80,37 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 			survivor.expectBucket("a/f=2 a~/f=" + change.data + " b/f=1 c/f=3")
 		})
 	}
+}
+
+// TestSecondRecoveryKeepsCopyOfFirst recovers the same state twice, with gaps that are as close as they can be.
+// The rule must keep the object that it wrote after the first recovery.
+func TestSecondRecoveryKeepsCopyOfFirst(t *testing.T) {
+	for name, change := range laterChanges {
+		t.Run(name, func(t *testing.T) {
+			first, second := newFixture(t, Rule{CopyTo: "r:p"}), newFixture(t, Rule{CopyTo: "r:p"})
+			first.write("a/f=1")
+			second.write("a/f=1")
+			first.recover(1 << 20)
+			first.writeAndCopy("a/f=2")
+
+			second.bucket = first.bucket
+			second.recover(1<<20 + 1)
+			change.apply(second)
+			second.deleteAll()
+			second.expectBucket("a/f=2 a~/f=" + change.data)
+		})
+	}
+}
+
+// TestArchivedManifestOfRecoveredVolume archives one copy from before a recovery and one from after it.
+// The rule must recognize both, and delete their entries without copying them again.
+func TestArchivedManifestOfRecoveredVolume(t *testing.T) {
+	f := newCopyingFixture(t)
+	f.recover(1 << 20)
+	f.writeAndCopy("c/f=1")
+	f.archiveBucket()
+	f.deleteAll()
+	f.expectBucket("a/f=1 b/f=1 c/f=1")
 }
 
 // TestPromotedFileKeepsNewerCopy promotes a standby that lacks the last change of a file. Its rule is older than that file,

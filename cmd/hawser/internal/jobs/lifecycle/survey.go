@@ -49,7 +49,7 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
 			}
-			o.File, o.Version = 0, 0
+			o.File, o.Version, o.History = 0, 0, 0
 		case was.Version != o.Version && mayPrecede(o, &was, since):
 			if err := c.requireEqual(ctx, o); err != nil {
 				return nil, err
@@ -59,18 +59,14 @@ func (c *copier) survey(ctx context.Context, m, old *manifest) (stored *claim, e
 	return stored, nil
 }
 
-// maxVersionStep is the largest difference between two versions of a file that are taken to be of one history.
-// A version is a log index, and a recovery skips at least 2^40 of them.
-const maxVersionStep = 1 << 32
-
 // mayPrecede reports whether a file can lack data of the object that was written for it, which may then be the
 // only copy of that data. since is when the rule began to watch the file in a writable volume.
 //
 // A recovery from an older replica takes the file back to a lower version, and its next change, even a touch, has a
-// far higher one. A file with a time from before since was given older data, as by `cp -p`. A rollback and a
-// restored volume need no check, because their files have other ids.
+// higher one. Versions therefore compare only within one history. A file with a time from before since was given older
+// data, as by `cp -p`. A rollback and a restored volume need no check, because their files have other ids.
 func mayPrecede(file, recorded *object, since cluster.Time) bool {
-	recovered := file.Version < recorded.Version || file.Version-recorded.Version > maxVersionStep
+	recovered := file.History != recorded.History || file.Version < recorded.Version
 	return recovered || file.edited < since
 }
 

@@ -75,6 +75,7 @@ func TestMigrantKeepsState(t *testing.T) {
 }
 
 // TestHoldings checks which of a client's states count as impossible to get back.
+// Of a file's mode, only the owner's write bit matters.
 func TestHoldings(t *testing.T) {
 	e := newData(t)
 	defer e.close()
@@ -88,6 +89,8 @@ func TestHoldings(t *testing.T) {
 		{State{Access: ShareWrite}, 0o644, false, Holdings{}},
 		{State{Access: ShareRead}, 0o444, false, Holdings{}},
 		{State{Access: ShareWrite}, 0o444, false, Holdings{FinalOpens: true}},
+		{State{Access: ShareWrite}, 0o466, false, Holdings{FinalOpens: true}},
+		{State{Access: ShareWrite}, 0o200, false, Holdings{}},
 		{State{Access: ShareRead}, 0o644, true, Holdings{FinalOpens: true}},
 		{State{Access: ShareRead, Deny: ShareWrite}, 0o644, false, Holdings{Locks: true}},
 		{State{Kind: StateDelegation, Access: 3, Deny: 3}, 0o644, false, Holdings{Delegations: true}},

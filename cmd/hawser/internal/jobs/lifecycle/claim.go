@@ -32,6 +32,13 @@ type claimedObject struct {
 
 func (p *pass) claimKey(name string) string { return p.CopyPrefix + claimDir + name + ".json" }
 
+// precedesRecovery reports whether a claim was written before the volume's last recovery. Its objects are never
+// freed, because they may be the only copy of changes that the recovery has lost.
+func (p *pass) precedesRecovery(x *claim) bool {
+	history := historyMark(p.view)
+	return slices.ContainsFunc(x.Objects, func(o claimedObject) bool { return o.History != history })
+}
+
 // putClaim claims the objects of m that are the rule's to write, unless stored says the same.
 func (c *copier) putClaim(ctx context.Context, m *manifest, stored *claim) (*claim, error) {
 	next := &claim{Rule: c.run.Job().Created, Entry: c.unit.ref.Ino}
@@ -145,6 +152,11 @@ func (c *copier) sweep(ctx context.Context, units []*unit) (wanted bool, _ error
 		return true, nil
 	}
 	if _, err = c.store.Stat(ctx, c.manifestKey(c.name)); errors.Is(err, objstore.ErrNotFound) {
+		if c.precedesRecovery(x) {
+			c.Logger.Warn("a lifecycle rule keeps an unfinished copy from before a recovery; delete its claim and the objects that it lists if you do not need them",
+				event.Lifecycle.Attr(), "claim", c.claimKey(c.name))
+			return false, nil
+		}
 		err = c.free(ctx, x.Objects)
 	}
 	if err != nil {

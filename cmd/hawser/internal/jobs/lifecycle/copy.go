@@ -112,7 +112,7 @@ func restoreMark(v volume.View) (mark string) {
 
 // historyMark distinguishes the time since a volume's last recovery from all that came before it, and from any other
 // recovery of the same state. It is the last of the writer ids that the recovery has skipped, whose number is random.
-// It is 0 for a volume that was never recovered.
+// It is 0 if no ids were ever skipped.
 func historyMark(v volume.View) cluster.WriterID {
 	id := fsm.NextWriter(v.Reader) - 1
 	for id > 0 && !fsm.WriterSkipped(v.Reader, id) {

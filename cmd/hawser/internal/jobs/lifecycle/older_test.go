@@ -102,6 +102,44 @@ func TestSecondRecoveryKeepsCopyOfFirst(t *testing.T) {
 	}
 }
 
+// TestRecoveryKeepsUnfinishedCopy recovers from a replica that has missed a change of a file, whose object was uploaded
+// but is in no manifest. The rule must neither replace that object nor free it as one of an abandoned attempt.
+func TestRecoveryKeepsUnfinishedCopy(t *testing.T) {
+	for name, prepare := range map[string]func(*fixture){
+		"edited":   func(*fixture) {},
+		"replaced": func(f *fixture) { f.remove(f.ino("a"), "f") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			lost, survivor := newFixture(t, Rule{CopyTo: "r:p"}), newFixture(t, Rule{CopyTo: "r:p"})
+			for _, f := range []*fixture{lost, survivor} {
+				f.write("a/bad=0", "a/f=1")
+				f.sleep(time.Hour)
+				f.failCopy()
+			}
+			prepare(lost)
+			lost.write("a/f=2")
+			lost.sleep(time.Hour)
+			lost.failCopy()
+
+			survivor.bucket = lost.bucket
+			survivor.recover(1 << 20)
+			survivor.writeAndCopy()
+			survivor.expectBucket(".hawser-partial/a.json a/f=2 a~/bad=0 a~/f=1")
+			survivor.expectLogged("keeps an unfinished copy from before a recovery", 1)
+		})
+	}
+}
+
+// TestRecoveryResumesUnfinishedCopy recovers from a replica that has missed nothing. The rule must finish its copy
+// under the same name.
+func TestRecoveryResumesUnfinishedCopy(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=0", "a/f=1")
+	f.failCopy()
+	f.recover(1 << 20)
+	f.writeAndCopy()
+	f.expectBucket("a/bad=0 a/f=1")
+}
+
 // TestArchivedManifestOfRecoveredVolume archives one copy from before a recovery and one from after it.
 // The rule must recognize both, and delete their entries without copying them again.
 func TestArchivedManifestOfRecoveredVolume(t *testing.T) {

@@ -97,7 +97,7 @@ func inheritManifest(m, old *manifest, files map[string]*object) (map[string]obj
 }
 
 // inheritClaim returns the name's claim, and those of its objects that are for these files.
-// It frees the others if this rule wrote them, and otherwise returns errTaken.
+// It frees the others if this rule wrote them since the last recovery, and otherwise returns errTaken.
 func (c *copier) inheritClaim(ctx context.Context, files map[string]*object) (*claim, map[string]object, error) {
 	stored, err := readJSON[claim](ctx, c.store, c.claimKey(c.name))
 	if errors.Is(err, objstore.ErrArchived) {
@@ -107,12 +107,13 @@ func (c *copier) inheritClaim(ctx context.Context, files map[string]*object) (*c
 		return nil, nil, err
 	}
 	recorded := map[string]object{}
+	owned := stored.Rule == c.run.Job().Created && !c.precedesRecovery(stored)
 	var abandoned []claimedObject
 	for _, o := range stored.Objects {
 		switch file := files[o.Key]; {
 		case file != nil && file.File == o.File:
 			recorded[o.Key], file.published = o.object, o.Published
-		case stored.Rule != c.run.Job().Created || o.Published:
+		case !owned || o.Published:
 			return nil, nil, errTaken
 		default:
 			abandoned = append(abandoned, o)

@@ -2,12 +2,15 @@ package faulttest
 
 import (
 	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 )
@@ -115,6 +118,36 @@ func (w *world) copyNames(area string) (names []string) {
 		names = append(names, strings.TrimSuffix(path.Base(key), ".json"))
 	}
 	return names
+}
+
+// unfinishedAtRecovery returns the keys of the claims that were written before the main volume's last recovery,
+// and of their objects. A rule must keep those.
+func (w *world) unfinishedAtRecovery() map[string]bool {
+	const leastSkippedWriters = 1 << 19 // a recovery skips more ids, and no test uses as many
+	keys := map[string]bool{}
+	for _, key := range w.bucket.keysBelow(copyPrefix) {
+		prefix, _, isClaim := strings.Cut(key, ".hawser-partial/")
+		data, exists := w.bucket.Get(key)
+		if !isClaim || !exists {
+			continue
+		}
+		var claim struct {
+			Objects []struct {
+				Key     string
+				History cluster.WriterID
+			}
+		}
+		replica, err := w.leader(mainVolume).node.Member().Volume(mainVolume)
+		if err := errors.Join(err, json.Unmarshal(data, &claim)); err != nil {
+			w.t.Fatal(err)
+		}
+		for _, o := range claim.Objects {
+			if fsm.NextWriter(replica.View().Reader) > o.History+leastSkippedWriters {
+				keys[key], keys[prefix+o.Key] = true, true
+			}
+		}
+	}
+	return keys
 }
 
 // checkCopy checks that the bucket has a complete copy of an entry as it was last.

@@ -242,6 +242,7 @@ func (w *world) leftovers() string {
 		return fmt.Sprintf("the bucket keeps old versions of %q", versions)
 	}
 	backupBytes := 0
+	unfinished := w.unfinishedAtRecovery()
 	for _, key := range w.bucket.Keys() {
 		switch parts := strings.Split(key, "/"); parts[0] + "/" {
 		case sourcePrefix, sitePrefix:
@@ -250,7 +251,7 @@ func (w *world) leftovers() string {
 			backupBytes += len(data)
 		case copyPrefix:
 			_, published := w.bucket.published.Load(key)
-			if !published && parts[2] != ".hawser-manifests" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
+			if !published && !unfinished[key] && parts[2] != ".hawser-manifests" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
 				return fmt.Sprintf("the object %s belongs to no complete copy", key)
 			}
 		default:

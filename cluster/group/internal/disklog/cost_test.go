@@ -24,24 +24,29 @@ func writeCalls(t *testing.T) (n int) {
 	return n
 }
 
-// TestAppendsMakeFewSystemCalls counts the ordinary writes of small appends, because each wakes Go's monitor
-// thread several times. With ordinary calls an append needs two, one of them for the watermark.
-func TestAppendsMakeFewSystemCalls(t *testing.T) {
-	const appends = 100
-	dir := t.TempDir()
-	probe, err := os.Create(filepath.Join(dir, "probe"))
+// slowWriter returns a writer that takes its disk for slow, because its last write was large. It skips the test
+// if that writer cannot use io_uring.
+func slowWriter(t *testing.T) (slow syncwrite.Writer) {
+	probe, err := os.Create(filepath.Join(t.TempDir(), "probe"))
 	must(t, err)
 	defer probe.Close()
-	var writer syncwrite.Writer
-	for i := range appends {
-		blocked, err := writer.WriteAt(probe, []byte{1}, 0)
-		must(t, err)
-		if blocked && i > 0 {
-			t.Skip("this disk is too fast for io_uring, or the system forbids that")
-		}
+	_, err = slow.WriteAt(probe, make([]byte, 16<<20), 0)
+	must(t, err)
+	trial := slow
+	blocked, err := trial.WriteAt(probe, []byte{1}, 0)
+	must(t, err)
+	if blocked {
+		t.Skip("this system forbids io_uring")
 	}
+	return slow
+}
 
-	w, err := OpenWAL(dir, 1<<20)
+// TestAppendsMakeFewSystemCalls counts the ordinary writes of small appends to a slow disk, because each wakes Go's
+// monitor thread several times. With ordinary calls an append needs two, one of them for the watermark.
+func TestAppendsMakeFewSystemCalls(t *testing.T) {
+	const appends = 100
+	slow := slowWriter(t)
+	w, err := OpenWAL(t.TempDir(), 1<<20)
 	must(t, err)
 	defer w.Close()
 	must(t, w.StoreLog(&raft.Log{Index: 1, Term: 1}))
@@ -49,6 +54,7 @@ func TestAppendsMakeFewSystemCalls(t *testing.T) {
 	defer runtime.UnlockOSThread()
 	before := writeCalls(t)
 	for i := range uint64(appends) {
+		w.writer = slow // the speed of this machine's disk must not decide
 		must(t, w.StoreLog(&raft.Log{Index: i + 2, Term: 1, Data: make([]byte, 100)}))
 	}
 	if calls := writeCalls(t) - before; calls > appends/2 {

@@ -18,6 +18,7 @@ type activity struct {
 	measure func(took time.Duration, bytes int64)
 
 	running   atomic.Int32
+	onDisk    atomic.Int32 // the running operations that are neither cached nor perhapsCached
 	completed atomic.Uint64
 	probeErr  atomic.Pointer[error] // of the last probe, unless real work has completed since
 	period    atomic.Pointer[period]
@@ -58,6 +59,9 @@ type operation struct {
 	bytes int64
 	// cached means that do may succeed without the disk, and so proves nothing.
 	cached bool
+	// perhapsCached means that the file system cannot say whether do needs the disk. Its end counts as
+	// progress, unless another operation waits for the disk.
+	perhapsCached bool
 	// refused, if not nil, is called instead of do while the activity hangs.
 	refused func()
 	// abandoned, if not nil, is called after do if the caller has given up.
@@ -87,13 +91,7 @@ func (a *activity) run(op operation) error {
 func (a *activity) await(ctx context.Context, op operation) error {
 	result, gaveUp := make(chan error), make(chan struct{})
 	a.detach(func() {
-		began := time.Now()
-		err := op.do()
-		if !op.cached {
-			a.measure(time.Since(began), op.bytes)
-			a.completed.Add(1)
-			a.probeErr.Store(nil)
-		}
+		err := a.perform(op)
 		select {
 		case result <- err:
 		case <-gaveUp:
@@ -110,6 +108,25 @@ func (a *activity) await(ctx context.Context, op operation) error {
 		close(gaveUp)
 		return context.Cause(ctx)
 	}
+}
+
+// perform runs an operation, and records what its end says about the disk.
+func (a *activity) perform(op operation) error {
+	if op.cached {
+		return op.do()
+	}
+	if !op.perhapsCached {
+		a.onDisk.Add(1)
+		defer a.onDisk.Add(-1)
+	}
+	began := time.Now()
+	err := op.do()
+	a.measure(time.Since(began), op.bytes)
+	if !op.perhapsCached || a.onDisk.Load() == 0 {
+		a.completed.Add(1)
+		a.probeErr.Store(nil)
+	}
+	return err
 }
 
 func (a *activity) sample() stall.Sample {

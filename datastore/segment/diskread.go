@@ -134,12 +134,13 @@ func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 		}
 		return n, err
 	}
-	if n, _ := readCached(t.fd, [][]byte{p}, off); n == len(p) {
+	cached, possible := readCached(t.fd, [][]byte{p}, off)
+	if cached == len(p) {
 		return len(p), nil
 	}
 	own, n := make([]byte, len(p)), 0
 	t.hold()
-	err := t.store.reads.run(operation{refused: t.drop, do: func() (err error) {
+	err := t.store.reads.run(operation{perhapsCached: !possible, refused: t.drop, do: func() (err error) {
 		defer t.drop()
 		n, err = t.File.ReadAt(own, off)
 		return err

@@ -134,6 +134,30 @@ func TestCallersLeaveHungDisk(t *testing.T) {
 	}
 }
 
+// TestCachedIndexHidesNoHang hangs the read of a blob, on a file system that cannot say what is cached. Reads of the
+// index continue, as they do from the page cache. The caller must still get EDISK after the timeout.
+func TestCachedIndexHidesNoHang(t *testing.T) {
+	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
+		release := d.hang(errorfs.OpFileReadAt, segPrefix)
+		result := make(chan error, 1)
+		go func() {
+			_, err := d.Get(bg, key(1), 0, 1, nil)
+			result <- err
+		}()
+		table := indexTable{newFile(vfs.NewMemFile([]byte("table"))), d.Store}
+		for range noticed / time.Second {
+			_, _ = table.ReadAt(make([]byte, 1), 0) // it is refused once the hang is known
+			time.Sleep(time.Second)
+		}
+		gaveUp := len(result) > 0
+		release()
+		if err := <-result; !gaveUp || !errors.Is(err, cluster.EDISK) {
+			t.Errorf("the read of the blob has waited for the disk, and returned %v", err)
+		}
+		d.mustRecover(t)
+	})
+}
+
 // TestCompactionPausesOnHungDisk hangs the reads of an index whose tables need compaction. Pebble must
 // pause between its attempts, or the test's time could not advance.
 func TestCompactionPausesOnHungDisk(t *testing.T) {

@@ -57,7 +57,6 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 		cfg.V3Meter = new(V3Meter)
 	}
 	v3 := nfs3.New(v4.Shared(), &cfg.V3Meter.nfs)
-	id.tasks = append(id.tasks, v3.Run)
 	nfs := &id.programs[0]
 	nfs.MinVersion, nfs.Handler = nfs3.Version, nfsVersions{v3, v4}
 	if cfg.NoV4 {

@@ -115,7 +115,7 @@ func (fo *failover) serveCleanup(ctx context.Context, q cleanupRequest) error {
 	return err
 }
 
-// dropV3Results deletes an identity's stored NFSv3 results, which no front-end will expire.
+// dropV3Results deletes an identity's stored NFSv3 and NFSv4.0 results, which no front-end will expire.
 func (fo *failover) dropV3Results(ctx context.Context, id cluster.IdentityID, pool string) error {
 	r, err := fo.groups.RegistryAt(ctx)
 	if err != nil {

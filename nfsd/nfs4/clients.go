@@ -87,6 +87,7 @@ func (p *Program) Run(ctx context.Context) {
 	waiting.Go(func() { p.waiters.Run(ctx) })
 	waiting.Go(func() { p.recallAll(ctx) }) // even if delegations are off: a previous front-end may have granted some
 	waiting.Go(func() { p.refreshProbes(ctx) })
+	waiting.Go(func() { p.shared.RunSweeps(ctx) })
 	outages := newOutageWatch(p)
 	waiting.Go(func() { outages.run(ctx) })
 	p.copies.open(ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // A handler40 implements the parts in which NFSv4.0 (RFC 7530) differs from later minor
@@ -52,8 +53,18 @@ func (h *handler40) begin(c *compound) bool {
 	}
 	c.four = request40{replay: entry}
 	c.limit = h.p.cfg.MaxIO + overhead
-	c.origin, c.replay = h.origins.Assign(k, h.p.cfg.Now())
+	c.origin, c.replay = h.originOf(k)
 	return false
+}
+
+// originOf returns the origin of a request, and whether a previous front-end may have executed the request.
+// Each connection has its own results, except where an older node would look for them by the host,
+// or where the file system cannot list them for their deletion.
+func (h *handler40) originOf(k replay.Key) (vfs.Origin, bool) {
+	if h.p.atLevel(cluster.Level8) && h.p.fs.Results != nil {
+		return h.p.shared.Sessions.Assign40(k, h.p.cfg.Now())
+	}
+	return h.origins.Assign(k, h.p.cfg.Now())
 }
 
 // end completes a request that begin started. Its reply is in c.e.

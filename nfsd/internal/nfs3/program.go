@@ -3,7 +3,6 @@ package nfs3
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
@@ -14,9 +13,6 @@ import (
 
 // Version is the RPC version of the NFS program that this package serves.
 const Version = 3
-
-// sweepInterval is how often the stored results of idle connections are deleted.
-const sweepInterval = 5 * time.Minute
 
 // A Program is an oncrpc.Handler for NFSv3. It is safe for concurrent use.
 type Program struct {
@@ -64,32 +60,4 @@ func (p *Program) recycle(r *request) {
 	r.req.Reset(context.Background(), vfs.Cred{})
 	*r = request{req: r.req}
 	p.requests.Put(r)
-}
-
-// Run deletes the stored results of idle connections until ctx ends.
-func (p *Program) Run(ctx context.Context) {
-	ticker := time.NewTicker(sweepInterval)
-	defer ticker.Stop()
-	for p.id.FS.Results != nil {
-		select {
-		case <-ticker.C:
-			p.sweep(ctx)
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (p *Program) sweep(ctx context.Context) {
-	// Without the lease, a connection that looks idle may be active on another node.
-	if !p.id.Gate.AwaitLease(ctx, p.id.Valid) || !p.id.Gate.IsOpen() {
-		return
-	}
-	idle := p.id.Sessions.Idle(p.id.FS.Results.Sessions(p.id.Sessions.Prefix()), p.id.Now())
-	if len(idle) == 0 {
-		return
-	}
-	if err := p.id.FS.DropSessions(ctx, idle); err != nil {
-		p.id.Logger.Debug("failed to delete stored NFSv3 results; will retry", "err", err)
-	}
 }

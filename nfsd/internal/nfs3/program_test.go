@@ -192,7 +192,7 @@ func TestStoredResultsExpire(t *testing.T) {
 	r := newRig(t)
 	storedAfter := func(d time.Duration) int {
 		r.group.clock.Add(int64(d))
-		r.p.sweep(t.Context())
+		r.p.id.SweepResults(t.Context())
 		return len(slices.Collect(r.fs.Sessions(nil)))
 	}
 	v4 := vfs.NewRequest(t.Context(), vfs.Cred{})

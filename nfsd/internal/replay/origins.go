@@ -20,6 +20,7 @@ const (
 
 // Origins derives a vfs.Origin for each request. Each client host counts as one session,
 // which bounds the results stored for it; the checksum distinguishes its connections.
+// These connections can overwrite each other's results, so use Sessions where possible.
 // Origins are stored in the file system, so every node and release must derive the same
 // ones. It is safe for concurrent use.
 type Origins struct {

@@ -29,7 +29,7 @@ type Sessions struct {
 	rotated           cluster.Time
 }
 
-// NewSessions is like NewOrigins, for the NFSv3 calls of the identity with this server owner.
+// NewSessions is like NewOrigins, for the calls of the identity with this server owner.
 func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions {
 	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now, current: map[[16]byte]bool{}}
 }
@@ -37,11 +37,21 @@ func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions 
 // Prefix returns the first bytes of all session ids.
 func (s *Sessions) Prefix() []byte { return s.prefix[:] }
 
-// Assign is like Origins.Assign.
+// Assign is like Origins.Assign, for an NFSv3 or NLM call.
 func (s *Sessions) Assign(k Key, now cluster.Time) (origin vfs.Origin, replay bool) {
+	return s.assign(k, k.HostHash(), now)
+}
+
+// Assign40 is Assign for an NFSv4.0 call. It inverts the hash of the host, so that a search
+// by the HostPrefix of an NFSv3 call does not find the results of that host's NFSv4.0 calls.
+func (s *Sessions) Assign40(k Key, now cluster.Time) (origin vfs.Origin, replay bool) {
+	return s.assign(k, ^k.HostHash(), now)
+}
+
+func (s *Sessions) assign(k Key, host uint64, now cluster.Time) (origin vfs.Origin, replay bool) {
 	origin = vfs.Origin{Slot: slot(k.xid), Seq: k.xid, Sum: k.sum}
 	copy(origin.Session[:], s.prefix[:])
-	binary.BigEndian.PutUint64(origin.Session[len(s.prefix):], k.HostHash()^k.connection())
+	binary.BigEndian.PutUint64(origin.Session[len(s.prefix):], host^k.connection())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rotate(now)

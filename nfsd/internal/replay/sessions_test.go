@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"fmt"
 	"math/bits"
 	"net/netip"
 	"slices"
@@ -34,6 +35,29 @@ func TestHostPrefix(t *testing.T) {
 		if got := slices.Equal(prefix(peer), prefix("192.0.2.9:700")); got != want {
 			t.Errorf("%s shares the prefix: got %v, want %v", peer, got, want)
 		}
+	}
+}
+
+// TestSessions40 pins the session of an NFSv4.0 connection, which must match between releases during a failover.
+// It must lie outside the prefix of the host's NFSv3 calls, and become idle only when it is unused.
+func TestSessions40(t *testing.T) {
+	s := NewSessions("owner", false, 0)
+	k := Key{peer: netip.MustParseAddrPort("127.0.0.1:700")}
+	v3, _ := s.Assign(k, 0)
+	v40, _ := s.Assign40(k, 0)
+	const want = "528957c10c60e0523e2a5627a62597f7"
+	if got := fmt.Sprintf("%x", v40.Session); got != want {
+		t.Errorf("got the session %s, want %s", got, want)
+	}
+	if slices.Equal(HostPrefix(&v3), HostPrefix(&v40)) {
+		t.Error("NFSv3 and NFSv4.0 calls share the prefix of their host")
+	}
+	stored := slices.Values([][16]byte{v40.Session})
+	if idle := s.Idle(stored, hostTimeout); len(idle) != 0 {
+		t.Error("the session is idle in the generation after its use")
+	}
+	if idle := s.Idle(stored, 2*hostTimeout); len(idle) != 1 {
+		t.Error("the session is not idle after a generation without use")
 	}
 }
 

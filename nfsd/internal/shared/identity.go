@@ -43,7 +43,7 @@ type Identity struct {
 
 	Recalls *recall.Coordinator
 	Waiters *lockwait.Table
-	// Sessions names the stored results of NFSv3 and NLM calls. The NFSv3 program deletes idle ones.
+	// Sessions names the stored results of NFSv3, NLM and NFSv4.0 calls. SweepResults deletes those of idle connections.
 	Sessions *replay.Sessions
 	// Expire releases the state of an NFSv4 client of any identity if its lease has
 	// lapsed, and reports whether the client is gone.

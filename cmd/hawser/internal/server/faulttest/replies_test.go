@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"sync/atomic"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // TestLostReplies loses replies of peers and to clients while a node is killed, so that
@@ -21,6 +24,36 @@ func TestLostReplies(t *testing.T) {
 		m.kill()
 		c.lan.LoseMessages(nil)
 		c.observe(watchFor)
+	})
+}
+
+// TestResultsOfTwoConnections lets two NFSv4.0 connections of one host each create a link under the same XID, and then
+// kills their node. The next node must answer both retransmissions with success, and not with NFS4ERR_EXIST.
+func TestResultsOfTwoConnections(t *testing.T) {
+	single(t, func(c *testCluster) {
+		const xid = 99
+		c.form(3)
+		addr := c.floating[0]
+		mounts := []*mount{c.load.newMount(addr, nil), c.load.newMount(addr, nil)}
+		create := func(m *mount) {
+			m.version = v40
+			nfs := client.DialRaw(m.server().String(), m.options())
+			defer nfs.Abort()
+			ops := client.NewCompound().PutFH(c.load.dir)
+			ops.Create(fmt.Sprint("link", m.id), proto.TypeLnk, "target", 0, 0, &client.SetAttr{})
+			results, err := nfs.SendXID(c.ctx(), 0, xid, ops)
+			c.must(err)
+			defer results.Release()
+			c.must(results.Err())
+		}
+		for _, m := range mounts {
+			create(m)
+		}
+		c.holder(addr).kill()
+		c.observe(watchFor)
+		for _, m := range mounts {
+			create(m)
+		}
 	})
 }
 

@@ -69,21 +69,28 @@ func ciTargets(t *testing.T) (targets []string) {
 }
 
 // turns is the number of groups of shards that take turns in CI. See TURN in tools/testrun/shards.mk.
-const turns = 3
+const turns = 4
 
 // ciCommands returns the commands that CI runs in any of its turns.
-func ciCommands(t *testing.T) (commands []command) {
+func ciCommands(t *testing.T) []command { return commandsOfAllTurns(t, ciTargets(t)...) }
+
+func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 	for turn := range turns {
-		commands = append(commands, commandsOf(t, append(ciTargets(t), fmt.Sprint("TURN=", turn))...)...)
+		commands = append(commands, commandsOf(t, append(targets, fmt.Sprint("TURN=", turn))...)...)
 	}
 	return commands
 }
+
+// shardedPackages are divided among the shards by the names of their tests. The gate selects all
+// their tests, but most of those skip themselves there.
+var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
 // TestEveryTestRuns checks that CI and `make test-full` select each test. Benchmarks need an idle
 // machine, and must belong to a target of their own. A test that is selected and then skips itself
 // fails `make test-wide`.
 func TestEveryTestRuns(t *testing.T) {
 	ci := ciCommands(t)
+	wide := commandsOfAllTurns(t, "test-wide")
 	full := commandsOf(t, "test-full", "lint")
 	benchmarks := commandsOf(t, "bench", "compare", "compare-rdma")
 	count := 0
@@ -96,7 +103,7 @@ func TestEveryTestRuns(t *testing.T) {
 				if !slices.ContainsFunc(benchmarks, runs) {
 					t.Errorf("%s: neither make bench nor make compare runs %s", f.path, name)
 				}
-			case !slices.ContainsFunc(ci, runs):
+			case !slices.ContainsFunc(ci, runs), slices.Contains(shardedPackages, f.dir) && !slices.ContainsFunc(wide, runs):
 				t.Errorf("%s: CI does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
 			case !slices.ContainsFunc(full, runs):
 				t.Errorf("%s: make test-full does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)

@@ -100,8 +100,8 @@ type lockMix struct {
 
 // TestLockMix checks that a lock never has two holders. Programs on three kernel clients count under locks of NFSv3,
 // 4.0 and 4.2, hold other locks throughout, and keep trying to take each other's. Meanwhile the cluster is upgraded
-// from the last release, and then meets each event of mixRound. With HAWSER_SOAK, such as 1h, random events follow
-// for that long. HAWSER_SEED repeats the choices of an earlier run.
+// from the last release, and then meets each event of mixRound, or a slice of them. With HAWSER_SOAK, such as 1h,
+// random events follow for that long. HAWSER_SEED repeats the choices of an earlier run.
 //
 // No count may be lost, no rival may get a lock, no call may fail, no kernel may write to freed memory, and no
 // event may name a file whose lock is held throughout.
@@ -127,7 +127,7 @@ func TestLockMix(t *testing.T) {
 	}
 	m := newLockMix(t)
 	end := time.Now().Add(lasts)
-	for _, e := range slices.Concat(mixUpgrade, mixRound) {
+	for _, e := range slices.Concat(mixUpgrade, testtier.Slice(t, 3, mixRound)) {
 		m.perform(e)
 	}
 	for time.Now().Before(end) {

@@ -13,7 +13,9 @@ SLICE_NUMBER = $(firstword $(shell cksum <<<'$(SLICE)'))
 TURN0 := kubernetes
 TURN1 := rdma tls
 TURN2 := systemd package
-TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 3)))
+TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 4)))
+# The last turn has no shard. Its time goes to the two longest system tests.
+WITH_LONG_TESTS = $(filter full,$(HAWSER_TIER))$(filter 3,$(TURN))
 WIDE_SHARDS = $(filter-out $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
@@ -50,9 +52,8 @@ SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
 
 system_PACKAGES   := autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra
-system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(filter full,$(HAWSER_TIER)),versitygw)
-# TestLockMix has no short form, and the gateway of TestS3Gateway takes minutes to build.
-SYSTEM_SKIP = ^TestAgainst$(if $(filter wide,$(HAWSER_TIER)),|^TestLockMix|^TestS3Gateway)
+system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw)
+SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)
 shard-system:
 	@$(SHARD_TEST) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 

@@ -125,7 +125,7 @@ test-package: packages $(BIN)/nfpm
 SYSTEMD_PACKAGES := systemd-container
 test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
 test-systemd: packages $(BIN)/nfpm
-	GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
+	$(STATIC) GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
 	HAWSER_TEST_PACKAGES=$(BIN)/systemd $(GOTEST) -tags mutation,systemd -timeout 30m -v ./tools/systemdtest
 
 include tools/testrun/shards.mk

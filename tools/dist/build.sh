@@ -19,7 +19,8 @@ if [ -e .git ]; then
 else # `git archive` gives every file the time of the commit
 	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(stat -c %Y go.mod)}
 fi
-GOFLAGS="$("$GO" env GOFLAGS) -trimpath -buildvcs=false"
+# The linker drops debug information, so the compiler need not write any. The build then shares the cache of the tests.
+GOFLAGS="$("$GO" env GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false"
 export SOURCE_DATE_EPOCH GOFLAGS CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 TZ=UTC LC_ALL=C
 if [ -n "${SIGNING_KEY:-}" ]; then
 	[ -f "$SIGNING_KEY" ] || fail "SIGNING_KEY is '$SIGNING_KEY': name a file with the output of 'gpg --export-secret-keys KEY'"

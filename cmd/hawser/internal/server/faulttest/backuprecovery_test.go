@@ -71,6 +71,7 @@ func TestBackupsAfterPoolRecovery(t *testing.T) {
 			m.start()
 		}
 		c.must(errOf(admin.CancelBackup(c.ctx(), api.CancelBackupRequest{Location: req.Location, Junctions: true})))
+		c.awaitWell()
 		c.load = startWorkload(c)
 	})
 }

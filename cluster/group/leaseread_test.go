@@ -95,14 +95,21 @@ func TestReadsKeepLeaseAlive(t *testing.T) {
 		c := newIdleLeaseCluster(t)
 		c.enabled.Store(true)
 		before := runtime.NumGoroutine()
-		for range reads {
+		read := func() {
 			index, err := c.follower.reads.ReadIndex(t.Context())
 			if index != c.lead.Applied() || err != nil {
 				t.Fatalf("got %d, %v; want %d", index, err, c.lead.Applied())
 			}
 			time.Sleep(readlease.RenewEvery)
 		}
-		got, want := c.follower.reads.Stats(), LeaseStats{Local: reads - 1, Fallback: 1}
+		// The first read is local too if the renewal that it triggers overtakes it.
+		read()
+		fallbacks := c.follower.reads.Stats().Fallback
+		want := LeaseStats{Local: reads - fallbacks, Fallback: fallbacks}
+		for range reads - 1 {
+			read()
+		}
+		got := c.follower.reads.Stats()
 		if got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}

@@ -21,11 +21,11 @@ const (
 	// shownLines limits the output that is printed for a failure. The log has all of it.
 	shownLines = 300
 	// reportedMessages limits the messages of a failed test that the final report repeats.
-	reportedMessages = 8
+	reportedMessages = 10
 )
 
 // testMessage matches the start of what a test has passed to Log, Error or Fatal.
-var testMessage = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: .{0,400}`)
+var testMessage = regexp.MustCompile(`(?m)^ +(\w+\.go:\d+): .{0,400}`)
 
 // An event is a line of `go test -json`.
 type event struct {
@@ -134,9 +134,22 @@ func (a *attempt) pass(id testID, seconds float64) {
 
 func (a *attempt) fail(verdict string, id testID) {
 	a.failed = append(a.failed, id)
-	messages := testMessage.FindAllString(strings.Join(a.output[id], ""), -1)
-	a.messages = append(a.messages, messages[max(0, len(messages)-reportedMessages):]...)
+	a.messages = append(a.messages, lastMessages(a.output[id])...)
 	a.show(verdict, id)
+}
+
+// lastMessages returns the messages at the end of a test's output. It keeps only the first of consecutive messages
+// from one line of code, so that a dump of each node's state does not displace the cause of the failure.
+func lastMessages(output []string) (messages []string) {
+	previous := ""
+	for _, match := range testMessage.FindAllStringSubmatch(strings.Join(output, ""), -1) {
+		message, position := match[0], match[1]
+		if position != previous {
+			messages = append(messages, message)
+		}
+		previous = position
+	}
+	return messages[max(0, len(messages)-reportedMessages):]
 }
 
 // failPackage records a package's failure, unless those of its tests explain it.
@@ -160,6 +173,7 @@ func (a *attempt) finish() {
 		a.output[command] = append(a.output[testID{}], a.err.Error()+"\n")
 		if len(a.failed) == 0 {
 			a.failed = append(a.failed, command)
+			a.messages = lastMessages(a.output[command])
 		}
 		a.show("FAIL", command)
 	case len(a.passed) == 0 && slices.Contains(a.command, "-json"):

@@ -36,6 +36,11 @@ func TestShard(t *testing.T) {
 		{"broken", goTest("Flaky|Broken"), false, true, "always wrong"},
 		{"safety", goTest("Safety"), false, false, "data is lost"},
 		{"cause in the report", goTest("Safety"), false, false, "data is lost\n0 passed, 1 failed"},
+		{
+			"cause before a script's dump",
+			[]string{"sh", "-c", "echo ' a_test.go:1: the cause'; seq -f ' b_test.go:2: node %g' 50; false"},
+			false, false, "the cause\n   b_test.go:2: node 1\n0 passed, 1 failed",
+		},
 		{"safety beside flaky", goTest("Flaky|Safety"), false, false, "0 passed, 2 failed"},
 		{"skip", goTest("Skips"), false, false, "a program is missing"},
 		{"panic", goTest("Panics"), false, false, "later tests do not run"},

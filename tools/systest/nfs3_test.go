@@ -39,11 +39,14 @@ func TestNFSv3(t *testing.T) {
 		sameLines(t, dir, v3.run(testtier.Guard, manifest), v4.run(testtier.Guard, manifest))
 	}
 
-	// A commit is not a second change, but a client of another node notices the first.
+	// A commit is not a second change, but a client of another node notices the first. The first stat sends the WRITEs.
+	// Their replies can overtake each other and leave the client with an earlier ctime, so a second open asks the server.
 	v4.run(testtier.Guard, shell+"echo old >relaxed/kept; cat relaxed/kept")
 	ctime := v3.run(testtier.Guard, `cd /mnt/nfs/relaxed; perl -MTime::HiRes=stat -e '
-		open(F, "+<kept") or die $!; syswrite(F, "x" x (3 << 20)) or die $!; printf("%.6f", (stat "kept")[10]); close(F) or die $!'`)
+		open(F, "+<kept") or die $!; syswrite(F, "x" x (3 << 20)) or die $!; stat "kept";
+		open(G, "<kept") or die $!; printf("%.6f", (stat "kept")[10]); close(F) or die $!'`)
 	v4.run(testtier.Guard, shell+`test $(tr -d x <relaxed/kept | wc -c) = 0; test $(wc -c <relaxed/kept) = $((3 << 20))
+		test $(stat -c %.9Z relaxed/kept) = $(stat -c %.9Y relaxed/kept)
 		test $(perl -MTime::HiRes=stat -e 'printf("%.6f", (stat "relaxed/kept")[10])') = `+ctime)
 
 	v4.run(testtier.Guard, shell+"echo four >relaxed/delegated; count DELEGRETURN /mnt/nfs >/tmp/returned")

@@ -167,6 +167,9 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	if c.fenced {
 		return oncrpc.SystemErr, exports.Pause{}, true
 	}
+	if c.repeatWhole && c.minor == 0 { // without SEQUENCE, only a lost reply makes the client repeat the same request
+		return shared.Drop(call), exports.Pause{}, false
+	}
 	c.e.PutUint32At(final, uint32(st))
 	if c.repeatWhole {
 		c.failSequence(results, st)

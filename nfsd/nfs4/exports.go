@@ -51,7 +51,13 @@ func (c *compound) enterFound(o guard.Object, attr vfs.Attr, err error) proto.St
 // enterHandle is enter for PUTFH. A client that has lost an export can still release its
 // state there, which would otherwise block others for as long as it renews its lease.
 func (c *compound) enterHandle(h guard.Handle) proto.Status {
-	st := c.enter(c.view.Enter(&c.req, h))
+	o, err := c.view.Enter(&c.req, h)
+	if status(err) == proto.ErrDelay || c.unresolvedUser() {
+		// After DELAY from PUTFH the client sends a new request, which would not find the stored results of this one.
+		c.repeatWhole = o.File == h.File && c.mayHaveExecutedAt(&o, o.File)
+		return proto.ErrDelay
+	}
+	st := c.enter(o, err)
 	if c.needsNewSession(st) {
 		c.repeatWhole = true
 		return proto.ErrBadsession

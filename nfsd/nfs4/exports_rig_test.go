@@ -1,8 +1,10 @@
 package nfs4
 
 import (
+	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -58,8 +60,15 @@ func newExportTree(t testing.TB) *exportTree {
 
 func (x *exportTree) configure(c *Config) {
 	c.FS, c.Flavors = x.mem, []Flavor{Sys, Krb5, Krb5p}
-	c.Exports = exports.NewService(exports.Config{Table: x.table.Load})
+	c.Exports = exports.NewService(exports.Config{Table: x.table.Load, Resolver: brokenResolver{}})
 }
+
+// A brokenResolver leaves every rule for a netgroup undecided.
+type brokenResolver struct{ exports.Resolver }
+
+func (brokenResolver) Netgroup(context.Context, string) ([]string, error) { return nil, cluster.EIO }
+
+func (brokenResolver) Names(context.Context, netip.Addr) ([]string, error) { return nil, cluster.EIO }
 
 // export replaces the exports with lines of exports(5).
 func (x *exportTree) export(lines ...string) {
@@ -157,6 +166,15 @@ func (c *exportClient) connect() {
 
 // raw sends ops without SEQUENCE, under the XID of the last request.
 func (c *exportClient) raw(ops ...op) *reply {
+	r := c.try(ops...)
+	if r == nil {
+		c.x.t.Fatal("the request got no reply")
+	}
+	return r
+}
+
+// try is like raw, but returns nil if the request gets no reply.
+func (c *exportClient) try(ops ...op) *reply {
 	var in, out xdr.Encoder
 	in.String("")
 	in.Uint32(c.x.minor)
@@ -168,7 +186,7 @@ func (c *exportClient) raw(ops ...op) *reply {
 		XID: c.x.xid, Procedure: proto.ProcCompound, Cred: c.cred, Transport: c.transport, Conn: c.conn, Args: xdr.NewDecoder(in.Bytes()),
 	}
 	if st := c.x.r.p.ServeRPC(call, &out); st != oncrpc.Success {
-		c.x.t.Fatal(st)
+		return nil
 	}
 	r := &reply{t: c.x.t, d: xdr.NewDecoder(out.AppendTo(nil))}
 	r.status = proto.Status(r.d.Uint32())

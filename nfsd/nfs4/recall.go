@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -39,11 +40,14 @@ func (c *compound) recallStatus(f vfs.File, err error) proto.Status {
 
 // mayHaveExecuted reports whether a previous front-end may have changed f's volume for this request.
 // It does not tell which operations did, so the later ones of a partly executed COMPOUND count too.
-func (c *compound) mayHaveExecuted(f vfs.File) bool {
+func (c *compound) mayHaveExecuted(f vfs.File) bool { return c.mayHaveExecutedAt(&c.at, f) }
+
+// mayHaveExecutedAt is mayHaveExecuted for the export of another object than the current one.
+func (c *compound) mayHaveExecutedAt(at *guard.Object, f vfs.File) bool {
 	if !c.replay || c.fs.Slots == nil {
 		return c.replay
 	}
-	origin := c.at.Origin(c.origin)
+	origin := at.Origin(c.origin)
 	last, found, err := c.fs.Slots.LastInSlot(&c.req, f, origin)
 	return err != nil || found && last.Seq == origin.Seq && last.Sum == origin.Sum
 }

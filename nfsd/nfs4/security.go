@@ -159,7 +159,7 @@ func (c *compound) unresolvedUser() bool {
 
 // delayForUser reports whether op must get DELAY because the caller is not resolved yet. NFSv4.0
 // has no SEQUENCE to delay, so the operations that set a file handle are delayed instead.
-// Without a handle, nothing reaches a file or advances an owner's sequence number.
+// Without a handle, nothing reaches a file or advances an owner's sequence number. PUTFH delays itself; see enterHandle.
 func (c *compound) delayForUser(op proto.Op) bool {
-	return c.unresolvedUser() && (op == proto.OpPutfh || op == proto.OpPutrootfh || op == proto.OpPutpubfh)
+	return c.unresolvedUser() && (op == proto.OpPutrootfh || op == proto.OpPutpubfh)
 }

@@ -36,6 +36,8 @@ type Process struct {
 	Level   cluster.Level `json:"level,omitempty"`
 	// RestartDue says that it has been running since PlanRestart.
 	RestartDue bool `json:"restart_due,omitempty"`
+	// PlanFailed says that the latest PlanRestart has failed on this node, so other nodes may lack RestartDue.
+	PlanFailed bool `json:"plan_failed,omitempty"`
 	// Stopping says that it is about to restart, or takes part in a power-down.
 	Stopping bool `json:"stopping,omitempty"`
 	// Problems are those in its own status.

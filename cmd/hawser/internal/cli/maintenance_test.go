@@ -61,6 +61,27 @@ func TestPlannedOutages(t *testing.T) {
 	d.await(n2, "cluster stop", "audit")
 }
 
+// TestResumeAfterMissedNode begins a restart while a node does not answer, so that this node never learns that
+// its restart is due. Resuming from a third node must restart every node, and resuming again must restart none.
+func TestResumeAfterMissedNode(t *testing.T) {
+	d := newDrill(t, nil)
+	d.form(3)
+	n1, n2, n3 := d.nodes[0], d.nodes[1], d.nodes[2]
+	d.stop(n2)
+	d.awaitRefusal(n1, "no node was restarted", "cluster", "restart", "--timeout", "1s")
+	d.start(n2)
+	d.awaitWell(d.nodes...)
+
+	before := d.processIDs()
+	d.exec(n3, "cluster", "restart", "--resume")
+	for i, id := range d.processIDs() {
+		if id == "" || id == before[i] {
+			t.Errorf("node %d has not replaced its process", i+1)
+		}
+	}
+	d.wantOutput(d.exec(n1, "cluster", "restart", "--resume"), "No node was left")
+}
+
 // TestRestartCuresNode starts a server with a certificate that does not exist. A restart must be refused
 // while the file names it, and afterwards must not wait for the problem that only the restart cures.
 func TestRestartCuresNode(t *testing.T) {

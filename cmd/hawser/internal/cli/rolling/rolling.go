@@ -127,6 +127,9 @@ func (r *run) plan(ctx context.Context) (todo []cluster.NodeID, _ error) {
 	if err := r.await(ctx, "the cluster to be well", r.settleFirst); err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(r.last.processes, func(p api.Process) bool { return p.PlanFailed }) {
+		r.Resume = false // the last run has restarted no node, but one that its plan has missed would look restarted
+	}
 	for _, p := range r.last.processes {
 		if p.Earlier && r.Exec == nil {
 			return nil, fmt.Errorf("node %s runs a release that cannot restart itself: say how to restart it, as in --exec 'ssh {} systemctl restart hawser'", p.Node)

@@ -55,6 +55,7 @@ type Process struct {
 	exits chan Exit
 
 	restartDue   atomic.Bool
+	planFailed   atomic.Bool
 	stopping     atomic.Bool
 	coordinating atomic.Int32 // power-downs in progress
 
@@ -156,6 +157,7 @@ func (p *Process) execute(ctx context.Context, from cluster.NodeID, q request) (
 		}
 	case plan:
 		p.restartDue.Store(true)
+		p.planFailed.Store(false)
 		err = p.checkRestart(ctx)
 	case restart:
 		err = p.restart(ctx, from, q.Process)
@@ -169,6 +171,7 @@ func (p *Process) execute(ctx context.Context, from cluster.NodeID, q request) (
 		err = cluster.ENOTSUP.Errorf("its release does not know the action %q", q.Action)
 	}
 	reply.RestartDue, reply.Stopping = p.restartDue.Load(), p.stopping.Load() || p.coordinating.Load() > 0
+	reply.PlanFailed = p.planFailed.Load()
 	return reply, err
 }
 
@@ -287,7 +290,9 @@ func (p *Process) List(ctx context.Context) ([]api.Process, error) {
 // PlanRestart makes the restart of every member due. It fails if one would not start again.
 func (p *Process) PlanRestart(ctx context.Context) error {
 	_, faults, err := p.askMembers(ctx, plan)
-	return errors.Join(append(faults, err)...)
+	err = errors.Join(append(faults, err)...)
+	p.planFailed.Store(err != nil)
+	return err
 }
 
 // RestartNode makes a node restart. It returns before the node has stopped.

@@ -80,11 +80,12 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	if err := featureRemoteQueries.Check(m.cfg.Catalog.Level()); err != nil {
 		return r, err
 	}
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
 	r, err := peer.CallJSON[R](ctx, m.cfg.Peer, peer.Target{Addr: node.Addr, Service: peer.ServiceMonitor, Head: []byte(f.name)}, q)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer within %v", f.timeout)
+		err = fmt.Errorf("no answer within %v", time.Since(began).Round(time.Second)) // another deadline may be earlier
 	}
 	return r, err
 }

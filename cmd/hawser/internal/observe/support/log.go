@@ -28,7 +28,8 @@ var shownFields = slices.Sorted(strings.FieldsSeq(`
 	raft reached records remote removed repaired reported_by restored restored_clients segment sender sent_bytes serial sessions
 	set settings shard since skipped slowest_disk socket soft_bytes soft_files source status store subject suppressed term tls to
 	token took total tried type uid until url version volume waited was what within writer xprtsec
-	candidate error follower last-index leader-address leader-id next server-id size`))
+	candidate error follower last-index last-leader-addr last-leader-id leader-address leader-id needed next server-addr server-id
+	servers size tally votesNeeded`))
 
 // A record is a line of a log, or an event.
 type record []eventlog.Field

@@ -1,15 +1,13 @@
 #!/bin/bash
-# packages.sh OUT: builds this tree's package with two versions, into OUT/current and OUT/next. In the
-# full tier, it also builds that of the last release into OUT/released.
+# packages.sh OUT: builds this tree's package with two versions, into OUT/current and OUT/next,
+# and that of the last release into OUT/released.
 set -euo pipefail
 
 release=b18c3c956276db0a39ae9a294e9d2123505f1792 # 0.4
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"
-if [ "${HAWSER_TIER:-}" = full ]; then
-	source=$(mktemp -d)
-	trap 'rm -rf "$source"' EXIT
-	git archive $release | tar -x -C "$source"
-	(cd "$source" && PACKAGE_VERSION=1.0.0 tools/dist/build.sh "$out/released" "$arch")
-fi
+source=$(mktemp -d)
+trap 'rm -rf "$source"' EXIT
+git archive $release | tar -x -C "$source"
+(cd "$source" && PACKAGE_VERSION=1.0.0 tools/dist/build.sh "$out/released" "$arch")

@@ -12,12 +12,10 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// TestSystemd runs the scenarios. Only the full tier builds the last release.
+// TestSystemd runs the scenarios.
 func TestSystemd(t *testing.T) {
 	t.Run("life", testLife)
-	if testtier.Full() {
-		t.Run("release", testUpgradeFromRelease)
-	}
+	t.Run("release", testUpgradeFromRelease)
 }
 
 // testLife installs a cluster as the README says, and takes it through routine work and faults. One

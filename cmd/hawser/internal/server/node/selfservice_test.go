@@ -146,7 +146,7 @@ func TestSelfService(t *testing.T) {
 	run("nobody", client.Options{}, testNobody)
 	run("logged", client.Options{}, testControlInAccessLog)
 	run("junction", client.Options{}, testSelfServiceInJunction)
-	if testtier.Full() {
+	if !testtier.Gate() {
 		run("large", client.Options{}, testStatusOfLargeTree)
 	}
 }

@@ -74,17 +74,23 @@ type queuedClose struct {
 // administrator: a small file with a name, in a cluster whose volumes are in one pool.
 func (s *System) MayCloseLater(f File) bool {
 	m, err := s.mount(f)
-	if err != nil || s.hasAbsentVolume() {
-		return false
-	}
-	a, ok := m.replica.peek(f)
-	return !ok || a.Nlink > 0 && a.Size <= maxLateClose
+	return err == nil && !s.hasAbsentVolume() && m.isSmallAndNamed(f)
 }
 
-// CloseLater implements LateCloseFS.
+// CloseLater implements LateCloseFS. It declines a small file in a cluster with several pools. That close would
+// wait for the previous batch and then for its own, which is a large part of the time that such a file takes.
 func (s *System) CloseLater(f File, other StateID) bool {
 	m, err := s.mount(f)
-	return err == nil && m.closes.add(volume.StateRef{Ino: f.Ino, Other: other})
+	if err != nil || s.hasAbsentVolume() && m.isSmallAndNamed(f) {
+		return false
+	}
+	return m.closes.add(volume.StateRef{Ino: f.Ino, Other: other})
+}
+
+// isSmallAndNamed also holds for a new file that this replica does not have yet.
+func (m *mount) isSmallAndNamed(f File) bool {
+	a, ok := m.replica.peek(f)
+	return !ok || a.Nlink > 0 && a.Size <= maxLateClose
 }
 
 func (s *System) hasAbsentVolume() bool {

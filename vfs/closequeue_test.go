@@ -98,6 +98,21 @@ func TestNoLateCloseWithSeveralPools(t *testing.T) {
 	}
 }
 
+// TestCloseQueueWithSeveralPools closes files while another pool has a volume. Only a large one may wait for a batch.
+func TestCloseQueueWithSeveralPools(t *testing.T) {
+	for size, want := range map[uint64]bool{1 << 20: false, 1<<20 + 1: true} {
+		e := newEnv(t, strict, nil)
+		f := e.create("f")
+		e.Refer(vfs.Absent{Volume: vfs.Volume{ID: f.Volume + 1, Name: "away"}})
+		if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize, Size: size}, true); err != nil {
+			t.Fatal(err)
+		}
+		if queued := e.CloseLater(f, writeOpen.Other); queued != want {
+			t.Errorf("with %d bytes, got %v", size, queued)
+		}
+	}
+}
+
 // TestNoLateCloseOfLargeFile checks that a close waits once its file has more than 1 MiB.
 func TestNoLateCloseOfLargeFile(t *testing.T) {
 	e := newEnv(t, strict, nil)

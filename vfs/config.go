@@ -108,9 +108,9 @@ type Config struct {
 	MetadataLoads MetadataLoads
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
 	Locator Locator
-	// Homes shares the caches of the pool for remote and erasure-coded data. nil: nothing is shared.
+	// Homes shares the caches of the pool for remote data, and with DiskCache for erasure-coded data. nil: nothing is shared.
 	Homes *home.Pool
-	// OnHardDisks, if not nil, reports whether Homes also applies to the copies on a replica set for a disk class.
+	// OnHardDisks, if not nil, reports whether Homes also applies to the data on a replica set for a disk class.
 	OnHardDisks func(members []cluster.StoreID, class cluster.DiskClass) bool
 	// AllHardDisks, if not nil, reports whether all of some stores are hard disks, from which streams load whole blobs.
 	AllHardDisks func([]cluster.StoreID) bool

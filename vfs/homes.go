@@ -28,8 +28,11 @@ func (l *blobLoader) expensive(s *segment) bool {
 		return false
 	case s.object != nil:
 		return !s.object.Corrupt // its reads must fail, even if a home has cached it
+	case !s.code.IsZero() && l.cfg.DiskCache != nil:
+		// With memory alone, most reads miss and would cross the network twice. A hit is no nearer than a shard on an SSD.
+		return true
 	}
-	return !s.code.IsZero() || l.cfg.OnHardDisks != nil && l.cfg.OnHardDisks(s.members, s.disk)
+	return l.cfg.OnHardDisks != nil && l.cfg.OnHardDisks(s.members, s.disk)
 }
 
 // stripedByShard reports whether pNFS reads a located segment at the nodes of its shards, and not at its home.

@@ -231,16 +231,30 @@ func TestHomeWithoutDiskCache(t *testing.T) {
 
 // TestStoredDataAndHomes reads a file through two nodes, before and after it is overwritten. Both must see the
 // current bytes. Coded data and hard disks must be read once for both, and SSDs without a call between the nodes.
+// Without disk caches, coded data on SSDs counts as other data on SSDs does.
 func TestStoredDataAndHomes(t *testing.T) {
-	for kind, wantReads := range map[string]int{"coded": 4, "hdd": 4, "ssd": 8} {
+	for kind, tc := range map[string]struct{ coded, hdd, memoryOnly, shared bool }{
+		"coded":                  {coded: true, shared: true},
+		"coded hdd, memory only": {coded: true, hdd: true, memoryOnly: true, shared: true},
+		"coded ssd, memory only": {coded: true, memoryOnly: true},
+		"hdd":                    {hdd: true, shared: true},
+		"ssd":                    {},
+	} {
+		wantReads := 8
+		if tc.shared {
+			wantReads = 4
+		}
 		bubble.Run(t, kind, func(t *testing.T) {
 			class := strict
-			if kind == "coded" {
+			if tc.coded {
 				class = relaxed
 				class.Code = code21
 			}
 			p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
-				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return kind == "hdd" }
+				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return tc.hdd }
+				if tc.memoryOnly {
+					c.DiskCache = nil
+				}
 			})
 			a := p.nodes[0]
 			a.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}, Copies: 1, Code: code21}})
@@ -258,7 +272,7 @@ func TestStoredDataAndHomes(t *testing.T) {
 						t.Errorf("node %s does not read version %d", n.name, version)
 					}
 				}
-				if reads := a.blobs.gets + a.blobs.coded; reads != wantReads || kind == "ssd" && p.calls.Load() > 0 {
+				if reads := a.blobs.gets + a.blobs.coded; reads != wantReads || !tc.shared && p.calls.Load() > 0 {
 					t.Errorf("got %d reads of the stores and %d calls, want %d reads", reads, p.calls.Load(), wantReads)
 				}
 			}
@@ -468,7 +482,7 @@ func TestStripingFindsHomes(t *testing.T) {
 	})
 }
 
-// TestStripedShardsAndHomes reads coded data at a data server that is not its home. That server
+// TestStripedShardsAndHomes reads coded data on hard disks at a data server that is not its home. That server
 // must read the shards itself if it has no disk cache, and otherwise ask the home.
 func TestStripedShardsAndHomes(t *testing.T) {
 	for _, hasDisk := range []bool{false, true} {
@@ -476,6 +490,7 @@ func TestStripedShardsAndHomes(t *testing.T) {
 			class := relaxed
 			class.Code = code21
 			p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
+				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
 				if !hasDisk {
 					c.DiskCache = nil
 				}

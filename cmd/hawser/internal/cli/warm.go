@@ -20,7 +20,8 @@ func datasetWarm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
 		Long: "Load the files under PATH into each node's disk cache, or into memory if the node has no cache.disk.\n" +
-			"Data from buckets, hard disks and erasure codes is spread over the nodes, but each node in --node loads all of it.\n" +
+			"Data from buckets or with disk=hdd is spread over the nodes, but each node in --node loads all of it.\n" +
+			"With cache.disk, the same holds for erasure-coded data and for all data on hard disks.\n" +
 			"PATH starts with the volume name, and may lead into .snapshot/NAME.\nRepeat the command to resume it or to add files that have changed.\n\n" +
 			"Pinned data may fill 80% of a cache. Pins survive a restart only in the disk cache.",
 	}

@@ -21,7 +21,8 @@ import (
 // whose turns belong to loads that ask no home. The two kinds of queues share neither memory nor
 // connections. A home does not wait for a frame that it is itself getting from another node either.
 
-// expensive reports whether a located segment's blob is read through its home.
+// expensive reports whether a located segment's blob is read through its home. Coded data on SSDs needs a disk cache for
+// that. With memory alone, most reads would miss and cross the network twice, and a hit is no nearer than the shard.
 func (l *blobLoader) expensive(s *segment) bool {
 	switch {
 	case l.cfg.Homes == nil || s.blob == 0:
@@ -29,7 +30,6 @@ func (l *blobLoader) expensive(s *segment) bool {
 	case s.object != nil:
 		return !s.object.Corrupt // its reads must fail, even if a home has cached it
 	case !s.code.IsZero() && l.cfg.DiskCache != nil:
-		// With memory alone, most reads miss and would cross the network twice. A hit is no nearer than a shard on an SSD.
 		return true
 	}
 	return l.cfg.OnHardDisks != nil && l.cfg.OnHardDisks(s.members, s.disk)

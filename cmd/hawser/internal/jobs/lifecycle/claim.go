@@ -22,6 +22,9 @@ type claim struct {
 	Rule    cluster.Time    `json:"rule,string"` // when the rule's record was created
 	Entry   cluster.Ino     `json:"entry,string"`
 	Objects []claimedObject `json:"objects"`
+	// Recovered means that the copy began before a recovery. The objects' History does not show
+	// that any more once a later attempt has rewritten the claim.
+	Recovered bool `json:"recovered,omitempty"`
 }
 
 type claimedObject struct {
@@ -32,16 +35,17 @@ type claimedObject struct {
 
 func (p *pass) claimKey(name string) string { return p.CopyPrefix + claimDir + name + ".json" }
 
-// precedesRecovery reports whether a claim was written before the volume's last recovery. Its objects are never
+// precedesRecovery reports whether a claim's copy began before the volume's last recovery. Its objects are never
 // freed, because they may be the only copy of changes that the recovery has lost.
 func (p *pass) precedesRecovery(x *claim) bool {
 	history := historyMark(p.view)
-	return slices.ContainsFunc(x.Objects, func(o claimedObject) bool { return o.History != history })
+	return x.Recovered || slices.ContainsFunc(x.Objects, func(o claimedObject) bool { return o.History != history })
 }
 
 // putClaim claims the objects of m that are the rule's to write, unless stored says the same.
 func (c *copier) putClaim(ctx context.Context, m *manifest, stored *claim) (*claim, error) {
 	next := &claim{Rule: c.run.Job().Created, Entry: c.unit.ref.Ino}
+	next.Recovered = stored != nil && c.precedesRecovery(stored)
 	for _, o := range m.Objects {
 		if o.File != 0 {
 			next.Objects = append(next.Objects, claimedObject{o, o.published})

@@ -140,6 +140,30 @@ func TestRecoveryResumesUnfinishedCopy(t *testing.T) {
 	f.expectBucket("a/bad=0 a/f=1")
 }
 
+// TestResumedCopyStaysAfterRecovery resumes an unfinished copy after a recovery, which rewrites its claim. Those attempts
+// fail too, and the entry is removed or replaced. The rule must still keep the objects from before the recovery.
+func TestResumedCopyStaysAfterRecovery(t *testing.T) {
+	for name, x := range map[string]struct {
+		files []string
+		want  string
+	}{
+		"removed":  {nil, ".hawser-partial/a.json a/f=1"},
+		"replaced": {[]string{"a/g=2"}, ".hawser-partial/a.json a/f=1 a~/g=2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=0", "a/f=1")
+			f.failCopy()
+			f.recover(1 << 20)
+			f.failCopy()
+			f.failCopy()
+			f.replaceEntry(x.files...)
+			f.writeAndCopy()
+			f.expectBucket(x.want)
+			f.expectLogged("keeps an unfinished copy from before a recovery", 1)
+		})
+	}
+}
+
 // TestArchivedManifestOfRecoveredVolume archives one copy from before a recovery and one from after it.
 // The rule must recognize both, and delete their entries without copying them again.
 func TestArchivedManifestOfRecoveredVolume(t *testing.T) {

@@ -255,10 +255,16 @@ func goroot(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
+// packageFiles is a format for `go list` that prints the files from which a package is built, each after its import path.
+const packageFiles = `{{range .GoFiles}}{{$.ImportPath}}/{{println .}}{{end}}` +
+	`{{range .SFiles}}{{$.ImportPath}}/{{println .}}{{end}}` +
+	`{{range .EmbedFiles}}{{$.ImportPath}}/{{println .}}{{end}}`
+
 // testGoBuild builds a program of this repository with the source, the build cache and the
 // output on the mount. The guest's single processor would need a quarter of an hour for hawser
 // and all its dependencies. The cache is therefore seeded with the third-party packages, and
-// only the project's own are compiled and linked on the mount.
+// only the project's own are compiled and linked on the mount. Only the program's own source
+// and its dependencies are copied there.
 func testGoBuild(t *testing.T, a, b *client, program string) {
 	repo, err := filepath.Abs("../..")
 	if err != nil {
@@ -267,12 +273,14 @@ func testGoBuild(t *testing.T, a, b *client, program string) {
 	source, cache := filepath.Join(a.c.dir, "source"), filepath.Join(a.c.dir, "cache")
 	prepare := exec.Command("sh", "-eu", "-c", `
 		mkdir -p "$SOURCE"
-		git -c safe.directory='*' ls-files -z | tar --null -T - -cf - | tar -C "$SOURCE" -xf -
-		go mod vendor -o "$SOURCE/vendor"
+		files=$(go list -deps -f "$FORMAT" "./$PROGRAM" | sed -n "s|^$(go list -m)/||p")
+		cp --parents go.mod go.sum $files "$SOURCE"
 		cd "$SOURCE"
+		go mod vendor
 		go build $(go list -deps "./$PROGRAM" | grep -v ^github.com/hawserfs/)`)
 	prepare.Dir = repo
-	prepare.Env = append(os.Environ(), "SOURCE="+source, "PROGRAM="+program, "GOCACHE="+cache, "GOFLAGS=-trimpath", "CGO_ENABLED=0")
+	prepare.Env = append(os.Environ(), "SOURCE="+source, "PROGRAM="+program, "FORMAT="+packageFiles,
+		"GOCACHE="+cache, "GOFLAGS=-trimpath", "CGO_ENABLED=0")
 	if out, err := prepare.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

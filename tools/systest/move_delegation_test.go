@@ -16,14 +16,16 @@ const delegated = counts + `
 `
 
 // delegationHolder keeps dirty data and a lock under a write delegation, and a lock under a read delegation.
-// It is idle until /tmp/write appears, and then adds to the data and syncs it.
-const delegationHolder = `trap 'test $? = 0 || touch /tmp/failed' EXIT; cd /mnt/nfs; python3 - $me <<-END
+// It is idle until /tmp/write appears, and then adds to the data and syncs it. Linux returns an unused delegation
+// within about a lease, so the script opens the file as soon as it has the read delegation.
+const delegationHolder = delegated + `trap 'test $? = 0 || touch /tmp/failed' EXIT; cd /mnt/nfs
+	delegated /mnt/nfs $me.read; exec 4<$me.read; python3 - $me <<-END
 	import fcntl, os, sys, time
 	def step(done, next):
 	    open(done, "w").close()
 	    while not os.path.exists(next): time.sleep(0.1)
 	me = sys.argv[1]
-	written, read = os.open(me + ".written", os.O_CREAT | os.O_RDWR), os.open(me + ".read", os.O_RDONLY)
+	written, read = os.open(me + ".written", os.O_CREAT | os.O_RDWR), 4
 	fcntl.flock(written, fcntl.LOCK_EX)
 	fcntl.flock(read, fcntl.LOCK_SH)
 	os.write(written, b"before ")
@@ -60,12 +62,12 @@ func TestVolumeMoveWithDelegation(t *testing.T) {
 	for i, vers := range []string{"4.2", "4.1"} {
 		clients[i].run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=%s %s:/v /mnt/nfs", vers, c.lab.HostAddr(i+1)))
 	}
-	each(delegated + "for f in sealed/f $me.read $me.changed; do delegated /mnt/nfs $f; done")
+	each(delegated + "for f in sealed/f $me.changed; do delegated /mnt/nfs $f; done")
 	for i, k := range clients {
 		results = append(results, k.start(5*testtier.Guard, fmt.Sprintf("me=client%d; ", i)+delegationHolder))
 	}
 	each(counts + `until test -e /tmp/held; do test ! -e /tmp/failed; sleep 0.1; done
-		test "$(count LOCK /mnt/nfs) $(count WRITE /mnt/nfs)" = '0 0'`)
+		sent="$(count LOCK /mnt/nfs) $(count WRITE /mnt/nfs)"; echo "LOCK and WRITE calls: $sent"; test "$sent" = '0 0'`)
 	clients[0].run(testtier.Guard, delegated+"delegated /tmp/main .snapshot/s/f")
 
 	c.must(1, "volume", "move", "v", "--pool", "b")

@@ -33,7 +33,8 @@ type bucket struct {
 	fault bucketFault
 	until time.Time
 
-	published sync.Map // the keys that notePublished has found
+	published   sync.Map // the keys that notePublished has found
+	firstClaims sync.Map // by key, the first contents of each claim that has been rewritten
 }
 
 // A bucketFault makes a share of the requests of one kind, or of all kinds, fail.
@@ -96,6 +97,18 @@ func (b *bucket) notePublished(key string) {
 	}
 }
 
+// noteClaim precedes the upload of a key. Only the first version of a claim shows when its copy began.
+func (b *bucket) noteClaim(key string) {
+	if !strings.Contains(key, ".hawser-partial/") {
+		return
+	}
+	if data, exists := b.Get(key); exists {
+		b.firstClaims.LoadOrStore(key, data)
+	} else {
+		b.firstClaims.Delete(key)
+	}
+}
+
 // connector returns one process's access to the bucket, which ends when crashed is set.
 func (b *bucket) connector(crashed *atomic.Bool) remotes.Connector {
 	return func(r registry.Remote, observe func(objstore.Op, int64, error)) (remotes.Client, error) {
@@ -137,6 +150,7 @@ func (c *bucketClient) Read(ctx context.Context, key, etag string, off int64, p 
 
 func (c *bucketClient) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (info objstore.Info, err error) {
 	err = c.send(ctx, objstore.OpPut, func() (err error) {
+		c.bucket.noteClaim(key)
 		info, err = c.Fake.Put(ctx, key, src, size)
 		return err
 	})

@@ -120,7 +120,7 @@ func (w *world) copyNames(area string) (names []string) {
 	return names
 }
 
-// unfinishedAtRecovery returns the keys of the claims that were written before the main volume's last recovery,
+// unfinishedAtRecovery returns the keys of the claims that were first written before the main volume's last recovery,
 // and of their objects. A rule must keep those.
 func (w *world) unfinishedAtRecovery() map[string]bool {
 	const leastSkippedWriters = 1 << 19 // a recovery skips more ids, and no test uses as many
@@ -131,20 +131,30 @@ func (w *world) unfinishedAtRecovery() map[string]bool {
 		if !isClaim || !exists {
 			continue
 		}
-		var claim struct {
+		firstData := data
+		if noted, rewritten := w.bucket.firstClaims.Load(key); rewritten {
+			firstData = noted.([]byte)
+		}
+		var first, claim struct {
 			Objects []struct {
 				Key     string
 				History cluster.WriterID
 			}
 		}
 		replica, err := w.leader(mainVolume).node.Member().Volume(mainVolume)
-		if err := errors.Join(err, json.Unmarshal(data, &claim)); err != nil {
+		if err := errors.Join(err, json.Unmarshal(firstData, &first), json.Unmarshal(data, &claim)); err != nil {
 			w.t.Fatal(err)
 		}
-		for _, o := range claim.Objects {
+		for _, o := range first.Objects {
 			if fsm.NextWriter(replica.View().Reader) > o.History+leastSkippedWriters {
-				keys[key], keys[prefix+o.Key] = true, true
+				keys[key] = true
 			}
+		}
+		if !keys[key] {
+			continue
+		}
+		for _, o := range claim.Objects {
+			keys[prefix+o.Key] = true
 		}
 	}
 	return keys

@@ -81,6 +81,8 @@ func TestNoVoteAfterLostEntries(t *testing.T) {
 			t.Fatal("it votes without the lost entry")
 		}
 		c.settle()
+		// settle waits only for commands. Without the new leader's other entries, the member would lose the election.
+		soon(t, "its log stays shorter", func() bool { return damaged.group.Stats().LastLog == leader.group.Stats().LastLog })
 		c.close()
 		c.start(damaged)
 		c.start(behind)

@@ -174,5 +174,22 @@ func (g *Group) caughtUp(loss *disklog.Loss) bool {
 		return false
 	}
 	index, err := g.ReadIndex(g.ctx)
-	return err == nil && g.WaitApplied(g.ctx, index) == nil
+	return err == nil && g.WaitApplied(g.ctx, index) == nil && g.awaitLeadersLog()
+}
+
+// awaitLeadersLog waits until every entry that the leader has now is committed on this member. It
+// returns false if the term ends first. A read index omits the entries with which a term begins.
+// Without those, the member could elect a candidate that lacks the commands which they committed.
+func (g *Group) awaitLeadersLog() bool {
+	term := g.raft.CurrentTerm()
+	last, err := g.askLeader([]byte{wholeLog})
+	if err != nil {
+		return false
+	}
+	for attempt := 0; g.raft.AppliedIndex() < last; attempt++ {
+		if g.raft.CurrentTerm() != term || g.pause(g.ctx, g.lead.Load(), attempt) != nil {
+			return false
+		}
+	}
+	return true
 }

@@ -9,10 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func noError(t testing.TB, err error) {
@@ -81,13 +84,48 @@ func TestNoVoteAfterLostEntries(t *testing.T) {
 			t.Fatal("it votes without the lost entry")
 		}
 		c.settle()
-		// settle waits only for commands. Without the new leader's other entries, the member would lose the election.
-		soon(t, "its log stays shorter", func() bool { return damaged.group.Stats().LastLog == leader.group.Stats().LastLog })
 		c.close()
 		c.start(damaged)
 		c.start(behind)
 		c.elect(damaged)
 	})
+}
+
+// TestNoVoteWithCommandsAlone checks that a member which has regained every command still abstains
+// while it lacks the leader's first entry or its barrier. With a log that ends in an earlier term,
+// it could elect a candidate that lacks the commands which those entries committed.
+func TestNoVoteWithCommandsAlone(t *testing.T) {
+	for _, lost := range []int{1, 2} {
+		t.Run(fmt.Sprintf("%d entries", lost), func(t *testing.T) {
+			disks := lossyDisks{}
+			c, _ := patient(t, disks.use)
+			damaged, leader := c.followers()[0], c.followers()[1]
+			disk := disks[damaged.id]
+			noError(t, damaged.group.Snapshot())
+			c.elect(leader)
+			last := leader.group.Stats().LastLog
+			soon(t, "the barrier does not arrive", func() bool { return disk.last() == last })
+			dir := logDir(damaged.group.cfg.Dir)
+			c.kill(damaged)
+			disk.logs = disk.logs[:len(disk.logs)-lost]
+			noError(t, os.MkdirAll(dir, 0o700))
+			noError(t, disklog.RecordLoss(dir, disklog.Loss{Reason: "the end of its log is unknown"}))
+
+			disk.set(false, true)
+			c.start(damaged)
+			index, err := damaged.group.ReadIndex(c.ctx())
+			noError(t, err)
+			noError(t, damaged.group.WaitApplied(c.ctx(), index))
+			if testtier.Within(200*time.Millisecond, damaged.mayVote) {
+				t.Fatalf("it votes with %d of %d entries", disk.last(), last)
+			}
+			disk.set(false, false)
+			soon(t, "it never catches up", damaged.mayVote)
+			if disk.last() != last {
+				t.Fatalf("it has caught up with %d of %d entries", disk.last(), last)
+			}
+		})
+	}
 }
 
 func (n *testNode) header() raft.RPCHeader {

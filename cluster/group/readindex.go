@@ -74,6 +74,10 @@ func (g *Group) readAsLeader() (uint64, error) {
 // read lease instead of a quorum.
 const allowLease = 1
 
+// wholeLog, as the header of a request for a read index, asks for the last index of the leader's
+// log instead. Earlier releases ignore it.
+const wholeLog = 2
+
 // askLeader runs one round on a follower, by asking the leader for a read index.
 func (g *Group) askLeader(head []byte) (index uint64, err error) {
 	if g.ctx.Err() != nil {
@@ -121,6 +125,9 @@ func (g *Group) serveReadIndex(ctx context.Context, req *peer.Request) (peer.Rep
 			err = cluster.EAGAIN
 		}
 		return peer.Reply{}, err
+	}
+	if len(req.Head) == 1 && req.Head[0] == wholeLog {
+		index = g.raft.LastIndex()
 	}
 	g.trans.notifyCommit(raft.ServerID(req.From)) // the follower is about to wait for this index
 	return peer.Reply{Head: binary.BigEndian.AppendUint64(nil, index)}, nil

@@ -182,6 +182,9 @@ func (g *Group) caughtUp(loss *disklog.Loss) bool {
 // Without those, the member could elect a candidate that lacks the commands which they committed.
 func (g *Group) awaitLeadersLog() bool {
 	term := g.raft.CurrentTerm()
+	if g.serves(term) {
+		return true
+	}
 	last, err := g.askLeader([]byte{wholeLog})
 	if err != nil {
 		return false
@@ -191,5 +194,12 @@ func (g *Group) awaitLeadersLog() bool {
 			return false
 		}
 	}
-	return true
+	return g.logEndsInCurrentTerm() // a leader of an earlier release has replied with a read index
+}
+
+// logEndsInCurrentTerm reports whether the last entry, which Raft compares with a candidate's,
+// belongs to the current term.
+func (g *Group) logEndsInCurrentTerm() bool {
+	s := g.raft.Stats()
+	return s["last_log_term"] == s["term"] || s["last_snapshot_term"] == s["term"]
 }

@@ -2,6 +2,7 @@ package group
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -95,19 +97,31 @@ func TestNoVoteAfterLostEntries(t *testing.T) {
 // while it lacks the leader's first entry or its barrier. With a log that ends in an earlier term,
 // it could elect a candidate that lacks the commands which those entries committed.
 func TestNoVoteWithCommandsAlone(t *testing.T) {
-	for _, lost := range []int{1, 2} {
-		t.Run(fmt.Sprintf("%d entries", lost), func(t *testing.T) {
+	for name, x := range map[string]struct {
+		lost      int
+		oldLeader bool
+	}{
+		"the barrier":                    {lost: 1},
+		"the whole term":                 {lost: 2},
+		"a leader of an earlier release": {lost: 2, oldLeader: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			disks := lossyDisks{}
 			c, _ := patient(t, disks.use)
 			damaged, leader := c.followers()[0], c.followers()[1]
 			disk := disks[damaged.id]
 			noError(t, damaged.group.Snapshot())
 			c.elect(leader)
+			if g := leader.group; x.oldLeader {
+				leader.peer.HandleGroup(peer.ServiceReadIndex, g.cfg.Channel, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+					return g.serveReadIndex(ctx, &peer.Request{From: req.From})
+				})
+			}
 			last := leader.group.Stats().LastLog
 			soon(t, "the barrier does not arrive", func() bool { return disk.last() == last })
 			dir := logDir(damaged.group.cfg.Dir)
 			c.kill(damaged)
-			disk.logs = disk.logs[:len(disk.logs)-lost]
+			disk.logs = disk.logs[:len(disk.logs)-x.lost]
 			noError(t, os.MkdirAll(dir, 0o700))
 			noError(t, disklog.RecordLoss(dir, disklog.Loss{Reason: "the end of its log is unknown"}))
 
@@ -126,6 +140,17 @@ func TestNoVoteWithCommandsAlone(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestLeaderVotesAfterLateNotice checks that a leader does not abstain for its whole term when its
+// predecessor's notice of a loss arrives after the election.
+func TestLeaderVotesAfterLateNotice(t *testing.T) {
+	c, deposed := patient(t)
+	s := deposed.group.Stats()
+	leader := c.elect(c.followers()[0])
+	notice := &raft.AppendEntriesRequest{RPCHeader: deposed.header(), Term: s.Term, Leader: encodeWentBack(s.LastLog)}
+	noError(t, leader.group.trans.receiveLengths(notice))
+	soon(t, "the leader still abstains", leader.mayVote)
 }
 
 func (n *testNode) header() raft.RPCHeader {

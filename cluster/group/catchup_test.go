@@ -148,7 +148,7 @@ func TestLeaderVotesAfterLateNotice(t *testing.T) {
 	c, deposed := patient(t)
 	s := deposed.group.Stats()
 	leader := c.elect(c.followers()[0])
-	notice := &raft.AppendEntriesRequest{RPCHeader: deposed.header(), Term: s.Term, Leader: encodeWentBack(s.LastLog)}
+	notice := &raft.AppendEntriesRequest{RPCHeader: deposed.header(), Term: s.Term, Leader: encodeWentBack(s.LastLog)} //lint:ignore SA1019 as in sendAppend
 	noError(t, leader.group.trans.receiveLengths(notice))
 	soon(t, "the leader still abstains", leader.mayVote)
 }

@@ -75,6 +75,8 @@ func TestQueueOfHungDiskDrains(t *testing.T) {
 // TestWritesTakeTurns floods a disk that needs a second for each write with small blobs. Only the
 // depth of the disk's class may be written at a time, and another user must not wait behind the flood.
 func TestWritesTakeTurns(t *testing.T) {
+	// The flood fits in one segment, so that no write waits for the log to roll over after its turn has come.
+	large := func(o *Options) { o.SegmentSize = 4 << 20 }
 	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
 		const depth = 32
 		d.SetDiskClass(cluster.HDD)
@@ -105,5 +107,5 @@ func TestWritesTakeTurns(t *testing.T) {
 		if got := int(started.Load()); got > 3*depth {
 			t.Errorf("another user's put ended after %d writes", got)
 		}
-	})
+	}, large)
 }

@@ -30,12 +30,13 @@ type watchedDisk struct {
 	hook atomic.Pointer[func(errorfs.Op) error]
 }
 
-func onWatchedDisk(t *testing.T, test func(*testing.T, *watchedDisk)) {
+func onWatchedDisk(t *testing.T, test func(*testing.T, *watchedDisk), options ...func(*Options)) {
+	options = append(options, func(o *Options) { o.Timeout = testTimeout })
 	bubble.Test(t, func(t *testing.T) {
 		d := &watchedDisk{}
 		d.set(func(errorfs.Op) error { return nil })
 		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error { return (*d.hook.Load())(op) }))
-		d.Store = open(t, fs, func(o *Options) { o.Timeout = testTimeout })
+		d.Store = open(t, fs, options...)
 		defer mustClose(t, d.Store)
 		mustPut(t, d.Store, 1)
 		test(t, d)

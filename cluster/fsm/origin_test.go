@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // A replayWorld is a machine to which several front-ends send the same clients'

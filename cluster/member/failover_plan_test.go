@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/runner"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 

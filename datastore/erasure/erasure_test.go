@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // content returns n bytes that look random, the same for each seed.

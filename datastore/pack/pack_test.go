@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/pack"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/vfs/packing"
 )
 

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 var code42 = cluster.Code{K: 4, M: 2}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // A tree is files of a fake: a directory's entries, and a file's blobs.

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 func TestCodeFits(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // A directory maps names to keys. It stands for the state of a replica.

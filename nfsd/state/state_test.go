@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 func TestEncodings(t *testing.T) {

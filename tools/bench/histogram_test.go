@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // latencies generates latencies of all magnitudes.

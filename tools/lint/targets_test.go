@@ -151,3 +151,20 @@ func ownTags(expr constraint.Expr) (tags []string) {
 	})
 	return tags
 }
+
+// TestPropertyTestsHaveFixedSeeds checks that each package with property tests imports fixedseed.
+// Otherwise those tests would draw a new seed for each run.
+func TestPropertyTestsHaveFixedSeeds(t *testing.T) {
+	imported := map[string][]string{}
+	walk(t, func(dir, _ string, test bool, imports []string) {
+		if test {
+			imported[dir] = append(imported[dir], imports...)
+		}
+	})
+	const fixedSeed = module + "internal/testutil/fixedseed"
+	for dir, imports := range imported {
+		if slices.Contains(imports, "pgregory.net/rapid") && !slices.Contains(imports, fixedSeed) {
+			t.Errorf("%s has property tests: import _ %q in one of them", dir, fixedSeed)
+		}
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // TestModel compares a Map with a plain array.

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 // TestCheckTree runs random commands on a small tree, with and without a hash

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
 func TestWindow(t *testing.T) {

@@ -86,12 +86,15 @@ func (w *Watch) Tell() bool {
 
 // Flush makes the memtables of db, the store that uses w, durable. If that fails, it returns the
 // error while Pebble keeps retrying.
-func (w *Watch) Flush(db *pebble.DB) error {
+func (w *Watch) Flush(db *pebble.DB) error { return w.FlushWith(db.AsyncFlush) }
+
+// FlushWith is Flush for a caller that has only the store's method AsyncFlush.
+func (w *Watch) FlushWith(asyncFlush func() (<-chan struct{}, error)) error {
 	select {
 	case <-w.failed: // discard an earlier error
 	default:
 	}
-	done, err := db.AsyncFlush()
+	done, err := asyncFlush()
 	if err != nil {
 		return err
 	}

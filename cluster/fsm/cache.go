@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/crlib/fifo"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // recordShare divides a Cache: 1/recordShare holds records, as much holds ranges, and the
@@ -32,7 +31,7 @@ type Cache struct {
 	mu     sync.Mutex
 	size   int64
 	users  int
-	blocks *pebble.Cache
+	blocks blockCache
 }
 
 // NewCache returns a cache of the given size; 0 means 64 MiB.
@@ -87,11 +86,11 @@ func (c *Cache) AwaitLoads(ctx context.Context) {
 	}
 }
 
-func (c *Cache) acquire() *pebble.Cache {
+func (c *Cache) acquire() blockCache {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.users++; c.users == 1 {
-		c.blocks = pebble.NewCache(blockBytes(c.size))
+		c.blocks = newBlockCache(blockBytes(c.size))
 	}
 	return c.blocks
 }

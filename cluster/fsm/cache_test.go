@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -44,11 +43,11 @@ func TestResizeCache(t *testing.T) {
 	db, value := m.current.Load().db, make([]byte, 1000)
 	key := func(i int) []byte { return fmt.Appendf(nil, "Z%05d", i) }
 	const records = 6000
-	batch := db.NewBatch()
+	batch := db.newBatch(0)
 	for i := range records {
-		_ = batch.Set(key(i), value, nil) // never fails
+		_ = batch.set(key(i), value) // never fails
 	}
-	if err := errors.Join(batch.Commit(pebble.NoSync), db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)); err != nil {
+	if err := errors.Join(batch.commit(), db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)); err != nil {
 		t.Fatal(err)
 	}
 	for _, size := range []int64{small, large, small} {

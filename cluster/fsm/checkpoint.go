@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -26,8 +25,8 @@ func (m *Machine) Flush() (index, term uint64, err error) {
 	if a, t := readApplied(s.db); a < index {
 		index, term = a, t // a concurrent Restore installed an earlier state
 	}
-	if err := s.flushing.Flush(s.db); err != nil {
-		return 0, 0, fmt.Errorf("fsm: flush %s: %w", s.path, err)
+	if err := s.flush(); err != nil {
+		return 0, 0, err
 	}
 	return index, term, nil
 }
@@ -39,10 +38,10 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 		return cluster.Checkpoint{}, errClosed
 	}
 	defer s.release()
-	if err := s.flushing.Flush(s.db); err != nil {
-		return cluster.Checkpoint{}, fmt.Errorf("fsm: flush %s: %w", s.path, err)
+	if err := s.flush(); err != nil {
+		return cluster.Checkpoint{}, err
 	}
-	if err := s.db.Checkpoint(dir); err != nil {
+	if err := s.db.checkpoint(dir); err != nil {
 		return cluster.Checkpoint{}, fmt.Errorf("fsm: checkpoint into %s: %w", dir, err)
 	}
 	// The checkpoint may include later flushes, so read its index from the checkpoint itself.
@@ -53,20 +52,11 @@ func (m *Machine) Checkpoint(dir string) (cluster.Checkpoint, error) {
 	return c, nil
 }
 
-// readOnlyOptions returns the options for reading a checkpoint.
-func (m *Machine) readOnlyOptions(fs vfs.FS) *pebble.Options {
-	return &pebble.Options{
-		FS: fs, ReadOnly: true, ErrorIfNotExists: true, DisableWAL: true,
-		Logger: pebbleLogger{m.log}, FormatMajorVersion: pebble.FormatTableFormatV6, MaxOpenFiles: 100,
-		EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}, // the read returns it
-	}
-}
-
 // describe reads a checkpoint's index, term and configuration without changing it.
 func (m *Machine) describe(fs vfs.FS, dir string) (c cluster.Checkpoint, err error) {
-	db, err := pebble.Open(dir, m.readOnlyOptions(fs))
+	db, err := m.openCheckpoint(fs, dir, func(error) {})
 	if err != nil {
-		return c, fmt.Errorf("fsm: open checkpoint %s: %w", dir, err)
+		return c, err
 	}
 	defer func() {
 		err = errors.Join(err, db.Close())

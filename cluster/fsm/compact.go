@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 )
 
 // Compact frees the disk space of deleted and replaced records now, which Pebble would do
@@ -19,22 +18,17 @@ func (m *Machine) Compact(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	if err := s.flushing.Flush(s.db); err != nil {
-		return fmt.Errorf("fsm: flush %s: %w", s.path, err)
+	if err := s.flush(); err != nil {
+		return err
 	}
-	levels, err := s.db.SSTables()
+	tables, err := s.db.lowestTables() // the lowest level has nearly all data
 	if err != nil {
 		return fmt.Errorf("fsm: list the tables of %s: %w", s.path, err)
 	}
-	for _, tables := range slices.Backward(levels) {
-		for _, table := range tables {
-			end := append(bytes.Clone(table.Largest.UserKey), 0)
-			if err := s.db.Compact(ctx, table.Smallest.UserKey, end, false); err != nil {
-				return fmt.Errorf("fsm: compact %s: %w", s.path, err)
-			}
-		}
-		if len(tables) > 0 {
-			break // the lowest level has nearly all data
+	for _, table := range tables {
+		end := append(bytes.Clone(table.last), 0)
+		if err := s.db.Compact(ctx, table.first, end, false); err != nil {
+			return fmt.Errorf("fsm: compact %s: %w", s.path, err)
 		}
 	}
 	return nil

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"slices"
 	"sort"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Pebble keeps a tombstone for a deleted key until a compaction removes it, and a scan
@@ -89,7 +87,7 @@ func (s *gapSet) fill(key []byte) {
 
 // A cursor iterates over the committed keys of a range, one segment between two gaps at a time.
 type cursor struct {
-	it     *pebble.Iterator
+	it     dbIterator
 	tx     *Tx
 	upper  []byte // of the whole range; nil if it has no bound
 	end    []byte // of the current segment
@@ -133,7 +131,7 @@ func (c *cursor) moved(valid bool) bool {
 	if !valid && c.it.Error() != nil {
 		panic(fatalError{c.it.Error()})
 	}
-	total := c.it.Stats().ForwardStepCount[pebble.InternalIterCall]
+	total := c.it.steps()
 	steps := total - c.steps
 	c.steps = total
 	c.tx.touched += uint64(max(steps, 1))

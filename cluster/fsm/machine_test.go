@@ -172,7 +172,7 @@ func TestOpenRefuses(t *testing.T) {
 		if err := m.Close(); err != nil {
 			t.Fatal(err)
 		}
-		db, err := m.openPebble(m.newState(1), nil, false)
+		db, err := pebble.Open(m.statePath(1), &pebble.Options{FS: fs, DisableWAL: true, ErrorIfNotExists: true, Logger: pebbleLogger{m.log}})
 		if err != nil {
 			t.Fatal(err)
 		}

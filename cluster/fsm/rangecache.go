@@ -8,8 +8,6 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
@@ -51,7 +49,7 @@ func withinRange(prefix, upper []byte) bool {
 // A small range is loaded at its first scan. Any later load waits until the scans since
 // the last change have cost as much as the previous load, which bounds the work wasted on
 // ranges that change often.
-func (c *recordCache) covering(db pebble.Reader, lower, upper []byte) packedRange {
+func (c *recordCache) covering(db dbView, lower, upper []byte) packedRange {
 	prefix := c.rangeOf(lower)
 	if prefix == nil || !withinRange(prefix, upper) {
 		return nil
@@ -117,7 +115,7 @@ func (c *recordCache) dropRange(prefix []byte) {
 
 // loadRange reads a range, or returns nil if it exceeds limit bytes. It also returns the
 // cost of the attempt, in scans.
-func loadRange(db pebble.Reader, prefix []byte, limit int) (packedRange, uint16) {
+func loadRange(db dbView, prefix []byte, limit int) (packedRange, uint16) {
 	s := rangeBuffers.Get().(*rangeBuffer)
 	defer rangeBuffers.Put(s)
 	s.data, s.offsets = s.data[:0], append(s.offsets[:0], 0, 0, 0, 0)

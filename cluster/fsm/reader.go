@@ -45,7 +45,7 @@ func (r *reader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 // must be closed.
 type Snapshot struct {
 	s    *state
-	snap pebble.Reader
+	snap dbView
 
 	// See scan.go.
 	flushed    <-chan struct{} // is closed once the tables have the snapshot's state; may be nil
@@ -59,7 +59,7 @@ func (m *Machine) Snapshot() *Snapshot {
 	if s == nil {
 		return nil
 	}
-	return &Snapshot{s: s, snap: s.db.NewSnapshot()}
+	return &Snapshot{s: s, snap: s.db.newSnapshot()}
 }
 
 // Index returns the index of the last command in the snapshot.
@@ -90,7 +90,7 @@ func (s *Snapshot) Close() error {
 }
 
 // dbReader reads a database that the caller keeps open.
-type dbReader struct{ db pebble.Reader }
+type dbReader struct{ db dbView }
 
 // Get implements Reader.
 func (r dbReader) Get(dst, key []byte) (value []byte, ok bool) { return dbGet(r.db, dst, key) }
@@ -100,7 +100,7 @@ func (r dbReader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 	dbAscend(r.db, lower, upper, fn)
 }
 
-func dbGet(db pebble.Reader, dst, key []byte) (value []byte, ok bool) {
+func dbGet(db dbView, dst, key []byte) (value []byte, ok bool) {
 	v, closer, err := db.Get(key)
 	if err != nil {
 		if errors.Is(err, pebble.ErrNotFound) {
@@ -116,11 +116,11 @@ func dbGet(db pebble.Reader, dst, key []byte) (value []byte, ok bool) {
 }
 
 // dbAscend returns the number of keys that it visited, including deleted and overwritten ones.
-func dbAscend(db pebble.Reader, lower, upper []byte, fn func(key, value []byte) bool) int {
+func dbAscend(db dbView, lower, upper []byte, fn func(key, value []byte) bool) int {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
 		return 0
 	}
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := db.newIter(lower, upper)
 	if err != nil {
 		panic(fatalError{err})
 	}
@@ -138,7 +138,7 @@ func dbAscend(db pebble.Reader, lower, upper []byte, fn func(key, value []byte) 
 			break
 		}
 	}
-	return it.Stats().ForwardStepCount[pebble.InternalIterCall]
+	return it.steps()
 }
 
 // StateHash digests all keys and values that r has. Replicas that applied the

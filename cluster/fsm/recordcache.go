@@ -3,8 +3,6 @@ package fsm
 import (
 	"bytes"
 	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // maxCachedValue is the size of the largest value that is cached under its own key.
@@ -66,7 +64,7 @@ func (c *recordCache) has(key []byte) bool {
 }
 
 // load reads a record from db like Reader.Get, and caches it.
-func (c *recordCache) load(db pebble.Reader, dst, key []byte) ([]byte, bool) {
+func (c *recordCache) load(db dbView, dst, key []byte) ([]byte, bool) {
 	version := c.version.Load()
 	out, found := dbGet(db, dst, key)
 	value := out[len(dst):]

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -105,18 +104,18 @@ func TestRecordCacheHits(t *testing.T) {
 
 // A slowReader calls after between reading the database and returning the result.
 type slowReader struct {
-	pebble.Reader
+	dbView
 	after func()
 }
 
 func (r slowReader) Get(key []byte) ([]byte, io.Closer, error) {
 	defer r.after()
-	return r.Reader.Get(key)
+	return r.dbView.Get(key)
 }
 
-func (r slowReader) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) {
+func (r slowReader) newIter(lower, upper []byte) (dbIterator, error) {
 	defer r.after()
-	return r.Reader.NewIter(o)
+	return r.dbView.newIter(lower, upper)
 }
 
 func TestRecordCacheSkipsReadsThatOverlapCommit(t *testing.T) {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Pebble puts each block that a scan reads into its cache, so a scan of a whole state would evict what
@@ -29,7 +27,7 @@ func (m *Machine) scanDir() string { return m.opts.Dir + "-scans" }
 // not wait for it. Only a Listener may call it, so that the flush ends at the snapshot's index.
 func (m *Machine) SnapshotForScan() *Snapshot {
 	s := m.Snapshot()
-	if s != nil && s.s.db.Metrics().Total().TablesSize > m.opts.Cache.Size()/scanShare {
+	if s != nil && s.s.db.tableBytes() > m.opts.Cache.Size()/scanShare {
 		s.flushed, _ = s.s.db.AsyncFlush() // it fails only for a read-only store
 	}
 	return s
@@ -51,7 +49,7 @@ func (s *Snapshot) BypassCache(ctx context.Context) (err error) {
 	defer recoverRead(&err)
 	index, m := s.Index(), s.s.m
 	dir := m.opts.FS.PathJoin(m.scanDir(), strconv.FormatUint(index, 10))
-	if err := s.s.db.Checkpoint(dir); err != nil {
+	if err := s.s.db.checkpoint(dir); err != nil {
 		return fmt.Errorf("fsm: checkpoint into %s: %w", dir, err)
 	}
 	db, err := s.s.openForScan(dir, index)
@@ -65,13 +63,10 @@ func (s *Snapshot) BypassCache(ctx context.Context) (err error) {
 
 // openForScan opens the checkpoint in dir, if it is at index. Its tables are those of the state, so
 // damage in them is reported as damage of the state.
-func (s *state) openForScan(dir string, index uint64) (_ *pebble.DB, err error) {
-	o := s.m.readOnlyOptions(s.rereading(s.m.opts.FS))
-	o.CacheSize = scanCacheBytes
-	o.EventListener.DataCorruption = func(i pebble.DataCorruptionInfo) { s.corrupt(i.Details) }
-	db, err := pebble.Open(dir, o)
+func (s *state) openForScan(dir string, index uint64) (_ dbView, err error) {
+	db, err := s.m.openCheckpoint(s.rereading(s.m.opts.FS), dir, s.corrupt)
 	if err != nil {
-		return nil, fmt.Errorf("fsm: open checkpoint %s: %w", dir, err)
+		return nil, err
 	}
 	defer func() {
 		if err != nil {

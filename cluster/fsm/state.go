@@ -8,14 +8,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -39,9 +37,9 @@ const (
 // the state during a read. Releasing the last reference closes it.
 type state struct {
 	m        *Machine
-	db       *pebble.DB
+	db       database
 	cache    *recordCache
-	flushing *background.Watch
+	flushing flushWatch
 	number   uint64
 	path     string
 	refs     atomic.Int64
@@ -181,7 +179,7 @@ func (m *Machine) newState(number uint64) *state {
 // openState opens a state directory, or creates it if fresh is set.
 func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 	s := m.newState(number)
-	var db *pebble.DB
+	var db database
 	cache := m.opts.Cache.acquire()
 	defer func() {
 		if err == nil {
@@ -193,16 +191,16 @@ func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 		m.opts.Cache.release()
 	}()
 	defer recoverRead(&err)
-	if db, err = m.openPebble(s, cache, fresh); err != nil {
+	if db, err = cache.open(s, fresh); err != nil {
 		if !fresh {
 			err = openError(err)
 		}
 		return nil, fmt.Errorf("fsm: open state %s: %w", s.path, err)
 	}
 	if fresh {
-		err = db.Set(keyFormat, binary.BigEndian.AppendUint32(nil, formatVersion), pebble.NoSync)
+		err = writeFormat(db)
 		if err == nil {
-			err = s.flushing.Flush(db)
+			err = s.flushing.FlushWith(db.AsyncFlush)
 		}
 		if err == nil {
 			err = markReady(m.opts.FS, s.path)
@@ -222,7 +220,16 @@ func (m *Machine) openState(number uint64, fresh bool) (_ *state, err error) {
 	return s, nil
 }
 
-func checkFormat(db pebble.Reader, path string) error {
+func writeFormat(db database) error {
+	b := db.newBatch(0)
+	err := b.set(keyFormat, binary.BigEndian.AppendUint32(nil, formatVersion))
+	if err == nil {
+		err = b.commit()
+	}
+	return errors.Join(err, b.Close())
+}
+
+func checkFormat(db dbView, path string) error {
 	v, ok := dbGet(db, nil, keyFormat)
 	if !ok || len(v) != 4 {
 		return cluster.ECORRUPT.Errorf("fsm: %s is not a valid state database", path)
@@ -234,14 +241,14 @@ func checkFormat(db pebble.Reader, path string) error {
 	return nil
 }
 
-func readApplied(db pebble.Reader) (index, term uint64) {
+func readApplied(db dbView) (index, term uint64) {
 	if v, ok := dbGet(db, nil, keyApplied); ok && len(v) == 16 {
 		return binary.BigEndian.Uint64(v), binary.BigEndian.Uint64(v[8:])
 	}
 	return 0, 0
 }
 
-func readConfiguration(db pebble.Reader) (index uint64, configuration []byte) {
+func readConfiguration(db dbView) (index uint64, configuration []byte) {
 	if v, ok := dbGet(db, nil, keyConfiguration); ok && len(v) >= 8 {
 		return binary.BigEndian.Uint64(v), v[8:]
 	}
@@ -284,54 +291,18 @@ func (m *Machine) Close() error {
 	}
 	s.retire()
 	m.current.Store(nil)
-	err := s.flushing.Flush(s.db)
-	if err != nil {
-		err = fmt.Errorf("fsm: flush %s: %w", s.path, err)
-	}
+	err := s.flush()
 	s.release()
 	m.states.Wait()
 	return errors.Join(err, s.closeErr)
 }
 
-func (m *Machine) openPebble(s *state, cache *pebble.Cache, fresh bool) (*pebble.DB, error) {
-	path := s.path
-	logger := pebbleLogger{m.log.With("dir", path)}
-	listener := pebble.EventListener{
-		BackgroundError: s.failed,
-		// Pebble's default panics, also in its own goroutines.
-		DataCorruption: func(i pebble.DataCorruptionInfo) { s.corrupt(i.Details) },
-		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
-			m.log.Warn("state database writes stalled", "dir", path, "reason", i.Reason)
-		},
-		WriteStallEnd: func() { m.log.Info("state database writes resumed", "dir", path) },
+// flush makes the state's memtables durable.
+func (s *state) flush() error {
+	if err := s.flushing.FlushWith(s.db.AsyncFlush); err != nil {
+		return fmt.Errorf("fsm: flush %s: %w", s.path, err)
 	}
-	o := &pebble.Options{
-		FS:           s.rereading(s.flushing),
-		Cache:        cache,
-		DisableWAL:   true, // the Raft log is the write-ahead log
-		Logger:       logger,
-		MaxOpenFiles: 1000,
-
-		ErrorIfExists:               fresh,
-		ErrorIfNotExists:            !fresh,
-		FormatMajorVersion:          pebble.FormatTableFormatV6,
-		MemTableSize:                m.opts.MemTableBytes,
-		MemTableStopWritesThreshold: 4,
-		L0CompactionThreshold:       2,
-		L0StopWritesThreshold:       1000,
-		LBaseMaxBytes:               64 << 20,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, min(3, runtime.GOMAXPROCS(0)/2)) },
-		EventListener:               &listener,
-	}
-	if !m.opts.Urgent {
-		o.LoadBlockSema = m.opts.Cache.loads
-	}
-	for i := range o.Levels {
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
-	}
-	o.Experimental.CompactionScheduler = background.NewScheduler()
-	o.EnsureDefaults()
-	return pebble.Open(path, o)
+	return nil
 }
 
 // failed handles a background error of the store. If the current state cannot retry it, the
@@ -352,19 +323,4 @@ func (s *state) failed(err error) {
 	case s.flushing.Tell():
 		log.Error("failed to write the state database; will retry. If the disk is full, free some space")
 	}
-}
-
-// pebbleLogger forwards Pebble's log messages to slog.
-type pebbleLogger struct{ l *slog.Logger }
-
-func (p pebbleLogger) Infof(format string, args ...any) {
-	p.l.Debug("pebble", "text", fmt.Sprintf(format, args...))
-}
-
-func (p pebbleLogger) Errorf(format string, args ...any) {
-	p.l.Error("pebble", "text", fmt.Sprintf(format, args...))
-}
-
-func (p pebbleLogger) Fatalf(format string, args ...any) {
-	panic(fatalError{fmt.Errorf(format, args...)})
 }

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawserfs/hawser/cluster"
 )
 
@@ -16,7 +14,7 @@ import (
 // The keys of a Core begin with a byte that IsCorePrefix accepts. A Tx copies the keys and
 // values that it is given.
 type Tx struct {
-	db      *pebble.DB
+	db      database
 	cache   *recordCache
 	overlay overlay
 	memo    memo
@@ -240,7 +238,7 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 
 func (tx *Tx) acquireIter(upper []byte) *cursor {
 	if tx.depth == len(tx.iters) {
-		it, err := tx.db.NewIter(nil)
+		it, err := tx.db.newIter(nil, nil)
 		if err != nil {
 			panic(fatalError{err})
 		}

@@ -3,8 +3,6 @@ package fsm
 import (
 	"bytes"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
@@ -51,7 +49,7 @@ func (w *waste) append(dst []byte) []byte {
 	return codec.AppendBytes(dst, w.high)
 }
 
-func readWaste(db pebble.Reader) (w waste) {
+func readWaste(db dbView) (w waste) {
 	v, ok := dbGet(db, nil, keyWaste)
 	if !ok {
 		return w
@@ -75,7 +73,7 @@ type reclaimer struct {
 
 // wasted adds a batch's reclaimable space to the total, and writes the total in the batch. It
 // thus survives a restart, and reaches other nodes with a checkpoint.
-func (r *reclaimer) wasted(b *pebble.Batch, w *waste) error {
+func (r *reclaimer) wasted(b dbBatch, w *waste) error {
 	if w.bytes == 0 {
 		return nil
 	}
@@ -88,7 +86,7 @@ func (r *reclaimer) wasted(b *pebble.Batch, w *waste) error {
 		all.merge(&r.compacting)
 		all.merge(&r.waste)
 	}
-	return b.Set(keyWaste, all.append(nil), nil)
+	return b.set(keyWaste, all.append(nil))
 }
 
 func (r *reclaimer) settle() {

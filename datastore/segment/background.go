@@ -7,13 +7,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
 // indexing is the state of the index's background work.
 type indexing struct {
-	*background.Watch
+	flushWatch
 	inUse    atomic.Bool           // the index is loaded
 	detached atomic.Pointer[error] // see detach.go
 
@@ -59,6 +58,6 @@ func (s *Store) flushIndex() error {
 	if err := cmp.Or(s.indexing.detachedBy(), s.idx.flushError()); err != nil {
 		return err
 	}
-	err := s.indexing.Flush(s.idx.db)
+	err := s.indexing.FlushWith(s.idx.db.AsyncFlush)
 	return cmp.Or(s.indexing.detachedBy(), err) // Pebble takes the flush that detaches the index for a success
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/mutation"
 )
@@ -180,15 +178,14 @@ func (s *Store) commitBatch(batch []*entry) error {
 
 // apply adds the next entries of the log to the index. Only one goroutine at a time calls it.
 func (s *Store) apply(batch []*entry) error {
-	b := s.idx.db.NewBatch()
+	b := s.idx.db.newBatch()
 	defer func() { b.Close() }()
 	finish := func() error {
-		p := s.pos.value()
-		if err := b.Set([]byte{keyPosition}, p[:], nil); err != nil {
+		if err := b.setPosition(s.pos); err != nil {
 			return err
 		}
 		s.idx.unflushed.Add(int64(b.Count()))
-		if err := b.Commit(pebble.NoSync); err != nil {
+		if err := b.commit(); err != nil {
 			return err
 		}
 		s.applied.Store(s.pos.seg)
@@ -204,12 +201,11 @@ func (s *Store) apply(batch []*entry) error {
 				return err
 			}
 			b.Close()
-			b, pendingPuts = s.idx.db.NewBatch(), false
+			b, pendingPuts = s.idx.db.newBatch(), false
 		}
 		if s.pos.seg != r.seg {
 			if s.pos.seg != 0 {
-				k, v := sealedKey(s.pos.seg), lenValue(s.pos.off)
-				if err := b.Set(k[:], v[:], nil); err != nil {
+				if err := b.setSealed(s.pos.seg, s.pos.off); err != nil {
 					return err
 				}
 			}
@@ -228,8 +224,7 @@ func (s *Store) apply(batch []*entry) error {
 					return err
 				}
 			}
-			k, v := blobKey(r.info.Key), blobValue(r)
-			if err := b.Set(k[:], v[:], nil); err != nil {
+			if err := b.setBlob(r); err != nil {
 				return err
 			}
 			s.account(r.seg, func(g *seg) { g.live += r.span() })
@@ -247,10 +242,9 @@ func (s *Store) apply(batch []*entry) error {
 	return finish()
 }
 
-func (s *Store) applyTombstone(b *pebble.Batch, e *entry) error {
+func (s *Store) applyTombstone(b indexBatch, e *entry) error {
 	r := &e.rec
-	k, v := placeKey(keyTomb, r.seg, r.off), lenValue(r.span())
-	if err := b.Set(k[:], v[:], nil); err != nil {
+	if err := b.setSpan(keyTomb, span{seg: r.seg, off: r.off, n: r.span()}); err != nil {
 		return err
 	}
 	s.account(r.seg, func(g *seg) { g.tombs += r.span() })
@@ -275,14 +269,12 @@ func (s *Store) applyTombstone(b *pebble.Batch, e *entry) error {
 }
 
 // kill removes a blob from the index and records the hole to punch.
-func (s *Store) kill(b *pebble.Batch, info Info, loc location) error {
+func (s *Store) kill(b indexBatch, info Info, loc location) error {
 	n := spanLen(int(info.Len))
-	k := blobKey(info.Key)
-	if err := b.Delete(k[:], nil); err != nil {
+	if err := b.deleteBlob(info.Key); err != nil {
 		return err
 	}
-	h, v := placeKey(keyHole, loc.seg, loc.off), lenValue(n)
-	if err := b.Set(h[:], v[:], nil); err != nil {
+	if err := b.setSpan(keyHole, span{seg: loc.seg, off: loc.off, n: n}); err != nil {
 		return err
 	}
 	s.account(loc.seg, func(g *seg) { g.live -= n; g.dead += n })

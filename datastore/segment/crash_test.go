@@ -244,7 +244,7 @@ func step(t *testing.T, s *Store, m *model, r *rand.Rand, callers int, next *int
 			t.Errorf("prepare: %v", err)
 		}
 		if r.IntN(2) == 0 {
-			if err := s.idx.db.Flush(); err != nil {
+			if err := s.idx.db.(pebbleDB).Flush(); err != nil {
 				t.Errorf("flush: %v", err)
 			}
 		}

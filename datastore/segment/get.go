@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/errors/oserror"
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
@@ -249,7 +248,7 @@ func (s *Store) ascend(from []byte, group *cluster.GroupID, fn func(Info, locati
 		end := blobKey(cluster.BlobKey{Group: *group + 1})
 		upper = end[:5]
 	}
-	it, err := s.idx.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: upper})
+	it, err := s.idx.db.newIter(from, upper)
 	if err != nil {
 		return err
 	}

@@ -5,15 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/internal/descriptors"
 )
 
@@ -57,8 +54,7 @@ const (
 )
 
 type index struct {
-	db      *pebble.DB
-	cache   *pebble.Cache
+	db      indexDB
 	corrupt func(error) // reports corruption to the store
 
 	unreadable func(error) bool // see Store.indexUnreadable
@@ -69,55 +65,28 @@ type index struct {
 
 // openIndex opens the index, or creates a new one if it is unreadable.
 func (s *Store) openIndex() (*index, error) {
-	dir := s.indexDir()
-	x := &index{cache: pebble.NewCache(s.opts.IndexCache), corrupt: s.indexCorrupt, unreadable: s.indexUnreadable}
+	x := &index{corrupt: s.indexCorrupt, unreadable: s.indexUnreadable}
 	s.indexing.detached.Store(nil)
 	if s.mode == readOnly {
 		s.indexing.detached.Store(&errDetached)
 	}
-	open := func() (*pebble.DB, error) {
-		o := &pebble.Options{
-			FS:                          s.indexing.Watch,
-			Cache:                       x.cache,
-			DisableWAL:                  true,
-			FormatMajorVersion:          pebble.FormatNewest,
-			MemTableSize:                16 << 20,
-			MemTableStopWritesThreshold: neverStall,
-			L0StopWritesThreshold:       neverStall,
-			MaxOpenFiles:                256,
-			Logger:                      pebbleLog{s.log},
-			DisableAutomaticCompactions: s.mode == readOnly,
-			EventListener: &pebble.EventListener{
-				BackgroundError: s.indexFailed,
-				DataCorruption:  func(i pebble.DataCorruptionInfo) { s.indexCorrupt(i.Details) },
-				FlushEnd:        x.flushEnded,
-			},
-		}
-		for i := range o.Levels {
-			// Every put looks up a key that does not exist.
-			o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
-		}
-		o.Experimental.CompactionScheduler = background.NewScheduler()
-		return pebble.Open(dir, o)
-	}
-	db, err := open()
+	db, err := s.openIndexDB(x.flushEnded)
 	if err != nil && s.indexIsToBlame(err) {
-		s.log.Warn("index is unreadable and will be rebuilt from the segments", "dir", dir, "err", err)
+		s.log.Warn("index is unreadable and will be rebuilt from the segments", "dir", s.indexDir(), "err", err)
 		if err = s.removeIndex(); err == nil {
-			db, err = open()
+			db, err = s.openIndexDB(x.flushEnded)
 		}
 	}
 	if err != nil {
-		x.cache.Unref()
 		return nil, fmt.Errorf("opening the index: %w", cmp.Or(s.indexWriteError(), err))
 	}
 	x.db = db
 	return x, nil
 }
 
-func (x *index) flushEnded(info pebble.FlushInfo) {
-	if outOfSpace(info.Err) || descriptors.Exhausted(info.Err) {
-		x.flushErr.Store(&info.Err)
+func (x *index) flushEnded(err error) {
+	if outOfSpace(err) || descriptors.Exhausted(err) {
+		x.flushErr.Store(&err)
 		return
 	}
 	x.flushErr.Store(nil)
@@ -159,25 +128,7 @@ func (x *index) readError(err error) error {
 	return fmt.Errorf("segment: index: %w: %w", err, cluster.EIO)
 }
 
-func (x *index) close() error {
-	err := x.db.Close()
-	x.cache.Unref()
-	return err
-}
-
-// pebbleLog logs Pebble's errors. Pebble calls Fatalf when it cannot continue. It never sees the errors
-// of the disk that would cause that (detach.go), so the cause is a bug, and Fatalf panics.
-type pebbleLog struct{ log *slog.Logger }
-
-func (l pebbleLog) Infof(string, ...any) {}
-func (l pebbleLog) Errorf(f string, args ...any) {
-	l.log.Error("index", "err", fmt.Sprintf(f, args...))
-}
-
-func (l pebbleLog) Fatalf(f string, args ...any) {
-	l.log.Error("index", "err", fmt.Sprintf(f, args...))
-	panic(fmt.Sprintf("segment: index: "+f, args...))
-}
+func (x *index) close() error { return x.db.Close() }
 
 func blobKey(k cluster.BlobKey) (b [14]byte) {
 	b[0] = keyBlob
@@ -286,8 +237,8 @@ type span struct {
 }
 
 // each calls fn for each entry of r whose key begins with prefix.
-func each(r pebble.Reader, prefix byte, fn func(key, value []byte) error) error {
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: []byte{prefix}, UpperBound: []byte{prefix + 1}})
+func each(r indexView, prefix byte, fn func(key, value []byte) error) error {
+	it, err := r.newIter([]byte{prefix}, []byte{prefix + 1})
 	if err != nil {
 		return err
 	}

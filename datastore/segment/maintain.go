@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawserfs/hawser/cluster"
 )
 
@@ -186,7 +184,7 @@ func (w *reclaim) order() []*reclaimSeg {
 // reclaimable collects the space that can be freed now.
 func (s *Store) reclaimable() (*reclaim, error) {
 	w := &reclaim{segs: map[uint32]*reclaimSeg{}}
-	snap := s.idx.db.NewSnapshot()
+	snap := s.idx.db.newSnapshot()
 	defer snap.Close()
 	of := func(no uint32) *reclaimSeg {
 		g := w.segs[no]
@@ -294,29 +292,26 @@ func (s *Store) punch(f *file, h span) error {
 
 // forget removes reclaimed space from the index and the segments' counters.
 func (s *Store) forget(w *reclaim) error {
-	b := s.idx.db.NewBatch()
+	b := s.idx.db.newBatch()
 	defer b.Close()
 	for _, h := range w.holes {
-		k := placeKey(keyHole, h.seg, h.off)
-		if err := b.Delete(k[:], nil); err != nil {
+		if err := b.deleteSpan(keyHole, h); err != nil {
 			return err
 		}
 	}
 	for _, t := range w.tombs {
-		k := placeKey(keyTomb, t.seg, t.off)
-		if err := b.Delete(k[:], nil); err != nil {
+		if err := b.deleteSpan(keyTomb, t); err != nil {
 			return err
 		}
 	}
 	for no, r := range w.segs {
 		if r.whole {
-			k := sealedKey(no)
-			if err := b.Delete(k[:], nil); err != nil {
+			if err := b.deleteSealed(no); err != nil {
 				return err
 			}
 		}
 	}
-	if err := b.Commit(pebble.NoSync); err != nil {
+	if err := b.commit(); err != nil {
 		return s.fail("index", err)
 	}
 	for _, r := range w.segs {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -321,9 +320,9 @@ func (s *Store) applyReplayed(batch []*entry) error {
 				continue
 			}
 			if err == nil {
-				b := s.idx.db.NewBatch()
+				b := s.idx.db.newBatch()
 				if err = s.kill(b, info, loc); err == nil {
-					err = b.Commit(pebble.NoSync)
+					err = b.commit()
 				}
 				b.Close()
 				if err != nil {

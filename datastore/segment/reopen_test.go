@@ -174,7 +174,7 @@ func TestHangWhileReopening(t *testing.T) {
 	onErringDisk(t, func(t *testing.T, d *erringDisk) {
 		d.failPut(func(op errorfs.Op) bool { return isWrite(op) && strings.Contains(op.Path, segPrefix) })
 		synctest.Wait() // the upkeep may flush the index, so it needs a new update afterwards
-		if err := d.idx.db.Delete([]byte("\xffunused"), pebble.NoSync); err != nil {
+		if err := d.idx.db.(pebbleDB).Delete([]byte("\xffunused"), pebble.NoSync); err != nil {
 			t.Fatal(err)
 		}
 		var hangs atomic.Bool

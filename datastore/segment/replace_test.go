@@ -253,7 +253,7 @@ func TestReplaceCrash(t *testing.T) {
 					mem := vfs.NewCrashableMem()
 					s := open(t, mem)
 					mustPut(t, s, ints(0, 12)...)
-					if err := s.idx.db.Flush(); err != nil {
+					if err := s.idx.db.(pebbleDB).Flush(); err != nil {
 						t.Fatal(err)
 					}
 					damage(t, s, mem, 2, false)

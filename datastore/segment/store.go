@@ -153,7 +153,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() }, s.speed.Read)
 	s.writes.init("writing", opts.Timeout > 0, s.detached.Go, s.speed.Wrote)
 	s.drained = sync.NewCond(&s.mu)
-	s.indexing.Watch = background.New(indexFS{detachableFS{opts.FS, s}, s})
+	s.indexing.flushWatch = background.New(indexFS{detachableFS{opts.FS, s}, s})
 	s.files = newFileCache(s.fs, s.segmentPath)
 	if opts.MustExist {
 		names, err := s.fs.List(dir)

@@ -176,12 +176,12 @@ func TestCompactionPausesOnHungDisk(t *testing.T) {
 			return nil
 		})
 		for range 4 { // each table overlaps the others
-			if err := errors.Join(d.idx.db.Delete([]byte("\xffnone"), pebble.NoSync), d.flushIndex()); err != nil {
+			if err := errors.Join(d.idx.db.(pebbleDB).Delete([]byte("\xffnone"), pebble.NoSync), d.flushIndex()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(2 * noticed)
-		if n := d.idx.db.Metrics().Compact.FailedCount; n == 0 || n > int64(2*noticed/background.Pause) {
+		if n := d.idx.db.(pebbleDB).Metrics().Compact.FailedCount; n == 0 || n > int64(2*noticed/background.Pause) {
 			t.Errorf("%d compactions have failed", n)
 		}
 		close(released)

@@ -19,7 +19,8 @@ const (
 	Level6 Level = 6
 	Level7 Level = 7
 	Level8 Level = 8
+	Level9 Level = 9
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level8
+	NewestLevel = Level9
 )

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -38,6 +39,14 @@ func suspendSyncsAfter(t *testing.T) {
 // scenario runs play as a subtest, on a cluster that it must form first, and then makes
 // the final checks.
 func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
+	if testing.Short() {
+		t.Skip("runs whole clusters")
+	}
+	// A test whose scenarios are all skipped must not report a pass.
+	isOfThisTest := func(scenario string) bool { return strings.HasPrefix(scenario, t.Name()+"/") }
+	if !slices.ContainsFunc(gate, isOfThisTest) {
+		testtier.FullOnly(t)
+	}
 	suspendSyncsAfter(t)
 	t.Run(name, func(t *testing.T) {
 		if !slices.Contains(gate, t.Name()) {
@@ -68,41 +77,22 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 	})
 }
 
-// gate lists the scenarios that `make test` runs. All others need the full tier.
+// gate lists the scenarios that `make test` runs. All others need the wide or the full tier.
 var gate = []string{
 	"TestThreeNodeLinks/drop/together/ba-ca",    // nobody can call the leader
 	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
-	"TestCrashAfterClose/seal",
 	"TestCrashAfterClose/lost",
-	"TestCrashAfterClose/share",
-	"TestCrashAfterClose/reopen",
-	"TestCounts/reads-beside-creates",
-	"TestCounts/reads-beside-renames",
-	"TestCounts/reads-beside-locks",
 	"TestCounts/deletes",
 	"TestCounts/refusals",
 	"TestCounts/commits",
 	"TestStoreFaults/failing/follower",
-	"TestStoreErrorsPass/running",
-	"TestHomes/three",
 	"TestNodeDataFaults/full/both-leader",
-	"TestSlowIdleLeader/three",
 	"TestRecover/three",
-	"TestHoldersInRecovery/unlisted",
-	"TestHoldersInRecovery/moved",
-	"TestHoldersInRecovery/stranded",
-	"TestHoldersInRecovery/jobs",
-	"TestStaleReclaim/broken",
-	"TestPoolLost/small",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",
 	"TestPowerCuts/all/both-leader",
-	"TestImportedObjectsStay/one",
-	"TestColdObjectsStayAfterRecovery/one",
-	"TestPauseSparesRemovalsAndExpiry/one",
-	"TestBackupIsNoUse/one",
 }
 
 // single runs a test that is one scenario.

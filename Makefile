@@ -6,8 +6,13 @@ BIN     := $(CURDIR)/bin
 SHELL       := bash
 .SHELLFLAGS := -o pipefail -c
 
-# With -trimpath, all checkouts share one build cache.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# Everything is built like the packages, without cgo and debug information, so that all targets share
+# one build cache. With -trimpath, all checkouts do. Programs that a test builds inherit these settings.
+BUILDFLAGS := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(filter-out $(BUILDFLAGS),$(shell $(GO) env GOFLAGS)) $(BUILDFLAGS)
+export CGO_ENABLED := 0
+# Only the race detector and RDMA need cgo.
+WITH_CGO := env CGO_ENABLED=1
 
 # The Debian packages that the tests need: user-mode kernels, tools for network
 # namespaces, the mount helpers, a Kerberos KDC, the workloads' programs, and
@@ -39,10 +44,12 @@ package-rdma: packages $(BIN)/nfpm
 run: build
 	@exec $(BIN)/hawser dev --dir $(BIN)/dev
 
+# The gate leaves these packages to the shard of the same name.
+SIMULATORS := tools/sim tools/smallmodel tools/powercut
 # Packages that test-race leaves out: they are single-threaded, or
 # they drive servers that their own packages test with it.
 FAULTTEST  := cmd/hawser/internal/server/faulttest
-SEQUENTIAL := tools/sim $(FAULTTEST) cluster/fsm/volume datastore/pack tools/smallmodel tools/powercut tools/lin \
+SEQUENTIAL := $(SIMULATORS) $(FAULTTEST) cluster/fsm/volume datastore/pack tools/lin \
 	cmd/hawser/internal/csidriver tools/conformance conf cluster/fsm/codec cluster/fsm/registry datastore/checksum datastore/erasure nfsd/xdr
 UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
@@ -52,23 +59,16 @@ NORACE_IN  := ./cluster/fsm ./datastore/blob ./nfsd ./vfs
 NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|Once|OpenCrash|Oracles|RestoreCrash|Stripes|Suite(|Coded|SmallBounds|UnknownOutcomes)|TxModel|Waste)$$
 # `make lint` runs vet. The tag lets tests switch safety checks off (internal/mutation).
 TESTFLAGS  := -vet=off -tags mutation
-# Tests are built like the packages, without cgo and debug information. That also spares them the
-# C compiler and the external linker. Programs that a test builds inherit these settings.
-STATIC     := env CGO_ENABLED=0 GOFLAGS='$(GOFLAGS) -gcflags=all=-dwarf=false'
-GOSTATIC   := $(STATIC) $(GO)
-GOTEST     := $(GOSTATIC) test $(TESTFLAGS) -count=1
-RACETEST   := $(GO) test $(TESTFLAGS) -count=1 -race
+GOTEST     := $(GO) test $(TESTFLAGS) -count=1
+RACETEST   := $(WITH_CGO) $(GO) test $(TESTFLAGS) -count=1 -race
 # The gate uses Go's test cache. tools/testrun/inputs.sh tells it about the inputs that it cannot see.
-GATETEST    = $(GOSTATIC) test $(TESTFLAGS) $(GATEFLAGS)
+GATETEST    = $(GO) test $(TESTFLAGS) $(GATEFLAGS)
 
-# Property tests use a fixed seed everywhere but in the soak.
-test test-race test-wide test-full test-short latency mutants stress: export RAPID_SEED ?= 1
-
-## test: the gate: install what the tests need, then run the unit, simulator, fault and short kernel-client tests whose inputs have changed; GATEFLAGS=-count=1 runs all
+## test: the gate: install what the tests need, then run the unit, fault and short kernel-client tests whose inputs have changed; GATEFLAGS=-count=1 runs all
 test test-race: export GOGC ?= 300
 test: packages
-	@$(GOSTATIC) build -tags mutation ./...
-	@$(STATIC) GO=$(GO) tools/testrun/inputs.sh $(MAKE) --no-print-directory -j2 gate-main gate-side
+	@$(GO) list -tags mutation -export ./... >/dev/null
+	@GO=$(GO) tools/testrun/inputs.sh $(MAKE) --no-print-directory -j2 gate-main gate-side
 
 # The gate runs in two lanes, so that one computes while the other waits. They start after the
 # build, because both would compile the same packages. The main lane starts its slowest packages
@@ -81,10 +81,10 @@ gate-main:
 	@$(GATETEST) -timeout 30m -parallel 2 ./tools/systest
 
 # The side lane ends with the tests that only compute. They overlap the kernel clients and yield to them.
-REALTIME := tools/lin tools/conformance
+REALTIME := tools/conformance
 gate-side:
 	@$(GATETEST) -timeout 30m $(addprefix ./,$(REALTIME))
-	@nice -n 5 $(GATETEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME),$(SEQUENTIAL)))
+	@nice -n 5 $(GATETEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME) $(SIMULATORS),$(SEQUENTIAL)))
 
 ## test-race: the gate's tests of concurrent code, under the race detector
 # The race detector clears the shadow of a large buffer faster than it maps a new one.
@@ -109,8 +109,8 @@ compare-rdma: GUEST_FLAGS = -test.run Against
 RDMA_TEST_PACKAGES := $(RDMA_PACKAGES) ibverbs-providers iproute2 qemu-system-x86 busybox-static kmod xz-utils debian-archive-keyring
 test-rdma compare-rdma: PACKAGES = $(RDMA_TEST_PACKAGES)
 test-rdma compare-rdma: $(BIN)/rdma/kernel/vmlinuz packages
-	$(GO) build -tags rdmacore -ldflags -w -o $(BIN)/rdma/hawser ./cmd/hawser
-	$(GO) test -c -tags rdmacore -o $(BIN)/rdma/tests ./tools/rdmatest
+	$(WITH_CGO) $(GO) build -tags rdmacore -ldflags -w -o $(BIN)/rdma/hawser ./cmd/hawser
+	$(WITH_CGO) $(GO) test -c -tags rdmacore -o $(BIN)/rdma/tests ./tools/rdmatest
 	tools/rdmatest/guest.sh $(BIN)/rdma/{kernel,hawser,tests} $(GUEST_FLAGS)
 
 $(BIN)/rdma/kernel/vmlinuz: tools/rdmatest/kernel.sh | packages
@@ -125,27 +125,32 @@ test-package: packages $(BIN)/nfpm
 SYSTEMD_PACKAGES := systemd-container
 test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
 test-systemd: packages $(BIN)/nfpm
-	$(STATIC) GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
+	GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
 	HAWSER_TEST_PACKAGES=$(BIN)/systemd $(GOTEST) -tags mutation,systemd -timeout 30m -v ./tools/systemdtest
 
 include tools/testrun/shards.mk
 
 ## test-short: the tests that need no root and no kernel client
 test-short:
-	$(GO) test -tags mutation -short $(UNITS)
+	$(GO) test $(TESTFLAGS) -short ./...
 
-## lint: formatting, vet, staticcheck, the layer rules, the manual's links, a target for each test, and compatibility with the releases
-TAGGED_CODE := -tags rdmacore,kubernetes,tlshd,systemd ./internal/verbs ./tools/rdmatest ./tools/systemdtest ./tools/systest
-MUTATION_CODE := -tags mutation ./internal/mutation ./cluster/member ./vfs
+## lint: formatting, vet, staticcheck, the layer rules, the manual's links, a target for each test, the compiled size, and compatibility with the releases
+# The whole tree is checked with the tag of the tests, so that lint and the gate compile it only once.
+ALL_CODE      := -tags mutation ./...
+UNTAGGED_CODE := ./internal/mutation
+PLATFORM_CODE := -tags mutation,kubernetes,tlshd,systemd ./tools/systemdtest ./tools/systest
+CGO_CODE      := -tags rdmacore ./internal/userdb ./internal/verbs ./tools/rdmatest
 lint: PACKAGES += $(RDMA_PACKAGES)
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	@test -z "$$($(BIN)/gofumpt -l . | tee -a /dev/stderr)" || { echo 'run make fmt'; exit 1; }
-	$(GO) vet ./...
-	$(BIN)/staticcheck ./...
-	$(GO) vet $(TAGGED_CODE)
-	$(BIN)/staticcheck $(TAGGED_CODE)
-	$(GO) vet $(MUTATION_CODE)
-	$(BIN)/staticcheck $(MUTATION_CODE)
+	$(GO) vet $(ALL_CODE)
+	$(BIN)/staticcheck $(ALL_CODE)
+	$(GO) vet $(UNTAGGED_CODE)
+	$(BIN)/staticcheck $(UNTAGGED_CODE)
+	$(GO) vet $(PLATFORM_CODE)
+	$(BIN)/staticcheck $(PLATFORM_CODE)
+	$(WITH_CGO) $(GO) vet $(CGO_CODE)
+	$(WITH_CGO) $(BIN)/staticcheck $(CGO_CODE)
 	$(GO) -C tools/lint vet ./...
 	$(GO) -C tools/lint test -count=1 ./...
 	$(GO) mod verify >/dev/null
@@ -153,7 +158,7 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 
 # compat fails if a name of a released baseline is gone or has changed, or if the
 # binary contains a switch for a safety check. Only NewestLevel changes with each release.
-BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7
+BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7 testdata/api/v8
 compat: packages build $(BIN)/apidiff
 	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
 	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
@@ -229,7 +234,7 @@ slowest: $(BIN)/testrun
 
 ## mutants: list the small changes to the safety code that no test notices, in PKG or in all of tools/mutate/targets.go; FILES=PATTERN chooses files, and AGAIN=TESTS retries the last survivors
 mutants:
-	$(GOSTATIC) run ./tools/mutate -files '$(value FILES)' -again '$(value AGAIN)' $(RESULTS)/mutants $(PKG)
+	$(GO) run ./tools/mutate -files '$(value FILES)' -again '$(value AGAIN)' $(RESULTS)/mutants $(PKG)
 
 ## bench: run the benchmarks
 bench:
@@ -293,7 +298,7 @@ $(addprefix $(BIN)/,$(SIDECARS)) &: tools/sidecars/go.mod
 	cd tools/sidecars && $(GO) build -ldflags '-s -w' -o $(BIN)/ tool
 
 $(BIN)/versitygw: tools/versitygw/go.mod
-	cd tools/versitygw && $(GOSTATIC) build -ldflags '-s -w' -o $@ github.com/versity/versitygw/cmd/versitygw
+	cd tools/versitygw && $(GO) build -ldflags '-s -w' -o $@ github.com/versity/versitygw/cmd/versitygw
 
 $(BIN)/nfpm: tools/dist/go.mod
 	cd tools/dist && $(GO) build -o $@ github.com/goreleaser/nfpm/v2/cmd/nfpm

@@ -77,7 +77,7 @@ func parseCommand(args []string) (c command, ok bool) {
 	if args[start] != "go" {
 		c.tool = "staticcheck"
 	}
-	if !slices.Contains(args[:start], "CGO_ENABLED=0") {
+	if slices.Contains(args[:start], "CGO_ENABLED=1") {
 		c.tags = append(c.tags, "cgo")
 	}
 	dir := ""

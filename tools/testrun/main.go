@@ -1,6 +1,6 @@
 // Command testrun runs the shards of `make test-wide` and `make test-full`, and sums them up.
 //
-//	testrun shard DIR NAME COMMAND...
+//	testrun shard [-resume] DIR NAME COMMAND...
 //	testrun report DIR NAME...
 //	testrun beyond-gate PACKAGE_DIR...
 //	testrun slowest DIR COMMAND...
@@ -8,7 +8,8 @@
 //
 // The first form runs a command, usually `go test -json`. It prints a line for each slow test and
 // the output of those that fail, and keeps all output in DIR/NAME.log. A skipped test is a
-// failure. If all failed tests have called testtier.MayRepeat, they run once more.
+// failure. If all failed tests have called testtier.MayRepeat, they run once more. With -resume,
+// it runs nothing if the shard has passed on the same tree, with the same command and settings.
 //
 // The second form prints the result of each shard, the slowest tests and those that were repeated.
 // It fails unless every shard has passed.
@@ -35,6 +36,8 @@ func main() {
 
 func run(args []string) error {
 	switch {
+	case len(args) >= 5 && args[0] == "shard" && args[1] == "-resume":
+		return resumeShard(os.Stdout, args[2], args[3], args[4:])
 	case len(args) >= 4 && args[0] == "shard":
 		return runShard(os.Stdout, args[1], args[2], args[3:])
 	case len(args) >= 3 && args[0] == "report":

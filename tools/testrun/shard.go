@@ -19,6 +19,7 @@ type result struct {
 	Failed, Skipped, Repeated []string
 	Messages                  []string // of the failed tests
 	Slowest                   []timing
+	Inputs string // see resumeShard; empty if the result must not be reused
 }
 
 func (r result) ok() bool { return len(r.Failed) == 0 && len(r.Skipped) == 0 }
@@ -43,11 +44,7 @@ func runShard(out io.Writer, dir, name string, command []string) error {
 	r.Took, r.Failed = time.Since(began).Round(time.Second), names(a.failed)
 	r.Messages = a.messages
 	fmt.Fprintf(out, "%s: %s\n", name, r)
-	text, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(log.Close(), os.WriteFile(filepath.Join(dir, name+".json"), text, 0o644)); err != nil {
+	if err := errors.Join(log.Close(), writeResult(dir, name, r)); err != nil {
 		return err
 	}
 	if !r.ok() {
@@ -123,8 +120,18 @@ func report(out io.Writer, dir string, shards []string) error {
 	return nil
 }
 
+func resultPath(dir, name string) string { return filepath.Join(dir, name+".json") }
+
+func writeResult(dir, name string, r result) error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(resultPath(dir, name), text, 0o644)
+}
+
 func readResult(dir, name string) (r result, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, name+".json"))
+	text, err := os.ReadFile(resultPath(dir, name))
 	if err != nil {
 		return r, err
 	}

@@ -4,7 +4,7 @@
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
 REALTIME_SHARDS  := units race kubernetes tls systemd
-COMPUTING_SHARDS := faults links rdma model simulators mutations package
+COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 SLICE ?= $(shell git rev-parse HEAD 2>/dev/null)
 SLICE_NUMBER = $(firstword $(shell cksum <<<'$(SLICE)'))
@@ -15,38 +15,56 @@ TURN1 := rdma tls
 TURN2 := systemd package
 TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 4)))
 # The last turn has no shard. Its time goes to the two longest system tests.
-WITH_LONG_TESTS = $(filter full,$(HAWSER_TIER))$(filter 3,$(TURN))
+WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
 WIDE_SHARDS = $(filter-out $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
+# The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
+# after the beginning of its tests' names. SHARDS may name a whole shard or a part.
+system_PARTS := system-A-F system-G-Q system-R system-S-Z
+faults_PARTS := faults-A-G faults-H-Q faults-R faults-S-Z
+links_PARTS  := links-Three links-Five
+ALL_PARTS    := $(system_PARTS) $(faults_PARTS) $(links_PARTS)
+IS_FULL       = $(filter full,$(HAWSER_TIER))
+TO_RUN        = $(foreach s,$(SHARDS),$(or $(and $(IS_FULL),$($s_PARTS)),$s))
+# chosen returns what is to run of the shards $1, and needed returns the PACKAGES or PROGRAMS of all that is to run.
+chosen = $(foreach s,$1,$(filter $s $s-%,$(TO_RUN)))
+needed = $(foreach s,$(SHARDS),$($(firstword $(subst -, ,$s))_$1))
+
 RESULTS := $(BIN)/results
+# The full tier keeps its results apart, and does not repeat a shard that has passed on the same tree.
+SHARD_RESULTS = $(RESULTS)$(if $(IS_FULL),/full)
 
 ## test-wide: CI's second stage: the tests beyond the gate in a short form, with the slice of each matrix and the platform that SLICE chooses (default: the commit); needs root and micromamba
-## test-full: every test with its whole matrices and long runs; for both, SHARDS="NAME ..." selects shards
+## test-full: every test with its whole matrices and long runs; omits the shards that have passed on this tree, unless RESUME=no; for both, SHARDS="NAME ..." selects shards
 test-wide: export HAWSER_TIER = wide
 test-wide: export HAWSER_SLICE = $(SLICE)
 test-wide: REPLAY = SLICE=$(SLICE)
 test-wide: TIMEOUT = 60m
+test-wide: override RESUME = no
 test-full: export HAWSER_TIER = full
 test-full: TIMEOUT = 4h
 test-wide test-full: export GOGC ?= 300
-test-wide test-full: PACKAGES += $(foreach s,$(SHARDS),$($s_PACKAGES))
+test-wide test-full: PACKAGES += $(call needed,PACKAGES)
 test-wide test-full: packages $(BIN)/testrun
-	$(if $(filter-out $(ALL_SHARDS),$(SHARDS)),$(error the shards are: $(ALL_SHARDS)))
-	@rm -f $(SHARDS:%=$(RESULTS)/%.json)
-	@$(MAKE) -s $(BIN)/testrun $(addprefix $(BIN)/,$(foreach s,$(SHARDS),$($s_PROGRAMS)))
-	@for s in $(filter system,$(SHARDS)); do $(MAKE) --no-print-directory shard-$$s TIMEOUT=$(TIMEOUT) || true; done
-	@$(MAKE) --no-print-directory -k -j3 lane-realtime $(addprefix computing-,$(filter $(SHARDS),$(COMPUTING_SHARDS))) TIMEOUT=$(TIMEOUT) || true
+	$(if $(filter-out $(ALL_SHARDS) $(ALL_PARTS),$(SHARDS)),$(error the shards are: $(ALL_SHARDS); their parts are: $(ALL_PARTS)))
+	@$(if $(filter no,$(RESUME)),rm -f $(TO_RUN:%=$(SHARD_RESULTS)/%.json))
+	@$(MAKE) -s $(BIN)/testrun $(addprefix $(BIN)/,$(call needed,PROGRAMS))
+	@for s in $(call chosen,system); do $(MAKE) --no-print-directory shard-$$s TIMEOUT=$(TIMEOUT) || true; done
+	@$(MAKE) --no-print-directory -k -j3 lane-realtime $(addprefix computing-,$(call chosen,$(COMPUTING_SHARDS))) TIMEOUT=$(TIMEOUT) || true
 	@echo 'To repeat a shard: $(strip make $@ $(REPLAY) SHARDS=NAME)'
-	@$(BIN)/testrun report $(RESULTS) $(SHARDS)
+	@$(BIN)/testrun report $(SHARD_RESULTS) $(TO_RUN)
 
 lane-realtime:
-	@for s in $(filter $(SHARDS),$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
-$(COMPUTING_SHARDS:%=computing-%): computing-%:
+	@for s in $(call chosen,$(REALTIME_SHARDS)); do $(MAKE) --no-print-directory shard-$$s; done
+COMPUTING_TARGETS := $(addprefix computing-,$(COMPUTING_SHARDS) $(faults_PARTS) $(links_PARTS))
+$(COMPUTING_TARGETS): computing-%:
 	@nice -n 5 $(MAKE) --no-print-directory shard-$*
 
-SHARD      = $(BIN)/testrun shard $(RESULTS) $(@:shard-%=%)
+SHARD      = $(BIN)/testrun shard $(if $(IS_FULL),-resume) $(SHARD_RESULTS) $(@:shard-%=%)
 SHARD_TEST = $(SHARD) $(GOTEST) -json -timeout $(TIMEOUT)
+# byLetter selects the tests of the current target, if that is a part of the shard $1.
+byLetter = $(patsubst shard-$1-%,-run '^Test[%]',$(filter-out shard-$1,$@))
 
 # The wide tier does not repeat the tests of these packages that the gate has run whole.
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
@@ -54,17 +72,19 @@ beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1
 system_PACKAGES   := autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra
 system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw)
 SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)
-shard-system:
-	@$(SHARD_TEST) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
+shard-system $(system_PARTS:%=shard-%):
+	@$(SHARD_TEST) $(call byLetter,system) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 
-MODULE      = $(shell $(GO) list -m)
-SIMULATORS := tools/sim tools/smallmodel tools/powercut datastore/segment cluster/fsm/volume
+MODULE  = $(shell $(GO) list -m)
+STORES := datastore/segment cluster/fsm/volume
 units_PACKAGES := btrfs-progs chromium prometheus
-units_PROGRAMS  = minio weed $(if $(filter full,$(HAWSER_TIER)),unpacked/ceph)
+units_PROGRAMS  = minio weed $(if $(IS_FULL),unpacked/ceph)
 shard-units:
-	@$(SHARD_TEST) $(call beyondGate,$(patsubst $(MODULE)%,.%,$(filter-out $(addprefix %/,$(SIMULATORS) $(FAULTTEST)),$(UNITS))))
+	@$(SHARD_TEST) $(call beyondGate,$(patsubst $(MODULE)%,.%,$(filter-out $(addprefix %/,$(SIMULATORS) $(STORES) $(FAULTTEST)),$(UNITS))))
 shard-simulators:
-	@$(SHARD_TEST) $(call beyondGate,$(addprefix ./,$(SIMULATORS)))
+	@$(SHARD_TEST) $(addprefix ./,$(SIMULATORS))
+shard-stores:
+	@$(SHARD_TEST) $(call beyondGate,$(addprefix ./,$(STORES)))
 
 # The wide tier races only a part of the packages.
 shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(SLICE_NUMBER))
@@ -87,10 +107,12 @@ shard-tls:
 LINK_TESTS     := Test(Three|Five)NodeLinks
 MODEL_TESTS    := Test.*Feature.*
 MUTATION_TESTS := TestMutations
-shard-faults:
-	@$(SHARD_TEST) -skip '^($(LINK_TESTS)|$(MODEL_TESTS)|$(MUTATION_TESTS))$$' ./$(FAULTTEST)
+shard-faults $(faults_PARTS:%=shard-%):
+	@$(SHARD_TEST) $(call byLetter,faults) -skip '^($(LINK_TESTS)|$(MODEL_TESTS)|$(MUTATION_TESTS))$$' ./$(FAULTTEST)
 shard-links:
 	@$(SHARD_TEST) -run '^$(LINK_TESTS)$$' ./$(FAULTTEST)
+$(links_PARTS:%=shard-%): shard-links-%:
+	@$(SHARD_TEST) -run '^Test$*NodeLinks$$' ./$(FAULTTEST)
 shard-model:
 	@$(SHARD_TEST) -run '^$(MODEL_TESTS)$$' ./$(FAULTTEST)
 shard-mutations:
@@ -126,4 +148,4 @@ ceph_UNPACKED      := radosgw ceph-mon ceph-osd
 $(BIN)/unpacked/%: tools/testrun/unpack.sh tools/testrun/shards.mk
 	$< $@ $($*_UNPACKED)
 
-.PHONY: test-wide test-full lane-realtime $(COMPUTING_SHARDS:%=computing-%) $(addprefix shard-,$(ALL_SHARDS))
+.PHONY: test-wide test-full lane-realtime $(COMPUTING_TARGETS) $(addprefix shard-,$(ALL_SHARDS) $(ALL_PARTS))

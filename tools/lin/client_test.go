@@ -25,10 +25,6 @@ const (
 	dirs      = 2
 )
 
-// opTimeout is how long a client waits before it abandons an operation, whose outcome is then
-// unknown.
-const opTimeout = 2 * time.Second
-
 // tokens generates unique values to write.
 var tokens atomic.Uint64
 
@@ -48,7 +44,8 @@ type worker struct {
 	at   *place
 	c    *client.Client
 
-	done, unknown *atomic.Int64
+	done         *atomic.Int64
+	dials, calls patience
 }
 
 // connect creates a client unless there is one, and reports whether it succeeded.
@@ -56,8 +53,8 @@ func (w *worker) connect() bool {
 	if w.c != nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-	defer cancel()
+	ctx, end := w.dials.limit()
+	defer end()
 	c, err := client.Dial(ctx, w.addr, client.Options{Slots: 2, NoRetry: true})
 	if err != nil {
 		time.Sleep(50 * time.Millisecond)
@@ -88,8 +85,8 @@ func status(err error) (proto.Status, bool) {
 // do sends a compound and records its outcome. get decodes the results into the output. A status
 // that get returns as an error means that the operation had no effect.
 func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*client.Results) (any, error)) {
-	ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-	defer cancel()
+	ctx, end := w.calls.limit()
+	defer end()
 	_, sessions, _ := w.c.Stats()
 	call := w.rec.Now()
 	output, err := func() (any, error) {
@@ -103,7 +100,6 @@ func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*cli
 	if _, now, _ := w.c.Stats(); changes && now != sessions {
 		// The request was resent in a new session, so it may have executed twice.
 		w.rec.Unknown(w.id, call, input)
-		w.unknown.Add(1)
 	}
 	s, known := status(err)
 	switch {
@@ -111,7 +107,6 @@ func (w *worker) do(input any, changes bool, ops *client.Compound, get func(*cli
 		if changes {
 			w.rec.Unknown(w.id, call, input)
 		}
-		w.unknown.Add(1)
 		w.drop()
 	case s == proto.OK:
 		w.rec.Done(w.id, call, input, output)

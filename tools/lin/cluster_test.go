@@ -181,44 +181,27 @@ func (c *testCluster) showLogs() {
 	}
 }
 
-// injectFaults kills, freezes and partitions one node at a time until stop is closed. It leaves all
+// injectFault kills one node, or freezes or partitions it for at most the time long. It leaves all
 // nodes running.
-func (c *testCluster) injectFaults(rng *rand.Rand, stop <-chan struct{}) {
-	pause := func(from, to time.Duration) bool {
-		select {
-		case <-stop:
-			return false
-		case <-time.After(from + time.Duration(rng.Int64N(int64(to-from)))):
-			return true
-		}
-	}
-	begin := time.Now()
-	for round := 0; pause(500*time.Millisecond, 2*time.Second); round++ {
-		i := rng.IntN(len(c.nodes))
-		at := time.Since(begin).Round(time.Millisecond)
-		// Every fourth fault may last long enough for the node to be fenced.
-		long := 2 * time.Second
-		if round%4 == 3 {
-			long = 8 * time.Second
-		}
-		switch rng.IntN(4) {
-		case 0:
-			c.t.Logf("%v: node %d is killed", at, i+1)
-			c.kill(i)
-			pause(100*time.Millisecond, 1500*time.Millisecond)
-			c.start(i)
-		case 1:
-			c.t.Logf("%v: node %d is frozen for up to %v", at, i+1, long)
-			c.signal(i, syscall.SIGSTOP)
-			pause(long/4, long)
-			c.signal(i, syscall.SIGCONT)
-		default:
-			way := rng.IntN(4)
-			in, out := way != 1, way != 2
-			c.t.Logf("%v: node %d is cut off for up to %v (to it %v, from it %v)", at, i+1, long, in, out)
-			c.net.cut(i, in, out)
-			pause(long/4, long)
-			c.net.heal(i)
-		}
+func (c *testCluster) injectFault(rng *rand.Rand, long time.Duration) {
+	i := rng.IntN(len(c.nodes))
+	switch rng.IntN(4) {
+	case 0:
+		c.t.Logf("node %d is killed", i+1)
+		c.kill(i)
+		pause(rng, 100*time.Millisecond, 1500*time.Millisecond)
+		c.start(i)
+	case 1:
+		c.t.Logf("node %d is frozen for up to %v", i+1, long)
+		c.signal(i, syscall.SIGSTOP)
+		pause(rng, long/4, long)
+		c.signal(i, syscall.SIGCONT)
+	default:
+		way := rng.IntN(4)
+		in, out := way != 1, way != 2
+		c.t.Logf("node %d is cut off for up to %v (to it %v, from it %v)", i+1, long, in, out)
+		c.net.cut(i, in, out)
+		pause(rng, long/4, long)
+		c.net.heal(i)
 	}
 }

@@ -17,7 +17,7 @@ func checkCutOffReads(t *testing.T, c *testCluster) {
 	rec := NewRecorder()
 	for i := range c.nodes {
 		newWorker := func(node int) *worker {
-			return &worker{t: t, id: node, addr: c.nodes[node].nfs, rec: rec, at: at, done: new(atomic.Int64), unknown: new(atomic.Int64)}
+			return &worker{t: t, id: node, addr: c.nodes[node].nfs, rec: rec, at: at, done: new(atomic.Int64)}
 		}
 		reader, writer := newWorker(i), newWorker((i+1)%len(c.nodes))
 		read, write := Block{Block: i}, Block{Block: i, Write: true}

@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -130,37 +129,36 @@ func makeScene(t *testing.T, name string) (sc scene) {
 	return sc
 }
 
-// play runs clients of all floating addresses on a scene until stop is closed.
-func play(t *testing.T, sc scene, seed uint64, forgetful bool, stop <-chan struct{}) (names, shared, locked *Recorder) {
-	names, shared, locked = NewRecorder(), NewRecorder(), NewRecorder()
-	var wg sync.WaitGroup
-	var done, longest atomic.Int64
+// play starts clients of all floating addresses on a scene. Forgetful clients work only on names.
+func play(cr *crew, sc scene, seed uint64, forgetful bool) (names, shared, locked *workload) {
+	var longest atomic.Int64
+	cr.t.Cleanup(func() {
+		cr.t.Logf("the longest operation took %v", time.Duration(longest.Load()).Round(time.Millisecond))
+	})
 	id := 0
-	add := func(rec *Recorder, work job) {
+	add := func(load *workload, work job) {
 		s := &survivor{
-			t: t, id: id, addr: floating(id%identities) + ":2049", opt: client.Options{Minor: uint32(1 + id/2%2)},
-			rng: rand.New(rand.NewPCG(seed, uint64(id))), rec: rec, work: work, done: &done, longest: &longest, forgetful: forgetful,
+			t: cr.t, id: id, addr: floating(id%identities) + ":2049", opt: client.Options{Minor: uint32(1 + id/2%2)},
+			rng: rand.New(rand.NewPCG(seed, uint64(id))), rec: load.rec, work: work, done: &load.answered, longest: &longest, forgetful: forgetful,
 		}
 		id++
-		wg.Go(func() { s.run(stop) })
+		cr.start(s.run)
 	}
+	names = cr.addWorkload("names", 300)
 	for i := range trees * treeEach {
 		add(names, &treeWorker{tree: i / treeEach, dirs: sc.trees[i/treeEach]})
 	}
+	if forgetful {
+		return names, nil, nil
+	}
+	shared = cr.addWorkload("share reservations", 100)
 	for i := range shareCount {
-		if forgetful {
-			break // only names are tested
-		}
 		add(shared, &shareWorker{owner: i, files: sc.share})
 	}
+	locked = cr.addWorkload("locks", 100)
 	for i := range lockCount {
-		if forgetful {
-			break
-		}
 		add(locked, &lockWorker{first: 2 * i, fh: sc.lock})
 	}
-	wg.Wait()
-	t.Logf("%d operations, the longest took %v", done.Load(), time.Duration(longest.Load()).Round(time.Millisecond))
 	return names, shared, locked
 }
 
@@ -175,7 +173,7 @@ func TestFailover(t *testing.T) {
 	if lab == nil {
 		return
 	}
-	length, seed := durationAndSeed(t)
+	seed := chooseSeed(t)
 	c := startCluster(t, lab)
 	for i := range identities {
 		c.must(0, "address", "add", floating(i)+"/24")
@@ -185,35 +183,29 @@ func TestFailover(t *testing.T) {
 	t.Run("the check detects clients that send new requests instead of repeating old ones", func(t *testing.T) {
 		// A lost reply affects a history only by chance, so this may take several tries.
 		findViolation(t, "names", Trees, func(try uint64) *Recorder {
-			names, _, _ := play(t, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true, closedAfter(2*time.Second))
-			return names
+			cr := newCrew(t)
+			names, _, _ := play(cr, makeScene(t, fmt.Sprint("forgetful-", try)), seed+try, true)
+			cr.finish()
+			return names.rec
 		})
 	})
 
-	for left := length; left > 0 && !t.Failed(); left -= 15 * time.Second {
-		sc := makeScene(t, left.String())
-		stop, calm := make(chan struct{}), make(chan struct{})
-		var wg sync.WaitGroup
-		var names, shared, locked *Recorder
-		wg.Go(func() { c.injectFailovers(rand.New(rand.NewPCG(seed, uint64(left))), calm) })
-		wg.Go(func() { names, shared, locked = play(t, sc, seed+uint64(left), false, stop) })
-		time.Sleep(min(left, 15*time.Second))
-		close(calm)
-		time.Sleep(2 * time.Second)
-		close(stop)
-		wg.Wait()
+	eachPart(t, func(part uint64) {
+		cr := newCrew(t)
+		names, shared, locked := play(cr, makeScene(t, fmt.Sprint("part-", part)), seed+part, false)
+		cr.endure(rand.New(rand.NewPCG(seed, part)), c.injectFailover)
 		for _, x := range []struct {
 			what  string
 			model porcupine.Model
 			rec   *Recorder
-		}{{"names", Trees, names}, {"share reservations", Shares, shared.With(Excused)}, {"locks", Locks, locked}} {
+		}{{"names", Trees, names.rec}, {"share reservations", Shares, shared.rec.With(Excused)}, {"locks", Locks, locked.rec}} {
 			if !check(t, x.what, x.model, x.rec) {
 				t.Errorf("operations on %s are not linearizable", x.what)
 				show(t, x.model, x.rec)
 			}
 		}
 		c.healthy()
-	}
+	})
 }
 
 // holder returns the node that serves a floating address, according to node at.
@@ -247,70 +239,54 @@ func (c *testCluster) served() {
 	}
 }
 
-// injectFailovers injects faults, mostly into nodes that serve floating addresses, and moves the
-// addresses, until stop is closed. It leaves all nodes running.
-func (c *testCluster) injectFailovers(rng *rand.Rand, stop <-chan struct{}) {
-	pause := func(from, to time.Duration) bool {
-		select {
-		case <-stop:
-			return false
-		case <-time.After(from + time.Duration(rng.Int64N(int64(to-from)))):
-			return true
-		}
-	}
+// injectFailover moves a floating address or injects a fault, mostly into a node that serves such an
+// address. It leaves all nodes running.
+func (c *testCluster) injectFailover(rng *rand.Rand, long time.Duration) {
 	// try runs a command that may be refused while the cluster is still recovering.
 	try := func(i int, args ...string) {
 		if out, err := c.admin(i, args...); err != nil {
 			c.t.Logf("%v: %s", err, out)
 		}
 	}
-	begin := time.Now()
-	for round := 0; pause(500*time.Millisecond, 2*time.Second); round++ {
-		i, address := rng.IntN(len(c.nodes)), floating(rng.IntN(identities))
-		if h, err := c.holder(i, address); err == nil && rng.IntN(4) > 0 {
-			i = h
+	i, address := rng.IntN(len(c.nodes)), floating(rng.IntN(identities))
+	if h, err := c.holder(i, address); err == nil && rng.IntN(4) > 0 {
+		i = h
+	}
+	other := (i + 1 + rng.IntN(len(c.nodes)-1)) % len(c.nodes)
+	switch rng.IntN(7) {
+	case 0:
+		c.t.Logf("node %d is killed", i+1)
+		c.kill(i)
+		pause(rng, 100*time.Millisecond, 2500*time.Millisecond)
+		c.start(i)
+	case 1:
+		c.t.Logf("node %d is frozen for up to %v", i+1, long)
+		c.signal(i, syscall.SIGSTOP)
+		pause(rng, long/4, long)
+		c.signal(i, syscall.SIGCONT)
+	case 2:
+		way := rng.IntN(4)
+		in, out := way != 1, way != 2
+		c.t.Logf("node %d is cut off from the others for up to %v (to it %v, from it %v)", i+1, long, in, out)
+		c.net.cut(i, in, out)
+		pause(rng, long/4, long)
+		c.net.heal(i)
+	case 3:
+		c.t.Logf("node %d's cable is pulled for up to %v", i+1, long)
+		if err := c.lab.Cut(i + 1); err != nil {
+			c.t.Error(err)
 		}
-		other := (i + 1 + rng.IntN(len(c.nodes)-1)) % len(c.nodes)
-		at := time.Since(begin).Round(time.Millisecond)
-		long := 2 * time.Second
-		if round%4 == 3 {
-			long = 8 * time.Second // long enough for a node to be fenced
+		pause(rng, long/4, long)
+		if err := c.lab.Heal(i + 1); err != nil {
+			c.t.Error(err)
 		}
-		switch rng.IntN(7) {
-		case 0:
-			c.t.Logf("%v: node %d is killed", at, i+1)
-			c.kill(i)
-			pause(100*time.Millisecond, 2500*time.Millisecond)
-			c.start(i)
-		case 1:
-			c.t.Logf("%v: node %d is frozen for up to %v", at, i+1, long)
-			c.signal(i, syscall.SIGSTOP)
-			pause(long/4, long)
-			c.signal(i, syscall.SIGCONT)
-		case 2:
-			way := rng.IntN(4)
-			in, out := way != 1, way != 2
-			c.t.Logf("%v: node %d is cut off from the others for up to %v (to it %v, from it %v)", at, i+1, long, in, out)
-			c.net.cut(i, in, out)
-			pause(long/4, long)
-			c.net.heal(i)
-		case 3:
-			c.t.Logf("%v: node %d's cable is pulled for up to %v", at, i+1, long)
-			if err := c.lab.Cut(i + 1); err != nil {
-				c.t.Error(err)
-			}
-			pause(long/4, long)
-			if err := c.lab.Heal(i + 1); err != nil {
-				c.t.Error(err)
-			}
-		case 4:
-			c.t.Logf("%v: node %d is drained", at, i+1)
-			try(other, "address", "drain", fmt.Sprint("n", i+1))
-			pause(200*time.Millisecond, 2*time.Second)
-			try(other, "address", "undrain", fmt.Sprint("n", i+1))
-		default:
-			c.t.Logf("%v: %s moves to node %d", at, address, other+1)
-			try(i, "address", "move", address, fmt.Sprint("n", other+1))
-		}
+	case 4:
+		c.t.Logf("node %d is drained", i+1)
+		try(other, "address", "drain", fmt.Sprint("n", i+1))
+		pause(rng, 200*time.Millisecond, 2*time.Second)
+		try(other, "address", "undrain", fmt.Sprint("n", i+1))
+	default:
+		c.t.Logf("%s moves to node %d", address, other+1)
+		try(i, "address", "move", address, fmt.Sprint("n", other+1))
 	}
 }

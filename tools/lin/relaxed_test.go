@@ -28,6 +28,7 @@ type relaxedClient struct {
 	c    [2]*client.Client
 
 	closed, lost *atomic.Int64
+	patience     patience
 }
 
 // run works until stop is closed. After a timeout it switches to a new file, because a write to
@@ -43,7 +44,7 @@ func (k *relaxedClient) run(stop <-chan struct{}) {
 		if k.name == "" {
 			k.name = fmt.Sprintf("%s-%x", k.addr, k.rng.Uint64())
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, end := k.patience.limit()
 		if err := k.once(ctx); err != nil {
 			if _, known := status(err); known && ctx.Err() == nil {
 				k.t.Errorf("relaxed: %v", err)
@@ -52,7 +53,7 @@ func (k *relaxedClient) run(stop <-chan struct{}) {
 			k.name = ""
 			time.Sleep(20 * time.Millisecond)
 		}
-		cancel()
+		end()
 	}
 }
 

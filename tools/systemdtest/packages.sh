@@ -3,7 +3,7 @@
 # and that of the last release into OUT/released.
 set -euo pipefail
 
-release=b18c3c956276db0a39ae9a294e9d2123505f1792 # 0.4
+release=05f42ff19eee0371115b60e29c33eff6a410c0b2 # 0.5
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"

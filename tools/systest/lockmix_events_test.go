@@ -20,7 +20,6 @@ var mixUpgrade = []mixEvent{
 	{"upgrade of one node in each pool", func(m *lockMix) { m.upgrade(1, 4) }},
 	{"crash between two releases", func(m *lockMix) { m.crash(poolA) }},
 	{"upgrade of the other nodes", func(m *lockMix) { m.upgrade(2, 5, 3, 6) }},
-	{"all clients work", (*lockMix).wake},
 	{"move at the old level", (*lockMix).move},
 	{"mounts at all addresses", (*lockMix).mountEverywhere},
 	{"end of the upgrade", (*lockMix).finishUpgrade},

@@ -55,7 +55,6 @@ type mixLocker struct {
 	volume  string
 	server  string
 	options string
-	late    bool // it rests until all nodes are upgraded
 
 	verb string // of its orders
 	wait func() (string, error)
@@ -71,12 +70,12 @@ func mixLockers() []*mixLocker {
 		{name: "main-v42a", guest: 1, volume: "main", server: floating(0), options: "vers=4.2,nconnect=2"},
 		{name: kerberosLocker, guest: 3, volume: "main", server: "nas.lab.test", options: "vers=4.2,sec=krb5"},
 		{name: "main-v3", guest: 1, volume: "main", server: floating(0), options: "vers=3"},
-		{name: "main-v42b", guest: 2, volume: "main", server: floating(1), options: "vers=4.2", late: true},
+		{name: "main-v42b", guest: 2, volume: "main", server: floating(1), options: "vers=4.2"},
 		{name: "main-sys", guest: 3, volume: "main", server: "nas.lab.test", options: "vers=4.2,sec=sys"},
 		{name: "far-v40a", guest: 1, volume: "far", server: floating(2), options: "vers=4.0"},
 		{name: "far-v40b", guest: 2, volume: "far", server: floating(3), options: "vers=4.0"},
 		{name: "far-v3", guest: 2, volume: "far", server: floating(3), options: "vers=3"},
-		{name: "far-v42", guest: 2, volume: "far", server: floating(3), options: "vers=4.2", late: true},
+		{name: "far-v42", guest: 2, volume: "far", server: floating(3), options: "vers=4.2"},
 		{name: "roving-a", guest: 1, volume: "roving", server: floating(0), options: "vers=4.2,nconnect=2"},
 		{name: "roving-b", guest: 2, volume: "roving", server: floating(1), options: "vers=4.2"},
 	}
@@ -105,7 +104,7 @@ type lockMix struct {
 //
 // No count may be lost, no rival may get a lock, no call may fail, no kernel may write to freed memory, and no
 // event may name a file whose lock is held throughout.
-// The test leaves out only what the manual, the protocols or the last release rule out:
+// The test leaves out only what the manual or the protocols rule out:
 //
 //   - Only NFSv4.2 clients without Kerberos use the volume that moves. A move waits for the locks of NFSv3
 //     and 4.0, and for Kerberos clients to unmount. Only pool b has NFSv4.0 clients, so a move from
@@ -115,9 +114,6 @@ type lockMix struct {
 //   - The Kerberos user makes no calls without a ticket, and has a ticket during a recovery of its
 //     pool, because Linux reclaims a lock with the credential of its holder.
 //   - The node that survives for a recovery has all committed changes. Otherwise the recovery would lose counts.
-//   - Seals, recoveries and moves back follow the upgrade, because they can lose locks in release 0.4.
-//   - Until the upgrade, the second kernel only holds its NFSv4.2 locks in volumes with NFSv3 clients. Release 0.4
-//     describes a conflicting NFSv3 lock in more bytes than Linux 7.2 accepts.
 func TestLockMix(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -213,9 +209,7 @@ func (m *lockMix) startLockers() {
 	}
 	m.progress()
 	for _, l := range m.lockers {
-		if !l.late {
-			l.verb = "work"
-		}
+		l.verb = "work"
 	}
 	m.progress()
 }

@@ -25,6 +25,7 @@ var releases = []release{
 	{"f15564cf5e0cf496c5c98a57faae2801c462f874", 5},
 	{"50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
 	{"b18c3c956276db0a39ae9a294e9d2123505f1792", 7},
+	{"05f42ff19eee0371115b60e29c33eff6a410c0b2", 8},
 }
 
 const newestLevel = int(cluster.NewestLevel)

@@ -2,6 +2,7 @@ package systest
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -38,13 +39,9 @@ var hawser string
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
-	if reason := kclient.Available(); reason != nil {
-		fmt.Fprintln(os.Stderr, "=== KERNEL-CLIENT TESTS SKIPPED:", reason, "===")
-		if os.Getenv("CI") == "true" {
-			fmt.Fprintln(os.Stderr, "CI must run them: a skip is a failure")
-			return 1
-		}
-		return 0
+	flag.Parse()
+	if testing.Short() || kclient.Available() != nil {
+		return m.Run() // see needKernels
 	}
 	dir, err := os.MkdirTemp("", "hawser-systest-")
 	if err != nil {
@@ -63,6 +60,17 @@ func run(m *testing.M) int {
 		return 1
 	}
 	return m.Run()
+}
+
+// needKernels skips a test under -short, and on a machine that cannot run kernel clients.
+func needKernels(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("runs real kernels as clients")
+	}
+	if reason := kclient.Available(); reason != nil {
+		testtier.Missing(t, fmt.Sprintf("kernel clients (%v)", reason))
+	}
 }
 
 // nodeConfig is the nodes' configuration. The lease is short, so that tests of lease expiry do
@@ -106,6 +114,7 @@ func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory 
 // startNodes starts n nodes that belong to no cluster.
 func startNodes(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
+	needKernels(t)
 	serverproc.DependOnSource(t)
 	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), n, clients)
 	if err != nil {

@@ -125,6 +125,7 @@ func TestNodeDeath(t *testing.T) {
 // TestPowerCut kills all nodes at once under load and restarts them. All data acknowledged as
 // stable must survive, and the client must continue.
 func TestPowerCut(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	_, work := c.workProgram()

@@ -30,6 +30,7 @@ func startDelegating(t *testing.T, delegations string, env ...string) (c *testCl
 // changes. It covers changes through the same node and another, files that are open and locked,
 // and a restart of the node that granted the delegation.
 func TestDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	c, a, b := startDelegating(t, "read")
 	b.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 "+c.lab.HostAddr(2)+":/ /tmp/other")
 	for _, vers := range testtier.Slice(t, 1, []string{"4.1", "4.2"}) {

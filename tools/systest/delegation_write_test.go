@@ -5,12 +5,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestWriteDelegations checks that a kernel caches writes under a write delegation, and returns
 // it when a client of another node opens the file. No write may be missing then, even if the
 // holder's node was killed and restarted meanwhile, and the holder's lock must remain.
 func TestWriteDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	c, a, b := startDelegating(t, "write")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))
@@ -77,6 +80,7 @@ func TestWriteDelegations(t *testing.T) {
 // unpacked files while those are still delegated. From Linux 6.11, the times are in the holder's
 // cache only.
 func TestUnpackUnderDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	c, a, b := startDelegating(t, "write", "HAWSER_NFS_DELEGATED_TIMES=true")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))
@@ -107,6 +111,7 @@ func TestUnpackUnderDelegations(t *testing.T) {
 // TestSecondMountUnderDelegations checks that a mount with write delegations sees what the same
 // client changes through another mount, which has a cache of its own.
 func TestSecondMountUnderDelegations(t *testing.T) {
+	testtier.FullOnly(t)
 	c, a, b := startDelegating(t, "write")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2")+"; "+secondMount(c))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))

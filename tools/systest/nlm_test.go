@@ -76,6 +76,7 @@ EOF`
 // TestNFSv3LocksThroughFailover kills the node of an NFSv3 client that holds one lock, waits
 // for a second, and contends for a third with an NFSv4 client on another node.
 func TestNFSv3LocksThroughFailover(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	for i := range 2 {

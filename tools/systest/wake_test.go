@@ -13,6 +13,7 @@ import (
 // TestNewestConnectionIsWoken kills a server that has a connection of which it has told no other node, because that
 // connection has made no call. The next node must still reset it.
 func TestNewestConnectionIsWoken(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 0)
 	c.must(1, "address", "add", floating(0)+"/24")

@@ -19,7 +19,7 @@ type result struct {
 	Failed, Skipped, Repeated []string
 	Messages                  []string // of the failed tests
 	Slowest                   []timing
-	Inputs string // see resumeShard; empty if the result must not be reused
+	Inputs                    string // see resumeShard; empty if the result must not be reused
 }
 
 func (r result) ok() bool { return len(r.Failed) == 0 && len(r.Skipped) == 0 }

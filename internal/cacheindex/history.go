@@ -1,12 +1,14 @@
 package cacheindex
 
+import "github.com/hawserfs/hawser/internal/twogen"
+
 // uses holds Index.clock at a range's latest access, and at its last access before it
 // was loaded again. Zero means never.
 type uses struct{ last, before uint64 }
 
 // history remembers the uses of ranges that are not cached, in two generations.
 type history struct {
-	young, old map[uint64]uses
+	recent twogen.Map[uint64, uses]
 	// The filters reach further back, so that a dataset many times the size of the cache
 	// does not look like an endless scan.
 	youngSeen, oldSeen filter
@@ -19,25 +21,18 @@ func fingerprint(r Range) uint64 {
 
 // put remembers r. A generation holds two ranges per cached entry, and its filter 16.
 func (h *history) put(r Range, u uses, cached int) {
-	if h.young == nil || len(h.young) >= max(2*cached, 64) {
-		h.young, h.old = map[uint64]uses{}, h.young
-	}
 	if h.youngSeen.free == 0 {
 		h.youngSeen, h.oldSeen = newFilter(16*max(cached, 32)), h.youngSeen
 	}
 	f := fingerprint(r)
-	h.young[f] = u
+	h.recent.PutBounded(f, u, max(2*cached, 64))
 	h.youngSeen.add(f)
 }
 
 // take returns the uses of r and forgets them. They are zero if r was seen long ago.
 func (h *history) take(r Range) (_ uses, seen bool) {
 	f := fingerprint(r)
-	u, ok := h.young[f]
-	if !ok {
-		u, ok = h.old[f]
-	}
-	delete(h.young, f)
-	delete(h.old, f)
+	u, ok := h.recent.Get(f)
+	h.recent.Delete(f)
 	return u, ok || h.youngSeen.contains(f) || h.oldSeen.contains(f)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/twogen"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -54,39 +55,33 @@ type echo struct {
 // A generations is a map that keeps each entry for one to two generations, which end after
 // reopenTimeout or when they are full. The zero value is empty.
 type generations[K comparable, V any] struct {
-	current, previous map[K]V
-	rotated           cluster.Time
+	entries twogen.Map[K, V]
+	rotated cluster.Time
 }
 
 func (g *generations[K, V]) rotate(now cluster.Time) {
 	age := now - g.rotated
-	if g.current != nil && age < reopenTimeout && len(g.current) < maxReopens {
+	if age < reopenTimeout && g.entries.YoungLen() < maxReopens {
 		return
 	}
-	g.previous, g.current, g.rotated = g.current, map[K]V{}, now
+	g.entries.Rotate()
+	g.rotated = now
 	if age >= 2*reopenTimeout {
-		g.previous = nil
+		g.entries.Clear()
 	}
 }
 
 func (g *generations[K, V]) get(k K, now cluster.Time) (V, bool) {
 	g.rotate(now)
-	v, ok := g.current[k]
-	if !ok {
-		v, ok = g.previous[k]
-	}
-	return v, ok
+	return g.entries.Get(k)
 }
 
 func (g *generations[K, V]) put(k K, v V, now cluster.Time) {
 	g.rotate(now)
-	g.current[k] = v
+	g.entries.Put(k, v)
 }
 
-func (g *generations[K, V]) remove(k K) {
-	delete(g.current, k)
-	delete(g.previous, k)
-}
+func (g *generations[K, V]) remove(k K) { g.entries.Delete(k) }
 
 // A reopenTable is a front-end's memory of the CREATEs of existing files. The zero value is ready for concurrent use.
 type reopenTable struct {

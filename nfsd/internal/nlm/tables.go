@@ -3,6 +3,7 @@ package nlm
 import (
 	"sync"
 
+	"github.com/hawserfs/hawser/internal/twogen"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -35,42 +36,30 @@ const minRecent = 8192
 
 // recent is a concurrent map that keeps its latest minRecent entries, and at most twice as many.
 type recent[K comparable, V any] struct {
-	mu           sync.Mutex
-	newer, older map[K]V
+	mu      sync.Mutex
+	entries twogen.Map[K, V]
 }
 
 func (r *recent[K, V]) get(key K) (v V, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if v, ok = r.newer[key]; !ok {
-		v, ok = r.older[key]
-	}
-	return v, ok
+	return r.entries.Get(key)
 }
 
 func (r *recent[K, V]) put(key K, v V) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.putLocked(key, v)
+	r.entries.PutBounded(key, v, minRecent)
 }
 
 // getOrPut returns the value of key, which it creates if there is none, and keeps it recent.
 func (r *recent[K, V]) getOrPut(key K, create func() V) V {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	v, ok := r.newer[key]
+	v, ok := r.entries.Renew(key, minRecent)
 	if !ok {
-		if v, ok = r.older[key]; !ok {
-			v = create()
-		}
-		r.putLocked(key, v)
+		v = create()
+		r.entries.PutBounded(key, v, minRecent)
 	}
 	return v
-}
-
-func (r *recent[K, V]) putLocked(key K, v V) {
-	if r.newer == nil || len(r.newer) >= minRecent {
-		r.newer, r.older = map[K]V{}, r.newer
-	}
-	r.newer[key] = v
 }

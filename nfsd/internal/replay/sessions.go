@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/twogen"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -24,14 +25,15 @@ type Sessions struct {
 
 	// A session is idle once it has been unused for a whole generation, which ends
 	// after hostTimeout or when it is full.
-	mu                sync.Mutex
-	current, previous map[[16]byte]bool // previous is nil in the first generation
-	rotated           cluster.Time
+	mu         sync.Mutex
+	used       twogen.Map[[16]byte, struct{}]
+	rotated    cluster.Time
+	hasRotated bool // no session is idle in the first generation
 }
 
 // NewSessions is like NewOrigins, for the calls of the identity with this server owner.
 func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions {
-	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now, current: map[[16]byte]bool{}}
+	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now}
 }
 
 // Prefix returns the first bytes of all session ids.
@@ -55,7 +57,7 @@ func (s *Sessions) assign(k Key, host uint64, now cluster.Time) (origin vfs.Orig
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rotate(now)
-	s.current[origin.Session] = true
+	s.used.Put(origin.Session, struct{}{})
 	return origin, s.tookOver && now-s.started < maxAge
 }
 
@@ -64,8 +66,9 @@ func (s *Sessions) assign(k Key, host uint64, now cluster.Time) (origin vfs.Orig
 func HostPrefix(o *vfs.Origin) []byte { return o.Session[:len(o.Session)-3] }
 
 func (s *Sessions) rotate(now cluster.Time) {
-	if now-s.rotated >= hostTimeout || len(s.current) >= maxGeneration {
-		s.previous, s.current, s.rotated = s.current, map[[16]byte]bool{}, now
+	if now-s.rotated >= hostTimeout || s.used.YoungLen() >= maxGeneration {
+		s.used.Rotate()
+		s.rotated, s.hasRotated = now, true
 	}
 }
 
@@ -74,7 +77,7 @@ func (s *Sessions) Idle(stored iter.Seq[[16]byte], now cluster.Time) (idle [][16
 	for id := range stored {
 		s.mu.Lock()
 		s.rotate(now)
-		if s.previous != nil && !s.previous[id] && !s.current[id] {
+		if _, used := s.used.Get(id); s.hasRotated && !used {
 			idle = append(idle, id)
 		}
 		s.mu.Unlock()

@@ -24,6 +24,19 @@ func TestSessionsAreBounded(t *testing.T) {
 	}
 }
 
+// TestSessionsOfAPredecessor checks that a session that this front-end has never seen keeps its results
+// for the first generation, in which its client may still retransmit.
+func TestSessionsOfAPredecessor(t *testing.T) {
+	s := NewSessions("test", true, 0)
+	stored := slices.Values([][16]byte{{1}})
+	if idle := s.Idle(stored, hostTimeout-1); len(idle) != 0 {
+		t.Error("the session is idle in the first generation")
+	}
+	if idle := s.Idle(stored, hostTimeout); len(idle) != 1 {
+		t.Error("the session is not idle after a generation without calls")
+	}
+}
+
 // TestHostPrefix assigns origins to two TCP connections and an RDMA connection of a host. Only they may share a prefix.
 func TestHostPrefix(t *testing.T) {
 	s := NewSessions("test", false, 0)

@@ -349,7 +349,13 @@ func TestSummary(t *testing.T) {
 		s.findOrAdd((i+1)*summaryShards, func() uint64 { return 1 })
 		s.findOrAdd(0, func() uint64 { added++; return 1 })
 	}
-	if n := len(s.shards[0].young) + len(s.shards[0].old); n > 2*shardEntries || added != 1 {
+	n := 0
+	for i := range uint64(4*shardEntries + 1) {
+		if _, ok := s.shards[0].events.Get(i * summaryShards); ok {
+			n++
+		}
+	}
+	if n > 2*shardEntries || added != 1 {
 		t.Errorf("the shard has %d entries, and has recorded the file in use %d times", n, added)
 	}
 }

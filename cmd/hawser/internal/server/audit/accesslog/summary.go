@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/fileaudit"
+	"github.com/hawserfs/hawser/internal/twogen"
 )
 
 const (
@@ -29,8 +30,8 @@ type summary struct {
 }
 
 type shard struct {
-	mu         sync.Mutex
-	young, old map[uint64]recorded
+	mu     sync.Mutex
+	events twogen.Map[uint64, recorded]
 }
 
 type recorded struct {
@@ -76,7 +77,7 @@ func (s *summary) findOrAdd(key uint64, add func() uint64) uint64 {
 	batch, ok := sh.find(key, now)
 	if !ok {
 		batch = add()
-		sh.put(key, recorded{now, batch})
+		sh.events.PutBounded(key, recorded{now, batch}, shardEntries)
 	}
 	return batch
 }
@@ -85,24 +86,12 @@ func (s *summary) clear() {
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.mu.Lock()
-		sh.young, sh.old = nil, nil
+		sh.events.Clear()
 		sh.mu.Unlock()
 	}
 }
 
 func (sh *shard) find(key uint64, now time.Duration) (batch uint64, ok bool) {
-	r, ok := sh.young[key]
-	if !ok {
-		if r, ok = sh.old[key]; ok {
-			sh.put(key, r) // a file that is still in use outlives those that were read once
-		}
-	}
+	r, ok := sh.events.Renew(key, shardEntries) // a file that is still in use outlives those that were read once
 	return r.batch, ok && now-r.at < summaryPeriod
-}
-
-func (sh *shard) put(key uint64, r recorded) {
-	if sh.young == nil || len(sh.young) >= shardEntries {
-		sh.young, sh.old = map[uint64]recorded{}, sh.young
-	}
-	sh.young[key] = r
 }

@@ -118,6 +118,7 @@ func truncate(s string, limit int) string {
 // neither start a line nor control a terminal. Compact JSON keeps its meaning.
 func Printable(s string) string {
 	var b strings.Builder
+	b.Grow(len(s))
 	for _, r := range s {
 		if unicode.IsPrint(r) {
 			b.WriteRune(r)

@@ -490,6 +490,19 @@ func TestSlowSearch(t *testing.T) {
 	})
 }
 
+// TestRecordFormat pins the line of a usual record, which other programs read.
+func TestRecordFormat(t *testing.T) {
+	r := Record{
+		Node: "n1", Client: "192.0.2.1", Protocol: "4.2", UID: new(uint32), Op: "rename", Result: fileaudit.OK,
+		Path: "/v/b", Inode: 7, From: "/v/a", Replaced: 8, Partial: true, Type: "file",
+	}
+	const want = `{"time":"2001-09-09T01:46:40.000000000Z","node":"n1","client":"192.0.2.1","protocol":"4.2","uid":0,"op":"rename",` +
+		`"result":"ok","path":"/v/b","inode":7,"from":"/v/a","replaced_inode":8,"partial":true,"type":"file"}` + "\n"
+	if got := appendLine(nil, time.Unix(1e9, 0), r.marshal()); string(got) != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // TestNamesStayText records a name that imitates a record, controls a terminal and is not UTF-8. It must
 // make one printable line, from which a search and the exact bytes can be had.
 func TestNamesStayText(t *testing.T) {

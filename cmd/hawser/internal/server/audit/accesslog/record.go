@@ -59,10 +59,7 @@ const (
 
 // marshal returns the JSON of a record without a time.
 func (r *Record) marshal() []byte {
-	if encoded, ok := r.marshalPlain(); ok {
-		return encoded
-	}
-	encoded, _ := json.Marshal(*r) // all its types can be encoded; the copy keeps r off the heap
+	encoded, _ := json.Marshal(r) // all its types can be encoded
 	return []byte(audit.Printable(string(encoded)))
 }
 

@@ -186,6 +186,9 @@ func dumpBackups(ctx context.Context, d *dumper) (list []record, _ error) {
 	}
 	jobs, err := backupJobs(ctx, d.client)
 	for _, j := range jobs {
+		if j.PlainOnRequest { // a new destination would otherwise inherit the key of the volume's other backups
+			j.Options.Key = backup.NoKey
+		}
 		if j.Options.Every > 0 && !d.junctions.includes(jobs, j) {
 			list = append(list, slices.Insert(backupRecord(j.Volume, j.Options), 1, text("to", j.Location)))
 		}

@@ -62,7 +62,7 @@ func (j *ClusterJob) waiting() bool { return min(j.Served, j.Included) < j.Spec.
 func (j *ClusterJob) Status(confirmed cluster.Time) Status {
 	s := Status{
 		Volume: WholeCluster, ID: j.ID, Type: TypeBackup, Location: j.Spec.Location.Name, Remote: j.Spec.Location.Remote, Options: j.Spec.Options,
-		Error: j.Error, Failures: j.Failures, Waiting: j.waiting(), Last: j.Last,
+		Error: j.Error, Failures: j.Failures, Waiting: j.waiting(), Last: j.Last, PlainOnRequest: j.Spec.PlainOnRequest,
 	}
 	if j.Last != nil {
 		s.setLag(j.Spec.Every)

@@ -63,6 +63,8 @@ type Status struct {
 	Omits []string `json:"omits,omitempty"`
 	// LacksSettings means that the last or the running backup of a backup job has no settings.
 	LacksSettings bool `json:"lacks_settings,omitempty"`
+	// PlainOnRequest means that the backups are plain because a request has given NoKey.
+	PlainOnRequest bool `json:"plain_on_request,omitempty"`
 	// Settings is nil unless a restore brings back the settings of Last.
 	Settings *SettingsReport `json:"settings,omitempty"`
 }
@@ -112,6 +114,7 @@ func describe(v Volume, j *volume.Job) Status {
 	if spec.retentionAt(timeOf(v.ConfirmedTime())) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until
 	}
+	s.PlainOnRequest = spec.PlainOnRequest && !spec.Repository.Encrypted
 	s.LacksSettings = c.Last != nil && c.Last.Contents == nil || c.Pending != nil && c.Pending.Contents == nil
 	switch {
 	case j.Type == TypeBackup && c.Last == nil:

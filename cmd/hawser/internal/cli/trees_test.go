@@ -33,14 +33,20 @@ type forest struct {
 
 // startForest starts a node in each of some pools. Backups and the sources of migrations may be in dir.
 func startForest(t *testing.T, dir string, pools ...string) *forest {
+	return startForestOn(t, node.Host{}, func(*conf.Config) {}, dir, pools...)
+}
+
+// startForestOn is startForest with a host for the nodes, and a change to each node's configuration.
+func startForestOn(t *testing.T, host node.Host, change func(*conf.Config), dir string, pools ...string) *forest {
 	f := &forest{t: t}
 	for i, pool := range pools {
 		c := nodetest.Config(t, fmt.Sprint("n", i+1), t.TempDir())
 		c.Node.Pool, c.Backup.Directories, c.Migrate.Directories = pool, []string{dir}, []string{dir}
+		change(&c)
 		if err := c.CheckFolders(); err != nil {
 			t.Fatal(err)
 		}
-		n, stop := nodetest.Start(t, node.Start, c)
+		n, stop := nodetest.Start(t, node.Start, c, node.WithHost(host))
 		f.configs, f.stop = append(f.configs, c), append(f.stop, stop)
 		if i == 0 {
 			f.first = n

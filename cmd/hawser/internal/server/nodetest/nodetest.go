@@ -48,12 +48,12 @@ func Log() *slog.Logger {
 // Start runs a node in this process until stop is called or the test ends. Pass node.Start as
 // start: this package cannot import package node, because the tests of that package use it.
 func Start[Node io.Closer, Watchdog, Option any](
-	t testing.TB, start func(conf.Config, string, Watchdog, *slog.Logger, ...Option) (Node, error), c conf.Config,
+	t testing.TB, start func(conf.Config, string, Watchdog, *slog.Logger, ...Option) (Node, error), c conf.Config, options ...Option,
 ) (n Node, stop func()) {
 	t.Helper()
 	c.Listen.Advertise = cmp.Or(c.Listen.Advertise, c.Listen.Peer)
 	var none Watchdog
-	n, err := start(c, "test", none, Log())
+	n, err := start(c, "test", none, Log(), options...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -232,9 +232,9 @@ stress: packages $(BIN)/testrun
 slowest: $(BIN)/testrun
 	@$(BIN)/testrun slowest $(RESULTS) $(MAKE_AGAIN) test GATEFLAGS='-count=1 -json'
 
-## mutants: list the small changes to the safety code that no test notices, in PKG or in all of tools/mutate/targets.go; FILES=PATTERN chooses files, and AGAIN=TESTS retries the last survivors
+## mutants: list the small changes to the safety code that no test notices; SINCE=COMMIT takes the lines that have changed, PKG=DIRS and FILES=PATTERN choose code, BUDGET=30s bounds a mutant's tests, and AGAIN=TESTS retries the last survivors
 mutants:
-	$(GO) run ./tools/mutate -files '$(value FILES)' -again '$(value AGAIN)' $(RESULTS)/mutants $(PKG)
+	$(GO) run ./tools/mutate $(if $(BUDGET),-budget '$(BUDGET)') -since '$(SINCE)' -files '$(value FILES)' -again '$(value AGAIN)' $(RESULTS)/mutants $(PKG)
 
 ## bench: run the benchmarks
 bench:

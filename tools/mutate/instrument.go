@@ -28,9 +28,17 @@ type listedPackage struct {
 	GoFiles                 []string
 }
 
+// buildTag is the tag with which the tests are built.
+const buildTag = "mutation"
+
 // goCommand runs a subcommand of go with the tests' build tag, and returns its output.
 func goCommand(subcommand string, args ...string) ([]byte, error) {
-	cmd := exec.Command("go", append([]string{subcommand, "-tags=mutation"}, args...)...)
+	return output("go", append([]string{subcommand, "-tags=" + buildTag}, args...)...)
+}
+
+// output runs a program, and returns its output. An error includes the program's messages.
+func output(name string, args ...string) ([]byte, error) {
+	cmd := exec.Command(name, args...)
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
 	out, err := cmd.Output()
@@ -90,12 +98,12 @@ func instrument(t target, work string) (mutants []mutant, overlay string, err er
 		m.source, m.edits, m.names = source, nil, map[string]int{}
 		for _, decl := range file.Decls {
 			function, ok := decl.(*ast.FuncDecl)
-			if !ok {
+			if !ok || function.Body == nil {
 				continue
 			}
-			selectors := t.selectors(filepath.Base(path), function.Name.Name)
-			if len(selectors) > 0 {
+			if t.instruments(filepath.Base(path), function.Name.Name) {
 				m.mutateFunction(function)
+				selectors := t.selectors(filepath.Base(path), function.Name.Name)
 				unused = slices.DeleteFunc(unused, func(entry string) bool { return slices.Contains(selectors, entry) })
 			}
 		}

@@ -2,7 +2,10 @@
 // changes to that code, called mutants, and lists those that no test notices. Run it in the root of
 // the module, through `make mutants`.
 //
-//	mutate [-budget DURATION] [-files FILES] [-again TESTS] RESULTS_DIR [PACKAGE_DIR...]
+//	mutate [-budget DURATION] [-since COMMIT] [-files FILES] [-again TESTS] RESULTS_DIR [PACKAGE_DIR...]
+//
+// It mutates the code that targets.go lists. With -since, it mutates the lines in which the working
+// tree differs from a commit instead, and PACKAGE_DIR may be any package, or a tree such as nfsd/...
 //
 // A mutant drops a part of a condition, fixes a condition as true or false, moves the boundary of a
 // comparison, swaps min and max, uses another field of the same type, or omits a statement.
@@ -36,6 +39,7 @@ import (
 type options struct {
 	out        io.Writer
 	budget     time.Duration
+	since      string         // if set, the targets are the lines that have changed since this commit
 	files      *regexp.Regexp // chooses among the files of the targets
 	again      string         // if set, only the last run's survivors meet the tests that match it
 	results    string         // the directory with the names of the mutants that the last run has killed
@@ -45,6 +49,7 @@ type options struct {
 func main() {
 	o := options{out: os.Stdout, files: new(regexp.Regexp), equivalent: "tools/mutate/equivalent"}
 	flag.DurationVar(&o.budget, "budget", 30*time.Second, "the CPU time of the tests that one mutant meets")
+	flag.StringVar(&o.since, "since", "", "mutate the lines that have changed since this `commit`")
 	flag.StringVar(&o.again, "again", "", "try only the survivors of the last run, with the tests that match this `regexp`")
 	flag.TextVar(o.files, "files", regexp.MustCompile(""), "mutate only the files whose names match this `regexp`")
 	flag.Parse()
@@ -57,10 +62,14 @@ func main() {
 
 func run(o options, args []string) error {
 	if len(args) == 0 {
-		return errors.New("usage: mutate [-budget DURATION] [-files FILES] [-again TESTS] RESULTS_DIR [PACKAGE_DIR...]")
+		return errors.New("usage: mutate [-budget DURATION] [-since COMMIT] [-files FILES] [-again TESTS] RESULTS_DIR [PACKAGE_DIR...]")
 	}
 	o.results = args[0]
-	chosen, err := chooseTargets(args[1:])
+	choose := chooseTargets
+	if o.since != "" {
+		choose = o.changedTargets
+	}
+	chosen, err := choose(args[1:])
 	if err != nil {
 		return err
 	}
@@ -70,7 +79,15 @@ func run(o options, args []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", t.dir, err)
 		}
-		scores = append(scores, s)
+		if s.mutants > 0 {
+			scores = append(scores, s)
+		}
+	}
+	switch {
+	case len(scores) == 0 && o.since != "":
+		return fmt.Errorf("no line with a mutant has changed since %s in the chosen packages and files", o.since)
+	case len(scores) == 0:
+		return fmt.Errorf("no file with mutants matches %q", o.files)
 	}
 	for _, s := range scores {
 		fmt.Fprintln(o.out, s)
@@ -93,12 +110,13 @@ func (o options) measure(t target) (score, error) {
 		return score{}, err
 	}
 	mutants = slices.DeleteFunc(mutants, func(m mutant) bool { return !o.files.MatchString(m.file) })
-	if len(mutants) == 0 {
-		return score{}, fmt.Errorf("no file with mutants matches %q", o.files)
-	}
 	gone, err := o.markEquivalent(t, mutants)
 	if err != nil {
 		return score{}, err
+	}
+	mutants = slices.DeleteFunc(mutants, t.skips)
+	if len(mutants) == 0 {
+		return score{}, nil
 	}
 	toTry, err := o.mutantsToTry(t, mutants)
 	if err != nil {

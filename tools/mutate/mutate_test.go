@@ -39,6 +39,30 @@ func TestSample(t *testing.T) {
 	}
 }
 
+// TestChangedLinesOfSample measures one changed line. Its mutants must have the names that they have in a run for the
+// whole file, and the equivalent mutant of another line must not count as out of date.
+func TestChangedLinesOfSample(t *testing.T) {
+	testtier.FullOnly(t)
+	changed := target{dir: "testdata/sample", changed: map[string][]span{"sample.go": {{first: 18, last: 18}}}}
+	oneFunction := target{dir: changed.dir, code: "sample.go:Extend"}
+	var out strings.Builder
+	o := options{out: &out, files: regexp.MustCompile(""), budget: testtier.Guard, results: t.TempDir(), equivalent: t.TempDir()}
+	list := []string{"# A reason.", "Valid: l.uses++ => omitted", "Extend: l.End => l.Term (2)"}
+	if err := writeList(changed.listPath(o.equivalent, "sample.go"), list); err != nil {
+		t.Fatal(err)
+	}
+	for _, sample := range []target{changed, oneFunction} {
+		got, err := o.measure(sample)
+		if want := (score{dir: sample.dir, mutants: 4, equivalent: 1}); err != nil || got != want {
+			t.Errorf("%+v: got %#v, %v; want %#v\n%s", sample, got, err, want, &out)
+		}
+	}
+	changed.changed["sample.go"] = []span{{first: 14, last: 17}}
+	if got, err := o.measure(changed); err != nil || got.mutants != 0 {
+		t.Errorf("lines without statements get %#v, %v", got, err)
+	}
+}
+
 // TestTargets checks that each target names code that exists.
 func TestTargets(t *testing.T) {
 	testtier.FullOnly(t)

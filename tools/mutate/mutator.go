@@ -16,9 +16,9 @@ type mutant struct {
 	number int // what activates it in package probe
 	// name has the function and the change. It has no line number, so that it outlasts changes
 	// elsewhere in the file.
-	name string
-	file string
-	line int
+	name  string
+	file  string
+	lines span // of the expression or statement
 	// equivalent means that the mutant is listed as one that no test can kill.
 	equivalent bool
 }
@@ -214,7 +214,8 @@ func (m *mutator) add(n ast.Node, change string) int {
 	if m.names[name] > 1 {
 		name = fmt.Sprintf("%s (%d)", name, m.names[name])
 	}
-	m.mutants = append(m.mutants, mutant{number: len(m.mutants) + 1, name: name, file: filepath.Base(at.Filename), line: at.Line})
+	lines := span{first: at.Line, last: m.fset.Position(n.End()).Line}
+	m.mutants = append(m.mutants, mutant{number: len(m.mutants) + 1, name: name, file: filepath.Base(at.Filename), lines: lines})
 	return len(m.mutants)
 }
 

@@ -57,6 +57,9 @@ func (o options) markEquivalent(t target, mutants []mutant) (gone []mutant, err 
 			return nil, err
 		}
 		for _, name := range listed {
+			if function, _, _ := strings.Cut(name, ":"); !t.instruments(file, function) {
+				continue // a run for changed lines has found this mutant
+			}
 			i := slices.IndexFunc(mutants, func(m mutant) bool { return m.file == file && m.name == name })
 			if i < 0 {
 				gone = append(gone, mutant{file: file, name: name})
@@ -77,7 +80,7 @@ func (o options) judge(t target, mutants, survivors, gone []mutant) score {
 			s.equivalent++
 		case survives:
 			s.survivors++
-			fmt.Fprintf(o.out, "%s:%d: survives: %s\n", m.file, m.line, m.name)
+			fmt.Fprintf(o.out, "%s:%d: survives: %s\n", m.file, m.lines.first, m.name)
 		case m.equivalent || slices.Contains(gone, m):
 			s.outOfDate++
 			fmt.Fprintf(o.out, "%s: listed as equivalent, but killed or gone: %s\n", m.file, m.name)

@@ -14,6 +14,8 @@ type target struct {
 	code string
 	// users lists other packages whose tests also count.
 	users []string
+	// changed replaces code in a run for the changes since a commit. It has the changed lines by file name.
+	changed map[string][]span
 }
 
 var targets = []target{
@@ -41,17 +43,54 @@ var targets = []target{
 	{dir: "vfs", code: "dirtymemory.go segment.go:lend flush.go:flushAcquired read.go:reset writebuffer.go:stream"},
 }
 
+// safetyTrees has the packages that store, delete, lock or admit. It names whole trees, so that a new package is
+// covered unless someone adds it to outsideSafety.
+var safetyTrees = []string{
+	"cluster/...", "datastore/...", "internal/...", "nfsd/...", "vfs/...",
+	"cmd/hawser/internal/api", "cmd/hawser/internal/csidriver", "cmd/hawser/internal/jobs/...", "cmd/hawser/internal/server/...",
+	"cmd/hawser/internal/cli/apply", "cmd/hawser/internal/cli/offline", "cmd/hawser/internal/cli/tree",
+}
+
+// outsideSafety has the packages in safetyTrees that only serve tests, measure or report.
+var outsideSafety = []string{
+	"internal/testutil/...", "internal/mutation", "datastore/internal/memstore", "nfsd/client/...", "nfsd/internal/rpcrdma/requester",
+	"vfs/memfs", "vfs/vfstest", "cmd/hawser/internal/jobs/jobtest", "cmd/hawser/internal/jobs/check/checktest",
+	"cmd/hawser/internal/server/faulttest", "cmd/hawser/internal/server/nodetest",
+	"cluster/meter", "internal/activity", "internal/event", "internal/optrace", "internal/problem", "nfsd/nfs4/internal/reference",
+}
+
+func decidesSafety(dir string) bool {
+	return matchesAny(safetyTrees, dir) && !matchesAny(outsideSafety, dir)
+}
+
+// matchesAny reports whether one of some patterns names a directory. DIR/... names DIR and all directories below it.
+func matchesAny(patterns []string, dir string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		pattern = filepath.Clean(pattern)
+		prefix, isTree := strings.CutSuffix(pattern, "...")
+		return dir == pattern || isTree && strings.HasPrefix(dir+"/", prefix)
+	})
+}
+
+func findTarget(dir string) (_ target, found bool) {
+	i := slices.IndexFunc(targets, func(t target) bool { return t.dir == filepath.Clean(dir) })
+	if i < 0 {
+		return target{}, false
+	}
+	return targets[i], true
+}
+
 // chooseTargets returns the targets of some directories, or all targets if there are no directories.
 func chooseTargets(dirs []string) (chosen []target, err error) {
 	if len(dirs) == 0 {
 		return targets, nil
 	}
 	for _, dir := range dirs {
-		i := slices.IndexFunc(targets, func(t target) bool { return t.dir == filepath.Clean(dir) })
-		if i < 0 {
-			return nil, fmt.Errorf("%s is not among the targets in tools/mutate/targets.go", dir)
+		t, found := findTarget(dir)
+		if !found {
+			return nil, fmt.Errorf("%s is not among the targets in tools/mutate/targets.go: add it, or mutate its changes with SINCE=COMMIT", dir)
 		}
-		chosen = append(chosen, targets[i])
+		chosen = append(chosen, t)
 	}
 	return chosen, nil
 }
@@ -63,6 +102,17 @@ func (t target) selectors(file, function string) []string {
 		matches, _ := filepath.Match(pattern, file) // a malformed pattern selects nothing, which instrument reports
 		return !matches || only != "" && only != function
 	})
+}
+
+// instruments reports whether a function of a file gets probes. All functions of a changed file do, because
+// the names of its mutants must not depend on which lines have changed.
+func (t target) instruments(file, function string) bool {
+	return len(t.changed[file]) > 0 || len(t.selectors(file, function)) > 0
+}
+
+// skips reports whether a mutant lies outside the changed lines of a target that has some.
+func (t target) skips(m mutant) bool {
+	return t.changed != nil && !slices.ContainsFunc(t.changed[m.file], m.lines.overlaps)
 }
 
 // listPath returns the path of the list for one of the target's files, in a directory of lists.

@@ -127,6 +127,10 @@ func (t *task) update(ctx context.Context) error {
 	target, start := t.cursor.Target, t.cursor.After
 	err := inBatches(t.updates(ctx), t.tuning.batch, func(batch []*record) error { return t.stage(ctx, batch) })
 	if err == nil {
+		// A run that finds the switch begun stages nothing again, so the record must have the gaps and the reduced classes.
+		if err := t.saveIfPast(ctx, start); err != nil {
+			return err
+		}
 		return t.switchOver(ctx)
 	}
 	if errors.Is(err, errDamaged) && t.spec.Backup == 0 {
@@ -134,13 +138,19 @@ func (t *task) update(ctx context.Context) error {
 			return t.discard(ctx)
 		}
 	}
-	if t.cursor.After != start { // or each attempt would stage the same updates again, and keep their data
-		err = errors.Join(err, t.save(ctx))
-	}
+	err = errors.Join(err, t.saveIfPast(ctx, start)) // or each attempt would stage the same updates again, and keep their data
 	if !t.spec.Follow && !t.spec.Partial {
 		err = withPartialHint(err)
 	}
 	return fmt.Errorf("restore backup %d: %w", target.Number, err)
+}
+
+// saveIfPast saves the cursor if it has advanced beyond a position. Otherwise the job keeps its last error and its backoff.
+func (t *task) saveIfPast(ctx context.Context, start position) error {
+	if t.cursor.After == start {
+		return nil
+	}
+	return t.save(ctx)
 }
 
 // updates returns the remaining records that turn the mirror into the target.

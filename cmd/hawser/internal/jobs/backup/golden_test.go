@@ -130,3 +130,12 @@ func TestGoldenRestoreRecords(t *testing.T) {
 		t.Errorf("got the restore %+v", got)
 	}
 }
+
+// TestGoldenPausedRules reads the cursor of a restore that has yet to add a paused rule.
+func TestGoldenPausedRules(t *testing.T) {
+	stored := must(os.ReadFile("../../../../../testdata/golden/v9/restore-paused-rules.json"))
+	want := settingsState{Protected: true, Rules: []uint64{1, 2}, PausedRules: []uint64{2}}
+	if _, got, err := decodeJob(&volume.Job{Cursor: stored}); err != nil || !reflect.DeepEqual(got.Settings, want) {
+		t.Errorf("got %+v, %v", got.Settings, err)
+	}
+}

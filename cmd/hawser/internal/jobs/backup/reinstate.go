@@ -76,6 +76,9 @@ type settingsState struct {
 	SealUsers map[cluster.Ino]*uint32 `json:"seal_users,omitempty"`
 	// Rules has the ruleID of each rule that is not restored yet.
 	Rules []uint64 `json:"rules,omitempty"`
+	// PausedRules has the ruleID of each rule that the restored backup has as paused. If that backup is pruned, the rule
+	// comes from a later one, whose source may have finished a tree that is unfinished here. It needs cluster.Level9.
+	PausedRules []uint64 `json:"paused_rules,omitempty"`
 	SettingsReport
 }
 
@@ -204,6 +207,9 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 	}
 	for _, rule := range saved.Lifecycle.Rules {
 		s.Rules = append(s.Rules, ruleID(&rule))
+		if rule.Paused && t.Level >= cluster.Level9 {
+			s.PausedRules = append(s.PausedRules, ruleID(&rule))
+		}
 	}
 	s.Protected, s.AwaitsJunctions = true, len(postponed) > 0 && len(s.Seals)+len(s.Rules) > 0
 	return t.save(ctx)
@@ -259,7 +265,8 @@ func (t *task) restoreSeal(ctx context.Context, saved savedSeal) error {
 		begin.User = volume.UserSealing(*saved.User)
 	}
 	// A user's seal exists after an interruption, and is refused if its directory has another owner by now.
-	refusals := []cluster.Errno{cluster.EEXIST, cluster.EPERM}
+	// The volume is writable, so the directory of any seal may also have been removed.
+	refusals := []cluster.Errno{cluster.EEXIST, cluster.EPERM, cluster.ESTALE}
 	err := t.Volume.Commit(ctx, begin)
 	if errno, _ := errors.AsType[cluster.Errno](err); err != nil && !slices.Contains(refusals, errno) {
 		return err

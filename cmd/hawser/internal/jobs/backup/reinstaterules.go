@@ -41,6 +41,7 @@ func (t *task) restoreRules(ctx context.Context, rules []Rule, c *Contents, remo
 		o, blocked := obstacles[i]
 		switch {
 		case !blocked:
+			rule.Paused = rule.Paused || slices.Contains(s.PausedRules, ruleID(rule))
 			if err := t.Host.RestoreRule(ctx, *rule, remotes); err != nil {
 				return fmt.Errorf("add the rule %q: %w", t.shownPath(rule.Name), err)
 			}

@@ -330,3 +330,85 @@ func TestGoldenClusterBackup(t *testing.T) {
 		t.Errorf("got the restore %+v", got)
 	}
 }
+
+// TestWhenClusterJobRuns checks that a job that is not due asks no volume, unless its last attempt has failed or
+// has not reached all volumes. A recovery must not fail a job that is done and has no schedule.
+func TestWhenClusterJobRuns(t *testing.T) {
+	for name, x := range map[string]struct {
+		change func(*ClusterJob)
+		runs   bool
+	}{
+		"idle":        {func(*ClusterJob) {}, false},
+		"failed":      {func(j *ClusterJob) { j.Failures = 1 }, true},
+		"interrupted": {func(j *ClusterJob) { j.Included = 0 }, true},
+		"recovered":   {func(j *ClusterJob) { j.Spec.Every, j.Spec.Cluster = 0, "earlier" }, false},
+	} {
+		c := newTestCluster(t, objtest.New(), 1)
+		must(0, c.create(false, Options{Every: time.Hour}))
+		c.stepAfter(0)
+		must(updateClusterRecord(t.Context(), c, clusterJobPrefix+c.location.Name, func(j *ClusterJob) error {
+			x.change(j)
+			return nil
+		}))
+		c.included = nil
+		if failure := c.stepAfter(time.Minute); failure != "" || (len(c.included) > 0) != x.runs {
+			t.Errorf("%s: the job has the error %q, and has asked for %+v", name, failure, c.included)
+		}
+	}
+}
+
+// TestSilentVolumeStopsClusterBackup checks that no backup is published while any volume does not answer, because its list
+// of volumes would be incomplete. A volume that only fails to start its own backup must not stop the others.
+func TestSilentVolumeStopsClusterBackup(t *testing.T) {
+	c := newTestCluster(t, objtest.New(), 1)
+	c.createVolume("other")
+	must(0, c.create(false, Options{}))
+	var silent string
+	c.worker.JobsOf = func(_ context.Context, name string) ([]Status, error) {
+		if name == silent {
+			return nil, errInjected
+		}
+		return nil, nil
+	}
+	for _, silent = range []string{"main", "other"} {
+		c.stepAfter(0)
+		c.wantBackups()
+	}
+	silent = ""
+	c.worker.Include = func(context.Context, Inclusion) error { return errInjected }
+	c.stepAfter(0)
+	c.wantBackups(1)
+}
+
+// TestVersionOfClusterManifest checks that older releases refuse exactly the dumps that leave settings to the volumes.
+func TestVersionOfClusterManifest(t *testing.T) {
+	for want, inVolumes := range map[string][]string{clusterMagic: nil, leanMagic: {"main"}} {
+		store := objtest.New()
+		c := newTestCluster(t, store, 1)
+		c.describe = func(bool) Configuration { return Configuration{Facts: Facts{InVolumes: inVolumes}} }
+		must(0, c.create(false, Options{}))
+		c.stepAfter(0)
+		if got, _ := store.Get(c.manifestKey(1)); !bytes.HasPrefix(got, []byte(want)) {
+			t.Errorf("the manifest begins with %.16q, want %q", got, want)
+		}
+	}
+}
+
+// TestOtherJobsKeepNoSettingsInDump checks that only the backups of a running job of the cluster keep a volume's settings in the dump.
+func TestOtherJobsKeepNoSettingsInDump(t *testing.T) {
+	c := newTestCluster(t, objtest.New(), 1)
+	must(0, c.create(false, Options{Every: time.Hour}))
+	included := InnerLocation(c.location.Name, "main", 1)
+	expect := func(jobType, location string, want ...string) {
+		t.Helper()
+		jobs := []Status{{Volume: "main", Type: jobType, Location: location, LacksSettings: true}}
+		if got := VolumesWithSettings(c.view(), jobs); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	expect(TypeBackup, included)
+	expect(TypeVerify, included, "main")
+	expect(TypeBackup, "vault:elsewhere", "main")
+	must(0, CancelClusterJob(t.Context(), c, c.location.Name, false))
+	expect(TypeBackup, included, "main")
+}

@@ -15,18 +15,21 @@ type testHost struct {
 	site    *site
 	remotes map[string]cluster.RemoteID
 	exports []Export
+	above   []OuterDir
 	rules   Rules // to save, or restored
 	unfit   []Form
 	paused  bool
+	awaited []Form
 
 	mu       sync.Mutex
 	settled  map[cluster.Ino][]Form // of each blob
+	offsets  map[uint64]bool        // of those blobs
 	uploaded int                    // bytes
 }
 
 // atLevel8 gives a site a host whose remote "lake" has an id.
 func (s *site) atLevel8(lake cluster.RemoteID) *testHost {
-	h := &testHost{site: s, remotes: map[string]cluster.RemoteID{"lake": lake}, settled: map[cluster.Ino][]Form{}}
+	h := &testHost{site: s, remotes: map[string]cluster.RemoteID{"lake": lake}, settled: map[cluster.Ino][]Form{}, offsets: map[uint64]bool{}}
 	s.Level, s.Host = cluster.Level8, h
 	return h
 }
@@ -38,18 +41,34 @@ func (s *site) restoreWith(number uint64, req SettingsRequest) {
 	must(s.repo().RestoreWith(s.t.Context(), s, Options{Backup: number}, &req))
 }
 
-func (h *testHost) Remotes() (map[string]cluster.RemoteID, error) { return h.remotes, nil }
-func (h *testHost) Exports() ([]Export, []OuterDir, error)        { return h.exports, nil, nil }
-func (h *testHost) Rules() Rules                                  { return h.rules }
-func (h *testHost) Fits(f Form) (bool, error)                     { return !slices.Contains(h.unfit, f), nil }
-func (h *testHost) AwaitSets(context.Context, Form)               {}
+func (h *testHost) Rules() Rules                        { return h.rules }
+func (h *testHost) AwaitSets(_ context.Context, f Form) { h.awaited = append(h.awaited, f) }
+
+func (h *testHost) Remotes() (map[string]cluster.RemoteID, error) {
+	return h.remotes, h.site.injected()
+}
+
+func (h *testHost) Exports() ([]Export, []OuterDir, error) {
+	return h.exports, h.above, h.site.injected()
+}
+
+func (h *testHost) Fits(f Form) (bool, error) {
+	err := h.site.injected()
+	return err == nil && !slices.Contains(h.unfit, f), err
+}
 
 func (h *testHost) PauseDeletions(context.Context) error {
+	if err := h.site.injected(); err != nil {
+		return err
+	}
 	h.paused = true
 	return nil
 }
 
 func (h *testHost) RestoreRule(_ context.Context, rule Rule, _ RemoteMap) error {
+	if err := h.site.injected(); err != nil {
+		return err
+	}
 	if !h.paused {
 		h.site.t.Errorf("the rule %s is restored before deletions are paused", rule.Name)
 	}
@@ -61,10 +80,14 @@ func (h *testHost) PutSettled(ctx context.Context, c cluster.Class, ino cluster.
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.settled[ino] = append(h.settled[ino], FormOf(c))
+	h.offsets[off] = true
 	return h.site.PutData(ctx, c, ino, off, data)
 }
 
 func (h *testHost) Upload(ctx context.Context, remote cluster.RemoteID, data []byte) (volume.Offload, error) {
+	if err := h.site.injected(); err != nil {
+		return volume.Offload{}, err
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.uploaded += len(data)

@@ -1,14 +1,17 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
 var (
@@ -130,6 +133,9 @@ func TestFirstBackupWithClasses(t *testing.T) {
 	for i := range scanPage + 10 {
 		s.make(volume.Create{Dir: safe, Name: fmt.Sprint(i), Type: cluster.TypeRegular})
 	}
+	if got := len(linkedInodes(s.View(), 0)); got != scanPage {
+		t.Errorf("a page has %d inodes", got)
+	}
 	s.withoutCheckpoints().backUp()
 	old := must(s.repo().find(t.Context(), 0))
 	for r, err := range s.repo().files(t.Context(), old, 0) {
@@ -182,5 +188,132 @@ func TestNeed(t *testing.T) {
 	}}})
 	if want := (Need{Disks: 300 + 600 + 800, Remotes: 1400, DisksOnly: 300 + 600 + 2000 + 1600}); need != want {
 		t.Errorf("got %+v, want %+v", need, want)
+	}
+}
+
+// TestColdFilesAreJudgedByCtime restores files whose classes name an age. Only a file whose ctime is old enough may go to
+// the remote. A class without an age sends its files there even if the new cluster's clock is behind.
+func TestColdFilesAreJudgedByCtime(t *testing.T) {
+	s := newSource(t)
+	s.atLevel8(1)
+	dir := s.dir(root, "aging", cluster.Class{Copies: 1, Remote: 1, RemoteAfter: 86400})
+	s.fileIn(dir, "old", 20_000)
+	s.ahead = 72 * time.Hour
+	young := s.fileIn(dir, "young", 30_000)
+	s.do(volume.SetAttr{Ino: young, Attr: cluster.SetAttr{Mask: cluster.SetMtime, Mtime: 1}})
+	s.fileIn(s.dir(root, "cold", coldClass), "f", 40_000)
+	s.backUp()
+	d, h := s.newTarget()
+	d.ahead = 48 * time.Hour
+	d.restoreNow(takeOver)
+	if h.uploaded != 60_000 || h.settled[young] == nil {
+		t.Errorf("the remote got %d bytes, and the disks %v", h.uploaded, h.settled)
+	}
+	if want := []Form{{Copies: 1}, {Copies: 2}}; !slices.Equal(h.awaited, want) {
+		t.Errorf("the restore has waited for the replica sets of %v, want %v", h.awaited, want)
+	}
+	for i, data := range d.blobs[1:] {
+		if blob, _ := d.View().Blob(cluster.MakeBlobID(1, uint32(i+1))); blob.CRC != checksum.Sum(data) {
+			t.Errorf("%+v has the wrong checksum", blob)
+		}
+	}
+}
+
+// TestWhichRestoresSettleData checks that a restore stores data in its final form at once, and that a standby
+// never does, also when it is promoted. The record of a standby must have nothing of that mechanism.
+func TestWhichRestoresSettleData(t *testing.T) {
+	s := newSource(t)
+	file := s.file("f", 20_000)
+	s.do(s.write(file, chunkSize, 20_000))
+	s.backUp()
+	d := s.mirror(Options{})
+	h := d.atLevel8(1)
+	d.finish(TypeRestore)
+	if len(h.settled[file]) != 2 || !h.offsets[chunkSize] {
+		t.Errorf("a restore has settled %v at the offsets %v", h.settled, h.offsets)
+	}
+
+	standby := s.mirror(Options{Follow: true})
+	h = standby.atLevel8(1)
+	must(standby.repo().Restore(t.Context(), standby, Options{Follow: true}))
+	standby.runUntil(TypeRestore, func(fsm.Body) bool {
+		if got := standby.cursorOf(TypeRestore).Placing; got != (placing{}) {
+			t.Errorf("the standby has saved %+v", got)
+		}
+		return standby.reached(1)
+	})
+	s.file("later", 20_000)
+	want := s.backUp()
+	must(standby.Stores.Promote(t.Context(), standby, false))
+	standby.finish(TypeRestore)
+	standby.wantTree(want)
+	if len(h.settled) > 0 {
+		t.Errorf("the standby has settled %v", h.settled)
+	}
+}
+
+// TestRestoreMovesToNewerBackup interrupts a restore that has reached an incomplete backup. Its next attempt finds a
+// newer backup, which changes, removes and completes files. All data must be stored with the class of its own file.
+func TestRestoreMovesToNewerBackup(t *testing.T) {
+	s := newSource(t)
+	s.atLevel8(1)
+	cold := s.fileIn(s.dir(root, "cold", coldClass), "f", 20_000)
+	safe := cluster.Class{Copies: 3}
+	dir := s.dir(root, "safe", safe)
+	unreadable := s.make(volume.Create{Dir: dir, Name: "f", Type: cluster.TypeRegular})
+	s.do(s.write(unreadable, chunkSize, 30_000))
+	s.fileIn(dir, "removed", 10)
+	heal := s.failReads(unreadable, cluster.ECORRUPT)
+	s.request(Now)
+	for range patience + 1 {
+		if s.attempt(t.Context(), TypeBackup) == nil {
+			break
+		}
+	}
+	d, h := s.newTarget()
+	d.restoreWith(0, takeOver)
+	d.followTo(1)
+
+	heal()
+	s.do(s.write(cold, chunkSize, 20_000))
+	s.do(volume.Remove{Dir: dir, Name: "removed"})
+	want := s.backUp()
+	w := &classRecorder{Writer: d}
+	d.Writer = w
+	h.awaited = nil
+	d.finish(TypeRestore)
+	d.wantTree(want)
+	d.wantClasses(s, 7)
+	if h.uploaded != 40_000 || w.class != safe || w.off != chunkSize {
+		t.Errorf("the remote got %d bytes, and the gap was filled at %d with the class %+v", h.uploaded, w.off, w.class)
+	}
+	if want := []Form{FormOf(coldClass), FormOf(safe)}; !slices.Equal(h.awaited, want) {
+		t.Errorf("the restore has waited for the replica sets of %v, want %v", h.awaited, want)
+	}
+}
+
+// A classRecorder notes the class and the offset of the one blob that a job stores like a client.
+type classRecorder struct {
+	Writer
+	class cluster.Class
+	off   uint64
+}
+
+func (w *classRecorder) PutData(ctx context.Context, c cluster.Class, ino cluster.Ino, off uint64, data [][]byte) (volume.NewBlob, error) {
+	w.class, w.off = c, off
+	return w.Writer.PutData(ctx, c, ino, off, data)
+}
+
+// TestPagesOfInodesArePaired pairs two full pages that end at different inodes. The result must end
+// with the earlier page, or it would take the inodes after that for removed or new.
+func TestPagesOfInodesArePaired(t *testing.T) {
+	all := make([]cluster.Attr, scanPage+1)
+	for i := range all {
+		all[i].Ino = cluster.Ino(i + 1)
+	}
+	for _, page := range [][]volume.Change{pairInodes(all[:scanPage], all[1:]), pairInodes(all[1:], all[:scanPage])} {
+		if last := page[len(page)-1]; len(page) != scanPage || last.From.Ino != scanPage || last.To.Ino != scanPage {
+			t.Errorf("got %d pairs, up to %d and %d", len(page), last.From.Ino, last.To.Ino)
+		}
 	}
 }

@@ -251,8 +251,7 @@ func TestDamagedSettings(t *testing.T) {
 	s.atLevel8(1)
 	s.file("f", 10)
 	want := s.backUp()
-	m := must(s.repo().find(t.Context(), 0))
-	must(0, s.store.Delete(t.Context(), s.location.Path+m.Settings[0].Index.key(m.Chain)))
+	s.damageSettings()
 	_ = s.maintain(TypeVerify, Options{}) // the status has the error
 	if got := s.status(TypeVerify); !strings.Contains(got.Error, "backup 1: ") {
 		t.Errorf("verify finds nothing: %+v", got)
@@ -266,5 +265,85 @@ func TestDamagedSettings(t *testing.T) {
 	d.wantTree(want)
 	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], "damaged") {
 		t.Errorf("the restore reports %q", lost)
+	}
+}
+
+// savedSettings returns the settings of the newest backup.
+func (s *site) savedSettings() settings {
+	r := s.repo()
+	return must(r.readSettings(s.t.Context(), must(r.find(s.t.Context(), 0))))
+}
+
+// TestBusyVolumeGetsItsBackup makes the changes that need no administrator just after the snapshot. The backup
+// must succeed, with the quotas of a directory and the conversion that only its snapshot still has.
+func TestBusyVolumeGetsItsBackup(t *testing.T) {
+	s := newSource(t)
+	h := s.atLevel8(1)
+	h.rules.Rules = []Rule{{Name: "/*", State: []byte("1")}}
+	kept, removed := s.dir(root, "kept", oneCopy), s.dir(root, "removed", oneCopy)
+	quotas := []volume.QuotaTarget{treeQuota(kept), treeQuota(removed), {Kind: volume.QuotaEachChild, ID: uint64(removed)}, {Kind: volume.QuotaUser, ID: 999}}
+	for _, target := range quotas {
+		s.do(volume.SetQuota{Target: target, Limits: hardLimit(1 << 20)})
+	}
+	s.do(volume.PutConversion{Conversion: volume.NewConversion(kept, "/main/kept", oneCopy)})
+	s.applied = func(b fsm.Body) {
+		if b.Kind() != volume.KindCreateSnapshot {
+			return
+		}
+		h.rules = Rules{Rules: []Rule{{Name: "/*", State: []byte("2")}}, RestoreTimes: []cluster.Time{5}}
+		s.do(volume.Remove{Dir: root, Name: "removed"})
+		ended := s.View().Conversions()[0]
+		ended.State = volume.ConversionCancelled
+		s.do(volume.PutConversion{Conversion: ended})
+	}
+	s.backUp()
+	got := s.savedSettings()
+	for _, target := range quotas {
+		if len(got.Quotas) != len(quotas) || !slices.Contains(got.Quotas, savedQuota{target, hardLimit(1 << 20)}) {
+			t.Fatalf("got the quotas %+v, want %+v", got.Quotas, quotas)
+		}
+	}
+	if len(got.Converting) != 1 || string(got.Lifecycle.Rules[0].State) != "2" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// TestWhichSettingsAreSaved checks that a backup has no inherited quota and no unfinished seal, that it has a seal
+// that is still being lifted, and that settings may fill several records, which do not count as sent.
+func TestWhichSettingsAreSaved(t *testing.T) {
+	s := newSource(t)
+	long := strings.Repeat("x", 2*volume.MaxXattrValue)
+	s.atLevel8(1).rules.Rules = []Rule{{Name: long}}
+	home := s.dir(root, "home", oneCopy)
+	eachChild := savedQuota{volume.QuotaTarget{Kind: volume.QuotaEachChild, ID: uint64(home)}, hardLimit(1 << 20)}
+	s.do(volume.SetQuota{Target: eachChild.QuotaTarget, Limits: eachChild.Limits})
+	s.do(volume.SwapDefaultQuota{Owners: volume.QuotaUser, New: volume.DefaultQuota{Limits: hardLimit(1 << 30)}})
+	s.do(volume.SetAttr{Ino: home, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}})
+	for s.View().Uncounted() > 0 {
+		s.do(volume.CountQuotas{})
+	}
+	lifted := s.dir(root, "lifted", oneCopy)
+	s.seal(lifted)
+	s.do(volume.BeginUnseal{ID: s.View().Seals()[0].ID})
+	s.do(volume.BeginSeal{Dir: s.dir(root, "unfinished", oneCopy)})
+	s.backUp()
+	got := s.savedSettings()
+	if !slices.Equal(got.Quotas, []savedQuota{eachChild}) || len(got.Defaults) != 1 {
+		t.Errorf("got the quotas %+v and the defaults %+v", got.Quotas, got.Defaults)
+	}
+	if !slices.Equal(got.Seals, []savedSeal{{Dir: lifted, Path: "/main/sealed"}}) {
+		t.Errorf("got the seals %+v", got.Seals)
+	}
+	if got.Lifecycle.Rules[0].Name != long {
+		t.Error("the long rule has changed")
+	}
+	for r, err := range s.repo().files(t.Context(), must(s.repo().find(t.Context(), 0)), 0) {
+		if err != nil || r.Attr.Seal != 0 || r.Attr.Change != 0 {
+			t.Errorf("the record %+v has an index of the source's log (%v)", r, err)
+		}
+	}
+	s.backUp()
+	if got := s.status(TypeBackup).Last; got.Sent > 200 {
+		t.Errorf("a backup without changes counts %d sent bytes", got.Sent)
 	}
 }

@@ -37,6 +37,7 @@ type site struct {
 	location Location
 	rng      *rand.Rand
 	applied  func(fsm.Body) // called after each command
+	fault    func() error   // may refuse a command, or a call of the host
 	ahead    time.Duration  // how far the stamps are ahead of the confirmed time
 	since    cluster.Time   // of the last undelete
 
@@ -86,8 +87,18 @@ func (s *site) withoutCheckpoints() *site {
 	return s
 }
 
+func (s *site) injected() error {
+	if s.fault == nil {
+		return nil
+	}
+	return s.fault()
+}
+
 func (s *site) apply(ctx context.Context, writer cluster.WriterID, b fsm.Body) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if err := s.injected(); err != nil {
 		return nil, err
 	}
 	if s.applied != nil {

@@ -43,6 +43,12 @@ func TestBinsOfAnEarlierReleaseDoNotExpire(t *testing.T) {
 			})
 		}
 		s.backUp()
+		alone := s.mirror(Options{})
+		host := alone.atLevel8(1)
+		alone.finish(TypeRestore)
+		if host.paused {
+			t.Error("the restore of a single volume has paused the cluster's deletions")
+		}
 		d := s.second()
 		h := d.atLevel8(1)
 		d.restoreWith(0, takeOver)

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
+	"github.com/hawserfs/hawser/internal/objstore"
 )
 
 // newCopyingFixture returns a fixture whose files a/f and b/f are newer than its rule, and have been copied.
@@ -243,4 +244,70 @@ func TestRolledBackFileKeepsNewerCopy(t *testing.T) {
 	f.check(err)
 	f.writeAndCopy()
 	f.expectBucket("a/f=2 a~/f=1 b/f=1")
+}
+
+// TestFileWithOldTimeKeepsNewerCopy edits a file, and sets its mtime back as `cp -p` does. If that time is
+// before the rule's creation, the rule must keep the object, and copy the file under another name.
+func TestFileWithOldTimeKeepsNewerCopy(t *testing.T) {
+	for early, want := range []string{"a/f=2 b/f=1", "a/f=1 a~/f=2 b/f=1"} {
+		f := newCopyingFixture(t)
+		rule, _ := f.View().Job(f.spec.key())
+		f.write("a/f=2")
+		f.setAttr("a/f", cluster.SetAttr{Mask: cluster.SetMtime, Mtime: rule.Created - cluster.Time(early)})
+		f.writeAndCopy()
+		f.expectBucket(want)
+	}
+}
+
+// TestLowerVersionKeepsNewerCopy continues from an older replica without a mark of the recovery. The file's lower
+// version alone must keep the object.
+func TestLowerVersionKeepsNewerCopy(t *testing.T) {
+	lost, survivor := newCopyingFixture(t), newCopyingFixture(t)
+	lost.writeAndCopy("a/f=2")
+	survivor.bucket = lost.bucket
+	survivor.deleteAll()
+	survivor.expectBucket("a/f=2 a~/f=1 b/f=1")
+}
+
+// TestEachRecoveredFileIsCompared recovers an entry whose first file equals its object, and whose second
+// file is older than its object. The rule must keep that object, also if an archive keeps it from being compared.
+func TestEachRecoveredFileIsCompared(t *testing.T) {
+	for _, c := range []struct {
+		equal, newer string
+		read         error
+	}{{"f", "g", nil}, {"g", "f", nil}, {"f", "g", objstore.ErrArchived}} {
+		lost, survivor := newCopyingFixture(t), newCopyingFixture(t)
+		lost.write("a/g=1")
+		survivor.write("a/g=1")
+		lost.writeAndCopy("a/"+c.equal+"=1", "a/"+c.newer+"=2")
+		survivor.bucket = lost.bucket
+		survivor.fail(objstore.OpRead, "a/"+c.newer, c.read)
+		survivor.recover(1 << 20)
+		survivor.writeAndCopy()
+		if got, _ := survivor.bucket.Get("p/a/" + c.newer); string(got) != "2" {
+			t.Errorf("%+v: the newer object has %q", c, got)
+		}
+	}
+}
+
+// TestFutureTimeHidesNoOldEdit edits a file before its rule is set again, and gives it an mtime in the future.
+// The new rule has not watched that edit, so it must keep the object.
+func TestFutureTimeHidesNoOldEdit(t *testing.T) {
+	f := newCopyingFixture(t)
+	f.write("a/f=2")
+	f.setAttr("a/f", cluster.SetAttr{Mask: cluster.SetMtime, Mtime: cluster.Time(f.now.Add(time.Minute).UnixNano())})
+	f.restoreRules(backup.Rules{}, nil)
+	f.check(Set(t.Context(), f, f.spec))
+	f.writeAndCopy()
+	f.expectBucket("a/f=1 a~/f=2 b/f=1")
+}
+
+// TestBadUploadOfOldFileIsReplaced resumes the copy of a file that is older than its rule. Its damaged object
+// was written for the same version, so the rule must replace it.
+func TestBadUploadOfOldFileIsReplaced(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "a/bad=0", "a/f=1")
+	f.failCopy()
+	f.bucket.Set("p/a/f", []byte("x"))
+	f.writeAndCopy()
+	f.expectBucket("a/bad=0 a/f=1")
 }

@@ -150,6 +150,24 @@ func TestFailedMoveStopsOnlyItsEntry(t *testing.T) {
 	}
 }
 
+// TestMoveWaitsForRecords refuses a move while a conversion runs. Lack of room must only make the rule try again soon.
+func TestMoveWaitsForRecords(t *testing.T) {
+	f := newFixture(t, Rule{Code: "2+1"}, "a=1", "b=1")
+	refusal := cluster.ENOSPC
+	f.before = func(c fsm.Body) error {
+		if move, ok := c.(volume.ConvertUnit); ok && move.Name == "b" {
+			return refusal
+		}
+		return nil
+	}
+	f.run("a b")
+	if j, _ := f.View().Job(f.spec.key()); timeOf(j.Due).Sub(f.now) > minInterval {
+		t.Errorf("the next pass is in %v", timeOf(j.Due).Sub(f.now))
+	}
+	refusal = cluster.EIO
+	f.expectFailure(`"b"`)
+}
+
 func TestRulesDoNotFightOverLinkedFile(t *testing.T) {
 	f := newFixture(t, Rule{Code: "2+1"}, "a=1", "b=1", ".other/keep=1")
 	f.must(volume.Link{Dir: f.ino(".other"), Name: "a", Ino: f.ino("a")})

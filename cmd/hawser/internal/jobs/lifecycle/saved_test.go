@@ -1,10 +1,14 @@
 package lifecycle
 
 import (
+	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 )
@@ -97,4 +101,108 @@ func TestRestoredFileKeepsNewerCopy(t *testing.T) {
 	g.sleep(time.Hour)
 	g.run("a b")
 	g.expectBucket("a/f=2 a~/f=1 b/f=3")
+}
+
+// advanceSeal plays the front-end's part, and takes a seal that has marked its tree to Sealed.
+func (f *fixture) advanceSeal(id uint64) {
+	f.Helper()
+	_, err := rollbackVolume{f}.propose(f.Context(), volume.ConfirmSeal{ID: id, State: volume.SealFlushing})
+	f.check(err)
+	f.must(volume.AdvanceSeal{ID: id})
+}
+
+// TestWhichSavedRulesArePaused checks that a seal pauses a saved rule only until it has finished or failed, and that a
+// rule that deletes nothing is neither paused nor waits for another rule.
+func TestWhichSavedRulesArePaused(t *testing.T) {
+	f := newFixture(t, Rule{CopyTo: "r:p"}, "x/set/f=1")
+	f.check(Set(t.Context(), f, purgeRule("/run/x", "*", 1)))
+	expect := func(paused bool) {
+		t.Helper()
+		if r := Save(f.View()).Rules; r[0].Paused || r[0].YieldsTo != nil || r[1].Paused != paused {
+			t.Errorf("with the seals %+v, got %+v", f.View().Seals(), r)
+		}
+	}
+	f.must(volume.Link{Ino: f.ino("x/set/f"), Dir: f.ino("x/other"), Name: "f"})
+	seal := f.seal("x/set")
+	expect(true)
+	f.advanceSeal(seal.ID)
+	expect(false)
+	if failed := f.seal("x/other"); failed.State != volume.SealOverlaps {
+		t.Fatalf("a seal that shares a file is %+v", failed)
+	}
+	expect(false)
+	f.must(volume.BeginUnseal{ID: seal.ID})
+	expect(false)
+}
+
+// TestRestoreTimesOutlastSecondRestore backs up a volume that has the time of a restore from its own backup.
+func TestRestoreTimesOutlastSecondRestore(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	times := []cluster.Time{5}
+	f.must(volume.KeepRestoreTimes{Times: times})
+	if got := Save(f.View()).RestoreTimes; !slices.Equal(got, times) {
+		t.Errorf("got %v, want %v", got, times)
+	}
+}
+
+// TestRemotesOfSavedRule checks that a saved rule names the remotes that it writes to, which keeps it out of a
+// rehearsal, and that the restored rule has the new cluster's ids and names for them.
+func TestRemotesOfSavedRule(t *testing.T) {
+	remotes := backup.RemoteMap{1: {ID: 7, Name: "lake"}, 2: {ID: 8, Name: "sea"}}
+	for _, c := range []struct {
+		saved, want Spec
+		uses        []cluster.RemoteID
+	}{
+		{Spec{Rule: Rule{Remote: "a"}, RemoteID: 1}, Spec{Rule: Rule{Remote: "lake"}, RemoteID: 7}, []cluster.RemoteID{1}},
+		{Spec{Rule: Rule{CopyTo: "b:p"}, CopyRemote: 2}, Spec{Rule: Rule{CopyTo: "sea:p"}, CopyRemote: 8}, []cluster.RemoteID{2}},
+		{Spec{Rule: Rule{CopyTo: "s3://b/p"}, CopyRemote: 2}, Spec{Rule: Rule{CopyTo: "s3://b/p"}, CopyRemote: 8}, []cluster.RemoteID{2}},
+	} {
+		f := newFixture(t, Rule{Keep: 1})
+		c.saved.Dir, c.saved.Match = "/run", "*"
+		c.want.Dir, c.want.Match = "/run", "*"
+		rule := Record{Spec: c.saved, cursor: cursor{Copies: []uint64{1}, Status: Status{Activity: "copying"}}}.save()
+		if !slices.Equal(rule.Remotes, c.uses) {
+			t.Errorf("%+v uses the remotes %v, want %v", c.saved, rule.Remotes, c.uses)
+		}
+		f.restoreRules(backup.Rules{Rules: []backup.Rule{rule}}, remotes)
+		if got := All(f.View())[0]; !reflect.DeepEqual(got, Record{Spec: c.want}) {
+			t.Errorf("got %+v, want %+v", got, c.want)
+		}
+	}
+}
+
+// TestRestoreOfRuleCanBeRepeated checks that a restore that fails leaves no rule, that its repetition starts
+// the rule's job, and that a further repetition does not undo what the administrator has changed.
+func TestRestoreOfRuleCanBeRepeated(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a=1", "b=1", "c=1")
+	saved := Save(f.View()).Rules[0]
+	saved.Paused = true
+	f.restoreRules(backup.Rules{}, nil)
+	expectFailure := func(rule backup.Rule, text string) {
+		t.Helper()
+		err := Restore(t.Context(), f, rule, nil)
+		if jobs := f.View().Jobs(JobType); err == nil || !strings.Contains(err.Error(), text) || len(jobs) > 0 {
+			t.Fatalf("got the error %v and the jobs %+v, want %q", err, jobs, text)
+		}
+	}
+	expectFailure(backup.Rule{Name: saved.Name, Spec: saved.Spec, State: []byte("[]")}, "corrupt")
+	f.failOnce(volume.KindPutJob)
+	expectFailure(saved, cluster.EIO.Error())
+	f.once(volume.KindChangeGuard, func(fsm.Body) {
+		f.once(volume.KindPutJob, func(fsm.Body) { f.restoreRules(backup.Rules{}, nil) })
+	})
+	expectFailure(saved, "removed at the same time")
+
+	f.check(Restore(t.Context(), f, saved, nil))
+	if j, _ := f.View().Job(f.spec.key()); j.State != volume.JobActive {
+		t.Errorf("the restored rule does not run: %+v", j)
+	}
+	if got := f.View().DeletionGuard(f.spec.key()).Title; got != saved.Name {
+		t.Errorf("health calls the paused rule %q", got)
+	}
+	f.changeGuard(volume.GuardResume)
+	f.spec.Keep = 2
+	f.check(Set(t.Context(), f, f.spec))
+	f.check(Restore(t.Context(), f, saved, nil))
+	f.run("b c")
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
@@ -411,4 +412,22 @@ func TestOtherJobsKeepNoSettingsInDump(t *testing.T) {
 	expect(TypeBackup, "vault:elsewhere", "main")
 	must(0, CancelClusterJob(t.Context(), c, c.location.Name, false))
 	expect(TypeBackup, included, "main")
+}
+
+// TestStatusShowsPlainOnRequest checks that both kinds of backup job show a request for plaintext.
+// A volume's job must not show that request once its repository is encrypted.
+func TestStatusShowsPlainOnRequest(t *testing.T) {
+	s := newSource(t)
+	for _, requested := range []bool{false, true} {
+		j := ClusterJob{Spec: Spec{PlainOnRequest: requested}, Error: "failure"}
+		if got := j.Status(0); got.PlainOnRequest != requested || got.Error != j.Error {
+			t.Errorf("%+v has the status %+v", j, got)
+		}
+		for _, encrypted := range []bool{false, true} {
+			j.Spec.Repository.Encrypted = encrypted
+			if got := describe(s, &volume.Job{Spec: marshal(j.Spec)}); got.PlainOnRequest != (requested && !encrypted) {
+				t.Errorf("%+v has the status %+v", j.Spec, got)
+			}
+		}
+	}
 }

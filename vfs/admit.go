@@ -42,9 +42,36 @@ func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool
 	}
 	reserved = ad.View.ReservedIn(a.Ino, off, off+n) > 0 && ad.View.Unallocated(a.Ino, off, off+n) == 0
 	if wasFull && !reserved && full() { // the read index may have released reservations
+		need := ad.space.reservedBytes(a.Class)
+		if need > 0 {
+			need += n
+		}
+		if ad.spaceReturns(r, a, need) {
+			return false, errSpaceReturning
+		}
 		return false, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
 	return reserved, nil
+}
+
+var errSpaceReturning = fmt.Errorf("vfs: disks are full until deleted data is freed: %w", cluster.EAGAIN)
+
+func (ad *admission) spaceReturns(r *Request, a *Attr, need uint64) bool {
+	return ad.cfg.SpaceReturns != nil && ad.cfg.SpaceReturns(r.ctx, ad.ID, *a, need)
+}
+
+// reservation delays a reservation that fits only once the garbage is freed. Refusing a reservation
+// is left to the state machine.
+func (ad *admission) reservation(r *Request, a *Attr, off, n uint64) error {
+	total, _, avail := ad.space.available(ad.ID, a.Class)
+	if total == 0 || n <= avail || n > volume.MaxReserved || off > cluster.MaxFileSize-n {
+		return nil
+	}
+	holes := ad.View.Unallocated(a.Ino, off, off+n)
+	if holes > avail && ad.spaceReturns(r, a, ad.space.reservedBytes(a.Class)+holes) {
+		return errSpaceReturning
+	}
+	return nil
 }
 
 // A quotaAdmission is the decision of admission.quota. It must be released after the write.

@@ -101,6 +101,10 @@ type Config struct {
 	// NoSpace, if not nil, reports whether the disks are too full for client writes to files of
 	// a class. It is called for each WRITE.
 	NoSpace func(VolumeID, cluster.Class) bool
+	// SpaceReturns, if not nil, reports whether a change of a file that lacks space should get EAGAIN
+	// instead of ENOSPC, because garbage is about to make room. need is how many bytes Space must
+	// then report as available, or 0 if only NoSpace matters. It must not report true indefinitely.
+	SpaceReturns func(ctx context.Context, id VolumeID, file Attr, need uint64) bool
 	// MetadataFull reports whether a volume has no space for more metadata, so that writes
 	// get ENOSPC. It must not block. nil: there always is space.
 	MetadataFull func(VolumeID) bool

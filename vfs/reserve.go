@@ -42,6 +42,9 @@ func (s *System) Reserve(r *Request, f File, off, n uint64) error {
 	if before.More && before.Done > off {
 		n = min(n, before.Done-off)
 	}
+	if err := m.admission.reservation(r, &a, off, n); err != nil {
+		return err
+	}
 	if err := m.steps.begin(r, f.Ino); err != nil {
 		return err
 	}
@@ -76,9 +79,14 @@ func (l *spaceLedger) available(id VolumeID, class cluster.Class) (total, free, 
 		return 0, 0, 0
 	}
 	total, free, avail = l.cfg.Space(id, class)
-	const unit = 1 << 20
-	reserved := uint64(float64(l.reservedFor(class.Disk)) * unit / float64(max(unit, volume.Footprint(class, unit))))
+	reserved := l.reservedBytes(class)
 	return total, free - min(free, reserved), avail - min(avail, reserved)
+}
+
+// reservedBytes returns how many bytes of files of a class the reservations displace.
+func (l *spaceLedger) reservedBytes(class cluster.Class) uint64 {
+	const unit = 1 << 20
+	return uint64(float64(l.reservedFor(class.Disk)) * unit / float64(max(unit, volume.Footprint(class, unit))))
 }
 
 // reservedAway reports whether writing n bytes would take space from reservations.

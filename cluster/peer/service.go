@@ -33,6 +33,8 @@ const (
 
 	ServiceSettleOpens Service = 89 // whether a client has closed a file whose record is still there
 
+	ServiceGarbage Service = 71 // the garbage of the volumes that another node leads, and the room on its stores
+
 	ServiceMigrate Service = 50 // examine the source of a migration, or copy a part of it
 )
 

@@ -103,6 +103,9 @@ type Config struct {
 	// Report, if not nil, is called for each copy that a read finds missing or corrupt. It must
 	// not block.
 	Report func(Problem)
+	// Review, if not nil, is called with the outcome of each urgent put, and returns the error to
+	// report. It must return nil if and only if err is nil.
+	Review func(ctx context.Context, g cluster.GroupID, o Options, err error) error
 	// Rand returns a number in [0, n). The default is rand.IntN.
 	Rand   func(n int) int
 	Logger *slog.Logger

@@ -63,6 +63,9 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 		defer p.bulk.inFlight.Add(-1)
 	}
 	won, err := w.run(ctx)
+	if o.Urgent && p.cfg.Review != nil {
+		err = p.cfg.Review(ctx, g, o, err)
+	}
 	if err != nil {
 		return Placed{}, w.ids(nil), err
 	}

@@ -23,6 +23,22 @@ func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskCl
 	return p.noSetReason(sets, disk, false) == cluster.ENOSPC
 }
 
+// FitsAfter reports whether the stores that freed selects would give a put a replica set, if they
+// were not full.
+func (p *Placement) FitsAfter(g cluster.GroupID, o Options, freed func(cluster.StoreID) bool) bool {
+	sets := o.eligible(p.setsFor(g, o), p.cfg.Stores)
+	unusable := func(id cluster.StoreID) bool {
+		staysFull := p.full(id, o.Upkeep) && !freed(id)
+		return staysFull || !p.up(id)
+	}
+	return slices.ContainsFunc(sets, func(s SetInfo) bool {
+		if slices.ContainsFunc(s.Members, unusable) || !slices.ContainsFunc(s.Members, freed) {
+			return false
+		}
+		return !s.reduced() || p.mayReduce(sets, len(s.Members), o.Upkeep)
+	})
+}
+
 // A Disk describes a store for capacity calculations.
 type Disk struct {
 	Node  cluster.NodeID

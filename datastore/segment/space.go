@@ -194,7 +194,9 @@ func (s *Store) Usage() Usage {
 		return u
 	}
 	size := uint64(s.segSize)
-	u.Free = s.freeSpace()/size*size + uint64(len(s.free))*size
+	unused := s.freeSpace()
+	s.slack.Store(unused % size)
+	u.Free = unused/size*size + uint64(len(s.free))*size
 	if g := s.active; g != nil {
 		u.Free += uint64(max(0, s.segSize-s.spare-g.end))
 	}

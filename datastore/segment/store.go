@@ -63,6 +63,7 @@ type Store struct {
 
 	measuring atomic.Bool           // see RecentUsage
 	measured  atomic.Pointer[Usage] // the result of the last measurement
+	slack     atomic.Uint64         // Room.Slack of the last measurement
 
 	rebuilding atomic.Bool // operations are refused; see suspend
 	rebuilds   int         // completed since Open

@@ -75,6 +75,7 @@ const (
 	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
 	NoSpace         Kind = "no-space"
 	MetadataFull    Kind = "metadata-full"
+	SpaceReturning  Kind = "space-returning"
 	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
 	RepairBlocked   Kind = "repair-blocked"
 	JobFailing      Kind = "job-failing"
@@ -208,7 +209,7 @@ var (
 	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, LinkNarrow, NodeUnreachable, Maintenance, Restarting}
 	storeLoss = append([]Kind{StoreFailed, StoreDown, StoreUnresponsive}, nodeLoss...)
 	// anyOutage are the kinds that make requests wait and jobs fail.
-	anyOutage = []Kind{NoLeader, GroupStalled, DataUnavailable, WritesBlocked, NoSpace, RemoteFailing}
+	anyOutage = []Kind{NoLeader, GroupStalled, DataUnavailable, WritesBlocked, NoSpace, SpaceReturning, RemoteFailing}
 )
 
 const (
@@ -454,6 +455,11 @@ var kinds = map[Kind]definition{
 		subject: "volume", runbook: "recovery.md#removed-files-keep-their-space",
 		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash.",
 		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
+	},
+	SpaceReturning: {
+		subject: "volume", runbook: "operations.md#capacity",
+		meaning: "Writes to the volume wait, because the disks are full until deleted data has been freed.",
+		remedy:  "Wait for `store.free_delay`, after which the writes continue. Add disks if this happens often.",
 	},
 	NoSpace: {
 		subject: "volume", runbook: "operations.md#capacity", causes: []Kind{StoreFull},

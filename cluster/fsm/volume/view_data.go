@@ -160,6 +160,12 @@ func (v View) HeldOver(ino cluster.Ino) bool {
 	return false
 }
 
+// HasTruncated reports whether a truncated file has data that Reap has yet to free.
+func (v View) HasTruncated() bool {
+	_, _, stale := firstStale(v.Reader)
+	return stale
+}
+
 // Reapable reports whether a Reap at the time now would find work: an inode that can be reaped,
 // the data of a truncated file, or an expired hold.
 func (v View) Reapable(now cluster.Time) bool { return v.ReapableSince(now, 0) }

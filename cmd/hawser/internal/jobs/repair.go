@@ -116,7 +116,9 @@ func (r *Repairs) Volumes() (list []replication.Volume) {
 	}
 	for _, v := range r.cfg.Member.Volumes() {
 		if v.View().Formatted() {
-			list = append(list, replication.Volume{Volume: v, Stores: stores, Placement: r.cfg.Data.Placement, Repair: r.Runner(v.Info.ID)})
+			list = append(list, replication.Volume{
+				Volume: v, Stores: stores, Placement: r.cfg.Data.Placement, Repair: r.Runner(v.Info.ID), Returning: r.cfg.Data.Returning.Expected,
+			})
 		}
 	}
 	return list

@@ -147,7 +147,7 @@ func (b *Backend) RaiseSnapshotSchedule(ctx context.Context, name string, s volu
 	return err
 }
 
-// LocalStatus returns the status without the volumes of other pools. It asks no other node.
+// LocalStatus returns the status without the volumes of other pools. It needs no other node.
 func (b *Backend) LocalStatus() api.Status { return b.status.current() }
 
 // AddConfiguredAddresses adds addresses.floating to the cluster, retrying until ctx ends.

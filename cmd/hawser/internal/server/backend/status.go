@@ -41,7 +41,7 @@ type statusService struct {
 }
 
 // Status returns this node's view of the cluster, with the problems of all its components.
-// It asks no other node, and never fails.
+// It never fails, and asks other nodes only briefly for their garbage when writes lack space.
 func (svc *statusService) Status(context.Context) (api.Status, error) { return svc.current(), nil }
 
 func (svc *statusService) current() api.Status {
@@ -58,6 +58,7 @@ func (svc *statusService) current() api.Status {
 	}
 	c.Report(problem.Component.Each(string(c.Self), svc.faults.List())...)
 	c.Report(svc.jobs.Problems()...)
+	excuseFullStores(c)
 	c.Report(svc.remotes.Problems()...)
 	c.Report(svc.member.Secrets().Problems()...)
 	c.Report(svc.member.Security().Problems()...)
@@ -85,6 +86,17 @@ func (svc *statusService) current() api.Status {
 		}
 	}
 	return s
+}
+
+// excuseFullStores withdraws the calls to delete files while all writes that lack space will get it.
+func excuseFullStores(c *member.Status) {
+	if !c.Details.Has(problem.SpaceReturning) || c.Details.Has(problem.NoSpace) {
+		return
+	}
+	c.Details = slices.DeleteFunc(c.Details, func(p problem.Problem) bool {
+		return p.Kind == problem.StoreFull || p.Kind == problem.AllStoresFull
+	})
+	c.Problems = c.Details.Texts()
 }
 
 // addSpace says for each volume how much data of its class fits on the disks.

@@ -37,6 +37,9 @@ type Config struct {
 	Hedge     time.Duration           // see placement.Config.Hedge
 	Report    func(placement.Problem) // see placement.Config.Report
 	Logger    *slog.Logger
+	FreeDelay time.Duration // how long garbage stays in the delete queue
+	// Collected returns how many blobs this node has removed from a volume's delete queues.
+	Collected func(cluster.VolumeID) uint64
 }
 
 // A Path gives a node access to the cluster's blobs. It implements placement.Map and
@@ -45,6 +48,7 @@ type Path struct {
 	adapter.Blobs
 	Placement *placement.Placement
 	Space     Space
+	Returning *Returning
 
 	member *member.Node
 	sets   sync.Map // cluster.GroupID -> *adapter.SetCache
@@ -60,10 +64,12 @@ func New(cfg Config) *Path {
 	p.addrs.ask = m.Addr
 	p.Space.marks = cfg.Marks
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter()) }
+	p.Returning = newReturning(p, cfg)
 	p.Placement = placement.New(placement.Config{
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 		Ahead: p.Space.isAhead, Slow: p.Space.isSlow, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
+		Review: p.Returning.reviewPut,
 	})
 	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {

@@ -83,6 +83,7 @@ var gate = []string{
 	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
 	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
+	"TestWriteAwaitsGarbage/removed",
 	"TestCrashAfterClose/lost",
 	"TestCounts/deletes",
 	"TestCounts/refusals",

@@ -54,7 +54,8 @@ type storeDisk struct {
 	mem         *vfs.MemFS
 	volatile    bool // it tracks what is synced, which copies a whole file at each sync
 
-	bad atomic.Pointer[badRange]
+	bad   atomic.Pointer[badRange]
+	limit atomic.Pointer[uint64] // see limitTo; nil means that the disk never fills
 }
 
 func newStoreDisk(volatile bool) *storeDisk {
@@ -103,7 +104,26 @@ func (d *storeDisk) inject(op errorfs.Op) error {
 	return nil
 }
 
-func (d *storeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+// limitTo shrinks the disk, so that it has room for n more segments of smallSegment bytes.
+func (d *storeDisk) limitTo(dir string, n uint64) {
+	d.limit.Store(new(d.segmentBytes(dir) + n*smallSegment))
+}
+
+func (d *storeDisk) segmentBytes(dir string) (n uint64) {
+	names, _ := d.mem.List(dir) // a missing directory takes no space
+	for _, name := range names {
+		if strings.HasPrefix(name, "seg-") || strings.HasPrefix(name, "free-") {
+			n += smallSegment
+		}
+	}
+	return n
+}
+
+func (d *storeDisk) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
+	if limit := d.limit.Load(); limit != nil {
+		used := min(*limit, d.segmentBytes(dir))
+		return vfs.DiskUsage{TotalBytes: *limit, UsedBytes: used, AvailBytes: *limit - used}, nil
+	}
 	const size = 4 << 30
 	if d.err() == syscall.ENOSPC {
 		return vfs.DiskUsage{TotalBytes: size, UsedBytes: size}, nil

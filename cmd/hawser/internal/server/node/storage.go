@@ -31,6 +31,7 @@ func (n *Node) startStorage() {
 	n.data = datapath.New(datapath.Config{
 		Member: n.member, Peer: n.peer, Local: local, Marks: n.disks.Marks, LostAfter: n.lostAfter, Hedge: hedgeAfter,
 		Report: func(p placement.Problem) { n.jobs.Scrubs.Report(p) }, Logger: n.log,
+		FreeDelay: c.Store.FreeDelay, Collected: n.collected,
 	})
 	n.jobs = jobs.New(n.ctx, jobs.Config{
 		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log, Runner: n.runner,
@@ -43,6 +44,11 @@ func (n *Node) startStorage() {
 	n.peer.Handle(peer.ServiceMigrate, n.jobs.Migrations.Handle)
 	n.wg.Go(n.jobs.Migrations.Wait)
 	n.peer.Handle(peer.ServiceRepair, n.jobs.Repairs.Handle)
+	n.peer.Handle(peer.ServiceGarbage, n.data.Returning.Handle)
+	n.wg.Go(func() {
+		<-n.ctx.Done()
+		n.data.Returning.Close()
+	})
 	local.Makes(n.data.MakeShard)
 	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})
 	n.peer.Handle(peer.ServiceScrub, n.jobs.Scrubs.Handle)
@@ -51,6 +57,12 @@ func (n *Node) startStorage() {
 	n.wg.Go(func() { n.jobs.PurgeObjects(n.ctx) })
 	local.Refuses(n.member.Purged)
 	n.wg.Go(func() { n.jobs.Purge(n.ctx, local) })
+}
+
+// collected implements datapath.Config.Collected.
+func (n *Node) collected(id cluster.VolumeID) uint64 {
+	counters, _ := n.jobs.Collectors.Counters(id)
+	return counters.Garbage
 }
 
 // startVolumeJobs runs the jobs of each volume. Some reach other pools through the backend.

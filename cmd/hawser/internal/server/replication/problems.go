@@ -24,10 +24,12 @@ type Volume struct {
 	Stores    []member.StoreView
 	Placement *placement.Placement
 	Repair    *repair.Runner // nil until repair has started
+	// Returning reports whether garbage will make room for the writes with a policy.
+	Returning func(cluster.VolumeID, cluster.Replication) bool
 }
 
 // Problems describes under-replicated data, degraded writes and blocked moves.
-// It asks no other node and reads no per-file state.
+// Unless writes lack space, it asks no other node and reads no per-file state.
 func (v Volume) Problems() (list problem.List) {
 	add := func(kind problem.Kind, format string, args ...any) {
 		list.Add(kind, v.Name(), "volume %s: %s", v.Name(), fmt.Sprintf(format, args...))
@@ -78,10 +80,13 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 		case !fits && v.Placement.AwaitsStores(v.Info.ID, placement.Replicas(r), v.down(noStore)):
 			blocked("every replica set with free space has a disk that is down")
 		case !fits || v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk):
-			if r == root || slices.Contains(stored, r) {
-				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", describe(r))
-			} else {
+			switch {
+			case r != root && !slices.Contains(stored, r):
 				blocked("every available replica set for them has a full disk")
+			case v.Returning(v.Info.ID, r):
+				add(problem.SpaceReturning, "writes with %s wait: space is returning from deleted data", describe(r))
+			default:
+				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", describe(r))
 			}
 		case r == root && n < v.target(r.Copies, r.Disk):
 			add(problem.UnderReplicated, "new data gets only %d of %d copies: disks are down, draining or joining", n, r.Copies)

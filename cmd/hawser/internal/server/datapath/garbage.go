@@ -1,0 +1,200 @@
+package datapath
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/segment"
+)
+
+// The delete queues record no sizes, so a volume's leader estimates its garbage when another node
+// asks. Too high an estimate only delays an ENOSPC, but too low an estimate fails a write that
+// would have fitted. Whatever cannot be measured within the limits below therefore counts as plenty.
+const (
+	plenty = 1 << 50 // bytes, more than any disk holds
+
+	maxQueued   = 16384 // entries of a volume's delete queues that one estimate reads
+	maxUnlinked = 4096  // removed files that one estimate reads
+	maxSamples  = 64    // queued blobs whose size one estimate asks for
+
+	// samplingTime bounds the wait for the samples of all volumes.
+	samplingTime = 500 * time.Millisecond
+	// estimateAge is how long the estimate of an unchanged volume is used.
+	estimateAge = 5 * time.Second
+	// stuckAfter is how long a collector may delete nothing before overdue garbage stops counting.
+	stuckAfter = time.Minute
+)
+
+// storeBytes is an amount of garbage for each store.
+type storeBytes map[cluster.StoreID]uint64
+
+func (b storeBytes) add(id cluster.StoreID, n uint64) { b[id] = min(b[id]+n, plenty) }
+
+// An estimate is the garbage of one volume.
+type estimate struct {
+	bytes   storeBytes
+	at      time.Time
+	applied uint64
+
+	collected  uint64    // the result of Config.Collected
+	progressed time.Time // when collected was last seen to change
+}
+
+// A queuedBlob is an entry of a delete queue.
+type queuedBlob struct {
+	set *volume.ReplicaSet
+	id  cluster.BlobID
+}
+
+// estimateGarbage returns the garbage of the volumes that this node collects.
+func (r *Returning) estimateGarbage() storeBytes {
+	ctx, cancel := context.WithTimeout(context.Background(), samplingTime)
+	defer cancel()
+	sum, estimates := storeBytes{}, map[cluster.VolumeID]estimate{}
+	for _, v := range r.path.member.Volumes() {
+		if !v.Group.IsLeader() || v.Held() {
+			continue
+		}
+		e := r.updateEstimate(ctx, v, r.estimates[v.Info.ID])
+		estimates[v.Info.ID] = e
+		for id, n := range e.bytes {
+			sum.add(id, n)
+		}
+	}
+	r.estimates = estimates
+	return sum
+}
+
+func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e estimate) estimate {
+	applied := v.Group.Applied()
+	if applied == e.applied && time.Since(e.at) < estimateAge {
+		return e
+	}
+	e.at, e.applied = time.Now(), applied
+	if n := r.collected(v.Info.ID); n != e.collected {
+		e.collected, e.progressed = n, e.at
+	}
+	var oldest cluster.Time
+	if time.Since(e.progressed) > stuckAfter {
+		oldest = v.Now() - cluster.Time(r.waits.limit)
+	}
+	// Data moves from the files to the queues, so this order misses nothing.
+	view := v.View()
+	unplaced := unreapedBytes(view)
+	sets := view.ReplicaSets()
+	queued, complete := listQueued(view, sets, oldest)
+	if !complete {
+		unplaced = plenty
+	}
+	e.bytes = weigh(queued, func(b queuedBlob) uint64 { return r.storedSize(ctx, v.Info.ID, b) })
+	if unplaced == 0 {
+		return e
+	}
+	members := map[cluster.StoreID]bool{}
+	for _, set := range sets {
+		for _, id := range set.Members {
+			members[id] = true
+		}
+	}
+	for id := range members {
+		e.bytes.add(id, unplaced)
+	}
+	return e
+}
+
+// unreapedBytes returns the most data that is about to enter the delete queues.
+func unreapedBytes(view volume.View) (n uint64) {
+	if view.HasTruncated() || len(view.DeletingSnapshots()) > 0 {
+		return plenty
+	}
+	seen := 0
+	view.Unlinked(func(u volume.Unlinked) bool {
+		if u.Ready || !isKept(view, u.Ino) {
+			a, _ := view.Inode(u.Ino)
+			n = min(n+a.Used, plenty)
+		}
+		seen++
+		return seen < maxUnlinked
+	})
+	if seen == maxUnlinked && n > 0 {
+		return plenty
+	}
+	return n
+}
+
+// isKept reports whether a removed file is still open, or is kept for the clients of a crashed node.
+func isKept(view volume.View, ino cluster.Ino) bool {
+	open := false
+	view.States(ino, func(*volume.State) bool {
+		open = true
+		return false
+	})
+	return open || view.HeldOver(ino)
+}
+
+// listQueued returns the blobs that were queued at the time oldest or later. complete is false if
+// there are such blobs, and the queues are too long to be read.
+func listQueued(view volume.View, sets []volume.ReplicaSet, oldest cluster.Time) (queued []queuedBlob, complete bool) {
+	seen := 0
+	for i := 0; i < len(sets) && seen < maxQueued; i++ {
+		view.Garbage(sets[i].ID, 0, func(g volume.Garbage) bool {
+			if g.Time >= oldest {
+				queued = append(queued, queuedBlob{set: &sets[i], id: g.Blob})
+			}
+			seen++
+			return seen < maxQueued
+		})
+	}
+	return queued, seen < maxQueued || len(queued) == 0
+}
+
+// weigh adds up the blobs on each store. It calls size for at most maxSamples of them, and takes
+// each other blob to be as large as the largest sample.
+func weigh(queued []queuedBlob, size func(queuedBlob) uint64) storeBytes {
+	stride := (len(queued) + maxSamples - 1) / maxSamples
+	var samples []uint64
+	var largest uint64
+	for i := 0; i < len(queued); i += stride {
+		n := size(queued[i])
+		samples = append(samples, n)
+		largest = max(largest, n)
+	}
+	sum := storeBytes{}
+	for i, b := range queued {
+		n := largest
+		if i%stride == 0 {
+			n = samples[i/stride]
+		}
+		for _, id := range b.set.Members {
+			sum.add(id, n)
+		}
+	}
+	return sum
+}
+
+// storedSize returns about how many bytes a blob takes on each member of its set.
+func (r *Returning) storedSize(ctx context.Context, g cluster.GroupID, b queuedBlob) uint64 {
+	const overhead = 2 * segment.Align // a record's head and padding
+	for i, id := range b.set.Members {
+		addr, up := r.path.Addr(id)
+		if !up {
+			continue
+		}
+		key := cluster.BlobKey{Group: g, Blob: b.id}
+		if !b.set.Code.IsZero() {
+			key.Shard = uint8(i + 1)
+		}
+		info, err := r.path.Client.Stat(ctx, addr, id, key)
+		if err == nil {
+			return uint64(info.Len) + overhead
+		}
+		if !errors.Is(err, cluster.ENOBLOB) {
+			return cluster.MaxBlob
+		}
+	}
+	return 0 // the stores have deleted the blob, and count its space themselves
+}

@@ -1,0 +1,193 @@
+package faulttest
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+const (
+	smallSegment = 1 << 20
+	fillerWrite  = 200 << 10
+	fullDelay    = 5 * time.Second // store.free_delay
+)
+
+// A filler is a client of one volume of a cluster with small disks. It does not retry by itself.
+type filler struct {
+	c    *testCluster
+	nfs  *client.Client
+	root client.FH
+}
+
+// onSmallDisks plays a scenario on disks that have room for about 8 MiB, with a client in each of two pools.
+func onSmallDisks(t *testing.T, name string, collectEvery time.Duration, play func(c *testCluster, inB, inC filler)) {
+	scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+		c.collect.Garbage, c.collect.Soon = collectEvery, collectEvery
+		c.tune = func(cfg *conf.Config) {
+			cfg.Store.SegmentSize, cfg.Store.Reserve, cfg.Store.FreeDelay = smallSegment, smallSegment, fullDelay
+			cfg.Store.HighWater, cfg.Repair.HighWater = 100, 100 // the cluster remembers the earlier, larger capacity
+		}
+		c.formIdlePools()
+		for _, m := range c.machines {
+			m.store.limitTo(m.conf.Node.Disks[0], 12)
+			defer m.store.limit.Store(nil)
+		}
+		inB, inC := c.newFiller("b"), c.newFiller("c")
+		defer inB.nfs.Close(c.ctx())
+		defer inC.nfs.Close(c.ctx())
+		play(c, inB, inC)
+	})
+}
+
+func (c *testCluster) newFiller(pool string) filler {
+	nfs, err := client.Dial(c.ctx(), c.addressOf(pool), client.Options{Slots: 2, Dial: c.clients.Dial, NoRetry: true})
+	c.must(err)
+	root, err := nfs.Walk(c.ctx(), "/in-"+pool)
+	c.must(err)
+	return filler{c: c, nfs: nfs, root: root}
+}
+
+func (k filler) create(name string) (f *client.File) {
+	k.c.retry("create", func() (err error) {
+		f, err = k.nfs.CreateFile(k.c.ctx(), k.root, name, 0o666)
+		return err
+	})
+	return f
+}
+
+// write returns a function that writes the nth part of a file.
+func (k filler) write(f *client.File, n int, stable uint32) func() error {
+	return func() error {
+		return errOf(f.Write(k.c.ctx(), uint64(n)*fillerWrite, make([]byte, fillerWrite), stable))
+	}
+}
+
+// fill writes a file until the disks are full, and leaves it open.
+func (k filler) fill(name string) *client.File {
+	f := k.create(name)
+	for n := range 100 {
+		if errors.Is(k.c.outlastDelays(k.write(f, n, proto.FileSync)), proto.ErrNospc) {
+			time.Sleep(time.Second) // all nodes learn of it
+			return f
+		}
+	}
+	k.c.fail("the disks do not fill")
+	return nil
+}
+
+func (k filler) remove(name string) { k.c.must(errOf(k.nfs.Remove(k.c.ctx(), k.root, name))) }
+
+// outlastDelays repeats a request while the server delays it, and returns its result.
+func (c *testCluster) outlastDelays(request func() error) (err error) {
+	c.t.Helper()
+	c.await(func() string {
+		if err = request(); errors.Is(err, proto.ErrDelay) {
+			return "a request is still delayed"
+		}
+		return ""
+	})
+	return err
+}
+
+func (c *testCluster) wantResult(what string, got, want error) {
+	c.t.Helper()
+	if !errors.Is(got, want) {
+		c.fail("%s has the result %v, want %v", what, got, want)
+	}
+}
+
+// TestWriteAwaitsGarbage fills the disks, and removes the file. Requests for space must then wait and
+// succeed, also in another pool, but not before the delay is over. Health must only warn meanwhile.
+func TestWriteAwaitsGarbage(t *testing.T) {
+	onSmallDisks(t, "removed", time.Second, func(c *testCluster, inB, inC filler) {
+		c.must(errOf(c.inPool("c")[0].node.Backend().SetClass(c.ctx(), api.Class{Path: "/in-c", Consistency: "relaxed"})))
+		strict, reserved, relaxed := inB.create("strict"), inB.create("reserved"), inC.create("relaxed")
+		c.must(inB.fill("old").Close(c.ctx()))
+		requests := map[string]func() error{
+			"a strict write":  inB.write(strict, 0, proto.FileSync),
+			"a relaxed write": inC.write(relaxed, 0, proto.Unstable),
+			"a reservation":   func() error { return reserved.Allocate(c.ctx(), 0, 5<<20) },
+		}
+		for what, request := range requests {
+			c.wantResult(what+" without garbage", request(), proto.ErrNospc)
+		}
+		removed := time.Now()
+		inB.remove("old")
+		for what, request := range requests {
+			c.wantResult(what, request(), proto.ErrDelay)
+		}
+		r := c.inPool("c")[0].health()
+		if r.Status != problem.Warning || !r.Details.Has(problem.SpaceReturning) || r.Details.Has(problem.StoreFull) {
+			c.fail("health is %s, and reports %q", r.Status, r.Problems)
+		}
+		for what, request := range requests {
+			c.wantResult(what, c.outlastDelays(request), nil)
+			if time.Since(removed) < fullDelay {
+				c.fail("%s has found space before store.free_delay was over", what)
+			}
+		}
+	})
+	// The writes are buffered while there is space, so only their commit finds the disks full.
+	onSmallDisks(t, "commit", time.Second, func(c *testCluster, inB, inC filler) {
+		c.must(errOf(c.inPool("c")[0].node.Backend().SetClass(c.ctx(), api.Class{Path: "/in-c", Consistency: "relaxed"})))
+		old, next := inB.create("old"), inC.create("next")
+		for n := range 25 {
+			c.must(inB.write(old, n, proto.FileSync)())
+		}
+		c.must(old.Truncate(c.ctx(), 0))
+		c.must(inC.write(next, 0, proto.Unstable)())
+		for _, m := range c.machines {
+			m.store.limitTo(m.conf.Node.Disks[0], 1)
+		}
+		commit := func() error { return errOf(next.Commit(c.ctx())) }
+		c.wantResult("the commit", commit(), proto.ErrDelay)
+		c.wantResult("the commit", c.outlastDelays(commit), nil)
+		if data, err := next.ReadAll(c.ctx()); len(data) != fillerWrite {
+			c.fail("the file has %d bytes: %v", len(data), err)
+		}
+	})
+}
+
+// TestGarbageThatMakesNoRoom removes files whose space does not return, or is too little. A write must
+// get ENOSPC, and health must report that.
+func TestGarbageThatMakesNoRoom(t *testing.T) {
+	wantFailure := func(c *testCluster, k filler) {
+		c.wantResult("the write", c.outlastDelays(k.write(k.create("next"), 0, proto.FileSync)), proto.ErrNospc)
+		c.awaitProblemEverywhere(problem.NoSpace)
+	}
+	onSmallDisks(t, "small", time.Second, func(c *testCluster, inB, _ filler) {
+		small := inB.create("small")
+		c.must(inB.write(small, 0, proto.FileSync)())
+		c.must(small.Close(c.ctx()))
+		inB.fill("old")
+		f := inB.create("next")
+		inB.remove("small")
+		for range 4 { // the file is reaped meanwhile
+			c.wantResult("the write", inB.write(f, 0, proto.FileSync)(), proto.ErrNospc)
+			time.Sleep(time.Second)
+		}
+	})
+	onSmallDisks(t, "snapshot", time.Second, func(c *testCluster, inB, _ filler) {
+		c.must(inB.fill("old").Close(c.ctx()))
+		c.must(errOf(c.inPool("b")[0].node.Backend().CreateSnapshot(c.ctx(), api.SnapshotRequest{Volume: "in-b", Name: "s"})))
+		inB.remove("old")
+		wantFailure(c, inB)
+	})
+	onSmallDisks(t, "open", time.Second, func(c *testCluster, inB, _ filler) {
+		inB.fill("old")
+		inB.remove("old")
+		wantFailure(c, inB)
+	})
+	onSmallDisks(t, "stuck", time.Hour, func(c *testCluster, inB, _ filler) {
+		c.must(inB.fill("old").Close(c.ctx()))
+		inB.remove("old")
+		wantFailure(c, inB)
+	})
+}

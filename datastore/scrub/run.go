@@ -106,6 +106,17 @@ func (r *Runner) Doubt(keys ...cluster.BlobKey) {
 	r.wake.Notify()
 }
 
+// BeginPass begins the next pass now, unless a pass is running. It does not block.
+func (r *Runner) BeginPass() {
+	r.mu.Lock()
+	if !r.state.running() {
+		r.state.begin(time.Now())
+		r.dirty = true
+	}
+	r.mu.Unlock()
+	r.wake.Notify()
+}
+
 // Step performs one step of an on-demand scrub, and then pauses to keep to the maximum rate. The
 // caller tracks the position.
 func (r *Runner) Step(ctx context.Context, after cluster.BlobKey) (Result, error) {

@@ -205,7 +205,7 @@ func (s *Store) apply(batch []*entry) error {
 		}
 		if s.pos.seg != r.seg {
 			if s.pos.seg != 0 {
-				if err := b.setSealed(s.pos.seg, s.pos.off); err != nil {
+				if err := b.setSealed(s.pos.seg, s.listedEnd()); err != nil {
 					return err
 				}
 			}

@@ -22,6 +22,7 @@
 // The index has no write-ahead log. Each of its batches records the log position that it covers,
 // and Pebble preserves a prefix of the batches in a crash, so Open replays the log from that
 // position (recover.go). A corrupt index is deleted and rebuilt from the whole log (rebuild.go).
+// Open also drops the entries of lost segments, and finds the blobs of those that return (lost.go).
 //
 // Space is reclaimed, by punching holes or freeing segments, only after an index that no longer
 // refers to it is durable (maintain.go). While the disk is too full for that, dead blobs are

@@ -19,7 +19,7 @@ import (
 //	b group blob shard  a blob's location and Info
 //	h segment offset    the length of a dead blob record that is to be punched
 //	t segment offset    the length of a tombstone whose holes are not punched yet
-//	s segment           the end of the records in a full segment
+//	s segment           the end of the records in a full segment, or unlistedEnd
 //	p                   the log position that the index covers
 const (
 	keyBlob     = 'b'
@@ -189,6 +189,19 @@ func (x *index) lookup(k cluster.BlobKey) (Info, location, error) {
 		return i, l, x.readError(errBadEntry)
 	}
 	return i, l, nil
+}
+
+// isHole reports whether the record at loc is dead and waits to be punched.
+func (x *index) isHole(loc location) (bool, error) {
+	key := placeKey(keyHole, loc.seg, loc.off)
+	_, closer, err := x.db.Get(key[:])
+	if err == pebble.ErrNotFound {
+		return false, nil
+	}
+	if err != nil {
+		return false, x.readError(err)
+	}
+	return true, closer.Close()
 }
 
 func placeKey(kind byte, seg uint32, off int64) (b [9]byte) {

@@ -228,7 +228,7 @@ func (s *Store) reclaimable() (*reclaim, error) {
 	defer s.mu.Unlock()
 	for no, g := range s.segs {
 		// A segment that the index has passed receives no more records.
-		if no >= s.applied.Load() || !g.sealed || g.live != 0 {
+		if no >= s.applied.Load() || !g.sealed || g.live != 0 || g.kept {
 			continue
 		}
 		r := w.segs[no]

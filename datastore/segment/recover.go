@@ -13,7 +13,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
-	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -60,7 +59,10 @@ func (s *Store) recover() error {
 			}
 		}
 	}
-	s.arrange(nos)
+	if err := s.searchUnlisted(); err != nil {
+		return err
+	}
+	s.arrange(slices.Collect(maps.Keys(s.segs)))
 	s.applied.Store(s.pos.seg)
 	// Skip far ahead in the sequence. A record from before the crash that replay did not find,
 	// because an earlier one was torn, must never be accepted after the records that are written
@@ -89,6 +91,11 @@ func (s *Store) openTail() (err error) {
 	// header of a free segment, which would hide its future records.
 	if err := fsync.DirOn(s.fs, s.dir); err != nil {
 		return err
+	}
+	if s.next.found.short {
+		if err := s.next.f.allocate(s.segSize); err != nil && !outOfSpace(err) {
+			return err
+		}
 	}
 	if err := s.writeHeader(s.next.f, s.next.no); err != nil {
 		return err
@@ -185,7 +192,9 @@ func (s *Store) listSegments() error {
 			return err
 		}
 		var h [Align]byte
-		if err := cmp.Or(s.readLog(f, h[:], 0), f.Close()); err != nil {
+		stat, statErr := f.Stat()
+		preallocated := f.Fd() != vfs.InvalidFd
+		if err := cmp.Or(statErr, s.readLog(f, h[:], 0), f.Close()); err != nil {
 			return fmt.Errorf("reading %s: %w", name, err)
 		}
 		if err := checkSegmentVersion(h[:], &s.super.uuid); err != nil {
@@ -200,7 +209,8 @@ func (s *Store) listSegments() error {
 			// Each record's header names its segment, so the records can still be validated.
 			s.log.Warn("segment header is corrupt; scanning its records", "segment", name)
 		}
-		s.segs[no] = &seg{no: no, end: Align}
+		found := fileState{size: stat.Size(), header: has, short: preallocated && stat.Size() < s.segSize}
+		s.segs[no] = &seg{no: no, end: Align, found: found}
 	}
 	return nil
 }
@@ -212,7 +222,8 @@ func (s *Store) loadIndex() (err error) {
 	}
 	err = each(s.idx.db, keySealed, func(k, v []byte) error {
 		if g := s.segs[parseSpan(append(k, 0, 0, 0, 0), v).seg]; g != nil {
-			g.sealed, g.end = true, parseLen(v)
+			g.sealed, g.end = true, max(Align, parseLen(v))
+			g.unlisted = parseLen(v) == unlistedEnd
 		}
 		return nil
 	})
@@ -222,23 +233,13 @@ func (s *Store) loadIndex() (err error) {
 	if g := s.segs[s.pos.seg]; g != nil {
 		g.end = max(g.end, s.pos.off)
 	}
-	lost := 0
-	err = s.ascend([]byte{keyBlob}, nil, func(i Info, l location) bool {
-		n := spanLen(int(i.Len))
-		if g := s.segs[l.seg]; g != nil {
-			g.live += n
-		} else {
-			lost++
-		}
-		s.blobs.Add(1)
-		s.used.Add(uint64(n))
-		return true
-	})
-	if err != nil {
-		return err
+	s.lastNo = max(s.lastNo, s.pos.seg) // the newest segment may be missing
+	for no, g := range s.segs {
+		passedOver := no < s.pos.seg && !g.sealed
+		g.unlisted = g.unlisted || passedOver || g.damaged()
 	}
-	if lost > 0 {
-		s.log.Error("segments are missing; their replicas are lost", event.Disk.Attr(), "blobs", lost)
+	if err := s.loadBlobs(); err != nil {
+		return err
 	}
 	err = each(s.idx.db, keyHole, func(k, v []byte) error {
 		h := parseSpan(k, v)
@@ -342,7 +343,7 @@ func (s *Store) arrange(nos []uint32) {
 	slices.Sort(nos)
 	last := -1
 	for i, no := range nos {
-		if s.segs[no].end > Align || no == s.pos.seg {
+		if s.segs[no].end > Align || no <= s.pos.seg {
 			last = i
 		}
 	}
@@ -352,12 +353,16 @@ func (s *Store) arrange(nos []uint32) {
 		case i < last:
 			g.sealed = true
 		case i == last:
-			// The segment cannot be active if the index records it as full.
+			// The segment cannot be active if the index records it as full. Nor can it if its successor
+			// is missing, because replay would reject the successor's records after newer ones.
+			successorMissing := i+1 < len(nos) && nos[i+1] != no+1
+			g.sealed = g.sealed || successorMissing
 			if !g.sealed {
 				s.active = g
 			}
 		case s.next == nil:
 			s.next = g
+			g.unlisted = false // openTail repairs its file
 		default:
 			// The segment is empty, and one spare is enough.
 			delete(s.segs, no)
@@ -429,6 +434,10 @@ func (sc *scanner) next(off int64) (*entry, error) {
 		}
 		// A pad that replaces a dead blob has sequence number 0.
 		if e.rec.seq < sc.seq && (e.rec.kind != kindPad || e.rec.seq != 0) {
+			continue
+		}
+		cutOff := e.rec.kind == kindBlob && e.rec.end() > sc.g.found.size
+		if cutOff && !sc.check {
 			continue
 		}
 		good, err := sc.payload(e, append(checksum.Sums(nil), sums...))

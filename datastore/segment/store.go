@@ -117,6 +117,10 @@ type seg struct {
 	dead   int64 // bytes of holes that are not punched yet
 	tombs  int64 // bytes of tombstones that are still needed
 	forced bool  // beyond the store's capacity, for tombstones only
+
+	found    fileState // by the last load
+	unlisted bool      // the index may lack some of its blobs; see lost.go
+	kept     bool      // the search for those blobs has failed, so it must not be freed
 }
 
 func (g *seg) closeFile() {

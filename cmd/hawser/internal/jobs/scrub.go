@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -56,15 +57,22 @@ func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) (r *scrub.Runner, re
 func (s *Scrubs) Run(ctx context.Context, r *scrub.Runner) { s.cfg.Runner.Run(ctx, r.Job()) }
 
 // An absence identifies the last time that a store was out of the cluster's sight.
-type absence struct{ node, store cluster.Time }
+type absence struct {
+	node, store cluster.Time
+	failed      bool // the store is recorded as failed
+}
 
 // RecountAfterAbsence starts a census whenever the cluster has declared a store or its node down
 // or up, until ctx ends. A virtual machine that returns to a snapshot with its memory does not
-// restart its processes.
+// restart its processes. A store that returns from a failure is also scrubbed, because a census
+// does not see damage within a segment.
 func (s *Scrubs) RecountAfterAbsence(ctx context.Context, id cluster.StoreID, r *scrub.Runner) {
 	last := s.lastAbsence(id)
 	for wait.NextTick(ctx, time.Second) {
 		if now := s.lastAbsence(id); now != last {
+			if last.failed && !now.failed {
+				r.BeginPass()
+			}
 			last = now
 			r.Recount()
 		}
@@ -78,7 +86,7 @@ func (s *Scrubs) lastAbsence(id cluster.StoreID) absence {
 	}
 	store, _ := r.Store(id)
 	node, _ := r.Node(store.Node)
-	return absence{node.Since, store.Since}
+	return absence{node: node.Since, store: store.Since, failed: store.State == registry.StoreFailed}
 }
 
 // Status returns the scrub status of each local store.

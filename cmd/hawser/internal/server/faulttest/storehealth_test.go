@@ -75,3 +75,43 @@ func TestRevertedStoreIsReported(t *testing.T) {
 		m.store.latency.Store(0)
 	})
 }
+
+// TestStoreReturnsWithoutSegment removes a segment of a failed store, as a check of its file system can.
+// Every node must report the missing copies until they are restored, and the store must be scrubbed again.
+func TestStoreReturnsWithoutSegment(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.pick(c.machines)
+		m.awaitScrubSince(time.Time{})
+		m.stop() // the index is now durable
+		m.start()
+		c.awaitWell()
+		m.setErring(true)
+		c.awaitFailedStore()
+		m.stop()
+		c.must(m.store.mem.Remove(m.conf.Node.Disks[0] + "/seg-00000001"))
+		m.reverted |= storeOnly
+		m.setErring(false)
+		m.store.latency.Store(int64(time.Second / tick))
+		m.start()
+		c.awaitProblemEverywhere(problem.StoreIncomplete)
+		m.store.latency.Store(0)
+		m.awaitScrubSince(m.started)
+	})
+}
+
+// awaitScrubSince waits for the end of a scrub of the machine's store that began after a time.
+func (m *machine) awaitScrubSince(since time.Time) {
+	id := m.storeID()
+	m.c.await(func() string {
+		nodes, err := m.node.Backend().ScrubStatus(m.c.ctx())
+		for _, node := range nodes {
+			for _, s := range node.Stores {
+				if s.Store == id && !s.Running && s.State.Began.After(since) {
+					return ""
+				}
+			}
+		}
+		return fmt.Sprintf("the store of %s has not been scrubbed: %+v, %v", m, nodes, err)
+	})
+}

@@ -107,6 +107,7 @@ func awaitReset(t *testing.T, c net.Conn, tickle func()) {
 // connections must be reset, and the client must reach the new node from the same ports, as NFSv3 does.
 // It has many connections, because recent kernels let a bare ACK pass on about half of them.
 func TestTickleThroughFirewalls(t *testing.T) {
+	needLab(t)
 	const in, out = unix.NF_INET_LOCAL_IN, unix.NF_INET_LOCAL_OUT
 	for name, hooks := range map[string]map[string]uint32{
 		"client":          {"cl": in},

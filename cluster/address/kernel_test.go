@@ -24,12 +24,7 @@ type lab struct{ name string }
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		testtier.Missing(t, "root")
-	}
-	if _, err := exec.LookPath("ip"); err != nil {
-		testtier.Missing(t, "the package iproute2")
-	}
+	needLab(t)
 	l := &lab{fmt.Sprintf("hwa%d", os.Getpid())}
 	t.Cleanup(func() {
 		for _, ns := range []string{"hub", "n1", "n2", "cl"} {
@@ -46,6 +41,17 @@ func newLab(t *testing.T) *lab {
 			fmt.Sprintf("addr add 10.78.0.%d/24 dev eth0", 11+i), fmt.Sprintf("addr add fd78::%d/64 dev eth0 nodad", 11+i))
 	}
 	return l
+}
+
+// needLab skips a test on a machine that cannot create a lab.
+func needLab(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		testtier.Missing(t, "root")
+	}
+	if _, err := exec.LookPath("ip"); err != nil {
+		testtier.Missing(t, "the package iproute2")
+	}
 }
 
 func (l *lab) ns(name string) string { return l.name + "-" + name }

@@ -39,6 +39,7 @@ func find(t *testing.T, c Config, rules []mutation.Rule, most uint64) (err error
 // TestBroken disables each rule in turn, and checks that the simulator detects it within a
 // bounded number of steps.
 func TestBroken(t *testing.T) {
+	testtier.Mutation(t)
 	const most = 1_000_000
 	for _, c := range []struct {
 		name     string

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/mutation"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestPacks packs files into shared blobs and compacts underused blobs while clients write,
@@ -26,6 +27,7 @@ func TestPacks(t *testing.T) {
 
 // TestBrokenPack disables the checks that validate a move.
 func TestBrokenPack(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		name  string
 		rules []mutation.Rule

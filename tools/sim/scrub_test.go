@@ -3,6 +3,8 @@ package sim
 import (
 	"strings"
 	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestDamage continually corrupts and removes copies while scrubs repair them.
@@ -27,6 +29,7 @@ func TestDamageHappens(t *testing.T) {
 
 // TestBrokenScrub disables scrubbing, and each rule that a scrub must follow.
 func TestBrokenScrub(t *testing.T) {
+	testtier.Mutation(t)
 	for _, c := range []struct {
 		name string
 		off  Break

@@ -254,6 +254,7 @@ func (m *snapshotModel) verifyDiff(from, to SnapshotID) {
 }
 
 func TestSnapshotModel(t *testing.T) {
+	testtier.Mutation(t)
 	first := testtier.Seed(t)
 	for seed := first; seed < first+testtier.Pick[uint64](2, 100); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -77,11 +77,15 @@ func runbooks(t *testing.T) map[string]map[string]bool {
 
 // TestRunbooks follows each procedure of the recovery manual, and fails for a command that it has not run.
 func TestRunbooks(t *testing.T) {
-	for title, commands := range runbooks(t) {
+	sections := runbooks(t)
+	for title := range sections {
+		if drills[title] == nil {
+			t.Fatalf("the section %q has commands but no drill", title)
+		}
+	}
+	testtier.FullOnly(t)
+	for title, commands := range sections {
 		t.Run(title, func(t *testing.T) {
-			if drills[title] == nil {
-				t.Fatal("the section has commands but no drill")
-			}
 			d := newDrill(t, commands)
 			drills[title](d)
 			for command, pending := range d.pending {

@@ -61,13 +61,15 @@ NORACE     := ^Test((|Apply)Allocations|CrashLeavesPrefix|FullStore|LargeBatch|O
 TESTFLAGS  := -vet=off -tags mutation
 GOTEST     := $(GO) test $(TESTFLAGS) -count=1
 RACETEST   := $(WITH_CGO) $(GO) test $(TESTFLAGS) -count=1 -race
+# The compiler and the linker are short-lived, so they collect garbage only when they grow large.
+FEW_GCS    := -toolexec='env GOGC=off GOMEMLIMIT=768MiB'
 # The gate uses Go's test cache. tools/testrun/inputs.sh tells it about the inputs that it cannot see.
-GATETEST    = $(GO) test $(TESTFLAGS) $(GATEFLAGS)
+GATETEST    = $(GO) test $(FEW_GCS) $(TESTFLAGS) $(GATEFLAGS)
 
 ## test: the gate: install what the tests need, then run the unit, fault and short kernel-client tests whose inputs have changed; GATEFLAGS=-count=1 runs all
 test test-race: export GOGC ?= 300
 test: packages
-	@$(GO) list -tags mutation -export ./... >/dev/null
+	@$(GO) list $(FEW_GCS) -tags mutation -export ./... >/dev/null
 	@GO=$(GO) tools/testrun/inputs.sh $(MAKE) --no-print-directory -j2 gate-main gate-side
 
 # The gate runs in two lanes, so that one computes while the other waits. They start after the

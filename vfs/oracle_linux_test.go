@@ -24,7 +24,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
-// oracleChecks is how many sequences of operations TestOracles tries; more are
+// oracleChecks is how many sequences of operations TestOracles tries beyond the gate; more are
 // tried if HAWSER_ORACLE_CHECKS says so. HAWSER_ORACLE_SEED repeats a run.
 const oracleChecks = 60
 
@@ -42,6 +42,9 @@ const oracleSeed uint64 = 16907054559846479441
 // must come to the same state.
 func TestOracles(t *testing.T) {
 	checks, seed := oracleChecks, oracleSeed
+	if testtier.Gate() {
+		checks = 10
+	}
 	if testtier.Soak() {
 		seed = rand.Uint64()
 	}
@@ -54,9 +57,6 @@ func TestOracles(t *testing.T) {
 	}
 	env("HAWSER_ORACLE_CHECKS", func(s string) (err error) { checks, err = strconv.Atoi(s); return err })
 	env("HAWSER_ORACLE_SEED", func(s string) (err error) { seed, err = strconv.ParseUint(s, 10, 64); return err })
-	if testing.Short() {
-		checks = min(checks, 10)
-	}
 	t.Logf("HAWSER_ORACLE_SEED=%d HAWSER_ORACLE_CHECKS=%d", seed, checks)
 	for name, value := range map[string]string{"rapid.seed": fmt.Sprint(seed), "rapid.checks": fmt.Sprint(checks), "rapid.nofailfile": "true", "rapid.shrinktime": "8s"} {
 		f := flag.Lookup(name)

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/recode"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/recoding"
 	"github.com/hawserfs/hawser/vfs/vfstest"
@@ -92,6 +93,7 @@ func (e *env) recodeAll() (pass func(), stop func() recode.Counters) {
 // TestSuiteCoded: a volume of a class with a code is a file system as any other,
 // also while its blobs become shards, and copies again.
 func TestSuiteCoded(t *testing.T) {
+	testtier.FullOnly(t)
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
 			e := newCodedEnv(t, class, nil)

@@ -213,6 +213,7 @@ func TestSuiteUnknownOutcomes(t *testing.T) {
 // TestSuiteSmallBounds: hardly any room, so that everything is flushed and
 // loaded again all the time.
 func TestSuiteSmallBounds(t *testing.T) {
+	testtier.FullOnly(t)
 	vfstest.Run(t, newEnv(t, relaxed, func(c *vfs.Config) {
 		c.CacheBytes, c.HeldFile, c.HeldTotal, c.HoldFor = 1, 2<<20, 8<<20, time.Millisecond
 	}))

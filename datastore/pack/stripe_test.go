@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func goOn() error { return nil }
@@ -183,6 +184,7 @@ func (s *striped) seeOwn() {
 // TestStripeJobs: whatever is written, and in whatever order the jobs run, readers see
 // the same, and what is of one unit is of no other; then there is an end of it.
 func TestStripeJobs(t *testing.T) {
+	testtier.FullOnly(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := newStriped(t)
 		defer s.close()

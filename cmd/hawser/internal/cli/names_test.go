@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // forgingName tries to begin a line and a column, and to control the terminal. shownName is how it must begin in text.
@@ -32,6 +33,7 @@ volume undelete`
 // TestEveryCommandEscapesNames runs the commands on files whose names have a newline, control bytes and invalid UTF-8, and
 // also with a path that is missing and with a file for a directory. Neither output nor error may have such a name raw.
 func TestEveryCommandEscapesNames(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	root, dir := t.TempDir(), "/main/"+forgingName
 	local, plan := filepath.Join(root, strings.ToValidUTF8(forgingName, "")), filepath.Join(root, "plan")

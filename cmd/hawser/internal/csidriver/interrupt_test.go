@@ -84,6 +84,7 @@ func (f *fixture) wantGone(name string) {
 }
 
 func TestInterruptedProvisioning(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	f, ctx := start(t), t.Context()
 	source := f.filled("source")
@@ -120,6 +121,7 @@ func TestInterruptedProvisioning(t *testing.T) {
 }
 
 func TestInterruptedDeletion(t *testing.T) {
+	testtier.FullOnly(t)
 	t.Parallel()
 	f, ctx := start(t), t.Context()
 	source := f.filled("source")

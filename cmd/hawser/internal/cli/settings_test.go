@@ -346,7 +346,7 @@ func (f *forest) checkStorageClass() {
 		for _, field := range s.chosen {
 			parameters[field.key] = field.text()
 			if field.key == "mode" {
-				parameters[field.key] = fmt.Sprintf("%o", field.value)
+				parameters[field.key] = fmt.Sprintf("%o", field.value.Uint())
 			}
 		}
 		settings = append(settings, s)

@@ -20,8 +20,10 @@ import (
 // bring back a deleted blob, which is an orphan for the garbage collector. Neither step changes a
 // segment, so a crash only makes the next load repeat them.
 
-// unlistedEnd, as the end of a full segment in the index, marks the segment as unlisted.
-const unlistedEnd = 0
+// unlistedEnd, as the end of a full segment in the index, marks the segment as unlisted. A segment
+// that really ends there only costs a needless search. The mark must lie beyond the header: after a
+// rollback, release 0.5 could otherwise take the segment for an empty spare, and overwrite it.
+const unlistedEnd = 2 * Align
 
 // A fileState is what a load has found of a segment's file.
 type fileState struct {

@@ -299,3 +299,29 @@ func TestNewestSegmentReturnsAfterNewerRecord(t *testing.T) {
 	mustList(t, s, ints(1, 20)...)
 	mustClose(t, s)
 }
+
+// TestShortenedSegmentSurvivesRollback shortens a segment that keeps some blobs. The end that the index
+// records for it must lie beyond the header, because release 0.5 could otherwise overwrite those blobs.
+func TestShortenedSegmentSurvivesRollback(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 20)...)
+	path, _, left := segmentOf(s, 0)
+	_, cut, _ := s.idx.lookup(key(2))
+	mustClose(t, s)
+	setSegment(t, fs, path, segmentBytes(t, fs, path)[:cut.off])
+	s = open(t, fs)
+	defer mustClose(t, s)
+	mustList(t, s, append(left, 0, 1)...)
+	var ends []int64
+	err := each(s.idx.db, keySealed, func(_, v []byte) error {
+		ends = append(ends, parseLen(v))
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(ends) == 0 || slices.Min(ends) <= Align {
+		t.Errorf("the full segments end at %v, want all beyond %d", ends, Align)
+	}
+}

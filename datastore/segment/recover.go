@@ -222,8 +222,12 @@ func (s *Store) loadIndex() (err error) {
 	}
 	err = each(s.idx.db, keySealed, func(k, v []byte) error {
 		if g := s.segs[parseSpan(append(k, 0, 0, 0, 0), v).seg]; g != nil {
-			g.sealed, g.end = true, max(Align, parseLen(v))
-			g.unlisted = parseLen(v) == unlistedEnd
+			g.sealed = true
+			if end := parseLen(v); end == unlistedEnd {
+				g.unlisted = true
+			} else {
+				g.end = end
+			}
 		}
 		return nil
 	})

@@ -1,6 +1,8 @@
 package datapath
 
 import (
+	"encoding/json"
+	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
@@ -78,5 +81,23 @@ func TestWeighSamples(t *testing.T) {
 		if want := uint64(10 * n); got[1] != want || got[2] != want || samples > maxSamples {
 			t.Errorf("%d blobs weigh %v after %d samples", n, got, samples)
 		}
+	}
+}
+
+// TestGoldenSpaceReport checks the encoding of the reply of peer.ServiceGarbage.
+func TestGoldenSpaceReport(t *testing.T) {
+	golden, err := os.ReadFile("../../../../../testdata/golden/v9/space-report.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := json.Marshal(spaceReport{
+		Garbage: storeBytes{1: 8192, 2: plenty},
+		Stores:  map[cluster.StoreID]segment.Room{1: {Capacity: 1 << 30, Free: 1 << 25, Dead: 4096, Slack: 1 << 20, Segment: 1 << 24}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got)+"\n" != string(golden) {
+		t.Errorf("got %s, want %s", got, golden)
 	}
 }

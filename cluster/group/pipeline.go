@@ -19,7 +19,7 @@ const (
 	minQuiet = time.Millisecond
 )
 
-// A pipeline carries Raft's requests to one follower. It differs from the library's in four ways.
+// A pipeline carries Raft's requests to one follower. It differs from the library's in five ways.
 //
 // It cannot deadlock. The library's pipeline passes each reply to a consumer before it accepts
 // the next request, and Raft's consumer stops at the first unsuccessful reply. A sender that is
@@ -36,6 +36,9 @@ const (
 // which use their own connection.
 //
 // It batches the entries for a follower that nobody waits for (pacer.go).
+//
+// It repeats the acknowledgement of an uncommitted entry, which Raft may have ignored
+// (repeatAcknowledgement).
 type pipeline struct {
 	inner        appender
 	header       raft.RPCHeader // of this leader's requests
@@ -188,6 +191,7 @@ func (p *pipeline) pump() {
 		if accepted = f.Error() == nil && f.Response().Success; accepted {
 			p.pacer.acknowledged(f.Request())
 			p.acked(f.Request())
+			f = repeatAcknowledgement(f)
 		}
 		if p.flying.Add(-1) == 0 && p.commitDue.Load() {
 			p.notifyCommit()
@@ -198,6 +202,26 @@ func (p *pipeline) pump() {
 			return
 		}
 	}
+}
+
+// repeatAcknowledgement turns the acceptance of an empty append into that of the preceding entry, if
+// that entry is uncommitted and of the leader's term. It returns any other acceptance unchanged.
+//
+// Raft sends a configuration before it starts to count the acknowledgements of a voter which that
+// configuration promotes, and it takes match indexes only from requests with entries. If the commit
+// needs an acknowledgement that came in between, the configuration would stay uncommitted until the
+// next entry. An idle group has no next entry, so its membership could not change any more.
+//
+// The follower has compared the entry's index and term with its log. It received the entries of this
+// term as a follower, so they are on its disk. An entry of an earlier term may be in its tail (tail.go).
+func repeatAcknowledgement(accepted raft.AppendFuture) raft.AppendFuture {
+	req := accepted.Request()
+	awaitsCommit := req.PrevLogTerm == req.Term && req.PrevLogEntry > req.LeaderCommitIndex
+	if len(req.Entries) > 0 || !awaitsCommit {
+		return accepted
+	}
+	repeated := &raft.AppendEntriesRequest{Term: req.Term, Entries: []*raft.Log{{Index: req.PrevLogEntry, Term: req.PrevLogTerm}}}
+	return &appendCall{req: repeated, resp: *accepted.Response(), sent: accepted.Start()}
 }
 
 // Consumer returns the channel of replies.

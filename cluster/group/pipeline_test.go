@@ -4,11 +4,16 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/raft"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
 // acceptance returns the reply to a request that the follower accepted.
@@ -292,4 +297,97 @@ func TestCommitOvertakesItsEntry(t *testing.T) {
 			synctest.Wait()
 		}
 	})
+}
+
+// A dispatchPause delays a leader's main goroutine after it has passed entries to the replication
+// goroutines. Raft reports a metric at that point, and calls nothing else that a test can replace.
+type dispatchPause struct {
+	metrics.BlackholeSink
+	length time.Duration
+	count  atomic.Int32
+}
+
+func (d *dispatchPause) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
+	if slices.Contains(key, "dispatchLog") {
+		d.count.Add(1)
+		time.Sleep(d.length)
+	}
+}
+
+// pauseDispatches applies a dispatchPause to all leaders in the process until the test ends.
+func pauseDispatches(t *testing.T, length time.Duration) *dispatchPause {
+	install := func(sink metrics.MetricSink, enabled bool) {
+		if _, err := metrics.NewGlobal(&metrics.Config{FilterDefault: enabled}, sink); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pause := &dispatchPause{length: length}
+	install(pause, true)
+	t.Cleanup(func() { install(new(metrics.BlackholeSink), false) })
+	return pause
+}
+
+// A member acknowledges its promotion before the leader counts it as a voter. One of the other three
+// voters is down, so the commit needs that acknowledgement. It must not wait for a later entry.
+func TestPromotionAcknowledgedEarlyCommits(t *testing.T) {
+	for name, level := range map[string]cluster.Level{"library pipeline": cluster.Level5, "append stream": cluster.NewestLevel} {
+		bubble.Run(t, name, func(t *testing.T) {
+			const delay = 20 * time.Millisecond
+			c, _ := idleCluster(t, level, func(cfg *Config) {
+				if cfg.Self == "n2" { // or the old voters would commit the promotion during the pause
+					cfg.WriteFault = func() error {
+						time.Sleep(2 * delay)
+						return nil
+					}
+				}
+			})
+			leader, added := c.nodes[0].group, c.addNode("n4")
+			if err := leader.AddMember(c.ctx(), added.id, false); err != nil {
+				t.Fatal(err)
+			}
+			c.kill(c.nodes[2])
+			time.Sleep(settleTime)
+			pause := pauseDispatches(t, delay)
+			if err := leader.AddMember(c.ctx(), added.id, true); err != nil {
+				t.Fatalf("the promotion is not committed: %v", err)
+			}
+			if n := pause.count.Load(); n != 1 {
+				t.Errorf("the leader paused after %d appends, want only the promotion", n)
+			}
+		})
+	}
+}
+
+// The reply to an empty append acknowledges the preceding entry only if the follower accepted the
+// append, and the entry is uncommitted and of the leader's term.
+func TestPipelineRepeatsAcknowledgement(t *testing.T) {
+	for name, c := range map[string]struct {
+		state    followerState
+		entries  []*raft.Log
+		rejected bool
+		want     uint64 // the index that Raft counts, or 0
+	}{
+		"uncommitted":  {state: followerState{term: 3, index: 12, indexTerm: 3, commit: 11}, want: 12},
+		"rejected":     {state: followerState{term: 3, index: 12, indexTerm: 3, commit: 11}, rejected: true},
+		"committed":    {state: followerState{term: 3, index: 12, indexTerm: 3, commit: 12}},
+		"earlier term": {state: followerState{term: 3, index: 12, indexTerm: 2, commit: 11}},
+		"not empty":    {state: followerState{term: 3, index: 12, indexTerm: 3, commit: 11}, entries: []*raft.Log{{Index: 13, Term: 3}}, want: 13},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inner := newStrictPipeline()
+			p := testPipeline(inner, 0)
+			defer p.Close()
+			req := c.state.request(p.header)
+			req.Entries = c.entries
+			inner.done <- &appendCall{req: req, resp: raft.AppendEntriesResponse{Success: !c.rejected}}
+			reply := <-p.Consumer()
+			var got uint64
+			for _, entry := range reply.Request().Entries {
+				got = entry.Index
+			}
+			if got != c.want {
+				t.Errorf("the reply acknowledges index %d, want %d", got, c.want)
+			}
+		})
+	}
 }

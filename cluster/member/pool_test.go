@@ -32,17 +32,44 @@ func pooledCluster(t *testing.T, pools string) (nodes []*testNode) {
 // and as many of them vote as can.
 func awaitReplicas(t *testing.T, all []*testNode, id cluster.VolumeID, want ...*testNode) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("volume %d is on its %d nodes", id, len(want)), func() bool {
-		if slices.ContainsFunc(all, func(n *testNode) bool { return n.Node != nil && n.hasGroup(id) != slices.Contains(want, n) }) {
-			return false
+	if testtier.Within(time.Minute, func() bool { return isOnlyOn(all, id, want) }) {
+		return
+	}
+	for _, n := range all {
+		if n.Node != nil {
+			t.Logf("node %s: %s", n.Self(), n.describeReplica(id))
 		}
-		v, err := want[0].Volume(id)
-		if err != nil {
-			return false
-		}
-		members, _ := v.Group.Members()
-		return len(members) == len(want) && len(votersOf(members)) == quorumSize(len(want)) && v.Record().Move.Phase == registry.MoveNone
-	})
+	}
+	t.Fatalf("volume %d is on its %d nodes: not within a minute", id, len(want))
+}
+
+// isOnlyOn reports whether exactly the nodes in want replicate a volume, and its move has ended.
+func isOnlyOn(all []*testNode, id cluster.VolumeID, want []*testNode) bool {
+	if slices.ContainsFunc(all, func(n *testNode) bool { return n.Node != nil && n.hasGroup(id) != slices.Contains(want, n) }) {
+		return false
+	}
+	v, err := want[0].Volume(id)
+	if err != nil {
+		return false
+	}
+	members, _ := v.Group.Members()
+	return len(members) == len(want) && len(votersOf(members)) == quorumSize(len(want)) && v.Record().Move.Phase == registry.MoveNone
+}
+
+// describeReplica returns a node's view of a volume's group and move.
+func (n *testNode) describeReplica(id cluster.VolumeID) string {
+	v, err := n.Volume(id)
+	if err != nil {
+		return fmt.Sprintf("no open replica (directory exists: %t)", n.hasGroup(id))
+	}
+	stats, info := v.Group.Stats(), v.Record()
+	leader, _ := v.Group.Leader()
+	text := fmt.Sprintf("members %+v, leader %q, applied %d of %d, phase %s", stats.Members, leader, v.Group.Applied(), stats.LastLog, info.Move.Phase)
+	if info.Move.Phase == registry.MoveNone {
+		return text
+	}
+	reason, _ := n.mover.waiting(v, info)
+	return fmt.Sprintf("%s, waiting: %q", text, reason)
 }
 
 func (n *testNode) open(t *testing.T, id cluster.VolumeID) *Volume {

@@ -41,6 +41,7 @@ const (
 	StoredFirst        // a replay looks for its stored result before it does anything else
 	RefusalOnce        // a read does not refuse a request of which another copy may have executed
 	RefusalCurrent     // the read that refuses a change is linearizable
+	DropOvertaken      // a front-end drops buffered writes whose bytes another node has replaced
 
 	// Moves of a volume between pools (cluster/member).
 	MoveFences            // a move fences the writers of the old pool
@@ -79,6 +80,7 @@ const (
 	RecodedBlobs   // the new form of a recoded blob is no orphan
 	SnapshotRefs   // an extent that only a snapshot has keeps its blob
 	CloneRefs      // a cloned extent keeps its blob
+	GuardedCommit  // buffered writes are refused if their front-end has missed a change of their bytes
 
 	// Package datastore/segment.
 	ReplaceBad      // a copy that can be read is not replaced

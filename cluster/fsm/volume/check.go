@@ -89,6 +89,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkStateIndex()
 	c.checkLayouts()
 	c.checkMigrants()
+	c.checkRecent()
 	c.checkUnlinked()
 	c.checkUsage()
 	c.checkQuotas()

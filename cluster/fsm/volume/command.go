@@ -196,6 +196,11 @@ type CommitExtents struct {
 	Layout WriteLayout
 	// Keep, if set, replaces the ctime and change attribute of the commit. It needs FeatureKeptStamps.
 	Keep KeptStamp
+	// Seen, unless it is 0, makes the command fail with ECONFLICT if another writer may have replaced
+	// any of its bytes after that log index. It needs FeatureGuardedCommits.
+	Seen uint64
+	// Listed records the command's ranges for that check. It needs FeatureGuardedCommits.
+	Listed bool
 }
 
 // Relocate moves file data into new blobs. Readers see no change, and neither do the size,
@@ -361,6 +366,14 @@ type State struct {
 type PutState struct {
 	Ino   cluster.Ino
 	State State
+}
+
+// PutListedState is a PutState, of the same kind, with a trailing option.
+type PutListedState struct {
+	PutState
+	// Listed records an open that may be a truncation for the check of CommitExtents.Seen.
+	// It needs FeatureGuardedCommits.
+	Listed bool
 }
 
 // RecallDelegations asks the front-end that granted a file's write delegation to recall it. It

@@ -17,7 +17,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	if errno != cluster.OK {
 		return dst, errno
 	}
-	if !layoutPermits(tx, c) {
+	if !layoutPermits(tx, c) || c.missesChange(tx, &n) {
 		return dst, cluster.ECONFLICT
 	}
 	for i := range c.Blobs {
@@ -54,6 +54,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 			break
 		}
 	}
+	c.noteCommit(tx, &n)
 	n.modify(tx)
 	if c.Mtime != 0 {
 		n.Mtime = c.Mtime

@@ -18,6 +18,9 @@
 //
 // A client's data becomes visible only through CommitExtents, atomically (applyCommit).
 //
+// A command that replaces bytes of a relaxed file publishes EventReplaced, and a commit of buffered writes
+// is refused if its front-end has missed such an event for its bytes (replaced.go).
+//
 // A migration gives a file its name, data and permissions in one command. Without Overwrite, it
 // replaces and removes only what a migration made and no client has changed (migration.removeOld).
 //

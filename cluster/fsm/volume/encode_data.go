@@ -101,6 +101,10 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 	if c.Keep.Ctime != 0 {
 		dst = c.Keep.appendTo(append(dst, byte(optionKeptStamp)))
 	}
+	dst = optionListed.appendIf(dst, c.Listed)
+	if c.Seen != 0 {
+		dst = codec.AppendUvarint(append(dst, byte(optionSeen)), c.Seen)
+	}
 	return dst
 }
 
@@ -117,6 +121,13 @@ func (c *CommitExtents) decode(d *codec.Dec) {
 	}
 	if optionKeptStamp.take(d) {
 		c.Keep.decode(d)
+	}
+	c.Listed = optionListed.take(d)
+	if optionSeen.take(d) {
+		c.Seen = d.Uvarint()
+		if c.Seen == 0 {
+			d.Fail()
+		}
 	}
 }
 

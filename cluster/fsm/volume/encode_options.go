@@ -22,6 +22,8 @@ const (
 	optionReserve       option = 'R'
 	optionCountReserved option = 'S'
 	optionKeptStamp     option = 'T'
+	optionListed        option = 'U'
+	optionSeen          option = 'V'
 	optionDelegation    option = 'W'
 	optionCorrupt       option = 'X'
 )

@@ -227,6 +227,7 @@ func TestEncodeAnything(t *testing.T) {
 	again[Rename](t, decodeAs[Rename]())
 	again[SetAttr](t, decodeAs[SetAttr]())
 	again[CommitExtents](t, decodeAs[CommitExtents]())
+	again[PutListedState](t, decodeAs[PutListedState]())
 	again[Lock](t, decodeAs[Lock]())
 	again[PutReplicaSet](t, decodeAs[PutReplicaSet]())
 	again[PutReplicaSets](t, decodeAs[PutReplicaSets]())

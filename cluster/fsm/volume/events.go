@@ -9,6 +9,7 @@ func (EventMirror) IsEvent()      {}
 func (EventReapable) IsEvent()    {}
 func (EventRecall) IsEvent()      {}
 func (EventRemovals) IsEvent()    {}
+func (EventReplaced) IsEvent()    {}
 func (EventReplicaSets) IsEvent() {}
 func (EventReserved) IsEvent()    {}
 func (EventSeal) IsEvent()        {}

@@ -40,6 +40,7 @@ const (
 	prefixMigrant    = 'g' // migrant former: see migrant.go
 	prefixTrash      = 't' // see trashstore.go
 	prefixDeletion   = 'd' // kind …: see deletionlog.go
+	prefixRecent     = 'w' // kind slot: see replaced.go
 	prefixRemote     = 'Z' // kind …: see object.go
 )
 
@@ -55,7 +56,7 @@ var knownPrefixes = [256]bool{
 	prefixUsage: true, prefixMark: true, prefixOwner: true, prefixThin: true, prefixToCode: true,
 	prefixConversion: true, prefixSeal: true, prefixHistory: true, prefixSnapshot: true, prefixRemote: true,
 	prefixTrash: true, prefixDeletion: true,
-	prefixAudit: true, prefixParent: true,
+	prefixAudit: true, prefixParent: true, prefixRecent: true,
 }
 
 // genSuffix is constant, except for stampedXattr.

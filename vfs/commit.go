@@ -111,6 +111,8 @@ type batch struct {
 	class   cluster.Class
 	trace   *optrace.Trace
 	user    ioqueue.User
+
+	overtaken func() bool // reports whether the data was dropped since the flush took it
 }
 
 // A unit is a part of a batch that is committed as one blob with its extents, or as inline data.
@@ -363,8 +365,8 @@ func (w *committer) commitUnits(b *batch, units []unit, last bool, unused map[*p
 		}
 		return 0, nil, err
 	}
-	index, _, err := b.session.Propose(w.base, c)
-	if errors.Is(err, cluster.EAGAIN) {
+	index, err := w.proposeUnlessOvertaken(b, c)
+	if errors.Is(err, cluster.EAGAIN) && w.base.Err() != nil {
 		return 0, nil, err // stopping: the blobs may still be committed
 	}
 	b.session.Finish(ids...)

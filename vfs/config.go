@@ -24,7 +24,7 @@ type Group interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 	// WaitApplied waits until this node has applied index.
 	WaitApplied(ctx context.Context, index uint64) error
-	// Applied returns the last index that this node has applied.
+	// Applied returns the last index that this node has applied, and whose events Mount.Listen has delivered.
 	Applied() uint64
 	// IsLeader reports whether this node leads the group.
 	IsLeader() bool

@@ -96,6 +96,12 @@ func (s *dirtyStamp) observe(stored *Attr, unflushed bool) {
 	s.owned, s.mixed = false, true
 }
 
+// withdraw advances s because the file no longer shows its dirty data.
+func (s *dirtyStamp) withdraw() {
+	s.change = (s.change + 1) | 1
+	s.owned = false
+}
+
 // take returns s for a flush that begins.
 func (s *dirtyStamp) take() dirtyStamp {
 	taken := *s

@@ -21,7 +21,8 @@ type dirtyFile struct {
 	refs int           // number of users; guarded by its shard of the dirtyTable
 	busy chan struct{} // holds a token during a flush
 
-	behind atomic.Bool // flushOld has started a flush that has not ended
+	behind atomic.Bool   // flushOld has started a flush that has not ended
+	drops  atomic.Uint64 // counts how often the writes were overtaken; changes under mu
 
 	mu       sync.Mutex
 	session  *writer.Session
@@ -39,11 +40,20 @@ type dirtyFile struct {
 	killing  setIDKill    // set-id bits that the writes in flushing clear
 	lost     bool         // visible data was discarded, so the change attribute must advance
 
+	// See overtaken.go.
+	arrivals  []arrival
+	applied   uint64   // the applied log index at the last write
+	withdrawn bool     // visible data was overtaken, so the change attribute may have to advance
+	receipt   *receipt // of the writes in active; may be nil
+
 	user ioqueue.User // of the last write, whose turns the puts take
 
 	quota    volume.QuotaKey // the quota with the least headroom at the last write
 	admitted int64           // bytes of writes in progress that admission.quota allowed to be buffered
 }
+
+// A receipt tells stable writes that the flush which took them has succeeded.
+type receipt struct{ committed atomic.Bool }
 
 // A piece is a range of dirty data that is stored as a blob ahead of its commit.
 type piece struct {
@@ -99,7 +109,7 @@ func (t *dirtyTable) put(h *dirtyFile) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.active.Empty() && h.flushing.Empty() && !h.lost {
+	if h.active.Empty() && h.flushing.Empty() && !h.lost && !h.withdrawn {
 		delete(s.part, h.ino)
 		t.count.Add(-1)
 	}
@@ -124,7 +134,8 @@ func (t *dirtyTable) all() []*dirtyFile {
 // attribute that clients see. The caller holds h.mu.
 func (h *dirtyFile) overlay(a Attr) Attr {
 	end := max(h.active.End(), h.flushing.End())
-	if end > 0 || h.lost {
+	uncovered := h.withdrawn && volume.ShownChange(&a) <= h.stamp.change
+	if end > 0 || h.lost || uncovered {
 		h.stamp.observe(&a, !h.active.Empty())
 	}
 	a.Change = max(volume.ShownChange(&a), h.stamp.change)
@@ -148,6 +159,13 @@ func newest(a *Attr, view volume.View) Attr {
 		return n
 	}
 	return *a
+}
+
+// clean reports whether the file has no dirty data.
+func (h *dirtyFile) clean() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.active.Empty() && h.flushing.Empty()
 }
 
 // wantsIndex is dirtyStamp.wantsIndex.

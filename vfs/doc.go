@@ -44,8 +44,10 @@
 //
 // # Invariants
 //
-// Discarding dirty data changes the write verifier (writeBuffer.verifier), and fails every stable
-// write that may have been part of it (System.Write).
+// Discarding dirty data changes the write verifier (writeBuffer.verifier), and fails or repeats every
+// stable write that may have been part of it (call.writeBuffered).
+//
+// Dirty data is never committed over another writer's later change of the same bytes (overtaken.go).
 //
 // An operation of several commands makes all its checks before its first effect (call.shrink,
 // admission.clone).

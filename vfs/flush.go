@@ -48,14 +48,16 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	}
 	if h.active.Empty() {
 		h.mu.Unlock()
-		return nil
+		return wb.coverWithdrawn(h)
 	}
+	drops := h.drops.Load()
 	b := batch{
 		ino: h.ino, session: h.session, data: h.active, loans: h.memory.loans, pieces: h.pieces,
 		stamp: h.stamp.take(), kill: h.kill, writes: h.writes, trace: r.trace,
+		overtaken: func() bool { return h.drops.Load() != drops },
 	}
-	memory := h.memory
-	h.lent, h.memory = memory.loans, dirtyMemory{}
+	memory, receipt := h.memory, h.receipt
+	h.lent, h.memory, h.receipt = memory.loans, dirtyMemory{}, nil
 	h.flushing, h.active, h.pieces = h.active, &dirty.Map{}, nil
 	h.taken, h.writes, h.kill, h.killing = h.charged, 0, killNone, h.kill
 	b.user = h.user
@@ -70,7 +72,8 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.killing, h.lent = killNone, nil
-	if transient(err, behind) && !b.session.Fenced() {
+	overtaken := b.overtaken() || errors.Is(err, errOvertaken)
+	if transient(err, behind) && !b.session.Fenced() && !overtaken {
 		// Return the data to the buffer for a later retry.
 		h.flushing.Cover(h.active)
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
@@ -87,10 +90,18 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	h.charged -= h.taken
 	h.flushing, h.taken = nil, 0
 	memory.recycle()
-	if err != nil {
-		if errors.Is(err, cluster.ESTALE) {
-			return cluster.ESTALE // the file is gone, so nobody can observe the loss
+	switch {
+	case err == nil:
+		if receipt != nil {
+			receipt.committed.Store(true)
 		}
+	case errors.Is(err, cluster.ESTALE):
+		return cluster.ESTALE // the file is gone, so nobody can observe the loss
+	case overtaken:
+		h.withdraw()
+		wb.askToResend(h)
+		return nil
+	default:
 		h.lost = true
 		if b.session.Fenced() {
 			return cluster.EAGAIN
@@ -116,21 +127,34 @@ func transient(err error, behind bool) bool {
 // advanceChange touches a file whose dirty data was lost, so that its change attribute exceeds every
 // value shown for that data.
 func (wb *writeBuffer) advanceChange(h *dirtyFile) error {
+	// Other nodes would take the modification time alone for a truncation.
+	if err := wb.touch(volume.SetAttr{Ino: h.ino, Attr: SetAttr{Mask: cluster.SetMtimeNow | cluster.SetAtimeNow}}); err != nil {
+		return err
+	}
+	h.mu.Lock()
+	h.lost = false
+	h.mu.Unlock()
+	return nil
+}
+
+// touch executes c, unless its file is gone or read-only, and waits until the local replica has applied it.
+func (wb *writeBuffer) touch(c volume.SetAttr) error {
 	s, err := wb.proposer.writer.Session(wb.base)
 	if err != nil {
 		return err
 	}
 	r := NewRequest(wb.base, Cred{})
-	_, index, err := wb.proposer.proposeBy(s, r, volume.SetAttr{Ino: h.ino, Attr: SetAttr{Mask: cluster.SetMtimeNow}})
-	if err != nil && !errors.Is(err, cluster.ESTALE) && !errors.Is(err, cluster.EROFS) {
+	_, index, err := wb.proposer.proposeBy(s, r, c)
+	conflict := errors.Is(err, cluster.ECONFLICT)
+	if err != nil && !conflict && !errors.Is(err, cluster.ESTALE) && !errors.Is(err, cluster.EROFS) {
 		return again("updating a file after discarding unstable writes", err)
 	}
 	if err := wb.Group.WaitApplied(wb.base, index); err != nil {
 		return again("waiting for the local replica to catch up", err)
 	}
-	h.mu.Lock()
-	h.lost = false
-	h.mu.Unlock()
+	if conflict {
+		return cluster.ECONFLICT
+	}
 	return nil
 }
 
@@ -157,7 +181,10 @@ func (wb *writeBuffer) flushOld() {
 func (wb *writeBuffer) due(h *dirtyFile, full bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.lost || !h.active.Empty() && (full || wb.cfg.Now()-h.since >= cluster.Time(wb.cfg.HoldFor))
+	if h.active.Empty() {
+		return h.lost || h.withdrawn
+	}
+	return h.lost || full || wb.cfg.Now()-h.since >= cluster.Time(wb.cfg.HoldFor)
 }
 
 // flushBehind runs a flush that flushOld has started, and releases h. A flush that fails is

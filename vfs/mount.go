@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -20,6 +21,7 @@ type mount struct {
 	*env
 	end    context.CancelFunc // ends env.base
 	cancel func()             // stops the events
+	heard  atomic.Uint64      // the log index of the latest events
 
 	// Access to the volume's Raft group.
 	mirror   *mirrorGate
@@ -162,7 +164,8 @@ func (m *mount) finish() {
 }
 
 // event handles the events of an applied batch. It runs in the apply goroutine.
-func (m *mount) event(_ uint64, events []fsm.Event) {
+func (m *mount) event(index uint64, events []fsm.Event) {
+	heard := m.heard.Swap(index)
 	for _, e := range events {
 		switch e := e.(type) {
 		case volume.EventReapable:
@@ -173,6 +176,8 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.woken.add(e.Ino)
 		case volume.EventChanged:
 			m.notifier.changed(e.Ino)
+		case volume.EventReplaced:
+			m.buffer.replaced(e)
 		case volume.EventDelegated:
 			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:
@@ -195,6 +200,7 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 		case volume.EventMirror:
 			m.mirror.refresh()
 		case fsm.Restored:
+			m.buffer.restored(heard)
 			m.mirror.refresh()
 			m.space.version.Add(1)
 			m.reaper.wakeAll()

@@ -162,8 +162,10 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	}
 	end := off + uint64(n)
 	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
-	dirtyEnd := uint64(0)
-	if h := fr.dirty.get(f.Ino, false); h != nil {
+	var dirtyEnd, drops uint64
+	h := fr.dirty.get(f.Ino, false)
+	if h != nil {
+		drops = h.drops.Load()
 		dirtyEnd = h.lend(rd, off, end)
 		fr.dirty.put(h)
 	}
@@ -176,6 +178,10 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	}
 	if a, err = fr.mapOf(rd, f, a, off, end); err != nil {
 		return Data{}, err
+	}
+	if h != nil && h.drops.Load() != drops { // the stored state has overtaken the dirty data
+		rd.reset()
+		return fr.read(r, rd, f, off, n)
 	}
 	size := max(a.Size, dirtyEnd)
 	if off >= size {

@@ -115,7 +115,8 @@ const (
 	FileSync
 )
 
-// A Verifier changes whenever unstable data may have been lost (RFC 8881 §18.32.3).
+// A Verifier changes whenever unstable data may have been lost (RFC 8881 §18.32.3). Only the
+// verifiers of one file can be compared.
 type Verifier uint64
 
 // Data is the result of Read. Its slices alias caches and must not be modified. Release must be

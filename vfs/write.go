@@ -38,7 +38,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		return 0, 0, err
 	}
 	if _, done, err := c.executed(volume.KindCommitExtents); done {
-		return c.written(err)
+		return c.written(f, err)
 	}
 	m, a, err := s.regularMount(r, f)
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		return 0, 0, err
 	}
 	// Take the verifier before the write, so that any later loss changes it.
-	v := m.buffer.verifier(session)
+	v := m.buffer.verifier(session, f.Ino)
 	relaxed := a.Class.Consistency == cluster.Relaxed && !admitted.direct
 	switch {
 	case len(p) == 0:
@@ -69,31 +69,18 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		}
 	case relaxed && r.striped && how != Unstable:
 		// Flushes of a file run one at a time, so parallel writes bypass the buffer.
-		// Older dirty data goes first, or it would be committed on top of p.
-		if err := m.buffer.flush(r, f.Ino); err != nil {
-			return 0, 0, err
-		}
-		if err := c.writeThrough(session, &a, off, p); err != nil {
+		if err := c.writeAround(session, &a, off, p); err != nil {
 			return 0, 0, err
 		}
 	case relaxed:
-		r.forget(m.ID)
-		if err := m.buffer.write(r, session, &a, off, p); err != nil {
+		if m.buffer.losses.contended(&a) {
+			how = FileSync // its client might otherwise have to resend it without end
+		}
+		if err := c.writeBuffered(session, &a, off, p, how); err != nil {
 			return 0, 0, err
 		}
-		r.transition.after = m.inodes.present(r.transition.after)
 		if how == Unstable {
 			return Unstable, v, nil
-		}
-		if s.cfg.Level() < volume.FeatureKeptStamps.Level {
-			r.transition = transition{} // the flush changes the attributes again, which would look like another client's write
-		}
-		// Commit all earlier dirty data too, so that nothing older can be committed on top of p.
-		if err := m.buffer.sync(r, f.Ino); err != nil {
-			return 0, 0, err
-		}
-		if m.buffer.verifier(session) != v || session.Fenced() {
-			return 0, 0, cluster.EAGAIN // another request's flush may have discarded p
 		}
 	default:
 		if err := c.writeThrough(session, &a, off, p); err != nil {
@@ -101,6 +88,57 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		}
 	}
 	return FileSync, v, nil
+}
+
+// writeBuffered adds p to the file's dirty data, and commits that unless the write is Unstable. A stable write
+// that is overtaken may follow the other node's change, because its request is still running. It first tries the
+// buffer again, where parallel writes share a commit.
+func (c *call) writeBuffered(s *writer.Session, a *Attr, off uint64, p []byte, how Stability) error {
+	const attempts = 3
+	for range attempts {
+		if err := c.tryBuffered(s, a, off, p, how); !errors.Is(err, errOvertaken) {
+			return err
+		}
+		c.r.transition = transition{}
+	}
+	return c.writeAround(s, a, off, p)
+}
+
+// tryBuffered is one attempt of writeBuffered. Only a stable write fails with errOvertaken.
+func (c *call) tryBuffered(s *writer.Session, a *Attr, off uint64, p []byte, how Stability) error {
+	m, r := c.m, c.r
+	failures, v := m.buffer.losses.Load(), m.buffer.verifier(s, a.Ino)
+	r.forget(m.ID)
+	receipt, err := m.buffer.write(r, s, a, off, p, how)
+	if err != nil {
+		return err
+	}
+	r.transition.after = m.inodes.present(r.transition.after)
+	if how == Unstable {
+		return nil
+	}
+	if m.cfg.Level() < volume.FeatureKeptStamps.Level {
+		r.transition = transition{} // the flush changes the attributes again, which would look like another client's write
+	}
+	// Commit all earlier dirty data too, so that nothing older can be committed on top of p.
+	if err := m.buffer.sync(r, a.Ino); err != nil {
+		return err
+	}
+	if m.buffer.losses.Load() != failures || s.Fenced() {
+		return cluster.EAGAIN // another request's flush may have discarded p
+	}
+	if receipt.committed.Load() || m.buffer.verifier(s, a.Ino) == v {
+		return nil
+	}
+	return errOvertaken
+}
+
+// writeAround is writeThrough for a relaxed file. Older dirty data goes first, or it would be committed on top of p.
+func (c *call) writeAround(s *writer.Session, a *Attr, off uint64, p []byte) error {
+	if err := c.m.buffer.flush(c.r, a.Ino); err != nil {
+		return err
+	}
+	return c.writeThrough(s, a, off, p)
 }
 
 // Commit implements FS.
@@ -126,11 +164,11 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 	if err != nil {
 		return 0, err
 	}
-	return m.buffer.verifier(session), nil
+	return m.buffer.verifier(session, f.Ino), nil
 }
 
 // written returns the reply to a replayed strict write.
-func (c *call) written(err error) (Stability, Verifier, error) {
+func (c *call) written(f File, err error) (Stability, Verifier, error) {
 	if err != nil {
 		return 0, 0, err
 	}
@@ -138,7 +176,7 @@ func (c *call) written(err error) (Stability, Verifier, error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	return FileSync, c.m.buffer.verifier(session), nil
+	return FileSync, c.m.buffer.verifier(session, f.Ino), nil
 }
 
 // writeThrough stores p and commits it. If an earlier front-end has already committed the same
@@ -149,6 +187,7 @@ func (c *call) writeThrough(s *writer.Session, a *Attr, off uint64, p []byte) er
 	kill := m.cfg.killFor(&r.cred, a)
 	cmd := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID(), ReportBefore: m.cfg.atomicOptions(r).track}
 	cmd.Layout = r.layout
+	cmd.Listed = a.Class.Consistency == cluster.Relaxed && m.cfg.guardsCommits()
 	var last error
 	for range retries {
 		var ids []cluster.BlobID

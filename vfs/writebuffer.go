@@ -33,33 +33,41 @@ type writeBuffer struct {
 	losses  losses        // part of the verifier
 }
 
-// verifier returns the write verifier for session s, which changes whenever dirty data may be
+// verifier returns a file's write verifier for session s, which changes whenever its dirty data may be
 // lost.
-func (wb *writeBuffer) verifier(s *writer.Session) Verifier {
-	return Verifier(s.ID())<<32 | Verifier(wb.losses.Load())
+func (wb *writeBuffer) verifier(s *writer.Session, ino Ino) Verifier {
+	return Verifier(s.ID())<<32 | Verifier(wb.losses.of(ino))
 }
 
 // write buffers a copy of p as dirty data of the file. If r tracks its transition, write records that
 // too, except for what inodeReader.present adds.
-func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64, p []byte) error {
+func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64, p []byte, how Stability) (*receipt, error) {
 	if err := wb.replica.checkUnsealed(r, s, a.Ino); err != nil {
-		return err
+		return nil, err
 	}
 	h := wb.dirty.get(a.Ino, true)
 	defer wb.dirty.put(h)
+	if how == Unstable && h.clean() {
+		// An earlier change that the replica applies late would look like a later one.
+		if err := wb.replica.strictFor(r, a.Ino); err != nil {
+			return nil, err
+		}
+	}
+	arrived := h.arrive(s.ID(), off, uint64(len(p)))
+	defer h.leave(arrived)
 	if err := wb.makeSpace(r, h, int64(len(p))); err != nil {
-		return err
+		return nil, err
 	}
 	index, err := wb.ownIndex(r, h, a)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := wb.reserve(r, int64(len(p))); err != nil {
-		return err
+		return nil, err
 	}
 	defer wb.flushIfContended() // the writes that still wait may have asked before p was buffered
 	own, pooled := copyWrite(p)
-	now := wb.cfg.Now()
+	now, applied := wb.cfg.Now(), wb.Group.Applied()
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -70,7 +78,11 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
 	if s.Fenced() || wb.mirror.immutable(a.Ino) {
 		wb.space.release(int64(len(p)))
-		return cluster.EAGAIN
+		return nil, cluster.EAGAIN
+	}
+	if arrived.drops != h.drops.Load() { // p was overtaken while it waited, which the verifier reports
+		wb.space.release(int64(len(p)))
+		return new(receipt), nil
 	}
 	// Read the stored attributes under h.mu, where no flush can finish, so that the new
 	// change attribute exceeds every value shown without p.
@@ -79,9 +91,12 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 		stored = n
 	}
 	before := h.overlay(stored)
-	h.session = s
+	h.session, h.applied = s, applied
 	if h.active.Empty() {
 		h.since = now
+	}
+	if h.receipt == nil {
+		h.receipt = new(receipt)
 	}
 	h.user = r.user()
 	h.active.Write(off, own)
@@ -94,7 +109,7 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	if r.atomic.track {
 		r.transition = transition{before.Stamp(), h.overlay(stored), true}
 	}
-	return nil
+	return h.receipt, nil
 }
 
 // makeSpace waits until the file's buffer can take n more bytes. The write that finds it half
@@ -184,7 +199,13 @@ func (wb *writeBuffer) abandon(h *dirtyFile) {
 	if !h.active.Empty() {
 		h.lost = true
 	}
-	h.active, h.memory, h.session = &dirty.Map{}, dirtyMemory{}, nil
+	h.session = nil
+	wb.dropActive(h)
+}
+
+// dropActive frees the data of h that is not being flushed. The caller holds h.mu.
+func (wb *writeBuffer) dropActive(h *dirtyFile) {
+	h.active, h.memory, h.receipt = &dirty.Map{}, dirtyMemory{}, nil
 	wb.committer.finishPieces(h.pieces)
 	h.pieces = nil
 	wb.space.release(h.charged - h.taken)

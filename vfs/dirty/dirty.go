@@ -52,6 +52,15 @@ func (m *Map) find(off uint64) int {
 	return sort.Search(len(m.runs), func(i int) bool { return m.runs[i].End() > off })
 }
 
+// Overlaps reports whether any byte of [off, end) is dirty.
+func (m *Map) Overlaps(off, end uint64) bool {
+	if m.Empty() || off >= end {
+		return false
+	}
+	i := m.find(off)
+	return i < len(m.runs) && m.runs[i].Off < end
+}
+
 // Write makes [off, off+len(p)) dirty. It retains p.
 func (m *Map) Write(off uint64, p []byte) {
 	if len(p) > 0 {

@@ -41,6 +41,7 @@ func Bugs() []Bug {
 		bug("refuseown", "a repeated request is refused because of its own change", StoredFirst, RefusalOnce),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
+		bug("deadwrite", "a dead client's buffered writes are committed over later changes", DropOvertaken, GuardedCommit),
 
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),

@@ -9,7 +9,7 @@
 //   - Racing writers and readers, which each step of a scenario speeds up (race_test.go).
 //   - Lockers, which must exclude each other and keep their locks (locker_test.go).
 //   - A holder of delegations (delegation_test.go), a pNFS writer (pnfs_test.go) and writers
-//     of unstable data (relaxed_test.go).
+//     of unstable data, some of which die before they commit it (relaxed_test.go).
 //   - Lease renewers, which a node without a quorum must not answer (silence_test.go).
 //
 // The writers among them append to ledgers, which show every lost or late write (ledger_test.go).

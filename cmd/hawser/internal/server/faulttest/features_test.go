@@ -29,6 +29,7 @@ type action func(*world) bool
 var features = []feature{
 	{name: "clones", actions: []action{cloneFile, cloneFile, cloneRange}},
 	{name: "links", actions: []action{linkFile, linkFile}},
+	{name: "retries", actions: []action{retryTask, retryTask}},
 	{name: "acls", actions: []action{shareFile, shareFile, shareNewEntry, migrateSharedEntry}},
 	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota, outlastGrace}},
 	{name: "seals", actions: []action{sealEntry, sealEntry, unsealEntry}},

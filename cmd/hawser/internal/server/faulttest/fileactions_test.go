@@ -3,6 +3,8 @@ package faulttest
 import (
 	"errors"
 	"path"
+	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -116,6 +118,61 @@ func truncateFile(w *world) bool {
 		f.data = resized(f.data, size)
 	}
 	return true
+}
+
+// retryTask lets a client die after an unstable write to a new file in the relaxed area. A client of another node
+// then replaces those bytes, which must never return.
+func retryTask(w *world) bool {
+	const block = 4 << 10
+	dir := w.newEntryName("two")
+	w.mkdir(dir)
+	w.live[dir] = &entry{files: map[string]*file{}}
+	name, f := path.Join(dir, w.newName("f")), &file{data: resized(w.someData(), 16*block)}
+	w.must(w.write(name, 0, f.data))
+	w.addFile(name, f)
+
+	nodes := shuffled(w.rng, slices.DeleteFunc(w.running(), func(m *machine) bool { return m.pool() != w.pool }))
+	first, second := w.nfsOf(nodes[0]), w.nfsOf(nodes[len(nodes)-1])
+	fh, off, n := w.handle(first, inMain(name)), 8*block, (1+w.rng.IntN(8))*block
+	w.note("a client of %s dies after writing %d bytes at %d of %s", nodes[0], n, off, name)
+	w.must(errOf(calls4{first}.write(w.ctx(), target{fh: fh}, uint64(off), filled(endMark, n), proto.Unstable)))
+	w.must(w.modify(second, name, func(open *client.File) error { return w.replaceRange(open, f, off, n) }))
+
+	// The first node flushes for another client's COMMIT, or else after 5 s.
+	pause := 7 * time.Second
+	if w.rng.IntN(3) > 0 {
+		w.must(errOf(calls4{first}.commit(w.ctx(), fh)))
+		pause = time.Second
+	}
+	for range pause / time.Second {
+		w.run(time.Second)
+		w.renewLeases()
+	}
+	w.checkEntry(w.nfs(), inMain(dir), w.live[dir], map[*file]uint64{})
+	return true
+}
+
+// replaceRange replaces n bytes at off of a file in a random way. n must not exceed off.
+func (w *world) replaceRange(open *client.File, f *file, off, n int) error {
+	switch w.rng.IntN(4) {
+	case 0:
+		w.note("overwrite them")
+		data := resized(w.someData(), n)
+		f.data = overwritten(f.data, off, data)
+		return open.WriteAll(w.ctx(), uint64(off), data)
+	case 1:
+		w.note("cut them off")
+		f.data = resized(f.data, off)
+		return open.Truncate(w.ctx(), uint64(off))
+	case 2:
+		w.note("punch a hole there")
+		f.data = overwritten(f.data, off, make([]byte, n))
+		return open.Deallocate(w.ctx(), uint64(off), uint64(n))
+	default:
+		w.note("clone over them")
+		f.data = overwritten(f.data, off, f.data[:n])
+		return open.Clone(w.ctx(), uint64(off), open, 0, uint64(n))
+	}
 }
 
 // someNewPath returns an unused name in some entry, or "".

@@ -41,6 +41,7 @@ var detectedBy = map[string][]string{
 	"twice":       {"TestLostReplies/kill/volume-leader"},
 	"locks":       {"TestNodeDown/kill/follower"},
 	"droplocks":   {"TestNodeDown/kill/follower"},
+	"deadwrite":   {"TestNodeDown/kill/follower", "TestFeaturePairs/clones-retries"},
 	"gcinflight":  {"TestBusyJobs/interrupt", "TestBusyJobs/away"},
 	"gcfilling":   {"TestBusyJobs/replace"},
 	"gcrecoded":   {"TestFeaturePairs/clones-conversions"},

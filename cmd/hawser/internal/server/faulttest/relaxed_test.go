@@ -26,6 +26,43 @@ func (w *workload) startRelaxed(nfs *client.Client, parent client.FH, parentPath
 		w.startUnstableWriter(addr, w.version(i), l, witness)
 	}
 	w.startDelegationHolder(dir)
+	if w.c.level == 0 { // at an earlier level, the state machine does not guard commits
+		w.startRetriedTasks(nfs, dir)
+	}
+}
+
+// startRetriedTasks starts tasks that each append one entry to a ledger. A task's first attempt writes an end mark in the place of
+// the entry, and dies: it neither commits nor resends that. The second attempt uses another address. The ledger's audit finds
+// any first attempt that has landed later. There are several ledgers, because a node stops buffering a file that keeps losing data.
+func (w *workload) startRetriedTasks(nfs *client.Client, dir client.FH) {
+	var ledgers []*ledger
+	for i := range 4 {
+		name := fmt.Sprint("ledger ", i, " of the retried tasks")
+		ledgers = append(ledgers, w.newLedger(name, w.create(nfs, dir, name, 0), blockSizes[i%2]))
+	}
+	addrs := shuffled(w.c.rng, w.c.floating)
+	first := w.newSpecialist("dying writer", addrs[0], nil)
+	second := w.newSpecialist("successor of a dying writer", addrs[len(addrs)-1], nil)
+	first.version, second.version = w.version(0), w.version(1)
+	w.run(first, func(ctx context.Context) {
+		defer second.close()
+		for task := 0; ctx.Err() == nil; task++ {
+			l, n := ledgers[task%len(ledgers)], task/len(ledgers)
+			// The end mark is what step n-1 has written, so any doubt is about that step.
+			first.sendStep(ctx, l.name, &l.count, n-1, func(ctx context.Context) error {
+				return errOf(first.calls.write(ctx, target{fh: l.fh}, l.offset(n), filled(endMark, l.width), proto.Unstable))
+			})
+			first.pause(ctx, time.Second)
+			if first.rng.IntN(2) == 0 {
+				second.appendTo(ctx, l, n)
+			} else {
+				second.appendUnstably(ctx, l, n, n+1)
+			}
+			if first.rng.IntN(2) == 0 { // another client of the first node forestalls the timer
+				first.insist(ctx, "COMMIT of "+l.name, func(ctx context.Context) error { return errOf(first.calls.commit(ctx, l.fh)) })
+			}
+		}
+	})
 }
 
 // startWitness starts a client that checks the size of a relaxed ledger whenever the result is notified.

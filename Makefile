@@ -88,7 +88,7 @@ gate-side:
 	@$(GATETEST) -timeout 30m $(addprefix ./,$(REALTIME))
 	@nice -n 5 $(GATETEST) -timeout 30m $(addprefix ./,$(filter-out $(REALTIME) $(SIMULATORS),$(SEQUENTIAL)))
 
-## test-race: the gate's tests of concurrent code, under the race detector
+## test-race: the gate's tests of concurrent code and those that call testtier.Slow, under the race detector
 # The race detector clears the shadow of a large buffer faster than it maps a new one.
 test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test-race: export HAWSER_TIER = gate
@@ -140,7 +140,7 @@ test-short:
 # The whole tree is checked with the tag of the tests, so that lint and the gate compile it only once.
 ALL_CODE      := -tags mutation ./...
 UNTAGGED_CODE := ./internal/mutation
-PLATFORM_CODE := -tags mutation,kubernetes,tlshd,systemd ./tools/systemdtest ./tools/systest
+OPTIONAL_CODE := -tags mutation,gogit,kubernetes,tlshd,systemd ./tools/systemdtest ./tools/systest $(GOGIT_USERS)
 CGO_CODE      := -tags rdmacore ./internal/userdb ./internal/verbs ./tools/rdmatest
 lint: PACKAGES += $(RDMA_PACKAGES)
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
@@ -149,8 +149,8 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	$(BIN)/staticcheck $(ALL_CODE)
 	$(GO) vet $(UNTAGGED_CODE)
 	$(BIN)/staticcheck $(UNTAGGED_CODE)
-	$(GO) vet $(PLATFORM_CODE)
-	$(BIN)/staticcheck $(PLATFORM_CODE)
+	$(GO) vet $(OPTIONAL_CODE)
+	$(BIN)/staticcheck $(OPTIONAL_CODE)
 	$(WITH_CGO) $(GO) vet $(CGO_CODE)
 	$(WITH_CGO) $(BIN)/staticcheck $(CGO_CODE)
 	$(GO) -C tools/lint vet ./...

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -122,6 +123,7 @@ func TestCachedReadsCount(t *testing.T) {
 // TestSpilledReadsCount reads every third of many files, although a round takes only one. Exactly
 // those files must be in use until later rounds have updated their access times.
 func TestSpilledReadsCount(t *testing.T) {
+	testtier.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.TouchEvery, cfg.MaxTouched = time.Minute, 1 })
 		var files []vfs.File

@@ -192,6 +192,7 @@ func TestSuite(t *testing.T) {
 
 // TestSuiteUnknownOutcomes: every third command is lost, or its result is.
 func TestSuiteUnknownOutcomes(t *testing.T) {
+	testtier.FullOnly(t)
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
 			e := newEnv(t, class, nil)
@@ -221,6 +222,7 @@ func TestSuiteSmallBounds(t *testing.T) {
 
 // TestSuiteFollower: this node is behind the leader.
 func TestSuiteFollower(t *testing.T) {
+	testtier.Slow(t)
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
 			g := newGroup(t, class, 200*time.Microsecond)

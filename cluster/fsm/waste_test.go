@@ -33,6 +33,7 @@ func (c shrinkingCore) Apply(tx *Tx, _ uint64, _ *Envelope, body []byte) []byte 
 // TestWaste: large values that small ones have replaced take no space for long, also if
 // the machine is closed between the two.
 func TestWaste(t *testing.T) {
+	testtier.FullOnly(t)
 	const values, size, least = 4000, 4096, 1 << 20
 	for _, c := range []struct {
 		name           string

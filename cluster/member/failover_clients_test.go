@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // withCable gives each node a client interface, which has no carrier on the node that unplugged names.
@@ -61,6 +62,7 @@ func TestPortsUncheckedWithoutAddress(t *testing.T) {
 // TestAddressLeavesUnpluggedNode unplugs the home of an address. The address must leave, by force if the
 // handoff fails. Every node must name the cause, and none may count on that node or move the address back.
 func TestAddressLeavesUnpluggedNode(t *testing.T) {
+	testtier.Slow(t)
 	for name, refuses := range map[string]bool{"handoff": false, "force": true} {
 		t.Run(name, simulated(func(t *testing.T) {
 			var unplugged atomic.Value

@@ -110,6 +110,7 @@ func testDeletedVolume(t *testing.T) {
 // mounted the volume, which here takes longer than that node needs to report that it has applied the change.
 // It runs in real time, because the slow callback holds a mutex.
 func TestUndeleteAwaitsFrontEnds(t *testing.T) {
+	testtier.Slow(t)
 	nodes := startCluster(t, 2, cluster.Class{Copies: 1})
 	ctx := within(t, testtier.Guard)
 	_, err := nodes[0].DeleteVolume(ctx, 1, time.Hour)

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -37,6 +38,7 @@ func (n *testNode) awaitExcluded(t *testing.T, reason string) {
 // TestCloneNeverReplacesOriginal runs a clone beside its original, with and without the marker of feature
 // level 7. It must not get the original's place when that stops, and the original must be able to move afterwards.
 func TestCloneNeverReplacesOriginal(t *testing.T) {
+	testtier.Slow(t)
 	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
 		simulate(t, func(t *testing.T) {
 			nodes := votingCluster(t, 3, threeCopies, atLevel(level))

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -163,6 +164,7 @@ func TestMoveAwaitsUnknownClient(t *testing.T) {
 // client must not be able to claim what is left. The migrant then has no state, and must leave the
 // list after its last lease has ended.
 func TestMoveCompletesRelease(t *testing.T) {
+	testtier.Slow(t)
 	migrantTest(t, func(t *testing.T, x *migrantRig) {
 		_, ino := x.moveLock(x.a, x.b, "f")
 		client := x.lease(x.b)

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -101,7 +102,10 @@ func testMoveVolume(t *testing.T) {
 
 // A move waits for a client that could hang, even while that client's node is down, and names it. Its
 // record delays no other volume, and no move out of another pool.
-func TestMoveAwaitsUnrelayedMount(t *testing.T) { simulate(t, testMoveAwaitsUnrelayedMount) }
+func TestMoveAwaitsUnrelayedMount(t *testing.T) {
+	testtier.Slow(t)
+	simulate(t, testMoveAwaitsUnrelayedMount)
+}
 
 func testMoveAwaitsUnrelayedMount(t *testing.T) {
 	usesMain := func(c *Config) {

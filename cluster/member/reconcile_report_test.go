@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/runner"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // failure returns the error that a node lists for a job, or "".
@@ -59,6 +60,7 @@ func (n *testNode) registerVolume(t *testing.T) {
 // TestFailingClusterStepIsReported makes the nodes report a store that cannot be registered.
 // The leader of group 0 must report that for as long as it leads and the store is there.
 func TestFailingClusterStepIsReported(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T) {
 		var broken atomic.Bool
 		nodes := votingCluster(t, 3, oneCopy, func(c *Config) {
@@ -167,6 +169,7 @@ func TestFailingHandoffIsReported(t *testing.T) {
 // TestOutageIsNoJobProblem stops the only replica of a volume, so that the leader of group 0
 // cannot release the clients of that lost node. Health reports the outage, and no job must add to it.
 func TestOutageIsNoJobProblem(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T) {
 		nodes := pooledCluster(t, "aaab")
 		lost := nodes[3]

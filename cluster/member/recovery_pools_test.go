@@ -119,6 +119,7 @@ func (n *testNode) accept(t *testing.T, id cluster.VolumeID) {
 }
 
 func TestRecoveryWithPools(t *testing.T) {
+	testtier.Slow(t)
 	for _, level := range []cluster.Level{cluster.Level6, cluster.NewestLevel} {
 		t.Run(fmt.Sprint("level", level), simulated(func(t *testing.T) { testRecoveryWithPools(t, level) }))
 	}
@@ -212,6 +213,7 @@ func TestRecoveryOfAMovedVolume(t *testing.T) {
 
 // TestRecoveryFromANodeThatMissedAMove recovers from a node whose replicas of the volume and of group 0 are both stale.
 func TestRecoveryFromANodeThatMissedAMove(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T) {
 		m := moveAndLose(t)
 		stale := m.stale.recoverCluster(t)

@@ -165,6 +165,7 @@ func TestBadSectorInPurgedVolume(t *testing.T) {
 // TestReadErrorsPass fails reads on a sole node, on all nodes, on a majority, and briefly on one of three. No
 // read may fail and no replica may be given up, and all must be well once the errors have passed.
 func TestReadErrorsPass(t *testing.T) {
+	testtier.Slow(t)
 	for _, x := range []struct {
 		size, failing int
 		lasts         time.Duration
@@ -232,6 +233,7 @@ func TestBadSectorInOnlyCopy(t *testing.T) {
 // TestUnreadableAtStart starts nodes that cannot read their replicas. One must keep its replica through a brief
 // error, all must keep theirs through a common error, and one with a lasting error must be rebuilt.
 func TestUnreadableAtStart(t *testing.T) {
+	testtier.Slow(t)
 	onBadDisks(t, 3, func(t *testing.T, c *badCluster) {
 		fail := func(nodes int, lasts time.Duration) {
 			for i := range nodes {

@@ -90,6 +90,7 @@ func (n slowNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // TestRotationKeepsLeader rotates the keys on a network whose connections are slow to open. Each
 // rotation closes Raft's connections. The leader must replace them before it has to step down.
 func TestRotationKeepsLeader(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T) {
 		testNetwork = slowNetwork{testNetwork}
 		n1, n2, _ := secureCluster3(t)
@@ -118,6 +119,7 @@ func (h lanHost) Listen(string) (net.Listener, error) { return h.Host.Listen(h.a
 // middle of it. The stall is long enough for an election, and for the other nodes to close their
 // connections to the leader. Rotate runs on a follower, and must finish the rotation.
 func TestRotationSurvivesStalledLeader(t *testing.T) {
+	testtier.Slow(t)
 	for name, stage := range map[string]cluster.Rotation{
 		"before": cluster.NotRotating, "announced": cluster.RotationAnnounced, "switched": cluster.RotationSwitched,
 	} {
@@ -200,6 +202,7 @@ func TestRepeatedStepRotatesOnce(t *testing.T) {
 }
 
 func TestRotationSurvivesStops(t *testing.T) {
+	testtier.Slow(t)
 	simulate(t, func(t *testing.T) {
 		n1, n2, n3 := secureCluster3(t)
 		n1.addSecrets(t)

@@ -15,7 +15,7 @@ import (
 
 // tierAware has the selectors through which a test can do more in the wide tier than in the gate.
 // A package with a bare dot stands for all its names.
-var tierAware = []string{"testtier.FullOnly", "testtier.Gate", "s3test."}
+var tierAware = []string{"testtier.FullOnly", "testtier.Slow", "testtier.Gate", "s3test."}
 
 // printBeyondGate prints the arguments of `go test` that select, in some directories, the tests that
 // the gate skips or shortens. It fails if there are none, because `go test` would then choose others.

@@ -3,7 +3,7 @@
 
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
-REALTIME_SHARDS  := units race kubernetes tls systemd
+REALTIME_SHARDS  := units gogit race kubernetes tls systemd
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 SLICE ?= $(shell git rev-parse HEAD 2>/dev/null)
@@ -85,6 +85,11 @@ shard-simulators:
 	@$(SHARD_TEST) $(addprefix ./,$(SIMULATORS))
 shard-stores:
 	@$(SHARD_TEST) $(call beyondGate,$(addprefix ./,$(STORES)))
+
+# The tag gogit spares the gate the compilation of go-git, which has over a hundred packages.
+GOGIT_USERS := ./cmd/hawser/internal/server/node ./nfsd/client/billyfs
+shard-gogit:
+	@$(SHARD_TEST) -tags mutation,gogit -run '^(TestGit|Example_git)' $(GOGIT_USERS)
 
 # The wide tier races only a part of the packages.
 shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(SLICE_NUMBER))

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -56,6 +58,16 @@ func FullOnly(t testing.TB) {
 	t.Helper()
 	if Gate() {
 		t.Skip("runs in `make test-wide` and `make test-full`")
+	}
+}
+
+// Slow is FullOnly for a test that `make test-race` runs too, although that target has the gate's tier.
+func Slow(t testing.TB) {
+	t.Helper()
+	info, ok := debug.ReadBuildInfo()
+	raced := ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+	if !raced {
+		FullOnly(t)
 	}
 }
 

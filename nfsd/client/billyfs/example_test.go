@@ -4,24 +4,19 @@ import (
 	"context"
 	"log"
 
-	"github.com/go-git/go-git/v5"
-	"github.com/go-git/go-git/v5/plumbing/cache"
-	"github.com/go-git/go-git/v5/storage/filesystem"
+	"github.com/go-git/go-billy/v5/util"
 
 	"github.com/hawserfs/hawser/nfsd/client/billyfs"
 )
 
-// Clone a repository into /main/project with go-git.
+// Write a file in /main. The file example_git_test.go clones a repository with go-git instead.
 func Example() {
 	volume, err := billyfs.Dial(context.Background(), "nfs.example.com:2049", "/main", billyfs.Options{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer volume.Close()
-	tree, _ := volume.Chroot("project") // fails only for a path outside the root
-	dotGit, _ := tree.Chroot(".git")
-	storage := filesystem.NewStorage(dotGit, cache.NewObjectLRUDefault())
-	if _, err := git.Clone(storage, tree, &git.CloneOptions{URL: "https://example.com/project.git"}); err != nil {
+	if err := util.WriteFile(volume, "greeting", []byte("hello\n"), 0o644); err != nil {
 		log.Print(err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -106,6 +107,7 @@ func callWith(t *testing.T, c *Client, r *Route, given ...any) error {
 }
 
 func TestTokenLimitsOfEveryEndpoint(t *testing.T) {
+	testtier.Slow(t)
 	f := startGateway(t, Endpoints{})
 	for token, allowed := range map[Role]func(*Route) bool{
 		RoleAdmin:           func(r *Route) bool { return r.access.admin },

@@ -152,6 +152,7 @@ exports: [{path: /main/j/x, clients: ["192.0.2.1(rw)"]}, {path: /main/gone, clie
 
 // TestRestoreOfAClusterWithObstacles restores plain backups, which lack a volume, on a cluster that is too small for a class.
 func TestRestoreOfAClusterWithObstacles(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir, endpoint := t.TempDir(), "http://"+loopback.Addr(t)
 	f, dest := startForest(t, dir, "a", "a"), filepath.Join(dir, "site")
@@ -229,6 +230,7 @@ func (f *forest) savedConfiguration() string {
 // after a restore, and that --key none reaches the volumes. The cluster has an export, an API token and an
 // attached claim. Even an encrypted backup must hold and restore only the export, and not the token or the attachment.
 func TestKeysOfClusterBackups(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
 	if _, _, err := run("key", "generate", key); err != nil {
@@ -271,6 +273,7 @@ func TestClusterBackupsCoverJunctions(t *testing.T) {
 // TestRestoreOfASealedJunction restores a sealed tree that contains a junction, below a rule. The seal
 // and the rule must wait for the junction, and all three must come back. A cancellation must report their loss.
 func TestRestoreOfASealedJunction(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
@@ -319,6 +322,7 @@ func TestRestoreOnATriedCluster(t *testing.T) {
 // them and change nothing, unless it gives the old backup's number. With that, it must take over even after the
 // backup is pruned. Once the volumes are deleted, the same command must restore the newest files.
 func TestTakeOverAfterARehearsal(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
@@ -418,6 +422,7 @@ func TestRestoreEndsWhileItIsRepeated(t *testing.T) {
 // TestRestoreOfOlderFiles saves the configuration later than the files. An export must stay closed if its directory
 // was replaced meanwhile or if it is newer than the files, and later settings must neither apply nor create a directory.
 func TestRestoreOfOlderFiles(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")
@@ -466,6 +471,7 @@ func removeNewerFiles(t *testing.T, dir string, older map[string][]byte) {
 // TestRestoreOfOlderInnerVolumes saves two volumes earlier than the one around their junctions. Neither an
 // export nor a junction that was added in between may lead a client to their older files.
 func TestRestoreOfOlderInnerVolumes(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "site")

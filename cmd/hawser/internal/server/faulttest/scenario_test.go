@@ -81,16 +81,11 @@ func scenario(t *testing.T, name string, seed uint64, play func(*testCluster)) {
 var gate = []string{
 	"TestThreeNodeLinks/drop/together/ba-ca",    // nobody can call the leader
 	"TestThreeNodeLinks/lose/together/ab-bc-ca", // no majority
-	"TestReplyLostAfterSnapshot/three",
 	"TestLostReplies/kill/volume-leader",
-	"TestWriteAwaitsGarbage/removed",
 	"TestCrashAfterClose/lost",
-	"TestCounts/deletes",
-	"TestCounts/refusals",
 	"TestCounts/commits",
 	"TestStoreFaults/failing/follower",
 	"TestNodeDataFaults/full/both-leader",
-	"TestRecover/three",
 	"TestWipedReplica/group1/volume-leader",
 	"TestFrozen/long/both-leader",
 	"TestPowerCuts/all/both-leader",

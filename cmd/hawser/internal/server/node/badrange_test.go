@@ -19,12 +19,14 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/statetest"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 // TestBadRangeInReplica makes one sector of n3's replica unreadable. A client of n3 must get no error, health and
 // `hawser check` must name the node, and after the restart that it asks for, it must serve all files again.
 func TestBadRangeInReplica(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const count, size = 100, 900 // such files are stored in the replica
 	nodes, confs := startNodes(t, 3, func(int, *conf.Config) {})

@@ -196,6 +196,7 @@ func TestRepairCoded(t *testing.T) {
 // TestScrubCoded: shards that are damaged, or not there, are made again of the
 // others.
 func TestScrubCoded(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	const files = 3
 	x := startCoded(t, 3, "2+1", files, func(c *conf.Config) { c.Scrub.Every = 24 * time.Hour })

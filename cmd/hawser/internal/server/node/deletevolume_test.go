@@ -70,6 +70,7 @@ func TestScrubDuringPurge(t *testing.T) {
 // it comes back whole, and when it is purged nothing of it stays anywhere, and all of the
 // others does.
 func TestDeleteVolume(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	x := startCluster(t, 3, nil)
 	n1, n2 := x.nodes[0], x.nodes[1]

@@ -9,11 +9,13 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // TestDiskUnavailableAtStart restarts a node whose second disk is unmounted,
 // unreadable, and finally replaced.
 func TestDiskUnavailableAtStart(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	ok := func(err error) {
 		t.Helper()

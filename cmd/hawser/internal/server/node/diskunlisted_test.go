@@ -9,11 +9,13 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 // Listing the first disk in node.disks replaces the default, whose store holds all data.
 func TestUnlistedStoreStaysInUseUntilRemoved(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	ok := func(err error) {
 		t.Helper()

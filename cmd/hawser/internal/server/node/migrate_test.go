@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
@@ -83,6 +84,7 @@ func (n *testNode) servedState(path string) (state []string) {
 // TestMigration copies a directory that only one node has, and then that copy over each version of NFS.
 // The copies must be complete, and no pass may write to its source.
 func TestMigration(t *testing.T) {
+	testtier.Slow(t)
 	dir := t.TempDir()
 	want := map[string][]byte{"tiny": content(1, 10), "caf\xe9": content(2, 40<<10), "large": content(3, 4<<20+5)}
 	for name, data := range want {

@@ -203,6 +203,7 @@ func (x *testCluster) load(n *testNode) (stop func()) {
 // copies behind, made anew by themselves while clients work; a node that comes
 // back keeps what is right and gives the rest up.
 func TestRepairNode(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	x := startCluster(t, 5, nil)
 	n := x.nodes[0]

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -55,6 +56,7 @@ func (n *testNode) stopReasons(node string) string {
 }
 
 func TestSafeToStopFollowsMinCopies(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	x, n := twoNodes(t)
 	class := api.Class{Path: "/main", MinCopies: new(uint8(1))}

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
@@ -126,6 +127,7 @@ func (n *testNode) awaitVerified(path string) {
 // TestReadRepairsCopies damages and loses copies, which the reads that meet them get repaired.
 // It has its own cluster, because the reads' reports can still cause repairs after it has ended.
 func TestReadRepairsCopies(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	nodes := threeScrubbed(t, func(*conf.Config) {})
 	blobs := len(blobIDs(nodes[1], "/main/large"))
@@ -265,6 +267,7 @@ func TestScrub(t *testing.T) {
 // A pass goes on where it was when its node was stopped; a node that is down is
 // named.
 func TestScrubOfStoppedNodes(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	nodes := three(t, func(c *conf.Config) {})
 	eventually(t, "the first pass is over", func() bool {

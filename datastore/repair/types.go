@@ -76,6 +76,12 @@ type Set struct {
 	BegunShard uint8
 	// Avoid is the target of the last failed move. Other stores are preferred.
 	Avoid cluster.StoreID
+	// Blobs is the number of its blobs.
+	Blobs uint64
+	// Counted means that Blobs and Bytes are exact.
+	Counted bool
+	// Closed means that the set has reached its size and takes no new blobs, whatever its State.
+	Closed bool
 }
 
 func (s *Set) has(id cluster.StoreID) bool { return slices.Contains(s.Members, id) }

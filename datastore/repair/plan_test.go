@@ -213,7 +213,7 @@ func TestPlan(t *testing.T) {
 				d.ScanArgs(t, "set", &set)
 				d.ScanArgs(t, "from", &from)
 				d.ScanArgs(t, "to", &to)
-				m.in.Busy = append(m.in.Busy, Move{*m.set(cluster.ReplicaSetID(set)), Lost, cluster.StoreID(from), cluster.StoreID(to)})
+				m.in.Busy = append(m.in.Busy, Move{Set: *m.set(cluster.ReplicaSetID(set)), Reason: Lost, From: cluster.StoreID(from), To: cluster.StoreID(to)})
 			case "needed":
 				for i := range m.in.Busy {
 					fmt.Fprintln(&out, Needed(&m.in, &m.in.Busy[i]))

@@ -77,7 +77,7 @@ func (s *settled) covers(stores []Store, balancing bool) bool {
 	}
 	// How full the stores are changes all the time, and matters only if a footprint must grow.
 	sameState := func(a, b Store) bool {
-		a.Fill, a.Ahead = b.Fill, b.Ahead
+		a.Fill, a.Ahead, a.Space = b.Fill, b.Ahead, b.Space
 		return a == b
 	}
 	mustGrow := func(f footprint) bool { return f.shortfall(stores, s.in.Bytes) > 0 }

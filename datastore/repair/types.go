@@ -39,6 +39,18 @@ type Store struct {
 	Awaited bool
 	// Slow means that it is far slower than its peers. Clients then write to reduced sets without it.
 	Slow bool
+	// Removed means that an administrator has removed the store or its node.
+	Removed bool
+	// Measured means that Space is known. Otherwise any set fits, unless the store is Full.
+	Measured bool
+	Space    Space
+}
+
+// A Space holds the free bytes of a store, and its watermarks.
+type Space struct {
+	Free uint64
+	// ClientFloor and RepairFloor are the values of Free at which clients and repair must stop.
+	ClientFloor, RepairFloor uint64
 }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.
@@ -126,6 +138,22 @@ type Move struct {
 	Reason Reason
 	From   cluster.StoreID // 0 if a member is added
 	To     cluster.StoreID
+	// Endangered means that the set lacks a member, and that one more failure would lose its data.
+	Endangered bool `json:"-"`
+	// AboveMark means that the move may fill its target beyond the clients' watermark.
+	AboveMark bool `json:"-"`
+}
+
+// Rank returns 0 for endangered data, 1 for other data that lacks a member, and 2 for the rest. A
+// move interrupts those of a higher rank.
+func (m *Move) Rank() int {
+	switch {
+	case m.Endangered:
+		return 0
+	case m.Reason <= Widen:
+		return 1
+	}
+	return 2
 }
 
 // Members returns the set's members after the move, in order: the new one takes
@@ -181,4 +209,6 @@ type Plan struct {
 	Moves []Move
 	// Waits are the sets that have to wait, the most urgent first.
 	Waits []Wait
+	// Interrupt lists the sets whose running moves must give way to more urgent ones.
+	Interrupt []cluster.ReplicaSetID
 }

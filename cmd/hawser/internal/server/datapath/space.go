@@ -83,13 +83,19 @@ func (s *Space) FullForRepair(v *member.StoreView) bool {
 // RepairStores describes stores for repair plans.
 func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 	stores := make([]repair.Store, len(views))
+	marks := s.marks()
 	for i := range views {
 		v := &views[i]
 		stores[i] = repair.Store{
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
 			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable, Awaited: v.Awaited,
-			Slow: v.Slow,
+			Slow: v.Slow, Removed: v.Removed, Measured: v.Capacity > 0,
+			Space: repair.Space{
+				Free:        v.Free,
+				ClientFloor: max(marks.Kept(v.Capacity, false), cluster.MaxBlob),
+				RepairFloor: max(marks.Kept(v.Capacity, true), cluster.MaxBlob),
+			},
 		}
 		if v.Capacity > v.Free {
 			stores[i].Fill = uint8(100 * float64(v.Capacity-v.Free) / float64(v.Capacity))

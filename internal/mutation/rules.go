@@ -98,6 +98,7 @@ const (
 	// Package datastore/collect.
 	CollectSettled    // a copy is kept while its store may be becoming a member
 	CollectEverywhere // a moved copy is deleted only if all members have theirs
+	CollectIntact     // a leftover copy is deleted only if enough members can read theirs
 
 	// Package datastore/repair.
 	MembersOnClass // a set's members are on disks of its class

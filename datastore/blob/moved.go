@@ -17,7 +17,7 @@ func (c *Client) DeleteMoved(ctx context.Context, addr string, id cluster.StoreI
 		return 0, cluster.EINVAL
 	}
 	if st := c.store(id); st != nil {
-		return c.local.deleteMoved(ctx, st, copies)
+		return c.local.deleteMoved(ctx, id, st, copies)
 	}
 	body := make([]byte, 0, len(copies)*infoLen)
 	for i := range copies {
@@ -37,9 +37,10 @@ func (c *Client) DeleteMoved(ctx context.Context, addr string, id cluster.StoreI
 	return int(binary.BigEndian.Uint32(r.Head)), nil
 }
 
-func (s *Server) deleteMoved(ctx context.Context, st Store, copies []segment.Info) (int, error) {
-	s.moved <- struct{}{}
-	defer func() { <-s.moved }()
+func (s *Server) deleteMoved(ctx context.Context, id cluster.StoreID, st Store, copies []segment.Info) (int, error) {
+	d := s.disk(id)
+	d.moved <- struct{}{}
+	defer func() { <-d.moved }()
 	keys := make([]cluster.BlobKey, 0, len(copies))
 	for i := range copies {
 		now, err := st.Stat(copies[i].Key)
@@ -55,4 +56,49 @@ func (s *Server) deleteMoved(ctx context.Context, st Store, copies []segment.Inf
 		return 0, nil
 	}
 	return len(keys), st.Delete(ctx, keys)
+}
+
+// Verify is like Stat, but the store also reads its copy. A damaged copy is ECORRUPT or EIO.
+func (c *Client) Verify(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey) (segment.Info, error) {
+	if st := c.store(id); st != nil {
+		return verify(ctx, st, key)
+	}
+	r, err := c.call(ctx, addr, key.Group, &head{op: opStat, store: id, blob: key.Blob, shard: key.Shard, flags: statVerify})
+	if err != nil {
+		return segment.Info{}, err
+	}
+	defer r.free()
+	if len(r.Head) < infoLen {
+		return segment.Info{}, cluster.ECORRUPT
+	}
+	info := parseInfo(r.Head, key.Group)
+	if len(r.Head) > infoLen {
+		return info, nil
+	}
+	// An older node has only consulted its index.
+	buf, err := c.Get(ctx, addr, id, key, 0, info.Len)
+	if err != nil {
+		return info, err
+	}
+	defer buf.Release()
+	if buf.Sums.Whole(len(buf.Bytes)) != info.CRC {
+		return info, cluster.ECORRUPT
+	}
+	return info, nil
+}
+
+func verify(ctx context.Context, st Store, key cluster.BlobKey) (segment.Info, error) {
+	info, err := st.Stat(key)
+	if err != nil {
+		return info, err
+	}
+	b, err := st.Read(ctx, key, 0, info.Len)
+	if err != nil {
+		return info, err
+	}
+	defer b.Release()
+	if b.Sums.Verify(b.Data) >= 0 || b.Sums.Whole(len(b.Data)) != info.CRC {
+		return info, cluster.ECORRUPT
+	}
+	return info, nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -54,20 +56,56 @@ type PullResult struct {
 
 // PullLimits limit a server's pulls.
 type PullLimits struct {
-	Concurrent int   // concurrent pulls of maximum-size blobs; default 4
-	Waiting    int   // queued pulls, beyond which a pull returns EAGAIN; default 256
-	Rate       int64 // bytes per second for all of the server's stores; 0 is unlimited
+	Concurrent int   // concurrent pulls of maximum-size blobs for each store; default 4
+	Waiting    int   // queued pulls of a store, beyond which a pull returns EAGAIN; default 256
+	Rate       int64 // bytes per second for all of the server's stores, or RateByDisks; 0 is unlimited
 	// Busy reports whether clients are active, in which case pulls are throttled (see
 	// pace.Yielding). It may be nil.
 	Busy func() bool
 }
 
+// RateByDisks is a value of PullLimits.Rate. It limits each store to pace.DiskPullRate, and the
+// server to the pace.NodePullRate of its stores.
+const RateByDisks = math.MinInt64
+
 // A puller fetches blobs for the stores of a server.
 type puller struct {
 	client  *Client
-	running *semaphore.Weighted // bytes of the running pulls
-	turns   chan struct{}       // one slot for each running or queued pull
+	limits  PullLimits
+	setting atomic.Int64 // the current value of limits.Rate
 	rate    *pace.Yielding
+	intakes perStore[intake]
+}
+
+// An intake limits the pulls of one store, so that a slow disk does not hold up the others.
+type intake struct {
+	disk           *disk
+	running        *semaphore.Weighted // bytes of the running pulls
+	turns          chan struct{}       // one slot for each running or queued pull
+	rate, nodeRate *pace.Yielding
+}
+
+// pullRates returns the rates that a value of PullLimits.Rate gives the server and each store.
+func (s *Server) pullRates(setting int64) (node, store int64) {
+	if setting == RateByDisks {
+		return pace.NodePullRate(len(*s.stores.Load())), pace.DiskPullRate
+	}
+	return setting, 0
+}
+
+// intake returns a store's intake, with the rates that apply now.
+func (s *Server) intake(p *puller, id cluster.StoreID) *intake {
+	nodeRate, storeRate := s.pullRates(p.setting.Load())
+	in := p.intakes.get(id, func() *intake {
+		l := &p.limits
+		return &intake{
+			disk: s.disk(id), running: semaphore.NewWeighted(int64(l.Concurrent) * cluster.MaxBlob),
+			turns: make(chan struct{}, smallPulls*l.Concurrent+l.Waiting), rate: pace.NewYielding(storeRate, l.Busy), nodeRate: p.rate,
+		}
+	})
+	in.rate.SetRate(storeRate)
+	in.nodeRate.SetRate(nodeRate)
+	return in
 }
 
 // smallPulls is how many pulls of small blobs count as one large pull. Their cost is a sync
@@ -83,21 +121,21 @@ func (s *Server) Pulls(c *Client, l PullLimits) {
 	if l.Waiting <= 0 {
 		l.Waiting = 256
 	}
-	s.pulls.Store(&puller{
-		client: c, running: semaphore.NewWeighted(int64(l.Concurrent) * cluster.MaxBlob),
-		turns: make(chan struct{}, smallPulls*l.Concurrent+l.Waiting), rate: pace.NewYielding(l.Rate, l.Busy),
-	})
+	rate, _ := s.pullRates(l.Rate)
+	p := &puller{client: c, limits: l, rate: pace.NewYielding(rate, l.Busy)}
+	p.setting.Store(l.Rate)
+	s.pulls.Store(p)
 }
 
 // SetPullRate changes PullLimits.Rate. It has no effect before Pulls.
 func (s *Server) SetPullRate(rate int64) {
 	if p := s.pulls.Load(); p != nil {
-		p.rate.SetRate(rate)
+		p.setting.Store(rate)
 	}
 }
 
 // pull executes a PullRequest within the limits.
-func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult, error) {
+func (s *Server) pull(ctx context.Context, id cluster.StoreID, st Store, q *PullRequest) (PullResult, error) {
 	p := s.pulls.Load()
 	if p == nil {
 		return PullResult{}, cluster.ENOTSUP
@@ -110,11 +148,12 @@ func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult
 	}
 	quick := *q
 	quick.Verify = false // the new copy was verified before it was stored
-	return s.pulling(ctx, st, p, q.Len, func() (bool, bool, error) { return present(ctx, st, q) },
+	in := s.intake(p, id)
+	return s.pulling(ctx, st, in, q.Len, func() (bool, bool, error) { return present(ctx, st, q) },
 		func() (bool, bool, error) { return present(ctx, st, &quick) },
 		func() (*fetched, func(), error) {
 			f := &fetched{key: q.Key, meta: q.Meta, urgent: q.Urgent}
-			if err := p.pay(ctx, f, int(q.Len)); err != nil {
+			if err := in.pay(ctx, f, int(q.Len)); err != nil {
 				return nil, nil, err
 			}
 			buf, err := p.fetch(ctx, q)
@@ -126,10 +165,13 @@ func (s *Server) pull(ctx context.Context, st Store, q *PullRequest) (PullResult
 		})
 }
 
-// pay waits until the rate limit allows n more bytes to be fetched for f.
-func (p *puller) pay(ctx context.Context, f *fetched, n int) error {
+// pay waits until the rate limits allow n more bytes to be fetched for f.
+func (in *intake) pay(ctx context.Context, f *fetched, n int) error {
 	begun := time.Now()
-	err := p.rate.Wait(ctx, n, f.urgent)
+	err := in.rate.Wait(ctx, n, f.urgent)
+	if err == nil {
+		err = in.nodeRate.Wait(ctx, n, f.urgent)
+	}
 	f.paid += n
 	f.wait += time.Since(begun)
 	return err
@@ -138,10 +180,10 @@ func (p *puller) pay(ctx context.Context, f *fetched, n int) error {
 // pulling waits for a slot, then fetches and stores a copy unless look finds a good one. after
 // checks the store again once the copy is written (see renew). release frees the fetched data,
 // and n is the memory that the pull needs, in bytes.
-func (s *Server) pulling(ctx context.Context, st Store, p *puller, n uint32, look, after func() (there, replace bool, err error),
+func (s *Server) pulling(ctx context.Context, st Store, in *intake, n uint32, look, after func() (there, replace bool, err error),
 	fetch func() (f *fetched, release func(), err error),
 ) (PullResult, error) {
-	end, err := p.begin(ctx, n)
+	end, err := in.begin(ctx, n)
 	if err != nil {
 		return PullResult{}, err
 	}
@@ -164,28 +206,30 @@ func (s *Server) pulling(ctx context.Context, st Store, p *puller, n uint32, loo
 		return PullResult{}, err
 	}
 	defer release()
-	r, err := s.renew(ctx, st, f, replace, look, after)
+	r, err := in.disk.renew(ctx, st, f, replace, look, after)
 	if err == nil {
-		p.rate.Took(f.paid, time.Since(begun)-f.wait)
+		took := time.Since(begun) - f.wait
+		in.rate.Took(f.paid, took)
+		in.nodeRate.Took(f.paid, took)
 	}
 	return r, err
 }
 
 // begin waits until a pull of n bytes may run. The caller must call end when it finishes.
-func (p *puller) begin(ctx context.Context, n uint32) (end func(), err error) {
+func (in *intake) begin(ctx context.Context, n uint32) (end func(), err error) {
 	select {
-	case p.turns <- struct{}{}:
+	case in.turns <- struct{}{}:
 	default:
-		return nil, fmt.Errorf("blob: %d pulls are already queued: %w", cap(p.turns), cluster.EAGAIN)
+		return nil, fmt.Errorf("blob: %d pulls are already queued: %w", cap(in.turns), cluster.EAGAIN)
 	}
 	room := max(int64(n), cluster.MaxBlob/smallPulls)
-	if err := p.running.Acquire(ctx, room); err != nil {
-		<-p.turns
+	if err := in.running.Acquire(ctx, room); err != nil {
+		<-in.turns
 		return nil, err
 	}
 	return func() {
-		p.running.Release(room)
-		<-p.turns
+		in.running.Release(room)
+		<-in.turns
 	}, nil
 }
 
@@ -268,7 +312,7 @@ func (p *puller) fetch(ctx context.Context, q *PullRequest) (*Buf, error) {
 // enabled), EINVAL.
 func (c *Client) Pull(ctx context.Context, addr string, id cluster.StoreID, q *PullRequest) (PullResult, error) {
 	if st := c.store(id); st != nil {
-		return c.local.pull(ctx, st, q)
+		return c.local.pull(ctx, id, st, q)
 	}
 	body, err := appendPull(nil, q)
 	if err != nil {

@@ -35,7 +35,7 @@ type Maker func(ctx context.Context, q *ShardRequest, dst []byte, pay func(bytes
 func (s *Server) Makes(m Maker) { s.maker.Store(&m) }
 
 // pullShard executes a ShardRequest within the limits.
-func (s *Server) pullShard(ctx context.Context, st Store, q *ShardRequest) (PullResult, error) {
+func (s *Server) pullShard(ctx context.Context, id cluster.StoreID, st Store, q *ShardRequest) (PullResult, error) {
 	p, makeShard := s.pulls.Load(), s.maker.Load()
 	if p == nil || makeShard == nil {
 		return PullResult{}, cluster.ENOTSUP
@@ -47,12 +47,13 @@ func (s *Server) pullShard(ctx context.Context, st Store, q *ShardRequest) (Pull
 		return PullResult{}, cluster.EINVAL
 	}
 	look := func() (bool, bool, error) { return presentShard(st, q) }
-	return s.pulling(ctx, st, p, q.Len, look, look, func() (*fetched, func(), error) {
+	in := s.intake(p, id)
+	return s.pulling(ctx, st, in, q.Len, look, look, func() (*fetched, func(), error) {
 		n := int(q.Code.ShardLen(q.Len))
 		memory := bufpool.Get(n + checksum.Size(n))
 		dst := memory.B[:n:n]
 		f := &fetched{key: q.Key, meta: q.Meta, data: dst, urgent: q.Urgent}
-		if err := (*makeShard)(ctx, q, dst, func(bytes int) error { return p.pay(ctx, f, bytes) }); err != nil {
+		if err := (*makeShard)(ctx, q, dst, func(bytes int) error { return in.pay(ctx, f, bytes) }); err != nil {
 			memory.Release()
 			return nil, nil, err
 		}
@@ -91,7 +92,7 @@ func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 // EINVAL.
 func (c *Client) PullShard(ctx context.Context, addr string, id cluster.StoreID, q *ShardRequest) (PullResult, error) {
 	if st := c.store(id); st != nil {
-		return c.local.pullShard(ctx, st, q)
+		return c.local.pullShard(ctx, id, st, q)
 	}
 	if !q.valid() {
 		return PullResult{}, fmt.Errorf("blob: cannot pull shard %d of code %v: %w", q.Key.Shard, q.Code, cluster.EINVAL)

@@ -32,13 +32,13 @@ const renewTries = 4
 // A put of an existing blob changes nothing. A delayed pull from an earlier epoch may have
 // stored the blob since the first check, and that copy may be scheduled for deletion. Success
 // therefore depends on the epoch of the stored copy, not on the put's result.
-func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, look, after func() (there, replace bool, err error)) (PullResult, error) {
+func (d *disk) renew(ctx context.Context, st Store, f *fetched, replace bool, look, after func() (there, replace bool, err error)) (PullResult, error) {
 	copied := false
 	for range renewTries {
 		var err error
 		if replace {
 			var did bool
-			did, err = s.replace(ctx, st, f, look)
+			did, err = d.replace(ctx, st, f, look)
 			copied = copied || did
 		} else if err = st.Put(ctx, f.key, f.meta, f.sums, f.data); err == nil {
 			copied = true
@@ -59,9 +59,9 @@ func (s *Server) renew(ctx context.Context, st Store, f *fetched, replace bool, 
 }
 
 // replace replaces the store's copy, unless a good one has appeared in the meantime.
-func (s *Server) replace(ctx context.Context, st Store, f *fetched, look func() (there, replace bool, err error)) (bool, error) {
-	s.moved <- struct{}{}
-	defer func() { <-s.moved }()
+func (d *disk) replace(ctx context.Context, st Store, f *fetched, look func() (there, replace bool, err error)) (bool, error) {
+	d.moved <- struct{}{}
+	defer func() { <-d.moved }()
 	// Another pull may have rewritten the copy, and repair may already rely on it.
 	there, again, err := look()
 	if err != nil || there && !again {

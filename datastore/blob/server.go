@@ -57,17 +57,45 @@ type Server struct {
 	marks  atomic.Pointer[Marks]                      // nil until Marks is called
 	gone   atomic.Pointer[func(cluster.GroupID) bool] // nil until Refuses is called
 
+	disks    *perStore[disk]
+	arrivals *arrivals
+}
+
+// A disk holds what the moves to and from one store share.
+type disk struct {
+	slots slots
 	// moved is a lock that makes checking a copy atomic with deleting or replacing it. It is a
 	// channel because testing/synctest does not see a wait for a mutex.
 	moved chan struct{}
+}
 
-	arrivals *arrivals
+func (s *Server) disk(id cluster.StoreID) *disk {
+	return s.disks.get(id, func() *disk { return &disk{moved: make(chan struct{}, 1)} })
+}
+
+// perStore has a value for each store that a server has served. The value outlasts Remove, because
+// requests in flight do too.
+type perStore[T any] struct {
+	mu     sync.Mutex
+	values map[cluster.StoreID]*T
+}
+
+func (p *perStore[T]) get(id cluster.StoreID, create func() *T) *T {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.values == nil {
+		p.values = map[cluster.StoreID]*T{}
+	}
+	if p.values[id] == nil {
+		p.values[id] = create()
+	}
+	return p.values[id]
 }
 
 // NewServer returns a server without stores.
 func NewServer(log *slog.Logger) *Server {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	s := &Server{log: log, moved: make(chan struct{}, 1), arrivals: new(arrivals)}
+	s := &Server{log: log, disks: new(perStore[disk]), arrivals: new(arrivals)}
 	s.stores.Store(&map[cluster.StoreID]Store{})
 	return s
 }
@@ -188,7 +216,20 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 			body = appendInfo(body, &infos[i])
 		}
 		return Reply{Body: [][]byte{body}}, nil
+	case opReserve:
+		granted, err := s.reserve(h.store, st, h.reservation(req.Group))
+		if !granted {
+			return Reply{Head: []byte{0}}, err
+		}
+		return Reply{Head: []byte{1}}, nil
+	case opRelease:
+		s.disk(h.store).slots.release(h.reservation(req.Group))
+		return Reply{}, nil
 	case opStat:
+		if h.flags&statVerify != 0 {
+			info, err := verify(ctx, st, key)
+			return Reply{Head: append(appendInfo(nil, &info), 1)}, err
+		}
 		info, err := st.Stat(key)
 		if err != nil {
 			return Reply{}, err
@@ -207,14 +248,14 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 		for i := range copies {
 			copies[i] = parseInfo(req.Body[i*infoLen:], req.Group)
 		}
-		n, err := s.deleteMoved(ctx, st, copies)
+		n, err := s.deleteMoved(ctx, h.store, st, copies)
 		return Reply{Head: binary.BigEndian.AppendUint32(nil, uint32(n))}, err
 	case opPull:
 		q, err := parsePull(h, req.Group, req.Body)
 		if err != nil {
 			return Reply{}, err
 		}
-		r, err := s.pull(ctx, st, q)
+		r, err := s.pull(ctx, h.store, st, q)
 		if err != nil {
 			return Reply{}, err
 		}
@@ -224,7 +265,7 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 		if err != nil {
 			return Reply{}, err
 		}
-		r, err := s.pullShard(ctx, st, q)
+		r, err := s.pullShard(ctx, h.store, st, q)
 		if err != nil {
 			return Reply{}, err
 		}

@@ -29,7 +29,12 @@ func (m Marks) Kept(capacity uint64, upkeep bool) uint64 {
 // Full reports whether a store with usage u has reached the watermark. The zero Usage belongs to
 // an unavailable store, which is not full.
 func (m Marks) Full(u segment.Usage, upkeep bool) bool {
-	return u != segment.Usage{} && u.Free < max(m.Kept(u.Capacity, upkeep), cluster.MaxBlob)
+	return u != segment.Usage{} && u.Free < m.floor(u.Capacity, upkeep)
+}
+
+// floor returns the free bytes below which a store is full.
+func (m Marks) floor(capacity uint64, upkeep bool) uint64 {
+	return max(m.Kept(capacity, upkeep), cluster.MaxBlob)
 }
 
 // Marks sets the watermarks. Until it is called, only a store's capacity limits it.

@@ -86,3 +86,10 @@ func (y *Yielding) Took(n int, d time.Duration) {
 	}
 	y.since, y.ratio, y.n = now, 0, 0
 }
+
+// DiskPullRate is how many bytes per second one disk fetches for repair, unless a site sets a rate.
+const DiskPullRate = 200 << 20
+
+// NodePullRate is the same for all disks of a node together. Each disk adds a small part of its
+// bandwidth, so that 24 disks use half of a 10 Gbit/s link.
+func NodePullRate(disks int) int64 { return max(100<<20, int64(disks)*(25<<20)) }

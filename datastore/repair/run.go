@@ -21,6 +21,8 @@ import (
 type Config struct {
 	Volume Volume
 	Stores Stores
+	// Rooms, if not nil, reserves the targets of moves.
+	Rooms *Rooms
 	// Look returns the cluster's current stores. While ok is false, they are unknown and no work
 	// starts.
 	Look func() (stores []Store, ok bool)
@@ -374,7 +376,7 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 	r.workers.Go(func() {
 		defer cancel()
 		r.count(&m.Set, &x.progress)
-		err := r.mover.move(ctx, m, &x.progress)
+		err := r.cfg.Rooms.carry(ctx, &r.mover, m, &x.progress)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.moves[m.Set.ID] != x {

@@ -59,6 +59,19 @@ type RepairStores struct {
 	Readable func(cluster.StoreID) bool
 }
 
+// Reserve implements repair.Reserver.
+func (p RepairStores) Reserve(ctx context.Context, m *repair.Move, bytes uint64) (granted bool, err error) {
+	addr, _ := p.Blobs.Locate(m.To)
+	r := blob.Reservation{Group: p.Group, Set: m.Set.ID, Bytes: bytes, Rank: uint8(m.Rank()), Upkeep: m.AboveMark}
+	return p.Blobs.Client.Reserve(ctx, addr, m.To, r)
+}
+
+// Release implements repair.Reserver.
+func (p RepairStores) Release(ctx context.Context, m *repair.Move) error {
+	addr, _ := p.Blobs.Locate(m.To)
+	return p.Blobs.Client.Release(ctx, addr, m.To, p.Group, m.Set.ID)
+}
+
 // List implements repair.Stores.
 func (p RepairStores) List(ctx context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]repair.Copy, error) {
 	addr, _ := p.Blobs.Locate(id)

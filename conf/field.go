@@ -90,10 +90,16 @@ func (f *Field) allowed() string {
 		return strings.ReplaceAll(one, ",", ", ")
 	}
 	if lo := f.tag.Get("min"); lo != "" {
+		if f.zeroIsAuto() {
+			lo = "0, or " + lo
+		}
 		return lo + " to " + f.tag.Get("max")
 	}
 	return ""
 }
+
+// zeroIsAuto reports whether the field may be 0 despite its range, which leaves the value to Hawser.
+func (f *Field) zeroIsAuto() bool { return f.tag.Get("auto") == "true" }
 
 // checkRange returns an error if the field's value is not allowed.
 func (f *Field) checkRange() error {
@@ -108,7 +114,7 @@ func (f *Field) checkRange() error {
 			}
 		}
 	}
-	if f.tag.Get("min") == "" {
+	if f.tag.Get("min") == "" || f.zeroIsAuto() && f.value.IsZero() {
 		return nil
 	}
 	n := number(f.value.Interface())

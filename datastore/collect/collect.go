@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Set is a replica set of the volume.
@@ -56,6 +55,8 @@ type Home struct {
 	CRC  uint32 // crc32c of the whole blob
 	// Settled is true if repair is not filling a new member of the set.
 	Settled bool
+	Set     cluster.ReplicaSetID
+	Epoch   uint32 // of the set; if it is 0, an unsettled set keeps all its leftovers
 }
 
 // A Volume is the state machine of the volume's group.
@@ -72,7 +73,7 @@ type Volume interface {
 	// future. It may be in a delete queue.
 	Deletable(b cluster.BlobID) bool
 	// Home returns where the copies of a referenced blob belong. ok is false if the blob is not
-	// referenced or is not stored on a replica set.
+	// referenced, is not stored on a replica set, or was left behind by a move that found no good copy.
 	Home(b cluster.BlobID) (h Home, ok bool)
 	// Collected removes blobs from a set's delete queue.
 	Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error
@@ -105,6 +106,15 @@ type Config struct {
 	// Batch is how many blobs are deleted or listed at a time. The default is 1000.
 	Batch  int
 	Logger *slog.Logger
+	// Intact is like Stores.Has, but the store reads and verifies its copy. If it is nil, a leftover is
+	// deleted only if all members are up, and their indexes are trusted.
+	Intact func(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
+	// Full reports whether a store refuses the writes of clients. nil: none does.
+	Full func(cluster.StoreID) bool
+	// Parallel is how many leftovers are checked concurrently. The default is 1.
+	Parallel int
+	// Moves enables Sweep. If it is nil, only the search for orphans finds leftovers.
+	Moves Moves
 }
 
 // Counters holds the totals since New.
@@ -126,6 +136,10 @@ type Collector struct {
 	none map[cluster.ReplicaSetID]uint64
 	// missed has the stores that were skipped by a deletion or a search, and not searched since.
 	missed map[cluster.StoreID]bool
+	held   map[place]heldCopy
+
+	mu     sync.Mutex
+	sweeps []*sweep // oldest first; mu guards the slice
 
 	garbage, orphans, moved, listed, errors atomic.Uint64
 }
@@ -142,8 +156,12 @@ func New(cfg Config) *Collector {
 	cfg.Delay = cmp.Or(cfg.Delay, 60*time.Second)
 	cfg.Batch = cmp.Or(cfg.Batch, 1000)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.Full == nil {
+		cfg.Full = func(cluster.StoreID) bool { return false }
+	}
 	return &Collector{
 		cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}, missed: map[cluster.StoreID]bool{},
+		held: map[place]heldCopy{},
 	}
 }
 
@@ -280,14 +298,14 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 		return false, err
 	}
 	var orphans []cluster.BlobKey
-	var moved []Copy
+	var leftovers []leftover
 	sets := sync.OnceValue(func() []Set { return setsOf(c.cfg.Volume.Sets(), id) }) // most batches need none
 	for i := range copies {
 		x := &copies[i]
 		switch {
 		case !c.cfg.Volume.Deletable(x.Key.Blob):
-			if c.elsewhere(ctx, id, x) {
-				moved = append(moved, *x)
+			if l, ok := c.leftoverOf(id, *x); ok {
+				leftovers = append(leftovers, l)
 			}
 		case !c.queued(sets(), x.Key.Blob):
 			orphans = append(orphans, x.Key)
@@ -301,40 +319,10 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 		c.orphans.Add(uint64(len(orphans)))
 		c.cfg.Logger.Debug("deleted orphans", "store", id, "blobs", len(orphans))
 	}
-	if len(moved) > 0 {
-		if err := c.cfg.Stores.DeleteMoved(ctx, id, c.cfg.Group, moved); err != nil {
-			return false, err
-		}
-		c.moved.Add(uint64(len(moved)))
-		c.cfg.Logger.Debug("deleted moved replicas", "store", id, "blobs", len(moved))
+	if _, err := c.deleteLeftovers(ctx, id, leftovers); err != nil {
+		return false, err
 	}
 	return done, nil
-}
-
-// elsewhere reports whether a copy of a live blob is obsolete: its store is neither the member
-// for this copy or shard nor being filled to become one, and all members have theirs. If repair
-// starts to move the set to this store afterwards, it rewrites the copy at a new epoch, and
-// DeleteMoved skips it.
-func (c *Collector) elsewhere(ctx context.Context, id cluster.StoreID, x *Copy) bool {
-	h, ok := c.cfg.Volume.Home(x.Key.Blob)
-	if !ok || mutation.CollectSettled.Holds() && !h.Settled {
-		return false
-	}
-	set, n := Set{Members: h.Members, Code: h.Code}, h.Len
-	if h.Code.Valid() {
-		n, h.CRC = h.Code.ShardLen(n), 0
-	}
-	for i, m := range h.Members {
-		if m == id && set.key(c.cfg.Group, x.Key.Blob, i) == x.Key {
-			return false
-		}
-	}
-	for i, m := range h.Members {
-		if mutation.CollectEverywhere.Holds() && (!c.cfg.Stores.Up(m) || !c.cfg.Stores.Has(ctx, m, set.key(c.cfg.Group, x.Key.Blob, i), n, h.CRC)) {
-			return false // this may be the last copy
-		}
-	}
-	return len(h.Members) > 0
 }
 
 // setsOf returns the sets that a store is a member of.

@@ -10,8 +10,9 @@
 // An orphan is a copy of a blob that was never committed, or that has left the delete queue. The
 // collector finds orphans by listing each store.
 //
-// A moved copy belongs to a live blob, but is on a store that has been replaced in the blob's
-// set. The same listing finds it.
+// A leftover belongs to a live blob, but is on a store that has been replaced in the blob's set, or
+// was the target of an unfinished move. A sweep of that set deletes it soon after the move
+// (sweep.go). The search for orphans finds the leftovers that no sweep has deleted.
 //
 // A search runs in bursts, so that it ends within hours even for tens of millions of blobs. The rest
 // after it is longer by the time that the bursts have saved, unless the volume changes meanwhile.
@@ -23,7 +24,6 @@
 // skipped by a recovery. No clock decides this. stepOrphans asks Volume.Deletable at a read
 // index that is newer than the store's listing.
 //
-// A copy of a live blob is deleted only from a non-member of a settled set whose members all
-// have their copies (elsewhere), and only if it is still the copy that was listed
-// (Stores.DeleteMoved).
+// A copy of a live blob is deleted only from a non-member, if no move can count on the copy and
+// the members can do without it. leftover.go has the argument.
 package collect

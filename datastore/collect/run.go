@@ -66,7 +66,7 @@ func (c *Collector) Job(lead func() bool, pace Pace) runner.Job {
 type Schedule struct {
 	c      *Collector
 	pace   Pace
-	more   bool   // the delete queues have more garbage that is due
+	more   bool   // more garbage or more sweeps are due
 	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
 
 	due       time.Time     // when the search's next burst is due
@@ -89,6 +89,7 @@ type route struct {
 // search begins soon, because a leader that fails leaves copies behind.
 func (c *Collector) Schedule(pace Pace) *Schedule {
 	pace.defaults()
+	c.inherit()
 	return &Schedule{c: c, pace: pace, epochs: c.epochs(), due: time.Now().Add(pace.Soon)}
 }
 
@@ -96,6 +97,10 @@ func (c *Collector) Schedule(pace Pace) *Schedule {
 func (s *Schedule) Step(ctx context.Context) (err error) {
 	now := time.Now()
 	s.more, err = s.c.StepGarbage(ctx, now)
+	s.c.reviewHeld(ctx, s.pace.Soon)
+	if s.c.stepSweeps(ctx, s.pace) {
+		s.more = true
+	}
 	if e := s.c.epochs(); e != s.epochs {
 		if soon := now.Add(s.pace.Soon); !s.searching && soon.Before(s.due) {
 			s.due = soon

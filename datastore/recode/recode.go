@@ -79,6 +79,18 @@ type Config struct {
 	Tier Tier
 	// NoSpace reports whether the disks of a class are too full for remote blobs to come back. nil: never.
 	NoSpace func(cluster.Class) bool
+	// Takes reports whether Step should encode a queued blob, or leave it to another node. nil: all blobs.
+	Takes func(cluster.BlobID) bool
+}
+
+// A Share is one of several equal parts of the encoding queue. The zero Share is empty.
+type Share struct{ Index, Of int }
+
+// Has reports whether a blob belongs to the share.
+func (s *Share) Has(b cluster.BlobID) bool {
+	// Ids are mixed first, because files that are written in turn take every nth id.
+	mixed := uint64(b) * 0x9e3779b97f4a7c15 >> 33
+	return s.Of > 0 && int(mixed)%s.Of == s.Index
 }
 
 // Counters holds the totals since New.
@@ -142,6 +154,9 @@ func (r *Recoder) Step(ctx context.Context, now cluster.Time) (n uint64, done bo
 			break
 		}
 		r.after = x.Blob
+		if r.cfg.Takes != nil && !r.cfg.Takes(x.Blob) {
+			continue
+		}
 		if now-x.Since < cluster.Time(r.cfg.After) {
 			r.first = min(r.first, x.Since)
 			r.left++

@@ -44,7 +44,29 @@ func (v CollectView) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 		return h, false // a remote blob, or a kind from a newer release
 	}
 	set, ok := view.ReplicaSet(record.Set)
-	return collect.Home{Members: set.Members, Code: set.Code, Len: record.Len, CRC: record.CRC, Settled: set.State == volume.Writable}, ok
+	return collect.Home{
+		Members: set.Members, Code: set.Code, Len: record.Len, CRC: record.CRC, Settled: set.State == volume.Writable,
+		Set: set.ID, Epoch: set.Epoch,
+	}, ok
+}
+
+// Blobs implements collect.Moves.
+func (v CollectView) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int) (blobs []cluster.BlobID) {
+	v().SetBlobs(set, after, func(id cluster.BlobID) bool {
+		blobs = append(blobs, id)
+		return len(blobs) < n
+	})
+	return blobs
+}
+
+// Unsettled implements collect.Moves.
+func (v CollectView) Unsettled() (ids []cluster.ReplicaSetID) {
+	for _, s := range v().ReplicaSets() {
+		if s.State == volume.ReadOnly {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
 }
 
 // Blobs implements the requests of collect.Stores with a blob client.
@@ -69,6 +91,13 @@ func (p Blobs) List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, 
 func (p Blobs) Has(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
 	addr, _ := p.Locate(id)
 	info, err := p.Client.Stat(ctx, addr, id, key)
+	return err == nil && info.Len == length && (info.CRC == crc || key.Shard > 0)
+}
+
+// Intact implements collect.Config.Intact.
+func (p Blobs) Intact(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
+	addr, _ := p.Locate(id)
+	info, err := p.Client.Verify(ctx, addr, id, key)
 	return err == nil && info.Len == length && (info.CRC == crc || key.Shard > 0)
 }
 

@@ -31,14 +31,14 @@ func TestReloadServer(t *testing.T) {
 	hangUp("applied=log.level") // only the new level shows this line
 	hangUp("settings=log.format")
 
-	n.conf.Scrub.Rate, n.conf.Repair.Parallel = 1<<20, 0
+	n.conf.Scrub.Rate, n.conf.Repair.Parallel = 1<<20, 65
 	hangUp("nothing has changed")
 	d.awaitRefusal(n, "repair.parallel", "config", "check", "--reload")
 	d.must(os.WriteFile(n.Config(), nil, 0o600))
 	if _, err := api.Dial(n.conf.Listen.Admin).ReloadConfig(t.Context()); err == nil || !strings.Contains(err.Error(), "no settings") {
 		t.Errorf("reloading an empty file: got %v", err)
 	}
-	n.conf.Repair.Parallel = 4
+	n.conf.Repair.Parallel = 0
 	d.configure(n)
 	if got, want := d.exec(n, "config", "check", "--reload"), "applied: scrub.rate\nneeds a restart: log.format\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)

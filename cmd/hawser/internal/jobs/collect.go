@@ -7,19 +7,25 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
 // Collectors runs garbage collection for the volumes that this node leads.
 type Collectors struct {
-	cfg *Config
-	of  active[cluster.VolumeID, collect.Collector]
+	cfg   *Config
+	of    active[cluster.VolumeID, collect.Collector]
+	rooms active[cluster.VolumeID, repair.Rooms]
 }
+
+// leftoverChecks is how many leftover copies of a volume are checked concurrently.
+const leftoverChecks = 16
 
 func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	cfg := cs.cfg
 	c := collect.New(collect.Config{
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: guardedStores{cfg.Data, v}, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
+		Intact: cfg.Data.Intact, Full: cfg.Data.Full, Parallel: leftoverChecks, Moves: collectMoves{CollectView: v.View, collectors: cs, volume: v},
 	})
 	defer cs.of.add(v.Info.ID, c)()
 	cfg.runOn(ctx, v, guardCollection(v, c.Job(v.Group.IsLeader, cfg.Collect)))
@@ -42,3 +48,39 @@ type collectVolume struct {
 }
 
 func (v collectVolume) Applied() uint64 { return v.Group.Applied() }
+
+// newRooms connects the moves of a volume to their targets and to its collector, until forget is called.
+func (cs *Collectors) newRooms(id cluster.VolumeID) (rooms *repair.Rooms, forget func()) {
+	rooms = &repair.Rooms{
+		Targets: adapter.RepairStores{Blobs: cs.cfg.Data.Blobs, Group: id},
+		Leftovers: func(set cluster.ReplicaSetID, store cluster.StoreID, replaced bool) {
+			if c := cs.of.get(id); c != nil {
+				c.Sweep(set, store, replaced)
+			}
+		},
+	}
+	return rooms, cs.rooms.add(id, rooms)
+}
+
+// collectMoves implements collect.Moves.
+type collectMoves struct {
+	adapter.CollectView
+	collectors *Collectors
+	volume     *member.Volume
+}
+
+// Abandoned implements collect.Moves.
+func (m collectMoves) Abandoned(set cluster.ReplicaSetID, store cluster.StoreID) bool {
+	rooms := m.collectors.rooms.get(m.volume.Info.ID)
+	return rooms != nil && rooms.Abandoned(set, m.collectors.cfg.Data.Full(store))
+}
+
+// Fence implements collect.Moves.
+func (m collectMoves) Fence(ctx context.Context, id cluster.ReplicaSetID, epoch uint32) error {
+	set, ok := m.volume.View().ReplicaSet(id)
+	if !ok || set.Epoch != epoch {
+		return nil
+	}
+	_, err := m.volume.PutSet(ctx, set)
+	return err
+}

@@ -49,9 +49,9 @@ type Config struct {
 // Tuning holds the settings that can change while the jobs run.
 type Tuning struct {
 	LostAfter            time.Duration // how long a store is down before it counts as lost
-	RepairParallel       int           // concurrent moves per volume
+	RepairParallel       int           // concurrent moves per volume; 0: as many as the disks admit
 	Scrub                scrub.Pace
-	PackRate, RecodeRate int64 // bytes per second for each volume
+	PackRate, RecodeRate int64 // bytes per second for each volume; see recodeRate for a RecodeRate of 0
 }
 
 // limitTo returns a function that waits, as pace.Limit does, for the current value of a rate.
@@ -84,14 +84,15 @@ type Jobs struct {
 
 // New returns the jobs without starting any. ctx must last until the node stops.
 func New(ctx context.Context, c Config) *Jobs {
+	collectors := &Collectors{cfg: &c}
 	return &Jobs{
 		cfg:        &c,
 		handlers:   map[string]Handler{importer.JobType: c.importHandler()},
-		Collectors: &Collectors{cfg: &c},
-		Repairs:    &Repairs{cfg: &c},
+		Collectors: collectors,
+		Repairs:    &Repairs{cfg: &c, collectors: collectors},
 		Scrubs:     &Scrubs{cfg: &c, doubts: make(chan placement.Problem, maxDoubts)},
 		Packers:    &Packers{cfg: &c},
-		Recoders:   &Recoders{cfg: &c, ctx: ctx},
+		Recoders:   &Recoders{cfg: &c, ctx: ctx, helpRate: pace.New(recodeRate)},
 		Migrations: &Migrations{cfg: &c, ctx: ctx},
 	}
 }
@@ -128,12 +129,18 @@ func wakeOn[E fsm.Event](v *member.Volume, wake wait.Signal) (cancel func()) {
 	})
 }
 
+// serves reports whether this node's front-end can write to a volume.
+func (cfg *Config) serves(v *member.Volume) bool {
+	record := v.Record()
+	return cfg.FS() != nil && record.State == registry.VolumeLive && record.Pool == cfg.Member.Pool() && !record.Move.Paused()
+}
+
 // maintains reports whether this node packs and recodes a live volume. The volume's leader
 // does; if it has no nfs role, the pool's first front-end by name that is up. Two nodes at
 // once are safe.
 func (cfg *Config) maintains(v *member.Volume) bool {
 	record := v.Record()
-	if cfg.FS() == nil || record.State != registry.VolumeLive || record.Pool != cfg.Member.Pool() || record.Move.Paused() {
+	if !cfg.serves(v) {
 		return false
 	}
 	leader, ok := v.Group.Leader()

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/internal/bytename"
@@ -27,6 +29,17 @@ import (
 // recodeParallel is how many blobs of a volume are recoded concurrently.
 const recodeParallel = 4
 
+const (
+	// recodeRate is how many bytes per second a node recodes, unless ec.rate is set.
+	recodeRate = 100 << 20
+	// helpAfter is how long a blob is overdue before other front-ends help to encode it.
+	helpAfter = 30 * time.Second
+	// helpBatch is how many queued blobs, of all shares, a helper examines in one step.
+	helpBatch = 1024
+	// disksPerEncoder bounds the nodes that encode a volume, so that the disks keep most of their time for clients.
+	disksPerEncoder = 8
+)
+
 // reportEvery is how often a conversion's progress is committed.
 const reportEvery = 2 * time.Second
 
@@ -36,17 +49,21 @@ type Recoders struct {
 	cfg *Config
 	ctx context.Context // lasts until the node stops
 	of  active[cluster.VolumeID, recoder]
+	// helpRate limits what this node encodes for all volumes that other nodes maintain.
+	helpRate *pace.Limit
 }
 
 // recoder recodes one volume.
 type recoder struct {
 	recoding.View
-	cfg   *Config
-	ctx   context.Context // lasts until the node stops
-	v     *member.Volume
-	cold  *recode.Recoder // for the queue of blobs to encode
-	walks *recode.Recoder // for conversions
-	tier  *tier.Mover
+	cfg     *Config
+	ctx     context.Context // lasts until the node stops
+	v       *member.Volume
+	cold    *recode.Recoder // for the queue of blobs to encode
+	walks   *recode.Recoder // for conversions
+	overdue *recode.Recoder // for this node's share of the queue, while another node maintains the volume
+	share   recode.Share    // only the job of helping uses it
+	tier    *tier.Mover
 	// uploading is set while a conversion moves data to a remote. It pauses the queue of cold files, which would upload the same blobs.
 	uploading atomic.Bool
 	// converters holds the conversions that run on this node, by directory.
@@ -59,7 +76,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	x := &recoder{View: recoding.View{View: v.View()}, cfg: cfg, ctx: rs.ctx, v: v, converters: map[cluster.Ino]*converter{}}
 	c := recode.Config{
 		Group: v.Info.ID, Volume: x, Blobs: cfg.Data.Placement, After: cfg.Recode.After, Parallel: recodeParallel, Upkeep: true,
-		Wait: limitTo(func() int64 { return cfg.Tuning().RecodeRate }), Logger: cfg.Logger.With("volume", v.Name()),
+		Wait: limitTo(func() int64 { return cmp.Or(cfg.Tuning().RecodeRate, recodeRate) }), Logger: cfg.Logger.With("volume", v.Name()),
 	}
 	mover := &packer{cfg: cfg, v: v}
 	stripes := pack.New(pack.Config{
@@ -70,10 +87,15 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	x.tier.Wait = c.Wait
 	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
 	x.cold, x.walks = recode.New(c), recode.New(c)
+	help := c
+	help.After += helpAfter
+	help.Wait, help.Takes = rs.helpRate.Wait, x.share.Has
+	help.Batch = helpBatch
+	x.overdue = recode.New(help)
 	defer rs.of.add(v.Info.ID, x)()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, job := range []runner.Job{x.offloading(), x.coding(), x.converting(), x.reviewing(recode.New(c)), cfg.objectCollection(v)} {
+	for _, job := range []runner.Job{x.offloading(), x.coding(), x.helping(), x.converting(), x.reviewing(recode.New(c)), cfg.objectCollection(v)} {
 		wg.Go(func() { cfg.runOn(ctx, v, job) })
 	}
 }
@@ -81,8 +103,10 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 // Status returns what the recoders of this node have done.
 func (rs *Recoders) Status() (out []RecodeStatus) {
 	for _, x := range rs.of.all() {
-		c, w := x.cold.Counters(), x.walks.Counters()
-		c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
+		c := x.cold.Counters()
+		for _, w := range []recode.Counters{x.walks.Counters(), x.overdue.Counters()} {
+			c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
+		}
 		c.Blobs, c.Bytes = c.Blobs+x.tier.Moved.Load(), c.Bytes+x.tier.Bytes.Load()
 		c.Errors, c.Waiting = c.Errors+x.tier.Errors.Load(), c.Waiting+x.tier.Waiting.Load()
 		if c != (recode.Counters{}) && (c.Blobs > 0 || x.leads()) {
@@ -112,6 +136,54 @@ func (x *recoder) coding() runner.Job {
 			return fmt.Sprintf("%d blobs encoded, %d waiting", c.Blobs, c.Waiting)
 		},
 	}
+}
+
+// helping is the job that encodes a share of the overdue blobs of a volume that another node maintains.
+// That node goes through the whole queue, and so covers for a helper that is down or does not help.
+// The helpers skip the other shares and run ahead of it, so two nodes seldom encode the same blob.
+func (x *recoder) helping() runner.Job {
+	return runner.Job{
+		Name: "help with erasure coding", Every: max(x.cfg.Recode.Every, helpAfter), Quiet: true,
+		Step: func(ctx context.Context) error {
+			for done := false; !done && ctx.Err() == nil && !x.overdue.Idle(x.v.Group.Now()); {
+				x.share = x.currentShare()
+				// A replica that lags would encode by classes that have since changed.
+				if x.share.Of == 0 || x.v.Sync(ctx) != nil {
+					break
+				}
+				var err error
+				if _, done, err = x.overdue.Step(ctx, x.v.Group.Now()); err != nil {
+					break // the maintaining node retries these blobs, and reports the cause
+				}
+			}
+			return nil
+		},
+	}
+}
+
+// currentShare returns the share of the queue with which this node should help now, if any.
+func (x *recoder) currentShare() (none recode.Share) {
+	cfg, record := x.cfg, x.v.Record()
+	if cfg.Tuning().RecodeRate != 0 || !cfg.serves(x.v) || x.leads() || len(x.ToCode(0, 1)) == 0 {
+		return none
+	}
+	r, err := cfg.Member.Registry()
+	if err != nil {
+		return none
+	}
+	leader, _ := x.v.Group.Leader()
+	encoders := []cluster.NodeID{leader}
+	for _, n := range r.Nodes() {
+		if n.ID != leader && n.Roles.Has(registry.RoleNFS) && n.Pool == record.Pool && n.State == registry.NodeUp {
+			encoders = append(encoders, n.ID)
+		}
+	}
+	encoders = encoders[:min(len(encoders), len(r.Stores())/disksPerEncoder)]
+	i := slices.Index(encoders, cfg.Member.Self())
+	if i < 0 {
+		return none
+	}
+	return recode.Share{Index: i, Of: len(encoders)}
 }
 
 // offloading is the job that moves cold files to their remotes.

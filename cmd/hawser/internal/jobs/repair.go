@@ -21,8 +21,9 @@ import (
 // Repairs runs repair for the volumes that this node leads, and queries the leaders of the
 // others.
 type Repairs struct {
-	cfg     *Config
-	runners active[cluster.VolumeID, repair.Runner]
+	cfg        *Config
+	collectors *Collectors
+	runners    active[cluster.VolumeID, repair.Runner]
 }
 
 // repairEvery is the interval at which Poll looks for work.
@@ -41,10 +42,13 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	sets := adapter.NewSetCache(v.View)
 	stopListening := v.Machine.Listen(sets.Event)
 	defer stopListening()
+	rooms, forget := r.collectors.newRooms(v.Info.ID)
+	defer forget()
 	x := repair.New(repair.Config{
 		Volume: repairVolume{v, v.View},
 		Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up, Readable: cfg.Data.Readable},
 		Look:   r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
+		Rooms:           rooms,
 		PutSets:         func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
 		Bytes:           func() uint64 { return v.View().Usage().Bytes },
 		Codes:           func() []cluster.Code { return v.View().Codes() },

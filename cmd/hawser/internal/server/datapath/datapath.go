@@ -134,6 +134,9 @@ func (p *Path) Up(id cluster.StoreID) bool {
 	return slices.ContainsFunc(views, func(v member.StoreView) bool { return v.ID == id && v.Bypassed })
 }
 
+// Full implements collect.Config.Full.
+func (p *Path) Full(id cluster.StoreID) bool { return p.Space.isFull(id) }
+
 // MakeShard fetches or rebuilds a shard for a local store.
 func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {
 	c := placement.Coded{Blob: q.Key.Blob, Len: q.Len, Code: q.Code, Members: q.From}

@@ -116,7 +116,7 @@ func (n *Node) apply(c conf.Config) {
 		n.setLogLevel(c.Log.Level)
 	}
 	n.monitor.SetSlowOps(c.Log.SlowOps)
-	n.disks.Server.SetPullRate(int64(c.Repair.Rate))
+	n.disks.Server.SetPullRate(pullRate(c.Repair))
 	n.disks.Reconfigure(c)
 	n.resizeCaches()
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
@@ -50,7 +52,7 @@ func (n *Node) startStorage() {
 		n.data.Returning.Close()
 	})
 	local.Makes(n.data.MakeShard)
-	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: int64(c.Repair.Rate), Busy: n.member.Busy})
+	local.Pulls(n.data.Client, blob.PullLimits{Concurrent: 8, Rate: pullRate(c.Repair), Busy: n.member.Busy})
 	n.peer.Handle(peer.ServiceScrub, n.jobs.Scrubs.Handle)
 	n.wg.Go(func() { n.jobs.Scrubs.ForwardReports(n.ctx) })
 	n.wg.Go(func() { n.jobs.Repairs.Poll(n.ctx) })
@@ -58,6 +60,9 @@ func (n *Node) startStorage() {
 	local.Refuses(n.member.Purged)
 	n.wg.Go(func() { n.jobs.Purge(n.ctx, local) })
 }
+
+// pullRate returns blob.PullLimits.Rate.
+func pullRate(c conf.Repair) int64 { return cmp.Or(int64(c.Rate), blob.RateByDisks) }
 
 // collected implements datapath.Config.Collected.
 func (n *Node) collected(id cluster.VolumeID) uint64 {

@@ -47,14 +47,16 @@ func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool
 			need += n
 		}
 		if ad.spaceReturns(r, a, need) {
-			return false, errSpaceReturning
+			return false, ErrSpaceReturning
 		}
 		return false, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
 	}
 	return reserved, nil
 }
 
-var errSpaceReturning = fmt.Errorf("vfs: disks are full until deleted data is freed: %w", cluster.EAGAIN)
+// ErrSpaceReturning delays a write that will fit once the garbage is freed. A Placer may wrap it for a limited
+// time, during which a flush keeps the blobs that did fit.
+var ErrSpaceReturning = fmt.Errorf("vfs: disks are full until deleted data is freed: %w", cluster.EAGAIN)
 
 func (ad *admission) spaceReturns(r *Request, a *Attr, need uint64) bool {
 	return ad.cfg.SpaceReturns != nil && ad.cfg.SpaceReturns(r.ctx, ad.ID, *a, need)
@@ -69,7 +71,7 @@ func (ad *admission) reservation(r *Request, a *Attr, off, n uint64) error {
 	}
 	holes := ad.View.Unallocated(a.Ino, off, off+n)
 	if holes > avail && ad.spaceReturns(r, a, ad.space.reservedBytes(a.Class)+holes) {
-		return errSpaceReturning
+		return ErrSpaceReturning
 	}
 	return nil
 }

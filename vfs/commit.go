@@ -113,6 +113,8 @@ type batch struct {
 	user    ioqueue.User
 
 	overtaken func() bool // reports whether the data was dropped since the flush took it
+
+	kept []unit // stored for the next flush; see keep
 }
 
 // A unit is a part of a batch that is committed as one blob with its extents, or as inline data.
@@ -145,6 +147,10 @@ func (w *committer) commit(b *batch) (index uint64, err error) {
 	runs := b.data.Runs()
 	for try := range retries {
 		units := w.store(b, runs, try > 0)
+		if onlyAwaitSpace(units) {
+			b.keep(units, unused)
+			return index, ErrSpaceReturning
+		}
 		runs = nil
 		for len(units) > 0 {
 			n := w.replacesFew(b.ino, units[:bounded(units)])
@@ -165,6 +171,46 @@ func (w *committer) commit(b *batch) (index uint64, err error) {
 		}
 	}
 	return index, fmt.Errorf("vfs: committing unstable data: replica sets changed on every retry: %w", cluster.ERETRY)
+}
+
+// onlyAwaitSpace reports whether some puts have failed, and all of those wait for space to return.
+func onlyAwaitSpace(units []unit) (waits bool) {
+	for i := range units {
+		switch err := units[i].err; {
+		case errors.Is(err, ErrSpaceReturning):
+			waits = true
+		case err != nil:
+			return false
+		}
+	}
+	return waits
+}
+
+// keep saves the blobs of units for the next flush. Abandoned blobs would be in no delete queue, so they would
+// occupy the space that the flush waits for. No other failure keeps blobs, because their ids hold back the
+// session's low-water mark, and with it the collection of all later blobs.
+func (b *batch) keep(units []unit, unused map[*piece]struct{}) {
+	for _, u := range units {
+		if u.inline || u.err != nil {
+			continue
+		}
+		delete(unused, u.piece)
+		b.kept = append(b.kept, u)
+	}
+}
+
+// keptPieces returns the blobs that keep has saved, and attaches them to their runs. The caller holds the
+// file's mutex, because readers share the runs.
+func (b *batch) keptPieces() (pieces []*piece) {
+	for _, u := range b.kept {
+		if u.piece == nil {
+			u.piece = &piece{session: b.session, done: make(chan struct{}), placed: u.placed}
+			close(u.piece.done)
+			b.data.Mark(u.runs[0].Off, u.end(), u.piece)
+		}
+		pieces = append(pieces, u.piece)
+	}
+	return pieces
 }
 
 // store puts runs into blobs and returns their units in file order. It begins with the runs

@@ -73,8 +73,10 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	defer h.mu.Unlock()
 	h.killing, h.lent = killNone, nil
 	overtaken := b.overtaken() || errors.Is(err, errOvertaken)
+	kept := b.keptPieces()
 	if transient(err, behind) && !b.session.Fenced() && !overtaken {
 		// Return the data to the buffer for a later retry.
+		h.pieces = append(h.pieces, kept...)
 		h.flushing.Cover(h.active)
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
 		h.kill, h.writes = max(h.kill, b.kill), h.writes+b.writes
@@ -86,6 +88,7 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		}
 		return again("committing unstable data", err)
 	}
+	wb.committer.finishPieces(kept)
 	wb.space.release(h.taken)
 	h.charged -= h.taken
 	h.flushing, h.taken = nil, 0

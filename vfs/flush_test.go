@@ -247,6 +247,50 @@ func TestRepeatedFlushStoresItsPiecesAgain(t *testing.T) {
 	})
 }
 
+// TestFlushKeepsBlobsWhileSpaceReturns lets one of a flush's three blobs wait for space, and then overwrites parts of
+// all three. The next flush must store only what is missing. In the end, no blob may hold back the low-water mark,
+// also if the space does not return.
+func TestFlushKeepsBlobsWhileSpaceReturns(t *testing.T) {
+	for _, outcome := range []error{nil, cluster.ENOSPC} {
+		bubble.Test(t, func(t *testing.T) {
+			e, placer := newInterruptedEnv(t, smallBlobs)
+			f, want := e.create("f"), make([]byte, 3*mebibyte+pooledWrite)
+			write := func(off uint64, p []byte) {
+				e.write(f, off, p, vfs.Unstable)
+				copy(want[off:], p)
+			}
+			write(0, fill('a', mebibyte))
+			for _, off := range []uint64{2 * mebibyte, 3 * mebibyte} {
+				write(off, fill('b', pooledWrite))
+				write(off+100, fill('c', 100))
+			}
+			placer.wantStored(t, "before the flush", 1)
+			for range 2 {
+				placer.interrupt(func() error { return vfs.ErrSpaceReturning })
+				_, err := e.Commit(req(), f)
+				e.wantErrno(err, cluster.EAGAIN)
+				placer.wantStored(t, "while space returns", 2)
+			}
+			for _, off := range []uint64{0, 2 * mebibyte, 3 * mebibyte} {
+				write(off+10, []byte("later"))
+			}
+			placer.interrupt(func() error { return outcome })
+			if _, err := e.Commit(req(), f); !errors.Is(err, outcome) {
+				t.Fatalf("got %v, want %v", err, outcome)
+			}
+			if outcome == nil {
+				placer.wantStored(t, "in the end", 3)
+				e.wantContent(f, want)
+			}
+			e.create("g") // the command carries the mark
+			writers := e.group.leader.Writers()
+			if mark := writers[len(writers)-1].LowWater; mark <= uint32(placer.stored.Load()) {
+				t.Errorf("the low-water mark is %d after %d blobs", mark, placer.stored.Load())
+			}
+		})
+	}
+}
+
 // TestStreamingStoresAlignedBlobs allows one transfer at a time. A write must stream only full blobs that begin at a
 // multiple of their size, and only while that transfer is free.
 func TestStreamingStoresAlignedBlobs(t *testing.T) {

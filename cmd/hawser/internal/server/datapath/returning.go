@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 const (
@@ -228,7 +229,7 @@ func (r *Returning) reviewPut(ctx context.Context, g cluster.GroupID, o placemen
 	// A blob whose shards do not fit is put again as replicas.
 	refused := errors.Is(err, cluster.ENOSPC) && o.Code.IsZero()
 	if refused && r.shouldWait(ctx, w, 0, func() bool { return r.willFit(g, o) }) {
-		return fmt.Errorf("%v, but space is returning: %w", err, cluster.EAGAIN)
+		return fmt.Errorf("%v: %w", err, vfs.ErrSpaceReturning)
 	}
 	return err
 }

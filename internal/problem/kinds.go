@@ -75,6 +75,7 @@ const (
 	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
 	NoSpace         Kind = "no-space"
 	MetadataFull    Kind = "metadata-full"
+	NoSpareSpace    Kind = "no-spare-space"
 	SpaceReturning  Kind = "space-returning"
 	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
 	RepairBlocked   Kind = "repair-blocked"
@@ -455,6 +456,11 @@ var kinds = map[Kind]definition{
 		subject: "volume", runbook: "recovery.md#removed-files-keep-their-space",
 		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash.",
 		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
+	},
+	NoSpareSpace: {
+		subject: "disk class", runbook: "operations.md#space-for-repairs", causes: []Kind{StoreFull, SpaceReturning},
+		meaning: "If a certain disk or node were lost, the other disks would have too little space to repair its data.",
+		remedy:  "Add disks, or delete files or snapshots, before a disk or node fails.",
 	},
 	SpaceReturning: {
 		subject: "volume", runbook: "operations.md#capacity",

@@ -62,7 +62,7 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 }
 
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
-var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash}
+var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.NoSpareSpace}
 
 // isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is
 // invalid without stopping clients is the same after the restart.

@@ -80,12 +80,24 @@ func (svc *statusService) current() api.Status {
 	if svc.diagnose != nil {
 		svc.diagnose(&s, currentExports(svc.member))
 	}
+	svc.addSpareStatus(&s)
 	for _, p := range c.Details {
 		if p.Kind == problem.WritesBlocked {
 			s.WritesBlocked = append(s.WritesBlocked, p.Subject)
 		}
 	}
 	return s
+}
+
+// addSpareStatus reports a lack of space for repairs. During an upgrade that is only a risk, because the
+// procedure waits until all is well, and an older `cluster restart` does not know that the problem is harmless.
+func (svc *statusService) addSpareStatus(s *api.Status) {
+	problems := replication.SpareProblems(svc.jobs.Repairs.Volumes(), svc.space.Marks())
+	if svc.member.Level() < cluster.Level9 {
+		s.Risks = append(s.Risks, problems.Texts()...)
+		return
+	}
+	s.Cluster.Report(problems...)
 }
 
 // excuseFullStores withdraws the calls to delete files while all writes that lack space will get it.

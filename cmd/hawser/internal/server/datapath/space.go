@@ -75,6 +75,9 @@ func (s *Space) sum() {
 	}
 }
 
+// Marks returns this node's watermarks.
+func (s *Space) Marks() blob.Marks { return s.marks() }
+
 // FullForRepair reports whether a store is above the repair watermark.
 func (s *Space) FullForRepair(v *member.StoreView) bool {
 	return v.Capacity > 0 && s.marks().Full(segment.Usage{Capacity: v.Capacity, Free: v.Free}, true)

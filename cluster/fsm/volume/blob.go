@@ -290,7 +290,7 @@ func (l *ledger) settleFresh(e *ledgerEntry) cluster.Errno {
 	}
 	l.wantCoded(&b)
 	storeBlob(l.tx, &b)
-	setBlob(l.tx, prefixSetBlob, b.Set, e.id, nil)
+	joinSet(l.tx, &set, &b)
 	l.thin(&b, false)
 	if b.weakerThan(&set, l.class) && level6Rules(l.tx) { // the class changed during the write
 		markWeak(l.tx, &b, l.class)

@@ -215,6 +215,12 @@ func (w *world) measureData() {
 	w.try("", PutReplicaSet{Set: w.set})
 	w.try("", PutReplicaSets{Sets: []ReplicaSet{w.set, {Members: w.set.Members, Copies: 2}}})
 	w.try("", SkipIDs{})
+	sets := []cluster.ReplicaSetID{w.set.ID}
+	w.try("", CountSets{Sets: sets})
+	w.count(w.set.ID)
+	w.finishBlobs()
+	w.try("", TransferBlobs{From: w.set.ID, Limit: math.MaxUint64})
+	w.try("", DropSets{Sets: sets})
 	w.try("", Collected{Set: w.set.ID, Blobs: []cluster.BlobID{to.ID}})
 }
 

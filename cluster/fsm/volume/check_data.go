@@ -2,6 +2,8 @@ package volume
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -12,11 +14,11 @@ func (c *checker) setf(id cluster.ReplicaSetID, format string, args ...any) {
 }
 
 func (c *checker) checkSets() {
-	c.each(prefixSet, func(key, val []byte) {
+	checkSet := func(key, val []byte) {
 		c.Sets++
 		dk, dv := codec.NewDec(key[1:]), codec.NewDec(val)
 		id := cluster.ReplicaSetID(dk.Uint32())
-		var set ReplicaSet
+		set := ReplicaSet{Closed: key[0] == prefixClosedSet}
 		decodeSet(&dv, &set)
 		switch {
 		case dk.Done() != nil || dv.Done() != nil || set.ID != id:
@@ -26,9 +28,13 @@ func (c *checker) checkSets() {
 			c.setf(id, "has members %v, copies %d, epoch %d, state %d", set.Members, set.Copies, set.Epoch, set.State)
 		case id == 0 || id >= c.rec.NextSet:
 			c.setf(id, "is not below the next free ID, %d", c.rec.NextSet)
+		case c.sets[id].ID != 0:
+			c.setf(id, "is both open and closed")
 		}
 		c.sets[id] = set
-	})
+	}
+	c.each(prefixSet, checkSet)
+	c.each(prefixClosedSet, checkSet)
 }
 
 // checkExtents verifies that each file's extents do not overlap, lie within the file, and add up
@@ -194,17 +200,32 @@ func (c *checker) checkRefs() {
 	}
 }
 
+// checkSetBlobs verifies each set's list of blobs, and its size.
 func (c *checker) checkSetBlobs() {
+	recorded, found := c.recordedSizes(), map[cluster.ReplicaSetID]SetSize{}
 	c.each(prefixSetBlob, func(key, _ []byte) {
 		set, id, ok := parseSetBlobKey(key)
 		if !ok {
 			c.setf(set, "the key %x is damaged", key)
 			return
 		}
-		if b, ok := c.storedBlob(id); !ok || b.Set != set {
+		b, ok := c.storedBlob(id)
+		if !ok || b.Set != set {
 			c.problem(Problem{Blob: id, Set: set, Text: "is among the set's blobs, but is not on it"})
 		}
+		if record, size := c.sets[set], found[set]; id <= recorded[set].upTo && validSet(&record) {
+			size.add(record.memberBytes(&b))
+			found[set] = size
+		}
 	})
+	for _, id := range slices.Sorted(maps.Keys(c.sets)) {
+		switch want, got := recorded[id], found[id]; {
+		case want.Blobs != got.Blobs || want.Bytes != got.Bytes:
+			c.setf(id, "records %d blobs of %d bytes, but has %d of %d bytes", want.Blobs, want.Bytes, got.Blobs, got.Bytes)
+		case c.sets[id].Closed && !want.Counted():
+			c.setf(id, "is closed, but not counted")
+		}
+	}
 }
 
 // blob returns the blob that extents refer to by id.

@@ -427,6 +427,8 @@ type ReapResult struct {
 // state and increments its epoch, provided that Epoch is the current one.
 type PutReplicaSet struct {
 	Set ReplicaSet
+	// Counted makes a new set keep its size from the start. It needs FeatureSetSizes.
+	Counted bool
 }
 
 // A PutReplicaSetResult is what PutReplicaSet returns.
@@ -437,7 +439,8 @@ type PutReplicaSetResult struct {
 // PutReplicaSets is PutReplicaSet for up to MaxSetBatch sets, in order. If one is refused, none
 // changes.
 type PutReplicaSets struct {
-	Sets []ReplicaSet
+	Sets    []ReplicaSet
+	Counted bool // as in PutReplicaSet
 }
 
 // A SetState says what may be done with a replica set.
@@ -463,6 +466,9 @@ type ReplicaSet struct {
 	// Disk is the disk class that the set is for, and never changes. A disk's class can change,
 	// so it is up to the leader to keep the members on such disks.
 	Disk cluster.DiskClass
+	// Closed means that the set gets blobs only through TransferBlobs. It never changes, and
+	// commands and their results omit it.
+	Closed bool
 }
 
 // Collected removes blobs from a replica set's delete queue after its members have deleted them.

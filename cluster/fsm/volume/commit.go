@@ -102,7 +102,7 @@ func checkNewBlob(tx *fsm.Tx, w *fsm.Writer, b *NewBlob) cluster.Errno {
 	}
 	// Only the members at the epoch of the put hold the blob.
 	set, ok := loadSet(tx, b.Set)
-	if !ok {
+	if !ok || set.Closed {
 		return cluster.ERETRY
 	}
 	if mutation.BlobEpoch.Holds() && set.Epoch != b.Epoch {

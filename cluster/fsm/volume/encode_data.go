@@ -281,9 +281,30 @@ func decodeSet(d *codec.Dec, s *ReplicaSet) {
 func (PutReplicaSet) Kind() fsm.Kind { return KindPutReplicaSet }
 
 // AppendTo appends the command's encoding to dst.
-func (c PutReplicaSet) AppendTo(dst []byte) []byte { return appendSet(dst, &c.Set) }
+func (c PutReplicaSet) AppendTo(dst []byte) []byte {
+	return appendCounted(appendSet(dst, &c.Set), c.Counted)
+}
 
-func (c *PutReplicaSet) decode(d *codec.Dec) { decodeSet(d, &c.Set) }
+func (c *PutReplicaSet) decode(d *codec.Dec) {
+	decodeSet(d, &c.Set)
+	c.Counted = decodeCounted(d)
+}
+
+// appendCounted appends the trailing field Counted, which is omitted if it is false.
+func appendCounted(dst []byte, counted bool) []byte {
+	if !counted {
+		return dst
+	}
+	return codec.AppendBool(dst, true)
+}
+
+func decodeCounted(d *codec.Dec) bool {
+	present := d.Len() > 0
+	if present && d.Uint8() != 1 {
+		d.FailUnknown()
+	}
+	return present
+}
 
 // AppendTo appends the result's encoding to dst.
 func (r PutReplicaSetResult) AppendTo(dst []byte) []byte { return appendSet(dst, &r.Set) }
@@ -306,7 +327,7 @@ func (c PutReplicaSets) AppendTo(dst []byte) []byte {
 	for i := range c.Sets {
 		dst = appendSet(dst, &c.Sets[i])
 	}
-	return dst
+	return appendCounted(dst, c.Counted)
 }
 
 func (c *PutReplicaSets) decode(d *codec.Dec) {
@@ -317,6 +338,7 @@ func (c *PutReplicaSets) decode(d *codec.Dec) {
 	for i := range c.Sets {
 		decodeSet(d, &c.Sets[i])
 	}
+	c.Counted = decodeCounted(d)
 }
 
 // Kind returns KindCollected.

@@ -21,6 +21,8 @@ const (
 	prefixSetBlob    = 'R' // set blob
 	prefixGarbage    = 'G' // set blob
 	prefixSet        = 'P' // set
+	prefixClosedSet  = 'q' // set: see closedset.go
+	prefixSetSize    = 'c' // set: see setsize.go
 	prefixLock       = 'L' // ino start …
 	prefixState      = 'O' // ino other
 	prefixLayout     = 'Y' // ino client: pNFS write layouts
@@ -47,6 +49,7 @@ const (
 // knownPrefixes has every prefix above. Check reports keys with any other prefix. A new
 // prefix can be any unused byte that fsm.IsCorePrefix accepts; the capital letters are taken.
 var knownPrefixes = [256]bool{
+	prefixClosedSet: true, prefixSetSize: true,
 	prefixJobNote:  true,
 	prefixMigrant:  true,
 	prefixJunction: true,

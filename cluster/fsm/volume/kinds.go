@@ -45,7 +45,10 @@ const (
 	KindDeleteEntries     fsm.Kind = 49
 	KindChangeGuard       fsm.Kind = 50
 	KindRestoreEntries    fsm.Kind = 51
-	// 52 to 55 are free.
+	KindCountSets         fsm.Kind = 52
+	KindTransferBlobs     fsm.Kind = 53
+	KindDropSets          fsm.Kind = 54
+	// 55 is free.
 	KindSkipIDs       fsm.Kind = 56
 	KindPinJunction   fsm.Kind = 57
 	KindUnpinJunction fsm.Kind = 58

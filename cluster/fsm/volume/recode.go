@@ -82,14 +82,15 @@ func applyRecode(tx *fsm.Tx, env *fsm.Envelope, c *Recode, dst []byte) ([]byte, 
 	before := b
 	dropStored(tx, &b)
 	unqueue(tx, &b)
-	b.Kind, b.Set, b.Stored = kindOn(tx, c.To.Set), c.To.Set, c.To.ID
+	set, _ := loadSet(tx, c.To.Set)
+	b.Kind, b.Set, b.Stored = set.blobKind(), c.To.Set, c.To.ID
 	if b.Remote != 0 {
 		if b.Remote = 0; b.Thin() {
 			setThin(tx, b.ID)
 		}
 	}
 	storeBlob(tx, &b)
-	setBlob(tx, prefixSetBlob, b.Set, b.Stored, nil)
+	joinSet(tx, &set, &b)
 	storeStandIn(tx, &b)
 	noteRecoded(tx, &before, &b)
 	return dst, cluster.OK
@@ -101,12 +102,6 @@ func (s *ReplicaSet) blobKind() BlobKind {
 		return Copies
 	}
 	return Coded
-}
-
-// kindOn returns the kind of the blobs of an existing set.
-func kindOn(r fsm.Reader, id cluster.ReplicaSetID) BlobKind {
-	set, _ := loadSet(r, id)
-	return set.blobKind()
 }
 
 // standIn is the kind of a record that maps a stored id to the blob that is stored under it. The
@@ -175,7 +170,7 @@ func dropStored(tx *fsm.Tx, b *Blob) {
 	if b.Remote != 0 {
 		dropObject(tx, b)
 	} else {
-		deleteSetBlob(tx, prefixSetBlob, b.Set, b.Stored)
+		leaveSet(tx, b)
 		discard(tx, b.Set, b.Stored)
 	}
 	if b.moved() {

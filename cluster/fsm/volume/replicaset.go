@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// EventReplicaSets reports that a replica set was created or changed.
+// EventReplicaSets reports that a replica set was created, changed, counted or dropped.
 type EventReplicaSets struct{}
 
 const (
@@ -28,11 +28,17 @@ func loadSet(r fsm.Reader, id cluster.ReplicaSetID) (ReplicaSet, bool) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	val, ok := r.Get(s.val[:0], appendSetKey(s.key[:0], id))
+	closed := !ok
+	if closed {
+		val, ok = r.Get(s.val[:0], appendClosedSetKey(s.key[:0], id))
+	}
 	if !ok {
 		return ReplicaSet{}, false
 	}
 	s.val = val[:0]
-	return mustDecodeSet(val), true
+	set := mustDecodeSet(val)
+	set.Closed = closed
+	return set, true
 }
 
 func mustDecodeSet(val []byte) ReplicaSet {
@@ -49,7 +55,23 @@ func storeSet(tx *fsm.Tx, set *ReplicaSet) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendSet(s.val[:0], set)
-	tx.Set(appendSetKey(s.key[:0], set.ID), s.val)
+	if set.Closed {
+		tx.Set(appendClosedSetKey(s.key[:0], set.ID), s.val)
+	} else {
+		tx.Set(appendSetKey(s.key[:0], set.ID), s.val)
+	}
+}
+
+// nextSetID allocates the id of a new set. It returns false if the volume is not formatted.
+func nextSetID(tx *fsm.Tx) (cluster.ReplicaSetID, bool) {
+	v, ok := loadRecord(tx)
+	if !ok {
+		return 0, false
+	}
+	id := max(v.NextSet, 1)
+	v.NextSet = id + 1
+	storeRecord(tx, &v)
+	return id, true
 }
 
 // applyPutReplicaSet creates or changes a replica set. The members of a set with blobs change
@@ -60,16 +82,14 @@ func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byt
 		return dst, cluster.EINVAL
 	}
 	if set.ID == 0 {
-		v, ok := loadRecord(tx)
+		id, ok := nextSetID(tx)
 		if !ok {
 			return dst, cluster.EINVAL // not formatted
 		}
-		if v.NextSet == 0 {
-			v.NextSet = 1
+		set.ID, set.Epoch = id, 1
+		if c.Counted {
+			storeSetSize(tx, id, SetSize{upTo: lastBlob})
 		}
-		set.ID, set.Epoch = v.NextSet, 1
-		v.NextSet++
-		storeRecord(tx, &v)
 	} else {
 		old, ok := loadSet(tx, set.ID)
 		if !ok {
@@ -93,6 +113,10 @@ func applyPutReplicaSet(tx *fsm.Tx, _ *fsm.Envelope, c *PutReplicaSet, dst []byt
 			}
 		}
 		set.Epoch++
+		set.Closed = old.Closed
+		if set.Closed {
+			tx.Set(keyClosedChanges, codec.AppendUvarint(nil, closedChanges(tx)+1))
+		}
 	}
 	storeSet(tx, &set)
 	tx.Publish(EventReplicaSets{})
@@ -104,7 +128,7 @@ func applyPutReplicaSets(tx *fsm.Tx, env *fsm.Envelope, c *PutReplicaSets, dst [
 		return dst, cluster.EINVAL
 	}
 	for _, set := range c.Sets {
-		if _, errno := applyPutReplicaSet(tx, env, &PutReplicaSet{Set: set}, nil); errno != cluster.OK {
+		if _, errno := applyPutReplicaSet(tx, env, &PutReplicaSet{Set: set, Counted: c.Counted}, nil); errno != cluster.OK {
 			return dst, errno
 		}
 	}

@@ -141,6 +141,10 @@ func commandRows() [256]row {
 
 		KindPutReplicaSets: {FeatureSetBatches, command(applyPutReplicaSets), exempt, unscoped, uncharged},
 
+		KindCountSets:     {FeatureSetSizes, command(applyCountSets), exempt, noInodes, uncharged},
+		KindTransferBlobs: {FeatureSetSizes, command(applyTransferBlobs), exempt, noInodes, uncharged},
+		KindDropSets:      {FeatureSetSizes, command(applyDropSets), noGrowth, noInodes, uncharged},
+
 		KindSkipIDs: {featureSkippedIDs, command(applySkipIDs), exempt, unscoped, uncharged},
 
 		KindPutJob:    {featureJobs, command(applyPutJob), exempt, noInodes, uncharged},

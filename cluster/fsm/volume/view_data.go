@@ -35,16 +35,6 @@ func (v View) StoredBlob(id cluster.BlobID) (Blob, bool) { return loadStored(v.R
 // ReplicaSet returns a replica set, and whether there is one.
 func (v View) ReplicaSet(id cluster.ReplicaSetID) (ReplicaSet, bool) { return loadSet(v.Reader, id) }
 
-// ReplicaSets returns all replica sets, by id.
-func (v View) ReplicaSets() []ReplicaSet {
-	var sets []ReplicaSet
-	v.Ascend([]byte{prefixSet}, []byte{prefixSet + 1}, func(_, val []byte) bool {
-		sets = append(sets, mustDecodeSet(val))
-		return true
-	})
-	return sets
-}
-
 // SetBlobs calls fn for each blob on a replica set above after, by id, until
 // it returns false.
 func (v View) SetBlobs(set cluster.ReplicaSetID, after cluster.BlobID, fn func(id cluster.BlobID) bool) {

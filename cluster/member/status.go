@@ -283,14 +283,16 @@ func (n *Node) volumeStatus(v *Volume) VolumeStatus {
 	if class.Unit != cluster.NoUnit {
 		out.Unit = class.Unit.String()
 	}
-	for _, s := range view.ReplicaSets() {
+	for _, s := range view.SetGroups() {
 		up := 0
 		for _, m := range s.Members {
 			if _, ok := n.Addr(m); ok {
 				up++
 			}
 		}
-		out.Sets.count(&s, up, view.HasBlobs(s.ID))
+		for range s.IDs {
+			out.Sets.count(&s.ReplicaSet, up, s.Used)
+		}
 	}
 	return out
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
@@ -49,7 +50,7 @@ func (v *Volume) Class() cluster.Class {
 // PutSet creates or changes a replica set, and returns the result once it is applied locally. It
 // returns ECONFLICT if the set is no longer at the given epoch.
 func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.ReplicaSet, error) {
-	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s})
+	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s, Counted: v.countsSets()})
 	if err != nil {
 		return s, err
 	}
@@ -59,8 +60,16 @@ func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.Replic
 
 // PutSets is PutSet for up to volume.MaxSetBatch sets, in one command.
 func (v *Volume) PutSets(ctx context.Context, sets []volume.ReplicaSet) error {
-	_, err := propose(ctx, v.Group, &volume.PutReplicaSets{Sets: sets})
+	_, err := propose(ctx, v.Group, &volume.PutReplicaSets{Sets: sets, Counted: v.countsSets()})
 	return err
+}
+
+func (v *Volume) countsSets() bool { return v.cluster.Level() >= volume.FeatureSetSizes.Level }
+
+// CommitAsLeader commits a command unless this node has lost the lead, and returns its result once
+// it is applied locally.
+func (v *Volume) CommitAsLeader(ctx context.Context, c fsm.Body) ([]byte, error) {
+	return proposeAsLeader(ctx, v.Group, c)
 }
 
 // Collected removes blobs from a replica set's delete queue, after its members have deleted

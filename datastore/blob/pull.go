@@ -233,6 +233,11 @@ func (in *intake) begin(ctx context.Context, n uint32) (end func(), err error) {
 	}, nil
 }
 
+// supersedes reports whether a pull must replace a stored copy. A blob's epoch does not fall when it
+// passes to another set, so a pull with a lower epoch is a delayed one, whatever its set. It must not
+// give the copy a Meta that a delayed DeleteMoved names.
+func supersedes(pull, stored segment.Meta) bool { return pull != stored && pull.Epoch >= stored.Epoch }
+
 // present reports whether the store has a copy of the blob, and whether that copy must be
 // replaced.
 func present(ctx context.Context, st Store, q *PullRequest) (there, replace bool, err error) {
@@ -247,7 +252,7 @@ func present(ctx context.Context, st Store, q *PullRequest) (there, replace bool
 			return true, false, fmt.Errorf("blob: %v is already stored with different content: %w", q.Key.Blob, cluster.ECONFLICT)
 		}
 		return true, true, nil
-	case q.Renew && (info.Meta.Set != q.Meta.Set || info.Meta.Epoch < q.Meta.Epoch):
+	case q.Renew && supersedes(q.Meta, info.Meta):
 		return true, true, nil
 	case !q.Verify:
 		return true, false, nil

@@ -68,7 +68,7 @@ func (q *ShardRequest) valid() bool {
 }
 
 // presentShard reports whether the store has the shard, and whether it must be replaced. A shard
-// from another set or an earlier epoch must be, because it may be about to be deleted.
+// from an earlier epoch must be, because it may be about to be deleted.
 func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 	info, err := st.Stat(q.Key)
 	switch {
@@ -79,7 +79,7 @@ func presentShard(st Store, q *ShardRequest) (there, replace bool, err error) {
 	case info.Len != q.Code.ShardLen(q.Len):
 		return true, false, fmt.Errorf("blob: shard %d of %v is already stored with a different length: %w", q.Key.Shard, q.Key.Blob, cluster.ECONFLICT)
 	}
-	return true, info.Meta.Set != q.Meta.Set || info.Meta.Epoch < q.Meta.Epoch, nil
+	return true, supersedes(q.Meta, info.Meta), nil
 }
 
 // PullShard makes a store copy or rebuild a shard of a coded blob, and returns when the shard is

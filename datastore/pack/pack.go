@@ -128,6 +128,9 @@ type Config struct {
 	// Home returns the replica set that Put would use for a class with a stripe, and whether it
 	// is known. It may be nil.
 	Home func(ctx context.Context, class Class) (cluster.ReplicaSetID, bool)
+	// OpenSets returns the sets through which Put reaches the stores of a replica set, or else that
+	// set itself. It may be nil.
+	OpenSets func(cluster.ReplicaSetID) []cluster.ReplicaSetID
 	// Lead reports whether this node should continue packing. If it is nil, the node always
 	// does.
 	Lead   func() bool
@@ -189,6 +192,9 @@ func New(cfg Config) *Packer {
 	}
 	if cfg.Home == nil {
 		cfg.Home = func(context.Context, Class) (cluster.ReplicaSetID, bool) { return 0, false }
+	}
+	if cfg.OpenSets == nil {
+		cfg.OpenSets = func(id cluster.ReplicaSetID) []cluster.ReplicaSetID { return []cluster.ReplicaSetID{id} }
 	}
 	if cfg.Lead == nil {
 		cfg.Lead = func() bool { return true }

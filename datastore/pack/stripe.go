@@ -2,6 +2,7 @@ package pack
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -90,7 +91,7 @@ func (b *batches) put(ctx context.Context, ino cluster.Ino, f *File, pieces []pi
 		for i := 0; i < len(pieces) && s.Near == 0; i++ {
 			if id := pieces[i].Blob; id != 0 {
 				x, _ := b.p.cfg.Volume.Blob(id)
-				s.Near = x.Set
+				s.Near = b.p.cfg.OpenSets(x.Set)[0]
 			}
 		}
 	}
@@ -214,9 +215,15 @@ func (b *batches) astray(ctx context.Context, ino cluster.Ino, f *File, pieces [
 		if alone && home[kind] == 0 {
 			home[kind] = x.Set
 		}
-		if !alone || x.Set != home[kind] {
+		if !alone || !b.together(x.Set, home[kind]) {
 			out = append(out, w)
 		}
 	}
 	return out
+}
+
+// together reports whether the blobs of two replica sets may have been written to the same set.
+func (b *batches) together(x, y cluster.ReplicaSetID) bool {
+	open := b.p.cfg.OpenSets(x)
+	return slices.ContainsFunc(b.p.cfg.OpenSets(y), func(id cluster.ReplicaSetID) bool { return slices.Contains(open, id) })
 }

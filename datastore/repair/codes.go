@@ -124,11 +124,11 @@ func (p *planner) makeCoded(code coding, pool []disk) {
 		m.best, m.bestUp = p.least(code), least(up, code.Code)
 	}
 	for i := range p.in.Sets {
-		if s := &p.in.Sets[i]; s.Code == code.Code && s.Disk == code.disk && s.State != Retired {
+		if s := &p.in.Sets[i]; s.Code == code.Code && s.Disk == code.disk && s.State != Retired && !s.Closed {
 			m.look(s)
 		}
 	}
-	m.cover(pool, setsPerStore, m.best)
+	m.cover(pool, p.perStore(1, code), m.best)
 	// Keep a set without each node, so that writes continue at once if it goes down.
 	nodes := map[cluster.NodeID]bool{}
 	for i := range pool {

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A volume has about twelve sets for each disk that it uses, so in a large cluster it uses only
+// A volume has about twelve open sets for each disk that it uses, so in a large cluster it uses only
 // some of them: its footprint. Nothing records a footprint but the sets themselves. It never
 // shrinks, and it only decides where new sets and new members go, so it makes no data move.
 //
@@ -233,12 +233,13 @@ func complete(chosen map[cluster.StoreID]bool, disks []disk, code cluster.Code, 
 // chooseWithRoom plans sets of disks that have room, if too few of the sets in there have none but
 // such members. A footprint can have enough open disks, and yet a full one in each set.
 func (p *planner) chooseWithRoom(class cluster.DiskClass, copies uint8, there []chosenSet) []chosenSet {
-	if !p.large(class) {
-		return nil
+	enough := 1
+	if p.large(class) {
+		enough = minRoomy
 	}
 	full := func(id cluster.StoreID) bool { return !p.stores[id].hasRoom() }
 	there = slices.DeleteFunc(slices.Clone(there), func(c chosenSet) bool { return slices.ContainsFunc(c.members, full) })
-	if len(there) >= minRoomy {
+	if len(there) >= enough {
 		return nil
 	}
 	roomy := filter(p.pool(class), (*disk).hasRoom)

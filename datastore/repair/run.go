@@ -57,6 +57,11 @@ type Config struct {
 	PutSets func(context.Context, []Set) error
 	// CurrentParallel, if not nil, replaces Parallel for each plan.
 	CurrentParallel func() int
+	// Resizer, if not nil, keeps the sets small; see ResizeJob.
+	Resizer Resizer
+	// Samples, if not nil, is a cheap form of Volume.Sets. It omits sizes, and the closed sets that
+	// are like one in its result.
+	Samples func() []Set
 }
 
 // A Runner repairs one volume.
@@ -76,6 +81,9 @@ type Runner struct {
 
 	workers sync.WaitGroup
 	wake    wait.Signal // makes Run plan
+
+	resized    resized // guarded by mu
+	wakeResize wait.Signal
 }
 
 // running is a move in progress.
@@ -116,7 +124,7 @@ func New(cfg Config) *Runner {
 	cfg.Pulls = cmp.Or(cfg.Pulls, 4)
 	cfg.Retry = cmp.Or(cfg.Retry, 10*time.Second)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	r := &Runner{cfg: cfg, wake: wait.NewSignal()}
+	r := &Runner{cfg: cfg, wake: wait.NewSignal(), wakeResize: wait.NewSignal()}
 	r.mover = mover{volume: cfg.Volume, stores: cfg.Stores, others: r.others, pulls: cfg.Pulls}
 	r.forget()
 	return r
@@ -293,6 +301,7 @@ func (r *Runner) localInput(stores []Store) Input {
 	in := r.demands()
 	in.Sets, in.Stores, in.Pause = r.cfg.Volume.Sets(), stores, map[cluster.ReplicaSetID]string{}
 	in.Parallel, in.Seed = r.cfg.CurrentParallel(), r.cfg.Seed
+	r.holdOversized(&in)
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()

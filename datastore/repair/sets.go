@@ -43,7 +43,7 @@ func (p *planner) classes() []cluster.DiskClass {
 func (p *planner) leave(disk cluster.DiskClass) {
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
-		if s.Disk == disk && s.Used && s.State == Writable && !p.busy[s.ID] && p.misplaced(s) {
+		if s.Disk == disk && s.Used && !s.Closed && s.State == Writable && !p.busy[s.ID] && p.misplaced(s) {
 			p.become(s, ReadOnly)
 		}
 	}
@@ -66,7 +66,7 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 	var spare []*Set
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
-		if s.State == Retired || !s.Code.IsZero() || s.Disk != disk {
+		if s.State == Retired || s.Closed || !s.Code.IsZero() || s.Disk != disk {
 			continue
 		}
 		k := kind{s.Copies, len(s.Members)}
@@ -105,7 +105,7 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 		if width == 0 || p.awaitsSecondStore(copies, disk) {
 			continue
 		}
-		cover(kind{copies, width}, setsPerStore, width == int(copies) && width > 1)
+		cover(kind{copies, width}, p.perStore(copies, coding{disk: disk}), width == int(copies) && width > 1)
 		for n := width - 1; n >= p.minWidth(copies, disk); n-- {
 			// Reduced sets, so that writing continues at once while a node is down.
 			cover(kind{copies, n}, reservePerStore, false)
@@ -118,6 +118,20 @@ func (p *planner) makeCopies(disk cluster.DiskClass, disks []disk) {
 	}
 	spare = p.makeStandIns(disk, disks, ready, spare)
 	p.idle(spare)
+}
+
+// perStore returns in how many open sets of a kind each store should be. While sets wait for a new
+// member, their other members make do with fewer. Replacing those sets would add combinations of
+// disks with each repair, and so raise the risk of a loss.
+func (p *planner) perStore(copies uint8, c coding) int {
+	for i := range p.in.Sets {
+		s := &p.in.Sets[i]
+		sameKind := s.Copies == copies && s.Code == c.Code && s.Disk == c.disk
+		if sameKind && s.Used && storeIndex(p.stores).mustLeave(s) {
+			return setsPerStore / 2
+		}
+	}
+	return setsPerStore
 }
 
 // minWidth returns the size of the smallest reduced sets to keep ready.

@@ -120,6 +120,7 @@ func (r *Runner) Poll(leads bool, stores []Store, balancing bool) {
 		return
 	}
 	s, now := &r.settled, r.versions()
+	r.pollResize(now.volume)
 	switch {
 	case leads != r.leads || now.sets != s.sets || !s.covers(stores, balancing):
 		r.wake.Notify()

@@ -92,7 +92,7 @@ func (r *Runner) Status() Status {
 	}
 	r.mu.Unlock()
 	stores, known := r.cfg.Look()
-	if s.Leads = s.Leads && known; !s.Leads {
+	if s.Leads = s.Leads && known; !s.Leads || !r.balancing() && r.needsNothing(stores) {
 		return s
 	}
 	in := r.localInput(stores)
@@ -111,11 +111,29 @@ func (r *Runner) Status() Status {
 // any node, but only the leader knows about moves that have failed.
 func (r *Runner) Blocked() []Wait {
 	stores, ok := r.cfg.Look()
-	if !ok {
+	if !ok || r.needsNothing(stores) {
 		return nil
 	}
 	in := r.localInput(stores)
 	return slices.DeleteFunc(pending(&in), func(w Wait) bool { return w.Why == "" })
+}
+
+// needsNothing reports whether the samples show that no set needs a move, except for balance.
+func (r *Runner) needsNothing(stores []Store) bool {
+	if r.cfg.Samples == nil {
+		return false
+	}
+	in := r.demands()
+	in.Sets, in.Stores, in.Seed = r.cfg.Samples(), stores, r.cfg.Seed
+	p := newPlanner(&in)
+	for i := range in.Sets {
+		if s := &in.Sets[i]; s.Used {
+			if _, needs := p.needOf(s); needs {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // pending returns the sets that need a move that has not begun.
@@ -128,9 +146,14 @@ func pending(in *Input) (waits []Wait) {
 	return append(waits, p.plan.Waits...)
 }
 
-// sizeOf returns the number of blobs in a set and their bytes on each member. It reuses a count
-// that is younger than maxAge.
+// sizeOf returns the number of blobs in a set and their bytes on each member. While the volume
+// counts the set, that is the result so far. If the volume keeps no sizes, sizeOf reads all the
+// set's blobs, unless it has done so within maxAge.
 func (r *Runner) sizeOf(id cluster.ReplicaSetID, code cluster.Code, maxAge time.Duration) size {
+	if r.canResize() {
+		blobs, bytes, _ := r.cfg.Resizer.Size(id)
+		return size{blobs: blobs, bytes: bytes}
+	}
 	set := Set{Code: code}
 	now := time.Now()
 	r.mu.Lock()

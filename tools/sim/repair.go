@@ -139,7 +139,7 @@ func (s *store) renew(k cluster.BlobKey, meta segment.Meta, p []byte, put func(p
 // newEnough reports whether a copy was put at the epoch, or at a later one.
 func (s *store) newEnough(k cluster.BlobKey, meta segment.Meta) bool {
 	at := s.disk.meta(k)
-	return at == meta || at.Set == meta.Set && at.Epoch > meta.Epoch && !s.broken(BreakLate, k)
+	return at == meta || at.Epoch > meta.Epoch && !s.broken(BreakLate, k)
 }
 
 // storeStates returns the state of the stores as n sees it.

@@ -38,12 +38,10 @@ func (v CollectView) Deletable(b cluster.BlobID) bool { return v().Deletable(b) 
 
 // Home implements collect.Volume.
 func (v CollectView) Home(b cluster.BlobID) (h collect.Home, ok bool) {
-	view := v()
-	record, ok := view.StoredBlob(b)
+	record, set, ok := v().Home(b)
 	if !ok || record.Kind != volume.Copies && record.Kind != volume.Coded {
 		return h, false // a remote blob, or a kind from a newer release
 	}
-	set, ok := view.ReplicaSet(record.Set)
 	return collect.Home{
 		Members: set.Members, Code: set.Code, Len: record.Len, CRC: record.CRC, Settled: set.State == volume.Writable,
 		Set: set.ID, Epoch: set.Epoch,

@@ -17,8 +17,26 @@ type RepairView func() volume.View
 // Sets implements repair.Volume.
 func (v RepairView) Sets() (sets []repair.Set) {
 	view := v()
-	for _, s := range view.ReplicaSets() {
-		sets = append(sets, RepairSet(s, view.HasBlobs(s.ID)))
+	sizes := view.SetSizes() // first, so that blobs which pass to a new set meanwhile are not missed
+	for _, record := range view.ReplicaSets() {
+		size, known := sizes[record.ID]
+		if !known {
+			size = view.SetSize(record.ID)
+		}
+		s := RepairSet(record, size.Blobs > 0)
+		s.Blobs, s.Bytes, s.Counted = size.Blobs, size.Bytes, size.Counted()
+		if !s.Counted {
+			s.Used = view.HasBlobs(s.ID)
+		}
+		sets = append(sets, s)
+	}
+	return sets
+}
+
+// Samples implements repair.Config.Samples.
+func (v RepairView) Samples() (sets []repair.Set) {
+	for _, g := range v().SetGroups() {
+		sets = append(sets, RepairSet(g.ReplicaSet, g.Used))
 	}
 	return sets
 }
@@ -39,6 +57,7 @@ func (v RepairView) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int)
 func RepairSet(s volume.ReplicaSet, used bool) repair.Set {
 	return repair.Set{
 		ID: s.ID, Members: s.Members, Copies: s.Copies, Code: s.Code, Disk: s.Disk, Epoch: s.Epoch, State: repair.SetState(s.State), Used: used,
+		Closed: s.Closed,
 	}
 }
 

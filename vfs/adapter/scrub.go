@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/scrub"
@@ -12,11 +13,7 @@ import (
 // Want returns the copy or shard of a blob that a store should hold, or false if it should
 // hold none. stored is the blob's id in the stores.
 func Want(view volume.View, g cluster.GroupID, id cluster.StoreID, stored cluster.BlobID) (scrub.Want, bool) {
-	blob, ok := view.StoredBlob(stored)
-	if !ok {
-		return scrub.Want{}, false
-	}
-	set, ok := view.ReplicaSet(blob.Set)
+	blob, set, ok := view.Home(stored)
 	i := slices.Index(set.Members, id)
 	if !ok || i < 0 {
 		return scrub.Want{}, false
@@ -40,30 +37,74 @@ func WantKey(view volume.View, id cluster.StoreID, key cluster.BlobKey) (scrub.W
 	return w, ok && (w.Key == key || key.Shard == 0)
 }
 
-// Wanted implements scrub.Map.Wanted. n must be positive.
+// Wanted implements scrub.Map.Wanted for a view that does not change meanwhile. n must be positive.
 func Wanted(view volume.View, g cluster.GroupID, id cluster.StoreID, after cluster.BlobKey, n int) (wants []scrub.Want) {
-	var blobs []cluster.BlobID
-	for _, set := range view.ReplicaSets() {
-		if !slices.Contains(set.Members, id) {
-			continue
-		}
-		some := 0
-		// Include the blob of after, because the store may have a later shard of it.
-		view.SetBlobs(set.ID, max(after.Blob, 1)-1, func(b cluster.BlobID) bool {
-			blobs = append(blobs, b)
-			some++
-			return some <= n
-		})
+	return holdings{lists: view, records: view, sets: view.SetsOn(id)}.wanted(g, id, after, n)
+}
+
+// WantedNow is Wanted for a machine that is applying commands. It lists the sets' blobs in a snapshot,
+// because it would otherwise miss a blob that passes to a set that it has already listed.
+func WantedNow(m *fsm.Machine, g cluster.GroupID, id cluster.StoreID, after cluster.BlobKey, n int) ([]scrub.Want, error) {
+	live := volume.View{Reader: m.Reader()}
+	revision := live.SetsRevision()
+	sets := live.SetsOn(id) // cached, unlike those of a snapshot
+	snapshot := m.Snapshot()
+	if snapshot == nil {
+		return nil, cluster.EAGAIN.Errorf("the volume's replica has closed")
 	}
-	slices.Sort(blobs)
-	for _, b := range slices.Compact(blobs) {
-		if w, ok := Want(view, g, id, b); ok && scrub.Compare(w.Key, after) > 0 {
-			if wants = append(wants, w); len(wants) == n {
-				break
+	h := holdings{lists: volume.View{Reader: snapshot}, records: live, sets: sets}
+	if !revision.Same(live.SetsRevision()) {
+		h.sets = h.lists.SetsOn(id)
+	}
+	wants := h.wanted(g, id, after, n)
+	return wants, snapshot.Close()
+}
+
+// holdings are the replica sets of one store.
+type holdings struct {
+	sets    []cluster.ReplicaSetID
+	lists   volume.View // has the blobs of each set
+	records volume.View // has the blobs' records, and may be newer
+}
+
+func (h holdings) wanted(g cluster.GroupID, id cluster.StoreID, after cluster.BlobKey, n int) (wants []scrub.Want) {
+	// Include the blob of after, because the store may have a later shard of it.
+	for from := max(after.Blob, 1) - 1; ; {
+		blobs := h.lowest(from, n+1)
+		for _, b := range blobs {
+			if w, ok := Want(h.records, g, id, b); ok && scrub.Compare(w.Key, after) > 0 {
+				wants = append(wants, w)
+			}
+			if len(wants) == n {
+				return wants
 			}
 		}
+		if len(blobs) <= n {
+			return wants
+		}
+		from = blobs[n]
 	}
-	return wants
+}
+
+// lowest returns the first n blobs above after. It leaves each set at the first blob that is too high.
+func (h holdings) lowest(after cluster.BlobID, n int) (blobs []cluster.BlobID) {
+	for _, set := range h.sets {
+		had := len(blobs)
+		h.lists.SetBlobs(set, after, func(b cluster.BlobID) bool {
+			// The new blobs of this set displace the highest of the earlier ones.
+			displaced := n - 1 - (len(blobs) - had)
+			if displaced < 0 || displaced < had && b > blobs[displaced] {
+				return false
+			}
+			blobs = append(blobs, b)
+			return true
+		})
+		if len(blobs) > had {
+			slices.Sort(blobs)
+			blobs = blobs[:min(n, len(blobs))]
+		}
+	}
+	return blobs
 }
 
 // ShardSource returns the location and checksum of the blob from which shard w can be

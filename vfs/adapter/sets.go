@@ -57,7 +57,7 @@ func (c *SetCache) now() *cachedSets {
 		s = &cachedSets{
 			version: version, byCopies: map[uint8][]placement.SetInfo{}, byCode: map[cluster.Code][]placement.SetInfo{},
 		}
-		all := c.view().ReplicaSets()
+		all := c.view().OpenSets()
 		rings := ringsOf(all)
 		for i := range all {
 			r := &all[i]

@@ -114,7 +114,7 @@ func (h *backupHost) AwaitSets(ctx context.Context, f backup.Form) {
 		return s.State == volume.Writable && s.Disk == f.Disk && s.Code == f.Code && (!f.Code.IsZero() || s.Copies == f.Copies)
 	}
 	special := !f.Code.IsZero() || f.Disk != cluster.AnyDisk
-	for special && !slices.ContainsFunc(h.v.View().ReplicaSets(), suits) {
+	for special && !slices.ContainsFunc(h.v.View().OpenSets(), suits) {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return
 		}

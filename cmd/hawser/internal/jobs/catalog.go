@@ -117,7 +117,7 @@ func (c catalog) answer(ctx context.Context, q catalogQuery) (a catalogReply, er
 		}
 	}
 	if q.Limit > 0 {
-		a.Wants = adapter.Wanted(v.View(), q.Key.Group, q.Store, q.Key, q.Limit)
+		a.Wants, err = adapter.WantedNow(v.Machine, q.Key.Group, q.Store, q.Key, q.Limit)
 	} else if w, ok := adapter.WantKey(v.View(), q.Store, q.Key); ok {
 		a.Wants = []scrub.Want{w}
 		if source, crc, ok := adapter.ShardSource(v.View(), w); ok {
@@ -128,7 +128,7 @@ func (c catalog) answer(ctx context.Context, q catalogQuery) (a catalogReply, er
 	if still, _ := c.cfg.Member.Volume(q.Key.Group); still != v {
 		return catalogReply{}, c.checkGone(ctx, q.Key.Group)
 	}
-	return a, nil
+	return a, err
 }
 
 // checkGone returns nil if a volume that is not open is purged or does not exist.

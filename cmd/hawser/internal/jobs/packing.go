@@ -31,7 +31,7 @@ func (ps *Packers) run(ctx context.Context, v *member.Volume) {
 	cfg := ps.cfg
 	p := &packer{cfg: cfg, v: v}
 	p.Packer = pack.New(pack.Config{
-		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads,
+		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads, OpenSets: v.View().OpenAlike,
 		Wait: limitTo(func() int64 { return cfg.Tuning().PackRate }), Logger: cfg.Logger.With("volume", v.Name()),
 	})
 	defer ps.of.add(v.Info.ID, p)()

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -48,7 +50,8 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 		Volume: repairVolume{v, v.View},
 		Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up, Readable: cfg.Data.Readable},
 		Look:   r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
-		Rooms:           rooms,
+		Rooms:   rooms,
+		Resizer: r.resizer(v), Samples: adapter.RepairView(v.View).Samples,
 		PutSets:         func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
 		Bytes:           func() uint64 { return v.View().Usage().Bytes },
 		Codes:           func() []cluster.Code { return v.View().Codes() },
@@ -63,7 +66,21 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 			break
 		}
 	}
-	cfg.runOn(ctx, v, x.Job(func() bool { return v.Group.IsLeader() && v.View().Formatted() }, time.Minute)) // see Poll
+	leads := func() bool { return v.Group.IsLeader() && v.View().Formatted() }
+	var resizing sync.WaitGroup
+	defer resizing.Wait()
+	resizing.Go(func() { cfg.runOn(ctx, v, x.ResizeJob(leads)) })
+	cfg.runOn(ctx, v, x.Job(leads, time.Minute)) // see Poll
+}
+
+// resizer returns repair.Config.Resizer.
+func (r *Repairs) resizer(v *member.Volume) adapter.Resizer {
+	propose := func(ctx context.Context, c fsm.Body) ([]byte, error) {
+		ctx, cancel := context.WithTimeout(ctx, putTimeout)
+		defer cancel()
+		return v.CommitAsLeader(ctx, c)
+	}
+	return adapter.Resizer{View: v.View, Level: r.cfg.Member.Level, Propose: propose}
 }
 
 // putSets implements repair.Config.PutSets.
@@ -185,7 +202,8 @@ func (v repairVolume) PutSet(ctx context.Context, s repair.Set) (repair.Set, err
 	if err != nil {
 		return s, err
 	}
-	return adapter.RepairSet(put, s.Used), nil
+	s.ID, s.Epoch = put.ID, put.Epoch
+	return s, nil
 }
 
 // The queries that a node can send to a volume's leader.

@@ -229,7 +229,7 @@ func (s scrubSource) shard(ctx context.Context, self cluster.StoreID, w scrub.Wa
 	if err != nil {
 		return scrub.Fetched{}, err
 	}
-	if a.Source == nil || len(a.Wants) != 1 || a.Wants[0].Set != w.Set {
+	if a.Source == nil || len(a.Wants) != 1 || !slices.Equal(a.Wants[0].Members, w.Members) {
 		return scrub.Fetched{}, cluster.EAGAIN.Errorf("the blob was moved or freed during the repair")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)

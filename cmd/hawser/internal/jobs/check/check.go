@@ -222,7 +222,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 		c.mu.Unlock()
 		complain := func(format string, args ...any) {
 			if now, err := v.Fresh(); err == nil {
-				if now, still := adapter.Want(now, v.ID, id, blob); !still || now.Set != want.Set || now.Key != want.Key {
+				if now, still := adapter.Want(now, v.ID, id, blob); !still || !slices.Equal(now.Members, want.Members) || now.Key != want.Key {
 					return // freed or moved meanwhile
 				}
 			}

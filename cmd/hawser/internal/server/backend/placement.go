@@ -64,7 +64,7 @@ func (p *placementCheck) waitForStripeSupport(ctx context.Context, c cluster.Cla
 // when the class is first used.
 func waitForSets(ctx context.Context, v *member.Volume, c cluster.Class) error {
 	for c.Disk != cluster.AnyDisk {
-		for _, s := range v.View().ReplicaSets() {
+		for _, s := range v.View().OpenSets() {
 			if s.Disk == c.Disk && s.Copies == max(1, c.Copies) && s.Code.IsZero() && s.State == volume.Writable {
 				return nil
 			}

@@ -55,10 +55,12 @@ func (svc *removalService) clusterState(ctx context.Context) (*clusterState, err
 		if err := whileInVolume(ctx, v, v.Sync); err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
-		view := v.View()
-		for _, s := range view.ReplicaSets() {
-			if view.HasBlobs(s.ID) {
-				p.sets = append(p.sets, usedSet{v.Name(), s.ID, s.Members, s.Code.Takes()})
+		for _, s := range v.View().SetGroups() {
+			if !s.Used {
+				continue
+			}
+			for _, id := range s.IDs {
+				p.sets = append(p.sets, usedSet{v.Name(), id, s.Members, s.Code.Takes()})
 			}
 		}
 	}

@@ -151,7 +151,7 @@ func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, 
 func (p *Path) WaitWritable(ctx context.Context) error {
 	unready := func(v *member.Volume) bool {
 		_, led := v.Group.Leader()
-		return led && !slices.ContainsFunc(v.View().ReplicaSets(), func(s volume.ReplicaSet) bool { return s.State == volume.Writable })
+		return led && !slices.ContainsFunc(v.View().OpenSets(), func(s volume.ReplicaSet) bool { return s.State == volume.Writable })
 	}
 	for slices.ContainsFunc(p.member.Volumes(), unready) {
 		if !wait.Sleep(ctx, 10*time.Millisecond) {

@@ -85,8 +85,7 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	// Data moves from the files to the queues, so this order misses nothing.
 	view := v.View()
 	unplaced := unreapedBytes(view)
-	sets := view.ReplicaSets()
-	queued, complete := listQueued(view, sets, oldest)
+	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
 	if !complete {
 		unplaced = plenty
 	}
@@ -95,7 +94,7 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 		return e
 	}
 	members := map[cluster.StoreID]bool{}
-	for _, set := range sets {
+	for _, set := range view.SetGroups() {
 		for _, id := range set.Members {
 			members[id] = true
 		}

@@ -86,9 +86,9 @@ func PoolAdvice(volumes []*member.Volume, stores []repair.Store) []string {
 			continue
 		}
 		e, view, root := exposure{}, v.View(), v.Class()
-		for _, r := range view.ReplicaSets() {
-			s := adapter.RepairSet(r, false)
-			inUse := func() bool { return s.State == repair.Writable && formOf(&s).usedBy(root) || view.HasBlobs(s.ID) }
+		for _, g := range view.SetGroups() {
+			s := adapter.RepairSet(g.ReplicaSet, g.Used)
+			inUse := func() bool { return s.Used || s.State == repair.Writable && !s.Closed && formOf(&s).usedBy(root) }
 			e.add(&s, record.Pool, poolOf, inUse)
 		}
 		for f := range e {

@@ -96,9 +96,8 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 
 // storedPolicies returns the policies of the replicated data that the volume has.
 func (v Volume) storedPolicies() (list []cluster.Replication) {
-	view := v.View()
-	for _, s := range view.ReplicaSets() {
-		if r := (cluster.Replication{Copies: s.Copies, Disk: s.Disk}); s.Code.IsZero() && !slices.Contains(list, r) && view.HasBlobs(s.ID) {
+	for _, s := range v.View().SetGroups() {
+		if r := (cluster.Replication{Copies: s.Copies, Disk: s.Disk}); s.Code.IsZero() && !slices.Contains(list, r) && s.Used {
 			list = append(list, r)
 		}
 	}
@@ -119,10 +118,9 @@ func (v Volume) UnderReplicated() int {
 
 // narrowSets returns the replica sets that hold data and have too few members.
 func (v Volume) narrowSets() (ids []cluster.ReplicaSetID) {
-	view := v.View()
-	for _, s := range view.ReplicaSets() {
-		if len(s.Members) < v.target(s.Copies, s.Disk) && view.HasBlobs(s.ID) {
-			ids = append(ids, s.ID)
+	for _, s := range v.View().SetGroups() {
+		if len(s.Members) < v.target(s.Copies, s.Disk) && s.Used {
+			ids = append(ids, s.IDs...)
 		}
 	}
 	return ids

@@ -94,6 +94,8 @@ type StoreView struct {
 	Awaited bool
 	// Slow says that it answers this node far more slowly than other stores do.
 	Slow bool
+	// GivenUp says that it is Removed, and that nobody expects it back. Reads do not wait for it.
+	GivenUp bool
 	StoreCondition
 }
 
@@ -147,13 +149,36 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 		}
 		// A recent heartbeat does not override the state in group 0.
 		v.Up = !v.Lost && !v.Excused && (!heard || soft.Up)
-		v.Readable = v.Lost && !v.Removed && t.Up[s.Node] && soft.Capacity > 0
+		v.GivenUp = s.State == registry.StoreRemoved || v.Removed && givenUp(node, nodes, now)
+		v.Readable = v.Lost && t.Up[s.Node] && soft.Capacity > 0
 		v.Awaited = s.State == registry.StoreFailed && !v.Removed && s.Since != 0 && !long(s.Since)
 		v.Bypassed = !v.Lost && soft.Bypassed
 		v.Late = !v.Up && !v.Lost && !v.Bypassed && node.State == registry.NodeUp && !t.Up[s.Node]
 		views = append(views, v)
 	}
 	return views
+}
+
+// The cluster itself removes nodes that soon join again with their disks: one for its replacement,
+// and all but one in a recovery. Their disks are expected back for these times.
+const (
+	replacementGrace = cluster.Time(30 * time.Second)
+	recoveryGrace    = cluster.Time(24 * time.Hour)
+)
+
+// givenUp reports whether the disks of a removed node are no longer expected back.
+func givenUp(removed registry.Node, nodes []registry.Node, now cluster.Time) bool {
+	age := now - removed.Since
+	if age > recoveryGrace {
+		return true
+	}
+	survivors := 0
+	for _, n := range nodes {
+		if n.State != registry.NodeRemoved && n.Joined <= removed.Since {
+			survivors++
+		}
+	}
+	return survivors > 1 && age > replacementGrace
 }
 
 // diskName returns a disk's class as status shows it, or "" if it is unknown.

@@ -140,3 +140,25 @@ func TestExcusedStores(t *testing.T) {
 		}
 	}
 }
+
+// TestGivenUpStores checks that reads keep waiting for the disks of a node that may be about to join again.
+func TestGivenUpStores(t *testing.T) {
+	const removed = cluster.Time(time.Hour)
+	for name, x := range map[string]struct {
+		joined, age cluster.Time // of the third node; of the removal
+		state       registry.StoreState
+		want        bool
+	}{
+		"a removed node":           {age: replacementGrace + 1, want: true},
+		"during a replacement":     {age: replacementGrace},
+		"after a recovery":         {joined: removed + 1, age: recoveryGrace},
+		"long after a recovery":    {joined: removed + 1, age: recoveryGrace + 1, want: true},
+		"the disk was removed too": {joined: removed + 1, state: registry.StoreRemoved, want: true},
+	} {
+		nodes := []registry.Node{{ID: "n1", State: registry.NodeRemoved, Since: removed}, {ID: "n2"}, {ID: "n3", Joined: x.joined}}
+		stores := []registry.Store{{ID: 1, Node: "n1", State: x.state}, {ID: 2, Node: "n2", State: registry.StoreFailed}}
+		if v := storeViews(nodes, stores, nil, table{}, removed+x.age, time.Minute); v[0].GivenUp != x.want || v[1].GivenUp {
+			t.Errorf("%s: got %+v", name, v)
+		}
+	}
+}

@@ -104,6 +104,7 @@ const (
 	MembersOnClass // a set's members are on disks of its class
 	FillEverything // a new member gets every blob of its set
 	CloseSet       // a set is read-only while a new member is filled
+	LostAnswered   // a blob is lost only if each disk that should have it has answered or was removed
 
 	// Package datastore/recode.
 	RecodeVerifies // the data is verified against the blob's record before it is written

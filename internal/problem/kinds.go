@@ -69,6 +69,7 @@ const (
 const (
 	FenceDeferred   Kind = "fence-deferred"
 	DataUnavailable Kind = "data-unavailable"
+	DataLost        Kind = "data-lost"
 	DataDegraded    Kind = "data-degraded"
 	UnderReplicated Kind = "under-replicated"
 	WritesBlocked   Kind = "writes-blocked"
@@ -434,6 +435,12 @@ var kinds = map[Kind]definition{
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Some of the volume's data cannot be read, because too many of the disks that hold it are down.",
 		outage:  "volume {} has unreadable data",
+	},
+	DataLost: {
+		subject: "volume", runbook: "recovery.md#data-is-lost",
+		meaning: "Some of the volume's data has no intact copy on any disk, so reading it fails.",
+		outage:  "volume {} has lost data",
+		remedy:  "Run `hawser check --lost`, and restore or delete the files that it lists.",
 	},
 	DataDegraded: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,

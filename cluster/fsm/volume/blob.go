@@ -44,6 +44,8 @@ type Blob struct {
 	HistoryRefs uint32
 	// Remote holds an Offloaded or Imported blob, whose Set is 0. See View.Object.
 	Remote cluster.RemoteID
+	// Stranded means that the members of its set may lack it. See View.Stranding.
+	Stranded bool
 }
 
 // Thin reports whether a local blob is underused: less than half of it is referenced, and moving

@@ -211,6 +211,7 @@ func (w *world) measureData() {
 	w.try("from a large file", Clone{Src: w.big, Dst: w.sparse})
 	to := w.blob("a", w.set, 100)
 	w.try("", Recode{Blob: w.shared.ID, From: w.shared.ID, To: to})
+	w.try("", JudgeBlobs{Verdicts: []Verdict{{Blob: w.shared.ID, Set: w.set.ID, Epoch: w.set.Epoch, Fate: FateStranded}}})
 	w.try("", Relocate{Blobs: []NewBlob{to}, Moves: []Move{{Ino: w.small, Len: 100, Blob: w.shared.ID, NewBlob: to.ID}}})
 	w.try("", PutReplicaSet{Set: w.set})
 	w.try("", PutReplicaSets{Sets: []ReplicaSet{w.set, {Members: w.set.Members, Copies: 2}}})

@@ -76,6 +76,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkSetBlobs()
 	c.checkGarbage()
 	c.checkToCode()
+	c.checkStranded()
 	c.checkRemotes()
 	c.checkConversions()
 	c.checkSeals()

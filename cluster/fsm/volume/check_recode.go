@@ -21,6 +21,7 @@ func (c *checker) checkForm(b *Blob, set *ReplicaSet) {
 
 // checkStored verifies a blob's stand-in and its place in the encoding queue.
 func (c *checker) checkStored(b *Blob) {
+	c.checkStrandedFlag(b)
 	if b.moved() {
 		if in, ok := c.rawBlob(b.Stored); !ok || in.Kind != standIn || in.Stored != b.ID {
 			c.blobf(b.ID, "is stored as %v, which does not stand in for it", b.Stored)

@@ -117,6 +117,7 @@ var examples = []struct {
 	{Clone{Src: 1, Dst: 2, Len: 5, Base: 6, OverQuota: true}, decodeAs[Clone]()},
 	{StepAudit{From: "E", To: "HE", Found: []BlobUse{{1 << 33, 2}}}, decodeAs[StepAudit]()},
 	{ReviewBlobs{Reviews: []Review{{1 << 33, 2, []cluster.Ino{3, 4}}}, Finish: true}, decodeAs[ReviewBlobs]()},
+	{JudgeBlobs{Verdicts: []Verdict{{Blob: 1 << 33, Set: 2, Epoch: 3, Fate: FateLost}}}, decodeAs[JudgeBlobs]()},
 	{PutState{Ino: 1, State: someLockState}, decodeAs[PutState]()},
 	{PutState{Ino: 1, State: State{Access: 1, Owner: []byte("o"), Seq: 2, Request: 3}}, decodeAs[PutState]()},
 	{PutStates{Files: []FileStates{{Ino: 1, States: []State{someOpen, someLockState}}, {Ino: 2, States: []State{}}}}, decodeAs[PutStates]()},

@@ -15,6 +15,7 @@ func (EventReserved) IsEvent()    {}
 func (EventSeal) IsEvent()        {}
 func (EventSnapshots) IsEvent()   {}
 func (EventSoftLimit) IsEvent()   {}
+func (EventStranded) IsEvent()    {}
 func (EventUncounted) IsEvent()   {}
 func (EventUnlinked) IsEvent()    {}
 func (EventUnlocked) IsEvent()    {}

@@ -19,6 +19,7 @@ const (
 	prefixExtent     = 'E' // ino [epoch] endOffset gen
 	prefixBlob       = 'B' // blob
 	prefixSetBlob    = 'R' // set blob
+	prefixStranded   = 'l' // kind …: see stranded.go
 	prefixGarbage    = 'G' // set blob
 	prefixSet        = 'P' // set
 	prefixClosedSet  = 'q' // set: see closedset.go
@@ -51,6 +52,7 @@ const (
 var knownPrefixes = [256]bool{
 	prefixClosedSet: true, prefixSetSize: true,
 	prefixJobNote:  true,
+	prefixStranded: true,
 	prefixMigrant:  true,
 	prefixJunction: true,
 	prefixMirror:   true, prefixJob: true, prefixVolume: true, prefixInode: true, prefixDirent: true,

@@ -109,7 +109,8 @@ const (
 	KindIndexParents     fsm.Kind = 122
 	KindListMigrants     fsm.Kind = 123
 	KindTransferClients  fsm.Kind = 124
-	// 125 and 126 are free.
+	// 125 is free.
 
+	KindJudgeBlobs     fsm.Kind = 126
 	KindPutReplicaSets fsm.Kind = 127
 )

@@ -110,10 +110,11 @@ const standIn BlobKind = 3
 
 // The first byte of a blob's record holds its kind and these flags.
 const (
-	blobKinds   = 0x0f
-	blobHistory = 0x20 // HistoryRefs follows
-	blobMoved   = 0x40 // it is stored under another id, which follows
-	blobQueued  = 0x80 // it is in the encoding queue
+	blobKinds    = 0x0f
+	blobStranded = 0x10 // it has a Stranding
+	blobHistory  = 0x20 // HistoryRefs follows
+	blobMoved    = 0x40 // it is stored under another id, which follows
+	blobQueued   = 0x80 // it is in the encoding queue
 )
 
 // moved reports whether the blob is stored under an id other than its own.
@@ -127,6 +128,9 @@ func (b *Blob) head() byte {
 	}
 	if b.HistoryRefs > 0 {
 		h |= blobHistory
+	}
+	if b.Stranded {
+		h |= blobStranded
 	}
 	if b.Queued {
 		h |= blobQueued
@@ -145,9 +149,7 @@ func (b *Blob) parseHead(d *codec.Dec) {
 	if h&blobHistory != 0 {
 		b.HistoryRefs = d.Uvarint32()
 	}
-	if h&^(blobKinds|blobHistory|blobMoved|blobQueued) != 0 {
-		d.Fail()
-	}
+	b.Stranded = h&blobStranded != 0
 }
 
 // decodeStandIn decodes the stand-in under id. Its Stored field is the original id of the blob.
@@ -167,6 +169,7 @@ func storeStandIn(tx *fsm.Tx, b *Blob) {
 
 // dropStored moves the blob's current stored form to the delete queue, and deletes its stand-in.
 func dropStored(tx *fsm.Tx, b *Blob) {
+	unstrand(tx, b)
 	if b.Remote != 0 {
 		dropObject(tx, b)
 	} else {

@@ -147,6 +147,8 @@ func commandRows() [256]row {
 
 		KindSkipIDs: {featureSkippedIDs, command(applySkipIDs), exempt, unscoped, uncharged},
 
+		KindJudgeBlobs: {FeatureStrandedBlobs, command(applyJudgeBlobs), exempt, noInodes, uncharged},
+
 		KindPutJob:    {featureJobs, command(applyPutJob), exempt, noInodes, uncharged},
 		KindDeleteJob: {featureJobs, command(applyDeleteJob), noGrowth, noInodes, uncharged},
 

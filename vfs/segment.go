@@ -107,7 +107,7 @@ func locate(view volume.View, segs []segment) bool {
 				return false
 			}
 		}
-		s.blobLen, s.stored, s.members, s.disk, s.code = b.Len, b.Stored, set.Members, set.Disk, set.Code
+		s.blobLen, s.stored, s.members, s.disk, s.code = b.Len, b.Stored, view.BlobMembers(&b, &set), set.Disk, set.Code
 	}
 	return true
 }

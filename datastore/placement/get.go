@@ -201,9 +201,18 @@ func (p *Placement) getInto(ctx context.Context, id cluster.StoreID, key cluster
 	})
 }
 
+var errGivenUp = cluster.ENOBLOB.Errorf("the disk was removed")
+
 // observeGet runs get against a store, records the store's latency or failure, and reports a bad
-// copy.
+// copy. Store 0 has no copy, and neither has a store that is given up and out of service.
 func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, get func(addr string) error) error {
+	givenUp, open := id == 0, false
+	if id != 0 && p.cfg.GivenUp != nil {
+		givenUp, open = p.cfg.GivenUp(id)
+	}
+	if givenUp && !open {
+		return errGivenUp
+	}
 	addr, _ := p.cfg.Map.Addr(id)
 	st := p.stores.get(id)
 	begin := now()
@@ -217,6 +226,8 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 		if p.cfg.Report != nil {
 			p.cfg.Report(Problem{Group: key.Group, Blob: key.Blob, Store: id, Err: err})
 		}
+	case givenUp && errors.Is(err, cluster.EDISK):
+		return errGivenUp
 	case ctx.Err() == nil:
 		st.suspected.set()
 	}

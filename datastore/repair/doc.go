@@ -11,7 +11,7 @@
 //  3. If the epoch is unchanged, one command makes the store a member and the set writable.
 //
 // Every referenced blob is therefore durable on every member of its set at all times, and never
-// on fewer stores than before.
+// on fewer stores than before. The exception is a blob without a good copy (rescue.go).
 //
 // If an outage leaves enough disks but no set on them, other sets stand in (standin.go).
 //

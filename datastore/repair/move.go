@@ -145,10 +145,12 @@ func (m *mover) move(ctx context.Context, x Move, p *Progress) error {
 	return nil
 }
 
-// fill copies every blob of a read-only set to a store, or the given shard of each.
+// fill copies every blob of a read-only set to a store, or the given shard of each. It leaves
+// out the blobs that are stranded, or that it records as stranded (rescue.go).
 func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.StoreID, p *Progress) error {
 	stored := &walker{shard: shard, list: func(after cluster.BlobKey) ([]Copy, error) { return m.stores.List(ctx, to, after, page) }}
-	var gone lostError
+	f := &copier{mover: m, set: set, shard: shard, to: to, progress: p}
+	f.ledger, _ = m.volume.(Ledger)
 	for after := cluster.BlobID(0); ; {
 		blobs := m.volume.Blobs(set.ID, after, page)
 		var missing []Blob
@@ -164,12 +166,14 @@ func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.Store
 				p.Bytes.Add(uint64(c.Len))
 				continue
 			}
-			missing = append(missing, b)
+			if f.ledger == nil || !f.ledger.IsStranded(b.ID) {
+				missing = append(missing, b)
+			}
 		}
 		if mutation.FillEverything.Broken() && len(missing) > 0 {
 			missing = missing[:len(missing)-1]
 		}
-		if err := m.pullAll(ctx, set, shard, to, missing, p, &gone); err != nil {
+		if err := f.copyPage(ctx, missing); err != nil {
 			return err
 		}
 		if len(blobs) < page {
@@ -177,24 +181,61 @@ func (m *mover) fill(ctx context.Context, set Set, shard uint8, to cluster.Store
 		}
 		after = blobs[len(blobs)-1].ID
 	}
-	if gone.count > 0 {
-		return &gone
+	if f.failed.count > 0 {
+		return &f.failed
 	}
 	return nil
 }
 
-func (m *mover) pullAll(ctx context.Context, set Set, shard uint8, to cluster.StoreID, blobs []Blob, p *Progress, gone *lostError) error {
-	if m.pulls <= 1 {
+const (
+	// someLost is how many lost blobs an error names.
+	someLost = 8
+	// maxUnanswered is how many blobs in a row may be out of reach. More mean that a disk is at fault.
+	maxUnanswered = 32
+	// maxSearches is how many blobs a move may strand before it leaves the search of other stores to
+	// Rescue, which needs far fewer requests for that.
+	maxSearches = 16
+)
+
+// A copier is one call of fill.
+type copier struct {
+	*mover
+	set      Set
+	shard    uint8
+	to       cluster.StoreID
+	progress *Progress
+	ledger   Ledger                           // may be nil
+	disks    func() map[cluster.StoreID]Store // as of the current page
+
+	unanswered atomic.Int64 // blobs in a row that were out of reach
+	stranded   atomic.Int64
+
+	mu       sync.Mutex
+	verdicts []Verdict // of the current page
+	failed   lostError // the blobs that are neither copied nor stranded
+}
+
+// copyPage copies some blobs, and commits the records of those that it has to leave behind.
+func (f *copier) copyPage(ctx context.Context, blobs []Blob) error {
+	f.disks = sync.OnceValue(func() map[cluster.StoreID]Store { return storesByID(f.ledger.Disks()) })
+	f.verdicts = nil
+	if err := f.pullAll(ctx, blobs); err != nil || len(f.verdicts) == 0 {
+		return err
+	}
+	return f.ledger.Judge(ctx, f.verdicts)
+}
+
+func (f *copier) pullAll(ctx context.Context, blobs []Blob) error {
+	if f.pulls <= 1 {
 		for _, b := range blobs {
-			if err := m.pullOne(ctx, set, shard, to, b, p, gone, nil); err != nil {
+			if err := f.pullOne(ctx, b); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	var mu sync.Mutex
 	g, pulling := errgroup.WithContext(ctx)
-	room := semaphore.NewWeighted(int64(m.pulls) * cluster.MaxBlob)
+	room := semaphore.NewWeighted(int64(f.pulls) * cluster.MaxBlob)
 	for _, b := range blobs {
 		n := max(int64(b.Len), cluster.MaxBlob/smallPulls)
 		if room.Acquire(pulling, n) != nil {
@@ -202,7 +243,7 @@ func (m *mover) pullAll(ctx context.Context, set Set, shard uint8, to cluster.St
 		}
 		g.Go(func() error {
 			defer room.Release(n)
-			return m.pullOne(pulling, set, shard, to, b, p, gone, &mu)
+			return f.pullOne(pulling, b)
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -211,53 +252,69 @@ func (m *mover) pullAll(ctx context.Context, set Set, shard uint8, to cluster.St
 	return ctx.Err()
 }
 
-// someLost is how many lost blobs an error names.
-const someLost = 8
-
-func (m *mover) pullOne(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob, p *Progress, gone *lostError, mu *sync.Mutex) error {
-	copied, err := m.pull(ctx, set, shard, to, b)
+// pullOne copies a blob. It returns an error only if the move cannot go on with other blobs.
+func (f *copier) pullOne(ctx context.Context, b Blob) error {
+	search := f.others != nil && f.stranded.Load() < maxSearches
+	copied, err := f.pull(ctx, f.set, f.shard, f.to, b, search)
 	if err != nil {
-		if !errors.Is(err, cluster.ENOBLOB) && !errors.Is(err, cluster.ECORRUPT) {
-			return fmt.Errorf("copying blob %v of set %d to disk %d: %w", b.ID, set.ID, to, err)
-		}
-		if e := m.volume.Sync(ctx); e != nil {
-			return e
-		}
-		if now := m.volume.Blobs(set.ID, b.ID-1, 1); len(now) == 0 || now[0].ID != b.ID {
-			return nil // nothing refers to it any more
-		}
-		if mu != nil {
-			mu.Lock()
-			defer mu.Unlock()
-		}
-		gone.set, gone.err = set.ID, err
-		if gone.count++; len(gone.blobs) < someLost {
-			gone.blobs = append(gone.blobs, b.ID)
-		}
-		return nil
+		return f.skip(ctx, b, err)
 	}
-	n := uint64(set.copyLen(b.Len))
-	p.Blobs.Add(1)
-	p.Bytes.Add(n)
+	f.unanswered.Store(0)
+	n := uint64(f.set.copyLen(b.Len))
+	f.progress.Blobs.Add(1)
+	f.progress.Bytes.Add(n)
 	if copied {
-		p.CopiedBlobs.Add(1)
-		p.CopiedByt.Add(n)
+		f.progress.CopiedBlobs.Add(1)
+		f.progress.CopiedByt.Add(n)
 	}
 	return nil
 }
 
-// pull copies a blob from a member, or else from any store that has it. In a coded set it pulls
-// a shard.
-func (m *mover) pull(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob) (copied bool, err error) {
+// skip strands a blob whose pull has failed, or else leaves it to the next attempt of the move.
+func (f *copier) skip(ctx context.Context, b Blob, cause error) error {
+	fatal := fmt.Errorf("copying blob %v of set %d to disk %d: %w", b.ID, f.set.ID, f.to, cause)
+	outOfReach := f.ledger != nil && errors.Is(cause, cluster.EAGAIN)
+	if !noGoodCopy(cause) && !outOfReach {
+		return fatal
+	}
+	if f.ledger != nil && f.ledger.CanJudge() && hopeless(ctx, f.ledger, f.disks(), &f.set, b) {
+		f.stranded.Add(1)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.verdicts = append(f.verdicts, Verdict{Blob: b.ID, Set: f.set.ID, Epoch: f.set.Epoch, Fate: FateStranded})
+		return nil
+	}
+	if outOfReach && f.unanswered.Add(1) > maxUnanswered {
+		return fatal
+	}
+	if err := f.volume.Sync(ctx); err != nil {
+		return err
+	}
+	if now := f.volume.Blobs(f.set.ID, b.ID-1, 1); len(now) == 0 || now[0].ID != b.ID {
+		return nil // it has left the set
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failed.set, f.failed.err = f.set.ID, cause
+	f.failed.count++
+	if len(f.failed.blobs) < someLost {
+		f.failed.blobs = append(f.failed.blobs, b.ID)
+	}
+	return nil
+}
+
+// pull copies a blob from a member, or else, if search is set, from any store that has it. In a
+// coded set it pulls a shard.
+func (m *mover) pull(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob, search bool) (copied bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	if shard > 0 {
-		return m.pullShard(ctx, set, shard, to, b)
+		return m.pullShard(ctx, set, shard, to, b, search)
 	}
 	// Rotate the sources to spread the load.
 	turn := int(uint64(b.ID) % uint64(len(set.Members)))
 	from := slices.Concat(set.Members[turn:], set.Members[:turn])
-	if copied, err = m.stores.Pull(ctx, to, b, set, from); err == nil || ctx.Err() != nil || m.others == nil {
+	if copied, err = m.stores.Pull(ctx, to, b, set, from); err == nil || ctx.Err() != nil || !search {
 		return copied, err
 	}
 	others := slices.DeleteFunc(m.others(set), func(id cluster.StoreID) bool { return id == to || set.has(id) })
@@ -277,9 +334,9 @@ func (m *mover) pull(ctx context.Context, set Set, shard uint8, to cluster.Store
 
 // pullShard obtains a shard from the members, or else with the help of shards that former
 // members still have.
-func (m *mover) pullShard(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob) (copied bool, err error) {
+func (m *mover) pullShard(ctx context.Context, set Set, shard uint8, to cluster.StoreID, b Blob, search bool) (copied bool, err error) {
 	copied, err = m.stores.PullShard(ctx, to, b, set, shard, set.Members)
-	if !errors.Is(err, cluster.ENOBLOB) && !errors.Is(err, cluster.ECORRUPT) && !errors.Is(err, cluster.EAGAIN) || ctx.Err() != nil || m.others == nil {
+	if !errors.Is(err, cluster.ENOBLOB) && !errors.Is(err, cluster.ECORRUPT) && !errors.Is(err, cluster.EAGAIN) || ctx.Err() != nil || !search {
 		return copied, err
 	}
 	from, more := m.holders(ctx, set, b)

@@ -304,6 +304,10 @@ func (p *planner) move(needs []need) {
 
 // unreachable returns the reason why the set's data cannot be read for a move, or "".
 func (p *planner) unreachable(n *need) string {
+	_, left := blank(n.set.Members, func(id cluster.StoreID) bool { return p.stores[id] != nil && p.stores[id].GivenUp })
+	if left < n.set.Code.Takes() {
+		return "" // no wait can help, so the move saves what other stores have, and strands the rest
+	}
 	switch from := p.stores[n.from]; {
 	case n.set.Code.IsZero() && n.up+n.readable == 0:
 		return "no member can be reached"

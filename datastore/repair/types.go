@@ -41,6 +41,8 @@ type Store struct {
 	Slow bool
 	// Removed means that an administrator has removed the store or its node.
 	Removed bool
+	// GivenUp means that it is Removed, and that nobody expects it back.
+	GivenUp bool
 	// Measured means that Space is known. Otherwise any set fits, unless the store is Full.
 	Measured bool
 	Space    Space

@@ -183,7 +183,8 @@ func (s *Scrubber) absent(want []Want, after cluster.BlobKey) (keys []cluster.Bl
 			for len(stored) > 0 && Compare(stored[0].Key, want[0].Key) < 0 {
 				stored = stored[1:]
 			}
-			if len(stored) == 0 || stored[0].Key != want[0].Key {
+			listed := len(stored) > 0 && stored[0].Key == want[0].Key
+			if !listed && !want[0].Stranded {
 				keys = append(keys, want[0].Key)
 			}
 		}

@@ -57,6 +57,7 @@ type Runner struct {
 	census census
 	// announced is when the last event about repairs was emitted. Only Run uses it.
 	announced time.Time
+	forgot    time.Time // when forgetFreed last looked
 
 	mu      sync.Mutex
 	state   State
@@ -223,7 +224,8 @@ func (r *Runner) Job() runner.Job {
 				retried = now
 				r.retry(ctx)
 			default:
-				pause = r.untilCensus(r.passOn(ctx, now))
+				pause = r.forgetFreed(ctx, now)
+				pause = r.untilCensus(min(pause, r.passOn(ctx, now)))
 			}
 			r.announceRepairs(time.Now())
 			r.keep(false)
@@ -293,6 +295,38 @@ func (r *Runner) retry(ctx context.Context) {
 		}
 		keys = keys[n:]
 	}
+}
+
+// forgetEvery is how often a store with problems looks whether their blobs have been freed.
+const forgetEvery = 5 * time.Second
+
+// forgetFreed ends the problems of the copies that the store should no longer have, up to the first
+// that it should. It reads no data, and returns how long the runner may sleep.
+func (r *Runner) forgetFreed(ctx context.Context, now time.Time) time.Duration {
+	r.mu.Lock()
+	n := len(r.state.Problems)
+	r.mu.Unlock()
+	if n == 0 {
+		return idlePause
+	}
+	if now.Sub(r.forgot) < forgetEvery {
+		return forgetEvery
+	}
+	r.forgot = now
+	state := r.Status().State
+	for _, p := range state.Problems {
+		_, wanted, err := r.cfg.Catalog.Lookup(ctx, r.cfg.ID, p.Key, false)
+		if wanted || err != nil || !r.check(ctx, []cluster.BlobKey{p.Key}) {
+			return forgetEvery
+		}
+	}
+	if state.Lost > 0 { // only a new pass can tell what has become of the problems that were not listed
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.state.begin(now)
+		r.dirty = true
+	}
+	return forgetEvery
 }
 
 // check checks copies one by one. It returns false if that is not possible now.

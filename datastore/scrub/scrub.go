@@ -25,6 +25,8 @@ type Want struct {
 	Members []cluster.StoreID
 	// Coded means that the copy is a shard, whose Len and CRC are unknown.
 	Coded bool
+	// Stranded means that the volume knows of no good copy, so a census does not expect this copy.
+	Stranded bool `json:",omitempty"`
 }
 
 // A Store is the store that is scrubbed.

@@ -42,6 +42,9 @@ func (v CollectView) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 	if !ok || record.Kind != volume.Copies && record.Kind != volume.Coded {
 		return h, false // a remote blob, or a kind from a newer release
 	}
+	if record.Stranded {
+		return h, false // any copy may be the best that is left
+	}
 	return collect.Home{
 		Members: set.Members, Code: set.Code, Len: record.Len, CRC: record.CRC, Settled: set.State == volume.Writable,
 		Set: set.ID, Epoch: set.Epoch,

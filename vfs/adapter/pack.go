@@ -19,7 +19,7 @@ func Location(view volume.View, id cluster.BlobID) (placement.Coded, error) {
 	if !ok {
 		return placement.Coded{}, cluster.ENOBLOB
 	}
-	return placement.Coded{Blob: b.Stored, Len: b.Len, Code: set.Code, Members: set.Members}, nil
+	return placement.Coded{Blob: b.Stored, Len: b.Len, Code: set.Code, Members: view.BlobMembers(&b, &set)}, nil
 }
 
 // Stripe implements recode.Config.Stripe with a packer.

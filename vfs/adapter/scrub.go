@@ -15,11 +15,13 @@ import (
 func Want(view volume.View, g cluster.GroupID, id cluster.StoreID, stored cluster.BlobID) (scrub.Want, bool) {
 	blob, set, ok := view.Home(stored)
 	i := slices.Index(set.Members, id)
-	if !ok || i < 0 {
+	former := view.BlobMembers(&blob, &set) // a later member was never given a stranded blob
+	if !ok || i < 0 || i >= len(former) || former[i] != id {
 		return scrub.Want{}, false
 	}
 	w := scrub.Want{
-		Key: cluster.BlobKey{Group: g, Blob: stored}, Set: set.ID, Epoch: set.Epoch, Len: blob.Len, CRC: blob.CRC, Members: set.Members,
+		Key: cluster.BlobKey{Group: g, Blob: stored}, Set: set.ID, Epoch: set.Epoch, Len: blob.Len, CRC: blob.CRC, Members: former,
+		Stranded: blob.Stranded,
 	}
 	switch blob.Kind {
 	case volume.Copies:
@@ -115,7 +117,7 @@ func ShardSource(view volume.View, w scrub.Want) (c placement.Coded, crc uint32,
 	if i := int(w.Key.Shard) - 1; !ok || !found || b.Set != w.Set || i < 0 || i >= set.Code.Shards() {
 		return c, 0, false
 	}
-	return placement.Coded{Blob: w.Key.Blob, Code: set.Code, Members: set.Members, Len: b.Len}, b.CRC, true
+	return placement.Coded{Blob: w.Key.Blob, Code: set.Code, Members: view.BlobMembers(&b, &set), Len: b.Len}, b.CRC, true
 }
 
 // FileBlobs returns the distinct blobs that a file's extents refer to, sorted by id.

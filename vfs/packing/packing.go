@@ -52,7 +52,7 @@ func (v View) Blob(id cluster.BlobID) (pack.Blob, bool) {
 	}
 	_, known := v.View.Owners(&b)
 	// Moving the live part of a blob that snapshots keep would only duplicate it.
-	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0 || b.Remote != 0, Set: b.Set, Coded: b.Kind == volume.Coded}
+	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0 || b.Remote != 0 || b.Stranded, Set: b.Set, Coded: b.Kind == volume.Coded}
 	if b.Shares == 0 {
 		out.Only = b.Ino
 	}

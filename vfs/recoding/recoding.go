@@ -40,9 +40,12 @@ func (v View) Form(id cluster.BlobID) (f recode.Form, ok bool) {
 	if !ok && b.Remote == 0 {
 		return f, false
 	}
+	if v.Lost(&b) {
+		return f, false // there is nothing to rewrite
+	}
 	f = recode.Form{
-		Stored: b.Stored, Len: b.Len, CRC: b.CRC, Code: set.Code, Copies: set.Copies, Disk: set.Disk, Set: b.Set, Members: set.Members, Queued: b.Queued,
-		Remote: b.Remote, Imported: b.Kind == volume.Imported,
+		Stored: b.Stored, Len: b.Len, CRC: b.CRC, Code: set.Code, Copies: set.Copies, Disk: set.Disk, Set: b.Set, Queued: b.Queued,
+		Members: v.BlobMembers(&b, &set), Remote: b.Remote, Imported: b.Kind == volume.Imported,
 	}
 	if f.Imported {
 		_, f.Unverified = v.Unverified(id)

@@ -106,7 +106,7 @@ func (m *Mover) Cold(ino cluster.Ino) bool {
 func (m *Mover) Offload(ctx context.Context, id cluster.BlobID, remote cluster.RemoteID) (bytes uint64, kept bool, err error) {
 	view := m.Volume.View()
 	b, ok := view.Blob(id)
-	if !ok || b.Remote == remote || b.Kind == volume.Imported {
+	if !ok || b.Remote == remote || b.Kind == volume.Imported || view.Lost(&b) {
 		return 0, false, nil
 	}
 	if !view.MayOffload(&b, remote) {

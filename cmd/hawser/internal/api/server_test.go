@@ -241,7 +241,7 @@ func TestCheckStream(t *testing.T) {
 	c, _ := serve(t, f)
 	var got []string
 	sum, err := c.Check(t.Context(), CheckRequest{Data: true}, func(e CheckEvent) { got = append(got, e.Progress+e.Problem) })
-	if err != nil || fmt.Sprint(got) != "[half bad]" || sum.Problems != 1 || fmt.Sprint(sum.Skipped) != "[3]" || f.asked != "check {Data:true}" {
+	if err != nil || fmt.Sprint(got) != "[half bad]" || sum.Problems != 1 || fmt.Sprint(sum.Skipped) != "[3]" || f.asked != "check {Data:true Lost:false}" {
 		t.Errorf("asked %q, got %v, %+v, %v", f.asked, got, sum, err)
 	}
 	f.check = func(_ context.Context, report func(CheckEvent)) (CheckSummary, error) {

@@ -22,13 +22,18 @@ func checkCommand() *cobra.Command {
 		Long: "Check directory trees, reference counts, replica sets, extents and copies on all nodes that are up.\n" +
 			"The check also compares the metadata replicas: a node that differs from the majority restarts and\n" +
 			"rebuilds its replica.\n\n" +
+			"With --lost, only list the files that have lost data, also in snapshots and in the trash. A file is\n" +
+			"listed as unavailable if a failed or absent disk may still have its data.\n\n" +
 			"With --offline, check the data directories of stopped nodes on this machine, named by their\n" +
 			"configuration files. The exit status is 1 if problems are found, or if --data could not read every copy.",
 	}
 	cmd.Flags().BoolVar(&req.Data, "data", false, "read every copy of the data and verify its checksums")
+	cmd.Flags().BoolVar(&req.Lost, "lost", false, "only list the files that have lost data")
 	cmd.Flags().BoolVar(&stopped, "offline", false, "check the data directories of stopped nodes")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
+		case req.Lost && req.Data:
+			return errors.New("--lost and --data cannot be combined: choose one")
 		case !stopped && len(args) > 0:
 			return fmt.Errorf("unexpected argument %s: add --offline to check stopped nodes, or select a running node with --config", args[0])
 		case stopped && flagText(cmd, "server") != "":
@@ -50,7 +55,11 @@ func checkCommand() *cobra.Command {
 			api.CheckSummary
 			*findings
 		}{sum, found}
-		if err := printResult(cmd, result, func(w io.Writer) { writeSummary(w, sum) }); err != nil {
+		write := writeSummary
+		if req.Lost {
+			write = writeNoLoss
+		}
+		if err := printResult(cmd, result, func(w io.Writer) { write(w, sum) }); err != nil {
 			return err
 		}
 		return checkOutcome(req, sum)
@@ -61,6 +70,10 @@ func checkCommand() *cobra.Command {
 // checkOutcome returns the error that sets the exit status of a finished check.
 func checkOutcome(req api.CheckRequest, sum api.CheckSummary) error {
 	switch {
+	case req.Lost && sum.LostFiles > 0:
+		return fmt.Errorf("%d files have lost or unavailable data: bring back their disks, or restore or delete the files", sum.LostFiles)
+	case sum.LostFiles > 0:
+		return fmt.Errorf("%d problems found: `hawser check --lost` lists only the %d files with lost or unavailable data", sum.Problems, sum.LostFiles)
 	case sum.Problems > 0:
 		return fmt.Errorf("%d problems found", sum.Problems)
 	case req.Data && len(sum.Skipped)+len(sum.SkippedRemotes) > 0:
@@ -76,6 +89,12 @@ func whenToRepeat(sum api.CheckSummary) string {
 		advice += "; for a disk that is removed or lost, repeat it when `hawser repair status` shows that repair has finished"
 	}
 	return advice
+}
+
+func writeNoLoss(w io.Writer, s api.CheckSummary) {
+	if s.Problems == 0 {
+		fmt.Fprintln(w, "No file is known to have lost data.")
+	}
 }
 
 func writeSummary(w io.Writer, s api.CheckSummary) {

@@ -75,6 +75,9 @@ func diskRemove() *cobra.Command {
 		c.result = lost
 		writeEach(c.out, "accepted:", lost.Reasons)
 		writeRemoved(c.out, id, lost)
+		if len(lost.Reasons) > 0 {
+			fmt.Fprintln(c.out, "`hawser check --lost` lists any files that have lost data.")
+		}
 		return nil
 	})
 	return askOnTerminal(cmd, func(ctx context.Context, c *call) []string {

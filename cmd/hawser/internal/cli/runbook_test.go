@@ -28,6 +28,7 @@ var drills = map[string]func(*drill){
 	"A link is broken":                    drillBrokenLink,
 	"A disk failed or is missing":         drillDisks,
 	"Data lacks copies":                   drillLackingCopies,
+	"Data is lost":                        drillLostData,
 	"Replacing a dead node":               drillReplaceNode,
 	"A node or rack is lost permanently":  drillLostNode,
 	"A node is out of space":              drillFullNode,
@@ -184,6 +185,19 @@ func drillFullNode(d *drill) {
 	}
 	d.must(os.Remove(filler))
 	d.await(n1, "OK", "health")
+}
+
+// drillLostData removes the only disk, and then opens it again.
+func drillLostData(d *drill) {
+	d.form(1)
+	n := d.nodes[0]
+	list := d.documented("hawser check --lost")
+	d.wantOutput(d.do(n, "hawser disk remove DISK --force", "DISK=1"), "hawser check --lost")
+	d.awaitStatus(n, "hawser check --lost")
+	d.awaitRefusal(n, "lost: /main/file", list...)
+	d.awaitRefusal(n, "is now open", d.documented("hawser disk add PATH", "PATH="+n.conf.Node.Disks[0])...)
+	d.await(n, "No file", list...)
+	d.wantFile(n, "main")
 }
 
 // drillLackingCopies stops a node that has a copy of the file, which must stay readable.

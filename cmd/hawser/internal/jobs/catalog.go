@@ -7,7 +7,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
@@ -30,6 +32,8 @@ type catalogQuery struct {
 	// Limit asks for that many copies after Key; 0 asks for Key itself.
 	Limit int  `json:"limit,omitempty"`
 	Fresh bool `json:"fresh,omitempty"` // answer as of a read index
+	// Examine says that Key could not be repaired, so that its blob may have no good copy.
+	Examine bool `json:"examine,omitempty"`
 }
 
 type catalogReply struct {
@@ -116,6 +120,9 @@ func (c catalog) answer(ctx context.Context, q catalogQuery) (a catalogReply, er
 			return a, err
 		}
 	}
+	if q.Examine {
+		c.examine(ctx, v, q.Key.Blob)
+	}
 	if q.Limit > 0 {
 		a.Wants, err = adapter.WantedNow(v.Machine, q.Key.Group, q.Store, q.Key, q.Limit)
 	} else if w, ok := adapter.WantKey(v.View(), q.Store, q.Key); ok {
@@ -129,6 +136,20 @@ func (c catalog) answer(ctx context.Context, q catalogQuery) (a catalogReply, er
 		return catalogReply{}, c.checkGone(ctx, q.Key.Group)
 	}
 	return a, err
+}
+
+// examine records a blob as stranded if no member can deliver it. The scrub repeats a failed
+// repair, and with it a failed examination.
+func (c catalog) examine(ctx context.Context, v *member.Volume, id cluster.BlobID) {
+	b, set, stored := v.View().Home(id)
+	if !stored {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout/2)
+	defer cancel()
+	if err := repair.Examine(ctx, c.cfg.ledger(v), adapter.RepairSet(set, true), repair.Blob{ID: id, Len: b.Len, CRC: b.CRC}); err != nil {
+		c.cfg.Logger.Debug("failed to record a blob without a good copy", "volume", v.Name(), "blob", id, "err", err)
+	}
 }
 
 // checkGone returns nil if a volume that is not open is purged or does not exist.

@@ -47,7 +47,7 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 	rooms, forget := r.collectors.newRooms(v.Info.ID)
 	defer forget()
 	x := repair.New(repair.Config{
-		Volume: repairVolume{v, v.View},
+		Volume: repairVolume{Volume: v, RepairView: v.View, Ledger: cfg.ledger(v)},
 		Stores: adapter.RepairStores{Blobs: cfg.Data.Blobs, Group: v.Info.ID, Up: cfg.Data.Up, Readable: cfg.Data.Readable},
 		Look:   r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
 		Rooms:   rooms,
@@ -192,6 +192,7 @@ func (r *Repairs) balance() bool {
 type repairVolume struct {
 	*member.Volume
 	adapter.RepairView
+	repair.Ledger
 }
 
 // PutSet implements repair.Volume.

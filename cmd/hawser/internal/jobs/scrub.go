@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -170,9 +171,17 @@ type scrubSource struct {
 // FetchTimeout bounds the transfer of one copy from a store.
 const FetchTimeout = 20 * time.Second
 
-// Fetch implements scrub.Source. It tries the other members, and then every other store, since a
-// former member may still have a copy.
+// Fetch implements scrub.Source. It tells the volume about a blob that it cannot obtain.
 func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
+	f, err := s.fetch(ctx, self, w)
+	if err != nil && !w.Stranded && s.cfg.Member.Level() >= volume.FeatureStrandedBlobs.Level {
+		_, _ = s.catalog.query(ctx, catalogQuery{Store: self, Key: w.Key, Examine: true}) // the next attempt asks again
+	}
+	return f, err
+}
+
+// fetch tries the other members, and then every other store, since a former member may still have a copy.
+func (s scrubSource) fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	if w.Coded {
 		return s.shard(ctx, self, w)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/tier"
@@ -25,6 +26,8 @@ type Checker struct {
 	// Remotes may be set before the first call. If it is nil, remote blobs are reported as not
 	// checked.
 	Remotes tier.Opener
+	// Disks may be set likewise. Without them, only the losses that a volume has recorded are found.
+	Disks []member.StoreView
 
 	req    Request
 	report func(Event)
@@ -105,6 +108,9 @@ type Volume struct {
 // Volume verifies one volume and reports its problems. An error means that the check could not
 // continue.
 func (c *Checker) Volume(ctx context.Context, v Volume) error {
+	if c.req.Lost {
+		return c.lostFiles(ctx, v)
+	}
 	c.progress("volume %s: verifying the state machine", v.Name)
 	result := volume.Check(volume.View{Reader: untilDone{v.At.Reader, ctx}}, func(p volume.Problem) {
 		if ctx.Err() == nil { // after a cancellation, the truncated scans look like missing records
@@ -113,6 +119,11 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	})
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if result.Problems == 0 { // the search cannot read damaged records
+		if err := c.lostFiles(ctx, v); err != nil {
+			return err
+		}
 	}
 	c.mu.Lock()
 	c.sum.Volumes++
@@ -211,7 +222,7 @@ func (c *Checker) store(ctx context.Context, v Volume, id cluster.StoreID, sets 
 		}
 		want, ok := adapter.Want(v.At, v.ID, id, blob)
 		if !ok {
-			continue // volume.Check has reported it
+			continue // it is stranded, or volume.Check has reported it
 		}
 		info, there, err := held.find(want.Key, pass)
 		if err != nil {
@@ -267,7 +278,7 @@ func (c *Checker) judge(v Volume, id cluster.StoreID, keys []cluster.BlobKey) er
 	for _, key := range keys {
 		if now.Deletable(key.Blob) {
 			unused++
-		} else if _, used := now.StoredBlob(key.Blob); used {
+		} else if b, used := now.StoredBlob(key.Blob); used && !b.Stranded {
 			if want, ok := adapter.Want(now, v.ID, id, key.Blob); !ok || want.Key != key {
 				misplaced++
 			}

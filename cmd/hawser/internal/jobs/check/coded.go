@@ -38,7 +38,7 @@ func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSe
 	code, size := set.Code, int(set.Code.ShardLen(b.Len))
 	shards, missing := make([][]byte, code.Shards()), make([][]byte, code.Shards())
 	have, away := 0, 0
-	for i, m := range set.Members {
+	for i, m := range v.At.BlobMembers(b, set) {
 		buf := bufpool.Get(size)
 		defer buf.Release()
 		if !c.stores.Reachable(m) {

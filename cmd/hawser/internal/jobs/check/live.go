@@ -22,7 +22,14 @@ func Live(ctx context.Context, m *member.Node, data *datapath.Path, remotes tier
 	}
 	c := New(req, liveStores{m, data}, report)
 	c.Remotes = remotes
+	var known bool
+	if c.Disks, known = data.Space.Views(); !known && req.Lost {
+		return Summary{}, cluster.EAGAIN.Errorf("the state of the disks is not known yet; retry shortly")
+	}
 	compare := func(name string, id cluster.GroupID) (usable bool, err error) {
+		if req.Lost {
+			return true, nil
+		}
 		r, err := m.Replica(id)
 		if err == nil {
 			usable, err = c.Replicas(ctx, name, m.Self(), r)

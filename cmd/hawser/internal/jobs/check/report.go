@@ -10,6 +10,8 @@ import (
 // Request selects how thorough a check is.
 type Request struct {
 	Data bool `json:"data"` // read every copy and verify its checksums
+	// Lost only lists the files whose data is lost, or depends on a disk that counts as lost.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // An Event is one line of a check's response. Exactly one field is set.
@@ -43,6 +45,8 @@ type Summary struct {
 	RemoteBlobs uint64 `json:"remote_blobs,omitempty"`
 	// SkippedRemotes names the remotes that were not checked, each with the reason.
 	SkippedRemotes []string `json:"skipped_remotes,omitempty"`
+	// LostFiles counts the problems that name a file whose data is lost or unavailable.
+	LostFiles uint64 `json:"lost_files,omitempty"`
 }
 
 // Merge adds the summary of other volumes.
@@ -53,6 +57,7 @@ func (s *Summary) Merge(other Summary) {
 	s.Copies += other.Copies
 	s.Problems += other.Problems
 	s.Unused += other.Unused
+	s.LostFiles += other.LostFiles
 	s.Misplaced += other.Misplaced
 	s.Replicas += other.Replicas
 	s.RemoteBlobs += other.RemoteBlobs

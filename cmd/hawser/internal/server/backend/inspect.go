@@ -77,6 +77,7 @@ func (svc *inspectionService) File(ctx context.Context, path string, verify bool
 			continue // freed meanwhile
 		}
 		set, _ := view.ReplicaSet(blob.Set)
+		set.Members = view.BlobMembers(&blob, &set)
 		fb := api.FileBlob{
 			Blob: id.String(), Len: blob.Len, CRC: blob.CRC, Refs: blob.Refs, Set: blob.Set, State: setState(set.State),
 			Copies: make([]api.FileCopy, len(set.Members)), Need: 1,

@@ -55,6 +55,9 @@ func (svc *removalService) clusterState(ctx context.Context) (*clusterState, err
 		if err := whileInVolume(ctx, v, v.Sync); err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
+		for _, t := range v.View().StrandedTallies() {
+			p.stranded = append(p.stranded, strandedData{volume: v.Name(), Stranding: t.Stranding})
+		}
 		for _, s := range v.View().SetGroups() {
 			if !s.Used {
 				continue
@@ -105,7 +108,8 @@ func (svc *removalService) SafeToStop(ctx context.Context, name string) (api.Con
 	}
 	lost := p.lostWith(node.ID)
 	blocked, err := replication.BlockedByStop(ctx, svc.repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
-	reasons := append(p.without(node.ID), blocked...)
+	p.sets = slices.DeleteFunc(p.sets, p.isGivenUp)
+	reasons := slices.Concat(p.without(node.ID), p.rescuesFrom(lost), blocked)
 	return api.Consequences{Reasons: p.explained(node.ID, reasons)}, err
 }
 
@@ -192,7 +196,7 @@ func (svc *removalService) NodeNeeded(ctx context.Context, name string) (c api.C
 	if err != nil {
 		return c, err
 	}
-	c.Reasons = slices.Concat(p.explained(node.ID, p.without(node.ID)), blocked, svc.unknownData())
+	c.Reasons = slices.Concat(p.explained(node.ID, p.without(node.ID)), p.remainsOn(replication.OnNode(node.ID)), blocked, svc.unknownData())
 	if node.State == "up" {
 		// A dead node is exempt, because its removal starts re-replication sooner.
 		c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)

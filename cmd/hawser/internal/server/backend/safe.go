@@ -5,15 +5,17 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 )
 
 // clusterState is a snapshot from which the effect of losing a node or store is predicted.
 type clusterState struct {
-	status member.Status
-	stores map[cluster.StoreID]member.StoreView
-	sets   []usedSet
+	status   member.Status
+	stores   map[cluster.StoreID]member.StoreView
+	sets     []usedSet
+	stranded []strandedData
 	// cutOff returns the nodes that broken links isolate if a node stops; see member.Node.CutOff.
 	cutOff func(stopped cluster.NodeID) []cluster.NodeID
 }
@@ -24,6 +26,49 @@ type usedSet struct {
 	id      cluster.ReplicaSetID
 	members []cluster.StoreID
 	need    int // members that are needed to read it
+}
+
+// strandedData stands for the stranded blobs of a volume that have the same record.
+type strandedData struct {
+	volume string
+	volume.Stranding
+}
+
+// remainsOn describes the stranded data that a removal of some stores could make worse. A store
+// that is down may have a good copy, and a running store may have the intact part of a lost blob.
+func (p *clusterState) remainsOn(on replication.Selector) []string {
+	return p.describeStranded(func(d strandedData, v member.StoreView) bool {
+		return on(v) && !v.Removed && (!d.Lost || replication.Running(v))
+	})
+}
+
+// rescuesFrom describes the stranded data that is readable again, and may still need one of some nodes.
+func (p *clusterState) rescuesFrom(nodes []cluster.NodeID) []string {
+	awaited := func(id cluster.StoreID) bool { return !p.stores[id].Up && !p.stores[id].GivenUp }
+	return p.describeStranded(func(d strandedData, v member.StoreView) bool {
+		serves := v.Up || v.Readable
+		return serves && slices.Contains(nodes, v.Node) && !d.Lost && !slices.ContainsFunc(d.Members, awaited)
+	})
+}
+
+func (p *clusterState) describeStranded(needs func(strandedData, member.StoreView) bool) (reasons []string) {
+	for _, d := range p.stranded {
+		if slices.ContainsFunc(d.Members, func(id cluster.StoreID) bool { return needs(d, p.stores[id]) }) {
+			reasons = append(reasons, fmt.Sprintf("volume %s: what is left of the files that `hawser check --lost` lists may be only there", d.volume))
+		}
+	}
+	return slices.Compact(reasons)
+}
+
+// isGivenUp reports whether a set stays unreadable whichever nodes run.
+func (p *clusterState) isGivenUp(s usedSet) bool {
+	left := 0
+	for _, id := range s.members {
+		if v := p.stores[id]; !v.GivenUp || v.Readable {
+			left++
+		}
+	}
+	return left < s.need
 }
 
 // lostWith returns a node, those that broken links would cut off without it, and those that may stop at any time.
@@ -197,7 +242,7 @@ func (p *clusterState) slowQuorums(node cluster.NodeID, up map[cluster.NodeID]bo
 // store do not count, because its removal starts their repair sooner.
 func (p *clusterState) withoutStore(store cluster.StoreID) []string {
 	it := func(id cluster.StoreID) bool { return id == store }
-	reasons := p.unreadable(it)
+	reasons := append(p.unreadable(it), p.remainsOn(replication.Store(store))...)
 	if replication.Running(p.stores[store]) {
 		reasons = append(reasons, p.copiesOn(it)...)
 	}

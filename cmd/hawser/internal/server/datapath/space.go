@@ -78,6 +78,9 @@ func (s *Space) sum() {
 // Marks returns this node's watermarks.
 func (s *Space) Marks() blob.Marks { return s.marks() }
 
+// Views returns the current state of the stores, and whether it is known.
+func (s *Space) Views() ([]member.StoreView, bool) { return s.views() }
+
 // FullForRepair reports whether a store is above the repair watermark.
 func (s *Space) FullForRepair(v *member.StoreView) bool {
 	return v.Capacity > 0 && s.marks().Full(segment.Usage{Capacity: v.Capacity, Free: v.Free}, true)
@@ -93,7 +96,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
 			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable, Awaited: v.Awaited,
-			Slow: v.Slow, Removed: v.Removed, Measured: v.Capacity > 0,
+			Slow: v.Slow, GivenUp: v.GivenUp, Removed: v.Removed, Measured: v.Capacity > 0,
 			Space: repair.Space{
 				Free:        v.Free,
 				ClientFloor: max(marks.Kept(v.Capacity, false), cluster.MaxBlob),
@@ -130,6 +133,7 @@ type storeSummary struct {
 	usable [cluster.DiskClasses]int // see placement.Config.Stores
 
 	readable []cluster.StoreID // are lost, but may answer reads
+	givenUp  map[cluster.StoreID]bool
 }
 
 func (s *Space) summary() *storeSummary {
@@ -141,11 +145,15 @@ func (s *Space) summary() *storeSummary {
 	views, known := s.views()
 	f.slow, f.hard = map[cluster.StoreID]bool{}, map[cluster.StoreID]bool{}
 	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
+	f.givenUp = map[cluster.StoreID]bool{}
 	for _, v := range views {
 		f.nodes[v.ID], f.hard[v.ID] = v.Node, v.Disk == cluster.HDD
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
 		if v.Slow {
 			f.slow[v.ID] = true
+		}
+		if v.GivenUp {
+			f.givenUp[v.ID] = true
 		}
 		if v.Readable {
 			f.readable = append(f.readable, v.ID)
@@ -185,6 +193,14 @@ func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[d
 // Readable reports whether a store is lost, but may still answer reads.
 func (p *Path) Readable(id cluster.StoreID) bool {
 	return slices.Contains(p.Space.summary().readable, id)
+}
+
+// givenUp implements placement.Config.GivenUp.
+func (p *Path) givenUp(id cluster.StoreID) (givenUp, open bool) {
+	if !p.Space.summary().givenUp[id] {
+		return false, false
+	}
+	return true, p.Readable(id) || p.Client.Hosts(id)
 }
 
 // NodeOf implements vfs.Locator.

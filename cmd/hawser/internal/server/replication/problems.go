@@ -41,6 +41,7 @@ func (v Volume) Problems() (list problem.List) {
 		add(problem.UnderReplicated, "%s of data is under-replicated until it is rewritten for the class of its files: see `hawser jobs`", size(weak, more))
 	}
 	if v.live() {
+		v.checkLosses(add)
 		v.checkWrites(add)
 	}
 	if v.Repair == nil {
@@ -52,6 +53,41 @@ func (v Volume) Problems() (list problem.List) {
 		add(problem.RepairBlocked, "%s is blocked for %s: %s", job(first), sets(before-len(waits)), first.Why)
 	}
 	return list
+}
+
+// checkLosses reports the data that has no good copy.
+func (v Volume) checkLosses(add func(kind problem.Kind, format string, args ...any)) {
+	const advice = "`hawser check --lost` lists the files"
+	var lost, undecided uint64
+	for _, t := range v.View().StrandedTallies() {
+		if t.Lost {
+			lost += t.Bytes
+		} else {
+			undecided += t.Bytes
+		}
+	}
+	if lost > 0 {
+		add(problem.DataLost, "%s of data has no intact copy: %s", humanize.IBytes(lost), advice)
+	} else if v.hasGivenUpData() {
+		add(problem.DataLost, "some data was only on disks that are removed: %s", advice)
+	}
+	if undecided > 0 {
+		add(problem.DataUnavailable, "%s of data could not be repaired yet, and may need a disk that is down: %s", humanize.IBytes(undecided), advice)
+	}
+}
+
+// hasGivenUpData reports whether a replica set with data cannot be read without disks that are given up.
+func (v Volume) hasGivenUpData() bool {
+	gone := map[cluster.StoreID]bool{}
+	for _, s := range v.Stores {
+		if s.GivenUp && !s.Readable {
+			gone[s.ID] = true
+		}
+	}
+	return len(gone) > 0 && slices.ContainsFunc(v.View().SetGroups(), func(s volume.SetGroup) bool {
+		left := slices.DeleteFunc(slices.Clone(s.Members), func(id cluster.StoreID) bool { return gone[id] })
+		return len(left) < s.Code.Takes() && s.Used
+	})
 }
 
 // checkWrites reports the policies whose writes wait, fail or get too few copies, by the rules

@@ -217,3 +217,28 @@ func (w *world) move(b *Coded, i int, to cluster.StoreID) {
 		panic(err)
 	}
 }
+
+// TestReadWithoutGivenUpStores checks that a read waits for a silent store, unless the store is
+// given up and out of service.
+func TestReadWithoutGivenUpStores(t *testing.T) {
+	for name, x := range map[string]struct {
+		givenUp, open bool
+		answer, want  error
+	}{
+		"failed":             {answer: cluster.EDISK, want: cluster.EAGAIN},
+		"removed":            {givenUp: true, answer: cluster.EAGAIN, want: cluster.EIO},
+		"removed and failed": {givenUp: true, open: true, answer: cluster.EDISK, want: cluster.EIO},
+		"removed and busy":   {givenUp: true, open: true, answer: cluster.EAGAIN, want: cluster.EAGAIN},
+	} {
+		w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
+		p := w.place()
+		coded, _ := w.putCoded(t, p, code42, pattern(100_000))
+		p.cfg.GivenUp = func(id cluster.StoreID) (bool, bool) { return id == 1 && x.givenUp, x.open }
+		w.getErr[1], w.getErr[2], w.getErr[3] = x.answer, cluster.ECORRUPT, cluster.ECORRUPT
+		for _, c := range []Coded{coded, {Blob: coded.Blob, Members: coded.Members[:2]}} {
+			if err := Fill(bg, p, 1, c, 0, make([]byte, 100)); !errors.Is(err, x.want) {
+				t.Errorf("%s, code %v: got %v, want %v", name, c.Code, err, x.want)
+			}
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/mutation"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A ledgerWorld is a world with one set, whose volume records stranded blobs. A failed pull with a
@@ -151,9 +152,7 @@ func TestStrandedBlob(t *testing.T) {
 
 // TestHastyVerdict shows that TestStrandedBlob depends on the rule LostAnswered.
 func TestHastyVerdict(t *testing.T) {
-	if !mutation.Enabled {
-		t.Skip("needs the build tag mutation")
-	}
+	testtier.Mutation(t)
 	w := newLedgerWorld(t, fragileSets[0], 1)
 	w.lose(1)
 	w.dropFirst()

@@ -23,7 +23,7 @@ const (
 )
 
 // rescueBackoff spaces the searches while nothing changes. Each reads the damaged copies again.
-var rescueBackoff = wait.Backoff{First: time.Second, Max: time.Hour}
+var rescueBackoff = wait.Backoff{First: time.Second, Max: 10 * time.Minute}
 
 // ledger returns the records of a volume's stranded blobs.
 func (cfg *Config) ledger(v *member.Volume) repair.Ledger {

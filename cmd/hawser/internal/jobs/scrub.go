@@ -182,6 +182,9 @@ func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Wa
 
 // fetch tries the other members, and then every other store, since a former member may still have a copy.
 func (s scrubSource) fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
+	if w.Coded && w.Stranded { // each rebuild would report the other bad shards, whose stores would try in turn
+		return scrub.Fetched{}, cluster.ECORRUPT.Errorf("too few shards are intact")
+	}
 	if w.Coded {
 		return s.shard(ctx, self, w)
 	}

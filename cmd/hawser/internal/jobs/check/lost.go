@@ -171,7 +171,7 @@ func (s *lossSearch) nameFiles(ctx context.Context, view volume.View, files map[
 		if !harmed {
 			return nil
 		}
-		s.report(f.harm, fmt.Sprint(bytename.Path(path.Join(root, n.Path())))+note)
+		s.report(f.harm, fmt.Sprintf("%s%s", bytename.Path(path.Join(root, n.Path())), note))
 		if f.links > 1 {
 			files[n.Ino] = harmedFile{harm: f.harm, named: true, links: f.links - 1}
 		} else {

@@ -72,6 +72,11 @@ func (e *Exporter) Fill(s metrics.Sink) {
 func (e *Exporter) fillReplication(s metrics.Sink) {
 	for _, v := range e.Jobs.Repairs.Volumes() {
 		s.Set(metrics.UnderReplicated, float64(v.UnderReplicated()), v.Name())
+		var lost uint64
+		for _, t := range v.View().StrandedTallies() {
+			lost += t.Bytes
+		}
+		s.Set(metrics.VolumeLost, float64(lost), v.Name())
 	}
 	c := e.Data.Placement.Counters()
 	s.Set(metrics.HedgedPuts, float64(c.Hedged))

@@ -47,6 +47,7 @@ var Alerts = []Alert{
 	{"HawserNoLeader", "max by (group) (hawser_raft_leader_known) == 0", "30s", "A Raft group has no leader: a majority of its voters must be up"},
 	{"HawserBackupFailing", "max by (volume, type, location) (hawser_backup_failing) == 1", "15m", "A backup job fails: hawser backup status names the cause"},
 	{"HawserDataUnreadable", "max by (volume) (hawser_volume_replica_sets{health=\"lost\"}) > 0", "1m", "All disks of some data are down"},
+	{"HawserDataLost", "max by (volume) (hawser_volume_lost_bytes) > 0", "1m", "Some data has no intact copy: hawser check --lost lists the files"},
 	{"HawserRepairStuck", "max by (volume) (hawser_repair_stuck) > 0", "30m", "Repair is blocked: hawser repair status says why"},
 	{"HawserDiskFailed", "hawser_store_failed == 1", "0m", "A disk failed: docs/recovery.md#a-disk-failed-or-is-missing"},
 	{"HawserDiskFull", "max by (store, node) (hawser_cluster_store_full) == 1", "1m", "A disk is full"},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -85,8 +86,12 @@ func (n *testNode) expectEIO(path string) {
 	})
 }
 
+// deleteFile truncates the file first, because a restarted node keeps deleted files for its former clients.
 func (n lossTest) deleteFile(name string) {
 	n.use(func(c *client.Client) {
+		fh, err := c.Walk(within(n.t), "main/"+name)
+		n.must(err)
+		n.must(c.Setattr(within(n.t), fh, client.Stateid{}, &client.SetAttr{Size: new(uint64)}))
 		root, err := c.Walk(within(n.t), "main")
 		n.must(err)
 		_, err = c.Remove(within(n.t), root, name)
@@ -102,18 +107,22 @@ func (n lossTest) expectSecondFile() {
 	})
 }
 
-// TestLostDiskReturns removes the only disk of two files. They must be listed, also in a snapshot,
-// and give EIO. When the disk is opened again, their data must move to the other disk.
+// TestLostDiskReturns removes the only disk of two files. All their names must be listed,
+// and reads must give EIO. When the disk is opened again, their data must move to the other disk.
 func TestLostDiskReturns(t *testing.T) {
 	n := startLossTest(t)
 	_, err := n.CreateSnapshot(within(t), api.SnapshotRequest{Volume: "main", Name: "s"})
 	n.must(err)
-	n.deleteFile("f0")
+	v := n.member.Volumes()[0]
+	first, _ := v.View().Lookup(cluster.RootIno, "f0")
+	second, _ := v.View().Lookup(cluster.RootIno, "f1")
+	n.must(v.Commit(within(t), volume.RemoveTree{Dir: cluster.RootIno, Name: "f0", Ino: first.Ino, Path: "/f0", Due: v.Group.Now() + cluster.Time(time.Hour)}))
+	n.must(v.Commit(within(t), volume.Link{Ino: second.Ino, Dir: cluster.RootIno, Name: "link"}))
 	n.restart(func() {})
 	_, err = n.RemoveDisk(within(t), api.DiskRequest{Store: 1, Force: true})
 	n.must(err)
 	n.awaitProblem("195 KiB of data has no intact copy")
-	n.awaitLostFiles("/main/.snapshot/s/f0", "/main/.snapshot/s/f1", "/main/f1")
+	n.awaitLostFiles("/main/.snapshot/s/f0", "/main/.snapshot/s/f1", "/main/f0 (in the trash)", "/main/f1", "/main/link")
 	n.expectEIO("main/f1")
 
 	n.addDisk(n.conf.Node.Disks[0])

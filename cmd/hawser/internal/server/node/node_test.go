@@ -323,11 +323,13 @@ func TestOneNode(t *testing.T) {
 		n := start(t, conf)
 		n.serving()
 		var live found
-		if sum, err := n.Check(within(t), api.CheckRequest{Data: true}, live.report); err != nil || sum.Problems != 1 || live[0] != f[0] {
+		if sum, err := n.Check(within(t), api.CheckRequest{Data: true}, live.report); err != nil || sum.Problems != 1+sum.LostFiles || live[len(live)-1] != f[0] {
 			t.Errorf("online: %v, %+v, %q", err, sum, live)
 		}
-		n.stop()
+		n.awaitLostFiles("/main/large")
 		undo()
+		n.awaitLostFiles()
+		n.stop()
 		if _, f := offlineCheck(t, true, conf); len(f) > 0 {
 			t.Errorf("mended: %q", f)
 		}

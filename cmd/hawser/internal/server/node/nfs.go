@@ -32,7 +32,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.settings.Load().Cache.Dirty),
 		},
 		Watchdog: func(held []netip.Prefix) {
-			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary()})
+			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary(), RDMA: n.usesRDMA()})
 		},
 		Probe: n.host.ProbeClient, Notify: n.host.NotifyClient, LostLocks: n.lostLocks, Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})

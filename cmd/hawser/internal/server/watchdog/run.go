@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,6 +19,12 @@ const maxMessage = 64 << 10
 
 // server is the file descriptor of the socket to the server.
 const server = 3
+
+// rdmaDisconnectTime is how long the addresses of an RDMA server stay after its exit. Meanwhile the
+// kernel disconnects the clients and rejects their first attempts to reconnect, and it needs the
+// addresses for both. If an address is removed while software RoCE sends such a message, the
+// device's management queue pair fails, and the device makes no more connections.
+const rdmaDisconnectTime = 250 * time.Millisecond
 
 // Duties are the watchdog's actions after the server has exited: removing the addresses, and
 // sending the process-exit notice.
@@ -64,6 +71,9 @@ func Run(d Duties, log *slog.Logger) error {
 		case m.Orders != nil:
 			orders = *m.Orders
 		}
+	}
+	if orders.RDMA {
+		time.Sleep(rdmaDisconnectTime)
 	}
 	faults := []error{d.TakeOff(orders.Addresses)}
 	for _, fd := range held {

@@ -22,6 +22,7 @@ import (
 type Orders struct {
 	Addresses []netip.Prefix  `json:"addresses"` // to remove from their interfaces
 	Obituary  member.Obituary `json:"obituary"`  // to send to the other nodes
+	RDMA      bool            `json:"rdma"`      // the addresses may have RDMA clients
 }
 
 // A message is sent from the server to its watchdog.

@@ -30,12 +30,7 @@ mount -t devtmpfs dev /dev
 mount -t tmpfs tmpfs /tmp
 for module in /modules/*; do insmod \$module; done
 PATH=/bin HAWSER_RDMA_GUEST=1 tests -test.v -test.failfast ${*@Q}
-status=\$?
-if [ \$status != 0 ]; then
-	echo w >/proc/sysrq-trigger
-	dmesg | grep -v 'speed is unknown' | tail -n 300
-fi
-echo "guest status \$status"
+echo "guest status \$?"
 reboot -f
 END
 chmod 755 "$root" "$root/init"

@@ -38,7 +38,21 @@ func TestMain(m *testing.M) {
 		fmt.Fprintf(os.Stderr, "%v: %s\n", err, out)
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	if m.Run() != 0 {
+		abortGuest()
+	}
+}
+
+// abortGuest prints the kernel's state and stops the machine. This process cannot exit while it has
+// a file open on a mount that hangs.
+func abortGuest() {
+	dump := exec.Command("sh", "-c", `echo w >/proc/sysrq-trigger
+		dmesg | grep -v 'speed is unknown' | tail -n 300
+		timeout 5 rdma resource show qp
+		reboot -n -f`)
+	dump.Stdout = os.Stdout
+	dump.Stderr = os.Stderr
+	fmt.Fprintln(os.Stderr, "the machine has not stopped:", dump.Run())
 }
 
 func check(t *testing.T, err error) {

@@ -69,6 +69,7 @@ type Backend struct {
 	tokens    *tokenService
 	backups   *backupService
 	caches    *cacheService
+	repairs   *repairService
 }
 
 // New builds the services, and binds each call to the service that has a method of its name.
@@ -92,6 +93,7 @@ func New(c Config) (*Backend, error) {
 	buckets := &remoteService{member: m, routed: routed, remotes: c.Remotes, purge: c.Jobs.PurgeRemote}
 	backups := &backupService{member: m, routed: routed, remotes: c.Remotes, directories: c.Conf.Backup.Directories}
 	b.backups = backups
+	b.repairs = &repairService{member: m, routed: routed, repairs: c.Jobs.Repairs}
 	classes := &classService{member: m, placement: placement, namedRemote: buckets.namedRemote}
 
 	handlers.ServeMonitor(c.Monitor)
@@ -103,7 +105,7 @@ func New(c Config) (*Backend, error) {
 		&maintenanceService{member: m, routed: routed, process: c.Process, log: c.Logger},
 		&poolService{member: m},
 		&moveService{member: m, exports: c.Exports, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},
-		&repairService{member: m, routed: routed, repairs: c.Jobs.Repairs},
+		b.repairs,
 		&scrubService{member: m, scrubs: c.Jobs.Scrubs},
 		&inspectionService{member: m, data: c.Data, remotes: c.Remotes},
 		&exportService{member: m, routed: routed, exports: c.Exports},

@@ -14,10 +14,7 @@ func (n *Node) startClusterBackups() {
 	worker := n.backend.ClusterBackups(apply.DumpForBackup, n.log)
 	job := runner.Job{
 		Name: "cluster backup", Every: time.Second, Quiet: true,
-		Leads: func() bool {
-			zero, err := n.member.Replica(cluster.ClusterGroup)
-			return err == nil && zero.Group.IsLeader()
-		},
+		Leads: n.leadsCluster,
 		Step: func(ctx context.Context) error {
 			r, err := n.member.Registry()
 			if err != nil {
@@ -27,4 +24,10 @@ func (n *Node) startClusterBackups() {
 		},
 	}
 	n.wg.Go(func() { n.runner.Run(n.ctx, job) })
+}
+
+// leadsCluster reports whether this node leads group 0.
+func (n *Node) leadsCluster() bool {
+	zero, err := n.member.Replica(cluster.ClusterGroup)
+	return err == nil && zero.Group.IsLeader()
 }

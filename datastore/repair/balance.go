@@ -2,97 +2,274 @@ package repair
 
 import (
 	"cmp"
+	"context"
+	"math"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// even is the difference in utilization, as a fraction of capacity, that balancing tolerates.
-const even = 0.04
+const (
+	// even is the difference in utilization, as a fraction of capacity, that balancing tolerates.
+	even = 0.04
+	// maxBalanceMoves is how far a plan looks ahead in a rebalance.
+	maxBalanceMoves = 1000
+)
 
-// balance returns the moves that narrow the gap between the fullest and the emptiest stores,
-// counting only this volume's data. It skips sets that have other needs.
+// A balancer narrows the gap between the fullest and the emptiest stores, counting only this
+// volume's data.
+type balancer struct {
+	*planner
+	holdings    map[cluster.StoreID]*holding
+	order       []*holding // the emptiest first
+	mean        float64    // of their levels
+	piles       map[shape]*pile
+	completions completions
+}
+
+// A holding is the volume's data on one store.
+type holding struct {
+	*disk
+	level float64 // as a fraction of the capacity
+	room  uint64  // bytes that the store may receive
+	piles []*pile
+	stuck bool // nothing can move away from it
+}
+
+func (h *holding) share(bytes uint64) float64 { return float64(bytes) / float64(h.Capacity) }
+
+// A pile is the sets of one shape that may move.
+type pile struct {
+	shape shape
+	sets  []*Set
+	bytes uint64
+}
+
+// A shift is a move that the balancer considers.
+type shift struct {
+	pile     *pile
+	set      *Set
+	from, to *holding
+}
+
+// balance returns the moves that even the stores out. It skips sets that have other needs.
 func (p *planner) balance(needs []need) (moves []need) {
-	level := map[cluster.StoreID]float64{} // this volume's bytes as a fraction of capacity
-	var sets []*Set
-	for i := range p.in.Sets {
-		s := &p.in.Sets[i]
-		if !s.Used || s.State == Retired {
-			continue
-		}
-		members := s.Members
-		for _, m := range p.in.Busy {
-			if m.Set.ID == s.ID {
-				members = m.Members()
-			}
-		}
-		for _, m := range members {
-			if st := p.stores[m]; st != nil && st.Capacity > 0 {
-				level[m] += float64(s.Bytes) / float64(st.Capacity)
-			}
-		}
-		if !p.busy[s.ID] && s.State == Writable && !slices.ContainsFunc(needs, func(n need) bool { return n.set == s }) {
-			sets = append(sets, s)
-		}
-	}
-	var stores []*disk
-	for i := range p.disks {
-		if d := &p.disks[i]; d.Up && d.Capacity > 0 {
-			stores = append(stores, d)
-		}
-	}
-	for range len(sets) {
-		slices.SortStableFunc(stores, func(a, b *disk) int { return cmp.Compare(level[a.ID], level[b.ID]) })
-		n, ok := p.evenOut(stores, sets, level)
+	b := newBalancer(p, needs)
+	for len(moves) < maxBalanceMoves {
+		x, ok := b.next()
 		if !ok {
 			break
 		}
-		from, to := p.stores[n.from], p.stores[n.to]
-		level[n.from] -= float64(n.set.Bytes) / float64(from.Capacity)
-		level[n.to] += float64(n.set.Bytes) / float64(to.Capacity)
-		sets = slices.DeleteFunc(sets, func(s *Set) bool { return s == n.set })
-		moves = append(moves, n)
+		b.apply(x)
+		width := len(x.set.Members)
+		moves = append(moves, need{
+			set: x.set, reason: Balance, from: x.from.ID, to: x.to.ID, up: width, spare: width - x.set.Code.Takes(), turn: len(moves),
+		})
 	}
 	return moves
 }
 
-// evenOut finds the fullest and emptiest pair of stores between which a set can move, and
-// returns the largest move that does not overshoot.
-func (p *planner) evenOut(stores []*disk, sets []*Set, level map[cluster.StoreID]float64) (best need, ok bool) {
-	for hi := len(stores) - 1; hi > 0; hi-- {
-		for lo := range hi {
-			from, to := stores[hi], stores[lo]
-			gap := level[from.ID] - level[to.ID]
-			if gap <= 0 || gap <= even && p.large(cluster.AnyDisk) {
-				break
+func newBalancer(p *planner, needs []need) *balancer {
+	b := &balancer{planner: p, holdings: map[cluster.StoreID]*holding{}, piles: map[shape]*pile{}, completions: p.completions()}
+	for i := range p.disks {
+		d := &p.disks[i]
+		if !d.Up || d.Capacity == 0 {
+			continue
+		}
+		h := &holding{disk: d, room: math.MaxUint64}
+		if d.Measured {
+			h.room = minus(d.Space.Free, d.ordinaryFloor())
+		}
+		b.holdings[d.ID] = h
+		b.order = append(b.order, h)
+	}
+	fixed := map[cluster.ReplicaSetID][]cluster.StoreID{} // the sets that must not move, with their future members
+	for i := range needs {
+		fixed[needs[i].set.ID] = needs[i].set.Members
+	}
+	for i := range p.in.Busy {
+		fixed[p.in.Busy[i].Set.ID] = p.in.Busy[i].Members()
+	}
+	for i := range p.in.Sets {
+		s := &p.in.Sets[i]
+		if !s.Used || s.State == Retired || s.Bytes == 0 {
+			continue
+		}
+		members, isFixed := fixed[s.ID]
+		if !isFixed {
+			members = s.Members
+		}
+		for _, id := range members {
+			if h := b.holdings[id]; h != nil {
+				h.level += h.share(s.Bytes)
+				b.mean += h.share(s.Bytes) / float64(len(b.order))
 			}
-			// Many volumes can add small gaps up to a large one. Each then evens out its own data,
-			// which in a large cluster would spread it over all disks.
-			unevenInTotal := int(from.Fill)-int(to.Fill) > 100*even
-			if to.Full || to.Ahead || gap <= even && !unevenInTotal {
-				continue
-			}
-			var most float64
-			for _, s := range sets {
-				if s.Bytes == 0 || !s.has(from.ID) || s.has(to.ID) || !suits(s.Disk, to) {
-					continue
-				}
-				after := float64(s.Bytes)/float64(from.Capacity) + float64(s.Bytes)/float64(to.Capacity)
-				if after >= gap*1.5 || after <= most {
-					continue // it would reverse the imbalance, or a larger move is known
-				}
-				keep := slices.DeleteFunc(p.members(s), func(d *disk) bool { return d == p.stores[from.ID] })
-				_, _, same := sharesWith(keep, to)
-				if p.crowding(s, append(keep, to)) > p.crowding(s, p.members(s)) || !s.Code.IsZero() && same >= int(s.Code.M) {
-					continue
-				}
-				most, ok = after, true
-				best = need{set: s, reason: Balance, from: from.ID, to: to.ID, up: len(s.Members), spare: len(s.Members) - s.Code.Takes()}
-			}
-			if ok {
-				return best, true
+		}
+		if !isFixed && s.State == Writable {
+			b.addToPile(s)
+		}
+	}
+	slices.SortStableFunc(b.order, byLevel)
+	return b
+}
+
+func byLevel(a, b *holding) int { return cmp.Compare(a.level, b.level) }
+
+func (b *balancer) addToPile(s *Set) {
+	p := b.piles[s.shape()]
+	if p == nil {
+		p = &pile{shape: s.shape()}
+		b.piles[p.shape] = p
+		for _, id := range s.Members {
+			if h := b.holdings[id]; h != nil {
+				h.piles = append(h.piles, p)
 			}
 		}
 	}
-	return need{}, false
+	p.sets = append(p.sets, s)
+	p.bytes += s.Bytes
+}
+
+// next returns a move away from the fullest store that has one.
+func (b *balancer) next() (shift, bool) {
+	for _, from := range slices.Backward(b.order) {
+		if from.stuck {
+			continue
+		}
+		if x, ok := b.toExistingCombination(from); ok {
+			return x, true
+		}
+		if x, ok := b.toEmptiest(from); ok {
+			return x, true
+		}
+		from.stuck = true
+	}
+	return shift{}, false
+}
+
+// toExistingCombination finds a move that makes no new combination of disks.
+func (b *balancer) toExistingCombination(from *holding) (best shift, ok bool) {
+	for _, p := range from.piles {
+		for _, id := range b.completions[p.shape.with(from.ID, 0)] {
+			to := b.holdings[id]
+			if to == nil || ok && to.level >= best.to.level {
+				continue
+			}
+			helps := to.level < b.mean && b.uneven(from, to)
+			if !helps && !b.isRemnant(p, from, to) {
+				continue
+			}
+			if s := b.largestMovable(p, from, to); s != nil {
+				best, ok = shift{pile: p, set: s, from: from, to: to}, true
+			}
+		}
+	}
+	return best, ok
+}
+
+// isRemnant reports whether a pile is the lesser part of one that has gone to another store, and
+// would narrow the gap by following. Its combination then disappears, which is worth a move even
+// between stores that are even enough.
+func (b *balancer) isRemnant(p *pile, from, to *holding) bool {
+	gone := b.piles[p.shape.with(from.ID, to.ID)]
+	if gone == nil || gone.bytes <= p.bytes || to.share(gone.bytes) < even/2 {
+		return false
+	}
+	return !overshoots(p.bytes, from, to)
+}
+
+// toEmptiest finds a move to the emptiest store that can take one. It begins the pile whose size is
+// nearest to what from must lose, because that pile may leave whole.
+func (b *balancer) toEmptiest(from *holding) (best shift, ok bool) {
+	misfit := func(p *pile) float64 { return math.Abs(from.level - b.mean - from.share(p.bytes)) }
+	for _, to := range b.order {
+		if ok || to.level >= from.level {
+			break
+		}
+		if !b.uneven(from, to) {
+			continue
+		}
+		for _, p := range from.piles {
+			if ok && misfit(p) >= misfit(best.pile) {
+				continue
+			}
+			if s := b.largestMovable(p, from, to); s != nil {
+				best, ok = shift{pile: p, set: s, from: from, to: to}, true
+			}
+		}
+	}
+	return best, ok
+}
+
+// uneven reports whether from is too much fuller than to.
+func (b *balancer) uneven(from, to *holding) bool {
+	// Many volumes can add small gaps up to a large one. Each then evens out its own data,
+	// which in a large cluster would spread it over all disks.
+	unevenInTotal := int(from.Fill)-int(to.Fill) > 100*even
+	return from.level-to.level > even || unevenInTotal && !b.large(cluster.AnyDisk)
+}
+
+// overshoots reports whether moving so many bytes would reverse the imbalance of two stores.
+func overshoots(bytes uint64, from, to *holding) bool {
+	return from.share(bytes)+to.share(bytes) >= 1.5*(from.level-to.level)
+}
+
+// largestMovable returns the largest set of a pile that may move between two stores, or nil.
+func (b *balancer) largestMovable(p *pile, from, to *holding) (largest *Set) {
+	if to.Full || to.Ahead || !suits(p.shape.coding.disk, to.disk) {
+		return nil
+	}
+	for _, s := range p.sets {
+		fits := s.diskBytes() <= to.room && !overshoots(s.Bytes, from, to)
+		if fits && (largest == nil || s.Bytes > largest.Bytes) {
+			largest = s
+		}
+	}
+	if largest == nil || largest.has(to.ID) {
+		return nil
+	}
+	keep := b.kept(largest, from.ID)
+	if _, _, same := sharesWith(keep, to.disk); !largest.Code.IsZero() && same >= int(largest.Code.M) {
+		return nil
+	}
+	if b.crowding(largest, append(keep, to.disk)) > b.crowding(largest, b.members(largest)) {
+		return nil
+	}
+	return largest
+}
+
+// apply counts a move as made.
+func (b *balancer) apply(x shift) {
+	x.pile.sets = slices.DeleteFunc(x.pile.sets, func(s *Set) bool { return s == x.set })
+	x.pile.bytes -= x.set.Bytes
+	x.to.room -= x.set.diskBytes()
+	b.raise(x.from, -x.from.share(x.set.Bytes))
+	b.raise(x.to, x.to.share(x.set.Bytes))
+	m := Move{Set: *x.set, From: x.from.ID, To: x.to.ID}
+	b.completions.add(x.pile.shape.with(m.From, m.To), m.Members())
+}
+
+// raise changes a store's level, and keeps the order.
+func (b *balancer) raise(h *holding, by float64) {
+	at := slices.Index(b.order, h)
+	b.order = slices.Delete(b.order, at, at+1)
+	h.level += by
+	at, _ = slices.BinarySearchFunc(b.order, h, byLevel)
+	b.order = slices.Insert(b.order, at, h)
+}
+
+// Preview returns the first moves that would balance the stores now, after those that are more urgent.
+func (r *Runner) Preview(ctx context.Context) (moves []Move) {
+	stores, ok := r.cfg.Look()
+	if !ok {
+		return nil
+	}
+	in := r.input(ctx, stores)
+	in.Busy, in.Pause = nil, nil
+	r.weigh(&in)
+	p := newPlanner(&in)
+	p.unlimited = true
+	needs := p.look()
+	p.move(needs[:min(len(needs), maxBalanceMoves)])
+	return p.plan.Moves
 }

@@ -75,12 +75,7 @@ func (s *Store) open() bool { return s.hasRoom() && !s.Ahead }
 func sortedDisks(disks []*disk, seed uint64) []disk {
 	rank := func(d *disk) uint64 { return uint64(d.ID) }
 	if len(disks) > smallCluster {
-		rank = func(d *disk) uint64 { // the splitmix64 mixer, which maps no two ids to one rank
-			h := seed<<32 ^ uint64(d.ID)
-			h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
-			h = (h ^ h>>27) * 0x94d049bb133111eb
-			return h ^ h>>31
-		}
+		rank = func(d *disk) uint64 { return mix(seed<<32 ^ uint64(d.ID)) }
 	}
 	slices.SortFunc(disks, func(a, b *disk) int { return cmp.Compare(rank(a), rank(b)) })
 	sorted := make([]disk, len(disks))
@@ -88,6 +83,13 @@ func sortedDisks(disks []*disk, seed uint64) []disk {
 		sorted[i] = *d
 	}
 	return sorted
+}
+
+// mix is the splitmix64 mixer, which maps no two numbers to one.
+func mix(h uint64) uint64 {
+	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
+	h = (h ^ h>>27) * 0x94d049bb133111eb
+	return h ^ h>>31
 }
 
 // A footprint is the members of a volume's sets for one disk class.

@@ -17,10 +17,12 @@ type planner struct {
 	used   map[cluster.StoreID]int
 	plan   Plan
 	busy   map[cluster.ReplicaSetID]bool
-	filled map[cluster.StoreID]int // moves to each store
-	shares map[coding]int          // cached results of least
-	begun  int
-	unfit  []*Set // sets that would be reused if they were empty
+	shares map[coding]int // cached results of least
+	unfit  []*Set         // sets that would be reused if they were empty
+
+	crowded    map[shape]cluster.StoreID // cached results of apart
+	unlimited  bool                      // any number of moves may run at once, as in a preview
+	lacksSpace bool                      // a move waits for free space
 
 	largestPool [cluster.DiskClasses]float64   // the largestShare of each disk class
 	varieties   [cluster.DiskClasses]variety   // cached for level
@@ -37,7 +39,13 @@ type need struct {
 	spare  int             // how many more members the set can lose; negative if data is unreadable now
 
 	readable int // lost members that may answer reads
+	turn     int // its position among the moves of a rebalance
 }
+
+// endangered reports whether the set lacks a member, and one more failure would lose its data.
+func (n *need) endangered() bool { return n.reason <= Widen && n.spare <= 0 }
+
+func (n *need) rank() int { return rank(n.reason, n.endangered()) }
 
 // NewPlan returns the next steps. It is a pure function.
 func NewPlan(in *Input) Plan { return newPlanner(in).run() }
@@ -52,7 +60,7 @@ func (p *planner) run() Plan {
 func newPlanner(in *Input) *planner {
 	p := &planner{
 		in: in, stores: make(map[cluster.StoreID]*Store, len(in.Stores)), used: map[cluster.StoreID]int{},
-		busy: map[cluster.ReplicaSetID]bool{}, filled: map[cluster.StoreID]int{},
+		busy: map[cluster.ReplicaSetID]bool{}, crowded: map[shape]cluster.StoreID{},
 		shares: map[coding]int{},
 	}
 	eligible := make([]*disk, 0, len(in.Stores))
@@ -75,8 +83,6 @@ func newPlanner(in *Input) *planner {
 	}
 	for _, m := range in.Busy {
 		p.busy[m.Set.ID] = true
-		p.filled[m.To]++
-		p.begun++
 	}
 	return p
 }
@@ -123,9 +129,9 @@ func (p *planner) look() (needs []need) {
 	if p.in.Balance {
 		needs = append(needs, p.balance(needs)...)
 	}
-	slices.SortStableFunc(needs, func(a, b need) int {
+	slices.SortFunc(needs, func(a, b need) int {
 		return cmp.Or(cmp.Compare(a.urgency(), b.urgency()), cmp.Compare(a.spare, b.spare), cmp.Compare(a.reason, b.reason),
-			-cmp.Compare(a.set.Begun, b.set.Begun), cmp.Compare(a.set.ID, b.set.ID))
+			-cmp.Compare(a.set.Begun, b.set.Begun), cmp.Compare(a.turn, b.turn), cmp.Compare(a.set.ID, b.set.ID))
 	})
 	return needs
 }
@@ -185,28 +191,35 @@ func (p *planner) needOf(s *Set) (n need, ok bool) {
 	case misplaced != 0:
 		n.reason, n.from = Class, misplaced
 	default:
-		n.from, n.to = p.apart(s)
+		n.from = p.apart(s)
 		n.reason = Domain
-		return n, n.to != 0
+		return n, n.from != 0
 	}
 	return n, true
 }
 
-// apart returns the replacement that most reduces a set's crowding, or zeros if none does.
-func (p *planner) apart(s *Set) (from, to cluster.StoreID) {
+// apart returns the member whose replacement most reduces a set's crowding, or 0 if none does. It
+// caches the result.
+func (p *planner) apart(s *Set) (from cluster.StoreID) {
+	from, known := p.crowded[s.shape()]
+	if known {
+		return from
+	}
 	members := p.members(s)
 	best := p.crowding(s, members)
 	code := cmp.Or(s.Code, copiesCode(len(members)))
-	if best == 0 || best <= sharingWeight*p.least(coding{code, s.Disk}) {
-		return 0, 0
-	}
-	for i, m := range members {
-		rest := slices.Delete(slices.Clone(members), i, i+1)
-		if id, cost := p.target(s, rest); id != 0 && cost < best {
-			best, from, to = cost, m.ID, id
+	if best > 0 && best > sharingWeight*p.least(coding{code, s.Disk}) {
+		for _, m := range members {
+			for _, c := range p.candidates(s, p.kept(s, m.ID)) {
+				fuller := from != 0 && c.crowding == best && m.Fill > p.stores[from].Fill
+				if !c.Full && (c.crowding < best || fuller) {
+					best, from = c.crowding, m.ID
+				}
+			}
 		}
 	}
-	return from, to
+	p.crowded[s.shape()] = from
+	return from
 }
 
 // members returns a set's members that are not lost.
@@ -217,89 +230,6 @@ func (p *planner) members(s *Set) (members []*disk) {
 		}
 	}
 	return members
-}
-
-// target returns the best new member for a set that keeps the given members, and the resulting
-// crowding. best is 0 if there is no candidate.
-func (p *planner) target(s *Set, keep []*disk) (best cluster.StoreID, sharedThen int) {
-	type choice struct {
-		id       cluster.StoreID
-		avoid    int
-		slow     int
-		share    int
-		begun    int // 0 if an earlier leader began to fill this store
-		drawback int
-		busy     int
-		used     int
-	}
-	var least choice
-	rule, kept := p.poolRule(s), p.crowding(s, keep)
-	pool := p.pool(s.Disk)
-	for i := range pool {
-		d := &pool[i]
-		if !d.Up || d.Full || s.has(d.ID) {
-			continue
-		}
-		share, _, same := sharesWith(keep, d)
-		if !s.Code.IsZero() && same >= int(s.Code.M) {
-			continue // the set would not survive the loss of that node
-		}
-		c := choice{d.ID, 0, 0, kept + share*sharingWeight, 1, p.drawback(s.Disk, d), p.filled[d.ID], p.used[d.ID]}
-		if rule.full(keep, d) {
-			c.share++
-		}
-		if d.ID == s.Avoid {
-			c.avoid = 1
-		}
-		if d.Slow {
-			c.slow = 1
-		}
-		if d.ID == s.Begun {
-			c.begun = 0
-		}
-		if best == 0 || cmp.Or(cmp.Compare(c.avoid, least.avoid), cmp.Compare(c.share, least.share), cmp.Compare(c.slow, least.slow),
-			cmp.Compare(c.begun, least.begun), cmp.Compare(c.drawback, least.drawback), cmp.Compare(c.busy, least.busy), cmp.Compare(c.used, least.used)) < 0 {
-			best, least = d.ID, c
-		}
-	}
-	return best, least.share
-}
-
-// move plans as many moves as the concurrency limit allows. The other needs wait.
-func (p *planner) move(needs []need) {
-	room := p.in.Parallel
-	if room <= 0 {
-		room = 2
-	}
-	room -= p.begun
-	for _, n := range needs {
-		if why, paused := p.in.Pause[n.set.ID]; paused {
-			p.wait(n, why)
-			continue
-		}
-		if why := p.unreachable(&n); why != "" {
-			p.wait(n, why)
-			continue
-		}
-		to := n.to
-		keep := slices.DeleteFunc(p.members(n.set), func(d *disk) bool { return d.ID == n.from })
-		if to == 0 {
-			to, _ = p.target(n.set, keep)
-		}
-		switch {
-		case to == 0:
-			p.wait(n, p.noTargetReason(n.set, keep))
-		case n.reason == Widen && n.up >= 2 && p.stores[to].Slow: // clients would have to move to another reduced set each time
-			p.wait(n, fmt.Sprintf("disk %d on node %s is slow: fix that, or add another disk", to, p.stores[to].Node))
-		case room <= 0 || p.filled[to] > 0 && n.set.State == Writable:
-			p.wait(n, "") // a store is filled by one move at a time
-		default:
-			room--
-			p.filled[to]++
-			p.used[to]++
-			p.plan.Moves = append(p.plan.Moves, Move{Set: *n.set, Reason: n.reason, From: n.from, To: to})
-		}
-	}
 }
 
 // unreachable returns the reason why the set's data cannot be read for a move, or "".
@@ -320,46 +250,11 @@ func (p *planner) unreachable(n *need) string {
 // wait records that a set cannot be moved now. The set stays writable meanwhile, because it may
 // be the only one whose members are all up, unless a member is lost, draining or of the wrong
 // disk class.
-func (p *planner) wait(n need, why string) {
+func (p *planner) wait(n *need, why string) {
 	p.plan.Waits = append(p.plan.Waits, Wait{n.set.ID, n.set.Code, n.reason, n.from, why})
 	if why != "" && n.set.State == ReadOnly && n.reason != Lost && n.reason != Drain && !p.misplaced(n.set) {
 		p.become(n.set, Writable)
 	}
-}
-
-// noTargetReason explains why target found no new member. It advises new hardware only if no store can return.
-func (p *planner) noTargetReason(s *Set, keep []*disk) string {
-	full, down, apart := 0, 0, 0
-	remedy := "add a node or a disk"
-	for _, st := range p.in.Stores {
-		if st.Awaited && !st.Draining && suits(s.Disk, &st) {
-			remedy = fmt.Sprintf("wait until disk %d on node %s works again, or replace that disk", st.ID, st.Node)
-		}
-	}
-	pool := p.pool(s.Disk)
-	for i := range pool {
-		d := &pool[i]
-		_, _, same := sharesWith(keep, d)
-		switch {
-		case s.has(d.ID):
-		case !d.Up:
-			down++
-			remedy = fmt.Sprintf("start node %s, or bring back its disk %d", d.Node, d.ID)
-		case d.Full:
-			full++
-		case !s.Code.IsZero() && same >= int(s.Code.M):
-			apart++
-		}
-	}
-	kind := "disk"
-	if s.Disk != cluster.AnyDisk {
-		kind = "disk of class " + s.Disk.String()
-	}
-	why := fmt.Sprintf("no other %s can take its data: %d are full, %d are down", kind, full, down)
-	if apart > 0 {
-		why += fmt.Sprintf(", %d are on nodes with %d of its shards", apart, s.Code.M)
-	}
-	return why + "; " + remedy
 }
 
 // Needed reports whether a running move is still necessary and its target still usable, given

@@ -200,7 +200,7 @@ func (m *model) load(t *testing.T, d *datadriven.TestData) {
 // done to sets with blobs and what is left.
 func TestPlan(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
-		m := &model{}
+		m := &model{in: Input{Parallel: 2}}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var out strings.Builder
 			m.in.Balance = d.HasArg("balance")

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -186,29 +185,3 @@ func (r *Runner) count(s *Set, p *Progress) {
 	p.AllBlobs.Store(n.blobs)
 	p.AllBytes.Store(n.bytes)
 }
-
-// Preview returns the moves that would balance the stores now.
-func (r *Runner) Preview(ctx context.Context) (moves []Move) {
-	stores, ok := r.cfg.Look()
-	if !ok {
-		return nil
-	}
-	in := r.input(ctx, stores)
-	in.Parallel, in.Busy, in.Pause = previewMoves, nil, nil
-	r.weigh(&in)
-	for len(moves) < previewMoves {
-		p := NewPlan(&in)
-		if len(p.Moves) == 0 {
-			break
-		}
-		for _, m := range p.Moves {
-			moves = append(moves, m)
-			i := slices.IndexFunc(in.Sets, func(s Set) bool { return s.ID == m.Set.ID })
-			in.Sets[i].Members, in.Sets[i].State = m.Members(), Writable
-		}
-	}
-	return moves
-}
-
-// previewMoves is how many moves a preview shows.
-const previewMoves = 1000

@@ -50,7 +50,10 @@ type Store struct {
 
 // A Space holds the free bytes of a store, and its watermarks.
 type Space struct {
+	// Free does not include what the running moves of the volume will take.
 	Free uint64
+	// Stored is the size of the blobs of all volumes.
+	Stored uint64
 	// ClientFloor and RepairFloor are the values of Free at which clients and repair must stop.
 	ClientFloor, RepairFloor uint64
 }
@@ -144,18 +147,28 @@ type Move struct {
 	Endangered bool `json:"-"`
 	// AboveMark means that the move may fill its target beyond the clients' watermark.
 	AboveMark bool `json:"-"`
+	// KeepFree is how many bytes the target must have free after the move.
+	KeepFree uint64 `json:"-"`
 }
 
 // Rank returns 0 for endangered data, 1 for other data that lacks a member, and 2 for the rest. A
 // move interrupts those of a higher rank.
-func (m *Move) Rank() int {
+func (m *Move) Rank() int { return rank(m.Reason, m.Endangered) }
+
+const (
+	endangeredRank = iota
+	lackingRank
+	otherRank
+)
+
+func rank(reason Reason, endangered bool) int {
 	switch {
-	case m.Endangered:
-		return 0
-	case m.Reason <= Widen:
-		return 1
+	case endangered:
+		return endangeredRank
+	case reason <= Widen:
+		return lackingRank
 	}
-	return 2
+	return otherRank
 }
 
 // Members returns the set's members after the move, in order: the new one takes
@@ -192,7 +205,7 @@ type Input struct {
 	Pause map[cluster.ReplicaSetID]string
 	// Balance enables moves that balance the stores.
 	Balance bool
-	// Parallel is the number of concurrent moves. The default is 2.
+	// Parallel is the number of concurrent moves. With 0, only the disks limit them.
 	Parallel int
 	// Minimums are the policies with an explicit MinCopies that need replica sets.
 	Minimums []cluster.Replication
@@ -200,6 +213,8 @@ type Input struct {
 	Seed uint64
 	// Bytes is the size of the volume's files. It decides how many of those stores it uses.
 	Bytes uint64
+	// Occupied lists stores that are busy with the moves of other volumes.
+	Occupied []cluster.StoreID
 }
 
 // A Plan lists the next steps.

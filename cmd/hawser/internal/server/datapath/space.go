@@ -99,6 +99,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 			Slow: v.Slow, GivenUp: v.GivenUp, Removed: v.Removed, Measured: v.Capacity > 0,
 			Space: repair.Space{
 				Free:        v.Free,
+				Stored:      v.Used,
 				ClientFloor: max(marks.Kept(v.Capacity, false), cluster.MaxBlob),
 				RepairFloor: max(marks.Kept(v.Capacity, true), cluster.MaxBlob),
 			},

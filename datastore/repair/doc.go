@@ -13,6 +13,9 @@
 // Every referenced blob is therefore durable on every member of its set at all times, and never
 // on fewer stores than before. The exception is a blob without a good copy (rescue.go).
 //
+// A set moves only to a disk where it fits (space.go), preferably into a combination of disks that
+// exists already (target.go). Moves are limited by disk, and urgent ones interrupt others (queue.go).
+//
 // If an outage leaves enough disks but no set on them, other sets stand in (standin.go).
 //
 // In a large cluster, a volume has sets on only some of the disks (footprint.go). A plan that

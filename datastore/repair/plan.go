@@ -274,6 +274,13 @@ func Needed(in *Input, m *Move) bool {
 	if to == nil || !to.takes() || !to.Up || !suits(m.Set.Disk, to) {
 		return false
 	}
+	otherIsLost := slices.ContainsFunc(m.Set.Members, func(id cluster.StoreID) bool {
+		s := find(id)
+		return id != m.From && (s == nil || s.Lost)
+	})
+	if m.Rank() == otherRank && otherIsLost {
+		return false // the repair of the set comes first
+	}
 	from := find(m.From)
 	switch m.Reason {
 	case Lost:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -55,7 +56,7 @@ type Config struct {
 	// PutSets is Volume.PutSet for many sets, in fewer commands. If it is nil or returns
 	// errors.ErrUnsupported, they are put singly.
 	PutSets func(context.Context, []Set) error
-	// CurrentParallel, if not nil, replaces Parallel for each plan.
+	// CurrentParallel, if not nil, replaces Parallel for each plan; see Input.Parallel.
 	CurrentParallel func() int
 	// Resizer, if not nil, keeps the sets small; see ResizeJob.
 	Resizer Resizer
@@ -77,6 +78,8 @@ type Runner struct {
 	failed  map[cluster.ReplicaSetID]failure
 	sizes   map[cluster.ReplicaSetID]size
 	begun   map[cluster.ReplicaSetID]begun
+	hints   map[cluster.StoreID]hint
+	rested  time.Time // see restPerSet
 	total   Totals
 
 	workers sync.WaitGroup
@@ -92,7 +95,26 @@ type running struct {
 	cancel   context.CancelFunc
 	since    time.Time
 	progress Progress
+
+	interrupted bool // a more urgent move waits for its end
 }
+
+// A hint is what a recent move has shown about its target. Heartbeats tell it later, or not at all.
+type hint struct {
+	free     uint64 // bytes, at most
+	occupied bool   // by the moves of other volumes
+	at       time.Time
+}
+
+const (
+	hintLife = 5 * time.Second
+	// sizeLife is how long plans use the cached size of a set that keeps no count.
+	sizeLife = 5 * time.Minute
+	// restPerSet is the least time between a plan and the next that Poll asks for, for each set.
+	restPerSet = 50 * time.Microsecond
+	// maxBegunSearches bounds the requests with which one plan looks for the targets of earlier moves.
+	maxBegunSearches = 4096
+)
 
 // A failure records why a set's last move failed, and its backoff.
 type failure struct {
@@ -136,6 +158,7 @@ func (r *Runner) forget() {
 	r.failed = map[cluster.ReplicaSetID]failure{}
 	r.sizes = map[cluster.ReplicaSetID]size{}
 	r.begun = map[cluster.ReplicaSetID]begun{}
+	r.hints = map[cluster.StoreID]hint{}
 }
 
 // others returns all stores that may answer, which are searched for blobs that no member has.
@@ -237,8 +260,15 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.settled = now
+	r.rested = time.Now().Add(time.Duration(len(in.Sets)) * restPerSet)
+	for _, id := range plan.Interrupt {
+		if m := r.moves[id]; m != nil {
+			m.interrupted = true
+			m.cancel()
+		}
+	}
 	for _, m := range plan.Moves {
-		r.begin(ctx, m)
+		r.begin(ctx, m, *p.stores[m.To])
 	}
 	return false
 }
@@ -269,9 +299,20 @@ func (r *Runner) input(ctx context.Context, stores []Store) Input {
 	if r.balancing() {
 		r.weigh(&in)
 	}
+	searches := 0
 	for i := range in.Sets {
-		if s := &in.Sets[i]; s.Used && s.State == ReadOnly {
+		s := &in.Sets[i]
+		if !s.Used || s.State != ReadOnly {
+			continue
+		}
+		switch known, ok := r.knownBegun(s); {
+		case ok:
+			s.Begun, s.BegunShard = known.store, known.shard
+		case searches < maxBegunSearches:
+			searches += len(stores)
 			s.Begun, s.BegunShard = r.whereBegun(ctx, s, stores)
+		case in.Pause[s.ID] == "":
+			in.Pause[s.ID] = "" // queued for a later plan
 		}
 	}
 	return in
@@ -309,7 +350,17 @@ func (r *Runner) localInput(stores []Store) Input {
 		in.Busy = append(in.Busy, r.moves[id].Move)
 	}
 	for i := range in.Sets {
-		in.Sets[i].Avoid = r.failed[in.Sets[i].ID].to
+		s := &in.Sets[i]
+		s.Avoid = r.failed[s.ID].to
+		if n, ok := r.sizes[s.ID]; ok && s.Used && !s.Counted && now.Sub(n.at) < sizeLife {
+			s.Blobs, s.Bytes = n.blobs, n.bytes
+		}
+	}
+	in.Stores = r.currentSpace(stores)
+	for id, h := range r.hints {
+		if h.occupied {
+			in.Occupied = append(in.Occupied, id)
+		}
 	}
 	for id, f := range r.failed {
 		if now.Before(f.until) {
@@ -323,23 +374,25 @@ func (r *Runner) localInput(stores []Store) Input {
 func (r *Runner) weigh(in *Input) {
 	in.Balance = true
 	for i := range in.Sets {
-		if s := &in.Sets[i]; s.Used {
+		if s := &in.Sets[i]; s.Used && !s.Counted {
 			s.Bytes = r.sizeOf(s.ID, s.Code, 20*time.Second).bytes
 		}
 	}
 }
 
+// knownBegun returns the cached result of whereBegun. A set that is moving needs none.
+func (r *Runner) knownBegun(s *Set) (begun, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known, ok := r.begun[s.ID]
+	_, moving := r.moves[s.ID]
+	return known, moving || ok && known.epoch == s.Epoch
+}
+
 // whereBegun finds the store to which an earlier leader began to move a set. That store has a
 // copy or shard of the set's first blob at the current epoch.
 func (r *Runner) whereBegun(ctx context.Context, s *Set, stores []Store) (cluster.StoreID, uint8) {
-	r.mu.Lock()
-	known, ok := r.begun[s.ID]
-	_, moving := r.moves[s.ID]
-	r.mu.Unlock()
-	if moving || ok && known.epoch == s.Epoch {
-		return known.store, known.shard
-	}
-	known = begun{epoch: s.Epoch}
+	known := begun{epoch: s.Epoch}
 	if blobs := r.cfg.Volume.Blobs(s.ID, 0, 1); len(blobs) > 0 {
 		for i := range stores {
 			st := &stores[i]
@@ -368,24 +421,61 @@ func (r *Runner) whereBegun(ctx context.Context, s *Set, stores []Store) (cluste
 func (r *Runner) abandon(in *Input) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range r.moves {
-		if !Needed(in, &m.Move) {
+	for i := range in.Sets {
+		m := r.moves[in.Sets[i].ID]
+		if m != nil && !Needed(&Input{Sets: in.Sets[i : i+1], Stores: in.Stores}, &m.Move) {
 			m.cancel()
 		}
 	}
 }
 
+// currentSpace returns a copy of the stores, without the free space that this volume's moves are taking.
+// The caller holds mu.
+func (r *Runner) currentSpace(stores []Store) []Store {
+	coming := map[cluster.StoreID]uint64{}
+	for _, m := range r.moves {
+		arrived := Set{Bytes: m.progress.Bytes.Load(), Blobs: m.progress.Blobs.Load()}
+		coming[m.To] += minus(m.Set.diskBytes(), arrived.diskBytes())
+	}
+	maps.DeleteFunc(r.hints, func(_ cluster.StoreID, h hint) bool { return time.Since(h.at) >= hintLife })
+	stores = slices.Clone(stores)
+	for i := range stores {
+		s := &stores[i]
+		s.Space.Free = minus(s.Space.Free, coming[s.ID])
+		if h, ok := r.hints[s.ID]; ok {
+			s.Space.Free = min(s.Space.Free, h.free)
+		}
+	}
+	return stores
+}
+
+// carry counts the set of a move, and executes the move. The plan may not have known that size, and
+// not every target checks it.
+func (r *Runner) carry(ctx context.Context, x *running, to Store) error {
+	r.count(&x.Set, &x.progress)
+	if to.Measured && x.Set.Begun != x.To && to.Space.Free < x.freeNeeded() {
+		return ErrNoRoom
+	}
+	return r.cfg.Rooms.carry(ctx, &r.mover, x.Move, &x.progress)
+}
+
+// freeNeeded returns how many free bytes the target needs at the start. The set must have been counted.
+func (x *running) freeNeeded() uint64 {
+	counted := Set{Bytes: x.progress.AllBytes.Load(), Blobs: x.progress.AllBlobs.Load()}
+	return x.KeepFree + counted.diskBytes()
+}
+
 // begin starts a move. The caller holds mu.
-func (r *Runner) begin(ctx context.Context, m Move) {
+func (r *Runner) begin(ctx context.Context, m Move, to Store) {
 	ctx, cancel := context.WithCancel(ctx)
 	x := &running{Move: m, cancel: cancel, since: time.Now()}
 	r.moves[m.Set.ID] = x
+	r.hints[m.To] = hint{free: minus(to.Space.Free, m.Set.diskBytes()), at: x.since}
 	r.total.Begun++
 	r.cfg.Logger.Info("moving replica set", "set", uint32(m.Set.ID), "reason", m.Reason.String(), "from", uint32(m.From), "to", uint32(m.To))
 	r.workers.Go(func() {
 		defer cancel()
-		r.count(&m.Set, &x.progress)
-		err := r.cfg.Rooms.carry(ctx, &r.mover, m, &x.progress)
+		err := r.carry(ctx, x, to)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.moves[m.Set.ID] != x {
@@ -393,16 +483,28 @@ func (r *Runner) begin(ctx context.Context, m Move) {
 		}
 		delete(r.moves, m.Set.ID)
 		delete(r.begun, m.Set.ID)
-		delete(r.sizes, m.Set.ID)
+		if err != nil {
+			delete(r.hints, m.To)
+		}
 		r.total.Blobs += x.progress.CopiedBlobs.Load()
 		r.total.Bytes += x.progress.CopiedByt.Load()
 		switch {
 		case err == nil:
 			r.total.Done++
+			delete(r.sizes, m.Set.ID)
 			delete(r.failed, m.Set.ID)
 			r.wake.Notify()
 			r.cfg.Logger.Info("moved replica set", event.Repair.Attr(), "set", uint32(m.Set.ID), "reason", m.Reason.String(),
 				"from", uint32(m.From), "to", uint32(m.To), "blobs", x.progress.Blobs.Load(), "bytes", x.progress.Bytes.Load(), "took", time.Since(x.since))
+		case errors.Is(err, ErrBusy):
+			r.hints[m.To] = hint{free: math.MaxUint64, occupied: true, at: time.Now()}
+			r.wake.Notify()
+		case errors.Is(err, ErrNoRoom) && to.Measured:
+			r.hints[m.To] = hint{free: minus(x.freeNeeded(), 1), at: time.Now()}
+			r.begun[m.Set.ID] = begun{epoch: m.Set.Epoch} // so that the next plan does not insist on this target
+			r.cfg.Logger.Debug("replica set does not fit its target", "set", uint32(m.Set.ID), "err", err)
+		case x.interrupted:
+			r.wake.Notify()
 		case errors.Is(err, cluster.ECONFLICT) || ctx.Err() != nil:
 			r.cfg.Logger.Debug("replica set changed during its move", "set", uint32(m.Set.ID), "err", err)
 		default:

@@ -9,7 +9,7 @@ import (
 
 const (
 	// balanceEvery is how long an empty plan stands during a rebalance, when it also depends on
-	// the sizes of the sets.
+	// the sizes of the sets, and while a move waits for free space.
 	balanceEvery = 5 * time.Second
 	// pivotPause is the least time between two checks of a volume, for each of its pivots.
 	pivotPause = 400 * time.Microsecond
@@ -22,6 +22,7 @@ type settled struct {
 	in         Input // without Sets
 	footprints []footprint
 	pivots     []pivot
+	lacksSpace bool
 	planned    time.Time
 	checked    time.Time // when the volume was at versions.volume
 }
@@ -49,7 +50,7 @@ func (r *Runner) versions() (v versions) {
 
 // settle returns what the plan that p has made depends on.
 func (p *planner) settle(v versions) settled {
-	s := settled{versions: v, in: *p.in, planned: time.Now(), checked: time.Now()}
+	s := settled{versions: v, in: *p.in, lacksSpace: p.lacksSpace, planned: time.Now(), checked: time.Now()}
 	s.in.Sets, s.in.Stores = nil, slices.Clone(p.in.Stores)
 	for _, class := range p.classes() {
 		if p.large(class) {
@@ -72,7 +73,8 @@ func (p *planner) settle(v versions) settled {
 // covers reports whether a plan for these stores would find nothing either, provided that the
 // volume is unchanged.
 func (s *settled) covers(stores []Store, balancing bool) bool {
-	if s.volume == 0 || balancing != s.in.Balance || balancing && time.Since(s.planned) >= balanceEvery {
+	expired := (balancing || s.lacksSpace) && time.Since(s.planned) >= balanceEvery
+	if s.volume == 0 || balancing != s.in.Balance || expired {
 		return false
 	}
 	// How full the stores are changes all the time, and matters only if a footprint must grow.
@@ -122,6 +124,7 @@ func (r *Runner) Poll(leads bool, stores []Store, balancing bool) {
 	s, now := &r.settled, r.versions()
 	r.pollResize(now.volume)
 	switch {
+	case leads == r.leads && s.volume == 0 && time.Now().Before(r.rested):
 	case leads != r.leads || now.sets != s.sets || !s.covers(stores, balancing):
 		r.wake.Notify()
 	case now.volume != s.volume && time.Since(s.checked) >= time.Duration(len(s.pivots))*pivotPause:

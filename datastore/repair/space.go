@@ -25,12 +25,10 @@ const (
 	// A second copy on one node adds little safety, so it leaves room for the disk's data to grow
 	// by the fraction doubledGrowth.
 	doubledGrowth = 0.125
-	// blobHeader is what a disk needs for a blob besides its data, at least.
-	blobHeader = 4096
 )
 
 // diskBytes returns the space that the set takes on each member.
-func (s *Set) diskBytes() uint64 { return s.Bytes + s.Blobs*blobHeader }
+func (s *Set) diskBytes() uint64 { return s.Bytes + s.Blobs*copyHeader }
 
 // ordinaryFloor returns the free bytes that an ordinary move leaves on the store.
 func (s *Store) ordinaryFloor() uint64 {

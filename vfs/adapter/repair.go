@@ -81,7 +81,7 @@ type RepairStores struct {
 // Reserve implements repair.Reserver.
 func (p RepairStores) Reserve(ctx context.Context, m *repair.Move, bytes uint64) (granted bool, err error) {
 	addr, _ := p.Blobs.Locate(m.To)
-	r := blob.Reservation{Group: p.Group, Set: m.Set.ID, Bytes: bytes, Rank: uint8(m.Rank()), Upkeep: m.AboveMark}
+	r := blob.Reservation{Group: p.Group, Set: m.Set.ID, Bytes: bytes, Rank: uint8(m.Rank()), Upkeep: m.AboveMark, KeepFree: m.KeepFree}
 	return p.Blobs.Client.Reserve(ctx, addr, m.To, r)
 }
 

@@ -92,6 +92,9 @@ func newBalancer(p *planner, needs []need) *balancer {
 	}
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
+		if !s.Closed && s.State == Writable {
+			b.completions.add(s.shape(), s.Members) // clients will write to it anyway
+		}
 		if !s.Used || s.State == Retired || s.Bytes == 0 {
 			continue
 		}
@@ -225,17 +228,20 @@ func (b *balancer) largestMovable(p *pile, from, to *holding) (largest *Set) {
 			largest = s
 		}
 	}
-	if largest == nil || largest.has(to.ID) {
-		return nil
-	}
-	keep := b.kept(largest, from.ID)
-	if _, _, same := sharesWith(keep, to.disk); !largest.Code.IsZero() && same >= int(largest.Code.M) {
-		return nil
-	}
-	if b.crowding(largest, append(keep, to.disk)) > b.crowding(largest, b.members(largest)) {
+	if largest == nil || !b.mayReplace(largest, from.disk, to.disk) {
 		return nil
 	}
 	return largest
+}
+
+// mayReplace reports whether a set is spread at least as well with another disk in place of a member.
+func (p *planner) mayReplace(s *Set, from, to *disk) bool {
+	keep := p.kept(s, from.ID)
+	_, _, same := sharesWith(keep, to)
+	if s.has(to.ID) || !s.Code.IsZero() && same >= int(s.Code.M) {
+		return false
+	}
+	return p.crowding(s, append(keep, to)) <= p.crowding(s, p.members(s))
 }
 
 // apply counts a move as made.
@@ -256,6 +262,61 @@ func (b *balancer) raise(h *holding, by float64) {
 	h.level += by
 	at, _ = slices.BinarySearchFunc(b.order, h, byLevel)
 	b.order = slices.Insert(b.order, at, h)
+}
+
+// makeHeirs plans the first sets of new disks in a volume that has closed sets, and reports whether
+// there are any. Each is a set of one of the fullest disks, with the new disk in its place. A
+// rebalance then turns the old combination into the new one. Arbitrary first sets would add
+// combinations with each disk that is replaced.
+func (p *planner) makeHeirs(class cluster.DiskClass, disks []disk) bool {
+	fresh := filter(disks, func(d *disk) bool { return p.used[d.ID] == 0 })
+	if len(fresh) == 0 {
+		return false
+	}
+	type estate struct {
+		set   *Set
+		donor *disk
+	}
+	var estates []estate
+	available := map[shape]bool{}
+	for i := range p.in.Sets {
+		s := &p.in.Sets[i]
+		written := s.Copies > 1 || slices.Contains(p.in.Codes, s.Code)
+		if !s.Closed || !written || s.Disk != class || available[s.shape()] {
+			continue
+		}
+		if _, needs := p.needOf(s); !needs {
+			available[s.shape()] = true
+			for _, m := range p.members(s) {
+				estates = append(estates, estate{set: s, donor: m})
+			}
+		}
+	}
+	slices.SortStableFunc(estates, func(a, b estate) int { return cmp.Compare(b.donor.Fill, a.donor.Fill) })
+	donors := map[cluster.StoreID]bool{}
+	for i := range fresh {
+		heir := &fresh[i]
+		partners := map[cluster.StoreID]bool{} // distinct partners make its own repair fast
+		count := 0
+		for _, e := range estates {
+			shares := slices.ContainsFunc(e.set.Members, func(id cluster.StoreID) bool { return partners[id] })
+			if shares || donors[e.donor.ID] || !available[e.set.shape()] || !p.mayReplace(e.set, e.donor, heir) {
+				continue
+			}
+			members := (&Move{Set: *e.set, From: e.donor.ID, To: heir.ID}).Members()
+			p.make(Set{Members: members, Copies: e.set.Copies, Code: e.set.Code, Disk: class}, nil)
+			available[e.set.shape()] = false
+			donors[e.donor.ID] = true
+			for _, id := range members {
+				partners[id] = true
+			}
+			count++
+			if count == setsPerStore {
+				break
+			}
+		}
+	}
+	return len(donors) > 0
 }
 
 // Preview returns the first moves that would balance the stores now, after those that are more urgent.

@@ -11,6 +11,9 @@ func (p *planner) makeSets() {
 	for _, disk := range p.classes() {
 		put := len(p.plan.Put)
 		disks := p.disksFor(disk)
+		if p.makeHeirs(disk, disks) {
+			continue // the next plan counts them
+		}
 		p.makeCopies(disk, disks)
 		for _, code := range p.codes() {
 			p.makeCoded(coding{code, disk}, disks)

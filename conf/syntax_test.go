@@ -42,7 +42,7 @@ func TestValuesInFileAndEnvironment(t *testing.T) {
 		"listen.nfs":           {"0.0.0.0": "[0.0.0.0:2049]", ":0": "[:0]"},
 		"listen.metrics":       {"localhost": "localhost:9742", "off": ""},
 		"cache.data":           {"1.5 gib": "1536MiB", "1,024MiB": "1GiB", "1,073,741,824": "1GiB", "0x40000000": "1GiB", "1e9": "1000000000B", ".5Gi": "512MiB"},
-		"repair.rate":          {"10MiB/s": "10MiB", "10 MiB / sec": "10MiB", "1Gbit/s": "125000000B", "80Mbps": "10000000B", "10MBps": "10000000B", "10Mb": "10000000B"},
+		"repair.rate":          {"0": "0B", "10MiB/s": "10MiB", "10 MiB / sec": "10MiB", "1Gbit/s": "125000000B", "80Mbps": "10000000B", "10MBps": "10000000B", "10Mb": "10000000B"},
 		"volumes.keep_deleted": {"14d": "336h0m0s", "10min": "10m0s", "1 Hour 30 mins": "1h30m0s", "1w1.5d": "204h0m0s", "0.0": "0s"},
 		"nfs.max_slots":        {"010": "10", "0x40": "64", "0o100": "64", "1_000": "1000", "1e3": "1000", "64.0": "64"},
 		"nfs.group_lookup":     {"yes": "true", "ON": "true", "No": "false", "1": "true"},

@@ -459,3 +459,24 @@ func TestAnyOrder(t *testing.T) {
 		}
 	})
 }
+
+// TestShares lets three recoders take one share of the queue each. Each must encode about a third.
+func TestShares(t *testing.T) {
+	f := newFake()
+	for n := range uint32(30) {
+		f.add(n, 0)
+	}
+	for i := range 3 {
+		share := Share{Index: i, Of: 3}
+		r := New(Config{Group: 1, Volume: f, Blobs: f, Takes: share.Has})
+		if _, _, err := r.Step(bg, hour); err != nil {
+			t.Fatal(err)
+		}
+		if n := r.Counters().Blobs; n < 5 || n > 15 {
+			t.Errorf("share %d has %d of 30 blobs", i, n)
+		}
+	}
+	if len(f.listed) != 0 {
+		t.Errorf("no share has the blobs %v", f.listed)
+	}
+}

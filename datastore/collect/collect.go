@@ -79,6 +79,38 @@ type Volume interface {
 	Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error
 }
 
+// A SetIndex is a Volume that spares the collector from reading all of its sets, of which a large
+// volume has tens of thousands.
+type SetIndex interface {
+	// SetsWithGarbage returns at least the sets whose delete queues are not empty.
+	SetsWithGarbage() []Set
+	// DistinctSets returns at least one set for each combination of members.
+	DistinctSets() []Set
+	// SetChanges returns a number that changes with the members or the state of any set.
+	SetChanges() uint64
+}
+
+// allSets is the SetIndex of a Volume that has none.
+type allSets struct{ Volume }
+
+func (v allSets) SetsWithGarbage() []Set { return v.Sets() }
+
+func (v allSets) DistinctSets() []Set { return v.Sets() }
+
+func (v allSets) SetChanges() (sum uint64) {
+	for _, s := range v.Sets() {
+		sum += uint64(s.Epoch)
+	}
+	return sum
+}
+
+func (c *Collector) sets() SetIndex {
+	if index, ok := c.cfg.Volume.(SetIndex); ok {
+		return index
+	}
+	return allSets{c.cfg.Volume}
+}
+
 // Stores gives access to the stores of all nodes.
 type Stores interface {
 	// All returns the stores of the cluster.
@@ -134,6 +166,8 @@ type Collector struct {
 	// none is, for each set, an index below which the last full scan found no entry in its
 	// delete queue. It avoids scans, which must also skip recently removed entries.
 	none map[cluster.ReplicaSetID]uint64
+	// noneAtAll is the same for all sets together.
+	noneAtAll uint64
 	// missed has the stores that were skipped by a deletion or a search, and not searched since.
 	missed map[cluster.StoreID]bool
 	held   map[place]heldCopy
@@ -196,7 +230,7 @@ func (c *Collector) old(now time.Time) uint64 {
 func (c *Collector) StepGarbage(ctx context.Context, now time.Time) (more bool, err error) {
 	upTo := c.old(now)
 	var errs []error
-	for _, set := range c.cfg.Volume.Sets() {
+	for _, set := range c.setsToStep(upTo) {
 		m, err := c.stepSet(ctx, set, upTo)
 		more = more || m
 		if err != nil {
@@ -208,6 +242,24 @@ func (c *Collector) StepGarbage(ctx context.Context, now time.Time) (more bool, 
 		}
 	}
 	return more && len(errs) == 0, errors.Join(errs...)
+}
+
+// setsToStep returns the sets that may have garbage up to an index, and forgets the other sets.
+func (c *Collector) setsToStep(upTo uint64) []Set {
+	if upTo < c.noneAtAll {
+		return nil
+	}
+	applied := c.cfg.Volume.Applied()
+	sets := c.sets().SetsWithGarbage()
+	if len(sets) == 0 {
+		c.noneAtAll = applied + 1
+	}
+	none := make(map[cluster.ReplicaSetID]uint64, len(sets))
+	for _, s := range sets {
+		none[s.ID] = c.none[s.ID]
+	}
+	c.none = none
+	return sets
 }
 
 func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more bool, err error) {
@@ -299,7 +351,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 	}
 	var orphans []cluster.BlobKey
 	var leftovers []leftover
-	sets := sync.OnceValue(func() []Set { return setsOf(c.cfg.Volume.Sets(), id) }) // most batches need none
+	sets := sync.OnceValue(func() []Set { return setsOf(c.sets().SetsWithGarbage(), id) }) // most batches need none
 	for i := range copies {
 		x := &copies[i]
 		switch {

@@ -67,7 +67,7 @@ type Schedule struct {
 	c      *Collector
 	pace   Pace
 	more   bool   // more garbage or more sweeps are due
-	epochs uint64 // the sum of the replica sets' epochs, which changes with any set
+	epochs uint64 // the last value of SetIndex.SetChanges
 
 	due       time.Time     // when the search's next burst is due
 	route     *route        // of the current search; a pointer keeps Schedule comparable
@@ -90,7 +90,7 @@ type route struct {
 func (c *Collector) Schedule(pace Pace) *Schedule {
 	pace.defaults()
 	c.inherit()
-	return &Schedule{c: c, pace: pace, epochs: c.epochs(), due: time.Now().Add(pace.Soon)}
+	return &Schedule{c: c, pace: pace, epochs: c.sets().SetChanges(), due: time.Now().Add(pace.Soon)}
 }
 
 // Step does what is due. A failed search is returned until a later search has succeeded.
@@ -101,7 +101,7 @@ func (s *Schedule) Step(ctx context.Context) (err error) {
 	if s.c.stepSweeps(ctx, s.pace) {
 		s.more = true
 	}
-	if e := s.c.epochs(); e != s.epochs {
+	if e := s.c.sets().SetChanges(); e != s.epochs {
 		if soon := now.Add(s.pace.Soon); !s.searching && soon.Before(s.due) {
 			s.due = soon
 		}
@@ -175,7 +175,7 @@ func (s *Schedule) begin() {
 	s.searching, s.again, s.saved, s.applied = true, false, 0, s.c.cfg.Volume.Applied()
 	clear(s.c.missed)
 	s.route = &route{members: map[cluster.StoreID]bool{}}
-	for _, set := range s.c.cfg.Volume.Sets() {
+	for _, set := range s.c.sets().DistinctSets() {
 		for _, id := range set.Members {
 			s.route.members[id] = true
 		}
@@ -210,11 +210,4 @@ func (s *Schedule) examine(ctx context.Context) (hurry bool) {
 		return false
 	}
 	return s.route.members[id] || s.c.listed.Load() > listed
-}
-
-func (c *Collector) epochs() (sum uint64) {
-	for _, s := range c.cfg.Volume.Sets() {
-		sum += uint64(s.Epoch)
-	}
-	return sum
 }

@@ -17,8 +17,26 @@ import (
 type CollectView func() volume.View
 
 // Sets implements collect.Volume.
-func (v CollectView) Sets() (sets []collect.Set) {
-	for _, s := range v().ReplicaSets() {
+func (v CollectView) Sets() []collect.Set { return collectSets(v().ReplicaSets()...) }
+
+var _ collect.SetIndex = CollectView(nil)
+
+// SetsWithGarbage implements collect.SetIndex.
+func (v CollectView) SetsWithGarbage() []collect.Set { return collectSets(v().SetsWithGarbage()...) }
+
+// DistinctSets implements collect.SetIndex.
+func (v CollectView) DistinctSets() (sets []collect.Set) {
+	for _, g := range v().SetGroups() {
+		sets = append(sets, collectSets(g.ReplicaSet)...)
+	}
+	return sets
+}
+
+// SetChanges implements collect.SetIndex.
+func (v CollectView) SetChanges() uint64 { return v().SetChanges() }
+
+func collectSets(records ...volume.ReplicaSet) (sets []collect.Set) {
+	for _, s := range records {
 		sets = append(sets, collect.Set{ID: s.ID, Epoch: s.Epoch, Members: s.Members, Code: s.Code})
 	}
 	return sets
@@ -62,9 +80,9 @@ func (v CollectView) Blobs(set cluster.ReplicaSetID, after cluster.BlobID, n int
 
 // Unsettled implements collect.Moves.
 func (v CollectView) Unsettled() (ids []cluster.ReplicaSetID) {
-	for _, s := range v().ReplicaSets() {
-		if s.State == volume.ReadOnly {
-			ids = append(ids, s.ID)
+	for _, g := range v().SetGroups() {
+		if g.State == volume.ReadOnly {
+			ids = append(ids, g.IDs...)
 		}
 	}
 	return ids

@@ -128,7 +128,9 @@ func newQueue(p *planner, needs []need) *queue {
 			firsts = append(firsts, n)
 		}
 		q.batches[key].bytes += n.set.diskBytes()
-		*q.waiting(n) += n.set.diskBytes()
+		if n.spare+n.readable >= 0 { // other sets have little or nothing to copy
+			*q.waiting(n) += n.set.diskBytes()
+		}
 	}
 	for _, n := range firsts {
 		b := q.batches[n.batchKey()]
@@ -214,7 +216,7 @@ func (q *queue) start(n *need, b *batch) (started bool, why string) {
 	}
 	size, l := n.set.diskBytes(), q.loads[to.ID]
 	l.free = minus(l.free, size)
-	*q.waiting(n) -= size
+	*q.waiting(n) = minus(q.backlog(n), size)
 	b.bytes -= size
 	q.promise(b, to.ID)
 	q.used[to.ID]++

@@ -494,7 +494,11 @@ func (r *Runner) begin(ctx context.Context, m Move, to Store) {
 			delete(r.sizes, m.Set.ID)
 			delete(r.failed, m.Set.ID)
 			r.wake.Notify()
-			r.cfg.Logger.Info("moved replica set", event.Repair.Attr(), "set", uint32(m.Set.ID), "reason", m.Reason.String(),
+			var kind slog.Attr
+			if !m.Set.Closed { // a disk has a hundred closed sets, whose events would bury all others
+				kind = event.Repair.Attr()
+			}
+			r.cfg.Logger.Info("moved replica set", kind, "set", uint32(m.Set.ID), "reason", m.Reason.String(),
 				"from", uint32(m.From), "to", uint32(m.To), "blobs", x.progress.Blobs.Load(), "bytes", x.progress.Bytes.Load(), "took", time.Since(x.since))
 		case errors.Is(err, ErrBusy):
 			r.hints[m.To] = hint{free: math.MaxUint64, occupied: true, at: time.Now()}

@@ -14,8 +14,9 @@ import (
 //     itself if all the waiting data then fits.
 //   - Endangered data may use the reserve, which is the space between the two watermarks.
 //   - So may the repair of a disk that will not return, if it can finish. It uses the reserve of as
-//     few disks as possible. It leaves each node's emptiest disk to the clients, unless an
-//     administrator has removed the lost disk and nothing else is left.
+//     few disks as possible.
+//   - A repair leaves the headroom of each node's emptiest disk to the clients, unless the data is
+//     endangered, or an administrator has removed the lost disk and nothing else is left.
 //
 // A node that is only down therefore never costs the clients their last space.
 
@@ -121,8 +122,12 @@ func (q *queue) allowance(n *need, candidates []candidate) allowance {
 	a.apart = s.Code.IsZero() && a.space.nodes >= int(s.Copies)
 	var room uint64
 	for _, c := range candidates {
-		if !a.doubles(c) {
-			room += minus(q.loads[c.ID].free, c.Space.ClientFloor)
+		switch l := q.loads[c.ID]; {
+		case a.doubles(c):
+		case a.spares(l):
+			room += minus(l.free, c.ordinaryFloor())
+		default:
+			room += minus(l.free, c.Space.ClientFloor)
 		}
 	}
 	waiting := q.backlog(n)
@@ -136,11 +141,15 @@ func (q *queue) allowance(n *need, candidates []candidate) allowance {
 	case n.reason != Lost || lacksNodes || waiting > a.space.room:
 	case (from == nil || from.Removed) && ofAllVolumes <= a.space.room:
 		a.deepest = lastReserve
-	case from == nil || from.Removed || !from.Awaited && from.node.up:
+	case from != nil && from.node.up && !from.Awaited:
 		a.deepest = otherReserve
 	}
 	return a
 }
+
+// spares reports whether a disk keeps its headroom even if the work could finish with it. Only a loss
+// takes space from the clients without anybody asking for that.
+func (a *allowance) spares(l *load) bool { return a.n.reason == Lost && a.space.last[l] }
 
 // doubles reports whether the candidate's node would have a second copy, which it is not meant to.
 func (a *allowance) doubles(c candidate) bool { return a.apart && c.sameNode && !a.n.endangered() }
@@ -169,7 +178,7 @@ func (a *allowance) grant(c candidate) grant {
 	if floor := a.ordinaryFloor(c); l.free >= floor+size {
 		return grant{depth: belowHeadroom, floor: floor}
 	}
-	mayReachMark := a.finishes || a.n.endangered() || a.staysEmptiest(l, size)
+	mayReachMark := a.finishes && !a.spares(l) || a.n.endangered() || a.staysEmptiest(l, size)
 	if mayReachMark && !a.doubles(c) && l.free >= c.Space.ClientFloor+size {
 		return grant{depth: belowMark, floor: c.Space.ClientFloor}
 	}

@@ -24,6 +24,21 @@ type Status struct {
 	Moves  []MoveStatus `json:"moves,omitempty"`
 	Waits  []WaitStatus `json:"waits,omitempty"`
 	Totals Totals       `json:"totals"`
+	// MoreWaits counts the sets that Waits omits, and MoreQueued is the bytes of those that are only queued.
+	MoreWaits  int    `json:"more_waits,omitempty"`
+	MoreQueued uint64 `json:"more_queued,omitempty"`
+}
+
+// Shorten omits all but the n most urgent waits.
+func (s *Status) Shorten(n int) {
+	n = min(n, len(s.Waits))
+	for _, w := range s.Waits[n:] {
+		s.MoreWaits++
+		if w.Why == "" {
+			s.MoreQueued += w.Bytes
+		}
+	}
+	s.Waits = s.Waits[:n]
 }
 
 // A MoveStatus describes a move in progress.
@@ -54,7 +69,7 @@ type WaitStatus struct {
 // ETA estimates the time until the running and queued moves finish. It returns 0 if no rate is
 // known.
 func (s *Status) ETA() time.Duration {
-	var left, rate float64
+	left, rate := float64(s.MoreQueued), 0.0
 	for _, m := range s.Moves {
 		left += float64(m.AllBytes) - float64(min(m.Bytes, m.AllBytes))
 		rate += m.Rate

@@ -19,3 +19,13 @@ func TestStatusIsCurrent(t *testing.T) {
 		t.Errorf("got blocked sets %+v, want the one on store 3", got)
 	}
 }
+
+// TestShorten checks that omitted waits still count, also for the estimated time.
+func TestShorten(t *testing.T) {
+	s := Status{Moves: []MoveStatus{{Rate: 1}}, Waits: []WaitStatus{{Bytes: 1}, {Bytes: 2}, {Bytes: 4, Why: "full"}, {Bytes: 8}}}
+	s.Shorten(3)
+	s.Shorten(1)
+	if len(s.Waits) != 1 || s.MoreWaits != 3 || s.ETA().Seconds() != 11 {
+		t.Errorf("%+v takes %v", s, s.ETA())
+	}
+}

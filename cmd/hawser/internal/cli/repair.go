@@ -36,7 +36,7 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 			fmt.Fprintf(w, "volume %s: nothing to repair or move\n", v.Volume)
 			continue
 		}
-		fmt.Fprintf(w, "volume %s (leader %s): %d replica sets are being moved, %d waiting", v.Volume, v.Leader, len(v.Status.Moves), len(v.Status.Waits))
+		fmt.Fprintf(w, "volume %s (leader %s): %d replica sets are being moved, %d waiting", v.Volume, v.Leader, len(v.Status.Moves), len(v.Status.Waits)+v.Status.MoreWaits)
 		if eta := v.Status.ETA(); eta > 0 {
 			fmt.Fprintf(w, "; about %v to go", eta)
 		}
@@ -47,12 +47,19 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 			fmt.Fprintf(t, "%d\t%s\t%s\t%d\t%d of %d\t%s of %s\t%s/s\n", m.Set, m.Reason, storeName(uint32(m.From)), m.To,
 				m.Blobs, m.AllBlobs, humanize.IBytes(m.Bytes), humanize.IBytes(m.AllBytes), humanize.IBytes(uint64(m.Rate)))
 		}
+		v.Status.Shorten(shownWaits)
 		for _, x := range v.Status.Waits {
 			fmt.Fprintf(t, "%d\t%s\t%s\t\t%d\t%s\t%s\n", x.Set, x.Reason, storeName(uint32(x.From)), x.Blobs, humanize.IBytes(x.Bytes), cmp.Or(x.Why, "queued"))
 		}
 		t.flush()
+		if n := v.Status.MoreWaits; n > 0 {
+			fmt.Fprintf(w, "and %d more\n", n)
+		}
 	}
 }
+
+// shownWaits is how many waiting sets of a volume `repair status` prints.
+const shownWaits = 50
 
 func storeName(id uint32) string {
 	if id == 0 {

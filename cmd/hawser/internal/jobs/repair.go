@@ -243,8 +243,12 @@ func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a
 	if a.Status = x.Status(); what == QueryPreview {
 		a.Preview = x.Preview(ctx)
 	}
+	a.Status.Shorten(maxWaits)
 	return a, nil
 }
+
+// maxWaits keeps a leader's response below peer.MaxBody.
+const maxWaits = 4096
 
 // leaderWait is how long a query waits for a volume's leader to respond. It is longer than an
 // election.

@@ -141,6 +141,6 @@ func (w *rebalanceWatcher) mayHaveWork(ctx context.Context) bool {
 	volumes, err := w.status(ctx)
 	willMove := func(x repair.WaitStatus) bool { return x.Why == "" || x.Reason == repair.Balance.String() }
 	return err != nil || slices.ContainsFunc(volumes, func(v api.VolumeRepair) bool {
-		return v.Error != "" || len(v.Status.Moves) > 0 || slices.ContainsFunc(v.Status.Waits, willMove)
+		return v.Error != "" || len(v.Status.Moves) > 0 || v.Status.MoreQueued > 0 || slices.ContainsFunc(v.Status.Waits, willMove)
 	})
 }

@@ -96,6 +96,9 @@ type Config struct {
 	// Ahead, if not nil, reports whether a store is fuller than most. Puts prefer other stores,
 	// except for a stripe unit. It is called for each blob.
 	Ahead func(id cluster.StoreID) bool
+	// Fill, if not nil, returns the thousandths of a store's capacity that are in use, and whether
+	// that is known. Puts then even the stores out, except for a stripe unit. It is called for each blob.
+	Fill func(id cluster.StoreID) (thousandths int, known bool)
 	// Slow, if not nil, reports whether a store is far slower than its peers. It is then read only if
 	// no other store can answer, and written only if no set of the same size is without such a store; see also Options.Urgent.
 	// It is called for each blob.

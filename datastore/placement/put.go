@@ -209,13 +209,16 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 		}
 	}
 	if set, ok := w.p.preferred(w.group, w.opts, sets, w.tried); ok {
-		return set, true
+		return w.evenOut(set, sets), true
 	}
 	set, ok := w.p.choose(sets, w.tried, w.opts.Upkeep)
-	if ok && w.mustAvoid(set) {
+	if !ok {
+		return set, false
+	}
+	if w.mustAvoid(set) {
 		return w.insteadOf(set, sets), true
 	}
-	return set, ok
+	return w.evenOut(set, sets), true
 }
 
 // mustAvoid reports whether a client would wait for a slow member of a set.

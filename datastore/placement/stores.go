@@ -30,6 +30,7 @@ type store struct {
 	suspected stamp       // it was slow or returned an error: other stores are preferred
 	failed    stamp       // it was found unreachable or broken
 	completed stamp       // it completed a put
+	measured  stamp       // it reported its free space
 	responded stamp       // its node responded
 	stalled   atomic.Bool // it stopped completing puts and has not resumed
 	probing   atomic.Bool // its node is being pinged
@@ -120,6 +121,7 @@ func (s *store) observe(d time.Duration) {
 func (s *store) setUsage(u segment.Usage, upkeep bool) {
 	if u.Capacity > 0 {
 		s.free.Store(min(u.Free, u.Capacity)/(u.Capacity/1000+1) + 1)
+		s.measured.set()
 	}
 	for i := purpose(upkeep); i < len(s.full); i++ {
 		s.full[i].Store(0)

@@ -68,7 +68,7 @@ func New(cfg Config) *Path {
 	p.Placement = placement.New(placement.Config{
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
-		Ahead: p.Space.isAhead, Slow: p.Space.isSlow, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
+		Ahead: p.Space.isAhead, Fill: p.Space.fill, Slow: p.Space.isSlow, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
 		Review: p.Returning.reviewPut, GivenUp: p.givenUp,
 	})
 	// The callback is never cancelled, because volumes can open at any time.

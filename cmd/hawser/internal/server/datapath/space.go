@@ -131,6 +131,7 @@ type storeSummary struct {
 	ahead  map[cluster.StoreID]bool // are fuller than most
 	slow   map[cluster.StoreID]bool // are far slower than their peers
 	hard   map[cluster.StoreID]bool // are hard disks
+	fill   map[cluster.StoreID]int  // see placement.Config.Fill
 	usable [cluster.DiskClasses]int // see placement.Config.Stores
 
 	readable []cluster.StoreID // are lost, but may answer reads
@@ -147,7 +148,11 @@ func (s *Space) summary() *storeSummary {
 	f.slow, f.hard = map[cluster.StoreID]bool{}, map[cluster.StoreID]bool{}
 	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
 	f.givenUp = map[cluster.StoreID]bool{}
+	f.fill = make(map[cluster.StoreID]int, len(views))
 	for _, v := range views {
+		if v.Capacity > 0 {
+			f.fill[v.ID] = int(1000 * (1 - float64(v.Free)/float64(v.Capacity)))
+		}
 		f.nodes[v.ID], f.hard[v.ID] = v.Node, v.Disk == cluster.HDD
 		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
 		if v.Slow {
@@ -181,6 +186,12 @@ func (s *Space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
 
 // isAhead implements placement.Config.Ahead.
 func (s *Space) isAhead(id cluster.StoreID) bool { return s.summary().ahead[id] }
+
+// fill implements placement.Config.Fill.
+func (s *Space) fill(id cluster.StoreID) (thousandths int, known bool) {
+	thousandths, known = s.summary().fill[id]
+	return thousandths, known
+}
 
 // isSlow implements placement.Config.Slow.
 func (s *Space) isSlow(id cluster.StoreID) bool { return s.summary().slow[id] }

@@ -1,0 +1,74 @@
+package placement
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Every store is in about as many sets as every other, whatever its size, and writers prefer their
+// own node. To make the stores fill evenly all the same, a put compares its set with a few others, and
+// takes one that is clearly emptier. A new disk thus gets a bounded multiple of its share, and a
+// cluster that is even keeps its cycles and its local writes.
+const (
+	// alternatives is the number of sets with which a put compares its own.
+	alternatives = 12
+	// evenMargin is the difference between the sums of two sets' fills that is tolerated, in thousandths.
+	evenMargin = 20
+	// maxExtraLoad is how much busier an emptier set may be, in bytes, so that new disks do not
+	// limit the cluster's throughput.
+	maxExtraLoad = 2 * cluster.MaxBlob
+	// usageAge is how long the usage in a put's reply is preferred to Config.Fill.
+	usageAge = time.Second
+)
+
+// evenOut returns a healthy set that is as wide as chosen and clearly emptier, or else chosen.
+func (w *put) evenOut(chosen SetInfo, sets []SetInfo) SetInfo {
+	p := w.p
+	if p.cfg.Fill == nil || chosen.ID == w.opts.Near {
+		return chosen
+	}
+	fill, known := p.fillOf(&chosen)
+	if !known || fill <= evenMargin {
+		return chosen
+	}
+	seed := w.opts.Cycle.slot() // the blobs of a stripe compare the same sets, and so stay together
+	if w.opts.Cycle == (Stripe{}) {
+		seed = uint64(p.cfg.Rand(1 << 30))
+	}
+	best, least, maxLoad := chosen, fill-evenMargin, p.loadOf(&chosen)+maxExtraLoad
+	// Most sets can be reduced ones, so it takes more draws to find the alternatives.
+	for draw, left := 0, alternatives; draw < 4*alternatives && left > 0; draw++ {
+		seed = Stripe{Of: seed}.slot()
+		s := &sets[seed%uint64(len(sets))]
+		if len(s.Members) != len(chosen.Members) || slices.Contains(w.tried, s.ID) {
+			continue
+		}
+		left--
+		fill, known := p.fillOf(s)
+		if !known || fill >= least || p.loadOf(s) > maxLoad {
+			continue
+		}
+		if r, usable := p.rank(s, w.opts.Upkeep); usable && !r.suspect() {
+			best, least = *s, fill
+		}
+	}
+	return best
+}
+
+// fillOf returns the sum of the members' fills in thousandths, and whether all are known.
+func (p *Placement) fillOf(s *SetInfo) (sum int, known bool) {
+	for _, id := range s.Members {
+		if st := p.stores.get(id); st.measured.within(usageAge) {
+			sum += 1000 - int(st.free.Load())
+			continue
+		}
+		fill, known := p.cfg.Fill(id)
+		if !known {
+			return 0, false
+		}
+		sum += fill
+	}
+	return sum, true
+}

@@ -64,10 +64,10 @@ store:
 repair:
   # time a node or disk may be unavailable before its data is re-replicated (1s to 720h)
   after: 10m
-  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data (1MiB to 100GiB)
-  rate: 100MiB
-  # replica sets moved concurrently per volume; the volume leader's value applies (1 to 64)
-  parallel: 4
+  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 25MiB for each disk of the node but at least 100MiB, of which one disk takes up to 200MiB (0, or 1MiB to 100GiB)
+  rate: 0B
+  # replica sets moved concurrently per volume; the volume leader's value applies; 0: as many as the disks admit (0, or 1 to 64)
+  parallel: 0
   # disk usage limit for repair and other background work; at least store.high_water (10% to 100%)
   high_water: 96%
 # small-file packing
@@ -84,8 +84,8 @@ ec:
   after: 1h
   # interval between scans for data to encode or convert (100ms to 1h)
   every: 10s
-  # conversion limit per volume, in bytes per second, before replication and parity (1MiB to 100GiB)
-  rate: 100MiB
+  # conversion limit per volume, in bytes per second, before replication and parity; 0: 100MiB, and other front-ends help at that rate when encoding falls behind (0, or 1MiB to 100GiB)
+  rate: 0B
 # backups to directories
 backup:
   # directories in which hawser backup may read and write; each must be the same shared file system on every node; empty: only remotes

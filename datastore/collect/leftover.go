@@ -93,8 +93,8 @@ func (c *Collector) reachable(l *leftover) (up []int) {
 }
 
 // enough reports whether so many reachable members make a leftover needless. If some are missing, the
-// others must survive one more failure. On a full store it suffices that they can read the blob,
-// because leftovers could otherwise take the room for the set's repair for ever.
+// others must survive one more failure. As a last resort it suffices that they can read the blob: on a
+// full store, while repair is stuck. Leftovers could otherwise take the room for that repair for ever.
 func (c *Collector) enough(l *leftover, up int) bool {
 	if up == len(l.home.Members) {
 		return true
@@ -103,7 +103,10 @@ func (c *Collector) enough(l *leftover, up int) bool {
 		return false
 	}
 	spare := up - l.home.Code.Takes()
-	return spare > 0 || spare == 0 && c.cfg.Full(l.store)
+	if spare != 0 {
+		return spare > 0
+	}
+	return c.cfg.Moves != nil && c.cfg.Full(l.store) && c.cfg.Moves.Stuck(l.home.Set, l.home.Members)
 }
 
 // witnesses returns those of the reachable members that must read their copies. In a complete set,

@@ -19,6 +19,7 @@ type site struct {
 	blobs           []cluster.BlobID
 	damaged         []cluster.StoreID
 	full, abandoned bool
+	repairing       bool
 	lists           int // of store 9
 }
 
@@ -65,6 +66,8 @@ func (s *site) Unsettled() []cluster.ReplicaSetID { return []cluster.ReplicaSetI
 
 func (s *site) Abandoned(cluster.ReplicaSetID, cluster.StoreID) bool { return s.abandoned }
 
+func (s *site) Stuck(cluster.ReplicaSetID, []cluster.StoreID) bool { return !s.repairing }
+
 func (s *site) Fence(_ context.Context, _ cluster.ReplicaSetID, epoch uint32) error {
 	s.home.Epoch = epoch + 1
 	return nil
@@ -90,6 +93,7 @@ func TestLeftoverRules(t *testing.T) {
 		code                    cluster.Code
 		down, damaged, lacking  ids
 		current, full, replaced bool
+		repairing               bool
 		keptBy                  mutation.Rule
 	}{
 		"an earlier epoch":            {members: 3},
@@ -102,6 +106,7 @@ func TestLeftoverRules(t *testing.T) {
 		"one member remains":          {members: 2, down: ids{1}, keptBy: everywhere},
 		"and the store is full":       {members: 2, down: ids{1}, full: true},
 		"and that member is damaged":  {members: 2, down: ids{1}, full: true, damaged: ids{2}, keptBy: intact},
+		"and repair is not stuck":     {members: 2, down: ids{1}, full: true, repairing: true, keptBy: everywhere},
 		"no member remains":           {members: 2, down: ids{1, 2}, full: true, keptBy: everywhere},
 		"another shard is damaged":    {members: 4, code: code, damaged: ids{2}},
 		"the same shard is damaged":   {members: 4, code: code, damaged: ids{1}, keptBy: intact},
@@ -111,7 +116,7 @@ func TestLeftoverRules(t *testing.T) {
 	} {
 		stays := func() bool {
 			s, c := newSite(Home{Members: ids{1, 2, 3, 4}[:x.members], Code: x.code, Epoch: 6}, 1, 1)
-			s.damaged, s.full = x.damaged, x.full
+			s.damaged, s.full, s.repairing = x.damaged, x.full, x.repairing
 			if x.current {
 				s.home.Epoch = 5
 			}

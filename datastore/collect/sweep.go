@@ -16,6 +16,8 @@ type Moves interface {
 	// Abandoned reports whether the move of a set to a store is unlikely to go on. A wrong answer
 	// costs only that move's progress.
 	Abandoned(set cluster.ReplicaSetID, store cluster.StoreID) bool
+	// Stuck reports whether each member of a set is up or lost, and yet repair makes no attempt.
+	Stuck(set cluster.ReplicaSetID, members []cluster.StoreID) bool
 	// Fence gives a read-only set a new epoch, if it still has this one.
 	Fence(ctx context.Context, set cluster.ReplicaSetID, epoch uint32) error
 }

@@ -37,6 +37,7 @@ const (
 	slotWait       = 10 * time.Second // after this, the planner may find a target that is less busy
 	reserveTimeout = 10 * time.Second
 	releaseTimeout = time.Second
+	betweenMoves   = 3 * time.Second // ample for the plan that starts the next move
 
 	// An unfinished move keeps its copies for resumeWithin, which outlasts the longest backoff. On a
 	// full store it keeps them only for resumeWithinIfFull, which outlasts the first.
@@ -56,6 +57,7 @@ type Rooms struct {
 	mu      sync.Mutex
 	moving  map[cluster.ReplicaSetID]int       // a cancelled move can overlap its successor
 	stopped map[cluster.ReplicaSetID]time.Time // when each recent unfinished move ended
+	lastEnd time.Time                          // of any move
 }
 
 // Abandoned reports whether no move of a set runs here, or is likely to be resumed. full says
@@ -68,6 +70,15 @@ func (r *Rooms) Abandoned(set cluster.ReplicaSetID, full bool) bool {
 		patience = resumeWithinIfFull
 	}
 	return r.moving[set] == 0 && time.Since(r.stopped[set]) >= patience
+}
+
+// Stalled reports whether no move of the volume runs or waits for a slot, and the set has no move that
+// is likely to be resumed. If the set needs a repair, that repair is then blocked and not just queued.
+func (r *Rooms) Stalled(set cluster.ReplicaSetID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	idle := len(r.moving) == 0 && time.Since(r.lastEnd) >= betweenMoves
+	return idle && time.Since(r.stopped[set]) >= resumeWithin
 }
 
 // carry executes a move under a reservation. p must have the size of the set.
@@ -180,6 +191,7 @@ func (r *Rooms) track(set cluster.ReplicaSetID) (end func()) {
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		r.lastEnd = time.Now()
 		r.moving[set]--
 		if r.moving[set] == 0 {
 			delete(r.moving, set)

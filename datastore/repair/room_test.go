@@ -100,8 +100,8 @@ func TestUnfinishedMove(t *testing.T) {
 		r := newRoomRig(t, nil, cluster.ENOSPC, nil)
 		r.onPull = func(cluster.BlobID, cluster.StoreID) {
 			r.dieAt = r.calls + 1
-			if r.rooms.Abandoned(1, true) {
-				t.Error("a running move is abandoned")
+			if r.rooms.Abandoned(1, true) || r.rooms.Stalled(2) {
+				t.Error("a running move counts as abandoned, or repair as stalled")
 			}
 		}
 		if err := r.moveTo(3); !errors.Is(err, errDied) {
@@ -110,6 +110,9 @@ func TestUnfinishedMove(t *testing.T) {
 		r.onPull, r.dieAt = nil, 0
 		for _, after := range []time.Duration{0, resumeWithinIfFull, resumeWithin} {
 			time.Sleep(after)
+			if own, other := r.rooms.Stalled(1), r.rooms.Stalled(2); own != (after == resumeWithin) || other != (after > 0) {
+				t.Errorf("after %v: stalled for the move's set: %v, and for another set: %v", after, own, other)
+			}
 			ifFull, otherwise := r.rooms.Abandoned(1, true), r.rooms.Abandoned(1, false)
 			if ifFull != (after > 0) || otherwise != (after == resumeWithin) {
 				t.Errorf("after %v: abandoned on a full store: %v, and on others: %v", after, ifFull, otherwise)

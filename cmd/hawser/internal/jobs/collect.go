@@ -75,6 +75,18 @@ func (m collectMoves) Abandoned(set cluster.ReplicaSetID, store cluster.StoreID)
 	return rooms != nil && rooms.Abandoned(set, m.collectors.cfg.Data.Full(store))
 }
 
+// Stuck implements collect.Moves.
+func (m collectMoves) Stuck(set cluster.ReplicaSetID, members []cluster.StoreID) bool {
+	data := m.collectors.cfg.Data
+	for _, id := range members {
+		if !data.Up(id) && !data.Lost(id) {
+			return false
+		}
+	}
+	rooms := m.collectors.rooms.get(m.volume.Info.ID)
+	return rooms != nil && rooms.Stalled(set)
+}
+
 // Fence implements collect.Moves.
 func (m collectMoves) Fence(ctx context.Context, id cluster.ReplicaSetID, epoch uint32) error {
 	set, ok := m.volume.View().ReplicaSet(id)

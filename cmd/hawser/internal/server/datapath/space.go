@@ -134,6 +134,7 @@ type storeSummary struct {
 	fill   map[cluster.StoreID]int  // see placement.Config.Fill
 	usable [cluster.DiskClasses]int // see placement.Config.Stores
 
+	lost     []cluster.StoreID
 	readable []cluster.StoreID // are lost, but may answer reads
 	givenUp  map[cluster.StoreID]bool
 }
@@ -160,6 +161,9 @@ func (s *Space) summary() *storeSummary {
 		}
 		if v.GivenUp {
 			f.givenUp[v.ID] = true
+		}
+		if v.Lost {
+			f.lost = append(f.lost, v.ID)
 		}
 		if v.Readable {
 			f.readable = append(f.readable, v.ID)
@@ -201,6 +205,9 @@ func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
 
 // stores implements placement.Config.Stores.
 func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+
+// Lost reports whether a store's copies no longer count.
+func (p *Path) Lost(id cluster.StoreID) bool { return slices.Contains(p.Space.summary().lost, id) }
 
 // Readable reports whether a store is lost, but may still answer reads.
 func (p *Path) Readable(id cluster.StoreID) bool {

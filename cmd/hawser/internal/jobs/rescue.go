@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -18,8 +17,10 @@ import (
 
 const (
 	rescueParallel = 8 // blobs at a time
-	// rescueRest is how many times its own duration must pass after a search that rescued nothing.
+	// rescueRest is how many times its own duration must pass after a search that decided nothing.
 	rescueRest = 4
+	// lostRest replaces rescueRest while every stranded blob is lost.
+	lostRest = 100
 )
 
 // rescueBackoff spaces the searches while nothing changes. Each reads the damaged copies again.
@@ -49,20 +50,22 @@ type rescuer struct {
 	// changed is notified when a blob is stranded or a replica set changes.
 	changed wait.Signal
 
-	disks         []diskState // before the last search
-	repeats       int         // searches since the last change
-	earliest, due time.Time   // of the next search
+	disks   map[cluster.StoreID]diskState
+	repeats int // searches since the last change
+	// The remaining fields describe the last search.
+	ended   time.Time
+	wasted  time.Duration // its duration, if it decided nothing
+	failure error
 }
 
 // A diskState is what a search needs to know of a store.
 type diskState struct {
-	id                          cluster.StoreID
 	up, readable, givenUp, full bool
 }
 
 // runRescue looks after a volume's stranded blobs while this node leads it, until ctx ends.
 func (cfg *Config) runRescue(ctx context.Context, v *member.Volume) {
-	r := &rescuer{cfg: cfg, v: v, ledger: cfg.ledger(v), changed: wait.NewSignal()}
+	r := &rescuer{cfg: cfg, v: v, ledger: cfg.ledger(v), changed: wait.NewSignal(), disks: map[cluster.StoreID]diskState{}}
 	wake := wait.NewSignal()
 	defer wakeOn[volume.EventStranded](v, wake)()
 	defer wakeOn[volume.EventStranded](v, r.changed)()
@@ -82,45 +85,61 @@ func (r *rescuer) pause() time.Duration {
 	return time.Second
 }
 
-// noteChanges makes the next search due if anything has happened that it depends on.
-func (r *rescuer) noteChanges() {
-	var disks []diskState
-	for _, s := range r.ledger.Disks() {
-		disks = append(disks, diskState{id: s.ID, up: s.Up, readable: s.Readable, givenUp: s.GivenUp, full: s.Full})
-	}
-	select {
-	case <-r.changed:
-	default:
-		if slices.Equal(disks, r.disks) {
-			return
+// isDue reports whether a search should begin. Each search lists all stores, so only a change of
+// the blobs' own former members cuts the rest after it short.
+func (r *rescuer) isDue() bool {
+	former, undecided := map[cluster.StoreID]bool{}, false
+	for _, t := range r.v.View().StrandedTallies() {
+		undecided = undecided || !t.Lost
+		for _, id := range t.Members {
+			former[id] = true
 		}
 	}
-	r.disks, r.repeats, r.due = disks, 0, time.Time{}
+	for _, s := range r.ledger.Disks() {
+		state := diskState{up: s.Up, readable: s.Readable, givenUp: s.GivenUp, full: s.Full}
+		if state == r.disks[s.ID] {
+			continue
+		}
+		r.disks[s.ID], r.repeats = state, 0
+		if former[s.ID] {
+			r.wasted = 0
+		}
+	}
+	rest := lostRest * r.wasted
+	if undecided {
+		rest = rescueRest * r.wasted
+		select {
+		case <-r.changed:
+			r.repeats = 0
+		default:
+		}
+	}
+	if r.repeats > 0 {
+		rest = max(rest, rescueBackoff.Delay(r.repeats-1))
+	}
+	return time.Since(r.ended) >= rest
 }
 
 func (r *rescuer) step(ctx context.Context) error {
 	if r.idle() {
 		return nil
 	}
-	r.noteChanges()
-	began := time.Now()
-	if began.Before(r.earliest) || began.Before(r.due) {
-		return nil
+	if !r.isDue() {
+		return r.failure
 	}
-	data := r.cfg.Data
+	data, began := r.cfg.Data, time.Now()
 	stores := adapter.RepairStores{Blobs: data.Blobs, Group: r.v.Info.ID, Up: data.Up, Readable: data.Readable}
 	rescued, lost, err := repair.Rescue(ctx, r.ledger, stores, rescueParallel)
+	r.ended, r.wasted, r.failure = time.Now(), 0, err
+	r.repeats++
+	if rescued+lost == 0 {
+		r.wasted = r.ended.Sub(began)
+	}
 	if lost > 0 {
 		r.cfg.Logger.Error("data is lost; run hawser check --lost", event.Repair.Attr(), "volume", r.v.Name(), "blobs", lost)
 	}
 	if rescued > 0 {
 		r.cfg.Logger.Info("found and restored data that had no intact copy", event.Repair.Attr(), "volume", r.v.Name(), "blobs", rescued)
-	} else {
-		r.earliest = time.Now().Add(rescueRest * time.Since(began))
-	}
-	if err == nil { // the runner retries a failure
-		r.due = time.Now().Add(rescueBackoff.Delay(r.repeats))
-		r.repeats++
 	}
 	return err
 }

@@ -137,9 +137,9 @@ func TestLostDiskReturns(t *testing.T) {
 // move. The rest of the damaged file must stay readable, and keep the disk, until the file is deleted.
 func TestDrainPastBadBlock(t *testing.T) {
 	n := startLossTest(t)
-	data := content(0, 100_000)
+	data, dir := content(0, 100_000), n.conf.Node.Disks[0]
 	n.restart(func() {
-		names, err := filepath.Glob(filepath.Join(n.conf.Node.Disks[0], "seg-*"))
+		names, err := filepath.Glob(filepath.Join(dir, "seg-*"))
 		n.must(err)
 		for _, name := range names {
 			segment, err := os.ReadFile(name)

@@ -1,7 +1,8 @@
 // Package placement chooses the stores that a blob is written to and read from.
 //
 // A put first chooses a replica set: the one of its stripe (stripe.go, cycle.go), or else the
-// best ranked one (choose.go). It then writes to all members in parallel, or through a
+// best ranked one (choose.go). Without a stripe unit, a clearly emptier set takes its place (even.go).
+// The put then writes to all members in parallel, or through a
 // forwarding chain if the blob is large (chain.go). It may make further attempts, each on
 // another set and under another blob id. The first attempt to complete wins, and the others
 // leave orphans.

@@ -16,6 +16,8 @@
 // A set moves only to a disk where it fits (space.go), preferably into a combination of disks that
 // exists already (target.go). Moves are limited by disk, and urgent ones interrupt others (queue.go).
 //
+// A second job keeps each set at about 1% of a disk, by passing its blobs to closed sets (resize.go).
+//
 // If an outage leaves enough disks but no set on them, other sets stand in (standin.go).
 //
 // In a large cluster, a volume has sets on only some of the disks (footprint.go). A plan that

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -30,6 +31,9 @@ const (
 	// resizeRound is the time after which a round begins no further task, so that the next round
 	// can put more urgent ones first.
 	resizeRound = 2 * time.Second
+	// sweepTime is how long a set keeps its blobs after a move, unless it is far too large. The
+	// collector finds the leftovers of the move through the set's list of blobs.
+	sweepTime = 10 * time.Minute
 	// The pause between two searches for work is resizePause, and resizePausePerSet for each set.
 	resizePause, resizePausePerSet = 500 * time.Millisecond, time.Millisecond
 )
@@ -67,6 +71,7 @@ type Resizer interface {
 type resized struct {
 	version  uint64    // of the volume
 	capacity uint64    // of all stores
+	partial  bool      // it left out sets because of their moves
 	next     time.Time // when Poll may cause another search
 }
 
@@ -155,12 +160,15 @@ func (r *Runner) resize(ctx context.Context) error {
 	r.mu.Lock()
 	last := r.resized
 	r.mu.Unlock()
-	if now.version != 0 && now.version == last.version && now.capacity == last.capacity {
+	unchanged := now.version != 0 && now.version == last.version && now.capacity == last.capacity
+	if unchanged && !last.partial {
 		return nil
 	}
-	sets := slices.DeleteFunc(r.cfg.Volume.Sets(), func(s Set) bool { return r.isMoving(s.ID) })
+	all, index := r.cfg.Volume.Sets(), indexStores(stores)
+	sets := r.atRest(all, index)
+	now.partial = len(sets) < len(all)
 	end := time.Now().Add(resizeRound)
-	for _, task := range resizeTasks(r.cfg.Resizer, sets, indexStores(stores), end) {
+	for _, task := range resizeTasks(r.cfg.Resizer, sets, index, end) {
 		if err := task(ctx); err != nil && !errors.Is(err, cluster.ECONFLICT) {
 			return err
 		}
@@ -176,10 +184,18 @@ func (r *Runner) resize(ctx context.Context) error {
 	return nil
 }
 
-func (r *Runner) isMoving(id cluster.ReplicaSetID) bool {
+// atRest deletes from sets those that are moving, or within their sweepTime.
+func (r *Runner) atRest(sets []Set, stores storeIndex) []Set {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.moves[id] != nil
+	maps.DeleteFunc(r.movedAt, func(_ cluster.ReplicaSetID, at time.Time) bool { return time.Since(at) > sweepTime })
+	return slices.DeleteFunc(sets, func(s Set) bool {
+		if r.moves[s.ID] != nil {
+			return true
+		}
+		_, moved := r.movedAt[s.ID]
+		return moved && s.Used && s.Counted && !s.exceeds(2*stores.limit(&s))
+	})
 }
 
 type resizeTask func(context.Context) error

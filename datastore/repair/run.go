@@ -85,7 +85,8 @@ type Runner struct {
 	workers sync.WaitGroup
 	wake    wait.Signal // makes Run plan
 
-	resized    resized // guarded by mu
+	resized    resized                            // guarded by mu
+	movedAt    map[cluster.ReplicaSetID]time.Time // when recent moves ended; guarded by mu
 	wakeResize wait.Signal
 }
 
@@ -157,6 +158,7 @@ func (r *Runner) forget() {
 	r.moves = map[cluster.ReplicaSetID]*running{}
 	r.failed = map[cluster.ReplicaSetID]failure{}
 	r.sizes = map[cluster.ReplicaSetID]size{}
+	r.movedAt = map[cluster.ReplicaSetID]time.Time{}
 	r.begun = map[cluster.ReplicaSetID]begun{}
 	r.hints = map[cluster.StoreID]hint{}
 }
@@ -482,6 +484,7 @@ func (r *Runner) begin(ctx context.Context, m Move, to Store) {
 			return // this node does not lead any more
 		}
 		delete(r.moves, m.Set.ID)
+		r.movedAt[m.Set.ID] = time.Now()
 		delete(r.begun, m.Set.ID)
 		if err != nil {
 			delete(r.hints, m.To)

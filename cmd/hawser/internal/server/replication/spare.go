@@ -21,10 +21,9 @@ func SpareProblems(volumes []Volume, marks blob.Marks) problem.List {
 	}
 	stored := map[form]bool{}
 	for _, v := range volumes {
-		view := v.View()
-		for _, s := range view.ReplicaSets() {
+		for _, s := range v.View().SetGroups() {
 			f := form{copies: s.Copies, code: s.Code, disk: s.Disk}
-			if !stored[f] && view.HasBlobs(s.ID) {
+			if s.Used {
 				stored[f] = true
 			}
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// Every store is in about as many sets as every other, whatever its size, and writers prefer their
+// The number of a store's sets follows its size only roughly, and writers prefer their
 // own node. To make the stores fill evenly all the same, a put compares its set with a few others, and
 // takes one that is clearly emptier. A new disk thus gets a bounded multiple of its share, and a
 // cluster that is even keeps its cycles and its local writes.
@@ -15,7 +15,7 @@ const (
 	// alternatives is the number of sets with which a put compares its own.
 	alternatives = 12
 	// evenMargin is the difference between the sums of two sets' fills that is tolerated, in thousandths.
-	evenMargin = 20
+	evenMargin = 10
 	// maxExtraLoad is how much busier an emptier set may be, in bytes, so that new disks do not
 	// limit the cluster's throughput.
 	maxExtraLoad = 2 * cluster.MaxBlob

@@ -125,14 +125,17 @@ func TestDisksFillEvenly(t *testing.T) {
 		options Options
 		nodes   [][]int
 	}{
-		"equal disks":        {copies, alike(4, 1, 1, 1, 1, 1)},
-		"one large file":     {cycled, alike(4, 1, 1, 1, 1, 1)},
-		"mixed disks":        {cycled, alike(4, 1, 1, 2, 2, 4)},
-		"a few large disks":  {copies, alike(3, 1, 1, 1, 1, 3)},
-		"larger new nodes":   {cycled, append(alike(4, 1, 1, 1, 1), alike(2, 2, 2, 2, 2)...)},
-		"coded":              {Options{Copies: 1, Code: cluster.Code{K: 4, M: 2}}, alike(9, 1, 1, 1, 1)},
-		"coded, mixed disks": {Options{Copies: 1, Code: cluster.Code{K: 4, M: 2}}, alike(9, 1, 1, 2, 2)},
-		"108 mixed disks":    {cycled, alike(9, slices.Repeat([]int{1, 2}, 6)...)},
+		"equal disks":         {copies, alike(4, 1, 1, 1, 1, 1)},
+		"one large file":      {cycled, alike(4, 1, 1, 1, 1, 1)},
+		"mixed disks":         {cycled, alike(4, 1, 1, 2, 2, 4)},
+		"a few large disks":   {copies, alike(3, 1, 1, 1, 1, 3)},
+		"larger nodes":        {cycled, append(alike(4, 1, 1, 1, 1), alike(2, 2, 2, 2, 2)...)},
+		"one small node":      {cycled, append(alike(4, 3, 3), alike(1, 1, 1)...)},
+		"one disk a node":     {copies, [][]int{{2}, {2}, {3}, {3}, {4}}},
+		"coded, larger nodes": {Options{Copies: 1, Code: cluster.Code{K: 4, M: 2}}, append(alike(6, 2, 2), alike(3, 3, 3)...)},
+		"coded":               {Options{Copies: 1, Code: cluster.Code{K: 4, M: 2}}, alike(9, 1, 1, 1, 1)},
+		"coded, mixed disks":  {Options{Copies: 1, Code: cluster.Code{K: 4, M: 2}}, alike(9, 1, 1, 2, 2)},
+		"108 mixed disks":     {cycled, alike(9, slices.Repeat([]int{1, 2}, 6)...)},
 	} {
 		spread := widestSpread(t, c.options, c.nodes)
 		t.Logf("%s: %.1f points", name, float64(spread)/10)

@@ -11,7 +11,7 @@ import (
 // maxCopies is the largest number of copies of a class.
 const maxCopies = 3
 
-// setsPerStore is how many full sets of one width each store belongs to. If there are too few
+// setsPerStore is how many full sets of one width an average store belongs to. If there are too few
 // combinations, several sets have the same members, so that data can still be moved in parts.
 // More sets would spread repair more widely, but raise the chance that some set loses all its
 // members.
@@ -19,6 +19,31 @@ const setsPerStore = 8
 
 // reservePerStore is like setsPerStore, for the reduced sets that are kept in reserve.
 const reservePerStore = 8
+
+// oneUse is what a set adds to the uses of a disk of average size.
+const oneUse = 60
+
+// useSteps returns what a set adds to the uses of each disk. A larger disk gets a smaller step, and
+// so more sets, because writers could not fill it otherwise. Small differences are ignored.
+func useSteps(disks []disk) []int {
+	var total, known float64
+	for i := range disks {
+		if disks[i].Capacity > 0 {
+			total += float64(disks[i].Capacity)
+			known++
+		}
+	}
+	steps := slices.Repeat([]int{oneUse}, len(disks))
+	for i := range disks {
+		if disks[i].Capacity == 0 {
+			continue
+		}
+		if size := float64(disks[i].Capacity) * known / total; size < 0.9 || size > 1.1 {
+			steps[i] = int(oneUse / min(max(size, 0.5), 4))
+		}
+	}
+	return steps
+}
 
 // A disk is a candidate member of a set.
 type disk = Store
@@ -106,7 +131,7 @@ func choose(disks []disk, level level, width int, copies uint8, there []chosenSe
 	for {
 		first := -1
 		for i, uses := range c.uses {
-			if uses < perStore && !exhausted[i] && (first < 0 || uses < c.uses[first]) {
+			if uses < perStore*oneUse && !exhausted[i] && (first < 0 || uses < c.uses[first]) {
 				first = i
 			}
 		}
@@ -139,7 +164,8 @@ type chooser struct {
 	most  int // how many sets may have the same members
 
 	index map[cluster.StoreID]int
-	uses  []int            // the number of sets of each disk
+	uses  []int            // the number of sets of each disk, times its step
+	steps []int            // see useSteps
 	last  []int            // the position in links of each disk's last set, or 0
 	links []link           // the first is unused
 	costs [maxCopies][]int // for extend, by the number of members so far
@@ -154,7 +180,8 @@ type link struct {
 func newChooser(disks []disk, level level, width int, rule poolRule) *chooser {
 	c := &chooser{
 		disks: disks, level: level, width: width, rule: rule, most: 1, index: make(map[cluster.StoreID]int, len(disks)),
-		uses: make([]int, len(disks)), last: make([]int, len(disks)), links: make([]link, 1, (setsPerStore+1)*len(disks)+1),
+		steps: useSteps(disks),
+		uses:  make([]int, len(disks)), last: make([]int, len(disks)), links: make([]link, 1, (setsPerStore+1)*len(disks)+1),
 	}
 	for i := range disks {
 		c.index[disks[i].ID] = i
@@ -168,7 +195,7 @@ func (c *chooser) count(members []cluster.StoreID) {
 		if i, ok := c.index[id]; ok {
 			c.links = append(c.links, link{members, c.last[i]})
 			c.last[i] = len(c.links) - 1
-			c.uses[i]++
+			c.uses[i] += c.steps[i]
 		}
 	}
 }
@@ -216,13 +243,13 @@ func (c *chooser) rate(chosen []*disk) []int {
 			if d := &c.disks[i]; c.level.same(member, d) {
 				costs[i] = unsuitable
 			} else {
-				costs[i] += 1000 * shared(member, d)
+				costs[i] += 1000 * oneUse * shared(member, d)
 			}
 		}
 		for members := range c.setsOf(member) {
 			for _, id := range members {
 				if i, ok := c.index[id]; ok {
-					costs[i] += 4
+					costs[i] += 4 * c.steps[i]
 				}
 			}
 		}

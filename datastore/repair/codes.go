@@ -120,6 +120,10 @@ func (p *planner) makeCoded(code coding, pool []disk) {
 		}
 	}
 	m := codedSets{planner: p, code: code, uses: map[cluster.StoreID]int{}, pairs: map[[2]cluster.StoreID]int{}, best: -1, bestUp: -1}
+	m.steps = make(map[cluster.StoreID]int, len(pool))
+	for i, step := range useSteps(pool) {
+		m.steps[pool[i].ID] = step
+	}
 	if slices.Contains(p.in.Codes, code.Code) {
 		m.best, m.bestUp = p.least(code), least(up, code.Code)
 	}
@@ -176,6 +180,7 @@ type codedSets struct {
 	best   int // the lowest possible sharing, or -1 if no set is possible
 	bestUp int // the same, among the stores that are up and not full
 	uses   map[cluster.StoreID]int
+	steps  map[cluster.StoreID]int // see useSteps
 	pairs  map[[2]cluster.StoreID]int
 	sets   [][]cluster.StoreID // existing and planned sets
 	spare  []*Set
@@ -226,7 +231,7 @@ func (m *codedSets) allUp(members []cluster.StoreID) bool {
 func (m *codedSets) count(members []cluster.StoreID) {
 	m.sets = append(m.sets, members)
 	for i, a := range members {
-		m.uses[a]++
+		m.uses[a] += m.steps[a]
 		for _, b := range members[i+1:] {
 			m.pairs[pair(a, b)]++
 		}
@@ -238,7 +243,7 @@ func (m *codedSets) count(members []cluster.StoreID) {
 func (m *codedSets) cover(disks []disk, perStore, share int) {
 	for {
 		first := m.leastUsed(disks)
-		if first == nil || m.uses[first.ID] >= perStore || !m.make(disks, first, share) {
+		if first == nil || m.uses[first.ID] >= perStore*oneUse || !m.make(disks, first, share) {
 			return
 		}
 	}
@@ -272,9 +277,9 @@ func (m *codedSets) make(disks []disk, first *disk, share int) bool {
 		return false
 	}
 	cost := func(chosen []*disk, d *disk) int {
-		cost := m.uses[d.ID]
+		cost, step := m.uses[d.ID], m.steps[d.ID]
 		for _, c := range chosen {
-			cost += 4 * m.pairs[pair(c.ID, d.ID)]
+			cost += 4 * step * m.pairs[pair(c.ID, d.ID)]
 		}
 		return cost
 	}

@@ -29,7 +29,8 @@ func setSizeCommands() [][]byte {
 		})
 	}
 	passed := fsm.Envelope{Time: goldenTime + cluster.Time(len(l.commands)), Writer: 1, Lane: 3, Seq: 1, LowWater: 103}
-	l.commands = append(l.commands, fsm.AppendCommand(nil, passed, volume.TransferBlobs{From: 3, Limit: 30_000}))
+	l.commands = append(l.commands, fsm.AppendCommand(nil, passed, volume.Touch{}))
+	l.add(volume.TransferBlobs{From: 3, Limit: 30_000})
 	l.add(volume.TransferBlobs{From: 3, After: cluster.MakeBlobID(1, 101), Limit: 30_000})
 	l.add(volume.TransferBlobs{From: 6, To: 5, Limit: 40_000})
 	l.add(volume.DropSets{Sets: []cluster.ReplicaSetID{5, 6}})

@@ -157,6 +157,10 @@ func TestBusyEmptyStore(t *testing.T) {
 		}
 	}
 	want("idle", 1)
+	uneven := p.cfg.Fill
+	p.cfg.Fill = func(id cluster.StoreID) (int, bool) { return 500 + evenMargin*int(id), true }
+	want("hardly emptier", 2)
+	p.cfg.Fill = uneven
 	p.stores.get(1).busy.Store(maxExtraLoad + 1)
 	want("busy", 2)
 	p.stores.get(1).busy.Store(0)

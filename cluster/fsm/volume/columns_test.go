@@ -149,7 +149,7 @@ func keepsOldVersion(key string) bool {
 // outsideScopes has the prefixes of the records that a scoped command may change for any inode.
 // They hold totals, the places of blobs, layouts, the queues and records of jobs, and old versions.
 var outsideScopes = []byte{
-	prefixUsage, prefixBlob, prefixSetBlob, prefixGarbage, prefixOwner, prefixRemote, prefixLayout,
+	prefixUsage, prefixBlob, prefixSetBlob, prefixGarbage, prefixOwner, prefixRemote, prefixLayout, prefixSetSize, prefixClosedSet, prefixStranded,
 	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixDeletion, prefixHistory, prefixSnapshot,
 }
 
@@ -161,6 +161,7 @@ func (c *columnChecker) checkScope(kind fsm.Kind, inos []uint64, firstNew cluste
 		switch {
 		case slices.Contains(outsideScopes, key[0]), ofFile && ino >= firstNew:
 		case key[0] == prefixVolume && kind&^byteNames == KindCreate: // it has the next inode number
+		case key[0] == prefixVolume && kind == KindTransferBlobs: // it has the next id of a set
 		case key[0] == prefixLock && ino == 0: // the index by client
 		case key[0] == prefixState && ino == 0: // the index by client, and the count that follows the states
 		case key[0] == prefixState && kind&^byteNames == KindCreate && !deniesAccess(key, old) && !deniesAccess(key, val):
@@ -233,12 +234,16 @@ func (w *world) runSmallCases() {
 	b := w.blob("a", w.set, 100)
 	w.run("", commitOf(file, b))
 	w.try("", DequeueCold{[]Mark{{file, w.index}}})
+	w.count(w.set.ID)
+	w.finishBlobs()
+	closed := w.transfer(TransferBlobs{From: w.set.ID}).To
 	offload := w.offloadOf("a", b.ID)
 	w.run("", offload)
 	w.run("", Punch{Ino: file, Len: 100})
 	w.writers["a"].low = w.writers["a"].counter + 1
 	w.must("a", ReleaseUnlinked{}) // records the low-water mark
-	w.run("", Collected{Set: w.set.ID, Blobs: []cluster.BlobID{b.ID}})
+	w.run("", Collected{Set: closed, Blobs: []cluster.BlobID{b.ID}})
+	w.run("", DropSets{Sets: []cluster.ReplicaSetID{closed}})
 	w.run("", ObjectsDeleted{Remote: offload.Object.Remote, Blobs: []cluster.BlobID{offload.To}})
 
 	w.run("", SetAttr{Ino: file, Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o640}})

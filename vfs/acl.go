@@ -31,6 +31,20 @@ func (s *System) admitACL(set *SetAttr) error {
 	return nil
 }
 
+// preferPOSIX applies acl.PreferPOSIX to an NFSv4 ACL in set. Both forms give the same rights, so a
+// concurrent change of f's ACL does no harm.
+func (m *mount) preferPOSIX(r *Request, f File, set *SetAttr) error {
+	if set.Mask&cluster.SetACL == 0 || acl.IsPOSIX(set.ACL) || m.cfg.Level() < volume.FeaturePOSIXACLs.Level {
+		return nil
+	}
+	a, err := m.inodes.attr(r, f)
+	if err != nil {
+		return err
+	}
+	set.ACL = acl.PreferPOSIX(&a, set.ACL)
+	return nil
+}
+
 // directoryAccess returns cred's access rights on a directory with an ACL, which can
 // separate adding entries from removing them.
 func directoryAccess(a *Attr, cred *Cred) (have uint32) {

@@ -121,6 +121,9 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	if err := s.admitACL(&set); err != nil {
 		return Attr{}, err
 	}
+	if err := m.preferPOSIX(r, f, &set); err != nil {
+		return Attr{}, err
+	}
 	if set.Mask&cluster.SetDelegated != 0 && !s.cfg.level6Rules() {
 		return Attr{}, cluster.EAGAIN // the node that granted the delegation learned of the level first
 	}

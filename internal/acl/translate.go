@@ -90,87 +90,68 @@ func IsTranslation(a, original *cluster.Attr) bool {
 	return a.ACL == want.ACL || shown && have.Equal(wanted)
 }
 
-// ToPOSIX returns an object's canonical POSIX ACLs. The access ACL is never empty. a may have the stored or the visible mode.
-//
-// An NFSv4 ACL has a result only if it began as the translation of POSIX ACLs, and if the result gives every
-// user the same rights. Clients write back what they read, so an approximation could drop a denial.
+// ToPOSIX returns an object's canonical POSIX ACLs, if they give every user the same rights as its ACL, under
+// any owner and in new objects too. The access ACL is never empty. a may have the stored or the visible mode.
 func ToPOSIX(a *cluster.Attr) (_ POSIX, ok bool) {
-	var p POSIX
-	if IsPOSIX(a.ACL) {
-		p = decodePOSIX(a.ACL)
-	} else if a.ACL != "" {
-		return recoverPOSIX(a)
+	v := ViewOf(a)
+	if a.ACL == "" || IsPOSIX(a.ACL) {
+		return v.POSIX, true
 	}
-	p.Access = withMode(p.Access, a.Mode)
-	return p, true
-}
-
-// recoverPOSIX is ToPOSIX for an NFSv4 ACL, which a mode may have restricted since it was set or inherited.
-func recoverPOSIX(a *cluster.Attr) (_ POSIX, ok bool) {
-	var own, passed []Entry
-	for _, e := range unrestricted(a.ACL) {
-		flags := e.Flags
-		e.Flags = 0
-		if a.Type != cluster.TypeDirectory {
-			e.Rights &^= DeleteChild // files inherit this right, which means nothing for them
-		}
-		if flags&InheritOnly == 0 {
-			own = append(own, e)
-		}
-		if flags&^InheritOnly == inheritable {
-			passed = append(passed, e)
-		} else if flags != 0 {
-			return POSIX{}, false
-		}
-	}
-	access, accessOK := untranslate(a.Type, own)
-	defaults, defaultsOK := untranslate(a.Type, passed)
-	if !accessOK || !defaultsOK {
+	if v.Protected || len(v.Access) > MaxEntries {
 		return POSIX{}, false
-	}
-	mode, entries := VisibleMode(a), Entries(a)
-	p := POSIX{Access: withMode(access, mode), Default: defaults}
-	if Extended(p.Access) { // chmod can change the rights of GROUP@ within the mask
-		group := &p.Access[slices.IndexFunc(p.Access, func(e POSIXEntry) bool { return e.Tag == POSIXOwningGroup })]
-		mask := mode >> OwningGroup.shift() & 7
-		group.Bits = group.Bits&^mask | bitsOf(verdictFor(entries, OwningGroup, Everyone).allowed)
 	}
 	candidate := cluster.Attr{Type: a.Type}
-	storePOSIX(&candidate, p)
-	if !sameRights(a.Type, entries, Entries(&candidate)) {
+	storePOSIX(&candidate, v.POSIX)
+	have, shown := Entries(a), Entries(&candidate)
+	if !sameRights(a.Type, have, shown) || !sameRights(a.Type, inherited(have, true), inherited(shown, true)) {
 		return POSIX{}, false
 	}
-	return p, true
+	return v.POSIX, true
 }
 
-var posixTags = [...]POSIXTag{Owner: POSIXOwner, OwningGroup: POSIXOwningGroup, Everyone: POSIXOthers, User: POSIXUser, Group: POSIXGroup}
+// PreferPOSIX returns what to store when a client sets the NFSv4 ACL l on an object. That is the POSIX form with the same
+// rights, if the object has POSIX ACLs or l is a copy of such ACLs. Any other ACL must read back as it was set.
+func PreferPOSIX(a *cluster.Attr, l cluster.ACL) cluster.ACL {
+	if CheckSet(&cluster.SetAttr{Mask: cluster.SetACL, ACL: l}, a.Type) != cluster.OK {
+		return l
+	}
+	current, _ := split(l)
+	entries := current.entries()
+	changed := cluster.Attr{Type: a.Type}
+	store(&changed, entries, nil)
+	p, exact := ToPOSIX(&changed)
+	if !exact || changed.ACL == "" || ignoresNamed(p.Default) {
+		return l
+	}
+	storePOSIX(&changed, p)
+	if IsPOSIX(a.ACL) || slices.Equal(Entries(&changed), entries) {
+		return p.Encode()
+	}
+	return l
+}
 
-// untranslate returns the canonical list from which translatePOSIX makes exactly these entries, if there is one.
-func untranslate(t cluster.FileType, entries []Entry) (list []POSIXEntry, ok bool) {
-	var mask uint32
-	for _, e := range entries {
-		if e.Deny {
-			continue
-		}
-		list = append(list, POSIXEntry{Tag: posixTags[e.Who], ID: e.ID, Bits: bitsOf(e.Rights)})
-		if e.named() || e.Who == OwningGroup {
-			mask |= bitsOf(e.Rights)
-		}
-	}
-	if !slices.Equal(translatePOSIX(t, list, 0), entries) {
-		return nil, false
-	}
-	if Extended(list) {
-		list = append(list, POSIXEntry{Tag: POSIXMask, Bits: mask})
-	}
-	list, err := canonical(list)
-	return list, err == nil
+// ignoresNamed reports whether a list gives the rights of others to its named users and groups; see evaluatePOSIX.
+func ignoresNamed(list []POSIXEntry) bool {
+	return Extended(list) && POSIXMode(list)&groupBits == 0 && POSIXMode(list)&7 != 0
 }
 
 // A principal is whom an entry applies to.
 type principal struct {
 	who Who
 	id  uint32
+}
+
+func (e Entry) principal() principal { return principal{who: e.Who, id: e.ID} }
+
+// principalsOf returns the three classes, and each user and group that entries name.
+func principalsOf(entries []Entry) []principal {
+	principals := []principal{{who: Owner}, {who: OwningGroup}, {who: Everyone}}
+	for _, e := range entries {
+		if !slices.Contains(principals, e.principal()) {
+			principals = append(principals, e.principal())
+		}
+	}
+	return principals
 }
 
 // sameRights reports whether two NFSv4 ACLs give every user the same enforced rights. In each ACL, one entry decides a
@@ -180,12 +161,7 @@ func sameRights(t cluster.FileType, a, b []Entry) bool {
 		return true
 	}
 	enforced := rightsOfBits(t, Owner, 7)&^publicRights | Delete
-	principals := []principal{{who: Everyone}}
-	for _, e := range slices.Concat(a, b) {
-		if p := (principal{e.Who, e.ID}); !slices.Contains(principals, p) {
-			principals = append(principals, p)
-		}
-	}
+	principals := principalsOf(slices.Concat(a, b))
 	for i, p := range principals {
 		for _, q := range principals[i:] {
 			twoUsers := p != q && p.who == User && q.who == User
@@ -200,8 +176,11 @@ func sameRights(t cluster.FileType, a, b []Entry) bool {
 // allowedTo returns the rights of a user who matches two principals.
 func allowedTo(entries []Entry, p, q principal) Rights {
 	var v verdict
+	if p.who == Owner || q.who == Owner {
+		v.allowed = ownerRights // as in Allows
+	}
 	for _, e := range entries {
-		if of := (principal{e.Who, e.ID}); of == p || of == q || e.Who == Everyone {
+		if of := e.principal(); of == p || of == q || e.Who == Everyone {
 			v.add(e)
 		}
 	}

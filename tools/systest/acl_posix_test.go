@@ -22,8 +22,12 @@ func checkPOSIXACLs(c *testCluster, k *client, v4Address, otherAddress string) {
 		for user in 0 2002; do echo 2 >/proc/sys/vm/drop_caches; as $user sh -c 'echo y >>posix/f'; done
 		cp -p posix/f /tmp/ext4/f; cp -p /tmp/ext4/f posix/copy; test "$(acl posix/f)" = "$before"; test "$(acl posix/copy)" = "$before"
 
-		echo x >/mnt/nfs/nfs4; nfs4_setfacl -a D::2003:r /mnt/nfs/nfs4; test "$(acl nfs4)" = 'user::rw- group::r-- other::r--'
+		echo x >/mnt/nfs/nfs4; nfs4_setfacl -a D::2003:r /mnt/nfs/nfs4; test "$(acl nfs4)" = 'user::rw- user:2003:--- group::r-- mask::r-- other::r--'
 		setfacl -m u:2002:r nfs4 2>&1 | grep 'not supported'; cp -p nfs4 posix/plain; cp -p posix/plain nfs4; refused 2003 cat nfs4
+		setfacl -b nfs4 2>&1 | grep 'Invalid argument'
+
+		echo x >private; chmod 600 private; nfs4_setfacl -a A::2002:RW /mnt/nfs/private; chmod +x /mnt/nfs/private; as 2002 cat private
+		cp -p private /tmp/ext4/private; acl /tmp/ext4/private | grep 'group::--x'; setfacl -x u:2002 private; refused 2002 truncate -s 0 private
 		mkdir random /tmp/ext4/random`)
 	_, work := c.workProgram()
 	k.run(10*testtier.Guard, fmt.Sprintf("%s acls /tmp/ext4/random /tmp/v3/random /mnt/nfs/random /tmp/other/random %d %d",

@@ -98,15 +98,12 @@ func (r *request) servesACLs() bool {
 	return r.fs.ACLs != nil && r.fs.ACLs.SupportsACLs() && r.p.id.HasLevel(cluster.Level8)
 }
 
-// getacl is GETACL. It refuses to show an NFSv4 ACL that has no POSIX form, so that a migration cannot take the mode for
-// the whole truth, and getfacl shows the mode. Linux asks for the default ACL alone before it creates a file, and
-// caches only a successful answer, so that question gets an empty list.
+// getacl is GETACL.
 func (r *request) getacl() error {
-	mask, a := r.args.count, &r.obj.attr
-	p, shown := acl.ToPOSIX(a)
-	if !r.servesACLs() || !shown && mask&(aclAccess|aclAccessCount) != 0 {
+	if !r.servesACLs() {
 		return errNotsupp
 	}
+	mask, p := r.args.count, acl.ViewOf(&r.obj.attr)
 	if mask&(aclAccess|aclAccessCount) == 0 {
 		p.Access = nil
 	}
@@ -180,10 +177,7 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 	}
 	sent := digestOf(want)
 	isEcho := r.p.reopens.take(echo{r.openerOf(r.obj.File), sent}, r.p.id.Now())
-	have, shown := acl.ToPOSIX(a)
-	if !shown && !isEcho {
-		return modeChange(a, want)
-	}
+	have := acl.ViewOf(a)
 	if r.args.count&aclAccess == 0 && acl.Extended(have.Access) {
 		want.Access = have.Access
 	}
@@ -193,7 +187,7 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 	if len(want.Access) == 0 && !acl.Extended(have.Access) {
 		have.Access = nil // there is no ACL to remove
 	}
-	if shown && want.Equal(have) {
+	if have.Equal(want) {
 		return vfs.SetAttr{}, nil
 	}
 	if isEcho {
@@ -205,17 +199,21 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 			return vfs.SetAttr{}, err
 		}
 	}
+	if mode, ok := acl.AsChmod(a, want); ok {
+		return vfs.SetAttr{Mask: cluster.SetMode, Mode: mode}, nil
+	}
+	if have.Protected {
+		return vfs.SetAttr{}, refusalOf(want)
+	}
 	return vfs.SetAttr{Mask: cluster.SetACL, ACL: want.Encode()}, nil
 }
 
-// modeChange is aclChange for a file whose NFSv4 ACL the client cannot see, and therefore must not replace.
-// cp -p and sed -i set a mode with a minimal ACL.
-func modeChange(a *vfs.Attr, want acl.POSIX) (vfs.SetAttr, error) {
-	switch {
-	case acl.Extended(want.Access) || len(want.Default) > 0:
-		return vfs.SetAttr{}, errNotsupp
-	case len(want.Access) == 0 || acl.POSIXMode(want.Access) == a.Mode&0o777:
-		return vfs.SetAttr{}, nil
+// refusalOf returns the status for ACLs that may not replace a protected ACL. Linux ignores NFS3ERR_NOTSUPP while it creates
+// a file. For a minimal ACL, setfacl would answer that status with chmod and report success. After NFS3ERR_INVAL
+// it fails, while cp -p still falls back to chmod.
+func refusalOf(want acl.POSIX) status {
+	if acl.Extended(want.Access) || len(want.Default) > 0 {
+		return errNotsupp
 	}
-	return vfs.SetAttr{Mask: cluster.SetMode, Mode: a.Mode&^0o777 | acl.POSIXMode(want.Access)}, nil
+	return errInval
 }

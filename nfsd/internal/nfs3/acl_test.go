@@ -241,9 +241,9 @@ func fillReopens(r *rig) {
 	}
 }
 
-// TestNFS4ACLIsNotApproximated gives a directory an inheritable denial. NFSACL must neither show nor replace that ACL,
-// and a minimal ACL must act as chmod.
-func TestNFS4ACLIsNotApproximated(t *testing.T) {
+// TestDenialIsProtected gives a directory an inheritable denial. NFSACL must show the denial on a new file, and
+// refuse each replacement with a status that setfacl reports. A change of only the mode must act as chmod.
+func TestDenialIsProtected(t *testing.T) {
 	r := newRig(t)
 	r.uid = 1
 	dir := r.mkdir("dir")
@@ -251,16 +251,59 @@ func TestNFS4ACLIsNotApproximated(t *testing.T) {
 		acl.Entry{Deny: true, Flags: acl.FileInherit, Who: acl.User, ID: 3, Rights: acl.Read},
 		acl.Entry{Flags: acl.FileInherit, Who: acl.Everyone, Rights: acl.Read | acl.Write | acl.Append | acl.Execute},
 	)}})
-	r.want(errNotsupp, r.message(procGetACL, dir, aclAllBits))
+	r.want(errInval, r.setACL(dir, aclAccess|aclDefault, modeACL(0o777), nil))
 	equal(t, "no default ACL", slices.Equal(r.ok(procGetACL, dir, aclDefault).lists, words{0, 0, 0, 0}), true)
 	r.want(errNotsupp, r.setACL(dir, aclDefault, nil, modeACL(0o777)))
 	f := r.ok(procCreate, dir, "f", 0, withMode(0o666)).opaque
 	r.want(errNotsupp, r.setACL(f, aclAccess, sharedACL(2, 0o666), nil))
-	r.withoutCommit(r.setACL(f, aclAccess, modeACL(0o666), nil))
-	equal(t, "the mode", r.want(statusOK, r.setACL(f, aclAccess, modeACL(0o644), nil)).attrs[0].mode, 0o644)
+	r.wantACL(f, wireACL{1, 1, 6, 2, 3, 3, 4, 1, 7, 16, 0, 6, 32, 0, 6}, nil)
+	r.want(errInval, r.setACL(f, aclAccess, modeACL(0o666), nil))
+	masked := wireACL{1, 1, 6, 2, 3, 3, 4, 1, 7, 16, 0, 4, 32, 0, 4}
+	equal(t, "the mode", r.want(statusOK, r.setACL(f, aclAccess, masked, nil)).attrs[0].mode, 0o644)
 	for uid, st := range map[uint32]status{2: statusOK, 3: errAccess} {
 		r.uid = uid
 		r.want(st, r.read(f))
+	}
+}
+
+func (r *rig) inode(f []byte) *vfs.Attr {
+	a, _ := volume.View{Reader: r.group.Reader()}.Inode(r.file(f).Ino)
+	return &a
+}
+
+// TestRevokeAfterNFS4 copies a file's POSIX ACL as NFSv4 entries, and adds a colleague to a directory in that way. Both must keep
+// the POSIX form. Also in the form that release 0.5 has stored, they must show their users, and removing those must end their access.
+func TestRevokeAfterNFS4(t *testing.T) {
+	for _, released := range []bool{false, true} {
+		r, team := newTeamRig(t)
+		setNFS4 := func(f []byte, entries []acl.Entry) {
+			set := vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(entries...)}
+			if released {
+				r.group.do(volume.SetAttr{Ino: r.file(f).Ino, Attr: set})
+				return
+			}
+			_, err := r.fs.Setattr(vfs.NewRequest(t.Context(), vfs.Cred{}), r.file(f), set, false)
+			r.must(err)
+			equal(t, "the POSIX form", acl.IsPOSIX(r.inode(f).ACL), true)
+		}
+		original, copied := r.ok(procCreate, team, "f", 0, withMode(0o660)).opaque, r.create("copy", 0o600)
+		setNFS4(copied, acl.Entries(r.inode(original)))
+		r.ok(procSetattr, copied, withMode(0o770), 0)
+		equal(t, "the copy's named entry", [3]uint32(r.ok(procGetACL, copied, aclAccess).lists[5:]), [3]uint32{2, 2, 6})
+
+		const all = acl.Read | acl.Write | acl.Append | acl.Execute | acl.DeleteChild
+		colleague := acl.Entry{Flags: acl.FileInherit | acl.DirectoryInherit, Who: acl.User, ID: 3, Rights: all}
+		setNFS4(team, slices.Insert(acl.Entries(r.inode(team)), 0, colleague))
+		both := slices.Insert(sharedACL(2, 0o770), 6, 2, 3, 7)
+		r.wantACL(team, both, both)
+
+		r.want(statusOK, r.setACL(copied, aclAccess, modeACL(0o750), nil))
+		r.want(statusOK, r.setACL(team, aclAccess|aclDefault, sharedACL(3, 0o770), sharedACL(3, 0o770)))
+		r.uid = 2
+		r.want(errAccess, r.read(copied))
+		r.want(errAccess, r.message(procLookup, team, "f"))
+		r.uid = 3
+		r.ok(procLookup, team, "f")
 	}
 }
 

@@ -155,7 +155,7 @@ func (r *request) noteReopen(f vfs.File) {
 		return
 	}
 	var inherited *aclDigest
-	if dir, _ := acl.ToPOSIX(&r.obj.attr); acl.Extended(dir.Default) {
+	if dir := acl.ViewOf(&r.obj.attr); acl.Extended(dir.Default) {
 		inherited = new(digestOf(acl.POSIX{Access: dir.Inherited(r.args.set.Mode)}))
 	}
 	r.p.reopens.noteCreate(r.openerOf(f), r.args.set.Mode, inherited, r.p.id.Now())

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 // The extended attributes through which setfacl and getfacl work, and their encoding.
 const (
 	accessACL, defaultACL = "system.posix_acl_access", "system.posix_acl_default"
+	nfs4ACL               = "system.nfs4_acl"
 
 	tagOwner, tagUser, tagOwningGroup, tagGroup, tagMask, tagOthers = 1, 2, 4, 8, 16, 32
 
@@ -59,12 +61,12 @@ type aclComparison struct {
 
 // An aclStep is one change.
 type aclStep struct {
-	text     string
-	user     account
-	name     string // of the object that it changes or creates
-	from     string // its name before a rename
-	onlyNFS3 bool
-	run      func(root string) error
+	text  string
+	user  account
+	name  string // of the object that it changes or creates
+	from  string // its name before a rename
+	mount string // the only mount that can make the change, if there is one
+	run   func(root string) error
 }
 
 func isDirName(name string) bool { return path.Base(name)[0] == 'd' }
@@ -85,10 +87,8 @@ func compareACLs(dirs []string, seed, steps int) error {
 				return err
 			}
 		}
-		s, root := c.nextStep(), c.v3
-		if !s.onlyNFS3 && c.rng.IntN(2) == 0 {
-			root = c.v4
-		}
+		s := c.nextStep()
+		root := cmp.Or(s.mount, []string{c.v3, c.v4}[c.rng.IntN(2)])
 		want := s.user.do(func() error { return s.run(c.local) })
 		got := s.user.do(func() error { return s.run(root) })
 		history = append(history, fmt.Sprintf("user %d in %s: %s: %v, and locally %v", s.user.uid, root, s.text, got, want))
@@ -143,7 +143,7 @@ func (c *aclComparison) nextStep() aclStep {
 		}
 	}
 	mode, full := c.someMode(), len(c.names) >= maxACLObjects
-	switch kind := c.rng.IntN(12); {
+	switch kind := c.rng.IntN(14); {
 	case kind < 3 && !full:
 		s.name = c.newName([]string{"d", "f"}[c.rng.IntN(2)])
 		c.create(&s, mode)
@@ -163,6 +163,8 @@ func (c *aclComparison) nextStep() aclStep {
 		s.from, s.name = s.name, c.newName(path.Base(s.name)[:1])
 		s.text = fmt.Sprintf("mv %s %s", s.from, s.name)
 		s.run = func(root string) error { return unix.Rename(path.Join(root, s.from), path.Join(root, s.name)) }
+	case kind >= 12:
+		c.copyOverNFS4(&s)
 	default:
 		s.user = owner
 		c.setACL(&s)
@@ -197,7 +199,7 @@ func (c *aclComparison) setACL(s *aclStep) {
 			value = value[:aclHeaderSize]
 		}
 	}
-	s.onlyNFS3, s.text = true, fmt.Sprintf("set %s of %s to %x", attribute, s.name, value)
+	s.mount, s.text = c.v3, fmt.Sprintf("set %s of %s to %x", attribute, s.name, value)
 	var st unix.Stat_t
 	_ = unix.Stat(path.Join(c.local, s.name), &st) // the step fails too
 	old, _ := readACL(path.Join(c.local, s.name), attribute)
@@ -211,6 +213,58 @@ func (c *aclComparison) setACL(s *aclStep) {
 		}
 		return unix.Setxattr(path.Join(root, s.name), attribute, value, 0)
 	}
+}
+
+// copyOverNFS4 makes s copy the NFSv4 ACL of some object of the same type, as cp -p does on an NFSv4 mount. That must
+// equal a local copy of the POSIX ACLs with their masks applied.
+func (c *aclComparison) copyOverNFS4(s *aclStep) {
+	sources := slices.DeleteFunc(slices.Clone(c.names), func(name string) bool { return isDirName(name) != isDirName(s.name) })
+	source := sources[c.rng.IntN(len(sources))]
+	var st unix.Stat_t
+	statErr := unix.Stat(path.Join(c.local, source), &st)
+	access, accessErr := readACL(path.Join(c.local, source), accessACL)
+	defaults, defaultErr := readACL(path.Join(c.local, source), defaultACL)
+	if access == nil {
+		access = minimalACL(st.Mode>>6&7, st.Mode>>3&7, st.Mode&7)
+	}
+	if defaults == nil {
+		defaults = []byte{aclVersion, 0, 0, 0} // removes a default ACL
+	}
+	accessOK, defaultsOK := applyMask(access), applyMask(defaults)
+	if !accessOK || !defaultsOK {
+		c.setACL(s)
+		return
+	}
+	s.user, s.mount, s.text = account{}, c.v4, fmt.Sprintf("copy the NFSv4 ACL of %s to %s", source, s.name)
+	s.run = func(root string) error {
+		target := path.Join(root, s.name)
+		if root == c.local {
+			return errors.Join(statErr, accessErr, defaultErr, unix.Setxattr(target, accessACL, access, 0), unix.Setxattr(target, defaultACL, defaults, 0))
+		}
+		value, err := readACL(path.Join(root, source), nfs4ACL)
+		if err != nil {
+			return err
+		}
+		return unix.Setxattr(target, nfs4ACL, value, 0)
+	}
+}
+
+// applyMask limits an ACL's entries to its mask, and then the mask to those entries. It returns false if the
+// mask becomes empty, because Linux ignores such an ACL.
+func applyMask(value []byte) bool {
+	if len(value) <= aclHeaderSize+3*aclEntrySize {
+		return true
+	}
+	const bits = 2 // the offset in an entry
+	entries := slices.Collect(slices.Chunk(value[aclHeaderSize:], aclEntrySize))
+	mask := entries[len(entries)-2]
+	var union byte
+	for _, e := range entries[1 : len(entries)-2] {
+		e[bits] &= mask[bits]
+		union |= e[bits]
+	}
+	mask[bits] = union
+	return union != 0
 }
 
 func appendACLEntry(value []byte, tag uint16, bits uint32, id int) []byte {
@@ -254,7 +308,7 @@ func withoutIdleMask(value []byte) []byte {
 
 // readACL returns nil for an absent ACL.
 func readACL(file, attribute string) ([]byte, error) {
-	value := make([]byte, 256)
+	value := make([]byte, 2048)
 	n, err := unix.Getxattr(file, attribute, value)
 	if errors.Is(err, unix.ENODATA) {
 		return nil, nil

@@ -103,7 +103,7 @@ func (w *world) someACL() []acl.POSIXEntry {
 	}
 }
 
-// shareFile gives a file a new ACL. Before the upgrade, and over an NFSv4 ACL, that must be refused.
+// shareFile gives a file a new ACL. Before the upgrade, and over an NFSv4 ACL with a denial, that must be refused.
 func shareFile(w *world) bool {
 	name, f := w.someFile()
 	if f == nil {

@@ -158,7 +158,7 @@ func changeOwner(w *world) bool {
 		w.note("give %s to user %d", name, id)
 		attr := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetACL, UID: id}
 		readers := acl.Entry{Who: acl.Everyone, Rights: acl.Read | acl.Execute}
-		attr.ACL = acl.New(acl.Entry{Who: acl.User, ID: id + 1, Rights: acl.Write}, readers)
+		attr.ACL = acl.New(acl.Entry{Deny: true, Who: acl.User, ID: id + 1, Rights: acl.Write}, readers)
 		w.retry("set an owner", func() error {
 			v, a, err := backend.Lookup(w.ctx(), w.someServer().node.Member(), inMain(name))
 			if err != nil {

@@ -1,0 +1,151 @@
+package acl
+
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// This file shows NFSv4 ACLs to the tools for POSIX ACLs. No state machine depends on its results.
+//
+// Hiding an ACL from those tools is unsafe: setfacl finds no entry to remove and reports success, and a copy gives
+// the mode's group bits, which are a mask, to the owning group.
+
+// A View is an object's ACL in the terms of POSIX. Where POSIX cannot express an NFSv4 ACL, the view allows less.
+type View struct {
+	// POSIX is canonical, except that a list can exceed MaxEntries. The access ACL is never empty.
+	POSIX
+	// Protected forbids replacing the object's ACL with POSIX ACLs, because it has an explicit denial,
+	// or inheritable entries that the view omits. Programs such as cp -p replace ACLs unasked.
+	Protected bool
+}
+
+// ViewOf returns the view of an object, which may have the stored or the visible mode.
+func ViewOf(a *cluster.Attr) View {
+	var v View
+	if IsPOSIX(a.ACL) {
+		v.POSIX = decodePOSIX(a.ACL)
+	} else if a.ACL != "" {
+		return viewOfNFS4(a)
+	}
+	v.Access = withMode(v.Access, a.Mode)
+	return v
+}
+
+func viewOfNFS4(a *cluster.Attr) View {
+	original := unrestricted(a.ACL)
+	own := ownEntries(original)
+	defaults, shown := defaultsOf(original)
+	listed := own
+	if !shown {
+		listed = original // an attempt to remove any named user or group must reach the server, and fail
+	}
+	mode := VisibleMode(a)
+	mask := mode >> OwningGroup.shift() & 7
+	access := guaranteed(a.Type, ownEntries(Entries(a)), listed)
+	for i, unmasked := range guaranteed(a.Type, own, listed) {
+		e := &access[i]
+		if mask == 0 && e.Tag&namedTags != 0 {
+			mode &^= 7 &^ e.Bits // named users and groups then count as others; see evaluatePOSIX
+		}
+		e.Bits = e.Bits&mask | unmasked.Bits&^mask
+	}
+	return View{
+		POSIX:     POSIX{Access: withMode(access, mode), Default: defaults},
+		Protected: !shown || hasExplicitDenial(own),
+	}
+}
+
+// ownEntries returns the entries that apply to the object itself.
+func ownEntries(entries []Entry) []Entry {
+	return slices.DeleteFunc(slices.Clone(entries), func(e Entry) bool { return !e.effective() })
+}
+
+// defaultsOf returns the default ACL that stands for a directory's inheritable entries, if there is one. Linux sets each
+// new object's mode and ACL from it. It must therefore suit files and directories at any depth, and leave nothing to the umask.
+func defaultsOf(entries []Entry) (_ []POSIXEntry, ok bool) {
+	passed := inherited(entries, true)
+	partial := slices.ContainsFunc(entries, func(e Entry) bool { return e.Flags != 0 && e.Flags&^InheritOnly != inheritable })
+	if partial || len(passed) == 0 {
+		return nil, !partial
+	}
+	hasOwner := slices.ContainsFunc(passed, func(e Entry) bool { return e.Who == Owner && !e.Deny })
+	list := guaranteed(cluster.TypeDirectory, passed, passed)
+	suitsFiles := slices.Equal(list, guaranteed(cluster.TypeRegular, passed, passed))
+	if !hasOwner || !suitsFiles || hasExplicitDenial(passed) || len(list) > MaxEntries {
+		return nil, false
+	}
+	return list, true
+}
+
+// hasExplicitDenial reports whether entries deny removal, or begin a named principal's entries with a
+// denial. The denials of translatePOSIX do neither.
+func hasExplicitDenial(entries []Entry) bool {
+	seen := map[principal]bool{}
+	for _, e := range entries {
+		removal := e.Rights&Delete != 0 || e.Rights&(DeleteChild|Write) == DeleteChild
+		first := e.named() && !seen[e.principal()]
+		if e.Deny && (removal || first) {
+			return true
+		}
+		seen[e.principal()] = true
+	}
+	return false
+}
+
+var posixTags = [...]POSIXTag{Owner: POSIXOwner, OwningGroup: POSIXOwningGroup, Everyone: POSIXOthers, User: POSIXUser, Group: POSIXGroup}
+
+// guaranteed returns a sorted POSIX list for the three classes and the principals of listed. Each user and group has
+// the bits that entries allow to it regardless of further memberships. The mask limits nothing.
+func guaranteed(t cluster.FileType, entries, listed []Entry) (list []POSIXEntry) {
+	entries = withoutOverruled(entries)
+	var mask uint32
+	for _, p := range principalsOf(listed) {
+		masked := p.who != Owner && p.who != Everyone
+		var v verdict
+		for _, e := range entries {
+			deniesGroup := e.Deny && (e.Who == OwningGroup || e.Who == Group)
+			if e.principal() == p || e.Who == Everyone || masked && deniesGroup {
+				v.add(e)
+			}
+		}
+		if t != cluster.TypeDirectory {
+			v.allowed |= Append // as in Bits
+		}
+		bits := bitsOf(v.allowed)
+		list = append(list, POSIXEntry{Tag: posixTags[p.who], ID: p.id, Bits: bits})
+		if masked {
+			mask |= bits
+		}
+	}
+	if Extended(list) {
+		list = append(list, POSIXEntry{Tag: POSIXMask, Bits: mask})
+	}
+	slices.SortFunc(list, comparePOSIX)
+	return list
+}
+
+// withoutOverruled removes from each entry the rights that an earlier entry of the same principal has decided.
+func withoutOverruled(entries []Entry) (result []Entry) {
+	decided := map[principal]Rights{}
+	for _, e := range entries {
+		e.Rights &^= decided[e.principal()]
+		decided[e.principal()] |= e.Rights
+		result = append(result, e)
+	}
+	return result
+}
+
+// AsChmod returns the mode whose Chmod gives an object the view want, which must be canonical. It does so only for an
+// NFSv4 ACL that says more than its view. cp -p and sed -i set a mode by writing an ACL, which should not discard the rest.
+func AsChmod(a *cluster.Attr, want POSIX) (mode uint32, ok bool) {
+	if _, exact := ToPOSIX(a); exact || len(want.Access) == 0 {
+		return 0, false
+	}
+	special := a.Mode &^ 0o777
+	mode = special | POSIXMode(want.Access)
+	changed := *a
+	changed.Mode = special | modeOf(Entries(a))
+	Chmod(&changed, mode)
+	return mode, ViewOf(&changed).Equal(want)
+}

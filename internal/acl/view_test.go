@@ -1,0 +1,93 @@
+package acl
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+func withACL(a cluster.Attr, l cluster.ACL) cluster.Attr {
+	Update(&a, &cluster.Cred{}, &cluster.SetAttr{Mask: cluster.SetACL, ACL: l})
+	return a
+}
+
+// randomEdit inserts up to three entries, most of which allow.
+func randomEdit(rng *rand.Rand, entries []Entry) []Entry {
+	for range rng.IntN(4) {
+		e := Entry{Deny: rng.IntN(4) == 0, Who: Who(rng.IntN(5)), Rights: rightsOfBits(cluster.TypeDirectory, Everyone, rng.Uint32N(8))}
+		e.Flags = []Flags{0, inheritable, inheritable, inheritable | InheritOnly, FileInherit}[rng.IntN(5)]
+		if e.named() {
+			e.ID = 1 + rng.Uint32N(3)
+		}
+		entries = slices.Insert(entries, rng.IntN(len(entries)+1), e)
+	}
+	return entries
+}
+
+// TestViewNeverAllowsMore edits, inherits and masks NFSv4 ACLs at random. A view must list every named user and group,
+// and a copy with the view's ACLs must give nobody but its owner a new right. Linux must be able to set what a shown default ACL yields.
+func TestViewNeverAllowsMore(t *testing.T) {
+	rng := rand.New(rand.NewPCG(9, 10))
+	check := func(a cluster.Attr) {
+		v := ViewOf(&a)
+		copied := withACL(a, v.Encode())
+		if !Consistent(&copied) {
+			t.Fatalf("%v has the malformed view %v", Entries(&a), v)
+		}
+		for cred := range everyUser {
+			if cred.UID != a.UID && Bits(&copied, cred)&^Bits(&a, cred) != 0 {
+				t.Fatalf("%v has the view %v, which allows more to %+v", Entries(&a), v, cred)
+			}
+		}
+		for _, e := range Entries(&a) {
+			same := func(p POSIXEntry) bool { return p.Tag == posixTags[e.Who] && p.ID == e.ID }
+			if !slices.ContainsFunc(slices.Concat(v.Access, v.Default), same) {
+				t.Fatalf("the view %v lacks %v", v, e)
+			}
+		}
+	}
+	for range 1000 {
+		dir := randomPOSIXDir(t, rng)
+		dir = withACL(dir, New(randomEdit(rng, Entries(&dir))...))
+		child, _ := createIn(&dir, rng)
+		if len(ViewOf(&dir).Default) > 0 && ViewOf(&child).Protected {
+			t.Fatalf("%v has a default ACL, but its new objects are protected", Entries(&dir))
+		}
+		for _, a := range []cluster.Attr{dir, child} {
+			check(a)
+			Chmod(&a, rng.Uint32N(0o1000))
+			check(a)
+		}
+	}
+}
+
+// TestPreferPOSIXKeepsTheRights edits POSIX ACLs at random through their NFSv4 entries. The stored form must give each user
+// the requested rights, in new subdirectories too, and must often be the POSIX form.
+func TestPreferPOSIXKeepsTheRights(t *testing.T) {
+	rng := rand.New(rand.NewPCG(11, 12))
+	subdirectory := func(dir cluster.Attr) cluster.Attr {
+		a := cluster.Attr{Type: cluster.TypeDirectory, UID: 2, GID: 2, Mode: 0o777}
+		Inherit(&a, &dir, &cluster.SetAttr{Mask: cluster.SetMode, Mode: a.Mode}, false)
+		return a
+	}
+	var kept int
+	for range 1000 {
+		dir := randomPOSIXDir(t, rng)
+		sent := New(randomEdit(rng, Entries(&dir))...)
+		want, got := withACL(dir, sent), withACL(dir, PreferPOSIX(&dir, sent))
+		wantBelow, gotBelow := subdirectory(want), subdirectory(got)
+		for cred := range everyUser {
+			if Bits(&got, cred) != Bits(&want, cred) || Bits(&gotBelow, cred) != Bits(&wantBelow, cred) {
+				t.Fatalf("%v is stored as %v, which differs for %+v", Entries(&want), ViewOf(&got), cred)
+			}
+		}
+		if IsPOSIX(got.ACL) {
+			kept++
+		}
+	}
+	if kept < 250 {
+		t.Errorf("only %d ACLs have kept the POSIX form", kept)
+	}
+}

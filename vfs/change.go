@@ -31,6 +31,8 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		Open: storedState(args.Open), Level2: s.cfg.level2Rules(),
 	}
 	cmd.Whiteouts = volume.IsWhiteout(args.Type, args.Major, args.Minor) && s.cfg.Level() >= volume.FeatureWhiteouts.Level
+	modeFollows := args.How == Exclusive && args.Attr.Mask&cluster.SetMode == 0
+	cmd.Withholds = modeFollows && s.cfg.Level() >= volume.FeatureWithholding.Level
 	if args.Delegation != nil && s.cfg.level6Rules() {
 		cmd.Delegation, cmd.DelegationOnly = storedState(args.Delegation), args.DelegationOnly
 	}

@@ -42,6 +42,13 @@ func Inherit(a, dir *cluster.Attr, set *cluster.SetAttr, exclusive bool) {
 	store(a, restrict(entries, mode, limit), entries)
 }
 
+// Withheld returns the permission bits that the ACL of dir denies to new files, whatever mode they request.
+func Withheld(dir *cluster.Attr) uint16 {
+	file := cluster.Attr{Type: cluster.TypeRegular, Mode: 0o777}
+	Inherit(&file, dir, &cluster.SetAttr{Mask: cluster.SetMode, Mode: file.Mode}, false)
+	return uint16(0o777 &^ VisibleMode(&file))
+}
+
 // inherited returns the entries that a new file or directory takes from its parent's.
 func inherited(parent []Entry, isDir bool) (entries []Entry) {
 	flag := FileInherit

@@ -270,18 +270,6 @@ func inheritPOSIX(a, dir *cluster.Attr, limit uint32) {
 	storePOSIX(a, own)
 }
 
-// Withheld returns the permission bits that the POSIX default ACL of dir, if it has one, denies to new objects.
-func Withheld(dir *cluster.Attr) uint16 {
-	if !IsPOSIX(dir.ACL) {
-		return 0
-	}
-	defaults := decodePOSIX(dir.ACL).Default
-	if len(defaults) == 0 {
-		return 0
-	}
-	return uint16(0o777 &^ POSIXMode(defaults))
-}
-
 // evaluatePOSIX is evaluate for the POSIX form. Like Linux, it ignores the ACL if the mask is empty,
 // so that named users and groups then count as others.
 func evaluatePOSIX(a *cluster.Attr, cred *cluster.Cred) verdict {

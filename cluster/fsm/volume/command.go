@@ -52,6 +52,9 @@ type Create struct {
 	DelegationOnly bool
 	// Whiteouts lets any user create the character device 0:0. It needs FeatureWhiteouts.
 	Whiteouts bool
+	// Withholds lets an inherited NFSv4 ACL limit the mode that follows an exclusive create, as a
+	// POSIX default ACL always does. It needs FeatureWithholding.
+	Withholds bool
 }
 
 // A CreateResult is what Create returns.

@@ -19,6 +19,9 @@ const (
 // FeatureWhiteouts is the feature of Create.Whiteouts.
 var FeatureWhiteouts = fsm.Feature{Name: "whiteouts that users create", Level: cluster.Level8}
 
+// FeatureWithholding is the feature of Create.Withholds.
+var FeatureWithholding = fsm.Feature{Name: "NFSv4 ACLs that limit exclusive creates", Level: cluster.Level9}
+
 // IsWhiteout reports whether a file is the device with which overlayfs marks a deleted name. It has no
 // driver, so Linux lets any user create it.
 func IsWhiteout(t cluster.FileType, major, minor uint32) bool {
@@ -247,7 +250,8 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 	}
 	acl.Update(&n.Attr, &c.Cred, &c.Attr)
 	acl.Inherit(&n.Attr, &dir.Attr, &c.Attr, n.Exclusive)
-	if n.Exclusive && set&(cluster.SetMode|cluster.SetACL) == 0 {
+	withholds := c.Withholds || acl.IsPOSIX(dir.ACL)
+	if withholds && n.Exclusive && set&(cluster.SetMode|cluster.SetACL) == 0 {
 		n.withheld = acl.Withheld(&dir.Attr) // NFSv3 and NFSv4.0 send the mode afterwards
 	}
 	n.Mode = c.setGID(&n, inherited)

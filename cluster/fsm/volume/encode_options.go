@@ -12,6 +12,7 @@ const (
 	optionDirectory     option = 'D'
 	optionEncrypted     option = 'E'
 	optionKeyFence      option = 'F'
+	optionWithholds     option = 'H'
 	optionImported      option = 'I'
 	optionKeepsRivals   option = 'K'
 	optionLayout        option = 'L'

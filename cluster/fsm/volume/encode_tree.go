@@ -73,7 +73,8 @@ func (c Create) AppendTo(dst []byte) []byte {
 		dst = appendState(append(dst, byte(optionDelegation)), c.Delegation)
 		dst = codec.AppendBool(dst, c.DelegationOnly)
 	}
-	return optionWhiteouts.appendIf(dst, c.Whiteouts)
+	dst = optionWhiteouts.appendIf(dst, c.Whiteouts)
+	return optionWithholds.appendIf(dst, c.Withholds)
 }
 
 func (c *Create) decode(d *codec.Dec) {
@@ -110,6 +111,7 @@ func (c *Create) decode(d *codec.Dec) {
 		c.DelegationOnly = d.Bool()
 	}
 	c.Whiteouts = optionWhiteouts.take(d)
+	c.Withholds = optionWithholds.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.

@@ -152,6 +152,24 @@ func TestExclusiveCreateObeysTheDefaultACL(t *testing.T) {
 	}
 }
 
+// TestExclusiveCreateObeysAnNFS4ACL creates a file as cp does, below entries for only the owner and a colleague. The mode
+// that follows must admit no stranger, once all nodes know that rule.
+func TestExclusiveCreateObeysAnNFS4ACL(t *testing.T) {
+	for level, stranger := range map[cluster.Level]status{cluster.Level8: statusOK, cluster.Level9: errAccess} {
+		r := newRigAt(t, level, cluster.Class{Copies: 1})
+		r.group.do(volume.SetAttr{Ino: cluster.RootIno, Attr: vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(
+			acl.Entry{Flags: acl.FileInherit, Who: acl.Owner, Rights: acl.AllRights},
+			acl.Entry{Flags: acl.FileInherit, Who: acl.User, ID: 2, Rights: acl.Read},
+		)}})
+		f := r.ok(procCreate, r.root, "f", int(vfs.Exclusive), uint64(7)).opaque
+		r.ok(procSetattr, f, withMode(0o644), 0)
+		r.uid = 2
+		r.want(statusOK, r.read(f))
+		r.uid = 3
+		r.want(stranger, r.read(f))
+	}
+}
+
 // TestAppendKeepsTheACL opens an existing file as Linux 7.2 does. The SETACL that follows must have no effect and no error
 // but the one that Linux ignores, for the owner and a colleague, also if it is retransmitted. Any other SETACL must have its
 // effect, at the latest when Linux repeats it after NFS3ERR_STALE.

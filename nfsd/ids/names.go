@@ -15,9 +15,9 @@ import (
 type NameLookup func(name string, group bool) (uint32, error)
 
 // SystemName is the NameLookup that uses this machine's name services. A qualified name, NAME@DOMAIN,
-// finds only the user or group that they call so.
+// finds only the user or group that they call so, or by winbind's form of that name.
 func SystemName(name string, group bool) (uint32, error) {
-	var id string
+	var id, found string
 	var unknown bool
 	if group {
 		g, err := userdb.System().LookupGroup(name)
@@ -25,7 +25,7 @@ func SystemName(name string, group bool) (uint32, error) {
 		if unknown = errors.As(err, &e); err != nil && !unknown {
 			return 0, err
 		} else if err == nil {
-			id, unknown = g.Gid, isAlias(name, g.Name)
+			id, found = g.Gid, g.Name
 		}
 	} else {
 		u, err := userdb.System().Lookup(name)
@@ -33,11 +33,14 @@ func SystemName(name string, group bool) (uint32, error) {
 		if unknown = errors.As(err, &e); err != nil && !unknown {
 			return 0, err
 		} else if err == nil {
-			id, unknown = u.Uid, isAlias(name, u.Username)
+			id, found = u.Uid, u.Username
 		}
 	}
 	if unknown {
 		return 0, ErrUnknown
+	}
+	if err := refuseAlias(name, found, id, group, SystemName); err != nil {
+		return 0, err
 	}
 	n, err := strconv.ParseUint(id, 10, 32)
 	return uint32(n), err

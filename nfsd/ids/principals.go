@@ -25,12 +25,15 @@ type User struct {
 type UserLookup func(name string) (User, error)
 
 // SystemUser is the UserLookup that uses this machine's name services. A qualified name, NAME@DOMAIN,
-// finds only the user whom they call so.
+// finds only the user whom they call so, or by winbind's form of that name.
 func SystemUser(name string) (User, error) {
 	found, err := userdb.System().Lookup(name)
 	var unknown user.UnknownUserError
-	if errors.As(err, &unknown) || err == nil && isAlias(name, found.Username) {
+	if errors.As(err, &unknown) {
 		return User{}, ErrUnknown
+	}
+	if err == nil {
+		err = refuseAlias(name, found.Username, found.Uid, false, SystemName)
 	}
 	if err != nil {
 		return User{}, err
@@ -47,10 +50,29 @@ func SystemUser(name string) (User, error) {
 	return User{UID: uint32(uid), GID: uint32(gid), GIDs: gids}, err
 }
 
-// isAlias reports whether the lookup of a qualified name has found an entry with another name. SSSD
-// also matches e-mail addresses, so bob@partner.org can find a user of the site's own domain.
-func isAlias(asked, found string) bool {
-	return strings.Contains(asked, "@") && !strings.EqualFold(asked, found)
+// refuseAlias returns ErrUnknown if the lookup of a qualified name has found an entry, with the given id, that has another
+// name. SSSD also matches e-mail addresses, so bob@partner.org can find a user of the site's own domain.
+//
+// winbind calls bob@lab.test LAB\bob, with the domain's NetBIOS name. If that is not the domain's first
+// label, lab.test\bob must be the same entry, because no e-mail address has that form.
+func refuseAlias(asked, found, id string, group bool, lookup NameLookup) error {
+	name, domain, qualified := strings.Cut(asked, "@")
+	if !qualified || strings.EqualFold(asked, found) {
+		return nil
+	}
+	netBIOS, account, hasDomain := strings.Cut(found, `\`)
+	if !hasDomain || !strings.EqualFold(account, name) || strings.Contains(domain, "@") {
+		return ErrUnknown
+	}
+	label, _, _ := strings.Cut(domain, ".")
+	if strings.EqualFold(netBIOS, label) {
+		return nil
+	}
+	confirmed, err := lookup(domain+`\`+name, group)
+	if err == nil && strconv.FormatUint(uint64(confirmed), 10) != id {
+		return ErrUnknown
+	}
+	return err
 }
 
 // A PrincipalsConfig configures Principals. Zero fields select the defaults.

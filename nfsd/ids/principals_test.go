@@ -142,6 +142,35 @@ func TestSystemUser(t *testing.T) {
 	}
 }
 
+// TestRefuseAlias checks which answers to a qualified name count. winbind's name for the same account does, but
+// an account with another name or of another domain does not.
+func TestRefuseAlias(t *testing.T) {
+	lookup := func(name string, _ bool) (uint32, error) {
+		id, ok := map[string]uint32{`ad.lab.test\bob`: 7, `other.test\bob`: 8}[name]
+		if !ok {
+			return 0, ErrUnknown
+		}
+		return id, nil
+	}
+	for _, c := range []struct {
+		asked, found string
+		want         error
+	}{
+		{"bob@lab.test", "Bob@lab.test", nil},
+		{"bob@lab.test", `LAB\bob`, nil},
+		{"bob@ad.lab.test", `LAB\bob`, nil},
+		{"bob@lab.test", "bob", ErrUnknown},
+		{"bob@lab.test", `LAB\robert`, ErrUnknown},
+		{"bob@partner.test", `LAB\bob`, ErrUnknown},
+		{"bob@other.test", `LAB\bob`, ErrUnknown},
+		{"bob@lab.test@other.test", `LAB\bob`, ErrUnknown},
+	} {
+		if err := refuseAlias(c.asked, c.found, "7", false, lookup); !errors.Is(err, c.want) {
+			t.Errorf("%s for %s: got %v, want %v", c.found, c.asked, err, c.want)
+		}
+	}
+}
+
 func TestLookupBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPrincipals(PrincipalsConfig{Realms: []string{"R"}, Lookup: func(name string) (User, error) {

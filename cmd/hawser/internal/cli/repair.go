@@ -85,6 +85,9 @@ func rebalanceCommand() *cobra.Command {
 
 func reportRebalance(cmd *cobra.Command, req *api.RebalanceRequest) *cobra.Command {
 	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.VolumeMoves, error) {
+		if req.DryRun && !req.Stop {
+			return c.PreviewRebalance(ctx) // which a read-only token may call
+		}
 		return c.Rebalance(ctx, *req)
 	}, func(w io.Writer, list []api.VolumeMoves) { writeMoves(w, list, *req) })
 }

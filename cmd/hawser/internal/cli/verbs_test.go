@@ -75,11 +75,17 @@ func (k *keeper) SafeToStop(_ context.Context, node string) (api.Consequences, e
 	return api.Consequences{Reasons: k.lost}, k.ask("safe", node)
 }
 
+var plannedMoves = []api.VolumeMoves{
+	{Volume: "main", Moves: []repair.Move{{Set: repair.Set{ID: 3, Bytes: 5 << 20}, Reason: repair.Balance, From: 1, To: 4}}},
+	{Volume: "scratch"},
+}
+
 func (k *keeper) Rebalance(_ context.Context, r api.RebalanceRequest) ([]api.VolumeMoves, error) {
-	return []api.VolumeMoves{
-		{Volume: "main", Moves: []repair.Move{{Set: repair.Set{ID: 3, Bytes: 5 << 20}, Reason: repair.Balance, From: 1, To: 4}}},
-		{Volume: "scratch"},
-	}, k.ask("rebalance", r)
+	return plannedMoves, k.ask("rebalance", r)
+}
+
+func (k *keeper) PreviewRebalance(context.Context) ([]api.VolumeMoves, error) {
+	return plannedMoves, k.ask("preview", "rebalance")
 }
 
 func (k *keeper) Volumes(context.Context) ([]api.Volume, error) {
@@ -197,7 +203,7 @@ func TestKeepingVerbs(t *testing.T) {
 		{args: "disk drain n2", fails: "invalid disk number"},
 		{args: "disk remove 0", fails: "invalid disk number"},
 		{args: "rebalance", asked: "rebalance {DryRun:false Stop:false}"},
-		{args: "rebalance --dry-run", asked: "rebalance {DryRun:true Stop:false}"},
+		{args: "rebalance --dry-run", asked: "preview rebalance"},
 		{args: "rebalance --stop", asked: "rebalance {DryRun:false Stop:true}"},
 		{args: "rebalance -o yaml", fails: "text or json"},
 		{args: "repair status"},

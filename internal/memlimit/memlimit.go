@@ -13,7 +13,7 @@ import (
 )
 
 // Bytes returns the machine's memory, or the smallest limit of the process's control group and of
-// its ancestors if that is lower. Containers and systemd's MemoryMax= set such limits.
+// its ancestors if that is lower. Containers and systemd's MemoryMax= and MemoryHigh= set such limits.
 func Bytes() uint64 {
 	var info unix.Sysinfo_t
 	_ = unix.Sysinfo(&info) // fails only for invalid arguments
@@ -29,6 +29,7 @@ type hierarchy struct {
 
 var hierarchies = []hierarchy{
 	{"", "sys/fs/cgroup", "memory.max"},
+	{"", "sys/fs/cgroup", "memory.high"},
 	{"memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes"},
 }
 

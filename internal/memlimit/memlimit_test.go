@@ -19,6 +19,7 @@ func TestWithinCgroup(t *testing.T) {
 			groups: "0::/slice/unit", v2 + "slice/unit/memory.max": "200", v2 + "slice/memory.max": "max", v2 + "other/memory.max": "1",
 		}, 200},
 		"v2 slice": {map[string]string{groups: "0::/slice/unit", v2 + "slice/unit/memory.max": "400", v2 + "slice/memory.max": "300"}, 300},
+		"v2 high":  {map[string]string{groups: "0::/unit", v2 + "unit/memory.max": "400", v2 + "unit/memory.high": "350"}, 350},
 		"v1 unit": {map[string]string{
 			groups:                                 "5:cpu:/other\n4:blkio,memory:/slice/a:b\n1:name=systemd:/other\n0::/other",
 			v1 + "slice/a:b/memory.limit_in_bytes": "500", v1 + "other/memory.limit_in_bytes": "1",

@@ -27,3 +27,23 @@ func TestAccessUnderSeal(t *testing.T) {
 	equal(t, "writable under the seal", writable(), false)
 	r.want(errRofs, r.message(procMkdir, r.root, "new", withMode(0o777)))
 }
+
+// TestCreateOfReadOnlyName opens names with O_CREAT as Linux 7.2 does, in a read-only export and in a sealed tree. An
+// existing name must get the status after which Linux opens it by itself, unless the call would truncate a file.
+func TestCreateOfReadOnlyName(t *testing.T) {
+	for _, sealed := range []bool{false, true} {
+		r := newRig(t)
+		r.ok(procMknod, r.root, "fifo", 7, noAttrs)
+		r.create("f", 0o666)
+		if sealed {
+			r.group.do(volume.BeginSeal{Dir: cluster.RootIno})
+			r.group.do(volume.AdvanceSeal{ID: r.group.Applied()})
+		} else {
+			r.export(vfs.Root, "ro")
+		}
+		r.want(errExist, r.message(procCreate, r.root, "fifo", 0, withSize(0)))
+		r.want(errExist, r.message(procCreate, r.root, "f", 0, noAttrs))
+		r.want(errRofs, r.message(procCreate, r.root, "f", 0, withSize(0)))
+		r.want(errRofs, r.message(procCreate, r.root, "new", 0, noAttrs))
+	}
+}

@@ -80,6 +80,9 @@ func (r *request) create() error {
 		return err
 	}
 	if !made.Created {
+		if fs := r.fs.Immutables; fs != nil && made.Set == 0 && fs.Immutable(r.obj.File, &r.obj.attr) {
+			return errExist // see refuseChange
+		}
 		r.noteReopen(made.File)
 	}
 	r.outcome = outcome{file: made.File, existed: !made.Created, set: made.Set}
@@ -88,6 +91,24 @@ func (r *request) create() error {
 	r.putPostOp(made.File, &made.Attr)
 	r.putDirWCC(&r.obj, made.Dir)
 	return nil
+}
+
+// refuseChange returns the error for a change in a read-only export or a snapshot. Newer Linux clients send an UNCHECKED
+// CREATE for each open with O_CREAT of a name that they have not cached. Only NFS3ERR_EXIST makes them look the name up
+// and check their rights, so that they can open a device or read a file, but cannot buffer writes that would be lost.
+func (r *request) refuseChange() error {
+	if r.call.Procedure != procCreate || r.args.create.How != vfs.Unchecked {
+		return errRofs
+	}
+	_, attr, err := r.view.Lookup(&r.req, &r.obj.Object, r.args.name)
+	truncates := attr.Type == cluster.TypeRegular && r.args.set.Mask&cluster.SetSize != 0
+	switch {
+	case statusOf(err) == errJukebox:
+		return err
+	case err != nil || truncates:
+		return errRofs
+	}
+	return errExist
 }
 
 func (r *request) checkCreate() error {

@@ -166,7 +166,7 @@ func (r *request) prepareChange() error {
 		}
 	}
 	if r.obj.ReadOnly() {
-		return errRofs
+		return r.refuseChange()
 	}
 	origin, tookOver := r.p.id.Sessions.Assign(r.key, r.p.id.Now())
 	r.origin, r.tookOver = r.obj.Origin(origin), tookOver

@@ -254,7 +254,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 			st = c.publishSizes()
 		}
 		if l := c.at.Limiter(); st == proto.OK && c.refusesRequest(l, op) {
-			st = c.refuse(l)
+			st = c.refuseRequest(l)
 		} else if l != nil {
 			c.charge(l, op, c.d.Offset()-args+c.e.Len()-body)
 		}

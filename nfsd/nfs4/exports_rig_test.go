@@ -198,17 +198,23 @@ func (c *exportClient) try(ops ...op) *reply {
 // want sends a new request, checks its status, and returns the results of ops.
 func (c *exportClient) want(st proto.Status, ops ...op) *reply {
 	c.x.t.Helper()
-	c.x.xid++
-	if c.x.minor > 0 {
-		c.s.seq[0]++
-		ops = append([]op{c.s.sequence(0, c.s.seq[0])}, ops...)
-	}
-	r := c.raw(ops...)
+	r := c.request(ops...)
 	r.is(st)
 	if c.x.minor > 0 {
 		r.ok(proto.OpSequence).Skip(sequenceResult)
 	}
 	return r
+}
+
+// request sends ops as a new request.
+func (c *exportClient) request(ops ...op) *reply {
+	c.x.t.Helper()
+	c.x.xid++
+	if c.x.minor > 0 {
+		c.s.seq[0]++
+		ops = append([]op{c.s.sequence(0, c.s.seq[0])}, ops...)
+	}
+	return c.raw(ops...)
 }
 
 // result returns the result of the last of ops. The others must have empty results.

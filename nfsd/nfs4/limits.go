@@ -64,6 +64,22 @@ func (c *compound) refuse(l *exports.Limiter) proto.Status {
 	return proto.ErrDelay
 }
 
+// refuseRequest is refuse for refusesRequest. After NFS4ERR_DELAY from SEQUENCE, Linux repeats a request within its RPC layer.
+// After that status from a later operation, the program itself sleeps, and any signal fails its system call with EINTR.
+// No program sleeps so for a READ or WRITE, whose refusal therefore frees the slot.
+func (c *compound) refuseRequest(l *exports.Limiter) proto.Status {
+	followsSequence := c.inSlot && c.index == 1
+	if !followsSequence || c.layout != nil || transfersData(c.following()) {
+		return c.refuse(l)
+	}
+	c.repeatWhole = true
+	if !c.replay { // a repetition after a lost reply would be spared some checks
+		c.inSlot = false
+		c.session.Undo(c.slot)
+	}
+	return c.refuse(l)
+}
+
 // keepLimitedLease keeps the client's lease while a limit delays the reply.
 func (c *compound) keepLimitedLease() {
 	if c.pause != (exports.Pause{}) && c.client != nil {

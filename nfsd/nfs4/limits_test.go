@@ -197,7 +197,7 @@ func TestCrowdedTotalAcceptsRetransmission(t *testing.T) {
 				x.a.s.seq[0]--
 				x.a.want(proto.OK, ops...)
 				crowd(t, x.r)
-				x.b.want(proto.ErrDelay, ops...)
+				x.b.request(ops...).is(proto.ErrDelay)
 			})
 		})
 	}
@@ -227,7 +227,7 @@ func TestCrowdedTotalAcceptsRepeatedCopy(t *testing.T) {
 				t.Errorf("the destination has %q", got)
 			}
 			crowd(t, x.r)
-			x.a.want(proto.ErrDelay, ops...)
+			x.a.request(ops...).is(proto.ErrDelay)
 		})
 	}
 }
@@ -248,8 +248,30 @@ func TestCrowdedTotalAcceptsRelease(t *testing.T) {
 			e.Opaque([]byte{0, 0, 1, 0})
 		})
 		crowd(t, r)
-		s.do(putfh(f.fh), setMode, getattr(proto.AttrSize)).is(proto.ErrDelay)
+		s.wait(s.start(putfh(f.fh), setMode, getattr(proto.AttrSize))).is(proto.ErrDelay)
+		s.seq[s.slot]-- // SEQUENCE has failed
 		s.do(putfh(f.fh), setMode, getattr(proto.AttrSize), closeOp(f.sid)).is(proto.OK)
+	})
+}
+
+// TestCrowdedTotalRefusesAtSequence sends a change with two handles while a total of operations is crowded. SEQUENCE must fail, because a signal
+// interrupts Linux's wait after any later refusal. A repetition must count as a new request, and succeed once there is room.
+func TestCrowdedTotalRefusesAtSequence(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := &exportRig{exportTree: newExportTree(t), minor: 2}
+		x.world = newWorldWith(t, x.configure, x.configure)
+		x.a = x.client(1, 700)
+		x.export("/main *(rw,no_root_squash,total_ops=1)")
+		ops := []op{x.unscoped("/main"), simple(proto.OpSavefh), x.unscoped("/main"), mkdirOp("d")}
+		crowd(t, x.r)
+		for range 2 {
+			if st := x.a.request(ops...).next(proto.OpSequence); st != proto.ErrDelay {
+				t.Fatalf("SEQUENCE has the status %v", st)
+			}
+			x.a.s.seq[0]--
+		}
+		time.Sleep(time.Minute)
+		x.a.want(proto.OK, ops...)
 	})
 }
 

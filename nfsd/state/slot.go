@@ -141,5 +141,15 @@ func (s *Session) GiveUp(slotid uint32) {
 	l.wake(nil)
 }
 
+// Undo releases the slot of a Fresh request that has had no effect, so that its repetition is Fresh too.
+func (s *Session) Undo(slotid uint32) {
+	l := &s.slots[slotid]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.seq--
+	l.busy = false
+	l.wake(nil)
+}
+
 // HighestSlot returns the highest slot id, which never changes.
 func (s *Session) HighestSlot() uint32 { return uint32(len(s.slots)) - 1 }

@@ -2,6 +2,8 @@ package systest
 
 import (
 	"fmt"
+	"regexp"
+	"strings"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -29,8 +31,36 @@ func checkPOSIXACLs(c *testCluster, k *client, v4Address, otherAddress string) {
 		echo x >private; chmod 600 private; nfs4_setfacl -a A::2002:RW /mnt/nfs/private; chmod +x /mnt/nfs/private; as 2002 cat private
 		cp -p private /tmp/ext4/private; acl /tmp/ext4/private | grep 'group::--x'; setfacl -x u:2002 private; refused 2002 truncate -s 0 private
 		mkdir random /tmp/ext4/random`)
+	checkSharingRecipe(c, k)
 	_, work := c.workProgram()
 	k.run(10*testtier.Guard, fmt.Sprintf("%s acls /tmp/ext4/random /tmp/v3/random /mnt/nfs/random /tmp/other/random %d %d",
 		work, testtier.Seed(c.t), testtier.Pick(100, 3000)))
 	k.run(testtier.Guard, "rm -r /tmp/v3/random; umount /tmp/v3 /tmp/other /tmp/ext4; rm /tmp/image")
+}
+
+// checkSharingRecipe runs the section on sharing of docs/users.md as user 1001, through each mount of checkPOSIXACLs. That user and the
+// colleague must be able to change each other's files through both mounts, until the section's command revokes the colleague's rights.
+func checkSharingRecipe(c *testCluster, k *client) {
+	_, section, _ := strings.Cut(readManual(c.t, "users.md"), "\n## Sharing\n")
+	command := func(prefix string) string {
+		match := regexp.MustCompile("[ `](" + prefix + " .*?DIR)").FindStringSubmatch(section)
+		if match == nil {
+			c.t.Fatalf("users.md has no command %q", prefix)
+		}
+		return "as 1001 " + match[1] + "\n"
+	}
+	for mount, share := range map[string]string{
+		"/tmp/v3":  command("setfacl -m") + command("setfacl -R -m"),
+		"/mnt/nfs": command("nfs4_setfacl -a") + command("nfs4_setfacl -R -a"),
+	} {
+		k.run(testtier.Guard, aclShell+"cd "+mount+"; mkdir DIR; chown 1001:1001 DIR; as 1001 touch DIR/old\n"+command("chmod")+share+`
+			for m in /tmp/v3 /mnt/nfs; do
+				cd $m; as 1001 touch DIR/own${m##*/}
+				as 1007 sh -ec 'mkdir DIR/run; cp DIR/old DIR/run/copy; for f in DIR/o* DIR/run/notes; do echo a >>$f; done'
+				as 1001 sh -ec 'echo b >>DIR/run/notes; rm -rf DIR/run'
+			done
+			cd /tmp/v3; `+command("setfacl -R -x")+`
+			for f in DIR/o* DIR/new; do refused 1007 truncate -s 0 /mnt/nfs/$f; done
+			rm -r DIR; cd /`)
+	}
 }

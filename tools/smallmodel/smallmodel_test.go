@@ -105,8 +105,8 @@ func TestBroken(t *testing.T) {
 		{"a member is added before it has all blobs", off{here: BreakFill}, world(Budget{Faults: 1, Away: 1}, "repair"), "not durable", "not durable"},
 		{"copies are deleted from a store that is being filled", off{rules: without(mutation.CollectSettled)}, written(Budget{Faults: 2, Away: 2}, "orphans", "repair"), "not durable", "not durable"},
 		{"copies are deleted although they were put again", off{here: BreakMoved}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "", "not durable"},
-		{"a late pull replaces a copy", off{here: BreakLate}, written(Budget{Faults: 3, Away: 2, Stray: 1}, "orphans", "repair"), "deletes its copy", ""},
-		{"a pull takes a copy of another epoch for its own", off{rules: without(mutation.PullRenews)}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "deletes its copy", ""},
+		{"a late pull replaces a copy", off{here: BreakLate}, written(Budget{Faults: 3, Away: 2, Stray: 1}, "orphans", "repair"), "not durable", ""},
+		{"a pull takes a copy of another epoch for its own", off{rules: without(mutation.PullRenews)}, written(Budget{Faults: 2, Away: 1, Stray: 1, Drain: 1}, "orphans", "repair"), "not durable", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mutation.Break(c.off.rules...)

@@ -58,6 +58,7 @@ type Runner struct {
 	// announced is when the last event about repairs was emitted. Only Run uses it.
 	announced time.Time
 	forgot    time.Time // when forgetFreed last looked
+	stranded  bool      // the problem at which forgetFreed stopped was that of a stranded blob
 
 	mu      sync.Mutex
 	state   State
@@ -301,7 +302,8 @@ func (r *Runner) retry(ctx context.Context) {
 const forgetEvery = 5 * time.Second
 
 // forgetFreed ends the problems of the copies that the store should no longer have, up to the first
-// that it should. It reads no data, and returns how long the runner may sleep.
+// that it should. It reads data only if that copy's blob has just been rescued. It returns how long
+// the runner may sleep.
 func (r *Runner) forgetFreed(ctx context.Context, now time.Time) time.Duration {
 	r.mu.Lock()
 	n := len(r.state.Problems)
@@ -315,7 +317,13 @@ func (r *Runner) forgetFreed(ctx context.Context, now time.Time) time.Duration {
 	r.forgot = now
 	state := r.Status().State
 	for _, p := range state.Problems {
-		_, wanted, err := r.cfg.Catalog.Lookup(ctx, r.cfg.ID, p.Key, false)
+		w, wanted, err := r.cfg.Catalog.Lookup(ctx, r.cfg.ID, p.Key, false)
+		if wanted {
+			if r.stranded && !w.Stranded {
+				r.retry(ctx)
+			}
+			r.stranded = w.Stranded
+		}
 		if wanted || err != nil || !r.check(ctx, []cluster.BlobKey{p.Key}) {
 			return forgetEvery
 		}

@@ -274,11 +274,13 @@ func (w *pathScrub) file(ino cluster.Ino) {
 			w.remote++
 		}
 		set, _ := w.view.ReplicaSet(blob.Set)
+		wanted := false
 		for _, id := range set.Members {
 			want, ok := adapter.Want(w.view, w.g, id, blob.Stored)
 			if !ok {
 				continue
 			}
+			wanted = true
 			batch := w.batches[id]
 			if batch == nil {
 				batch = &keyBatch{}
@@ -291,7 +293,20 @@ func (w *pathScrub) file(ino cluster.Ino) {
 				*batch = keyBatch{}
 			}
 		}
+		if blob.Stranded && !wanted {
+			w.reportStranded(&blob, &set)
+		}
 	}
+}
+
+// reportStranded reports a stranded blob for which no member of its set would answer.
+func (w *pathScrub) reportStranded(b *volume.Blob, set *volume.ReplicaSet) {
+	former := w.view.BlobMembers(b, set)
+	if len(former) == 0 {
+		return // freed meanwhile
+	}
+	lost := scrub.Problem{Key: cluster.BlobKey{Group: w.g, Blob: b.Stored}, Missing: true, Text: "has no known intact copy: see `hawser check --lost`"}
+	w.d.record(former[0], &scrub.Result{Counts: scrub.Counts{Missing: 1, Failed: 1}, Problems: []scrub.Problem{lost}})
 }
 
 func (w *pathScrub) flush() {

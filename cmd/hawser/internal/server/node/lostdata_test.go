@@ -124,6 +124,10 @@ func TestLostDiskReturns(t *testing.T) {
 	n.awaitProblem("195 KiB of data has no intact copy")
 	n.awaitLostFiles("/main/.snapshot/s/f0", "/main/.snapshot/s/f1", "/main/f0 (in the trash)", "/main/f1", "/main/link")
 	n.expectEIO("main/f1")
+	eventually(t, "a scrub reports the loss", func() bool {
+		sum, _ := n.scrubNow(api.ScrubRequest{Path: "/main/f1"})
+		return sum.Failed == 1
+	})
 
 	n.addDisk(n.conf.Node.Disks[0])
 	n.awaitLostFiles()
@@ -173,11 +177,12 @@ func TestDrainPastBadBlock(t *testing.T) {
 	n.expectSecondFile()
 }
 
-// TestLossStallsNoJob takes the only copy of a file from its disk. The census must record the loss
-// and finish, and so must a conversion.
+// TestLossStallsNoJob takes the only copy of a file from its disk. A scrub must record the loss, and
+// a census and a conversion must finish without the file.
 func TestLossStallsNoJob(t *testing.T) {
 	n := startLossTest(t)
 	n.lose("/main/f0")
+	n.scrubNow(api.ScrubRequest{Path: "/main/f0"})
 	n.restart(func() {})
 	n.awaitLostFiles("/main/f0")
 	eventually(t, "the disk is complete", func() bool {

@@ -98,7 +98,7 @@ func (s *Store) behind() bool {
 // roll makes the next segment the active one. The caller holds mu.
 func (s *Store) roll() {
 	if s.active != nil {
-		s.active.sealed = true
+		s.changeSegment(s.active, func(g *seg) { g.sealed = true })
 		s.active.closeFile() // uncommitted entries still hold it
 	}
 	s.active, s.next = s.next, nil
@@ -288,6 +288,6 @@ func (s *Store) account(no uint32, fn func(*seg)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.segs[no]; g != nil {
-		fn(g)
+		s.changeSegment(g, fn)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -148,6 +149,13 @@ func check(t testing.TB, s *Store) {
 	}
 	if u := s.Usage(); u.Blobs != blobs || u.Used != used {
 		t.Fatalf("usage says %d blobs, %d bytes; the index has %d, %d", u.Blobs, u.Used, blobs, used)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	segBytes, sparse := s.segBytes, s.sparse
+	s.tallyAll()
+	if segBytes != s.segBytes || !maps.Equal(sparse, s.sparse) {
+		t.Fatalf("the totals are %d bytes and %d sparse segments, want %d and %d", segBytes, len(sparse), s.segBytes, len(s.sparse))
 	}
 	for no, g := range s.segs {
 		if g.live != live[no] || g.dead < 0 || g.tombs < 0 {

@@ -226,9 +226,9 @@ func (s *Store) reclaimable() (*reclaim, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for no, g := range s.segs {
+	for no, g := range s.sparse {
 		// A segment that the index has passed receives no more records.
-		if no >= s.applied.Load() || !g.sealed || g.live != 0 || g.kept {
+		if no >= s.applied.Load() || g.live != 0 || g.kept {
 			continue
 		}
 		r := w.segs[no]
@@ -323,10 +323,10 @@ func (s *Store) forget(w *reclaim) error {
 		if r.seg == nil {
 			continue
 		}
-		s.mu.Lock()
-		r.seg.dead -= r.dead
-		r.seg.tombs -= r.tombs
-		s.mu.Unlock()
+		s.account(r.no, func(g *seg) {
+			g.dead -= r.dead
+			g.tombs -= r.tombs
+		})
 		if r.whole {
 			s.retire(r.seg)
 		}
@@ -358,6 +358,7 @@ func (s *Store) retire(g *seg) {
 	defer s.makeMu.Unlock()
 	s.mu.Lock()
 	delete(s.segs, g.no)
+	s.untally(g)
 	surplus := len(s.free) >= maxFree || s.over(s.segSize)
 	s.mu.Unlock()
 	defer s.files.remove(g.no)

@@ -63,6 +63,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.arrange(slices.Collect(maps.Keys(s.segs)))
+	s.tallyAll()
 	s.applied.Store(s.pos.seg)
 	// Skip far ahead in the sequence. A record from before the crash that replay did not find,
 	// because an earlier one was torn, must never be accepted after the records that are written

@@ -17,6 +17,8 @@ const (
 	segPrefix  = "seg-"
 	freePrefix = "free-"
 	maxFree    = 4 // free segments that are kept
+	// A full segment is sparse if its blobs take at most one part in sparseRatio.
+	sparseRatio = 32
 )
 
 func fileName(prefix string, no uint32) string { return fmt.Sprintf("%s%08x", prefix, no) }
@@ -63,6 +65,7 @@ func (s *Store) prepare(force bool) error {
 	g := &seg{no: no, f: f, end: Align, forced: forced}
 	s.mu.Lock()
 	s.segs[no], s.next = g, g
+	s.tally(g)
 	s.mu.Unlock()
 	return nil
 }
@@ -169,15 +172,45 @@ func (s *Store) over(more int64) bool {
 
 // allocated returns how many bytes the segments take. Holes are not counted.
 func (s *Store) allocated() uint64 {
-	n := int64(len(s.free)) * s.segSize
-	for _, g := range s.segs {
-		if g.sealed {
-			n += Align + g.live + g.dead + g.tombs + s.segSize - g.end
-		} else {
-			n += s.segSize
-		}
+	return uint64(s.segBytes + int64(len(s.free))*s.segSize)
+}
+
+// footprint returns how many bytes of the disk a segment takes.
+func (s *Store) footprint(g *seg) int64 {
+	if !g.sealed {
+		return s.segSize
 	}
-	return uint64(n)
+	return Align + g.live + g.dead + g.tombs + s.segSize - g.end
+}
+
+// changeSegment applies a change to a segment and to the store's totals. The caller holds mu.
+func (s *Store) changeSegment(g *seg, change func(*seg)) {
+	s.untally(g)
+	change(g)
+	s.tally(g)
+}
+
+// tally adds a segment to the store's totals, which spare writes and Reclaim a walk over all segments.
+func (s *Store) tally(g *seg) {
+	s.segBytes += s.footprint(g)
+	if g.sealed && g.live <= s.segSize/sparseRatio {
+		s.sparse[g.no] = g
+	}
+}
+
+// untally undoes tally.
+func (s *Store) untally(g *seg) {
+	s.segBytes -= s.footprint(g)
+	delete(s.sparse, g.no)
+}
+
+// tallyAll computes the totals at the end of a load.
+func (s *Store) tallyAll() {
+	s.segBytes = 0
+	s.sparse = map[uint32]*seg{}
+	for _, g := range s.segs {
+		s.tally(g)
+	}
 }
 
 // Usage returns how full the store is.

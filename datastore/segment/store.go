@@ -78,6 +78,8 @@ type Store struct {
 
 	mu         sync.Mutex // guards the following fields
 	segs       map[uint32]*seg
+	segBytes   int64           // the sum of their footprints
+	sparse     map[uint32]*seg // the full segments that have few blobs left, or none
 	active     *seg
 	next       *seg     // the prepared successor of active
 	free       []string // names of the files that are ready for reuse
@@ -107,7 +109,8 @@ type Store struct {
 	stopped    sync.WaitGroup
 }
 
-// A seg is a segment of the log. Store.mu guards its counters.
+// A seg is a segment of the log. Store.mu guards its counters. Once the store is loaded, they change
+// only through Store.changeSegment.
 type seg struct {
 	no     uint32
 	f      *file // open for writing; nil unless active, next or being replayed
@@ -146,6 +149,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		staging:  staging{bulk: ioqueue.New(bulkLimit, nil), small: ioqueue.New(readLimit(cluster.SSD), nil)},
 		heads:    headCache{limit: opts.IndexCache / 2},
 		segs:     map[uint32]*seg{},
+		sparse:   map[uint32]*seg{},
 		wake:     wait.NewSignal(),
 		stop:     make(chan struct{}),
 		probing:  make(chan struct{}, 2),

@@ -16,8 +16,7 @@ type indexing struct {
 	inUse    atomic.Bool           // the index is loaded
 	detached atomic.Pointer[error] // see detach.go
 
-	corrupt   atomic.Bool // the index must be rebuilt
-	lastFlush atomic.Bool // it is being flushed before its store is reopened
+	corrupt atomic.Bool // the index must be rebuilt
 }
 
 // indexFailed handles a background error from Pebble.

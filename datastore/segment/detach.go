@@ -22,7 +22,12 @@ import (
 var errDetached = errors.New("the index is no longer written")
 
 // detachedBy returns the error that has detached the index, or nil.
-func (x *indexing) detachedBy() error { return loadError(&x.detached) }
+func (x *indexing) detachedBy() error {
+	if err := x.detached.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
 
 // changeIndex makes a change to the index's files, unless the index is detached. A failure detaches it.
 func (s *Store) changeIndex(change func() error) {

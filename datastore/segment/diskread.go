@@ -125,9 +125,9 @@ func (t indexTable) Close() error {
 	return nil
 }
 
-// ReadAt implements vfs.File. Nobody waits for the reads of a rebuild, so they are never given up.
+// ReadAt implements vfs.File. Nobody waits for the reads of a load, so they are never given up.
 func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
-	if t.store.rebuilding.Load() {
+	if !t.store.state().loaded() {
 		n, err := t.File.ReadAt(p, off)
 		if isDiskError(err) {
 			t.store.indexing.DelayRetry()

@@ -31,6 +31,7 @@
 // A failed sync takes the store out of service, because the kernel may have dropped the pages
 // and a second sync would falsely succeed. Its blobs can still be read. Once the disk works again,
 // the store is reopened from what is on the disk (reopen.go), unless it is retired (retire.go).
+// health.go has these states and their transitions.
 // A Salvage reads the segments without an index, for disaster recovery.
 //
 // A disk that hangs makes the store unresponsive until it works again (watch.go). Callers then get

@@ -37,8 +37,8 @@ func (s *Store) lacksInodes(err error) bool {
 
 // checkInodes notices a lack of inodes before a write does, and notices its end.
 func (s *Store) checkInodes() {
-	if s.noInodes.Load() || s.writes.watched && s.inodesUsedUp() {
-		s.noInodes.Store(s.lacksInodes(s.probeCreate()))
+	if s.noInodes() || s.writes.watched && s.inodesUsedUp() {
+		s.setNoInodes(s.lacksInodes(s.probeCreate()))
 	}
 }
 
@@ -48,9 +48,15 @@ func (s *Store) inodesUsedUp() bool {
 	return s.fs == vfs.Default && unix.Statfs(s.dir, &stat) == nil && stat.Files > 0 && stat.Ffree == 0
 }
 
+func (s *Store) noInodes() bool { return s.health.Load().noInodes }
+
+func (s *Store) setNoInodes(lacking bool) {
+	s.changeHealth(func(h *health) { h.noInodes = lacking })
+}
+
 // inodeFault returns errNoInodes while the store cannot create files, or nil.
 func (s *Store) inodeFault() error {
-	if s.noInodes.Load() {
+	if s.noInodes() {
 		return errNoInodes
 	}
 	return nil

@@ -42,16 +42,16 @@ func (s *Store) maintain() {
 		if s.mayReturn() {
 			s.reviewFailure()
 		}
-		if s.Failed() == nil && (s.indexing.corrupt.Load() || s.rebuilding.Load()) {
+		if s.Failed() == nil && (s.indexing.corrupt.Load() || s.Rebuilding()) {
 			s.rebuild()
 		}
-		if s.Failed() == nil && !s.rebuilding.Load() {
+		if s.state() == stateServing {
 			s.upkeep(time.Since(last) >= reclaimEvery)
 			if time.Since(last) >= reclaimEvery {
 				last = time.Now()
 			}
 		}
-		if s.mayReturn() || s.noInodes.Load() {
+		if s.mayReturn() || s.noInodes() {
 			timer.Reset(probeAfter)
 		} else {
 			timer.Reset(reclaimEvery)
@@ -63,7 +63,7 @@ func (s *Store) maintain() {
 // only if due is set.
 func (s *Store) upkeep(due bool) {
 	s.checkInodes()
-	if err := s.Prepare(); err != nil && !s.noInodes.Load() {
+	if err := s.Prepare(); err != nil && !s.noInodes() {
 		s.log.Warn("failed to prepare a spare segment", "err", err)
 	}
 	if no := s.applied.Load(); no != s.flushed && s.idx.flushError() == nil {
@@ -73,7 +73,7 @@ func (s *Store) upkeep(due bool) {
 			s.log.Warn("failed to flush the index", "err", err)
 		}
 	}
-	if due || !s.noInodes.Load() && (s.dead.Load() >= reclaimBytes || s.short()) {
+	if due || !s.noInodes() && (s.dead.Load() >= reclaimBytes || s.short()) {
 		if _, err := s.Reclaim(); err != nil {
 			s.log.Warn("failed to reclaim space", "err", err)
 		}

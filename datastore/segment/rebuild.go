@@ -20,7 +20,7 @@ var errRebuilding = fmt.Errorf("segment: disk is unavailable until its corrupt i
 // Rebuilding reports whether the store found its index corrupt and is rebuilding
 // it from the segments. Operations fail with EDISK until that is complete. With
 // Options.Manual the index is rebuilt by the next Open instead.
-func (s *Store) Rebuilding() bool { return s.rebuilding.Load() && s.Failed() == nil }
+func (s *Store) Rebuilding() bool { return s.state() == stateRebuilding }
 
 // indexCorrupt schedules a rebuild. It does not block.
 func (s *Store) indexCorrupt(err error) {
@@ -54,7 +54,7 @@ func (s *Store) load(mode loadMode) (err error) {
 		if s.idx, err = s.openIndex(); err != nil {
 			return err
 		}
-		if err = s.recover(); !s.indexing.corrupt.Load() || s.currentFailure() != nil {
+		if err = s.recover(); !s.indexing.corrupt.Load() || s.loadFailure() != nil {
 			break
 		}
 	}
@@ -100,7 +100,7 @@ func (s *Store) unload() error {
 // suspend refuses further operations, and waits for those in flight. It does not queue for the lock,
 // because new operations would then wait behind a slow one instead of failing.
 func (s *Store) suspend() {
-	s.rebuilding.Store(true)
+	s.transition(onSuspend, nil)
 	for !s.ops.TryLock() {
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -132,7 +132,7 @@ func (s *Store) rebuild() {
 	switch err := s.load(readWrite); {
 	case err == nil:
 		s.rebuilds++
-		s.rebuilding.Store(false)
+		s.transition(onLoaded, nil)
 		s.log.Info("rebuilt the index", "blobs", s.blobs.Load())
 	case errors.Is(err, errClosed):
 	case outOfSpace(err) || descriptors.Exhausted(err):

@@ -163,7 +163,7 @@ func (s *Store) interrupted() error {
 	default:
 	}
 	if s.mode == readWrite {
-		return cmp.Or(s.currentFailure(), s.indexWriteError(), s.idx.admit())
+		return cmp.Or(s.loadFailure(), s.indexWriteError(), s.idx.admit())
 	}
 	if s.idx.unflushed.Load() >= maxUnflushed {
 		return errors.New("the index lacks too many records to keep them in memory")

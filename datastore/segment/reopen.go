@@ -109,7 +109,7 @@ func (s *Store) probeToReopen() error {
 		return err
 	}
 	err := s.writes.run(operation{do: func() error { return cmp.Or(s.writeProbeFile(), s.probeCreate()) }})
-	if s.rebuilding.Load() && refusesWrites(err) {
+	if s.state() == stateOffline && refusesWrites(err) {
 		return nil // the last load has failed, and reads need another
 	}
 	return err
@@ -128,15 +128,12 @@ func (s *Store) checkPath() error {
 func (s *Store) reopen() {
 	s.holdDown.attempts++
 	s.holdDown.passing = time.Time{}
-	if !s.rebuilding.Load() {
-		s.indexing.lastFlush.Store(true)
+	if s.transition(onFlush, nil) {
 		_ = s.flushIndex() // it only shortens the replay
-		s.indexing.lastFlush.Store(false)
 	}
 	s.suspend()
 	_ = s.unload() // an error of the old index must not count against the new one
-	s.outage.Store(cmp.Or(s.failure.Load(), s.outage.Load()))
-	s.failure.Store(nil)
+	s.transition(onRetry, nil)
 
 	err := s.takeLock() // the file system may have been mounted again
 	if err == nil {
@@ -149,14 +146,16 @@ func (s *Store) reopen() {
 		s.log.Warn("failed to reopen an out-of-service disk", "err", err)
 		return
 	}
-	s.rebuilding.Store(false)
-	if s.currentFailure() != nil || s.Retired() {
+	s.transition(onLoaded, nil)
+	if s.state() != stateReturning {
 		return
 	}
 	if s.opts.Reopened != nil {
 		s.opts.Reopened()
 	}
-	s.outage.Store(nil)
+	if !s.transition(onReturn, nil) {
+		return
+	}
 	s.holdDown.returned = time.Now()
 	s.log.Info("disk works again and is reopened", event.Disk.Attr(), "blobs", s.blobs.Load())
 }

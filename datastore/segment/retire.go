@@ -6,7 +6,6 @@ import (
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 )
 
@@ -18,15 +17,14 @@ const retiredFile = "retired"
 // existing ones can still be read. With Options.HoldDown, it stays retired when it is opened again.
 // Retire does not block.
 func (s *Store) Retire(reason string) {
-	err := s.outOfService("retired", errors.New(reason))
-	if s.retired.CompareAndSwap(nil, &err) {
-		s.log.Error("disk failed and is out of service", event.Disk.Attr(), "what", "retired", "err", err)
-		s.wakeUp()
-	}
+	_ = s.takeOutOfService(onRetire, "retired", errors.New(reason))
 }
 
 // Retired reports whether the store is out of service permanently.
-func (s *Store) Retired() bool { return s.retired.Load() != nil }
+func (s *Store) Retired() bool {
+	st := s.state()
+	return st == stateRetired || st == stateRetiredOffline
+}
 
 // loadRetirement retires a store that is marked as retired.
 func (s *Store) loadRetirement() error {

@@ -81,7 +81,7 @@ func (s *Store) newSegment(no uint32, from string) (*file, error) {
 	}
 	f, err := openFile(s.fs, name, s.opts.Buffered)
 	if s.lacksInodes(err) {
-		s.noInodes.Store(true)
+		s.setNoInodes(true)
 		return nil, s.unresponsiveError(errNoInodes)
 	}
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/cluster/meter"
-	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
@@ -42,9 +41,7 @@ type Store struct {
 	ops    sync.RWMutex // held for reading by each operation, for writing by Close
 	closed bool
 
-	failure atomic.Pointer[error] // the first since the store was opened or reopened
-	outage  atomic.Pointer[error] // an earlier failure, until reopening has succeeded
-	retired atomic.Pointer[error]
+	health atomic.Pointer[health]
 
 	reopenRequests  chan chan error // see Reopen
 	holdDown        holdDown
@@ -55,18 +52,15 @@ type Store struct {
 
 	reads, writes activity
 	speed         slow.Disk
-	detached      sync.WaitGroup        // writes, which may outlast their callers
-	unresponsive  atomic.Pointer[error] // see Unresponsive
-	noInodes      atomic.Bool           // see inodes.go
-	probing       chan struct{}         // holds a token for each probe in flight
-	released      chan struct{}         // closed when Close has finished
+	detached      sync.WaitGroup // writes, which may outlast their callers
+	probing       chan struct{}  // holds a token for each probe in flight
+	released      chan struct{}  // closed when Close has finished
 
 	measuring atomic.Bool           // see RecentUsage
 	measured  atomic.Pointer[Usage] // the result of the last measurement
 	slack     atomic.Uint64         // Room.Slack of the last measurement
 
-	rebuilding atomic.Bool // operations are refused; see suspend
-	rebuilds   int         // completed since Open
+	rebuilds int // completed since Open
 
 	files *fileCache // segments that are open for reading
 	heads headCache
@@ -157,6 +151,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 
 		reopenRequests: make(chan chan error),
 	}
+	s.health.Store(&health{state: stateOpening})
 	s.readQueue = ioqueue.New(readLimit(cluster.SSD), nil)
 	// Close need not wait for reads, which use only files that they hold open.
 	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() }, s.speed.Read)
@@ -196,6 +191,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		err = s.loadToRead(err)
 	}
 	if err == nil {
+		s.transition(onLoaded, nil)
 		err = s.loadRetirement()
 	}
 	if err != nil {
@@ -309,37 +305,6 @@ func (s *Store) SetClusterID(id string) error {
 	return nil
 }
 
-// Failed returns the reason why the store is out of service, or nil. The failure lasts until the
-// store is reopened; see Options.HoldDown.
-func (s *Store) Failed() error {
-	// reopen sets outage before it clears failure, so they are read in the opposite order.
-	return cmp.Or(loadError(&s.retired), s.currentFailure(), loadError(&s.outage))
-}
-
-// currentFailure is Failed without what happened before the store began to reopen.
-func (s *Store) currentFailure() error { return loadError(&s.failure) }
-
-func loadError(p *atomic.Pointer[error]) error {
-	if err := p.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// fail takes the store out of service.
-func (s *Store) fail(what string, err error) error {
-	err = s.outOfService(what, err)
-	if s.failure.CompareAndSwap(nil, &err) {
-		s.log.Error("disk failed and is out of service", event.Disk.Attr(), "what", what, "err", err)
-		s.wakeUp()
-	}
-	return cmp.Or(s.Failed(), err)
-}
-
-func (s *Store) outOfService(what string, err error) error {
-	return fmt.Errorf("segment: disk %s is out of service: %s: %w: %w", s.dir, what, err, cluster.EDISK)
-}
-
 var errClosed = fmt.Errorf("segment: disk is closed: %w", cluster.EDISK)
 
 // enter begins an operation; leave ends it.
@@ -349,9 +314,9 @@ func (s *Store) enter() error {
 		s.ops.RUnlock()
 		return errClosed
 	}
-	if s.rebuilding.Load() {
+	if h := s.health.Load(); !h.state.loaded() {
 		s.ops.RUnlock()
-		return cmp.Or(s.Failed(), errRebuilding)
+		return cmp.Or(h.cause, errRebuilding)
 	}
 	return nil
 }

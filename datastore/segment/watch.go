@@ -35,12 +35,7 @@ var errUnresponsive = fmt.Errorf("the disk is unresponsive: %w", cluster.EDISK)
 // Unresponsive returns why the disk does not complete writes or reads at present, or nil. The store
 // refuses writes with EDISK meanwhile, and reads too if they hang. It recovers by itself.
 // Unresponsive does not block.
-func (s *Store) Unresponsive() error {
-	if p := s.unresponsive.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
+func (s *Store) Unresponsive() error { return s.health.Load().unresponsive }
 
 // Speed returns how long the disk has recently taken for its reads or writes, including the probes of an
 // idle disk. It needs Options.Timeout, and does not block.
@@ -48,10 +43,11 @@ func (s *Store) Speed() slow.Sample { return s.speed.Sample() }
 
 // mayWrite returns why the store accepts no writes, or nil.
 func (s *Store) mayWrite() error {
-	if cause := s.Unresponsive(); cause != nil && s.Failed() == nil {
-		return s.unresponsiveError(cause)
+	h := s.health.Load()
+	if h.cause == nil && h.unresponsive != nil {
+		return s.unresponsiveError(h.unresponsive)
 	}
-	return s.Failed()
+	return h.cause
 }
 
 func (s *Store) unresponsiveError(cause error) error {
@@ -124,10 +120,11 @@ func (s *Store) judge(w *activityWatch) {
 }
 
 func (s *Store) setUnresponsive(fault error) {
-	switch before := s.unresponsive.Swap(&fault); {
-	case fault != nil && (before == nil || *before == nil):
+	before := s.changeHealth(func(h *health) { h.unresponsive = fault })
+	switch {
+	case fault != nil && before.unresponsive == nil:
 		s.log.Error("disk is unresponsive, and is not used until it recovers", event.Disk.Attr(), "err", fault)
-	case fault == nil && before != nil && *before != nil:
+	case fault == nil && before.unresponsive != nil:
 		s.log.Info("disk responds again", event.Disk.Attr())
 	}
 }
@@ -162,7 +159,7 @@ func (s *Store) awaitProbes() {
 
 // probeWrite is the watch's test of writes. A failed store needs it only while it is being reopened, which may hang.
 func (s *Store) probeWrite() error {
-	if s.Failed() != nil && !s.rebuilding.Load() && !s.indexing.lastFlush.Load() {
+	if st := s.state(); st == stateFailed || st == stateRetired {
 		return nil
 	}
 	return s.writeProbeFile()

@@ -23,6 +23,7 @@
 // and Pebble preserves a prefix of the batches in a crash, so Open replays the log from that
 // position (recover.go). A corrupt index is deleted and rebuilt from the whole log (rebuild.go).
 // Open also drops the entries of lost segments, and finds the blobs of those that return (lost.go).
+// After a Close, it reads neither the unchanged segments nor the entries of blobs (summary.go).
 //
 // Space is reclaimed, by punching holes or freeing segments, only after an index that no longer
 // refers to it is durable (maintain.go). While the disk is too full for that, dead blobs are

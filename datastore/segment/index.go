@@ -21,12 +21,14 @@ import (
 //	t segment offset    the length of a tombstone whose holes are not punched yet
 //	s segment           the end of the records in a full segment, or unlistedEnd
 //	p                   the log position that the index covers
+//	z page              a part of the summary that Close has left; see summary.go
 const (
 	keyBlob     = 'b'
 	keyHole     = 'h'
 	keyTomb     = 't'
 	keySealed   = 's'
 	keyPosition = 'p'
+	keySummary  = 'z'
 )
 
 // A position is a point in the log. The index covers everything before it.
@@ -216,6 +218,8 @@ func sealedKey(seg uint32) (b [5]byte) {
 	binary.BigEndian.PutUint32(b[1:], seg)
 	return b
 }
+
+func summaryKey(page uint32) []byte { return binary.BigEndian.AppendUint32([]byte{keySummary}, page) }
 
 func lenValue(n int64) (b [4]byte) {
 	binary.BigEndian.PutUint32(b[:], uint32(n/Align))

@@ -52,6 +52,8 @@ type indexBatch interface {
 	setSealed(seg uint32, end int64) error
 	deleteSealed(seg uint32) error
 	setPosition(p position) error
+	setSummary(page uint32, value []byte) error
+	deleteSummary(page uint32) error
 	commit() error
 	Count() uint32
 	Close() error
@@ -148,6 +150,12 @@ func (b pebbleBatch) setPosition(p position) error {
 	v := p.value()
 	return b.Set([]byte{keyPosition}, v[:], nil)
 }
+
+func (b pebbleBatch) setSummary(page uint32, value []byte) error {
+	return b.Set(summaryKey(page), value, nil)
+}
+
+func (b pebbleBatch) deleteSummary(page uint32) error { return b.Delete(summaryKey(page), nil) }
 
 func (b pebbleBatch) commit() error { return b.Commit(pebble.NoSync) }
 

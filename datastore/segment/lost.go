@@ -30,6 +30,8 @@ type fileState struct {
 	size   int64
 	header uint32 // the number in the header, or 0 if the header is corrupt
 	short  bool   // the file is smaller than it was allocated
+	free   bool   // the header is that of a free segment
+	stamp  stamp  // zero unless the file is intact; see summary.go
 }
 
 // damaged reports, during a load, whether the segment's file may have lost records.

@@ -235,7 +235,7 @@ func TestCrashAroundLostSegment(t *testing.T) {
 }
 
 // TestDoubtfulSegmentIsKept puts a segment back under a wrong name, and then on a disk that cannot read its
-// records. The store must not free the file. Once it has found the blobs, opening must read only the header.
+// records. The store must not free the file. Once it has found the blobs, opening must not read it.
 func TestDoubtfulSegmentIsKept(t *testing.T) {
 	mem := vfs.NewMem()
 	s := open(t, mem)
@@ -270,7 +270,7 @@ func TestDoubtfulSegmentIsKept(t *testing.T) {
 	mustClose(t, open(t, fs))
 	reads.Store(0)
 	s = open(t, fs)
-	if n := reads.Load(); n != 1 {
+	if n := reads.Load(); n != 0 {
 		t.Errorf("opening has read an intact segment %d times", n)
 	}
 	mustHave(t, s, lost...)

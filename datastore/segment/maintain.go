@@ -73,6 +73,9 @@ func (s *Store) upkeep(due bool) {
 			s.log.Warn("failed to flush the index", "err", err)
 		}
 	}
+	if due && s.mayWrite() == nil {
+		s.restamp()
+	}
 	if due || !s.noInodes() && (s.dead.Load() >= reclaimBytes || s.short()) {
 		if _, err := s.Reclaim(); err != nil {
 			s.log.Warn("failed to reclaim space", "err", err)
@@ -326,6 +329,7 @@ func (s *Store) forget(w *reclaim) error {
 		s.account(r.no, func(g *seg) {
 			g.dead -= r.dead
 			g.tombs -= r.tombs
+			s.unstamped[g.no] = true
 		})
 		if r.whole {
 			s.retire(r.seg)
@@ -358,6 +362,7 @@ func (s *Store) retire(g *seg) {
 	defer s.makeMu.Unlock()
 	s.mu.Lock()
 	delete(s.segs, g.no)
+	delete(s.unstamped, g.no)
 	s.untally(g)
 	surplus := len(s.free) >= maxFree || s.over(s.segSize)
 	s.mu.Unlock()

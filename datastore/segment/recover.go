@@ -22,13 +22,7 @@ const replayCheckpoint = 256
 
 // recover opens the segments and brings the index up to the end of the log.
 func (s *Store) recover() error {
-	if err := s.listSegments(); err != nil {
-		return err
-	}
-	if err := s.loadIndex(); err != nil {
-		if s.indexIsToBlame(err) {
-			s.indexCorrupt(err)
-		}
+	if err := s.loadSegments(); err != nil {
 		return err
 	}
 	pos := s.pos
@@ -171,8 +165,37 @@ func (s *Store) interrupted() error {
 	return nil
 }
 
-// listSegments reads the files' headers and tells free segments from those of the log.
-func (s *Store) listSegments() error {
+// loadSegments finds the segments, and sets their counters as of the index's position.
+func (s *Store) loadSegments() (err error) {
+	if s.pos, err = s.idx.position(); err != nil {
+		return s.suspectIndex(err)
+	}
+	sum, err := s.readSummary()
+	if err != nil {
+		return s.suspectIndex(err)
+	}
+	if err := s.listSegments(sum); err != nil {
+		return err
+	}
+	s.lastNo = max(s.lastNo, s.pos.seg) // the newest segment may be missing
+	if s.matchesSummary(sum) {
+		s.countFromSummary(sum)
+	} else if err := s.countFromIndex(); err != nil {
+		return s.suspectIndex(err)
+	}
+	return s.suspectIndex(s.countDead())
+}
+
+// suspectIndex returns the result of loading a part of the index, and asks for a new index if that may help.
+func (s *Store) suspectIndex(err error) error {
+	if err != nil && s.indexIsToBlame(err) {
+		s.indexCorrupt(err)
+	}
+	return err
+}
+
+// listSegments examines the files, and tells free segments from those of the log.
+func (s *Store) listSegments(sum summary) error {
 	names, err := s.fs.List(s.dir)
 	if err != nil {
 		return err
@@ -188,40 +211,52 @@ func (s *Store) listSegments() error {
 		if err := s.interrupted(); err != nil {
 			return err
 		}
-		f, err := s.fs.Open(s.fs.PathJoin(s.dir, name))
+		found, err := s.inspectIfChanged(name, no, sum)
 		if err != nil {
 			return err
 		}
-		var h [Align]byte
-		stat, statErr := f.Stat()
-		preallocated := f.Fd() != vfs.InvalidFd
-		if err := cmp.Or(statErr, s.readLog(f, h[:], 0), f.Close()); err != nil {
-			return fmt.Errorf("reading %s: %w", name, err)
-		}
-		if err := checkSegmentVersion(h[:], &s.super.uuid); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		magic, has := decodeSegmentHeader(h[:], &s.super.uuid)
-		if isFree || magic == freeMagic {
+		if isFree || found.free {
 			s.free = append(s.free, name)
 			continue
 		}
-		if magic != segmentMagic || has != no {
+		if found.header != no {
 			// Each record's header names its segment, so the records can still be validated.
 			s.log.Warn("segment header is corrupt; scanning its records", "segment", name)
 		}
-		found := fileState{size: stat.Size(), header: has, short: preallocated && stat.Size() < s.segSize}
 		s.segs[no] = &seg{no: no, end: Align, found: found}
 	}
 	return nil
 }
 
-// loadIndex computes each segment's counters from the index.
-func (s *Store) loadIndex() (err error) {
-	if s.pos, err = s.idx.position(); err != nil {
+// inspect reads the attributes and the header of a file that should be segment no, or free if no is 0.
+func (s *Store) inspect(name string, no uint32) (fileState, error) {
+	f, err := s.fs.Open(s.fs.PathJoin(s.dir, name))
+	if err != nil {
+		return fileState{}, err
+	}
+	var h [Align]byte
+	stat, statErr := f.Stat() // first, so that the stamp covers no change that the read has missed
+	preallocated := f.Fd() != vfs.InvalidFd
+	if err := cmp.Or(statErr, s.readLog(f, h[:], 0), f.Close()); err != nil {
+		return fileState{}, fmt.Errorf("reading %s: %w", name, err)
+	}
+	if err := checkSegmentVersion(h[:], &s.super.uuid); err != nil {
+		return fileState{}, fmt.Errorf("%s: %w", name, err)
+	}
+	magic, has := decodeSegmentHeader(h[:], &s.super.uuid)
+	found := fileState{size: stat.Size(), header: has, short: preallocated && stat.Size() < s.segSize, free: magic == freeMagic}
+	if magic == segmentMagic && has == no && !found.short {
+		found.stamp = stampOf(stat)
+	}
+	return found, nil
+}
+
+// countFromIndex finds each segment's end and blobs by a scan of the index.
+func (s *Store) countFromIndex() error {
+	if err := s.replaceSummary(nil); err != nil {
 		return err
 	}
-	err = each(s.idx.db, keySealed, func(k, v []byte) error {
+	err := each(s.idx.db, keySealed, func(k, v []byte) error {
 		if g := s.segs[parseSpan(append(k, 0, 0, 0, 0), v).seg]; g != nil {
 			g.sealed = true
 			if end := parseLen(v); end == unlistedEnd {
@@ -238,15 +273,16 @@ func (s *Store) loadIndex() (err error) {
 	if g := s.segs[s.pos.seg]; g != nil {
 		g.end = max(g.end, s.pos.off)
 	}
-	s.lastNo = max(s.lastNo, s.pos.seg) // the newest segment may be missing
 	for no, g := range s.segs {
 		passedOver := no < s.pos.seg && !g.sealed
 		g.unlisted = g.unlisted || passedOver || g.damaged()
 	}
-	if err := s.loadBlobs(); err != nil {
-		return err
-	}
-	err = each(s.idx.db, keyHole, func(k, v []byte) error {
+	return s.loadBlobs()
+}
+
+// countDead counts the holes and tombstones that wait for Reclaim.
+func (s *Store) countDead() error {
+	err := each(s.idx.db, keyHole, func(k, v []byte) error {
 		h := parseSpan(k, v)
 		if g := s.segs[h.seg]; g != nil {
 			g.dead += h.n

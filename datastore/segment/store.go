@@ -74,6 +74,7 @@ type Store struct {
 	segs       map[uint32]*seg
 	segBytes   int64           // the sum of their footprints
 	sparse     map[uint32]*seg // the full segments that have few blobs left, or none
+	unstamped  map[uint32]bool // the segments that were written after their stamps were taken
 	active     *seg
 	next       *seg     // the prepared successor of active
 	free       []string // names of the files that are ready for reuse
@@ -149,6 +150,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		probing:  make(chan struct{}, 2),
 		released: make(chan struct{}),
 
+		unstamped:      map[uint32]bool{},
 		reopenRequests: make(chan chan error),
 	}
 	s.health.Store(&health{state: stateOpening})
@@ -338,6 +340,9 @@ func (s *Store) Close() error {
 	close(s.stop)
 	s.stopped.Wait() // first, because the maintenance goroutine starts writes
 	s.detached.Wait()
+	if s.needsSummary() {
+		s.restamp()
+	}
 	s.awaitProbes()
 	s.maintainMu.Lock()
 	defer s.maintainMu.Unlock()
@@ -350,6 +355,11 @@ func (s *Store) Close() error {
 	var err error
 	if s.idx != nil {
 		err = s.flushIndex()
+	}
+	if err == nil && s.needsSummary() {
+		if err := s.saveSummary(); err != nil {
+			s.log.Warn("failed to save the summary of the segments; the disk will open more slowly", "err", err)
+		}
 	}
 	if outOfSpace(err) || s.indexing.corrupt.Load() {
 		err = nil // already logged; the next Open replays more of the log

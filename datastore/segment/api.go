@@ -54,7 +54,7 @@ type Options struct {
 	// MustExist makes Open fail with ErrNoStore, and write nothing, if the
 	// directory holds no store.
 	MustExist bool
-	// Manual disables the background goroutine. The caller must then call Prepare and Reclaim.
+	// Manual disables the background goroutine. The caller must then call Prepare, Compact and Reclaim.
 	Manual bool
 	// Timeout is how long the disk may take to complete any write, or any read, before it is
 	// unresponsive; see Store.Unresponsive. If it is 0, the disk is neither watched nor probed.

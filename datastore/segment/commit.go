@@ -13,9 +13,10 @@ import (
 type entry struct {
 	rec     record
 	f       *file
-	keys    []cluster.BlobKey // the blobs that a tombstone deletes
+	keys    []cluster.BlobKey // the blobs that a tombstone deletes, or the blob that is moved
+	yields  bool              // the move must not enter the log; guarded by Store.mu
 	written bool              // guarded by Store.mu
-	// replaces means that the record may supersede a corrupt copy of the blob.
+	// replaces means that the record may supersede a corrupt or moved copy of the blob.
 	replaces bool
 	err      error // its result
 	// wake receives true if the entry's caller must commit the next batch, and false once the
@@ -66,6 +67,9 @@ func (s *Store) tryReserve(e *entry, n, limit int64) (bool, error) {
 			return false, nil
 		}
 		s.roll()
+	}
+	if e.yields {
+		return false, errMoveYields
 	}
 	g := s.active
 	if g.forced && e.rec.kind == kindBlob {

@@ -204,7 +204,7 @@ func TestCrash(t *testing.T) {
 
 // step does one random thing.
 func step(t *testing.T, s *Store, m *model, r *rand.Rand, callers int, next *int) {
-	switch k := r.IntN(10); {
+	switch k := r.IntN(11); {
 	case k < 6:
 		var wg sync.WaitGroup
 		for range callers {
@@ -238,6 +238,12 @@ func step(t *testing.T, s *Store, m *model, r *rand.Rand, callers int, next *int
 	case k < 9:
 		if _, err := s.Reclaim(); err != nil {
 			t.Errorf("reclaim: %v", err)
+		}
+	case k < 10:
+		if no := uint32(r.IntN(1 + int(s.pos.seg))); no < s.pos.seg && s.hasBlobs(no) {
+			if err := s.vacate(new(compaction), no); err != nil {
+				t.Errorf("vacate: %v", err)
+			}
 		}
 	default:
 		if err := s.Prepare(); err != nil {

@@ -28,6 +28,7 @@
 // Space is reclaimed, by punching holes or freeing segments, only after an index that no longer
 // refers to it is durable (maintain.go). While the disk is too full for that, dead blobs are
 // punched but their tombstones stay, so that replay deletes them from the older index again.
+// The last blobs of a nearly empty segment are moved, so that it can be freed (compact.go).
 //
 // A failed sync takes the store out of service, because the kernel may have dropped the pages
 // and a second sync would falsely succeed. Its blobs can still be read. Once the disk works again,

@@ -59,8 +59,8 @@ func (s *Store) maintain() {
 	}
 }
 
-// upkeep prepares a segment, flushes the index and reclaims space. Small amounts are reclaimed
-// only if due is set.
+// upkeep prepares a segment, flushes the index and reclaims space. Only if due is set does it
+// renew stamps, compact segments and reclaim small amounts.
 func (s *Store) upkeep(due bool) {
 	s.checkInodes()
 	if err := s.Prepare(); err != nil && !s.noInodes() {
@@ -75,6 +75,9 @@ func (s *Store) upkeep(due bool) {
 	}
 	if due && s.mayWrite() == nil {
 		s.restamp()
+		if _, err := s.compact(); err != nil {
+			s.log.Warn("failed to move the blobs of a nearly empty segment", "err", err)
+		}
 	}
 	if due || !s.noInodes() && (s.dead.Load() >= reclaimBytes || s.short()) {
 		if _, err := s.Reclaim(); err != nil {

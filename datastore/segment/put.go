@@ -269,7 +269,8 @@ func (s *Store) deleteSome(keys []cluster.BlobKey) error {
 		keys: keys,
 		wake: make(chan bool, 1),
 	}
-	if err := s.put(ioqueue.Background, e, sums, [][]byte{payload}, func() {}); err != nil {
+	s.beginRival(s.deletions, e)
+	if err := s.put(ioqueue.Background, e, sums, [][]byte{payload}, func() { s.endRival(s.deletions, e) }); err != nil {
 		return err
 	}
 	s.wakeUp()

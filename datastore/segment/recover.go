@@ -421,6 +421,8 @@ type scanner struct {
 	buf   *bufpool.Buffer
 	at    int64 // offset of buf in the segment
 	have  int
+
+	headersOnly bool // read no payloads, and so erase no records
 }
 
 func (sc *scanner) close() {
@@ -501,7 +503,7 @@ func (sc *scanner) next(off int64) (*entry, error) {
 // payload verifies the record's payload if required, and parses a tombstone's keys.
 func (sc *scanner) payload(e *entry, sums checksum.Sums) (bool, error) {
 	r := &e.rec
-	if r.kind == kindPad || r.kind == kindBlob && !sc.check {
+	if sc.headersOnly || r.kind == kindPad || r.kind == kindBlob && !sc.check {
 		return true, nil
 	}
 	p := bufpool.Get(int(r.info.Len))

@@ -80,7 +80,9 @@ type Store struct {
 	free       []string // names of the files that are ready for reuse
 	lastNo     uint32
 	seq        uint64
-	queue      []*entry // uncommitted records, in log order
+	queue      []*entry        // uncommitted records, in log order
+	moves      map[*entry]bool // in flight; see compact.go
+	deletions  map[*entry]bool // in flight
 	committing bool
 	batchSeg   uint32     // segment of the first record being committed, or 0
 	drained    *sync.Cond // uses mu; signalled when a batch is committed
@@ -115,6 +117,8 @@ type seg struct {
 	dead   int64 // bytes of holes that are not punched yet
 	tombs  int64 // bytes of tombstones that are still needed
 	forced bool  // beyond the store's capacity, for tombstones only
+
+	immovable int64 // the value of live when compaction last gave up
 
 	found    fileState // by the last load
 	unlisted bool      // the index may lack some of its blobs; see lost.go
@@ -151,6 +155,8 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 		released: make(chan struct{}),
 
 		unstamped:      map[uint32]bool{},
+		moves:          map[*entry]bool{},
+		deletions:      map[*entry]bool{},
 		reopenRequests: make(chan chan error),
 	}
 	s.health.Store(&health{state: stateOpening})

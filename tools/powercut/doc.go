@@ -1,6 +1,7 @@
 // Package powercut tests that a volume's background jobs survive an interruption at any point.
 // It covers repair and drain of replicas and shards (replacing a member of a set), rebalancing,
 // garbage collection, recoding, conversion to and from an erasure code, packing and compaction.
+// It also covers the moves with which a store empties its old segments.
 //
 // Each job runs on real stores (datastore/segment), a real state machine and the real protocol
 // between them. All of them lose power at the nth sync of any of their files, which loses all,

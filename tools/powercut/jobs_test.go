@@ -101,6 +101,7 @@ var jobs = []job{
 	{name: "convert to copies", class: cluster.Class{Copies: copies, Code: theCode}, prepare: (*rig).recode, run: (*rig).toCopies, done: (*rig).notCopies},
 	{name: "compact", class: cluster.Class{Copies: copies}, prepare: (*rig).fragment, run: (*rig).compact, done: (*rig).uncompacted},
 	{name: "convert to a stripe unit", class: cluster.Class{Copies: copies}, prepare: (*rig).lengthen, run: (*rig).toUnits, done: (*rig).notUnits},
+	{name: "empty segments", class: cluster.Class{Copies: copies}, prepare: (*rig).scatter, run: (*rig).emptySegments, done: (*rig).oldSegments},
 }
 
 // TestCuts runs each job with a power cut at its nth sync, for a range of n, and then resumes
@@ -139,6 +140,7 @@ func TestBroken(t *testing.T) {
 		{"… nor is this one", neverResumed, 9, "there is left"},
 		{"a compaction is not resumed", neverResumed, 10, "there is left"},
 		{"units are not resumed", neverResumed, 11, "there is left"},
+		{"segments are not emptied again", neverResumed, 12, "there is left"},
 		{"a shard is another one's", mixesShards, 6, "do not fit together"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

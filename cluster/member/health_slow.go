@@ -165,7 +165,7 @@ func (w *speedWatch) sampleDisks(samples map[slow.Part]slow.Sample, stores []Sto
 		if s.Disk == cluster.HDD {
 			part.Kind = slow.StoreHDD
 		}
-		if !s.Failed && s.Unresponsive == "" {
+		if !s.Failed && !s.down() {
 			samples[part] = slow.Sample{Time: s.Speed.Time, Busy: busy[hardware(s.StoreDevice)]}
 		}
 	}

@@ -18,7 +18,17 @@ type StoreCondition struct {
 	Unverified bool `json:"unverified,omitempty"`
 	// Incomplete says that it lacks copies, which are being restored.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Opening says how far its node has come in opening it, or in rebuilding its index. It is down
+	// meanwhile, and its report has only a UUID and a path. It is sent from feature level 9.
+	Opening string `json:"opening,omitempty"`
 }
+
+// down reports whether the condition keeps the store from serving.
+func (c StoreCondition) down() bool { return c.Unresponsive != "" || c.Opening != "" }
+
+// maxOpening is how much longer than for a missing store repair waits for a store that is opening.
+// Rebuilding the index of a large hard disk can take days, which is longer than its repair.
+const maxOpening = time.Hour
 
 // Problems describes the store's condition.
 func (s StoreStatus) Problems() (list problem.List) {
@@ -36,6 +46,9 @@ func (s StoreStatus) Problems() (list problem.List) {
 func (hc *health) storeReports() (reports []StoreReport) {
 	own := hc.local.get().Cluster
 	for _, s := range hc.cfg.Stores() {
+		if s.Opening != "" && (own == "" || hc.local.Level() < cluster.Level9) {
+			continue // an earlier release would take the store to be up
+		}
 		if own != "" {
 			if s.Cluster != "" && s.Cluster != own {
 				continue
@@ -86,7 +99,7 @@ type StoreView struct {
 	// Bypassed says that Up is false only because the store is full and its sick node has
 	// stepped aside. It still serves reads and deletes.
 	Bypassed bool
-	// Excused says that Lost is false only because of a maintenance or a power-down.
+	// Excused says that Lost is false only because of a maintenance or a power-down, or because it is opening.
 	Excused bool
 	// Readable says that it is lost, but still open on a node that is up. It may answer reads.
 	Readable bool
@@ -140,7 +153,11 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 			v.Lost = true
 		case s.State == registry.StoreDown && long(s.Since):
 			m, inMaintenance := planned.Of(s.Node)
-			v.Excused = inMaintenance && s.Since >= m.Began // it does not cover an earlier fault
+			maintained := inMaintenance && s.Since >= m.Began // it does not cover an earlier fault
+			opened := soft.Up && soft.Capacity > 0            // group 0 is about to record that
+			opening := soft.Opening != "" && node.State == registry.NodeUp
+			overdue := long(s.Since + cluster.Time(maxOpening))
+			v.Excused = maintained || (opening || opened) && !overdue
 			v.Lost = !v.Excused
 		case node.State == registry.NodeDown && long(node.Since):
 			_, inMaintenance := planned.Of(s.Node)

@@ -16,6 +16,10 @@ import (
 func TestStoreViews(t *testing.T) {
 	const minute = cluster.Time(time.Minute)
 	now := 100 * minute
+	opening := &storeUp{StoreCondition: StoreCondition{Opening: "reading the index"}}
+	downFor := func(minutes cluster.Time) registry.Store {
+		return registry.Store{State: registry.StoreDown, Since: now - minutes*minute}
+	}
 	for name, x := range map[string]struct {
 		node     registry.Node
 		store    registry.Store
@@ -32,6 +36,11 @@ func TestStoreViews(t *testing.T) {
 		"missing on its node, for a while": {store: registry.Store{State: registry.StoreDown, Since: now - 9*minute}, soft: &storeUp{}},
 		"missing on its node, for long":    {store: registry.Store{State: registry.StoreDown, Since: now - 11*minute}, soft: &storeUp{}, lost: true},
 		"missing, nobody knows since when": {store: registry.Store{State: registry.StoreDown}, soft: &storeUp{}},
+		"opening for long":                 {store: downFor(69), soft: opening},
+		"opening for too long":             {store: downFor(71), soft: opening, lost: true},
+		"opening when its node died":       {node: registry.Node{State: registry.NodeDown, Since: now}, store: downFor(11), soft: opening, lost: true},
+		"opened, but not recorded yet":     {store: downFor(11), soft: &storeUp{Up: true, Capacity: 1}},
+		"missing, under a new leader":      {store: downFor(11), soft: &storeUp{Up: true}, lost: true},
 		"its disk failed":                  {store: registry.Store{State: registry.StoreFailed, Since: now}, soft: &storeUp{Up: true}, lost: true},
 		"it was removed":                   {store: registry.Store{State: registry.StoreRemoved, Since: now}, soft: &storeUp{Up: true}, lost: true},
 	} {
@@ -93,6 +102,63 @@ func TestFailedStoreReturns(t *testing.T) {
 			if v.Up != up || v.Lost == up || v.Readable == up || !strings.Contains(problems, step.problem) {
 				t.Errorf("after the report %+v: got %+v and the problems %q", step, v, problems)
 			}
+		}
+	})
+}
+
+// TestOpeningStore has a node report its store as opening, then not at all, and then as open beside a copy that
+// is opening. The store must be lost only while it is not reported, and status must show its progress.
+func TestOpeningStore(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var closed, opening atomic.Bool
+		n := startCluster(t, 1, oneCopy, func(c *Config) {
+			healthy := c.Stores
+			c.Stores = func() (reports []StoreReport) {
+				if !closed.Load() {
+					reports = healthy()
+				}
+				if opening.Load() {
+					reports = append(reports, StoreReport{UUID: healthy()[0].UUID, StoreCondition: StoreCondition{Opening: "reading the index"}})
+				}
+				return reports
+			}
+		})[0]
+		for _, step := range []struct {
+			closed, opening, lost bool
+			state, problem        string
+		}{
+			{closed: true, opening: true, state: "down, opening", problem: "(reading the index)"},
+			{closed: true, lost: true, state: "down", problem: "is missing"},
+			{opening: true, state: "up"},
+		} {
+			opening.Store(step.opening)
+			closed.Store(step.closed)
+			time.Sleep(10 * time.Second)
+			if views, _ := n.StoreViews(time.Second); views[0].Up == step.closed || views[0].Lost != step.lost {
+				t.Errorf("after %+v: got the view %+v", step, views[0])
+			}
+			status := n.Status()
+			if got := status.Stores[0].State; got != step.state {
+				t.Errorf("after %+v: got the state %q", step, got)
+			}
+			if !strings.Contains(strings.Join(status.Problems, "\n"), step.problem) {
+				t.Errorf("after %+v: got the problems %q", step, status.Problems)
+			}
+		}
+	})
+}
+
+// TestOpeningNeedsLevel9 checks that heartbeats omit an opening store while release 0.5 may read them.
+func TestOpeningNeedsLevel9(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n := startCluster(t, 1, oneCopy, atLevel(cluster.Level8), func(c *Config) {
+			healthy := c.Stores
+			c.Stores = func() []StoreReport {
+				return append(healthy(), StoreReport{UUID: "other", StoreCondition: StoreCondition{Opening: "reading the index"}})
+			}
+		})[0]
+		if reports := n.health.storeReports(); len(reports) != 1 {
+			t.Errorf("got %+v, want only the open store", reports)
 		}
 	})
 }

@@ -51,6 +51,9 @@ func (ld *leadership) reports(r registry.View, stores map[string]registry.Store)
 		}
 		beats = append(beats, w.beat)
 		for _, s := range w.beat.Stores {
+			if s.Opening != "" {
+				continue
+			}
 			there[s.UUID] = there[s.UUID] || stores[s.UUID].Node == id && ld.watcher.up(now, id)
 		}
 	}
@@ -134,6 +137,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 				t.CatchingUp[node.ID] = w.beat.CatchingUp
 			}
 			for _, s := range w.beat.Stores {
+				if _, twice := reports[s.UUID]; twice && s.Opening != "" {
+					continue // a copy of the store's directory must not take the store down
+				}
 				s.Failed = s.Failed || w.beat.Stalled // in this table only
 				reports[s.UUID] = s
 			}
@@ -144,7 +150,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	for _, s := range r.Stores() {
 		report, reported := reports[hex.EncodeToString(s.UUID[:])]
 		w := ld.watcher.nodes[s.Node]
-		up := t.Up[s.Node] && !report.Failed && report.Unresponsive == "" && (reported || w == nil || !w.seen)
+		up := t.Up[s.Node] && !report.Failed && !report.down() && (reported || w == nil || !w.seen)
 		// Missed heartbeats do not end a bypass, because writers would try the store and fail.
 		bypassed := report.Full && !report.Failed && report.Unresponsive == "" && w != nil && w.beat.Aside && (t.Up[s.Node] || states[s.Node] == registry.NodeUp)
 		t.storesOf[s.Node] = append(t.storesOf[s.Node], s.ID)

@@ -338,6 +338,9 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		return err
 	}
 	for _, s := range b.Stores {
+		if s.Opening != "" {
+			continue // updateRecords registers it once it is open
+		}
 		s.Disk = cluster.AnyDisk // updateRecords sets it once all nodes support disk classes
 		if err := ms.putStore(ctx, b.Node, s); err != nil {
 			return err

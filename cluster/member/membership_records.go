@@ -70,7 +70,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		}
 		reported := map[string]bool{}
 		for _, s := range b.Stores {
-			if s.Unresponsive != "" {
+			if s.down() {
 				continue // it counts as down, so that repair starts after repair.after
 			}
 			reported[s.UUID] = true

@@ -123,6 +123,8 @@ func (d *diagnosis) stores() {
 		case s.Unresponsive != "":
 		case !s.Up && d.n.monitor.cause(s.Node) != "":
 			d.Add(problem.StoreIdle, id, "disk %d is not in use while node %s is sick", s.ID, s.Node)
+		case s.Opening != "":
+			d.Add(problem.StoreDown, id, "disk %d is down: node %s has not opened it yet (%s)", s.ID, s.Node, s.Opening)
 		case !s.Up && d.t.Up[s.Node] && mayBeOpening(record, d.r.Maintenances(), d.n.Now()):
 			d.Add(problem.StoreDown, id, "disk %d is down: node %s has not opened it yet", s.ID, s.Node)
 		case !s.Up && d.t.Up[s.Node]:

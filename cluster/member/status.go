@@ -192,6 +192,8 @@ func (n *Node) Status() Status {
 		}
 		if soft.Unresponsive != "" {
 			state += ", unresponsive"
+		} else if soft.Opening != "" {
+			state += ", opening"
 		} else if soft.Incomplete {
 			state += ", incomplete"
 		}

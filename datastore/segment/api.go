@@ -65,6 +65,8 @@ type Options struct {
 	HoldDown time.Duration
 	// Reopened is called, if not nil, just before a failed store returns to service.
 	Reopened func()
+	// Progress, if not nil, is updated while the store is opened, or rebuilds its index.
+	Progress *Progress
 	// Damaged is called, if not nil, by each Read that finds its copy damaged
 	// (ECORRUPT) or unreadable (EIO). It must be quick.
 	Damaged func(key cluster.BlobKey, err error)

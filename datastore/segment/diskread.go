@@ -129,6 +129,9 @@ func (t indexTable) Close() error {
 func (t indexTable) ReadAt(p []byte, off int64) (int, error) {
 	if !t.store.state().loaded() {
 		n, err := t.File.ReadAt(p, off)
+		if err == nil {
+			t.store.opts.Progress.advance()
+		}
 		if isDiskError(err) {
 			t.store.indexing.DelayRetry()
 		}

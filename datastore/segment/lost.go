@@ -121,6 +121,7 @@ func (s *Store) searchUnlisted() error {
 		if !g.unlisted || no > s.pos.seg {
 			continue
 		}
+		s.reportStep("searching damaged or returned segments", 0, 0)
 		g.sealed = true // new records would be lost if the complete file were put back
 		switch err := s.search(g); {
 		case isDiskError(err):

@@ -42,6 +42,7 @@ const (
 // index that is known or found to be corrupt.
 func (s *Store) load(mode loadMode) (err error) {
 	for range 2 {
+		s.reportStep("opening the index", 0, 0)
 		if err := s.unload(); err != nil {
 			s.log.Warn("failed to close the index", "err", err)
 		}
@@ -100,6 +101,7 @@ func (s *Store) unload() error {
 // suspend refuses further operations, and waits for those in flight. It does not queue for the lock,
 // because new operations would then wait behind a slow one instead of failing.
 func (s *Store) suspend() {
+	s.reportStep("closing the index", 0, 0)
 	s.transition(onSuspend, nil)
 	for !s.ops.TryLock() {
 		time.Sleep(10 * time.Millisecond)

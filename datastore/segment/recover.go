@@ -25,21 +25,23 @@ func (s *Store) recover() error {
 	if err := s.loadSegments(); err != nil {
 		return err
 	}
-	pos := s.pos
 	nos := slices.Sorted(maps.Keys(s.segs))
+	first, _ := slices.BinarySearch(nos, s.pos.seg)
+	nos = nos[first:]
 	// Sync the segments to replay, so that another crash cannot lose records that the index
 	// refers to.
-	for _, no := range nos {
-		if no >= pos.seg {
-			if err := s.syncSegment(no); err != nil {
-				return fmt.Errorf("fsync: %w", err)
-			}
+	for i, no := range nos {
+		s.reportStep("syncing the log", i, len(nos))
+		if err := s.syncSegment(no); err != nil {
+			return fmt.Errorf("fsync: %w", err)
 		}
 	}
+	step := "updating the index"
+	if s.pos.seg == 0 {
+		step = "rebuilding the index"
+	}
 	for i, no := range nos {
-		if no < pos.seg {
-			continue
-		}
+		s.reportStep(step, i, len(nos))
 		// Only the last two segments with records may have some that were not
 		// synced (see behind), and an empty one that was ready may follow.
 		unsynced := i+3 >= len(nos)
@@ -113,6 +115,7 @@ func (s *Store) segmentToReplay(no uint32) (*file, error) {
 // readLog reads from a segment that is being loaded. If the store is only to be read, a bad sector reads as
 // zeros, so that it costs one record and not all the others.
 func (s *Store) readLog(f vfs.File, p []byte, off int64) error {
+	defer s.opts.Progress.advance()
 	err := readFullAt(f, p, off)
 	if err == nil || s.mode == readWrite {
 		return err
@@ -200,13 +203,11 @@ func (s *Store) listSegments(sum summary) error {
 	if err != nil {
 		return err
 	}
-	slices.Sort(names)
-	for _, name := range names {
-		no, isSeg := parseName(name, segPrefix)
+	names = segmentFiles(names)
+	for i, name := range names {
+		s.reportStep("checking the files", i, len(names))
+		no, _ := parseName(name, segPrefix)
 		freeNo, isFree := parseName(name, freePrefix)
-		if !isSeg && !isFree {
-			continue
-		}
 		s.lastNo = max(s.lastNo, no, freeNo)
 		if err := s.interrupted(); err != nil {
 			return err
@@ -253,6 +254,7 @@ func (s *Store) inspect(name string, no uint32) (fileState, error) {
 
 // countFromIndex finds each segment's end and blobs by a scan of the index.
 func (s *Store) countFromIndex() error {
+	s.reportStep("reading the index", 0, 0)
 	if err := s.replaceSummary(nil); err != nil {
 		return err
 	}

@@ -36,12 +36,7 @@ func OpenSalvage(fs vfs.FS, dir string, progress func(segment, of int)) (_ *Salv
 	if err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
-	names = slices.DeleteFunc(names, func(n string) bool {
-		_, seg := parseName(n, segPrefix)
-		_, free := parseName(n, freePrefix)
-		return !seg && !free
-	})
-	slices.Sort(names)
+	names = segmentFiles(names)
 	if len(names) == 0 {
 		return nil, fmt.Errorf("segment: %s has no segments: is it a directory of node.disks, and is its disk mounted?", dir)
 	}

@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,6 +31,17 @@ func parseName(name, prefix string) (uint32, bool) {
 	}
 	n, err := strconv.ParseUint(h, 16, 32)
 	return uint32(n), err == nil
+}
+
+// segmentFiles reduces a directory's names to the sorted names of its segments, including the free ones.
+func segmentFiles(names []string) []string {
+	names = slices.DeleteFunc(names, func(n string) bool {
+		_, seg := parseName(n, segPrefix)
+		_, free := parseName(n, freePrefix)
+		return !seg && !free
+	})
+	slices.Sort(names)
+	return names
 }
 
 // prepare creates the next segment, reusing a free one if possible. force allows it to exceed

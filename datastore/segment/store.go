@@ -142,6 +142,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.SegmentSize = cmp.Or(opts.SegmentSize, DefaultSegmentSize)
 	opts.IndexCache = cmp.Or(opts.IndexCache, DefaultIndexCache)
+	opts.Progress = cmp.Or(opts.Progress, new(Progress))
 	s := &Store{
 		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},

@@ -24,16 +24,17 @@ type Disk struct {
 	Class  cluster.DiskClass
 	Device member.StoreDevice
 
-	tracker *errorTracker
-	path    *pathWatch
+	tracker  *errorTracker
+	path     *pathWatch
+	progress *segment.Progress
 }
 
 // Open opens the store in a directory. It returns segment.ErrNoStore if there is none.
 func Open(c conf.Config, dir string, log *slog.Logger) (Disk, error) {
-	return open(func() *conf.Config { return &c }, nil, dir, log, false)
+	return open(func() *conf.Config { return &c }, nil, dir, log, new(segment.Progress), false)
 }
 
-func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logger, create bool) (Disk, error) {
+func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logger, progress *segment.Progress, create bool) (Disk, error) {
 	c, w := settings(), &errorTracker{log: log, settings: settings}
 	path := new(pathWatch)
 	reopened := func() {
@@ -47,13 +48,13 @@ func open(settings func() *conf.Config, fsys vfs.FS, dir string, log *slog.Logge
 	s, err := segment.Open(dir, segment.Options{
 		SegmentSize: int64(c.Store.SegmentSize), Reserve: uint64(c.Store.Reserve), Logger: log.With("disk", dir),
 		FS: fsys, Damaged: w.damaged, MustExist: !create, Timeout: c.Health.DiskTimeout, HoldDown: holdDown, Reopened: reopened,
-		IndexCache: indexCacheSize(memlimit.Bytes(), len(c.Node.Disks)),
+		IndexCache: indexCacheSize(memlimit.Bytes(), len(c.Node.Disks)), Progress: progress,
 	})
 	if err != nil {
 		return Disk{}, err
 	}
 	w.store.Store(s)
-	d := Disk{Store: s, Class: ClassOf(*settings(), dir), tracker: w, path: path}
+	d := Disk{Store: s, Class: ClassOf(*settings(), dir), tracker: w, path: path, progress: progress}
 	s.SetDiskClass(d.Class)
 	if fsys == nil {
 		d.Device = detectDevice(sysDevices, dir)

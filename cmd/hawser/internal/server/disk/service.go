@@ -95,9 +95,10 @@ func (d *Service) annotateConditions(st *member.Status) {
 
 // Reports returns the state of the stores for heartbeats. It does not wait for a disk.
 func (d *Service) Reports() []member.StoreReport {
-	// A rebuilding or hidden store is omitted, so that it counts as down. Reporting it as failed
+	// A hidden store is omitted, so that it counts as down. Reporting it as failed
 	// would start its repair at once.
-	stores := slices.DeleteFunc(d.All(), func(s Disk) bool { return s.Rebuilding() || s.hidden() })
+	stores, opening := d.partition()
+	stores = slices.DeleteFunc(stores, Disk.hidden)
 	out := make([]member.StoreReport, len(stores))
 	for i, s := range stores {
 		condition, failed := s.condition()
@@ -109,7 +110,7 @@ func (d *Service) Reports() []member.StoreReport {
 			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: condition, Speed: s.Speed(),
 		}
 	}
-	return out
+	return append(out, opening...)
 }
 
 // Run serves each store once the cluster has assigned its id, marks it with the cluster's

@@ -30,7 +30,7 @@ import (
 const startupWait = 10 * time.Second
 
 var (
-	errOpening   = errors.New("it is still being opened; the log shows the progress of an index rebuild")
+	errOpening   = errors.New("it is still being opened")
 	errUndecided = errors.New("it is empty; waiting for a quorum to confirm that it is a new disk")
 	errClosing   = errors.New("the removed disk at that path is still being closed")
 	errStopping  = errors.New("the node is stopping")
@@ -145,10 +145,12 @@ func (s *Set) openDisk(dir string, mayCreate createRule) (Disk, error) {
 		return d, err
 	}
 	at := s.machine.locate(path) // first, so that openMounted notices a mount that the open has missed
+	progress := new(segment.Progress)
 	s.mu.Lock()
 	s.places[path] = at
+	s.unavailable[path] = openingError{set: s, progress: progress}
 	s.mu.Unlock()
-	d, err = open(s.settings.Load, s.fs, dir, s.log, false)
+	d, err = open(s.settings.Load, s.fs, dir, s.log, progress, false)
 	if errors.Is(err, segment.ErrNoStore) {
 		s.mu.Lock()
 		err = mayCreate(path, at)
@@ -158,7 +160,7 @@ func (s *Set) openDisk(dir string, mayCreate createRule) (Disk, error) {
 		}
 		if err == nil {
 			s.log.Info("setting up a new disk", event.Disk.Attr(), "disk", path)
-			d, err = open(s.settings.Load, s.fs, dir, s.log, true)
+			d, err = open(s.settings.Load, s.fs, dir, s.log, progress, true)
 		}
 	}
 	if err == nil {
@@ -374,7 +376,7 @@ func (s *Set) Problems(r Registered) (problems []string) {
 	}
 	for _, d := range s.open {
 		if d.Rebuilding() {
-			problems = append(problems, fmt.Sprintf("disk %s is rebuilding its corrupt index and will return to service by itself", d.Dir()))
+			problems = append(problems, fmt.Sprintf("disk %s is rebuilding its corrupt index and will return to service by itself%s", d.Dir(), s.describeLoad(d.progress)))
 		}
 		if d.hidden() {
 			problems = append(problems, fmt.Sprintf("disk %s is not in use, because its path now leads to another file system: "+

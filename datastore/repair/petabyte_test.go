@@ -54,23 +54,25 @@ func (s *site) takesWrites(set *Set) bool {
 	return !set.Closed && set.State == Writable && set.Code == s.code && len(set.Members) >= 3
 }
 
-// write fills the empty site. Like clients, it prefers the sets whose members are emptiest.
+// write fills the empty site. Like clients, it gives less to the sets whose members are fuller.
 func (s *site) write(fill float64) {
-	const piece = siteDisk / 1000
 	open := slices.DeleteFunc(slices.Clone(s.in.Sets), func(set Set) bool { return !s.takesWrites(&set) })
-	stored := make([]uint64, len(s.in.Stores)+1)
-	left := int(fill * 1000 * float64(len(s.in.Stores)))
-	for limit := uint64(piece); left > 0; limit += setsPerStore * piece {
-		for i := range open {
-			set := &open[(i+int(limit/piece))%len(open)]
-			if left <= 0 || slices.ContainsFunc(set.Members, func(id cluster.StoreID) bool { return stored[id] >= limit }) {
-				continue
-			}
-			set.Bytes += piece
+	for i := range open {
+		open[i].Bytes = siteDisk
+	}
+	for range 20 {
+		stored := make([]float64, len(s.in.Stores)+1)
+		for _, set := range open {
 			for _, id := range set.Members {
-				stored[id] += piece
-				left--
+				stored[id] += float64(set.Bytes)
 			}
+		}
+		for i, set := range open {
+			factor := 0.0
+			for _, id := range set.Members {
+				factor += fill * siteDisk / stored[id] / float64(len(set.Members))
+			}
+			open[i].Bytes = uint64(factor * float64(set.Bytes))
 		}
 	}
 	for _, set := range open {

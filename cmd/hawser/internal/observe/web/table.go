@@ -61,6 +61,8 @@ func repairTable(list []api.VolumeRepair) table[repairRow] {
 	var rows []repairRow
 	for _, v := range list {
 		r := repairRow{Volume: v.Volume, Moving: len(v.Status.Moves), Waiting: len(v.Status.Waits), ETA: v.Status.ETA(), Obstacle: v.Error}
+		r.Waiting += v.Status.MoreWaits
+		r.Total = v.Status.MoreQueued
 		for _, m := range v.Status.Moves {
 			r.Done += m.Bytes
 			r.Total += m.AllBytes

@@ -15,7 +15,7 @@ import (
 const (
 	siteDisk      = 20e12 // bytes
 	siteDiskSpeed = 150e6 // bytes per second, for reads and writes together
-	siteTick      = 60    // seconds; a finished move is replaced only at the next tick
+	siteTick      = 300   // seconds; a finished move is replaced only at the next tick
 )
 
 // A site simulates the disks and the network under the real planner, with one volume, the default
@@ -127,6 +127,14 @@ func (s *site) plan() Plan {
 	}
 }
 
+// nextMoves is plan without the sets for new data, which a repair without clients does not need.
+func (s *site) nextMoves() Plan {
+	s.measure()
+	p := newPlanner(&s.in)
+	p.move(p.look())
+	return p.plan
+}
+
 // lose makes the first disks lost.
 func (s *site) lose(disks int, removed bool) {
 	for i := range disks {
@@ -164,8 +172,9 @@ func (s *site) speeds() (speeds []float64) {
 // run makes all moves that can be made, and returns their hours and the sets that are left waiting.
 func (s *site) run(tick float64) (hours float64, waits []Wait) {
 	left := map[cluster.ReplicaSetID]float64{}
+	s.plan()
 	for {
-		p := s.plan()
+		p := s.nextMoves()
 		for _, m := range p.Moves {
 			s.in.Busy = append(s.in.Busy, m)
 			s.in.Sets[m.Set.ID-1].State = ReadOnly
@@ -173,7 +182,7 @@ func (s *site) run(tick float64) (hours float64, waits []Wait) {
 			s.copied += m.Set.Bytes
 		}
 		if len(s.in.Busy) == 0 {
-			return hours, p.Waits
+			return hours, s.plan().Waits
 		}
 		speeds, step := s.speeds(), math.Inf(1)
 		for i, m := range s.in.Busy {

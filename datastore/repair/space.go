@@ -26,6 +26,8 @@ const (
 	// A second copy on one node adds little safety, so it leaves room for the disk's data to grow
 	// by the fraction doubledGrowth.
 	doubledGrowth = 0.125
+	// usableShare is the fraction of the reserves that whole sets can be expected to fill.
+	usableShare = 0.85
 )
 
 // diskBytes returns the space that the set takes on each member.
@@ -65,6 +67,7 @@ type classSpace struct {
 	last     map[*load]bool // the emptiest disk of each node
 	chosen   map[*load]bool // see chosenReserve
 	room     uint64         // below the repair watermark
+	lastRoom uint64         // the part of room that is on the last disks
 }
 
 // spaceOf returns the space of a disk class. It caches the result.
@@ -95,6 +98,9 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 	for _, l := range c.loads {
 		room := minus(l.free, l.Space.RepairFloor)
 		c.room += room
+		if c.last[l] {
+			c.lastRoom += room
+		}
 		c.meanFill += l.fill(0) / float64(len(c.loads))
 		if left > 0 && !c.last[l] {
 			c.chosen[l] = true
@@ -113,6 +119,8 @@ type allowance struct {
 	apart bool
 	// finishes means that the waiting data of all volumes should fit below the clients' watermark.
 	finishes bool
+	// needsAll means that the repair may use the last reserves, and will have to.
+	needsAll bool
 	deepest  depth
 }
 
@@ -144,7 +152,23 @@ func (q *queue) allowance(n *need, candidates []candidate) allowance {
 	case from != nil && from.node.up && !from.Awaited:
 		a.deepest = otherReserve
 	}
+	a.needsAll = a.deepest == lastReserve && !n.endangered() && !a.finishes && float64(waiting) > usableShare*float64(a.space.room-a.space.lastRoom)
 	return a
+}
+
+// cost rates what a grant takes from the clients. Lower is better.
+func (a *allowance) cost(g grant) int {
+	if a.needsAll {
+		return 0
+	}
+	return oneIf(g.depth > belowMark) + oneIf(g.depth == lastReserve)
+}
+
+// contested reports whether space is short and the candidate is on the lost disk's node. All sets
+// of that disk can go to that node, so its space is kept for those that fit nowhere else.
+func (a *allowance) contested(c candidate) bool {
+	from := a.q.stores[a.n.from]
+	return c.Measured && !a.finishes && a.deepest > belowMark && from != nil && from.Node == c.Node
 }
 
 // spares reports whether a disk keeps its headroom even if the work could finish with it. Only a loss

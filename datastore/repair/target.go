@@ -139,7 +139,7 @@ func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, g
 	s := n.set
 	allowed := q.allowance(n, candidates)
 	followed := q.followed(n, b)
-	var least [11]int
+	var least [12]int
 	for _, c := range candidates {
 		g := allowed.grant(c)
 		if g.depth == tooFull {
@@ -151,11 +151,12 @@ func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, g
 		fill := l.fill(l.promised) + nodeLoadCost*float64(l.node.moves)
 		// Lower is better, and the first difference decides.
 		rating := [...]int{
-			oneIf(g.depth > belowMark) + oneIf(g.depth == lastReserve),
+			allowed.cost(g),
 			oneIf(c.ID == s.Avoid),
 			c.crowding,
 			oneIf(c.Slow),
 			oneIf(c.ID != s.Begun),
+			oneIf(g.depth > belowHeadroom && allowed.contested(c)),
 			int(g.depth),
 			oneIf(!follows),
 			oneIf(busy),

@@ -209,7 +209,11 @@ func (b *balancer) uneven(from, to *holding) bool {
 	// Many volumes can add small gaps up to a large one. Each then evens out its own data,
 	// which in a large cluster would spread it over all disks.
 	unevenInTotal := int(from.Fill)-int(to.Fill) > 100*even
-	return from.level-to.level > even || unevenInTotal && !b.large(cluster.AnyDisk)
+	tolerated := even
+	if unevenInTotal && !b.large(cluster.AnyDisk) {
+		tolerated *= b.mean // not 0, or the writes of clients would keep a rebalance going
+	}
+	return from.level-to.level > tolerated
 }
 
 // overshoots reports whether moving so many bytes would reverse the imbalance of two stores.

@@ -53,7 +53,7 @@ func TestRepairOfFullCluster(t *testing.T) {
 			if _, highest := s.fills(); highest > c.highest {
 				t.Errorf("a disk is %.1f%% full", highest)
 			}
-			if s.copied > lost {
+			if s.copied > lost+lost/10 {
 				t.Errorf("%d bytes were copied for %d", s.copied, lost)
 			}
 			withSpace := varietyOf(filter(s.in.Stores, func(d *disk) bool { return d.Up && d.Space.Free >= d.Space.ClientFloor+siteDisk/100 }))

@@ -142,6 +142,14 @@ func (n *inode) noteClass(tx *fsm.Tx, to cluster.Class) {
 	}
 }
 
+// outdateAudit requests another audit.
+func outdateAudit(tx *fsm.Tx) {
+	if a, ok := loadAudit(tx); ok && !a.outdated {
+		a.outdated = true
+		a.store(tx)
+	}
+}
+
 func (v View) converting() bool {
 	return slices.ContainsFunc(v.Conversions(), func(c Conversion) bool { return c.State == Converting })
 }

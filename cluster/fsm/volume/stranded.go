@@ -112,6 +112,7 @@ func applyJudgeBlobs(tx *fsm.Tx, _ *fsm.Envelope, c *JudgeBlobs, dst []byte) ([]
 			old := unstrand(tx, &b)
 			strand(tx, &b, Stranding{Members: old.Members, Lost: v.Fate == FateLost})
 		case b.Stranded && set.State == Writable: // the move of a read-only set may have skipped the blob
+			outdateAudit(tx) // a conversion skips lost blobs
 			unstrand(tx, &b)
 		default:
 			continue

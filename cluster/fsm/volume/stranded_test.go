@@ -50,7 +50,11 @@ func TestStrandedBlobs(t *testing.T) {
 	judge(first, set.Epoch, FateStranded)
 	judge(second, set.Epoch, FateLost)
 	expect("after the move", "[1 2] [{{[1 2] false} 1 10} {{[1 2] true} 1 20}]")
+	e.must("", StepAudit{})
 	judge(first, set.Epoch, FateRescued)
+	if _, due := e.view.NextAuditStep(0, 1); !due {
+		t.Error("no audit will compare the rescued blob with its class")
+	}
 	e.must("a", commitOf(overwritten, e.blob("a", set, 20)))
 	expect("after a rescue and an overwrite", "[1 3] []")
 

@@ -319,6 +319,9 @@ func TestPetabyte(t *testing.T) {
 				return h
 			}
 			nine := check("nine nodes", s, c.most)
+			if !c.code.IsZero() {
+				nine.disk = c.most.disk // the shards of one disk have as many targets in any cluster
+			}
 			check("thirty nodes", newSite(t, 30, 24, c.code, 0.7), nine)
 			s.replaceDisks(int(5 * failureRate * float64(len(s.in.Stores))))
 			check("nine nodes after five years", s, c.most)

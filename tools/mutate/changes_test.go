@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // A repository is a new git repository in the test's current directory.
@@ -16,7 +18,7 @@ type repository struct{ *testing.T }
 
 func newRepository(t *testing.T) repository {
 	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is not installed")
+		testtier.Missing(t, "git")
 	}
 	for _, variable := range os.Environ() { // in a hook, these point to the developer's repository
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "GIT_") {

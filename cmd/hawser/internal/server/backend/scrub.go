@@ -99,7 +99,10 @@ func (svc *scrubService) Scrub(ctx context.Context, req api.ScrubRequest, report
 	}
 	var ids []cluster.StoreID
 	for _, s := range r.Stores() {
-		if (req.Store == 0 || s.ID == req.Store) && (req.Node == "" || s.Node == req.Node) {
+		node, _ := r.Node(s.Node)
+		removed := s.State == registry.StoreRemoved || node.State == registry.NodeRemoved
+		selected := s.ID == req.Store || req.Store == 0 && !removed
+		if selected && (req.Node == "" || s.Node == req.Node) {
 			ids = append(ids, s.ID)
 		}
 	}

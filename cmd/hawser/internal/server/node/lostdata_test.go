@@ -124,6 +124,9 @@ func TestLostDiskReturns(t *testing.T) {
 	n.awaitProblem("195 KiB of data has no intact copy")
 	n.awaitLostFiles("/main/.snapshot/s/f0", "/main/.snapshot/s/f1", "/main/f0 (in the trash)", "/main/f1", "/main/link")
 	n.expectEIO("main/f1")
+	if sum, _ := n.scrubNow(api.ScrubRequest{}); slices.Contains(sum.Skipped, 1) {
+		t.Error("a scrub of the cluster is incomplete because of the removed disk")
+	}
 	eventually(t, "a scrub reports the loss", func() bool {
 		sum, _ := n.scrubNow(api.ScrubRequest{Path: "/main/f1"})
 		return sum.Failed == 1

@@ -14,6 +14,10 @@
 // concurrently converts blobs between replicas and shards. With Config.Repair as well, shards
 // are moved and rebuilt from other shards (datastore/repair, datastore/placement).
 //
+// With Config.Full, the stores are nearly full, blobs pass between sets, and faults destroy some
+// blobs (full.go). Other volumes are only a number of bytes on each store, and moves take no
+// reservations, which need goroutines and a clock. The fault test has both.
+//
 // TestReadLeases runs internal/readlease on a finer model of Raft, with a clock per node.
 //
 // Nothing runs in parallel: a task is a coroutine that runs until it waits. The seed therefore

@@ -168,7 +168,7 @@ func mapOf(view volume.View, ino cluster.Ino) (list []found, size int, ok bool) 
 				ok = false
 				return false
 			}
-			x.stored, x.members, x.code, x.size = b.Stored, set.Members, set.Code, b.Len
+			x.stored, x.members, x.code, x.size = b.Stored, view.BlobMembers(&b, &set), set.Code, b.Len
 		}
 		list = append(list, x)
 		return true

@@ -53,6 +53,10 @@ func (n *node) startJobs() {
 	} else {
 		every(50*time.Millisecond, 800*time.Millisecond, leads(n.fe.maintainSets))
 	}
+	if w.cfg.Full {
+		every(20*time.Millisecond, 300*time.Millisecond, leads(n.resizer))
+		every(200*time.Millisecond, 2*time.Second, leads(n.rescuer))
+	}
 
 	c := collect.New(collect.Config{
 		Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 16,
@@ -63,9 +67,15 @@ func (n *node) startJobs() {
 	}))
 	turn := 0
 	// A collector runs one step at a time, so the orphan scan has its own.
-	o := collect.New(collect.Config{Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 24})
+	search := collect.Config{Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 24}
+	if w.cfg.Full {
+		search.Intact, search.Batch = n.intact, 128
+		search.Full = func(id cluster.StoreID) bool { return !w.store(id).fits(0, clientMark) }
+	}
+	o := collect.New(search)
 	every(50*time.Millisecond, 500*time.Millisecond, leads(func(*task) {
 		s := w.stores[turn%len(w.stores)]
+		n.searchBegan = w.now
 		if done, err := o.StepOrphans(context.Background(), s.id); done || err != nil {
 			turn++
 		}

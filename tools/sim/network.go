@@ -20,6 +20,8 @@ type node struct {
 	replica *replica
 	fe      *frontEnd
 	stores  []*store
+
+	searchBegan, rescueBegan time.Duration // the latest steps of the searches for orphans and for stranded blobs
 }
 
 // linked reports whether a and b reach each other now.

@@ -93,7 +93,15 @@ func (s *store) pull(t *task, b repair.Blob, meta segment.Meta, from []cluster.S
 		s.put(b.ID, meta.Set, meta.Epoch, have, reply) // it may not be durable yet
 		return
 	}
-	missing := true
+	if w.cfg.Full && errors.Is(err, cluster.ECORRUPT) && s.newEnough(k, meta) {
+		reply(nil) // a pull does not read the copy that it keeps
+		return
+	}
+	if errors.Is(err, cluster.ENOBLOB) && !s.fits(0, repairMark) {
+		reply(cluster.ENOSPC)
+		return
+	}
+	missing, began := true, w.now
 	for _, id := range from {
 		src := w.store(id)
 		p, ok := call(t, s.n, src.n, time.Second, func(reply func([]byte)) {
@@ -110,6 +118,9 @@ func (s *store) pull(t *task, b repair.Blob, meta segment.Meta, from []cluster.S
 		if len(p) != int(b.Len) || checksum.Sum(p) != b.CRC {
 			continue
 		}
+		if !s.newEnough(k, meta) {
+			s.checkSpare(b.ID, began)
+		}
 		s.renew(k, meta, p, func(p []byte) { s.put(b.ID, meta.Set, meta.Epoch, p, reply) })
 		return
 	}
@@ -123,7 +134,7 @@ func (s *store) pull(t *task, b repair.Blob, meta segment.Meta, from []cluster.S
 // renew replaces the existing copy with the pulled data. If another pull was faster, it puts
 // that copy again, which changes nothing.
 func (s *store) renew(k cluster.BlobKey, meta segment.Meta, p []byte, put func(p []byte)) {
-	if now, err := s.disk.get(k); err == nil {
+	if now, err := s.index().get(k); err == nil {
 		if s.newEnough(k, meta) && !s.broken(BreakTwice, k) {
 			put(now)
 			return
@@ -151,6 +162,7 @@ func (n *node) storeStates() (stores []repair.Store) {
 			ID: s.id, Node: s.n.id, Up: !away && !s.lost, Draining: s.draining,
 			Lost: s.lost || away && w.now-s.n.since > repairAfter,
 		})
+		s.measure(&stores[len(stores)-1])
 	}
 	return stores
 }
@@ -185,7 +197,15 @@ func (n *node) repairer(*task) {
 		}
 		return ids
 	}
-	err := repair.Carry(context.Background(), v, repairStores{n}, others, plan.Moves[0])
+	var moved repair.Volume = v
+	if w.cfg.Full {
+		n.checkRoom(&plan.Moves[0])
+		moved = struct {
+			repair.Volume
+			repair.Ledger
+		}{v, n.ledger()}
+	}
+	err := repair.Carry(context.Background(), moved, repairStores{n}, others, plan.Moves[0])
 	if err == nil {
 		w.count.moves++
 	} else if errors.Is(err, cluster.ENOBLOB) && w.calm {
@@ -245,7 +265,7 @@ func (s *store) copies(after cluster.BlobKey, n int) (list []collect.Copy) {
 		}
 		meta := s.disk.meta(k)
 		x := collect.Copy{Key: k, Set: meta.Set, Epoch: meta.Epoch}
-		if p, err := s.disk.get(k); err == nil {
+		if p, err := s.index().get(k); err == nil {
 			x.Len, x.CRC = uint32(len(p)), checksum.Sum(p)
 		}
 		list = append(list, x)
@@ -265,7 +285,7 @@ func (v collected) Home(b cluster.BlobID) (h collect.Home, ok bool) {
 func (r collectStores) Has(_ context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
 	w, s := r.n.w, r.n.w.store(id)
 	has, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(bool)) {
-		p, err := s.disk.get(key)
+		p, err := s.index().get(key)
 		reply(!s.lost && err == nil && s.disk.durable(key) && len(p) == int(length) && (key.Shard > 0 || checksum.Sum(p) == crc))
 	})
 	return ok && has
@@ -274,7 +294,8 @@ func (r collectStores) Has(_ context.Context, id cluster.StoreID, key cluster.Bl
 // DeleteMoved implements collect.Stores.
 func (r collectStores) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
 	w, s := r.n.w, r.n.w.store(id)
-	err, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(error)) { s.dropMoved(copies, reply) })
+	began := r.n.searchBegan
+	err, ok := call(w.cur, r.n, s.n, time.Second, func(reply func(error)) { s.dropMoved(copies, began, reply) })
 	if !ok {
 		return cluster.EAGAIN
 	}
@@ -282,7 +303,7 @@ func (r collectStores) DeleteMoved(_ context.Context, id cluster.StoreID, _ clus
 }
 
 // dropMoved handles a DELETE request for copies that have moved to other stores.
-func (s *store) dropMoved(copies []collect.Copy, reply func(error)) {
+func (s *store) dropMoved(copies []collect.Copy, began time.Duration, reply func(error)) {
 	if s.lost {
 		reply(cluster.EDISK)
 		return
@@ -290,7 +311,7 @@ func (s *store) dropMoved(copies []collect.Copy, reply func(error)) {
 	var keys []cluster.BlobKey
 	for _, x := range copies {
 		meta := s.disk.meta(x.Key)
-		if _, err := s.disk.get(x.Key); err != nil || meta != (segment.Meta{Set: x.Set, Epoch: x.Epoch}) && !s.broken(BreakMoved, x.Key) {
+		if _, err := s.index().get(x.Key); err != nil || meta != (segment.Meta{Set: x.Set, Epoch: x.Epoch}) && !s.broken(BreakMoved, x.Key) {
 			continue
 		}
 		if b := s.w.rules.storedBlob(x.Key.Blob); b != nil && b.refs > 0 {
@@ -299,6 +320,7 @@ func (s *store) dropMoved(copies []collect.Copy, reply func(error)) {
 				s.w.rules.missf("store %d deletes its copy of blob %v, shard %d, and is a member of its set %d", s.id, x.Key.Blob, x.Key.Shard, b.set)
 			}
 		}
+		s.checkSpare(x.Key.Blob, began)
 		keys = append(keys, x.Key)
 		s.w.count.movedDeleted++
 	}

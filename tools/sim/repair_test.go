@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,8 +27,8 @@ func TestBrokenRepair(t *testing.T) {
 	}{
 		{"a member is added before it has all blobs", BreakFill, nil, 0, "not durable"},
 		{"copies are deleted from a store that is being filled", 0, without(mutation.CollectSettled), 19, "not durable"},
-		{"a late or second pull replaces a copy", BreakLate | BreakTwice, nil, 376, "not durable"},
-		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), 75, "not durable"},
+		{"a late or second pull replaces a copy", BreakLate | BreakTwice, nil, 428, "not durable"},
+		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), 87, "not durable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := find(t, Config{Seed: c.seed, Break: c.off, Repair: true}, c.rules, 8_000_000)
@@ -37,5 +38,42 @@ func TestBrokenRepair(t *testing.T) {
 				t.Errorf("want %q", c.want)
 			}
 		})
+	}
+}
+
+// TestFullStores repairs nearly full stores while bad blocks appear and a second store dies.
+func TestFullStores(t *testing.T) {
+	simulateWorlds(t, Config{Full: true}, testtier.Pick[uint64](2, 60))
+}
+
+// TestFullStoresCoverage checks that those worlds transfer, strand, lose and rescue blobs.
+func TestFullStoresCoverage(t *testing.T) {
+	var total Counts
+	for seed := uint64(1); min(total.transferred, total.movedDeleted, slices.Min(total.fates[1:])) == 0; seed++ {
+		if seed > 20 {
+			t.Fatalf("%d blobs were transferred, and the verdicts number %v: %v", total.transferred, total.fates[1:], total)
+		}
+		c, err := runOnce(Config{Seed: seed, Full: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		total.add(&c)
+	}
+}
+
+// TestBrokenFullStores switches off the rules that protect a blob's last good copy.
+func TestBrokenFullStores(t *testing.T) {
+	for _, c := range []struct {
+		rule mutation.Rule
+		seed uint64
+		want string
+	}{
+		{mutation.CollectIntact, 2, "deletes the last good copy"},
+		{mutation.LostAnswered, 1, "is called lost"},
+	} {
+		err := find(t, Config{Seed: c.seed, Full: true}, without(c.rule), 8_000_000)
+		if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want %q", err, c.want)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -46,6 +47,10 @@ type blobModel struct {
 	set       cluster.ReplicaSetID
 	committed bool
 	refs      int // bytes of linked files that refer to the blob
+
+	// With Config.Full:
+	stranded        bool
+	spoiled, synced time.Duration // when a copy last got a bad block, and last became durable
 }
 
 // A cell is a byte of a file.
@@ -231,6 +236,10 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerModel, body []byte, er
 			r.forget(f)
 			f.unlinked = true
 		}
+	case volume.TransferBlobs:
+		r.transfer(&c, body)
+	case volume.JudgeBlobs:
+		r.judged(&c)
 	case volume.PutReplicaSet:
 		res, err := volume.DecodePutReplicaSetResult(body)
 		if err != nil {
@@ -435,7 +444,7 @@ func (r *rules) everyCopy(only cluster.ReplicaSetID) {
 			continue // it is unreferenced and cannot be committed again
 		}
 		live = append(live, id)
-		if b.refs == 0 || only != 0 && b.set != only {
+		if b.refs == 0 || b.stranded || only != 0 && b.set != only {
 			continue
 		}
 		set := r.sets[b.set]

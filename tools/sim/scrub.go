@@ -135,11 +135,18 @@ func (w *World) injectDamage(t *task) {
 func (n *node) scrub() {
 	for _, s := range n.stores {
 		m := scrubbed{n, s}
-		x := scrub.New(scrub.Config{ID: s.id, Store: m, Map: m, Source: m, Page: 1 + n.w.rng.IntN(32), Bytes: 1 + n.w.rng.Int64N(1<<20)})
+		cfg := scrub.Config{ID: s.id, Store: m, Map: m, Source: m, Page: 1 + n.w.rng.IntN(32), Bytes: 1 + n.w.rng.Int64N(1<<20)}
+		if n.w.cfg.Full {
+			cfg.Page = 16
+		}
+		x := scrub.New(cfg)
 		n.w.spawn(n.proc, func(t *task) {
 			var after cluster.BlobKey
 			for {
 				t.sleep(n.w.between(50*time.Millisecond, 500*time.Millisecond))
+				if n.w.cfg.Full { // repair must come across bad blocks too
+					t.sleep(n.w.between(0, 3*time.Second))
+				}
 				if s.lost || n.w.broken(BreakScrub) {
 					continue
 				}
@@ -229,7 +236,7 @@ func (x scrubbed) breakVerify(want *scrub.Want) {
 }
 
 // Fetch implements scrub.Source.
-func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want) (scrub.Fetched, error) {
+func (x scrubbed) Fetch(ctx context.Context, self cluster.StoreID, want scrub.Want) (scrub.Fetched, error) {
 	w := x.n.w
 	if want.Key.Shard > 0 {
 		return x.fetchShard(want)
@@ -239,7 +246,12 @@ func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want
 		err error
 	}
 	err := error(cluster.ENOBLOB)
-	for _, id := range want.Others(self) {
+	sources := want.Others(self)
+	if w.cfg.Full { // a former member may have the last good copy
+		all := collectStores{x.n}
+		sources = slices.DeleteFunc(all.All(), func(id cluster.StoreID) bool { return id == self || !all.Up(id) })
+	}
+	for _, id := range sources {
 		s := w.store(id)
 		a, ok := call(w.cur, x.n, s.n, time.Second, func(reply func(answer)) {
 			if s.lost {
@@ -262,6 +274,9 @@ func (x scrubbed) Fetch(_ context.Context, self cluster.StoreID, want scrub.Want
 		default:
 			return scrub.Fetched{Data: a.p, Sums: checksum.Sums(nil).Append(a.p)}, nil
 		}
+	}
+	if w.cfg.Full {
+		x.n.examine(ctx, want.Key.Blob)
 	}
 	return scrub.Fetched{}, err
 }

@@ -42,6 +42,10 @@ func (w *World) settle() {
 		for _, s := range w.stores {
 			s.draining = false
 		}
+		if w.cfg.Full {
+			w.settleFull()
+			return
+		}
 		w.until("every set is whole", w.fullyRepaired)
 	}
 	w.until("all is applied", w.caughtUp)

@@ -69,6 +69,9 @@ type Config struct {
 	// which shows what each rule protects.
 	Outcomes bool
 	Trace    func(line string) // may be nil
+	// Full makes the stores finite, unequal and up to 90% full. Two of them die, and bad blocks destroy
+	// some blobs. It implies Repair, and excludes the other features.
+	Full bool
 }
 
 // Counts records the events of a run, so that a test can check that it exercised enough.
@@ -86,6 +89,9 @@ type Counts struct {
 	encoded, unencoded, torn                                             uint64 // with Code: puts of shards that succeeded, fell back to copies, or crashed
 	rebuilt                                                              uint64 // with Code and Repair: shards rebuilt
 	snapshotReads, restores                                              uint64 // with Snapshots: files compared with the model
+
+	transferred uint64                         // with Full: blobs that have passed to a closed set
+	fates       [volume.FateRescued + 1]uint64 // with Full: verdicts
 }
 
 // String returns the counts as a line of text.
@@ -114,7 +120,8 @@ type World struct {
 	rules       *rules
 	snapshots   snapshotModel
 	code        cluster.Code
-	maxLosses   int // stores that may be lost
+	maxLosses   int           // stores that may be lost
+	lastLoss    time.Duration // with Config.Full: when a store last died
 	clients     []*client
 	outside     *proc // runs the clients and the nemesis, and never dies
 	calm        bool  // no faults are injected
@@ -146,6 +153,7 @@ func (f *Failure) Error() string {
 // Run simulates one world until all activity has settled. The error is a *Failure. The same
 // Config gives the same run.
 func Run(cfg Config) (c Counts, err error) {
+	cfg.Repair = cfg.Repair || cfg.Full
 	w := &World{cfg: cfg, rng: newRand(cfg.Seed, 0), outside: &proc{alive: true}}
 	if drawn := uint64(2000 + w.rng.IntN(12_000)); cfg.Steps == 0 {
 		cfg.Steps = drawn
@@ -165,6 +173,9 @@ func Run(cfg Config) (c Counts, err error) {
 		c = w.count
 	}()
 	w.build()
+	if cfg.Full {
+		cfg.Steps = w.steps + 2*cfg.Steps
+	}
 	for w.steps < cfg.Steps {
 		before := w.steps
 		if !w.next() {
@@ -204,6 +215,9 @@ func (w *World) build() {
 	if w.cfg.Code && w.cfg.Repair {
 		stores, w.code, w.maxLosses = moreStores, moreCode, 2
 	}
+	if w.cfg.Full {
+		stores, w.maxLosses = fullStores, 0 // see loseStores
+	}
 	w.group = &group{w: w}
 	w.rules = newRules(w)
 	w.snapshots = snapshotModel{copies: map[uint64][]fileCopy{}, restored: map[string][]byte{}, deleted: map[volume.SnapshotID]bool{}}
@@ -215,7 +229,7 @@ func (w *World) build() {
 	}
 	for i := range stores {
 		s := &store{w: w, n: w.nodes[i%nodes], id: cluster.StoreID(i + 1), disk: newModelDisk(w)}
-		if w.cfg.Damage {
+		if w.cfg.Damage || w.cfg.Full {
 			s.disk = newDamagedDisk(s.disk)
 		}
 		s.n.stores = append(s.n.stores, s)
@@ -250,12 +264,22 @@ func (w *World) build() {
 				w.failf("no replica set of a code")
 			}
 		}
+		if w.cfg.Full {
+			w.fillStores(t)
+		}
 		ready = true
 	})
 	for !ready {
 		w.next()
 	}
 	w.calm = false
+	if w.cfg.Full {
+		w.clients = []*client{{w: w, at: w.nodes[0]}}
+		for _, run := range []func(*task){w.clients[0].trickle, w.nemesis, w.drainer, w.spoilBlobs, w.loseStores} {
+			w.spawn(w.outside, run)
+		}
+		return
+	}
 	for i := range clients {
 		c := &client{w: w, n: i, at: w.nodes[i%nodes]}
 		w.clients = append(w.clients, c)
@@ -282,7 +306,7 @@ func (n *node) boot() {
 	if n.w.cfg.Snapshots {
 		n.w.spawn(n.proc, n.snapshotter)
 	}
-	if n.w.cfg.Damage {
+	if n.w.cfg.Damage || n.w.cfg.Full {
 		n.scrub()
 	}
 }
@@ -340,7 +364,7 @@ func (w *World) nemesis(t *task) {
 				continue
 			}
 			n.crash()
-			often := w.cfg.Code && w.cfg.Repair // more losses and longer outages, so that shards are rebuilt
+			often := w.cfg.Full || w.cfg.Code && w.cfg.Repair // more losses and longer outages, so that shards are rebuilt
 			if int(w.count.losses) < w.maxLosses && (w.oneIn(10) || often && w.oneIn(4)) {
 				if s := n.stores[w.rng.IntN(len(n.stores))]; !s.lost && w.survivesLossOf(s) {
 					s.lost = true
@@ -432,4 +456,8 @@ func (c *Counts) add(d *Counts) {
 	c.healed += d.healed
 	c.snapshotReads += d.snapshotReads
 	c.restores += d.restores
+	c.transferred += d.transferred
+	for fate, n := range d.fates {
+		c.fates[fate] += n
+	}
 }

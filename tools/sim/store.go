@@ -41,6 +41,9 @@ type store struct {
 	disk     disk
 	syncs    bool
 	acks     []func() // replies to send after the next sync
+
+	capacity uint64 // bytes; 0 is unlimited
+	foreign  uint64 // bytes that stand for the data of other volumes
 }
 
 // A disk keeps copies. What is put or deleted is durable after sync.
@@ -89,7 +92,12 @@ func (s *store) arrive(k cluster.BlobKey, meta segment.Meta, data []byte, reply 
 		reply(err)
 		return
 	}
-	s.acks = append(s.acks, func() { reply(nil) })
+	s.acks = append(s.acks, func() {
+		if s.w.cfg.Full {
+			s.w.rules.blobs[k.Blob].synced = s.w.now
+		}
+		reply(nil)
+	})
 	s.planSync()
 }
 

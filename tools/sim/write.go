@@ -170,7 +170,7 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 			fe.w.rules.put(a.id, data)
 		}
 		for i, m := range set.Members {
-			st, put := fe.w.store(m), func(st *store, reply func(error)) { st.put(a.id, a.set, a.epoch, data, reply) }
+			st, put := fe.w.store(m), func(st *store, reply func(error)) { st.putForClient(&a.placed, reply) }
 			if shards != nil {
 				k, meta := keyAt(code, a.id, i), segment.Meta{Set: a.set, Epoch: a.epoch}
 				put = func(st *store, reply func(error)) { st.putShard(k, meta, shards[i], reply) }
@@ -255,10 +255,19 @@ func (fe *frontEnd) putTo(t *task, alloc func() (cluster.BlobID, error), data []
 	}
 }
 
+// putForClient is put below the clients' watermark.
+func (s *store) putForClient(p *placed, reply func(error)) {
+	if !s.fits(0, clientMark) {
+		reply(cluster.ENOSPC)
+		return
+	}
+	s.put(p.id, p.set, p.epoch, p.data, reply)
+}
+
 // choose picks a set whose members are thought to be up.
 func (fe *frontEnd) choose(code cluster.Code, tried []cluster.ReplicaSetID, avoid []cluster.StoreID) (volume.ReplicaSet, bool) {
 	var good, bad []volume.ReplicaSet
-	for _, set := range fe.n.replica.view.ReplicaSets() {
+	for _, set := range fe.n.replica.view.OpenSets() {
 		if set.Code != code || set.State != volume.Writable && !fe.w.broken(BreakChoose) || set.State == volume.Retired || slices.Contains(tried, set.ID) {
 			continue
 		}
@@ -270,7 +279,7 @@ func (fe *frontEnd) choose(code cluster.Code, tried []cluster.ReplicaSetID, avoi
 		}
 		switch {
 		case !up && !fe.w.oneIn(10): // the node's view of health is sometimes wrong
-		case avoided:
+		case avoided, fe.w.cfg.Full && len(set.Members) < maxCopies:
 			bad = append(bad, set)
 		default:
 			good = append(good, set)

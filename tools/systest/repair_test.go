@@ -94,8 +94,8 @@ func (c *testCluster) checkThreeCopies(t *testing.T) error {
 
 // progress is the repair status of the volume main.
 type progress struct {
-	leader             string // the node that runs the repair
-	moves, waits, done int
+	leader                     string // the node that runs the repair
+	moves, waits, done, failed int
 }
 
 // repaired returns the current repair status.
@@ -105,7 +105,7 @@ func (c *testCluster) repaired(t *testing.T) (p progress) {
 		Leader string
 		Status struct {
 			Moves, Waits []any
-			Totals       struct{ Done int }
+			Totals       struct{ Done, Failed int }
 		}
 	}
 	if err := json.Unmarshal([]byte(c.must(1, "repair", "status", "-o", "json")), &all); err != nil {
@@ -115,5 +115,5 @@ func (c *testCluster) repaired(t *testing.T) (p progress) {
 		t.Fatalf("%d volumes", len(all))
 	}
 	s := all[0].Status
-	return progress{all[0].Leader, len(s.Moves), len(s.Waits), s.Totals.Done}
+	return progress{all[0].Leader, len(s.Moves), len(s.Waits), s.Totals.Done, s.Totals.Failed}
 }

@@ -35,8 +35,8 @@
 // which of them the product does not yet pass observe. The seed chooses the options of each
 // cluster, such as mutual TLS or reading through homes (options_test.go).
 //
-// Only TestBusyJobs and the model-based test make repair and garbage collection act within the
-// seconds of a scenario.
+// Only TestBusyJobs, TestFullCluster and the model-based test make repair and garbage collection act
+// within the seconds of a scenario. TestFullCluster has its own client and checks (filled_test.go).
 //
 // The model-based test in features_test.go uses the same nodes for another purpose. It
 // interleaves the actions of the data features under crashes and a failing bucket, and

@@ -83,10 +83,11 @@ func (c *testCluster) newMachine() *machine {
 
 // wipeStore gives a stopped machine an empty disk for its store.
 func (m *machine) wipeStore() {
-	dir := m.conf.Node.Disks[0]
 	m.store = newStoreDisk(m.c.volatile)
-	m.c.must(m.store.mkdirDurably(dir))
-	m.c.must(os.MkdirAll(dir, 0o700)) // the scrub keeps its position in the real directory
+	for _, dir := range m.conf.Node.Disks {
+		m.c.must(m.store.mkdirDurably(dir))
+		m.c.must(os.MkdirAll(dir, 0o700)) // the scrub keeps its position in the real directory
+	}
 }
 
 // wipeData gives a stopped machine an empty node.data.

@@ -56,6 +56,24 @@ type storeDisk struct {
 
 	bad   atomic.Pointer[badRange]
 	limit atomic.Pointer[uint64] // see limitTo; nil means that the disk never fills
+	bays  map[string]*bay        // by directory, if the node has disks of their own sizes
+}
+
+// A bay is one of several disks that share a storeDisk.
+type bay struct {
+	dir  string
+	size uint64      // bytes; the store's own accounting keeps it within them
+	dead atomic.Bool // every operation fails with EIO
+}
+
+// isDead reports whether a path is on a dead bay.
+func (d *storeDisk) isDead(path string) bool {
+	for _, b := range d.bays {
+		if b.dead.Load() && strings.HasPrefix(path, b.dir) {
+			return true
+		}
+	}
+	return false
 }
 
 func newStoreDisk(volatile bool) *storeDisk {
@@ -84,7 +102,7 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 // inject fails the writes to segment files. A full disk can still overwrite, because
 // segments are preallocated. A hung disk blocks only calls that are made without a mutex.
 func (d *storeDisk) inject(op errorfs.Op) error {
-	if d.erring.Load() || d.bad.Load().fails(op) {
+	if d.erring.Load() || d.bad.Load().fails(op) || d.isDead(op.Path) {
 		return syscall.EIO
 	}
 	probed := strings.HasSuffix(op.Path, "/probe") || strings.HasSuffix(op.Path, "/super")
@@ -120,6 +138,9 @@ func (d *storeDisk) segmentBytes(dir string) (n uint64) {
 }
 
 func (d *storeDisk) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
+	if b := d.bays[dir]; b != nil {
+		return vfs.DiskUsage{TotalBytes: b.size, AvailBytes: b.size}, nil
+	}
 	if limit := d.limit.Load(); limit != nil {
 		used := min(*limit, d.segmentBytes(dir))
 		return vfs.DiskUsage{TotalBytes: *limit, UsedBytes: used, AvailBytes: *limit - used}, nil
@@ -135,6 +156,7 @@ func (d *storeDisk) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
 // was cut, the copy of a volatile disk lacks what was not synced.
 func (d *storeDisk) afterCrash(dir string, powerCut bool) (*storeDisk, error) {
 	clone := newStoreDisk(d.volatile)
+	clone.bays = d.bays
 	clone.errno.Store(d.errno.Load())
 	switch {
 	case !d.volatile:

@@ -1,0 +1,176 @@
+package faulttest
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// TestFullCluster loses disks and nodes of clusters whose disks are small, unequal and well filled. The wide
+// tier runs only the first scenario.
+func TestFullCluster(t *testing.T) {
+	// A disk keeps at least one blob's size free, so the smaller disks need lower watermarks.
+	tiny, small, defaults := blob.Marks{Data: 50, Upkeep: 60}, blob.Marks{Data: 80, Upkeep: 90}, blob.Marks{Data: 92, Upkeep: 96}
+	two, three, coded := api.Class{Copies: 2}, api.Class{Copies: 3}, api.Class{Copies: 3, Code: "2+2"}
+	all := []struct {
+		name string
+		play func(*filledCluster)
+		hardware
+	}{
+		{"bad-blocks", (*filledCluster).awayWithBadBlocks, hardware{nodes: 3, disks: 2, size: 12 << 20, marks: tiny, fill: 12, classes: []api.Class{two}}},
+		{"node-of-three", (*filledCluster).nodeStaysDown, hardware{nodes: 3, disks: 2, size: 40 << 20, marks: small, fill: 65, classes: []api.Class{three, three}}},
+		{"node-of-four", (*filledCluster).nodeStaysDown, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 68, classes: []api.Class{three, three}}},
+		{"lost-chunks", (*filledCluster).diskDiesWithBadBlocks, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 60, classes: []api.Class{two, three}}},
+		{"two-disks", (*filledCluster).secondDiskDies, hardware{nodes: 5, disks: 2, size: 40 << 20, marks: small, fill: 66, classes: []api.Class{three, three, coded}}},
+		{"ninety", (*filledCluster).largestDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 89.5, classes: []api.Class{three, three}}},
+	}
+	for _, s := range testtier.Pick(all[:1], all) {
+		scenario(t, s.name, testtier.Seed(t), func(c *testCluster) {
+			f := c.formFilled(s.hardware)
+			defer f.nfs.Abort()
+			f.populate()
+			s.play(f)
+			f.checkReadable()
+			f.makeRoom()
+		})
+	}
+}
+
+// awayWithBadBlocks has a node away that holds the only good copies of some chunks. Their other copies
+// go bad before or after the repair. The former must not count as lost, and all must return with the node.
+func (f *filledCluster) awayWithBadBlocks() {
+	m := f.pick(f.except(f.home))
+	chunks := f.chunksOn(func(d *drive) bool { return d.m == m }, 0, 4)
+	early, late := chunks[:2], chunks[2:]
+	m.powerOff()
+	for _, k := range early {
+		f.spoil(k, 1)
+	}
+	f.awaitWholeRepair()
+	for range 3 { // the search for the stranded blobs runs meanwhile
+		f.step()
+	}
+	for _, k := range early {
+		if err := f.read(k); errors.Is(err, proto.ErrIO) || f.home.health().Details.Has(problem.DataLost) {
+			f.fail("%s is called lost, although %s has a good copy", k, m)
+		}
+	}
+	for _, k := range late {
+		f.spoil(k, 2)
+	}
+	m.start()
+	for range 10 { // the collector finds the leftovers before a reader finds the bad blocks
+		f.step()
+	}
+	for _, k := range chunks {
+		f.retry(fmt.Sprint("acknowledged data is unreadable: reading ", k), func() error { return f.read(k) })
+	}
+	f.scrubAll()
+}
+
+// nodeStaysDown stops a node whose data does not fit on the others. Health must have warned of that, unless too few
+// nodes remain anyway, and repair must leave the clients their space.
+func (f *filledCluster) nodeStaysDown() {
+	if warns := f.home.health().Details.Has(problem.NoSpareSpace); warns != (f.nodes > 3) {
+		f.fail("health warns of missing space: %v", warns)
+	}
+	f.pick(f.except(f.home)).powerOff()
+	f.awaitRepairBegun()
+	f.awaitRepair()
+	for range 12 {
+		f.step()
+	}
+	f.noteFills()
+}
+
+// diskDiesWithBadBlocks loses some chunks with a disk. The leader crashes during the repair, and a disk that shared data
+// with the first dies afterwards. No other chunk may be lost.
+func (f *filledCluster) diskDiesWithBadBlocks() {
+	k := f.chunksOn((*drive).works, 0, 1)[0]
+	pair := f.holders(k)
+	onFirst := func(d *drive) bool { return d == pair[0] }
+	f.breakDrive(pair[0])
+	f.spoil(k, 1)
+	k.lost = true
+	for _, k := range f.chunksOn(onFirst, 1, 2) {
+		f.spoil(k, 1)
+	}
+	f.removeDrive(pair[0])
+	f.awaitRepairBegun()
+	f.crashLeader()
+	f.awaitWholeRepair()
+	f.scrubAll()
+	f.breakDrive(pair[1])
+	f.removeDrive(pair[1])
+	f.awaitRepair()
+}
+
+// crashLeader restarts the node that repairs the first volume, or another node if the client depends on that one.
+func (f *filledCluster) crashLeader() {
+	m := f.leader(mainVolume + 1)
+	if m == f.home {
+		m = f.pick(f.except(f.home))
+	}
+	m.kill()
+	f.step()
+	m.start()
+}
+
+// scrubAll replaces the bad blocks that repair has not come across, and ends the reports of the others.
+func (f *filledCluster) scrubAll() {
+	summary, err := f.home.node.Backend().Scrub(f.ctx(), api.ScrubRequest{}, func(api.ScrubEvent) {})
+	f.note("the scrub ends with %+v, %v", summary, err)
+}
+
+// secondDiskDies loses a disk during the repair of another, with which it shares data.
+func (f *filledCluster) secondDiskDies() {
+	if !slices.ContainsFunc(f.sets(), func(s sizedSet) bool { return !s.Code.IsZero() }) {
+		f.fail("no data is encoded")
+	}
+	pair := f.holders(f.chunksOn((*drive).works, 0, 1)[0])
+	f.breakDrive(pair[0])
+	f.awaitRepairBegun()
+	f.breakDrive(pair[1])
+	f.reserveOpen = true
+	f.awaitRepair()
+	f.removeDrive(pair[0])
+	f.removeDrive(pair[1])
+}
+
+// largestDiskDies loses a disk whose data fits only above the clients' watermark. They must keep their space until the disk
+// is removed. All data must then be repaired, and little of it copied twice.
+func (f *filledCluster) largestDiskDies() {
+	d := slices.MaxFunc(f.drives, func(a, b *drive) int { return cmp.Compare(a.size, b.size) })
+	f.breakDrive(d)
+	lost, before := f.lacking(), f.copied()
+	f.awaitRepairBegun()
+	for range 8 {
+		f.step()
+	}
+	f.awaitRepair()
+	f.removeDrive(d)
+	f.awaitWholeRepair()
+	copied := f.copied() - before
+	f.note("%d KiB were copied for %d KiB", copied>>10, lost>>10)
+	if copied > lost*11/10 {
+		f.fail("repair has copied too much")
+	}
+}
+
+// copied returns the bytes that the present leaders have copied.
+func (f *filledCluster) copied() (bytes uint64) {
+	volumes, err := f.home.node.Backend().RepairStatus(f.ctx())
+	f.must(err)
+	for _, v := range volumes {
+		bytes += v.Status.Totals.Bytes
+	}
+	return bytes
+}

@@ -46,6 +46,7 @@ func Bugs() []Bug {
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),
 		bug("gcfilling", "the collector deletes the copies that repair is making", CollectSettled),
+		bug("gcleftover", "a leftover copy is deleted although the members' copies have bad blocks", CollectIntact),
 		bug("gcrecoded", "the collector takes the new form of a converted blob for an orphan", RecodedBlobs),
 		bug("gcsnapshot", "blobs that only a snapshot needs are freed", SnapshotRefs),
 		bug("gcclone", "blobs that only a clone needs are freed", CloneRefs),
@@ -54,6 +55,7 @@ func Bugs() []Bug {
 		bug("putnosync", "a store acknowledges copies that it has not synced", SyncBlob),
 		bug("putsome", "a put does not wait for its last copy", PutEverywhere),
 		bug("fillshort", "repair omits the last blob of a set", FillEverything),
+		bug("lostearly", "a blob counts as lost while a disk that may have it is away", LostAnswered),
 		bug("fillopen", "repair fills a new member while clients still write to the set", CloseSet, SetQuiet),
 
 		// Moves between pools.

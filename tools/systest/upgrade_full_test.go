@@ -30,13 +30,14 @@ health: {takeover_after: 8s, down_after: 15s, disk_timeout: 1m}
 const (
 	fullBlob     = 128 << 10
 	blobsPerFile = 8
+	disksPerNode = 5
 )
 
 // testFullUpgrade has a release with large replica sets fill twenty disks to 87%, and removes one disk by force. If stuck
 // is set, the release tries to repair that first, and fails. After the upgrade, all data must get its three copies.
 func testFullUpgrade(t *testing.T, old string, stuck bool) {
 	c := startClusterOf(t, 4, 1, fullConfig, func(dir string) {
-		for i := range 5 {
+		for i := range disksPerNode {
 			mountSmallDisk(t, filepath.Join(dir, fmt.Sprint("d", i)))
 		}
 		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
@@ -49,7 +50,7 @@ func testFullUpgrade(t *testing.T, old string, stuck bool) {
 		removeDisk()
 		c.wait(5*testtier.Guard, "the release's moves to fail", func() error {
 			time.Sleep(2 * time.Second)
-			if p := c.repaired(t); p.failed < 8 || p.waits == 0 {
+			if p := c.repaired(t); p.failed < 5 || p.waits == 0 {
 				return fmt.Errorf("%+v", p)
 			}
 			return nil
@@ -102,7 +103,7 @@ func mountSmallDisk(t *testing.T, dir string) {
 	}
 }
 
-// fills returns the percentage that is taken of each disk of mountSmallDisk, in ascending order.
+// fills returns the percentage that is taken of each disk of mountSmallDisk, in the order of the nodes.
 func (c *testCluster) fills() (percent []float64) {
 	dirs, _ := filepath.Glob(filepath.Join(c.dir, "n?", "d?")) // the pattern is valid
 	for _, dir := range dirs {
@@ -112,7 +113,6 @@ func (c *testCluster) fills() (percent []float64) {
 		}
 		percent = append(percent, float64(fs.Blocks-fs.Bfree)*float64(fs.Bsize)/(1<<20))
 	}
-	slices.Sort(percent)
 	return percent
 }
 
@@ -152,14 +152,17 @@ func fillContent(file int) (data []byte) {
 	return data
 }
 
-// fillTo writes files through all nodes until the disks have a mean fill, and returns their number.
+// fillTo writes files until the disks have a mean fill, and returns their number. A node prefers its own disks, so
+// each file goes through the node with the emptiest disk.
 func (c *testCluster) fillTo(percent float64) (files int) {
 	var openers []func(int) *nfs.File
 	for _, n := range c.nodes {
 		openers = append(openers, c.fileOpener(n.i))
 	}
 	for ; c.meanFill() < percent; files++ {
-		f, data := openers[files%len(openers)](files), fillContent(files)
+		fills := c.fills()
+		node := slices.Index(fills, slices.Min(fills)) / disksPerNode
+		f, data := openers[node](files), fillContent(files)
 		for off := 0; off < len(data); off += fullBlob {
 			c.wait(testtier.Guard, "a set with room", func() error {
 				_, err := f.Write(c.t.Context(), uint64(off), data[off:off+fullBlob], proto.FileSync)

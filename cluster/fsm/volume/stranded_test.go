@@ -64,3 +64,28 @@ func TestStrandedBlobs(t *testing.T) {
 		}
 	}
 }
+
+// TestStrandedBlobIsTransferred splits a set after a move has left one of its blobs behind. Readers
+// must still ask the disks that the set had before the move.
+func TestStrandedBlobIsTransferred(t *testing.T) {
+	w, _, _ := closedWorld(t)
+	var id cluster.BlobID
+	w.view.SetBlobs(w.set.ID, 0, func(first cluster.BlobID) bool {
+		id = first
+		return false
+	})
+	w.changeSet(w.set.ID, ReadOnly)
+	moving, _ := w.view.ReplicaSet(w.set.ID)
+	w.must("", JudgeBlobs{Verdicts: []Verdict{{Blob: id, Set: moving.ID, Epoch: moving.Epoch, Fate: FateStranded}}})
+	w.changeSet(w.set.ID, Writable, 7, 8)
+	closed := w.transfer(TransferBlobs{From: w.set.ID, Limit: 1000}).To
+
+	b, home, _ := w.view.Home(id)
+	if home.ID != closed {
+		t.Fatalf("the blob is in set %d, want %d", home.ID, closed)
+	}
+	if got := w.view.BlobMembers(&b, &home); !slices.Equal(got, moving.Members) {
+		t.Errorf("readers ask the disks %v, want %v", got, moving.Members)
+	}
+	w.check()
+}

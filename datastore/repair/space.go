@@ -15,7 +15,7 @@ import (
 //   - Endangered data may use the reserve, which is the space between the two watermarks.
 //   - So may the repair of a disk that will not return, if it can finish. It uses the reserve of as
 //     few disks as possible.
-//   - A repair leaves the headroom of each node's emptiest disk to the clients, unless the data is
+//   - A repair leaves the headroom of one disk of each node to the clients, unless the data is
 //     endangered, or an administrator has removed the lost disk and nothing else is left.
 //
 // A node that is only down therefore never costs the clients their last space.
@@ -49,7 +49,7 @@ const (
 	belowMark
 	chosenReserve // of one of the fullest disks, which together can hold the waiting data
 	otherReserve
-	lastReserve // of a node's emptiest disk
+	lastReserve // of the disk that a node keeps for clients
 	tooFull
 )
 
@@ -64,7 +64,7 @@ type classSpace struct {
 	loads    []*load // the fullest first
 	meanFill float64
 	nodes    int            // that have such disks, also lost ones
-	last     map[*load]bool // the emptiest disk of each node
+	last     map[*load]bool // see lastDisks
 	chosen   map[*load]bool // see chosenReserve
 	room     uint64         // below the repair watermark
 	lastRoom uint64         // the part of room that is on the last disks
@@ -76,7 +76,7 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 	if c.last != nil {
 		return c
 	}
-	c.last, c.chosen = map[*load]bool{}, map[*load]bool{}
+	c.chosen = map[*load]bool{}
 	nodes := map[cluster.NodeID]bool{}
 	for i := range q.in.Stores {
 		s := &q.in.Stores[i]
@@ -90,10 +90,7 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 	}
 	c.nodes = len(nodes)
 	slices.SortStableFunc(c.loads, func(a, b *load) int { return cmp.Compare(b.fill(0), a.fill(0)) })
-	for _, l := range slices.Backward(c.loads) {
-		c.last[l] = nodes[l.Node]
-		delete(nodes, l.Node)
-	}
+	c.last = lastDisks(c.loads)
 	left := q.lacking[class]
 	for _, l := range c.loads {
 		room := minus(l.free, l.Space.RepairFloor)
@@ -108,6 +105,24 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 		}
 	}
 	return c
+}
+
+// lastDisks returns the disk that each node keeps for clients. The leaders of all volumes must agree
+// on it although their figures differ a little, and repairs fill many disks to the same level. It is
+// therefore the disk with the lowest id that has most of its headroom, or else the emptiest disk.
+func lastDisks(fullestFirst []*load) map[*load]bool {
+	byNode := map[cluster.NodeID]*load{}
+	for _, l := range slices.Backward(fullestFirst) {
+		roomy := l.free >= l.Space.ClientFloor+uint64(0.75*headroomShare*float64(l.Capacity))
+		if kept := byNode[l.Node]; kept == nil || roomy && l.ID < kept.ID {
+			byNode[l.Node] = l
+		}
+	}
+	last := make(map[*load]bool, len(byNode))
+	for _, l := range byNode {
+		last[l] = true
+	}
+	return last
 }
 
 // An allowance says which space one need may use.
@@ -171,9 +186,12 @@ func (a *allowance) contested(c candidate) bool {
 	return c.Measured && !a.finishes && a.deepest > belowMark && from != nil && from.Node == c.Node
 }
 
-// spares reports whether a disk keeps its headroom even if the work could finish with it. Only a loss
-// takes space from the clients without anybody asking for that.
-func (a *allowance) spares(l *load) bool { return a.n.reason == Lost && a.space.last[l] }
+// spares reports whether a disk keeps its headroom even if the work could finish with it. That holds
+// for the moves that no administrator has asked for.
+func (a *allowance) spares(l *load) bool {
+	unasked := a.n.reason == Lost || a.n.reason == Widen || a.n.reason == Domain
+	return unasked && a.space.last[l]
+}
 
 // doubles reports whether the candidate's node would have a second copy, which it is not meant to.
 func (a *allowance) doubles(c candidate) bool { return a.apart && c.sameNode && !a.n.endangered() }

@@ -130,3 +130,47 @@ func TestMovesAreLimitedByDisk(t *testing.T) {
 		t.Errorf("a limit of 4 gives %d moves", n)
 	}
 }
+
+// TestLeadersSpareTheSameDisks gives two leaders slightly different figures for equally full disks.
+// If they spared different disks of a node, each would fill the disk that the other has spared.
+func TestLeadersSpareTheSameDisks(t *testing.T) {
+	s := newSite(t, 3, 2, cluster.Code{}, 0.5)
+	spared := func(emptier int) (ids []cluster.StoreID) {
+		for i := range s.in.Stores {
+			d := &s.in.Stores[i]
+			d.Space.Free = d.ordinaryFloor() + uint64(oneIf(i%2 == emptier))<<20
+		}
+		q := newQueue(newPlanner(&s.in), nil)
+		for l, last := range q.spaceOf(cluster.AnyDisk).last {
+			if last {
+				ids = append(ids, l.ID)
+			}
+		}
+		slices.Sort(ids)
+		return ids
+	}
+	first := spared(0)
+	second := spared(1)
+	if len(first) != 3 || !slices.Equal(first, second) {
+		t.Errorf("one leader spares the disks %v, and the other %v", first, second)
+	}
+}
+
+// TestUnaskedMovesSpareLastSpace gives each disk only the clients' headroom. A set with two copies on
+// one node, and a set that lacks its third copy, must not take that headroom.
+func TestUnaskedMovesSpareLastSpace(t *testing.T) {
+	s := newSite(t, 3, 1, cluster.Code{}, 0.5)
+	s.addDisk(s.in.Stores[0].Node)
+	for i := range s.in.Stores {
+		d := &s.in.Stores[i]
+		d.Space.Free = d.ordinaryFloor()
+		d.Space.Stored = 0
+	}
+	s.in.Stores[3].Full = true
+	for _, members := range [][]cluster.StoreID{{1, 2, 4}, {1, 2}} {
+		s.in.Sets = []Set{{ID: 1, Members: members, Copies: 3, Used: true, Closed: true, Counted: true, Blobs: 1, Bytes: siteDisk / 100}}
+		if plan := NewPlan(&s.in); len(plan.Moves) > 0 || len(plan.Waits) != 1 {
+			t.Errorf("the set on %v gives the moves %+v and the waits %+v", members, plan.Moves, plan.Waits)
+		}
+	}
+}

@@ -236,7 +236,7 @@ func complete(chosen map[cluster.StoreID]bool, disks []disk, code cluster.Code, 
 // such members. A footprint can have enough open disks, and yet a full one in each set.
 func (p *planner) chooseWithRoom(class cluster.DiskClass, copies uint8, there []chosenSet) []chosenSet {
 	enough := 1
-	if p.large(class) {
+	if p.large(class) || p.repairFillsDisks(class) {
 		enough = minRoomy
 	}
 	full := func(id cluster.StoreID) bool { return !p.stores[id].hasRoom() }
@@ -251,6 +251,13 @@ func (p *planner) chooseWithRoom(class cluster.DiskClass, copies uint8, there []
 	complete(chosen, roomy, copiesCode(width), rule)
 	roomy = slices.DeleteFunc(roomy, func(d disk) bool { return !chosen[d.ID] })
 	return choose(roomy, p.level(class, width), width, copies, there, roomyPerStore, false, rule)
+}
+
+// repairFillsDisks reports whether a disk of a class is lost while others are full. Its repair can then fill several
+// disks within one heartbeat, so clients need further sets before their last one has a full member.
+func (p *planner) repairFillsDisks(class cluster.DiskClass) bool {
+	lost := slices.ContainsFunc(p.in.Stores, func(s Store) bool { return s.Lost && !s.Removed && suits(class, &s) })
+	return lost && slices.ContainsFunc(p.pool(class), func(d disk) bool { return d.Measured && d.NoRoom })
 }
 
 // drawback rates a disk as the new member of a set in a large cluster. Lower is better. Staying

@@ -108,6 +108,7 @@ func TestLeftoverRules(t *testing.T) {
 		"and that member is damaged":  {members: 2, down: ids{1}, full: true, damaged: ids{2}, keptBy: intact},
 		"and repair is not stuck":     {members: 2, down: ids{1}, full: true, repairing: true, keptBy: everywhere},
 		"no member remains":           {members: 2, down: ids{1, 2}, full: true, keptBy: everywhere},
+		"a shard of this epoch":       {members: 4, code: code, current: true, full: true, keptBy: settled},
 		"another shard is damaged":    {members: 4, code: code, damaged: ids{2}},
 		"the same shard is damaged":   {members: 4, code: code, damaged: ids{1}, keptBy: intact},
 		"a spare shard remains":       {members: 4, code: code, down: ids{1}},

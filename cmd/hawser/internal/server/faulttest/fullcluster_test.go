@@ -30,7 +30,8 @@ func TestFullCluster(t *testing.T) {
 		{"node-of-four", (*filledCluster).nodeStaysDown, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 68, classes: []api.Class{three, three}}},
 		{"lost-chunks", (*filledCluster).diskDiesWithBadBlocks, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 60, classes: []api.Class{two, three}}},
 		{"two-disks", (*filledCluster).secondDiskDies, hardware{nodes: 5, disks: 2, size: 40 << 20, marks: small, fill: 66, classes: []api.Class{three, three, coded}}},
-		// With a fill of 89.5, a last set can find no disk with room.
+		{"ninety", (*filledCluster).averageDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 89.5, classes: []api.Class{three, three}}},
+		// The largest disk holds more than a twentieth of the data. With a fill of 89.5, its last set can find no disk with room.
 		{"largest-disk", (*filledCluster).largestDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 88, classes: []api.Class{three, three}}},
 	}
 	for _, s := range testtier.Pick(all[:1], all) {
@@ -146,10 +147,18 @@ func (f *filledCluster) secondDiskDies() {
 	f.removeDrive(pair[1])
 }
 
-// largestDiskDies loses a disk whose data fits only above the clients' watermark. They must keep their space until the disk
+func bySize(a, b *drive) int { return cmp.Compare(a.size, b.size) }
+
+func (f *filledCluster) largestDiskDies() { f.diskNeedsReserve(slices.MaxFunc(f.drives, bySize)) }
+
+func (f *filledCluster) averageDiskDies() {
+	sorted := slices.SortedStableFunc(slices.Values(f.drives), bySize)
+	f.diskNeedsReserve(sorted[len(sorted)/2])
+}
+
+// diskNeedsReserve loses a disk whose data fits only above the clients' watermark. They must keep their space until the disk
 // is removed. All data must then be repaired, and little of it copied twice.
-func (f *filledCluster) largestDiskDies() {
-	d := slices.MaxFunc(f.drives, func(a, b *drive) int { return cmp.Compare(a.size, b.size) })
+func (f *filledCluster) diskNeedsReserve(d *drive) {
 	f.breakDrive(d)
 	lost, before := f.lacking(), f.copied()
 	f.awaitRepairBegun()

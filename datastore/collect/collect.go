@@ -138,11 +138,8 @@ type Config struct {
 	// Batch is how many blobs are deleted or listed at a time. The default is 1000.
 	Batch  int
 	Logger *slog.Logger
-	// Intact is like Stores.Has, but the store reads and verifies its copy. If it is nil, a leftover is
-	// deleted only if all members are up, and their indexes are trusted.
-	Intact func(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
-	// Full reports whether a store refuses the writes of clients. nil: none does.
-	Full func(cluster.StoreID) bool
+	// Inspector may be nil. A leftover is then deleted only if all members are up, and their indexes are trusted.
+	Inspector Inspector
 	// Parallel is how many leftovers are checked concurrently. The default is 1.
 	Parallel int
 	// Moves enables Sweep. If it is nil, only the search for orphans finds leftovers.
@@ -190,9 +187,6 @@ func New(cfg Config) *Collector {
 	cfg.Delay = cmp.Or(cfg.Delay, 60*time.Second)
 	cfg.Batch = cmp.Or(cfg.Batch, 1000)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	if cfg.Full == nil {
-		cfg.Full = func(cluster.StoreID) bool { return false }
-	}
 	return &Collector{
 		cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}, missed: map[cluster.StoreID]bool{},
 		held: map[place]heldCopy{},

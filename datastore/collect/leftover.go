@@ -53,7 +53,19 @@ func (l *leftover) mayBeCounted() bool {
 	return mutation.CollectSettled.Holds() && !l.home.Settled && l.Epoch >= l.home.Epoch
 }
 
-// A copyCheck is Stores.Has or Config.Intact.
+// An Inspector examines stores for the decision to delete a leftover.
+type Inspector interface {
+	// Intact is like Stores.Has, but the store reads and verifies its copy.
+	Intact(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
+	// Full reports whether a store refuses the writes of clients.
+	Full(id cluster.StoreID) bool
+}
+
+func (c *Collector) full(id cluster.StoreID) bool {
+	return c.cfg.Inspector != nil && c.cfg.Inspector.Full(id)
+}
+
+// A copyCheck is Stores.Has or Inspector.Intact.
 type copyCheck = func(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
 
 // allPass reports whether the copies of the members with the given indexes pass a check.
@@ -79,7 +91,7 @@ func (c *Collector) dispensable(ctx context.Context, l *leftover) bool {
 	if !c.enough(l, len(up)) || !l.allPass(ctx, up, c.cfg.Stores.Has) {
 		return false
 	}
-	return c.cfg.Intact == nil || mutation.CollectIntact.Broken() || l.allPass(ctx, l.witnesses(up), c.cfg.Intact)
+	return c.cfg.Inspector == nil || mutation.CollectIntact.Broken() || l.allPass(ctx, l.witnesses(up), c.cfg.Inspector.Intact)
 }
 
 // reachable returns the indexes of the members that are up.
@@ -99,14 +111,14 @@ func (c *Collector) enough(l *leftover, up int) bool {
 	if up == len(l.home.Members) {
 		return true
 	}
-	if c.cfg.Intact == nil {
+	if c.cfg.Inspector == nil {
 		return false
 	}
 	spare := up - l.home.Code.Takes()
 	if spare != 0 {
 		return spare > 0
 	}
-	return c.cfg.Moves != nil && c.cfg.Full(l.store) && c.cfg.Moves.Stuck(l.home.Set, l.home.Members)
+	return c.cfg.Moves != nil && c.full(l.store) && c.cfg.Moves.Stuck(l.home.Set, l.home.Members)
 }
 
 // witnesses returns those of the reachable members that must read their copies. In a complete set,

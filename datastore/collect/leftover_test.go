@@ -35,12 +35,13 @@ func newSite(home Home, blobs, apart int) (*site, *Collector) {
 		s.put(b, home.Members...)
 		s.put(b, 9)
 	}
-	return s, New(Config{
-		Volume: s, Stores: s, Moves: s, Batch: 4, Parallel: 2, Full: func(cluster.StoreID) bool { return s.full },
-		Intact: func(_ context.Context, id cluster.StoreID, _ cluster.BlobKey, _, _ uint32) bool {
-			return !slices.Contains(s.damaged, id)
-		},
-	})
+	return s, New(Config{Volume: s, Stores: s, Moves: s, Inspector: s, Batch: 4, Parallel: 2})
+}
+
+func (s *site) Full(cluster.StoreID) bool { return s.full }
+
+func (s *site) Intact(_ context.Context, id cluster.StoreID, _ cluster.BlobKey, _, _ uint32) bool {
+	return !slices.Contains(s.damaged, id)
 }
 
 func (s *site) Home(b cluster.BlobID) (Home, bool) { return s.home, slices.Contains(s.blobs, b) }

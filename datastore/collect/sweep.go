@@ -80,7 +80,7 @@ func (c *Collector) inherit() {
 	c.mu.Unlock()
 	sets := c.cfg.Moves.Unsettled()
 	for _, id := range c.cfg.Stores.All() {
-		if len(sets) > 0 && c.cfg.Full(id) {
+		if len(sets) > 0 && c.full(id) {
 			for _, set := range sets {
 				c.Sweep(set, id, false)
 			}

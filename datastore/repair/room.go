@@ -162,7 +162,7 @@ func (r *Rooms) release(ctx context.Context, x *Move) {
 func (r *Rooms) move(ctx context.Context, m *mover, x Move, p *Progress) (err error) {
 	id := x.Set.ID
 	if former := x.Set.Begun; x.Set.State == ReadOnly && former != 0 && former != x.To {
-		// A new epoch ends the earlier move for good, so that its copies need not wait for this one.
+		// A new epoch keeps the earlier move from committing, so that its copies need not wait for this one.
 		if x.Set, err = m.volume.PutSet(ctx, x.Set); err != nil {
 			return fmt.Errorf("giving up the move of set %d to disk %d: %w", id, former, err)
 		}

@@ -195,8 +195,11 @@ func (n *node) verifyCopy(id cluster.StoreID, key cluster.BlobKey, crc uint32) e
 	return err
 }
 
-// intact implements collect.Config.Intact.
-func (n *node) intact(_ context.Context, id cluster.StoreID, key cluster.BlobKey, _, crc uint32) bool {
+// Full implements collect.Inspector.
+func (n *node) Full(id cluster.StoreID) bool { return !n.w.store(id).fits(0, clientMark) }
+
+// Intact implements collect.Inspector.
+func (n *node) Intact(_ context.Context, id cluster.StoreID, key cluster.BlobKey, _, crc uint32) bool {
 	return n.verifyCopy(id, key, crc) == nil
 }
 

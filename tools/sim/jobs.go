@@ -69,8 +69,8 @@ func (n *node) startJobs() {
 	// A collector runs one step at a time, so the orphan scan has its own.
 	search := collect.Config{Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 24}
 	if w.cfg.Full {
-		search.Intact, search.Batch = n.intact, 128
-		search.Full = func(id cluster.StoreID) bool { return !w.store(id).fits(0, clientMark) }
+		search.Inspector = n
+		search.Batch = 128
 	}
 	o := collect.New(search)
 	every(50*time.Millisecond, 500*time.Millisecond, leads(func(*task) {

@@ -113,7 +113,7 @@ func (p Blobs) Has(ctx context.Context, id cluster.StoreID, key cluster.BlobKey,
 	return err == nil && info.Len == length && (info.CRC == crc || key.Shard > 0)
 }
 
-// Intact implements collect.Config.Intact.
+// Intact implements collect.Inspector.
 func (p Blobs) Intact(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool {
 	addr, _ := p.Locate(id)
 	info, err := p.Client.Verify(ctx, addr, id, key)

@@ -25,7 +25,7 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	cfg := cs.cfg
 	c := collect.New(collect.Config{
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: guardedStores{cfg.Data, v}, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
-		Intact: cfg.Data.Intact, Full: cfg.Data.Full, Parallel: leftoverChecks, Moves: collectMoves{CollectView: v.View, collectors: cs, volume: v},
+		Inspector: cfg.Data, Parallel: leftoverChecks, Moves: collectMoves{CollectView: v.View, collectors: cs, volume: v},
 	})
 	defer cs.of.add(v.Info.ID, c)()
 	cfg.runOn(ctx, v, guardCollection(v, c.Job(v.Group.IsLeader, cfg.Collect)))

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -86,6 +88,39 @@ func TestCorruptTable(t *testing.T) {
 	if atOpen == 0 || atRead == 0 {
 		t.Errorf("found %d at open and %d by reading, want some of each", atOpen, atRead)
 	}
+}
+
+// TestCorruptCompactionPauses damages the first block of a table, so that its compaction fails before
+// it creates a file. Pebble must not repeat that compaction without a pause.
+func TestCorruptCompactionPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const tooMany = 50
+		dir := t.TempDir()
+		var reports atomic.Int64
+		m := openFilled(t, Options{Dir: dir, OnCorrupt: func(error) {
+			if reports.Add(1) >= tooMany {
+				time.Sleep(time.Second) // lets the virtual clock advance
+			}
+		}}, 1000)
+		synctest.Wait()
+		tables, _ := filepath.Glob(filepath.Join(dir, "*", "*.sst"))
+		table, err := os.OpenFile(tables[len(tables)-1], os.O_WRONLY, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer table.Close()
+		if _, err := table.WriteAt([]byte("damage"), 3); err != nil {
+			t.Fatal(err)
+		}
+		for i := range uint64(3) { // overlapping tables cause a compaction
+			m.Apply([]cluster.Entry{{Index: 1001 + i, Term: 1, Command: command(Envelope{}, "set A000900 x;")}})
+			_, _, _ = m.Flush() // may return the compaction's error
+		}
+		time.Sleep(time.Second)
+		if n := reports.Load(); n == 0 || n >= tooMany {
+			t.Errorf("the damage was met %d times in a second", n)
+		}
+	})
 }
 
 func TestIOErrorAtOpenKeepsState(t *testing.T) {

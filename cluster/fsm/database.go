@@ -97,7 +97,10 @@ func (c pebbleCache) open(s *state, fresh bool) (database, error) {
 	listener := pebble.EventListener{
 		BackgroundError: s.failed,
 		// Pebble's default panics, also in its own goroutines.
-		DataCorruption: func(i pebble.DataCorruptionInfo) { s.corrupt(i.Details) },
+		DataCorruption: func(i pebble.DataCorruptionInfo) {
+			s.corrupt(i.Details)
+			s.flushing.DelayRetry() // a compaction that meets the damage at once creates no file
+		},
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
 			m.log.Warn("state database writes stalled", "dir", path, "reason", i.Reason)
 		},

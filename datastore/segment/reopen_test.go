@@ -10,10 +10,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/stall"
@@ -314,6 +316,23 @@ func TestOtherStoreIsNotReopened(t *testing.T) {
 	})
 }
 
+// isResident reports whether the page cache has the byte at off. Unlike file.cached, it starts no
+// read, which could fetch the page before the answer is given.
+func isResident(t *testing.T, f *file, off int64) bool {
+	size := os.Getpagesize()
+	page, err := unix.Mmap(f.fd, off-off%int64(size), size, unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Munmap(page)
+	var state byte
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&page[0])), uintptr(size), uintptr(unsafe.Pointer(&state)))
+	if errno != 0 {
+		t.Fatal(errno)
+	}
+	return state&1 != 0
+}
+
 // TestReplayBypassesPageCache opens a store whose log is in the page cache. After a failed sync, those pages
 // could have records that the disk lacks, so none may be left when replay begins.
 func TestReplayBypassesPageCache(t *testing.T) {
@@ -335,6 +354,9 @@ func TestReplayBypassesPageCache(t *testing.T) {
 	if cached, _ := f.cached(Align); !cached {
 		t.Skip("this file system cannot tell what is cached")
 	}
+	if !isResident(t, f, Align) {
+		t.Fatal("a page that was just read is not resident")
+	}
 	if err := os.RemoveAll(filepath.Join(dir, "idx")); err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +364,7 @@ func TestReplayBypassesPageCache(t *testing.T) {
 	options.FS = faulty(vfs.Default, func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && op.Offset == Align && !replayed {
 			replayed = true
-			if cached, _ := f.cached(Align); cached {
+			if isResident(t, f, Align) {
 				t.Error("replay reads a record from the page cache")
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sort"
+
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Pebble keeps a tombstone for a deleted key until a compaction removes it, and a scan
@@ -135,6 +137,7 @@ func (c *cursor) moved(valid bool) bool {
 	steps := total - c.steps
 	c.steps = total
 	c.tx.touched += uint64(max(steps, 1))
+	mutation.ReadRecords(steps)
 	switch {
 	case steps < minGapSteps:
 	case valid:

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A RangeCacher is a Core whose scans Machine.Reader may serve from memory. A range is
@@ -156,6 +157,7 @@ func (r packedRange) ascend(lower, upper []byte, fn func(key, value []byte) bool
 	}
 	n := len(offsets) / 8
 	for i := sort.Search(n, func(i int) bool { return bytes.Compare(field(2*i), lower) >= 0 }); i < n; i++ {
+		mutation.ReadRecords(1)
 		if key := field(2 * i); bytes.Compare(key, upper) >= 0 || !fn(key, field(2*i+1)) {
 			return
 		}

@@ -7,6 +7,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // reader reads the machine's current state.
@@ -14,6 +16,7 @@ type reader Machine
 
 // Get implements Reader.
 func (r *reader) Get(dst, key []byte) (value []byte, ok bool) {
+	mutation.ReadRecords(1)
 	if s := r.current.Load(); s != nil {
 		if value, found, hit := s.cache.lookup(dst, key); hit {
 			return value, found
@@ -38,7 +41,8 @@ func (r *reader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 		cached.ascend(lower, upper, fn)
 		return
 	}
-	dbAscend(s.db, lower, upper, fn)
+	steps := dbAscend(s.db, lower, upper, fn)
+	mutation.ReadRecords(steps)
 }
 
 // A Snapshot is a consistent view of the state at one index. It is safe for concurrent use, and
@@ -72,11 +76,15 @@ func (s *Snapshot) Index() uint64 {
 }
 
 // Get implements Reader.
-func (s *Snapshot) Get(dst, key []byte) (value []byte, ok bool) { return dbGet(s.snap, dst, key) }
+func (s *Snapshot) Get(dst, key []byte) (value []byte, ok bool) {
+	mutation.ReadRecords(1)
+	return dbGet(s.snap, dst, key)
+}
 
 // Ascend implements Reader.
 func (s *Snapshot) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
-	dbAscend(s.snap, lower, upper, fn)
+	steps := dbAscend(s.snap, lower, upper, fn)
+	mutation.ReadRecords(steps)
 }
 
 // Close releases the snapshot.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // A Tx is the transaction of one command. It reads the committed state, overlaid with the writes
@@ -106,6 +107,7 @@ func (tx *Tx) Missed() uint64 { return tx.missed }
 // Get implements Reader.
 func (tx *Tx) Get(dst, key []byte) (value []byte, ok bool) {
 	tx.touched++
+	mutation.ReadRecords(1)
 	v, state := tx.overlay.get(key)
 	switch state {
 	case ovSet:

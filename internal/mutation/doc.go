@@ -6,7 +6,7 @@
 // environment variable [Env].
 //
 // Rules can be broken only under the build tag "mutation". The same is true of the means to lower
-// a state machine's limits and to replace its hash. Without the tag, Holds and Broken are
-// constants and the compiler removes the faulty code; `make compat` checks that the binary has no
-// symbol of this package.
+// a state machine's limits, to replace its hash and to count its reads. Without the tag, Holds and
+// Broken are constants and the compiler removes the faulty code; `make compat` checks that the
+// binary has no symbol of this package.
 package mutation

@@ -26,13 +26,16 @@ type UserLookup func(name string) (User, error)
 
 // SystemUser is the UserLookup that uses this machine's name services. A qualified name, NAME@DOMAIN,
 // finds only the user whom they call so, or by winbind's form of that name.
-func SystemUser(name string) (User, error) {
+func SystemUser(name string) (User, error) { return systemUser(name, nil) }
+
+// systemUser is SystemUser for a server whose local users belong to the given realms.
+func systemUser(name string, localRealms []string) (User, error) {
 	found, err := userdb.System().Lookup(name)
 	var unknown user.UnknownUserError
 	if errors.As(err, &unknown) {
 		return User{}, ErrUnknown
 	}
-	if err == nil {
+	if err == nil && !isLocalAccount(name, found.Username, localRealms) {
 		err = refuseAlias(name, found.Username, found.Uid, false, SystemName)
 	}
 	if err != nil {
@@ -50,23 +53,28 @@ func SystemUser(name string) (User, error) {
 	return User{UID: uint32(uid), GID: uint32(gid), GIDs: gids}, err
 }
 
+// isLocalAccount reports whether found is winbind's usual name, such as LAB\bob, for a qualified name in a local realm, such as
+// bob@lab.test. The first label proves nothing for other realms, because lab.partner.org has it too.
+func isLocalAccount(asked, found string, localRealms []string) bool {
+	name, domain, _ := strings.Cut(asked, "@")
+	label, _, _ := strings.Cut(domain, ".")
+	isLocal := slices.ContainsFunc(localRealms, func(realm string) bool { return strings.EqualFold(realm, domain) })
+	return isLocal && strings.EqualFold(found, label+`\`+name)
+}
+
 // refuseAlias returns ErrUnknown if the lookup of a qualified name has found an entry, with the given id, that has another
 // name. SSSD also matches e-mail addresses, so bob@partner.org can find a user of the site's own domain.
 //
-// winbind calls bob@lab.test LAB\bob, with the domain's NetBIOS name. If that is not the domain's first
-// label, lab.test\bob must be the same entry, because no e-mail address has that form.
+// winbind calls bob@lab.test LAB\bob, with the domain's NetBIOS name. That answer counts
+// if lab.test\bob is the same entry, because no e-mail address has that form.
 func refuseAlias(asked, found, id string, group bool, lookup NameLookup) error {
 	name, domain, qualified := strings.Cut(asked, "@")
 	if !qualified || strings.EqualFold(asked, found) {
 		return nil
 	}
-	netBIOS, account, hasDomain := strings.Cut(found, `\`)
+	_, account, hasDomain := strings.Cut(found, `\`)
 	if !hasDomain || !strings.EqualFold(account, name) || strings.Contains(domain, "@") {
 		return ErrUnknown
-	}
-	label, _, _ := strings.Cut(domain, ".")
-	if strings.EqualFold(netBIOS, label) {
-		return nil
 	}
 	confirmed, err := lookup(domain+`\`+name, group)
 	if err == nil && strconv.FormatUint(uint64(confirmed), 10) != id {
@@ -96,7 +104,8 @@ type Principals struct {
 // NewPrincipals returns a Principals with an empty cache.
 func NewPrincipals(cfg PrincipalsConfig) *Principals {
 	if cfg.Lookup == nil {
-		cfg.Lookup = SystemUser
+		localRealms := slices.Concat(cfg.Realms, cfg.LocalRealms)
+		cfg.Lookup = func(name string) (User, error) { return systemUser(name, localRealms) }
 	}
 	p := &Principals{cfg: cfg, users: newOnceLog(), machines: newOnceLog()}
 	p.cache = newCache(cfg.Limits, p.find, func(principal string) string { return principal })

@@ -146,7 +146,7 @@ func TestSystemUser(t *testing.T) {
 // an account with another name or of another domain does not.
 func TestRefuseAlias(t *testing.T) {
 	lookup := func(name string, _ bool) (uint32, error) {
-		id, ok := map[string]uint32{`ad.lab.test\bob`: 7, `other.test\bob`: 8}[name]
+		id, ok := map[string]uint32{`lab.test\bob`: 7, `ad.lab.test\bob`: 7, `other.test\bob`: 8}[name]
 		if !ok {
 			return 0, ErrUnknown
 		}
@@ -162,11 +162,21 @@ func TestRefuseAlias(t *testing.T) {
 		{"bob@lab.test", "bob", ErrUnknown},
 		{"bob@lab.test", `LAB\robert`, ErrUnknown},
 		{"bob@partner.test", `LAB\bob`, ErrUnknown},
+		{"bob@lab.partner.test", `LAB\bob`, ErrUnknown},
 		{"bob@other.test", `LAB\bob`, ErrUnknown},
 		{"bob@lab.test@other.test", `LAB\bob`, ErrUnknown},
 	} {
 		if err := refuseAlias(c.asked, c.found, "7", false, lookup); !errors.Is(err, c.want) {
 			t.Errorf("%s for %s: got %v, want %v", c.found, c.asked, err, c.want)
+		}
+	}
+}
+
+// TestIsLocalAccount checks that a domain's first label identifies an account only in a local realm.
+func TestIsLocalAccount(t *testing.T) {
+	for asked, want := range map[string]bool{"bob@lab.test": true, "bob@lab.partner.test": false, "bob@other.test": false, "eve@lab.test": false} {
+		if got := isLocalAccount(asked, `LAB\bob`, []string{"LAB.TEST", "OTHER.TEST"}); got != want {
+			t.Errorf("%s: got %v, want %v", asked, got, want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -41,7 +42,7 @@ func (c *compound) writeMounted(off uint64, p []byte, how vfs.Stability) (vfs.St
 	if c.mayHaveLayout(proto.ShareAccessWrite) {
 		how = vfs.FileSync
 	}
-	done, verifier, err := c.fs.Write(&c.req, c.cur, off, p, how)
+	done, verifier, err := c.fs.Write(&c.req, c.cur, off, p, shared.Stability(c.call, how))
 	if err == nil && done == vfs.Unstable && c.mayHaveLayout(proto.ShareAccessWrite) {
 		_, err = c.fs.Commit(&c.req, c.cur)
 	}

@@ -2,6 +2,7 @@ package nfs3
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -86,7 +87,8 @@ func (r *request) write() error {
 	r.bytes = r.limitedCount()
 	r.req.SetRightsOnly(false)
 	r.req.TrackTransition()
-	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], r.args.stable)
+	how := shared.Stability(r.call, r.args.stable)
+	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], how)
 	if err != nil {
 		return err
 	}

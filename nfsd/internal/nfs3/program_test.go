@@ -233,6 +233,16 @@ func TestWriteVerifier(t *testing.T) {
 	equal(t, "data", string(r.send(r.read(f)).opaque), "kept")
 }
 
+// TestLibnfsWritesAreStable sends an unstable write to a relaxed file as libnfs, which never resends. It must be stored before the reply.
+func TestLibnfsWritesAreStable(t *testing.T) {
+	r := newRigAt(t, cluster.NewestLevel, cluster.Class{Copies: 1, Consistency: cluster.Relaxed})
+	f := r.create("f", 0o644)
+	r.machine = []byte("libnfs")
+	res := r.want(statusOK, r.write(f, 0, vfs.Unstable, "kept"))
+	equal(t, "stability", res.numbers[1], uint64(vfs.FileSync))
+	equal(t, "stored size", r.inode(f).Size, 4)
+}
+
 func TestGateIsShared(t *testing.T) {
 	for name, block := range map[string]func(*rig){
 		"handoff":  func(r *rig) { r.must(r.v4.Quiesce(r.Context())) },

@@ -81,7 +81,8 @@ func TestNFSv3(t *testing.T) {
 	v3.run(testtier.Guard, shell+"mkdir data; for f in $(seq 100); do echo $f >data/$f; done; mknod data/null c 1 3")
 	c.must(1, "dataset", "seal", "/main/data")
 	v3.run(testtier.Guard, shell+`echo x | dd of=data/1 conv=notrunc 2>&1 | grep 'Permission denied'; rm data/1 2>&1 | grep Read-only
-		echo x >data/null
+		echo x >data/null; echo 2 >/proc/sys/vm/drop_caches; echo x >data/null
+		if sh -c ': >>data/2'; then exit 1; fi
 		cd /; umount /mnt/nfs; mount -t nfs -o vers=3,ro,nolock,nocto,actimeo=3600 `+address+`:/main/data /mnt/nfs; cd /mnt/nfs
 		epoch() { test "$(cat $(seq 100))" = "$(seq 100)"; }
 		calls() { for op in GETATTR LOOKUP ACCESS READ; do count $op /mnt/nfs; done; }

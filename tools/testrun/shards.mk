@@ -3,7 +3,7 @@
 
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
-REALTIME_SHARDS  := units gogit race kubernetes tls systemd
+REALTIME_SHARDS  := units gogit race kubernetes tls systemd newest
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 SLICE ?= $(shell git rev-parse HEAD 2>/dev/null)
@@ -16,7 +16,7 @@ TURN2 := systemd package
 TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 4)))
 # The last turn has no shard. Its time goes to the two longest system tests.
 WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
-WIDE_SHARDS = $(filter-out $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
+WIDE_SHARDS = $(filter-out newest $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
 # The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
@@ -109,6 +109,15 @@ shard-tls: export HAWSER_TEST_TLSHD ?= /mnt/host$(BIN)/kernels/trixie/tlshd
 shard-tls:
 	@$(SHARD_TEST) -tags mutation,tlshd -run '^TestKernelTLS' ./tools/systest
 
+# The tests of what programs see run again with the newest kernel, which Debian's unstable suite has.
+# That kernel changes without notice, so only the full tier has this shard.
+CLIENT_TESTS    := Mounts|RealWork|Coherence|Permissions|ACLs|NFSv3|ExportEnforcement|Seal|SnapshotDirectory|Quotas|Junctions|Waiters
+newest_PACKAGES := $(system_PACKAGES) $(tls_PACKAGES)
+newest_PROGRAMS := kernels/sid/tlshd
+shard-newest: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/sid
+shard-newest:
+	@$(SHARD_TEST) -parallel 4 -run '^Test($(CLIENT_TESTS))$$' ./tools/systest
+
 LINK_TESTS     := Test(Three|Five)NodeLinks
 MODEL_TESTS    := Test.*Feature.*
 MUTATION_TESTS := TestMutations
@@ -144,8 +153,8 @@ MAKE_AGAIN := $(MAKE) --no-print-directory
 $(BIN)/testrun: $(wildcard tools/testrun/*.go)
 	$(GO) build -o $@ ./tools/testrun
 
-$(BIN)/kernels/trixie/tlshd: tools/kclient/kernels.sh
-	bash $< $(BIN)/kernels trixie
+$(BIN)/kernels/%/tlshd: tools/kclient/kernels.sh
+	bash $< $(BIN)/kernels $*
 
 # Packages that the tests run without installing them.
 directory_UNPACKED := samba-ad-dc samba-ad-provision sssd-ad libnss-sss libsasl2-modules-gssapi-mit

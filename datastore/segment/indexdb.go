@@ -83,8 +83,11 @@ func (s *Store) openIndexDB(flushEnded func(error)) (indexDB, error) {
 		DisableAutomaticCompactions: s.mode == readOnly,
 		EventListener: &pebble.EventListener{
 			BackgroundError: s.indexFailed,
-			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.indexCorrupt(i.Details) },
-			FlushEnd:        func(i pebble.FlushInfo) { flushEnded(i.Err) },
+			DataCorruption: func(i pebble.DataCorruptionInfo) {
+				s.indexCorrupt(i.Details)
+				s.indexing.DelayRetry() // a compaction that meets the damage at once creates no file
+			},
+			FlushEnd: func(i pebble.FlushInfo) { flushEnded(i.Err) },
 		},
 	}
 	for i := range o.Levels {

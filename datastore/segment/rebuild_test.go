@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -94,6 +96,45 @@ func TestIndexBitFlipWhileOpen(t *testing.T) {
 			mustLack(t, s, 19)
 		})
 	}
+}
+
+// TestCorruptCompactionPauses damages the first block of a table, so that its compaction fails before
+// it creates a file. Pebble must not repeat that compaction without a pause.
+func TestCorruptCompactionPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const tooMany = 200
+		var reads atomic.Int64
+		mem := vfs.NewMem()
+		s := open(t, errorfs.Wrap(lockingFS{mem}, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			readsTable := op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst")
+			if readsTable && reads.Add(1) >= tooMany {
+				time.Sleep(time.Second) // lets the virtual clock advance
+			}
+			return nil
+		})))
+		defer s.Close()
+		mustPut(t, s, ints(0, 20)...)
+		if err := s.flushIndex(); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		for path := range indexFiles(t, mem, ".sst") {
+			flipBit(t, mem, path, 100)
+		}
+		for range 4 { // overlapping tables cause a compaction
+			if err := s.updateIndex(func(b indexBatch) error { return b.setPosition(s.pos) }); err != nil {
+				t.Fatal(err)
+			}
+			_ = s.flushIndex() // may return the compaction's error
+		}
+		time.Sleep(time.Second)
+		if !s.indexing.corrupt.Load() {
+			t.Error("no compaction has met the damage")
+		}
+		if n := reads.Load(); n >= tooMany {
+			t.Errorf("the tables were read %d times in a second", n)
+		}
+	})
 }
 
 func TestIndexWithoutSpace(t *testing.T) {

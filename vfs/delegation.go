@@ -17,10 +17,8 @@ func (s *System) Delegated(r *Request, f File, client uint64) (bool, error) {
 	if !m.View.Denying() {
 		return false, nil
 	}
-	is := false
-	m.View.States(f.Ino, func(st *volume.State) bool { // it may have been returned just now
-		is = st.Kind == volume.StateDelegation && st.Client != client && !m.drops.has(f.Ino, st.Other)
-		return !is
+	is := m.View.AnyDenying(f.Ino, volume.ShareRead, func(st *volume.State) bool { // it may have been returned just now
+		return st.Kind == volume.StateDelegation && st.Client != client && !m.drops.has(f.Ino, st.Other)
 	})
 	return is, nil
 }

@@ -21,7 +21,7 @@ type HolderFS interface {
 
 // OwnerLocks implements HolderFS.
 func (s *System) OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error) {
-	return s.locks(r, f, func(l *volume.LockInfo) bool { return LockOwner(l.Owner) == owner })
+	return s.locks(r, f, func(v volume.View, fn func(*volume.LockInfo) bool) { v.OwnerLocks(f.Ino, volume.LockOwner(owner), fn) })
 }
 
 // Holders implements HolderFS.

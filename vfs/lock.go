@@ -108,22 +108,18 @@ func (s *System) TestLock(r *Request, f File, l Lock) (*Lock, error) {
 
 // Locks implements FS.
 func (s *System) Locks(r *Request, f File, client uint64) ([]Lock, error) {
-	return s.locks(r, f, func(l *volume.LockInfo) bool { return l.Client == client })
+	return s.locks(r, f, func(v volume.View, fn func(*volume.LockInfo) bool) { v.ClientLocks(f.Ino, client, fn) })
 }
 
-func (s *System) locks(r *Request, f File, match func(*volume.LockInfo) bool) ([]Lock, error) {
-	m, _, err := s.regularMount(r, f)
-	if err != nil || !f.Live() {
-		return nil, err
-	}
-	if err := m.replica.strict(r); err != nil {
+// locks returns the locks of f that scan finds.
+func (s *System) locks(r *Request, f File, scan func(volume.View, func(*volume.LockInfo) bool)) ([]Lock, error) {
+	m, err := s.stateMount(r, f)
+	if m == nil {
 		return nil, err
 	}
 	var list []Lock
-	m.View.Locks(f.Ino, func(l *volume.LockInfo) bool {
-		if match(l) {
-			list = append(list, showLock(l))
-		}
+	scan(m.View, func(l *volume.LockInfo) bool {
+		list = append(list, showLock(l))
 		return true
 	})
 	return list, nil

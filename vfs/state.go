@@ -96,7 +96,15 @@ func (s *State) Disturbs() bool {
 
 // Denies reports whether s denies others the access. Only AccessRead, AccessModify and
 // AccessExtend count.
-func (s *State) Denies(access uint32) bool {
-	return s.Deny&ShareRead != 0 && access&AccessRead != 0 ||
-		s.Deny&ShareWrite != 0 && access&(AccessModify|AccessExtend) != 0
+func (s *State) Denies(access uint32) bool { return s.Deny&shareOf(access) != 0 }
+
+// shareOf returns the share bits that some access needs.
+func shareOf(access uint32) (share uint8) {
+	if access&AccessRead != 0 {
+		share |= ShareRead
+	}
+	if access&(AccessModify|AccessExtend) != 0 {
+		share |= ShareWrite
+	}
+	return share
 }

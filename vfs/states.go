@@ -84,11 +84,8 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 
 // States implements FS.
 func (s *System) States(r *Request, f File) ([]State, error) {
-	m, _, err := s.regularMount(r, f)
-	if err != nil || !f.Live() {
-		return nil, err
-	}
-	if err := m.replica.strict(r); err != nil {
+	m, err := s.stateMount(r, f)
+	if m == nil {
 		return nil, err
 	}
 	var list []State
@@ -99,6 +96,52 @@ func (s *System) States(r *Request, f File) ([]State, error) {
 		return true
 	})
 	return list, nil
+}
+
+// A StateFinder answers questions about a file's states without reading all of them. It is optional,
+// and its errors are those of FS.States.
+type StateFinder interface {
+	// StatesOf returns the states that one client has of f.
+	StatesOf(r *Request, f File, client uint64) ([]State, error)
+	// Disturbed reports whether f has a copy, a write delegation, or an open for which State.Disturbs holds.
+	Disturbed(r *Request, f File) (bool, error)
+}
+
+// StatesOf implements StateFinder.
+func (s *System) StatesOf(r *Request, f File, client uint64) ([]State, error) {
+	m, err := s.stateMount(r, f)
+	if m == nil {
+		return nil, err
+	}
+	var list []State
+	m.View.StatesOf(f.Ino, client, func(st *volume.State) {
+		if !m.drops.has(f.Ino, st.Other) {
+			list = append(list, showState(st))
+		}
+	})
+	return list, nil
+}
+
+// Disturbed implements StateFinder.
+func (s *System) Disturbed(r *Request, f File) (bool, error) {
+	m, err := s.stateMount(r, f)
+	if m == nil {
+		return false, err
+	}
+	return m.View.AnyDisturbing(f.Ino, func(st *volume.State) bool { return !m.drops.has(f.Ino, st.Other) }), nil
+}
+
+// stateMount returns the mount of a regular file, once its replica is current. It returns neither a
+// mount nor an error for a file in a snapshot, which has no states or locks.
+func (s *System) stateMount(r *Request, f File) (*mount, error) {
+	m, _, err := s.regularMount(r, f)
+	if err != nil || !f.Live() {
+		return nil, err
+	}
+	if err := m.replica.strict(r); err != nil {
+		return nil, err
+	}
+	return m, nil
 }
 
 // ClientStates implements FS.
@@ -158,11 +201,9 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 	if !m.View.Denying() {
 		return nil
 	}
-	denied := false
-	m.View.States(f.Ino, func(st *volume.State) bool {
-		o := State{Other: st.Other, Kind: StateKind(st.Kind), Client: st.Client, Deny: st.Deny}
-		denied = o.Restricts(self) && o.Denies(access)
-		return !denied
+	denied := m.View.AnyDenying(f.Ino, shareOf(access), func(st *volume.State) bool {
+		o := State{Other: st.Other, Kind: StateKind(st.Kind), Client: st.Client}
+		return o.Restricts(self)
 	})
 	if denied {
 		return cluster.ELOCKED

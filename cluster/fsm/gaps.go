@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/hawserfs/hawser/cluster/fsm/internal/rangetree"
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
@@ -96,10 +97,50 @@ type cursor struct {
 	resume []byte // where the next segment begins; nil if this is the last one
 	from   []byte // where the iterator's last move began
 	steps  int    // the iterator's step count after its last move
+	kind   scanKind
+	cost   scanCost // of the iterator's moves in this scan
+
+	// The tree of a resident range replaces the iterator.
+	resident bool
+	tree     rangetree.Tree
+	record   *rangetree.Record // at the cursor's position
+}
+
+func (c *cursor) key() []byte {
+	if c.resident {
+		return c.record.Key
+	}
+	return c.it.Key()
+}
+
+func (c *cursor) value() []byte {
+	if c.resident {
+		return c.record.Value
+	}
+	value, err := c.it.ValueAndErr()
+	if err != nil {
+		panic(fatalError{err})
+	}
+	return value
+}
+
+// seekInTree is seek for a resident range.
+func (c *cursor) seekInTree(from []byte) bool {
+	c.tx.touched++
+	mutation.ReadRecords(1)
+	c.record = nil
+	c.tree.Ascend(c.kind.query(from, c.upper), func(r *rangetree.Record) bool {
+		c.record = r
+		return false
+	})
+	return c.record != nil
 }
 
 // seek moves to the first key at or after from, and reports whether there is one.
 func (c *cursor) seek(from []byte) bool {
+	if c.resident {
+		return c.seekInTree(from)
+	}
 	gaps := &c.tx.gaps
 	for c.upper == nil || bytes.Compare(from, c.upper) < 0 {
 		c.end, c.resume = c.upper, nil
@@ -124,7 +165,10 @@ func (c *cursor) seek(from []byte) bool {
 
 // next moves to the following key, and reports whether there is one.
 func (c *cursor) next() bool {
-	c.from = append(append(c.from[:0], c.it.Key()...), 0)
+	c.from = append(append(c.from[:0], c.key()...), 0)
+	if c.resident {
+		return c.seekInTree(c.from)
+	}
 	return c.moved(c.it.Next()) || c.resume != nil && c.seek(c.resume)
 }
 
@@ -138,6 +182,10 @@ func (c *cursor) moved(valid bool) bool {
 	c.steps = total
 	c.tx.touched += uint64(max(steps, 1))
 	mutation.ReadRecords(steps)
+	c.cost.steps += max(steps, 1)
+	if valid {
+		c.cost.records++
+	}
 	switch {
 	case steps < minGapSteps:
 	case valid:

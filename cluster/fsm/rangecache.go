@@ -37,12 +37,8 @@ func (c *recordCache) rangeOf(key []byte) []byte {
 
 // withinRange reports whether all keys in [prefix, upper) start with prefix.
 func withinRange(prefix, upper []byte) bool {
-	if len(upper) != rangePrefixLen || upper[0] != prefix[0] {
-		return bytes.HasPrefix(upper, prefix)
-	}
-	// After a carry, shorter keys could lie between the two prefixes.
-	const last = rangePrefixLen - 1
-	return bytes.Equal(upper[:last], prefix[:last]) && int(upper[last]) <= int(prefix[last])+1
+	var end [rangePrefixLen]byte
+	return bytes.HasPrefix(upper, prefix) || bytes.Equal(upper, codec.AppendUpper(end[:0], prefix))
 }
 
 // covering returns the range that contains [lower, upper), or nil if it is not cached.
@@ -128,7 +124,7 @@ func loadRange(db dbView, prefix []byte, limit int) (packedRange, uint16) {
 		}
 		return fits
 	})
-	cost := uint16(min(1+visited/keysPerScan+len(s.data)/bytesPerScan, math.MaxUint16))
+	cost := uint16(min(1+visited.steps/keysPerScan+len(s.data)/bytesPerScan, math.MaxUint16))
 	if !fits {
 		return nil, cost
 	}
@@ -149,7 +145,7 @@ func (b *rangeBuffer) add(field []byte) {
 // their end.
 type packedRange []byte
 
-func (r packedRange) ascend(lower, upper []byte, fn func(key, value []byte) bool) {
+func (r packedRange) ascend(lower, upper []byte, fn func(key, value []byte) bool) (cost scanCost) {
 	offsets := r[binary.LittleEndian.Uint32(r[len(r)-4:]):]
 	field := func(i int) []byte {
 		end := binary.LittleEndian.Uint32(offsets[4*i+4:])
@@ -159,7 +155,10 @@ func (r packedRange) ascend(lower, upper []byte, fn func(key, value []byte) bool
 	for i := sort.Search(n, func(i int) bool { return bytes.Compare(field(2*i), lower) >= 0 }); i < n; i++ {
 		mutation.ReadRecords(1)
 		if key := field(2 * i); bytes.Compare(key, upper) >= 0 || !fn(key, field(2*i+1)) {
-			return
+			break
 		}
+		cost.records++
+		cost.steps++
 	}
+	return cost
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawserfs/hawser/cluster/fsm/internal/rangetree"
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
@@ -32,17 +33,30 @@ func (r *reader) Get(dst, key []byte) (value []byte, ok bool) {
 
 // Ascend implements Reader.
 func (r *reader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
+	r.scan(lower, upper, scanKind{}, fn)
+}
+
+func (r *reader) scan(lower, upper []byte, kind scanKind, fn func(key, value []byte) bool) {
 	s := (*Machine)(r).acquire()
 	if s == nil {
 		return
 	}
 	defer s.release()
-	if cached := s.cache.covering(s.db, lower, upper); cached != nil {
-		cached.ascend(lower, upper, fn)
+	if tree, ok := s.cache.residents.find(s.db, lower, upper); ok {
+		tree.Ascend(kind.query(lower, upper), func(r *rangetree.Record) bool {
+			mutation.ReadRecords(1)
+			return fn(r.Key, r.Value)
+		})
 		return
 	}
-	steps := dbAscend(s.db, lower, upper, fn)
-	mutation.ReadRecords(steps)
+	var cost scanCost
+	if cached := s.cache.covering(s.db, lower, upper); cached != nil {
+		cost = cached.ascend(lower, upper, fn)
+	} else {
+		cost = dbAscend(s.db, lower, upper, fn)
+		mutation.ReadRecords(cost.steps)
+	}
+	s.cache.residents.charge(s.db, lower, upper, kind.wasted(cost))
 }
 
 // A Snapshot is a consistent view of the state at one index. It is safe for concurrent use, and
@@ -83,8 +97,8 @@ func (s *Snapshot) Get(dst, key []byte) (value []byte, ok bool) {
 
 // Ascend implements Reader.
 func (s *Snapshot) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
-	steps := dbAscend(s.snap, lower, upper, fn)
-	mutation.ReadRecords(steps)
+	cost := dbAscend(s.snap, lower, upper, fn)
+	mutation.ReadRecords(cost.steps)
 }
 
 // Close releases the snapshot.
@@ -123,10 +137,9 @@ func dbGet(db dbView, dst, key []byte) (value []byte, ok bool) {
 	return dst, true
 }
 
-// dbAscend returns the number of keys that it visited, including deleted and overwritten ones.
-func dbAscend(db dbView, lower, upper []byte, fn func(key, value []byte) bool) int {
+func dbAscend(db dbView, lower, upper []byte, fn func(key, value []byte) bool) (cost scanCost) {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
-		return 0
+		return cost
 	}
 	it, err := db.newIter(lower, upper)
 	if err != nil {
@@ -142,11 +155,13 @@ func dbAscend(db dbView, lower, upper []byte, fn func(key, value []byte) bool) i
 		if err != nil {
 			panic(fatalError{err})
 		}
+		cost.records++
 		if !fn(it.Key(), v) {
 			break
 		}
 	}
-	return it.steps()
+	cost.steps = it.steps()
+	return cost
 }
 
 // StateHash digests all keys and values that r has. Replicas that applied the

@@ -15,6 +15,7 @@ const maxCachedValue = 1 << 10
 // database, and a read that overlapped a commit is not cached.
 type recordCache struct {
 	records, ranges *recordTable
+	residents       *residentSet
 	space           uint64        // key space in the tables; never reused
 	ranged          [256]bool     // by a key's first byte: see RangeCacher
 	version         atomic.Uint64 // odd during a commit
@@ -27,7 +28,7 @@ type recordCache struct {
 }
 
 func newRecordCache(c *Cache, core Core) *recordCache {
-	r := &recordCache{records: &c.records, ranges: &c.ranges, space: c.spaces.Add(1)}
+	r := &recordCache{records: &c.records, ranges: &c.ranges, residents: newResidentSet(core), space: c.spaces.Add(1)}
 	if core, ok := core.(RangeCacher); ok {
 		for _, b := range core.CachedRanges() {
 			r.ranged[b] = true

@@ -179,6 +179,10 @@ func checkKey(key []byte) {
 // Ascend implements Reader. fn may read and write, and the scan sees the writes and deletions
 // that are ahead of its position. A nil upper means no bound.
 func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
+	tx.scan(lower, upper, scanKind{}, fn)
+}
+
+func (tx *Tx) scan(lower, upper []byte, kind scanKind, fn func(key, value []byte) bool) {
 	if upper != nil && bytes.Compare(lower, upper) >= 0 {
 		return
 	}
@@ -187,8 +191,17 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 		return
 	}
 	c := tx.acquireIter(upper)
-	it := c.it
 	defer tx.releaseIter()
+	c.kind = kind
+	c.cost = scanCost{}
+	c.tree, c.resident = tx.cache.residents.find(tx.db, lower, upper)
+	tx.merge(c, lower, upper, fn)
+	loaded := tx.cache.residents.charge(tx.db, lower, upper, kind.wasted(c.cost))
+	tx.touched += uint64(loaded)
+}
+
+// merge calls fn for the records of a cursor, overlaid with the writes of the batch.
+func (tx *Tx) merge(c *cursor, lower, upper []byte, fn func(key, value []byte) bool) {
 	o := &tx.overlay
 	node, seen := o.seek(lower), o.inserts
 	valid := c.seek(lower)
@@ -199,7 +212,7 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 			break
 		}
 		if over && under {
-			switch order := bytes.Compare(o.key(node), it.Key()); {
+			switch order := bytes.Compare(o.key(node), c.key()); {
 			case order < 0:
 				under = false
 			case order > 0:
@@ -223,12 +236,8 @@ func (tx *Tx) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 			}
 			continue
 		}
-		key = it.Key()
-		value, err := it.ValueAndErr()
-		if err != nil {
-			panic(fatalError{err})
-		}
-		if !fn(key, value) {
+		key = c.key()
+		if !fn(key, c.value()) {
 			return
 		}
 		if seen != o.inserts {

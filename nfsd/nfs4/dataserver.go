@@ -89,7 +89,7 @@ func (c *compound) checkForeignStateid(sid state.Stateid, access uint32) proto.S
 			return denyStatus(c.fs.Denied(&c.req, c.cur, sid.Other, vfs.AccessRead), proto.ErrLocked)
 		}
 	}
-	states, err := c.fs.States(&c.req, c.cur)
+	states, err := c.fs.StatesOf(&c.req, c.cur, c.layout.Client)
 	if err != nil {
 		return status(err)
 	}

@@ -1,8 +1,6 @@
 package nfs4
 
 import (
-	"slices"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -199,11 +197,7 @@ func (c *compound) quiet(d *state.Delegation) bool {
 
 // noWriters reports whether no replicated state writes f or denies reading it.
 func (c *compound) noWriters(f vfs.File) bool {
-	states, err := c.fs.States(&c.req, f)
-	writes := func(s vfs.State) bool {
-		return s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs()
-	}
-	if err != nil || slices.ContainsFunc(states, writes) {
+	if disturbed, err := c.fs.Disturbed(&c.req, f); err != nil || disturbed {
 		return false
 	}
 	// An NFSv3 client can hold an exclusive lock without an open.

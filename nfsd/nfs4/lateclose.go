@@ -38,7 +38,7 @@ func (c *compound) awaitClose(other vfs.StateID) bool {
 	if err := c.fs.LateCloser.FinishCloses(ctx, c.cur); err != nil {
 		return false
 	}
-	states, err := c.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), c.cur)
+	states, err := c.fs.StatesOf(vfs.NewRequest(ctx, vfs.Cred{}), c.cur, c.client.ID)
 	if err != nil {
 		return errno(err) == cluster.ESTALE // the close has freed a removed file
 	}

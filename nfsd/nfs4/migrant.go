@@ -85,9 +85,12 @@ func (c *compound) recognizeEverywhere(sid state.Stateid) proto.Status {
 	return proto.OK
 }
 
-// claimedStates returns the states of f. If the stateid or open-owner of the request continues state
+// claimedStates returns at least the client's states of f. If the stateid or open-owner of the request continues state
 // that has moved here, the client takes that over first.
 func (c *compound) claimedStates(f vfs.File, sid state.Stateid, owner []byte) ([]vfs.State, error) {
+	if !c.client.Migrated() {
+		return c.fs.StatesOf(&c.req, f, c.client.ID)
+	}
 	states, err := c.fs.States(&c.req, f)
 	if err != nil {
 		return nil, err

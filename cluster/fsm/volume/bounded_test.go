@@ -168,7 +168,7 @@ func (w *world) fence(name string) JobFence {
 var boundedCases = []func(w *world){
 	(*world).measureTree, (*world).measureJunctions, (*world).measureData, (*world).measureState, (*world).measureTier, (*world).measureImport,
 	(*world).measureTrash, (*world).measureDeletions, (*world).measureMigration,
-	(*world).measureCrowds, (*world).measureLifecycle, (*world).measureAudit, (*world).measureQuotas, (*world).measureSeals, (*world).measureSnapshots,
+	(*world).measureCrowds, (*world).measureTurnover, (*world).measureLifecycle, (*world).measureAudit, (*world).measureQuotas, (*world).measureSeals, (*world).measureSnapshots,
 	(*world).measureMirror,
 }
 
@@ -260,6 +260,13 @@ func (w *world) measureCrowds() {
 	})
 	w.try("among many opens", PutState{Ino: dense, State: open}, cluster.ENOSPC)
 	w.try("among many opens", Lock{Ino: dense, Client: worldClient}, cluster.ENOSPC)
+}
+
+// measureTurnover runs commands where many records have come and gone, and among many readers.
+func (w *world) measureTurnover() {
+	for name, workload := range busyWorkloads {
+		w.costs[name] = w.roundCost(workload(w, w.create(name)), w.n/8)
+	}
 }
 
 func (w *world) measureTier() {
@@ -408,6 +415,7 @@ const maxTouched = 150_000
 
 // TestEveryCommandIsBounded runs every kind in the command table in two worlds, both larger
 // than any step. A command whose work grows with the world touches 2.5 times as many records.
+// The deleted keys that a command steps over count as records.
 //
 // Some work is bounded by a constant that no world reaches:
 //   - A file has at most maxLocks (16,384) locks and maxStates (32,768) states. Seals, imports and

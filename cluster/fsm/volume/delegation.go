@@ -44,24 +44,16 @@ func applyDelegatedTimes(tx *fsm.Tx, c *SetAttr, dst []byte) ([]byte, cluster.Er
 }
 
 // delegated reports whether a client other than the given one holds a write delegation of ino.
-func delegated(r fsm.Reader, ino cluster.Ino, client uint64) (is bool) {
+func delegated(r fsm.Reader, ino cluster.Ino, client uint64) bool {
 	if mutation.Delegated.Broken() || loadDenying(r) == 0 {
 		return false
 	}
-	ascendStates(r, ino, func(o *State) bool {
-		is = o.Kind == StateDelegation && o.Client != client
-		return !is
-	})
-	return is
+	return anyState(r, ino, tagDeniesRead, func(o *State) bool { return o.Kind == StateDelegation && o.Client != client })
 }
 
 // WriteDelegated reports whether any client holds a write delegation of ino.
-func (v View) WriteDelegated(ino cluster.Ino) (is bool) {
-	v.States(ino, func(s *State) bool {
-		is = s.Kind == StateDelegation
-		return !is
-	})
-	return is
+func (v View) WriteDelegated(ino cluster.Ino) bool {
+	return anyState(v.Reader, ino, tagDeniesRead, func(s *State) bool { return s.Kind == StateDelegation })
 }
 
 // delegates reports whether s is a delegation that excludes o. It permits read-only opens,

@@ -10,10 +10,10 @@ const (
 	// maxTruncate is the most records that a truncation frees at once.
 	maxTruncate limit = MaxPunch
 
-	// maxLocks bounds the locks on one inode, because each new lock is compared with all of them.
+	// maxLocks bounds the locks on one inode, because a command may have to read all of them.
 	maxLocks limit = 16384
 
-	// maxStates bounds the states of one file, because a new state or lock is compared with all
+	// maxStates bounds the states of one file, because a command may have to read all
 	// of them. It allows a state for each of maxLocks. Only PutStates may exceed it, for the opens
 	// of an unlinked file, which then gets no new state or lock.
 	maxStates limit = 32768

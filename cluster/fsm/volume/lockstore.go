@@ -36,14 +36,60 @@ func ascendLocks(r fsm.Reader, ino cluster.Ino, fn func(l *LockInfo) bool) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	lower := appendLockBound(s.key[:0], ino)
-	upper := appendLockBound(s.key[len(lower):len(lower)], ino+1)
-	r.Ascend(lower, upper, func(key, val []byte) bool {
-		l, ok := decodeLock(key, val)
-		if !ok {
-			damaged("a lock on inode", uint64(ino))
-		}
-		return fn(&l)
+	upper := codec.AppendUpper(s.key[len(lower):len(lower)], lower)
+	r.Ascend(lower, upper, func(key, val []byte) bool { return fn(mustDecodeLock(ino, key, val)) })
+}
+
+func mustDecodeLock(ino cluster.Ino, key, val []byte) *LockInfo {
+	l, ok := decodeLock(key, val)
+	if !ok {
+		damaged("a lock on inode", uint64(ino))
+	}
+	return &l
+}
+
+// selectLocks is like ascendLocks, but may omit the locks that lack a tag or have no byte of [start, end].
+func selectLocks(r fsm.Reader, ino cluster.Ino, tag, start, end uint64, fn func(l *LockInfo) bool) {
+	if ino == 0 { // its keys are the index by client, at which a command must fail on every replica alike
+		ascendLocks(r, ino, fn)
+		return
+	}
+	s := scratches.Get().(*scratch)
+	defer scratches.Put(s)
+	lower := appendLockBound(s.key[:0], ino)
+	upper := s.key[len(lower):len(lower)]
+	if end == maxOffset {
+		upper = codec.AppendUpper(upper, lower)
+	} else {
+		upper = codec.AppendUint64(append(upper, lower...), end+1)
+	}
+	fsm.Select(r, lower, upper, fsm.Filter{Tag: tag, Reach: start}, func(key, val []byte) bool {
+		return fn(mustDecodeLock(ino, key, val))
 	})
+}
+
+// countLocks returns the number of locks on ino.
+func countLocks(tx *fsm.Tx, ino cluster.Ino) int {
+	var prefix [1 + 8]byte
+	if n, ok := tx.Count(appendLockBound(prefix[:0], ino)); ok {
+		return n
+	}
+	n := 0
+	selectLocks(tx, ino, 0, 0, maxOffset, func(*LockInfo) bool {
+		n++
+		return true
+	})
+	return n
+}
+
+// OwnerLocks is Locks for the locks of one owner.
+func (v View) OwnerLocks(ino cluster.Ino, owner LockOwner, fn func(l *LockInfo) bool) {
+	selectLocks(v.Reader, ino, ownerTag(owner), 0, maxOffset, func(l *LockInfo) bool { return l.Owner != owner || fn(l) })
+}
+
+// ClientLocks is Locks for the locks of one client.
+func (v View) ClientLocks(ino cluster.Ino, client uint64, fn func(l *LockInfo) bool) {
+	selectLocks(v.Reader, ino, client, 0, maxOffset, func(l *LockInfo) bool { return l.Client != client || fn(l) })
 }
 
 // putLock stores a lock and its index key.

@@ -32,17 +32,16 @@ func shared(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 	if mutation.ShareConflict.Broken() || s.Kind != StateOpen || s.Deny == 0 && loadDenying(tx) == 0 {
 		return cluster.OK
 	}
-	errno := cluster.OK
 	if delegated(tx, ino, s.Client) {
 		return cluster.EDELEG
 	}
-	ascendStates(tx, ino, func(o *State) bool {
-		if o.conflicts(s) {
-			errno = cluster.ESHARE
-		}
-		return errno == cluster.OK
-	})
-	return errno
+	if (View{Reader: tx}).AnyDenying(ino, s.Access, s.conflicts) {
+		return cluster.ESHARE
+	}
+	if s.Deny != 0 && anyState(tx, ino, tagIf(s.Deny == ShareWrite, tagDisturbs), s.conflicts) {
+		return cluster.ESHARE
+	}
+	return cluster.OK
 }
 
 // applyPutState runs PutState.
@@ -60,11 +59,15 @@ func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutListedState, dst []byte) (
 
 // hasMoreStates reports whether a file has more than limit states, if maxStates applies.
 func hasMoreStates(tx *fsm.Tx, ino cluster.Ino, limit int) bool {
-	ascendStates(tx, ino, func(*State) bool {
+	var prefix [1 + 8]byte
+	if n, ok := tx.Count(appendStateBound(prefix[:0], ino)); ok {
+		return n > limit && level6Rules(tx)
+	}
+	more := anyState(tx, ino, 0, func(*State) bool {
 		limit--
-		return limit >= 0
+		return limit < 0
 	})
-	return limit < 0 && level6Rules(tx)
+	return more && level6Rules(tx)
 }
 
 // recordState checks and records a state of an existing file.

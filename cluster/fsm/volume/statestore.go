@@ -55,14 +55,29 @@ func ascendStates(r fsm.Reader, ino cluster.Ino, fn func(s *State) bool) {
 	sc := scratches.Get().(*scratch)
 	defer scratches.Put(sc)
 	lower := appendStateBound(sc.key[:0], ino)
-	upper := appendStateBound(sc.key[len(lower):len(lower)], ino+1)
-	r.Ascend(lower, upper, func(key, val []byte) bool {
-		_, s, ok := decodeStored(key, val)
-		if !ok {
-			damaged("a state of inode", uint64(ino))
-		}
-		return fn(&s)
+	upper := codec.AppendUpper(sc.key[len(lower):len(lower)], lower)
+	r.Ascend(lower, upper, func(key, val []byte) bool { return fn(mustDecodeState(key, val)) })
+}
+
+func mustDecodeState(key, val []byte) *State {
+	ino, s, ok := decodeStored(key, val)
+	if !ok {
+		damaged("a state of inode", uint64(ino))
+	}
+	return &s
+}
+
+// anyState reports whether match returns true for a state of ino. It may omit the states that lack a tag.
+func anyState(r fsm.Reader, ino cluster.Ino, tag uint64, match func(s *State) bool) (found bool) {
+	sc := scratches.Get().(*scratch)
+	defer scratches.Put(sc)
+	lower := appendStateBound(sc.key[:0], ino)
+	upper := codec.AppendUpper(sc.key[len(lower):len(lower)], lower)
+	fsm.Select(r, lower, upper, fsm.Filter{Tag: tag}, func(key, val []byte) bool {
+		found = match(mustDecodeState(key, val))
+		return !found
 	})
+	return found
 }
 
 // hasStates reports whether a file has any state.
@@ -148,6 +163,31 @@ func (v View) Denying() bool { return loadDenying(v.Reader) != 0 }
 // States calls fn for each state of ino by Other, until it returns false.
 // Owner is valid during the call.
 func (v View) States(ino cluster.Ino, fn func(s *State) bool) { ascendStates(v.Reader, ino, fn) }
+
+// StatesOf calls fn for each state that a client has of ino, by Other. Owner is valid during the call.
+func (v View) StatesOf(ino cluster.Ino, client uint64, fn func(s *State)) {
+	anyState(v.Reader, ino, client, func(s *State) bool {
+		if s.Client == client {
+			fn(s)
+		}
+		return false
+	})
+}
+
+// AnyDenying reports whether match returns true for a state of ino that denies a part of access,
+// which consists of ShareRead and ShareWrite.
+func (v View) AnyDenying(ino cluster.Ino, access uint8, match func(s *State) bool) bool {
+	denies := func(s *State) bool { return s.Deny&access != 0 && match(s) }
+	if access&ShareRead != 0 && anyState(v.Reader, ino, tagDeniesRead, denies) {
+		return true
+	}
+	return access&ShareWrite != 0 && anyState(v.Reader, ino, tagDeniesWrite, denies)
+}
+
+// AnyDisturbing reports whether match returns true for a state that may write ino or denies reading it.
+func (v View) AnyDisturbing(ino cluster.Ino, match func(s *State) bool) bool {
+	return anyState(v.Reader, ino, tagDisturbs, func(s *State) bool { return s.disturbs() && match(s) })
+}
 
 // ClientStates calls fn for each state of a client by file and Other, until it
 // returns false. Owner is valid during the call.

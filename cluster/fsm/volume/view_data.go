@@ -197,10 +197,7 @@ func (v View) Conflict(ino cluster.Ino, owner LockOwner, start, end uint64, excl
 	want := LockInfo{Ino: ino, Owner: owner, Start: start, End: end, Exclusive: exclusive}
 	var found LockInfo
 	has := false
-	ascendLocks(v.Reader, ino, func(l *LockInfo) bool {
-		if l.Start > end {
-			return false
-		}
+	selectLocks(v.Reader, ino, tagIf(!exclusive, tagExclusive), start, end, func(l *LockInfo) bool {
 		if l.conflicts(&want) {
 			found, has = *l, true
 			found.Wire = append([]byte(nil), l.Wire...)

@@ -1,7 +1,11 @@
 // Package capability finds the optional interfaces of a vfs.FS, once for all protocols.
 package capability
 
-import "github.com/hawserfs/hawser/vfs"
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/vfs"
+)
 
 // An FS is a file system together with its optional interfaces. A field is nil if the file
 // system does not implement it. The fields never change.
@@ -28,12 +32,13 @@ type FS struct {
 	Seals       vfs.SealFS
 	Slots       vfs.SlotFS
 	Snapshots   vfs.SnapshotFinder
+	StateFinder vfs.StateFinder
 	Striper     vfs.Striper
 }
 
 // The cluster's file system must have every capability, or a feature would be switched off
 // silently. The literal has no keys, so that it does not compile if it omits a field.
-var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
+var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
 
 // Resolve finds the optional interfaces of fs.
 func Resolve(fs vfs.FS) *FS {
@@ -58,6 +63,27 @@ func Resolve(fs vfs.FS) *FS {
 	c.Seals, _ = fs.(vfs.SealFS)
 	c.Slots, _ = fs.(vfs.SlotFS)
 	c.Snapshots, _ = fs.(vfs.SnapshotFinder)
+	c.StateFinder, _ = fs.(vfs.StateFinder)
 	c.Striper, _ = fs.(vfs.Striper)
 	return c
+}
+
+// StatesOf is that of vfs.StateFinder, for any file system.
+func (c *FS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
+	if c.StateFinder != nil {
+		return c.StateFinder.StatesOf(r, f, client)
+	}
+	states, err := c.States(r, f)
+	return slices.DeleteFunc(states, func(s vfs.State) bool { return s.Client != client }), err
+}
+
+// Disturbed is that of vfs.StateFinder, for any file system.
+func (c *FS) Disturbed(r *vfs.Request, f vfs.File) (bool, error) {
+	if c.StateFinder != nil {
+		return c.StateFinder.Disturbed(r, f)
+	}
+	states, err := c.States(r, f)
+	return slices.ContainsFunc(states, func(s vfs.State) bool {
+		return s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs()
+	}), err
 }

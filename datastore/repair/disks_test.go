@@ -212,3 +212,20 @@ func TestClassNeeded(t *testing.T) {
 		}
 	}
 }
+
+// TestExcusedStoreEndsRepair checks that the repair of a store that turns out to be opening continues
+// only for a set that cannot lose another member.
+func TestExcusedStoreEndsRepair(t *testing.T) {
+	set := Set{ID: 1, Members: []cluster.StoreID{1, 2, 3}, Copies: 3}
+	for stores, want := range map[string]bool{
+		"1 n1 excused\n2 n2":      false,
+		"1 n1 excused\n2 n2 down": true,
+		"1 n1 lost\n2 n2":         true,
+		"1 n1\n2 n2 down":         false,
+	} {
+		in := Input{Sets: []Set{set}, Stores: readStores(stores + "\n3 n3\n4 n4")}
+		if got := Needed(&in, &Move{Set: set, Reason: Lost, From: 1, To: 4}); got != want {
+			t.Errorf("%q: got %v", stores, got)
+		}
+	}
+}

@@ -284,7 +284,15 @@ func Needed(in *Input, m *Move) bool {
 	from := find(m.From)
 	switch m.Reason {
 	case Lost:
-		return from == nil || from.Lost || from.Excused
+		if from == nil || from.Lost {
+			return true
+		}
+		// A store that is opening counts as lost until a new leader has heard from its node.
+		up := slices.DeleteFunc(slices.Clone(m.Set.Members), func(id cluster.StoreID) bool {
+			s := find(id)
+			return s == nil || !s.Up
+		})
+		return from.Excused && len(up) <= m.Set.Code.Takes()
 	case Drain:
 		return from != nil && (from.Draining || from.Lost)
 	case Class:

@@ -420,10 +420,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 		return ch, proto.ErrOldStateid
 	}
 	ch.Releases = o.deny != 0
-	for _, l := range c.locks {
-		if l.open != o {
-			continue
-		}
+	for l := range o.lockStates {
 		if len(l.held) > 0 && c.reopens {
 			ch.NotBefore = o.reopenedBy
 		}
@@ -446,6 +443,18 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	return ch, proto.OK
 }
 
+// lockStates yields the lock states that depend on o. The client's mu is held.
+func (o *Open) lockStates(yield func(*Lock) bool) {
+	if !o.locked {
+		return
+	}
+	for _, l := range o.client.locks {
+		if l.open == o && !yield(l) {
+			return
+		}
+	}
+}
+
 // Close registers a CLOSE.
 func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	c.mu.Lock()
@@ -454,11 +463,9 @@ func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	for k, l := range c.locks {
-		if l.open == o {
-			m.forgetLock(l)
-			delete(c.locks, k)
-		}
+	for l := range o.lockStates {
+		m.forgetLock(l)
+		delete(c.locks, l.key)
 	}
 	m.forget(o)
 	delete(c.opens, o.key)

@@ -87,6 +87,28 @@ func testShares(t *T) {
 	}
 }
 
+// checkStateFinder compares the answers of a vfs.StateFinder with all opens and lock states of a file.
+func (t *T) checkStateFinder(f vfs.File, all []vfs.State, client uint64) {
+	finder, ok := t.FS.(vfs.StateFinder)
+	if !ok {
+		return
+	}
+	var own []vfs.State
+	disturbed := false
+	for _, s := range all {
+		disturbed = disturbed || s.Disturbs()
+		if s.Client == client {
+			own = append(own, s)
+		}
+	}
+	if got, err := finder.StatesOf(req(Root), f, client); err != nil || !reflect.DeepEqual(got, own) {
+		t.Errorf("StatesOf: got %+v, %v; want %+v", got, err, own)
+	}
+	if got, err := finder.Disturbed(req(Root), f); err != nil || got != disturbed {
+		t.Errorf("Disturbed: got %t, %v; want %t", got, err, disturbed)
+	}
+}
+
 // testStates checks that a state lasts until it is dropped or its client is released, and that
 // putting it again replaces it.
 func testStates(t *T) {
@@ -94,6 +116,7 @@ func testStates(t *T) {
 	list := func(f vfs.File) []vfs.State {
 		s, err := t.FS.States(req(Root), f)
 		t.ok(err)
+		t.checkStateFinder(f, s, 52)
 		return s
 	}
 	of := func(client uint64) (files []vfs.File) {

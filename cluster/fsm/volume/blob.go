@@ -156,6 +156,9 @@ type ledger struct {
 	entries []ledgerEntry
 	byID    map[cluster.BlobID]int // indexes entries once there are manyEntries
 	first   [8]ledgerEntry
+
+	windows      []windowChange // for the packing marks
+	firstWindows [4]windowChange
 }
 
 type ledgerEntry struct {
@@ -185,6 +188,7 @@ const manyEntries = 16
 func (l *ledger) begin(tx *fsm.Tx, class cluster.Class) {
 	l.tx, l.class = tx, class
 	l.entries = l.first[:0]
+	l.windows = l.firstWindows[:0]
 }
 
 // find returns the entry of a blob, or -1.
@@ -268,6 +272,7 @@ func (l *ledger) settle() cluster.Errno {
 	}
 	l.entries = l.entries[:0]
 	l.byID = nil
+	l.settleMarks()
 	return cluster.OK
 }
 

@@ -111,6 +111,7 @@ func newWorld(t *testing.T, n int) *world {
 	w.big, w.reserved, w.sparse, w.small = w.create("big"), w.create("reserved"), w.create("sparse"), w.create("small")
 	w.shared = w.blob("a", w.set, 100)
 	w.must("a", commitOf(w.small, w.shared))
+	w.must("a", CommitExtents{Ino: w.small, MarkWindows: true})
 	w.must("", SetAttr{Ino: w.sparse, Attr: cluster.SetAttr{Mask: cluster.SetSize, Size: uint64(n) * worldStride}})
 	w.batch(n, func(i int) fsm.Body {
 		c := commitOf(w.big, w.blob("a", w.set, 100))

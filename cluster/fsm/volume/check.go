@@ -73,6 +73,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkAudit()
 	c.checkThin()
 	c.checkMarks()
+	c.checkWindowMarks()
 	c.checkSetBlobs()
 	c.checkGarbage()
 	c.checkToCode()

@@ -85,7 +85,7 @@ func (c *checker) checkExtents() {
 		}
 		last = end
 		used += uint64(e.Len)
-		if e.inline() {
+		if e.inline() && !inWrittenWindows(c.Reader, ino, &e) {
 			inline += uint64(e.Len)
 		}
 	})

@@ -85,14 +85,11 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 	if done > 0 {
 		to.Size = max(to.Size, c.DstOff+done)
 	}
+	for i := range exts {
+		m.markExtent(to.Size, &exts[i])
+	}
 	if errno := m.end(&to.Attr); errno != cluster.OK {
 		return dst, errno
-	}
-	for i := range exts {
-		if e := &exts[i]; marks(to.Size, e.Off, e.Len, e.inline()) {
-			mark(tx, c.Dst)
-			break
-		}
 	}
 	mode := ClearSetID(to.Mode, c.KillPriv, c.KillSetGID)
 	return written(tx, &to, mode, AttrResult{More: done < length, Done: c.Base + done}, dst)

@@ -150,7 +150,7 @@ func keepsOldVersion(key string) bool {
 // They hold totals, the places of blobs, layouts, the queues and records of jobs, and old versions.
 var outsideScopes = []byte{
 	prefixUsage, prefixBlob, prefixSetBlob, prefixGarbage, prefixOwner, prefixRemote, prefixLayout, prefixSetSize, prefixClosedSet, prefixStranded,
-	prefixMark, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixDeletion, prefixHistory, prefixSnapshot,
+	prefixMark, prefixWindow, prefixThin, prefixToCode, prefixAudit, prefixJob, prefixJobNote, prefixDeletion, prefixHistory, prefixSnapshot,
 }
 
 // checkScope checks the changes of a command with the scope inos. The inodes from firstNew on did not exist before it.

@@ -204,6 +204,8 @@ type CommitExtents struct {
 	Seen uint64
 	// Listed records the command's ranges for that check. It needs FeatureGuardedCommits.
 	Listed bool
+	// MarkWindows makes the volume mark windows for packing from now on. It needs FeatureWindowMarks.
+	MarkWindows bool
 }
 
 // Relocate moves file data into new blobs. Readers see no change, and neither do the size,
@@ -213,6 +215,8 @@ type Relocate struct {
 	Blobs []NewBlob // as in CommitExtents
 	Moves []Move    // at most MaxMoves
 	Done  []Mark    // marks to remove if all Moves of their file succeed
+	// Windows is like Done for the marks of windows. It needs FeatureWindowMarks.
+	Windows []WindowDone
 }
 
 // A Move replaces [Off, Off+Len) of a file with [NewOff, NewOff+Len) of NewBlob, which is one of

@@ -28,6 +28,13 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	if n.replacesTooMuch(tx, c.Extents) {
 		return dst, cluster.ERETRY
 	}
+	if c.MarkWindows {
+		beginWindowMarks(tx)
+	}
+	size := n.Size
+	for _, x := range c.Extents {
+		size = max(size, x.Off+uint64(x.Len))
+	}
 	old := n.Attr
 	m := beginMap(tx, &n)
 	if !m.led.enter(c.Blobs) {
@@ -42,17 +49,12 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 		}
 		e := Extent{Off: x.Off, Len: x.Len, Blob: x.Blob, BlobOff: x.BlobOff, Bytes: x.Bytes}
 		m.put(&e)
+		m.markExtent(size, &e)
 		n.unreserve(tx, e.Off, e.End())
 	}
 	n.Size = m.size
 	if errno := m.end(&n.Attr); errno != cluster.OK {
 		return dst, errno
-	}
-	for i := range c.Extents {
-		if x := &c.Extents[i]; marks(n.Size, x.Off, x.Len, x.Blob == 0) {
-			mark(tx, c.Ino)
-			break
-		}
 	}
 	c.noteCommit(tx, &n)
 	n.modify(tx)

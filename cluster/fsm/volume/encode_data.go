@@ -105,7 +105,7 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 	if c.Seen != 0 {
 		dst = codec.AppendUvarint(append(dst, byte(optionSeen)), c.Seen)
 	}
-	return dst
+	return optionWindows.appendIf(dst, c.MarkWindows)
 }
 
 // decode leaves the bytes of extents aliasing the command.
@@ -129,6 +129,7 @@ func (c *CommitExtents) decode(d *codec.Dec) {
 			d.Fail()
 		}
 	}
+	c.MarkWindows = optionWindows.take(d)
 }
 
 // Kind returns KindPunch.

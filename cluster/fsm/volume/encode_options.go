@@ -27,6 +27,7 @@ const (
 	optionSeen          option = 'V'
 	optionDelegation    option = 'W'
 	optionCorrupt       option = 'X'
+	optionWindows       option = 'Z'
 )
 
 func (o option) appendIf(dst []byte, present bool) []byte {

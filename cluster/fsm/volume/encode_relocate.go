@@ -8,8 +8,9 @@ import (
 
 // The minimum encoded sizes of the items in a Relocate's lists.
 const (
-	minMove = 1 + 1 + 1 + 8 + 4 + 8 + 1
-	minMark = 1 + 1
+	minMove       = 1 + 1 + 1 + 8 + 4 + 8 + 1
+	minMark       = 1 + 1
+	minWindowDone = 5
 )
 
 // Kind returns KindRelocate.
@@ -37,6 +38,13 @@ func (c Relocate) AppendTo(dst []byte) []byte {
 	for _, d := range c.Done {
 		dst = codec.AppendUvarint(codec.AppendUvarint(dst, uint64(d.Ino)), d.Index)
 	}
+	if len(c.Windows) > 0 {
+		dst = codec.AppendUvarint(append(dst, byte(optionWindows)), uint64(len(c.Windows)))
+	}
+	for _, d := range c.Windows {
+		dst = appendUvarints(dst, uint64(d.Ino), d.Number, d.Index)
+		dst = codec.AppendBool(append(dst, byte(d.List)), d.Park)
+	}
 	return dst
 }
 
@@ -60,6 +68,16 @@ func (c *Relocate) decode(d *codec.Dec) {
 	}
 	for i := range c.Done {
 		c.Done[i] = Mark{Ino: cluster.Ino(d.Uvarint()), Index: d.Uvarint()}
+	}
+	if !optionWindows.take(d) {
+		return
+	}
+	for range d.Count(minWindowDone) {
+		w := Window{Ino: cluster.Ino(d.Uvarint()), Number: d.Uvarint()}
+		c.Windows = append(c.Windows, WindowDone{Window: w, Index: d.Uvarint(), List: WindowList(d.Uint8()), Park: d.Bool()})
+	}
+	if len(c.Windows) == 0 {
+		d.Fail()
 	}
 }
 

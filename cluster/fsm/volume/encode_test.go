@@ -233,6 +233,7 @@ func TestEncodeAnything(t *testing.T) {
 	again[SetAttr](t, decodeAs[SetAttr]())
 	again[CommitExtents](t, decodeAs[CommitExtents]())
 	again[PutListedState](t, decodeAs[PutListedState]())
+	again[Relocate](t, decodeAs[Relocate]())
 	again[Lock](t, decodeAs[Lock]())
 	again[PutReplicaSet](t, decodeAs[PutReplicaSet]())
 	again[PutReplicaSets](t, decodeAs[PutReplicaSets]())

@@ -117,6 +117,7 @@ func (m *mapper) drop(e *Extent, off, end uint64) (left, right Extent) {
 	}
 	if e.inline() {
 		wasteExtent(m.tx, m.fileMap, e.End(), int(cutEnd-cutOff))
+		m.dropInline(cutOff, cutEnd)
 	} else {
 		m.led.add(e.Blob, pieces, -int64(cutEnd-cutOff))
 	}
@@ -223,6 +224,7 @@ func (m *mapper) patch(e *Extent) bool {
 		}
 		copy(x.Bytes[e.Off-x.Off:], e.Bytes)
 		m.putExtent(x)
+		m.dropInline(e.Off, e.End())
 		m.delta -= int64(e.Len)
 		return true
 	}

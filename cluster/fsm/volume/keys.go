@@ -30,6 +30,7 @@ const (
 	prefixUnlinked   = 'U' // ino
 	prefixUsage      = 'Q' // kind id
 	prefixMark       = 'K' // ino: files that may need packing
+	prefixWindow     = 'k' // list ino window: see windowmark.go
 	prefixOwner      = 'M' // blob ino: the owners of a shared blob
 	prefixThin       = 'T' // blob: underused blobs
 	prefixToCode     = 'C' // blob: the encoding queue
@@ -61,7 +62,7 @@ var knownPrefixes = [256]bool{
 	prefixUsage: true, prefixMark: true, prefixOwner: true, prefixThin: true, prefixToCode: true,
 	prefixConversion: true, prefixSeal: true, prefixHistory: true, prefixSnapshot: true, prefixRemote: true,
 	prefixTrash: true, prefixDeletion: true,
-	prefixAudit: true, prefixParent: true, prefixRecent: true,
+	prefixAudit: true, prefixParent: true, prefixRecent: true, prefixWindow: true,
 }
 
 // genSuffix is constant, except for stampedXattr.

@@ -19,6 +19,7 @@ const (
 // appendMarkKey appends the key of a file's mark. A file is marked when it gets an extent that
 // may need packing: inline data, or a short blob extent that is not the first. The value is the
 // index of the last such command, and is written without a read. A mark may outlive its file.
+// A volume that marks windows (see windowmark.go) gets no new file marks.
 
 func appendMarkKey(dst []byte, ino cluster.Ino) []byte {
 	return codec.AppendUint64(append(dst, prefixMark), uint64(ino))
@@ -33,10 +34,19 @@ func parseMarkKey(key []byte) (cluster.Ino, bool) {
 	return ino, d.Done() == nil
 }
 
-// marks reports whether a new extent marks a file of the given size.
-func marks(size, off uint64, n uint32, inline bool) bool {
-	return size > InlineLimit && (inline || n < shortExtent && off > 0)
+// markExtent notes a new extent of a file of the given size, if it may need packing.
+func (m *mapper) markExtent(size uint64, e *Extent) {
+	switch {
+	case size <= InlineLimit:
+	case e.inline():
+		m.led.changeWindows(m.ino, e.Off, e.End(), 1, true)
+	case e.Len < shortExtent && e.Off > 0:
+		m.led.changeWindows(m.ino, e.Off, e.End(), 0, true)
+	}
 }
+
+// dropInline notes that the inline data in [off, end) has been removed or replaced.
+func (m *mapper) dropInline(off, end uint64) { m.led.changeWindows(m.ino, off, end, -1, false) }
 
 func mark(tx *fsm.Tx, ino cluster.Ino) {
 	s := scratches.Get().(*scratch)
@@ -62,7 +72,14 @@ func unmark(tx *fsm.Tx, ino cluster.Ino, index uint64) {
 	tx.Delete(key)
 }
 
+// deleteMark removes the marks that a small file can have. The packer removes any others.
 func deleteMark(tx *fsm.Tx, ino cluster.Ino) {
+	if _, marksWindows := loadInlineBytes(tx); marksWindows {
+		if m, ok := loadWindowMark(tx, Written, Window{Ino: ino}); ok {
+			deleteWindowMark(tx, Written, &m)
+		}
+		return
+	}
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	tx.Delete(appendMarkKey(s.key[:0], ino))

@@ -328,9 +328,8 @@ func (m *migration) addExtents(n *inode, size uint64, extents []NewExtent) clust
 		if e.End() > size {
 			return cluster.EINVAL
 		}
-		if p.put(&e); marks(size, e.Off, e.Len, e.inline()) {
-			mark(m.tx, n.Ino)
-		}
+		p.put(&e)
+		p.markExtent(size, &e)
 	}
 	n.Size, n.Used = size, addClamped(n.Used, p.delta)
 	if len(extents) > 0 {

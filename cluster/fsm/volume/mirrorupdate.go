@@ -300,9 +300,7 @@ func (u *Update) setData(tx *fsm.Tx, n *inode) cluster.Errno {
 			return cluster.EINVAL
 		default:
 			m.put(&e)
-			if marks(n.Size, e.Off, e.Len, e.inline()) {
-				mark(tx, n.Ino)
-			}
+			m.markExtent(n.Size, &e)
 		}
 	}
 	u.replaced = int(m.freed)

@@ -31,7 +31,9 @@ func (core) Prefetch(r fsm.Reader, kind fsm.Kind, body []byte) {
 		}
 	case KindCommitExtents:
 		d := codec.NewDec(body)
-		loadInode(r, cluster.Ino(d.Uvarint()))
+		ino := cluster.Ino(d.Uvarint())
+		loadInode(r, ino)
+		loadWindowMark(r, Written, Window{Ino: ino})
 	}
 }
 

@@ -25,7 +25,7 @@ func InlineSum(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }
 // applyRelocate runs Relocate. A new blob that gets no reference becomes garbage.
 func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]byte, cluster.Errno) {
 	w, ok := tx.Writer(env.Writer)
-	if !ok || len(c.Moves) > MaxMoves || len(c.Done) > MaxMoves || len(c.Blobs) > maxMoveBlobs {
+	if !ok || len(c.Moves) > MaxMoves || len(c.Done)+len(c.Windows) > MaxMoves || len(c.Blobs) > maxMoveBlobs {
 		return dst, cluster.EINVAL
 	}
 	for i := range c.Blobs {
@@ -69,6 +69,7 @@ func applyRelocate(tx *fsm.Tx, env *fsm.Envelope, c *Relocate, dst []byte) ([]by
 			unmark(tx, d.Ino, d.Index)
 		}
 	}
+	finishWindows(tx, c.Windows, r.left)
 	return RelocateResult{Moved: r.moved}.AppendTo(dst), cluster.OK
 }
 
@@ -162,6 +163,7 @@ func (r *relocation) repoint(from, to *Extent) bool {
 	r.tx.Set(key, appendExtent(appendStamp(s.val[:0], birth), to))
 	if from.inline() {
 		r.tx.Waste(key, int(from.Len))
+		r.dropInline(from.Off, from.End())
 	} else {
 		r.led.add(from.Blob, -1, -int64(from.Len))
 	}

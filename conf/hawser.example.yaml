@@ -72,12 +72,14 @@ repair:
   high_water: 96%
 # small-file packing
 pack:
-  # time a small file must be unchanged before its data moves from the state machine to a shared blob (1s to 24h)
+  # time a 4 MiB window of a file must be unchanged before its small writes move from the metadata to a blob (1s to 24h)
   after: 1m
   # interval between scans for data to pack, compact and merge (100ms to 1h)
   every: 10s
   # write limit per volume, in bytes per second, before replication (1MiB to 100GiB)
   rate: 40MiB
+  # small writes that a volume keeps in its metadata until they are packed; further ones go to the data disks (1MiB to 100GiB)
+  max_inline: 1GiB
 # erasure coding and class conversion
 ec:
   # time before a replicated blob in an erasure-coded class is encoded; full blobs of a sequential write are encoded immediately (1s to 720h)

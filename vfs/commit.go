@@ -220,7 +220,7 @@ func (w *committer) store(b *batch, runs []dirty.Run, refused bool) (units []uni
 	defer b.trace.Enter(b.trace.Enter(optrace.Stores))
 	for _, streamed := range []bool{false, true} {
 		part := slices.DeleteFunc(slices.Clone(runs), func(r dirty.Run) bool { return (r.Piece != nil) != streamed })
-		planned := plan(part, b.session, b.class.Unit.OrDefault())
+		planned := plan(part, b.session, b.class.Unit.OrDefault(), w.inlineRoom())
 		if refused {
 			planned = w.splitOverFragments(b.ino, planned)
 		}
@@ -233,7 +233,7 @@ func (w *committer) store(b *batch, runs []dirty.Run, refused bool) (units []uni
 
 // plan divides runs into units that do not cross a stripe boundary. A piece that was already
 // stored becomes one unit.
-func plan(runs []dirty.Run, s *writer.Session, stripe cluster.StripeUnit) []unit {
+func plan(runs []dirty.Run, s *writer.Session, stripe cluster.StripeUnit, room inlineRoom) []unit {
 	var units []unit
 	byPiece := make(map[*piece]int)
 	for _, r := range runs {
@@ -265,7 +265,7 @@ func plan(runs []dirty.Run, s *writer.Session, stripe cluster.StripeUnit) []unit
 		}
 	}
 	for i := range units {
-		units[i].inline = units[i].piece == nil && units[i].n <= cluster.MaxInline
+		units[i].inline = units[i].piece == nil && room.take(units[i].runs[0].Off, units[i].n)
 	}
 	return units
 }
@@ -375,6 +375,7 @@ func (w *committer) replacesFew(ino Ino, units []unit) int {
 // last says that units are the rest of the batch.
 func (w *committer) commitUnits(b *batch, units []unit, last bool, unused map[*piece]struct{}) (_ uint64, again []dirty.Run, err error) {
 	c := volume.CommitExtents{Ino: b.ino, Mtime: b.stamp.mtime, KillPriv: b.kill.priv(), KillSetGID: b.kill.setGID()}
+	c.MarkWindows = w.beginsWindowMarks()
 	if w.cfg.Level() >= volume.FeatureKeptStamps.Level {
 		c.Keep = b.stamp.kept(b.done, last, w.cfg.Now())
 	}

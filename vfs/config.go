@@ -108,6 +108,9 @@ type Config struct {
 	// MetadataFull reports whether a volume has no space for more metadata, so that writes
 	// get ENOSPC. It must not block. nil: there always is space.
 	MetadataFull func(VolumeID) bool
+	// MaxInlineBytes bounds a volume's inline data that waits to be packed. Beyond it, small writes
+	// go to blobs. 0: no bound.
+	MaxInlineBytes uint64
 	// MetadataLoads lets Admit delay requests while the metadata disk is saturated. nil: it delays none.
 	MetadataLoads MetadataLoads
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.

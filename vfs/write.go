@@ -188,15 +188,17 @@ func (c *call) writeThrough(s *writer.Session, a *Attr, off uint64, p []byte) er
 	cmd := volume.CommitExtents{Ino: a.Ino, KillPriv: kill.priv(), KillSetGID: kill.setGID(), ReportBefore: m.cfg.atomicOptions(r).track}
 	cmd.Layout = r.layout
 	cmd.Listed = a.Class.Consistency == cluster.Relaxed && m.cfg.guardsCommits()
+	cmd.MarkWindows = m.beginsWindowMarks()
 	var last error
 	for range retries {
 		var ids []cluster.BlobID
 		cmd.Blobs, cmd.Extents = cmd.Blobs[:0], cmd.Extents[:0]
+		room := m.inlineRoom()
 		for done, n := 0, 0; done < len(p); done += n {
 			at := off + uint64(done)
 			n = a.Class.Unit.OrDefault().Cut(at, len(p)-done)
 			part := p[done : done+n]
-			if n <= cluster.MaxInline {
+			if room.take(at, n) {
 				cmd.Extents = append(cmd.Extents, volume.NewExtent{Off: at, Len: uint32(n), Bytes: part})
 				continue
 			}

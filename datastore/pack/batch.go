@@ -13,15 +13,17 @@ import (
 
 // batches holds the blobs that a pass is filling, one for each class, and the marks to remove.
 type batches struct {
-	p          *Packer
-	now        time.Time
-	compacting bool
-	open       map[Class]*batch
-	marks      []Mark         // marks to remove without a move
-	unripe     uint64         // files that wait for a fuller batch
-	made       Striped        // totals that Stripe reports
-	err        error          // the last failure to read or write a blob
-	bad        map[Class]bool // classes whose blobs cannot be written now
+	p           *Packer
+	now         time.Time
+	compacting  bool
+	open        map[Class]*batch
+	marks       []Mark         // marks to remove without a move
+	waiting     uint64         // files that are left for a later pass
+	lastWaiting cluster.Ino    // the last of those files
+	lastPiece   Move           // the last piece of the previous plan
+	made        Striped        // totals that Stripe reports
+	err         error          // the last failure to read or write a blob
+	bad         map[Class]bool // classes whose blobs cannot be written now
 }
 
 // errNotLeading ends a pass.
@@ -45,6 +47,28 @@ func (p *Packer) newBatches(now time.Time) *batches {
 
 // done schedules the removal of a mark whose file has nothing to move.
 func (b *batches) done(m Mark) { b.marks = append(b.marks, m) }
+
+// wait counts a file that is left for a later pass. Consecutive windows of a file count once.
+func (b *batches) wait(ino cluster.Ino) {
+	if ino != b.lastWaiting {
+		b.waiting++
+	}
+	b.lastWaiting = ino
+}
+
+// withoutRepeated removes the first piece of a plan if the previous plan has ended with it, as
+// happens to an inline extent that lies in two windows.
+func (b *batches) withoutRepeated(pieces []piece) (_ []piece, repeated bool) {
+	if len(pieces) == 0 {
+		return nil, false
+	}
+	repeated = pieces[0].Move == b.lastPiece
+	b.lastPiece = pieces[len(pieces)-1].Move
+	if repeated {
+		return pieces[1:], true
+	}
+	return pieces, false
+}
 
 // add appends a file's pieces to the batch of its class. If last is set, the file's mark is
 // removed with them.
@@ -83,12 +107,14 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 				return err
 			}
 			// The data was overwritten or moved meanwhile, or it is unreadable, which is left to
-			// repair.
+			// repair. The inline data must leave the state machine all the same.
 			if !errors.Is(err, cluster.ENOBLOB) {
 				b.skip(err)
 				b.p.cfg.Logger.Debug("failed to read data for packing", "inode", uint64(m.Ino), "err", err)
 			}
-			return nil
+			pieces = slices.DeleteFunc(pieces, func(w piece) bool { return w.Blob != 0 })
+			whole = false
+			continue
 		}
 		if pieces = pieces[n:]; len(pieces) == 0 {
 			if f.Changed.Before(x.oldest) {
@@ -110,6 +136,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 // fill appends pieces to the batch. The caller has checked that they fit.
 func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
 	from, moves := len(x.data), len(x.moves)
+	var reads []Move
 	for i := range pieces {
 		w := &pieces[i]
 		m := w.Move
@@ -124,14 +151,15 @@ func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
 			x.data = append(x.data, w.bytes...)
 		} else {
 			x.data = append(x.data, make([]byte, m.Len)...)
-			if err := mover.Read(ctx, m.Blob, m.BlobOff, x.data[m.NewOff:]); err != nil {
-				x.data, x.moves = x.data[:from], x.moves[:moves]
-				maps.DeleteFunc(x.placed, func(_ Move, at uint32) bool { return int(at) >= from })
-				return err
-			}
+			reads = append(reads, m)
 			x.placed[part] = m.NewOff
 		}
 		x.moves = append(x.moves, m)
+	}
+	if err := x.read(ctx, mover, reads); err != nil {
+		x.data, x.moves = x.data[:from], x.moves[:moves]
+		maps.DeleteFunc(x.placed, func(_ Move, at uint32) bool { return int(at) >= from })
+		return err
 	}
 	for i := range pieces {
 		if w := &pieces[i]; w.joined {
@@ -139,6 +167,33 @@ func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
 		} else {
 			x.packed += uint64(w.Len)
 		}
+	}
+	return nil
+}
+
+// maxGap is the most unneeded bytes that are read to save a seek.
+const maxGap = 128 << 10
+
+// read copies the sources of moves into the batch. Ranges that are close in a blob share one read.
+func (x *batch) read(ctx context.Context, mover Mover, moves []Move) error {
+	slices.SortFunc(moves, func(a, b Move) int { return cmp.Or(cmp.Compare(a.Blob, b.Blob), cmp.Compare(a.BlobOff, b.BlobOff)) })
+	var buf []byte
+	for len(moves) > 0 {
+		first := moves[0]
+		n, end := 0, first.BlobOff
+		for n < len(moves) && moves[n].Blob == first.Blob && moves[n].BlobOff <= end+maxGap {
+			end = max(end, moves[n].BlobOff+moves[n].Len)
+			n++
+		}
+		size := int(end - first.BlobOff)
+		buf = slices.Grow(buf[:0], size)[:size]
+		if err := mover.Read(ctx, first.Blob, first.BlobOff, buf); err != nil {
+			return err
+		}
+		for _, m := range moves[:n] {
+			copy(x.data[m.NewOff:m.NewOff+m.Len], buf[m.BlobOff-first.BlobOff:])
+		}
+		moves = moves[n:]
 	}
 	return nil
 }
@@ -191,6 +246,14 @@ func (b *batches) failed(ctx context.Context, class Class, err error) error {
 	return nil
 }
 
+// flushManyMarks calls flushMarks once the marks fill a command.
+func (b *batches) flushManyMarks(ctx context.Context) error {
+	if len(b.marks) < MaxMoves {
+		return nil
+	}
+	return b.flushMarks(ctx)
+}
+
 // flushMarks removes the marks that have no moves.
 func (b *batches) flushMarks(ctx context.Context) error {
 	for len(b.marks) > 0 {
@@ -207,15 +270,18 @@ func (b *batches) flushMarks(ctx context.Context) error {
 }
 
 // end flushes the remaining batches. Unless all is set, it leaves small, recent ones for a later
-// pass.
+// pass, provided that they have only inline data, which is cheap to read again.
 func (b *batches) end(ctx context.Context, all bool) error {
 	classes := slices.SortedFunc(maps.Keys(b.open), func(a, b Class) int {
 		return cmp.Or(cmp.Compare(a.Copies, b.Copies), cmp.Compare(a.MinCopies, b.MinCopies), cmp.Compare(a.Code.K, b.Code.K), cmp.Compare(a.Code.M, b.Code.M))
 	})
 	for _, class := range classes {
 		x := b.open[class]
-		if !all && len(x.data) < b.p.cfg.Min && b.now.Sub(x.oldest) < b.p.cfg.Linger {
-			b.unripe += uint64(len(x.done))
+		unripe := len(x.data) < b.p.cfg.Min && b.p.age(b.now, x.oldest) < b.p.cfg.Linger
+		if !all && unripe && len(x.placed) == 0 {
+			for _, m := range x.done {
+				b.wait(m.Ino)
+			}
 			continue
 		}
 		if err := b.flush(ctx, x); err != nil {

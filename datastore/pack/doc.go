@@ -8,7 +8,12 @@
 //     blobs), so that they can be deleted.
 //   - Striping moves a file's data to the replica sets of its stripe units.
 //
-// Each reads the current data, writes a new blob, and proposes moves that the state machine
+// The volume marks each 4 MiB window of a file that gets a small write, and the packer judges each
+// window by its own age and shape. A fragmented window is joined at once if that is cheap in
+// relation to the writes. Otherwise it is parked until its file is idle, and until no snapshot or
+// clone shares its data.
+//
+// Each job reads the current data, writes a new blob, and proposes moves that the state machine
 // applies only to unchanged extents. Crashes, concurrent packers, and concurrent writes,
 // truncations, clones or removals therefore lose nothing. At worst they leave an unreferenced
 // blob for the garbage collector. Readers see the same bytes before and after, and the old blob

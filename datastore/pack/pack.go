@@ -8,13 +8,17 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/twogen"
 )
 
-// A Mark identifies a file with extents that may need packing. Index is the Raft index of the
-// last command that added some.
+// A Mark identifies a file, or a window of a file, with extents that may need packing. Index is the
+// Raft index of the last command that added some.
 type Mark struct {
-	Ino   cluster.Ino
-	Index uint64
+	Ino    cluster.Ino
+	Index  uint64
+	List   List
+	Window uint64 // the window's number, unless List is Files
+	Park   bool   // Relocate is to move the window to the list Parked
 }
 
 // A File holds the attributes of an inode that packing needs.
@@ -57,6 +61,8 @@ type Blob struct {
 	Fixed bool        // it cannot be read here, or some of its references are unknown
 	Set   cluster.ReplicaSetID
 	Coded bool // it is erasure-coded
+	// Remote says that the blob is Fixed because it is in an object store.
+	Remote bool
 }
 
 // A Placed blob is durable on the members of its set.
@@ -114,10 +120,11 @@ type Mover interface {
 type Config struct {
 	Volume Volume
 	Mover  Mover
-	// After is how long a file must be unchanged before it is packed. The default is one minute.
+	// After is how long a window must be unchanged before it is packed. The default is one minute.
 	After time.Duration
-	// Linger is how long a file that keeps changing waits before it is packed anyway, and how
-	// long a small batch waits for more data. The default is ten times After.
+	// Linger is how long a window that keeps changing waits before it is packed anyway, how
+	// long a small batch waits for more data, and after how long a file counts as idle.
+	// The default is ten times After.
 	Linger time.Duration
 	// Min and Max bound the size of packed blobs, in bytes. The defaults are 1 MiB and
 	// cluster.MaxBlob.
@@ -135,6 +142,9 @@ type Config struct {
 	// does.
 	Lead   func() bool
 	Logger *slog.Logger
+	// MaxInline is the bound on the volume's inline bytes, or 0. From half of it on, inline data
+	// is packed whatever its age.
+	MaxInline uint64
 }
 
 const (
@@ -142,16 +152,13 @@ const (
 	InlineLimit = 1 << 10
 	// MaxMoves bounds the moves in one command, because other commands wait while it is applied.
 	MaxMoves = 1024
-	// window is the part of a file that is defragmented at a time.
+	// window is the part of a file that is marked and defragmented at a time. It equals
+	// volume.WindowSize.
 	window = 4 << 20
-	// A window with more than manyExtents is fragmented. Only extents below shortExtent are
-	// merged.
-	manyExtents = 16
-	shortExtent = 256 << 10
-	// maxSeen bounds the number of continuously written files that are tracked.
+	// maxSeen bounds the number of files and blobs that each table of a Packer tracks.
 	maxSeen = 1 << 16
-	// One pass compacts up to maxThin underused blobs, and examines up to lookThin.
-	maxThin, lookThin = 64, 4096
+	// markPage is how many marks are read at a time.
+	markPage = 512
 )
 
 // Counters holds the totals since New.
@@ -166,6 +173,7 @@ type Counters struct {
 	Thin        uint64 // underused blobs that the last pass left for later
 	Errors      uint64
 	PassSeconds float64 // duration of the last pass
+	Inline      uint64  // bytes that waited in the state machine after the last pass
 }
 
 // A Packer packs one volume. Its passes must not run concurrently.
@@ -173,10 +181,18 @@ type Packer struct {
 	cfg  Config
 	seen map[cluster.Ino]time.Time // when each file was first seen being written
 	late []pass                    // passes that began less than After ago, oldest first
-	thin cluster.BlobID            // where Compact resumes
 
-	packed, compacted, joined, blobs, moves, leftOut, waiting, thinLeft, errors atomic.Uint64
-	pass                                                                        atomic.Int64
+	volume WindowVolume
+	parked Mark                          // where joinParked resumes
+	rests  twogen.Map[cluster.Ino, rest] // in which each file had its last expensive join
+
+	thin      cluster.BlobID                        // where Compact resumes
+	thinSince twogen.Map[cluster.BlobID, time.Time] // when each blob was first seen underused
+	searched  uint64                                // extents that the last compaction has read
+	busyPause time.Time                             // until when the blobs of busy files are not compacted
+
+	packed, compacted, joined, blobs, moves, leftOut, waiting, thinLeft, inline, errors atomic.Uint64
+	pass                                                                                atomic.Int64
 
 	skipped atomic.Pointer[error] // why data was last skipped, until Pass returns it
 }
@@ -200,7 +216,11 @@ func New(cfg Config) *Packer {
 		cfg.Lead = func() bool { return true }
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Packer{cfg: cfg, seen: make(map[cluster.Ino]time.Time)}
+	volume, ok := cfg.Volume.(WindowVolume)
+	if !ok {
+		volume = noWindows{cfg.Volume}
+	}
+	return &Packer{cfg: cfg, volume: volume, parked: Mark{List: Parked}, seen: make(map[cluster.Ino]time.Time)}
 }
 
 // Counters returns the current totals. It may be called during a pass.
@@ -208,7 +228,7 @@ func (p *Packer) Counters() Counters {
 	return Counters{
 		Packed: p.packed.Load(), Compacted: p.compacted.Load(), Joined: p.joined.Load(), Blobs: p.blobs.Load(),
 		Moves: p.moves.Load(), LeftOut: p.leftOut.Load(), Waiting: p.waiting.Load(), Thin: p.thinLeft.Load(),
-		Errors: p.errors.Load(), PassSeconds: time.Duration(p.pass.Load()).Seconds(),
+		Errors: p.errors.Load(), PassSeconds: time.Duration(p.pass.Load()).Seconds(), Inline: p.inline.Load(),
 	}
 }
 
@@ -246,52 +266,17 @@ func (p *Packer) lingers(ino cluster.Ino, now time.Time) bool {
 	return known && now.Sub(since) >= p.cfg.Linger
 }
 
-// Pack makes one pass over the marked files.
+// Pack makes one pass over the marked files and the written windows, and visits some parked windows.
 func (p *Packer) Pack(ctx context.Context, now time.Time) error {
+	defer func() { p.inline.Store(p.volume.InlineBytes()) }()
 	b := p.newBatches(now)
-	p.begin(now)
-	this := pass{at: now}
-	waiting := uint64(0)
-	for from := cluster.Ino(0); ; {
-		const page = 512
-		marks := p.cfg.Volume.Marks(from, page)
-		for _, m := range marks {
-			this.index = max(this.index, m.Index)
-			if p.fresh(m) && !p.lingers(m.Ino, now) {
-				waiting++
-				continue
-			}
-			f, ok := p.cfg.Volume.File(m.Ino)
-			switch {
-			case !ok || f.Size <= InlineLimit:
-				delete(p.seen, m.Ino)
-				b.done(m)
-			case now.Sub(f.Changed) < p.cfg.After && !p.lingers(m.Ino, now):
-				waiting++
-			default:
-				delete(p.seen, m.Ino)
-				left, err := p.packFile(ctx, b, m, &f)
-				if err != nil {
-					return p.failed(err)
-				}
-				if left {
-					waiting++
-				}
-			}
-			if len(b.marks) >= MaxMoves {
-				if err := b.flushMarks(ctx); err != nil {
-					return p.failed(err)
-				}
-			}
+	for _, step := range []func(context.Context, *batches) error{p.packFiles, p.packWritten, p.joinParked} {
+		if err := step(ctx, b); err != nil {
+			return p.failed(err)
 		}
-		if len(marks) < page || marks[page-1].Ino == ^cluster.Ino(0) {
-			break
-		}
-		from = marks[page-1].Ino + 1
 	}
-	p.end(this)
-	err := b.end(ctx, false)
-	p.waiting.Store(waiting + b.unripe)
+	err := b.end(ctx, p.pressed())
+	p.waiting.Store(b.waiting)
 	return p.failed(err)
 }
 
@@ -302,77 +287,73 @@ func (p *Packer) failed(err error) error {
 	return err
 }
 
-// packFile adds the movable pieces of a marked file to the batches. left reports that the file
-// stays marked for another pass.
-func (p *Packer) packFile(ctx context.Context, b *batches, m Mark, f *File) (left bool, err error) {
-	pl := planner{volume: p.cfg.Volume, ino: m.Ino, window: window}
-	if f.Unit != cluster.NoUnit {
-		pl.window = min(window, f.Unit.Bytes())
-	}
-	pl.plan()
-	rest, own, err := b.stripe(ctx, m.Ino, f, pl.pieces)
-	if err != nil {
-		return false, err
-	}
-	// Keep the mark if extents remain unplanned, or if the moves span several commands.
-	left = pl.full || own
-	return left, b.add(ctx, f, rest, m, !left)
-}
-
-// Compact moves the live data out of the next underused blobs.
-func (p *Packer) Compact(ctx context.Context, now time.Time) error {
-	take := make(map[cluster.BlobID]bool)
-	var owners []cluster.Ino
-	left := uint64(0)
-	thin := p.cfg.Volume.Thin(p.thin, lookThin)
-	at := cluster.BlobID(0)
-	if len(thin) == lookThin {
-		at = thin[len(thin)-1] + 1
-	}
-	for _, id := range thin {
-		if len(take) == maxThin {
-			at = id
-			break
-		}
-		if rec, ok := p.cfg.Volume.Blob(id); !ok || rec.Fixed {
-			left++
-			continue
-		}
-		of := p.cfg.Volume.Owners(id)
-		quiet := true
-		for _, ino := range of {
-			if f, ok := p.cfg.Volume.File(ino); ok && now.Sub(f.Changed) < p.cfg.After {
-				quiet = false // an overwrite in progress may free the blob anyway
+// packFiles packs the files that are marked as a whole.
+func (p *Packer) packFiles(ctx context.Context, b *batches) error {
+	p.begin(b.now)
+	this := pass{at: b.now}
+	for from := cluster.Ino(0); ; {
+		marks := p.volume.Marks(from, markPage)
+		for _, m := range marks {
+			this.index = max(this.index, m.Index)
+			if err := p.packFile(ctx, b, m); err != nil {
+				return err
 			}
 		}
-		if !quiet {
-			left++
-			continue
+		if len(marks) < markPage || marks[markPage-1].Ino == ^cluster.Ino(0) {
+			break
 		}
-		take[id] = true
-		owners = append(owners, of...)
+		from = marks[markPage-1].Ino + 1
 	}
-	p.thin = at
-	p.thinLeft.Store(left)
-	if len(take) == 0 {
+	p.end(this)
+	return nil
+}
+
+// packFile adds the movable pieces of a marked file to the batches, if the file is due.
+func (p *Packer) packFile(ctx context.Context, b *batches, m Mark) error {
+	if p.fresh(m) && !p.lingers(m.Ino, b.now) {
+		b.wait(m.Ino)
 		return nil
 	}
-	b := p.newBatches(now)
-	b.compacting = true
-	for _, ino := range unique(owners) {
-		f, ok := p.cfg.Volume.File(ino)
-		if !ok {
-			continue
-		}
-		pl := planner{volume: p.cfg.Volume, ino: ino}
-		pl.pick(take)
-		rest, _, err := b.stripe(ctx, ino, &f, pl.pieces)
-		if err == nil {
-			err = b.add(ctx, &f, rest, Mark{}, false)
-		}
+	f, ok := p.volume.File(m.Ino)
+	if !ok || f.Size <= InlineLimit {
+		delete(p.seen, m.Ino)
+		b.done(m)
+		return b.flushManyMarks(ctx)
+	}
+	quiet := b.now.Sub(f.Changed) >= p.cfg.After
+	if !quiet && !p.lingers(m.Ino, b.now) {
+		b.wait(m.Ino)
+		return nil
+	}
+	delete(p.seen, m.Ino)
+	pl := p.newPlanner(m.Ino, &f)
+	pl.end, pl.wholeFile = f.Size, true
+	pl.joins = joinPolicy{cheap: true, expensive: quiet} // a file mark cannot be parked
+	return p.packRange(ctx, b, &pl, &f, m)
+}
+
+// packRange adds all that a planner selects to the batches. If one command has all the moves, it
+// also removes the mark m. Otherwise a later pass does, once it finds nothing to move.
+func (p *Packer) packRange(ctx context.Context, b *batches, pl *planner, f *File, m Mark) error {
+	finishes := true
+	for more := true; more; {
+		more = pl.plan()
+		pieces, repeated := b.withoutRepeated(pl.pieces)
+		rest, own, err := b.stripe(ctx, m.Ino, f, pieces)
 		if err != nil {
-			return p.failed(err)
+			return err
+		}
+		if more || own || repeated {
+			finishes = false
+		}
+		m.Park = pl.fragmented && m.List != Files
+		staysParked := m.Park && m.List == Parked
+		if err := b.add(ctx, f, rest, m, finishes && !staysParked); err != nil {
+			return err
 		}
 	}
-	return p.failed(b.end(ctx, true))
+	if !finishes {
+		b.wait(m.Ino)
+	}
+	return b.flushManyMarks(ctx)
 }

@@ -37,6 +37,7 @@ type world struct {
 	blobs   map[cluster.BlobID][]byte
 	files   map[cluster.Ino][]byte
 	puts    []int // lengths of the packer's blobs
+	windows bool  // writes make the volume mark windows
 
 	reading, putting, moving func() error // called before, if not nil
 }
@@ -97,7 +98,7 @@ func (w *world) create(name string) cluster.Ino {
 
 // note writes p into the book of a file.
 func (w *world) note(ino cluster.Ino, off int, p []byte) {
-	f := bytes.Clone(w.files[ino])
+	f := w.files[ino]
 	if n := off + len(p) - len(f); n > 0 {
 		f = append(f, make([]byte, n)...)
 	}
@@ -107,7 +108,7 @@ func (w *world) note(ino cluster.Ino, off int, p []byte) {
 
 // write writes bytes as a front-end does: inline what is short.
 func (w *world) write(ino cluster.Ino, off int, p []byte) {
-	c := volume.CommitExtents{Ino: ino}
+	c := volume.CommitExtents{Ino: ino, MarkWindows: w.windows}
 	x := volume.NewExtent{Off: uint64(off), Len: uint32(len(p))}
 	if len(p) <= cluster.MaxInline {
 		x.Bytes = p
@@ -378,6 +379,7 @@ func TestPackWhileWritten(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		defer w.close()
+		w.windows = rapid.Bool().Draw(t, "windows")
 		names := map[cluster.Ino]string{}
 		for i := range 6 {
 			name := fmt.Sprint(i)

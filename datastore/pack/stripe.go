@@ -55,8 +55,8 @@ func (b *batches) stripe(ctx context.Context, ino cluster.Ino, f *File, pieces [
 		}
 		var here []piece
 		for _, w := range pieces[:n] {
-			// Data that files share must stay shared.
-			if (joined || bytes >= leastOwn) && b.sole(ino, w.Blob) {
+			// Data that files share must stay shared, unless the planner has decided otherwise.
+			if joined && w.joined || (joined || bytes >= leastOwn) && b.sole(ino, w.Blob) {
 				here = append(here, w)
 			} else {
 				rest = append(rest, w)
@@ -146,7 +146,7 @@ func (p *Packer) Stripe(ctx context.Context, ino cluster.Ino, going func() error
 		if err := going(); err != nil {
 			return b.made, err
 		}
-		pl := planner{volume: p.cfg.Volume, ino: ino}
+		var pieces []piece
 		more = false
 		end := uint64(0)
 		p.cfg.Volume.Extents(ino, off, func(e *Extent) bool {
@@ -158,13 +158,13 @@ func (p *Packer) Stripe(ctx context.Context, ino cluster.Ino, going func() error
 				return false
 			}
 			if e.Blob != 0 {
-				pl.pieces = append(pl.pieces, within(pl.piece(e), max(off, end-size), end))
+				pieces = append(pieces, within(newPiece(ino, e), max(off, end-size), end))
 			}
 			more = e.Off+uint64(e.Len) > end
 			return !more
 		})
 		off = end
-		if _, _, err := b.stripe(ctx, ino, &f, b.astray(ctx, ino, &f, pl.pieces, kept)); err != nil {
+		if _, _, err := b.stripe(ctx, ino, &f, b.astray(ctx, ino, &f, pieces, kept)); err != nil {
 			return b.made, err
 		}
 	}

@@ -10,8 +10,13 @@ import (
 	"github.com/hawserfs/hawser/datastore/pack"
 )
 
-// A View implements pack.Volume.
+// A View implements pack.WindowVolume.
 type View struct{ volume.View }
+
+var _ pack.WindowVolume = View{}
+
+// lists maps the packer's lists of windows to the volume's.
+var lists = [...]volume.WindowList{pack.Written: volume.Written, pack.Parked: volume.Parked}
 
 // Marks implements pack.Volume.
 func (v View) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
@@ -20,6 +25,30 @@ func (v View) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
 		return len(marks) < n
 	})
 	return marks
+}
+
+// Windows implements pack.WindowVolume.
+func (v View) Windows(from pack.Mark, n int) (marks []pack.WindowMark) {
+	v.WindowMarks(lists[from.List], volume.Window{Ino: from.Ino, Number: from.Window}, func(m volume.WindowMark) bool {
+		marks = append(marks, pack.WindowMark{
+			Mark: pack.Mark{Ino: m.Ino, Index: m.Index, List: from.List, Window: m.Number},
+			Last: time.Unix(0, int64(m.Last)), Since: time.Unix(0, int64(m.Since)), Inline: m.Inline,
+		})
+		return len(marks) < n
+	})
+	return marks
+}
+
+// IsWritten implements pack.WindowVolume.
+func (v View) IsWritten(ino cluster.Ino, window uint64) bool {
+	_, ok := v.WindowMark(volume.Written, volume.Window{Ino: ino, Number: window})
+	return ok
+}
+
+// InlineBytes implements pack.WindowVolume.
+func (v View) InlineBytes() uint64 {
+	total, _ := v.View.InlineBytes()
+	return total
 }
 
 // File implements pack.Volume.
@@ -53,6 +82,7 @@ func (v View) Blob(id cluster.BlobID) (pack.Blob, bool) {
 	_, known := v.View.Owners(&b)
 	// Moving the live part of a blob that snapshots keep would only duplicate it.
 	out := pack.Blob{Len: b.Len, Bytes: b.Bytes, Fixed: !known || b.HistoryRefs > 0 || b.Remote != 0 || b.Stranded, Set: b.Set, Coded: b.Kind == volume.Coded}
+	out.Remote = b.Remote != 0
 	if b.Shares == 0 {
 		out.Only = b.Ino
 	}
@@ -85,7 +115,7 @@ func Placed(b volume.NewBlob) pack.Placed {
 
 // Command returns the command for moves into blobs, which has at most one element.
 func Command(blobs []pack.Placed, moves []pack.Move, done []pack.Mark) volume.Relocate {
-	c := volume.Relocate{Moves: make([]volume.Move, len(moves)), Done: make([]volume.Mark, len(done))}
+	c := volume.Relocate{Moves: make([]volume.Move, len(moves))}
 	for _, b := range blobs {
 		c.Blobs = append(c.Blobs, volume.NewBlob{ID: b.ID, Set: b.Set, Epoch: b.Epoch, Len: b.Len, CRC: b.CRC})
 	}
@@ -95,8 +125,13 @@ func Command(blobs []pack.Placed, moves []pack.Move, done []pack.Mark) volume.Re
 			Ino: m.Ino, Off: m.Off, Len: m.Len, Blob: m.Blob, BlobOff: m.BlobOff, CRC: m.Sum, NewBlob: blobs[0].ID, NewOff: m.NewOff,
 		}
 	}
-	for i, d := range done {
-		c.Done[i] = volume.Mark{Ino: d.Ino, Index: d.Index}
+	for _, d := range done {
+		if d.List == pack.Files {
+			c.Done = append(c.Done, volume.Mark{Ino: d.Ino, Index: d.Index})
+			continue
+		}
+		w := volume.Window{Ino: d.Ino, Number: d.Window}
+		c.Windows = append(c.Windows, volume.WindowDone{Window: w, List: lists[d.List], Index: d.Index, Park: d.Park})
 	}
 	return c
 }

@@ -42,6 +42,7 @@ type Config struct {
 	FreeDelay    time.Duration // how long garbage stays in the delete queue
 	Collect      collect.Pace
 	Pack, Recode Schedule
+	MaxInline    uint64 // bytes; see pack.Config
 	// Tuning returns the settings that a reload can change.
 	Tuning func() Tuning
 }

@@ -32,7 +32,7 @@ func (ps *Packers) run(ctx context.Context, v *member.Volume) {
 	p := &packer{cfg: cfg, v: v}
 	p.Packer = pack.New(pack.Config{
 		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads, OpenSets: v.View().OpenAlike,
-		Wait: limitTo(func() int64 { return cfg.Tuning().PackRate }), Logger: cfg.Logger.With("volume", v.Name()),
+		Wait: limitTo(func() int64 { return cfg.Tuning().PackRate }), Logger: cfg.Logger.With("volume", v.Name()), MaxInline: cfg.MaxInline,
 	})
 	defer ps.of.add(v.Info.ID, p)()
 	cfg.runOn(ctx, v, p.Job(cfg.Pack.Every))

@@ -247,6 +247,7 @@ func (e *Exporter) fillJobs(s metrics.Sink) {
 		s.Set(metrics.PackBytes, float64(x.Joined), x.Volume, "join")
 		s.Set(metrics.PackBlobs, float64(x.Blobs), x.Volume)
 		s.Set(metrics.PackWaiting, float64(x.Waiting), x.Volume)
+		s.Set(metrics.PackInline, float64(x.Inline), x.Volume)
 		s.Set(metrics.PackThin, float64(x.Thin), x.Volume)
 		s.Set(metrics.PackErrors, float64(x.Errors), x.Volume)
 	}

@@ -118,6 +118,7 @@ var (
 	PackBytes     = counter("hawser_pack_moved_bytes_total", "Bytes moved by pack (inline data), compact (underused blobs) or join (short extents).", "volume", "work")
 	PackBlobs     = counter("hawser_pack_blobs_total", "Blobs created.", "volume")
 	PackWaiting   = gauge("hawser_pack_waiting_files", "Files waiting to be packed.", "volume")
+	PackInline    = gauge("hawser_pack_inline_bytes", "Inline data waiting to be packed, which pack.max_inline bounds.", "volume")
 	PackThin      = gauge("hawser_pack_thin_blobs", "Underused blobs awaiting compaction.", "volume")
 	PackErrors    = counter("hawser_pack_errors_total", "Failed relocations.", "volume")
 	RecodeBlobs   = counter("hawser_recode_blobs_total", "Blobs converted to shards or copies.", "volume")

@@ -30,6 +30,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			SpaceReturns: n.data.Returning.ShouldWait,
 			Homes:        n.homes, OnHardDisks: n.onHardDisks, AllHardDisks: n.data.OnHardDisks, MetadataLoads: n.member.MetadataCache(),
 			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.settings.Load().Cache.Dirty),
+			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline),
 		},
 		Watchdog: func(held []netip.Prefix) {
 			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary(), RDMA: n.usesRDMA()})

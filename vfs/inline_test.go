@@ -1,0 +1,55 @@
+package vfs_test
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// TestInlineBound makes more small writes than the metadata may hold. The rest must go to blobs until
+// there is room again, but a tiny file stays inline. An older feature level has no bound.
+func TestInlineBound(t *testing.T) {
+	const page, writes, bound = 4096, 10, 4 * 4096
+	for name, c := range map[string]struct {
+		class  cluster.Class
+		level  cluster.Level
+		inline uint64
+	}{
+		"strict":    {strict, cluster.Level9, bound},
+		"relaxed":   {relaxed, cluster.Level9, bound},
+		"old level": {strict, cluster.Level8, writes * page},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newEnv(t, c.class, func(cfg *vfs.Config) {
+				cfg.MaxInlineBytes = bound
+				cfg.Level = func() cluster.Level { return c.level }
+			})
+			// Each read also makes the local replica catch up.
+			write := func(f vfs.File, off uint64, n int) (inline uint64) {
+				p := bytes.Repeat([]byte{byte(1 + off/page)}, n)
+				e.write(f, off, p, vfs.FileSync)
+				if !bytes.Equal(e.read(f, off, n), p) {
+					t.Errorf("the bytes at %d differ from those written", off)
+				}
+				_, _, inline = e.kinds(f)
+				return inline
+			}
+			f := e.create("f")
+			for i := range uint64(writes) {
+				if got, want := write(f, i*page, page), min((i+1)*page, c.inline); got != want {
+					t.Errorf("after write %d: %d inline bytes, want %d", i, got, want)
+				}
+			}
+			if write(e.create("tiny"), 0, volume.InlineLimit) == 0 {
+				t.Error("a tiny file went to a blob")
+			}
+			write(f, 0, writes*page)
+			if got := write(f, 0, page); got != page {
+				t.Errorf("with room again: %d inline bytes, want %d", got, page)
+			}
+		})
+	}
+}

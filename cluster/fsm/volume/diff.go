@@ -114,19 +114,36 @@ const (
 // directory precedes its entries. A rename is a removal and an addition. Files do not
 // record their names, so it reads every directory of the tree.
 func (d *Diff) Paths(ctx context.Context, from, to cluster.Ino, fn func(path string, c *Change) error) error {
+	_, err := d.PathsFrom(ctx, from, to, nil, fn)
+	return err
+}
+
+// A DiffPosition leads from the top of a comparison to one path. It stays valid if Diff.To changes.
+type DiffPosition []DiffStep
+
+// A DiffStep names an entry of a directory.
+type DiffStep struct {
+	Cookie uint64
+	Added  bool // only Diff.To has the name; such entries follow all others
+}
+
+// PathsFrom is Paths from a position on. If fn fails, it returns the position of that call.
+func (d *Diff) PathsFrom(ctx context.Context, from, to cluster.Ino, start DiffPosition, fn func(path string, c *Change) error) (DiffPosition, error) {
 	w := pathDiff{Diff: d, fn: fn}
 	d.rewritten(ctx, 0, func(ino cluster.Ino) bool {
 		w.inos = append(w.inos, ino)
 		return len(w.inos) < maxDiffInodes
 	})
 	top := func(ino cluster.Ino) Dirent { return Dirent{Ino: ino, Type: cluster.TypeDirectory} }
-	return cmp.Or(w.walk(ctx, ".", top(from), top(to)), d.Err())
+	err := w.walk(ctx, ".", top(from), top(to), start)
+	return w.position, cmp.Or(err, d.Err())
 }
 
 type pathDiff struct {
 	*Diff
-	inos []cluster.Ino // from Diff.rewritten
-	fn   func(string, *Change) error
+	inos     []cluster.Ino // from Diff.rewritten
+	fn       func(string, *Change) error
+	position DiffPosition // of the path that is being compared
 }
 
 // identical reports whether both sides are known to have the same inode and entries.
@@ -135,7 +152,8 @@ func (w *pathDiff) identical(from, to cluster.Ino) bool {
 	return from == to && from < min(w.from.nextIno, w.to.nextIno) && !rewritten && i < maxDiffInodes
 }
 
-func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent) error {
+// walk compares a path and its entries. It omits what precedes start, which is relative to the path.
+func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent, start DiffPosition) error {
 	if len(at) > maxDiffPath {
 		return cluster.ENAMETOOLONG.Errorf("a path is longer than %d bytes: compare a subdirectory", maxDiffPath)
 	}
@@ -143,34 +161,55 @@ func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent) error {
 		return err
 	}
 	if w.identical(from.Ino, to.Ino) {
-		return eachEntry(w.To, to, func(e Dirent) error { return w.walk(ctx, path.Join(at, e.Name), e, e) })
+		return w.eachEntry(w.To, to, false, start, func(e Dirent, rest DiffPosition) error {
+			return w.walk(ctx, path.Join(at, e.Name), e, e, rest)
+		})
 	}
-	if err := w.compare(from.Ino, to.Ino, func(c *Change) error { return w.fn(at, c) }); err != nil {
-		return err
+	if len(start) == 0 {
+		if err := w.compare(from.Ino, to.Ino, func(c *Change) error { return w.fn(at, c) }); err != nil {
+			return err
+		}
 	}
-	if err := eachEntry(w.From, from, func(e Dirent) error {
+	if err := w.eachEntry(w.From, from, false, start, func(e Dirent, rest DiffPosition) error {
 		other, _ := w.To.Lookup(to.Ino, e.Name)
-		return w.walk(ctx, path.Join(at, e.Name), e, other)
+		return w.walk(ctx, path.Join(at, e.Name), e, other, rest)
 	}); err != nil {
 		return err
 	}
-	return eachEntry(w.To, to, func(e Dirent) error {
+	return w.eachEntry(w.To, to, true, start, func(e Dirent, rest DiffPosition) error {
 		if _, visited := w.From.Lookup(from.Ino, e.Name); visited {
 			return ctx.Err()
 		}
-		return w.walk(ctx, path.Join(at, e.Name), Dirent{}, e)
+		return w.walk(ctx, path.Join(at, e.Name), Dirent{}, e, rest)
 	})
 }
 
-// eachEntry calls fn for the entries of dir, if it is a directory, with no iterator open.
-func eachEntry(v View, dir Dirent, fn func(Dirent) error) error {
-	if dir.Type != cluster.TypeDirectory {
+// eachEntry calls fn for the entries of dir from start on, if it is a directory, with no iterator open.
+// fn gets the part of start that lies below the entry.
+func (w *pathDiff) eachEntry(v View, dir Dirent, added bool, start DiffPosition, fn func(Dirent, DiffPosition) error) error {
+	var first DiffStep
+	if len(start) > 0 {
+		first = start[0]
+	}
+	if dir.Type != cluster.TypeDirectory || first.Added && !added {
 		return nil
 	}
-	for e := range treewalk.Entries(v.ReadDir, dir.Ino) {
-		if err := fn(e); err != nil {
+	var after uint64
+	if first.Added == added {
+		after = max(first.Cookie, 1) - 1
+	}
+	entries := treewalk.NewReader(v.ReadDir, dir.Ino, after)
+	for e, ok := entries.Next(); ok; e, ok = entries.Next() {
+		step := DiffStep{Cookie: e.Cookie, Added: added}
+		var rest DiffPosition
+		if len(start) > 0 && step == first {
+			rest = start[1:]
+		}
+		w.position = append(w.position, step)
+		if err := fn(e, rest); err != nil {
 			return err
 		}
+		w.position = w.position[:len(w.position)-1]
 	}
 	return nil
 }

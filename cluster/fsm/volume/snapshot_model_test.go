@@ -239,6 +239,9 @@ func (m *snapshotModel) verifyDiff(from, to SnapshotID) {
 	if err == nil {
 		err = d.Paths(context.Background(), cluster.RootIno, cluster.RootIno, add)
 	}
+	if err == nil && !slices.Equal(pathsInPages(d), got) {
+		m.t.Fatalf("diff of %d and %d in pages:\n%s\nwant\n%s", from, to, pathsInPages(d), got)
+	}
 	for next, more := cluster.Ino(0), err == nil; more; more = err == cluster.EAGAIN { // resumes after each inode
 		err = d.Inodes(context.Background(), next, func(c *Change) error {
 			next = max(c.From.Ino, c.To.Ino) + 1
@@ -251,6 +254,22 @@ func (m *snapshotModel) verifyDiff(from, to SnapshotID) {
 	if err != nil || !slices.Equal(got, want) {
 		m.t.Fatalf("diff of %d and %d: %v\n%swant\n%s", from, to, err, strings.Join(got, ""), strings.Join(want, ""))
 	}
+}
+
+// pathsInPages lists the changed paths, and resumes after every third.
+func pathsInPages(d *Diff) (lines []string) {
+	var at DiffPosition
+	for err := error(cluster.EAGAIN); err == cluster.EAGAIN; {
+		end := len(lines) + 3
+		at, err = d.PathsFrom(context.Background(), cluster.RootIno, cluster.RootIno, at, func(path string, c *Change) error {
+			if len(lines) == end {
+				return cluster.EAGAIN
+			}
+			lines = append(lines, fmt.Sprintln(path, c.From.Change, c.To.Change))
+			return nil
+		})
+	}
+	return lines
 }
 
 func TestSnapshotModel(t *testing.T) {

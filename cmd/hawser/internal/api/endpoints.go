@@ -235,13 +235,13 @@ type Endpoints struct {
 
 	// Snapshots. An empty volume means all volumes, and an empty "to" means the live files.
 	// BeginRestore and DeleteSnapshot continue in the background. DiffSnapshots is a scan.
-	Snapshots         func(ctx context.Context, volume string) ([]VolumeSnapshots, error)    `route:"GET /v1/snapshots" role:"read-only csi" query:"volume" on:"volume:volume pools partial"`
-	DiffSnapshots     func(ctx context.Context, path, from, to string) (SnapshotDiff, error) `route:"GET /v1/snapshots/diff" role:"admin" query:"path from to" on:"path"`
-	CreateSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots" role:"admin csi" on:"volume:Volume"`
-	DeleteSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)               `route:"POST /v1/snapshots/delete" role:"admin csi" on:"volume:Volume"`
-	ScheduleSnapshots func(context.Context, ScheduleRequest) (SnapshotSchedule, error)       `route:"PUT /v1/snapshots/schedule" role:"admin" on:"volume:Volume"`
-	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                 `route:"POST /v1/snapshots/restore" role:"admin csi" on:"Source parent:Destination"`
-	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                     `route:"POST /v1/snapshots/restore/cancel" role:"admin csi" on:"volume:Volume"`
+	Snapshots         func(ctx context.Context, volume string) ([]VolumeSnapshots, error)        `route:"GET /v1/snapshots" role:"read-only csi" query:"volume" on:"volume:volume pools partial"`
+	DiffSnapshots     func(ctx context.Context, path, from, to, at string) (SnapshotDiff, error) `route:"GET /v1/snapshots/diff" role:"admin" query:"path from to at" on:"path"`
+	CreateSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)                   `route:"POST /v1/snapshots" role:"admin csi" on:"volume:Volume"`
+	DeleteSnapshot    func(context.Context, SnapshotRequest) (Snapshot, error)                   `route:"POST /v1/snapshots/delete" role:"admin csi" on:"volume:Volume"`
+	ScheduleSnapshots func(context.Context, ScheduleRequest) (SnapshotSchedule, error)           `route:"PUT /v1/snapshots/schedule" role:"admin" on:"volume:Volume"`
+	BeginRestore      func(context.Context, RestoreRequest) (Restore, error)                     `route:"POST /v1/snapshots/restore" role:"admin csi" on:"Source parent:Destination"`
+	CancelRestore     func(context.Context, RestoreRef) (Restore, error)                         `route:"POST /v1/snapshots/restore/cancel" role:"admin csi" on:"volume:Volume"`
 
 	// Rollbacks. RollBack stops if its request is cancelled, and repeating it does the rest.
 	PreviewRollback func(context.Context, RollbackRequest) (Rollback, error)                         `route:"POST /v1/snapshots/rollback/preview readonly" role:"admin" on:"FilePath"`

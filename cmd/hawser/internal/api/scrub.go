@@ -48,6 +48,10 @@ type File struct {
 	Extents []FileExtent   `json:"extents,omitempty"`
 	Blobs   []FileBlob     `json:"blobs,omitempty"`
 	Health  FileRedundancy `json:"health"`
+	// A very large file lists only its first extents, their blobs, and the first blobs that lack a copy.
+	// These fields count the rest. Health covers all blobs.
+	OmittedExtents int `json:"omitted_extents,omitempty"`
+	OmittedBlobs   int `json:"omitted_blobs,omitempty"`
 }
 
 // A FileRedundancy counts a file's blobs by how many of their copies are usable.

@@ -87,6 +87,8 @@ func (p FilePath) Exact() string {
 type SnapshotDiff struct {
 	Changes   []PathChange `json:"changes"`
 	Truncated bool         `json:"truncated"` // there are more
+	// Next continues a truncated list, as the parameter "at" of a further call.
+	Next string `json:"next,omitempty"`
 }
 
 // A PathChange is one difference.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -21,11 +20,7 @@ func fileCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&verify, "verify", false, "read every copy and verify its checksums")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		limit := shortTimeout
-		if verify {
-			limit = time.Hour
-		}
-		return callServer(cmd, args, limit, func(ctx context.Context, c *call) error {
+		return callServer(cmd, args, noTimeout, func(ctx context.Context, c *call) error {
 			f, err := c.File(ctx, args[0], verify)
 			if err == nil {
 				err = printResult(cmd, f, func(w io.Writer) { writeFile(w, f) })
@@ -42,6 +37,10 @@ func fileCommand() *cobra.Command {
 func writeFile(w io.Writer, f api.File) {
 	fmt.Fprintf(w, "%s: %s, inode %d of volume %s, %d bytes (%s in extents), %s\n",
 		bytename.Path(f.Path), f.Type, f.Ino, f.Volume, f.Size, humanize.IBytes(f.Used), f.Class)
+	if h := f.Health; f.OmittedExtents > 0 {
+		fmt.Fprintf(w, "%d blobs are whole, %d lack a copy and %d are unreadable; %d extents and %d blobs are not listed\n",
+			h.Whole, h.Degraded, h.Lost, f.OmittedExtents, f.OmittedBlobs)
+	}
 	if len(f.Extents) == 0 {
 		return
 	}

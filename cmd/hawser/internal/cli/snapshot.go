@@ -204,19 +204,32 @@ func snapshotDiff() *cobra.Command {
 		Use: "diff PATH FROM [TO]", Short: "List the paths that changed since a snapshot, or between two", Args: cobra.RangeArgs(2, 3),
 		Example: "  hawser snapshot diff /main monday\n  hawser snapshot diff /main/projects monday tuesday",
 	}
-	return withJSON(action(cmd, time.Hour, func(ctx context.Context, c *call) error {
-		diff, err := c.DiffSnapshots(ctx, c.args[0], c.args[1], c.optionalArg(2))
-		if err != nil {
-			return err
-		}
-		err = printResult(cmd, diff, func(w io.Writer) {
-			for _, x := range diff.Changes {
-				fmt.Fprintf(w, "%-8s  %s\n", x.Change, bytename.Path(x.Path))
+	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		all := api.SnapshotDiff{Changes: []api.PathChange{}} // has the changes only for JSON
+		listed := 0
+		for more := true; more; more = all.Next != "" {
+			page, err := c.DiffSnapshots(ctx, c.args[0], c.args[1], c.optionalArg(2), all.Next)
+			if err != nil {
+				return err
 			}
-		})
-		if diff.Truncated {
-			return fmt.Errorf("only the first %d changes are listed: compare a subdirectory", len(diff.Changes))
+			all.Truncated, all.Next = page.Truncated, page.Next
+			listed += len(page.Changes)
+			if wantsJSON(cmd) {
+				all.Changes = append(all.Changes, page.Changes...)
+			} else if err := printResult(cmd, page, func(w io.Writer) { writeChanges(w, page.Changes) }); err != nil {
+				return err
+			}
+		}
+		err := printResult(cmd, all, func(io.Writer) {})
+		if all.Truncated { // by a server of an earlier release
+			return fmt.Errorf("only the first %d changes are listed: compare a subdirectory", listed)
 		}
 		return err
 	}))
+}
+
+func writeChanges(w io.Writer, changes []api.PathChange) {
+	for _, x := range changes {
+		fmt.Fprintf(w, "%-8s  %s\n", x.Change, bytename.Path(x.Path))
+	}
 }

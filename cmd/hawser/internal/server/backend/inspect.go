@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -15,7 +18,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
-	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/tier"
@@ -36,13 +38,21 @@ func (svc *inspectionService) Check(ctx context.Context, req api.CheckRequest, r
 // fileReaders is the number of copies that are checked concurrently.
 const fileReaders = 8
 
-// maxFileExtents limits the extents of a file that File can describe.
-const maxFileExtents = 100_000
+const (
+	// maxFileExtents is the most extents of a file that File lists in full.
+	maxFileExtents = 100_000
+	// fileSample is how many extents File lists of a larger file, and how many further blobs that lack a copy.
+	fileSample = 1000
+	// fileLookupTimeout bounds the wait for the volume's leader. The rest of File takes as long as the file needs.
+	fileLookupTimeout = 30 * time.Second
+)
 
 // File describes a file's extents and blobs, and the health of each copy. With verify, it also
 // reads every copy.
 func (svc *inspectionService) File(ctx context.Context, path string, verify bool) (api.File, error) {
-	v, a, err := Lookup(ctx, svc.member, path)
+	lookupCtx, cancel := context.WithTimeout(ctx, fileLookupTimeout)
+	defer cancel()
+	v, a, err := Lookup(lookupCtx, svc.member, path)
 	if err != nil {
 		return api.File{}, err
 	}
@@ -54,24 +64,57 @@ func (svc *inspectionService) File(ctx context.Context, path string, verify bool
 	if a.Type != cluster.TypeRegular {
 		return f, nil
 	}
-	view.Extents(a.Ino, 0, ^uint64(0), func(e *volume.Extent) bool {
-		x := api.FileExtent{Off: e.Off, Len: uint64(e.Len), Inline: e.Blob == 0}
-		if e.Blob != 0 {
-			x.Blob, x.At = e.Blob.String(), e.BlobOff
-		}
-		f.Extents = append(f.Extents, x)
-		return len(f.Extents) < maxFileExtents
-	})
-	if len(f.Extents) == maxFileExtents {
-		return f, cluster.EFBIG.Errorf("%s has more than %d extents", bytename.Path(path), maxFileExtents)
-	}
 	r, err := svc.member.Registry()
 	if err != nil {
 		return f, err
 	}
+	listExtents(&f, view, a.Ino)
+	listed := map[string]bool{}
+	for _, e := range f.Extents {
+		listed[e.Blob] = true
+	}
+	for ids := range slices.Chunk(adapter.FileBlobs(view, a.Ino), fileSample) {
+		for _, b := range svc.checkBlobs(ctx, r, v, ids, verify) {
+			whole := countHealth(&f.Health, &b)
+			notable := !whole && f.Health.Degraded+f.Health.Lost <= fileSample
+			if f.OmittedExtents == 0 || listed[b.Blob] || notable {
+				f.Blobs = append(f.Blobs, b)
+			} else {
+				f.OmittedBlobs++
+			}
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return f, ctx.Err()
+}
+
+// listExtents fills in the extents of a file.
+func listExtents(f *api.File, view volume.View, ino cluster.Ino) {
+	total := 0
+	view.Extents(ino, 0, ^uint64(0), func(e *volume.Extent) bool {
+		total++
+		if total <= maxFileExtents {
+			x := api.FileExtent{Off: e.Off, Len: uint64(e.Len), Inline: e.Blob == 0}
+			if e.Blob != 0 {
+				x.Blob, x.At = e.Blob.String(), e.BlobOff
+			}
+			f.Extents = append(f.Extents, x)
+		}
+		return true
+	})
+	if total > maxFileExtents {
+		f.Extents, f.OmittedExtents = f.Extents[:fileSample], total-fileSample
+	}
+}
+
+// checkBlobs describes blobs, and the health of their copies.
+func (svc *inspectionService) checkBlobs(ctx context.Context, r registry.View, v *member.Volume, ids []cluster.BlobID, verify bool) (blobs []api.FileBlob) {
+	view := v.View()
 	var asks errgroup.Group
 	asks.SetLimit(fileReaders)
-	for _, id := range adapter.FileBlobs(view, a.Ino) {
+	for _, id := range ids {
 		blob, ok := view.Blob(id)
 		if !ok {
 			continue // freed meanwhile
@@ -95,7 +138,7 @@ func (svc *inspectionService) File(ctx context.Context, path string, verify bool
 				return nil
 			})
 		}
-		f.Blobs = append(f.Blobs, fb)
+		blobs = append(blobs, fb)
 		for i, m := range set.Members {
 			c := &fb.Copies[i]
 			c.Store = m
@@ -115,23 +158,26 @@ func (svc *inspectionService) File(ctx context.Context, path string, verify bool
 		}
 	}
 	_ = asks.Wait() // the functions never return an error
-	for i := range f.Blobs {
-		need, there := f.Blobs[i].Need, 0
-		for _, c := range f.Blobs[i].Copies {
-			if c.There {
-				there++
-			}
-		}
-		switch {
-		case there == len(f.Blobs[i].Copies):
-			f.Health.Whole++
-		case there >= need:
-			f.Health.Degraded++
-		default:
-			f.Health.Lost++
+	return blobs
+}
+
+// countHealth counts a blob, and reports whether it has all its copies.
+func countHealth(h *api.FileRedundancy, b *api.FileBlob) (whole bool) {
+	there := 0
+	for _, c := range b.Copies {
+		if c.There {
+			there++
 		}
 	}
-	return f, ctx.Err()
+	switch {
+	case there == len(b.Copies):
+		h.Whole++
+	case there >= b.Need:
+		h.Degraded++
+	default:
+		h.Lost++
+	}
+	return there == len(b.Copies)
 }
 
 // className formats a class, and omits the optional settings that have their defaults.

@@ -2,15 +2,17 @@ package backend
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"path"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// The bounds of a diff. It is buffered, so that a slow client cannot pin the metadata store.
+// The bounds of one page of a diff. A page is buffered, so that a slow client cannot pin the metadata store.
 const (
 	maxDiffChanges = 250_000
 	maxDiffBytes   = 32 << 20 // total length of the paths
@@ -19,8 +21,12 @@ const (
 var errDiffFull = errors.New("too many changes")
 
 // DiffSnapshots lists the changes below a path between two snapshots. If to is empty, it
-// compares with the live files.
-func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to string) (out api.SnapshotDiff, err error) {
+// compares with the live files. at is empty, or the Next of the previous page.
+func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to, at string) (out api.SnapshotDiff, err error) {
+	start, err := parseDiffPosition(at)
+	if err != nil {
+		return out, err
+	}
 	vol, rest := splitVolume(name)
 	v, err := svc.snapshotVolume(ctx, vol)
 	if err != nil {
@@ -49,7 +55,7 @@ func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to st
 		return out, cluster.ENOENT.Errorf("%q exists on neither side of the comparison", name)
 	}
 	out.Changes = []api.PathChange{}
-	err = diff.Paths(ctx, fromIno, toIno, func(p string, c *volume.Change) error {
+	next, err := diff.PathsFrom(ctx, fromIno, toIno, start, func(p string, c *volume.Change) error {
 		p = path.Join("/", vol, rest, p)
 		if size += len(p); size > maxDiffBytes || len(out.Changes) == maxDiffChanges {
 			return errDiffFull
@@ -58,9 +64,30 @@ func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to st
 		return nil
 	})
 	if errors.Is(err, errDiffFull) {
-		out.Truncated, err = true, nil
+		out.Truncated, out.Next = true, formatDiffPosition(next)
+		return out, nil
 	}
 	return out, err
+}
+
+func formatDiffPosition(p volume.DiffPosition) string {
+	var b []byte
+	for _, step := range p {
+		b = codec.AppendBool(codec.AppendUint64(b, step.Cookie), step.Added)
+	}
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+func parseDiffPosition(text string) (p volume.DiffPosition, err error) {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	d := codec.NewDec(b)
+	for d.Len() > 0 && d.Err() == nil {
+		p = append(p, volume.DiffStep{Cookie: d.Uint64(), Added: d.Bool()})
+	}
+	if err != nil || d.Done() != nil {
+		return nil, cluster.EINVAL.Errorf("the position is malformed: pass the field \"next\" of the previous page")
+	}
+	return p, nil
 }
 
 func changeName(c *volume.Change) string {

@@ -144,6 +144,8 @@ type Config struct {
 	Parallel int
 	// Moves enables Sweep. If it is nil, only the search for orphans finds leftovers.
 	Moves Moves
+	// Bookmarks may be nil. Each leader then begins the search for orphans again.
+	Bookmarks Bookmarks
 }
 
 // Counters holds the totals since New.
@@ -173,6 +175,8 @@ type Collector struct {
 	sweeps []*sweep // oldest first; mu guards the slice
 
 	garbage, orphans, moved, listed, errors atomic.Uint64
+
+	searching atomic.Pointer[string] // the progress of the search for orphans, or nil
 }
 
 // A sample records the applied index at a point in time.

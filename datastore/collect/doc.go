@@ -16,7 +16,8 @@
 //
 // A search runs in bursts, so that it ends within hours even for tens of millions of blobs. The rest
 // after it is longer by the time that the bursts have saved, unless the volume changes meanwhile.
-// So an idle volume costs one batch per Pace.Orphans at most, on average.
+// So an idle volume costs one batch per Pace.Orphans at most, on average. A long search saves its
+// position, from which the next leader continues.
 //
 // # Invariants
 //

@@ -29,6 +29,10 @@ const (
 	// copiesPerCommit is how many copies each commit entitles the search to examine, beyond what it
 	// may for an idle volume. That costs a small part of what the commit did.
 	copiesPerCommit = 8
+	// bookmarkEvery is the number of full batches between two bookmarks. A shorter search commits nothing.
+	bookmarkEvery = 256
+	// bookmarkTimeout bounds the saving of a bookmark, for which the delete queues wait.
+	bookmarkTimeout = 5 * time.Second
 )
 
 func (p *Pace) defaults() {
@@ -57,8 +61,28 @@ func (c *Collector) Job(lead func() bool, pace Pace) runner.Job {
 		Begin:    func() { s = c.Schedule(pace) },
 		Step:     func(ctx context.Context) error { return s.Step(ctx) },
 		Pause:    func() time.Duration { return s.Pause() },
-		Progress: func() string { return fmt.Sprintf("%d blobs deleted", c.Counters().Garbage) },
+		Progress: c.progress,
 	}
+}
+
+func (c *Collector) progress() string {
+	text := fmt.Sprintf("%d blobs deleted", c.Counters().Garbage)
+	if search := c.searching.Load(); search != nil {
+		text += "; " + *search
+	}
+	return text
+}
+
+// A Bookmark is the position of a search for orphans. A wrong one only leaves orphans to the next search.
+type Bookmark struct {
+	Store cluster.StoreID `json:"store"`
+	After cluster.BlobKey `json:"after"`
+}
+
+// Bookmarks keeps a Bookmark where the volume's next leader finds it. The zero Bookmark stands for none.
+type Bookmarks interface {
+	Load() Bookmark
+	Save(context.Context, Bookmark) error
 }
 
 // A Schedule empties the delete queues, and now and then searches the stores for orphans,
@@ -83,6 +107,9 @@ type Schedule struct {
 type route struct {
 	left    []cluster.StoreID        // the store that is being searched, and those after it
 	members map[cluster.StoreID]bool // of the replica sets, when the search began
+	stores  int                      // on the whole route
+	// began and marked are Counters.Listed at the beginning and at the last bookmark.
+	began, marked uint64
 }
 
 // Schedule returns the schedule for a node that has just become the leader. Its first
@@ -90,6 +117,7 @@ type route struct {
 func (c *Collector) Schedule(pace Pace) *Schedule {
 	pace.defaults()
 	c.inherit()
+	c.searching.Store(nil)
 	return &Schedule{c: c, pace: pace, epochs: c.sets().SetChanges(), due: time.Now().Add(pace.Soon)}
 }
 
@@ -135,10 +163,13 @@ func (s *Schedule) search(ctx context.Context) time.Duration {
 	for n := 1; len(s.route.left) > 0; n++ {
 		hurry := s.examine(ctx)
 		if !hurry || n == maxBurst || !time.Now().Before(end) || ctx.Err() != nil {
+			s.notePosition(ctx)
 			return s.pace.Orphans
 		}
 		s.saved += s.pace.Orphans
 	}
+	s.c.searching.Store(nil)
+	s.c.saveBookmark(ctx, Bookmark{})
 	s.searching, s.failed, s.failure = false, s.failure, nil
 	if s.again || s.failed != nil {
 		return s.pace.Soon
@@ -174,7 +205,8 @@ func (s *Schedule) extendRest() time.Duration {
 func (s *Schedule) begin() {
 	s.searching, s.again, s.saved, s.applied = true, false, 0, s.c.cfg.Volume.Applied()
 	clear(s.c.missed)
-	s.route = &route{members: map[cluster.StoreID]bool{}}
+	first, listed := s.route == nil, s.c.listed.Load()
+	s.route = &route{members: map[cluster.StoreID]bool{}, began: listed, marked: listed}
 	for _, set := range s.c.sets().DistinctSets() {
 		for _, id := range set.Members {
 			s.route.members[id] = true
@@ -189,6 +221,47 @@ func (s *Schedule) begin() {
 		}
 	}
 	s.route.left = slices.Concat(members, others)
+	s.route.stores = len(s.route.left)
+	if first && s.c.cfg.Bookmarks != nil {
+		s.resume(s.c.cfg.Bookmarks.Load())
+	}
+}
+
+// resume skips what an earlier leader has searched. That leader may have left copies there when it failed,
+// so a whole search follows.
+func (s *Schedule) resume(b Bookmark) {
+	if i := slices.Index(s.route.left, b.Store); i >= 0 {
+		clear(s.c.next)
+		s.c.next[b.Store] = b.After
+		s.route.left = s.route.left[i:]
+		s.again = true
+	}
+}
+
+// notePosition publishes the search's progress, and saves a bookmark if one is due.
+func (s *Schedule) notePosition(ctx context.Context) {
+	r, listed := s.route, s.c.listed.Load()
+	if len(r.left) == 0 {
+		return
+	}
+	text := fmt.Sprintf("searched %d of %d disks and %d copies for orphans", r.stores-len(r.left), r.stores, listed-r.began)
+	s.c.searching.Store(&text)
+	if listed-r.marked >= bookmarkEvery*uint64(s.c.cfg.Batch) {
+		r.marked = listed
+		s.c.saveBookmark(ctx, Bookmark{Store: r.left[0], After: s.c.next[r.left[0]]})
+	}
+}
+
+// saveBookmark only logs a failure, because a volume without room for metadata must still be searched.
+func (c *Collector) saveBookmark(ctx context.Context, b Bookmark) {
+	if c.cfg.Bookmarks == nil || c.cfg.Bookmarks.Load() == b {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, bookmarkTimeout)
+	defer cancel()
+	if err := c.cfg.Bookmarks.Save(ctx, b); err != nil {
+		c.cfg.Logger.Debug("failed to save the position of the search for orphans", "err", err)
+	}
 }
 
 // examine searches the next batch, and reports whether the burst may go on. It ends at a failure,

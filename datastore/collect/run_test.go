@@ -2,6 +2,7 @@ package collect
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,4 +121,46 @@ func TestWorkEndsTheRest(t *testing.T) {
 			}
 		})
 	}
+}
+
+type memoryBookmarks struct {
+	mark  Bookmark
+	saves int
+}
+
+func (b *memoryBookmarks) Load() Bookmark { return b.mark }
+
+func (b *memoryBookmarks) Save(_ context.Context, mark Bookmark) error {
+	b.mark = mark
+	b.saves++
+	return nil
+}
+
+// TestSearchResumes changes the leader halfway through a search. The new leader must repeat little of it,
+// and then search everything once more.
+func TestSearchResumes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const batches = 3 * 2000
+		c, marks := newCrowd(batches/3, 3), &memoryBookmarks{}
+		elect := func() { c.schedule = New(Config{Volume: c, Stores: c, Batch: 1, Bookmarks: marks}).Schedule(Pace{}) }
+		elect()
+		c.runUntil(func() bool { return c.lists > batches/2 })
+		if got := c.schedule.c.progress(); !strings.Contains(got, "1 of 3 disks") {
+			t.Errorf("the progress is %q", got)
+		}
+		elect()
+		c.search()
+		c.runUntil(func() bool { return !c.schedule.searching })
+		t.Logf("%d listings and %d saves for %d batches", c.lists, marks.saves, batches)
+		if c.lists < batches || c.lists > batches+bookmarkEvery+maxBurst || marks.saves > batches/bookmarkEvery+1 {
+			t.Error("the search has cost too much, or has skipped copies")
+		}
+		if marks.mark != (Bookmark{}) {
+			t.Errorf("the search has left the bookmark %+v", marks.mark)
+		}
+		c.lists = 0
+		if took := c.search(); took > 10*time.Minute || c.lists < batches {
+			t.Errorf("the next search took %v and %d listings", took, c.lists)
+		}
+	})
 }

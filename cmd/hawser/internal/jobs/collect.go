@@ -2,10 +2,14 @@ package jobs
 
 import (
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/vfs/adapter"
@@ -26,6 +30,7 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	c := collect.New(collect.Config{
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: guardedStores{cfg.Data, v}, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
 		Inspector: cfg.Data, Parallel: leftoverChecks, Moves: collectMoves{CollectView: v.View, collectors: cs, volume: v},
+		Bookmarks: bookmarks{records: v, commit: v.Commit, level: cfg.Member.Level},
 	})
 	defer cs.of.add(v.Info.ID, c)()
 	cfg.runOn(ctx, v, guardCollection(v, c.Job(v.Group.IsLeader, cfg.Collect)))
@@ -94,5 +99,40 @@ func (m collectMoves) Fence(ctx context.Context, id cluster.ReplicaSetID, epoch 
 		return nil
 	}
 	_, err := m.volume.PutSet(ctx, set)
+	return err
+}
+
+// bookmarkKey names the job record that holds the position of a long search for orphans. It has no handler.
+var bookmarkKey = volume.JobKey{Type: "orphan search", Name: "of the disks"}
+
+// bookmarks implements collect.Bookmarks.
+type bookmarks struct {
+	records durable.Records
+	commit  func(context.Context, fsm.Body) error
+	level   func() cluster.Level
+}
+
+// Load implements collect.Bookmarks.
+func (b bookmarks) Load() (mark collect.Bookmark) {
+	j, _ := b.records.View().Job(bookmarkKey)
+	if json.Unmarshal(j.Cursor, &mark) != nil {
+		return collect.Bookmark{}
+	}
+	return mark
+}
+
+// Save implements collect.Bookmarks.
+func (b bookmarks) Save(ctx context.Context, mark collect.Bookmark) (err error) {
+	if b.level() < cluster.Level9 { // an earlier release would never delete the record
+		return nil
+	}
+	j, _ := b.records.View().Job(bookmarkKey)
+	if mark == (collect.Bookmark{}) {
+		return b.commit(ctx, volume.DeleteJob{JobKey: bookmarkKey, ID: j.ID})
+	}
+	if j.Cursor, err = json.Marshal(mark); err != nil {
+		return err
+	}
+	_, err = b.records.PutJob(ctx, j)
 	return err
 }

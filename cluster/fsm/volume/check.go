@@ -2,10 +2,12 @@ package volume
 
 import (
 	"fmt"
+	"iter"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/idsum"
 )
 
 // A Problem is a violated invariant of the volume. Fields that do not apply are 0.
@@ -36,14 +38,22 @@ type CheckResult struct {
 	Inodes, Entries, Extents, Blobs, Garbage, Sets, Locks, States, Unlinked, Problems uint64
 }
 
-// countMax is how many reference or link counts Check holds in memory; with
-// more, it reads the records that refer to them several times. Tests lower it.
+// countMax is how many reference or link counts Check holds in memory; see balance. Tests lower it.
 var countMax uint64 = 4 << 20
 
 // Check reads the whole volume and reports each violated invariant of its tree, extents, blob
 // references, replica sets, locks, states and usage. v must read one state: an fsm.Snapshot or
 // an idle machine. Check does not examine the data in the stores.
 func Check(v View, report func(Problem)) CheckResult {
+	return CheckInStages(v, report, func(string) {})
+}
+
+// CheckStages is the number of stages of a check.
+const CheckStages = 6
+
+// CheckInStages is Check, and calls begin with the subject of each stage.
+func CheckInStages(v View, report func(Problem), begin func(subject string)) CheckResult {
+	begin("inodes")
 	c := checker{Reader: v.Reader, report: report, sets: make(map[cluster.ReplicaSetID]ReplicaSet), writers: make(map[cluster.WriterID]fsm.Writer)}
 	c.checkKeys()
 	rec, ok := c.checkRecord()
@@ -57,6 +67,7 @@ func Check(v View, report func(Problem)) CheckResult {
 	})
 	c.checkSets()
 	c.checkInodes()
+	begin("directories")
 	if c.checkMirror() {
 		c.checkDirents()
 		c.checkLinks()
@@ -66,7 +77,9 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkParents()
 	c.checkJunctions()
 	c.checkXattrs()
+	begin("extents")
 	c.checkExtents()
+	begin("blobs")
 	c.checkBlobs()
 	c.checkRefs()
 	c.checkOwners()
@@ -80,11 +93,13 @@ func Check(v View, report func(Problem)) CheckResult {
 	c.checkStranded()
 	c.checkRemotes()
 	c.checkConversions()
+	begin("seals and snapshots")
 	c.checkSeals()
 	c.checkJobs()
 	c.checkJobNotes()
 	c.checkDeletions()
 	c.checkSnapshots()
+	begin("locks and quotas")
 	c.checkLocks()
 	c.checkLockIndex()
 	c.checkStates()
@@ -149,8 +164,51 @@ func (c *checker) inode(ino cluster.Ino) (*inode, bool) {
 	return &c.ino, c.inoIs
 }
 
-// parts returns the number of passes needed for n counters.
-func parts(n uint64) uint64 { return n/countMax + 1 }
+// A balance verifies more counters than fit in memory, in one pass. It divides their ids among buckets.
+// Each reference adds a hash of its id to a bucket, and each recorded count subtracts as many. Only the
+// ids of a bucket that does not end at 0 need an exact count, which names the wrong records.
+type balance []uint64
+
+// bucketsPerPass is how many buckets have countMax ids together.
+const bucketsPerPass = 4096
+
+func (b balance) bucket(id uint64) uint64 { return idsum.Hash(id) % uint64(len(b)) }
+
+// add adds an amount to each of an id's counters.
+func (b balance) add(id uint64, amounts ...int64) {
+	bucket, weight := b.bucket(id), idsum.Hash(id)
+	for _, amount := range amounts {
+		weight = idsum.Hash(weight)
+		b[bucket] += (weight | 1) * uint64(amount)
+	}
+}
+
+// suspect demands an exact count for an id.
+func (b balance) suspect(id uint64) { b[b.bucket(id)]++ }
+
+// exactPasses yields a filter of ids for each exact count that n ids need. If they do not fit in
+// memory, it first has fill enter them in a balance.
+func exactPasses(n uint64, fill func(balance)) iter.Seq[func(id uint64) bool] {
+	return func(yield func(func(uint64) bool) bool) {
+		if n < countMax {
+			yield(func(uint64) bool { return true })
+			return
+		}
+		b := make(balance, (n/countMax+1)*bucketsPerPass)
+		fill(b)
+		for next := 0; next < len(b); {
+			chosen := map[uint64]bool{}
+			for ; next < len(b) && len(chosen) < bucketsPerPass; next++ {
+				if b[next] != 0 {
+					chosen[uint64(next)] = true
+				}
+			}
+			if len(chosen) == 0 || !yield(func(id uint64) bool { return chosen[b.bucket(id)] }) {
+				return
+			}
+		}
+	}
+}
 
 // checkKeys reports keys with an unknown prefix.
 func (c *checker) checkKeys() {

@@ -117,6 +117,7 @@ func (c *checker) checkBlobs() {
 			return
 		}
 		c.Blobs++
+		c.snapshotSpace.Data += uint64(b.snapshotBytes())
 		set, there := c.sets[b.Set]
 		switch {
 		case b.Kind != Copies && b.Kind != Coded && b.Remote == 0:
@@ -144,15 +145,14 @@ func (c *checker) checkBlobs() {
 
 // checkRefs compares each blob's reference counts with the extents that refer to it.
 func (c *checker) checkRefs() {
-	n := parts(c.Blobs)
-	for part := range n {
+	for chosen := range exactPasses(c.Blobs, c.balanceRefs) {
 		refs := make(map[cluster.BlobID]uint64)
 		bytes := make(map[cluster.BlobID]uint64)
 		ends := make(map[cluster.BlobID]uint64) // the highest offset that an extent reaches in each blob
 		history := make(map[cluster.BlobID]uint32)
 		c.eachStaged(func(u *Update) {
 			for _, b := range u.Blobs {
-				if uint64(b.ID)%n == part {
+				if chosen(uint64(b.ID)) {
 					refs[b.ID]++
 					history[b.ID]++
 				}
@@ -161,7 +161,7 @@ func (c *checker) checkRefs() {
 		c.eachVersion(prefixExtent, func(key []byte, death SnapshotID, val []byte) {
 			_, end, _ := parseExtentKey(key)
 			e, ok := decodeExtent(end, val)
-			if !ok || e.inline() || uint64(e.Blob)%n != part {
+			if !ok || e.inline() || !chosen(uint64(e.Blob)) {
 				return
 			}
 			refs[e.Blob]++
@@ -176,7 +176,7 @@ func (c *checker) checkRefs() {
 			d := codec.NewDec(key[1:])
 			id := cluster.BlobID(d.Uint64())
 			b, ok := decodeBlob(id, val)
-			if !ok || b.Kind == standIn || uint64(id)%n != part {
+			if !ok || b.Kind == standIn || !chosen(uint64(id)) {
 				return
 			}
 			if uint64(b.Refs) != refs[id] {
@@ -185,7 +185,6 @@ func (c *checker) checkRefs() {
 			if b.HistoryRefs != history[id] {
 				c.blobf(id, "records %d references from snapshots, but has %d", b.HistoryRefs, history[id])
 			}
-			c.snapshotSpace.Data += uint64(b.snapshotBytes())
 			if b.Counted && b.Bytes != bytes[id] {
 				c.blobf(id, "says that %d bytes of files are in it, there are %d", b.Bytes, bytes[id])
 			}
@@ -198,6 +197,48 @@ func (c *checker) checkRefs() {
 			c.blobf(id, "is missing, but %d extents refer to it", count)
 		}
 	}
+}
+
+// balanceRefs enters what checkRefs compares: each blob's references, those from snapshots, and its bytes in files.
+func (c *checker) balanceRefs(sums balance) {
+	c.eachStaged(func(u *Update) {
+		for _, b := range u.Blobs {
+			sums.add(uint64(b.ID), 1, 1)
+		}
+	})
+	var b Blob
+	c.eachVersion(prefixExtent, func(key []byte, death SnapshotID, val []byte) {
+		_, end, _ := parseExtentKey(key)
+		e, ok := decodeExtent(end, val)
+		if !ok || e.inline() {
+			return
+		}
+		if b.ID != e.Blob {
+			b, _ = c.blob(e.Blob)
+		}
+		switch id := uint64(e.Blob); {
+		case uint64(e.BlobOff)+uint64(e.Len) > uint64(b.Len):
+			sums.suspect(id)
+		case death != afterSnapshots:
+			sums.add(id, 1, 1)
+		case b.Counted:
+			sums.add(id, 1, 0, int64(e.Len))
+		default:
+			sums.add(id, 1)
+		}
+	})
+	c.each(prefixBlob, func(key, val []byte) {
+		d := codec.NewDec(key[1:])
+		id := d.Uint64()
+		b, ok := decodeBlob(cluster.BlobID(id), val)
+		if !ok || b.Kind == standIn {
+			return
+		}
+		if !b.Counted {
+			b.Bytes = 0
+		}
+		sums.add(id, -int64(b.Refs), -int64(b.HistoryRefs), -int64(b.Bytes))
+	})
 }
 
 // checkSetBlobs verifies each set's list of blobs, and its size.
@@ -214,7 +255,7 @@ func (c *checker) checkSetBlobs() {
 			c.problem(Problem{Blob: id, Set: set, Text: "is among the set's blobs, but is not on it"})
 		}
 		if record, size := c.sets[set], found[set]; id <= recorded[set].upTo && validSet(&record) {
-			size.add(record.memberBytes(&b))
+			size.add(id, record.memberBytes(&b))
 			found[set] = size
 		}
 	})
@@ -222,6 +263,8 @@ func (c *checker) checkSetBlobs() {
 		switch want, got := recorded[id], found[id]; {
 		case want.Blobs != got.Blobs || want.Bytes != got.Bytes:
 			c.setf(id, "records %d blobs of %d bytes, but has %d of %d bytes", want.Blobs, want.Bytes, got.Blobs, got.Bytes)
+		case want.sum != got.sum:
+			c.setf(id, "records a wrong sum of its blobs' ids")
 		case c.sets[id].Closed && !want.Counted():
 			c.setf(id, "is closed, but not counted")
 		}

@@ -27,7 +27,7 @@ func (c *checker) eachVersion(prefix byte, fn func(key []byte, death SnapshotID,
 	})
 }
 
-// checkSnapshots verifies the snapshots' records and contents. It follows checkRefs, which
+// checkSnapshots verifies the snapshots' records and contents. It follows checkBlobs, which
 // counts the data that they hold.
 func (c *checker) checkSnapshots() {
 	var readable, deleting []Snapshot

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"fmt"
 	"math"
 	"strings"
 	"testing"
@@ -220,5 +221,43 @@ func TestCheckFinds(t *testing.T) {
 		}
 		countMax = 4 << 20
 		e.close()
+	}
+}
+
+// scanCounter counts the records that scans return.
+type scanCounter struct {
+	fsm.Reader
+	records int
+}
+
+func (r *scanCounter) Ascend(lower, upper []byte, fn func(key, val []byte) bool) {
+	r.Reader.Ascend(lower, upper, func(key, val []byte) bool {
+		r.records++
+		return fn(key, val)
+	})
+}
+
+// TestCheckIsLinear checks an intact volume with a snapshot, whose counts take many times the memory that Check
+// may use. Check must scan no more records than if the counts fit.
+func TestCheckIsLinear(t *testing.T) {
+	const n = 100
+	w := newMetered(t, n)
+	w.must("", Create{Dir: 1, Name: "dir", Type: cluster.TypeDirectory, Gen: 1})
+	var file cluster.Ino
+	for i := range n {
+		file = w.create(fmt.Sprint(i))
+		w.must("a", w.writeSlot(file, 0, w.set))
+	}
+	w.must("", CreateSnapshot{Name: "s"})
+	w.must("a", w.writeSlot(file, 0, w.set))
+	scanned := func(memory uint64) int {
+		defer func(old uint64) { countMax = old }(countMax)
+		countMax = memory
+		r := &scanCounter{Reader: w.view.Reader}
+		Check(View{Reader: r}, func(p Problem) { t.Error(p) })
+		return r.records
+	}
+	if ample, scarce := scanned(countMax), scanned(2); scarce > ample {
+		t.Errorf("Check scans %d records, and %d with little memory", ample, scarce)
 	}
 }

@@ -162,8 +162,8 @@ func (c *checker) checkDirents() {
 // checkLinks compares the link counts with the directory entries. A directory has one name, and
 // two links plus one for each subdirectory.
 func (c *checker) checkLinks() {
-	n, trash := parts(c.Entries+c.Inodes), trashIno(c.Reader)
-	for part := range n {
+	trash := trashIno(c.Reader)
+	for chosen := range exactPasses(c.Entries+c.Inodes, c.balanceLinks) {
 		names := make(map[cluster.Ino]uint32)
 		subdirs := make(map[cluster.Ino]uint32)
 		c.each(prefixDirent, func(key, val []byte) {
@@ -172,16 +172,16 @@ func (c *checker) checkLinks() {
 			if err != nil || h.ino == 0 {
 				return
 			}
-			if uint64(h.ino)%n == part {
+			if chosen(uint64(h.ino)) {
 				names[h.ino]++
 			}
-			if h.typ == cluster.TypeDirectory && uint64(dir)%n == part {
+			if h.typ == cluster.TypeDirectory && chosen(uint64(dir)) {
 				subdirs[dir]++
 			}
 		})
 		c.each(prefixInode, func(_, val []byte) {
 			i, err := decodeInode(val)
-			if err != nil || uint64(i.Ino)%n != part {
+			if err != nil || !chosen(uint64(i.Ino)) {
 				return
 			}
 			switch {
@@ -200,6 +200,36 @@ func (c *checker) checkLinks() {
 			}
 		})
 	}
+}
+
+// balanceLinks enters what checkLinks compares: each inode's names and subdirectories.
+func (c *checker) balanceLinks(sums balance) {
+	c.each(prefixDirent, func(key, val []byte) {
+		dir, _, _ := parseDirentKey(key)
+		h, err := decodeSlot(val)
+		if err != nil || h.ino == 0 {
+			return
+		}
+		sums.add(uint64(h.ino), 1)
+		if h.typ == cluster.TypeDirectory {
+			sums.add(uint64(dir), 0, 1)
+		}
+	})
+	trash := trashIno(c.Reader)
+	c.each(prefixInode, func(_, val []byte) {
+		n, err := decodeInode(val)
+		switch id, links := uint64(n.Ino), int64(n.Nlink); {
+		case err != nil:
+		case n.Type != cluster.TypeDirectory:
+			sums.add(id, -links)
+		case n.Ino != cluster.RootIno && n.Ino != trash:
+			sums.add(id, -1, 2-links)
+		case n.Parent == cluster.RootIno:
+			sums.add(id, 0, 2-links)
+		default:
+			sums.suspect(id)
+		}
+	})
 }
 
 // checkTree verifies that each directory's parents lead to the root. checkDirents has verified

@@ -130,7 +130,7 @@ func (c *TransferBlobs) choose(tx *fsm.Tx, from *ReplicaSet, size *SetSize) (blo
 				result.Full = true
 				return false
 			}
-			size.add(bytes)
+			size.add(id, bytes)
 			blobs = append(blobs, b)
 		}
 		result.After = id

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/idsum"
 )
 
 // count finishes the count of a set.
@@ -229,4 +230,24 @@ func TestSetsUnderChurn(t *testing.T) {
 		}
 		e.check()
 	})
+}
+
+// TestKeySum checks that a member's sum covers the blobs of its open and closed sets, and their delete queues.
+func TestKeySum(t *testing.T) {
+	w, file, _ := closedWorld(t)
+	overwrite := w.writeSlot(file, 0, w.set)
+	want := idsum.Hash(uint64(overwrite.Blobs[0].ID))
+	w.view.Extents(file, 0, cluster.MaxFileSize, func(e *Extent) bool {
+		want += idsum.Hash(uint64(e.Blob))
+		return true
+	})
+	w.must("a", overwrite)
+	if got, known := w.view.KeySum(w.set.Members[0]); !known || got != want {
+		t.Errorf("got %x, %v, want %x", got, known, want)
+	}
+	uncounted := w.dataEnv.set(w.set.Members...)
+	w.must("a", w.writeSlot(file, 1, uncounted))
+	if _, known := w.view.KeySum(w.set.Members[0]); known {
+		t.Error("the sum is known although a set is not counted")
+	}
 }

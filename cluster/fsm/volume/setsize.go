@@ -1,9 +1,12 @@
 package volume
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/idsum"
 )
 
 // A replica set's size record counts its blobs up to a stored id. Each command that adds or removes
@@ -25,17 +28,20 @@ type SetSize struct {
 	Bytes uint64 // on each member
 
 	upTo cluster.BlobID // the blobs with higher ids are not included
+	sum  uint64         // of the hashes of the stored ids
 }
 
 // Counted reports whether the size includes all blobs of the set.
 func (s SetSize) Counted() bool { return s.upTo == lastBlob }
 
-func (s *SetSize) add(bytes uint64) {
+func (s *SetSize) add(stored cluster.BlobID, bytes uint64) {
+	s.sum += idsum.Hash(uint64(stored))
 	s.Blobs++
 	s.Bytes += bytes
 }
 
-func (s *SetSize) remove(bytes uint64) {
+func (s *SetSize) remove(stored cluster.BlobID, bytes uint64) {
+	s.sum -= idsum.Hash(uint64(stored))
 	s.Blobs -= min(s.Blobs, 1)
 	s.Bytes -= min(s.Bytes, bytes)
 }
@@ -54,7 +60,7 @@ func appendSetSizeKey(dst []byte, set cluster.ReplicaSetID) []byte {
 
 func decodeSetSize(val []byte) (SetSize, bool) {
 	d := codec.NewDec(val)
-	size := SetSize{Blobs: d.Uvarint(), Bytes: d.Uvarint(), upTo: lastBlob - cluster.BlobID(d.Uvarint())}
+	size := SetSize{Blobs: d.Uvarint(), Bytes: d.Uvarint(), upTo: lastBlob - cluster.BlobID(d.Uvarint()), sum: d.Uint64()}
 	return size, d.Done() == nil
 }
 
@@ -82,6 +88,7 @@ func storeSetSize(tx *fsm.Tx, set cluster.ReplicaSetID, size SetSize) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendUvarints(s.val[:0], size.Blobs, size.Bytes, uint64(lastBlob-size.upTo))
+	s.val = codec.AppendUint64(s.val, size.sum)
 	tx.Set(appendSetSizeKey(s.key[:0], set), s.val)
 }
 
@@ -89,7 +96,7 @@ func storeSetSize(tx *fsm.Tx, set cluster.ReplicaSetID, size SetSize) {
 func joinSet(tx *fsm.Tx, set *ReplicaSet, b *Blob) {
 	setBlob(tx, prefixSetBlob, set.ID, b.Stored, nil)
 	if size := loadSetSize(tx, set.ID); b.Stored <= size.upTo {
-		size.add(set.memberBytes(b))
+		size.add(b.Stored, set.memberBytes(b))
 		storeSetSize(tx, set.ID, size)
 	}
 }
@@ -105,7 +112,7 @@ func leaveSet(tx *fsm.Tx, b *Blob) {
 	if b.Kind == Coded || size.Blobs == 1 {
 		set, _ = loadSet(tx, b.Set)
 	}
-	size.remove(set.memberBytes(b))
+	size.remove(b.Stored, set.memberBytes(b))
 	storeSetSize(tx, b.Set, size)
 	if set.Closed && size.Blobs == 0 {
 		storeSet(tx, &set) // see closedSets
@@ -154,7 +161,7 @@ func applyCountSets(tx *fsm.Tx, _ *fsm.Envelope, c *CountSets, dst []byte) ([]by
 		}
 		View{Reader: tx}.SetBlobs(id, size.upTo, func(stored cluster.BlobID) bool {
 			b, _ := loadStored(tx, stored)
-			size.add(set.memberBytes(&b))
+			size.add(stored, set.memberBytes(&b))
 			size.upTo = stored
 			left--
 			return left > 0
@@ -183,6 +190,37 @@ func (v View) SetSizes() map[cluster.ReplicaSetID]SetSize {
 		})
 		return sizes
 	})
+}
+
+// maxSummedGarbage bounds the entries of delete queues that KeySum reads.
+const maxSummedGarbage = 1 << 18
+
+// KeySum returns the sum of the hashes of the keys that a store should have, including the keys that await
+// deletion. It reads no blob's record. known is false if a set is not counted yet, or the delete queues
+// are very long. v must read one state.
+func (v View) KeySum(store cluster.StoreID) (sum uint64, known bool) {
+	left := maxSummedGarbage
+	for _, set := range v.ReplicaSets() {
+		i := slices.Index(set.Members, store)
+		if i < 0 {
+			continue
+		}
+		size := v.SetSize(set.ID)
+		ofSet := size.sum
+		v.ascendSetBlobs(prefixGarbage, set.ID, 0, func(id cluster.BlobID, _ []byte) bool {
+			ofSet += idsum.Hash(uint64(id))
+			left--
+			return left > 0
+		})
+		if left == 0 || !size.Counted() && v.HasBlobs(set.ID) {
+			return 0, false
+		}
+		if !set.Code.IsZero() {
+			ofSet = idsum.OfShard(ofSet, uint8(i+1))
+		}
+		sum += ofSet
+	}
+	return sum, true
 }
 
 // recordedSizes returns the intact size records, and reports the others.

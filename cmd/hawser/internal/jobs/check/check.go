@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
@@ -35,6 +38,8 @@ type Checker struct {
 
 	mu  sync.Mutex // guards sum and serializes report
 	sum Summary
+
+	decoded atomic.Uint64 // erasure-coded blobs that have been read
 }
 
 // New returns a Checker that passes each problem and its progress to report. The calls are
@@ -111,12 +116,7 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	if c.req.Lost {
 		return c.lostFiles(ctx, v)
 	}
-	c.progress("volume %s: verifying the state machine", v.Name)
-	result := volume.Check(volume.View{Reader: untilDone{v.At.Reader, ctx}}, func(p volume.Problem) {
-		if ctx.Err() == nil { // after a cancellation, the truncated scans look like missing records
-			c.problem("volume %s: %s", v.Name, p)
-		}
-	})
+	result := c.metadata(ctx, v)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -139,6 +139,7 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 			sets[m] = append(sets[m], s)
 		}
 	}
+	defer c.showCopies(v, result.Blobs)()
 	whole := ctx
 	g, ctx := errgroup.WithContext(ctx)
 	for id, sets := range sets {
@@ -174,10 +175,63 @@ func (c *Checker) Volume(ctx context.Context, v Volume) error {
 	return c.coded(whole, v)
 }
 
-// untilDone is a Reader whose scans stop when ctx ends.
+// progressEvery is the interval between the reports of a long stage.
+const progressEvery = 10 * time.Second
+
+// repeatedly calls report at intervals, until stop is called.
+func repeatedly(report func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for wait.Sleep(ctx, progressEvery) {
+			report()
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// metadata verifies a volume's state machine.
+func (c *Checker) metadata(ctx context.Context, v Volume) volume.CheckResult {
+	c.progress("volume %s: verifying the state machine", v.Name)
+	reader := untilDone{Reader: v.At.Reader, ctx: ctx, records: new(atomic.Uint64)}
+	stage, stop := 0, func() {}
+	defer func() { stop() }()
+	begin := func(subject string) {
+		stop()
+		stage++
+		stop = repeatedly(func() {
+			c.progress("volume %s: verifying %s (stage %d of %d), %d records read", v.Name, subject, stage, volume.CheckStages, reader.records.Load())
+		})
+	}
+	report := func(p volume.Problem) {
+		if ctx.Err() == nil { // after a cancellation, the truncated scans look like missing records
+			c.problem("volume %s: %s", v.Name, p)
+		}
+	}
+	return volume.CheckInStages(volume.View{Reader: reader}, report, begin)
+}
+
+// showCopies reports the progress of checking a volume's stores, until stop is called.
+func (c *Checker) showCopies(v Volume, blobs uint64) (stop func()) {
+	before := c.Summary().Copies
+	c.decoded.Store(0)
+	return repeatedly(func() {
+		if n := c.decoded.Load(); n > 0 {
+			c.progress("volume %s: read %d erasure-coded blobs, of %d blobs in all", v.Name, n, blobs)
+		} else {
+			c.progress("volume %s: checked %d copies of its %d blobs", v.Name, c.Summary().Copies-before, blobs)
+		}
+	})
+}
+
+// untilDone is a Reader whose scans count their records, and stop when ctx ends.
 type untilDone struct {
 	fsm.Reader
-	ctx context.Context
+	ctx     context.Context
+	records *atomic.Uint64
 }
 
 // Ascend implements fsm.Reader.
@@ -185,9 +239,8 @@ func (r untilDone) Ascend(lower, upper []byte, fn func(key, value []byte) bool) 
 	if r.ctx.Err() != nil {
 		return
 	}
-	n := 0
 	r.Reader.Ascend(lower, upper, func(key, value []byte) bool {
-		n++
+		n := r.records.Add(1)
 		return (n%256 != 0 || r.ctx.Err() == nil) && fn(key, value)
 	})
 }

@@ -7,15 +7,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check/checktest"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/scrub"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs/adapter"
 )
 
@@ -97,6 +100,40 @@ func TestWantCoded(t *testing.T) {
 	if _, ok := adapter.Want(f.View, 1, 6, f.Blob); ok {
 		t.Error("a store that is no member should have something")
 	}
+}
+
+// slowStores are stores whose listings take longer than the interval between progress reports.
+type slowStores struct{ heldCopies }
+
+func (s slowStores) List(ctx context.Context, id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) ([]segment.Info, error) {
+	time.Sleep(2 * progressEvery)
+	return s.heldCopies.List(ctx, id, g, after, n)
+}
+
+// slowReader is the same for the scans of a state machine.
+type slowReader struct{ fsm.Reader }
+
+func (r slowReader) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
+	time.Sleep(2 * progressEvery)
+	r.Reader.Ascend(lower, upper, fn)
+}
+
+// TestProgress checks that a slow check reports its stages, and the copies that it has compared.
+func TestProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := checktest.NewCoded(t)
+		var said strings.Builder
+		c := New(Request{}, slowStores{holding(f, [3][]int{{1}, {2}, {3}})}, func(e Event) { said.WriteString(e.Progress) })
+		v := Volume{ID: 1, Name: "main", At: volume.View{Reader: slowReader{f.View.Reader}}}
+		if err := c.Volume(t.Context(), v); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{"inodes (stage 1 of 6)", "quotas (stage 6 of 6)", "checked 0 copies of its 1 blobs"} {
+			if !strings.Contains(said.String(), want) {
+				t.Errorf("no report says %q", want)
+			}
+		}
+	})
 }
 
 // checked checks the volume and its data, and returns the problems.

@@ -35,6 +35,7 @@ func (c *Checker) coded(ctx context.Context, v Volume) error {
 
 // codedBlob reads all shards of a blob.
 func (c *Checker) codedBlob(ctx context.Context, v Volume, set *volume.ReplicaSet, b *volume.Blob) error {
+	defer c.decoded.Add(1)
 	code, size := set.Code, int(set.Code.ShardLen(b.Len))
 	shards, missing := make([][]byte, code.Shards()), make([][]byte, code.Shards())
 	have, away := 0, 0

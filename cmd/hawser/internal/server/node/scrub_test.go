@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/vfs/adapter"
@@ -299,4 +303,34 @@ func TestScrubOfStoppedNodes(t *testing.T) {
 
 func placementProblem(b cluster.BlobID, id cluster.StoreID) placement.Problem {
 	return placement.Problem{Group: 1, Blob: b, Store: id, Err: cluster.ENOBLOB}
+}
+
+// TestCheckOutlastsLeader stops the volume's leader while another node runs a check, which must finish.
+func TestCheckOutlastsLeader(t *testing.T) {
+	testtier.FullOnly(t)
+	nodes := three(t, func(*conf.Config) {})
+	var leader int
+	eventually(t, "the volume has a leader", func() bool {
+		leader = slices.IndexFunc(nodes, func(n *testNode) bool { return n.member.Volumes()[0].Group.IsLeader() })
+		return leader >= 0
+	})
+	n := nodes[(leader+1)%len(nodes)]
+	// An unexpected copy makes the check ask the leader.
+	stray, data := cluster.BlobKey{Group: n.member.Volumes()[0].Info.ID, Blob: cluster.MakeBlobID(999, 1)}, []byte("stray")
+	if err := n.disks.All()[0].Put(within(t), stray, segment.Meta{}, checksum.Sums(nil).Append(data), data); err != nil {
+		t.Fatal(err)
+	}
+	stopped := false
+	sum, err := check.Live(within(t), n.member, n.data, nil, check.Request{}, false, func(e check.Event) {
+		if strings.HasSuffix(e.Progress, "verifying the state machine") {
+			nodes[leader].stop()
+			stopped = true
+		}
+		if e.Problem != "" {
+			t.Error(e.Problem)
+		}
+	})
+	if err != nil || !stopped || sum.Volumes != 1 {
+		t.Errorf("got %+v, %v; the leader was stopped: %v", sum, err, stopped)
+	}
 }

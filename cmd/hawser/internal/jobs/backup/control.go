@@ -152,7 +152,7 @@ func (s Stores) openWithKey(ctx context.Context, v Volume, l Location, old *Spec
 func (r *Repository) Maintain(ctx context.Context, v Volume, jobType string, o Options) (Status, error) {
 	return activate(ctx, v, volume.JobKey{Type: jobType, Name: r.location.Name}, func(j *volume.Job, s *Spec) error {
 		next := Spec{Options: o, Location: r.location, Repository: r.header, VolumeSince: v.Record().Since}
-		if s.VolumeSince < next.VolumeSince { // it was left from before an undelete
+		if s.VolumeSince < next.VolumeSince || s.Delegated { // it was left from before an undelete, or no user has asked for it
 			j.State = volume.JobDone
 		}
 		if s.Rate = o.Rate; j.State == volume.JobActive && j.Version != 0 && *s != next {

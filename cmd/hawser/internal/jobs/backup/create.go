@@ -84,21 +84,6 @@ func (t *task) backUp(ctx context.Context) error {
 	return errors.Join(c.missedInner(), t.applyRetention(ctx))
 }
 
-func (t *task) applyRetention(ctx context.Context) error {
-	c := &t.cursor
-	confirmed := timeOf(t.Volume.ConfirmedTime())
-	retention := t.spec.retentionAt(confirmed)
-	if retention == (Retention{}) {
-		return nil
-	}
-	newest, err := t.repo.newest(ctx, c.Last.Number)
-	if err = cmp.Or(err, t.checkNewest(newest)); err != nil {
-		return err
-	}
-	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
-	return p.run(ctx, retention, confirmed)
-}
-
 // scheduled reports whether the schedule asks for another backup after the one that was made at last.
 // It does if that is far in the future: a wrong clock must not stop the backups.
 func (t *task) scheduled(last time.Time) bool {

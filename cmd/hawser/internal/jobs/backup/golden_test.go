@@ -139,3 +139,11 @@ func TestGoldenPausedRules(t *testing.T) {
 		t.Errorf("got %+v, %v", got.Settings, err)
 	}
 }
+
+// TestGoldenDelegatedPrune decodes the fields by which a spec and a cursor describe an unfinished prune.
+func TestGoldenDelegatedPrune(t *testing.T) {
+	stored := must(os.ReadFile("../../../../../testdata/golden/v9/delegated-prune.json"))
+	if spec, c, err := decodeJob(&volume.Job{Spec: stored, Cursor: stored}); err != nil || !spec.Delegated || !c.Pruning {
+		t.Errorf("got %+v, %+v, %v", spec, c, err)
+	}
+}

@@ -76,6 +76,8 @@ type Spec struct {
 	Outer outerRequest `json:"outer,omitzero"`
 	// Settings, of a restore, is set from its beginning or never.
 	Settings *SettingsRequest `json:"settings,omitempty"`
+	// Delegated means that a prune job applies the retention of the backup job. It needs cluster.Level9.
+	Delegated bool `json:"delegated,omitempty"`
 }
 
 // A cursor is the stored state of a job.
@@ -88,6 +90,8 @@ type cursor struct {
 	Included uint64 `json:"included,omitempty"`
 	// Missed describes the inner volumes that the last attempt has not reached.
 	Missed string `json:"missed,omitempty"`
+	// Pruning means that a prune is unfinished, so objects may be left although no backup has expired.
+	Pruning bool `json:"pruning,omitempty"`
 
 	Target  *manifest   `json:"target,omitempty"` // being restored or verified
 	After   position    `json:"after,omitzero"`
@@ -165,13 +169,14 @@ type Writer interface {
 type tuning struct {
 	batch      int           // bytes in memory
 	fanout     int           // segments per index; a cursor must hold that many
-	candidates int           // objects per pass of prune
+	candidates int           // objects that prune lists at a time
 	seek       int           // records that an extraction skips before it seeks instead
 	checkpoint time.Duration // between saves
 	poll       time.Duration // between a follower's listings
+	prune      time.Duration // that a backup job spends on pruning at most, or half of its interval
 }
 
-var defaultTuning = tuning{batch: 32 << 20, fanout: 32, candidates: 1 << 20, seek: 100_000, checkpoint: 3 * time.Second, poll: 5 * time.Second}
+var defaultTuning = tuning{batch: 32 << 20, fanout: 32, candidates: 1 << 20, seek: 100_000, checkpoint: 3 * time.Second, poll: 5 * time.Second, prune: time.Minute}
 
 // A Worker runs the jobs of one volume.
 type Worker struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/idsum"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
 
@@ -29,7 +31,13 @@ func (t *task) prune(ctx context.Context) error {
 		t.progress.Bytes += bytes
 		return t.save(ctx)
 	}}
-	if err := p.run(ctx, t.spec.Retention, timeOf(t.Volume.ConfirmedTime())); err != nil {
+	var err error
+	if t.spec.Delegated {
+		err = t.pruneForBackups(ctx, &p)
+	} else {
+		err = p.run(ctx, t.spec.Retention, timeOf(t.Volume.ConfirmedTime()))
+	}
+	if err != nil {
 		return err
 	}
 	t.Logger.Info("pruned backups", event.Backup.Attr(), "backups", t.cursor.Backups, "freed_bytes", t.progress.Bytes)
@@ -42,6 +50,7 @@ type pruner struct {
 	repo       *Repository
 	candidates int
 	report     func(backups, objects, bytes uint64) error // of deletions
+	confirm    func() error                               // if not nil, it must succeed just before backups are dropped
 
 	kept    []backupID
 	refusal atomic.Pointer[error] // the first one to delete an object
@@ -109,13 +118,8 @@ func (r *Repository) Expired(ctx context.Context, keep Retention, now time.Time)
 func (p *pruner) run(ctx context.Context, keep Retention, now time.Time) (err error) {
 	dropped, kept, err := p.repo.retain(ctx, keep, now)
 	p.kept = kept
-	for from, more := (objstore.Position{}), len(kept) > 0; more && err == nil; dropped = nil {
-		var garbage map[chainObject]int64
-		var last objstore.Page
-		if garbage, last, err = p.listCandidates(ctx, from); err == nil {
-			from, more = last.Next, last.More
-			err = p.collect(ctx, garbage, len(dropped))
-		}
+	if err == nil && len(kept) > 0 {
+		err = p.collect(ctx, len(dropped))
 	}
 	if refusal := p.refusal.Load(); err == nil && refusal != nil {
 		err = *refusal
@@ -144,14 +148,75 @@ func (p *pruner) listCandidates(ctx context.Context, from objstore.Position) (ma
 	}
 }
 
+// An objectFilter is a Bloom filter of the objects in use, which lets a prune of any size read the metadata
+// once. It has every object that was added. At worst it also has one other object in 1,000, which then
+// stays until a prune with another seed.
+type objectFilter struct {
+	seed  maphash.Seed
+	words []uint64
+}
+
+// newObjectFilter takes 16 bytes for each object up to 16 MiB, and at least 2 bytes for each.
+func newObjectFilter(objects int) objectFilter {
+	words := max(1024, min(2*objects, 2<<20), objects/4)
+	return objectFilter{seed: maphash.MakeSeed(), words: make([]uint64, words)}
+}
+
+func (f objectFilter) bits(o chainObject) (bits [8]uint64) {
+	h := maphash.Comparable(f.seed, o)
+	for i := range bits {
+		h = idsum.Hash(h)
+		bits[i] = h % (64 * uint64(len(f.words)))
+	}
+	return bits
+}
+
+func (f objectFilter) add(o chainObject) {
+	for _, bit := range f.bits(o) {
+		f.words[bit/64] |= 1 << (bit % 64)
+	}
+}
+
+func (f objectFilter) has(o chainObject) bool {
+	for _, bit := range f.bits(o) {
+		if f.words[bit/64]&(1<<(bit%64)) == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// eachCandidates calls fn for each further result of listCandidates after a page.
+func (p *pruner) eachCandidates(ctx context.Context, last objstore.Page, fn func(map[chainObject]int64) error) (err error) {
+	for last.More && err == nil {
+		var candidates map[chainObject]int64
+		if candidates, last, err = p.listCandidates(ctx, last.Next); err == nil {
+			err = fn(candidates)
+		}
+	}
+	return err
+}
+
 // collect deletes the candidates that no kept backup needs. It deletes nothing, not even
 // the dropped backups, unless the metadata of all kept ones is readable.
-func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dropped int) error {
+func (p *pruner) collect(ctx context.Context, dropped int) error {
+	first, page, err := p.listCandidates(ctx, objstore.Position{})
+	if err != nil {
+		return err
+	}
+	count := len(first)
+	if err := p.eachCandidates(ctx, page, func(more map[chainObject]int64) error {
+		count += len(more)
+		return nil
+	}); err != nil {
+		return err
+	}
+	used := newObjectFilter(count)
 	var previous *manifest
 	for _, id := range p.kept {
 		m, err := p.repo.manifest(ctx, id)
 		if err == nil {
-			err = p.mark(ctx, previous, m, func(o objectID) { delete(garbage, chainObject{id.Chain, o}) })
+			err = p.mark(ctx, previous, m, func(o objectID) { used.add(chainObject{id.Chain, o}) })
 		}
 		if previous = m; err != nil {
 			return err
@@ -160,6 +225,17 @@ func (p *pruner) collect(ctx context.Context, garbage map[chainObject]int64, dro
 	if err := p.dropManifests(ctx, dropped); err != nil {
 		return err
 	}
+	sweep := func(candidates map[chainObject]int64) error {
+		maps.DeleteFunc(candidates, func(o chainObject, _ int64) bool { return used.has(o) })
+		return p.deleteObjects(ctx, candidates)
+	}
+	if err := sweep(first); err != nil {
+		return err
+	}
+	return p.eachCandidates(ctx, page, sweep)
+}
+
+func (p *pruner) deleteObjects(ctx context.Context, garbage map[chainObject]int64) error {
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(garbage)), deleteBatch) {
 		refused := make([]bool, len(batch))
 		if err := inParallel(ctx, len(batch), func(ctx context.Context, i int) error {
@@ -218,6 +294,11 @@ func (p *pruner) mark(ctx context.Context, previous, m *manifest, used func(obje
 // again, and deletes what is below it.
 func (p *pruner) dropManifests(ctx context.Context, dropped int) error {
 	r, floor := p.repo, p.kept[0].Number
+	if dropped > 0 && p.confirm != nil {
+		if err := p.confirm(); err != nil {
+			return err
+		}
+	}
 	if dropped > 0 {
 		key := fmt.Sprintf(floorFormat, floor)
 		if err := r.put(ctx, key, wrap(key, nil)); err != nil {

@@ -63,7 +63,7 @@ func newSite(t *testing.T, store *objtest.Fake, key byte) *site {
 			Node: "n1", Keys: &testKeys{}, Remote: func(cluster.RemoteID) (objstore.Store, error) { return store, nil },
 			RetainKey: func(context.Context, cluster.KeyID) error { return nil },
 		},
-		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond},
+		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond, prune: time.Hour},
 	}
 	must(0, s.Commit(t.Context(), volume.Format{HashKey: [16]byte{key}, Mode: 0o755, Class: cluster.Class{Copies: 1}}))
 	must(0, s.Commit(t.Context(), &fsm.OpenWriter{Node: "n1", Nonce: 1}))

@@ -24,6 +24,13 @@ type Catalog interface {
 	Lookup(ctx context.Context, store cluster.StoreID, key cluster.BlobKey, fresh bool) (Want, bool, error)
 }
 
+// A SummingCatalog is a Catalog that can spare a census the listing of a group.
+type SummingCatalog interface {
+	// KeySum returns what segment.Store.KeySum returns for a store that has every copy of a group that it
+	// should have, and no orphan. The result reflects every earlier commit.
+	KeySum(ctx context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, err error)
+}
+
 // mapCatalog adapts a Map.
 type mapCatalog struct{ Map }
 

@@ -16,6 +16,10 @@ import (
 // two lists of keys, without reading any blob, and restores what is missing. It runs at each start,
 // and whenever the store may have changed unobserved. After an ordinary crash it finds nothing,
 // because a copy is durable before the metadata refers to it.
+//
+// The store and the volume each keep a sum of the hashes of their keys. If the sums are equal, so are
+// the lists, and the census reads neither. That needs no trust in how the store was stopped. An orphan
+// or an uncommitted write makes the sums differ too, which only costs the listing of that volume.
 
 // A Completeness says whether a store has all the copies that it should have.
 type Completeness string
@@ -137,13 +141,15 @@ func (r *Runner) comparePage(ctx context.Context) error {
 	c := &r.census
 	after := c.after
 	var want []Want
+	var complete bool
 	var err error
 	if after == (cluster.BlobKey{}) {
 		// The node's replica may have gone back with the store. A fresh lookup brings it up to date.
 		after.Group = c.groups[0]
 		_, _, err = r.cfg.Catalog.Lookup(ctx, r.cfg.ID, after, true)
+		complete = err == nil && r.Scrubber.sumsAgree(ctx, after.Group)
 	}
-	if err == nil {
+	if err == nil && !complete {
 		want, err = r.cfg.Catalog.List(ctx, r.cfg.ID, after, censusPage)
 	}
 	if errors.Is(err, ErrGroupUnavailable) {
@@ -160,6 +166,37 @@ func (r *Runner) comparePage(ctx context.Context) error {
 		c.groups, c.after = c.groups[1:], cluster.BlobKey{}
 	}
 	return nil
+}
+
+// sumTries is how often the sums are compared while the store is being written to.
+const sumTries = 8
+
+// sumsAgree reports whether the sums prove that the store has all its copies of a group. It leaves
+// errors to the listing that follows.
+func (s *Scrubber) sumsAgree(ctx context.Context, g cluster.GroupID) bool {
+	store, isLog := s.cfg.Store.(logStore)
+	catalog, sums := s.cfg.Catalog.(SummingCatalog)
+	if !isLog || !sums {
+		return false
+	}
+	var lastWant, lastHave uint64
+	for range sumTries {
+		want, known, err := catalog.KeySum(ctx, s.cfg.ID, g)
+		if err != nil || !known {
+			return false
+		}
+		have, err := store.KeySum(g)
+		switch {
+		case err != nil:
+			return false
+		case have == want:
+			return true
+		case have == lastHave && want == lastWant:
+			return false
+		}
+		lastWant, lastHave = want, have
+	}
+	return false
 }
 
 func (c *census) repeat(g cluster.GroupID) {

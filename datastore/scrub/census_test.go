@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/idsum"
 )
 
 // counting returns a runner of store 1 that takes a census. Its pass has already run.
@@ -94,6 +95,59 @@ func TestCensusWithUnavailableGroup(t *testing.T) {
 
 	r = w.counting()
 	run(t, r, func(Status) bool { return r.Completeness() == Complete })
+	w.mustHave()
+}
+
+// summing is a SummingCatalog that counts the copies that it lists.
+type summing struct {
+	mapCatalog
+	listed int
+}
+
+func (c *summing) List(ctx context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error) {
+	wants, err := c.mapCatalog.List(ctx, store, after, n)
+	c.listed += len(wants)
+	return wants, err
+}
+
+func (c *summing) KeySum(_ context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, _ error) {
+	for _, w := range c.Wanted(store, g, cluster.BlobKey{}, 1<<20) {
+		sum += idsum.Hash(uint64(w.Key.Blob))
+	}
+	return sum, true, nil
+}
+
+// TestCensusBySums restarts a store. The census must list nothing, until an orphan takes the place of a copy.
+// It must then list only that group, and restore the copy.
+func TestCensusBySums(t *testing.T) {
+	w := newWorld(t, 2)
+	run(t, w.runner(), Status.over)
+	const copies = 30
+	for n := range uint32(copies) {
+		w.put(key(1, n), 1, 2)
+		w.put(key(2, n), 1, 2)
+	}
+	listedAfterRestart := func() int {
+		if err := w.stores[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		w.stores[0] = openStore(t, w.fs[0], 0)
+		catalog := &summing{mapCatalog: mapCatalog{w}}
+		r := w.runner(func(c *RunConfig) {
+			c.Sync = func(context.Context) error { return nil }
+			c.Scrubber = w.scrubber(1, func(c *Config) { c.Catalog = catalog })
+		})
+		run(t, r, func(Status) bool { return r.Completeness() == Complete })
+		return catalog.listed
+	}
+	if n := listedAfterRestart(); n != 0 {
+		t.Errorf("the census of a complete store has listed %d copies", n)
+	}
+	w.drop(1, key(2, 7))
+	w.store(1, key(2, 99), content(key(2, 7)))
+	if n := listedAfterRestart(); n != copies {
+		t.Errorf("the census has listed %d copies, want %d", n, copies)
+	}
 	w.mustHave()
 }
 

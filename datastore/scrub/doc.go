@@ -2,8 +2,10 @@
 // other members of their replica sets. Each node scrubs its own stores. A Scrubber performs
 // single steps, and a Runner schedules them.
 //
-// A pass walks the store in key order, alongside the Catalog's list of the copies that the store
-// should have. A copy that seems corrupt or missing is looked up again at a read index, and is
+// A pass reads the store in the order of its log, and then compares its keys with the Catalog's list of the
+// copies that the store should have (order.go).
+//
+// A copy that seems corrupt or missing is looked up again at a read index, and is
 // skipped if its blob has been freed or moved. Otherwise the Scrubber fetches a replacement,
 // verifies it, stores it and reads it back.
 //

@@ -125,6 +125,20 @@ func (r *Runner) Step(ctx context.Context, after cluster.BlobKey) (Result, error
 	return r.demand(ctx, func() (Result, error) { return r.Scrubber.Step(ctx, after) })
 }
 
+// Advance is like Step, but reads the copies in the order in which they lie on the disk. It takes the
+// position from the last Result, or zero values.
+func (r *Runner) Advance(ctx context.Context, unread Span, after cluster.BlobKey) (Result, error) {
+	return r.demand(ctx, func() (Result, error) { return r.Scrubber.advance(ctx, unread, after, r.troubled) })
+}
+
+// troubled reports whether a copy is a known problem.
+func (r *Runner) troubled(key cluster.BlobKey) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, known := r.state.find(key)
+	return known
+}
+
 // Check verifies and repairs the given copies now, at the maximum rate.
 func (r *Runner) Check(ctx context.Context, keys []cluster.BlobKey) (Result, error) {
 	return r.demand(ctx, func() (Result, error) { return r.Scrubber.Check(ctx, keys) })
@@ -372,6 +386,9 @@ const failedPause = time.Second
 // idlePause is how often an idle runner checks whether a pass is due.
 const idlePause = time.Minute
 
+// compareRest is how many times as long as a step took the pass rests, while it only compares keys.
+const compareRest = 8
+
 // passOn takes the pass's next step if one is due, and otherwise returns how long to wait.
 func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration) {
 	pace := r.CurrentPace()
@@ -384,6 +401,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration
 		r.dirty = true
 	}
 	running, after, began, done := r.state.running(), r.state.After, r.state.Began, r.state.Counts.Bytes
+	unread := r.state.Unread
 	r.mu.Unlock()
 	if !running {
 		return min(idlePause, r.Retry, max(time.Millisecond, pace.Every-now.Sub(began)))
@@ -392,7 +410,7 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration
 		return min(idlePause, r.next.Sub(now))
 	}
 	r.turn <- struct{}{}
-	res, err := r.Scrubber.Step(ctx, after)
+	res, err := r.Scrubber.advance(ctx, unread, after, r.troubled)
 	<-r.turn
 	took := time.Since(now)
 	r.mu.Lock()
@@ -414,6 +432,8 @@ func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration
 	case res.Done:
 		r.cfg.Logger.Info("scrubbed disk", event.Repair.Attr(), "store", uint32(r.cfg.ID), "copies", counts.Copies, "bytes", counts.Bytes,
 			"bad", counts.Bad, "missing", counts.Missing, "repaired", counts.Repaired, "failed", counts.Failed)
+	case unread == exhausted:
+		r.next = time.Now().Add(max(min(compareRest*took, time.Second), Wait(res.Bytes, pace.Rate, took)))
 	default:
 		r.next = time.Now().Add(Wait(res.Bytes, pace.RateAt(began, now, left(r.Used(), done)), took))
 	}

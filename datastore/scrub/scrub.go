@@ -122,10 +122,15 @@ type Result struct {
 	Done     bool              `json:"done"`  // the step reached the end of the store
 	Problems []Problem         `json:"problems,omitempty"`
 	Well     []cluster.BlobKey `json:"-"` // copies that were repaired or need no repair
+	// Unread is, with After, the position for the next call of Runner.Advance.
+	Unread Span `json:"unread,omitzero"`
 }
 
 // A Scrubber scrubs one store. It is not safe for concurrent use.
-type Scrubber struct{ cfg Config }
+type Scrubber struct {
+	cfg     Config
+	windows *windows // a pointer keeps Scrubber comparable
+}
 
 // New returns a scrubber.
 func New(cfg Config) *Scrubber {
@@ -135,7 +140,7 @@ func New(cfg Config) *Scrubber {
 	if cfg.Catalog == nil {
 		cfg.Catalog = mapCatalog{cfg.Map}
 	}
-	return &Scrubber{cfg}
+	return &Scrubber{cfg: cfg, windows: new(windows)}
 }
 
 // Compare orders keys as stores list them.
@@ -149,6 +154,11 @@ var maxKey = cluster.BlobKey{Group: ^cluster.GroupID(0), Blob: ^cluster.BlobID(0
 // Step checks the next copies after a key, both those that exist and those that should. The zero
 // key starts a pass. A step that failed may be repeated.
 func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, error) {
+	return s.stepByKey(ctx, after, true)
+}
+
+// stepByKey implements Step. Without readAll, it trusts the copies whose index entries agree with the Catalog.
+func (s *Scrubber) stepByKey(ctx context.Context, after cluster.BlobKey, readAll bool) (Result, error) {
 	r := Result{After: after}
 	// List the expected copies first. A blob that is written in between then does not seem
 	// missing, and one that is deleted is looked up again.
@@ -176,6 +186,7 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 		}
 		here := len(stored) > 0 && (len(want) == 0 || Compare(stored[0].Key, want[0].Key) <= 0)
 		should := len(want) > 0 && (len(stored) == 0 || Compare(want[0].Key, stored[0].Key) <= 0)
+		agrees := !should || here && want[0].matches(stored[0])
 		var key cluster.BlobKey
 		var w *Want
 		if here {
@@ -189,6 +200,10 @@ func (s *Scrubber) Step(ctx context.Context, after cluster.BlobKey) (Result, err
 		}
 		if Compare(key, upto) > 0 {
 			break
+		}
+		if agrees && !readAll {
+			r.After = key
+			continue
 		}
 		well := len(r.Well)
 		if err := s.look(ctx, &r, key, w); err != nil {

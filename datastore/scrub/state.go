@@ -39,6 +39,8 @@ type State struct {
 	// Incomplete means that a census has found copies missing, and has not restored them all.
 	// Earlier releases ignore it.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Unread is the pass's position in the log. Earlier releases ignore it, and read all copies beyond After.
+	Unread Span `json:"unread,omitzero"`
 }
 
 // due reports whether a pass is to begin now.
@@ -51,14 +53,16 @@ func (s *State) running() bool { return !s.Began.IsZero() && s.Ended.IsZero() }
 
 func (s *State) begin(now time.Time) {
 	s.Began, s.Ended, s.After, s.Counts, s.Lost = now, time.Time{}, cluster.BlobKey{}, Counts{}, 0
+	s.Unread = Span{}
 }
 
 // step advances the pass by the result of one step.
 func (s *State) step(r *Result, now time.Time) {
 	s.Counts.Add(r.Counts)
 	s.note(r)
-	s.After = r.After
+	s.After, s.Unread = r.After, r.Unread
 	if r.Done {
+		s.Unread = Span{}
 		s.Ended, s.Last, s.Before, s.After = now, now, s.Counts, cluster.BlobKey{}
 	}
 }

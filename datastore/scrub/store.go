@@ -14,6 +14,15 @@ func OnStore(s *segment.Store) Store { return onStore{s} }
 
 type onStore struct{ *segment.Store }
 
+// A logStore is a Store with the further listings of a segment.Store.
+type logStore interface {
+	KeySum(cluster.GroupID) (uint64, error)
+	Places(after cluster.BlobKey, fn func(cluster.BlobKey, segment.Place) bool) error
+	RecentUsage() segment.Usage
+}
+
+var _ logStore = onStore{}
+
 // Verify implements Store.
 func (s onStore) Verify(ctx context.Context, key cluster.BlobKey) (segment.Info, error) {
 	info, err := s.Stat(key)

@@ -234,6 +234,7 @@ func (s *Store) apply(batch []*entry) error {
 			}
 			s.account(r.seg, func(g *seg) { g.live += r.span() })
 			s.blobs.Add(1)
+			s.keySums.add(r.info.Key)
 			s.used.Add(uint64(r.span()))
 			s.written.Add(uint64(r.info.Len))
 			pendingPuts = true
@@ -284,6 +285,7 @@ func (s *Store) kill(b indexBatch, info Info, loc location) error {
 	}
 	s.account(loc.seg, func(g *seg) { g.live -= n; g.dead += n })
 	s.blobs.Add(^uint64(0))
+	s.keySums.remove(info.Key)
 	s.used.Add(-uint64(n))
 	s.dead.Add(n)
 	return nil

@@ -91,6 +91,7 @@ func (s *Store) countBlob(g *seg, info Info) {
 	n := spanLen(int(info.Len))
 	g.live += n
 	s.blobs.Add(1)
+	s.keySums.add(info.Key)
 	s.used.Add(uint64(n))
 }
 

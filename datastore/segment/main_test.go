@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 
@@ -139,13 +140,18 @@ func check(t testing.TB, s *Store) {
 	t.Helper()
 	live := map[uint32]int64{}
 	var blobs, used uint64
+	var sums keySums
 	if err := s.ascend([]byte{keyBlob}, nil, func(i Info, l location) bool {
 		live[l.seg] += spanLen(int(i.Len))
 		blobs++
+		sums.add(i.Key)
 		used += uint64(spanLen(int(i.Len)))
 		return true
 	}); err != nil {
 		t.Fatal(err)
+	}
+	if got, want := s.keySums.list(), sums.list(); !slices.Equal(got, want) {
+		t.Fatalf("the sums of the keys are %x; the index has %x", got, want)
 	}
 	if u := s.Usage(); u.Blobs != blobs || u.Used != used {
 		t.Fatalf("usage says %d blobs, %d bytes; the index has %d, %d", u.Blobs, u.Used, blobs, used)

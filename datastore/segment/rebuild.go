@@ -83,6 +83,7 @@ func (s *Store) unload() error {
 	clear(s.segs)
 	s.active, s.next, s.free = nil, nil, nil
 	s.blobs.Store(0)
+	s.keySums.reset(nil)
 	s.used.Store(0)
 	s.dead.Store(0)
 	if s.idx == nil {

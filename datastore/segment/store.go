@@ -104,6 +104,8 @@ type Store struct {
 	wake       wait.Signal
 	stop       chan struct{}
 	stopped    sync.WaitGroup
+
+	keySums keySums
 }
 
 // A seg is a segment of the log. Store.mu guards its counters. Once the store is loaded, they change

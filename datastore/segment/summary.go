@@ -32,10 +32,11 @@ const (
 	maxRestamps = 64
 )
 
-// A summaryHead begins each page of a summary, and segmentSummaries follow it. Both are stored big-endian.
+// A summaryHead begins each page of a summary, and groupSums and segmentSummaries follow it. All are stored big-endian.
 type summaryHead struct {
 	Position [16]byte
 	Blobs    uint64
+	Groups   uint32 // the number of groupSums
 }
 
 // A segmentSummary describes a segment that the index has reached.
@@ -48,8 +49,9 @@ type segmentSummary struct {
 
 // A summary is what Close has recorded. It has no segments if there is no valid record.
 type summary struct {
-	blobs uint64
-	segs  map[uint32]segmentSummary
+	blobs  uint64
+	groups []groupSum
+	segs   map[uint32]segmentSummary
 }
 
 // A stamp is a hash of a file's attributes. The zero stamp matches no file.
@@ -110,11 +112,17 @@ func (s *Store) saveSummary() error {
 			})
 		}
 	}
-	head := summaryHead{Position: s.pos.value(), Blobs: s.blobs.Load()}
+	groups := s.keySums.list()
+	head := summaryHead{Position: s.pos.value(), Blobs: s.blobs.Load(), Groups: uint32(len(groups))}
 	var pages [][]byte
 	for segs := range slices.Chunk(all, summaryPage) {
 		var page bytes.Buffer
-		if err := errors.Join(binary.Write(&page, binary.BigEndian, head), binary.Write(&page, binary.BigEndian, segs)); err != nil {
+		err := errors.Join(
+			binary.Write(&page, binary.BigEndian, head),
+			binary.Write(&page, binary.BigEndian, groups),
+			binary.Write(&page, binary.BigEndian, segs),
+		)
+		if err != nil {
 			return err
 		}
 		pages = append(pages, page.Bytes())
@@ -148,6 +156,14 @@ func (s *Store) readSummary() (summary, error) {
 		var head summaryHead
 		n, err := binary.Decode(page, binary.BigEndian, &head)
 		if err != nil || head.Position != s.pos.value() {
+			return err
+		}
+		page = page[n:]
+		if int(head.Groups) > len(page) {
+			return errBadEntry
+		}
+		sum.groups = make([]groupSum, head.Groups)
+		if n, err = binary.Decode(page, binary.BigEndian, sum.groups); err != nil {
 			return err
 		}
 		segs := make([]segmentSummary, len(page[n:])/binary.Size(segmentSummary{}))
@@ -202,4 +218,5 @@ func (s *Store) countFromSummary(sum summary) {
 		g.unlisted = g.damaged()
 	}
 	s.blobs.Store(sum.blobs)
+	s.keySums.reset(sum.groups)
 }

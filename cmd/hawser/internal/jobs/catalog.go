@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -34,6 +35,8 @@ type catalogQuery struct {
 	Fresh bool `json:"fresh,omitempty"` // answer as of a read index
 	// Examine says that Key could not be repaired, so that its blob may have no good copy.
 	Examine bool `json:"examine,omitempty"`
+	// Sum asks for the sum of the keys of Key.Group instead. It needs volume.FeatureSetSizes.
+	Sum bool `json:"sum,omitempty"`
 }
 
 type catalogReply struct {
@@ -41,6 +44,8 @@ type catalogReply struct {
 	// Source and CRC describe the whole blob if the query was for one shard.
 	Source *placement.Coded `json:"source,omitempty"`
 	CRC    uint32           `json:"crc,omitempty"`
+	// Sum is nil unless the query has asked for it, and it is known.
+	Sum *uint64 `json:"sum,omitempty"`
 }
 
 // Groups implements scrub.Catalog.
@@ -66,6 +71,33 @@ func (c catalog) Lookup(ctx context.Context, store cluster.StoreID, key cluster.
 		return scrub.Want{}, false, err
 	}
 	return a.Wants[0], true, nil
+}
+
+var _ scrub.SummingCatalog = catalog{}
+
+// KeySum implements scrub.SummingCatalog.
+func (c catalog) KeySum(ctx context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, err error) {
+	if c.cfg.Member.Level() < volume.FeatureSetSizes.Level {
+		return 0, false, nil
+	}
+	a, err := c.query(ctx, catalogQuery{Store: store, Key: cluster.BlobKey{Group: g}, Fresh: true, Sum: true})
+	if err != nil || a.Sum == nil {
+		return 0, false, err
+	}
+	return *a.Sum, true, nil
+}
+
+// keySum returns catalogReply.Sum.
+func keySum(v *member.Volume, store cluster.StoreID) (*uint64, error) {
+	state := v.Machine.Snapshot()
+	if state == nil {
+		return nil, nil
+	}
+	sum, known := volume.View{Reader: state}.KeySum(store)
+	if err := state.Close(); err != nil || !known {
+		return nil, err
+	}
+	return &sum, nil
 }
 
 func (c catalog) query(ctx context.Context, q catalogQuery) (a catalogReply, err error) {
@@ -123,7 +155,9 @@ func (c catalog) answer(ctx context.Context, q catalogQuery) (a catalogReply, er
 	if q.Examine {
 		c.examine(ctx, v, q.Key.Blob)
 	}
-	if q.Limit > 0 {
+	if q.Sum {
+		a.Sum, err = keySum(v, q.Store)
+	} else if q.Limit > 0 {
 		a.Wants, err = adapter.WantedNow(v.Machine, q.Key.Group, q.Store, q.Key, q.Limit)
 	} else if w, ok := adapter.WantKey(v.View(), q.Store, q.Key); ok {
 		a.Wants = []scrub.Want{w}

@@ -30,6 +30,8 @@ type ScrubRequest struct {
 	After cluster.BlobKey   `json:"after,omitzero"`
 	Keys  []cluster.BlobKey `json:"keys,omitempty"`
 	Query catalogQuery      `json:"query,omitzero"`
+	// Unread asks for a step in the disk's order. Earlier releases neither send nor heed it.
+	Unread *scrub.Span `json:"unread,omitempty"`
 }
 
 // ScrubReply is the response to a ScrubRequest.
@@ -70,7 +72,11 @@ func (s *Scrubs) do(ctx context.Context, q ScrubRequest) (a ScrubReply, err erro
 	case ScrubCheck:
 		a.Result, err = r.Check(ctx, q.Keys)
 	case ScrubStep:
-		a.Result, err = r.Step(ctx, q.After)
+		if q.Unread != nil {
+			a.Result, err = r.Advance(ctx, *q.Unread, q.After)
+		} else {
+			a.Result, err = r.Step(ctx, q.After)
+		}
 	default:
 		return a, cluster.ENOTSUP
 	}

@@ -155,18 +155,19 @@ const (
 
 var errUncompared = errors.New("a pool does not answer, so the copies of its volumes were only read: see `hawser health`")
 
-// store scrubs a whole store by requesting one step at a time. The store's node keeps no state
+// store scrubs a whole store by requesting one step at a time. The store's node keeps no position
 // between steps, so the scrub ends when the requests do.
 func (d *scrubRun) store(ctx context.Context, id cluster.StoreID) error {
 	var after cluster.BlobKey
+	var unread scrub.Span
 	var sum scrub.Counts
 	reported := time.Now()
 	for {
-		a, err := d.svc.scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after}, stepTimeout)
+		a, err := d.svc.scrubs.Ask(ctx, id, jobs.ScrubRequest{Op: jobs.ScrubStep, Store: id, After: after, Unread: &unread}, stepTimeout)
 		if err == nil {
 			d.record(id, &a.Result)
 			sum.Add(a.Result.Counts)
-			after = a.Result.After
+			after, unread = a.Result.After, a.Result.Unread
 			if a.Stopped != "" {
 				err = errors.New(a.Stopped)
 			}

@@ -51,6 +51,7 @@ type BackupRequest struct {
 	Source *FilePath `json:"source,omitempty"`
 	Target *FilePath `json:"target,omitempty"`
 	// Settings makes the restore of a volume bring back its classes, quotas, seals and rules.
+	// Without it, a volume gets only its classes, and none before backup.FeatureVolumeSettings.
 	Settings *backup.SettingsRequest `json:"settings,omitempty"`
 	backup.Options
 }
@@ -61,6 +62,8 @@ type PromoteRequest struct {
 	Now    bool   `json:"now,omitempty"` // do not look for a newer backup
 	// Confirmed skips the grace period of the deletions that lifecycle rules then make.
 	Confirmed bool `json:"confirmed,omitempty"`
+	// Settings is as in a BackupRequest, and needs a Scope.
+	Settings *backup.SettingsRequest `json:"settings,omitempty"`
 }
 
 // A CancelBackupRequest stops the backup, verify and prune jobs of a location.

@@ -108,11 +108,24 @@ func warnOfPlaintext(ctx context.Context, c *call, location string) {
 	}
 }
 
+// settingsFlags defines the flags that ask for a volume's settings. The returned function gives their request, or nil.
+func settingsFlags(cmd *cobra.Command, moreTakenOver string) func() *backup.SettingsRequest {
+	all := cmd.Flags().Bool("settings", false, "also restore the quotas, the seals, and the lifecycle and purge rules, whose deletions are paused")
+	takeOver := cmd.Flags().Bool("take-over", false, "as --settings, and also restore the classes and lifecycle rules that write to remotes"+moreTakenOver)
+	return func() *backup.SettingsRequest {
+		if !*all && !*takeOver {
+			return nil
+		}
+		return &backup.SettingsRequest{Scope: backup.AllSettings, TakeOver: *takeOver}
+	}
+}
+
 func backupRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore DEST NEWVOLUME|NEWPATH", Short: "Restore a cluster, volume, file or tree from a backup, or follow backups", Args: cobra.ExactArgs(2),
 		Long: "Restore a backup to a new volume, which is empty and read-only until it is complete.\n" +
-			"To choose its class, create the volume first and leave it unused.\n" +
+			"Its files get their saved classes, unless you first create the volume with another class than the default.\n" +
+			"The command lists the settings that it leaves out. Repeat it with --settings to add them.\n" +
 			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
 			"With --junctions, also restore the volumes in its junctions, and add those. They keep their names if NEWVOLUME\n" +
 			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
@@ -130,11 +143,14 @@ func backupRestore() *cobra.Command {
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupKeyFlag(cmd, &o, insistOnKey)
 	backupRateFlag(cmd, &o)
+	settings := settingsFlags(cmd, "; with /, also the floating addresses and the pools' DNS names")
 	request := func(args []string) api.BackupRequest {
 		if cmd.Flags().Changed("path") {
-			return api.BackupRequest{Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Options: o}
+			return api.BackupRequest{
+				Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Settings: settings(), Options: o,
+			}
 		}
-		return api.BackupRequest{Location: args[0], Volume: args[1], Options: o}
+		return api.BackupRequest{Location: args[0], Volume: args[1], Settings: settings(), Options: o}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		if !ignoresSpace(c) {
@@ -158,9 +174,10 @@ func backupPromote() *cobra.Command {
 		Example: "  hawser backup promote /standby",
 	}
 	now := cmd.Flags().Bool("now", false, "stay at the last backup that has arrived in full; works while DEST is unreachable")
+	settings := settingsFlags(cmd, "")
 	var consent liftConsent
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
-		j, err := c.PromoteVolume(ctx, api.PromoteRequest{Volume: c.args[0], Now: *now, Confirmed: consent.confirmed})
+		j, err := c.PromoteVolume(ctx, api.PromoteRequest{Volume: c.args[0], Now: *now, Confirmed: consent.confirmed, Settings: settings()})
 		return j, consent.report(c, err)
 	})
 	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) { return c.PreviewPromote(ctx, c.args[0]) })
@@ -337,6 +354,7 @@ func backupStatus() *cobra.Command {
 			if j.Error != "" || j.Gaps() != nil {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
+			writeLeftOut(w, j)
 			if j.Missed != "" {
 				fmt.Fprintf(w, "%s job for %s: %s\n", j.Type, j.Location, quoteUnprintable(j.Missed))
 			}

@@ -66,16 +66,15 @@ func noteLostSeals(ctx context.Context, c *call, cancelled []api.BackupJob) {
 
 // withClusterRestore makes `backup restore DEST /` restore the whole cluster.
 func withClusterRestore(cmd *cobra.Command, request func(args []string) api.BackupRequest) *cobra.Command {
-	takeOver := cmd.Flags().Bool("take-over", false, "with /, also restore the floating addresses, the pools' DNS names, and the classes and lifecycle rules that write to remotes")
 	single := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if isWholeCluster(args[1]) {
 			return callServer(cmd, args, backupTimeout, func(_ context.Context, c *call) error {
-				return restoreCluster(cmd.Context(), c, request(args), *takeOver)
+				req := request(args)
+				takeOver := req.Settings != nil && req.Settings.TakeOver
+				req.Settings = nil // the restore chooses them for each volume
+				return restoreCluster(cmd.Context(), c, req, takeOver)
 			})
-		}
-		if *takeOver {
-			return usageError(cmd, errors.New("--take-over concerns the restore of a whole cluster, to /"))
 		}
 		return single(cmd, args)
 	}
@@ -107,6 +106,9 @@ func restoreCluster(ctx context.Context, c *call, req api.BackupRequest, takeOve
 	progress, jobs, failure := r.Run(ctx)
 	if progress.Repository == 0 {
 		return failure
+	}
+	for i := range jobs {
+		jobs[i].LeftOut = nil // the cluster's configuration supplies those settings
 	}
 	result := clusterRestoreResult{
 		Backup: progress.Backup, Taken: r.Taken(), Exported: progress.Stage >= backup.ExportsRestored, Finished: !progress.Unfinished(), Volumes: jobs,

@@ -57,6 +57,14 @@ func writeJobs(c *call, w io.Writer, jobs []api.BackupJob) {
 		} else if !waitsForJobs(c) || backupFailure(j) == nil {
 			fmt.Fprintln(w, describeBackupJob(j))
 		}
+		writeLeftOut(w, j)
+	}
+}
+
+// writeLeftOut lists the settings that a restore or a promotion has not brought back.
+func writeLeftOut(w io.Writer, j api.BackupJob) {
+	for _, line := range j.LeftOut {
+		fmt.Fprintf(w, "left out of /%s: %s\n", j.Volume, quoteUnprintable(line))
 	}
 }
 

@@ -277,6 +277,17 @@ func TestStandbyInATree(t *testing.T) {
 	f.says("backup create /main "+dest, "backup 1 of /standby", "!omits")
 	f.says("backup restore "+dest+" /after --junctions", "!stays empty")
 	f.lists("find /after --junctions --relative", ". j j/x s s/x")
+
+	// The classes return unasked, and the other settings on request. A seal must wait for the junctions below it.
+	f.says("quota set /main --files 1000")
+	f.says("dataset seal /main")
+	f.says("backup create /main " + dest)
+	f.says("backup restore "+dest+" /bare", `quotas of directories (1): "/bare"; seals (1)`, "--settings")
+	f.says("class get /bare", "copies=1")
+	f.says("backup restore "+dest+" /whole --junctions --settings", "!left out")
+	f.lists("find /whole --junctions --relative", ". j j/x s s/x")
+	f.says("quota list", "/whole", "!/bare")
+	f.says("dataset list", "/whole", "!/bare")
 }
 
 // TestTreeAcrossPools backs a tree up, stops a pool, and restores the tree on a new cluster.

@@ -99,6 +99,7 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 		return
 	}
 	var parts []part
+	joined := true // no junction has failed
 	for _, junction := range found.Junctions {
 		at := path.Join("/", p.volume, string(junction.Path))
 		if junction.Follows != "" {
@@ -111,16 +112,37 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 		next, err := r.startInner(ctx, p, junction)
 		if err != nil {
 			r.failed.Add(next.volume, fmt.Errorf("cannot restore it for the junction %q: %w", at, err))
+			joined = false
 			continue
 		}
 		parts = append(parts, next)
 		if restored && await != nil { // at once, before clients can put files into the directory
-			r.failed.Add(next.volume, r.addJunction(ctx, at, next.volume))
+			err := r.addJunction(ctx, at, next.volume)
+			r.failed.Add(next.volume, err)
+			joined = joined && err == nil
 		}
+	}
+	if restored && await != nil && r.Request.Settings != nil && joined {
+		r.failed.Add(p.volume, r.completeSettings(ctx, p, &r.jobs[len(r.jobs)-1], await))
 	}
 	for _, next := range parts {
 		r.visit(ctx, next, await)
 	}
+}
+
+// completeSettings repeats the job of p for the seals and rules that have waited for its junctions.
+func (r *Restore) completeSettings(ctx context.Context, p part, job *api.BackupJob, await AwaitFunc) error {
+	req := r.Request
+	req.Location, req.Volume, req.Backup = p.location, p.volume, 0
+	repeated, err := request(ctx, r.Client.RestoreBackup, req)
+	if err != nil {
+		return err
+	}
+	*job = repeated
+	if err := await(job); job.State != backup.Incomplete { // the first wait has reported the gaps
+		return err
+	}
+	return nil
 }
 
 func (r *Restore) startInner(ctx context.Context, outer part, j backup.Junction) (p part, err error) {
@@ -167,6 +189,10 @@ func (r *Restore) start(ctx context.Context, p part) error {
 	}
 	req := r.Request
 	req.Location, req.Volume, req.Backup = p.location, p.volume, p.number
+	if req.Settings != nil {
+		req.Settings = new(*req.Settings)
+		req.Settings.BeforeJunctions = true
+	}
 	if !r.IgnoreSpace {
 		room := r.room
 		room.Add(ctx, req)

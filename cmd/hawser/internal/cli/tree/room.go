@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,15 +37,40 @@ func (r *Room) Add(ctx context.Context, req api.BackupRequest) {
 	if err != nil {
 		return
 	}
-	if saved := found.Backup.Contents; saved != nil && req.Settings != nil {
-		r.addInClasses(ctx, saved, req.Settings)
+	if saved := found.Backup.Contents; saved != nil && r.getsSavedClasses(ctx, req) {
+		r.addInClasses(ctx, saved, cmp.Or(req.Settings, &backup.SettingsRequest{}))
 	} else {
 		r.addInRoot(ctx, req.Volume, &found.Backup.Summary)
 	}
 }
 
+// getsSavedClasses reports whether a request gives the files the classes that their backup has.
+func (r *Room) getsSavedClasses(ctx context.Context, req api.BackupRequest) bool {
+	if req.Settings != nil && req.Settings.Scope == "" {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	upgrade, err := r.Client.UpgradeStatus(ctx)
+	if err == nil && upgrade.Level < backup.FeatureVolumeSettings.Level {
+		return false
+	}
+	root, err := r.Client.Class(ctx, "/"+strings.Trim(req.Volume, "/"))
+	if err != nil {
+		return errors.Is(err, cluster.ENOENT)
+	}
+	class := cluster.Class{Copies: root.Copies}
+	if root.MinCopies != nil {
+		class.MinCopies = *root.MinCopies
+	}
+	class.Code, _ = cluster.ParseCode(root.Code)
+	class.Disk, _ = cluster.ParseDiskClass(root.Disk)
+	class.Unit, _ = cluster.ParseStripeUnit(root.Unit)
+	return root.Remote == "" && !backup.IsChosen(class)
+}
+
 func (r *Room) addInClasses(ctx context.Context, saved *backup.Contents, req *backup.SettingsRequest) {
-	shares, inRemotes := saved.Split(func(name string) bool { return req.TakeOver && req.Remotes[name] != "" })
+	shares, inRemotes := saved.Split(func(name string) bool { return req.TakeOver && (req.Scope != "" || req.Remotes[name] != "") })
 	_, cold := saved.Split(func(string) bool { return true })
 	r.cold += cold - inRemotes
 	for _, s := range shares {

@@ -40,7 +40,7 @@ func (s Stores) RestoredAccess(ctx context.Context, v Volume, outer *Repository)
 		return a, err
 	case c.Reached == nil:
 		return a, cluster.ENOENT.Errorf("volume %s has not been restored from a backup", v.Name())
-	case spec.Settings == nil || c.Reached.Contents == nil:
+	case !spec.Settings.withCluster() || c.Reached.Contents == nil:
 		a.Dump, err = outer.dumpBefore(ctx, c.Reached.Time)
 		return a, err
 	}

@@ -174,8 +174,9 @@ func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, 
 func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
 	next := Spec{Options: o, Location: r.location, Repository: r.header, Settings: settings}
 	old, _ := v.View().Job(restoreKey)
-	earlier, _, _ := decodeJob(&old) // activate reports an error
-	completes := settings != nil && earlier.Settings != nil && earlier.Repository == r.header
+	earlier, state, _ := decodeJob(&old) // activate reports an error
+	otherBackup := settings.alone() && o.Backup != 0 && state.Reached != nil && state.Reached.Number != o.Backup
+	completes := settings.completes(earlier.Settings) && earlier.Repository == r.header && !otherBackup
 	if _, ok := v.View().Mirror(); ok || completes {
 		return activate(ctx, v, restoreKey, func(_ *volume.Job, s *Spec) error {
 			switch {
@@ -185,13 +186,17 @@ func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, setti
 				return cluster.EEXIST.Errorf("volume %s follows these backups: restore backup %d to a new volume", v.Name(), o.Backup)
 			case s.Follow && !o.Follow:
 				return cluster.EEXIST.Errorf("volume %s follows these backups: add --follow, or run `hawser backup promote`", v.Name())
-			case s.Settings != nil && o.Follow:
+			case s.Settings.withCluster() && o.Follow:
 				return cluster.EEXIST.Errorf("volume %s is being restored with its cluster: let a new volume follow the backups", v.Name())
 			}
 			next.Settings = s.Settings.updated(settings)
 			*s = next
 			return nil
 		})
+	}
+	if root, _ := v.View().Inode(cluster.RootIno); settings.alone() && IsChosen(root.Class) {
+		next.Settings = new(*settings)
+		next.Settings.KeepClass = true
 	}
 	j := volume.Job{JobKey: restoreKey, Version: old.Version, Spec: marshal(next)}
 	err := v.Commit(ctx, volume.BeginMirror{HashKey: r.header.HashKey, Job: volume.PutJob{Job: j}})
@@ -205,6 +210,11 @@ func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, setti
 // Promote makes a mirror writable at the repository's newest backup or, if offline is set,
 // at the last one that it has in full.
 func (s Stores) Promote(ctx context.Context, v Volume, offline bool) (Status, error) {
+	return s.PromoteWith(ctx, v, offline, nil)
+}
+
+// PromoteWith is Promote, with the backup's settings unless settings is nil.
+func (s Stores) PromoteWith(ctx context.Context, v Volume, offline bool, settings *SettingsRequest) (Status, error) {
 	m, ok := v.View().Mirror()
 	if !ok {
 		return Status{}, cluster.EINVAL.Errorf("volume %s does not follow backups: it is already writable", v.Name())
@@ -226,6 +236,8 @@ func (s Stores) Promote(ctx context.Context, v Volume, offline bool) (Status, er
 	}
 	return activate(ctx, v, restoreKey, func(_ *volume.Job, s *Spec) error {
 		s.Follow, s.MaxLag, s.Backup, s.Offline = false, 0, 0, offline || newest.Number == m.At.Number
+		s.Settings = s.Settings.updated(settings)
+		s.Unreachable = offline && s.Settings.alone()
 		return nil
 	})
 }

@@ -69,7 +69,7 @@ func (h *testHost) RestoreRule(_ context.Context, rule Rule, _ RemoteMap) error 
 	if err := h.site.injected(); err != nil {
 		return err
 	}
-	if !h.paused {
+	if !h.paused && !rule.Paused {
 		h.site.t.Errorf("the rule %s is restored before deletions are paused", rule.Name)
 	}
 	h.rules.Rules = append(h.rules.Rules, rule)

@@ -74,10 +74,12 @@ type Spec struct {
 	PlainOnRequest bool `json:"plain_on_request,omitempty"`
 	// Outer is the last request of the job that includes this volume.
 	Outer outerRequest `json:"outer,omitzero"`
-	// Settings, of a restore, is set from its beginning or never.
+	// Settings, of a restore, is set from its beginning or never, unless it has a Scope.
 	Settings *SettingsRequest `json:"settings,omitempty"`
 	// Delegated means that a prune job applies the retention of the backup job. It needs cluster.Level9.
 	Delegated bool `json:"delegated,omitempty"`
+	// Unreachable means that a promotion expects the repository not to answer. It needs FeatureVolumeSettings.
+	Unreachable bool `json:"unreachable,omitempty"`
 }
 
 // A cursor is the stored state of a job.

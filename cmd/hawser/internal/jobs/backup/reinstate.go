@@ -27,16 +27,26 @@ type SettingsRequest struct {
 	// BeforeJunctions means that the junctions have yet to be added. A volume that had some then
 	// gets the seals above them, and its rules, only from a repetition without this option.
 	BeforeJunctions bool `json:"before_junctions,omitempty"`
+	// Scope is empty in the restore of a whole cluster, and otherwise needs FeatureVolumeSettings.
+	// With a Scope, each remote is the one of the same name.
+	Scope Scope `json:"scope,omitempty"`
+	// KeepClass, with a Scope, gives all files the class of the volume's root. It never changes during a job.
+	KeepClass bool `json:"keep_class,omitempty"`
 }
 
 // updated returns the request of a job after a repetition with next. Both may be nil. A job
 // that has taken over continues to, because its cold data may not fit on the disks.
 func (r *SettingsRequest) updated(next *SettingsRequest) *SettingsRequest {
-	if r == nil || next == nil {
+	if r == nil && next.alone() { // the files so far have the class of the root
+		r = &SettingsRequest{Scope: OnlyClasses, KeepClass: true}
+	}
+	if r == nil || next == nil || r.alone() != next.alone() || next.Scope == OnlyClasses {
 		return r
 	}
+	mayWait := r.BeforeJunctions || r.Scope == OnlyClasses
 	return &SettingsRequest{
-		TakeOver: r.TakeOver || next.TakeOver, Remotes: next.Remotes, BeforeJunctions: r.BeforeJunctions && next.BeforeJunctions,
+		TakeOver: r.TakeOver || next.TakeOver, Remotes: next.Remotes, BeforeJunctions: mayWait && next.BeforeJunctions,
+		Scope: next.Scope, KeepClass: r.KeepClass,
 	}
 }
 
@@ -48,6 +58,8 @@ type SettingsReport struct {
 	Withheld int      `json:"withheld,omitempty"`
 	// AwaitsJunctions means that seals or rules wait for a request without SettingsRequest.BeforeJunctions.
 	AwaitsJunctions bool `json:"awaits_junctions,omitempty"`
+	// Omitted are those that wait for the scope AllSettings.
+	Omitted []string `json:"omitted,omitempty"`
 }
 
 // report adds a line to a list of a SettingsReport.
@@ -95,7 +107,11 @@ func (t *task) usableRemotes(c *Contents) (RemoteMap, error) {
 	}
 	ids, err := t.Host.Remotes()
 	for saved, savedName := range c.Remotes {
-		if name := t.spec.Settings.Remotes[savedName]; ids[name] != 0 {
+		name := t.spec.Settings.Remotes[savedName]
+		if t.spec.Settings.alone() {
+			name = savedName
+		}
+		if ids[name] != 0 {
 			usable[saved] = Remote{ids[name], name}
 		}
 	}
@@ -112,6 +128,9 @@ func (t *task) reinstate(ctx context.Context) (err error) {
 	reached, s := t.cursor.Reached, &t.cursor.Settings
 	if !t.withSettings(reached) {
 		return nil
+	}
+	if t.spec.Settings.Scope == OnlyClasses {
+		return t.listOmitted(ctx)
 	}
 	if err := t.followJunctions(ctx); err != nil {
 		return err
@@ -186,6 +205,11 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 		}
 	}
 	s := &t.cursor.Settings
+	if t.spec.Settings.alone() {
+		s.Lost, s.Omitted = nil, nil // of listOmitted
+		t.reportExports(saved)
+		t.renameSeals(saved.Seals)
+	}
 	postponed := t.dirsAboveJunctions(saved)
 	s.Seals, s.SealUsers = nil, map[cluster.Ino]*uint32{}
 	for _, seal := range saved.Seals {
@@ -265,8 +289,8 @@ func (t *task) restoreSeal(ctx context.Context, saved savedSeal) error {
 		begin.User = volume.UserSealing(*saved.User)
 	}
 	// A user's seal exists after an interruption, and is refused if its directory has another owner by now.
-	// The volume is writable, so the directory of any seal may also have been removed.
-	refusals := []cluster.Errno{cluster.EEXIST, cluster.EPERM, cluster.ESTALE}
+	// The volume is writable, so the directory of any seal may also have been removed, or overlap a newer seal.
+	refusals := []cluster.Errno{cluster.EEXIST, cluster.EPERM, cluster.ESTALE, cluster.ECONFLICT, cluster.EROFS, cluster.EINVAL, cluster.EDQUOT}
 	err := t.Volume.Commit(ctx, begin)
 	if errno, _ := errors.AsType[cluster.Errno](err); err != nil && !slices.Contains(refusals, errno) {
 		return err
@@ -312,6 +336,13 @@ func (t *task) completeClasses(ctx context.Context, from *manifest, remotes Remo
 	}
 	s.Reduced = slices.DeleteFunc(next, func(x reduction) bool { return x.Used == x.Saved })
 	s.Local = slices.DeleteFunc(s.Local, usable)
+	t.reportClasses()
+	return nil
+}
+
+// reportClasses reports the forms and the remotes that some inodes have not got.
+func (t *task) reportClasses() {
+	s := &t.cursor.Settings
 	for _, x := range s.Reduced {
 		t.report(&s.Failed, "the files with %v have %v instead, because the cluster lacks the disks for that", x.Saved, x.Used)
 	}
@@ -322,7 +353,6 @@ func (t *task) completeClasses(ctx context.Context, from *manifest, remotes Remo
 			s.Withheld++
 		}
 	}
-	return nil
 }
 
 // completeClass changes only those parts of an inode's class that the restore has left out, and that

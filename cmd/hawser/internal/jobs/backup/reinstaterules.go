@@ -30,7 +30,8 @@ func (t *task) restoreRules(ctx context.Context, rules []Rule, c *Contents, remo
 	if err != nil {
 		return err
 	}
-	if len(obstacles) < len(pending) {
+	alone := t.spec.Settings.alone()
+	if len(obstacles) < len(pending) && !alone {
 		if err := t.Host.PauseDeletions(ctx); err != nil {
 			return err
 		}
@@ -41,7 +42,7 @@ func (t *task) restoreRules(ctx context.Context, rules []Rule, c *Contents, remo
 		o, blocked := obstacles[i]
 		switch {
 		case !blocked:
-			rule.Paused = rule.Paused || slices.Contains(s.PausedRules, ruleID(rule))
+			rule.Paused = rule.Paused || alone || slices.Contains(s.PausedRules, ruleID(rule))
 			if err := t.Host.RestoreRule(ctx, *rule, remotes); err != nil {
 				return fmt.Errorf("add the rule %q: %w", t.shownPath(rule.Name), err)
 			}

@@ -48,11 +48,14 @@ func (t *task) restore(ctx context.Context) error {
 // needsPause reports whether the cluster's deletions must be paused before the promotion lets the volume's bins expire.
 // A backup without settings does not say whether a pause was keeping its bins.
 func (t *task) needsPause() bool {
+	if !t.spec.Settings.withCluster() {
+		return false
+	}
 	if t.withSettings(t.cursor.Reached) {
 		return t.cursor.Reached.Contents.Rules > 0
 	}
 	v := t.Volume.View()
-	return t.spec.Settings != nil && slices.ContainsFunc(v.Removals(), func(r volume.Removal) bool { return v.IsBin(&r) })
+	return slices.ContainsFunc(v.Removals(), func(r volume.Removal) bool { return v.IsBin(&r) })
 }
 
 func (t *task) follow(ctx context.Context) (err error) {

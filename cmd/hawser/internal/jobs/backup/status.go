@@ -65,8 +65,10 @@ type Status struct {
 	LacksSettings bool `json:"lacks_settings,omitempty"`
 	// PlainOnRequest means that the backups are plain because a request has given NoKey.
 	PlainOnRequest bool `json:"plain_on_request,omitempty"`
-	// Settings is nil unless a restore brings back the settings of Last.
+	// Settings is nil unless the restore of a whole cluster brings back the settings of Last.
 	Settings *SettingsReport `json:"settings,omitempty"`
+	// LeftOut describes the settings that the finished restore of one volume, or a promotion, has not brought back.
+	LeftOut []string `json:"left_out,omitempty"`
 }
 
 // Ended reports whether the job will not run again by itself.
@@ -132,7 +134,10 @@ func describe(v Volume, j *volume.Job) Status {
 			s.Staging = c.Staging.path(&spec)
 		}
 	case j.Type == TypeRestore && c.Reached != nil:
-		if spec.Settings != nil && c.Reached.Contents != nil {
+		if !spec.Settings.withCluster() && j.State == volume.JobDone {
+			s.LeftOut = leftOut(&spec, &c, v.Name())
+		}
+		if spec.Settings.withCluster() && c.Reached.Contents != nil {
 			s.Settings = &c.Settings.SettingsReport
 		}
 		if s.Last = (&Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}); !spec.Follow {

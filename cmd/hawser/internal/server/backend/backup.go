@@ -303,8 +303,15 @@ func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequ
 	if err != nil {
 		return job, err
 	}
+	if req.Settings != nil && req.Settings.Scope == "" {
+		return job, cluster.EINVAL.Errorf("the settings of a promotion need a scope")
+	}
+	settings, err := svc.settingsFor(req.Settings)
+	if err != nil {
+		return job, err
+	}
 	err = liftWithGrace(ctx, v, lifecycle.Promoting(v.View()), req.Confirmed, func() (err error) {
-		job, err = svc.stores().Promote(ctx, v, req.Now)
+		job, err = svc.stores().PromoteWith(ctx, v, req.Now, settings)
 		return err
 	})
 	return job, err

@@ -34,6 +34,10 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 	if _, rest := splitVolume(req.Volume); rest != "" {
 		return job, cluster.EINVAL.Errorf("%q is not a volume: to restore one file or tree there, name it with --path", req.Volume)
 	}
+	settings, err := svc.settingsFor(req.Settings)
+	if err != nil {
+		return job, err
+	}
 	v, err := svc.wholeVolume(ctx, req.Volume)
 	if errors.Is(err, cluster.ENOENT) {
 		name, _ := splitVolume(req.Volume)
@@ -49,7 +53,21 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 	if err != nil {
 		return job, err
 	}
-	return r.RestoreWith(ctx, v, req.Options, req.Settings)
+	return r.RestoreWith(ctx, v, req.Options, settings)
+}
+
+// settingsFor checks the settings that a request asks for. In place of nil, it returns those that every volume gets.
+func (svc *backupService) settingsFor(asked *backup.SettingsRequest) (*backup.SettingsRequest, error) {
+	levelErr := backup.FeatureVolumeSettings.Check(svc.member.Level())
+	switch {
+	case asked == nil && levelErr == nil:
+		return &backup.SettingsRequest{Scope: backup.OnlyClasses}, nil
+	case asked == nil, asked.Scope == "" && !asked.KeepClass:
+		return asked, nil
+	case asked.Scope != backup.OnlyClasses && asked.Scope != backup.AllSettings:
+		return nil, cluster.EINVAL.Errorf("unknown scope of settings %q: use %s or %s", asked.Scope, backup.OnlyClasses, backup.AllSettings)
+	}
+	return asked, levelErr
 }
 
 func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {

@@ -125,7 +125,7 @@ func (d controlDir) list(r *Request, dir File, cookie uint64, attrs bool, fn fun
 	for i, entry := range controlEntries {
 		f := dir.At(firstControl + SnapshotID(i))
 		e := Dirent{Cookie: uint64(i) + 2, Name: entry.name, File: f, MountedOn: f.ID()}
-		if e.Cookie <= cookie || !d.exists(&parent, f) {
+		if e.Cookie <= cookie || !entry.listed() || !d.exists(&parent, f) {
 			continue
 		}
 		a := d.describe(&parent, f)
@@ -203,5 +203,5 @@ func (d controlDir) call(r *Request, name string) (ControlCall, error) {
 	}
 	cred := r.cred
 	cred.GIDs = slices.Clone(cred.GIDs) // a report can outlive the request
-	return ControlCall{Cred: cred, Client: r.control.Client, Dir: d.parent, Name: name}, nil
+	return ControlCall{Cred: cred, Client: r.control.Client, Dir: d.parent, Name: name, Payer: r.control.Payer}, nil
 }

@@ -29,6 +29,8 @@ const (
 	ReportScan   Report = "scan"
 	ReportStatus Report = "status"
 	ReportWarm   Report = "warm"
+	// ReportCancelWarm ends the reader's warm-ups of the tree. It is a report, so that it works on a read-only mount.
+	ReportCancelWarm Report = "cancel-warm"
 )
 
 // Size returns the length of the report in bytes. It is constant, because a client reads only as much as
@@ -49,6 +51,21 @@ type ControlGrant struct {
 	// Squashed means that other people may have the request's credential too. It can then change nothing.
 	Squashed bool
 	Client   string // the address
+	Payer    Payer
+}
+
+// A Payer is charged for the data that a report loads.
+type Payer struct {
+	Limits RateLimits // of the request's export; nil: none
+	UID    uint32     // before squashing
+}
+
+// RateLimits are the limits of an export, for work that outlasts its request.
+type RateLimits interface {
+	// Bandwidth returns the lowest of a user's limits in bytes per second, or math.MaxUint64.
+	Bandwidth(uid uint32) uint64
+	// Pace charges bytes to a user, and waits until the limits allow them or ctx ends.
+	Pace(ctx context.Context, uid uint32, bytes int)
 }
 
 // SetControl says what r's export allows in a ControlDir.
@@ -61,6 +78,7 @@ type ControlCall struct {
 	Dir    File
 	Name   string // of the entry
 	Count  int    // the bytes that a read asks for, which its retries repeat
+	Payer  Payer
 }
 
 // A Controller does the work behind the entries of a ControlDir. The System has checked the permissions,
@@ -98,8 +116,13 @@ var controlEntries = func() []controlEntry {
 	for r := range cluster.ReadAhead(9) {
 		list = append(list, controlEntry{name: "readahead=" + r.String(), setting: volume.FieldReadAhead, class: Class{ReadAhead: r}})
 	}
-	return list
+	return append(list, controlEntry{name: string(ReportCancelWarm), report: true})
 }()
+
+// listed is false for the reports that have an effect, so that `cat .hawser/*` has none.
+func (e *controlEntry) listed() bool {
+	return Report(e.name) != ReportWarm && Report(e.name) != ReportCancelWarm
+}
 
 // firstControl is the File.Snapshot of a ControlDir, whose other fields are its parent's. The values from
 // there to SnapshotList are for its entries.

@@ -2,11 +2,15 @@ package exports
 
 import (
 	"cmp"
+	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // Limits are rates in one export. Zero is unlimited.
@@ -71,6 +75,42 @@ func (l *Limiter) Charge(uid uint32, ops, bytes int) (p Pause) {
 		p.User = l.service.users.charge(userKey{l.export.Dir, limits, uid}, ops, bytes)
 	}
 	return l.complete(p, uid, l.takeTurns(uid, ops, bytes))
+}
+
+// Bandwidth returns the lowest of a user's limits in bytes per second, or math.MaxUint64 if there is none.
+func (l *Limiter) Bandwidth(uid uint32) uint64 {
+	lowest := uint64(math.MaxUint64)
+	if l == nil {
+		return lowest
+	}
+	all := []Limits{l.options.Limits, l.options.TotalLimits}
+	if l.options.limitsUser(uid) {
+		all = append(all, l.options.UserLimits, l.options.TotalUserLimits)
+	}
+	for _, limits := range all {
+		if limits.Bandwidth > 0 {
+			lowest = min(lowest, limits.Bandwidth)
+		}
+	}
+	return lowest
+}
+
+// Pace charges bytes that the server has read for a user outside a request, and waits until the limits allow
+// them or ctx ends. It charges them in small parts, so that the requests under the same limits keep their turns.
+func (l *Limiter) Pace(ctx context.Context, uid uint32, bytes int) {
+	most := max(l.Bandwidth(uid)/10, minBandwidth)
+	for bytes > 0 && ctx.Err() == nil {
+		part := int(min(uint64(bytes), most))
+		bytes -= part
+		began := time.Now()
+		p := l.Charge(uid, 0, part)
+		wait.Sleep(ctx, max(p.Client, p.User))
+		if p.NeedsTotals() {
+			p.AwaitTotals(ctx)
+		}
+		p.Record(time.Since(began))
+	}
+	l.Count(uid, 0, bytes)
 }
 
 // Count adds requests and bytes to the usage of the rule and of a user, without applying any limit.

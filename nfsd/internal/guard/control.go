@@ -14,7 +14,7 @@ func (o *Object) controlGrant(user vfs.Cred) vfs.ControlGrant {
 		return vfs.ControlGrant{}
 	}
 	squashed := g.AllSquash || g.RootSquash && user.UID == 0 || user.UID == nobody
-	return vfs.ControlGrant{Enabled: true, Client: g.host, Squashed: squashed}
+	return vfs.ControlGrant{Enabled: true, Client: g.host, Squashed: squashed, Payer: vfs.Payer{Limits: g.limiter, UID: user.UID}}
 }
 
 // selfService accepts a nil grant.

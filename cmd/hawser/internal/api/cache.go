@@ -40,3 +40,9 @@ type WarmResult struct {
 	warm.Counts
 	Share warm.Share `json:"share,omitzero"`
 }
+
+// A CancelWarmRequest selects the warm-ups that users have started at or below a path.
+type CancelWarmRequest struct {
+	FilePath
+	UID *uint32 `json:"uid,omitempty"` // nil: of all users
+}

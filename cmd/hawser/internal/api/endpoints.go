@@ -274,6 +274,9 @@ type Endpoints struct {
 	Caches func(context.Context) ([]NodeCache, error)                                 `route:"GET /v1/cache" role:"read-only" on:"any"`
 	Warm   func(context.Context, WarmRequest, func(WarmResult)) ([]WarmResult, error) `route:"POST /v1/cache/warm" role:"admin" events:"progress" on:"Path any"`
 
+	// CancelWarmUps returns the users' warm-ups that it has ended.
+	CancelWarmUps func(context.Context, CancelWarmRequest) (monitor.Jobs, error) `route:"POST /v1/cache/warm/cancel" role:"admin" on:"FilePath any"`
+
 	// Remotes.
 	Remotes      func(context.Context) ([]Remote, error)                        `route:"GET /v1/remotes" role:"read-only" on:"any"`
 	AddRemote    func(context.Context, RemoteRequest) (Remote, error)           `route:"POST /v1/remotes" role:"admin" on:"any"`

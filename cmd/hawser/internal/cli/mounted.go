@@ -40,7 +40,7 @@ func alsoInMount(cmd *cobra.Command, run func(mountedDir, *cobra.Command) error)
 		if !inNFSMount(args[0]) || namesVolume(cmd, args[0]) {
 			return asAdministrator(cmd, args)
 		}
-		for _, flag := range []string{"depth", "by", "top", "junctions", "pin", "ttl", "node"} {
+		for _, flag := range []string{"depth", "by", "top", "junctions", "pin", "ttl", "node", "user"} {
 			if cmd.Flags().Changed(flag) {
 				return fmt.Errorf("--%s does not work through a mount: it needs an administrator, and a path that starts with a volume name", flag)
 			}
@@ -69,6 +69,9 @@ func untilInterrupted(cmd *cobra.Command, fn func() error) error {
 	}
 	if verb := cmd.Name(); verb == "seal" || verb == "unseal" {
 		return fmt.Errorf("interrupted, but the %s continues if it has begun (see `hawser dataset status`): %w", verb, ctx.Err())
+	}
+	if cmd.Name() == "warm" { // Linux keeps retrying the READ, and the user's other clients may share the warm-up
+		return fmt.Errorf("interrupted, but the warm-up continues until you repeat the command with --cancel: %w", ctx.Err())
 	}
 	return fmt.Errorf("interrupted: %w", ctx.Err())
 }
@@ -159,7 +162,7 @@ func (d mountedDir) read(report vfs.Report) (mountedReport, error) {
 	}
 	r := mountedReport{text[:n], selfservice.Parse(text[:n])}
 	printable := !strings.ContainsFunc(string(r.text), func(c rune) bool { return c != '\n' && !strconv.IsPrint(c) })
-	if !printable || r.values["bytes"] == "" && r.values["seal"] == "" {
+	if !printable || cmp.Or(r.values["bytes"], r.values["seal"], r.values["cancelled"]) == "" {
 		return mountedReport{}, d.hidden()
 	}
 	return r, nil
@@ -191,17 +194,36 @@ type mountedWarmUp struct {
 	Bytes       uint64 `json:"bytes"`
 	Nodes       uint64 `json:"nodes"`
 	FailedNodes uint64 `json:"failed_nodes"`
+	Stopped     string `json:"stopped,omitempty"` // such as selfservice.WarmAtLimit
+}
+
+func (d mountedDir) cancelWarmUps(cmd *cobra.Command) error {
+	r, err := d.read(vfs.ReportCancelWarm)
+	if err != nil {
+		return err
+	}
+	count := r.count("cancelled")
+	return printResult(cmd, map[string]uint64{"cancelled": count}, func(w io.Writer) { fmt.Fprintf(w, "%s: warm-ups cancelled: %d\n", d, count) })
 }
 
 func (d mountedDir) warm(cmd *cobra.Command) error {
+	if cancel, _ := cmd.Flags().GetBool("cancel"); cancel {
+		return d.cancelWarmUps(cmd)
+	}
 	r, err := d.read(vfs.ReportWarm)
 	if err != nil {
 		return err
 	}
-	result := mountedWarmUp{string(d), r.count("files"), r.count("bytes"), r.count("nodes"), r.count("failed_nodes")}
+	result := mountedWarmUp{string(d), r.count("files"), r.count("bytes"), r.count("nodes"), r.count("failed_nodes"), r.values["stopped"]}
 	err = printResult(cmd, result, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: loaded %d files (%s)\n", d, result.Files, humanize.IBytes(result.Bytes))
 	})
+	switch result.Stopped {
+	case selfservice.WarmCancelled:
+		return errors.Join(err, errors.New("the warm-up was cancelled"))
+	case selfservice.WarmAtLimit:
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the warm-up has stopped at a user's share of the caches: an administrator can load the rest")
+	}
 	if result.FailedNodes > 0 {
 		incomplete := fmt.Errorf("warm incomplete on %d of %d nodes: repeat it, or tell an administrator", result.FailedNodes, result.Nodes)
 		return errors.Join(err, incomplete)

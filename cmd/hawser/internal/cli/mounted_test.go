@@ -44,8 +44,8 @@ func TestVolumePathOutranksMount(t *testing.T) {
 	}
 }
 
-// TestInterruptInMount interrupts commands whose system call hangs. Each must return, and only
-// seal and unseal may say that something continues, because the server abandons a scan or a warm-up.
+// TestInterruptInMount interrupts commands whose system call hangs. Each must return, and
+// those whose work has an effect must say that it continues.
 func TestInterruptInMount(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
@@ -55,7 +55,7 @@ func TestInterruptInMount(t *testing.T) {
 	}
 	for cmd, want := range map[*cobra.Command]string{
 		duCommand():     "interrupted: ",
-		datasetWarm():   "interrupted: ",
+		datasetWarm():   "interrupted, but the warm-up continues",
 		datasetStatus(): "interrupted: ",
 		datasetSeal():   "interrupted, but the seal continues",
 		datasetUnseal(): "interrupted, but the unseal continues",

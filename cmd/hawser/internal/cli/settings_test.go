@@ -195,7 +195,7 @@ var otherChanges = exemptions{
 	"It is a step of another call.": `IndexParents IndexNames DiscardBackups MaintainBackups IncludeInBackup FenceKey`,
 	"It works on data or locks.": `RemoveTree UndoRemoval FreeRemoval CancelConversion Scrub BreakLocks BreakLock CloseFiles
 		CreateSnapshot DeleteSnapshot BeginRestore CancelRestore RollBack Warm CheckRemote VerifyBackups PruneBackups
-		BeginClusterRestore AdvanceClusterRestore`,
+		BeginClusterRestore AdvanceClusterRestore CancelWarmUps`,
 	"Imports, migrations and standbys are neither dumped nor saved.": `BeginImport CancelImport BeginMigration CancelMigration
 		ForgetMigration AddToMigrationList RestoreBackup PromoteVolume`,
 }

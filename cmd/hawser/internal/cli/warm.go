@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -27,12 +28,47 @@ func datasetWarm() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.Pin, "pin", false, "protect the data from eviction until 'hawser dataset unpin'")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "pin the data for this long, such as 12h or 7d")
-	return cacheCommand(cmd, &req, func() error {
+	cacheCommand(cmd, &req, func() error {
 		if cmd.Flags().Changed("ttl") && req.TTL < time.Second {
 			return fmt.Errorf("--ttl is %v: must be at least 1s", req.TTL)
 		}
 		return nil
 	})
+	return withWarmCancel(cmd)
+}
+
+// withWarmCancel adds --cancel to the command that warms a tree.
+func withWarmCancel(cmd *cobra.Command) *cobra.Command {
+	var req api.CancelWarmRequest
+	cancel := cmd.Flags().Bool("cancel", false, "instead, end the warm-ups that users have started at or below PATH; in a mount, your own")
+	cmd.Flags().Var(optional(&req.UID, "name", parse.User), "user", "with --cancel, only those of this user (name or id)")
+	for _, flag := range []string{"pin", "ttl", "node"} {
+		cmd.MarkFlagsMutuallyExclusive("cancel", flag)
+	}
+	warm := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case *cancel:
+			req.FilePath = api.NewFilePath(args[0])
+			return callServer(cmd, args, shortTimeout, func(ctx context.Context, c *call) error { return cancelWarmUps(ctx, c, req) })
+		case req.UID != nil:
+			return errors.New("--user needs --cancel")
+		}
+		return warm(cmd, args)
+	}
+	return cmd
+}
+
+func cancelWarmUps(ctx context.Context, c *call, req api.CancelWarmRequest) error {
+	ended, err := c.CancelWarmUps(ctx, req)
+	if err != nil {
+		return err
+	}
+	err = printResult(c.cmd, ended, func(w io.Writer) { asList("no warm-up matches", jobRows)(w, ended.Jobs) })
+	for _, m := range ended.Missing {
+		err = errors.Join(err, fmt.Errorf("the warm-ups of node %s may continue: %s", m.Node, quoteUnprintable(m.Error)))
+	}
+	return err
 }
 
 func datasetUnpin() *cobra.Command {

@@ -80,6 +80,27 @@ type Tiers struct {
 	Disk   blobcache.Usage `json:"disk,omitzero"`
 }
 
+// userShare limits a user's warm-up to 1/userShare of each cache, so that it evicts no more than that of others' data.
+const userShare = 4
+
+// UserBudget returns how many bytes a user's warm-up may load into the tier that warm-ups fill.
+func (t Tiers) UserBudget() uint64 {
+	tier := t.Memory
+	if t.Disk.Limit > 0 {
+		tier = t.Disk
+	}
+	return uint64(max((tier.Limit-tier.Pinned)/userShare, blobcache.Frame))
+}
+
+// A User is the user of a mount for whom a warm-up runs.
+type User struct {
+	Cred cluster.Cred
+	// Bandwidth returns the user's limit in bytes per second.
+	Bandwidth func() uint64
+	// Charge takes the bytes of each batch after it is loaded, and waits until the user's limits allow them.
+	Charge func(ctx context.Context, bytes uint64)
+}
+
 // A Result is the usage of a node's caches after a request, and its share of the request's frames.
 type Result struct {
 	Tiers

@@ -2,6 +2,7 @@ package warm
 
 import (
 	"context"
+	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -24,13 +25,16 @@ type Counts struct {
 	InlineBytes uint64 `json:"inline_bytes"`
 }
 
-// Walk passes the frames of the files at or below root to send, in batches of at most
-// limit, with the counts so far. The last batch may be empty. Unless user is nil, it omits
+// ErrLimit means that a walk has left frames out, because its limit had become 0.
+var ErrLimit = errors.New("the warm-up has reached its share of the caches")
+
+// Walk passes the frames of the files at or below root to send, in batches, with the counts so far. It
+// asks limit for the size of each batch. The last batch may be empty. Unless user is nil, it omits
 // what that user cannot list or read.
 func Walk(
-	ctx context.Context, view func() volume.View, root cluster.Attr, user *cluster.Cred, limit int, send func([]Frame, Counts) error,
+	ctx context.Context, view func() volume.View, root cluster.Attr, user *cluster.Cred, limit func() int, send func([]Frame, Counts) error,
 ) error {
-	w := walker{view: view, user: user, send: send, limit: limit, seen: map[Frame]bool{}}
+	w := walker{view: view, user: user, send: send, limit: limit, size: limit(), seen: map[Frame]bool{}}
 	if err := treewalk.Walk(ctx, view().ReadDir, treewalk.Entry{Ino: root.Ino, Type: root.Type}, treewalk.Rules{}, w.visit); err != nil {
 		return err
 	}
@@ -43,7 +47,8 @@ type walker struct {
 	send   func([]Frame, Counts) error
 	seen   map[Frame]bool // packed files share frames
 	batch  []Frame
-	limit  int
+	limit  func() int
+	size   int // of the current batch
 	counts Counts
 }
 
@@ -90,10 +95,14 @@ func (w *walker) extent(e *volume.Extent) error {
 		if w.seen[f] {
 			continue
 		}
-		if len(w.batch) == w.limit {
+		if len(w.batch) == w.size {
 			if err := w.flush(); err != nil {
 				return err
 			}
+			w.size = w.limit()
+		}
+		if w.size == 0 {
+			return ErrLimit
 		}
 		if len(w.seen) == maxSeen {
 			clear(w.seen)

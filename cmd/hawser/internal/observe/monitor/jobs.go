@@ -25,7 +25,25 @@ var jobsMethod = newMethod("jobs", func(m *Monitor, _ struct{}) ([]runner.Status
 
 // Jobs returns the cluster's jobs, sorted by subject, name and node.
 func (m *Monitor) Jobs(ctx context.Context) Jobs {
-	answers, missing := jobsMethod.gather(ctx, m, m.nodes(), struct{}{})
+	return mergeJobs(jobsMethod.gather(ctx, m, m.nodes(), struct{}{}))
+}
+
+// A warmUpSelection has the arguments of Config.CancelWarmUps.
+type warmUpSelection struct {
+	Path []byte  `json:"path_base64"`
+	UID  *uint32 `json:"uid"`
+}
+
+var cancelWarmMethod = newMethod("cancel-warm", func(m *Monitor, q warmUpSelection) ([]runner.Status, error) {
+	return m.cfg.CancelWarmUps(string(q.Path), q.UID), nil
+})
+
+// CancelWarmUps calls Config.CancelWarmUps on all nodes.
+func (m *Monitor) CancelWarmUps(ctx context.Context, path string, uid *uint32) Jobs {
+	return mergeJobs(cancelWarmMethod.gather(ctx, m, m.nodes(), warmUpSelection{Path: []byte(path), UID: uid}))
+}
+
+func mergeJobs(answers []answer[[]runner.Status], missing []Missing) Jobs {
 	list := []Job{}
 	for _, a := range answers {
 		for _, s := range a.reply {

@@ -58,6 +58,8 @@ type Config struct {
 	Queues  func() map[Queue]ioqueue.Stats   // may be nil
 	Jobs    func() []runner.Status
 	Openers func([]cluster.VolumeID) []uint64 // see Monitor.Openers
+	// CancelWarmUps ends and returns this node's warm-ups at or below a path, of one user or, if uid is nil, of all.
+	CancelWarmUps func(path string, uid *uint32) []runner.Status
 	// MeasureDisk runs a test on this node.
 	MeasureDisk func(DiskTest) (MeasuredDisk, error)
 	// Totals may be nil. Its uses are shared with FrontEnds, which returns the other front-ends of this node's pool.

@@ -78,7 +78,7 @@ func New(c Config) (*Backend, error) {
 	b := &Backend{
 		tokens:   &tokenService{member: m},
 		topology: topology{m, c.Peer},
-		caches:   &cacheService{member: m, caches: c.Caches},
+		caches:   &cacheService{member: m, caches: c.Caches, monitor: c.Monitor},
 		status: &statusService{
 			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs, logOutput: c.LogOutput,
 			remotes: c.Remotes, disks: c.Disks, space: &c.Data.Space, hook: c.Hook, frontEnd: c.FrontEnd, diagnose: c.Diagnose,

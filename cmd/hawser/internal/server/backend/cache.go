@@ -11,12 +11,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 )
 
 // cacheService reports and warms the front-ends' caches.
 type cacheService struct {
-	member *member.Node
-	caches *warm.Service
+	member  *member.Node
+	caches  *warm.Service
+	monitor *monitor.Monitor
 }
 
 const cacheStatusTimeout = 3 * time.Second
@@ -68,7 +70,7 @@ func (svc *cacheService) Warm(ctx context.Context, req api.WarmRequest, progress
 
 // walk sends q to the nodes of run, with the frames of a tree that user, unless it is nil, can read.
 func (svc *cacheService) walk(
-	ctx context.Context, run *cacheRun, tree treeVersion, q warm.Request, user *cluster.Cred, progress func(api.WarmResult),
+	ctx context.Context, run *cacheRun, tree treeVersion, q warm.Request, user *warm.User, progress func(api.WarmResult),
 ) ([]api.WarmResult, error) {
 	if err := run.keepPool(tree.volume.Record().Pool); err != nil {
 		return nil, err
@@ -77,14 +79,28 @@ func (svc *cacheService) walk(
 	if homes := svc.caches.Homes(); q.Op == warm.Load && !run.named && len(homes) > 1 {
 		q.Spread = homes
 	}
+	var cred *cluster.Cred
+	limit := q.FrameLimit
+	if user != nil {
+		run.call(ctx, warm.Request{Op: warm.Status}, warm.Counts{}) // for the sizes of the caches
+		cred = &user.Cred
+		limit = func() int { return run.framesFor(user, q.FrameLimit()) }
+	}
 	reported, active := time.Now(), true
-	err := warm.Walk(ctx, tree.view, tree.root, user, q.FrameLimit(), func(frames []warm.Frame, counts warm.Counts) error {
+	err := warm.Walk(ctx, tree.view, tree.root, cred, limit, func(frames []warm.Frame, counts warm.Counts) error {
 		if err := tree.check(); err != nil {
 			return err
 		}
 		q.Frames = frames
+		before := run.covered()
 		if active = run.call(ctx, q, counts); !active {
 			return context.Canceled
+		}
+		if user != nil {
+			user.Charge(ctx, run.covered()-before)
+		}
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 		if time.Since(reported) >= progressEvery {
 			reported = time.Now()

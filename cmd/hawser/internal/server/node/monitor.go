@@ -15,11 +15,11 @@ import (
 func (n *Node) startMonitor(events *eventlog.File) {
 	parts := &exporter.Exporter{Member: n.member, Disks: n.disks, Data: n.data, FrontEnd: n.frontEnd}
 	n.monitor = monitor.New(monitor.Config{
-		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs, Jobs: n.jobs.List,
+		Self: n.member.Self(), Catalog: backend.NewCatalog(n.member), Peer: n.peer, Events: n.events, Disks: n.diskLogs, Jobs: n.listJobs,
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Openers: n.openers, Queues: parts.Queues, Logger: n.log,
 		Host: func() monitor.HostFacts { return doctor.Facts(*n.settings.Load(), n.version) }, Probe: n.probeHardware,
 		Totals: n.exports.Totals(), FrontEnds: n.otherFrontEnds, MeasureDisk: n.measureDisk,
-		AccessLog: n.accessLog, SupportFile: n.supportFile,
+		AccessLog: n.accessLog, SupportFile: n.supportFile, CancelWarmUps: n.users.CancelWarmUps,
 	})
 	n.wg.Go(func() { n.monitor.Run(n.ctx) })
 	n.wg.Go(func() { events.Run(n.ctx) })

@@ -203,6 +203,8 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startStorage()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Attachments: n.member.Exports().Attachments(), Logger: log})
 	n.startAccessLog()
+	n.audit = audit.New(n.conf.Node.Data, n.log).WithEvents(n.log)
+	n.users = n.newSelfService()
 	n.startMonitor(eventFile)
 	n.keepHistory()
 	n.process = n.newProcess()
@@ -215,9 +217,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err != nil {
 		return nil, err
 	}
-	n.audit = audit.New(n.conf.Node.Data, n.log).WithEvents(n.log)
 	audited := api.WithAudit(n.audit)
-	n.users = n.newSelfService()
 	n.startVolumeJobs()
 	n.startServing()
 	n.startMaintenance()

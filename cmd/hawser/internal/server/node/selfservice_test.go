@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/selfservice"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -386,4 +387,68 @@ func testStatusOfLargeTree(t *testing.T, n *testNode, u selfServiceUsers, dir st
 	u.owner.expect(dir+"/.hawser/status", "purge_next cold", "unknown no")
 	u.owner.expect(dir+"/.hawser/scan", "files", "17002")
 	succeed(t, errorOf(time.Parse(time.RFC3339, u.owner.report(dir+"/.hawser/scan", "purge_next"))))
+}
+
+// TestUsersWarmUpIsBounded warms a tree of 6 MiB into a cache of 16 MiB. The warm-up must stop at a quarter of the cache,
+// and count as the user's reads. Under a low limit it must be listed as a job until its own user or an administrator cancels it.
+func TestUsersWarmUpIsBounded(t *testing.T) {
+	t.Parallel()
+	c := config(t, "n1")
+	c.Cache.Data = 16 << 20
+	n := startSingle(t, c, api.Class{Copies: 1})
+	n.serving()
+	n.exportTo(t, "/", "rw,no_root_squash,self_service")
+	root, user := n.mountAs(t, client.Options{}), n.mountAs(t, client.Options{UID: 7})
+	root.mkdirs("set", "se")
+	root.write("set/f", 6<<20)
+	entries, err := user.ReadAllDir(within(t), user.handle("set/.hawser"))
+	succeed(t, err)
+	for _, e := range entries {
+		if strings.Contains(e.Name, "warm") {
+			t.Errorf(".hawser lists %s", e.Name)
+		}
+	}
+	user.expect("se/.hawser/warm", "stopped", "no")
+	user.expect("set/.hawser/warm", "stopped", "limit")
+	var charged uint64
+	for _, usage := range n.exports.BusiestUsers(5) {
+		if usage.Key == 7 {
+			charged = usage.Bytes
+		}
+	}
+	if charged < 3<<20 || charged > 4<<20+64<<10 {
+		t.Errorf("the user was charged %d bytes, want about 4 MiB", charged)
+	}
+
+	n.exportTo(t, "/", "ro,no_root_squash,self_service,total_user_bandwidth=64KiB")
+	cancelAs := func(path string, uid *uint32, want int) {
+		ended, err := n.CancelWarmUps(within(t), api.CancelWarmRequest{FilePath: api.NewFilePath(path), UID: uid})
+		succeed(t, err)
+		if len(ended.Jobs) != want {
+			t.Errorf("a request for %s has cancelled %+v, want %d", path, ended.Jobs, want)
+		}
+	}
+	for _, cancel := range []func(){
+		func() { user.expect(".hawser/cancel-warm", "cancelled", "1") },
+		func() { cancelAs("/main/set", nil, 1) },
+	} {
+		f, _, err := user.Open(within(t), user.handle("set/.hawser"), "warm", &client.OpenHow{})
+		succeed(t, err)
+		stopped := make(chan string, 1)
+		go func() {
+			text, err := f.ReadAll(t.Context())
+			stopped <- fmt.Sprint(selfservice.Parse(text)["stopped"], " ", err)
+		}()
+		eventually(t, "the warm-up is a job", func() bool {
+			list, _ := n.Jobs(within(t))
+			return slices.ContainsFunc(list.Jobs, func(j monitor.Job) bool { return j.Name == "warm-up of /main/set for user 7" })
+		})
+		root.expect("set/.hawser/cancel-warm", "cancelled", "0")
+		cancelAs("/main/se", nil, 0)
+		cancelAs("/", new(uint32(8)), 0)
+		cancel()
+		if got := <-stopped; got != "cancelled <nil>" {
+			t.Errorf("the warm-up has ended with %q", got)
+		}
+	}
 }

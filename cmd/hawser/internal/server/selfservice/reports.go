@@ -1,7 +1,6 @@
 package selfservice
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -20,6 +19,7 @@ type subject struct {
 	volume *member.Volume
 	dir    cluster.Attr
 	user   cluster.Cred
+	task   *task
 	glance bool // a survey reads only one batch of entries
 }
 
@@ -42,20 +42,26 @@ func (s *Service) Report(ctx context.Context, call vfs.ControlCall) ([]byte, err
 		l, compute = glances, (*subject).status
 	case vfs.ReportWarm:
 		l, compute = warmUps, (*subject).warm
+	case vfs.ReportCancelWarm:
+		return s.cancelOwn(v, &call)
 	}
-	return s.tasks.await(ctx, &call, l, func(ctx context.Context, in lane) ([]byte, error) {
+	result, err := s.tasks.await(ctx, &call, l, func(ctx context.Context, x *task, in lane) ([]byte, error) {
 		ctx, end := v.While(ctx)
 		defer end()
 		dir, ok := v.View().Inode(call.Dir.Ino)
 		if !ok {
 			return nil, cluster.ESTALE
 		}
-		t, err := compute(&subject{Service: s, volume: v, dir: dir, user: call.Cred, glance: in == glances}, ctx)
+		t, err := compute(&subject{Service: s, volume: v, dir: dir, user: call.Cred, task: x, glance: in == glances}, ctx)
 		if err != nil {
 			return nil, err
 		}
 		return t.pad(report.Size())
 	})
+	if errors.Is(err, errCancelled) {
+		return warmText(nil, 0, WarmCancelled).pad(report.Size())
+	}
+	return result, err
 }
 
 // counters returns the usage of a volume or a quota tree, which needs no scan.
@@ -156,27 +162,4 @@ func (x *subject) survey(ctx context.Context, rules *lifecycle.Forecast) (found 
 		found.partial, err = true, nil
 	}
 	return found, err
-}
-
-// warm fails only if no node has loaded its part, so that a job still starts while one node is down.
-func (x *subject) warm(ctx context.Context) (t text, _ error) {
-	results, err := x.cfg.Warm(ctx, x.volume, x.dir, x.user)
-	if err = cmp.Or(ctx.Err(), err); err != nil {
-		return nil, err
-	}
-	var files, bytes, failed uint64
-	for _, r := range results {
-		files, bytes = max(files, r.Files), max(bytes, r.Bytes+r.InlineBytes)
-		if r.Error != "" {
-			failed++
-		}
-	}
-	if failed == uint64(len(results)) {
-		return nil, cluster.EIO
-	}
-	t.addCount("bytes", bytes)
-	t.addCount("files", files)
-	t.addCount("nodes", uint64(len(results)))
-	t.addCount("failed_nodes", failed)
-	return t, nil
 }

@@ -2,7 +2,7 @@
 // warm, tune and seal their trees.
 //
 // Package vfs presents that directory, checks the permissions and commits the changes, and the volume's state
-// machine decides what a user's seal may cover. This package computes the reports (reports.go and status.go),
+// machine decides what a user's seal may cover. This package computes the reports (reports.go, status.go and warm.go),
 // limits them for each user (tasks.go), refuses the seals that would keep a rule or a job from its work, and
 // records the changes in the audit log.
 package selfservice
@@ -22,6 +22,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/vfs"
@@ -42,7 +43,7 @@ type Config struct {
 	// Admit waits for a user's turn while the disk of the metadata is saturated.
 	Admit func(ctx context.Context, uid uint32)
 	// Warm loads the files below root that a user can read, and returns a result for each node.
-	Warm func(ctx context.Context, v *member.Volume, root cluster.Attr, user cluster.Cred) ([]api.WarmResult, error)
+	Warm func(ctx context.Context, v *member.Volume, root cluster.Attr, user warm.User) ([]api.WarmResult, error)
 }
 
 // A Service is the vfs.Controller of a node.

@@ -3,7 +3,9 @@ package selfservice
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -37,7 +39,7 @@ var turn = ioqueue.Cost{Reads: 1}
 
 // A computation produces a report in a lane. A scan is first tried among the glances, so that small trees do not
 // wait for other users' long scans. It fails there with errEnough if it needs its own lane.
-type computation func(context.Context, lane) ([]byte, error)
+type computation func(context.Context, *task, lane) ([]byte, error)
 
 // A taskKey names a report of a directory for a user.
 type taskKey struct {
@@ -48,11 +50,15 @@ type taskKey struct {
 
 // A task computes one report.
 type task struct {
-	cancel  context.CancelFunc
+	cancel  context.CancelCauseFunc
 	done    chan struct{} // text and err are set
 	text    []byte
 	err     error
 	tickets int
+
+	payer   atomic.Pointer[vfs.Payer] // of the latest READ, so that a change of the export's limits applies
+	running atomic.Bool               // it has got its turn
+	loaded  atomic.Uint64             // bytes, by a warm-up
 }
 
 // A ticket is a client's claim to the result of a task.
@@ -120,10 +126,11 @@ func (t *taskTable) await(ctx context.Context, call *vfs.ControlCall, l lane, wo
 	if l != warmUps {
 		key.count = call.Count
 	}
-	held := t.claim(key, l, work)
+	held := t.claim(key, &call.Payer, l, work)
 	if held == nil {
 		return nil, cluster.EAGAIN
 	}
+	held.task.payer.Store(&call.Payer)
 	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
 	select {
@@ -141,7 +148,7 @@ func (t *taskTable) await(ctx context.Context, call *vfs.ControlCall, l lane, wo
 
 // claim renews or issues a ticket. It returns nil if a limit does not allow another, or if the ticket's own
 // READ is still waiting, so that this one is no retry.
-func (t *taskTable) claim(key ticketKey, l lane, work computation) *ticket {
+func (t *taskTable) claim(key ticketKey, payer *vfs.Payer, l lane, work computation) *ticket {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch held := t.tickets[key]; {
@@ -158,7 +165,7 @@ func (t *taskTable) claim(key ticketKey, l lane, work computation) *ticket {
 	}
 	held := &ticket{task: t.shared[key.taskKey], awaited: true}
 	if held.task == nil {
-		held.task = t.start(key.taskKey, l, work)
+		held.task = t.start(key.taskKey, payer, l, work)
 	}
 	if held.task == nil {
 		return nil
@@ -180,9 +187,27 @@ func (t *taskTable) release(key ticketKey, held *ticket) {
 	held.expires.Stop()
 	held.task.tickets--
 	if held.task.tickets == 0 {
-		held.task.cancel()
+		held.task.cancel(nil)
 		t.unshare(key.taskKey, held.task)
 	}
+}
+
+// unfinishedWarmUps returns the warm-ups that are running or waiting.
+func (t *taskTable) unfinishedWarmUps() map[taskKey]*task {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.shared)
+}
+
+// errCancelled is the error of a task that a user or an administrator has cancelled before it had a result.
+var errCancelled = errors.New("the warm-up was cancelled")
+
+// cancel ends a task. Its tickets stay, so that the retries of its READs get the result and start no other task.
+func (t *taskTable) cancel(key taskKey, x *task) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	x.cancel(errCancelled)
+	t.unshare(key, x)
 }
 
 // unshare keeps further clients from joining a task. The caller holds mu.
@@ -193,7 +218,7 @@ func (t *taskTable) unshare(key taskKey, x *task) {
 }
 
 // start begins a task, or returns nil if its user has too many. The caller holds mu.
-func (t *taskTable) start(key taskKey, l lane, work computation) *task {
+func (t *taskTable) start(key taskKey, payer *vfs.Payer, l lane, work computation) *task {
 	who := userLane{key.uid, l}
 	user := t.users[who]
 	if user == nil {
@@ -204,13 +229,17 @@ func (t *taskTable) start(key taskKey, l lane, work computation) *task {
 		return nil
 	}
 	user.unfinished++
-	ctx, cancel := context.WithCancel(t.ctx)
+	ctx, cancel := context.WithCancelCause(t.ctx)
 	x := &task{cancel: cancel, done: make(chan struct{})}
+	x.payer.Store(payer)
 	if l == warmUps {
 		t.shared[key] = x
 	}
 	t.wg.Go(func() {
-		x.text, x.err = t.compute(ctx, who, user, work)
+		x.text, x.err = t.compute(ctx, x, who, user, work)
+		if x.err != nil && errors.Is(context.Cause(ctx), errCancelled) {
+			x.err = errCancelled
+		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.unshare(key, x)
@@ -224,23 +253,24 @@ func (t *taskTable) start(key taskKey, l lane, work computation) *task {
 }
 
 // compute runs the work of a task.
-func (t *taskTable) compute(ctx context.Context, who userLane, user *userTasks, work computation) ([]byte, error) {
+func (t *taskTable) compute(ctx context.Context, x *task, who userLane, user *userTasks, work computation) ([]byte, error) {
 	if who.lane == scans {
-		text, err := inTurn(ctx, userLane{who.uid, glances}, work, t.lanes[glances])
+		text, err := x.inTurn(ctx, userLane{who.uid, glances}, work, t.lanes[glances])
 		if !errors.Is(err, errEnough) {
 			return text, err
 		}
 	}
-	return inTurn(ctx, who, work, user.running, t.lanes[who.lane])
+	return x.inTurn(ctx, who, work, user.running, t.lanes[who.lane])
 }
 
 // inTurn runs work once a user has been admitted to each of some queues.
-func inTurn(ctx context.Context, who userLane, work computation, queues ...*ioqueue.Queue) ([]byte, error) {
+func (x *task) inTurn(ctx context.Context, who userLane, work computation, queues ...*ioqueue.Queue) ([]byte, error) {
 	for _, q := range queues {
 		if err := q.Await(ctx, ioqueue.Client(who.uid), turn); err != nil {
 			return nil, err
 		}
 		defer q.Leave(turn)
 	}
-	return work(ctx, who.lane)
+	x.running.Store(true)
+	return work(ctx, x, who.lane)
 }

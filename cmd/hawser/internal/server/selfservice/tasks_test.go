@@ -37,7 +37,7 @@ func (w *slowWork) read(l lane, uid uint32, client string, dir vfs.Ino) string {
 const smallDir = 1000
 
 func (w *slowWork) send(l lane, call vfs.ControlCall) string {
-	text, err := w.table.await(context.Background(), &call, l, func(ctx context.Context, in lane) ([]byte, error) {
+	text, err := w.table.await(context.Background(), &call, l, func(ctx context.Context, _ *task, in lane) ([]byte, error) {
 		switch {
 		case call.Dir.Ino == smallDir:
 			return []byte("small"), nil
@@ -55,6 +55,9 @@ func (w *slowWork) send(l lane, call vfs.ControlCall) string {
 	})
 	if errors.Is(err, cluster.EAGAIN) {
 		return "again"
+	}
+	if errors.Is(err, errCancelled) {
+		return "cancelled"
 	}
 	return string(text)
 }
@@ -164,6 +167,26 @@ func TestChangesAreLimited(t *testing.T) {
 		time.Sleep(changeInterval)
 		if !s.admitChange(1) {
 			t.Error("the user cannot make another change later")
+		}
+	})
+}
+
+// TestRetryDoesNotRestartCancelledWarmUp cancels a running and a waiting warm-up. The retries of all their
+// clients must learn that, and the user must then be able to warm the same tree again.
+func TestRetryDoesNotRestartCancelledWarmUp(t *testing.T) {
+	withSlowWork(t, func(t *testing.T, w *slowWork) {
+		readAll := func() string {
+			return w.read(warmUps, 1, "a", 1) + " " + w.read(warmUps, 1, "b", 1) + " " + w.read(warmUps, 1, "a", 2)
+		}
+		readAll()
+		for key, x := range w.table.unfinishedWarmUps() {
+			w.table.cancel(key, x)
+		}
+		if got := readAll(); got != "cancelled cancelled cancelled" || w.running.Load() != 0 {
+			t.Errorf("got %q, and %d tasks run", got, w.running.Load())
+		}
+		if got := w.read(warmUps, 1, "a", 1); got != "again" || w.running.Load() != 1 {
+			t.Errorf("a new warm-up got %q, and %d tasks run", got, w.running.Load())
 		}
 	})
 }

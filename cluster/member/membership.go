@@ -321,6 +321,7 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 			return err
 		}
 		record.Rejoin = true
+		record.KeepPredecessor = r.Level() >= cluster.Level9
 	default:
 		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if node.data is not mounted, mount it; if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
 	}

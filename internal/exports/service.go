@@ -182,12 +182,12 @@ func (c *Client) update() (*decision, *attempt) {
 	for i := range t.Exports {
 		e := &t.Exports[i]
 		if rule, applies := m.decide(e); applies && exportOf(attached, e.Dir) == nil {
-			d.access.Grants = append(d.access.Grants, Grant{e, rule, c.limiter(limiters[e.Dir], e, rule)})
+			d.access.Grants = append(d.access.Grants, Grant{e, rule, c.limiter(limiters[e.Dir], e, rule, ownTotals)})
 		}
 	}
 	for i := range attached {
 		e := &attached[i]
-		d.access.Grants = append(d.access.Grants, Grant{e, &e.Rules[0], c.limiter(limiters[e.Dir], e, &e.Rules[0])})
+		d.access.Grants = append(d.access.Grants, Grant{e, &e.Rules[0], c.limiter(limiters[e.Dir], e, &e.Rules[0], claimTotals)})
 	}
 	for i := range t.Scoped {
 		if _, applies := m.decide(&t.Scoped[i]); applies {
@@ -219,8 +219,8 @@ func (a *Access) limiters() map[Dir]*Limiter {
 }
 
 // limiter returns the limiter for a rule of e. It keeps the client's debt from the directory's old
-// limiter, which may be nil, if the client's limits are unchanged.
-func (c *Client) limiter(old *Limiter, e *Export, r *Rule) *Limiter {
+// limiter, which may be nil, if the client's limits are unchanged. sharers names the clients that share the rule's totals.
+func (c *Client) limiter(old *Limiter, e *Export, r *Rule, sharers func(*Rule) string) *Limiter {
 	if r == nil {
 		return nil
 	}
@@ -229,7 +229,7 @@ func (c *Client) limiter(old *Limiter, e *Export, r *Rule) *Limiter {
 	}
 	l := &Limiter{service: c.service, export: e, rule: r, options: &r.Options}
 	if r.Options.hasTotals() {
-		l.id = ruleID(e.Dir, r.Client)
+		l.id = ruleID(e.Dir, sharers(r))
 	}
 	switch {
 	case old != nil && old.options.Limits == r.Options.Limits:

@@ -26,6 +26,13 @@ func ruleID(dir Dir, client string) uint64 {
 	return h.Sum64()
 }
 
+// ownTotals gives a rule of the Table its own totals.
+func ownTotals(r *Rule) string { return r.Client }
+
+// claimTotals lets the attachments of a claim share their totals, although each node has its own rule.
+// One total cannot have two rates, so attachments with other limits have other totals.
+func claimTotals(r *Rule) string { return fmt.Sprint(r.Options.TotalLimits, r.Options.TotalUserLimits) }
+
 // A turn is what a request costs in one total.
 type turn struct {
 	limit totals.Limit

@@ -1,6 +1,7 @@
 package exports
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -137,5 +138,48 @@ func TestCountingTakesNoLock(t *testing.T) {
 		}
 	case <-time.After(testtier.Guard):
 		t.Error("a request waits for a ledger")
+	}
+}
+
+// TestClaimSharesItsTotal attaches a claim to two nodes, and another claim to a third. After the first node
+// has used ten seconds of its total, only the other node of the same claim must wait.
+func TestClaimSharesItsTotal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "192.0.2.99")
+		attached := map[netip.Addr][]Export{}
+		for addr, claim := range map[string]Dir{"192.0.2.1": {Ino: 5}, "192.0.2.2": {Ino: 5}, "192.0.2.3": {Ino: 6}} {
+			rule, err := ParseRule(addr + "(total_bandwidth=1MB)")
+			if err != nil {
+				t.Fatal(err)
+			}
+			attached[netip.MustParseAddr(addr)] = []Export{{Dir: claim, Rules: []Rule{rule}}}
+		}
+		f.attached.Replace(1, attached)
+		serve(t, f.limiter("192.0.2.1"), 7, 1, 10e6)
+		other := serve(t, f.limiter("192.0.2.3"), 7, 1, 1)
+		same := serve(t, f.limiter("192.0.2.2"), 7, 1, 1)
+		if other > 0 || same < 9*time.Second {
+			t.Errorf("the other claim has waited for %v, and the same claim for %v", other, same)
+		}
+	})
+}
+
+// TestPace charges 10 MB outside a request. Each limit of bandwidth must delay that, and the user's usage must have the bytes.
+func TestPace(t *testing.T) {
+	for rules, want := range map[string]time.Duration{
+		"*(total_bandwidth=1MB)": 10 * time.Second, "*(total_user_bandwidth=1MB)": 10 * time.Second,
+		"*(max_bandwidth=2MB)": 5 * time.Second, "*(max_user_bandwidth=1MB,total_bandwidth=9MB)": 10 * time.Second,
+		"*(max_user_bandwidth=1MB,limit_users=8)": 0, "*": 0,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, began := newFixture(t, rules), time.Now()
+			f.limiter("192.0.2.1").Pace(t.Context(), 7, 10e6)
+			if took := time.Since(began); (took - want).Abs() > want/10 {
+				t.Errorf("%s: it took %v, want %v", rules, took, want)
+			}
+			if got := f.BusiestUsers(1)[0]; got.Bytes != 10e6 {
+				t.Errorf("%s: got the usage %+v", rules, got)
+			}
+		})
 	}
 }

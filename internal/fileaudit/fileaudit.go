@@ -30,6 +30,7 @@ const (
 	Setattr
 	Setxattr
 	Removexattr
+	ReadAccess // always denied: the client has learned that the user has some right to a file, but not that to read
 	numOps
 )
 
@@ -67,6 +68,7 @@ var ops = [numOps]struct {
 	Setattr:     {"setattr", changes},
 	Setxattr:    {"setxattr", changes},
 	Removexattr: {"removexattr", changes},
+	ReadAccess:  {"read-access", noEffect},
 }
 
 // String returns the operation's name in the log, or "" for the zero value.

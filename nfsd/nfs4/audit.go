@@ -14,8 +14,9 @@ type auditNote struct {
 	at    guard.Object // the current file before the operation
 	names [2]string    // the first names in its arguments
 
-	access fileaudit.Result // of ACCESS
-	set    vfs.SetAttr      // by SETATTR, or by an OPEN that truncates
+	accessWas fileaudit.Op     // what ACCESS has told the client
+	access    fileaudit.Result // of ACCESS
+	set       vfs.SetAttr      // by SETATTR, or by an OPEN that truncates
 
 	opened  vfs.File     // by OPEN
 	openWas fileaudit.Op // what OPEN has done or tried; zero for a retransmission
@@ -40,6 +41,39 @@ func (n *auditNote) addName(name string) {
 	case n.names[1] == "":
 		n.names[1] = name
 	}
+}
+
+// noteRefusedNames notes the names in the arguments of an operation that is not executed. It consumes nothing.
+func (c *compound) noteRefusedNames(op proto.Op) {
+	saved := *c.d
+	defer func() { *c.d = saved }()
+	switch op {
+	case proto.OpRemove, proto.OpLink, proto.OpGetxattr, proto.OpRemovexattr:
+	case proto.OpRename:
+		c.component()
+	case proto.OpSetxattr:
+		c.d.Uint32()
+	case proto.OpCreate:
+		switch c.d.Uint32() {
+		case proto.TypeLnk:
+			c.d.Opaque(c.d.Remaining())
+		case proto.TypeBlk, proto.TypeChr:
+			c.d.Uint64()
+		}
+	default:
+		return
+	}
+	c.component()
+}
+
+// mayOnlyExecute reports whether the user may execute the file that OPEN has made current, but not read it.
+// Such an OPEN succeeds, and the client then refuses any program that wants to read the file.
+func (c *compound) mayOnlyExecute() bool {
+	if !c.attrOK || c.attr.Mode&0o111 == 0 {
+		return false
+	}
+	granted, err := c.view.Access(&c.req, &c.at, &c.attr, vfs.AccessRead|vfs.AccessExecute)
+	return err == nil && granted == vfs.AccessExecute
 }
 
 // noteOpen notes what an OPEN has done. It can create or truncate a file, and then fail.
@@ -72,10 +106,13 @@ func (c *compound) audit(o *operation, st proto.Status, executed bool) {
 	switch e.Op {
 	case fileaudit.Access:
 		if st == proto.OK {
-			e.Result = n.access
+			e.Op, e.Result = n.accessWas, n.access
 		}
 	case fileaudit.Open:
 		n.describeOpen(&e)
+		if e.Op == fileaudit.Open && st == proto.OK && c.mayOnlyExecute() {
+			e.Op, e.Result = fileaudit.ReadAccess, fileaudit.Denied
+		}
 	case fileaudit.Create:
 		if st == proto.OK {
 			e.Target.File, e.Type = fileaudit.File(c.cur), c.attr.Type

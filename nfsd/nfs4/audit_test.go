@@ -77,3 +77,37 @@ func TestAuditedFilesAreNotWriteDelegated(t *testing.T) {
 		})
 	}
 }
+
+// TestInnerExportsInheritAudit reads and removes a file in an inner export. The exports around it must decide how
+// many of the two are recorded, unless a rule for the client says otherwise.
+func TestInnerExportsInheritAudit(t *testing.T) {
+	const rule, inner = " *(rw,no_root_squash,insecure", "/main/p/a *(rw,no_root_squash,insecure"
+	for _, c := range []struct {
+		exports []string
+		want    int
+	}{
+		{[]string{inner + ")", "/" + rule + ",audit=access)"}, 2},
+		{[]string{inner + ")", "/main" + rule + ",audit=changes)", "/main/p" + rule + ")"}, 1},
+		{[]string{inner + ",audit=changes)", "/main/p" + rule + ",audit=access)"}, 2},
+		{[]string{inner + ")", "/main/p 203.0.113.1(audit=access)"}, 2},
+		{[]string{inner + ")", "/main/p 203.0.113.1(audit=access)" + rule + ")"}, 0},
+		{[]string{inner + ",audit=none)", "/" + rule + ",audit=access)"}, 0},
+		{[]string{inner + ")", "/main/p" + rule + ",audit=none)", "/" + rule + ",audit=access)"}, 0},
+		{[]string{inner + ")", "/main/p/b" + rule + ",audit=access)", "/other" + rule + ",audit=access)"}, 0},
+	} {
+		x, got := newExportTree(t), new(auditEvents)
+		x.export(c.exports...)
+		s := newRig(t, func(c *Config) {
+			x.configure(c)
+			c.Audit = got
+		}).newSession("a")
+		dir := x.mem.AppendHandle(nil, x.files["/main/p/a"])
+		if _, st := s.openFor(dir, openHow{name: "secret", access: proto.ShareAccessRead}); st != proto.OK {
+			t.Fatalf("%q: OPEN has the status %v", c.exports, st)
+		}
+		s.ends(proto.OK, putfh(dir), named(proto.OpRemove, "f"))
+		if len(*got) != c.want {
+			t.Errorf("%q: got the events %+v, want %d", c.exports, *got, c.want)
+		}
+	}
+}

@@ -242,6 +242,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 		st = c.refuse(c.at.Limiter())
 	}
 	if st != proto.OK && c.note.on {
+		c.noteRefusedNames(op)
 		c.audit(o, st, false)
 	}
 	if st == proto.OK {

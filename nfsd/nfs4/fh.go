@@ -108,7 +108,7 @@ func (c *compound) access() proto.Status {
 	if err != nil {
 		return status(err)
 	}
-	c.note.access = guard.AccessResult(a.Type, want, got)
+	c.note.accessWas, c.note.access = guard.AccessResult(a.Type, want, got)
 	granted := got & supported & plain
 	for _, x := range xattrRights {
 		if supported&x.asked != 0 && got&x.need != 0 {

@@ -47,7 +47,16 @@ type PutNode struct {
 	// Pool is the pool of a node that joins or rejoins; SetNodePool changes that of a member. It
 	// needs cluster.Level6 unless it is empty.
 	Pool string
+	// KeepPredecessor keeps the time at which an earlier node of that name was removed, for
+	// View.LastRemoval. It needs cluster.Level9.
+	KeepPredecessor bool
 }
+
+// The flags of PutNode.
+const (
+	nodeRejoins = 1 << iota
+	nodeKeepsPredecessor
+)
 
 // Kind implements fsm.Body.
 func (*PutNode) Kind() fsm.Kind { return KindPutNode }
@@ -59,7 +68,14 @@ func (c *PutNode) AppendTo(dst []byte) []byte {
 	dst = codec.AppendString(dst, c.NFSAddr)
 	dst = codec.AppendUint8(dst, uint8(c.Roles))
 	dst = codec.AppendString(dst, c.Rack)
-	dst = codec.AppendBool(dst, c.Rejoin)
+	var flags uint8
+	if c.Rejoin {
+		flags |= nodeRejoins
+	}
+	if c.KeepPredecessor {
+		flags |= nodeKeepsPredecessor
+	}
+	dst = codec.AppendUint8(dst, flags)
 	return appendPool(append(dst, c.Incarnation[:]...), c.Pool)
 }
 
@@ -69,7 +85,11 @@ func (c *PutNode) decode(d *codec.Dec) {
 	c.NFSAddr = d.String(MaxAddr)
 	c.Roles = Roles(d.Uint8())
 	c.Rack = d.String(MaxAddr)
-	c.Rejoin = d.Bool()
+	flags := d.Uint8()
+	if flags&^(nodeRejoins|nodeKeepsPredecessor) != 0 {
+		d.FailUnknown()
+	}
+	c.Rejoin, c.KeepPredecessor = flags&nodeRejoins != 0, flags&nodeKeepsPredecessor != 0
 	copy(c.Incarnation[:], d.Fixed(len(c.Incarnation)))
 	c.Pool = readPool(d)
 }

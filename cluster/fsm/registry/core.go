@@ -86,6 +86,9 @@ func (c *PutNode) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if !there || old.State == NodeRemoved {
 		n.State, n.Since, n.Joined, n.Pool = NodeUp, tx.Time(), tx.Time(), c.Pool
 	}
+	if old.State == NodeRemoved && c.KeepPredecessor {
+		tx.Set(predecessorKey(c.ID), codec.AppendUint64(nil, uint64(old.Since)))
+	}
 	if !there || n != old {
 		tx.Publish(NodeChanged{n})
 	}

@@ -67,3 +67,16 @@ func (v View) MembersDigest() uint64 {
 	hash.Write(members)
 	return hash.Sum64()
 }
+
+func predecessorKey(id cluster.NodeID) []byte { return append([]byte{'p'}, id...) }
+
+// LastRemoval returns when a node of this name was last removed, or 0. It forgets a removal if
+// another node has taken the name without PutNode.KeepPredecessor.
+func (v View) LastRemoval(id cluster.NodeID) cluster.Time {
+	if n, _ := v.Node(id); n.State == NodeRemoved {
+		return n.Since
+	}
+	value, _ := v.Get(nil, predecessorKey(id))
+	d := codec.NewDec(value)
+	return cluster.Time(d.Uint64())
+}

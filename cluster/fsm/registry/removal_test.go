@@ -41,3 +41,33 @@ func TestRemovalFailsAfterAnotherChange(t *testing.T) {
 		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, got, want)
 	}
 }
+
+// TestLastRemoval replaces a node. The time of its removal must outlast that only with KeepPredecessor,
+// so that old logs replay unchanged. The command and the record must keep their formats.
+func TestLastRemoval(t *testing.T) {
+	x := open(t)
+	v := View{x.m.Reader()}
+	do := func(b fsm.Body) {
+		t.Helper()
+		if _, err := x.do(b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	join := &PutNode{ID: "n1", PeerAddr: "a:1", Roles: AllRoles, Rejoin: true}
+	do(&InitCluster{UUID: uuid(1), Name: "c"})
+	do(join)
+	for _, keep := range []bool{false, true} {
+		do(&RemoveNode{ID: "n1"})
+		removed := v.LastRemoval("n1")
+		join.KeepPredecessor = keep
+		do(join)
+		if got := v.LastRemoval("n1"); removed == 0 || (got == removed) != keep {
+			t.Errorf("KeepPredecessor is %t: got the removal %d, and %d after the replacement", keep, removed, got)
+		}
+	}
+	record, _ := v.Get(nil, predecessorKey("n1"))
+	got := fmt.Sprintf("command %x\nrecord %x %x\n", join.AppendTo(nil), predecessorKey("n1"), record)
+	if want, err := os.ReadFile("../../../testdata/golden/v9/predecessor.txt"); err != nil || got != string(want) {
+		t.Errorf("got\n%swant\n%s(%v)", got, want, err)
+	}
+}

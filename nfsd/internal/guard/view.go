@@ -48,6 +48,8 @@ type grant struct {
 	unscoped  *grant // replaces a subdirectory's grant in the volumes of the junctions below it
 
 	onlyPortRefused bool // usable from a privileged port
+
+	outerAudit *outerAudit // may be nil
 }
 
 func newGrant(from exports.Grant, who caller) *grant {
@@ -117,8 +119,10 @@ func newView(guard *Guard, access *exports.Access, who caller) *View {
 	v := &View{guard: guard, access: access, admission: cluster.EACCES, volumes: map[vfs.VolumeID]volumeGrants{}}
 	v.junctions = &access.Table.Junctions
 	v.version = (access.Table.Version + v.junctions.Version + access.Attached) << 32
+	audited := auditLevelsOf(access)
 	for i, from := range access.Grants {
 		g, dir := newGrant(from, who), vfs.File(from.Export.Dir)
+		g.outerAudit = audited.around(v, from)
 		if who.refusedByRDMA(from.Rule) {
 			v.security = securityNoRDMA
 		}

@@ -25,7 +25,7 @@ func (r *request) audit(st status) {
 	switch e.Op {
 	case fileaudit.Access:
 		if st == statusOK {
-			e.Result = guard.AccessResult(r.obj.attr.Type, r.args.count&allRights, r.outcome.granted)
+			e.Op, e.Result = guard.AccessResult(r.obj.attr.Type, r.args.count&allRights, r.outcome.granted)
 		}
 	case fileaudit.Create:
 		e.Target.File, e.Type = fileaudit.File(r.outcome.file), r.args.create.Type

@@ -149,3 +149,10 @@ func TestCSITokenCannotShortenTheUndoPeriod(t *testing.T) {
 		}
 	}
 }
+
+// TestClaimsHaveTenantOptions checks that a claim may have the access log, totals and self-service.
+func TestClaimsHaveTenantOptions(t *testing.T) {
+	if err := CheckClaimRule("10.0.0.1(rw,audit=access,total_bandwidth=1GiB,total_user_ops=100,self_service)"); err != nil {
+		t.Error(err)
+	}
+}

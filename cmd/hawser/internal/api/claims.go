@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"net/netip"
 	"path"
@@ -63,14 +64,19 @@ func depthIn(roots []string, name string, depths ...int) bool {
 // claimExportOptions are the export options that a CSI token may set.
 var claimExportOptions = []string{
 	"ro", "rw", "root_squash", "no_root_squash", "all_squash", "anonuid", "anongid", "sec", "xprtsec", "pnfs", "max_bandwidth", "max_ops",
-	"rdma", "no_rdma",
+	"rdma", "no_rdma", "audit", "self_service", "no_self_service", "max_user_bandwidth", "max_user_ops", "limit_users",
+	"total_bandwidth", "total_ops", "total_user_bandwidth", "total_user_ops",
 }
 
 // CheckClaimRule returns an error unless a CSI token may use an export rule.
 func CheckClaimRule(rule string) error {
 	// The server splits a text at spaces, so first make sure that this is a single rule.
-	if _, err := exports.ParseRule(rule); err != nil {
+	parsed, err := exports.ParseRule(rule)
+	if err != nil {
 		return err
+	}
+	if parsed.DeclinesAudit() {
+		return errors.New("a claim cannot have audit=none, which would exempt it from the access log of the exports around it")
 	}
 	client, options, _ := strings.Cut(strings.TrimSuffix(rule, ")"), "(")
 	if _, err := netip.ParseAddr(client); err != nil {

@@ -77,6 +77,12 @@ func printFileAudit(c *call, found monitor.FileAudit) error {
 	if found.Corrupt > 0 {
 		c.warn(fmt.Sprint("corrupt lines skipped: ", found.Corrupt))
 	}
+	if found.Unplaced > 0 {
+		c.warn(fmt.Sprintf("%d more records may match, but their paths are partial: search the whole volume, and look for /?", found.Unplaced))
+	}
+	for _, notice := range found.Notices {
+		c.warn(quoteUnprintable(notice))
+	}
 	var missing error
 	for _, m := range found.Missing {
 		missing = errors.Join(missing, fmt.Errorf("the records of node %s are missing: %s", m.Node, quoteUnprintable(m.Error)))

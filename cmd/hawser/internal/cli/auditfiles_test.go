@@ -22,6 +22,7 @@ func (incompleteAudit) FileAudit(_ context.Context, req api.FileAuditRequest) (m
 		{Time: at, Node: "n1", Op: accesslog.OpGap, Lost: 7, Since: at, Error: "disk full"},
 		{Time: at, Node: "n1", Op: accesslog.OpGap, Since: at, Error: "crash"},
 	}}
+	page.Unplaced, page.Notices = 4, []string{"node n4 was removed"}
 	return monitor.FileAudit{Page: page, Missing: []monitor.Missing{{Node: "n3", Error: "refused"}}}, nil
 }
 
@@ -35,7 +36,7 @@ func TestAuditFiles(t *testing.T) {
 	}
 	for _, want := range []string{
 		"2026-01-30T00:00:00Z", `1001 eve\u000a@LAB`, `"/main/\x1b\n" from "/main/a from b"`, "7 records lost",
-		"--until 2026-01-31T14:00:00.000000005Z", "node n2 has deleted", "records may be missing",
+		"--until 2026-01-31T14:00:00.000000005Z", "node n2 has deleted", "records may be missing", "4 more records", "node n4 was removed",
 	} {
 		if !strings.Contains(out+notes, want) {
 			t.Errorf("the output lacks %s:\n%s%s", want, out, notes)

@@ -65,7 +65,8 @@ func nodeRemove() *cobra.Command {
 		c.setResult(lost, err)
 		writeEach(c.out, "accepted:", lost.Reasons)
 		return c.announce(err, "Node %s is removed. Stop its server once `hawser status` on another node shows it in no group.\n"+
-			"It can join again with a new node.data. Keep the old one and its disks until `hawser repair status` has nothing left to do.", c.args[0])
+			"It can join again with a new node.data. Keep the old one and its disks until `hawser repair status` has nothing left to do.\n"+
+			"If you use the access log, keep the node's audit.directory too, because no other node has its records.", c.args[0])
 	})
 	return askOnTerminal(cmd, func(ctx context.Context, c *call) []string {
 		if !*force {

@@ -287,6 +287,10 @@ func drillReplaceNode(d *drill) {
 		d.do(n3, "hawser check --data")
 		d.wantFile(n3, "main")
 	}
+	_, notes, _ := run("audit", "--files", "--config", n1.Config()) // a busy node may miss the search
+	if !strings.Contains(notes, "node n3 was removed or replaced") || strings.Contains(notes, "node n2 was") {
+		d.Errorf("a search of the access log says %q", notes)
+	}
 
 	// A store with the only copy of a file is kept for the day that its disk turns up.
 	d.exec(n1, "volume", "create", "single", "--copies", "1")

@@ -34,6 +34,7 @@ func TestRefusedRequestsLoseNothing(t *testing.T) {
 		{request("foreign", nil, "ec", "wrong"), codes.AlreadyExists},
 		{request("new", nil, "ec", "wrong"), codes.InvalidArgument},
 		{request("new", nil, "copys", "2"), codes.InvalidArgument},
+		{request("new", nil, exportAttribute, "audit=none"), codes.InvalidArgument},
 		{request("new", nil, exportAttribute, "insecure"), codes.InvalidArgument},
 		{request("new", nil, exportAttribute, "ro"), codes.InvalidArgument},
 		{request("new", nil, "path", "/main"), codes.PermissionDenied},

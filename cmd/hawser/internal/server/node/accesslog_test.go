@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -272,6 +273,8 @@ func TestAccessLogPaths(t *testing.T) {
 	u.expect(n, "/main/a", "open ok b/kept", "open ok b/gone s", "rename ok c b directory",
 		"open ok c/later", "create ok c/open file", "write ok c/open", "remove ok c/open file", "read ok c/open partial")
 
+	u.expect(n, "/main/a/.snapshot/s/b/gone", "open ok /main/a/b/gone s", "rename ok /main/a/c /main/a/b directory")
+
 	reads := 0
 	counted := pathfind.Volume{Name: "main", View: volume.View{Reader: countingReader{v.View().Reader, &reads}}}
 	namer := pathfind.NewNamer(func(cluster.VolumeID) (pathfind.Volume, bool) { return counted, true }, nil)
@@ -303,6 +306,56 @@ func TestAccessLogPaths(t *testing.T) {
 	}
 	u.mkdir(deep, "last")
 	u.expect(n, "/new", "create ok "+strings.Repeat(long+"/", 16)+"?/last directory partial")
+	for path, want := range map[string]int{"/new/" + strings.Repeat(long+"/", 18): 1, "/new/f": 0} {
+		found, err := n.FileAudit(u.ctx, api.FileAuditRequest{Path: path, UID: &u.uid, Limit: 100})
+		u.must(err)
+		if found.Unplaced != want {
+			t.Errorf("a search for %.20s counts %d partial records, want %d", path, found.Unplaced, want)
+		}
+	}
+}
+
+// TestAccessLogRefusals tries changes in a read-only export inside an audited one, and opens a file that may only be
+// executed. Each record must be a refusal that names its file. A search that cannot match must say why.
+func TestAccessLogRefusals(t *testing.T) {
+	t.Parallel()
+	n := startSingle(t, config(t, "n1"), api.Class{Copies: 1})
+	n.serving()
+	root := dialAudited(t, n.Node, client.Options{})
+	top := root.mkdir(root.walk("/main"), "top")
+	dir := root.mkdir(top, "archive")
+	tool := root.create(dir, "tool", 0o711)
+	root.must(tool.Close(root.ctx))
+	root.must(errorOf(root.Symlink(root.ctx, top, "link", "archive")))
+	exportAudited(t, n.Client, "/main/top", "access")
+	n.exportTo(t, "/main/top/archive", "ro")
+
+	u := dialAudited(t, n.Node, client.Options{UID: 7, GID: 7})
+	_, _, renameErr := u.Rename(u.ctx, dir, "tool", dir, "moved")
+	for _, err := range []error{
+		renameErr, errorOf(u.Remove(u.ctx, dir, "tool")), errorOf(u.Mkdir(u.ctx, dir, "d", 0o755)),
+		errorOf(u.Symlink(u.ctx, dir, "s", "target")), errorOf(u.Link(u.ctx, tool.FH(), dir, "l")),
+		u.Setxattr(u.ctx, tool.FH(), "k", nil, proto.SetxattrEither),
+	} {
+		wantStatus(t, "a change", err, proto.ErrRofs)
+	}
+	_, _, err := u.Open(u.ctx, dir, "tool", &client.OpenHow{})
+	u.must(err)
+	_, _, err = u.Access(u.ctx, tool.FH(), 0x3f)
+	u.must(err)
+	u.expect(n, "/main/top/archive", "rename denied moved tool", "remove denied tool", "create denied d", "create denied s",
+		"link denied l tool", "setxattr denied tool k", "read-access denied tool")
+
+	for path, want := range map[string][]string{
+		"/main": nil, "/main/top/archive/tool": nil, "/mnt/top": {"no volume mnt"},
+		"/main/topic": {"no export at"}, "/main/top/link/tool": {"/main/top/link is a symbolic link"},
+	} {
+		found, err := n.FileAudit(u.ctx, api.FileAuditRequest{Path: path, Limit: 100})
+		u.must(err)
+		if !slices.EqualFunc(found.Notices, want, strings.Contains) {
+			t.Errorf("a search for %s has the notices %q, want %q", path, found.Notices, want)
+		}
+	}
 }
 
 // BenchmarkAccessLog reports the CPU time that a single node and its client spend on an operation under

@@ -19,6 +19,10 @@ import (
 const (
 	rememberedDirs  = 128 << 10
 	rememberedFiles = 32 << 10
+	// rememberedPast is for the files in snapshots, which the parent index may lack. It holds all names of one sweep.
+	rememberedPast = 128 << 10
+	// rememberedSweeps is the number of snapshots whose last sweep a Namer knows.
+	rememberedSweeps = 256
 
 	// A Namer's budget of directory entries, for the directories whose names it does not remember.
 	scannedPerSecond = 200_000
@@ -52,6 +56,8 @@ type Namer struct {
 	volume      func(cluster.VolumeID) (Volume, bool)
 	unindexed   func(cluster.VolumeID)
 	dirs, files *lru.Cache[inode, link]
+	past        *lru.Cache[inode, link]
+	swept       *lru.Cache[inode, time.Time] // by the root of a snapshot
 	finder      *Finder
 
 	scanning sync.Mutex
@@ -74,15 +80,25 @@ type link struct {
 func NewNamer(open func(cluster.VolumeID) (Volume, bool), unindexed func(cluster.VolumeID)) *Namer {
 	dirs, _ := lru.New[inode, link](rememberedDirs) // the sizes are valid
 	files, _ := lru.New[inode, link](rememberedFiles)
+	past, _ := lru.New[inode, link](rememberedPast)
+	swept, _ := lru.New[inode, time.Time](rememberedSweeps)
 	return &Namer{
-		volume: open, unindexed: unindexed, dirs: dirs, files: files, finder: NewFinder(),
+		volume: open, unindexed: unindexed, dirs: dirs, files: files, past: past, swept: swept, finder: NewFinder(),
 		budget: rate.NewLimiter(scannedPerSecond, scannedBurst),
 	}
 }
 
+// filesIn returns the remembered names of the files in a snapshot, or in the live trees for 0.
+func (n *Namer) filesIn(snapshot cluster.SnapshotID) *lru.Cache[inode, link] {
+	if snapshot != 0 {
+		return n.past
+	}
+	return n.files
+}
+
 // Found remembers the name of a file. t must have all its fields.
 func (n *Namer) Found(t fileaudit.Target, isDir bool) {
-	names := n.files
+	names := n.filesIn(t.File.Snapshot)
 	if isDir {
 		names = n.dirs
 	}
@@ -170,7 +186,7 @@ func (a *ascent) climb(names []string) []string {
 func (a *ascent) link() link {
 	remembered, ok := a.dirs.Get(a.at)
 	if !ok {
-		remembered, ok = a.files.Get(a.at)
+		remembered, ok = a.filesIn(a.at.snapshot).Get(a.at)
 	}
 	if ok && a.holds(remembered) {
 		return remembered
@@ -209,6 +225,12 @@ func (a *ascent) fileLink() link {
 	if l := (link{dir, name}); ok && (a.at.snapshot == 0 || a.holds(l)) {
 		return l
 	}
+	if a.at.snapshot != 0 {
+		a.sweep()
+		if l, ok := a.past.Get(a.at); ok && a.holds(l) {
+			return l
+		}
+	}
 	root := fmt.Sprint(a.at.volume, "@", a.at.snapshot)
 	path := a.finder.Paths(a.tree, root, map[cluster.Ino]cluster.Ino{a.at.ino: 0})[a.at.ino]
 	l := link{dir: cluster.RootIno}
@@ -222,8 +244,34 @@ func (a *ascent) fileLink() link {
 	if !a.holds(l) {
 		return link{}
 	}
-	a.files.Add(a.at, l)
+	a.filesIn(a.at.snapshot).Add(a.at, l)
 	return l
+}
+
+// sweep remembers the files among the first SearchEntries entries of the snapshot, unless it has just done so. A client
+// that reads one deleted file usually reads many, and a search for each of them would soon spend the budget.
+func (a *ascent) sweep() {
+	a.scanning.Lock()
+	defer a.scanning.Unlock()
+	now, root := time.Now(), inode{a.at.volume, a.at.snapshot, cluster.RootIno}
+	last, _ := a.swept.Get(root)
+	if now.Sub(last) < cacheFor || a.budget.TokensAt(now) < SearchEntries {
+		return
+	}
+	a.swept.Add(root, now)
+	read := 0
+	for dirs := []cluster.Ino{cluster.RootIno}; len(dirs) > 0 && read < SearchEntries; dirs = dirs[1:] {
+		a.tree.ReadDir(dirs[0], 0, func(e *volume.Dirent) bool {
+			if e.Type == cluster.TypeDirectory {
+				dirs = append(dirs, e.Ino)
+			} else {
+				a.past.Add(inode{root.volume, root.snapshot, e.Ino}, link{dirs[0], e.Name})
+			}
+			read++
+			return read < SearchEntries
+		})
+	}
+	a.budget.ReserveN(now, read)
 }
 
 // scan searches the directory a.at in its parent. It also remembers the subdirectories that it passes.

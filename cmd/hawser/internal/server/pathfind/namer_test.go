@@ -2,6 +2,7 @@ package pathfind
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,15 +18,21 @@ import (
 
 // volumeWithDirectories returns a volume whose root has the given number of subdirectories.
 func volumeWithDirectories(t *testing.T, count int) volume.View {
+	var commands []fsm.Body
+	for i := range count {
+		commands = append(commands, volume.Create{Dir: cluster.RootIno, Name: fmt.Sprint("d", i), Type: cluster.TypeDirectory, Gen: 1})
+	}
+	return volumeAfter(t, commands)
+}
+
+// volumeAfter returns a new volume that has applied some commands.
+func volumeAfter(t *testing.T, commands []fsm.Body) volume.View {
 	m, err := fsm.Open(fsm.Options{Dir: "/state", FS: vfs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	commands := []fsm.Body{volume.Format{Class: cluster.Class{Copies: 1}}}
-	for i := range count {
-		commands = append(commands, volume.Create{Dir: cluster.RootIno, Name: fmt.Sprint("d", i), Type: cluster.TypeDirectory, Gen: 1})
-	}
+	commands = append([]fsm.Body{volume.Format{Class: cluster.Class{Copies: 1}}}, commands...)
 	for i, body := range commands {
 		command := fsm.AppendCommand(nil, fsm.Envelope{Time: 1}, body)
 		results := m.Apply([]cluster.Entry{{Index: uint64(i + 1), Term: 1, Command: command}})
@@ -60,5 +67,38 @@ func TestScanBudget(t *testing.T) {
 		time.Sleep(time.Minute)
 		expect(dirs[29], Location{Path: "/v/" + dirs[29].Name + "/f"}, 10)
 		expect(dirs[20], Location{Path: "/v/" + dirs[20].Name + "/f"}, 10)
+	})
+}
+
+// TestDeletedFilesInSnapshot asks for each file that only a snapshot has, in the order of their directory.
+// All must get their paths, and each entry must be read only once.
+func TestDeletedFilesInSnapshot(t *testing.T) {
+	const files = 50
+	var creates, removes []fsm.Body
+	for i := range files {
+		creates = append(creates, volume.Create{Dir: cluster.RootIno, Name: fmt.Sprint(i), Type: cluster.TypeRegular, Gen: 1})
+		removes = append(removes, volume.Remove{Dir: cluster.RootIno, Name: fmt.Sprint(i)})
+	}
+	v := Volume{Name: "v", View: volumeAfter(t, slices.Concat(creates, []fsm.Body{volume.CreateSnapshot{Name: "s"}}, removes))}
+	past, err := v.View.At(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var entries []volume.Dirent
+	past.ReadDir(cluster.RootIno, 0, func(e *volume.Dirent) bool {
+		entries = append(entries, *e)
+		return true
+	})
+	synctest.Test(t, func(t *testing.T) {
+		n := NewNamer(func(cluster.VolumeID) (Volume, bool) { return v, true }, func(cluster.VolumeID) {})
+		for _, e := range entries {
+			got := n.Locate(fileaudit.Target{File: fileaudit.File{Volume: 1, Ino: e.Ino, Snapshot: 1}})
+			if want := (Location{Path: "/v/" + e.Name, Snapshot: "s"}); got != want {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		}
+		if read := scannedBurst - n.budget.Tokens() + entriesBurst - n.finder.budget.Tokens(); read != files {
+			t.Errorf("%v entries were read for %d files", read, files)
+		}
 	})
 }

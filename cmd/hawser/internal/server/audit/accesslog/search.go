@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/pathfind"
 	"github.com/hawserfs/hawser/internal/fileaudit"
 )
 
@@ -54,6 +55,10 @@ type Page struct {
 	Begins map[cluster.NodeID]time.Time `json:"begins,omitempty"`
 	// Corrupt is the number of damaged lines that the search has noticed.
 	Corrupt int `json:"corrupt,omitempty"`
+	// Unplaced counts the records that were not selected, but whose partial paths may stand for one of Query.Paths.
+	Unplaced int `json:"unplaced,omitempty"`
+	// Notices has a sentence for each other reason why records may be missing.
+	Notices []string `json:"notices,omitempty"`
 }
 
 // Merge combines the pages of several nodes. It omits the records from before the time that all searches have reached.
@@ -62,6 +67,8 @@ func (q Query) Merge(pages ...Page) Page {
 	for _, p := range pages {
 		all.Records = append(all.Records, p.Records...)
 		all.Corrupt += p.Corrupt
+		all.Unplaced += p.Unplaced
+		all.Notices = append(all.Notices, p.Notices...)
 		if p.ContinueUntil.After(all.ContinueUntil) {
 			all.ContinueUntil = p.ContinueUntil
 		}
@@ -91,6 +98,12 @@ func (q *Query) matches(r *Record) bool {
 	return len(q.Paths) == 0 || slices.ContainsFunc(q.Paths, func(p string) bool {
 		return within(r.Path, p) || within(r.From, p) || moves && (within(p, r.Path) || within(p, r.From))
 	})
+}
+
+// mayStandFor reports whether a path of a record has unknown elements, in whose place one of q.Paths could continue.
+func (q *Query) mayStandFor(path string) bool {
+	known, _, partial := strings.Cut(path+"/", "/"+pathfind.Unnamed+"/")
+	return partial && slices.ContainsFunc(q.Paths, func(p string) bool { return strings.HasPrefix(p, known+"/") })
 }
 
 // isFile reports whether a path and an inode of a record belong to q.File.
@@ -127,6 +140,9 @@ func (l *Log) Search(q Query) (Page, error) {
 	select {
 	case err := <-done:
 		slices.Reverse(s.page.Records)
+		if trouble := l.queue.trouble(time.Now()); trouble != "" { // the log may be unable to write its gap
+			s.notice("%s", trouble)
+		}
 		return s.page, err
 	case <-ctx.Done():
 		return Page{}, errors.New("the disk of its access log does not respond")
@@ -148,8 +164,9 @@ type search struct {
 }
 
 var (
-	gapText    = []byte(`"op":"` + OpGap + `"`)
-	renameText = []byte(`"op":"` + fileaudit.Rename.String() + `"`)
+	gapText     = []byte(`"op":"` + OpGap + `"`)
+	partialText = []byte(`"partial":true`)
+	renameText  = []byte(`"op":"` + fileaudit.Rename.String() + `"`)
 )
 
 const stampBytes = len(linePrefix) + len(timeLayout)
@@ -179,6 +196,11 @@ func newSearch(node cluster.NodeID, q Query) *search {
 	return s
 }
 
+// notice adds a sentence about this node's log to the page.
+func (s *search) notice(format string, args ...any) {
+	s.page.Notices = append(s.page.Notices, fmt.Sprintf("the access log of node %s %s", s.node, fmt.Sprintf(format, args...)))
+}
+
 func (s *search) run(f *files) error {
 	list, err := f.list()
 	if err != nil {
@@ -190,6 +212,11 @@ func (s *search) run(f *files) error {
 	}
 	if len(list) > 0 && list[0].number > 1 && firsts[0].After(s.Since) {
 		s.page.Begins = map[cluster.NodeID]time.Time{s.node: firsts[0]}
+	}
+	for i := 1; i < len(list); i++ {
+		if list[i].number > list[i-1].number+1 && firsts[i].After(s.Since) {
+			s.notice("lacks a file with records from before %s", firsts[i].Format(time.RFC3339))
+		}
 	}
 	for i, file := range slices.Backward(list) {
 		// The file after the period is read too, because it can mark a gap that began in the period.
@@ -221,7 +248,8 @@ func (f *files) firstTime(number uint64) time.Time {
 func (s *search) readFile(f *files, part file) error {
 	path, size := f.path(part.number), part.size
 	file, err := f.open(path)
-	if errors.Is(err, fs.ErrNotExist) { // it has just been deleted
+	if errors.Is(err, fs.ErrNotExist) {
+		s.notice("has deleted old records during the search")
 		return nil
 	} else if err != nil {
 		return err
@@ -269,6 +297,9 @@ func (s *search) visitLines(chunk []byte) bool {
 		case err != nil:
 			s.page.Corrupt++
 		case !s.matches(&r):
+			if r.Partial && (s.mayStandFor(r.Path) || s.mayStandFor(r.From)) {
+				s.page.Unplaced++
+			}
 		case len(s.page.Records) >= s.Limit || s.bytes+len(line) > maxPageBytes:
 			s.page.ContinueUntil = r.Time
 			return false
@@ -295,5 +326,5 @@ func (s *search) mayMatch(line []byte) bool {
 	case late || !contains(s.uid):
 		return false
 	}
-	return len(s.Paths) == 0 || slices.ContainsFunc(s.files, contains) || contains(renameText)
+	return len(s.Paths) == 0 || slices.ContainsFunc(s.files, contains) || contains(renameText) || contains(partialText)
 }

@@ -54,7 +54,7 @@ func TestDeleteMoved(t *testing.T) {
 		}
 		late.Meta.Set++
 		if r, err := c.Pull(bg, addr, 1, &late); err != nil || r.Copied {
-			t.Errorf("local %v: a late pull for the blob's former set put the copy anew: %+v %v", local, r, err)
+			t.Errorf("local %v: a late pull for the blob's former set stored the copy again: %+v %v", local, r, err)
 		}
 		if n, err := c.DeleteMoved(bg, addr, 1, 4, append(listed, segment.Info{Key: key(9)})); err != nil || n != 1 {
 			t.Errorf("local %v: %d deleted, %v", local, n, err)

@@ -82,7 +82,7 @@ type Config struct {
 	// that only the Map says is down may just have sent a heartbeat late: puts avoid
 	// it, but try it before they write fewer copies. nil: the Map is always right.
 	Down func(cluster.StoreID) bool
-	// GivenUp, if not nil, reports whether a store was removed for good, and whether a node has it
+	// GivenUp, if not nil, reports whether a store was removed permanently, and whether a node has it
 	// open nevertheless. Reads do not wait for such a store. It is called for each read.
 	GivenUp func(cluster.StoreID) (givenUp, open bool)
 	// Stores returns how many stores of a disk class are neither draining nor lost for long.

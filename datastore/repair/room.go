@@ -87,7 +87,7 @@ func (r *Rooms) carry(ctx context.Context, m *mover, x Move, p *Progress) error 
 		return m.move(ctx, x, p)
 	}
 	defer r.track(x.Set.ID)()
-	need := p.AllBytes.Load() + p.AllBlobs.Load()*copyHeader
+	need := p.diskBytes()
 	need -= min(need, m.alreadyCopied(ctx, &x))
 	switch err := r.await(ctx, &x, need); {
 	case errors.Is(err, cluster.ENOTSUP):

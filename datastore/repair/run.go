@@ -462,10 +462,7 @@ func (r *Runner) carry(ctx context.Context, x *running, to Store) error {
 }
 
 // freeNeeded returns how many free bytes the target needs at the start. The set must have been counted.
-func (x *running) freeNeeded() uint64 {
-	counted := Set{Bytes: x.progress.AllBytes.Load(), Blobs: x.progress.AllBlobs.Load()}
-	return x.KeepFree + counted.diskBytes()
-}
+func (x *running) freeNeeded() uint64 { return x.KeepFree + x.progress.diskBytes() }
 
 // begin starts a move. The caller holds mu.
 func (r *Runner) begin(ctx context.Context, m Move, to Store) {

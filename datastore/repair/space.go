@@ -33,6 +33,12 @@ const (
 // diskBytes returns the space that the set takes on each member.
 func (s *Set) diskBytes() uint64 { return s.Bytes + s.Blobs*copyHeader }
 
+// diskBytes returns the space that the counted set of a move takes on its target.
+func (p *Progress) diskBytes() uint64 {
+	counted := Set{Bytes: p.AllBytes.Load(), Blobs: p.AllBlobs.Load()}
+	return counted.diskBytes()
+}
+
 // ordinaryFloor returns the free bytes that an ordinary move leaves on the store.
 func (s *Store) ordinaryFloor() uint64 {
 	return s.Space.ClientFloor + uint64(headroomShare*float64(s.Capacity))

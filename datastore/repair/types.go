@@ -226,6 +226,6 @@ type Plan struct {
 	Moves []Move
 	// Waits are the sets that have to wait, the most urgent first.
 	Waits []Wait
-	// Interrupt lists the sets whose running moves must give way to more urgent ones.
+	// Interrupt lists the sets whose running moves must stop for more urgent ones.
 	Interrupt []cluster.ReplicaSetID
 }

@@ -218,6 +218,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 	}
 	body, err := c.once(volume.Rename{
 		Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName,
+		Dated: s.cfg.Level() >= volume.FeatureArrivals.Level,
 	})
 	if err != nil {
 		return from, to, c.m.removalError(r, fromDir, fromName, err)

@@ -75,6 +75,9 @@ func (x *sealer) advance(ctx context.Context) error {
 			if x.Reclaiming != nil && x.Reclaiming() {
 				continue // the volume does not show which files are open for writing
 			}
+			if x.View.SealWaits(s, x.cfg.Now()) {
+				continue
+			}
 			x.recallAhead(s)
 			cmd = volume.AdvanceSeal{ID: s.ID}
 		case volume.SealFlushing:

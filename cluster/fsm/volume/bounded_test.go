@@ -295,6 +295,7 @@ func (w *world) measureLifecycle() {
 	ino := w.add(w.dir, "unit", cluster.TypeDirectory)
 	a, _ := w.view.Inode(ino)
 	unit := UnitTarget{w.fence("lifecycle"), w.dir, UnitRef{Name: "unit", Ino: ino, Mtime: a.Mtime, Digest: w.view.Unit(ino, nil).Digest}}
+	w.try("", RestartAges{Inos: []cluster.Ino{w.dir}})
 	w.try("", ConvertUnit{UnitTarget: unit, Class: cluster.Class{Copies: 3}})
 	w.run("", DetachUnit{UnitTarget: unit, Path: "/dir"})
 	w.try("", ReattachUnit{unit})

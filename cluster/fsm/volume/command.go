@@ -105,6 +105,8 @@ type Rename struct {
 	FromName string
 	ToDir    cluster.Ino
 	ToName   string
+	// Dated records the arrival of the inode; see arrival.go. It needs FeatureArrivals.
+	Dated bool
 }
 
 // A RenameResult is what Rename returns.

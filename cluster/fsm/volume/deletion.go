@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"path"
 	"slices"
 	"strings"
@@ -74,6 +75,9 @@ type DeleteEntries struct {
 	Batch         uint64       // the job's bin is used again as long as this stays the same
 	DeletionTerms
 	Entries []DoomedEntry
+	// UnitSize, if not zero, is the size of a large unit. The job has just checked the unit with
+	// View.SizeOfWholeUnit, and the command does not walk it. It needs FeatureLargeUnits.
+	UnitSize Usage
 }
 
 // deletionGrowth refuses only deletions into a bin, which add names and free nothing.
@@ -186,7 +190,7 @@ func (d *deleter) deleteUnit(e *DoomedEntry) cluster.Errno {
 	if last, ok := v.deletionOf(e.Fingerprint); ok && last.Ino == e.Ino && d.Trash == 0 {
 		return cluster.OK // the job resumes the deletion
 	}
-	size, written := v.sizeOfUnit(e.Ino)
+	size, written := d.sizeOfUnit(e.Ino)
 	if d.Trash > 0 && (written < 0 || written > d.Before) {
 		return cluster.ENOTEMPTY
 	}
@@ -197,10 +201,31 @@ func (d *deleter) deleteUnit(e *DoomedEntry) cluster.Errno {
 	return d.moveToBin(e, e.Dir, name, size)
 }
 
-// sizeOfUnit adds up the names in a unit. It also returns when anything but a directory was last
-// written there, or -1 if the unit is not idle.
+// sizeOfUnit is like SizeOfWholeUnit, but stops at MaxUnitInodes.
 func (v View) sizeOfUnit(root cluster.Ino) (size Usage, written cluster.Time) {
-	u := v.Unit(root, func(_ string, a *cluster.Attr) {
+	return measureUnit(func(visit func(string, *cluster.Attr)) Unit { return v.Unit(root, visit) })
+}
+
+// sizeOfUnit is View.sizeOfUnit, unless the job has measured the unit.
+func (d *deleter) sizeOfUnit(root cluster.Ino) (size Usage, written cluster.Time) {
+	v := View{Reader: d.tx}
+	switch {
+	case d.UnitSize == Usage{}:
+		return v.sizeOfUnit(root)
+	case v.holdsSealOrJunction(root):
+		return d.UnitSize, -1
+	}
+	return d.UnitSize, d.Before
+}
+
+// SizeOfWholeUnit adds up the names in a unit. It also returns when anything but a directory was last
+// written there, or -1 if the unit is not idle or ctx has ended.
+func (v View) SizeOfWholeUnit(ctx context.Context, root cluster.Ino) (size Usage, written cluster.Time) {
+	return measureUnit(func(visit func(string, *cluster.Attr)) Unit { return v.WholeUnit(ctx, root, visit) })
+}
+
+func measureUnit(walk func(visit func(string, *cluster.Attr)) Unit) (size Usage, written cluster.Time) {
+	u := walk(func(_ string, a *cluster.Attr) {
 		size = size.WithName(a)
 		if a.Type != cluster.TypeDirectory {
 			written = max(written, lastWritten(a))

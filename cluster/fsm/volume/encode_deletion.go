@@ -57,6 +57,9 @@ func (c DeleteEntries) AppendTo(dst []byte) []byte {
 	for _, e := range c.Entries {
 		dst = appendUvarints(codec.AppendString(dst, e.Path), uint64(e.Ino), uint64(e.Dir), e.Fingerprint)
 	}
+	if c.UnitSize != (Usage{}) {
+		dst = appendUvarints(dst, c.UnitSize.Inodes, c.UnitSize.Bytes)
+	}
 	return dst
 }
 
@@ -74,6 +77,13 @@ func (c *DeleteEntries) decode(d *codec.Dec) {
 	for range n {
 		e := DoomedEntry{d.String(left), cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.Uvarint()}
 		c.Entries, left = append(c.Entries, e), left-len(e.Path)
+	}
+	if d.Len() == 0 {
+		return
+	}
+	c.UnitSize = Usage{Inodes: d.Uvarint(), Bytes: d.Uvarint()}
+	if c.UnitSize == (Usage{}) {
+		d.Fail()
 	}
 }
 

@@ -32,7 +32,7 @@ func (c DetachUnit) AppendTo(dst []byte) []byte {
 	for _, s := range c.Successors {
 		dst = appendUnitRef(dst, s)
 	}
-	return dst
+	return optionLargeUnits.appendIf(dst, c.Large)
 }
 
 func (c *DetachUnit) decode(d *codec.Dec) {
@@ -46,6 +46,7 @@ func (c *DetachUnit) decode(d *codec.Dec) {
 	for range n {
 		c.Successors = append(c.Successors, decodeUnitRef(d))
 	}
+	c.Large = optionLargeUnits.take(d)
 }
 
 // Kind returns KindReattachUnit.
@@ -78,10 +79,12 @@ func (ConvertUnit) Kind() fsm.Kind { return KindConvertUnit }
 
 // AppendTo appends the command's encoding to dst.
 func (c ConvertUnit) AppendTo(dst []byte) []byte {
-	return codec.AppendString(appendClass(c.appendTarget(dst), c.Class), c.Path)
+	dst = codec.AppendString(appendClass(c.appendTarget(dst), c.Class), c.Path)
+	return optionLargeUnits.appendIf(dst, c.Large)
 }
 
 func (c *ConvertUnit) decode(d *codec.Dec) {
 	c.decodeTarget(d)
 	c.Class, c.Path = decodeClass(d), d.String(maxConversionPath)
+	c.Large = optionLargeUnits.take(d)
 }

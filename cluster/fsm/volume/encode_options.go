@@ -7,6 +7,8 @@ import "github.com/hawserfs/hawser/cluster/fsm/codec"
 type option byte
 
 const (
+	optionDated         option = 'a'
+	optionLargeUnits    option = 'u'
 	optionBefore        option = 'B'
 	optionCtime         option = 'C'
 	optionDirectory     option = 'D'

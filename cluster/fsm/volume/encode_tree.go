@@ -210,7 +210,8 @@ func (c Rename) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(c.FromDir))
 	dst = codec.AppendString(dst, c.FromName)
 	dst = codec.AppendUvarint(dst, uint64(c.ToDir))
-	return codec.AppendString(dst, c.ToName)
+	dst = codec.AppendString(dst, c.ToName)
+	return optionDated.appendIf(dst, c.Dated)
 }
 
 func (c *Rename) decode(d *codec.Dec) {
@@ -219,6 +220,7 @@ func (c *Rename) decode(d *codec.Dec) {
 	c.FromName = d.String(maxString)
 	c.ToDir = cluster.Ino(d.Uvarint())
 	c.ToName = d.String(maxString)
+	c.Dated = optionDated.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.

@@ -30,7 +30,8 @@ type inode struct {
 	quota      quotaMark
 	imported   importMark
 	copied     copyMark
-	discarded  bool // a job has removed its last name, or moved that into a bin
+	discarded  bool         // a job has removed its last name, or moved that into a bin
+	arrived    cluster.Time // see arrival.go
 
 	overQuota bool // the current command may exceed hard limits; not stored
 }

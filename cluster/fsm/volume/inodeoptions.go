@@ -1,6 +1,9 @@
 package volume
 
-import "github.com/hawserfs/hawser/cluster/fsm/codec"
+import (
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
+)
 
 // Optional fields end a stored inode: a varint with one bit for each field that is
 // present, then those fields in the order of their bits. An inode without any has no
@@ -13,16 +16,20 @@ const (
 	inodeHasEpoch
 	inodeIsDiscarded
 	inodeIsCopy
+	inodeHasArrival
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 && !n.discarded && n.copied.State == 0 {
+	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 && !n.discarded && n.copied.State == 0 && n.arrived == 0 {
 		return dst
 	}
 	present := len(dst)
 	dst = append(dst, 0) // a varint of one byte holds seven bits
+	if n.arrived != 0 {
+		dst = codec.AppendUvarint(dst[:present], inodeHasArrival)
+	}
 	if n.Seal != 0 {
 		dst[present] |= inodeHasSeal
 		dst = codec.AppendUvarint(dst, n.Seal)
@@ -49,6 +56,9 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	if n.copied.State != 0 {
 		dst[present] |= inodeIsCopy
 		dst = codec.AppendUvarint(appendSourceMark(dst, n.copied.SourceMark), n.copied.change)
+	}
+	if n.arrived != 0 {
+		dst = codec.AppendUint64(dst, uint64(n.arrived))
 	}
 	return dst
 }
@@ -80,5 +90,8 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeIsCopy != 0 {
 		n.copied = copyMark{decodeSourceMark(d), d.Uvarint()}
+	}
+	if present&inodeHasArrival != 0 {
+		n.arrived = cluster.Time(d.Uint64())
 	}
 }

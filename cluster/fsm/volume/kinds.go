@@ -58,7 +58,8 @@ const (
 	KindCountQuotas      fsm.Kind = 66
 	KindSizeRemoval      fsm.Kind = 67
 	KindKeepRestoreTimes fsm.Kind = 68
-	// 69 to 71 are free.
+	KindRestartAges      fsm.Kind = 69
+	// 70 and 71 are free.
 	KindCreateSnapshot         fsm.Kind = 72
 	KindDeleteSnapshot         fsm.Kind = 73
 	KindSweepSnapshot          fsm.Kind = 74

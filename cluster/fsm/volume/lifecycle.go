@@ -39,6 +39,8 @@ type DetachUnit struct {
 	UnitTarget
 	Path       string
 	Successors []UnitRef
+	// Large makes the command check only the root of each unit whose Digest is 0. It needs FeatureLargeUnits.
+	Large bool
 }
 
 // ReattachUnit gives a detached unit its Name. It fails with EEXIST if that is taken.
@@ -56,6 +58,7 @@ type ConvertUnit struct {
 	UnitTarget
 	Path  string // for display
 	Class cluster.Class
+	Large bool // as in DetachUnit
 }
 
 // DetachedName returns the name that a unit has while it is being deleted.
@@ -71,8 +74,11 @@ func (u *UnitRef) intact(tx *fsm.Tx) (inodes int, ok bool) {
 	return now.Inodes, now.Digest == u.Digest && now.idle()
 }
 
-func (t *UnitTarget) unchanged(tx *fsm.Tx) (ok bool) {
+func (t *UnitTarget) unchanged(tx *fsm.Tx, large bool) (ok bool) {
 	if t.Fence.holds(tx) && t.present(tx, t.Dir) && !(View{Reader: tx}).Immutable(t.Dir) {
+		if large && t.Digest == 0 {
+			return !View{Reader: tx}.holdsSealOrJunction(t.Ino)
+		}
 		_, ok = t.intact(tx)
 	}
 	return ok
@@ -83,13 +89,14 @@ func (t *UnitTarget) detached(tx *fsm.Tx) bool {
 }
 
 func applyDetachUnit(tx *fsm.Tx, _ *fsm.Envelope, c *DetachUnit, dst []byte) ([]byte, cluster.Errno) {
-	if (View{Reader: tx}).DirAt(c.Path) != c.Dir || !c.unchanged(tx) {
+	if (View{Reader: tx}).DirAt(c.Path) != c.Dir || !c.unchanged(tx, c.Large) {
 		return dst, cluster.ECONFLICT
 	}
 	walked := 0
 	for _, s := range c.Successors {
 		inodes, ok := 0, s.present(tx, c.Dir)
-		if ok && walked < successorInodes {
+		rootOnly := c.Large && s.Digest == 0
+		if ok && !rootOnly && walked < successorInodes {
 			inodes, ok = s.intact(tx)
 		}
 		if !ok {
@@ -160,7 +167,7 @@ func (c *ReclaimUnit) remove(tx *fsm.Tx, parent cluster.Ino, name string, depth 
 }
 
 func applyConvertUnit(tx *fsm.Tx, _ *fsm.Envelope, c *ConvertUnit, dst []byte) ([]byte, cluster.Errno) {
-	if !c.unchanged(tx) {
+	if !c.unchanged(tx, c.Large) {
 		return dst, cluster.ECONFLICT
 	}
 	return applyPutConversion(tx, nil, &PutConversion{NewConversion(c.Ino, c.Path, c.Class)}, dst)

@@ -191,6 +191,9 @@ func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
 		r.moved.Parent = r.ToDir
 		r.moved.copied = copyMark{}
 	}
+	if r.Dated {
+		r.moved.arrive(tx)
+	}
 	r.moved.touch(tx)
 	r.moved.renameQuota(tx, r.from, r.to)
 	storeInode(tx, &r.moved)

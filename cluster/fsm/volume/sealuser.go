@@ -86,6 +86,17 @@ func (v View) UserSealRefusal(dir *cluster.Attr, user SealUser) cluster.Errno {
 	return cluster.OK
 }
 
+// UserSealsAround returns the active seals that users have of dir, of an ancestor or of a descendant.
+func (v View) UserSealsAround(dir cluster.Ino) (seals []Seal) {
+	above := v.ancestors(dir)
+	for _, s := range v.Seals() {
+		if s.User.Set && s.State.Active() && (above[s.Dir] || v.ancestors(s.Dir)[dir]) {
+			seals = append(seals, s)
+		}
+	}
+	return seals
+}
+
 // dropFailedSeals deletes the oldest failed seals of a user, so that they do not accumulate.
 func dropFailedSeals(tx *fsm.Tx, user SealUser) {
 	var failed []uint64
@@ -104,7 +115,11 @@ func dropFailedSeals(tx *fsm.Tx, user SealUser) {
 // them meanwhile. A delegation ends in bounded time, but the user decides how long a file stays open.
 func (s *Seal) waitsTooLong(tx *fsm.Tx, file cluster.Ino) bool {
 	v := View{Reader: tx}
-	return s.unseenLinks > 0 && tx.Time()-s.Since >= linkedSealPatience && !v.WriteDelegated(file)
+	return s.outOfPatience(tx.Time()) && !v.WriteDelegated(file)
+}
+
+func (s *Seal) outOfPatience(now cluster.Time) bool {
+	return s.unseenLinks > 0 && now-s.Since >= linkedSealPatience
 }
 
 // adopt makes a user's seal an administrator's.

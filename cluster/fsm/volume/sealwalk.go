@@ -95,6 +95,20 @@ func awaitWriters(tx *fsm.Tx, ino cluster.Ino) (busy bool) {
 	return busy
 }
 
+// SealWaits reports whether an AdvanceSeal at a time would do nothing, because the walk has stopped at a
+// file that is still open. A delegation does not count, because that command recalls it.
+func (v View) SealWaits(s *Seal, now cluster.Time) (waits bool) {
+	ino, ok := v.AwaitedFile(s)
+	if !ok || s.outOfPatience(now) || v.WriteDelegated(ino) {
+		return false
+	}
+	v.States(ino, func(st *State) bool {
+		waits = st.excludesSeal()
+		return !waits
+	})
+	return waits
+}
+
 // AwaitedClient returns a client that has a seal's Obstacle open for writing, if there is one.
 func (v View) AwaitedClient(s *Seal) (client uint64, ok bool) {
 	ino, ok := v.AwaitedFile(s)

@@ -192,6 +192,8 @@ func commandRows() [256]row {
 		KindKeepRestoreTimes: {FeatureSafetyNet, command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
 		KindSizeRemoval:      {FeatureSafetyNet, command(applySizeRemoval), exempt, noInodes, uncharged},
 
+		KindRestartAges: {FeatureArrivals, command(applyRestartAges), exempt, unscoped, uncharged},
+
 		KindDetachUnit:   {featureLifecycle, command(applyDetachUnit), noGrowth, unscoped, uncharged},
 		KindReattachUnit: {featureLifecycle, command(applyReattachUnit), noGrowth, unscoped, uncharged},
 		KindReclaimUnit:  {featureLifecycle, command(applyReclaimUnit), exempt, unscoped, uncharged},

@@ -1,11 +1,13 @@
 package volume
 
 import (
+	"context"
 	"strings"
 
 	"github.com/dchest/siphash"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 // The limits of a unit, which one command must be able to verify. They must not change:
@@ -14,6 +16,13 @@ const (
 	MaxUnitInodes = 32768
 	MaxUnitDepth  = 64
 )
+
+// unitPage is how many entries WholeUnit reads at a time.
+const unitPage = 1024
+
+// FeatureLargeUnits covers the fields with which commands accept a unit of more than MaxUnitInodes. No command
+// can walk such a unit, so the job does that: before DetachUnit, and again once the unit has lost its name.
+var FeatureLargeUnits = fsm.Feature{Name: "large entries of lifecycle rules", Level: cluster.Level9}
 
 // A Unit summarizes a file or a directory tree that a lifecycle rule treats as a whole.
 type Unit struct {
@@ -41,10 +50,19 @@ func (v View) Unit(root cluster.Ino, visit func(path string, a *cluster.Attr)) U
 	return w.unit
 }
 
+// WholeUnit is like Unit, but has no limit on the number of inodes. The result is TooLarge if ctx ends first.
+func (v View) WholeUnit(ctx context.Context, root cluster.Ino, visit func(path string, a *cluster.Attr)) Unit {
+	w := unitWalk{view: v, visit: visit, interrupted: ctx.Err, unit: Unit{Inodes: 1, Junction: v.ContainsJunction(root)}}
+	w.add(root, "", 0)
+	return w.unit
+}
+
 type unitWalk struct {
 	view  View
 	visit func(string, *cluster.Attr)
 	unit  Unit
+
+	interrupted func() error // set only by WholeUnit
 }
 
 func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
@@ -72,12 +90,38 @@ func (w *unitWalk) add(ino cluster.Ino, path string, depth int) {
 		}
 		return
 	}
+	if w.interrupted != nil {
+		w.addAllEntries(ino, path, depth)
+		return
+	}
 	entries := w.view.firstEntries(ino, MaxUnitInodes-u.Inodes+1)
 	u.Inodes += len(entries)
 	u.TooLarge = u.Inodes > MaxUnitInodes || depth == MaxUnitDepth
 	for i := 0; i < len(entries) && !u.TooLarge; i++ {
 		w.add(entries[i].Ino, path+"/"+entries[i].Name, depth+1)
 	}
+}
+
+func (w *unitWalk) addAllEntries(dir cluster.Ino, path string, depth int) {
+	u := &w.unit
+	for after := uint64(0); !u.TooLarge; {
+		entries := w.view.entriesAfter(dir, after, unitPage)
+		u.Inodes += len(entries)
+		u.TooLarge = depth == MaxUnitDepth || w.interrupted() != nil
+		for i := 0; i < len(entries) && !u.TooLarge; i++ {
+			w.add(entries[i].Ino, path+"/"+entries[i].Name, depth+1)
+		}
+		if len(entries) < unitPage {
+			return
+		}
+		after = entries[unitPage-1].Cookie
+	}
+}
+
+// holdsSealOrJunction reports, without a walk, whether the tree at dir overlaps a seal or has a junction.
+func (v View) holdsSealOrJunction(dir cluster.Ino) bool {
+	_, sealed := v.OverlappingSeal(dir)
+	return sealed || v.ContainsJunction(dir)
 }
 
 // lastWritten confines the modification time, which clients can set, to the inode's life.
@@ -107,8 +151,10 @@ func (v View) writerOf(ino cluster.Ino) (client uint64, found bool) {
 	return client, found
 }
 
-func (v View) firstEntries(dir cluster.Ino, n int) (entries []Dirent) {
-	v.ReadDir(dir, 0, func(e *Dirent) bool {
+func (v View) firstEntries(dir cluster.Ino, n int) []Dirent { return v.entriesAfter(dir, 0, n) }
+
+func (v View) entriesAfter(dir cluster.Ino, cookie uint64, n int) (entries []Dirent) {
+	v.ReadDir(dir, cookie, func(e *Dirent) bool {
 		entries = append(entries, *e)
 		return len(entries) < n
 	})

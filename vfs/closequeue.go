@@ -38,8 +38,8 @@ type OpenWatcher interface {
 // because each one that a crash loses leaves its file open.
 const closeBatch = 8
 
-// maxLateClose is the size in bytes of the largest file that is closed late. It bounds the space that a lost close can keep.
-const maxLateClose = 1 << 20
+// MaxLateClose is the size in bytes of the largest file that is closed late. It bounds the space that a lost close can keep.
+const MaxLateClose = 1 << 20
 
 // A closeQueue deletes the records of closed opens in batches.
 //
@@ -90,7 +90,7 @@ func (s *System) CloseLater(f File, other StateID) bool {
 // isSmallAndNamed also holds for a new file that this replica does not have yet.
 func (m *mount) isSmallAndNamed(f File) bool {
 	a, ok := m.replica.peek(f)
-	return !ok || a.Nlink > 0 && a.Size <= maxLateClose
+	return !ok || a.Nlink > 0 && a.Size <= MaxLateClose
 }
 
 func (s *System) hasAbsentVolume() bool {

@@ -282,3 +282,22 @@ func TestUnsealWaitsForDelegations(t *testing.T) {
 		})
 	}
 }
+
+// TestWaitingSealCommitsNothing checks that a seal costs no command while a file stays open, and continues after the close.
+func TestWaitingSealCommitsNothing(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		open := vfs.State{Other: vfs.StateID{1}, Kind: vfs.StateOpen, Client: 1, Access: vfs.ShareWrite}
+		if err := e.a.PutState(req(), e.file, open); err != nil {
+			t.Fatal(err)
+		}
+		e.seal()
+		e.after(time.Minute, volume.SealMarking)
+		before := e.follower.Applied()
+		e.after(time.Minute, volume.SealMarking)
+		if n := e.follower.Applied() - before; n != 0 {
+			t.Errorf("the wait has cost %d commands", n)
+		}
+		e.a.group.do(t, volume.DropStates{Refs: []volume.StateRef{{Ino: e.file.Ino, Other: open.Other}}})
+		e.after(5*time.Second, volume.Sealed)
+	})
+}

@@ -120,6 +120,18 @@ func (c *compound) settleForOpen(a *openArgs) proto.Status {
 // uses the open is told that its stateid is bad, and opens the file again. The error is ELOCKED if the
 // client has a lock state on the file, because its locks depend on its opens.
 func (p *Program) CloseOpen(ctx context.Context, client uint64, f vfs.File, other vfs.StateID) error {
+	return p.closeOpenIf(ctx, client, f, other, func(*state.Client) bool { return true })
+}
+
+// CloseUnclaimed is like CloseOpen, but also returns ELOCKED unless state.Manager.Unclaimed holds for the open.
+func (p *Program) CloseUnclaimed(ctx context.Context, client uint64, f vfs.File, other vfs.StateID) error {
+	return p.closeOpenIf(ctx, client, f, other, func(c *state.Client) bool {
+		return c != nil && p.state.Unclaimed(c, other, p.cfg.Now())
+	})
+}
+
+// closeOpenIf implements CloseOpen. The argument of allowed is nil if the client is unknown.
+func (p *Program) closeOpenIf(ctx context.Context, client uint64, f vfs.File, other vfs.StateID, allowed func(*state.Client) bool) error {
 	if !p.gate.Enter(ctx) {
 		return cluster.EAGAIN.Errorf("the client's address is moving to another node: retry")
 	}
@@ -134,7 +146,7 @@ func (p *Program) CloseOpen(ctx context.Context, client uint64, f vfs.File, othe
 	}
 	recordsLock := slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == client && s.Kind == vfs.StateLock })
 	c := p.state.Client(client)
-	if recordsLock || c != nil && c.HasLockState(f) {
+	if recordsLock || c != nil && c.HasLockState(f) || !allowed(c) {
 		return cluster.ELOCKED
 	}
 	if err := p.fs.DropState(r, f, other, true); err != nil {

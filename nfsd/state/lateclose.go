@@ -8,7 +8,8 @@ import (
 // The record of a plain open is deleted shortly after the reply to its CLOSE. A crash can lose that, and the
 // next front-end cannot tell such a record from that of an idle file. So it treats the file as open, which is
 // always safe: the record holds no lock, and can only delay a seal, a rule, a deny mode or the freeing of the
-// file. It ends with its client, or when an administrator closes the file.
+// file. It ends with its client, when an administrator closes the file, or when a seal or a rule needs the
+// file and the open is Unclaimed.
 //
 // The client is never asked. The protocol's only question is a reclaim of all its state, and Linux gives up
 // every lock whose reclaim fails, as it does in a volume that has moved or for a user without a Kerberos ticket.
@@ -24,6 +25,21 @@ func (c *Client) mayCloseLate(o *Open) bool {
 	record := o.record()
 	plain := MayBeClosed(&record) && o.with != 0 && o.without == 0 && len(o.before) == 0 && !o.locked
 	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
+}
+
+// Unclaimed reports whether c has not used an open since this front-end took c over, although that was a lease
+// ago and c has been in contact. A client that had cached writes for the open would have sent them by then.
+func (m *Manager) Unclaimed(c *Client, other vfs.StateID, now cluster.Time) bool {
+	if !c.loaded || now < c.loadedAt+m.cfg.Lease || !c.RenewedSince(c.loadedAt+m.cfg.Lease/2) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := m.table.get(other)
+	if h == nil {
+		return true
+	}
+	return h.client == c && h.open != nil && h.open.idle && h.open.unknown // Learn has restored it along with another open
 }
 
 // HasLockState reports whether c has a lock state on f. That includes one whose first LOCK is in progress.

@@ -50,3 +50,31 @@ func TestWhichClosesAreLate(t *testing.T) {
 		}
 	}
 }
+
+// TestUnclaimed checks that an open is unclaimed only a lease after a takeover, if its client has been
+// in contact and has not used it.
+func TestUnclaimed(t *testing.T) {
+	m := enrolManager()
+	c := enrolled(t, m, "a", 1)
+	other := m.NewOther(c, KindOpen, proto.ShareAccessWrite, []byte("o"), theFile, nil)
+	expect := func(when string, now cluster.Time, want bool) {
+		t.Helper()
+		if got := m.Unclaimed(c, other, now); got != want {
+			t.Errorf("%s: got %t", when, got)
+		}
+	}
+	lease := m.cfg.Lease
+	c.Renew(lease)
+	expect("without a takeover", lease, false)
+	c.loaded = true
+	expect("too early", lease-1, false)
+	expect("unused", lease, true)
+	c.Renew(0)
+	expect("with a silent client", lease, false)
+	c.Renew(lease)
+	record := vfs.State{Other: other, Kind: vfs.StateOpen, Client: c.ID, Access: vfs.ShareWrite, Owner: []byte("o")}
+	m.Learn(c, &Lesson{File: theFile, States: []vfs.State{record}}, Stateid{})
+	expect("restored along with another open", lease, true)
+	m.CheckIO(c, Stateid{Other: other}, theFile, proto.ShareAccessWrite, 0)
+	expect("after a write", lease, false)
+}

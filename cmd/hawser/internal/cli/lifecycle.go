@@ -63,8 +63,8 @@ func findCoveredRule(ctx context.Context, c *call, notFound error) (api.Lifecycl
 func lifecycleSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set PATH", Short: "Create or change a lifecycle or purge rule", Args: cobra.ExactArgs(1),
-		Long: "Change the given settings and keep the others; the value none turns one off. A new rule applies\n" +
-			"at once, also to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
+		Long: "Change the given settings and keep the others; the value none turns one off. A new rule also\n" +
+			"applies to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
 			"directory that matches, now or later, separately.\n\n" + graceHelp + "\n" +
 			"A pass that would delete a large share of its tree waits for `hawser deletions confirm`, even with --yes.",
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
@@ -115,7 +115,7 @@ func lifecycleSet() *cobra.Command {
 		}
 		old, err := find(ctx, c)
 		next := old
-		if err == nil && readLifecycleFlags(cmd, &next) == nil && (old.Describe() != "" || next.Purges()) {
+		if err == nil && readLifecycleFlags(cmd, &next) == nil {
 			losses, graceUntil = ruleChangeLosses(ctx, c.Client, old, next)
 		}
 		return losses

@@ -88,12 +88,16 @@ func datasetList() *cobra.Command {
 var writeDatasets = asList("no datasets", datasetRows)
 
 func datasetRows(t io.Writer, list []api.Dataset) {
-	fmt.Fprintln(t, "PATH\tSTATE\tFILES\tDATA\tSOURCE")
+	fmt.Fprintln(t, "PATH\tSTATE\tFILES\tDATA\tSOURCE\tUSER")
 	for _, d := range list {
 		source := "-"
 		if d.Import != nil {
 			source = d.Import.Source
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", bytename.Path(d.Path), d.State, d.Files, humanize.IBytes(d.Bytes), source)
+		user := "-"
+		if d.User != nil {
+			user = fmt.Sprint(*d.User)
+		}
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\n", bytename.Path(d.Path), d.State, d.Files, humanize.IBytes(d.Bytes), source, user)
 	}
 }

@@ -94,7 +94,7 @@ func locksClose() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "close PATH", Short: "Close the files that a crash has left open for writing", Args: cobra.ExactArgs(1),
 		Long: "Close the files at or below PATH that NFSv4.1 and 4.2 clients have open for writing without a lock.\n" +
-			"A node's crash can lose the last closes, and a seal or a lifecycle rule then waits for those files.\n\n" +
+			"A node's crash can lose the last closes, and seals and rules close only some of those files themselves.\n\n" +
 			"The server cannot tell them from files that are in use, so make sure that no program writes there.",
 		Example: "  hawser locks close /main/datasets/images",
 	}

@@ -30,7 +30,7 @@ func ruleChangeLosses(ctx context.Context, c *api.Client, old, next api.Lifecycl
 	if old.CopyTo != "" && next.CopyTo == "" && next.Deletes() {
 		losses = append(losses, "the rule no longer copies entries before it deletes them")
 	}
-	if next.Code != "" && next.Code != old.Code {
+	if next.Code != "" && next.Code != old.Code && old.Describe() != "" {
 		class, err := c.Class(ctx, lifecycle.Base(next.Path))
 		class.Code = cmp.Or(old.Code, class.Code)
 		if err == nil && apply.LessRedundant(class, api.Class{Copies: class.Copies, Code: next.Code}) {

@@ -98,6 +98,16 @@ func Extracted(v volume.View) (roots []cluster.Ino) {
 	return roots
 }
 
+// StagingDirs returns the directories in which extractions build their copies.
+func StagingDirs(v volume.View) (dirs []cluster.Ino) {
+	for _, j := range v.Jobs(TypeExtract) {
+		if _, c, _ := decodeJob(&j); c.Staging.Ino != 0 {
+			dirs = append(dirs, c.Staging.Ino)
+		}
+	}
+	return dirs
+}
+
 // forgetExtractions deletes the records of the extractions that finished more than an hour ago.
 func forgetExtractions(ctx context.Context, v Volume) error {
 	for _, j := range v.View().Jobs(TypeExtract) {

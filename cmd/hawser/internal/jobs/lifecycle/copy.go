@@ -32,6 +32,8 @@ const (
 var (
 	errChanged = errors.New("the entry changed during the copy")
 	errTaken   = errors.New("the bucket holds other objects under every name that the copy could have")
+
+	errLongManifest = errors.New("the entry has too many files for one manifest: pack them, or split the entry")
 )
 
 // copyNames returns the names that the copy of a unit can have, in order of preference.
@@ -122,11 +124,14 @@ func historyMark(v volume.View) cluster.WriterID {
 }
 
 // contents lists the unit's files and links.
-func (c *copier) contents() (m manifest, err error) {
+func (c *copier) contents(ctx context.Context) (m manifest, err error) {
+	if c.unit.tree.Inodes > maxManifest/manifestEntry {
+		return m, errLongManifest
+	}
 	m.Links = map[string]string{}
 	restored, history := restoreMark(c.view), historyMark(c.view)
 	var reader cluster.Cred
-	m.Digest = c.view.Unit(c.unit.ref.Ino, func(path string, a *cluster.Attr) {
+	m.Digest = c.walk(ctx, c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
 			reader = c.unit.dir.reader(a)
 		}
@@ -150,6 +155,9 @@ func (c *copier) contents() (m manifest, err error) {
 	if m.Digest != c.unit.ref.Digest {
 		return m, errChanged
 	}
+	if c.unit.large() && len(encode(m))+len(m.Objects)*manifestSlack > maxManifest {
+		return m, errLongManifest
+	}
 	return m, err
 }
 
@@ -167,7 +175,7 @@ func (c *copier) upload(ctx context.Context, old *manifest) error {
 	if err := c.checkUnchanged(ctx); err != nil {
 		return err
 	}
-	m, err := c.contents()
+	m, err := c.contents(ctx)
 	if err != nil {
 		return err
 	}

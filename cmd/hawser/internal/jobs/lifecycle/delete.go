@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -29,6 +30,8 @@ type deletion struct {
 	Fingerprint uint64        `json:"fingerprint,omitempty"` // for the record of deletions
 	Base        string        `json:"base,omitempty"`
 	Trash       time.Duration `json:"trash_ns,omitempty"`
+	// Large needs volume.FeatureLargeUnits.
+	Large bool `json:"large,omitempty"`
 }
 
 // delete deletes a unit, unless it or one of its successors has changed since the scan.
@@ -49,13 +52,14 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 	}
 	activity := fmt.Sprintf("deleting %q", u.Name)
 	p.Deleting = &deletion{Dir: u.dir.attr.Ino, Rel: []byte(u.dir.rel), Name: []byte(u.ref.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
+	p.Deleting.Large = u.large()
 	if p.Net.Active() {
 		p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.Trash
 	}
 	if err := p.save(ctx, activity); err != nil {
 		return err
 	}
-	err := p.commit(ctx, volume.DetachUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: u.dir.path, Successors: successors})
+	err := p.commit(ctx, p.detachCommand(u, successors))
 	if err == nil {
 		p.Deleting.Confirmed, err = mayDelete()
 	}
@@ -73,6 +77,17 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 		return err
 	}
 	return p.finishDeletion(ctx)
+}
+
+func (p *pass) detachCommand(u *unit, successors []volume.UnitRef) volume.DetachUnit {
+	c := volume.DetachUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: u.dir.path, Successors: slices.Clone(successors)}
+	c.Large = p.omitLargeDigest(&c.UnitRef)
+	for i := range c.Successors {
+		if p.omitLargeDigest(&c.Successors[i]) {
+			c.Large = true
+		}
+	}
+	return c
 }
 
 // recentFailover reports whether clients may have yet to resend the dirty data of a failed node.
@@ -139,11 +154,23 @@ func (p *pass) reclaim(ctx context.Context, d *deletion) (err error) {
 
 // recordOrTrash adds a confirmed deletion to the record, and moves the unit to the trash if the rule has one.
 func (p *pass) recordOrTrash(ctx context.Context, d *deletion) error {
+	var size volume.Usage
+	if d.Large {
+		var written cluster.Time
+		size, written = p.view.SizeOfWholeUnit(ctx, d.Ino)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if written < 0 || written > d.Written {
+			return cluster.ENOTEMPTY
+		}
+	}
 	net := *p.net
 	net.Cause, net.Path, net.Trash = volume.CauseLifecycle, d.Base, d.Trash
 	_, err := net.Delete(ctx, safety.Request{
 		Reason: d.Reason, PauseChecked: true, DeletionTerms: volume.DeletionTerms{Version: p.run.Job().Version, Before: d.Written},
-		Entries: []volume.DoomedEntry{{Path: string(d.Rel) + string(d.Name), Ino: d.Ino, Dir: d.Dir, Fingerprint: d.Fingerprint}},
+		Entries:  []volume.DoomedEntry{{Path: string(d.Rel) + string(d.Name), Ino: d.Ino, Dir: d.Dir, Fingerprint: d.Fingerprint}},
+		UnitSize: size,
 	})
 	return err
 }

@@ -3,7 +3,8 @@
 // (plan.go) and acts (run.go). An entry with everything below it is one unit. A path with
 // wildcards covers several directories (scope.go). Expired entries stay if they are protected
 // (protect.go) or a recent change of the rule (grace.go) or the end of a seal, an import
-// or a volume's read-only state (lift.go) is in its grace period.
+// or a volume's read-only state (lift.go) is in its grace period. Ages count from when a tree came
+// to its place at the earliest (arrival.go).
 //
 // A purge rule has no units. It scans the whole tree for files that nobody has used (idle.go), and
 // deletes them singly (purge.go). Both kinds of rule delete through the safety net (net.go).

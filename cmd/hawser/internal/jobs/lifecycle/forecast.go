@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
+	"github.com/hawserfs/hawser/internal/glob"
 )
 
 // A Forecast tells a user what the rules will do to one tree. A nil Forecast has no rules.
@@ -16,12 +17,13 @@ type Forecast struct {
 	tree     string
 	rules    []Record // those that reach the tree
 	recorded cluster.Time
+	arrivals *arrivals
 }
 
 // NewForecast returns the forecast for the tree at a path in the volume.
 func NewForecast(v volume.View, tree string) *Forecast {
 	rules := slices.DeleteFunc(All(v), func(r Record) bool { return r.reachOf(tree) == reachesNone })
-	return &Forecast{view: v, tree: tree, rules: rules, recorded: writableSince(v)}
+	return &Forecast{view: v, tree: tree, rules: rules, recorded: writableSince(v), arrivals: newArrivals(v)}
 }
 
 // Any reports whether a rule covers some part of the tree.
@@ -63,15 +65,16 @@ func (f *Forecast) Due(file *treescan.File) (due time.Time, covered bool) {
 		return due, false
 	}
 	name := f.tree + "/" + file.Path()
+	since := max(f.recorded, f.arrivals.ofFile(file))
 	for i := range f.rules {
 		r := &f.rules[i].Spec
-		if !r.Purges() || !r.above(name) || !purgeMatches(r.Match, path.Base(name)) {
+		if !r.Purges() || !r.above(name) || !glob.Match(r.Match, path.Base(name)) {
 			continue
 		}
 		if slices.ContainsFunc(f.rules, func(o Record) bool { return f.yields(r, &o.Spec, name) }) {
 			continue
 		}
-		if at := r.dueAt(&file.Attr, f.recorded); !covered || at.Before(due) {
+		if at := r.dueAt(&file.Attr, since, time.Now()); !covered || at.Before(due) {
 			due, covered = at, true
 		}
 	}

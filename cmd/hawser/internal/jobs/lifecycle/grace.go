@@ -53,14 +53,15 @@ func (s *Spec) addGrace(g grace) {
 // replaceWithGrace is like replace, but postpones the deletions that the change causes.
 func (r *Record) replaceWithGrace(spec Spec, now time.Time) {
 	old := r.Rule
-	if spec.Graces = r.Graces; (old.Match != "" || spec.Purges()) && spec.mayDeleteMore(old) {
+	spec.Graces, spec.Consented = r.Graces, r.Consented
+	if spec.mayDeleteMore(old) {
 		spec.addGrace(grace{Since: now.UTC(), Rule: &old})
 	}
 	r.replace(spec)
 }
 
-// SetWithGrace is like Set, but the deletions that the change of an existing rule causes,
-// or a new purge rule, wait for durable.GracePeriod.
+// SetWithGrace is like Set, but the deletions that a new or changed rule causes
+// wait for durable.GracePeriod.
 func SetWithGrace(ctx context.Context, v Volume, spec Spec, now time.Time) error {
 	return set(ctx, v, spec, func(r *Record) { r.replaceWithGrace(spec, now) })
 }

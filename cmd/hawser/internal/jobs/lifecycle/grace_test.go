@@ -99,7 +99,6 @@ func TestGracesFitTheRecord(t *testing.T) {
 }
 
 // TestWhichChangesWait checks that a change begins a grace period only if the rule can then delete more.
-// Of the new rules, only a purge rule waits.
 func TestWhichChangesWait(t *testing.T) {
 	full := Rule{Match: "*", Marker: "ok", Settle: time.Minute, Keep: 2, ByName: true, DeleteAfter: time.Hour, CopyTo: "r:p"}
 	longer := full
@@ -112,7 +111,8 @@ func TestWhichChangesWait(t *testing.T) {
 		"no change":               {full, full, false},
 		"more is kept":            {full, longer, false},
 		"no more deletions":       {full, Rule{Match: "*", Code: "2+1"}, false},
-		"a new rule":              {Rule{}, full, false},
+		"a new rule":              {Rule{}, full, true},
+		"a new rule that moves":   {Rule{}, Rule{Match: "*", Code: "2+1"}, false},
 		"a new purge rule":        {Rule{}, purge(time.Hour), true},
 		"the same purge rule":     {purge(time.Hour), purge(time.Hour), false},
 		"a later purge":           {purge(time.Minute), purge(2 * time.Minute), false},
@@ -210,4 +210,20 @@ func TestIsMarker(t *testing.T) {
 			t.Errorf("%q: got %v", name, got)
 		}
 	}
+}
+
+// TestNewRuleWaits sets a first rule without a confirmation. It must list its deletions, and make them an hour later.
+func TestNewRuleWaits(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a=1", "b=1")
+	_, err := Remove(t.Context(), f, f.spec.Dir, f.spec.Match)
+	f.check(err)
+	entries, err := f.worker().Preview(t.Context(), f.spec)
+	f.check(err)
+	if len(entries) != 2 || entries[1].NotBefore.IsZero() {
+		t.Errorf("got the preview %+v", entries)
+	}
+	f.change(Rule{Keep: 1})
+	f.run("a b")
+	f.sleep(durable.GracePeriod)
+	f.run("b")
 }

@@ -20,6 +20,10 @@ import (
 const (
 	idlePage  = 1024    // files that a scan hands over at a time; their paths can be long
 	maxOwners = 100_000 // in a summary; clients can invent any number
+	// maxResumeDepth bounds a saved position. A resumed scan repeats what lies deeper.
+	maxResumeDepth = 128
+	// atimeSlack is how far an access time may lie ahead of this node's time.
+	atimeSlack = time.Minute
 )
 
 // An IdleFile is a name of a regular file that a purge rule deletes unless it is used first.
@@ -31,83 +35,167 @@ type IdleFile struct {
 
 	links     uint32
 	wasSealed bool // volume.PurgeFiles begins its age again
+	reserved  bool // its path has a name with reservedPrefix
 }
 
-// scanIdle passes visit the files below the rule's directories that are due within some time. It
-// leaves out those that the volume shows to be in use, or that another rule covers.
-func (p *pass) scanIdle(ctx context.Context, within time.Duration, visit func([]IdleFile) error) error {
+// An idleScan receives the files that are due within some time.
+type idleScan struct {
+	within time.Duration
+	visit  func([]IdleFile) error
+	// reached, if not nil, is called whenever visit has seen exactly the files before pass.progress.
+	reached func() error
+}
+
+// scanIdle scans the rule's directories from pass.progress on. It leaves out the files that the volume
+// shows to be in use, or that another rule covers.
+func (p *pass) scanIdle(ctx context.Context, s idleScan) error {
 	dirs, err := p.directories(ctx)
-	p.missing, p.yielded, p.files, p.visited = len(dirs) == 0, map[string]bool{}, 0, 0
+	p.missing, p.yielded = len(dirs) == 0, map[string]bool{}
 	p.refreshLocal()
 	for _, d := range dirs {
-		if err == nil && !p.view.Immutable(d.attr.Ino) && !p.inside(d, p.imports) {
-			err = p.scanIdleIn(ctx, d, within, visit)
+		done := d.rel < string(p.progress.Dir)
+		if err == nil && !done && !p.view.Immutable(d.attr.Ino) && !p.inside(d, p.imports) {
+			err = p.scanIdleIn(ctx, d, s)
 		}
 	}
 	return err
 }
 
-func (p *pass) scanIdleIn(ctx context.Context, d *directory, within time.Duration, visit func([]IdleFile) error) error {
+func (p *pass) scanIdleIn(ctx context.Context, d *directory, s idleScan) error {
 	sealed := map[cluster.Ino]bool{}
-	for _, s := range p.view.Seals() {
-		sealed[s.Dir] = sealed[s.Dir] || s.State.Active()
+	for _, seal := range p.view.Seals() {
+		sealed[seal.Dir] = sealed[seal.Dir] || seal.State.Active()
 	}
+	var last *treewalk.Node
 	return treescan.Scan{
-		Source: p.Source, Attrs: true,
-		Descend: func(n *treewalk.Node) bool {
-			return !sealed[n.Ino] && !p.imports[n.Ino] && !strings.HasPrefix(n.Name, reservedPrefix)
-		},
+		Source: p.Source, Attrs: true, After: p.progress.After,
+		Descend: func(n *treewalk.Node) bool { return !sealed[n.Ino] && !p.imports[n.Ino] && !p.belongsToJob(n) },
 		Want: func(n *treewalk.Node) bool {
+			last = n
 			if n.Type != cluster.TypeRegular {
 				return false
 			}
-			p.files++
-			return purgeMatches(p.Match, n.Name)
+			p.progress.Files++
+			return glob.Match(p.Match, n.Name) && !p.belongsToJob(n)
 		},
 		Batch: func(files []treescan.File, visited int) error {
+			if err := p.restartPostdated(ctx, files); err != nil {
+				return err
+			}
 			for first := 0; first == 0 || first < len(files); first += idlePage {
-				if err := visit(p.idleAmong(d, files[first:min(first+idlePage, len(files))], within)); err != nil {
+				if err := s.visit(p.idleAmong(ctx, d, files[first:min(first+idlePage, len(files))], s.within)); err != nil {
 					return err
 				}
 			}
-			p.visited += visited
-			return p.Wait(ctx, visited)
+			p.progress.Dir, p.progress.After = []byte(d.rel), positionAfter(last)
+			if err := p.Wait(ctx, visited); err != nil || s.reached == nil {
+				return err
+			}
+			return s.reached()
 		},
 	}.Run(ctx, d.attr)
 }
 
-// purgeMatches differs from matchName in that a wildcard also matches hidden names.
-func purgeMatches(pattern, name string) bool {
-	return glob.Match(pattern, name) && !strings.HasPrefix(name, reservedPrefix)
+// positionAfter returns the treescan.Scan.After that continues with the entry which follows n.
+func positionAfter(n *treewalk.Node) map[cluster.Ino]uint64 {
+	after := map[cluster.Ino]uint64{}
+	for ; n.Parent != nil; n = n.Parent {
+		switch {
+		case n.Depth > maxResumeDepth:
+		case n.IsDir(): // the scan must enter it again
+			after[n.Parent.Ino] = n.Cookie - 1
+		default:
+			after[n.Parent.Ino] = n.Cookie
+		}
+	}
+	return after
 }
 
-func (p *pass) idleAmong(d *directory, files []treescan.File, within time.Duration) (idle []IdleFile) {
+// belongsToJob reports whether an entry is one that a restore is building, or that a lifecycle rule has detached.
+// Its name proves nothing, because users can choose such names too.
+func (p *pass) belongsToJob(n *treewalk.Node) bool {
+	if !strings.HasPrefix(n.Name, reservedPrefix) {
+		return false
+	}
+	restores := func(r volume.Restore) bool {
+		return r.State == volume.Restoring && r.Dir == n.Parent.Ino && r.TempName() == n.Name
+	}
+	deletes := func(j volume.Job) bool {
+		r, _ := decode(j)
+		return r.Deleting != nil && r.Deleting.Ino == n.Ino
+	}
+	switch {
+	case !p.wide:
+		return true
+	case n.Name == volume.DetachedName(n.Ino):
+		return slices.ContainsFunc(p.view.Jobs(JobType), deletes)
+	}
+	return slices.ContainsFunc(p.view.Restores(), restores) || slices.Contains(backup.StagingDirs(p.view), n.Ino)
+}
+
+// postdated reports whether a client has set a file's access time into the future.
+func postdated(a *cluster.Attr, now time.Time) bool {
+	return timeOf(a.Atime).After(now.Add(atimeSlack))
+}
+
+// restartPostdated makes the ages of postdated files count from now. Their ctime cannot serve, because
+// their reads have not been recorded.
+func (p *pass) restartPostdated(ctx context.Context, files []treescan.File) error {
+	if p.run == nil || !p.wide {
+		return nil
+	}
+	now := p.Now()
+	var inos []cluster.Ino
+	for i := range files {
+		if a := &files[i].Attr; postdated(a, now) && !p.view.Immutable(a.Ino) {
+			inos = append(inos, a.Ino)
+		}
+	}
+	for part := range slices.Chunk(inos, volume.MaxRestartedAges) {
+		if err := p.commit(ctx, volume.RestartAges{Inos: part}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *pass) idleAmong(ctx context.Context, d *directory, files []treescan.File, within time.Duration) (idle []IdleFile) {
 	p.refreshLocal()
 	others := slices.DeleteFunc(slices.Clone(p.rules), func(r Record) bool { return !r.scope().mayClaim(p.scope()) })
-	recorded, horizon := writableSince(p.view), timeOf(p.now).Add(within)
+	recorded, horizon, now := writableSince(p.view), timeOf(p.now).Add(within), p.Now()
 	for i := range files {
 		a := &files[i].Attr
-		due := p.dueAt(a, recorded)
+		due := p.dueAt(a, recorded, now)
+		if due.Before(horizon) { // only these files are worth the further reads
+			due = p.dueAt(a, max(recorded, p.arrivals.ofFile(&files[i])), now)
+		}
 		if !due.Before(horizon) {
 			continue
 		}
-		f := volume.PurgeFile{Path: d.path + "/" + files[i].Path(), Ino: a.Ino}
+		below := "/" + files[i].Path()
+		f := volume.PurgeFile{Path: d.path + below, Ino: a.Ino}
 		if p.view.Pinned(a.Ino) {
-			p.noteIdleOpen(p.path(f.Path), a)
+			p.meetOpen(ctx, p.path(f.Path), a)
 			continue
 		}
 		if j := slices.IndexFunc(others, func(r Record) bool { return r.covers(&p.Spec, f.Path) }); j >= 0 {
 			p.yielded[p.path(others[j].key().Name)] = true
 		} else if len(f.Path) <= volume.MaxPurgeBytes {
-			idle = append(idle, IdleFile{PurgeFile: f, UID: a.UID, Bytes: a.Used / uint64(a.Nlink), Due: due, links: a.Nlink, wasSealed: a.Seal != 0})
+			idle = append(idle, IdleFile{
+				PurgeFile: f, UID: a.UID, Bytes: a.Used / uint64(a.Nlink), Due: due,
+				links: a.Nlink, wasSealed: a.Seal != 0, reserved: strings.Contains(below, "/"+reservedPrefix),
+			})
 		}
 	}
 	return idle
 }
 
-// dueAt returns when a file reaches the age of a purge rule. recorded is the result of writableSince.
-func (s *Spec) dueAt(a *cluster.Attr, recorded cluster.Time) time.Time {
-	return timeOf(max(volume.LastUse(a), recorded)).Add(s.PurgeAfter)
+// dueAt returns when a file reaches the age of a purge rule, if that counts from since at the earliest.
+func (s *Spec) dueAt(a *cluster.Attr, since cluster.Time, now time.Time) time.Time {
+	if postdated(a, now) {
+		return now.UTC().Add(s.PurgeAfter)
+	}
+	return timeOf(max(volume.LastUse(a), since)).Add(s.PurgeAfter)
 }
 
 func timeOf(t cluster.Time) time.Time { return time.Unix(0, int64(t)).UTC() }
@@ -139,7 +227,7 @@ func (s *Spec) covers(own *Spec, file string) bool {
 	case !s.Purges():
 		return matchName(s.Match, names[len(patterns)])
 	}
-	return purgeMatches(s.Match, names[len(names)-1]) &&
+	return glob.Match(s.Match, names[len(names)-1]) &&
 		(len(patterns) > len(components(own.Dir)) || own.Glob && !s.Glob || own.Glob == s.Glob && s.PurgeAfter > own.PurgeAfter)
 }
 
@@ -150,6 +238,12 @@ func (p *pass) notBefore(f *IdleFile) (until time.Time) {
 		if g.until().After(timeOf(p.now)) && (g.Rule != nil || !f.Due.After(g.Since)) {
 			until = g.until()
 		}
+	}
+	if !f.reserved {
+		return until
+	}
+	if widened := p.widen(); widened.After(until) {
+		return widened
 	}
 	return until
 }
@@ -180,7 +274,7 @@ func (w Worker) Due(ctx context.Context, spec Spec, q DueQuery) ([]UserDue, erro
 
 func (p *pass) due(ctx context.Context, q DueQuery) ([]UserDue, error) {
 	users := map[uint32]UserDue{}
-	err := p.scanIdle(ctx, q.Within, func(files []IdleFile) error {
+	add := func(files []IdleFile) error {
 		files = slices.DeleteFunc(files, func(f IdleFile) bool { return f.wasSealed || q.UID != nil && f.UID != *q.UID })
 		for _, f := range files {
 			u := users[f.UID]
@@ -197,9 +291,10 @@ func (p *pass) due(ctx context.Context, q DueQuery) ([]UserDue, error) {
 			q.Report(files)
 		}
 		return nil
-	})
+	}
+	err := p.scanIdle(ctx, idleScan{within: q.Within, visit: add})
 	if q.Total != nil {
-		*q.Total = p.files
+		*q.Total = p.progress.Files
 	}
 	list := slices.AppendSeq([]UserDue{}, maps.Values(users))
 	slices.SortFunc(list, func(a, b UserDue) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.UID, b.UID)) })

@@ -14,6 +14,10 @@ import (
 const (
 	manifestDir = reservedPrefix + "manifests/"
 	maxManifest = 256 << 20
+	// manifestEntry is the usual number of bytes for an object in a manifest or claim. Up to
+	// manifestSlack of them are added by the upload.
+	manifestEntry = 256
+	manifestSlack = 128
 )
 
 // A manifest is uploaded after all objects of a unit have been verified.
@@ -86,7 +90,7 @@ func (c *copier) checkArchived(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m, err := c.contents()
+	m, err := c.contents(ctx)
 	if err != nil {
 		return err
 	}

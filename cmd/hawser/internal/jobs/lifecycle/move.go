@@ -77,7 +77,9 @@ func (p *pass) move(ctx context.Context, u *unit) error {
 	if ok, err := p.unchanged(ctx, u.dir, u.ref); !ok {
 		return err
 	}
-	err := p.commit(ctx, volume.ConvertUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: path, Class: u.moveTo})
+	convert := volume.ConvertUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: path, Class: u.moveTo}
+	convert.Large = p.omitLargeDigest(&convert.UnitRef)
+	err := p.commit(ctx, convert)
 	if errors.Is(err, cluster.ECONFLICT) {
 		return nil
 	}

@@ -51,6 +51,8 @@ func (p *pass) plan(d *directory, units []*unit) {
 		}
 	}
 	p.postpone(d, units)
+	p.postponeLatecomers(r, units)
+	p.postponeLarge(d, units)
 }
 
 // A ranking applies the retention of one version of a rule to the finished units of a directory.
@@ -87,7 +89,7 @@ func (r *ranking) retention(u *unit) (expired bool, reason string) {
 			return false, "newer entries are smaller or belong to other users"
 		}
 		return false, "newer entries are smaller and may be incomplete"
-	case time.Duration(r.now-u.tree.Written) < r.DeleteAfter:
+	case time.Duration(r.now-max(u.tree.Written, u.arrived, u.movedInto)) < r.DeleteAfter:
 		return false, "younger than " + parse.FormatAge(r.DeleteAfter)
 	case r.Keep == 0:
 		return true, "older than " + parse.FormatAge(r.DeleteAfter)

@@ -22,12 +22,46 @@ const (
 	purgeSaveEvery   = 10 * time.Second
 )
 
+// A purgeProgress is the state of a pass of a purge rule, from which any node can continue.
+type purgeProgress struct {
+	// Counted is the result of the first scan. Its Total is 0 until that has ended.
+	Counted purgeCount `json:"counted,omitzero"`
+
+	// The rest describes the current scan.
+	Dir    []byte                 `json:"dir,omitempty"`   // as in directory.rel
+	After  map[cluster.Ino]uint64 `json:"after,omitempty"` // see positionAfter
+	Files  uint64                 `json:"files"`
+	Doomed uint64                 `json:"doomed"`
+	Found  bool                   `json:"found,omitempty"` // some file needs a command
+	// These are the counts of Status at the last save.
+	Entries   int `json:"entries"`
+	Skipped   int `json:"skipped"`
+	Postponed int `json:"postponed"`
+}
+
+// A purgeCount is the stored form of a safety.Share.
+type purgeCount struct {
+	Doomed uint64 `json:"doomed"`
+	Total  uint64 `json:"total"`
+}
+
+func (x *purgeProgress) describe() string {
+	if x.Counted.Total == 0 {
+		return fmt.Sprintf("scanning: %d files so far", x.Files)
+	}
+	return fmt.Sprintf("purging: at file %d of %d", x.Files, max(x.Files, x.Counted.Total))
+}
+
 // purge is one pass of a purge rule. It scans once to count for the brake, and again to delete. An
-// interrupted pass keeps what it has achieved, and the next one begins again.
+// interrupted pass continues from its last save.
 func (p *pass) purge(ctx context.Context) error {
 	before := p.Status
+	if p.Resume != nil {
+		p.progress = *p.Resume
+	}
 	err := p.noteWait(p.countAndPurge(ctx))
 	if err == nil {
+		p.Resume = nil
 		err = p.endDeletions(ctx)
 	}
 	if n := p.Deleted - before.Deleted; n > 0 {
@@ -46,32 +80,37 @@ func (p *pass) purge(ctx context.Context) error {
 	if p.Postponed > 0 {
 		pause = min(pause, p.GraceUntil.Sub(p.Confirmed()))
 	}
-	return p.finish(ctx, max(pause, minInterval, scanPause*p.Now().Sub(p.Scanned)))
+	return p.finish(ctx, max(pause, p.restAfterScan()))
 }
 
 func (p *pass) countAndPurge(ctx context.Context) error {
 	if err := p.net.CheckPause(ctx); err != nil {
 		return err
 	}
+	x := &p.progress
 	if !p.net.Armed() {
+		if x.Found { // a count was interrupted, and has deleted nothing
+			*x = purgeProgress{}
+		}
 		return p.scanDue(ctx, func(files []IdleFile) error { return p.purgeAll(ctx, files) })
 	}
-	var share safety.Share
-	found := false
-	err := p.scanDue(ctx, func(files []IdleFile) error {
-		found, share.Doomed = found || len(files) > 0, share.Doomed+countDoomed(files)
-		return nil
-	})
-	if err != nil || !found {
+	if x.Counted.Total == 0 {
+		err := p.scanDue(ctx, func(files []IdleFile) error {
+			x.Found = x.Found || len(files) > 0
+			x.Doomed += countDoomed(files)
+			return nil
+		})
+		if err != nil || !x.Found {
+			return err
+		}
+		*x = purgeProgress{Counted: purgeCount{Doomed: x.Doomed, Total: x.Files}}
+	}
+	if err := p.net.Admit(ctx, safety.Share(x.Counted)); err != nil {
 		return err
 	}
-	share.Total = p.files
-	if err := p.net.Admit(ctx, share); err != nil {
-		return err
-	}
-	share.Doomed = 0 // more files may become due during the second scan
 	return p.scanDue(ctx, func(files []IdleFile) error {
-		share.Doomed += countDoomed(files)
+		x.Doomed += countDoomed(files) // more files may have become due since the count
+		share := safety.Share{Doomed: x.Doomed, Total: x.Counted.Total}
 		if p.net.Brakes(share) {
 			if err := p.net.Admit(ctx, share); err != nil {
 				return err
@@ -91,11 +130,14 @@ func countDoomed(files []IdleFile) (n uint64) {
 	return n
 }
 
-// scanDue passes visit the files that are due, and that no grace period holds back. It shows its progress.
+// scanDue passes visit the files that are due, and that no grace period holds back. It saves its progress.
 func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error {
-	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = 0, 0, 0, time.Time{}
-	saved := p.Now()
-	return p.scanIdle(ctx, 0, func(files []IdleFile) error {
+	x := &p.progress
+	p.Entries, p.Skipped, p.Postponed = x.Entries, x.Skipped, x.Postponed
+	if p.Postponed == 0 {
+		p.GraceUntil = time.Time{}
+	}
+	visitDue := func(files []IdleFile) error {
 		p.Entries += len(files)
 		files = slices.DeleteFunc(files, func(f IdleFile) bool {
 			until := p.notBefore(&f)
@@ -105,12 +147,18 @@ func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error 
 			p.Postponed, p.GraceUntil = p.Postponed+1, until
 			return true
 		})
-		if err := visit(files); err != nil || p.Now().Sub(saved) < purgeSaveEvery {
-			return err
+		return visit(files)
+	}
+	saved := p.Now()
+	return p.scanIdle(ctx, idleScan{visit: visitDue, reached: func() error {
+		if p.Now().Sub(saved) < purgeSaveEvery {
+			return nil
 		}
 		saved = p.Now()
-		return p.save(ctx, fmt.Sprintf("scanning: %d files so far", p.visited))
-	})
+		x.Entries, x.Skipped, x.Postponed = p.Entries, p.Skipped, p.Postponed
+		p.Resume = new(*x)
+		return p.save(ctx, x.describe())
+	}})
 }
 
 // purgeAll deletes files in bounded commands.

@@ -71,9 +71,9 @@ func TestPurgeKeepsWhatIsUsed(t *testing.T) {
 	}
 	f.dirty = nil
 	f.sleep(purgeAge + time.Hour)
-	f.runPurge(".hawser-kept-1/f a/open a/read late/read") // they may have been read again within a day
+	f.runPurge("a/open a/read late/read") // they may have been read again within a day
 	f.sleep(24 * time.Hour)
-	f.runPurge(".hawser-kept-1/f a/open")
+	f.runPurge("a/open")
 }
 
 func TestPurgeWaitsForUnknownUses(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 // onScan makes a worker call fn before it scans a directory, with the number of such scans so far.
@@ -38,7 +39,7 @@ func onCommandWait(w *Worker, fn func() error) {
 }
 
 // TestPurgeSchedulesNextPass checks when the next pass is due. It must come sooner if something has held back deletions
-// that may end by then, and later after a long scan. The confirmed time is ten minutes behind.
+// that may end by then, and not much later after a long scan. The confirmed time is ten minutes behind.
 func TestPurgeSchedulesNextPass(t *testing.T) {
 	const behind = 10 * time.Minute
 	for name, c := range map[string]struct {
@@ -58,7 +59,7 @@ func TestPurgeSchedulesNextPass(t *testing.T) {
 				f.sleep(time.Hour)
 				return nil
 			})
-		}, scanPause * time.Hour},
+		}, maxScanPause},
 	} {
 		f := newPurgeFixture(t, "a=1")
 		f.held = behind
@@ -295,6 +296,66 @@ func TestWhenTotalsAreKept(t *testing.T) {
 		first := f.Index()
 		if err := p.keepTotals(t.Context()); (err != nil) != c.fails || f.Index() != first {
 			t.Errorf("%s: got %v after %d commands", name, err, f.Index()-first)
+		}
+	}
+}
+
+// TestPurgeResumes interrupts every attempt after one directory. The pass must still end, with an exact count for
+// the brake, and show how far it has come.
+func TestPurgeResumes(t *testing.T) {
+	const dirs, each = 4, 30
+	f := newPurgeFixture(t, slices.Concat(numbered("a/x/%d", each), numbered("b/%d", each), numbered("c/x/y/%d", each), numbered("d/%d", each))...)
+	f.useGlob("/run/*")
+	finish := func() (activities []string) {
+		for range 4 * dirs {
+			w := f.worker()
+			onScan(&w, func(earlier int) error {
+				f.sleep(purgeSaveEvery)
+				if earlier == 2 { // the first scan only finds that its directory is finished
+					return cluster.EIO
+				}
+				return nil
+			})
+			if f.attemptWith(w) == nil {
+				return activities
+			}
+			activities = append(activities, All(f.View())[0].Activity)
+		}
+		t.Fatalf("the pass does not end: %q", activities)
+		return nil
+	}
+	finish()
+	if held := f.View().DeletionGuard(f.spec.key()).Held; held != (safety.Share{Doomed: dirs * each, Total: dirs * each}) {
+		t.Fatalf("the brake holds %+v", held)
+	}
+	f.must(volume.ChangeGuard{JobKey: f.spec.key(), Change: volume.GuardConfirm, Share: safety.Share{Doomed: dirs * each}})
+	if got := finish(); !slices.Contains(got, "purging: at file 60 of 120") {
+		t.Errorf("got the activities %q", got)
+	}
+	if r := All(f.View())[0]; r.Deleted != dirs*each || r.Entries != dirs*each || r.Resume != nil {
+		t.Errorf("got the cursor %+v", r.cursor)
+	}
+}
+
+// TestScanResumesAnywhere resumes a scan after each entry of a tree. It must find exactly the files that follow.
+func TestScanResumesAnywhere(t *testing.T) {
+	f := newPurgeFixture(t, "f", "g", "a/f", "a/g", "a/b/f", "a/b/g", "a/c/f", "d/f")
+	var nodes []*treewalk.Node
+	f.check(treewalk.Walk(t.Context(), f.View().ReadDir, treewalk.Dir(f.dir), treewalk.Rules{}, func(n *treewalk.Node) error {
+		nodes = append(nodes, n)
+		return nil
+	}))
+	for i, n := range nodes {
+		p := f.newPass()
+		p.progress.After = positionAfter(n)
+		var got []IdleFile
+		f.check(p.scanDue(t.Context(), func(files []IdleFile) error {
+			got = append(got, files...)
+			return nil
+		}))
+		want := slices.DeleteFunc(slices.Clone(nodes[i+1:]), (*treewalk.Node).IsDir)
+		if !slices.EqualFunc(got, want, func(file IdleFile, n *treewalk.Node) bool { return file.Ino == n.Ino }) {
+			t.Errorf("after %q: got %+v, want %d files", n.Path(), got, len(want))
 		}
 	}
 }

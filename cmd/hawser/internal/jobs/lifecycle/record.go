@@ -57,6 +57,10 @@ type cursor struct {
 	Restored     []cluster.Ino `json:"restored,omitempty"`
 	// RestoredRanges contain the roots that Restored has no room for. They need cluster.Level7.
 	RestoredRanges []inoRange `json:"restored_ranges,omitempty"`
+	// Widened is when the rule first met something that it skipped below cluster.Level9.
+	Widened time.Time `json:"widened,omitzero"`
+	// Resume is how far an unfinished pass of a purge rule has come.
+	Resume *purgeProgress `json:"resume,omitempty"`
 }
 
 // A Record is a stored rule.
@@ -109,7 +113,7 @@ func (r *Record) replace(spec Spec) {
 	if r.CopyRemote != spec.CopyRemote || r.CopyPrefix != spec.CopyPrefix {
 		r.Copies = nil
 	}
-	r.Spec = spec
+	r.Spec, r.Resume = spec, nil
 }
 
 // update changes a record and makes its job due. That cancels a deletion that is not yet confirmed.

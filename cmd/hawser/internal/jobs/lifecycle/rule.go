@@ -119,6 +119,8 @@ type Spec struct {
 	// Glob makes Dir a pattern. It needs cluster.Level6.
 	Glob   bool    `json:"glob,omitempty"`
 	Graces []grace `json:"graces,omitempty"`
+	// Consented is when an administrator last confirmed the rule at cluster.Level9 or later, or 0.
+	Consented cluster.Time `json:"consented,omitempty"`
 }
 
 // ClassAt returns class c with the moves that are due at an age.

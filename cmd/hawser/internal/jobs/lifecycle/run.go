@@ -23,7 +23,8 @@ import (
 const (
 	minInterval   = 5 * time.Second
 	maxInterval   = 15 * time.Minute // unless the scan is long
-	scanPause     = 20               // the next scan waits this many times as long as one took
+	scanPause     = 20               // the next scan waits this many times as long as one took,
+	maxScanPause  = time.Hour        // but no longer than this
 	commandCost   = 256              // inodes that a command counts for in the rate limit
 	commitTimeout = 30 * time.Second
 )
@@ -39,6 +40,8 @@ type Worker struct {
 	InUse  func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error)
 	Source treescan.Source // for purge rules
 	Open   func(cluster.RemoteID) (objstore.Store, error)
+	// CloseLost closes a file if a crash has left it open. It may be nil.
+	CloseLost func(ctx context.Context, ino cluster.Ino, path string) error
 	// Client names an NFS client in a message. It may be nil.
 	Client func(id uint64) string
 	// Imported returns the prefixes of a remote that datasets were imported from. It may be nil.
@@ -61,10 +64,14 @@ type pass struct {
 	net  *safety.Pass // nil in a preview
 	view volume.View
 	lift Lift // what a preview takes for gone
+	wide bool // the cluster has the features of cluster.Level9
 
-	now      cluster.Time // these five are as of the last refresh
+	large map[cluster.Ino]bool // by the root of each unit
+
+	now      cluster.Time // these six are as of the last refresh
 	dirty    map[cluster.Ino]bool
 	rules    []Record
+	arrivals *arrivals
 	imports  map[cluster.Ino]bool  // the roots of unfinished imports
 	restores map[cluster.Time]bool // when the roots of recent restores were created
 
@@ -75,13 +82,13 @@ type pass struct {
 
 	idleOpens []idleOpen
 
-	files   uint64          // in the directories of a purge rule, by its last scan
-	visited int             // entries, by a purge rule
-	yielded map[string]bool // the other rules that keep files from it
+	progress purgeProgress   // of a purge rule
+	yielded  map[string]bool // the other rules that keep files from it
 }
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
-	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View()}
+	wide := w.Net.Level != nil && w.Net.Level() >= volume.FeatureLargeUnits.Level
+	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View(), wide: wide, large: map[cluster.Ino]bool{}}
 }
 
 // judgedAt returns the time by which the pass judges. A preview also shows what is only waiting for
@@ -146,7 +153,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 	if err != nil {
 		return cmp.Or(stuck, err)
 	}
-	pause := max(minInterval, scanPause*w.Now().Sub(p.Scanned))
+	pause := p.restAfterScan()
 	p.summarize(units)
 	err = p.admitUnits(ctx, units)
 	if err == nil {
@@ -160,6 +167,11 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		pause = max(pause, min(p.settle(), maxInterval))
 	}
 	return p.finish(ctx, pause)
+}
+
+// restAfterScan returns the least pause after the pass's scan.
+func (p *pass) restAfterScan() time.Duration {
+	return max(minInterval, min(scanPause*p.Now().Sub(p.Scanned), maxScanPause))
 }
 
 // finish saves the result of a pass, and schedules the next one.
@@ -264,8 +276,8 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 
 // recallDelegations recalls the write delegations that clients keep after closing a file. It also notes the idle opens.
 func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
-	p.view.Unit(u.ref.Ino, func(path string, a *cluster.Attr) {
-		p.noteIdleOpen(p.unitPath(u)+path, a)
+	p.walk(ctx, u.ref.Ino, func(path string, a *cluster.Attr) {
+		p.meetOpen(ctx, p.unitPath(u)+path, a)
 		if err == nil && p.view.WriteDelegated(a.Ino) {
 			err = p.commit(ctx, volume.RecallDelegations{Ino: a.Ino})
 		}
@@ -275,7 +287,11 @@ func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
 
 func (p *pass) save(ctx context.Context, activity string) error {
 	p.Activity = activity
-	err := p.run.Save(ctx, encode(p.cursor), volume.JobProgress{})
+	var progress volume.JobProgress
+	if p.Resume != nil {
+		progress = volume.JobProgress{Files: p.Resume.Files, TotalFiles: p.Resume.Counted.Total}
+	}
+	err := p.run.Save(ctx, encode(p.cursor), progress)
 	p.fatal = cmp.Or(p.fatal, err)
 	return err
 }

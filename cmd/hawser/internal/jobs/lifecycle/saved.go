@@ -51,6 +51,7 @@ func Save(v volume.View) backup.Rules {
 
 func (r Record) save() backup.Rule {
 	r.Copies, r.Activity = nil, "" // the restored files have other digests
+	r.Resume = nil
 	moved := r.ClassAt(cluster.Class{Copies: 1}, maxAge)
 	rule := backup.Rule{Name: r.key().Name, Spec: encode(r.Spec), State: encode(r.cursor), Form: backup.FormOf(moved)}
 	for _, id := range []cluster.RemoteID{r.RemoteID, r.CopyRemote} {

@@ -21,25 +21,46 @@ const (
 // A unit is a matching entry as a scan saw it. Entry.Name is its path below the rule's base.
 type unit struct {
 	Entry
-	dir     *directory
-	ref     volume.UnitRef
-	tree    volume.Unit
-	born    cluster.Time // when its root was created
-	changed cluster.Time // the latest ctime in it
-	classes []fileClass
-	owner   uint32
-	markers []string // those of the rule, and of its earlier versions, that it contains
-	isDir   bool
-	dirty   bool
-	sealed  bool   // wholly or in part, by a seal that pass.lift does not end
-	lifted  bool   // pass.lift ends a protection of it
-	dataset bool   // it contains the root of an unfinished import
-	busy    string // why no rule may touch it, whatever its settings
+	dir       *directory
+	ref       volume.UnitRef
+	tree      volume.Unit
+	born      cluster.Time // when its root was created
+	changed   cluster.Time // the latest ctime in it
+	arrived   cluster.Time // when it came to its place, or got a file with older data
+	movedInto cluster.Time // the latest arrival inside it
+	classes   []fileClass
+	owner     uint32
+	markers   []string // those of the rule, and of its earlier versions, that it contains
+	isDir     bool
+	dirty     bool
+	sealed    bool   // wholly or in part, by a seal that pass.lift does not end
+	lifted    bool   // pass.lift ends a protection of it
+	dataset   bool   // it contains the root of an unfinished import
+	busy      string // why no rule may touch it, whatever its settings
 
 	ranking *ranking
 	moveTo  cluster.Class
 	copied  bool // the bucket is known to have a verified copy
 	deleted bool // by this pass
+}
+
+// large reports whether no command can walk the unit.
+func (u *unit) large() bool { return u.tree.Inodes > volume.MaxUnitInodes }
+
+// walk visits the inodes of a unit.
+func (p *pass) walk(ctx context.Context, root cluster.Ino, visit func(path string, a *cluster.Attr)) volume.Unit {
+	if p.wide {
+		return p.view.WholeUnit(ctx, root, visit)
+	}
+	return p.view.Unit(root, visit)
+}
+
+// omitLargeDigest prepares a reference for a command, and reports whether its unit is large.
+func (p *pass) omitLargeDigest(ref *volume.UnitRef) bool {
+	if p.large[ref.Ino] {
+		ref.Digest = 0
+	}
+	return p.large[ref.Ino]
 }
 
 // list returns the entries of a directory that the rule covers, and reads its links.
@@ -103,6 +124,7 @@ func (p *pass) refresh(ctx context.Context) (err error) {
 // refreshLocal is the part of refresh that a purge rule needs. It asks no other node.
 func (p *pass) refreshLocal() {
 	p.now, p.rules, p.imports = p.judgedAt(), All(p.view), unfinishedImports(p.view)
+	p.arrivals = newArrivals(p.view)
 	if p.lift.unfinished {
 		delete(p.imports, p.lift.root)
 	}
@@ -116,7 +138,8 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 	u.lifted = p.lift.mirror || p.lift.unfinished && p.inside(d, map[cluster.Ino]bool{p.lift.root: true})
 	p.noteSeal(u, &d.attr)
 	var largest uint64
-	u.tree = p.view.Unit(ino, func(path string, a *cluster.Attr) {
+	u.arrived = max(p.arrivals.ofDir(d.attr.Ino), p.arrivals.own(ino))
+	u.tree = p.walk(ctx, ino, func(path string, a *cluster.Attr) {
 		modified := time.Unix(0, int64(min(a.Mtime, a.Ctime)))
 		if path == "" {
 			u.ref.Mtime, u.Time, u.owner, u.born = a.Mtime, modified, a.UID, a.Btime
@@ -124,6 +147,7 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 		}
 		p.noteSeal(u, a)
 		u.changed = max(u.changed, a.Ctime)
+		u.movedInto = max(u.movedInto, p.arrivals.own(a.Ino))
 		u.dataset = u.dataset || p.imports[a.Ino]
 		u.lifted = u.lifted || p.lift.unfinished && a.Ino == p.lift.root
 		if a.Type != cluster.TypeRegular {
@@ -131,6 +155,9 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 		}
 		if cmp.Or(cmp.Compare(a.Size, largest), modified.Compare(u.Time)) > 0 {
 			largest, u.Time = a.Size, modified
+		}
+		if a.Mtime < a.Btime {
+			u.arrived = max(u.arrived, a.Btime)
 		}
 		u.Files++
 		u.Bytes += a.Size
@@ -143,10 +170,11 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 		}
 	})
 	u.ref.Digest = u.tree.Digest
+	p.large[ino] = u.large()
 	u.busy = cmp.Or(p.overlap(u), p.obstacle(u))
 	u.Reason = cmp.Or(u.busy, p.unfinished(u, p.now))
 	u.Skip = u.Reason != ""
-	return u, p.Wait(ctx, u.tree.Inodes)
+	return u, cmp.Or(ctx.Err(), p.Wait(ctx, u.tree.Inodes))
 }
 
 // obstacle returns why a unit is neither touched nor counted, or "".
@@ -158,6 +186,8 @@ func (p *pass) obstacle(u *unit) string {
 		return "belongs to an unfinished import"
 	case u.tree.Junction:
 		return "is or contains a junction"
+	case u.tree.TooLarge && p.wide:
+		return fmt.Sprintf("exceeds %d levels", volume.MaxUnitDepth)
 	case u.tree.TooLarge:
 		return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
 	case u.tree.Open && p.Client != nil:

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -25,7 +26,9 @@ type Volume interface {
 // It never continues an unfinished pass. That would skip the subtrees which the pass has finished,
 // although the administrator may have stopped the source's users only after that.
 func Begin(ctx context.Context, v Volume, spec Spec, force bool) error {
-	if v.View().Immutable(spec.Root) {
+	root, _ := v.View().Inode(spec.Root)
+	seal, _ := v.View().Seal(root.Seal)
+	if v.View().Immutable(spec.Root) && !seal.User.Set {
 		return cluster.EROFS.Errorf("the path is in a sealed dataset or a read-only volume")
 	}
 	if outer, busy := beingCopied(v.View(), spec.Root); busy {
@@ -109,6 +112,11 @@ func Forget(ctx context.Context, v Volume, root cluster.Ino) error {
 		err = forgetAllNotes(ctx, v, j)
 	}
 	if err != nil {
+		return err
+	}
+	// Rules have counted the ages of the copies from the record's last change.
+	err = v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{root}})
+	if _, tooEarly := errors.AsType[fsm.LevelError](err); err != nil && !tooEarly {
 		return err
 	}
 	return v.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})

@@ -474,3 +474,17 @@ func TestGolden(t *testing.T) {
 		t.Errorf("the name is %q, and the stamp %#x", f.Name, stampOf(&f.Entry))
 	}
 }
+
+// TestPassEndsUserSeal lets a user seal the copy, or a part of it, between two passes. The second must be complete.
+func TestPassEndsUserSeal(t *testing.T) {
+	s := newSite(t)
+	s.write("dir/f", 1)
+	root := s.migrate(Options{}).Root
+	for i, dir := range []cluster.Ino{s.copyOf("dir").Ino, root} {
+		s.do(volume.BeginSeal{Dir: dir, User: volume.UserSealing(0)})
+		s.do(volume.AdvanceSeal{ID: s.View().Seals()[0].ID})
+		s.write(fmt.Sprint("dir/new", i), 1)
+		s.migrate(Options{})
+		s.expectEqual()
+	}
+}

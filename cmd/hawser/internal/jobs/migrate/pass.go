@@ -17,9 +17,13 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
-const saveEvery = time.Second
+const (
+	saveEvery  = time.Second
+	unsealPoll = 250 * time.Millisecond
+)
 
 // A Migrator runs the migrations of a volume on one node.
 type Migrator struct {
@@ -171,6 +175,9 @@ func (p *pass) copy(ctx context.Context) error {
 		return err
 	}
 	defer tree.Root.Close(ctx)
+	if err := p.endUserSeals(ctx); err != nil {
+		return err
+	}
 
 	parallel := cmp.Or(p.Parallel, DefaultParallel)
 	p.lanes, p.limit = newLanes(p.migrator, &p.worker, parallel), pace.New(int64(p.Rate))
@@ -186,6 +193,32 @@ func (p *pass) copy(ctx context.Context) error {
 	}
 	// If the source went away during the walk, its files have seemed to vanish.
 	return p.checkSource(ctx)
+}
+
+// endUserSeals unseals the parts of the destination that users have sealed since the last pass, and waits
+// until they are writable. Users cannot seal them during a pass.
+func (p *pass) endUserSeals(ctx context.Context) error {
+	for {
+		seals := p.Volume.View().UserSealsAround(p.Root)
+		if len(seals) == 0 {
+			return nil
+		}
+		for _, s := range seals {
+			if s.State == volume.Unsealing {
+				continue
+			}
+			switch err := p.Volume.Commit(ctx, volume.BeginUnseal{ID: s.ID, User: s.User}); {
+			case errors.Is(err, cluster.EPERM): // an administrator has just taken it over
+			case err != nil:
+				return err
+			default:
+				p.migrator.Logger.Info("ended a user's seal, because a migration writes to its tree", event.Admin.Attr(), "path", s.Path, "uid", s.User.UID)
+			}
+		}
+		if !wait.Sleep(ctx, unsealPoll) {
+			return ctx.Err()
+		}
+	}
 }
 
 // whileSaving runs work, and saves its progress periodically. It returns the first error that

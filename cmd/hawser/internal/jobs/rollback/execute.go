@@ -39,6 +39,7 @@ type execution struct {
 
 func (x *execution) run(ctx context.Context) error {
 	for _, stage := range []func() error{
+		func() error { return x.restartAges(ctx) },
 		func() error { return each(ctx, x, x.removeFiles, parallelFiles, x.remove) },
 		func() error { return each(ctx, x, x.removeDirs, 1, x.remove) },
 		func() error { return each(ctx, x, x.moveAside, 1, x.setAside) },
@@ -56,6 +57,26 @@ func (x *execution) run(ctx context.Context) error {
 		return cluster.ECONFLICT.Errorf("clients changed the tree during the rollback, so it skipped %d steps, the first at %q: stop those clients", x.skipped, x.firstSkipped)
 	}
 	return x.Volume.Sync(ctx)
+}
+
+// restartAges keeps rules from deleting what is about to get its old place or its old times back. A new
+// inode needs nothing, because ages count from its creation.
+func (x *execution) restartAges(ctx context.Context) error {
+	if !x.RestartsAges {
+		return nil
+	}
+	var inos []cluster.Ino
+	for _, n := range slices.Concat(x.dirs, x.files) {
+		if n.ino != 0 {
+			inos = append(inos, n.ino)
+		}
+	}
+	for part := range slices.Chunk(inos, volume.MaxRestartedAges) {
+		if err := x.commit(ctx, volume.RestartAges{Inos: part}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (n *node) location() string    { return n.path }

@@ -84,6 +84,7 @@ type planner struct {
 	live    volume.View // for quotas, seals and opens
 	present volume.View // the tree to change
 	usage   usageChange
+	seals   map[cluster.Ino]string // the path of each active seal, by its root
 
 	seen    map[cluster.Ino]sighting
 	linked  map[cluster.Ino]*node  // files with several names, by source
@@ -103,6 +104,12 @@ func makePlan(ctx context.Context, live, present volume.View, t Target, now clus
 	p := &planner{
 		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live: live, now: now, quotas: map[volume.QuotaKey]*quotaChange{}},
 		seen: map[cluster.Ino]sighting{}, linked: map[cluster.Ino]*node{}, kept: map[cluster.Ino]*node{}, removed: map[cluster.Ino]uint32{},
+	}
+	p.seals = map[cluster.Ino]string{}
+	for _, s := range live.Seals() {
+		if s.State.Active() {
+			p.seals[s.Dir] = s.Path
+		}
 	}
 	if load(present, t.Dir).Ino == 0 {
 		return nil, cluster.ENOENT.Errorf("%q was removed", t.Path)
@@ -196,6 +203,7 @@ func (p *planner) pairEntries(ctx context.Context, dir *node, depth int) error {
 	}
 	if changed {
 		p.times = append(p.times, dir)
+		return p.checkOutsideSeals(dir.ino)
 	}
 	return nil
 }
@@ -267,7 +275,7 @@ func (p *planner) pairFile(dir *node, e, current volume.Dirent) (*node, error) {
 		p.files = append(p.files, n)
 	}
 	if n.reset || len(n.names) > 0 {
-		return n, p.checkUnsealed(n.ino, n.path)
+		return n, cmp.Or(p.checkOutsideSeals(dir.ino), p.checkUnsealed(n.ino, n.path))
 	}
 	return n, nil
 }
@@ -293,6 +301,21 @@ func (p *planner) chooseFile(n *node, want *version, current volume.Dirent) {
 	}
 }
 
+// checkOutsideSeals refuses to change a directory in a sealed tree, even if the seal has yet to mark it.
+func (p *planner) checkOutsideSeals(dir cluster.Ino) error {
+	for depth := 0; len(p.seals) > 0 && dir != 0 && dir != p.Dir && depth <= maxDepth; depth++ {
+		if sealed, ok := p.seals[dir]; ok {
+			return errSealed(sealed)
+		}
+		dir = load(p.present, dir).Parent
+	}
+	return nil
+}
+
+func errSealed(dataset string) error {
+	return cluster.EROFS.Errorf("the rollback would change the sealed dataset %q: run `hawser dataset unseal` first, or roll back another directory", dataset)
+}
+
 // checkUnsealed refuses to change a file that has another name in a sealed tree.
 func (p *planner) checkUnsealed(ino cluster.Ino, at string) error {
 	if p.live.UnderSeal(ino) {
@@ -304,6 +327,9 @@ func (p *planner) checkUnsealed(ino cluster.Ino, at string) error {
 // dispose plans the removal of s and of everything in it, except for what moves elsewhere.
 // It reports whether s has to stay until those moves.
 func (p *planner) dispose(ctx context.Context, s *surplus, depth int) (stays bool, _ error) {
+	if sealed, ok := p.seals[s.ino]; ok {
+		return false, errSealed(sealed)
+	}
 	if err := cmp.Or(p.checkBounds(ctx, depth), p.checkUnsealed(s.ino, s.path)); err != nil {
 		return false, err
 	}

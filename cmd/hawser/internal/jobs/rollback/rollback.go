@@ -73,6 +73,8 @@ type Worker struct {
 	Propose func(context.Context, fsm.Body) ([]byte, error)
 	// Dirty returns the files for which any node has uncommitted data.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
+	// RestartsAges says that the cluster has volume.FeatureArrivals.
+	RestartsAges bool
 	// Report is called before the first change and after each step, never concurrently.
 	Report func(Progress)
 }
@@ -137,12 +139,12 @@ func (w Worker) pin(ctx context.Context, t Target, ids ...volume.SnapshotID) err
 	return err
 }
 
-// checkWritable refuses a mirror, and a tree that overlaps a sealed one.
+// checkWritable refuses a mirror, and a directory in a sealed tree. The planner checks the seals below it.
 func checkWritable(live volume.View, t Target) error {
 	if _, ok := live.Mirror(); ok {
 		return cluster.EROFS.Errorf("the volume is a read-only mirror of a backup: run `hawser backup promote` first")
 	}
-	if s, ok := live.OverlappingSeal(t.Dir); ok {
+	if s, ok := live.OverlappingSeal(t.Dir); ok && !below(live, s.Dir, t.Dir) {
 		return cluster.EROFS.Errorf("%q overlaps the sealed dataset %q: run `hawser dataset unseal` first, or roll back another directory", t.Path, s.Path)
 	}
 	return nil

@@ -204,8 +204,13 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		prepare func(*fixture)
 		want    error
 	}{
-		"sealed above":      {seal("."), cluster.EROFS},
-		"sealed below":      {seal("d/sub"), cluster.EROFS},
+		"sealed above":   {seal("."), cluster.EROFS},
+		"sealed below":   {func(f *fixture) { f.write("d/sub/new=1"); seal("d/sub")(f) }, cluster.EROFS},
+		"sealed and new": {func(f *fixture) { f.write("d/set/f=1"); seal("d/set")(f) }, cluster.EROFS},
+		"not yet marked": {func(f *fixture) {
+			f.write("d/home/u/sub/new=1")
+			f.must(volume.BeginSeal{Dir: f.ino("d/home")})
+		}, cluster.EROFS},
 		"sealed hard link":  {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
 		"quota":             {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
 		"each_child bytes":  {eachChild(volume.Usage{Bytes: 2}), cluster.EDQUOT},
@@ -416,4 +421,17 @@ func TestUndoHasDelegatedWrites(t *testing.T) {
 		t.Fatal("the rollback did not wait for the write")
 	}
 	f.rollBack(undo, written)
+}
+
+// TestUnchangedSealedTreeStays rolls back a directory around a sealed tree that equals the snapshot.
+func TestUnchangedSealedTreeStays(t *testing.T) {
+	f := newFixture(t, "d/set/f=1", "d/lost=2")
+	want := f.snapshot("s")
+	f.must(volume.BeginSeal{Dir: f.ino("d/set"), User: volume.UserSealing(0)})
+	f.must(volume.AdvanceSeal{ID: f.View().Seals()[0].ID})
+	f.remove("d/lost")
+	f.rollBack("s", want)
+	if !f.View().UnderSeal(f.ino("d/set/f")) {
+		t.Error("the seal has ended")
+	}
 }

@@ -220,7 +220,8 @@ type Request struct {
 	// PauseChecked means that the caller has called CheckPause, and that nothing may delay the command now.
 	PauseChecked bool
 	// Entries may be any number, in the order of their deletion: a directory follows its contents.
-	Entries []volume.DoomedEntry
+	Entries  []volume.DoomedEntry
+	UnitSize volume.Usage // as in volume.DeleteEntries
 }
 
 // Delete deletes and records the entries that still meet the conditions of volume.DeleteEntries,
@@ -263,7 +264,7 @@ func (p *Pass) deleteSome(ctx context.Context, req *Request, entries []volume.Do
 	}
 	err := p.commit(ctx, volume.DeleteEntries{
 		Fence: p.Fence, Cause: p.Cause, Title: p.Title, Reason: req.Reason, Root: p.Root, Path: p.Path,
-		Trash: cluster.Time(p.Trash), Batch: p.Batch, DeletionTerms: req.DeletionTerms, Entries: entries,
+		Trash: cluster.Time(p.Trash), Batch: p.Batch, DeletionTerms: req.DeletionTerms, Entries: entries, UnitSize: req.UnitSize,
 	})
 	switch {
 	case errors.Is(err, cluster.EPERM):

@@ -62,6 +62,8 @@ type Scan struct {
 	Want, Descend func(*treewalk.Node) bool
 	// Attrs loads the attributes of files. Leaves adds Left events, and Deleted adds Deleted events.
 	Attrs, Leaves, Deleted bool
+	// After resumes a scan. It has, for some directories, the cookie after which to begin.
+	After map[cluster.Ino]uint64
 	// Inspect reads more about a batch from the batch's state. It must not block.
 	Inspect func(v volume.View, files []File)
 	// Batch receives the files in the order of the walk, and the number of entries that were visited
@@ -81,7 +83,7 @@ func (s Scan) Run(ctx context.Context, root cluster.Attr) error {
 		rules.Leave = func(n *treewalk.Node) error { return r.add(n, Left, true) }
 	}
 	read := func(dir cluster.Ino, after uint64, fn func(*volume.Dirent) bool) bool {
-		return r.view.ReadDir(dir, after, fn)
+		return r.view.ReadDir(dir, max(after, s.After[dir]), fn)
 	}
 	err := treewalk.Walk(ctx, read, treewalk.Entry{Ino: root.Ino, Type: root.Type}, rules, func(n *treewalk.Node) error {
 		switch err := r.add(n, Entered, s.Want == nil || s.Want(n)); {

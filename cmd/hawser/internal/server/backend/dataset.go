@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -181,7 +182,7 @@ func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Se
 		if client, ok := v.AwaitedClient(s); ok {
 			d.Reason = fmt.Sprintf("waiting for %s to close %q", clientname.Of(svc.member, client), obstacle)
 		}
-		if ino, ok := v.AwaitedFile(s); ok && len(plainOpens(v, ino)) > 0 {
+		if ino, ok := v.AwaitedFile(s); ok && len(failover.PlainOpens(v, ino)) > 0 {
 			d.Reason += "; if no program has it open, run `hawser locks close` on the dataset"
 		}
 	case volume.SealFlushing:

@@ -90,7 +90,7 @@ func describeRule(v *member.Volume, s lifecycle.Spec) api.LifecycleRule {
 }
 
 // SetLifecycleRule adds or replaces a rule. Unless the request is confirmed, the deletions that
-// a changed rule causes wait for a grace period. The brake applies in either case, because a pass
+// a new or changed rule causes wait for a grace period. The brake applies in either case, because a pass
 // can delete far more than the caller has seen.
 func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.LifecycleRule) (api.LifecycleRule, error) {
 	spec, err := svc.resolveRule(ctx, r)
@@ -106,6 +106,9 @@ func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.Lifecyc
 	}
 	if !r.Confirmed {
 		return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
+	}
+	if svc.member.Level() >= volume.FeatureLargeUnits.Level {
+		spec.Consented = v.Now()
 	}
 	return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path"
-	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -13,7 +12,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
-	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -39,7 +37,7 @@ func (svc *lockService) CloseFiles(ctx context.Context, name string) (api.LockLi
 			return nil
 		}
 		delete(unvisited, n.Ino)
-		for _, s := range plainOpens(view, n.Ino) {
+		for _, s := range failover.PlainOpens(view, n.Ino) {
 			err := svc.closeOpen(ctx, v, n.Ino, &s)
 			if errors.Is(err, cluster.ELOCKED) {
 				continue
@@ -68,36 +66,16 @@ func (svc *lockService) closeOpen(ctx context.Context, v *member.Volume, ino clu
 	return failover.CloseOpen(ctx, svc.member, s.Client, vfs.File{Volume: v.Info.ID, Ino: ino, Gen: a.Gen}, s.Other)
 }
 
-func mayBeClosed(s *volume.State) bool {
-	return state.MayBeClosed(&vfs.State{Other: s.Other, Kind: vfs.StateKind(s.Kind), Client: s.Client, Access: s.Access, Deny: s.Deny})
-}
-
-// filesWithPlainOpens returns at least the files for which plainOpens finds any.
+// filesWithPlainOpens returns at least the files for which failover.PlainOpens finds any.
 func filesWithPlainOpens(v volume.View) map[cluster.Ino]bool {
 	files := map[cluster.Ino]bool{}
 	for client, ok := v.AnyClient(); ok; client, ok = v.NextClient(client + 1) {
 		v.ClientStates(client, func(ino cluster.Ino, s *volume.State) bool {
-			if mayBeClosed(s) {
+			if failover.MayBeClosed(s) {
 				files[ino] = true
 			}
 			return true
 		})
 	}
 	return files
-}
-
-// plainOpens returns the opens of a file whose close a crash could have lost, without their Owner. It leaves out the
-// clients that have a lock state there, because their locks depend on their opens.
-func plainOpens(v volume.View, ino cluster.Ino) (opens []volume.State) {
-	locking := map[uint64]bool{}
-	v.States(ino, func(s *volume.State) bool {
-		if s.Kind == volume.StateLock {
-			locking[s.Client] = true
-		}
-		if mayBeClosed(s) {
-			opens = append(opens, volume.State{Other: s.Other, Client: s.Client})
-		}
-		return true
-	})
-	return slices.DeleteFunc(opens, func(s volume.State) bool { return locking[s.Client] })
 }

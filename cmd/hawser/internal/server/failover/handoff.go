@@ -43,6 +43,8 @@ type openState struct {
 	parts     [][]byte
 	next      int // the part that comes next
 	at        time.Time
+
+	interrupted cluster.Time // see servedIdentity
 }
 
 func (b *openState) complete() bool { return b.next == len(b.parts) }
@@ -54,7 +56,7 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.waiterMessage(&m)
 	case msgEvictClient:
 		return f.evictClient(ctx, &m)
-	case msgCloseOpen:
+	case msgCloseOpen, msgCloseLost:
 		return f.closeOpen(ctx, &m)
 	case msgRemind:
 		return f.receiveReminder(&m)
@@ -95,7 +97,7 @@ func (x *floatingIP) receiveOpens(m *member.Message) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if m.Part == 0 {
-		x.received = &openState{epoch: m.Epoch, from: m.From, fromEpoch: m.Of, parts: make([][]byte, m.Parts), at: time.Now()}
+		x.received = &openState{epoch: m.Epoch, from: m.From, fromEpoch: m.Of, parts: make([][]byte, m.Parts), at: time.Now(), interrupted: m.Interrupted}
 	}
 	b := x.received
 	if b == nil || b.epoch != m.Epoch || b.from != m.From || b.fromEpoch != m.Of || len(b.parts) != m.Parts || b.next != m.Part || x.latest.Epoch >= m.Epoch {
@@ -174,6 +176,7 @@ func (f *FrontEnd) sendOpens(ctx context.Context, to cluster.NodeID, id registry
 	for i, part := range parts {
 		err := f.cfg.Member.Tell(ctx, to, member.Message{
 			Kind: msgOpens, Identity: id.ID, Epoch: id.Epoch + 1, From: b.from, Of: b.fromEpoch, Part: i, Parts: len(parts), Body: part,
+			Interrupted: b.interrupted,
 		})
 		if errors.Is(err, cluster.EVERSION) {
 			f.cfg.Logger.Info("the next node does not support open-state handoff; unlinked open files are kept for ten minutes",

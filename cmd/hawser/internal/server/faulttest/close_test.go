@@ -3,6 +3,7 @@ package faulttest
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -45,6 +46,7 @@ func TestCrashAfterClose(t *testing.T) {
 		w.await(func() string { return w.unlessInState(dir, api.DatasetSealed) })
 	})
 	scenario(t, "lost", testtier.Seed(t), sealAfterLostClose)
+	scenario(t, "handoff", testtier.Seed(t), sealAfterHandoff)
 	scenario(t, "share", testtier.Seed(t), denyAfterLostClose)
 	scenario(t, "reopen", testtier.Seed(t), crashAfterReopen)
 	scenario(t, "rules", testtier.Seed(t), rulesAfterLostClose)
@@ -109,22 +111,27 @@ func (w *world) hasStates() bool {
 	return some
 }
 
-// sealAfterLostClose lets one seal meet a lost close, and another a file that has been open and idle since before the crash.
-// Both must wait. The client must never be asked to reclaim, and must keep its lock and its other opens.
+// sealAfterLostClose lets seals meet a lost close, a large file that has been open and idle since before the crash, and a
+// small one that the client has used since. Only the first may finish by itself.
+// The client must never be asked to reclaim, and must keep its lock and its other opens.
 func sealAfterLostClose(c *testCluster) {
 	w := newWorld(c, 3)
 	defer w.unmount()
-	const lostDir, idleDir = "three/lost", "three/idle"
+	const lostDir, idleDir, usedDir = "three/lost", "three/idle", "three/used"
 	w.mkdir(lostDir)
 	w.mkdir(idleDir)
+	w.mkdir(usedDir)
 	node := w.pick(w.machines)
 	nfs := w.clientOf(node)
 	idle, locked, unlinked := w.openNew(nfs, idleDir+"/f"), w.openNew(nfs, "three/locked"), w.openNew(nfs, "three/unlinked")
 	w.must(locked.Lock(w.ctx(), "holder", wholeFile))
 	w.must(errOf(nfs.Remove(w.ctx(), w.parent(nfs, "three/unlinked"), "unlinked")))
+	used := w.openNew(nfs, usedDir+"/f")
+	w.must(idle.WriteAll(w.ctx(), 0, make([]byte, 2<<20)))
 	w.loseClose(node, w.openNew(nfs, lostDir+"/f"))
+	w.must(used.WriteAll(w.ctx(), 0, []byte("soon")))
 
-	for _, dir := range []string{lostDir, idleDir} {
+	for _, dir := range []string{lostDir, idleDir, usedDir} {
 		administer(w, w.admin().Seal, inMain(dir))
 		w.awaitSealAt(dir, "f")
 	}
@@ -135,12 +142,12 @@ func sealAfterLostClose(c *testCluster) {
 		}
 		return ""
 	})
-	w.awaitSealAt(lostDir, "f")
+	w.awaitSealAt(idleDir, "f")
+	w.awaitSealAt(usedDir, "f")
 	w.closeFiles("three/locked")
-	w.closeFiles(lostDir, lostDir+"/f")
 	w.await(func() string { return w.unlessInState(lostDir, api.DatasetSealed) })
 
-	for _, f := range []*client.File{idle, locked, unlinked} {
+	for _, f := range []*client.File{idle, used, locked, unlinked} {
 		w.must(f.WriteAll(w.ctx(), 0, []byte("later")))
 	}
 	w.must(idle.Close(w.ctx()))
@@ -154,6 +161,47 @@ func sealAfterLostClose(c *testCluster) {
 	}
 	w.must(locked.Unlock(w.ctx(), "holder", wholeFile))
 	w.must(rival.Lock(w.ctx(), "rival", wholeFile))
+}
+
+// sealAfterHandoff loses a close on a floating address. The client then opens another file, and the address
+// is handed off by a clean stop. Seals must close the first file, and wait for the second.
+func sealAfterHandoff(c *testCluster) {
+	w := newWorld(c, 3)
+	defer w.unmount()
+	const lostDir, idleDir = "three/lost", "three/idle"
+	w.mkdir(lostDir)
+	w.mkdir(idleDir)
+	addr := netip.MustParseAddr("10.0.0.111")
+	w.must(w.admin().AddAddress(w.ctx(), api.AddressRequest{Address: addr.String() + "/24"}))
+	moveTo := func(m *machine) {
+		w.retry("address move", func() error {
+			return w.admin().MoveAddress(w.ctx(), api.AddressRequest{Address: addr.String(), Node: string(m.name)})
+		})
+	}
+	moveTo(w.machines[0])
+	var nfs *client.Client
+	w.retry("mount", func() (err error) {
+		nfs, err = client.Dial(w.ctx(), netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.clients.Dial})
+		return err
+	})
+	defer nfs.Abort()
+	w.loseClose(w.machines[0], w.openNew(nfs, lostDir+"/f"))
+	w.awaitWell()
+	moveTo(w.machines[1])
+	idle := w.openNew(nfs, idleDir+"/f")
+	w.machines[1].stop()
+	w.machines[1].start()
+
+	for _, dir := range []string{idleDir, lostDir} {
+		administer(w, w.admin().Seal, inMain(dir))
+		w.awaitSealAt(dir, "f")
+	}
+	w.await(func() string {
+		w.must(calls4{nfs}.renew(w.ctx()))
+		return w.unlessInState(lostDir, api.DatasetSealed)
+	})
+	w.run(5 * time.Second)
+	w.must(idle.WriteAll(w.ctx(), 0, []byte("later")))
 }
 
 // stopAfterClose stops a node cleanly just after a close, which must not be lost.
@@ -226,7 +274,7 @@ func crashAfterReopen(c *testCluster) {
 }
 
 // rulesAfterLostClose lets a rule that deletes entries, and then a purge rule, meet a lost close.
-// Each must delete the file once the administrator has closed it.
+// Each must delete the file without an administrator.
 func rulesAfterLostClose(c *testCluster) {
 	w := newWorld(c, 3)
 	defer w.unmount()
@@ -241,7 +289,6 @@ func rulesAfterLostClose(c *testCluster) {
 		administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain(dir), Rule: rule, Confirmed: true})
 		w.run(3 * time.Second)
 		w.await(func() string { return describe(calls4{nfs}.renew(w.ctx())) })
-		w.closeFiles(dir, dir+"/f")
 		w.await(func() string {
 			if w.remains(dir + "/f") {
 				return fmt.Sprintf("the rule %+v has not deleted the file", rule)

@@ -1,0 +1,125 @@
+package lifecycle
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
+	"github.com/hawserfs/hawser/internal/event"
+)
+
+// maxArrivals is the number of directories above which an arrivals forgets them all.
+const maxArrivals = 4096
+
+// An arrivals tells when files came to their places, and so under a rule. It remembers the times of
+// directories, so a caller that deletes must not keep it for long.
+type arrivals struct {
+	view     volume.View
+	migrated map[cluster.Ino]cluster.Time // when the last pass of a migration ended, by its root
+	dirs     map[cluster.Ino]cluster.Time
+}
+
+func newArrivals(v volume.View) *arrivals {
+	x := &arrivals{view: v, migrated: map[cluster.Ino]cluster.Time{}, dirs: map[cluster.Ino]cluster.Time{}}
+	for _, m := range migrate.All(v) {
+		x.migrated[m.Root] = m.Job.Updated
+	}
+	return x
+}
+
+// own returns the arrival of an inode, without regard to the directories above it.
+func (x *arrivals) own(ino cluster.Ino) cluster.Time {
+	at, _ := x.view.Arrival(ino)
+	return max(at, x.migrated[ino])
+}
+
+// ofDir returns the latest arrival of a directory and its ancestors.
+func (x *arrivals) ofDir(dir cluster.Ino) cluster.Time {
+	if len(x.dirs) > maxArrivals {
+		clear(x.dirs)
+	}
+	var unknown []cluster.Ino
+	latest, known := x.dirs[dir]
+	for !known && dir != 0 {
+		at, parent := x.view.Arrival(dir)
+		x.dirs[dir] = max(at, x.migrated[dir])
+		unknown = append(unknown, dir)
+		dir = parent
+		latest, known = x.dirs[dir]
+	}
+	for _, ino := range slices.Backward(unknown) {
+		latest = max(latest, x.dirs[ino])
+		x.dirs[ino] = latest
+	}
+	return latest
+}
+
+// ofFile returns the latest arrival of a file and of the directories through which a scan has reached it.
+func (x *arrivals) ofFile(f *treescan.File) cluster.Time {
+	if f.Parent == nil {
+		return x.own(f.Ino)
+	}
+	return max(x.own(f.Ino), x.ofDir(f.Parent.Ino))
+}
+
+// waitUntil postpones the deletion of a unit to at least a time.
+func (u *unit) waitUntil(t time.Time) {
+	if t.After(u.NotBefore) {
+		u.NotBefore = t
+	}
+}
+
+// postponeLatecomers gives a grace period to the units that were already surplus when they arrived. Keep ranks
+// by the time of the data, so an age cannot protect them. A checkpoint that is renamed into its place arrives
+// before its successors are written, and does not wait.
+func (p *pass) postponeLatecomers(r *ranking, units []*unit) {
+	if !p.wide || p.Keep == 0 {
+		return
+	}
+	for _, u := range units {
+		if !u.Delete || u.arrived <= p.Consented || p.since(u.arrived) >= durable.GracePeriod {
+			continue
+		}
+		arrived := timeOf(u.arrived)
+		if slices.ContainsFunc(r.kept[:p.Keep], func(k *unit) bool { return k.Time.Before(arrived) }) {
+			u.waitUntil(arrived.Add(durable.GracePeriod))
+		}
+	}
+}
+
+// postponeLarge gives a grace period to the deletions that the rule would not make if it still skipped large units.
+func (p *pass) postponeLarge(d *directory, units []*unit) {
+	if !p.Deletes() || !slices.ContainsFunc(units, func(u *unit) bool { return u.large() && !u.Skip }) {
+		return
+	}
+	expired := p.expiredWithout(&p.Rule, d, units, (*unit).large)
+	for _, u := range units {
+		if u.Delete && !expired[u] {
+			u.waitUntil(p.widen())
+		}
+	}
+}
+
+// widen notes that the rule is about to delete something that it skipped below cluster.Level9. It returns
+// until when that must wait, or the zero time.
+func (p *pass) widen() time.Time {
+	if p.Consented != 0 {
+		return time.Time{}
+	}
+	if p.Widened.IsZero() {
+		p.Widened = p.Now().UTC()
+		if p.run != nil {
+			p.Logger.Warn("a rule now reaches entries that earlier releases skipped, and deletes them in an hour: see `hawser lifecycle show`",
+				event.Lifecycle.Attr(), "path", p.path(p.Dir), "match", p.Match)
+		}
+	}
+	until := p.Widened.Add(durable.GracePeriod)
+	if !until.After(timeOf(p.now)) {
+		return time.Time{}
+	}
+	return until
+}

@@ -1,0 +1,166 @@
+package lifecycle
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// moveIn moves an entry of dir away and back, as if it had come from elsewhere.
+func (f *fixture) moveIn(dir cluster.Ino, name string) {
+	f.must(volume.Rename{FromDir: dir, FromName: name, ToDir: cluster.RootIno, ToName: "away"})
+	f.must(volume.Rename{FromDir: cluster.RootIno, FromName: "away", ToDir: dir, ToName: name, Dated: true})
+}
+
+// consent sets the rule again with a confirmation.
+func (f *fixture) consent() {
+	f.spec.Consented = cluster.Time(f.now.UnixNano())
+	f.check(Set(f.Context(), f, f.spec))
+}
+
+// TestAgeCountsFromArrival brings old files under each kind of rule in several ways. They must stay for one period.
+func TestAgeCountsFromArrival(t *testing.T) {
+	migrated := func(f *fixture) {
+		key := durable.DirKey(migrate.JobType, f.ino("a"))
+		spec := fmt.Appendf(nil, `{"root":%d}`, f.ino("a"))
+		f.must(volume.PutJob{Job: volume.Job{JobKey: key, State: volume.JobDone, Spec: spec, Cursor: []byte("{}")}})
+	}
+	for name, c := range map[string]struct {
+		arrive func(*fixture)
+		stays  string
+	}{
+		"an entry":             {func(f *fixture) { f.moveIn(f.dir, "a") }, "a/d/f"},
+		"a subdirectory":       {func(f *fixture) { f.moveIn(f.ino("a"), "d") }, "a/d/f"},
+		"a file":               {func(f *fixture) { f.moveIn(f.dir, "b") }, "b"},
+		"the rule's directory": {func(f *fixture) { f.moveIn(cluster.RootIno, "run") }, "a/d/f b"},
+		"a long migration":     {migrated, "a/d/f"},
+		"a forgotten migration": {func(f *fixture) {
+			migrated(f)
+			f.check(migrate.Forget(f.Context(), rollbackVolume{f}, f.ino("a")))
+		}, "a/d/f"},
+		"a rollback": {func(f *fixture) {
+			v := rollbackVolume{f}
+			snapshot, err := v.CreateSnapshot(f.Context(), "old")
+			f.check(err)
+			f.rename(f.ino("a"), "d", "e")
+			w := rollback.Worker{Volume: v, Propose: v.propose, Dirty: f.worker().Dirty, Report: func(rollback.Progress) {}, RestartsAges: true}
+			_, _, err = w.Run(f.Context(), rollback.Target{Dir: f.dir, Path: "/run", Snapshot: snapshot, Source: f.dir})
+			f.check(err)
+		}, "a/d/f"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, rule := range []Rule{{PurgeAfter: purgeAge}, {DeleteAfter: purgeAge}} {
+				f := newFixture(t, rule, "a/d/f=1", "b=1")
+				f.sleep(purgeAge)
+				c.arrive(f)
+				f.sleep(purgeAge - time.Minute)
+				f.runPurge(c.stays)
+				f.sleep(2 * time.Minute)
+				f.runPurge("")
+			}
+		})
+	}
+}
+
+// TestSurplusArrivalWaits checks that an old entry which is moved beside newer ones gets a grace period,
+// and that a checkpoint which was renamed into its place gets none.
+func TestSurplusArrivalWaits(t *testing.T) {
+	for _, endWait := range []func(*fixture){(*fixture).consent, func(f *fixture) { f.sleep(durable.GracePeriod) }} {
+		f := newFixture(t, Rule{Keep: 1}, "old/f=1")
+		for _, name := range []string{"a", "b"} {
+			f.write(name + "/f=1")
+			f.moveIn(f.dir, name)
+		}
+		f.moveIn(f.dir, "old")
+		f.sleep(defaultSettle)
+		f.run("b old")
+		endWait(f)
+		f.run("b")
+	}
+}
+
+// TestFutureAccessTime checks that such a file stays for one period from the first scan, and that its reads then count.
+func TestFutureAccessTime(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: purgeAge}, "idle=1", "read=1")
+	for _, name := range []string{"idle", "read"} {
+		f.setAttr(name, cluster.SetAttr{Mask: cluster.SetAtime, Atime: math.MaxInt64})
+	}
+	f.sleep(2 * purgeAge)
+	f.runPurge("idle read")
+	f.sleep(purgeAge - time.Minute)
+	f.runPurge("idle read")
+	f.read("read")
+	f.sleep(2 * time.Minute)
+	f.runPurge("read")
+}
+
+// TestReservedNamesArePurged checks that only the copy of a running restore is spared, and that a rule
+// of an earlier release first waits.
+func TestReservedNamesArePurged(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: purgeAge}, ".hawser-keep/f=1", ".hawser-restore-0=1", "plain=1")
+	snapshot, err := rollbackVolume{f}.CreateSnapshot(t.Context(), "s")
+	f.check(err)
+	f.must(volume.BeginRestore{Snapshot: snapshot, Source: f.ino("plain"), Dir: f.dir, Name: "copy"})
+	partial := f.View().Restores()[0].TempName()
+	for _, f.level = range []cluster.Level{cluster.Level8, cluster.Level9} {
+		f.sleep(2 * purgeAge)
+		f.runPurge(".hawser-keep/f .hawser-restore-0 " + partial)
+	}
+	f.sleep(durable.GracePeriod)
+	f.runPurge(partial)
+	f.expectLogged("earlier releases skipped", 1)
+}
+
+// TestWholeUnitMatchesUnit checks that the job's walk yields the digest that commands and stored manifests expect.
+func TestWholeUnitMatchesUnit(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, append(numbered("a/%d", 1030), "b/c/f=1")...)
+	if got, want := f.View().WholeUnit(t.Context(), f.dir, nil), f.View().Unit(f.dir, nil); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// TestLargeEntry follows an entry that no command can walk. After an upgrade, the deletion that it causes must
+// wait. A late write must save it, and it must be converted, moved to the trash, restored and deleted.
+func TestLargeEntry(t *testing.T) {
+	testtier.FullOnly(t)
+	f := newFixture(t, Rule{Keep: 1, ByName: true, AnySize: true, Trash: time.Hour, Code: "2+1"}, "a/f=1", "b/f=1")
+	dir := f.ino("b/d")
+	for i := range volume.MaxUnitInodes {
+		f.must(volume.Create{Dir: dir, Name: fmt.Sprint(i), Type: cluster.TypeRegular, Gen: 1})
+	}
+	for _, f.level = range []cluster.Level{cluster.Level8, cluster.Level9} {
+		f.sleep(2 * durable.GracePeriod)
+		f.run("a b")
+	}
+	if r := All(f.View())[0]; r.Postponed != 1 || r.Moved != 2 {
+		t.Errorf("got the status %+v", r.Status)
+	}
+	f.sleep(durable.GracePeriod)
+	f.run("b")
+
+	f.write("c/f=1")
+	f.sleep(defaultSettle)
+	f.once(volume.KindDetachUnit, func(fsm.Body) { f.write("b/d/7=late") })
+	f.run("b c")
+	f.sleep(defaultSettle)
+	f.run("c")
+	f.undo("b", 1, 0)
+	if n := f.View().EntryCount(f.ino("b/d")); n != volume.MaxUnitInodes {
+		t.Fatalf("%d files have come back", n)
+	}
+
+	f.must(volume.Rename{FromDir: f.ino("b"), FromName: "d", ToDir: f.dir, ToName: "a2"})
+	f.spec.Trash = 0
+	f.consent()
+	f.sleep(defaultSettle)
+	f.run("b c")
+}

@@ -80,8 +80,9 @@ type Client struct {
 	// opened is set once it has opened a file. The records of closed files are deleted in
 	// batches, which a crash can lose, so the client's own record must outlast them. The same holds
 	// for the records in a deleted volume, which may be restored. A client with a lock has opened a file.
-	opened bool
-	locks  map[lockKey]*Lock
+	opened       bool
+	locks        map[lockKey]*Lock
+	locksByOwner map[string]lockSet
 	// reopens is set once it has tested an open's stateid that a failover may have replaced. See
 	// reopenTime.
 	reopens bool
@@ -240,6 +241,7 @@ func (m *Manager) insert(c *Client) {
 	c.sessions = make(map[SessionID]*Session)
 	c.opens = make(map[openKey]*Open)
 	c.locks = make(map[lockKey]*Lock)
+	c.locksByOwner = make(map[string]lockSet)
 	c.delegations = make(map[vfs.StateID]*Delegation)
 	c.sealed = make(map[vfs.File]bool)
 	m.clients[c.ID] = c
@@ -323,7 +325,7 @@ func (m *Manager) remove(c *Client) Gone {
 		}
 		m.forgetDelegation(d)
 	}
-	c.opens, c.locks = nil, nil
+	c.opens, c.locks, c.locksByOwner = nil, nil, nil
 	return g
 }
 

@@ -91,10 +91,10 @@ func (m *Manager) dropFiles(c *Client, id vfs.VolumeID) (delegations []*Delegati
 	if c.dead {
 		return nil
 	}
-	for k, l := range c.locks {
+	for _, l := range c.locks {
 		if l.file.Volume == id {
 			m.forgetLock(l)
-			delete(c.locks, k)
+			c.removeLock(l)
 		}
 	}
 	for k, o := range c.opens {

@@ -26,6 +26,35 @@ type Lock struct {
 	taking   int           // LOCK operations in flight; under client.mu
 }
 
+// A lockSet is a set of lock states.
+type lockSet map[*Lock]struct{}
+
+// with adds l to s, which may be nil, and returns the set.
+func (s lockSet) with(l *Lock) lockSet {
+	if s == nil {
+		s = lockSet{}
+	}
+	s[l] = struct{}{}
+	return s
+}
+
+// addLock enters a lock state under its key, its open and its owner. c.mu is held.
+func (c *Client) addLock(l *Lock) {
+	c.locks[l.key] = l
+	l.open.locks = l.open.locks.with(l)
+	c.locksByOwner[l.owner] = c.locksByOwner[l.owner].with(l)
+}
+
+// removeLock undoes addLock. c.mu is held.
+func (c *Client) removeLock(l *Lock) {
+	delete(c.locks, l.key)
+	delete(l.open.locks, l)
+	delete(c.locksByOwner[l.owner], l)
+	if len(c.locksByOwner[l.owner]) == 0 {
+		delete(c.locksByOwner, l.owner)
+	}
+}
+
 // A span is an inclusive range of bytes.
 type span struct{ start, end uint64 }
 
@@ -75,7 +104,7 @@ func (m *Manager) LockOpen(c *Client, a *LockArgs) (*Lock, proto.Status) {
 	l := &Lock{key: k, owner: string(a.Owner), digest: a.Digest, taking: 1}
 	o.locked = true
 	l.stateEntry = stateEntry{other: other, client: c, file: a.File, open: o, lock: l}
-	c.locks[k] = l
+	c.addLock(l)
 	m.table.put(l.other, &l.stateEntry)
 	return l, proto.OK
 }
@@ -235,7 +264,7 @@ func (m *Manager) Refused(l *Lock) {
 	l.taking--
 	if l.taking == 0 && !l.recorded && len(l.before) == 0 && c.locks[l.key] == l {
 		m.table.drop(l.other)
-		delete(c.locks, l.key)
+		c.removeLock(l)
 	}
 }
 
@@ -264,7 +293,7 @@ func (m *Manager) Free(c *Client, sid Stateid) (f vfs.File, drop []vfs.StateID, 
 		drop = append(drop, l.other)
 	}
 	m.forgetLock(l)
-	delete(c.locks, l.key)
+	c.removeLock(l)
 	return l.file, drop, proto.OK
 }
 

@@ -39,6 +39,7 @@ type Open struct {
 	last       issue        // the latest seqid, if it was issued here or is in the record
 	restored   issue        // the seqid that was in the record, whose request may be repeated
 	locked     bool         // the open has had a lock state
+	locks      lockSet      // the lock states that depend on the open
 	reopenedBy cluster.Time // reopenTime after the first OPEN on this front-end
 	lostWrite  bool         // see refuse
 	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
@@ -420,7 +421,7 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 		return ch, proto.ErrOldStateid
 	}
 	ch.Releases = o.deny != 0
-	for l := range o.lockStates {
+	for l := range o.locks {
 		if len(l.held) > 0 && c.reopens {
 			ch.NotBefore = o.reopenedBy
 		}
@@ -443,18 +444,6 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	return ch, proto.OK
 }
 
-// lockStates yields the lock states that depend on o. The client's mu is held.
-func (o *Open) lockStates(yield func(*Lock) bool) {
-	if !o.locked {
-		return
-	}
-	for _, l := range o.client.locks {
-		if l.open == o && !yield(l) {
-			return
-		}
-	}
-}
-
 // Close registers a CLOSE.
 func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	c.mu.Lock()
@@ -463,9 +452,9 @@ func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	for l := range o.lockStates {
+	for l := range o.locks {
 		m.forgetLock(l)
-		delete(c.locks, l.key)
+		c.removeLock(l)
 	}
 	m.forget(o)
 	delete(c.opens, o.key)

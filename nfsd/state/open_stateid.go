@@ -85,7 +85,7 @@ func (m *Manager) answerOpen(c *Client, o *Open, a *OpenArgs) answer {
 		return answer{Stateid: Stateid{next(o.seq), o.other}}
 	case c.v40() != nil:
 		return answer{Stateid: Stateid{m.jumpSeq(), o.other}}
-	case o.with == 0 && !c.holdsLocks(o):
+	case o.with == 0 && !o.holdsLocks():
 		return answer{Stateid: Stateid{1, a.Other}}
 	case seqRecorded(o.other):
 		return answer{Stateid: Stateid{next(max(o.last.seq, 1)), o.other}}
@@ -178,12 +178,9 @@ func (o *Open) rename(to vfs.StateID) {
 }
 
 // holdsLocks reports whether a byte range is locked through o. c.mu is held.
-func (c *Client) holdsLocks(o *Open) bool {
-	if !o.locked {
-		return false
-	}
-	for _, l := range c.locks {
-		if l.open == o && len(l.held) > 0 {
+func (o *Open) holdsLocks() bool {
+	for l := range o.locks {
+		if len(l.held) > 0 {
 			return true
 		}
 	}

@@ -131,7 +131,7 @@ func (m *Manager) restoreLock(c *Client, o *Open, s *vfs.State, locks []vfs.Lock
 		m.table.put(s.Other, &old.stateEntry)
 		old.before = append(old.before, s.Other)
 	} else {
-		c.locks[l.key] = l
+		c.addLock(l)
 		m.table.put(l.other, &l.stateEntry)
 	}
 	return len(l.held) > 0

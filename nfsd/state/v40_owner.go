@@ -356,12 +356,7 @@ func (m *Manager) ConfirmOpen(o *Owner, sid Stateid, f vfs.File) (Stateid, proto
 func (o *Owner) Holds() bool {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
-	for _, l := range o.Client.locks {
-		if l.owner == o.Name {
-			return true
-		}
-	}
-	return false
+	return len(o.Client.locksByOwner[o.Name]) > 0
 }
 
 // HoldsRange reports whether the lock-owner has locked any bytes. Its state without a range may be
@@ -369,8 +364,8 @@ func (o *Owner) Holds() bool {
 func (o *Owner) HoldsRange() bool {
 	o.Client.mu.Lock()
 	defer o.Client.mu.Unlock()
-	for _, l := range o.Client.locks {
-		if l.owner == o.Name && len(l.held) > 0 {
+	for l := range o.Client.locksByOwner[o.Name] {
+		if len(l.held) > 0 {
 			return true
 		}
 	}
@@ -382,16 +377,13 @@ func (o *Owner) HoldsRange() bool {
 func (m *Manager) ReleaseOwner(c *Client, name []byte) (drop map[vfs.File][]vfs.StateID, st proto.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, l := range c.locks {
-		if l.owner == string(name) && len(l.held) > 0 {
+	for l := range c.locksByOwner[string(name)] {
+		if len(l.held) > 0 {
 			return nil, proto.ErrLocksHeld
 		}
 	}
 	drop = make(map[vfs.File][]vfs.StateID)
-	for k, l := range c.locks {
-		if l.owner != string(name) {
-			continue
-		}
+	for l := range c.locksByOwner[string(name)] {
 		all := append(drop[l.file], l.before...)
 		if l.recorded {
 			all = append(all, l.other)
@@ -400,7 +392,7 @@ func (m *Manager) ReleaseOwner(c *Client, name []byte) (drop map[vfs.File][]vfs.
 			drop[l.file] = all
 		}
 		m.forgetLock(l)
-		delete(c.locks, k)
+		c.removeLock(l)
 	}
 	if o := c.v40().locks[string(name)]; o != nil && o.users == 0 {
 		delete(c.v40().locks, string(name))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,13 +145,19 @@ func backupRestore() *cobra.Command {
 	backupKeyFlag(cmd, &o, insistOnKey)
 	backupRateFlag(cmd, &o)
 	settings := settingsFlags(cmd, "; with /, also the floating addresses and the pools' DNS names")
+	keepClass := cmd.Flags().Bool("keep-class", false, "give all files the new volume's own class, by default three copies, instead of their saved classes")
 	request := func(args []string) api.BackupRequest {
+		asked := settings()
+		if *keepClass {
+			asked = cmp.Or(asked, &backup.SettingsRequest{Scope: backup.OnlyClasses})
+			asked.KeepClass = true
+		}
 		if cmd.Flags().Changed("path") {
 			return api.BackupRequest{
-				Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Settings: settings(), Options: o,
+				Location: args[0], Source: new(api.NewFilePath(*source)), Target: new(api.NewFilePath(args[1])), Settings: asked, Options: o,
 			}
 		}
-		return api.BackupRequest{Location: args[0], Volume: args[1], Settings: settings(), Options: o}
+		return api.BackupRequest{Location: args[0], Volume: args[1], Settings: asked, Options: o}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		if !ignoresSpace(c) {

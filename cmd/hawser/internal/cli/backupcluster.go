@@ -69,6 +69,9 @@ func withClusterRestore(cmd *cobra.Command, request func(args []string) api.Back
 	single := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if isWholeCluster(args[1]) {
+			if cmd.Flags().Changed("keep-class") {
+				return usageError(cmd, errors.New("--keep-class concerns the restore of one volume"))
+			}
 			return callServer(cmd, args, backupTimeout, func(_ context.Context, c *call) error {
 				req := request(args)
 				takeOver := req.Settings != nil && req.Settings.TakeOver

@@ -122,7 +122,8 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 			joined = joined && err == nil
 		}
 	}
-	if restored && await != nil && r.Request.Settings != nil && joined {
+	wantsAll := r.Request.Settings != nil && r.Request.Settings.Scope == backup.AllSettings
+	if restored && await != nil && wantsAll && joined {
 		r.failed.Add(p.volume, r.completeSettings(ctx, p, &r.jobs[len(r.jobs)-1], await))
 	}
 	for _, next := range parts {

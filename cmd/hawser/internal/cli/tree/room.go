@@ -46,6 +46,9 @@ func (r *Room) Add(ctx context.Context, req api.BackupRequest) {
 
 // getsSavedClasses reports whether a request gives the files the classes that their backup has.
 func (r *Room) getsSavedClasses(ctx context.Context, req api.BackupRequest) bool {
+	if req.Settings != nil && req.Settings.KeepClass {
+		return false
+	}
 	if req.Settings != nil && req.Settings.Scope == "" {
 		return true
 	}

@@ -24,7 +24,7 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 		return job, err
 	case (req.Partial || req.Source != nil) && svc.member.Level() < cluster.Level6:
 		return job, fsm.LevelError{Feature: fsm.Feature{Name: "restores of parts of a backup", Level: cluster.Level6}}
-	case req.Settings != nil && (req.Follow || req.Source != nil):
+	case req.Settings != nil && req.Source != nil, req.Settings != nil && req.Follow && req.Settings.Scope != backup.OnlyClasses:
 		return job, cluster.EINVAL.Errorf("settings are restored only with a whole volume that follows no backups")
 	case req.Settings != nil && svc.member.Level() < backup.FeatureSettings.Level:
 		return job, fsm.LevelError{Feature: backup.FeatureSettings}

@@ -123,6 +123,7 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	l.mu.Unlock()
 	select {
 	case <-g.ready:
+		go g.keepTimerRunning()
 		return g, nil
 	case <-g.exited:
 		err = errors.New("the guest ended while it booted")
@@ -192,6 +193,17 @@ func (g *Guest) pollDevices(ctx context.Context) {
 	}
 	for range time.Tick(g.pollEvery) {
 		if ctx.Err() != nil || g.process.Process.Signal(syscall.SIGIO) != nil {
+			return
+		}
+	}
+}
+
+// keepTimerRunning gives the guest an extra timer interrupt every second, until the guest ends.
+// User-mode Linux arms its timer in the handler of the previous interrupt. If it misses one, it
+// still takes commands, but no sleep in it ever ends.
+func (g *Guest) keepTimerRunning() {
+	for range time.Tick(time.Second) {
+		if g.process.Process.Signal(syscall.SIGALRM) != nil {
 			return
 		}
 	}

@@ -20,6 +20,8 @@ const (
 	slowSeconds = 10
 	// shownLines limits the output that is printed for a failure. The log has all of it.
 	shownLines = 300
+	// keptLines limits the output that is searched for messages. Long dumps can follow the cause of a failure.
+	keptLines = 5000
 	// reportedMessages limits the messages of a failed test that the final report repeats.
 	reportedMessages = 10
 )
@@ -103,7 +105,7 @@ func (a *attempt) readLine(line string) {
 	case e.Output != "":
 		a.completed[e.Package] = a.completed[e.Package] || name == "" && e.Output == "FAIL\n"
 		lines := append(a.output[id], e.Output)
-		a.output[id] = lines[max(0, len(lines)-shownLines):]
+		a.output[id] = lines[max(0, len(lines)-keptLines):]
 	case e.Action == "run":
 		a.testBegins()
 	case e.Action == "attr" && e.Key == testtier.RepeatAttr && !isSubtest:
@@ -186,7 +188,9 @@ func (a *attempt) finish() {
 
 // show prints a test's output in one write, so that other shards do not interrupt it.
 func (a *attempt) show(verdict string, id testID) {
-	fmt.Fprintf(a.out, "%s: %s %s\n%s", a.shard, verdict, id, strings.Join(a.output[id], ""))
+	lines := a.output[id]
+	lines = lines[max(0, len(lines)-shownLines):]
+	fmt.Fprintf(a.out, "%s: %s %s\n%s", a.shard, verdict, id, strings.Join(lines, ""))
 	delete(a.output, id)
 }
 

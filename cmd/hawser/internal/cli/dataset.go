@@ -8,7 +8,7 @@ func datasetCommand() *cobra.Command {
 		Example: "  hawser dataset seal /main/imagenet\n  hawser dataset status /main/imagenet",
 	}
 	cmd.AddCommand(datasetPack(), datasetMount(), datasetImport(), datasetCancel())
-	cmd.AddCommand(alsoInMount(datasetWarm(), mountedDir.warm), datasetUnpin())
+	cmd.AddCommand(alsoInMount(datasetWarm(), mountedDir.warm), alsoInMount(datasetCancelWarm(), mountedDir.cancelWarmUps), datasetUnpin())
 	cmd.AddCommand(alsoInMount(datasetSeal(), mountedDir.seal), alsoInMount(datasetUnseal(), mountedDir.unseal))
 	cmd.AddCommand(alsoInMount(datasetStatus(), mountedDir.status), datasetList())
 	return cmd

@@ -65,6 +65,7 @@ var examples = []string{
 	"hawser dataset mount /mnt/datasets/images /images",
 	"hawser dataset warm /main/imagenet --pin",
 	"hawser dataset warm /main/imagenet --node n1,n2 --ttl 12h",
+	"hawser dataset cancel-warm /main/imagenet --user 1001",
 	"hawser dataset unpin /main/imagenet",
 	"hawser dev",
 	"hawser dev --nodes 5 --dir five-nodes --port 13049",

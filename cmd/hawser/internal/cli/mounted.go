@@ -71,7 +71,7 @@ func untilInterrupted(cmd *cobra.Command, fn func() error) error {
 		return fmt.Errorf("interrupted, but the %s continues if it has begun (see `hawser dataset status`): %w", verb, ctx.Err())
 	}
 	if cmd.Name() == "warm" { // Linux keeps retrying the READ, and the user's other clients may share the warm-up
-		return fmt.Errorf("interrupted, but the warm-up continues until you repeat the command with --cancel: %w", ctx.Err())
+		return fmt.Errorf("interrupted, but the warm-up continues until you run `hawser dataset cancel-warm`: %w", ctx.Err())
 	}
 	return fmt.Errorf("interrupted: %w", ctx.Err())
 }
@@ -207,9 +207,6 @@ func (d mountedDir) cancelWarmUps(cmd *cobra.Command) error {
 }
 
 func (d mountedDir) warm(cmd *cobra.Command) error {
-	if cancel, _ := cmd.Flags().GetBool("cancel"); cancel {
-		return d.cancelWarmUps(cmd)
-	}
 	r, err := d.read(vfs.ReportWarm)
 	if err != nil {
 		return err

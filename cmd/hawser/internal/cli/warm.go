@@ -28,35 +28,26 @@ func datasetWarm() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.Pin, "pin", false, "protect the data from eviction until 'hawser dataset unpin'")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "pin the data for this long, such as 12h or 7d")
-	cacheCommand(cmd, &req, func() error {
+	return cacheCommand(cmd, &req, func() error {
 		if cmd.Flags().Changed("ttl") && req.TTL < time.Second {
 			return fmt.Errorf("--ttl is %v: must be at least 1s", req.TTL)
 		}
 		return nil
 	})
-	return withWarmCancel(cmd)
 }
 
-// withWarmCancel adds --cancel to the command that warms a tree.
-func withWarmCancel(cmd *cobra.Command) *cobra.Command {
+func datasetCancelWarm() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "cancel-warm PATH", Short: "Stop the warm-ups that users have started in a tree", Args: cobra.ExactArgs(1),
+		Long: "Stop the warm-ups that users have started at or below PATH, which can be /. `hawser jobs` lists them.\n" +
+			"In a mount, the command stops only your own.",
+	}
 	var req api.CancelWarmRequest
-	cancel := cmd.Flags().Bool("cancel", false, "instead, end the warm-ups that users have started at or below PATH; in a mount, your own")
-	cmd.Flags().Var(optional(&req.UID, "name", parse.User), "user", "with --cancel, only those of this user (name or id)")
-	for _, flag := range []string{"pin", "ttl", "node"} {
-		cmd.MarkFlagsMutuallyExclusive("cancel", flag)
-	}
-	warm := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		switch {
-		case *cancel:
-			req.FilePath = api.NewFilePath(args[0])
-			return callServer(cmd, args, shortTimeout, func(ctx context.Context, c *call) error { return cancelWarmUps(ctx, c, req) })
-		case req.UID != nil:
-			return errors.New("--user needs --cancel")
-		}
-		return warm(cmd, args)
-	}
-	return cmd
+	cmd.Flags().Var(optional(&req.UID, "name", parse.User), "user", "stop only those of this user (name or id)")
+	return withJSON(action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
+		req.FilePath = api.NewFilePath(c.args[0])
+		return cancelWarmUps(ctx, c, req)
+	}))
 }
 
 func cancelWarmUps(ctx context.Context, c *call, req api.CancelWarmRequest) error {

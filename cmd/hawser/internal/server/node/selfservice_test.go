@@ -436,7 +436,8 @@ func TestUsersWarmUpIsBounded(t *testing.T) {
 		succeed(t, err)
 		stopped := make(chan string, 1)
 		go func() {
-			text, err := f.ReadAll(t.Context())
+			text := make([]byte, 4096) // as Linux does; a larger READ would itself crowd the total
+			_, _, err := f.Read(t.Context(), 0, text)
 			stopped <- fmt.Sprint(selfservice.Parse(text)["stopped"], " ", err)
 		}()
 		eventually(t, "the warm-up is a job", func() bool {

@@ -87,7 +87,7 @@ func newGroup(t testing.TB, class cluster.Class, lag time.Duration) *group {
 			<-g.done
 		})
 	}
-	g.do(t, volume.Format{HashKey: [16]byte{1, 2, 3}, Class: class, Mode: 0o755})
+	g.do(t, volume.Format{HashKey: [16]byte{1, 2, 3}, Class: class, Mode: 0o755, OneOrder: true})
 	g.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
 	return g
 }

@@ -43,7 +43,9 @@ type volumeLifecycle struct {
 // format creates the root directory of a new volume.
 func (vl *volumeLifecycle) format(v *Volume) error {
 	return vl.step("formatting a volume", func(ctx context.Context) error {
-		_, err := propose(ctx, v.Group, formatCommand(v.Info))
+		c := formatCommand(v.Info)
+		c.OneOrder = vl.local.Level() >= volume.FeatureOneOrder.Level
+		_, err := propose(ctx, v.Group, c)
 		return err
 	})
 }

@@ -10,6 +10,9 @@ type Format struct {
 	HashKey [16]byte // key of the cookie hash, random
 	Class   cluster.Class
 	Mode    uint32 // of the root directory
+	// OneOrder makes a name's cookie independent of its directory, as on ext4, because programs pair the listings
+	// of two directories without sorting them. It needs FeatureOneOrder.
+	OneOrder bool
 }
 
 // A CreateHow says what Create does with a name that exists.

@@ -48,8 +48,9 @@ type EventMirror struct{}
 // BeginMirror makes a volume a mirror, and stores the job that will fill it. It fails with
 // ENOTEMPTY if the volume has ever had a file, or has a snapshot, seal or quota.
 type BeginMirror struct {
-	HashKey [16]byte // of the source
-	Job     PutJob
+	HashKey  [16]byte // of the source
+	Job      PutJob
+	OneOrder bool // of the source; see Format
 }
 
 // StageUpdates adds to the next switch. Its blobs follow the rules of CommitExtents. Until
@@ -134,7 +135,7 @@ func applyBeginMirror(tx *fsm.Tx, env *fsm.Envelope, c *BeginMirror, dst []byte)
 		if isMirror(tx) || rec.NextIno != cluster.RootIno+1 || root.quota.tree != 0 || len(v.Snapshots())+len(v.Seals()) > 0 {
 			return dst, cluster.ENOTEMPTY
 		}
-		rec.HashKey = c.HashKey
+		rec.HashKey, rec.OneOrder = c.HashKey, c.OneOrder
 		storeRecord(tx, &rec)
 		tx.Set(mirrorKey, appendMirror(nil, &Mirror{}))
 		tx.Publish(EventMirror{})

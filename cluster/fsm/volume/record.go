@@ -16,7 +16,11 @@ const (
 	volumeFormatCodes    = 2 // ends with the codes
 	volumeFormatDisks    = 3 // also has the disk classes
 	volumeFormatMinimums = 4 // also has the policies with MinCopies
+	volumeFormatOneOrder = 5 // has the same fields, and means record.OneOrder
 )
+
+// FeatureOneOrder covers Format.OneOrder and BeginMirror.OneOrder.
+var FeatureOneOrder = fsm.Feature{Name: "volumes whose directories share one order of names", Level: cluster.Level9}
 
 // maxCodes bounds the distinct codes that a volume can ever use.
 const maxCodes = 16
@@ -31,6 +35,8 @@ type record struct {
 	Codes    []cluster.Code
 	Disks    uint8                 // a bit for each cluster.DiskClass but AnyDisk
 	Minimums []cluster.Replication // those with MinCopies; there are at most 18
+
+	OneOrder bool // see Format
 }
 
 // addClass records a class's code, disk class and MinCopies. It returns false if that would
@@ -69,6 +75,8 @@ func wantSets(tx *fsm.Tx, c cluster.Class) bool {
 func appendRecord(dst []byte, v *record) []byte {
 	format := byte(volumeFormat)
 	switch {
+	case v.OneOrder:
+		format = volumeFormatOneOrder
 	case len(v.Minimums) > 0:
 		format = volumeFormatMinimums
 	case v.Disks != 0:
@@ -103,9 +111,10 @@ func decodeRecord(val []byte) (record, error) {
 	d := codec.NewDec(val)
 	var v record
 	f := d.Uint8()
-	if (f < volumeFormat || f > volumeFormatMinimums) && d.Err() == nil {
+	if (f < volumeFormat || f > volumeFormatOneOrder) && d.Err() == nil {
 		return v, cluster.EVERSION
 	}
+	v.OneOrder = f == volumeFormatOneOrder
 	copy(v.HashKey[:], d.Fixed(len(v.HashKey)))
 	v.Created = cluster.Time(d.Uint64())
 	v.NextIno = cluster.Ino(d.Uvarint())
@@ -160,7 +169,17 @@ func storeRecord(tx *fsm.Tx, v *record) {
 
 // hashKeys returns the key of the cookie hash in dir.
 func (v *record) hashKeys(dir cluster.Ino) (k0, k1 uint64) {
-	return binary.BigEndian.Uint64(v.HashKey[:8]), binary.BigEndian.Uint64(v.HashKey[8:]) ^ uint64(dir)
+	k0, k1 = binary.BigEndian.Uint64(v.HashKey[:8]), binary.BigEndian.Uint64(v.HashKey[8:])
+	if v.OneOrder {
+		return k0, k1
+	}
+	return k0, k1 ^ uint64(dir)
+}
+
+// OneOrder reports whether all of the volume's directories list equal names in the same order.
+func (v View) OneOrder() bool {
+	rec, _ := loadRecord(v.Reader)
+	return rec.OneOrder
 }
 
 // A Usage counts bytes and inodes.

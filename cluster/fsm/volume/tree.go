@@ -31,7 +31,7 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 		return dst, cluster.EINVAL
 	}
 	now := tx.Time()
-	v := record{HashKey: c.HashKey, Created: now, NextIno: cluster.RootIno + 1, NextSet: 1}
+	v := record{HashKey: c.HashKey, OneOrder: c.OneOrder, Created: now, NextIno: cluster.RootIno + 1, NextSet: 1}
 	v.addClass(c.Class)
 	noteTier(tx, c.Class.Remote)
 	storeRecord(tx, &v)

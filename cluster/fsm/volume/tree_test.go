@@ -34,12 +34,16 @@ func newTree(tb testing.TB) *treeEnv {
 
 // openTree returns a formatted volume, and a function that closes it.
 func openTree(tb testing.TB) (*treeEnv, func()) {
+	return openFormatted(tb, Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o755, Class: cluster.Class{Copies: 3}})
+}
+
+func openFormatted(tb testing.TB, format Format) (*treeEnv, func()) {
 	m, err := fsm.Open(fsm.Options{Dir: "volume", FS: vfs.NewMem(), Core: New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
 	if err != nil {
 		tb.Fatal(err)
 	}
 	e := &treeEnv{tb: tb, m: m, view: View{m.Reader()}}
-	e.apply(Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o755, Class: cluster.Class{Copies: 3}})
+	e.apply(format)
 	return e, func() {
 		if err := m.Close(); err != nil {
 			tb.Error(err)

@@ -172,6 +172,9 @@ func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, 
 
 // RestoreWith is Restore, with the backup's settings unless settings is nil.
 func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
+	if r.header.OneOrder && r.level < volume.FeatureOneOrder.Level {
+		return Status{}, volume.FeatureOneOrder.Check(r.level)
+	}
 	next := Spec{Options: o, Location: r.location, Repository: r.header, Settings: settings}
 	old, _ := v.View().Job(restoreKey)
 	earlier, state, _ := decodeJob(&old) // activate reports an error
@@ -199,7 +202,7 @@ func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, setti
 		next.Settings.KeepClass = true
 	}
 	j := volume.Job{JobKey: restoreKey, Version: old.Version, Spec: marshal(next)}
-	err := v.Commit(ctx, volume.BeginMirror{HashKey: r.header.HashKey, Job: volume.PutJob{Job: j}})
+	err := v.Commit(ctx, volume.BeginMirror{HashKey: r.header.HashKey, OneOrder: r.header.OneOrder, Job: volume.PutJob{Job: j}})
 	if errors.Is(err, cluster.ENOTEMPTY) {
 		err = cluster.EEXIST.Errorf("volume %s has been used, and a restore never overwrites: choose a new volume", v.Name())
 	}

@@ -87,7 +87,7 @@ func (r *Repository) administratorKey(id cluster.KeyID) (*objcrypt.Key, error) {
 // createHeader stores the header of a new repository, unless another call is faster, and loads the
 // one that is there. id is the administrator's key, or 0 for a plain repository.
 func (r *Repository) createHeader(ctx context.Context, id cluster.KeyID) (err error) {
-	object := wrap(headerKey, marshal(r.header))
+	object := wrapAs(r.header.version(), headerKey, marshal(r.header))
 	if id != 0 {
 		r.header.Encrypted, r.key = true, objcrypt.GenerateKey()
 		if object, err = r.encryptHeader(id); err != nil {
@@ -110,7 +110,7 @@ func (r *Repository) encryptHeader(id cluster.KeyID) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return wrapAs(encryptedMagic, headerKey, marshal(sealedHeader{id.String(), sealed})), nil
+	return wrapAs(r.header.version(), headerKey, marshal(sealedHeader{id.String(), sealed})), nil
 }
 
 // sealHeader replaces the header with one under another of the administrator's keys. The data key

@@ -25,6 +25,9 @@ const (
 	// leanMagic replaces clusterMagic if the dump omits the settings that the volumes' backups have.
 	// Older releases would restore the cluster without them.
 	leanMagic = "hawser-backup 5\n"
+	// oneOrderMagic and encryptedOneOrderMagic begin a header with OneOrder. Older releases would compute other cookies.
+	oneOrderMagic          = "hawser-backup 6\n"
+	encryptedOneOrderMagic = "hawser-backup 7\n"
 
 	trailerLen   = 1 + 2*sha256.Size + 1
 	maxObject    = 4 << 20 // bytes in an object other than a pack, also after decompression
@@ -136,8 +139,10 @@ func (b bucket) get(ctx context.Context, key string) (body []byte, _ error) {
 			body, ok = bytes.CutPrefix(body, []byte(version))
 		}
 	}
-	if !ok && key == headerKey {
-		body, ok = bytes.CutPrefix(body, []byte(encryptedMagic))
+	for _, version := range []string{encryptedMagic, oneOrderMagic, encryptedOneOrderMagic} {
+		if !ok && key == headerKey {
+			body, ok = bytes.CutPrefix(body, []byte(version))
+		}
 	}
 	if !ok {
 		return nil, fmt.Errorf("object %q has the format of a newer release: upgrade this cluster", b.prefix+key)

@@ -34,6 +34,21 @@ type header struct {
 	Encrypted bool `json:"encrypted,omitempty"`
 	// Cluster means that the repository is that of a whole cluster. HashKey and Created are then the cluster's UUID and time.
 	Cluster bool `json:"cluster,omitempty"`
+	// OneOrder is the volume's, and decides with HashKey which cookies its names have.
+	OneOrder bool `json:"one_order,omitempty"`
+}
+
+// version returns what begins the stored header.
+func (h header) version() string {
+	switch {
+	case h.OneOrder && h.Encrypted:
+		return encryptedOneOrderMagic
+	case h.OneOrder:
+		return oneOrderMagic
+	case h.Encrypted:
+		return encryptedMagic
+	}
+	return magic
 }
 
 // A backupID names a backup. Two chains share a number only if a job that was deleted
@@ -94,6 +109,7 @@ type Repository struct {
 	header   header
 	location Location
 	node     cluster.NodeID
+	level    cluster.Level
 	keys     Keyring
 	keyID    cluster.KeyID // of the administrator's key that the header was encrypted with, or 0
 }
@@ -101,7 +117,7 @@ type Repository struct {
 // repository returns a location whose header is not loaded yet.
 func (s Stores) repository(l Location, rate uint64) (*Repository, error) {
 	b, err := s.bucket(l, rate)
-	return &Repository{bucket: b, location: l, node: s.Node, keys: s.Keys}, err
+	return &Repository{bucket: b, location: l, node: s.Node, level: s.Level, keys: s.Keys}, err
 }
 
 // Open opens an existing repository, or fails with ENOENT.
@@ -123,7 +139,7 @@ func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName 
 	if err := checkNoMirror(v); err != nil {
 		return nil, err
 	}
-	var owner header
+	owner := header{OneOrder: v.OneOrder()}
 	owner.HashKey, owner.Created = v.Identity()
 	r, err := s.openOrCreate(ctx, l, owner, func() (cluster.KeyID, error) { return s.keyForNew(ctx, l, v, keyName) })
 	if err != nil {

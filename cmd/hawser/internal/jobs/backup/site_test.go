@@ -54,6 +54,10 @@ func must[T any](v T, err error) T {
 }
 
 func newSite(t *testing.T, store *objtest.Fake, key byte) *site {
+	return newOrderedSite(t, store, key, false)
+}
+
+func newOrderedSite(t *testing.T, store *objtest.Fake, key byte, oneOrder bool) *site {
 	s := &site{t: t, store: store, location: Location{Name: "vault:main", Remote: 1, Path: "main/"}, rng: rand.New(rand.NewPCG(1, uint64(key))), blobs: [][]byte{nil}}
 	s.machine = must(fsm.Open(fsm.Options{Dir: "/state", FS: vfs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
 	t.Cleanup(func() { must(0, s.machine.Close()) })
@@ -65,7 +69,7 @@ func newSite(t *testing.T, store *objtest.Fake, key byte) *site {
 		},
 		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond, prune: time.Hour},
 	}
-	must(0, s.Commit(t.Context(), volume.Format{HashKey: [16]byte{key}, Mode: 0o755, Class: cluster.Class{Copies: 1}}))
+	must(0, s.Commit(t.Context(), volume.Format{HashKey: [16]byte{key}, OneOrder: oneOrder, Mode: 0o755, Class: cluster.Class{Copies: 1}}))
 	must(0, s.Commit(t.Context(), &fsm.OpenWriter{Node: "n1", Nonce: 1}))
 	s.do(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
 	return s

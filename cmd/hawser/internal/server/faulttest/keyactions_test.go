@@ -86,11 +86,13 @@ func checkEncrypted(w *world) {
 		return
 	}
 	for _, key := range slices.Concat(w.bucket.keysBelow(tier.Root), w.bucket.keysBelow(backupPrefix)) {
-		want := []byte{0x20, 0} // DARE 2.0 with AES-256-GCM
+		formats := []string{"\x20\x00"} // DARE 2.0 with AES-256-GCM
 		if strings.HasSuffix(key, "/repository") {
-			want = []byte("hawser-backup 3\n")
+			formats = []string{"hawser-backup 3\n", "hawser-backup 7\n"}
 		}
-		if data, ok := w.bucket.Get(key); ok && !bytes.HasPrefix(data, want) {
+		data, ok := w.bucket.Get(key)
+		encrypted := slices.ContainsFunc(formats, func(start string) bool { return bytes.HasPrefix(data, []byte(start)) })
+		if ok && !encrypted {
 			w.fail("the object %s is not encrypted", key)
 		}
 	}

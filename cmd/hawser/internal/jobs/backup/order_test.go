@@ -1,0 +1,41 @@
+package backup
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
+)
+
+// TestRestoreKeepsOrder restores a volume with each kind of cookies into a volume that was formatted with the other kind.
+// Release 0.5, and a cluster that may still run it, must refuse the new kind.
+func TestRestoreKeepsOrder(t *testing.T) {
+	for oneOrder, version := range map[bool]string{false: "hawser-backup 1\n", true: "hawser-backup 6\n"} {
+		s := newOrderedSite(t, objtest.New(), 1, oneOrder)
+		dir := s.make(volume.Create{Dir: root, Name: "labels", Type: cluster.TypeDirectory})
+		s.make(volume.Create{Dir: dir, Name: "f", Type: cluster.TypeRegular})
+		want := s.backUp()
+		stored := must(objstore.ReadAll(t.Context(), s.store, s.location.Path+headerKey, maxObject))
+		if !bytes.HasPrefix(stored, []byte(version)) || bytes.Contains(stored, []byte(`"one_order":true`)) != oneOrder {
+			t.Errorf("with OneOrder %v, the header is %q", oneOrder, stored)
+		}
+
+		d := newOrderedSite(t, s.store, 2, !oneOrder)
+		restoreAt := func(level cluster.Level) error {
+			d.Stores.Level = level
+			_, err := must(d.Stores.Open(t.Context(), d.location)).Restore(t.Context(), d, Options{})
+			return err
+		}
+		err := restoreAt(cluster.Level8)
+		if oneOrder {
+			wantError(t, err, "one order")
+			err = restoreAt(cluster.Level9)
+		}
+		must(0, err)
+		d.finish(TypeRestore)
+		d.wantTree(want)
+	}
+}

@@ -154,8 +154,13 @@ func (x *Exports) Validate(t *exports.Table) error {
 	return err
 }
 
-// checkOptions refuses an option that a node of release 0.4 cannot parse, while the cluster may have such a node.
+// checkOptions refuses an option that a node of an earlier release cannot parse, while the cluster may have such a node.
 func (x *Exports) checkOptions(rules ...exports.Rule) error {
+	for _, r := range rules {
+		if name := r.Level9Option(); name != "" {
+			return fsm.Feature{Name: "exports with the option " + name, Level: cluster.Level9}.Check(x.local.Level())
+		}
+	}
 	for _, r := range rules {
 		if name := r.Level8Option(); name != "" {
 			return fsm.Feature{Name: "exports with the option " + name, Level: cluster.Level8}.Check(x.local.Level())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -101,4 +102,26 @@ func TestNewExportOptionsNeedLevel8(t *testing.T) {
 			t.Errorf("after the upgrade: %v", err)
 		}
 	})
+}
+
+// TestLevel9OptionAndOrder checks that silly_rename and a new volume's single order of names are used only
+// once no node of release 0.5 can be in the cluster.
+func TestLevel9OptionAndOrder(t *testing.T) {
+	for level, want := range map[cluster.Level]bool{cluster.Level8: false, cluster.Level9: true} {
+		t.Run(fmt.Sprint(level), func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				leader := leader0(t, votingCluster(t, 3, threeCopies, atLevel(level)))
+				rule, err := exports.ParseRule("*(silly_rename)")
+				succeed(t, err)
+				if err := leader.Exports().checkOptions(rule); (err == nil) != want {
+					t.Errorf("the check of silly_rename returns %v", err)
+				}
+				main := leader.open(t, 1)
+				eventually(t, "the volume is formatted", func() bool { return main.View().Formatted() })
+				if got := main.View().OneOrder(); got != want {
+					t.Errorf("OneOrder is %v, want %v", got, want)
+				}
+			})
+		})
+	}
 }

@@ -61,3 +61,19 @@ func TestBadLevel8Options(t *testing.T) {
 		}
 	}
 }
+
+// TestLevel9Options checks that both forms of silly_rename count as new, and that the option is printed only if it is on.
+func TestLevel9Options(t *testing.T) {
+	for written, want := range map[string]string{"self_service": "", "silly_rename": "silly_rename", "no_silly_rename": "no_silly_rename"} {
+		r, err := ParseRule("*(" + written + ")")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := r.Level9Option(); got != want {
+			t.Errorf("the new option of %s is %q", r, got)
+		}
+		if printed := r.Options.String(); strings.Contains(printed, "silly_rename") != (written == "silly_rename") {
+			t.Errorf("%s prints as %s", r, printed)
+		}
+	}
+}

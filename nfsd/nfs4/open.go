@@ -125,7 +125,11 @@ func (c *compound) open() proto.Status {
 	c.setStateid(sid)
 	sid.Encode(c.e)
 	c.changeInfo(found.change)
-	flags := uint32(proto.OpenResultLocktypePosix | proto.OpenResultPreserveUnlinked)
+	flags := uint32(proto.OpenResultLocktypePosix)
+	if !c.at.SillyRename() {
+		// Linux then removes the file even while a bind mount holds it, of which the server knows nothing.
+		flags |= proto.OpenResultPreserveUnlinked
+	}
 	if c.mayNotify() {
 		flags |= proto.OpenResultMayNotifyLock
 	}

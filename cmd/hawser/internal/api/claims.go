@@ -65,7 +65,7 @@ func depthIn(roots []string, name string, depths ...int) bool {
 var claimExportOptions = []string{
 	"ro", "rw", "root_squash", "no_root_squash", "all_squash", "anonuid", "anongid", "sec", "xprtsec", "pnfs", "max_bandwidth", "max_ops",
 	"rdma", "no_rdma", "audit", "self_service", "no_self_service", "max_user_bandwidth", "max_user_ops", "limit_users",
-	"total_bandwidth", "total_ops", "total_user_bandwidth", "total_user_ops",
+	"total_bandwidth", "total_ops", "total_user_bandwidth", "total_user_ops", "silly_rename",
 }
 
 // CheckClaimRule returns an error unless a CSI token may use an export rule.

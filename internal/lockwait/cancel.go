@@ -36,7 +36,8 @@ func (q *Queue) Renew(ctx context.Context) {
 	t.change(ctx, func() (updates []update) {
 		now := t.now()
 		for w, e := range t.entries {
-			if w.Server == q.server && e.status == active && now-e.refreshed > lifetime/2 {
+			due := e.probed || now-e.refreshed > lifetime/2
+			if w.Server == q.server && e.status == active && due {
 				updates = append(updates, t.set(w, active).update)
 			}
 		}

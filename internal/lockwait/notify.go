@@ -34,6 +34,9 @@ func (q *Queue) Run(ctx context.Context) {
 		case <-sweep.C:
 			due = q.sweep()
 		case <-q.wakeDue:
+			if q.server.Protocol == NLM {
+				q.Renew(ctx) // answers the probes
+			}
 			due = q.sweep()
 		case <-rescan:
 			for f := range unsettled {

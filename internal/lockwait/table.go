@@ -99,6 +99,7 @@ const (
 	active    status = iota + 1 // can claim the lock at once
 	suspended                   // keeps its place, but is skipped until it asks again
 	granted                     // has got the lock or was cancelled; only in updates
+	probed                      // must show that it still waits; only in updates, from feature level 9
 )
 
 type entry struct {
@@ -110,6 +111,7 @@ type entry struct {
 	freeSince cluster.Time // since when the lock is seen to be free; 0 if it is not
 	notified  bool         // in the present turn
 	wake      bool         // to be notified whether or not the lock is free
+	probed    bool         // since its latest update
 	parked    wait.Signal  // set while Poll holds the request; replaces the callback
 }
 
@@ -205,6 +207,10 @@ func (t *Table) set(w Waiter, s status) *entry {
 func (t *Table) apply(u update) *entry {
 	t.clock = max(t.clock, u.version)
 	e := t.entries[u.Waiter]
+	if u.status == probed {
+		t.markProbed(e)
+		return nil
+	}
 	if e != nil && e.version >= u.version {
 		return nil
 	}
@@ -228,7 +234,7 @@ func (t *Table) apply(u update) *entry {
 		t.insert(e)
 	}
 	e.update, e.refreshed = u, t.now()
-	e.freeSince, e.notified = 0, false
+	e.freeSince, e.notified, e.probed = 0, false, false
 	t.changed(u.File)
 	return e
 }

@@ -59,7 +59,7 @@ func decode(message []byte) (updates []update, err error) {
 		var h header
 		n, err := binary.Decode(message, binary.BigEndian, &h)
 		end := n + int(h.CallbackLen)
-		if err != nil || end > len(message) || h.Start > h.End || h.Status < active || h.Status > granted {
+		if err != nil || end > len(message) || h.Start > h.End || h.Status < active || h.Status > probed {
 			return nil, fmt.Errorf("lock waiter update %d is truncated or malformed: %w", len(updates), cluster.EINVAL)
 		}
 		file := File{Volume: h.File.Volume, Ino: h.File.Ino, Gen: h.File.Gen}

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"encoding/binary"
+	"errors"
 	"math"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -230,6 +231,9 @@ func (c *compound) tryLock(want vfs.Lock) (*vfs.Lock, error) {
 // file with too many locks, except RESOURCE in NFSv4.0 (RFC 7530 §13.2). Later versions get
 // SERVERFAULT (RFC 8881 §15.1.1.9), because DELAY could make a process wait forever.
 func (c *compound) lockStatus(err error) proto.Status {
+	if errors.Is(err, proto.ErrDeadlock) {
+		return proto.ErrDeadlock
+	}
 	if errno(err) != cluster.ENOSPC {
 		return status(err)
 	}

@@ -25,7 +25,7 @@ func (c *compound) willNotify() bool {
 }
 
 // lockOrWait handles a blocking LOCK (RFC 8881 §9.6): it takes the lock if it is the
-// owner's turn, and queues the owner otherwise. Its results are those of FS.Lock.
+// owner's turn, and queues the owner otherwise. Its results are those of FS.Lock, or proto.ErrDeadlock.
 func (c *compound) lockOrWait(want vfs.Lock, owner string) (*vfs.Lock, error) {
 	ctx, w := c.req.Context(), c.waiter(&want)
 	w.Callback = notifyLockArgs{c.p.handleOf(c.cur, c.at.Scope), want.Client, owner}.encode()
@@ -34,8 +34,14 @@ func (c *compound) lockOrWait(want vfs.Lock, owner string) (*vfs.Lock, error) {
 	case conflict == nil:
 	case !c.willNotify():
 		c.p.waiters.Poll(ctx, w, func() { conflict, err = c.lockInTurn(want, w) })
-	case c.p.waiters.Wait(ctx, w) && c.p.cfg.TellWaiter != nil:
-		c.p.cfg.TellWaiter(ctx, []byte(w.Callback))
+	default:
+		announce := c.p.waiters.Wait(ctx, w)
+		if announce && c.p.cfg.TellWaiter != nil {
+			c.p.cfg.TellWaiter(ctx, []byte(w.Callback))
+		}
+		if c.p.shared.Deadlocked(ctx, c.p.waiters, w) {
+			return nil, proto.ErrDeadlock
+		}
 	}
 	return conflict, err
 }

@@ -49,6 +49,9 @@ func (r *request) lock() status {
 	case st == denied && r.block:
 		r.dropSharedWaiter()
 		r.queue.Wait(r.ctx, w)
+		if r.cfg.Deadlocked(r.ctx, r.queue, w) {
+			return deadlock
+		}
 		return blocked
 	}
 	return st

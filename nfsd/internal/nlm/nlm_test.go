@@ -425,3 +425,21 @@ func FuzzCallback(f *testing.F) {
 		}
 	})
 }
+
+// TestDeadlock lets two hosts upgrade their shared locks. The second request must be refused, unless the first was cancelled.
+func TestDeadlock(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.level = cluster.Level9
+		for _, h := range []*host{r.a, r.b} {
+			h.shared = true
+			h.do(procLock, granted)
+			h.shared = false
+		}
+		r.b.do(procLock, blocked)
+		r.b.do(procCancel, granted)
+		r.a.do(procLock, blocked)
+		r.b.do(procLock, deadlock)
+		r.b.do(procUnlock, granted)
+		r.a.wasGranted()
+	})
+}

@@ -55,7 +55,7 @@ const (
 	noLocks
 	blocked
 	retryLater // NLM4_DENIED_GRACE_PERIOD, the only status that makes a client retry
-	_          // NLM4_DEADLCK
+	deadlock
 	readOnly
 	staleHandle
 	tooBig

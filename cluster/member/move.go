@@ -24,7 +24,7 @@ import (
 //
 //   - Copying: the reconcile loop adds the target pool's nodes to the group. Once they are current,
 //     the old front-ends recall their delegations and end their asynchronous copies, and the move
-//     waits until no client holds a lock that cannot follow, and none could hang.
+//     waits until no client holds a lock that cannot follow, and none could hang or crash.
 //   - Switching: the old front-ends delay new requests, finish the others and commit their dirty
 //     data. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
 //     The new front-ends delay requests too, so that no client begins to follow an earlier move away from them.
@@ -67,6 +67,11 @@ type ClientState struct {
 	RollCall uint64 `json:"roll_call,omitempty"` // a client that is reclaiming its state at the request of release 0.4
 
 	Follower string `json:"follower,omitempty"` // names a client of the target pool that is following the previous move
+
+	// LockingHosts has the addresses of the first few Linux clients that are taking locks, separated by spaces.
+	LockingHosts string `json:"locking_hosts,omitempty"`
+	// LockingDelay is how long those clients delay the move if they take no more locks.
+	LockingDelay time.Duration `json:"locking_delay,omitempty"`
 }
 
 // Add adds the counts of other to s.
@@ -76,6 +81,42 @@ func (s *ClientState) Add(other ClientState) {
 	s.SnapshotLocks += other.SnapshotLocks
 	s.RollCall = max(s.RollCall, other.RollCall)
 	s.Follower = max(s.Follower, other.Follower)
+	s.LockingDelay = max(s.LockingDelay, other.LockingDelay)
+	hosts := strings.Fields(s.LockingHosts + " " + other.LockingHosts)
+	slices.Sort(hosts)
+	hosts = slices.Compact(hosts)
+	s.LockingHosts = strings.Join(hosts[:min(len(hosts), maxNamedHosts+1)], " ")
+}
+
+// lockingObstacle names the clients that are taking locks, or returns "".
+func (s ClientState) lockingObstacle() string {
+	hosts := strings.Fields(s.LockingHosts)
+	if len(hosts) == 0 {
+		return ""
+	}
+	if len(hosts) > maxNamedHosts {
+		hosts = append(hosts[:maxNamedHosts], "and others")
+	}
+	return fmt.Sprintf("Linux clients may be taking locks in the volume (%s), and their kernels could crash: "+
+		`stop those programs and wait for nfs.lease, or see "Clients that lock files" in volumes.md before you use --force`, strings.Join(hosts, ", "))
+}
+
+// recentLockers is the latest report of clients that take locks. It outlasts their front-end, so that the move does not
+// switch in the middle of a failover, when nobody reports them.
+type recentLockers struct {
+	hosts string
+	until time.Time
+}
+
+// merge remembers the locking clients of s, or adds the remembered clients if s has none.
+func (l *recentLockers) merge(s *ClientState) {
+	now := time.Now()
+	if until := now.Add(s.LockingDelay); s.LockingHosts != "" && until.After(l.until) {
+		l.hosts, l.until = s.LockingHosts, until
+	}
+	if s.LockingHosts == "" && now.Before(l.until) {
+		s.LockingHosts = l.hosts
+	}
 }
 
 // obstacle returns the reason why s delays a move, or "".
@@ -92,6 +133,8 @@ func (s ClientState) obstacle(m registry.Move) string {
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:
 		return fmt.Sprintf("clients hold %d locks on files in snapshots: wait until they release them, or repeat the command with --force, which breaks the locks", s.SnapshotLocks)
+	case !m.Force:
+		return s.lockingObstacle()
 	}
 	return ""
 }
@@ -112,12 +155,13 @@ func (mv *mover) start(v *Volume) {
 		defer v.moving.Store(false)
 		defer v.stalled.Store(nil)
 		pause := wait.Backoff{First: time.Second, Max: maxSwitchPause}
+		var lockers recentLockers
 		for v.Group.IsLeader() && v.open.Err() == nil {
 			info := v.Record()
 			if info.Move.Phase == registry.MoveNone {
 				return
 			}
-			switch advanced, err := mv.step(v, info); {
+			switch advanced, err := mv.step(v, info, &lockers); {
 			case errors.Is(err, cluster.ECONFLICT): // the record has changed, and the next step sees how
 			case err != nil && v.open.Err() == nil:
 				mv.log.Warn("a step of a volume's move failed; will retry", "volume", info.Name, "phase", info.Move.Phase.String(), "err", err)
@@ -134,7 +178,7 @@ func (mv *mover) start(v *Volume) {
 }
 
 // step does the work of the current phase, and enters the next one if that is done.
-func (mv *mover) step(v *Volume, info registry.Volume) (advanced bool, err error) {
+func (mv *mover) step(v *Volume, info registry.Volume, lockers *recentLockers) (advanced bool, err error) {
 	ctx, cancel := context.WithTimeout(v.open, switchTimeout+proposeTimeout)
 	defer cancel()
 	next := info.Move.Phase + 1
@@ -150,6 +194,7 @@ func (mv *mover) step(v *Volume, info registry.Volume) (advanced bool, err error
 			return false, nil
 		}
 		state, err := mv.prepare(ctx, info, info.Move.From, info.Move.To)
+		lockers.merge(&state)
 		if held := state.obstacle(info.Move); held != "" {
 			v.stall(held)
 			reason = held

@@ -178,6 +178,14 @@ func (n *Node) UnrelayedMounts(r registry.View, info registry.Volume) string {
 	return n.mover.unrelayedMounts(r, info)
 }
 
+// LockingClients names the clients for whose lock calls a move of a volume would wait, or returns "".
+func (n *Node) LockingClients(ctx context.Context, info registry.Volume) string {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	state, _ := n.mover.prepare(ctx, info, info.Pool) // the move itself waits for a node that does not answer
+	return state.lockingObstacle()
+}
+
 // leavingNode describes a member of a volume's group that has yet to leave because it is outside the
 // volume's pool, or returns "".
 func leavingNode(nodes []registry.Node, members []group.Member, pool string, t table) string {

@@ -59,6 +59,10 @@ func testMoveVolume(t *testing.T) {
 			t.Errorf("the progress is %+v: %v", p, err)
 		}
 	}
+	state.Store(&ClientState{LockingHosts: "10.0.0.7", LockingDelay: time.Minute})
+	stays("lock calls")
+	state.Store(new(ClientState))
+	stays("lock calls at a front-end that has failed since")
 	if !b[0].hasGroup(1) || len(b[0].Volumes()) != 0 {
 		t.Error("the new replica is missing, or counts as one that its node serves")
 	}
@@ -85,7 +89,7 @@ func testMoveVolume(t *testing.T) {
 			clean.Store(!locked(main, ino) && !slices.ContainsFunc(main.Machine.Writers(), func(w fsm.Writer) bool { return !w.Fenced }))
 		}
 	})()
-	state.Store(&ClientState{SnapshotLocks: 1})
+	state.Store(&ClientState{SnapshotLocks: 1, LockingHosts: "10.0.0.7", LockingDelay: time.Hour})
 	succeed(t, a.MoveVolume(ctx, 1, "b", true))
 	awaitReplicas(t, nodes, 1, b...)
 	if !clean.Load() {

@@ -86,6 +86,9 @@ func (c *compound) lock() proto.Status {
 	if st != proto.OK {
 		return st
 	}
+	if c.minor > 0 && !reclaim {
+		c.p.state.NoteLockCall(c.client, c.cur.Volume, false, c.p.cfg.Now())
+	}
 	// The holder of a write delegation may have locks that the server does not know of.
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
@@ -123,14 +126,18 @@ func (c *compound) lock() proto.Status {
 		}
 	}
 	want.Owner, want.Client, want.Wire = l.Digest(), c.client.ID, wireOwner(c.client.ID, l.Owner())
+	blocking := kind == proto.ReadwLt || kind == proto.WritewLt
 	take := c.tryLock // POSIX lets it fail only if the lock is held
 	switch {
 	case lost && c.p.inGrace():
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.retakeLock(want, l.Owner()) }
-	case kind == proto.ReadwLt || kind == proto.WritewLt:
+	case blocking:
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
 	sid, st = c.takeLock(l, want, take)
+	if blocking && st == proto.ErrDenied {
+		c.p.state.NoteLockCall(c.client, c.cur.Volume, true, c.p.cfg.Now())
+	}
 	if st != proto.OK {
 		return st
 	}

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -32,6 +33,11 @@ func (p *Program) SnapshotLocks(id vfs.VolumeID) int {
 		return p.state.SnapshotLocks(id)
 	}
 	return p.state.StrandedSnapshotLocks(id)
+}
+
+// LockingHosts is state.Manager.LockingHosts at the present time.
+func (p *Program) LockingHosts(id vfs.VolumeID, since cluster.Time) (hosts []string, delay time.Duration) {
+	return p.state.LockingHosts(id, since, p.cfg.Now())
 }
 
 // AwaitRequests waits until the requests that are in progress in any protocol of the identity have ended.

@@ -87,6 +87,8 @@ type Client struct {
 	// reopenTime.
 	reopens bool
 
+	lockingUntil map[vfs.VolumeID]cluster.Time // see NoteLockCall
+
 	unrestorable map[vfs.StateID]bool // see NoteUnrestorable
 
 	delegations map[vfs.StateID]*Delegation

@@ -121,14 +121,10 @@ func (m *lockMix) move() { m.moveWhile(func() {}) }
 
 // moveWhile moves the volume to the other pool under busy clients. It calls during once the move has begun.
 func (m *lockMix) moveWhile(during func()) {
-	forced := m.home.name == poolB.name
 	m.home = otherPool(m.home)
 	m.logf("moving to pool %s", m.home.name)
 	m.setPace("hurry")
-	args := []string{"volume", "move", "roving", "--pool", m.home.name}
-	if forced {
-		args = append(args, "--force")
-	}
+	args := []string{"volume", "move", "roving", "--pool", m.home.name, "--force"}
 	m.c.must(1, append(args, "--no-wait")...)
 	during()
 	m.awaitOutput(1, "is in pool "+m.home.name, args...)

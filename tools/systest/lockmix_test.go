@@ -107,8 +107,7 @@ type lockMix struct {
 // The test leaves out only what the manual or the protocols rule out:
 //
 //   - Only NFSv4.2 clients without Kerberos use the volume that moves. A move waits for the locks of NFSv3
-//     and 4.0, and for Kerberos clients to unmount. Only pool b has NFSv4.0 clients, so a move from
-//     there needs --force, although they have not mounted that volume.
+//     and 4.0, and for Kerberos clients to unmount. It also waits for clients that take locks, so each move needs --force.
 //   - A client has another mount at the address that the volume leaves. Otherwise a lock call corrupts its kernel's memory.
 //   - A recovery of the volume's previous pool waits until the clients have followed the move.
 //   - The Kerberos user makes no calls without a ticket, and has a ticket during a recovery of its

@@ -120,7 +120,7 @@ const lockWorkload = `trap 'test $? = 0 || touch /tmp/failed' EXIT; cd $dir
 	echo kept >&4; echo kept >&5; sync main/$me in-b/$me
 	test $(grep -c $me v/lock) = $n; test "$(cat main/$me in-b/$me | xargs)" = 'kept kept'`
 
-// Clients that keep taking a lock follow a move, exclude each other, and keep their locks in other volumes.
+// Clients that keep taking a lock delay a move. With --force, they follow it, exclude each other, and keep their locks in other volumes.
 func TestVolumeMoveBetweenLocks(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -133,7 +133,11 @@ func TestVolumeMoveBetweenLocks(t *testing.T) {
 		results = append(results, clients[i].start(5*testtier.Guard, mount+lockWorkload))
 	}
 	for _, pool := range []string{"a", "b", "a"} {
-		c.must(1, "volume", "move", "v", "--pool", pool)
+		if pool == "b" {
+			c.must(1, "volume", "move", "v", "--pool", pool, "--no-wait")
+			c.awaitMoveObstacle("v", "taking locks in the volume (10.77.0.101, 10.77.0.102)")
+		}
+		c.must(1, "volume", "move", "v", "--pool", pool, "--force") // the mounts of the other volumes protect the kernels
 		for _, k := range clients {
 			k.run(testtier.Guard, "for i in 1 2; do rm -f /tmp/count*; until test -e /tmp/count4.? -o -e /tmp/failed; do sleep 0.1; done; done")
 		}

@@ -23,7 +23,8 @@ func volumeMove() *cobra.Command {
 			"must remount. The command first lists what clients would lose, and asks on a terminal.\n\n" +
 			"NFSv4.1 and 4.2 clients keep their locks. The move waits for those of others, unless you pass --force.\n" +
 			"It also waits until Linux clients with NFSv4.0, Kerberos, TLS or RDMA have unmounted, because they\n" +
-			"could hang or crash. Under the export option secure, an NFSv4.0 client in the pool requires --force.\n\n" +
+			"could hang or crash. Under the export option secure, an NFSv4.0 client in the pool requires --force.\n" +
+			"For the same reason, it waits until no Linux client has asked for a lock for the time nfs.lease.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +
 			"command shows its progress.",
 	}

@@ -106,7 +106,7 @@ func (svc *moveService) PreviewMove(ctx context.Context, name, pool string) (api
 	if err != nil || info.Pool == pool {
 		return out, err
 	}
-	out.Warnings = svc.warnings(r, v, pool)
+	out.Warnings = svc.warnings(ctx, r, v, pool)
 	ports, err := svc.checkPorts(ctx, info)
 	if ports.warning != "" {
 		out.Warnings, out.NeedsForce = append(out.Warnings, ports.warning), ports.needsForce
@@ -117,7 +117,7 @@ func (svc *moveService) PreviewMove(ctx context.Context, name, pool string) (api
 // nfsPort is the only port to which Linux follows a migration.
 const nfsPort = 2049
 
-func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string) (list []string) {
+func (svc *moveService) warnings(ctx context.Context, r registry.View, v *member.Volume, pool string) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	info := v.Record()
 	from, _ := r.Pool(info.Pool)
@@ -130,8 +130,11 @@ func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string)
 	if mounts := svc.member.UnrelayedMounts(r, info); mounts != "" {
 		add("the move would have to wait, because %s", mounts)
 	}
-	add("a Linux client can crash if a program requests or waits for a lock in the volume during the move: " +
-		`stop such programs first, or see "Clients that lock files" in volumes.md`)
+	if clients := svc.member.LockingClients(ctx, info); clients != "" {
+		add("the move would have to wait, because %s", clients)
+	} else {
+		add(`a Linux client can crash if a program begins to take locks just as the volume switches: see "Clients that lock files" in volumes.md`)
+	}
 	if svc.servesV3 {
 		add("NFSv3 clients cannot follow the volume: they get \"stale file handle\", and must %s", remount)
 	}

@@ -2,6 +2,8 @@ package failover
 
 import (
 	"context"
+	"math"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -37,20 +39,21 @@ func (f *FrontEnd) isMoving(id cluster.VolumeID) bool {
 // prepareMove does this front-end's part in the current phase of a move; see member.Node.OnMove.
 func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state member.ClientState, _ error) {
 	f.syncMount(id)
-	if !f.isMoving(id) {
-		return state, nil
-	}
 	identities := []*servedIdentity{f.own.Load()}
 	for _, x := range f.floating() {
 		if s := x.current(); s != nil {
 			identities = append(identities, s)
 		}
 	}
+	if !f.isMoving(id) {
+		return lockingClients(identities, id, math.MaxInt64), nil // for a dry run
+	}
 	r, err := f.cfg.Member.Registry()
 	if err != nil {
 		return state, err
 	}
-	if info, _ := r.Volume(id); info.Pool != r.NodePool(f.cfg.Self) && info.Move.Phase != registry.MoveFencing {
+	info, _ := r.Volume(id)
+	if info.Pool != r.NodePool(f.cfg.Self) && info.Move.Phase != registry.MoveFencing {
 		return unsettledFollowers(r, identities, id), nil
 	}
 	suspended := f.fs.Suspended(id)
@@ -67,6 +70,7 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		state.Add(member.ClientState{RollCall: rollCall})
 		state.Add(member.ClientState{Delegations: s.program.RecallVolume(id), Copies: s.program.Copies(id), SnapshotLocks: s.program.SnapshotLocks(id)})
 	}
+	state.Add(lockingClients(identities, id, info.Move.Since))
 	if !suspended {
 		return state, nil
 	}
@@ -79,6 +83,15 @@ func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluste
 		if client := s.program.UnsettledFollower(id); client != 0 {
 			state.Follower = clientname.In(r, client)
 		}
+	}
+	return state
+}
+
+// lockingClients describes the clients whose lock calls delay a move that has been in its phase since the given time.
+func lockingClients(identities []*servedIdentity, id cluster.VolumeID, since cluster.Time) (state member.ClientState) {
+	for _, s := range identities {
+		hosts, delay := s.program.LockingHosts(id, since)
+		state.Add(member.ClientState{LockingHosts: strings.Join(hosts, " "), LockingDelay: delay})
 	}
 	return state
 }

@@ -1,0 +1,58 @@
+package faulttest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+)
+
+// TestMoveAwaitsLockCalls moves a volume in which a Linux client first takes locks, and then waits for one for longer than a
+// lease. The dry run and the move must name that client. The move must end once the client only holds its lock.
+func TestMoveAwaitsLockCalls(t *testing.T) {
+	testtier.FullOnly(t)
+	scenario(t, "linux", testtier.Seed(t), func(c *testCluster) {
+		const named = "taking locks in the volume (10.0.0.200)"
+		c.formIdlePools()
+		admin := c.inPool("b")[0].node.Backend()
+		nfs, err := client.Dial(c.ctx(), c.addressOf("b"), client.Options{Owner: []byte("Linux NFSv4.2 host"), Verifier: 1, Slots: 2, Dial: c.clients.Dial})
+		c.must(err)
+		defer nfs.Abort()
+		f := c.lockNew(nfs, "in-b", "f")
+		preview, err := admin.PreviewMove(c.ctx(), "in-b", "c")
+		c.must(err)
+		if !strings.Contains(fmt.Sprint(preview.Warnings), named) {
+			c.fail("the dry run warns of %q", preview.Warnings)
+		}
+		c.must(errOf(admin.MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c"})))
+		stillWaits := func() {
+			c.run(10 * time.Second)
+			c.must(errOf(nfs.Root(c.ctx())))
+			move, err := admin.MoveStatus(c.ctx(), "in-b")
+			c.must(err)
+			if !strings.Contains(move.Waiting, named) {
+				c.fail("the move is %+v", move)
+			}
+		}
+		stillWaits()
+		if err := f.Lock(c.ctx(), "rival", client.Range{Type: proto.WritewLt, Length: 1}); !errors.Is(err, proto.ErrDenied) {
+			c.fail("the second lock returns %v", err)
+		}
+		for range 3 {
+			stillWaits()
+		}
+		c.await(func() string {
+			c.must(errOf(nfs.Root(c.ctx())))
+			if move, _ := admin.MoveStatus(c.ctx(), "in-b"); move.Pool != "c" {
+				return fmt.Sprintf("the move is %+v", move)
+			}
+			return ""
+		})
+	})
+}

@@ -1,0 +1,37 @@
+package state
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// TestLockingHosts checks whose lock calls delay the move of which volume, and for how long.
+func TestLockingHosts(t *testing.T) {
+	const lease = 10 * time.Second
+	const now = cluster.Time(time.Hour)
+	m := newManager()
+	m.cfg.Lease = cluster.Time(lease)
+	linux, other := enrolled(t, m, "Linux NFSv4.1 host", 1), enrolled(t, m, "program", 1)
+	delays := func(what string, id vfs.VolumeID, since cluster.Time, want time.Duration) {
+		t.Helper()
+		if hosts, got := m.LockingHosts(id, since, now); got != want || (len(hosts) == 1) != (want > 0) {
+			t.Errorf("%s: %q delay the move by %v, want %v", what, hosts, got, want)
+		}
+	}
+	m.NoteLockCall(other, 1, true, now)
+	delays("not Linux", 1, now, 0)
+	m.NoteLockCall(linux, 1, false, now-cluster.Time(lease))
+	delays("an old call", 1, now, 0)
+	m.NoteLockCall(linux, 1, false, now)
+	delays("a call", 1, now, lease)
+	m.NoteLockCall(linux, 1, true, now)
+	m.NoteLockCall(linux, 1, false, now)
+	delays("a waiter beside another program", 1, now, lockRetryTime)
+	delays("another volume", 2, now, 0)
+	linux.loaded, linux.loadedAt = true, now
+	delays("a takeover before the move", 2, now, 0)
+	delays("a takeover during the move", 2, now-1, lease)
+}

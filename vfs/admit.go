@@ -17,6 +17,7 @@ type admission struct {
 	dirty    *dirtyTable
 	quotaLog *quotaLog
 	space    *spaceLedger
+	gaps     *gapWaiter
 }
 
 // capacity refuses a write for which the disks have no space, before it is buffered.
@@ -100,6 +101,13 @@ func (ad *admission) quota(r *Request, a *Attr, off, n uint64) (quotaAdmission, 
 	left, quota := ad.replica.headroom(a.Ino)
 	if n == 0 || quota == (volume.QuotaKey{}) {
 		return quotaAdmission{}, nil
+	}
+	changed, err := ad.inOrder(r, a, off, n, left)
+	if err != nil {
+		return quotaAdmission{}, err
+	}
+	if changed {
+		left, _ = ad.replica.headroom(a.Ino)
 	}
 	if a.Class.Consistency == cluster.Relaxed {
 		h := ad.dirty.get(a.Ino, true)

@@ -83,7 +83,7 @@ func newMount(s *System, v Mount) *mount {
 		flushes: make(chan struct{}, maxFlushes),
 	}
 	m.proposer.discard = m.buffer.discard
-	m.admission = &admission{env: e, replica: m.replica, buffer: m.buffer, dirty: m.dirty, quotaLog: m.quotaLog, space: m.space}
+	m.admission = &admission{env: e, replica: m.replica, buffer: m.buffer, dirty: m.dirty, quotaLog: m.quotaLog, space: m.space, gaps: &gapWaiter{env: e}}
 
 	m.opens = newOpenTable()
 	m.unlinks = &unlinkReporter{env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, watchers: &s.watchers}
@@ -119,7 +119,7 @@ func newMount(s *System, v Mount) *mount {
 	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache}
 	m.reader = &fileReader{
 		env: e, replica: m.replica, mirror: m.mirror, inodes: m.inodes, dirty: m.dirty,
-		loader: m.loader, prefetcher: m.prefetcher, touches: m.touches,
+		loader: m.loader, prefetcher: m.prefetcher, touches: m.touches, gaps: &gapWaiter{env: e},
 	}
 	return m
 }

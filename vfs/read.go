@@ -41,6 +41,7 @@ type reading struct {
 
 	trace   *optrace.Trace // valid during Read
 	awaited []awaitedPart
+	waited  bool // for a gap, which a Read does only once
 
 	loads  sync.WaitGroup
 	last   func()                   // the latest load, which has not started
@@ -61,7 +62,7 @@ func newReading() *reading {
 // free releases the reading's cache references and returns it to the pool.
 func (rd *reading) free() {
 	rd.reset()
-	rd.trace = nil
+	rd.trace, rd.waited = nil, false
 	readings.Put(rd)
 }
 
@@ -112,6 +113,7 @@ type fileReader struct {
 	loader     *blobLoader
 	prefetcher *prefetcher
 	touches    *touchSet
+	gaps       *gapWaiter
 }
 
 // Read implements FS. It returns at most MaxRead bytes.
@@ -194,6 +196,12 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	b := fr.prefetcher.note(r, f, &a, segs, off, end, size)
 	if err := fr.loader.fetch(r, rd, segs, off, end, b); err != nil {
 		return Data{}, err
+	}
+	if !rd.waited && fr.awaitGaps(r, &a, rd.holes) {
+		rd.waited = true
+		rd.reset()
+		r.forget(fr.ID)
+		return fr.read(r, rd, f, off, n)
 	}
 	fr.touches.add(&a)
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == size, Holes: rd.holes, Release: rd.release}, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -27,8 +28,8 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases, Control: n.users,
 			Objects: n.objectReader(), ThrottleWarm: n.remotes.Throttle, Runner: n.runner, Purges: lifecycle.HasPurgeRule,
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
-			SpaceReturns: n.data.Returning.ShouldWait,
-			Homes:        n.homes, OnHardDisks: n.onHardDisks, AllHardDisks: n.data.OnHardDisks, MetadataLoads: n.member.MetadataCache(),
+			SpaceReturns: n.data.Returning.ShouldWait, GapWait: time.Second,
+			Homes: n.homes, OnHardDisks: n.onHardDisks, AllHardDisks: n.data.OnHardDisks, MetadataLoads: n.member.MetadataCache(),
 			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.settings.Load().Cache.Dirty),
 			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline),
 		},

@@ -1,0 +1,126 @@
+package vfs
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/twogen"
+	"github.com/hawserfs/hawser/internal/wait"
+)
+
+// A client sends the WRITEs of a growing file in parallel, and with pNFS to several nodes. A WRITE that overtakes
+// another leaves a gap, which is a hole that is about to be filled. Committing all WRITEs in order would
+// limit a file to one WRITE for each commit, so only the two requests that a gap would harm wait for it:
+//
+//   - a read of the gap, which would return zeros to a program that follows the file;
+//   - a write beyond a gap that the quota has no room to fill. The hole would stay, and a download that is
+//     resumed from the file's size would be corrupt.
+//
+// Both look only at the replica, so it does not matter which node has the missing WRITE.
+
+const (
+	// minGap and maxGap bound the missing bytes of a file whose holes count as gaps.
+	minGap = 256 << 10
+	maxGap = 256 << 20
+	// fullWrite is the largest WRITE of Linux, in bytes.
+	fullWrite = 1 << 20
+	gapPoll   = 2 * time.Millisecond
+	// sparsePause is how long a user's requests wait for no gap after one of them has waited in vain.
+	sparsePause    = time.Minute
+	maxSparseUsers = 4096
+)
+
+// A gapWaiter holds requests until a gap is filled. It cannot tell a gap from a hole of a sparse file,
+// so it bounds the time that each user loses.
+type gapWaiter struct {
+	*env
+	mu     sync.Mutex
+	paused twogen.Map[uint32, time.Time] // until when, by user id
+}
+
+// await waits for at most Config.GapWait until filled returns true.
+func (g *gapWaiter) await(r *Request, filled func() bool) {
+	ctx, cancel := context.WithTimeout(r.ctx, g.cfg.GapWait)
+	defer cancel()
+	for !filled() {
+		if !wait.Sleep(ctx, gapPoll) {
+			g.pause(r)
+			return
+		}
+	}
+}
+
+func (g *gapWaiter) pause(r *Request) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.paused.PutBounded(r.cred.UID, time.Now().Add(sparsePause), maxSparseUsers)
+}
+
+// mayWait reports whether await may be called for r.
+func (g *gapWaiter) mayWait(r *Request) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	until, _ := g.paused.Get(r.cred.UID)
+	return g.cfg.GapWait > 0 && time.Now().After(until)
+}
+
+// missingBelow returns how many bytes below an offset a file lacks, if it has none beyond that offset.
+func missingBelow(a *Attr, off uint64) uint64 { return off - min(off, a.Used) }
+
+// awaitGaps waits for the holes that a read has met, if they look like gaps: they are near the end of a file that has
+// just been written, that is otherwise dense, and whose size comes from a write. It reports whether to read again.
+func (fr *fileReader) awaitGaps(r *Request, a *Attr, holes []Hole) bool {
+	missing := missingBelow(a, a.Size)
+	if len(holes) == 0 || missing < minGap || missing > maxGap {
+		return false
+	}
+	ino, last := a.Ino, holes[len(holes)-1]
+	off, end := holes[0].Off, last.Off+last.Len
+	nearEnd := end < a.Size && a.Size-end <= maxGap
+	recent := time.Duration(fr.cfg.Now()-a.Ctime).Abs() < fr.cfg.GapWait
+	if !nearEnd || !recent || !fr.gaps.mayWait(r) || fr.View.Unallocated(ino, a.Size-1, a.Size) > 0 {
+		return false
+	}
+	fr.gaps.await(r, func() bool { return fr.View.Unallocated(ino, off, end) == 0 })
+	return true
+}
+
+// inOrder makes a growing file reach its quota without a hole. A write that does not fit together with the missing
+// bytes before it lets the writes of those bytes go first. They use up the quota until less than a full WRITE is left.
+// A shorter write, such as the file's last, could still fit, and so is refused if it would leave a hole that does not.
+//
+// It reports whether the room in the quota may have changed from left.
+func (ad *admission) inOrder(r *Request, a *Attr, off, n, left uint64) (changed bool, err error) {
+	ino, end := a.Ino, off+n
+	if missing := missingBelow(a, off); end <= a.Size || missing == 0 || missing+n <= left {
+		return false, nil
+	}
+	if left >= fullWrite && (missingBelow(a, off) > maxGap || !ad.gaps.mayWait(r)) {
+		return false, nil
+	}
+	if err := ad.replica.strict(r); err != nil {
+		return false, err
+	}
+	var stored Attr
+	ad.gaps.await(r, func() bool {
+		err = ad.buffer.flush(r, ino)
+		// The file is read twice, so that its size belongs to the same state as the room.
+		before, _ := ad.View.Inode(ino)
+		left, _ = ad.replica.headroom(ino)
+		stored, _ = ad.View.Inode(ino)
+		missing := missingBelow(&stored, off)
+		decided := left < fullWrite || missing == 0 || missing+n <= left
+		return err != nil || decided && before.Used == stored.Used
+	})
+	if err != nil || left >= fullWrite || off <= stored.Size {
+		return true, err
+	}
+	reserved := ad.View.Unallocated(ino, off, end) == 0
+	if !reserved && ad.View.Unallocated(ino, stored.Size, end) > left {
+		ad.quotaLog.refused(r, ino)
+		return true, cluster.EDQUOT
+	}
+	return true, nil
+}

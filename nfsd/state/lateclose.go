@@ -1,6 +1,8 @@
 package state
 
 import (
+	"time"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -27,10 +29,14 @@ func (c *Client) mayCloseLate(o *Open) bool {
 	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
 }
 
+// minUnclaimed is twice the time for which Linux caches a write by default.
+const minUnclaimed = cluster.Time(time.Minute)
+
 // Unclaimed reports whether c has not used an open since this front-end took c over, although that was a lease
-// ago and c has been in contact. A client that had cached writes for the open would have sent them by then.
+// and minUnclaimed ago, and c has been in contact. A client would have sent its cached writes by then.
 func (m *Manager) Unclaimed(c *Client, other vfs.StateID, now cluster.Time) bool {
-	if !c.loaded || now < c.loadedAt+m.cfg.Lease || !c.RenewedSince(c.loadedAt+m.cfg.Lease/2) {
+	patience := max(m.cfg.Lease, minUnclaimed)
+	if !c.loaded || now < c.loadedAt+patience || !c.RenewedSince(c.loadedAt+patience/2) {
 		return false
 	}
 	c.mu.Lock()

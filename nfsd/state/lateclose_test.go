@@ -63,7 +63,7 @@ func TestUnclaimed(t *testing.T) {
 			t.Errorf("%s: got %t", when, got)
 		}
 	}
-	lease := m.cfg.Lease
+	lease := max(m.cfg.Lease, minUnclaimed)
 	c.Renew(lease)
 	expect("without a takeover", lease, false)
 	c.loaded = true

@@ -75,18 +75,24 @@ func (u *unit) waitUntil(t time.Time) {
 
 // postponeLatecomers gives a grace period to the units that were already surplus when they arrived. Keep ranks
 // by the time of the data, so an age cannot protect them. A checkpoint that is renamed into its place arrives
-// before its successors are written, and does not wait.
+// before its successors are written, and does not wait. With ByName, old data that arrives can displace
+// newer units, which then wait instead.
 func (p *pass) postponeLatecomers(r *ranking, units []*unit) {
 	if !p.wide || p.Keep == 0 {
 		return
 	}
+	recent := func(u *unit) bool { return u.arrived > p.Consented && p.since(u.arrived) < durable.GracePeriod }
 	for _, u := range units {
-		if !u.Delete || u.arrived <= p.Consented || p.since(u.arrived) >= durable.GracePeriod {
+		if !u.Delete {
 			continue
 		}
-		arrived := timeOf(u.arrived)
-		if slices.ContainsFunc(r.kept[:p.Keep], func(k *unit) bool { return k.Time.Before(arrived) }) {
-			u.waitUntil(arrived.Add(durable.GracePeriod))
+		for _, kept := range r.kept[:p.Keep] {
+			if recent(u) && kept.Time.Before(timeOf(u.arrived)) {
+				u.waitUntil(timeOf(u.arrived).Add(durable.GracePeriod))
+			}
+			if recent(kept) && kept.Time.Before(u.Time) && u.Time.Before(timeOf(kept.arrived)) {
+				u.waitUntil(timeOf(kept.arrived).Add(durable.GracePeriod))
+			}
 		}
 	}
 }

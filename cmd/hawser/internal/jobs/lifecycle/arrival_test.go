@@ -88,6 +88,16 @@ func TestSurplusArrivalWaits(t *testing.T) {
 	}
 }
 
+// TestDisplacedEntryWaits moves in an old entry with a higher name. The newer entry must get a grace period.
+func TestDisplacedEntryWaits(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, ByName: true}, "step-9000/f=1", "step-1/f=1")
+	f.moveIn(f.dir, "step-9000")
+	f.sleep(defaultSettle)
+	f.run("step-1 step-9000")
+	f.sleep(durable.GracePeriod)
+	f.run("step-9000")
+}
+
 // TestFutureAccessTime checks that such a file stays for one period from the first scan, and that its reads then count.
 func TestFutureAccessTime(t *testing.T) {
 	f := newFixture(t, Rule{PurgeAfter: purgeAge}, "idle=1", "read=1")
@@ -131,7 +141,9 @@ func TestWholeUnitMatchesUnit(t *testing.T) {
 // TestLargeEntry follows an entry that no command can walk. After an upgrade, the deletion that it causes must
 // wait. A late write must save it, and it must be converted, moved to the trash, restored and deleted.
 func TestLargeEntry(t *testing.T) {
-	testtier.FullOnly(t)
+	if !testtier.Full() {
+		t.Skip("it runs in the full tier, because it creates over 32,768 files")
+	}
 	f := newFixture(t, Rule{Keep: 1, ByName: true, AnySize: true, Trash: time.Hour, Code: "2+1"}, "a/f=1", "b/f=1")
 	dir := f.ino("b/d")
 	for i := range volume.MaxUnitInodes {
@@ -154,6 +166,7 @@ func TestLargeEntry(t *testing.T) {
 	f.sleep(defaultSettle)
 	f.run("c")
 	f.undo("b", 1, 0)
+	f.run("b c")
 	if n := f.View().EntryCount(f.ino("b/d")); n != volume.MaxUnitInodes {
 		t.Fatalf("%d files have come back", n)
 	}

@@ -142,10 +142,11 @@ func sealAfterLostClose(c *testCluster) {
 		}
 		return ""
 	})
-	w.awaitSealAt(idleDir, "f")
-	w.awaitSealAt(usedDir, "f")
 	w.closeFiles("three/locked")
 	w.await(func() string { return w.unlessInState(lostDir, api.DatasetSealed) })
+	w.run(3 * time.Second)
+	w.awaitSealAt(idleDir, "f")
+	w.awaitSealAt(usedDir, "f")
 
 	for _, f := range []*client.File{idle, used, locked, unlinked} {
 		w.must(f.WriteAll(w.ctx(), 0, []byte("later")))

@@ -135,7 +135,7 @@ func (e exemptions) has(name string) bool { return slices.Contains(e.names(), na
 var notSettings = exemptions{
 	"It says how to carry out one request.": `api.Class.Convert api.RemoteRequest.NoCheck api.AddressRequest.Node api.AddressRequest.Force
 		api.LifecycleRule.Confirmed api.ExportRequest.DryRun api.Export.Line api.ScheduleRequest.AtLeast api.ScheduleRequest.Confirmed
-		api.CreateBackupRequest.Full api.CreateBackupRequest.IfDue api.CreateBackupRequest.Confirmed`,
+		api.CreateBackupRequest.Full api.CreateBackupRequest.IfDue api.CreateBackupRequest.Confirmed backup.Spec.Unreachable`,
 	"It is another encoding of the path.": `api.exactPath.PathBytes`,
 	"It reports usage, state or advice.": `api.Class.Conversion api.Class.Warning
 		api.Volume.Files api.Volume.Bytes api.Volume.State api.Volume.Until api.Volume.Warning

@@ -29,17 +29,24 @@ type batches struct {
 // errNotLeading ends a pass.
 var errNotLeading = errors.New("another node has taken over packing this volume")
 
-// A batch is a blob that is being filled.
+// A batch is a blob that is being planned. Its data is read only when it is complete, so that
+// files which were packed together share their reads.
 type batch struct {
 	class  Class
-	data   []byte
-	moves  []Move
+	pieces []piece
+	size   int // of the blob, in bytes
 	done   []Mark
-	oldest time.Time       // the earliest change time among its files
-	placed map[Move]uint32 // offsets of source ranges, so that shared ones are copied once
-
-	packed, joined uint64 // bytes
+	oldest time.Time         // the earliest change time among its files
+	placed map[source]uint32 // offsets in the new blob, so that shared sources are copied once
 }
+
+// A source is a range of a blob.
+type source struct {
+	blob   cluster.BlobID
+	off, n uint32
+}
+
+func (w *piece) source() source { return source{blob: w.Blob, off: w.BlobOff, n: w.Len} }
 
 func (p *Packer) newBatches(now time.Time) *batches {
 	return &batches{p: p, now: now, open: make(map[Class]*batch), bad: make(map[Class]bool)}
@@ -83,15 +90,15 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 	for len(pieces) > 0 && !b.bad[f.Class.common()] {
 		x := b.open[f.Class]
 		if x == nil {
-			x = &batch{class: f.Class, oldest: f.Changed, placed: make(map[Move]uint32)}
+			x = &batch{class: f.Class, oldest: f.Changed, placed: make(map[source]uint32)}
 			b.open[f.Class] = x
 		}
-		n, room := 0, b.p.cfg.Max-len(x.data)
-		for n < len(pieces) && len(x.moves)+n < MaxMoves && int(pieces[n].Len) <= room {
+		n, room := 0, b.p.cfg.Max-x.size
+		for n < len(pieces) && len(x.pieces)+n < MaxMoves && int(pieces[n].Len) <= room {
 			room -= int(pieces[n].Len)
 			n++
 		}
-		if n < len(pieces) && len(x.moves) > 0 {
+		if n < len(pieces) && len(x.pieces) > 0 {
 			// Start a new blob to avoid splitting the file.
 			if err := b.flush(ctx, x); err != nil {
 				return err
@@ -102,20 +109,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 			return nil // the piece exceeds the maximum size, so it is already in a large blob
 		}
 		whole = whole && n == len(pieces)
-		if err := x.fill(ctx, b.p.cfg.Mover, pieces[:n]); err != nil {
-			if ctx.Err() != nil {
-				return err
-			}
-			// The data was overwritten or moved meanwhile, or it is unreadable, which is left to
-			// repair. The inline data must leave the state machine all the same.
-			if !errors.Is(err, cluster.ENOBLOB) {
-				b.skip(err)
-				b.p.cfg.Logger.Debug("failed to read data for packing", "inode", uint64(m.Ino), "err", err)
-			}
-			pieces = slices.DeleteFunc(pieces, func(w piece) bool { return w.Blob != 0 })
-			whole = false
-			continue
-		}
+		x.plan(pieces[:n])
 		if pieces = pieces[n:]; len(pieces) == 0 {
 			if f.Changed.Before(x.oldest) {
 				x.oldest = f.Changed
@@ -124,7 +118,7 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 				x.done = append(x.done, m)
 			}
 		}
-		if len(x.data) >= b.p.cfg.Max || len(x.moves) >= MaxMoves {
+		if x.size >= b.p.cfg.Max || len(x.pieces) >= MaxMoves {
 			if err := b.flush(ctx, x); err != nil {
 				return err
 			}
@@ -133,104 +127,124 @@ func (b *batches) add(ctx context.Context, f *File, pieces []piece, m Mark, last
 	return nil
 }
 
-// fill appends pieces to the batch. The caller has checked that they fit.
-func (x *batch) fill(ctx context.Context, mover Mover, pieces []piece) error {
-	from, moves := len(x.data), len(x.moves)
-	var reads []Move
-	for i := range pieces {
-		w := &pieces[i]
-		m := w.Move
-		part := Move{Blob: m.Blob, BlobOff: m.BlobOff, Len: m.Len}
-		if at, ok := x.placed[part]; ok && m.Blob != 0 {
-			m.NewOff = at
-			x.moves = append(x.moves, m)
-			continue
+// plan gives pieces their offsets in the new blob. The caller has checked that they fit.
+func (x *batch) plan(pieces []piece) {
+	for _, w := range pieces {
+		at, shared := x.placed[w.source()]
+		if !shared {
+			at = uint32(x.size)
+			x.size += int(w.Len)
 		}
-		m.NewOff = uint32(len(x.data))
-		if m.Blob == 0 {
-			x.data = append(x.data, w.bytes...)
-		} else {
-			x.data = append(x.data, make([]byte, m.Len)...)
-			reads = append(reads, m)
-			x.placed[part] = m.NewOff
+		if w.Blob != 0 {
+			x.placed[w.source()] = at
 		}
-		x.moves = append(x.moves, m)
+		w.NewOff = at
+		x.pieces = append(x.pieces, w)
 	}
-	if err := x.read(ctx, mover, reads); err != nil {
-		x.data, x.moves = x.data[:from], x.moves[:moves]
-		maps.DeleteFunc(x.placed, func(_ Move, at uint32) bool { return int(at) >= from })
-		return err
-	}
-	for i := range pieces {
-		if w := &pieces[i]; w.joined {
-			x.joined += uint64(w.Len)
-		} else {
-			x.packed += uint64(w.Len)
-		}
-	}
-	return nil
 }
 
 // maxGap is the most unneeded bytes that are read to save a seek.
 const maxGap = 128 << 10
 
-// read copies the sources of moves into the batch. Ranges that are close in a blob share one read.
-func (x *batch) read(ctx context.Context, mover Mover, moves []Move) error {
-	slices.SortFunc(moves, func(a, b Move) int { return cmp.Or(cmp.Compare(a.Blob, b.Blob), cmp.Compare(a.BlobOff, b.BlobOff)) })
+// read returns the data of the sources that can be read. Sources that are close in a blob share one read.
+func (b *batches) read(ctx context.Context, sources []source) map[source][]byte {
+	slices.SortFunc(sources, func(a, b source) int { return cmp.Or(cmp.Compare(a.blob, b.blob), cmp.Compare(a.off, b.off)) })
+	data := make(map[source][]byte, len(sources))
 	var buf []byte
-	for len(moves) > 0 {
-		first := moves[0]
-		n, end := 0, first.BlobOff
-		for n < len(moves) && moves[n].Blob == first.Blob && moves[n].BlobOff <= end+maxGap {
-			end = max(end, moves[n].BlobOff+moves[n].Len)
+	for len(sources) > 0 {
+		first := sources[0]
+		n, end := 0, first.off
+		for n < len(sources) && sources[n].blob == first.blob && sources[n].off <= end+maxGap {
+			end = max(end, sources[n].off+sources[n].n)
 			n++
 		}
-		size := int(end - first.BlobOff)
+		size := int(end - first.off)
 		buf = slices.Grow(buf[:0], size)[:size]
-		if err := mover.Read(ctx, first.Blob, first.BlobOff, buf); err != nil {
-			return err
+		switch err := b.p.cfg.Mover.Read(ctx, first.blob, first.off, buf); {
+		case err == nil:
+			for _, s := range sources[:n] {
+				data[s] = slices.Clone(buf[s.off-first.off:][:s.n])
+			}
+		case ctx.Err() != nil:
+			return data
+		case !errors.Is(err, cluster.ENOBLOB): // ENOBLOB: the data was overwritten or moved meanwhile
+			b.skip(err)
+			b.p.cfg.Logger.Debug("failed to read data for packing", "blob", first.blob, "err", err)
 		}
-		for _, m := range moves[:n] {
-			copy(x.data[m.NewOff:m.NewOff+m.Len], buf[m.BlobOff-first.BlobOff:])
-		}
-		moves = moves[n:]
+		sources = sources[n:]
 	}
-	return nil
+	return data
+}
+
+// fill returns the contents of a batch's blob. A file with an unreadable piece is left to repair:
+// it keeps its marks, and only its inline data stays in the batch.
+func (b *batches) fill(ctx context.Context, x *batch) []byte {
+	read := b.read(ctx, slices.Collect(maps.Keys(x.placed)))
+	unreadable := map[cluster.Ino]bool{}
+	for _, w := range x.pieces {
+		if w.Blob != 0 && read[w.source()] == nil {
+			unreadable[w.Ino] = true
+		}
+	}
+	if len(unreadable) > 0 {
+		x.done = slices.DeleteFunc(x.done, func(m Mark) bool { return unreadable[m.Ino] })
+		kept := slices.DeleteFunc(x.pieces, func(w piece) bool { return w.Blob != 0 && unreadable[w.Ino] })
+		x.pieces, x.size = nil, 0
+		clear(x.placed)
+		x.plan(kept)
+	}
+	data := make([]byte, x.size)
+	for _, w := range x.pieces {
+		if w.Blob != 0 {
+			w.bytes = read[w.source()]
+		}
+		copy(data[w.NewOff:], w.bytes)
+	}
+	return data
 }
 
 // flush writes a batch's blob and proposes its moves.
 func (b *batches) flush(ctx context.Context, x *batch) error {
 	p := b.p
 	delete(b.open, x.class)
-	if len(x.moves) == 0 {
-		return nil
+	data := b.fill(ctx, x)
+	if err := ctx.Err(); err != nil || len(data) == 0 {
+		return err
 	}
 	if !p.cfg.Lead() {
 		return errNotLeading
 	}
-	if err := p.cfg.Wait(ctx, len(x.data)); err != nil {
+	if err := p.cfg.Wait(ctx, len(data)); err != nil {
 		return err
 	}
-	placed, err := p.cfg.Mover.Put(ctx, x.class, x.data)
+	placed, err := p.cfg.Mover.Put(ctx, x.class, data)
 	if err != nil {
 		return b.failed(ctx, x.class, err)
 	}
-	did, err := p.cfg.Mover.Relocate(ctx, []Placed{placed}, x.moves, x.done)
+	moves := make([]Move, len(x.pieces))
+	for i, w := range x.pieces {
+		moves[i] = w.Move
+	}
+	did, err := p.cfg.Mover.Relocate(ctx, []Placed{placed}, moves, x.done)
 	if err != nil {
 		return b.failed(ctx, x.class, err)
 	}
 	p.blobs.Add(1)
 	p.moves.Add(uint64(did))
-	p.leftOut.Add(uint64(len(x.moves) - did))
-	if b.compacting {
-		p.compacted.Add(x.packed)
-	} else {
-		p.packed.Add(x.packed)
+	p.leftOut.Add(uint64(len(x.pieces) - did))
+	for _, w := range x.pieces {
+		switch {
+		case w.joined:
+			p.joined.Add(uint64(w.Len))
+		case b.compacting:
+			p.compacted.Add(uint64(w.Len))
+		default:
+			p.packed.Add(uint64(w.Len))
+		}
 	}
-	p.joined.Add(x.joined)
 	if did > 0 {
 		b.made.Blobs++
-		b.made.Bytes += uint64(len(x.data))
+		b.made.Bytes += uint64(x.size)
 	}
 	return nil
 }
@@ -270,14 +284,14 @@ func (b *batches) flushMarks(ctx context.Context) error {
 }
 
 // end flushes the remaining batches. Unless all is set, it leaves small, recent ones for a later
-// pass, provided that they have only inline data, which is cheap to read again.
+// pass, provided that they have only inline data.
 func (b *batches) end(ctx context.Context, all bool) error {
 	classes := slices.SortedFunc(maps.Keys(b.open), func(a, b Class) int {
 		return cmp.Or(cmp.Compare(a.Copies, b.Copies), cmp.Compare(a.MinCopies, b.MinCopies), cmp.Compare(a.Code.K, b.Code.K), cmp.Compare(a.Code.M, b.Code.M))
 	})
 	for _, class := range classes {
 		x := b.open[class]
-		unripe := len(x.data) < b.p.cfg.Min && b.p.age(b.now, x.oldest) < b.p.cfg.Linger
+		unripe := x.size < b.p.cfg.Min && b.p.age(b.now, x.oldest) < b.p.cfg.Linger
 		if !all && unripe && len(x.placed) == 0 {
 			for _, m := range x.done {
 				b.wait(m.Ino)

@@ -225,6 +225,10 @@ func (r *race) Read(_ context.Context, id cluster.BlobID, off uint32, dst []byte
 }
 
 func (r *race) Relocate(ctx context.Context, blobs []pack.Placed, moves []pack.Move, done []pack.Mark) (int, error) {
+	if !r.calm && len(moves) > 0 && r.rng.IntN(3) == 0 {
+		m := moves[r.rng.IntN(len(moves))]
+		r.overwrite(m.Ino, m.Off-r.base, uint64(m.Len))
+	}
 	for range 3 {
 		if err := r.disturb(); err != nil {
 			return 0, err

@@ -218,7 +218,13 @@ func TestIdleLogsAreJoined(t *testing.T) {
 		a.wait(90 * time.Second)
 	}
 	atMost(t, "extents of a growing log", a.extents(logs[1]), 16)
+	reads, extents := 0, a.extents(logs[1])
+	a.reading = func() error {
+		reads++
+		return nil
+	}
 	a.wait(10 * time.Minute)
+	atMost(t, "reads to join all logs", reads, extents)
 	atMost(t, "extents of an idle log", a.extents(logs[1]), 4)
 	a.check()
 }

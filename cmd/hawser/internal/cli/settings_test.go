@@ -155,7 +155,7 @@ var notSettings = exemptions{
 		volume.Seal.Since volume.Seal.Files volume.Seal.Dirs volume.Seal.Bytes volume.Seal.Obstacle volume.Seal.Confirmed volume.Seal.Fenced
 		volume.Seal.Reopening volume.Seal.Replaces volume.Seal.walk volume.Seal.unseenLinks
 		volume.DeletionGuard.Held volume.DeletionGuard.Confirmed volume.DeletionGuard.Covered volume.DeletionGuard.Bin volume.DeletionGuard.batch
-		lifecycle.Spec.Removed lifecycle.Spec.Graces
+		lifecycle.Spec.Removed lifecycle.Spec.Graces lifecycle.Spec.Consented
 		backup.Spec.Request backup.Spec.FullRequest backup.Spec.Grace backup.Spec.Claim backup.Spec.Outer`,
 	"It belongs to a job that restores, verifies or prunes, and not to a schedule.": `backup.Options.Backup backup.Options.Follow
 		backup.Options.MaxLag backup.Options.Partial backup.Spec.Offline backup.Spec.VolumeSince backup.Spec.Extraction backup.Spec.Settings`,

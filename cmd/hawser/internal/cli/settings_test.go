@@ -158,7 +158,7 @@ var notSettings = exemptions{
 		lifecycle.Spec.Removed lifecycle.Spec.Graces lifecycle.Spec.Consented
 		backup.Spec.Request backup.Spec.FullRequest backup.Spec.Grace backup.Spec.Claim backup.Spec.Outer`,
 	"It belongs to a job that restores, verifies or prunes, and not to a schedule.": `backup.Options.Backup backup.Options.Follow
-		backup.Options.MaxLag backup.Options.Partial backup.Spec.Offline backup.Spec.VolumeSince backup.Spec.Extraction backup.Spec.Settings`,
+		backup.Options.MaxLag backup.Options.Partial backup.Spec.Offline backup.Spec.VolumeSince backup.Spec.Delegated backup.Spec.Extraction backup.Spec.Settings`,
 	"It is only the first class of the volume's root, whose present class is compared.":                 `registry.Volume.Class`,
 	"The credentials are among the secrets, where they are compared.":                                   `registry.Remote.Keys`,
 	"Only a mount sets it, and a dump omits such a seal. TestRestoreKeepsWhoSealed covers the backups.": `volume.Seal.User`,

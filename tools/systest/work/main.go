@@ -59,6 +59,16 @@ var subcommands = map[string]struct {
 	"billy":    {"HOST:PORT CAFILE: as nobody, work through billyfs over TLS until standard input ends; print each round", 2, func(a []string) error { return billyRounds(a[0], a[1]) }},
 	"push":     {"HOST:PORT DIR FOLDER: copy a folder of this machine to a server's directory with Hawser's own client", 3, func(a []string) error { return push(a[0], a[1], a[2]) }},
 
+	"site-populate": {"HOST:PORT ROUNDS: write the files that ageing would leave in the volume main", 2, func(a []string) error {
+		return atSite(a[0], func(s *site) error { return s.populate(number(a[1])) })
+	}},
+	"site-age": {"HOST:PORT ROUND: overwrite, append, spool and lock there", 2, func(a []string) error {
+		return atSite(a[0], func(s *site) error { return s.age(number(a[1])) })
+	}},
+	"site-measure": {"HOST:PORT ROUNDS: verify those files; print the rates of work on them", 2, func(a []string) error {
+		return atSite(a[0], func(s *site) error { return s.measure(number(a[1])) })
+	}},
+
 	"bare-commits": {"DIR COUNT: exchange and sync what a commit needs, and nothing else; print the commits per second", 2, func(a []string) error { return bareCommits(a[0], number(a[1])) }},
 	"bare-leader":  {"DIR HOST:PORT COUNT: the process that bare-commits starts", 3, func(a []string) error { return bareLeader(a[0], a[1], number(a[2])) }},
 	"interleave":   {"FILE BYTES PART: rewrite and reread every other block; print the longest call", 3, func(a []string) error { return interleave(a[0], number(a[1]), number(a[2])) }},

@@ -33,6 +33,8 @@ type bucket struct {
 	fault bucketFault
 	until time.Time
 
+	bytesRead atomic.Int64 // that the nodes have asked for
+
 	published   sync.Map // the keys that notePublished has found
 	firstClaims sync.Map // by key, the first contents of each claim that has been rewritten
 }
@@ -145,6 +147,7 @@ func (c *bucketClient) send(ctx context.Context, op objstore.Op, request func() 
 }
 
 func (c *bucketClient) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
+	c.bucket.bytesRead.Add(int64(len(p)))
 	return c.send(ctx, objstore.OpRead, func() error { return c.Fake.Read(ctx, key, etag, off, p) })
 }
 

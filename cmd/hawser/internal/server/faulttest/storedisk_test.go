@@ -54,6 +54,8 @@ type storeDisk struct {
 	mem         *vfs.MemFS
 	volatile    bool // it tracks what is synced, which copies a whole file at each sync
 
+	segmentReads atomic.Int64
+
 	bad   atomic.Pointer[badRange]
 	limit atomic.Pointer[uint64] // see limitTo; nil means that the disk never fills
 	bays  map[string]*bay        // by directory, if the node has disks of their own sizes
@@ -104,6 +106,9 @@ func (d *storeDisk) mkdirDurably(dir string) error {
 func (d *storeDisk) inject(op errorfs.Op) error {
 	if d.erring.Load() || d.bad.Load().fails(op) || d.isDead(op.Path) {
 		return syscall.EIO
+	}
+	if op.Kind == errorfs.OpFileReadAt && strings.Contains(op.Path, "seg-") {
+		d.segmentReads.Add(1)
 	}
 	probed := strings.HasSuffix(op.Path, "/probe") || strings.HasSuffix(op.Path, "/super")
 	if probed || strings.Contains(op.Path, "seg-") {

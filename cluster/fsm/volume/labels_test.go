@@ -27,7 +27,8 @@ var busyWorkloads = map[string]func(w *world, ino cluster.Ino) busyRound{
 		return func(i int) []fsm.Body {
 			s := scatteredState(i, StateOpen, ShareWrite)
 			return []fsm.Body{
-				PutState{Ino: ino, State: s}, GrantLayout{Ino: ino, Client: s.Client},
+				PutState{Ino: ino, State: s},
+				GrantLayout{Ino: ino, Client: s.Client},
 				DropStates{Refs: []StateRef{{Ino: ino, Other: s.Other}}},
 			}
 		}

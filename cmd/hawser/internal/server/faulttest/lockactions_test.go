@@ -369,6 +369,7 @@ func moveLocks(w *world) bool {
 	administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: registry.PoolTitle(to), Force: force})
 	if !force {
 		w.awaitObstacle("a lock", "hold locks")
+		w.run(w.machines[0].conf.NFS.Lease) // the lock calls no longer delay the move, so a crash can meet the switch
 		w.checkLocks()
 		w.unlock(stranded...)
 	}

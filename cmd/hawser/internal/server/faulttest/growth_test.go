@@ -115,7 +115,7 @@ type effort struct {
 func (r growthRow) compare(t *testing.T, small, large effort) {
 	t.Logf("%v, then %v (%s): %s", small, large, r.growth.name, r.covers)
 	for i, counter := range growthCounters {
-		limit := int64(r.growth.factor*float64(small.counts[i])) + counter.slack
+		limit := int64(r.growth.factor * float64(small.counts[i]+counter.slack))
 		if i == recordCounter {
 			limit += r.growth.records + idleSlack*large.seconds
 		}

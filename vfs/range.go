@@ -34,6 +34,9 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 	if err != nil {
 		return 0, err
 	}
+	if what == SeekHole && view.Dense(f.Ino) {
+		return a.Size, m.replica.confirm(f, nil)
+	}
 	next, data := off, false // everything before next is data; data means that next is in an extent
 	view.Extents(f.Ino, off, a.Size, func(e *volume.Extent) bool {
 		if what == SeekData {

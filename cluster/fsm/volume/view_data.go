@@ -207,3 +207,9 @@ func (v View) Conflict(ino cluster.Ino, owner LockOwner, start, end uint64, excl
 	})
 	return found, has
 }
+
+// Dense reports whether a file is known to have no hole. It reads no extent.
+func (v View) Dense(ino cluster.Ino) bool {
+	n, ok := loadInode(v.Reader, ino)
+	return ok && n.stale == 0 && n.Used-n.Reserved == n.Size
+}

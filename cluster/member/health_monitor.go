@@ -73,7 +73,7 @@ func (m *monitor) run() {
 		cause := m.faults.Cause()
 		sick := cause != ""
 		m.speed.observe(m.latest.Load(), m.probe.Took(), sick)
-		if m.checkSpace(groups) || m.shared.due() || sick || wasSick {
+		if m.checkSpace(groups) || m.shared.due(m.groups) || sick || wasSick {
 			m.broadcast()
 		}
 		if sick || wasSick {
@@ -172,6 +172,7 @@ func (m *monitor) exchange(b *heartbeat, a *reply) {
 
 func (m *monitor) health() nodeHealth {
 	h := nodeHealth{Sick: m.faults.Cause(), Space: m.space.report.Load(), Shared: m.shared.list(), CatchingUp: map[cluster.GroupID]string{}}
+	h.MoveStalls = moveStalls(m.groups.Volumes())
 	for _, g := range m.groups.all() {
 		if reason, ok := g.group.CatchingUp(); ok {
 			h.CatchingUp[g.group.ID()] = cmp.Or(reason, "log entries were lost")

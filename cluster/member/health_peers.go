@@ -23,6 +23,8 @@ type nodeHealth struct {
 	Space *spaceReport `json:"space,omitempty"`
 	// Shared has the problems of Node.ShareProblems.
 	Shared problem.List `json:"shared_problems,omitempty"`
+	// MoveStalls says why the moves of the volumes that the node leads are waiting.
+	MoveStalls map[cluster.VolumeID]*moveStall `json:"move_stalls,omitempty"`
 }
 
 // peerHealth holds the latest health report of each other node.

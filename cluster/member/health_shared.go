@@ -24,15 +24,15 @@ func (s *sharedProblems) list() problem.List {
 	return nil
 }
 
-// due is called in each round of the monitor. It reports whether the problems should be sent to the other
-// nodes now. Their end needs no message, because a report expires.
-func (s *sharedProblems) due() bool {
+// due is called in each round of the monitor. It reports whether the problems or the stalls of moves should be
+// sent to the other nodes now. Their end needs no message, because a report expires.
+func (s *sharedProblems) due(groups *groupSet) bool {
 	s.unreported += stall.Interval
 	if s.unreported < shortReportEvery {
 		return false
 	}
 	s.unreported = 0
-	return len(s.list()) > 0
+	return len(s.list()) > 0 || len(moveStalls(groups.Volumes())) > 0
 }
 
 // sharedProblems reports the problems that other nodes have shared.

@@ -44,6 +44,7 @@ type mover struct {
 	health   *health
 	metadata *Metadata
 	failover *failover
+	peers    *peerHealth
 
 	leases atomic.Pointer[leaseIndex] // the latest
 }

@@ -204,24 +204,45 @@ func leavingNode(nodes []registry.Node, members []group.Member, pool string, t t
 // A moveStall is the latest reason why the volume's leader could not switch it. It outlasts the
 // changes of phase that failed attempts cause.
 type moveStall struct {
-	since  time.Time // of the first such reason
-	reason string
+	Since  time.Time `json:"since"` // of the first such reason
+	Reason string    `json:"reason"`
 }
 
 // stall records a moveStall. Only the mover calls it.
 func (v *Volume) stall(reason string) {
-	s := &moveStall{time.Now(), reason}
+	s := &moveStall{Since: time.Now(), Reason: reason}
 	if old := v.stalled.Load(); old != nil {
-		s.since = old.since
+		s.Since = old.Since
 	}
 	v.stalled.Store(s)
+}
+
+// moveStalls returns the stalls of the moves that this node leads.
+func moveStalls(volumes []*Volume) map[cluster.VolumeID]*moveStall {
+	stalls := map[cluster.VolumeID]*moveStall{}
+	for _, v := range volumes {
+		if s := v.stalled.Load(); s != nil {
+			stalls[v.Info.ID] = s
+		}
+	}
+	return stalls
+}
+
+// stallOf returns the stall of a volume's move, which another leader reports with its health, or nil.
+func (mv *mover) stallOf(v *Volume, info registry.Volume) *moveStall {
+	if v.Group.IsLeader() || info.Move.Phase == registry.MoveFinishing {
+		return v.stalled.Load()
+	}
+	leader, _ := v.Group.Leader()
+	health, _ := mv.peers.get(time.Now(), leader)
+	return health.MoveStalls[info.ID]
 }
 
 // waiting returns why a move does not proceed, if it is known on this node, and since when.
 func (mv *mover) waiting(v *Volume, info registry.Volume) (reason string, since time.Time) {
 	reason, since = mv.obstacle(v, info), time.Unix(0, int64(info.Move.Since))
-	if s := v.stalled.Load(); s != nil && reason == "" {
-		return s.reason, s.since
+	if s := mv.stallOf(v, info); s != nil && reason == "" {
+		return s.Reason, s.Since
 	}
 	return reason, since
 }

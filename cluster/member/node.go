@@ -302,7 +302,10 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		keys: n.keys, trust: n.trust, secrets: n.secrets, metadata: n.metadata, removing: make(chan struct{}, 1),
 	}
 	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}
-	n.mover = &mover{env: e, groups: n.groups, locator: n.locator, front: n.front, health: n.health, metadata: n.metadata, failover: n.failover}
+	n.mover = &mover{
+		env: e, groups: n.groups, locator: n.locator, front: n.front, health: n.health, metadata: n.metadata, failover: n.failover,
+		peers: &n.monitor.peers,
+	}
 	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	n.rotation = &rotation{env: e, groups: n.groups, keys: n.keys, trust: n.trust, membership: n.membership, secrets: n.secrets, idle: started}
 	return n

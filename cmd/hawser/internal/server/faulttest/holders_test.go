@@ -37,9 +37,12 @@ func TestHoldersInRecovery(t *testing.T) {
 var wholeFile = client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
 
 // formIdlePools forms the pools a, b and c of one node each, and stops the workload.
-func (c *testCluster) formIdlePools() {
+func (c *testCluster) formIdlePools() { c.formIdlePoolsOf("abc") }
+
+// formIdlePoolsOf is formIdlePools with the nodes that formPools would start.
+func (c *testCluster) formIdlePoolsOf(pools string) {
 	c.shortenGrace()
-	c.formPools("abc")
+	c.formPools(pools)
 	c.load.stop()
 	c.load = &workload{c: c, cancel: func() {}}
 }

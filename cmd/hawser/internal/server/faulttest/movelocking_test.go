@@ -19,7 +19,7 @@ func TestMoveAwaitsLockCalls(t *testing.T) {
 	testtier.FullOnly(t)
 	scenario(t, "linux", testtier.Seed(t), func(c *testCluster) {
 		const named = "taking locks in the volume (10.0.0.200)"
-		c.formIdlePools()
+		c.formIdlePoolsOf("abbc")
 		admin := c.inPool("b")[0].node.Backend()
 		nfs, err := client.Dial(c.ctx(), c.addressOf("b"), client.Options{Owner: []byte("Linux NFSv4.2 host"), Verifier: 1, Slots: 2, Dial: c.clients.Dial})
 		c.must(err)
@@ -34,10 +34,12 @@ func TestMoveAwaitsLockCalls(t *testing.T) {
 		stillWaits := func() {
 			c.run(10 * time.Second)
 			c.must(errOf(nfs.Root(c.ctx())))
-			move, err := admin.MoveStatus(c.ctx(), "in-b")
-			c.must(err)
-			if !strings.Contains(move.Waiting, named) {
-				c.fail("the move is %+v", move)
+			for _, m := range c.inPool("b") { // only one of them leads the volume
+				move, err := m.node.Backend().MoveStatus(c.ctx(), "in-b")
+				c.must(err)
+				if !strings.Contains(move.Waiting, named) {
+					c.fail("the move is %+v", move)
+				}
 			}
 		}
 		stillWaits()

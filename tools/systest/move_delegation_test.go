@@ -62,6 +62,7 @@ func TestVolumeMoveWithDelegation(t *testing.T) {
 	for i, vers := range []string{"4.2", "4.1"} {
 		clients[i].run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=%s %s:/v /mnt/nfs", vers, c.lab.HostAddr(i+1)))
 	}
+	each("echo 60000 >/proc/sys/vm/dirty_writeback_centisecs") // or the flusher can send the data after 5 s
 	each(delegated + "for f in sealed/f $me.changed; do delegated /mnt/nfs $f; done")
 	for i, k := range clients {
 		results = append(results, k.start(5*testtier.Guard, fmt.Sprintf("me=client%d; ", i)+delegationHolder))

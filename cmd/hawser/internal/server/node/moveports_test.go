@@ -45,7 +45,7 @@ func TestMoveUnderSecure(t *testing.T) {
 	}
 	root, move := a.walk("/main"), api.MoveRequest{Volume: "main", Pool: "b"}
 	export("*(rw,no_root_squash)")
-	expect(false, "waits for a lock in the volume")
+	expect(false, "begins to take locks just as the volume switches")
 	dial(b, client.Options{V40: true})
 	expect(false, "NFSv4.0 clients cannot follow")
 	old := dial(a, client.Options{V40: true})

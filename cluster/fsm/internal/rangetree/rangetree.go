@@ -7,7 +7,7 @@ package rangetree
 import (
 	"bytes"
 	"cmp"
-	"math/rand/v2"
+	"hash/maphash"
 )
 
 // A Record is a key with its value and labels. It must not change once it is in a Tree.
@@ -70,7 +70,7 @@ func (t Tree) Get(key []byte) *Record {
 func (t Tree) With(r *Record) Tree {
 	t = t.Without(r.Key)
 	for tag := range r.tags {
-		leaf := &node{record: r, tag: tag, priority: rand.Uint64(), reach: r.Reach}
+		leaf := &node{record: r, tag: tag, priority: priorityOf(tag, r.Key), reach: r.Reach}
 		before, after := t.root.split(tag, r.Key)
 		t.root = join(join(before, leaf), after)
 	}
@@ -108,6 +108,13 @@ type node struct {
 	priority    uint64 // at least that of both children; it affects only the tree's depth
 	reach       uint64 // the greatest in this subtree
 	left, right *node
+}
+
+// prioritySeed keeps clients from choosing keys that make a tree deep.
+var prioritySeed = maphash.MakeSeed()
+
+func priorityOf(tag uint64, key []byte) uint64 {
+	return maphash.Comparable(prioritySeed, [2]uint64{tag, maphash.Bytes(prioritySeed, key)})
 }
 
 func (n *node) compare(tag uint64, key []byte) int {

@@ -4,13 +4,17 @@ package nodetest
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -67,6 +71,7 @@ func Start[Node io.Closer, Watchdog, Option any](
 }
 
 // Form creates a cluster on the first of some running nodes, and joins the others to it.
+// It returns when the nodes have their votes.
 func Form(t testing.TB, req api.InitRequest, nodes ...conf.Config) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
@@ -79,4 +84,48 @@ func Form(t testing.TB, req api.InitRequest, nodes ...conf.Config) {
 			t.Fatal(err)
 		}
 	}
+	AwaitVoters(t, nodes...)
+}
+
+// AwaitVoters waits until each node sees that its groups have the 1, 3 or 5 voters that the nodes allow.
+// A node gets its votes shortly after it has joined. Until then, stopping one node can take a quorum.
+func AwaitVoters(t testing.TB, nodes ...conf.Config) {
+	t.Helper()
+	metas := slices.DeleteFunc(slices.Clone(nodes), func(c conf.Config) bool { return !slices.Contains(c.Node.Roles, "meta") })
+	if len(metas) < 3 {
+		return
+	}
+	inPool := map[string]int{}
+	for _, c := range metas {
+		inPool[c.Node.Pool]++
+	}
+	for _, c := range metas {
+		admin := api.Dial(c.Listen.Admin)
+		testtier.Retry(t, "the groups of "+c.Node.Name+" have their voters", func() error {
+			st, err := admin.Status(t.Context())
+			if err != nil {
+				return err
+			}
+			for _, g := range st.Cluster.Groups {
+				eligible := inPool[c.Node.Pool]
+				if g.ID == cluster.ClusterGroup {
+					eligible = len(metas)
+				}
+				want := min((eligible-1)|1, 5)
+				if countVoters(g) < want {
+					return fmt.Errorf("group %d has the members %+v, want %d voters", g.ID, g.Members, want)
+				}
+			}
+			return nil
+		})
+	}
+}
+
+func countVoters(g member.GroupStatus) (n int) {
+	for _, m := range g.Members {
+		if m.Voter && m.CatchingUp == "" {
+			n++
+		}
+	}
+	return n
 }

@@ -59,6 +59,11 @@ func readerOf(bucket objstore.Store) tier.Reader {
 
 // importFile puts an object with random bytes into a bucket, and imports it as a file of the same name.
 func (e *env) importFile(bucket *objtest.Fake, name string, size int) (vfs.File, []byte) {
+	return e.importFrom(1, bucket, name, size)
+}
+
+// importFrom is importFile for any remote.
+func (e *env) importFrom(remote cluster.RemoteID, bucket *objtest.Fake, name string, size int) (vfs.File, []byte) {
 	data, seed := make([]byte, size), [32]byte{}
 	copy(seed[:], name)
 	_, _ = rand.NewChaCha8(seed).Read(data)
@@ -68,7 +73,7 @@ func (e *env) importFile(bucket *objtest.Fake, name string, size int) (vfs.File,
 	}
 	job, _ := e.view().Job(key)
 	e.group.do(e.T, volume.ImportObjects{
-		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: 1, Gen: 1,
+		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: remote, Gen: 1,
 		Objects: []volume.ImportedObject{{Path: name, ETag: bucket.Set(name, data).ETag, Size: uint64(size)}},
 	})
 	entry, _ := e.view().Lookup(cluster.RootIno, name)

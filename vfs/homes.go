@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,7 +17,7 @@ import (
 
 // This file reads expensive data through its home (package home), and serves as one.
 //
-// Nodes that ask each other cannot deadlock. A load that asks a home holds only a turn in the queue
+// Nodes that ask each other cannot deadlock. A load that asks a home holds only a turn in a queue
 // of that home. A home's read for a peer waits only in the queue of a store, a remote or the disk cache,
 // whose turns belong to loads that ask no home. The two kinds of queues share neither memory nor
 // connections. A home does not wait for a frame that it is itself getting from another node either.
@@ -49,11 +50,20 @@ func (s *System) HasHome(k blobcache.Key) bool {
 	return err == nil && locate(m.View, segs) && m.loader.expensive(&segs[0])
 }
 
+// remoteHomeCalls bounds the loads from all remotes through one home. Further loads bypass the home. The
+// connections to a home carry at least 768 calls, so stalled remotes leave room for the queue of stored data.
+const remoteHomeCalls = 2 * remoteLoads
+
 // homeLoader returns the function that loads parts of a located segment's blob through s.home.
 func (l *blobLoader) homeLoader(user ioqueue.User, s segment) blobcache.Load {
 	request := home.Request{Key: blobcache.Key{Group: l.ID, Blob: s.blob}, Generation: l.Generation, User: user.ID}
 	return func(_ context.Context, dst []byte, off uint32) error {
 		if s.object != nil {
+			calls := l.queues.remoteCallsTo(s.home)
+			if !calls.take(1, remoteHomeCalls) {
+				return cmp.Or(l.bypassHome(user, s, dst, off), blobcache.ErrKeptElsewhere)
+			}
+			defer calls.give(1)
 			defer l.gates.of(s.object.Remote).begin()()
 		}
 		q := request

@@ -349,6 +349,61 @@ func TestCrowdAtHungHome(t *testing.T) {
 	})
 }
 
+// stalledRemotes delays the reads of all remotes but remote 1 until the front-end stops.
+type stalledRemotes struct{ vfs.ObjectReader }
+
+func (r stalledRemotes) ReadObject(ctx context.Context, o *volume.Object, off uint32, dst []byte) error {
+	if o.Remote != 1 {
+		<-ctx.Done()
+		return cluster.EAGAIN
+	}
+	return r.ObjectReader.ReadObject(ctx, o, off, dst)
+}
+
+// TestStalledRemotesLeaveRoomAtHome floods a home with reads of remotes that stall. Data on hard disks and in
+// another remote must be read without a wait, and the flood must leave room on the connections to the home.
+func TestStalledRemotesLeaveRoomAtHome(t *testing.T) {
+	for _, stalled := range []int{1, 3} {
+		bubble.Run(t, fmt.Sprint(stalled), func(t *testing.T) {
+			const block, queueDepth = 4 << 10, 256
+			p := newPoolEnv(t, 2, strict, func(c *vfs.Config) {
+				c.Objects, c.ReadAhead, c.CacheBytes = stalledRemotes{c.Objects}, -1, 256<<20
+				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+			})
+			a := p.nodes[0]
+			a.members.Store(&[]cluster.NodeID{"b"})
+			p.importSamples(1)
+			local, data := a.randomFile("local", sampleSize, sampleSize)
+			p.files, p.data = append(p.files, local), append(p.data, data)
+			var flood sync.WaitGroup
+			for i := range stalled {
+				f, _ := a.importFrom(cluster.RemoteID(2+i), p.bucket, fmt.Sprint("stalled", i), cluster.MaxBlob)
+				for j := range uint64(queueDepth + 10) {
+					flood.Go(func() {
+						if _, err := a.tryRead(f, j*block, block); !errors.Is(err, cluster.EAGAIN) {
+							t.Errorf("a read of a stalled remote returned %v", err)
+						}
+					})
+				}
+			}
+			flood.Wait()
+			a.wantQueue(vfs.Source{Kind: vfs.FromHome, Node: "b"}, stalled*queueDepth, 0)
+			if n := p.calls.Load(); n > 2*queueDepth {
+				t.Errorf("the flood has made %d calls", n)
+			}
+			began := time.Now()
+			for i, f := range p.files {
+				if !bytes.Equal(a.read(f, 0, sampleSize), p.data[i]) {
+					t.Errorf("file %d has wrong bytes", i)
+				}
+			}
+			if took := time.Since(began); took > 0 {
+				t.Errorf("the other reads took %v", took)
+			}
+		})
+	}
+}
+
 // TestSlowBucketIsFetchedOnce has four nodes read a dataset at once from a bucket that takes longer than
 // the wait for a home. No home may be blamed, and each node may fetch only one sample for each other node.
 func TestSlowBucketIsFetchedOnce(t *testing.T) {

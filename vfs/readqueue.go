@@ -17,6 +17,9 @@ import (
 // queue. A store has a second queue on its own node, for the reads of all front-ends and jobs. A
 // load enters that one while it holds its turn here, and never the other way round.
 //
+// A home has one queue for each remote, and one for the data on stores. A load from a stalled remote
+// can last for minutes, whereas a home avoids a hung store by reading another copy.
+//
 // A turn belongs to the loads that it admitted. A reader that waits for another reader's load
 // holds none.
 
@@ -62,7 +65,10 @@ const minLoadMemory = 32 << 20
 type readQueues struct {
 	pool   *ioqueue.Pool
 	homes  *ioqueue.Pool // separate, or the loads that wait for other nodes would crowd out those that serve them
-	queues sync.Map      // Source -> *ioqueue.Queue
+	queues sync.Map      // Source -> *ioqueue.Queue; the ID of a home's Source is the remote, or 0
+
+	homeParts sync.Map // that ID -> *ioqueue.Pool, a part of homes
+	homeCalls sync.Map // cluster.NodeID -> *budget; see remoteHomeCalls
 }
 
 // newReadQueues returns queues whose loads together may fill half of a cache. Those from homes may fill
@@ -79,18 +85,29 @@ func (t *readQueues) of(s Source) *ioqueue.Queue {
 	if !ok {
 		pool := t.pool
 		if s.Kind == FromHome {
-			pool = t.homes
+			part, _ := t.homeParts.LoadOrStore(s.ID, t.homes.Part())
+			pool = part.(*ioqueue.Pool)
 		}
 		q, _ = t.queues.LoadOrStore(s, ioqueue.New(s.Kind.limit(), pool))
 	}
 	return q.(*ioqueue.Queue)
 }
 
-// ReadQueues describes the queue of each source that has been read from.
+// remoteCallsTo returns the count of the loads of remote data through a home.
+func (t *readQueues) remoteCallsTo(home cluster.NodeID) *budget {
+	calls, _ := t.homeCalls.LoadOrStore(home, new(budget))
+	return calls.(*budget)
+}
+
+// ReadQueues describes the queue of each source that has been read from. The queues of a home count as one.
 func (s *System) ReadQueues() map[Source]ioqueue.Stats {
 	all := map[Source]ioqueue.Stats{}
-	for source, q := range s.queues.queues.Range {
-		all[source.(Source)] = q.(*ioqueue.Queue).Stats()
+	for key, q := range s.queues.queues.Range {
+		source := key.(Source)
+		if source.Kind == FromHome {
+			source.ID = 0
+		}
+		all[source] = ioqueue.Sum(all[source], q.(*ioqueue.Queue).Stats())
 	}
 	return all
 }
@@ -165,7 +182,11 @@ func (l *blobLoader) estimate(s *segment) (Source, ioqueue.Cost) {
 	if s.home == "" {
 		return source, cost
 	}
-	return Source{Kind: FromHome, Node: s.home}, cost
+	atHome := Source{Kind: FromHome, Node: s.home}
+	if s.object != nil {
+		atHome.ID = uint32(s.object.Remote)
+	}
+	return atHome, cost
 }
 
 // estimateHere is estimate for a load that asks no home.

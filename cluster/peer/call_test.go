@@ -267,3 +267,36 @@ func TestReplyDoneIsCalledOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestHomeCallsAvoidFullConnection fills one connection for homes with a call that waits. Later calls must use the other.
+func TestHomeCallsAvoidFullConnection(t *testing.T) {
+	small := func(c *Config) { c.MaxCalls, c.BulkConns = 1, 2 }
+	a, b := listen(t, "a", small), listen(t, "b", small)
+	const stalled, healthy = 1, 2
+	arrived := make(chan struct{})
+	b.Handle(ServiceHome, func(ctx context.Context, req *Request) (Reply, error) {
+		if req.Group == stalled {
+			close(arrived)
+			<-ctx.Done()
+		}
+		return Reply{}, nil
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	addr := b.Addr().String()
+	calls.Go(func() { _, _ = a.Call(ctx, addr, ServiceHome, stalled, nil) }) // it ends with ctx
+	select {
+	case <-arrived:
+	case <-ctx.Done():
+		t.Fatal("the first call has not reached the home")
+	}
+	for range 4 {
+		resp, err := a.Call(ctx, addr, ServiceHome, healthy, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Release()
+	}
+}

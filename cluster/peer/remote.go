@@ -54,7 +54,7 @@ func (e *Endpoint) slotFor(addr string, s Service, size int) *connSlot {
 		return &r.relay
 	case s == ServiceHome:
 		conns := max(1, bulkBudget/max(1, int(e.peerCount.Load())))
-		return &r.home[r.nextHome.Add(1)%uint32(min(conns, len(r.home)))]
+		return r.homeSlot(conns)
 	case !s.bulk():
 		return &r.small
 	}
@@ -63,4 +63,17 @@ func (e *Endpoint) slotFor(addr string, s Service, size int) *connSlot {
 		next, conns = &r.nextLarge, max(conns, bulkBudget/max(1, int(e.peerCount.Load())))
 	}
 	return &r.bulk[next.Add(1)%uint32(min(conns, len(r.bulk)))]
+}
+
+// homeSlot returns the next of the first conns connections for homes. Calls that wait for a stalled
+// bucket can fill that connection, and any other with room then takes its place.
+func (r *remote) homeSlot(conns int) *connSlot {
+	next := int(r.nextHome.Add(1) % uint32(min(conns, len(r.home))))
+	for i := range r.home {
+		slot := &r.home[(next+i)%len(r.home)]
+		if c := slot.cur.Load(); c == nil || len(c.free) > 0 {
+			return slot
+		}
+	}
+	return &r.home[next]
 }

@@ -263,3 +263,44 @@ func TestEnterAllBoundsGuests(t *testing.T) {
 		})
 	}
 }
+
+// TestPoolParts hangs many queues of one part. The first must get as much as without parts, and a queue of
+// another part must still get half of a quarter.
+func TestPoolParts(t *testing.T) {
+	pool := NewPool(func() int64 { return 64 << 20 })
+	fill := func(part *Pool) (mib int) {
+		for q := New(Cost{Bytes: 1 << 40}, part); q.TryEnter(Cost{Bytes: 1 << 20}); {
+			mib++
+		}
+		return mib
+	}
+	hung := pool.Part()
+	first := fill(hung)
+	for range 10 {
+		fill(hung)
+	}
+	if other := fill(pool.Part()); first != 32 || other != 8 {
+		t.Errorf("the queues got %d and %d MiB, want 32 and 8", first, other)
+	}
+}
+
+// TestSlots checks that each holder gets half of what is left, and that released slots return.
+func TestSlots(t *testing.T) {
+	s := NewSlots[int](16)
+	for range 2 {
+		held := make([]int, 3)
+		for holder := range held {
+			for s.Take(holder) {
+				held[holder]++
+			}
+		}
+		for holder, n := range held {
+			for range n {
+				s.Release(holder)
+			}
+		}
+		if !slices.Equal(held, []int{8, 4, 2}) || len(s.held) > 0 {
+			t.Errorf("the holders got %v, and still have %v", held, s.held)
+		}
+	}
+}

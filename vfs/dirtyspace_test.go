@@ -14,10 +14,10 @@ import (
 func TestDirtySpace(t *testing.T) { synctest.Test(t, testDirtySpace) }
 
 func testDirtySpace(t *testing.T) {
-	s := newDirtySpace(10)
+	s, a := newDirtySpace(10), dirtyAccount{volume: 1}
 	enqueue := func(ctx context.Context, n int64) <-chan error {
 		done := make(chan error, 1)
-		go func() { done <- s.acquire(ctx, ioqueue.Client(1), n, func() {}) }()
+		go func() { done <- s.acquire(ctx, a, ioqueue.Client(1), n, func() {}) }()
 		synctest.Wait()
 		return done
 	}
@@ -28,12 +28,12 @@ func testDirtySpace(t *testing.T) {
 			t.Fatalf("got %v with %d bytes in use, want %v with %d", err, s.used.Load(), want, used)
 		}
 	}
-	if !s.tryAcquire(6) || s.tryAcquire(5) || s.nearlyFull() {
+	if !s.tryAcquire(a, 6) || s.tryAcquire(a, 5) || s.nearlyFull() {
 		t.Fatal("6 of 10 bytes must fit, and leave no space for 5")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	large, small := enqueue(ctx, 5), enqueue(t.Context(), 1)
-	if s.tryAcquire(1) || !s.nearlyFull() {
+	if s.tryAcquire(a, 1) || !s.nearlyFull() {
 		t.Error("a write has passed those that wait, or no flush is due")
 	}
 	cancel()
@@ -45,6 +45,6 @@ func testDirtySpace(t *testing.T) {
 	expect(waiting, nil, 12)
 	waiting = enqueue(t.Context(), 5)
 	s.resize(4)
-	s.release(12)
+	s.release(a, 12)
 	expect(waiting, nil, 5)
 }

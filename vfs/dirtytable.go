@@ -1,9 +1,11 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -39,6 +41,10 @@ type dirtyFile struct {
 	kill     setIDKill    // set-id bits that the writes in active clear
 	killing  setIDKill    // set-id bits that the writes in flushing clear
 	lost     bool         // visible data was discarded, so the change attribute must advance
+
+	// See dirtyspace.go.
+	account  dirtyAccount // never changes after the first write, even if the file's class does
+	failedAt time.Time    // when a put or flush of the present data last failed, or zero
 
 	// See overtaken.go.
 	arrivals  []arrival
@@ -159,6 +165,14 @@ func newest(a *Attr, view volume.View) Attr {
 		return n
 	}
 	return *a
+}
+
+// openAccount returns the account of h, which becomes a if h has none.
+func (h *dirtyFile) openAccount(a dirtyAccount) dirtyAccount {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.account = cmp.Or(h.account, a)
+	return h.account
 }
 
 // clean reports whether the file has no dirty data.

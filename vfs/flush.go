@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -76,6 +77,7 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 	kept := b.keptPieces()
 	if transient(err, behind) && !b.session.Fenced() && !overtaken {
 		// Return the data to the buffer for a later retry.
+		wb.space.noteFailure(h)
 		h.pieces = append(h.pieces, kept...)
 		h.flushing.Cover(h.active)
 		h.active, h.flushing, h.taken = h.flushing, nil, 0
@@ -89,8 +91,7 @@ func (wb *writeBuffer) flushAcquired(r *Request, h *dirtyFile, behind bool) erro
 		return again("committing unstable data", err)
 	}
 	wb.committer.finishPieces(kept)
-	wb.space.release(h.taken)
-	h.charged -= h.taken
+	wb.space.releaseFile(h, h.taken)
 	h.flushing, h.taken = nil, 0
 	memory.recycle()
 	switch {
@@ -180,12 +181,19 @@ func (wb *writeBuffer) flushOld() {
 	}
 }
 
+// failedFlushPause spaces the attempts to flush a file while the buffer is full. Each write that waits
+// wakes the flushers, and each attempt computes the checksums of all the file's dirty data.
+const failedFlushPause = 500 * time.Millisecond
+
 // due reports whether a file has dirty data that is older than Config.HoldFor, or any if the buffer is full.
 func (wb *writeBuffer) due(h *dirtyFile, full bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.active.Empty() {
 		return h.lost || h.withdrawn
+	}
+	if full && time.Since(h.failedAt) < failedFlushPause {
+		return false
 	}
 	return h.lost || full || wb.cfg.Now()-h.since >= cluster.Time(wb.cfg.HoldFor)
 }

@@ -76,7 +76,12 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 		if m.buffer.losses.contended(&a) {
 			how = FileSync // its client might otherwise have to resend it without end
 		}
-		if err := c.writeBuffered(session, &a, off, p, how); err != nil {
+		err := c.writeBuffered(session, &a, off, p, how)
+		if errors.Is(err, errBypassBuffer) {
+			how = FileSync
+			err = c.writeAround(session, &a, off, p)
+		}
+		if err != nil {
 			return 0, 0, err
 		}
 		if how == Unstable {

@@ -3,6 +3,7 @@ package vfs_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
@@ -171,4 +173,141 @@ func TestPutsAreForTheWriter(t *testing.T) {
 			t.Errorf("%v: %d of %d puts were for others; errors: %v, %v", class.Consistency, p.others.Load(), p.puts.Load(), writeErr, err)
 		}
 	}
+}
+
+// A classPlacer applies its fault to the blobs with three copies.
+type classPlacer struct {
+	*blobs
+	fault atomic.Pointer[poolFault]
+	puts  atomic.Int32 // with three copies
+}
+
+func (p *classPlacer) PutOwned(
+	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func(),
+) (placement.Placed, []cluster.BlobID, error) {
+	defer release()
+	return p.Put(ctx, g, copies, alloc, data)
+}
+
+func (p *classPlacer) Put(
+	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte,
+) (placement.Placed, []cluster.BlobID, error) {
+	if copies == 3 {
+		p.puts.Add(1)
+		if err := meet(ctx, &p.fault); err != nil {
+			return placement.Placed{}, nil, err
+		}
+	}
+	return p.blobs.Put(ctx, g, copies, alloc, data)
+}
+
+// newClassEnv returns a front-end with a write buffer of limit bytes, and a file whose puts meet a fault.
+func newClassEnv(t *testing.T, limit int64, fault poolFault) (*env, *classPlacer, vfs.File) {
+	p := new(classPlacer)
+	p.fault.Store(&fault)
+	e := newEnv(t, relaxed, func(c *vfs.Config) {
+		p.blobs, c.Placer, c.HeldTotal = c.Placer.(*blobs), p, limit
+		c.ReleaseEvery, c.TouchEvery = time.Minute, time.Minute
+	})
+	f := e.create("blocked")
+	e.group.do(t, volume.SetClass{Ino: f.Ino, Class: cluster.Class{Consistency: cluster.Relaxed, Copies: 3}})
+	return e, p, f
+}
+
+// wantWrite makes an unstable write, whose reply must have a stability.
+func (e *env) wantWrite(f vfs.File, off uint64, p []byte, want vfs.Stability) {
+	e.Helper()
+	if got, _, err := e.Write(req(), f, off, p, vfs.Unstable); got != want || err != nil {
+		e.Fatalf("the write at %d returned stability %v and %v, want %v", off, got, err, want)
+	}
+}
+
+// wantCommitted commits a file, which must then have a verifier and some contents.
+func (e *env) wantCommitted(f vfs.File, verifier vfs.Verifier, data []byte) {
+	e.Helper()
+	if got, err := e.Commit(req(), f); got != verifier || err != nil {
+		e.Fatalf("the commit returned verifier %v and %v, want %v", got, err, verifier)
+	}
+	if !bytes.Equal(e.read(f, 0, len(data)), data) {
+		e.Errorf("inode %d has wrong bytes", f.Ino)
+	}
+}
+
+// TestBlockedClassTakesHalfOfBuffer writes to a class whose puts fail. It must get half of the buffer and then EAGAIN,
+// while another class streams through the rest. After the repair it must have lost nothing, and get the whole buffer.
+func TestBlockedClassTakesHalfOfBuffer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const mib, buffered = 1 << 20, 10
+		e, p, blocked := newClassEnv(t, buffered*mib, failWith(cluster.EAGAIN))
+		data := fill('b', mib)
+		var verifier vfs.Verifier
+		for i := range uint64(buffered / 2) {
+			verifier = e.write(blocked, i*mib, data, vfs.Unstable)
+			synctest.Wait() // for the streamed put
+		}
+		began := time.Now()
+		if _, _, err := e.Write(req(), blocked, 0, data, vfs.Unstable); !errors.Is(err, cluster.EAGAIN) {
+			t.Errorf("a write beyond half of the buffer returned %v", err)
+		}
+		other, puts := e.create("other"), p.puts.Load()
+		for range 2 * buffered {
+			e.wantWrite(other, 0, data, vfs.Unstable)
+			synctest.Wait()
+		}
+		if took, retries := time.Since(began), p.puts.Load()-puts; took > 0 || retries > 0 {
+			t.Errorf("the writes took %v, and caused %d puts of the blocked class", took, retries)
+		}
+		e.wantCommitted(other, verifier, data)
+		p.fault.Store(nil)
+		newer := fill('n', mib) // the older dirty bytes must not be committed over it
+		e.wantWrite(blocked, 0, newer, vfs.FileSync)
+		e.wantCommitted(blocked, verifier, append(newer, fill('b', (buffered/2-1)*mib)...))
+		for range buffered {
+			e.wantWrite(blocked, 0, data, vfs.Unstable)
+		}
+		if used := e.DirtyQueue().Bytes; used != buffered*mib {
+			t.Errorf("the repaired class has buffered %d bytes", used)
+		}
+	})
+}
+
+// TestWritesBypassStalledBuffer fills the whole buffer with a class whose puts then fail or hang. The writes of
+// another class must be committed directly after one short wait, and be buffered again after the repair.
+func TestWritesBypassStalledBuffer(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault poolFault
+		wait  time.Duration
+	}{
+		"fails": {fault: failWith(cluster.EAGAIN), wait: 250 * time.Millisecond},
+		"hangs": {fault: delay(time.Minute), wait: 2 * time.Second},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			const buffered = 8
+			e, p, blocked := newClassEnv(t, buffered*burstWrite, c.fault)
+			stuck, data := fill('b', buffered*burstWrite), fill('o', burstWrite)
+			verifier := e.write(blocked, 0, stuck, vfs.Unstable)
+			other, began := e.create("other"), time.Now()
+			for i := range uint64(2 * buffered) {
+				e.wantWrite(other, i*burstWrite, data, vfs.FileSync)
+			}
+			if took := time.Since(began); took != c.wait {
+				t.Errorf("the writes took %v, want %v", took, c.wait)
+			}
+			e.wantCommitted(other, verifier, bytes.Repeat(data, 2*buffered))
+			p.fault.Store(nil)
+			e.wantCommitted(blocked, verifier, stuck)
+			e.wantWrite(other, 0, data, vfs.Unstable)
+		})
+	}
+}
+
+// TestSlowClassKeepsBuffer has a lone class whose puts take a minute. Its writes must wait for the buffer, and use all of it.
+func TestSlowClassKeepsBuffer(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e, p, f := newClassEnv(t, burstWrite, delay(time.Minute))
+		defer p.fault.Store(nil)
+		for range 3 {
+			e.wantWrite(f, 0, fill('s', burstWrite), vfs.Unstable)
+		}
+	})
 }

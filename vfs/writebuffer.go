@@ -1,7 +1,9 @@
 package vfs
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/semaphore"
 
@@ -62,7 +64,8 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	if err != nil {
 		return nil, err
 	}
-	if err := wb.reserve(r, int64(len(p))); err != nil {
+	account := h.openAccount(dirtyAccount{volume: wb.ID, replication: a.Class.Replication()})
+	if err := wb.reserve(r, account, int64(len(p))); err != nil {
 		return nil, err
 	}
 	defer wb.flushIfContended() // the writes that still wait may have asked before p was buffered
@@ -77,11 +80,11 @@ func (wb *writeBuffer) write(r *Request, s *writer.Session, a *Attr, off uint64,
 	}
 	// A seal may have marked the file, and flushed it, since checkUnsealed.
 	if s.Fenced() || wb.mirror.immutable(a.Ino) {
-		wb.space.release(int64(len(p)))
+		wb.space.release(account, int64(len(p)))
 		return nil, cluster.EAGAIN
 	}
 	if arrived.drops != h.drops.Load() { // p was overtaken while it waited, which the verifier reports
-		wb.space.release(int64(len(p)))
+		wb.space.release(account, int64(len(p)))
 		return new(receipt), nil
 	}
 	// Read the stored attributes under h.mu, where no flush can finish, so that the new
@@ -147,19 +150,20 @@ func (wb *writeBuffer) ownIndex(r *Request, h *dirtyFile, a *Attr) (uint64, erro
 	return index, wb.replica.wait(r, &readState{index: index})
 }
 
-// reserve waits for n bytes of space in the write buffer.
-func (wb *writeBuffer) reserve(r *Request, n int64) error {
+// reserve waits for n bytes of space in the write buffer, or fails with errBypassBuffer.
+func (wb *writeBuffer) reserve(r *Request, account dirtyAccount, n int64) error {
 	if n > wb.space.limit.Load() {
 		return fmt.Errorf("vfs: write of %d bytes exceeds the write buffer; increase Config.HeldTotal: %w", n, cluster.EINVAL)
 	}
-	if wb.space.tryAcquire(n) {
+	if wb.space.tryAcquire(account, n) {
 		return nil
 	}
 	defer r.trace.Enter(r.trace.Enter(optrace.Queue))
-	if err := wb.space.acquire(r.ctx, r.user(), n, wb.flushVolumes); err != nil {
-		return again("waiting for write buffer space", err)
+	err := wb.space.acquire(r.ctx, account, r.user(), n, wb.flushVolumes)
+	if err == nil || errors.Is(err, errBypassBuffer) {
+		return err
 	}
-	return nil
+	return again("waiting for write buffer space", err)
 }
 
 // stream starts to store the full blobs around off in the background, so that the commit has
@@ -178,7 +182,19 @@ func (wb *writeBuffer) stream(h *dirtyFile, class cluster.Class, off uint64) {
 			defer wb.transfers.Release(1)
 			defer close(p.done)
 			p.placed, p.err = wb.committer.put(ctx, p.session, class, o, data, loan.end)
+			if p.err != nil {
+				wb.pieceFailed(h, p)
+			}
 		})
+	}
+}
+
+// pieceFailed records the failed put of p, unless a flush has taken p or its data is gone.
+func (wb *writeBuffer) pieceFailed(h *dirtyFile, p *piece) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if slices.Contains(h.pieces, p) {
+		wb.space.noteFailure(h)
 	}
 }
 
@@ -208,7 +224,6 @@ func (wb *writeBuffer) dropActive(h *dirtyFile) {
 	h.active, h.memory, h.receipt = &dirty.Map{}, dirtyMemory{}, nil
 	wb.committer.finishPieces(h.pieces)
 	h.pieces = nil
-	wb.space.release(h.charged - h.taken)
-	h.charged = h.taken
+	wb.space.releaseFile(h, h.charged-h.taken)
 	h.writes = 0
 }

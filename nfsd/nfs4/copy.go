@@ -196,7 +196,9 @@ func (c *compound) copyData(p *pair) (done uint64, v vfs.Verifier, st proto.Stat
 
 // copyStep is k.step in the turn of the request's user.
 func (c *compound) copyStep(k *copier, srcOff, dstOff, n uint64) (uint64, error) {
-	queue, cost := c.p.copies.requestSteps, ioqueue.Cost{Reads: 1, Bytes: int64(n)}
+	queue, release := c.p.copies.requestSteps.of(k)
+	defer release()
+	cost := ioqueue.Cost{Reads: 1, Bytes: int64(n)}
 	phase := c.call.Trace.Enter(optrace.Queue)
 	err := queue.Enter(c.req.Context(), ioqueue.Client(c.req.Cred().UID), cost)
 	c.call.Trace.Enter(phase)

@@ -16,7 +16,7 @@ import (
 const (
 	maxJobs       = 256 // for all clients
 	maxClientJobs = 16  // for one client
-	copyWorkers   = 4   // steps of jobs that run at a time
+	copyWorkers   = 4   // steps of jobs that run at a time between two volumes
 )
 
 // kindCopy is the kind of the stateids of copies (RFC 7862 §4.8).
@@ -127,14 +127,71 @@ type copies struct {
 
 	// Each step of a copy waits for its user's turn, before it takes a buffer. The steps of jobs wait outside
 	// the Program's gate, and those of requests inside. With one queue, a handoff would wait for all jobs.
-	jobSteps, requestSteps *ioqueue.Queue
+	jobSteps, requestSteps *stepQueues
 }
 
 func (l *copies) init() {
 	l.jobs = make(map[vfs.StateID]*copyJob)
 	l.clients = make(map[uint64]int)
-	l.jobSteps = ioqueue.New(ioqueue.Cost{Reads: copyWorkers, Bytes: copyWorkers * copyStep}, nil)
-	l.requestSteps = ioqueue.New(ioqueue.Cost{Reads: maxRequestSteps, Bytes: maxRequestSteps << 20}, nil)
+	l.jobSteps = newStepQueues(ioqueue.Cost{Reads: copyWorkers, Bytes: copyWorkers * copyStep})
+	l.requestSteps = newStepQueues(ioqueue.Cost{Reads: maxRequestSteps, Bytes: maxRequestSteps << 20})
+}
+
+// A copyRoute is the volumes of a copy.
+type copyRoute struct{ from, to vfs.VolumeID }
+
+// stepQueues has a queue for each route with steps, so that a volume that hangs delays only its own copies.
+// The queues share twice the memory of one.
+type stepQueues struct {
+	limit ioqueue.Cost
+	pool  *ioqueue.Pool
+
+	mu     sync.Mutex
+	routes map[copyRoute]*routeQueue
+	past   ioqueue.Stats // of the queues that were removed
+}
+
+type routeQueue struct {
+	*ioqueue.Queue
+	users int
+}
+
+func newStepQueues(limit ioqueue.Cost) *stepQueues {
+	pool := ioqueue.NewPool(func() int64 { return 2 * limit.Bytes })
+	return &stepQueues{limit: limit, pool: pool, routes: map[copyRoute]*routeQueue{}}
+}
+
+// of returns the queue of a copy. The caller calls release after it has left that queue.
+func (s *stepQueues) of(k *copier) (_ *ioqueue.Queue, release func()) {
+	route := copyRoute{from: k.src.Volume, to: k.dst.Volume}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q := s.routes[route]
+	if q == nil {
+		q = &routeQueue{Queue: ioqueue.New(s.limit, s.pool)}
+		s.routes[route] = q
+	}
+	q.users++
+	return q.Queue, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		q.users--
+		if q.users == 0 {
+			s.past = ioqueue.Sum(s.past, q.Stats())
+			delete(s.routes, route)
+		}
+	}
+}
+
+// Stats describes all queues as one.
+func (s *stepQueues) Stats() ioqueue.Stats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := []ioqueue.Stats{s.past}
+	for _, q := range s.routes {
+		all = append(all, q.Stats())
+	}
+	return ioqueue.Sum(all...)
 }
 
 // CopyQueue describes the queues of the steps of copies.

@@ -216,10 +216,12 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 // stop the job without a result.
 func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err error) {
 	k := copier{fs: p.fs, src: j.src, dst: j.dst, sparse: true}
+	queue, release := p.copies.jobSteps.of(&k)
+	defer release()
 	kept := uint64(0) // the length of the durable prefix
 	for stalls := 0; ; {
 		cost := ioqueue.Cost{Reads: 1, Bytes: copyStep}
-		if err := p.copies.jobSteps.Await(j.ctx, ioqueue.Client(j.uid), cost); err != nil {
+		if err := queue.Await(j.ctx, ioqueue.Client(j.uid), cost); err != nil {
 			return 0, 0, err
 		}
 		var n uint64
@@ -236,7 +238,7 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 			n, err = p.copyNext(r, &k, j, done)
 			return err
 		})
-		p.copies.jobSteps.Leave(cost)
+		queue.Leave(cost)
 		switch {
 		case err != nil:
 			return 0, 0, err

@@ -410,3 +410,42 @@ func TestCopiesTakeTurns(t *testing.T) {
 		return q.Running == 0 && q.Admitted == (copyWorkers+extra)*(steps+1) // the last step commits
 	})
 }
+
+// TestHungCopiesDelayOnlyTheirVolumes fills both queues with copies whose writes hang. Copies into another
+// volume must finish meanwhile.
+func TestHungCopiesDelayOnlyTheirVolumes(t *testing.T) {
+	const hungFrom = 1 << 30 // offset
+	r, gate := copyRig(t, nil)
+	c := r.mounted(client.Options{Callbacks: true, Slots: 64})
+	source := func(volume string) *client.File {
+		f := file(t, c, volume, "src")
+		fill(t, f, 0, 100)
+		if err := f.Truncate(soon(t), minOffload); err != nil {
+			t.Fatal(err)
+		}
+		return f
+	}
+	hungSrc, hungDst, src, dst := source("main"), file(t, c, "other", "dst"), source("other"), file(t, c, "main", "dst")
+	var copying sync.WaitGroup
+	defer copying.Wait()
+	defer gate.close(hungFrom)()
+	for range copyWorkers {
+		if _, err := hungDst.CopyRange(soon(t), hungFrom, hungSrc, 0, 0, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range maxRequestSteps {
+		copying.Go(func() {
+			if _, err := hungDst.CopyRange(soon(t), hungFrom, hungSrc, 0, 100, true); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	until(t, "the limits are reached", func() bool { return gate.blocked.Load() == copyWorkers+maxRequestSteps })
+	if got, err := dst.CopyRange(soon(t), 0, src, 0, 100, true); err != nil || got.Count != 100 {
+		t.Errorf("the synchronous copy returned %+v, %v", got, err)
+	}
+	if got, err := offloaded(t, dst, src).Wait(soon(t)); err != nil || got.Count != minOffload {
+		t.Errorf("the asynchronous copy returned %+v, %v", got, err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/nfsd/internal/portmap"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -15,7 +16,7 @@ import (
 const (
 	callbackTimeout = 3 * time.Second // for connecting, and again for the answer
 	maxIdleConns    = 128
-	maxSending      = 128 // results of asynchronous calls in flight
+	maxSending      = 256 // results of asynchronous calls in flight, half of them to one host
 )
 
 // A Conn is a connection to a client's lock manager.
@@ -55,7 +56,7 @@ func Dial(ctx context.Context, r Route) (Conn, error) {
 // lock would otherwise exhaust the reserved ports.
 type callbacks struct {
 	dial    Dialer
-	sending chan struct{}
+	sending *ioqueue.Slots[netip.Addr]
 
 	mu      sync.Mutex
 	idle    map[Route]Conn // nil after close
@@ -69,7 +70,7 @@ type grantID struct {
 }
 
 func newCallbacks(dial Dialer) *callbacks {
-	return &callbacks{dial: dial, sending: make(chan struct{}, maxSending), idle: map[Route]Conn{}, pending: map[grantID]chan status{}}
+	return &callbacks{dial: dial, sending: ioqueue.NewSlots[netip.Addr](maxSending), idle: map[Route]Conn{}, pending: map[grantID]chan status{}}
 }
 
 // with calls fn with a connection to a client that has just responded.
@@ -136,12 +137,10 @@ func (c *callbacks) replaceIdle(next map[Route]Conn) {
 
 // send makes a one-way call.
 func (c *callbacks) send(ctx context.Context, r Route, proc uint32, args []byte) error {
-	select {
-	case c.sending <- struct{}{}:
-		defer func() { <-c.sending }()
-	default:
+	if !c.sending.Take(r.Host) {
 		return cluster.EAGAIN
 	}
+	defer c.sending.Release(r.Host)
 	ctx, cancel := context.WithTimeout(ctx, callbackTimeout)
 	defer cancel()
 	return c.with(ctx, r, func(conn Conn) error { return conn.Send(ctx, proc, args) })

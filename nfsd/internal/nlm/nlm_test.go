@@ -1,12 +1,14 @@
 package nlm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"net/netip"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -441,5 +443,26 @@ func TestDeadlock(t *testing.T) {
 		r.b.do(procLock, deadlock)
 		r.b.do(procUnlock, granted)
 		r.a.wasGranted()
+	})
+}
+
+// TestSilentHostLeavesRoomForResults floods a host that does not answer with results. Another host must still be called.
+func TestSilentHostLeavesRoomForResults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		silent, other := Route{Host: netip.MustParseAddr("127.0.0.2")}, Route{Host: netip.MustParseAddr("127.0.0.3")}
+		errDialed := errors.New("dialed")
+		c := newCallbacks(func(ctx context.Context, r Route) (Conn, error) {
+			if r == silent {
+				<-ctx.Done()
+			}
+			return nil, errDialed
+		})
+		for range maxSending {
+			go func() { _ = c.send(t.Context(), silent, procNull, nil) }() // it ends with the test
+		}
+		synctest.Wait()
+		if err := c.send(t.Context(), other, procNull, nil); !errors.Is(err, errDialed) {
+			t.Errorf("got %v, want the dialer's error", err)
+		}
 	})
 }

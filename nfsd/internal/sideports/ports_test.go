@@ -20,12 +20,17 @@ import (
 
 // listen serves program 1, whose procedure n returns the local address n times.
 func listen(t *testing.T, addr string, mapperPort uint16) *Ports {
-	programs := []oncrpc.Program{{Number: 1, UDP: true, Handler: oncrpc.HandlerFunc(func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+	return listenWith(t, addr, mapperPort, func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 		for range call.Procedure {
 			reply.String(call.Conn.LocalAddr().String())
 		}
 		return oncrpc.Success
-	})}}
+	})
+}
+
+// listenWith serves program 1 with a handler.
+func listenWith(t *testing.T, addr string, mapperPort uint16, handler oncrpc.HandlerFunc) *Ports {
+	programs := []oncrpc.Program{{Number: 1, UDP: true, Handler: handler}}
 	rpc := oncrpc.NewServer(oncrpc.Config{Programs: programs})
 	p := Listen(Config{
 		RPC: rpc, Programs: programs, Addrs: []netip.AddrPort{netip.MustParseAddrPort(addr)},
@@ -114,5 +119,39 @@ func TestTakenPortsAreNotices(t *testing.T) {
 	}
 	if got := p.registration().Mappings; len(got) != 1 || got[0].NetID != "tcp" {
 		t.Errorf("advertised %v, want only TCP", got)
+	}
+}
+
+// TestHungCallsOfOneHostLeaveRoom has a host send more calls that hang than a socket serves. Another host must
+// get an answer after each of them.
+func TestHungCallsOfOneHostLeaveRoom(t *testing.T) {
+	const answered, hangs = 0, 1
+	p := listenWith(t, "127.0.0.1:0", 0, func(call *oncrpc.Call, _ *xdr.Encoder) oncrpc.AcceptStat {
+		if call.Procedure == hangs {
+			<-t.Context().Done()
+		}
+		return oncrpc.Success
+	})
+	p.Start()
+	var hosts [2]*net.UDPConn // by procedure
+	for proc := range hosts {
+		conn, err := net.DialUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, byte(1+proc))}, udpAddr(p.own[0]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(testtier.Guard))
+		hosts[proc] = conn
+	}
+	buf := make([]byte, maxDatagram)
+	for range maxInFlight {
+		for _, proc := range []uint32{hangs, answered} {
+			if _, err := hosts[proc].Write((&oncrpc.Request{Program: 1, Procedure: proc}).Marshal()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := hosts[answered].Read(buf); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

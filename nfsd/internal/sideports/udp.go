@@ -9,12 +9,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
 const (
 	maxDatagram = 8 << 10
-	maxInFlight = 256 // calls of one socket; more are dropped
+	maxInFlight = 512 // calls of one socket, half of them from one host; more are dropped
 	// growthRate limits, in bytes per second, how much more a node sends over UDP than it receives.
 	growthRate = 64 << 10
 )
@@ -23,23 +24,22 @@ const (
 func (p *Ports) serveUDP(rpc *oncrpc.Server, conn *net.UDPConn) {
 	port := conn.LocalAddr().(*net.UDPAddr).AddrPort().Port()
 	buf, oob := make([]byte, maxDatagram), make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
-	slots := make(chan struct{}, maxInFlight)
+	slots := ioqueue.NewSlots[netip.Addr](maxInFlight)
 	for {
 		n, oobn, flags, peer, err := conn.ReadMsgUDPAddrPort(buf, oob)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil || flags&unix.MSG_TRUNC != 0 || len(slots) == cap(slots) {
+		if err != nil || flags&unix.MSG_TRUNC != 0 {
 			continue
 		}
 		local, source := destination(oob[:oobn])
-		if !local.IsValid() {
+		if !local.IsValid() || !slots.Take(peer.Addr()) {
 			continue
 		}
 		request := bytes.Clone(buf[:n])
-		slots <- struct{}{}
 		p.wg.Go(func() {
-			defer func() { <-slots }()
+			defer slots.Release(peer.Addr())
 			reply := rpc.ServeDatagram(request, netip.AddrPortFrom(local, port), netip.AddrPortFrom(peer.Addr().Unmap(), peer.Port()))
 			if reply != nil && (len(reply) <= n || p.growth.AllowN(time.Now(), len(reply)-n)) {
 				// The kernel refuses a broadcast or multicast source, so such calls get no reply.

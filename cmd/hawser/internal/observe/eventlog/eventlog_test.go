@@ -2,12 +2,14 @@ package eventlog
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"log/slog"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -114,4 +116,23 @@ func TestFileRecovers(t *testing.T) {
 	l = New("n1")
 	l.Load(dir, always, discard)
 	wantMessages(t, l.Query(Query{Limit: Keep}), "node is down", "retried")
+}
+
+// TestHungSaveDoesNotDelayStop hangs a save. Events must still be recorded, and Run must end with its context.
+func TestHungSaveDoesNotDelayStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, hung := New("n1"), make(chan bool)
+		defer close(hung)
+		f := l.Load(t.TempDir(), func() bool { return <-hung }, discard)
+		l.record(Event{Kind: event.Node, Message: "before"})
+		time.AfterFunc(time.Second, func() { l.record(Event{Kind: event.Node, Message: "during"}) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		began := time.Now()
+		f.Run(ctx)
+		if took := time.Since(began); took != time.Minute {
+			t.Errorf("Run took %v, want a minute", took)
+		}
+		wantMessages(t, l.Query(Query{Limit: Keep}), "before", "during")
+	})
 }

@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // FileName is the name of the saved events in a data directory.
@@ -25,6 +27,8 @@ type File struct {
 	path    string
 	enabled func() bool
 	logger  *slog.Logger
+
+	saves wait.Flight
 
 	appendable int // events until the next rewrite
 	failing    bool
@@ -47,7 +51,7 @@ func (l *Log) Load(dir string, enabled func() bool, logger *slog.Logger) *File {
 	return f
 }
 
-// Run saves events as they arrive, and once more when ctx ends.
+// Run saves events as they arrive, and once more when ctx ends. It then returns even if the disk hangs.
 func (f *File) Run(ctx context.Context) {
 	for done := false; !done; {
 		select {
@@ -55,7 +59,7 @@ func (f *File) Run(ctx context.Context) {
 		case <-ctx.Done():
 			done = true
 		}
-		err := f.save()
+		err := f.saves.DoInTurn(wait.LogPatience, f.save)
 		if err != nil && !f.failing {
 			f.logger.Warn("failed to save the event log; will retry with the next event", "err", err)
 		}

@@ -8,8 +8,13 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 	"unicode"
+
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 func succeed() error { return nil }
@@ -104,4 +109,41 @@ func FuzzRequest(f *testing.F) {
 			t.Fatalf("got %q", got)
 		}
 	})
+}
+
+// TestHungLogFallsBack makes the log a full pipe. Changes must run and reach the fallback, and the
+// file must be used again once the blocked write has returned.
+func TestHungLogFallsBack(t *testing.T) {
+	var out bytes.Buffer
+	l := New(t.TempDir(), slog.New(slog.NewTextHandler(&out, nil)))
+	l.patience = time.Millisecond
+	path := fileName(l.dir, 0)
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pipe, err := syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(pipe)
+	buf := make([]byte, 1<<20)
+	for err == nil {
+		_, err = syscall.Write(pipe, buf)
+	}
+	for range 3 {
+		_ = l.Record(nil, "drain", nil, succeed)
+	}
+	if n := strings.Count(out.String(), wait.ErrHung.Error()); n != 6 {
+		t.Errorf("the fallback has %d of 6 entries: %s", n, &out)
+	}
+	_, err = syscall.Read(pipe, buf)
+	if err := errors.Join(err, os.Remove(path)); err != nil {
+		t.Fatal(err)
+	}
+	l.patience = testtier.Guard
+	testtier.Retry(t, "the blocked write ends", func() error { return l.appends.DoInTurn(l.patience, succeed) })
+	_ = l.Record(nil, "later", nil, succeed)
+	if got, _, err := Read(l.dir); err != nil || len(got) == 0 || got[len(got)-1].Outcome != Succeeded {
+		t.Errorf("got %+v, %v; want the later change", got, err)
+	}
 }

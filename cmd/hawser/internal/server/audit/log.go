@@ -11,10 +11,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
@@ -51,13 +51,14 @@ type Log struct {
 	events   *slog.Logger               // may be nil
 	name     func(action string) string // see NameActions
 	maxSize  int64
-	mu       sync.Mutex
+	patience time.Duration // for one append
+	appends  wait.Flight
 }
 
-// New returns the log in dir. Entries that cannot be written go to fallback: a full or
-// failed disk must not block the commands that repair it.
+// New returns the log in dir. Entries that cannot be written go to fallback: a full,
+// failed or hung disk must not block the commands that repair it.
 func New(dir string, fallback *slog.Logger) *Log {
-	return &Log{dir: dir, fallback: fallback, maxSize: maxFileSize}
+	return &Log{dir: dir, fallback: fallback, maxSize: maxFileSize, patience: wait.LogPatience}
 }
 
 // Record logs a change durably, runs it, logs its outcome and returns its error.
@@ -78,13 +79,11 @@ func (l *Log) Record(caller *Caller, action string, request []byte, change func(
 }
 
 func (l *Log) write(e Entry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	e.Time = time.Now().UTC()
 	encoded, err := json.Marshal(e)
 	line := Printable(string(encoded))
 	if err == nil {
-		err = l.append(line + "\n")
+		err = l.appends.DoInTurn(l.patience, func() error { return l.append(line + "\n") })
 	}
 	if err != nil {
 		l.fallback.Error("failed to write the audit log", "err", err, "entry", line)

@@ -29,6 +29,7 @@ const (
 	RequestPanicked Kind = "request-panicked"
 	CommandPanicked Kind = "command-panicked"
 	Descriptors     Kind = "descriptors"
+	ConnectionLimit Kind = "connection-limit"
 	LogBlocked      Kind = "log-blocked"
 	AccessLog       Kind = "access-log"
 	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
@@ -302,6 +303,11 @@ var kinds = map[Kind]definition{
 		subject: "node", runbook: "recovery.md#a-node-is-short-of-file-descriptors",
 		meaning: "The node is short of file descriptors, so it refuses new client connections.",
 		remedy:  "Raise the limit on open files of the server on node {}, or find the clients that open so many connections.",
+	},
+	ConnectionLimit: {
+		subject: "node", runbook: "recovery.md#a-node-has-too-many-connections",
+		meaning: "The node has reached `nfs.max_connections`, so it refuses new client connections.",
+		remedy:  "Raise nfs.max_connections on node {} and restart it, or spread the clients over more nodes, or lower their nconnect.",
 	},
 	LogBlocked: {
 		subject: "node", runbook: "monitoring.md#the-log",

@@ -214,6 +214,27 @@ func TestMaxConns(t *testing.T) {
 	echo(t, dial(t, addr, nil), 1)
 }
 
+// TestCrowding checks that a full server reports its busiest client from a refusal on, for a minute.
+func TestCrowding(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		srv, addr := serve(t, newService(), Config{MaxConns: 2})
+		for range 2 {
+			echo(t, dial(t, addr, nil), 1)
+		}
+		want := func(when string, conns int) {
+			t.Helper()
+			if c := srv.Stats().Crowding; c.Limit != conns || c.BusiestConns != conns {
+				t.Errorf("%s: got %+v", when, c)
+			}
+		}
+		want("before the refusal", 0)
+		wantClosed(t, dialRaw(t, addr))
+		want("after the refusal", 2)
+		time.Sleep(crowdingShownFor)
+		want("a minute later", 0)
+	})
+}
+
 // TestIdleMemory checks that an idle connection is cheap, after it has been used too.
 func TestIdleMemory(t *testing.T) {
 	if testing.Short() {

@@ -80,6 +80,7 @@ func (s *Server) refuse(nc net.Conn, cause error) {
 func (s *Server) countRefusal(nc net.Conn, cause error) {
 	s.stats.refused.Add(1)
 	if cause == errTooMany {
+		s.stats.lastOverLimit.Store(new(time.Now()))
 		s.cfg.Logger.Warn("too many connections; closing the new one", "peer", nc.RemoteAddr(), "max", s.cfg.MaxConns)
 	}
 }

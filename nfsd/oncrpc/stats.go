@@ -1,6 +1,7 @@
 package oncrpc
 
 import (
+	"net/netip"
 	"sync/atomic"
 	"time"
 )
@@ -9,8 +10,9 @@ import (
 type counters struct {
 	calls, replies, rejected, refused, closed, panics atomic.Uint64
 
-	stuck     atomic.Int64 // at the last check
-	lastPanic atomic.Pointer[time.Time]
+	stuck         atomic.Int64 // at the last check
+	lastPanic     atomic.Pointer[time.Time]
+	lastOverLimit atomic.Pointer[time.Time] // when MaxConns last refused a connection
 }
 
 // Stats holds a Server's counters and gauges.
@@ -28,7 +30,34 @@ type Stats struct {
 
 	LastPanic time.Time // zero if no handler has panicked
 
+	Crowding Crowding // zero unless Config.MaxConns has refused a connection within the last minute
+
 	RDMA RDMAStats
+}
+
+// Crowding describes a server that refuses connections because it has too many.
+type Crowding struct {
+	Limit        int        // Config.MaxConns
+	Busiest      netip.Addr // the client with the most connections
+	BusiestConns int        // 0 if all connections have closed since
+}
+
+const crowdingShownFor = time.Minute
+
+func (s *Server) crowding() Crowding {
+	if at := s.stats.lastOverLimit.Load(); at == nil || time.Since(*at) >= crowdingShownFor {
+		return Crowding{}
+	}
+	c := Crowding{Limit: s.cfg.MaxConns}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for client, sh := range s.shares {
+		winsTie := sh.conns == c.BusiestConns && client.Less(c.Busiest)
+		if sh.conns > c.BusiestConns || winsTie {
+			c.Busiest, c.BusiestConns = client, sh.conns
+		}
+	}
+	return c
 }
 
 // RDMAStats holds the counters and gauges of RPC-over-RDMA. Its connections and calls are
@@ -60,6 +89,7 @@ func (s *Server) Stats() Stats {
 		Closed:        s.stats.closed.Load(),
 		Panics:        s.stats.panics.Load(),
 		LastPanic:     lastPanic,
+		Crowding:      s.crowding(),
 		IdleWorkers:   s.workers.count(),
 		RequestMemory: s.requests.used.Load(),
 		ReplyMemory:   s.unsent.Load(),

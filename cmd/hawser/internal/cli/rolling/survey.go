@@ -74,6 +74,7 @@ func isHarmless(p problem.Problem) bool {
 var ownFaults = []problem.Kind{
 	problem.NotServing, problem.Component, problem.CheckFailed, problem.CertificateInvalid, problem.RDMAUnavailable, problem.WrongPool,
 	problem.AccessLog,
+	problem.ConnectionLimit, // a higher limit needs a restart
 }
 
 func isOwnFault(p problem.Problem, node cluster.NodeID) bool {

@@ -149,6 +149,7 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 		c.Report(f.DataServerProblems()...)
 		c.Report(f.NameProblems()...)
 		c.Report(f.RDMAProblems()...)
+		c.Report(f.ConnectionProblems()...)
 		c.Report(requestProblems(self, f.Stats())...)
 	}
 	explained := c.Details.Has(problem.NotMember) || c.Details.Has(problem.NodeDataMissing) || c.Details.Has(problem.SelfSick)

@@ -99,6 +99,20 @@ func (f *FrontEnd) FS() *vfs.System { return f.fs }
 // Stats returns the counters of the RPC server.
 func (f *FrontEnd) Stats() oncrpc.Stats { return f.server.Stats() }
 
+// ConnectionProblems reports that nfs.max_connections has recently turned a client away.
+func (f *FrontEnd) ConnectionProblems() (list problem.List) {
+	c, self := f.Stats().Crowding, string(f.cfg.Self)
+	if c.Limit == 0 {
+		return nil
+	}
+	busiest := ""
+	if c.BusiestConns > 1 {
+		busiest = fmt.Sprintf(", and client %s has %d connections", c.Busiest, c.BusiestConns)
+	}
+	list.Add(problem.ConnectionLimit, self, "node %s refuses client connections: nfs.max_connections is %d%s", self, c.Limit, busiest)
+	return list
+}
+
 // MemoryQueues describes the calls that wait for the memory of requests and of replies.
 func (f *FrontEnd) MemoryQueues() (requests, replies ioqueue.Stats) {
 	return f.server.RequestQueue(), f.server.ReplyQueue()

@@ -31,7 +31,6 @@ func (n *Node) startAccessLog() {
 		Names: pathfind.NewNamer(replica, x.want), Logger: n.log,
 		FileAt: func(path string) cluster.Ino { return backend.FileAt(n.member, path) },
 	})
-	n.member.ShareProblems(n.accessLog.Problems)
 	n.wg.Go(func() {
 		n.runner.Run(n.ctx, runner.Job{
 			Name: "parent index", Every: time.Second, Immediate: true, Quiet: true, Wake: x.wake, Step: x.step,

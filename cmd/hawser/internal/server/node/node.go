@@ -203,6 +203,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startStorage()
 	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Attachments: n.member.Exports().Attachments(), Logger: log})
 	n.startAccessLog()
+	n.member.ShareProblems(n.sharedProblems)
 	n.audit = audit.New(n.conf.Node.Data, n.log).WithEvents(n.log)
 	n.users = n.newSelfService()
 	n.startMonitor(eventFile)
@@ -427,6 +428,15 @@ func (n *Node) frontEnd() *failover.FrontEnd {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.front
+}
+
+// sharedProblems returns the problems of this node's components that the other nodes report too.
+func (n *Node) sharedProblems() problem.List {
+	list := n.accessLog.Problems()
+	if f := n.frontEnd(); f != nil {
+		list = append(list, f.ConnectionProblems()...)
+	}
+	return list
 }
 
 // partNFS names the front-end among a node's faults.

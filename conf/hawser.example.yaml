@@ -62,7 +62,7 @@ store:
   require_holes: true
 # re-replication, draining and rebalancing
 repair:
-  # time a node or disk may be unavailable before its data is re-replicated (1s to 720h)
+  # time a node or disk may be unavailable before its data is re-replicated, and a node's votes move (1s to 720h)
   after: 10m
   # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 25MiB for each disk of the node but at least 100MiB, of which one disk takes up to 200MiB (0, or 1MiB to 100GiB)
   rate: 0B

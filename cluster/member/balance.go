@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
@@ -173,11 +174,11 @@ func (vl *volumeLifecycle) firstVoters(ctx context.Context, zero *groupMember, p
 	if err != nil || vl.local.Level() < cluster.Level4 {
 		return voters, err
 	}
-	votes, leads := countSeats(vl.groups.seatings(nil, table{}))
+	load, leads := countSeats(vl.groups.seatings(nil, table{}))
 	t := vl.health.healthyView()
 	nodes := candidates(r.Nodes(), t, cluster.ClusterGroup, zero.group.Applied())
-	slices.SortStableFunc(nodes, fewest(votes))
-	if spread := planVoters(nodes, nil); len(spread) == len(voters) && len(spread) >= 3 {
+	slices.SortStableFunc(nodes, fewest(load))
+	if spread := votes.First(nodes); len(spread) == len(voters) && len(spread) >= 3 {
 		voters = spread
 	}
 	slices.SortStableFunc(voters, func(a, b cluster.NodeID) int { return cmp.Compare(leads[a], leads[b]) })
@@ -199,20 +200,20 @@ func (vl *volumeLifecycle) poolVoters(ctx context.Context, zero *groupMember, po
 		return nil, cluster.ENOENT.Errorf("pool %s has no node with the meta role: see `hawser pool list`", registry.PoolTitle(pool))
 	}
 	// The votes in another pool are not known here, so its volumes take turns.
-	turn, size := len(volumesOf(r, pool))%len(nodes), quorumSize(len(nodes))
+	turn, size := len(volumesOf(r, pool))%len(nodes), votes.Size(len(nodes))
 	nodes = slices.Concat(nodes[turn:], nodes[:turn])
 	soon, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	err = vl.groups.until(soon, "the pool's nodes", func() bool {
 		all := candidates(nodes, vl.health.healthyView(), cluster.ClusterGroup, zero.group.Applied())
-		spread := planVoters(all, nil)
+		spread := votes.First(all)
 		var up, down []cluster.NodeID
 		for _, c := range all {
 			switch {
-			case !c.up:
-				down = append(down, c.id)
-			case len(spread) < size || slices.Contains(spread, c.id):
-				up = append(up, c.id)
+			case !c.Current:
+				down = append(down, c.ID)
+			case len(spread) < size || slices.Contains(spread, c.ID):
+				up = append(up, c.ID)
 			}
 		}
 		voters = append(up, down...)[:size]

@@ -13,10 +13,21 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
+
+// nodes reads "n1 n2/r1 n3! n4-": a rack after the slash, ! for a node that is down, and - for a
+// node that may not vote.
+func nodes(text string) (out []votes.Node) {
+	for w := range strings.FieldsSeq(text) {
+		name, rack, _ := strings.Cut(strings.Trim(w, "-!"), "/")
+		out = append(out, votes.Node{ID: cluster.NodeID(name), Rack: rack, Eligible: !strings.Contains(w, "-"), Current: !strings.Contains(w, "!")})
+	}
+	return out
+}
 
 // Nodes that start with d hold no replica. The first member leads.
 func TestPlanShrink(t *testing.T) {
@@ -39,7 +50,8 @@ func TestPlanShrink(t *testing.T) {
 			id, voter := strings.CutSuffix(w, "*")
 			members, holders[cluster.NodeID(id)] = append(members, group.Member{ID: cluster.NodeID(id), Voter: voter}), id[0] != 'd'
 		}
-		step := planShrink(seating{id: 1, leader: members[0].ID, nodes: nodes(x.nodes)}, members, holders, func() map[cluster.NodeID]int { return nil })
+		g := votes.Group{ID: 1, Leader: members[0].ID, Voters: votersOf(members), Nodes: nodes(x.nodes), Level: cluster.NewestLevel, AwaitsNode: true}
+		step := planMembers(g, nil, members, holders, table{})
 		if got := strings.TrimSpace(step.what + " " + string(step.node)); got != x.want {
 			t.Errorf("%s: got %q, want %q", x.name, got, x.want)
 		}
@@ -77,11 +89,12 @@ func TestPlanBalanceConverges(t *testing.T) {
 			case demoteMember:
 				g.voters = slices.DeleteFunc(g.voters, func(v cluster.NodeID) bool { return v == step.node })
 			}
-			var members []group.Member
-			for _, v := range g.voters {
-				members = append(members, group.Member{ID: v, Voter: true})
-			}
-			step = planShrink(*g, members, nil, func() map[cluster.NodeID]int { votes, _ := countSeats(groups); return votes })
+			load, _ := countSeats(groups)
+			next := votes.Next(votes.Group{
+				ID: g.id, Leader: g.leader, Voters: g.voters, Nodes: g.nodes, Level: cluster.NewestLevel,
+				Load: func() votes.Load { return load },
+			})
+			step = memberStep{string(next.Action), next.Node}
 		}
 		if id == 0 {
 			if votes, leads := countSeats(groups); !even(votes, 9) || !even(leads, 9) {

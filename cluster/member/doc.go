@@ -1,7 +1,7 @@
 // Package member manages a node's participation in the cluster. [Node] delegates to components
 // that each own their state, in files named for them:
 //
-//   - membership: joining, node and store records, and the choice of voters
+//   - membership: joining, node and store records, and the groups' members, whose voters internal/votes chooses
 //   - balancer and [Metadata]: which nodes lead, vote in and replicate the volumes
 //   - health: heartbeats, the serving lease and the detection of a sick node
 //   - failover: assignment, handoff and fencing of identities

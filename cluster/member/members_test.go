@@ -11,12 +11,17 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 )
 
 // TestPlanMembers: each node is "n1:900", how far it says it has the group
 // whose leader is at 5000; "-" if it does not run it, "!" if it is down, "x" if
 // it is removed.
 func TestPlanMembers(t *testing.T) {
+	plan := func(nodes []registry.Node, members []group.Member, tab table, applied uint64) memberStep {
+		g := votes.Group{ID: 7, Voters: votersOf(members), Nodes: candidates(nodes, tab, 7, applied), Level: cluster.NewestLevel}
+		return planMembers(g, nodes, members, planHolders(g.Level, nodes, nil), tab)
+	}
 	for _, x := range []struct{ name, nodes, members, want string }{
 		{"alone", "n1:5000", "n1*", ""},
 		{"a new node gets a copy", "n1:5000 n2:-", "n1*", "add n2"},
@@ -65,7 +70,7 @@ func TestPlanMembers(t *testing.T) {
 			for _, w := range strings.Fields(x.members) {
 				members = append(members, group.Member{ID: cluster.NodeID(strings.Trim(w, "*")), Voter: strings.HasSuffix(w, "*")})
 			}
-			got := planMembers(nodes, members, tab, 7, 5000)
+			got := plan(nodes, members, tab, 5000)
 			if s := strings.TrimSpace(got.what + " " + string(got.node)); s != x.want {
 				t.Errorf("got %q, want %q", s, x.want)
 			}
@@ -74,7 +79,7 @@ func TestPlanMembers(t *testing.T) {
 	// A small group: nobody is far behind, and still one must have been heard.
 	nodes := []registry.Node{{ID: "n1", Roles: registry.AllRoles}, {ID: "n2", Roles: registry.AllRoles}, {ID: "n3", Roles: registry.AllRoles}}
 	tab := table{Up: map[cluster.NodeID]bool{"n1": true, "n2": true, "n3": true}}
-	if got := planMembers(nodes, []group.Member{{ID: "n1", Voter: true}, {ID: "n2"}, {ID: "n3"}}, tab, 7, 10); got.what != "" {
+	if got := plan(nodes, []group.Member{{ID: "n1", Voter: true}, {ID: "n2"}, {ID: "n3"}}, tab, 10); got.what != "" {
 		t.Errorf("a node that was never heard is made a voter: %+v", got)
 	}
 }

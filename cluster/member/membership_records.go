@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/runner"
 )
 
 // updateNodeStates commits which nodes are up and which are down.
@@ -150,23 +151,9 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) error {
 		}
 		nodes = votingIn(nodes, info.Pool)
 	}
-	wanted := slices.DeleteFunc(slices.Clone(nodes), func(n registry.Node) bool {
-		return g.ID() != cluster.ClusterGroup && n.State != registry.NodeRemoved && !holders[n.ID]
-	})
-	step := planMembers(wanted, members, t, g.ID(), g.Applied())
-	s := seating{id: g.ID(), leader: ms.cfg.Self, arrived: info.Move.Phase == registry.MoveFinishing, nodes: candidates(nodes, t, g.ID(), g.Applied())}
-	if step.what == "" && ms.local.Level() >= cluster.Level4 {
-		step = planShrink(s, members, holders, func() map[cluster.NodeID]int {
-			votes, _ := countSeats(ms.groups.seatings(nil, t))
-			return votes
-		})
-	}
-	if step.what == "" && g.ID() == cluster.ClusterGroup {
-		step = planPoolVotes(s, members)
-	}
-	if step.what == "" {
-		step = planOddVoters(s, nodes, members, ms.Now())
-	}
+	s := ms.describe(g, r, nodes, members, t)
+	s.Arrived = info.Move.Phase == registry.MoveFinishing
+	step := planMembers(s, nodes, members, holders, t)
 	if step.what == "" {
 		return nil
 	}
@@ -175,10 +162,27 @@ func (ms *membership) reconcile(g *group.Group, r registry.View) error {
 		return nil
 	}
 	step = handOverFirst(step, ms.cfg.Self, members)
+	if g.ID() == cluster.ClusterGroup && (step.what == promoteMember || step.what == demoteMember) {
+		if err := ms.confirmVoters(); err != nil {
+			return runner.Expected(err)
+		}
+	}
 	err = ms.apply(g, step)
 	if err == nil && step.what == addMember {
 		ms.groups.wakeReconciler() // many nodes may be joining
 	}
+	return err
+}
+
+// confirmVoters has the present voters of group 0 confirm this leader. The next leader learns from its
+// majority when this node last renewed its serving lease (see beginLead), and two majorities are
+// sure to share a voter only if at most one vote has changed between them.
+func (ms *membership) confirmVoters() error {
+	zero, err := ms.groups.group0()
+	if err != nil {
+		return err
+	}
+	_, err = ms.leader.confirm(ms.ctx, zero)
 	return err
 }
 

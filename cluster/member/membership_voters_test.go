@@ -7,7 +7,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 func currentVoters(t *testing.T, n *testNode, id cluster.GroupID) []cluster.NodeID {
@@ -48,6 +50,105 @@ func TestShrinkingToFourNodesLeavesThreeVoters(t *testing.T) {
 		time.Sleep(replacementWait)
 		for id := range cluster.GroupID(2) {
 			eventually(t, "three voters", func() bool { return len(currentVoters(t, nodes[0], id)) == 3 })
+		}
+	})
+}
+
+// voterLostAfter is Config.LostAfter in the clusters of inRacks.
+const voterLostAfter = 10 * time.Second
+
+// inRacks puts the nodes n1, n2 and so on into the racks that the letters name.
+func inRacks(racks string) func(*Config) {
+	return func(c *Config) {
+		c.Rack = string(racks[c.Self[1]-'1'])
+		c.LostAfter = func() time.Duration { return voterLostAfter }
+	}
+}
+
+// votingRacks returns the racks of a group's voters, in the order of their names.
+func votingRacks(t *testing.T, n *testNode, id cluster.GroupID) string {
+	t.Helper()
+	r, err := n.Registry()
+	succeed(t, err)
+	var racks []byte
+	for _, voter := range currentVoters(t, n, id) {
+		node, _ := r.Node(voter)
+		racks = append(racks, node.Rack...)
+	}
+	return string(racks)
+}
+
+// awaitRacks waits until the voters of both groups are in the given racks, and the volume commits.
+func awaitRacks(t *testing.T, n *testNode, want string) {
+	t.Helper()
+	eventually(t, "the voters are in the racks "+want, func() bool { return votingRacks(t, n, 0) == want && votingRacks(t, n, 1) == want })
+	_, err := propose(within(t, time.Minute), replicaOf(t, n, 1).Group, &fsm.OpenWriter{Node: n.Self(), Nonce: 7})
+	succeed(t, err)
+}
+
+// growThirdRack starts three voters in the racks a, a and b, and then a node in rack c that has yet to join.
+func growThirdRack(t *testing.T) []*testNode {
+	t.Helper()
+	nodes := votingCluster(t, 3, oneCopy, inRacks("aabc"))
+	return append(nodes, startNode(t, "n4", t.TempDir(), loopback.Any(), inRacks("aabc")))
+}
+
+// TestVotesFollowRacks adds a third rack, which must get a vote. The rack must keep it through a short outage,
+// a maintenance and a power-down, lose it afterwards, and regain it on its return.
+func TestVotesFollowRacks(t *testing.T) {
+	testtier.Slow(t)
+	simulate(t, func(t *testing.T) {
+		nodes, ctx := growThirdRack(t), within(t, time.Hour)
+		n3, n4 := nodes[2], nodes[3]
+		succeed(t, n4.Join(ctx, n3.addr))
+		awaitRacks(t, n3, "abc")
+		commit := func(c fsm.Body) {
+			_, err := n3.groups.propose0(ctx, c)
+			succeed(t, err)
+		}
+		keepsVote := func(during string) {
+			time.Sleep(voterLostAfter)
+			for id := range cluster.GroupID(2) {
+				if got := votingRacks(t, n3, id); got != "abc" {
+					t.Fatalf("during %s, the voters of group %d are in the racks %s", during, id, got)
+				}
+			}
+		}
+		n4.stop(t)
+		keepsVote("a short outage")
+		commit(&registry.BeginMaintenance{Node: "n4", For: time.Hour})
+		keepsVote("a maintenance")
+		commit(&registry.BeginMaintenance{For: time.Hour})
+		commit(&registry.EndMaintenance{Node: "n4"})
+		keepsVote("a power-down")
+		commit(&registry.EndMaintenance{})
+		awaitRacks(t, n3, "aab")
+
+		n4 = startNode(t, "n4", n4.dir, n4.addr, inRacks("aabc"))
+		awaitRacks(t, n3, "abc")
+		awaitRacks(t, n4, "abc")
+		nodes[0].stop(t)
+		nodes[1].stop(t)
+		awaitRacks(t, n3, "abc")
+	})
+}
+
+// TestNextLeaderFinishesMove cuts the leader off between a promotion and its demotion.
+func TestNextLeaderFinishesMove(t *testing.T) {
+	testtier.Slow(t)
+	simulate(t, func(t *testing.T) {
+		nodes, ctx := growThirdRack(t), within(t, time.Hour)
+		joined := make(chan error, 1)
+		go func() { joined <- nodes[3].Join(ctx, nodes[2].addr) }()
+		for votingRacks(t, nodes[2], 0) != "aabc" {
+			succeed(t, ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+		succeed(t, nodes[0].endpoint.Close())
+		awaitRacks(t, nodes[2], "abc")
+		succeed(t, <-joined)
+		if voters := currentVoters(t, nodes[2], 0); slices.Contains(voters, "n1") {
+			t.Errorf("the failed leader is among the voters %v", voters)
 		}
 	})
 }

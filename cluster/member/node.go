@@ -68,6 +68,9 @@ type Config struct {
 	TakeoverAfter time.Duration
 	DownAfter     time.Duration
 	FenceAfter    time.Duration
+	// LostAfter returns how long a node may be down before its votes move to other nodes. If it
+	// is nil, the node keeps its votes until it is removed.
+	LostAfter func() time.Duration
 	// DiskTimeout is how long writes under Dir may make no progress before the node
 	// counts as sick; default 5 s.
 	DiskTimeout time.Duration
@@ -95,7 +98,8 @@ type Config struct {
 	ReserveBytes uint64
 	// DiskUsage returns the size and the free bytes of the disk of dir. Nil asks the kernel.
 	DiskUsage func(dir string) (size, free uint64, err error)
-	// Failback returns floating addresses to their home node once that is healthy.
+	// Failback returns floating addresses to their home node once that is healthy, and evens out
+	// the addresses that have no home.
 	Failback bool
 	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
 	// quorum, from feature level 4 on. Every front-end must then use Volume.Gated.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 )
 
 // Pool returns the pool that the cluster has recorded for this node; "" for the default pool.
@@ -189,7 +190,7 @@ func (n *Node) LeastLoadedPool(ctx context.Context) (string, error) {
 			if files, err := n.poolFiles(ctx, p.Name); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				answers = append(answers, loaded{p.Name, min(quorumSize(p.Count(registry.RoleMeta)), 3), files + volumeLoad*uint64(len(p.Volumes))})
+				answers = append(answers, loaded{p.Name, min(votes.Size(p.Count(registry.RoleMeta)), 3), files + volumeLoad*uint64(len(p.Volumes))})
 			}
 		})
 	}

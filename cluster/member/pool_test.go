@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
+	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -53,7 +54,7 @@ func isOnlyOn(all []*testNode, id cluster.VolumeID, want []*testNode) bool {
 		return false
 	}
 	members, _ := v.Group.Members()
-	return len(members) == len(want) && len(votersOf(members)) == quorumSize(len(want)) && v.Record().Move.Phase == registry.MoveNone
+	return len(members) == len(want) && len(votersOf(members)) == votes.Size(len(want)) && v.Record().Move.Phase == registry.MoveNone
 }
 
 // describeReplica returns a node's view of a volume's group and move.
@@ -89,40 +90,18 @@ func clientOf(t *testing.T, n *testNode) uint64 {
 	return id
 }
 
-func TestVotesOfGroupZeroSpreadOverPools(t *testing.T) {
-	s := seating{leader: "a1"}
-	var members []group.Member
-	for i, id := range strings.Fields("a1 a2 a3 a4 a5 b1 b2 b3 c1 c2 c3") {
-		s.nodes = append(s.nodes, candidate{id: cluster.NodeID(id), pool: id[:1], meta: true, up: true})
-		members = append(members, group.Member{ID: cluster.NodeID(id), Voter: i < 5})
-	}
-	for range 20 {
-		step := planPoolVotes(s, members)
-		if i := slices.IndexFunc(members, func(m group.Member) bool { return m.ID == step.node }); i >= 0 {
-			members[i].Voter = step.what == promoteMember
-		}
-	}
-	votes := map[byte]int{}
-	for _, id := range votersOf(members) {
-		votes[id[0]]++
-	}
-	if step := planPoolVotes(s, members); step.what != "" || len(votersOf(members)) != 5 || max(votes['a'], votes['b'], votes['c']) != 2 {
-		t.Errorf("the voters are %v, and the next step is %v", votersOf(members), step)
-	}
-}
-
 // The nodes of a pool keep a volume until its new pool has current replicas, however the records change.
 func TestLastReplicasStay(t *testing.T) {
 	members := []group.Member{{ID: "old1", Voter: true}, {ID: "old2", Voter: true}, {ID: "old3"}, {ID: "new", Voter: true}}
-	s := seating{id: 1, leader: "new", nodes: []candidate{{id: "old1", up: true}, {id: "old2", up: true}, {id: "old3", up: true}, {id: "new", meta: true, up: true}}}
+	s := votes.Group{ID: 1, Leader: "new", Voters: votersOf(members), Nodes: nodes("old1- old2- old3- new"), Level: cluster.NewestLevel}
 	holders := map[cluster.NodeID]bool{"new": true}
-	if step := planShrink(s, members, holders, nil); step.what != "" {
+	if step := planMembers(s, nil, members, holders, table{}); step.what != "" {
 		t.Errorf("without a move, the step is %v", step)
 	}
-	if s.arrived = true; planShrink(s, members, holders, nil) != (memberStep{removeMember, "old3"}) {
+	if s.Arrived = true; planMembers(s, nil, members, holders, table{}) != (memberStep{removeMember, "old3"}) {
 		t.Error("a move to a pool of one node does not finish")
 	}
-	if s.nodes[3].up = false; planShrink(s, members, holders, nil).what == removeMember {
+	if s.Nodes[3].Current = false; planMembers(s, nil, members, holders, table{}).what == removeMember {
 		t.Error("a replica is removed although the new one is not current")
 	}
 }

@@ -124,7 +124,7 @@ type NFS struct {
 type Addresses struct {
 	Floating  []string `conf:"floating" desc:"addresses to add to the cluster if missing, as ADDRESS/PREFIX or ADDRESS/PREFIX@GROUP; a group is spread across nodes; remove one with hawser address remove"`
 	Interface string   `conf:"interface" desc:"network interface for floating addresses; empty: the one whose subnet contains the address"`
-	Failback  string   `conf:"failback" desc:"auto returns an address to its home node (hawser address add --home) once that node is healthy" oneof:"auto,manual"`
+	Failback  string   `conf:"failback" desc:"auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly" oneof:"auto,manual"`
 	Probe     bool     `conf:"probe" desc:"probe other nodes over the clients' network, to notice a dead switch port or an unusable address; if false, the node checks only its carrier"`
 
 	Hook         string        `conf:"hook" kind:"path" desc:"program that routes an address to this node where ARP cannot; run after a takeover as PROGRAM ADDRESS NODE, and safe to repeat; empty: none"`

@@ -176,7 +176,7 @@ addresses:
   floating: []
   # network interface for floating addresses; empty: the one whose subnet contains the address
   interface: ""
-  # auto returns an address to its home node (hawser address add --home) once that node is healthy (auto, manual)
+  # auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly (auto, manual)
   failback: manual
   # probe other nodes over the clients' network, to notice a dead switch port or an unusable address; if false, the node checks only its carrier
   probe: true

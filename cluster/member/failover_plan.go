@@ -24,6 +24,11 @@ type place struct {
 	// steady means that the node has been ready long enough for its addresses to fail back to
 	// it.
 	steady bool
+	// yielded means that the node has given an address away while it could serve it, as far as the leader
+	// knows. The node may be stopping or unable to add addresses, or an administrator has moved the address.
+	yielded bool
+	// hookFails means that its takeover hook is failing.
+	hookFails bool
 	// draining means that the node must give up its addresses.
 	draining bool
 	// lastResort means that it is draining only for its maintenance, and so takes an address that
@@ -64,7 +69,7 @@ type move struct {
 // planIdentities returns the floating addresses that must move. An address on a working node
 // stays, unless that node is draining or failback returns the address to its home. An address
 // that is unserved or on a lost node goes to its home, or else to the node with the fewest
-// addresses of its group, always within its pool. Nothing moves merely to even out the load.
+// addresses of its group, always within its pool. Only planEvenOut moves one for the load.
 func planIdentities(identities []registry.Identity, places []place, failback bool) []move {
 	places = slices.SortedFunc(slices.Values(places), func(a, b place) int { return cmp.Compare(a.id, b.id) })
 	at := map[cluster.NodeID]place{}
@@ -98,6 +103,47 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 		}
 		moves = append(moves, move{identity: i, to: to, force: lost})
 		load.move(i.Group, i.Node, to)
+	}
+	return moves
+}
+
+// planEvenOut returns at most one handoff, which gives a steady node an address that has no home. The handoff
+// makes the address's group more even, or else the totals without making the group less even, so the
+// process ends. A pool waits while one of its addresses may not be working, because each further move
+// could cut off more clients.
+func planEvenOut(identities []registry.Identity, places []place) (moves []move) {
+	steady, waits := map[cluster.NodeID]bool{}, map[string]bool{}
+	takers := map[string][]place{} // by pool
+	for _, p := range places {
+		steady[p.id] = p.ready && p.steady
+		waits[p.pool] = waits[p.pool] || p.hookFails && !p.lost
+		if p.steady && !p.yielded {
+			takers[p.pool] = append(takers[p.pool], p)
+		}
+	}
+	floating := slices.DeleteFunc(slices.Clone(identities), func(i registry.Identity) bool { return !i.Floating() || i.Retired })
+	for _, i := range floating {
+		waits[i.Pool] = waits[i.Pool] || !i.Serving
+	}
+	type scope struct{ pool, group string }
+	load, emptiest := newLoad(floating), map[scope]cluster.NodeID{}
+	// The gaps between the two nodes, in the group and in total. A move across these would only swap the nodes' counts.
+	widest := []int{1, 1}
+	for _, i := range floating {
+		if i.Home != "" || waits[i.Pool] || !steady[i.Node] {
+			continue
+		}
+		to, known := emptiest[scope{i.Pool, i.Group}]
+		if !known {
+			to = load.best(i.Group, takers[i.Pool], "")
+			emptiest[scope{i.Pool, i.Group}] = to
+		}
+		inGroup := load.inGroup[groupOf{i.Group, i.Node}] - load.inGroup[groupOf{i.Group, to}]
+		gaps := []int{inGroup, load.all[i.Node] - load.all[to]}
+		if to != "" && slices.Compare(gaps, widest) > 0 {
+			copy(widest, gaps)
+			moves = []move{{identity: i, to: to}}
+		}
 	}
 	return moves
 }

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,6 +143,97 @@ func TestPlanIdentitiesSettles(t *testing.T) {
 		if again := planIdentities(identities, places, failback); len(again) > 0 {
 			t.Fatalf("there is more to do: %s", showMoves(again))
 		}
+	})
+}
+
+// TestPlanEvenOut compares all handoffs until the addresses rest.
+func TestPlanEvenOut(t *testing.T) {
+	type change func([]place, []registry.Identity)
+	for _, x := range []struct {
+		name, places, identities, want string
+		change                         change
+	}{
+		{"a node has returned", "n1+ n2+ n3+", "n1 n1 n2", "1>n3", nil},
+		{"the fullest node gives", "n1+ n2+ n3+", "n1 n1 n2 n2 n2 n2", "3>n3 4>n3", nil},
+		{"a difference of one stays", "n1+ n2+", "n1 n1 n2 own:n1 x:n1", "", nil},
+		{"only steady nodes take", "n1+ n2 n3+d n4!", "n1 n1", "", nil},
+		{"only steady nodes give", "n1- n2+", "n1 n1", "", nil},
+		{"homes count and stay", "n1+ n2+", "n1@n1 n1@n1 n1@n1 n1", "4>n2", nil},
+		{"groups become even", "n1+ n2+", "n1/a n1/a n2/b n2/b", "1>n2 3>n1", nil},
+		{"and so do totals", "n1+ n2+", "n1/a n1/b", "1>n2", nil},
+		{"another pool", "n1+ n2+", "n1 n1", "", func(p []place, _ []registry.Identity) { p[1].pool = "b" }},
+		{"a node that has yielded", "n1+ n2+", "n1 n1", "", func(p []place, _ []registry.Identity) { p[1].yielded = true }},
+		{"a failing hook", "n1+ n2+", "n1 n1", "", func(p []place, _ []registry.Identity) { p[1].hookFails = true }},
+		{"an unfinished move", "n1+ n2+", "n1 n1 n1 n2", "", func(_ []place, i []registry.Identity) { i[3].Serving = false }},
+	} {
+		places, identities := readPlaces(x.places), readIdentities(x.identities)
+		for i := range identities {
+			identities[i].Serving = true
+		}
+		if x.change != nil {
+			x.change(places, identities)
+		}
+		var all []move
+		for range 10 {
+			for _, m := range planEvenOut(identities, places) {
+				identities[m.identity.ID-1].Node = m.to
+				all = append(all, m)
+			}
+		}
+		if got := showMoves(all); got != x.want {
+			t.Errorf("%s: got %q, want %q", x.name, got, x.want)
+		}
+	}
+}
+
+// TestFailbackWithoutHomes lets a node hand its address off, as it does before it stops. The node must get no
+// address until it has restarted. It must also get one after a drain.
+func TestFailbackWithoutHomes(t *testing.T) {
+	testtier.Slow(t)
+	simulate(t, func(t *testing.T) {
+		failback := func(c *Config) { c.Failback = true }
+		nodes, ctx := startCluster(t, 2, oneCopy, failback), within(t, time.Hour)
+		n1, n2 := nodes[0], nodes[1]
+		attach(t, n1)
+		front := attach(t, n2)
+		for _, address := range []string{"10.0.0.50/24", "10.0.0.51/24"} {
+			_, err := n1.AddAddress(ctx, address, "", "")
+			succeed(t, err)
+		}
+		onSecond := func() []registry.Identity {
+			all, err := n1.Addresses(ctx)
+			succeed(t, err)
+			return slices.DeleteFunc(all, func(i registry.Identity) bool { return i.Node != "n2" || !i.Serving })
+		}
+		hasOne := func() bool { return len(onSecond()) == 1 }
+		time.Sleep(steadyAfter)
+		eventually(t, "n2 has an address", hasOne)
+		succeed(t, n2.Handover(ctx, onSecond()[0].ID, ""))
+		time.Sleep(5 * time.Second)
+		if hasOne() {
+			t.Fatal("an address has returned to the node that is stopping")
+		}
+		front.detach()
+		n2.stop(t)
+		attach(t, startNode(t, "n2", n2.dir, n2.addr, failback))
+		time.Sleep(steadyAfter)
+		eventually(t, "n2 has an address after its restart", hasOne)
+
+		succeed(t, n1.DrainFrontEnd(ctx, "n2", true))
+		eventually(t, "n2 is drained", func() bool { return !hasOne() })
+		time.Sleep(time.Second)
+		succeed(t, n1.DrainFrontEnd(ctx, "n2", false))
+		eventually(t, "n2 has an address after its drain", hasOne)
+
+		// n1 has given addresses away only because it was asked to, so it still takes one.
+		for _, address := range []string{"10.0.0.52/24", "10.0.0.53/24"} {
+			_, err := n1.AddAddress(ctx, address, "", "n2")
+			succeed(t, err)
+		}
+		eventually(t, "n2 has only the addresses whose home it is", func() bool {
+			held := onSecond()
+			return len(held) == 2 && held[0].Home == "n2" && held[1].Home == "n2"
+		})
 	})
 }
 

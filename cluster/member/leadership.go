@@ -174,6 +174,9 @@ type lead struct {
 	// flight. Its heartbeats are not acknowledged until their outcomes are known.
 	withheld map[cluster.NodeID]int
 	looked   time.Time // when pending last checked the nodes
+	// holders has the node of each identity, as markUnwilling last saw it.
+	holders map[cluster.IdentityID]cluster.NodeID
+	offered move // the latest result of evenOut, until its identity has changed hands
 }
 
 // steadyAfter is how long a node's front-end must be up before an address fails back to it.
@@ -261,13 +264,59 @@ func (ld *leadership) decide(r registry.View) (moves []move, nonce uint64) {
 	if ld.lead.term == 0 {
 		return nil, 0
 	}
-	moves = planIdentities(identities, ld.places(r), ld.cfg.Failback)
+	places := ld.places(r)
+	moves = planIdentities(identities, places, ld.cfg.Failback)
+	if ld.cfg.Failback {
+		ld.markUnwilling(identities, places)
+		if len(moves) == 0 {
+			moves = ld.evenOut(identities, places)
+		}
+	}
 	for _, m := range moves {
 		if from := m.identity.Node; m.force && from != "" {
 			ld.lead.withheld[from]++
 		}
 	}
 	return moves, ld.lead.nonce
+}
+
+// evenOut calls planEvenOut, and remembers the move. The caller holds mu.
+func (ld *leadership) evenOut(identities []registry.Identity, places []place) []move {
+	moves := planEvenOut(identities, places)
+	if len(moves) > 0 {
+		ld.lead.offered = moves[0]
+	}
+	return moves
+}
+
+// markUnwilling sets yielded and hookFails in places. A node stays yielded until it drains or its
+// front-end is interrupted. The caller holds mu.
+func (ld *leadership) markUnwilling(identities []registry.Identity, places []place) {
+	holders, left := map[cluster.IdentityID]cluster.NodeID{}, map[cluster.NodeID]bool{}
+	for _, i := range identities {
+		holders[i.ID] = i.Node
+		before := ld.lead.holders[i.ID]
+		if offer := ld.lead.offered; offer.identity.ID == i.ID && offer.identity.Epoch != i.Epoch {
+			// The giver was asked to give the address up. The taker may already have passed it on.
+			before = offer.to
+			ld.lead.offered = move{}
+		}
+		if i.Node != before && i.Node != i.Home && !i.Retired {
+			left[before] = true
+		}
+	}
+	ld.lead.holders = holders
+	for i := range places {
+		p := &places[i]
+		w := ld.watcher.nodes[p.id]
+		if p.draining {
+			w.yielded = time.Time{}
+		} else if left[p.id] && p.ready {
+			w.yielded = w.ready
+		}
+		p.yielded = w.yielded.Equal(w.ready)
+		p.hookFails = len(w.beat.Hooks) > 0
+	}
 }
 
 // places returns the nodes that may serve floating addresses. The caller holds mu.

@@ -177,6 +177,8 @@ type watched struct {
 	// front is the time of the last heartbeat that reported a front-end. ready is the time since
 	// which the front-end has been up without interruption, or zero if it is not up.
 	front, ready time.Time
+	// yielded is the value of ready when an address last left the node. See place.yielded.
+	yielded time.Time
 }
 
 func newWatcher(suspectAfter, downAfter time.Duration) *watcher {
@@ -206,6 +208,9 @@ func (w *watcher) record(now time.Time, b heartbeat) {
 	}
 	if b.Sick != "" {
 		n.ready = time.Time{} // it may keep addresses, but gets no more
+	}
+	if b.Process != n.beat.Process {
+		n.yielded = time.Time{}
 	}
 	n.last, n.beat, n.seen = now, b, true
 }

@@ -204,6 +204,23 @@ func TestExpiringCertificate(t *testing.T) {
 	})
 }
 
+// TestNoSpareSpace checks that a lack of space for repairs holds up no restart, whether the nodes report it
+// before or after their restart, or the status of the node that answers has it.
+func TestNoSpareSpace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		for _, n := range c.nodes {
+			n.Problems.Add(problem.NoSpareSpace, "any", "space is missing")
+			n.problem = problem.NoSpareSpace
+		}
+		s := survey{self: "n1", problems: c.nodes[0].Problems}
+		if err := s.trouble(nil, nil); err != nil {
+			t.Errorf("the status holds up the restart: %v", err)
+		}
+		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
+	})
+}
+
 // TestInvalidCertificate checks that an invalid certificate on another node holds up a restart only if it stops clients.
 func TestInvalidCertificate(t *testing.T) {
 	critical := problem.CertificateInvalid.New("n2", "it has expired")

@@ -403,5 +403,14 @@ func (n *Node) CutOff(stopped cluster.NodeID) []cluster.NodeID {
 	if stopped == "" {
 		return n.links.view().CutOff()
 	}
-	return n.links.view().Without(stopped).CutOff()
+	return n.CutOffWithout(stopped)
+}
+
+// CutOffWithout is CutOff for any number of stopped nodes.
+func (n *Node) CutOffWithout(stopped ...cluster.NodeID) []cluster.NodeID {
+	graph := n.links.view().Graph
+	for _, id := range stopped {
+		graph = graph.Without(id)
+	}
+	return graph.CutOff()
 }

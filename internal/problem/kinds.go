@@ -20,6 +20,7 @@ const (
 	SelfSick        Kind = "self-sick"
 	NodeSick        Kind = "node-sick"
 	NodeDown        Kind = "node-down"
+	RackDown        Kind = "rack-down" // the subject is the rack
 	NodeCrashing    Kind = "node-crashing"
 	NodeSlow        Kind = "node-slow" // its node.data disk, CPU or link is far slower than its peers
 	NodeCloned      Kind = "node-cloned"
@@ -209,7 +210,7 @@ type definition struct {
 
 var (
 	// nodeLoss and storeLoss are the kinds that take a node or a store out of service.
-	nodeLoss  = []Kind{NodeDown, NodeSick, SelfSick, LinkBroken, LinkNarrow, NodeUnreachable, Maintenance, Restarting}
+	nodeLoss  = []Kind{NodeDown, RackDown, NodeSick, SelfSick, LinkBroken, LinkNarrow, NodeUnreachable, Maintenance, Restarting}
 	storeLoss = append([]Kind{StoreFailed, StoreDown, StoreUnresponsive}, nodeLoss...)
 	// anyOutage are the kinds that make requests wait and jobs fail.
 	anyOutage = []Kind{NoLeader, GroupStalled, DataUnavailable, WritesBlocked, NoSpace, SpaceReturning, RemoteFailing}
@@ -259,6 +260,11 @@ var kinds = map[Kind]definition{
 		subject: "node", runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
 		meaning: "The cluster has declared the node down, because it has stopped responding.",
 		remedy:  "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
+	},
+	RackDown: {
+		subject: "rack", runbook: "recovery.md#a-rack-is-down", causes: []Kind{LinkBroken, LinkNarrow},
+		meaning: "No node of the rack responds. This problem replaces the problems of its nodes.",
+		remedy:  "Check the power and the switch of rack {}, and start its nodes.",
 	},
 	NodeCrashing: {
 		subject: "node", runbook: "recovery.md#a-node-keeps-crashing",

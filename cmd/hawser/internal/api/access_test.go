@@ -67,7 +67,7 @@ func TestRolesOfTheManual(t *testing.T) {
 		{"scans", "Check Scrub File Find ScanUsage DueFiles DiffSnapshots", []Role{RoleAdmin}},
 		{"other previews and checks", "PreviewLifecycleRule PreviewRollback CheckDrain", []Role{RoleAdmin}},
 		{"previews that take turns", "PreviewUnseal PreviewCancelImport PreviewPromote PreviewRebalance", []Role{RoleReadOnly, RoleAdmin}},
-		{"scans that take turns", "SafeToStop DiskNeeded NodeNeeded RemoteUsers ClassRoots", []Role{RoleReadOnly, RoleAdmin}},
+		{"scans that take turns", "SafeToStop RackSafeToStop DiskNeeded NodeNeeded RemoteUsers ClassRoots", []Role{RoleReadOnly, RoleAdmin}},
 		{"exporting or deleting data", "ChangeExports CreateBackup DeleteVolume RemoveTree", []Role{RoleAdmin}},
 		{"processes", "Processes", []Role{RoleReadOnly, RoleAdmin}},
 		{"planned outages", "BeginMaintenance EndMaintenance PlanRestart RestartNode PowerDown", []Role{RoleAdmin}},

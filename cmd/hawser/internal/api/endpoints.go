@@ -109,6 +109,9 @@ type Endpoints struct {
 	Rebalance    func(context.Context, RebalanceRequest) ([]VolumeMoves, error) `route:"POST /v1/rebalance" role:"admin" on:"any"`
 	RepairStatus func(context.Context) ([]VolumeRepair, error)                  `route:"GET /v1/repair" role:"read-only" on:"pools partial"`
 
+	// RackSafeToStop is SafeToStop for all nodes of a rack together.
+	RackSafeToStop func(ctx context.Context, rack string) (Consequences, error) `route:"GET /v1/racks/safe-to-stop" role:"read-only scan" query:"rack" on:"pools"`
+
 	// Planned outages. BeginMaintenance returns when the node has handed over its work. PlanRestart checks
 	// each node's configuration, and makes its restart due. RestartNode does not ask SafeToStop.
 	BeginMaintenance func(context.Context, NodeMaintenanceRequest) (NodeMaintenance, error) `route:"POST /v1/nodes/maintenance" role:"admin" on:"any"`

@@ -1,26 +1,39 @@
 package api
 
 import (
+	"context"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// A NodeMaintenanceRequest takes a node out of service for a time, or renews that.
+// A NodeMaintenanceRequest takes a node or a rack out of service for a time, or renews that.
 type NodeMaintenanceRequest struct {
 	Node  string        `json:"node"`
 	For   time.Duration `json:"for_ns"`
 	Force bool          `json:"force,omitempty"` // begin it even if the node is not safe to stop
 	// Restart says that it is a step of a rolling restart. The clients of the node's own addresses then keep their locks.
 	Restart bool `json:"restart,omitempty"`
+	// Rack stands for all nodes of a rack. Node must then be empty.
+	Rack string `json:"rack,omitempty"`
+}
+
+// SafeToStopEither asks about a rack if one is named, and otherwise about a node.
+func (e *Endpoints) SafeToStopEither(ctx context.Context, node, rack string) (Consequences, error) {
+	if rack != "" {
+		return e.RackSafeToStop(ctx, rack)
+	}
+	return e.SafeToStop(ctx, node)
 }
 
 // A NodeMaintenance describes a maintenance that has begun.
 type NodeMaintenance struct {
-	Node  cluster.NodeID `json:"node"`
-	Until time.Time      `json:"until,omitzero"`
-	// Warnings say what stopping the node would still interrupt.
+	Node  cluster.NodeID   `json:"node"`
+	Until time.Time        `json:"until,omitzero"`
+	Rack  string           `json:"rack,omitempty"`
+	Nodes []cluster.NodeID `json:"nodes,omitempty"` // Node, or the nodes of Rack
+	// Warnings say what stopping the nodes would still interrupt.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

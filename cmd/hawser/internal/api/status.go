@@ -79,12 +79,17 @@ func (s *Status) reportSilent(pool string, err error) {
 	s.Cluster.Report(p)
 }
 
-// Merge adds the volumes and the problems in the status of another pool's node.
+// Merge adds the volumes, the problems and the risks of racks in the status of another pool's node.
 func (s *Status) Merge(other Status) {
 	c := &s.Cluster
 	c.Volumes = append(c.Volumes, other.Cluster.Volumes...)
 	s.Backups = append(s.Backups, other.Backups...)
 	s.WritesBlocked = append(s.WritesBlocked, other.WritesBlocked...)
+	for _, risk := range other.RackRisks {
+		if !slices.Contains(s.RackRisks, risk) {
+			s.RackRisks = append(s.RackRisks, risk)
+		}
+	}
 	for _, g := range other.Cluster.Groups {
 		if g.ID != cluster.ClusterGroup {
 			g.Role = "none"

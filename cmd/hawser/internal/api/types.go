@@ -25,6 +25,8 @@ type Status struct {
 	// Risks are the errors of `hawser doctor` that follow from a deliberate choice, such as an open
 	// cluster. They do not make a cluster unhealthy either.
 	Risks []string `json:"risks,omitempty"`
+	// RackRisks say what the loss of a rack would stop. Unlike Risks, they cover all pools.
+	RackRisks []string `json:"rack_risks,omitempty"`
 }
 
 // Packing counts the data of a volume that a node has packed since it started.
@@ -63,7 +65,7 @@ type Class struct {
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the id of the conversion that was started.
 	Conversion uint64 `json:"conversion,omitempty"`
-	// Warning says, in the reply to a change, which other pools the data would depend on.
+	// Warning says, in the reply to a change, which racks and other pools the data would depend on.
 	Warning string `json:"warning,omitempty"`
 	Tier
 }

@@ -15,35 +15,68 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/rolling"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
 func nodeMaintenance() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "maintenance NODE", Short: "Take a node out of service for a stated time", Args: cobra.ExactArgs(1),
+		Use: "maintenance [NODE]", Short: "Take a node or a rack out of service for a stated time",
 		Long: "The node hands over its floating addresses and leaderships, and can then be stopped. Until the\n" +
 			"maintenance expires or is cancelled, its data is repaired only where no redundancy is left. Repeat\n" +
 			"the command to change the time.",
 	}
 	var req api.NodeMaintenanceRequest
 	cmd.Flags().DurationVar(&req.For, "for", 0, "how long the maintenance lasts, from now")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "begin even if the node is not safe to stop")
-	cancel := &cobra.Command{Use: "cancel NODE", Short: "End the maintenance of a node now", Args: cobra.ExactArgs(1)}
-	cmd.AddCommand(action(cancel, time.Minute, func(ctx context.Context, c *call) error {
-		err := c.EndMaintenance(ctx, c.args[0])
-		return c.announce(err, "Node %s is not in maintenance. Run `hawser address rebalance` to give it addresses again.", c.args[0])
-	}))
+	cmd.Flags().BoolVar(&req.Force, "force", false, "begin even if the node or rack is not safe to stop")
+	target := takeNodeOrRack(cmd)
+	cmd.AddCommand(nodeMaintenanceCancel())
 	return report(cmd, 2*time.Minute, func(ctx context.Context, c *call) (api.NodeMaintenance, error) {
+		if err := target.parse(c); err != nil {
+			return api.NodeMaintenance{}, err
+		}
 		if req.For == 0 {
 			return api.NodeMaintenance{}, usageError(cmd, errors.New("say how long the maintenance lasts, as in --for 2h"))
 		}
-		req.Node = c.args[0]
+		req.Node, req.Rack = target.node, target.rack
 		m, err := c.BeginMaintenance(ctx, req)
 		writeEach(c.errOut, "warning:", m.Warnings)
 		return m, err
 	}, func(w io.Writer, m api.NodeMaintenance) {
-		fmt.Fprintf(w, "Node %s is in maintenance until %s. You can stop it now.\n", m.Node, m.Until.Local().Format(time.DateTime))
+		fmt.Fprintf(w, "%s is in maintenance until %s. You can stop it now.\n", target.title(), m.Until.Local().Format(time.DateTime))
 	})
+}
+
+func nodeMaintenanceCancel() *cobra.Command {
+	cmd := &cobra.Command{Use: "cancel [NODE]", Short: "End the maintenance of a node or a rack now"}
+	target := takeNodeOrRack(cmd)
+	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
+		if err := target.parse(c); err != nil {
+			return err
+		}
+		err := endMaintenance(ctx, c, target)
+		return c.announce(err, "%s is not in maintenance. Run `hawser address rebalance` to give it addresses again.", target.title())
+	})
+}
+
+func endMaintenance(ctx context.Context, c *call, target *nodeOrRack) error {
+	if target.rack == "" {
+		return c.EndMaintenance(ctx, target.node)
+	}
+	st, err := memberStatus(ctx, c)
+	if err != nil {
+		return err
+	}
+	nodes, err := impact.Rack(target.rack).Find(st.Cluster.Nodes)
+	if err != nil {
+		return err
+	}
+	for _, node := range nodes {
+		if err := c.EndMaintenance(ctx, string(node)); err != nil {
+			return fmt.Errorf("node %s: %w", node, err)
+		}
+	}
+	return nil
 }
 
 func clusterRestart() *cobra.Command {

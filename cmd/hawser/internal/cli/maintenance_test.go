@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -107,4 +109,31 @@ func TestUnitStaysPoweredDown(t *testing.T) {
 	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d\n", int(poweredDown)); err != nil || !strings.Contains(string(unit), want) {
 		t.Errorf("the unit lacks %q (%v)", want, err)
 	}
+}
+
+// TestCancelMaintenanceOfRack checks that the command ends the maintenance of the rack's members, and of no other node.
+func TestCancelMaintenanceOfRack(t *testing.T) {
+	site := &rackedSite{}
+	socket := serveAdmin(t, site)
+	if _, _, err := run("node", "maintenance", "cancel", "--rack", "c", "--socket", socket); err == nil {
+		t.Error("an unknown rack was accepted")
+	}
+	if _, _, err := run("node", "maintenance", "cancel", "--rack", "a", "--socket", socket); err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(site.ended); got != "[n1 n3]" {
+		t.Errorf("the maintenance of %s has ended", got)
+	}
+}
+
+type rackedSite struct{ ended []string }
+
+func (*rackedSite) Status(context.Context) (api.Status, error) {
+	nodes := []member.NodeStatus{{ID: "n1", Rack: "a"}, {ID: "n2", Rack: "b"}, {ID: "n3", Rack: "a"}, {ID: "n4", Rack: "a", State: "removed"}}
+	return api.Status{Cluster: member.Status{Member: true, Nodes: nodes}}, nil
+}
+
+func (s *rackedSite) EndMaintenance(_ context.Context, node string) error {
+	s.ended = append(s.ended, node)
+	return nil
 }

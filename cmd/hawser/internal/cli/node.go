@@ -80,25 +80,65 @@ func nodeRemove() *cobra.Command {
 // ErrNotSafe is the error of safe-to-stop for a node that is needed.
 var ErrNotSafe = errors.New("not safe to stop the node")
 
+// A nodeOrRack is the subject of a command. One of its fields is empty.
+type nodeOrRack struct{ node, rack string }
+
+// takeNodeOrRack makes a command take either a node as its argument, or --rack. The command must call parse.
+func takeNodeOrRack(cmd *cobra.Command) *nodeOrRack {
+	target := &nodeOrRack{}
+	cmd.Flags().StringVar(&target.rack, "rack", "", "in place of NODE, all nodes of this rack")
+	cmd.Args = cobra.MaximumNArgs(1)
+	return target
+}
+
+func (t *nodeOrRack) parse(c *call) error {
+	if len(c.args) > 0 {
+		t.node = c.args[0]
+	}
+	if (t.node == "") == (t.rack == "") {
+		return usageError(c.cmd, errors.New("give either NODE or --rack RACK"))
+	}
+	return nil
+}
+
+// title names the subject at the start of a sentence.
+func (t *nodeOrRack) title() string {
+	if t.rack != "" {
+		return "Rack " + t.rack
+	}
+	return "Node " + t.node
+}
+
+func (t *nodeOrRack) notSafe() error {
+	if t.rack != "" {
+		return errors.New("not safe to stop the rack")
+	}
+	return ErrNotSafe
+}
+
 func safeToStopCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "safe-to-stop NODE", Short: "Check whether a node can be stopped without an outage", Args: cobra.ExactArgs(1),
-		Long: "The exit status is 0 if, without the node, all data stays readable and writable, every group keeps\n" +
+		Use: "safe-to-stop [NODE]", Short: "Check whether a node or a rack can be stopped without an outage",
+		Long: "The exit status is 0 if, without the node or rack, all data stays readable and writable, every group keeps\n" +
 			"its quorum and every address is served. Otherwise it is 1, and the reasons are printed. The result\n" +
 			"reflects the current state only: check again before you stop each node.",
 	}
+	target := takeNodeOrRack(cmd)
 	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
-		broken, err := c.SafeToStop(ctx, c.args[0])
+		if err := target.parse(c); err != nil {
+			return err
+		}
+		broken, err := c.SafeToStopEither(ctx, target.node, target.rack)
 		if err != nil {
 			return err
 		}
 		err = printResult(cmd, broken, func(w io.Writer) {
 			if len(broken.Reasons) == 0 {
-				fmt.Fprintf(w, "Node %s can be stopped safely.\n", c.args[0])
+				fmt.Fprintf(w, "%s can be stopped safely.\n", target.title())
 			}
 		})
 		if err == nil && len(broken.Reasons) > 0 {
-			err = fmt.Errorf("%w: %s", ErrNotSafe, strings.Join(broken.Reasons, "; "))
+			err = fmt.Errorf("%w: %s", target.notSafe(), strings.Join(broken.Reasons, "; "))
 		}
 		return err
 	}))

@@ -75,6 +75,10 @@ func (k *keeper) SafeToStop(_ context.Context, node string) (api.Consequences, e
 	return api.Consequences{Reasons: k.lost}, k.ask("safe", node)
 }
 
+func (k *keeper) RackSafeToStop(_ context.Context, rack string) (api.Consequences, error) {
+	return api.Consequences{Reasons: k.lost}, k.ask("safe rack", rack)
+}
+
 var plannedMoves = []api.VolumeMoves{
 	{Volume: "main", Moves: []repair.Move{{Set: repair.Set{ID: 3, Bytes: 5 << 20}, Reason: repair.Balance, From: 1, To: 4}}},
 	{Volume: "scratch"},
@@ -210,6 +214,10 @@ func TestKeepingVerbs(t *testing.T) {
 		{args: "safe-to-stop n2", asked: "safe n2"},
 		{args: "safe-to-stop n2", lost: "a majority", asked: "safe n2", fails: "not safe to stop the node: a majority"},
 		{args: "safe-to-stop n2 -o json", lost: "a majority", asked: "safe n2", fails: "a majority"},
+		{args: "safe-to-stop --rack r1", asked: "safe rack r1"},
+		{args: "safe-to-stop --rack r1", lost: "a majority", asked: "safe rack r1", fails: "not safe to stop the rack: a majority"},
+		{args: "safe-to-stop n2 --rack r1", fails: "either NODE or --rack"},
+		{args: "safe-to-stop", fails: "either NODE or --rack"},
 		{args: "scrub", asked: "scrub {Path: Node: Store:0}"},
 		{args: "scrub /main/a", asked: "scrub {Path:/main/a Node: Store:0}"},
 		{args: "scrub --node n2", asked: "scrub {Path: Node:n2 Store:0}"},

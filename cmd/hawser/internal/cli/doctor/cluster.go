@@ -69,6 +69,9 @@ func reviewStatus(s api.Status) (f findings) {
 	} else {
 		f = append(f, reviewSpreads(s)...)
 	}
+	for _, risk := range s.RackRisks {
+		f.add(Warning, "racks", "%s", risk).fix("see the section on racks in hardware.md")
+	}
 	for _, notice := range s.Notices {
 		f.add(Note, "cluster", "%s", notice)
 	}

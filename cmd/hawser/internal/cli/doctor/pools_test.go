@@ -34,3 +34,18 @@ func TestPools(t *testing.T) {
 	s.Pools, s.Cluster.Identities = s.Pools[:2], []member.IdentityStatus{{Address: "192.0.2.1/24", Pool: "good"}}
 	expect(t, reviewSpreads(s), "note no floating address in pool wrong")
 }
+
+// TestRackRisks merges the statuses of two pools. Doctor must warn of each risk once.
+func TestRackRisks(t *testing.T) {
+	s := api.Status{RackRisks: []string{"shared"}}
+	s.Merge(api.Status{RackRisks: []string{"shared", "far"}})
+	var got string
+	for _, f := range reviewStatus(s) {
+		if f.Check == "racks" && f.Severity == Warning {
+			got += f.Message + ";"
+		}
+	}
+	if got != "shared;far;" {
+		t.Errorf("got the warnings %q", got)
+	}
+}

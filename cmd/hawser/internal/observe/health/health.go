@@ -28,7 +28,7 @@ func Unknown(err error) Report {
 // Assess evaluates a status. The severity never depends on the text of a problem.
 func Assess(st api.Status) Report {
 	r := Report{Status: problem.OK, Critical: []string{}, Problems: append([]string{}, st.Cluster.Problems...), Details: st.Problems()}
-	r.Risks = st.Risks
+	r.Risks = slices.Concat(st.Risks, st.RackRisks)
 	for _, p := range r.Details {
 		if p.Severity == problem.Critical && !slices.Contains(r.Critical, p.Outage) {
 			r.Critical = append(r.Critical, p.Outage)

@@ -90,11 +90,11 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
 		set := svc.describeClass(class.Path, c)
-		set.Conversion, set.Warning = x.ID, svc.placement.poolWarning(v, c)
+		set.Conversion, set.Warning = x.ID, svc.placement.warning(v, c)
 		return set, nil
 	}
 	set, err := svc.Class(ctx, class.Path)
-	set.Warning = svc.placement.poolWarning(v, c)
+	set.Warning = svc.placement.warning(v, c)
 	return set, err
 }
 

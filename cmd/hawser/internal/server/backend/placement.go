@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -37,13 +37,10 @@ func (p *placementCheck) check(c cluster.Class) error {
 	return p.repairs.CheckDisks(c)
 }
 
-// poolWarning says which other pools a volume's data of a class would depend on, or returns "".
-func (p *placementCheck) poolWarning(v *member.Volume, c cluster.Class) string {
-	if !hasPools(p.member) {
-		return ""
-	}
+// warning says which racks and other pools a volume's data of a class would depend on, or returns "".
+func (p *placementCheck) warning(v *member.Volume, c cluster.Class) string {
 	stores, _ := p.repairs.Stores()
-	return replication.ClassWarning(v, c, stores)
+	return impact.ClassWarning(p.member.Status().Nodes, stores, v.Record(), c)
 }
 
 // waitForStripeSupport waits a moment until all nodes are known to understand a class with a

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -32,7 +33,7 @@ type removalService struct {
 const openWait = 15 * time.Second
 
 // clusterState takes a current snapshot, with the volumes of this node's pool.
-func (svc *removalService) clusterState(ctx context.Context) (*clusterState, error) {
+func (svc *removalService) clusterState(ctx context.Context) (*impact.Cluster, error) {
 	if _, err := svc.member.RegistryAt(ctx); err != nil {
 		return nil, err
 	}
@@ -46,28 +47,18 @@ func (svc *removalService) clusterState(ctx context.Context) (*clusterState, err
 	if !ok {
 		return nil, cluster.EAGAIN.Errorf("the health of the other nodes is not known yet; retry shortly")
 	}
-	p := &clusterState{stores: map[cluster.StoreID]member.StoreView{}, cutOff: svc.member.CutOff}
+	p := &impact.Cluster{Stores: map[cluster.StoreID]member.StoreView{}, CutOff: svc.member.CutOffWithout}
 	for _, v := range views {
-		p.stores[v.ID] = v
+		p.Stores[v.ID] = v
 	}
 	for _, v := range svc.member.Volumes() {
 		// A forced removal must get an answer in time from a pool that has lost its quorum.
 		if err := whileInVolume(ctx, v, v.Sync); err != nil {
 			return nil, fmt.Errorf("volume %s: %w", v.Name(), err)
 		}
-		for _, t := range v.View().StrandedTallies() {
-			p.stranded = append(p.stranded, strandedData{volume: v.Name(), Stranding: t.Stranding})
-		}
-		for _, s := range v.View().SetGroups() {
-			if !s.Used {
-				continue
-			}
-			for _, id := range s.IDs {
-				p.sets = append(p.sets, usedSet{v.Name(), id, s.Members, s.Code.Takes()})
-			}
-		}
+		p.AddData(v)
 	}
-	p.status = svc.member.Status()
+	p.Status = svc.member.Status()
 	return p, nil
 }
 
@@ -87,30 +78,30 @@ func (svc *removalService) verifiedStores(ctx context.Context) ([]member.StoreVi
 	}
 }
 
-func (p *clusterState) node(name string) (member.NodeStatus, error) {
-	for _, x := range p.status.Nodes {
-		if string(x.ID) == name {
-			return x, nil
-		}
-	}
-	return member.NodeStatus{}, cluster.ENOENT.Errorf("there is no node %q: `hawser status` lists them", name)
-}
-
 // SafeToStop lists what would become unavailable if a node stopped now.
 func (svc *removalService) SafeToStop(ctx context.Context, name string) (api.Consequences, error) {
+	return svc.outagesIfStopped(ctx, impact.Node(cluster.NodeID(name)))
+}
+
+// RackSafeToStop lists what would become unavailable if all nodes of a rack stopped now.
+func (svc *removalService) RackSafeToStop(ctx context.Context, name string) (api.Consequences, error) {
+	return svc.outagesIfStopped(ctx, impact.Rack(name))
+}
+
+func (svc *removalService) outagesIfStopped(ctx context.Context, d impact.Domain) (api.Consequences, error) {
 	p, err := svc.clusterState(ctx)
 	if err != nil {
 		return api.Consequences{}, err
 	}
-	node, err := p.node(name)
-	if err != nil {
+	if _, err := d.Find(p.Status.Nodes); err != nil {
 		return api.Consequences{}, err
 	}
-	lost := p.lostWith(node.ID)
-	blocked, err := replication.BlockedByStop(ctx, svc.repairs.Volumes(), func(s member.StoreView) bool { return slices.Contains(lost, s.Node) })
-	p.sets = slices.DeleteFunc(p.sets, p.isGivenUp)
-	reasons := slices.Concat(p.without(node.ID), p.rescuesFrom(lost), blocked)
-	return api.Consequences{Reasons: p.explained(node.ID, reasons)}, err
+	volumes := svc.repairs.Volumes()
+	p.AddPolicies(volumes)
+	p.Sets = slices.DeleteFunc(p.Sets, p.IsGivenUp)
+	outage := p.Without(d)
+	err = outage.ConfirmWrites(ctx, volumes)
+	return api.Consequences{Reasons: outage.Reasons()}, err
 }
 
 // CheckDrain lists the volumes that a drain would leave with too few stores for min_copies.
@@ -188,19 +179,15 @@ func (svc *removalService) NodeNeeded(ctx context.Context, name string) (c api.C
 	if err != nil {
 		return c, err
 	}
-	node, err := p.node(name)
+	node := cluster.NodeID(name)
+	if _, err := impact.Node(node).Find(p.Status.Nodes); err != nil {
+		return c, err
+	}
+	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.OnNode(node))
 	if err != nil {
 		return c, err
 	}
-	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.OnNode(node.ID))
-	if err != nil {
-		return c, err
-	}
-	c.Reasons = slices.Concat(p.explained(node.ID, p.without(node.ID)), p.remainsOn(replication.OnNode(node.ID)), blocked, svc.unknownData())
-	if node.State == "up" {
-		// A dead node is exempt, because its removal starts re-replication sooner.
-		c.Reasons = append(c.Reasons, p.copiesOn(func(id cluster.StoreID) bool { return p.stores[id].Node == node.ID })...)
-	}
+	c.Reasons = slices.Concat(p.NodeRemoval(node), blocked, svc.unknownData())
 	return c, nil
 }
 
@@ -220,14 +207,14 @@ func (svc *removalService) DiskNeeded(ctx context.Context, req api.DiskRequest) 
 	if err != nil {
 		return c, err
 	}
-	if _, known := p.stores[req.Store]; !known {
+	if _, known := p.Stores[req.Store]; !known {
 		return c, cluster.ENOENT.Errorf("there is no disk %d: `hawser status` lists them", req.Store)
 	}
 	blocked, err := replication.BlockedByRemoval(ctx, svc.repairs.Volumes(), replication.Store(req.Store))
 	if err != nil {
 		return c, err
 	}
-	c.Reasons = slices.Concat(p.withoutStore(req.Store), blocked, svc.unknownData())
+	c.Reasons = slices.Concat(p.DiskRemoval(req.Store), blocked, svc.unknownData())
 	return c, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -49,7 +50,8 @@ func (svc *statusService) current() api.Status {
 	if svc.member.Excluded() { // whatever else fails here follows from that
 		return s
 	}
-	svc.adviseOnClasses(s.Pools)
+	svc.adviseOnLayout(&s)
+	impact.ReportLostRacks(&s.Cluster)
 	c := &s.Cluster
 	svc.disks.Annotate(c)
 	svc.addSpace(c.Volumes)
@@ -77,6 +79,7 @@ func (svc *statusService) current() api.Status {
 	}
 	svc.addFrontEndStatus(&s)
 	s.Risks = append(s.Risks, svc.member.UncheckedAddresses()...)
+	s.Risks = append(s.Risks, impact.MissingVoters(s.Cluster, time.Now())...)
 	if svc.diagnose != nil {
 		svc.diagnose(&s, currentExports(svc.member))
 	}
@@ -131,13 +134,20 @@ func (svc *statusService) addSpace(volumes []member.VolumeStatus) {
 	}
 }
 
-// adviseOnClasses tells this node's pool which other pools the data of its volumes depends on.
-func (svc *statusService) adviseOnClasses(pools []api.Pool) {
+// adviseOnLayout says what the loss of a rack would stop, and tells this node's pool which other pools its data depends on.
+func (svc *statusService) adviseOnLayout(s *api.Status) {
+	if !impact.HasDomains(s.Cluster.Nodes) {
+		return
+	}
+	stores, _ := svc.jobs.Repairs.Stores()
+	layout := impact.NewLayout(s.Cluster, stores)
+	for _, v := range svc.member.Volumes() {
+		layout.AddVolume(v)
+	}
+	s.RackRisks = layout.RackRisks()
 	own := registry.PoolTitle(svc.member.Pool())
-	i := slices.IndexFunc(pools, func(p api.Pool) bool { return p.Name == own })
-	if len(pools) > 1 && i >= 0 {
-		stores, _ := svc.jobs.Repairs.Stores()
-		pools[i].Advice = append(pools[i].Advice, replication.PoolAdvice(svc.member.Volumes(), stores)...)
+	if i := slices.IndexFunc(s.Pools, func(p api.Pool) bool { return p.Name == own }); i >= 0 {
+		s.Pools[i].Advice = append(s.Pools[i].Advice, layout.PoolAdvice()...)
 	}
 }
 

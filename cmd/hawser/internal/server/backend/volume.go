@@ -81,7 +81,7 @@ func (svc *volumeService) CreateVolume(ctx context.Context, req api.Volume) (api
 		return api.Volume{}, err
 	}
 	created := describe(v)
-	created.Warning = svc.placement.poolWarning(v, c)
+	created.Warning = svc.placement.warning(v, c)
 	return created, nil
 }
 

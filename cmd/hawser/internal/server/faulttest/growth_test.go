@@ -156,7 +156,8 @@ func growTo(c *testCluster, n int) *grown {
 	c.options, c.bucket = options{}, newBucket(1)
 	c.collect = collect.Pace{Garbage: time.Second, Rest: never, Soon: never} // the search for orphans has its own row
 	c.tune = func(cfg *conf.Config) {
-		cfg.Raft = conf.Default().Raft // frequent Raft snapshots would remove the deleted keys
+		cfg.Node.Rack = "rack-" + cfg.Node.Name // so that each status judges the racks
+		cfg.Raft = conf.Default().Raft          // frequent Raft snapshots would remove the deleted keys
 		cfg.Raft.Reserve, cfg.Raft.CompareEvery = 0, never
 		cfg.EC.After, cfg.EC.Every, cfg.Pack.After, cfg.Pack.Every = time.Second, time.Second, time.Second, time.Second
 		cfg.Store.SegmentSize, cfg.Store.FreeDelay = smallSegment, time.Second

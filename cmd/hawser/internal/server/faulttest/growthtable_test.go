@@ -255,6 +255,7 @@ func (g *grown) reportRows() []growthRow {
 		grows(constant, "FileAudit", asking(a.FileAudit, api.FileAuditRequest{Path: "/main/work", Limit: 10})),
 		grows(constant, "ResolvePath, Directory, Class", asking(a.ResolvePath, "/main/old"), asking(a.Directory, "/main/old"), asking(a.Class, "/main/old")),
 		grows(constant, "SafeToStop", asking(a.SafeToStop, "n1")),
+		grows(constant, "RackSafeToStop", asking(a.RackSafeToStop, "rack-n1")),
 		grows(constant, "NodeNeeded", asking(a.NodeNeeded, "n1")),
 		grows(constant, "DiskNeeded", asking(a.DiskNeeded, api.DiskRequest{Store: 1})),
 		grows(linear, "CheckDrain", asking(a.CheckDrain, api.DrainCheck{Store: 1})),

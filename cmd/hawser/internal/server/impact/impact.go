@@ -1,152 +1,225 @@
-package backend
+// Package impact answers one question: what stops if a disk, a node, a rack or a pool fails?
+//
+// Cluster.Without gives the answer for quorums, data, writes and floating addresses. The checks before a stop
+// or a removal ask it about the cluster as it is now. Health and the warnings about classes ask it about a
+// Layout, in which everything is up, so that their advice does not change with each outage.
+//
+// An answer takes time in proportion to the nodes, the disks, the groups and the kinds of replica sets.
+// It reads no blob and no inode, and asks no other node.
+package impact
 
 import (
 	"fmt"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 )
 
-// clusterState is a snapshot from which the effect of losing a node or store is predicted.
-type clusterState struct {
-	status   member.Status
-	stores   map[cluster.StoreID]member.StoreView
-	sets     []usedSet
-	stranded []strandedData
-	// cutOff returns the nodes that broken links isolate if a node stops; see member.Node.CutOff.
-	cutOff func(stopped cluster.NodeID) []cluster.NodeID
+// A Domain is a part of the cluster that can fail as a whole.
+type Domain struct {
+	kind  domainKind
+	name  string
+	store cluster.StoreID // only for a disk
 }
 
-// A usedSet is a replica set with blobs.
-type usedSet struct {
-	volume  string
-	id      cluster.ReplicaSetID
-	members []cluster.StoreID
-	need    int // members that are needed to read it
+type domainKind string
+
+const (
+	diskKind domainKind = "disk"
+	nodeKind domainKind = "node"
+	rackKind domainKind = "rack"
+	poolKind domainKind = "pool"
+)
+
+// Disk returns the domain of one data disk.
+func Disk(id cluster.StoreID) Domain {
+	return Domain{kind: diskKind, name: fmt.Sprint(uint32(id)), store: id}
 }
 
-// strandedData stands for the stranded blobs of a volume that have the same record.
-type strandedData struct {
-	volume string
-	volume.Stranding
-}
+// Node returns the domain of a node and its disks.
+func Node(id cluster.NodeID) Domain { return Domain{kind: nodeKind, name: string(id)} }
 
-// remainsOn describes the stranded data that a removal of some stores could make worse. A store
-// that is down may have a good copy, and a running store may have the intact part of a lost blob.
-func (p *clusterState) remainsOn(on replication.Selector) []string {
-	return p.describeStranded(func(d strandedData, v member.StoreView) bool {
-		return on(v) && !v.Removed && (!d.Lost || replication.Running(v))
-	})
-}
+// Rack returns the domain of the nodes that have a value of node.rack.
+func Rack(name string) Domain { return Domain{kind: rackKind, name: name} }
 
-// rescuesFrom describes the stranded data that is readable again, and may still need one of some nodes.
-func (p *clusterState) rescuesFrom(nodes []cluster.NodeID) []string {
-	awaited := func(id cluster.StoreID) bool { return !p.stores[id].Up && !p.stores[id].GivenUp }
-	return p.describeStranded(func(d strandedData, v member.StoreView) bool {
-		serves := v.Up || v.Readable
-		return serves && slices.Contains(nodes, v.Node) && !d.Lost && !slices.ContainsFunc(d.Members, awaited)
-	})
-}
+// Pool returns the domain of the nodes of a pool, given the name in its record.
+func Pool(name string) Domain { return Domain{kind: poolKind, name: registry.PoolTitle(name)} }
 
-func (p *clusterState) describeStranded(needs func(strandedData, member.StoreView) bool) (reasons []string) {
-	for _, d := range p.stranded {
-		if slices.ContainsFunc(d.Members, func(id cluster.StoreID) bool { return needs(d, p.stores[id]) }) {
-			reasons = append(reasons, fmt.Sprintf("volume %s: what is left of the files that `hawser check --lost` lists may be only there", d.volume))
+// String returns the kind and the name, as in "rack r1".
+func (d Domain) String() string { return string(d.kind) + " " + d.name }
+
+// Nodes returns the nodes that are in the domain.
+func (d Domain) Nodes(all []member.NodeStatus) (ids []cluster.NodeID) {
+	for _, n := range all {
+		inRack := n.Rack != "" && d == Rack(n.Rack)
+		inGroup := inRack || d == Pool(n.Pool)
+		if d == Node(n.ID) || inGroup && !isRemoved(n) {
+			ids = append(ids, n.ID)
 		}
 	}
-	return slices.Compact(reasons)
+	return ids
 }
 
-// isGivenUp reports whether a set stays unreadable whichever nodes run.
-func (p *clusterState) isGivenUp(s usedSet) bool {
-	left := 0
-	for _, id := range s.members {
-		if v := p.stores[id]; !v.GivenUp || v.Readable {
-			left++
+// Find is Nodes for a name that an administrator has given. It fails with ENOENT if the domain has no node.
+func (d Domain) Find(all []member.NodeStatus) ([]cluster.NodeID, error) {
+	ids := d.Nodes(all)
+	if len(ids) == 0 {
+		return nil, cluster.ENOENT.Errorf("there is no %s %q: `hawser status` lists them", d.kind, d.name)
+	}
+	return ids, nil
+}
+
+func isRemoved(n member.NodeStatus) bool { return n.State == registry.NodeRemoved.String() }
+
+// A Cluster is the state from which the effect of a failure is predicted.
+type Cluster struct {
+	Status   member.Status
+	Stores   map[cluster.StoreID]member.StoreView
+	Sets     []Set
+	Stranded []Stranded
+	Policies []Policy
+	// CutOff returns the nodes that broken links isolate if some nodes stop. It is nil if all links work.
+	CutOff func(stopped ...cluster.NodeID) []cluster.NodeID
+}
+
+// An Outage is what stops with a domain.
+type Outage struct {
+	Quorums    []LostQuorum
+	Unreadable []Set
+	Writes     []StoppedWrites
+	Addresses  []LostAddress
+
+	rescues []string           // describes the stranded data that may still need the domain
+	cutOff  []cluster.NodeID   // broken links would isolate these nodes
+	slow    []cluster.NodeID   // commits would begin to wait for these nodes
+	unsure  []member.StoreView // members of Unreadable that stay up, but may lack copies
+	// These nodes are outside the domain, but count as stopped, because they may stop at any time.
+	inMaintenance, crashing []cluster.NodeID
+}
+
+// Without returns what would stop if a domain failed.
+func (c *Cluster) Without(d Domain) (o Outage) {
+	gone := replication.Store(d.store)
+	if d.kind != diskKind {
+		own := d.Nodes(c.Status.Nodes)
+		lost := c.lostWith(own, &o)
+		up := map[cluster.NodeID]bool{}
+		for _, x := range c.Status.Nodes {
+			up[x.ID] = x.State == "up" && x.Sick == "" && !slices.Contains(lost, x.ID)
+		}
+		o.Quorums = c.lostQuorums(own, up)
+		o.slow = c.slowQuorums(own, up)
+		o.Addresses = c.lostAddresses(own, up)
+		gone = func(s member.StoreView) bool { return slices.Contains(lost, s.Node) }
+	}
+	o.Unreadable, o.unsure = c.unreadable(gone)
+	o.rescues = c.rescuesFrom(gone)
+	o.Writes = c.stoppedWrites(d, gone)
+	return o
+}
+
+// lostWith returns some nodes, the nodes that broken links would cut off without them, and the nodes
+// that may stop at any time. It records in o why each further node counts.
+func (c *Cluster) lostWith(own []cluster.NodeID, o *Outage) []cluster.NodeID {
+	var isolated, already []cluster.NodeID
+	if c.CutOff != nil {
+		isolated, already = c.CutOff(own...), c.CutOff()
+	}
+	for _, x := range c.Status.Nodes {
+		if slices.Contains(own, x.ID) {
+			continue
+		}
+		if slices.Contains(isolated, x.ID) && !slices.Contains(already, x.ID) {
+			o.cutOff = append(o.cutOff, x.ID)
+		}
+		if x.State == "up" && x.InMaintenance() {
+			o.inMaintenance = append(o.inMaintenance, x.ID)
+		}
+		if x.Crashes > 0 {
+			o.crashing = append(o.crashing, x.ID)
 		}
 	}
-	return left < s.need
+	return slices.Concat(own, isolated, o.inMaintenance, o.crashing)
 }
 
-// lostWith returns a node, those that broken links would cut off without it, and those that may stop at any time.
-func (p *clusterState) lostWith(node cluster.NodeID) []cluster.NodeID {
-	return append(slices.Concat(p.cutOff(node), p.mayStop(node), p.crashing(node)), node)
-}
-
-// mayStop returns the nodes, other than one, that are in maintenance but still up.
-func (p *clusterState) mayStop(except cluster.NodeID) (nodes []cluster.NodeID) {
-	for _, x := range p.status.Nodes {
-		if x.ID != except && x.State == "up" && x.InMaintenance() {
-			nodes = append(nodes, x.ID)
-		}
+// Reasons describes the outage. The result is empty if nothing would stop.
+func (o Outage) Reasons() (reasons []string) {
+	for _, id := range o.cutOff {
+		reasons = append(reasons, fmt.Sprintf("node %s would be cut off, because its links to other nodes are broken: see `hawser health`", id))
 	}
-	return nodes
-}
-
-// crashing returns the nodes, other than one, that keep crashing.
-func (p *clusterState) crashing(except cluster.NodeID) (nodes []cluster.NodeID) {
-	for _, x := range p.status.Nodes {
-		if x.ID != except && x.Crashes > 0 {
-			nodes = append(nodes, x.ID)
-		}
+	for _, v := range o.unsure {
+		reasons = append(reasons, describeUnsure(v))
 	}
-	return nodes
-}
-
-// explained adds to the reasons against losing a node, if there are any, which running nodes count as stopped too.
-func (p *clusterState) explained(node cluster.NodeID, reasons []string) []string {
+	for _, t := range tally(o.Unreadable) {
+		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets, such as %d, would be unreadable (no copy, or too few shards)", t.volume, t.sets, t.example))
+	}
+	reasons = append(reasons, describeQuorums(o.Quorums)...)
+	for _, id := range o.slow {
+		reasons = append(reasons, fmt.Sprintf("every change would wait for node %s, which is slow: see `hawser health`", id))
+	}
+	for _, a := range o.Addresses {
+		reasons = append(reasons, a.reason)
+	}
+	reasons = append(reasons, o.rescues...)
+	for _, w := range o.Writes {
+		reasons = append(reasons, w.Effect.Describe(w.Volume, w.Replication))
+	}
 	if len(reasons) == 0 {
 		return nil
 	}
-	if others := p.mayStop(node); len(others) > 0 {
-		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they are in maintenance", others))
+	if len(o.inMaintenance) > 0 {
+		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they are in maintenance", o.inMaintenance))
 	}
-	if others := p.crashing(node); len(others) > 0 {
-		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they keep crashing", others))
+	if len(o.crashing) > 0 {
+		reasons = append(reasons, fmt.Sprintf("%v count as stopped, because they keep crashing", o.crashing))
 	}
 	return reasons
 }
 
-// without lists what would become unavailable without a node.
-func (p *clusterState) without(node cluster.NodeID) (reasons []string) {
-	lost, already := p.lostWith(node), p.cutOff("")
-	for _, id := range p.cutOff(node) {
-		if id != node && !slices.Contains(already, id) {
-			reasons = append(reasons, fmt.Sprintf("node %s would be cut off, because its links to other nodes are broken: see `hawser health`", id))
-		}
+// node returns the status of a node, which is zero if the node is unknown.
+func (c *Cluster) node(id cluster.NodeID) member.NodeStatus {
+	if i := slices.IndexFunc(c.Status.Nodes, func(x member.NodeStatus) bool { return x.ID == id }); i >= 0 {
+		return c.Status.Nodes[i]
 	}
-	reasons = append(reasons, p.unreadable(func(id cluster.StoreID) bool { return slices.Contains(lost, p.stores[id].Node) })...)
-	up := map[cluster.NodeID]bool{}
-	for _, x := range p.status.Nodes {
-		up[x.ID] = x.State == "up" && x.Sick == "" && !slices.Contains(lost, x.ID)
-	}
-	reasons = append(reasons, p.lostQuorums(node, up)...)
-	reasons = append(reasons, p.slowQuorums(node, up)...)
-	for _, i := range p.status.Identities {
-		if i.Address == "" || i.Node != node {
+	return member.NodeStatus{}
+}
+
+// A LostAddress is a floating address that no node could take over.
+type LostAddress struct {
+	Address string
+	reason  string
+}
+
+// lostAddresses returns the addresses of some nodes that the nodes which stay up could not serve.
+func (c *Cluster) lostAddresses(own []cluster.NodeID, up map[cluster.NodeID]bool) (lost []LostAddress) {
+	for _, i := range c.Status.Identities {
+		if i.Address == "" || !slices.Contains(own, i.Node) {
 			continue
 		}
-		others := slices.DeleteFunc(slices.Clone(p.status.Nodes), func(x member.NodeStatus) bool {
-			return !up[x.ID] || !x.FrontEnd || x.Draining || x.Pool != i.Pool
-		})
-		switch own, _ := p.node(string(node)); {
-		case len(others) == 0:
-			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable: %s", i.Address, p.whyNoFrontEnd(i.Pool, up)))
-		case servesRDMA(own) && !slices.ContainsFunc(others, servesRDMA):
-			reasons = append(reasons, fmt.Sprintf("address %s would be unavailable over RDMA, which no other front-end serves: if it has no such clients, run `hawser address drain %s`", i.Address, node))
+		takes := func(x member.NodeStatus) bool { return up[x.ID] && x.FrontEnd && !x.Draining && x.Pool == i.Pool }
+		takesRDMA := func(x member.NodeStatus) bool { return takes(x) && servesRDMA(x) }
+		switch {
+		case !slices.ContainsFunc(c.Status.Nodes, takes):
+			reason := fmt.Sprintf("address %s would be unavailable: %s", i.Address, c.whyNoFrontEnd(i.Pool, up))
+			lost = append(lost, LostAddress{Address: i.Address, reason: reason})
+		case servesRDMA(c.node(i.Node)) && !slices.ContainsFunc(c.Status.Nodes, takesRDMA):
+			reason := fmt.Sprintf("address %s would be unavailable over RDMA, which no other front-end serves: if it has no such clients, run `hawser address drain %s`", i.Address, i.Node)
+			lost = append(lost, LostAddress{Address: i.Address, reason: reason})
 		}
 	}
-	return reasons
+	return lost
 }
+
+func servesRDMA(n member.NodeStatus) bool { return n.RDMA == member.RDMAServing }
 
 // whyNoFrontEnd says why none of the nodes that would stay up can take an address of a pool. It names a node
 // that looks healthy, because health no longer reports an address that has failed there and has moved.
-func (p *clusterState) whyNoFrontEnd(pool string, up map[cluster.NodeID]bool) string {
+func (c *Cluster) whyNoFrontEnd(pool string, up map[cluster.NodeID]bool) string {
 	const cause = "every other front-end is down or drained"
-	for _, x := range p.status.Nodes {
+	for _, x := range c.Status.Nodes {
 		if up[x.ID] && !x.Draining && x.Pool == pool && x.NFSAddr != "" {
 			return fmt.Sprintf("%s, or unusable for clients: see `hawser health`; "+
 				"if an address has failed on node %s and that is repaired, move it back with `hawser address move`", cause, x.ID)
@@ -155,37 +228,49 @@ func (p *clusterState) whyNoFrontEnd(pool string, up map[cluster.NodeID]bool) st
 	return cause
 }
 
-// lostQuorums describes the groups that would lose their quorum without a node, given the nodes that would
-// stay up. Groups that lose it for the same reason share a line.
-func (p *clusterState) lostQuorums(node cluster.NodeID, up map[cluster.NodeID]bool) (reasons []string) {
-	var causes []string
-	groups := map[string][]cluster.GroupID{} // by cause
-	for _, g := range p.status.Groups {
-		voters, left := 0, 0
-		var others []cluster.NodeID
+// A LostQuorum is a group that would have too few voters.
+type LostQuorum struct {
+	Group        cluster.GroupID
+	Voters, Left int
+	absent       []cluster.NodeID // the voters outside the domain that do not count
+}
+
+// lostQuorums returns the groups that would have no quorum without some nodes, given the nodes that would stay up.
+func (c *Cluster) lostQuorums(own []cluster.NodeID, up map[cluster.NodeID]bool) (lost []LostQuorum) {
+	for _, g := range c.Status.Groups {
+		q := LostQuorum{Group: g.ID}
 		for _, m := range g.Members {
 			if !m.Voter {
 				continue
 			}
-			voters++
+			q.Voters++
 			if up[m.Node] && m.CatchingUp == "" {
-				left++
-			} else if m.Node != node {
-				others = append(others, m.Node)
+				q.Left++
+			} else if !slices.Contains(own, m.Node) {
+				q.absent = append(q.absent, m.Node)
 			}
 		}
-		if left >= voters/2+1 {
-			continue
+		if q.Left <= q.Voters/2 {
+			slices.Sort(q.absent)
+			lost = append(lost, q)
 		}
-		cause := fmt.Sprintf("%d of its %d voters would be left", left, voters)
-		if len(others) > 0 {
-			slices.Sort(others)
-			cause += fmt.Sprintf(" (%v are down, cut off or cannot vote)", others)
+	}
+	return lost
+}
+
+// describeQuorums gives the groups that lose their quorum for the same reason one line.
+func describeQuorums(lost []LostQuorum) (reasons []string) {
+	var causes []string
+	groups := map[string][]cluster.GroupID{} // by cause
+	for _, q := range lost {
+		cause := fmt.Sprintf("%d of its %d voters would be left", q.Left, q.Voters)
+		if len(q.absent) > 0 {
+			cause += fmt.Sprintf(" (%v are down, cut off or cannot vote)", q.absent)
 		}
 		if groups[cause] == nil {
 			causes = append(causes, cause)
 		}
-		groups[cause] = append(groups[cause], g.ID)
+		groups[cause] = append(groups[cause], q.Group)
 	}
 	for _, cause := range causes {
 		ids := groups[cause]
@@ -200,17 +285,14 @@ func (p *clusterState) lostQuorums(node cluster.NodeID, up map[cluster.NodeID]bo
 	return reasons
 }
 
-// slowQuorums names the slow nodes for which commits would begin to wait without a node, given the nodes that would stay up.
-func (p *clusterState) slowQuorums(node cluster.NodeID, up map[cluster.NodeID]bool) (reasons []string) {
-	isSlow := func(id cluster.NodeID) bool {
-		return slices.ContainsFunc(p.status.Nodes, func(x member.NodeStatus) bool { return x.ID == id && x.Slow })
+// slowQuorums returns the slow nodes for which commits would begin to wait without some nodes, given the nodes that would stay up.
+func (c *Cluster) slowQuorums(own []cluster.NodeID, up map[cluster.NodeID]bool) (needed []cluster.NodeID) {
+	isSlow := map[cluster.NodeID]bool{}
+	for _, x := range c.Status.Nodes {
+		isSlow[x.ID] = x.Slow
 	}
-	if isSlow(node) {
-		return nil
-	}
-	var needed []cluster.NodeID
-	for _, g := range p.status.Groups {
-		voters, fast, votes := 0, 0, false
+	for _, g := range c.Status.Groups {
+		voters, fast, losesFast := 0, 0, false
 		var slow []cluster.NodeID
 		for _, m := range g.Members {
 			if !m.Voter {
@@ -218,103 +300,19 @@ func (p *clusterState) slowQuorums(node cluster.NodeID, up map[cluster.NodeID]bo
 			}
 			voters++
 			switch {
-			case m.Node == node:
-				votes = true
+			case slices.Contains(own, m.Node):
+				losesFast = losesFast || !isSlow[m.Node]
 			case !up[m.Node] || m.CatchingUp != "":
-			case isSlow(m.Node):
+			case isSlow[m.Node]:
 				slow = append(slow, m.Node)
 			default:
 				fast++
 			}
 		}
-		if quorum := voters/2 + 1; votes && fast < quorum && fast+len(slow) >= quorum {
+		if quorum := voters/2 + 1; losesFast && fast < quorum && fast+len(slow) >= quorum {
 			needed = append(needed, slow...)
 		}
 	}
 	slices.Sort(needed)
-	for _, id := range slices.Compact(needed) {
-		reasons = append(reasons, fmt.Sprintf("every change would wait for node %s, which is slow: see `hawser health`", id))
-	}
-	return reasons
-}
-
-// withoutStore lists what the removal of a store would do to existing data. The copies on a dead
-// store do not count, because its removal starts their repair sooner.
-func (p *clusterState) withoutStore(store cluster.StoreID) []string {
-	it := func(id cluster.StoreID) bool { return id == store }
-	reasons := append(p.unreadable(it), p.remainsOn(replication.Store(store))...)
-	if replication.Running(p.stores[store]) {
-		reasons = append(reasons, p.copiesOn(it)...)
-	}
-	return reasons
-}
-
-func servesRDMA(n member.NodeStatus) bool { return n.RDMA == member.RDMAServing }
-
-// unreadable describes the data that could not be read without the given stores.
-func (p *clusterState) unreadable(gone func(cluster.StoreID) bool) (reasons []string) {
-	type loss struct {
-		sets int
-		one  cluster.ReplicaSetID
-	}
-	losses := map[string]loss{}
-	var volumes []string
-	for _, s := range p.sets {
-		left := 0
-		var unsure []member.StoreView // stay up, but may lack copies
-		for _, m := range s.members {
-			v := p.stores[m]
-			if !v.Up {
-				continue
-			}
-			switch {
-			case gone(m):
-			case v.Incomplete || v.Unverified:
-				unsure = append(unsure, v)
-			default:
-				left++
-			}
-		}
-		if left >= s.need || !slices.ContainsFunc(s.members, gone) {
-			continue // it stays readable, or does not depend on those stores
-		}
-		for _, v := range unsure {
-			if why := describeUnsure(v); !slices.Contains(reasons, why) {
-				reasons = append(reasons, why)
-			}
-		}
-		l := losses[s.volume]
-		if l.sets == 0 {
-			volumes = append(volumes, s.volume)
-		}
-		losses[s.volume] = loss{l.sets + 1, s.id}
-	}
-	for _, v := range volumes {
-		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets, such as %d, would be unreadable (no copy, or too few shards)", v, losses[v].sets, losses[v].one))
-	}
-	return reasons
-}
-
-func describeUnsure(v member.StoreView) string {
-	if v.Incomplete {
-		return fmt.Sprintf("disk %d on node %s lacks copies until they are restored", v.ID, v.Node)
-	}
-	return fmt.Sprintf("disk %d on node %s has been away, and is still being searched for missing copies", v.ID, v.Node)
-}
-
-// copiesOn describes the data that has a copy on the given stores.
-func (p *clusterState) copiesOn(on func(cluster.StoreID) bool) (reasons []string) {
-	sets := map[string]int{}
-	var volumes []string
-	for _, s := range p.sets {
-		if slices.ContainsFunc(s.members, on) {
-			if sets[s.volume]++; sets[s.volume] == 1 {
-				volumes = append(volumes, s.volume)
-			}
-		}
-	}
-	for _, v := range volumes {
-		reasons = append(reasons, fmt.Sprintf("volume %s: %d replica sets have a copy there and would be degraded until repair finishes", v, sets[v]))
-	}
-	return reasons
+	return slices.Compact(needed)
 }

@@ -105,9 +105,9 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 		// Other classes may no longer be in use, so only an outage makes them a problem.
 		blocked := func(reason string) {
 			if r == root {
-				add(problem.WritesBlocked, "writes with %s are blocked: %s", describe(r), reason)
+				add(problem.WritesBlocked, "writes with %s are blocked: %s", Describe(r), reason)
 			} else if outage {
-				add(problem.ClassBlocked, "any writes with %s are blocked: %s", describe(r), reason)
+				add(problem.ClassBlocked, "any writes with %s are blocked: %s", Describe(r), reason)
 			}
 		}
 		switch n, fits := v.width(r, noStore), v.fits(r, noStore); {
@@ -120,9 +120,9 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 			case r != root && !slices.Contains(stored, r):
 				blocked("every available replica set for them has a full disk")
 			case v.Returning(v.Info.ID, r):
-				add(problem.SpaceReturning, "writes with %s wait: space is returning from deleted data", describe(r))
+				add(problem.SpaceReturning, "writes with %s wait: space is returning from deleted data", Describe(r))
 			default:
-				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", describe(r))
+				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", Describe(r))
 			}
 		case r == root && n < v.target(r.Copies, r.Disk):
 			add(problem.UnderReplicated, "new data gets only %d of %d copies: disks are down, draining or joining", n, r.Copies)
@@ -210,7 +210,8 @@ func sets(n int) string {
 	return fmt.Sprintf("%d replica sets", n)
 }
 
-func describe(r cluster.Replication) string {
+// Describe formats a policy as the settings of a class.
+func Describe(r cluster.Replication) string {
 	s := fmt.Sprintf("copies=%d", r.Copies)
 	if r.MinCopies != 0 {
 		s += fmt.Sprintf(" min_copies=%d", r.MinCopies)

@@ -62,6 +62,13 @@ func spareProblems(stores []member.StoreView, stored []form, marks blob.Marks) (
 	return list
 }
 
+// A form is the part of a class that selects replica sets.
+type form struct {
+	copies uint8
+	code   cluster.Code
+	disk   cluster.DiskClass
+}
+
 // members returns on how many disks each blob is.
 func (f form) members() int { return max(int(f.copies), f.code.Shards()) }
 

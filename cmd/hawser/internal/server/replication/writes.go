@@ -70,59 +70,71 @@ func (v Volume) down(gone Selector) func(cluster.StoreID) bool {
 	return func(id cluster.StoreID) bool { return down[id] }
 }
 
-// What would happen to the writes of a policy.
+// An Effect is what would happen to the writes of a policy.
+type Effect string
+
+// The effects.
 const (
-	tooFewStores = "would block: too few disks would remain for min_copies"
-	onlyFull     = "would stop: every remaining replica set has a full disk"
+	Continues    Effect = ""
+	TooFewStores Effect = "would block: too few disks would remain for min_copies"
+	OnlyFull     Effect = "would stop: every remaining replica set has a full disk"
 )
 
-// BlockedByStop describes the writes that would block, or find no space,
-// while some stores are down.
-func BlockedByStop(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
-	reasons, err := blocked(ctx, volumes, tooFewStores, func(v Volume, r cluster.Replication) bool {
-		return count(v.Stores, r.Disk, func(s member.StoreView) bool { return Running(s) && gone(s) }) > 0 && v.width(r, gone) == 0
-	})
-	if err != nil {
-		return nil, err
+// Describe returns a sentence about the effect on a policy of a volume.
+func (e Effect) Describe(volume string, r cluster.Replication) string {
+	return fmt.Sprintf("volume %s: writes with %s %s", volume, Describe(r), e)
+}
+
+// WritesWithout returns what the present replica sets would do to the writes of a policy while some stores are down.
+func (v Volume) WritesWithout(r cluster.Replication, gone Selector) Effect {
+	losesStores := count(v.Stores, r.Disk, func(s member.StoreView) bool { return Running(s) && gone(s) }) > 0
+	switch width := v.width(r, gone); {
+	case width == 0 && losesStores:
+		return TooFewStores
+	case width > 0 && v.fits(r, noStore) && !v.fits(r, gone):
+		return OnlyFull
 	}
-	failing, err := blocked(ctx, volumes, onlyFull, func(v Volume, r cluster.Replication) bool {
-		return v.fits(r, noStore) && !v.fits(r, gone) && v.width(r, gone) > 0
-	})
-	return append(reasons, failing...), err
+	return Continues
 }
 
 // BlockedByRemoval describes the writes that would stay blocked after some running
 // stores are drained or removed and the replica sets are rebuilt from the others.
-func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) ([]string, error) {
-	return blocked(ctx, volumes, tooFewStores, func(v Volume, r cluster.Replication) bool {
-		lost := count(v.Stores, r.Disk, func(s member.StoreView) bool { return Running(s) && !s.Draining && gone(s) })
-		return lost > 0 && Usable(v.Stores, r.Disk)-lost < int(r.MinCopies)
-	})
-}
-
-// blocked names, for each volume, one policy that is in use and would block. It
-// scans the inodes only of volumes that may have such a policy.
-func blocked(ctx context.Context, volumes []Volume, effect string, blocks func(Volume, cluster.Replication) bool) (reasons []string, err error) {
+func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) (reasons []string, err error) {
 	for _, v := range volumes {
-		bad := slices.DeleteFunc(v.policies(), func(r cluster.Replication) bool { return !blocks(v, r) })
-		if len(bad) == 0 || !v.live() {
-			continue
+		blocked := slices.DeleteFunc(v.Policies(), func(r cluster.Replication) bool {
+			lost := count(v.Stores, r.Disk, func(s member.StoreView) bool { return Running(s) && !s.Draining && gone(s) })
+			return lost == 0 || Usable(v.Stores, r.Disk)-lost >= int(r.MinCopies)
+		})
+		i, err := v.FirstInUse(ctx, blocked)
+		if err != nil {
+			return nil, err
 		}
-		for a := range v.View().Inodes {
-			if ctx.Err() != nil {
-				return nil, fmt.Errorf("volume %s: searching for files with %s, whose writes would block: %w", v.Name(), describe(bad[0]), ctx.Err())
-			}
-			if r := a.Class.Replication(); slices.Contains(bad, r) && (a.Type == cluster.TypeDirectory || a.Type == cluster.TypeRegular) {
-				reasons = append(reasons, fmt.Sprintf("volume %s: writes with %s %s", v.Name(), describe(r), effect))
-				break
-			}
+		if i >= 0 {
+			reasons = append(reasons, TooFewStores.Describe(v.Name(), blocked[i]))
 		}
 	}
 	return reasons, nil
 }
 
-// policies returns every policy that a file of the volume can have.
-func (v Volume) policies() []cluster.Replication {
+// FirstInUse scans the inodes for a file or directory with one of some blocked policies. It returns
+// the index of that policy, or -1 if no file has any of them.
+func (v Volume) FirstInUse(ctx context.Context, blocked []cluster.Replication) (int, error) {
+	if len(blocked) == 0 || !v.live() {
+		return -1, nil
+	}
+	for a := range v.View().Inodes {
+		if ctx.Err() != nil {
+			return -1, fmt.Errorf("volume %s: searching for files with %s, whose writes would block: %w", v.Name(), Describe(blocked[0]), ctx.Err())
+		}
+		if i := slices.Index(blocked, a.Class.Replication()); i >= 0 && (a.Type == cluster.TypeDirectory || a.Type == cluster.TypeRegular) {
+			return i, nil
+		}
+	}
+	return -1, nil
+}
+
+// Policies returns every policy that a file of the volume can have.
+func (v Volume) Policies() []cluster.Replication {
 	list := v.View().Minimums()
 	for _, disk := range append(v.View().Disks(), cluster.AnyDisk) {
 		for _, copies := range []uint8{1, 2, 3} {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cluster/member/internal/lockers"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -102,24 +103,6 @@ func (s ClientState) lockingObstacle() string {
 		`stop those programs and wait for nfs.lease, or see "Clients that lock files" in volumes.md before you use --force`, strings.Join(hosts, ", "))
 }
 
-// recentLockers is the latest report of clients that take locks. It outlasts their front-end, so that the move does not
-// switch in the middle of a failover, when nobody reports them.
-type recentLockers struct {
-	hosts string
-	until time.Time
-}
-
-// merge remembers the locking clients of s, or adds the remembered clients if s has none.
-func (l *recentLockers) merge(s *ClientState) {
-	now := time.Now()
-	if until := now.Add(s.LockingDelay); s.LockingHosts != "" && until.After(l.until) {
-		l.hosts, l.until = s.LockingHosts, until
-	}
-	if s.LockingHosts == "" && now.Before(l.until) {
-		s.LockingHosts = l.hosts
-	}
-}
-
 // obstacle returns the reason why s delays a move, or "".
 func (s ClientState) obstacle(m registry.Move) string {
 	switch {
@@ -156,13 +139,13 @@ func (mv *mover) start(v *Volume) {
 		defer v.moving.Store(false)
 		defer v.stalled.Store(nil)
 		pause := wait.Backoff{First: time.Second, Max: maxSwitchPause}
-		var lockers recentLockers
+		var recent lockers.Recent
 		for v.Group.IsLeader() && v.open.Err() == nil {
 			info := v.Record()
 			if info.Move.Phase == registry.MoveNone {
 				return
 			}
-			switch advanced, err := mv.step(v, info, &lockers); {
+			switch advanced, err := mv.step(v, info, &recent); {
 			case errors.Is(err, cluster.ECONFLICT): // the record has changed, and the next step sees how
 			case err != nil && v.open.Err() == nil:
 				mv.log.Warn("a step of a volume's move failed; will retry", "volume", info.Name, "phase", info.Move.Phase.String(), "err", err)
@@ -179,7 +162,7 @@ func (mv *mover) start(v *Volume) {
 }
 
 // step does the work of the current phase, and enters the next one if that is done.
-func (mv *mover) step(v *Volume, info registry.Volume, lockers *recentLockers) (advanced bool, err error) {
+func (mv *mover) step(v *Volume, info registry.Volume, recent *lockers.Recent) (advanced bool, err error) {
 	ctx, cancel := context.WithTimeout(v.open, switchTimeout+proposeTimeout)
 	defer cancel()
 	next := info.Move.Phase + 1
@@ -195,7 +178,7 @@ func (mv *mover) step(v *Volume, info registry.Volume, lockers *recentLockers) (
 			return false, nil
 		}
 		state, err := mv.prepare(ctx, info, info.Move.From, info.Move.To)
-		lockers.merge(&state)
+		state.LockingHosts = recent.Merge(state.LockingHosts, state.LockingDelay, time.Now())
 		if held := state.obstacle(info.Move); held != "" {
 			v.stall(held)
 			reason = held

@@ -49,21 +49,6 @@ func (v View) Arrival(ino cluster.Ino) (at cluster.Time, parent cluster.Ino) {
 func (RestartAges) Kind() fsm.Kind { return KindRestartAges }
 
 // AppendTo appends the command's encoding to dst.
-func (c RestartAges) AppendTo(dst []byte) []byte {
-	dst = codec.AppendUvarint(dst, uint64(len(c.Inos)))
-	for _, ino := range c.Inos {
-		dst = codec.AppendUvarint(dst, uint64(ino))
-	}
-	return dst
-}
+func (c RestartAges) AppendTo(dst []byte) []byte { return appendIntegers(dst, c.Inos) }
 
-func (c *RestartAges) decode(d *codec.Dec) {
-	n := d.Count(1)
-	if n > MaxRestartedAges {
-		d.Fail()
-		return
-	}
-	for range n {
-		c.Inos = append(c.Inos, cluster.Ino(d.Uvarint()))
-	}
-}
+func (c *RestartAges) decode(d *codec.Dec) { c.Inos = decodeIntegers[cluster.Ino](d, MaxRestartedAges) }

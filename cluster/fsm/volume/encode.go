@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"math"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/internal/acl"
@@ -276,22 +278,31 @@ func decodeChange(d *codec.Dec) cluster.ChangeInfo {
 	return cluster.ChangeInfo{Before: d.Uvarint(), After: d.Uvarint()}
 }
 
-func appendInos(dst []byte, inos []cluster.Ino) []byte {
-	dst = codec.AppendUvarint(dst, uint64(len(inos)))
-	for _, ino := range inos {
-		dst = codec.AppendUvarint(dst, uint64(ino))
+func appendInos(dst []byte, inos []cluster.Ino) []byte { return appendIntegers(dst, inos) }
+
+func decodeInos(d *codec.Dec) []cluster.Ino { return decodeIntegers[cluster.Ino](d, math.MaxInt) }
+
+func appendIntegers[T ~int64 | ~uint64](dst []byte, list []T) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(list)))
+	for _, n := range list {
+		dst = codec.AppendUvarint(dst, uint64(n))
 	}
 	return dst
 }
 
-func decodeInos(d *codec.Dec) []cluster.Ino {
+// decodeIntegers reads a list of appendIntegers, and fails if it is longer than limit.
+func decodeIntegers[T ~int64 | ~uint64](d *codec.Dec, limit int) []T {
 	n := d.Count(1)
+	if n > limit {
+		d.Fail()
+		return nil
+	}
 	if n == 0 {
 		return nil
 	}
-	inos := make([]cluster.Ino, n)
-	for i := range inos {
-		inos[i] = cluster.Ino(d.Uvarint())
+	list := make([]T, n)
+	for i := range list {
+		list[i] = T(d.Uvarint())
 	}
-	return inos
+	return list
 }

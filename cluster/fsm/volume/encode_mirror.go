@@ -24,13 +24,13 @@ func (BeginMirror) Kind() fsm.Kind { return KindBeginMirror }
 // AppendTo appends the command's encoding to dst.
 func (c BeginMirror) AppendTo(dst []byte) []byte {
 	dst = c.Job.AppendTo(append(dst, c.HashKey[:]...))
-	return appendOneOrder(dst, c.OneOrder)
+	return optionOneOrder.appendIf(dst, c.OneOrder)
 }
 
 func (c *BeginMirror) decode(d *codec.Dec) {
 	copy(c.HashKey[:], d.Fixed(len(c.HashKey)))
 	c.Job.decode(d)
-	c.OneOrder = decodeOneOrder(d)
+	c.OneOrder = optionOneOrder.take(d)
 }
 
 // Kind returns KindStageUpdates.

@@ -8,6 +8,7 @@ type option byte
 
 const (
 	optionDated         option = 'a'
+	optionOneOrder      option = 'o'
 	optionLargeUnits    option = 'u'
 	optionBefore        option = 'B'
 	optionCtime         option = 'C'

@@ -14,32 +14,14 @@ func (c Format) AppendTo(dst []byte) []byte {
 	dst = append(dst, c.HashKey[:]...)
 	dst = appendClass(dst, c.Class)
 	dst = codec.AppendUvarint(dst, uint64(c.Mode))
-	return appendOneOrder(dst, c.OneOrder)
+	return optionOneOrder.appendIf(dst, c.OneOrder)
 }
 
 func (c *Format) decode(d *codec.Dec) {
 	copy(c.HashKey[:], d.Fixed(len(c.HashKey)))
 	c.Class = decodeClass(d)
 	c.Mode = d.Uvarint32()
-	c.OneOrder = decodeOneOrder(d)
-}
-
-// oneOrderMark ends a Format or a BeginMirror that has OneOrder.
-const oneOrderMark = 'o'
-
-func appendOneOrder(dst []byte, set bool) []byte {
-	if set {
-		return append(dst, oneOrderMark)
-	}
-	return dst
-}
-
-func decodeOneOrder(d *codec.Dec) bool {
-	set := d.Len() > 0
-	if set && d.Uint8() != oneOrderMark {
-		d.FailUnknown()
-	}
-	return set
+	c.OneOrder = optionOneOrder.take(d)
 }
 
 // createOpen in an encoded CreateHow says that Create has an Open, at its end.

@@ -41,21 +41,8 @@ func (v View) RestoreTimes() (times []cluster.Time) {
 func (KeepRestoreTimes) Kind() fsm.Kind { return KindKeepRestoreTimes }
 
 // AppendTo appends the command's encoding to dst.
-func (c KeepRestoreTimes) AppendTo(dst []byte) []byte {
-	dst = codec.AppendUvarint(dst, uint64(len(c.Times)))
-	for _, t := range c.Times {
-		dst = codec.AppendUvarint(dst, uint64(t))
-	}
-	return dst
-}
+func (c KeepRestoreTimes) AppendTo(dst []byte) []byte { return appendIntegers(dst, c.Times) }
 
 func (c *KeepRestoreTimes) decode(d *codec.Dec) {
-	n := d.Count(1)
-	if n > MaxRestoreTimes {
-		d.Fail()
-		return
-	}
-	for range n {
-		c.Times = append(c.Times, cluster.Time(d.Uvarint()))
-	}
+	c.Times = decodeIntegers[cluster.Time](d, MaxRestoreTimes)
 }

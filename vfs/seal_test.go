@@ -140,6 +140,9 @@ func TestSealKeepsAcknowledgedWrites(t *testing.T) {
 		if got := e.a.read(e.file, 0, 4); string(got) != "newx" {
 			t.Errorf("read %q, want newx", got)
 		}
+		if s, _ := e.a.view().Seal(e.id); s.Bytes != 64<<10 {
+			t.Errorf("the seal counts %d bytes, want the size after the flush", s.Bytes)
+		}
 	})
 }
 

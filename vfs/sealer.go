@@ -79,7 +79,7 @@ func (x *sealer) advance(ctx context.Context) error {
 				continue
 			}
 			x.recallAhead(s)
-			cmd = volume.AdvanceSeal{ID: s.ID}
+			cmd = volume.AdvanceSeal{ID: s.ID, FollowSizes: x.cfg.Level() >= volume.FeatureSealSizes.Level}
 		case volume.SealFlushing:
 			cmd, err = x.flushStep(s, confirmed)
 		case volume.Unsealing:

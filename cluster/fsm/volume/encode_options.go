@@ -10,6 +10,7 @@ const (
 	optionDated         option = 'a'
 	optionOneOrder      option = 'o'
 	optionLargeUnits    option = 'u'
+	optionFollowSizes   option = 'z'
 	optionBefore        option = 'B'
 	optionCtime         option = 'C'
 	optionDirectory     option = 'D'

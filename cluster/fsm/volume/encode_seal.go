@@ -23,9 +23,14 @@ func (c *BeginSeal) decode(d *codec.Dec) {
 func (AdvanceSeal) Kind() fsm.Kind { return KindAdvanceSeal }
 
 // AppendTo appends the command's encoding to dst.
-func (c AdvanceSeal) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, c.ID) }
+func (c AdvanceSeal) AppendTo(dst []byte) []byte {
+	return optionFollowSizes.appendIf(codec.AppendUvarint(dst, c.ID), c.FollowSizes)
+}
 
-func (c *AdvanceSeal) decode(d *codec.Dec) { c.ID = d.Uvarint() }
+func (c *AdvanceSeal) decode(d *codec.Dec) {
+	c.ID = d.Uvarint()
+	c.FollowSizes = optionFollowSizes.take(d)
+}
 
 // Kind returns KindConfirmSeal.
 func (ConfirmSeal) Kind() fsm.Kind { return KindConfirmSeal }
@@ -60,11 +65,18 @@ func (c FinishUnseal) AppendTo(dst []byte) []byte {
 
 func (c *FinishUnseal) decode(d *codec.Dec) { c.ID, c.Fenced = d.Uvarint(), d.Uint32() }
 
-// sealFormat is the first byte of a stored seal.
-const sealFormat = 1
+// The first byte of a stored seal.
+const (
+	sealFormat          = 1
+	followingSealFormat = 2 // the same fields, of a seal with followsSizes
+)
 
 func appendSeal(dst []byte, s *Seal) []byte {
-	dst = codec.AppendUint64(append(dst, sealFormat, byte(s.State)), uint64(s.Since))
+	format := byte(sealFormat)
+	if s.followsSizes {
+		format = followingSealFormat
+	}
+	dst = codec.AppendUint64(append(dst, format, byte(s.State)), uint64(s.Since))
 	for _, n := range [...]uint64{uint64(s.Dir), s.Files, s.Dirs, s.Bytes, uint64(s.Fenced)} {
 		dst = codec.AppendUvarint(dst, n)
 	}
@@ -90,6 +102,8 @@ func parseSeal(key, val []byte) (s Seal, ok bool) {
 	k, d := codec.NewDec(key[1:]), codec.NewDec(val)
 	s.ID = k.Uint64()
 	format := d.Uint8()
+	s.followsSizes = format == followingSealFormat
+	knownFormat := format == sealFormat || s.followsSizes
 	s.State, s.Since = SealState(d.Uint8()), cluster.Time(d.Uint64())
 	s.Dir, s.Files, s.Dirs, s.Bytes, s.Fenced = cluster.Ino(d.Uvarint()), d.Uvarint(), d.Uvarint(), d.Uvarint(), d.Uvarint32()
 	s.Path, s.Obstacle = d.String(MaxSealPath), d.String(MaxSealPath)
@@ -106,5 +120,5 @@ func parseSeal(key, val []byte) (s Seal, ok bool) {
 	if s.User.Set {
 		s.unseenLinks = d.Uvarint()
 	}
-	return s, k.Done() == nil && d.Done() == nil && format == sealFormat && s.State >= SealMarking && s.State <= SealBusy
+	return s, k.Done() == nil && d.Done() == nil && knownFormat && s.State >= SealMarking && s.State <= SealBusy
 }

@@ -129,6 +129,7 @@ func storeInode(tx *fsm.Tx, n *inode) {
 
 // putInode is storeInode for a caller that has charged the quotas.
 func putInode(tx *fsm.Tx, n *inode) {
+	n.resizeInSeal(tx)
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)
 	s.val = appendInode(s.val[:0], n)

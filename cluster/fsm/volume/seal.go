@@ -63,6 +63,8 @@ type Seal struct {
 	walk []walkLevel
 	// unseenLinks counts, for a user's seal, the names of marked files that the walk has not reached.
 	unseenLinks uint64
+	// followsSizes is set by AdvanceSeal.FollowSizes.
+	followsSizes bool
 }
 
 // EventSeal reports that a seal was created, made progress or was removed.
@@ -82,7 +84,13 @@ type BeginSeal struct {
 // AdvanceSeal takes one bounded step towards Sealed, if it can.
 type AdvanceSeal struct {
 	ID uint64
+	// FollowSizes makes Seal.Bytes include what front-ends commit to a file after the walk has
+	// marked it. It needs FeatureSealSizes.
+	FollowSizes bool
 }
+
+// FeatureSealSizes is the feature of AdvanceSeal.FollowSizes.
+var FeatureSealSizes = fsm.Feature{Name: "sizes of seals that include buffered writes", Level: cluster.Level9}
 
 // ConfirmSeal reports that the envelope's writer has done its part of State, which is
 // SealFlushing or Unsealing. It fails with ECONFLICT if the seal is in another state.
@@ -117,6 +125,22 @@ func (n *inode) checkSeal(tx *fsm.Tx) {
 	case state == SealRefreshing && importsObjects(tx.Kind()):
 	case state >= Sealed || n.Type != cluster.TypeRegular || !changesData(tx.Kind()):
 		tx.Refuse(cluster.EROFS)
+	}
+}
+
+// resizeInSeal adds a change of n's size to the seal that has marked n. It must precede the write of n's record.
+func (n *inode) resizeInSeal(tx *fsm.Tx) {
+	if n.Seal == 0 || n.Type != cluster.TypeRegular || !changesData(tx.Kind()) {
+		return
+	}
+	s, _ := View{Reader: tx}.Seal(n.Seal)
+	if !s.followsSizes {
+		return
+	}
+	if old, _ := loadInode(tx, n.Ino); old.Size != n.Size {
+		s.Bytes -= min(old.Size, s.Bytes) // the file may have grown before followsSizes was set
+		s.Bytes += n.Size
+		storeSeal(tx, &s)
 	}
 }
 
@@ -186,6 +210,7 @@ func applyAdvanceSeal(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceSeal, dst []byte) (
 	case !ok:
 		return dst, cluster.ENOENT
 	case s.State == SealMarking:
+		s.followsSizes = s.followsSizes || c.FollowSizes
 		if !s.step(tx) {
 			break
 		}

@@ -174,7 +174,18 @@ func (x *Exports) command(t *exports.Table) *registry.SetExports {
 	for _, e := range t.Exports {
 		c.Exports = append(c.Exports, registry.Export{Path: e.Path, Volume: e.Dir.Volume, Ino: e.Dir.Ino, Gen: e.Dir.Gen, Rules: exports.Texts(e.Rules)})
 	}
+	if r, err := x.groups.Registry(); err == nil && x.local.Level() >= cluster.Level9 { // without the registry, the proposal fails too
+		c.AuditedSince = AuditCoverage(r, x.Table()).TimesAfter(t.Exports, x.Now())
+	}
 	return c
+}
+
+// AuditCoverage returns what the access log records under t, which is the current table.
+func AuditCoverage(r registry.View, t *exports.Table) *exports.Coverage {
+	return exports.NewCoverage(t, r.AuditedSince(), func(name string) (cluster.VolumeID, bool) {
+		v, ok := r.VolumeByName(name)
+		return v.ID, ok
+	})
 }
 
 // Commit stores t, and returns when no node serves by an earlier table. It lists the nodes

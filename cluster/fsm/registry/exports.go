@@ -33,6 +33,9 @@ type SetExports struct {
 	Exports []Export
 	// KeepScopes preserves the result of View.ScopedExports. It needs cluster.Level6.
 	KeepScopes bool
+	// AuditedSince is empty, or has a time or 0 for each export; see View.AuditedSince. It needs
+	// KeepScopes and cluster.Level9.
+	AuditedSince []cluster.Time
 }
 
 // Kind implements fsm.Body.
@@ -55,6 +58,9 @@ func (c *SetExports) AppendTo(dst []byte) []byte {
 	if c.KeepScopes {
 		dst = codec.AppendBool(dst, true)
 	}
+	for _, since := range c.AuditedSince {
+		dst = codec.AppendUvarint(dst, uint64(since))
+	}
 	return dst
 }
 
@@ -70,6 +76,11 @@ func (c *SetExports) decode(d *codec.Dec) {
 	if d.Len() > 0 {
 		if c.KeepScopes = d.Bool(); !c.KeepScopes {
 			d.Fail()
+		}
+	}
+	if d.Len() > 0 {
+		for range c.Exports {
+			c.AuditedSince = append(c.AuditedSince, cluster.Time(d.Uvarint()))
 		}
 	}
 }
@@ -125,12 +136,30 @@ func (v View) ScopedExports() ([]Export, error) {
 	return list, err
 }
 
+// AuditedSince returns, by the path of an export, since when the access log has recorded as much of the
+// export as it does now. It omits the exports for which that is unknown.
+func (v View) AuditedSince() map[string]cluster.Time {
+	value, _ := v.Get(nil, keyExports)
+	c, _ := parseExportsRecord(value) // Exports reports a damaged record
+	times := map[string]cluster.Time{}
+	for i, since := range c.AuditedSince {
+		if since != 0 {
+			times[c.Exports[i].Path] = since
+		}
+	}
+	return times
+}
+
 func parseExports(value []byte) (list []Export, version uint64, err error) {
+	c, err := parseExportsRecord(value)
+	return c.Exports, c.Version, err
+}
+
+func parseExportsRecord(value []byte) (c SetExports, _ error) {
 	d := codec.NewDec(value)
 	if d.Uint8() != recordFormat {
 		d.Fail()
 	}
-	var c SetExports
 	c.decode(&d)
-	return c.Exports, c.Version, d.Done()
+	return c, d.Done()
 }

@@ -5,6 +5,9 @@ import (
 	"os"
 	"reflect"
 	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 func TestScopedExports(t *testing.T) {
@@ -35,5 +38,28 @@ func TestScopedExports(t *testing.T) {
 	}
 	if want, err := os.ReadFile("../../../testdata/golden/v6/scoped-exports.txt"); err != nil || encoded != string(want) {
 		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, encoded, want)
+	}
+}
+
+// TestAuditedSince stores a time for one of two exports. It must read back, and the record, which
+// contains the command, must keep its format.
+func TestAuditedSince(t *testing.T) {
+	x := open(t)
+	set := &SetExports{Version: 1, Exports: []Export{{Path: "/"}, {Path: "/v"}}, KeepScopes: true, AuditedSince: []cluster.Time{0, 300}}
+	for _, c := range []fsm.Body{&InitCluster{UUID: uuid(1), Name: "c"}, set} {
+		if _, err := x.do(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	v := View{x.m.Reader()}
+	if got := v.AuditedSince(); len(got) != 1 || got["/v"] != 300 {
+		t.Errorf("got the times %v", got)
+	}
+	want, err := os.ReadFile("../../../testdata/golden/v9/audited-since.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if record, _ := v.Get(nil, keyExports); fmt.Sprintf("%x\n", record) != string(want) {
+		t.Errorf("got the record %x, want %s", record, want)
 	}
 }

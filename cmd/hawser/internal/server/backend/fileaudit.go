@@ -36,7 +36,8 @@ func (svc *fileAuditService) FileAudit(ctx context.Context, req api.FileAuditReq
 	}
 	r, registryErr := svc.member.Registry()
 	var paths []string
-	if name := withoutSnapshot(path.Clean("/" + req.Path)); name != "/" {
+	name := withoutSnapshot(path.Clean("/" + req.Path))
+	if name != "/" {
 		paths = []string{name}
 		if registryErr == nil {
 			paths = slices.Compact(append(paths, treesAt(r, &svc.member.Exports().Table().Junctions, name)...))
@@ -52,8 +53,12 @@ func (svc *fileAuditService) FileAudit(ctx context.Context, req api.FileAuditReq
 		return found, err
 	}
 	found.Notices = append(found.Notices, removedLogs(r, req.Since)...)
-	if reason := svc.whyUnrecorded(r, paths); reason != "" {
+	claims := slices.DeleteFunc(r.Attachments(), func(a registry.Attachment) bool { return !strings.Contains(a.Rule, "audit=") })
+	table := withAttachments(svc.member.Exports().Table(), claims)
+	if reason := svc.whyUnrecorded(r, table, paths); reason != "" {
 		found.Notices = append(found.Notices, reason)
+	} else {
+		found.Notices = append(found.Notices, member.AuditCoverage(r, table).Lacks(name, req.Since)...)
 	}
 	return found, err
 }
@@ -79,8 +84,8 @@ func removedLogs(r registry.View, since time.Time) (notices []string) {
 }
 
 // whyUnrecorded says why new records would not match the paths of a search, or returns "". The first path is the requested one.
-func (svc *fileAuditService) whyUnrecorded(r registry.View, paths []string) string {
-	audited := auditedTrees(r, svc.member.Exports().Table())
+func (svc *fileAuditService) whyUnrecorded(r registry.View, t *exports.Table, paths []string) string {
+	audited := auditedTrees(r, t)
 	if len(audited) == 0 {
 		return "no export has the option audit= now"
 	}
@@ -105,10 +110,9 @@ func (svc *fileAuditService) whyUnrecorded(r registry.View, paths []string) stri
 	return fmt.Sprintf("no export at, above or below %s has the option audit= now", bytename.Path(paths[0]).Word())
 }
 
-// auditedTrees returns the paths without junctions that the audited exports and claims cover. "" stands for "/".
+// auditedTrees returns the paths without junctions that the audited exports cover. "" stands for "/".
 func auditedTrees(r registry.View, t *exports.Table) (trees []string) {
-	claims := slices.DeleteFunc(r.Attachments(), func(a registry.Attachment) bool { return !strings.Contains(a.Rule, "audit=") })
-	for _, e := range withAttachments(t, claims).Exports {
+	for _, e := range t.Exports {
 		if isAudited(e) {
 			trees = append(trees, strings.TrimSuffix(e.Path, "/"))
 			trees = append(trees, treesAt(r, &t.Junctions, e.Path)...)

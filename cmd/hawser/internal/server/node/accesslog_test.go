@@ -347,13 +347,28 @@ func TestAccessLogRefusals(t *testing.T) {
 		"link denied l tool", "setxattr denied tool k", "read-access denied tool")
 
 	for path, want := range map[string][]string{
-		"/main": nil, "/main/top/archive/tool": nil, "/mnt/top": {"no volume mnt"},
+		"/main": {"does not cover all of /main", "/main/top only since"}, "/main/top/archive/tool": {"only since"}, "/mnt/top": {"no volume mnt"},
 		"/main/topic": {"no export at"}, "/main/top/link/tool": {"/main/top/link is a symbolic link"},
 	} {
 		found, err := n.FileAudit(u.ctx, api.FileAuditRequest{Path: path, Limit: 100})
 		u.must(err)
 		if !slices.EqualFunc(found.Notices, want, strings.Contains) {
 			t.Errorf("a search for %s has the notices %q, want %q", path, found.Notices, want)
+		}
+	}
+
+	// A search from the first record on is complete, until audit= has been off.
+	search := api.FileAuditRequest{Path: "/main/top", Limit: 100}
+	found, err := n.FileAudit(u.ctx, search)
+	u.must(err)
+	search.Since = found.Records[0].Time
+	for notices, level := range []string{"access", "none"} {
+		exportAudited(t, n.Client, "/main/top", level)
+		exportAudited(t, n.Client, "/main/top", "access")
+		found, err = n.FileAudit(u.ctx, search)
+		u.must(err)
+		if len(found.Notices) != notices {
+			t.Errorf("after audit=%s, the notices are %q", level, found.Notices)
 		}
 	}
 }

@@ -18,6 +18,8 @@ type View struct {
 	// Protected forbids replacing the object's ACL with POSIX ACLs, because it has an explicit denial,
 	// or inheritable entries that the view omits. Programs such as cp -p replace ACLs unasked.
 	Protected bool
+	// Approximate means that new objects can inherit more than the default ACL shows; see leastDefaults.
+	Approximate bool
 }
 
 // ViewOf returns the view of an object, which may have the stored or the visible mode.
@@ -39,6 +41,7 @@ func viewOfNFS4(a *cluster.Attr) View {
 	listed := own
 	if !shown {
 		listed = original // an attempt to remove any named user or group must reach the server, and fail
+		defaults = leastDefaults(original)
 	}
 	mode := VisibleMode(a)
 	mask := mode >> OwningGroup.shift() & 7
@@ -51,8 +54,9 @@ func viewOfNFS4(a *cluster.Attr) View {
 		e.Bits = e.Bits&mask | unmasked.Bits&^mask
 	}
 	return View{
-		POSIX:     POSIX{Access: withMode(access, mode), Default: defaults},
-		Protected: !shown || hasExplicitDenial(own),
+		POSIX:       POSIX{Access: withMode(access, mode), Default: defaults},
+		Protected:   !shown || hasExplicitDenial(own),
+		Approximate: !shown && len(defaults) > 0,
 	}
 }
 
@@ -69,13 +73,65 @@ func defaultsOf(entries []Entry) (_ []POSIXEntry, ok bool) {
 	if partial || len(passed) == 0 {
 		return nil, !partial
 	}
-	hasOwner := slices.ContainsFunc(passed, func(e Entry) bool { return e.Who == Owner && !e.Deny })
 	list := guaranteed(cluster.TypeDirectory, passed, passed)
 	suitsFiles := slices.Equal(list, guaranteed(cluster.TypeRegular, passed, passed))
-	if !hasOwner || !suitsFiles || hasExplicitDenial(passed) || len(list) > MaxEntries {
+	if !allowsOwner(passed) || !suitsFiles || hasExplicitDenial(passed) || len(list) > MaxEntries {
 		return nil, false
 	}
 	return list, true
+}
+
+func allowsOwner(entries []Entry) bool {
+	return slices.ContainsFunc(entries, func(e Entry) bool { return e.Who == Owner && !e.Deny })
+}
+
+// leastDefaults returns a default ACL for inheritable entries that have no exact one, because setfacl sends nothing unless it
+// sees what it is to remove. Each user and group has the rights that it inherits in all files and directories at any depth.
+//
+// Linux limits a new object's mode by a default ACL instead of the umask, so the owner's entry and the mask have every bit
+// that a new object can need. The result is nil if the entries leave that mode to the umask, which NFSv3 does not send, or if
+// the rights of others vary. Any default ACL would then either expose new objects or lock their users out.
+func leastDefaults(entries []Entry) []POSIXEntry {
+	file, dir := inherited(entries, false), inherited(entries, true)
+	if !allowsOwner(file) || !allowsOwner(ownEntries(dir)) {
+		return nil
+	}
+	listed := slices.Concat(file, dir)
+	least := guaranteed(cluster.TypeRegular, file, listed)
+	for _, list := range [][]POSIXEntry{
+		guaranteed(cluster.TypeDirectory, ownEntries(dir), listed),
+		guaranteed(cluster.TypeRegular, inherited(dir, false), listed),
+		guaranteed(cluster.TypeDirectory, ownEntries(inherited(dir, true)), listed),
+	} {
+		for i := range least {
+			least[i].Bits &= list[i].Bits
+		}
+	}
+	mode := modeOf(file) | modeOf(dir) | namedBits(New(listed...))
+	if mode&7 != POSIXMode(least)&7 {
+		return nil
+	}
+	if !Extended(least) {
+		least = slices.Insert(least, minimalLen-1, POSIXEntry{Tag: POSIXMask})
+	}
+	least = withMode(least, mode)
+	if len(least) > MaxEntries || ignoresNamed(least) {
+		return nil
+	}
+	return least
+}
+
+// WithoutInheritance returns a directory's NFSv4 ACL without what new objects inherit. It fails if they would lose an explicit denial.
+func WithoutInheritance(a *cluster.Attr) (_ cluster.ACL, ok bool) {
+	entries := Entries(a)
+	if hasExplicitDenial(inherited(entries, false)) || hasExplicitDenial(inherited(entries, true)) {
+		return "", false
+	}
+	own := ownEntries(entries)
+	for i := range own {
+		own[i].Flags = 0
+	}
+	return New(own...), true
 }
 
 // hasExplicitDenial reports whether entries deny removal, or begin a named principal's entries with a
@@ -136,16 +192,16 @@ func withoutOverruled(entries []Entry) (result []Entry) {
 	return result
 }
 
-// AsChmod returns the mode whose Chmod gives an object the view want, which must be canonical. It does so only for an
+// AsChmod returns the mode whose Chmod gives an object a view with a canonical access ACL. It does so only for an
 // NFSv4 ACL that says more than its view. cp -p and sed -i set a mode by writing an ACL, which should not discard the rest.
-func AsChmod(a *cluster.Attr, want POSIX) (mode uint32, ok bool) {
-	if _, exact := ToPOSIX(a); exact || len(want.Access) == 0 {
+func AsChmod(a *cluster.Attr, access []POSIXEntry) (mode uint32, ok bool) {
+	if _, exact := ToPOSIX(a); exact || len(access) == 0 {
 		return 0, false
 	}
 	special := a.Mode &^ 0o777
-	mode = special | POSIXMode(want.Access)
+	mode = special | POSIXMode(access)
 	changed := *a
 	changed.Mode = special | modeOf(Entries(a))
 	Chmod(&changed, mode)
-	return mode, ViewOf(&changed).Equal(want)
+	return mode, slices.Equal(ViewOf(&changed).Access, access)
 }

@@ -52,7 +52,7 @@ func TestViewNeverAllowsMore(t *testing.T) {
 		dir := randomPOSIXDir(t, rng)
 		dir = withACL(dir, New(randomEdit(rng, Entries(&dir))...))
 		child, _ := createIn(&dir, rng)
-		if len(ViewOf(&dir).Default) > 0 && ViewOf(&child).Protected {
+		if v := ViewOf(&dir); len(v.Default) > 0 && !v.Approximate && ViewOf(&child).Protected {
 			t.Fatalf("%v has a default ACL, but its new objects are protected", Entries(&dir))
 		}
 		for _, a := range []cluster.Attr{dir, child} {
@@ -60,6 +60,51 @@ func TestViewNeverAllowsMore(t *testing.T) {
 			Chmod(&a, rng.Uint32N(0o1000))
 			check(a)
 		}
+	}
+}
+
+// TestApproximateDefaults adds entries with random flags to directories. Below a copy with an approximate default ACL, nobody but
+// the owner may gain a right at any depth. In the original, the mode that Linux derives from that ACL must cost nobody a right.
+func TestApproximateDefaults(t *testing.T) {
+	rng := rand.New(rand.NewPCG(13, 14))
+	create := func(dir cluster.Attr, kind cluster.FileType, mode uint32) cluster.Attr {
+		a := cluster.Attr{Type: kind, UID: 2, GID: 2, Mode: mode & 0o700} // the strictest umask
+		Inherit(&a, &dir, &cluster.SetAttr{Mask: cluster.SetMode, Mode: a.Mode, Umasked: mode & 0o077}, false)
+		return a
+	}
+	wantWithin := func(a, limit cluster.Attr) {
+		t.Helper()
+		for cred := range everyUser {
+			if cred.UID != a.UID && Bits(&a, cred)&^Bits(&limit, cred) != 0 {
+				t.Fatalf("%v allows more to %+v than %v", Entries(&a), cred, Entries(&limit))
+			}
+		}
+	}
+	var approximate int
+	for range 1000 {
+		dir := randomPOSIXDir(t, rng)
+		added := randomEdit(rng, nil)
+		for i := range added {
+			added[i].Flags = Flags(rng.IntN(8))
+		}
+		dir = withACL(dir, New(append(added, Entries(&dir)...)...))
+		v := ViewOf(&dir)
+		if !v.Approximate {
+			continue
+		}
+		approximate++
+		for _, kind := range []cluster.FileType{cluster.TypeRegular, cluster.TypeDirectory} {
+			wantWithin(create(dir, kind, 0o777), create(dir, kind, POSIXMode(v.Default)))
+			original, copied := dir, withACL(dir, v.Encode())
+			for range 3 {
+				wantWithin(create(copied, kind, 0o777), create(original, kind, 0o777))
+				original = create(original, cluster.TypeDirectory, 0o777)
+				copied = create(copied, cluster.TypeDirectory, 0o777)
+			}
+		}
+	}
+	if approximate < 100 {
+		t.Errorf("only %d default ACLs were approximate", approximate)
 	}
 }
 

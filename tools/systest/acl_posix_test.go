@@ -32,10 +32,31 @@ func checkPOSIXACLs(c *testCluster, k *client, v4Address, otherAddress string) {
 		cp -p private /tmp/ext4/private; acl /tmp/ext4/private | grep 'group::--x'; setfacl -x u:2002 private; refused 2002 truncate -s 0 private
 		mkdir random /tmp/ext4/random`)
 	checkSharingRecipe(c, k)
+	if testtier.Full() {
+		checkInexactDefaults(k)
+	}
 	_, work := c.workProgram()
 	k.run(10*testtier.Guard, fmt.Sprintf("%s acls /tmp/ext4/random /tmp/v3/random /mnt/nfs/random /tmp/other/random %d %d",
 		work, testtier.Seed(c.t), testtier.Pick(100, 3000)))
 	k.run(testtier.Guard, "rm -r /tmp/v3/random; umount /tmp/v3 /tmp/other /tmp/ext4; rm /tmp/image")
+}
+
+// checkInexactDefaults uses setfacl on inheritable NFSv4 entries that POSIX cannot express. New files must inherit those entries, and
+// each removal must take effect or fail. Entries that leave the mode to the umask must keep doing so.
+func checkInexactDefaults(k *client) {
+	k.run(testtier.Guard, aclShell+`cd /tmp/v3; mkdir files denial masked; setfacl -m d:u:2002:rwx,d:u:2003:x,d:o::- files denial
+		fails() { if "$@"; then return 1; fi; }
+		nfs4_setfacl -a A:fi:2003:r /mnt/nfs/files; mkdir files/d; echo x >files/f; cp files/f files/d/copy; cp -a masked files
+		as 2003 cat files/f files/d/copy; refused 2003 ls files/d; refused 2004 cat files/f
+		fails setfacl -x d:u:2003 files; setfacl -k files; (umask 027; echo x >files/new); refused 2003 cat files/new
+
+		nfs4_setfacl -a D:fd:2002:r /mnt/nfs/denial
+		fails setfacl -k denial; fails setfacl -b denial; fails setfacl -x d:u:2003 denial
+		mkdir denial/d; cp -a masked denial; cp files/f denial/d; refused 2002 cat denial/d/f
+
+		nfs4_setfacl -a A:fd:2002:rwax /mnt/nfs/masked; echo x >masked/public; (umask 077; echo x >masked/private)
+		as 2004 cat masked/public; refused 2002 cat masked/private; fails setfacl -b masked; fails setfacl -x u:2002,d:u:2002 masked
+		rm -r files denial masked; cd /`)
 }
 
 // checkSharingRecipe runs the section on sharing of docs/users.md as user 1001, through each mount of checkPOSIXACLs. That user and the

@@ -2,6 +2,7 @@ package nfs3
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/acl"
@@ -98,12 +99,22 @@ func (r *request) servesACLs() bool {
 	return r.fs.ACLs != nil && r.fs.ACLs.SupportsACLs() && r.p.id.HasLevel(cluster.Level8)
 }
 
+// aclView returns the view of the first operand. An approximate default ACL needs cluster.Level9,
+// because only then do the inherited entries limit the mode that follows an exclusive create.
+func (r *request) aclView() acl.View {
+	v := acl.ViewOf(&r.obj.attr)
+	if v.Approximate && !r.p.id.HasLevel(cluster.Level9) {
+		v.Default, v.Approximate = nil, false
+	}
+	return v
+}
+
 // getacl is GETACL.
 func (r *request) getacl() error {
 	if !r.servesACLs() {
 		return errNotsupp
 	}
-	mask, p := r.args.count, acl.ViewOf(&r.obj.attr)
+	mask, p := r.args.count, r.aclView()
 	if mask&(aclAccess|aclAccessCount) == 0 {
 		p.Access = nil
 	}
@@ -177,7 +188,8 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 	}
 	sent := digestOf(want)
 	isEcho := r.p.reopens.take(echo{r.openerOf(r.obj.File), sent}, r.p.id.Now())
-	have := acl.ViewOf(a)
+	isFirstEcho := r.p.reopens.take(firstEcho(r.openerOf(r.obj.File), want), r.p.id.Now())
+	have := r.aclView()
 	if r.args.count&aclAccess == 0 && acl.Extended(have.Access) {
 		want.Access = have.Access
 	}
@@ -190,7 +202,7 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 	if have.Equal(want) {
 		return vfs.SetAttr{}, nil
 	}
-	if isEcho {
+	if isEcho || isFirstEcho {
 		r.needless = true
 		return vfs.SetAttr{}, errNotsupp
 	}
@@ -199,21 +211,31 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 			return vfs.SetAttr{}, err
 		}
 	}
-	if mode, ok := acl.AsChmod(a, want); ok {
+	if mode, ok := acl.AsChmod(a, want.Access); ok && slices.Equal(have.Default, want.Default) {
 		return vfs.SetAttr{Mask: cluster.SetMode, Mode: mode}, nil
 	}
 	if have.Protected {
-		return vfs.SetAttr{}, refusalOf(want)
+		return protectedChange(a, have.POSIX, want)
 	}
 	return vfs.SetAttr{Mask: cluster.SetACL, ACL: want.Encode()}, nil
 }
 
-// refusalOf returns the status for ACLs that may not replace a protected ACL. Linux ignores NFS3ERR_NOTSUPP while it creates
-// a file. For a minimal ACL, setfacl would answer that status with chmod and report success. After NFS3ERR_INVAL
-// it fails, while cp -p still falls back to chmod.
-func refusalOf(want acl.POSIX) status {
-	if acl.Extended(want.Access) || len(want.Default) > 0 {
-		return errNotsupp
+// protectedChange is aclChange for a protected ACL, of which only the inheritance can be removed.
+//
+// Linux ignores NFS3ERR_NOTSUPP while it creates a file. But setfacl reports success after that status too, if it was removing
+// the default ACL or setting a minimal access ACL. After NFS3ERR_INVAL it fails, while cp -p still falls back to chmod.
+func protectedChange(a *cluster.Attr, have, want acl.POSIX) (vfs.SetAttr, error) {
+	removesDefault := len(have.Default) > 0 && len(want.Default) == 0
+	if removesDefault && slices.Equal(have.Access, want.Access) {
+		if own, ok := acl.WithoutInheritance(a); ok {
+			return vfs.SetAttr{Mask: cluster.SetACL, ACL: own}, nil
+		}
 	}
-	return errInval
+	minimal := !acl.Extended(want.Access)
+	removesNamed := minimal && len(want.Access) > 0 && acl.Extended(have.Access)
+	onlyMode := minimal && len(want.Default) == 0
+	if removesDefault || removesNamed || onlyMode {
+		return vfs.SetAttr{}, errInval
+	}
+	return vfs.SetAttr{}, errNotsupp
 }

@@ -284,6 +284,55 @@ func TestDenialIsProtected(t *testing.T) {
 	}
 }
 
+// addEntry puts an NFSv4 entry before the ACL of f.
+func (r *rig) addEntry(f []byte, e acl.Entry) {
+	entries := slices.Insert(acl.Entries(r.inode(f)), 0, e)
+	r.group.do(volume.SetAttr{Ino: r.file(f).Ino, Attr: vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(entries...)}})
+}
+
+// TestRevokeApproximateDefault lets user 3 read new files, but not new directories. The default ACL must list that user from level 9 on,
+// and the SETACL of a create must keep the right. Removing the entry must fail, and removing the default ACL must end the inheritance.
+func TestRevokeApproximateDefault(t *testing.T) {
+	r, team := newTeamRig(t)
+	r.addEntry(team, acl.Entry{Flags: acl.FileInherit | acl.InheritOnly, Who: acl.User, ID: 3, Rights: acl.Read})
+	shown := func(mode uint32) wireACL { return slices.Insert(sharedACL(2, mode), 6, 2, 3, 0) }
+	r.level = cluster.Level8
+	r.wantACL(team, shown(0o770), nil)
+	r.level = cluster.Level9
+	r.wantACL(team, shown(0o770), shown(0o770))
+	before := r.ok(procCreate, team, "before", int(vfs.Exclusive), uint64(7)).opaque
+	r.ok(procSetattr, before, withMode(0o660), 0)
+	r.want(errNotsupp, r.setACL(before, aclAccess, shown(0o660), nil))
+
+	r.want(errNotsupp, r.setACL(team, aclAccess|aclDefault, shown(0o770), sharedACL(2, 0o770)))
+	r.want(statusOK, r.setACL(team, aclAccess|aclDefault, shown(0o770), nil))
+	r.wantACL(team, sharedACL(2, 0o770), nil)
+	after := r.ok(procCreate, team, "after", 0, withMode(0o660)).opaque
+	r.uid = 3
+	r.want(statusOK, r.read(before))
+	r.want(errAccess, r.read(after))
+}
+
+// TestRevokeBesideDenial sends the calls of setfacl -b and -k for a directory with a default ACL and a denial. Each must
+// take effect or get a status that setfacl reports, and the denial must stay.
+func TestRevokeBesideDenial(t *testing.T) {
+	shown := slices.Insert(sharedACL(2, 0o770), 6, 2, 3, 0)
+	for flags, c := range map[acl.Flags]struct {
+		before, after wireACL
+		removal       status
+	}{
+		0:                                      {before: sharedACL(2, 0o770), removal: statusOK},
+		acl.FileInherit | acl.DirectoryInherit: {before: shown, after: shown, removal: errInval},
+	} {
+		r, team := newTeamRig(t)
+		r.addEntry(team, acl.Entry{Deny: true, Flags: flags, Who: acl.User, ID: 3, Rights: acl.Read})
+		r.wantACL(team, shown, c.before)
+		r.want(errInval, r.setACL(team, aclAccess|aclDefault, modeACL(0o750), c.before))
+		r.want(c.removal, r.setACL(team, aclAccess|aclDefault, shown, nil))
+		r.wantACL(team, shown, c.after)
+	}
+}
+
 func (r *rig) inode(f []byte) *vfs.Attr {
 	a, _ := volume.View{Reader: r.group.Reader()}.Inode(r.file(f).Ino)
 	return &a

@@ -84,6 +84,8 @@ func (r *request) create() error {
 			return errExist // see refuseChange
 		}
 		r.noteReopen(made.File)
+	} else {
+		r.noteNew(made.File, made.Attr.Type)
 	}
 	r.outcome = outcome{file: made.File, existed: !made.Created, set: made.Set}
 	r.e.Bool(true)

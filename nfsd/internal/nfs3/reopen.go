@@ -2,6 +2,7 @@ package nfs3
 
 import (
 	"crypto/sha256"
+	"slices"
 	"sync"
 	"time"
 
@@ -117,6 +118,13 @@ func (t *reopenTable) noteCreate(o opener, mode uint32, inherited *aclDigest, no
 	}
 }
 
+// expectOnce makes a call expected.
+func (t *reopenTable) expectOnce(e echo, now cluster.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expected.put(e, 1, now)
+}
+
 // take reports whether a call is expected, and then no longer expects it.
 func (t *reopenTable) take(e echo, now cluster.Time) bool {
 	t.mu.Lock()
@@ -155,10 +163,33 @@ func (r *request) noteReopen(f vfs.File) {
 		return
 	}
 	var inherited *aclDigest
-	if dir := acl.ViewOf(&r.obj.attr); acl.Extended(dir.Default) {
+	if dir := r.aclView(); acl.Extended(dir.Default) {
 		inherited = new(digestOf(acl.POSIX{Access: dir.Inherited(r.args.set.Mode)}))
 	}
 	r.p.reopens.noteCreate(r.openerOf(f), r.args.set.Mode, inherited, r.p.id.Now())
+}
+
+// noteNew records that the first operand has a new object. Below an approximate default ACL, the SETACL that Linux sends next
+// would take inherited rights away, so it counts as an echo too. If that echo is unexpected, the object only allows less.
+func (r *request) noteNew(f vfs.File, t cluster.FileType) {
+	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) || !r.servesACLs() {
+		return
+	}
+	dir := r.aclView()
+	sent := acl.POSIX{Access: dir.Default}
+	if t == cluster.TypeDirectory {
+		sent.Default = dir.Default
+	}
+	if dir.Approximate && (t == cluster.TypeDirectory || acl.Extended(dir.Default)) {
+		r.p.reopens.expectOnce(firstEcho(r.openerOf(f), sent), r.p.id.Now())
+	}
+}
+
+// firstEcho identifies the SETACL of a new object. It omits the entries that can depend on the mode, which an exclusive CREATE lacks.
+func firstEcho(o opener, p acl.POSIX) echo {
+	unnamed := func(e acl.POSIXEntry) bool { return e.Tag != acl.POSIXUser && e.Tag != acl.POSIXGroup }
+	p.Access = slices.DeleteFunc(slices.Clone(p.Access), unnamed)
+	return echo{opener: o, acl: digestOf(p)}
 }
 
 // refuseSuspect returns NFS3ERR_STALE for the first attempt of a SETACL that may be an unexpected echo.

@@ -40,6 +40,7 @@ func (p Pause) Max(o Pause) Pause {
 	if p.debtor != nil && o.debtor != nil {
 		both.debtor.turns = append(p.debtor.turns, o.debtor.turns...)
 		both.debtor.refused = p.debtor.refused || o.debtor.refused
+		both.debtor.deferred = p.debtor.deferred || o.debtor.deferred
 	}
 	return both
 }

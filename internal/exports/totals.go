@@ -95,6 +95,12 @@ func (l *Limiter) Refusal(uid uint32) Pause {
 	return Pause{debtor: &debtor{limiter: l, uid: uid, refused: true}}
 }
 
+// Deferral returns the pause of a request that was executed although RefusesRequest holds. Its reply tries to enter the
+// queues as often as a refused request would. If it entered at once, the server would refuse all other clients instead.
+func (l *Limiter) Deferral(uid uint32) Pause {
+	return Pause{debtor: &debtor{limiter: l, uid: uid, deferred: true}}
+}
+
 func (l *Limiter) crowded(uid uint32, ops, bytes int) bool {
 	if l == nil {
 		return false
@@ -134,10 +140,11 @@ func (l *Limiter) ChargeCopy(uid uint32, bytes int) Pause {
 
 // A debtor says whose reply a Pause delays, and for which totals it must wait.
 type debtor struct {
-	limiter *Limiter
-	uid     uint32
-	turns   []turn
-	refused bool // the reply asks the client to repeat the request
+	limiter  *Limiter
+	uid      uint32
+	turns    []turn
+	refused  bool // the reply asks the client to repeat the request
+	deferred bool // see Limiter.Deferral
 }
 
 // complete adds the debtor to p, unless the reply need not wait.
@@ -158,6 +165,9 @@ func (p Pause) AwaitTotals(ctx context.Context) {
 	d := p.debtor
 	if d.refused {
 		wait.Sleep(ctx, totals.RefusalDelay)
+	}
+	for d.deferred && wait.Sleep(ctx, totals.RefusalDelay) {
+		d.deferred = d.limiter.RefusesRequest(d.uid)
 	}
 	for _, t := range d.turns {
 		d.limiter.service.totals.Await(ctx, t.limit, d.uid, t.units)

@@ -67,7 +67,14 @@ func (c *compound) refuse(l *exports.Limiter) proto.Status {
 // refuseRequest is refuse for refusesRequest. After NFS4ERR_DELAY from SEQUENCE, Linux repeats a request within its RPC layer.
 // After that status from a later operation, the program itself sleeps, and any signal fails its system call with EINTR.
 // No program sleeps so for a READ or WRITE, whose refusal therefore frees the slot.
+//
+// NFSv4.0 has no SEQUENCE. Its request is executed, and the reply waits instead, unless that could block the connection.
 func (c *compound) refuseRequest(l *exports.Limiter) proto.Status {
+	if c.minor == 0 && !transfersData(c.following()) && c.call.HasRoom() {
+		c.addPause(l.Deferral(c.user.UID))
+		c.charge(l, proto.OpPutfh, 0)
+		return proto.OK
+	}
 	followsSequence := c.inSlot && c.index == 1
 	if !followsSequence || c.layout != nil || transfersData(c.following()) {
 		return c.refuse(l)

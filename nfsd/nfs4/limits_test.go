@@ -177,7 +177,8 @@ func crowd(t *testing.T, r *rig) {
 }
 
 // TestCrowdedTotalAcceptsRetransmission repeats a change after a failover, at a front-end whose total is crowded. It
-// must get its first result, because after DELAY the client would make the change again. A new change must get DELAY.
+// must get its first result, because after DELAY the client would make the change again. A new change must get DELAY,
+// except that NFSv4.0 executes the mkdir.
 func TestCrowdedTotalAcceptsRetransmission(t *testing.T) {
 	for name, c := range map[string]struct {
 		option string
@@ -197,7 +198,11 @@ func TestCrowdedTotalAcceptsRetransmission(t *testing.T) {
 				x.a.s.seq[0]--
 				x.a.want(proto.OK, ops...)
 				crowd(t, x.r)
-				x.b.request(ops...).is(proto.ErrDelay)
+				want := proto.ErrDelay
+				if x.minor == 0 && name == "mkdir" {
+					want = proto.ErrExist
+				}
+				x.b.request(ops...).is(want)
 			})
 		})
 	}
@@ -272,6 +277,31 @@ func TestCrowdedTotalRefusesAtSequence(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		x.a.want(proto.OK, ops...)
+	})
+}
+
+// TestCrowdedTotalDefersNFS40 sends more NFSv4.0 requests than the queue of a total accepts. Those that fit into half of the
+// connection must not get DELAY, which a signal turns into EINTR, and must keep to the rate. Another user must be served meanwhile.
+func TestCrowdedTotalDefersNFS40(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := newExportTree(t)
+		x.export("/main *(rw,insecure,total_ops=2)")
+		w, start := newRig(t, x.configure).dial(), time.Now()
+		var calls []*oncrpc.Pending
+		for range 70 {
+			calls = append(calls, w.call40(0, x.unscoped("/main/f"), getattr(proto.AttrSize)))
+			synctest.Wait()
+		}
+		w.cred = user(8)
+		w.wait(w.call40(0, x.unscoped("/main/f"), readOp(state.Anonymous, 0, 1))).is(proto.OK)
+		w.wait(calls[69]).is(proto.ErrDelay)
+		time.Sleep(20 * time.Second)
+		for _, call := range calls[:60] {
+			w.wait(call).is(proto.OK)
+		}
+		if got := time.Since(start); got < 29*time.Second || got >= oncrpc.MaxThrottle {
+			t.Errorf("60 requests took %v", got)
+		}
 	})
 }
 

@@ -55,6 +55,22 @@ func (c *Call) Hold(limit time.Duration, await func(context.Context)) {
 	await(ctx)
 }
 
+// HasRoom reports whether at most half of the calls that the connection may have are in progress. A long
+// Hold then keeps no other call of the client waiting, such as the renewal of its lease.
+func (c *Call) HasRoom() bool {
+	conn := c.Conn
+	if conn == nil {
+		return false
+	}
+	limit := conn.maxInFlight()
+	if conn.rdma != nil {
+		limit = min(limit, conn.rdma.credits)
+	}
+	conn.mu.Lock()
+	defer conn.mu.Unlock()
+	return conn.inflight <= limit/2
+}
+
 // awaitEnd returns when the connection is closed or drained, or ctx ends.
 func (c *Conn) awaitEnd(ctx context.Context) {
 	for !c.draining.Load() {

@@ -161,6 +161,14 @@ func (t *table) usable(id cluster.NodeID) bool {
 	return !report.Troubled() || !report.Failed() && !clientnet.CountFailures(maps.Values(t.Clients)).Blames(report)
 }
 
+// ClientNetworks returns this node's latest verdicts on the clients' networks. It does not block.
+func (n *Node) ClientNetworks() clientnet.Report {
+	if n.health.clients == nil {
+		return nil
+	}
+	return n.health.clients.Report()
+}
+
 // UncheckedAddresses says why no other node checks that clients could use this node's addresses. It omits what
 // Status reports as a problem.
 func (n *Node) UncheckedAddresses() (reasons []string) {

@@ -19,7 +19,7 @@
 // a comparable address answers and no new client arrives. Otherwise the failures show only that the check is off.
 // A node whose own port is unusable has lost the network. A floating address that fails alone moves once.
 //
-// The package affects availability only. Addresses move by the usual handoff or failover.
+// The package affects availability only. Addresses move by the usual handoff or failover, and a verdict only prolongs client leases.
 package clientnet
 
 import (
@@ -76,6 +76,16 @@ func (r Report) Networks() []netip.Prefix {
 
 // Failed reports whether the node has lost any network.
 func (r Report) Failed() bool { return r.some(func(s Status) bool { return s.State.Failed() }) }
+
+// CutsOff reports whether clients cannot use a floating address on the node.
+func (r Report) CutsOff(addr netip.Prefix) bool {
+	for network, s := range r {
+		if SameNetwork(network, addr) && (s.State.Failed() || s.Unusable[addr.Addr()] != "") {
+			return true
+		}
+	}
+	return false
+}
 
 // Suspect reports whether the node has lost a network, or may have.
 func (r Report) Suspect() bool { return r.some(func(s Status) bool { return s.State.suspect() }) }

@@ -70,6 +70,9 @@ type Config struct {
 	// Valid reports whether this node holds its serving lease. Replies are held back while it
 	// does not. If Valid is nil, they never are.
 	Valid func() bool
+	// CutOff reports whether clients are known to be unable to use the identity's address. Their leases
+	// do not run out meanwhile. It may be nil.
+	CutOff func() bool
 	// Lost is called once, in its own goroutine, when the Program finds that another node serves
 	// the identity (EFENCED). The Program has been abandoned by then.
 	Lost func()

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// No client can renew its lease while the front-end is frozen or lacks its serving lease. If that time counted, the first
+// No client can renew its lease while the front-end is frozen, lacks its serving lease or is cut off. If that time counted, the first
 // conflict or move afterwards would expire clients that are up. All leases therefore start again, as they do at a failover.
 
 // checksPerLease puts three intervals within the third of a lease that Linux has left when it renews.
@@ -35,10 +35,12 @@ func (w *outageWatch) run(ctx context.Context) {
 }
 
 // check restarts the leases if the front-end has not been able to answer for two intervals. Shorter outages are
-// ignored, or else a node with frequent ones would never expire a dead client.
+// ignored, or else a node with frequent ones would never expire a dead client. Being cut off counts at once,
+// because the node has needed several seconds to find that out.
 func (w *outageWatch) check() {
 	p := w.p
-	if time.Since(*w.served.Load()) > 2*w.interval {
+	cutOff := p.cfg.CutOff != nil && p.cfg.CutOff()
+	if cutOff || time.Since(*w.served.Load()) > 2*w.interval {
 		p.state.RestartLeases(p.cfg.Now())
 	}
 	if p.cfg.Valid == nil || p.cfg.Valid() {

@@ -48,6 +48,30 @@ func TestOutageExpiresNoClient(t *testing.T) {
 	})
 }
 
+// TestCutOffExpiresNoClient makes the address unusable just before a lease ends, and for longer than the
+// courtesy time. The client must expire only a whole lease after that.
+func TestCutOffExpiresNoClient(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cutOff := false
+		r := newRig(t, func(c *Config) { c.CutOff = func() bool { return cutOff } })
+		s, w := r.newSession("patient"), newOutageWatch(r.p)
+		for i, d := range []time.Duration{r.p.cfg.Lease - time.Second, 2 * r.p.cfg.Courtesy, r.p.cfg.Lease} {
+			cutOff = i == 1
+			for range d / time.Second {
+				r.advance(time.Second)
+				w.check()
+				if r.p.ExpireClient(t.Context(), s.clientID) {
+					t.Fatalf("the client has expired in phase %d", i)
+				}
+			}
+		}
+		r.advance(time.Second)
+		if !r.p.ExpireClient(t.Context(), s.clientID) {
+			t.Error("the client does not expire after the outage")
+		}
+	})
+}
+
 // TestFreezeExpiresNoClient lets two leases pass between two checks, as in a stopped process. The client must keep its lease.
 func TestFreezeExpiresNoClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

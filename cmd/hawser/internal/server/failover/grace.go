@@ -80,6 +80,7 @@ type graceKeeper struct {
 	member         graceMember
 	files          graceFiles
 	readIndex      func(context.Context, *member.Volume) (uint64, error)
+	unreachable    func() bool           // FrontEnd.allCutOff
 	notify         func(context.Context) // hostMonitor.notifyHosts
 	notifyReturned func()                // hostMonitor.notifyReturnedHosts
 
@@ -120,7 +121,7 @@ func (f *FrontEnd) runGrace() {
 			}
 			return hosts.listHolders(ctx, r, v.View().DroppedLocks)
 		},
-		reportUnreclaimed: f.cfg.LostLocks.Unreclaimed,
+		reportUnreclaimed: f.cfg.LostLocks.Unreclaimed, unreachable: f.allCutOff,
 	}
 	k.run()
 }
@@ -162,7 +163,8 @@ func (k *graceKeeper) awaitReclaims() {
 		all, allButOrphans := k.servesVolumes(r)
 		if all {
 			notify()
-		} else {
+		}
+		if !all || k.unreachable() {
 			available = time.Now()
 		}
 		told, untold, missed := r.LockHosts(k.grace.pool)

@@ -217,6 +217,7 @@ func (n *graceNode) run() {
 	k := &graceKeeper{
 		FrontEnd: n.front, member: n, files: n,
 		readIndex:      func(context.Context, *member.Volume) (uint64, error) { return 1, n.failure("ReadIndex") },
+		unreachable:    func() bool { return n.failure("network") != nil },
 		notifyReturned: func() { n.note("notify returned hosts") },
 		listHolders: func(context.Context, registry.View, *member.Volume) error {
 			n.note("list holders")
@@ -280,6 +281,17 @@ func TestLengthOfGrace(t *testing.T) {
 			n.want("end", x.end)
 		})
 	}
+}
+
+// TestGraceWaitsForNetwork checks that clients have a whole lease for their reclaims after their network has returned.
+func TestGraceWaitsForNetwork(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newGraceNode(t)
+		n.putHost(1, n.second)
+		n.failing = "network"
+		n.run()
+		n.want("end", outage.Truncate(graceEvery)+graceEvery+clientLease)
+	})
 }
 
 // TestGraceWaitsForVolumes makes a volume unavailable in several ways. No NFSv3 client may be told

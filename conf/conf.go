@@ -101,6 +101,8 @@ type NFS struct {
 	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
 	DelegatedTimes bool          `conf:"delegated_times" desc:"with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)"`
 
+	KeepLookups time.Duration `conf:"keep_lookups" desc:"how long the last answer about a host, netgroup or user is used while DNS or the user database fails" min:"5m" max:"168h"`
+
 	Activity bool `conf:"activity" desc:"count and time requests for hawser top, hawser clients and log.slow_ops"`
 
 	ACLs bool `conf:"acls" desc:"let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way"`
@@ -210,7 +212,7 @@ func Default() Config {
 		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
 			Versions: []string{"3", "4"}, Portmapper: true,
-			Lease: time.Minute, ACLs: true, Activity: true,
+			Lease: time.Minute, ACLs: true, Activity: true, KeepLookups: 24 * time.Hour,
 			MaxConnections: 16384, MaxRequests: 128, MaxRequestMem: 1 << 30, RDMAMemory: 256 << 20,
 			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,
 			Sec: []string{"sys"},

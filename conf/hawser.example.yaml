@@ -148,6 +148,8 @@ nfs:
   delegation_volumes: []
   # with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)
   delegated_times: false
+  # how long the last answer about a host, netgroup or user is used while DNS or the user database fails (5m to 168h)
+  keep_lookups: 1d
   # count and time requests for hawser top, hawser clients and log.slow_ops
   activity: true
   # let clients read and set ACLs, the same on all nodes; stored ACLs are enforced either way

@@ -29,6 +29,8 @@ const (
 	ServiceDirtyFiles Service = 41 // the files of a volume with uncommitted data on another node
 	ServiceFilesInUse Service = 57 // which of some files the clients of another node are using
 
+	ServiceLookups Service = 97 // the answers that the sender has had from DNS and the user database
+
 	ServiceStrayCall Service = 61 // an NFS request that came to another pool than that of its session
 
 	ServiceSettleOpens Service = 89 // whether a client has closed a file whose record is still there

@@ -3,16 +3,16 @@ package exports
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 const (
 	refreshAfter  = time.Minute     // an older answer is used while it is looked up again
-	expireAfter   = 5 * time.Minute // an older answer grants nothing
+	expireAfter   = 5 * time.Minute // an older answer is used only after a lookup has failed or is overdue
+	overdueAfter  = 5 * time.Second
 	retryAfter    = 5 * time.Second // after a failure
 	lookupTimeout = 15 * time.Second
 	maxCached     = 1 << 16 // per cache
@@ -20,11 +20,9 @@ const (
 
 // A lookupCache runs one kind of lookup in the background and keeps the answers.
 type lookupCache[K comparable, V any] struct {
-	what       string
+	kept       lastgood.Table[V]
 	fetch      func(context.Context, K) (V, error)
 	maxRunning int
-	log        *slog.Logger
-	warn       rate.Sometimes
 	ctx        context.Context
 	cancel     context.CancelFunc
 	wg         sync.WaitGroup
@@ -32,28 +30,28 @@ type lookupCache[K comparable, V any] struct {
 	mu      sync.Mutex
 	entries map[K]*cached[V]
 	running int
+	failed  time.Time // when the latest lookup failed; zero if it succeeded
 }
 
 type cached[V any] struct {
 	value        V
 	expires, due time.Time
+	recalled     time.Time // when the last good answer was last consulted for an overdue lookup
 	running      bool
 	last         attempt
 }
 
 // An attempt is a lookup that has no answer: it has failed, or is yet to finish.
 type attempt struct {
+	service lastgood.Service
 	err     error // of the last lookup that finished
 	started time.Time
 	done    chan struct{} // nil if it could not start yet
 }
 
-func newLookupCache[K comparable, V any](what string, maxRunning int, log *slog.Logger, fetch func(context.Context, K) (V, error)) *lookupCache[K, V] {
+func newLookupCache[K comparable, V any](kept lastgood.Table[V], maxRunning int, fetch func(context.Context, K) (V, error)) *lookupCache[K, V] {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &lookupCache[K, V]{
-		what: what, fetch: fetch, maxRunning: maxRunning, log: log, warn: rate.Sometimes{Interval: time.Minute},
-		ctx: ctx, cancel: cancel, entries: map[K]*cached[V]{},
-	}
+	return &lookupCache[K, V]{kept: kept, fetch: fetch, maxRunning: maxRunning, ctx: ctx, cancel: cancel, entries: map[K]*cached[V]{}}
 }
 
 // get returns the last answer without blocking. If there is none, or it has expired, get
@@ -64,7 +62,7 @@ func (c *lookupCache[K, V]) get(key K, now time.Time) (V, *attempt) {
 	e := c.entries[key]
 	if e == nil {
 		c.evict()
-		e = &cached[V]{last: attempt{started: now}}
+		e = &cached[V]{value: c.kept.Last(fmt.Sprint(key)).Value, last: attempt{service: c.kept.Service, started: now}}
 		c.entries[key] = e
 	}
 	if !e.running && !now.Before(e.due) && c.running < c.maxRunning && c.ctx.Err() == nil {
@@ -72,11 +70,35 @@ func (c *lookupCache[K, V]) get(key K, now time.Time) (V, *attempt) {
 		e.running, e.last.started, e.last.done = true, now, make(chan struct{})
 		c.wg.Go(func() { c.lookup(key, e) })
 	}
+	if !now.Before(e.expires) && now.Sub(e.recalled) >= retryAfter && c.isOverdue(e, now) {
+		e.recalled = now
+		e.fallBack(c.kept.Overdue(fmt.Sprint(key)), now)
+	}
 	if now.Before(e.expires) {
 		return e.value, nil
 	}
 	last := e.last
 	return e.value, &last
+}
+
+// isOverdue reports whether an entry's lookup takes too long, or cannot start because failing lookups take all places.
+func (c *lookupCache[K, V]) isOverdue(e *cached[V], now time.Time) bool {
+	if e.running {
+		return now.Sub(e.last.started) >= overdueAfter
+	}
+	return !now.Before(e.due) && now.Sub(c.failed) < 2*lookupTimeout
+}
+
+// fallBack uses the last good answer, if that is valid. It does so only briefly, so
+// that a client which returns after the outage is looked up before it gets access.
+func (e *cached[V]) fallBack(a lastgood.Answer[V], now time.Time) {
+	if !a.Found || !a.Valid() {
+		return
+	}
+	e.value, e.expires = a.Value, now.Add(refreshAfter)
+	if a.Until.Before(e.expires) {
+		e.expires = a.Until
+	}
 }
 
 // evict drops a random entry from a full cache.
@@ -93,11 +115,9 @@ func (c *lookupCache[K, V]) lookup(key K, e *cached[V]) {
 	ctx, cancel := context.WithTimeout(c.ctx, lookupTimeout)
 	defer cancel()
 	value, err := c.fetch(ctx, key)
-	if err != nil {
-		err = fmt.Errorf("failed to look up %s %v: %w", c.what, key, err)
-		if c.ctx.Err() == nil {
-			c.warn.Do(func() { c.log.Warn("name lookup for an export failed; will retry", "err", err) })
-		}
+	var answer lastgood.Answer[V]
+	if c.ctx.Err() == nil {
+		answer, err = c.settle(fmt.Sprint(key), value, err)
 	}
 	now := time.Now()
 	c.mu.Lock()
@@ -107,7 +127,25 @@ func (c *lookupCache[K, V]) lookup(key K, e *cached[V]) {
 	e.running, e.last.err, e.last.done, e.due = false, err, nil, now.Add(retryAfter)
 	if err == nil {
 		e.value, e.due, e.expires = value, now.Add(refreshAfter), now.Add(expireAfter)
+		c.failed = time.Time{}
+	} else {
+		e.fallBack(answer, now)
+		c.failed = now
 	}
+}
+
+// settle returns the answer to use after a lookup. A missing netgroup remains a failure: if it counted as
+// empty, an outage that looks like a removal would give its hosts a later rule, which may grant more.
+// The same holds for a netgroup that may lack some members.
+func (c *lookupCache[K, V]) settle(key string, value V, err error) (lastgood.Answer[V], error) {
+	answer, err := c.kept.Settle(key, value, err)
+	switch {
+	case answer.Partial:
+		return lastgood.Answer[V]{}, err
+	case err == nil && !answer.Found:
+		return c.kept.Settle(key, value, errNoNetgroup)
+	}
+	return answer, err
 }
 
 func (c *lookupCache[K, V]) close() {

@@ -36,8 +36,8 @@ func (m *matcher) explain(t *Table, dirs []Dir) (x Explanation) {
 		m.trace = func(r *Rule, matched bool, unknown *attempt) {
 			x.Steps = append(x.Steps, fmt.Sprintf("%s %s: %s", QuotePath(e.Path), r, m.outcome(r, matched, unknown)))
 		}
-		if rule, applies := m.decide(e); applies {
-			x.Export, x.Rule = e, rule
+		if g, applies := m.decide(e); applies {
+			x.Export, x.Rule = e, g.Rule
 			break
 		}
 	}

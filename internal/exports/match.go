@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 // slowAfter is how long a lookup can delay the use of a later, more restrictive rule.
@@ -20,7 +22,8 @@ type matcher struct {
 	now     time.Time
 
 	usedNames bool
-	pending   *attempt // a lookup in progress that left an export undecided
+	pending   *attempt           // a lookup in progress that left an export undecided
+	awaited   []lastgood.Service // those whose failures left a rule undecided
 	// trace, if set, receives each evaluated rule and the results of match.
 	trace func(r *Rule, matched bool, unknown *attempt)
 }
@@ -32,21 +35,33 @@ type doubt struct {
 	attempt       *attempt
 }
 
-// decide returns whether e applies, or may apply, and its rule if that is certain enough.
-func (m *matcher) decide(e *Export) (_ *Rule, applies bool) {
+// decide returns whether e applies, or may apply, and its Grant without a Limiter.
+func (m *matcher) decide(e *Export) (_ Grant, applies bool) {
 	rule, doubts := m.firstMatch(e)
-	if rule != nil {
-		doubts = slices.DeleteFunc(doubts, func(d doubt) bool { return m.canSkip(d, rule) })
-	}
-	if len(doubts) == 0 {
-		return rule, rule != nil
-	}
+	g := Grant{Export: e, Rule: rule}
 	for _, d := range doubts {
-		if d.attempt.err == nil && (m.pending == nil || d.attempt.started.After(m.pending.started)) {
-			m.pending = d.attempt
+		grantsNoMore := rule != nil && rule.Options.within(&d.rule.Options)
+		if grantsNoMore && d.rule.Options.within(&rule.Options) {
+			continue
+		}
+		m.await(d.attempt)
+		g.Undecided = append(g.Undecided, d.rule)
+		if !grantsNoMore || !m.canSkip(d) {
+			g.Rule = nil
 		}
 	}
-	return nil, true
+	return g, rule != nil || len(doubts) > 0
+}
+
+// await notes that a decision needs the answer to a lookup.
+func (m *matcher) await(a *attempt) {
+	if a.err == nil && (m.pending == nil || a.started.After(m.pending.started)) {
+		m.pending = a
+	}
+	failing := a.err != nil || m.now.Sub(a.started) >= overdueAfter
+	if failing && !slices.Contains(m.awaited, a.service) {
+		m.awaited = append(m.awaited, a.service)
+	}
 }
 
 // firstMatch returns the first certain match by precedence, and the doubts before it.
@@ -71,12 +86,11 @@ func (m *matcher) firstMatch(e *Export) (_ *Rule, doubts []doubt) {
 	return nil, doubts
 }
 
-// canSkip reports whether a later rule may stand in for d's, so that one unresolvable name
-// does not stall a whole network. It must grant nothing more. If it grants less, a client
-// that matched before keeps waiting, because its buffered writes could fail.
-func (m *matcher) canSkip(d doubt, later *Rule) bool {
-	overdue := d.attempt.err != nil || m.now.Sub(d.attempt.started) >= slowAfter
-	return later.Options.within(&d.rule.Options) && (overdue && !d.matchedBefore || d.rule.Options.within(&later.Options))
+// canSkip reports whether a later rule that grants less may serve the requests that it allows, so that one
+// unresolvable name does not stall a whole network. A client that matched d's rule before keeps waiting.
+func (m *matcher) canSkip(d doubt) bool {
+	slow := d.attempt.err != nil || m.now.Sub(d.attempt.started) >= slowAfter
+	return slow && !d.matchedBefore
 }
 
 // match reports whether r matches. If unknown is set, matched rests on expired answers.

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 // A Resolver looks up hosts and netgroups. An empty result is a definite answer, and an
@@ -17,14 +19,17 @@ import (
 type Resolver interface {
 	Addrs(ctx context.Context, host string) ([]netip.Addr, error)
 	Names(ctx context.Context, addr netip.Addr) ([]string, error)
-	// Netgroup returns the hosts of a netgroup and of those nested in it.
+	// Netgroup returns the hosts of a netgroup and of those nested in it, or lastgood.ErrDenied.
 	Netgroup(ctx context.Context, name string) ([]string, error)
 }
 
 const (
 	maxNames         = 16 // of one address
 	maxNetgroupBytes = 8 << 20
+	getentNotFound   = 2 // an exit status
 )
+
+var errNoNetgroup = errors.New("unknown or unavailable")
 
 // systemResolver uses the node's name services.
 type systemResolver struct{ dns *net.Resolver }
@@ -46,8 +51,7 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// Netgroup runs getent, which reaches NIS, LDAP and SSSD without cgo. A missing netgroup
-// is an error, because getent reports an unreachable directory in the same way.
+// Netgroup runs getent, which reaches NIS, LDAP and SSSD without cgo.
 func (systemResolver) Netgroup(ctx context.Context, name string) ([]string, error) {
 	cmd := exec.CommandContext(ctx, "getent", "netgroup", name)
 	pipe, err := cmd.StdoutPipe()
@@ -61,8 +65,12 @@ func (systemResolver) Netgroup(ctx context.Context, name string) ([]string, erro
 	if len(out) > maxNetgroupBytes {
 		err = errors.New("too many members")
 	}
-	if err := errors.Join(err, pipe.Close(), cmd.Wait()); err != nil {
-		return nil, fmt.Errorf("unknown or unavailable (getent: %w)", err)
+	err = errors.Join(err, pipe.Close(), cmd.Wait())
+	if cmd.ProcessState.ExitCode() == getentNotFound {
+		return nil, lastgood.ErrDenied
+	}
+	if err != nil {
+		return nil, fmt.Errorf("getent: %w", err)
 	}
 	return netgroupHosts(string(out)), nil
 }

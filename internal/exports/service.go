@@ -3,7 +3,6 @@ package exports
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"net"
 	"net/netip"
 	"runtime"
@@ -13,6 +12,7 @@ import (
 	"time"
 	"weak"
 
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/internal/totals"
 )
 
@@ -28,6 +28,13 @@ type Grant struct {
 	// client must then retry; an enclosing export does not apply instead.
 	Rule    *Rule
 	Limiter *Limiter // nil if Rule is
+	// Undecided are the earlier rules that lack an answer, and that grant more than Rule.
+	// A request that one of them would treat differently must be retried.
+	Undecided []*Rule
+}
+
+func (g Grant) equal(other Grant) bool {
+	return g.Export == other.Export && g.Rule == other.Rule && g.Limiter == other.Limiter && slices.Equal(g.Undecided, other.Undecided)
 }
 
 // Access is what one client may reach under one Table, and through its Attachments. It is immutable.
@@ -43,9 +50,9 @@ type Access struct {
 type Config struct {
 	// Table returns the current table. It is called for every request.
 	Table       func() *Table
-	Attachments *Attachments // nil: none
-	Resolver    Resolver     // nil: the node's name services
-	Logger      *slog.Logger // nil: none
+	Attachments *Attachments    // nil: none
+	Resolver    Resolver        // nil: the node's name services
+	Kept        *lastgood.Store // nil: the last answers end with the Service
 }
 
 // A Service decides the access of clients. It is safe for concurrent use.
@@ -53,6 +60,7 @@ type Service struct {
 	table     func() *Table
 	attached  *Attachments
 	resolver  Resolver
+	kept      *lastgood.Store
 	hosts     *lookupCache[string, []netip.Addr]
 	names     *lookupCache[netip.Addr, []string]
 	netgroups *lookupCache[string, map[string]bool]
@@ -67,19 +75,22 @@ type Service struct {
 
 // NewService returns a Service.
 func NewService(cfg Config) *Service {
-	r, log := cfg.Resolver, cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	r, kept := cfg.Resolver, cmp.Or(cfg.Kept, lastgood.New(lastgood.Config{}))
 	if r == nil {
 		// Without StrictErrors, a lost A query beside an answered AAAA query looks like a full answer.
 		r = systemResolver{&net.Resolver{StrictErrors: true}}
 	}
+	hosts := lastgood.Table[[]netip.Addr]{Store: kept, Service: lastgood.DNS, Kind: "host"}
+	names := lastgood.Table[[]string]{Store: kept, Service: lastgood.DNS, Kind: "the name of"}
+	netgroups := lastgood.Table[map[string]bool]{Store: kept, Service: lastgood.Users, Kind: "netgroup"}
 	return &Service{
 		table: cfg.Table, attached: cmp.Or(cfg.Attachments, new(Attachments)), resolver: r, clients: map[netip.Addr]weak.Pointer[Client]{},
-		users: &userDebts{debts: map[userKey]debt{}}, totals: totals.NewTable(),
-		hosts: newLookupCache("host", 256, log, r.Addrs),
-		names: newLookupCache("the name of", 1024, log, func(ctx context.Context, addr netip.Addr) ([]string, error) {
+		users: &userDebts{debts: map[userKey]debt{}}, totals: totals.NewTable(), kept: kept,
+		hosts: newLookupCache(hosts, 256, r.Addrs),
+		names: newLookupCache(names, 1024, func(ctx context.Context, addr netip.Addr) ([]string, error) {
 			return confirmedNames(ctx, r, addr)
 		}),
-		netgroups: newLookupCache("netgroup", 32, log, func(ctx context.Context, name string) (map[string]bool, error) {
+		netgroups: newLookupCache(netgroups, 32, func(ctx context.Context, name string) (map[string]bool, error) {
 			return netgroupMembers(ctx, r, name)
 		}),
 	}
@@ -181,20 +192,24 @@ func (c *Client) update() (*decision, *attempt) {
 	limiters := old.access.limiters()
 	for i := range t.Exports {
 		e := &t.Exports[i]
-		if rule, applies := m.decide(e); applies && exportOf(attached, e.Dir) == nil {
-			d.access.Grants = append(d.access.Grants, Grant{e, rule, c.limiter(limiters[e.Dir], e, rule, ownTotals)})
+		if g, applies := m.decide(e); applies && exportOf(attached, e.Dir) == nil {
+			g.Limiter = c.limiter(limiters[e.Dir], e, g.Rule, ownTotals)
+			d.access.Grants = append(d.access.Grants, g)
 		}
 	}
 	for i := range attached {
 		e := &attached[i]
-		d.access.Grants = append(d.access.Grants, Grant{e, &e.Rules[0], c.limiter(limiters[e.Dir], e, &e.Rules[0], claimTotals)})
+		d.access.Grants = append(d.access.Grants, Grant{Export: e, Rule: &e.Rules[0], Limiter: c.limiter(limiters[e.Dir], e, &e.Rules[0], claimTotals)})
+	}
+	for _, service := range m.awaited {
+		c.service.kept.NoteWaiting(service)
 	}
 	for i := range t.Scoped {
 		if _, applies := m.decide(&t.Scoped[i]); applies {
 			d.access.Scoped = append(d.access.Scoped, t.Scoped[i].Dir)
 		}
 	}
-	if old.access.Table == t && slices.Equal(old.access.Grants, d.access.Grants) && slices.Equal(old.access.Scoped, d.access.Scoped) {
+	if old.access.Table == t && slices.EqualFunc(old.access.Grants, d.access.Grants, Grant.equal) && slices.Equal(old.access.Scoped, d.access.Scoped) {
 		d.access = old.access
 	}
 	switch {

@@ -5,18 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 // directory is a Resolver. The record "hang" never answers, and "fail" is an error.
 type directory struct {
-	down, empty atomic.Bool
-	calls       atomic.Int64
+	down, empty, hung atomic.Bool
+	calls             atomic.Int64
 }
 
 var records = map[string]string{
@@ -33,9 +36,11 @@ func (d *directory) find(ctx context.Context, key string) ([]string, error) {
 	switch {
 	case d.down.Load() || records[key] == "fail":
 		return nil, errors.New("server failure")
-	case records[key] == "hang" || strings.HasPrefix(key, "2001:"):
+	case d.hung.Load() || records[key] == "hang" || strings.HasPrefix(key, "2001:"):
 		<-ctx.Done()
 		return nil, ctx.Err()
+	case d.empty.Load() && key[0] == '@':
+		return nil, lastgood.ErrDenied
 	case d.empty.Load():
 		return nil, nil
 	}
@@ -167,14 +172,87 @@ func TestNameServiceOutage(t *testing.T) {
 		run(2 * refreshAfter)
 		wantRule(t, gpu, "gpu1")
 		run(expireAfter)
+		wantRule(t, gpu, "gpu1")
+		f.wantOutage(t, false)
+		time.Sleep(lastgood.DefaultKeep)
+		run(retryAfter)
+		f.wantOutage(t, true)
 		wantRule(t, gpu, "undecided")
 		wantRule(t, other, "*")
 		f.dns.down.Store(false)
 		run(2 * retryAfter)
 		wantRule(t, gpu, "gpu1")
+		if got := f.kept.Outages(); got != nil {
+			t.Errorf("%v is still reported", got)
+		}
 		f.dns.empty.Store(true)
 		run(2 * refreshAfter)
 		wantRule(t, gpu, "*")
+	})
+}
+
+func (f *fixture) wantOutage(t *testing.T, waiting bool) {
+	t.Helper()
+	if got := f.kept.Outages(); len(got) == 0 || got[0].Waiting != waiting {
+		t.Errorf("the outages are %v, want one with Waiting=%v", got, waiting)
+	}
+}
+
+// keepAsking makes a request each second.
+func keepAsking(c *Client, d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+		c.Access()
+	}
+}
+
+// TestRestartWithSavedAnswers starts with answers that are an hour old. They must admit the client if the name
+// services fail or hang, but not even once if those say that it was removed.
+func TestRestartWithSavedAnswers(t *testing.T) {
+	data, err := os.ReadFile("../../testdata/golden/v9/lookups.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for rule, removed := range map[string]string{"gpu1": "denied", "*.example": "denied", "@full": "undecided"} {
+		for _, state := range []string{"down", "hung", "empty"} {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(time.Hour)
+				f := newFixture(t, rule)
+				if err := f.kept.Load(data); err != nil {
+					t.Fatal(err)
+				}
+				f.dns.down.Store(state == "down")
+				f.dns.hung.Store(state == "hung")
+				f.dns.empty.Store(state == "empty")
+				c := f.client("192.0.2.1")
+				switch state {
+				case "empty":
+					wantRule(t, c, removed)
+					return
+				case "hung":
+					wantRule(t, c, "undecided")
+					time.Sleep(overdueAfter)
+				}
+				for range 200 {
+					wantRule(t, c, rule)
+					time.Sleep(time.Second)
+				}
+				f.wantOutage(t, false)
+			})
+		}
+	}
+}
+
+// TestRemovedNetgroup checks when the members of a netgroup lose their access after its removal.
+func TestRemovedNetgroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "@full")
+		c := f.client("192.0.2.4")
+		wantRule(t, c, "@full")
+		f.dns.empty.Store(true)
+		keepAsking(c, lastgood.DenialAfter-time.Second)
+		wantRule(t, c, "@full")
+		keepAsking(c, 2*recheckEvery)
+		wantRule(t, c, "undecided")
 	})
 }
 

@@ -124,6 +124,9 @@ const DataServerUnreachable Kind = "data-server-unreachable"
 // ClientNameClash has as its subject an NFSv4 client name that several machines use.
 const ClientNameClash Kind = "client-name-clash"
 
+// LookupFailing has as its subject a node on which DNS or the user database fails.
+const LookupFailing Kind = "lookup-failing"
+
 // Kinds that concern pools.
 const (
 	PoolDown       Kind = "pool-down"       // the subject is the pool
@@ -724,6 +727,13 @@ var kinds = map[Kind]definition{
 		subject: "setting", runbook: "operations.md#changing-settings",
 		meaning: "A setting that must be the same on all nodes has different values.",
 		remedy:  "Give {} the same value on all nodes, and reload or restart those that you change.",
+	},
+
+	LookupFailing: {
+		subject: "node", runbook: "exports.md#when-dns-or-the-user-database-fails",
+		meaning: "The node cannot look up a host, netgroup or user. This is critical if a client's rights depend on it, and no earlier answer is valid.",
+		outage:  "some requests to node {} wait for a name lookup", local: true, varies: true,
+		remedy: "Restore that name service on node {}. If an export names a netgroup that no longer exists, remove its rule.",
 	},
 
 	RemoteFailing: {

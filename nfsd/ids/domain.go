@@ -3,27 +3,61 @@ package ids
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 // domainWait bounds the DNS queries for the default domain.
 const domainWait = 5 * time.Second
 
-var systemDomain = sync.OnceValue(func() string {
-	ctx, cancel := context.WithTimeout(context.Background(), domainWait)
-	defer cancel()
-	host, _ := os.Hostname() // without a name, the machine has no DNS domain
-	return defaultDomain(ctx, "/etc/idmapd.conf", host, net.DefaultResolver)
-})
+// domainRetry is the time before DNS is asked again after it has failed.
+const domainRetry = time.Minute
+
+var systemDomain = KeptDomain(lastgood.New(lastgood.Config{}))
 
 // SystemDomain returns the NFSv4 domain that rpc.idmapd would use on this machine. The first call
-// determines it, and may query DNS.
+// determines it, and may query DNS. While DNS fails, the result is a guess, which a later call corrects.
 func SystemDomain() string { return systemDomain() }
+
+// KeptDomain returns a function like SystemDomain that prefers the last good answer to a guess.
+func KeptDomain(kept *lastgood.Store) func() string {
+	host, _ := os.Hostname() // without a name, the machine has no DNS domain
+	return keptDomain(kept, "/etc/idmapd.conf", host, net.DefaultResolver)
+}
+
+func keptDomain(kept *lastgood.Store, config, host string, dns resolver) func() string {
+	table := lastgood.Table[string]{Store: kept, Service: lastgood.DNS, Kind: "the domain of"}
+	var current atomic.Pointer[string]
+	var retry atomic.Pointer[time.Time] // nil after an answer, and during an attempt
+	find := func() {
+		ctx, cancel := context.WithTimeout(context.Background(), domainWait)
+		defer cancel()
+		domain, answered := defaultDomain(ctx, config, host, dns)
+		if answered {
+			_, _ = table.Settle(host, domain, nil) // an answer of DNS is always accepted
+		} else { // health does not report this, because a machine need not have DNS
+			domain = cmp.Or(table.Last(host).Value, domain)
+			retry.Store(new(time.Now().Add(domainRetry)))
+		}
+		current.Store(&domain)
+	}
+	first := sync.OnceFunc(find)
+	return func() string {
+		first()
+		if due := retry.Load(); due != nil && !time.Now().Before(*due) && retry.CompareAndSwap(due, nil) {
+			find()
+		}
+		return *current.Load()
+	}
+}
 
 // A resolver is the part of net.Resolver that defaultDomain uses.
 type resolver interface {
@@ -32,21 +66,28 @@ type resolver interface {
 }
 
 // defaultDomain follows idmapd.conf(5). It returns the first of these that exists: the configured
-// domain, the DNS record that names it, the host's DNS domain, and "localdomain".
-func defaultDomain(ctx context.Context, config, host string, dns resolver) string {
+// domain, the DNS record that names it, the host's DNS domain, and "localdomain". answered is false if DNS has failed.
+func defaultDomain(ctx context.Context, config, host string, dns resolver) (_ string, answered bool) {
 	if domain := configuredDomain(config); domain != "" {
-		return domain
+		return domain, true
 	}
-	canonical, _ := dns.LookupCNAME(ctx, host) // if that fails, the name may be qualified already
+	canonical, err := dns.LookupCNAME(ctx, host) // if that fails, the name may be qualified already
+	answered = isAnswer(err)
 	_, domain, _ := strings.Cut(strings.TrimSuffix(cmp.Or(canonical, host), "."), ".")
 	if domain == "" {
-		return "localdomain"
+		return "localdomain", answered
 	}
-	records, _ := dns.LookupTXT(ctx, "_nfsv4idmapdomain."+domain+".") // few sites have the record
+	records, err := dns.LookupTXT(ctx, "_nfsv4idmapdomain."+domain+".") // few sites have the record
 	if len(records) > 0 {
-		return cmp.Or(records[0], domain)
+		return cmp.Or(records[0], domain), answered
 	}
-	return domain
+	return domain, answered && isAnswer(err)
+}
+
+// isAnswer reports whether a query has found a record, or has shown that there is none.
+func isAnswer(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return err == nil || ok && e.IsNotFound
 }
 
 // configuredDomain returns the last value of Domain under [General] in a file and its drop-in files, or "".

@@ -3,6 +3,7 @@ package ids
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,7 +14,7 @@ type records map[string]string
 
 func (r records) LookupCNAME(_ context.Context, host string) (string, error) {
 	if r[host] == "" {
-		return "", errors.New("no such host")
+		return "", &net.DNSError{IsNotFound: true}
 	}
 	return r[host], nil
 }
@@ -51,7 +52,7 @@ func TestDefaultDomain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := defaultDomain(t.Context(), config, c.host, c.dns); got != c.want {
+		if got, _ := defaultDomain(t.Context(), config, c.host, c.dns); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

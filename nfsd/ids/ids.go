@@ -61,20 +61,26 @@ func New(cfg Config) *Groups {
 	if cfg.Lookup == nil {
 		cfg.Lookup = System
 	}
-	return &Groups{newCache(cfg.Limits, cfg.Lookup, func(uid uint32) string { return strconv.FormatUint(uint64(uid), 10) })}
+	return &Groups{newCache(cfg.Limits, "the groups of user", cfg.Lookup, func(uid uint32) string { return strconv.FormatUint(uint64(uid), 10) })}
 }
 
 // Of returns the groups of a user. It returns false if the user is unknown or no answer is
 // available in time. The caller must not modify the slice.
-func (g *Groups) Of(ctx context.Context, uid uint32) ([]uint32, bool) { return g.get(ctx, uid) }
+func (g *Groups) Of(ctx context.Context, uid uint32) ([]uint32, bool) {
+	a := g.resolve(ctx, uid)
+	return a.value, a.ok
+}
 
 // Handler returns a handler that replaces the groups in each AUTH_SYS credential with those that
 // Of returns, and then calls h. Root and unknown users keep the groups that the client sent.
+// Without an answer, it marks the credential as unresolved.
 func (g *Groups) Handler(h oncrpc.Handler) oncrpc.Handler {
 	return oncrpc.HandlerFunc(func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 		if a := call.Cred.Sys; a != nil && a.UID != 0 {
-			if gids, ok := g.Of(call.Context(), a.UID); ok {
-				a.GIDs = gids
+			groups := g.resolve(call.Context(), a.UID)
+			a.Unresolved = !groups.definite
+			if groups.ok {
+				a.GIDs = groups.value
 			}
 		}
 		return h.ServeRPC(call, reply)

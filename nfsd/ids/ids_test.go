@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -36,10 +37,8 @@ func (d *directory) lookup(uint32) ([]uint32, error) {
 
 func TestRemembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		now := time.Unix(1000, 0)
 		d := &directory{gids: []uint32{7, 8}}
 		g := New(Config{Lookup: d.lookup, Limits: Limits{TTL: time.Minute}})
-		g.now = func() time.Time { return now }
 		check := func(step string, asked int64, want []uint32, ok bool) {
 			t.Helper()
 			got, gotOK := g.Of(context.Background(), 5)
@@ -49,15 +48,15 @@ func TestRemembers(t *testing.T) {
 		}
 		check("first", 1, []uint32{7, 8}, true)
 		check("again", 1, []uint32{7, 8}, true)
-		now = now.Add(2 * time.Minute)
+		time.Sleep(2 * time.Minute)
 		d.gids, d.err = nil, errors.New("the directory is down")
 		check("a failure keeps what was known", 2, []uint32{7, 8}, true)
 		check("and is not repeated at once", 2, []uint32{7, 8}, true)
-		now = now.Add(time.Minute)
+		time.Sleep(lastgood.DenialAfter)
 		d.err = ErrUnknown
 		check("unknown", 3, nil, false)
 		check("unknown is remembered", 3, nil, false)
-		now = now.Add(2 * time.Minute)
+		time.Sleep(2 * time.Minute)
 		d.err = nil
 		check("known, in no group", 4, nil, true)
 	})

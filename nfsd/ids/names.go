@@ -71,9 +71,9 @@ type nameKey struct {
 // flight returns a name for k that no other key has.
 func (k nameKey) flight() string {
 	if k.group {
-		return "g" + k.name
+		return "group " + k.name
 	}
-	return "u" + k.name
+	return "user " + k.name
 }
 
 // NewNames returns a Names with an empty cache.
@@ -82,9 +82,7 @@ func NewNames(cfg NamesConfig) *Names {
 		cfg.Lookup = SystemName
 	}
 	lookup := func(k nameKey) (uint32, error) { return cfg.Lookup(k.name, k.group) }
-	n := &Names{newCache(cfg.Limits, lookup, nameKey.flight), cfg, newOnceLog()}
-	n.unknownTTL = unknownNameTTL
-	return n
+	return &Names{newCache(cfg.Limits, "the id of", lookup, nameKey.flight), cfg, newOnceLog()}
 }
 
 // ID returns the id of the user or group name@domain. In a local domain that is the entry called name,
@@ -93,6 +91,12 @@ func NewNames(cfg NamesConfig) *Names {
 //
 // ID returns false for an unknown name, which it logs once, or if no answer is available in time.
 func (n *Names) ID(ctx context.Context, owner string, group bool) (uint32, bool) {
+	id, found, _ := n.Resolve(ctx, owner, group)
+	return id, found
+}
+
+// Resolve is like ID, but returns ErrUnavailable if it cannot tell whether the name exists. The caller should retry later.
+func (n *Names) Resolve(ctx context.Context, owner string, group bool) (id uint32, found bool, _ error) {
 	var candidates []string
 	remedy := "use a numeric id or NAME@DOMAIN"
 	if at := strings.LastIndexByte(owner, '@'); at > 0 && at < len(owner)-1 {
@@ -104,14 +108,17 @@ func (n *Names) ID(ctx context.Context, owner string, group bool) (uint32, bool)
 		}
 	}
 	for _, name := range candidates {
-		if a := n.resolve(ctx, nameKey{name, group}); a.ok || !a.definite {
-			return a.value, a.ok
+		switch a := n.resolve(ctx, nameKey{name, group}); {
+		case a.ok:
+			return a.value, true, nil
+		case !a.definite:
+			return 0, false, ErrUnavailable
 		}
 	}
 	if n.refused.due(nameKey{owner, group}.flight()) {
 		n.Logger.Warn("refused an unknown user or group name; "+remedy, "name", owner, "group", group, "domains", n.domains())
 	}
-	return 0, false
+	return 0, false, nil
 }
 
 func (n *Names) isLocal(domain string) bool {

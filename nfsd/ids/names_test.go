@@ -26,8 +26,6 @@ func TestNames(t *testing.T) {
 			}
 			return 0, ErrUnknown
 		}})
-		now := time.Unix(1000, 0)
-		n.now = func() time.Time { return now }
 		for _, c := range []struct {
 			owner string
 			group bool
@@ -57,7 +55,8 @@ func TestNames(t *testing.T) {
 		}
 		// What is known outlives a failure.
 		n.ID(context.Background(), "alice@example.org", false)
-		now, fail = now.Add(time.Hour), errors.New("no answer")
+		time.Sleep(time.Hour)
+		fail = errors.New("no answer")
 		if id, ok := n.ID(context.Background(), "alice@example.org", false); id != 1000 || !ok {
 			t.Error(id, ok)
 		}

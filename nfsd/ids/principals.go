@@ -3,6 +3,7 @@ package ids
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/user"
 	"slices"
 	"strconv"
@@ -108,9 +109,20 @@ func NewPrincipals(cfg PrincipalsConfig) *Principals {
 		cfg.Lookup = func(name string) (User, error) { return systemUser(name, localRealms) }
 	}
 	p := &Principals{cfg: cfg, users: newOnceLog(), machines: newOnceLog()}
-	p.cache = newCache(cfg.Limits, p.find, func(principal string) string { return principal })
-	p.unknownTTL = unknownNameTTL
+	p.cache = newCache(cfg.Limits, "principal", p.find, p.keyOf)
 	return p
+}
+
+// keyOf adds to a principal how far its realm is trusted, so that a kept answer does not outlast a change of that.
+func (p *Principals) keyOf(principal string) string {
+	_, realm, _ := strings.Cut(principal, "@")
+	trust := "foreign"
+	if slices.Contains(p.cfg.Realms, realm) {
+		trust = "own"
+	} else if p.isLocal(realm) {
+		trust = "local"
+	}
+	return fmt.Sprintf("%s (%s realm)", principal, trust)
 }
 
 // User maps the principal NAME@REALM to the user NAME@realm, which is how SSSD names the users of
@@ -127,7 +139,7 @@ func (p *Principals) User(ctx context.Context, principal string) User {
 	return u
 }
 
-// ErrUnavailable reports that a lookup failed or timed out and no earlier answer is cached.
+// ErrUnavailable reports that a lookup failed or timed out and no earlier answer is valid.
 var ErrUnavailable = errors.New("ids: user database is unavailable")
 
 // Resolve is like User, but returns nobody with ErrUnavailable if it cannot tell

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/lastgood"
 )
 
 // TestPrincipals maps principals with a database of short and qualified names. Each must become its own
@@ -67,7 +69,7 @@ func TestPrincipals(t *testing.T) {
 }
 
 // TestDirectoryOffline lets the directory deny its users for a while, as an SSSD that is offline or stopped does. A user who
-// was known must not become a local namesake, and must be back soon afterwards, also if the site then uses short names.
+// was known must keep that id at first, must not become a local namesake, and must be back soon afterwards, also if the site then uses short names.
 func TestDirectoryOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var database map[string]uint32
@@ -86,7 +88,8 @@ func TestDirectoryOffline(t *testing.T) {
 			backup, carol uint32
 		}{
 			{"online", 0, online, 2001, 2002},
-			{"offline", p.TTL, map[string]uint32{"backup": 34}, Nobody, Nobody},
+			{"offline", p.TTL, map[string]uint32{"backup": 34}, 2001, 2002},
+			{"offline for long, or removed", lastgood.DenialAfter - p.TTL, map[string]uint32{"backup": 34}, Nobody, Nobody},
 			{"online again", 30 * time.Second, online, 2001, 2002},
 			{"short names", p.TTL, map[string]uint32{"backup": 2001, "carol": 2002}, 2001, 2002},
 		} {
@@ -223,6 +226,7 @@ func TestResolveUnavailable(t *testing.T) {
 			{"slow", Nobody, ErrUnavailable},
 			{"slow", 1000, nil},
 		} {
+			time.Sleep(3 * time.Second) // the client waits before it retries
 			if u, err := p.Resolve(t.Context(), c.name+"@R"); u.UID != c.uid || !errors.Is(err, c.err) {
 				t.Errorf("%s: got %d, %v; want %d, %v", c.name, u.UID, err, c.uid, c.err)
 			}

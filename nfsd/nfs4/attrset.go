@@ -36,7 +36,7 @@ func (c *compound) decodeAttrs(create bool) (a change) {
 		a.status = proto.ErrInval
 		return a
 	}
-	a.names = naming{c.call.Context(), c.p.cfg.Names}
+	a.names = naming{c.call.Context(), c.p.cfg.ResolveName}
 	var d xdr.Decoder
 	d.Init(values)
 	for w, word := range asked {

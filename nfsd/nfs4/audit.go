@@ -72,7 +72,7 @@ func (c *compound) mayOnlyExecute() bool {
 	if !c.attrOK || c.attr.Mode&0o111 == 0 {
 		return false
 	}
-	granted, err := c.view.Access(&c.req, &c.at, &c.attr, vfs.AccessRead|vfs.AccessExecute)
+	granted, err := c.view.Access(&c.req, c.user, &c.at, &c.attr, vfs.AccessRead|vfs.AccessExecute)
 	return err == nil && granted == vfs.AccessExecute
 }
 

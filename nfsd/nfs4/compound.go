@@ -247,7 +247,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	}
 	if st == proto.OK {
 		args := c.d.Offset()
-		st = c.execute(op, o)
+		st = c.unlessUndecided(c.execute(op, o))
 		if c.note.on {
 			c.audit(o, st, true)
 		}

@@ -91,6 +91,8 @@ type Config struct {
 	// Names resolves name@domain to a user or group id. If it is nil, clients must send numeric
 	// ids.
 	Names func(ctx context.Context, owner string, group bool) (uint32, bool)
+	// ResolveName, if not nil, replaces Names. After an error, which means that there is no answer yet, the client retries.
+	ResolveName func(ctx context.Context, owner string, group bool) (id uint32, found bool, _ error)
 	// Delegate reports whether files in a volume's relaxed directories may get read delegations,
 	// and with DelegateWrite also write delegations. If it is nil, none do.
 	Delegate      func(vfs.Volume) bool
@@ -265,6 +267,9 @@ type Program struct {
 func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
+	}
+	if cfg.ResolveName == nil && cfg.Names != nil {
+		cfg.ResolveName = neverFailing(cfg.Names)
 	}
 	p := &Program{cfg: cfg, fs: capability.Resolve(cfg.FS), log: cfg.Logger, kick: wait.NewSignal()}
 	p.warnRefusal = rate.Sometimes{First: 10, Interval: 10 * time.Second}

@@ -86,6 +86,9 @@ func (c *compound) checkExport(op proto.Op, flags int) proto.Status {
 	if c.revoked && !releases(op) {
 		return proto.ErrStale
 	}
+	if flags&modifies != 0 && c.at.ChangeWaits(c.user) {
+		return c.awaitRule()
+	}
 	if flags&modifies != 0 && c.at.ReadOnly() {
 		return proto.ErrRofs
 	}
@@ -100,6 +103,20 @@ func (c *compound) checkExport(op proto.Op, flags int) proto.Status {
 		return proto.ErrAccess
 	}
 	return proto.OK
+}
+
+// awaitRule delays a change that depends on an undecided export rule. Another front-end may have executed it; see enterHandle.
+func (c *compound) awaitRule() proto.Status {
+	c.repeatWhole = c.mayHaveExecutedAt(&c.at, c.cur)
+	return proto.ErrDelay
+}
+
+// unlessUndecided turns a lack of permission into DELAY, if an undecided export rule would not squash the caller.
+func (c *compound) unlessUndecided(st proto.Status) proto.Status {
+	if (st == proto.ErrAccess || st == proto.ErrPerm) && c.at.MayTrust(c.user) {
+		return proto.ErrDelay
+	}
+	return st
 }
 
 // checkHost guards the operations that create or change client records.

@@ -104,7 +104,7 @@ func (c *compound) access() proto.Status {
 			}
 		}
 	}
-	got, err := c.view.Access(&c.req, &c.at, a, want)
+	got, err := c.view.Access(&c.req, c.user, &c.at, a, want)
 	if err != nil {
 		return status(err)
 	}

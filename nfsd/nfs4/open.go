@@ -110,6 +110,10 @@ func (c *compound) open() proto.Status {
 	if st := c.settleForOpen(&a); st != proto.OK {
 		return st
 	}
+	writes := a.create || a.access&proto.ShareAccessWrite != 0
+	if writes && c.at.ChangeWaits(c.user) {
+		return c.awaitRule()
+	}
 	if c.at.ReadOnly() {
 		if st := c.checkReadOnlyOpen(&a); st != proto.OK {
 			return st

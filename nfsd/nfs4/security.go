@@ -151,11 +151,8 @@ func (c *compound) appendFlavor(f Flavor) {
 	c.e.Uint32(uint32(gssServices[f]))
 }
 
-// unresolvedUser reports whether the lookup of the caller's principal has no answer yet.
-func (c *compound) unresolvedUser() bool {
-	g := c.call.Cred.GSS
-	return g != nil && g.Unresolved
-}
+// unresolvedUser reports whether the lookup of the caller's principal or groups has no answer yet.
+func (c *compound) unresolvedUser() bool { return c.call.Cred.Unresolved() }
 
 // delayForUser reports whether op must get DELAY because the caller is not resolved yet. NFSv4.0
 // has no SEQUENCE to delay, so the operations that set a file handle are delayed instead.

@@ -69,9 +69,9 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		return proto.ErrTooManyOps, false
 	case c.d.Offset()+c.d.Remaining() > int(s.Fore.MaxRequest):
 		return proto.ErrReqTooBig, false
-	case c.ops > 1 && c.unresolvedUser():
+	case c.ops > 1 && c.call.Cred.GSS != nil && c.unresolvedUser():
 		// The slot stays unused, so the retry is the same request. A lone
-		// SEQUENCE needs no user and still renews the lease.
+		// SEQUENCE needs no user and still renews the lease. With AUTH_SYS, PUTFH is delayed instead.
 		return proto.ErrDelay, false
 	}
 	c.trustSession(s)

@@ -1,10 +1,13 @@
 package nfs4
 
 import (
+	"context"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // TestRetransmissionDuringLookup repeats a mkdir after a failover, at a front-end that cannot look up the client's netgroup
@@ -18,6 +21,7 @@ func TestRetransmissionDuringLookup(t *testing.T) {
 	}{
 		"netgroup":                 {"/main", "@nodes", false},
 		"netgroup in subdirectory": {"/main/p", "@nodes", false},
+		"netgroup before a reader": {"/main", "*(ro,sec=sys:krb5) @nodes", false},
 		"user":                     {"/main", "*", true},
 		"user in subdirectory":     {"/main/p", "*", true},
 	} {
@@ -57,5 +61,52 @@ func TestRetransmissionDuringLookup(t *testing.T) {
 				x.a.raw(request(x.a)...).is(proto.OK)
 			})
 		})
+	}
+}
+
+// TestUndecidedRule puts a netgroup that cannot be looked up before a rule that grants less. Whatever the
+// netgroup's rule would treat differently must wait, and everything else must be answered.
+func TestUndecidedRule(t *testing.T) {
+	exportTest(t, func(t *testing.T, x *exportRig) {
+		a := x.a
+		dir, file, secret := a.at("/main"), a.at("/main/f"), a.at("/main/secret")
+		wantAccess := func(object op, right uint32) {
+			t.Helper()
+			if got := uint32(a.result(object, numbers(proto.OpAccess, right)).Uint64()); got != right {
+				t.Errorf("ACCESS grants %#x, want %#x", got, right)
+			}
+		}
+		x.export("/main @nodes(rw) *(ro)")
+		a.want(proto.OK, file, readByte)
+		a.want(proto.ErrAccess, secret, readByte)
+		a.want(proto.ErrDelay, file, writeByte)
+		a.want(proto.ErrDelay, dir, a.openOp("f", proto.ShareAccessWrite))
+		wantAccess(file, vfs.AccessModify)
+
+		x.export("/main @nodes(rw,no_root_squash) *(rw)")
+		a.want(proto.OK, file, readByte)
+		a.want(proto.ErrDelay, dir, mkdirOp("d"))
+		a.want(proto.ErrDelay, secret, numbers(proto.OpAccess, vfs.AccessRead), readByte)
+		wantAccess(secret, vfs.AccessRead)
+		a.cred = user(1000)
+		a.want(proto.OK, dir, mkdirOp("d"))
+		a.want(proto.ErrAccess, secret, readByte)
+
+		x.export("/main @nodes(rw,sec=sys:krb5) *(rw,sec=krb5)")
+		a.want(proto.ErrDelay, file, readByte)
+	})
+}
+
+// TestUndecidedGroupsAndOwner checks that a request waits while the caller's groups, or the name of an owner, cannot be looked up.
+func TestUndecidedGroupsAndOwner(t *testing.T) {
+	exportTest(t, func(_ *testing.T, x *exportRig) {
+		file := x.a.at("/main/f")
+		x.a.cred = user(1000)
+		x.a.cred.Sys.Unresolved = true
+		x.a.want(proto.ErrDelay, file, readByte)
+	})
+	names := naming{ctx: t.Context(), find: func(context.Context, string, bool) (uint32, bool, error) { return 0, false, cluster.EIO }}
+	if got := names.resolve([]byte("ann@example.org"), new(uint32), false); got != proto.ErrDelay {
+		t.Errorf("the owner's name gives %v", got)
 	}
 }

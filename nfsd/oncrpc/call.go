@@ -75,6 +75,14 @@ type Cred struct {
 	GSS    *GSSCred // in a served call, not nil if and only if Flavor is RPCSecGSS
 }
 
+// Unresolved reports whether the caller's ids or groups are unknown, because the user database has not answered.
+func (c *Cred) Unresolved() bool {
+	if c.Sys != nil {
+		return c.Sys.Unresolved
+	}
+	return c.GSS != nil && c.GSS.Unresolved
+}
+
 // Limits of AUTH_SYS (RFC 5531 appendix A).
 const (
 	maxMachine = 255
@@ -89,6 +97,8 @@ type AuthSys struct {
 	UID     uint32
 	GID     uint32
 	GIDs    []uint32 // at most MaxGroups
+	// Unresolved is set by a server that looks up groups and has no answer. The program should ask the client to retry.
+	Unresolved bool
 
 	groups [MaxGroups]uint32 // backs GIDs after decoding
 }
@@ -97,6 +107,7 @@ type AuthSys struct {
 func (a *AuthSys) decode(body []byte) bool {
 	var d xdr.Decoder
 	d.Init(body)
+	a.Unresolved = false
 	a.Stamp = d.Uint32()
 	a.Machine = d.Opaque(maxMachine)
 	a.UID = d.Uint32()

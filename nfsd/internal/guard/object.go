@@ -28,6 +28,22 @@ func (o *Object) ReadOnly() bool {
 	return o.grant == nil || o.grant.ReadOnly || o.grant.refusal != nil || !o.File.Live() && !o.File.IsControlDir()
 }
 
+// ChangeWaits reports whether a change to o by the user, before squashing, must be retried later. A rule whose name
+// lookup has no answer would allow the change, or make it as another user. A server checks this before ReadOnly.
+func (o *Object) ChangeWaits(user vfs.Cred) bool {
+	return o.mayBeWritable() || o.MayTrust(user) && !o.ReadOnly()
+}
+
+func (o *Object) mayBeWritable() bool {
+	return o.grant != nil && o.grant.mayBeWritable && o.File.Live()
+}
+
+// MayTrust reports whether the user is root, and is squashed only until a name lookup has an
+// answer. A request that lacks permission must then be retried later.
+func (o *Object) MayTrust(user vfs.Cred) bool {
+	return o.grant != nil && o.grant.mayTrustRoot && user.UID == 0
+}
+
 // Refusal returns the error with which the View refused o, or nil.
 func (o *Object) Refusal() error {
 	if o.grant == nil {
@@ -60,9 +76,17 @@ func (o *Object) Subdirectory() vfs.File {
 // Access answers ACCESS for o, which has attributes a. It returns those of the wanted vfs.Access
 // bits that the permissions allow, without the rights to change anything that is read-only.
 // A device, FIFO or socket keeps those rights, because writing to it changes nothing on the server.
-func (v *View) Access(r *vfs.Request, o *Object, a *vfs.Attr, want uint32) (uint32, error) {
+//
+// Clients cache the answer and refuse programs by it. So it includes what an undecided rule would allow
+// the user, and the request that uses such a right waits. A client's root can read that client's cache anyway.
+func (v *View) Access(r *vfs.Request, user vfs.Cred, o *Object, a *vfs.Attr, want uint32) (uint32, error) {
+	if o.MayTrust(user) {
+		*r.Cred() = user
+		defer o.ActAs(r, user)
+	}
+	readOnly := o.ReadOnly() && !o.mayBeWritable()
 	stored := a.Type == cluster.TypeRegular || a.Type == cluster.TypeDirectory || a.Type == cluster.TypeSymlink
-	if fs := v.guard.fs.Immutables; stored && (o.ReadOnly() || fs != nil && fs.Immutable(o.File, a)) {
+	if fs := v.guard.fs.Immutables; stored && (readOnly || fs != nil && fs.Immutable(o.File, a)) {
 		want &^= vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete
 	}
 	return v.guard.fs.Access(r, o.File, want)

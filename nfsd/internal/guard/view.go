@@ -49,6 +49,9 @@ type grant struct {
 
 	onlyPortRefused bool // usable from a privileged port
 
+	// A rule whose name lookup has no answer would lift ReadOnly, or RootSquash.
+	mayBeWritable, mayTrustRoot bool
+
 	outerAudit *outerAudit // may be nil
 }
 
@@ -82,7 +85,24 @@ func newGrant(from exports.Grant, who caller) *grant {
 	default:
 		g.reachable = true
 	}
+	for _, rule := range from.Undecided {
+		other := newGrant(exports.Grant{Export: from.Export, Rule: rule}, who)
+		if g.refusal != nil && other.refusal == nil {
+			return newGrant(exports.Grant{Export: from.Export}, who)
+		}
+		g.noteUndecided(other)
+		g.locks.noteUndecided(other.locks)
+	}
 	return g
+}
+
+// noteUndecided records what the grant of an undecided rule would add to g. Either may be nil.
+func (g *grant) noteUndecided(other *grant) {
+	if g == nil || other == nil || other.refusal != nil {
+		return
+	}
+	g.mayBeWritable = g.mayBeWritable || g.ReadOnly && !other.ReadOnly
+	g.mayTrustRoot = g.mayTrustRoot || g.RootSquash && !other.RootSquash && !other.AllSquash
 }
 
 func (g *grant) pending() bool { return g.options == nil }
@@ -105,6 +125,7 @@ type View struct {
 	security uint8
 
 	refusesPort bool // an export refuses the caller because of the option secure
+	undecided   bool // a rule waits for a name lookup
 
 	all       *grant // of "/", or nil
 	volumes   map[vfs.VolumeID]volumeGrants
@@ -122,6 +143,7 @@ func newView(guard *Guard, access *exports.Access, who caller) *View {
 	audited := auditLevelsOf(access)
 	for i, from := range access.Grants {
 		g, dir := newGrant(from, who), vfs.File(from.Export.Dir)
+		v.undecided = v.undecided || len(from.Undecided) > 0
 		g.outerAudit = audited.around(v, from)
 		if who.refusedByRDMA(from.Rule) {
 			v.security = securityNoRDMA
@@ -190,6 +212,9 @@ func (v *View) Untrusted() bool {
 func (v *View) IsUnprivilegedAt(host string) bool {
 	return v.security&securityTrustedPort == 0 && host != "" && host == v.host
 }
+
+// Undecided reports whether one of the rules that may apply to the caller waits for a name lookup.
+func (v *View) Undecided() bool { return v.undecided }
 
 // RefusesPort reports whether one of the caller's exports refuses its port.
 func (v *View) RefusesPort() bool { return v.refusesPort }

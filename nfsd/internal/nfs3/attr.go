@@ -61,7 +61,7 @@ const allRights = vfs.AccessRead | vfs.AccessLookup | vfs.AccessModify | vfs.Acc
 
 // access is ACCESS (RFC 1813 §3.3.4).
 func (r *request) access() error {
-	rights, err := r.view.Access(&r.req, &r.obj.Object, &r.obj.attr, r.args.count&allRights)
+	rights, err := r.view.Access(&r.req, r.user, &r.obj.Object, &r.obj.attr, r.args.count&allRights)
 	if err != nil {
 		return err
 	}

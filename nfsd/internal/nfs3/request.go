@@ -113,7 +113,10 @@ func (r *request) execute(began time.Duration) status {
 		// Only the client may repeat a change: if this node was fenced, the client may
 		// have made it, and later ones, elsewhere.
 		st := statusOf(err)
-		final := st != errJukebox || r.submitted || r.overLimit
+		if (st == errAccess || st == errPerm) && r.obj.MayTrust(r.user) {
+			st = errJukebox
+		}
+		final := st != errJukebox || r.submitted || r.overLimit || r.writeAwaitsName()
 		if final || monotonic()-began >= retryFor || !id.Gate.IsOpen() ||
 			!wait.Sleep(ctx, retryInterval) || !id.Gate.AwaitLease(ctx, id.Valid) {
 			r.e.Uint32(uint32(st))
@@ -123,6 +126,12 @@ func (r *request) execute(began time.Duration) status {
 		}
 		r.view = id.Guard.View(r.call)
 	}
+}
+
+// writeAwaitsName reports whether the request is a WRITE that has stopped at a name lookup. Its data
+// then waits in the client, and not in the request memory that all clients share.
+func (r *request) writeAwaitsName() bool {
+	return r.call.Procedure == procWrite && !r.obj.known && (r.view.Undecided() || r.call.Cred.Unresolved())
 }
 
 // prepare applies the exports, and loads the attributes of the operands.
@@ -165,7 +174,8 @@ func (r *request) prepareChange() error {
 			return errXdev
 		}
 	}
-	if r.obj.ReadOnly() {
+	waits := r.obj.ChangeWaits(r.user)
+	if r.obj.ReadOnly() && !waits {
 		return r.refuseChange()
 	}
 	origin, tookOver := r.p.id.Sessions.Assign(r.key, r.p.id.Now())
@@ -173,6 +183,9 @@ func (r *request) prepareChange() error {
 	// A truncation has several steps, so it must always look for its stored result first.
 	truncates := r.call.Procedure == procSetattr && r.args.set.Mask&cluster.SetSize != 0
 	r.req.SetOrigin(r.origin, tookOver || truncates)
+	if waits {
+		return cluster.EAGAIN
+	}
 	// The checks of a WRITE need not wait for the client's other WRITEs to the file.
 	r.req.SetRightsOnly(r.call.Procedure == procWrite)
 	err := r.load(&r.obj)

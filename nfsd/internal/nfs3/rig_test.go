@@ -94,6 +94,7 @@ type rig struct {
 	fs    *vfs.System
 	v4    *nfs4.Program
 	p     *Program
+	conn  *oncrpc.Conn // may be nil
 
 	root, machine   []byte
 	xid, uid, stamp uint32
@@ -155,7 +156,7 @@ func (r *rig) failOver() {
 	r.v4, err = nfs4.New(nfs4.Config{
 		FS: fs, ServerOwner: "test", Scope: "test", Identity: 1, Epoch: r.epoch, StateKey: [32]byte{1}, MaxIO: 8192, Now: g.now,
 		Level:   func() cluster.Level { return r.level },
-		Exports: exports.NewService(exports.Config{Table: r.table.Load}), Valid: func() bool { return !r.noLease.Load() },
+		Exports: exports.NewService(exports.Config{Table: r.table.Load, Resolver: brokenResolver{}}), Valid: func() bool { return !r.noLease.Load() },
 	})
 	r.must(err)
 	r.fs, r.p = fs, New(r.v4.Shared(), &r.meter)
@@ -305,7 +306,7 @@ func (r *rig) send(m message) (res result) {
 	if proc > procCommit {
 		program, proc = r.p.ACLProgram().Handler, proc-procCommit
 	}
-	res.stat = program.ServeRPC(&oncrpc.Call{XID: m.xid, Version: Version, Procedure: proc, Cred: cred, Args: args}, &out)
+	res.stat = program.ServeRPC(&oncrpc.Call{XID: m.xid, Version: Version, Procedure: proc, Cred: cred, Args: args, Conn: r.conn}, &out)
 	defer out.Release()
 	if res.stat != oncrpc.Success || m.proc == procNull {
 		return res

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/vfs"
@@ -117,7 +118,7 @@ func (r *request) enter() (guard.Object, error) {
 	user, userErr := r.cfg.User(r.call)
 	o, err := r.cfg.Guard.View(r.call).Enter(r.req, guard.Handle{File: r.file, Scope: r.scope})
 	err = cmp.Or(userErr, err)
-	if exempt, ok := o.InsecureLocks(); ok && r.cfg.HasLevel(cluster.Level4) {
+	if exempt, ok := o.InsecureLocks(); ok && r.cfg.HasLevel(cluster.Level4) && !r.call.Cred.Unresolved() {
 		sys := r.call.Cred.Sys
 		o, user, err = exempt, vfs.Cred{UID: sys.UID, GID: sys.GID, GIDs: sys.GIDs}, nil
 	}
@@ -152,10 +153,13 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 		})
 		return cluster.EVERSION
 	}
+	user := vfs.Cred{UID: shared.UID(r.call)}
 	attr, err := r.cfg.FS.Getattr(r.req, r.file)
 	switch {
 	case err != nil:
 		return err
+	case exclusive && o.ChangeWaits(user):
+		return cluster.EAGAIN
 	case exclusive && (o.ReadOnly() || r.sealed()):
 		return cluster.EROFS
 	case attr.UID == r.req.Cred().UID:
@@ -163,6 +167,9 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 	}
 	if rights, err = r.cfg.FS.Access(r.req, r.file, rights); err == nil && rights == 0 {
 		err = cluster.EACCES
+		if o.MayTrust(user) {
+			err = cluster.EAGAIN
+		}
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (r *rig) ok(err error) {
 func (r *rig) start(id cluster.IdentityID) {
 	v4, err := nfs4.New(nfs4.Config{
 		FS: movableFS{r.fs, &r.suspended}, Identity: id, Epoch: r.epoch.Add(1), ServerOwner: fmt.Sprint("test", id), Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
-		Exports: exports.NewService(exports.Config{Table: r.exports.Load}),
+		Exports: exports.NewService(exports.Config{Table: r.exports.Load, Resolver: brokenResolver{}}),
 		Level:   func() cluster.Level { return r.level },
 		Grace:   r.grace.Load,
 		Monitor: func(context.Context, netip.Addr, netip.Addr) (bool, error) { return r.missed.Load(), nil },
@@ -128,12 +128,12 @@ func (r *rig) failover(id cluster.IdentityID) {
 	r.start(id)
 }
 
-func (r *rig) export(rule string) {
-	parsed, err := exports.ParseRule(rule)
+func (r *rig) export(rules ...string) {
+	parsed, err := exports.ParseEntry("/", rules)
 	r.ok(err)
 	r.exports.Store(&exports.Table{
 		Version: r.exports.Load().Version + 1,
-		Exports: []exports.Export{{Path: "/", Dir: exports.Dir(vfs.Root), Rules: []exports.Rule{parsed}}},
+		Exports: []exports.Export{{Path: "/", Dir: exports.Dir(vfs.Root), Rules: parsed.Rules}},
 	})
 }
 

@@ -165,12 +165,12 @@ func Stability(call *oncrpc.Call, how vfs.Stability) vfs.Stability {
 // its flavor is disabled, and EAGAIN while its Kerberos principal is being looked up.
 func (id *Identity) User(call *oncrpc.Call) (vfs.Cred, error) {
 	user, flavor := vfs.Cred{UID: nobody, GID: nobody}, exports.Sys
+	if call.Cred.Unresolved() {
+		return user, cluster.EAGAIN
+	}
 	if a := call.Cred.Sys; a != nil {
 		user = vfs.Cred{UID: a.UID, GID: a.GID, GIDs: a.GIDs}
 	} else if g := call.Cred.GSS; g != nil {
-		if g.Unresolved {
-			return user, cluster.EAGAIN
-		}
 		user, flavor = vfs.Cred{UID: g.UID, GID: g.GID, GIDs: g.GIDs}, exports.Krb5
 		switch g.Service {
 		case oncrpc.GSSIntegrity:

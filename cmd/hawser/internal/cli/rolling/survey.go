@@ -65,9 +65,10 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.NoSpareSpace}
 
 // isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is
-// invalid without stopping clients is the same after the restart.
+// invalid without stopping clients is the same after the restart, and so is a name service that fails.
 func isHarmless(p problem.Problem) bool {
-	return slices.Contains(harmless, p.Kind) || p.Kind == problem.CertificateInvalid && p.Severity != problem.Critical
+	external := p.Kind == problem.CertificateInvalid || p.Kind == problem.LookupFailing
+	return slices.Contains(harmless, p.Kind) || external && p.Severity != problem.Critical
 }
 
 // ownFaults are the problems that a node's settings can cause, and that have that node as their subject.

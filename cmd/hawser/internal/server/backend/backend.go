@@ -24,6 +24,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/maintenance"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -55,6 +56,7 @@ type Config struct {
 	Logger    *slog.Logger
 	LogOutput *logging.Log // may be nil
 	AccessLog *accesslog.Log
+	Lookups   *lastgood.Store
 }
 
 // A Backend executes the admin calls of a node.
@@ -82,7 +84,7 @@ func New(c Config) (*Backend, error) {
 		status: &statusService{
 			version: c.Version, servesNFS: servesNFS, member: m, faults: c.Faults, jobs: c.Jobs, logOutput: c.LogOutput,
 			remotes: c.Remotes, disks: c.Disks, space: &c.Data.Space, hook: c.Hook, frontEnd: c.FrontEnd, diagnose: c.Diagnose,
-			accessLog: c.AccessLog,
+			accessLog: c.AccessLog, lookups: c.Lookups,
 		},
 		addresses: &addressService{member: m, conf: c.Conf.Addresses, servesNFS: servesNFS, frontEnd: c.FrontEnd, faults: c.Faults, log: c.Logger},
 	}

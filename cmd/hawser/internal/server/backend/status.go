@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/descriptors"
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
@@ -37,6 +38,7 @@ type statusService struct {
 	hook      *hook.Runner
 	logOutput *logging.Log // may be nil
 	accessLog *accesslog.Log
+	lookups   *lastgood.Store
 	frontEnd  func() *failover.FrontEnd
 	diagnose  func(*api.Status, []api.Export) // may be nil
 }
@@ -158,6 +160,7 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 		s.Notices = append(s.Notices, f.Notices()...)
 		c.Report(f.DataServerProblems()...)
 		c.Report(f.NameProblems()...)
+		c.Report(lookupProblems(self, svc.lookups.Outages())...)
 		c.Report(f.RDMAProblems()...)
 		c.Report(f.ConnectionProblems()...)
 		c.Report(requestProblems(self, f.Stats())...)
@@ -166,6 +169,19 @@ func (svc *statusService) addFrontEndStatus(s *api.Status) {
 	if len(s.Serving) == 0 && svc.servesNFS && !explained {
 		c.Report(problem.NotServing.New(self, "node %s is not serving NFS", self))
 	}
+}
+
+// lookupProblems reports the name services that fail on this node.
+func lookupProblems(self string, outages []lastgood.Outage) (list problem.List) {
+	const text = "lookups in %s fail on node %s, %s: %s"
+	for _, o := range outages {
+		if o.Waiting {
+			list.Add(problem.LookupFailing, self, text, o.Service, self, "and requests that depend on them wait", o.Example)
+		} else {
+			list = append(list, problem.LookupFailing.New(self, text, o.Service, self, "which uses any earlier answers", o.Example).AsWarning())
+		}
+	}
+	return list
 }
 
 // requestProblems reports the NFS requests that are stuck, and those whose handler has recently panicked.

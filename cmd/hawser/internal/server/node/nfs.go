@@ -63,7 +63,7 @@ func (n *Node) fileOps() uint64 { return n.nfs.OnFiles() + n.nfs3.Calls() }
 // protocol implements failover.Config.Protocol.
 func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 	nc := &n.conf.NFS
-	sec, realms, err := security(nc, n.log)
+	sec, realms, err := security(nc, n.idLimits())
 	if err != nil {
 		return server, program, err
 	}
@@ -83,10 +83,10 @@ func (n *Node) protocol() (server nfsd.Config, program nfs4.Config, err error) {
 		server.Observe = n.monitor.Observe
 	}
 	if nc.GroupLookup {
-		server.Groups = ids.New(ids.Config{Limits: ids.Limits{Logger: n.log}})
+		server.Groups = ids.New(ids.Config{Limits: n.idLimits()})
 	}
 	program = nfs4.Config{
-		Names: names(nc, realms, n.log), Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",
+		ResolveName: names(nc, realms, n.idLimits()).Resolve, Flavors: flavors(nc), Delegate: delegate(nc), DelegateWrite: nc.Delegations == "write",
 		DelegateTimes: nc.DelegatedTimes, DelegateSealed: nc.SealedDelegations, HideACLs: !nc.ACLs, Exports: n.exports,
 		MaxDelegations: nc.DelegationWatermark - 1, // Linux starts to return them at the watermark
 		Lease:          nc.Lease, MaxSlots: nc.MaxSlots, MaxClients: nc.MaxClients, Meter: &n.nfs, Clashes: &n.clashes, Logger: n.log,

@@ -49,6 +49,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -89,6 +90,7 @@ type Node struct {
 	jobs    *jobs.Jobs
 	remotes *remotes.Pool
 	exports *exports.Service
+	lookups *lastgood.Store
 	backend *backend.Backend
 	users   *selfservice.Service
 	admin   *api.Server // on the socket; may be nil
@@ -200,8 +202,9 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err != nil {
 		return nil, err
 	}
+	n.keepLookups()
 	n.startStorage()
-	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Attachments: n.member.Exports().Attachments(), Logger: log})
+	n.exports = exports.NewService(exports.Config{Table: n.member.Exports().Table, Attachments: n.member.Exports().Attachments(), Kept: n.lookups})
 	n.startAccessLog()
 	n.member.ShareProblems(n.sharedProblems)
 	n.audit = audit.New(n.conf.Node.Data, n.log).WithEvents(n.log)
@@ -213,7 +216,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 		Conf: c, Version: version, Member: n.member, Peer: n.peer, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, Process: n.process, FrontEnd: n.frontEnd, Logger: log,
 		Reread: n.reread, Reload: n.Reload, LostAfter: n.lostAfter, Diagnose: n.startDoctor().Annotate, LogOutput: n.output,
-		AccessLog: n.accessLog,
+		AccessLog: n.accessLog, Lookups: n.lookups,
 	})
 	if err != nil {
 		return nil, err

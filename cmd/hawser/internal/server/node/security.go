@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/nfsd/ids"
@@ -23,7 +22,7 @@ func flavors(nc *conf.NFS) (all []nfs4.Flavor) {
 
 // security returns the RPCSEC_GSS implementation, and the realms of the keytab.
 // Both are nil if Kerberos is off.
-func security(nc *conf.NFS, log *slog.Logger) (oncrpc.Security, []string, error) {
+func security(nc *conf.NFS, limits ids.Limits) (oncrpc.Security, []string, error) {
 	if !nc.UsesKerberos() {
 		return nil, nil, nil
 	}
@@ -32,23 +31,22 @@ func security(nc *conf.NFS, log *slog.Logger) (oncrpc.Security, []string, error)
 		return nil, nil, err
 	}
 	realms := keys.Realms()
-	who := ids.NewPrincipals(ids.PrincipalsConfig{Realms: realms, LocalRealms: nc.LocalRealms, Limits: ids.Limits{Logger: log}})
-	s, err := gss.New(gss.Config{Mechanism: keys, Logger: log, Resolve: func(ctx context.Context, principal string) (gss.User, error) {
+	who := ids.NewPrincipals(ids.PrincipalsConfig{Realms: realms, LocalRealms: nc.LocalRealms, Limits: limits})
+	s, err := gss.New(gss.Config{Mechanism: keys, Logger: limits.Logger, Resolve: func(ctx context.Context, principal string) (gss.User, error) {
 		u, err := who.Resolve(ctx, principal)
 		return gss.User(u), err
 	}})
 	return s, realms, err
 }
 
-// A nameFinder maps the name of an owner or group to its numeric id.
-type nameFinder = func(ctx context.Context, owner string, group bool) (uint32, bool)
+func (n *Node) idLimits() ids.Limits { return ids.Limits{Logger: n.log, Kept: n.lookups} }
 
 // names returns the mapping of owner names. Without nfs.domain, it accepts the domain that rpc.idmapd
 // would choose, and the keytab's realms, because a client's domain is often its realm in lower case.
-func names(nc *conf.NFS, realms []string, log *slog.Logger) nameFinder {
-	cfg := ids.NamesConfig{Domains: realms, DefaultDomain: ids.SystemDomain, Limits: ids.Limits{Logger: log}}
+func names(nc *conf.NFS, realms []string, limits ids.Limits) *ids.Names {
+	cfg := ids.NamesConfig{Domains: realms, DefaultDomain: ids.KeptDomain(limits.Kept), Limits: limits}
 	if nc.Domain != "" {
 		cfg.Domains, cfg.DefaultDomain = []string{nc.Domain}, nil
 	}
-	return ids.NewNames(cfg).ID
+	return ids.NewNames(cfg)
 }

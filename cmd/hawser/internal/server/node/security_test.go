@@ -1,10 +1,10 @@
 package node
 
 import (
-	"log/slog"
 	"testing"
 
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/nfsd/ids"
 )
 
@@ -29,7 +29,7 @@ func TestNames(t *testing.T) {
 		{"", realms, "root@" + ids.SystemDomain(), true},
 		{"c.test", nil, "root@" + ids.SystemDomain(), false},
 	} {
-		id, ok := names(&conf.NFS{Domain: c.domain}, c.realms, slog.New(slog.DiscardHandler))(t.Context(), c.owner, false)
+		id, ok := names(&conf.NFS{Domain: c.domain}, c.realms, ids.Limits{Kept: lastgood.New(lastgood.Config{})}).ID(t.Context(), c.owner, false)
 		if id != 0 || ok != c.want {
 			t.Errorf("%+v: %d, %v", c, id, ok)
 		}

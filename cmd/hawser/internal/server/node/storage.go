@@ -40,7 +40,7 @@ func (n *Node) startStorage() {
 		FreeDelay: c.Store.FreeDelay, Collect: n.host.Collect, Tuning: n.tuning, MaxInline: uint64(c.Pack.MaxInline),
 		Pack:    jobs.Schedule{After: c.Pack.After, Every: c.Pack.Every},
 		Recode:  jobs.Schedule{After: c.EC.After, Every: c.EC.Every},
-		Sources: source.Opener{Node: cluster.NodeID(c.Node.Name), Directories: c.Migrate.Directories, Names: names(&c.NFS, nil, n.log)},
+		Sources: source.Opener{Node: cluster.NodeID(c.Node.Name), Directories: c.Migrate.Directories, Names: names(&c.NFS, nil, n.idLimits()).ID},
 	})
 	n.jobs.HandleLifecycle()
 	n.peer.Handle(peer.ServiceMigrate, n.jobs.Migrations.Handle)

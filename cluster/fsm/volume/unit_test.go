@@ -52,3 +52,24 @@ func TestUnitOfClass(t *testing.T) {
 	e.check()
 	e.replay()
 }
+
+// TestLargeUnitKeepsSealsAndJunctions detaches a unit without a walk. That must fail if a seal or a junction lies inside the unit.
+func TestLargeUnitKeepsSealsAndJunctions(t *testing.T) {
+	for inside, want := range map[string]error{"nothing": nil, "a seal": cluster.ECONFLICT, "a junction": cluster.ECONFLICT} {
+		w := newMetered(t, 0)
+		dir := w.add(cluster.RootIno, "run", cluster.TypeDirectory)
+		unit := w.add(dir, "unit", cluster.TypeDirectory)
+		inner := w.add(unit, "inner", cluster.TypeDirectory)
+		switch inside {
+		case "a seal":
+			w.must("", BeginSeal{Dir: inner})
+		case "a junction":
+			w.must("", PinJunction{Junction{ID: 1, Target: 2, Path: "/run/unit/inner", Dirs: []cluster.Ino{dir, unit, inner}}})
+		}
+		a, _ := w.view.Inode(unit)
+		target := UnitTarget{Fence: w.fence("lifecycle"), Dir: dir, UnitRef: UnitRef{Name: "unit", Ino: unit, Mtime: a.Mtime}}
+		if _, err := w.apply("", DetachUnit{UnitTarget: target, Path: "/run", Large: true}); !errors.Is(err, want) {
+			t.Errorf("with %s inside, got %v, want %v", inside, err, want)
+		}
+	}
+}

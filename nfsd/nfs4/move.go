@@ -36,8 +36,8 @@ func (p *Program) SnapshotLocks(id vfs.VolumeID) int {
 }
 
 // LockingHosts is state.Manager.LockingHosts at the present time.
-func (p *Program) LockingHosts(id vfs.VolumeID, since cluster.Time) (hosts []string, delay time.Duration) {
-	return p.state.LockingHosts(id, since, p.cfg.Now())
+func (p *Program) LockingHosts(id vfs.VolumeID) (hosts []string, delay time.Duration) {
+	return p.state.LockingHosts(id, p.cfg.Now())
 }
 
 // AwaitRequests waits until the requests that are in progress in any protocol of the identity have ended.

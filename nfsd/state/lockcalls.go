@@ -37,8 +37,8 @@ func (m *Manager) NoteLockCall(c *Client, id vfs.VolumeID, waits bool, now clust
 }
 
 // LockingHosts returns the addresses of the clients whose lock calls delay the move of a volume, and how long that delay
-// lasts without further calls. The calls at an earlier front-end are unknown, so a takeover after since counts as a call.
-func (m *Manager) LockingHosts(id vfs.VolumeID, since, now cluster.Time) (hosts []string, delay time.Duration) {
+// lasts without further calls. The calls at an earlier front-end are unknown, so a takeover counts as a call.
+func (m *Manager) LockingHosts(id vfs.VolumeID, now cluster.Time) (hosts []string, delay time.Duration) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
 	m.mu.Unlock()
@@ -46,7 +46,7 @@ func (m *Manager) LockingHosts(id vfs.VolumeID, since, now cluster.Time) (hosts 
 		c.mu.Lock()
 		until := c.lockingUntil[id]
 		c.mu.Unlock()
-		if c.loaded && c.loadedAt > since && c.queuesLockCalls() {
+		if c.loaded && c.queuesLockCalls() {
 			until = max(until, c.loadedAt+m.cfg.Lease)
 		}
 		if until > now {

@@ -15,23 +15,24 @@ func TestLockingHosts(t *testing.T) {
 	m := newManager()
 	m.cfg.Lease = cluster.Time(lease)
 	linux, other := enrolled(t, m, "Linux NFSv4.1 host", 1), enrolled(t, m, "program", 1)
-	delays := func(what string, id vfs.VolumeID, since cluster.Time, want time.Duration) {
+	delays := func(what string, id vfs.VolumeID, want time.Duration) {
 		t.Helper()
-		if hosts, got := m.LockingHosts(id, since, now); got != want || (len(hosts) == 1) != (want > 0) {
+		if hosts, got := m.LockingHosts(id, now); got != want || (len(hosts) == 1) != (want > 0) {
 			t.Errorf("%s: %q delay the move by %v, want %v", what, hosts, got, want)
 		}
 	}
 	m.NoteLockCall(other, 1, true, now)
-	delays("not Linux", 1, now, 0)
+	delays("not Linux", 1, 0)
 	m.NoteLockCall(linux, 1, false, now-cluster.Time(lease))
-	delays("an old call", 1, now, 0)
+	delays("an old call", 1, 0)
 	m.NoteLockCall(linux, 1, false, now)
-	delays("a call", 1, now, lease)
+	delays("a call", 1, lease)
 	m.NoteLockCall(linux, 1, true, now)
 	m.NoteLockCall(linux, 1, false, now)
-	delays("a waiter beside another program", 1, now, lockRetryTime)
-	delays("another volume", 2, now, 0)
-	linux.loaded, linux.loadedAt = true, now
-	delays("a takeover before the move", 2, now, 0)
-	delays("a takeover during the move", 2, now-1, lease)
+	delays("a waiter beside another program", 1, lockRetryTime)
+	delays("another volume", 2, 0)
+	linux.loaded, linux.loadedAt = true, now-cluster.Time(lease)
+	delays("an old takeover", 2, 0)
+	linux.loadedAt = now - cluster.Time(lease/2)
+	delays("a recent takeover", 2, lease/2)
 }

@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"math"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -46,7 +45,7 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		}
 	}
 	if !f.isMoving(id) {
-		return lockingClients(identities, id, math.MaxInt64), nil // for a dry run
+		return lockingClients(identities, id), nil // for a dry run
 	}
 	r, err := f.cfg.Member.Registry()
 	if err != nil {
@@ -70,7 +69,7 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		state.Add(member.ClientState{RollCall: rollCall})
 		state.Add(member.ClientState{Delegations: s.program.RecallVolume(id), Copies: s.program.Copies(id), SnapshotLocks: s.program.SnapshotLocks(id)})
 	}
-	state.Add(lockingClients(identities, id, info.Move.Since))
+	state.Add(lockingClients(identities, id))
 	if !suspended {
 		return state, nil
 	}
@@ -87,10 +86,10 @@ func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluste
 	return state
 }
 
-// lockingClients describes the clients whose lock calls delay a move that has been in its phase since the given time.
-func lockingClients(identities []*servedIdentity, id cluster.VolumeID, since cluster.Time) (state member.ClientState) {
+// lockingClients describes the clients whose lock calls delay the move of a volume.
+func lockingClients(identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
 	for _, s := range identities {
-		hosts, delay := s.program.LockingHosts(id, since)
+		hosts, delay := s.program.LockingHosts(id)
 		state.Add(member.ClientState{LockingHosts: strings.Join(hosts, " "), LockingDelay: delay})
 	}
 	return state

@@ -100,6 +100,12 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		// The value may be a command line with a password, and health quotes this error.
 		fault("addresses.hook", "must be the absolute path of a program, without arguments")
 	}
+	if c.Health.Hook != "" && !filepath.IsAbs(c.Health.Hook) {
+		fault("health.hook", "must be the absolute path of a program, without arguments")
+	}
+	if c.Store.WarnMargin >= c.Store.HighWater {
+		fault("store.warn_margin", "must be less than store.high_water (%s): the warning begins that many points below it", c.Store.HighWater)
+	}
 	if c.Health.TakeoverAfter >= c.Health.DownAfter {
 		fault("health.takeover_after", "must be less than health.down_after (%s): addresses fail over before a node is marked down", parse.FormatDuration(c.Health.DownAfter))
 	}

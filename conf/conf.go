@@ -184,6 +184,9 @@ type Health struct {
 	FenceAfter time.Duration `conf:"fence_after" desc:"downtime before a node's front-end is fenced and locks taken through its static addresses are released; at least health.down_after" min:"5s" max:"24h"`
 
 	DiskTimeout time.Duration `conf:"disk_timeout" desc:"time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down" min:"1s" max:"10m"`
+
+	Hook        string        `conf:"hook" reload:"true" kind:"path" desc:"program that one node runs when the cluster's health changes, as PROGRAM STATUS, with the problems as JSON on standard input; empty: none"`
+	HookTimeout time.Duration `conf:"hook_timeout" reload:"true" desc:"time after which the process group of health.hook is killed and the run counts as failed" min:"1s" max:"10m"`
 }
 
 // Log configures what the node logs to standard error.
@@ -204,7 +207,7 @@ func Default() Config {
 			Log: "wal", HeartbeatTimeout: time.Second, ReadLeases: true,
 			SnapshotThreshold: 65536, TrailingLogs: 51200, LogLimit: 8 << 30, Reserve: 64 << 20, CompareEvery: time.Hour,
 		},
-		Store:  Store{SegmentSize: 256 << 20, Reserve: 1 << 30, HighWater: 92, FreeDelay: time.Minute, RequireHoles: true},
+		Store:  Store{SegmentSize: 256 << 20, Reserve: 1 << 30, HighWater: 92, WarnMargin: 5, FreeDelay: time.Minute, RequireHoles: true},
 		Repair: defaultRepair(),
 		Pack:   defaultPack(),
 		EC:     defaultEC(),
@@ -218,7 +221,7 @@ func Default() Config {
 			Sec: []string{"sys"},
 		},
 		Addresses: Addresses{Failback: "manual", Probe: true, HookTimeout: 30 * time.Second, HookInterval: 5 * time.Minute},
-		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute, DiskTimeout: 5 * time.Second},
+		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute, DiskTimeout: 5 * time.Second, HookTimeout: 30 * time.Second},
 		Volumes:   defaultVolumes(),
 		Audit:     Audit{Size: 1 << 30},
 		Log:       Log{Level: "info", Format: "text", SlowOps: time.Second},

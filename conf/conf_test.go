@@ -107,6 +107,8 @@ func TestLoadRefuses(t *testing.T) {
 		{"fence before down", "health:\n  down_after: 1m\n  fence_after: 10s\n", ":3: health.fence_after must be at least"},
 		{"wrong percentage", "store:\n  high_water: most\n", ":2: store.high_water is \"most\": must be a whole percentage"},
 		{"more than all", "store:\n  high_water: 101%\n", ":2: store.high_water is \"101%\": must be a whole percentage"},
+		{"a warning for empty disks", "store: {high_water: 30%, warn_margin: 30%}\n", "store.warn_margin must be less than store.high_water (30%)"},
+		{"a command line as the health hook", "health: {hook: mail root}\n", "health.hook must be the absolute path of a program"},
 		{"nothing kept for repair", "store:\n  high_water: 97%\n", "repair.high_water must be at least store.high_water (97%)"},
 		{"not YAML", "node: [\n", ":1: invalid YAML"},
 	} {

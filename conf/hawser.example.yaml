@@ -56,6 +56,8 @@ store:
   reserve: 1GiB
   # disk usage above which client writes fail with ENOSPC (10% to 100%)
   high_water: 92%
+  # percentage points below store.high_water at which health warns of a filling data disk or node.data; no warning with 0%, or if store.high_water is 100% (0% to 50%)
+  warn_margin: 5%
   # time that unreferenced blobs are kept for in-flight reads (0s to 24h)
   free_delay: 1m
   # refuse a new disk on a file system that does not free the space of holes, such as Btrfs
@@ -198,6 +200,10 @@ health:
   fence_after: 1m
   # time without a completed write under node.data before the node gives up its floating addresses and Raft leaderships; also the time without a completed write, or read, before a data disk counts as down (1s to 10m)
   disk_timeout: 5s
+  # program that one node runs when the cluster's health changes, as PROGRAM STATUS, with the problems as JSON on standard input; empty: none
+  hook: ""
+  # time after which the process group of health.hook is killed and the run counts as failed (1s to 10m)
+  hook_timeout: 30s
 # volume retention
 volumes:
   # time during which hawser volume undelete can restore a volume; the value on the node that deletes it applies (0s to 8760h)

@@ -93,6 +93,15 @@ func freeSpaceToStart(dir string, usage func(string) (size, free uint64, err err
 	return err
 }
 
+// DirSpace returns the last measured size and free bytes of the disk under Config.Dir. Both are zero
+// while they are unknown, and without Config.ReserveBytes. It does not block.
+func (n *Node) DirSpace() (size, free uint64) {
+	if s := n.monitor.space.measured.Load(); s != nil {
+		return s.Size, s.Free
+	}
+	return 0, 0
+}
+
 // MetadataFull reports whether a volume must not grow, because a node that its quorum needs
 // has a full disk under Config.Dir. It does not block.
 func (n *Node) MetadataFull(id cluster.VolumeID) bool { return n.monitor.space.blocks(id) }

@@ -168,6 +168,15 @@ const (
 	PoweredDown Kind = "powered-down" // it has no subject
 )
 
+// Kinds that warn before a disk is full.
+const (
+	StoreFilling    Kind = "store-filling"     // the subject is a store
+	NodeDataFilling Kind = "node-data-filling" // the subject is a node
+)
+
+// HealthHookFailing has as its subject a node on which health.hook fails.
+const HealthHookFailing Kind = "health-hook-failing"
+
 // RestoreUnfinished concerns the restore of a whole cluster, and has no subject.
 const RestoreUnfinished Kind = "restore-unfinished"
 
@@ -303,6 +312,11 @@ var kinds = map[Kind]definition{
 		subject: "node", runbook: "recovery.md#a-replica-is-behind",
 		meaning: "The node's replica of a Raft group lacks changes, and has yet to catch up.",
 	},
+	NodeDataFilling: {
+		subject: "node", runbook: "monitoring.md#filling-disks",
+		meaning: "The disk of the node's `node.data` has passed the mark at which data disks get a warning.",
+		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there.",
+	},
 	NodeDataShort: {
 		subject: "node", runbook: "recovery.md#a-node-is-out-of-space",
 		meaning: "The disk of the node's `node.data` is full or nearly full.",
@@ -335,6 +349,11 @@ var kinds = map[Kind]definition{
 	Component: {
 		subject: "node", runbook: "recovery.md#a-part-of-a-node-does-not-work",
 		meaning: "The node cannot use one of its parts, such as a disk, the disk cache or a floating address.",
+	},
+	HealthHookFailing: {
+		subject: "node", runbook: "monitoring.md#health-hook",
+		meaning: "The program that announces changes of health cannot run on the node, or has recently failed there.",
+		remedy:  "Fix the program in `health.hook` on node {}. Its output is in that node's log.",
 	},
 	CheckFailed: {
 		subject: "node", runbook: "operations.md#doctor",
@@ -412,6 +431,11 @@ var kinds = map[Kind]definition{
 	StoreIdle: {
 		subject: "disk", runbook: "recovery.md#a-node-is-sick", causes: nodeLoss,
 		meaning: "The disk is not in use, because its node is sick.",
+	},
+	StoreFilling: {
+		subject: "disk", runbook: "monitoring.md#filling-disks",
+		meaning: "The disk is within `store.warn_margin` of being full.",
+		remedy:  freeSpace,
 	},
 	StoreFull: {
 		subject: "disk", runbook: "operations.md#capacity",

@@ -6,6 +6,7 @@
 package problem
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,4 +115,73 @@ func (l List) Split() (causes, effects List) {
 		}
 	}
 	return causes, effects
+}
+
+// Severity returns that of the most urgent problem, or OK for an empty list.
+func (l List) Severity() Severity {
+	switch {
+	case len(l) == 0:
+		return OK
+	case slices.ContainsFunc(l, func(p Problem) bool { return p.Severity == Critical }):
+		return Critical
+	}
+	return Warning
+}
+
+// A Key identifies a problem for as long as it lasts. The text does not, because it has counts and times.
+type Key struct {
+	Kind     Kind
+	Severity Severity
+	Subject  string
+}
+
+// Key returns the problem's key.
+func (p Problem) Key() Key { return Key{Kind: p.Kind, Severity: p.Severity, Subject: p.Subject} }
+
+// Compare orders keys by severity, kind and subject. Critical problems come first.
+func (k Key) Compare(other Key) int {
+	return cmp.Or(cmp.Compare(k.Severity, other.Severity), cmp.Compare(k.Kind, other.Kind), cmp.Compare(k.Subject, other.Subject))
+}
+
+const (
+	// MaxSubjects is how many subjects of one kind and severity Condense names.
+	MaxSubjects = 20
+	// OtherSubjects stands for the remaining subjects.
+	OtherSubjects = "(others)"
+	// maxSubject bounds the length of a subject, in characters.
+	maxSubject = 200
+)
+
+// A Tally is the first of Count problems with one key.
+type Tally struct {
+	Problem
+	Count int
+}
+
+// Condense returns a bounded number of tallies with distinct keys, which together count every problem.
+// Their subjects are short and valid UTF-8, although clients choose some subjects.
+func (l List) Condense() (tallies []Tally) {
+	sorted := slices.Clone(l)
+	for i, p := range sorted {
+		characters := []rune(p.Subject) // replaces invalid bytes
+		sorted[i].Subject = string(characters[:min(len(characters), maxSubject)])
+	}
+	slices.SortStableFunc(sorted, func(a, b Problem) int { return a.Key().Compare(b.Key()) })
+	position := map[Key]int{} // in tallies
+	named := map[Key]int{}    // by kind and severity
+	for _, p := range sorted {
+		if _, known := position[p.Key()]; !known && p.Subject != OtherSubjects {
+			class := Key{Kind: p.Kind, Severity: p.Severity}
+			named[class]++
+			if named[class] > MaxSubjects {
+				p.Subject = OtherSubjects
+			}
+		}
+		if _, known := position[p.Key()]; !known {
+			position[p.Key()] = len(tallies)
+			tallies = append(tallies, Tally{Problem: p})
+		}
+		tallies[position[p.Key()]].Count++
+	}
+	return tallies
 }

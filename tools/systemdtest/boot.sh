@@ -9,6 +9,8 @@ if [ ! -d "$root" ]; then
 	cp -a /{bin,sbin,lib,lib64} "$root" 2>/dev/null || true # links into /usr, of which lib64 is optional
 	cp -aL /etc/{os-release,passwd,group} "$root/etc"
 	touch "$root/etc/fstab"
+	# Health must not depend on how full the host's disk is.
+	printf '[Manager]\nDefaultEnvironment=HAWSER_STORE_WARN_MARGIN=0\n' >"$root/etc/systemd/system.conf"
 	echo "$name" >"$root/etc/hostname"
 	tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
 	for unit in console-getty.service dbus.{service,socket} systemd-{logind,firstboot,sysusers,tmpfiles-setup}.service \

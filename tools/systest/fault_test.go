@@ -116,7 +116,7 @@ func TestDiskLost(t *testing.T) {
 func TestDiskFull(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	config := strings.Replace(strings.Replace(nodeConfig, "high_water: 100%%, ", "", 1), "repair: {high_water: 100%%}\n", "", 1)
+	config := strings.Replace(strings.Replace(nodeConfig, "high_water: 100%%", "warn_margin: 0%%", 1), "repair: {high_water: 100%%}\n", "", 1)
 	c := startClusterOf(t, 3, 1, config, func(directory string) {
 		disk := filepath.Join(directory, "disk")
 		if err := os.Mkdir(disk, 0o755); err != nil {

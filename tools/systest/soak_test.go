@@ -36,7 +36,7 @@ const soakConfig = `
 node: {name: n%[1]d, data: %[2]s/data, disks: [DISKS]}
 listen: {peer: "%[3]s:7420", nfs: ["%[3]s:2049"], admin: %[2]s/admin.sock}
 raft: {snapshot_threshold: 256, trailing_logs: 128}
-store: {segment_size: 16MiB, reserve: 48MiB, free_delay: 5s}
+store: {segment_size: 16MiB, reserve: 48MiB, warn_margin: 0%%, free_delay: 5s}
 repair: {after: 4s}
 pack: {after: 5s, every: 1s}
 ec: {after: 1s, every: 500ms}

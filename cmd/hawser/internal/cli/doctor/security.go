@@ -82,8 +82,11 @@ func checkSecrets(ctx context.Context, c conf.Config, file string) findings {
 }
 
 func reviewUnchecked(c conf.Config, path string, err error) (f findings) {
-	if path == c.Addresses.Hook { // by mistake, it can be a command line with a password
+	switch path { // by mistake, a hook can be a command line with a password
+	case c.Addresses.Hook:
 		path = "addresses.hook"
+	case c.Health.Hook:
+		path = "health.hook"
 	}
 	f.add(Error, "security", "cannot check %s: %v", path, cmp.Or(errors.Unwrap(err), err)).fix("install the file, or correct the setting that names it")
 	return f
@@ -104,6 +107,7 @@ func reviewSecrets(c conf.Config, file string, stat func(string) (fs.FileInfo, e
 		{c.Web.TokenFile, secret},
 		{file, trusted},
 		{c.Addresses.Hook, trusted},
+		{c.Health.Hook, trusted},
 	} {
 		if want.path == "" {
 			continue

@@ -62,7 +62,10 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 }
 
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
-var harmless = []problem.Kind{problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.NoSpareSpace}
+var harmless = []problem.Kind{
+	problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.NoSpareSpace,
+	problem.StoreFilling, problem.NodeDataFilling, problem.HealthHookFailing,
+}
 
 // isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is
 // invalid without stopping clients is the same after the restart, and so is a name service that fails.

@@ -1,4 +1,4 @@
-// Command metricsdoc writes docs/metrics.md.
+// Command metricsdoc writes docs/metrics.md. Its arguments are the file of alert rules and that page.
 package main
 
 import (
@@ -9,7 +9,11 @@ import (
 )
 
 func main() {
-	if err := os.WriteFile(os.Args[1], []byte(metrics.Docs()), 0o644); err != nil {
+	rules, err := os.ReadFile(os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := os.WriteFile(os.Args[2], []byte(metrics.Docs(string(rules))), 0o644); err != nil {
 		log.Fatal(err)
 	}
 }

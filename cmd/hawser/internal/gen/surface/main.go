@@ -25,7 +25,7 @@ func main() {
 	var n names
 	n.command(cli.Root(""))
 	n.matches("setting", "(?m)^- `([a-z0-9_.]+)` \\(", conf.Reference())
-	n.matches("metric", "(?m)^- `(hawser_\\w+)", metrics.Docs())
+	n.matches("metric", "(?m)^- `(hawser_\\w+)", metrics.Docs(""))
 	for _, r := range api.Routes {
 		n = append(n, "route "+r.Method+" "+r.Path)
 		for _, role := range r.Roles() {

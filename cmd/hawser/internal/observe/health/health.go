@@ -2,9 +2,15 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -61,6 +67,39 @@ func (r Report) Remedies() (list []Remedy) {
 	}
 	if len(list) == 0 && r.Status != problem.OK {
 		list = append(list, Remedy{"If this persists, compare `hawser status` on two nodes and read `hawser events`. Run `hawser safe-to-stop` before stopping a node.", "docs/recovery.md"})
+	}
+	return list
+}
+
+// A FillMark is the usage above which health warns of a data disk or of node.data.
+type FillMark conf.Percent
+
+// FillMarkOf returns the mark of a configuration. A watermark of 100% is for disks whose usage says little, such
+// as the shared disk of `hawser dev`, so it switches the warnings off too.
+func FillMarkOf(c conf.Store) FillMark {
+	if c.WarnMargin == 0 || c.HighWater == 100 {
+		return 100
+	}
+	return FillMark(c.HighWater - c.WarnMargin)
+}
+
+func (m FillMark) passed(size, free uint64) bool { return free < size/100*uint64(100-m) }
+
+// Stores reports the working stores that have passed the mark, and are not full yet.
+func (m FillMark) Stores(stores []member.StoreStatus) (list problem.List) {
+	for _, s := range stores {
+		// A store without any free space is either full, or has not reported its space.
+		if s.Up && !s.Full && s.Free > 0 && m.passed(s.Capacity, s.Free) {
+			list.Add(problem.StoreFilling, fmt.Sprint(s.ID), "disk %d on node %s is filling up: over %d%% is in use", s.ID, s.Node, m)
+		}
+	}
+	return list
+}
+
+// NodeData reports a node whose node.data has passed the mark. The amounts are in bytes.
+func (m FillMark) NodeData(node cluster.NodeID, size, free uint64) (list problem.List) {
+	if m.passed(size, free) {
+		list.Add(problem.NodeDataFilling, string(node), "node.data of node %s is filling up: over %d%% of %s is in use", node, m, humanize.IBytes(size))
 	}
 	return list
 }

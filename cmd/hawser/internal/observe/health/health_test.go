@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -82,5 +83,32 @@ func TestEachCauseHasOneRemedy(t *testing.T) {
 		if got := assess(kinds...).Remedies(); len(got) != 1 || !strings.Contains(got[0].Action, want) {
 			t.Errorf("%v: got %v, want one remedy with %q", kinds, got, want)
 		}
+	}
+}
+
+// TestFillMark checks that a data disk and node.data get their warnings at the same usage.
+func TestFillMark(t *testing.T) {
+	for _, c := range []struct {
+		settings conf.Store
+		free     uint64 // of 1,000
+		want     bool
+	}{
+		{settings: conf.Default().Store, free: 130},
+		{settings: conf.Default().Store, free: 129, want: true},
+		{settings: conf.Store{HighWater: 80, WarnMargin: 10}, free: 299, want: true},
+		{settings: conf.Store{HighWater: 92}, free: 1},
+		{settings: conf.Store{HighWater: 100, WarnMargin: 5}, free: 1},
+	} {
+		mark := FillMarkOf(c.settings)
+		store := mark.Stores([]member.StoreStatus{{Up: true, Capacity: 1000, Free: c.free}})
+		nodeData := mark.NodeData("n1", 1000, c.free)
+		if store.Has(problem.StoreFilling) != c.want || nodeData.Has(problem.NodeDataFilling) != c.want {
+			t.Errorf("%+v: got %q and %q", c, store.Texts(), nodeData.Texts())
+		}
+	}
+	mark := FillMarkOf(conf.Default().Store)
+	downFullAndUnreported := []member.StoreStatus{{Capacity: 1000, Free: 1}, {Up: true, Full: true, Capacity: 1000, Free: 1}, {Up: true, Capacity: 1000}}
+	if got := append(mark.Stores(downFullAndUnreported), mark.NodeData("unmeasured", 0, 0)...); len(got) > 0 {
+		t.Errorf("got %q, want no warning", got.Texts())
 	}
 }

@@ -1,3 +1,3 @@
 package metrics
 
-//go:generate go run ../../gen/metricsdoc ../../../../../docs/metrics.md
+//go:generate go run ../../gen/metricsdoc ../../../../../conf/prometheus-rules.yaml ../../../../../docs/metrics.md

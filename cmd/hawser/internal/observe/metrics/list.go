@@ -6,6 +6,8 @@ var (
 	Member   = gauge("hawser_node_member", "1 if in a cluster.")
 	Serving  = gauge("hawser_node_serving", "1 if serving NFS.")
 	Problems = gauge("hawser_cluster_problems", "Problems listed by hawser status.")
+	Health   = gauge("hawser_health_status", "0 if this node lists no problem, 2 if it lists a critical one, and otherwise 1.")
+	Problem  = gauge("hawser_problem", "Problems that this node lists. Beyond 20 subjects of one kind and severity, the subject is (others).", "kind", "severity", "subject", "runbook")
 )
 
 // Metrics of the cluster, as this node sees it.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/meter"
 	"github.com/hawserfs/hawser/internal/descriptors"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // A Metric is a family of time series.
@@ -72,6 +73,15 @@ func (s Sink) Flag(m *Metric, on bool, labels ...string) {
 		v = 1
 	}
 	s.Set(m, v, labels...)
+}
+
+// Problems sets the metrics of a node's health.
+func (s Sink) Problems(list problem.List) {
+	exitStatus := map[problem.Severity]float64{problem.OK: 0, problem.Warning: 1, problem.Critical: 2}
+	s.Set(Health, exitStatus[list.Severity()])
+	for _, p := range list.Condense() {
+		s.Set(Problem, float64(p.Count), string(p.Kind), string(p.Severity), p.Subject, p.Runbook)
+	}
 }
 
 // Histogram sets a histogram for the given label values.

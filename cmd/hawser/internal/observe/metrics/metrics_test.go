@@ -53,26 +53,8 @@ func TestConventions(t *testing.T) {
 
 func TestDocsAreCurrent(t *testing.T) {
 	got, err := os.ReadFile("../../../../../docs/metrics.md")
-	if err != nil || string(got) != Docs() {
+	if err != nil || string(got) != Docs(readRules(t)) {
 		t.Errorf("docs/metrics.md is not current (%v): run go generate ./cmd/hawser/internal/observe/metrics", err)
-	}
-}
-
-// Alerts name only metrics that there are.
-func TestAlerts(t *testing.T) {
-	for _, a := range Alerts {
-		for _, word := range strings.FieldsFunc(a.Expr, func(r rune) bool { return r != '_' && (r < 'a' || r > 'z') }) {
-			if !strings.HasPrefix(word, "hawser_") {
-				continue
-			}
-			known := false
-			for _, m := range All {
-				known = known || word == m.Name || m.Kind() == "histogram" && word == m.Name+"_bucket"
-			}
-			if !known {
-				t.Errorf("%s: there is no %s", a.Name, word)
-			}
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
 	"github.com/hawserfs/hawser/internal/activity"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
@@ -67,6 +68,8 @@ type Config struct {
 	FrontEnds func() []Node
 	// SupportFile returns one of this node's files for a support bundle, compressed.
 	SupportFile func(name string) ([]byte, error)
+	// Health answers a node that has a health hook.
+	Health func(hook.Question) (hook.Answer, error)
 	// AccessLog is searched by FileAudit.
 	AccessLog *accesslog.Log
 	// Activity says whether the front-end passes its requests to Observe.

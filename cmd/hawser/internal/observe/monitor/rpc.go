@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
 )
 
 var featureRemoteQueries = fsm.Feature{Name: "queries of another node", Level: cluster.Level5}
@@ -119,4 +120,22 @@ func (m *Monitor) nodes() []Node {
 	nodes := append([]Node{{ID: m.cfg.Self}}, m.cfg.Catalog.Peers()...)
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	return nodes
+}
+
+var healthMethod = newMethod("health", func(m *Monitor, q hook.Question) (hook.Answer, error) {
+	return m.cfg.Health(q)
+}).withTimeout(hook.AskTimeout)
+
+// HealthPeers implements hook.AnnouncerConfig.Peers.
+func (m *Monitor) HealthPeers() (peers []hook.Peer) {
+	if featureRemoteQueries.Check(m.cfg.Catalog.Level()) != nil {
+		return nil
+	}
+	for _, node := range m.cfg.Catalog.Peers() {
+		ask := func(ctx context.Context, q hook.Question) (hook.Answer, error) {
+			return healthMethod.call(ctx, m, node, q)
+		}
+		peers = append(peers, hook.Peer{Node: node.ID, Ask: ask})
+	}
+	return peers
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// shownSettings lists the settings with a text that a bundle may hold. It lacks addresses.hook and web.token_file,
+// shownSettings lists the settings with a text that a bundle may hold. It lacks the hooks and web.token_file,
 // because administrators mistake them for a command line and for the token.
 var shownSettings = strings.Fields(`
 	node.name node.rack node.pool node.roles node.data node.disks

@@ -1,5 +1,5 @@
-// Package hook runs the program that routes a floating address to this node, for networks in
-// which ARP cannot move it.
+// Package hook runs the site's programs. An [Announcer] runs the health hook. A [Runner] runs the takeover
+// hook, which routes a floating address to this node, for networks in which ARP cannot move it.
 //
 // A node cannot fence the hook of the previous holder: that node may be frozen, or its request
 // may still be queued in a cloud's API. So the holder keeps repeating its own hook. A wrong
@@ -7,7 +7,7 @@
 //
 // # Invariants
 //
-// A node starts the hook only while it has the address's current epoch and its serving lease, as
+// A node starts the takeover hook only while it has the address's current epoch and its serving lease, as
 // Takeover.Held reports, and kills it on losing either (Runner.Run, Runner.runOnce).
 package hook
 

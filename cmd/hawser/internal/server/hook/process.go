@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -30,12 +31,18 @@ type result struct {
 
 // execute runs a program, and kills its process group when it exits or ctx ends.
 func execute(ctx context.Context, program string, args, env []string) result {
+	return executeWithInput(ctx, program, args, env, nil)
+}
+
+// executeWithInput is execute with a standard input, which the program need not read.
+func executeWithInput(ctx context.Context, program string, args, env []string, input io.Reader) result {
 	var (
 		output tail
 		err    error
 	)
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env, cmd.Dir = append(cmd.Environ(), env...), "/"
+	cmd.Stdin = input
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, pipeWait
 	done := make(chan struct{})
 	go func() {

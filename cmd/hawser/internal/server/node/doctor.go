@@ -16,6 +16,7 @@ import (
 // startDoctor starts to repeat the checks of `hawser doctor`, unless the machine is simulated.
 func (n *Node) startDoctor() *doctor.Watch {
 	w := &doctor.Watch{Conf: n.conf, Disks: n.disks.Listed, Load: n.checkConfiguration}
+	w.Conf.Health.Hook = "" // a reload can change it, and the announcer checks the current program
 	if n.host.Network == nil && n.host.Device == nil {
 		go w.Run(n.ctx) // Close does not wait for it, because a file system may hang
 		n.wg.Go(func() { w.Compare(n.ctx, n.comparedHosts) })

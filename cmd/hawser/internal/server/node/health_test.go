@@ -2,7 +2,11 @@ package node
 
 import (
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
@@ -43,4 +47,78 @@ func TestConnectionLimitIsAProblem(t *testing.T) {
 	for _, n := range x.nodes {
 		n.awaitProblem("node " + full.conf.Node.Name + " refuses client connections: nfs.max_connections is 4")
 	}
+}
+
+// TestHealthHook gives three running nodes a hook, and stops two of them in turn. The first running node
+// must announce each state, including the loss of the quorum.
+func TestHealthHook(t *testing.T) {
+	testtier.FullOnly(t)
+	if !testtier.Full() {
+		return // the surveys take over a minute, and a skip would fail the wide tier
+	}
+	t.Parallel()
+	program := filepath.Join(t.TempDir(), "hook")
+	if err := os.WriteFile(program, []byte("#!/bin/sh\nprintf '%s\\n' \"$HAWSER_HOOK_NODE $1 $(cat)\" >>\"$0.runs\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	x := startCluster(t, 3, nil)
+	for i, c := range x.confs {
+		c.Health.Hook = program
+		if _, err := x.nodes[i].reload(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await := func(start, part string) {
+		t.Helper()
+		eventually(t, "the announcement "+start, func() bool {
+			runs, _ := os.ReadFile(program + ".runs") // missing until the first run
+			return slices.ContainsFunc(strings.Split(string(runs), "\n"), func(run string) bool {
+				return strings.HasPrefix(run, start) && strings.Contains(run, part)
+			})
+		})
+	}
+	await("n1 ok", `"problems":[]`)
+	x.nodes[0].stop()
+	await("n2 warning", `"kind":"node-down","subject":"n1"`)
+	x.nodes[1].stop()
+	await("n3 critical", `"kind":"no-leader","subject":"0"`)
+}
+
+// TestFillingDisks fills the file system of one node's node.data and data disk. Both nodes must warn of both,
+// until the space is free again.
+func TestFillingDisks(t *testing.T) {
+	testtier.FullOnly(t)
+	if !testtier.Full() {
+		return // it needs much memory, and a skip would fail the wide tier
+	}
+	t.Parallel()
+	small := []string{t.TempDir(), t.TempDir()}
+	for _, dir := range small {
+		if err := syscall.Mount("hawser-test", dir, "tmpfs", 0, "size=1g"); err != nil {
+			testtier.Missing(t, "the right to mount a tmpfs")
+		}
+		t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }) // a failure shows when dir is removed
+	}
+	x := startCluster(t, 2, func(i int, c *conf.Config) {
+		c.Node.Data, c.Node.Disks = filepath.Join(small[i], "data"), []string{filepath.Join(small[i], "disk")}
+		c.Store.HighWater, c.Store.WarnMargin, c.Raft.Reserve = 80, 50, 1<<20
+	})
+	await := func(want bool) {
+		t.Helper()
+		for _, n := range x.nodes {
+			eventually(t, "the warnings follow the fill", func() bool {
+				list := n.backend.LocalStatus().Cluster.Details
+				return list.Has(problem.StoreFilling) == want && list.Has(problem.NodeDataFilling) == want
+			})
+		}
+	}
+	ballast := filepath.Join(small[1], "ballast")
+	if err := os.WriteFile(ballast, make([]byte, 320<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	await(true)
+	if err := os.Remove(ballast); err != nil {
+		t.Fatal(err)
+	}
+	await(false)
 }

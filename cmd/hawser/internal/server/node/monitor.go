@@ -19,7 +19,7 @@ func (n *Node) startMonitor(events *eventlog.File) {
 		Activity: n.conf.NFS.Activity, SlowOps: n.conf.Log.SlowOps, Openers: n.openers, Queues: parts.Queues, Logger: n.log,
 		Host: func() monitor.HostFacts { return doctor.Facts(*n.settings.Load(), n.version) }, Probe: n.probeHardware,
 		Totals: n.exports.Totals(), FrontEnds: n.otherFrontEnds, MeasureDisk: n.measureDisk,
-		AccessLog: n.accessLog, SupportFile: n.supportFile, CancelWarmUps: n.users.CancelWarmUps,
+		AccessLog: n.accessLog, SupportFile: n.supportFile, CancelWarmUps: n.users.CancelWarmUps, Health: n.answerAnnouncer,
 	})
 	n.wg.Go(func() { n.monitor.Run(n.ctx) })
 	n.wg.Go(func() { events.Run(n.ctx) })

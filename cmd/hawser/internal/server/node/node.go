@@ -117,7 +117,8 @@ type Node struct {
 	resizing    sync.Mutex                  // serializes resizeCaches
 	comparing   singleflight.Group          // for changedSettings
 
-	support atomic.Pointer[support.Node] // nil until all components have started
+	support   atomic.Pointer[support.Node]   // nil until all components have started
+	announcer atomic.Pointer[hook.Announcer] // nil until then too
 
 	rdmaFailing atomic.Bool // set by watchRDMA
 
@@ -215,7 +216,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.backend, err = backend.New(backend.Config{
 		Conf: c, Version: version, Member: n.member, Peer: n.peer, Monitor: n.monitor, Disks: n.disks, Data: n.data, Jobs: n.jobs, Remotes: n.remotes,
 		Caches: n.startCaches(), Exports: n.exports, Faults: &n.faults, Hook: n.hook, Process: n.process, FrontEnd: n.frontEnd, Logger: log,
-		Reread: n.reread, Reload: n.Reload, LostAfter: n.lostAfter, Diagnose: n.startDoctor().Annotate, LogOutput: n.output,
+		Reread: n.reread, Reload: n.Reload, LostAfter: n.lostAfter, Diagnose: n.diagnose(), LogOutput: n.output,
 		AccessLog: n.accessLog, Lookups: n.lookups,
 	})
 	if err != nil {
@@ -228,6 +229,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startClusterBackups()
 	n.wg.Go(func() { n.runner.Run(n.ctx, n.backend.RebalanceJob(n.leadsCluster)) })
 	n.startSupport()
+	n.startAnnouncer()
 	n.wg.Go(n.keepDescriptors)
 	if err := n.listenAdmin(audited); err != nil {
 		return nil, err
@@ -435,7 +437,7 @@ func (n *Node) frontEnd() *failover.FrontEnd {
 
 // sharedProblems returns the problems of this node's components that the other nodes report too.
 func (n *Node) sharedProblems() problem.List {
-	list := n.accessLog.Problems()
+	list := append(n.accessLog.Problems(), n.sharedFillProblems()...)
 	if f := n.frontEnd(); f != nil {
 		list = append(list, f.ConnectionProblems()...)
 	}

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -40,13 +39,15 @@ type prometheusData struct {
 	}
 }
 
-// startPrometheus scrapes targets, with the alert rules as the manual prints them.
+// startPrometheus scrapes targets, with the alert rules of the package.
 func startPrometheus(t *testing.T, targets []string) prometheusServer {
 	t.Helper()
-	_, rules, _ := strings.Cut(metrics.Docs(), "```yaml\n")
-	rules, _, _ = strings.Cut(rules, "```")
+	rules, err := os.ReadFile("../../../../../conf/prometheus-rules.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
 	p, dir := prometheusServer{t, loopback.Addr(t)}, t.TempDir()
-	for name, text := range map[string]string{"rules.yaml": rules, "config.yaml": fmt.Sprintf(prometheusConfig, strings.Join(targets, `", "`))} {
+	for name, text := range map[string]string{"rules.yaml": string(rules), "config.yaml": fmt.Sprintf(prometheusConfig, strings.Join(targets, `", "`))} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -133,32 +134,34 @@ func TestDashboardAndAlertsInPrometheus(t *testing.T) {
 		}
 	}
 	stop()
-	// The two exceptions depend on the machine.
-	p.await(`absent(ALERTS{alertname!~"HawserDiskFillsUp|HawserSlowCommits"})`)
+	// The exception depends on the machine.
+	p.await(`absent(ALERTS{alertname!="HawserSlowCommits"})`)
 
 	if _, err := x.nodes[0].SetQuota(within(t), api.QuotaRequest{Path: "/main/dir" + markup, Size: new(uint64(4096))}); err != nil {
 		t.Fatal(err)
 	}
 	x.nodes[2].stop()
-	for _, alert := range []string{`"HawserQuotaExceeded"`, `"HawserQuotaFillsUp"`, `"HawserNodeSilent"`, `"HawserNodeDown",node="n3"`} {
+	for _, alert := range []string{`"HawserQuotaExceeded"`, `"HawserQuotaFillsUp"`, `"HawserNodeSilent"`, `"HawserWarning",kind="node-down",subject="n3"`} {
 		p.await("ALERTS{alertname=" + alert + "}")
 	}
 	for _, title := range []string{"Unreachable nodes", "Disks down", "Quotas exceeded"} {
 		p.await(panels[title][0] + " == 1")
 	}
 
-	const nodeAlerts = `ALERTS{alertname=~"HawserNodeSilent|HawserNodeDown"}`
+	const nodeAlerts = `ALERTS{alertname="HawserNodeSilent"} or ALERTS{kind="node-down"}`
 	if _, err := x.nodes[0].BeginMaintenance(within(t), api.NodeMaintenanceRequest{Node: "n3", For: time.Hour, Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	p.await("absent(" + nodeAlerts + ")")
 	x.nodes[1].stop()
-	p.await(`ALERTS{alertname="HawserNoLeader"}`)
+	p.await(`ALERTS{alertname="HawserCritical",severity="critical",kind="no-leader",runbook="docs/recovery.md#quorum-is-lost"}`)
 	p.await(fmt.Sprintf(`ALERTS{alertname="HawserNodeSilent",instance=%q}`, targets[1]))
+	x.nodes[0].stop()
+	p.await(`ALERTS{alertname="HawserClusterSilent",job="hawser"}`)
 
 	groups := p.get("rules").Groups
-	if len(groups) != 1 || len(groups[0].Rules) != len(metrics.Alerts) {
-		t.Fatalf("got %+v, want %d rules", groups, len(metrics.Alerts))
+	if len(groups) != 1 || len(groups[0].Rules) == 0 {
+		t.Fatalf("got %+v, want one group of rules", groups)
 	}
 	for _, r := range groups[0].Rules {
 		if r.Health != "ok" {

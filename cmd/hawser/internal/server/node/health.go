@@ -1,0 +1,88 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/internal/problem"
+)
+
+// diagnose returns backend.Config.Diagnose.
+func (n *Node) diagnose() func(*api.Status, []api.Export) {
+	doctor := n.startDoctor()
+	return func(s *api.Status, exports []api.Export) {
+		doctor.Annotate(s, exports)
+		n.addFillStatus(s)
+		if announcer := n.announcer.Load(); announcer != nil {
+			s.Cluster.Report(announcer.Problems()...)
+		}
+	}
+}
+
+// addFillStatus reports the disks that are filling up. During an upgrade that is only a risk, because the
+// procedure waits until all is well, and an older `cluster restart` does not know that the problem is harmless.
+func (n *Node) addFillStatus(s *api.Status) {
+	problems := append(n.fillMark().Stores(s.Cluster.Stores), n.nodeDataFilling()...)
+	if n.member.Level() < cluster.Level9 {
+		s.Risks = append(s.Risks, problems.Texts()...)
+		return
+	}
+	s.Cluster.Report(problems...)
+}
+
+// sharedFillProblems returns the problems of addFillStatus that the other nodes cannot find themselves.
+func (n *Node) sharedFillProblems() problem.List {
+	problems := n.nodeDataFilling()
+	if len(problems) == 0 || n.member.Level() < cluster.Level9 {
+		return nil
+	}
+	return problems
+}
+
+func (n *Node) fillMark() health.FillMark { return health.FillMarkOf(n.settings.Load().Store) }
+
+func (n *Node) nodeDataFilling() problem.List {
+	size, free := n.member.DirSpace()
+	return n.fillMark().NodeData(n.member.Self(), size, free)
+}
+
+// startAnnouncer starts to run health.hook. A node without that setting only answers the other nodes.
+func (n *Node) startAnnouncer() {
+	announcer := hook.NewAnnouncer(hook.AnnouncerConfig{
+		Node: n.member.Self(), Cluster: n.clusterName, Program: n.healthHook, Peers: n.monitor.HealthPeers, Logger: n.log,
+		Problems: func() problem.List { return n.backend.LocalStatus().Cluster.Details },
+	})
+	n.announcer.Store(announcer)
+	n.wg.Go(func() { announcer.Run(n.ctx) })
+}
+
+// healthHook implements hook.AnnouncerConfig.Program. A node that has not joined a cluster has nothing to announce.
+func (n *Node) healthHook() (program string, timeout time.Duration) {
+	c := n.settings.Load().Health
+	if c.Hook == "" || !n.member.Member() {
+		return "", 0
+	}
+	return c.Hook, c.HookTimeout
+}
+
+func (n *Node) clusterName() string {
+	r, err := n.member.Registry()
+	if err != nil {
+		return ""
+	}
+	c, _ := r.Cluster()
+	return c.Name
+}
+
+// answerAnnouncer implements monitor.Config.Health.
+func (n *Node) answerAnnouncer(q hook.Question) (hook.Answer, error) {
+	announcer := n.announcer.Load()
+	if announcer == nil {
+		return hook.Answer{}, errors.New("the server is starting")
+	}
+	return announcer.Answer(q)
+}

@@ -204,8 +204,8 @@ type copier struct {
 	shard    uint8
 	to       cluster.StoreID
 	progress *Progress
-	ledger   Ledger                           // may be nil
-	disks    func() map[cluster.StoreID]Store // as of the current page
+	ledger   Ledger            // may be nil
+	disks    func() storeIndex // as of the current page
 
 	unanswered atomic.Int64 // blobs in a row that were out of reach
 	stranded   atomic.Int64
@@ -217,7 +217,7 @@ type copier struct {
 
 // copyPage copies some blobs, and commits the records of those that it has to leave behind.
 func (f *copier) copyPage(ctx context.Context, blobs []Blob) error {
-	f.disks = sync.OnceValue(func() map[cluster.StoreID]Store { return storesByID(f.ledger.Disks()) })
+	f.disks = sync.OnceValue(func() storeIndex { return indexStores(f.ledger.Disks()) })
 	f.verdicts = nil
 	if err := f.pullAll(ctx, blobs); err != nil || len(f.verdicts) == 0 {
 		return err

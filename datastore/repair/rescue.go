@@ -70,14 +70,6 @@ func noGoodCopy(err error) bool {
 	return errors.Is(err, cluster.ENOBLOB) || errors.Is(err, cluster.ECORRUPT)
 }
 
-func storesByID(stores []Store) map[cluster.StoreID]Store {
-	byID := make(map[cluster.StoreID]Store, len(stores))
-	for _, s := range stores {
-		byID[s.ID] = s
-	}
-	return byID
-}
-
 // blank returns a copy of ids with 0 in place of the stores that match, and the number of the others.
 func blank(ids []cluster.StoreID, match func(cluster.StoreID) bool) (rest []cluster.StoreID, n int) {
 	rest = make([]cluster.StoreID, len(ids))
@@ -92,21 +84,21 @@ func blank(ids []cluster.StoreID, match func(cluster.StoreID) bool) (rest []clus
 
 // hopeless reports whether the members of a set cannot deliver a blob. It does not wait for lost
 // members, unless the set's other blobs depend on them too.
-func hopeless(ctx context.Context, l Ledger, stores map[cluster.StoreID]Store, set *Set, b Blob) bool {
-	from, n := blank(set.Members, func(id cluster.StoreID) bool { return stores[id].Lost })
+func hopeless(ctx context.Context, l Ledger, stores storeIndex, set *Set, b Blob) bool {
+	from, n := blank(set.Members, func(id cluster.StoreID) bool { return stores.get(id).Lost })
 	if n < set.Code.Takes() {
-		from, n = blank(set.Members, func(id cluster.StoreID) bool { return stores[id].GivenUp })
+		from, n = blank(set.Members, func(id cluster.StoreID) bool { return stores.get(id).GivenUp })
 	}
 	if n < set.Code.Takes() {
 		return true
 	}
-	silent := func(id cluster.StoreID) bool { return id != 0 && !stores[id].Up && !stores[id].Readable }
+	silent := func(id cluster.StoreID) bool { return id != 0 && !stores.get(id).Up && !stores.get(id).Readable }
 	return !slices.ContainsFunc(from, silent) && noGoodCopy(l.Probe(ctx, b, set.Code, from))
 }
 
 // Examine records a blob as stranded if the members of its set cannot deliver it.
 func Examine(ctx context.Context, l Ledger, set Set, b Blob) error {
-	if !l.CanJudge() || l.IsStranded(b.ID) || !hopeless(ctx, l, storesByID(l.Disks()), &set, b) {
+	if !l.CanJudge() || l.IsStranded(b.ID) || !hopeless(ctx, l, indexStores(l.Disks()), &set, b) {
 		return nil
 	}
 	return l.Judge(ctx, []Verdict{{Blob: b.ID, Set: set.ID, Epoch: set.Epoch, Fate: FateStranded}})
@@ -148,7 +140,7 @@ func Rescue(ctx context.Context, l Ledger, s Stores, parallel int) (rescued, los
 type rescue struct {
 	ledger Ledger
 	stores Stores
-	disks  map[cluster.StoreID]Store
+	disks  storeIndex
 	order  []cluster.StoreID
 	// listings has the stores that have answered so far. Each is listed at most once for all blobs.
 	listings map[cluster.StoreID]*walker
@@ -156,7 +148,7 @@ type rescue struct {
 
 func newRescue(ctx context.Context, l Ledger, s Stores) *rescue {
 	disks := l.Disks()
-	r := &rescue{ledger: l, stores: s, disks: storesByID(disks), listings: map[cluster.StoreID]*walker{}}
+	r := &rescue{ledger: l, stores: s, disks: indexStores(disks), listings: map[cluster.StoreID]*walker{}}
 	for _, d := range disks {
 		if !d.Up && !d.Readable {
 			continue
@@ -228,7 +220,7 @@ func (r *rescue) search(x *Stranded) findings {
 			}
 		}
 	}
-	found.complete = !slices.ContainsFunc(x.Former, func(id cluster.StoreID) bool { return r.listings[id] == nil && !r.disks[id].GivenUp })
+	found.complete = !slices.ContainsFunc(x.Former, func(id cluster.StoreID) bool { return r.listings[id] == nil && !r.disks.get(id).GivenUp })
 	return found
 }
 
@@ -281,7 +273,7 @@ func (r *rescue) restore(ctx context.Context, x *Stranded, from []cluster.StoreI
 		// A pull deletes an older copy before it writes the new one, so it must not replace its own source.
 		var err error
 		switch coded := !x.Set.Code.IsZero(); {
-		case !r.disks[to].Up:
+		case !r.disks.get(to).Up:
 			fate = FateStranded
 		case coded && from[i] != to:
 			_, err = r.stores.PullShard(ctx, to, x.Blob, x.Set, uint8(i+1), from)

@@ -86,6 +86,14 @@ func indexStores(stores []Store) storeIndex {
 	return index
 }
 
+// get returns a store, or the zero value if the store is unknown.
+func (x storeIndex) get(id cluster.StoreID) Store {
+	if s := x[id]; s != nil {
+		return *s
+	}
+	return Store{}
+}
+
 // limit returns the SetLimit of a set, or 0 if no member's capacity is known.
 func (x storeIndex) limit(s *Set) uint64 {
 	var least uint64

@@ -106,6 +106,42 @@ func TestFailedStoreReturns(t *testing.T) {
 	})
 }
 
+// TestMovedStoreStays moves the two stores of a dead node to another node. The dead node's last heartbeat
+// calls one of them unresponsive. Both must be up on the new node, and must stay there while that node lacks them.
+func TestMovedStoreStays(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		first, second := StoreReport{UUID: strings.Repeat("a", 32)}, StoreReport{UUID: strings.Repeat("b", 32)}
+		hung := second
+		hung.Unresponsive = "writing hangs"
+		var installed atomic.Bool
+		nodes := votingCluster(t, 3, threeCopies, func(c *Config) {
+			c.Stores = func() []StoreReport {
+				switch {
+				case c.Self == "n3":
+					return []StoreReport{first, hung}
+				case c.Self == "n2" && installed.Load():
+					return []StoreReport{first, second}
+				}
+				return nil
+			}
+		})
+		nodes[2].stop(t)
+		for _, up := range []bool{true, false, true} {
+			installed.Store(up)
+			time.Sleep(10 * time.Second)
+			views, _ := nodes[0].StoreViews(time.Hour)
+			if len(views) != 2 {
+				t.Fatalf("the stores are %+v", views)
+			}
+			for _, v := range views {
+				if v.Node != "n2" || v.Up != up {
+					t.Errorf("store %d is on %s with Up=%v, want n2 with Up=%v", v.ID, v.Node, v.Up, up)
+				}
+			}
+		}
+	})
+}
+
 // TestOpeningStore has a node report its store as opening, then not at all, and then as open beside a copy that
 // is opening. The store must be lost only while it is not reported, and status must show its progress.
 func TestOpeningStore(t *testing.T) {

@@ -38,15 +38,16 @@ type leadership struct {
 	built   time.Time
 }
 
-// reports returns each node's latest heartbeat, the UUIDs of the stores that are up on
-// their recorded node, and whether all nodes support disk classes.
+// reports returns the latest heartbeat of each node that is up, the UUIDs of the stores that are up on
+// their recorded node, and whether all nodes support disk classes. The last heartbeat of a silent node
+// is left out, because its disks may be in another machine by now.
 func (ld *leadership) reports(r registry.View, stores map[string]registry.Store) ([]heartbeat, map[string]bool, bool) {
 	ld.mu.Lock()
 	var beats []heartbeat
 	there := map[string]bool{} // stores that are up on their recorded node
 	now := time.Now()
 	for id, w := range ld.watcher.nodes {
-		if !w.seen {
+		if !w.seen || !ld.watcher.up(now, id) {
 			continue
 		}
 		beats = append(beats, w.beat)
@@ -54,7 +55,7 @@ func (ld *leadership) reports(r registry.View, stores map[string]registry.Store)
 			if s.Opening != "" {
 				continue
 			}
-			there[s.UUID] = there[s.UUID] || stores[s.UUID].Node == id && ld.watcher.up(now, id)
+			there[s.UUID] = there[s.UUID] || stores[s.UUID].Node == id
 		}
 	}
 	knowDisks := ld.watcher.know(r.Nodes())&DiskClasses != 0
@@ -112,7 +113,12 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 	if r.Pooled() {
 		t.Leaderless = map[cluster.NodeID][]cluster.VolumeID{}
 	}
-	reports, states := map[string]StoreReport{}, map[cluster.NodeID]registry.NodeState{}
+	// Only the report of a store's recorded node counts. A former node's last heartbeat has the store too.
+	type storeOnNode struct {
+		node cluster.NodeID
+		uuid string
+	}
+	reports, states := map[storeOnNode]StoreReport{}, map[cluster.NodeID]registry.NodeState{}
 	for _, node := range nodes {
 		states[node.ID] = node.State
 		// A removed node is not watched, so the watcher would report it as up.
@@ -137,18 +143,19 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 				t.CatchingUp[node.ID] = w.beat.CatchingUp
 			}
 			for _, s := range w.beat.Stores {
-				if _, twice := reports[s.UUID]; twice && s.Opening != "" {
+				key := storeOnNode{node: node.ID, uuid: s.UUID}
+				if _, twice := reports[key]; twice && s.Opening != "" {
 					continue // a copy of the store's directory must not take the store down
 				}
 				s.Failed = s.Failed || w.beat.Stalled // in this table only
-				reports[s.UUID] = s
+				reports[key] = s
 			}
 		}
 	}
 	t.Speeds = ld.compareSpeeds(nodes, t.Up)
 	t.Clients = ld.clientReports(t.Up)
 	for _, s := range r.Stores() {
-		report, reported := reports[hex.EncodeToString(s.UUID[:])]
+		report, reported := reports[storeOnNode{node: s.Node, uuid: hex.EncodeToString(s.UUID[:])}]
 		w := ld.watcher.nodes[s.Node]
 		up := t.Up[s.Node] && !report.Failed && !report.down() && (reported || w == nil || !w.seen)
 		// Missed heartbeats do not end a bypass, because writers would try the store and fail.

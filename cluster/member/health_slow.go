@@ -156,17 +156,17 @@ func (w *speedWatch) observe(latest *heartbeatCopy, probe time.Duration, sick bo
 // sampleDisks adds the samples of node.data and the stores. One busy store makes all that may share its disk busy.
 func (w *speedWatch) sampleDisks(samples map[slow.Part]slow.Sample, stores []StoreReport, probe time.Duration) {
 	hardware := func(d StoreDevice) string { return cmp.Or(d.Serial, d.Device) }
-	busy := map[string]bool{}
+	usual, busy := w.view().Speeds.Usual, map[string]bool{}
 	for _, s := range stores {
-		busy[hardware(s.StoreDevice)] = busy[hardware(s.StoreDevice)] || s.Speed.Busy
+		if s.Speed.Busy || usual.QueueExplains(s.speedKind(), s.Speed) {
+			busy[hardware(s.StoreDevice)] = true
+		}
 	}
 	for _, s := range stores {
-		part := slow.Part{Kind: slow.Store, Store: s.UUID}
-		if s.Disk == cluster.HDD {
-			part.Kind = slow.StoreHDD
-		}
 		if !s.Failed && !s.down() {
-			samples[part] = slow.Sample{Time: s.Speed.Time, Busy: busy[hardware(s.StoreDevice)]}
+			sample := s.Speed
+			sample.Busy = busy[hardware(s.StoreDevice)]
+			samples[slow.Part{Kind: s.speedKind(), Store: s.UUID}] = sample
 		}
 	}
 	metadata := slow.Part{Kind: slow.Metadata}
@@ -174,6 +174,14 @@ func (w *speedWatch) sampleDisks(samples map[slow.Part]slow.Sample, stores []Sto
 		metadata.Kind = slow.MetadataHDD
 	}
 	samples[metadata] = slow.Sample{Time: probe, Busy: busy[hardware(w.cfg.DirDevice)]}
+}
+
+// speedKind returns the kind of parts with which a store is compared.
+func (s StoreReport) speedKind() slow.Kind {
+	if s.Disk == cluster.HDD {
+		return slow.StoreHDD
+	}
+	return slow.Store
 }
 
 func (w *speedWatch) logChanges(before, after []slow.Finding, stores []StoreReport) {

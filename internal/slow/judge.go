@@ -11,7 +11,8 @@
 //     any class stays below that, and one pause is too short.
 //   - Every one of them is ten times the usual time. That is a median, so it follows the majority,
 //     and a cluster that is slow everywhere has no slow part.
-//   - The part was not busy. The time of a part that does much work is spent in its queue.
+//   - The part was not busy. The time of a part that does much work is spent in its queue. A disk
+//     is also busy if it works its queue off about as fast as its peers would (Usual.QueueExplains).
 //
 // The samples come from probes as well as from real work, so a part that is avoided is still
 // measured. A verdict affects only the choice among parts that can all do the job.
@@ -33,6 +34,8 @@ const (
 	Window = 12
 
 	factor = 10
+	// serviceFactor is by how much the service times of healthy disks of one kind may differ.
+	serviceFactor = 4
 	// relief divides the limit of a part that counts as slow. It has no load, so its operations are faster.
 	relief = 3
 	// hardDiskTime is the least usual time of a hard disk that has no other to be compared with.
@@ -71,6 +74,17 @@ var kinds = map[Kind]struct {
 	Link:        {floor: 100},
 }
 
+// services describes the service times of each kind of store. Nodes exchange them under a kind of their
+// own, which earlier releases ignore.
+var services = map[Kind]struct {
+	kind Kind
+	// healthy is a service time that is never too long. The probes of idle peers may be answered from a drive's cache.
+	healthy Millis
+}{
+	Store:    {kind: "service"},
+	StoreHDD: {kind: "service-hdd", healthy: 50},
+}
+
 // Millis is a time in milliseconds, which keeps heartbeats short.
 type Millis uint32
 
@@ -87,6 +101,8 @@ type Part struct {
 type Sample struct {
 	Time time.Duration // of one operation
 	Busy bool          // the part's load may explain that time
+	// Service is the time of one operation without its wait in the queue. Only a store has it.
+	Service time.Duration
 }
 
 // A Finding is the verdict that a part is slow, with the times on which it last rested.
@@ -124,7 +140,21 @@ func Compare(nodes []Times) Usual {
 			usual[kind] = median(others)
 		}
 	}
+	for kind, service := range services {
+		if _, compared := usual[kind]; compared && len(all[service.kind]) > 1 {
+			usual[service.kind] = median(all[service.kind])
+		}
+	}
 	return usual
+}
+
+// QueueExplains reports whether a store's operations take long only because they wait for each other.
+func (u Usual) QueueExplains(kind Kind, s Sample) bool {
+	service := services[kind]
+	long := s.Time >= (kinds[kind].floor / relief).Duration()
+	queued := s.Time >= 2*s.Service
+	limit := max(service.healthy, serviceFactor*u[service.kind])
+	return long && queued && s.Service < limit.Duration()
 }
 
 // median returns the lower median, so that one of two parts can be slow.
@@ -167,6 +197,9 @@ func (j *Judge) Observe(samples map[Part]Sample, usual Usual) (times Times, find
 		if h.complete() {
 			// The upper quartile rises soon after the whole cluster has become slow, before any verdict is due.
 			times[part.Kind] = append(times[part.Kind], slices.Sorted(slices.Values(h.times))[Window*3/4])
+		}
+		if service, isStore := services[part.Kind]; isStore && measured {
+			times[service.kind] = append(times[service.kind], Millis(sample.Service.Milliseconds()))
 		}
 		if h.finding != nil {
 			findings = append(findings, *h.finding)

@@ -17,7 +17,8 @@
 // (health.go).
 //
 // A read asks the nearest member, and also the next one if that has no good copy or is slow
-// (get.go). A read of a coded blob reconstructs missing shards (coded.go).
+// (get.go). While this node's copy has a long queue, reads spread over all members.
+// A read of a coded blob reconstructs missing shards (coded.go).
 //
 // # Invariants
 //

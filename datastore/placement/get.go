@@ -53,23 +53,28 @@ func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32,
 	if !c.Code.IsZero() {
 		return r.GetCoded(ctx, g, c, off, dst)
 	}
-	if p, ok := r.(*Placement); ok {
-		if i := slices.IndexFunc(c.Members, p.nearby); i >= 0 {
-			// With several local copies, use the fastest.
-			if slices.ContainsFunc(c.Members[i+1:], p.nearby) {
-				c.Members, i = p.nearest(c.Members), 0
-			}
-			return p.fillLocal(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, i, off, dst)
-		}
-		if len(c.Members) > 0 {
-			return p.fillRemote(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, p.nearest(c.Members), nil, off, dst)
-		}
+	if p, ok := r.(*Placement); ok && len(c.Members) > 0 {
+		return p.fill(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, off, dst)
 	}
 	buf, err := r.Get(ctx, g, c.Blob, c.Members, off, uint32(len(dst)))
 	if err != nil {
 		return err
 	}
 	return drain(dst, buf, c.Blob)
+}
+
+// fill is Get into dst. It sorts the members only if there is a choice.
+func (p *Placement) fill(ctx context.Context, key cluster.BlobKey, members []cluster.StoreID, off uint32, dst []byte) error {
+	i := slices.IndexFunc(members, p.nearby)
+	oneIsLocal := i >= 0 && !slices.ContainsFunc(members[i+1:], p.nearby)
+	if oneIsLocal && !p.backlogged(members[i]) {
+		return p.fillLocal(ctx, key, members, i, off, dst)
+	}
+	order := p.nearest(members)
+	if p.nearby(order[0]) {
+		return p.fillLocal(ctx, key, order, 0, off, dst)
+	}
+	return p.fillRemote(ctx, key, order, nil, off, dst)
 }
 
 // fillLocal reads from members[i], a store of this node, straight into dst. It falls
@@ -215,6 +220,8 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 	}
 	addr, _ := p.cfg.Map.Addr(id)
 	st := p.stores.get(id)
+	st.reads.Add(1)
+	defer st.reads.Add(-1)
 	begin := now()
 	err := get(addr)
 	switch {
@@ -237,20 +244,34 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 // nearby reports whether a store is on this node, and is not slow.
 func (p *Placement) nearby(id cluster.StoreID) bool { return p.cfg.Client.Local(id) && !p.cfg.Slow(id) }
 
+// backlogged reports whether a store is nearby, but has a long queue.
+func (p *Placement) backlogged(id cluster.StoreID) bool {
+	return p.stores.get(id).hasLongQueue() && p.nearby(id)
+}
+
 // nearest sorts members into local, healthy, recently failed, slow and down stores, each by latency.
+// A backlogged store counts only as healthy, and the stores with fewer gets in flight then come first.
+// Latency could not decide that, because it stays high for a store that is no longer asked.
 func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 	type near struct {
 		id    cluster.StoreID
 		class int
+		reads int64
 		ns    int64
 	}
 	var few [8]near
 	order := few[:0]
+	spread := slices.ContainsFunc(members, p.backlogged)
 	for _, id := range members {
 		st := p.stores.get(id)
 		v := near{id: id, class: 1, ns: st.latency.Load() / int64(100*time.Microsecond)}
 		_, up := p.cfg.Map.Addr(id)
+		if spread {
+			v.reads = st.reads.Load()
+		}
 		switch {
+		case spread && p.backlogged(id):
+			v.class = 1
 		case p.nearby(id):
 			v.class = 0
 		case !up && !p.cfg.Client.Local(id):
@@ -265,7 +286,7 @@ func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 		order = append(order, v)
 	}
 	slices.SortFunc(order, func(a, b near) int {
-		return cmp.Or(cmp.Compare(a.class, b.class), cmp.Compare(a.ns, b.ns))
+		return cmp.Or(cmp.Compare(a.class, b.class), cmp.Compare(a.reads, b.reads), cmp.Compare(a.ns, b.ns))
 	})
 	ids := make([]cluster.StoreID, len(order))
 	for i := range order {

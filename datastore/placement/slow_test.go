@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -97,6 +99,53 @@ func TestReadsAvoidSlowStore(t *testing.T) {
 			w.getErr[2], w.getErr[3] = cluster.EAGAIN, cluster.EAGAIN
 			w.mu.Unlock()
 			check(time.Second)
+		})
+	}
+}
+
+// TestReadsLeaveLongQueue starts many reads of a blob that has a copy on this node. They must spread over the
+// usable members only if they are many and have to wait, and the next read must be local again.
+func TestReadsLeaveLongQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		readers int
+		took    time.Duration
+		slow    []cluster.StoreID
+		want    [3]int64
+	}{
+		"a long queue":     {readers: 30, took: 100 * time.Millisecond, want: [3]int64{10, 10, 10}},
+		"a short queue":    {readers: 8, took: 100 * time.Millisecond, want: [3]int64{8, 0, 0}},
+		"a fast disk":      {readers: 30, took: time.Millisecond, want: [3]int64{30, 0, 0}},
+		"one peer is slow": {readers: 30, took: 100 * time.Millisecond, slow: []cluster.StoreID{2}, want: [3]int64{15, 0, 15}},
+	} {
+		run(t, name, func(t *testing.T) {
+			w := newWorld(t, 3, set(1, 3, 1, 2, 3))
+			placed, _ := w.mustPut(t, w.place())
+			b := Coded{Blob: placed.Blob, Len: placed.Len, Members: w.sets[0].Members}
+			w.local[1] = true
+			w.slow[1], w.slow[2], w.slow[3] = c.took, c.took, c.took
+			p := w.avoiding(c.slow...)
+			read := func() {
+				buf, err := p.Get(bg, 1, b.Blob, b.Members, 0, 100)
+				if err != nil {
+					t.Error(err)
+				}
+				buf.Release()
+			}
+			read()
+			var readers sync.WaitGroup
+			for range c.readers {
+				readers.Go(read)
+				synctest.Wait()
+			}
+			for i, id := range b.Members {
+				if got := p.stores.get(id).reads.Load(); got != c.want[i] {
+					t.Errorf("store %d has %d reads, want %d", id, got, c.want[i])
+				}
+			}
+			readers.Wait()
+			if got := p.Source(b, 0); got != 1 {
+				t.Errorf("the next read goes to store %d", got)
+			}
 		})
 	}
 }

@@ -21,6 +21,7 @@ type store struct {
 	puts *ioqueue.Queue // see putLimit
 
 	busy    atomic.Int64  // bytes in flight to it
+	reads   atomic.Int64  // gets in flight to it
 	latency atomic.Int64  // moving average of gets, in ns
 	free    atomic.Uint64 // free space in thousandths of its capacity, plus 1; 0 if unknown
 	// full holds when the store last refused a client write and an upkeep write for lack of
@@ -61,6 +62,14 @@ func (s *stamp) within(d time.Duration) bool {
 }
 
 func (s *store) suspect(d time.Duration) bool { return s.suspected.within(d) }
+
+// A store has a long queue if longQueueReads gets of this node are in flight to it, and gets take longQueueWait.
+// That wait is far above the cost of asking another node.
+const longQueueReads, longQueueWait = 8, 50 * time.Millisecond
+
+func (s *store) hasLongQueue() bool {
+	return s.reads.Load() >= longQueueReads && s.latency.Load() >= int64(longQueueWait)
+}
 
 // succeed records a completed put.
 func (s *store) succeed() {

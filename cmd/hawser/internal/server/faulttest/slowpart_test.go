@@ -348,12 +348,17 @@ func TestNoPartIsSlow(t *testing.T) {
 	}
 }
 
-// saturateStore makes both disks of a machine wait behind a hundred reads a second, for 45 s.
+// saturateStore gives all machines equal stores that serve 25 reads a second. Both disks of one machine then wait
+// behind the reads of files that have no other copy, for 45 s.
 func (m *machine) saturateStore() {
 	c := m.c
+	c.must(errOf(m.node.Backend().SetClass(c.ctx(), api.Class{Path: "/main", Copies: 1})))
 	timer := newFileTimer(c, m)
 	m.slowData(300 * time.Millisecond)
-	m.slowStore(300 * time.Millisecond)
+	for _, each := range c.machines {
+		each.slowStore(40 * time.Millisecond)
+		each.store.readsQueue.Store(true)
+	}
 	ctx, cancel := context.WithTimeout(c.load.ctx, 45*time.Second)
 	var readers sync.WaitGroup
 	for _, f := range timer.old {

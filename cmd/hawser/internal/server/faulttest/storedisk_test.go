@@ -49,6 +49,8 @@ type storeDisk struct {
 	vfs.FS
 	diskFault
 	readLatency atomic.Int64 // in ticks
+	readsQueue  atomic.Bool  // it serves one read at a time
+	readsDone   atomic.Int64 // when the queued reads will have ended, in Unix nanoseconds
 	onlyReads   atomic.Bool  // a hang spares the writes
 	erring      atomic.Bool  // every operation fails with EIO
 	mem         *vfs.MemFS
@@ -118,13 +120,26 @@ func (d *storeDisk) inject(op errorfs.Op) error {
 			time.Sleep(time.Duration(d.latency.Load()) * tick)
 		case op.Kind == errorfs.OpFileReadAt:
 			d.hang.pass()
-			time.Sleep(time.Duration(d.readLatency.Load()) * tick)
+			time.Sleep(d.nextRead())
 		}
 	}
 	if err := d.err(); err == syscall.EIO && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && strings.Contains(op.Path, "seg-") {
 		return err
 	}
 	return nil
+}
+
+// nextRead returns how long a read that begins now takes.
+func (d *storeDisk) nextRead() time.Duration {
+	latency := time.Duration(d.readLatency.Load()) * tick
+	for d.readsQueue.Load() {
+		now, before := time.Now().UnixNano(), d.readsDone.Load()
+		done := max(now, before) + int64(latency)
+		if d.readsDone.CompareAndSwap(before, done) {
+			return time.Duration(done - now)
+		}
+	}
+	return latency
 }
 
 // limitTo shrinks the disk, so that it has room for n more segments of smallSegment bytes.

@@ -195,7 +195,11 @@ func (q *queue) start(n *need, b *batch) (started bool, why string) {
 	if to == nil {
 		return false, q.noTargetReason(n, candidates)
 	}
-	if n.reason == Widen && n.up >= 2 && to.Slow { // clients would have to move to another reduced set each time
+	takesWrites := !n.set.Closed && n.set.State == Writable
+	if takesWrites && storeIndex(q.stores).widensToSlow(n.set, n.reason, to.ID) {
+		if q.in.Resizes {
+			return false, "" // its blobs move in closed sets; see slow.go
+		}
 		return false, fmt.Sprintf("disk %d on node %s is slow: fix that, or add another disk", to.ID, to.Node)
 	}
 	m := Move{

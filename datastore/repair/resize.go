@@ -20,6 +20,7 @@ import (
 //   - Two closed sets with the same members are merged if each is at most half full. All closed
 //     sets but one of each combination of disks are therefore more than half full.
 //   - An empty closed set is dropped.
+//   - A reduced set that lacks a slow store gives its blobs to a closed set (slow.go).
 //
 // Each command leaves valid sets, so a new leader simply begins with what it finds.
 
@@ -71,7 +72,8 @@ type Resizer interface {
 type resized struct {
 	version  uint64    // of the volume
 	capacity uint64    // of all stores
-	partial  bool      // it left out sets because of their moves
+	slow     int       // stores
+	partial  bool      // it left out sets because of their moves, or must detach blobs later
 	next     time.Time // when Poll may cause another search
 }
 
@@ -164,19 +166,22 @@ func (r *Runner) resize(ctx context.Context) error {
 	now := resized{version: r.versions().volume}
 	for i := range stores {
 		now.capacity += stores[i].Capacity
+		now.slow += oneIf(stores[i].Slow && stores[i].Up)
 	}
 	r.mu.Lock()
 	last := r.resized
 	r.mu.Unlock()
-	unchanged := now.version != 0 && now.version == last.version && now.capacity == last.capacity
+	unchanged := now.version != 0 && now.version == last.version && now.capacity == last.capacity && now.slow == last.slow
 	if unchanged && !last.partial {
 		return nil
 	}
 	all, index := r.cfg.Volume.Sets(), indexStores(stores)
+	reduced := setsToDetach(all, stores)
 	sets := r.atRest(all, index)
-	now.partial = len(sets) < len(all)
+	now.partial = len(sets) < len(all) || len(reduced) > 0
 	end := time.Now().Add(resizeRound)
-	for _, task := range resizeTasks(r.cfg.Resizer, sets, index, end) {
+	tasks := slices.Concat(r.detachTasks(reduced, index), resizeTasks(r.cfg.Resizer, sets, index, end))
+	for _, task := range tasks {
 		if err := task(ctx); err != nil && !errors.Is(err, cluster.ECONFLICT) {
 			return err
 		}

@@ -87,6 +87,7 @@ type Runner struct {
 
 	resized    resized                            // guarded by mu
 	movedAt    map[cluster.ReplicaSetID]time.Time // when recent moves ended; guarded by mu
+	detached   time.Time                          // see detachEvery; only the resize job uses it
 	wakeResize wait.Signal
 }
 
@@ -98,6 +99,7 @@ type running struct {
 	progress Progress
 
 	interrupted bool // a more urgent move waits for its end
+	gentle      bool // see widensToSlow
 }
 
 // A hint is what a recent move has shown about its target. Heartbeats tell it later, or not at all.
@@ -270,7 +272,7 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 		}
 	}
 	for _, m := range plan.Moves {
-		r.begin(ctx, m, *p.stores[m.To])
+		r.begin(ctx, m, p.stores)
 	}
 	return false
 }
@@ -344,6 +346,7 @@ func (r *Runner) localInput(stores []Store) Input {
 	in := r.demands()
 	in.Sets, in.Stores, in.Pause = r.cfg.Volume.Sets(), stores, map[cluster.ReplicaSetID]string{}
 	in.Parallel, in.Seed = r.cfg.CurrentParallel(), r.cfg.Seed
+	in.Resizes = r.canResize()
 	r.holdOversized(&in)
 	now := time.Now()
 	r.mu.Lock()
@@ -419,13 +422,17 @@ func (r *Runner) whereBegun(ctx context.Context, s *Set, stores []Store) (cluste
 }
 
 // abandon cancels the moves that are no longer needed, for example because a member has returned
-// or is no longer draining.
+// or is no longer draining. It interrupts a gentle move that should resume at full speed.
 func (r *Runner) abandon(in *Input) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range in.Sets {
 		m := r.moves[in.Sets[i].ID]
 		if m != nil && !Needed(&Input{Sets: in.Sets[i : i+1], Stores: in.Stores}, &m.Move) {
+			m.cancel()
+		}
+		if m != nil && m.gentle && !indexStores(in.Stores).widensToSlow(&m.Set, m.Reason, m.To) {
+			m.interrupted = true
 			m.cancel()
 		}
 	}
@@ -458,16 +465,21 @@ func (r *Runner) carry(ctx context.Context, x *running, to Store) error {
 	if to.Measured && x.Set.Begun != x.To && to.Space.Free < x.freeNeeded() {
 		return ErrNoRoom
 	}
-	return r.cfg.Rooms.carry(ctx, &r.mover, x.Move, &x.progress)
+	mover := r.mover
+	if x.gentle {
+		mover.pulls = 1
+	}
+	return r.cfg.Rooms.carry(ctx, &mover, x.Move, &x.progress)
 }
 
 // freeNeeded returns how many free bytes the target needs at the start. The set must have been counted.
 func (x *running) freeNeeded() uint64 { return x.KeepFree + x.progress.diskBytes() }
 
 // begin starts a move. The caller holds mu.
-func (r *Runner) begin(ctx context.Context, m Move, to Store) {
+func (r *Runner) begin(ctx context.Context, m Move, stores storeIndex) {
+	to := stores.get(m.To)
 	ctx, cancel := context.WithCancel(ctx)
-	x := &running{Move: m, cancel: cancel, since: time.Now()}
+	x := &running{Move: m, cancel: cancel, since: time.Now(), gentle: stores.widensToSlow(&m.Set, m.Reason, m.To)}
 	r.moves[m.Set.ID] = x
 	r.hints[m.To] = hint{free: minus(to.Space.Free, m.Set.diskBytes()), at: x.since}
 	r.total.Begun++

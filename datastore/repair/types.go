@@ -215,6 +215,8 @@ type Input struct {
 	Bytes uint64
 	// Occupied lists stores that are busy with the moves of other volumes.
 	Occupied []cluster.StoreID
+	// Resizes says that blobs can be transferred to closed sets.
+	Resizes bool
 }
 
 // A Plan lists the next steps.

@@ -145,6 +145,37 @@ func TestStuckSetIsSplit(t *testing.T) {
 	v.wantSmall(blobs, perSet)
 }
 
+// TestReducedSetGivesBlobsToSlowStore writes to a reduced set while the only other store is slow. Its blobs must
+// go to one closed set, which repair widens, and later blobs must wait for that. Writers must notice nothing.
+func TestReducedSetGivesBlobsToSlowStore(t *testing.T) {
+	v := newSizedVolume(t, 100)
+	v.stores[2].Slow = true
+	reduced := v.set(volume.ReplicaSet{Members: v.open.Members, Copies: 3})
+	for range 2 {
+		v.write(reduced, int(v.written), int(v.written)+1)
+		v.resize()
+	}
+	for range 2 {
+		plan := repair.NewPlan(&repair.Input{Sets: v.Sets(), Stores: v.stores, Resizes: true})
+		if len(plan.Moves) != 1 || !plan.Moves[0].Set.Closed || plan.Moves[0].Set.Blobs != 2 {
+			t.Fatalf("the moves are %+v, want one of a closed set with two blobs", plan.Moves)
+		}
+		if slices.ContainsFunc(plan.Waits, func(w repair.Wait) bool { return w.Set != reduced.ID || w.Why != "" }) {
+			t.Errorf("the waits are %+v, want at most the open set in the queue", plan.Waits)
+		}
+		widened := SetRecord(plan.Moves[0].Set)
+		widened.State = volume.ReadOnly
+		widened = v.set(widened)
+		widened.Members, widened.State = plan.Moves[0].Members(), volume.Writable
+		v.set(widened)
+		v.resize()
+	}
+	if v.view().HasBlobs(reduced.ID) {
+		t.Error("the reduced set still has blobs")
+	}
+	v.write(reduced, 0)
+}
+
 // TestSetsStayFew overwrites random parts of a file ten times over. All writes use the open set's first epoch.
 func TestSetsStayFew(t *testing.T) {
 	const blobs, perSet = 200, 10

@@ -233,7 +233,8 @@ func TestSlowIdleLeader(t *testing.T) {
 }
 
 // TestSlowPartIsNeeded slows both disks of the leader of three nodes and three volumes. A client of another node
-// must be within three times its normal latency, with two copies, and the spreading of leaders must give the node none. When another
+// must be within three times its normal latency, with two copies, and the spreading of leaders must give the node none.
+// Repair must add the third copies on the slow disk. When another
 // node is lost, the slow one must keep the cluster working. After the repair, all data must have three copies again.
 func TestSlowPartIsNeeded(t *testing.T) {
 	single(t, func(c *testCluster) {
@@ -257,8 +258,18 @@ func TestSlowPartIsNeeded(t *testing.T) {
 		if now := timer.measure(); now[0] > 3*normal[0] || now[1] > 3*normal[1] {
 			c.fail("a write and a read take %v, and normally %v", now, normal)
 		}
-		if sets := m.node.Member().Status().Volumes[0].Sets; sets.Reduced != 1 {
-			c.fail("the replica sets are %+v, want one that is reduced", sets)
+		reduced := func() int { return m.node.Member().Status().Volumes[0].Sets.Reduced }
+		if reduced() == 0 {
+			c.fail("no replica set is reduced")
+		}
+		for end := time.Now().Add(3 * time.Minute); reduced() > 0; time.Sleep(time.Second) {
+			if time.Now().After(end) {
+				c.fail("repair adds no copy on the slow disk: %q", m.health().Details.Texts())
+			}
+		}
+		c.note("the slow disk has its copies")
+		if !m.health().Details.Has(problem.StoreSlow) {
+			c.fail("the disk no longer counts as slow")
 		}
 		c.pick(c.except(m)).kill()
 		c.run(serveWithin)

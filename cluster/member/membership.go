@@ -342,6 +342,10 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		if s.Opening != "" {
 			continue // updateRecords registers it once it is open
 		}
+		uuid, _ := parseUUID(s.UUID) // putStore reports an invalid one
+		if known, _ := r.StoreByUUID(uuid); known.State == registry.StoreRemoved {
+			continue // its record cannot change, which is no reason to refuse its node
+		}
 		s.Disk = cluster.AnyDisk // updateRecords sets it once all nodes support disk classes
 		if err := ms.putStore(ctx, b.Node, s); err != nil {
 			return err

@@ -71,6 +71,12 @@ func TestReplaceTakesTheNameOfADeadNodeOnly(t *testing.T) {
 			}
 			succeed(t, nodes[2].Replace(ctx, nodes[1].addr, token))
 			eventually(t, "three voters again", allVote)
+			// A repetition must work even if the node has a store that was removed.
+			succeed(t, nodes[0].RemoveStore(ctx, 3))
+			if kind == "secure" {
+				token = nodes[0].token(t, time.Hour)
+			}
+			succeed(t, nodes[2].Replace(ctx, nodes[1].addr, token))
 			wantEqualReplicas(t, nodes, 1)
 		}))
 	}

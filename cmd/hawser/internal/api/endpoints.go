@@ -66,19 +66,19 @@ import (
 //	search    On a node of every pool, until one of them succeeds.
 type Endpoints struct {
 	// The cluster.
-	Status             func(context.Context) (Status, error)                   `route:"GET /v1/status" role:"read-only unconfirmed" on:"pools"`
-	Init               func(context.Context, InitRequest) error                `route:"POST /v1/cluster/init local startup" role:"none"`
-	Join               func(context.Context, JoinRequest) error                `route:"POST /v1/cluster/join local startup" role:"none"`
-	ReplaceNode        func(context.Context, JoinRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup" role:"none"`
-	Secure             func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/cluster/secure local" role:"admin"`
-	Token              func(context.Context, TokenRequest) (Token, error)      `route:"POST /v1/cluster/token local" role:"none"`
-	ConfirmTime        func(context.Context) error                             `route:"POST /v1/cluster/confirm-time local" role:"admin"`
-	ReloadConfig       func(context.Context) (conf.Changes, error)             `route:"POST /v1/config/reload local startup" role:"admin"`
-	Certificates       func(context.Context) ([]member.CertStatus, error)      `route:"GET /v1/certs local" role:"read-only"`
-	RenewCertificates  func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/renew local" role:"admin"`
-	RotateCertificates func(context.Context) ([]member.CertStatus, error)      `route:"POST /v1/certs/rotate local" role:"admin"`
-	UpgradeStatus      func(context.Context) (member.UpgradeStatus, error)     `route:"GET /v1/upgrade local" role:"read-only"`
-	FinishUpgrade      func(context.Context) (member.UpgradeStatus, error)     `route:"POST /v1/upgrade/finish local" role:"admin"`
+	Status             func(context.Context) (Status, error)                      `route:"GET /v1/status" role:"read-only unconfirmed" on:"pools"`
+	Init               func(context.Context, InitRequest) error                   `route:"POST /v1/cluster/init local startup" role:"none"`
+	Join               func(context.Context, JoinRequest) error                   `route:"POST /v1/cluster/join local startup" role:"none"`
+	ReplaceNode        func(context.Context, ReplaceRequest) (Replacement, error) `route:"POST /v1/cluster/replace local startup" role:"none"`
+	Secure             func(context.Context) ([]member.CertStatus, error)         `route:"POST /v1/cluster/secure local" role:"admin"`
+	Token              func(context.Context, TokenRequest) (Token, error)         `route:"POST /v1/cluster/token local" role:"none"`
+	ConfirmTime        func(context.Context) error                                `route:"POST /v1/cluster/confirm-time local" role:"admin"`
+	ReloadConfig       func(context.Context) (conf.Changes, error)                `route:"POST /v1/config/reload local startup" role:"admin"`
+	Certificates       func(context.Context) ([]member.CertStatus, error)         `route:"GET /v1/certs local" role:"read-only"`
+	RenewCertificates  func(context.Context) ([]member.CertStatus, error)         `route:"POST /v1/certs/renew local" role:"admin"`
+	RotateCertificates func(context.Context) ([]member.CertStatus, error)         `route:"POST /v1/certs/rotate local" role:"admin"`
+	UpgradeStatus      func(context.Context) (member.UpgradeStatus, error)        `route:"GET /v1/upgrade local" role:"read-only"`
+	FinishUpgrade      func(context.Context) (member.UpgradeStatus, error)        `route:"POST /v1/upgrade/finish local" role:"admin"`
 
 	// Tokens of the remote admin API.
 	APITokens      func(context.Context) ([]APIToken, error)                `route:"GET /v1/tokens local" role:"admin"`

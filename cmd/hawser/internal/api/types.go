@@ -84,6 +84,16 @@ type JoinRequest struct {
 	Token   string `json:"token,omitempty"` // for a secure cluster; must not be logged
 }
 
+// ReplaceRequest makes the node a member in the place of the dead node of the same name.
+type ReplaceRequest struct {
+	Address string `json:"address"`
+	Token   string `json:"token,omitempty"` // as in JoinRequest
+	// DisksGone says that the dead node's disks which this node lacks will not return.
+	DisksGone bool `json:"disks_gone,omitempty"`
+	// AllowUnmounted allows new stores in directories that seem to lack their disks.
+	AllowUnmounted bool `json:"allow_unmounted,omitempty"`
+}
+
 // A Replacement says what became of the stores that a replaced node had and its successor lacks.
 type Replacement struct {
 	Removed []cluster.StoreID `json:"removed"`
@@ -93,7 +103,7 @@ type Replacement struct {
 // A KeptStore is a missing store that was not removed.
 type KeptStore struct {
 	Store   cluster.StoreID `json:"store"`
-	Reasons []string        `json:"reasons"` // what its removal would lose
+	Reasons []string        `json:"reasons"` // why it may return, or what its removal would lose
 }
 
 // CheckRequest selects what a check reads.

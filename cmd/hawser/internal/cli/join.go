@@ -72,11 +72,16 @@ func nodeReplace() *cobra.Command {
 		Use: "replace ADDRESS", Short: "Join this node in the place of a dead node of the same name", Args: cobra.ExactArgs(1),
 		Long: "Run it on the new node, which has an empty node.data and the dead node's name, with the peer address\n" +
 			"of a member. The cluster removes the dead node and admits this one. It refuses if that node is up.\n\n" +
-			"Disks of the dead node that this one lists in node.disks keep their data. Its other disks are\n" +
-			"removed and their data is re-replicated, unless that would lose data. If the command is\n" +
-			"interrupted, run it again, in a secure cluster with a new token.",
+			"Disks of the dead node that this one lists in node.disks keep their data. Its other disks stay in\n" +
+			"the cluster as missing, and the command exits 1. With --disks-gone they are removed and their data is\n" +
+			"re-replicated at once, unless that would lose data. You can run the command again, in a secure\n" +
+			"cluster with a new token.",
 	}
-	return joinCommand(cmd, time.Minute, func(ctx context.Context, c *call, req api.JoinRequest) error {
+	var req api.ReplaceRequest
+	cmd.Flags().BoolVar(&req.DisksGone, "disks-gone", false, "remove the dead node's disks that this node lacks")
+	cmd.Flags().BoolVar(&req.AllowUnmounted, "allow-unmounted", false, "use empty directories of node.disks even if they are on the root file system, or their devices are not mounted")
+	return joinCommand(cmd, time.Minute, func(ctx context.Context, c *call, join api.JoinRequest) error {
+		req.Address, req.Token = join.Address, join.Token
 		done, err := c.ReplaceNode(ctx, req)
 		if err != nil {
 			return err
@@ -87,12 +92,16 @@ func nodeReplace() *cobra.Command {
 			fmt.Fprintf(c.out, "Disk %d of the old node is removed.\n", id)
 		}
 		for _, kept := range done.Kept {
-			fmt.Fprintf(c.out, "Disk %d of the old node is missing but was not removed: %s.\n"+
-				"Install it and run `hawser disk add`, or give it up with `hawser disk remove %[1]d --force`.\n", kept.Store, strings.Join(kept.Reasons, "; "))
+			fmt.Fprintf(c.out, "Disk %d of the old node is missing but was not removed: %s.\n", kept.Store, strings.Join(kept.Reasons, "; "))
 		}
-		if len(done.Kept) > 0 {
-			return fmt.Errorf("this node has joined, but %d disks of the old node are still needed", len(done.Kept))
+		if len(done.Kept) == 0 {
+			return nil
 		}
-		return nil
+		remedy := "run this command again with --disks-gone"
+		if req.DisksGone {
+			remedy = "run `hawser disk remove DISK`, which needs --force to give data up"
+		}
+		fmt.Fprintf(c.out, "Mount each missing disk, and run `hawser disk add PATH`. If the disks will not return, %s.\n", remedy)
+		return fmt.Errorf("this node has joined, but lacks %d of the old node's disks", len(done.Kept))
 	})
 }

@@ -279,9 +279,12 @@ func drillReplaceNode(d *drill) {
 		}
 		d.awaitStatus(n1, "node n3 is down")
 		d.start(n3)
-		out := d.do(n3, "hawser node replace ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
-		if removed := strings.Contains(out, "Disk 3 of the old node is removed"); removed != (len(lost) == 2) {
-			d.Errorf("after the loss of %q: %s", lost, out)
+		address := "ADDRESS=" + n1.conf.Listen.Peer
+		if len(lost) == 1 {
+			d.do(n3, "hawser node replace ADDRESS", address)
+		} else {
+			d.awaitRefusal(n3, "Disk 3 of the old node is missing but was not removed", d.documented("hawser node replace ADDRESS", address, "--allow-unmounted")...)
+			d.wantOutput(d.do(n3, "hawser node replace ADDRESS --disks-gone", address), "Disk 3 of the old node is removed")
 		}
 		d.repaired(d.nodes...)
 		d.do(n3, "hawser check --data")
@@ -301,13 +304,13 @@ func drillReplaceNode(d *drill) {
 	d.must(os.Rename(disk, disk+".found"))
 	d.awaitStatus(n1, "node n3 is down")
 	d.start(n3)
-	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--config", n3.Config())
+	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--disks-gone", "--allow-unmounted", "--config", n3.Config())
 	if err == nil || !strings.Contains(out, "Disk 4 of the old node is missing but was not removed") {
 		d.Fatalf("got %q, %v; want store 4 kept", out, err)
 	}
 	n3.conf.Node.Disks = append(n3.conf.Node.Disks, disk+".found")
 	d.configure(n3)
-	d.exec(n3, "disk", "add", disk+".found")
+	d.do(n3, "hawser disk add PATH", "PATH="+disk+".found")
 	d.awaitWell(d.nodes...)
 	d.wantFile(n1, "single")
 }

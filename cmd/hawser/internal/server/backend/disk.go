@@ -84,10 +84,17 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 	return api.Disk{}, cluster.EAGAIN.Errorf("the disk is open, but the cluster has not assigned its number yet: see `hawser status`")
 }
 
-// ReplaceNode joins this node in the place of the dead node of the same name. It then removes
-// the stores of that node which this one has never had, so that repair starts at once, but
-// keeps those whose removal would lose data. It can be repeated.
-func (svc *diskService) ReplaceNode(ctx context.Context, req api.JoinRequest) (done api.Replacement, err error) {
+// ReplaceNode joins this node in the place of the dead node of the same name. The stores of that node which
+// this one has never had stay in the cluster, because their disks may only be unmounted. If the request says that
+// they are gone, it removes them so that repair starts at once, unless that would lose data. It can be repeated.
+func (svc *diskService) ReplaceNode(ctx context.Context, req api.ReplaceRequest) (done api.Replacement, err error) {
+	if req.AllowUnmounted {
+		svc.disks.AcceptUnmounted()
+	} else if !svc.member.Member() {
+		if err := svc.disks.RefuseUnmounted(); err != nil {
+			return done, err
+		}
+	}
 	if err := svc.member.Replace(ctx, req.Address, req.Token); err != nil {
 		return done, err
 	}
@@ -96,12 +103,15 @@ func (svc *diskService) ReplaceNode(ctx context.Context, req api.JoinRequest) (d
 		return done, err
 	}
 	// A disk that is still opening, or that cannot be opened, may hold one of the old stores.
-	unavailable := svc.disks.Problems(nil)
+	doubts := svc.disks.Problems(nil)
+	if len(doubts) == 0 && !req.DisksGone {
+		doubts = []string{"it may only be unmounted, or absent from node.disks"}
+	}
 	missing := disk.RegisteredOn(r, svc.member.Self())
 	maps.DeleteFunc(missing, func(uuid string, _ cluster.StoreID) bool { return svc.disks.Path(uuid) != "" })
 	for _, id := range slices.Sorted(maps.Values(missing)) {
-		if len(unavailable) > 0 {
-			done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: unavailable})
+		if len(doubts) > 0 {
+			done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: doubts})
 			continue
 		}
 		if err := svc.awaitStoreDown(ctx, id); err != nil {

@@ -56,6 +56,66 @@ func (s *Set) checkOwnDisk(path string, at mounts.Place) error {
 	return fmt.Errorf("%w: the path is on the root file system", errNotMounted)
 }
 
+// isStray reports whether a store may have been created below the mount point of a missing disk: it is on the
+// root file system, and no cluster has used it.
+func (s *Set) isStray(d Disk, at mounts.Place) bool {
+	return at.OnRoot() && !s.isDefault(d.Dir()) && d.ClusterID() == "" && d.RecentUsage().Blobs == 0
+}
+
+// RefuseUnmounted closes the stray stores of a node that is not a member, and waits for disks to be mounted in
+// their place. A reinstalled machine has such stores if it has lost its /etc/fstab. Their files stay, because
+// a disk could be mounted while they are being deleted; see checkStray.
+func (s *Set) RefuseUnmounted() error {
+	for _, d := range s.All() {
+		path := absolute(d.Dir())
+		s.mu.Lock()
+		at := s.places[path]
+		s.mu.Unlock()
+		if !s.isStray(d, at) {
+			continue
+		}
+		if !at.SameMount(s.machine.locate(path)) {
+			return cluster.EINVAL.Errorf("the disk of %s was mounted over a directory that the server is using: unmount the disk, run the command again, and then mount the disk", path)
+		}
+		s.closeDisk(d)
+		s.mu.Lock()
+		delete(s.closedPaths, path)
+		s.inventory[path] = unknownStore
+		s.unavailable[path] = s.checkOwnDisk(path, at)
+		s.mu.Unlock()
+		s.saveInventory()
+	}
+	return nil
+}
+
+// AcceptUnmounted creates a store in each listed path that seems to lack its disk and is not known to have held a store.
+func (s *Set) AcceptUnmounted() {
+	for _, dir := range s.Listed() {
+		s.mu.Lock()
+		held, err := s.inventory[absolute(dir)], s.unavailable[absolute(dir)]
+		s.mu.Unlock()
+		empty := errors.Is(err, errNotMounted) || errors.Is(err, segment.ErrNoStore)
+		if empty && (held == "" || held == unknownStore) {
+			_, _ = s.openDisk(dir, func(string, mounts.Place) error { return nil }) // Problems reports a failure.
+		}
+	}
+}
+
+// checkStray treats a stray store like an empty directory if the inventory expects something else in its path.
+// The store would otherwise join the cluster whenever the node starts without the disk that covers it.
+func (s *Set) checkStray(d Disk, at mounts.Place, mayCreate createRule) error {
+	if !s.isStray(d, at) {
+		return nil
+	}
+	path := absolute(d.Dir())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if held := s.inventory[path]; held == "" || s.inventory.pathOf(d.HexUUID()) != "" {
+		return nil
+	}
+	return mayCreate(path, at)
+}
+
 // listsOnRoot reports whether a store is open on the root file system by the operator's choice,
 // and not as the default store. The caller holds mu.
 func (s *Set) listsOnRoot(id cluster.StoreID, r Registered) bool {

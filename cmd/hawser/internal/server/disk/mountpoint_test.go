@@ -231,3 +231,68 @@ func TestReconfigure(t *testing.T) {
 		t.Errorf("%d disks are open, want 2", len(m.All()))
 	}
 }
+
+// TestReinstallWithoutFstab starts a new node whose old disk is not mounted. Only the new store in that disk's
+// place may be refused. It must stay out of use through restarts, also after the disk has been there.
+func TestReinstallWithoutFstab(t *testing.T) {
+	before := newMachine(t)
+	intact := before.list("intact", mounted)
+	before.start()
+	uuid := before.All()[0].UUID()
+	before.stop()
+	before.Set = nil
+
+	m := newMachine(t)
+	m.list("used", onRoot)
+	m.list("disk", onRoot) // the default store
+	m.list("new", mounted)
+	path := m.list("forgotten", onRoot)
+	wantClosed := func() {
+		t.Helper()
+		if len(m.All()) != 3 || Find(m.All(), path) >= 0 || len(m.Problems(nil)) != 1 {
+			t.Fatalf("%d disks are open, and the problems are %q", len(m.All()), m.Problems(nil))
+		}
+	}
+	m.start()
+	m.must(m.All()[0].SetClusterID(strings.Repeat("c", 32)))
+	m.must(m.RefuseUnmounted())
+	wantClosed()
+	m.start()
+	wantClosed()
+
+	m.must(os.Rename(path, path+".covered"))
+	m.must(os.Rename(intact, path))
+	m.places.Store(path, mounted)
+	m.openMounted()
+	m.awaitOpen(path)
+	if m.All()[3].UUID() != uuid {
+		t.Error("the disk has another store")
+	}
+
+	m.saveInventory() // the open may not have got that far
+	m.stop()
+	m.must(os.Rename(path, intact))
+	m.must(os.Rename(path+".covered", path))
+	m.places.Store(path, onRoot)
+	m.start()
+	m.AcceptUnmounted()
+	wantClosed()
+}
+
+// TestStrayStore checks that a refused store on the root file system is used on request, and that
+// one which a disk has covered is not closed, because that would write to the disk.
+func TestStrayStore(t *testing.T) {
+	m := newMachine(t)
+	path := m.list("chosen", onRoot)
+	m.start()
+	m.must(m.RefuseUnmounted())
+	m.AcceptUnmounted()
+	m.start()
+	m.places.Store(path, mounted)
+	if err := m.RefuseUnmounted(); err == nil || !strings.Contains(err.Error(), "unmount") {
+		t.Errorf("for a covered store, got %v", err)
+	}
+	if len(m.All()) != 1 {
+		t.Errorf("the store is not open: %q", m.Problems(nil))
+	}
+}

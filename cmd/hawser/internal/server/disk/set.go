@@ -162,6 +162,10 @@ func (s *Set) openDisk(dir string, mayCreate createRule) (Disk, error) {
 			s.log.Info("setting up a new disk", event.Disk.Attr(), "disk", path)
 			d, err = open(s.settings.Load, s.fs, dir, s.log, progress, true)
 		}
+	} else if err == nil {
+		if err = s.checkStray(d, at, mayCreate); err != nil {
+			err = errors.Join(err, d.Close())
+		}
 	}
 	if err == nil {
 		if err = s.publish(path, d); err != nil {

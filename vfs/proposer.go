@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -91,6 +92,7 @@ func (p *proposer) noteOutcome(s *writer.Session, r *Request, b fsm.Body, index 
 // publishLowWater sends a command without effect if the session has finished unused blobs since
 // its last command. Only commands carry the low-water mark, and the garbage collector keeps a
 // blob until the mark has passed it, so an idle front-end would otherwise hold that space.
+// Repair needs the mark too, before it adds a blob's missing copy on a slow store.
 func (p *proposer) publishLowWater(ctx context.Context) error {
 	s := p.writer.Current()
 	if s == nil || s.Fenced() || s.LowWater() == 0 {
@@ -98,13 +100,20 @@ func (p *proposer) publishLowWater(ctx context.Context) error {
 	}
 	recorded, known := fsm.LoadWriter(p.View.Reader, s.ID())
 	for n, end := recorded.LowWater, s.LowWater(); known && n < end; n++ {
-		if _, used := p.View.StoredBlob(cluster.MakeBlobID(s.ID(), n)); used {
+		if b, used := p.View.StoredBlob(cluster.MakeBlobID(s.ID(), n)); used && !p.awaitsSlowStore(b.Set) {
 			continue
 		}
 		_, _, err := p.proposeBy(s, NewRequest(ctx, Cred{}), volume.ReleaseUnlinked{})
 		return jobError(err)
 	}
 	return nil
+}
+
+// awaitsSlowStore reports whether a replica set lacks a member while some store is slow.
+func (p *proposer) awaitsSlowStore(id cluster.ReplicaSetID) bool {
+	set, _ := p.View.ReplicaSet(id)
+	blobs, placed := p.cfg.Blobs.(*placement.Placement)
+	return placed && len(set.Members) < int(set.Copies) && blobs.HasSlowStore()
 }
 
 // fenced discards the uncommitted data of session s. Clients notice, because the write verifier

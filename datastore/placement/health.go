@@ -30,6 +30,16 @@ func (p *Placement) unavailable(id cluster.StoreID) bool {
 	return !p.up(id) || p.stores.get(id).failed.within(p.cfg.Suspect)
 }
 
+// HasSlowStore reports whether one of the stores that puts or reads have considered is slow.
+func (p *Placement) HasSlowStore() bool {
+	for id := range p.stores.m.Range {
+		if p.cfg.Slow(id.(cluster.StoreID)) {
+			return true
+		}
+	}
+	return false
+}
+
 // diagnose finds out whether a store that has kept a put waiting is slow or has
 // failed, and marks it in the second case. It does not block.
 func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited time.Duration) {

@@ -258,6 +258,7 @@ func TestSlowPartIsNeeded(t *testing.T) {
 		if now := timer.measure(); now[0] > 3*normal[0] || now[1] > 3*normal[1] {
 			c.fail("a write and a read take %v, and normally %v", now, normal)
 		}
+		c.must(errOf(timer.old[0].Write(c.ctx(), 0, make([]byte, timedBytes), proto.FileSync))) // no command follows this write
 		reduced := func() int { return m.node.Member().Status().Volumes[0].Sets.Reduced }
 		if reduced() == 0 {
 			c.fail("no replica set is reduced")

@@ -228,8 +228,10 @@ func (e *env) wantCommitted(f vfs.File, verifier vfs.Verifier, data []byte) {
 	if got, err := e.Commit(req(), f); got != verifier || err != nil {
 		e.Fatalf("the commit returned verifier %v and %v, want %v", got, err, verifier)
 	}
-	if !bytes.Equal(e.read(f, 0, len(data)), data) {
-		e.Errorf("inode %d has wrong bytes", f.Ino)
+	for off := 0; off < len(data); off += burstWrite {
+		if !bytes.Equal(e.read(f, uint64(off), burstWrite), data[off:off+burstWrite]) {
+			e.Fatalf("inode %d has wrong bytes at %d", f.Ino, off)
+		}
 	}
 }
 

@@ -22,11 +22,13 @@ import (
 
 // TestRackImpact forms clusters of some fixed and some random layouts, whose nodes join in a random order, and cuts off
 // each rack in turn. Exactly those things must stop for a client that safe-to-stop has named, and health must agree.
+// The wide tier runs only the smallest layout.
 func TestRackImpact(t *testing.T) {
-	if !testtier.Full() {
-		t.Skip("runs only in the full tier")
+	if testtier.Full() {
+		scenario(t, "maintenance", testtier.Seed(t), (*testCluster).maintainRack)
 	}
-	for _, layout := range []string{"aabbc", "aab", "random1", "random2", "random3"} {
+	layouts := []string{"aab", "aabbc", "random1", "random2", "random3"}
+	for _, layout := range testtier.Pick(layouts[:1], layouts) {
 		scenario(t, layout, testtier.Seed(t), func(c *testCluster) {
 			racks := strings.Split(layout, "")
 			if strings.HasPrefix(layout, "random") {
@@ -45,39 +47,34 @@ func TestRackImpact(t *testing.T) {
 	}
 }
 
-// TestRackMaintenance stops a rack for maintenance while clients work. A second rack must be refused meanwhile.
-func TestRackMaintenance(t *testing.T) {
-	if !testtier.Full() {
-		t.Skip("runs only in the full tier")
+// maintainRack stops a rack for maintenance while clients work. A second rack must be refused meanwhile.
+func (c *testCluster) maintainRack() {
+	for _, rack := range "aabbc" {
+		m := c.newMachine()
+		m.conf.Node.Rack = string(rack)
+		c.machines = append(c.machines, m)
+		m.start()
 	}
-	scenario(t, "five", testtier.Seed(t), func(c *testCluster) {
-		for _, rack := range "aabbc" {
-			m := c.newMachine()
-			m.conf.Node.Rack = string(rack)
-			c.machines = append(c.machines, m)
-			m.start()
+	c.serve(c.initialize())
+	admin, rack := c.machines[4].node.Backend(), c.machines[:2]
+	begun, err := admin.BeginMaintenance(c.ctx(), api.NodeMaintenanceRequest{Rack: "a", For: time.Hour})
+	c.must(err)
+	if fmt.Sprint(begun.Nodes) != "[n1 n2]" || strings.Contains(fmt.Sprint(begun.Warnings), "still") {
+		c.fail("the maintenance has begun with %+v", begun)
+	}
+	for name, want := range map[string]string{"b": "[n1 n2] count as stopped", "z": "there is no rack"} {
+		_, err := admin.BeginMaintenance(c.ctx(), api.NodeMaintenanceRequest{Rack: name, For: time.Hour})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			c.fail("the maintenance of rack %s: got %v, want %q", name, err, want)
 		}
-		c.serve(c.initialize())
-		admin, rack := c.machines[4].node.Backend(), c.machines[:2]
-		begun, err := admin.BeginMaintenance(c.ctx(), api.NodeMaintenanceRequest{Rack: "a", For: time.Hour})
-		c.must(err)
-		if fmt.Sprint(begun.Nodes) != "[n1 n2]" || strings.Contains(fmt.Sprint(begun.Warnings), "still") {
-			c.fail("the maintenance has begun with %+v", begun)
-		}
-		for name, want := range map[string]string{"b": "[n1 n2] count as stopped", "z": "there is no rack"} {
-			_, err := admin.BeginMaintenance(c.ctx(), api.NodeMaintenanceRequest{Rack: name, For: time.Hour})
-			if !strings.Contains(fmt.Sprint(err), want) {
-				c.fail("the maintenance of rack %s: got %v, want %q", name, err, want)
-			}
-		}
-		for _, m := range rack {
-			m.stop()
-		}
-		c.watch(time.Now(), watchFor, c.floatingClients(), "a rack is in maintenance")
-		for _, m := range rack {
-			c.must(admin.EndMaintenance(c.ctx(), m.String()))
-		}
-	})
+	}
+	for _, m := range rack {
+		m.stop()
+	}
+	c.watch(time.Now(), watchFor, c.floatingClients(), "a rack is in maintenance")
+	for _, m := range rack {
+		c.must(admin.EndMaintenance(c.ctx(), m.String()))
+	}
 }
 
 // A rackSite is a cluster with racks, a floating address, and volumes that hold one file each.

@@ -143,7 +143,7 @@ func (c *lookupCache[K, V]) settle(key string, value V, err error) (lastgood.Ans
 	case answer.Partial:
 		return lastgood.Answer[V]{}, err
 	case err == nil && !answer.Found:
-		return c.kept.Settle(key, value, errNoNetgroup)
+		return c.kept.Settle(key, value, lastgood.ErrMissing)
 	}
 	return answer, err
 }

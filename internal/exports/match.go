@@ -3,6 +3,7 @@ package exports
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"path"
 	"slices"
@@ -41,7 +42,8 @@ func (m *matcher) decide(e *Export) (_ Grant, applies bool) {
 	g := Grant{Export: e, Rule: rule}
 	for _, d := range doubts {
 		grantsNoMore := rule != nil && rule.Options.within(&d.rule.Options)
-		if grantsNoMore && d.rule.Options.within(&rule.Options) {
+		missing := errors.Is(d.attempt.err, lastgood.ErrMissing) && !d.matchedBefore
+		if grantsNoMore && (missing || d.rule.Options.within(&rule.Options)) {
 			continue
 		}
 		m.await(d.attempt)

@@ -29,8 +29,6 @@ const (
 	getentNotFound   = 2 // an exit status
 )
 
-var errNoNetgroup = errors.New("unknown or unavailable")
-
 // systemResolver uses the node's name services.
 type systemResolver struct{ dns *net.Resolver }
 

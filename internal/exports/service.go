@@ -44,6 +44,16 @@ type Access struct {
 	Scoped []Dir   // of Table.Scoped, likewise
 	// Attached is a version of the Attachments. It is higher after the client's have changed.
 	Attached uint64
+
+	awaited []lastgood.Service // those whose failures leave a rule undecided
+	kept    *lastgood.Store
+}
+
+// NoteDelay tells health that one of the client's requests was delayed, if a failed lookup may be the cause.
+func (a *Access) NoteDelay() {
+	for _, service := range a.awaited {
+		a.kept.NoteWaiting(service)
+	}
 }
 
 // Config configures a Service.
@@ -201,15 +211,14 @@ func (c *Client) update() (*decision, *attempt) {
 		e := &attached[i]
 		d.access.Grants = append(d.access.Grants, Grant{Export: e, Rule: &e.Rules[0], Limiter: c.limiter(limiters[e.Dir], e, &e.Rules[0], claimTotals)})
 	}
-	for _, service := range m.awaited {
-		c.service.kept.NoteWaiting(service)
-	}
+	d.access.awaited, d.access.kept = m.awaited, c.service.kept
 	for i := range t.Scoped {
 		if _, applies := m.decide(&t.Scoped[i]); applies {
 			d.access.Scoped = append(d.access.Scoped, t.Scoped[i].Dir)
 		}
 	}
-	if old.access.Table == t && slices.EqualFunc(old.access.Grants, d.access.Grants, Grant.equal) && slices.Equal(old.access.Scoped, d.access.Scoped) {
+	sameGrants := slices.EqualFunc(old.access.Grants, d.access.Grants, Grant.equal) && slices.Equal(old.access.awaited, d.access.awaited)
+	if old.access.Table == t && sameGrants && slices.Equal(old.access.Scoped, d.access.Scoped) {
 		d.access = old.access
 	}
 	switch {

@@ -176,6 +176,8 @@ func TestNameServiceOutage(t *testing.T) {
 		f.wantOutage(t, false)
 		time.Sleep(lastgood.DefaultKeep)
 		run(retryAfter)
+		f.wantOutage(t, false)
+		gpu.Access().NoteDelay()
 		f.wantOutage(t, true)
 		wantRule(t, gpu, "undecided")
 		wantRule(t, other, "*")
@@ -240,6 +242,24 @@ func TestRestartWithSavedAnswers(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestMissingNetgroup checks that a netgroup that does not exist delays no client of a later rule, and is reported only if a request waits.
+func TestMissingNetgroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "@typo(rw) *(ro)")
+		f.dns.empty.Store(true)
+		c := f.client("192.0.2.1")
+		wantRule(t, c, "*")
+		c.Access().NoteDelay()
+		if rules, outages := c.Access().Grants[0].Undecided, f.kept.Outages(); rules != nil || outages != nil {
+			t.Errorf("got the undecided rules %v and the outages %v", rules, outages)
+		}
+		f.set(t, "@typo(ro) *(rw)")
+		wantRule(t, c, "undecided")
+		c.Access().NoteDelay()
+		f.wantOutage(t, true)
+	})
 }
 
 // TestRemovedNetgroup checks when the members of a netgroup lose their access after its removal.

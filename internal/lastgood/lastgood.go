@@ -31,6 +31,9 @@ var (
 	// ErrDenied is the result of a lookup for a name that the user database does not find.
 	ErrDenied = errors.New("not found: it was removed, or its directory service is unavailable")
 
+	// ErrMissing is for a name that does not exist, but that the caller cannot do without. It is an outage only while requests wait.
+	ErrMissing = errors.New("unknown or unavailable")
+
 	errSlow = errors.New("no answer in time")
 )
 

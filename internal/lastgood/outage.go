@@ -1,6 +1,7 @@
 package lastgood
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -50,7 +51,7 @@ func (s *Store) clearFailure(service Service, id string) {
 	delete(s.outages[service].failures, id)
 }
 
-// NoteWaiting records that a client's rights are undecided, because a lookup has failed and there is no valid answer.
+// NoteWaiting records that a request was delayed, because a lookup has failed and there is no valid answer.
 func (s *Store) NoteWaiting(service Service) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +62,7 @@ func (s *Store) NoteWaiting(service Service) {
 type Outage struct {
 	Service Service
 	Example string // one of the lookups, with its error
-	Waiting bool   // the rights of some client are undecided
+	Waiting bool   // a request has recently been delayed
 }
 
 // Outages returns the services whose lookups fail at present.
@@ -71,12 +72,16 @@ func (s *Store) Outages() (list []Outage) {
 	for _, service := range []Service{DNS, Users} {
 		o := s.outages[service]
 		o.expire()
-		if len(o.failures) == 0 {
+		waiting := time.Since(o.waited) <= shownFor
+		ids := slices.DeleteFunc(slices.Collect(maps.Keys(o.failures)), func(id string) bool {
+			return !waiting && errors.Is(o.failures[id].err, ErrMissing)
+		})
+		if len(ids) == 0 {
 			continue
 		}
-		id := slices.Min(slices.Collect(maps.Keys(o.failures)))
+		id := slices.Min(ids)
 		example := fmt.Sprintf("%.200s: %.200v", id, o.failures[id].err)
-		list = append(list, Outage{Service: service, Example: example, Waiting: time.Since(o.waited) <= shownFor})
+		list = append(list, Outage{Service: service, Example: example, Waiting: waiting})
 	}
 	return list
 }

@@ -272,6 +272,9 @@ func (c *compound) operation(op proto.Op) proto.Status {
 			st, c.keepBody = c.tooBig(), false
 		}
 	}
+	if st == proto.ErrDelay {
+		c.view.NoteDelay()
+	}
 	if st != proto.OK && c.layout != nil {
 		st = c.refuseDirect(st)
 	}

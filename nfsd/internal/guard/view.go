@@ -216,6 +216,13 @@ func (v *View) IsUnprivilegedAt(host string) bool {
 // Undecided reports whether one of the rules that may apply to the caller waits for a name lookup.
 func (v *View) Undecided() bool { return v.undecided }
 
+// NoteDelay must be called when the caller is told to retry, so that health can name a failed lookup as the cause.
+func (v *View) NoteDelay() {
+	if v.undecided {
+		v.access.NoteDelay()
+	}
+}
+
 // RefusesPort reports whether one of the caller's exports refuses its port.
 func (v *View) RefusesPort() bool { return v.refusesPort }
 

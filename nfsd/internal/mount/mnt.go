@@ -64,6 +64,7 @@ func (s *server) mnt(r *vfs.Request, call *oncrpc.Call, path string, reply *xdr.
 	if err != nil {
 		var errno cluster.Errno
 		if !errors.As(err, &errno) || statuses[errno] == statusOK {
+			s.Guard.View(call).NoteDelay()
 			return err
 		}
 		reply.Uint32(statuses[errno])

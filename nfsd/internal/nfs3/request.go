@@ -78,6 +78,9 @@ func (r *request) serve() (oncrpc.AcceptStat, exports.Pause) {
 	st := r.execute(began)
 	r.p.meter.Observe(procNumber(r.call.Procedure), monotonic()-began, st != statusOK)
 	r.trace(st)
+	if st == errJukebox {
+		r.view.NoteDelay()
+	}
 	if r.obj.Audited() {
 		r.audit(st)
 	}

@@ -63,15 +63,14 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 
 // harmless are the problems that never hold up a restart. Settings may differ, because the restart may be what changes them.
 var harmless = []problem.Kind{
-	problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.NoSpareSpace,
+	problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.LookupFailing, problem.NoSpareSpace,
 	problem.StoreFilling, problem.NodeDataFilling, problem.HealthHookFailing,
 }
 
 // isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is
-// invalid without stopping clients is the same after the restart, and so is a name service that fails.
+// invalid without stopping clients is the same after the restart.
 func isHarmless(p problem.Problem) bool {
-	external := p.Kind == problem.CertificateInvalid || p.Kind == problem.LookupFailing
-	return slices.Contains(harmless, p.Kind) || external && p.Severity != problem.Critical
+	return slices.Contains(harmless, p.Kind) || p.Kind == problem.CertificateInvalid && p.Severity != problem.Critical
 }
 
 // ownFaults are the problems that a node's settings can cause, and that have that node as their subject.

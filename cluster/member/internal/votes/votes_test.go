@@ -174,6 +174,8 @@ func (w *world) step(g *Group) bool {
 		w.Fatalf("%v changes the leader again: %+v", s, g)
 	case s.Action == Promote && len(g.voting(isCurrent)) != len(working)+1:
 		w.Fatalf("%v adds no working voter: %+v", s, g)
+	case len(g.voting(isCurrent)) < min(len(working), len(g.Voters)):
+		w.Fatalf("%v takes a working voter and leaves a failed one: %+v", s, g)
 	case g.margin() < before:
 		w.Fatalf("%v lets the group survive fewer failures: %+v", s, g)
 	case surplus < -1 || surplus > 1:

@@ -1,11 +1,14 @@
 package disk
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
@@ -62,28 +65,66 @@ func (s *Set) isStray(d Disk, at mounts.Place) bool {
 	return at.OnRoot() && !s.isDefault(d.Dir()) && d.ClusterID() == "" && d.RecentUsage().Blobs == 0
 }
 
-// RefuseUnmounted closes the stray stores of a node that is not a member, and waits for disks to be mounted in
-// their place. A reinstalled machine has such stores if it has lost its /etc/fstab. Their files stay, because
-// a disk could be mounted while they are being deleted; see checkStray.
+// RefuseUnmounted deletes the stray stores of a node that is not a member, and waits for disks to be mounted in
+// their place. A reinstalled machine has such stores if it has lost its /etc/fstab.
 func (s *Set) RefuseUnmounted() error {
 	for _, d := range s.All() {
-		path := absolute(d.Dir())
 		s.mu.Lock()
-		at := s.places[path]
+		at := s.places[absolute(d.Dir())]
 		s.mu.Unlock()
 		if !s.isStray(d, at) {
 			continue
 		}
-		if !at.SameMount(s.machine.locate(path)) {
-			return cluster.EINVAL.Errorf("the disk of %s was mounted over a directory that the server is using: unmount the disk, run the command again, and then mount the disk", path)
+		if err := s.deleteStray(d, at); err != nil {
+			return err
 		}
-		s.closeDisk(d)
-		s.mu.Lock()
-		delete(s.closedPaths, path)
-		s.inventory[path] = unknownStore
-		s.unavailable[path] = s.checkOwnDisk(path, at)
-		s.mu.Unlock()
-		s.saveInventory()
+	}
+	return nil
+}
+
+// deleteStray closes a stray store and deletes its files. It opens their directory before it checks the mounts,
+// and deletes only through that descriptor, so a disk that is mounted meanwhile loses no file.
+func (s *Set) deleteStray(d Disk, at mounts.Place) error {
+	path := absolute(d.Dir())
+	dir, err := os.OpenRoot(path)
+	if err == nil {
+		defer dir.Close()
+	}
+	if !at.SameMount(s.machine.locate(path)) {
+		return cluster.EINVAL.Errorf("the disk of %s was mounted over a directory that the server is using: "+
+			"unmount the disk, run the command again, and then mount the disk", path)
+	}
+	if err != nil {
+		return err
+	}
+	if err := checkSameStore(dir, d); err != nil {
+		return err
+	}
+	s.closeDisk(d)
+	s.mu.Lock()
+	delete(s.closedPaths, path)
+	s.inventory[path] = unknownStore
+	s.unavailable[path] = s.checkOwnDisk(path, at)
+	s.mu.Unlock()
+	s.saveInventory()
+	names, _ := fs.Glob(dir.FS(), "seg-????????") // the pattern is valid
+	spares, _ := fs.Glob(dir.FS(), "free-????????")
+	for _, name := range slices.Concat([]string{"idx"}, names, spares, []string{"super", "probe", "LOCK"}) {
+		if err := dir.RemoveAll(name); err != nil {
+			return fmt.Errorf("failed to delete the unused files in %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// checkSameStore returns an error unless dir has the superblock of d. Another store may have been moved or copied there.
+func checkSameStore(dir *os.Root, d Disk) error {
+	super, err := dir.ReadFile("super")
+	if err != nil {
+		return err
+	}
+	if uuid := d.UUID(); !bytes.Contains(super, uuid[:]) {
+		return cluster.EINVAL.Errorf("the files in %s have been replaced since the server started: restart the server", d.Dir())
 	}
 	return nil
 }

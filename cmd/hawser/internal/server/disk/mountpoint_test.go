@@ -255,12 +255,15 @@ func TestReinstallWithoutFstab(t *testing.T) {
 	}
 	m.start()
 	m.must(m.All()[0].SetClusterID(strings.Repeat("c", 32)))
+	m.stop()
+	m.must(os.CopyFS(path+".covered", os.DirFS(path))) // what remains if the disk is mounted while the server is stopped
+	m.start()
 	m.must(m.RefuseUnmounted())
 	wantClosed()
 	m.start()
 	wantClosed()
 
-	m.must(os.Rename(path, path+".covered"))
+	m.must(os.Remove(path)) // it must be empty
 	m.must(os.Rename(intact, path))
 	m.places.Store(path, mounted)
 	m.openMounted()
@@ -280,7 +283,7 @@ func TestReinstallWithoutFstab(t *testing.T) {
 }
 
 // TestStrayStore checks that a refused store on the root file system is used on request, and that
-// one which a disk has covered is not closed, because that would write to the disk.
+// nothing is closed or deleted if a disk has covered the store, or other files have replaced it.
 func TestStrayStore(t *testing.T) {
 	m := newMachine(t)
 	path := m.list("chosen", onRoot)
@@ -291,6 +294,11 @@ func TestStrayStore(t *testing.T) {
 	m.places.Store(path, mounted)
 	if err := m.RefuseUnmounted(); err == nil || !strings.Contains(err.Error(), "unmount") {
 		t.Errorf("for a covered store, got %v", err)
+	}
+	m.places.Store(path, onRoot)
+	m.must(os.WriteFile(filepath.Join(path, "super"), []byte("of another store"), 0o600))
+	if err := m.RefuseUnmounted(); err == nil || !strings.Contains(err.Error(), "replaced") {
+		t.Errorf("for a replaced store, got %v", err)
 	}
 	if len(m.All()) != 1 {
 		t.Errorf("the store is not open: %q", m.Problems(nil))

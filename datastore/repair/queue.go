@@ -78,10 +78,16 @@ type batch struct {
 type batchKey struct {
 	shape                  shape
 	from, to, begun, avoid cluster.StoreID
+	widensOpenSet          bool
 }
 
 func (n *need) batchKey() batchKey {
-	return batchKey{shape: n.set.shape(), from: n.from, to: n.to, begun: n.set.Begun, avoid: n.set.Avoid}
+	return batchKey{shape: n.set.shape(), from: n.from, to: n.to, begun: n.set.Begun, avoid: n.set.Avoid, widensOpenSet: n.widensOpenSet()}
+}
+
+// widensOpenSet reports whether the need's move would take a reduced set away from the clients.
+func (n *need) widensOpenSet() bool {
+	return n.reason == Widen && !n.set.Closed && n.set.State == Writable
 }
 
 // move plans as many moves as the space and the limits allow. The other needs wait.
@@ -195,8 +201,7 @@ func (q *queue) start(n *need, b *batch) (started bool, why string) {
 	if to == nil {
 		return false, q.noTargetReason(n, candidates)
 	}
-	takesWrites := !n.set.Closed && n.set.State == Writable
-	if takesWrites && storeIndex(q.stores).widensToSlow(n.set, n.reason, to.ID) {
+	if n.widensOpenSet() && storeIndex(q.stores).widensToSlow(n.set, n.reason, to.ID) {
 		if q.in.Resizes {
 			return false, "" // its blobs move in closed sets; see slow.go
 		}

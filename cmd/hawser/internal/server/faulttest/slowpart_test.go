@@ -233,8 +233,7 @@ func TestSlowIdleLeader(t *testing.T) {
 }
 
 // TestSlowPartIsNeeded slows both disks of the leader of three nodes and three volumes. A client of another node
-// must be within three times its normal latency, with two copies, and the spreading of leaders must give the node none.
-// Repair must add the third copies on the slow disk. When another
+// must be within three times its normal latency, with two copies, and the spreading of leaders must give the node none. When another
 // node is lost, the slow one must keep the cluster working. After the repair, all data must have three copies again.
 func TestSlowPartIsNeeded(t *testing.T) {
 	single(t, func(c *testCluster) {
@@ -258,19 +257,8 @@ func TestSlowPartIsNeeded(t *testing.T) {
 		if now := timer.measure(); now[0] > 3*normal[0] || now[1] > 3*normal[1] {
 			c.fail("a write and a read take %v, and normally %v", now, normal)
 		}
-		c.must(errOf(timer.old[0].Write(c.ctx(), 0, make([]byte, timedBytes), proto.FileSync))) // no command follows this write
-		reduced := func() int { return m.node.Member().Status().Volumes[0].Sets.Reduced }
-		if reduced() == 0 {
-			c.fail("no replica set is reduced")
-		}
-		for end := time.Now().Add(3 * time.Minute); reduced() > 0; time.Sleep(time.Second) {
-			if time.Now().After(end) {
-				c.fail("repair adds no copy on the slow disk: %q", m.health().Details.Texts())
-			}
-		}
-		c.note("the slow disk has its copies")
-		if !m.health().Details.Has(problem.StoreSlow) {
-			c.fail("the disk no longer counts as slow")
+		if sets := m.node.Member().Status().Volumes[0].Sets; sets.Reduced < 1 || sets.Reduced > 2 {
+			c.fail("the replica sets are %+v, want one reduced set for the clients, and at most one that is being widened", sets)
 		}
 		c.pick(c.except(m)).kill()
 		c.run(serveWithin)
@@ -281,6 +269,32 @@ func TestSlowPartIsNeeded(t *testing.T) {
 		if sets := m.node.Member().Status().Volumes[0].Sets; sets.Reduced > 0 {
 			c.fail("some data has too few copies after the repair: %+v", sets)
 		}
+	})
+}
+
+// TestRepairOnSlowStore writes to three stores of which one is slow, and then leaves the writer idle.
+// The data must get two copies at first, and its third while that store still counts as slow.
+func TestRepairOnSlowStore(t *testing.T) {
+	single(t, func(c *testCluster) {
+		followers := startCounting(c)
+		m, writer := followers[0], followers[1]
+		m.slowStore(300 * time.Millisecond)
+		c.awaitProblemEverywhere(problem.StoreSlow)
+		c.run(2 * time.Second)
+		defer newFileTimer(c, writer).nfs.Abort()
+		if found := writer.health().Details; !found.Has(problem.UnderReplicated) {
+			c.fail("after the writes, health reports %q", found.Texts())
+		}
+		c.await(func() string {
+			found := writer.health().Details
+			if !found.Has(problem.StoreSlow) || found.Has(problem.RepairBlocked) {
+				c.fail("during the repair, health reports %q", found.Texts())
+			}
+			if found.Has(problem.UnderReplicated) {
+				return "some data lacks a copy"
+			}
+			return ""
+		})
 	})
 }
 
@@ -340,9 +354,10 @@ func TestNoPartIsSlow(t *testing.T) {
 			}
 			c.tune = func(cfg *conf.Config) { cfg.Cache.Data = 1 }
 			if x.name == "busiest-disk" {
-				c.options.homes = false // its reads must all reach one disk
+				startCounting(c) // without cache homes and a workload, because its files have one copy
+			} else {
+				c.form(3)
 			}
-			c.form(3)
 			m := c.leader(mainVolume)
 			leaders := m.leaders()
 			x.begin(m)
@@ -371,7 +386,7 @@ func (m *machine) saturateStore() {
 		each.slowStore(40 * time.Millisecond)
 		each.store.readsQueue.Store(true)
 	}
-	ctx, cancel := context.WithTimeout(c.load.ctx, 45*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 45*time.Second)
 	var readers sync.WaitGroup
 	for _, f := range timer.old {
 		for _, off := range []uint64{0, timedBytes / 2} {

@@ -140,9 +140,10 @@ func Compare(nodes []Times) Usual {
 			usual[kind] = median(others)
 		}
 	}
-	for kind, service := range services {
-		if _, compared := usual[kind]; compared && len(all[service.kind]) > 1 {
-			usual[service.kind] = median(all[service.kind])
+	// A disk's first long sample already needs the usual service time.
+	for _, service := range services {
+		if times := all[service.kind]; len(times) > 1 && median(times) > 0 {
+			usual[service.kind] = median(times)
 		}
 	}
 	return usual

@@ -97,10 +97,7 @@ func TestQueueExplains(t *testing.T) {
 		loaded, idle := Sample{Time: time.Duration(c.queue) * c.service, Service: c.service}, Sample{Time: c.peers, Service: c.peers}
 		samples := map[Part]Sample{{c.kind, "a"}: loaded, {c.kind, "b"}: idle, {c.kind, "c"}: idle}
 		var j Judge
-		var times Times
-		for range Window {
-			times, _ = j.Observe(samples, nil)
-		}
+		times, _ := j.Observe(samples, nil)
 		if got := Compare([]Times{times}).QueueExplains(c.kind, loaded); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}

@@ -27,7 +27,7 @@ func TestRackImpact(t *testing.T) {
 	if testtier.Full() {
 		scenario(t, "maintenance", testtier.Seed(t), (*testCluster).maintainRack)
 	}
-	layouts := []string{"aab", "aabbc", "random1", "random2", "random3"}
+	layouts := []string{"aab", "aaabbcc", "random1", "random2", "random3"}
 	for _, layout := range testtier.Pick(layouts[:1], layouts) {
 		scenario(t, layout, testtier.Seed(t), func(c *testCluster) {
 			racks := strings.Split(layout, "")

@@ -2,11 +2,14 @@ package backup
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
 
@@ -37,5 +40,20 @@ func TestRestoreKeepsOrder(t *testing.T) {
 		must(0, err)
 		d.finish(TypeRestore)
 		d.wantTree(want)
+	}
+}
+
+// TestGoldenOneOrder restores the stored repositories with the header versions 6 and 7. The names must have their saved order.
+func TestGoldenOneOrder(t *testing.T) {
+	dir := must(filepath.Abs("../../../../../testdata/golden/v9"))
+	for name, version := range map[string]string{"backup-one-order": "hawser-backup 6\n", "backup-one-order-encrypted": "hawser-backup 7\n"} {
+		s := newSource(t).withoutCheckpoints()
+		s.Stores.Level = cluster.Level9
+		s.Stores.Directories, s.location = []string{dir}, Location{Name: "golden", Path: filepath.Join(dir, name)}
+		s.withKeys(map[string]*objcrypt.Key{"golden": must(objcrypt.NewKey(bytes.Repeat([]byte{7}, 32)))})
+		if stored := must(os.ReadFile(filepath.Join(s.location.Path, headerKey))); !bytes.HasPrefix(stored, []byte(version)) {
+			t.Errorf("%s has the header %q", name, stored)
+		}
+		s.restored(1).wantTree(string(must(os.ReadFile(s.location.Path + ".txt"))))
 	}
 }

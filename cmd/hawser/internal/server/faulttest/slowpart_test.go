@@ -376,7 +376,7 @@ func TestNoPartIsSlow(t *testing.T) {
 }
 
 // saturateStore gives all machines equal stores that serve 25 reads a second. Both disks of one machine then wait
-// behind the reads of files that have no other copy, for 45 s.
+// behind the reads of files that have no other copy, for 40 s.
 func (m *machine) saturateStore() {
 	c := m.c
 	c.must(errOf(m.node.Backend().SetClass(c.ctx(), api.Class{Path: "/main", Copies: 1})))
@@ -386,7 +386,7 @@ func (m *machine) saturateStore() {
 		each.slowStore(40 * time.Millisecond)
 		each.store.readsQueue.Store(true)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 45*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 40*time.Second)
 	var readers sync.WaitGroup
 	for _, f := range timer.old {
 		for _, off := range []uint64{0, timedBytes / 2} {

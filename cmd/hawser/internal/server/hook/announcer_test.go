@@ -217,13 +217,14 @@ func TestDutyPassesOn(t *testing.T) {
 // TestCrashLoopHidesNothing restarts the first node so often that it never completes two surveys.
 func TestCrashLoopHidesNothing(t *testing.T) {
 	simulateSite(t, func(s *site, n1, _, _ *siteNode) {
+		s.expect(surveyEvery / 2) // the second node then asks halfway through each pause of the first
 		s.problems = nodeDown
 		n1.stop()
 		s.start(n1)
-		s.expect(19 * time.Second)
+		s.expect(19*time.Second, "n2 warning +node-down")
 		n1.stop()
 		s.start(n1)
-		s.expect(19*time.Second, "n2 warning +node-down")
+		s.expect(19 * time.Second)
 	})
 }
 

@@ -102,6 +102,9 @@ func TestFillingDisks(t *testing.T) {
 	x := startCluster(t, 2, func(i int, c *conf.Config) {
 		c.Node.Data, c.Node.Disks = filepath.Join(small[i], "data"), []string{filepath.Join(small[i], "disk")}
 		c.Store.HighWater, c.Store.WarnMargin, c.Raft.Reserve = 80, 50, 1<<20
+		if err := c.CheckFolders(); err != nil {
+			t.Fatal(err)
+		}
 	})
 	await := func(want bool) {
 		t.Helper()

@@ -95,6 +95,18 @@ func TestSettle(t *testing.T) {
 	}
 }
 
+// TestWaitsEndWithOutage checks that a request that has waited in one outage does not count for the next.
+func TestWaitsEndWithOutage(t *testing.T) {
+	s := New(Config{})
+	settle(s, "alice", "fails")
+	s.NoteWaiting(Users)
+	settle(s, "alice", "a")
+	settle(s, "alice", "fails")
+	if got := s.Outages(); len(got) != 1 || got[0].Waiting {
+		t.Errorf("the outages are %v", got)
+	}
+}
+
 // TestRestart checks that saved answers keep their age, also while the node is off, and that they expire if the clock has gone back.
 func TestRestart(t *testing.T) {
 	var data []byte

@@ -48,7 +48,13 @@ func (s *Store) noteFailure(service Service, id string, err error) {
 func (s *Store) clearFailure(service Service, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.outages[service].failures, id)
+	o := s.outages[service]
+	cleared, failed := o.failures[id]
+	delete(o.failures, id)
+	// The waits of an outage that has ended must not make the next one critical. A missing name is noted again at once.
+	if failed && len(o.failures) == 0 && !errors.Is(cleared.err, ErrMissing) {
+		o.waited = time.Time{}
+	}
 }
 
 // NoteWaiting records that a request was delayed, because a lookup has failed and there is no valid answer.

@@ -79,8 +79,10 @@ MODULE  = $(shell $(GO) list -m)
 STORES := datastore/segment cluster/fsm/volume
 units_PACKAGES := btrfs-progs chromium prometheus
 units_PROGRAMS  = minio weed $(if $(IS_FULL),unpacked/ceph)
+# The first of these tests takes over a minute, and the second needs much memory.
+UNITS_SKIP = $(if $(IS_FULL),,-skip '^Test(HealthHook|FillingDisks)$$')
 shard-units:
-	@$(SHARD_TEST) $(call beyondGate,$(patsubst $(MODULE)%,.%,$(filter-out $(addprefix %/,$(SIMULATORS) $(STORES) $(FAULTTEST)),$(UNITS))))
+	@$(SHARD_TEST) $(UNITS_SKIP) $(call beyondGate,$(patsubst $(MODULE)%,.%,$(filter-out $(addprefix %/,$(SIMULATORS) $(STORES) $(FAULTTEST)),$(UNITS))))
 shard-simulators:
 	@$(SHARD_TEST) $(addprefix ./,$(SIMULATORS))
 shard-stores:

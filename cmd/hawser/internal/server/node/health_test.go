@@ -53,9 +53,6 @@ func TestConnectionLimitIsAProblem(t *testing.T) {
 // must announce each state, including the loss of the quorum.
 func TestHealthHook(t *testing.T) {
 	testtier.FullOnly(t)
-	if !testtier.Full() {
-		return // the surveys take over a minute, and a skip would fail the wide tier
-	}
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "hook")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nprintf '%s\\n' \"$HAWSER_HOOK_NODE $1 $(cat)\" >>\"$0.runs\"\n"), 0o700); err != nil {
@@ -88,9 +85,6 @@ func TestHealthHook(t *testing.T) {
 // until the space is free again.
 func TestFillingDisks(t *testing.T) {
 	testtier.FullOnly(t)
-	if !testtier.Full() {
-		return // it needs much memory, and a skip would fail the wide tier
-	}
 	t.Parallel()
 	small := []string{t.TempDir(), t.TempDir()}
 	for _, dir := range small {

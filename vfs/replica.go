@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/runqueue"
@@ -22,6 +23,9 @@ type replica struct {
 
 	own    atomic.Uint64 // index of this front-end's last command
 	synced syncPoint     // when the last applied read index was requested
+
+	// noQuorum is set from when a request gives up on a read index until the group provides one.
+	noQuorum atomic.Bool
 
 	// resumes spaces the requests that one read index or one applied batch wakes together.
 	resumes runqueue.Gate
@@ -46,7 +50,10 @@ func (rep *replica) strict(r *Request) error {
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	r.endListing()
 	begin := rep.cfg.instant()
-	index, err := rep.readIndex(r.ctx)
+	index, err := rep.readIndexFor(r)
+	if errors.Is(err, ErrNoQuorum) {
+		return err
+	}
 	if err != nil {
 		return again("obtaining a read index", err)
 	}
@@ -98,6 +105,38 @@ func (rep *replica) findCurrent(r *Request, f File) (Attr, bool, error) {
 	}
 	a, ok = rep.peek(f)
 	return a, ok, nil
+}
+
+// ErrNoQuorum refuses a repeatable request that has changed nothing; see Request.SetRepeatable.
+var ErrNoQuorum = fmt.Errorf("vfs: the volume has no quorum: %w", cluster.EAGAIN)
+
+// readIndexFor is readIndex, but a repeatable request gives up after ioqueue.MaxWait, because other volumes
+// need its session slot and its memory. Later repeatable requests fail at once, until the quorum returns.
+// A node without its serving lease serves no other volume either, so its requests keep waiting.
+func (rep *replica) readIndexFor(r *Request) (uint64, error) {
+	if !r.repeatable {
+		return rep.readIndex(r.ctx)
+	}
+	for !rep.noQuorum.Load() {
+		ctx, cancel := context.WithTimeout(r.ctx, ioqueue.MaxWait)
+		index, err := rep.readIndex(ctx)
+		timedOut := err != nil && ctx.Err() != nil && r.ctx.Err() == nil
+		cancel()
+		if !timedOut {
+			return index, err
+		}
+		serving := rep.cfg.AwaitLease == nil || rep.cfg.AwaitLease(ctx) // it does not wait, because ctx has ended
+		if serving && rep.noQuorum.CompareAndSwap(false, true) {
+			rep.tasks.Go(rep.awaitQuorum)
+		}
+	}
+	return 0, ErrNoQuorum
+}
+
+// awaitQuorum clears noQuorum when the group answers again.
+func (rep *replica) awaitQuorum() {
+	_, _ = rep.readIndex(rep.base) // after an error, the next request asks for itself
+	rep.noQuorum.Store(false)
 }
 
 // readIndex returns an index at which a client's read is linearizable.

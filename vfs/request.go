@@ -17,6 +17,7 @@ type Request struct {
 	export     File // see SetExport
 	control    ControlGrant
 	rightsOnly bool
+	repeatable bool
 	striped    bool
 	layout     WriteLayout
 	unlinked   File
@@ -66,6 +67,10 @@ func (r *Request) Fresh() { r.fresh = true }
 // Owners, permissions and client state are still current. Sizes, times and set-id bits
 // may not be, so the attributes must not reach a client. Turn it off before other calls.
 func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
+
+// SetRepeatable says that the client repeats r after EAGAIN, without any effect on its program. Calls may then
+// fail with ErrNoQuorum instead of waiting. It is meant for Read, Write and the checks that precede them.
+func (r *Request) SetRepeatable(on bool) { r.repeatable = on }
 
 // Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.
 // Its reads start no read-ahead, and its stable writes are not buffered.

@@ -37,6 +37,10 @@ func (s *System) Write(r *Request, f File, off uint64, p []byte, how Stability) 
 	if err != nil {
 		return 0, 0, err
 	}
+	if r.repeatable && c.m.replica.noQuorum.Load() {
+		return 0, 0, ErrNoQuorum
+	}
+	r.repeatable = false // a write that has begun is never abandoned
 	if _, done, err := c.executed(volume.KindCommitExtents); done {
 		return c.written(f, err)
 	}

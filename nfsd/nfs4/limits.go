@@ -40,6 +40,9 @@ func (c *compound) execute(op proto.Op, o *operation) proto.Status {
 		l, uid, size := c.at.Limiter(), c.user.UID, c.dataSize(op)
 		l.Expect(uid, size)
 		defer l.Expect(uid, -size)
+		// A replay must find its stored result, and an error from a data server makes the client drop its layout.
+		c.req.SetRepeatable(!c.replay && c.layout == nil)
+		defer c.req.SetRepeatable(false)
 	}
 	return o.do(c)
 }

@@ -119,7 +119,7 @@ func (r *request) execute(began time.Duration) status {
 		if (st == errAccess || st == errPerm) && r.obj.MayTrust(r.user) {
 			st = errJukebox
 		}
-		final := st != errJukebox || r.submitted || r.overLimit || r.writeAwaitsName()
+		final := st != errJukebox || r.submitted || r.overLimit || r.writeAwaitsName() || errors.Is(err, vfs.ErrNoQuorum)
 		if final || monotonic()-began >= retryFor || !id.Gate.IsOpen() ||
 			!wait.Sleep(ctx, retryInterval) || !id.Gate.AwaitLease(ctx, id.Valid) {
 			r.e.Uint32(uint32(st))
@@ -162,6 +162,7 @@ func (r *request) prepare() error {
 		return r.args.invalid
 	}
 	if r.proc.flags&modifies == 0 {
+		r.req.SetRepeatable(r.call.Procedure == procRead)
 		return r.load(&r.obj)
 	}
 	return r.prepareChange()
@@ -191,6 +192,7 @@ func (r *request) prepareChange() error {
 	}
 	// The checks of a WRITE need not wait for the client's other WRITEs to the file.
 	r.req.SetRightsOnly(r.call.Procedure == procWrite)
+	r.req.SetRepeatable(r.call.Procedure == procWrite && !tookOver)
 	err := r.load(&r.obj)
 	if err == nil && two {
 		err = r.load(&r.obj2)
@@ -235,6 +237,9 @@ func (r *request) submit(check error) error {
 func (r *request) unlessExecuted(check error) error {
 	if check == nil {
 		return nil
+	}
+	if errors.Is(check, vfs.ErrNoQuorum) {
+		return check // the search would wait for the quorum too, and a WRITE can be repeated
 	}
 	switch executed, err := r.executed(); {
 	case err != nil:

@@ -26,6 +26,8 @@ type group struct {
 	mu       sync.Mutex
 	clock    atomic.Int64
 	noQuorum atomic.Bool
+	// outage, if set, makes proposals and read indexes wait until it is closed, as Raft does without a quorum.
+	outage atomic.Pointer[chan struct{}]
 	// before and after are applied around the next command that has an origin.
 	before, after []fsm.Body
 }
@@ -52,7 +54,10 @@ func (g *group) do(bodies ...fsm.Body) {
 	g.applyAll(bodies)
 }
 
-func (g *group) Propose(_ context.Context, cmd []byte) (uint64, []byte, error) {
+func (g *group) Propose(ctx context.Context, cmd []byte) (uint64, []byte, error) {
+	if err := g.awaitQuorum(ctx); err != nil {
+		return 0, nil, err
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if env, _, _ := fsm.ParseCommand(cmd); !env.Origin.IsZero() {
@@ -64,7 +69,10 @@ func (g *group) Propose(_ context.Context, cmd []byte) (uint64, []byte, error) {
 	return index, result, nil
 }
 
-func (g *group) ReadIndex(context.Context) (uint64, error) {
+func (g *group) ReadIndex(ctx context.Context) (uint64, error) {
+	if err := g.awaitQuorum(ctx); err != nil {
+		return 0, err
+	}
 	if g.noQuorum.Load() {
 		return 0, cluster.EAGAIN
 	}
@@ -140,6 +148,7 @@ func (r *rig) failOver() {
 		Key: vfs.HandleKey{1}, Node: "a", Placer: noStores{}, Blobs: noStores{}, CacheBytes: 1 << 20,
 		Now: g.now, Nonce: func() uint64 { return uint64(g.now()) }, Level: func() cluster.Level { return r.level },
 		HoldFor: time.Hour, TouchEvery: time.Hour, ReleaseEvery: time.Hour,
+		AwaitLease: func(ctx context.Context) bool { return ctx.Err() == nil || !r.noLease.Load() }, // a caller that can wait gets the lease
 	})
 	r.must(err)
 	if r.fs != nil {

@@ -21,6 +21,8 @@ type rig struct {
 	queues []*Queue
 	stop   []context.CancelFunc
 
+	silent map[string]chan struct{} // by callback; Notify waits until the channel is closed
+
 	mu          sync.Mutex
 	held        bool
 	unreachable string // a callback
@@ -63,6 +65,9 @@ func (r *rig) Free(_ context.Context, waiters []Waiter) (free []bool, _ error) {
 }
 
 func (r *rig) Notify(_ context.Context, callback string) error {
+	if answers := r.silent[callback]; answers != nil {
+		<-answers
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if callback == r.unreachable {
@@ -309,4 +314,26 @@ func TestMessages(t *testing.T) {
 	if err := table.Receive(append(m, encode([]update{{w, granted, 1, 2}})[0]...)); err != nil || table.Len() != 1 {
 		t.Errorf("got %d waiters (%v), want 1", table.Len(), err)
 	}
+}
+
+// TestSilentClientLeavesRoomForNotices frees a lock for many readers of a client that does not answer. A reader
+// of another client must be notified at once, and each of the others once their client answers.
+func TestSilentClientLeavesRoomForNotices(t *testing.T) {
+	simulate(t, func(r *rig) {
+		const readers = 2 * maxNotifying
+		answers := make(chan struct{})
+		answer := sync.OnceFunc(func() { close(answers) })
+		defer answer()
+		r.silent = map[string]chan struct{}{"a": answers}
+		for i, name := range []byte(strings.Repeat("a", readers) + "b") {
+			w := writer(name, 0)
+			w.Owner[1] = byte(i)
+			w.Exclusive = false
+			r.enqueue(w)
+		}
+		r.release()
+		r.expect("b")
+		answer()
+		r.expect(strings.Repeat("a", readers))
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,6 +13,7 @@ import (
 
 const (
 	maxNotifying = 64                     // callbacks in flight
+	clientShare  = maxNotifying / 4       // callbacks in flight to one client
 	rescanAfter  = 100 * time.Millisecond // while a lock is reserved, or after an error
 	sweepEvery   = time.Second
 )
@@ -22,6 +24,7 @@ func (q *Queue) Run(ctx context.Context) {
 	var calls errgroup.Group
 	calls.SetLimit(maxNotifying)
 	defer func() { _ = calls.Wait() }() // no call returns an error
+	lines := clientLines{sending: map[uint64]int{}, waiting: map[uint64][]update{}}
 	sweep := time.NewTicker(sweepEvery)
 	defer sweep.Stop()
 	var rescan <-chan time.Time
@@ -57,12 +60,54 @@ func (q *Queue) Run(ctx context.Context) {
 			rescan = time.After(rescanAfter)
 		}
 		for _, u := range due {
+			if !lines.admit(u) {
+				continue
+			}
 			calls.Go(func() error {
-				q.notify(ctx, u)
+				for more := true; more; u, more = lines.next(u.Client) {
+					q.notify(ctx, u)
+				}
 				return nil
 			})
 		}
 	}
+}
+
+// clientLines holds the notices that exceed their client's share, so that a silent client delays only its own.
+type clientLines struct {
+	mu      sync.Mutex
+	sending map[uint64]int // goroutines, by client
+	waiting map[uint64][]update
+}
+
+// admit reports whether the caller must start a sender for u. Otherwise a running sender gets u from next.
+// The share does not apply if the client is unknown, or if its line is full.
+func (l *clientLines) admit(u update) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	line := l.waiting[u.Client]
+	if l.sending[u.Client] < clientShare || u.callbackOnly() || len(line) >= maxClientWaiters {
+		l.sending[u.Client]++
+		return true
+	}
+	l.waiting[u.Client] = append(line, u)
+	return false
+}
+
+// next returns a client's next notice, or false if the sender must end.
+func (l *clientLines) next(client uint64) (update, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if line := l.waiting[client]; len(line) > 0 {
+		l.waiting[client] = line[1:]
+		return line[0], true
+	}
+	l.sending[client]--
+	if l.sending[client] == 0 {
+		delete(l.sending, client)
+		delete(l.waiting, client)
+	}
+	return update{}, false
 }
 
 // attach subscribes q to changes, and schedules the waiters that it inherits.

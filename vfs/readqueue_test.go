@@ -205,7 +205,11 @@ func TestFloodOfStalledRemote(t *testing.T) {
 		_, refused := e.flood(0, cold, data, block)
 		e.wantQueue(source, depth, reads-depth)
 		e.wantData(local, localData, 0, block)
-		time.Sleep(6 * time.Second)
+		time.Sleep(2 * time.Second)
+		if waiting := reads - refused.Load(); waiting != 16 {
+			t.Errorf("%d reads keep their session slots, want 16", waiting)
+		}
+		time.Sleep(4 * time.Second)
 		if got := refused.Load(); got != reads {
 			t.Errorf("%d reads got EAGAIN, want %d", got, reads)
 		}

@@ -313,3 +313,28 @@ func TestSlowClassKeepsBuffer(t *testing.T) {
 		}
 	})
 }
+
+// TestWritesBesideHungStreams lets hung puts of one class take every transfer ahead of a commit. A whole blob
+// of another class must be written and committed without a wait.
+func TestWritesBesideHungStreams(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e, p, blocked := newClassEnv(t, 16*cluster.MaxBlob, delay(time.Minute))
+		if !e.LeaveOneTransfer() {
+			t.Fatal("a transfer is running already")
+		}
+		data := fill('b', cluster.MaxBlob)
+		verifier := e.write(blocked, 0, data, vfs.Unstable)
+		synctest.Wait()
+		if n := p.puts.Load(); n != 1 {
+			t.Errorf("%d puts hang, want 1", n)
+		}
+		other, began := e.create("other"), time.Now()
+		e.wantWrite(other, 0, data, vfs.Unstable)
+		e.wantCommitted(other, verifier, data)
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the other file took %v", took)
+		}
+		p.fault.Store(nil)
+		e.wantCommitted(blocked, verifier, data)
+	})
+}

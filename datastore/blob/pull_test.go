@@ -187,8 +187,8 @@ func (s *slowStore) Stat(cluster.BlobKey) (segment.Info, error) {
 	return segment.Info{}, cluster.EIO
 }
 
-// TestPullLimits: so many pulls of large blobs run, or four times as many of small
-// ones; so many wait; others are refused.
+// TestPullLimits sends many pulls to a hung disk. A fixed number must run, which is larger for small blobs,
+// and those that cannot wait must be refused. A pull to another disk must start at once.
 func TestPullLimits(t *testing.T) {
 	st, err := segment.Open("/disk", segment.Options{FS: vfs.NewMem(), SegmentSize: 8 << 20, Manual: true})
 	if err != nil {
@@ -219,6 +219,15 @@ func TestPullLimits(t *testing.T) {
 			synctest.Wait()
 			if slow.now.Load() != c.runs || refused.Load() != 4 {
 				t.Errorf("%d bytes: %d run, %d refused", c.len, slow.now.Load(), refused.Load())
+			}
+			other := &slowStore{Store: st, go_: slow.go_}
+			srv.Add(3, other)
+			wg.Go(func() { // a slowStore fails every pull in the end
+				_, _ = client.Pull(bg, "", 3, &PullRequest{Key: key(1), Len: c.len, Sources: []Source{{Store: 2}}})
+			})
+			synctest.Wait()
+			if other.now.Load() != 1 {
+				t.Errorf("%d bytes: a pull has not reached another disk", c.len)
 			}
 			close(slow.go_)
 			wg.Wait()

@@ -51,6 +51,10 @@ func TestRepliesAreReserved(t *testing.T) {
 		for _, nc := range conns[1:] {
 			go func() { _, _ = io.Copy(io.Discard, nc) }()
 		}
+		synctest.Wait()
+		if n := made.Load(); n <= (machines-1)*depth {
+			t.Errorf("only %d replies were made while one connection is not read", n)
+		}
 		_ = conns[0].Close()
 		synctest.Wait()
 		if q := srv.ReplyQueue(); q.Admitted != machines*depth || q.Bytes != 0 {

@@ -45,9 +45,10 @@ func TestRecallRacesWithEnd(t *testing.T) {
 }
 
 // TestRecallsInFlightCount checks that a client gets no further CB_RECALL while the most that it may have are unanswered.
+// Another client's recall must be due meanwhile.
 func TestRecallsInFlightCount(t *testing.T) {
-	m, a, _ := delegationHolders(t)
-	m.cfg.MaxDelegations = maxRecallsInFlight + 1
+	m, a, b := delegationHolders(t)
+	m.cfg.MaxDelegations = maxRecallsInFlight + 2
 	many(m, a, maxRecallsInFlight+1)
 	for i := range vfs.Ino(maxRecallsInFlight + 1) {
 		m.Recall(vfs.File{Volume: 2, Ino: i}, nil, All, 0)
@@ -56,6 +57,11 @@ func TestRecallsInFlightCount(t *testing.T) {
 	more, _ := m.Recalls(0)
 	if len(first) != maxRecallsInFlight || len(more) > 0 {
 		t.Errorf("got %d recalls and then %d", len(first), len(more))
+	}
+	other := grantDelegation(t, m, b, theFile, proto.ShareAccessRead)
+	m.Recall(theFile, nil, All, 0)
+	if due, _ := m.Recalls(0); len(due) != 1 || due[0] != other {
+		t.Errorf("got %d recalls, want only that of the other client", len(due))
 	}
 }
 

@@ -119,7 +119,7 @@ func TestRestart(t *testing.T) {
 		s = load(t, saved(t, load(t, data)))
 		wantAnswer(t, s, "\xff", "fails", "a")
 		wantAnswer(t, s, "\ufffd", "fails", "waits")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		wantAnswer(t, s, "\xff", "fails", "waits")
 	})
 	synctest.Test(t, func(t *testing.T) { wantAnswer(t, load(t, data), "\xff", "fails", "waits") })
@@ -179,7 +179,7 @@ func TestShare(t *testing.T) {
 		time.Sleep(DefaultKeep - time.Minute - 1)
 		wantAnswer(t, b, "alice", "fails", "a")
 		wantAnswer(t, b, "bob", "fails", "denied")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		wantAnswer(t, b, "alice", "fails", "waits")
 		if got := received.Load(); got != 2 {
 			t.Errorf("%d answers have arrived, want 2", got)

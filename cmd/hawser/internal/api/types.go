@@ -98,6 +98,8 @@ type ReplaceRequest struct {
 type Replacement struct {
 	Removed []cluster.StoreID `json:"removed"`
 	Kept    []KeptStore       `json:"kept"`
+	// Awaited stores stay only because they may return. Unlike those of Kept, their data can be repaired without them.
+	Awaited []cluster.StoreID `json:"awaited,omitempty"`
 }
 
 // A KeptStore is a missing store that was not removed.

@@ -73,7 +73,7 @@ func nodeReplace() *cobra.Command {
 		Long: "Run it on the new node, which has an empty node.data and the dead node's name, with the peer address\n" +
 			"of a member. The cluster removes the dead node and admits this one. It refuses if that node is up.\n\n" +
 			"Disks of the dead node that this one lists in node.disks keep their data. Its other disks stay in\n" +
-			"the cluster as missing, and the command exits 1. With --disks-gone they are removed and their data is\n" +
+			"the cluster as missing. With --disks-gone they are removed and their data is\n" +
 			"re-replicated at once, unless that would lose data. You can run the command again, in a secure\n" +
 			"cluster with a new token.",
 	}
@@ -94,7 +94,10 @@ func nodeReplace() *cobra.Command {
 		for _, kept := range done.Kept {
 			fmt.Fprintf(c.out, "Disk %d of the old node is missing but was not removed: %s.\n", kept.Store, strings.Join(kept.Reasons, "; "))
 		}
-		if len(done.Kept) == 0 {
+		for _, id := range done.Awaited {
+			fmt.Fprintf(c.out, "Disk %d of the old node is missing but was not removed: it may only be unmounted, or absent from node.disks.\n", id)
+		}
+		if len(done.Kept)+len(done.Awaited) == 0 {
 			return nil
 		}
 		remedy := "run this command again with --disks-gone"
@@ -102,6 +105,9 @@ func nodeReplace() *cobra.Command {
 			remedy = "run `hawser disk remove DISK`, which needs --force to give data up"
 		}
 		fmt.Fprintf(c.out, "Mount each missing disk, and run `hawser disk add PATH`. If the disks will not return, %s.\n", remedy)
-		return fmt.Errorf("this node has joined, but lacks %d of the old node's disks", len(done.Kept))
+		if len(done.Kept) > 0 {
+			return fmt.Errorf("this node has joined, but %d disks of the old node are still needed", len(done.Kept))
+		}
+		return nil
 	})
 }

@@ -283,7 +283,7 @@ func drillReplaceNode(d *drill) {
 		if len(lost) == 1 {
 			d.do(n3, "hawser node replace ADDRESS", address)
 		} else {
-			d.awaitRefusal(n3, "Disk 3 of the old node is missing but was not removed", d.documented("hawser node replace ADDRESS", address, "--allow-unmounted")...)
+			d.wantOutput(d.do(n3, "hawser node replace ADDRESS", address, "--allow-unmounted"), "Disk 3 of the old node is missing but was not removed")
 			d.wantOutput(d.do(n3, "hawser node replace ADDRESS --disks-gone", address), "Disk 3 of the old node is removed")
 		}
 		d.repaired(d.nodes...)
@@ -304,9 +304,11 @@ func drillReplaceNode(d *drill) {
 	d.must(os.Rename(disk, disk+".found"))
 	d.awaitStatus(n1, "node n3 is down")
 	d.start(n3)
-	out, _, err := run("node", "replace", n1.conf.Listen.Peer, "--disks-gone", "--allow-unmounted", "--config", n3.Config())
-	if err == nil || !strings.Contains(out, "Disk 4 of the old node is missing but was not removed") {
-		d.Fatalf("got %q, %v; want store 4 kept", out, err)
+	for _, gone := range []string{"--disks-gone=false", "--disks-gone"} {
+		out, _, err := run("node", "replace", n1.conf.Listen.Peer, gone, "--allow-unmounted", "--config", n3.Config())
+		if err == nil || !strings.Contains(out, "Disk 4 of the old node is missing but was not removed") {
+			d.Fatalf("with %s: got %q, %v; want store 4 kept", gone, out, err)
+		}
 	}
 	n3.conf.Node.Disks = append(n3.conf.Node.Disks, disk+".found")
 	d.configure(n3)

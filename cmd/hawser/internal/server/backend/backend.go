@@ -103,7 +103,7 @@ func New(c Config) (*Backend, error) {
 		b.status, b.addresses, volumes, removals, buckets,
 		&clusterService{member: m, data: c.Data, disks: c.Disks},
 		&configService{reload: c.Reload},
-		&diskService{member: m, lostAfter: c.LostAfter, reread: c.Reread, disks: c.Disks, removeDisk: removals.RemoveDisk},
+		&diskService{member: m, routed: routed, lostAfter: c.LostAfter, reread: c.Reread, disks: c.Disks, removeDisk: removals.RemoveDisk},
 		&maintenanceService{member: m, routed: routed, process: c.Process, log: c.Logger},
 		&poolService{member: m},
 		&moveService{member: m, exports: c.Exports, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},

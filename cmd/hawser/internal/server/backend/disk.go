@@ -22,6 +22,7 @@ import (
 // diskService brings this node's own disks into the cluster.
 type diskService struct {
 	member     *member.Node
+	routed     *api.Endpoints
 	lostAfter  func() time.Duration // repair.after
 	reread     func() (conf.Config, error)
 	disks      *disk.Service
@@ -104,9 +105,6 @@ func (svc *diskService) ReplaceNode(ctx context.Context, req api.ReplaceRequest)
 	}
 	// A disk that is still opening, or that cannot be opened, may hold one of the old stores.
 	doubts := svc.disks.Problems(nil)
-	if len(doubts) == 0 && !req.DisksGone {
-		doubts = []string{"it may only be unmounted, or absent from node.disks"}
-	}
 	missing := disk.RegisteredOn(r, svc.member.Self())
 	maps.DeleteFunc(missing, func(uuid string, _ cluster.StoreID) bool { return svc.disks.Path(uuid) != "" })
 	for _, id := range slices.Sorted(maps.Values(missing)) {
@@ -116,6 +114,10 @@ func (svc *diskService) ReplaceNode(ctx context.Context, req api.ReplaceRequest)
 		}
 		if err := svc.awaitStoreDown(ctx, id); err != nil {
 			return done, err
+		}
+		if !req.DisksGone {
+			svc.keepMissing(ctx, id, &done)
+			continue
 		}
 		switch c, err := svc.removeDisk(ctx, api.DiskRequest{Store: id}); {
 		case err == nil:
@@ -127,6 +129,19 @@ func (svc *diskService) ReplaceNode(ctx context.Context, req api.ReplaceRequest)
 		}
 	}
 	return done, nil
+}
+
+// keepMissing lists a missing store as Kept if the cluster may need its data, and otherwise as Awaited.
+func (svc *diskService) keepMissing(ctx context.Context, id cluster.StoreID, done *api.Replacement) {
+	c, err := svc.routed.DiskNeeded(ctx, api.DiskRequest{Store: id})
+	if err != nil {
+		c.Reasons = append(c.Reasons, fmt.Sprintf("failed to check whether its data has other copies: %v", err))
+	}
+	if len(c.Reasons) > 0 {
+		done.Kept = append(done.Kept, api.KeptStore{Store: id, Reasons: c.Reasons})
+		return
+	}
+	done.Awaited = append(done.Awaited, id)
 }
 
 // awaitStoreDown waits until the cluster has learned from this node's heartbeats that it lacks a store.

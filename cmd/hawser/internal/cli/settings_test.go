@@ -153,7 +153,7 @@ var notSettings = exemptions{
 		volume.Quota.Used volume.Quota.Inherited volume.Quota.GraceEnds volume.Quota.parent volume.Quota.refs volume.Quota.walked
 		volume.Quota.crossed volume.Quota.now
 		volume.Seal.Since volume.Seal.Files volume.Seal.Dirs volume.Seal.Bytes volume.Seal.Obstacle volume.Seal.Confirmed volume.Seal.Fenced
-		volume.Seal.Reopening volume.Seal.Replaces volume.Seal.walk volume.Seal.unseenLinks
+		volume.Seal.Reopening volume.Seal.Replaces volume.Seal.walk volume.Seal.unseenLinks volume.Seal.followsSizes
 		volume.DeletionGuard.Held volume.DeletionGuard.Confirmed volume.DeletionGuard.Covered volume.DeletionGuard.Bin volume.DeletionGuard.batch
 		lifecycle.Spec.Removed lifecycle.Spec.Graces lifecycle.Spec.Consented
 		backup.Spec.Request backup.Spec.FullRequest backup.Spec.Grace backup.Spec.Claim backup.Spec.Outer`,

@@ -24,6 +24,7 @@ const (
 	PipelineTerm   // a pipeline sends no commit index of a later term
 	AppendReplied  // only a follower's reply counts towards a quorum
 	FollowerSyncs  // a follower acknowledges only what is on its disk
+	JoinedSyncs    // a follower answers none of the appends that it has joined before their shared sync
 	ConfirmLeader  // a leader confirms its term with a quorum before it gives out a read index
 	FreshRound     // a read shares only a round that begins after it
 	FirstVote      // a member that has just started consults the other voters before it supports a candidate

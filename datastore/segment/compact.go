@@ -173,7 +173,7 @@ func (s *Store) readToMove(r *record) (Blocks, error) {
 	if loc != (location{seg: r.seg, off: r.off, seq: r.seq}) {
 		return Blocks{}, errMoveYields
 	}
-	return s.readAt(info.Key, info, loc, 0, info.Len, nil)
+	return s.readAt(ioqueue.Background, info, loc, 0, info.Len, nil)
 }
 
 // beginRival adds an entry to Store.moves or Store.deletions, and makes the moves yield that now overlap

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // putLarge stores n different blobs of the largest size, and returns their contents.
@@ -210,6 +211,89 @@ func TestReadStaysWithinItsBlob(t *testing.T) {
 			if got := cachedBytes() - before; got > MaxPayload+64<<10 {
 				t.Errorf("%s in parts of %d bytes: the kernel has read %d bytes for %d", name, n, got, MaxPayload)
 			}
+		}
+	}
+}
+
+// emptyPageCache evicts a segment, and returns a function that counts the bytes of a range that the kernel has
+// requested from the disk since. A length of 0 means the rest of the segment.
+func emptyPageCache(t *testing.T, f *os.File) (requested func(off, n int64) int64) {
+	requested = func(off, n int64) int64 {
+		var stat unix.Cachestat_t
+		if err := unix.Cachestat(uint(f.Fd()), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &stat, 0); err != nil {
+			t.Skip("this kernel cannot count cached pages")
+		}
+		return int64(stat.Cache+stat.Evicted) * int64(unix.Getpagesize())
+	}
+	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil || requested(0, 0) > MaxPayload/4 {
+		t.Skip("this file system keeps its files in memory")
+	}
+	return requested
+}
+
+// TestHeadIsRequestedWithData waits only for the data of a cold read, at several distances from the record's head.
+// The disk must have been asked for the head by then.
+func TestHeadIsRequestedWithData(t *testing.T) {
+	s, _, segment := onWatchedFileSystem(t)
+	info, loc, err := s.idx.lookup(key(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := s.segmentToRead(loc.seg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.drop()
+	if _, possible := f.cached(1 << 40); !possible {
+		t.Skip("this file system cannot tell what is cached")
+	}
+	for _, off := range []uint32{0, maxGap, 2 << 20} {
+		requested := emptyPageCache(t, segment)
+		r := s.beginRead(ioqueue.Client(1), f, info, loc, off, 110<<10)
+		if !s.makeCached(f, r) {
+			t.Fatalf("the data at %d was not read", off)
+		}
+		if got := requested(loc.off, r.headLen); got < r.headLen {
+			t.Errorf("the read at %d has requested %d of the head's %d bytes", off, got, r.headLen)
+		}
+	}
+}
+
+// TestClientsReadOnlyTheirBlobs has a client read the first half of some small blobs in order, locally or for
+// sendfile. The kernel must not continue into the other half.
+func TestClientsReadOnlyTheirBlobs(t *testing.T) {
+	const blobs, size = 8, 110 << 10
+	s, data, segment := onWatchedFileSystem(t)
+	data = data[:size]
+	for i := 1; i <= blobs; i++ {
+		if err := s.Put(bg, key(i), Meta{}, checksum.Sums(nil).Append(data), data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, unread, err := s.idx.lookup(key(blobs/2 + 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx := ioqueue.WithUser(bg, ioqueue.Client(1))
+	for name, read := range map[string]func(cluster.BlobKey) bool{
+		"read": func(k cluster.BlobKey) bool { return s.ReadInto(ctx, k, 0, make([]byte, size)) == nil },
+		"section": func(k cluster.BlobKey) bool {
+			section, ok := s.SectionContext(ctx, k, 0, size)
+			if ok {
+				section.Release()
+			}
+			return ok
+		},
+	} {
+		requested := emptyPageCache(t, segment)
+		before := requested(unread.off, 0)
+		for i := 1; i <= blobs/2; i++ {
+			if !read(key(i)) {
+				t.Fatalf("%s of blob %d failed", name, i)
+			}
+		}
+		if got := requested(unread.off, 0) - before; got > int64(unix.Getpagesize()) {
+			t.Errorf("%s: the kernel has read %d bytes of other blobs", name, got)
 		}
 	}
 }

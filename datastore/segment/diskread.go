@@ -39,7 +39,7 @@ func (s *Store) readSegment(f *file, a, b []byte, off int64) error {
 		return possible
 	}
 	possible := takeCached()
-	if n := len(a) + len(b); possible && n >= smallRead && s.awaitPages(f, off, n) {
+	if n := len(a) + len(b); possible && n >= smallRead && s.awaitPages(f, off, off, n) {
 		takeCached()
 	}
 	if len(a)+len(b) == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/internal/descriptors"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // smallRead is the length, in bytes, below which a read is copied instead of awaited in the page cache.
@@ -63,13 +64,14 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 	if err != nil {
 		return Blocks{}, err
 	}
+	user := ioqueue.UserOf(ctx)
 	for {
 		if n == 0 || uint64(off)+uint64(n) > uint64(info.Len) {
 			return Blocks{}, fmt.Errorf("segment: range %d+%d is outside blob %v of %d bytes: %w", off, n, key.Blob, info.Len, cluster.EINVAL)
 		}
-		b, err := s.readAt(key, info, loc, off, n, dst)
+		b, err := s.readAt(user, info, loc, off, n, dst)
 		if errors.Is(err, cluster.EIO) && s.recovers() {
-			b, err = s.readAgain(key, info, loc, off, n, dst)
+			b, err = s.readAgain(user, info, loc, off, n, dst)
 		}
 		if err == nil {
 			s.read.Add(uint64(len(b.Data)))
@@ -96,10 +98,10 @@ func (s *Store) readBlocks(ctx context.Context, key cluster.BlobKey, off, n uint
 // readAgain follows a readAt that has failed with EIO. A copy counts as unreadable only if it fails again
 // while the disk answers other reads. A brief fault of the whole disk would otherwise give clients
 // errors instead of a delay, and get the store retired.
-func (s *Store) readAgain(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
+func (s *Store) readAgain(user ioqueue.User, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
 	err := s.readsFail()
 	if err == nil {
-		return s.readAt(key, info, loc, off, n, dst)
+		return s.readAt(user, info, loc, off, n, dst)
 	}
 	if isDiskError(err) {
 		_ = s.fail("reading", err)
@@ -108,7 +110,8 @@ func (s *Store) readAgain(key cluster.BlobKey, info Info, loc location, off, n u
 	return Blocks{}, err
 }
 
-func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
+func (s *Store) readAt(user ioqueue.User, info Info, loc location, off, n uint32, dst []byte) (Blocks, error) {
+	key := info.Key
 	f, err := s.segmentToRead(loc.seg)
 	switch {
 	case errors.Is(err, errUnresponsive):
@@ -121,29 +124,21 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", key.Blob, err, cluster.EIO)
 	}
 	defer f.drop()
-	head := headLen(int(info.Len))
-	first, last := blocksOf(off, n)
-	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
-	// A read from the start never uses the cache, so that the scrubber verifies the head on the disk.
-	together := start == 0 || start <= maxGap && s.heads.get(loc) == nil
-	before := int(head)
-	if together {
-		before += start
-	}
+	r := s.beginRead(user, f, info, loc, off, n)
+	before := int(max(r.headLen, r.at-r.from))
 	var buf *bufpool.Buffer
 	data := dst
-	if len(dst) == end-start {
+	if len(dst) == r.n {
 		buf = bufpool.Get(before)
 	} else {
-		buf = bufpool.Get(before + end - start)
+		buf = bufpool.Get(before + r.n)
 		data, dst = buf.B[before:], nil
 	}
-	f.adviseRandom(readsExactly(n, info.Len))
-	header := buf.B[:head]
-	if together {
-		err = s.readSegment(f, buf.B, dst, loc.off)
-	} else if header, err = s.readHead(f, loc, header); err == nil {
-		err = s.readSegment(f, data, nil, loc.off+head+int64(start))
+	header := buf.B[:r.headLen]
+	if r.from == loc.off {
+		err = s.readSegment(f, buf.B, dst, r.from)
+	} else if err = s.readSegment(f, data, nil, r.at); err == nil {
+		header, err = s.readHead(f, loc, header)
 	}
 	if err != nil {
 		buf.Release()
@@ -157,18 +152,50 @@ func (s *Store) readAt(key cluster.BlobKey, info Info, loc location, off, n uint
 		buf.Release()
 		return Blocks{}, fmt.Errorf("segment: blob %v: no such record in segment %d at %d: %w", key.Blob, loc.seg, loc.off, cluster.ECORRUPT)
 	}
-	sums = sums[4*first : 4*(last+1)]
+	sums = sums[4*r.first : 4*(r.last+1)]
 	if i := sums.Verify(data); i >= 0 {
 		buf.Release()
-		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is corrupt: %w", key.Blob, first+i, loc.seg, loc.off, cluster.ECORRUPT)
+		return Blocks{}, fmt.Errorf("segment: blob %v: block %d in segment %d at %d is corrupt: %w", key.Blob, r.first+i, loc.seg, loc.off, cluster.ECORRUPT)
 	}
-	return NewBlocks(uint32(start), info.Len, data, sums, buf), nil
+	return NewBlocks(uint32(r.first*checksum.Block), info.Len, data, sums, buf), nil
 }
 
-// readsExactly reports whether a read of n bytes of a blob bypasses the kernel's read-ahead. The kernel
-// takes the parts of a large blob for a stream, and would continue into the blobs of other files.
-// Front-ends read ahead by file instead.
-func readsExactly(n, blobLen uint32) bool { return n < blobLen || n > pipeSize }
+// A recordRead locates the checksum blocks that a read needs.
+type recordRead struct {
+	first, last int   // the blocks' numbers
+	at          int64 // their offset in the segment
+	n           int   // their bytes
+	from        int64 // where the request for them begins: at the record if it includes the head, or else at them
+	headLen     int64
+}
+
+// beginRead prepares a read of n bytes of a blob at off, so that the head and the data cost one wait for the
+// disk. A head near the data is part of the same request. beginRead asks the disk for a distant head without
+// waiting, so the caller must read the data first.
+func (s *Store) beginRead(user ioqueue.User, f *file, info Info, loc location, off, n uint32) recordRead {
+	r := recordRead{headLen: headLen(int(info.Len))}
+	r.first, r.last = blocksOf(off, n)
+	gap := r.first * checksum.Block
+	r.n = min((r.last+1)*checksum.Block, int(info.Len)) - gap
+	r.at = loc.off + r.headLen + int64(gap)
+	r.from = r.at
+	f.adviseRandom(readsExactly(user, n, info.Len))
+	switch {
+	case gap > 0 && s.heads.get(loc) != nil: // the scrubber reads from the start, and must verify the head on the disk
+	case gap <= maxGap:
+		r.from = loc.off
+	default:
+		s.requestHead(f, loc.off, int(r.headLen))
+	}
+	return r
+}
+
+// readsExactly reports whether a read of n bytes of a blob bypasses the kernel's read-ahead, which would
+// continue into the blobs of other files. Front-ends read ahead by file instead. Only background work gains
+// from the kernel's, because it reads whole small blobs in about the order in which they were written.
+func readsExactly(user ioqueue.User, n, blobLen uint32) bool {
+	return user.Client || n < blobLen || n > pipeSize
+}
 
 // readHead returns the head of a record from the cache, or else reads it into buf.
 func (s *Store) readHead(f *file, loc location, buf []byte) ([]byte, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A check of the file system can remove a segment, shorten it or empty it. The index must then stop
@@ -199,7 +200,7 @@ func (s *Store) adopt(g *seg, r *record) error {
 	case err != cluster.ENOBLOB:
 		return err
 	}
-	data, err := s.readAt(r.info.Key, r.info, here, 0, r.info.Len, nil)
+	data, err := s.readAt(ioqueue.Background, r.info, here, 0, r.info.Len, nil)
 	if errors.Is(err, cluster.ECORRUPT) {
 		return nil // a crash may have torn the record
 	}

@@ -16,8 +16,10 @@ const (
 	// maxPipes keeps the process within the default of fs.pipe-user-pages-soft, and bounds the
 	// descriptors that it uses.
 	maxPipes = 48
-	// requestStep is how many bytes one hint asks for. Linux cuts a hint to the disk's largest request.
+	// requestStep is how many bytes one hint asks for. Linux cuts a hint to the disk's largest request or
+	// its read-ahead, which is at least shortStep by default.
 	requestStep = 512 << 10
+	shortStep   = 128 << 10
 )
 
 var openPipes atomic.Int32
@@ -56,37 +58,55 @@ func (f *file) lacksPages(off int64, n int) bool {
 	return int64(stat.Cache) <= last-first
 }
 
-// awaitPages brings n bytes of a segment into the page cache, without copying them. If it returns
-// false, the caller makes an ordinary read, which reports any fault of the disk.
-func (s *Store) awaitPages(f *file, off int64, n int) bool {
-	if n > pipeSize && f.random.Load() {
-		s.requestPages(f, off, n)
+// awaitPages brings n bytes of a segment at off into the page cache, without copying them. Its request to the
+// disk begins at from, which is at most off. If it returns false, the caller makes an ordinary read, which
+// reports any fault of the disk.
+func (s *Store) awaitPages(f *file, from, off int64, n int) bool {
+	end := off + int64(n)
+	request := func() { f.requestPages(from, int(end-from)) }
+	if !f.random.Load() { // a hint would keep the kernel from reading ahead
+		off, request = from, nil
 	}
-	for n > 0 {
-		got := s.spliceOnce(f, off, min(n, pipeSize))
+	for off < end {
+		got := s.spliceOnce(f, off, int(min(end-off, pipeSize)), request)
 		if got <= 0 {
 			return false
 		}
-		off, n = off+int64(got), n-got
+		off += int64(got)
+		request = nil
 	}
 	return true
 }
 
-// requestPages asks the disk for n bytes at once. A hard disk would otherwise seek to other
-// reads between two splices.
-func (s *Store) requestPages(f *file, off int64, n int) {
-	f.hold()
-	_ = s.reads.run(operation{cached: true, refused: f.drop, do: func() error { // the splice reports a hang
-		defer f.drop()
-		for done := 0; done < n; done += requestStep {
-			_ = unix.Fadvise(f.fd, off+int64(done), int64(min(requestStep, n-done)), unix.FADV_WILLNEED) // only a hint
+// requestPages asks the disk for the missing pages of n bytes at once. A splice alone would wait for one request
+// before it makes the next. requestPages does not wait for the data, but can block if the disk hangs.
+func (f *file) requestPages(off int64, n int) {
+	hint := func(step int) {
+		for done := 0; done < n; done += step {
+			_ = unix.Fadvise(f.fd, off+int64(done), int64(min(step, n-done)), unix.FADV_WILLNEED) // only a hint
 		}
+	}
+	hint(requestStep)
+	if n > shortStep {
+		hint(shortStep) // for the pages that Linux has cut off
+	}
+}
+
+// requestHead calls requestPages for a record's head in the read activity.
+func (s *Store) requestHead(f *file, off int64, n int) {
+	if f.fd < 0 {
+		return
+	}
+	f.hold()
+	_ = s.reads.run(operation{cached: true, refused: f.drop, do: func() error { // the read that follows reports a hang
+		defer f.drop()
+		f.requestPages(off, n)
 		return nil
 	}})
 }
 
-// spliceOnce waits for up to n bytes, and returns their number.
-func (s *Store) spliceOnce(f *file, off int64, n int) int {
+// spliceOnce calls request unless that is nil, waits for up to n bytes, and returns their number.
+func (s *Store) spliceOnce(f *file, off int64, n int, request func()) int {
 	p, ok := openPipe()
 	if !ok {
 		return 0
@@ -99,6 +119,9 @@ func (s *Store) spliceOnce(f *file, off int64, n int) int {
 	var got int
 	err := s.reads.run(operation{bytes: int64(n), refused: release, do: func() error {
 		defer release()
+		if request != nil {
+			request()
+		}
 		spliced, err := unix.Splice(f.fd, &off, p[1], nil, n, 0) // the pipe is empty, so only the disk can block
 		got = int(spliced)
 		return err

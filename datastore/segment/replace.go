@@ -74,7 +74,7 @@ func (s *Store) needsReplacing(want Info) (bool, error) {
 
 // intact reports whether the copy at loc is fully readable and matches its header.
 func (s *Store) intact(key cluster.BlobKey, info Info, loc location) (bool, error) {
-	b, err := s.readAt(key, info, loc, 0, info.Len, nil)
+	b, err := s.readAt(ioqueue.Background, info, loc, 0, info.Len, nil)
 	if err == nil {
 		good := b.Sums.Whole(int(info.Len)) == info.CRC
 		b.Release()

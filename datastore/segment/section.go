@@ -2,10 +2,12 @@ package segment
 
 import (
 	"context"
+	"math"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A Section locates whole checksum blocks of a blob in a file. The data has not been verified.
@@ -56,15 +58,12 @@ func (s *Store) SectionContext(ctx context.Context, key cluster.BlobKey, off, n 
 	if err != nil {
 		return Section{}, false
 	}
-	head := headLen(int(info.Len))
-	first, last := blocksOf(off, n)
-	start, end := first*checksum.Block, min((last+1)*checksum.Block, int(info.Len))
-	r := Section{Off: uint32(start), Len: info.Len, FD: f.fd, At: loc.off + head + int64(start), N: end - start, file: f, buf: bufpool.Get(int(head))}
-	f.adviseRandom(readsExactly(n, info.Len))
-	if s.makeCached(f, r.At, r.N) {
+	read := s.beginRead(ioqueue.UserOf(ctx), f, info, loc, off, n)
+	r := Section{Off: uint32(read.first * checksum.Block), Len: info.Len, FD: f.fd, At: read.at, N: read.n, file: f, buf: bufpool.Get(int(read.headLen))}
+	if s.makeCached(f, read) {
 		if header, err := s.readHead(f, loc, r.buf.B); err == nil {
 			if sums, ok := s.sumsOf(header, info, loc, r.N); ok {
-				r.Sums = sums[4*first : 4*(last+1)]
+				r.Sums = sums[4*read.first : 4*(read.last+1)]
 				s.read.Add(uint64(r.N))
 				return r, true
 			}
@@ -74,16 +73,27 @@ func (s *Store) SectionContext(ctx context.Context, key cluster.BlobKey, off, n 
 	return Section{}, false
 }
 
-// makeCached reports whether n bytes at off are in the page cache, or could be brought there.
-// The first and the last byte show whether the disk is still filling the pages.
-func (s *Store) makeCached(f *file, off int64, n int) bool {
-	first, possible := f.cached(off)
-	if first && !f.lacksPages(off, n) {
-		if last, _ := f.cached(off + int64(n) - 1); last {
-			return true
-		}
+// makeCached reports whether the blocks of a read are in the page cache, or could be brought there.
+func (s *Store) makeCached(f *file, r recordRead) bool {
+	if f.hasPages(r.at, r.n) {
+		return true
 	}
-	return possible && s.awaitPages(f, off, n)
+	const beyondEnd = math.MaxInt64 / 2 // a probe there starts no read
+	_, possible := f.cached(beyondEnd)
+	return possible && s.awaitPages(f, r.from, r.at, r.n)
+}
+
+// hasPages reports whether n bytes at off seem to be in the page cache. The first and the last byte show whether
+// the disk is still filling the pages. They are probed last, because a miss costs a request for that page alone.
+func (f *file) hasPages(off int64, n int) bool {
+	if f.lacksPages(off, n) {
+		return false
+	}
+	if first, _ := f.cached(off); !first {
+		return false
+	}
+	last, _ := f.cached(off + int64(n) - 1)
+	return last
 }
 
 // cached reports whether the byte at off can be read without waiting for a disk; see readCached.

@@ -79,7 +79,7 @@ type Cache struct {
 	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart" min:"16MiB" max:"1TiB"`
 	Dirty    Size `conf:"dirty" reload:"true" desc:"limit on uncommitted writes in relaxed directories" min:"16MiB" max:"64GiB"`
 
-	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache below cache.data; empty: disabled"`
+	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled"`
 	DiskSize  Size   `conf:"disk_size" reload:"true" desc:"space that cache.disk may use" min:"16MiB" max:"64TiB"`
 	DiskIndex Size   `conf:"disk_index" reload:"true" desc:"memory limit for the index of cache.disk; a cached range of up to 1 MiB takes 400 bytes" min:"1MiB" max:"64GiB"`
 }

@@ -116,7 +116,7 @@ cache:
   metadata: 256MiB
   # limit on uncommitted writes in relaxed directories (16MiB to 64GiB)
   dirty: 256MiB
-  # existing directory on a local SSD, for a read cache below cache.data; empty: disabled
+  # existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled
   disk: ""
   # space that cache.disk may use (16MiB to 64TiB)
   disk_size: 10GiB

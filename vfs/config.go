@@ -115,9 +115,10 @@ type Config struct {
 	MetadataLoads MetadataLoads
 	// Locator lets Striping find the nodes of a file. nil: every Striping is empty.
 	Locator Locator
-	// Homes shares the caches of the pool for remote data, and with DiskCache for erasure-coded data. nil: nothing is shared.
+	// Homes shares the caches of the pool for remote data and for data on hard disks. nil: nothing is shared.
 	Homes *home.Pool
 	// OnHardDisks, if not nil, reports whether Homes also applies to the data on a replica set for a disk class.
+	// Reads bypass DiskCache if it reports false for each single member.
 	OnHardDisks func(members []cluster.StoreID, class cluster.DiskClass) bool
 	// AllHardDisks, if not nil, reports whether all of some stores are hard disks, from which streams load whole blobs.
 	AllHardDisks func([]cluster.StoreID) bool

@@ -22,8 +22,29 @@ import (
 // whose turns belong to loads that ask no home. The two kinds of queues share neither memory nor
 // connections. A home does not wait for a frame that it is itself getting from another node either.
 
-// expensive reports whether a located segment's blob is read through its home. Coded data on SSDs needs a disk cache for
-// that. With memory alone, most reads would miss and cross the network twice, and a hit is no nearer than the shard.
+// bypassesDiskCache reports whether the node has a disk cache that is of no use for a located segment,
+// because all copies or shards of its blob are on SSDs already.
+func (l *blobLoader) bypassesDiskCache(s *segment) bool {
+	if l.cfg.DiskCache == nil || s.object != nil || l.cfg.OnHardDisks == nil {
+		return false
+	}
+	for i := range s.members {
+		if l.cfg.OnHardDisks(s.members[i:i+1], s.disk) {
+			return false
+		}
+	}
+	return true
+}
+
+// cacheFor returns the cache through which a located segment is loaded.
+func (l *blobLoader) cacheFor(s *segment) *blobcache.Cache {
+	if l.bypassesDiskCache(s) {
+		return l.cache.MemoryOnly()
+	}
+	return l.cache
+}
+
+// expensive reports whether a located segment's blob is read through its home.
 func (l *blobLoader) expensive(s *segment) bool {
 	switch {
 	case l.cfg.Homes == nil || s.blob == 0:
@@ -31,7 +52,7 @@ func (l *blobLoader) expensive(s *segment) bool {
 	case s.object != nil:
 		return !s.object.Corrupt // its reads must fail, even if a home has cached it
 	case !s.code.IsZero() && l.cfg.DiskCache != nil:
-		return true
+		return !l.bypassesDiskCache(s) // one shard on a hard disk slows down the whole blob
 	}
 	return l.cfg.OnHardDisks != nil && l.cfg.OnHardDisks(s.members, s.disk)
 }
@@ -48,6 +69,13 @@ func (s *System) HasHome(k blobcache.Key) bool {
 	m, err := s.mount(File{Volume: k.Group})
 	segs := []segment{{blob: k.Blob}}
 	return err == nil && locate(m.View, segs) && m.loader.expensive(&segs[0])
+}
+
+// BypassesDiskCache reports whether the node has a disk cache, but does not use it for a blob that is on SSDs.
+func (s *System) BypassesDiskCache(k blobcache.Key) bool {
+	m, err := s.mount(File{Volume: k.Group})
+	segs := []segment{{blob: k.Blob}}
+	return err == nil && locate(m.View, segs) && m.loader.bypassesDiskCache(&segs[0])
 }
 
 // remoteHomeCalls bounds the loads from all remotes through one home. Further loads bypass the home. The
@@ -191,7 +219,7 @@ func (l *blobLoader) acquireForPeer(ctx context.Context, rd *reading, user ioque
 		return answer, home.ErrDeclined
 	}
 	span := newSpanLoader(s, l.limited(s, l.loadFunc(user, s)))
-	rd.parts = l.cache.Acquire(rd.parts, l.cacheKey(s.blob), s.blobLen, s.blobOff, s.n, false, span.fill, span.collect)
+	rd.parts = l.cacheFor(s).Acquire(rd.parts, l.cacheKey(s.blob), s.blobLen, s.blobOff, s.n, false, span.fill, span.collect)
 	span.run(l.tasks, t)
 	return answer, nil
 }

@@ -230,11 +230,13 @@ func TestHomeWithoutDiskCache(t *testing.T) {
 }
 
 // TestStoredDataAndHomes reads a file through two nodes, before and after it is overwritten. Both must see the
-// current bytes. Coded data and hard disks must be read once for both, and SSDs without a call between the nodes.
-// Without disk caches, coded data on SSDs counts as other data on SSDs does.
+// current bytes. Hard disks must be read once for both, and SSDs without a call between the nodes. Only data
+// with a copy or shard on a hard disk may enter a disk cache.
 func TestStoredDataAndHomes(t *testing.T) {
-	for kind, tc := range map[string]struct{ coded, hdd, memoryOnly, shared bool }{
-		"coded":                  {coded: true, shared: true},
+	for kind, tc := range map[string]struct{ coded, hdd, mixed, memoryOnly, shared bool }{
+		"coded ssd":              {coded: true},
+		"coded hdd":              {coded: true, hdd: true, shared: true},
+		"coded, one hdd":         {coded: true, mixed: true, shared: true},
 		"coded hdd, memory only": {coded: true, hdd: true, memoryOnly: true, shared: true},
 		"coded ssd, memory only": {coded: true, memoryOnly: true},
 		"hdd":                    {hdd: true, shared: true},
@@ -251,7 +253,9 @@ func TestStoredDataAndHomes(t *testing.T) {
 				class.Code = code21
 			}
 			p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
-				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return tc.hdd }
+				c.OnHardDisks = func(stores []cluster.StoreID, _ cluster.DiskClass) bool {
+					return tc.hdd || tc.mixed && slices.Equal(stores, []cluster.StoreID{2})
+				}
 				if tc.memoryOnly {
 					c.DiskCache = nil
 				}
@@ -276,8 +280,33 @@ func TestStoredDataAndHomes(t *testing.T) {
 					t.Errorf("got %d reads of the stores and %d calls, want %d reads", reads, p.calls.Load(), wantReads)
 				}
 			}
+			want := tc.shared && !tc.memoryOnly
+			if got := a.onDisk()+p.nodes[1].onDisk() > 0; got != want {
+				t.Errorf("the disk caches hold data: got %v, want %v", got, want)
+			}
 		})
 	}
+}
+
+// TestStreamFromSSDsBypassesDiskCache reads a file on SSDs in order. Its read-ahead must not fill the disk cache.
+func TestStreamFromSSDsBypassesDiskCache(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const size, step = 4 << 20, 256 << 10
+		a := newPoolEnv(t, 1, strict, func(c *vfs.Config) {
+			c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return false }
+		}).nodes[0]
+		f, _ := a.randomFile("f", size, 1<<20)
+		for off := uint64(0); off < size; off += step {
+			a.read(f, off, step)
+			synctest.Wait()
+		}
+		if memory, _ := a.Cache().MemoryOnly().Usage(); memory.Prefetches == 0 {
+			t.Error("nothing was read ahead")
+		}
+		if n := a.onDisk(); n > 0 {
+			t.Errorf("the disk cache holds %d ranges", n)
+		}
+	})
 }
 
 // TestFaultyHome reads samples one by one for minutes while a home has a fault. No read may fail, and

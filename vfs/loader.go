@@ -107,7 +107,7 @@ func (l *blobLoader) acquire(r *Request, rd *reading, segs []segment, b breadth)
 			start = l.tasks.Go
 		}
 		first, key := len(rd.parts), l.cacheKey(s.blob)
-		rd.parts = l.cache.Acquire(rd.parts, key, s.blobLen, s.blobOff, s.n, s.wide, load, turns.at(s.queue).starter(start))
+		rd.parts = l.cacheFor(s).Acquire(rd.parts, key, s.blobLen, s.blobOff, s.n, s.wide, load, turns.at(s.queue).starter(start))
 		s.parts = rd.parts[first:]
 	}
 	return nil

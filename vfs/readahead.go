@@ -172,7 +172,7 @@ func (pf *prefetcher) load(user ioqueue.User, missing []segment, b breadth) {
 		s.wide = pf.loader.widen(s, b)
 		if t, ok := pf.loader.tryAdmit(s); ok {
 			key := pf.cacheKey(s.blob)
-			pf.cache.Prefetch(key, s.blobLen, s.blobOff, s.n, s.wide, pf.loader.loadFunc(user, s), t.starter(pf.tasks.Go))
+			pf.loader.cacheFor(s).Prefetch(key, s.blobLen, s.blobOff, s.n, s.wide, pf.loader.loadFunc(user, s), t.starter(pf.tasks.Go))
 			t.release()
 		}
 	}

@@ -191,7 +191,7 @@ func (l *blobLoader) estimate(s *segment) (Source, ioqueue.Cost) {
 
 // estimateHere is estimate for a load that asks no home.
 func (l *blobLoader) estimateHere(s *segment) (Source, ioqueue.Cost) {
-	miss := l.cache.Missing(l.cacheKey(s.blob), s.blobLen, s.blobOff, s.n, s.wide)
+	miss := l.cacheFor(s).Missing(l.cacheKey(s.blob), s.blobLen, s.blobOff, s.n, s.wide)
 	cost := ioqueue.Cost{Reads: miss.Loads, Bytes: miss.Bytes}
 	switch {
 	case miss.Loads == 0:

@@ -46,8 +46,9 @@ var ErrKeptElsewhere = errors.New("another cache keeps the loaded bytes")
 // An evicted part occupies additional memory until it is released.
 type Cache struct {
 	shards []shard
-	limit  atomic.Int64
-	lower  Tier // may be nil
+	limit  *atomic.Int64
+	lower  Tier   // may be nil
+	memory *Cache // the result of MemoryOnly
 }
 
 type shard struct {
@@ -63,13 +64,18 @@ func New(limit int64) *Cache { return NewTiered(limit, nil) }
 // NewTiered returns a cache of limit bytes above lower, which may be nil.
 func NewTiered(limit int64, lower Tier) *Cache {
 	n := min(max(limit/shardSize, 1), shards)
-	c := &Cache{shards: make([]shard, n), lower: lower}
+	c := &Cache{shards: make([]shard, n), limit: new(atomic.Int64), lower: lower}
+	c.memory = &Cache{shards: c.shards, limit: c.limit}
+	c.memory.memory = c.memory
 	c.limit.Store(limit)
 	for i := range c.shards {
 		c.shards[i].index = cacheindex.New(limit/n, release)
 	}
 	return c
 }
+
+// MemoryOnly returns a view of c whose loads neither read nor fill the lower tier.
+func (c *Cache) MemoryOnly() *Cache { return c.memory }
 
 // Limit returns the size of the cache in memory, in bytes.
 func (c *Cache) Limit() int64 { return c.limit.Load() }

@@ -22,7 +22,7 @@ func datasetWarm() *cobra.Command {
 		Use: "warm PATH", Short: "Preload a dataset into the nodes' caches", Args: cobra.ExactArgs(1),
 		Long: "Load the files under PATH into each node's disk cache, or into memory if the node has no cache.disk.\n" +
 			"Data from buckets or with disk=hdd is spread over the nodes, but each node in --node loads all of it.\n" +
-			"With cache.disk, the same holds for erasure-coded data and for all data on hard disks.\n" +
+			"With cache.disk, the same holds for all data on hard disks, and data on SSDs is skipped.\n" +
 			"PATH starts with the volume name, and may lead into .snapshot/NAME.\nRepeat the command to resume it or to add files that have changed.\n\n" +
 			"Pinned data may fill 80% of a cache. Pins survive a restart only in the disk cache.",
 	}
@@ -113,12 +113,15 @@ func writeWarmResults(w io.Writer, results []api.WarmResult, unpin bool) {
 			continue
 		}
 		what, loaded := fmt.Sprintf("%d files (%s)", r.Files, humanize.IBytes(r.Bytes)), r.Bytes
-		if r.Share.Elsewhere > 0 {
+		if r.Share.Elsewhere > 0 || r.Share.Skipped > 0 {
 			what, loaded = fmt.Sprintf("its share (%s) of %s", humanize.IBytes(r.Share.Here), what), r.Share.Here
 		}
 		fmt.Fprintf(w, "%s: loaded %s into the %s %s cache; %s pinned\n", r.Node, what, limit, tier, pinned)
 		if loaded > uint64(u.Limit) {
 			fmt.Fprintln(w, "  warning: the dataset is larger than this cache, so only a part stays cached")
+		}
+		if r.Share.Skipped > 0 {
+			fmt.Fprintf(w, "  skipped %s of data that is on SSDs already\n", humanize.IBytes(r.Share.Skipped))
 		}
 		if r.InlineBytes > 0 {
 			fmt.Fprintf(w, "  skipped %s of small writes, which are in the node's metadata until they are packed\n", humanize.IBytes(r.InlineBytes))

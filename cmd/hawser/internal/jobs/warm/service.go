@@ -72,6 +72,8 @@ func (q *Request) FrameLimit() int { return maxFrames * min(max(len(q.Spread), 1
 type Share struct {
 	Here      uint64 `json:"here_bytes"`
 	Elsewhere uint64 `json:"elsewhere_bytes"`
+	// Skipped is the data that a node with a disk cache has not loaded, because it is on SSDs already.
+	Skipped uint64 `json:"skipped_bytes,omitempty"`
 }
 
 // Tiers is the usage of a node's caches.
@@ -203,6 +205,10 @@ func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) (share Sh
 		key := blobcache.Key{Group: q.Volume, Blob: f.Blob}
 		b, _ := v.View().Blob(f.Blob)
 		size := uint64(min(b.Len-min(b.Len, f.Off), blobcache.Frame))
+		if fs.BypassesDiskCache(key) {
+			share.Skipped += size
+			continue
+		}
 		if len(q.Spread) > 0 && home.Among(q.Spread, key) != s.Member.Self() && fs.HasHome(key) {
 			share.Elsewhere += size
 			continue

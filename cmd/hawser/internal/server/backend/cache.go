@@ -180,6 +180,7 @@ func (run *cacheRun) call(ctx context.Context, q warm.Request, done warm.Counts)
 				r.Counts = done
 				r.Share.Here += result.Share.Here
 				r.Share.Elsewhere += result.Share.Elsewhere
+				r.Share.Skipped += result.Share.Skipped
 			})
 		}
 	}

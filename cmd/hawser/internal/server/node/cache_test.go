@@ -4,17 +4,23 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
+// TestWarmDiskCache pins files from a hard disk in one node's memory and in another's disk cache, where the pins
+// must survive a restart.
 func TestWarmDiskCache(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := config(t, "n2")
 	c.Cache.Disk = t.TempDir()
-	n1, n2 := start(t, config(t, "n1")), start(t, c)
+	first := config(t, "n1")
+	first.Node.Classes = map[string]string{first.Node.Disks[0]: "hdd"}
+	c.Node.Classes = map[string]string{c.Node.Disks[0]: "hdd"}
+	n1, n2 := start(t, first), start(t, c)
 	if err := n1.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
 		t.Fatal(err)
 	}
@@ -23,6 +29,8 @@ func TestWarmDiskCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2.serving()
+	knowsDisks := func() bool { return n2.onHardDisks([]cluster.StoreID{1, 2}, cluster.AnyDisk) }
+	eventually(t, "n2 knows the disks", knowsDisks)
 	ignore := func(api.WarmResult) {}
 	warm := func(req api.WarmRequest, node string) api.WarmResult {
 		t.Helper()
@@ -51,6 +59,7 @@ func TestWarmDiskCache(t *testing.T) {
 	n2.stop()
 	n2 = start(t, c)
 	n2.serving()
+	eventually(t, "n2 knows the disks again", knowsDisks)
 	eventually(t, "the pins are restored", func() bool {
 		list, err := n1.Caches(within(t))
 		return err == nil && len(list) == 2 && list[1].Disk.Pinned == pinned
@@ -59,5 +68,32 @@ func TestWarmDiskCache(t *testing.T) {
 	// On an overloaded machine, reads may time out, which counts as an error.
 	if r := warm(api.WarmRequest{Path: "/main", Unpin: true}, "n2"); r.Disk.Pinned != 0 || r.Disk.Hits+r.Disk.Errors == 0 {
 		t.Errorf("got %+v, want reads from disk and no pins", r)
+	}
+}
+
+// TestWarmSkipsSSDs pins and reads files that are on an SSD. The node must report them as skipped, and leave its
+// disk cache alone.
+func TestWarmSkipsSSDs(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := config(t, "n1")
+	c.Cache.Disk, c.Node.Classes = t.TempDir(), map[string]string{c.Node.Disks[0]: "ssd"}
+	n := start(t, c)
+	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
+		t.Fatal(err)
+	}
+	n.use(func(c *client.Client) {
+		writeFiles(t, c, "/main")
+		readFiles(t, c, "/main")
+	})
+	results, err := n.Warm(within(t), api.WarmRequest{Path: "/main", Pin: true}, func(api.WarmResult) {})
+	if err != nil || len(results) != 1 || results[0].Error != "" {
+		t.Fatalf("got %+v, %v", results, err)
+	}
+	if share := results[0].Share; share.Here != 0 || share.Skipped < 5<<20 {
+		t.Errorf("got %+v, want everything skipped", share)
+	}
+	if disk := results[0].Disk; disk.Pinned != 0 || disk.Misses != 0 {
+		t.Errorf("the disk cache was used: %+v", disk)
 	}
 }

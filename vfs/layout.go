@@ -21,6 +21,19 @@ type LayoutFencer interface {
 	FenceLayouts(r *Request, f File, client, start, end uint64) error
 }
 
+// A LayoutFinder is a LayoutFencer that knows which files have write layouts.
+type LayoutFinder interface {
+	// MayHaveWriteLayout reports whether a client may have a valid write layout of f. It costs one local
+	// lookup, and counts the same layouts as FenceLayouts.
+	MayHaveWriteLayout(f File, client uint64) bool
+}
+
+// MayHaveWriteLayout implements LayoutFinder.
+func (s *System) MayHaveWriteLayout(f File, client uint64) bool {
+	m, err := s.mount(f)
+	return err != nil || m.View.HasWriteLayout(f.Ino, client)
+}
+
 // GrantLayout implements LayoutFencer.
 func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, error) {
 	if !f.Live() {
@@ -37,7 +50,7 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 	if err != nil {
 		return WriteLayout{}, err
 	}
-	// FenceLayouts must find the layout in the local replica.
+	// FenceLayouts and MayHaveWriteLayout must find the layout in the local replica.
 	if err := m.replica.wait(r, r.on(m.ID)); err != nil {
 		return WriteLayout{}, err
 	}

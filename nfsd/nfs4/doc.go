@@ -37,5 +37,5 @@
 // replicated open, lock or delegation (compound.checkDirectIO).
 //
 // A front-end commits a file's dirty data before it grants a layout (compound.beginLayout),
-// and buffers no WRITE of a client that may hold a write layout (compound.writeMounted).
+// and buffers no WRITE of a client that may hold a write layout of that file (compound.writeMounted).
 package nfs4

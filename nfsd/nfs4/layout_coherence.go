@@ -16,8 +16,22 @@ func (c *compound) mayHaveLayout(access uint32) bool {
 	return c.p.striper != nil && c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
 }
 
-// beginLayout commits the current file's dirty data before a layout is granted. It marks
-// the client first, so that either this commit or writeMounted covers a concurrent WRITE.
+// mayWriteDirectly reports whether a data server may accept the client's WRITE of the current file. That needs
+// the record of a write layout. The caller has called fenceLayouts, so the local replica also has the records
+// from before a failover.
+//
+// Below level 9, a flush can still overwrite what another node has committed just before. A client with any
+// write layout then keeps the stable writes that protect it from that.
+func (c *compound) mayWriteDirectly() bool {
+	if !c.mayHaveLayout(proto.ShareAccessWrite) {
+		return false
+	}
+	layouts := c.p.fs.Layouts
+	return layouts == nil || !c.p.atLevel(cluster.Level9) || layouts.MayHaveWriteLayout(c.cur, c.client.ID)
+}
+
+// beginLayout commits the current file's dirty data before a layout is granted. A write layout is recorded and
+// the client is marked first, so that either this commit or writeMounted covers a concurrent WRITE.
 func (c *compound) beginLayout(write bool) proto.Status {
 	access := uint32(proto.ShareAccessRead)
 	if write {
@@ -37,13 +51,13 @@ func (c *compound) publish(f vfs.File) proto.Status {
 }
 
 // writeMounted writes to the current file without a layout. It buffers nothing for a client
-// that can write to data servers, because a later flush would overwrite newer data.
+// that can write that file at data servers, because a later flush would overwrite newer data.
 func (c *compound) writeMounted(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
-	if c.mayHaveLayout(proto.ShareAccessWrite) {
+	if c.mayWriteDirectly() {
 		how = vfs.FileSync
 	}
 	done, verifier, err := c.fs.Write(&c.req, c.cur, off, p, shared.Stability(c.call, how))
-	if err == nil && done == vfs.Unstable && c.mayHaveLayout(proto.ShareAccessWrite) {
+	if err == nil && done == vfs.Unstable && c.mayWriteDirectly() {
 		_, err = c.fs.Commit(&c.req, c.cur)
 	}
 	return done, verifier, err

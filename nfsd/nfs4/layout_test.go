@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -20,6 +21,7 @@ import (
 type stripedFS struct {
 	vfs.FS
 	fences      fenceLog
+	granted     sync.Map // set of pnfs.Holder
 	failRelease atomic.Bool
 	dirty       atomic.Bool
 	beforeWrite func(*vfs.Request) error
@@ -313,5 +315,38 @@ func TestLayoutsLeaveNoDirtyData(t *testing.T) {
 			x.onFile(proto.OK, write)
 			dirty("a WRITE to the metadata server", false)
 		})
+	})
+}
+
+// TestFileWithoutLayoutIsBuffered gives a client a write layout of one file. From level 9 on, its WRITEs to another
+// file must be buffered, also after a failover, until it gets a layout of that file during a WRITE.
+func TestFileWithoutLayoutIsBuffered(t *testing.T) {
+	layoutTest(t, func(t *testing.T, x *layoutRig) {
+		buffered := func(what string, f opened, want bool) {
+			t.Helper()
+			x.a.want(proto.OK, putfh(f.fh), unstableWrite(f.sid))
+			if got := x.striped.dirty.Load(); got != want {
+				t.Errorf("%s is buffered: got %v, want %v", what, got, want)
+			}
+		}
+		x.export("/main/p/a *(rw,no_root_squash,pnfs)", "/main/p/b *(rw,no_root_squash,pnfs)")
+		other := x.a.open("/main/p/b")
+		x.layout(x.file.sid, proto.LayoutIOModeRW)
+		x.level = cluster.Level8
+		buffered("the other file at level 8", other, false)
+		x.level = cluster.Level9
+		x.holds(func() {
+			buffered("the other file", other, true)
+			buffered("the file with the layout", x.file, false)
+		})
+
+		x.striped.beforeWrite = func(r *vfs.Request) error {
+			handle, err := x.r.p.guard.ParseHandle(other.fh)
+			if err == nil {
+				_, err = x.striped.GrantLayout(r, handle.File, x.a.s.clientID)
+			}
+			return err
+		}
+		buffered("a WRITE that raced with LAYOUTGET", other, false)
 	})
 }

@@ -18,6 +18,7 @@ type FS struct {
 	Holders     vfs.HolderFS
 	Immutables  vfs.ImmutableFS
 	LateCloser  vfs.LateCloseFS
+	Layouts     vfs.LayoutFinder
 	Migrants    vfs.MigrantFS
 	Parents     vfs.ParentFS
 	Peeker      vfs.PeekFS
@@ -38,7 +39,9 @@ type FS struct {
 
 // The cluster's file system must have every capability, or a feature would be switched off
 // silently. The literal has no keys, so that it does not compile if it omits a field.
-var _ = func(s *vfs.System) FS { return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s} }
+var _ = func(s *vfs.System) FS {
+	return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s}
+}
 
 // Resolve finds the optional interfaces of fs.
 func Resolve(fs vfs.FS) *FS {
@@ -49,6 +52,7 @@ func Resolve(fs vfs.FS) *FS {
 	c.Holders, _ = fs.(vfs.HolderFS)
 	c.Immutables, _ = fs.(vfs.ImmutableFS)
 	c.LateCloser, _ = fs.(vfs.LateCloseFS)
+	c.Layouts, _ = fs.(vfs.LayoutFinder)
 	c.Migrants, _ = fs.(vfs.MigrantFS)
 	c.Parents, _ = fs.(vfs.ParentFS)
 	c.Peeker, _ = fs.(vfs.PeekFS)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -42,6 +43,7 @@ func (l *blobLoader) fetch(r *Request, rd *reading, segs []segment, off, end uin
 	if err := l.acquire(r, rd, segs, b); err != nil {
 		return err
 	}
+	rd.cold = slices.ContainsFunc(rd.parts, func(p blobcache.Part) bool { return !p.Ready() })
 	if rd.traceLoads(segs) {
 		defer rd.endLoads(segs)
 	}

@@ -114,9 +114,9 @@ func newMount(s *System, v Mount) *mount {
 	}
 
 	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, dirty: m.dirty}
-	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes, queues: s.queues}
+	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes, queues: s.queues, parents: s.siblings.parents}
 	m.loader = &blobLoader{env: e, cache: s.cache, gates: &s.gates, queues: s.queues}
-	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache}
+	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache, siblings: &s.siblings}
 	m.reader = &fileReader{
 		env: e, replica: m.replica, mirror: m.mirror, inodes: m.inodes, dirty: m.dirty,
 		loader: m.loader, prefetcher: m.prefetcher, touches: m.touches, gaps: &gapWaiter{env: e},

@@ -42,6 +42,7 @@ type reading struct {
 	trace   *optrace.Trace // valid during Read
 	awaited []awaitedPart
 	waited  bool // for a gap, which a Read does only once
+	cold    bool // the latest fetch has waited for a load
 
 	loads  sync.WaitGroup
 	last   func()                   // the latest load, which has not started
@@ -193,8 +194,7 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	}
 	end = min(end, size)
 	segs := compose(rd.segs, rd.over)
-	b := fr.prefetcher.note(r, f, &a, segs, off, end, size)
-	if err := fr.loader.fetch(r, rd, segs, off, end, b); err != nil {
+	if err := fr.fetch(r, rd, f, &a, segs, off, end, size); err != nil {
 		return Data{}, err
 	}
 	if !rd.waited && fr.awaitGaps(r, &a, rd.holes) {
@@ -205,6 +205,16 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	}
 	fr.touches.add(&a)
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == size, Holes: rd.holes, Release: rd.release}, nil
+}
+
+// fetch is blobLoader.fetch with read-ahead, for a file of size bytes.
+func (fr *fileReader) fetch(r *Request, rd *reading, f File, a *Attr, segs []segment, off, end, size uint64) error {
+	b := fr.prefetcher.note(r, f, a, segs, off, end, size)
+	err := fr.loader.fetch(r, rd, segs, off, end, b)
+	if err == nil && rd.cold {
+		fr.prefetcher.noteWait(r, f, a, off, end, size)
+	}
+	return err
 }
 
 // mapOf fills rd.segs with the stored extents of [off, end), and returns the attributes from the
@@ -278,8 +288,7 @@ func (fr *fileReader) readSnapshot(r *Request, rd *reading, f File, off uint64, 
 	if err := fr.replica.confirm(f, err); err != nil { // swept extents would read as holes
 		return Data{}, err
 	}
-	b := fr.prefetcher.note(r, f, &a, rd.segs, off, end, a.Size)
-	if err := fr.loader.fetch(r, rd, rd.segs, off, end, b); err != nil {
+	if err := fr.fetch(r, rd, f, &a, rd.segs, off, end, a.Size); err != nil {
 		return Data{}, err
 	}
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil

@@ -14,7 +14,7 @@ const smallFile = 256 << 10
 
 // A window is the read-ahead setting of a file.
 type window struct {
-	bytes  uint64 // the most that is read ahead; 0: nothing
+	bytes  uint64 // the most that is read ahead of a reader that does not wait; 0: nothing
 	fixed  bool   // it applies in full from the start
 	remote bool   // the data is in object storage
 	shared uint64 // the most that is read ahead of a crowd of readers together
@@ -55,10 +55,27 @@ type prefetcher struct {
 
 	streams  streamTable
 	preloads preloadBudget
+
+	siblings     *siblingState
+	siblingTasks budget
 }
 
-// maxRemoteWindow is the most that is read ahead of a reader of remote blobs, in bytes.
-const maxRemoteWindow = 64 << 20
+const (
+	// maxLargeWindow bounds largeWindow, in bytes.
+	maxLargeWindow = 64 << 20
+	// maxSpareMemory bounds what hasSpareMemory asks of one shard of the cache, in bytes.
+	maxSpareMemory = 32 << 20
+)
+
+// largeWindow returns the window for remote blobs and for the files of a directory, in bytes.
+func (pf *prefetcher) largeWindow() int64 { return min(max(0, pf.cache.Limit()/16), maxLargeWindow) }
+
+// hasSpareMemory reports whether the cache can keep a segment until it is read, and still has room
+// for the ordinary windows of streams.
+func (pf *prefetcher) hasSpareMemory(s *segment) bool {
+	spare := uint32(min(max(0, pf.cache.Limit()/8), maxSpareMemory))
+	return pf.cache.CanProtect(pf.cacheKey(s.blob), s.blobOff, s.n+spare)
+}
 
 // windowFor returns the read-ahead window for a read of segs. A remote's latency needs a larger one.
 func (pf *prefetcher) windowFor(a *Attr, segs []segment) window {
@@ -70,7 +87,7 @@ func (pf *prefetcher) windowFor(a *Attr, segs []segment) window {
 	s := &segs[0]
 	w.remote = (s.object != nil || a.Class.Remote != 0 || volume.WasImported(s.blob)) && pf.loader.remoteOf(s) != 0
 	if w.remote && !w.fixed {
-		w.bytes = max(w.bytes, uint64(min(max(0, pf.cache.Limit()/16), maxRemoteWindow)))
+		w.bytes = max(w.bytes, uint64(pf.largeWindow()))
 	}
 	return w
 }
@@ -80,12 +97,24 @@ func (pf *prefetcher) windowFor(a *Attr, segs []segment) window {
 func (pf *prefetcher) note(r *Request, f File, a *Attr, segs []segment, off, end, size uint64) breadth {
 	w := pf.windowFor(a, segs)
 	if !r.striped {
+		pf.noteSibling(r, f, off, end, size)
 		return pf.noteRead(r.user(), f, w, off, end, size)
 	}
 	if w.remote && pf.cfg.Homes != nil && off < end {
 		pf.noteStripedRead(r.user(), f, w, off, end, size)
 	}
 	return exact
+}
+
+// noteWait records that a read which was passed to note has had to wait for its data.
+func (pf *prefetcher) noteWait(r *Request, f File, a *Attr, off, end, size uint64) {
+	switch w := pf.cfg.window(a.Class.ReadAhead, pf.cache.Limit()); {
+	case w.bytes == 0 || r.striped:
+	case off == 0:
+		pf.noteSiblingWait(r, f, size)
+	case !w.fixed:
+		pf.streams.waited(f.ID(), off, end)
+	}
 }
 
 // noteStripedRead is noteRead for remote data at a data server. That sees only the reads of the blobs whose
@@ -125,7 +154,22 @@ func (pf *prefetcher) noteRead(user ioqueue.User, f File, w window, off, end, si
 		b = wide
 	}
 	pf.readAhead(user, f, p.from, p.to, b)
+	pf.loadExtra(user, pf.missing(f, p.extraFrom, p.extraTo), b)
 	return b
+}
+
+// loadExtra is load for the part by which a window has grown. It leaves half of each source's queue to other
+// readers. The ordinary window later loads what loadExtra has skipped.
+func (pf *prefetcher) loadExtra(user ioqueue.User, missing []segment, b breadth) {
+	if !locate(pf.View, missing) {
+		return
+	}
+	for i, s := range missing {
+		source, cost := pf.loader.estimate(&s)
+		if cost.Reads > 0 && pf.hasSpareMemory(&s) && pf.loader.queues.of(source).HalfFree(cost) {
+			pf.load(user, missing[i:i+1], b)
+		}
+	}
 }
 
 // readAhead loads [from, to) of a file into the cache, in the background. It skips what a busy source holds.

@@ -66,6 +66,7 @@ func (ns *namespace) lookupSnapshot(r *Request, dir File, name string) (File, At
 	if !ok {
 		return File{}, Attr{}, cmp.Or[error](t.Err(), cluster.ENOENT)
 	}
+	ns.noteParent(e.Ino, dir.Ino)
 	return t.shown(e.Ino)
 }
 
@@ -105,6 +106,7 @@ func (ns *namespace) listSnapshot(r *Request, dir File, cookie uint64, attrs boo
 	var d Dirent
 	var a Attr
 	eof, waitErr := ns.entries(r, t.View, dir.Ino, cookie, attrs, func(e *volume.Dirent) bool {
+		ns.noteParent(e.Ino, dir.Ino)
 		f := File{Volume: ns.ID, Ino: e.Ino, Gen: e.Gen, Snapshot: dir.Snapshot}
 		d = Dirent{Cookie: e.Cookie, Name: e.Name, Type: e.Type, File: f, MountedOn: f.ID()}
 		if attrs {

@@ -17,6 +17,8 @@ const (
 	maxReorder   = 8 << 20
 	// wideRun is how many bytes a stream reads before whole frames are loaded for it.
 	wideRun = 256 << 10
+	// maxGrowth is how many times its ordinary size is added to the window of a reader that keeps waiting.
+	maxGrowth = 3
 )
 
 // A stream is a run of nearby reads of a file. The zero value is an unused one.
@@ -25,10 +27,12 @@ type stream struct {
 	next  uint64 // end of the furthest read
 	gap   uint64 // bytes between the two that were skipped
 	ahead uint64 // end of what was read ahead
+	extra uint64 // the same for the part by which the window has grown
 
 	lastLen  uint32 // length of the latest read
 	lastRead uint32 // readers.reads at that time
 	crowd    uint32 // about how many readers the file has, or 0 if the stream was not parked lately
+	growth   uint8  // counts the waits for data that was being read ahead, up to maxGrowth
 }
 
 // run returns how many bytes the stream has read.
@@ -64,6 +68,8 @@ type readPlan struct {
 	wide     bool   // load to the end of each frame
 	whole    bool   // also load to the end of each blob on hard disks
 	from, to uint64 // range of the file to read ahead
+
+	extraFrom, extraTo uint64 // a further range, to read ahead if there is room to spare
 }
 
 // plan decides what to load after a read of n bytes of a file of size bytes. An adaptive
@@ -98,7 +104,22 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 	if from < to && (to == size || to-from >= min(length/2, blobcache.Frame)) {
 		p.from, p.to, s.ahead = from, to, to
 	}
+	if s.growth > 0 && s.crowd == 0 {
+		p.extraFrom, p.extraTo = s.planExtra(w, size)
+	}
 	return p
+}
+
+// planExtra returns the range to read ahead beyond the ordinary window. It advances by whole blobs.
+func (s *stream) planExtra(w window, size uint64) (from, to uint64) {
+	length := min(w.bytes*uint64(1+s.growth), 2*s.run(), w.shared/2)
+	from = max(s.extra, s.ahead, s.next)
+	to = min(size, (s.next+length)/cluster.MaxBlob*cluster.MaxBlob)
+	if length <= w.bytes || from >= to {
+		return 0, 0
+	}
+	s.extra = to
+	return from, to
 }
 
 // streamTable detects sequential readers of a volume's files. Its zero value is ready.
@@ -135,6 +156,24 @@ func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan
 		return readPlan{}
 	}
 	return file.recent[0].plan(w, end-off, size)
+}
+
+// waited records that a read of [off, end) has waited for its data. That enlarges the window of a stream
+// which is past its start, where every reader waits.
+func (t *streamTable) waited(ino Ino, off, end uint64) {
+	shard := t.shards.lock(ino)
+	defer shard.Unlock()
+	file := shard.part[ino]
+	if file == nil {
+		return
+	}
+	for i := range file.recent {
+		s := &file.recent[i]
+		if s.near(off, end) && end <= s.ahead && s.run() > cluster.MaxBlob {
+			s.growth = min(s.growth+1, maxGrowth)
+			return
+		}
+	}
 }
 
 // streamOf returns the stream of a read, with the read added, and the slot of file.recent that it frees.

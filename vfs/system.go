@@ -33,6 +33,7 @@ type System struct {
 	gates      remoteGates
 	queues     *readQueues
 	peers      peerReads
+	siblings   siblingState
 
 	watchers watchList
 	space    spaceLedger
@@ -60,6 +61,7 @@ func New(cfg Config) (*System, error) {
 		cache:    blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
 		streamed: semaphore.NewWeighted(maxBackground),
 	}
+	s.siblings.parents = newParentHints(cfg.Parents)
 	s.queues = newReadQueues(s.cache)
 	s.dirtyBytes = newDirtySpace(cfg.HeldTotal)
 	s.base, s.stop = context.WithCancel(context.Background())

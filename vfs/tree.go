@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/optrace"
 )
 
 // A namespace finds names in a volume's directories, live or in a snapshot, and checks that a
@@ -15,6 +14,7 @@ type namespace struct {
 	replica *replica
 	inodes  *inodeReader
 	queues  *readQueues
+	parents parentHints
 }
 
 // lookups bounds the attempts of a lookup whose result keeps disappearing.
@@ -253,7 +253,7 @@ func (s *System) readVolumes(r *Request, cookie uint64, attrs bool, fn func(*Dir
 	return true, nil
 }
 
-// noteParent remembers a file's directory, so that `hawser top` can name the file.
+// noteParent remembers a file's directory, so that `hawser top` can name the file and its siblings can be read ahead.
 func (ns *namespace) noteParent(ino, dir Ino) {
-	ns.cfg.Parents.Set(optrace.File{Volume: ns.ID, Ino: ino}, dir)
+	ns.parents.set(ns.ID, ino, dir)
 }

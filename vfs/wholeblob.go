@@ -59,7 +59,7 @@ func (l *blobLoader) prefetchSpan(user ioqueue.User, s *segment) {
 
 // loadSpan loads a located segment in the background with one request, and then releases the turn.
 func (l *blobLoader) loadSpan(user ioqueue.User, s *segment, t *turn) {
-	start, span := s.blobOff/blobcache.Block*blobcache.Block, newSpanLoader(s, l.loadFunc(user, s))
-	l.cacheFor(s).Prefetch(l.cacheKey(s.blob), s.blobLen, start, span.end-start, false, span.fill, span.collect)
+	span := newSpanLoader(s, l.loadFunc(user, s))
+	l.cacheFor(s).Prefetch(l.cacheKey(s.blob), s.blobLen, s.blobOff, s.n, false, span.fill, span.collect)
 	span.run(l.tasks, t)
 }

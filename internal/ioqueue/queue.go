@@ -91,6 +91,14 @@ func (q *Queue) TryEnter(c Cost) bool {
 	return q.stats.Waiting == 0 && q.take(c)
 }
 
+// HalfFree reports whether the running reads and one more would take at most half of what the queue may admit.
+func (q *Queue) HalfFree(c Cost) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	sum := q.running.Plus(c)
+	return q.fits(sum, sum)
+}
+
 // Enter waits for the turn of a user's read. It fails with ErrBusy or the error of ctx. Otherwise
 // the caller must call Leave.
 func (q *Queue) Enter(ctx context.Context, u User, c Cost) error {

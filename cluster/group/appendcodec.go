@@ -110,13 +110,15 @@ func readEntry(r *bufio.Reader, index uint64) (l *raft.Log, err error) {
 	return l, err
 }
 
-// writeReply writes and flushes the fields of a response that Raft uses in a pipeline.
-func writeReply(w *bufio.Writer, resp *raft.AppendEntriesResponse) error {
+// writeReplies answers count requests with the fields of resp that Raft uses in a pipeline, and flushes.
+func writeReplies(w *bufio.Writer, resp *raft.AppendEntriesResponse, count int) error {
 	var accepted uint64
 	if resp.Success {
 		accepted = 1
 	}
-	writeUvarints(w, resp.Term, accepted)
+	for range count {
+		writeUvarints(w, resp.Term, accepted)
+	}
 	return w.Flush()
 }
 

@@ -3,26 +3,36 @@ package group
 import (
 	"bufio"
 	"context"
-	"io"
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // The library's pipeline encodes each message by reflection, and passes it through one more
 // goroutine on each side. For a small commit, that costs more than the system calls do. So from
 // feature level 6, a pipeline uses an append stream: a Raft connection that starts with
 // appendStreamMark and then carries only appends and their replies (appendcodec.go).
+// The follower's end is in appendserver.go.
 
 const (
 	appendStreamMark   = 0xa6     // no message of the library starts with this byte
 	appendStreamBuffer = 32 << 10 // bytes
-	appendWindow       = 3        // requests in flight, as in the library's pipeline
+)
+
+// These limit the requests in flight. A follower can join only the requests that it has received,
+// so the wide window has room for one in each maxBatchDelay during two syncs of a slow disk. The
+// connection's flow control limits their bytes. Below feature level 9, a follower may sync each
+// request alone, and the wide window would only lengthen its queue.
+const (
+	narrowWindow = 3 // as in the library's pipeline
+	wideWindow   = 64
 )
 
 // An appender carries a pipeline's requests to a follower and returns the replies in order. One
@@ -58,53 +68,74 @@ type appendStream struct {
 	net.Conn
 	r        *bufio.Reader
 	w        *bufio.Writer
+	level    func() cluster.Level
 	inFlight chan *appendCall
+	replied  wait.Signal
+	replyDue atomic.Pointer[time.Time] // set by awaitRoom, and cleared by each reply
 	closed   chan struct{}
 	once     sync.Once
 }
 
 // dialAppends opens an append stream to a member.
-func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration) (*appendStream, error) {
+func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration, level func() cluster.Level) (*appendStream, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	conn, err := l.dialTracked(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	return newAppendStream(conn), nil
+	return newAppendStream(conn, level), nil
 }
 
-func newAppendStream(conn net.Conn) *appendStream {
+func newAppendStream(conn net.Conn, level func() cluster.Level) *appendStream {
 	s := &appendStream{
 		Conn: conn, r: bufio.NewReader(conn), w: bufio.NewWriterSize(conn, appendStreamBuffer),
-		inFlight: make(chan *appendCall, appendWindow), closed: make(chan struct{}),
+		level: level, inFlight: make(chan *appendCall, wideWindow), replied: wait.NewSignal(), closed: make(chan struct{}),
 	}
 	_ = s.w.WriteByte(appendStreamMark) // sent with the first request
 	return s
 }
 
-// send also detects a follower that has stopped replying, because Raft keeps sending requests
-// while one is unanswered.
 func (s *appendStream) send(req *raft.AppendEntriesRequest) error {
-	call := &appendCall{req: req, sent: time.Now()}
-	select {
-	case s.inFlight <- call:
-	default:
-		select {
-		case s.inFlight <- call:
-		case <-s.closed:
-			return net.ErrClosed
-		case <-time.After(transportTimeout):
-			_ = s.Close()
-			return os.ErrDeadlineExceeded
-		}
+	if err := s.awaitRoom(); err != nil {
+		_ = s.Close()
+		return err
 	}
+	s.inFlight <- &appendCall{req: req, sent: time.Now()}
 	_ = s.SetWriteDeadline(time.Now().Add(transportTimeout))
 	err := writeAppend(s.w, req)
 	if err != nil {
 		_ = s.Close()
 	}
 	return err
+}
+
+// awaitRoom waits until the window has room for a request. It also detects a follower that has
+// stopped replying, because Raft keeps sending requests while one is unanswered. An idle leader
+// fills the wide window slowly, so the timeout begins as soon as the narrow window is exceeded.
+func (s *appendStream) awaitRoom() error {
+	for len(s.inFlight) >= narrowWindow {
+		due := s.replyDue.Load()
+		if due == nil {
+			deadline := time.Now().Add(transportTimeout)
+			due = &deadline
+			s.replyDue.Store(due)
+		}
+		left := time.Until(*due)
+		if left <= 0 {
+			return os.ErrDeadlineExceeded
+		}
+		if len(s.inFlight) < wideWindow && s.level() >= cluster.Level9 {
+			return nil
+		}
+		select {
+		case <-s.replied:
+		case <-time.After(left):
+		case <-s.closed:
+			return net.ErrClosed
+		}
+	}
+	return nil
 }
 
 // receive is interrupted by Close. If the connection breaks while no request is in flight, the
@@ -115,6 +146,8 @@ func (s *appendStream) receive(<-chan struct{}) raft.AppendFuture {
 	select {
 	case call = <-s.inFlight:
 		call.resp, call.err = resp, err
+		s.replyDue.Store(nil)
+		s.replied.Notify()
 	default:
 	}
 	if call == nil || err != nil {
@@ -162,26 +195,4 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 		return 0, c.layer.serveAppends(c.trackedConn, c.from)
 	}
 	return n, err
-}
-
-// serveAppends is the follower's end of an append stream. It returns why the stream ended.
-func (t *transport) serveAppends(conn io.ReadWriter, leader cluster.NodeID) error {
-	r, w := bufio.NewReaderSize(conn, appendStreamBuffer), bufio.NewWriter(conn)
-	responses := make(chan raft.RPCResponse, 1)
-	for {
-		req, err := readAppend(r, leader)
-		if err != nil {
-			return err
-		}
-		if !t.deliver(raft.RPC{Command: req, RespChan: responses}) {
-			return io.EOF
-		}
-		resp, err := awaitResponse[raft.AppendEntriesResponse](t, responses)
-		if err != nil {
-			return io.EOF // the leader repeats the request outside a pipeline, and gets the error
-		}
-		if err := writeReply(w, resp); err != nil {
-			return err
-		}
-	}
 }

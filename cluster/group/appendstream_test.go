@@ -43,7 +43,7 @@ func TestGoldenAppendStream(t *testing.T) {
 	want, err := os.ReadFile("../../testdata/golden/v6/append-stream.txt")
 	noError(t, err)
 	request, reply := encodeAppend(t, sampleAppend), new(bytes.Buffer)
-	noError(t, writeReply(bufio.NewWriter(reply), &raft.AppendEntriesResponse{Term: 3, Success: true}))
+	noError(t, writeReplies(bufio.NewWriter(reply), &raft.AppendEntriesResponse{Term: 3, Success: true}, 1))
 	got := hex.EncodeToString(append([]byte{appendStreamMark}, request...)) + "\n" + hex.EncodeToString(reply.Bytes())
 	if got != strings.TrimSpace(string(want)) {
 		t.Errorf("the encoding has changed to\n%s", got)
@@ -93,12 +93,12 @@ func TestAppendStreamFailures(t *testing.T) {
 		leader, follower := net.Pipe()
 		t.Cleanup(func() { _ = follower.Close() })
 		go func() { _, _ = io.Copy(io.Discard, follower) }()
-		return newAppendStream(leader), follower
+		return newAppendStream(leader, func() cluster.Level { return cluster.Level9 }), follower
 	}
 	t.Run("no replies", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := open(t)
-			for range appendWindow {
+			for range wideWindow {
 				noError(t, s.send(sampleAppend))
 			}
 			if err := s.send(sampleAppend); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -109,11 +109,55 @@ func TestAppendStreamFailures(t *testing.T) {
 			}
 		})
 	})
+	t.Run("no replies to an idle leader", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := open(t)
+			begun := time.Now()
+			for s.send(sampleAppend) == nil {
+				time.Sleep(time.Second)
+			}
+			if took, want := time.Since(begun), narrowWindow*time.Second+transportTimeout; took != want {
+				t.Fatalf("the stream ended after %v, want %v", took, want)
+			}
+		})
+	})
+	// Each reply restarts the timeout and releases the sender, although the window is always full.
+	t.Run("slow replies", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s, follower := open(t)
+			for range wideWindow {
+				noError(t, s.send(sampleAppend))
+			}
+			const pause = transportTimeout - time.Second
+			for range 3 {
+				begun := time.Now()
+				time.AfterFunc(pause, func() { _, _ = follower.Write([]byte{3, 1}) })
+				go s.receive(nil)
+				noError(t, s.send(sampleAppend))
+				if took := time.Since(begun); took != pause {
+					t.Fatalf("the sender waited for %v, want %v", took, pause)
+				}
+				synctest.Wait()
+			}
+		})
+	})
+	t.Run("a follower that may not join appends", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := open(t)
+			s.level = func() cluster.Level { return cluster.Level8 }
+			for range narrowWindow {
+				noError(t, s.send(sampleAppend))
+			}
+			if err := s.send(sampleAppend); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatalf("a request beyond the narrow window returned %v", err)
+			}
+		})
+	})
 	// After a refusal, the pipeline closes the stream and no longer receives from it.
 	t.Run("closed with a full window", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := open(t)
-			for range appendWindow {
+			for range wideWindow {
 				noError(t, s.send(sampleAppend))
 			}
 			time.AfterFunc(time.Millisecond, func() { _ = s.Close() })

@@ -28,8 +28,9 @@
 // Raft knows nodes by name. Their addresses are resolved for each connection, so a node may
 // move. The leader suppresses appends that carry nothing new, but sends the commit index at once
 // to a follower that waits for it (pipeline.go). Appends have their own compact encoding
-// (appendstream.go). Idle groups share their heartbeats
-// (quiesce.go). Followers campaign as soon as the leader's process exits (fastelection.go).
+// (appendstream.go), and those that reach a follower during a sync share its next sync
+// (appendserver.go). Idle groups share their heartbeats (quiesce.go). Followers campaign as soon
+// as the leader's process exits (fastelection.go).
 //
 // # Invariants
 //

@@ -26,6 +26,7 @@ type lossyDisk struct {
 	changed    sync.Cond
 	boots      int
 	stalled    bool       // writes wait
+	passing    bool       // the next write does not wait
 	fails      bool       // writes of entries return errors
 	othersFail bool       // truncations and writes of term and vote return errors
 	rng        *rand.Rand // for delays
@@ -46,6 +47,14 @@ func (d *lossyDisk) set(stalled, fails bool) {
 	d.stalled, d.fails = stalled, fails
 	d.changed.Broadcast()
 	d.mu.Unlock()
+}
+
+// passOne lets a stalled disk complete one write.
+func (d *lossyDisk) passOne() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.passing = true
+	d.changed.Broadcast()
 }
 
 // failOthers changes whether writes other than appends fail.
@@ -132,9 +141,10 @@ func (l *lossyLog) StoreLogs(logs []*raft.Log) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.stalled && l.boot == l.boots {
+	for l.stalled && !l.passing && l.boot == l.boots {
 		l.changed.Wait()
 	}
+	l.passing = false
 	switch {
 	case l.boot != l.boots:
 		return errPower

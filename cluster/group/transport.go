@@ -34,7 +34,7 @@ type streamLayer struct {
 	ended chan struct{}                             // closed by Close
 	gone  atomic.Pointer[func(from cluster.NodeID)] // called when an incoming connection has closed
 
-	serveAppends func(conn io.ReadWriter, leader cluster.NodeID) error // set before the first Accept
+	serveAppends func(conn io.ReadWriteCloser, leader cluster.NodeID) error // set before the first Accept
 
 	mute mute
 

@@ -18,6 +18,7 @@ func Bugs() []Bug {
 		// Raft and reads.
 		bug("nosync", "the Raft log is never synced", SyncLog),
 		bug("earlyack", "a follower acknowledges entries before they are on its disk", FollowerSyncs),
+		bug("joinedack", "a follower acknowledges joined appends before their shared sync", JoinedSyncs),
 		bug("minority", "an append that fails counts towards the quorum", AppendReplied),
 		bug("oldterm", "a pipeline sends the commit index of a later term", PipelineTerm),
 		bug("restore", "a replica keeps its old table of writers when it installs a snapshot", RestoreWriters),

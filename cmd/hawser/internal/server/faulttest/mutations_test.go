@@ -20,6 +20,7 @@ import (
 var detectedBy = map[string][]string{
 	"nosync":      {"TestPowerCuts/all/both-leader"},
 	"earlyack":    {"TestPowerCutDuringStall/others/both-leader"},
+	"joinedack":   {"TestPowerCutDuringStall/others/both-leader"},
 	"minority":    {"TestThreeNodeLinks/refuse/together/ab-ac-ba-ca"},
 	"oldterm":     {"TestLeaderInMinority/1"},
 	"restore":     {"TestReplyLostAfterSnapshot/three"},

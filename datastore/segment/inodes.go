@@ -45,7 +45,7 @@ func (s *Store) checkInodes() {
 // inodesUsedUp reports whether the file system says that it has no free inodes. One without a limit reports no total.
 func (s *Store) inodesUsedUp() bool {
 	var stat unix.Statfs_t
-	return s.fs == vfs.Default && unix.Statfs(s.dir, &stat) == nil && stat.Files > 0 && stat.Ffree == 0
+	return s.opts.FS == vfs.Default && unix.Statfs(s.dir, &stat) == nil && stat.Files > 0 && stat.Ffree == 0
 }
 
 func (s *Store) noInodes() bool { return s.health.Load().noInodes }

@@ -105,6 +105,10 @@ func (s *Store) probeToReopen() error {
 	if err := s.reads.run(operation{cached: true, do: s.checkPath}); err != nil {
 		return err
 	}
+	// The disk may have been mounted again. As a write, the call ends before the next one and before Close.
+	if err := s.writes.run(operation{cached: true, do: s.fs.pinDir}); err != nil {
+		return err
+	}
 	if err := s.readsFail(); err != nil {
 		return err
 	}
@@ -117,7 +121,7 @@ func (s *Store) probeToReopen() error {
 
 // checkPath returns an error unless the store's directory still holds this store.
 func (s *Store) checkPath() error {
-	found, ok, err := readSuper(s.fs, s.dir)
+	found, ok, err := readSuper(s.opts.FS, s.dir)
 	if err == nil && (!ok || found.uuid != s.super.uuid) {
 		return fmt.Errorf("%s no longer holds this disk", s.dir)
 	}

@@ -27,7 +27,7 @@ import (
 // A Store holds the blobs of one disk. It is safe for concurrent use.
 type Store struct {
 	dir      string
-	fs       vfs.FS
+	fs       *pinnedFS
 	opts     Options
 	log      *slog.Logger
 	super    super
@@ -146,7 +146,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	opts.IndexCache = cmp.Or(opts.IndexCache, DefaultIndexCache)
 	opts.Progress = cmp.Or(opts.Progress, new(Progress))
 	s := &Store{
-		dir: dir, fs: opts.FS, opts: opts, log: opts.Logger.With("store", dir),
+		dir: dir, fs: &pinnedFS{FS: opts.FS, dir: dir}, opts: opts, log: opts.Logger.With("store", dir),
 		inflight: map[cluster.BlobKey]*entry{},
 		staging:  staging{bulk: ioqueue.New(bulkLimit, nil), small: ioqueue.New(readLimit(cluster.SSD), nil)},
 		heads:    headCache{limit: opts.IndexCache / 2},
@@ -168,7 +168,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	s.reads.init("reading", opts.Timeout > 0, func(read func()) { go read() }, s.speed.Read)
 	s.writes.init("writing", opts.Timeout > 0, s.detached.Go, s.speed.Wrote)
 	s.drained = sync.NewCond(&s.mu)
-	s.indexing.flushWatch = background.New(indexFS{detachableFS{opts.FS, s}, s})
+	s.indexing.flushWatch = background.New(indexFS{detachableFS{s.fs, s}, s})
 	s.files = newFileCache(s.fs, s.segmentPath)
 	if opts.MustExist {
 		names, err := s.fs.List(dir)
@@ -191,6 +191,9 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 			s.release()
 		}
 	}()
+	if err := s.fs.pinDir(); err != nil {
+		return nil, fmt.Errorf("segment: %w", err)
+	}
 	if err := s.openSuper(); err != nil {
 		return nil, fmt.Errorf("segment: %w", err)
 	}
@@ -378,6 +381,7 @@ func (s *Store) Close() error {
 
 // release closes the segments, the index, the staging memory and the lock file. It deletes a corrupt index.
 func (s *Store) release() error {
+	defer s.fs.unpin()
 	err := s.unload()
 	// A failed disk may not be able to write a new index: keep what is readable.
 	if s.indexing.corrupt.Load() && s.Failed() == nil {

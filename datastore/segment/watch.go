@@ -55,13 +55,19 @@ func (s *Store) unresponsiveError(cause error) error {
 }
 
 // WriteBeside calls write, which writes a file of the caller's in the store's directory. If the
-// disk hangs, it fails with EDISK, and write may continue in the background.
+// disk hangs, it fails with EDISK, and write may continue in the background. It also fails while the
+// directory's path leads elsewhere.
 func (s *Store) WriteBeside(write func() error) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
 	defer s.leave()
-	return s.writes.run(operation{do: write})
+	return s.writes.run(operation{do: func() error {
+		if s.fs.detour() != "" {
+			return fmt.Errorf("segment: %s no longer holds this disk: %w", s.dir, cluster.EDISK)
+		}
+		return write()
+	}})
 }
 
 // An activityWatch judges one activity. Only the store's watch goroutine uses it.

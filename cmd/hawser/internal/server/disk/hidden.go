@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// An open store is hidden if something is mounted over it, or its disk is unmounted lazily. A store
-// creates its files by path, so further writes would spread it over two file systems. It is
+// An open store is hidden if something is mounted over it, or its disk is unmounted lazily. The store
+// stays in its own directory, but cannot measure its space, and a restart would not find it. It is
 // therefore not served until its path leads to it again.
 
 // A pathWatch remembers where the path of an open store has to lead.

@@ -623,3 +623,50 @@ func TestWarmGoesAfterClients(t *testing.T) {
 		e.wantQueue(vfs.Source{Kind: vfs.FromStore, ID: 1}, 0, 0)
 	})
 }
+
+// storesOfB places every store on node b.
+type storesOfB struct{ vfs.Locator }
+
+func (storesOfB) NodeOf(cluster.StoreID) cluster.NodeID { return "b" }
+
+// TestHungDiskLeavesRoomAtHome floods a home with reads of one of its disks, which hangs. A coded file
+// on its other disks must be read through that home without a wait.
+func TestHungDiskLeavesRoomAtHome(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const block, queueDepth, surplus = 4 << 10, 256, 10
+		class := relaxed
+		class.Code = code21
+		store := &heldStore{pass: make(chan struct{})} // it holds only the reads of copies
+		p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
+			store.BlobReader = c.Blobs
+			c.Blobs, c.Locator, c.ReadAhead, c.CacheBytes = store, storesOfB{}, -1, 256<<20
+			c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+		})
+		a := p.nodes[0]
+		a.members.Store(&[]cluster.NodeID{"b"})
+		data := bytes.Repeat([]byte{7}, cluster.MaxBlob)
+		commit := func(name string) vfs.File {
+			f := a.create(name)
+			a.write(f, 0, data, vfs.Unstable)
+			if _, err := a.Commit(req(), f); err != nil {
+				t.Fatal(err)
+			}
+			return f
+		}
+		hung := commit("hung") // a copy on store 1, because the code has no set yet
+		a.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{2, 3, 4}, Copies: 1, Code: code21}})
+		time.Sleep(time.Minute) // the writer tries the code again
+		healthy := commit("healthy")
+		crowd, _ := a.flood(1, hung, data[:(queueDepth+surplus)*block], block)
+		defer crowd.Wait()
+		defer close(store.pass)
+		a.wantQueue(vfs.Source{Kind: vfs.FromHome, Node: "b"}, queueDepth, surplus)
+		began := time.Now()
+		if !bytes.Equal(a.read(healthy, 0, block), data[:block]) {
+			t.Error("the healthy file has wrong bytes")
+		}
+		if took := time.Since(began); took > 0 {
+			t.Errorf("reading the healthy file took %v", took)
+		}
+	})
+}

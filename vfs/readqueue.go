@@ -17,8 +17,8 @@ import (
 // queue. A store has a second queue on its own node, for the reads of all front-ends and jobs. A
 // load enters that one while it holds its turn here, and never the other way round.
 //
-// A home has one queue for each remote, and one for the data on stores. A load from a stalled remote
-// can last for minutes, whereas a home avoids a hung store by reading another copy.
+// A home has one queue for each remote, one for each of its own stores, and one for all other stores.
+// It waits for a stalled remote or for its own disk, but soon reads another copy if another node's disk hangs.
 //
 // A turn belongs to the loads that it admitted. A reader that waits for another reader's load
 // holds none.
@@ -41,6 +41,8 @@ type Source struct {
 	Kind SourceKind
 	ID   uint32         // of the store or the remote
 	Node cluster.NodeID // the home
+
+	ownStore cluster.StoreID // the home's own store that has the data, or 0
 }
 
 // limit returns how much a front-end loads from a kind of source at a time.
@@ -105,7 +107,7 @@ func (s *System) ReadQueues() map[Source]ioqueue.Stats {
 	for key, q := range s.queues.queues.Range {
 		source := key.(Source)
 		if source.Kind == FromHome {
-			source.ID = 0
+			source = Source{Kind: FromHome, Node: source.Node}
 		}
 		all[source] = ioqueue.Sum(all[source], q.(*ioqueue.Queue).Stats())
 	}
@@ -185,8 +187,24 @@ func (l *blobLoader) estimate(s *segment) (Source, ioqueue.Cost) {
 	atHome := Source{Kind: FromHome, Node: s.home}
 	if s.object != nil {
 		atHome.ID = uint32(s.object.Remote)
+	} else {
+		atHome.ownStore = l.storeAtHome(s)
 	}
 	return atHome, cost
+}
+
+// storeAtHome returns a store of s.home that has the first bytes of a segment, or 0. It needs the store that origin records.
+func (l *blobLoader) storeAtHome(s *segment) cluster.StoreID {
+	if l.cfg.Locator == nil {
+		return 0
+	}
+	for _, id := range s.members {
+		hasBytes := s.code.IsZero() || id == s.store
+		if hasBytes && l.cfg.Locator.NodeOf(id) == s.home {
+			return id
+		}
+	}
+	return 0
 }
 
 // estimateHere is estimate for a load that asks no home.

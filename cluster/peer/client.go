@@ -46,8 +46,8 @@ func (r *Response) Release() {
 // A call is a request in flight. The connection's mutex guards it until done is signalled.
 type call struct {
 	id        uint32
-	weight    int64 // bytes that it holds of the connection's window
-	abandoned bool  // the caller has stopped waiting
+	held      charge
+	abandoned bool // the caller has stopped waiting
 	done      chan struct{}
 
 	// into, if not nil, receives the end of the response body.
@@ -73,6 +73,8 @@ type clientConn struct {
 	stop   chan struct{} // closed by fail
 	once   sync.Once
 
+	windowSize int64 // bytes
+
 	// Only Endpoint.keeper uses these fields.
 	lastRead, lastSent int64
 	missed             int
@@ -85,6 +87,7 @@ type clientConn struct {
 
 	mu      sync.Mutex
 	calls   []*call
+	shares  map[cluster.StoreID]*share
 	filling *call // the call into whose memory readLoop is reading
 	gen     uint32
 	err     error
@@ -95,7 +98,7 @@ func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *h
 	calls := min(int(a.calls), e.cfg.MaxCalls)
 	window := min(int64(a.bytes), e.cfg.MaxBytes)
 	if slot.bulk { // the receiver holds the bodies of all of them in memory
-		window = min(window, max(window/2, MaxBody))
+		window = min(window, max(window/4*3, MaxBody))
 	}
 	c := &clientConn{
 		e: e, slot: slot, addr: addr, flow: flow{node: a.node}, conn: conn,
@@ -103,6 +106,9 @@ func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *h
 		window: semaphore.NewWeighted(window),
 		stop:   make(chan struct{}),
 		calls:  make([]*call, calls),
+		shares: map[cluster.StoreID]*share{},
+
+		windowSize: window,
 	}
 	for i := range calls {
 		c.free <- uint32(i)
@@ -276,49 +282,59 @@ func (c *clientConn) take(id uint32) (k *call, ok bool) {
 	}
 	k = c.calls[slot]
 	c.calls[slot] = nil
-	abandoned, weight := k.abandoned, k.weight
+	abandoned, held := k.abandoned, k.held
 	c.mu.Unlock()
-	c.release(slot, weight)
+	c.release(slot, held)
 	if abandoned {
 		return nil, true
 	}
 	return k, true
 }
 
-// release frees a call's slot and its part of the window.
-func (c *clientConn) release(slot uint32, weight int64) {
-	if weight > 0 {
-		c.window.Release(weight)
+// release frees a call's slot and its charge.
+func (c *clientConn) release(slot uint32, held charge) {
+	if held.bytes > 0 {
+		c.window.Release(held.bytes)
 	}
 	c.free <- slot
+	held.leaveShare()
 }
 
-// call sends a request and waits for the response.
-func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, into *Into, head []byte, body [][]byte, size int) (*Response, error) {
-	var slot uint32
+// occupy waits for a slot and for some bytes of the window.
+func (c *clientConn) occupy(ctx context.Context, stop <-chan struct{}, bytes int64) (slot uint32, _ error) {
 	select {
 	case slot = <-c.free:
 	default:
 		select {
 		case slot = <-c.free:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return 0, ctx.Err()
 		case <-stop:
-			return nil, ErrStopped
+			return 0, ErrStopped
 		case <-c.stop:
-			return nil, c.failure()
+			return 0, c.failure()
 		}
+	}
+	if err := c.acquire(ctx, c.window, bytes); err != nil {
+		c.free <- slot
+		return 0, err
+	}
+	return slot, nil
+}
+
+// call sends a request and waits for the response.
+func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, into *Into, head []byte, body [][]byte, size int) (*Response, error) {
+	held, err := c.enterShare(ctx, size)
+	if err != nil {
+		return nil, err
+	}
+	slot, err := c.occupy(ctx, stop, held.bytes)
+	if err != nil {
+		held.leaveShare()
+		return nil, err
 	}
 	k := callPool.Get().(*call)
-	k.abandoned, k.weight, k.into, k.err, k.resp = false, 0, into, nil, Response{}
-	if size >= windowed {
-		if err := c.acquire(ctx, int64(size)); err != nil {
-			c.free <- slot
-			callPool.Put(k)
-			return nil, err
-		}
-		k.weight = int64(size)
-	}
+	k.abandoned, k.held, k.into, k.err, k.resp = false, held, into, nil, Response{}
 
 	c.mu.Lock()
 	if c.err != nil {
@@ -342,7 +358,6 @@ func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, 
 		_ = c.w.send(f)
 	}
 
-	var err error
 	select {
 	case <-k.done:
 	case <-ctx.Done():
@@ -374,9 +389,9 @@ func (c *clientConn) call(ctx context.Context, stop <-chan struct{}, h *header, 
 	return &resp, nil
 }
 
-// acquire takes n bytes of the window.
-func (c *clientConn) acquire(ctx context.Context, n int64) error {
-	if c.window.TryAcquire(n) {
+// acquire takes n units of one of the connection's limits.
+func (c *clientConn) acquire(ctx context.Context, limit *semaphore.Weighted, n int64) error {
+	if n == 0 || limit.TryAcquire(n) {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -390,7 +405,7 @@ func (c *clientConn) acquire(ctx context.Context, n int64) error {
 		case <-done:
 		}
 	}()
-	if err := c.window.Acquire(ctx, n); err != nil {
+	if err := limit.Acquire(ctx, n); err != nil {
 		if failed := c.failure(); failed != nil {
 			return failed
 		}
@@ -424,7 +439,7 @@ func (c *clientConn) abandon(k *call, slot uint32, f *outFrame, refers bool) boo
 	if refers && c.w.drop(f) {
 		c.calls[slot] = nil
 		c.mu.Unlock()
-		c.release(slot, k.weight)
+		c.release(slot, k.held)
 		f.recycle()
 		callPool.Put(k)
 		return true

@@ -22,7 +22,7 @@ type Config struct {
 	Network   Network     // nil: TCP
 
 	MaxCalls       int           // calls in flight on a connection; default 256, at most 65536
-	MaxBytes       int64         // bytes of request bodies in flight on a connection, or on two bulk ones; default 32 MiB
+	MaxBytes       int64         // bytes of request bodies in flight on a connection, but 3/4 of that on a bulk one; default 32 MiB
 	BulkConns      int           // most connections per address for ServiceBlob; default 4 to 16, by the cores
 	MaxConnections int           // accepted connections; default 4096
 	DialTimeout    time.Duration // connect and hello; default 3 s

@@ -162,13 +162,13 @@ func (c *clientConn) fill(r *bufio.Reader, h *header, k *call) error {
 	c.mu.Lock()
 	c.filling = nil
 	c.dst.detach()
-	failed, weight, abandoned := c.err, k.weight, k.abandoned
+	failed, held, abandoned := c.err, k.held, k.abandoned
 	if failed == nil {
 		c.calls[slot] = nil
 	}
 	c.mu.Unlock()
 	if failed == nil {
-		c.release(slot, weight)
+		c.release(slot, held)
 	}
 	switch {
 	case abandoned:

@@ -23,9 +23,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var bg = context.Background()
 
 // node is a server with two stores on a peer endpoint.
-func node(t testing.TB) (*Server, *peer.Endpoint) {
+func node(t testing.TB, changes ...func(*peer.Config)) (*Server, *peer.Endpoint) {
 	t.Helper()
-	ep, err := peer.Listen(peer.Config{Self: "node", Listen: "127.0.0.1:0"})
+	cfg := peer.Config{Self: "node", Listen: "127.0.0.1:0"}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	ep, err := peer.Listen(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ var _ Filler = overPeer{}
 type overPeer struct{ ep *peer.Endpoint }
 
 func (t overPeer) Call(ctx context.Context, addr string, g cluster.GroupID, head []byte, body ...[]byte) (Response, error) {
-	r, err := t.ep.Call(ctx, addr, peer.ServiceBlob, g, head, body...)
+	r, err := t.ep.Call(forStore(ctx, head), addr, peer.ServiceBlob, g, head, body...)
 	if err != nil {
 		return Response{}, err
 	}
@@ -24,11 +24,17 @@ func (t overPeer) Call(ctx context.Context, addr string, g cluster.GroupID, head
 
 func (t overPeer) CallInto(ctx context.Context, addr string, g cluster.GroupID, head []byte, before int, dst []byte) (Response, bool, error) {
 	into := peer.Into{Before: before, Dst: dst}
-	r, err := t.ep.CallInto(ctx, addr, peer.ServiceBlob, g, &into, head)
+	r, err := t.ep.CallInto(forStore(ctx, head), addr, peer.ServiceBlob, g, &into, head)
 	if err != nil {
 		return Response{}, false, err
 	}
 	return Response{Head: r.Head, Body: r.Body, Free: r.Release}, into.Done, nil
+}
+
+// forStore charges a request to its store's share of the connection.
+func forStore(ctx context.Context, head []byte) context.Context {
+	h, _ := parseHead(head) // the server reports an invalid head
+	return peer.ForStore(ctx, h.store)
 }
 
 // Handle is the server's peer.Handler for peer.ServiceBlob.

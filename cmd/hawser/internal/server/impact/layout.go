@@ -103,9 +103,12 @@ func ClassWarning(nodes []member.NodeStatus, stores []repair.Store, v registry.V
 	if !HasDomains(nodes) || len(stores) == 0 {
 		return ""
 	}
-	in := repair.Input{Stores: slices.Clone(stores), Disks: []cluster.DiskClass{c.Disk}, Seed: uint64(v.ID)}
-	for i := range in.Stores {
-		in.Stores[i].Up, in.Stores[i].Full = true, false
+	in := repair.Input{Stores: make([]repair.Store, len(stores)), Disks: []cluster.DiskClass{c.Disk}, Seed: uint64(v.ID)}
+	for i, d := range stores {
+		in.Stores[i] = repair.Store{
+			ID: d.ID, Node: d.Node, Rack: d.Rack, Pool: d.Pool, Disk: d.Disk, Capacity: d.Capacity,
+			Up: true, Lost: d.Removed, Removed: d.Removed, Draining: d.Draining,
+		}
 	}
 	if !c.Code.IsZero() {
 		in.Codes = []cluster.Code{c.Code}

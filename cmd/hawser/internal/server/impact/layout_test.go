@@ -196,3 +196,32 @@ func TestLostRackIsOneProblem(t *testing.T) {
 		}
 	}
 }
+
+// TestClassWarningIgnoresConditions fills or loses the disks of some racks, in a small and a large cluster.
+// The warnings must be those of the healthy cluster.
+func TestClassWarningIgnoresConditions(t *testing.T) {
+	classes := []cluster.Class{{Copies: 3}, {Copies: 3, Code: cluster.Code{K: 4, M: 2}}, {Copies: 3, Code: cluster.Code{K: 8, M: 3}}}
+	conditions := map[string]func(*repair.Store){
+		"full": func(d *repair.Store) { d.Full, d.NoRoom, d.Measured, d.Ahead, d.Fill = true, true, true, true, 99 },
+		"lost": func(d *repair.Store) { d.Up, d.Lost = false, true },
+	}
+	for _, disks := range []int{2, 12} {
+		s := newSite("abcabc", disks, 3)
+		for name, impair := range conditions {
+			stores := slices.Clone(s.stores)
+			for _, rack := range []string{"a", "b", "c"} {
+				for i := range stores {
+					if stores[i].Rack == rack {
+						impair(&stores[i])
+					}
+				}
+				for _, class := range classes {
+					want := ClassWarning(s.Nodes, s.stores, registry.Volume{Name: "v"}, class)
+					if got := ClassWarning(s.Nodes, stores, registry.Volume{Name: "v"}, class); got != want {
+						t.Errorf("%d disks, %s up to rack %s: got %q, want %q", len(stores), name, rack, got, want)
+					}
+				}
+			}
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -150,5 +151,61 @@ func TestNextLeaderFinishesMove(t *testing.T) {
 		if voters := currentVoters(t, nodes[2], 0); slices.Contains(voters, "n1") {
 			t.Errorf("the failed leader is among the voters %v", voters)
 		}
+	})
+}
+
+// TestVoteWaitsForConfirmation leaves group 0 with two voters, one of which refuses to confirm the leader.
+// Raft still commits, but the third node must get its vote only after the refusal has ended.
+func TestVoteWaitsForConfirmation(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, oneCopy)
+		leader, confirmed := nodes[0], &nodes[1].membership.leader.confirmed
+		zero := replicaOf(t, leader, 0).Group
+		setConfirmedTerm := func(term uint64) {
+			confirmed.mu.Lock()
+			defer confirmed.mu.Unlock()
+			confirmed.last.term = term
+		}
+		setConfirmedTerm(zero.Term() + 1)
+		succeed(t, zero.AddMember(within(t, time.Minute), "n3", false))
+		r, err := leader.Registry()
+		succeed(t, err)
+		if err := leader.membership.reconcile(zero, r); !errors.Is(err, cluster.EAGAIN) {
+			t.Errorf("got %v, want a failed confirmation", err)
+		}
+		if voters := currentVoters(t, leader, 0); len(voters) != 2 {
+			t.Errorf("an unconfirmed leader has changed the voters to %v", voters)
+		}
+		setConfirmedTerm(zero.Term())
+		awaitVoters(t, nodes...)
+	})
+}
+
+// TestVotesAvoidDoubtfulNodes checks to which nodes n2 would move no vote. It must avoid a node to which its
+// link is broken, and all nodes once it has no serving lease, because its view may then be stale.
+func TestVotesAvoidDoubtfulNodes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes, block := linkedCluster(t)
+		n2 := nodes[1]
+		ms := n2.membership
+		awaitAvoided := func(what string, want ...cluster.NodeID) {
+			t.Helper()
+			eventually(t, what, func() bool {
+				r, err := n2.Registry()
+				succeed(t, err)
+				var avoided []cluster.NodeID
+				for _, n := range ms.describe(replicaOf(t, n2, 0).Group, r, r.Nodes(), nil, ms.health.healthyView()).Nodes {
+					if n.Avoided {
+						avoided = append(avoided, n.ID)
+					}
+				}
+				return slices.Equal(avoided, want)
+			})
+		}
+		awaitAvoided("no node of a healthy cluster is avoided")
+		block(n2, nodes[2])
+		awaitAvoided("the node behind the broken link is avoided", "n3")
+		ms.health.lease.revoke()
+		awaitAvoided("all nodes are avoided without a serving lease", "n1", "n2", "n3")
 	})
 }

@@ -65,6 +65,13 @@ func (n *testNode) converted(t *testing.T, path string) (c api.Conversion) {
 	return c
 }
 
+// keepLeaders keeps a busy machine from causing elections. A conversion's counts lack the work
+// that a deposed leader has not yet reported.
+func keepLeaders(c *conf.Config) {
+	c.Raft.HeartbeatTimeout = 4 * time.Second
+	c.Health.TakeoverAfter, c.Health.DownAfter = 8*time.Second, 10*time.Second
+}
+
 // TestRecoding: what is written to a directory with a code becomes shards when it
 // is cold, and by a conversion what was there before does, and copies again; a
 // leader that stops in the middle is followed by another one; clients see none
@@ -72,6 +79,7 @@ func (n *testNode) converted(t *testing.T, path string) (c api.Conversion) {
 func TestRecoding(t *testing.T) {
 	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
+		keepLeaders(c)
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
 	})
 	n := x.nodes[0]

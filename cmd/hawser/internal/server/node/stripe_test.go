@@ -50,7 +50,8 @@ func TestStripeUnits(t *testing.T) {
 	t.Parallel()
 	x := startCluster(t, 3, func(_ int, c *conf.Config) {
 		c.EC.After, c.EC.Every = time.Second, 100*time.Millisecond
-		c.Pack.After, c.Pack.Every = time.Second, 100*time.Millisecond
+		c.Pack.After = time.Hour // the packer would move bytes that the conversion is to count
+		keepLeaders(c)
 	})
 	n := x.nodes[0]
 	files := map[string][]byte{}

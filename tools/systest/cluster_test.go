@@ -254,9 +254,6 @@ func (c *testCluster) must(i int, args ...string) string {
 
 func (c *testCluster) status(i int) (serverproc.Status, error) { return c.nodes[i-1].Status() }
 
-// maxVoters is the maximum number of voters in a group.
-const maxVoters = 5
-
 // waitHealthy waits until every node serves, reports no problem, and has caught up with the
 // others.
 func (c *testCluster) waitHealthy(limit time.Duration) {
@@ -265,20 +262,11 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 		c.alive()
 		applied := map[uint32]uint64{}
 		for _, n := range c.nodes {
-			s, err := n.Healthy()
+			s, err := n.Settled(len(c.nodes), len(c.nodes))
 			if err != nil {
 				return err
 			}
 			for _, g := range s.Cluster.Groups {
-				voters := 0
-				for _, m := range g.Members {
-					if m.Voter {
-						voters++
-					}
-				}
-				if voters != min((len(c.nodes)-1)|1, maxVoters) { // an odd number
-					return fmt.Errorf("group %d has %d voters", g.ID, voters)
-				}
 				if a, ok := applied[g.ID]; ok && g.Applied+64 < a {
 					return fmt.Errorf("node %d is behind in group %d: %d of %d", n.i, g.ID, g.Applied, a)
 				}

@@ -164,7 +164,7 @@ func (m *lockMix) startCluster(config string) {
 			m.t.Fatal(err)
 		}
 	})
-	m.c.formPools()
+	m.c.formPools(len(poolA.nodes))
 	m.c.must(1, "volume", "create", "far", "--pool", "b")
 	m.c.must(1, "volume", "create", "roving", "--pool", "a")
 	for _, p := range []mixPool{poolA, poolB} {

@@ -34,6 +34,7 @@ func (d *drill) formPools(pools string) {
 		}
 	}
 	d.exec(d.nodes[0], "volume", "create", "far", "--pool", "b")
+	d.awaitVoters(d.nodes...)
 	d.awaitWell(d.nodes...)
 	d.mount(d.nodes[0], "main", d.writeFile)
 	d.mount(d.nodes[1], "far", d.writeFile)
@@ -69,18 +70,6 @@ func (d *drill) formLargePool() {
 	d.Helper()
 	d.formPools("abbbc")
 	d.await(d.nodes[0], "can be stopped safely", "safe-to-stop", "n3")
-	d.until("all nodes vote in both groups", func() (string, bool) {
-		st, err := api.Dial(d.nodes[1].conf.Listen.Admin).Status(d.Context())
-		voters := map[cluster.GroupID]int{}
-		for _, g := range st.Cluster.Groups {
-			for _, m := range g.Members {
-				if m.Voter {
-					voters[g.ID]++
-				}
-			}
-		}
-		return fmt.Sprint(st.Cluster.Groups, err), voters[cluster.ClusterGroup] == 5 && voters[farGroup] == 3
-	})
 }
 
 func drillPoolQuorum(d *drill) {

@@ -158,20 +158,7 @@ func TestRecover(t *testing.T) {
 	}
 	x.nodes = []*testNode{n1, n2, n4}
 	x.whole(n4)
-	eventually(t, "all three vote", func() bool {
-		for _, g := range n1.member.Status().Groups {
-			voters := 0
-			for _, m := range g.Members {
-				if m.Voter {
-					voters++
-				}
-			}
-			if voters != 3 {
-				return false
-			}
-		}
-		return true
-	})
+	nodetest.AwaitVoters(t, n1.conf, n2.conf, n4.conf)
 	n1.stop()
 	n4.use(func(c *client.Client) {
 		readFiles(t, c, "main")

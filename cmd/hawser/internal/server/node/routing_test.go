@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/conf"
@@ -195,14 +194,6 @@ func TestBackupMaintenanceWithoutAPool(t *testing.T) {
 		})
 	}
 	await(b.CreateBackup(ctx, api.CreateBackupRequest{Volume: "v", Location: backups}))
-	eventually(t, "group 0 can spare pool a", func() bool {
-		zero, err := b.member.Replica(cluster.ClusterGroup)
-		if err != nil {
-			return false
-		}
-		members, err := zero.Group.Members()
-		return err == nil && len(members) == 3 && !slices.ContainsFunc(members, func(m group.Member) bool { return !m.Voter })
-	})
 	nodes[0].stop()
 	req := api.BackupRequest{Location: backups}
 	await(b.VerifyBackups(ctx, req))

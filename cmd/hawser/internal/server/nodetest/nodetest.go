@@ -96,10 +96,6 @@ func AwaitVoters(t testing.TB, nodes ...conf.Config) {
 	if len(metas) < 3 {
 		return
 	}
-	inPool := map[string]int{}
-	for _, c := range metas {
-		inPool[c.Node.Pool]++
-	}
 	for _, c := range metas {
 		admin := api.Dial(c.Listen.Admin)
 		testtier.Retry(t, "the groups of "+c.Node.Name+" have their voters", func() error {
@@ -108,11 +104,7 @@ func AwaitVoters(t testing.TB, nodes ...conf.Config) {
 				return err
 			}
 			for _, g := range st.Cluster.Groups {
-				eligible := inPool[c.Node.Pool]
-				if g.ID == cluster.ClusterGroup {
-					eligible = len(metas)
-				}
-				want := min((eligible-1)|1, 5)
+				want := wantedVoters(g, metas)
 				if countVoters(g) < want {
 					return fmt.Errorf("group %d has the members %+v, want %d voters", g.ID, g.Members, want)
 				}
@@ -120,6 +112,23 @@ func AwaitVoters(t testing.TB, nodes ...conf.Config) {
 			return nil
 		})
 	}
+}
+
+// wantedVoters returns the number of voters that the meta nodes allow a group. A node's status has
+// the volumes of all pools, so a volume's pool is taken from one of its voters.
+func wantedVoters(g member.GroupStatus, metas []conf.Config) int {
+	inPool := map[string]int{}
+	for _, c := range metas {
+		inPool[c.Node.Pool]++
+	}
+	eligible := len(metas)
+	for _, c := range metas {
+		votes := slices.ContainsFunc(g.Members, func(m member.MemberStatus) bool { return m.Voter && string(m.Node) == c.Node.Name })
+		if votes && g.ID != cluster.ClusterGroup {
+			eligible = inPool[c.Node.Pool]
+		}
+	}
+	return min((eligible-1)|1, 5)
 }
 
 func countVoters(g member.GroupStatus) (n int) {

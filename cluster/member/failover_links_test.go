@@ -23,7 +23,7 @@ func lanCluster(t *testing.T, changes ...func(*Config)) (nodes []*testNode, lan 
 	return nodes, lan
 }
 
-// formOnLAN starts a cluster with the default timeouts. Its nodes may not vote yet.
+// formOnLAN starts a cluster with the default timeouts.
 func formOnLAN(t *testing.T, size int, changes ...func(*Config)) (nodes []*testNode, lan *memnet.LAN) {
 	t.Helper()
 	lan = memnet.NewLAN(1)

@@ -132,3 +132,12 @@ func (r GatedReads) ReadIndex(ctx context.Context) (index uint64, err error) {
 	})
 	return index, err
 }
+
+// LocalIndex is like [group.LeasedReads.LocalIndex].
+func (r GatedReads) LocalIndex() (uint64, bool) {
+	if r.volume.gate.pending(r.volume.Info.ID) != nil || r.volume.Replaced() {
+		return 0, false
+	}
+	index, ok := r.reads.LocalIndex()
+	return index, ok && !r.volume.Replaced()
+}

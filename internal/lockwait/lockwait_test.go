@@ -15,6 +15,9 @@ import (
 
 var testFile = File{Volume: 1, Ino: 5}
 
+// lostVolume has no quorum.
+const lostVolume = 99
+
 // A rig is three nodes with skewed clocks around one file, in simulated time.
 type rig struct {
 	*testing.T
@@ -55,7 +58,11 @@ func simulate(t *testing.T, test func(*rig)) {
 	})
 }
 
-func (r *rig) Free(_ context.Context, waiters []Waiter) (free []bool, _ error) {
+func (r *rig) Free(ctx context.Context, waiters []Waiter) (free []bool, _ error) {
+	if len(waiters) > 0 && waiters[0].File.Volume == lostVolume {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for range waiters {
@@ -335,5 +342,16 @@ func TestSilentClientLeavesRoomForNotices(t *testing.T) {
 		r.expect("b")
 		answer()
 		r.expect(strings.Repeat("a", readers))
+	})
+}
+
+// TestLostVolumeDelaysNoNotices checks that a waiter is notified while the test of another volume's lock hangs.
+func TestLostVolumeDelaysNoNotices(t *testing.T) {
+	simulate(t, func(r *rig) {
+		stuck := writer('a', 0)
+		stuck.File.Volume = lostVolume
+		r.enqueue(stuck, writer('b', 0))
+		r.release()
+		r.expect("b")
 	})
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/internal/lanes"
 )
 
 const (
@@ -24,6 +26,9 @@ func (q *Queue) Run(ctx context.Context) {
 	var calls errgroup.Group
 	calls.SetLimit(maxNotifying)
 	defer func() { _ = calls.Wait() }() // no call returns an error
+	var scans lanes.Set[File]
+	defer scans.Wait()
+	scanned := make(chan scanResult)
 	lines := clientLines{sending: map[uint64]int{}, waiting: map[uint64][]update{}}
 	sweep := time.NewTicker(sweepEvery)
 	defer sweep.Stop()
@@ -49,11 +54,12 @@ func (q *Queue) Run(ctx context.Context) {
 			rescan = nil
 		case <-q.scanDue:
 			for _, f := range q.takeDirty() {
-				next, again := q.scan(ctx, f)
-				due = append(due, next...)
-				if again {
-					unsettled[f] = struct{}{}
-				}
+				scans.Add(f.Volume, f, func() { q.scanFor(ctx, f, scanned) })
+			}
+		case result := <-scanned:
+			due = result.due
+			if result.again {
+				unsettled[result.file] = struct{}{}
 			}
 		}
 		if rescan == nil && len(unsettled) > 0 {
@@ -70,6 +76,22 @@ func (q *Queue) Run(ctx context.Context) {
 				return nil
 			})
 		}
+	}
+}
+
+// A scanResult is what scan has returned for a file.
+type scanResult struct {
+	file  File
+	due   []update
+	again bool
+}
+
+// scanFor scans f for Run, which must not wait for a volume itself.
+func (q *Queue) scanFor(ctx context.Context, f File, results chan<- scanResult) {
+	due, again := q.scan(ctx, f)
+	select {
+	case results <- scanResult{file: f, due: due, again: again}:
+	case <-ctx.Done():
 	}
 }
 

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"errors"
 	"maps"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -36,10 +37,12 @@ func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, err
 	})
 }
 
-// CountHoldings implements HolderFS. It may miss other front-ends' latest changes.
+// CountHoldings implements HolderFS. It may miss other front-ends' latest changes, and this
+// front-end's in a volume without a quorum.
 func (s *System) CountHoldings(r *Request, first, last uint64) (n int, _ error) {
 	for _, m := range s.list() {
-		if err := m.replica.settleOwn(r); err != nil {
+		err := m.replica.settleOwn(newRepeatable(r.ctx))
+		if err != nil && !errors.Is(err, ErrNoQuorum) {
 			return 0, err
 		}
 		n += m.View.CountHoldings(first, last)

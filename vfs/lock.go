@@ -125,10 +125,10 @@ func (s *System) locks(r *Request, f File, scan func(volume.View, func(*volume.L
 	return list, nil
 }
 
-// ReleaseClient implements FS.
+// ReleaseClient implements FS. After ErrNoQuorum it has still visited the other volumes.
 func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
 	return s.everywhere(func(m *mount) error {
-		r := NewRequest(ctx, Cred{})
+		r := newRepeatable(ctx)
 		if err := m.replica.strict(r); err != nil {
 			return err
 		}
@@ -151,11 +151,11 @@ func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
 	})
 }
 
-// everywhere calls fn for each volume, and returns the first error.
+// everywhere calls fn for each volume, and returns the first error. Any other error takes precedence over ErrNoQuorum.
 func (s *System) everywhere(fn func(*mount) error) error {
 	var first error
 	for _, m := range s.list() {
-		if err := fn(m); err != nil && first == nil {
+		if err := fn(m); err != nil && (first == nil || errors.Is(first, ErrNoQuorum)) {
 			first = err
 		}
 	}

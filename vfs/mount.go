@@ -69,7 +69,7 @@ func newMount(s *System, v Mount) *mount {
 	m := &mount{env: e, end: end, space: &s.space}
 
 	m.mirror = &mirrorGate{env: e}
-	m.replica = &replica{env: e, mirror: m.mirror}
+	m.replica = &replica{env: e, mirror: m.mirror, countLoss: s.countLoss}
 	m.quotaLog = &quotaLog{env: e, refusals: rate.Sometimes{Interval: time.Minute}}
 	m.proposer = &proposer{env: e, replica: m.replica, quotaLog: m.quotaLog, writer: writer.New(writer.Config{
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: base,

@@ -70,6 +70,9 @@ func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b f
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 	index, body, err := s.ProposeFrom(r.ctx, o, b)
 	p.noteOutcome(s, r, b, index, err)
+	if !o.IsZero() {
+		p.replica.unapplied.add(r.origin, index, p.Group.Applied())
+	}
 	if errors.Is(err, cluster.EFENCED) {
 		return nil, 0, err
 	}

@@ -34,3 +34,6 @@ func (p *syncPoint) within(age time.Duration, now instant) bool {
 	lease, wall := time.Duration(p.lease.Load()), time.Duration(int64(now.wall)-p.wall.Load())
 	return lease != 0 && now.lease-lease <= age && wall.Abs() <= age
 }
+
+// after reports whether the point is later than a time of the lease clock.
+func (p *syncPoint) after(t time.Duration) bool { return time.Duration(p.lease.Load()) > t }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/runqueue"
@@ -24,16 +23,21 @@ type replica struct {
 	own    atomic.Uint64 // index of this front-end's last command
 	synced syncPoint     // when the last applied read index was requested
 
-	// noQuorum is set from when a request gives up on a read index until the group provides one.
-	noQuorum atomic.Bool
+	// noQuorum is set from when a request gives up on the group until the group provides a read index.
+	noQuorum  atomic.Bool
+	countLoss func() (end func()) // System.countLoss
+	unapplied unappliedOrigins
 
 	// resumes spaces the requests that one read index or one applied batch wakes together.
 	resumes runqueue.Gate
 }
 
-// again converts an error for the client. It keeps an Errno other than EFENCED and ERETRY, and
+// again converts an error for the client. It keeps ErrNoQuorum and an Errno other than EFENCED and ERETRY, and
 // turns anything else into EAGAIN.
 func again(doing string, err error) error {
+	if errors.Is(err, ErrNoQuorum) {
+		return err
+	}
 	if e, ok := errors.AsType[cluster.Errno](err); ok && e != cluster.EFENCED && e != cluster.ERETRY {
 		return e
 	}
@@ -51,9 +55,6 @@ func (rep *replica) strict(r *Request) error {
 	r.endListing()
 	begin := rep.cfg.instant()
 	index, err := rep.readIndexFor(r)
-	if errors.Is(err, ErrNoQuorum) {
-		return err
-	}
 	if err != nil {
 		return again("obtaining a read index", err)
 	}
@@ -107,36 +108,23 @@ func (rep *replica) findCurrent(r *Request, f File) (Attr, bool, error) {
 	return a, ok, nil
 }
 
-// ErrNoQuorum refuses a repeatable request that has changed nothing; see Request.SetRepeatable.
-var ErrNoQuorum = fmt.Errorf("vfs: the volume has no quorum: %w", cluster.EAGAIN)
-
-// readIndexFor is readIndex, but a repeatable request gives up after ioqueue.MaxWait, because other volumes
-// need its session slot and its memory. Later repeatable requests fail at once, until the quorum returns.
-// A node without its serving lease serves no other volume either, so its requests keep waiting.
-func (rep *replica) readIndexFor(r *Request) (uint64, error) {
-	if !r.repeatable {
-		return rep.readIndex(r.ctx)
-	}
-	for !rep.noQuorum.Load() {
-		ctx, cancel := context.WithTimeout(r.ctx, ioqueue.MaxWait)
-		index, err := rep.readIndex(ctx)
-		timedOut := err != nil && ctx.Err() != nil && r.ctx.Err() == nil
-		cancel()
-		if !timedOut {
-			return index, err
-		}
-		serving := rep.cfg.AwaitLease == nil || rep.cfg.AwaitLease(ctx) // it does not wait, because ctx has ended
-		if serving && rep.noQuorum.CompareAndSwap(false, true) {
-			rep.tasks.Go(rep.awaitQuorum)
-		}
-	}
-	return 0, ErrNoQuorum
+// A localIndexer is a ReadLease that can tell when its read index needs no wait.
+type localIndexer interface {
+	LocalIndex() (uint64, bool)
 }
 
-// awaitQuorum clears noQuorum when the group answers again.
-func (rep *replica) awaitQuorum() {
-	_, _ = rep.readIndex(rep.base) // after an error, the next request asks for itself
-	rep.noQuorum.Store(false)
+// readIndexFor is readIndex for a request; see awaitGroup. It starts no timer while the read lease suffices.
+func (rep *replica) readIndexFor(r *Request) (index uint64, err error) {
+	if lease, ok := rep.Lease.(localIndexer); ok && r.repeatable {
+		if index, ok := lease.LocalIndex(); ok {
+			return index, nil
+		}
+	}
+	err = rep.awaitGroup(r, func(ctx context.Context) (err error) {
+		index, err = rep.readIndex(ctx)
+		return err
+	})
+	return index, err
 }
 
 // readIndex returns an index at which a client's read is linearizable.
@@ -195,7 +183,8 @@ func (rep *replica) wait(r *Request, a *readState) error {
 	if rep.Group.Applied() < a.index {
 		defer r.trace.Enter(r.trace.Enter(optrace.Raft))
 		r.endListing()
-		if err := rep.Group.WaitApplied(r.ctx, a.index); err != nil {
+		err := rep.awaitGroup(r, func(ctx context.Context) error { return rep.Group.WaitApplied(ctx, a.index) })
+		if err != nil {
 			return again("waiting for the local replica to catch up", err)
 		}
 		rep.resumes.Pass()

@@ -69,7 +69,7 @@ func (r *Request) Fresh() { r.fresh = true }
 func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
 
 // SetRepeatable says that the client repeats r after EAGAIN, without any effect on its program. Calls may then
-// fail with ErrNoQuorum instead of waiting. It is meant for Read, Write and the checks that precede them.
+// fail with ErrNoQuorum instead of waiting. It is meant for calls that change nothing, and for Write.
 func (r *Request) SetRepeatable(on bool) { r.repeatable = on }
 
 // Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.

@@ -214,7 +214,7 @@ func (s *System) Denied(r *Request, f File, self StateID, access uint32) error {
 // DropSessions implements FS.
 func (s *System) DropSessions(ctx context.Context, sessions [][16]byte) error {
 	return s.everywhere(func(m *mount) error {
-		r := NewRequest(ctx, Cred{})
+		r := newRepeatable(ctx)
 		if err := m.replica.strict(r); err != nil {
 			return err
 		}

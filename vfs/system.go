@@ -38,6 +38,8 @@ type System struct {
 	watchers watchList
 	space    spaceLedger
 
+	lostQuorums atomic.Int32 // see countLoss
+
 	mu        sync.Mutex // serializes changes to the following fields
 	mounts    atomic.Pointer[map[VolumeID]*mount]
 	unmounted atomic.Pointer[map[VolumeID]unmounted]

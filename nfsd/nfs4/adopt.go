@@ -78,13 +78,25 @@ func (p *Program) dropOne(ctx context.Context, s droppedState) {
 	}
 }
 
-// dropLater retries the deletions that have failed.
+// releaseDelegation deletes the record of a delegation that has ended, and closes its file. It does not wait for the volume.
+func (p *Program) releaseDelegation(ctx context.Context, d *state.Delegation) {
+	if !d.Write() {
+		p.fs.Close(d.File())
+		return
+	}
+	p.releases.Add(d.File().Volume, d, func() {
+		p.dropRecord(ctx, d)
+		p.fs.Close(d.File())
+	})
+}
+
+// dropLater retries the deletions that have failed. It does not wait for them.
 func (p *Program) dropLater(ctx context.Context) {
 	p.mu.Lock()
 	list := p.undropped
 	p.undropped = nil
 	p.mu.Unlock()
 	for _, s := range list {
-		p.dropOne(ctx, s)
+		p.drops.Add(s.file.Volume, s, func() { p.dropOne(ctx, s) })
 	}
 }

@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 // afterwards. The file system must already have fenced any front-end that may still serve the
 // identity. Clients that lose no state are not notified.
 func (p *Program) Start(ctx context.Context) error {
+	p.shared.NoteStart()
 	if p.cfg.Clients != nil {
 		records, err := p.cfg.Clients.Load(ctx)
 		if err != nil {
@@ -184,7 +186,9 @@ func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 		g.Files = nil
 		if err := p.releaseOne(ctx, &g); err != nil {
 			all = false
-			p.log.Warn("failed to release a client's locks or record; will retry", "client", g.Owner, "err", err)
+			if !errors.Is(err, vfs.ErrNoQuorum) { // health reports that
+				p.log.Warn("failed to release a client's locks or record; will retry", "client", g.Owner, "err", err)
+			}
 			p.mu.Lock()
 			p.pending = append(p.pending, g)
 			p.mu.Unlock()
@@ -268,9 +272,9 @@ func (p *Program) recordLock(id uint64) *slowMutex { return &p.records[id%uint64
 
 // fileLock returns the mutex that serializes one client's opens, downgrades and closes of f, and
 // the first LOCK of each lock-owner.
-func (p *Program) fileLock(client uint64, f vfs.File) *slowMutex {
+func (p *Program) fileLock(client uint64, f vfs.File) volumeMutex {
 	h := (uint64(f.Ino)*0x9e3779b97f4a7c15 ^ client*0xbf58476d1ce4e5b9) + uint64(f.Volume)
-	return &p.files[h>>32%uint64(len(p.files))]
+	return volumeMutex{slowMutex: &p.files[h>>32%uint64(len(p.files))], volume: f.Volume}
 }
 
 // releasePrevious releases the state of a restarted client's previous incarnation, unless old is

@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/nfsd/internal/capability"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -98,6 +99,10 @@ type compound struct {
 	cache   bool // sa_cachethis
 	limit   int  // the maximum size of the reply, in bytes
 
+	places     places.Ticket
+	occupant   state.Occupant
+	repeatable bool // see makeRepeatable
+
 	statusFlags   uint32       // of SEQUENCE
 	statusFlagsAt xdr.Mark     // their offset in the reply
 	recognized    vfs.VolumeID // see recognize
@@ -177,6 +182,7 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	}
 	c.e.PutUint32At(count, c.index)
 	c.announceMoves()
+	c.postponeRebind()
 	if c.minor == 0 {
 		c.p.v40.end(c)
 	}
@@ -351,8 +357,8 @@ const changeReply = 256
 // done resets c and returns it to the pool. If the request panicked or gets no reply, done
 // abandons its slot, so that a retry is not parked forever.
 func (c *compound) done() {
-	if c.inSlot {
-		c.inSlot = false
+	c.places.Release()
+	if c.leaveSlot() {
 		c.session.GiveUp(c.slot)
 	}
 	c.giveUp()
@@ -365,10 +371,9 @@ func (c *compound) done() {
 
 // end releases the request's slot, and caches the reply there for a retry.
 func (c *compound) end() {
-	if !c.inSlot {
+	if !c.leaveSlot() {
 		return
 	}
-	c.inSlot = false
 	var keep []byte
 	if !c.e.HasRefs() {
 		// Cache small replies even without sa_cachethis, so that a retry of a change is never

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fileaudit"
+	"github.com/hawserfs/hawser/internal/lanes"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/capability"
@@ -245,8 +246,13 @@ type Program struct {
 	warnRefusal rate.Sometimes // limits the log of refused mounts
 
 	// records serializes the writes of each client's record. For files, see fileLock.
-	records  [64]slowMutex
-	files    [4096]slowMutex
+	records [64]slowMutex
+	files   [4096]slowMutex
+
+	// The work that recallAll has started in volumes.
+	drops    lanes.Set[droppedState]
+	releases lanes.Set[*state.Delegation]
+
 	lostOnce sync.Once
 
 	watching watchSlot // from Start until Abandon

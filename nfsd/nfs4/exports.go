@@ -67,6 +67,9 @@ func (c *compound) enterHandle(h guard.Handle) proto.Status {
 		c.revoked = true
 	}
 	c.presented = true
+	if st == proto.OK {
+		st = c.takePlaces()
+	}
 	if st != proto.OK {
 		return st
 	}

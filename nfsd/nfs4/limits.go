@@ -41,8 +41,8 @@ func (c *compound) execute(op proto.Op, o *operation) proto.Status {
 		l.Expect(uid, size)
 		defer l.Expect(uid, -size)
 		// A replay must find its stored result, and an error from a data server makes the client drop its layout.
-		c.req.SetRepeatable(!c.replay && c.layout == nil)
-		defer c.req.SetRepeatable(false)
+		c.req.SetRepeatable(c.repeatable || !c.replay && c.layout == nil)
+		defer c.req.SetRepeatable(c.repeatable)
 	}
 	return o.do(c)
 }
@@ -83,8 +83,7 @@ func (c *compound) refuseRequest(l *exports.Limiter) proto.Status {
 		return c.refuse(l)
 	}
 	c.repeatWhole = true
-	if !c.replay { // a repetition after a lost reply would be spared some checks
-		c.inSlot = false
+	if !c.replay && c.leaveSlot() { // a repetition after a lost reply would be spared some checks
 		c.session.Undo(c.slot)
 	}
 	return c.refuse(l)

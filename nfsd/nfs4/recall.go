@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hawserfs/hawser/internal/lanes"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -86,6 +87,10 @@ func (w watcher) Delegated(f vfs.File) { w.p.recalls.Granted(f) }
 
 // recallAll sends the CB_RECALLs that are due, and revokes overdue delegations, until ctx ends.
 func (p *Program) recallAll(ctx context.Context) {
+	var checks lanes.Set[vfs.File]
+	defer checks.Wait()
+	defer p.drops.Wait()
+	defer p.releases.Wait()
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	inFlight := make(chan struct{}, maxRecalling)
@@ -98,7 +103,7 @@ func (p *Program) recallAll(ctx context.Context) {
 		if !p.gate.IsOpen() {
 			continue // the recalls are left to the next front-end
 		}
-		p.recalls.CheckGrants(ctx)
+		p.recalls.CheckGrants(ctx, &checks)
 		p.dropLater(ctx)
 		due, revoked := p.state.Recalls(p.cfg.Now())
 		p.releaseRevoked(ctx, revoked)
@@ -123,8 +128,7 @@ func (p *Program) releaseRevoked(ctx context.Context, revoked []*state.Delegatio
 		}
 		p.log.Warn("delegation revoked: client did not return it within the lease time",
 			"client", d.Client().Owner, "inode", d.File().Ino)
-		p.dropRecord(ctx, d)
-		p.fs.Close(d.File())
+		p.releaseDelegation(ctx, d)
 	}
 	for c, n := range sealed {
 		p.log.Warn("delegations revoked for unseal: client did not return them within the lease time", "client", c.Owner, "count", n)
@@ -142,8 +146,7 @@ func (p *Program) recall(ctx context.Context, d *state.Delegation) {
 		p.log.Debug("failed to recall delegation; will retry", "client", d.Client().Owner, "status", st, "err", err)
 	}
 	if p.state.Told(d, err == nil, st, p.cfg.Now()) && !d.Sealed() {
-		p.dropRecord(ctx, d)
-		p.fs.Close(d.File())
+		p.releaseDelegation(ctx, d)
 	}
 }
 

@@ -101,13 +101,13 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 			s.Client.Renew(c.p.cfg.Now())
 			return proto.OK, false
 		case state.Park:
-			select {
-			case reply = <-wait:
-				if reply == nil {
-					continue
-				}
-			case <-c.call.Context().Done():
+			var open bool
+			reply, open = c.awaitSlot(s, slot, seq, wait)
+			if !open {
 				return proto.ErrDelay, false // the server is closing, and so is the connection
+			}
+			if reply == nil {
+				continue
 			}
 		}
 		s.Client.Renew(c.p.cfg.Now())

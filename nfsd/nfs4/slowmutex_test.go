@@ -28,3 +28,25 @@ func TestSlowMutex(t *testing.T) {
 		}
 	})
 }
+
+// TestVolumesShareNoMutex holds a mutex for one volume. Another volume must get it, and must not release the first volume's hold.
+func TestVolumesShareNoMutex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu slowMutex
+		stuck, other := volumeMutex{slowMutex: &mu, volume: 1}, volumeMutex{slowMutex: &mu, volume: 2}
+		stuck.Lock()
+		locked := make(chan struct{}, 1)
+		go func() {
+			stuck.Lock()
+			locked <- struct{}{}
+		}()
+		other.Lock()
+		other.Unlock()
+		synctest.Wait()
+		if len(locked) > 0 {
+			t.Error("one volume has two holders")
+		}
+		stuck.Unlock()
+		<-locked
+	})
+}

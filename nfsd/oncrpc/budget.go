@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 )
 
 // callCost is what a call is charged beyond its bytes: the goroutine and the
@@ -23,6 +24,8 @@ type budget struct {
 	used   atomic.Int64
 	wait   atomic.Int32 // the length of queue
 	waited atomic.Int64 // the sum of the waits that have ended, in nanoseconds
+
+	places *places.Pool // nil unless the budget is request memory
 
 	mu    sync.Mutex
 	queue []*claim

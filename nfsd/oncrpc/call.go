@@ -50,6 +50,14 @@ type Call struct {
 	ctx      context.Context
 	exchange *exchange // nil if the call was not created by a Server
 	chunks   *rdmaCall // nil unless the transport is RDMA
+	silent   bool      // see OmitReply
+}
+
+// OmitReply makes the call end without a reply, and keeps the connection open. It returns false if
+// the transport needs a reply, as RDMA does to return a credit.
+func (c *Call) OmitReply() bool {
+	c.silent = c.exchange != nil && c.Conn.rdma == nil
+	return c.silent
 }
 
 // Context returns a context that ends when the server is closed. It outlives the connection,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
@@ -29,6 +30,7 @@ type Conn struct {
 	done   chan struct{} // closed when all work for the connection has ended
 
 	replies *ioqueue.Queue // see Call.ReserveReply
+	places  *places.Pool   // of the calls in flight
 
 	transport TransportSecurity // set by the read loop while no call is in flight
 
@@ -78,6 +80,7 @@ func newConn(s *Server, nc net.Conn) *Conn {
 		c.client = a.AddrPort().Addr().Unmap()
 	}
 	c.replies = ioqueue.New(replyLimit, s.replies)
+	c.places = places.OfCalls(s.cfg.MaxInFlight)
 	c.changed.L = &c.mu
 	c.src.init(nc)
 	c.out.init(nc)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/internal/descriptors"
 	"github.com/hawserfs/hawser/internal/verbs"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/internal/rpcrdma"
 )
 
@@ -152,6 +153,7 @@ func newRDMAConn(s *Server, qp verbs.Conn) *rdmaConn {
 	}
 	r.conn = newConn(s, r)
 	r.conn.rdma = r
+	r.conn.places = places.OfCalls(r.credits)
 	return r
 }
 

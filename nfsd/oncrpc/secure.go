@@ -128,6 +128,10 @@ func (x *exchange) serveSecured() {
 	}
 	x.prefix(a.Verf, lead)
 	stat := c.s.dispatch(call, &x.enc)
+	if call.silent {
+		x.drop()
+		return
+	}
 	x.freeRequest()
 	switch {
 	case a.Seal == nil:

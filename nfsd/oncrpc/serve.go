@@ -129,6 +129,10 @@ func (x *exchange) serve() {
 	}
 	x.enc.Init(append(x.enc.Buffer()[:0], blankReply[:]...))
 	stat := c.s.dispatch(call, &x.enc)
+	if call.silent {
+		x.drop()
+		return
+	}
 	x.freeRequest()
 	putReplyHeader(x.enc.Prefix(), x.enc.Len()+replyHeader-markSize, xid, stat)
 	c.send(x, &x.enc)

@@ -21,6 +21,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runqueue"
 	"github.com/hawserfs/hawser/internal/tcpopt"
 	"github.com/hawserfs/hawser/internal/wait"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 )
 
 // A Config holds a Server's programs and resource limits. Zero fields select the defaults.
@@ -138,6 +139,7 @@ func NewServer(cfg Config) *Server {
 		s.programs[cfg.Programs[i].Number] = &cfg.Programs[i]
 	}
 	s.requests.max = int64(cfg.RequestMemory)
+	s.requests.places = places.OfMemory(s.requests.max)
 	s.replies = ioqueue.NewPool(func() int64 { return int64(s.cfg.ReplyMemory) })
 	s.tick.Store(1)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 )
 
 // clientShares is how many clients it takes to exhaust the request memory, or a pool of
@@ -26,6 +27,7 @@ func (s *Server) joinShare(client netip.Addr) *share {
 	if sh == nil {
 		sh = new(share)
 		sh.requests.max = max(s.requests.max/clientShares, 1)
+		sh.requests.places = places.OfMemory(sh.requests.max)
 		sh.calls.max = int64(s.poolSize() / clientShares)
 		sh.replies.max = sh.calls.max
 		s.shares[client] = sh
@@ -76,4 +78,17 @@ func (c *Conn) acquireRequest(n int) (charge, bool) {
 func (c *Conn) releaseRequest(cost charge) {
 	c.s.requests.release(cost.server)
 	c.share.requests.release(cost.share)
+}
+
+// NeedPlaces adds to t the call's place in its connection and, unless the call is small, its places in request memory.
+func (c *Call) NeedPlaces(t *places.Ticket) {
+	x := c.exchange
+	if x == nil {
+		return
+	}
+	t.Need(x.conn.places, 1)
+	if x.cost.server > smallCall {
+		t.Need(x.conn.share.requests.places, x.cost.share)
+		t.Need(x.conn.s.requests.places, x.cost.server)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -39,7 +40,8 @@ type Session struct {
 	CBProgram uint32
 	CBCred    CallbackCred // the credential for callbacks; under Manager.mu
 	Source    Source
-	Attached  any // the result of Config.Attach
+	Attached  any          // the result of Config.Attach
+	Places    *places.Pool // of the slots
 	slots     []slot
 }
 
@@ -130,6 +132,7 @@ func (m *Manager) confirm(c *Client) (gone []Gone) {
 func (m *Manager) addSession(c *Client, s *Session) {
 	s.Client = c
 	s.slots = make([]slot, s.Fore.MaxRequests)
+	s.Places = places.OfCalls(len(s.slots))
 	if m.cfg.Attach != nil {
 		s.Attached = m.cfg.Attach(s)
 	}

@@ -2,7 +2,9 @@ package state
 
 import (
 	"sync"
+	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -29,6 +31,8 @@ type slot struct {
 	print   Fingerprint
 	reply   []byte
 	parked  []parked
+
+	occupant *Occupant // nil unless the running request can be displaced
 }
 
 type parked struct {
@@ -150,6 +154,74 @@ func (s *Session) Undo(slotid uint32) {
 	l.busy = false
 	l.wake(nil)
 }
+
+// An Occupant is a running request that can lose its slot once its client has abandoned it. Nobody awaits its
+// reply then, and the file system refuses its changes if they come after those of the slot's next request.
+type Occupant struct {
+	Volume  cluster.VolumeID // in which it runs
+	Arrived time.Duration    // on any monotonic clock
+
+	displaced bool // under slot.mu
+}
+
+// Occupy lets Displace take the slot from its running request, until Vacate.
+func (s *Session) Occupy(slotid uint32, o *Occupant) {
+	l := &s.slots[slotid]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.occupant = o
+}
+
+// Vacate undoes Occupy, if that was called. It returns false if the request has lost its slot, and so
+// must not call End, GiveUp or Undo.
+func (s *Session) Vacate(slotid uint32, o *Occupant) bool {
+	l := &s.slots[slotid]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !o.displaced {
+		l.occupant = nil
+	}
+	return !o.displaced
+}
+
+// AnyOccupant reports whether match holds for the Occupant of some slot. match must not call s.
+func (s *Session) AnyOccupant(match func(*Occupant) bool) bool {
+	for i := range s.slots {
+		l := &s.slots[i]
+		l.mu.Lock()
+		found := l.occupant != nil && match(l.occupant)
+		l.mu.Unlock()
+		if found {
+			return true
+		}
+	}
+	return false
+}
+
+// Abandoned returns the volume of the slot's Occupant, if seq belongs to the request after it.
+func (s *Session) Abandoned(slotid, seq uint32) (cluster.VolumeID, bool) {
+	l := &s.slots[slotid]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.abandonedFor(seq) {
+		return 0, false
+	}
+	return l.occupant.Volume, true
+}
+
+// Displace frees the slot if Abandoned still holds. A late retry of the displaced request is refused.
+func (s *Session) Displace(slotid, seq uint32) {
+	l := &s.slots[slotid]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.abandonedFor(seq) {
+		l.occupant.displaced = true
+		l.occupant, l.busy = nil, false
+		l.wake(nil)
+	}
+}
+
+func (l *slot) abandonedFor(seq uint32) bool { return l.occupant != nil && seq == l.seq+1 }
 
 // HighestSlot returns the highest slot id, which never changes.
 func (s *Session) HighestSlot() uint32 { return uint32(len(s.slots)) - 1 }

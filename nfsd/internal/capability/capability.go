@@ -23,6 +23,7 @@ type FS struct {
 	Parents     vfs.ParentFS
 	Peeker      vfs.PeekFS
 	Preloader   vfs.Preloader
+	Quorums     vfs.QuorumFS
 	Quotas      vfs.QuotaFS
 	Referrals   vfs.ReferralFS
 	Reopens     vfs.ReopenFS
@@ -40,7 +41,7 @@ type FS struct {
 // The cluster's file system must have every capability, or a feature would be switched off
 // silently. The literal has no keys, so that it does not compile if it omits a field.
 var _ = func(s *vfs.System) FS {
-	return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s}
+	return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s}
 }
 
 // Resolve finds the optional interfaces of fs.
@@ -57,6 +58,7 @@ func Resolve(fs vfs.FS) *FS {
 	c.Parents, _ = fs.(vfs.ParentFS)
 	c.Peeker, _ = fs.(vfs.PeekFS)
 	c.Preloader, _ = fs.(vfs.Preloader)
+	c.Quorums, _ = fs.(vfs.QuorumFS)
 	c.Quotas, _ = fs.(vfs.QuotaFS)
 	c.Referrals, _ = fs.(vfs.ReferralFS)
 	c.Reopens, _ = fs.(vfs.ReopenFS)

@@ -3,8 +3,10 @@ package nfs3
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +16,10 @@ import (
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -84,6 +88,21 @@ func TestWriteWaitsForQuorum(t *testing.T) {
 	}
 }
 
+// mountOther adds the volume "other".
+func (r *rig) mountOther() *group {
+	g := r.newGroup(cluster.Class{Copies: 1})
+	r.fs.Mount(vfs.Mount{
+		Volume: vfs.Volume{ID: 2, Name: "other"}, Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+	})
+	return g
+}
+
+// start starts the front-end, and lets a moment pass.
+func (r *rig) start() {
+	r.must(r.v4.Start(r.Context()))
+	time.Sleep(time.Millisecond)
+}
+
 // A loopbackPipe has an address that the exports can match.
 type loopbackPipe struct{ net.Conn }
 
@@ -91,7 +110,7 @@ func (loopbackPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127
 
 // mountV4 returns a client of the rig's NFSv4 program. The tests of that package have no Raft group.
 func (r *rig) mountV4(slots int) *client.Client {
-	r.must(r.v4.Start(r.Context()))
+	r.start()
 	srv := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: r.v4}}})
 	r.Cleanup(func() { srv.Close() })
 	dial := func(context.Context, string) (net.Conn, error) {
@@ -111,10 +130,7 @@ func TestLostQuorumReleasesSlots(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const slots = 4
 		r, ctx := newRig(t), t.Context()
-		g := r.newGroup(cluster.Class{Copies: 1})
-		r.fs.Mount(vfs.Mount{
-			Volume: vfs.Volume{ID: 2, Name: "other"}, Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
-		})
+		r.mountOther()
 		c := r.mountV4(slots)
 		create := func(path string) *client.File {
 			dir, err := c.Walk(ctx, path)
@@ -148,5 +164,230 @@ func TestLostQuorumReleasesSlots(t *testing.T) {
 		data, err := hung.ReadAll(ctx)
 		r.must(err)
 		equal(t, "content", string(data), "proposed")
+	})
+}
+
+// budget is the number of slots or calls in the following tests. It has places for all but one.
+const budget = 16
+
+// A sessionRig has an NFSv4.1 client with the root directories of two volumes.
+type sessionRig struct {
+	*rig
+	c           *client.Client
+	main, other client.FH
+}
+
+func newSessionRig(t *testing.T, slots int) *sessionRig {
+	r := &sessionRig{rig: newRig(t)}
+	r.mountOther()
+	r.c = r.mountV4(slots)
+	var err error
+	r.main, err = r.c.Walk(t.Context(), "main")
+	r.must(err)
+	r.other, err = r.c.Walk(t.Context(), "other")
+	r.must(err)
+	return r
+}
+
+// TestChangesLeaveSlots fills a session with changes of a volume without a quorum. In a long outage, only the
+// change without a place must be refused, and another volume be served. An election must make no change fail.
+func TestChangesLeaveSlots(t *testing.T) {
+	for name, k := range map[string]struct {
+		outage, stall time.Duration
+		refused       int32
+	}{
+		"outage":   {outage: longOutage, stall: shared.PlaceWait + ioqueue.MaxWait, refused: 1},
+		"election": {outage: 5 * time.Second, stall: 5 * time.Second},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			r, ctx := newSessionRig(t, budget), t.Context()
+			began := time.Now()
+			r.group.loseQuorum(k.outage)
+			var calls sync.WaitGroup
+			var refused atomic.Int32
+			for i := range budget {
+				calls.Go(func() {
+					_, err := r.c.Mkdir(ctx, r.main, fmt.Sprint(i), 0o777)
+					if errors.Is(err, proto.ErrDelay) {
+						refused.Add(1)
+					} else if err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			synctest.Wait()
+			for i := range 3 {
+				_, err := r.c.Mkdir(ctx, r.other, fmt.Sprint(i), 0o777)
+				r.must(err)
+			}
+			equal(t, "wait of the other volume", time.Since(began), k.stall)
+			calls.Wait()
+			equal(t, "refused changes", refused.Load(), k.refused)
+			made, err := r.c.ReadAllDir(ctx, r.main)
+			r.must(err)
+			equal(t, "executed changes", len(made), budget-int(k.refused))
+		})
+	}
+}
+
+// A wire is a connection to the rig's NFSv3 program.
+type wire struct {
+	*rig
+	conn *oncrpc.Conn
+}
+
+// connect serves the rig's current NFSv3 program with the limits of cfg.
+func (r *rig) connect(cfg oncrpc.Config) wire {
+	cfg.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: Version, MaxVersion: Version, Handler: r.p}}
+	server, caller := oncrpc.NewServer(cfg), oncrpc.NewServer(oncrpc.Config{})
+	r.Cleanup(func() {
+		server.Close()
+		caller.Close()
+	})
+	near, far := net.Pipe()
+	_, err := server.Attach(loopbackPipe{far})
+	r.must(err)
+	conn, err := caller.Attach(near)
+	r.must(err)
+	return wire{rig: r, conn: conn}
+}
+
+// post sends a call, and returns when the server has done all that it can.
+func (w wire) post(m message) *oncrpc.Pending {
+	p, err := w.conn.Start(&oncrpc.Request{
+		Program: proto.Program, Version: Version, Procedure: m.proc, XID: m.xid,
+		Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: new(oncrpc.AuthSys)}, Encode: func(e *xdr.Encoder) { e.Raw(m.args) },
+	})
+	w.must(err)
+	synctest.Wait()
+	return p
+}
+
+func (w wire) await(p *oncrpc.Pending) status {
+	reply, err := p.Wait(w.Context())
+	w.must(err)
+	defer reply.Release()
+	return status(reply.Results.Uint32())
+}
+
+// paddedMkdir returns a MKDIR in the first volume, followed by some bytes that only take request memory.
+func (r *rig) paddedMkdir(name string, padding int) message {
+	m := r.message(procMkdir, r.root, name, withMode(0o777))
+	m.args = append(m.args, make([]byte, padding)...)
+	return m
+}
+
+// TestChangesLeaveRoomInConnection sends more changes for a volume without a quorum than a connection, or its
+// client's request memory, admits. Another volume must be served, and exactly the unrefused changes be made.
+func TestChangesLeaveRoomInConnection(t *testing.T) {
+	for name, k := range map[string]struct {
+		cfg     oncrpc.Config
+		padding int
+	}{
+		"calls":  {cfg: oncrpc.Config{MaxInFlight: budget}},
+		"memory": {cfg: oncrpc.Config{RequestMemory: 2 << 20, MaxRecord: 64 << 10}, padding: 32 << 10},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			r := newRig(t)
+			r.mountOther()
+			r.start()
+			r.ok(procGetattr, r.root)
+			other := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "other")
+			w, began := r.connect(k.cfg), time.Now()
+			r.group.loseQuorum(longOutage)
+			calls := make([]*oncrpc.Pending, 2*budget)
+			for i := range calls {
+				calls[i] = w.post(r.paddedMkdir(fmt.Sprint(i), k.padding))
+			}
+			equal(t, "status in the other volume", w.await(w.post(r.message(procGetattr, other))), statusOK)
+			equal(t, "wait of the other volume", time.Since(began), shared.PlaceWait+ioqueue.MaxWait)
+			for i, call := range calls {
+				found := w.await(call)
+				if found == errJukebox {
+					found = errNoent
+				}
+				r.want(found, r.message(procLookup, r.root, fmt.Sprint(i)))
+			}
+		})
+	}
+}
+
+// TestExecutedChangeIsNotRefused repeats a MKDIR after a failover, when its volume has lost the quorum and has
+// all places. It must wait for its stored result. A new MKDIR may be refused only by a replica that has caught up since.
+func TestExecutedChangeIsNotRefused(t *testing.T) {
+	for _, caughtUp := range []bool{false, true} {
+		bubble.Run(t, fmt.Sprint(caughtUp), func(t *testing.T) {
+			r := newRig(t)
+			w, executed := r.connect(oncrpc.Config{}), r.paddedMkdir("executed", 0)
+			equal(t, "first status", w.await(w.post(executed)), statusOK)
+			r.failOver()
+			r.ok(procGetattr, r.root)
+			r.start()
+			wantNew := statusOK
+			if caughtUp {
+				r.ok(procGetattr, r.root)
+				wantNew = errJukebox
+			}
+			w = r.connect(oncrpc.Config{MaxInFlight: 2 * budget})
+			r.group.loseQuorum(longOutage)
+			for range 2 * (budget - 1) {
+				w.post(r.message(procGetattr, r.root))
+			}
+			repeated := w.post(executed)
+			equal(t, "status of a new change", w.await(w.post(r.paddedMkdir("new", 0))), wantNew)
+			equal(t, "status of the repetition", w.await(repeated), statusOK)
+			synctest.Wait()
+		})
+	}
+}
+
+// TestRetransmissionsLeaveRoom repeats one waiting change more often than its connection admits calls.
+// The connection must stay usable, and the change be answered when the quorum returns.
+func TestRetransmissionsLeaveRoom(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		w, m, began := r.connect(oncrpc.Config{MaxInFlight: budget}), r.paddedMkdir("d", 0), time.Now()
+		r.group.loseQuorum(longOutage)
+		timedOut, cancel := context.WithCancel(t.Context())
+		cancel()
+		for range budget {
+			if _, err := w.post(m).Wait(timedOut); err == nil {
+				t.Fatal("the change was answered without a quorum")
+			}
+		}
+		last := w.post(m)
+		w.await(w.post(r.message(procNull)))
+		equal(t, "wait of another call", time.Since(began), ioqueue.MaxWait)
+		equal(t, "status of the change", w.await(last), statusOK)
+	})
+}
+
+// TestExpiryPassesLostVolume expires a client while the first volume has no quorum. The periodic work must
+// return, and the client's open in the second volume must be released.
+func TestExpiryPassesLostVolume(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r, ctx := newSessionRig(t, 1), t.Context()
+		for _, dir := range []client.FH{r.main, r.other} {
+			_, err := r.c.CreateFile(ctx, dir, "f", 0o666)
+			r.must(err)
+		}
+		id := r.c.ID()
+		_ = r.c.Abort()
+		wantOpens := func(want int) {
+			t.Helper()
+			n, err := r.fs.CountHoldings(vfs.NewRequest(ctx, vfs.Cred{}), id, id)
+			r.must(err)
+			equal(t, "recorded opens", n, want)
+		}
+		wantOpens(2)
+		r.group.loseQuorum(longOutage)
+		const muchLater = cluster.Time(1000 * time.Hour)
+		for range 2 {
+			r.v4.Tick(ctx, muchLater)
+			wantOpens(1)
+		}
+		time.Sleep(longOutage)
+		r.v4.Tick(ctx, muchLater)
+		wantOpens(0)
 	})
 }

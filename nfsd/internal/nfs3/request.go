@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
+	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -52,7 +53,9 @@ type request struct {
 	needless  bool       // the change was skipped, and a retransmission must not make it
 	bytes     int        // of file data transferred
 	overLimit bool       // refused by checkTotals
+	placeless bool       // refused by takePlaces
 	outcome   outcome
+	places    places.Ticket
 
 	handle [vfs.MaxHandle]byte
 }
@@ -62,9 +65,13 @@ type request struct {
 func (r *request) serve() (oncrpc.AcceptStat, exports.Pause) {
 	id, began := r.p.id, monotonic()
 	r.view = id.Guard.View(r.call)
+	defer r.places.Release()
 	var keep []byte
 	if r.proc.flags&modifies != 0 {
 		r.key = replay.KeyOfArgs(r.call, r.args.start, r.view.Security())
+		if r.dropsRetransmission() {
+			return oncrpc.SystemErr, exports.Pause{}
+		}
 		cached, entry, err := r.p.replies.Begin(r.call.Context(), r.key, id.Now)
 		if err != nil {
 			return shared.Drop(r.call), exports.Pause{}
@@ -72,6 +79,9 @@ func (r *request) serve() (oncrpc.AcceptStat, exports.Pause) {
 		if entry == nil {
 			r.e.Raw(cached)
 			return oncrpc.Success, exports.Pause{}
+		}
+		if conn := r.call.Conn; conn != nil {
+			entry.SetConn(conn.ID())
 		}
 		defer func() { r.p.replies.End(entry, id.Now(), keep, slices.Clone(keep)) }()
 	}
@@ -161,11 +171,18 @@ func (r *request) prepare() error {
 	if r.args.invalid != statusOK {
 		return r.args.invalid
 	}
-	if r.proc.flags&modifies == 0 {
-		r.req.SetRepeatable(r.call.Procedure == procRead)
+	if r.proc.flags&modifies != 0 {
+		return r.prepareChange()
+	}
+	if r.call.Procedure == procRead {
+		r.req.SetRepeatable(true) // it can be refused at any time, so it needs no place
 		return r.load(&r.obj)
 	}
-	return r.prepareChange()
+	if err := r.takePlaces(); err != nil {
+		return err
+	}
+	r.req.SetRepeatable(r.call.Procedure == procLookup && !r.places.Complete()) // it can lead to another volume
+	return r.load(&r.obj)
 }
 
 func (r *request) prepareChange() error {
@@ -189,6 +206,9 @@ func (r *request) prepareChange() error {
 	r.req.SetOrigin(r.origin, tookOver || truncates)
 	if waits {
 		return cluster.EAGAIN
+	}
+	if err := r.takePlaces(); err != nil {
+		return err
 	}
 	// The checks of a WRITE need not wait for the client's other WRITEs to the file.
 	r.req.SetRightsOnly(r.call.Procedure == procWrite)
@@ -261,7 +281,7 @@ func (r *request) executed() (bool, error) {
 // mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,
 // so a change that may have been executed must go unanswered instead. A WRITE can be repeated.
 func (r *request) mayRetryAsNew() bool {
-	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite {
+	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite || r.placeless {
 		return true
 	}
 	if r.origin == (vfs.Origin{}) {

@@ -1,10 +1,14 @@
 package nlm
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"time"
 
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -52,7 +56,7 @@ func (s *Server) serveNSM(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSt
 
 // notify handles a reboot notification, which can arrive after the new boot has taken locks.
 func (s *Server) notify(call *oncrpc.Call, h nlmhost.Host) oncrpc.AcceptStat {
-	if s.release(call.Context(), h, func(old nlmhost.Host) bool { return old.State < h.State }) != nil {
+	if s.releaseEverywhere(call.Context(), h, func(old nlmhost.Host) bool { return old.State < h.State }) != nil {
 		return shared.Drop(call)
 	}
 	return oncrpc.Success
@@ -65,14 +69,27 @@ func (s *Server) releaseEarlierBoots(ctx context.Context, h nlmhost.Host) error 
 		return nil
 	}
 	err := s.release(ctx, h, func(old nlmhost.Host) bool { return old.Name == h.Name && 0 < old.State && old.State < h.State })
+	if errors.Is(err, vfs.ErrNoQuorum) {
+		return nil // the other volumes are done, and the next lock tries again
+	}
 	if err == nil {
 		s.boots.put(h, struct{}{})
 	}
 	return err
 }
 
+// releaseEverywhere is release for a notification, which its host may not repeat. It waits for lost quorums.
+func (s *Server) releaseEverywhere(ctx context.Context, h nlmhost.Host, ended func(nlmhost.Host) bool) error {
+	for {
+		err := s.release(ctx, h, ended)
+		if !errors.Is(err, vfs.ErrNoQuorum) || !wait.Sleep(ctx, time.Second) {
+			return err
+		}
+	}
+}
+
 // release drops the waiters, locks and shares of those boots of h that have ended,
-// through whichever identity they were made.
+// through whichever identity they were made. After vfs.ErrNoQuorum, it has done so in the other volumes.
 func (s *Server) release(ctx context.Context, h nlmhost.Host, ended func(nlmhost.Host) bool) error {
 	first, last := s.key.Clients(h.Addr)
 	s.queue.Cancel(ctx, func(w *lockwait.Waiter) bool {
@@ -82,12 +99,16 @@ func (s *Server) release(ctx context.Context, h nlmhost.Host, ended func(nlmhost
 		c, ok := parseCallback(w.Callback)
 		return ok && h.SpeaksFor(c.Host) && ended(c.Host)
 	})
-	holders, err := s.holders.Holders(vfs.NewRequest(ctx, vfs.Cred{}), first, last)
+	req := vfs.NewRequest(ctx, vfs.Cred{})
+	req.SetRepeatable(true)
+	holders, err := s.holders.Holders(req, first, last)
 	for client, encoded := range holders {
 		if o, ok := nlmhost.Decode(encoded); ok && h.SpeaksFor(o.Host) && ended(o.Host) {
-			if err := s.fenced.ReleaseClient(ctx, client); err != nil {
-				return err
+			releaseErr := s.fenced.ReleaseClient(ctx, client)
+			if releaseErr != nil && !errors.Is(releaseErr, vfs.ErrNoQuorum) {
+				return releaseErr
 			}
+			err = cmp.Or(err, releaseErr)
 			s.cfg.Logger.Info("released the locks of a rebooted NFSv3 client", "client", o.Name, "addr", o.Addr)
 		}
 	}

@@ -77,7 +77,7 @@ func (r *request) executeOnce() ([]byte, error) {
 		var holder *vfs.Lock
 		st, holder = r.execute()
 		result = r.encodeResult(st, holder)
-	} else if err = r.release(r.ctx, r.Host, func(nlmhost.Host) bool { return true }); err == nil {
+	} else if err = r.releaseEverywhere(r.ctx, r.Host, func(nlmhost.Host) bool { return true }); err == nil {
 		result = []byte{}
 	}
 	observe(st != granted || err != nil)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/lanes"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -43,21 +44,25 @@ func (c *Coordinator) Granted(f vfs.File) {
 }
 
 // CheckGrants requests a recall for each queued file that a client other than the
-// delegation's holder has open here.
-func (c *Coordinator) CheckGrants(ctx context.Context) {
+// delegation's holder has open here. The work runs in checks.
+func (c *Coordinator) CheckGrants(ctx context.Context, checks *lanes.Set[vfs.File]) {
 	c.mu.Lock()
 	files := c.grants
 	c.grants = nil
 	c.mu.Unlock()
 	for _, f := range files {
-		states, err := c.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), f)
-		if err != nil {
-			continue
-		}
-		for i := range states {
-			if s := &states[i]; s.Kind == vfs.StateDelegation && c.state.OpenBesides(f, s.Client) {
-				c.requestRemote(ctx, f)
-			}
+		checks.Add(f.Volume, f, func() { c.checkGrant(ctx, f) })
+	}
+}
+
+func (c *Coordinator) checkGrant(ctx context.Context, f vfs.File) {
+	states, err := c.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), f)
+	if err != nil {
+		return
+	}
+	for i := range states {
+		if s := &states[i]; s.Kind == vfs.StateDelegation && c.state.OpenBesides(f, s.Client) {
+			c.requestRemote(ctx, f)
 		}
 	}
 }

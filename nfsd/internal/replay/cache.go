@@ -9,6 +9,7 @@ package replay
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -35,7 +36,11 @@ type Entry struct {
 	busy    bool
 	reply   []byte
 	waiters []chan []byte
+	conn    atomic.Uint64 // the id of the connection with the latest transmission, or 0
 }
+
+// SetConn records the connection on which the request has arrived, for Cache.Follow.
+func (x *Entry) SetConn(id uint64) { x.conn.Store(id) }
 
 // A Cache is a duplicate request cache. The zero value is ready for concurrent use.
 type Cache struct {
@@ -97,6 +102,20 @@ func (c *Cache) begin(k Key, now cluster.Time) (reply []byte, wait <-chan []byte
 	x := &Entry{key: k, busy: true}
 	s.m[k] = x
 	return nil, nil, x
+}
+
+// Follow reports whether a request is in flight, and whether a transmission on the given connection
+// already awaits its reply. If none does, the caller must await the reply with Begin.
+func (c *Cache) Follow(k Key, conn uint64) (running, sameConn bool) {
+	s := c.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x := s.m[k]
+	if x == nil || !x.busy {
+		return false, false
+	}
+	previous := x.conn.Swap(conn)
+	return true, previous == conn
 }
 
 // HasWaiters reports whether a retransmission is waiting for the reply of x.

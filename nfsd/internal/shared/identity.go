@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -24,7 +25,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// An Identity is one epoch of an identity on this node. Its fields never change.
+// An Identity is one epoch of an identity on this node. Its exported fields never change.
 type Identity struct {
 	ID  cluster.IdentityID
 	Key [32]byte // secret, permanent, and equal for all identities
@@ -61,6 +62,8 @@ type Identity struct {
 	Logger *slog.Logger
 
 	WarnAbsent rate.Sometimes // limits the log of RefuseAbsent
+
+	started atomic.Int64 // see NoteStart
 }
 
 // Serve runs execute inside the request gate, and releases its reply only under the serving

@@ -1,0 +1,44 @@
+package nfs3
+
+import "github.com/hawserfs/hawser/vfs"
+
+// This file keeps a volume without a quorum from holding all of a connection; see package places.
+
+// takePlaces admits the request to the volume of its first operand. The origin of a change must be set.
+// After vfs.ErrNoQuorum, the client may repeat the request as a new one.
+func (r *request) takePlaces() error {
+	id, volume := r.p.id, r.obj.File.Volume
+	r.places.Release() // those of an earlier attempt
+	if id.TakePlaces(r.call, &r.places, volume) || r.isACLCall() {
+		return nil
+	}
+	repeatable := r.proc.flags&modifies == 0 || r.call.Procedure == procWrite && !r.tookOver
+	if !repeatable && !id.NeverExecuted(volume, r.origin) {
+		return nil
+	}
+	r.placeless = true
+	return vfs.ErrNoQuorum
+}
+
+// dropsRetransmission reports whether the call ends without a reply, because an earlier transmission on the same
+// connection waits for a lost quorum and will be answered. Linux repeats each call every minute, which would fill the connection.
+func (r *request) dropsRetransmission() bool {
+	id := r.p.id
+	if id.FS.Quorums == nil || r.call.Conn == nil {
+		return false
+	}
+	running, sameConn := r.p.replies.Follow(r.key, r.call.Conn.ID())
+	if !running {
+		return false
+	}
+	if !sameConn { // it waits for the reply, so it counts like the request itself
+		r.call.NeedPlaces(&r.places)
+		r.places.TryTake()
+		return false
+	}
+	h, _, err := id.Guard.ParseV3Handle(r.args.handle)
+	if err != nil || !id.FS.Quorums.LostQuorum(r.call.Context(), h.File.Volume) {
+		return false
+	}
+	return r.call.OmitReply()
+}

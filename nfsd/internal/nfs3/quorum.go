@@ -21,10 +21,10 @@ func (r *request) takePlaces() error {
 }
 
 // dropsRetransmission reports whether the call ends without a reply, because an earlier transmission on the same
-// connection waits for a lost quorum and will be answered. Linux repeats each call every minute, which would fill the connection.
+// connection will be answered. Linux repeats a waiting call every minute, which would fill the connection. The copy
+// could also be executed after the earlier transmission was refused, when the client has repeated it as a new call.
 func (r *request) dropsRetransmission() bool {
-	id := r.p.id
-	if id.FS.Quorums == nil || r.call.Conn == nil {
+	if r.call.Conn == nil {
 		return false
 	}
 	running, sameConn := r.p.replies.Follow(r.key, r.call.Conn.ID())
@@ -34,10 +34,6 @@ func (r *request) dropsRetransmission() bool {
 	if !sameConn { // it waits for the reply, so it counts like the request itself
 		r.call.NeedPlaces(&r.places)
 		r.places.TryTake()
-		return false
-	}
-	h, _, err := id.Guard.ParseV3Handle(r.args.handle)
-	if err != nil || !id.FS.Quorums.LostQuorum(r.call.Context(), h.File.Volume) {
 		return false
 	}
 	return r.call.OmitReply()

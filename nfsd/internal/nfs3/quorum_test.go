@@ -357,7 +357,7 @@ func TestRetransmissionsLeaveRoom(t *testing.T) {
 		}
 		last := w.post(m)
 		w.await(w.post(r.message(procNull)))
-		equal(t, "wait of another call", time.Since(began), ioqueue.MaxWait)
+		equal(t, "wait of another call", time.Since(began), 0)
 		equal(t, "status of the change", w.await(last), statusOK)
 	})
 }

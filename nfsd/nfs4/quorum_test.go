@@ -67,7 +67,7 @@ func TestAbandonedRequestLosesSlot(t *testing.T) {
 			t.Error("a request lost its slot although its volume had a quorum")
 		}
 		close(fs.resume)
-		s.wait(abandoned).is(proto.ErrNoent)
+		s.wait(abandoned).is(proto.ErrServerfault) // the file system refuses a change that was overtaken in its slot
 		s.seq[s.slot]--
 		s.do(putfh(root), mkdirOp("d")).is(proto.OK)
 	})

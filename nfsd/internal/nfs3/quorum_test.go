@@ -239,7 +239,7 @@ type wire struct {
 // connect serves the rig's current NFSv3 program with the limits of cfg.
 func (r *rig) connect(cfg oncrpc.Config) wire {
 	cfg.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: Version, MaxVersion: Version, Handler: r.p}}
-	server, caller := oncrpc.NewServer(cfg), oncrpc.NewServer(oncrpc.Config{})
+	server, caller := oncrpc.NewServer(cfg), oncrpc.NewServer(oncrpc.Config{WriteTimeout: time.Hour})
 	r.Cleanup(func() {
 		server.Close()
 		caller.Close()

@@ -29,7 +29,7 @@ func TestDoctor(t *testing.T) {
 
 	client, doctor := c.client(1, "256M"), "/mnt/host"+hawser+" doctor --mount /mnt/nfs"
 	client.run(testtier.Guard, "mount -t nfs4 -o ro,nconnect=8,nocto,actimeo=3600 "+c.lab.HostAddr(3)+":/main /mnt/nfs\n"+
-		doctor+" | sed -n 's/.*after each mount: //p' | sh\n"+
+		doctor+" | sed -n 's/.*for this mount: //p' | sh\n"+
 		doctor+" | grep 'errors: 0, warnings: 0, notes: 0'")
 
 	c.kill(3)

@@ -9,9 +9,9 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
-// The values that docs/nfs.md and docs/training.md advise.
+// The values that docs/nfs.md and docs/hpc.md advise.
 const (
-	advisedReadAheadKB = 16384
+	advisedReadAheadKB = 4096
 	advisedIOSize      = 1 << 20
 )
 
@@ -109,7 +109,12 @@ func checkReadAhead(file string) (f findings) {
 	case err != nil:
 		f.add(Note, "read-ahead", "not checked: %v", err)
 	case kb < advisedReadAheadKB:
-		f.add(Note, "read-ahead", "%d KiB limits a single stream", kb).fix("for large files, run after each mount: echo %d > %s", advisedReadAheadKB, file)
+		f.add(Note, "read-ahead", "%d KiB suits random access to mapped files, but slows streams and the loading of models", kb).
+			fix("for later mounts, run `nfsconf --set nfsrahead default %[1]d`, or use the udev rule in docs/hpc.md if that has no effect; "+
+				"for this mount: echo %[1]d > %[2]s", advisedReadAheadKB, file)
+	case kb > advisedReadAheadKB:
+		f.add(Note, "read-ahead", "%d KiB suits streams over pNFS, but one random page of a mapped file also fetches that much", kb).
+			fix("for random access, use MADV_RANDOM or a second mount: see docs/training.md")
 	}
 	return f.orOK("read-ahead", "%d KiB", kb)
 }

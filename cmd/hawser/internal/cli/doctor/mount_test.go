@@ -39,7 +39,12 @@ func TestMountOptions(t *testing.T) {
 
 func TestReadAhead(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "kb")
-	for text, want := range map[string][]string{"128\n": {"note echo 16384 > " + file}, "16384\n": nil} {
+	for text, want := range map[string][]string{
+		"128\n":   {"note nfsconf --set nfsrahead default 4096"},
+		"1024\n":  {"note echo 4096 > " + file},
+		"4096\n":  nil,
+		"16384\n": {"note MADV_RANDOM"},
+	} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

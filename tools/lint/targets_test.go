@@ -85,6 +85,9 @@ func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 // their tests, but most of those skip themselves there.
 var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
+// fullTierTests are the tests of shardedPackages that take too long for CI. Only `make test-full` must run them.
+var fullTierTests = []string{"TestRecipeForReadAhead", "TestRecipesForPython"}
+
 // TestEveryTestRuns checks that CI and `make test-full` select each test. Benchmarks need an idle
 // machine, and must belong to a target of their own. A test that is selected and then skips itself
 // fails `make test-wide`.
@@ -98,12 +101,13 @@ func TestEveryTestRuns(t *testing.T) {
 		for _, name := range f.tests {
 			count++
 			runs := func(c command) bool { return c.runs(f, name) }
+			needsWide := slices.Contains(shardedPackages, f.dir) && !slices.Contains(fullTierTests, name)
 			switch {
 			case strings.HasPrefix(name, "Benchmark") || strings.HasPrefix(name, "TestAgainst") && strings.HasPrefix(f.dir, "tools/"):
 				if !slices.ContainsFunc(benchmarks, runs) {
 					t.Errorf("%s: neither make bench nor make compare runs %s", f.path, name)
 				}
-			case !slices.ContainsFunc(ci, runs), slices.Contains(shardedPackages, f.dir) && !slices.ContainsFunc(wide, runs):
+			case !slices.ContainsFunc(ci, runs), needsWide && !slices.ContainsFunc(wide, runs):
 				t.Errorf("%s: CI does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
 			case !slices.ContainsFunc(full, runs):
 				t.Errorf("%s: make test-full does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)

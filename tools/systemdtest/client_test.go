@@ -28,6 +28,7 @@ func newClient(t *testing.T, lab *kclient.Lab, bin string) *client {
 	k := &client{t: t, guest: guest}
 	k.runOutside(`ip addr add 10.0.0.101/24 dev vec0
 		mount --bind /mnt/host` + bin + ` /usr/local/bin
+		mkdir /tmp/etc /tmp/etc.work; mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work etc /etc
 		mkfifo /run/started
 		unshare --mount sh -c 'echo $$ >/run/started; exec sleep infinity' >/dev/null 2>&1 &
 		cat /run/started >/run/namespace`)

@@ -24,12 +24,14 @@ func computeNodeFiles(t *testing.T) string {
 	return script.String()
 }
 
+// writableEtc lets a guest change /etc, in its memory.
+const writableEtc = "mkdir /tmp/etc /tmp/etc.work; mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work etc /etc"
+
 // computeNodeSetup makes /etc writable, adds the user of the jobs, and replaces the system log with a file.
 // The function prolog runs the prologue for a job id and a comment as slurmd does: with no other variables than
 // Slurm's, until its output ends, and in a process group that is then killed.
-const computeNodeSetup = `
-	mkdir /tmp/etc /tmp/etc.work; mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work etc /etc
-	mkdir -p /etc/slurm; printf 'root:x:0:0::/root:/bin/sh\nana:x:1001:1001::/home/ana:/bin/sh\n' >/etc/passwd
+const computeNodeSetup = writableEtc + `
+	mkdir -p /etc/slurm /etc/udev/rules.d; printf 'root:x:0:0::/root:/bin/sh\nana:x:1001:1001::/home/ana:/bin/sh\n' >/etc/passwd
 	printf '#!/bin/sh\ncat >/tmp/$2.part; mv /tmp/$2.part /tmp/$2\n' >/tmp/logger; chmod +x /tmp/logger
 	mount --bind /tmp/logger /usr/bin/logger
 	prolog() {

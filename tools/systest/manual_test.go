@@ -23,6 +23,21 @@ func readManual(t *testing.T, page string) string {
 	return string(text)
 }
 
+// manualBlock returns the only fenced code block of a page that contains some words.
+func manualBlock(t *testing.T, page, words string) string {
+	t.Helper()
+	var found []string
+	for _, block := range fencedBlock.FindAllStringSubmatch(readManual(t, page), -1) {
+		if strings.Contains(block[2], words) {
+			found = append(found, block[2])
+		}
+	}
+	if len(found) != 1 {
+		t.Fatalf("%s has %d blocks with %q, want 1", page, len(found), words)
+	}
+	return found[0]
+}
+
 // blockSteps returns the commands of a code block. In the language "console", each command follows
 // the prompt "# ", and the other lines are output.
 func blockSteps(language, text string) (steps []manualStep) {

@@ -69,9 +69,9 @@ byLetter = $(patsubst shard-$1-%,-run '^Test[%]',$(filter-out shard-$1,$@))
 # The wide tier does not repeat the tests of these packages that the gate has run whole.
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
 
-system_PACKAGES   := autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra
-system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw)
-SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)
+system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
+system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),unpacked/udev python/packages.txt)
+SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|^TestRecipe)
 shard-system $(system_PARTS:%=shard-%):
 	@$(SHARD_TEST) $(call byLetter,system) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 
@@ -158,9 +158,18 @@ $(BIN)/testrun: $(wildcard tools/testrun/*.go)
 $(BIN)/kernels/%/tlshd: tools/kclient/kernels.sh
 	bash $< $(BIN)/kernels $*
 
+# TestRecipesForPython has no network. It needs an environment with Hugging Face datasets, and the list
+# of the cached packages that make a minimal Python.
+$(BIN)/python/packages.txt:
+	CONDA_PKGS_DIRS=$(@D)/pkgs micromamba create -q -y -p $(@D)/env --override-channels -c conda-forge python=3.11 datasets
+	cp "$$(command -v micromamba)" $(@D)
+	micromamba env export --explicit -p $(@D)/env | grep -E '^@|/(python|libpython|libzlib|openssl|libffi|bzip2|liblzma)-[0-9]' >$@.new
+	mv $@.new $@
+
 # Packages that the tests run without installing them.
 directory_UNPACKED := samba-ad-dc samba-ad-provision sssd-ad libnss-sss libsasl2-modules-gssapi-mit
 ceph_UNPACKED      := radosgw ceph-mon ceph-osd
+udev_UNPACKED      := udev
 $(BIN)/unpacked/%: tools/testrun/unpack.sh tools/testrun/shards.mk
 	$< $@ $($*_UNPACKED)
 

@@ -242,8 +242,8 @@ mutants:
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-## compare: install nfs-ganesha, Ceph, MinIO and rclone, benchmark Hawser in turns with them, and draw bin/results/cephfs.svg; needs an idle machine and 40 GB of disk
-compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs nfs-ganesha-ceph ceph-mon ceph-osd ceph-mds ceph-common
+## compare: install nfs-ganesha, Ceph, MinIO and rclone, benchmark Hawser in turns with them, and draw bin/results/cephfs.svg; needs an idle machine, 16 GB of memory and 40 GB of disk
+compare: PACKAGES += nfs-ganesha nfs-ganesha-vfs nfs-ganesha-ceph ceph-mon ceph-osd ceph-mds ceph-common e2fsprogs
 compare: packages $(BIN)/minio $(BIN)/rclone
 	mkdir -p $(RESULTS) && rm -f $(RESULTS)/cephfs.{tsv,svg}
 	HAWSER_COMPARE=1 HAWSER_COMPARE_RATIOS=$(RESULTS)/cephfs.tsv $(GO) test -count=1 -timeout 2h -run TestAgainst -v ./tools/systest

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -115,17 +116,31 @@ EXPORT {
 
 const cephID = "00000000-0000-4000-8000-000000000001"
 
-// cephConfig puts all three replicas on one host and turns authentication off.
-const cephConfig = `
+// cephOpen begins a configuration without authentication.
+const cephOpen = `
 [global]
+auth_client_required = none
+auth_cluster_required = none
+auth_service_required = none
+`
+
+// cephSecure begins a configuration that authenticates and encrypts all of Ceph's connections.
+const cephSecure = `
+[global]
+keyring = %[1]s/keyring
+ms_bind_msgr1 = false
+ms_client_mode = secure
+ms_cluster_mode = secure
+ms_service_mode = secure
+`
+
+// cephConfig follows cephOpen or cephSecure. It puts all three replicas on one host.
+const cephConfig = `
 fsid = ` + cephID + `
 mon_host = v2:%[2]s:3300
 public_addr = %[2]s
 run_dir = %[1]s
 log_file = %[1]s/$name.log
-auth_client_required = none
-auth_cluster_required = none
-auth_service_required = none
 osd_crush_chooseleaf_type = 0
 osd_pool_default_pg_autoscale_mode = off
 [mon]
@@ -145,19 +160,45 @@ func (p *peerHost) ceph(args string) string {
 // startCephFS starts nfs-ganesha on a CephFS with three replicas.
 func (p *peerHost) startCephFS() {
 	p.c.t.Helper()
-	p.configure("ceph.conf", cephConfig)
-	p.run("mkdir", "mon", "osd0", "osd1", "osd2")
+	p.configure("ceph.conf", cephOpen+cephConfig)
+	p.run("mkdir", "osd0", "osd1", "osd2")
+	p.startCephDaemons(3, 32)
+}
+
+// startSecureCephFS is startCephFS with encrypted connections, and with an OSD on each block device.
+func (p *peerHost) startSecureCephFS(devices []string) {
+	p.c.t.Helper()
+	p.configure("ceph.conf", cephSecure+cephConfig)
+	names := []string{"mon.", "mds.a", "client.admin"}
+	for i, device := range devices {
+		dir := fmt.Sprint("osd", i)
+		p.run("mkdir", dir)
+		p.run("ln", "-s", device, dir+"/block")
+		names = append(names, fmt.Sprint("osd.", i))
+	}
+	p.run("ceph-authtool", "--create-keyring", "keyring")
+	for _, name := range names {
+		p.run("ceph-authtool", "keyring", "--gen-key", "--name", name, "--cap", "mon", "allow *", "--cap", "osd", "allow *", "--cap", "mds", "allow *")
+	}
+	// An OSD reads one object of a placement group at a time, so slow disks need more groups.
+	p.startCephDaemons(len(devices), 128)
+}
+
+func (p *peerHost) startCephDaemons(osds, placementGroups int) {
+	p.c.t.Helper()
+	p.run("mkdir", "mon")
 	p.run("monmaptool", "monmap", "--create", "--fsid", cephID, "--addv", "a", "[v2:"+p.addr+":3300]")
 	p.run("ceph-mon", "--id", "a", "--mkfs", "--monmap", "monmap")
 	p.daemon("ceph-mon", "--id", "a", "--foreground")
-	for _, id := range []string{"0", "1", "2"} {
+	for i := range osds {
+		id := fmt.Sprint(i)
 		uuid := "00000000-0000-4000-8000-00000000001" + id
 		p.ceph("osd new " + uuid + " " + id)
 		p.run("ceph-osd", "--id", id, "--mkfs", "--osd-uuid", uuid)
 		p.daemon("ceph-osd", "--id", id, "--foreground")
 	}
 	p.ceph("osd pool create metadata 16")
-	p.ceph("osd pool create data 32")
+	p.ceph(fmt.Sprint("osd pool create data ", placementGroups))
 	p.ceph("fs new main metadata data")
 	p.daemon("ceph-mds", "--id", "a", "--foreground")
 	p.c.wait(testtier.Guard, "an active MDS", func() error {
@@ -166,6 +207,23 @@ func (p *peerHost) startCephFS() {
 		}
 		return nil
 	})
+	p.startGanesha("CEPH", "/")
+}
+
+// emptyCephCaches restarts nfs-ganesha, which is the latest daemon, and empties the caches of the MDS and the OSDs.
+func (p *peerHost) emptyCephCaches() {
+	p.c.t.Helper()
+	last := len(p.daemons) - 1
+	ganesha := p.daemons[last]
+	p.daemons = p.daemons[:last]
+	if err := ganesha.Process.Signal(syscall.SIGTERM); err != nil {
+		p.c.t.Fatal(err)
+	}
+	if err := ganesha.Wait(); err != nil {
+		p.c.t.Logf("stopping nfs-ganesha: %v", err)
+	}
+	p.ceph("tell mds.a cache drop")
+	p.ceph("tell osd.* cache drop")
 	p.startGanesha("CEPH", "/")
 }
 

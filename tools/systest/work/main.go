@@ -69,6 +69,16 @@ var subcommands = map[string]struct {
 		return atSite(a[0], func(s *site) error { return s.measure(number(a[1])) })
 	}},
 
+	"dataset-write": {"DIR SUBDIRS FILES BYTES: write and fsync that many files in each subdirectory; print the seconds", 4, func(a []string) error {
+		return newDataset(a).write()
+	}},
+	"dataset-read": {"DIR SUBDIRS FILES BYTES READERS SEED: verify those files, shuffled unless SEED is 0; print the seconds", 6, func(a []string) error {
+		return newDataset(a).read(number(a[4]), number(a[5]))
+	}},
+	"slow-disk": {"FILE BYTES MICROSECONDS: mount over FILE a file in memory whose reads and writes take that long", 3, func(a []string) error {
+		return serveSlowDisk(a[0], number(a[1]), time.Duration(number(a[2]))*time.Microsecond)
+	}},
+
 	"bare-commits": {"DIR COUNT: exchange and sync what a commit needs, and nothing else; print the commits per second", 2, func(a []string) error { return bareCommits(a[0], number(a[1])) }},
 	"bare-leader":  {"DIR HOST:PORT COUNT: the process that bare-commits starts", 3, func(a []string) error { return bareLeader(a[0], a[1], number(a[2])) }},
 	"interleave":   {"FILE BYTES PART: rewrite and reread every other block; print the longest call", 3, func(a []string) error { return interleave(a[0], number(a[1]), number(a[2])) }},

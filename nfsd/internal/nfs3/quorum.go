@@ -9,11 +9,15 @@ import "github.com/hawserfs/hawser/vfs"
 func (r *request) takePlaces() error {
 	id, volume := r.p.id, r.obj.File.Volume
 	r.places.Release() // those of an earlier attempt
-	if id.TakePlaces(r.call, &r.places, volume) || r.isACLCall() {
+	if id.TakePlaces(r.call, &r.places, volume) {
 		return nil
 	}
 	repeatable := r.proc.flags&modifies == 0 || r.call.Procedure == procWrite && !r.tookOver
 	if !repeatable && !id.NeverExecuted(volume, r.origin) {
+		return nil
+	}
+	// Linux sends a GETACL before it creates a file, and repeats an ACL call only if that gets no reply.
+	if r.isACLCall() && !r.call.OmitReply() {
 		return nil
 	}
 	r.placeless = true

@@ -238,7 +238,7 @@ type wire struct {
 
 // connect serves the rig's current NFSv3 program with the limits of cfg.
 func (r *rig) connect(cfg oncrpc.Config) wire {
-	cfg.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: Version, MaxVersion: Version, Handler: r.p}}
+	cfg.Programs = []oncrpc.Program{{Number: proto.Program, MinVersion: Version, MaxVersion: Version, Handler: r.p}, r.p.ACLProgram()}
 	server, caller := oncrpc.NewServer(cfg), oncrpc.NewServer(oncrpc.Config{WriteTimeout: time.Hour})
 	r.Cleanup(func() {
 		server.Close()
@@ -254,8 +254,12 @@ func (r *rig) connect(cfg oncrpc.Config) wire {
 
 // post sends a call, and returns when the server has done all that it can.
 func (w wire) post(m message) *oncrpc.Pending {
+	program, proc := uint32(proto.Program), m.proc
+	if proc > procCommit {
+		program, proc = w.p.ACLProgram().Number, proc-procCommit
+	}
 	p, err := w.conn.Start(&oncrpc.Request{
-		Program: proto.Program, Version: Version, Procedure: m.proc, XID: m.xid,
+		Program: program, Version: Version, Procedure: proc, XID: m.xid,
 		Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: new(oncrpc.AuthSys)}, Encode: func(e *xdr.Encoder) { e.Raw(m.args) },
 	})
 	w.must(err)
@@ -359,6 +363,29 @@ func TestRetransmissionsLeaveRoom(t *testing.T) {
 		w.await(w.post(r.message(procNull)))
 		equal(t, "wait of another call", time.Since(began), 0)
 		equal(t, "status of the change", w.await(last), statusOK)
+	})
+}
+
+// TestACLCallsLeaveRoom fills a connection with GETACLs for a volume without a quorum. The connection must stay
+// usable. The call without a place must get no error, and its retransmission must succeed after the outage.
+func TestACLCallsLeaveRoom(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		w, began := r.connect(oncrpc.Config{MaxInFlight: budget}), time.Now()
+		r.group.loseQuorum(longOutage)
+		for range budget - 1 {
+			w.post(r.message(procGetACL, r.root, aclAllBits))
+		}
+		last := r.message(procGetACL, r.root, aclAllBits)
+		placeless := w.post(last)
+		w.await(w.post(r.message(procNull)))
+		equal(t, "wait of another call", time.Since(began), shared.PlaceWait+ioqueue.MaxWait)
+		ctx, cancel := context.WithTimeout(t.Context(), longOutage)
+		defer cancel()
+		if _, err := placeless.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the call without a place has ended with the error %v, want no reply", err)
+		}
+		equal(t, "status of the retransmission", w.await(w.post(last)), statusOK)
 	})
 }
 

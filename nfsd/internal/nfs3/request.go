@@ -94,7 +94,7 @@ func (r *request) serve() (oncrpc.AcceptStat, exports.Pause) {
 	if r.obj.Audited() {
 		r.audit(st)
 	}
-	if st == errJukebox && (r.isACLCall() || !r.mayRetryAsNew()) {
+	if st == errJukebox && !r.placeless && (r.isACLCall() || !r.mayRetryAsNew()) {
 		return shared.Drop(r.call), exports.Pause{}
 	}
 	if (r.submitted || r.needless) && st != errJukebox {
@@ -281,7 +281,7 @@ func (r *request) executed() (bool, error) {
 // mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,
 // so a change that may have been executed must go unanswered instead. A WRITE can be repeated.
 func (r *request) mayRetryAsNew() bool {
-	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite || r.placeless {
+	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite {
 		return true
 	}
 	if r.origin == (vfs.Origin{}) {

@@ -23,7 +23,9 @@ func TestEpochInOrder(t *testing.T) {
 		e := &entry{files: map[string]*file{}, dataset: &dataset{prefix: sourcePrefix + "a/"}}
 		w.live[dir] = e
 		for i := range files {
-			w.putSource(e, fmt.Sprintf("%03d", i))
+			name := fmt.Sprintf("%03d", i)
+			e.files[name] = &file{data: bytes.Repeat([]byte(name), 8<<10), imported: true} // a full window fits the small cache
+			w.bucket.Set(e.dataset.prefix+name, e.files[name].data)
 		}
 		w.beginImport(dir, false)
 		w.awaitWell()
@@ -40,6 +42,7 @@ func TestEpochInOrder(t *testing.T) {
 		}
 		before := w.bucket.Count(objstore.OpRead)
 		read(names[:calm])
+		time.Sleep(2 * requestTime) // the bucket counts a request only when it arrives
 		if fetched := w.bucket.Count(objstore.OpRead) - before; fetched <= calm {
 			c.fail("reading %d files has fetched only %d objects", calm, fetched)
 		}

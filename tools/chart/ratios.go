@@ -18,6 +18,7 @@ const (
 	jobs   = "16 jobs without a client cache"
 	epochs = "Kernel client, a sealed dataset"
 	serial = "Kernel client, one thread"
+	cold   = "Six nodes, cold caches, slow disks"
 	ior    = "IOR, two kernel clients"
 	mdtest = "mdtest, two kernel clients"
 )
@@ -41,6 +42,10 @@ var workloads = []workload{
 	{serial, "create a 4 KiB file", "create", "CephFSChanges/serial/create"},
 	{serial, "unpack a source tree", "untar", "CephFSChanges/tree/files of untar"},
 	{serial, "write 256 MiB with fsync", "256 MiB", "CephFSChanges/write/MiB written with fsync"},
+	{cold, "shuffled epoch", "shuffled", "CephFSCold/files of a shuffled epoch"},
+	{cold, "epoch in order", "in order", "CephFSCold/files of an epoch in order"},
+	{cold, "load a model", "model", "CephFSCold/MiB of a model"},
+	{cold, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint"},
 	{ior, "easy: write", "`ior-easy`: write", ""},
 	{ior, "easy: read", "read", ""},
 	{ior, "hard: write", "`ior-hard`: write", ""},

@@ -41,7 +41,7 @@ var reviewed = map[string]string{
 	"to resume it, or remove that directory":     "a partial copy of a backup",
 	"You can delete that directory at any time":  "the disk cache",
 	"These commands erase the device":            "a warning about a new disk",
-	"mkfs.xfs /dev/mapper/hawser1":               "a new disk, before the node first starts",
+	"mkfs.ext4 /dev/mapper/hawser1":              "a new disk, before the node first starts",
 	"Mount again to empty the client's cache":    "a cache",
 	"once hawser check --data passes":            "the check has read every copy",
 }

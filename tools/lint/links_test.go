@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -57,5 +58,23 @@ func TestLinks(t *testing.T) {
 				t.Errorf("%s links to %s, but there is no such heading", page, m[1])
 			}
 		}
+	}
+}
+
+// TestInstallationsAgree checks that the manual installs a cluster with the README's commands, which tools/systemdtest runs.
+func TestInstallationsAgree(t *testing.T) {
+	commands := func(page, title string) []string {
+		text, err := os.ReadFile(filepath.Join("../..", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, section, _ := strings.Cut(string(text), "\n## "+title+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		return fenced.FindAllString(section, -1)
+	}
+	want := commands("README.md", "Install a cluster")
+	got := commands("docs/install.md", "Forming a cluster")
+	if len(want) == 0 || !slices.Equal(got, want) {
+		t.Errorf("docs/install.md has the commands\n%q\nbut README.md has\n%q", got, want)
 	}
 }

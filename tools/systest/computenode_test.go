@@ -53,7 +53,7 @@ func checkComputeNode(t *testing.T, k *client) {
 	script := "modprobe -q -d /run/kmod -a overlay autofs4 || true # they may be built in\n" +
 		computeNodeSetup + computeNodeFiles(t) + `
 		set -x; chmod +x /etc/slurm/hawser-warm
-		mount /mnt; grep '^hawser:/main /mnt nfs4 .*vers=4.2.*,hard,.*nconnect=4.*lookupcache=pos' /proc/mounts
+		mount /mnt; grep '^hawser:/main /mnt nfs4 .*vers=4.2.*,hard,.*nconnect=8.*lookupcache=pos' /proc/mounts
 
 		prolog 1 warm=/mnt/projects/climate; logged 1 '^files 2 '; logged 1 '^failed_nodes 0 '
 		prolog 2 warm=/mnt/home/ben; logged 2 'Permission denied'

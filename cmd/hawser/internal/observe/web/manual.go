@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"fmt"
 	"html/template"
@@ -22,6 +23,9 @@ import (
 //go:embed manual.html
 var manualTemplate string
 
+// manualIndex is the page that lists the other pages by topic.
+const manualIndex = "README.md"
+
 // manualFiles is empty until SetManual.
 var manualFiles embed.FS
 
@@ -31,43 +35,35 @@ func SetManual(files embed.FS) { manualFiles = files }
 
 // A manualPage is a rendered page of the manual.
 type manualPage struct {
-	File, Title string
-	Body        template.HTML // the renderer omits raw HTML
+	Title string
+	Body  template.HTML // the renderer omits raw HTML
 }
 
-// manual returns the HTML of each page by its file name, and the list of pages by "". The first call renders them.
+// manual returns the HTML of each page by its file name. The first call renders them.
 var manual = sync.OnceValues(func() (map[string][]byte, error) {
 	files, err := fs.Glob(manualFiles, "*.md")
 	if err != nil {
 		return nil, err
 	}
-	var pages []manualPage
+	frame := template.Must(template.New("manual").Parse(manualTemplate))
+	rendered := map[string][]byte{}
 	for _, file := range files {
 		p, err := renderManualPage(file)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		pages = append(pages, p)
-	}
-	frame := template.Must(template.New("manual").Parse(manualTemplate))
-	rendered := map[string][]byte{}
-	for _, p := range append(pages, manualPage{Title: "Manual"}) {
 		var b bytes.Buffer
-		input := struct {
-			manualPage
-			Pages []manualPage
-		}{p, pages}
-		if err := frame.Execute(&b, input); err != nil {
+		if err := frame.Execute(&b, p); err != nil {
 			return nil, err
 		}
-		rendered[p.File] = b.Bytes()
+		rendered[file] = b.Bytes()
 	}
 	return rendered, nil
 })
 
 // serveManual serves /docs/NAME, so that the runbook of a problem is a relative URL.
 func serveManual(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("name")
+	name := cmp.Or(r.PathValue("name"), manualIndex)
 	if path.Ext(name) == ".svg" {
 		http.ServeFileFS(w, r, manualFiles, name)
 		return
@@ -97,7 +93,7 @@ func renderManualPage(file string) (manualPage, error) {
 	var body strings.Builder
 	err = markdown.Renderer().Render(&body, source, tree)
 	heading, _, _ := strings.Cut(string(source), "\n")
-	return manualPage{file, strings.TrimPrefix(heading, "# "), template.HTML(body.String())}, err
+	return manualPage{Title: strings.TrimPrefix(heading, "# "), Body: template.HTML(body.String())}, err
 }
 
 // unlinkOtherFiles replaces each link to a file outside the manual's directory with the text of the link.

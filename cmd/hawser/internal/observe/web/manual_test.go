@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -24,7 +26,7 @@ func TestManualLinks(t *testing.T) {
 	links := 0
 	for name, html := range pages {
 		_, body, _ := strings.Cut(string(html), "<article>")
-		source, _ := docs.Files.ReadFile(name) // the list of pages has none
+		source, _ := docs.Files.ReadFile(name) // manual has read it
 		if strings.Count(body, "raw HTML omitted") > bytes.Count(source, []byte("<!--")) {
 			t.Errorf("%s has HTML, which a node does not show: put it in backquotes", name)
 		}
@@ -41,5 +43,24 @@ func TestManualLinks(t *testing.T) {
 	}
 	if links < len(pages) || !bytes.Contains(pages["monitoring.md"], []byte("conf/grafana-dashboard.json")) {
 		t.Errorf("got %d links in %d pages; a link to another directory must keep its text", links, len(pages))
+	}
+}
+
+// TestManualIndex requests the manual without the name of a page. The reply must have groups, and link to every page.
+func TestManualIndex(t *testing.T) {
+	pages, err := manual()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply := httptest.NewRecorder()
+	serveManual(reply, httptest.NewRequest(http.MethodGet, "/docs/", nil))
+	index := reply.Body.String()
+	if !strings.Contains(index, "<h2") {
+		t.Errorf("the index has no groups:\n%s", index)
+	}
+	for name := range pages {
+		if name != manualIndex && !strings.Contains(index, `href="`+name+`"`) {
+			t.Errorf("docs/%s does not link to %s", manualIndex, name)
+		}
 	}
 }

@@ -25,7 +25,7 @@ var (
 	StoreLive       = gauge("hawser_cluster_store_live_bytes", "Space used by live blobs.", "store", "node")
 	VolumeFiles     = gauge("hawser_volume_files", "Inodes.", "volume")
 	VolumeBytes     = gauge("hawser_volume_bytes", "File data before replication.", "volume")
-	VolumeSets      = gauge("hawser_volume_replica_sets", "Sets that are healthy, degraded (a member is down), lost (all are down), reduced (too few members) or moving. The last three can overlap.", "volume", "health")
+	VolumeSets      = gauge("hawser_volume_replica_sets", "Sets that are healthy, degraded (a member is down), lost (too few are up to read the data), reduced (too few members) or moving. The last three can overlap.", "volume", "health")
 	VolumeLost      = gauge("hawser_volume_lost_bytes", "Bytes of data without a known intact copy, which repair has left behind.", "volume")
 	UnderReplicated = gauge("hawser_volume_under_replicated_sets", "Sets whose data lacks copies although enough disks exist.", "volume")
 	ReducedPuts     = counter("hawser_placement_reduced_puts_total", "Blobs written with too few copies.")

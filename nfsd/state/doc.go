@@ -29,4 +29,31 @@
 //
 // Learn also restores the opens and locks of a client that has followed a volume from another pool.
 // See migrant.go. Only after a recovery do clients have to reclaim their state. See grace.go.
+//
+// # Known races
+//
+// A client cannot renew its lease while it follows a moved volume, so the old pool keeps the lease for
+// up to ten minutes. If the client's address fails over meanwhile, the next front-end keeps the lease
+// only if the client has opens or locks in the moved volume, and the new pool is available before the
+// lease ends.
+//
+// If the old pool is recovered before a client has followed, the client's moved locks stay in force
+// while it has a lease, and an event names each lock. The event has only the inode if the new pool is
+// down at that time, and there is no event if the user has no Kerberos ticket. In both cases, the user's
+// next open and close of the file releases the lock.
+//
+// A move does not wait for a lock on a file in a snapshot if an NFSv3, NFSv4.0 or TLS client took the
+// lock before its floating address last moved.
+//
+// # Rare cases
+//
+// If a volume's new pool has several nodes and no floating address, a client that is busy in another
+// volume is not told to follow, because it would then depend on one node's static address.
+//
+// The server delays the end of a following client's old session by 45 s. Meanwhile, an unmount after a
+// move back can take 10 s longer. A client that had more requests waiting than session slots can pause
+// for 45 s in one program, or in its next unmount.
+//
+// After 100 lost locks, a node adds an event only every 6 s. An event may have only a client's id if the
+// client's lease has already ended, or if a node has restarted during the grace period.
 package state

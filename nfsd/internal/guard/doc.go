@@ -22,4 +22,15 @@
 //
 // A directory in a snapshot belongs to the export that enclosed it in that snapshot
 // (snapshot.go).
+//
+// # Rare cases
+//
+// A client whose request would wait too long for a total limit is asked to repeat the request. Over
+// NFSv4.1 and 4.2, Linux waits another 15 s before it repeats a request other than a read or write. Over
+// NFSv4.0, the reply to such a request waits instead, and passes after 45 s even if that exceeds the
+// limit. An NFSv4.0 client is asked to repeat it only if the connection has more than half of
+// nfs.max_requests in progress, or more than 32 requests over RDMA.
+//
+// The delayed replies of reads count towards nfs.max_request_memory. While they fill that memory, each
+// connection has one read at a time, so other users of a limited connection wait too.
 package guard

@@ -12,4 +12,11 @@
 //
 // A change other than WRITE gets NFS3ERR_JUKEBOX only if it has no stored result, because the
 // client retries it under a new XID (request.mayRetryAsNew).
+//
+// # Known races
+//
+// When Linux 7.2 opens an existing file for appending, it sends the directory's default ACL. The server
+// keeps the file's own POSIX ACL, also during a failover. The open can still reset the ACL in two cases.
+// The first is an open that stalls for ten minutes. The second needs two events during the open: a
+// failover or a change of the default ACL, and about 1,000 other changes on the same connection.
 package nfs3

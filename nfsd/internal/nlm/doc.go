@@ -17,4 +17,10 @@
 //
 // A refused grant undoes only what that attempt locked, and an unanswered one undoes nothing
 // (request.grant).
+//
+// # Known races
+//
+// If a client reclaims only some of its locks after a recovery, it can reclaim the other locks after a
+// later recovery, provided that they are free. The server cannot tell those locks from locks whose grant
+// the recovered replica has missed.
 package nlm

@@ -4,6 +4,11 @@
 // A Cache answers retransmissions that reach the same front-end. Origins derives the
 // idempotency keys under which the file system stores results, which cover
 // retransmissions that reach another node after a failover.
+//
+// # Known races
+//
+// Over RDMA, two nconnect connections of a client share their stored results with a chance of 1 in 256.
+// A failover can then execute a call twice.
 package replay
 
 import (

@@ -9,6 +9,10 @@
 // and the leader fills the empty replica. The old directory is deleted once a
 // comparison has verified the new one. A replica that the disk cannot read takes the
 // same path; see unreadable.go.
+//
+// # Rare cases
+//
+// If the disk fails to read a replica that is being deleted anyway, the node only restarts.
 package replica
 
 import (

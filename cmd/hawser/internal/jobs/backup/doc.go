@@ -65,4 +65,13 @@
 //
 // Only an encrypted repository gets the cluster's keys and credentials (Repository.putConfiguration).
 // A cluster writes only to a repository whose header names it (Stores.openForCluster).
+//
+// # Rare cases
+//
+// An interrupted prune starts again. In a destination with millions of objects, a prune takes 2 bytes of
+// memory for each object, and can leave one unused object in 1,000 to the next prune.
+//
+// If a restored backup is pruned before the take-over, the take-over reads the withheld settings from
+// the oldest backup that is left. A rule that was paused in the restored backup stays paused. Such a
+// take-over does not retry what the first run failed to restore from the cluster's configuration.
 package backup

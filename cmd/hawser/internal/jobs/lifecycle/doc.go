@@ -18,4 +18,13 @@
 //
 // A purge rule deletes a file only if no node reports it in use (pass.purgeSome), and the state
 // machine then finds it still unused and at its path (volume.DeleteEntries).
+//
+// # Rare cases
+//
+// After a recovery, a rule never deletes the objects of a copy that was unfinished before. If the rule
+// cannot finish that copy, an event says so, unless the recovery has also lost the start of the copy. An
+// entry whose manifest is archived may be copied once more after a recovery.
+//
+// After an interrupted pass of a lifecycle rule, or a pause, the brake counts only the entries that are
+// left.
 package lifecycle

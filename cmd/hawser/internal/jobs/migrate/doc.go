@@ -38,4 +38,15 @@
 // has the name (directory.reopen). Without Overwrite, the entry must be the migration's own copy (owner.go).
 //
 // Each attempt rewrites the job's Spec, which fences the commands of earlier attempts on all nodes.
+//
+// # Rare cases
+//
+// If the source has renamed a directory over another entry, a pass first deletes that entry's copy,
+// subject to the brake and the pause. Only then does it count the deletions inside the renamed
+// directory. A pass that the brake holds may therefore have deleted that entry already, and can be held
+// a second time.
+//
+// A pass that is stopped while it swaps directories can leave a directory named
+// .hawser-migrate-replaced-NUMBER. The next pass moves or deletes that directory, or only reports it if
+// that pass may not delete.
 package migrate

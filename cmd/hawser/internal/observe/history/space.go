@@ -2,6 +2,11 @@
 // keeps that record and the node's recent activity in a local file.
 //
 // The record never uses the time of day, which can jump. Its times count from the start of the process.
+//
+// # Rare cases
+//
+// If the clock jumps forward while a node is stopped, the node takes the jump for downtime, and its
+// history ages by that much.
 package history
 
 import (

@@ -3,6 +3,12 @@
 //
 // Nothing that serves or fails over may wait for the reader of the log, so records pass through a
 // bounded queue (queue.go).
+//
+// # Rare cases
+//
+// If nothing reads the log, a server that stops waits about a second for its last lines. A server that
+// crashes does not exit until its stack trace has been read, and its floating addresses move as those of
+// a frozen node do.
 package logging
 
 import (

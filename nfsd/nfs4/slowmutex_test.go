@@ -41,6 +41,7 @@ func TestVolumesShareNoMutex(t *testing.T) {
 			locked <- struct{}{}
 		}()
 		other.Lock()
+		synctest.Wait() // the second holder of the first volume is now waiting
 		other.Unlock()
 		synctest.Wait()
 		if len(locked) > 0 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -23,10 +24,13 @@ func (c *Config) derive() {
 	if c.Node.Name == "" {
 		c.Node.Name, _ = os.Hostname()
 	}
-	if len(c.Node.Disks) == 0 {
+	if len(c.Node.Disks) == 0 && len(c.Node.Patterns) == 0 {
 		c.Node.Disks = []string{filepath.Join(c.Node.Data, "disk")}
 	}
 	c.Node.Disks, c.Node.Classes = splitDisks(c.Node.Disks)
+	patterns, classes := splitDisks(c.Node.Patterns)
+	c.Node.Patterns = patterns
+	maps.Copy(c.Node.Classes, classes)
 	c.Listen.Advertise = cmp.Or(c.Listen.Advertise, c.Listen.Peer)
 	c.Listen.Admin = cmp.Or(c.Listen.Admin, filepath.Join(c.Node.Data, "admin.sock"))
 }
@@ -47,7 +51,33 @@ func splitDisks(items []string) (folders []string, classes map[string]string) {
 }
 
 // DiskClass returns the class configured for a directory in node.disks: ssd, hdd or "".
-func (n *Node) DiskClass(folder string) string { return n.Classes[filepath.Clean(folder)] }
+func (n *Node) DiskClass(folder string) string {
+	class := n.Classes[filepath.Clean(folder)]
+	if classes := n.PatternClasses(folder); class == "" && len(classes) == 1 {
+		return classes[0]
+	}
+	return class
+}
+
+// PatternClasses returns the distinct classes of the patterns whose form a directory has.
+func (n *Node) PatternClasses(folder string) (classes []string) {
+	for _, pattern := range n.Patterns {
+		if class := n.Classes[pattern]; class != "" && hasForm(folder, pattern) && !slices.Contains(classes, class) {
+			classes = append(classes, class)
+		}
+	}
+	return classes
+}
+
+// MatchesPattern reports whether a directory has the form of one of the patterns, whatever is mounted there.
+func (n *Node) MatchesPattern(folder string) bool {
+	return slices.ContainsFunc(n.Patterns, func(pattern string) bool { return hasForm(folder, pattern) })
+}
+
+func hasForm(folder, pattern string) bool {
+	ok, _ := filepath.Match(pattern, filepath.Clean(folder)) // diskPattern has validated the pattern
+	return ok
+}
 
 // MaxSocketPath is the maximum length of listen.admin in bytes: the size of sun_path on Linux,
 // less the final NUL.
@@ -132,7 +162,7 @@ func (c *Config) check(where func(path string) string) (faults []error) {
 		fault("nfs.sec", "%w", err)
 	}
 	seen := map[string]bool{}
-	for _, d := range c.Node.Disks {
+	for _, d := range slices.Concat(c.Node.Disks, c.Node.Patterns) {
 		if i := strings.LastIndexByte(d, '@'); i >= 0 && !strings.ContainsRune(d[i:], filepath.Separator) && c.Node.DiskClass(d) == "" {
 			fault("node.disks", "lists %s: the disk class after @ must be ssd or hdd; if the directory name contains @, append @ssd or @hdd", d)
 		}

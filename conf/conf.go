@@ -11,7 +11,7 @@ import (
 // replicated through Raft instead.
 type Config struct {
 	Node    Node    `conf:"node" desc:"node identity and directories"`
-	Listen  Listen  `conf:"listen" desc:"network addresses"`
+	Listen  Listen  `conf:"listen" desc:"network addresses; a subnet stands for this machine's address in it"`
 	Raft    Raft    `conf:"raft" desc:"Raft consensus"`
 	Store   Store   `conf:"store" desc:"data disks"`
 	Repair  Repair  `conf:"repair" desc:"re-replication, draining and rebalancing"`
@@ -42,10 +42,11 @@ type Node struct {
 	Pool  string   `conf:"pool" desc:"pool whose volumes this node replicates and serves; empty: the pool named default"`
 	Roles []string `conf:"roles" desc:"meta may vote in Raft groups, data stores file data, nfs serves clients" oneof:"meta,data,nfs"`
 	Data  string   `conf:"data" kind:"path" desc:"directory for Raft logs, state machines and the admin socket"`
-	Disks []string `conf:"disks" reload:"true" kind:"path" desc:"directories for file data, one per disk; DIR@ssd or DIR@hdd overrides the disk class reported by the kernel; empty: disk in node.data"`
-	// Classes maps directories in Disks to their @ssd or @hdd suffixes, which Load removes from
-	// Disks.
+	Disks []string `conf:"disks" reload:"true" kind:"path" desc:"directories for file data, one per disk, or patterns such as /disks/*/hawser; DIR@ssd or DIR@hdd overrides the disk class reported by the kernel; empty: disk in node.data"`
+	// Classes maps the items of Disks and Patterns to their @ssd or @hdd suffixes, which Load removes.
 	Classes map[string]string `conf:"-"`
+	// Patterns has the items of node.disks with a wildcard, which are not in Disks. A server matches them with its mounts.
+	Patterns []string `conf:"-"`
 }
 
 // Listen holds the node's network addresses. In an open cluster, any host that reaches the peer

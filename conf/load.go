@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 
@@ -18,7 +19,8 @@ import (
 
 // Load reads the configuration file ("" for none), applies overrides from the
 // environment and validates the result. The error lists each problem with its
-// file and line, or its environment variable.
+// file and line, or its environment variable. A subnet in listen becomes this
+// machine's address in it; see ErrSubnet.
 func Load(file string) (Config, error) {
 	c, _, err := LoadWith(file, nil)
 	return c, err
@@ -61,6 +63,9 @@ func loadFor(memory uint64, file string, overrides []string) (Config, Sources, e
 		l.keepStoredName()
 		c.derive()
 		errs = c.check(l.where)
+	}
+	if len(errs) == 0 {
+		errs = c.resolveSubnets(sync.OnceValues(localAddresses), l.where)
 	}
 	return c, sources, errors.Join(errs...)
 }
@@ -124,6 +129,14 @@ func (l *loader) set(f *Field, n *yaml.Node) error {
 	case f.isList():
 		var list []string
 		for _, item := range listItems(n) {
+			if f.Path == "node.disks" && isPattern(item.Value) {
+				pattern, err := diskPattern(item.Value)
+				if err != nil {
+					return f.invalid(item.Value, err)
+				}
+				l.config.Node.Patterns = append(l.config.Node.Patterns, pattern)
+				continue
+			}
 			text, err := l.text(f, item)
 			if err != nil {
 				return f.invalid(item.Value, err)
@@ -212,6 +225,9 @@ func (l *loader) address(f *Field, text string) (string, error) {
 	}
 	if off {
 		return "", nil
+	}
+	if strings.Contains(text, "/") {
+		return parseSubnet(text, port)
 	}
 	return parse.Address(text, port)
 }

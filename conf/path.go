@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -46,6 +47,41 @@ func (l *loader) path(f *Field, n *yaml.Node) (string, error) {
 		l.warn(f.Path, "is %q, but the existing path %q stays in use: set it to that path", n.Value, abs)
 	}
 	return old, nil
+}
+
+// isPattern reports whether an item of node.disks is a pattern. Releases up to 0.5 accepted a * only in the name
+// of an existing directory, which therefore keeps that meaning. The exception is an empty directory below one named *,
+// which is what `mkdir -p` makes of a pattern.
+func isPattern(item string) bool {
+	if !strings.Contains(item, "*") {
+		return false
+	}
+	dirs, _ := splitDisks([]string{item})
+	if _, err := os.Lstat(dirs[0]); err != nil {
+		return true
+	}
+	if !slices.Contains(strings.Split(dirs[0], "/"), "*") {
+		return false
+	}
+	entries, err := os.ReadDir(dirs[0])
+	return err == nil && len(entries) == 0
+}
+
+// diskPattern validates and cleans a pattern of node.disks.
+func diskPattern(item string) (string, error) {
+	dirs, _ := splitDisks([]string{item})
+	pattern, class := dirs[0], item[len(dirs[0]):]
+	switch {
+	case strings.ContainsAny(pattern, `?[]{}\$`), strings.Contains(pattern, "**"):
+		return "", errors.New("the only wildcard is *, which stands for a part of one name")
+	case severalPaths.MatchString(pattern):
+		return "", errors.New("must be one local path: separate list items with commas")
+	case !filepath.IsAbs(pattern), slices.Contains(strings.Split(pattern, "/"), ".."):
+		return "", errors.New("a pattern must be a full path, such as /disks/*/hawser")
+	case isDeviceName(pattern):
+		return "", errors.New("a pattern matches mount points and not devices: write one such as /disks/*/hawser")
+	}
+	return filepath.Clean(pattern) + class, nil
 }
 
 // expandPath replaces a leading ~ or ~USER, and rejects other shell syntax.

@@ -21,19 +21,20 @@ func (c Config) Reloaded(next Config) (Config, Changes) {
 	changes := Changes{Applied: []string{}, NeedsRestart: []string{}}
 	// The default of node.disks follows node.data, and only the data role uses them.
 	disksStay := next.Node.Data != c.Node.Data || slices.Contains(next.Node.Roles, "data") != slices.Contains(c.Node.Roles, "data")
+	sameDisks := maps.Equal(c.Node.Classes, next.Node.Classes) && slices.Equal(c.Node.Patterns, next.Node.Patterns)
 	wanted := fields(&next)
 	for i, f := range fields(&c) {
 		isDisks := f.Path == "node.disks"
 		switch {
 		case f.section:
-		case f.text() == wanted[i].text() && (!isDisks || maps.Equal(c.Node.Classes, next.Node.Classes)):
+		case f.text() == wanted[i].text() && (!isDisks || sameDisks):
 		case !f.reloadable(), isDisks && disksStay:
 			changes.NeedsRestart = append(changes.NeedsRestart, f.Path)
 		default:
 			changes.Applied = append(changes.Applied, f.Path)
 			f.value.Set(wanted[i].value)
 			if isDisks {
-				c.Node.Classes = next.Node.Classes
+				c.Node.Classes, c.Node.Patterns = next.Node.Classes, next.Node.Patterns
 			}
 		}
 	}

@@ -3,6 +3,7 @@ package conf
 import (
 	_ "embed"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,9 +15,9 @@ func YAML(c Config) string { return YAMLWithSources(c, nil) }
 
 // YAMLWithSources is YAML with a second comment that gives each setting's source.
 func YAMLWithSources(c Config, sources Sources) string {
-	c.Node.Disks = slices.Clone(c.Node.Disks)
+	c.Node.Disks = slices.Concat(c.Node.Disks, c.Node.Patterns)
 	for i, dir := range c.Node.Disks {
-		if class := c.Node.DiskClass(dir); class != "" {
+		if class := c.Node.Classes[filepath.Clean(dir)]; class != "" {
 			c.Node.Disks[i] += "@" + class
 		}
 	}

@@ -22,7 +22,7 @@ func auditCommand() *cobra.Command {
 			"others' records and then fails.",
 		Example: "  hawser audit --files /main/data/report\n  hawser audit --files --user 1001 --since 1d -o json\n  hawser audit",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := configOf(cmd).load()
+			c, err := configOf(cmd).loadForClient()
 			if err != nil {
 				return err
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -63,8 +64,8 @@ func loadConfigArg(cmd *cobra.Command, args []string) (conf.Config, conf.Sources
 func configCheck() *cobra.Command {
 	cmd := withOverrides(withJSON(&cobra.Command{
 		Use: "check [FILE]", Short: "Validate a configuration, and optionally reload it", Args: cobra.MaximumNArgs(1),
-		Long: "Validate a configuration, and load its certificates, keys, keytab and token. If they cannot be loaded,\n" +
-			"that is only a warning for a FILE, which may be meant for another machine.\n\n" +
+		Long: "Validate a configuration, match its subnets and disk patterns, and load its certificates, keys, keytab and\n" +
+			"token. If those steps fail, that is only a warning for a FILE, which may be meant for another machine.\n\n" +
 			"With --reload, which `systemctl reload hawser` uses, only the settings are validated, and this node's server\n" +
 			"then reads its own file again. It applies the settings that it can, and names those that need a restart.",
 	}))
@@ -81,9 +82,10 @@ func configCheck() *cobra.Command {
 
 func checkConfig(cmd *cobra.Command, args []string, reload bool) error {
 	c, _, invalid := loadConfigArg(cmd, args)
-	if invalid == nil && !reload { // the server checks the new disks; an old one may hang
+	if ignoreSubnets(invalid) == nil && !reload { // the server checks the new disks; an old one may hang
+		_, unmatched := disk.Expand(c)
+		unloadable := errors.Join(invalid, unmatched, doctor.CheckCredentials(c))
 		invalid = c.CheckDisks()
-		unloadable := doctor.CheckCredentials(c)
 		if len(args) == 0 {
 			invalid = errors.Join(invalid, unloadable)
 		} else if unloadable != nil { // the file may be meant for another machine

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"errors"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -58,6 +59,20 @@ func (s configSource) load() (conf.Config, error) {
 	return c, err
 }
 
+// loadForClient is load for a command that listens nowhere, and so works whatever addresses the machine has now.
+func (s configSource) loadForClient() (conf.Config, error) {
+	c, err := s.load()
+	return c, ignoreSubnets(err)
+}
+
+// ignoreSubnets returns an error of conf.Load, unless that concerns only this machine's addresses.
+func ignoreSubnets(err error) error {
+	if errors.Is(err, conf.ErrSubnet) {
+		return nil
+	}
+	return err
+}
+
 // likelySocket returns the admin socket that an invalid configuration seems to name, or "".
 func (s configSource) likelySocket() string {
 	socket := conf.AdminSocket(s.file())
@@ -82,7 +97,7 @@ func (s configSource) loadAll(files []string) (configs []conf.Config, _ error) {
 	}
 	for _, f := range files {
 		c, err := conf.Load(f)
-		if err != nil {
+		if ignoreSubnets(err) != nil {
 			return nil, err
 		}
 		configs = append(configs, c)

@@ -79,7 +79,7 @@ func stoppedNodeFlags(cmd *cobra.Command, data, disks *[]string) (addConfigs fun
 	return func(files []string) error {
 		for _, f := range files {
 			c, err := conf.Load(f)
-			if err != nil {
+			if ignoreSubnets(err) != nil {
 				return err
 			}
 			*data, *disks = append(*data, c.Node.Data), append(*disks, disk.Dirs(c)...)

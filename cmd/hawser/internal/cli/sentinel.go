@@ -26,7 +26,7 @@ func sentinelCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			c, err := configOf(cmd).load()
+			c, err := configOf(cmd).loadForClient()
 			if err != nil {
 				return err
 			}

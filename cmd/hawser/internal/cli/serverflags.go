@@ -51,7 +51,7 @@ func dialNode(cmd *cobra.Command) (*api.Client, error) {
 	case socket != "":
 		return api.Dial(socket), nil
 	}
-	c, err := configOf(cmd).load()
+	c, err := configOf(cmd).loadForClient()
 	if _, tolerant := cmd.Annotations[toleratesInvalidConfig]; err != nil && tolerant {
 		if socket := configOf(cmd).likelySocket(); socket != "" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: invalid configuration:\n%v\n", err)

@@ -16,6 +16,7 @@ const maxSymlinks = 40
 // A Mount is a file system at a mount point.
 type Mount struct {
 	Device, Point, Type, Source string
+	Root                        string            // the directory of the file system that appears at Point
 	Options                     map[string]string // those of the mount and of its file system
 	ReadOnly                    bool              // this mount is, whatever its file system is
 }
@@ -50,7 +51,7 @@ func Parse(text string) Table {
 			continue
 		}
 		m := Mount{
-			Device: head[2], Point: mountEscapes.Replace(head[4]), Type: tail[0], Source: mountEscapes.Replace(tail[1]),
+			Device: head[2], Root: mountEscapes.Replace(head[3]), Point: mountEscapes.Replace(head[4]), Type: tail[0], Source: mountEscapes.Replace(tail[1]),
 			Options: parseOptions(head[5] + "," + tail[2]), ReadOnly: strings.HasPrefix(head[5], "ro"),
 		}
 		table[m.Point] = m

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/memlimit"
 	"github.com/hawserfs/hawser/internal/problem"
@@ -25,6 +26,16 @@ func Node(ctx context.Context, file, version string) Report {
 		return report(reviewUnloadable(err))
 	}
 	f := checkIdentity(ctx, c)
+	if len(c.Node.Patterns) > 0 {
+		written := c
+		expanded, err := bounded(ctx, func() (conf.Config, error) { return disk.Expand(written) })
+		if err != nil {
+			f = append(f, reviewUnloadable(err)...)
+		}
+		if len(expanded.Node.Disks) > 0 {
+			c = expanded
+		}
+	}
 	for _, w := range c.Warnings {
 		f.add(Warning, "config", "%s", w)
 	}

@@ -39,15 +39,20 @@ func (svc *diskService) AddDisk(ctx context.Context, req api.FolderRequest) (api
 	if err != nil {
 		return api.Disk{}, err
 	}
-	at := slices.IndexFunc(c.Node.Disks, func(dir string) bool { return disk.SameDir(dir, req.Folder) })
+	expanded, matchErr := disk.Expand(c)
+	at := slices.IndexFunc(expanded.Node.Disks, func(dir string) bool { return disk.SameDir(dir, req.Folder) })
 	switch {
 	case !slices.Contains(c.Node.Roles, "data"):
 		return api.Disk{}, cluster.EINVAL.Errorf("cannot add a disk: node.roles of node %s does not include data", c.Node.Name)
+	case at < 0 && matchErr != nil:
+		return api.Disk{}, cluster.EINVAL.Errorf("%w", matchErr)
+	case at < 0 && c.Node.MatchesPattern(req.Folder):
+		return api.Disk{}, cluster.EINVAL.Errorf("the pattern in node.disks matches only mounted disks: mount a disk of its own for %s, and retry", req.Folder)
 	case at < 0:
 		return api.Disk{}, cluster.EINVAL.Errorf("node.disks in the configuration of node %s is %s: add %s to it, so that the disk is opened after a restart, and retry",
-			c.Node.Name, strings.Join(c.Node.Disks, ", "), req.Folder)
+			c.Node.Name, strings.Join(slices.Concat(c.Node.Disks, c.Node.Patterns), ", "), req.Folder)
 	}
-	dir := c.Node.Disks[at]
+	dir := expanded.Node.Disks[at]
 	svc.disks.Relist(c.Node)
 	current, err := svc.member.RegistryAt(ctx)
 	if err != nil {

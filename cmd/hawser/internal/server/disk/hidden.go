@@ -48,6 +48,7 @@ func fileSystemOf(path string) uint64 {
 func (s *Set) watchMounts(ctx context.Context) {
 	for wait.NextTick(ctx, time.Second) {
 		s.findHidden()
+		s.openMatched()
 		s.openMounted()
 	}
 }

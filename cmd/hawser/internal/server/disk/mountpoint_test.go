@@ -25,6 +25,7 @@ type machine struct {
 	dir    string
 	conf   conf.Config
 	places sync.Map // mounts.Place by path
+	table  sync.Map // mounts.Mount by mount point
 }
 
 var (
@@ -79,7 +80,7 @@ func (m *machine) start() {
 		return at.(mounts.Place)
 	}
 	var err error
-	m.Set, err = openSet(m.conf, nil, probes{locate, checkHoles}, slog.New(slog.DiscardHandler))
+	m.Set, err = openSet(m.conf, nil, probes{locate, checkHoles, m.readMounts}, slog.New(slog.DiscardHandler))
 	m.must(errors.Join(err, os.MkdirAll(filepath.Join(m.dir, "groups"), 0o700)))
 	m.Decide(nil)
 }
@@ -154,7 +155,7 @@ func TestRestartRefusesRootFileSystem(t *testing.T) {
 func TestRefusesDiskThatKeepsSpace(t *testing.T) {
 	m := newMachine(t)
 	first := m.list("btrfs1", mounted)
-	_, err := openSet(m.conf, nil, probes{func(string) mounts.Place { return mounted }, checkHoles}, slog.New(slog.DiscardHandler))
+	_, err := openSet(m.conf, nil, probes{func(string) mounts.Place { return mounted }, checkHoles, m.readMounts}, slog.New(slog.DiscardHandler))
 	if !errors.Is(err, holes.ErrKeepsSpace) || !strings.Contains(err.Error(), "store.require_holes") {
 		t.Fatalf("a new node with no other disk got %v", err)
 	}

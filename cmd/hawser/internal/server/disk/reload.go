@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -13,7 +14,7 @@ import (
 func (d *Service) Reconfigure(c conf.Config) {
 	before := d.adopt(func(settings *conf.Config) { *settings = c })
 	d.Server.Marks(d.Marks())
-	for _, dir := range listed(c) {
+	for _, dir := range d.Listed() {
 		if c.Node.DiskClass(dir) != before.Node.DiskClass(dir) {
 			go d.updateClass(dir) // the disk may hang
 		}
@@ -32,17 +33,28 @@ func (d *Service) Marks() blob.Marks {
 
 // Relist adopts a new value of node.disks, but opens nothing.
 func (s *Set) Relist(n conf.Node) {
-	s.adopt(func(settings *conf.Config) { settings.Node.Disks, settings.Node.Classes = n.Disks, n.Classes })
+	s.adopt(func(settings *conf.Config) {
+		settings.Node.Disks, settings.Node.Patterns, settings.Node.Classes = n.Disks, n.Patterns, n.Classes
+	})
 }
 
-// adopt changes the settings, and returns the previous ones. It forgets the disks that are neither
-// open nor listed.
+// adopt changes the settings, expands their patterns, and returns the previous settings. It forgets the
+// disks that are neither open nor listed.
 func (s *Set) adopt(change func(*conf.Config)) (before conf.Config) {
+	s.adopting.Lock()
+	defer s.adopting.Unlock()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	before = *s.settings.Load()
+	before = s.unexpanded()
+	s.mu.Unlock()
 	next := before
 	change(&next)
+	mounted, err := matchMounted(next, s.machine.mounts)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.written, s.mounted = next.Node.Disks, mounted
+	next.Node.Disks = s.inventory.expand(next.Node, mounted)
+	s.matchErr = cmp.Or(err, checkAnyListed(next))
 	s.settings.Store(&next)
 	maps.DeleteFunc(s.unavailable, func(path string, err error) bool { return !inTransition(err) && !s.isListed(path) })
 	maps.DeleteFunc(s.closedPaths, func(path string, _ bool) bool { return !s.isListed(path) })

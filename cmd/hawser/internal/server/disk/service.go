@@ -126,6 +126,7 @@ func (d *Service) Run(ctx context.Context, self cluster.NodeID, m *member.Node, 
 			d.openUnlisted(func(uuid string) bool { return released(m, self, uuid) })
 		}
 		d.retryErring(time.Now())
+		d.forgetRemoved(ctx, self, m)
 		all := true
 		for _, s := range d.All() {
 			all = d.serve(s, self, m, f, onServe) && all

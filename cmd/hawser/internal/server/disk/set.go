@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,13 +47,14 @@ type Registered map[string]cluster.StoreID
 // creates a store by itself in a path that may have held one. It is safe for
 // concurrent use.
 type Set struct {
-	conf     conf.Config                 // as of the start
-	settings atomic.Pointer[conf.Config] // the latest; stored under mu
+	conf     conf.Config                 // as of the start, with the patterns expanded
+	settings atomic.Pointer[conf.Config] // the latest, with the patterns expanded; stored under mu
 	fs       vfs.FS                      // holds the stores; nil means the real file system
 	machine  probes
 	log      *slog.Logger
 	changed  wait.Signal
 	saving   sync.Mutex // orders the writes of the inventory; taken before mu
+	adopting sync.Mutex // orders the changes of settings; taken before mu
 
 	mu             sync.Mutex // not held during I/O, since heartbeats need it
 	closed         bool
@@ -63,26 +65,34 @@ type Set struct {
 	places         map[string]mounts.Place // where each path was when it was last opened or tried
 	retries        map[string]openRetry    // by absolute path; see retryErring
 	inventory      inventory
+	written        []string // node.disks without the patterns and their matches
+	mounted        []string // the latest result of matchMounted
+	matchErr       error    // what is wrong with the patterns' matches
 }
 
 // probes examine the machine's file systems.
 type probes struct {
 	locate     func(path string) mounts.Place
 	checkHoles func(path string) error
+	mounts     func() (mounts.Table, error)
 }
 
 // OpenSet opens the configured disks in parallel. It fails only if a node that
-// has not joined a cluster yet cannot use any of them.
+// has not joined a cluster yet cannot use any of them, or if its patterns are ambiguous.
 func OpenSet(c conf.Config, fsys vfs.FS, log *slog.Logger) (*Set, error) {
 	if fsys != nil {
-		return openSet(c, fsys, probes{func(string) mounts.Place { return mounts.Place{} }, func(string) error { return nil }}, log)
+		return openSet(c, fsys, probes{
+			locate:     func(string) mounts.Place { return mounts.Place{} },
+			checkHoles: func(string) error { return nil },
+			mounts:     func() (mounts.Table, error) { return nil, nil },
+		}, log)
 	}
-	return openSet(c, nil, probes{mounts.Locate, holes.Check}, log)
+	return openSet(c, nil, probes{mounts.Locate, holes.Check, mounts.Read}, log)
 }
 
 func openSet(c conf.Config, fsys vfs.FS, machine probes, log *slog.Logger) (*Set, error) {
 	s := &Set{
-		conf: c, fs: fsys, machine: machine, log: log, changed: wait.NewSignal(),
+		written: c.Node.Disks, fs: fsys, machine: machine, log: log, changed: wait.NewSignal(),
 		unavailable: map[string]error{}, closeOnRemoval: map[*segment.Store]bool{}, closedPaths: map[string]bool{},
 		places: map[string]mounts.Place{}, retries: map[string]openRetry{},
 	}
@@ -93,6 +103,12 @@ func openSet(c conf.Config, fsys vfs.FS, machine probes, log *slog.Logger) (*Set
 	}
 	_, err = os.Stat(filepath.Join(c.Node.Data, "groups"))
 	fresh := errors.Is(err, fs.ErrNotExist)
+	s.adopt(func(*conf.Config) {})
+	c = *s.settings.Load()
+	s.conf = c
+	if fresh && s.matchErr != nil {
+		return nil, s.matchErr
+	}
 
 	results, started := make(chan error, len(c.Node.Disks)), 0
 	for i, dir := range listed(c) {
@@ -155,6 +171,9 @@ func (s *Set) openDisk(dir string, mayCreate createRule) (Disk, error) {
 		s.mu.Lock()
 		err = mayCreate(path, at)
 		s.mu.Unlock()
+		if err == nil {
+			err = s.checkMatched(path)
+		}
 		if err == nil && s.settings.Load().Store.RequireHoles {
 			err = s.machine.checkHoles(path)
 		}
@@ -343,7 +362,7 @@ func (s *Set) Add(a Addition, r Registered) (Disk, error) {
 func (s *Set) explain(path string, err error, r Registered) error {
 	ids := s.missing(path, r)
 	switch {
-	case inTransition(err), errors.Is(err, errUndecided), errors.Is(err, errStopping):
+	case inTransition(err), errors.Is(err, errUndecided), errors.Is(err, errStopping), errors.Is(err, errUnmatched):
 		return fmt.Errorf("disk %s is not in use: %w", path, err)
 	case errors.Is(err, errNotMounted):
 		return fmt.Errorf("disk %s is not in use, because %w; mount the disk and run `%s`, or add --allow-unmounted to keep data there anyway", path, err, addCommand(path, ids))
@@ -373,6 +392,9 @@ func addCommand(path string, missing []cluster.StoreID) string {
 func (s *Set) Problems(r Registered) (problems []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.matchErr != nil {
+		problems = strings.Split(s.matchErr.Error(), "\n")
+	}
 	for _, path := range slices.Sorted(maps.Keys(s.unavailable)) {
 		if err := s.unavailable[path]; !errors.Is(err, errClosing) {
 			problems = append(problems, s.explain(path, err, r).Error())

@@ -51,6 +51,7 @@ func holdsOtherStore(path string, dirs []string) bool {
 
 // Dirs returns the directories of a stopped node's stores: the listed ones, then the unlisted.
 func Dirs(c conf.Config) []string {
+	c, _ = Expand(c)                   // an ambiguous match that has held a store is listed all the same
 	v, _ := readInventory(c.Node.Data) // An unreadable inventory is empty.
 	dirs := slices.Clone(listed(c))
 	for _, path := range v.formerPaths(c) {
@@ -89,7 +90,7 @@ func (s *Set) openUnlisted(released func(uuid string) bool) {
 
 // isListed reports whether the latest configuration names dir.
 func (s *Set) isListed(dir string) bool {
-	return slices.ContainsFunc(s.Listed(), func(other string) bool { return SameDir(other, dir) })
+	return containsDir(s.Listed(), dir)
 }
 
 // unlistedProblem describes an unlisted store that is in use, or returns "". The caller holds mu.

@@ -10,9 +10,9 @@ node:
   roles: [meta, data, nfs]
   # directory for Raft logs, state machines and the admin socket
   data: /var/lib/hawser
-  # directories for file data, one per disk; DIR@ssd or DIR@hdd overrides the disk class reported by the kernel; empty: disk in node.data
+  # directories for file data, one per disk, or patterns such as /disks/*/hawser; DIR@ssd or DIR@hdd overrides the disk class reported by the kernel; empty: disk in node.data
   disks: []
-# network addresses
+# network addresses; a subnet stands for this machine's address in it
 listen:
   # address for traffic between nodes; default port 7420
   peer: "127.0.0.1:7420"

@@ -151,7 +151,7 @@ type Config struct {
 	// Purges reports whether a volume has a purge rule; see Revalidator. It may be nil.
 	Purges func(volume.View) bool
 
-	GapWait      time.Duration // longest wait for the WRITEs that a later one has overtaken, see gaps.go; 0: none
+	GapWait      time.Duration // longest wait of a read for the WRITEs that a later one has overtaken, see gaps.go; 0: none
 	HoldFor      time.Duration // longest time that dirty data is buffered; 0: 5 s
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s
 	ReleaseEvery time.Duration // how often unlinked files are released and freed; 0: 1 s

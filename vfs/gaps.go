@@ -27,6 +27,10 @@ const (
 	// fullWrite is the largest WRITE of Linux, in bytes.
 	fullWrite = 1 << 20
 	gapPoll   = 2 * time.Millisecond
+	// A write waits longer than a read, because the hole that it would leave is permanent. It gives up when the
+	// file has not grown for writePatience times Config.GapWait, or after writeLimit times that setting.
+	writePatience = 5
+	writeLimit    = 20
 	// sparsePause is how long a user's requests wait for no gap after one of them has waited in vain.
 	sparsePause    = time.Minute
 	maxSparseUsers = 4096
@@ -40,14 +44,22 @@ type gapWaiter struct {
 	paused twogen.Map[uint32, time.Time] // until when, by user id
 }
 
-// await waits for at most Config.GapWait until filled returns true.
-func (g *gapWaiter) await(r *Request, filled func() bool) {
-	ctx, cancel := context.WithTimeout(r.ctx, g.cfg.GapWait)
+// await waits until look reports that the gap is filled. It gives up after limit, or when the number of
+// stored bytes that look returns has stayed the same for patience.
+func (g *gapWaiter) await(r *Request, patience, limit time.Duration, look func() (stored uint64, filled bool)) {
+	ctx, cancel := context.WithTimeout(r.ctx, limit)
 	defer cancel()
-	for !filled() {
-		if !wait.Sleep(ctx, gapPoll) {
+	stored, filled := look()
+	grown := time.Now()
+	for !filled {
+		if time.Since(grown) >= patience || !wait.Sleep(ctx, gapPoll) {
 			g.pause(r)
 			return
+		}
+		before := stored
+		stored, filled = look()
+		if stored != before {
+			grown = time.Now()
 		}
 	}
 }
@@ -83,7 +95,7 @@ func (fr *fileReader) awaitGaps(r *Request, a *Attr, holes []Hole) bool {
 	if !nearEnd || !recent || !fr.gaps.mayWait(r) || fr.View.Unallocated(ino, a.Size-1, a.Size) > 0 {
 		return false
 	}
-	fr.gaps.await(r, func() bool { return fr.View.Unallocated(ino, off, end) == 0 })
+	fr.gaps.await(r, fr.cfg.GapWait, fr.cfg.GapWait, func() (uint64, bool) { return 0, fr.View.Unallocated(ino, off, end) == 0 })
 	return true
 }
 
@@ -104,7 +116,7 @@ func (ad *admission) inOrder(r *Request, a *Attr, off, n, left uint64) (changed 
 		return false, err
 	}
 	var stored Attr
-	ad.gaps.await(r, func() bool {
+	ad.gaps.await(r, writePatience*ad.cfg.GapWait, writeLimit*ad.cfg.GapWait, func() (uint64, bool) {
 		err = ad.buffer.flush(r, ino)
 		// The file is read twice, so that its size belongs to the same state as the room.
 		before, _ := ad.View.Inode(ino)
@@ -112,7 +124,7 @@ func (ad *admission) inOrder(r *Request, a *Attr, off, n, left uint64) (changed 
 		stored, _ = ad.View.Inode(ino)
 		missing := missingBelow(&stored, off)
 		decided := left < fullWrite || missing == 0 || missing+n <= left
-		return err != nil || decided && before.Used == stored.Used
+		return stored.Used, err != nil || decided && before.Used == stored.Used
 	})
 	if err != nil || left >= fullWrite || off <= stored.Size {
 		return true, err

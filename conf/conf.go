@@ -19,6 +19,7 @@ type Config struct {
 	EC      EC      `conf:"ec" desc:"erasure coding and class conversion"`
 	Backup  Backup  `conf:"backup" desc:"backups to directories"`
 	Migrate Migrate `conf:"migrate" desc:"migration from other file systems"`
+	Remotes Remotes `conf:"remotes" desc:"access to buckets"`
 	Scrub   Scrub   `conf:"scrub" desc:"background data verification"`
 	Cache   Cache   `conf:"cache" desc:"memory and disk caches"`
 	NFS     NFS     `conf:"nfs" desc:"NFS front-end"`

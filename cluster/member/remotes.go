@@ -14,6 +14,11 @@ func (n *Node) PutRemote(ctx context.Context, r registry.Remote) error {
 	if err != nil {
 		return err
 	}
+	if r.Access != (registry.RemoteAccess{}) {
+		if err := registry.FeatureRemoteAccess.Check(v.Level()); err != nil {
+			return err
+		}
+	}
 	if v.Level() >= cluster.Level6 || r.Sealed || r.KeyID != 0 {
 		return n.secrets.putRemote(ctx, r)
 	}

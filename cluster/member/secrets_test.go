@@ -175,6 +175,20 @@ func TestSecretsNeedAMajorityOfHolders(t *testing.T) {
 	})
 }
 
+// TestRemoteAccessNeedsLevel9 checks that no node of an earlier release gets a record that it cannot read.
+func TestRemoteAccessNeedsLevel9(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		ctx := within(t, 10*time.Minute)
+		n := votingCluster(t, 3, oneCopy, atLevel(cluster.Level8))[0]
+		r := testRemote(1, testCredentials)
+		r.Access.Proxy = "http://127.0.0.1:1"
+		wantRefusal(t, n.PutRemote(ctx, r), "upgrade finish")
+		_, err := n.Upgrade().Finish(ctx)
+		succeed(t, err)
+		succeed(t, n.PutRemote(ctx, r))
+	})
+}
+
 // Credentials from level 5, also earlier ones, leave the files of all nodes, including one that is down at first.
 func TestCredentialsAreSealedAfterAnUpgrade(t *testing.T) {
 	simulate(t, func(t *testing.T) {

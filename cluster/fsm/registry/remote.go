@@ -40,6 +40,29 @@ type Remote struct {
 	// empty. KeyID, unless it is 0, names the key that encrypts what the cluster writes to the remote.
 	Sealed bool
 	KeyID  cluster.KeyID
+
+	// Access needs FeatureRemoteAccess, unless it is zero.
+	Access RemoteAccess
+}
+
+// FeatureRemoteAccess is needed by a Remote that has a RemoteAccess.
+var FeatureRemoteAccess = fsm.Feature{Name: "proxies and renewed credentials for remotes", Level: cluster.Level9}
+
+// RemoteAccess has the proxy of a remote, and the sources of its renewed credentials. It holds no secret:
+// those are in the files, which each node reads from its own file system.
+type RemoteAccess struct {
+	Proxy, ProxyLoginFile            string
+	CredentialsFile, Profile         string
+	TokenService, Role, IdentityFile string
+}
+
+func (a *RemoteAccess) texts() []*string {
+	return []*string{&a.Proxy, &a.ProxyLoginFile, &a.CredentialsFile, &a.Profile, &a.TokenService, &a.Role, &a.IdentityFile}
+}
+
+// Anonymous reports whether the remote has no credentials of any kind.
+func (r Remote) Anonymous() bool {
+	return !r.Sealed && r.Keys == RemoteKeys{} && r.Access.CredentialsFile == "" && r.Access.IdentityFile == ""
 }
 
 // RemoteKeys are the credentials of a remote. The zero value means anonymous access.
@@ -76,8 +99,14 @@ func (c *PutRemote) AppendTo(dst []byte) []byte {
 		dst = codec.AppendString(dst, *s)
 	}
 	dst = codec.AppendBool(codec.AppendBool(codec.AppendBool(dst, c.VirtualHost), c.OpaqueETags), c.Removed)
-	if c.Sealed || c.KeyID != 0 {
+	hasAccess := c.Access != RemoteAccess{}
+	if c.Sealed || c.KeyID != 0 || hasAccess {
 		dst = codec.AppendUint64(codec.AppendBool(dst, c.Sealed), uint64(c.KeyID))
+	}
+	if hasAccess {
+		for _, s := range c.Access.texts() {
+			dst = codec.AppendString(dst, *s)
+		}
 	}
 	return dst
 }
@@ -90,6 +119,11 @@ func (c *PutRemote) decode(d *codec.Dec) {
 	c.VirtualHost, c.OpaqueETags, c.Removed = d.Bool(), d.Bool(), d.Bool()
 	if d.Len() > 0 {
 		c.Sealed, c.KeyID = d.Bool(), cluster.KeyID(d.Uint64())
+	}
+	if d.Len() > 0 {
+		for _, s := range c.Access.texts() {
+			*s = d.String(MaxRemoteBytes)
+		}
 	}
 }
 

@@ -10,6 +10,30 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
+// TestRemoteAccess checks the encoding of a remote with a proxy and renewed credentials, and that its record keeps them.
+func TestRemoteAccess(t *testing.T) {
+	x := open(t)
+	r := Remote{ID: 1, Version: 1, Name: "lake", Endpoint: "https://s3.example.com", Bucket: "b", Access: RemoteAccess{
+		Proxy: "http://proxy:3128", ProxyLoginFile: "/s/proxy", CredentialsFile: "/s/keys", Profile: "p",
+		TokenService: "https://sts.example.com", Role: "arn", IdentityFile: "/s/identity",
+	}}
+	if _, err := x.do(&InitCluster{UUID: uuid(1), Name: "c"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := x.do(&PutRemote{r}); err != nil {
+		t.Fatal(err)
+	}
+	v := View{x.m.Reader()}
+	if stored, _ := v.Remote(1); stored != r {
+		t.Errorf("got %+v, want %+v", stored, r)
+	}
+	record, _ := v.Get(nil, remoteKey(1))
+	got := fmt.Sprintf("command %d %x\nrecord %x %x\n", KindPutRemote, (&PutRemote{r}).AppendTo(nil), remoteKey(1), record)
+	if want, err := os.ReadFile("../../../testdata/golden/v9/remote-access.txt"); err != nil || got != string(want) {
+		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, got, want)
+	}
+}
+
 func TestPutRemote(t *testing.T) {
 	x := open(t)
 	v := View{x.m.Reader()}

@@ -66,6 +66,8 @@ func (s *Store) classify(req request, err error) error {
 	switch {
 	case errors.Is(err, objstore.ErrChanged) || errors.Is(err, objstore.ErrCorrupt) || errors.Is(err, objstore.ErrDenied):
 		return err
+	case errors.Is(err, errRenewal):
+		return fmt.Errorf("%w: %s", objstore.ErrUnavailable, s.sanitize(err.Error()))
 	case badCertificate || errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%w: %v", objstore.ErrDenied, err)
 	case errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded):
@@ -111,7 +113,13 @@ func refuses(req request, r minio.ErrorResponse) bool {
 
 // sanitize makes a server's text short and printable. The server may have echoed the request.
 func (s *Store) sanitize(text string) string {
-	for _, secret := range []string{s.cfg.SessionToken, s.cfg.SecretKey, s.cfg.AccessKey} {
+	keys, previous := s.keyring.keys()
+	return redact(text, []string{keys.Token, keys.Secret, keys.Access, previous.Token, previous.Secret, previous.Access})
+}
+
+// redact is sanitize with the given secrets.
+func redact(text string, secrets []string) string {
+	for _, secret := range secrets {
 		if secret != "" {
 			// A prefix also finds a token that the library has truncated.
 			if before, _, found := strings.Cut(text, secret[:min(len(secret), 24)]); found {

@@ -28,7 +28,9 @@ func (t givenHost) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.URL.Host != host {
 		req = req.Clone(req.Context())
 		req.URL.Host, req.Host = host, host
-		req = signer.SignV4(*req, c.AccessKey, c.SecretKey, c.SessionToken, t.store.region())
+		keys, _ := t.store.keyring.keys()
+		req.Header.Del("X-Amz-Security-Token") // the keys may have been renewed since
+		req = signer.SignV4(*req, keys.Access, keys.Secret, keys.Token, t.store.region())
 	}
 	return t.next.RoundTrip(req)
 }

@@ -39,6 +39,10 @@ func (t plainS3) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if resp.StatusCode == http.StatusProxyAuthRequired {
+		resp.Body.Close()
+		return nil, errProxyLogin
+	}
 	if fromGateway(req, resp) {
 		resp.Body.Close()
 		return nil, fmt.Errorf("%w (status %d)", errNotS3, resp.StatusCode)

@@ -57,7 +57,14 @@ func (s *Store) attempt(parent context.Context, r request, send func(context.Con
 	ctx, cancel := context.WithTimeout(parent, baseTimeout+r.extra+time.Duration(r.bytes/minRate)*time.Second)
 	defer cancel()
 	start := time.Now()
-	err := send(ctx)
+	keys, err := s.keyring.prepare(ctx)
+	if err == nil {
+		err = send(ctx)
+		denied := err != nil && errors.Is(s.classify(r, err), objstore.ErrDenied)
+		if denied && s.keyring.replace(ctx, keys) { // keys can be revoked before their renewal is due
+			err = send(ctx)
+		}
+	}
 	if err != nil {
 		if ended := parent.Err(); ended == context.Canceled || ended != nil && time.Since(start) < slowAfter {
 			return ended

@@ -1,5 +1,5 @@
-// Package s3 implements objstore.Store with minio-go. It uses only the endpoint and the
-// keys that it is given: no credential chain, instance metadata, proxy or redirect.
+// Package s3 implements objstore.Store with minio-go. It uses only the endpoint, proxy, token service
+// and credentials that it is given: no environment, credential chain, instance metadata or redirect.
 package s3
 
 import (
@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -33,15 +32,32 @@ type Config struct {
 	VirtualHost bool   // always put the bucket in the host name
 	OpaqueETags bool   // an ETag that looks like an MD5 digest need not be one
 
+	Access
+	// ReadFile reads the files of Access.
+	ReadFile func(path string) ([]byte, error)
+
 	Dial Dial // nil: plain TCP
 	// Observe, unless nil, receives the payload size and the outcome of every attempt.
 	Observe func(op objstore.Op, bytes int64, err error)
+}
+
+// Access has the optional ways to reach a bucket and to get its keys. The files are read again and again.
+type Access struct {
+	Proxy          string // http[s]://HOST[:PORT]
+	ProxyLoginFile string // has USER:PASSWORD
+
+	CredentialsFile, Profile string // in place of the keys; see ParseKeys
+
+	TokenService string // http[s]://HOST[:PORT]; exchanges the keys or the identity for temporary keys
+	Role         string
+	IdentityFile string // has an OpenID Connect token, in place of the keys
 }
 
 // Store is a prefix of a bucket.
 type Store struct {
 	cfg       Config
 	endpoint  *url.URL
+	keyring   *keyring
 	core      *minio.Core
 	transport *http.Transport
 	// completer is like core, but bears the silence of a server that joins the parts of an upload.
@@ -68,6 +84,9 @@ func New(c Config) (*Store, error) {
 		return nil, errors.New("the credentials need both an access key and a secret key")
 	}
 	s := &Store{cfg: c, endpoint: u}
+	if s.keyring, err = s.newKeyring(); err != nil {
+		return nil, err
+	}
 	if s.transport, err = newTransport(c.CA, c.Dial, stallTimeout); err != nil {
 		return nil, err
 	}
@@ -79,6 +98,9 @@ func New(c Config) (*Store, error) {
 		return nil, err
 	}
 	patient.DisableKeepAlives, patient.TLSHandshakeTimeout = true, stallTimeout
+	if err := s.useProxy(s.transport, patient); err != nil {
+		return nil, err
+	}
 	s.completer, err = s.newCore(plainS3{patient})
 	return s, err
 }
@@ -93,7 +115,7 @@ func (s *Store) newCore(transport http.RoundTripper) (*minio.Core, error) {
 		transport = givenHost{s, transport}
 	}
 	options := &minio.Options{
-		Creds: credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken), Secure: u.Scheme == "https", Transport: transport,
+		Creds: s.keyring.signing, Secure: u.Scheme == "https", Transport: transport,
 		Region:     s.region(),
 		MaxRetries: 1, // the library would not retry a body that fails, so Store.retry does it all
 	}

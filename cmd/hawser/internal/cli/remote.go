@@ -37,8 +37,8 @@ func remoteAdd() *cobra.Command {
 		if err != nil {
 			return r, err
 		}
-		if req.Endpoint == nil || req.Keys == nil {
-			return r, errors.New("give --endpoint, and one of --credentials-file, --credentials-env and --anonymous")
+		if req.Endpoint == nil || !req.HasCredentials() {
+			return r, errors.New("give --endpoint, and one of --credentials-file, --credentials-env, --node-credentials-file, --identity-file and --anonymous")
 		}
 		req.URL = c.args[1]
 		if _, _, err := remotes.ParseURL(req.URL); err != nil { // a password in it must not reach the audit log

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -23,6 +24,8 @@ type remoteFlags struct {
 
 	endpoint, region, keysFile, profile, caFile, rate, key string
 	keysEnv, anonymous, virtualHost, opaqueETags, noCheck  bool
+
+	access api.RemoteAccess
 }
 
 func addRemoteFlags(cmd *cobra.Command) *remoteFlags {
@@ -39,7 +42,14 @@ func addRemoteFlags(cmd *cobra.Command) *remoteFlags {
 	f.BoolVar(&r.virtualHost, "virtual-host", false, "put the bucket in the host name; automatic for AWS")
 	f.BoolVar(&r.opaqueETags, "opaque-etags", false, "do not verify data against ETags that look like MD5 digests")
 	f.BoolVar(&r.noCheck, "no-check", false, "save the settings without contacting the server")
-	cmd.MarkFlagsMutuallyExclusive("credentials-file", "credentials-env", "anonymous")
+	a := &r.access
+	f.StringVar(&a.Proxy, "proxy", "", "`URL` of an HTTP proxy for all requests; empty for none")
+	f.StringVar(&a.ProxyLoginFile, "proxy-login-file", "", "`path` of a file on every node with USER:PASSWORD for the proxy")
+	f.StringVar(&a.CredentialsFile, "node-credentials-file", "", "`path` of a credentials file on every node, which another program renews")
+	f.StringVar(&a.TokenService, "token-service", "", "`URL` of an STS server that gives temporary keys for the credentials or the identity; empty for none")
+	f.StringVar(&a.Role, "role", "", "`ARN` of the role to request from the token service")
+	f.StringVar(&a.IdentityFile, "identity-file", "", "`path` of a file on every node with an OpenID Connect token for the token service")
+	cmd.MarkFlagsMutuallyExclusive("credentials-file", "credentials-env", "anonymous", "node-credentials-file", "identity-file")
 	return r
 }
 
@@ -64,8 +74,37 @@ func (r *remoteFlags) request(name string) (req api.RemoteRequest, err error) {
 			return req, err
 		}
 	}
+	if err := r.addAccess(&req); err != nil {
+		return req, err
+	}
 	req.Keys, err = r.keys()
 	return req, err
+}
+
+// addAccess adds the proxy and the sources of renewed credentials to a request. It refuses a value
+// that may be a secret, which must not reach the audit log.
+func (r *remoteFlags) addAccess(req *api.RemoteRequest) error {
+	a := r.access
+	if _, err := s3.ParseProxy(a.Proxy); a.Proxy != "" && err != nil {
+		return err
+	}
+	if _, err := s3.ParseEndpoint(a.TokenService); a.TokenService != "" && err != nil {
+		return fmt.Errorf("--token-service: %w", err)
+	}
+	for _, flag := range []string{"proxy-login-file", "node-credentials-file", "identity-file"} {
+		path := flagText(r.cmd, flag)
+		removesLogin := flag == "proxy-login-file" && path == ""
+		if r.cmd.Flags().Changed(flag) && !filepath.IsAbs(path) && !removesLogin {
+			return fmt.Errorf("--%s needs the full path of a file that every node has", flag)
+		}
+	}
+	req.Proxy, req.ProxyLoginFile = ifChanged(r.cmd, "proxy", a.Proxy), ifChanged(r.cmd, "proxy-login-file", a.ProxyLoginFile)
+	req.TokenService, req.Role = ifChanged(r.cmd, "token-service", a.TokenService), ifChanged(r.cmd, "role", a.Role)
+	req.IdentityFile = ifChanged(r.cmd, "identity-file", a.IdentityFile)
+	if a.CredentialsFile != "" {
+		req.CredentialsFile, req.Profile = &a.CredentialsFile, &r.profile
+	}
+	return nil
 }
 
 func (r *remoteFlags) keys() (*api.RemoteKeys, error) {
@@ -80,8 +119,8 @@ func (r *remoteFlags) keys() (*api.RemoteKeys, error) {
 			return nil, fmt.Errorf("credentials file %s: %w", r.keysFile, err)
 		}
 		return (*api.RemoteKeys)(&keys), nil
-	case r.profile != "":
-		return nil, errors.New("--profile needs --credentials-file")
+	case r.profile != "" && r.access.CredentialsFile == "":
+		return nil, errors.New("--profile needs --credentials-file or --node-credentials-file")
 	case r.keysEnv:
 		keys, err := s3.LookupKeys(os.Getenv)
 		return (*api.RemoteKeys)(&keys), err

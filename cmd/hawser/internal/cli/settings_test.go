@@ -62,9 +62,13 @@ func settingCases(t *testing.T, dir string) []settingCase {
 	return []settingCase{
 		newKey("site"),
 		newKey("cold"),
-		filled("AddRemote", api.RemoteRequest{Name: "lake", URL: "s3://lake/a/", CA: &ca, Keys: keys}, "remote add lake s3://lake/a/"+remoteFiles),
+		filled("AddRemote", api.RemoteRequest{Name: "lake", URL: "s3://lake/a/", CA: &ca, Keys: keys}, "remote add lake s3://lake/a/"+remoteFiles,
+			"CredentialsFile", "Profile", "IdentityFile"),
+		filled("AddRemote", api.RemoteRequest{Name: "renewed", URL: "s3://renewed/a/"}, "remote add renewed s3://renewed/a/", "Access", "Secret", "Token", "CA", "IdentityFile"),
+		filled("AddRemote", api.RemoteRequest{Name: "oidc", URL: "s3://oidc/a/"}, "remote add oidc s3://oidc/a/",
+			"Access", "Secret", "Token", "CA", "CredentialsFile", "Profile"),
 		filled("AddRemote", api.RemoteRequest{Name: "plain", URL: "s3://plain/a/", Keys: &api.RemoteKeys{}}, "remote add plain s3://plain/a/ --anonymous",
-			"Access", "Secret", "Token", "CA", "Key", "VirtualHost"),
+			"Access", "Secret", "Token", "CA", "Key", "VirtualHost", "CredentialsFile", "Profile", "TokenService", "Role", "IdentityFile"),
 		filled("SetPool", api.PoolRequest{Name: "a"}, "pool set a"),
 		filled("AddAddress", api.AddressRequest{Address: "198.51.100.50/24"}, "address add 198.51.100.50/24"),
 		filled("AddAddress", api.AddressRequest{Address: "198.51.100.51/24"}, "address add 198.51.100.51/24", "Home"), // a home implies its pool
@@ -114,6 +118,8 @@ var validValues = map[string]string{
 	"Consistency string": `"relaxed"`, "Copies uint8": "2", "MinCopies uint8": "1", "Code string": `"2+1"`, "Disk string": `"hdd"`,
 	"Unit string": `"2MiB"`, "ReadAhead string": `"8MiB"`, "Remote string": `"lake"`, "RemoteAfter string": `"3h"`,
 	"CopyTo string": `"plain:copies"`, "Key string": `"cold"`, "Endpoint string": `"https://127.0.0.1:1"`, "Pool string": `"a"`, "Home string": `"n1"`,
+	"Proxy string": `"http://127.0.0.1:2"`, "ProxyLoginFile string": `"/secrets/proxy"`, "CredentialsFile string": `"/secrets/keys"`,
+	"TokenService string": `"https://127.0.0.1:3"`, "IdentityFile string": `"/secrets/identity"`,
 }
 
 // settingFlags has the flags that are not named after their field's key in JSON.

@@ -40,6 +40,7 @@ func openSalvage(ctx context.Context, data, disks []string, spare SpareSecrets, 
 	})
 	s.remotes = remotes.NewPool(s.registry, s.log)
 	s.remotes.Secrets = salvagedSecrets{member.NewSecretReader(s.registry, data...), spare}
+	s.remotes.Directories = spare.Directories
 	s.objects = &objectReader{ctx: ctx, open: s.remotes.Open, outages: map[cluster.RemoteID]outage{}}
 	defer func() {
 		if err != nil {

@@ -14,6 +14,8 @@ import (
 type SpareSecrets struct {
 	Keys        []*objcrypt.Key
 	Credentials registry.RemoteKeys
+	// Directories stands in for the nodes' setting remotes.directories.
+	Directories []string
 }
 
 // salvagedSecrets implements remotes.Secrets.

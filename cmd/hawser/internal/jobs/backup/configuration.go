@@ -80,6 +80,18 @@ type SavedRemote struct {
 	Anonymous   bool          `json:"anonymous,omitempty"`
 	// Credentials is nil unless the repository is encrypted.
 	Credentials *SavedCredentials `json:"credentials,omitempty"`
+	SavedAccess
+}
+
+// SavedAccess is a registry.RemoteAccess, which holds no secret.
+type SavedAccess struct {
+	Proxy           string `json:"proxy,omitempty"`
+	ProxyLoginFile  string `json:"proxy_login_file,omitempty"`
+	CredentialsFile string `json:"credentials_file,omitempty"`
+	Profile         string `json:"profile,omitempty"`
+	TokenService    string `json:"token_service,omitempty"`
+	Role            string `json:"role,omitempty"`
+	IdentityFile    string `json:"identity_file,omitempty"`
 }
 
 // SavedCredentials are those of a remote.

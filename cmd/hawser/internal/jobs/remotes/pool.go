@@ -52,6 +52,7 @@ func (p *Pool) dial(r registry.Remote, observe func(objstore.Op, int64, error)) 
 	return s3.New(s3.Config{
 		Endpoint: r.Endpoint, Region: r.Region, Bucket: r.Bucket, Prefix: r.Prefix, CA: r.CA, VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags,
 		AccessKey: r.Keys.Access, SecretKey: r.Keys.Secret, SessionToken: r.Keys.Token, Observe: observe,
+		Access: s3.Access(r.Access), ReadFile: p.readFile,
 	})
 }
 
@@ -61,6 +62,8 @@ type Pool struct {
 	Connect Connector
 	// Secrets has the sealed credentials and the encryption keys. It must be set before the pool is used.
 	Secrets Secrets
+	// Directories is the setting remotes.directories. It must be set before the pool is used.
+	Directories []string
 
 	registry func() (registry.View, error)
 	log      *slog.Logger

@@ -13,7 +13,7 @@ import (
 var shownSettings = strings.Fields(`
 	node.name node.rack node.pool node.roles node.data node.disks
 	listen.peer listen.advertise listen.nfs listen.rdma listen.metrics listen.web listen.api listen.admin
-	raft.log backup.directories migrate.directories cache.disk audit.directory log.level log.format
+	raft.log backup.directories migrate.directories remotes.directories cache.disk audit.directory log.level log.format
 	nfs.versions nfs.delegations nfs.delegation_volumes nfs.sec nfs.keytab nfs.domain nfs.local_realms
 	nfs.tls_cert nfs.tls_key nfs.tls_client_ca web.tls_cert web.tls_key api.tls_cert api.tls_key
 	addresses.floating addresses.interface addresses.failback`)

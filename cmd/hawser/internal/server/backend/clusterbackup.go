@@ -220,7 +220,7 @@ func (svc *backupService) saveRemotes(ctx context.Context, c *backup.Configurati
 		}
 		saved := backup.SavedRemote{
 			Name: r.Name, URL: r.URL(), Endpoint: r.Endpoint, Region: r.Region, CA: r.CA, VirtualHost: r.VirtualHost,
-			OpaqueETags: r.OpaqueETags, Rate: r.Rate, Key: r.KeyID, Anonymous: !r.Sealed && r.Keys == registry.RemoteKeys{},
+			OpaqueETags: r.OpaqueETags, Rate: r.Rate, Key: r.KeyID, Anonymous: r.Anonymous(), SavedAccess: backup.SavedAccess(r.Access),
 		}
 		if withSecrets && r.Sealed {
 			r.Keys, err = svc.member.Secrets().Credentials(r.ID)

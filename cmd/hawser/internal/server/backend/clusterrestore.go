@@ -159,11 +159,15 @@ func (svc *backupService) restoreRemote(ctx context.Context, saved backup.SavedR
 		remote, err = svc.routed.SetRemote(ctx, api.RemoteRequest{Name: all[i].Name, Key: keyName, NoCheck: true})
 	case i >= 0:
 		remote = all[i]
-	case canChange && (saved.Anonymous || saved.Credentials != nil):
+	case canChange && (saved.Anonymous || saved.Credentials != nil || saved.CredentialsFile != "" || saved.IdentityFile != ""):
 		remote, err = svc.routed.AddRemote(ctx, api.RemoteRequest{
 			Name: saved.Name, URL: saved.URL, Endpoint: &saved.Endpoint, Region: &saved.Region, CA: &saved.CA, VirtualHost: &saved.VirtualHost,
 			OpaqueETags: &saved.OpaqueETags, Rate: &saved.Rate, Key: keyName, NoCheck: true,
 			Keys: (*api.RemoteKeys)(cmp.Or(saved.Credentials, &backup.SavedCredentials{})),
+			// An earlier release refuses these fields, even if they are empty.
+			Proxy: unlessEmpty(saved.Proxy), ProxyLoginFile: unlessEmpty(saved.ProxyLoginFile),
+			CredentialsFile: unlessEmpty(saved.CredentialsFile), Profile: unlessEmpty(saved.Profile),
+			TokenService: unlessEmpty(saved.TokenService), Role: unlessEmpty(saved.Role), IdentityFile: unlessEmpty(saved.IdentityFile),
 		})
 	}
 	switch {
@@ -178,4 +182,11 @@ func (svc *backupService) restoreRemote(ctx context.Context, saved backup.SavedR
 		out.Remotes[saved.Name] = remote.Name
 	}
 	return nil
+}
+
+func unlessEmpty(text string) *string {
+	if text == "" {
+		return nil
+	}
+	return &text
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +37,9 @@ const remoteTestTimeout = 20 * time.Second
 
 func (svc *remoteService) describeRemote(r registry.Remote) api.Remote {
 	return api.Remote{
-		Name: r.Name, URL: r.URL(), Endpoint: r.Endpoint, Region: r.Region, Anonymous: r.Keys == registry.RemoteKeys{} && !r.Sealed,
+		Name: r.Name, URL: r.URL(), Endpoint: r.Endpoint, Region: r.Region, Anonymous: r.Anonymous(),
 		CustomCA: r.CA != "", VirtualHost: r.VirtualHost, OpaqueETags: r.OpaqueETags, Rate: r.Rate, Key: svc.remotes.KeyName(r.KeyID),
+		RemoteAccess: api.RemoteAccess(r.Access),
 	}
 }
 
@@ -80,6 +82,9 @@ func (svc *remoteService) AddRemote(ctx context.Context, req api.RemoteRequest) 
 	if old, _ := v.Remote(r.ID); old.Reserved() && v.Level() < cluster.Level6 {
 		return api.Remote{}, fsm.LevelError{Feature: fsm.Feature{Name: "remotes that a recovery has lost", Level: cluster.Level6}}
 	}
+	if err := svc.checkAccess(r.Access); err != nil {
+		return api.Remote{}, err
+	}
 	return svc.saveRemote(ctx, r, req)
 }
 
@@ -89,7 +94,7 @@ func newRemote(all []registry.Remote, req api.RemoteRequest) (r registry.Remote,
 	if registry.CheckName(req.Name, registry.MaxRemoteName) != nil || req.Name == "none" {
 		return r, cluster.EINVAL.Errorf("invalid remote name %q: use up to %d letters, digits, '.', '_' and '-', but not \"none\"", req.Name, registry.MaxRemoteName)
 	}
-	if req.Endpoint == nil || req.Keys == nil {
+	if req.Endpoint == nil || !req.HasCredentials() {
 		return r, cluster.EINVAL.Errorf("a remote needs an endpoint and keys, which are empty for anonymous access")
 	}
 	r = registry.Remote{ID: cluster.RemoteID(len(all) + 1), Name: req.Name, Rate: api.DefaultRemoteRate}
@@ -114,13 +119,48 @@ func newRemote(all []registry.Remote, req api.RemoteRequest) (r registry.Remote,
 func applyRemoteRequest(r *registry.Remote, req api.RemoteRequest) {
 	setIfGiven(&r.Endpoint, req.Endpoint)
 	setIfGiven(&r.Region, req.Region)
-	setIfGiven(&r.Keys, (*registry.RemoteKeys)(req.Keys))
-	r.Sealed = r.Sealed && req.Keys == nil
+	applyAccess(r, req)
 	setIfGiven(&r.CA, req.CA)
 	setIfGiven(&r.VirtualHost, req.VirtualHost)
 	setIfGiven(&r.OpaqueETags, req.OpaqueETags)
 	setIfGiven(&r.Rate, req.Rate)
 	r.Endpoint, r.Rate = strings.ToLower(strings.TrimSuffix(r.Endpoint, "/")), min(r.Rate, math.MaxInt64)
+}
+
+// applyAccess applies the credentials and the proxy of a request. Only req.Keys can make a remote anonymous.
+func applyAccess(r *registry.Remote, req api.RemoteRequest) {
+	a := &r.Access
+	if req.HasCredentials() {
+		r.Keys, r.Sealed = registry.RemoteKeys{}, false
+		a.CredentialsFile, a.Profile, a.IdentityFile = "", "", ""
+		setIfGiven(&r.Keys, (*registry.RemoteKeys)(req.Keys))
+		setIfGiven(&a.CredentialsFile, req.CredentialsFile)
+		setIfGiven(&a.IdentityFile, req.IdentityFile)
+	}
+	setIfGiven(&a.Profile, req.Profile)
+	setIfGiven(&a.TokenService, req.TokenService)
+	if a.TokenService == "" {
+		a.Role = ""
+	}
+	setIfGiven(&a.Role, req.Role)
+	setIfGiven(&a.Proxy, req.Proxy)
+	if a.Proxy == "" {
+		a.ProxyLoginFile = ""
+	}
+	setIfGiven(&a.ProxyLoginFile, req.ProxyLoginFile)
+}
+
+// checkAccess refuses the settings that the cluster's level or a node could not use.
+func (svc *remoteService) checkAccess(a registry.RemoteAccess) error {
+	if a == (registry.RemoteAccess{}) {
+		return nil
+	}
+	for _, file := range []string{a.ProxyLoginFile, a.CredentialsFile, a.IdentityFile} {
+		if file != "" && !filepath.IsAbs(file) { // not quoted: it may be the secret itself
+			return cluster.EINVAL.Errorf("a file that every node reads needs its full path")
+		}
+	}
+	return registry.FeatureRemoteAccess.Check(svc.member.Level())
 }
 
 func setIfGiven[T any](field, value *T) {
@@ -139,7 +179,11 @@ func (svc *remoteService) SetRemote(ctx context.Context, req api.RemoteRequest) 
 		return api.Remote{}, err
 	}
 	endpoint := r.Endpoint
-	if applyRemoteRequest(&r, req); r.Endpoint != endpoint && !req.NoCheck {
+	applyRemoteRequest(&r, req)
+	if err := svc.checkAccess(r.Access); err != nil {
+		return api.Remote{}, err
+	}
+	if r.Endpoint != endpoint && !req.NoCheck {
 		if err := svc.routed.CheckRemoteObjects(ctx, req); err != nil {
 			return api.Remote{}, cluster.EINVAL.Errorf("%w; nothing was saved: the new endpoint must have the same objects, unless you use --no-check", err)
 		}
@@ -193,6 +237,9 @@ func (svc *remoteService) saveRemote(ctx context.Context, r registry.Remote, req
 	if req.Endpoint != nil && strings.HasPrefix(r.Endpoint, "http:") {
 		out.Notices = append(out.Notices, "the endpoint does not use TLS, so data can be read or altered in transit")
 	}
+	if req.TokenService != nil && strings.HasPrefix(strings.ToLower(r.Access.TokenService), "http:") {
+		out.Notices = append(out.Notices, "the token service does not use TLS, so credentials can be read in transit")
+	}
 	return out, svc.commitRemote(ctx, r)
 }
 
@@ -239,6 +286,7 @@ func (svc *remoteService) RemoveRemote(ctx context.Context, req api.RemoteReques
 	}
 	out := svc.describeRemote(r)
 	r.Removed, r.Keys, r.Sealed, r.KeyID, r.CA = true, registry.RemoteKeys{}, false, 0, ""
+	r.Access = registry.RemoteAccess{}
 	return out, svc.commitRemote(ctx, r)
 }
 

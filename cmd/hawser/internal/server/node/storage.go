@@ -28,6 +28,7 @@ func (n *Node) startStorage() {
 	c, local := &n.conf, n.disks.Server
 	n.remotes = remotes.NewPool(n.member.Registry, n.log)
 	n.remotes.Connect, n.remotes.Secrets = n.host.Remotes, n.member.Secrets()
+	n.remotes.Directories = n.conf.Remotes.Directories
 	n.peer.Handle(peer.ServiceRemotes, n.remotes.Handle)
 	n.wg.Go(func() { n.remotes.Run(n.ctx, n.member.Self(), n.peer) })
 	n.data = datapath.New(datapath.Config{

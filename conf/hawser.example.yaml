@@ -98,6 +98,10 @@ backup:
 migrate:
   # directories on this node that hawser migrate may read; empty: only nfs:// sources
   directories: []
+# access to buckets
+remotes:
+  # directories on this node from which a remote may read credentials, an identity token or a proxy's password; empty: none
+  directories: []
 # background data verification
 scrub:
   # period in which every replica on this node is verified once (1h to 8760h)

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -63,5 +64,36 @@ func TestLayoutInChromium(t *testing.T) {
 	}
 	if dom := browser.DOM(t, runbook); !strings.Contains(dom, ` id="quorum-is-lost">Quorum is lost</h`) {
 		t.Errorf("the runbook's page lacks its heading:\n%.2000s", dom)
+	}
+}
+
+// TestDiskFilterInChromium filters 300 disks by node, state and path. A reload must keep the filter and its focus.
+func TestDiskFilterInChromium(t *testing.T) {
+	testtier.FullOnly(t)
+	browser.Need(t)
+	refresh, refreshErr := assets.ReadFile("assets/refresh.js")
+	filter, filterErr := os.ReadFile("testdata/filter.js")
+	if err := errors.Join(refreshErr, filterErr); err != nil {
+		t.Fatal(err)
+	}
+	p := newPage((&fakeSource{moreDisks: 299}).endpoints(), history.NewSpace())
+	defer p.close()
+	testtier.Eventually(t, "the page has the disks", func() bool {
+		page, err := p.render()
+		return err == nil && bytes.Contains(page, []byte("node11"))
+	})
+	mux := http.NewServeMux()
+	mux.Handle("/{$}", p)
+	mux.Handle("/assets/", http.FileServerFS(assets))
+	mux.HandleFunc("/assets/refresh.js", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/javascript")
+		_, _ = w.Write(append(refresh, filter...))
+	})
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	const want = `<body data-counts="300 25 1 1 0 24" data-reloaded="true 24 disk-filter"`
+	if dom := browser.DOM(t, server.URL, "--virtual-time-budget=2000"); !strings.Contains(dom, want) {
+		_, body, _ := strings.Cut(dom, "<body")
+		t.Errorf("got <body%.200s, want %s", body, want)
 	}
 }

@@ -85,7 +85,7 @@ func newPage(s *api.Endpoints, space *history.Space) *page {
 		return s.Top(ctx, monitor.TopQuery{Sort: monitor.ByLoad, Limit: api.DefaultTopLimit})
 	}
 	p.events.query = func(ctx context.Context) (table[eventlog.Event], error) {
-		list, err := s.Events(ctx, eventlog.Query{Limit: maxRows})
+		list, err := s.Events(ctx, eventlog.Query{Limit: maxSampleRows})
 		slices.Reverse(list.Events)
 		for i, e := range list.Events {
 			list.Events[i] = e.ForPeople()
@@ -106,7 +106,7 @@ func newPage(s *api.Endpoints, space *history.Space) *page {
 	}
 	p.locks.query = func(ctx context.Context) (table[api.Lock], error) {
 		list, err := s.Locks(ctx, "")
-		return tableOf(list.Locks), err
+		return firstRows(list.Locks, maxSampleRows), err
 	}
 	return p
 }

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
@@ -27,7 +29,7 @@ const hostile = "<script>x</script>\u202e\x1b\xff"
 type fakeSource struct {
 	noQuorum, noStatus     atomic.Bool
 	statusCalls, lockCalls atomic.Int32
-	locks                  int
+	locks, moreDisks       int
 }
 
 func (f *fakeSource) endpoints() *api.Endpoints {
@@ -47,6 +49,13 @@ func (f *fakeSource) Status(context.Context) (api.Status, error) {
 		Stores:     []member.StoreStatus{{Node: "n1", State: "up", Path: hostile, Capacity: 100, Free: 27}},
 		Volumes:    []member.VolumeStatus{{Name: hostile, Code: "4+2", Capacity: 66, Available: 11}},
 		Identities: []member.IdentityStatus{{Address: "192.0.2.1/24", Node: "n1"}},
+	}
+	for i := range f.moreDisks { // 25 to a node, and the last one is down
+		disk := member.StoreStatus{ID: cluster.StoreID(i + 1), Node: cluster.NodeID(fmt.Sprintf("node%02d", i/25)), State: "up", Path: fmt.Sprint("/disk/", i%25)}
+		if i == f.moreDisks-1 {
+			disk.State = "down"
+		}
+		c.Stores = append(c.Stores, disk)
 	}
 	if f.noQuorum.Load() {
 		c.Groups[0].Leader = ""
@@ -151,13 +160,34 @@ func TestPageShowsBoundedText(t *testing.T) {
 				t.Errorf("the page contains %q", raw)
 			}
 		}
-		if got := strings.Count(html, "10–19"); got != maxRows {
-			t.Errorf("got %d locks, want %d", got, maxRows)
+		if got := strings.Count(html, "10–19"); got != maxSampleRows {
+			t.Errorf("got %d locks, want %d", got, maxSampleRows)
 		}
 		if got := len([]rune(text(strings.Repeat("é", 4096)))); got != maxTextRunes+1 {
 			t.Errorf("a long name has %d characters, want %d", got, maxTextRunes+1)
 		}
 	})
+}
+
+// TestPageListsManyDisks checks that 300 disks all have a row, that a longer table says that it ends, and that a disk that is down comes first.
+func TestPageListsManyDisks(t *testing.T) {
+	for disks, want := range map[int]int{300: 300, maxRows + 1: maxRows} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPage((&fakeSource{moreDisks: disks - 1}).endpoints(), history.NewSpace())
+			defer p.close()
+			html := wantPage(t, p)
+			rows := strings.Split(html, "</b> on n")[1:]
+			if len(rows) != want {
+				t.Fatalf("%d disks have %d rows, want %d", disks, len(rows), want)
+			}
+			if !strings.Contains(rows[0], ">down<") {
+				t.Errorf("the first row is %s", rows[0])
+			}
+			if cut := strings.Contains(html, "hawser disk list"); cut != (disks > want) {
+				t.Errorf("%d disks: the page says that rows are missing: %v", disks, cut)
+			}
+		})
+	}
 }
 
 // TestHeaderOmitsTheDefaultName checks that the header does not read "Hawser hawser", and shows any other name.

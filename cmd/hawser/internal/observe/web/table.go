@@ -8,17 +8,24 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-const maxRows = 100
+const (
+	// maxRows lets a table list the disks, volumes or homes of a large site.
+	maxRows = 1000
+	// maxSampleRows limits the tables that clients can fill at will, those of locks and events.
+	maxSampleRows = 100
+)
 
-// A table has the first maxRows rows of a list.
+// A table has the first rows of a list.
 type table[T any] struct {
 	Rows  []T
 	More  bool
 	Total int
 }
 
-func tableOf[T any](rows []T) table[T] {
-	return table[T]{slices.Clone(rows[:min(len(rows), maxRows)]), len(rows) > maxRows, len(rows)}
+func tableOf[T any](rows []T) table[T] { return firstRows(rows, maxRows) }
+
+func firstRows[T any](rows []T, limit int) table[T] {
+	return table[T]{Rows: slices.Clone(rows[:min(len(rows), limit)]), More: len(rows) > limit, Total: len(rows)}
 }
 
 // ranked sorts rows in place, highest rank first, and returns their table.

@@ -1,9 +1,10 @@
-// Reloads the page in place, and marks it as stale when that fails.
+// Reloads the page in place, and marks it as stale when that fails. It also filters the table of disks.
 "use strict";
 
 const interval = 5000;
 const timeout = 10000;
 const banner = document.getElementById("offline");
+const diskFilter = document.getElementById("disk-filter");
 let loaded = Date.now();
 let loading = false;
 
@@ -13,6 +14,15 @@ function markStale(reason) {
   banner.hidden = false;
   document.body.classList.add("stale");
   document.title = "stale · Hawser";
+}
+
+// Shows only the disks whose name or state contains every word of the filter.
+function filterDisks(page) {
+  const words = diskFilter.value.toLowerCase().split(/\s+/);
+  for (const name of page.querySelectorAll("#disk-table td.name")) {
+    const text = `${name.textContent} ${name.nextElementSibling.textContent}`.toLowerCase();
+    name.parentElement.hidden = !words.every((word) => text.includes(word));
+  }
 }
 
 // Replaces a part, keeping its scroll positions. A part with selected text stays, so that it can be copied.
@@ -32,6 +42,7 @@ async function load() {
   if (response.status === 401) return markStale("The token has changed: reload the page.");
   if (!response.ok) return markStale(`The server returned HTTP ${response.status}. Retrying.`);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  filterDisks(page);
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = page.getElementById(part.id);
     if (!next) return location.reload(); // the server was upgraded
@@ -56,5 +67,7 @@ async function refresh() {
   }
 }
 
+diskFilter.hidden = false;
+diskFilter.addEventListener("input", () => filterDisks(document));
 setInterval(refresh, interval);
 document.addEventListener("visibilitychange", refresh);

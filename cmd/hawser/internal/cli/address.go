@@ -45,7 +45,10 @@ func addressAdd() *cobra.Command {
 		if _, err := conf.ParseFloating(text); err != nil {
 			return err
 		}
-		return c.announce(c.AddAddress(ctx, req), "Added address %s. `hawser address list` shows which node serves it.", req.Address)
+		if refusal := c.AddAddress(ctx, req); refusal != nil {
+			return c.announce(checkRepeatedAddress(ctx, c.Client, req, refusal), "Address %s already exists. Nothing was changed.", req.Address)
+		}
+		return c.announce(nil, "Added address %s. `hawser address list` shows which node serves it.", req.Address)
 	})
 }
 

@@ -35,7 +35,11 @@ func applyCommand() *cobra.Command {
 	file := cmd.Flags().StringP("file", "f", "", "the cluster file, or - for standard input (required)")
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "validate and show the changes without making them")
 	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept less redundancy or durability for new files, and fewer future snapshots")
+	exitCode := cmd.Flags().Bool("exit-code", false, "with --dry-run, exit 2 if the cluster differs from the file; an error still exits 1")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		if *exitCode && !options.DryRun {
+			return usageError(cmd, errors.New("--exit-code needs --dry-run"))
+		}
 		if *file == "" {
 			return usageError(cmd, errors.New("missing flag -f FILE"))
 		}
@@ -44,10 +48,15 @@ func applyCommand() *cobra.Command {
 			return err
 		}
 		if wantsJSON(cmd) {
-			err := carryOut(ctx, c, plan, options)
-			return cmp.Or(err, writeJSON(c.out, plan))
+			err = carryOut(ctx, c, plan, options)
+			err = cmp.Or(err, writeJSON(c.out, plan))
+		} else {
+			err = runPlan(ctx, c, plan, options)
 		}
-		return runPlan(ctx, c, plan, options)
+		if err == nil && *exitCode && len(plan.Changes) > 0 {
+			return ExitStatus(2)
+		}
+		return err
 	}))
 }
 

@@ -26,12 +26,15 @@ func clusterInit() *cobra.Command {
 		if req.Class, err = classOf(c.args); err != nil {
 			return err
 		}
-		if err = c.Init(ctx, req); req.Secure {
-			return c.announce(err, "Secure cluster created. Run `hawser cluster token` here. On each other node, run\n"+
+		if refusal := c.Init(ctx, req); refusal != nil {
+			return c.announce(checkRepeatedInit(ctx, c.Client, req, refusal), "This node is already a member of cluster %q. Nothing was changed.", req.Name)
+		}
+		if req.Secure {
+			return c.announce(nil, "Secure cluster created. Run `hawser cluster token` here. On each other node, run\n"+
 				"`hawser cluster join ADDRESS --token-file FILE` with this node's listen.peer address.\n"+
 				"Nothing is exported yet: give clients access with `hawser export add`.")
 		}
-		return c.announce(err, "Cluster created. On each other node, run `hawser cluster join ADDRESS` with this node's listen.peer address.\n%s\n"+
+		return c.announce(nil, "Cluster created. On each other node, run `hawser cluster join ADDRESS` with this node's listen.peer address.\n%s\n"+
 			"notice: any host that reaches the NFS port is root on every file; restrict that with `hawser export set`", openClusterNotice)
 	})
 }

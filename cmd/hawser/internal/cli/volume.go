@@ -37,6 +37,11 @@ func volumeCreate() *cobra.Command {
 			return api.Volume{}, err
 		}
 		v, err := createVolume(ctx, c.Client, c.args[0], *pool, class)
+		if err != nil && v.ID == 0 { // with an ID, this command has created the volume
+			if v, err = checkRepeatedVolume(ctx, c.Client, c.args[0], *pool, class, err); err == nil {
+				fmt.Fprintf(c.errOut, "Volume %s already exists. Nothing was changed.\n", v.Name)
+			}
+		}
 		c.warn(v.Warning)
 		return v, err
 	}, writeVolume)

@@ -34,8 +34,8 @@ func planAddresses(ctx context.Context, p *planner, list *yaml.Node) {
 		if req.Pool, err = p.poolOf(ctx, e); err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(current, func(a member.IdentityStatus) bool { return strings.HasPrefix(a.Address, ip+"/") }); i >= 0 {
-			return checkExistingAddress(current[i], req)
+		if old, found := FindAddress(current, prefix.Addr()); found {
+			return CheckExistingAddress(old, req)
 		}
 		p.add(Change{Action: Create, Kind: "address", Name: req.Address, To: addressOptions(req.Group, req.Home, req.Pool).String(), run: func(ctx context.Context) error {
 			return p.client.AddAddress(ctx, req)
@@ -49,13 +49,26 @@ func planAddresses(ctx context.Context, p *planner, list *yaml.Node) {
 	}
 }
 
-func checkExistingAddress(old member.IdentityStatus, req api.AddressRequest) error {
+// FindAddress returns the floating address that has an IP address.
+func FindAddress(all []member.IdentityStatus, ip netip.Addr) (_ member.IdentityStatus, found bool) {
+	for _, a := range all {
+		if strings.HasPrefix(a.Address, ip.String()+"/") {
+			return a, true
+		}
+	}
+	return member.IdentityStatus{}, false
+}
+
+// CheckExistingAddress returns an error if an address differs from what req gives, or is being removed.
+func CheckExistingAddress(old member.IdentityStatus, req api.AddressRequest) error {
 	switch home := string(old.Home); {
 	case old.State == "removing":
 		return fmt.Errorf("address %s is still being removed: retry in a moment", old.Address)
 	case req.Pool != "" && req.Pool != registry.PoolTitle(old.Pool):
 		return fmt.Errorf("address %s is in pool %s, and cannot be moved: unmount its clients and run `hawser address remove` first", old.Address, registry.PoolTitle(old.Pool))
-	case req.Address != old.Address || cmp.Or(req.Group, old.Group) != old.Group || cmp.Or(req.Home, home) != home:
+	case req.Address != old.Address:
+		return fmt.Errorf("address %s exists with another prefix length, and cannot be changed: unmount its clients and run `hawser address remove` first", old.Address)
+	case cmp.Or(req.Group, old.Group) != old.Group || cmp.Or(req.Home, home) != home:
 		return fmt.Errorf("address %s exists with group %q and home %q, and cannot be changed: unmount its clients and run `hawser address remove` first", old.Address, old.Group, home)
 	}
 	return nil

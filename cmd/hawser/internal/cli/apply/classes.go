@@ -45,7 +45,7 @@ func planClass(ctx context.Context, p *planner, e *entry) error {
 		return err
 	}
 	c := Change{Action: Update, Kind: "class", Name: display(e.path), path: e.path, run: send(p.client.SetClass, req)}
-	if c.From, c.To = diffClasses(old, check.Class); c.To == "" {
+	if c.From, c.To = DiffClasses(old, check.Class); c.To == "" {
 		return nil
 	}
 	if check.Problem != "" {

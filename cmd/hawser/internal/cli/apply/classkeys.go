@@ -122,8 +122,8 @@ func classRecord(c api.Class) (r record) {
 	return r
 }
 
-// diffClasses returns the values that differ, as KEY=VALUE pairs.
-func diffClasses(old, next api.Class) (from, to string) {
+// DiffClasses returns the values that differ, as KEY=VALUE pairs.
+func DiffClasses(old, next api.Class) (from, to string) {
 	var before, after record
 	for _, k := range classKeys {
 		if a, b := k.get(&old), k.get(&next); a != b {

@@ -111,7 +111,7 @@ func (r *Restorer) ConvertClasses(ctx context.Context) error {
 		}
 		class := overlayClass(newEntry(e.node, withClassKeys("path")), api.Class{Path: e.path(), Convert: true})
 		present.Consistency, present.ReadAhead = class.Consistency, class.ReadAhead // every backup has these
-		_, changes := diffClasses(present, class)
+		_, changes := DiffClasses(present, class)
 		switch {
 		case changes == "":
 		case LessRedundant(present, class), e.remote() != "" && e.remote() != present.Remote:

@@ -75,7 +75,7 @@ func planNewVolume(ctx context.Context, p *planner, e *entry, name string) error
 	c := check.Class
 	p.classes[e.path] = c
 	v := api.Volume{Name: name, Consistency: c.Consistency, Copies: c.Copies, MinCopies: explicitMinCopies(&c), Pool: pool}
-	_, to := diffClasses(api.Class{}, api.Class{Consistency: c.Consistency, Copies: c.Copies, MinCopies: c.MinCopies})
+	_, to := DiffClasses(api.Class{}, api.Class{Consistency: c.Consistency, Copies: c.Copies, MinCopies: c.MinCopies})
 	if pool != "" {
 		to += " pool=" + pool
 	}

@@ -70,6 +70,11 @@ func (s *Status) Pooled() bool {
 	return slices.ContainsFunc(s.Pools, func(p Pool) bool { return p.Name != registry.PoolTitle("") })
 }
 
+// Leaderless reports whether group 0 has no leader, so that the states of nodes and stores are stale.
+func (s *Status) Leaderless() bool {
+	return slices.ContainsFunc(s.Cluster.Groups, func(g member.GroupStatus) bool { return g.ID == cluster.ClusterGroup && g.Leader == "" })
+}
+
 func (s *Status) reportSilent(pool string, err error) {
 	s.pool(pool).Error = err.Error()
 	p := problem.VolumesUnknown.New("", "the state of the volumes is unknown: this node has only the data role, and no node with their metadata responds")

@@ -26,7 +26,7 @@ const (
 // noNames lists the commands, and the groups of them, that print no name that a user of the cluster can choose.
 const noNames = `address, backup cancel, backup promote, backup prune, bench, cert, clients, cluster confirm-time, cluster init, cluster join,
 cluster recover, cluster restart, cluster secure, cluster status, cluster stop, cluster token, completion, config, conformance, csi,
-data serve, dev, disk, export apply, help, key, locks break, node, pool, rebalance, remote, repair, safe-to-stop, server, snapshot cancel,
+data serve, dev, df, disk, export apply, help, key, locks break, node, pool, rebalance, remote, repair, safe-to-stop, server, snapshot cancel,
 snapshot delete, snapshot schedule, support-bundle, token, upgrade, version, volume delete, volume list, volume move,
 volume undelete`
 

@@ -28,7 +28,7 @@ func Root(version string) *cobra.Command {
 	topic("Volumes and access", volumeCommand(), junctionCommand(), classCommand(), exportCommand(), quotaCommand(), locksCommand())
 	topic("Directory trees", duCommand(), findCommand(), rmCommand(), migrateCommand(), deletionsCommand())
 	topic("Datasets and data protection", datasetCommand(), snapshotCommand(), lifecycleCommand(), backupCommand(), remoteCommand(), keyCommand())
-	topic("Monitoring", statusCommand(), healthCommand(), topCommand(), clientsCommand(), eventsCommand(), jobsCommand(), auditCommand(),
+	topic("Monitoring", statusCommand(), healthCommand(), dfCommand(), topCommand(), clientsCommand(), eventsCommand(), jobsCommand(), auditCommand(),
 		supportBundleCommand())
 	topic("Checking and recovery", checkCommand(), scrubCommand(), repairCommand(), fileCommand(), dataCommand())
 	topic("Testing a server", cleanUpOnHangup(qualifyCommand()), benchCommand(), cleanUpOnHangup(conformanceCommand()))

@@ -72,16 +72,14 @@ func (s *Space) Record(st member.Status) (trends []Trend) {
 	defer s.mu.Unlock()
 	now := time.Since(s.started)
 	var current []*series
-	for _, v := range st.Volumes {
-		class := className(v)
-		seen := slices.ContainsFunc(current, func(x *series) bool { return x.Class == class })
-		if seen || v.Capacity == 0 || len(current) == maxClasses {
+	for _, class := range Classes(st.Volumes) {
+		if class.Measured.Capacity == 0 || len(current) == maxClasses {
 			continue
 		}
-		x := s.take(class)
-		x.record(now, v, st.Stores)
+		x := s.take(class.Name)
+		x.record(now, class.Measured, st.Stores)
 		current = append(current, x)
-		trends = append(trends, Trend{class, slices.Clone(x.Samples)})
+		trends = append(trends, Trend{class.Name, slices.Clone(x.Samples)})
 	}
 	s.series = append(current, s.series[:min(len(s.series), 2*maxClasses-len(current))]...)
 	return trends
@@ -96,6 +94,32 @@ func (s *Space) take(class string) *series {
 		}
 	}
 	return &series{Trend: Trend{Class: class}}
+}
+
+// A Class has the volumes for whose files the disks have the same space.
+type Class struct {
+	Name    string
+	Volumes []member.VolumeStatus
+	// Measured is the first volume whose space is known, or zero if there is none.
+	Measured member.VolumeStatus
+}
+
+// Classes groups volumes by the class of their roots, and keeps their order.
+func Classes(volumes []member.VolumeStatus) (classes []Class) {
+	for _, v := range volumes {
+		name := className(v)
+		i := slices.IndexFunc(classes, func(c Class) bool { return c.Name == name })
+		if i < 0 {
+			i = len(classes)
+			classes = append(classes, Class{Name: name})
+		}
+		c := &classes[i]
+		c.Volumes = append(c.Volumes, v)
+		if c.Measured.Capacity == 0 && v.Capacity > 0 {
+			c.Measured = v
+		}
+	}
+	return classes
 }
 
 // className names the parts of a volume's class that decide how much fits.

@@ -51,7 +51,7 @@ func overviewOf(st api.Status, trends []history.Trend) overview {
 	o := overview{
 		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
 		Causes: ranked(causes, urgency), Effects: ranked(effects, urgency), Remedies: tableOf(report.Remedies()),
-		Leaderless: slices.ContainsFunc(c.Groups, func(g member.GroupStatus) bool { return g.ID == cluster.ClusterGroup && g.Leader == "" }),
+		Leaderless: st.Leaderless(),
 	}
 	if strings.EqualFold(o.Name, "hawser") {
 		o.Name = ""

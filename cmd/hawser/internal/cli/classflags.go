@@ -15,17 +15,17 @@ import (
 	"github.com/hawserfs/hawser/conf"
 )
 
-// classKeys are the settings of a class. Each can be given as KEY=VALUE or as a flag.
-var classKeys = []struct{ key, usage string }{
-	{"consistency", "strict (every write is durable before its reply) or relaxed"},
-	{"copies", "number of replicas of file data, 1 to 3"},
-	{"min_copies", "fewest copies to acknowledge a write with while disks are unavailable"},
-	{"ec", "erasure code, such as 4+2, or none"},
-	{"disk", "the only disk type to use: ssd, hdd or any"},
-	{"unit", "stripe unit: 1MiB to 16MiB, or none"},
-	{"readahead", "adaptive, none, or a fixed window of 1MiB to 64MiB"},
-	{"remote", "remote for the data of cold files, or none"},
-	{"remote_after", "time without a change that makes a file cold, or default"},
+// classKeys are the settings of a class. Each can be given as KEY=VALUE or as a flag. The shell offers their values.
+var classKeys = []struct{ key, usage, values string }{
+	{"consistency", "strict (every write is durable before its reply) or relaxed", "strict relaxed"},
+	{"copies", "number of replicas of file data, 1 to 3", "1 2 3"},
+	{"min_copies", "fewest copies to acknowledge a write with while disks are unavailable", "default 1 2 3"},
+	{"ec", "erasure code, such as 4+2, or none", "none 2+1 4+2 8+3"},
+	{"disk", "the only disk type to use: ssd, hdd or any", "any ssd hdd"},
+	{"unit", "stripe unit: 1MiB to 16MiB, or none", "none 1MiB 2MiB 4MiB 8MiB 16MiB"},
+	{"readahead", "adaptive, none, or a fixed window of 1MiB to 64MiB", "adaptive none 1MiB 2MiB 4MiB 8MiB 16MiB 32MiB 64MiB"},
+	{"remote", "remote for the data of cold files, or none", "none"},
+	{"remote_after", "time without a change that makes a file cold, or default", "default"},
 }
 
 // addClassFlags adds a flag for each setting that cmd has none for.

@@ -40,5 +40,6 @@ func Root(version string) *cobra.Command {
 	useConfigSyntax(cmd)
 	refuseRepeats(cmd)
 	checkHelpTopics(cmd)
+	completeValues(cmd)
 	return cmd
 }

@@ -1,6 +1,8 @@
 package systest
 
 import (
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -19,4 +21,26 @@ func TestDevMountsWithNFSv3(t *testing.T) {
 		$mount; flock /mnt/nfs/f echo hello >/mnt/nfs/f; umount /mnt/nfs
 		$mount; grep '/mnt/nfs nfs .*vers=3' /proc/mounts; test $(cat /mnt/nfs/f) = hello; umount /mnt/nfs
 		kill $dev; wait $dev`)
+}
+
+// TestDevServesItsUser starts `hawser dev` without root, and mounts it as it says. Its user must be able to run the
+// first recipe of docs/training.md, and another user must be able to write too.
+func TestDevServesItsUser(t *testing.T) {
+	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
+	t.Parallel()
+	recipe := regexp.MustCompile(`(?m)(^    .*\n)+`).FindString(readManual(t, "training.md"))
+	k := startNodes(t, 0, 1, "").client(1, "1G")
+	k.run(2*testtier.Guard, `mkdir -m 777 /tmp/home; cd /tmp/home; trap 'cat out' EXIT
+		cp /mnt/host`+hawser+` hawser; chmod 755 hawser; PATH=$PWD:$PATH
+		user='setpriv --reuid 1001 --regid 1001 --clear-groups'
+		$user hawser dev --nodes 1 >out 2>&1 & dev=$!
+		until grep -qs 'Ctrl-C stops it' out; do kill -0 $dev; sleep 0.5; done
+		$(grep 'mount -t nfs4' out)/nfs
+		$user sh -ec 'mkdir images; echo pixels >images/1.jpg
+		`+strings.ReplaceAll(recipe, "/mnt", "/mnt/nfs")+`
+			grep "^seal  *sealed" /mnt/nfs/datasets/images/.hawser/status
+			mkdir /mnt/nfs/.hawser/readahead=none'
+		setpriv --reuid 1002 --regid 1002 --clear-groups touch /mnt/nfs/other
+		umount /mnt/nfs; kill $dev; wait $dev`)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,14 +9,18 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -50,7 +55,8 @@ func devCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "dev", Short: "Run a local test cluster until Ctrl-C", Args: cobra.NoArgs,
 		Long: "Start one process per node on loopback and form a cluster. Configuration, data and logs are kept in\n" +
-			"--dir and reused by the next run. Kill a node's process to see how the cluster handles a failure.",
+			"--dir and reused by the next run. Kill a node's process to see how the cluster handles a failure.\n" +
+			"Every user can write to the volume main of a new cluster, and use the directories .hawser.",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			d.out = cmd.OutOrStdout()
 			if d.exe, err = os.Executable(); err != nil {
@@ -194,7 +200,44 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 			return "", fmt.Errorf("node n%d: %w", i, err)
 		}
 	}
-	return d.healthy(ctx)
+	if problem, err = d.healthy(ctx); err != nil {
+		return "", err
+	}
+	if err := d.admitUser(ctx); err != nil {
+		problem = cmp.Or(problem, fmt.Sprintf("failed to prepare the volume main for users other than root: %v", err))
+	}
+	return problem, nil
+}
+
+// admitUser gives the root of main to the user who runs the command, lets everyone create files there, and turns
+// self-service on. It does nothing once the exports have changed, and keeps the permissions of a root that has entries.
+func (d *devCluster) admitUser(ctx context.Context) error {
+	c, err := d.client(1)
+	if err != nil {
+		return err
+	}
+	list, err := c.Exports(ctx)
+	if err != nil {
+		return err
+	}
+	initial := exports.Open().Exports[0]
+	rule := initial.Rules[0].String()
+	if len(list) != 1 || list[0].Path != initial.Path || !slices.Equal(list[0].Clients, []string{rule}) {
+		return nil
+	}
+	const root = "/" + member.VolumeMain
+	dir, err := c.Directory(ctx, root)
+	if dir != nil && dir.Empty {
+		owner := api.Permissions{Mode: 0o1777, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+		err = c.SetPermissions(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(root), Permissions: owner})
+	}
+	if err != nil {
+		return err
+	}
+	// This comes last, so that the next run completes an interrupted one.
+	export := api.Export{Path: initial.Path, Clients: []string{strings.TrimSuffix(rule, ")") + ",self_service)"}}
+	_, err = c.ChangeExports(ctx, api.ExportRequest{Action: api.ExportSet, Exports: []api.Export{export}})
+	return err
 }
 
 // healthy waits until every node serves and reports no problem. It returns a problem that

@@ -131,6 +131,12 @@ func TestDev(t *testing.T) {
 	if out, _, err := run("volume", "create", "scratch", "--config", config); err != nil || !strings.Contains(out, "scratch") {
 		t.Errorf("volume create: %v, %s", err, out)
 	}
+	if out, _, err := run("export", "list", "--config", config); err != nil || !strings.Contains(out, "self_service") {
+		t.Errorf("the first exports: %v, %s", err, out)
+	}
+	if _, _, err := run("export", "set", "/", "127.0.0.1(ro)", "--config", config); err != nil {
+		t.Error(err)
+	}
 
 	t.Run("in a folder that is in use", func(t *testing.T) {
 		for _, args := range [][]string{{"--dir", dir}, {"--dir", dir, "--clean"}, {"--dir", dir, "--port", "30000"}} {
@@ -163,6 +169,9 @@ func TestDev(t *testing.T) {
 	r.wait(t, "A cluster of 3 nodes is running")
 	if out, _, err := run("volume", "list", "--config", config); err != nil || !strings.Contains(out, "scratch") {
 		t.Errorf("after a restart: %v, %s", err, out)
+	}
+	if out, _, err := run("export", "list", "--config", config); err != nil || out != "/ 127.0.0.1(ro)\n" {
+		t.Errorf("the changed exports after a restart: %v, %s", err, out)
 	}
 	r.stop(t)
 	all := []string{"check", "--offline"}

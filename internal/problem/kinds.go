@@ -382,7 +382,7 @@ var kinds = map[Kind]definition{
 		remedy:  "Start node {} or fix its network.",
 	},
 	CutOff: {
-		subject: "node", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable},
+		subject: "node", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable, RackDown},
 		meaning: "Broken links separate this node from the leader or the quorum of a Raft group, so the node's clients wait.",
 		outage:  "node {} is cut off by broken links", local: true,
 	},
@@ -589,7 +589,7 @@ var kinds = map[Kind]definition{
 		remedy:  "Start or undrain a node with the nfs role.",
 	},
 	AddressCutOff: {
-		subject: "address", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable},
+		subject: "address", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable, RackDown},
 		meaning: "Broken links separate the address's node from the leader or the quorum of a Raft group, so the address's clients wait.",
 		outage:  "address {} is cut off by broken links",
 	},
@@ -647,7 +647,7 @@ var kinds = map[Kind]definition{
 	},
 	FailoverDisarmed: {
 		subject: "node", runbook: "recovery.md#a-floating-address-is-not-served",
-		causes:  []Kind{NoLeader, LinkBroken, NodeUnreachable, NodeSick, SelfSick},
+		causes:  []Kind{NoLeader, LinkBroken, NodeUnreachable, RackDown, NodeSick, SelfSick},
 		meaning: "The node leads the cluster group, but could not move a floating address if another node failed.",
 		remedy:  "If `hawser safe-to-stop {}` approves, restart node {}, so that another node leads.",
 	},

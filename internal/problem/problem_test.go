@@ -74,3 +74,16 @@ func TestReportedBy(t *testing.T) {
 		t.Errorf("an outage of the cluster: got %+v", p)
 	}
 }
+
+// TestLostRackExplainsEffects checks that a lost rack explains whatever the problems of its nodes, which it replaces, would explain.
+func TestLostRackExplainsEffects(t *testing.T) {
+	for kind := range kinds {
+		for _, replaced := range []Kind{NodeDown, NodeUnreachable} {
+			_, ofNode := List{{Kind: replaced}, {Kind: kind}}.Split()
+			_, ofRack := List{{Kind: RackDown}, {Kind: kind}}.Split()
+			if ofNode.Has(kind) && !ofRack.Has(kind) {
+				t.Errorf("%s is an effect of %s, but not of a lost rack", kind, replaced)
+			}
+		}
+	}
+}

@@ -5,6 +5,7 @@ package metrics
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -115,23 +116,52 @@ func Registry(fill func(Sink)) *prometheus.Registry {
 	return r
 }
 
-// A Server serves metrics over HTTP.
+// A Server serves metrics and a health check over HTTP.
 type Server struct {
 	http *http.Server
 	l    net.Listener
 	done chan struct{}
 }
 
-// Listen serves the values from fill at http://addr/metrics.
-func Listen(addr string, fill func(Sink), log *slog.Logger) (*Server, error) {
+// The limits of each path's requests.
+const (
+	maxInFlight    = 4
+	requestTimeout = 10 * time.Second
+)
+
+// healthHandler answers with the severity that assess returns. The status is 503 if that is critical, or
+// if assess does not return in time. Requests wait for their turn, so that a burst does not look like an outage.
+func healthHandler(assess func() problem.Severity) http.Handler {
+	turns := make(chan struct{}, maxInFlight)
+	answer := func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case turns <- struct{}{}:
+			defer func() { <-turns }()
+		case <-r.Context().Done():
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		severity := assess()
+		w.Header().Set("Cache-Control", "no-store")
+		if severity == problem.Critical {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprintln(w, severity)
+	}
+	return http.TimeoutHandler(http.HandlerFunc(answer), requestTimeout, fmt.Sprintln(problem.Critical))
+}
+
+// Listen serves the values from fill at http://addr/metrics, and the result of assess at /healthz.
+func Listen(addr string, fill func(Sink), assess func() problem.Severity, log *slog.Logger) (*Server, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(Registry(fill), promhttp.HandlerOpts{
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn), MaxRequestsInFlight: maxInFlight, Timeout: requestTimeout,
 	}))
+	mux.Handle("GET /healthz", healthHandler(assess))
 	s := &Server{
 		l: l, done: make(chan struct{}),
 		http: &http.Server{

@@ -5,14 +5,18 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/hawserfs/hawser/cluster/meter"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // everything gives each metric a value.
@@ -59,7 +63,7 @@ func TestDocsAreCurrent(t *testing.T) {
 }
 
 func TestListen(t *testing.T) {
-	s, err := Listen("127.0.0.1:0", everything, slog.New(slog.DiscardHandler))
+	s, err := Listen("127.0.0.1:0", everything, func() problem.Severity { return problem.OK }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,4 +100,45 @@ func TestListen(t *testing.T) {
 	if _, err := c.Get("http://" + s.Addr().String() + "/metrics"); err == nil {
 		t.Error("it answers after Close")
 	}
+}
+
+func checkHealth(h http.Handler) string {
+	reply := httptest.NewRecorder()
+	h.ServeHTTP(reply, httptest.NewRequest(http.MethodGet, "/healthz", nil))
+	return fmt.Sprint(reply.Code, " ", reply.Body)
+}
+
+// TestHealthCheck checks that only a critical problem fails the check.
+func TestHealthCheck(t *testing.T) {
+	for severity, want := range map[problem.Severity]string{problem.OK: "200 ok\n", problem.Warning: "200 warning\n", problem.Critical: "503 critical\n"} {
+		if got := checkHealth(healthHandler(func() problem.Severity { return severity })); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// TestHealthCheckOfStuckNode blocks the assessment. Each check must fail, only a few may stay blocked, and
+// the check must pass again once the node answers.
+func TestHealthCheckOfStuckNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var calls atomic.Int32
+		released := make(chan struct{})
+		h := healthHandler(func() problem.Severity {
+			calls.Add(1)
+			<-released
+			return problem.OK
+		})
+		for range 3 * maxInFlight {
+			if got := checkHealth(h); !strings.HasPrefix(got, "503 ") {
+				t.Errorf("got %q from a stuck node", got)
+			}
+		}
+		if got := calls.Load(); got != maxInFlight {
+			t.Errorf("%d assessments are blocked, want %d", got, maxInFlight)
+		}
+		close(released)
+		if got := checkHealth(h); got != "200 ok\n" {
+			t.Errorf("got %q after the node has recovered", got)
+		}
+	})
 }

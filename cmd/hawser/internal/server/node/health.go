@@ -23,6 +23,9 @@ func (n *Node) diagnose() func(*api.Status, []api.Export) {
 	}
 }
 
+// severity returns the health of this node and of its pool, for /healthz.
+func (n *Node) severity() problem.Severity { return health.Assess(n.backend.LocalStatus()).Status }
+
 // addFillStatus reports the disks that are filling up. During an upgrade that is only a risk, because the
 // procedure waits until all is well, and an older `cluster restart` does not know that the problem is harmless.
 func (n *Node) addFillStatus(s *api.Status) {

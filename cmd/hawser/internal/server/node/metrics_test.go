@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/metrics"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
 
@@ -54,11 +55,24 @@ func TestMetrics(t *testing.T) {
 	if text := scrape(); value(text, "hawser_node_member") != 0 || value(text, "hawser_node_serving") != 0 {
 		t.Errorf("before it is a member:\n%s", text)
 	}
+	healthStatus := func() int {
+		t.Helper()
+		resp, err := web.Get("http://" + n.metrics.Addr().String() + "/healthz")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		return resp.StatusCode
+	}
+	if got := healthStatus(); got != http.StatusServiceUnavailable {
+		t.Errorf("/healthz has the status %d before the node is a member", got)
+	}
 	if err := n.Init(within(t), api.InitRequest{Name: "c", Class: api.Class{Copies: 1}}); err != nil {
 		t.Fatal(err)
 	}
 	n.use(func(c *client.Client) {
 		writeFiles(t, c, "/main")
+		testtier.Eventually(t, "/healthz to pass", func() bool { return healthStatus() == http.StatusOK })
 		readFiles(t, c, "/main")
 		if _, err := c.Walk(within(t), "/main/missing"); err == nil {
 			t.Error("a file that is not there was found")

@@ -262,7 +262,7 @@ func (n *Node) listenMetrics() (err error) {
 	if addr == "" {
 		return nil
 	}
-	if n.metrics, err = metrics.Listen(addr, n.exporter().Fill, n.log); err != nil {
+	if n.metrics, err = metrics.Listen(addr, n.exporter().Fill, n.severity, n.log); err != nil {
 		return fmt.Errorf("listen.metrics %s: %w: it must be an address of this machine that no other program listens on", addr, err)
 	}
 	n.log.Info("serving metrics", "addr", n.metrics.Addr())

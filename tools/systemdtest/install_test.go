@@ -18,7 +18,7 @@ import (
 // packages is the directory that packages.sh has filled.
 var packages = os.Getenv("HAWSER_TEST_PACKAGES")
 
-// A site has three nodes and a client.
+// A site has nodes and a client.
 type site struct {
 	t      *testing.T
 	nodes  []*machine
@@ -60,14 +60,12 @@ func (m *machine) copyPackage(name string) {
 	}
 }
 
-// install boots the machines, and runs the README's commands with a package. It changes only what the
-// reader must: each node's address, and the token.
-func install(t *testing.T, name string) *site {
+// newLab returns a network with some hosts and one client.
+func newLab(t *testing.T, hosts int) *kclient.Lab {
 	if err := kclient.Available(); err != nil {
 		testtier.Missing(t, err.Error())
 	}
-	steps, deb := readREADME(t), findPackage(t, name)
-	lab, err := kclient.NewLab(fmt.Sprint("sd", os.Getpid()), 3, 1)
+	lab, err := kclient.NewLab(fmt.Sprint("sd", os.Getpid()), hosts, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,6 +74,23 @@ func install(t *testing.T, name string) *site {
 			t.Error(err)
 		}
 	})
+	return lab
+}
+
+// unpack returns a directory with the files of a package.
+func unpack(t *testing.T, deb string) string {
+	dir := t.TempDir()
+	if out, err := exec.Command("dpkg", "--extract", deb, dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return dir
+}
+
+// install boots the machines, and runs the README's commands with a package. It changes only what the
+// reader must: each node's address, and the token.
+func install(t *testing.T, name string) *site {
+	steps, deb := readREADME(t), findPackage(t, name)
+	lab := newLab(t, 3)
 	s := &site{t: t}
 	for host := 1; host <= 3; host++ {
 		m := newMachine(t, lab, host)
@@ -90,16 +105,16 @@ func install(t *testing.T, name string) *site {
 		m.run(strings.Replace(steps.otherNodes, "TOKEN", token, 1))
 	}
 	s.nodes[2].run(tolerateWarnings(steps.anyNode))
+	s.mount(lab, deb)
+	return s
+}
 
-	unpacked := t.TempDir()
-	if out, err := exec.Command("dpkg", "--extract", deb, unpacked).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	s.client = newClient(t, lab, unpacked+"/usr/bin")
-	s.client.run(tolerateWarnings(steps.client))
+// mount boots the client with a package, mounts the cluster as the README says, and takes a lock.
+func (s *site) mount(lab *kclient.Lab, deb string) {
+	s.client = newClient(s.t, lab, unpack(s.t, deb)+"/usr/bin")
+	s.client.run(tolerateWarnings(readREADME(s.t).client))
 	s.client.holdLock()
 	s.check()
-	return s
 }
 
 // tolerateWarnings lets `hawser doctor` exit 1 in a script. It warns that a test machine has no time

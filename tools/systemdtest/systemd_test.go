@@ -16,6 +16,7 @@ import (
 func TestSystemd(t *testing.T) {
 	t.Run("life", testLife)
 	t.Run("release", testUpgradeFromRelease)
+	t.Run("rollback", testRollback)
 }
 
 // testLife installs a cluster as the README says, and takes it through routine work and faults. One
@@ -28,6 +29,8 @@ func testLife(t *testing.T) {
 	}{
 		{"reload", s.reload},
 		{"crash", s.crash},
+		{"failed start", s.failStart},
+		{"restrictions", s.restrict},
 		{"reboot", s.reboot},
 		{"missing data disk", s.missDisk},
 		{"missing node.data", s.missNodeData},
@@ -63,6 +66,53 @@ func (s *site) reload() {
 	m.run("cp good /etc/hawser/hawser.yaml; systemctl is-active hawser")
 	if now := m.unit("MainPID"); now != pid {
 		s.t.Fatalf("the server was process %s, and is now %s", pid, now)
+	}
+}
+
+// failStart checks that `systemctl restart` fails with a wrong file, and with an address that the machine
+// lacks. The node must return by itself once the file is right.
+func (s *site) failStart() {
+	m := s.nodes[1]
+	m.run("cp /etc/hawser/hawser.yaml good")
+	for _, wrong := range []string{"scrub: {rate: quickly}", "listen: {peer: 10.0.0.99}"} {
+		m.run("echo '" + wrong + "' >/etc/hawser/hawser.yaml")
+		if _, err := m.try("systemctl restart hawser"); err == nil {
+			s.t.Fatalf("the restart has succeeded with %q", wrong)
+		}
+		m.run("! systemctl is-active hawser")
+	}
+	m.awaitOutput("journalctl -u hawser", "listen.peer 10.0.0.99")
+	m.run("cp good /etc/hawser/hawser.yaml")
+	m.await("systemctl is-active hawser")
+}
+
+// restrict checks what a hook can do under the unit's restrictions, and that the server sees the
+// machine's own mounts. A command must work as soon as `systemctl restart` has returned.
+func (s *site) restrict() {
+	m := s.nodes[0] // the first by name runs the health hook
+	m.run(`cat >/etc/hawser/notify <<'END'
+#!/bin/bash
+try() { if "${@:2}" >/dev/null 2>&1; then echo -n "$1 "; fi; }
+{
+	try inherit printenv NOTIFY_SOCKET
+	try mount mount -t tmpfs tmpfs /srv/private
+	try unshare unshare --net true
+	try mknod mknod /srv/null c 1 3
+	try read cat /srv/private/file
+	try route ip route replace 10.0.0.98/32 dev eth0
+	try setuid setpriv --reuid 1 --regid 1 --clear-groups true
+	try gain grep -x 'NoNewPrivs:.0' /proc/self/status
+} >/root/allowed.new
+mv /root/allowed.new /root/allowed
+END
+		chmod +x /etc/hawser/notify
+		install -d -m 700 -o 1 /srv/private; install -m 600 -o 1 /etc/hostname /srv/private/file
+		echo 'health: {hook: /etc/hawser/notify}' >>/etc/hawser/hawser.yaml
+		systemctl restart hawser; hawser status`)
+	m.run("[ /proc/" + m.unit("MainPID") + "/ns/mnt -ef /proc/1/ns/mnt ]")
+	m.await("[ -e allowed ]")
+	if got, want := m.run("cat allowed"), "read route setuid gain"; got != want {
+		s.t.Fatalf("a hook can do %q, want %q", got, want)
 	}
 }
 
@@ -158,6 +208,7 @@ func (s *site) powerDown() {
 		m.shutDown()
 	}
 	s.nodes[2].boot()
+	s.nodes[2].run("systemctl is-active hawser") // without a quorum
 	s.nodes[0].boot()
 	s.client.check()
 	s.nodes[0].awaitOutput("hawser health", "the cluster was powered down")
@@ -183,4 +234,18 @@ func testUpgradeFromRelease(t *testing.T) {
 	}
 	s.finishUpgrade()
 	s.check()
+}
+
+// testRollback replaces the package by that of the last release, and back. The release never tells systemd
+// that it is ready, so its own unit must take effect before the restart.
+func testRollback(t *testing.T) {
+	m := newMachine(t, newLab(t, 1), 1)
+	m.boot()
+	m.run("mkdir /etc/hawser; echo 'listen: {peer: " + m.ip + "}' >/etc/hawser/hawser.yaml")
+	for _, name := range []string{"current", "released", "current"} {
+		m.copyPackage(name)
+		m.run("dpkg -i hawser_*.deb; systemctl restart hawser")
+		m.await("hawser status")
+		m.run("[ /proc/" + m.unit("MainPID") + "/exe -ef /usr/bin/hawser ]")
+	}
 }

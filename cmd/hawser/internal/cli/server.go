@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/coreos/go-systemd/daemon"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
@@ -68,6 +69,7 @@ func serverCommand() *cobra.Command {
 				beside.Close()
 				return err
 			}
+			notifyReady(log)
 			go reloadOn(cmd.Context(), hangups, n) // nothing waits for it, because reading a file may hang
 			var fault error
 			var exit maintenance.Exit
@@ -95,6 +97,15 @@ func serverCommand() *cobra.Command {
 			return program.exec()
 		},
 	})
+}
+
+// notifyReady tells systemd, if that has started this process, that the server answers commands.
+// NOTIFY_SOCKET stays set, because a server can replace itself before it is ready.
+func notifyReady(log *slog.Logger) {
+	const unsetEnvironment = false
+	if _, err := daemon.SdNotify(unsetEnvironment, daemon.SdNotifyReady); err != nil {
+		log.Warn("failed to tell systemd that the server has started", "err", err)
+	}
 }
 
 // openLog returns the log of a process that must outlive the reader of its standard error.

@@ -157,6 +157,16 @@ func TestOutputIsBounded(t *testing.T) {
 	}
 }
 
+// TestNotifySocketIsNotInherited checks that a hook gets the server's environment without systemd's socket.
+func TestNotifySocketIsNotInherited(t *testing.T) {
+	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "notify"))
+	t.Setenv("OTHER", "kept")
+	res := execute(t.Context(), "/bin/sh", []string{"-c", `echo "${NOTIFY_SOCKET-unset} $OTHER"`}, nil)
+	if res.err != nil || res.output != "unset kept" {
+		t.Errorf("got %v, %q", res.err, res.output)
+	}
+}
+
 func TestNoChildOutlivesARun(t *testing.T) {
 	for end, want := range map[string]error{"wait": context.Canceled, "exit": nil} {
 		fifo := filepath.Join(t.TempDir(), "fifo")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -41,7 +42,8 @@ func executeWithInput(ctx context.Context, program string, args, env []string, i
 		err    error
 	)
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env, cmd.Dir = append(cmd.Environ(), env...), "/"
+	inherited := slices.DeleteFunc(cmd.Environ(), isNotifySocket)
+	cmd.Env, cmd.Dir = append(inherited, env...), "/"
 	cmd.Stdin = input
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, pipeWait
 	done := make(chan struct{})
@@ -64,6 +66,10 @@ func executeWithInput(ctx context.Context, program string, args, env []string, i
 	}
 	return result{output: strings.TrimSpace(string(output)), err: err}
 }
+
+// isNotifySocket reports whether a variable names the socket on which systemd listens to the server.
+// A program that finds the variable takes itself for the service.
+func isNotifySocket(variable string) bool { return strings.HasPrefix(variable, "NOTIFY_SOCKET=") }
 
 func runInGroup(cmd *exec.Cmd) error {
 	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits

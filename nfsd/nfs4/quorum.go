@@ -6,6 +6,8 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // This file keeps a volume without a quorum from holding all of a session; see package places.
@@ -38,8 +40,13 @@ func (c *compound) takePlaces() proto.Status {
 	if !c.replay || c.onlyReads() {
 		return proto.ErrDelay
 	}
+	origin := c.at.Origin(c.origin)
 	mayChangeOtherVolume := c.minor == 2 && next == proto.OpPutfh // as a COPY does
-	if !mayChangeOtherVolume && c.p.shared.NeverExecuted(c.cur.Volume, c.at.Origin(c.origin)) {
+	if !mayChangeOtherVolume && c.p.shared.NeverExecuted(c.cur.Volume, origin) {
+		return proto.ErrDelay
+	}
+	how, onlyWrites := c.soleWrite()
+	if onlyWrites && c.p.shared.MayRepeatWrite(c.call, how, c.cur.Volume, origin) {
 		return proto.ErrDelay
 	}
 	return proto.OK
@@ -53,9 +60,25 @@ func (c *compound) makeRepeatable() {
 
 // onlyReads reports whether the remaining operations are known to change nothing. The current operation's
 // arguments must have been decoded.
-func (c *compound) onlyReads() bool {
+func (c *compound) onlyReads() bool { return c.onlyReadsFrom(c.index+1, *c.d) }
+
+// soleWrite reports whether the next operation is a WRITE and no later one changes anything, and returns
+// the stability that the WRITE asks for. The current operation's arguments must have been decoded.
+func (c *compound) soleWrite() (_ vfs.Stability, ok bool) {
 	d := *c.d
-	for i := c.index + 1; i < c.ops && d.Err() == nil; i++ {
+	if c.index+1 >= c.ops || proto.Op(d.Uint32()) != proto.OpWrite {
+		return 0, false
+	}
+	state.DecodeStateid(&d)
+	d.Skip(8) // the offset
+	how := vfs.Stability(d.Uint32())
+	d.Opaque(d.Remaining())
+	return how, c.onlyReadsFrom(c.index+2, d)
+}
+
+// onlyReadsFrom is onlyReads for the operations from the index first on, with which d begins.
+func (c *compound) onlyReadsFrom(first uint32, d xdr.Decoder) bool {
+	for i := first; i < c.ops && d.Err() == nil; i++ {
 		switch proto.Op(d.Uint32()) {
 		case proto.OpGetfh, proto.OpLookupp, proto.OpReadlink:
 		case proto.OpAccess:

@@ -100,6 +100,36 @@ func TestPossibleReplayWithoutPlace(t *testing.T) {
 	})
 }
 
+// TestPossibleWriteReplayWithoutPlace is TestPossibleReplayWithoutPlace for a replica that has not caught up since a failover.
+// Only an unstable WRITE without a stored result may be refused, and only if its request changes nothing else.
+func TestPossibleWriteReplayWithoutPlace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var fs quorumFS
+		r := newRig(t, fs.install)
+		s := r.newSession("a")
+		root := s.root()
+		fh := s.mustOpen(root, openHow{create: true, name: "f"}).fh
+		fs.hangs.Store(true)
+		defer close(fs.resume)
+		for ; s.slot < 60; s.slot++ {
+			s.start(putfh(root), named(proto.OpRemove, "missing"))
+		}
+		synctest.Wait()
+		fs.hangs.Store(false)
+		fs.lost.Store(true)
+		fs.behind.Store(true)
+		replay := func(how uint32, rest ...op) *reply {
+			r.p.state.Session(&s.id).GiveUp(s.slot)
+			return s.do(append([]op{putfh(fh), writeOp(state.Anonymous, 0, how, []byte("x"))}, rest...)...)
+		}
+		replay(proto.Unstable).is(proto.OK)
+		fs.neverExecuted.Store(true)
+		replay(proto.Unstable, getattr(proto.AttrSize)).is(proto.ErrDelay)
+		replay(proto.FileSync).is(proto.OK)
+		replay(proto.Unstable, putfh(root), mkdirOp("d")).is(proto.OK)
+	})
+}
+
 // TestHungGrantCheckDelaysNoRecall checks that a delegation is recalled while the check of another one hangs in its volume.
 func TestHungGrantCheckDelaysNoRecall(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -12,7 +12,10 @@ func (r *request) takePlaces() error {
 	if id.TakePlaces(r.call, &r.places, volume) {
 		return nil
 	}
-	repeatable := r.proc.flags&modifies == 0 || r.call.Procedure == procWrite && !r.tookOver
+	repeatable := r.proc.flags&modifies == 0
+	if r.call.Procedure == procWrite {
+		repeatable = !r.tookOver || id.MayRepeatWrite(r.call, r.args.stable, volume, r.origin)
+	}
 	if !repeatable && !id.NeverExecuted(volume, r.origin) {
 		return nil
 	}

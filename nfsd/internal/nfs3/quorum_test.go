@@ -418,3 +418,31 @@ func TestExpiryPassesLostVolume(t *testing.T) {
 		wantOpens(0)
 	})
 }
+
+// TestStreamLeavesRoomAfterFailover sends WRITEs after a failover, when their volume has lost the quorum and has all places.
+// A new unstable WRITE must be refused. A stable WRITE must wait, and so must the repetition of an unstable WRITE
+// whose result the replica has. That repetition must not undo a later write.
+func TestStreamLeavesRoomAfterFailover(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		f := r.create("f", 0o666)
+		w, executed := r.connect(oncrpc.Config{}), r.write(f, 0, vfs.Unstable, "old")
+		equal(t, "first status", w.await(w.post(executed)), statusOK)
+		r.want(statusOK, r.write(f, 0, vfs.FileSync, "new"))
+		r.failOver()
+		r.ok(procGetattr, r.root)
+		r.start()
+		w = r.connect(oncrpc.Config{MaxInFlight: 3 * budget})
+		r.group.loseQuorum(longOutage)
+		for range 3 * (budget - 1) {
+			w.post(r.message(procGetattr, r.root))
+		}
+		repeated := w.post(executed)
+		stable := w.post(r.write(f, 3, vfs.FileSync, "er"))
+		equal(t, "status of an unstable WRITE", w.await(w.post(r.write(f, 5, vfs.Unstable, "refused"))), errJukebox)
+		equal(t, "status of the stable WRITE", w.await(stable), statusOK)
+		equal(t, "status of the repetition", w.await(repeated), statusOK)
+		synctest.Wait()
+		equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), "newer")
+	})
+}

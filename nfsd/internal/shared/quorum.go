@@ -52,3 +52,15 @@ func (id *Identity) CaughtUp(volume vfs.VolumeID) bool {
 func (id *Identity) NeverExecuted(volume vfs.VolumeID, o vfs.Origin) bool {
 	return id.CaughtUp(volume) && id.FS.Quorums.UnknownOrigin(volume, o)
 }
+
+// MayRepeatWrite reports whether a WRITE without a place may be refused although an earlier front-end may have
+// executed it. Otherwise the stream of one writer would fill its session or connection after a failover, for as
+// long as its volume has no quorum. It needs FS.Quorums.
+//
+// The client repeats the WRITE as a new request. That is allowed only for an unstable WRITE, which NFS lets a client
+// repeat after any restart of its server, and only if the local replica has no result for it. The WRITE then takes
+// effect twice if it was committed just before the quorum was lost. The second effect precedes the reply, and shows
+// only if another client has written the same bytes without a lock between the quorum's return and the repetition.
+func (id *Identity) MayRepeatWrite(call *oncrpc.Call, how vfs.Stability, volume vfs.VolumeID, o vfs.Origin) bool {
+	return Stability(call, how) == vfs.Unstable && id.FS.Quorums.UnknownOrigin(volume, o)
+}

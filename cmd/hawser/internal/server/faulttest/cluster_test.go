@@ -252,7 +252,9 @@ func (c *testCluster) awaitVoters() {
 // voters that the members allow. If there is none, it records the voters and returns "".
 func (c *testCluster) missingVoters() string {
 	for _, m := range c.running() {
-		groups, serves := m.node.Member().Status().Groups, m.pool() == c.pool
+		groups := m.node.Member().Status().Groups
+		dataOnly := slices.Equal(m.conf.Node.Roles, []string{"data"})
+		serves := m.pool() == c.pool && !dataOnly
 		if serves && len(groups) < 2 {
 			return fmt.Sprintf("%s runs only %d groups", m, len(groups))
 		}

@@ -26,6 +26,7 @@ import (
 func TestRackImpact(t *testing.T) {
 	if testtier.Full() {
 		scenario(t, "maintenance", testtier.Seed(t), (*testCluster).maintainRack)
+		scenario(t, "production", testtier.Seed(t), (*testCluster).runProductionDesign)
 	}
 	layouts := []string{"aab", "aaabbcc", "random1", "random2", "random3"}
 	for _, layout := range testtier.Pick(layouts[:1], layouts) {

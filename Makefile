@@ -123,12 +123,14 @@ test-package: PACKAGES = $(package_PACKAGES)
 test-package: packages $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
 
-## test-systemd: install the package as the README says in containers that run systemd, and take it through faults and an upgrade; needs root
-SYSTEMD_PACKAGES := systemd-container
+## test-systemd: install the package as the README says in containers that run systemd, take it through faults and an upgrade, and run its Ansible playbook; needs root
+# The wide tier has no time for the playbook.
+IS_WIDE          = $(filter wide,$(HAWSER_TIER))
+SYSTEMD_PACKAGES = systemd-container $(if $(IS_WIDE),,ansible-core curl jq)
 test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
 test-systemd: packages $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd
-	HAWSER_TEST_PACKAGES=$(BIN)/systemd $(GOTEST) -tags mutation,systemd -timeout 30m -v ./tools/systemdtest
+	HAWSER_TEST_PACKAGES=$(BIN)/systemd $(GOTEST) -tags mutation,systemd -timeout 60m -v $(if $(IS_WIDE),-skip '/^playbook') ./tools/systemdtest
 
 include tools/testrun/shards.mk
 

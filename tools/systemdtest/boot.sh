@@ -5,7 +5,7 @@ set -euo pipefail
 
 dir=$1 name=$2 root=$1/root
 if [ ! -d "$root" ]; then
-	mkdir -p "$dir"/{upper,work} "$root"/{usr,root,etc/systemd/system,var/lib/dpkg,var/log/journal}
+	mkdir -p "$dir"/{upper,work} "$root"/{usr,root,etc/systemd/system,var/cache,var/lib/dpkg,var/log/journal}
 	cp -a /{bin,sbin,lib,lib64} "$root" 2>/dev/null || true # links into /usr, of which lib64 is optional
 	cp -aL /etc/{os-release,passwd,group} "$root/etc"
 	touch "$root/etc/fstab"

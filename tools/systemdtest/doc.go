@@ -1,4 +1,4 @@
-// Package systemdtest tests the Debian package under systemd. Run it with `make test-systemd`.
+// Package systemdtest tests the Debian package and its Ansible playbook under systemd. Run it with `make test-systemd`.
 //
 // Each node is a container of systemd-nspawn on a host of a kclient.Lab. It boots this machine's
 // systemd as its first process, with an /etc and a /var of its own, so it starts none of this

@@ -17,6 +17,8 @@ func TestSystemd(t *testing.T) {
 	t.Run("life", testLife)
 	t.Run("release", testUpgradeFromRelease)
 	t.Run("rollback", testRollback)
+	t.Run("playbook", testPlaybook)
+	t.Run("playbook on release", testPlaybookOnRelease)
 }
 
 // testLife installs a cluster as the README says, and takes it through routine work and faults. One

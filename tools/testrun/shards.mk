@@ -139,7 +139,7 @@ package_PROGRAMS := nfpm
 shard-package:
 	@$(SHARD) $(MAKE_AGAIN) test-package
 
-systemd_PACKAGES := $(SYSTEMD_PACKAGES)
+systemd_PACKAGES  = $(SYSTEMD_PACKAGES)
 systemd_PROGRAMS := nfpm
 shard-systemd:
 	@$(SHARD) $(MAKE_AGAIN) test-systemd

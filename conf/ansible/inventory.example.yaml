@@ -1,0 +1,34 @@
+# An inventory for hawser.yaml; see docs/ansible.md. A host's name becomes its node's name.
+hawser:
+  vars:
+    hawser_package: "{{ inventory_dir }}/hawser_0.6.0_amd64.deb"
+    # The settings of /etc/hawser/hawser.yaml.
+    hawser_config:
+      node:
+        disks: [/disk1/hawser]
+      listen:
+        peer: "{{ ansible_host }}"
+        nfs: ["{{ ansible_host }}"]
+        metrics: "{{ ansible_host }}"
+    # A file for `hawser apply`. Its exports replace all others.
+    hawser_cluster:
+      addresses:
+        - address: 10.0.0.50/24
+        - address: 10.0.0.51/24
+        - address: 10.0.0.52/24
+      exports:
+        - path: /main
+          clients: ["10.0.0.0/24(rw,no_root_squash,pnfs,self_service)"]
+  children:
+    r1:
+      vars: {hawser_rack: r1}
+      hosts:
+        n1: {ansible_host: 10.0.0.11}
+    r2:
+      vars: {hawser_rack: r2}
+      hosts:
+        n2: {ansible_host: 10.0.0.12}
+    r3:
+      vars: {hawser_rack: r3}
+      hosts:
+        n3: {ansible_host: 10.0.0.13}

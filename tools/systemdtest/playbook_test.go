@@ -1,0 +1,208 @@
+//go:build systemd
+
+package systemdtest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/pki"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+// A controller runs the packaged playbook with the packaged example of an inventory.
+type controller struct {
+	*site
+	dir      string
+	playbook string // the directory in the package
+	deb      string // the package to install
+}
+
+func newController(s *site) *controller {
+	c := &controller{site: s, dir: s.t.TempDir(), deb: findPackage(s.t, "current")}
+	c.playbook = unpack(s.t, c.deb) + "/usr/share/hawser/ansible"
+	c.extendInventory("hawser: {}")
+	return c
+}
+
+func (c *controller) write(name, text string) {
+	c.t.Helper()
+	if err := os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// extendInventory replaces the inventory that is read after the example.
+func (c *controller) extendInventory(text string) { c.write("more.yaml", text) }
+
+// try runs the playbook, in a network namespace without a network. The verbose output must not have a token.
+func (c *controller) try(args ...string) (string, error) {
+	c.t.Helper()
+	for _, m := range c.nodes {
+		c.write(m.ip, fmt.Sprint(m.pid))
+	}
+	ssh, err := filepath.Abs("ssh.sh")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	vars, err := json.Marshal(map[string]string{"hawser_package": c.deb, "ansible_python_interpreter": "/usr/bin/python3", "ansible_user": "root"})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), 5*testtier.Guard)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "unshare", "--net", "ansible-playbook", "-vvvv", "--diff", "-e", string(vars),
+		"-i", c.playbook+"/inventory.example.yaml", "-i", c.dir+"/more.yaml", c.playbook+"/hawser.yaml")
+	cmd.Args = append(cmd.Args, args...)
+	cmd.Env = []string{
+		"PATH=/usr/sbin:/usr/bin", "LC_ALL=C.UTF-8", "HOME=" + c.dir, "MACHINES=" + c.dir,
+		"ANSIBLE_SSH_EXECUTABLE=" + ssh, "ANSIBLE_SSH_TRANSFER_METHOD=piped", "ANSIBLE_PIPELINING=true",
+	}
+	cmd.WaitDelay = testtier.Guard
+	out, err := cmd.CombinedOutput()
+	if strings.Contains(string(out), pki.TokenPrefix) {
+		c.t.Fatalf("the playbook has printed a token:\n%s", out)
+	}
+	return string(out), err
+}
+
+// excerpt returns the end of the playbook's output, without the lines about its connections.
+func excerpt(out string) string {
+	out = regexp.MustCompile(`(?m)^(<|Using module|Pipelining|task path).*\n`).ReplaceAllString(out, "")
+	return out[max(0, len(out)-12_000):]
+}
+
+// play runs the playbook, which must succeed. It reports whether a task has changed anything.
+func (c *controller) play(args ...string) (changed bool) {
+	c.t.Helper()
+	out, err := c.try(args...)
+	_, recap, found := strings.Cut(out, "PLAY RECAP")
+	if err != nil || !found {
+		c.t.Fatalf("%v:\n%s", err, excerpt(out))
+	}
+	return regexp.MustCompile(`changed=[1-9]`).MatchString(recap)
+}
+
+// processes returns a text that changes when any node restarts, also in place.
+func (c *controller) processes() (starts string) {
+	for _, m := range c.nodes {
+		starts += m.run("journalctl --sync; journalctl -u hawser | grep -c 'hawser started'") + " "
+	}
+	return starts
+}
+
+// converge runs the playbook twice. Only the first run may change anything.
+func (c *controller) converge(args ...string) {
+	c.t.Helper()
+	if !c.play(args...) {
+		c.t.Fatal("the first run has changed nothing")
+	}
+	before := c.processes()
+	if c.play(args...) {
+		c.t.Fatal("the second run has changed something")
+	}
+	if c.processes() != before {
+		c.t.Fatal("the second run has restarted a node")
+	}
+}
+
+// wantRefusal runs the playbook, which must fail with a text in the result of a task.
+func (c *controller) wantRefusal(text string, args ...string) {
+	c.t.Helper()
+	out, err := c.try(args...)
+	_, failure, _ := strings.Cut(out, "FAILED! =>")
+	if err == nil || !strings.Contains(failure, text) {
+		c.t.Fatalf("got %v, want a failure with %q:\n%s", err, text, excerpt(out))
+	}
+}
+
+// testPlaybook forms a cluster of three racks, adds a node, changes a setting and upgrades the cluster.
+// One client stays mounted, and must keep its lock throughout.
+func testPlaybook(t *testing.T) {
+	lab := newLab(t, 4)
+	s := &site{t: t}
+	addMachine := func() *machine {
+		m := newMachine(t, lab, len(s.nodes)+1)
+		s.nodes = append(s.nodes, m)
+		m.boot()
+		return m
+	}
+	addMachine().addDisk("/disk1")
+	addMachine().addDisk("/disk1")
+	late := addMachine()
+	first, c := s.nodes[0], newController(s)
+
+	t.Log("refusals before there is a cluster")
+	c.wantRefusal("/disk1/hawser is on the root file system")
+	late.run("[ ! -e /disk1 ]")
+	late.addDisk("/disk1")
+	c.wantRefusal("--limit must include a member", "--limit", "n1")
+	first.want("hawser status -o json", `"member": false`)
+
+	t.Log("form")
+	c.converge()
+	first.want("hawser status -o json", `"peer_tls": "required"`)
+	s.mount(lab, c.deb)
+
+	t.Log("grow")
+	const fourth = `r1: {hosts: {n4: {ansible_host: 10.0.0.14, hawser_host_config: {node: {roles: [data, nfs]}, %s}}}}`
+	before := c.processes()
+	addMachine().addDisk("/disk1")
+	c.extendInventory(fmt.Sprintf(fourth, ""))
+	c.play()
+	if after := c.processes(); !strings.HasPrefix(after, before) {
+		t.Fatalf("the nodes had started %s times, and now %s times", before, after)
+	}
+	if got, want := first.run(`hawser status -o json | jq -j '.cluster.nodes[] | "\(.id):\(.rack) "'`), "n1:r1 n2:r2 n3:r3 n4:r1"; got != want {
+		t.Fatalf("got the nodes %q, want %q", got, want)
+	}
+	s.check()
+
+	t.Log("change settings")
+	added := s.nodes[3]
+	c.extendInventory(fmt.Sprintf(fourth, "scrub: {rate: quickly}"))
+	c.wantRefusal("quickly")
+	added.run("hawser config check")
+	c.extendInventory(fmt.Sprintf(fourth, "listen: {metrics: '10.0.0.14:9750'}"))
+	c.play()
+	added.run("curl --silent --fail http://10.0.0.14:9750/healthz")
+	s.check()
+
+	t.Log("upgrade")
+	c.deb = findPackage(t, "next")
+	c.converge()
+	for _, m := range s.nodes {
+		m.want("hawser status -o json", `"version": "1.1.1"`)
+		m.run("journalctl >journal; grep -q 'ansible.*Invoked' journal; ! grep " + pki.TokenPrefix + " journal")
+	}
+	c.deb = findPackage(t, "current")
+	c.wantRefusal("will not downgrade")
+	s.check()
+}
+
+// testPlaybookOnRelease takes over a cluster of the last release that was installed by hand, and upgrades
+// it. The playbook must finish the upgrade only on request.
+func testPlaybookOnRelease(t *testing.T) {
+	s := install(t, "released")
+	first, c := s.nodes[0], newController(s)
+	const config = "hawser: {vars: {hawser_config: {%s listen: {peer: '{{ ansible_host }}', nfs: ['{{ ansible_host }}']}}}}"
+	c.extendInventory(fmt.Sprintf(config, "node: {name: 'new-{{ inventory_hostname }}'},"))
+	c.wantRefusal("give it that name")
+	first.run("! grep new- /etc/hawser/hawser.yaml")
+
+	c.extendInventory(fmt.Sprintf(config, ""))
+	c.play()
+	first.want("hawser upgrade status", "until then you can roll back")
+	s.check()
+	c.converge("-e", "hawser_finish_upgrade=true")
+	first.want("hawser upgrade status -o json | head -n 2", fmt.Sprintf(`"level": %d`, cluster.NewestLevel))
+	s.check()
+}

@@ -29,10 +29,12 @@ help:
 build:
 	$(GO) build -o $(BIN)/hawser ./cmd/hawser
 
-## package: write static binaries for ARCHES (default amd64 arm64) as .deb, .rpm and .tar.gz to bin/dist; SIGNING_KEY=FILE signs them
+## package: write static binaries for ARCHES (default amd64 arm64) as .deb, .rpm, .tar.gz and, unless OCI=no, an OCI image to bin/dist; SIGNING_KEY=FILE signs them
 ARCHES ?= amd64 arm64
-package: $(BIN)/nfpm
-	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/build.sh $(BIN)/dist $(ARCHES)
+OCI    ?= yes
+package: PACKAGES = umoci
+package: $(BIN)/nfpm $(if $(filter yes0,$(OCI)$(shell id -u)),packages)
+	OCI=$(OCI) GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/build.sh $(BIN)/dist $(ARCHES)
 
 ## package-rdma: write hawser-rdma, which also serves NFS over RDMA, for this machine's architecture to bin/dist/rdma
 RDMA_PACKAGES := gcc libc6-dev libibverbs-dev
@@ -118,14 +120,15 @@ test-rdma compare-rdma: $(BIN)/rdma/kernel/vmlinuz packages
 $(BIN)/rdma/kernel/vmlinuz: tools/rdmatest/kernel.sh | packages
 	$< $(@D)
 
-## test-package: build this machine's packages twice, check their signatures, and install, upgrade and remove them in a private root; needs root
+# The wide tier has no time for the image and the playbook.
+IS_WIDE = $(filter wide,$(HAWSER_TIER))
+
+## test-package: build this machine's packages twice, check their signatures, install, upgrade and remove them in a private root, and run the image; needs root
 test-package: PACKAGES = $(package_PACKAGES)
 test-package: packages $(BIN)/nfpm
-	GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
+	OCI=$(if $(IS_WIDE),no,yes) GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
 
 ## test-systemd: install the package as the README says in containers that run systemd, take it through faults and an upgrade, and run its Ansible playbook; needs root
-# The wide tier has no time for the playbook.
-IS_WIDE          = $(filter wide,$(HAWSER_TIER))
 SYSTEMD_PACKAGES = systemd-container $(if $(IS_WIDE),,ansible-core curl jq)
 test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
 test-systemd: packages $(BIN)/nfpm

@@ -13,7 +13,7 @@ spec:
   automountServiceAccountToken: false
   initContainers:
     - name: mount
-      image: IMAGE # built from conf/Containerfile
+      image: IMAGE # the image of `make package`
       restartPolicy: Always # a sidecar, which starts before the trainer and stops after it
       securityContext: {privileged: true}
       command:

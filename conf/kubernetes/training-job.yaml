@@ -26,7 +26,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000}
       containers:
         - name: train
-          image: IMAGE # built from conf/Containerfile; or use your trainer's image and command
+          image: IMAGE # the image of `make package`; or use your trainer's image and command
           command: [hawser, bench, train, /data, --epochs=2]
           volumeMounts:
             - {name: data, mountPath: /data}

@@ -1,9 +1,11 @@
 #!/bin/bash
 # build.sh OUT ARCH...: replaces the packages in OUT. Run by `make package`.
 # With RDMA=1, it builds hawser-rdma instead, which links rdma-core and so needs a native compiler.
+# With OCI=yes, it also writes OCI images.
 # SIGNING_KEY names a file with an OpenPGP secret key, which SIGNING_PASSPHRASE unlocks.
 #
 # Without a key, the output depends only on the source, the time of its commit and the Go toolchain.
+# An image also depends on the current versions of its Debian packages.
 set -euo pipefail
 umask 022
 
@@ -26,6 +28,10 @@ if [ -n "${SIGNING_KEY:-}" ]; then
 	[ -f "$SIGNING_KEY" ] || fail "SIGNING_KEY is '$SIGNING_KEY': name a file with the output of 'gpg --export-secret-keys KEY'"
 	SIGNING_KEY=$(realpath "$SIGNING_KEY")
 	export SIGNING_KEY NFPM_PASSPHRASE=${SIGNING_PASSPHRASE:-}
+fi
+if [ "${OCI:-}" = yes ] && ! { command -v umoci && grep -qx ID=debian /etc/os-release; } >/dev/null; then
+	echo 'NO OCI IMAGE: it needs a Debian machine with the package umoci' >&2
+	OCI=no
 fi
 name=hawser cgo=0 tags=
 [ -z "${RDMA:-}" ] || name=hawser-rdma cgo=1 tags=rdmacore
@@ -68,11 +74,12 @@ for arch; do
 	find "$prefix" -type f -printf '%P\n' | sort |
 		tar -C "$prefix" --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf - -T - |
 		gzip -n >"$work/out/${name}_${version}_linux_$arch.tar.gz"
+	[ "${OCI:-}" != yes ] || "$dist/image.sh" "$prefix" "$arch" "$version" "$work/out/${name}_${version}_oci_$arch.tar"
 done
 
 (cd "$work/out" && sha256sum hawser* >SHA256SUMS)
 [ -z "${SIGNING_KEY:-}" ] || "$dist/sign.sh" "$work/out/SHA256SUMS"
 mkdir -p "$out"
-rm -f "$out"/hawser[-_]*.{deb,rpm,tar.gz,txt} "$out/SHA256SUMS.asc"
+rm -f "$out"/hawser[-_]*.{deb,rpm,tar,tar.gz,txt} "$out/SHA256SUMS.asc"
 mv "$work"/out/* "$out"
 ls -1d "$out"/*

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Checks that the packages are reproducible and can be signed. Then installs, upgrades and removes
 # them in private roots, where systemctl only records its arguments. Run by `make test-package`.
+# With OCI=yes, it also builds and runs the image.
 set -Eeuo pipefail
 trap 'echo "FAIL: line $LINENO: $BASH_COMMAND" >&2' ERR
 
@@ -35,7 +36,7 @@ copy_source "$work/checkout"
 	git add --all
 	echo private | tee docs/untracked.md conf/untracked.yaml cmd/hawser/untracked.go >/dev/null
 	SOURCE_DATE_EPOCH=$(stat -c %Y go.mod) PACKAGE_VERSION=$old SIGNING_KEY=$work/secret.gpg SIGNING_PASSPHRASE='a test' \
-		tools/dist/build.sh "$work/$old" "$arch"
+		OCI=no tools/dist/build.sh "$work/$old" "$arch"
 )
 [[ $(tar -tf "$work/$old"/*.tar.gz) != *untracked* ]]
 tools/dist/build.sh "$work/$new" "$arch"
@@ -59,6 +60,8 @@ as_other=(unshare --map-user=1234 --map-group=1234)
 (cd "$copy" && umask 077 && TZ=EAST-14 GOFLAGS= GOAMD64=v2 GOARM64=v8.1 "${as_other[@]}" tools/dist/build.sh "$work/again" "$arch")
 diff -r "$work/$new" "$work/again"
 
+[ "${OCI:-}" != yes ] || tools/dist/testimage.sh "$work/$new"/*_oci_*.tar "$new"
+
 install_deb() { dpkg --root "$root" --log /dev/null --path-include '*' --refuse-downgrade --install "$work/$1"/*.deb; }
 remove_deb() { dpkg --root "$root" --log /dev/null --purge hawser; }
 install_rpm() { rpm --root "$root" --dbpath /rpmdb --nodeps --upgrade "$work/$1"/*.rpm; }
@@ -70,6 +73,7 @@ check_files() {
 	[[ $(chroot "$root" "$program" version) == *" $2 "* ]]
 	chroot "$root" "$program" config check "$1/share/hawser/hawser.example.yaml"
 	ls "$root$1"/share/{man/man1/hawser{,-cluster-init}.1.gz,bash-completion/*/hawser,zsh/*/_hawser,fish/*/hawser.fish} >/dev/null
+	ls "$root$1"/share/hawser/ansible/{hawser,inventory.example}.yaml >/dev/null
 	grep -q "alert: HawserCritical" "$root$1/share/hawser/prometheus-rules.yaml"
 	grep -q "^===== github.com/hashicorp/raft@" "$root$1/share/hawser/THIRD-PARTY-LICENSES"
 }

@@ -1,4 +1,4 @@
-# Required: an image built from conf/Containerfile, with a tag or digest.
+# Required: your copy of the image of `make package`, with a tag or digest.
 image: ""
 imagePullSecrets: []
 

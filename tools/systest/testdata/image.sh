@@ -1,7 +1,7 @@
 #!/bin/bash
 # image.sh HAWSER DIR: writes DIR/images.tar, without a registry, from the programs of this machine.
 #
-#   localhost/hawser:test  has what the chart needs of the image of conf/Containerfile, and the test's tools
+#   localhost/hawser:test  has what the chart needs of the image of `make package`, and the test's tools
 #   localhost/idle:test    ignores its arguments and waits; it replaces the sandbox and csi-attacher
 #   localhost/sig-storage/SIDECAR:VERSION
 #                          runs a sidecar of tools/sidecars; the chart finds it only if it names the same version

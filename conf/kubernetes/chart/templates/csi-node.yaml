@@ -22,7 +22,7 @@ spec:
       tolerations: {{ toJson .Values.csi.tolerations }}
       containers:
         - name: driver
-          image: {{ required "set image to one built from conf/Containerfile" .Values.image | quote }}
+          image: {{ required "set image to your copy of the image of `make package`" .Values.image | quote }}
           command:
             - hawser
             - csi

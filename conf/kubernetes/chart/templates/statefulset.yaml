@@ -39,7 +39,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: server
-          image: {{ required "set image to one built from conf/Containerfile" .Values.image | quote }}
+          image: {{ required "set image to your copy of the image of `make package`" .Values.image | quote }}
           command: [hawser, server]
           env:
             {{- include "hawser.env" . | nindent 12 }}

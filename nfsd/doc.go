@@ -22,4 +22,15 @@
 // A front-end sends no reply without its serving lease, or after it has lost the identity.
 // Every procedure that uses files or client state runs inside shared.Identity.Serve, which
 // waits in fence.Gate.AwaitLease before it releases the reply.
+//
+// # Rare cases
+//
+// A node caches the answers of its user database for five minutes, and an unknown name for 30 s.
+//
+// A retransmitted NFSv3 or NFSv4.0 change takes effect once only if it comes from the same address and port,
+// as with Linux, and is among the connection's last 1,024 calls. The server forgets a connection's results
+// after one to two idle hours.
+//
+// A gateway that re-exports a mount adds 22 bytes to each file handle. The handle of a file in a snapshot is
+// then too long for NFSv3.
 package nfsd

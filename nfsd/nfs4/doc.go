@@ -38,4 +38,39 @@
 //
 // A front-end commits a file's dirty data before it grants a layout (compound.beginLayout),
 // and buffers no WRITE of a client that may hold a write layout of that file (compound.writeMounted).
+//
+// # Deadlocks
+//
+// Before a lock request gets EDEADLK, the server confirms that the other owners in the cycle still wait. That
+// delays the reply by at most a second.
+//
+// A deadlock is not detected if it involves several files or an NFSv4.0 client, and can be missed if over 128
+// requests wait for the locks in it. If a client or node answers slowly, EDEADLK comes with a later retry,
+// which Linux sends every 30 s.
+//
+// # Rare cases
+//
+// A client that is writing its data back, or that a rate limit delays, gets up to ten leases to return a
+// recalled write delegation.
+//
+// If another client asks for the attributes of a file with delegated times, the server asks the holder, and
+// shows the stored times if it gets no answer within a second. A server-side copy into the file, as by cp
+// within the mount, recalls the delegation.
+//
+// After a failover, no removed file can be opened again through /proc/self/exe or /dev/stderr. Without a
+// failover, that limit applies only if another client has removed or replaced the file. The server cannot tell
+// such an open from the open of a cached name, which must find the new file.
+//
+// Two mounts with different options on one client have separate caches. A change through one mount recalls the
+// other's delegation, but waits at most 100 ms for its return.
+//
+// Closing and locking a file need only the client's open of that file, and do not check the user again.
+//
+// # Kerberos
+//
+// Linux clients that mount NFSv4.1 or 4.2 with Kerberos protect their state with SP4_MACH_CRED: only the
+// principal that registered the client can create, bind or destroy its sessions. With NFSv4.0, only the
+// client's name is tied to its principal.
+//
+// Callbacks use AUTH_SYS, and the NFSv4.0 callback probe is cleartext.
 package nfs4

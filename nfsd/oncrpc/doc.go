@@ -33,4 +33,10 @@
 // An RDMA connection has a receive buffer posted for every credit that it has granted, and for
 // the reply to each call of its own. Registered memory is shared between clients, so a handler or
 // a peer sees only bytes that were written for the same call (rdmaConn.pull, rdmaCall.split).
+//
+// # Limits of RDMA
+//
+// The server implements RPC-over-RDMA version 1 (RFC 8166), without remote invalidation. The server registers
+// its memory for local access only, so clients can neither read nor write that memory. After a crash of the
+// server, a node keeps its addresses for another 250 ms, so that its kernel can disconnect the RDMA clients.
 package oncrpc

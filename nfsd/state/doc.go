@@ -56,4 +56,63 @@
 //
 // After 100 lost locks, a node adds an event only every 6 s. An event may have only a client's id if the
 // client's lease has already ended, or if a node has restarted during the grace period.
+//
+// A move back to the old pool can wait for ten minutes for a client that is still following the previous move,
+// even with --force.
+//
+// After following a volume, Linux frees its old session even if requests still use it, and can then crash. The
+// server delays that step by 45 s, so that those requests can finish. The risk remains if a request takes
+// longer, or if the client's connection to the old pool breaks just as it follows, for example in a failover.
+//
+// A move also waits for an NFSv4.1 or 4.2 client that does not announce support for migration, such as an
+// earlier billyfs, or nfsd/client with the option Stays.
+//
+// Under the export option secure, which is the default, an NFSv4.0 mount without Kerberos cannot follow at
+// all, so the move needs --force while the old pool has such a client. If such a client still has the volume
+// mounted, that mount fails until "umount -l".
+//
+// Linux can corrupt its memory if a program is requesting or waiting for a lock while the client follows a
+// volume. It frees its record of a server address when the last mount has left, although the lock call still
+// uses that record. A move therefore waits until no Linux client has asked for a lock in the volume for
+// nfs.lease, or waited for one for 45 s. After an address has moved or its node has restarted, all Linux
+// clients of that address count for one lease. A move cannot foresee a lock call after a pause of more than
+// nfs.lease, and does not see the calls that Linux answers itself under a delegation.
+//
+// A mount of another volume at the same server address keeps Linux's record alive, and so avoids that fault.
+//
+// The old pool tells each client with open files in the volume to follow it. A client that reads or writes in
+// another volume is told within seconds, and an idle client when it next renews its lease.
+//
+// If the lease of an NFSv4 client that cannot follow has expired, the move releases that client's opens and
+// locks.
+//
+// # Leases during outages
+//
+// Clients cannot renew their leases while their node is frozen or has no quorum. If that lasts for a fifth of
+// nfs.lease, the node afterwards gives every client a full new lease. Leases also do not run out while the
+// node knows that clients cannot use their address: it has lost their network, the port or address is blocked,
+// or the takeover hook has not routed the address yet. A node checks only the networks of its pool's floating
+// addresses, and the loss of any of them counts for the clients of its static addresses.
+//
+// After such an outage, a restart or the move of an address, a client can take a minute to notice that its
+// connection is gone. Leases and recalls of delegations then last for at least the reconnection time, so a
+// dead client can delay a move or an unseal for that long.
+//
+// # Grace periods
+//
+// A grace period starts again if all nodes lose the clients' network. NFSv3 clients get nfs.lease to reclaim
+// their locks, plus a second for every 128 of them that do not answer. A failover during the grace period does
+// not lengthen that period, so a client that is slow to notice the failover can miss it. A client that has
+// missed a whole grace period does not get its lost locks back in a later grace period, even if they are free.
+//
+// A holder gets its lock back even if the file has since been sealed, or its permissions now exclude the
+// holder. A Kerberos user, however, loses the lock without a valid ticket and permission to open the file.
+//
+// Linux also reclaims a lock that a program has lost earlier, for example to "hawser locks break", a forced
+// move or the end of its lease. If another client has taken that lock since, the other client keeps it,
+// whichever of them reclaims first.
+//
+// Locks that came with a moved volume stay in force until their clients use them again. If the recovered
+// replica has missed the release of such a lock, the lock returns, and its next holder cannot reclaim it. The
+// remedy is to restart that holder's program, and then to break the old lock.
 package state

@@ -33,4 +33,31 @@
 //
 // The delayed replies of reads count towards nfs.max_request_memory. While they fill that memory, each
 // connection has one read at a time, so other users of a limited connection wait too.
+//
+// An unreachable node delays a change of the exports by health.takeover_after, which must be the same on all
+// nodes.
+//
+// At a total limit, the nodes take turns, and so do the users on each node. Such a limit is less exact if it
+// allows less than one request a second for each busy node, such as 3 MiB/s for three nodes and reads of 1
+// MiB. A server-side COPY that shares the source's data uses no bandwidth. Any other COPY counts as a read and
+// a write for the total limits, but not for the limits of a node. An asynchronous COPY ignores a limit that
+// was set after it began.
+//
+// If a total limit would delay a request for over 10 to 15 s, the server asks the client after 5 s to repeat
+// it. A repeated write crosses the network again without being counted.
+//
+// # When a name service fails
+//
+// The last answers (package lastgood) cover host names, netgroups, Kerberos users, nfs.group_lookup and the
+// names of owners. Without such an answer, the client is told to retry. If a later rule matches and grants
+// less, a client that has not matched the undecided rule before waits only where the two differ. With gpu1(rw)
+// 10.0.0.0/24(ro), for example, the network keeps reading, and writes wait. A local account does not wait, but
+// may lack the groups that the directory gives it.
+//
+// A netgroup that does not exist is skipped if a later rule matches and grants no more. Otherwise clients wait
+// until its rule is removed, and so do its former members.
+//
+// The user database says "not found" both after a removal and during an outage. A node therefore asks each
+// directory service in /etc/nsswitch.conf whether it is available, which needs the getent of glibc. Only a
+// service that has worked before counts.
 package guard

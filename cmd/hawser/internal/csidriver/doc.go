@@ -25,4 +25,18 @@
 //
 // Only DeleteVolume removes a claim that has a data directory, and only if no node may still use
 // it. The node service never removes files, and publishes only a directory that is mounted.
+//
+// # Rare cases
+//
+// A Kubernetes node needs two floating addresses to use both RDMA and TCP.
+//
+// The existing files and subdirectories of a clone or a restored claim keep the consistency of their source.
+//
+// When a server's container crashes, its watchdog process ends too, and cannot report the exit to the other
+// nodes.
+//
+// # The chart
+//
+// In the Helm chart, the pod hawser-0 creates a secure cluster only if every server pod has reported empty
+// storage in the Secret hawser-bootstrap, so a pod that has lost its data cannot start a second cluster.
 package csidriver

@@ -74,4 +74,48 @@
 // If a restored backup is pruned before the take-over, the take-over reads the withheld settings from
 // the oldest backup that is left. A rule that was paused in the restored backup stays paused. Such a
 // take-over does not retry what the first run failed to restore from the cluster's configuration.
+//
+// Metadata takes about 50 bytes per file, and some backups also rewrite earlier metadata. A destination holds
+// file data in objects of up to 12 MiB, and prune frees an object only when no kept backup uses any of it.
+//
+// A backup job with a retention prunes only when a backup has expired, which happens after every backup once
+// the destination has as many as it keeps. A prune lists the destination, and reads the metadata of the kept
+// backups once. If that takes over a minute, or over half the schedule's interval, a separate prune job does
+// it while the backups continue. That job drops no backup once the retention has been lengthened, or the
+// backup job has stopped. Backups that expire while it runs stay until a later backup.
+//
+// After the restore of a cluster, a lifecycle rule that had its own pause keeps it, and still spares the
+// entries that were once restored. Trees in the trash get their settings back too. The restore creates no
+// directory for a setting.
+//
+// If another rule normally leaves some entries to a withheld rule, as a purge rule does for a lifecycle rule
+// in its tree, a restore without take-over withholds both rules. The purge rule would otherwise delete those
+// entries.
+//
+// In the restore of a cluster, a tree that was being sealed, imported or migrated comes back unsealed, and the
+// lifecycle and purge rules that cover it are paused. A conversion that was running is listed, but not
+// continued.
+//
+// A standby's lag depends on the clocks of both sites.
+//
+// # Exports that a restore leaves out
+//
+// The saved configuration can be newer or older than a volume's files. The restore of a cluster therefore
+// leaves out an export whose path now leads to another directory, or whose volume or junction is not restored.
+// It leaves out an export rule or a junction that was not in force when one of the volumes that it covers was
+// backed up. It also leaves out a rule of an enclosing export, if that rule would take the place of a stricter
+// export rule that is left out.
+//
+// # Backups without FeatureSettings
+//
+// Release 0.4 saved the volumes' settings only in the configuration, by path, and did not save the class of a
+// single file. Where such a backup lacks the facts, the restore exposes and deletes nothing. It leaves out a
+// setting whose directory is not among the restored files, and an export whose directory is newer than the
+// configuration. If the files are older than the configuration, it restores only the exports, junctions and
+// seals that the last configuration before the files has too.
+//
+// That restore pauses each lifecycle or purge rule that deletes. If the trash holds automatic deletions, it
+// pauses all deletions of the cluster, so that the trash does not expire. Files get their volume's class, and
+// are then converted to their directory's class, unless that would reduce their redundancy or move them to a
+// remote.
 package backup

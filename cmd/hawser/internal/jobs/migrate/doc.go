@@ -49,4 +49,37 @@
 // A pass that is stopped while it swaps directories can leave a directory named
 // .hawser-migrate-replaced-NUMBER. The next pass moves or deletes that directory, or only reports it if
 // that pass may not delete.
+//
+// A file that hangs at the source, as on a dead Lustre target, takes minutes to fail. A migration follows no
+// NFSv4 referrals of the source.
+//
+// A file that was modified less than 2 s before it was copied is copied again in the next pass, because a
+// second change could have left its time the same.
+//
+// If a directory has moved or has other permissions, it is closed to users until the pass has updated its
+// contents.
+//
+// A pass ends the users' seals in or above its destination even if it changes nothing there, and logs an event
+// for each.
+//
+// An empty list of changes is refused, and the pass fails if no listed path exists in the source or in the
+// copy. A name with a line end needs NUL bytes as separators. A line with blanks around it stands for the path
+// both with and without the blanks.
+//
+// # What cannot be kept
+//
+// If an ACL needs more than 128 entries, has an unknown format or may be hidden by the source, only the owner
+// has access. An ACL entry for an unknown name is dropped if it allows, and applies to everyone if it denies.
+//
+// Audit entries, NFSv4 named attributes, and extended attributes outside the user namespace or beyond 448 KiB
+// are dropped.
+//
+// A program loses its set-group-id bit if it gets an NFSv4 ACL that does not let its own group run it.
+//
+// An immutable, append-only or verity flag becomes a mode without write permission, which the owner can
+// change.
+//
+// Hard links across a directory quota become separate copies.
+//
+// Named attributes are reported only for an nfs:// source that is read with NFSv4.
 package migrate

@@ -1,0 +1,25 @@
+package selfservice
+
+// # Limits
+//
+// A node runs two large scans and eight warm-ups for users at a time, and their disk reads count as those of
+// the user. A user's warm-up stops when it has filled a quarter of any node's cache, not counting pinned
+// space. Its bytes count once towards the user's usage and the export's limits of bandwidth, even if they were
+// cached.
+//
+// Backups keep users' seals, but cluster dump omits them. A lifecycle or purge rule does not end a user's seal
+// while the rule is paused or in its grace period. A user cannot seal a tree that contains another export, but
+// scans and warm-ups include the inner export.
+//
+// # Reports
+//
+// The key "stopped" in the report of a warm-up is no, limit or cancelled. Listings omit the files warm and
+// cancel-warm, so that reading all listed files of .hawser has no effect. Names that some readers of status
+// may not see appear as "...".
+//
+// The mkdir of a seal fails with EROFS inside a sealed tree or in a standby, and with EINVAL above a sealed
+// tree. It fails with EPERM for the blockers rule, import and export, and with EDQUOT for the blocker limit.
+// The other blockers appear only in the status, after mkdir has returned.
+//
+// A user who repeats a slow scan with dd, or through a second mount on one client, can get the result of an
+// earlier, unfinished scan.

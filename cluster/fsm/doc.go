@@ -26,4 +26,47 @@
 //
 // The record cache never differs from the database. A commit first invalidates its keys,
 // and a read that overlaps a commit is not cached (recordcache.go).
+//
+// # Adding a command
+//
+//  1. Take a free number in kinds.go of cluster/fsm/volume or cluster/fsm/registry, and declare a type. Never
+//     renumber kinds.
+//  2. Write its encoder, its decoder and a handler. The handler must be deterministic and bounded, and store
+//     nothing node-specific. The engine rolls back a command that fails. Write inodes, entries, extents and
+//     xattrs only through their helpers, which preserve them for snapshots.
+//  3. Add a row to that package's table.go, with a feature of an unreleased cluster.Level. Below that level,
+//     every proposal of the command fails. To refuse earlier, or to refuse a new field, call Feature.Check. The
+//     type volume.row explains a volume's other columns. If the column scope is too narrow, or omits a name
+//     that the command changes, reads become stale. The value unscoped is always safe.
+//  4. Add the command to the encoding tests, to bounded_test.go and to the new golden set.
+//
+// To change an existing command, add a kind, a trailing field, or a flag decoded with FailUnknown. Older nodes
+// cannot detect a new enumeration value. The table knows only kinds, so the caller sets a new field or flag
+// only from the new level on. The level gates what is proposed, sent or written, never how a command is
+// applied: old entries must replay unchanged.
+//
+// A new kind of record in a volume needs a key prefix. Add an unused byte, such as a small letter other than s,
+// to the constants and to knownPrefixes in keys.go, and extend the volume's Check.
+//
+// # Assumptions about Pebble
+//
+// These files rely on internals of Pebble. Check each assumption against the source of a new version.
+//
+//   - datastore/segment/detach.go, pinned.go: An index changes its files only through the methods that these
+//     files override. Pebble uses Link, RemoveAll, ReuseForWrite, OpenReadWrite and WriteAt only for
+//     checkpoints, ingested or copied tables, recycled logs and its shared cache. Tables end in .sst, and a
+//     failed write of a table is retried.
+//   - datastore/segment/indexdb.go: FormatNewest is a format that the last release can open after a rollback,
+//     and the two thresholds prevent every write stall.
+//   - datastore/segment/commit.go, cluster/fsm/machine.go: Without a write-ahead log, a crash keeps a prefix of
+//     the batches, and each batch whole.
+//   - cluster/fsm/files.go: A file whose name begins with marker. makes a new manifest current.
+//   - cluster/fsm/checkpoint.go, scan.go: A checkpoint has exactly what was flushed, and opening it for reading
+//     writes only LOCK.
+//   - cluster/fsm/corrupt.go, unreadable.go: Which errors count as corruption, and that a read returns such an
+//     error after DataCorruption has been called.
+//   - cluster/fsm/cache.go: A negative reservation enlarges the block cache.
+//   - cluster/fsm/gaps.go, resident.go: An iterator's count of internal steps includes deleted keys.
+//   - cluster/background: A failed flush or compaction reaches BackgroundError and is retried. The scheduler
+//     whose constructor ends in ForTest differs from the default only by its ticker.
 package fsm

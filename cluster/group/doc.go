@@ -32,6 +32,23 @@
 // (appendserver.go). Idle groups share their heartbeats (quiesce.go). Followers campaign as soon
 // as the leader's process exits (fastelection.go).
 //
+// # Costs and formats
+//
+// A follower joins the appends that arrive during a sync, up to 512 entries and 4 MiB, and acknowledges them
+// after one shared sync. Beside other changes, a commit therefore waits for the sync in progress and its own,
+// and sometimes for a third on the leader. Every raft.compare_every, each replica hashes its state at the same
+// log index, and the majority's hash wins. A large state is read from a checkpoint, so that it evicts nothing
+// from cache.metadata.
+//
+// The default log has the format of raft-wal v0.4.2, with Hawser's own writer and recovery. It syncs once per
+// append. The boltdb log syncs twice, and only its commands have checksums. A file named synced distinguishes a
+// torn last write, which is dropped, from lost acknowledged entries. That file is not itself synced, so
+// corruption of the last appends during a power cut looks like a torn write.
+//
+// Under a read lease, a read waits only for entries that could affect its result. Creates, removals, renames,
+// writes, locks, closes and changes of attributes affect only their own directories and files, unless a
+// directory moves to another parent.
+//
 // # Invariants
 //
 // The log is never compacted beyond the state machine's durable state (logStore.removable).
@@ -47,4 +64,26 @@
 //
 // No replica applies an entry that the holder of a valid read lease has not received
 // (leaseGate).
+//
+// # Assumptions about hashicorp/raft
+//
+// These files rely on internals of the library that its API does not promise. Check each argument against the
+// source of a new version.
+//
+//   - tail.go: The leader stores entries before it replicates them, and uses its commit index only in the
+//     places listed there.
+//   - retry.go, votes.go: How the library reacts to storage errors, and how it writes the term and the vote.
+//   - resync.go: How a follower truncates its log and installs a snapshot.
+//   - catchup.go: Stats has the keys term, last_log_term and last_snapshot_term, and AppliedIndex also counts
+//     the entries that are not commands.
+//   - wentback.go: An append's field Leader is read only if Addr is empty, and each reply has the log's last
+//     index.
+//   - compact.go: The library needs no snapshots while the log keeps the entry at the durable index.
+//   - pipeline.go, appendstream.go, quiesce.go: The replication and heartbeat goroutines, and the first byte of
+//     messages. The library takes a follower's match index from the last entry of an accepted request, and does
+//     not store or send that entry.
+//   - appendserver.go: A follower accepts an append only after it has stored all its entries. A pipeline uses
+//     only the term and the success of a reply, and ends at the first refusal.
+//   - leaseread.go: Entries are stored before they are sent or acknowledged, and each term begins with a no-op.
+//   - future.go: The futures' field ShutdownCh, which is set by reflection.
 package group

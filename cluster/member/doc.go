@@ -23,6 +23,17 @@
 // Heartbeats decide where new data is placed and when a lost node's locks are released. Only the
 // groups' logs are authoritative.
 //
+// # Votes, leaders and names
+//
+// Votes move within seconds for a better spread over pools or racks, while all voters of the group are healthy.
+// A node that votes in at least two volumes fewer than another gets a vote once the nodes have been healthy for
+// a minute. A voter becomes the leader of a volume that has 2,000 commits in five minutes if over two thirds of
+// them arrive through it, at most once in ten minutes. A leader steps down after raft.heartbeat_timeout without
+// replies, and the leader of group 0 after at most half of health.takeover_after.
+//
+// If a node's listen.advertise is a host name, the other nodes look it up for each new connection. While
+// lookups hang or fail, each node uses the address at which it last reached that name since it started.
+//
 // # Invariants
 //
 // A data directory bootstraps a group at most once, and never one that is older than its own

@@ -20,6 +20,10 @@
 // (get.go). While this node's copy has a long queue, reads spread over all members.
 // A read of a coded blob reconstructs missing shards (coded.go).
 //
+// The comparison in even.go covers twelve other sets. The emptiest wins if the disks differ by over 1.5
+// percentage points, unless that set is much busier. While disks are unevenly full, some stripes thus leave
+// their cycle or the writer's node.
+//
 // # Invariants
 //
 // A put uses a set with fewer members than Options.Copies only if no larger one is usable and

@@ -18,6 +18,11 @@
 //
 // A census finds the missing copies much sooner than a pass, because it reads no data (census.go).
 //
+// For a census, each disk compares one checksum of its list of copies with each volume at every start. It
+// compares the lists themselves only for a volume whose checksum differs. That also happens if the disk has
+// missed deletions while it was away, holds the remains of an interrupted write, or is being written to without
+// a pause.
+//
 // # Invariants
 //
 // A corrupt copy is replaced only by a durable one that matches the blob's record

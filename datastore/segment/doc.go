@@ -40,6 +40,12 @@
 // EDISK, also those that were already waiting (activity.go). Reads and writes take turns at the disk
 // (readqueue.go, staging.go). A lack of inodes makes the store unresponsive too (inodes.go).
 //
+// A segment is nearly empty once its blobs take at most 1/32 of it. A store moves about 16 MiB of such blobs in
+// ten seconds at most. Package scrub keeps its position in a further file of the directory, named scrub.
+//
+// Only a scrub finds damage within a segment file that has kept its size and its first block. After a Close,
+// Open reads that block only if the file's inode has changed.
+//
 // # Invariants
 //
 // A blob id is written once, with one content: Put refuses different content under an existing

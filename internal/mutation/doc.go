@@ -9,4 +9,14 @@
 // a state machine's limits, to replace its hash and to count its reads. Without the tag, Holds and
 // Broken are constants and the compiler removes the faulty code; `make compat` checks that the
 // binary has no symbol of this package.
+//
+// # Planting a bug
+//
+// This command runs a scenario with one bug:
+//
+//	HAWSER_MUTATION=takeover HAWSER_TIER=full go test -tags mutation -run NodeDown/kill/follower ./cmd/hawser/internal/server/faulttest
+//
+// To add a bug, declare its rule in rules.go, use it in the product, add a row to bugs.go, and name its
+// scenarios in mutations_test.go of package faulttest. If the bug survives, strengthen the workloads or the
+// checks for all scenarios.
 package mutation

@@ -15,6 +15,12 @@
 // and sends its read-only opens to the new node. It keeps those files open until the new node
 // confirms.
 //
+// The resets of a takeover also pass Linux's stateful firewalls on both ends. A client waits for its own
+// timeout if only a dead or unreachable node knew its connection, or if the nodes restarted together.
+//
+// For ten minutes after a failover or restart, every NFSv3 and NFSv4.0 change may be a retransmission, so it
+// goes through the log even if it must fail (vfs/refusal.go).
+//
 // # Invariants
 //
 // A floating address is configured and announced only under a valid serving lease and the

@@ -34,14 +34,14 @@ func hasAnchor(page, anchor string) bool {
 	return false
 }
 
-// TestLinks checks that each relative link of the manual leads to a file that the packages
-// contain, and to a heading in it.
+// TestLinks checks that each relative link of the manual, and of the README of package node, leads
+// to a file that the packages contain, and to a heading in it.
 func TestLinks(t *testing.T) {
 	pages, _ := filepath.Glob("../../docs/*.md")
 	if len(pages) == 0 {
 		t.Fatal("found no pages")
 	}
-	for _, page := range append(pages, "../../README.md") {
+	for _, page := range append(pages, "../../README.md", "../../cmd/hawser/internal/server/node/README.md") {
 		page = strings.TrimPrefix(page, "../../")
 		for _, m := range link.FindAllStringSubmatch(readPage(t, page), -1) {
 			if strings.Contains(m[1], "://") {

@@ -16,4 +16,9 @@
 // A monotonic clock does not survive a restart. A starting node takes both times from a node that
 // has them. If all nodes were stopped, Now resumes from their clocks and Confirmed from its
 // record, so the outage counts as a forward jump: it cannot be told from one.
+//
+// # What a site sees
+//
+// If most clocks jump forward by an hour, new files get the new time within 10 minutes, but automatic
+// deletions go by the old time for an hour. If most clocks jump back, timestamps follow within a day.
 package timekeeper

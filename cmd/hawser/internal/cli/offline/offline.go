@@ -1,6 +1,3 @@
-// Package offline works on the directories of stopped nodes. It checks their data, exports their
-// files, and recovers a cluster from one node. It locks the data directories, so that no server
-// can start meanwhile.
 package offline
 
 import (

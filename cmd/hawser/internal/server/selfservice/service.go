@@ -1,10 +1,3 @@
-// Package selfservice does the work behind the directory .hawser, through which the users of a mount inspect,
-// warm, tune and seal their trees.
-//
-// Package vfs presents that directory, checks the permissions and commits the changes, and the volume's state
-// machine decides what a user's seal may cover. This package computes the reports (reports.go, status.go and warm.go),
-// limits them for each user (tasks.go), refuses the seals that would keep a rule or a job from its work, and
-// records the changes in the audit log.
 package selfservice
 
 import (

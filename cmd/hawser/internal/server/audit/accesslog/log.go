@@ -1,10 +1,3 @@
-// Package accesslog keeps a node's log of what clients do to files, for the exports that have the option audit=.
-//
-// A request turns its event into a JSON line (record.go), unless an earlier line stands for it
-// (summary.go), and adds that to a queue (queue.go). One goroutine appends the queue to the log's
-// newest file (files.go), and another syncs that file. A change waits until its line has reached
-// the kernel, but never does I/O itself, so it can stop waiting for a disk that is slow or hangs.
-// After a crash, a marker (marker.go) shows from when records may be missing.
 package accesslog
 
 import (

@@ -1,5 +1,11 @@
-package accesslog
-
+// Package accesslog keeps a node's log of what clients do to files, for the exports that have the option audit=.
+//
+// A request turns its event into a JSON line (record.go), unless an earlier line stands for it
+// (summary.go), and adds that to a queue (queue.go). One goroutine appends the queue to the log's
+// newest file (files.go), and another syncs that file. A change waits until its line has reached
+// the kernel, but never does I/O itself, so it can stop waiting for a disk that is slow or hangs.
+// After a crash, a marker (marker.go) shows from when records may be missing.
+//
 // # Searches
 //
 // The search lists the latest 1,000 records, or those that it finds in 8 s, and prints the --until with which
@@ -40,3 +46,4 @@ package accesslog
 // A change's record is written before the reply and synced within about a second. The record therefore
 // survives a crash of the server, but not always a power cut. A retried change can have two records. A crash
 // can lose the last 10 ms of reads, and the record of a change that was not acknowledged.
+package accesslog

@@ -22,7 +22,7 @@ require (
 	github.com/hashicorp/go-metrics v0.5.4
 	github.com/hashicorp/golang-lru/v2 v2.0.7
 	// Data safety depends on the internals of exactly this version. Before you change or replace it,
-	// read "Upgrading hashicorp/raft" in docs/contributing.md.
+	// read the assumptions in cluster/group/doc.go.
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/hashicorp/raft-wal v0.4.2

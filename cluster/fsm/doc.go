@@ -69,4 +69,10 @@
 //   - cluster/fsm/gaps.go, resident.go: An iterator's count of internal steps includes deleted keys.
 //   - cluster/background: A failed flush or compaction reaches BackgroundError and is retried. The scheduler
 //     whose constructor ends in ForTest differs from the default only by its ticker.
+//
+// # Pebble's types
+//
+// No exported type of cluster/fsm or datastore/segment may reach Pebble's database, even through an
+// unexported field, because Go would compile Pebble's generic types again in each package that uses the type.
+// Extend the interfaces in database.go or indexdb.go instead. "make lint" checks this.
 package fsm

@@ -1,8 +1,3 @@
-// Package problem describes what is wrong with a cluster as typed values.
-//
-// A component reports a Problem of a Kind. The table in kinds.go gives each kind its
-// severity, its remedy and the kinds that can cause it, so that `hawser status`,
-// `hawser health`, the metrics and the web page never need to parse a sentence.
 package problem
 
 import (

@@ -1,5 +1,3 @@
-// Package jobs runs a node's background jobs: garbage collection, repair, scrub, packing,
-// recoding, snapshots and purge. The algorithms are in the datastore packages.
 package jobs
 
 import (

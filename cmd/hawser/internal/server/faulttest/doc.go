@@ -45,4 +45,45 @@
 //
 // The seed determines the faults, the workload and the latencies. It does not determine
 // how goroutines are scheduled, nor Raft's election timeouts, so a replay may need -count.
+//
+// # Running scenarios
+//
+// To run one pattern of broken links, or random faults for an hour:
+//
+//	HAWSER_TIER=full go test -run 'ThreeNodeLinks/drop/apart/^bc-cb$' ./cmd/hawser/internal/server/faulttest
+//	HAWSER_TIER=soak HAWSER_SIM=1h go test -timeout 2h -run Random ./cmd/hawser/internal/server/faulttest
+//
+// A failure prints the command that replays its seed. The seed does not fix the order of goroutines, so add
+// -count if the failure does not recur. HAWSER_CLIENTS sets the size of TestCrowd. HAWSER_TEST_LOG=1
+// prints debug logs. Virtual time stops while a goroutine waits for a sync.Mutex, so code that holds one
+// across a network call or a disk sync hangs the test.
+//
+// The test does not simulate the watchdog process, the admin socket, or open state machines whose I/O fails
+// or hangs. No client waits in the server's lock queue, or takes an NFSv4.0 or NLM callback.
+//
+// TestFullCluster loses disks and nodes of a cluster that is up to 90% full. TestFullStores in tools/sim
+// checks the same rules in far more interleavings.
+//
+// # The growth test
+//
+// TestGrowth runs client operations, admin calls and jobs on two clusters, of which the second has ten times
+// the data. It counts the records that the state machines read, the commits, the reads of segments and the
+// traffic of the bucket. It does not see work that only walks memory or a disk's index. Each row of
+// growthTable declares its growth: constant and byChange allow 1.5 times the counts, and linear
+// allows 15 times. A row that waits for a job also counts other background work, which can hide a single
+// scan. Such a job needs a test of its cost in its own package too.
+//
+//	HAWSER_TIER=full go test -tags mutation -v -run '^TestGrowth$' ./cmd/hawser/internal/server/faulttest
+//
+// The other tiers only check that each NFSv4 operation, endpoint, runner.Job and type of job record has a
+// row, or a reason in growthExemptions.
+//
+// # Extending the model-based test
+//
+// Only the requests of the hosts that take locks overlap a crash, a recovery loses no acknowledged change,
+// and the standby is a volume of the same cluster.
+//
+// A new feature adds a row to features in features_test.go. Each action changes the cluster and the model
+// alike, and passes the outcome of a background job to expect, so that other actions and faults overlap that
+// job.
 package faulttest

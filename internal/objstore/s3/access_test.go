@@ -32,6 +32,7 @@ type site struct {
 
 	mu      sync.Mutex
 	service http.HandlerFunc // replaces the token service unless it is nil
+	bucket  http.HandlerFunc // replaces the bucket unless it is nil
 	issued  int
 	asked   string          // the last request to the token service
 	used    string          // the header Authorization of the last request to the bucket
@@ -83,6 +84,10 @@ func (x *site) serveBucket(w http.ResponseWriter, r *http.Request) {
 	access, _, _ := strings.Cut(credential, "/")
 	if !signed {
 		x.t.Error("the bucket got an anonymous request")
+	}
+	if x.bucket != nil {
+		x.bucket(w, r)
+		return
 	}
 	if x.revoked[access] {
 		respond(403, "<Error><Code>InvalidAccessKeyId</Code><Message>no "+access+"</Message></Error>")(w, r)
@@ -146,11 +151,43 @@ func TestKeysFromFile(t *testing.T) {
 		x.change(func() { x.revoked["second"] = true })
 		x.wantKey("third")
 		x.change(func() { x.revoked["third"] = true })
-		x.wantError(objstore.ErrDenied, "InvalidAccessKeyId", "third")
+		x.wantError(objstore.ErrUnavailable, "InvalidAccessKeyId", "third")
 		x.files.Store("/keys", "hidden")
 		time.Sleep(fileLifetime)
 		x.wantError(objstore.ErrUnavailable, "/keys: line 1", "hidden")
 	})
+}
+
+// TestLateRenewal has the bucket refuse a remote's keys. If those are renewed, and the bucket calls them expired or unknown,
+// requests must wait for new keys. Every other refusal must last. As with AWS, the response to HEAD does not name its cause.
+func TestLateRenewal(t *testing.T) {
+	fixed := Config{AccessKey: "first", SecretKey: "hidden"}
+	fromFile := Config{Access: Access{CredentialsFile: "/keys"}}
+	fromService := Config{AccessKey: "first", SecretKey: "hidden", Access: Access{TokenService: "http://" + serviceAddr}}
+	for _, c := range []struct {
+		config Config
+		status int
+		code   string
+		want   error
+	}{
+		{fromFile, 400, "ExpiredToken", objstore.ErrUnavailable},
+		{fromFile, 403, "InvalidAccessKeyId", objstore.ErrUnavailable},
+		{fromService, 403, "InvalidTokenId", objstore.ErrUnavailable},
+		{fromFile, 403, "AccessDenied", objstore.ErrDenied},
+		{fromService, 403, "AccessDenied", objstore.ErrDenied},
+		{fixed, 400, "ExpiredToken", objstore.ErrDenied},
+	} {
+		withSite(t, c.config, func(x *site) {
+			x.files.Store("/keys", "aws_access_key_id=first\naws_secret_access_key=hidden")
+			x.change(func() { x.bucket = respond(c.status, "<Error><Code>"+c.code+"</Code></Error>", "X-Amz-Request-Id: 1") })
+			if err := x.store.Read(x.t.Context(), "k", "", 0, make([]byte, 1)); !errors.Is(err, c.want) {
+				x.t.Errorf("%s with %+v: Read got %v, want %v", c.code, c.config.Access, err, c.want)
+			}
+			if _, err := x.store.Stat(x.t.Context(), "k"); !errors.Is(err, c.want) {
+				x.t.Errorf("%s with %+v: Stat got %v, want %v", c.code, c.config.Access, err, c.want)
+			}
+		})
+	}
 }
 
 // TestTokenService checks both kinds of exchange. The store must renew its keys early, use them while the

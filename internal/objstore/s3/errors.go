@@ -20,6 +20,9 @@ import (
 // errUploadLost is transient for a whole object, but waiting does not help the request for a part.
 var errUploadLost = fmt.Errorf("%w: the server no longer has the upload", objstore.ErrUnavailable)
 
+// errStaleKeys is transient: only a store whose keys are renewed returns it, and the renewal may be late.
+var errStaleKeys = fmt.Errorf("%w: the server refuses the current credentials, so they need renewal", objstore.ErrUnavailable)
+
 // statusClientClosed is what nginx answers when it has given up on a request.
 const statusClientClosed = 499
 
@@ -29,6 +32,10 @@ var (
 	// transientCodes are other errors with a 4xx status that another attempt can avoid.
 	transientCodes = []string{
 		"RequestTimeout", "RequestError", "BadDigest", "IncompleteBody", "OperationAborted", "ConditionalRequestConflict",
+	}
+	// staleKeyCodes say that the keys have expired, or that the server does not know them any more or yet.
+	staleKeyCodes = []string{
+		"ExpiredToken", "ExpiredTokenException", "InvalidAccessKeyId", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired",
 	}
 
 	// refusalStatuses and refusalCodes are the responses that are known to last until someone intervenes.
@@ -90,6 +97,8 @@ func (s *Store) classifyResponse(req request, r minio.ErrorResponse) error {
 		return fmt.Errorf("%w (%s)", objstore.ErrThrottled, text)
 	case r.Code == "NoSuchUpload":
 		return fmt.Errorf("%w (%s)", errUploadLost, text)
+	case s.keyring.renews() && slices.Contains(staleKeyCodes, r.Code):
+		return fmt.Errorf("%w (%s)", errStaleKeys, text)
 	case !refuses(req, r):
 		return fmt.Errorf("%w: %s", objstore.ErrUnavailable, text)
 	case status < 400 && r.Region != "":

@@ -84,6 +84,9 @@ func (s *Store) newKeyring() (*keyring, error) {
 	return k, nil
 }
 
+// renews reports whether the keys can change.
+func (k *keyring) renews() bool { return k.fetch != nil }
+
 // keys returns the latest keys, and those before them.
 func (k *keyring) keys() (current, previous Keys) {
 	k.mu.Lock()
@@ -97,7 +100,7 @@ func (k *keyring) prepare(ctx context.Context) (Keys, error) {
 	g, fetched := k.current, k.fetched
 	k.mu.Unlock()
 	switch {
-	case k.fetch == nil:
+	case !k.renews():
 	case !g.valid():
 		return k.await(ctx)
 	case time.Now().After(g.renewAt) && time.Since(fetched) >= k.pause:
@@ -111,7 +114,7 @@ func (k *keyring) replace(ctx context.Context, refused Keys) bool {
 	k.mu.Lock()
 	keys, fetched := k.current.Keys, k.fetched
 	k.mu.Unlock()
-	if k.fetch == nil || keys != refused || time.Since(fetched) < k.pause {
+	if !k.renews() || keys != refused || time.Since(fetched) < k.pause {
 		return keys != refused
 	}
 	keys, err := k.await(ctx)
@@ -151,7 +154,7 @@ func (k *keyring) renew() <-chan singleflight.Result {
 // Retrieve implements credentials.Provider.
 func (k *keyring) Retrieve() (credentials.Value, error) {
 	keys, _ := k.keys()
-	if keys.Access == "" && k.fetch != nil { // empty keys would make the request anonymous
+	if keys.Access == "" && k.renews() { // empty keys would make the request anonymous
 		return credentials.Value{}, errRenewal
 	}
 	return credentials.NewStaticV4(keys.Access, keys.Secret, keys.Token).GetWithContext(nil)

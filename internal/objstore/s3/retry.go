@@ -60,8 +60,7 @@ func (s *Store) attempt(parent context.Context, r request, send func(context.Con
 	keys, err := s.keyring.prepare(ctx)
 	if err == nil {
 		err = send(ctx)
-		denied := err != nil && errors.Is(s.classify(r, err), objstore.ErrDenied)
-		if denied && s.keyring.replace(ctx, keys) { // keys can be revoked before their renewal is due
+		if err != nil && mayBlameKeys(s.classify(r, err)) && s.keyring.replace(ctx, keys) { // keys can be revoked before their renewal is due
 			err = send(ctx)
 		}
 	}
@@ -75,4 +74,9 @@ func (s *Store) attempt(parent context.Context, r request, send func(context.Con
 		s.cfg.Observe(r.op, r.bytes, err)
 	}
 	return err
+}
+
+// mayBlameKeys reports whether other keys could avoid a classified error.
+func mayBlameKeys(err error) bool {
+	return errors.Is(err, objstore.ErrDenied) || errors.Is(err, errStaleKeys)
 }

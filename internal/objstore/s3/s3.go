@@ -166,6 +166,8 @@ func (s *Store) head(ctx context.Context, key string, options minio.StatObjectOp
 			return cmp.Or(s.probe(ctx, key), errors.New("the server did not find an object that exists"))
 		case r.StatusCode == http.StatusBadRequest: // it can mean an expired token as well as throttling
 			return cmp.Or(s.probe(ctx, key), err)
+		case r.StatusCode == http.StatusForbidden && s.keyring.renews(): // it can mean stale keys as well as a lack of rights
+			return cmp.Or(s.probe(ctx, key), err)
 		case r.StatusCode >= 300 && r.StatusCode < 500 && r.RequestID == "":
 			if cause := s.probe(ctx, key); errors.Is(cause, errNotS3) {
 				return cause

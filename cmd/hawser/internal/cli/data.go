@@ -35,7 +35,7 @@ func dataExport() *cobra.Command {
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all, each in its own subdirectory)")
 	cmd.Flags().StringVar(&req.Path, "path", "", "export only this path within the volume")
 	cmd.Flags().StringVar(&req.Snapshot, "snapshot", "", "export this snapshot instead of the live files")
-	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks)
+	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks, &req.Spare.Directories)
 	spareSecretFlags(cmd, &req.Spare)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if req.To == "" {
@@ -70,19 +70,28 @@ func dataExport() *cobra.Command {
 	return withJSON(cmd)
 }
 
-// stoppedNodeFlags defines --data-dir and --disk. The returned function adds the directories
+// stoppedNodeFlags defines --data-dir, --disk and --remotes-dir. The returned function adds the directories
 // from configuration files and applies the default disk.
-func stoppedNodeFlags(cmd *cobra.Command, data, disks *[]string) (addConfigs func(files []string) error) {
+func stoppedNodeFlags(cmd *cobra.Command, data, disks, remoteDirs *[]string) (addConfigs func(files []string) error) {
 	cmd.Flags().StringSliceVar(data, "data-dir", nil, "data directory of a stopped node; may be repeated")
 	keepFormerName(cmd, "data", "data-dir")
 	cmd.Flags().StringSliceVar(disks, "disk", nil, "disk directory of a stopped node; may be repeated")
+	cmd.Flags().StringSliceVar(remoteDirs, "remotes-dir", nil, "`directory` from which remotes may read their files, as in remotes.directories; may be repeated")
 	return func(files []string) error {
+		for i, dir := range *remoteDirs {
+			full, err := filepath.Abs(dir) // a remote names its files by their full paths
+			if err != nil {
+				return err
+			}
+			(*remoteDirs)[i] = full
+		}
 		for _, f := range files {
 			c, err := conf.Load(f)
 			if ignoreSubnets(err) != nil {
 				return err
 			}
 			*data, *disks = append(*data, c.Node.Data), append(*disks, disk.Dirs(c)...)
+			*remoteDirs = append(*remoteDirs, c.Remotes.Directories...)
 		}
 		if len(*data) == 0 {
 			return errors.New("no data directory given: pass the configuration file of a stopped node, or --data-dir DIR")

@@ -32,7 +32,7 @@ func dataServe() *cobra.Command {
 	listen := cmd.Flags().String("listen", "127.0.0.1:20490", "TCP address for NFS and MOUNT")
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all)")
 	cmd.Flags().StringVar(&req.Scratch, "scratch", "", "directory for a temporary copy of the metadata (default: the first data directory)")
-	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks)
+	addConfigs := stoppedNodeFlags(cmd, &req.Data, &req.Disks, &req.Spare.Directories)
 	spareSecretFlags(cmd, &req.Spare)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := addConfigs(args); err != nil {

@@ -144,7 +144,6 @@ func spareSecretFlags(cmd *cobra.Command, spare *offline.SpareSecrets) {
 		return err
 	})
 	allowRepeats(cmd, "key-file")
-	cmd.Flags().StringSliceVar(&spare.Directories, "remotes-dir", nil, "`directory` from which remotes may read their files, as in remotes.directories; may be repeated")
 	cmd.Flags().Func("credentials-file", "`file` with the credentials of the remotes, if the nodes' copy is lost", func(name string) error {
 		text, err := readInput(cmd, name, readUpTo(maxSettingsFile))
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 type SpareSecrets struct {
 	Keys        []*objcrypt.Key
 	Credentials registry.RemoteKeys
-	// Directories stands in for the nodes' setting remotes.directories.
+	// Directories has the full paths of the nodes' remotes.directories, or of others in their place.
 	Directories []string
 }
 

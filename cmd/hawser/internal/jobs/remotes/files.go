@@ -19,7 +19,7 @@ func (p *Pool) readFile(path string) ([]byte, error) {
 			return readWithin(dir, name)
 		}
 	}
-	return nil, fmt.Errorf("this node may not read %q: add its directory to remotes.directories in every node's configuration, and restart them", path)
+	return nil, fmt.Errorf("this node may not read %q: add its directory to remotes.directories in every node's configuration, and restart them; for stopped nodes, use --remotes-dir", path)
 }
 
 // readWithin follows only the symbolic links that stay within dir.

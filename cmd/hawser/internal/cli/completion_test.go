@@ -81,6 +81,8 @@ func TestCompletion(t *testing.T) {
 		"class set /main co":                 "consistency= copies= :6",
 		"cluster init copies=2 consistency=": "consistency=relaxed consistency=strict :4",
 		"data export --disk ":                ":0",
+		"token create t --role a":            "admin :4",
+		"remote set lake --role a":           ":0",
 		"key generate ":                      ":0",
 	} {
 		wantCompletion(t, socket, line, want)

@@ -73,6 +73,23 @@ func TestAbandonedRequestLosesSlot(t *testing.T) {
 	})
 }
 
+// loseQuorumWithAllPlaces gives all places of a session to requests that hang until f.resume is closed, and then loses
+// the quorum. The result sends a request as a possible replay.
+func (f *quorumFS) loseQuorumWithAllPlaces(r *rig, s *sess) (replay func(...op) *reply) {
+	root := s.root()
+	f.hangs.Store(true)
+	for ; s.slot < 60; s.slot++ {
+		s.start(putfh(root), named(proto.OpRemove, "missing"))
+	}
+	synctest.Wait()
+	f.hangs.Store(false)
+	f.lost.Store(true)
+	return func(ops ...op) *reply {
+		r.p.state.Session(&s.id).GiveUp(s.slot)
+		return s.do(ops...)
+	}
+}
+
 // TestPossibleReplayWithoutPlace sends possible replays while a volume without a quorum has all places of
 // the session. They may be refused only if they change nothing, or are known not to have been executed.
 func TestPossibleReplayWithoutPlace(t *testing.T) {
@@ -81,17 +98,8 @@ func TestPossibleReplayWithoutPlace(t *testing.T) {
 		r := newRig(t, fs.install)
 		s := r.newSession("a")
 		root := s.root()
-		fs.hangs.Store(true)
 		defer close(fs.resume)
-		for ; s.slot < 60; s.slot++ {
-			s.start(putfh(root), named(proto.OpRemove, "missing"))
-		}
-		synctest.Wait()
-		fs.lost.Store(true)
-		replay := func(ops ...op) *reply {
-			r.p.state.Session(&s.id).GiveUp(s.slot)
-			return s.do(ops...)
-		}
+		replay := fs.loseQuorumWithAllPlaces(r, s)
 		replay(putfh(root), getattr(proto.AttrSize)).is(proto.ErrDelay)
 		replay(putfh(root), getattr(proto.AttrSize), mkdirOp("a")).is(proto.OK)
 		fs.neverExecuted.Store(true)
@@ -109,24 +117,15 @@ func TestPossibleWriteReplayWithoutPlace(t *testing.T) {
 		s := r.newSession("a")
 		root := s.root()
 		fh := s.mustOpen(root, openHow{create: true, name: "f"}).fh
-		fs.hangs.Store(true)
 		defer close(fs.resume)
-		for ; s.slot < 60; s.slot++ {
-			s.start(putfh(root), named(proto.OpRemove, "missing"))
-		}
-		synctest.Wait()
-		fs.hangs.Store(false)
-		fs.lost.Store(true)
+		replay := fs.loseQuorumWithAllPlaces(r, s)
 		fs.behind.Store(true)
-		replay := func(how uint32, rest ...op) *reply {
-			r.p.state.Session(&s.id).GiveUp(s.slot)
-			return s.do(append([]op{putfh(fh), writeOp(state.Anonymous, 0, how, []byte("x"))}, rest...)...)
-		}
-		replay(proto.Unstable).is(proto.OK)
+		write := func(how uint32) op { return writeOp(state.Anonymous, 0, how, []byte("x")) }
+		replay(putfh(fh), write(proto.Unstable)).is(proto.OK)
 		fs.neverExecuted.Store(true)
-		replay(proto.Unstable, getattr(proto.AttrSize)).is(proto.ErrDelay)
-		replay(proto.FileSync).is(proto.OK)
-		replay(proto.Unstable, putfh(root), mkdirOp("d")).is(proto.OK)
+		replay(putfh(fh), write(proto.Unstable), getattr(proto.AttrSize)).is(proto.ErrDelay)
+		replay(putfh(fh), write(proto.FileSync)).is(proto.OK)
+		replay(putfh(fh), write(proto.Unstable), putfh(root), mkdirOp("d")).is(proto.OK)
 	})
 }
 

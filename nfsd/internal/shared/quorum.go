@@ -59,8 +59,12 @@ func (id *Identity) NeverExecuted(volume vfs.VolumeID, o vfs.Origin) bool {
 //
 // The client repeats the WRITE as a new request. That is allowed only for an unstable WRITE, which NFS lets a client
 // repeat after any restart of its server, and only if the local replica has no result for it. The WRITE then takes
-// effect twice if it was committed just before the quorum was lost. The second effect precedes the reply, and shows
-// only if another client has written the same bytes without a lock between the quorum's return and the repetition.
+// effect twice if an earlier front-end has proposed it, which RFC 8881 §2.10.6 forbids.
+//
+// The harm that the RFC describes cannot follow: the original cannot overwrite what its client writes later. The earlier
+// front-end is fenced before this one changes the volume (member.GatedGroup), so both effects precede the reply.
+// A client unlocks only after that reply. The second effect therefore shows only if another client has changed the same
+// bytes without a lock between the two effects.
 func (id *Identity) MayRepeatWrite(call *oncrpc.Call, how vfs.Stability, volume vfs.VolumeID, o vfs.Origin) bool {
 	return Stability(call, how) == vfs.Unstable && id.FS.Quorums.UnknownOrigin(volume, o)
 }

@@ -127,8 +127,43 @@ func (p *pinnedFS) MkdirAll(name string, perm os.FileMode) error {
 	return p.FS.MkdirAll(p.resolve(name), perm)
 }
 
-// Lock implements vfs.FS.
-func (p *pinnedFS) Lock(name string) (io.Closer, error) { return p.FS.Lock(p.resolve(name)) }
+var errInUse = errors.New("it is already open, in another process or under another path")
+
+// Lock implements vfs.FS. On the real file system, it takes an open file description lock. Pebble's lock
+// belongs to the process, and so admits a second store that reaches the same directory by another path.
+// Pebble also opens the file under a global mutex, so a disk that hangs would keep every database from opening.
+// The two kinds of lock exclude each other, so an earlier release still cannot open a store that is in use.
+func (p *pinnedFS) Lock(name string) (io.Closer, error) {
+	if p.FS != vfs.Default {
+		return p.FS.Lock(name)
+	}
+	f, err := os.Create(p.resolve(name))
+	if err != nil {
+		return nil, err
+	}
+	lock := fileLock{f}
+	err = lock.set(unix.F_WRLCK)
+	if errors.Is(err, unix.EAGAIN) {
+		err = errInUse
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return lock, nil
+}
+
+// A fileLock is a lock on the whole of an open file.
+type fileLock struct{ file *os.File }
+
+func (l fileLock) set(kind int16) error {
+	return unix.FcntlFlock(l.file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind})
+}
+
+// Close unlocks the file first, because a child process shares the lock between its fork and its exec.
+func (l fileLock) Close() error {
+	err := l.set(unix.F_UNLCK)
+	return errors.Join(err, l.file.Close())
+}
 
 // List implements vfs.FS.
 func (p *pinnedFS) List(name string) ([]string, error) { return p.FS.List(p.resolve(name)) }

@@ -9,7 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sys/unix"
+
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 func openOnDisk(t *testing.T, dir string) *Store {
@@ -101,4 +105,81 @@ func TestReopeningFollowsThePath(t *testing.T) {
 	s = openOnDisk(t, returned)
 	defer mustClose(t, s)
 	mustHave(t, s, 1, 2)
+}
+
+// TestStoreOpensUnderOnePath opens an open store under a second path, as after `mount --move`. That must
+// fail and change no file, until the store is closed. The lock of earlier releases must exclude the store too.
+func TestStoreOpensUnderOnePath(t *testing.T) {
+	dir, alias := t.TempDir(), filepath.Join(t.TempDir(), "disk")
+	mountAt(t, alias, dir)
+	wantInUse := func() {
+		t.Helper()
+		before := filesBelow(t, filepath.Join(dir, "idx"))
+		second, err := Open(alias, Options{Manual: true, MustExist: true})
+		if err == nil {
+			mustClose(t, second)
+		}
+		if !errors.Is(err, errInUse) {
+			t.Errorf("the second open returned %v", err)
+		}
+		if !maps.Equal(before, filesBelow(t, filepath.Join(dir, "idx"))) {
+			t.Error("the second open has changed the index")
+		}
+	}
+	s := openOnDisk(t, dir)
+	mustPut(t, s, ints(0, 4)...)
+	wantInUse()
+	mustClose(t, s)
+
+	earlier, err := vfs.Default.Lock(filepath.Join(dir, "LOCK"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantInUse()
+	if err := earlier.Close(); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, openOnDisk(t, alias))
+}
+
+// TestHungLockDelaysNothingElse makes a store hang while it opens its lock file, by a kernel lease on that file.
+// The process must still be able to lock a Pebble database, as each Raft group does at its start.
+func TestHungLockDelaysNothingElse(t *testing.T) {
+	dir := t.TempDir()
+	mustClose(t, openOnDisk(t, dir))
+	leased, err := os.Open(filepath.Join(dir, "LOCK"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer leased.Close()
+	setLease := func(kind int) error {
+		_, err := unix.FcntlInt(leased.Fd(), unix.F_SETLEASE, kind)
+		return err
+	}
+	// A child that another test has forked may still have the file open.
+	testtier.Retry(t, "the lease", func() error { return setLease(unix.F_RDLCK) })
+	ended := make(chan error, 1)
+	go func() {
+		s, err := Open(dir, Options{Manual: true, MustExist: true})
+		if err == nil {
+			err = s.Close()
+		}
+		ended <- err
+	}()
+	testtier.Eventually(t, "the store waits for the lease", func() bool {
+		kind, err := unix.FcntlInt(leased.Fd(), unix.F_GETLEASE, 0)
+		return err == nil && kind == unix.F_UNLCK
+	})
+
+	other, err := vfs.Default.Lock(filepath.Join(t.TempDir(), "LOCK"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if err := setLease(unix.F_UNLCK); err != nil {
+		t.Errorf("the other lock has waited until the kernel revoked the lease: %v", err)
+	}
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
 }

@@ -184,7 +184,7 @@ func Open(dir string, opts Options) (_ *Store, err error) {
 	mayBeReadable := func(err error) bool { return opts.MustExist && s.recovers() && refusesWrites(err) }
 	lockErr := s.takeLock()
 	if lockErr != nil && !mayBeReadable(lockErr) {
-		return nil, fmt.Errorf("segment: disk %s is not writable, or is in use by another process: %w", dir, lockErr)
+		return nil, fmt.Errorf("segment: disk %s is not writable, or is in use: %w", dir, lockErr)
 	}
 	defer func() {
 		if err != nil {

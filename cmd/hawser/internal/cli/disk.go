@@ -93,9 +93,9 @@ func diskRemove() *cobra.Command {
 func diskAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add DIR", Short: "Add a disk to this node without a restart", Args: cobra.ExactArgs(1),
-		Long: "Add DIR to node.disks, then run this command on that node. The server rereads its configuration and\n" +
-			"opens the disk in DIR, or sets up a new one. It refuses to set one up on the root file system, or\n" +
-			"below a mount point of /etc/fstab at which nothing is mounted.",
+		Long: "Add DIR to node.disks, unless a pattern matches it, then run this command on that node. The server\n" +
+			"rereads its configuration and opens the disk in DIR, or sets up a new one. It refuses to set one up\n" +
+			"on the root file system, or below a mount point of /etc/fstab at which nothing is mounted.",
 	}
 	req := newDiskFlags(cmd)
 	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
@@ -190,7 +190,8 @@ func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
 	if removed.Serial != "" {
 		disk += " (serial number " + removed.Serial + ")"
 	}
-	fmt.Fprintf(w, "Disk %d is removed, and no longer uses %s. On node %s, take %s out of node.disks and reload, unless a new disk takes its place. ", id, disk, removed.Node, removed.Path)
+	fmt.Fprintf(w, "Disk %d is removed, and no longer uses %s. On node %s, take %s out of node.disks and reload, unless a new disk takes its place. "+
+		"If a pattern matches the disk, unmount it instead. ", id, disk, removed.Node, removed.Path)
 	if len(removed.Reasons) > 0 {
 		fmt.Fprintln(w, "Keep that directory: it may hold the only copy of some data, which `hawser disk add` makes readable again.")
 		return

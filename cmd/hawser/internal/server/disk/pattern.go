@@ -101,6 +101,14 @@ func (s *Set) isMatched(path string) bool {
 	return s.isListed(path) && !containsDir(s.written, path)
 }
 
+// howToUnlist tells the operator how to make the node close a store that is not part of the cluster.
+func (s *Set) howToUnlist(dir string) string {
+	if s.settings.Load().Node.MatchesPattern(dir) { // the open store keeps its disk busy
+		return "a pattern in node.disks matches it, so unmount its disk with `umount --lazy`"
+	}
+	return "take it out of node.disks and run `systemctl reload hawser`"
+}
+
 // checkMatched refuses a new store in a path that only a pattern lists, unless its disk is mounted now.
 func (s *Set) checkMatched(path string) error {
 	s.mu.Lock()

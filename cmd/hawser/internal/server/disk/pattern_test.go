@@ -114,6 +114,30 @@ func TestMatchFollowsMounts(t *testing.T) {
 	}
 }
 
+// TestForeignMatchIsUnlistedByUnmount follows the advice for a matching disk of another cluster, which has no
+// entry in node.disks. The node must then want to close the store.
+func TestForeignMatchIsUnlistedByUnmount(t *testing.T) {
+	m := newPatternMachine(t)
+	path := m.mount("a", "sda")
+	m.start()
+	foreign := m.All()[0]
+	m.must(foreign.SetClusterID("another"))
+	if advice := m.howToUnlist(path); !strings.Contains(advice, "umount --lazy") {
+		t.Errorf("the advice is %q", advice)
+	}
+	m.forget(Registered{})
+	if m.isUnwanted(foreign) {
+		t.Error("a mounted disk is unwanted")
+	}
+	m.unmount(path)
+	m.openMatched()
+	m.forget(Registered{})
+	if !m.isUnwanted(foreign) {
+		t.Error("the node keeps the unmounted disk open")
+	}
+	m.mount("a", "sda") // a store without its path closes with an error
+}
+
 // TestNewNodeNeedsClearMatch checks that a new node does not start without a match, or with one that has two classes.
 func TestNewNodeNeedsClearMatch(t *testing.T) {
 	m := newPatternMachine(t)

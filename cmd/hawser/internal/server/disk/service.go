@@ -180,8 +180,7 @@ func (d *Service) serve(s Disk, self cluster.NodeID, m *member.Node, f *problem.
 		return false
 	}
 	if other := s.ClusterID(); other != "" && other != c.ID() {
-		reason := fmt.Sprintf("it holds data of another cluster (%s), perhaps the only copy: "+
-			"take it out of node.disks and run `systemctl reload hawser`", other)
+		reason := fmt.Sprintf("it holds data of another cluster (%s), perhaps the only copy: %s", other, d.howToUnlist(s.Dir()))
 		if d.isUnwanted(s) {
 			reason = ""
 			d.release(s)

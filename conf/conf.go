@@ -57,7 +57,7 @@ type Listen struct {
 	Advertise string   `conf:"advertise" kind:"address" desc:"address that other nodes connect to; the port defaults to that of listen.peer; empty: listen.peer"`
 	NFS       []string `conf:"nfs" kind:"address" desc:"addresses that NFS clients mount; default port 2049"`
 	RDMA      []string `conf:"rdma" kind:"address" desc:"addresses that clients mount with proto=rdma; default port 20049; needs the package hawser-rdma; empty: disabled"`
-	Metrics   string   `conf:"metrics" kind:"address" desc:"address of the unauthenticated Prometheus endpoint /metrics; default port 9742; empty or off: disabled"`
+	Metrics   string   `conf:"metrics" kind:"address" desc:"address of the unauthenticated Prometheus endpoint /metrics and of the health check /healthz; default port 9742; empty or off: disabled"`
 	Web       string   `conf:"web" kind:"address" desc:"address of the read-only web page; default port 9743; empty or off: disabled"`
 	API       string   `conf:"api" kind:"address" desc:"address of the remote admin API, which needs TLS and a token; default port 9744; empty or off: disabled"`
 	Admin     string   `conf:"admin" kind:"path" desc:"Unix socket of the admin API; empty: admin.sock in node.data"`

@@ -22,7 +22,7 @@ listen:
   nfs: ["127.0.0.1:2049"]
   # addresses that clients mount with proto=rdma; default port 20049; needs the package hawser-rdma; empty: disabled
   rdma: []
-  # address of the unauthenticated Prometheus endpoint /metrics; default port 9742; empty or off: disabled
+  # address of the unauthenticated Prometheus endpoint /metrics and of the health check /healthz; default port 9742; empty or off: disabled
   metrics: ""
   # address of the read-only web page; default port 9743; empty or off: disabled
   web: ""

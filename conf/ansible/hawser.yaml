@@ -70,7 +70,7 @@
         dest: /etc/hawser/hawser.yaml
         mode: "0644"
         backup: true
-        validate: hawser config check %s
+        validate: hawser config check --config %s # as an argument, a file that does not fit the machine only gets warnings
 
 - name: Run the cluster
   hosts: hawser

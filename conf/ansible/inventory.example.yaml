@@ -2,14 +2,14 @@
 hawser:
   vars:
     hawser_package: "{{ inventory_dir }}/hawser_0.6.0_amd64.deb"
-    # The settings of /etc/hawser/hawser.yaml.
+    # The settings of /etc/hawser/hawser.yaml. Each node finds its own disks and its address in the subnet.
     hawser_config:
       node:
-        disks: [/disk1/hawser]
+        disks: [/disks/*/hawser]
       listen:
-        peer: "{{ ansible_host }}"
-        nfs: ["{{ ansible_host }}"]
-        metrics: "{{ ansible_host }}"
+        peer: 10.0.0.0/24
+        nfs: [10.0.0.0/24]
+        metrics: 10.0.0.0/24
     # A file for `hawser apply`. Its exports replace all others.
     hawser_cluster:
       addresses:

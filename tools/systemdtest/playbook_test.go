@@ -124,6 +124,12 @@ func (c *controller) wantRefusal(text string, args ...string) {
 	}
 }
 
+// addMatchingDisk mounts a disk for the example's pattern, which would not match the bind mount of addDisk.
+func (m *machine) addMatchingDisk(name string) {
+	m.t.Helper()
+	m.run(fmt.Sprintf("mkdir -p /disks/%s; mount -t tmpfs -o size=4G tmpfs /disks/%[1]s", name))
+}
+
 // testPlaybook forms a cluster of three racks, adds a node, changes a setting and upgrades the cluster.
 // One client stays mounted, and must keep its lock throughout.
 func testPlaybook(t *testing.T) {
@@ -135,15 +141,18 @@ func testPlaybook(t *testing.T) {
 		m.boot()
 		return m
 	}
-	addMachine().addDisk("/disk1")
-	addMachine().addDisk("/disk1")
+	addMachine().addMatchingDisk("a")
+	addMachine().addMatchingDisk("b")
 	late := addMachine()
 	first, c := s.nodes[0], newController(s)
 
 	t.Log("refusals before there is a cluster")
-	c.wantRefusal("/disk1/hawser is on the root file system")
-	late.run("[ ! -e /disk1 ]")
-	late.addDisk("/disk1")
+	c.wantRefusal("/disk1/hawser is on the root file system", "-e", `{"hawser_host_config": {"node": {"disks": ["/disk1/hawser"]}}}`)
+	late.run("[ ! -e /disk1 ]; mkdir -p /disks/empty")
+	c.wantRefusal("matches no mounted disk")
+	late.run("[ ! -e /etc/hawser/hawser.yaml ]")
+	late.addMatchingDisk("a")
+	late.addMatchingDisk("b")
 	c.wantRefusal("--limit must include a member", "--limit", "n1")
 	first.want("hawser status -o json", `"member": false`)
 
@@ -155,7 +164,7 @@ func testPlaybook(t *testing.T) {
 	t.Log("grow")
 	const fourth = `r1: {hosts: {n4: {ansible_host: 10.0.0.14, hawser_host_config: {node: {roles: [data, nfs]}, %s}}}}`
 	before := c.processes()
-	addMachine().addDisk("/disk1")
+	addMachine().addMatchingDisk("a")
 	c.extendInventory(fmt.Sprintf(fourth, ""))
 	c.play()
 	if after := c.processes(); !strings.HasPrefix(after, before) {
@@ -164,16 +173,26 @@ func testPlaybook(t *testing.T) {
 	if got, want := first.run(`hawser status -o json | jq -j '.cluster.nodes[] | "\(.id):\(.rack) "'`), "n1:r1 n2:r2 n3:r3 n4:r1"; got != want {
 		t.Fatalf("got the nodes %q, want %q", got, want)
 	}
+	const disks = `hawser disk list -o json | jq -j 'map("\(.node):\(.path)") | sort | join(" ")'`
+	first.awaitOutput(disks, "n1:/disks/a/hawser n2:/disks/b/hawser n3:/disks/a/hawser n3:/disks/b/hawser n4:/disks/a/hawser")
 	s.check()
 
 	t.Log("change settings")
 	added := s.nodes[3]
 	c.extendInventory(fmt.Sprintf(fourth, "scrub: {rate: quickly}"))
 	c.wantRefusal("quickly")
+	c.extendInventory(fmt.Sprintf(fourth, "listen: {peer: 10.0.9.0/24}"))
+	c.wantRefusal("10.0.9.0/24 contains none")
 	added.run("hawser config check")
-	c.extendInventory(fmt.Sprintf(fourth, "listen: {metrics: '10.0.0.14:9750'}"))
+	c.extendInventory(fmt.Sprintf(fourth, "listen: {metrics: '10.0.0.0/24:9750'}"))
+	c.play("--check")
+	added.run("! grep 9750 /etc/hawser/hawser.yaml")
 	c.play()
+	added.run("grep -L 9750 /etc/hawser/hawser.yaml.*~ | grep .") // the copy of the old file
 	added.run("curl --silent --fail http://10.0.0.14:9750/healthz")
+	added.run("ip addr add 10.0.0.99/24 dev eth0; hawser status")
+	added.awaitOutput("hawser config check", "contains [10.0.0.14 10.0.0.99]")
+	added.run("ip addr del 10.0.0.99/24 dev eth0")
 	s.check()
 
 	t.Log("upgrade")

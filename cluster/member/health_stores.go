@@ -109,6 +109,8 @@ type StoreView struct {
 	Slow bool
 	// GivenUp says that it is Removed, and that nobody expects it back. Reads do not wait for it.
 	GivenUp bool
+	// Unreported says that the leader has no heartbeat with its space, so Used and Free may be very old.
+	Unreported bool
 	StoreCondition
 }
 
@@ -147,6 +149,7 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 		}
 		if soft.Capacity == 0 { // no heartbeat has reported it yet
 			v.Free = s.Capacity - min(s.Capacity, s.Used)
+			v.Unreported = true
 		}
 		switch {
 		case v.Removed, s.State == registry.StoreFailed:

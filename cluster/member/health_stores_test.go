@@ -54,6 +54,10 @@ func TestStoreViews(t *testing.T) {
 			t.Errorf("%s: %+v", name, v)
 		}
 	}
+	reports := table{Stores: map[cluster.StoreID]storeUp{1: {Capacity: 10, Free: 2}, 2: {}}}
+	if v := storeViews(nil, []registry.Store{{ID: 1}, {ID: 2, Capacity: 10}}, nil, reports, now, time.Minute); v[0].Unreported || !v[1].Unreported {
+		t.Errorf("only store 2 lacks a report, but the views are %+v", v)
+	}
 	if v := storeViews(nil, []registry.Store{{ID: 1, Node: "gone"}}, nil, table{}, now, time.Minute); !v[0].Lost {
 		t.Error("a store of a node that nobody knows is not lost")
 	}

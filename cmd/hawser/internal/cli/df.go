@@ -78,7 +78,7 @@ func spaceOf(st api.Status) clusterSpace {
 		s.Warnings = append(s.Warnings, "this node has no quorum, so these are the last known figures")
 	}
 	if s.Disks.Up < s.Disks.Count {
-		s.Warnings = append(s.Warnings, "some disks are not up, so the first table's USED and FREE omit them, and USABLE can be too high: see `hawser disk list`")
+		s.Warnings = append(s.Warnings, "some disks are not up, so the first table's USED and FREE omit them, and USABLE estimates their space: see `hawser disk list`")
 	}
 	for _, p := range st.Cluster.Details {
 		if p.Kind == problem.VolumesUnknown {

@@ -43,7 +43,8 @@ const (
 const spaceAge = time.Second
 
 // Fit returns the total, free and available bytes for files of a class, at most spaceAge
-// old. A store that is down but not lost counts with its last report.
+// old. A store that is down but not lost counts with its last report. If a new leader has no
+// report of it, the store counts as no emptier than the mean of the others.
 func (s *Space) Fit(_ cluster.VolumeID, class cluster.Class) (total, free, avail uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,9 +64,13 @@ func (s *Space) Fit(_ cluster.VolumeID, class cluster.Class) (total, free, avail
 func (s *Space) sum() {
 	views, _ := s.views()
 	s.places, s.sizes, s.limits = [numPlaces][]placement.Disk{}, nil, map[cluster.Class]int{}
+	freeShare := reportedFreeShare(views)
 	for _, v := range views {
 		if v.Lost || v.Draining {
 			continue
+		}
+		if v.Unreported {
+			v.Free = min(v.Free, uint64(freeShare*float64(v.Capacity)))
 		}
 		s.sizes = append(s.sizes, repair.Store{ID: v.ID, Pool: v.Pool, Disk: v.Disk, Capacity: v.Capacity})
 		keep := s.marks().Kept(v.Capacity, false)
@@ -73,6 +78,21 @@ func (s *Space) sum() {
 			s.places[i] = append(s.places[i], placement.Disk{Node: v.Node, Rack: v.Rack, Bytes: n, Class: v.Disk, Pool: v.Pool})
 		}
 	}
+}
+
+// reportedFreeShare returns the share of their capacity that the reporting stores have free, or 1 if there are none.
+func reportedFreeShare(views []member.StoreView) float64 {
+	var free, capacity float64
+	for _, v := range views {
+		if !v.Unreported && !v.Lost && !v.Draining {
+			free += float64(v.Free)
+			capacity += float64(v.Capacity)
+		}
+	}
+	if capacity == 0 {
+		return 1
+	}
+	return free / capacity
 }
 
 // Marks returns this node's watermarks.

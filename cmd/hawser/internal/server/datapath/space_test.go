@@ -28,6 +28,12 @@ func TestSpace(t *testing.T) {
 		{"one is full", func(v []member.StoreView) { v[1].Free = 8 * gib }, three, 100, 8, 0},
 		{"two copies do without it", func(v []member.StoreView) { v[1].Free = 8 * gib }, two, 150, 54, 40},
 		{"one is away", func(v []member.StoreView) { v[2].Up = false }, three, 100, 50, 40},
+		{"one is away, and known only from when it was empty", func(v []member.StoreView) {
+			v[2].Up, v[2].Unreported, v[2].Free = false, true, 100*gib
+		}, two, 150, 75, 60},
+		{"none has reported yet", func(v []member.StoreView) {
+			v[0].Unreported, v[1].Unreported, v[2].Unreported = true, true, true
+		}, two, 150, 75, 60},
 		{"one is lost", func(v []member.StoreView) { v[2].Lost = true }, three, 100, 50, 40},
 		{"one is lost: two copies", func(v []member.StoreView) { v[2].Lost = true }, two, 100, 50, 40},
 		{"one is drained: two copies", func(v []member.StoreView) { v[2].Draining = true }, two, 100, 50, 40},

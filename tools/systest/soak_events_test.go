@@ -194,9 +194,10 @@ func (s *soak) bitsFlip(n *soakNode) *act {
 	}
 }
 
-// diskAdded adds a disk to a node, up to three in all.
+// diskAdded adds a disk to a node, up to three in all. A filled cluster gets none, because it would
+// not stay as full.
 func (s *soak) diskAdded(n *soakNode) *act {
-	if len(s.disksOf(n)) > 2 {
+	if len(s.disksOf(n)) > 2 || s.fill > 0 {
 		return nil
 	}
 	return &act{

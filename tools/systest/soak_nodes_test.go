@@ -6,17 +6,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // soakStatus is what the soak reads of `hawser status -o json`.
 type soakStatus struct {
 	Serving []string `json:"serving"`
 	Cluster struct {
-		Problems []string `json:"problems"`
+		Problems problem.List `json:"problem_details"`
 		Nodes    []struct {
 			ID    string `json:"id"`
 			State string `json:"state"`
@@ -256,8 +257,12 @@ func (s *soak) storeOn(d *soakDisk) (uint32, error) {
 	return 0, fmt.Errorf("no store has the UUID %s", uuid)
 }
 
-// fullProblem matches the report of a full store, which does not make a node sick.
-var fullProblem = regexp.MustCompile(`^disk \d+ on node \S+ is full`)
+// isAboutSpace reports whether a problem only says that space is short, which does not make a node
+// sick. A filled cluster of five nodes also lacks the space to repair the loss of a node.
+func (s *soak) isAboutSpace(kind problem.Kind) bool {
+	isLasting := kind == problem.NoSpareSpace || kind == problem.SpaceHeld
+	return kind == problem.StoreFull || isLasting && s.fill > 0
+}
 
 // checkRecovered returns an error unless all nodes are healthy and all data has its full redundancy. It
 // ignores moves that are not repairs. It also removes the stores whose disks were lost.
@@ -308,8 +313,8 @@ func (s *soak) checkRecovered() error {
 		}
 	}
 	for _, p := range st.Cluster.Problems {
-		if !fullProblem.MatchString(p) {
-			return errors.New(p)
+		if !s.isAboutSpace(p.Kind) {
+			return errors.New(p.Text)
 		}
 	}
 	for _, v := range st.Cluster.Volumes {

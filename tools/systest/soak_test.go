@@ -60,6 +60,10 @@ type soak struct {
 	began  time.Time
 	images string
 	nodes  []*soakNode
+	// fill is the percentage of the disks that datasets occupy before the events begin. Each
+	// element of datasets has the arguments of the work program's dataset-write.
+	fill     int
+	datasets []string
 	// running lists the events in progress. sick is the node that has not yet recovered from a
 	// fault, or 0. again is true if that node gets another fault before it recovers.
 	running   []*running
@@ -134,6 +138,7 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 // No acknowledged data may be lost, and no read may return wrong data. No client call may fail,
 // except with ENOSPC while all disks are full. In the end all data must have its full
 // redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
+// HAWSER_SOAK_FILL=80 first fills the disks to 80%, which needs 20 GB of temporary space.
 func TestSoak(t *testing.T) {
 	testtier.FullOnly(t)
 	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))
@@ -142,6 +147,8 @@ func TestSoak(t *testing.T) {
 	}
 	seed := testtier.Seed(t)
 	s := newSoak(t, seed)
+	s.mount()
+	s.fillDisks()
 	s.work(seed, lasts)
 	s.began = time.Now()
 	err = s.runEvents(s.began.Add(lasts))
@@ -158,6 +165,7 @@ func TestSoak(t *testing.T) {
 	}
 	s.settle()
 	s.audit()
+	s.verifyFill()
 	total := 0
 	for name, n := range s.counts {
 		if name != nameReused {
@@ -180,8 +188,11 @@ func newSoak(t *testing.T, seed uint64) *soak {
 	}
 	s := &soak{t: t, r: newRand(seed), images: images, counts: map[string]int{}, ended: make(chan *running, maxConcurrent)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	if err := syscall.Mount("hawser-soak", images, "tmpfs", 0, "size=12g"); err != nil {
-		t.Fatal(err)
+	s.fill = soakFill(t)
+	if s.hasImagesInMemory() {
+		if err := syscall.Mount("hawser-soak", images, "tmpfs", 0, "size=12g"); err != nil {
+			t.Fatal(err)
+		}
 	}
 	prepare := func(directory string) {
 		if len(s.nodes) == 0 { // registered after the directory's cleanup, so that it runs before it
@@ -228,29 +239,40 @@ func (s *soak) clean() {
 			}
 		}
 	}
-	if err := syscall.Unmount(s.images, syscall.MNT_DETACH); err != nil {
+	if s.hasImagesInMemory() {
+		if err := syscall.Unmount(s.images, syscall.MNT_DETACH); err != nil {
+			s.t.Error(err)
+		}
+	}
+	if err := os.RemoveAll(s.images); err != nil {
 		s.t.Error(err)
 	}
-	_ = os.Remove(s.images) // at worst an empty temporary directory remains
 }
+
+// hasImagesInMemory reports whether the disks' images are on a tmpfs. Filled disks are too large for that.
+func (s *soak) hasImagesInMemory() bool { return s.fill == 0 }
 
 func (s *soak) log(format string, args ...any) {
 	s.t.Logf("%s  %s", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// work starts the clients' workloads.
-func (s *soak) work(seed uint64, lasts time.Duration) {
-	_, work := s.c.workProgram()
+// mount starts the clients, each on its own floating address.
+func (s *soak) mount() {
 	for i := range soakClients {
 		s.c.server(floating(i))
 		k := &soakClient{client: s.c.client(i+1, "1G"), done: make(chan struct{})}
 		s.clients = append(s.clients, k)
 		k.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o %s %s:/ /mnt/nfs", []string{"vers=4.2,nconnect=4", "vers=4.2", "vers=4.1"}[i], floating(i)))
 	}
+}
+
+// work starts the clients' workloads.
+func (s *soak) work(seed uint64, lasts time.Duration) {
+	_, work := s.c.workProgram()
 	s.clients[0].run(time.Minute, "mkdir /mnt/nfs/main/a /mnt/nfs/main/b /mnt/nfs/main/pub")
 	s.c.must(1, "class", "set", "/main/b", "consistency=relaxed")
 	for i, k := range s.clients {
-		wait := k.start(lasts+time.Hour, fmt.Sprintf("exec %s soak /mnt/nfs/main c%d %d /tmp/end", work, i+1, seed%100_000*10+uint64(i)))
+		wait := k.start(lasts+time.Hour, fmt.Sprintf("exec %s soak /mnt/nfs/main c%d %d /tmp/end %t", work, i+1, seed%100_000*10+uint64(i), s.fill > 0))
 		go func() { // ends with the guest at the latest
 			defer close(k.done)
 			out, err := wait()

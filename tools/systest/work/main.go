@@ -54,7 +54,7 @@ var subcommands = map[string]struct {
 	"stalls":   {"DIR: small calls without a pause until there is a file DIR/end; print those that took long", 1, func(a []string) error { return stalls(a[0]) }},
 	"sessions": {"HOST:PORT DIR N: N clients with a session, an open file and a lock each", 3, func(a []string) error { return sessions(a[0], a[1], number(a[2])) }},
 	"fill":     {"HOST:PORT DIR FILES: make that many empty files with Hawser's own client, a thousand in a directory", 3, func(a []string) error { return fill(a[0], a[1], number(a[2])) }},
-	"soak":     {"DIR NAME SEED END: work of which each byte is known until there is a file END; print what was done and all files' sums", 4, func(a []string) error { return soak(a[0], a[1], number(a[2]), a[3]) }},
+	"soak":     {"DIR NAME SEED END SPARING: work of which each byte is known until there is a file END; print what was done and all files' sums", 5, func(a []string) error { return soak(a[0], a[1], number(a[2]), a[3], a[4] == "true") }},
 	"audit":    {"DIR LEDGER: verify what a ledger says", 2, func(a []string) error { return audit(a[0], a[1]) }},
 	"billy":    {"HOST:PORT CAFILE: as nobody, work through billyfs over TLS until standard input ends; print each round", 2, func(a []string) error { return billyRounds(a[0], a[1]) }},
 	"push":     {"HOST:PORT DIR FOLDER: copy a folder of this machine to a server's directory with Hawser's own client", 3, func(a []string) error { return push(a[0], a[1], a[2]) }},

@@ -24,7 +24,10 @@ import (
 type soaker struct {
 	dir, name string
 	end       string
-	failed    atomic.Bool
+	// sparing is for a nearly full cluster. After a crash, removed files keep their space for ten
+	// minutes, so a sparing soaker empties its files before it removes them, and publishes less often.
+	sparing bool
+	failed  atomic.Bool
 
 	mu  sync.Mutex
 	out soakReport
@@ -49,8 +52,9 @@ type soakReport struct {
 // soak repeatedly changes files in the subdirectories a and b of dir, reads the files that
 // clients publish in pub, and increments the counter in the file count. No call may fail except
 // with ENOSPC, and such a call must not lose existing data.
-func soak(dir, name string, seed int, end string) error {
-	s := &soaker{dir: dir, name: name, end: end, out: soakReport{Calls: map[string]int{}, Files: map[string]string{}}}
+func soak(dir, name string, seed int, end string, sparing bool) error {
+	s := &soaker{dir: dir, name: name, end: end, sparing: sparing}
+	s.out = soakReport{Calls: map[string]int{}, Files: map[string]string{}}
 	var workers []func() error
 	for i, subdir := range []string{"a", "a", "b", "b"} {
 		k := &keeper{
@@ -341,6 +345,9 @@ func (k *keeper) rename(i int) error {
 	j := k.r.IntN(len(k.files))
 	if j != i && k.r.IntN(2) == 0 {
 		to = k.files[j].path
+		if err := k.spare(to); err != nil {
+			return err
+		}
 	} else {
 		j, to = -1, k.name()
 	}
@@ -357,7 +364,18 @@ func (k *keeper) rename(i int) error {
 func (k *keeper) remove(i int) error {
 	f := k.files[i]
 	k.files = slices.Delete(k.files, i, i+1)
+	if err := k.spare(f.path); err != nil {
+		return err
+	}
 	return k.s.call("remove", f.path, func() error { return os.Remove(f.path) })
+}
+
+// spare empties a file that is about to lose its name, if the soaker is sparing.
+func (k *keeper) spare(path string) error {
+	if !k.s.sparing {
+		return nil
+	}
+	return k.s.call("truncate", path, func() error { return os.Truncate(path, 0) })
 }
 
 // verify reads a file and checks its content.
@@ -408,11 +426,15 @@ type publisher struct {
 const published = 30
 
 func (p *publisher) run() error {
+	reads := 3
+	if p.s.sparing {
+		reads = 24
+	}
 	for !p.s.over() {
 		if err := p.publish(); err != nil {
 			return err
 		}
-		for range 3 {
+		for range reads {
 			if err := p.read(); err != nil {
 				return err
 			}

@@ -54,4 +54,27 @@
 //
 // A quota's usage is the sum over its inodes (chargeInode). Create, Link and Rename put an entry
 // into its directory's tree, so nothing escapes a count in progress (quotatree.go).
+//
+// # Where the features are
+//
+//   - Sealing marks each inode of a tree with the seal's id. A front-end reads sealed inodes locally under a
+//     seal lease of 3 s (vfs/sealer.go).
+//   - A snapshot records only its id and the next inode number. The first change to a record after that copies
+//     it to a history key space, so live reads never meet old versions (version.go). An old extent is an
+//     ordinary blob reference, so garbage collection, repair and scrub need no special case.
+//   - A restore from a backup stages its updates in the state machine, and then switches to them in bounded
+//     commands (mirror.go).
+//   - Quotas are charged in the command that stores an inode, which records the id of its quota tree
+//     (quotatree.go).
+//   - Exports need to know where a file is, but a handle holds no path. A volume with exported subdirectories
+//     therefore keeps an index of parents (parents.go).
+//   - A junction is a record in group 0 and a pin in the outer volume, which keeps the directory empty and its
+//     path unchanged (junction.go, cluster/member/junctions.go).
+//   - hawser rm moves an entry into a directory without a name, the trash, which snapshots and backups carry
+//     like any other (trash.go).
+//   - Secrets are one record in group 0, whose key is encrypted for each node's public key
+//     (cluster/member/secrets.go).
+//   - Background jobs run in small steps that are safe to repeat, most of them on the volume's leader
+//     (internal/runner). A job that needs a cursor keeps it in a job record in the volume. A new leader first
+//     rewrites that record, which fences the old leader.
 package volume

@@ -80,6 +80,9 @@
 // end of a file is not atomic, unless that empties the file: a crash can leave a hole there until the client
 // retries. A clone of that many extents can stop part-way if its source is truncated.
 //
+// A new directory has no .snapshot until the next snapshot is taken. A client that has looked for it too early
+// remembers that it was missing, until the directory is touched.
+//
 // # Homes
 //
 // A front-end that reads a blob through its home keeps only what it reads often, in memory. If a home is dead
@@ -143,6 +146,9 @@
 // a client's crash, if several files reach one quota together, or if its WRITEs stall for 5 s near the end of
 // a quota.
 //
+// With less than 1 MiB left in a quota, a write beyond the end of a file is refused unless the hole before it
+// would fit too. That keeps an interrupted download free of holes.
+//
 // # Read leases
 //
 // If a node fails while it holds a read lease, the volume's writes wait once, for about 150 ms. If a
@@ -165,4 +171,9 @@
 // Adaptive read-ahead grows to 8 MiB for a sequential reader, and loads whole blobs of up to 4 MiB from hard
 // disks. If the reader still waits, the window grows up to fourfold, within a quarter of cache.data and half
 // of each source's queue.
+//
+// # Changes that must fail
+//
+// A change that must fail, such as the creation of an existing name, is handled as a read: the front-end runs
+// the command on a snapshot of its replica, and commits nothing (vfs/refusal.go).
 package vfs

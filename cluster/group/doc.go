@@ -86,4 +86,12 @@
 //     only the term and the success of a reply, and ends at the first refusal.
 //   - leaseread.go: Entries are stored before they are sent or acknowledged, and each term begins with a no-op.
 //   - future.go: The futures' field ShutdownCh, which is set by reflection.
+//
+// # Rare cases
+//
+// If a write to a slow node's node.data takes seconds and a fast voter fails, groups may elect no leader until
+// that voter returns.
+//
+// Before Linux 5.12, and in most containers, the Raft logs cannot use io_uring, and their writes take more CPU
+// time.
 package group

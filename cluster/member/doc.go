@@ -34,6 +34,10 @@
 // If a node's listen.advertise is a host name, the other nodes look it up for each new connection. While
 // lookups hang or fail, each node uses the address at which it last reached that name since it started.
 //
+// The volumes' leaders are spread over the meta nodes of a pool. A change that arrives at another node than the
+// leader costs one more round trip, so a voter that receives most of a busy volume's changes becomes its
+// leader.
+//
 // # Invariants
 //
 // A data directory bootstraps a group at most once, and never one that is older than its own
@@ -85,4 +89,10 @@
 //
 // Nothing of a volume is collected while a replica with further changes may exist, nor by a node that
 // may not know of a recovery yet (Volume.MayCollect).
+//
+// # Moves between pools
+//
+// When a volume moves, the new pool's nodes join its group as non-voters (cluster/member/move.go). At the
+// switch, both pools hold requests until every old writer is fenced. Only then does the old pool answer
+// NFS4ERR_MOVED. The opens and locks of NFSv4.1 and 4.2 follow the volume (nfsd/state/migrant.go).
 package member

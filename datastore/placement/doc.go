@@ -31,4 +31,10 @@
 // (Options.eligible). A failed hop of a chain never makes a store unavailable (put.forward).
 //
 // A shard is rebuilt only from shards that decode to the recorded blob (rebuild.try).
+//
+// # Striping
+//
+// A file's 4 MiB stripes follow a cycle of 60 replica sets, which every node computes alike so that the disks
+// are loaded evenly (datastore/placement/cycle.go). A pNFS layout is computed from the file's extents, so it
+// follows repair and rebalancing (vfs/striping.go).
 package placement

@@ -13,4 +13,9 @@
 // # Invariants
 //
 // Recoding never leaves a blob less redundant than any file that uses it requires (Form.weaker).
+//
+// # Clones
+//
+// A conversion does not restripe data that is shared with a clone, and keeps the redundancy and disks that the
+// other file needs.
 package recode

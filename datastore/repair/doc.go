@@ -52,4 +52,9 @@
 //
 // Only this package changes replica sets. A member changes only in a read-only set, after the
 // new member has every blob at the current epoch (mover.move).
+//
+// # Combinations of disks
+//
+// A volume repairs one disk onto only about ten others, because each further combination of disks is another
+// way to lose data. A rebalance after the replacement of a disk keeps the number of combinations down.
 package repair

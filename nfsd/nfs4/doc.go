@@ -66,6 +66,12 @@
 //
 // Closing and locking a file need only the client's open of that file, and do not check the user again.
 //
+// Deny modes, which Linux does not use, ignore earlier read-only opens on other nodes. DOS share reservations
+// do not restrict NFSv3 I/O.
+//
+// With nfs.delegations: write, a new file is delegated when it is created, which saves the CLOSE on NFSv4.2
+// mounts of Linux 6.11 and later.
+//
 // # Kerberos
 //
 // Linux clients that mount NFSv4.1 or 4.2 with Kerberos protect their state with SP4_MACH_CRED: only the

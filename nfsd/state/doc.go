@@ -115,4 +115,7 @@
 // Locks that came with a moved volume stay in force until their clients use them again. If the recovered
 // replica has missed the release of such a lock, the lock returns, and its next holder cannot reclaim it. The
 // remedy is to restart that holder's program, and then to break the old lock.
+//
+// If a recovery uses a replica that has missed that a lock was lost or granted, a program that had lost the
+// lock can reclaim it and displace the rightful holder. An event names the displaced holder.
 package state

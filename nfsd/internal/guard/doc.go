@@ -60,4 +60,13 @@
 // The user database says "not found" both after a removal and during an outage. A node therefore asks each
 // directory service in /etc/nsswitch.conf whether it is available, which needs the getent of glibc. Only a
 // service that has worked before counts.
+//
+// # Ports and delays
+//
+// Under the option secure, an NFSv4.1 or 4.2 request may come from any port if the same address has created its
+// session from a privileged port. A session's id cannot be guessed, but someone who captures the traffic can
+// read it, unless the mount uses TLS.
+//
+// A rate limit delays a reply by at most 45 s. Programs see no error, except that over NFSv4.0 a signal can
+// give a waiting program EINTR.
 package guard

@@ -33,7 +33,7 @@
 // The existing files and subdirectories of a clone or a restored claim keep the consistency of their source.
 //
 // When a server's container crashes, its watchdog process ends too, and cannot report the exit to the other
-// nodes.
+// nodes. Its floating addresses therefore fail over only after health.takeover_after.
 //
 // # The chart
 //

@@ -24,4 +24,9 @@
 //     result as text or JSON, and the function action builds any other.
 //  4. Run "make generate", which updates docs/commands.md.
 //  5. Add a row to growthTable in package faulttest.
+//
+// # Restarts as a remedy
+//
+// If a node has a fault, such as not serving NFS, and its settings have changed since it started, "hawser
+// cluster restart" restarts that node first, also with --resume.
 package backend

@@ -17,6 +17,12 @@
 // while the rule is paused or in its grace period. A user cannot seal a tree that contains another export, but
 // scans and warm-ups include the inner export.
 //
+// Snapshots have no .hawser. In an export that has .hawser, nobody can create that name, so cp and rsync report
+// an error for it. An existing file with that name stays usable, and hides the directory.
+//
+// On each node, a user runs one warm-up and one scan of a large tree at a time, and the others wait. After 100
+// changes in a row, each further change waits up to 10 seconds.
+//
 // # Reports
 //
 // The key "stopped" in the report of a warm-up is no, limit or cancelled. Listings omit the files warm and

@@ -46,4 +46,14 @@
 // A change's record is written before the reply and synced within about a second. The record therefore
 // survives a crash of the server, but not always a power cut. A retried change can have two records. A crash
 // can lose the last 10 ms of reads, and the record of a change that was not acknowledged.
+//
+// # Further fields
+//
+// docs/security.md has the main fields of a record. These are the others:
+//
+//   - snapshot, from_snapshot: The snapshot, for a file below .snapshot. The path is the one that the file had
+//     in the snapshot.
+//   - inode, from_inode, replaced_inode: The inodes, if known, of the file, of the source of a link or copy,
+//     and of the file that a rename has replaced.
+//   - type, set, xattr: The type of a file that was created, renamed or removed; the attributes that were set.
 package accesslog

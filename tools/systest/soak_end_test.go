@@ -117,7 +117,7 @@ func (s *soak) audit() {
 		}
 		for _, at := range o.Full {
 			at := time.Unix(0, at)
-			if !slices.ContainsFunc(s.full, func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }) {
+			if !slices.ContainsFunc(slices.Concat(s.full, s.short), func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }) {
 				s.t.Errorf("client %d got ENOSPC at %s, although there was free space", i+1, at.UTC().Format("15:04:05.000"))
 			}
 		}

@@ -413,8 +413,15 @@ func (s *soak) converting() error {
 
 func (s *soak) addressMoves(*soakNode) *act {
 	a, n := floating(s.r.IntN(soakClients)), s.healthy()
-	if slices.ContainsFunc(s.running, func(x *running) bool { return x.event.slot == slotPlacement && strings.Contains(x.act.what, n.name()) }) {
+	if s.isBeingPlaced(n) {
 		return nil // the node may not accept addresses at the moment
 	}
 	return &act{what: fmt.Sprintf("%s to %s", a, n.name()), do: func() error { return s.adminRetry("address", "move", a, n.name()) }}
+}
+
+// isBeingPlaced reports whether a running event adds, drains or removes a node or one of its disks.
+func (s *soak) isBeingPlaced(n *soakNode) bool {
+	return slices.ContainsFunc(s.running, func(x *running) bool {
+		return x.event.slot == slotPlacement && strings.Contains(x.act.what, n.name())
+	})
 }

@@ -115,12 +115,7 @@ func (s *soak) audit() {
 		if o.Longest > recoveryLimit.Seconds() {
 			s.t.Errorf("a call of client %d took longer than %v", i+1, recoveryLimit)
 		}
-		for _, at := range o.Full {
-			at := time.Unix(0, at)
-			if !slices.ContainsFunc(slices.Concat(s.full, s.short), func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }) {
-				s.t.Errorf("client %d got ENOSPC at %s, although there was free space", i+1, at.UTC().Format("15:04:05.000"))
-			}
-		}
+		s.checkNoSpaceErrors(i+1, o.Full)
 		for _, what := range o.Gone {
 			s.t.Errorf("client %d had a file open, and lost it when that was removed elsewhere: %s", i+1, what)
 		}
@@ -152,6 +147,26 @@ func (s *soak) audit() {
 				s.t.Errorf("store %d was not looked at", store.ID)
 			}
 		}
+	}
+}
+
+// checkNoSpaceErrors checks that a client got ENOSPC only while the cluster had no room.
+// The times are in nanoseconds of the client's clock.
+func (s *soak) checkNoSpaceErrors(client int, times []int64) {
+	whileShort := 0
+	for _, nanoseconds := range times {
+		at := time.Unix(0, nanoseconds)
+		contains := func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }
+		switch {
+		case slices.ContainsFunc(s.full, contains):
+		case slices.ContainsFunc(s.short, contains):
+			whileShort++
+		default:
+			s.t.Errorf("client %d got ENOSPC at %s, although there was free space", client, at.UTC().Format("15:04:05.000"))
+		}
+	}
+	if whileShort > 0 {
+		s.t.Logf("client %d got ENOSPC %d times while no event had filled all disks, but fewer than three nodes had room", client, whileShort)
 	}
 }
 

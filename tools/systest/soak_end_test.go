@@ -150,26 +150,6 @@ func (s *soak) audit() {
 	}
 }
 
-// checkNoSpaceErrors checks that a client got ENOSPC only while the cluster had no room.
-// The times are in nanoseconds of the client's clock.
-func (s *soak) checkNoSpaceErrors(client int, times []int64) {
-	whileShort := 0
-	for _, nanoseconds := range times {
-		at := time.Unix(0, nanoseconds)
-		contains := func(w window) bool { return at.After(w.from.Add(-guestClock)) && at.Before(w.to) }
-		switch {
-		case slices.ContainsFunc(s.full, contains):
-		case slices.ContainsFunc(s.short, contains):
-			whileShort++
-		default:
-			s.t.Errorf("client %d got ENOSPC at %s, although there was free space", client, at.UTC().Format("15:04:05.000"))
-		}
-	}
-	if whileShort > 0 {
-		s.t.Logf("client %d got ENOSPC %d times while no event had filled all disks, but fewer than three nodes had room", client, whileShort)
-	}
-}
-
 func lastLine(s string) string {
 	lines := strings.Split(strings.TrimSpace(s), "\n")
 	return lines[len(lines)-1]

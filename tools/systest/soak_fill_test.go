@@ -5,12 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // soakFill returns the percentage in HAWSER_SOAK_FILL, or 0 for an empty cluster.
@@ -54,7 +51,6 @@ func (s *soak) verifyFill() {
 	if s.fill == 0 {
 		return
 	}
-	s.reportRoom()
 	_, work := s.c.workProgram()
 	for _, dataset := range s.datasets {
 		s.clients[1].run(5*time.Minute, work+" dataset-read "+dataset+" 4 0")
@@ -75,52 +71,4 @@ func (s *soak) usedPercent() float64 {
 		s.t.Fatal(err)
 	}
 	return 100 * space.Disks.Used / space.Disks.Total
-}
-
-// watchRoom records the times at which a filled cluster has no room for three copies. Repairs and
-// drains fill disks almost to the clients' mark, and the clients soon use the rest of so small a disk.
-// A node that is sick or being drained does not count.
-func (s *soak) watchRoom() {
-	if s.fill == 0 {
-		return
-	}
-	withRoom := 0
-	for _, n := range s.usableNodes() {
-		if !s.isBeingPlaced(n) && slices.ContainsFunc(s.disksOf(n), (*soakDisk).hasRoom) {
-			withRoom++
-		}
-	}
-	if withRoom >= 3 {
-		return
-	}
-	now := time.Now()
-	if last := len(s.short) - 1; last >= 0 && now.Before(s.short[last].to) {
-		s.short[last].to = now.Add(freeSpaceDelay)
-		return
-	}
-	s.short = append(s.short, window{from: now, to: now.Add(freeSpaceDelay)})
-}
-
-// hasRoom reports whether the file system has space for two blobs below store.high_water.
-// The store may have more, in the space that it has preallocated.
-func (d *soakDisk) hasRoom() bool {
-	var st unix.Statfs_t
-	if err := unix.Statfs(d.mount, &st); err != nil {
-		return false
-	}
-	size, free := int64(st.Blocks)*st.Bsize, int64(st.Bavail)*st.Bsize
-	if size > diskSize {
-		return false // the disk is being replaced, and this is the file system below the mount point
-	}
-	aboveMark := (size - diskReserve) * 8 / 100
-	return free >= diskReserve+aboveMark+8<<20
-}
-
-// reportRoom logs for how long the cluster had no room.
-func (s *soak) reportRoom() {
-	var total time.Duration
-	for _, w := range s.short {
-		total += w.to.Sub(w.from)
-	}
-	s.log("ENOSPC was allowed for %v, in %d periods in which fewer than three nodes had room", total.Round(time.Second), len(s.short))
 }

@@ -27,6 +27,8 @@ type soakStatus struct {
 			Node  string `json:"node"`
 			UUID  string `json:"uuid"`
 			State string `json:"state"`
+			Free  uint64 `json:"free"`
+			Full  bool   `json:"full"`
 		} `json:"stores"`
 		Volumes []struct {
 			Sets struct{ Degraded, Lost, Reduced int } `json:"replica_sets"`

@@ -64,7 +64,7 @@ type soak struct {
 	// element of datasets has the arguments of the work program's dataset-write.
 	fill     int
 	datasets []string
-	short    []window // the periods in which the filled cluster had no room
+	rooms    []roomSample // watchRoom owns them until it returns
 	// running lists the events in progress. sick is the node that has not yet recovered from a
 	// fault, or 0. again is true if that node gets another fault before it recovers.
 	running   []*running
@@ -140,7 +140,7 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 // except with ENOSPC while all disks are full. In the end all data must have its full
 // redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
 // HAWSER_SOAK_FILL=80 first fills the disks to 80%, which needs 20 GB of temporary space. ENOSPC is then
-// also allowed while fewer than three nodes have room.
+// also allowed while fewer than three nodes have room, but only for a quarter of the run.
 func TestSoak(t *testing.T) {
 	testtier.FullOnly(t)
 	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))
@@ -153,6 +153,7 @@ func TestSoak(t *testing.T) {
 	s.fillDisks()
 	s.work(seed, lasts)
 	s.began = time.Now()
+	s.wg.Go(s.watchRoom)
 	err = s.runEvents(s.began.Add(lasts))
 	happened := time.Since(s.began)
 	s.report(happened)
@@ -167,6 +168,7 @@ func TestSoak(t *testing.T) {
 	}
 	s.settle()
 	s.audit()
+	s.checkShortages(happened)
 	s.verifyFill()
 	total := 0
 	for name, n := range s.counts {
@@ -295,7 +297,6 @@ func (s *soak) runEvents(until time.Time) error {
 		if err := s.poll(); err != nil {
 			return err
 		}
-		s.watchRoom()
 		now := time.Now()
 		switch {
 		case now.Before(until):

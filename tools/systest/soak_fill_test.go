@@ -46,6 +46,18 @@ func (s *soak) fillDisks() {
 	s.log("%d datasets fill the disks to %.1f%%", len(s.datasets), s.usedPercent())
 }
 
+// rebalanceFill starts the rebalance that the manual asks for after disks were added or replaced. The
+// events stop theirs within seconds, so old disks can be full while the newest are half empty.
+func (s *soak) rebalanceFill() {
+	if s.fill == 0 {
+		return
+	}
+	if err := s.adminRetry("rebalance"); err != nil {
+		s.explain()
+		s.t.Fatal(err)
+	}
+}
+
 // verifyFill reads the datasets of fillDisks on a client that has not written them.
 func (s *soak) verifyFill() {
 	if s.fill == 0 {

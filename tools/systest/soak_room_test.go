@@ -76,24 +76,27 @@ func (s *soak) isShort(at time.Time) bool {
 // checkNoSpaceErrors checks that a client got ENOSPC only while the cluster had no room.
 // The times are in nanoseconds of the client's clock.
 func (s *soak) checkNoSpaceErrors(client int, times []int64) {
-	var explained time.Time
+	whileShort := 0
+	var shown time.Time
 	for _, nanoseconds := range times {
 		at := time.Unix(0, nanoseconds)
 		if s.areAllFull(at) {
 			continue
 		}
-		clock := at.UTC().Format("15:04:05.000")
 		if s.isShort(at) {
-			s.t.Logf("client %d got ENOSPC at %s, when fewer than three nodes had room", client, clock)
+			whileShort++
 			continue
 		}
-		s.t.Errorf("client %d got ENOSPC at %s, although there was free space", client, clock)
+		s.t.Errorf("client %d got ENOSPC at %s, although there was free space", client, at.UTC().Format("15:04:05.000"))
 		for _, r := range s.rooms {
-			if r.at.Sub(at).Abs() < 10*time.Second && r.at.After(explained) {
+			if r.at.Sub(at).Abs() < 10*time.Second && r.at.After(shown) {
 				s.t.Logf("%s: %s", r.at.UTC().Format("15:04:05.000"), r.disks)
-				explained = r.at
+				shown = r.at
 			}
 		}
+	}
+	if whileShort > 0 {
+		s.t.Logf("client %d got ENOSPC %d times while no event had filled all disks, but fewer than three nodes had room", client, whileShort)
 	}
 }
 

@@ -57,9 +57,10 @@
 // shows the stored times if it gets no answer within a second. A server-side copy into the file, as by cp
 // within the mount, recalls the delegation.
 //
-// After a failover, no removed file can be opened again through /proc/self/exe or /dev/stderr. Without a
-// failover, that limit applies only if another client has removed or replaced the file. The server cannot tell
-// such an open from the open of a cached name, which must find the new file.
+// A removed file cannot be opened again through /proc/self/exe or /dev/stderr if another client has removed or
+// replaced it. The server cannot tell such an open from the open of a cached name, which must find the new file.
+// After a failover, that limit also applies to the client's own removals, unless the client has used its open
+// of the file between the failover and the removal.
 //
 // Two mounts with different options on one client have separate caches. A change through one mount recalls the
 // other's delegation, but waits at most 100 ms for its return.

@@ -52,6 +52,33 @@ func TestReopenRemovedFile(t *testing.T) {
 	}
 }
 
+// TestReopenRemovedFileAfterFailover checks that an open from before a failover lets its client reopen
+// a removed file only if the client has used that open since. The crash may have lost its CLOSE.
+func TestReopenRemovedFileAfterFailover(t *testing.T) {
+	for closed, want := range map[bool]proto.Status{true: proto.ErrStale, false: proto.OK} {
+		w := newWorld(t)
+		w.r.p.fs.LateCloser = lostCloses{}
+		s := w.r.newSession("a")
+		root := s.root()
+		first := s.mustOpen(root, openHow{create: true, name: "f", owner: "first", access: toWrite})
+		if closed {
+			s.do(putfh(first.fh), closeOp(first.sid)).is(proto.OK)
+		}
+		w.takeover(s)
+		second := s.mustOpen(root, openHow{name: "f", owner: "second"}) // restores the first open
+		s.do(putfh(first.fh), closeOp(second.sid)).is(proto.OK)
+		w.r.wantRecordedOpen(first.fh, true)
+		if !closed {
+			s.do(putfh(first.fh), writeOp(first.sid, 0, proto.FileSync, []byte("x"))).is(proto.OK)
+		}
+		s.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)
+		_, got := s.tryOpen(first.fh, openHow{claim: proto.ClaimFH, owner: "third"})
+		if got != want {
+			t.Errorf("with the first open closed %v: got %v, want %v", closed, got, want)
+		}
+	}
+}
+
 // An OPEN that was recorded before a failover still succeeds when it is retransmitted:
 // otherwise its record would keep the file alive, and the client would never close it.
 func TestOpenByHandleReplayedAfterRemove(t *testing.T) {

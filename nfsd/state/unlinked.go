@@ -7,13 +7,16 @@ import (
 )
 
 // MarkUnlinkedBy notes on c's opens of f that c itself removed the last name of f.
-// The mark does not survive a failover.
+// The mark does not survive a failover. An idle open gets no mark, because c may have
+// closed it before the failover; see MayBeClosed.
 func (m *Manager) MarkUnlinkedBy(c *Client, f vfs.File) {
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range opens {
-		o.unlinkedByClient = true
+		if !o.idle {
+			o.unlinkedByClient = true
+		}
 	}
 }
 

@@ -52,8 +52,9 @@ func TestReopenRemovedFile(t *testing.T) {
 	}
 }
 
-// TestReopenRemovedFileAfterFailover checks that an open from before a failover lets its client reopen
-// a removed file only if the client has used that open since. The crash may have lost its CLOSE.
+// TestReopenRemovedFileAfterFailover checks that an open for writing from before a failover lets its
+// client reopen a removed file only if the client has used that open since.
+// The crash may have lost its CLOSE.
 func TestReopenRemovedFileAfterFailover(t *testing.T) {
 	for closed, want := range map[bool]proto.Status{true: proto.ErrStale, false: proto.OK} {
 		w := newWorld(t)
@@ -77,6 +78,18 @@ func TestReopenRemovedFileAfterFailover(t *testing.T) {
 			t.Errorf("with the first open closed %v: got %v, want %v", closed, got, want)
 		}
 	}
+}
+
+// TestReopenRemovedFileAfterHandoff checks that a read-only open which a handoff has carried over lets its
+// client reopen a file that it then removes, although the client has not used the open since.
+func TestReopenRemovedFileAfterHandoff(t *testing.T) {
+	w := newWorld(t)
+	s := w.r.newSession("a")
+	root := s.root()
+	o := s.mustOpen(root, openHow{create: true, name: "f", access: proto.ShareAccessRead})
+	w.handover(nil, s)
+	s.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)
+	s.mustOpen(o.fh, openHow{claim: proto.ClaimFH, owner: "second", access: proto.ShareAccessRead})
 }
 
 // An OPEN that was recorded before a failover still succeeds when it is retransmitted:

@@ -3,18 +3,20 @@ package state
 import (
 	"slices"
 
+	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // MarkUnlinkedBy notes on c's opens of f that c itself removed the last name of f.
-// The mark does not survive a failover. An idle open gets no mark, because c may have
-// closed it before the failover; see MayBeClosed.
+// The mark does not survive a failover. An idle open for writing gets no mark, because c
+// may have closed it before the failover; see MayBeClosed.
 func (m *Manager) MarkUnlinkedBy(c *Client, f vfs.File) {
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range opens {
-		if !o.idle {
+		mayBeClosed := o.idle && o.access&proto.ShareAccessWrite != 0
+		if !mayBeClosed {
 			o.unlinkedByClient = true
 		}
 	}

@@ -94,12 +94,31 @@ func (s *store) measure(d *repair.Store) {
 	d.Removed, d.GivenUp = s.lost, s.lost
 }
 
-// checkRoom checks a planned move against the blobs of its set and the target's space.
-func (n *node) checkRoom(m *repair.Move) {
-	var size uint64
-	for _, b := range adapter.RepairView(n.view).Blobs(m.Set.ID, 0, 1<<20) {
+// diskBytes returns the space that the blobs of a set take on each member.
+func (n *node) diskBytes(set cluster.ReplicaSetID) (size uint64) {
+	for _, b := range adapter.RepairView(n.view).Blobs(set, 0, 1<<20) {
 		size += uint64(b.Len) + segment.Align
 	}
+	return size
+}
+
+// admit reports whether a planned move may start. The planner does not know the size of an uncounted set,
+// so a repair.Runner reads its blobs first, and refuses a move that would not leave KeepFree bytes.
+// After such a refusal, admit has the set counted for the next plan.
+func (n *node) admit(m *repair.Move) bool {
+	var to repair.Store
+	n.w.store(m.To).measure(&to)
+	fits := to.Space.Free >= m.KeepFree+n.diskBytes(m.Set.ID)
+	if m.Set.Counted || !to.Measured || fits {
+		return true
+	}
+	_, _ = n.command(context.Background(), volume.CountSets{Sets: []cluster.ReplicaSetID{m.Set.ID}}) // the next step tries again
+	return false
+}
+
+// checkRoom checks a planned move against the blobs of its set and the target's space.
+func (n *node) checkRoom(m *repair.Move) {
+	size := n.diskBytes(m.Set.ID)
 	w, reachable := n.w, 0
 	for _, id := range m.Set.Members {
 		if (collectStores{n}).Up(id) {

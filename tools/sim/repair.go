@@ -199,6 +199,9 @@ func (n *node) repairer(*task) {
 	}
 	var moved repair.Volume = v
 	if w.cfg.Full {
+		if !n.admit(&plan.Moves[0]) {
+			return
+		}
 		n.checkRoom(&plan.Moves[0])
 		moved = struct {
 			repair.Volume

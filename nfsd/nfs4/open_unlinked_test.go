@@ -80,6 +80,22 @@ func TestReopenRemovedFileAfterFailover(t *testing.T) {
 	}
 }
 
+// TestReopenRemovedLockedFileAfterFailover checks that an open with a lock lets its client reopen a file
+// that it removes after a failover, even without any use in between.
+// A crash cannot lose the CLOSE of such an open.
+func TestReopenRemovedLockedFileAfterFailover(t *testing.T) {
+	w := newWorld(t)
+	s := w.r.newSession("a")
+	root := s.root()
+	first := s.mustOpen(root, openHow{create: true, name: "f", owner: "first", access: toWrite})
+	s.is(first.fh, lockOp(s, first.sid, proto.WriteLt), proto.OK)
+	w.takeover(s)
+	second := s.mustOpen(root, openHow{name: "f", owner: "second"}) // restores the first open
+	s.do(putfh(first.fh), closeOp(second.sid)).is(proto.OK)
+	s.do(putfh(root), named(proto.OpRemove, "f")).is(proto.OK)
+	s.mustOpen(first.fh, openHow{claim: proto.ClaimFH, owner: "third"})
+}
+
 // TestReopenRemovedFileAfterHandoff checks that a read-only open which a handoff has carried over lets its
 // client reopen a file that it then removes, although the client has not used the open since.
 func TestReopenRemovedFileAfterHandoff(t *testing.T) {

@@ -3,19 +3,19 @@ package state
 import (
 	"slices"
 
-	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // MarkUnlinkedBy notes on c's opens of f that c itself removed the last name of f.
-// The mark does not survive a failover. An idle open for writing gets no mark, because c
-// may have closed it before the failover; see MayBeClosed.
+// The mark does not survive a failover or a handoff. An open that c may have closed before
+// either of them gets no mark until c has used it again; see MayBeClosed.
 func (m *Manager) MarkUnlinkedBy(c *Client, f vfs.File) {
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range opens {
-		mayBeClosed := o.idle && o.access&proto.ShareAccessWrite != 0
+		record := o.record()
+		mayBeClosed := o.idle && !o.locked && MayBeClosed(&record)
 		if !mayBeClosed {
 			o.unlinkedByClient = true
 		}

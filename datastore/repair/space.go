@@ -267,3 +267,19 @@ func (q *queue) missing(n *need, candidates []candidate) uint64 {
 	}
 	return max(minus(q.backlog(n), all), minus(n.set.diskBytes(), most))
 }
+
+// rebalanceMayHelp reports whether the missing bytes are free on disks that are emptier than the rest.
+// The waiting set cannot go to those disks, but other sets may, which makes room for it elsewhere.
+func (q *queue) rebalanceMayHelp(n *need, missing uint64) bool {
+	if q.in.Balance {
+		return false
+	}
+	space := q.spaceOf(n.set.Disk)
+	var room uint64
+	for _, l := range space.loads {
+		if l.Measured && l.fill(0) < space.meanFill-even {
+			room += minus(l.free, l.ordinaryFloor())
+		}
+	}
+	return room >= missing
+}

@@ -74,6 +74,29 @@ func TestFullDiskIsReplaced(t *testing.T) {
 	}
 }
 
+// TestBlockedDrainAdvisesRebalance drains a disk of a full cluster, whose only empty disk cannot take
+// all of its sets. The reason must advise a rebalance, and a rebalance must let the drain finish.
+func TestBlockedDrainAdvisesRebalance(t *testing.T) {
+	const advice = "hawser rebalance"
+	s := newSite(t, 6, 2, cluster.Code{K: 2, M: 1}, 0.915)
+	s.in.Stores[0].Draining = true
+	waits := s.finish()
+	if len(waits) == 0 || strings.Contains(waits[0].Why, advice) {
+		t.Fatalf("without an empty disk, these sets wait: %+v", waits)
+	}
+	s.addDisk(s.in.Stores[2].Node)
+	s.addDisk(s.in.Stores[2].Node)
+	waits = s.finish()
+	if len(waits) == 0 || !strings.Contains(waits[0].Why, advice) {
+		t.Fatalf("with empty disks, these sets wait: %+v", waits)
+	}
+	s.in.Balance = true
+	waits = s.finish()
+	if len(waits) > 0 {
+		t.Errorf("after a rebalance, these sets wait: %+v", waits)
+	}
+}
+
 // TestRepairAddsNoCombination checks that the sets of one combination all get the same new member.
 func TestRepairAddsNoCombination(t *testing.T) {
 	s := newSite(t, 6, 6, cluster.Code{}, 0.5)

@@ -65,6 +65,7 @@ type soak struct {
 	fill     int
 	datasets []string
 	rooms    []roomSample // watchRoom owns them until it returns
+	advised  time.Time    // when watchRoom last started a rebalance
 	// running lists the events in progress. sick is the node that has not yet recovered from a
 	// fault, or 0. again is true if that node gets another fault before it recovers.
 	running   []*running
@@ -109,6 +110,9 @@ type running struct {
 // A window is a period in which clients may get ENOSPC.
 type window struct{ from, to time.Time }
 
+// hasEnded reports whether the window is over at a time. Its end is zero while its event lasts.
+func (w window) hasEnded(at time.Time) bool { return !w.to.IsZero() && at.After(w.to) }
+
 // A soakClient is a kernel client at work.
 type soakClient struct {
 	*client
@@ -140,7 +144,8 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 // except with ENOSPC while all disks are full. In the end all data must have its full
 // redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
 // HAWSER_SOAK_FILL=80 first fills the disks to 80%, which needs 20 GB of temporary space. ENOSPC is then
-// also allowed while fewer than three nodes have room, but only for a quarter of the run.
+// also allowed while fewer than three nodes have room, but only for a quarter of the run. Like an
+// administrator, the test starts a rebalance when writes or moves lack room.
 func TestSoak(t *testing.T) {
 	testtier.FullOnly(t)
 	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))

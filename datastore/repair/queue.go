@@ -323,8 +323,8 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 	if missing := q.missing(n, candidates); missing > 0 {
 		why += fmt.Sprintf("; at least %s of space is missing", humanize.IBytes(missing))
 		remedy = "delete data, or " + remedy
-		if q.rebalanceMayHelp(n, missing) {
-			remedy = "try `hawser rebalance`, because other disks have space; otherwise " + remedy
+		if q.rebalanceMayHelp(n, candidates, missing) {
+			remedy = "let `hawser rebalance` use the space of other disks; if that is not enough, " + remedy
 		}
 	}
 	return why + "; " + remedy

@@ -74,6 +74,8 @@ type classSpace struct {
 	chosen   map[*load]bool // see chosenReserve
 	room     uint64         // below the repair watermark
 	lastRoom uint64         // the part of room that is on the last disks
+
+	donors map[cluster.StoreID]bool // see queue.donors
 }
 
 // spaceOf returns the space of a disk class. It caches the result.
@@ -268,18 +270,55 @@ func (q *queue) missing(n *need, candidates []candidate) uint64 {
 	return max(minus(q.backlog(n), all), minus(n.set.diskBytes(), most))
 }
 
-// rebalanceMayHelp reports whether the missing bytes are free on disks that are emptier than the rest.
-// The waiting set cannot go to those disks, but other sets may, which makes room for it elsewhere.
-func (q *queue) rebalanceMayHelp(n *need, missing uint64) bool {
-	if q.in.Balance {
+// rebalanceMayHelp reports whether the missing bytes are free on disks that are emptier than the rest,
+// and other data could go there from a candidate. That would make room for the waiting set.
+func (q *queue) rebalanceMayHelp(n *need, candidates []candidate, missing uint64) bool {
+	a := q.allowance(n, candidates)
+	var room uint64
+	for _, l := range a.space.emptier() {
+		room += minus(l.free, l.ordinaryFloor())
+	}
+	if room < missing {
 		return false
 	}
-	space := q.spaceOf(n.set.Disk)
-	var room uint64
-	for _, l := range space.loads {
-		if l.Measured && l.fill(0) < space.meanFill-even {
-			room += minus(l.free, l.ordinaryFloor())
+	donors := q.donors(n.set.Disk)
+	return slices.ContainsFunc(candidates, func(c candidate) bool { return donors[c.ID] && !a.doubles(c) })
+}
+
+// emptier returns the disks that a rebalance would fill.
+func (c *classSpace) emptier() (loads []*load) {
+	for _, l := range c.loads {
+		if l.Measured && l.fill(0) < c.meanFill-even {
+			loads = append(loads, l)
 		}
 	}
-	return room >= missing
+	return loads
+}
+
+// donors returns the disks from which a set may move to an emptier disk of a class. It caches the result.
+func (q *queue) donors(class cluster.DiskClass) map[cluster.StoreID]bool {
+	space := q.spaceOf(class)
+	if space.donors != nil {
+		return space.donors
+	}
+	space.donors = map[cluster.StoreID]bool{}
+	emptier := space.emptier()
+	judged := map[shape]bool{}
+	for i := range q.in.Sets {
+		s := &q.in.Sets[i]
+		if !s.Used || s.State == Retired || judged[s.shape()] {
+			continue
+		}
+		judged[s.shape()] = true
+		if _, hasNeed := q.needOf(s); hasNeed {
+			continue // a rebalance skips such sets
+		}
+		for _, from := range q.members(s) {
+			takesSet := func(to *load) bool { return suits(s.Disk, to.Store) && q.mayReplace(s, from, to.Store) }
+			if !space.donors[from.ID] {
+				space.donors[from.ID] = slices.ContainsFunc(emptier, takesSet)
+			}
+		}
+	}
+	return space.donors
 }

@@ -97,6 +97,34 @@ func TestBlockedDrainAdvisesRebalance(t *testing.T) {
 	}
 }
 
+// TestUselessRebalanceIsNotAdvised drains a disk of clusters in which each node must keep a member of
+// every set. Empty disks on another node then cannot help, and the reason must not advise a rebalance.
+func TestUselessRebalanceIsNotAdvised(t *testing.T) {
+	for _, c := range []struct {
+		nodes, perNode int
+		code           cluster.Code
+	}{
+		{nodes: 3, perNode: 2},
+		{nodes: 3, perNode: 2, code: cluster.Code{K: 2, M: 1}},
+		{nodes: 4, perNode: 1},
+		{nodes: 4, perNode: 1, code: cluster.Code{K: 2, M: 1}},
+	} {
+		s := newSite(t, c.nodes, c.perNode, c.code, 0.88)
+		s.in.Stores[0].Draining = true
+		s.addDisk("n1")
+		s.addDisk("n1")
+		waits := s.finish()
+		if len(waits) == 0 {
+			t.Fatalf("with %+v, no set waits", c)
+		}
+		for _, w := range waits {
+			if strings.Contains(w.Why, "rebalance") {
+				t.Fatalf("with %+v, the reason is %q", c, w.Why)
+			}
+		}
+	}
+}
+
 // TestRepairAddsNoCombination checks that the sets of one combination all get the same new member.
 func TestRepairAddsNoCombination(t *testing.T) {
 	s := newSite(t, 6, 6, cluster.Code{}, 0.5)

@@ -58,7 +58,10 @@ func (s *soak) live() (nodes []*soakNode) {
 
 // usableNodes returns the members that are neither sick nor leaving.
 func (s *soak) usableNodes() (nodes []*soakNode) {
-	for _, n := range s.live() {
+	members := s.live()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range members {
 		if int64(n.i) != s.sick.Load() && !n.leaving {
 			nodes = append(nodes, n)
 		}

@@ -164,3 +164,57 @@ func TestTickleThroughFirewalls(t *testing.T) {
 		})
 	}
 }
+
+// TestAddressReturnsThroughFirewall moves an address away from a node with a stateful firewall, and back.
+// In between, the client reconnects from the same port, as NFSv3 does. The firewall still has a record of
+// the first connection, and the node must reset the second one nevertheless.
+func TestAddressReturnsThroughFirewall(t *testing.T) {
+	needLab(t)
+	l := newLab(t)
+	l.dropInvalid(t, "n1", unix.NF_INET_LOCAL_IN)
+	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, first, second *Holder) {
+		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
+		var client netip.AddrPort // the first connection chooses it
+		// reconnect connects to the node that has the address, moves the address, and waits for the reset.
+		reconnect := func(node, next string, from, to *Holder) {
+			l.awaitLocal(t, node, p.Addr().String())
+			clientEnd, serverEnd := l.connect(t, node, client, at)
+			client = netip.MustParseAddrPort(clientEnd.LocalAddr().String())
+			blackhole := "blackhole " + client.Addr().String() // the old node must not reset the client itself
+			l.in(t, node, "route add "+blackhole)
+			if err := errors.Join(from.Remove(p), serverEnd.SetLinger(0), serverEnd.Close(), to.Add(p)); err != nil {
+				t.Fatal(err)
+			}
+			l.in(t, node, "route del "+blackhole)
+			l.awaitLocal(t, next, p.Addr().String())
+			awaitReset(t, clientEnd, func() { to.Tickle(at, []netip.AddrPort{client}) })
+		}
+		reconnect("n1", "n2", first, second)
+		reconnect("n2", "n1", second, first)
+	})
+}
+
+// connect makes one connection from the client to a node. If from is the zero value, the kernel chooses it.
+func (l *lab) connect(t *testing.T, node string, from, to netip.AddrPort) (clientEnd, serverEnd *net.TCPConn) {
+	t.Helper()
+	var listener *net.TCPListener
+	l.do(t, node, func() (err error) {
+		listener, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(to))
+		return err
+	})
+	defer listener.Close()
+	dialer := net.Dialer{Timeout: testtier.Guard, KeepAlive: -1} // a probe would find the next node too
+	if from.IsValid() {
+		dialer.LocalAddr = net.TCPAddrFromAddrPort(from)
+	}
+	l.do(t, "cl", func() error {
+		c, err := dialer.DialContext(t.Context(), "tcp", to.String())
+		clientEnd, _ = c.(*net.TCPConn)
+		return err
+	})
+	serverEnd, err := listener.AcceptTCP()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return clientEnd, serverEnd
+}

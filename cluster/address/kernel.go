@@ -21,6 +21,8 @@ type linux struct {
 	raw4    int
 	raw6    int // -1 without IPv6
 	tracked int // trackedPath; -1 if connection tracking was not loaded at the start
+
+	conntrack *nl.SocketHandle // nil without netfilter
 }
 
 // openKernel opens all sockets in advance, so that a missing capability is reported at startup
@@ -37,6 +39,9 @@ func openKernel() (_ *linux, err error) {
 	}
 	if s, err := nl.Subscribe(unix.NETLINK_SOCK_DIAG); err == nil { // disconnect reports its absence
 		k.diag = &nl.SocketHandle{Socket: s}
+	}
+	if s, err := nl.Subscribe(unix.NETLINK_NETFILTER); err == nil { // untrack reports its absence
+		k.conntrack = &nl.SocketHandle{Socket: s}
 	}
 	// With protocol 0, the socket receives nothing.
 	if k.packet, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0); err != nil {
@@ -177,6 +182,9 @@ func (k *linux) close() error {
 	}
 	if k.diag != nil {
 		k.diag.Socket.Close()
+	}
+	if k.conntrack != nil {
+		k.conntrack.Socket.Close()
 	}
 	var faults []error
 	for _, fd := range []int{k.packet, k.raw4, k.raw6, k.tracked} {

@@ -74,7 +74,7 @@ func TestFullDiskIsReplaced(t *testing.T) {
 	}
 }
 
-// TestBlockedDrainAdvisesRebalance drains a disk of a full cluster, whose only empty disk cannot take
+// TestBlockedDrainAdvisesRebalance drains a disk of a full cluster, whose empty disks are in one node and cannot take
 // all of its sets. The reason must advise a rebalance, and a rebalance must let the drain finish.
 func TestBlockedDrainAdvisesRebalance(t *testing.T) {
 	const advice = "hawser rebalance"

@@ -61,7 +61,7 @@ func (d deviceKernel) sendIP(to netip.Addr, packet []byte) error {
 
 func (deviceKernel) tracksConnections() bool { return false }
 
-func (deviceKernel) untrack(_, _ netip.AddrPort) error { return nil }
+func (deviceKernel) relaxTracking(_, _ netip.AddrPort) error { return nil }
 
 func (deviceKernel) disconnect([]netip.Addr) error { return nil }
 

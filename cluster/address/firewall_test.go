@@ -3,8 +3,10 @@ package address
 import (
 	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -170,8 +172,16 @@ func TestTickleThroughFirewalls(t *testing.T) {
 // the first connection, and the node must reset the second one nevertheless.
 func TestAddressReturnsThroughFirewall(t *testing.T) {
 	needLab(t)
+	t.Run("input", func(t *testing.T) { returnThroughFirewall(t, unix.NF_INET_LOCAL_IN, 0) })
+	// The lab's nodes share a kernel, whose initial sequence numbers grow by 16 million a second. The first
+	// connection gets ahead of them, so that the node's reset is below the record's highest acknowledgement.
+	t.Run("output", func(t *testing.T) { returnThroughFirewall(t, unix.NF_INET_LOCAL_OUT, 64<<20) })
+}
+
+// returnThroughFirewall has the firewall at a hook of n1, and n1 sends size bytes on the first connection.
+func returnThroughFirewall(t *testing.T, hook uint32, size int64) {
 	l := newLab(t)
-	l.dropInvalid(t, "n1", unix.NF_INET_LOCAL_IN)
+	l.dropInvalid(t, "n1", hook)
 	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, first, second *Holder) {
 		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
 		var client netip.AddrPort // the first connection chooses it
@@ -180,6 +190,9 @@ func TestAddressReturnsThroughFirewall(t *testing.T) {
 			l.awaitLocal(t, node, p.Addr().String())
 			clientEnd, serverEnd := l.connect(t, node, client, at)
 			client = netip.MustParseAddrPort(clientEnd.LocalAddr().String())
+			if node == "n1" {
+				transfer(t, serverEnd, clientEnd, size)
+			}
 			blackhole := "blackhole " + client.Addr().String() // the old node must not reset the client itself
 			l.in(t, node, "route add "+blackhole)
 			if err := errors.Join(from.Remove(p), serverEnd.SetLinger(0), serverEnd.Close(), to.Add(p)); err != nil {
@@ -192,6 +205,44 @@ func TestAddressReturnsThroughFirewall(t *testing.T) {
 		reconnect("n1", "n2", first, second)
 		reconnect("n2", "n1", second, first)
 	})
+}
+
+// TestTickleKeepsLiveConnection tickles a connection that the node still serves, as happens when an expired
+// address is restored. The firewall tracks only the connections whose SYN it has seen. The client's data
+// must still arrive.
+func TestTickleKeepsLiveConnection(t *testing.T) {
+	l := newLab(t)
+	l.dropInvalid(t, "n1", unix.NF_INET_LOCAL_IN)
+	l.do(t, "n1", func() error {
+		return os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_tcp_loose", []byte("0"), 0)
+	})
+	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, holder, _ *Holder) {
+		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
+		l.awaitLocal(t, "n1", p.Addr().String())
+		clientEnd, serverEnd := l.connect(t, "n1", netip.AddrPort{}, at)
+		defer clientEnd.Close()
+		defer serverEnd.Close()
+		remotes := []netip.AddrPort{netip.MustParseAddrPort(clientEnd.LocalAddr().String())}
+
+		// These are the steps of Tickle, which would not tell when they are done.
+		holder.relaxTracking(at, remotes)
+		if err := holder.tickleOnce(at, remotes); err != nil {
+			t.Fatal(err)
+		}
+		transfer(t, clientEnd, serverEnd, 1)
+	})
+}
+
+// transfer sends size bytes from one end of a connection, and waits until the other end has them.
+func transfer(t *testing.T, from, to net.Conn, size int64) {
+	t.Helper()
+	if err := to.SetReadDeadline(time.Now().Add(testtier.Guard)); err != nil {
+		t.Fatal(err)
+	}
+	go func() { _, _ = from.Write(make([]byte, size)) }() // the reader notices a failure
+	if _, err := io.CopyN(io.Discard, to, size); err != nil {
+		t.Fatalf("the data from %s does not arrive: %v", from.LocalAddr(), err)
+	}
 }
 
 // connect makes one connection from the client to a node. If from is the zero value, the kernel chooses it.

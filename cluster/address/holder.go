@@ -47,7 +47,7 @@ type kernel interface {
 	send(l link, etherType uint16, to [6]byte, packet []byte) error // to neighbours
 	sendIP(to netip.Addr, packet []byte) error
 	tracksConnections() bool
-	untrack(local, remote netip.AddrPort) error
+	relaxTracking(local, remote netip.AddrPort) error
 	disconnect(addrs []netip.Addr) error
 	solicit(l link, addr netip.Addr) error
 	neighbour(l link, addr netip.Addr) (net.HardwareAddr, error)
@@ -278,20 +278,24 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 	}
 	remotes = append([]netip.AddrPort(nil), remotes[:min(len(remotes), maxTickled)]...)
 	h.wg.Go(func() {
-		h.untrack(local, remotes)
+		h.relaxTracking(local, remotes)
 		h.repeat(x, tickleAt, func() error {
 			return errors.Join(h.announce(x), h.tickleOnce(local, remotes))
 		})
 	})
 }
 
-// untrack makes this machine's firewall forget earlier connections from the clients' ports.
+// relaxTracking makes this machine's firewall accept any sequence numbers from the clients' ports.
 //
 // A node that gives up an address never sees its connections end, so Linux keeps their records for
 // five days. A client can connect to the next node from the same port, as NFSv3 and 4.0 do. If the
 // address then returns, the client's segments are outside the old record's window. The firewall
 // would drop them as invalid, so that no reset would be sent, and the client would hang.
-func (h *Holder) untrack(local netip.AddrPort, remotes []netip.AddrPort) {
+//
+// The records must not be deleted, because a connection may be alive: this node may have restored its
+// own address, or the client may have reconnected already. A firewall that admits a connection only
+// by its SYN would drop the rest of that connection.
+func (h *Holder) relaxTracking(local netip.AddrPort, remotes []netip.AddrPort) {
 	if !h.kernel.tracksConnections() {
 		return
 	}
@@ -299,7 +303,7 @@ func (h *Holder) untrack(local netip.AddrPort, remotes []netip.AddrPort) {
 		if r.Addr().Is4() != local.Addr().Is4() {
 			continue
 		}
-		if err := h.kernel.untrack(local, r); err != nil {
+		if err := h.kernel.relaxTracking(local, r); err != nil {
 			h.cfg.Logger.Warn("the firewall may keep clients from reconnecting", "addr", local.Addr(), "err", err)
 			return
 		}

@@ -91,7 +91,7 @@ func (k *fakeKernel) told() (sent []string) {
 
 func (k *fakeKernel) tracksConnections() bool { return false }
 
-func (k *fakeKernel) untrack(_, _ netip.AddrPort) error { return nil }
+func (k *fakeKernel) relaxTracking(_, _ netip.AddrPort) error { return nil }
 
 func (k *fakeKernel) disconnect([]netip.Addr) error { return nil }
 

@@ -40,7 +40,7 @@ func openKernel() (_ *linux, err error) {
 	if s, err := nl.Subscribe(unix.NETLINK_SOCK_DIAG); err == nil { // disconnect reports its absence
 		k.diag = &nl.SocketHandle{Socket: s}
 	}
-	if s, err := nl.Subscribe(unix.NETLINK_NETFILTER); err == nil { // untrack reports its absence
+	if s, err := nl.Subscribe(unix.NETLINK_NETFILTER); err == nil { // relaxTracking reports its absence
 		k.conntrack = &nl.SocketHandle{Socket: s}
 	}
 	// With protocol 0, the socket receives nothing.

@@ -32,11 +32,28 @@ func nftMessage(kind, flags int, family byte, attrs ...[]byte) []byte {
 	return r.Serialize()
 }
 
-// dropInvalid gives a namespace the rule `ct state invalid drop` at a hook, for IPv4 and IPv6. firewalld
-// and ufw have that rule for input. It uses netlink, so that the test needs no firewall program.
+// The values of `ct state` in a rule.
+const stateInvalid, stateNew = 1, 8
+
+// dropInvalid gives a namespace the rule `ct state invalid drop` at a hook. firewalld and ufw have that rule for input.
 func (l *lab) dropInvalid(t *testing.T, name string, hook uint32) {
 	t.Helper()
-	const verdictDrop, stateInvalid = 0, 1
+	l.dropState(t, name, hook, stateInvalid)
+}
+
+// trackOnlyFromSYN makes a namespace treat a segment as invalid if it has not seen the connection begin.
+func (l *lab) trackOnlyFromSYN(t *testing.T, name string) {
+	t.Helper()
+	l.do(t, name, func() error {
+		return os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_tcp_loose", []byte("0"), 0)
+	})
+}
+
+// dropState makes a namespace drop the packets that have a state at a hook, for IPv4 and IPv6.
+// It uses netlink, so that the test needs no firewall program.
+func (l *lab) dropState(t *testing.T, name string, hook, state uint32) {
+	t.Helper()
+	const verdictDrop = 0
 	label, register := nl.ZeroTerminated("firewall"), be32(unix.NFT_REG_1)
 	create := func(kind, flags int, attrs ...[]byte) []byte {
 		return nftMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, unix.NLM_F_CREATE|flags, unix.NFPROTO_INET, attrs...)
@@ -47,7 +64,7 @@ func (l *lab) dropInvalid(t *testing.T, name string, hook uint32) {
 	rule := nested(unix.NFTA_RULE_EXPRESSIONS,
 		expression("ct", attr(unix.NFTA_CT_KEY, be32(unix.NFT_CT_STATE)), attr(unix.NFTA_CT_DREG, register)),
 		expression("cmp", attr(unix.NFTA_CMP_SREG, register), attr(unix.NFTA_CMP_OP, be32(unix.NFT_CMP_EQ)),
-			nested(unix.NFTA_CMP_DATA, attr(unix.NFTA_DATA_VALUE, nl.Uint32Attr(stateInvalid)))),
+			nested(unix.NFTA_CMP_DATA, attr(unix.NFTA_DATA_VALUE, nl.Uint32Attr(state)))),
 		expression("immediate", attr(unix.NFTA_IMMEDIATE_DREG, be32(unix.NFT_REG_VERDICT)),
 			nested(unix.NFTA_IMMEDIATE_DATA, nested(unix.NFTA_DATA_VERDICT, attr(unix.NFTA_VERDICT_CODE, be32(verdictDrop))))))
 	batch := slices.Concat(
@@ -111,15 +128,23 @@ func awaitReset(t *testing.T, c net.Conn, tickle func()) {
 func TestTickleThroughFirewalls(t *testing.T) {
 	needLab(t)
 	const in, out = unix.NF_INET_LOCAL_IN, unix.NF_INET_LOCAL_OUT
-	for name, hooks := range map[string]map[string]uint32{
-		"client":          {"cl": in},
-		"client and node": {"cl": in, "n2": in},
-		"node's output":   {"n2": out},
+	for name, firewalls := range map[string]struct {
+		hooks  map[string]uint32
+		strict bool // the new node tracks a connection only from its SYN
+	}{
+		"client":               {hooks: map[string]uint32{"cl": in}},
+		"client and node":      {hooks: map[string]uint32{"cl": in, "n2": in}},
+		"node's output":        {hooks: map[string]uint32{"n2": out}},
+		"strict node":          {hooks: map[string]uint32{"cl": in, "n2": in}, strict: true},
+		"strict node's output": {hooks: map[string]uint32{"n2": out}, strict: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			for host, hook := range hooks {
+			for host, hook := range firewalls.hooks {
 				l.dropInvalid(t, host, hook)
+			}
+			if firewalls.strict {
+				l.trackOnlyFromSYN(t, "n2")
 			}
 			peer := netip.MustParseAddrPort("10.78.0.11:7420") // a node always has connections to the others
 			l.greet(t, "n1", peer)
@@ -140,6 +165,7 @@ func TestTickleThroughFirewalls(t *testing.T) {
 					t.Fatal(err)
 				}
 				l.awaitLocal(t, "n2", p.Addr().String())
+				young.relaxTracking(at, remotes)
 				round := func() {
 					if err := errors.Join(young.announce(young.held[p.Addr()]), young.tickleOnce(at, remotes)); err != nil {
 						t.Fatal(err)
@@ -147,9 +173,6 @@ func TestTickleThroughFirewalls(t *testing.T) {
 				}
 				for _, c := range conns {
 					awaitReset(t, c, round)
-				}
-				if hooks["n2"] == out {
-					return // this node has had to send bare ACKs, and has recorded them
 				}
 				round() // the later rounds go out although the client has answered
 				for _, from := range remotes {
@@ -165,6 +188,42 @@ func TestTickleThroughFirewalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestTickleAdmitsNoRefusedClient moves an address to a node whose firewall refuses new connections. The
+// client's connection must be reset, and the record that allows this must not admit its next one.
+func TestTickleAdmitsNoRefusedClient(t *testing.T) {
+	l := newLab(t)
+	l.dropState(t, "n2", unix.NF_INET_LOCAL_IN, stateNew)
+	peer := netip.MustParseAddrPort("10.78.0.11:7420") // a node always has connections to the others
+	l.greet(t, "n1", peer)
+	l.dialFrom(t, "n2", peer)
+	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, old, young *Holder) {
+		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
+		l.awaitLocal(t, "n1", p.Addr().String())
+		clientEnd, serverEnd := l.connect(t, "n1", netip.AddrPort{}, at)
+		defer serverEnd.Close()
+		client := netip.MustParseAddrPort(clientEnd.LocalAddr().String())
+		l.in(t, "n1", "route add blackhole "+client.Addr().String()) // the old node must not reset the client itself
+		l.greet(t, "n2", at)
+		if err := errors.Join(old.Remove(p), young.Add(p)); err != nil {
+			t.Fatal(err)
+		}
+		l.awaitLocal(t, "n2", p.Addr().String())
+		awaitReset(t, clientEnd, func() { young.Tickle(at, []netip.AddrPort{client}) })
+
+		l.do(t, "cl", func() error {
+			d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(client), Timeout: 300 * time.Millisecond}
+			c, err := d.DialContext(t.Context(), "tcp", at.String())
+			if err == nil {
+				return errors.Join(errors.New("the firewall has admitted a new connection"), c.Close())
+			}
+			if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+				return nil
+			}
+			return err
+		})
+	})
 }
 
 // TestAddressReturnsThroughFirewall moves an address away from a node with a stateful firewall, and back.
@@ -213,9 +272,7 @@ func returnThroughFirewall(t *testing.T, hook uint32, size int64) {
 func TestTickleKeepsLiveConnection(t *testing.T) {
 	l := newLab(t)
 	l.dropInvalid(t, "n1", unix.NF_INET_LOCAL_IN)
-	l.do(t, "n1", func() error {
-		return os.WriteFile("/proc/sys/net/netfilter/nf_conntrack_tcp_loose", []byte("0"), 0)
-	})
+	l.trackOnlyFromSYN(t, "n1")
 	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, holder, _ *Holder) {
 		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
 		l.awaitLocal(t, "n1", p.Addr().String())

@@ -100,6 +100,10 @@ func tickle(from, to netip.AddrPort, flags tcpFlags, seq uint32) []byte {
 	binary.BigEndian.PutUint16(s[0:], from.Port())
 	binary.BigEndian.PutUint16(s[2:], to.Port())
 	binary.BigEndian.PutUint32(s[4:], seq)
+	if flags&flagSYN != 0 {
+		// With an acknowledgement number of 0, netfilter would reopen the closed record that relaxTracking has added.
+		binary.BigEndian.PutUint32(s[8:], 1)
+	}
 	s[12] = 5 << 4 // 20 bytes of header
 	s[13] = byte(flags)
 	binary.BigEndian.PutUint16(s[14:], 1024)

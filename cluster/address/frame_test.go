@@ -38,7 +38,7 @@ func TestFrames(t *testing.T) {
 			"tickle with SYN",
 			tickle(netip.MustParseAddrPort("10.0.0.50:2049"), netip.MustParseAddrPort("10.0.0.9:789"), flagSYN|flagACK, 0x01020304),
 			"450000280000400040060000" + "0a0000320a000009" +
-				"08010315" + "01020304" + "00000000" + "50120400" + "887c" + "0000",
+				"08010315" + "01020304" + "00000001" + "50120400" + "887b" + "0000",
 		},
 	} {
 		if got := hex.EncodeToString(x.got); got != x.want {

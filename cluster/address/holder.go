@@ -285,7 +285,10 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 	})
 }
 
-// relaxTracking makes this machine's firewall accept any sequence numbers from the clients' ports.
+// relaxTracking makes this machine's firewall pass the clients' responses to a tickle, and the resets.
+//
+// A strict firewall drops the segments of a connection whose SYN it has not seen, and so needs a
+// record of each connection that another node has accepted.
 //
 // A node that gives up an address never sees its connections end, so Linux keeps their records for
 // five days. A client can connect to the next node from the same port, as NFSv3 and 4.0 do. If the
@@ -293,8 +296,8 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 // would drop them as invalid, so that no reset would be sent, and the client would hang.
 //
 // The records must not be deleted, because a connection may be alive: this node may have restored its
-// own address, or the client may have reconnected already. A firewall that admits a connection only
-// by its SYN would drop the rest of that connection.
+// own address, or the client may have reconnected already. A strict firewall would drop the rest of
+// that connection.
 func (h *Holder) relaxTracking(local netip.AddrPort, remotes []netip.AddrPort) {
 	if !h.kernel.tracksConnections() {
 		return
@@ -329,10 +332,10 @@ func (h *Holder) TickleExpired(local netip.AddrPort, remotes []netip.AddrPort) e
 // retransmission (tcp_conntracks in nf_conntrack_proto_tcp.c). The bare ACK is for the firewalls
 // that do the opposite.
 //
-// If this machine tracks connections, a bare ACK makes it record one that the server has opened. The
-// client's next SYN from the same port, which NFSv3 and 4.0 reuse, is then invalid for 10 s, or for
-// five minutes if the client has not answered. A SYN|ACK leaves no record. Such a machine therefore
-// sends the bare ACK only if its own firewall has refused the SYN|ACK.
+// If this machine tracks connections and has no record of this one, a bare ACK makes it record one that
+// the server has opened. The client's next SYN from the same port, which NFSv3 and 4.0 reuse, is then
+// invalid for 10 s, or for five minutes if the client has not answered. A SYN|ACK leaves no record. Such
+// a machine therefore sends the bare ACK only if its own firewall has refused the SYN|ACK.
 func (h *Holder) tickleOnce(local netip.AddrPort, remotes []netip.AddrPort) (last error) {
 	tracking := h.kernel.tracksConnections()
 	for _, r := range remotes {

@@ -9,12 +9,14 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// nodeFirewall is a stateful firewall like those of firewalld and ufw. It follows the table of ports in the manual.
+// nodeFirewall is a stateful firewall like those of firewalld and ufw, which also admits a connection only by
+// its SYN. It follows the table of ports in the manual.
 const nodeFirewall = `table ip firewall {
 	chain input {
 		type filter hook input priority 0; policy drop
 		ct state established,related accept
 		ct state invalid drop
+		tcp flags & (syn | ack) != syn drop
 		iif lo accept
 		ip protocol icmp accept
 		ip saddr 10.77.0.11-10.77.0.49 tcp dport 7420 accept

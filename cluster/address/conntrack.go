@@ -24,17 +24,18 @@ const closedRecordSeconds = 120
 //
 // If there is no record yet, it adds that of a closed connection. Such a record passes the remaining
 // segments and a reset. It admits no new connection, because the firewall's rules judge each SYN.
+// An existing record keeps its state, and likewise admits no SYN once it is closed.
 func (k *linux) relaxTracking(local, remote netip.AddrPort) error {
 	if k.conntrack == nil {
 		return errors.New("address: the kernel has no netlink interface to connection tracking")
 	}
-	const closed = trackLiberal | trackCloseInit
-	state := trackFlags(closed, closed)
+	const relaxed = trackLiberal | trackCloseInit
+	state := trackFlags(relaxed, relaxed)
 	state.AddRtAttr(nl.CTA_PROTOINFO_TCP_STATE, []byte{nl.TCP_CONNTRACK_CLOSE})
 	timeout := nl.NewRtAttr(nl.CTA_TIMEOUT, binary.BigEndian.AppendUint32(nil, closedRecordSeconds))
 	err := k.putRecord(local, remote, unix.NLM_F_CREATE|unix.NLM_F_EXCL, state, timeout)
 	if errors.Is(err, unix.EEXIST) {
-		err = k.putRecord(local, remote, 0, trackFlags(trackLiberal, trackLiberal|trackMaxAckSet))
+		err = k.putRecord(local, remote, 0, trackFlags(relaxed, relaxed|trackMaxAckSet))
 	}
 	if err != nil && !errors.Is(err, unix.ENOENT) { // the record may have just expired
 		return fmt.Errorf("address: changing the firewall's record of a connection from %s: %w", remote, err)

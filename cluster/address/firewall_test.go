@@ -211,18 +211,53 @@ func TestTickleAdmitsNoRefusedClient(t *testing.T) {
 		}
 		l.awaitLocal(t, "n2", p.Addr().String())
 		awaitReset(t, clientEnd, func() { young.Tickle(at, []netip.AddrPort{client}) })
+		l.wantRefusal(t, client, at)
+	})
+}
 
-		l.do(t, "cl", func() error {
-			d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(client), Timeout: 300 * time.Millisecond}
-			c, err := d.DialContext(t.Context(), "tcp", at.String())
-			if err == nil {
-				return errors.Join(errors.New("the firewall has admitted a new connection"), c.Close())
-			}
-			if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-				return nil
-			}
-			return err
-		})
+// TestOldRecordAdmitsNoRefusedClient tickles a connection that its client has reset, and whose record
+// the node still has. The firewall refuses new connections by now, and must refuse the client's next one.
+func TestOldRecordAdmitsNoRefusedClient(t *testing.T) {
+	l := newLab(t)
+	l.dropInvalid(t, "n1", unix.NF_INET_LOCAL_IN)
+	p, at := netip.MustParsePrefix("10.78.0.50/24"), netip.MustParseAddrPort("10.78.0.50:2049")
+	holder := l.holder(t, "n1", Config{})
+	if err := holder.Add(p); err != nil {
+		t.Fatal(err)
+	}
+	clientEnd, serverEnd := l.connect(t, "n1", netip.AddrPort{}, at)
+	client := netip.MustParseAddrPort(clientEnd.LocalAddr().String())
+	if err := errors.Join(clientEnd.SetLinger(0), clientEnd.Close()); err != nil {
+		t.Fatal(err)
+	}
+	awaitReset(t, serverEnd, func() {})
+	l.dropState(t, "n1", unix.NF_INET_LOCAL_IN, stateNew)
+	l.greet(t, "n1", at)
+
+	// The client must not respond to the tickle, because its second reset would let the firewall judge the next SYN.
+	l.in(t, "cl", "route add blackhole "+p.Addr().String())
+	remotes := []netip.AddrPort{client}
+	holder.relaxTracking(at, remotes)
+	if err := holder.tickleOnce(at, remotes); err != nil {
+		t.Fatal(err)
+	}
+	l.in(t, "cl", "route del blackhole "+p.Addr().String())
+	l.wantRefusal(t, client, at)
+}
+
+// wantRefusal checks that the client gets no response when it connects from a given port.
+func (l *lab) wantRefusal(t *testing.T, client, at netip.AddrPort) {
+	t.Helper()
+	l.do(t, "cl", func() error {
+		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(client), Timeout: 300 * time.Millisecond}
+		c, err := d.DialContext(t.Context(), "tcp", at.String())
+		if err == nil {
+			return errors.Join(errors.New("the firewall has admitted a new connection"), c.Close())
+		}
+		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+			return nil
+		}
+		return err
 	})
 }
 

@@ -302,14 +302,18 @@ func (h *Holder) relaxTracking(local netip.AddrPort, remotes []netip.AddrPort) {
 	if !h.kernel.tracksConnections() {
 		return
 	}
+	var last error
 	for _, r := range remotes {
 		if r.Addr().Is4() != local.Addr().Is4() {
 			continue
 		}
+		// Go on after a failure: a full table refuses new records, but existing records can still be changed.
 		if err := h.kernel.relaxTracking(local, r); err != nil {
-			h.cfg.Logger.Warn("the firewall may keep clients from reconnecting", "addr", local.Addr(), "err", err)
-			return
+			last = err
 		}
+	}
+	if last != nil {
+		h.cfg.Logger.Warn("the firewall may keep clients from reconnecting", "addr", local.Addr(), "err", last)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -321,4 +322,36 @@ func TestNoAnnouncementWhileInvalid(t *testing.T) {
 			t.Errorf("sent %v after the lease returned, want %d packets", sent, want)
 		}
 	})
+}
+
+// A fullTable is a kernel that tracks connections, and has no room for another record.
+type fullTable struct {
+	*fakeKernel
+	relaxed map[netip.AddrPort]bool // has a key for each existing record
+}
+
+func (*fullTable) tracksConnections() bool { return true }
+
+func (k *fullTable) relaxTracking(_, remote netip.AddrPort) error {
+	if _, exists := k.relaxed[remote]; !exists {
+		return syscall.ENOMEM
+	}
+	k.relaxed[remote] = true
+	return nil
+}
+
+// TestRelaxTrackingInFullTable checks that a client's stale record is relaxed although the kernel has
+// refused to add a record for an earlier client.
+func TestRelaxTrackingInFullTable(t *testing.T) {
+	unknown, stale := netip.MustParseAddrPort("10.0.0.8:700"), netip.MustParseAddrPort("10.0.0.9:700")
+	k := &fullTable{fakeKernel: newFake(), relaxed: map[netip.AddrPort]bool{stale: false}}
+	h, err := New(Config{kernel: k})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	h.relaxTracking(netip.AddrPortFrom(floating.Addr(), 2049), []netip.AddrPort{unknown, stale})
+	if !k.relaxed[stale] {
+		t.Error("the stale record has not been relaxed")
+	}
 }

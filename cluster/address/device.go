@@ -63,6 +63,8 @@ func (deviceKernel) tracksConnections() bool { return false }
 
 func (deviceKernel) relaxTracking(_, _ netip.AddrPort) error { return nil }
 
+func (deviceKernel) established(netip.AddrPort) (map[netip.AddrPort]bool, error) { return nil, nil }
+
 func (deviceKernel) disconnect([]netip.Addr) error { return nil }
 
 func (deviceKernel) solicit(link, netip.Addr) error { return nil }

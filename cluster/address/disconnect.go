@@ -14,8 +14,10 @@ import (
 // The layout of struct inet_diag_msg and its inet_diag_sockid, from linux/inet_diag.h.
 // The netlink package can destroy only IPv4 sockets.
 const (
+	diagState    = 1
 	diagIDOffset = 4
 	diagIDSize   = 48
+	diagDestPort = 2  // offset in the id, after the source port
 	diagSource   = 4  // offset in the id
 	diagDest     = 20 // offset in the id
 
@@ -53,6 +55,28 @@ func (k *linux) disconnect(addrs []netip.Addr) error {
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// established returns the remote ends of this machine's established TCP connections at local.
+func (k *linux) established(local netip.AddrPort) (map[netip.AddrPort]bool, error) {
+	remotes := map[netip.AddrPort]bool{}
+	var faults []error
+	for family, size := range map[uint8]int{unix.AF_INET: 4, unix.AF_INET6: 16} { // IPv6 sockets also serve IPv4
+		sockets, err := k.diagnose(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDSize))
+		faults = append(faults, err)
+		for _, s := range sockets {
+			if len(s) < diagIDOffset+diagIDSize || s[diagState] != unix.BPF_TCP_ESTABLISHED {
+				continue
+			}
+			id := s[diagIDOffset:][:diagIDSize]
+			source, _ := netip.AddrFromSlice(id[diagSource:][:size])
+			dest, _ := netip.AddrFromSlice(id[diagDest:][:size])
+			if netip.AddrPortFrom(source.Unmap(), binary.BigEndian.Uint16(id)) == local {
+				remotes[netip.AddrPortFrom(dest.Unmap(), binary.BigEndian.Uint16(id[diagDestPort:]))] = true
+			}
+		}
+	}
+	return remotes, errors.Join(faults...)
 }
 
 // diagnose sends a struct inet_diag_req_v2 for TCP sockets, and returns the replies.

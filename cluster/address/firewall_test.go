@@ -325,6 +325,51 @@ func TestTickleKeepsLiveConnection(t *testing.T) {
 	})
 }
 
+// TestTickleRevivesNoCutConnection tickles a connection that the node still serves, but that has no record,
+// and that the firewall therefore drops. The tickle must not let the client's data in again.
+func TestTickleRevivesNoCutConnection(t *testing.T) {
+	needLab(t)
+	for name, wildcard := range map[string]bool{"own listener": false, "wildcard listener": true} {
+		for _, prefix := range []string{"10.78.0.50/24", "fd78::50/64"} {
+			t.Run(name+"/"+prefix, func(t *testing.T) { tickleCutConnection(t, netip.MustParsePrefix(prefix), wildcard) })
+		}
+	}
+}
+
+func tickleCutConnection(t *testing.T, p netip.Prefix, wildcard bool) {
+	l := newLab(t)
+	at := netip.AddrPortFrom(p.Addr(), 2049)
+	holder := l.holder(t, "n1", Config{})
+	if err := holder.Add(p); err != nil {
+		t.Fatal(err)
+	}
+	l.awaitLocal(t, "n1", p.Addr().String())
+	listen := at
+	if wildcard {
+		listen = netip.AddrPortFrom(netip.IPv6Unspecified(), at.Port())
+	}
+	clientEnd, serverEnd := l.connectTo(t, "n1", listen, netip.AddrPort{}, at)
+	defer clientEnd.Close()
+	defer serverEnd.Close()
+	l.dropState(t, "n1", unix.NF_INET_LOCAL_IN, stateNew)
+	peer := netip.MustParseAddrPort("10.78.0.12:7420") // a node always has connections to the others
+	l.greet(t, "n2", peer)
+	l.dialFrom(t, "n1", peer)
+
+	remotes := []netip.AddrPort{netip.MustParseAddrPort(clientEnd.LocalAddr().String())}
+	holder.relaxTracking(at, remotes)
+	if err := holder.tickleOnce(at, remotes); err != nil {
+		t.Fatal(err)
+	}
+	_, err := clientEnd.Write([]byte{0})
+	if err := errors.Join(err, serverEnd.SetReadDeadline(time.Now().Add(200*time.Millisecond))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := serverEnd.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("the node's read ends with %v, want a timeout", err)
+	}
+}
+
 // transfer sends size bytes from one end of a connection, and waits until the other end has them.
 func transfer(t *testing.T, from, to net.Conn, size int64) {
 	t.Helper()
@@ -340,9 +385,15 @@ func transfer(t *testing.T, from, to net.Conn, size int64) {
 // connect makes one connection from the client to a node. If from is the zero value, the kernel chooses it.
 func (l *lab) connect(t *testing.T, node string, from, to netip.AddrPort) (clientEnd, serverEnd *net.TCPConn) {
 	t.Helper()
+	return l.connectTo(t, node, to, from, to)
+}
+
+// connectTo is connect for a node that listens on another address, such as the wildcard.
+func (l *lab) connectTo(t *testing.T, node string, listen, from, to netip.AddrPort) (clientEnd, serverEnd *net.TCPConn) {
+	t.Helper()
 	var listener *net.TCPListener
 	l.do(t, node, func() (err error) {
-		listener, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(to))
+		listener, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(listen))
 		return err
 	})
 	defer listener.Close()

@@ -48,6 +48,7 @@ type kernel interface {
 	sendIP(to netip.Addr, packet []byte) error
 	tracksConnections() bool
 	relaxTracking(local, remote netip.AddrPort) error
+	established(local netip.AddrPort) (map[netip.AddrPort]bool, error)
 	disconnect(addrs []netip.Addr) error
 	solicit(l link, addr netip.Addr) error
 	neighbour(l link, addr netip.Addr) (net.HardwareAddr, error)
@@ -295,16 +296,20 @@ func (h *Holder) Tickle(local netip.AddrPort, remotes []netip.AddrPort) {
 // address then returns, the client's segments are outside the old record's window. The firewall
 // would drop them as invalid, so that no reset would be sent, and the client would hang.
 //
-// The records must not be deleted, because a connection may be alive: this node may have restored its
-// own address, or the client may have reconnected already. A strict firewall would drop the rest of
-// that connection.
+// A connection may be alive: this node may have restored its own address, or the client may have
+// reconnected already. Its record is left alone, and it gets none if an administrator has deleted it.
+// No record may be deleted here, because a strict firewall would drop the rest of a live connection.
 func (h *Holder) relaxTracking(local netip.AddrPort, remotes []netip.AddrPort) {
 	if !h.kernel.tracksConnections() {
 		return
 	}
+	alive, err := h.kernel.established(local)
+	if err != nil {
+		h.cfg.Logger.Debug("failed to list the connections of a floating address", "addr", local.Addr(), "err", err)
+	}
 	var last error
 	for _, r := range remotes {
-		if r.Addr().Is4() != local.Addr().Is4() {
+		if r.Addr().Is4() != local.Addr().Is4() || alive[r] {
 			continue
 		}
 		// Go on after a failure: a full table refuses new records, but existing records can still be changed.

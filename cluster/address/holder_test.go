@@ -94,6 +94,8 @@ func (k *fakeKernel) tracksConnections() bool { return false }
 
 func (k *fakeKernel) relaxTracking(_, _ netip.AddrPort) error { return nil }
 
+func (k *fakeKernel) established(netip.AddrPort) (map[netip.AddrPort]bool, error) { return nil, nil }
+
 func (k *fakeKernel) disconnect([]netip.Addr) error { return nil }
 
 func (k *fakeKernel) solicit(link, netip.Addr) error { return nil }

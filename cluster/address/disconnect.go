@@ -25,27 +25,31 @@ const (
 	diagOpen = 1<<1 | 1<<2 | 1<<4 | 1<<5 | 1<<8
 )
 
+// addressSizes has the bytes of an address in each family.
+var addressSizes = map[uint8]int{unix.AF_INET: 4, unix.AF_INET6: 16}
+
+// A tcpSocket is one of this machine's open TCP sockets.
+type tcpSocket struct {
+	id            []byte // struct inet_diag_sockid
+	local, remote netip.AddrPort
+	established   bool
+}
+
 // disconnect aborts this machine's TCP connections from one of addrs to the same address.
 func (k *linux) disconnect(addrs []netip.Addr) error {
 	var faults []error
-	for family, size := range map[uint8]int{unix.AF_INET: 4, unix.AF_INET6: 16} {
+	for family, size := range addressSizes {
 		if !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.BitLen() == 8*size }) {
 			continue
 		}
-		sockets, err := k.diagnose(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDSize))
+		sockets, err := k.openSockets(family)
 		faults = append(faults, err)
 		for _, s := range sockets {
-			if len(s) < diagIDOffset+diagIDSize {
-				continue
-			}
-			id := s[diagIDOffset:][:diagIDSize]
-			source, _ := netip.AddrFromSlice(id[diagSource:][:size])
-			dest, _ := netip.AddrFromSlice(id[diagDest:][:size])
-			if source != dest || !slices.Contains(addrs, source) {
+			if s.local.Addr() != s.remote.Addr() || !slices.Contains(addrs, s.local.Addr()) {
 				continue
 			}
 			// The id includes the socket's cookie, so a newer socket on the same ports is safe.
-			_, err := k.diagnose(nl.SOCK_DESTROY, unix.NLM_F_ACK, family, id)
+			_, err := k.diagnose(nl.SOCK_DESTROY, unix.NLM_F_ACK, family, s.id)
 			if errors.Is(err, unix.EOPNOTSUPP) {
 				return fmt.Errorf("the kernel lacks CONFIG_INET_DIAG_DESTROY: %w", err)
 			}
@@ -59,24 +63,40 @@ func (k *linux) disconnect(addrs []netip.Addr) error {
 
 // established returns the remote ends of this machine's established TCP connections at local.
 func (k *linux) established(local netip.AddrPort) (map[netip.AddrPort]bool, error) {
+	unmap := func(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
 	remotes := map[netip.AddrPort]bool{}
 	var faults []error
-	for family, size := range map[uint8]int{unix.AF_INET: 4, unix.AF_INET6: 16} { // IPv6 sockets also serve IPv4
-		sockets, err := k.diagnose(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDSize))
+	for family := range addressSizes { // IPv6 sockets also serve IPv4
+		sockets, err := k.openSockets(family)
 		faults = append(faults, err)
 		for _, s := range sockets {
-			if len(s) < diagIDOffset+diagIDSize || s[diagState] != unix.BPF_TCP_ESTABLISHED {
-				continue
-			}
-			id := s[diagIDOffset:][:diagIDSize]
-			source, _ := netip.AddrFromSlice(id[diagSource:][:size])
-			dest, _ := netip.AddrFromSlice(id[diagDest:][:size])
-			if netip.AddrPortFrom(source.Unmap(), binary.BigEndian.Uint16(id)) == local {
-				remotes[netip.AddrPortFrom(dest.Unmap(), binary.BigEndian.Uint16(id[diagDestPort:]))] = true
+			if s.established && unmap(s.local) == local {
+				remotes[unmap(s.remote)] = true
 			}
 		}
 	}
 	return remotes, errors.Join(faults...)
+}
+
+// openSockets lists the open TCP sockets of a family. With an error, the list may be incomplete.
+func (k *linux) openSockets(family uint8) (sockets []tcpSocket, err error) {
+	replies, err := k.diagnose(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDSize))
+	size := addressSizes[family]
+	for _, r := range replies {
+		if len(r) < diagIDOffset+diagIDSize {
+			continue
+		}
+		id := r[diagIDOffset:][:diagIDSize]
+		source, _ := netip.AddrFromSlice(id[diagSource:][:size])
+		dest, _ := netip.AddrFromSlice(id[diagDest:][:size])
+		sockets = append(sockets, tcpSocket{
+			id:          id,
+			local:       netip.AddrPortFrom(source, binary.BigEndian.Uint16(id)),
+			remote:      netip.AddrPortFrom(dest, binary.BigEndian.Uint16(id[diagDestPort:])),
+			established: r[diagState] == unix.BPF_TCP_ESTABLISHED,
+		})
+	}
+	return sockets, err
 }
 
 // diagnose sends a struct inet_diag_req_v2 for TCP sockets, and returns the replies.

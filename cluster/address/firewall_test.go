@@ -88,6 +88,15 @@ func (l *lab) dropState(t *testing.T, name string, hook, state uint32) {
 	}
 }
 
+// connectNodes connects one node to another at addr. A real node always has such connections, and so
+// its firewall always has records.
+func (l *lab) connectNodes(t *testing.T, from, to, addr string) {
+	t.Helper()
+	peer := netip.MustParseAddrPort(addr)
+	l.greet(t, to, peer)
+	l.dialFrom(t, from, peer)
+}
+
 // sendBatch sends messages to netfilter, and returns the error in the first reply.
 func sendBatch(batch []byte) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
@@ -146,9 +155,7 @@ func TestTickleThroughFirewalls(t *testing.T) {
 			if firewalls.strict {
 				l.trackOnlyFromSYN(t, "n2")
 			}
-			peer := netip.MustParseAddrPort("10.78.0.11:7420") // a node always has connections to the others
-			l.greet(t, "n1", peer)
-			l.dialFrom(t, "n2", peer)
+			l.connectNodes(t, "n2", "n1", "10.78.0.11:7420")
 			l.eachTakeover(t, func(t *testing.T, p netip.Prefix, at netip.AddrPort, old, young *Holder) {
 				l.awaitLocal(t, "n1", p.Addr().String())
 				var conns []net.Conn
@@ -195,9 +202,7 @@ func TestTickleThroughFirewalls(t *testing.T) {
 func TestTickleAdmitsNoRefusedClient(t *testing.T) {
 	l := newLab(t)
 	l.dropState(t, "n2", unix.NF_INET_LOCAL_IN, stateNew)
-	peer := netip.MustParseAddrPort("10.78.0.11:7420") // a node always has connections to the others
-	l.greet(t, "n1", peer)
-	l.dialFrom(t, "n2", peer)
+	l.connectNodes(t, "n2", "n1", "10.78.0.11:7420")
 	l.eachTakeover(t, func(t *testing.T, p netip.Prefix, greeter netip.AddrPort, old, young *Holder) {
 		at := netip.AddrPortFrom(greeter.Addr(), greeter.Port()+1)
 		l.awaitLocal(t, "n1", p.Addr().String())
@@ -352,9 +357,7 @@ func tickleCutConnection(t *testing.T, p netip.Prefix, wildcard bool) {
 	defer clientEnd.Close()
 	defer serverEnd.Close()
 	l.dropState(t, "n1", unix.NF_INET_LOCAL_IN, stateNew)
-	peer := netip.MustParseAddrPort("10.78.0.12:7420") // a node always has connections to the others
-	l.greet(t, "n2", peer)
-	l.dialFrom(t, "n1", peer)
+	l.connectNodes(t, "n1", "n2", "10.78.0.12:7420")
 
 	remotes := []netip.AddrPort{netip.MustParseAddrPort(clientEnd.LocalAddr().String())}
 	holder.relaxTracking(at, remotes)

@@ -11,16 +11,17 @@ type Level uint16
 
 // The feature levels. Their numbers are stored.
 const (
-	Level1 Level = 1 // the first release, which does not record a level
-	Level2 Level = 2
-	Level3 Level = 3
-	Level4 Level = 4
-	Level5 Level = 5
-	Level6 Level = 6
-	Level7 Level = 7
-	Level8 Level = 8
-	Level9 Level = 9
+	Level1  Level = 1 // the first release, which does not record a level
+	Level2  Level = 2
+	Level3  Level = 3
+	Level4  Level = 4
+	Level5  Level = 5
+	Level6  Level = 6
+	Level7  Level = 7
+	Level8  Level = 8
+	Level9  Level = 9
+	Level10 Level = 10
 
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level9
+	NewestLevel = Level10
 )

@@ -2,5 +2,5 @@ apiVersion: v2
 name: hawser
 description: Hawser, a clustered NFS server, and its CSI driver
 # `make generate` copies these from cmd/hawser/VERSION.
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0

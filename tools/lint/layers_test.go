@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -46,6 +47,23 @@ var layers = map[string][]string{
 	"datastore/segment":  {},
 }
 
+// program is the directory of the program's own packages.
+const program = "cmd/hawser/internal/"
+
+// programLayers lists the folders of the program from the bottom to the top. A folder may import
+// only itself and the folders of earlier rows. Tests may import any folder, to start a whole node.
+var programLayers = [][]string{
+	{"holes", "mounts", "speedtest", "xattr"},
+	{"parts"},
+	{"jobs"},
+	{"api"},
+	{"apply", "csidriver", "observe"},
+	{"doctor"},
+	{"server"},
+	{"cli"},
+	{"gen"},
+}
+
 // pure lists the deterministic cores, and the packages for networking and randomness that they
 // must not import.
 var pure = map[string][]string{
@@ -83,6 +101,45 @@ func TestImportsPointDown(t *testing.T) {
 	if files < 20 {
 		t.Fatalf("only %d files found: the walk is broken", files)
 	}
+}
+
+func TestProgramImportsPointDown(t *testing.T) {
+	arrows := 0
+	walk(t, func(dir, path string, test bool, imports []string) {
+		from, inProgram := programFolder(module + dir)
+		if !inProgram || test {
+			return
+		}
+		if programLayer(from) < 0 {
+			t.Errorf("%s is in no layer: add %q to programLayers", path, from)
+			return
+		}
+		for _, imp := range imports {
+			to, inProgram := programFolder(imp)
+			if !inProgram || to == from {
+				continue
+			}
+			arrows++
+			if programLayer(to) >= programLayer(from) {
+				t.Errorf("%s imports %s, but %s is not below %s (see docs/contributing.md)", path, imp, to, from)
+			}
+		}
+	})
+	if arrows == 0 {
+		t.Fatal("no folder of the program imports another: the walk is broken")
+	}
+}
+
+// programFolder returns the folder of the program that holds a package.
+func programFolder(importPath string) (folder string, inProgram bool) {
+	rest, inProgram := strings.CutPrefix(importPath, module+program)
+	folder, _, _ = strings.Cut(rest, "/")
+	return folder, inProgram
+}
+
+// programLayer returns a folder's row in programLayers, or -1 if it has none.
+func programLayer(folder string) int {
+	return slices.IndexFunc(programLayers, func(row []string) bool { return slices.Contains(row, folder) })
 }
 
 // TestEveryPackageSaysWhatItIs checks that each package has a doc comment.

@@ -28,7 +28,7 @@ var targets = []target{
 	{dir: "nfsd/nfs4", code: "grace.go redirect.go"},
 	{dir: "nfsd/internal/nlm", code: "grace.go"},
 	{dir: "cluster/fsm/registry", code: "grace.go"},
-	{dir: "cmd/hawser/internal/server/failover", code: "grace.go lockhosts.go holders.go"},
+	{dir: "cmd/hawser/internal/parts/failover", code: "grace.go lockhosts.go holders.go"},
 
 	// Locks, fencing, the scopes of commands, and deletions.
 	{dir: "cluster/fsm", code: "writercmd.go"},
@@ -48,7 +48,7 @@ var targets = []target{
 var safetyTrees = []string{
 	"cluster/...", "datastore/...", "internal/...", "nfsd/...", "vfs/...",
 	"cmd/hawser/internal/api", "cmd/hawser/internal/csidriver", "cmd/hawser/internal/jobs/...", "cmd/hawser/internal/server/...",
-	"cmd/hawser/internal/cli/apply", "cmd/hawser/internal/cli/offline", "cmd/hawser/internal/cli/tree",
+	"cmd/hawser/internal/parts/...", "cmd/hawser/internal/apply", "cmd/hawser/internal/cli/offline", "cmd/hawser/internal/cli/tree",
 }
 
 // outsideSafety has the packages in safetyTrees that only serve tests, measure or report.
@@ -56,6 +56,7 @@ var outsideSafety = []string{
 	"internal/testutil/...", "internal/mutation", "datastore/internal/memstore", "nfsd/client/...", "nfsd/internal/rpcrdma/requester",
 	"vfs/memfs", "vfs/vfstest", "cmd/hawser/internal/jobs/jobtest", "cmd/hawser/internal/jobs/check/checktest",
 	"cmd/hawser/internal/server/faulttest", "cmd/hawser/internal/server/nodetest",
+	"cmd/hawser/internal/parts/eventlog", "cmd/hawser/internal/parts/monitor",
 	"cluster/meter", "internal/activity", "internal/event", "internal/optrace", "internal/problem", "nfsd/nfs4/internal/reference",
 }
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 )
 
 // An Option wraps the handler of all routes.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 )
 
 func TestAuditCoversNewRoutes(t *testing.T) {

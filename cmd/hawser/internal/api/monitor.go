@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 // The limits of requests that specify none.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/spread"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/spread"
 )
 
 // A SpreadRequest rebalances the floating addresses.

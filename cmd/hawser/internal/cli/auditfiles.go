@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/parse"
 )

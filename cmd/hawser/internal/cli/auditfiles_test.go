@@ -8,8 +8,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 // incompleteAudit answers with a record of the request's path and user, and with everything that a search can lack.

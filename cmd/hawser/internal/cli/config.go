@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
 	"github.com/hawserfs/hawser/conf"
 )
 

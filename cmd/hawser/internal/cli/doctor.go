@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
 )
 
 func doctorCommand() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 func TestMonitorNamesStayText(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 const hostileName = "/main/a\x1b[2J\rb\u202e\nall is well"

@@ -14,8 +14,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/qualify"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/speedtest"
 	"github.com/hawserfs/hawser/tools/bench"
 	"github.com/hawserfs/hawser/tools/conformance"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
 	"github.com/hawserfs/hawser/internal/bytename"
 )

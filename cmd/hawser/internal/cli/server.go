@@ -14,7 +14,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/gctune"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/maintenance"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/clientname"
 	"github.com/hawserfs/hawser/datastore/pace"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/segment"
 )

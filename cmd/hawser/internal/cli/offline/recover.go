@@ -15,8 +15,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
 	"github.com/hawserfs/hawser/conf"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/datapath"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/vfs/tier"
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/eventlog"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-analyze/charts"
 
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 // A chart is an SVG image with its caption. It contains no text that a client chose.

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/spread"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/spread"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
 )
 
 // clusterService creates, joins, secures and upgrades the cluster.

@@ -16,8 +16,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/clientname"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/clientname"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/failover"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/problem"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/replication"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/wait"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/check"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/datapath"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/datapath"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/tier"

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/failover"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/replication"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/impact"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/replication"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/replication"
 )
 
 // A Domain is a part of the cluster that can fail as a whole.

@@ -9,9 +9,9 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit/accesslog"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/pathfind"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/pathfind"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )

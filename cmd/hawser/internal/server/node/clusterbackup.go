@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/apply"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
 	"github.com/hawserfs/hawser/internal/runner"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/doctor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 // startDoctor starts to repeat the checks of `hawser doctor`, unless the machine is simulated.

@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/hook"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/hook"
 )
 
 func (n *Node) newHook() *hook.Runner {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/monitor"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
 // TestMeasureOnlyOwnDisks asks a node to measure node.data, its data disk and another directory. It must

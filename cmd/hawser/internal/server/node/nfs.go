@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/failover"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/failover"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/watchdog"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/tlsfiles"

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/offline"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/server/audit"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"

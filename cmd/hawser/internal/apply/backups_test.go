@@ -1,0 +1,67 @@
+package apply_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
+	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+)
+
+func TestBackupSchedules(t *testing.T) {
+	testtier.FullOnly(t)
+	dir := t.TempDir()
+	c := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
+	file := func(keys string) string { return "backups: [{volume: main, to: " + dir + "/main/, " + keys + "}]" }
+	c.apply(file("every: 1h, keep: 5, keep_within: 7d, rate: 50MB"))
+	dump := c.dump()
+	if c.wantNoDiff(dump); !strings.Contains(dump, "keep: 5") {
+		t.Errorf("the dump lacks the schedule:\n%s", dump)
+	}
+	c.wantNoDiff(file("every: 1h, keep: 5, keep_within: 7d, rate: 50MB, key: none"))
+	for _, keys := range []string{"every: 2h", "every: 0", "every: 1h, keep: 5"} {
+		if err := c.plan(file(keys)).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", keys, err)
+		}
+	}
+	for text, want := range map[string]string{
+		file("keep: 1"): "needs the keys", file("every: 1s"): "too short", file("every: 1h, keep: -1"): "number of backups",
+		"backups: [{volume: main, every: 1h, to: " + t.TempDir() + "}]": "backup.directories",
+	} {
+		if _, err := apply.NewPlan(t.Context(), c.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", text, err, want)
+		}
+	}
+
+	// To another cluster, as after a restore, the destination belongs to a volume that it does not have.
+	other := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
+	for _, text := range []string{dump, "volumes: [{name: new}]\nbackups: [{volume: new, every: 1h, to: " + dir + "/main}]"} {
+		if _, err := apply.NewPlan(t.Context(), other.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), "choose a new destination") {
+			t.Errorf("%s: got %v, want a refusal of the destination", text, err)
+		}
+	}
+	other.apply(strings.ReplaceAll(dump, dir+"/main", dir+"/next"))
+	other.apply("volumes: [{name: new}]\nbackups: [{volume: new, every: 1h, to: " + dir + "/new}]")
+}
+
+// TestSchedulesWithJunctions checks that the key junctions is set, dumped and kept, and that clearing it is a risk.
+func TestSchedulesWithJunctions(t *testing.T) {
+	testtier.FullOnly(t)
+	dir := t.TempDir()
+	c := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
+	for _, entry := range []string{"backups: [{volume: main, every: 1h, to: " + dir, "snapshots: [{volume: main, daily: 2"} {
+		before := strings.Count(c.dump(), "junctions: true")
+		c.apply(entry + ", junctions: true}]")
+		dump := c.dump()
+		if strings.Count(dump, "junctions: true") != before+1 {
+			t.Errorf("%s: the dump lacks the key:\n%s", entry, dump)
+		}
+		c.wantNoDiff(dump)
+		c.wantNoDiff(entry + "}]")
+		if err := c.plan(entry+", junctions: false}]").Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", entry, err)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package failover
+
+import (
+	"context"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/clientname"
+)
+
+// followMove applies the phase of a volume's move on a node of the given pool. A suspension starts
+// at once, but ends only in the function that it returns, when the volume is mounted or referred.
+func (f *FrontEnd) followMove(info registry.Volume, pool string) (mounted func()) {
+	m := info.Move
+	if info.State != registry.VolumeLive {
+		m = registry.Move{} // its clients must get ESTALE, and a purge never ends the phase
+	}
+	if m.Phase == registry.MoveNone || m.Phase == registry.MoveFinishing {
+		f.moving.Delete(info.ID)
+	} else {
+		f.moving.Store(info.ID, nil)
+	}
+	if m.Paused() && (pool == m.From || pool == m.To) {
+		f.fs.Suspend(info.ID, true)
+		return func() {}
+	}
+	return func() { f.fs.Suspend(info.ID, false) }
+}
+
+// isMoving implements nfs4.Config.Moving.
+func (f *FrontEnd) isMoving(id cluster.VolumeID) bool {
+	_, moving := f.moving.Load(id)
+	return moving
+}
+
+// prepareMove does this front-end's part in the current phase of a move; see member.Node.OnMove.
+func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state member.ClientState, _ error) {
+	f.syncMount(id)
+	identities := []*servedIdentity{f.own.Load()}
+	for _, x := range f.floating() {
+		if s := x.current(); s != nil {
+			identities = append(identities, s)
+		}
+	}
+	if !f.isMoving(id) {
+		return lockingClients(identities, id), nil // for a dry run
+	}
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return state, err
+	}
+	info, _ := r.Volume(id)
+	if info.Pool != r.NodePool(f.cfg.Self) && info.Move.Phase != registry.MoveFencing {
+		return unsettledFollowers(r, identities, id), nil
+	}
+	suspended := f.fs.Suspended(id)
+	for _, s := range identities {
+		if suspended {
+			if err := s.program.AwaitRequests(ctx); err != nil {
+				return state, err
+			}
+		}
+		rollCall, err := s.program.SettleVolume(ctx, id)
+		if err != nil {
+			return state, err
+		}
+		state.Add(member.ClientState{RollCall: rollCall})
+		state.Add(member.ClientState{Delegations: s.program.RecallVolume(id), Copies: s.program.Copies(id), SnapshotLocks: s.program.SnapshotLocks(id)})
+	}
+	state.Add(lockingClients(identities, id))
+	if !suspended {
+		return state, nil
+	}
+	return state, f.fs.FlushVolume(ctx, id)
+}
+
+// unsettledFollowers is the part of the target pool before a switch. Its clients may be following the volume away from it.
+func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
+	for _, s := range identities {
+		if client := s.program.UnsettledFollower(id); client != 0 {
+			state.Follower = clientname.In(r, client)
+		}
+	}
+	return state
+}
+
+// lockingClients describes the clients whose lock calls delay the move of a volume.
+func lockingClients(identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
+	for _, s := range identities {
+		hosts, delay := s.program.LockingHosts(id)
+		state.Add(member.ClientState{LockingHosts: strings.Join(hosts, " "), LockingDelay: delay})
+	}
+	return state
+}

@@ -16,6 +16,7 @@ var released = map[string]string{
 	"api/v6":    "d911c91b264c5b4975a64633ef85c03ee7c70f4d2cfed34fedf2a89dee3a7046",
 	"api/v7":    "0fa8fda13159acec2eea8651190525fb11bd78d251c1a7ed42d76bc4f6a1eb68",
 	"api/v8":    "dab655679fb5911429c2191457119fbb366475718115866ec95818e9ad654861",
+	"api/v9":    "09834f0cd733653b8478271cda048d4a26dd54ec6ee1b480231b26199bce18d8",
 	"golden/v1": "edb9df3ccb316dfacacb26c6927844779119ba18be5fb519bc0f2513cd9039a3",
 	"golden/v2": "6ac903fc1209b85b64bcfb5f02b9a32700ace06e4630bb39c35893175f6be2d9",
 	"golden/v3": "73a0b356c16f1a3273274acd3636555f4f851e4e13e70b032d891928564cd9c2",
@@ -24,6 +25,7 @@ var released = map[string]string{
 	"golden/v6": "becb67d9dc307f7d93c37bd4ec3e1d8bcb5db0b6c63befd72050e90c71b413d0",
 	"golden/v7": "e2ad32e221a33c74601e69ce7251f5630b9e136db19595b434bd7eada70b1271",
 	"golden/v8": "b7684d06162908e97b7405585e4f14627ca2e803a09f72fb03e6e2123f12f128",
+	"golden/v9": "d2e871e94835bb9ea7c961489aee3becddadfbb03db8291794a30ae0bfc3fb28",
 }
 
 // TestReleasedFilesAreFrozen checks that no file of a release is changed, added or removed.

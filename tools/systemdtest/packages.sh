@@ -3,7 +3,7 @@
 # and that of the last release into OUT/released.
 set -euo pipefail
 
-release=05f42ff19eee0371115b60e29c33eff6a410c0b2 # 0.5
+release=4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07 # 0.6
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"

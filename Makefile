@@ -165,7 +165,8 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 
 # compat fails if a name of a released baseline is gone or has changed, or if the
 # binary contains a switch for a safety check. Only NewestLevel changes with each release.
-BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7 testdata/api/v8
+# It also lists the exported Go names that are new since the last baseline.
+BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7 testdata/api/v8 testdata/api/v9
 compat: packages build $(BIN)/apidiff
 	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
 	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
@@ -174,8 +175,15 @@ compat: packages build $(BIN)/apidiff
 		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
+	@echo 'New exported names, which the next release freezes:'
+	@$(BIN)/apidiff -m $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | sed -n 's/^- \(.*\): added$$/  \1/p'
 	LC_ALL=C sort -u testdata/api/roles/*.txt | LC_ALL=C comm -13 $(BIN)/names.txt - | sed 's/^/removed: /' | { ! grep .; }
 	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
+
+## size: print the lines of product code and the number of exported names, now and at the last release
+LAST_RELEASE := 4ea3aa28
+size:
+	@$(GO) run ./tools/size $(LAST_RELEASE)
 
 ## vulncheck: look for known vulnerabilities in the code that hawser uses; needs the Go vulnerability database, so CI does not run it
 vulncheck: $(BIN)/govulncheck
@@ -315,4 +323,4 @@ $(BIN)/gofumpt: tools/lint/go.mod
 
 .PHONY: package-rdma test-rdma compare-rdma screenshot
 .PHONY: package test-package test-systemd test-kubernetes test-race gate-main gate-side
-.PHONY: help build run test vulncheck test-tls test-short latency lint compat fmt generate examples soak stress slowest mutants bench compare fuzz clean packages
+.PHONY: help build run test vulncheck test-tls test-short latency lint compat size fmt generate examples soak stress slowest mutants bench compare fuzz clean packages

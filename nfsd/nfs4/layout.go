@@ -72,7 +72,7 @@ func (c *compound) dataServers() map[cluster.NodeID]netip.AddrPort {
 	mounted, silent := route.Mounted, c.silentServers(route) // an invalid address is in no subnet
 	servers := map[cluster.NodeID]netip.AddrPort{}
 	for _, s := range c.p.cfg.DataServers() {
-		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr()) || slices.Contains(silent, s.Addr.Addr()) {
+		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr(), c.p.cfg.Now()) || slices.Contains(silent, s.Addr.Addr()) {
 			continue
 		}
 		if c.overRDMA() && c.p.cfg.ServesRDMA != nil && !c.p.cfg.ServesRDMA(s.Node) {

@@ -89,7 +89,7 @@ func (p *Program) UnreachableDataServers() map[netip.Addr][]string {
 			add(id, server)
 		}
 	}
-	for id, server := range p.reach.TimedOut() {
+	for id, server := range p.reach.Relapsed(p.cfg.Now()) {
 		add(id, server)
 	}
 	for server, list := range clients {

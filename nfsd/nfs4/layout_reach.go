@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"log/slog"
 	"net/netip"
 
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
@@ -13,7 +14,7 @@ import (
 
 // Linux waits minutes for a data server whose packets are dropped, uses the metadata server,
 // and waits again for the next device or after 120 s. Probes (layout_probe.go) normally keep such
-// a server out of layouts. Where they cannot, this file prevents the repetitions.
+// a server out of layouts. Where they cannot, this file makes the repetitions rare.
 
 // noteBypass inspects a READ or WRITE at the metadata server. It restricts the client if the
 // range belongs to a data server that has never heard from it, or not for a whole lease.
@@ -65,7 +66,7 @@ func (p *Program) expireIfStateless(id uint64) bool {
 	return err == nil && stateless && p.yield(ctx, id)
 }
 
-// restrictLayouts leaves a client only the data servers that it has reached, because trying
+// restrictLayouts leaves a client only the data servers that it has reached, for some time, because trying
 // the others could cost a timeout each.
 func (p *Program) restrictLayouts(client *state.Client, unreachable netip.Addr) {
 	var reached []netip.Addr
@@ -78,9 +79,11 @@ func (p *Program) restrictLayouts(client *state.Client, unreachable netip.Addr) 
 		}
 	}
 	if serving { // otherwise it is down or removed, and in nobody's new layouts
-		p.reach.Restrict(client.ID, unreachable, reached)
-		p.log.Warn("client cannot reach a pNFS data server; check routes and firewalls, then remount",
-			"client", client.Owner, "address", unreachable, "reached", reached)
+		level, message := slog.LevelInfo, "client has timed out at a pNFS data server, and works without it for some minutes"
+		if relapse := p.reach.Restrict(client.ID, unreachable, reached, p.cfg.Now()); relapse {
+			level, message = slog.LevelWarn, "client cannot reach a pNFS data server; check routes and firewalls"
+		}
+		p.log.Log(context.Background(), level, message, "client", client.Owner, "address", unreachable, "reached", reached)
 	}
 	go p.recallLayouts(client)
 }

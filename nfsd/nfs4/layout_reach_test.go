@@ -48,12 +48,34 @@ func TestUnreachableDataServer(t *testing.T) {
 		stall()
 		x.onFile(proto.OK, readOp(sid, 0, 4), readOp(sid, 0, 4))
 		x.onFile(proto.ErrLayoutunavailable, layoutgetOp(sid, proto.LayoutIOModeRead, 4096))
-		x.wantUnreachable("map[127.0.0.8:[127.0.0.3]]")
+		x.wantUnreachable("map[]") // an outage may have caused one timeout
 		x.b.want(proto.OK, putfh(x.file.fh), layoutgetOp(x.b.open("/main/p/a").sid, proto.LayoutIOModeRead, 4096))
 		synctest.Wait()
 		if !slices.Equal(cb.ops, []proto.CBOp{proto.CBLayoutrecall}) {
 			t.Errorf("got callbacks %v, want one CB_LAYOUTRECALL", cb.ops)
 		}
+
+		restrictedFor := func(d time.Duration, reported string) {
+			t.Helper()
+			x.r.advance(d - time.Second)
+			x.onFile(proto.ErrLayoutunavailable, layoutgetOp(sid, proto.LayoutIOModeRead, 4096))
+			x.wantUnreachable(reported)
+			x.r.advance(time.Second)
+			x.layout(sid, proto.LayoutIOModeRead)
+			x.wantUnreachable("map[]")
+		}
+		timeOut := func() {
+			stall()
+			x.onFile(proto.OK, readOp(sid, 0, 4))
+		}
+		restrictedFor(5*time.Minute, "map[]")
+		for _, minutes := range []time.Duration{10, 20, 40, 80, 120, 120} {
+			timeOut()
+			restrictedFor(minutes*time.Minute, "map[127.0.0.8:[127.0.0.3]]")
+		}
+		x.r.advance(2 * time.Hour)
+		timeOut()
+		restrictedFor(5*time.Minute, "map[]")
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -20,6 +21,10 @@ const (
 	maxLayouts = 16 << 10
 	maxClients = 64 << 10
 )
+
+// restrictionTimes are the lengths of a client's successive restrictions. One timeout may come from an outage
+// that has passed, so the first is short. A client with a broken path waits once more after each of them.
+var restrictionTimes = wait.Backoff{First: 5 * time.Minute, Max: 2 * time.Hour}
 
 // A Holder names a client's layout of a file.
 type Holder struct {
@@ -44,6 +49,8 @@ type watchedLayout struct {
 type restriction struct {
 	timedOut netip.Addr
 	servers  []netip.Addr // that it may still use
+	until    cluster.Time
+	relapses int // earlier restrictions, each of which ended at most restrictionTimes.Max before the next
 }
 
 // Reach tracks which data servers each client can use. Clients do not report an unreachable
@@ -54,7 +61,7 @@ type Reach struct {
 	layouts *lru.Cache[Holder, *watchedLayout]
 	allowed *lru.Cache[uint64, restriction] // by client; absent: all servers
 
-	mu sync.Mutex // guards watchedLayout.checked
+	mu sync.Mutex // guards watchedLayout.checked, and orders the changes of allowed
 }
 
 // NewReach returns a Reach for layouts on the given devices.
@@ -82,7 +89,7 @@ func (r *Reach) Suspect(h Holder, off uint64, now cluster.Time, excused func() b
 		return netip.Addr{}, false
 	}
 	server, ok := r.devices.server(l.Device, uint64(l.First)+off/uint64(l.Unit))
-	if !ok || !r.Allows(h.Client, server) || excused() {
+	if !ok || !r.Allows(h.Client, server, now) || excused() {
 		return netip.Addr{}, false
 	}
 	r.mu.Lock()
@@ -94,16 +101,29 @@ func (r *Reach) Suspect(h Holder, off uint64, now cluster.Time, excused func() b
 	return server, true
 }
 
-// Restrict limits the future layouts of a client that has timed out at one server to the given others.
-func (r *Reach) Restrict(client uint64, timedOut netip.Addr, servers []netip.Addr) {
-	r.allowed.Add(client, restriction{timedOut, servers})
+// Restrict limits the layouts of a client that has timed out at one server to the given others, for some time.
+// It reports whether this is a relapse, which shows that the cause has not passed.
+func (r *Reach) Restrict(client uint64, timedOut netip.Addr, servers []netip.Addr, now cluster.Time) (relapse bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x := restriction{timedOut: timedOut, servers: servers}
+	last, known := r.allowed.Peek(client)
+	switch {
+	case known && now < last.until: // layouts from before the restriction name other servers too
+		x.relapses = last.relapses
+	case known && time.Duration(now-last.until) <= restrictionTimes.Max:
+		x.relapses = last.relapses + 1
+	}
+	x.until = now + cluster.Time(restrictionTimes.Delay(x.relapses))
+	r.allowed.Add(client, x)
+	return x.relapses > 0
 }
 
-// TimedOut returns the restricted clients, each with the server that it could not reach.
-func (r *Reach) TimedOut() map[uint64]netip.Addr {
+// Relapsed returns the clients that are restricted after a relapse, each with the server that it could not reach.
+func (r *Reach) Relapsed(now cluster.Time) map[uint64]netip.Addr {
 	all := map[uint64]netip.Addr{}
 	for _, client := range r.allowed.Keys() {
-		if x, ok := r.allowed.Peek(client); ok {
+		if x, ok := r.allowed.Peek(client); ok && x.relapses > 0 && now < x.until {
 			all[client] = x.timedOut
 		}
 	}
@@ -111,7 +131,7 @@ func (r *Reach) TimedOut() map[uint64]netip.Addr {
 }
 
 // Allows reports whether a client's layouts may name a server.
-func (r *Reach) Allows(client uint64, server netip.Addr) bool {
-	x, restricted := r.allowed.Get(client)
-	return !restricted || slices.Contains(x.servers, server)
+func (r *Reach) Allows(client uint64, server netip.Addr, now cluster.Time) bool {
+	x, known := r.allowed.Get(client)
+	return !known || now >= x.until || slices.Contains(x.servers, server)
 }

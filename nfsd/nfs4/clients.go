@@ -294,15 +294,19 @@ func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
 	return p.fs.ReleaseClient(ctx, old)
 }
 
-// restarted logs and releases the clients that a new incarnation has replaced, after
+// restarted logs and releases the clients that the new incarnation id has replaced, after
 // releasePrevious of old. Two machines with one name keep evicting each other, which is logged only once.
-func (p *Program) restarted(ctx context.Context, gone []state.Gone, old uint64, from string) {
+func (p *Program) restarted(ctx context.Context, gone []state.Gone, old, id uint64, from string) {
 	for i := range gone {
 		g := &gone[i]
 		if g.Client == old {
 			g.Client = 0 // already released
 		}
-		if p.noteName(nameEvent{name: g.Owner, from: from, holder: g.Peer}) {
+		e := nameEvent{name: g.Owner, from: from, holder: g.Peer}
+		if c := p.state.Client(id); c != nil {
+			e.boot, e.holderBoot = c.Verifier, g.Verifier
+		}
+		if p.noteName(e) {
 			continue
 		}
 		p.log.Info("client restarted", event.Client.Attr(), "client", g.Owner, "from", from, "dropped_opens", len(g.Files))

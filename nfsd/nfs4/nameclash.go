@@ -3,6 +3,7 @@ package nfs4
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -22,7 +23,7 @@ const minClashMemory = 5 * time.Minute
 // A NameClash is a client name that several machines use.
 type NameClash struct {
 	Name      string   // as the clients send it; it need not be printable
-	Addresses []string // sorted
+	Addresses []string // sorted; only one if the machines are behind one NAT address
 }
 
 // NameClashes finds the machines that share a client name. Programs can share one, so that a clash
@@ -37,15 +38,30 @@ type nameUse struct {
 	addresses []string
 	// left has the addresses from which the name has moved away. A machine with a new address leaves the
 	// old one once at each identity, but only two machines make the name return.
-	left     []string
+	left []string
+	// ended has the verifiers that the name has lost. A machine has a new one after each boot, so a
+	// verifier that returns shows two machines even if they share an address.
+	ended    []uint64
 	clashing bool
 	until    time.Time // when the record is forgotten
 }
 
-// A nameEvent is the use of a name by one address while another address has it.
+// A nameEvent is the use of a name by one client while another client has it.
 type nameEvent struct {
 	name, from, holder string
-	refused            bool // the holder has kept the name, which proves that both are in use
+	boot, holderBoot   uint64 // the verifiers of the two clients, if the name has changed hands
+	refused            bool   // the holder has kept the name, which proves that both are in use
+}
+
+// purgeVerifier is what Linux sends to drop its own state, before it returns to its usual verifier.
+const purgeVerifier = math.MaxUint64
+
+// moved reports whether the two clients have different addresses.
+func (e nameEvent) moved() bool { return e.from != e.holder }
+
+// rebooted reports whether the two clients stem from different boots.
+func (e nameEvent) rebooted() bool {
+	return e.boot != e.holderBoot && e.boot != purgeVerifier && e.holderBoot != purgeVerifier
 }
 
 // note records an event, and remembers its name for some time. It reports whether the name now clashes, and whether that is new.
@@ -65,21 +81,27 @@ func (n *NameClashes) note(e nameEvent, now time.Time, memory time.Duration) (cl
 		n.names[e.name] = use
 	}
 	was := use.clashing
-	use.clashing = was || e.refused || slices.Contains(use.left, e.from)
-	use.addresses = addAddress(addAddress(use.addresses, e.holder), e.from)
-	use.left = addAddress(use.left, e.holder)
+	if e.moved() {
+		use.clashing = use.clashing || e.refused || slices.Contains(use.left, e.from)
+		use.left = addBounded(use.left, e.holder)
+	}
+	if e.rebooted() {
+		use.clashing = use.clashing || slices.Contains(use.ended, e.boot)
+		use.ended = addBounded(use.ended, e.holderBoot)
+	}
+	use.addresses = addBounded(addBounded(use.addresses, e.holder), e.from)
 	use.until = now.Add(memory)
 	return use.clashing, use.clashing && !was
 }
 
-func addAddress(list []string, addr string) []string {
-	if len(list) >= maxNameAddresses || slices.Contains(list, addr) {
+func addBounded[T comparable](list []T, x T) []T {
+	if len(list) >= maxNameAddresses || slices.Contains(list, x) {
 		return list
 	}
-	return append(list, addr)
+	return append(list, x)
 }
 
-// forget drops the names that have not changed their address for some time. n.mu is held.
+// forget drops the names that have not changed hands for some time. n.mu is held.
 func (n *NameClashes) forget(now time.Time) {
 	maps.DeleteFunc(n.names, func(_ string, use *nameUse) bool { return now.After(use.until) })
 }
@@ -103,7 +125,7 @@ func (p *Program) NameClashes() []NameClash { return p.cfg.Clashes.list(time.Now
 // noteName reports whether several machines use a name, and logs the beginning of such a clash. An
 // idle client notices its eviction when it renews its lease, so a clash is remembered for two leases.
 func (p *Program) noteName(e nameEvent) (clashing bool) {
-	if e.from == e.holder || e.holder == "" {
+	if e.holder == "" || !e.moved() && !e.rebooted() {
 		return false
 	}
 	clashing, isNew := p.cfg.Clashes.note(e, time.Now(), max(minClashMemory, 2*p.cfg.Lease))

@@ -44,6 +44,30 @@ func TestNameClash(t *testing.T) {
 	}
 }
 
+// TestNameClashBehindNAT checks that the return of a verifier shows two machines at one address, and
+// that the reboots of one machine, and its purges of its own state, do not.
+func TestNameClashBehindNAT(t *testing.T) {
+	var clashes NameClashes
+	share := func(c *Config) { c.Clashes = &clashes }
+	rigs := []*rig{newRig(t, share), newRig(t, share)}
+	mount := func(want string, verifiers ...uint64) {
+		t.Helper()
+		for _, verifier := range verifiers {
+			for _, r := range rigs {
+				r.mount(r.dialFrom("127.0.0.1"), "twin", verifier)
+			}
+		}
+		if got := fmt.Sprint(rigs[0].p.NameClashes()); got != want {
+			t.Errorf("after the verifiers %v, the clashes are %s, want %s", verifiers, got, want)
+		}
+	}
+	mount("[]", 1, 2, 3, 3, purgeVerifier, 3, purgeVerifier, 3, 4)
+	mount("[{twin [127.0.0.1]}]", 3)
+	if got := clashes.list(time.Now().Add(time.Hour)); len(got) > 0 {
+		t.Errorf("an hour later, the clashes are %v", got)
+	}
+}
+
 // TestRefusedNameIsAClash checks that a name which is refused to another principal at another address is a clash at once.
 func TestRefusedNameIsAClash(t *testing.T) {
 	r := newRig(t, nil)

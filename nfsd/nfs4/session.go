@@ -207,7 +207,7 @@ func (c *compound) createSession() proto.Status {
 		return status(err)
 	}
 	r, gone := c.p.state.CreateSession(c.p.cfg.Now(), a)
-	c.p.restarted(ctx, gone, old, c.peer())
+	c.p.restarted(ctx, gone, old, a.ClientID, c.peer())
 	if st := c.p.record(ctx, a.ClientID); st != proto.OK {
 		return st
 	}

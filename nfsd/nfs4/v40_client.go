@@ -56,7 +56,7 @@ func (c *compound) setclientidConfirm() proto.Status {
 		return status(err)
 	}
 	cb, gone, st := c.p.state.ConfirmClientID(c.p.cfg.Now(), id, confirm, p)
-	c.p.restarted(ctx, gone, old, c.peer())
+	c.p.restarted(ctx, gone, old, id, c.peer())
 	if st != proto.OK {
 		return st
 	}

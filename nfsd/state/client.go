@@ -280,6 +280,7 @@ type Gone struct {
 	Record   uint64 // the record to delete after the release, or 0
 	Owner    string
 	Peer     string      // the client's address
+	Verifier uint64      // the client's co_verifier
 	Files    []vfs.File  // close once for each occurrence
 	Sessions []SessionID // the client's sessions
 
@@ -298,7 +299,7 @@ func (m *Manager) remove(c *Client) Gone {
 	if m.unconfirmed[name] == c {
 		delete(m.unconfirmed, name)
 	}
-	g := Gone{Owner: c.Owner, Peer: c.Peer, Predecessor: c.Predecessor()}
+	g := Gone{Owner: c.Owner, Peer: c.Peer, Verifier: c.Verifier, Predecessor: c.Predecessor()}
 	for _, s := range c.sessions {
 		m.sessions.drop(s.ID)
 		g.Sessions = append(g.Sessions, s.ID)

@@ -188,7 +188,7 @@ func TestClientGoneListsItsState(t *testing.T) {
 		t.Errorf("the id 0 is that of %+v", gone)
 	}
 	want := []Gone{{
-		Client: c.ID, Record: c.ID, Owner: "a", Peer: "192.0.2.1", Files: []vfs.File{theFile, another}, Sessions: []SessionID{s.ID},
+		Client: c.ID, Record: c.ID, Owner: "a", Peer: "192.0.2.1", Verifier: c.Verifier, Files: []vfs.File{theFile, another}, Sessions: []SessionID{s.ID},
 	}}
 	if gone := m.Evict(c.ID); !reflect.DeepEqual(gone, want) {
 		t.Errorf("got %+v, want %+v", gone, want)

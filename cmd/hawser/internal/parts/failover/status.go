@@ -84,8 +84,12 @@ func (f *FrontEnd) NameProblems() (list problem.List) {
 	clashes := f.own.Load().program.NameClashes()
 	for _, c := range clashes[:min(len(clashes), maxNameClashes)] {
 		name := fmt.Sprintf("%.200q", c.Name)
+		where := strings.Join(c.Addresses, " and ")
+		if len(c.Addresses) == 1 {
+			where = "behind " + where
+		}
 		list.Add(problem.ClientNameClash, name[1:len(name)-1],
-			"the clients %s have the same name %s, so they take each other's locks or cannot mount", strings.Join(c.Addresses, " and "), name)
+			"the clients %s have the same name %s, so they take each other's locks or cannot mount", where, name)
 	}
 	return list
 }

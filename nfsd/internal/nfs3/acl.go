@@ -151,10 +151,18 @@ func (r *request) putACL(list []acl.POSIXEntry, flag uint32, withEntries bool) {
 	}
 }
 
-// setacl is SETACL. Linux repeats the ACL that a new file has inherited, and fails the create if that
-// call fails. So a call that changes nothing succeeds for any user, without a commit.
+// setacl is SETACL. Linux also sends it by itself, after a CREATE (see reopen.go), and fails the create if
+// that call fails. The first row that fits decides:
+//
+//	The call                                                  The reply
+//	changes nothing, as when it repeats an inherited ACL      success for any user, without a commit
+//	is the expected echo of an existing or a new object       NFS3ERR_NOTSUPP, which an open ignores
+//	is suspect: it may be an echo, and is the first attempt   NFS3ERR_STALE, after which Linux repeats the system call
+//	changes only the mode                                     that of a chmod
+//	changes a protected NFSv4 ACL                             see protectedChange
+//	is any other                                              that of storing the POSIX ACL
 func (r *request) setacl() (err error) {
-	r.args.set, err = r.aclChange()
+	r.args.set, err = r.decideACL()
 	if err == nil && r.args.set.Mask == 0 {
 		r.needless = true
 		r.putOperand(&r.obj)
@@ -174,21 +182,29 @@ func (r *request) setacl() (err error) {
 	return err
 }
 
-// aclChange returns the change that a SETACL asks for, which is zero if there is none.
-func (r *request) aclChange() (vfs.SetAttr, error) {
+// decideACL returns the change that a SETACL is to make, which is zero if there is none.
+func (r *request) decideACL() (vfs.SetAttr, error) {
 	a := &r.obj.attr
-	want, err := r.args.acl.Canonical()
+	sent, err := r.args.acl.Canonical()
 	switch {
 	case !r.servesACLs() || a.Type == cluster.TypeSymlink:
 		return vfs.SetAttr{}, errNotsupp
 	case errors.Is(err, acl.ErrTooLong):
 		return vfs.SetAttr{}, errNospc
-	case err != nil || a.Type != cluster.TypeDirectory && len(want.Default) > 0:
+	case err != nil || a.Type != cluster.TypeDirectory && len(sent.Default) > 0:
 		return vfs.SetAttr{}, errInval
 	}
-	sent := digestOf(want)
-	isEcho := r.p.reopens.take(echo{r.openerOf(r.obj.File), sent}, r.p.id.Now())
-	isFirstEcho := r.p.reopens.take(firstEcho(r.openerOf(r.obj.File), want), r.p.id.Now())
+	change, err := r.aclChange(sent)
+	harmless := err == nil && change.Mask == 0
+	if refusal := r.refuseEcho(sent, harmless); refusal != nil {
+		return vfs.SetAttr{}, refusal
+	}
+	return change, err
+}
+
+// aclChange returns what a POSIX ACL means for the first operand, whoever has sent it. The result is zero if nothing changes.
+func (r *request) aclChange(want acl.POSIX) (vfs.SetAttr, error) {
+	a := &r.obj.attr
 	have := r.aclView()
 	if r.args.count&aclAccess == 0 && acl.Extended(have.Access) {
 		want.Access = have.Access
@@ -201,15 +217,6 @@ func (r *request) aclChange() (vfs.SetAttr, error) {
 	}
 	if have.Equal(want) {
 		return vfs.SetAttr{}, nil
-	}
-	if isEcho || isFirstEcho {
-		r.needless = true
-		return vfs.SetAttr{}, errNotsupp
-	}
-	if a.Type == cluster.TypeRegular && acl.Extended(want.Access) {
-		if err := r.refuseSuspect(acl.POSIXMode(want.Access), sent); err != nil {
-			return vfs.SetAttr{}, err
-		}
 	}
 	if mode, ok := acl.AsChmod(a, want.Access); ok && slices.Equal(have.Default, want.Default) {
 		return vfs.SetAttr{Mask: cluster.SetMode, Mode: mode}, nil

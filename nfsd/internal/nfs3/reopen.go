@@ -192,6 +192,24 @@ func firstEcho(o opener, p acl.POSIX) echo {
 	return echo{opener: o, acl: digestOf(p)}
 }
 
+// refuseEcho returns an error if Linux has sent a SETACL by itself, or may have. A harmless call, which changes
+// nothing, is never refused, but it still ends the wait for that echo.
+func (r *request) refuseEcho(sent acl.POSIX, harmless bool) error {
+	o, now, digest := r.openerOf(r.obj.File), r.p.id.Now(), digestOf(sent)
+	isEcho := r.p.reopens.take(echo{o, digest}, now)
+	isFirstEcho := r.p.reopens.take(firstEcho(o, sent), now)
+	switch {
+	case harmless:
+		return nil
+	case isEcho || isFirstEcho:
+		r.needless = true
+		return errNotsupp
+	case r.obj.attr.Type == cluster.TypeRegular && acl.Extended(sent.Access):
+		return r.refuseSuspect(acl.POSIXMode(sent.Access), digest)
+	}
+	return nil
+}
+
 // refuseSuspect returns NFS3ERR_STALE for the first attempt of a SETACL that may be an unexpected echo.
 func (r *request) refuseSuspect(mode uint32, sent aclDigest) error {
 	o, now := r.openerOf(r.obj.File), r.p.id.Now()

@@ -12,6 +12,9 @@ import (
 
 // A touchSet holds the files whose access times the next round updates. Purge rules rely on
 // those times, so a file stays in the set until its update is committed.
+//
+// An update is dropped if the file has changed since its use. The change may have restored the access
+// time, as tar --atime-preserve does, and a purge rule counts it as a use too.
 type touchSet struct {
 	*env
 	proposer *proposer
@@ -26,11 +29,13 @@ type touchSet struct {
 
 // A touchShard holds the files of one shard of a touchSet.
 type touchShard struct {
-	inos map[Ino]uint64 // wasRead, or the change attribute at an open
-	// spilled has a bit for each file that inos had no room for; see spillBit. They count as read,
-	// and wait for later rounds.
-	spilled map[Ino]uint64
+	inos map[Ino]uint64 // the stored change attribute at the latest use, which is a log index
+	// spilled has the files that inos had no room for; see spillBit. They wait for later rounds.
+	spilled map[Ino]spilledWord
 }
+
+// A spilledWord has a bit for each spilled file, and the highest change attribute at their uses.
+type spilledWord struct{ bits, change uint64 }
 
 // spillBit locates a file in touchShard.spilled. A word covers 64 successive inode numbers of one
 // shard, and its key is the first of them.
@@ -41,19 +46,15 @@ func spillBit(ino Ino) (first Ino, mask uint64) {
 
 const (
 	touchStep = 512 // files per command
-	wasRead   = 0
 	// openSettle is how long after a change any open or close counts as a read. Earlier ones are usually the writer's.
 	openSettle = cluster.Time(2 * time.Second)
 )
 
-// add schedules an access time update for a file that was read.
-func (t *touchSet) add(a *Attr) { t.schedule(a, wasRead) }
-
 // opened schedules an update for a file that a client may read from its cache, which the server
-// never sees. The update is dropped if the file is changed instead.
+// never sees.
 func (t *touchSet) opened(a *Attr) {
 	if t.settled(a) {
-		t.schedule(a, a.Change)
+		t.add(a)
 	}
 }
 
@@ -66,7 +67,7 @@ func (t *touchSet) opening(shown *Attr) {
 		return
 	}
 	if a, ok := t.View.Inode(shown.Ino); ok {
-		t.schedule(&a, a.Change)
+		t.add(&a)
 	}
 }
 
@@ -79,7 +80,7 @@ func (t *touchSet) closing(ino Ino) {
 		return
 	}
 	if t.cfg.Now()-max(a.Atime, a.Ctime) >= volume.AtimeResolution {
-		t.schedule(&a, a.Change)
+		t.add(&a)
 	} else if t.purged() {
 		t.opened(&a)
 	}
@@ -90,22 +91,23 @@ func (t *touchSet) upToDate(a *Attr) bool {
 	return t.sealed.covers(a) || a.Atime > a.Mtime && a.Atime > a.Ctime && t.cfg.Now()-a.Atime < volume.AtimeResolution
 }
 
-func (t *touchSet) schedule(a *Attr, change uint64) {
+// add schedules an access time update for a file that was used while it had the stored attributes a.
+func (t *touchSet) add(a *Attr) {
 	if t.upToDate(a) {
 		return
 	}
 	s := t.files.lock(a.Ino)
 	defer s.Unlock()
 	if s.part.inos == nil {
-		s.part = touchShard{inos: map[Ino]uint64{}, spilled: map[Ino]uint64{}}
+		s.part = touchShard{inos: map[Ino]uint64{}, spilled: map[Ino]spilledWord{}}
 	}
-	switch old, ok := s.part.inos[a.Ino]; {
-	case !ok && t.full():
-		first, mask := spillBit(a.Ino)
-		s.part.spilled[first] |= mask
-	case !ok || old != wasRead:
-		t.list(&s.part, a.Ino, change)
+	if _, listed := s.part.inos[a.Ino]; listed || !t.full() {
+		t.list(&s.part, a.Ino, a.Change)
+		return
 	}
+	first, mask := spillBit(a.Ino)
+	word := s.part.spilled[first]
+	s.part.spilled[first] = spilledWord{bits: word.bits | mask, change: max(word.change, a.Change)}
 }
 
 // full reports whether the next round has all the files that it may have.
@@ -116,19 +118,19 @@ func (t *touchSet) list(s *touchShard, ino Ino, change uint64) {
 	if _, ok := s.inos[ino]; !ok {
 		t.listed.Add(1)
 	}
-	s.inos[ino] = change
+	s.inos[ino] = max(s.inos[ino], change)
 }
 
 // unspill moves spilled files into the next round.
 func (t *touchSet) unspill() {
 	for s := range t.files.each() {
-		for first, bits := range s.spilled {
+		for first, word := range s.spilled {
 			if t.full() {
 				return
 			}
 			for bit := range Ino(64) {
-				if bits&(1<<bit) != 0 {
-					t.list(s, first+bit*fileShards, wasRead)
+				if word.bits&(1<<bit) != 0 {
+					t.list(s, first+bit*fileShards, word.change)
 				}
 			}
 			delete(s.spilled, first)
@@ -142,14 +144,14 @@ func (t *touchSet) has(ino Ino) bool {
 	defer s.Unlock()
 	_, ok := s.part.inos[ino]
 	first, mask := spillBit(ino)
-	return ok || s.part.spilled[first]&mask != 0
+	return ok || s.part.spilled[first].bits&mask != 0
 }
 
-// remove takes a file out of the round.
-func (t *touchSet) remove(ino Ino) {
+// remove takes a file out of the round, unless it has been used again after a later change.
+func (t *touchSet) remove(ino Ino, change uint64) {
 	s := t.files.lock(ino)
 	defer s.Unlock()
-	if _, ok := s.part.inos[ino]; ok {
+	if latest, ok := s.part.inos[ino]; ok && latest == change {
 		delete(s.part.inos, ino)
 		t.listed.Add(-1)
 	}
@@ -157,33 +159,36 @@ func (t *touchSet) remove(ino Ino) {
 
 // commit commits the access times. After a failure, the next round repeats the rest.
 func (t *touchSet) commit() {
-	var inos []Ino
+	round := map[Ino]uint64{}
 	for s := range t.files.each() {
-		inos = slices.AppendSeq(inos, maps.Keys(s.inos))
+		maps.Copy(round, s.inos)
 	}
-	slices.Sort(inos)
-	for part := range slices.Chunk(inos, touchStep) {
-		if read := slices.DeleteFunc(slices.Clone(part), t.changedInstead); len(read) > 0 {
-			if _, err := t.proposer.propose(NewRequest(t.base, Cred{}), volume.Touch{Inos: read, Atime: t.cfg.Now()}); err != nil {
+	for part := range slices.Chunk(slices.Sorted(maps.Keys(round)), touchStep) {
+		if cmd := t.command(part, round); len(cmd.Inos) > 0 {
+			if _, err := t.proposer.propose(NewRequest(t.base, Cred{}), cmd); err != nil {
 				t.cfg.Logger.Debug("failed to update access times", "volume", t.Name, "err", err)
 				return
 			}
 		}
 		for _, ino := range part {
-			t.remove(ino)
+			t.remove(ino, round[ino])
 		}
 		t.unspill()
 	}
 }
 
-// changedInstead reports whether a file was only opened, and has been changed since.
-func (t *touchSet) changedInstead(ino Ino) bool {
-	s := t.files.lock(ino)
-	change := s.part.inos[ino]
-	s.Unlock()
-	if change == wasRead {
-		return false
+// command returns the update of those files that have not changed since their use. A change that this
+// replica still lacks has a higher index than all that it has shown, so Seen lets the state machine find it.
+func (t *touchSet) command(inos []Ino, changeAtUse map[Ino]uint64) volume.Touch {
+	cmd := volume.Touch{Atime: t.cfg.Now()}
+	for _, ino := range inos {
+		if a, ok := t.View.Inode(ino); ok && a.Change > changeAtUse[ino] {
+			continue
+		}
+		cmd.Inos = append(cmd.Inos, ino)
+		if t.cfg.Level() >= cluster.Level10 {
+			cmd.Seen = max(cmd.Seen, changeAtUse[ino])
+		}
 	}
-	a, _ := t.View.Inode(ino)
-	return a.Change != change
+	return cmd
 }

@@ -3,6 +3,7 @@ package vfs_test
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -56,6 +57,37 @@ func TestEveryUseIsVisible(t *testing.T) {
 			if a, _ := view.Inode(f.Ino); a.Atime > a.Btime != slices.Contains(used, f) {
 				t.Fatalf("inode %d was created at %d and has the access time %d", f.Ino, a.Btime, a.Atime)
 			}
+		}
+	})
+}
+
+// TestRestoredAccessTimeStays reads files and sets their access times back, as tar --atime-preserve
+// does. One of them is spilled, and one is set back while the round is already under way.
+func TestRestoredAccessTimeStays(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.TouchEvery, cfg.MaxTouched = time.Minute, 3 })
+		read, listed, raced, spilled := e.create("read"), e.create("listed"), e.create("raced"), e.create("spilled")
+		restore := func(f vfs.File) {
+			e.group.do(t, volume.SetAttr{Ino: f.Ino, Attr: cluster.SetAttr{Mask: cluster.SetAtime, Atime: 5}})
+		}
+		for _, f := range []vfs.File{read, listed, raced, spilled} {
+			e.read(f, 0, 1)
+		}
+		restore(listed)
+		restore(spilled)
+		var once sync.Once
+		e.group.faults(func([]byte) fault { // the next command is the round's
+			once.Do(func() { restore(raced) })
+			return none
+		})
+		time.Sleep(3 * time.Minute)
+		for _, f := range []vfs.File{listed, raced, spilled} {
+			if a, _ := e.view().Inode(f.Ino); a.Atime != 5 {
+				t.Errorf("inode %d has the access time %d, want 5", f.Ino, a.Atime)
+			}
+		}
+		if a, _ := e.view().Inode(read.Ino); a.Atime <= a.Ctime {
+			t.Error("the file that was only read has its old access time")
 		}
 	})
 }

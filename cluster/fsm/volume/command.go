@@ -493,6 +493,9 @@ type Collected struct {
 type Touch struct {
 	Inos  []cluster.Ino
 	Atime cluster.Time
+	// Seen, unless it is 0, also skips the inodes that have changed after this log index, because
+	// that change may have set the access time. It needs feature level 10.
+	Seen uint64
 }
 
 // SetXattr sets an extended attribute. With Guarded the attribute must not exist, and with

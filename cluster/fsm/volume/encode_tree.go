@@ -329,12 +329,22 @@ func (Touch) Kind() fsm.Kind { return KindTouch }
 
 // AppendTo appends the command's encoding to dst.
 func (c Touch) AppendTo(dst []byte) []byte {
-	return codec.AppendUint64(appendInos(dst, c.Inos), uint64(c.Atime))
+	dst = codec.AppendUint64(appendInos(dst, c.Inos), uint64(c.Atime))
+	if c.Seen != 0 {
+		dst = codec.AppendUvarint(dst, c.Seen)
+	}
+	return dst
 }
 
 func (c *Touch) decode(d *codec.Dec) {
 	c.Inos = decodeInos(d)
 	c.Atime = cluster.Time(d.Uint64())
+	if d.Len() > 0 {
+		c.Seen = d.Uvarint()
+		if c.Seen == 0 {
+			d.Fail()
+		}
+	}
 }
 
 // Kind returns KindSetXattr, or its variant for names that are not UTF-8.

@@ -238,7 +238,8 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 func applyTouch(tx *fsm.Tx, _ *fsm.Envelope, c *Touch, dst []byte) ([]byte, cluster.Errno) {
 	for _, ino := range c.Inos {
 		n, ok := loadInode(tx, ino)
-		if !ok || n.Atime >= c.Atime || sealState(tx, n.Seal).Active() || isMirror(tx) {
+		overtaken := c.Seen != 0 && n.Change > c.Seen
+		if !ok || overtaken || n.Atime >= c.Atime || sealState(tx, n.Seal).Active() || isMirror(tx) {
 			continue
 		}
 		n.Atime = c.Atime

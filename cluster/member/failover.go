@@ -98,9 +98,13 @@ func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) 
 	if nonce != fo.leader.nonce() {
 		return nil // the decision is void
 	}
-	if i.Node == "" {
+	action := fmt.Sprintf("assigning address %s to node %s", i.Addr, to)
+	switch {
+	case !i.Floating(): // it has no address, and the caller logs the reason
+		action = fmt.Sprintf("ending the service of the static addresses of node %s", i.Home)
+	case i.Node == "":
 		fo.log.Info("assigning address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "to", to)
-	} else {
+	default:
 		fo.log.Warn("failing over address", event.Failover.Attr(), "address", i.Addr, "identity", uint16(i.ID), "from", i.Node, "to", to)
 	}
 	ctx, cancel := context.WithTimeout(fo.ctx, proposeTimeout)
@@ -108,7 +112,7 @@ func (fo *failover) force(i registry.Identity, to cluster.NodeID, nonce uint64) 
 	_, err := fo.groups.propose0AsLeader(ctx, &registry.AssignIdentity{ID: i.ID, Node: to, Epoch: i.Epoch, Lead: nonce})
 	fo.leader.decided(i.Node, nonce, err)
 	if err != nil {
-		return fmt.Errorf("assigning address %s to node %s: %w", i.Addr, to, err)
+		return fmt.Errorf("%s: %w", action, err)
 	}
 	return nil
 }

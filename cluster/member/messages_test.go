@@ -51,3 +51,24 @@ func TestGroupIsLoggedOnce(t *testing.T) {
 		t.Errorf("want the election logged with one group key, got:\n%s", log)
 	}
 }
+
+// The identity of a node's static addresses has no address that its release could name.
+func TestFencingNamesNoInvalidAddress(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, cluster.Class{Copies: 1}, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(file, nil)) })
+		attach(t, nodes[2]).detach()
+		nodes[2].stop(t)
+		time.Sleep(time.Minute)
+	})
+	text, err := os.ReadFile(file.Name())
+	if err = errors.Join(err, file.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if log := string(text); !strings.Contains(log, "releasing the clients of a lost node") || strings.Contains(log, "invalid Prefix") {
+		t.Errorf("want the release logged without an address, got:\n%s", log)
+	}
+}

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -137,6 +140,33 @@ func TestOperations(t *testing.T) {
 }
 
 // A server answers what makes no sense with an error.
+// A refusingStore fails each put with its error.
+type refusingStore struct {
+	Store
+	err error
+}
+
+func (s refusingStore) Put(context.Context, cluster.BlobKey, segment.Meta, checksum.Sums, ...[]byte) error {
+	return s.err
+}
+
+func TestCancelledRequestIsNoWarning(t *testing.T) {
+	srv, ep := node(t)
+	_, mine := node(t, func(c *peer.Config) { c.Self = "client" })
+	var said bytes.Buffer
+	srv.log = slog.New(slog.NewTextHandler(&said, nil))
+	disk, _ := srv.Local(1)
+	for warnings, cause := range []error{context.Canceled, cluster.EDISK} {
+		srv.Add(1, refusingStore{disk, fmt.Errorf("put: %w", cause)})
+		if err := put(NewClient(OverPeer(mine), nil), ep.Addr().String(), 1, key(1), []byte("data")); err == nil {
+			t.Error("the put has succeeded")
+		}
+		if n := strings.Count(said.String(), "level=WARN"); n != warnings {
+			t.Errorf("after %v, %d warnings are logged, want %d", cause, n, warnings)
+		}
+	}
+}
+
 func TestBadRequests(t *testing.T) {
 	srv, _ := node(t)
 	ok := (&head{op: opPut, store: 1, blob: 1, n: 10}).append(nil)

@@ -158,9 +158,7 @@ func (s *Server) Serve(ctx context.Context, req *Request) (Reply, error) {
 	e := errnoOf(err)
 	// A read that is still queued is cancelled whenever another copy has answered first.
 	gaveUp := h.op == opGet && (ctx.Err() != nil || errors.Is(err, ioqueue.ErrBusy))
-	// An interrupted move cancels its pulls.
-	interrupted := (h.op == opPull || h.op == opPullShard) && errors.Is(err, context.Canceled)
-	if !gaveUp && !interrupted && e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
+	if !gaveUp && !errors.Is(err, context.Canceled) && e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
 		s.log.Warn("blob request failed", "op", h.op, "store", h.store, "group", req.Group, "blob", h.blob, "err", err)
 	}
 	return Reply{}, e

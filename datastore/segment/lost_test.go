@@ -1,9 +1,11 @@
 package segment
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -93,6 +95,31 @@ func TestLostSegment(t *testing.T) {
 					loseAndReturn(t, lose, victim, meanwhile)
 				})
 			}
+		}
+	}
+}
+
+// TestOnlyDamageIsWarnedOf checks that a spare without a header, as a crash leaves it, is no corrupt segment.
+func TestOnlyDamageIsWarnedOf(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 20)...)
+	if err := s.Prepare(); err != nil {
+		t.Fatal(err)
+	}
+	used, _, _ := segmentOf(s, 0)
+	spare := s.segmentPath(s.next.no)
+	mustClose(t, s)
+	for warnings, path := range []string{spare, used} {
+		b := segmentBytes(t, fs, path)
+		clear(b[:Align])
+		setSegment(t, fs, path, b)
+		var said bytes.Buffer
+		s = open(t, fs, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
+		mustList(t, s, ints(0, 20)...)
+		mustClose(t, s)
+		if n := strings.Count(said.String(), "level=WARN"); n != warnings {
+			t.Errorf("without the header of %s, %d warnings are logged, want %d:\n%s", path, n, warnings, &said)
 		}
 	}
 }

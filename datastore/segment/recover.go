@@ -59,6 +59,7 @@ func (s *Store) recover() error {
 		return err
 	}
 	s.arrange(slices.Collect(maps.Keys(s.segs)))
+	s.reportCorruptHeaders()
 	s.tallyAll()
 	s.applied.Store(s.pos.seg)
 	// Skip far ahead in the sequence. A record from before the crash that replay did not find,
@@ -69,6 +70,17 @@ func (s *Store) recover() error {
 		return nil
 	}
 	return s.openTail()
+}
+
+// reportCorruptHeaders logs the segments in use that lack their header. The empty spare is none of them:
+// its file is named before its header is written, so a crash can leave it without one.
+func (s *Store) reportCorruptHeaders() {
+	for no, g := range s.segs {
+		if g.found.header != no && g != s.next {
+			// Each record's header names its segment, so the records could still be validated.
+			s.log.Warn("segment header is corrupt; scanned its records", "segment", fileName(segPrefix, no))
+		}
+	}
 }
 
 // openTail opens the segments that receive the next records.
@@ -219,10 +231,6 @@ func (s *Store) listSegments(sum summary) error {
 		if isFree || found.free {
 			s.free = append(s.free, name)
 			continue
-		}
-		if found.header != no {
-			// Each record's header names its segment, so the records can still be validated.
-			s.log.Warn("segment header is corrupt; scanning its records", "segment", name)
 		}
 		s.segs[no] = &seg{no: no, end: Align, found: found}
 	}
@@ -490,7 +498,11 @@ func (sc *scanner) next(off int64) (*entry, error) {
 			return nil, err
 		}
 		if !good {
-			sc.s.log.Warn("dropped a corrupt or incompletely written record", "segment", sc.g.no, "offset", off)
+			if sc.check { // any crash can tear the last writes
+				sc.s.log.Info("dropped an incomplete record at the end of the log", "segment", sc.g.no, "offset", off)
+			} else {
+				sc.s.log.Warn("dropped a corrupt record", "segment", sc.g.no, "offset", off)
+			}
 			if err := sc.void(off); err != nil {
 				return nil, err
 			}

@@ -93,6 +93,7 @@ func TestCoherence(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
+	c.forbidWarnings()
 	k := c.client(1, "512M")
 	leader := c.leader(1) // the reader uses a follower, which can lag
 	k.run(testtier.Guard, fmt.Sprintf("%s; mkdir /tmp/other; mount -t nfs4 -o vers=4.2 %s:/ /tmp/other",

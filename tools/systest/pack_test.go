@@ -16,6 +16,7 @@ func TestPack(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2, withEnv(t, "HAWSER_PACK_AFTER=2s", "HAWSER_PACK_EVERY=500ms"))
+	c.forbidWarnings()
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))

@@ -14,6 +14,7 @@ func TestPermissions(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
+	c.forbidWarnings()
 	a, b := c.client(1, "512M"), c.client(2, "512M")
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2,noac"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.2"))

@@ -13,6 +13,7 @@ func TestSeal(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
+	c.forbidWarnings()
 	writer, reader := c.client(1, "256M"), c.client(2, "256M")
 	reader.run(testtier.Guard, c.mountCommand(2, "vers=4.2"))
 	writer.run(testtier.Guard, c.mountCommand(1, "vers=4.2")+"; mkdir /mnt/nfs/main/set")

@@ -14,6 +14,7 @@ func TestSnapshotCommands(t *testing.T) {
 	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
+	c.forbidWarnings()
 	writer, reader := c.client(1, "256M"), c.client(2, "256M")
 	writer.run(testtier.Guard, fmt.Sprintf("mount -t nfs -o vers=4.2 %s:/main /mnt/nfs", c.lab.HostAddr(1)))
 	reader.run(testtier.Guard, fmt.Sprintf("mount -t nfs -o vers=3,nolock,lookupcache=none %s:/main /mnt/nfs", c.lab.HostAddr(2)))

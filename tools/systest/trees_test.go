@@ -22,6 +22,7 @@ func TestTrees(t *testing.T) {
 	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
+	c.forbidWarnings()
 	a, b := c.client(1, "256M"), c.client(2, "256M")
 	const cd = "\ncd /mnt/nfs/main\n"
 	a.run(testtier.Guard, c.mountCommand(1, "vers=4.2")+cd+`

@@ -15,6 +15,7 @@ func TestWaiters(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
+	c.forbidWarnings()
 	for i := range 2 {
 		c.must(1, "address", "add", floating(i)+"/24")
 	}

@@ -41,6 +41,7 @@ func TestMounts(t *testing.T) {
 	testtier.MayRepeat(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
+	c.forbidWarnings()
 	k := c.client(1, "512M")
 	for node := 1; node <= 3; node++ {
 		for i, options := range []string{"vers=4.1", "vers=4.2", "vers=4.1,nconnect=4", "vers=4.2,nconnect=4"} {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func must(t *testing.T, err error) {
@@ -65,6 +67,24 @@ func openFiles(t *testing.T, n int, open func() (*os.File, error)) {
 }
 
 func openNull() (*os.File, error) { return os.Open(os.DevNull) }
+
+// TestShortagePasses checks that a refusal is reported for a minute, and that clients are admitted when descriptors are free.
+func TestShortagePasses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var old syscall.Rlimit
+		must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &old))
+		setLimit(t, 3)
+		admitted := AdmitRDMA()
+		must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &old))
+		if admitted || Shortage() == "" {
+			t.Error("a connection is admitted without a descriptor, or its refusal is not reported")
+		}
+		time.Sleep(reportFor)
+		if got := Shortage(); got != "" || !AdmitRDMA() {
+			t.Errorf("a minute later, the shortage is %q, or connections are still refused", got)
+		}
+	})
+}
 
 // TestReserve connects more clients than the limit allows. The reserve must stay free, and the
 // shortage must be reported.

@@ -20,7 +20,7 @@ func (n *Node) Init(ctx context.Context, name string, class cluster.Class) error
 
 // Join makes this node a member of the cluster that the node at addr belongs to. It can be
 // repeated, after a crash or after success. A member whose peer address has changed uses it to
-// find the cluster again.
+// find the cluster again. Join waits for up to 10 s until this node's groups have their voters.
 func (n *Node) Join(ctx context.Context, addr string) error {
 	return n.membership.join(ctx, addr, false)
 }

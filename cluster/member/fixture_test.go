@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/member/internal/votes"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -102,30 +101,12 @@ func votingCluster(t *testing.T, size int, class cluster.Class, options ...func(
 	return nodes
 }
 
-// form creates a cluster on the first node, and joins the others to it. It then waits for the voters:
-// on its way from one voter to three, a group has two, and stopping either would take its quorum.
+// form creates a cluster on the first node, and joins the others to it.
 func form(t *testing.T, class cluster.Class, nodes ...*testNode) {
 	t.Helper()
 	succeed(t, nodes[0].Init(within(t, 20*time.Second), "test", class))
 	for _, n := range nodes[1:] {
 		succeed(t, n.Join(within(t, 20*time.Second), nodes[0].addr))
-	}
-	eligible := map[cluster.GroupID]int{}
-	for _, n := range nodes {
-		if !n.cfg.Roles.Has(registry.RoleMeta) {
-			continue
-		}
-		eligible[cluster.ClusterGroup]++
-		if n.cfg.Pool == nodes[0].cfg.Pool {
-			eligible[1]++
-		}
-	}
-	lacksVoters := func(g GroupStatus) bool {
-		voters := slices.DeleteFunc(g.Members, func(m MemberStatus) bool { return !m.Voter })
-		return len(voters) < votes.Size(eligible[g.ID])
-	}
-	for _, n := range nodes {
-		eventually(t, "the groups have their voters", func() bool { return !slices.ContainsFunc(n.Status().Groups, lacksVoters) })
 	}
 }
 

@@ -189,6 +189,7 @@ func (ms *membership) finishJoin(ctx context.Context, answer reply, trust cluste
 		return err
 	}
 	ms.secrets.fetch(ctx)
+	ms.awaitVoters(ctx)
 	return nil
 }
 
@@ -204,7 +205,7 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 			if _, err := ms.requestJoin(ctx, addr, false); err != nil {
 				return fmt.Errorf("this node is already a member of cluster %q; failed to verify that %s belongs to it: %w", c.Name, addr, err)
 			}
-			return ms.Ready(ctx)
+			return ms.resumeJoin(ctx)
 		}
 	}
 	founder := ms.local.get().Founder
@@ -214,7 +215,16 @@ func (ms *membership) joinAgain(ctx context.Context, addr string) error {
 	if err := ms.opener.openZero(); err != nil {
 		return err
 	}
-	return ms.Ready(ctx)
+	return ms.resumeJoin(ctx)
+}
+
+// resumeJoin waits for what an interrupted join has not waited for.
+func (ms *membership) resumeJoin(ctx context.Context) error {
+	if err := ms.Ready(ctx); err != nil {
+		return err
+	}
+	ms.awaitVoters(ctx)
+	return nil
 }
 
 // become records the membership in node.json. This comes first, so that a node can resume after

@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 	"github.com/hawserfs/hawser/cluster/member/internal/votes"
+	"github.com/hawserfs/hawser/internal/event"
 )
 
 // candidates returns the nodes that are not removed, for a group whose local applied index is
@@ -71,6 +73,81 @@ func votersOf(members []group.Member) (voters []cluster.NodeID) {
 		}
 	}
 	return voters
+}
+
+// A voterCensus counts the nodes that could vote in some groups: those with the meta role.
+type voterCensus struct{ up, down int }
+
+// voterTargets tells how many voters each group should have.
+type voterTargets struct {
+	r      registry.View
+	all    voterCensus
+	inPool map[string]voterCensus
+}
+
+func newVoterTargets(r registry.View) voterTargets {
+	t := voterTargets{r: r, inPool: map[string]voterCensus{}}
+	for _, n := range r.Nodes() {
+		if n.Roles.Has(registry.RoleMeta) {
+			t.all = t.all.with(n)
+			t.inPool[n.Pool] = t.inPool[n.Pool].with(n)
+		}
+	}
+	return t
+}
+
+func (c voterCensus) with(n registry.Node) voterCensus {
+	switch n.State {
+	case registry.NodeUp:
+		c.up++
+	case registry.NodeDown:
+		c.down++
+	}
+	return c
+}
+
+// missing returns how many more voters a group should have. Only the nodes that are up raise that number,
+// because no other node can get a vote. A volume that is moving has no target, since it is between two pools.
+func (t voterTargets) missing(id cluster.GroupID, voters int) int {
+	nodes := t.all
+	if id != cluster.ClusterGroup {
+		info, ok := t.r.Volume(id)
+		if !ok || info.Move.Phase != registry.MoveNone {
+			return 0
+		}
+		nodes = t.inPool[info.Pool]
+	}
+	missing := max(votes.Size(nodes.up)-voters, 0)
+	if missing == 1 && nodes.down > 0 {
+		return 0 // a lost voter is demoted just before its successor is promoted
+	}
+	return missing
+}
+
+// voteWait bounds the wait of a join for the votes. It allows for a volume whose leader is idle.
+const voteWait = 2 * idleAfter
+
+// awaitVoters waits until this node's groups have their voters, so that a node may fail as soon as
+// a join has returned. The node is a member even if they do not come, and health then reports them.
+func (ms *membership) awaitVoters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, voteWait)
+	defer cancel()
+	if err := ms.groups.until(ctx, "the voters", ms.hasVoters); err != nil {
+		ms.log.Warn("joined, but a group still lacks voters", event.Node.Attr(), "error", err)
+	}
+}
+
+func (ms *membership) hasVoters() bool {
+	zero, err := ms.groups.group0()
+	if err != nil {
+		return false
+	}
+	targets := newVoterTargets(registry.View{Reader: zero.machine.Reader()})
+	complete := func(g *group.Group) bool {
+		members, err := g.Members()
+		return err == nil && targets.missing(g.ID(), len(votersOf(members))) == 0
+	}
+	return complete(zero.group) && !slices.ContainsFunc(ms.groups.Volumes(), func(v *Volume) bool { return !complete(v.Group) })
 }
 
 // caughtUp is how many entries a node may be behind when it becomes a voter.

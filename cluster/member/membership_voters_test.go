@@ -2,6 +2,7 @@ package member
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
@@ -207,5 +209,109 @@ func TestVotesAvoidDoubtfulNodes(t *testing.T) {
 		awaitAvoided("the node behind the broken link is avoided", "n3")
 		ms.health.lease.revoke()
 		awaitAvoided("all nodes are avoided without a serving lease", "n1", "n2", "n3")
+	})
+}
+
+// missingVoters returns the groups for which a node reports that problem.
+func missingVoters(n *testNode) (groups []string) {
+	for _, p := range n.Status().Details {
+		if p.Kind == problem.VotersMissing {
+			groups = append(groups, p.Subject)
+		}
+	}
+	return groups
+}
+
+// TestJoinReturnsWithVoters counts the voters of group 0 and of main as soon as each join has returned.
+// No join may use up its wait for voters that cannot come.
+func TestJoinReturnsWithVoters(t *testing.T) {
+	for pools, want := range map[string][][2]int{
+		"aaaaa": {{1, 1}, {3, 3}, {3, 3}, {5, 5}},
+		"abba":  {{1, 1}, {3, 1}, {3, 1}},
+	} {
+		simulate(t, func(t *testing.T) {
+			founder := pooledCluster(t, pools[:1])[0]
+			for i, voters := range want {
+				n := startNode(t, cluster.NodeID(fmt.Sprint("n", i+2)), t.TempDir(), loopback.Any(), inPool(string(pools[i+1])))
+				began := time.Now()
+				succeed(t, n.Join(within(t, time.Minute), founder.addr))
+				if took := time.Since(began); took >= voteWait {
+					t.Errorf("%s: the join of %s took %v", pools, n.Self(), took)
+				}
+				if got := [2]int{len(currentVoters(t, founder, 0)), len(currentVoters(t, founder, 1))}; got != voters {
+					t.Errorf("%s: after the join of %s, the groups have %v voters, want %v", pools, n.Self(), got, voters)
+				}
+				if groups := slices.Concat(missingVoters(founder), missingVoters(n)); len(groups) > 0 {
+					t.Errorf("%s: after the join of %s, the groups %v are reported", pools, n.Self(), groups)
+				}
+			}
+		})
+	}
+}
+
+// TestJoinWithoutVotes keeps group 0 at two voters, because the second refuses to confirm the leader.
+// The join and its repetition must wait and then succeed, and health must name the group until it has three.
+func TestJoinWithoutVotes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := append(startCluster(t, 2, oneCopy), startNode(t, "n3", t.TempDir(), loopback.Any()))
+		setConfirmedTerm := func(term uint64) {
+			for _, n := range nodes[1:] {
+				confirmed := &n.membership.leader.confirmed
+				confirmed.mu.Lock()
+				confirmed.last.term = term
+				confirmed.mu.Unlock()
+			}
+		}
+		setConfirmedTerm(1000)
+		for range 2 {
+			began := time.Now()
+			succeed(t, nodes[2].Join(within(t, time.Hour), nodes[0].addr))
+			if took := time.Since(began); took < voteWait || took > 2*voteWait {
+				t.Errorf("the join took %v", took)
+			}
+		}
+		for _, n := range nodes {
+			if groups := missingVoters(n); !slices.Contains(groups, "0") {
+				t.Errorf("%s reports the groups %v, want group 0", n.Self(), groups)
+			}
+		}
+		setConfirmedTerm(0)
+		eventually(t, "the problem has ended", func() bool { return len(missingVoters(nodes[0])) == 0 })
+		awaitVoters(t, nodes...)
+	})
+}
+
+// TestMovesMissNoVoters watches health while the votes of a lost node move, and while a volume moves to a larger pool.
+func TestMovesMissNoVoters(t *testing.T) {
+	watch := func(t *testing.T, n *testNode, done func() bool) {
+		t.Helper()
+		for ctx := within(t, 5*time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
+			succeed(t, ctx.Err())
+			if groups := missingVoters(n); len(groups) > 0 {
+				t.Fatalf("the groups %v are reported", groups)
+			}
+		}
+	}
+	t.Run("votes", func(t *testing.T) {
+		simulate(t, func(t *testing.T) {
+			nodes := startCluster(t, 4, oneCopy, inRacks("abcc"))
+			nodes[1].stop(t)
+			watch(t, nodes[0], func() bool { return votingRacks(t, nodes[0], 0) == "acc" && votingRacks(t, nodes[0], 1) == "acc" })
+		})
+	})
+	t.Run("volume", func(t *testing.T) {
+		simulate(t, func(t *testing.T) {
+			nodes := pooledCluster(t, "abbb")
+			for _, n := range nodes {
+				attach(t, n)
+			}
+			succeed(t, nodes[0].MoveVolume(within(t, time.Minute), 1, "b", false))
+			watch(t, nodes[1], func() bool {
+				r, err := nodes[1].Registry()
+				succeed(t, err)
+				info, _ := r.Volume(1)
+				return info.Pool == "b" && info.Move.Phase == registry.MoveNone
+			})
+		})
 	})
 }

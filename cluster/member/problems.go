@@ -49,6 +49,7 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	for _, g := range s.Groups {
 		d.group(g)
 	}
+	d.voters()
 	d.volumes()
 	d.pools()
 	d.recoveries()
@@ -203,6 +204,19 @@ func (d *diagnosis) group(g GroupStatus) {
 	default:
 		d.Add(problem.NoLeader, id, "group %d has no leader: a quorum of its voters must be up and connected", g.ID)
 		d.advisePoolRecovery(g.ID, lostQuorum(g, d.s.Nodes))
+	}
+}
+
+// voters reports the groups that survive fewer failures than their nodes allow.
+func (d *diagnosis) voters() {
+	targets := newVoterTargets(d.r)
+	for _, g := range d.s.Groups {
+		voters := slices.DeleteFunc(slices.Clone(g.Members), func(m MemberStatus) bool { return !m.Voter })
+		known := g.Leader != "" && len(voters) > 0 // a new replica has yet to learn the members
+		if missing := targets.missing(g.ID, len(voters)); known && missing > 0 {
+			d.Add(problem.VotersMissing, fmt.Sprint(g.ID), "group %d has only %d of its %d voters, so it survives fewer failures",
+				g.ID, len(voters), len(voters)+missing)
+		}
 	}
 }
 

@@ -65,6 +65,7 @@ const (
 	NoLeader       Kind = "no-leader"
 	GroupStalled   Kind = "group-stalled" // its leader completes no commit
 	ReplicaDiffers Kind = "replica-differs"
+	VotersMissing  Kind = "voters-missing"
 )
 
 // Kinds whose subject is a volume.
@@ -459,6 +460,11 @@ var kinds = map[Kind]definition{
 		meaning: "The Raft group has a leader, but completes no changes.",
 		outage:  "group {} completes no commit",
 		remedy:  "Check the links and the node.data disks of the voters of group {}. If they work, restart its leader.",
+	},
+	VotersMissing: {
+		subject: "group", runbook: "recovery.md#a-replica-is-behind", causes: append([]Kind{ReplicaBehind}, nodeLoss...),
+		meaning: "The Raft group has fewer voters than its running nodes allow, so it survives fewer failures.",
+		remedy:  "Keep all nodes running. A node gets its votes once it has caught up.",
 	},
 	ReplicaDiffers: {
 		subject: "group", runbook: "recovery.md#metadata-is-corrupt-or-has-diverged",

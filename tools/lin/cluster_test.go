@@ -165,7 +165,7 @@ func (c *testCluster) healthy() {
 	c.t.Helper()
 	testtier.Retry(c.t, "a healthy cluster", func() error {
 		for _, n := range c.nodes {
-			if _, err := n.Settled(len(c.nodes), len(c.nodes)); err != nil {
+			if _, err := n.Healthy(); err != nil {
 				return err
 			}
 		}

@@ -262,7 +262,7 @@ func (c *testCluster) waitHealthy(limit time.Duration) {
 		c.alive()
 		applied := map[uint32]uint64{}
 		for _, n := range c.nodes {
-			s, err := n.Settled(len(c.nodes), len(c.nodes))
+			s, err := n.Healthy()
 			if err != nil {
 				return err
 			}

@@ -21,22 +21,16 @@ const refused = `
 // startInPools starts a cluster with one node for each name, which is that node's pool.
 func startInPools(t *testing.T, clients int, config string, pools ...string) *testCluster {
 	t.Helper()
-	sizes := map[string]int{}
-	for _, pool := range pools {
-		sizes[pool]++
-	}
-	inFirstPool := sizes[pools[0]]
 	c := startNodes(t, len(pools), clients, config, func(dir string) {
 		withEnv(t, "HAWSER_NODE_POOL="+pools[0])(dir)
 		pools = pools[1:]
 	})
-	c.formPools(inFirstPool)
+	c.formPools()
 	return c
 }
 
-// formPools makes a cluster of nodes that have their pools in their settings, and waits for their votes.
-// inFirstPool is the size of the pool of node 1, which gets the volume main.
-func (c *testCluster) formPools(inFirstPool int) {
+// formPools makes a cluster of nodes that have their pools in their settings.
+func (c *testCluster) formPools() {
 	c.t.Helper()
 	c.must(1, "cluster", "init", "--name", c.t.Name())
 	for i := 2; i <= len(c.nodes); i++ {
@@ -44,7 +38,7 @@ func (c *testCluster) formPools(inFirstPool int) {
 	}
 	for _, n := range c.nodes {
 		c.wait(testtier.Guard, "the node to be healthy", func() error {
-			_, err := n.Settled(len(c.nodes), inFirstPool)
+			_, err := n.Healthy()
 			return err
 		})
 	}

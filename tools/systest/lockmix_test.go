@@ -164,7 +164,8 @@ func (m *lockMix) startCluster(config string) {
 			m.t.Fatal(err)
 		}
 	})
-	m.c.formPools(len(poolA.nodes))
+	m.c.formPools()
+	m.c.awaitReleasedVoters(5, 3)
 	m.c.must(1, "volume", "create", "far", "--pool", "b")
 	m.c.must(1, "volume", "create", "roving", "--pool", "a")
 	for _, p := range []mixPool{poolA, poolB} {

@@ -44,6 +44,7 @@ func testFullUpgrade(t *testing.T, old string, stuck bool) {
 			t.Fatal(err)
 		}
 	})
+	c.awaitReleasedVoters(3, 3)
 	files := c.fillTo(87)
 	removeDisk := func() { c.must(1, "disk", "remove", "3", "--force", "--yes") }
 	if stuck {

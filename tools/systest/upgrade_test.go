@@ -128,6 +128,30 @@ func (c *testCluster) wantFeatureLevel(i, want int) {
 	}
 }
 
+// awaitReleasedVoters waits until node 1 of a new cluster sees some voters in group 0 and in main.
+// Up to release 0.6, neither a join nor health waits for them.
+func (c *testCluster) awaitReleasedVoters(inGroup0, inMain int) {
+	c.t.Helper()
+	c.wait(testtier.Guard, "the voters", func() error {
+		s, err := c.status(1)
+		if err != nil {
+			return err
+		}
+		voters := map[uint32]int{}
+		for _, g := range s.Cluster.Groups {
+			for _, m := range g.Members {
+				if m.Voter {
+					voters[g.ID]++
+				}
+			}
+		}
+		if voters[0] != inGroup0 || voters[1] != inMain {
+			return fmt.Errorf("the groups have %v voters", voters)
+		}
+		return nil
+	})
+}
+
 // snapshotAndLimitReleasedFiles gives a snapshot and a quota to files that a release wrote.
 func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 	c.t.Helper()
@@ -175,6 +199,7 @@ func testRollingUpgrade(t *testing.T, from release) {
 			t.Fatal(err)
 		}
 	})
+	c.awaitReleasedVoters(3, 3)
 	c.must(1, "address", "add", floating(0)+"/24")
 	c.server(floating(0))
 	_, work := c.workProgram()

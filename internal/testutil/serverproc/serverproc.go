@@ -156,32 +156,6 @@ func (s *Server) Healthy() (Status, error) {
 	return st, err
 }
 
-// Settled is Healthy, but also needs each group to have its 1, 3 or 5 voters. The cluster has the given number of
-// nodes, and each volume's pool has inPool of them. A new cluster is healthy while its nodes still get their votes,
-// and the loss of one node can then take a quorum.
-func (s *Server) Settled(nodes, inPool int) (Status, error) {
-	st, err := s.Healthy()
-	if err != nil {
-		return st, err
-	}
-	for _, g := range st.Cluster.Groups {
-		eligible := inPool
-		if g.ID == 0 {
-			eligible = nodes
-		}
-		voters := 0
-		for _, m := range g.Members {
-			if m.Voter {
-				voters++
-			}
-		}
-		if want := min((eligible-1)|1, 5); voters != want {
-			return st, fmt.Errorf("%s sees %d voters in group %d, want %d", filepath.Base(s.Dir), voters, g.ID, want)
-		}
-	}
-	return st, nil
-}
-
 // LogTail returns the end of the log, without debug messages.
 func (s *Server) LogTail() string {
 	text, err := os.ReadFile(s.Log())

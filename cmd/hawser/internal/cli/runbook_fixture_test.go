@@ -111,7 +111,6 @@ func (d *drill) form(size int) {
 			d.exec(n, "cluster", "join", d.nodes[0].conf.Listen.Peer)
 		}
 	}
-	d.awaitVoters(d.nodes...)
 	d.awaitWell(d.nodes...)
 	d.mount(d.nodes[0], "main", d.writeFile)
 	if size >= 3 {
@@ -229,16 +228,6 @@ func (d *drill) awaitWell(nodes ...*drillNode) {
 	for _, n := range nodes {
 		d.awaitStatus(n, "all is well")
 	}
-}
-
-// awaitVoters waits until the nodes have their votes. A cluster is already well before that.
-func (d *drill) awaitVoters(nodes ...*drillNode) {
-	d.Helper()
-	var configs []conf.Config
-	for _, n := range nodes {
-		configs = append(configs, n.conf)
-	}
-	nodetest.AwaitVoters(d.T, configs...)
 }
 
 // exec runs a command on a node, and requires it to succeed.

@@ -34,7 +34,6 @@ func (d *drill) formPools(pools string) {
 		}
 	}
 	d.exec(d.nodes[0], "volume", "create", "far", "--pool", "b")
-	d.awaitVoters(d.nodes...)
 	d.awaitWell(d.nodes...)
 	d.mount(d.nodes[0], "main", d.writeFile)
 	d.mount(d.nodes[1], "far", d.writeFile)

@@ -148,7 +148,6 @@ func drillBrokenLink(d *drill) {
 	block := d.forward(n3.conf.Listen.Advertise, n3.conf.Listen.Peer)
 	d.start(n3)
 	d.exec(n3, "cluster", "join", n1.conf.Listen.Peer)
-	d.awaitVoters(n1, d.nodes[1], n3)
 	d.await(n1, "can be stopped safely", "safe-to-stop", "n2")
 
 	block()

@@ -221,6 +221,18 @@ func TestNoSpareSpace(t *testing.T) {
 	})
 }
 
+// TestMissingVoters checks that a lack of voters holds up no restart, which may be what cures it.
+func TestMissingVoters(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, false)
+		for _, n := range c.nodes {
+			n.Problems.Add(problem.VotersMissing, "0", "voters are missing")
+			n.problem = problem.VotersMissing
+		}
+		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
+	})
+}
+
 // TestInvalidCertificate checks that an invalid certificate on another node holds up a restart only if it stops clients.
 func TestInvalidCertificate(t *testing.T) {
 	critical := problem.CertificateInvalid.New("n2", "it has expired")

@@ -65,6 +65,7 @@ func (s *survey) restarting(node cluster.NodeID) bool {
 var harmless = []problem.Kind{
 	problem.Restarting, problem.SettingsDiffer, problem.CertificateExpiring, problem.ClientNameClash, problem.LookupFailing, problem.NoSpareSpace,
 	problem.StoreFilling, problem.NodeDataFilling, problem.HealthHookFailing,
+	problem.VotersMissing, // each stop is checked against the voters that exist
 }
 
 // isHarmless reports whether a problem, as its own node reports it, never holds up a restart. A certificate that is

@@ -81,7 +81,7 @@ func (svc *statusService) current() api.Status {
 	}
 	svc.addFrontEndStatus(&s)
 	s.Risks = append(s.Risks, svc.member.UncheckedAddresses()...)
-	s.Risks = append(s.Risks, impact.MissingVoters(s.Cluster, time.Now())...)
+	excuseMissingVoters(&s, svc.member.Level())
 	if svc.diagnose != nil {
 		svc.diagnose(&s, currentExports(svc.member))
 	}
@@ -102,6 +102,24 @@ func (svc *statusService) addSpareStatus(s *api.Status) {
 		s.Risks = append(s.Risks, problems.Texts()...)
 		return
 	}
+	s.Cluster.Report(problems...)
+}
+
+// excuseMissingVoters makes a lack of voters a risk until the upgrade is finished, because the procedure waits
+// until all is well, and an older `cluster restart` does not know that the problem is harmless.
+func excuseMissingVoters(s *api.Status, level cluster.Level) {
+	if level >= cluster.Level10 {
+		return
+	}
+	var problems problem.List
+	for _, p := range s.Cluster.Details {
+		if p.Kind == problem.VotersMissing {
+			s.Risks = append(s.Risks, p.Text)
+		} else {
+			problems = append(problems, p)
+		}
+	}
+	s.Cluster.Details, s.Cluster.Problems = nil, []string{}
 	s.Cluster.Report(problems...)
 }
 

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -268,43 +267,6 @@ func describeRackData(f Form, racks, volumes string) string {
 func describeRackWrites(r cluster.Replication, racks, volumes string) string {
 	return fmt.Sprintf("writes with %s in volume %s wait whenever rack %s is down, because the other racks have too few disks for min_copies",
 		replication.Describe(r), volumes, racks)
-}
-
-// voteWithin is how long a node that has come up may take to get its votes.
-const voteWithin = 2 * time.Minute
-
-// MissingVoters names the groups that survive fewer failures than their nodes allow, because they stay short of voters.
-func MissingVoters(s member.Status, now time.Time) []string {
-	total, inPool := 0, map[string]int{}
-	for _, n := range s.Nodes {
-		steady := n.State == "up" && now.Sub(n.Since) > voteWithin
-		if steady && hasRole(n, "meta") {
-			total++
-			inPool[n.Pool]++
-		}
-	}
-	candidates := map[cluster.GroupID]int{cluster.ClusterGroup: total}
-	for _, v := range s.Volumes {
-		if v.MovingTo == "" {
-			candidates[v.ID] = inPool[v.Pool]
-		}
-	}
-	short := names{}
-	for _, g := range s.Groups {
-		voters := 0
-		for _, m := range g.Members {
-			if m.Voter {
-				voters++
-			}
-		}
-		if voters > 0 && voters < min((candidates[g.ID]-1)|1, 5) {
-			short[fmt.Sprint(g.ID)] = true
-		}
-	}
-	if len(short) == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("group %s has fewer voters than its nodes allow, so it survives fewer failures: a node votes only once it has caught up; see `hawser status`", short.join(", "))}
 }
 
 // ReportLostRacks replaces the problems of the nodes of a lost rack by one problem that names the rack. Without a

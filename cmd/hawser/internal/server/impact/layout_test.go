@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -149,19 +148,6 @@ func TestRackRisks(t *testing.T) {
 	s.Nodes[1].Roles, s.Nodes[2].Roles = "meta", "meta"
 	wantText(t, "one voter", risks(s), "volume v stops whenever rack b is down")
 	wantText(t, "one front-end", risks(s), "address 10.0.0.1/24 is unavailable whenever rack a is down")
-}
-
-// TestMissingVoters checks that a group is named only once its nodes have had time to get their votes.
-func TestMissingVoters(t *testing.T) {
-	for _, c := range []struct {
-		nodes  string
-		voters int
-		upFor  time.Duration
-		want   string
-	}{{"aaa", 1, time.Hour, "group 0"}, {"aaaaa", 3, time.Hour, "group 0"}, {"aaa", 1, time.Minute, ""}, {"aaaa", 3, time.Hour, ""}, {"aaaaaaa", 5, time.Hour, ""}} {
-		got := MissingVoters(newSite(c.nodes, 1, c.voters).Status, time.Time{}.Add(c.upFor))
-		wantText(t, fmt.Sprint(c), strings.Join(got, "; "), c.want)
-	}
 }
 
 // TestLostRackIsOneProblem gives the nodes of the racks aaabbc a state each: up (.), down (d), unreachable (u),

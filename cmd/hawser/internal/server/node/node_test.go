@@ -504,7 +504,6 @@ func TestThreeNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	nodetest.AwaitVoters(t, configs...)
 	eventually(t, "all is well", func() bool {
 		st, err := nodes[2].Status(within(t))
 		return err == nil && len(st.Cluster.Problems) == 0 && len(st.Cluster.Stores) == 3 && st.Cluster.Volumes[0].Sets.Healthy > 3

@@ -158,7 +158,6 @@ func TestRecover(t *testing.T) {
 	}
 	x.nodes = []*testNode{n1, n2, n4}
 	x.whole(n4)
-	nodetest.AwaitVoters(t, n1.conf, n2.conf, n4.conf)
 	n1.stop()
 	n4.use(func(c *client.Client) {
 		readFiles(t, c, "main")

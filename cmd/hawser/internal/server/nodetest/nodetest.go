@@ -4,17 +4,13 @@ package nodetest
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -72,7 +68,6 @@ func Start[Node io.Closer, Watchdog, Option any](
 }
 
 // Form creates a cluster on the first of some running nodes, and joins the others to it.
-// It returns when the nodes have their votes.
 func Form(t testing.TB, req api.InitRequest, nodes ...conf.Config) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
@@ -85,57 +80,4 @@ func Form(t testing.TB, req api.InitRequest, nodes ...conf.Config) {
 			t.Fatal(err)
 		}
 	}
-	AwaitVoters(t, nodes...)
-}
-
-// AwaitVoters waits until each node sees that its groups have the 1, 3 or 5 voters that the nodes allow.
-// A node gets its votes shortly after it has joined. Until then, stopping one node can take a quorum.
-func AwaitVoters(t testing.TB, nodes ...conf.Config) {
-	t.Helper()
-	metas := slices.DeleteFunc(slices.Clone(nodes), func(c conf.Config) bool { return !slices.Contains(c.Node.Roles, "meta") })
-	if len(metas) < 3 {
-		return
-	}
-	for _, c := range metas {
-		admin := api.Dial(c.Listen.Admin)
-		testtier.Retry(t, "the groups of "+c.Node.Name+" have their voters", func() error {
-			st, err := admin.Status(t.Context())
-			if err != nil {
-				return err
-			}
-			for _, g := range st.Cluster.Groups {
-				want := wantedVoters(g, metas)
-				if countVoters(g) < want {
-					return fmt.Errorf("group %d has the members %+v, want %d voters", g.ID, g.Members, want)
-				}
-			}
-			return nil
-		})
-	}
-}
-
-// wantedVoters returns the number of voters that the meta nodes allow a group. A node's status has
-// the volumes of all pools, so a volume's pool is taken from one of its voters.
-func wantedVoters(g member.GroupStatus, metas []conf.Config) int {
-	inPool := map[string]int{}
-	for _, c := range metas {
-		inPool[c.Node.Pool]++
-	}
-	eligible := len(metas)
-	for _, c := range metas {
-		votes := slices.ContainsFunc(g.Members, func(m member.MemberStatus) bool { return m.Voter && string(m.Node) == c.Node.Name })
-		if votes && g.ID != cluster.ClusterGroup {
-			eligible = inPool[c.Node.Pool]
-		}
-	}
-	return min((eligible-1)|1, 5)
-}
-
-func countVoters(g member.GroupStatus) (n int) {
-	for _, m := range g.Members {
-		if m.Voter && m.CatchingUp == "" {
-			n++
-		}
-	}
-	return n
 }

@@ -68,10 +68,10 @@ func ciTargets(t *testing.T) (targets []string) {
 	return targets
 }
 
-// turns is the number of groups of shards that take turns in CI. See TURN in tools/testrun/shards.mk.
+// turns is the number of groups of shards of which the wide tier runs one. See TURN in tools/testrun/shards.mk.
 const turns = 4
 
-// ciCommands returns the commands that CI runs in any of its turns.
+// ciCommands returns the commands that CI's targets run with any TURN.
 func ciCommands(t *testing.T) []command { return commandsOfAllTurns(t, ciTargets(t)...) }
 
 func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
@@ -86,10 +86,10 @@ func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
 // fullTierTests are the tests of shardedPackages that take too long for CI. Only `make test-full` must run them.
-var fullTierTests = []string{"TestRecipeForReadAhead", "TestRecipesForPython"}
+var fullTierTests = []string{"TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython"}
 
-// TestEveryTestRuns checks that CI and `make test-full` select each test. Benchmarks need an idle
-// machine, and must belong to a target of their own. A test that is selected and then skips itself
+// TestEveryTestRuns checks that some turn of CI's targets, and `make test-full`, select each test. Benchmarks
+// need an idle machine, and must belong to a target of their own. A test that is selected and then skips itself
 // fails `make test-wide`.
 func TestEveryTestRuns(t *testing.T) {
 	ci := ciCommands(t)
@@ -116,6 +116,25 @@ func TestEveryTestRuns(t *testing.T) {
 	}
 	if count < 1000 {
 		t.Fatalf("only %d tests found: the walk is broken", count)
+	}
+}
+
+// TestWideTierIsFixed checks that no commit can change the slice that CI runs, and that CI leaves TestMutations to the full tier.
+func TestWideTierIsFixed(t *testing.T) {
+	rules, err := os.ReadFile("../testrun/shards.mk")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"SLICE", "TURN"} {
+		if !regexp.MustCompile(`(?m)^` + name + ` +\?= \w+$`).Match(rules) {
+			t.Errorf("the default of %s is not a constant", name)
+		}
+	}
+	const test = "TestMutations"
+	files := sourceFiles(t)
+	f := files[slices.IndexFunc(files, func(f sourceFile) bool { return slices.Contains(f.tests, test) })]
+	if slices.ContainsFunc(commandsOf(t, "test-wide"), func(c command) bool { return c.runs(f, test) }) {
+		t.Errorf("make test-wide runs %s", test)
 	}
 }
 

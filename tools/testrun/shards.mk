@@ -6,17 +6,18 @@
 REALTIME_SHARDS  := units gogit race kubernetes tls systemd newest
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
-SLICE ?= $(shell git rev-parse HEAD 2>/dev/null)
+# The slice and the turn of the wide tier are fixed, so that a commit cannot make CI run cases that its author has not run.
+SLICE ?= ci
 SLICE_NUMBER = $(firstword $(shell cksum <<<'$(SLICE)'))
 
-# These shards test Hawser on other platforms, which few changes affect. In the wide tier they take turns.
+# These shards test Hawser on other platforms, which few changes affect. The wide tier runs one turn of them.
 TURN0 := kubernetes
 TURN1 := rdma tls
 TURN2 := systemd package
-TURN  ?= $(shell echo $$(($(SLICE_NUMBER) / 6 % 4)))
+TURN  ?= 2
 # The last turn has no shard. Its time goes to the two longest system tests.
 WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
-WIDE_SHARDS = $(filter-out newest $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
+WIDE_SHARDS = $(filter-out newest mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
 # The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
@@ -35,11 +36,11 @@ RESULTS := $(BIN)/results
 # The full tier keeps its results apart, and does not repeat a shard that has passed on the same tree.
 SHARD_RESULTS = $(RESULTS)$(if $(IS_FULL),/full)
 
-## test-wide: CI's second stage: the tests beyond the gate in a short form, with the slice of each matrix and the platform that SLICE chooses (default: the commit); needs root and micromamba
+## test-wide: CI's second stage: the tests beyond the gate in a short form, with one fixed slice of each matrix and one turn of the platforms; SLICE=TEXT and TURN=0 to 3 choose others; needs root and micromamba
 ## test-full: every test with its whole matrices and long runs; omits the shards that have passed on this tree, unless RESUME=no; for both, SHARDS="NAME ..." selects shards
 test-wide: export HAWSER_TIER = wide
 test-wide: export HAWSER_SLICE = $(SLICE)
-test-wide: REPLAY = SLICE=$(SLICE)
+test-wide: REPLAY = SLICE=$(SLICE) TURN=$(TURN)
 test-wide: TIMEOUT = 60m
 test-wide: override RESUME = no
 test-full: export HAWSER_TIER = full

@@ -260,3 +260,39 @@ func TestClosedSetsCostNothing(t *testing.T) {
 		}
 	}
 }
+
+// TestResizerSteps fills one closed set and begins the next. It then drops them, but only once their garbage is gone.
+func TestResizerSteps(t *testing.T) {
+	s := newSite(t, 0)
+	r := Resizer{View: s.view, Propose: func(_ context.Context, c fsm.Body) ([]byte, error) {
+		s.proposed++
+		return s.do(c), nil
+	}}
+	b := s.add(s.open, 3)
+	s.succeed(r.Count(t.Context(), []cluster.ReplicaSetID{s.open.ID}))
+	var closed []cluster.ReplicaSetID
+	step := repair.Transfer{From: s.open.ID, Limit: uint64(b[0].Len + b[1].Len)}
+	for i, blobs := range [][]sample{b[:2], b[2:]} {
+		s.equal("CanTransfer", r.CanTransfer(step.From, step.After), true)
+		full, err := r.Transfer(t.Context(), &step)
+		s.succeed(err)
+		s.equal("the set is full", full, i == 0)
+		s.equal("its blobs", CollectView(s.view).Blobs(step.To, 0, 10), idsOf(blobs...))
+		if i == 0 {
+			s.equal("the position", step.After, b[1].ID)
+		}
+		closed, step.To = append(closed, step.To), 0
+	}
+	s.equal("CanTransfer at the end", r.CanTransfer(step.From, 0), false)
+
+	s.free(s.open, b...)
+	before := s.proposed
+	s.succeed(r.Drop(t.Context(), closed))
+	s.equal("the commands for sets with garbage", s.proposed, before)
+	s.do(volume.Collected{Set: closed[1], Blobs: idsOf(b[2])})
+	s.succeed(r.Drop(t.Context(), closed))
+	for i, id := range closed {
+		_, exists := s.view().ReplicaSet(id)
+		s.equal("the set exists", exists, i == 0)
+	}
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // SliceEnv names the environment variable whose text chooses the slice of each matrix in the
-// wide tier. `make test-wide` sets it to the hash of the commit.
+// wide tier. `make test-wide` sets it to SLICE, which is fixed in CI.
 const SliceEnv = "HAWSER_SLICE"
 
 // Slice returns the cases of a matrix that a test should run. In the wide tier these are n of

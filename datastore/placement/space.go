@@ -52,14 +52,14 @@ type Disk struct {
 // different failure domains of its disk class, so the smallest disk, node or rack can be the
 // limit. This is the only calculation of a class's storage overhead.
 func Fit(disks []Disk, class cluster.Class) uint64 {
-	if class.Disk != cluster.AnyDisk {
-		disks = slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return !class.Disk.Suits(d.Class) })
+	disks = ofClass(disks, class.Disk)
+	width, data := layout(disks, class)
+	fit := deepest(domains(disks, width), width)
+	nodes := roomBy(disks, func(d Disk) string { return string(d.Node) })
+	if spare := width - data; spare > 0 && spare*len(nodes) >= width {
+		fit = min(fit, deepestWithin(nodes, width, spare)) // no node has more than the blob can lose
 	}
-	if k := uint64(class.Code.K); !class.Code.IsZero() && len(disks) >= class.Code.Shards() {
-		return k * deepest(domains(disks, class.Code.Shards()), class.Code.Shards())
-	}
-	width := min(max(1, int(class.Copies)), len(disks))
-	return deepest(domains(disks, width), width)
+	return uint64(data) * fit
 }
 
 // FitInPools is Fit for a class whose replica sets have at most limit members in one pool. A limit
@@ -69,23 +69,51 @@ func FitInPools(disks []Disk, class cluster.Class, limit int) uint64 {
 	if limit == 0 {
 		return fit
 	}
-	pools, count, rest := map[string]uint64{}, 0, uint64(0)
+	disks = ofClass(disks, class.Disk)
+	width, data := layout(disks, class)
+	pools := roomBy(disks, func(d Disk) string { return d.Pool })
+	return min(fit, uint64(data)*deepestWithin(pools, width, limit))
+}
+
+func ofClass(disks []Disk, class cluster.DiskClass) []Disk {
+	if class == cluster.AnyDisk {
+		return disks
+	}
+	return slices.DeleteFunc(slices.Clone(disks), func(d Disk) bool { return !class.Suits(d.Class) })
+}
+
+// layout returns on how many of the disks a blob is stored, and how many of those it takes to read it.
+func layout(disks []Disk, class cluster.Class) (width, data int) {
+	if !class.Code.IsZero() && len(disks) >= class.Code.Shards() {
+		return class.Code.Shards(), int(class.Code.K)
+	}
+	return min(max(1, int(class.Copies)), len(disks)), 1
+}
+
+// roomBy returns the space in each of the domains that a function names.
+func roomBy(disks []Disk, domain func(Disk) string) []uint64 {
+	rooms := map[string]uint64{}
 	for _, d := range disks {
-		if class.Disk.Suits(d.Class) {
-			pools[d.Pool] += d.Bytes
-			count, rest = count+1, rest+d.Bytes
-		}
+		rooms[domain(d)] += d.Bytes
 	}
-	width, data := min(int(class.Copies), count), uint64(1)
-	if !class.Code.IsZero() && count >= class.Code.Shards() {
-		width, data = class.Code.Shards(), uint64(class.Code.K)
+	return slices.Collect(maps.Values(rooms))
+}
+
+// deepestWithin returns a bound on the bytes of each of width members, if a domain has at most limit of them.
+func deepestWithin(rooms []uint64, width, limit int) uint64 {
+	var rest uint64
+	for _, room := range rooms {
+		rest += room
 	}
-	// The pools with the most space take as many members as they may, and the others must hold the rest.
-	for _, room := range slices.Backward(slices.Sorted(maps.Values(pools))) {
-		if width, rest = width-limit, rest-room; width <= 0 {
+	// The domains with the most space take as many members as they may, and the others must hold the rest.
+	slices.Sort(rooms)
+	fit := rest
+	for _, room := range slices.Backward(rooms) {
+		width, rest = width-limit, rest-room
+		if width <= 0 {
 			break
 		}
-		fit = min(fit, data*(rest/uint64(width)))
+		fit = min(fit, rest/uint64(width))
 	}
 	return fit
 }
@@ -93,20 +121,17 @@ func FitInPools(disks []Disk, class cluster.Class, limit int) uint64 {
 // domains returns the space in each failure domain, at the highest level that has at least n
 // domains.
 func domains(disks []Disk, n int) []uint64 {
-	racks, nodes := map[string]uint64{}, map[cluster.NodeID]uint64{}
-	single := make([]uint64, len(disks))
-	named := true
-	for i, d := range disks {
-		racks[d.Rack] += d.Bytes
-		nodes[d.Node] += d.Bytes
-		single[i] = d.Bytes
-		named = named && d.Rack != ""
+	racks := roomBy(disks, func(d Disk) string { return d.Rack })
+	named := !slices.ContainsFunc(disks, func(d Disk) bool { return d.Rack == "" })
+	if named && len(racks) >= n {
+		return racks
 	}
-	switch {
-	case named && len(racks) >= n:
-		return slices.Collect(maps.Values(racks))
-	case len(nodes) >= n:
-		return slices.Collect(maps.Values(nodes))
+	if nodes := roomBy(disks, func(d Disk) string { return string(d.Node) }); len(nodes) >= n {
+		return nodes
+	}
+	single := make([]uint64, len(disks))
+	for i, d := range disks {
+		single[i] = d.Bytes
 	}
 	return single
 }

@@ -138,6 +138,8 @@ func TestFit(t *testing.T) {
 		{"four of three", []Disk{d("a", 40), d("b", 40), d("c", 40), d("d", 40)}, three, 53},
 		{"disks of a node count together", []Disk{d("a", 30), d("a", 30), d("b", 60), d("c", 60)}, three, 60},
 		{"fewer nodes than copies: by disk", []Disk{d("a", 30), d("a", 30), d("b", 60)}, three, 30},
+		{"two nodes: one copy is on the fuller", []Disk{d("a", 60), d("a", 60), d("a", 60), d("b", 10)}, three, 10},
+		{"a node takes no more shards than may be lost", []Disk{d("a", 60), d("a", 60), d("a", 60), d("a", 60), d("b", 5), d("b", 5), d("c", 60), d("c", 60)}, cluster.Class{Code: cluster.Code{K: 4, M: 2}}, 20},
 		{"fewer disks than copies", []Disk{d("a", 30), d("b", 60)}, three, 30},
 		{"by rack", []Disk{r("x", "a", 60), r("x", "b", 60), r("y", "c", 50)}, two, 50},
 		{"too few racks: by node", []Disk{r("x", "a", 60), r("x", "b", 60), r("y", "c", 50)}, three, 50},

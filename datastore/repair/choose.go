@@ -60,6 +60,7 @@ type level uint8
 const (
 	rackLevel level = iota
 	nodeLevel
+	twoNodesLevel // different disks, which are not all on one node
 	diskLevel
 )
 
@@ -93,6 +94,8 @@ func (v variety) level(n int) level {
 		return rackLevel
 	case v.nodes >= n:
 		return nodeLevel
+	case v.nodes > 1:
+		return twoNodesLevel
 	}
 	return diskLevel
 }
@@ -257,9 +260,9 @@ func (c *chooser) rate(chosen []*disk) []int {
 	return costs
 }
 
-// accepts reports whether a set obeys the rule for pools, and has not been chosen too often.
+// accepts reports whether a set obeys the level and the rule for pools, and has not been chosen too often.
 func (c *chooser) accepts(members []*disk) bool {
-	if c.rule.excess(members) > 0 {
+	if !distinct(members, c.level) || c.rule.excess(members) > 0 {
 		return false
 	}
 	ids, equal := newSet(members, 0).members, 0
@@ -296,5 +299,6 @@ func distinct(members []*disk, level level) bool {
 			}
 		}
 	}
-	return true
+	nodes, _ := nodesOf(members)
+	return level != twoNodesLevel || nodes > 1
 }

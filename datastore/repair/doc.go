@@ -13,6 +13,8 @@
 // Every referenced blob is therefore durable on every member of its set at all times, and never
 // on fewer stores than before. The exception is a blob without a good copy (rescue.go).
 //
+// No lack of space puts more of a set on one node than the set can lose (nodes.go).
+//
 // A set moves only to a disk where it fits (space.go), preferably into a combination of disks that
 // exists already (target.go). Moves are limited by disk, and urgent ones interrupt others (queue.go).
 //

@@ -26,6 +26,7 @@ type planner struct {
 
 	largestPool [cluster.DiskClasses]float64   // the largestShare of each disk class
 	varieties   [cluster.DiskClasses]variety   // cached for level
+	upNodes     [cluster.DiskClasses]int       // cached results of nodesUp
 	footprints  [cluster.DiskClasses]footprint // cached results of footprint
 }
 
@@ -38,12 +39,13 @@ type need struct {
 	up     int             // reachable members
 	spare  int             // how many more members the set can lose; negative if data is unreadable now
 
-	readable int // lost members that may answer reads
-	turn     int // its position among the moves of a rebalance
+	readable  int  // lost members that may answer reads
+	turn      int  // its position among the moves of a rebalance
+	onOneNode bool // see dependsOnNode
 }
 
-// endangered reports whether the set lacks a member, and one more failure would lose its data.
-func (n *need) endangered() bool { return n.reason <= Widen && n.spare <= 0 }
+// endangered reports whether one more failure would lose data that its class should protect from that.
+func (n *need) endangered() bool { return n.reason <= Widen && n.spare <= 0 || n.onOneNode }
 
 func (n *need) rank() int { return rank(n.reason, n.endangered()) }
 
@@ -122,7 +124,7 @@ func (p *planner) look() (needs []need) {
 		}
 		if n, ok := p.needOf(s); ok {
 			needs = append(needs, n)
-		} else if s.State == ReadOnly {
+		} else if s.State == ReadOnly && !p.bunched(s) {
 			p.become(s, Writable)
 		}
 	}
@@ -130,8 +132,8 @@ func (p *planner) look() (needs []need) {
 		needs = append(needs, p.balance(needs)...)
 	}
 	slices.SortFunc(needs, func(a, b need) int {
-		return cmp.Or(cmp.Compare(a.urgency(), b.urgency()), cmp.Compare(a.spare, b.spare), cmp.Compare(a.reason, b.reason),
-			-cmp.Compare(a.set.Begun, b.set.Begun), cmp.Compare(a.turn, b.turn), cmp.Compare(a.set.ID, b.set.ID))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.urgency(), b.urgency()), cmp.Compare(a.spare, b.spare),
+			cmp.Compare(a.reason, b.reason), -cmp.Compare(a.set.Begun, b.set.Begun), cmp.Compare(a.turn, b.turn), cmp.Compare(a.set.ID, b.set.ID))
 	})
 	return needs
 }
@@ -179,6 +181,7 @@ func (p *planner) needOf(s *Set) (n need, ok bool) {
 		}
 	}
 	n.spare = n.up - s.Code.Takes()
+	n.onOneNode = p.dependsOnNode(s)
 	switch {
 	case lost != 0:
 		n.reason, n.from = Lost, lost
@@ -209,10 +212,11 @@ func (p *planner) apart(s *Set) (from cluster.StoreID) {
 	best := p.crowding(s, members)
 	code := cmp.Or(s.Code, copiesCode(len(members)))
 	if best > 0 && best > sharingWeight*p.least(coding{code, s.Disk}) {
+		bunched := p.bunched(s) // such a set has a need even if it must wait for space
 		for _, m := range members {
 			for _, c := range p.candidates(s, p.kept(s, m.ID)) {
 				fuller := from != 0 && c.crowding == best && m.Fill > p.stores[from].Fill
-				if !c.Full && (c.crowding < best || fuller) {
+				if (bunched || !c.Full) && (c.crowding < best || fuller) {
 					best, from = c.crowding, m.ID
 				}
 			}
@@ -248,8 +252,7 @@ func (p *planner) unreachable(n *need) string {
 }
 
 // wait records that a set cannot be moved now. The set stays writable meanwhile, because it may
-// be the only one whose members are all up, unless a member is lost, draining or of the wrong
-// disk class.
+// be the only one whose members are all up, unless a member is lost, draining or misplaced.
 func (p *planner) wait(n *need, why string) {
 	p.plan.Waits = append(p.plan.Waits, Wait{n.set.ID, n.set.Code, n.reason, n.from, why})
 	if why != "" && n.set.State == ReadOnly && n.reason != Lost && n.reason != Drain && !p.misplaced(n.set) {

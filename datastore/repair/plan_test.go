@@ -23,6 +23,8 @@ func (s *Store) is(word string) bool {
 		s.Up, s.Lost = false, true
 	case "readable":
 		s.Up, s.Lost, s.Readable = false, true, true
+	case "removed":
+		s.Up, s.Lost, s.Removed = false, true, true
 	case "slow":
 		s.Slow = true
 	case "awaited":
@@ -43,7 +45,8 @@ func (s *Store) is(word string) bool {
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// readStores reads lines like "3 n2/r1 down draining ssd 40GB": number, node, rack.
+// readStores reads lines like "3 n2/r1 down draining ssd 40 fill=85": number, node, rack, states and capacity.
+// A store with a fill, in percent, is measured and has the default watermarks.
 func readStores(text string) (stores []Store) {
 	for line := range strings.Lines(text) {
 		w := strings.Fields(line)
@@ -54,13 +57,23 @@ func readStores(text string) (stores []Store) {
 		node, rack, _ := strings.Cut(w[1], "/")
 		s := Store{ID: cluster.StoreID(id), Node: cluster.NodeID(node), Rack: rack, Up: true, Capacity: 100}
 		for _, x := range w[2:] {
-			if !s.is(x) {
+			if fill, ok := strings.CutPrefix(x, "fill="); ok {
+				percent, _ := strconv.ParseFloat(fill, 64)
+				s.Measured = true
+				s.setStored(uint64(percent / 100 * float64(s.Capacity)))
+			} else if !s.is(x) {
 				s.Capacity, _ = strconv.ParseUint(x, 10, 64)
 			}
 		}
 		stores = append(stores, s)
 	}
 	return stores
+}
+
+// setStored derives the space of a measured store from its data.
+func (s *Store) setStored(bytes uint64) {
+	s.Space = Space{Stored: bytes, Free: s.Capacity - bytes, ClientFloor: s.Capacity * 8 / 100, RepairFloor: s.Capacity * 4 / 100}
+	s.Fill, s.NoRoom, s.Full = uint8(100*bytes/s.Capacity), s.Space.Free < s.Space.ClientFloor, s.Space.Free < s.Space.RepairFloor
 }
 
 // readSets reads lines like "7: 1 2 3 copies=3 used read-only begun=4 bytes=10 disk=ssd".
@@ -80,6 +93,8 @@ func readSets(t *testing.T, text string) (sets []Set) {
 				s.Copies = uint8(n)
 			case "used":
 				s.Used = true
+			case "closed":
+				s.Closed = true
 			case "read-only":
 				s.State = ReadOnly
 			case "retired":
@@ -156,9 +171,18 @@ func (m *model) step(p Plan) bool {
 	for i := range p.Moves {
 		s := m.set(p.Moves[i].Set.ID)
 		s.Members = p.Moves[i].Members()
+		m.store(p.Moves[i].From, -int64(s.Bytes))
+		m.store(p.Moves[i].To, int64(s.Bytes))
 		s.State, s.Begun = Writable, 0
 	}
 	return len(p.Moves) > 0
+}
+
+// store adds bytes to a store, if it is measured.
+func (m *model) store(id cluster.StoreID, bytes int64) {
+	if s := indexStores(m.in.Stores)[id]; s != nil && s.Measured {
+		s.setStored(uint64(max(0, int64(s.Space.Stored)+bytes)))
+	}
 }
 
 func (m *model) set(id cluster.ReplicaSetID) *Set {
@@ -268,6 +292,14 @@ func TestPlan(t *testing.T) {
 				for _, k := range slices.Sorted(maps.Keys(n)) {
 					fmt.Fprintf(&out, "%s: %d\n", k, n[k])
 				}
+			case "bunched":
+				// The writable sets, with or without data, that have two members on one node.
+				for i := range m.in.Sets {
+					s := &m.in.Sets[i]
+					if _, most := nodesOf(newPlanner(&m.in).members(s)); most > 1 && s.State == Writable {
+						fmt.Fprintln(&out, show(s))
+					}
+				}
 			case "of":
 				// How many writable sets of each class of disks there are, on how many
 				// stores, by copies; and what is wrong with any.
@@ -348,6 +380,9 @@ func writePlan(out *strings.Builder, p *Plan, puts bool) {
 	for i := range p.Moves {
 		m := &p.Moves[i]
 		fmt.Fprintf(out, "move set %d %v: %d to %d\n", m.Set.ID, m.Reason, m.From, m.To)
+	}
+	for _, id := range p.Interrupt {
+		fmt.Fprintf(out, "interrupt set %d\n", id)
 	}
 	for _, w := range p.Waits {
 		why := w.Why

@@ -298,7 +298,7 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 			remedy = fmt.Sprintf("wait until disk %d on node %s works again, or replace that disk", st.ID, st.Node)
 		}
 	}
-	pool := q.pool(s.Disk)
+	pool, limit := q.pool(s.Disk), q.nodeLimit(s, keep)
 	for i := range pool {
 		d := &pool[i]
 		_, _, same := sharesWith(keep, d)
@@ -307,7 +307,7 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 		case !d.Up:
 			down++
 			remedy = fmt.Sprintf("start node %s, or bring back its disk %d", d.Node, d.ID)
-		case !s.Code.IsZero() && same >= int(s.Code.M):
+		case same >= limit:
 			apart++
 		}
 	}
@@ -316,7 +316,10 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 		kind = "disk of class " + s.Disk.String()
 	}
 	why := fmt.Sprintf("no other %s can take its data: %d are full, %d are down", kind, len(candidates), down)
-	if apart > 0 {
+	switch {
+	case apart > 0 && s.Code.IsZero():
+		why += fmt.Sprintf(", %d would put all its copies on one node", apart)
+	case apart > 0:
 		why += fmt.Sprintf(", %d are on nodes with %d of its shards", apart, s.Code.M)
 	}
 	q.lacksSpace = q.lacksSpace || slices.ContainsFunc(candidates, func(c candidate) bool { return c.Measured })

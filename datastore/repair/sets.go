@@ -18,7 +18,7 @@ func (p *planner) makeSets() {
 		for _, code := range p.codes() {
 			p.makeCoded(coding{code, disk}, disks)
 		}
-		if disk != cluster.AnyDisk && len(p.plan.Put) == put {
+		if len(p.plan.Put) == put {
 			p.leave(disk)
 		}
 	}
@@ -41,7 +41,7 @@ func (p *planner) classes() []cluster.DiskClass {
 	return classes
 }
 
-// leave makes the sets of a class read-only if they have a member of another class. It runs only
+// leave makes the sets of a class read-only if they have a misplaced member. It runs only
 // once their replacements exist.
 func (p *planner) leave(disk cluster.DiskClass) {
 	for i := range p.in.Sets {
@@ -52,9 +52,9 @@ func (p *planner) leave(disk cluster.DiskClass) {
 	}
 }
 
-// misplaced reports whether a member of a set is on a disk of another class.
+// misplaced reports whether a member of a set is on a disk of another class, or on a node that has too many.
 func (p *planner) misplaced(s *Set) bool {
-	return slices.ContainsFunc(p.members(s), func(m *disk) bool { return !suits(s.Disk, m) })
+	return p.bunched(s) || slices.ContainsFunc(p.members(s), func(m *disk) bool { return !suits(s.Disk, m) })
 }
 
 // makeCopies plans the replicated sets of a disk class on some of its disks. It reuses empty sets

@@ -165,7 +165,7 @@ func (q *queue) allowance(n *need, candidates []candidate) allowance {
 	ofAllVolumes := uint64(float64(waiting) * q.scale)
 	a.finishes = n.reason != Balance && ofAllVolumes <= room
 	from := q.loads[n.from]
-	lacksNodes := a.apart && q.level(s.Disk, int(s.Copies)) == diskLevel
+	lacksNodes := a.apart && q.level(s.Disk, int(s.Copies)) > nodeLevel
 	switch {
 	case n.endangered():
 		a.deepest = lastReserve
@@ -202,7 +202,7 @@ func (a *allowance) spares(l *load) bool {
 }
 
 // doubles reports whether the candidate's node would have a second copy, which it is not meant to.
-func (a *allowance) doubles(c candidate) bool { return a.apart && c.sameNode && !a.n.endangered() }
+func (a *allowance) doubles(c candidate) bool { return a.apart && c.neighbors > 0 && !a.n.endangered() }
 
 // ordinaryFloor returns the free bytes that the need leaves on a candidate if it has a choice.
 func (a *allowance) ordinaryFloor(c candidate) uint64 {

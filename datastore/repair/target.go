@@ -81,14 +81,14 @@ func (p *planner) completions() completions {
 // A candidate is a disk that may join a set, if it has the space.
 type candidate struct {
 	*disk
-	crowding int  // of the set with this disk
-	sameNode bool // another member is on its node
+	crowding  int // of the set with this disk
+	neighbors int // other members on its node
 }
 
 // candidates returns the disks that may join the members that a set keeps.
 func (p *planner) candidates(s *Set, keep []*disk) []candidate {
 	rule, kept := p.poolRule(s), p.crowding(s, keep)
-	pool := p.pool(s.Disk)
+	pool, limit := p.pool(s.Disk), p.nodeLimit(s, keep)
 	list := make([]candidate, 0, len(pool))
 	for i := range pool {
 		d := &pool[i]
@@ -96,10 +96,10 @@ func (p *planner) candidates(s *Set, keep []*disk) []candidate {
 			continue
 		}
 		share, _, same := sharesWith(keep, d)
-		if !s.Code.IsZero() && same >= int(s.Code.M) {
+		if same >= limit {
 			continue // the set would not survive the loss of that node
 		}
-		c := candidate{disk: d, crowding: kept + share*sharingWeight, sameNode: same > 0}
+		c := candidate{disk: d, crowding: kept + share*sharingWeight, neighbors: same}
 		if rule.full(keep, d) {
 			c.crowding++
 		}
@@ -139,7 +139,7 @@ func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, g
 	s := n.set
 	allowed := q.allowance(n, candidates)
 	followed := q.followed(n, b)
-	var least [12]int
+	var least [13]int
 	for _, c := range candidates {
 		g := allowed.grant(c)
 		if g.depth == tooFull {
@@ -151,6 +151,7 @@ func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, g
 		fill := l.fill(l.promised) + nodeLoadCost*float64(l.node.moves)
 		// Lower is better, and the first difference decides.
 		rating := [...]int{
+			oneIf(s.Code.IsZero()) * c.neighbors,
 			allowed.cost(g),
 			oneIf(c.ID == s.Avoid),
 			c.crowding,

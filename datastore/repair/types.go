@@ -143,7 +143,7 @@ type Move struct {
 	Reason Reason
 	From   cluster.StoreID // 0 if a member is added
 	To     cluster.StoreID
-	// Endangered means that the set lacks a member, and that one more failure would lose its data.
+	// Endangered means that one more failure would lose the set's data, because it lacks a member or depends on one node.
 	Endangered bool `json:"-"`
 	// AboveMark means that the move may fill its target beyond the clients' watermark.
 	AboveMark bool `json:"-"`

@@ -75,6 +75,7 @@ const (
 	DataLost        Kind = "data-lost"
 	DataDegraded    Kind = "data-degraded"
 	UnderReplicated Kind = "under-replicated"
+	DependsOnNode   Kind = "depends-on-node"
 	WritesBlocked   Kind = "writes-blocked"
 	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
 	NoSpace         Kind = "no-space"
@@ -494,6 +495,11 @@ var kinds = map[Kind]definition{
 	UnderReplicated: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Existing or new data of the volume has fewer copies than its class requires.",
+	},
+	DependsOnNode: {
+		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
+		meaning: "Some of the volume's data would not survive the loss of one node, although its class is redundant.",
+		remedy:  "Keep that node running. If the repair is blocked, delete data, or add disks to the other nodes.",
 	},
 	WritesBlocked: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,

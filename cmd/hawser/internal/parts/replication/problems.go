@@ -42,6 +42,9 @@ func (v Volume) Problems() (list problem.List) {
 	}
 	if v.live() {
 		v.checkLosses(add)
+		for _, e := range exposures(v.Stores, v.View().SetGroups(), func(id cluster.ReplicaSetID) uint64 { return v.View().SetSize(id).Bytes }) {
+			add(problem.DependsOnNode, "%v: see `hawser repair status`", e)
+		}
 		v.checkWrites(add)
 	}
 	if v.Repair == nil {

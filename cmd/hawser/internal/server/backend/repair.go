@@ -31,7 +31,7 @@ func (svc *repairService) RepairStatus(ctx context.Context) ([]api.VolumeRepair,
 		x := api.VolumeRepair{Volume: v.Name()}
 		x.Leader, _ = v.Group.Leader()
 		for _, p := range problems {
-			if p.Subject == x.Volume && slices.Contains([]problem.Kind{problem.DataUnavailable, problem.DataDegraded, problem.UnderReplicated}, p.Kind) {
+			if p.Subject == x.Volume && slices.Contains([]problem.Kind{problem.DataUnavailable, problem.DataDegraded, problem.UnderReplicated, problem.DependsOnNode}, p.Kind) {
 				x.Lacking = append(x.Lacking, p.Text)
 			}
 		}

@@ -38,6 +38,7 @@ const (
 type hardware struct {
 	nodes, disks int    // disks of each node
 	size         uint64 // bytes of the smallest disk; the others are up to a quarter larger
+	firstExtra   uint64 // bytes by which each disk of the first node is larger
 	marks        blob.Marks
 	fill         float64     // the mean at the start, in percent
 	classes      []api.Class // one for each volume
@@ -57,6 +58,7 @@ type filledCluster struct {
 	roots  []client.FH    // of each volume
 	probes []*client.File // one in each volume, which step overwrites
 	chunks []*chunk
+	filled uint64 // bytes that writeUntilFull has written
 	// reserveOpen is set once repair may take the clients' last space: for endangered data, or for a removed disk.
 	reserveOpen bool
 }
@@ -122,6 +124,9 @@ func (f *filledCluster) addMachine() {
 	m.store.bays = map[string]*bay{}
 	for _, dir := range m.conf.Node.Disks {
 		b := &bay{dir: dir, size: uint64(m.conf.Store.Reserve) + f.size + f.rng.Uint64N(f.size/4)}
+		if len(f.machines) == 0 {
+			b.size += f.firstExtra
+		}
 		m.store.bays[dir] = b
 		f.drives = append(f.drives, &drive{bay: b, m: m})
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // TestFullCluster loses disks and nodes of clusters whose disks are small, unequal and well filled. The wide
-// tier runs only the first scenario.
+// tier runs only the first two scenarios.
 func TestFullCluster(t *testing.T) {
 	// A disk keeps at least one blob's size free, so the smaller disks need lower watermarks.
 	tiny, small, defaults := blob.Marks{Data: 50, Upkeep: 60}, blob.Marks{Data: 80, Upkeep: 90}, blob.Marks{Data: 92, Upkeep: 96}
@@ -26,6 +26,7 @@ func TestFullCluster(t *testing.T) {
 		hardware
 	}{
 		{"bad-blocks", (*filledCluster).awayWithBadBlocks, hardware{nodes: 3, disks: 2, size: 12 << 20, marks: tiny, fill: 12, classes: []api.Class{two}}},
+		{"one-roomy-node", (*filledCluster).onlyOneNodeHasRoom, hardware{nodes: 3, disks: 2, size: 12 << 20, firstExtra: 60 << 20, marks: tiny, fill: 5, classes: []api.Class{two}}},
 		{"node-of-three", (*filledCluster).nodeStaysDown, hardware{nodes: 3, disks: 2, size: 40 << 20, marks: small, fill: 65, classes: []api.Class{three, three}}},
 		{"node-of-four", (*filledCluster).nodeStaysDown, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 68, classes: []api.Class{three, three}}},
 		{"lost-chunks", (*filledCluster).diskDiesWithBadBlocks, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 60, classes: []api.Class{two, three}}},
@@ -34,7 +35,7 @@ func TestFullCluster(t *testing.T) {
 		// The largest disk holds more than a twentieth of the data. With a fill of 89.5, its last set can find no disk with room.
 		{"largest-disk", (*filledCluster).largestDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 88, classes: []api.Class{three, three}}},
 	}
-	for _, s := range testtier.Pick(all[:1], all) {
+	for _, s := range testtier.Pick(all[:2], all) {
 		scenario(t, s.name, testtier.Seed(t), func(c *testCluster) {
 			f := c.formFilled(s.hardware)
 			defer f.nfs.Abort()
@@ -76,6 +77,40 @@ func (f *filledCluster) awayWithBadBlocks() {
 		f.retry(fmt.Sprint("acknowledged data is unreadable: reading ", k), func() error { return f.read(k) })
 	}
 	f.scrubAll()
+}
+
+// onlyOneNodeHasRoom fills all nodes but the first, and then loses one of their disks. Neither repair nor
+// the clients may put both copies on the first node, and health must name the data that has only one.
+func (f *filledCluster) onlyOneNodeHasRoom() {
+	roomy := f.machines[0]
+	f.writeUntilFull()
+	lost := f.drives[slices.IndexFunc(f.drives, func(d *drive) bool { return d.m != roomy && d.m != f.home })]
+	f.breakDrive(lost)
+	f.removeDrive(lost)
+	for range 10 {
+		f.step()
+	}
+	f.writeUntilFull()
+	for _, s := range f.sets() {
+		if members, _ := f.working(s); len(members) == 2 && members[0].m == members[1].m {
+			f.fail("the set %+v has both copies on %s", s, members[0].m)
+		}
+	}
+	details := f.home.health().Details
+	if f.lacking() == 0 || !details.Has(problem.DependsOnNode) {
+		f.fail("%d KiB lack a copy, and health says %v", f.lacking()>>10, details)
+	}
+	f.must(f.probes[0].Truncate(f.ctx(), 0))
+	f.must(f.create(0, "filler").Truncate(f.ctx(), 0))
+}
+
+// writeUntilFull extends the file "filler" of the first volume until a write gets ENOSPC.
+func (f *filledCluster) writeUntilFull() {
+	file := f.create(0, "filler")
+	for err := error(nil); !errors.Is(err, proto.ErrNospc); f.filled += chunkSize {
+		f.must(err)
+		err = f.outlastDelays(func() error { return errOf(file.Write(f.ctx(), f.filled, make([]byte, chunkSize), proto.FileSync)) })
+	}
 }
 
 // nodeStaysDown stops a node whose data does not fit on the others. Health must have warned of that, unless too few

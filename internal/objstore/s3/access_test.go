@@ -6,11 +6,13 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"html"
 	"io"
 	"io/fs"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -225,6 +227,41 @@ func TestTokenService(t *testing.T) {
 			x.wantError(objstore.ErrUnavailable, "redirects are not followed", secret)
 			x.change(func() { x.service = nil })
 			x.wantKey("temporary4")
+		})
+	}
+}
+
+// TestEchoedSecrets has a proxy repeat each secret of a request to the bucket or the token service, in several forms.
+func TestEchoedSecrets(t *testing.T) {
+	const login, token = "user:a<b&hidden", "a+b/hidden"
+	header := func(name string) func(*http.Request) string {
+		return func(r *http.Request) string { return r.Header.Get(name) }
+	}
+	echoes := map[string]func(*http.Request) string{
+		"login":    header("Proxy-Authorization"),
+		"token":    header("X-Amz-Security-Token"),
+		"key":      header("Authorization"),
+		"password": func(*http.Request) string { return login },
+	}
+	forms := map[string]func(string) string{"plain": strings.Clone, "URL": url.QueryEscape, "HTML": html.EscapeString}
+	encoded := base64.StdEncoding.EncodeToString([]byte(login))
+	for _, service := range []string{"", "http://" + serviceAddr} {
+		access := Access{Proxy: "http://" + serviceAddr, ProxyLoginFile: "/login", TokenService: service}
+		withSite(t, Config{AccessKey: "key-hidden", SecretKey: "hidden", SessionToken: token, Access: access}, func(x *site) {
+			x.files.Store("/login", login)
+			for secret, echo := range echoes {
+				for form, escape := range forms {
+					page := func(w http.ResponseWriter, r *http.Request) {
+						body := "<Error><Code>BadGateway</Code><Message>echo " + html.EscapeString(escape(echo(r))) + "</Message></Error>"
+						respond(502, body, "Content-Type: text/xml")(w, r)
+					}
+					x.change(func() { x.service = page })
+					text := fmt.Sprint(x.store.Delete(x.t.Context(), "k"))
+					if !strings.Contains(text, "echo") || strings.Contains(text, "hidden") || strings.Contains(text, encoded[:8]) {
+						x.t.Errorf("token service %q, %s in %s form: got %s", service, secret, form, text)
+					}
+				}
+			}
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"html"
 	"net/http"
 	"net/url"
 	"os"
@@ -120,18 +121,15 @@ func refuses(req request, r minio.ErrorResponse) bool {
 	return false
 }
 
-// sanitize makes a server's text short and printable. The server may have echoed the request.
-func (s *Store) sanitize(text string) string {
+// sanitize makes a server's text short and printable. The server may have echoed the request, so the text
+// ends before the first of the store's secrets, or of the given ones.
+func (s *Store) sanitize(text string, secrets ...string) string {
 	keys, previous := s.keyring.keys()
-	return redact(text, []string{keys.Token, keys.Secret, keys.Access, previous.Token, previous.Secret, previous.Access})
-}
-
-// redact is sanitize with the given secrets.
-func redact(text string, secrets []string) string {
-	for _, secret := range secrets {
-		if secret != "" {
-			// A prefix also finds a token that the library has truncated.
-			if before, _, found := strings.Cut(text, secret[:min(len(secret), 24)]); found {
+	signing := []string{keys.Token, keys.Secret, keys.Access, previous.Token, previous.Secret, previous.Access}
+	for _, secret := range slices.Concat(secrets, signing, s.proxy.secrets()) {
+		prefix := secret[:min(len(secret), 24)] // also finds a token that the library has truncated
+		for _, form := range []string{prefix, url.QueryEscape(prefix), html.EscapeString(prefix)} {
+			if before, _, found := strings.Cut(text, form); found && form != "" {
 				text = before + "[redacted]"
 			}
 		}

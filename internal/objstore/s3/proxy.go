@@ -2,10 +2,12 @@ package s3
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,6 +32,8 @@ type proxy struct {
 	mu   sync.Mutex
 	user *url.Userinfo
 	read time.Time
+	// current and previous are the passwords of the last two logins, and those logins as a request carries them.
+	current, previous [2]string
 }
 
 // useProxy makes some transports use the store's proxy, if it has one.
@@ -45,7 +49,8 @@ func (s *Store) useProxy(transports ...*http.Transport) error {
 	if err != nil {
 		return err
 	}
-	p := &proxy{address: *address}
+	p := &s.proxy
+	p.address = *address
 	if c.ProxyLoginFile != "" {
 		p.login = func() (string, error) { return s.readLine(c.ProxyLoginFile) }
 	}
@@ -69,10 +74,20 @@ func (p *proxy) url(*http.Request) (*url.URL, error) {
 			return nil, errors.New("the proxy's login file must have the form USER:PASSWORD")
 		}
 		p.user, p.read = url.UserPassword(user, password), time.Now()
+		if secrets := [2]string{password, base64.StdEncoding.EncodeToString([]byte(line))}; secrets != p.current {
+			p.current, p.previous = secrets, p.current
+		}
 	}
 	u := p.address
 	u.User = p.user
 	return &u, nil
+}
+
+// secrets returns what an error must not repeat of the logins.
+func (p *proxy) secrets() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Concat(p.current[:], p.previous[:])
 }
 
 // checkTunnel names the proxy in its refusal, and omits the proxy's own words, which might echo the password.

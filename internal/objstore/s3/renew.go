@@ -227,7 +227,7 @@ func (s *Store) askService(given Keys) (grant, error) {
 	lifetime := v.Expiration.Sub(now)
 	switch {
 	case err != nil:
-		return grant{}, fmt.Errorf("token service %s: %s", s.cfg.TokenService, redact(err.Error(), secrets))
+		return grant{}, fmt.Errorf("token service %s: %s", s.cfg.TokenService, s.sanitize(err.Error(), secrets...))
 	case v.AccessKeyID == "" || v.SecretAccessKey == "":
 		return grant{}, fmt.Errorf("token service %s sent no keys", s.cfg.TokenService)
 	case lifetime <= 0:

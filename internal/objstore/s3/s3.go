@@ -58,6 +58,7 @@ type Store struct {
 	cfg       Config
 	endpoint  *url.URL
 	keyring   *keyring
+	proxy     proxy
 	core      *minio.Core
 	transport *http.Transport
 	// completer is like core, but bears the silence of a server that joins the parts of an upload.

@@ -78,7 +78,7 @@ func newBalancer(p *planner, needs []need) *balancer {
 		}
 		h := &holding{disk: d, room: math.MaxUint64}
 		if d.Measured {
-			h.room = minus(d.Space.Free, d.ordinaryFloor())
+			h.room = minus(d.Space.Free, d.floor(spacePolicy[forBalance].disk))
 		}
 		b.holdings[d.ID] = h
 		b.order = append(b.order, h)

@@ -31,18 +31,8 @@
 // # Space for moves
 //
 // A move first reserves its room at the receiving disk, although clients can still write into that room. A disk
-// receives two moves at a time, from all volumes together. These are the limits to which a move fills a disk:
-//
-//   - Any move may fill it to two points below store.high_water. A repair or drain may use those points if it
-//     can then finish.
-//   - A second copy on one node, as when one node of three is down, may fill it to about ten points below
-//     store.high_water.
-//   - The repair of a disk that was removed, or has been out for repair.after on a running node, may fill as
-//     few disks as possible to repair.high_water, if the volume's data then fits.
-//   - Data that one more failure would lose may fill it to repair.high_water.
-//
-// A repair leaves two points of one disk of each node to the clients. It takes those only for data that one
-// more failure would lose, or if the lost disk was removed and nothing else is left.
+// receives two moves at a time, from all volumes together. The table spacePolicy says how full a move may make a
+// disk, and testdata/space shows each of its rows.
 //
 // The warning no-spare-space counts the space up to repair.high_water for the loss of a disk, and up to
 // store.high_water for the loss of a node. Four equal nodes therefore get the warning when they are 69% full,

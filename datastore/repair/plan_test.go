@@ -249,6 +249,8 @@ func TestPlan(t *testing.T) {
 			case "plan":
 				p := NewPlan(&m.in)
 				writePlan(&out, &p, !d.HasArg("moves"))
+			case "space":
+				writeSpace(&out, &m.in)
 			case "settle":
 				for i := 0; ; i++ {
 					p := NewPlan(&m.in)
@@ -327,6 +329,28 @@ func TestPlan(t *testing.T) {
 			return out.String()
 		})
 	})
+}
+
+// writeSpace prints each need's row of spacePolicy, how full it may make each candidate, and the plan's moves.
+func writeSpace(out *strings.Builder, in *Input) {
+	names := map[purpose]string{
+		forEndangered: "endangered data", forRemovedDisk: "a removed disk", forFailedDisk: "a failed disk", forRequest: "a request",
+		forRepair: "a repair", forBalance: "balance", forLittleGain: "little gain",
+	}
+	p := newPlanner(in)
+	needs := p.look()
+	q := newQueue(p, needs)
+	for i := range needs {
+		n := &needs[i]
+		a := q.allowance(n)
+		fmt.Fprintf(out, "set %d is for %s, and %d bytes are missing; it may fill", n.set.ID, names[a.purpose], a.missing)
+		for _, c := range q.targets(n) {
+			fmt.Fprintf(out, " %d:%d%%", c.ID, 100-100*c.floor(a.limit(c))/c.Capacity)
+		}
+		fmt.Fprintln(out)
+	}
+	plan := NewPlan(in)
+	writePlan(out, &plan, false)
 }
 
 func writeCoded(out *strings.Builder, m *model) {

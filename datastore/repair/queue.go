@@ -26,9 +26,6 @@ type queue struct {
 
 	// lacking and other are the bytes that wait for a missing member, and for other moves.
 	lacking, other [cluster.DiskClasses]uint64
-	// scale is the ratio of the cluster's data to this volume's. A leader cannot see the other
-	// volumes, and assumes that the same share of their data is waiting.
-	scale float64
 }
 
 // A load is a store with the work that it has been given.
@@ -36,6 +33,7 @@ type load struct {
 	*Store
 	node     *nodeLoad
 	free     uint64 // bytes, after the planned moves
+	stored   uint64 // bytes, without those that the running and planned moves take away
 	promised uint64 // bytes of the waiting sets that will follow others to this store
 	in, out  []*slot
 }
@@ -43,6 +41,7 @@ type load struct {
 type nodeLoad struct {
 	moves int  // that it receives
 	up    bool // one of its disks is up
+	takes bool // one of its disks is up and eligible
 }
 
 // fill returns the fraction of the store that is taken once it has more bytes, or 0 if that is unknown.
@@ -134,7 +133,7 @@ func newQueue(p *planner, needs []need) *queue {
 			firsts = append(firsts, n)
 		}
 		q.batches[key].bytes += n.set.diskBytes()
-		if n.spare+n.readable >= 0 { // other sets have little or nothing to copy
+		if n.spare+n.readable >= 0 && n.reason != Balance { // an unreadable set has little or nothing to copy
 			*q.waiting(n) += n.set.diskBytes()
 		}
 	}
@@ -145,11 +144,10 @@ func newQueue(p *planner, needs []need) *queue {
 	return q
 }
 
-// measure sets loads and scale.
+// measure sets loads.
 func (q *queue) measure() {
 	q.loads = make(map[cluster.StoreID]*load, len(q.in.Stores))
 	nodes := map[cluster.NodeID]*nodeLoad{}
-	var all, own uint64
 	for i := range q.in.Stores {
 		s := &q.in.Stores[i]
 		if nodes[s.Node] == nil {
@@ -157,16 +155,9 @@ func (q *queue) measure() {
 		}
 		node := nodes[s.Node]
 		node.up = node.up || s.Up
-		q.loads[s.ID] = &load{Store: s, node: node, free: s.Space.Free}
-		if !s.Lost {
-			all += s.Space.Stored
-		}
+		node.takes = node.takes || s.Up && s.takes()
+		q.loads[s.ID] = &load{Store: s, node: node, free: s.Space.Free, stored: s.Space.Stored}
 	}
-	for i := range q.in.Sets {
-		s := &q.in.Sets[i]
-		own += s.diskBytes() * uint64(len(s.Members))
-	}
-	q.scale = max(1, float64(all)/float64(max(own, 1)))
 }
 
 // waiting returns the counter of the bytes that wait as n does.
@@ -209,7 +200,10 @@ func (q *queue) start(n *need, b *batch) (started bool, why string) {
 	}
 	m := Move{
 		Set: *n.set, Reason: n.reason, From: n.from, To: to.ID,
-		Endangered: n.endangered(), AboveMark: g.depth > belowMark, KeepFree: g.floor,
+		Endangered: n.endangered(), AboveMark: g == repairLimit,
+	}
+	if to.Measured {
+		m.KeepFree = to.floor(g)
 	}
 	victims, ok := q.victims(&m)
 	if !ok {
@@ -255,6 +249,9 @@ func (q *queue) occupy(m *Move) {
 		to.in = append(to.in, s)
 		to.node.moves++
 	}
+	if from := q.loads[m.From]; from != nil {
+		from.stored = minus(from.stored, m.Set.diskBytes())
+	}
 	for _, l := range q.sources(m) {
 		l.out = append(l.out, s)
 	}
@@ -298,7 +295,7 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 			remedy = fmt.Sprintf("wait until disk %d on node %s works again, or replace that disk", st.ID, st.Node)
 		}
 	}
-	pool, limit := q.pool(s.Disk), q.nodeLimit(s, keep)
+	pool, most := q.pool(s.Disk), q.nodeLimit(s, keep)
 	for i := range pool {
 		d := &pool[i]
 		_, _, same := sharesWith(keep, d)
@@ -307,7 +304,7 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 		case !d.Up:
 			down++
 			remedy = fmt.Sprintf("start node %s, or bring back its disk %d", d.Node, d.ID)
-		case same >= limit:
+		case same >= most:
 			apart++
 		}
 	}
@@ -323,12 +320,13 @@ func (q *queue) noTargetReason(n *need, candidates []candidate) string {
 		why += fmt.Sprintf(", %d are on nodes with %d of its shards", apart, s.Code.M)
 	}
 	q.lacksSpace = q.lacksSpace || slices.ContainsFunc(candidates, func(c candidate) bool { return c.Measured })
-	if missing := q.missing(n, candidates); missing > 0 {
+	allowed := q.allowance(n)
+	if missing := allowed.lacking(candidates); missing > 0 {
 		why += fmt.Sprintf("; at least %s of space is missing", humanize.IBytes(missing))
-		remedy = "delete data, or " + remedy
-		if q.rebalanceMayHelp(n, candidates, missing) {
-			remedy = "let `hawser rebalance` use the space of other disks; if that is not enough, " + remedy
+		if allowed.purpose == forLittleGain {
+			why += ", so the remaining space is left to clients"
 		}
+		remedy = "delete data, or " + remedy
 	}
 	return why + "; " + remedy
 }

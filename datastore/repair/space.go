@@ -7,28 +7,56 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A move starts only if its whole set fits on the target. How full it may make that disk depends on
-// what the space buys:
-//
-//   - Any move may fill a disk to a headroom below the clients' watermark, and to the watermark
-//     itself if all the waiting data then fits.
-//   - Endangered data may use the reserve, which is the space between the two watermarks.
-//   - So may the repair of a disk that will not return, if it can finish. It uses the reserve of as
-//     few disks as possible.
-//   - A repair leaves the headroom of one disk of each node to the clients, unless the data is
-//     endangered, or an administrator has removed the lost disk and nothing else is left.
-//
-// A node that is only down therefore never costs the clients their last space.
+// A limit says how full a move may make a disk. A higher limit takes more space.
+type limit uint8
 
 const (
-	// headroomShare is the fraction of a disk that ordinary moves leave to clients.
-	headroomShare = 0.02
-	// A second copy on one node adds little safety, so it leaves room for the disk's data to grow
-	// by the fraction doubledGrowth.
-	doubledGrowth = 0.125
-	// usableShare is the fraction of the reserves that whole sets can be expected to fill.
-	usableShare = 0.85
+	growthLimit   limit = iota // leaves clients room for the disk's data to grow by growthShare
+	headroomLimit              // leaves clients headroomShare of the disk
+	clientLimit                // the clients' watermark
+	repairLimit                // the repair watermark
 )
+
+const growthShare, headroomShare = 0.125, 0.02
+
+// A purpose says what the space of a move buys.
+type purpose uint8
+
+const (
+	forEndangered  purpose = iota // one more failure would lose the data
+	forRemovedDisk                // an administrator has removed the lost disk
+	forFailedDisk                 // the lost disk's node runs, so the disk is unlikely to return
+	forRequest                    // a drain, or a change of the disk class
+	forRepair                     // a node is down, or the set is too narrow or badly spread
+	forBalance
+	forLittleGain // the work cannot finish, or the move gives a node a second copy
+)
+
+// spacePolicy says how full a move may make a disk. A move starts only if its whole set fits.
+// Each node has a last disk (see lastDisks), on which some purposes leave clients more.
+var spacePolicy = [...]struct{ disk, lastDisk limit }{
+	forEndangered:  {disk: repairLimit, lastDisk: repairLimit},
+	forRemovedDisk: {disk: repairLimit, lastDisk: repairLimit},
+	forFailedDisk:  {disk: repairLimit, lastDisk: headroomLimit},
+	forRequest:     {disk: clientLimit, lastDisk: clientLimit},
+	forRepair:      {disk: clientLimit, lastDisk: headroomLimit},
+	forBalance:     {disk: headroomLimit, lastDisk: headroomLimit},
+	forLittleGain:  {disk: growthLimit, lastDisk: growthLimit},
+}
+
+// floor returns the bytes that are free on the store at a limit.
+func (s *Store) floor(l limit) uint64 {
+	headroom := uint64(headroomShare * float64(s.Capacity))
+	switch l {
+	case growthLimit:
+		return s.Space.ClientFloor + max(headroom, uint64(growthShare*float64(s.Space.Stored)))
+	case headroomLimit:
+		return s.Space.ClientFloor + headroom
+	case clientLimit:
+		return s.Space.ClientFloor
+	}
+	return s.Space.RepairFloor
+}
 
 // diskBytes returns the space that the set takes on each member.
 func (s *Set) diskBytes() uint64 { return s.Bytes + s.Blobs*copyHeader }
@@ -39,31 +67,8 @@ func (p *Progress) diskBytes() uint64 {
 	return counted.diskBytes()
 }
 
-// ordinaryFloor returns the free bytes that an ordinary move leaves on the store.
-func (s *Store) ordinaryFloor() uint64 {
-	return s.Space.ClientFloor + uint64(headroomShare*float64(s.Capacity))
-}
-
 // minus returns a-b, or 0 if b is larger.
 func minus(a, b uint64) uint64 { return a - min(a, b) }
-
-// A depth says how far a move reaches into a disk's free space. Lower is better.
-type depth uint8
-
-const (
-	belowHeadroom depth = iota
-	belowMark
-	chosenReserve // of one of the fullest disks, which together can hold the waiting data
-	otherReserve
-	lastReserve // of the disk that a node keeps for clients
-	tooFull
-)
-
-// A grant lets a move fill a disk until only floor bytes are free.
-type grant struct {
-	depth depth
-	floor uint64
-}
 
 // A classSpace describes the space of the disks of one class that are up.
 type classSpace struct {
@@ -71,11 +76,6 @@ type classSpace struct {
 	meanFill float64
 	nodes    int            // that have such disks, also lost ones
 	last     map[*load]bool // see lastDisks
-	chosen   map[*load]bool // see chosenReserve
-	room     uint64         // below the repair watermark
-	lastRoom uint64         // the part of room that is on the last disks
-
-	donors map[cluster.StoreID]bool // see queue.donors
 }
 
 // spaceOf returns the space of a disk class. It caches the result.
@@ -84,7 +84,6 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 	if c.last != nil {
 		return c
 	}
-	c.chosen = map[*load]bool{}
 	nodes := map[cluster.NodeID]bool{}
 	for i := range q.in.Stores {
 		s := &q.in.Stores[i]
@@ -99,18 +98,8 @@ func (q *queue) spaceOf(class cluster.DiskClass) *classSpace {
 	c.nodes = len(nodes)
 	slices.SortStableFunc(c.loads, func(a, b *load) int { return cmp.Compare(b.fill(0), a.fill(0)) })
 	c.last = lastDisks(c.loads)
-	left := q.lacking[class]
 	for _, l := range c.loads {
-		room := minus(l.free, l.Space.RepairFloor)
-		c.room += room
-		if c.last[l] {
-			c.lastRoom += room
-		}
 		c.meanFill += l.fill(0) / float64(len(c.loads))
-		if left > 0 && !c.last[l] {
-			c.chosen[l] = true
-			left = minus(left, room)
-		}
 	}
 	return c
 }
@@ -133,192 +122,118 @@ func lastDisks(fullestFirst []*load) map[*load]bool {
 	return last
 }
 
-// An allowance says which space one need may use.
-type allowance struct {
-	q     *queue
-	n     *need
-	space *classSpace
-	// apart means that the set has copies, and that the cluster was built to keep them on different nodes.
-	apart bool
-	// finishes means that the waiting data of all volumes should fit below the clients' watermark.
-	finishes bool
-	// needsAll means that the repair may use the last reserves, and will have to.
-	needsAll bool
-	deepest  depth
+// limit returns the entry of spacePolicy for a disk.
+func (c *classSpace) limit(p purpose, l *load) limit {
+	if c.last[l] {
+		return spacePolicy[p].lastDisk
+	}
+	return spacePolicy[p].disk
 }
 
-func (q *queue) allowance(n *need, candidates []candidate) allowance {
-	s := n.set
-	a := allowance{q: q, n: n, space: q.spaceOf(s.Disk), deepest: belowMark}
-	a.apart = s.Code.IsZero() && a.space.nodes >= int(s.Copies)
-	var room uint64
-	for _, c := range candidates {
-		switch l := q.loads[c.ID]; {
-		case a.doubles(c):
-		case a.spares(l):
-			room += minus(l.free, c.ordinaryFloor())
-		default:
-			room += minus(l.free, c.Space.ClientFloor)
+// purposeOf returns the purpose of a need, provided that its work can finish.
+func (q *queue) purposeOf(n *need) purpose {
+	switch from := q.loads[n.from]; {
+	case n.endangered():
+		return forEndangered
+	case n.reason == Balance:
+		return forBalance
+	case n.reason == Drain || n.reason == Class:
+		return forRequest
+	case n.reason != Lost:
+		return forRepair
+	case from == nil || from.Removed:
+		return forRemovedDisk
+	case from.node.up && !from.Awaited:
+		return forFailedDisk
+	}
+	return forRepair
+}
+
+// shortfall returns how many bytes are missing to finish all the work that a need is part of.
+func (q *queue) shortfall(n *need, p purpose) uint64 {
+	s, from := n.set, q.loads[n.from]
+	// If the set needs every node, a member can only be replaced within its node.
+	needsAllNodes := q.nodesUp(s.Disk)*max(1, int(s.Code.M)) == max(int(s.Copies), s.Code.Shards())
+	confined := needsAllNodes && (n.reason == Lost || n.reason == Drain) && from != nil && from.node.takes
+	space := q.spaceOf(s.Disk)
+	var work, room uint64 // of all volumes
+	for _, l := range q.loads {
+		switch {
+		case !suits(s.Disk, l.Store), confined && l.node != from.node:
+		case l.Lost && p != forRequest, l.Draining && n.reason == Drain:
+			work += l.stored
+		case l.Up && l.takes():
+			room += minus(l.free, l.floor(space.limit(p, l)))
 		}
 	}
-	waiting := q.backlog(n)
-	ofAllVolumes := uint64(float64(waiting) * q.scale)
-	a.finishes = n.reason != Balance && ofAllVolumes <= room
-	from := q.loads[n.from]
-	lacksNodes := a.apart && q.level(s.Disk, int(s.Copies)) > nodeLevel
-	switch {
-	case n.endangered():
-		a.deepest = lastReserve
-	case n.reason != Lost || lacksNodes || waiting > a.space.room:
-	case (from == nil || from.Removed) && ofAllVolumes <= a.space.room:
-		a.deepest = lastReserve
-	case from != nil && from.node.up && !from.Awaited:
-		a.deepest = otherReserve
+	if !confined {
+		work = max(work, q.backlog(n))
 	}
-	a.needsAll = a.deepest == lastReserve && !n.endangered() && !a.finishes && float64(waiting) > usableShare*float64(a.space.room-a.space.lastRoom)
+	return minus(work, room)
+}
+
+// An allowance says which space one need may use.
+type allowance struct {
+	q       *queue
+	set     *Set
+	space   *classSpace
+	purpose purpose
+	missing uint64 // bytes, without which the work cannot finish
+}
+
+func (q *queue) allowance(n *need) allowance {
+	a := allowance{q: q, set: n.set, space: q.spaceOf(n.set.Disk), purpose: q.purposeOf(n)}
+	if a.purpose != forBalance {
+		a.missing = q.shortfall(n, a.purpose)
+	}
+	if a.missing > 0 && a.purpose != forEndangered {
+		a.purpose = forLittleGain
+	}
 	return a
 }
 
-// cost rates what a grant takes from the clients. Lower is better.
-func (a *allowance) cost(g grant) int {
-	if a.needsAll {
-		return 0
+// limit returns how full the need may make a candidate.
+func (a *allowance) limit(c candidate) limit {
+	p := a.purpose
+	meantApart := a.set.Code.IsZero() && a.space.nodes >= int(a.set.Copies)
+	if meantApart && c.neighbors > 0 && p != forEndangered && p != forBalance {
+		p = forLittleGain
 	}
-	return oneIf(g.depth > belowMark) + oneIf(g.depth == lastReserve)
+	return a.space.limit(p, a.q.loads[c.ID])
 }
 
-// contested reports whether space is short and the candidate is on the lost disk's node. All sets
-// of that disk can go to that node, so its space is kept for those that fit nowhere else.
-func (a *allowance) contested(c candidate) bool {
-	from := a.q.stores[a.n.from]
-	return c.Measured && !a.finishes && a.deepest > belowMark && from != nil && from.Node == c.Node
-}
-
-// spares reports whether a disk keeps its headroom even if the work could finish with it. That holds
-// for the moves that no administrator has asked for.
-func (a *allowance) spares(l *load) bool {
-	unasked := a.n.reason == Lost || a.n.reason == Widen || a.n.reason == Domain
-	return unasked && a.space.last[l]
-}
-
-// doubles reports whether the candidate's node would have a second copy, which it is not meant to.
-func (a *allowance) doubles(c candidate) bool { return a.apart && c.neighbors > 0 && !a.n.endangered() }
-
-// ordinaryFloor returns the free bytes that the need leaves on a candidate if it has a choice.
-func (a *allowance) ordinaryFloor(c candidate) uint64 {
-	if a.doubles(c) && a.n.rank() == lackingRank {
-		return max(c.ordinaryFloor(), c.Space.ClientFloor+uint64(doubledGrowth*float64(c.Space.Stored)))
+// grant returns the lowest limit, from headroomLimit on, within which a candidate holds the set.
+func (a *allowance) grant(c candidate) (granted limit, fits bool) {
+	if c.Full || !c.Measured {
+		return headroomLimit, !c.Full
 	}
-	return c.ordinaryFloor()
-}
-
-// grant returns the least space of a candidate that holds the set.
-func (a *allowance) grant(c candidate) grant {
-	if c.Full {
-		return grant{depth: tooFull}
-	}
-	if !c.Measured {
-		return grant{}
-	}
-	l := a.q.loads[c.ID]
-	size := a.n.set.diskBytes()
-	if c.ID == a.n.set.Begun {
+	size := a.set.diskBytes()
+	if c.ID == a.set.Begun {
 		size = 0 // only the disk knows how much is left to copy, and it refuses what does not fit
 	}
-	if floor := a.ordinaryFloor(c); l.free >= floor+size {
-		return grant{depth: belowHeadroom, floor: floor}
+	highest := a.limit(c)
+	for l := min(headroomLimit, highest); l <= highest; l++ {
+		if a.q.loads[c.ID].free >= c.floor(l)+size {
+			return l, true
+		}
 	}
-	mayReachMark := a.finishes && !a.spares(l) || a.n.endangered() || a.staysEmptiest(l, size)
-	if mayReachMark && !a.doubles(c) && l.free >= c.Space.ClientFloor+size {
-		return grant{depth: belowMark, floor: c.Space.ClientFloor}
-	}
-	g := grant{depth: otherReserve, floor: c.Space.RepairFloor}
-	switch {
-	case a.space.last[l]:
-		g.depth = lastReserve
-	case a.space.chosen[l]:
-		g.depth = chosenReserve
-	}
-	if g.depth > a.deepest || l.free < g.floor+size {
-		return grant{depth: tooFull}
-	}
-	return g
+	return 0, false
 }
 
-// staysEmptiest reports whether no other disk is emptier than l with size more bytes. That lets the
-// replacement of a disk become as full as the others.
-func (a *allowance) staysEmptiest(l *load, size uint64) bool {
-	all := a.space.loads
-	return len(all) > 1 && all[len(all)-1] == l && l.fill(size) <= all[len(all)-2].fill(0)
+// cost rates what a grant takes from the clients. Lower is better.
+func (a *allowance) cost(c candidate, granted limit) int {
+	takesLastSpace := granted > headroomLimit && a.space.last[a.q.loads[c.ID]]
+	return oneIf(granted == repairLimit) + 2*oneIf(takesLastSpace)
 }
 
-// missing returns how many more free bytes the candidates need for the volume's waiting data, at least.
-// It returns 0 if that is unknown.
-func (q *queue) missing(n *need, candidates []candidate) uint64 {
-	a := q.allowance(n, candidates)
-	var all, most uint64
-	measured := false
-	for _, c := range candidates {
-		room := minus(q.loads[c.ID].free, a.ordinaryFloor(c))
-		all += room
-		most = max(most, room)
-		measured = measured || c.Measured
-	}
-	if !measured {
+// lacking returns how many more free bytes the need's work requires, at least. It returns 0 if that is unknown.
+func (a *allowance) lacking(candidates []candidate) uint64 {
+	if !slices.ContainsFunc(candidates, func(c candidate) bool { return c.Measured }) {
 		return 0
 	}
-	return max(minus(q.backlog(n), all), minus(n.set.diskBytes(), most))
-}
-
-// rebalanceMayHelp reports whether the missing bytes are free on disks that are emptier than the rest,
-// and other data could go there from a candidate. That would make room for the waiting set.
-func (q *queue) rebalanceMayHelp(n *need, candidates []candidate, missing uint64) bool {
-	a := q.allowance(n, candidates)
-	var room uint64
-	for _, l := range a.space.emptier() {
-		room += minus(l.free, l.ordinaryFloor())
+	var most uint64
+	for _, c := range candidates {
+		most = max(most, minus(a.q.loads[c.ID].free, c.floor(a.limit(c))))
 	}
-	if room < missing {
-		return false
-	}
-	donors := q.donors(n.set.Disk)
-	return slices.ContainsFunc(candidates, func(c candidate) bool { return donors[c.ID] && !a.doubles(c) })
-}
-
-// emptier returns the disks that a rebalance would fill.
-func (c *classSpace) emptier() (loads []*load) {
-	for _, l := range c.loads {
-		if l.Measured && l.fill(0) < c.meanFill-even {
-			loads = append(loads, l)
-		}
-	}
-	return loads
-}
-
-// donors returns the disks from which a set may move to an emptier disk of a class. It caches the result.
-func (q *queue) donors(class cluster.DiskClass) map[cluster.StoreID]bool {
-	space := q.spaceOf(class)
-	if space.donors != nil {
-		return space.donors
-	}
-	space.donors = map[cluster.StoreID]bool{}
-	emptier := space.emptier()
-	judged := map[shape]bool{}
-	for i := range q.in.Sets {
-		s := &q.in.Sets[i]
-		if !s.Used || s.State == Retired || judged[s.shape()] {
-			continue
-		}
-		judged[s.shape()] = true
-		if _, hasNeed := q.needOf(s); hasNeed {
-			continue // a rebalance skips such sets
-		}
-		for _, from := range q.members(s) {
-			takesSet := func(to *load) bool { return suits(s.Disk, to.Store) && q.mayReplace(s, from, to.Store) }
-			if !space.donors[from.ID] {
-				space.donors[from.ID] = slices.ContainsFunc(emptier, takesSet)
-			}
-		}
-	}
-	return space.donors
+	return max(a.missing, minus(a.set.diskBytes(), most))
 }

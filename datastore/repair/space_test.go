@@ -25,12 +25,12 @@ func TestRepairOfFullCluster(t *testing.T) {
 		"a failed disk at 88%":         {nodes: 4, perNode: 5, lost: 1, fill: 0.88, repaired: true, highest: 96, withSpace: 4},
 		"a removed disk at 88%":        {nodes: 4, perNode: 5, lost: 1, fill: 0.88, removed: true, repaired: true, highest: 96, withSpace: 4},
 		"a removed disk at 90%":        {nodes: 4, perNode: 5, lost: 1, fill: 0.90, removed: true, repaired: true, highest: 96},
-		"a disk that may return":       {nodes: 4, perNode: 5, lost: 1, fill: 0.88, awaited: true, highest: 90, withSpace: 4},
+		"a disk that may return":       {nodes: 4, perNode: 5, lost: 1, fill: 0.88, awaited: true, highest: 89, withSpace: 4},
 		"one of three nodes is down":   {nodes: 3, perNode: 2, lost: 2, fill: 0.75, highest: 82, withSpace: 2},
 		"one of three nodes, removed":  {nodes: 3, perNode: 2, lost: 2, fill: 0.63, removed: true, highest: 82, withSpace: 2},
 		"one of four nodes at 67%":     {nodes: 4, perNode: 2, lost: 2, fill: 0.67, repaired: true, highest: 92, withSpace: 3},
-		"one of four nodes at 71%":     {nodes: 4, perNode: 2, lost: 2, fill: 0.71, highest: 90, withSpace: 3},
-		"a repair that cannot finish":  {nodes: 4, perNode: 2, lost: 2, fill: 0.80, removed: true, highest: 90, withSpace: 3},
+		"one of four nodes at 71%":     {nodes: 4, perNode: 2, lost: 2, fill: 0.71, highest: 83, withSpace: 3},
+		"a repair that cannot finish":  {nodes: 4, perNode: 2, lost: 2, fill: 0.80, removed: true, highest: 83, withSpace: 3},
 		"endangered data takes it all": {nodes: 4, perNode: 2, lost: 2, fill: 0.71, code: cluster.Code{K: 2, M: 1}, repaired: true, highest: 96},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,54 +74,19 @@ func TestFullDiskIsReplaced(t *testing.T) {
 	}
 }
 
-// TestBlockedDrainAdvisesRebalance drains a disk of a full cluster, whose empty disks are in one node and cannot take
-// all of its sets. The reason must advise a rebalance, and a rebalance must let the drain finish.
-func TestBlockedDrainAdvisesRebalance(t *testing.T) {
-	const advice = "hawser rebalance"
+// TestBalancingUnblocksDrain drains a disk of a full cluster, whose empty disks are in one node and cannot take
+// all of its sets. Balancing must make room for the rest.
+func TestBalancingUnblocksDrain(t *testing.T) {
 	s := newSite(t, 6, 2, cluster.Code{K: 2, M: 1}, 0.915)
 	s.in.Stores[0].Draining = true
-	waits := s.finish()
-	if len(waits) == 0 || strings.Contains(waits[0].Why, advice) {
-		t.Fatalf("without an empty disk, these sets wait: %+v", waits)
-	}
 	s.addDisk(s.in.Stores[2].Node)
 	s.addDisk(s.in.Stores[2].Node)
-	waits = s.finish()
-	if len(waits) == 0 || !strings.Contains(waits[0].Why, advice) {
-		t.Fatalf("with empty disks, these sets wait: %+v", waits)
+	if waits := s.finish(); len(waits) == 0 {
+		t.Fatal("the drain needs no balancing")
 	}
 	s.in.Balance = true
-	waits = s.finish()
-	if len(waits) > 0 {
-		t.Errorf("after a rebalance, these sets wait: %+v", waits)
-	}
-}
-
-// TestUselessRebalanceIsNotAdvised drains a disk of clusters in which each node must keep a member of
-// every set. Empty disks on another node then cannot help, and the reason must not advise a rebalance.
-func TestUselessRebalanceIsNotAdvised(t *testing.T) {
-	for _, c := range []struct {
-		nodes, perNode int
-		code           cluster.Code
-	}{
-		{nodes: 3, perNode: 2},
-		{nodes: 3, perNode: 2, code: cluster.Code{K: 2, M: 1}},
-		{nodes: 4, perNode: 1},
-		{nodes: 4, perNode: 1, code: cluster.Code{K: 2, M: 1}},
-	} {
-		s := newSite(t, c.nodes, c.perNode, c.code, 0.88)
-		s.in.Stores[0].Draining = true
-		s.addDisk("n1")
-		s.addDisk("n1")
-		waits := s.finish()
-		if len(waits) == 0 {
-			t.Fatalf("with %+v, no set waits", c)
-		}
-		for _, w := range waits {
-			if strings.Contains(w.Why, "rebalance") {
-				t.Fatalf("with %+v, the reason is %q", c, w.Why)
-			}
-		}
+	if waits := s.finish(); len(waits) > 0 {
+		t.Errorf("with balancing, these sets wait: %+v", waits)
 	}
 }
 
@@ -189,7 +154,7 @@ func TestLeadersSpareTheSameDisks(t *testing.T) {
 	spared := func(emptier int) (ids []cluster.StoreID) {
 		for i := range s.in.Stores {
 			d := &s.in.Stores[i]
-			d.Space.Free = d.ordinaryFloor() + uint64(oneIf(i%2 == emptier))<<20
+			d.Space.Free = d.floor(headroomLimit) + uint64(oneIf(i%2 == emptier))<<20
 		}
 		q := newQueue(newPlanner(&s.in), nil)
 		for l, last := range q.spaceOf(cluster.AnyDisk).last {
@@ -214,7 +179,7 @@ func TestUnaskedMovesSpareLastSpace(t *testing.T) {
 	s.addDisk(s.in.Stores[0].Node)
 	for i := range s.in.Stores {
 		d := &s.in.Stores[i]
-		d.Space.Free = d.ordinaryFloor()
+		d.Space.Free = d.floor(headroomLimit)
 		d.Space.Stored = 0
 	}
 	s.in.Stores[3].Full = true

@@ -88,7 +88,7 @@ type candidate struct {
 // candidates returns the disks that may join the members that a set keeps.
 func (p *planner) candidates(s *Set, keep []*disk) []candidate {
 	rule, kept := p.poolRule(s), p.crowding(s, keep)
-	pool, limit := p.pool(s.Disk), p.nodeLimit(s, keep)
+	pool, most := p.pool(s.Disk), p.nodeLimit(s, keep)
 	list := make([]candidate, 0, len(pool))
 	for i := range pool {
 		d := &pool[i]
@@ -96,7 +96,7 @@ func (p *planner) candidates(s *Set, keep []*disk) []candidate {
 			continue
 		}
 		share, _, same := sharesWith(keep, d)
-		if same >= limit {
+		if same >= most {
 			continue // the set would not survive the loss of that node
 		}
 		c := candidate{disk: d, crowding: kept + share*sharingWeight, neighbors: same}
@@ -135,14 +135,14 @@ func oneIf(b bool) int {
 }
 
 // target returns the best of the candidates on which a set fits, or nil.
-func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, granted grant) {
+func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, granted limit) {
 	s := n.set
-	allowed := q.allowance(n, candidates)
+	allowed := q.allowance(n)
 	followed := q.followed(n, b)
-	var least [13]int
+	var least [12]int
 	for _, c := range candidates {
-		g := allowed.grant(c)
-		if g.depth == tooFull {
+		g, fits := allowed.grant(c)
+		if !fits {
 			continue
 		}
 		l := q.loads[c.ID]
@@ -152,13 +152,12 @@ func (q *queue) target(n *need, b *batch, candidates []candidate) (best *disk, g
 		// Lower is better, and the first difference decides.
 		rating := [...]int{
 			oneIf(s.Code.IsZero()) * c.neighbors,
-			allowed.cost(g),
+			allowed.cost(c, g),
 			oneIf(c.ID == s.Avoid),
 			c.crowding,
 			oneIf(c.Slow),
 			oneIf(c.ID != s.Begun),
-			oneIf(g.depth > belowHeadroom && allowed.contested(c)),
-			int(g.depth),
+			int(max(g, headroomLimit)),
 			oneIf(!follows),
 			oneIf(busy),
 			q.drawback(s.Disk, c.disk),

@@ -52,7 +52,7 @@ type Store struct {
 type Space struct {
 	// Free does not include what the running moves of the volume will take.
 	Free uint64
-	// Stored is the size of the blobs of all volumes.
+	// Stored is the size of the blobs of all volumes. For a lost or draining store, it is what has yet to move.
 	Stored uint64
 	// ClientFloor and RepairFloor are the values of Free at which clients and repair must stop.
 	ClientFloor, RepairFloor uint64

@@ -309,7 +309,8 @@ func (f *filledCluster) awaitRepairBegun() {
 }
 
 // awaitRepair waits until no set that lacks a member fits on a disk of another node. A set may take the space up to two
-// points below the clients' watermark, or up to the repair watermark if one more failure would lose it.
+// points below the clients' watermark, or up to the repair watermark if one more failure would lose it. If the repair
+// cannot finish, it must leave the clients a ninth of their share instead.
 func (f *filledCluster) awaitRepair() {
 	f.t.Helper()
 	f.awaitWriting(func() string {
@@ -319,9 +320,13 @@ func (f *filledCluster) awaitRepair() {
 			leftovers := s.Used - min(s.Used, used[s.ID])
 			used[s.ID] = max(used[s.ID], s.Capacity-s.Free-leftovers)
 		}
+		ordinary := uint64(f.marks.Data) - 2
+		if f.lacking() > f.roomBelow(ordinary, used) {
+			ordinary = uint64(f.marks.Data) * 8 / 9
+		}
 		for _, s := range sets {
 			members, lacks := f.working(s)
-			mark := uint64(f.marks.Data) - 2
+			mark := ordinary
 			if len(members) == s.Code.Takes() {
 				mark = uint64(f.marks.Upkeep)
 			}
@@ -336,6 +341,16 @@ func (f *filledCluster) awaitRepair() {
 		return ""
 	})
 	f.note("%d KiB do not fit", f.lacking()>>10)
+}
+
+// roomBelow returns the bytes that the working disks can take until they are filled to a percentage.
+func (f *filledCluster) roomBelow(percent uint64, used map[cluster.StoreID]uint64) (room uint64) {
+	for _, d := range f.drives {
+		if most := d.capacity() * percent / 100; d.works() {
+			room += most - min(most, used[d.id])
+		}
+	}
+	return room
 }
 
 // partlyUsed allows for the segments of a disk that are not full.

@@ -126,6 +126,11 @@ func (f *filledCluster) nodeStaysDown() {
 		f.step()
 	}
 	f.noteFills()
+	// The volumes' repairs must not add up to more than one would take.
+	used := needed(f.sets())
+	if room := f.roomBelow(uint64(f.marks.Data)-2, used); room < f.roomBelow(4, nil) {
+		f.fail("a repair that cannot finish has left the clients only %d KiB", room>>10)
+	}
 }
 
 // diskDiesWithBadBlocks loses some chunks with a disk. The leader crashes during the repair, and a disk that shared data

@@ -352,3 +352,160 @@ func TestShortenedSegmentSurvivesRollback(t *testing.T) {
 		t.Errorf("the full segments end at %v, want all beyond %d", ends, Align)
 	}
 }
+
+// TestSegmentWithoutHeaderKeepsItsBlobs zeroes the header of a segment and one of its records. Only that
+// blob may leave the index. While the records cannot be read, none may.
+func TestSegmentWithoutHeaderKeepsItsBlobs(t *testing.T) {
+	mem := vfs.NewMem()
+	s := open(t, mem)
+	mustPut(t, s, ints(0, 20)...)
+	path, _, _ := segmentOf(s, 0)
+	_, hole, _ := s.idx.lookup(key(1))
+	mustClose(t, s)
+	b := segmentBytes(t, mem, path)
+	clear(b[:Align])
+	clear(b[hole.off : hole.off+Align])
+	setSegment(t, mem, path, b)
+	s = open(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && op.Offset > 0 && strings.HasSuffix(op.Path, path) {
+			return syscall.EIO
+		}
+		return nil
+	})))
+	if blobs := s.Usage().Blobs; blobs != 20 {
+		t.Errorf("%d blobs are listed while the segment is unreadable", blobs)
+	}
+	mustReclaim(t, s)
+	mustClose(t, s)
+	for range 2 {
+		s = open(t, mem)
+		mustReclaim(t, s)
+		mustList(t, s, append(ints(2, 20), 0)...)
+		if dead := s.Room().Dead; dead != 0 {
+			t.Errorf("%d bytes are dead", dead)
+		}
+		mustClose(t, s)
+	}
+}
+
+// TestSearchOfShortenedSegment shortens a segment that has live blobs, deleted blobs and their tombstone. The
+// search must neither take the live ones for dead, nor bring the deleted ones back.
+func TestSearchOfShortenedSegment(t *testing.T) {
+	fs, ns := vfs.NewMem(), smallBlobs(6)
+	s := open(t, fs)
+	mustPut(t, s, ns[:5]...)
+	mustDelete(t, s, ns[1], ns[3])
+	mustPut(t, s, ns[5])
+	mustPut(t, s, ints(1000, 1020)...)
+	_, cut, _ := s.idx.lookup(key(ns[5]))
+	later := slices.DeleteFunc(ints(1000, 1020), func(n int) bool {
+		_, loc, _ := s.idx.lookup(key(n))
+		return loc.seg == cut.seg
+	})
+	path, dead := s.segmentPath(1), s.dead.Load()
+	mustClose(t, s)
+	whole := segmentBytes(t, fs, path)
+	setSegment(t, fs, path, whole[:cut.off])
+	for _, reclaims := range []bool{false, true} {
+		s = open(t, fs)
+		if got := s.dead.Load(); got != dead {
+			t.Errorf("%d bytes are dead, want %d", got, dead)
+		}
+		if reclaims {
+			mustReclaim(t, s)
+		}
+		mustList(t, s, append(later, ns[0], ns[2], ns[4])...)
+		mustClose(t, s)
+	}
+}
+
+// TestReturnedSegmentHasMixedRecords puts back a segment of which one blob is torn and two have been stored again. The
+// others must return. Only the older records of those two may be punched, and the segment then counts as intact.
+func TestReturnedSegmentHasMixedRecords(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 20)...)
+	path, lost, left := segmentOf(s, 0)
+	_, torn, _ := s.idx.lookup(key(lost[1]))
+	end := s.segs[1].end
+	mustClose(t, s)
+	whole := segmentBytes(t, fs, path)
+	whole[torn.off+headLen(len(content(lost[1])))] ^= 1
+	setSegment(t, fs, path, nil)
+	s = open(t, fs)
+	again := []int{lost[0], lost[2]}
+	mustPut(t, s, again...)
+	mustClose(t, s)
+	setSegment(t, fs, path, whole)
+	s = open(t, fs)
+	superseded := spanLen(len(content(again[0]))) + spanLen(len(content(again[1])))
+	if g := s.segs[1]; s.dead.Load() != superseded || g.dead != superseded || g.unlisted || g.end != end {
+		t.Errorf("%d bytes are dead, want %d; the segment is %+v, and ended at %d", s.dead.Load(), superseded, g, end)
+	}
+	for range 2 {
+		mustReclaim(t, s)
+		mustList(t, s, slices.Concat(again, lost[3:], left)...)
+		if g := s.segs[1]; g.dead != 0 || g.unlisted || g.end != end {
+			t.Errorf("after the reclaim, the segment is %+v", g)
+		}
+		_ = s.fail("testing", syscall.EIO) // it returns the cause, and the next Open must scan the index
+		_ = s.Close()
+		s = open(t, fs)
+	}
+	mustDelete(t, s, again...)
+	mustReclaim(t, s)
+	mustClose(t, s)
+	removeIndex(t, fs)
+	s = open(t, fs)
+	mustLack(t, s, again...) // their older records are gone too
+	mustClose(t, s)
+}
+
+// TestSeveralSegmentsAreLost loses two segments at once, which the log must name. They return one at a time.
+func TestSeveralSegmentsAreLost(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 50)...)
+	blobs := map[uint32][]int{}
+	for n := range 50 {
+		_, loc, _ := s.idx.lookup(key(n))
+		blobs[loc.seg] = append(blobs[loc.seg], n)
+	}
+	mustClose(t, s)
+	files, left := map[uint32][]byte{}, ints(0, 50)
+	for _, no := range []uint32{1, 3} {
+		files[no] = segmentBytes(t, fs, s.segmentPath(no))
+		setSegment(t, fs, s.segmentPath(no), nil)
+		left = slices.DeleteFunc(left, func(n int) bool { return slices.Contains(blobs[no], n) })
+	}
+	var said bytes.Buffer
+	s = open(t, fs, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
+	if want := fmt.Sprintf(`blobs=%d total=2 segment="[%s %s]"`, 50-len(left), fileName(segPrefix, 1), fileName(segPrefix, 3)); !strings.Contains(said.String(), want) {
+		t.Errorf("the log lacks %s:\n%s", want, &said)
+	}
+	for _, no := range []uint32{3, 1} {
+		mustList(t, s, left...)
+		mustClose(t, s)
+		setSegment(t, fs, s.segmentPath(no), files[no])
+		left = append(left, blobs[no]...)
+		s = open(t, fs)
+		mustReclaim(t, s)
+	}
+	mustList(t, s, ints(0, 50)...)
+	mustClose(t, s)
+}
+
+// TestMisnamedSegmentWithBlobsIsKept gives a segment the header of another. Its records name their own segment, so its blobs must stay.
+func TestMisnamedSegmentWithBlobsIsKept(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 40)...)
+	mustClose(t, s)
+	b := segmentBytes(t, fs, s.segmentPath(1))
+	copy(b[:Align], segmentBytes(t, fs, s.segmentPath(2)))
+	setSegment(t, fs, s.segmentPath(1), b)
+	s = open(t, fs)
+	defer mustClose(t, s)
+	mustReclaim(t, s)
+	mustList(t, s, ints(0, 40)...)
+}

@@ -3,12 +3,15 @@ package lifecycle
 import (
 	"fmt"
 	"math"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
@@ -43,6 +46,15 @@ func TestAgeCountsFromArrival(t *testing.T) {
 		"a file":               {func(f *fixture) { f.moveIn(f.dir, "b") }, "b"},
 		"the rule's directory": {func(f *fixture) { f.moveIn(cluster.RootIno, "run") }, "a/d/f b"},
 		"a long migration":     {migrated, "a/d/f"},
+		"the end of a migration": {func(f *fixture) {
+			now := f.now
+			f.sleep(-purgeAge / 2)
+			migrated(f)
+			f.now = now
+			j, _ := f.View().Job(durable.DirKey(migrate.JobType, f.ino("a")))
+			f.must(volume.PutJob{Job: j})
+		}, "a/d/f"},
+		"a file inside an entry": {func(f *fixture) { f.moveIn(f.ino("a/d"), "f") }, "a/d/f"},
 		"a forgotten migration": {func(f *fixture) {
 			migrated(f)
 			f.check(migrate.Forget(f.Context(), rollbackVolume{f}, f.ino("a")))
@@ -88,13 +100,56 @@ func TestSurplusArrivalWaits(t *testing.T) {
 	}
 }
 
+// TestCopyOfOldFilesWaits copies files with their old times into an entry, as cp -p does. That is an arrival too.
+func TestCopyOfOldFilesWaits(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, AnySize: true}, "new/f=1", "old/a=", "old/z=")
+	for _, name := range []string{"old/a", "old/z"} {
+		f.setAttr(name, cluster.SetAttr{Mask: cluster.SetMtime, Mtime: 1})
+	}
+	f.sleep(durable.GracePeriod)
+	f.write("old/m=1")
+	f.setAttr("old/m", cluster.SetAttr{Mask: cluster.SetMtime, Mtime: 1})
+	f.sleep(durable.GracePeriod / 2)
+	f.setAttr("old/m", cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o600}) // a later change is no arrival
+	f.sleep(durable.GracePeriod/2 - time.Minute)
+	f.run("new old")
+	f.sleep(2 * time.Minute)
+	f.run("new")
+}
+
+// TestArrivalCoversDeepSiblings checks that the arrival of a directory protects the files of all directories below it.
+func TestArrivalCoversDeepSiblings(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: purgeAge}, "a/d/e/f=1", "a/d/g/f=1", "a/d/f=1", "b/f=1")
+	f.sleep(purgeAge)
+	f.moveIn(f.dir, "a")
+	f.runPurge("a/d/e/f a/d/f a/d/g/f")
+}
+
+// TestPurgeSparesTreesOfJobs checks that the staging directory of an extraction and an entry that a rule has
+// detached stay, and that the same names protect nothing else.
+func TestPurgeSparesTreesOfJobs(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: purgeAge}, ".hawser-staging/f=1", "detached/f=1", "imitated/f=1")
+	f.consent()
+	detached, imitated := f.ino("detached"), f.ino("imitated")
+	f.rename(f.dir, "detached", volume.DetachedName(detached))
+	f.rename(f.dir, "imitated", volume.DetachedName(imitated))
+	f.putJob(volume.JobKey{Type: backup.TypeExtract, Name: "x"}, volume.JobActive, "", fmt.Sprintf(`{"staging":{"ino":%d}}`, f.ino(".hawser-staging")))
+	other := Spec{Dir: "/elsewhere", Rule: Rule{Match: "*", Keep: 1}}
+	f.putJob(other.key(), volume.JobActive, string(encode(other)), string(encode(cursor{Deleting: &deletion{Dir: f.dir, Ino: detached}})))
+	f.sleep(2 * purgeAge)
+	want := []string{".hawser-staging/f", volume.DetachedName(detached) + "/f"}
+	slices.Sort(want)
+	f.runPurge(strings.Join(want, " "))
+}
+
 // TestDisplacedEntryWaits moves in an old entry with a higher name. The newer entry must get a grace period.
 func TestDisplacedEntryWaits(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1, ByName: true}, "step-9000/f=1", "step-1/f=1")
 	f.moveIn(f.dir, "step-9000")
 	f.sleep(defaultSettle)
 	f.run("step-1 step-9000")
-	f.sleep(durable.GracePeriod)
+	f.setAttr("step-9000", cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o700}) // a later change is no arrival
+	f.sleep(durable.GracePeriod - defaultSettle/2)
 	f.run("step-9000")
 }
 
@@ -176,4 +231,62 @@ func TestLargeEntry(t *testing.T) {
 	f.consent()
 	f.sleep(defaultSettle)
 	f.run("b c")
+}
+
+// TestDetachmentOfLargeUnits makes each of a unit and its two successors large in turn. Only that one may lose its digest.
+func TestDetachmentOfLargeUnits(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 2})
+	for large := range cluster.Ino(4) {
+		p := f.newPass()
+		p.large[large] = true
+		u := &unit{dir: f.directory("d"), ref: volume.UnitRef{Ino: 1, Digest: 7}}
+		c := p.detachCommand(u, []volume.UnitRef{{Ino: 2, Digest: 7}, {Ino: 3, Digest: 7}})
+		for _, ref := range append(c.Successors, c.UnitRef) {
+			if c.Large != (large != 0) || (ref.Digest == 0) != (ref.Ino == large) {
+				t.Errorf("inode %d is large: got %+v", large, c)
+			}
+		}
+	}
+}
+
+// TestLongestWaitHolds checks that a later reason to wait does not shorten an earlier one.
+func TestLongestWaitHolds(t *testing.T) {
+	var u unit
+	for _, seconds := range []int64{10, 30, 20} {
+		u.waitUntil(time.Unix(seconds, 0))
+	}
+	u.waitUntil(time.Time{})
+	if !u.NotBefore.Equal(time.Unix(30, 0)) {
+		t.Errorf("the unit waits until %v", u.NotBefore)
+	}
+}
+
+// TestArrivalsForgetOnlyDirectories checks that the times of migrations outlast the bound on remembered directories.
+func TestArrivalsForgetOnlyDirectories(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/d/f=1")
+	x := newArrivals(f.View())
+	const ended = cluster.Time(math.MaxInt64)
+	x.migrated[f.ino("a")] = ended
+	for i := range maxArrivals + 1 {
+		x.dirs[cluster.Ino(1000+i)] = 1
+	}
+	for _, dir := range []string{"a/d", "a", "a/d"} {
+		if got := x.ofDir(f.ino(dir)); got != ended || len(x.dirs) > maxArrivals {
+			t.Errorf("%s arrived at %d, and %d directories are remembered", dir, got, len(x.dirs))
+		}
+	}
+}
+
+// TestLargeUnitPostponesOnlyItsDeletions plans a directory whose newest unit is large. An earlier release skipped that
+// unit, and so kept the next one, which must now wait. The oldest unit was due anyway.
+func TestLargeUnitPostponesOnlyItsDeletions(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1, AnySize: true}, "a/f=1", "b/f=1", "c/f=1")
+	p := f.newPass()
+	units, err := p.scan(t.Context())
+	f.check(err)
+	units[0].tree.Inodes = volume.MaxUnitInodes + 1
+	p.plan(units[0].dir, units)
+	if b, a := units[1], units[2]; units[0].Delete || !b.Delete || !b.NotBefore.Equal(f.now.Add(durable.GracePeriod)) || !a.due() {
+		t.Errorf("got %+v, %+v and %+v", units[0].Entry, b.Entry, a.Entry)
+	}
 }

@@ -224,3 +224,41 @@ func TestPurgeCountsAcrossChange(t *testing.T) {
 		})
 	}
 }
+
+// TestPurgeKeepsToItsPattern checks that a rule deletes only the names that it matches, and yields only the names that an inner rule matches.
+func TestPurgeKeepsToItsPattern(t *testing.T) {
+	f := newPurgeFixture(t, "a.tmp=1", "b.dat=1", "d.tmp/c.dat=1", "d.tmp/e.tmp=1", "inner/keep.tmp=1", "inner/other.tmp=1")
+	f.removeRule()
+	f.spec.Match = "*.tmp"
+	f.consent()
+	f.check(Set(t.Context(), f, purgeRule("/run/inner", "keep*", 10_000)))
+	f.sleep(2 * purgeAge)
+	f.runPurge("b.dat d.tmp/c.dat inner/keep.tmp")
+}
+
+// TestPurgeSparesUnfinishedTrees checks that a rule neither deletes nor counts the files of a tree that is being imported,
+// migrated or sealed, wherever that tree lies.
+func TestPurgeSparesUnfinishedTrees(t *testing.T) {
+	for name, begin := range unfinishedWork {
+		for root, x := range map[string]struct {
+			left    string
+			deleted uint64
+		}{
+			"x": {"x/y/d/f x/y/e/f x/y/f", 0}, "x/y": {"x/y/d/f x/y/e/f x/y/f", 0}, "x/y/d": {"x/y/d/f", 2},
+		} {
+			if name == "marking seal" && root == "x" {
+				continue // a seal of an ancestor protects the rule's directory only once it has marked it
+			}
+			f := newPurgeFixture(t, "x/y/d/f=1", "x/y/e/f=1", "x/y/f=1")
+			f.removeRule()
+			f.spec.Dir = "/run/x/y"
+			f.consent()
+			begin(f, root)
+			f.sleep(2 * purgeAge)
+			f.runPurge(x.left)
+			if r := All(f.View())[0]; r.Deleted != x.deleted || r.Entries != int(x.deleted) {
+				t.Errorf("%s of %s: got the status %+v", name, root, r.Status)
+			}
+		}
+	}
+}

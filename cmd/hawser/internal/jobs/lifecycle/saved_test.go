@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -11,6 +12,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 )
 
 // restoreRules replaces the fixture's rule with those that a backup has saved.
@@ -205,4 +209,168 @@ func TestRestoreOfRuleCanBeRepeated(t *testing.T) {
 	f.check(Set(t.Context(), f, f.spec))
 	f.check(Restore(t.Context(), f, saved, nil))
 	f.run("b c")
+}
+
+// unfinishedWork leaves a tree below /run in each of the states that no restore continues.
+var unfinishedWork = map[string]func(f *fixture, root string){
+	"import": func(f *fixture, root string) {
+		ino := f.ino(root)
+		spec, cursor := fmt.Sprintf(`{"remote":1,"root":%d,"pass":1}`, ino), fmt.Sprintf(`{"phase":%q}`, importer.Listing)
+		f.putJob(durable.DirKey(importer.JobType, ino), volume.JobActive, spec, cursor)
+	},
+	"migration": func(f *fixture, root string) {
+		ino := f.ino(root)
+		f.putJob(durable.DirKey(migrate.JobType, ino), volume.JobActive, fmt.Sprintf(`{"root":%d}`, ino), "{}")
+	},
+	"marking seal":  func(f *fixture, root string) { f.must(volume.BeginSeal{Dir: f.ino(root), Path: "/run/" + root}) },
+	"flushing seal": func(f *fixture, root string) { f.seal(root) },
+}
+
+// TestUnfinishedTreePausesSavedRule saves a rule for /run/x/y beside three unfinished trees. The rule must
+// be paused if it reaches any of them, whether that tree is above its directory, is that directory, or is below it.
+func TestUnfinishedTreePausesSavedRule(t *testing.T) {
+	for name, begin := range unfinishedWork {
+		for _, rule := range []Rule{{Match: "step-*", Keep: 1}, {Match: "step-*", DeleteAfter: time.Hour}, {Match: "*", PurgeAfter: time.Hour}} {
+			for root, paused := range map[string]bool{
+				"x": true, "x/y": true, "x/y/step-1": true, "x/y/step-1/d": true, "x/y/other": rule.Purges(), "x/z": false,
+			} {
+				f := newFixture(t, Rule{Keep: 1}, "a/f=1", "x/y/step-1/d/f=1", "x/y/other/f=1", "x/z/f=1", "z/f=1")
+				f.removeRule()
+				f.check(Set(t.Context(), f, Spec{Dir: "/run/x/y", Rule: rule}))
+				for _, tree := range []string{"a", root, "z"} {
+					begin(f, tree)
+				}
+				saved := Save(f.View())
+				if len(saved.Rules) != 1 || saved.Rules[0].Paused != paused {
+					t.Errorf("%s of %s, %+v: got %+v, want paused %v", name, root, rule, saved.Rules, paused)
+				}
+				if want := []cluster.Ino{f.ino("a"), f.ino(root), f.ino("z")}; !slices.Equal(saved.Unfinished, want) {
+					t.Errorf("%s of %s: got the unfinished trees %v, want %v", name, root, saved.Unfinished, want)
+				}
+			}
+		}
+	}
+}
+
+// TestRestoredRuleSparesUnfinishedTree restores a rule on a volume that has the files of an unfinished tree, but
+// nothing that protects them. A volume without rules must still name the tree.
+func TestRestoredRuleSparesUnfinishedTree(t *testing.T) {
+	for name, begin := range unfinishedWork {
+		for _, rule := range bothKinds {
+			f := newFixture(t, rule, "a/f=1")
+			begin(f, "a")
+			g := newFixture(t, rule, "a/f=1")
+			g.restoreRules(Save(f.View()), nil)
+			g.sleep(2 * durable.GracePeriod)
+			g.runPurge("a/f")
+			g.changeGuard(volume.GuardResume)
+			g.runPurge("")
+
+			f.restoreRules(backup.Rules{}, nil)
+			if saved := Save(f.View()); !slices.Equal(saved.Unfinished, []cluster.Ino{f.ino("a")}) {
+				t.Errorf("%s: without rules, got %+v", name, saved)
+			}
+		}
+	}
+}
+
+// TestEachRuleIsSavedAlone saves nested rules of both kinds. Each must keep its own pause and form, and name all rules that shield files from it.
+func TestEachRuleIsSavedAlone(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: time.Hour}, "a/b/f=1", "c/f=1")
+	paused := Spec{Dir: "/run/a/b", Rule: Rule{Match: "*", Keep: 1, Code: "2+1", CodeAfter: time.Hour}}
+	for _, s := range []Spec{
+		{Dir: "/run/a", Rule: Rule{Match: "*", DeleteAfter: time.Hour}}, paused, {Dir: "/run/c", Rule: Rule{Match: "*", Disk: "hdd"}},
+	} {
+		f.check(Set(t.Context(), f, s))
+	}
+	f.spec = paused
+	f.changeGuard(volume.GuardPause)
+	want := map[string]struct {
+		paused   bool
+		form     backup.Form
+		yieldsTo []string
+	}{
+		"/run":     {form: backup.Form{Copies: 1}, yieldsTo: []string{"/run/a", "/run/a/b", "/run/c"}},
+		"/run/a":   {form: backup.Form{Copies: 1}, yieldsTo: []string{"/run/a/b"}},
+		"/run/a/b": {paused: true, form: backup.Form{Copies: 1, Code: cluster.Code{K: 2, M: 1}}},
+		"/run/c":   {form: backup.Form{Copies: 1, Disk: cluster.HDD}},
+	}
+	rules, saved := All(f.View()), Save(f.View())
+	if len(saved.Rules) != len(want) {
+		t.Fatalf("got %+v", saved)
+	}
+	for i, rule := range saved.Rules {
+		var yieldsTo []string
+		for _, other := range rule.YieldsTo {
+			yieldsTo = append(yieldsTo, rules[other].Dir)
+		}
+		slices.Sort(yieldsTo)
+		if w := want[rules[i].Dir]; rule.Paused != w.paused || rule.Form != w.form || !slices.Equal(yieldsTo, w.yieldsTo) {
+			t.Errorf("%s: got the pause %v, the form %v and %q, want %+v", rules[i].Dir, rule.Paused, rule.Form, yieldsTo, w)
+		}
+	}
+	g := newFixture(t, Rule{Keep: 1})
+	g.restoreRules(saved, nil)
+	if again := Save(g.View()); !reflect.DeepEqual(again, saved) {
+		t.Errorf("the restored rules are %+v, want %+v", again, saved)
+	}
+}
+
+// TestSavedRuleKeepsItsState checks that a restored rule has all that keeps it from deleting, and loses only what
+// describes the old volume's bucket and scan.
+func TestSavedRuleKeepsItsState(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1})
+	since := f.now.UTC()
+	want := Record{
+		Spec: Spec{
+			Dir: "/run/*", Glob: true, Consented: 5, RemoteID: 1, CopyRemote: 2, CopyPrefix: "p/",
+			Rule:   Rule{Match: "step-*", Marker: "ok", Settle: time.Hour, Keep: 3, DeleteAfter: time.Hour, Trash: time.Hour, Brake: 10, Remote: "a", CopyTo: "b:p"},
+			Graces: []grace{{Since: since, Rule: &Rule{Keep: 4}}, {Since: since, Unsealed: []cluster.Ino{7, 8}}},
+		},
+		cursor: cursor{
+			Status:   Status{Deleted: 3},
+			Deleting: &deletion{Dir: 2, Ino: 9, Name: []byte("step-1")}, Claims: true, Widened: since,
+			Fingerprints: []uint32{1, 2}, Restored: []cluster.Ino{3, 4}, RestoredRanges: []inoRange{{5, 6}, {10, 12}},
+		},
+	}
+	running := want
+	running.Copies, running.Activity, running.Resume = []uint64{1}, "copying", &purgeProgress{Files: 10}
+	rule := running.save()
+	if !slices.Equal(rule.Remotes, []cluster.RemoteID{1, 2}) {
+		t.Errorf("the rule uses the remotes %v", rule.Remotes)
+	}
+	f.restoreRules(backup.Rules{Rules: []backup.Rule{rule}}, backup.RemoteMap{1: {ID: 2, Name: "a"}, 2: {ID: 1, Name: "b"}})
+	want.RemoteID, want.CopyRemote = 2, 1
+	if got := All(f.View()); !reflect.DeepEqual(got, []Record{want}) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// TestRestoredRuleKeepsItsGracePeriod saves a rule just after a change that deletes more.
+func TestRestoredRuleKeepsItsGracePeriod(t *testing.T) {
+	files := []string{"a=1", "b=1"}
+	f, g := newFixture(t, Rule{Keep: 2}, files...), newFixture(t, Rule{Keep: 2}, files...)
+	f.change(Rule{Keep: 1})
+	g.restoreRules(Save(f.View()), nil)
+	g.run("a b")
+	g.sleep(durable.GracePeriod + time.Minute)
+	g.run("b")
+}
+
+// TestAllRestoreTimesAreSaved has the times of two restores from snapshots, two extractions and two earlier backups, and no rule.
+func TestAllRestoreTimesAreSaved(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1")
+	f.removeRule()
+	want := []cluster.Time{5, 6}
+	f.must(volume.KeepRestoreTimes{Times: want})
+	f.must(volume.CreateSnapshot{Name: "s"})
+	for _, name := range []string{"b", "c"} {
+		extracted, _ := f.View().Inode(f.ino("extracted-" + name))
+		f.putJob(volume.JobKey{Type: backup.TypeExtract, Name: name}, volume.JobDone, "", fmt.Sprintf(`{"staging":{"copy":%d}}`, extracted.Ino))
+		f.must(volume.BeginRestore{Snapshot: 1, Source: f.ino("a"), Dir: f.dir, Name: name})
+		want = append(want, extracted.Btime, cluster.Time(f.now.UnixNano()))
+	}
+	if got := Save(f.View()).RestoreTimes; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }

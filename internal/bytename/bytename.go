@@ -70,6 +70,15 @@ func (p Path) String() string {
 	return QuoteUnprintable(string(p))
 }
 
+// Brief returns the path for a message. It omits the middle of a long path, whose first names tell where to look.
+func (p Path) Brief() string {
+	const head, tail = 160, 40 // bytes
+	if len(p) > head+tail {
+		p = p[:head] + "..." + p[len(p)-tail:]
+	}
+	return p.String()
+}
+
 // Word is String for a path among other words. It also quotes spaces, and what /etc/exports treats specially.
 func (p Path) Word() string {
 	if strings.ContainsAny(string(p), ` #"\`) {

@@ -90,6 +90,7 @@ const (
 	BackupLag       Kind = "backup-lag"
 	SealWaiting     Kind = "seal-waiting"
 	RuleWaiting     Kind = "rule-waiting" // for a file whose close a crash may have lost
+	RuleSkips       Kind = "rule-skips"
 
 	BackupIncomplete Kind = "backup-incomplete"
 	BackupPlain      Kind = "backup-plain"
@@ -565,6 +566,11 @@ var kinds = map[Kind]definition{
 		meaning: "The seal of a dataset has waited for five minutes for a client to close a file.",
 		remedy: "Close the file on that client, or cancel the seal with `hawser dataset unseal`. " +
 			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the dataset.",
+	},
+	RuleSkips: {
+		subject: "volume", runbook: "lifecycle.md#entries-beyond-the-limits",
+		meaning: "A lifecycle rule or purge rule skips entries that are too deep or have too long a path. It handles the others.",
+		remedy:  "Remove the tree with `hawser rm`, or ask its owner to flatten it.",
 	},
 	RuleWaiting: {
 		subject: "volume", runbook: "locks.md#after-a-crash",

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -14,6 +15,8 @@ import (
 // data between blobs, are not differences.
 type Diff struct {
 	From, To View
+	// TooLong, if set, receives each path that is too long to compare. Paths then skips its tree instead of failing.
+	TooLong func(path string) error
 
 	live     View
 	from, to horizon
@@ -155,7 +158,10 @@ func (w *pathDiff) identical(from, to cluster.Ino) bool {
 // walk compares a path and its entries. It omits what precedes start, which is relative to the path.
 func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent, start DiffPosition) error {
 	if len(at) > maxDiffPath {
-		return cluster.ENAMETOOLONG.Errorf("a path is longer than %d bytes: compare a subdirectory", maxDiffPath)
+		if w.TooLong != nil {
+			return w.TooLong(at)
+		}
+		return cluster.ENAMETOOLONG.Errorf("%s is longer than %d bytes: compare a subdirectory", bytename.Path(at).Brief(), maxDiffPath)
 	}
 	if err := ctx.Err(); err != nil {
 		return err

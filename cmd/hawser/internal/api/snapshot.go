@@ -94,8 +94,11 @@ type SnapshotDiff struct {
 // A PathChange is one difference.
 type PathChange struct {
 	FilePath
-	Change string `json:"change"` // added, removed, replaced or modified
+	Change string `json:"change"` // added, removed, replaced, modified or skipped
 }
+
+// ChangeSkipped marks a path that is too long to compare. It and its tree may or may not have changed.
+const ChangeSkipped = "skipped"
 
 // A RestoreRequest copies Source, as it is in a snapshot, to a new path in the same volume.
 type RestoreRequest struct {

@@ -17,6 +17,9 @@
 // Stamp deadlines with Volume.Now, and delete only what is due by Volume.ConfirmedTime. Never use the
 // machine's clock for either.
 //
+// A job names, counts and skips an entry that it cannot handle, and says so in its exit status or in health. One that is
+// all or nothing names the entry before it changes anything. Add a row to oddJobs in package cli, which checks that.
+//
 // Use treewalk.Walk to walk a tree, treescan.Scan to read the attributes of a large one, wait.Backoff
 // to space retries, twogen.Map for a bounded table of recent entries, and peer.CallJSON to ask another
 // node.

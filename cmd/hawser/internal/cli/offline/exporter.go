@@ -1,10 +1,13 @@
 package offline
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -30,6 +33,8 @@ const (
 	exportIncomplete = ".hawser-incomplete"
 	// progressEvery is the interval between progress reports.
 	progressEvery = 2 * time.Second
+	// probeSize is how many bytes a destination must accept to count as working.
+	probeSize = 256 << 10
 )
 
 // An exporter writes a volume to a directory. A file gets its final name only once its data and
@@ -38,6 +43,7 @@ type exporter struct {
 	blobReader
 	ctx      context.Context
 	to       string
+	scratch  string // is deleted after the export
 	usage    volume.Usage
 	sum      *ExportSummary
 	links    map[cluster.Ino]string // first name of a file that has several
@@ -69,7 +75,8 @@ func (x *exporter) run(path string) error {
 	if err := os.MkdirAll(x.to, 0o700); err != nil {
 		return err
 	}
-	return x.entry(a, filepath.Join(x.to, filepath.Base(path)))
+	to := filepath.Join(x.to, filepath.Base(path))
+	return x.tolerate(to, "it is not exported", x.entry(a, to))
 }
 
 // lack reports something that could not be read or written.
@@ -81,31 +88,74 @@ func (x *exporter) fail(format string, args ...any) {
 	x.lack(format, args...)
 }
 
+// tolerate counts and reports the error of one entry, if there is one. It returns an error only if the export must end.
+// An errno cannot decide that: ext4 also gives ENOSPC for a large attribute, and EDQUOT may concern one owner.
+func (x *exporter) tolerate(path, outcome string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if end := cmp.Or(x.ctx.Err(), x.probe()); end != nil {
+		return end
+	}
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		err = errno // without the path
+	}
+	x.fail("%s: %s: %v", bytename.Path(path).Brief(), outcome, err)
+	return nil
+}
+
+// probe returns an error if the destination is full or broken.
+func (x *exporter) probe() error {
+	f, err := os.CreateTemp(x.to, exportPart)
+	if errors.Is(err, fs.ErrPermission) { // the directory already has its final mode
+		return nil
+	}
+	if err == nil {
+		_, err = io.CopyN(f, rand.Reader, probeSize) // zeros might take no space
+		err = cmp.Or(err, f.Close(), os.Remove(f.Name()))
+	}
+	if err != nil {
+		return fmt.Errorf("the destination is full or failing: %w", err)
+	}
+	return nil
+}
+
 // destination returns the path to which a node of the tree is exported.
 func (x *exporter) destination(n *treewalk.Node) string { return filepath.Join(x.to, n.Path()) }
 
-// visit exports a file, or creates a directory. It reports and skips a corrupt entry.
+// visit exports a file, or creates a directory. It reports and skips an entry that is corrupt or refused.
 func (x *exporter) visit(n *treewalk.Node) error {
 	if name := n.Name; n.Depth > 0 && (name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00")) {
 		x.fail("%s: invalid entry name %q", x.destination(n.Parent), name)
 		return treewalk.ErrSkip
 	}
 	path := x.destination(n)
+	if path == x.scratch {
+		x.fail("%s: it is not exported, because the export uses that name: export it with --path", path)
+		return treewalk.ErrSkip
+	}
 	a, ok := x.view.Inode(n.Ino)
 	if !ok {
 		x.fail("%s: inode %d not found", path, n.Ino)
 		return treewalk.ErrSkip
 	}
 	if n.Type = a.Type; !n.IsDir() { // the inode decides, even if a corrupt entry disagrees
-		return x.entry(a, path)
+		return x.tolerate(path, "it is not exported", x.entry(a, path))
 	}
 	if target, ok := x.omitted[n.Ino]; ok {
 		x.lack("%s is a junction: export its files with --volume %d", path, target)
 	}
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
+	err := os.Mkdir(path, 0o700)
+	if errors.Is(err, fs.ErrExist) {
+		err = nil
 	}
-	return os.Chmod(path, 0o700) // an earlier run may have set its final mode
+	if err == nil {
+		err = os.Chmod(path, 0o700) // an earlier run may have set its final mode
+	}
+	if err != nil {
+		return cmp.Or(x.tolerate(path, "it is not exported, nor is anything below it", err), treewalk.ErrSkip)
+	}
+	return nil
 }
 
 // finishDirectory sets a directory's attributes. That comes last, because creating entries changes them.
@@ -116,8 +166,7 @@ func (x *exporter) finishDirectory(n *treewalk.Node) error {
 	return x.attributes(a, path, path)
 }
 
-// entry exports one name of anything other than a directory. An error ends the export, because it means that the
-// destination is full or failing.
+// entry exports one name of anything other than a directory.
 func (x *exporter) entry(a cluster.Attr, path string) error {
 	if a.Nlink > 1 {
 		if first, ok := x.links[a.Ino]; ok {
@@ -196,16 +245,20 @@ func (x *exporter) leaf(a cluster.Attr, path string) error {
 		err = fmt.Errorf("unknown file type %d", a.Type)
 	}
 	if err != nil {
-		if full(err) {
-			return err
-		}
-		x.fail("failed to create %s: %v", path, err)
-		return nil
+		return err
 	}
 	if err := x.attributes(a, part, path); err != nil {
 		return err
 	}
-	return os.Rename(part, path)
+	return publish(part, path)
+}
+
+// publish gives a part its final name, or else removes it.
+func publish(part, path string) error {
+	if err := os.Rename(part, path); err != nil {
+		return errors.Join(err, os.Remove(part))
+	}
+	return nil
 }
 
 // file exports a regular file.
@@ -228,12 +281,12 @@ func (x *exporter) file(a cluster.Attr, path string) error {
 	}
 	if lost > 0 {
 		x.sum.Damaged++
-		return os.Rename(part, incomplete(path))
+		return publish(part, incomplete(path))
 	}
-	x.sum.Files++
-	if err := os.Rename(part, path); err != nil {
+	if err := publish(part, path); err != nil {
 		return err
 	}
+	x.sum.Files++
 	// An earlier run with fewer disks may have left an incomplete copy.
 	return removeIfExists(incomplete(path))
 }
@@ -280,16 +333,7 @@ func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, e
 // attributes sets owner, mode, extended attributes, ACL and times, in this order. Its reports use finalPath,
 // which a file gets afterwards.
 func (x *exporter) attributes(a cluster.Attr, path, finalPath string) error {
-	// check reports a failure, and returns it only if it ends the export.
-	check := func(what string, err error) error {
-		if full(err) {
-			return fmt.Errorf("%s: %w", bytename.Path(path), err)
-		}
-		if err != nil {
-			x.fail("%s: %s could not be set: %v", finalPath, what, err)
-		}
-		return nil
-	}
+	check := func(what string, err error) error { return x.tolerate(finalPath, what+" could not be set", err) }
 	if !x.ownerOff {
 		if err := os.Lchown(path, int(a.UID), int(a.GID)); errors.Is(err, fs.ErrPermission) {
 			x.ownerOff = true
@@ -331,11 +375,6 @@ func removeIfExists(path string) error {
 		return err
 	}
 	return nil
-}
-
-// full reports whether an error means that the destination accepts no more writes.
-func full(err error) bool {
-	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.EIO)
 }
 
 // reportProgress reports the progress, at most once per progressEvery.

@@ -27,6 +27,9 @@ const (
 	copyParallel  = 4  // files
 	maxBadFiles   = 16 // after which an attempt at a unit ends
 	progressEvery = 2 * time.Second
+	// maxHoles is by how many bytes the holes of a unit may exceed its data. A copy sends holes as zeros, while
+	// the rule's other units wait, and no quota limits them.
+	maxHoles = 16 << 30
 )
 
 var (
@@ -131,6 +134,8 @@ func (c *copier) contents(ctx context.Context) (m manifest, err error) {
 	m.Links = map[string]string{}
 	restored, history := restoreMark(c.view), historyMark(c.view)
 	var reader cluster.Cred
+	var excess float64 // of holes over data; an integer could overflow
+	var sparsest object
 	m.Digest = c.walk(ctx, c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
 			reader = c.unit.dir.reader(a)
@@ -141,6 +146,11 @@ func (c *copier) contents(ctx context.Context) (m manifest, err error) {
 		case !mayRead(a, &reader):
 			err = fmt.Errorf("user %d cannot read %.200q: change its owner or mode, or remove it", reader.UID, key)
 		case a.Type == cluster.TypeRegular:
+			holes := a.Size - min(a.Used, a.Size)
+			excess += float64(holes) - float64(a.Used)
+			if int64(holes) > sparsest.Size {
+				sparsest = object{Key: key, Size: int64(holes)}
+			}
 			m.Objects = append(m.Objects, object{
 				Key: key, Size: int64(a.Size), File: fileID(a, restored), Version: a.Change, History: history,
 				ino: a.Ino, change: a.Change, edited: min(a.Mtime, a.Ctime),
@@ -154,6 +164,10 @@ func (c *copier) contents(ctx context.Context) (m manifest, err error) {
 	}).Digest
 	if m.Digest != c.unit.ref.Digest {
 		return m, errChanged
+	}
+	if excess > maxHoles {
+		return m, fmt.Errorf("it consists mostly of holes, which would be sent as zeros: shrink or remove %.200q, which has %s of them",
+			sparsest.Key, humanize.IBytes(uint64(sparsest.Size)))
 	}
 	if c.unit.large() && len(encode(m))+len(m.Objects)*manifestSlack > maxManifest {
 		return m, errLongManifest

@@ -22,6 +22,9 @@ const (
 	maxOwners = 100_000 // in a summary; clients can invent any number
 	// maxResumeDepth bounds a saved position. A resumed scan repeats what lies deeper.
 	maxResumeDepth = 128
+	// maxTrashDepth keeps out of the trash what could not come back. An undo reaches 4,096 levels below the rule's
+	// base, and the rule's own path has at most maxText/2 of them.
+	maxTrashDepth = volume.MaxRestoreDepth
 	// atimeSlack is how far an access time may lie ahead of this node's time.
 	atimeSlack = time.Minute
 )
@@ -180,7 +183,11 @@ func (p *pass) idleAmong(ctx context.Context, d *directory, files []treescan.Fil
 		}
 		if j := slices.IndexFunc(others, func(r Record) bool { return r.covers(&p.Spec, f.Path) }); j >= 0 {
 			p.yielded[p.path(others[j].key().Name)] = true
-		} else if len(f.Path) <= volume.MaxPurgeBytes {
+		} else if len(f.Path) > volume.MaxPurgeBytes {
+			p.progress.Unhandled.add(p.path(f.Path), fmt.Sprintf("has a path of more than %d bytes", volume.MaxPurgeBytes))
+		} else if p.Trash > 0 && files[i].Depth > maxTrashDepth {
+			p.progress.Unhandled.add(p.path(f.Path), fmt.Sprintf("is more than %d levels deep, which is too deep for the trash", maxTrashDepth))
+		} else {
 			idle = append(idle, IdleFile{
 				PurgeFile: f, UID: a.UID, Bytes: a.Used / uint64(a.Nlink), Due: due,
 				links: a.Nlink, wasSealed: a.Seal != 0, reserved: strings.Contains(below, "/"+reservedPrefix),
@@ -314,6 +321,9 @@ func (p *pass) previewPurge(ctx context.Context) ([]Entry, error) {
 	}
 	for _, rule := range slices.Sorted(maps.Keys(p.yielded)) {
 		entries = append(entries, Entry{Name: "unused files in " + rule, Skip: true, Reason: "another rule covers them", OtherRule: rule})
+	}
+	if u := p.progress.Unhandled; u.Count > 0 {
+		entries = append(entries, Entry{Name: fmt.Sprintf("%d unused files", u.Count), Skip: true, Reason: "the first, " + u.First})
 	}
 	return entries, err
 }

@@ -33,6 +33,8 @@ type purgeProgress struct {
 	Files  uint64                 `json:"files"`
 	Doomed uint64                 `json:"doomed"`
 	Found  bool                   `json:"found,omitempty"` // some file needs a command
+	// Unhandled has the files that are due, but that the rule cannot delete.
+	Unhandled Unhandled `json:"unhandled,omitzero"`
 	// These are the counts of Status at the last save.
 	Entries   int `json:"entries"`
 	Skipped   int `json:"skipped"`
@@ -150,7 +152,7 @@ func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error 
 		return visit(files)
 	}
 	saved := p.Now()
-	return p.scanIdle(ctx, idleScan{visit: visitDue, reached: func() error {
+	err := p.scanIdle(ctx, idleScan{visit: visitDue, reached: func() error {
 		if p.Now().Sub(saved) < purgeSaveEvery {
 			return nil
 		}
@@ -159,6 +161,13 @@ func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error 
 		p.Resume = new(*x)
 		return p.save(ctx, x.describe())
 	}})
+	if err != nil {
+		return err
+	}
+	p.Unhandled = x.Unhandled
+	p.Entries += x.Unhandled.Count
+	p.Skipped += x.Unhandled.Count
+	return nil
 }
 
 // purgeAll deletes files in bounded commands.

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // JobType is the type of the job record of a rule.
@@ -40,6 +41,20 @@ type Status struct {
 	// Postponed counts the deletions that wait for a grace period, which ends at GraceUntil.
 	Postponed  int       `json:"postponed,omitempty"`
 	GraceUntil time.Time `json:"grace_until,omitzero"`
+	Unhandled  Unhandled `json:"unhandled,omitzero"`
+}
+
+// Unhandled counts the skipped entries that exceed a limit. Unlike the others, they stay until somebody acts.
+type Unhandled struct {
+	Count int    `json:"count"`
+	First string `json:"first"` // its path and the limit; safe to display
+}
+
+func (u *Unhandled) add(path, limit string) {
+	if u.Count == 0 {
+		u.First = bytename.Path(path).Brief() + " " + limit
+	}
+	u.Count++
 }
 
 type cursor struct {

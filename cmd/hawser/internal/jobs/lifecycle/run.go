@@ -191,7 +191,11 @@ func (p *pass) finish(ctx context.Context, pause time.Duration) error {
 // summarize counts the units, and forgets those that are gone.
 func (p *pass) summarize(units []*unit) {
 	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = len(units), 0, 0, time.Time{}
+	p.Unhandled = Unhandled{}
 	for _, u := range units {
+		if u.tree.TooLarge {
+			p.Unhandled.add(p.unitPath(u), p.sizeLimit())
+		}
 		if u.Skip {
 			p.Skipped++
 		}

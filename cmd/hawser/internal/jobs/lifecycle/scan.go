@@ -186,10 +186,8 @@ func (p *pass) obstacle(u *unit) string {
 		return "belongs to an unfinished import"
 	case u.tree.Junction:
 		return "is or contains a junction"
-	case u.tree.TooLarge && p.wide:
-		return fmt.Sprintf("exceeds %d levels", volume.MaxUnitDepth)
 	case u.tree.TooLarge:
-		return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
+		return p.sizeLimit()
 	case u.tree.Open && p.Client != nil:
 		return "open for writing or locked by " + p.Client(u.tree.OpenBy)
 	case u.tree.Open:
@@ -198,6 +196,14 @@ func (p *pass) obstacle(u *unit) string {
 		return "has uncommitted writes"
 	}
 	return ""
+}
+
+// sizeLimit describes a unit that is too large.
+func (p *pass) sizeLimit() string {
+	if p.wide {
+		return fmt.Sprintf("exceeds %d levels", volume.MaxUnitDepth)
+	}
+	return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
 }
 
 // unfinished returns why r does not take a unit for finished at a time, or "".

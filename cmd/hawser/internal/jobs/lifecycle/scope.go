@@ -62,15 +62,43 @@ func (s *Spec) Base() string {
 	return s.Dir
 }
 
-// ResolveGlob sets Glob. A path with wildcards is a pattern, unless it names an existing
-// directory literally. The path of an existing rule keeps its meaning.
+// ResolveGlob sets Glob. The path of an existing rule keeps its meaning. For a new rule, it refuses a path that is
+// both a pattern and the name of a directory, because any user can create a directory named *.
 func (s *Spec) ResolveGlob(v volume.View) error {
-	s.Glob = hasWildcard(s.Dir) && v.DirAt(s.Dir) == 0
 	for _, r := range All(v) {
 		if r.Dir == s.Dir {
 			s.Glob = r.Glob
+			return s.checkPatterns()
 		}
 	}
+	s.Glob = hasWildcard(s.Dir)
+	err := s.checkPatterns()
+	switch {
+	case !s.Glob || v.DirAt(s.Dir) == 0:
+		return err
+	case err != nil: // the path has only its literal meaning
+		s.Glob = false
+		return nil
+	}
+	return cluster.EINVAL.Errorf("%q is a pattern, but the volume also has a directory of that name: rename the directory to use the pattern, "+
+		"or write '%s' for that directory alone", s.Dir, escapePath(s.Dir))
+}
+
+// escaper makes a pattern that matches only the given name, and that glob.Check accepts.
+var escaper = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, "{", `\{`, "(", `\(`)
+
+// escapePath returns the pattern for one directory. A name without wildcards is never read as a pattern.
+func escapePath(dir string) string {
+	names := strings.Split(dir, "/")
+	for i, name := range names {
+		if hasWildcard(name) {
+			names[i] = escaper.Replace(name)
+		}
+	}
+	return strings.Join(names, "/")
+}
+
+func (s *Spec) checkPatterns() error {
 	for _, name := range components(s.Dir[len(s.Base()):]) {
 		if err := glob.Check(name); err != nil {
 			return cluster.EINVAL.Errorf("%q is not a valid pattern: %v", name, err)

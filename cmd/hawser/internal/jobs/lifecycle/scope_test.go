@@ -84,12 +84,33 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 	f.expectIn("x/logs", "1 2")
 
 	f.ino("[x]")
-	if f.useGlob("/run/[x]"); f.spec.Glob {
-		t.Error("the name of an existing directory was taken for a pattern")
-	}
-	for _, dir := range []string{"/run/[", "/run/*/{a,b}", "/run/**"} {
+	for _, dir := range []string{"/run/[x]", "/run/[", "/run/*/{a,b}", "/run/**"} {
 		if s := (Spec{Dir: dir}); s.ResolveGlob(f.View()) == nil {
 			t.Errorf("accepted %q", dir)
+		}
+	}
+}
+
+// TestDirectoryNamedLikePattern checks that a path with two meanings is refused for a new rule, that the escape in the
+// refusal covers only the directory, and that existing rules keep their meanings.
+func TestDirectoryNamedLikePattern(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "*/1=a", "*/2=b", "x/1=c", "x/2=d", "[/1=e")
+	if err := (&Spec{Dir: "/run/*"}).ResolveGlob(f.View()); !strings.Contains(fmt.Sprint(err), `'/run/\*'`) {
+		t.Errorf("got %v, want a refusal with the escape", err)
+	}
+	f.useGlob(`/run/\*`)
+	f.check(f.attempt())
+	f.expectIn("*", "2")
+	f.expectIn("x", "1 2")
+	if f.useGlob("/run/["); f.spec.Glob {
+		t.Error("a name that is no valid pattern was taken for one")
+	}
+	for _, glob := range []bool{false, true} {
+		f.check(Set(t.Context(), f, Spec{Dir: "/run/*", Glob: glob, Rule: f.spec.Rule}))
+		s := Spec{Dir: "/run/*"}
+		f.check(s.ResolveGlob(f.View()))
+		if s.Glob != glob {
+			t.Errorf("a rule with Glob %v has changed its meaning", glob)
 		}
 	}
 }

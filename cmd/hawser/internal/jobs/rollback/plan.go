@@ -148,10 +148,10 @@ func (p *planner) sight(dir cluster.Ino, _ string, e volume.Dirent) {
 }
 
 // checkBounds fails if the plan has grown too large, or ctx has ended.
-func (p *planner) checkBounds(ctx context.Context, depth int) error {
+func (p *planner) checkBounds(ctx context.Context, at string, depth int) error {
 	switch {
 	case depth > maxDepth:
-		return errTooDeep
+		return errTooDeep(at)
 	case max(p.steps(), p.Restored+p.Replaced, uint64(len(p.surplus)), uint64(len(p.seen)), uint64(len(p.linked))) > maxPlanned:
 		return errTooLarge
 	}
@@ -169,7 +169,7 @@ func (p *planner) pairEntries(ctx context.Context, dir *node, depth int) error {
 		p.dirs = append(p.dirs, dir)
 	}
 	for e := range entries(p.snapshot.View, dir.source) {
-		if err := p.checkBounds(ctx, depth); err != nil {
+		if err := p.checkBounds(ctx, dir.path, depth); err != nil {
 			return err
 		}
 		current, _ := p.present.Lookup(dir.ino, e.Name)
@@ -193,7 +193,7 @@ func (p *planner) pairEntries(ctx context.Context, dir *node, depth int) error {
 		}
 	}
 	for e := range entries(p.present, dir.ino) {
-		if err := p.checkBounds(ctx, depth); err != nil {
+		if err := p.checkBounds(ctx, dir.path, depth); err != nil {
 			return err
 		}
 		if _, ok := p.snapshot.Lookup(dir.source, e.Name); !ok {
@@ -330,7 +330,7 @@ func (p *planner) dispose(ctx context.Context, s *surplus, depth int) (stays boo
 	if sealed, ok := p.seals[s.ino]; ok {
 		return false, errSealed(sealed)
 	}
-	if err := cmp.Or(p.checkBounds(ctx, depth), p.checkUnsealed(s.ino, s.path)); err != nil {
+	if err := cmp.Or(p.checkBounds(ctx, s.path, depth), p.checkUnsealed(s.ino, s.path)); err != nil {
 		return false, err
 	}
 	if s.isDir && p.live.ContainsJunction(s.ino) {

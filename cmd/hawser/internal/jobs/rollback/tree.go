@@ -11,12 +11,15 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
+	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 const maxDepth = volume.MaxRestoreDepth
 
-var errTooDeep = cluster.ELOOP.Errorf("the tree is more than %d levels deep: roll back its subdirectories", maxDepth)
+func errTooDeep(at string) error {
+	return cluster.ELOOP.Errorf("%s is more than %d levels deep: roll back the directories beside it", bytename.Path(at).Brief(), maxDepth)
+}
 
 // entries yields the entries of a directory, with no iterator of the database open.
 func entries(v volume.View, dir cluster.Ino) iter.Seq[volume.Dirent] {
@@ -31,7 +34,7 @@ func walk(ctx context.Context, v volume.View, dir cluster.Ino, at string, depth 
 		case !n.IsDir():
 			fn(n.Parent.Ino, path.Join(at, n.Parent.Path()), n.Entry)
 		case depth+n.Depth > maxDepth:
-			return errTooDeep
+			return errTooDeep(path.Join(at, n.Path()))
 		}
 		return nil
 	})

@@ -343,3 +343,30 @@ func TestDeleteBlamesFullTrash(t *testing.T) {
 		}
 	}
 }
+
+// TestUndoPassesTooDeepEntry undoes a bin into which a purge rule of an earlier release has put a file that cannot come back.
+func TestUndoPassesTooDeepEntry(t *testing.T) {
+	f := newFixture(t)
+	f.pass.Cause, f.pass.Trash = volume.CausePurge, time.Hour
+	req := Request{DeletionTerms: volume.DeletionTerms{Before: 1 << 62}}
+	for _, name := range []string{"a/file", strings.Repeat("d/", 4200) + "file", "z/file"} {
+		ino := f.pass.Root
+		for part := range strings.SplitSeq(name, "/") {
+			kind := cluster.TypeDirectory
+			if part == "file" {
+				kind = cluster.TypeRegular
+			}
+			f.must(volume.Create{Dir: ino, Name: part, Type: kind, Gen: 1})
+			ino = f.View().InodeBelow(ino, part)
+		}
+		req.Entries = append(req.Entries, volume.DoomedEntry{Path: name, Ino: ino})
+	}
+	if gone, err := f.pass.Delete(t.Context(), req); err != nil || slices.Contains(gone, false) {
+		t.Fatalf("deleted %v: %v", gone, err)
+	}
+	u := Undo{Volume: f, Bin: f.View().Removals()[0].Ino}
+	err := u.InPlace(t.Context(), "", f.pass.Root)
+	if err != nil || u.Restored != 2 || u.Blocked != 1 || !strings.HasPrefix(u.First, "d/d/") || !errors.Is(u.Refusal, cluster.EINVAL) {
+		t.Errorf("restored %d and left %d, the first at %.20q because of %v: %v", u.Restored, u.Blocked, u.First, u.Refusal, err)
+	}
+}

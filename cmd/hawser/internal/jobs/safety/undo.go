@@ -2,6 +2,9 @@ package safety
 
 import (
 	"context"
+	"errors"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -21,7 +24,28 @@ type Undo struct {
 	Protect bool
 
 	Restored uint64 // entries that are back
-	Blocked  uint64 // entries and directories that stay in the bin, because their names are taken
+	Blocked  uint64 // entries and directories that stay in the bin, because their names are taken or the volume refuses them
+	// First is the path of the first of those, below the directory that the undo was given. Refusal is the volume's error for it, if any.
+	First   string
+	Refusal error
+
+	names []string // lead to the stand-in that is being restored
+}
+
+// refusals are the errors of volume.RestoreEntries that concern one directory, so that an undo continues with the others.
+var refusals = []cluster.Errno{cluster.EINVAL, cluster.ESTALE, cluster.EROFS, cluster.EMLINK, cluster.EDQUOT, cluster.EXDEV}
+
+// block counts entries of the current stand-in that stay in the bin. It returns cause if that must end the undo.
+func (u *Undo) block(cause error, entries ...volume.RestoredEntry) error {
+	errno, _ := errors.AsType[cluster.Errno](cause)
+	if cause != nil && !slices.Contains(refusals, errno) {
+		return cause
+	}
+	if u.Blocked == 0 {
+		u.First, u.Refusal = path.Join(path.Join(u.names...), entries[0].As), cause
+	}
+	u.Blocked += uint64(len(entries))
+	return nil
 }
 
 // Holds reports whether a bin has something to restore at a path below its root. The parts of a
@@ -75,24 +99,28 @@ func (u *Undo) restore(ctx context.Context, from, to cluster.Ino, e volume.Resto
 	}
 	if v.InodeBelow(to, e.As) == 0 {
 		if err := u.commit(ctx, from, to, e); err != nil { // creates the directory
-			return err
+			return u.block(err, e)
 		}
 	}
 	dir, _ := v.Inode(v.InodeBelow(to, e.As))
 	if !mayEnter(&standIn, &dir) {
-		u.Blocked++
-		return nil
+		return u.block(nil, e)
 	}
 	var err error
+	u.names = append(u.names, e.As)
 	if below == "" {
 		err = u.restoreAll(ctx, ino, dir.Ino)
 	} else {
 		err = u.restorePath(ctx, ino, dir.Ino, below)
 	}
+	u.names = u.names[:len(u.names)-1]
 	if _, exists := v.Inode(ino); err != nil || !exists || v.EntryCount(ino) > 0 {
 		return err
 	}
-	return u.commit(ctx, from, to, e) // removes the stand-in
+	if err := u.commit(ctx, from, to, e); err != nil { // removes the stand-in
+		return u.block(err, e)
+	}
+	return nil
 }
 
 // mayEnter reports whether the entries of a stand-in can be moved to dir without reaching other users.
@@ -131,16 +159,16 @@ func (u *Undo) move(ctx context.Context, from, to cluster.Ino, entries ...volume
 		return err
 	}
 	if err := u.commit(ctx, from, to, entries...); err != nil {
-		return err
+		return u.block(err, entries...)
 	}
-	for _, e := range entries {
-		if _, stays := u.Volume.View().Lookup(from, e.Name); stays {
-			u.Blocked++
-		} else {
-			u.Restored++
-		}
+	staying := slices.DeleteFunc(slices.Clone(entries), func(e volume.RestoredEntry) bool {
+		return u.Volume.View().InodeBelow(from, e.Name) == 0
+	})
+	u.Restored += uint64(len(entries) - len(staying))
+	if len(staying) == 0 {
+		return nil
 	}
-	return nil
+	return u.block(nil, staying...)
 }
 
 // protect stores the creation times by which rules recognize restored entries. It precedes their

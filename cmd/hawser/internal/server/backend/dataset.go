@@ -80,6 +80,9 @@ func (svc *datasetService) Seal(ctx context.Context, name string) (api.Dataset, 
 	case len(clean) > volume.MaxSealPath:
 		err = cluster.EINVAL.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
 	default:
+		err = checkDepth(ctx, v.View(), a.Ino, clean, volume.MaxSealDepth)
+	}
+	if err == nil {
 		err = explainSeal(v.BeginSeal(ctx, a.Ino, clean), v.View(), a.Ino, name)
 	}
 	if err != nil {

@@ -66,12 +66,15 @@ func (svc *lifecycleService) LifecycleRules(ctx context.Context, name string) ([
 	return list, nil
 }
 
-// waitingRules reports the rules that wait for a file whose close a crash may have lost.
+// waitingRules reports the rules that wait for a file whose close a crash may have lost, or that cannot handle an entry.
 func waitingRules(m *member.Node) (list problem.List) {
 	for _, v := range liveVolumes(m) {
 		for _, r := range lifecycle.All(v.View()) {
 			if r.AwaitsClose() {
 				list.Add(problem.RuleWaiting, v.Name(), "the lifecycle rule of %q is %s", describeRule(v, r.Spec).Path, r.Activity)
+			}
+			if u := r.Unhandled; u.Count > 0 {
+				list.Add(problem.RuleSkips, v.Name(), "the lifecycle rule of %q skips entries that exceed a limit (%d): %s", describeRule(v, r.Spec).Path, u.Count, u.First)
 			}
 		}
 	}

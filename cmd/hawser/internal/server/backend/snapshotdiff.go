@@ -55,14 +55,16 @@ func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to, a
 		return out, cluster.ENOENT.Errorf("%q exists on neither side of the comparison", name)
 	}
 	out.Changes = []api.PathChange{}
-	next, err := diff.PathsFrom(ctx, fromIno, toIno, start, func(p string, c *volume.Change) error {
+	add := func(p, change string) error {
 		p = path.Join("/", vol, rest, p)
 		if size += len(p); size > maxDiffBytes || len(out.Changes) == maxDiffChanges {
 			return errDiffFull
 		}
-		out.Changes = append(out.Changes, api.PathChange{FilePath: api.NewFilePath(p), Change: changeName(c)})
+		out.Changes = append(out.Changes, api.PathChange{FilePath: api.NewFilePath(p), Change: change})
 		return nil
-	})
+	}
+	diff.TooLong = func(p string) error { return add(p, api.ChangeSkipped) }
+	next, err := diff.PathsFrom(ctx, fromIno, toIno, start, func(p string, c *volume.Change) error { return add(p, changeName(c)) })
 	if errors.Is(err, errDiffFull) {
 		out.Truncated, out.Next = true, formatDiffPosition(next)
 		return out, nil

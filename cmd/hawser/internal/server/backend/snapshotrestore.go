@@ -10,6 +10,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
 var restoreStates = map[volume.RestoreState]api.RestoreState{
@@ -52,7 +54,7 @@ func (svc *snapshotService) BeginRestore(ctx context.Context, req api.RestoreReq
 	if err != nil {
 		return api.Restore{}, err
 	}
-	c, err := planRestore(v.View(), req)
+	c, err := planRestore(ctx, v.View(), req)
 	if err != nil {
 		return api.Restore{}, err
 	}
@@ -70,7 +72,7 @@ func (svc *snapshotService) BeginRestore(ctx context.Context, req api.RestoreReq
 }
 
 // planRestore resolves the source in the snapshot, and the destination in the live files.
-func planRestore(v volume.View, req api.RestoreRequest) (c volume.BeginRestore, _ error) {
+func planRestore(ctx context.Context, v volume.View, req api.RestoreRequest) (c volume.BeginRestore, _ error) {
 	s, err := findSnapshot(v, req.Snapshot)
 	if err != nil {
 		return c, err
@@ -92,8 +94,35 @@ func planRestore(v volume.View, req api.RestoreRequest) (c volume.BeginRestore, 
 		err = cluster.ENAMETOOLONG.Errorf("the destination is too long: the limits are %d bytes per path and %d per name", volume.MaxRestorePath, cluster.MaxName)
 	case c.Dir == 0:
 		err = cluster.ENOENT.Errorf("directory %q does not exist: create it, or choose another path with --to", path.Dir(c.Path))
+	default:
+		err = checkDepth(ctx, old.View, c.Source, req.Source.Exact(), volume.MaxRestoreDepth)
 	}
 	return c, err
+}
+
+// maxDepthCheck is how many entries checkDepth reads, so that a request for a huge tree does not time out.
+const maxDepthCheck = 1 << 20
+
+// checkDepth names a directory that has more levels, counted from top, than a restore or a seal can take. The state
+// machine finds that only after part of its work, and does not record the place.
+func checkDepth(ctx context.Context, v volume.View, top cluster.Ino, name string, levels int) error {
+	visited := 0
+	return treewalk.Walk(ctx, v.ReadDir, treewalk.Dir(top), treewalk.Rules{}, func(n *treewalk.Node) error {
+		visited++
+		switch {
+		case visited > maxDepthCheck:
+			return treewalk.ErrStop
+		case !n.IsDir():
+			return nil
+		case n.Depth >= levels:
+			at := bytename.Path(path.Join(name, n.Path())).Brief()
+			return cluster.EINVAL.Errorf("%s is more than %d levels deep: choose the directories beside it", at, levels)
+		}
+		if a, _ := v.Inode(n.Ino); a.Nlink <= 2 { // it has no subdirectories
+			return treewalk.ErrSkip
+		}
+		return nil
+	})
 }
 
 // CancelRestore stops a restore from a snapshot, and returns its state.

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // pathInBin returns the place in a bin of a path within the volume, and whether the removal is a
@@ -29,8 +30,10 @@ func undoDeletions(ctx context.Context, v *member.Volume, r *volume.Removal, fro
 	result := describeRemoval(v, r)
 	u := lifecycle.NewUndo(v, r)
 	var err error
+	top := r.Path
 	switch {
 	case from != to:
+		top = path.Dir(to)
 		err = u.As(ctx, below, view.DirAt(path.Dir(to)), path.Base(to))
 	case view.DirAt(r.Path) != r.Dir(): // the entries may rely on the permissions of that directory, and of those above it
 		return result, cluster.ECONFLICT.Errorf("%q is not the directory in which the files were deleted: give a new path with --to", root+r.Path)
@@ -41,13 +44,26 @@ func undoDeletions(ctx context.Context, v *member.Volume, r *volume.Removal, fro
 	switch {
 	case errors.Is(err, cluster.ENOENT), errors.Is(err, cluster.ECONFLICT):
 		err = cluster.ECONFLICT.Errorf("restored %d entries, and the others are being freed: restore them from a snapshot or a backup", u.Restored)
-	case errors.Is(err, cluster.ESTALE):
-		err = cluster.ENOENT.Errorf("restored %d entries, but a directory of %q is missing: create it, and repeat the undo", u.Restored, root+to)
-	case errors.Is(err, cluster.EROFS):
-		err = cluster.EROFS.Errorf("restored %d entries, but a directory of %q is sealed: give a new path with --to", u.Restored, root+to)
 	case err == nil && u.Blocked > 0:
-		err = cluster.EEXIST.Errorf("restored %d entries; %d stay in the trash, because other files or directories have their names: "+
-			"give a new path for them with --to", u.Restored, u.Blocked)
+		errno, reason := explainBlocked(u.Refusal)
+		first := bytename.Path(path.Join(root, top, u.First)).Brief()
+		err = errno.Errorf("restored %d entries; %d stay in the trash. The first is %s: %s", u.Restored, u.Blocked, first, reason)
 	}
 	return result, err
+}
+
+// explainBlocked returns why an entry stays in a bin, from safety.Undo.Refusal.
+func explainBlocked(refusal error) (_ cluster.Errno, reason string) {
+	switch errno, _ := errors.AsType[cluster.Errno](refusal); errno {
+	case cluster.OK:
+		return cluster.EEXIST, "another file or directory has its name: give a new path with --to"
+	case cluster.ESTALE:
+		return cluster.ENOENT, "its directory is missing: create it, and repeat the undo"
+	case cluster.EROFS:
+		return errno, "its directory is sealed: give a new path with --to"
+	case cluster.EINVAL:
+		return errno, "it lies too deep to come back: restore it from a snapshot or a backup"
+	default:
+		return errno, refusal.Error()
+	}
 }

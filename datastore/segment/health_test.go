@@ -3,6 +3,8 @@ package segment
 import (
 	"errors"
 	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 // TestTransitions applies every trigger to every health that a store can reach. An error must always take
@@ -37,5 +39,18 @@ func TestTransitions(t *testing.T) {
 	visit(health{})
 	if len(seen) != len(transitions) {
 		t.Errorf("%d of %d states are reached", len(seen), len(transitions))
+	}
+}
+
+// TestMayWrite checks that neither a failed nor an unresponsive store starts a write, and that a failure is the reason if there is one.
+func TestMayWrite(t *testing.T) {
+	for _, c := range []struct{ cause, unresponsive, want error }{
+		{}, {cause: errClosed, want: errClosed}, {unresponsive: errRebuilding, want: cluster.EDISK}, {errClosed, errRebuilding, errClosed},
+	} {
+		var s Store
+		s.health.Store(&health{state: stateServing, cause: c.cause, unresponsive: c.unresponsive})
+		if got := s.mayWrite(); !errors.Is(got, c.want) {
+			t.Errorf("%+v: got %v", c, got)
+		}
 	}
 }

@@ -415,6 +415,9 @@ func TestSearchOfShortenedSegment(t *testing.T) {
 			mustReclaim(t, s)
 		}
 		mustList(t, s, append(later, ns[0], ns[2], ns[4])...)
+		if blobs := s.Usage().Blobs; blobs != uint64(len(later)+3) {
+			t.Errorf("the store counts %d blobs, want %d", blobs, len(later)+3)
+		}
 		mustClose(t, s)
 	}
 }
@@ -508,4 +511,45 @@ func TestMisnamedSegmentWithBlobsIsKept(t *testing.T) {
 	defer mustClose(t, s)
 	mustReclaim(t, s)
 	mustList(t, s, ints(0, 40)...)
+}
+
+// TestShortenedNewestSegmentReturns cuts the newest segment, which keeps some blobs, and then writes on. The
+// index must remember the loss when it leaves that segment.
+func TestShortenedNewestSegmentReturns(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs)
+	mustPut(t, s, ints(0, 4)...)
+	path := s.segmentPath(1)
+	_, cut, _ := s.idx.lookup(key(2))
+	mustClose(t, s)
+	whole := segmentBytes(t, fs, path)
+	setSegment(t, fs, path, whole[:cut.off])
+	s = open(t, fs)
+	mustPut(t, s, 4)
+	mustList(t, s, 0, 1, 4)
+	mustClose(t, s)
+	setSegment(t, fs, path, whole)
+	s = open(t, fs)
+	defer mustClose(t, s)
+	mustList(t, s, ints(0, 5)...)
+}
+
+// TestOpenSyncsWhatItReplays fails the sync of the newest segment. The index must not adopt records that a power cut could still take.
+func TestOpenSyncsWhatItReplays(t *testing.T) {
+	mem := vfs.NewMem()
+	s := open(t, mem)
+	mustPut(t, s, 0)
+	mustClose(t, s)
+	removeIndex(t, mem)
+	var failed atomic.Bool
+	fs := faulty(mem, func(op errorfs.Op) error {
+		if (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) && !failed.Swap(true) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	if s, err := Open("/disk", Options{FS: fs, Manual: true}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, want EIO", err)
+		mustClose(t, s)
+	}
 }

@@ -50,7 +50,7 @@ type Attr struct {
 	Kept   Kept // zero unless the last change was a commit that kept what clients had seen
 }
 
-// Kept describes a commit of buffered writes that has kept the ctime which was shown for them. It needs Level8.
+// Kept describes a commit of buffered writes that has kept the ctime which was shown for them. Only releases 0.5 and 0.6 make such commits.
 type Kept struct {
 	Writer WriterID
 	Change uint64 // the change attribute that clients see, or 0 if that follows from Attr.Change
@@ -66,7 +66,7 @@ type Consistency uint8
 // The consistency classes.
 const (
 	Strict  Consistency = iota // every WRITE is committed before its reply; reads are linearizable
-	Relaxed                    // UNSTABLE writes are buffered; reads may be served from the local state
+	Relaxed                    // reads of an open file may be served from the local state
 )
 
 // String returns "strict" or "relaxed".

@@ -11,8 +11,12 @@
 //
 // # Below the newest feature level
 //
-// Releases 0.1 to 0.6 have the levels 1, 5, 6, 7, 8 and 9. A cluster keeps its old level until its upgrade is
+// Releases 0.1 to 0.7 have the levels 1, 5, 6, 7, 8, 9 and 10. A cluster keeps its old level until its upgrade is
 // finished, and differs from the manual meanwhile.
+//
+// Below level 10:
+//
+//   - WRITEs are not joined, so each has a blob and a commit of its own.
 //
 // Below level 9:
 //
@@ -20,8 +24,8 @@
 //   - The health hook and the new alert rules miss the problems that only an old node reports.
 //   - Rules do not learn when a tree was moved or rolled back, and can delete it at once. They skip entries of
 //     over 32,768 files, names that begin with .hawser-, and files with an access time in the future.
-//   - A dead client's buffered writes can still overwrite a later change. On an upgraded node, that happens
-//     only if the change comes while their commit is already in progress.
+//   - A dead client's buffered writes can still overwrite a later change. Only nodes of earlier
+//     releases buffer writes.
 //   - A volume that is created keeps a separate order of names in each directory, also at level 9. The backup
 //     of a volume that was created at level 9 cannot be restored as a whole.
 //   - The restore of one volume brings back no classes, and --settings is refused. A standby from that time

@@ -79,7 +79,7 @@ type Raft struct {
 type Cache struct {
 	Data     Size `conf:"data" reload:"true" desc:"read cache for file data" min:"16MiB" max:"4TiB"`
 	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart" min:"16MiB" max:"1TiB"`
-	Dirty    Size `conf:"dirty" reload:"true" desc:"limit on uncommitted writes in relaxed directories" min:"16MiB" max:"64GiB"`
+	Dirty    Size `conf:"dirty" reload:"true" desc:"has no effect, because no write is buffered" min:"16MiB" max:"64GiB"`
 
 	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled"`
 	DiskSize  Size   `conf:"disk_size" reload:"true" desc:"space that cache.disk may use" min:"16MiB" max:"64TiB"`

@@ -118,7 +118,7 @@ cache:
   data: 512MiB
   # state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart (16MiB to 1TiB)
   metadata: 256MiB
-  # limit on uncommitted writes in relaxed directories (16MiB to 64GiB)
+  # has no effect, because no write is buffered (16MiB to 64GiB)
   dirty: 256MiB
   # existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled
   disk: ""

@@ -14,7 +14,7 @@ func (c *Config) fitDefaults(memory uint64) {
 	if memory >= fullMemory {
 		return
 	}
-	for _, size := range []*Size{&c.Cache.Data, &c.Cache.Metadata, &c.Cache.Dirty, &c.Cache.DiskIndex, &c.NFS.MaxRequestMem} {
+	for _, size := range []*Size{&c.Cache.Data, &c.Cache.Metadata, &c.Cache.DiskIndex, &c.NFS.MaxRequestMem} {
 		fitted := uint64(*size) / mib * memory / fullMemory * mib
 		*size = Size(max(fitted, minMemorySetting))
 	}

@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -13,19 +12,14 @@ import (
 type admission struct {
 	*env
 	replica  *replica
-	buffer   *writeBuffer
-	dirty    *dirtyTable
 	quotaLog *quotaLog
 	space    *spaceLedger
 	gaps     *gapWaiter
 }
 
-// capacity refuses a write for which the disks have no space, before it is buffered.
+// capacity refuses a write for which the disks have no space.
 // It reports whether the write goes to a reservation, and so may exceed the watermark.
 func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool, _ error) {
-	if n == 0 {
-		return false, nil
-	}
 	if ad.cfg.MetadataFull != nil && ad.cfg.MetadataFull(ad.ID) {
 		return false, fmt.Errorf("vfs: node.data is full; delete files or enlarge it: %w", cluster.ENOSPC)
 	}
@@ -56,7 +50,7 @@ func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool
 }
 
 // ErrSpaceReturning delays a write that will fit once the garbage is freed. A Placer may wrap it for a limited
-// time, during which a flush keeps the blobs that did fit.
+// time.
 var ErrSpaceReturning = fmt.Errorf("vfs: disks are full until deleted data is freed: %w", cluster.EAGAIN)
 
 func (ad *admission) spaceReturns(r *Request, a *Attr, need uint64) bool {
@@ -77,83 +71,32 @@ func (ad *admission) reservation(r *Request, a *Attr, off, n uint64) error {
 	return nil
 }
 
-// A quotaAdmission is the decision of admission.quota. It must be released after the write.
-type quotaAdmission struct {
-	direct bool // the write must be committed before its reply
-	table  *dirtyTable
-	file   *dirtyFile
-	bytes  int64
-}
-
-func (q quotaAdmission) release() {
-	if h := q.file; h != nil {
-		h.mu.Lock()
-		h.admitted -= q.bytes
-		h.mu.Unlock()
-		q.table.put(h)
-	}
-}
-
 // quota anticipates the state machine, which alone enforces quotas. It refuses a write
-// that cannot fit before its blobs are stored. In a relaxed file, it allows buffering only
-// while this node's dirty data fits, so that WRITE normally gets the error and not COMMIT.
-func (ad *admission) quota(r *Request, a *Attr, off, n uint64) (quotaAdmission, error) {
+// that cannot fit before its blobs are stored.
+func (ad *admission) quota(r *Request, a *Attr, off, n uint64) error {
 	left, quota := ad.replica.headroom(a.Ino)
-	if n == 0 || quota == (volume.QuotaKey{}) {
-		return quotaAdmission{}, nil
+	if quota == (volume.QuotaKey{}) {
+		return nil
 	}
 	changed, err := ad.inOrder(r, a, off, n, left)
 	if err != nil {
-		return quotaAdmission{}, err
+		return err
 	}
 	if changed {
 		left, _ = ad.replica.headroom(a.Ino)
 	}
-	if a.Class.Consistency == cluster.Relaxed {
-		h := ad.dirty.get(a.Ino, true)
-		h.mu.Lock()
-		h.quota = quota
-		h.admitted += int64(n)
-		h.mu.Unlock()
-		buffered := quotaAdmission{table: ad.dirty, file: h, bytes: int64(n)}
-		if left/2 > uint64(ad.buffer.space.limit.Load()) || ad.dirtyFits(a.Ino, quota) {
-			return buffered, nil
-		}
-		buffered.release()
-		// Acknowledged data has the first claim, and must not be committed over this write.
-		ad.dirty.under(quota, func(h *dirtyFile, _ int64) { _ = ad.buffer.flushFile(r, h, true) })
-		if err := ad.buffer.flush(r, a.Ino); err != nil {
-			return quotaAdmission{}, err
-		}
-		left, _ = ad.replica.headroom(a.Ino)
-	}
-	if n > left {
-		if err := ad.replica.strict(r); err != nil {
-			return quotaAdmission{}, err
-		}
-		if left, _ = ad.replica.headroom(a.Ino); ad.View.Unallocated(a.Ino, off, off+n) > left {
-			ad.quotaLog.refused(r, a.Ino)
-			return quotaAdmission{}, cluster.EDQUOT
-		}
-	}
-	return quotaAdmission{direct: true}, nil
-}
-
-// dirtyFits reports whether this node's dirty data under a file's quota fits into it.
-func (ad *admission) dirtyFits(ino Ino, quota volume.QuotaKey) bool {
-	var sum int64
-	ad.dirty.under(quota, func(_ *dirtyFile, bytes int64) { sum += bytes })
-	left, _ := ad.replica.headroom(ino) // last: a flush turns dirty data into usage
-	return uint64(sum) <= left
-}
-
-// exceptQuota drops EDQUOT from the result of a flush that only orders another operation,
-// such as a truncation. The writer learns of the refusal from the write verifier.
-func exceptQuota(err error) error {
-	if errors.Is(err, cluster.EDQUOT) {
+	if n <= left {
 		return nil
 	}
-	return err
+	if err := ad.replica.strict(r); err != nil {
+		return err
+	}
+	left, _ = ad.replica.headroom(a.Ino)
+	if ad.View.Unallocated(a.Ino, off, off+n) > left {
+		ad.quotaLog.refused(r, a.Ino)
+		return cluster.EDQUOT
+	}
+	return nil
 }
 
 // clone fails with EDQUOT if the whole of a clone does not fit into the quotas of dst.

@@ -50,9 +50,9 @@ func (c *Config) atomicOptions(r *Request) atomicOptions {
 	return r.atomic
 }
 
-// recordTransition keeps the result of a command on a file without dirty data.
+// recordTransition keeps the result of a command, if the request has asked for it.
 func (c *call) recordTransition(res *volume.AttrResult) {
 	if res.HasBefore {
-		c.r.transition = transition{res.Before, c.m.inodes.show(res.Attr, nil), true}
+		c.r.transition = transition{res.Before, c.m.inodes.show(res.Attr), true}
 	}
 }

@@ -116,7 +116,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	case err != nil:
 		return Attr{}, err
 	case done:
-		return c.attrResult(nil, body)
+		return c.attrResult(body)
 	}
 	if err := s.admitACL(&set); err != nil {
 		return Attr{}, err
@@ -128,14 +128,6 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 		return Attr{}, cluster.EAGAIN // the node that granted the delegation learned of the level first
 	}
 	opt := s.cfg.atomicOptions(r)
-	if h := m.dirty.get(f.Ino, false); h != nil {
-		opt.checkCtime = false // the flush may change the ctime
-		m.dirty.put(h)
-	}
-	// Flush first, so that earlier writes cannot later extend the file or change its times.
-	if err := m.buffer.flush(r, f.Ino); err != nil {
-		return Attr{}, err
-	}
 	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.cfg.level2Rules()}
 	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = opt.track, opt.checkCtime, opt.ctime
 	if c.origin.Step > 0 { // an earlier attempt passed the check, and its steps changed the ctime
@@ -149,7 +141,7 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 		defer m.steps.end(f.Ino)
 		return c.truncate(f, cmd)
 	}
-	return c.attrCommand(f.Ino, cmd)
+	return c.attrCommand(cmd)
 }
 
 // Statfs implements FS.
@@ -184,26 +176,21 @@ func (s *System) Statfs(r *Request, f File) (Statfs, error) {
 }
 
 // attrCommand executes a command whose result is attributes.
-func (c *call) attrCommand(ino Ino, b fsm.Body) (Attr, error) {
-	h := c.m.dirty.get(ino, false)
-	defer c.m.dirty.put(h)
+func (c *call) attrCommand(b fsm.Body) (Attr, error) {
 	body, err := c.propose(b)
 	if err != nil {
 		return Attr{}, err
 	}
-	return c.attrResult(h, body)
+	return c.attrResult(body)
 }
 
-// attrResult returns the attributes in a command's result. h is the file's dirty state, obtained
-// before the command.
-func (c *call) attrResult(h *dirtyFile, body []byte) (Attr, error) {
+// attrResult returns the attributes in a command's result.
+func (c *call) attrResult(body []byte) (Attr, error) {
 	res, err := volume.DecodeAttrResult(body)
 	if err != nil {
 		return Attr{}, err
 	}
 	c.remember(&res.Attr)
-	if h == nil {
-		c.recordTransition(&res)
-	}
-	return c.m.inodes.show(res.Attr, h), nil
+	c.recordTransition(&res)
+	return c.m.inodes.show(res.Attr), nil
 }

@@ -108,20 +108,6 @@ func TestLargeCloneUnderAQuotaIsAllOrNothing(t *testing.T) {
 	}
 }
 
-func TestFlushOverManyExtentsTakesSteps(t *testing.T) {
-	e := newBoundedEnv(t)
-	f := e.striped("f", 1)
-	commits := 0
-	e.before(volume.KindCommitExtents, func() { commits++ })
-	for i := range uint64(3) {
-		e.write(f, i*2*volume.MaxPunch, fill(2, 2*volume.MaxPunch-2), vfs.Unstable)
-	}
-	_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetAtimeNow}, false)
-	if err != nil || commits != 3 {
-		t.Errorf("got %v after %d commits, want 3", err, commits)
-	}
-}
-
 func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
 	for _, class := range []cluster.Class{strict, relaxed} {
 		e := newEnv(t, class, nil)

@@ -44,23 +44,10 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		return Created{}, err
 	}
 	if done {
-		return s.created(&c, &cmd, body, nil)
+		return s.created(&c, &cmd, body)
 	}
 	if err := s.admitACL(&cmd.Attr); err != nil {
 		return Created{}, err
-	}
-	var h *dirtyFile
-	if args.How != Guarded && m.dirty.any() {
-		if e, ok := m.View.Lookup(dir.Ino, name); ok {
-			h = m.dirty.get(e.Ino, false)
-			defer m.dirty.put(h)
-		}
-	}
-	if h != nil && args.Attr.Mask&cluster.SetSize != 0 {
-		// The create may truncate the file, so earlier writes must be committed first.
-		if err := exceptQuota(m.buffer.flushFile(r, h, false)); err != nil {
-			return Created{}, err
-		}
 	}
 	if err := m.closes.beforeRecord(r.ctx, args.Open); err != nil {
 		return Created{}, err
@@ -70,7 +57,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	if err != nil {
 		return Created{}, err
 	}
-	return s.created(&c, &cmd, body, h)
+	return s.created(&c, &cmd, body)
 }
 
 // proposeCreate executes a Create. One that may truncate a file delays all reads under the lease of a node
@@ -105,9 +92,8 @@ func foundName(cmd *volume.Create, err error) bool {
 	return cmd.Truncates() && errors.Is(err, cluster.EEXIST)
 }
 
-// created decodes the result of a Create. h is the dirty state of the file that had the name
-// before the command, if any.
-func (s *System) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile) (Created, error) {
+// created decodes the result of a Create.
+func (s *System) created(c *call, cmd *volume.Create, body []byte) (Created, error) {
 	m := c.m
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
@@ -119,11 +105,8 @@ func (s *System) created(c *call, cmd *volume.Create, body []byte, h *dirtyFile)
 	}
 	c.remember(&res.Attr)
 	m.names.noteParent(res.Attr.Ino, cmd.Dir)
-	if h != nil && h.ino != res.Attr.Ino {
-		h = nil // the name now belongs to another file
-	}
 	return Created{
-		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr, h), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
+		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
 		Delegated: res.Delegated,
 	}, nil
 }
@@ -153,8 +136,6 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 	if m.isControlName(r, dir, name) {
 		return Attr{}, ChangeInfo{}, cluster.EEXIST
 	}
-	h := m.dirty.get(f.Ino, false)
-	defer m.dirty.put(h)
 	body, err := c.once(volume.Link{Cred: r.cred, Ino: f.Ino, Dir: dir.Ino, Name: name})
 	if err != nil {
 		return Attr{}, ChangeInfo{}, err
@@ -164,7 +145,7 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 		return Attr{}, ChangeInfo{}, err
 	}
 	c.remember(&res.Attr)
-	return m.inodes.show(res.Attr, h), showInfo(res.Dir), nil
+	return m.inodes.show(res.Attr), showInfo(res.Dir), nil
 }
 
 // Remove implements FS.

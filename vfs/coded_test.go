@@ -33,7 +33,7 @@ func (e *env) kinds(f vfs.File) (copies, coded, inline uint64) {
 	return copies, coded, inline
 }
 
-// TestEncodeOnWrite: whole blobs of a stream are shards at once, where there are
+// TestEncodeOnWrite: blobs of a mebibyte are shards at once, where there are
 // stores for it; else they are copies, which are to be coded later.
 func TestEncodeOnWrite(t *testing.T) {
 	class := relaxed
@@ -61,7 +61,7 @@ func TestEncodeOnWrite(t *testing.T) {
 		}
 		listed := 0
 		e.view().ToCode(0, func(volume.ToCode) bool { listed++; return true })
-		if want := map[bool]int{true: 1, false: 3}[stores]; listed != want {
+		if want := map[bool]int{true: 1, false: 9}[stores]; listed != want {
 			t.Errorf("stores %v: %d blobs are to be coded, not %d", stores, listed, want)
 		}
 		if got := e.read(f, 0, chunk); !bytes.Equal(got, data[:chunk]) {

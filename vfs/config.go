@@ -143,8 +143,8 @@ type Config struct {
 
 	CacheBytes int64          // blob cache; 0: 256 MiB
 	DiskCache  blobcache.Tier // below the blob cache; nil: none
-	HeldFile   int64          // dirty bytes of one file; 0: 64 MiB
-	HeldTotal  int64          // dirty bytes of all files; 0: 1 GiB
+	HeldFile   int64          // has no effect
+	HeldTotal  int64          // has no effect; see System.DirtyLimit
 	ReadAhead  int64          // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
 
 	MaxTouched int // files whose access times one round commits; 0: 1<<20
@@ -152,7 +152,7 @@ type Config struct {
 	Purges func(volume.View) bool
 
 	GapWait      time.Duration // longest wait of a read for the WRITEs that a later one has overtaken, see gaps.go; 0: none
-	HoldFor      time.Duration // longest time that dirty data is buffered; 0: 5 s
+	HoldFor      time.Duration // has no effect
 	TouchEvery   time.Duration // how often access times are committed; 0: 10 s
 	ReleaseEvery time.Duration // how often unlinked files are released and freed; 0: 1 s
 	Stale        time.Duration // maximum staleness of a relaxed read; 0: 2 s
@@ -179,13 +179,11 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	def(&c.CacheBytes, 256<<20)
-	def(&c.HeldFile, 64<<20)
 	def(&c.HeldTotal, 1<<30)
 	def(&c.ReadAhead, 8<<20)
 	if c.MaxTouched == 0 {
 		c.MaxTouched = 1 << 20
 	}
-	dur(&c.HoldFor, 5*time.Second)
 	dur(&c.TouchEvery, 10*time.Second)
 	dur(&c.ReleaseEvery, time.Second)
 	dur(&c.Stale, 2*time.Second)

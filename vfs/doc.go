@@ -18,9 +18,8 @@
 //
 // The replica waits until this node's copy of the volume is recent enough for a request; a
 // ReadLease or the sealLease can save the read index. The inodeReader then returns attributes,
-// and the namespace finds names. The fileReader looks up extents and overlays this front-end's
-// dirty data, and the blobLoader brings the bytes into the cache, once the read has its turn
-// (readqueue.go). The prefetcher reads ahead of sequential readers.
+// and the namespace finds names. The fileReader looks up extents, and the blobLoader brings the
+// bytes into the cache, once the read has its turn (readqueue.go). The prefetcher reads ahead of sequential readers.
 //
 // # Changes
 //
@@ -29,11 +28,9 @@
 // the stored result on any node (replay.go). It also splits a large truncation, hole or clone into
 // bounded commands (truncate.go, range.go). The admission first refuses what cannot fit.
 //
-// A write to a strict file stores its blobs and commits them before it returns (write.go). The
-// writeBuffer keeps a write to a relaxed file in the dirtyTable. It passes that data to the
-// committer on Commit, before an operation that must follow it, or when it is old or the buffer
-// is full (flush.go). The commit keeps the times and the change attribute that the writes were shown
-// with (dirtystamp.go).
+// A write is durable and visible on all nodes before it returns, in both consistency classes
+// (write.go). The joiner gathers the writes of a stream that wait at the same time, and the
+// committer stores their blobs and commits them in one command.
 //
 // # Background work
 //
@@ -44,10 +41,7 @@
 //
 // # Invariants
 //
-// Discarding dirty data changes the write verifier (writeBuffer.verifier), and fails or repeats every
-// stable write that may have been part of it (call.writeBuffered).
-//
-// Dirty data is never committed over another writer's later change of the same bytes (overtaken.go).
+// No data of a write outlives its request, so only a recovery changes the write verifier (mount.verifier).
 //
 // An operation of several commands makes all its checks before its first effect (call.shrink,
 // admission.clone).
@@ -59,7 +53,7 @@
 // recalled its delegations, and a client lease has passed since the last fencing or handoff
 // (sealer.unsealStep).
 //
-// A request for a file in a snapshot never reads or changes the live file's dirty data, opens,
+// A request for a file in a snapshot never reads or changes the live file's opens,
 // locks or layouts. System.begin refuses changes, and the other methods check File.Live.
 //
 // # Rare cases
@@ -73,8 +67,7 @@
 // If a client has not entered a junction, rm -r --one-file-system can remove the files and the empty
 // subdirectories in the inner volume's root, but spares the contents of the other subdirectories.
 //
-// The commit of relaxed writes advances a file's ctime and change attribute if another change came first, or
-// if the commit is over 30 s late. So do a seal and an unseal, because clients cache access rights too.
+// A seal and an unseal advance a file's ctime and change attribute, because clients cache access rights too.
 //
 // A reader can see a part of a WRITE that replaces over 16,384 extents. Cutting over 4,096 extents from the
 // end of a file is not atomic, unless that empties the file: a crash can leave a hole there until the client
@@ -119,30 +112,14 @@
 // If "hawser locks close" closes a file that is in use, the client opens it again, and its program gets an
 // error if the open is no longer allowed. The node that serves the client must be up.
 //
-// # Conflicts between buffered writers
-//
-// If a pNFS client gives up on a data server and repeats a WRITE at the node that it mounted, the delayed
-// original cannot overwrite newer data.
-//
-// A node also discards a file's buffered writes if other changes of the file, such as chmod, race with their
-// commit 16 times in a row. If a file keeps having conflicts, the node commits each WRITE to it before the
-// reply, until a minute has passed without one. Packing, conversions and repair cause no conflict.
-//
-// Linux does not send a truncation to the size that a file already seems to have. Two other requests therefore
-// count as one: an NFSv4 open of an existing, empty file for writing, and setting only the modification time
-// to now.
-//
-// After a conflict, a file's write verifier differs from that of other files. A client that keeps one verifier
-// for a whole mount, as FreeBSD does, then resends needlessly while it writes to both.
-//
 // # Gaps in growing files
 //
 // A READ waits for a gap for up to a second (gaps.go). Near the end of a quota, a WRITE waits for those before
 // it for up to 20 s, unless none is committed for 5 s. A sparse file that is being written can look like a
 // gap. After a wait in vain, that user's reads or writes in the volume do not wait on that node for a minute.
 //
-// A reader can still get zeros if a WRITE is over a second late, if less than 256 KiB or more than 256 MiB are
-// missing, or if the later WRITE is only buffered on the reader's node. A file can keep a hole after ENOSPC or
+// A reader can still get zeros if a WRITE is over a second late, or if less than 256 KiB or more than 256 MiB are
+// missing. A file can keep a hole after ENOSPC or
 // a client's crash, if several files reach one quota together, or if its WRITEs stall for 5 s near the end of
 // a quota.
 //

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/twogen"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -18,7 +20,8 @@ import (
 //   - a write beyond a gap that the quota has no room to fill. The hole would stay, and a download that is
 //     resumed from the file's size would be corrupt.
 //
-// Both look only at the replica, so it does not matter which node has the missing WRITE.
+// Both look only at the replica, so it does not matter which node has the missing WRITE. A sparse file has
+// holes too, so a read waits only while the file is growing, and only if its client is not the writer.
 
 const (
 	// minGap and maxGap bound the missing bytes of a file whose holes count as gaps.
@@ -34,6 +37,7 @@ const (
 	// sparsePause is how long a user's requests wait for no gap after one of them has waited in vain.
 	sparsePause    = time.Minute
 	maxSparseUsers = 4096
+	maxSparseFiles = 4096
 )
 
 // A gapWaiter holds requests until a gap is filled. It cannot tell a gap from a hole of a sparse file,
@@ -47,6 +51,7 @@ type gapWaiter struct {
 // await waits until look reports that the gap is filled. It gives up after limit, or when the number of
 // stored bytes that look returns has stayed the same for patience.
 func (g *gapWaiter) await(r *Request, patience, limit time.Duration, look func() (stored uint64, filled bool)) {
+	defer r.trace.Enter(r.trace.Enter(optrace.Writes))
 	ctx, cancel := context.WithTimeout(r.ctx, limit)
 	defer cancel()
 	stored, filled := look()
@@ -78,6 +83,58 @@ func (g *gapWaiter) mayWait(r *Request) bool {
 	return g.cfg.GapWait > 0 && time.Now().After(until)
 }
 
+// recentWrites remembers the files with holes that have grown, and which clients have written to such files
+// through this node. It forgets both after writeLimit times Config.GapWait, when no WRITE can still be missing.
+type recentWrites struct {
+	*env
+	mu    sync.Mutex
+	times twogen.Map[fileWriter, time.Time]
+}
+
+// A fileWriter is a file and a client that has written to it. The client 0 stands for the file's growth.
+type fileWriter struct {
+	ino    Ino
+	client uint64
+}
+
+func (w *recentWrites) note(key fileWriter) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.times.PutBounded(key, time.Now(), maxSparseFiles)
+}
+
+func (w *recentWrites) has(key fileWriter) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	at, ok := w.times.Get(key)
+	return ok && time.Since(at) < writeLimit*w.cfg.GapWait
+}
+
+func (w *recentWrites) noteGrowth(ino Ino) { w.note(fileWriter{ino: ino}) }
+
+// noteWriter records the client of a write at offset off, if the file has holes or is getting one.
+func (w *recentWrites) noteWriter(r *Request, a *Attr, off uint64) {
+	if r.client != 0 && missingBelow(a, max(a.Size, off)) > 0 {
+		w.note(fileWriter{ino: a.Ino, client: r.client})
+	}
+}
+
+// growing reports whether a file with holes may have grown recently.
+func (w *recentWrites) growing(a *Attr) bool {
+	eventsPending := a.Change > w.Group.Applied()
+	return eventsPending || w.has(fileWriter{ino: a.Ino})
+}
+
+// writtenBy reports whether a client has a file open for writing, or has just written to it. Such
+// a client reads its own unfinished WRITEs from its cache.
+func (w *recentWrites) writtenBy(ino Ino, client uint64) (writes bool) {
+	if client == 0 {
+		return false
+	}
+	w.View.StatesOf(ino, client, func(s *volume.State) { writes = writes || s.Access&volume.ShareWrite != 0 })
+	return writes || w.has(fileWriter{ino: ino, client: client})
+}
+
 // missingBelow returns how many bytes below an offset a file lacks, if it has none beyond that offset.
 func missingBelow(a *Attr, off uint64) uint64 { return off - min(off, a.Used) }
 
@@ -93,6 +150,9 @@ func (fr *fileReader) awaitGaps(r *Request, a *Attr, holes []Hole) bool {
 	nearEnd := end < a.Size && a.Size-end <= maxGap
 	recent := time.Duration(fr.cfg.Now()-a.Ctime).Abs() < fr.cfg.GapWait
 	if !nearEnd || !recent || !fr.gaps.mayWait(r) || fr.View.Unallocated(ino, a.Size-1, a.Size) > 0 {
+		return false
+	}
+	if !fr.recentWrites.growing(a) || fr.recentWrites.writtenBy(ino, r.client) {
 		return false
 	}
 	fr.gaps.await(r, fr.cfg.GapWait, fr.cfg.GapWait, func() (uint64, bool) { return 0, fr.View.Unallocated(ino, off, end) == 0 })
@@ -117,17 +177,16 @@ func (ad *admission) inOrder(r *Request, a *Attr, off, n, left uint64) (changed 
 	}
 	var stored Attr
 	ad.gaps.await(r, writePatience*ad.cfg.GapWait, writeLimit*ad.cfg.GapWait, func() (uint64, bool) {
-		err = ad.buffer.flush(r, ino)
 		// The file is read twice, so that its size belongs to the same state as the room.
 		before, _ := ad.View.Inode(ino)
 		left, _ = ad.replica.headroom(ino)
 		stored, _ = ad.View.Inode(ino)
 		missing := missingBelow(&stored, off)
 		decided := left < fullWrite || missing == 0 || missing+n <= left
-		return stored.Used, err != nil || decided && before.Used == stored.Used
+		return stored.Used, decided && before.Used == stored.Used
 	})
-	if err != nil || left >= fullWrite || off <= stored.Size {
-		return true, err
+	if left >= fullWrite || off <= stored.Size {
+		return true, nil
 	}
 	reserved := ad.View.Unallocated(ino, off, end) == 0
 	if !reserved && ad.View.Unallocated(ino, stored.Size, end) > left {

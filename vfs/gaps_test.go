@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -81,6 +82,47 @@ func TestSparseFilesWaitOnce(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestOnlyFollowersWait reads a hole of a file that has just been written in place. Only a client that
+// does not write the file may wait, and only while the file grows.
+func TestOnlyFollowersWait(t *testing.T) {
+	const reader = 5
+	for name, c := range map[string]struct {
+		open   uint8         // the access of the reader's open; 0: it has none
+		writer uint64        // the client that writes through the reader's node
+		age    time.Duration // since the file has grown
+		want   time.Duration
+	}{
+		"a follower":             {writer: 6, want: time.Second},
+		"a follower with open":   {open: volume.ShareRead, writer: 6, want: time.Second},
+		"an open for writing":    {open: volume.ShareRead | volume.ShareWrite, writer: 6},
+		"a writer without opens": {writer: reader},
+		"an old size":            {writer: 6, age: time.Minute},
+	} {
+		bubble.Run(t, name, func(t *testing.T) {
+			a, b := gapNodes(t, strict)
+			f := a.create("f")
+			b.write(f, 8*gapWrite, []byte("x"), vfs.FileSync)
+			time.Sleep(c.age)
+			if c.open != 0 {
+				b.wantErrno(b.PutState(req(), f, vfs.State{Kind: vfs.StateOpen, Client: reader, Access: c.open}), cluster.OK)
+			}
+			r := req()
+			r.SetClient(c.writer)
+			_, _, err := a.Write(r, f, gapWrite, []byte("x"), vfs.FileSync)
+			a.wantErrno(err, cluster.OK)
+
+			r, began := req(), time.Now()
+			r.SetClient(reader)
+			d, err := a.Read(r, f, 0, 1)
+			a.wantErrno(err, cluster.OK)
+			d.Release()
+			if took := time.Since(began); took != c.want {
+				t.Errorf("the read took %v, want %v", took, c.want)
+			}
+		})
+	}
 }
 
 // TestQuotaLeavesNoHole writes four full WRITEs and a short one, in several orders, into a quota with room for two and a half.

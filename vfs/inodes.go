@@ -15,7 +15,6 @@ type inodeReader struct {
 	sealed  *sealLease
 	opens   *openTable
 	drops   *dropQueue
-	dirty   *dirtyTable
 }
 
 // get returns the stored attributes of f, with every change that completed before r
@@ -128,26 +127,12 @@ func isRegular(a *Attr) error {
 	return cluster.EINVAL
 }
 
-// changeShift is the number of low bits of the change attribute that count buffered writes.
+// changeShift is the number of bits that the change attribute of clients has below a log index.
 const changeShift = volume.ChangeShift
 
-// show returns stored attributes as clients see them, including this front-end's dirty data. h
-// must be obtained before a is read, so that data which was flushed in between is in a.
-// Otherwise the attributes could go backwards.
-func (in *inodeReader) show(a Attr, h *dirtyFile) Attr {
-	if h == nil {
-		a.Change = volume.ShownChange(&a)
-		return in.present(a)
-	}
-	h.mu.Lock()
-	// Since a was read, a flush may have committed data, and a write may have seen a newer state.
-	a = h.overlay(newest(&a, in.View))
-	h.mu.Unlock()
-	return in.present(a)
-}
-
-// present completes show for attributes that include any dirty data.
-func (in *inodeReader) present(a Attr) Attr {
+// show returns stored attributes as clients see them.
+func (in *inodeReader) show(a Attr) Attr {
+	a.Change = volume.ShownChange(&a)
 	a.Kept = cluster.Kept{}
 	if (a.ACL != "" || a.Seal != 0 || in.mirror.enabled.Load()) && in.cfg.level6Rules() {
 		a.Mode = acl.VisibleMode(&a)
@@ -165,13 +150,11 @@ func (in *inodeReader) shown(r *Request, f File) (Attr, error) {
 		a, err := in.past(r, f)
 		return in.showPast(a), err
 	}
-	h := in.dirty.get(f.Ino, false)
-	defer in.dirty.put(h)
 	a, err := in.attr(r, f)
 	if err != nil {
 		return Attr{}, err
 	}
-	return in.show(a, h), nil
+	return in.show(a), nil
 }
 
 // showInfo converts a stored ChangeInfo to the values that clients see.

@@ -55,8 +55,8 @@ func (j *Job) PutData(ctx context.Context, class cluster.Class, ino Ino, off uin
 func (j *Job) PutSettled(ctx context.Context, class cluster.Class, ino Ino, off uint64, data [][]byte) (volume.NewBlob, error) {
 	n := length(data)
 	o := writeOptions(class, ino, off, n)
-	if !class.Code.IsZero() && n >= cluster.MinCoded && n < class.Unit.Blob() { // put encodes a full blob itself
-		if placed, err := j.m.committer.putCoded(ctx, j.s, class.Code, o, data, nil); err == nil {
+	if !class.Code.IsZero() && n >= cluster.MinCoded && n < minCodedAtOnce { // put encodes a large blob itself
+		if placed, err := j.m.committer.place(ctx, j.s, class.Code, o, data); err == nil {
 			return newBlob(&placed), nil
 		}
 	}
@@ -64,7 +64,7 @@ func (j *Job) PutSettled(ctx context.Context, class cluster.Class, ino Ino, off 
 }
 
 func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
-	placed, err := j.m.committer.put(ctx, j.s, class, o, data, nil)
+	placed, err := j.m.committer.put(ctx, j.s, class, o, data)
 	if err != nil {
 		if errors.Is(err, cluster.EFENCED) {
 			j.m.proposer.fenced(j.s)

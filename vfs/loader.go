@@ -26,7 +26,7 @@ type blobLoader struct {
 // acquireCached reports whether the read is of one extent that the cache has, and if so
 // acquires its parts. Its blob then need not be located.
 func (l *blobLoader) acquireCached(rd *reading) bool {
-	if len(rd.segs) != 1 || len(rd.over) > 0 || rd.segs[0].blob == 0 {
+	if len(rd.segs) != 1 || rd.segs[0].blob == 0 {
 		return false
 	}
 	s, first := &rd.segs[0], len(rd.parts)

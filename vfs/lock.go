@@ -31,16 +31,11 @@ func (s *System) Lock(r *Request, f File, l Lock) (*Lock, error) {
 	if done {
 		return lockResult(body, err)
 	}
-	m, _, err := s.regularMount(r, f)
-	if err != nil {
+	if _, err := c.m.inodes.regular(r, f); err != nil {
 		return nil, err
 	}
 	if l.Start > l.End {
 		return nil, cluster.EINVAL
-	}
-	// A lock synchronizes clients, so earlier writes must become visible.
-	if err := m.buffer.flush(r, f.Ino); err != nil {
-		return nil, err
 	}
 	return lockResult(c.propose(volume.Lock{
 		Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Client: l.Client, Wire: l.Wire,
@@ -75,9 +70,6 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 	}
 	if l.Start > l.End {
 		return cluster.EINVAL
-	}
-	if err := c.m.buffer.flush(r, f.Ino); err != nil && !errors.Is(err, cluster.ESTALE) {
-		return err
 	}
 	_, err = c.propose(volume.Unlock{Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Start: l.Start, End: l.End})
 	return err

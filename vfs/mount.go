@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -15,13 +14,11 @@ import (
 )
 
 // A mount is a volume as a System serves it. It builds the parts that do the work, starts them,
-// and passes events to them. Each part refers only to parts that are listed before it, except
-// that the proposer tells the write buffer when a session is fenced.
+// and passes events to them. Each part refers only to parts that are listed before it.
 type mount struct {
 	*env
 	end    context.CancelFunc // ends env.base
 	cancel func()             // stops the events
-	heard  atomic.Uint64      // the log index of the latest events
 
 	// Access to the volume's Raft group.
 	mirror   *mirrorGate
@@ -30,11 +27,11 @@ type mount struct {
 	proposer *proposer
 
 	// Writing.
-	dirty     *dirtyTable
-	committer *committer
-	buffer    *writeBuffer
-	space     *spaceLedger
-	admission *admission
+	committer    *committer
+	joiner       *joiner
+	recentWrites *recentWrites
+	space        *spaceLedger
+	admission    *admission
 
 	// Open files and the state of clients.
 	opens    *openTable
@@ -75,15 +72,10 @@ func newMount(s *System, v Mount) *mount {
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: base,
 	})}
 
-	m.dirty = &dirtyTable{}
 	m.committer = &committer{env: e, replica: m.replica, proposer: m.proposer}
-	m.buffer = &writeBuffer{
-		env: e, replica: m.replica, mirror: m.mirror, proposer: m.proposer, committer: m.committer, dirty: m.dirty,
-		space: s.dirtyBytes, transfers: s.streamed, flushVolumes: s.flushSoon, flusher: wait.NewSignal(),
-		flushes: make(chan struct{}, maxFlushes),
-	}
-	m.proposer.discard = m.buffer.discard
-	m.admission = &admission{env: e, replica: m.replica, buffer: m.buffer, dirty: m.dirty, quotaLog: m.quotaLog, space: m.space, gaps: &gapWaiter{env: e}}
+	m.joiner = &joiner{env: e, committer: m.committer}
+	m.recentWrites = &recentWrites{env: e}
+	m.admission = &admission{env: e, replica: m.replica, quotaLog: m.quotaLog, space: m.space, gaps: &gapWaiter{env: e}}
 
 	m.opens = newOpenTable()
 	m.unlinks = &unlinkReporter{env: e, replica: m.replica, proposer: m.proposer, opens: m.opens, watchers: &s.watchers}
@@ -101,7 +93,7 @@ func newMount(s *System, v Mount) *mount {
 	m.sealed = &sealLease{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal()}
 	m.steps = &stepTable{env: e, replica: m.replica, proposer: m.proposer}
 	m.sealer = &sealer{
-		env: e, proposer: m.proposer, buffer: m.buffer, dirty: m.dirty, steps: m.steps, sealed: m.sealed, notifier: m.notifier,
+		env: e, proposer: m.proposer, steps: m.steps, sealed: m.sealed, notifier: m.notifier,
 		watchers: &s.watchers, wake: wait.NewSignal(),
 	}
 	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
@@ -113,12 +105,12 @@ func newMount(s *System, v Mount) *mount {
 		wake: wait.NewSignal(), warned: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
 	}
 
-	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, dirty: m.dirty}
+	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops}
 	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes, queues: s.queues, parents: s.siblings.parents}
 	m.loader = &blobLoader{env: e, cache: s.cache, gates: &s.gates, queues: s.queues}
 	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache, siblings: &s.siblings}
 	m.reader = &fileReader{
-		env: e, replica: m.replica, mirror: m.mirror, inodes: m.inodes, dirty: m.dirty,
+		env: e, replica: m.replica, mirror: m.mirror, inodes: m.inodes, recentWrites: m.recentWrites,
 		loader: m.loader, prefetcher: m.prefetcher, touches: m.touches, gaps: &gapWaiter{env: e},
 	}
 	return m
@@ -130,7 +122,6 @@ func (m *mount) start() {
 	m.cancel = m.listen(m.event)
 	m.mirror.refresh()
 	cfg, n := m.cfg, m.notifier
-	m.every(min(cfg.HoldFor/4+1, time.Second), m.buffer.flusher, m.buffer.flushOld)
 	m.every(cfg.TouchEvery, nil, m.touches.commit)
 	m.every(cfg.ReleaseEvery, m.opens.wake, m.unlinks.run)
 	m.startJob(m.reaper.job())
@@ -149,23 +140,16 @@ func (m *mount) start() {
 
 // finish shuts down a mount that is no longer published.
 func (m *mount) finish() {
-	ctx, cancel := context.WithTimeout(m.base, unmountWait)
-	defer cancel()
-	if err := m.buffer.flushAll(ctx); err != nil {
-		m.cfg.Logger.Warn("failed to commit unstable data of a deleted volume; restoring the volume will not recover those writes", "volume", m.Name, "err", err)
-	}
 	m.end()
 	m.cancel()
 	if s := m.proposer.writer.Current(); s != nil {
 		s.Fence()
-		m.buffer.discard(s)
 	}
 	m.notifier.notifyUnmounted()
 }
 
 // event handles the events of an applied batch. It runs in the apply goroutine.
-func (m *mount) event(index uint64, events []fsm.Event) {
-	heard := m.heard.Swap(index)
+func (m *mount) event(_ uint64, events []fsm.Event) {
 	for _, e := range events {
 		switch e := e.(type) {
 		case volume.EventReapable:
@@ -176,8 +160,8 @@ func (m *mount) event(index uint64, events []fsm.Event) {
 			m.notifier.woken.add(e.Ino)
 		case volume.EventChanged:
 			m.notifier.changed(e.Ino)
-		case volume.EventReplaced:
-			m.buffer.replaced(e)
+		case volume.EventGrown:
+			m.recentWrites.noteGrowth(e.Ino)
 		case volume.EventDelegated:
 			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:
@@ -200,7 +184,6 @@ func (m *mount) event(index uint64, events []fsm.Event) {
 		case volume.EventMirror:
 			m.mirror.refresh()
 		case fsm.Restored:
-			m.buffer.restored(heard)
 			m.mirror.refresh()
 			m.space.version.Add(1)
 			m.reaper.wakeAll()

@@ -34,11 +34,8 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	if err == nil {
 		err = e.Open(r, made.File)
 	}
-	if err == nil {
-		_, err = e.Commit(req(), made.File)
-	}
 	if err != nil || g.Applied() != applied {
-		t.Fatalf("create, open and commit: %v; waited for %d entries, want 0", err, g.Applied()-applied)
+		t.Fatalf("create and open: %v; waited for %d entries, want 0", err, g.Applied()-applied)
 	}
 	e.write(made.File, 0, []byte("data"), vfs.FileSync)
 	if n := g.reads.Load() - reads; n != 0 {

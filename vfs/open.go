@@ -115,21 +115,20 @@ func (t *openTable) all() (inos []Ino) {
 	return inos
 }
 
-// remove ends one open, and reports whether it was the last.
-func (t *openTable) remove(ino Ino) (last bool) {
+// remove ends one open.
+func (t *openTable) remove(ino Ino) {
 	s := t.files.lock(ino)
 	defer s.Unlock()
 	n := s.part.open[ino]
 	if n > 1 {
 		s.part.open[ino] = n - 1
-		return false
+		return
 	}
 	delete(s.part.open, ino)
 	if _, ok := s.part.gone[ino]; ok {
 		delete(s.part.gone, ino)
 		t.queueRelease(&s.part, ino)
 	}
-	return true
 }
 
 // begin waits until no opens are being recorded, and excludes others until end.
@@ -260,7 +259,5 @@ func (s *System) Close(f File) {
 		return
 	}
 	m.touches.closing(f.Ino)
-	if m.opens.remove(f.Ino) && m.dirty.any() {
-		m.buffer.flushSoon(f.Ino)
-	}
+	m.opens.remove(f.Ino)
 }

@@ -75,7 +75,7 @@ func (g *relay) close() {
 func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 	s, err := vfs.New(vfs.Config{
 		Key: vfs.HandleKey{1}, Node: "a", Placer: g.blobs, Blobs: g.blobs, Now: clock, Nonce: nonce,
-		CacheBytes: 1 << 20, ReleaseEvery: 5 * time.Millisecond, TouchEvery: 5 * time.Millisecond, HoldFor: 20 * time.Millisecond,
+		CacheBytes: 1 << 20, ReleaseEvery: 5 * time.Millisecond, TouchEvery: 5 * time.Millisecond,
 	})
 	if err != nil {
 		g.t.Fatal(err)

@@ -19,7 +19,6 @@ type proposer struct {
 	*env
 	replica  *replica
 	quotaLog *quotaLog
-	discard  func(*writer.Session) // drops the dirty data of a fenced session
 
 	writer   *writer.Writer
 	fencedID atomic.Uint32 // the last session known to be fenced
@@ -79,6 +78,14 @@ func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b f
 	return body, index, err
 }
 
+// noteJoined records that the command at a log index has executed c together with other calls.
+func (p *proposer) noteJoined(c *call, index uint64) {
+	c.r.changed(p.ID, index)
+	if !c.origin.IsZero() {
+		p.replica.unapplied.add(c.r.origin, index, p.Group.Applied())
+	}
+}
+
 // noteOutcome updates the front-end with the outcome of a command of session s.
 func (p *proposer) noteOutcome(s *writer.Session, r *Request, b fsm.Body, index uint64, err error) {
 	if errors.Is(err, cluster.EDQUOT) {
@@ -119,11 +126,9 @@ func (p *proposer) awaitsSlowStore(id cluster.ReplicaSetID) bool {
 	return placed && len(set.Members) < int(set.Copies) && blobs.HasSlowStore()
 }
 
-// fenced discards the uncommitted data of session s. Clients notice, because the write verifier
-// includes the session.
+// fenced ends session s, and reports that once.
 func (p *proposer) fenced(s *writer.Session) {
 	s.Fence()
-	p.discard(s)
 	if p.fencedID.Swap(uint32(s.ID())) != uint32(s.ID()) {
 		if p.base.Err() != nil {
 			return // the volume is not served any more

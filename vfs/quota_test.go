@@ -36,7 +36,7 @@ func (e *env) wantErrno(err error, want cluster.Errno) {
 	}
 }
 
-func TestQuotaRefusesWriteBeforeBuffering(t *testing.T) {
+func TestQuotaRefusesWrite(t *testing.T) {
 	for _, class := range []cluster.Class{strict, relaxed} {
 		e := newEnv(t, class, nil)
 		f, g := e.create("f"), e.create("g")
@@ -89,63 +89,6 @@ func TestRefusalNamesItsQuota(t *testing.T) {
 	}
 }
 
-func TestQuotaRefusesBufferedData(t *testing.T) {
-	for _, trigger := range []string{"commit", "truncate", "timer"} {
-		t.Run(trigger, func(t *testing.T) {
-			var clock atomic.Int64
-			e := newEnv(t, relaxed, func(c *vfs.Config) {
-				c.HoldFor, c.Now = time.Millisecond, func() cluster.Time { return cluster.Time(1 + clock.Load()) }
-			})
-			f, other := e.create("f"), e.create("other")
-			before := e.write(f, 0, make([]byte, quotaBlock), vfs.Unstable)
-			e.limitVolume(1)
-			switch trigger {
-			case "commit":
-				_, err := e.Commit(req(), f)
-				e.wantErrno(err, cluster.EDQUOT)
-			case "truncate":
-				_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, true)
-				e.wantErrno(err, cluster.OK)
-			default:
-				clock.Add(int64(time.Second))
-			}
-			e.eventually("a new verifier", func() bool {
-				after, err := e.Commit(req(), other)
-				return err == nil && after != before
-			})
-			e.wantErrno(e.writeBlock(f, 0), cluster.EDQUOT)
-		})
-	}
-}
-
-// Stable writes share a flush. If it is refused, none of them may succeed.
-func TestQuotaFailsAllStableWritesOfAFlush(t *testing.T) {
-	e := newEnv(t, relaxed, nil)
-	f := e.create("f")
-	e.limitVolume(quotaBlock)
-	release := make(chan struct{})
-	e.group.faults(func([]byte) (none fault) {
-		<-release
-		return none
-	})
-	var wg sync.WaitGroup
-	const writers = 4
-	for i := range uint64(writers) {
-		wg.Go(func() {
-			if _, _, err := e.Write(req(), f, 2*i, []byte{1, 2}, vfs.FileSync); err == nil {
-				t.Errorf("write %d succeeded, but its data was discarded", i)
-			}
-		})
-	}
-	e.eventually("all writes to be buffered", func() bool {
-		a, _ := e.Getattr(req(), f)
-		return a.Used == 2*writers
-	})
-	e.limitVolume(1)
-	close(release)
-	wg.Wait()
-}
-
 func TestReserveTakesCapacity(t *testing.T) {
 	var full atomic.Bool
 	e := newEnv(t, strict, func(c *vfs.Config) {
@@ -190,9 +133,9 @@ func TestStatfsSoftLimit(t *testing.T) {
 	}
 }
 
-// TestGraceEndsBuffering checks that a write is refused, and not buffered and lost, once the
+// TestGraceEnds checks that a write is refused once the
 // front-end's time is past the grace period of a default quota.
-func TestGraceEndsBuffering(t *testing.T) {
+func TestGraceEnds(t *testing.T) {
 	for _, class := range []cluster.Class{strict, relaxed} {
 		var ahead atomic.Int64
 		var mu sync.Mutex

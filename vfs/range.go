@@ -18,11 +18,6 @@ func (s *System) Seek(r *Request, f File, off uint64, what SeekWhat) (uint64, er
 	if f.Control() {
 		return m.inodes.controlOf(f).seek(f, off, what)
 	}
-	if f.Live() {
-		if err := m.buffer.flush(r, f.Ino); err != nil {
-			return 0, err
-		}
-	}
 	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return 0, err
@@ -74,9 +69,6 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	if off > cluster.MaxFileSize || n > cluster.MaxFileSize-off {
 		return cluster.EFBIG
 	}
-	if err := m.buffer.flush(r, f.Ino); err != nil {
-		return err
-	}
 	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return err
@@ -107,9 +99,6 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 	}
 	m, a, err := s.regularMount(r, f)
 	if err != nil {
-		return err
-	}
-	if err := m.buffer.flush(r, f.Ino); err != nil {
 		return err
 	}
 	if n == 0 {
@@ -183,14 +172,6 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		return err
 	}
 	kill := s.cfg.killFor(&r.cred, &target)
-	for _, f := range []File{src, dst} {
-		if !f.Live() {
-			continue
-		}
-		if err := m.buffer.flush(r, f.Ino); err != nil {
-			return err
-		}
-	}
 	if n == 0 {
 		a, err := m.inodes.get(r, src)
 		if err != nil {

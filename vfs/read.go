@@ -31,8 +31,6 @@ var zeros [64 << 10]byte
 // A reading owns the memory that the result of one Read refers to.
 type reading struct {
 	segs  []segment
-	over  []segment
-	loans []*loans // of the dirty data in over
 	parts []blobcache.Part
 	bufs  [][]byte
 	holes []Hole
@@ -79,17 +77,11 @@ func (rd *reading) reset() {
 	for i := range rd.parts {
 		rd.parts[i].Ref().Release()
 	}
-	for _, l := range rd.loans {
-		l.end()
-	}
-	clear(rd.loans)
-	rd.loans = rd.loans[:0]
 	clear(rd.parts)
 	clear(rd.segs)
-	clear(rd.over)
 	clear(rd.bufs)
 	rd.holes = rd.holes[:0]
-	rd.parts, rd.segs, rd.over, rd.bufs = rd.parts[:0], rd.segs[:0], rd.over[:0], rd.bufs[:0]
+	rd.parts, rd.segs, rd.bufs = rd.parts[:0], rd.segs[:0], rd.bufs[:0]
 }
 
 // zero appends n zeros, for a hole at off.
@@ -104,17 +96,17 @@ func (rd *reading) zero(off, n uint64) {
 	}
 }
 
-// A fileReader maps a range of a file to its extents and dirty data, and has their bytes loaded.
+// A fileReader maps a range of a file to its extents, and has their bytes loaded.
 type fileReader struct {
 	*env
-	replica    *replica
-	mirror     *mirrorGate
-	inodes     *inodeReader
-	dirty      *dirtyTable
-	loader     *blobLoader
-	prefetcher *prefetcher
-	touches    *touchSet
-	gaps       *gapWaiter
+	replica      *replica
+	mirror       *mirrorGate
+	inodes       *inodeReader
+	loader       *blobLoader
+	prefetcher   *prefetcher
+	touches      *touchSet
+	gaps         *gapWaiter
+	recentWrites *recentWrites
 }
 
 // Read implements FS. It returns at most MaxRead bytes.
@@ -164,14 +156,6 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 		return fr.readSnapshot(r, rd, f, off, n)
 	}
 	end := off + uint64(n)
-	// Read the dirty data first. It leaves the buffer only after it is in the stored state.
-	var dirtyEnd, drops uint64
-	h := fr.dirty.get(f.Ino, false)
-	if h != nil {
-		drops = h.drops.Load()
-		dirtyEnd = h.lend(rd, off, end)
-		fr.dirty.put(h)
-	}
 	a, err := fr.inodes.forRead(r, f)
 	if err == nil {
 		err = isRegular(&a)
@@ -182,19 +166,13 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 	if a, err = fr.mapOf(rd, f, a, off, end); err != nil {
 		return Data{}, err
 	}
-	if h != nil && h.drops.Load() != drops { // the stored state has overtaken the dirty data
-		rd.reset()
-		return fr.read(r, rd, f, off, n)
-	}
-	size := max(a.Size, dirtyEnd)
-	if off >= size {
+	if off >= a.Size {
 		fr.touches.add(&a)
 		rd.free()
 		return Data{EOF: true}, nil
 	}
-	end = min(end, size)
-	segs := compose(rd.segs, rd.over)
-	if err := fr.fetch(r, rd, f, &a, segs, off, end, size); err != nil {
+	end = min(end, a.Size)
+	if err := fr.fetch(r, rd, f, &a, off, end); err != nil {
 		return Data{}, err
 	}
 	if !rd.waited && fr.awaitGaps(r, &a, rd.holes) {
@@ -204,15 +182,15 @@ func (fr *fileReader) read(r *Request, rd *reading, f File, off uint64, n int) (
 		return fr.read(r, rd, f, off, n)
 	}
 	fr.touches.add(&a)
-	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == size, Holes: rd.holes, Release: rd.release}, nil
+	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil
 }
 
-// fetch is blobLoader.fetch with read-ahead, for a file of size bytes.
-func (fr *fileReader) fetch(r *Request, rd *reading, f File, a *Attr, segs []segment, off, end, size uint64) error {
-	b := fr.prefetcher.note(r, f, a, segs, off, end, size)
-	err := fr.loader.fetch(r, rd, segs, off, end, b)
+// fetch loads the bytes of rd.segs, which cover [off, end), and reads ahead.
+func (fr *fileReader) fetch(r *Request, rd *reading, f File, a *Attr, off, end uint64) error {
+	b := fr.prefetcher.note(r, f, a, rd.segs, off, end, a.Size)
+	err := fr.loader.fetch(r, rd, rd.segs, off, end, b)
 	if err == nil && rd.cold {
-		fr.prefetcher.noteWait(r, f, a, off, end, size)
+		fr.prefetcher.noteWait(r, f, a, off, end, a.Size)
 	}
 	return err
 }
@@ -288,7 +266,7 @@ func (fr *fileReader) readSnapshot(r *Request, rd *reading, f File, off uint64, 
 	if err := fr.replica.confirm(f, err); err != nil { // swept extents would read as holes
 		return Data{}, err
 	}
-	if err := fr.fetch(r, rd, f, &a, rd.segs, off, end, a.Size); err != nil {
+	if err := fr.fetch(r, rd, f, &a, off, end); err != nil {
 		return Data{}, err
 	}
 	return Data{Bufs: rd.bufs, N: int(end - off), EOF: end == a.Size, Holes: rd.holes, Release: rd.release}, nil

@@ -217,20 +217,3 @@ func TestFloodOfStalledRemote(t *testing.T) {
 		e.wantQueue(source, 0, 0)
 	})
 }
-
-// TestReadAheadBesideStreamedWrites leaves room for only one streamed write, as a slow disk would.
-// A reader must still get its whole window.
-func TestReadAheadBesideStreamedWrites(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		h := &heldStore{pass: make(chan struct{})}
-		e := newEnv(t, strict, func(c *vfs.Config) { h.BlobReader, c.Blobs = c.Blobs, h })
-		f, _ := e.randomFile("f", 256<<10, 32<<10)
-		e.LeaveOneTransfer()
-		e.preload(f)
-		synctest.Wait()
-		if len(h.users) != 8 {
-			t.Errorf("%d of the file's 8 blobs are being loaded", len(h.users))
-		}
-		close(h.pass)
-	})
-}

@@ -3,6 +3,7 @@ package vfs_test
 import (
 	"bytes"
 	"errors"
+	"runtime"
 	"testing"
 	"time"
 
@@ -86,4 +87,30 @@ func TestFencedCreate(t *testing.T) {
 		t.Errorf("lookup: %v", err)
 	}
 	e.create("y")
+}
+
+// TestReadsReuseEvictedBuffers reads a file again and again through a cache that keeps nothing. Each released read must
+// return its buffers, so that the next one need not allocate.
+func TestReadsReuseEvictedBuffers(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector makes pools drop buffers")
+	}
+	const size, reads = 128 << 10, 64
+	e := newEnv(t, strict, func(c *vfs.Config) { c.CacheBytes = 1 })
+	f := e.create("f")
+	e.write(f, 0, fill(1, size), vfs.FileSync)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range reads {
+		d, err := e.Read(req(), f, 0, size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Release()
+	}
+	runtime.ReadMemStats(&after)
+	perByte := float64(after.TotalAlloc-before.TotalAlloc) / (reads * size)
+	if perByte > 0.5 {
+		t.Errorf("%.3f bytes allocated per byte, want at most 0.5", perByte)
+	}
 }

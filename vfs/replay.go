@@ -17,8 +17,6 @@ type call struct {
 	r      *Request
 	origin fsm.Origin // origin of the next command; zero if there is none
 	replay bool       // it may have been executed
-
-	reserved bool // it writes to a reservation
 }
 
 // begin starts a mutating call. Calls are identified by their number, so it must precede

@@ -9,10 +9,11 @@ import (
 
 // A Request is one compound operation of one user. It is used by one goroutine.
 type Request struct {
-	ctx   context.Context
-	cred  Cred
-	trace *optrace.Trace // may be nil
-	fresh bool           // reads must see everything committed before the request
+	ctx    context.Context
+	cred   Cred
+	trace  *optrace.Trace // may be nil
+	client uint64         // see SetClient
+	fresh  bool           // reads must see everything committed before the request
 
 	export     File // see SetExport
 	control    ControlGrant
@@ -59,6 +60,10 @@ func (r *Request) Cred() *Cred { return &r.cred }
 // user returns whose turn r's reads and writes take in the queues of disks and remotes.
 func (r *Request) user() ioqueue.User { return ioqueue.Client(r.cred.UID) }
 
+// SetClient names the machine that has sent r: by State.Client, or by any other number that is not 0 if it has
+// no state. A Read does not wait for the writes that may fill a hole if that machine writes the file itself.
+func (r *Request) SetClient(client uint64) { r.client = client }
+
 // Fresh makes r's later reads of file data see everything that was committed before r
 // began, also in relaxed directories. Names and attributes are always read that way.
 func (r *Request) Fresh() { r.fresh = true }
@@ -73,10 +78,10 @@ func (r *Request) SetRightsOnly(on bool) { r.rightsOnly = on }
 func (r *Request) SetRepeatable(on bool) { r.repeatable = on }
 
 // Striped says that r follows a Striping, so other nodes serve the neighbouring ranges.
-// Its reads start no read-ahead, and its stable writes are not buffered.
+// Its reads start no read-ahead.
 func (r *Request) Striped() { r.striped = true }
 
-// SetLayout implies Striped, and makes r's stable writes fail with ECONFLICT unless l still
+// SetLayout implies Striped, and makes r's writes fail with ECONFLICT unless l still
 // covers them when they commit.
 func (r *Request) SetLayout(l WriteLayout) { r.striped, r.layout = true, l }
 

@@ -32,9 +32,6 @@ func (s *System) Reserve(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := m.buffer.flush(r, f.Ino); err != nil {
-		return err
-	}
 	a, err := m.inodes.get(r, f)
 	if err != nil {
 		return err

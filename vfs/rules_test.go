@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"regexp"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -83,61 +81,11 @@ func (e *env) eventually(what string, fn func() bool) {
 
 func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
 
-// TestFencedDropsHeldData: data held by a front-end that was fenced is never
-// committed, since its client may have written it, and more, elsewhere; and
-// the client hears of it by the verifier.
-func TestFencedDropsHeldData(t *testing.T) {
-	for name, lag := range map[string]time.Duration{"leader": 0, "follower": 30 * time.Millisecond} {
-		bubble.Run(t, name, func(t *testing.T) {
-			var told atomic.Int32
-			g := newGroup(t, relaxed, lag)
-			e := open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, func(c *vfs.Config) {
-				c.Fenced = func(vfs.VolumeID) { told.Add(1) }
-			})
-			f := e.create("f")
-			e.write(f, 0, []byte("committed"), vfs.FileSync)
-			v := e.write(f, 0, fill('x', 5<<20), vfs.Unstable)
-			shown, err := e.Getattr(req(), f)
-			if err != nil || shown.Size != 5<<20 {
-				t.Fatalf("%+v, %v", shown, err)
-			}
-			w := e.group.leader.Writers()
-			e.group.do(t, &fsm.FenceWriter{Writer: w[len(w)-1].ID})
-			e.eventually("the client can commit", func() bool {
-				got, err := e.Commit(req(), f)
-				if err == nil && got == v {
-					t.Fatal("the verifier stays the same")
-				}
-				if err != nil && !errors.Is(err, cluster.EAGAIN) {
-					t.Fatal(err)
-				}
-				return err == nil
-			})
-			if got := e.read(f, 0, 100); string(got) != "committed" {
-				t.Errorf("%.20q", got)
-			}
-			e.eventually("the change attribute moves on", func() bool {
-				a, err := e.Getattr(req(), f)
-				return err == nil && a.Size == 9 && a.Change > shown.Change
-			})
-			if told.Load() != 1 {
-				t.Errorf("told %d times", told.Load())
-			}
-			e.write(f, 0, []byte("C"), vfs.Unstable)
-			if _, err := e.Commit(req(), f); err != nil {
-				t.Fatal(err)
-			}
-			if got := e.read(f, 0, 100); string(got) != "Committed" {
-				t.Errorf("%.20q", got)
-			}
-		})
-	}
-}
-
 // TestFencedCommand: a command of a fenced front-end has no effect, and is not
-// repeated by itself under another writer.
+// repeated by itself under another writer. The front-end reports its fencing once.
 func TestFencedCommand(t *testing.T) {
-	e := newEnv(t, strict, nil)
+	var told atomic.Int32
+	e := newEnv(t, strict, func(c *vfs.Config) { c.Fenced = func(vfs.VolumeID) { told.Add(1) } })
 	f := e.create("f")
 	e.group.faults(func(cmd []byte) fault {
 		env, _, err := fsm.ParseCommand(cmd)
@@ -153,6 +101,9 @@ func TestFencedCommand(t *testing.T) {
 	}
 	if a, _ := e.Getattr(req(), f); a.Size != 0 {
 		t.Errorf("size %d", a.Size)
+	}
+	if told.Load() != 1 {
+		t.Errorf("the fencing was reported %d times", told.Load())
 	}
 	e.write(f, 0, []byte("again"), vfs.FileSync)
 	if got := e.read(f, 0, 10); string(got) != "again" {
@@ -197,90 +148,6 @@ func TestReplicaSetChanges(t *testing.T) {
 	}
 }
 
-// TestLostData: unstable data that can't be committed is reported where it is
-// asked for, and the verifier says so to all others.
-func TestLostData(t *testing.T) {
-	e := newEnv(t, relaxed, nil)
-	f, g := e.create("f"), e.create("g")
-	v := e.write(f, 0, fill('x', 100_000), vfs.Unstable)
-	e.write(g, 0, []byte("g"), vfs.Unstable)
-	shown, _ := e.Getattr(req(), f)
-	full := cluster.ENOSPC
-	e.blobs.fail = func() error { return full }
-	if _, err := e.Commit(req(), f); !errors.Is(err, cluster.ENOSPC) {
-		t.Fatalf("commit: %v", err)
-	}
-	if w, err := e.Commit(req(), g); err != nil || w == v {
-		t.Errorf("the other file's commit: %x after %x, %v", w, v, err)
-	}
-	e.blobs.fail = nil
-	if w, err := e.Commit(req(), f); err != nil || w == v {
-		t.Errorf("a later commit: %x after %x, %v", w, v, err)
-	}
-	e.eventually("the change attribute moves on", func() bool {
-		a, _ := e.Getattr(req(), f)
-		return a.Size == 0 && a.Change > shown.Change
-	})
-	// Out of reach for a moment is no loss.
-	v = e.write(f, 0, fill('y', 100_000), vfs.Unstable)
-	e.blobs.fail = func() error { return cluster.EAGAIN }
-	if _, err := e.Commit(req(), f); !errors.Is(err, cluster.EAGAIN) {
-		t.Fatalf("commit: %v", err)
-	}
-	e.write(f, 50_000, fill('z', 10), vfs.Unstable)
-	e.blobs.fail = nil
-	if w, err := e.Commit(req(), f); err != nil || w != v {
-		t.Errorf("commit: %x, want %x; %v", w, v, err)
-	}
-	want := fill('y', 100_000)
-	copy(want[50_000:], fill('z', 10))
-	if !bytes.Equal(e.read(f, 0, 200_000), want) {
-		t.Error("content is wrong")
-	}
-}
-
-// TestLossesLogged: what can't be committed for want of room is a warning, of which there
-// is one for many files; what can't be for another reason is an error, and is not hidden
-// by it.
-func TestLossesLogged(t *testing.T) {
-	var mu sync.Mutex
-	var at cluster.Time = 1e15
-	var said bytes.Buffer
-	lines := func() string {
-		mu.Lock()
-		defer mu.Unlock()
-		return regexp.MustCompile(`time=\S+ `).ReplaceAllString(said.String(), "")
-	}
-	e := newEnv(t, relaxed, func(c *vfs.Config) {
-		c.Now = func() cluster.Time { mu.Lock(); defer mu.Unlock(); return at }
-		c.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &said}, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	})
-	lose := func(name string, why error) {
-		f := e.create(name)
-		e.write(f, 0, fill('x', 100_000), vfs.Unstable)
-		e.blobs.fail = func() error { return why }
-		if _, err := e.Commit(req(), f); !errors.Is(err, why) {
-			t.Fatalf("commit: %v", err)
-		}
-		e.blobs.fail = nil
-	}
-	for _, name := range []string{"a", "b", "c"} {
-		lose(name, cluster.ENOSPC)
-	}
-	lose("d", cluster.EIO)
-	mu.Lock()
-	at += cluster.Time(11 * time.Second)
-	mu.Unlock()
-	lose("e", cluster.ENOSPC)
-	const what = ` msg="failed to commit unstable data; discarding it and changing the write verifier so that clients resend it" volume=main inode=`
-	want := "level=WARN" + what + "2 suppressed=0 err=\"no space left\"\n" +
-		"level=ERROR" + what + "5 suppressed=0 err=\"input/output error\"\n" +
-		"level=WARN" + what + "6 suppressed=2 err=\"no space left\"\n"
-	if got := lines(); got != want {
-		t.Errorf("it is logged\n%swant\n%s", got, want)
-	}
-}
-
 // A lockedWriter may be looked at while it is written to.
 type lockedWriter struct {
 	mu *sync.Mutex
@@ -293,10 +160,10 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 	return w.b.Write(p)
 }
 
-// TestChangeNamesContent: while a file is written, flushed and committed, one
+// TestChangeNamesContent: while a file is written, one
 // change attribute stands for one content, and only grows.
 func TestChangeNamesContent(t *testing.T) {
-	e := newEnv(t, relaxed, func(c *vfs.Config) { c.HoldFor = 4 * time.Millisecond })
+	e := newEnv(t, relaxed, nil)
 	f := e.create("f")
 	writes := testtier.Pick(600, 2000)
 	stop := make(chan struct{})

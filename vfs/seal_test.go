@@ -67,7 +67,7 @@ func testSeal(t *testing.T, clientLease time.Duration, test func(*testing.T, *se
 		g.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
 		var cfg vfs.Config
 		a := open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, func(c *vfs.Config) {
-			c.ClientLease, c.HoldFor, c.ReleaseEvery, c.TouchEvery = clientLease, time.Hour, time.Hour, time.Second
+			c.ClientLease, c.ReleaseEvery, c.TouchEvery = clientLease, time.Hour, time.Second
 			cfg = *c
 		})
 		cfg.Node = "b"
@@ -119,29 +119,20 @@ func (e *sealEnv) followerWrite(want error) {
 
 func TestSealKeepsAcknowledgedWrites(t *testing.T) {
 	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
-		var full atomic.Bool
-		full.Store(true)
-		e.a.blobs.fail = func() error {
-			if full.Load() {
-				return cluster.ENOSPC
-			}
-			return nil
-		}
 		e.b.write(e.file, 0, fill('x', 64<<10), vfs.Unstable)
 		e.follower.stalled.Store(true)
 		e.seal()
 		e.after(5*time.Second, volume.SealFlushing)
 		e.followerWrite(nil) // b does not know of the seal yet
+		e.b.write(e.file, 64<<10, fill('x', 64<<10), vfs.Unstable)
 		e.follower.stalled.Store(false)
-		e.after(5*time.Second, volume.SealFlushing)
-		e.followerWrite(cluster.EROFS)
-		full.Store(false)
 		e.after(5*time.Second, volume.Sealed)
+		e.followerWrite(cluster.EROFS)
 		if got := e.a.read(e.file, 0, 4); string(got) != "newx" {
 			t.Errorf("read %q, want newx", got)
 		}
-		if s, _ := e.a.view().Seal(e.id); s.Bytes != 64<<10 {
-			t.Errorf("the seal counts %d bytes, want the size after the flush", s.Bytes)
+		if s, _ := e.a.view().Seal(e.id); s.Bytes != 128<<10 {
+			t.Errorf("the seal counts %d bytes, want the size after the last write", s.Bytes)
 		}
 	})
 }
@@ -151,7 +142,7 @@ func TestSealBeforeFirstSession(t *testing.T) {
 		e.follower.stalled.Store(true)
 		e.seal()
 		e.after(time.Second, volume.Sealed)
-		e.followerWrite(cluster.EAGAIN)
+		e.followerWrite(cluster.EROFS)
 		e.follower.stalled.Store(false)
 		e.followerWrite(cluster.EROFS)
 	})

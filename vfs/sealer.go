@@ -27,8 +27,6 @@ const (
 type sealer struct {
 	*env
 	proposer *proposer
-	buffer   *writeBuffer
-	dirty    *dirtyTable
 	steps    *stepTable
 	sealed   *sealLease
 	watchers *watchList
@@ -67,7 +65,6 @@ func (x *sealer) advance(ctx context.Context) error {
 	unsealing := map[uint64]time.Time{}
 	for i := range seals {
 		var cmd fsm.Body
-		var err error
 		s := &seals[i]
 		confirmed := slices.Contains(s.Confirmed, session.ID())
 		switch s.State {
@@ -81,7 +78,7 @@ func (x *sealer) advance(ctx context.Context) error {
 			x.recallAhead(s)
 			cmd = volume.AdvanceSeal{ID: s.ID, FollowSizes: x.cfg.Level() >= volume.FeatureSealSizes.Level}
 		case volume.SealFlushing:
-			cmd, err = x.flushStep(s, confirmed)
+			cmd = x.flushStep(s, confirmed)
 		case volume.Unsealing:
 			since, ok := x.unsealing[s.ID]
 			if !ok {
@@ -90,11 +87,12 @@ func (x *sealer) advance(ctx context.Context) error {
 			unsealing[s.ID] = since
 			cmd = x.unsealStep(s, confirmed, since)
 		}
-		if cmd != nil {
-			_, _, err = x.proposer.proposeBy(session, NewRequest(ctx, Cred{}), cmd)
-			if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.ECONFLICT) {
-				continue // another front-end or an administrator has changed the seal
-			}
+		if cmd == nil {
+			continue
+		}
+		_, _, err := x.proposer.proposeBy(session, NewRequest(ctx, Cred{}), cmd)
+		if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.ECONFLICT) {
+			continue // another front-end or an administrator has changed the seal
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%q: %w", s.Path, jobError(err)))
@@ -122,30 +120,14 @@ func (x *sealer) recallAhead(s *volume.Seal) {
 }
 
 // flushStep returns the next command for a seal in SealFlushing, or nil.
-func (x *sealer) flushStep(s *volume.Seal, confirmed bool) (fsm.Body, error) {
+func (x *sealer) flushStep(s *volume.Seal, confirmed bool) fsm.Body {
 	switch {
 	case !confirmed && !x.steps.pending(s.ID):
-		if err := x.flush(s); err != nil {
-			return nil, fmt.Errorf("flushing dirty data: %w", err)
-		}
-		return volume.ConfirmSeal{ID: s.ID, State: s.State}, nil
+		return volume.ConfirmSeal{ID: s.ID, State: s.State}
 	case len(x.View.Unconfirmed(s)) == 0:
-		return volume.AdvanceSeal{ID: s.ID}, nil
+		return volume.AdvanceSeal{ID: s.ID}
 	}
-	return nil, nil
-}
-
-// flush commits the dirty data of a marked tree. If it succeeds, none is left, and no more
-// can arrive: writeBuffer.write checks the mark under the lock that flushFile takes.
-func (x *sealer) flush(s *volume.Seal) error {
-	var err error
-	for _, h := range x.dirty.all() {
-		if a, _ := x.View.Inode(h.ino); a.Seal == s.ID {
-			err = errors.Join(err, x.buffer.flushFile(NewRequest(x.base, Cred{}), h, true))
-		}
-		x.dirty.put(h)
-	}
-	return err
+	return nil
 }
 
 // unsealStep returns the next command for a seal that is Unsealing, or nil.

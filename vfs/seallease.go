@@ -64,7 +64,7 @@ func (l *sealLease) inode(f File) (Attr, bool) {
 
 // leased returns the attributes of f if the lease covers it.
 func (l *sealLease) leased(f File) (Attr, bool) {
-	// The term comes first: an inode read before it might lack the last flush.
+	// The term comes first: an inode read before it might lack the last write.
 	t := l.term.Load()
 	if t == nil {
 		return Attr{}, false

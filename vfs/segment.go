@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
-	"github.com/hawserfs/hawser/vfs/dirty"
 )
 
 // A segment is a range of a file that a read has found, in a blob or in memory.
@@ -42,18 +41,6 @@ func (s *segment) unacquired() bool { return s.blob != 0 && s.parts == nil }
 // location returns where the stores hold the blob of a located segment.
 func (s *segment) location() placement.Coded {
 	return placement.Coded{Blob: s.stored, Len: s.blobLen, Code: s.code, Members: s.members}
-}
-
-// cut returns the part of s in [off, end), which lies within it.
-func (s segment) cut(off, end uint64) segment {
-	skip := uint32(off - s.off)
-	s.off, s.n = off, uint32(end-off)
-	if s.bytes != nil {
-		s.bytes = s.bytes[skip : skip+s.n]
-	} else if s.blob != 0 {
-		s.blobOff += skip
-	}
-	return s
 }
 
 // stored appends the stored extents of [off, end) to dst. Holes get no segment. Inline data is
@@ -110,58 +97,4 @@ func locate(view volume.View, segs []segment) bool {
 		s.blobLen, s.stored, s.members, s.disk, s.code = b.Len, b.Stored, view.BlobMembers(&b, &set), set.Disk, set.Code
 	}
 	return true
-}
-
-// lend sets rd.over to the dirty data in [off, end), which stays valid until rd is reset. It returns
-// the end offset of all the file's dirty data.
-func (h *dirtyFile) lend(rd *reading, off, end uint64) uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	borrow := func(dst []segment, data *dirty.Map, l *loans) []segment {
-		data.Slice(off, end, func(r dirty.Run) {
-			dst = append(dst, segment{off: r.Off, n: uint32(len(r.Bytes)), bytes: r.Bytes})
-		})
-		if len(dst) > 0 {
-			rd.loans = append(rd.loans, l.begin())
-		}
-		return dst
-	}
-	if h.flushing.Empty() {
-		rd.over = borrow(rd.over, h.active, h.memory.loans)
-		return h.active.End()
-	}
-	rd.over = compose(borrow(rd.over, h.flushing, h.lent), borrow(nil, h.active, h.memory.loans))
-	return max(h.active.End(), h.flushing.End())
-}
-
-// compose returns lower with upper on top of it. Both are in order and without
-// overlaps.
-func compose(lower, upper []segment) []segment {
-	if len(upper) == 0 {
-		return lower
-	}
-	out := make([]segment, 0, len(lower)+2*len(upper))
-	i := 0
-	for j := range upper {
-		u := upper[j]
-		for i < len(lower) && lower[i].off < u.off {
-			l := lower[i]
-			if l.end() <= u.off {
-				out = append(out, l)
-				i++
-				continue
-			}
-			out = append(out, l.cut(l.off, u.off))
-			lower[i] = l.cut(u.off, l.end())
-		}
-		for i < len(lower) && lower[i].off < u.end() {
-			if l := lower[i]; l.end() > u.end() {
-				lower[i] = l.cut(u.end(), l.end())
-				break
-			}
-			i++
-		}
-		out = append(out, u)
-	}
-	return append(out, lower[i:]...)
 }

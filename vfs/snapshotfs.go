@@ -9,7 +9,7 @@ import (
 
 // A SnapshotID names one snapshot of a volume. Zero means the live tree.
 //
-// A File in a snapshot has the Ino and Gen of the live file, but shares no dirty data, opens
+// A File in a snapshot has the Ino and Gen of the live file, but shares no opens
 // or locks with it. Changing it fails with EROFS, and reading it with ESTALE once the snapshot
 // is deleted. Shared locks and opens for reading always succeed and are not stored.
 type SnapshotID = cluster.SnapshotID

@@ -17,10 +17,3 @@ func writeOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Opt
 	}
 	return o
 }
-
-// upkeepOptions is writeOptions for a client's data that was already acknowledged. Its commit waits for the put.
-func upkeepOptions(class cluster.Class, ino Ino, off uint64, n int) placement.Options {
-	o := writeOptions(class, ino, off, n)
-	o.Upkeep, o.Urgent = true, true
-	return o
-}

@@ -105,9 +105,6 @@ func TestStripes(t *testing.T) {
 					write(f, off, 1<<20)
 				}
 				most := size/(1<<20) + 1
-				if name == "relaxed" {
-					most = size/unit.Blob() + 1
-				}
 				if n := see("a stream", f); n != most {
 					t.Errorf("a stream is in %d blobs, not %d", n, most)
 				}

@@ -65,14 +65,17 @@ func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error)
 		return Striping{}, nil // no node is nearer
 	}
 	o := writeOptions(a.Class, a.Ino, 0, stripe.Blob())
-	if stripe.Blob() == max(stripingUnit, int(sample.blobLen)) {
-		o.Code = a.Class.Code // whole blobs are encoded when they are written
+	if q.Write || sample.blobLen >= minCodedAtOnce {
+		o.Code = a.Class.Code // large blobs are encoded when they are written
 	}
 	pattern := s.cfg.Locator.Pattern(m.ID, o)
 	if len(pattern.Members) == 0 {
 		return Striping{}, nil
 	}
 	period, unit := uint64(len(pattern.Members))*stripe.Bytes(), uint64(stripingUnit)
+	if q.Write {
+		unit = uint64(stripe.Blob()) // only the WRITEs that one node gets can be joined
+	}
 	for !q.Write && !sample.code.IsZero() && unit > max(minStripingUnit, uint64(sample.code.ShardLen(sample.blobLen))) {
 		unit /= 2
 	}

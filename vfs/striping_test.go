@@ -1,7 +1,6 @@
 package vfs_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -181,20 +180,5 @@ func TestStripedReadLoadsOnlyItsRange(t *testing.T) {
 	}
 	if got := loaded(); got != 4*n {
 		t.Errorf("loaded %d bytes, want %d", got, 4*n)
-	}
-}
-
-func TestStripedWriteReplacesDirtyData(t *testing.T) {
-	e := newEnv(t, relaxed, nil)
-	f := e.create("f")
-	e.write(f, 0, []byte("old old"), vfs.Unstable)
-	if how, _, err := e.Write(stripedRequest(), f, 0, []byte("new"), vfs.FileSync); err != nil || how != vfs.FileSync {
-		t.Fatalf("write: %v, %v", how, err)
-	}
-	if _, err := e.Commit(req(), f); err != nil {
-		t.Fatal(err)
-	}
-	if got := e.read(f, 0, 7); !bytes.Equal(got, []byte("new old")) {
-		t.Errorf("read %q, want %q", got, "new old")
 	}
 }

@@ -43,7 +43,7 @@ func (s *System) Switching() bool {
 	return s.suspended.Load() != nil && time.Duration(int64(s.cfg.Now())-s.switched.Load()) < briefSuspension
 }
 
-// FlushVolume commits the dirty data of a volume, and deletes the states that are queued for that. If
+// FlushVolume deletes the states of a volume that are queued for deletion. If
 // the volume is being unmounted, it waits until that has ended, after which this front-end
 // proposes no more commands to it.
 func (s *System) FlushVolume(ctx context.Context, id VolumeID) error {
@@ -52,10 +52,7 @@ func (s *System) FlushVolume(ctx context.Context, id VolumeID) error {
 	s.mu.Unlock()
 	if m != nil {
 		m.drops.flush(ctx)
-		if err := m.closes.finish(ctx); err != nil {
-			return err
-		}
-		return m.buffer.flushAll(ctx)
+		return m.closes.finish(ctx)
 	}
 	if e == nil {
 		return nil

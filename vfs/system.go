@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -18,9 +16,7 @@ import (
 // System implements FS over the volumes' groups and the datastore.
 //
 // The change attribute that clients see is the Raft index of the last command that changed the
-// inode, times 2^16. The low bits count the writes to a relaxed file that this front-end has
-// buffered but not committed. Visible content therefore never changes without the change
-// attribute, and the commit, which has a higher index, increases it again.
+// inode, times 2^16.
 type System struct {
 	cfg   Config
 	cache *blobcache.Cache
@@ -28,8 +24,7 @@ type System struct {
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 
-	dirtyBytes *dirtySpace
-	streamed   *semaphore.Weighted // blobs being stored ahead of their commit
+	dirtyLimit atomic.Int64
 	gates      remoteGates
 	queues     *readQueues
 	peers      peerReads
@@ -58,14 +53,10 @@ func New(cfg Config) (*System, error) {
 		return nil, fmt.Errorf("vfs: Node, Key, Placer, Blobs, Now and Nonce must be set: %w", cluster.EINVAL)
 	}
 	cfg = cfg.withDefaults()
-	s := &System{
-		cfg:      cfg,
-		cache:    blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache),
-		streamed: semaphore.NewWeighted(maxBackground),
-	}
+	s := &System{cfg: cfg, cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache)}
 	s.siblings.parents = newParentHints(cfg.Parents)
 	s.queues = newReadQueues(s.cache)
-	s.dirtyBytes = newDirtySpace(cfg.HeldTotal)
+	s.dirtyLimit.Store(cfg.HeldTotal)
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.space = spaceLedger{cfg: &s.cfg, mounts: &s.mounts}
 	s.ending = map[VolumeID]*ending{}
@@ -73,10 +64,7 @@ func New(cfg Config) (*System, error) {
 	return s, nil
 }
 
-// maxBackground bounds the blobs that are streamed at a time.
-const maxBackground = 32
-
-// Shutdown commits as much dirty data as ctx allows, and stops the System. No other method may
+// Shutdown deletes as many queued states as ctx allows, and stops the System. No other method may
 // be called during or after it.
 func (s *System) Shutdown(ctx context.Context) error {
 	defer context.AfterFunc(ctx, s.Abort)()

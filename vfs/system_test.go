@@ -1,7 +1,6 @@
 package vfs_test
 
 import (
-	"bytes"
 	"context"
 	"hash/crc32"
 	"log/slog"
@@ -135,7 +134,7 @@ func newEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *env {
 func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 	cfg := vfs.Config{
 		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: nonce,
-		CacheBytes: 16 << 20, ReleaseEvery: 10 * time.Millisecond, TouchEvery: 20 * time.Millisecond, HoldFor: time.Minute,
+		CacheBytes: 16 << 20, ReleaseEvery: 10 * time.Millisecond, TouchEvery: 20 * time.Millisecond,
 	}
 	if os.Getenv("VFS_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -211,12 +210,12 @@ func TestSuiteUnknownOutcomes(t *testing.T) {
 	}
 }
 
-// TestSuiteSmallBounds: hardly any room, so that everything is flushed and
+// TestSuiteSmallBounds: hardly any room, so that everything is
 // loaded again all the time.
 func TestSuiteSmallBounds(t *testing.T) {
 	testtier.FullOnly(t)
 	vfstest.Run(t, newEnv(t, relaxed, func(c *vfs.Config) {
-		c.CacheBytes, c.HeldFile, c.HeldTotal, c.HoldFor = 1, 2<<20, 8<<20, time.Millisecond
+		c.CacheBytes = 1
 	}))
 }
 
@@ -229,17 +228,4 @@ func TestSuiteFollower(t *testing.T) {
 			vfstest.Run(t, open(t, g, &blobs{group: g, data: map[cluster.BlobID][]byte{}}, nil))
 		})
 	}
-}
-
-// TestLowerDirtyLimit checks that dirty data above a new limit is committed, and not dropped.
-func TestLowerDirtyLimit(t *testing.T) {
-	e := newEnv(t, relaxed, func(c *vfs.Config) { c.HoldFor = time.Hour })
-	f, data := e.create("f"), bytes.Repeat([]byte("dirty"), 200_000)
-	before := e.write(f, 0, data, vfs.Unstable)
-	e.SetDirtyLimit(1000)
-	e.eventually("the flush", func() bool { return e.view().Usage().Bytes == uint64(len(data)) })
-	if after := e.write(f, 0, data[:1000], vfs.Unstable); after != before {
-		t.Errorf("the verifier has changed from %x to %x", before, after)
-	}
-	e.wantContent(f, data)
 }

@@ -213,16 +213,12 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 			File: File{Volume: m.ID, Ino: e.Ino, Gen: e.Gen},
 		}
 		if attrs {
-			h := m.dirty.get(e.Ino, false)
 			stored, ok := m.replica.peek(d.File)
-			if ok {
-				a = m.inodes.show(stored, h)
-				d.Attr = &a
-			}
-			m.dirty.put(h)
 			if !ok {
 				return true // removed while the directory is being read
 			}
+			a = m.inodes.show(stored)
+			d.Attr = &a
 		}
 		return fn(&d)
 	})

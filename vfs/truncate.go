@@ -15,7 +15,7 @@ func (c *call) truncate(f File, cmd volume.SetAttr) (Attr, error) {
 		return Attr{}, err
 	}
 	for {
-		a, err := c.attrCommand(f.Ino, cmd)
+		a, err := c.attrCommand(cmd)
 		if !errors.Is(err, cluster.ERETRY) {
 			return a, err
 		}

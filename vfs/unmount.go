@@ -2,13 +2,9 @@ package vfs
 
 import (
 	"maps"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 )
-
-// unmountWait bounds the time spent committing the dirty data of a deleted volume.
-const unmountWait = 10 * time.Second
 
 // An ending is a mount that is shutting down.
 type ending struct {
@@ -51,8 +47,7 @@ func (s *System) Mount(v Mount) {
 	m.start()
 }
 
-// Unmount stops serving a deleted volume, whose files then return ESTALE. It briefly tries to
-// commit the dirty data in the background, because the volume may be restored and mounted again.
+// Unmount stops serving a deleted volume, whose files then return ESTALE.
 // changes is the new Mount.Changes.
 func (s *System) Unmount(id VolumeID, changes uint64) {
 	s.mu.Lock()

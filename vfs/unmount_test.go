@@ -2,7 +2,6 @@ package vfs_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -22,7 +21,7 @@ func (*unmounted) Unlocked(vfs.File)             {}
 func (u *unmounted) Unmounted(id vfs.VolumeID)   { u.n.Add(int32(id)) }
 
 // TestUnmount: a deleted volume is STALE and not in the list, whose change attribute grows;
-// what was held of it is committed, so that it comes back with it; and nobody takes the end of
+// its data comes back with it; and nobody takes the end of
 // its writer for a fence, which would end the whole front-end.
 func TestUnmount(t *testing.T) {
 	var fenced atomic.Bool
@@ -87,19 +86,17 @@ func TestUnmount(t *testing.T) {
 	}
 }
 
-// TestShutdownWithoutMajority: a front-end that holds unstable data and can't commit it
-// ends in the time that it is given, and says so.
+// TestShutdownWithoutMajority: a front-end whose write cannot be committed can end, and the write then fails.
 func TestShutdownWithoutMajority(t *testing.T) { bubble.Test(t, testShutdownWithoutMajority) }
 
 func testShutdownWithoutMajority(t *testing.T) {
 	e := newEnv(t, relaxed, nil)
-	e.write(e.create("f"), 0, bytes.Repeat([]byte("held "), 10_000), vfs.Unstable)
+	f := e.create("f")
 	e.group.faults(func([]byte) fault { return before })
-	e.stopped.Do(func() {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		if err := e.Shutdown(ctx); err == nil {
-			t.Error("it says that all is committed")
-		}
-	})
+	failed := make(chan error)
+	go func() { failed <- errOf2(e.Write(req(), f, 0, bytes.Repeat([]byte("held "), 10_000), vfs.Unstable)) }()
+	time.Sleep(time.Minute)
+	e.Abort()
+	e.wantErrno(<-failed, cluster.EAGAIN)
+	e.stop()
 }

@@ -116,7 +116,7 @@ const (
 )
 
 // A Verifier changes whenever unstable data may have been lost (RFC 8881 §18.32.3). Only the
-// verifiers of one file can be compared.
+// verifiers of one volume can be compared.
 type Verifier uint64
 
 // Data is the result of Read. Its slices alias caches and must not be modified. Release must be

@@ -78,14 +78,7 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 	if err != nil {
 		return ChangeInfo{}, err
 	}
-	body, done, err := k.executed(c.Kind())
-	if !done {
-		// Flush first, so that the stored change attribute is the one that clients have seen.
-		if err := k.m.buffer.flush(r, f.Ino); err != nil {
-			return ChangeInfo{}, err
-		}
-		body, err = k.propose(c)
-	}
+	body, err := k.once(c)
 	if err != nil {
 		return ChangeInfo{}, err
 	}

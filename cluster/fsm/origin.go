@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // The limits of the results that are stored for origins.
@@ -54,6 +55,62 @@ func decodeOrigin(d *codec.Dec, o *Origin) {
 	if o.Ordered = d.Bool(); o.Op >= MaxOps {
 		d.Fail()
 	}
+}
+
+// Origins names the requests that one command executes together; see Tx.ExecuteFor.
+type Origins []Origin
+
+// maxOrigins bounds Origins, and with it the results that one command stores.
+const maxOrigins = 1024
+
+// AppendTo appends the encoding of l to dst.
+func (l Origins) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(l)))
+	for i := range l {
+		dst = appendOrigin(dst, &l[i])
+	}
+	return dst
+}
+
+// Decode reads what AppendTo has written for a list that is not empty.
+func (l *Origins) Decode(d *codec.Dec) {
+	n := d.Count(len(Origin{}.Session))
+	if n == 0 || n > maxOrigins {
+		d.Fail()
+		return
+	}
+	*l = make(Origins, n)
+	for i := range *l {
+		decodeOrigin(d, &(*l)[i])
+	}
+}
+
+// ExecuteFor makes the current command the execution of several requests. If it succeeds, its result is stored
+// for each of them, as if each had sent the command. If it fails, no result is stored. ExecuteFor returns
+// false if one of the requests must not execute, because it has done so before or its slot has moved on.
+// The command must then fail.
+func (tx *Tx) ExecuteFor(origins Origins) bool {
+	if mutation.JoinedOnce.Broken() {
+		return true
+	}
+	for i := range origins {
+		if _, state, found := tx.loadSlot(&origins[i]); found || state == slotOlder {
+			return false
+		}
+	}
+	tx.joined = origins
+	return true
+}
+
+// loadSlot reads the record of o's slot into tx.slotOld, and looks up o in it as findStored does.
+func (tx *Tx) loadSlot(o *Origin) (s StoredResult, state slotState, found bool) {
+	tx.slotKey = appendSlotKey(tx.slotKey[:0], &o.Session, o.Slot)
+	record, ok := tx.Get(tx.slotOld[:0], tx.slotKey)
+	tx.slotOld = record
+	if !ok {
+		return s, slotOther, false
+	}
+	return findStored(record, o)
 }
 
 // slotPrefix begins the key of a slot's record: session, slot.

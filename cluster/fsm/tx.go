@@ -33,6 +33,7 @@ type Tx struct {
 	slotKey []byte // key of the current origin's slot
 	slotOld []byte // that slot's record before the command
 	slotNew []byte
+	joined  Origins // see ExecuteFor
 	live    []Writer
 	iters   []*cursor // reused until the batch ends
 	depth   int       // number of iters in use, since Ascend calls nest
@@ -279,7 +280,7 @@ func (tx *Tx) closeIters() error {
 
 // begin makes tx the transaction of a command.
 func (tx *Tx) begin(index uint64, env *Envelope) {
-	tx.index, tx.env = index, *env
+	tx.index, tx.env, tx.joined = index, *env, nil
 	tx.overlay.savepoint()
 	tx.mark, tx.kept = len(tx.events), tx.waste.bytes
 	tx.depth = 0

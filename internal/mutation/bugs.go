@@ -42,7 +42,7 @@ func Bugs() []Bug {
 		bug("refuseown", "a repeated request is refused because of its own change", StoredFirst, RefusalOnce),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
-		bug("deadwrite", "a dead client's buffered writes are committed over later changes", DropOvertaken, GuardedCommit),
+		bug("joinedwrite", "a WRITE that has joined others is answered before their commit", JoinedWaits),
 
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),

@@ -33,6 +33,7 @@ const (
 	FencedWriter   // the commands of a fenced writer do not execute
 	LaneOnce       // a command that its writer repeats executes once
 	OriginOnce     // a request that a client repeats executes once, also through another writer
+	JoinedOnce     // … also if it was executed together with others
 	RestoreWriters // a replica that installs a snapshot reloads its table of writers
 
 	// Front-ends and failover.
@@ -42,7 +43,7 @@ const (
 	StoredFirst        // a replay looks for its stored result before it does anything else
 	RefusalOnce        // a read does not refuse a request of which another copy may have executed
 	RefusalCurrent     // the read that refuses a change is linearizable
-	DropOvertaken      // a front-end drops buffered writes whose bytes another node has replaced
+	JoinedWaits        // a WRITE that has joined others is answered only after their commit
 
 	// Moves of a volume between pools (cluster/member).
 	MoveFences            // a move fences the writers of the old pool

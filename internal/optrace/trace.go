@@ -14,18 +14,19 @@ type Phase uint8
 
 // The phases.
 const (
-	Queue     Phase = iota // admission, the serving lease, rate limits, the write buffer
+	Queue     Phase = iota // admission, the serving lease, rate limits
 	Raft                   // a commit, a read index, or the local replica
 	Transfer               // the client's connection
 	Stores                 // blobs, from the disks of any node and the network to them
 	DiskCache              // this node's disk cache
+	Writes                 // other WRITEs to the same file: those that it joins, or those that fill a gap
 	Other                  // CPU, local metadata, callbacks
 	NumPhases
 )
 
 // String returns the phase's metric label.
 func (p Phase) String() string {
-	return [NumPhases]string{"queue", "raft", "transfer", "stores", "disk_cache", "other"}[p]
+	return [NumPhases]string{"queue", "raft", "transfer", "stores", "disk_cache", "writes", "other"}[p]
 }
 
 // Protocols is a set of protocols.

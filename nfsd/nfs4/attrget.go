@@ -164,7 +164,6 @@ func (c *compound) encodeAttr(e *xdr.Encoder, n int, s *subject) {
 	case proto.AttrChange:
 		e.Uint64(a.Change)
 	case proto.AttrSize:
-		c.noteSize(s)
 		e.Uint64(a.Size)
 	case proto.AttrUniqueHandles:
 		e.Bool(len(c.view.Scopes(s.file.Volume)) == 0 && s.file.Live())

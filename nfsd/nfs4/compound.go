@@ -72,9 +72,8 @@ type compound struct {
 	exportState
 	note auditNote
 
-	layout      *pnfs.Handle  // set while the current file handle is from a layout
-	unpublished []vfs.File    // see noteSize
-	arrived     time.Duration // since lapEpoch, before any wait for the serving lease
+	layout  *pnfs.Handle  // set while the current file handle is from a layout
+	arrived time.Duration // since lapEpoch, before any wait for the serving lease
 
 	keepBody     bool // the operation's result has a body although it failed
 	fenced       bool // an operation was refused since another front-end serves the identity
@@ -256,9 +255,6 @@ func (c *compound) operation(op proto.Op) proto.Status {
 		st = c.unlessUndecided(c.execute(op, o))
 		if c.note.on {
 			c.audit(o, st, true)
-		}
-		if st == proto.OK && c.unpublished != nil {
-			st = c.publishSizes()
 		}
 		if l := c.at.Limiter(); st == proto.OK && c.refusesRequest(l, op) {
 			st = c.refuseRequest(l)

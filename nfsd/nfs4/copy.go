@@ -190,7 +190,7 @@ func (c *compound) copyData(p *pair) (done uint64, v vfs.Verifier, st proto.Stat
 		}
 		done += n
 	}
-	v, err := k.commit(&c.req)
+	v, err := c.fs.Commit(&c.req, c.cur)
 	return done, v, status(err)
 }
 
@@ -217,8 +217,6 @@ type copier struct {
 	fs       vfs.FS
 	src, dst vfs.File
 	sparse   bool // a step ends where a hole begins
-	wrote    bool
-	verifier vfs.Verifier // the verifier of the unstable writes; valid if wrote
 }
 
 // step copies up to n bytes and returns their number, which is 0 at the end of the source.
@@ -243,24 +241,8 @@ func (k *copier) step(r *vfs.Request, srcOff, dstOff, n uint64) (uint64, error) 
 	if len(buf) == 0 {
 		return 0, nil
 	}
-	how, v, err := k.fs.Write(r, k.dst, dstOff, buf, vfs.Unstable)
-	if err != nil {
+	if _, _, err := k.fs.Write(r, k.dst, dstOff, buf, vfs.FileSync); err != nil {
 		return 0, err
 	}
-	if how != vfs.FileSync {
-		if k.wrote && v != k.verifier {
-			return 0, cluster.EAGAIN // earlier unstable writes were lost, so the copy must restart
-		}
-		k.wrote, k.verifier = true, v
-	}
 	return uint64(len(buf)), nil
-}
-
-// commit makes the copied data durable. It returns EAGAIN if some of it was lost.
-func (k *copier) commit(r *vfs.Request) (vfs.Verifier, error) {
-	v, err := k.fs.Commit(r, k.dst)
-	if err == nil && k.wrote && v != k.verifier {
-		err = cluster.EAGAIN
-	}
-	return v, err
 }

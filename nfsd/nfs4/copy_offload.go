@@ -21,7 +21,6 @@ const (
 	copyPause   = 200 * time.Millisecond
 	notifyPause = time.Second // between attempts to send CB_OFFLOAD
 	copyStalls  = 300         // attempts at one step, before the copy fails
-	copyKeep    = 256 << 20   // bytes after which a copy is made durable
 )
 
 // offload starts an asynchronous COPY. It returns OFFLOAD_DENIED if the caller must copy
@@ -218,7 +217,6 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 	k := copier{fs: p.fs, src: j.src, dst: j.dst, sparse: true}
 	queue, release := p.copies.jobSteps.of(&k)
 	defer release()
-	kept := uint64(0) // the length of the durable prefix
 	for stalls := 0; ; {
 		cost := ioqueue.Cost{Reads: 1, Bytes: copyStep}
 		if err := queue.Await(j.ctx, ioqueue.Client(j.uid), cost); err != nil {
@@ -231,8 +229,8 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 			j.n = done
 		}
 		failed, err := p.within(j, func(r *vfs.Request) (err error) {
-			if done == j.n || done-kept >= copyKeep {
-				v, err = k.commit(r)
+			if done == j.n {
+				v, err = p.fs.Commit(r, j.dst)
 				return err
 			}
 			n, err = p.copyNext(r, &k, j, done)
@@ -244,8 +242,6 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 			return 0, 0, err
 		case failed == nil && done == j.n:
 			return proto.OK, v, nil
-		case failed == nil && done-kept >= copyKeep:
-			kept, k.wrote = done, false
 		case failed == nil && n == 0:
 			// The source has shrunk, so the copy ends here.
 			j.n = done
@@ -258,10 +254,6 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 				return st, 0, nil
 			}
 			stalls++
-			if k.wrote {
-				j.done.Store(kept) // the rest may be lost
-				k.wrote = false
-			}
 			if !wait.Sleep(j.ctx, copyPause) {
 				return 0, 0, j.ctx.Err()
 			}

@@ -223,47 +223,35 @@ func TestCopyBetweenVolumes(t *testing.T) {
 	}
 }
 
-// A copy of data that is lost while it is copied is not called durable.
-func TestCopyNoticesLoss(t *testing.T) {
-	r, gate := copyRig(t, nil)
-	c := r.mounted(client.Options{Callbacks: true, NoRetry: true})
-	src, dst := file(t, c, "main", "src"), file(t, c, "other", "dst")
-	fill(t, src, 0, 4<<20)
-	open := gate.close(2 << 20)
-	got := make(chan error, 1)
-	before := gate.writes.Load()
-	go func() {
-		_, err := dst.Copy(context.Background(), 0, src, 0, 0)
-		got <- err
-	}()
-	until(t, "a part is copied", func() bool { return gate.writes.Load() > before })
-	r.fs.LoseUnstable()
-	open()
-	if err := <-got; !errors.Is(err, proto.ErrDelay) {
-		t.Fatalf("%v", err)
+// A stabilityFS counts the writes that do not ask for FileSync.
+type stabilityFS struct {
+	vfs.FS
+	unstable atomic.Int32
+}
+
+func (f *stabilityFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+	if how != vfs.FileSync {
+		f.unstable.Add(1)
 	}
-	// What goes on after its answer begins anew.
-	data := fill(t, src, 0, 12<<20)
-	open = gate.close(8 << 20)
-	going, err := dst.CopyRange(soon(t), 0, src, 0, 0, false)
-	if err != nil || going.Copy == nil {
+	return f.FS.Write(r, file, off, p, how)
+}
+
+// TestCopyWritesAreStable checks that a COPY, which answers FILE_SYNC, leaves nothing that could be lost.
+func TestCopyWritesAreStable(t *testing.T) {
+	fs := new(stabilityFS)
+	r, _ := copyRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
+	c := r.mounted(client.Options{})
+	src, dst := file(t, c, "main", "src"), file(t, c, "other", "dst")
+	data := fill(t, src, 0, 2<<20)
+	before := fs.unstable.Load()
+	if _, err := dst.Copy(soon(t), 0, src, 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "a part is copied", func() bool {
-		done, _, _, err := going.Copy.Status(soon(t))
-		return err == nil && done == 8<<20
-	})
-	r.fs.LoseUnstable()
-	before = gate.writes.Load()
-	open()
-	if o, err := going.Copy.Wait(soon(t)); err != nil || o.Status != proto.OK || o.Count != 12<<20 {
-		t.Fatalf("%+v, %v", o, err)
-	}
-	if n := gate.writes.Load() - before; n < 4 {
-		t.Fatalf("%d writes after the loss: not all was written again", n)
+	if n := fs.unstable.Load() - before; n != 0 {
+		t.Errorf("%d writes of the copy were not stable", n)
 	}
 	if !bytes.Equal(content1(t, dst), data) {
-		t.Fatal("the copy differs")
+		t.Error("the copy differs")
 	}
 }
 

@@ -129,11 +129,6 @@ func TestUnstableVerifier(t *testing.T) {
 	if _, again := write(); again == v {
 		t.Fatal("the verifier survives a loss")
 	}
-	s.cred = user(0)
-	s.cred.Sys.Machine = []byte("libnfs")
-	if how, _ := write(); how != proto.FileSync {
-		t.Errorf("a write of libnfs, which never resends, has the stability %d", how)
-	}
 }
 
 // Trap 16: change_info4 is in the numbers of the change attribute, and true.

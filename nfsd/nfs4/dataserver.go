@@ -19,6 +19,11 @@ import (
 // than the minute after which Linux can abandon a silent connection.
 const directWriteTimeout = 30 * time.Second
 
+// mayHaveLayout reports whether the client may use data servers for the current file.
+func (c *compound) mayHaveLayout(access uint32) bool {
+	return c.p.striper != nil && c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
+}
+
 // enterLayout is PUTFH of a layout's handle.
 func (c *compound) enterLayout(b []byte) proto.Status {
 	if c.session == nil {
@@ -97,7 +102,10 @@ func (c *compound) checkForeignStateid(sid state.Stateid, access uint32) proto.S
 }
 
 // writeDirect writes to the current file as a data server, always synchronously.
-func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifier, error) {
+//
+// It answers DATA_SYNC unless the client asks for more. Only then does Linux send a LAYOUTCOMMIT, from which it
+// learns the change attribute of its own writes. Otherwise it would take them for another client's, and drop its cache.
+func (c *compound) writeDirect(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
 	ctx, cancel := context.WithTimeout(c.call.Context(), c.arrived+directWriteTimeout-time.Since(lapEpoch))
 	defer cancel()
 	r := vfs.NewRequest(ctx, *c.req.Cred())
@@ -105,9 +113,9 @@ func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifie
 	r.SetTrace(c.call.Trace)
 	r.SetOp(c.index)
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
-	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
+	_, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
 	if m := c.p.cfg.Meter; m != nil && err == nil {
 		m.directWritten.Add(uint64(len(p)))
 	}
-	return done, verifier, err
+	return max(how, vfs.DataSync), verifier, err
 }

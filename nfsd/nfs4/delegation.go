@@ -265,11 +265,7 @@ func (c *compound) delegreturn() proto.Status {
 		defer c.p.recalls.Wake() // the next one can be recalled
 	}
 	if d != nil && d.Write() {
-		// The client may have had no open, so this commits the dirty data as CLOSE does.
 		c.plain()
-		if c.publish(c.cur) != proto.OK {
-			return proto.ErrDelay
-		}
 		// Unless it was recalled, the deletion is batched with others, within 100 ms.
 		if err := c.fs.DropState(&c.req, c.cur, sid.Other, d.Recalled()); err != nil && errno(err) != cluster.ESTALE {
 			return status(err)

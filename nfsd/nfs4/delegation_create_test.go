@@ -245,29 +245,3 @@ func TestCreatedDelegationKeepsMtimeAfterFailover(t *testing.T) {
 		}
 	})
 }
-
-// A commitCountingFS counts the calls of Commit.
-type commitCountingFS struct {
-	vfs.FS
-	commits int
-}
-
-func (f *commitCountingFS) Commit(r *vfs.Request, x vfs.File) (vfs.Verifier, error) {
-	f.commits++
-	return f.FS.Commit(r, x)
-}
-
-// Without an open there is no CLOSE to make buffered data visible on other nodes.
-func TestDelegreturnCommitsDirtyData(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		fs := &commitCountingFS{}
-		_, s, _, root, _ := delegRig(t, func(c *Config) { writes(c); fs.FS, c.FS = c.FS, fs })
-		d, fh := s.createFor(root, "new", xorWrite)
-		s.do(putfh(fh), writeOp(d.sid, 0, proto.Unstable, []byte("x"))).is(proto.OK)
-		before := fs.commits
-		s.do(putfh(fh), delegreturnOp(d.sid)).is(proto.OK)
-		if fs.commits == before {
-			t.Error("the data was not committed")
-		}
-	})
-}

@@ -33,11 +33,8 @@
 // seal is in force (Program.grantSealed). Its stateid names the inode and authenticates the
 // seal.
 //
-// A pNFS data server buffers no WRITE (compound.writeDirect), and accepts one only under a
+// A pNFS data server accepts a WRITE only under a
 // replicated open, lock or delegation (compound.checkDirectIO).
-//
-// A front-end commits a file's dirty data before it grants a layout (compound.beginLayout),
-// and buffers no WRITE of a client that may hold a write layout of that file (compound.writeMounted).
 //
 // # Deadlocks
 //

@@ -198,6 +198,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	if err := c.call.ReserveReply(c.req.Cred().UID, int(n)); err != nil {
 		return vfs.Data{}, status(err)
 	}
+	c.req.SetClient(c.reader())
 	// No file extends beyond MaxFileSize, so a clamped offset still yields EOF.
 	data, err := c.fs.Read(&c.req, c.cur, min(off, cluster.MaxFileSize), int(n))
 	switch {
@@ -211,6 +212,17 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 		return data, proto.ErrWrongType // neither file, directory nor symbolic link
 	}
 	return data, status(err)
+}
+
+// reader returns the id of the client that reads, as its opens have it, or 0 if the request does not tell.
+func (c *compound) reader() uint64 {
+	switch {
+	case c.layout != nil:
+		return c.layout.Client
+	case c.client != nil:
+		return c.client.ID
+	}
+	return 0
 }
 
 // write is WRITE (RFC 8881 §18.32).
@@ -249,10 +261,10 @@ func (c *compound) write() proto.Status {
 
 func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
 	if c.layout != nil {
-		return c.writeDirect(off, p)
+		return c.writeDirect(off, p, how)
 	}
 	c.noteBypass(off, proto.ShareAccessWrite)
-	return c.writeMounted(off, p, how)
+	return c.fs.Write(&c.req, c.cur, off, p, how)
 }
 
 // commit is COMMIT (RFC 8881 §18.3). It ignores the range and commits the whole file.

@@ -144,7 +144,12 @@ func (c *compound) layoutget() proto.Status {
 		return proto.ErrToosmall
 	}
 	c.setStateid(sid)
-	return c.beginLayout(write)
+	access := uint32(proto.ShareAccessRead)
+	if write {
+		access = proto.ShareAccessBoth
+	}
+	c.client.NoteLayout(access)
+	return proto.OK
 }
 
 // grantingStateid checks the stateid of a LAYOUTGET and returns that of the layout.

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -23,17 +22,7 @@ func (log fenceLog) refuses(l vfs.WriteLayout, off uint64) bool {
 }
 
 func (s *stripedFS) GrantLayout(_ *vfs.Request, f vfs.File, client uint64) (vfs.WriteLayout, error) {
-	s.granted.Store(pnfs.Holder{Client: client, File: f}, nil)
 	return vfs.WriteLayout{Client: client, Generation: uint64(len(s.fences) + 1)}, nil
-}
-
-func (s *stripedFS) MayHaveWriteLayout(f vfs.File, client uint64) bool {
-	_, ok := s.granted.Load(pnfs.Holder{Client: client, File: f})
-	return ok
-}
-
-func (f *fencedFS) MayHaveWriteLayout(file vfs.File, client uint64) bool {
-	return f.FS.(vfs.LayoutFinder).MayHaveWriteLayout(file, client)
 }
 
 func (s *stripedFS) FenceLayouts(_ *vfs.Request, _ vfs.File, client, start, end uint64) error {

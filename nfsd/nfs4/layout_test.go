@@ -4,7 +4,6 @@ import (
 	"math"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -17,11 +16,10 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// A stripedFS stripes every file over all servers, and tracks whether a write is uncommitted.
+// A stripedFS stripes every file over all servers, and tracks whether the last write was unstable.
 type stripedFS struct {
 	vfs.FS
 	fences      fenceLog
-	granted     sync.Map // set of pnfs.Holder
 	failRelease atomic.Bool
 	dirty       atomic.Bool
 	beforeWrite func(*vfs.Request) error
@@ -46,11 +44,6 @@ func (s *stripedFS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how 
 	}
 	s.dirty.Store(how == vfs.Unstable)
 	return s.FS.Write(r, f, off, p, how)
-}
-
-func (s *stripedFS) Commit(r *vfs.Request, f vfs.File) (vfs.Verifier, error) {
-	s.dirty.Store(false)
-	return s.FS.Commit(r, f)
 }
 
 func layoutgetOp(sid state.Stateid, mode, maxCount uint32) op {
@@ -282,71 +275,23 @@ func TestDataServerChecks(t *testing.T) {
 	})
 }
 
-// No node buffers data that a client with a layout could overwrite or miss at another node.
-func TestLayoutsLeaveNoDirtyData(t *testing.T) {
+// TestDataServerStability checks that a data server stores each WRITE before its reply, and says DATA_SYNC unless
+// the client asks for more. Linux keeps its cache of the file only after that answer.
+func TestDataServerStability(t *testing.T) {
 	layoutTest(t, func(t *testing.T, x *layoutRig) {
-		dirty := func(after string, want bool) {
-			t.Helper()
-			if got := x.striped.dirty.Load(); got != want {
-				t.Errorf("dirty data after %s: got %v, want %v", after, got, want)
-			}
-		}
-		write := unstableWrite(x.file.sid)
-		x.onFile(proto.OK, write)
-		dirty("a WRITE without a layout", true)
 		l := x.layout(x.file.sid, proto.LayoutIOModeRW)
-		dirty("LAYOUTGET", false)
-		x.direct(proto.OK, l, write)
-		dirty("a WRITE to a data server", false)
-
-		other := unstableWrite(x.b.open("/main/p/a").sid)
-		x.b.want(proto.OK, putfh(x.file.fh), other)
-		dirty("another client's WRITE", true)
-		x.onFile(proto.OK, getattr(proto.AttrSize))
-		dirty("GETATTR", false)
-
-		x.striped.beforeWrite = func(*vfs.Request) error {
-			x.r.p.state.Client(x.b.s.clientID).NoteLayout(proto.ShareAccessBoth)
-			return nil
-		}
-		x.b.want(proto.OK, putfh(x.file.fh), other)
-		dirty("a WRITE that raced with LAYOUTGET", false)
-		x.holds(func() {
-			x.onFile(proto.OK, write)
-			dirty("a WRITE to the metadata server", false)
-		})
-	})
-}
-
-// TestFileWithoutLayoutIsBuffered gives a client a write layout of one file. From level 9 on, its WRITEs to another
-// file must be buffered, also after a failover, until it gets a layout of that file during a WRITE.
-func TestFileWithoutLayoutIsBuffered(t *testing.T) {
-	layoutTest(t, func(t *testing.T, x *layoutRig) {
-		buffered := func(what string, f opened, want bool) {
-			t.Helper()
-			x.a.want(proto.OK, putfh(f.fh), unstableWrite(f.sid))
-			if got := x.striped.dirty.Load(); got != want {
-				t.Errorf("%s is buffered: got %v, want %v", what, got, want)
+		for asked, want := range map[uint32]uint32{proto.Unstable: proto.DataSync, proto.DataSync: proto.DataSync, proto.FileSync: proto.FileSync} {
+			st, d := x.ds.one(l.fh, proto.OpWrite, writeOp(x.file.sid, 0, asked, []byte("data")))
+			if st != proto.OK {
+				t.Fatal(st)
+			}
+			d.Uint32() // the count
+			if got := d.Uint32(); got != want {
+				t.Errorf("a WRITE that asks for the stability %d gets %d, want %d", asked, got, want)
+			}
+			if x.striped.dirty.Load() {
+				t.Errorf("a WRITE that asks for the stability %d is not stored", asked)
 			}
 		}
-		x.export("/main/p/a *(rw,no_root_squash,pnfs)", "/main/p/b *(rw,no_root_squash,pnfs)")
-		other := x.a.open("/main/p/b")
-		x.layout(x.file.sid, proto.LayoutIOModeRW)
-		x.level = cluster.Level8
-		buffered("the other file at level 8", other, false)
-		x.level = cluster.Level9
-		x.holds(func() {
-			buffered("the other file", other, true)
-			buffered("the file with the layout", x.file, false)
-		})
-
-		x.striped.beforeWrite = func(r *vfs.Request) error {
-			handle, err := x.r.p.guard.ParseHandle(other.fh)
-			if err == nil {
-				_, err = x.striped.GrantLayout(r, handle.File, x.a.s.clientID)
-			}
-			return err
-		}
-		buffered("a WRITE that raced with LAYOUTGET", other, false)
 	})
 }

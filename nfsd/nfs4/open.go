@@ -619,12 +619,6 @@ func (c *compound) close() proto.Status {
 	case st == proto.OK && c.p.cfg.Now() < ch.NotBefore:
 		return proto.ErrDelay
 	case st == proto.OK:
-		// Other nodes must see a closed file's data even if the client sent no COMMIT.
-		// Every open for writing is recorded. A permanent failure does not keep the
-		// file open: the write verifier reports the loss.
-		if len(ch.Drop) > 0 && c.publish(c.cur) != proto.OK {
-			return proto.ErrDelay
-		}
 		if c.closeInBatch(&ch) {
 			ch.Drop = nil
 		}

@@ -124,11 +124,10 @@ func TestOpenByHandleReplayedAfterRemove(t *testing.T) {
 	s.do(putfh(o.fh), open).is(proto.ErrStale)
 }
 
-// publishFS counts commits, and can fail one Open as if the file had just been replaced.
+// publishFS can fail one Open as if the file had just been replaced.
 type publishFS struct {
 	vfs.FS
 	replaced atomic.Bool
-	commits  atomic.Int64
 }
 
 func (f *publishFS) Open(r *vfs.Request, file vfs.File) error {
@@ -138,27 +137,10 @@ func (f *publishFS) Open(r *vfs.Request, file vfs.File) error {
 	return f.FS.Open(r, file)
 }
 
-func (f *publishFS) Commit(r *vfs.Request, file vfs.File) (vfs.Verifier, error) {
-	f.commits.Add(1)
-	return f.FS.Commit(r, file)
-}
-
 func TestOpenByNameRacesWithRename(t *testing.T) {
 	fs := &publishFS{}
 	s := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs }).newSession("a")
 	s.mustOpen(s.root(), openHow{create: true, name: "f"})
 	fs.replaced.Store(true)
 	s.mustOpen(s.root(), openHow{name: "f"})
-}
-
-func TestCloseCommitsUnstableWrites(t *testing.T) {
-	fs := &publishFS{}
-	s := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs }).newSession("a")
-	o := s.mustOpen(s.root(), openHow{create: true, name: "f"})
-	s.do(putfh(o.fh), writeOp(o.sid, 0, proto.Unstable, []byte("x")), closeOp(o.sid)).is(proto.OK)
-	o = s.mustOpen(s.root(), openHow{name: "f", access: proto.ShareAccessRead})
-	s.do(putfh(o.fh), closeOp(o.sid)).is(proto.OK)
-	if got := fs.commits.Load(); got != 1 {
-		t.Errorf("got %d commits, want 1 for the writer and none for the reader", got)
-	}
 }

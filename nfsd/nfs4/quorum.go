@@ -46,7 +46,7 @@ func (c *compound) takePlaces() proto.Status {
 		return proto.ErrDelay
 	}
 	how, onlyWrites := c.soleWrite()
-	if onlyWrites && c.p.shared.MayRepeatWrite(c.call, how, c.cur.Volume, origin) {
+	if onlyWrites && c.p.shared.MayRepeatWrite(how, c.cur.Volume, origin) {
 		return proto.ErrDelay
 	}
 	return proto.OK

@@ -158,8 +158,8 @@ var traps = []trap{
 	},
 	{
 		"WRITE committed less than asked for; a verifier that survives a loss, or changes without one",
-		"committed is what was asked for or more; the verifier is of the writer that holds the data",
-		[]string{"TestReadWrite", "TestUnstableVerifier", "../../vfs.TestFencedDropsHeldData"},
+		"committed is what was asked for or more; every write is durable, and only a recovery changes the verifier",
+		[]string{"TestReadWrite", "TestUnstableVerifier", "../../vfs.TestAnsweredWriteOutlivesItsNode", "../../vfs.TestRecoveryChangesVerifier"},
 	},
 	{
 		"FREE_STATEID or TEST_STATEID missing; LAYOUTRETURN and GETDEVICEINFO wrong",

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 // Format creates the volume's root directory. It is the first command of a volume's log, and
@@ -211,6 +212,9 @@ type CommitExtents struct {
 	Listed bool
 	// MarkWindows makes the volume mark windows for packing from now on. It needs FeatureWindowMarks.
 	MarkWindows bool
+	// Joined names the WRITEs whose data the command has, instead of its envelope's origin. The command fails
+	// with ERETRY if one of them was executed before. It needs FeatureJoinedWrites.
+	Joined fsm.Origins
 }
 
 // Relocate moves file data into new blobs. Readers see no change, and neither do the size,

@@ -6,12 +6,21 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
+// FeatureJoinedWrites is the feature of CommitExtents.Joined.
+var FeatureJoinedWrites = fsm.Feature{Name: "commits of several WRITEs", Level: cluster.Level10}
+
+// EventGrown reports that a commit has made a file longer, and that the file has holes.
+type EventGrown struct{ Ino cluster.Ino }
+
 // applyCommit runs CommitExtents. The safety of the data path rests on its checks. The engine
 // has already verified that the writer is not fenced and that the command is not a repetition.
 func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([]byte, cluster.Errno) {
 	w, ok := tx.Writer(env.Writer)
 	if !ok {
 		return dst, cluster.EINVAL
+	}
+	if !tx.ExecuteFor(c.Joined) {
+		return dst, cluster.ERETRY
 	}
 	n, errno := loadFile(tx, c.Ino)
 	if errno != cluster.OK {
@@ -57,6 +66,9 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 		return dst, errno
 	}
 	c.noteCommit(tx, &n)
+	if n.Size > old.Size && n.Used < n.Size {
+		tx.Publish(EventGrown{Ino: n.Ino})
+	}
 	n.modify(tx)
 	if c.Mtime != 0 {
 		n.Mtime = c.Mtime

@@ -18,7 +18,7 @@
 //
 // A client's data becomes visible only through CommitExtents, atomically (applyCommit).
 //
-// A command that replaces bytes of a relaxed file publishes EventReplaced, and a commit of buffered writes
+// A command that replaces bytes of a relaxed file publishes EventReplaced, and release 0.6's commit of buffered writes
 // is refused if its front-end has missed such an event for its bytes (replaced.go).
 //
 // A migration gives a file its name, data and permissions in one command. Without Overwrite, it

@@ -105,6 +105,9 @@ func (c CommitExtents) AppendTo(dst []byte) []byte {
 	if c.Seen != 0 {
 		dst = codec.AppendUvarint(append(dst, byte(optionSeen)), c.Seen)
 	}
+	if len(c.Joined) > 0 {
+		dst = c.Joined.AppendTo(append(dst, byte(optionJoined)))
+	}
 	return optionWindows.appendIf(dst, c.MarkWindows)
 }
 
@@ -128,6 +131,9 @@ func (c *CommitExtents) decode(d *codec.Dec) {
 		if c.Seen == 0 {
 			d.Fail()
 		}
+	}
+	if optionJoined.take(d) {
+		c.Joined.Decode(d)
 	}
 	c.MarkWindows = optionWindows.take(d)
 }

@@ -18,6 +18,7 @@ const (
 	optionKeyFence      option = 'F'
 	optionWithholds     option = 'H'
 	optionImported      option = 'I'
+	optionJoined        option = 'J'
 	optionKeepsRivals   option = 'K'
 	optionLayout        option = 'L'
 	optionVisibleMode   option = 'M'

@@ -214,7 +214,10 @@ func again[C appender](t *testing.T, decode func([]byte) (any, error)) {
 	// No State has the kind stateOpenSeq, which exists only in encodings.
 	kinds := rapid.Uint8().Filter(func(kind uint8) bool { return kind != stateOpenSeq })
 	gen := rapid.MakeCustom[C](rapid.MakeConfig{
-		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{reflect.TypeFor[State](): {"Kind": kinds.AsAny()}},
+		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{
+			reflect.TypeFor[State]():      {"Kind": kinds.AsAny()},
+			reflect.TypeFor[fsm.Origin](): {"Op": rapid.Uint16Max(fsm.MaxOps - 1).AsAny()},
+		},
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		enc := gen.Draw(t, "value").AppendTo(nil)

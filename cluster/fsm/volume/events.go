@@ -5,6 +5,7 @@ package volume
 func (EventChanged) IsEvent()     {}
 func (EventDelegated) IsEvent()   {}
 func (EventJobs) IsEvent()        {}
+func (EventGrown) IsEvent()       {}
 func (EventMirror) IsEvent()      {}
 func (EventReapable) IsEvent()    {}
 func (EventRecall) IsEvent()      {}

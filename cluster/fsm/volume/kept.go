@@ -9,7 +9,7 @@ import (
 // FeatureKeptStamps lets a commit of buffered writes keep the ctime and the change attribute that clients have seen.
 var FeatureKeptStamps = fsm.Feature{Name: "commits that keep a file's ctime and change attribute", Level: cluster.Level8}
 
-// ChangeShift is the number of bits that the change attribute of clients has below a log index. They count buffered writes.
+// ChangeShift is the number of bits that the change attribute of clients has below a log index. Releases up to 0.6 count buffered writes in them.
 const ChangeShift = 16
 
 // ShownChange returns the change attribute that clients see for a stored inode that no seal has marked.
@@ -30,7 +30,7 @@ func UnsealedChange(a *cluster.Attr) uint64 {
 }
 
 // A KeptStamp is what a front-end has shown for buffered writes, and asks their commit to keep. The
-// front-end guarantees that no node has shown these values for other contents; see vfs/dirtystamp.go.
+// front-end guarantees that no node has shown these values for other contents. Only releases 0.5 and 0.6 send one.
 type KeptStamp struct {
 	Seen   uint64       // Attr.Change of the stored file to which the writes were added
 	Ctime  cluster.Time // 0: the commit keeps nothing

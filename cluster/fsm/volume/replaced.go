@@ -10,7 +10,9 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// A front-end must not commit buffered writes on top of another writer's later change. It learns of the
+// This file serves nodes of release 0.6, which buffer writes, and the log entries that they have left.
+//
+// Such a front-end must not commit buffered writes on top of another writer's later change. It learns of the
 // changes that its replica has applied from EventReplaced, and names that log index in CommitExtents.Seen.
 // The state machine checks the commands after that index (missesChange).
 //

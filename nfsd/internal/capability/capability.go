@@ -18,7 +18,6 @@ type FS struct {
 	Holders     vfs.HolderFS
 	Immutables  vfs.ImmutableFS
 	LateCloser  vfs.LateCloseFS
-	Layouts     vfs.LayoutFinder
 	Migrants    vfs.MigrantFS
 	Parents     vfs.ParentFS
 	Peeker      vfs.PeekFS
@@ -41,7 +40,7 @@ type FS struct {
 // The cluster's file system must have every capability, or a feature would be switched off
 // silently. The literal has no keys, so that it does not compile if it omits a field.
 var _ = func(s *vfs.System) FS {
-	return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s}
+	return FS{s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s}
 }
 
 // Resolve finds the optional interfaces of fs.
@@ -53,7 +52,6 @@ func Resolve(fs vfs.FS) *FS {
 	c.Holders, _ = fs.(vfs.HolderFS)
 	c.Immutables, _ = fs.(vfs.ImmutableFS)
 	c.LateCloser, _ = fs.(vfs.LateCloseFS)
-	c.Layouts, _ = fs.(vfs.LayoutFinder)
 	c.Migrants, _ = fs.(vfs.MigrantFS)
 	c.Parents, _ = fs.(vfs.ParentFS)
 	c.Peeker, _ = fs.(vfs.PeekFS)

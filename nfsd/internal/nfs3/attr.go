@@ -27,8 +27,7 @@ func (r *request) noteRevalidation(f vfs.File, a *vfs.Attr) {
 	}
 }
 
-// setattr is SETATTR (RFC 1813 §3.3.2). The guard is atomic with the change, except for a file
-// with buffered writes, where it is only checked first.
+// setattr is SETATTR (RFC 1813 §3.3.2). The guard is atomic with the change.
 func (r *request) setattr() error {
 	if err := r.submit(r.checkSetattr()); err != nil {
 		return err

@@ -2,7 +2,7 @@ package nfs3
 
 import (
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -48,6 +48,7 @@ func (r *request) read() error {
 	if err := r.call.ReserveReply(r.req.Cred().UID, r.limitedCount()); err != nil {
 		return err
 	}
+	r.req.SetClient(replay.HostOf(r.call))
 	data, err := r.fs.Read(&r.req, r.obj.File, min(r.args.offset, cluster.MaxFileSize), r.limitedCount())
 	if err != nil {
 		return err
@@ -87,8 +88,8 @@ func (r *request) write() error {
 	r.bytes = r.limitedCount()
 	r.req.SetRightsOnly(false)
 	r.req.TrackTransition()
-	how := shared.Stability(r.call, r.args.stable)
-	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], how)
+	r.req.SetClient(replay.HostOf(r.call))
+	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], r.args.stable)
 	if err != nil {
 		return err
 	}

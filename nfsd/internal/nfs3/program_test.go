@@ -222,25 +222,15 @@ func TestWriteVerifier(t *testing.T) {
 	r.want(statusOK, r.guardedTruncate(f))
 	before := r.attr(f).Stamp
 	res := r.want(statusOK, r.write(f, 0, vfs.Unstable, "kept"))
-	equal(t, "stability", res.numbers[1], uint64(vfs.Unstable))
+	equal(t, "stability", res.numbers[1], uint64(vfs.FileSync))
 	equal(t, "pre-op", *res.before[0], before)
 	equal(t, "size", res.attrs[0].Size, 4)
 	committed := r.ok(procCommit, f, uint64(0), 0)
 	equal(t, "verifier", committed.numbers[0], res.numbers[2])
 	equal(t, "size and times after the commit", committed.attrs[0].Stamp, res.attrs[0].Stamp)
 	r.failOver()
-	equal(t, "same verifier after a failover", r.ok(procCommit, f, uint64(0), 0).numbers[0] == res.numbers[2], false)
+	equal(t, "same verifier after a failover", r.ok(procCommit, f, uint64(0), 0).numbers[0] == res.numbers[2], true)
 	equal(t, "data", string(r.send(r.read(f)).opaque), "kept")
-}
-
-// TestLibnfsWritesAreStable sends an unstable write to a relaxed file as libnfs, which never resends. It must be stored before the reply.
-func TestLibnfsWritesAreStable(t *testing.T) {
-	r := newRigAt(t, cluster.NewestLevel, cluster.Class{Copies: 1, Consistency: cluster.Relaxed})
-	f := r.create("f", 0o644)
-	r.machine = []byte("libnfs")
-	res := r.want(statusOK, r.write(f, 0, vfs.Unstable, "kept"))
-	equal(t, "stability", res.numbers[1], uint64(vfs.FileSync))
-	equal(t, "stored size", r.inode(f).Size, 4)
 }
 
 func TestGateIsShared(t *testing.T) {

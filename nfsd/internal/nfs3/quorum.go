@@ -14,7 +14,7 @@ func (r *request) takePlaces() error {
 	}
 	repeatable := r.proc.flags&modifies == 0
 	if r.call.Procedure == procWrite {
-		repeatable = !r.tookOver || id.MayRepeatWrite(r.call, r.args.stable, volume, r.origin)
+		repeatable = !r.tookOver || id.MayRepeatWrite(r.args.stable, volume, r.origin)
 	}
 	if !repeatable && !id.NeverExecuted(volume, r.origin) {
 		return nil

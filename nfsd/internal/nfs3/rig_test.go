@@ -104,7 +104,7 @@ type rig struct {
 	p     *Program
 	conn  *oncrpc.Conn // may be nil
 
-	root, machine   []byte
+	root            []byte
 	xid, uid, stamp uint32
 }
 
@@ -310,7 +310,7 @@ func (r *rig) send(m message) (res result) {
 	in.Uint32(r.stamp)
 	in.Raw(m.args)
 	args := xdr.NewDecoder(in.Bytes())
-	cred := oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{Stamp: args.Uint32(), Machine: r.machine, UID: r.uid, GID: r.uid}}
+	cred := oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{Stamp: args.Uint32(), UID: r.uid, GID: r.uid}}
 	program, proc := oncrpc.Handler(r.p), m.proc
 	if proc > procCommit {
 		program, proc = r.p.ACLProgram().Handler, proc-procCommit

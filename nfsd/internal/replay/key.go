@@ -61,6 +61,9 @@ func checksum(call *oncrpc.Call, peer netip.AddrPort, from int, ignoreStamp bool
 	return crc32.Update(sum, castagnoli, data)
 }
 
+// HostOf returns Key.HostHash for a call that needs no key.
+func HostOf(call *oncrpc.Call) uint64 { return Key{peer: peerOf(call)}.HostHash() }
+
 // peerOf returns the remote address of a call, or the zero value if it has none.
 func peerOf(call *oncrpc.Call) netip.AddrPort {
 	if call.Conn == nil {

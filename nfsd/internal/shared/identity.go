@@ -155,15 +155,6 @@ func UID(call *oncrpc.Call) uint32 {
 	return nobody
 }
 
-// Stability returns how stable a WRITE that asks for how must be. libnfs keeps no copy of its unstable writes, so it
-// would lose them without an error in a failover or a conflict. Its AUTH_SYS credential names it as the machine.
-func Stability(call *oncrpc.Call, how vfs.Stability) vfs.Stability {
-	if a := call.Cred.Sys; a != nil && string(a.Machine) == "libnfs" {
-		return vfs.FileSync
-	}
-	return how
-}
-
 // User returns the caller's credential before squashing. The error is guard.ErrFlavor if
 // its flavor is disabled, and EAGAIN while its Kerberos principal is being looked up.
 func (id *Identity) User(call *oncrpc.Call) (vfs.Cred, error) {

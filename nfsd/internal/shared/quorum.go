@@ -65,6 +65,6 @@ func (id *Identity) NeverExecuted(volume vfs.VolumeID, o vfs.Origin) bool {
 // front-end is fenced before this one changes the volume (member.GatedGroup), so both effects precede the reply.
 // A client unlocks only after that reply. The second effect therefore shows only if another client has changed the same
 // bytes without a lock between the two effects.
-func (id *Identity) MayRepeatWrite(call *oncrpc.Call, how vfs.Stability, volume vfs.VolumeID, o vfs.Origin) bool {
-	return Stability(call, how) == vfs.Unstable && id.FS.Quorums.UnknownOrigin(volume, o)
+func (id *Identity) MayRepeatWrite(how vfs.Stability, volume vfs.VolumeID, o vfs.Origin) bool {
+	return how == vfs.Unstable && id.FS.Quorums.UnknownOrigin(volume, o)
 }

@@ -17,7 +17,7 @@ import (
 
 // classKeys are the settings of a class. Each can be given as KEY=VALUE or as a flag. The shell offers their values.
 var classKeys = []struct{ key, usage, values string }{
-	{"consistency", "strict (every write is durable before its reply) or relaxed", "strict relaxed"},
+	{"consistency", "strict, or relaxed (reads of an open file may be 2 s behind)", "strict relaxed"},
 	{"copies", "number of replicas of file data, 1 to 3", "1 2 3"},
 	{"min_copies", "fewest copies to acknowledge a write with while disks are unavailable", "default 1 2 3"},
 	{"ec", "erasure code, such as 4+2, or none", "none 2+1 4+2 8+3"},

@@ -164,7 +164,7 @@ func (d *devCluster) configure(i int) error {
 		c.Listen.Admin = filepath.Join(os.TempDir(), fmt.Sprintf("hawser-dev-%d-n%d.sock", d.port, i))
 	}
 	// Several nodes share this machine's memory and one disk.
-	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 128<<20, 64<<20, 64<<20
+	c.Cache.Data, c.Cache.Metadata = 128<<20, 64<<20
 	c.Store.SegmentSize, c.Store.Reserve = 64<<20, 256<<20
 	c.Store.RequireHoles = false                     // a laptop may have only Btrfs
 	c.Store.HighWater, c.Repair.HighWater = 100, 100 // the disk may already be over 90% full

@@ -53,7 +53,7 @@ func kernelRelease() string {
 func reviewMemory(c conf.Config, total uint64) (f findings) {
 	need := uint64(c.Cache.Metadata)
 	if hasRole(c, "nfs") {
-		need += uint64(c.Cache.Data + c.Cache.Dirty + c.NFS.MaxRequestMem)
+		need += uint64(c.Cache.Data + c.NFS.MaxRequestMem)
 		if len(c.Listen.RDMA) > 0 {
 			need += uint64(c.NFS.RDMAMemory)
 		}
@@ -65,7 +65,7 @@ func reviewMemory(c conf.Config, total uint64) (f findings) {
 	found := f.add(OK, "limits", "caches and requests can take %s of %s memory", humanize.IBytes(need), humanize.IBytes(total))
 	if need > total {
 		found.Severity = Warning
-		found.fix("lower cache.data, cache.metadata, cache.dirty or nfs.max_request_memory")
+		found.fix("lower cache.data, cache.metadata or nfs.max_request_memory")
 	}
 	return f
 }

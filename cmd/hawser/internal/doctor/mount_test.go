@@ -28,6 +28,7 @@ func TestMountOptions(t *testing.T) {
 		tuned + ",sync":             {"warning remove sync"},
 		tuned + ",acregmax=0":       {"warning actimeo=0"},
 		tuned + ",rsize=32768":      {"warning remove rsize"},
+		tuned + ",wsize=32768":      {"warning remove wsize"},
 		tuned + ",vers=4.0":         {"note vers=4.2"},
 	} {
 		t.Run(options, func(t *testing.T) {

@@ -219,7 +219,7 @@ func (r *Returning) ShouldWait(ctx context.Context, id cluster.VolumeID, file cl
 }
 
 // reviewPut implements placement.Config.Review. A write that was admitted can still find the disks
-// full, and so can the commit of buffered data.
+// full.
 func (r *Returning) reviewPut(ctx context.Context, g cluster.GroupID, o placement.Options, err error) error {
 	w := waiter{volume: g, puts: cluster.Replication{Copies: o.Copies, MinCopies: o.MinCopies, Disk: o.Disk}}
 	if err == nil {

@@ -11,7 +11,7 @@
 // and starts serving. Only then does it configure and announce the address, reset the clients'
 // old connections, and run the takeover hook.
 //
-// In a handoff (identity.go, handoff.go), the old node finishes its requests, flushes dirty data
+// In a handoff (identity.go, handoff.go), the old node finishes its requests, deletes its queued states
 // and sends its read-only opens to the new node. It keeps those files open until the new node
 // confirms.
 //

@@ -77,7 +77,7 @@ func (f *FrontEnd) Wait(ctx context.Context) (reason string, replace bool) {
 	}
 }
 
-// closeTimeout limits how long Close waits for requests and flushes dirty data.
+// closeTimeout limits how long Close waits for requests and for the deletion of queued states.
 const closeTimeout = 10 * time.Second
 
 // Start claims the node's own identity and starts serving clients. The caller must call
@@ -136,7 +136,7 @@ func (f *FrontEnd) openFS() (err error) {
 }
 
 // restartOnRecovery replaces the front-end when a recovery gives a volume another group. Its clients'
-// state and its dirty data belong to the old one.
+// state belongs to the old one.
 func (f *FrontEnd) restartOnRecovery(v *member.Volume) {
 	open, release := v.While(f.ctx)
 	context.AfterFunc(open, func() {
@@ -302,7 +302,7 @@ func (f *FrontEnd) addressFault(some bool) {
 
 func (f *FrontEnd) hook(cancel func()) { f.unhook = append(f.unhook, cancel) }
 
-// Close stops serving and flushes dirty data. A front-end that must be replaced sends no
+// Close stops serving. A front-end that must be replaced sends no
 // more replies; any other finishes its requests first.
 func (f *FrontEnd) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)

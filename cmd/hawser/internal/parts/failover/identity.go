@@ -105,7 +105,7 @@ func (f *FrontEnd) conflict(ctx context.Context, client uint64) bool {
 	return gone
 }
 
-// Release prepares the handoff of an identity: it quiesces requests, flushes dirty data
+// Release prepares the handoff of an identity: it quiesces requests, deletes queued states
 // and sends the open state to the next node. Call resume if the handoff then fails.
 func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster.NodeID) (resume func(), err error) {
 	s, b := f.awaitTakeover(ctx, id)
@@ -122,7 +122,7 @@ func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster
 		s.program.Resume()
 		return nil, err
 	}
-	// Dirty data must be committed before the next node serves.
+	// Queued states must be deleted before the next node serves.
 	err = f.fs.Flush(ctx)
 	if err == nil {
 		b := openState{from: f.cfg.Self, fromEpoch: id.Epoch, parts: s.program.Opens(), interrupted: s.interrupted}

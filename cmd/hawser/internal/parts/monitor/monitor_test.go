@@ -259,13 +259,14 @@ func TestSlowOpCauses(t *testing.T) {
 				t.Errorf("got %s, want %s", got, text)
 			}
 		}
-		run(optrace.Stores, 5, 1, "{cause disk} {queue 0s} {raft 0s} {network 0s} {disk 5s} {other 0s} {slowest_disk n2:/disk}")
+		run(optrace.Stores, 5, 1, "{cause disk} {queue 0s} {raft 0s} {network 0s} {disk 5s} {writes 0s} {other 0s} {slowest_disk n2:/disk}")
 		run(optrace.Stores, 6, 1, "{cause network}")
+		run(optrace.Writes, 0, 1, "{cause writes}")
 		run(optrace.Raft, 0, 100, "{cause raft}")
 		run(optrace.Queue, 0, 1, "{suppressed ")
 		n[0].Observe(read(0, 1))
-		want(t, "slow operations", n[0].SlowOps(), 103)
-		want(t, "logged", n[0].cfg.Events.Counts()[event.Slow], 3+slowBurst)
+		want(t, "slow operations", n[0].SlowOps(), 104)
+		want(t, "logged", n[0].cfg.Events.Counts()[event.Slow], 4+slowBurst)
 	})
 }
 

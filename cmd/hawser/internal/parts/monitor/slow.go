@@ -79,6 +79,7 @@ func (m *Monitor) logSlowOp(ctx context.Context, t *optrace.Trace) {
 		took("raft", t.Spent[optrace.Raft]),
 		took("network", t.Spent[optrace.Transfer]+t.Spent[optrace.Stores]-disk),
 		took("disk", t.Spent[optrace.DiskCache]+disk),
+		took("writes", t.Spent[optrace.Writes]),
 		took("other", t.Spent[optrace.Other]),
 	}
 	cause := slices.MaxFunc(parts, func(a, b slog.Attr) int { return cmp.Compare(a.Value.Duration(), b.Value.Duration()) })

@@ -30,7 +30,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
 			SpaceReturns: n.data.Returning.ShouldWait, GapWait: time.Second,
 			Homes: n.homes, OnHardDisks: n.onHardDisks, AllHardDisks: n.data.OnHardDisks, MetadataLoads: n.member.MetadataCache(),
-			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), HeldTotal: int64(n.settings.Load().Cache.Dirty),
+			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(),
 			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline),
 		},
 		Watchdog: func(held []netip.Prefix) {

@@ -128,7 +128,6 @@ func (n *Node) resizeCaches() {
 	c := n.settings.Load().Cache
 	if fs := n.fileSystem(); fs != nil {
 		fs.Cache().Resize(int64(c.Data))
-		fs.SetDirtyLimit(int64(c.Dirty))
 	}
 	n.member.MetadataCache().Resize(int64(c.Metadata))
 	if n.ssd != nil {

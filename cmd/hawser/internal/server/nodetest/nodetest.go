@@ -23,7 +23,7 @@ func Small(name string) conf.Config {
 	c.Node.Name = name
 	c.Store.SegmentSize, c.Store.Reserve = 16<<20, 16<<20
 	c.Store.WarnMargin = 0 // health must not depend on how full the machine's disk is
-	c.Cache.Data, c.Cache.Metadata, c.Cache.Dirty = 16<<20, 16<<20, 16<<20
+	c.Cache.Data, c.Cache.Metadata = 16<<20, 16<<20
 	return c
 }
 

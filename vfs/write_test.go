@@ -1,0 +1,108 @@
+package vfs_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// TestAnsweredWriteOutlivesItsNode ends a front-end right after an unstable write, without a commit. Another node
+// must read the data, and have the same verifier.
+func TestAnsweredWriteOutlivesItsNode(t *testing.T) {
+	for _, class := range []cluster.Class{strict, relaxed} {
+		for _, size := range []int{10, mebibyte} {
+			t.Run(fmt.Sprint(class.Consistency, size), func(t *testing.T) {
+				e := newEnv(t, class, nil)
+				f, data := e.create("f"), fill('a', size)
+				how, verifier, err := e.Write(req(), f, 0, data, vfs.Unstable)
+				e.wantErrno(err, cluster.OK)
+				if how != vfs.FileSync {
+					t.Errorf("the write has the stability %d", how)
+				}
+				e.Abort()
+				for _, node := range []cluster.NodeID{"a", "b"} {
+					next := open(t, e.group, e.blobs, func(c *vfs.Config) { c.Node = node })
+					next.wantContent(f, data)
+					committed, err := next.Commit(req(), f)
+					next.wantErrno(err, cluster.OK)
+					if written := next.write(f, 0, data, vfs.Unstable); committed != verifier || written != verifier {
+						t.Errorf("node %s has the verifiers %x and %x, want %x", node, committed, written, verifier)
+					}
+				}
+			})
+		}
+	}
+}
+
+// TestRecoveryChangesVerifier also checks that no verifier is one of release 0.6, whose upper half was never 0.
+func TestRecoveryChangesVerifier(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f, g := e.create("f"), e.group
+	before := e.write(f, 0, []byte("a"), vfs.Unstable)
+	e.Mount(vfs.Mount{
+		Volume: vfs.Volume{ID: 1, Name: "main"}, Changes: 1, Generation: 1<<32 + 70,
+		Group: g, View: e.view(), Listen: g.machine.Listen,
+	})
+	after := e.write(f, 0, []byte("a"), vfs.Unstable)
+	if before == after || (before|after)>>32 != 0 {
+		t.Errorf("the verifier is %x before the recovery, and %x after it", before, after)
+	}
+}
+
+// TestWritesAreListedDuringUpgrade checks that a node of release 0.6 can still commit the other parts of a file
+// that it has buffered. It could not if this node's commit were unlisted.
+func TestWritesAreListedDuringUpgrade(t *testing.T) {
+	for level, listed := range map[cluster.Level]bool{cluster.Level9: true, cluster.Level10: false} {
+		e := newEnv(t, relaxed, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
+		f := e.create("f")
+		old, err := fsm.DecodeOpenWriter(e.group.do(t, &fsm.OpenWriter{Node: "old", Nonce: 1}))
+		e.wantErrno(err, cluster.OK)
+		seen := e.group.Applied()
+		e.write(f, 0, []byte("new"), vfs.Unstable)
+		flush := func(lane uint16, off uint64) error {
+			cmd := volume.CommitExtents{Ino: f.Ino, Seen: seen, Extents: []volume.NewExtent{{Off: off, Len: 3, Bytes: []byte("old")}}}
+			_, result := e.group.apply(fsm.AppendCommand(nil, fsm.Envelope{Writer: old, Lane: lane, Seq: 1, Time: now()}, cmd))
+			_, err := fsm.SplitResult(result)
+			return err
+		}
+		e.wantErrno(flush(0, 0), cluster.ECONFLICT)
+		if err := flush(1, 3); (err == nil) != listed {
+			t.Errorf("level %d: the flush of other bytes returns %v", level, err)
+		}
+	}
+}
+
+// A userPlacer counts the blobs that are not stored for user 7.
+type userPlacer struct {
+	*blobs
+	puts, others atomic.Int32
+}
+
+func (p *userPlacer) Put(
+	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte,
+) (placement.Placed, []cluster.BlobID, error) {
+	p.puts.Add(1)
+	if ioqueue.UserOf(ctx) != ioqueue.Client(7) {
+		p.others.Add(1)
+	}
+	return p.blobs.Put(ctx, g, copies, alloc, data)
+}
+
+// TestPutsAreForTheWriter has a user write two blobs. The stores must see that user.
+func TestPutsAreForTheWriter(t *testing.T) {
+	p := new(userPlacer)
+	e := newEnv(t, relaxed, func(c *vfs.Config) { p.blobs, c.Placer = c.Placer.(*blobs), p })
+	_, _, err := e.Write(vfs.NewRequest(e.Context(), vfs.Cred{UID: 7}), e.create("f"), 0, fill('w', cluster.MaxBlob+mebibyte), vfs.Unstable)
+	e.wantErrno(err, cluster.OK)
+	if p.puts.Load() != 2 || p.others.Load() > 0 {
+		t.Errorf("%d of %d puts were for others", p.others.Load(), p.puts.Load())
+	}
+}

@@ -26,6 +26,7 @@ var releases = []release{
 	{"50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
 	{"b18c3c956276db0a39ae9a294e9d2123505f1792", 7},
 	{"05f42ff19eee0371115b60e29c33eff6a410c0b2", 8},
+	{"4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07", 9},
 }
 
 const newestLevel = int(cluster.NewestLevel)

@@ -62,7 +62,7 @@ func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
 
 // Rebalance implements [Node.Rebalance].
 func (ms *membership) Rebalance(ctx context.Context, d time.Duration) error {
-	until := cluster.Time(0)
+	until := registry.RebalancePaused
 	if d > 0 {
 		until = ms.Now() + cluster.Time(d)
 	}

@@ -9,15 +9,21 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
+// Balancing moves sets from fuller to emptier disks of one class, while two of those differ by more than even.
+// It needs no state and no coordination between volumes, because all look at the disks' total fill. Each move
+// narrows the gap between its two disks, so the moving ends.
+
 const (
-	// even is the difference in utilization, as a fraction of capacity, that balancing tolerates.
-	even = 0.04
-	// maxBalanceMoves is how far a plan looks ahead in a rebalance.
+	// even is the difference in fill, as a fraction of capacity, that balancing tolerates.
+	even = 0.05
+	// minShare is the fraction of a disk that a set must fill to be worth a move. Small volumes
+	// would otherwise spread over ever more disks of a large cluster.
+	minShare = 1e-5
+	// maxBalanceMoves is how far a plan looks ahead.
 	maxBalanceMoves = 1000
 )
 
-// A balancer narrows the gap between the fullest and the emptiest stores, counting only this
-// volume's data.
+// A balancer narrows the gap between the fullest and the emptiest stores of one disk class.
 type balancer struct {
 	*planner
 	holdings    map[cluster.StoreID]*holding
@@ -27,10 +33,10 @@ type balancer struct {
 	completions completions
 }
 
-// A holding is the volume's data on one store.
+// A holding is a store with the volume's sets on it.
 type holding struct {
 	*disk
-	level float64 // as a fraction of the capacity
+	level float64 // its fill without the surplus, as a fraction; if that is unknown, the volume's part
 	room  uint64  // bytes that the store may receive
 	piles []*pile
 	stuck bool // nothing can move away from it
@@ -54,31 +60,43 @@ type shift struct {
 
 // balance returns the moves that even the stores out. It skips sets that have other needs.
 func (p *planner) balance(needs []need) (moves []need) {
-	b := newBalancer(p, needs)
-	for len(moves) < maxBalanceMoves {
-		x, ok := b.next()
-		if !ok {
-			break
+	if slices.ContainsFunc(p.in.Stores, func(s Store) bool { return !s.Up && !s.Lost }) {
+		return nil // the store will return with its data, or else be repaired
+	}
+	for class := range cluster.DiskClass(cluster.DiskClasses) {
+		disks := filter(p.disks, func(d *disk) bool { return d.Disk == class && d.Capacity > 0 })
+		if len(disks) < 2 {
+			continue
 		}
-		b.apply(x)
-		width := len(x.set.Members)
-		moves = append(moves, need{
-			set: x.set, reason: Balance, from: x.from.ID, to: x.to.ID, up: width, spare: width - x.set.Code.Takes(), turn: len(moves),
-		})
+		b := newBalancer(p, disks, slices.Concat(needs, moves))
+		for range maxBalanceMoves {
+			x, ok := b.next()
+			if !ok {
+				break
+			}
+			// Other moves may make one needless that does not cross the mean.
+			crosses := x.from.level > b.mean && x.to.level < b.mean
+			if !crosses && len(moves)+len(p.in.Busy) > 0 {
+				break
+			}
+			b.apply(x)
+			width := len(x.set.Members)
+			moves = append(moves, need{
+				set: x.set, reason: Balance, from: x.from.ID, to: x.to.ID, up: width, spare: width - x.set.Code.Takes(), turn: len(moves),
+			})
+		}
 	}
 	return moves
 }
 
-func newBalancer(p *planner, needs []need) *balancer {
+func newBalancer(p *planner, disks []disk, needs []need) *balancer {
 	b := &balancer{planner: p, holdings: map[cluster.StoreID]*holding{}, piles: map[shape]*pile{}, completions: p.completions()}
-	for i := range p.disks {
-		d := &p.disks[i]
-		if !d.Up || d.Capacity == 0 {
-			continue
-		}
+	for i := range disks {
+		d := &disks[i]
 		h := &holding{disk: d, room: math.MaxUint64}
 		if d.Measured {
 			h.room = minus(d.Space.Free, d.floor(spacePolicy[forBalance].disk))
+			h.level = 1 - float64(int64(d.Space.Free)+d.Space.Surplus)/float64(d.Capacity)
 		}
 		b.holdings[d.ID] = h
 		b.order = append(b.order, h)
@@ -88,7 +106,11 @@ func newBalancer(p *planner, needs []need) *balancer {
 		fixed[needs[i].set.ID] = needs[i].set.Members
 	}
 	for i := range p.in.Busy {
-		fixed[p.in.Busy[i].Set.ID] = p.in.Busy[i].Members()
+		m := &p.in.Busy[i]
+		fixed[m.Set.ID] = m.Members()
+		if from := b.holdings[m.From]; from != nil && from.Measured {
+			from.level -= from.share(m.Set.diskBytes())
+		}
 	}
 	for i := range p.in.Sets {
 		s := &p.in.Sets[i]
@@ -103,17 +125,31 @@ func newBalancer(p *planner, needs []need) *balancer {
 			members = s.Members
 		}
 		for _, id := range members {
-			if h := b.holdings[id]; h != nil {
+			if h := b.holdings[id]; h != nil && !h.Measured {
 				h.level += h.share(s.Bytes)
-				b.mean += h.share(s.Bytes) / float64(len(b.order))
 			}
 		}
 		if !isFixed && s.State == Writable {
 			b.addToPile(s)
 		}
 	}
+	var taken, capacity float64
+	for _, h := range b.order {
+		taken += h.level * float64(h.Capacity)
+		capacity += float64(h.Capacity)
+	}
+	b.mean = taken / capacity
 	slices.SortStableFunc(b.order, byLevel)
 	return b
+}
+
+// otherBytes returns the space of a measured store that is neither free nor taken by its blobs.
+func (s *Store) otherBytes() uint64 { return minus(s.Capacity, s.Space.Free+s.Space.Stored) }
+
+// mayShareFileSystem reports whether the figures of two stores would fit two directories of one file system. A
+// move between those would change the fill of neither.
+func mayShareFileSystem(a, b *Store) bool {
+	return a.Measured && a.Capacity == b.Capacity && a.otherBytes() >= b.Space.Stored && b.otherBytes() >= a.Space.Stored
 }
 
 func byLevel(a, b *holding) int { return cmp.Compare(a.level, b.level) }
@@ -135,6 +171,9 @@ func (b *balancer) addToPile(s *Set) {
 
 // next returns a move away from the fullest store that has one.
 func (b *balancer) next() (shift, bool) {
+	if !uneven(b.order[len(b.order)-1], b.order[0]) {
+		return shift{}, false
+	}
 	for _, from := range slices.Backward(b.order) {
 		if from.stuck {
 			continue
@@ -158,7 +197,7 @@ func (b *balancer) toExistingCombination(from *holding) (best shift, ok bool) {
 			if to == nil || ok && to.level >= best.to.level {
 				continue
 			}
-			helps := to.level < b.mean && b.uneven(from, to)
+			helps := to.level < b.mean && uneven(from, to)
 			if !helps && !b.isRemnant(p, from, to) {
 				continue
 			}
@@ -189,7 +228,7 @@ func (b *balancer) toEmptiest(from *holding) (best shift, ok bool) {
 		if ok || to.level >= from.level {
 			break
 		}
-		if !b.uneven(from, to) {
+		if !uneven(from, to) {
 			continue
 		}
 		for _, p := range from.piles {
@@ -205,16 +244,7 @@ func (b *balancer) toEmptiest(from *holding) (best shift, ok bool) {
 }
 
 // uneven reports whether from is too much fuller than to.
-func (b *balancer) uneven(from, to *holding) bool {
-	// Many volumes can add small gaps up to a large one. Each then evens out its own data,
-	// which in a large cluster would spread it over all disks.
-	unevenInTotal := int(from.Fill)-int(to.Fill) > 100*even
-	tolerated := even
-	if unevenInTotal && !b.large(cluster.AnyDisk) {
-		tolerated *= b.mean // not 0, or the writes of clients would keep a rebalance going
-	}
-	return from.level-to.level > tolerated
-}
+func uneven(from, to *holding) bool { return from.level-to.level > even }
 
 // overshoots reports whether moving so many bytes would reverse the imbalance of two stores.
 func overshoots(bytes uint64, from, to *holding) bool {
@@ -223,12 +253,12 @@ func overshoots(bytes uint64, from, to *holding) bool {
 
 // largestMovable returns the largest set of a pile that may move between two stores, or nil.
 func (b *balancer) largestMovable(p *pile, from, to *holding) (largest *Set) {
-	if to.Full || to.Ahead || !suits(p.shape.coding.disk, to.disk) {
+	if to.Full || to.Ahead || !suits(p.shape.coding.disk, to.disk) || mayShareFileSystem(from.disk, to.disk) {
 		return nil
 	}
 	for _, s := range p.sets {
 		fits := s.diskBytes() <= to.room && !overshoots(s.Bytes, from, to)
-		if fits && (largest == nil || s.Bytes > largest.Bytes) {
+		if fits && from.share(s.Bytes) >= minShare && (largest == nil || s.Bytes > largest.Bytes) {
 			largest = s
 		}
 	}
@@ -253,8 +283,8 @@ func (b *balancer) apply(x shift) {
 	x.pile.sets = slices.DeleteFunc(x.pile.sets, func(s *Set) bool { return s == x.set })
 	x.pile.bytes -= x.set.Bytes
 	x.to.room -= x.set.diskBytes()
-	b.raise(x.from, -x.from.share(x.set.Bytes))
-	b.raise(x.to, x.to.share(x.set.Bytes))
+	b.raise(x.from, -x.from.share(x.set.diskBytes()))
+	b.raise(x.to, x.to.share(x.set.diskBytes()))
 	m := Move{Set: *x.set, From: x.from.ID, To: x.to.ID}
 	b.completions.add(x.pile.shape.with(m.From, m.To), m.Members())
 }
@@ -269,8 +299,8 @@ func (b *balancer) raise(h *holding, by float64) {
 }
 
 // makeHeirs plans the first sets of new disks in a volume that has closed sets, and reports whether
-// there are any. Each is a set of one of the fullest disks, with the new disk in its place. A
-// rebalance then turns the old combination into the new one. Arbitrary first sets would add
+// there are any. Each is a set of one of the fullest disks, with the new disk in its place.
+// Balancing then turns the old combination into the new one. Arbitrary first sets would add
 // combinations with each disk that is replaced.
 func (p *planner) makeHeirs(class cluster.DiskClass, disks []disk) bool {
 	fresh := filter(disks, func(d *disk) bool { return p.used[d.ID] == 0 })

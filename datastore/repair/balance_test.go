@@ -31,7 +31,8 @@ func TestRebalanceOfManyVolumes(t *testing.T) {
 			}
 		}
 		for i := range stores {
-			stores[i].Fill = uint8(100 * bytes[i] / stores[i].Capacity)
+			stores[i].Measured = true
+			stores[i].setStored(bytes[i])
 			percent = append(percent, stores[i].Fill)
 		}
 		return percent

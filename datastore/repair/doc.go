@@ -48,5 +48,5 @@
 // # Combinations of disks
 //
 // A volume repairs one disk onto only about ten others, because each further combination of disks is another
-// way to lose data. A rebalance after the replacement of a disk keeps the number of combinations down.
+// way to lose data. Balancing after the replacement of a disk keeps the number of combinations down.
 package repair

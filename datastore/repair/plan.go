@@ -40,7 +40,7 @@ type need struct {
 	spare  int             // how many more members the set can lose; negative if data is unreadable now
 
 	readable  int  // lost members that may answer reads
-	turn      int  // its position among the moves of a rebalance
+	turn      int  // its position among the moves that balance the stores
 	onOneNode bool // see dependsOnNode
 }
 

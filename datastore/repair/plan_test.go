@@ -46,7 +46,8 @@ func (s *Store) is(word string) bool {
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // readStores reads lines like "3 n2/r1 down draining ssd 40 fill=85": number, node, rack, states and capacity.
-// A store with a fill, in percent, is measured and has the default watermarks.
+// A store with a fill, in percent, is measured and has the default watermarks. "surplus=5" and
+// "foreign=5" say how much of that fill no set needs, and how much is not Hawser's.
 func readStores(text string) (stores []Store) {
 	for line := range strings.Lines(text) {
 		w := strings.Fields(line)
@@ -61,6 +62,9 @@ func readStores(text string) (stores []Store) {
 				percent, _ := strconv.ParseFloat(fill, 64)
 				s.Measured = true
 				s.setStored(uint64(percent / 100 * float64(s.Capacity)))
+			} else if part, percent, ok := strings.Cut(x, "="); ok {
+				n, _ := strconv.ParseUint(percent, 10, 64)
+				s.setPart(part, n*s.Capacity/100)
 			} else if !s.is(x) {
 				s.Capacity, _ = strconv.ParseUint(x, 10, 64)
 			}
@@ -68,6 +72,15 @@ func readStores(text string) (stores []Store) {
 		stores = append(stores, s)
 	}
 	return stores
+}
+
+// setPart declares a part of a store's fill to be surplus or foreign.
+func (s *Store) setPart(part string, bytes uint64) {
+	if part == "surplus" {
+		s.Space.Surplus = int64(bytes)
+	} else {
+		s.Space.Stored -= bytes
+	}
 }
 
 // setStored derives the space of a measured store from its data.

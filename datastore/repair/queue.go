@@ -156,7 +156,7 @@ func (q *queue) measure() {
 		node := nodes[s.Node]
 		node.up = node.up || s.Up
 		node.takes = node.takes || s.Up && s.takes()
-		q.loads[s.ID] = &load{Store: s, node: node, free: s.Space.Free, stored: s.Space.Stored}
+		q.loads[s.ID] = &load{Store: s, node: node, free: s.Space.Free, stored: s.Space.needed()}
 	}
 }
 

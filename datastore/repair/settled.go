@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// balanceEvery is how long an empty plan stands during a rebalance, when it also depends on
-	// the sizes of the sets, and while a move waits for free space.
-	balanceEvery = 5 * time.Second
+	// balanceEvery is how long an empty plan stands while a move waits for free space, or while the stores
+	// are uneven and their fill changes. Uneven stores cause a plan after balanceRetry in any case.
+	balanceEvery, balanceRetry = 5 * time.Second, time.Minute
 	// pivotPause is the least time between two checks of a volume, for each of its pivots.
 	pivotPause = 400 * time.Microsecond
 )
@@ -73,7 +73,10 @@ func (p *planner) settle(v versions) settled {
 // covers reports whether a plan for these stores would find nothing either, provided that the
 // volume is unchanged.
 func (s *settled) covers(stores []Store, balancing bool) bool {
-	expired := (balancing || s.lacksSpace) && time.Since(s.planned) >= balanceEvery
+	age := time.Since(s.planned)
+	sameFill := func(a, b Store) bool { return a.Measured && a.Fill == b.Fill }
+	mayBalance := balancing && (age >= balanceRetry || !slices.EqualFunc(s.in.Stores, stores, sameFill))
+	expired := (mayBalance || s.lacksSpace) && age >= balanceEvery
 	if s.volume == 0 || balancing != s.in.Balance || expired {
 		return false
 	}

@@ -52,11 +52,17 @@ type Store struct {
 type Space struct {
 	// Free does not include what the running moves of the volume will take.
 	Free uint64
-	// Stored is the size of the blobs of all volumes. For a lost or draining store, it is what has yet to move.
+	// Stored is the size of the blobs of all volumes.
 	Stored uint64
 	// ClientFloor and RepairFloor are the values of Free at which clients and repair must stop.
 	ClientFloor, RepairFloor uint64
+	// Surplus is the taken space that no set needs, such as the leftovers of moves, or 0 if that is
+	// unknown. It is negative while Free and Stored lag behind.
+	Surplus int64
 }
+
+// needed returns the bytes that the sets of all volumes have on the store.
+func (s *Space) needed() uint64 { return uint64(max(0, int64(s.Stored)-s.Surplus)) }
 
 // takes reports whether the store is eligible for new sets. A store that is briefly down is.
 func (s *Store) takes() bool { return !s.Lost && !s.Draining }
@@ -203,7 +209,7 @@ type Input struct {
 	Busy []Move
 	// Pause maps the sets that are backing off after a failed move to the error's text.
 	Pause map[cluster.ReplicaSetID]string
-	// Balance enables moves that balance the stores.
+	// Balance enables moves that balance the stores, if they are uneven and none is merely away.
 	Balance bool
 	// Parallel is the number of concurrent moves. With 0, only the disks limit them.
 	Parallel int

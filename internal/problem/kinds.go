@@ -233,7 +233,7 @@ var (
 
 const (
 	fixSickNode = "Fix the cause on sick node {}; it then recovers by itself. If that will take long, stop the node so that repair can start."
-	freeSpace   = "Delete files or snapshots, or add disks. If other disks have free space, run `hawser rebalance`."
+	freeSpace   = "Delete files or snapshots, or add disks."
 	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
 	fixLink     = "Check the cables, ports and load between node {} and the others named."
 	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."

@@ -70,7 +70,6 @@ func (s *soak) explain() {
 // settle waits until the cluster is healthy and its conversions and repairs have finished.
 func (s *soak) settle() {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.rebalanceFill()
 	for _, x := range []struct {
 		what string
 		cond func() error

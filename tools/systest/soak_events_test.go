@@ -65,7 +65,7 @@ var events = []event{
 	{"a disk is drained and undrained", slotPlacement, 4, [2]time.Duration{2 * second, 8 * second}, (*soak).diskDrained},
 	{"a node is added", slotPlacement, 2, [2]time.Duration{0, second}, (*soak).nodeAdded},
 	{"a node is drained and removed", slotPlacement, 2, [2]time.Duration{second, 2 * second}, (*soak).nodeRemoved},
-	{"the disks are evened out", slotPlacement, 2, [2]time.Duration{second, 5 * second}, (*soak).rebalanced},
+	{"balancing is paused", slotPlacement, 2, [2]time.Duration{second, 5 * second}, (*soak).balancingPaused},
 	{"a disk is full", slotSpace, 4, [2]time.Duration{3 * second, 8 * second}, (*soak).diskFull},
 	{"all disks are full", slotSpace, 2, [2]time.Duration{4 * second, 8 * second}, (*soak).allFull},
 	{"a class is converted", class, 6, [2]time.Duration{3 * second, 12 * second}, (*soak).converted},
@@ -312,8 +312,8 @@ func (s *soak) nodeRemoved(*soakNode) *act {
 	}
 }
 
-func (s *soak) rebalanced(*soakNode) *act {
-	return &act{do: func() error { return s.adminRetry("rebalance") }, undo: func() error { return s.adminRetry("rebalance", "--stop") }}
+func (s *soak) balancingPaused(*soakNode) *act {
+	return &act{do: func() error { return s.adminRetry("rebalance", "cancel") }, undo: func() error { return s.adminRetry("rebalance") }}
 }
 
 func (s *soak) diskFull(*soakNode) *act {

@@ -5,13 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // soakFill returns the percentage in HAWSER_SOAK_FILL, or 0 for an empty cluster.
@@ -49,41 +45,6 @@ func (s *soak) fillDisks() {
 	}
 	s.log("%d datasets fill the disks to %.1f%%", len(s.datasets), s.usedPercent())
 }
-
-// rebalanceFill starts the rebalance that the manual asks for after disks were added or replaced. The
-// events stop theirs within seconds, so old disks can be full while the newest are half empty.
-func (s *soak) rebalanceFill() {
-	if s.fill == 0 {
-		return
-	}
-	if err := s.adminRetry("rebalance"); err != nil {
-		s.explain()
-		s.t.Fatal(err)
-	}
-}
-
-// followAdvice starts a rebalance when the manual or health tells an administrator to. That is when
-// writes or a move lack room. If the command fails, watchRoom calls followAdvice again.
-func (s *soak) followAdvice(st soakStatus, room roomSample) {
-	isAdvised := slices.ContainsFunc(st.Cluster.Problems, func(p problem.Problem) bool {
-		return p.Kind == problem.RepairBlocked && strings.Contains(p.Text, "hawser rebalance")
-	})
-	s.mu.Lock()
-	isFilledByEvent := len(s.full) > 0 && !s.full[len(s.full)-1].hasEnded(room.at)
-	s.mu.Unlock()
-	isNeeded := isAdvised || room.isShort && !isFilledByEvent
-	if !isNeeded || time.Since(s.advised) < adviceEvery {
-		return
-	}
-	s.advised = time.Now()
-	s.wg.Go(func() {
-		_, err := s.adminOnce("rebalance")
-		s.log("a rebalance is started for lack of room (advised by health: %t, error: %v)", isAdvised, err)
-	})
-}
-
-// adviceEvery is the least time between two rebalances of followAdvice.
-const adviceEvery = 15 * time.Second
 
 // verifyFill reads the datasets of fillDisks on a client that has not written them.
 func (s *soak) verifyFill() {

@@ -38,9 +38,7 @@ func (s *soak) watchRoom() {
 		}
 		nodes := s.usableNodes()
 		if st, err := s.status(nodes[0].i); err == nil && len(st.Cluster.Stores) > 0 {
-			room := sampleRoom(st)
-			s.rooms = append(s.rooms, room)
-			s.followAdvice(st, room)
+			s.rooms = append(s.rooms, sampleRoom(st))
 		}
 	}
 }

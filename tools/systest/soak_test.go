@@ -65,7 +65,6 @@ type soak struct {
 	fill     int
 	datasets []string
 	rooms    []roomSample // watchRoom owns them until it returns
-	advised  time.Time    // when watchRoom last started a rebalance
 	// running lists the events in progress. sick is the node that has not yet recovered from a
 	// fault, or 0. again is true if that node gets another fault before it recovers.
 	running   []*running
@@ -144,8 +143,7 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 // except with ENOSPC while all disks are full. In the end all data must have its full
 // redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
 // HAWSER_SOAK_FILL=80 first fills the disks to 80%, which needs 20 GB of temporary space. ENOSPC is then
-// also allowed while fewer than three nodes have room, but only for a quarter of the run. Like an
-// administrator, the test starts a rebalance when writes or moves lack room.
+// also allowed while fewer than three nodes have room, but only for a quarter of the run.
 func TestSoak(t *testing.T) {
 	testtier.FullOnly(t)
 	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))

@@ -43,8 +43,11 @@ func (c *DrainStore) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	return cluster.OK, nil
 }
 
-// Rebalance requests that the stores be rebalanced until a given time. A time of 0 stops
-// rebalancing.
+// RebalancePaused is the value of Rebalance.Until that pauses balancing.
+const RebalancePaused cluster.Time = 1
+
+// Rebalance pauses the balancing of the stores, or resumes it with any other time. Releases up to
+// 0.6 balance only until that time.
 type Rebalance struct {
 	Until cluster.Time
 }
@@ -65,7 +68,7 @@ func (c *Rebalance) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	return cluster.OK, nil
 }
 
-// RebalanceUntil returns the time at which rebalancing ends, or 0.
+// RebalanceUntil returns the time of the last Rebalance, or 0.
 func (v View) RebalanceUntil() cluster.Time {
 	value, ok := v.Get(nil, keyRebalance)
 	if !ok {

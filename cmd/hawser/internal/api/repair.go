@@ -16,6 +16,8 @@ type VolumeRepair struct {
 	Status repair.Status  `json:"status"`
 	// Lacking describes data that lacks copies, whether or not repair has work for it yet.
 	Lacking []string `json:"lacking,omitempty"`
+	// BalancingPaused says that an administrator has paused the balancing of the disks.
+	BalancingPaused bool `json:"balancing_paused,omitempty"`
 }
 
 // A NodeRequest drains or removes a node.
@@ -57,7 +59,7 @@ type Disk struct {
 	Removed bool `json:"removed,omitempty"`
 }
 
-// A RebalanceRequest starts or stops the rebalancing of the stores.
+// A RebalanceRequest resumes or pauses the balancing of the stores.
 type RebalanceRequest struct {
 	DryRun bool `json:"dry_run,omitempty"` // only list the moves
 	Stop   bool `json:"stop,omitempty"`

@@ -126,7 +126,7 @@ func addDisk(ctx context.Context, c *call, req api.FolderRequest) (err error) {
 	if d.Before {
 		return c.announce(err, "%s is in use as disk %d.", d.Folder, d.Store)
 	}
-	return c.announce(err, "%s is disk %d. It accepts new data; run `hawser rebalance` to move existing data to it.", d.Folder, d.Store)
+	return c.announce(err, "%s is disk %d. It accepts new data, and gets its share of the existing data.", d.Folder, d.Store)
 }
 
 func diskReplace() *cobra.Command {

@@ -26,11 +26,10 @@ func nodeCommand() *cobra.Command {
 func nodeAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add ADDRESS", Short: "Join this node to an existing cluster", Args: cobra.ExactArgs(1),
-		Long: "Same as `hawser cluster join`: run it on the new node, with the peer address of a member. Then run\n" +
-			"`hawser rebalance` to move existing data to it.",
+		Long: "Same as `hawser cluster join`: run it on the new node, with the peer address of a member.",
 	}
 	return joinCommand(cmd, time.Minute, func(ctx context.Context, c *call, req api.JoinRequest) error {
-		return c.announce(c.Join(ctx, req), "This node is a member now. Run `hawser rebalance` to move existing data to it.")
+		return c.announce(c.Join(ctx, req), "This node is a member now.")
 	})
 }
 
@@ -48,7 +47,7 @@ func nodeUndrain() *cobra.Command {
 	cmd := &cobra.Command{Use: "undrain NODE", Short: "Allow addresses and data on a drained node again", Args: cobra.ExactArgs(1)}
 	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
 		err := c.DrainNode(ctx, api.NodeRequest{Node: c.args[0], Undo: true})
-		return c.announce(err, "Node %s accepts addresses and data again. Run `hawser rebalance` to move existing data to it.", c.args[0])
+		return c.announce(err, "Node %s accepts addresses and data again.", c.args[0])
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -21,6 +22,9 @@ func repairCommand() *cobra.Command {
 }
 
 func writeRepair(w io.Writer, list []api.VolumeRepair) {
+	if slices.ContainsFunc(list, func(v api.VolumeRepair) bool { return v.BalancingPaused }) {
+		fmt.Fprintln(w, balancingPaused)
+	}
 	for _, v := range list {
 		for _, text := range v.Lacking {
 			fmt.Fprintln(w, text)
@@ -68,17 +72,19 @@ func storeName(id uint32) string {
 	return fmt.Sprint(id)
 }
 
+const balancingPaused = "Balancing is paused until you run `hawser rebalance`."
+
 func rebalanceCommand() *cobra.Command {
 	var req api.RebalanceRequest
 	cmd := &cobra.Command{
-		Use: "rebalance", Short: "Balance disk usage across the cluster", Args: cobra.NoArgs,
-		Long: "Move existing data, online, from the fullest disks to the emptiest until their usage is similar. New\n" +
-			"disks receive new data without a rebalance.",
+		Use: "rebalance", Short: "Resume the balancing of the disks, and show its next moves", Args: cobra.NoArgs,
+		Long: "The cluster moves data from its fullest disks to the emptiest by itself, whenever two disks of a class differ\n" +
+			"by over five percentage points. This command is needed only after `hawser rebalance cancel`.",
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
-	cmd.Flags().BoolVar(&req.Stop, "stop", false, "stop rebalancing after the moves in progress")
+	cmd.Flags().BoolVar(&req.Stop, "stop", false, "pause balancing after the moves in progress")
 	hideFlag(cmd, "stop")
-	cancel := &cobra.Command{Use: "cancel", Short: "Stop rebalancing after the moves in progress", Args: cobra.NoArgs}
+	cancel := &cobra.Command{Use: "cancel", Short: "Pause balancing after the moves in progress", Args: cobra.NoArgs}
 	cmd.AddCommand(reportRebalance(cancel, &api.RebalanceRequest{Stop: true}))
 	return reportRebalance(cmd, &req)
 }
@@ -94,7 +100,7 @@ func reportRebalance(cmd *cobra.Command, req *api.RebalanceRequest) *cobra.Comma
 
 func writeMoves(w io.Writer, list []api.VolumeMoves, req api.RebalanceRequest) {
 	if req.Stop {
-		fmt.Fprintln(w, "Rebalance stopped. Moves in progress will finish.")
+		fmt.Fprintln(w, balancingPaused, "Moves in progress will finish.")
 		return
 	}
 	n, bytes := 0, uint64(0)
@@ -111,7 +117,7 @@ func writeMoves(w io.Writer, list []api.VolumeMoves, req api.RebalanceRequest) {
 	t.flush()
 	switch {
 	case n == 0:
-		fmt.Fprintln(w, "Nothing to move: disk usage is balanced.")
+		fmt.Fprintln(w, "Nothing to move: disk usage is balanced, or a disk is down.")
 	case req.DryRun:
 		fmt.Fprintf(w, "%d replica sets with %s would be moved.\n", n, humanize.IBytes(bytes))
 	default:

@@ -326,7 +326,6 @@ func drillLostNode(d *drill) {
 	d.do(n4, "hawser cluster join ADDRESS", "ADDRESS="+n1.conf.Listen.Peer)
 	d.do(n1, "hawser node remove NAME", "NAME=n3")
 	d.repaired(n1, n4)
-	d.do(n1, "hawser rebalance")
 	d.do(n1, "hawser check --data")
 	d.wantFile(n4, "main")
 }

@@ -166,7 +166,7 @@ func reviewSpace(c conf.Config, d directory) (f findings) {
 		f.add(Error, "disks", "%v has %s free, within store.reserve (%v)", d, free, c.Store.Reserve).asFullStore(d.path).
 			fix("move other programs' files off the disk, use a larger one, or delete files through a mount")
 	case d.setting == storeDir && d.free-reserve < (d.size-reserve)/100*uint64(100-c.Store.HighWater):
-		f.add(Warning, "disks", "%v is over %v full, with %s free", d, c.Store.HighWater, free).fix("delete files through a mount, or add disks and run `hawser rebalance`")
+		f.add(Warning, "disks", "%v is over %v full, with %s free", d, c.Store.HighWater, free).fix("delete files through a mount, or add disks")
 	case d.setting == cacheDir && d.size < uint64(c.Cache.DiskSize):
 		f.add(Warning, "disks", "%v holds only %s", d, humanize.IBytes(d.size)).fix("lower cache.disk_size (%v)", c.Cache.DiskSize)
 	}

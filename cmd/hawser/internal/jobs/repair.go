@@ -10,12 +10,12 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/replication"
 	"github.com/hawserfs/hawser/datastore/repair"
-	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/vfs/adapter"
@@ -27,7 +27,7 @@ type Repairs struct {
 	cfg        *Config
 	collectors *Collectors
 	runners    active[cluster.VolumeID, repair.Runner]
-	backlog    backlog
+	tracker    storeTracker
 }
 
 // repairEvery is the interval at which Poll looks for work.
@@ -158,66 +158,12 @@ func (r *Repairs) Problems() (list problem.List) {
 // Stores returns the input for repair plans; ok is false while the stores' state is
 // unknown.
 func (r *Repairs) Stores() (stores []repair.Store, ok bool) {
-	views, ok := r.cfg.Member.StoreViews(r.cfg.Tuning().LostAfter)
+	lostAfter := r.cfg.Tuning().LostAfter
+	views, ok := r.cfg.Member.StoreViews(lostAfter)
 	stores = r.cfg.Data.Space.RepairStores(views)
-	r.backlog.fillIn(stores, r.cfg.Member.Volumes)
+	reported := !slices.ContainsFunc(views, func(v member.StoreView) bool { return v.Unreported && v.Up })
+	r.tracker.update(stores, reported, lostAfter, func() storeCount { return countSets(r.cfg.Member, stores) })
 	return stores, ok
-}
-
-// A count of the backlog is used for backlogAge, and for at least backlogRest times as long as it took.
-const backlogAge, backlogRest = 2 * time.Second, 100
-
-// A backlog counts the data that all volumes still have on lost and draining stores. A volume's leader
-// needs that to know whether a repair can finish, and a lost store's last report never changes.
-type backlog struct {
-	mu      sync.Mutex
-	expires time.Time
-	bytes   map[cluster.StoreID]uint64
-}
-
-// fillIn sets Space.Stored of the lost and draining stores.
-func (b *backlog) fillIn(stores []repair.Store, volumes func() []*member.Volume) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i := range stores {
-		s := &stores[i]
-		if !s.Lost && !s.Draining {
-			continue
-		}
-		if _, known := b.bytes[s.ID]; !known || time.Now().After(b.expires) {
-			began := time.Now()
-			b.bytes = countBacklog(stores, volumes())
-			b.expires = time.Now().Add(max(backlogAge, backlogRest*time.Since(began)))
-		}
-		s.Space.Stored = b.bytes[s.ID]
-	}
-}
-
-// countBacklog returns the bytes that can be moved off each lost or draining store. It cannot see the volumes of
-// other pools, so too low a count may let a repair use the space that it would otherwise leave to clients.
-func countBacklog(stores []repair.Store, volumes []*member.Volume) map[cluster.StoreID]uint64 {
-	bytes, lost := map[cluster.StoreID]uint64{}, map[cluster.StoreID]bool{}
-	for i := range stores {
-		if s := &stores[i]; s.Lost || s.Draining {
-			bytes[s.ID], lost[s.ID] = 0, s.Lost
-		}
-	}
-	for _, v := range volumes {
-		view := v.View()
-		for _, g := range view.SetGroups() {
-			left := slices.DeleteFunc(slices.Clone(g.Members), func(id cluster.StoreID) bool { return lost[id] })
-			for _, store := range g.Members {
-				if _, leaves := bytes[store]; !leaves || !g.Used || len(left) < g.Code.Takes() {
-					continue
-				}
-				for _, id := range g.IDs {
-					size := view.SetSize(id)
-					bytes[store] += size.Bytes + size.Blobs*segment.Align
-				}
-			}
-		}
-	}
-	return bytes
 }
 
 // CheckDisks returns EINVAL if the blobs of a class cannot be placed, or if its disk class would reduce their redundancy.
@@ -242,10 +188,13 @@ func (r *Repairs) CheckDisks(c cluster.Class) error {
 	return err
 }
 
-// balance reports whether rebalancing is enabled now.
-func (r *Repairs) balance() bool {
+// balance implements repair.Config.Balance.
+func (r *Repairs) balance() bool { return r.tracker.shouldBalance() && !r.BalancingPaused() }
+
+// BalancingPaused reports whether an administrator has paused balancing, or may have.
+func (r *Repairs) BalancingPaused() bool {
 	reg, err := r.cfg.Member.Registry()
-	return err == nil && r.cfg.Member.Now() < reg.RebalanceUntil()
+	return err != nil || reg.RebalanceUntil() == registry.RebalancePaused
 }
 
 // repairVolume implements repair.Volume.

@@ -15,7 +15,7 @@ import (
 )
 
 // TestFullCluster loses disks and nodes of clusters whose disks are small, unequal and well filled. The wide
-// tier runs only the first two scenarios.
+// tier runs only the first three scenarios.
 func TestFullCluster(t *testing.T) {
 	// A disk keeps at least one blob's size free, so the smaller disks need lower watermarks.
 	tiny, small, defaults := blob.Marks{Data: 50, Upkeep: 60}, blob.Marks{Data: 80, Upkeep: 90}, blob.Marks{Data: 92, Upkeep: 96}
@@ -27,6 +27,7 @@ func TestFullCluster(t *testing.T) {
 	}{
 		{"bad-blocks", (*filledCluster).awayWithBadBlocks, hardware{nodes: 3, disks: 2, size: 12 << 20, marks: tiny, fill: 12, classes: []api.Class{two}}},
 		{"one-roomy-node", (*filledCluster).onlyOneNodeHasRoom, hardware{nodes: 3, disks: 2, size: 12 << 20, firstExtra: 60 << 20, marks: tiny, fill: 5, classes: []api.Class{two}}},
+		{"node-returns", (*filledCluster).nodeReturnsEmpty, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 48, classes: []api.Class{three, three, two}}},
 		{"node-of-three", (*filledCluster).nodeStaysDown, hardware{nodes: 3, disks: 2, size: 40 << 20, marks: small, fill: 65, classes: []api.Class{three, three}}},
 		{"node-of-four", (*filledCluster).nodeStaysDown, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 68, classes: []api.Class{three, three}}},
 		{"lost-chunks", (*filledCluster).diskDiesWithBadBlocks, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 60, classes: []api.Class{two, three}}},
@@ -35,7 +36,7 @@ func TestFullCluster(t *testing.T) {
 		// The largest disk holds more than a twentieth of the data. With a fill of 89.5, its last set can find no disk with room.
 		{"largest-disk", (*filledCluster).largestDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 88, classes: []api.Class{three, three}}},
 	}
-	for _, s := range testtier.Pick(all[:2], all) {
+	for _, s := range testtier.Pick(all[:3], all) {
 		scenario(t, s.name, testtier.Seed(t), func(c *testCluster) {
 			f := c.formFilled(s.hardware)
 			defer f.nfs.Abort()
@@ -110,6 +111,73 @@ func (f *filledCluster) writeUntilFull() {
 	for err := error(nil); !errors.Is(err, proto.ErrNospc); f.filled += chunkSize {
 		f.must(err)
 		err = f.outlastDelays(func() error { return errOf(file.Write(f.ctx(), f.filled, make([]byte, chunkSize), proto.FileSync)) })
+	}
+}
+
+// nodeReturnsEmpty has a node away until its data is repaired. Nothing may move back while balancing is
+// paused. Afterwards the node must get its share and little more, and the moves must end although clients write.
+func (f *filledCluster) nodeReturnsEmpty() {
+	rebalance := func(pause bool) {
+		f.retry("rebalance", func() error {
+			return errOf(f.home.node.Backend().Rebalance(f.ctx(), api.RebalanceRequest{Stop: pause}))
+		})
+	}
+	var sets []sizedSet
+	var moved uint64
+	noteMoves := func() { // the counters of copied would change with the leaders
+		before := sets
+		sets = f.sets()
+		for _, s := range sets {
+			hasMoved := func(old sizedSet) bool {
+				return old.volume == s.volume && old.ID == s.ID && !slices.Equal(old.Members, s.Members)
+			}
+			if slices.ContainsFunc(before, hasMoved) {
+				moved += s.bytes
+			}
+		}
+	}
+	movedIn := func(steps int) uint64 {
+		before := moved
+		for range steps {
+			noteMoves()
+			f.step()
+		}
+		return moved - before
+	}
+	rebalance(true)
+	m := f.pick(f.except(f.home))
+	m.powerOff()
+	f.awaitWholeRepair()
+	m.start()
+	f.awaitWell()
+	if movedIn(15) > 0 {
+		f.fail("data has moved while balancing was paused")
+	}
+	rebalance(false)
+	f.awaitWriting(func() string {
+		noteMoves()
+		var fills []uint64
+		for _, s := range f.home.node.Member().Status().Stores {
+			fills = append(fills, 1000-1000*s.Free/s.Capacity)
+		}
+		if slices.Max(fills)-slices.Min(fills) > 50 {
+			return fmt.Sprintf("the disks are filled to %v thousandths", fills)
+		}
+		return ""
+	})
+	movedIn(30) // the last leftovers go
+	var received uint64
+	for id, bytes := range needed(f.sets()) {
+		if f.drive(id).m == m {
+			received += bytes
+		}
+	}
+	f.note("%d KiB were moved for the node's %d KiB", moved>>10, received>>10)
+	if moved > received*12/10 {
+		f.fail("balancing has moved too much")
+	}
+	if movedIn(15) > 0 {
+		f.fail("data has moved in an even cluster")
 	}
 }
 

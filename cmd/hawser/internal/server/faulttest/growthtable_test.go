@@ -498,7 +498,7 @@ func (g *grown) nodeRows() []growthRow {
 		grows(constant, "CloseFiles", asking(a.CloseFiles, "/main/work")),
 		grows(linear, "BreakLocks: with a listing of the locks", locking, func() error { return errOf(a.BreakLocks(g.ctx(), lock.Client)) }),
 		preparation(doing(func() { g.load.stop() })),
-		grows(constant, "Rebalance, rebalance", asking(a.Rebalance, api.RebalanceRequest{}), settling, asking(a.Rebalance, api.RebalanceRequest{Stop: true})),
+		grows(constant, "Rebalance", asking(a.Rebalance, api.RebalanceRequest{}), settling, asking(a.Rebalance, api.RebalanceRequest{Stop: true})),
 		grows(constant, "BeginMaintenance, maintenance handover", func() error {
 			return errOf(a.BeginMaintenance(g.ctx(), api.NodeMaintenanceRequest{Node: follower.String(), For: time.Hour}))
 		}),

@@ -227,7 +227,6 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	n.startServing()
 	n.startMaintenance()
 	n.startClusterBackups()
-	n.wg.Go(func() { n.runner.Run(n.ctx, n.backend.RebalanceJob(n.leadsCluster)) })
 	n.startSupport()
 	n.startAnnouncer()
 	n.wg.Go(n.keepDescriptors)

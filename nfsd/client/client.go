@@ -95,7 +95,7 @@ type Client struct {
 	xid   atomic.Uint32 // the last XID of an NFSv4.0 call
 	stats struct{ retries, sessions, reboots atomic.Uint64 }
 
-	state sync.Mutex // serializes the creation of sessions
+	state callMutex // serializes the creation of sessions
 	mu    sync.Mutex
 	sess  *session
 	id    clientID
@@ -107,6 +107,12 @@ type Client struct {
 	binding atomic.Bool // a connection is being bound for callbacks
 }
 
+// A callMutex is held across network calls. Unlike a sync.Mutex, it lets a test's virtual time pass meanwhile.
+type callMutex chan struct{}
+
+func (m callMutex) Lock()   { m <- struct{}{} }
+func (m callMutex) Unlock() { <-m }
+
 // A clientID is the result of EXCHANGE_ID.
 type clientID struct {
 	id       uint64
@@ -116,7 +122,7 @@ type clientID struct {
 // A link is a connection that is redialed when it is lost.
 type link struct {
 	c  *Client
-	mu sync.Mutex
+	mu callMutex
 	cn *oncrpc.Conn
 
 	local net.Addr // the local address of the latest connection
@@ -157,11 +163,11 @@ func DialRaw(addr string, opt Options) *Client {
 			Machine: []byte(host[:min(len(host), 255)]), UID: opt.UID, GID: opt.GID, GIDs: opt.GIDs,
 		}},
 		rpc:   oncrpc.NewServer(cfg),
-		files: make(map[*File]struct{}),
+		files: make(map[*File]struct{}), state: make(callMutex, 1),
 	}
 	c.xid.Store(uint32(random64()))
 	for range opt.Conns {
-		c.conns = append(c.conns, &link{c: c})
+		c.conns = append(c.conns, &link{c: c, mu: make(callMutex, 1)})
 	}
 	return c
 }

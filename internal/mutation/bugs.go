@@ -43,6 +43,7 @@ func Bugs() []Bug {
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
 		bug("joinedwrite", "a WRITE that has joined others is answered before their commit", JoinedWaits),
+		bug("joinedtwice", "a joined WRITE executes again when it is retransmitted after a failover", JoinedOnce),
 
 		// Garbage collection.
 		bug("gcinflight", "the collector deletes blobs that are about to be committed", InFlightBlobs),

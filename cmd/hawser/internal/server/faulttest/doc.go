@@ -8,8 +8,8 @@
 //
 //   - Racing writers and readers, which each step of a scenario speeds up (race_test.go).
 //   - Lockers, which must exclude each other and keep their locks (locker_test.go).
-//   - A holder of delegations (delegation_test.go), a pNFS writer (pnfs_test.go) and writers
-//     of unstable data, some of which die before they commit it (relaxed_test.go).
+//   - A holder of delegations (delegation_test.go), a pNFS writer (pnfs_test.go) and writers of
+//     unstable streams, who never send COMMIT, and whose WRITEs a reader must see once answered (streams_test.go).
 //   - Lease renewers, which a node without a quorum must not answer (silence_test.go).
 //
 // The writers among them append to ledgers, which show every lost or late write (ledger_test.go).
@@ -25,6 +25,7 @@
 // stopIfSafe then stops a node that safe-to-stop approves, and checks that no address that
 // served is harmed. Finally, finish repairs all faults and checks that the cluster becomes
 // well, that the clients' history is linearizable, and that every acknowledged write is there.
+// Only a recovery may change the write verifier.
 //
 // A logAudit checks every command that any node applies (logaudit_test.go). TestMutations
 // shows that these checks detect each bug of package mutation.

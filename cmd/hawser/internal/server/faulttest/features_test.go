@@ -29,7 +29,7 @@ type action func(*world) bool
 var features = []feature{
 	{name: "clones", actions: []action{cloneFile, cloneFile, cloneRange}},
 	{name: "links", actions: []action{linkFile, linkFile}},
-	{name: "retries", actions: []action{retryTask, retryTask}},
+	{name: "streams", actions: []action{writeStream, writeStream}},
 	{name: "acls", actions: []action{shareFile, shareFile, shareNewEntry, migrateSharedEntry}},
 	{name: "quotas", actions: []action{setQuota, exceedQuota, removeQuota, outlastGrace}},
 	{name: "seals", actions: []action{sealEntry, sealEntry, unsealEntry}},

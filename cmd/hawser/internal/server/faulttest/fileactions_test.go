@@ -4,7 +4,6 @@ import (
 	"errors"
 	"path"
 	"slices"
-	"time"
 
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -53,8 +52,20 @@ func (w *world) modify(nfs *client.Client, name string, change func(*client.File
 	return errors.Join(change(f), f.Close(w.ctx()))
 }
 
+// write sends unstable WRITEs and no COMMIT. The model expects their data all the same.
 func (w *world) write(name string, off int, data []byte) error {
-	return w.modify(w.nfs(), name, func(f *client.File) error { return f.WriteAll(w.ctx(), uint64(off), data) })
+	nfs := w.nfs()
+	return w.modify(nfs, name, func(f *client.File) error {
+		for part := range slices.Chunk(data, worldIO) {
+			verifier, err := calls4{nfs}.write(w.ctx(), target{f.FH(), f.Stateid()}, uint64(off), part, proto.Unstable)
+			if err != nil {
+				return err
+			}
+			w.checkVerifier(verifier)
+			off += len(part)
+		}
+		return nil
+	})
 }
 
 // succeeded checks that a change has failed if and only if a seal forbids it.
@@ -120,11 +131,11 @@ func truncateFile(w *world) bool {
 	return true
 }
 
-// retryTask lets a client die after an unstable write to a new file in the relaxed area. A client of another node
-// then replaces those bytes, which must never return.
-func retryTask(w *world) bool {
-	const block = 4 << 10
-	dir := w.newEntryName("two")
+// writeStream writes to a new file with several unstable WRITEs at once, until its node has joined some. The client sends neither
+// COMMIT nor CLOSE. A client of another node must see the data at once, and then replaces some bytes, which must never return.
+func writeStream(w *world) bool {
+	const block, maxBursts = 4 << 10, 10
+	dir := w.newEntryName([]string{"two", "three"}[w.rng.IntN(2)]) // the relaxed area, or a strict one
 	w.mkdir(dir)
 	w.live[dir] = &entry{files: map[string]*file{}}
 	name, f := path.Join(dir, w.newName("f")), &file{data: resized(w.someData(), 16*block)}
@@ -133,23 +144,48 @@ func retryTask(w *world) bool {
 
 	nodes := shuffled(w.rng, slices.DeleteFunc(w.running(), func(m *machine) bool { return m.pool() != w.pool }))
 	first, second := w.nfsOf(nodes[0]), w.nfsOf(nodes[len(nodes)-1])
-	fh, off, n := w.handle(first, inMain(name)), 8*block, (1+w.rng.IntN(8))*block
-	w.note("a client of %s dies after writing %d bytes at %d of %s", nodes[0], n, off, name)
-	w.must(errOf(calls4{first}.write(w.ctx(), target{fh: fh}, uint64(off), filled(endMark, n), proto.Unstable)))
-	w.must(w.modify(second, name, func(open *client.File) error { return w.replaceRange(open, f, off, n) }))
-
-	// The first node flushes for another client's COMMIT, or else after 5 s.
-	pause := 7 * time.Second
-	if w.rng.IntN(3) > 0 {
-		w.must(errOf(calls4{first}.commit(w.ctx(), fh)))
-		pause = time.Second
+	fh, off := w.handle(first, inMain(name)), 8*block
+	a, err := first.Getattr(w.ctx(), fh, proto.AttrFileid)
+	w.must(err)
+	earlier := w.audit.joinedCommits(a.Fileid) // a recovery or restore can reuse the number
+	for burst := 1; ; burst++ {
+		data := resized(w.someData(), burstBlocks*block*(1+w.rng.IntN(8)))
+		w.note("a client of %s streams %d bytes at %d of %s", nodes[0], len(data), off, name)
+		w.writeBurst(first, fh, off, data)
+		f.data = overwritten(f.data, off, data)
+		w.checkEntry(second, inMain(dir), w.live[dir], map[*file]uint64{})
+		if w.level != 0 || w.audit.joinedCommits(a.Fileid) > earlier {
+			break
+		}
+		if burst == maxBursts {
+			w.fail("%s has joined no WRITEs of %d bursts", nodes[0], burst)
+		}
 	}
-	for range pause / time.Second {
-		w.run(time.Second)
-		w.renewLeases()
-	}
-	w.checkEntry(w.nfs(), inMain(dir), w.live[dir], map[*file]uint64{})
+	w.must(w.modify(second, name, func(open *client.File) error { return w.replaceRange(open, f, off, (1+w.rng.IntN(6))*block) }))
+	w.checkEntry(first, inMain(dir), w.live[dir], map[*file]uint64{})
 	return true
+}
+
+// writeBurst writes data in burstBlocks unstable WRITEs at once.
+func (w *world) writeBurst(nfs *client.Client, fh client.FH, off int, data []byte) {
+	ctx, size := w.ctx(), len(data)/burstBlocks
+	var verifiers [burstBlocks]uint64
+	w.must(inParallel(burstBlocks, func(i int) (err error) {
+		verifiers[i], err = calls4{nfs}.write(ctx, target{fh: fh}, uint64(off+i*size), data[i*size:][:size], proto.Unstable)
+		return err
+	}))
+	for _, verifier := range verifiers {
+		w.checkVerifier(verifier)
+	}
+}
+
+// checkVerifier checks that only a recovery changes the write verifier of the main volume.
+func (w *world) checkVerifier(verifier uint64) {
+	recovered := w.recovered.Load()
+	if w.verifier != 0 && w.verified == recovered && verifier != w.verifier {
+		w.fail("the write verifier has changed from %#x to %#x", w.verifier, verifier)
+	}
+	w.verifier, w.verified = verifier, recovered
 }
 
 // replaceRange replaces n bytes at off of a file in a random way. n must not exceed off.

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // A logAudit sees every command that any node applies. It finds a broken promise of the logs even
@@ -28,6 +29,7 @@ type logAudit struct {
 	groups    map[cluster.GroupID]*auditedGroup
 	reached   map[cluster.NodeID]uint64 // the last index of group 0 that each node's latest process has applied
 	// These concern the main volume.
+	joined    map[uint64]int                          // for each inode, the commits of data whose envelope has no origin
 	takeovers map[cluster.IdentityID][]*auditedWriter // the writers that must be fenced before an identity is served
 	moving    []*auditedWriter                        // and before the new pool serves
 	deferred  []*auditedWriter                        // and before a deferred fence is complete
@@ -110,6 +112,14 @@ func (a *logAudit) appliedBy(node cluster.NodeID) uint64 {
 	return a.reached[node]
 }
 
+// joinedCommits returns how many commands have committed several WRITEs to a file of the main volume that no
+// job has written. The command of a single WRITE has the origin in its envelope, and these list theirs instead.
+func (a *logAudit) joinedCommits(fileid uint64) int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.joined[fileid]
+}
+
 // forget begins new logs, as `cluster recover` does. No node may be running.
 func (a *logAudit) forget() {
 	a.mu.Lock()
@@ -120,7 +130,7 @@ func (a *logAudit) forget() {
 func (a *logAudit) group(id cluster.GroupID) *auditedGroup {
 	if a.groups == nil {
 		a.groups, a.takeovers = map[cluster.GroupID]*auditedGroup{}, map[cluster.IdentityID][]*auditedWriter{}
-		a.reached = map[cluster.NodeID]uint64{}
+		a.reached, a.joined = map[cluster.NodeID]uint64{}, map[uint64]int{}
 	}
 	if a.groups[id] == nil {
 		a.groups[id] = &auditedGroup{entries: map[uint64]auditedEntry{}, writers: map[cluster.WriterID]*auditedWriter{}}
@@ -148,6 +158,10 @@ func (a *logAudit) apply(id cluster.GroupID, e cluster.Entry, result []byte) err
 		return fmt.Errorf("the replicas disagree: an entry is %+v, but others have passed it without a command", got)
 	}
 	g.entries[e.Index], g.last = got, e.Index
+	if id == mainVolume && env.Kind == volume.KindCommitExtents && env.Origin.IsZero() && outcome == nil {
+		d := codec.NewDec(command)
+		a.joined[d.Uvarint()]++
+	}
 	switch {
 	case outcome == cluster.EINTERNAL:
 		return fmt.Errorf("a command of kind %d finds the metadata inconsistent", env.Kind)
@@ -221,9 +235,9 @@ func (a *logAudit) checkFences(kind fsm.Kind, command, result []byte) error {
 	case registry.KindDeferFence: // the front-ends wait for it instead
 		clear(a.takeovers)
 		d := codec.NewDec(command)
-		volume := cluster.VolumeID(d.Uint32())
+		id := cluster.VolumeID(d.Uint32())
 		node := cluster.NodeID(d.String(len(command)))
-		if volume == mainVolume {
+		if id == mainVolume {
 			a.deferred = append(a.deferred, a.group(mainVolume).unfenced(func(w *auditedWriter) bool { return w.node == node })...)
 		}
 		return d.Err()

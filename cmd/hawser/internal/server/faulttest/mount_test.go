@@ -30,6 +30,7 @@ type mount struct {
 	version   version
 	owner     []byte      // names an NFSv4 client that keeps its name when it restarts; otherwise nil
 	callbacks bool        // it has a back channel
+	pipelines bool        // it has several WRITEs in flight, and takes a delayed one for doubtful (shared.Identity.MayRepeatWrite)
 	follows   bool        // it keeps its state when the volume moves
 	wake      wait.Signal // is notified at each step of the scenario; may be nil
 
@@ -215,7 +216,11 @@ func (m *mount) server() netip.AddrPort {
 }
 
 func (m *mount) options() client.Options {
-	return client.Options{V40: m.version == v40, Slots: 2, Dial: m.dial, Owner: m.owner, Verifier: m.boots, Callbacks: m.callbacks}
+	o := client.Options{V40: m.version == v40, Slots: 2, Dial: m.dial, Owner: m.owner, Verifier: m.boots, Callbacks: m.callbacks}
+	if m.pipelines {
+		o.Slots, o.NoRetry = burstBlocks, true
+	}
+	return o
 }
 
 // connect makes the mount a client that has just booted.
@@ -223,11 +228,11 @@ func (m *mount) connect(ctx context.Context) (err error) {
 	m.boots++
 	if m.version == v3 {
 		m.nfs = client.DialRaw(m.server().String(), m.options())
-		m.calls = calls3{m.nfs, &m.xid}
+		m.calls = verifiedCalls{calls3{m.nfs, &m.xid}, m}
 		return nil
 	}
 	m.nfs, err = client.Dial(ctx, m.server().String(), m.options())
-	m.calls = calls4{m.nfs}
+	m.calls = verifiedCalls{calls4{m.nfs}, m}
 	return err
 }
 

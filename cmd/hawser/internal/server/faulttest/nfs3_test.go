@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
@@ -44,8 +45,8 @@ type calls3 struct {
 
 // call makes an RPC. After a lost connection it retransmits with the same XID, like a hard mount.
 func (c calls3) call(ctx context.Context, r oncrpc.Request, decode func(*xdr.Decoder) error) error {
-	*c.xid++
-	r.XID, r.Cred = *c.xid, oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{Machine: []byte("client")}}
+	r.XID = atomic.AddUint32(c.xid, 1)
+	r.Cred = oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{Machine: []byte("client")}}
 	for backoff := (wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}); ; {
 		reply, err := c.rpc.RPC(ctx, 0, &r)
 		if err == nil {

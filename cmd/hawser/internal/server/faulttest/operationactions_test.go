@@ -92,7 +92,7 @@ func resizeCaches(w *world) bool {
 	w.note("reload all nodes")
 	for _, m := range w.machines {
 		size := 40<<20 - m.conf.Cache.Data // 16 or 24 MiB
-		m.conf.Cache.Data, m.conf.Cache.Metadata, m.conf.Cache.Dirty = size, size, size
+		m.conf.Cache.Data, m.conf.Cache.Metadata = size, size
 		m.reload("cache.data")
 	}
 	return true

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ import (
 func TestLostReplies(t *testing.T) {
 	onEachRole(t, "kill", func(c *testCluster, m *machine) {
 		c.loseReplies(5 * time.Second)
-		c.lan.LoseMessages(repliesTo(nfsPort, uniqueName))
+		c.lan.LoseMessages(repliesTo(nfsPort, uniqueName, streamText))
 		c.run(4 * time.Second) // every client of a floating address has reached such a request
 		m.kill()
 		c.lan.LoseMessages(nil)
@@ -57,11 +58,12 @@ func TestResultsOfTwoConnections(t *testing.T) {
 	})
 }
 
-// repliesTo loses every reply from a port to a request that contains text.
-func repliesTo(port uint16, text string) func(memnet.Message) bool {
+// repliesTo loses every reply from a port to a request that contains one of some texts.
+func repliesTo(port uint16, texts ...string) func(memnet.Message) bool {
 	asked := map[netip.AddrPort]bool{}
 	return func(m memnet.Message) bool {
-		if !m.Reply && m.Listener.Port() == port && bytes.Contains(m.Data, []byte(text)) {
+		contains := func(text string) bool { return bytes.Contains(m.Data, []byte(text)) }
+		if !m.Reply && m.Listener.Port() == port && slices.ContainsFunc(texts, contains) {
 			asked[m.Dialer] = true
 		}
 		return m.Reply && asked[m.Dialer]

@@ -134,21 +134,19 @@ func TestWriteAwaitsGarbage(t *testing.T) {
 			}
 		}
 	})
-	// The writes are buffered while there is space, so only their commit finds the disks full.
-	onSmallDisks(t, "commit", time.Second, func(c *testCluster, inB, inC filler) {
-		c.must(errOf(c.inPool("c")[0].node.Backend().SetClass(c.ctx(), api.Class{Path: "/in-c", Consistency: "relaxed"})))
+	// The disks become full before the nodes know it, so the write is admitted, and only its put finds no room.
+	onSmallDisks(t, "put", time.Second, func(c *testCluster, inB, inC filler) {
 		old, next := inB.create("old"), inC.create("next")
 		for n := range 25 {
 			c.must(inB.write(old, n, proto.FileSync)())
 		}
 		c.must(old.Truncate(c.ctx(), 0))
-		c.must(inC.write(next, 0, proto.Unstable)())
 		for _, m := range c.machines {
 			m.store.limitTo(m.conf.Node.Disks[0], 1)
 		}
-		commit := func() error { return errOf(next.Commit(c.ctx())) }
-		c.wantResult("the commit", commit(), proto.ErrDelay)
-		c.wantResult("the commit", c.outlastDelays(commit), nil)
+		write := inC.write(next, 0, proto.Unstable)
+		c.wantResult("the write", write(), proto.ErrDelay)
+		c.wantResult("the write", c.outlastDelays(write), nil)
 		if data, err := next.ReadAll(c.ctx()); len(data) != fillerWrite {
 			c.fail("the file has %d bytes: %v", len(data), err)
 		}

@@ -2,13 +2,13 @@ package faulttest
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
-	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
@@ -74,8 +74,8 @@ func (w *world) crashDuringRollback(m *machine, snapshot string, crash func(*mac
 	return undo
 }
 
-// TestRollbackRefusesLateWrites checks that a client is told if a rollback removes a file for which
-// it has uncommitted data.
+// TestRollbackRefusesLateWrites checks that a rollback spares a file that got an unstable write after the undo
+// snapshot, and that writes are refused once a second rollback has removed the file.
 func TestRollbackRefusesLateWrites(t *testing.T) {
 	scenario(t, "relaxed", testtier.Seed(t), func(c *testCluster) {
 		w := newWorld(c, 3)
@@ -85,22 +85,20 @@ func TestRollbackRefusesLateWrites(t *testing.T) {
 		f, err := nfs.CreateFile(w.ctx(), w.handle(nfs, "/main/two"), "late", 0o644)
 		w.must(err)
 		w.must(f.WriteAll(w.ctx(), 0, []byte("old")))
-		var written client.Written
-		_, err = w.admin().RollBack(w.ctx(), rollBackMain(sortedKeys(w.snapshots)[0]), func(p api.RollbackProgress) {
+		request := rollBackMain(sortedKeys(w.snapshots)[0])
+		_, err = w.admin().RollBack(w.ctx(), request, func(p api.RollbackProgress) {
 			if p.Done == 0 {
-				written, err = f.Write(w.ctx(), 0, []byte("new"), proto.Unstable)
-				w.must(err)
+				w.must(errOf(f.Write(w.ctx(), 0, []byte("new"), proto.Unstable)))
 			}
 		})
-		w.must(err)
-		w.run(time.Minute) // the node tries to commit the data by itself
-		if verifier, err := f.Commit(w.ctx()); err == nil && verifier == written.Verifier {
-			w.fail("COMMIT confirms a write that is in neither the tree nor the undo snapshot")
+		if err == nil || !strings.Contains(err.Error(), `the first at "/main/two/late"`) {
+			w.fail("a rollback that meets a new write has the result %v", err)
 		}
-		if err := f.WriteAll(w.ctx(), 0, []byte("new")); !errors.Is(err, proto.ErrRofs) {
-			w.fail("repeating the write has the result %v", err)
+		w.must(errOf(w.admin().RollBack(w.ctx(), request, func(api.RollbackProgress) {})))
+		if _, err := f.Write(w.ctx(), 0, []byte("end"), proto.Unstable); !errors.Is(err, proto.ErrRofs) {
+			w.fail("a later write has the result %v", err)
 		}
-		if data, err := f.ReadAll(w.ctx()); string(data) != "old" {
+		if data, err := f.ReadAll(w.ctx()); string(data) != "new" {
 			w.fail("the open file has %q, %v", data, err)
 		}
 	})

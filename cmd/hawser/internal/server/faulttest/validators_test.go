@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// TestUpkeepKeepsValidators writes a small and a large relaxed file, and then has their data flushed, packed, converted,
+// TestUpkeepKeepsValidators writes a small and a large relaxed file, and then has their data packed, converted,
 // repaired, offloaded and recalled. After each step, all nodes must show the times and the change attribute that the writer
 // has seen. A seal and an unseal must each change the ctime and the change attribute, but not the mtime.
 func TestUpkeepKeepsValidators(t *testing.T) {
@@ -82,7 +82,7 @@ func (u *upkeep) writeUnstably(name string, size int) {
 		time.Sleep(time.Second)
 		return err
 	}))
-	u.check("the flush")
+	u.check("the close")
 }
 
 // step waits until each file has blobs, and done holds for all of them.

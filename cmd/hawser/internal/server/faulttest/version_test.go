@@ -48,9 +48,9 @@ type target struct {
 	state client.Stateid
 }
 
-// checkWritten checks the result of a WRITE.
+// checkWritten checks the result of a WRITE. No reply may call the data unstable.
 func checkWritten(n, committed uint32, data []byte, stable uint32) error {
-	if int(n) != len(data) || committed < stable {
+	if int(n) != len(data) || committed < max(stable, proto.DataSync) {
 		return fmt.Errorf("%d of %d bytes were written, with stability %d", n, len(data), committed)
 	}
 	return nil

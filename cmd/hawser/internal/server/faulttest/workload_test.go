@@ -43,6 +43,9 @@ type workload struct {
 	lockers  *lockers
 	awaited  atomic.Bool // the scenario waits for the clients, so none may stay idle
 	ledgers  []*ledger
+	streams  []*stream
+	began    time.Time
+	verifier atomic.Pointer[uint64] // of the first WRITE
 	race     race
 	duties   duties
 	path     string        // of dir
@@ -59,7 +62,7 @@ type workload struct {
 
 // startWorkload creates the files, and starts the clients.
 func startWorkload(c *testCluster) *workload {
-	w := &workload{c: c, lease: c.machines[0].conf.NFS.Lease, rotation: c.rng.IntN(int(versions))}
+	w := &workload{c: c, began: time.Now(), lease: c.machines[0].conf.NFS.Lease, rotation: c.rng.IntN(int(versions))}
 	nfs := w.connect()
 	defer nfs.Abort()
 	main, err := nfs.Walk(c.ctx(), "main")
@@ -235,7 +238,7 @@ func (w *workload) awaitDuties() {
 	})
 }
 
-// readBack adds a read of every block and name that the clients have used to the history, and checks the ledgers.
+// readBack adds a read of every block and name that the clients have used to the history, and checks the ledgers and streams.
 func (w *workload) readBack() {
 	m := w.newMount(w.c.pick(w.c.servers()).addr, nil)
 	defer m.close()
@@ -255,6 +258,11 @@ func (w *workload) readBack() {
 	}
 	for _, l := range w.ledgers {
 		if !m.audit(ctx, l) {
+			w.c.fail("acknowledged data is unreadable: %s", m.progress())
+		}
+	}
+	for _, s := range w.streams {
+		if !m.auditStream(ctx, s) {
 			w.c.fail("acknowledged data is unreadable: %s", m.progress())
 		}
 	}

@@ -36,6 +36,8 @@ type world struct {
 	serial   int // makes names unique
 	steps    int
 	renewed  time.Time // the leases of the sessions
+	verifier uint64    // of the WRITEs to the main volume, or 0 before the first
+	verified int64     // the value of recovered at the time of that WRITE
 
 	live      tree
 	removed   tree // by `hawser rm`, and kept for an undo
@@ -55,6 +57,9 @@ type world struct {
 	site      site
 	locks     *lockOracle // nil without locksFeature
 }
+
+// worldIO is the size in bytes of the largest READ and WRITE of the model's clients.
+const worldIO = 128 << 10
 
 // An outcome is what a background job must achieve.
 type outcome struct {
@@ -156,7 +161,7 @@ func (w *world) nfs() *client.Client { return w.nfsOf(w.someServer()) }
 func (w *world) nfsOf(m *machine) *client.Client {
 	if w.sessions[m] == nil {
 		w.retry("mount", func() (err error) {
-			w.sessions[m], err = client.Dial(w.ctx(), netip.AddrPortFrom(m.addr, nfsPort).String(), client.Options{Slots: 2, MaxIO: 128 << 10, Dial: w.clients.Dial})
+			w.sessions[m], err = client.Dial(w.ctx(), netip.AddrPortFrom(m.addr, nfsPort).String(), client.Options{Slots: burstBlocks, MaxIO: worldIO, Dial: w.clients.Dial})
 			return err
 		})
 	}

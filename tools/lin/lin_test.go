@@ -115,8 +115,7 @@ func TestCluster(t *testing.T) {
 	seed := chooseSeed(t)
 	c := startCluster(t, nil)
 
-	// The relaxed class is not linearizable by design: readers use no read index, and UNSTABLE
-	// writes become visible on other nodes later.
+	// The relaxed class is not linearizable by design: its readers use no read index.
 	t.Run("the check detects the relaxed class", func(t *testing.T) {
 		findViolation(t, "blocks", Blocks, func(try uint64) *Recorder {
 			at := makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("unstable-", try), proto.Unstable)
@@ -139,16 +138,14 @@ func TestCluster(t *testing.T) {
 		nameRec := c.startWorkers(cr, "strict names", at, 2, seed+1, (*worker).name)
 		relaxedRec := c.startWorkers(cr, "relaxed names", relaxed, 1, seed+2, (*worker).name)
 		closed := cr.addWorkload("relaxed files", 5)
-		var lost atomic.Int64
 		for i, n := range c.nodes {
 			k := &relaxedClient{
 				t: t, rng: rand.New(rand.NewPCG(seed, uint64(100+i))), dir: relaxed.dirs[0],
-				addr: [2]string{n.nfs, c.nodes[(i+1)%len(c.nodes)].nfs}, closed: &closed.answered, lost: &lost,
+				addr: [2]string{n.nfs, c.nodes[(i+1)%len(c.nodes)].nfs}, closed: &closed.answered,
 			}
 			cr.start(k.run)
 		}
 		cr.endure(rand.New(rand.NewPCG(seed, part)), c.injectFault)
-		t.Logf("relaxed files: %d writes were done again", lost.Load())
 		if !check(t, "blocks", Blocks, blockRec) {
 			t.Error("reads and writes of blocks are not linearizable")
 			show(t, Blocks, blockRec)

@@ -2,12 +2,12 @@ package lin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,8 +27,9 @@ type relaxedClient struct {
 	seq  uint64
 	c    [2]*client.Client
 
-	closed, lost *atomic.Int64
-	patience     patience
+	verifier uint64 // of its first WRITE
+	closed   *atomic.Int64
+	patience patience
 }
 
 // run works until stop is closed. After a timeout it switches to a new file, because a write to
@@ -80,10 +81,8 @@ func (k *relaxedClient) once(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for kept := false; !kept; {
-		if kept, err = k.write(ctx, f); err != nil {
-			return err
-		}
+	if err := k.write(ctx, f); err != nil {
+		return err
 	}
 	if err := f.Close(ctx); err != nil {
 		return err
@@ -105,42 +104,31 @@ func (k *relaxedClient) once(ctx context.Context) error {
 	return g.Close(ctx)
 }
 
-// write writes all blocks and commits them. It returns false if the verifier shows that data may
-// have been lost.
-func (k *relaxedClient) write(ctx context.Context, f *client.File) (kept bool, err error) {
+// write writes all blocks with unstable WRITEs, sends no COMMIT, and reads the blocks back.
+func (k *relaxedClient) write(ctx context.Context, f *client.File) error {
 	k.seq++
 	p := bytes.Repeat(binary.BigEndian.AppendUint64(nil, k.seq), blockSize/8)
-	var verifiers []uint64
-	var wrong error
 	order := k.rng.Perm(blocks)
 	for _, block := range order {
 		w, err := f.Write(ctx, uint64(block)*blockSize, p, proto.Unstable)
 		if err != nil {
-			return false, err
+			return err
 		}
-		verifiers = append(verifiers, w.Verifier)
+		k.verifier = cmp.Or(k.verifier, w.Verifier)
+		if w.Committed != proto.FileSync || w.Verifier != k.verifier {
+			k.t.Errorf("file %s: a WRITE has the result %+v, want FILE_SYNC and the verifier %#x", k.name, w, k.verifier)
+		}
 	}
 	for _, block := range order {
 		got, err := readToken(ctx, f, uint64(block))
 		if err != nil {
-			return false, err
+			return err
 		}
 		if got != k.seq {
-			wrong = fmt.Errorf("file %s, block %d: a client reads %d after it wrote %d", k.name, block, got, k.seq)
+			k.t.Errorf("file %s, block %d: a client reads %d after it wrote %d", k.name, block, got, k.seq)
 		}
 	}
-	v, err := f.Commit(ctx)
-	if err != nil {
-		return false, err
-	}
-	if slices.ContainsFunc(verifiers, func(w uint64) bool { return w != v }) {
-		k.lost.Add(1)
-		return false, nil
-	}
-	if wrong != nil {
-		k.t.Error(wrong)
-	}
-	return true, nil
+	return nil
 }
 
 func readToken(ctx context.Context, f *client.File, block uint64) (uint64, error) {

@@ -39,8 +39,8 @@ var targets = []target{
 	{dir: "cmd/hawser/internal/jobs/safety", code: "safety.go", users: []string{"cmd/hawser/internal/jobs/lifecycle"}},
 	{dir: "datastore/collect", code: "collect.go"},
 
-	// The lending of buffers.
-	{dir: "vfs", code: "dirtymemory.go segment.go:lend flush.go:flushAcquired read.go:reset writebuffer.go:stream"},
+	// The joining of WRITEs, and the lending of buffers.
+	{dir: "vfs", code: "join.go commit.go read.go:reset"},
 }
 
 // safetyTrees has the packages that store, delete, lock or admit. It names whole trees, so that a new package is

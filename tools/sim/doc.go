@@ -8,7 +8,8 @@
 // It runs the real state machine (cluster/fsm with cluster/fsm/volume, on a file system that
 // forgets unflushed data), writer (vfs/writer), dirty data (vfs/dirty) and background jobs. The
 // front-end's steps between them are transcribed from vfs and datastore/placement. The Raft
-// group, the network and the stores are models.
+// group, the network and the stores are models. The front-end buffers writes as the nodes of
+// release 0.6 do, whose commands must still be safe.
 //
 // With Config.Code, full blobs are erasure-coded as they are written, and datastore/recode
 // concurrently converts blobs between replicas and shards. With Config.Repair as well, shards

@@ -39,7 +39,7 @@ func TestNFSv3(t *testing.T) {
 		sameLines(t, dir, v3.run(testtier.Guard, manifest), v4.run(testtier.Guard, manifest))
 	}
 
-	// A commit is not a second change, but a client of another node notices the first. The first stat sends the WRITEs.
+	// A close is not a second change, but a client of another node notices the first. The first stat sends the WRITEs.
 	// Their replies can overtake each other and leave the client with an earlier ctime, so a second open asks the server.
 	v4.run(testtier.Guard, shell+"echo old >relaxed/kept; cat relaxed/kept")
 	ctime := v3.run(testtier.Guard, `cd /mnt/nfs/relaxed; perl -MTime::HiRes=stat -e '

@@ -114,7 +114,7 @@ func TestPNFS(t *testing.T) {
 	c.on(1, `before=$(direct 3 read); $work verify sealed/f $size 1; expect $(direct 3 read) -gt $before
 		for n in 1 2 3; do
 			expect $(direct $n read) -ge $size; expect $(direct $n write) -ge $size; expect $(direct $n refused) = 0
-		done; expect $(calls LAYOUTCOMMIT) = 0`)
+		done; expect $(calls COMMIT) = 0`)
 
 	link := func(set func(int) error) func() {
 		return func() {

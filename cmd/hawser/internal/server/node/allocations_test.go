@@ -42,8 +42,6 @@ func TestLargeFileAllocations(t *testing.T) {
 		for off := uint64(0); off < size; off += block {
 			do(off)
 		}
-		_, err := f.Commit(ctx)
-		check(err)
 		runtime.ReadMemStats(&after)
 		perByte := float64(after.TotalAlloc-before.TotalAlloc) / size
 		t.Logf("%s: %.2f bytes allocated per byte", what, perByte)
@@ -54,8 +52,8 @@ func TestLargeFileAllocations(t *testing.T) {
 	data := content(1, block)
 	measure("write", func(off uint64) {
 		w, err := f.Write(ctx, off, data, proto.Unstable)
-		if err != nil || w.Count != block || w.Committed != proto.Unstable {
-			t.Fatalf("got %+v, %v; want an unstable write of %d bytes", w, err, block)
+		if err != nil || w.Count != block || w.Committed != proto.FileSync {
+			t.Fatalf("got %+v, %v; want a stable write of %d bytes", w, err, block)
 		}
 	})
 	measure("read", func(off uint64) {

@@ -57,8 +57,8 @@
 //
 // For the features:
 //
-//   - A tree is sealed only when none of its files is open for writing, and every live writer has committed its
-//     dirty data and finished its operations of several commands.
+//   - A tree is sealed only when none of its files is open for writing, and every live writer has finished its
+//     operations of several commands.
 //   - A directory in a snapshot belongs to the export that enclosed it in that snapshot, and only users who
 //     could reach it then can use it.
 //   - Only its job changes a standby's files. A switch to a new backup begins with all its updates staged, and
@@ -67,5 +67,5 @@
 //     replaces or removes only files that the import put at that path, and that no client has written or has
 //     open for writing.
 //   - A lifecycle rule first hides an entry, and removes its files only after a second check, which includes
-//     every live writer's dirty data. Any interruption before that restores the entry.
+//     every live writer's unfinished operations. Any interruption before that restores the entry.
 package node

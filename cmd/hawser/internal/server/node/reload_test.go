@@ -47,8 +47,8 @@ func TestReload(t *testing.T) {
 	if memory, ssd := n.fileSystem().Cache().Usage(); memory.Limit != 32<<20 || ssd.Limit != 64<<20 || n.disks.Marks().Data != 99 {
 		t.Errorf("the caches have %d and %d bytes, and the marks are %+v", memory.Limit, ssd.Limit, n.disks.Marks())
 	}
-	if metadata, dirty := n.member.MetadataCache().Size(), n.fileSystem().DirtyLimit(); metadata != 32<<20 || dirty != 48<<20 {
-		t.Errorf("the metadata cache has %d bytes, and the write buffer %d", metadata, dirty)
+	if metadata := n.member.MetadataCache().Size(); metadata != 32<<20 {
+		t.Errorf("the metadata cache has %d bytes", metadata)
 	}
 	d := n.disks.All()[0]
 	d.Damaged(cluster.BlobKey{Group: 1, Blob: 1}, cluster.ECORRUPT)

@@ -264,8 +264,11 @@ func publish(part, path string) error {
 // file exports a regular file.
 func (x *exporter) file(a cluster.Attr, path string) error {
 	if st, err := os.Lstat(path); err == nil && st.Mode().IsRegular() && st.Size() == int64(a.Size) && st.ModTime().UnixNano() == int64(a.Mtime) {
-		x.sum.Files++
-		return nil // exported by an earlier run
+		x.sum.Files++ // by an earlier run
+		if names, _ := x.view.Xattrs(a.Ino); len(names) == 0 {
+			return nil
+		}
+		return x.attributes(a, path, path) // the destination may have refused one, which each run must report
 	}
 	part := filepath.Join(filepath.Dir(path), fmt.Sprint(exportPart, a.Ino))
 	f, err := os.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)

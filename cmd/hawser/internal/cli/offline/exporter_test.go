@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
 )
 
-// TestOnlyBrokenDestinationEndsExport exports a path that is too long, a name that the destination has for a directory,
+// TestOnlyBrokenDestinationEndsExport exports a path and an attribute's name that are too long, a name that the destination has for a directory,
 // and the export's own name, each twice, between ordinary files. Then the destination vanishes at the first report.
 func TestOnlyBrokenDestinationEndsExport(t *testing.T) {
 	v, to := jobtest.NewVolume(t), t.TempDir()
@@ -34,6 +34,7 @@ func TestOnlyBrokenDestinationEndsExport(t *testing.T) {
 	for _, name := range []string{"taken", exportScratch, "last"} {
 		create(cluster.RootIno, name, cluster.TypeRegular)
 	}
+	commit(volume.SetXattr{Ino: v.View().InodeBelow(cluster.RootIno, "first"), Name: strings.Repeat("n", 255)}) // too long with its prefix
 	if err := os.Mkdir(filepath.Join(to, "taken"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestOnlyBrokenDestinationEndsExport(t *testing.T) {
 	for range 2 {
 		var reports string
 		sum, err := export(func(text string) { reports += text + "\n" })
-		if err != nil || sum.Files != 2 || sum.Failed != 3 || !strings.Contains(reports, "/deep/") || !strings.Contains(reports, "/taken: ") {
+		if err != nil || sum.Files != 2 || sum.Failed != 4 || !strings.Contains(reports, "/deep/") || !strings.Contains(reports, "/taken: ") {
 			t.Errorf("got %+v, the error %v and the reports\n%s", sum, err, reports)
 		}
 	}

@@ -64,7 +64,8 @@ func (s *Spec) Base() string {
 
 // ResolveGlob sets Glob. The path of an existing rule keeps its meaning. For a new rule, it refuses a path that is
 // both a pattern and the name of a directory, because any user can create a directory named *.
-func (s *Spec) ResolveGlob(v volume.View) error {
+func (s *Spec) ResolveGlob(vol Volume) error {
+	v, root := vol.View(), "/"+vol.Name()
 	for _, r := range All(v) {
 		if r.Dir == s.Dir {
 			s.Glob = r.Glob
@@ -81,7 +82,7 @@ func (s *Spec) ResolveGlob(v volume.View) error {
 		return nil
 	}
 	return cluster.EINVAL.Errorf("%q is a pattern, but the volume also has a directory of that name: rename the directory to use the pattern, "+
-		"or write '%s' for that directory alone", s.Dir, escapePath(s.Dir))
+		"or write '%s' for that directory alone", root+s.Dir, root+escapePath(s.Dir))
 }
 
 // escaper makes a pattern that matches only the given name, and that glob.Check accepts.

@@ -16,7 +16,7 @@ import (
 func (f *fixture) useGlob(dir string) {
 	f.removeRule()
 	f.spec.Dir = dir
-	f.check(f.spec.ResolveGlob(f.View()))
+	f.check(f.spec.ResolveGlob(f))
 	f.check(Set(f.Context(), f, f.spec))
 }
 
@@ -85,7 +85,7 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 
 	f.ino("[x]")
 	for _, dir := range []string{"/run/[x]", "/run/[", "/run/*/{a,b}", "/run/**"} {
-		if s := (Spec{Dir: dir}); s.ResolveGlob(f.View()) == nil {
+		if s := (Spec{Dir: dir}); s.ResolveGlob(f) == nil {
 			t.Errorf("accepted %q", dir)
 		}
 	}
@@ -95,7 +95,7 @@ func TestNestedAndLiteralPaths(t *testing.T) {
 // refusal covers only the directory, and that existing rules keep their meanings.
 func TestDirectoryNamedLikePattern(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "*/1=a", "*/2=b", "x/1=c", "x/2=d", "[/1=e")
-	if err := (&Spec{Dir: "/run/*"}).ResolveGlob(f.View()); !strings.Contains(fmt.Sprint(err), `'/run/\*'`) {
+	if err := (&Spec{Dir: "/run/*"}).ResolveGlob(f); !strings.Contains(fmt.Sprint(err), `'/main/run/\*'`) {
 		t.Errorf("got %v, want a refusal with the escape", err)
 	}
 	f.useGlob(`/run/\*`)
@@ -108,7 +108,7 @@ func TestDirectoryNamedLikePattern(t *testing.T) {
 	for _, glob := range []bool{false, true} {
 		f.check(Set(t.Context(), f, Spec{Dir: "/run/*", Glob: glob, Rule: f.spec.Rule}))
 		s := Spec{Dir: "/run/*"}
-		f.check(s.ResolveGlob(f.View()))
+		f.check(s.ResolveGlob(f))
 		if s.Glob != glob {
 			t.Errorf("a rule with Glob %v has changed its meaning", glob)
 		}
@@ -121,7 +121,7 @@ func TestShellSets(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
 	f.removeRule()
 	f.spec.Dir, f.spec.Match = "/run/r[[:digit:]]", "s[!f]*"
-	f.check(f.spec.ResolveGlob(f.View()))
+	f.check(f.spec.ResolveGlob(f))
 	f.check(Set(t.Context(), f, f.spec))
 	f.check(f.attempt())
 	f.expectIn("r1", "s2 sf")

@@ -235,7 +235,7 @@ func (svc *lifecycleService) ruleVolume(ctx context.Context, name string, spec *
 	root, _ := splitRulePath(name)
 	v, _, err := Lookup(ctx, svc.member, root)
 	if err == nil {
-		err = spec.ResolveGlob(v.View())
+		err = spec.ResolveGlob(v)
 	}
 	if err != nil {
 		return nil, err

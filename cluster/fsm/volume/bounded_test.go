@@ -324,6 +324,9 @@ func (w *world) measureQuotas() {
 	w.must("", SetQuota{Target: treeAt(w.deep), Limits: limits})
 	w.run("of links in a deep directory", CountQuotas{})
 	w.batch(w.n, func(i int) fsm.Body { return chown(w.file(i), uint32(i)) })
+	for !w.view.MetadataCounted() {
+		w.run("", CountMetadata{})
+	}
 	w.try("", SwapDefaultQuota{Owners: QuotaUser, New: DefaultQuota{Limits: limits, Grace: 1}})
 	w.try("", RemoveQuota{treeAt(w.dir)})
 }

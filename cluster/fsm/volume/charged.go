@@ -28,6 +28,7 @@ func createCharge(_ View, b []byte) cluster.Ino       { return decodeBody[Create
 func linkCharge(_ View, b []byte) cluster.Ino         { return decodeBody[Link](b).Dir }
 func renameCharge(_ View, b []byte) cluster.Ino       { return decodeBody[Rename](b).ToDir }
 func setAttrCharge(_ View, b []byte) cluster.Ino      { return decodeBody[SetAttr](b).Ino }
+func xattrCharge(_ View, b []byte) cluster.Ino        { return decodeBody[SetXattr](b).Ino }
 func commitCharge(_ View, b []byte) cluster.Ino       { return decodeBody[CommitExtents](b).Ino }
 func punchCharge(_ View, b []byte) cluster.Ino        { return decodeBody[Punch](b).Ino }
 func cloneCharge(_ View, b []byte) cluster.Ino        { return decodeBody[Clone](b).Dst }

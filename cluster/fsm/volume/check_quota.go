@@ -19,11 +19,13 @@ type quotaCheck struct {
 
 	used map[QuotaKey]Usage
 	refs map[QuotaKey]uint64
+
+	metadataPosition uint64
 }
 
 // isQuotaKey reports whether a key under prefixUsage is one for checkQuotas.
 func isQuotaKey(key []byte) bool {
-	return len(key) > 1 && key[1] != usageVolume && key[1] <= usageDefault
+	return len(key) > 1 && key[1] != usageVolume && key[1] <= usageMetadata
 }
 
 // checkQuotas verifies reservations, the tree of each inode, and that each counter equals a recount.
@@ -54,6 +56,8 @@ func (k *quotaCheck) load(key, val []byte) (ok bool) {
 		var cookie uint64
 		ok = parseNumbers(val, &cookie)
 		k.queue[cluster.Ino(id)] = cookie
+	case usageMetadata:
+		ok = parseNumbers(val, &k.metadataPosition)
 	case usageReserved:
 		ok = id < cluster.DiskClasses && parseNumbers(val, &k.footprint[id])
 	case usageDefault:
@@ -106,6 +110,9 @@ func (k *quotaCheck) recount() {
 		}
 		if n.Reserved > 0 && validClass(n.Class) {
 			footprint[n.Class.Disk] += Footprint(n.Class, n.Reserved)
+		}
+		if counted := uint64(n.Ino) < k.metadataPosition && n.quota.tree != 0; counted && n.quota.metadata != n.metadataBytes() {
+			k.inodef(n.Ino, "is charged for %d bytes of metadata, but has %d", n.quota.metadata, n.metadataBytes())
 		}
 		c := n.charge()
 		if c.tree == 0 {

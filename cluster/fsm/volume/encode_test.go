@@ -136,6 +136,7 @@ var examples = []struct {
 	{SetQuota{QuotaTarget{QuotaUser, 1}, Limits{Usage{2, 3}, Usage{4, 1 << 50}}}, decodeAs[SetQuota]()},
 	{RemoveQuota{QuotaTarget{QuotaTree, 1 << 40}}, decodeAs[RemoveQuota]()},
 	{CountQuotas{}, decodeAs[CountQuotas]()},
+	{CountMetadata{}, decodeAs[CountMetadata]()},
 	{Reap{Max: 1}, decodeAs[Reap]()},
 	{PutReplicaSet{Set: someSetRep}, decodeAs[PutReplicaSet]()},
 	{CountSets{Sets: []cluster.ReplicaSetID{1, 300}}, decodeAs[CountSets]()},

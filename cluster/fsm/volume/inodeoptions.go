@@ -17,6 +17,7 @@ const (
 	inodeIsDiscarded
 	inodeIsCopy
 	inodeHasArrival
+	inodeHasMetadata
 
 	knownInodeOptions = 1<<iota - 1
 )
@@ -26,10 +27,14 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 		return dst
 	}
 	present := len(dst)
-	dst = append(dst, 0) // a varint of one byte holds seven bits
+	var high uint64 // the bits that do not fit in the varint's first byte
 	if n.arrived != 0 {
-		dst = codec.AppendUvarint(dst[:present], inodeHasArrival)
+		high |= inodeHasArrival
 	}
+	if n.quota.metadata != 0 {
+		high |= inodeHasMetadata
+	}
+	dst = codec.AppendUvarint(dst, high)
 	if n.Seal != 0 {
 		dst[present] |= inodeHasSeal
 		dst = codec.AppendUvarint(dst, n.Seal)
@@ -59,6 +64,9 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	}
 	if n.arrived != 0 {
 		dst = codec.AppendUint64(dst, uint64(n.arrived))
+	}
+	if n.quota.metadata != 0 {
+		dst = codec.AppendUvarint(dst, n.quota.metadata)
 	}
 	return dst
 }
@@ -93,5 +101,8 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeHasArrival != 0 {
 		n.arrived = cluster.Time(d.Uint64())
+	}
+	if present&inodeHasMetadata != 0 {
+		n.quota.metadata = d.Uvarint()
 	}
 }

@@ -59,7 +59,8 @@ const (
 	KindSizeRemoval      fsm.Kind = 67
 	KindKeepRestoreTimes fsm.Kind = 68
 	KindRestartAges      fsm.Kind = 69
-	// 70 and 71 are free.
+	KindCountMetadata    fsm.Kind = 70
+	// 71 is free.
 	KindCreateSnapshot         fsm.Kind = 72
 	KindDeleteSnapshot         fsm.Kind = 73
 	KindSweepSnapshot          fsm.Kind = 74

@@ -45,6 +45,7 @@ func TestQuotaModel(t *testing.T) {
 			for step := range testtier.Pick(200, 500) {
 				m.verify()
 				m.step()
+				m.annotate(step)
 				if step%20 == 0 {
 					m.check()
 				}
@@ -101,18 +102,51 @@ func (m *quotaModel) verify() {
 				counts = slices.ContainsFunc(quotaChanges(nil).addInode(m.view, n.charge(), 0), func(e quotaChange) bool { return e.Dir == q.Dir })
 			}
 			if counts {
-				want = Usage{want.Bytes + a.Used, want.Inodes + 1}
+				want = Usage{want.Bytes + a.Used + m.metadata(&a), want.Inodes + 1}
 			}
 		}
-		if q.Used != want && !m.view.Counting(q) {
+		if q.Used != want && !m.view.Counting(q) && !m.countsMetadata() {
 			m.t.Fatalf("index %d: %+v, want usage %+v", m.index, *q, want)
 		}
 	})
 }
 
+// annotate changes an extended attribute now and then. From the middle of a short run on, it counts metadata.
+func (m *quotaModel) annotate(step int) {
+	ino, name := m.names[m.rng.IntN(len(m.names))].Ino, fmt.Sprint(m.rng.IntN(2))
+	switch k := m.rng.IntN(8); {
+	case k < 2:
+		m.try(annotate(ino, name, 2+m.rng.IntN(30)))
+	case k < 3:
+		m.try(RemoveXattr{Ino: ino, Name: name})
+	case k < 6 && step > 100:
+		m.try(CountMetadata{})
+	}
+}
+
+func (m *quotaModel) countsMetadata() bool {
+	return metadataPosition(m.view) != 0 && !m.view.MetadataCounted()
+}
+
+// metadata returns what an inode is charged besides its data, unless countsMetadata holds.
+func (m *quotaModel) metadata(a *cluster.Attr) (bytes uint64) {
+	if !m.view.MetadataCounted() {
+		return 0
+	}
+	names, _ := m.view.Xattrs(a.Ino)
+	for _, name := range names {
+		value, _ := m.view.Xattr(a.Ino, name)
+		bytes += uint64(len(name) + 1 + len(value))
+	}
+	if a.Type == cluster.TypeRegular {
+		bytes += uint64(max(a.Nlink, freeNames)-freeNames) * nameBytes
+	}
+	return bytes
+}
+
 // try applies a command that may be refused, and reports whether it succeeded.
 func (m *quotaModel) try(b fsm.Body) bool {
-	counted := m.view.Uncounted() == 0 // a count adds usage whatever the limits are
+	counted := m.view.Uncounted() == 0 && !m.countsMetadata() && b.Kind() != KindCountMetadata // a count adds usage whatever the limits are
 	_, err := m.apply("w", b)
 	if err == nil {
 		enforced := counted && b.Kind() != KindSetQuota && b.Kind() != KindSwapDefaultQuota

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -222,4 +223,73 @@ func TestQuotaNesting(t *testing.T) {
 			}
 		}
 	}
+}
+
+func annotate(ino cluster.Ino, name string, size int) SetXattr {
+	return SetXattr{Ino: ino, Name: name, Value: make([]byte, size-len(name)-1)}
+}
+
+// TestQuotaCountsMetadata follows the counters through the upgrade, with a user who is thereby over a quota.
+func TestQuotaCountsMetadata(t *testing.T) {
+	e := newQuotaEnv(t)
+	user := QuotaTarget{QuotaUser, 0}
+	e.must("w", SetQuota{user, Limits{Hard: Usage{Bytes: 1000}}})
+	e.count()
+	for i := range countStep.value() { // so that the first step does not reach the others
+		e.add(1, fmt.Sprint(i), cluster.TypeFIFO)
+	}
+	files := map[string]cluster.Ino{}
+	for _, name := range []string{"removed", "shrunk", "renamed", "idle"} {
+		files[name] = e.add(1, name, cluster.TypeRegular)
+		e.must("w", annotate(files[name], "a", 2000))
+		e.must("w", annotate(files[name], "b", 100))
+	}
+	want := func(bytes uint64) {
+		t.Helper()
+		if got := e.view.Quota(user).Used.Bytes; got != bytes {
+			t.Fatalf("the user is charged %d bytes, want %d", got, bytes)
+		}
+	}
+	want(0)
+	e.expect(cluster.OK, CountMetadata{})
+	e.expect(cluster.EDQUOT, annotate(files["idle"], "c", 10))
+	want(0)
+	e.expect(cluster.OK, Rename{FromDir: 1, FromName: "renamed", ToDir: 1, ToName: "other"})
+	e.expect(cluster.OK, RemoveXattr{Ino: files["shrunk"], Name: "b"})
+	e.expect(cluster.OK, Remove{Dir: 1, Name: "removed"})
+	want(4100)
+	e.expect(cluster.EDQUOT, annotate(files["removed"], "c", 10)) // deleted, but open
+	for !e.view.MetadataCounted() {
+		e.expect(cluster.OK, CountMetadata{})
+	}
+	e.expect(cluster.OK, CountMetadata{})
+	want(6200)
+	e.expect(cluster.OK, annotate(files["idle"], "a", 300))
+	e.expect(cluster.OK, Remove{Dir: 1, Name: "shrunk"})
+	e.expect(cluster.OK, Remove{Dir: 1, Name: "other"})
+	want(400)
+
+	e.must("w", CreateSnapshot{Name: "s"})
+	for _, errno := range []cluster.Errno{cluster.OK, cluster.EDQUOT} {
+		_, err := e.apply("w", BeginRestore{Snapshot: 1, Source: files["idle"], Dir: 1, Name: errno.Error()})
+		if !errors.Is(err, errno.Err()) {
+			t.Fatalf("restore: got %v, want %v", err, errno)
+		}
+		e.expect(cluster.OK, AdvanceRestore{ID: e.index})
+	}
+	want(800)
+
+	e.must("w", SetQuota{user, Limits{Hard: Usage{Bytes: 800 + nameBytes}}})
+	for i := range freeNames {
+		e.expect(cluster.OK, Link{Ino: files["idle"], Dir: 1, Name: fmt.Sprint("link", i)})
+	}
+	e.expect(cluster.EDQUOT, Link{Ino: files["idle"], Dir: 1, Name: "more"})
+
+	e.must("w", RemoveQuota{user})
+	e.count()
+	e.check()
+	e.must("w", SetQuota{Target: user})
+	e.count()
+	e.check()
+	want(800 + nameBytes)
 }

@@ -16,6 +16,8 @@ type quotaMark struct {
 	// linked: the file had several names when it was counted, so a directory that
 	// contains it may be in another tree.
 	linked bool
+	// metadata is what the inode is charged besides its data, in bytes; see quotametadata.go.
+	metadata uint64
 }
 
 // A charge is what an inode adds to its trees, user and group.
@@ -28,7 +30,7 @@ type charge struct {
 func (n *inode) charge() charge {
 	c := charge{tree: n.quota.tree, uid: n.UID, gid: n.GID}
 	if !n.quota.released {
-		c.Usage = Usage{Bytes: n.Used, Inodes: 1}
+		c.Usage = Usage{Bytes: n.Used + n.quota.metadata, Inodes: 1}
 	}
 	return c
 }
@@ -40,7 +42,10 @@ func chargeInode(tx *fsm.Tx, n *inode) {
 		return
 	}
 	old, _ := loadInode(tx, n.Ino)
-	n.quota.released = n.Nlink == 0 && (old.Nlink > 0 || old.quota.released && n.Used <= old.Used)
+	old.catchUp(tx)
+	n.quota.metadata = n.metadataDue(tx)
+	grown := n.Used > old.Used || n.quota.metadata > old.quota.metadata
+	n.quota.released = n.Nlink == 0 && (old.Nlink > 0 || old.quota.released && !grown)
 	moveCharge(tx, old.charge(), n.charge(), !n.overQuota)
 }
 

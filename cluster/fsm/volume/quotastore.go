@@ -13,6 +13,7 @@ const (
 	usageReservation uint8 = 6 // id: a file, followed by its epoch and the range's end; value: its start
 	usageReserved    uint8 = 7 // id: a disk class; value: the footprint of all reservations
 	usageDefault     uint8 = 8 // id: QuotaUser or QuotaGroup; value: a defaultRecord
+	usageMetadata    uint8 = 9 // id 0; value: see metadataPosition
 )
 
 // appendNumbers appends the value of one of these records: a sequence of varints.

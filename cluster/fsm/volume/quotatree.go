@@ -52,6 +52,9 @@ func (n *inode) countedTree(r fsm.Reader) uint64 {
 func (n *inode) moveToTree(tx *fsm.Tx, tree uint64, enforce bool) {
 	old := n.charge()
 	n.quota.tree = tree
+	if old.tree == 0 || tree == 0 {
+		n.quota.metadata = n.metadataDue(tx)
+	}
 	moveCharge(tx, old, n.charge(), enforce)
 	putInode(tx, n)
 	if n.Entries > 0 {

@@ -75,7 +75,7 @@ func commandRows() [256]row {
 		KindSetAttr:     {fsm.Base, command(applySetAttr), setAttrGrowth, setAttrScope, setAttrCharge},
 		KindSetClass:    {fsm.Base, command(applySetClass), exempt, unscoped, uncharged},
 		KindTouch:       {fsm.Base, command(applyTouch), noGrowth, listedInodes, uncharged},
-		KindSetXattr:    {fsm.Base, command(applySetXattr), grows, unscoped, uncharged},
+		KindSetXattr:    {fsm.Base, command(applySetXattr), grows, unscoped, xattrCharge},
 		KindRemoveXattr: {fsm.Base, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
 		KindCommitExtents:   {fsm.Base, command(applyCommit), exempt, firstInode, commitCharge},
@@ -101,7 +101,7 @@ func commandRows() [256]row {
 		KindLink | byteNames:        {featureByteNames, command(applyLink), grows, linkScope, linkCharge},
 		KindRemove | byteNames:      {featureByteNames, command(applyRemove), exempt, removeScope, uncharged},
 		KindRename | byteNames:      {featureByteNames, command(applyRename), exempt, renameScope, renameCharge},
-		KindSetXattr | byteNames:    {featureByteNames, command(applySetXattr), grows, unscoped, uncharged},
+		KindSetXattr | byteNames:    {featureByteNames, command(applySetXattr), grows, unscoped, xattrCharge},
 		KindRemoveXattr | byteNames: {featureByteNames, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
 		KindBeginSeal:    {featureSeals, command(applyBeginSeal), exempt, unscoped, uncharged},
@@ -191,6 +191,8 @@ func commandRows() [256]row {
 		KindRestoreEntries:   {FeatureSafetyNet, command(applyRestoreEntries), grows, unscoped, rootCharge},
 		KindKeepRestoreTimes: {FeatureSafetyNet, command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
 		KindSizeRemoval:      {FeatureSafetyNet, command(applySizeRemoval), exempt, noInodes, uncharged},
+
+		KindCountMetadata: {FeatureMetadataQuotas, command(applyCountMetadata), exempt, unscoped, uncharged},
 
 		KindRestartAges: {FeatureArrivals, command(applyRestartAges), exempt, unscoped, uncharged},
 

@@ -13,6 +13,11 @@ const maxInodeGap = 32
 // InodesOf calls fn for those of some inodes that exist, with their index. inos must be sorted,
 // and may have duplicates. The attributes are valid during the call.
 func (v View) InodesOf(inos []cluster.Ino, fn func(i int, a *cluster.Attr)) {
+	v.InodesWithMetadata(inos, func(i int, a *cluster.Attr, _ uint64) { fn(i, a) })
+}
+
+// InodesWithMetadata is InodesOf, and also passes the bytes that quotas count for extended attributes and hard links.
+func (v View) InodesWithMetadata(inos []cluster.Ino, fn func(i int, a *cluster.Attr, metadata uint64)) {
 	var n inode
 	for first, end := 0, 0; first < len(inos); first = end {
 		for end++; end < len(inos) && inos[end]-inos[end-1] <= maxInodeGap; {
@@ -28,7 +33,7 @@ func (v View) InodesOf(inos []cluster.Ino, fn func(i int, a *cluster.Attr)) {
 				if n, err = decodeInode(val); err != nil {
 					damaged("inode", uint64(ino))
 				}
-				fn(i, &n.Attr)
+				fn(i, &n.Attr, n.metadataBytes())
 			}
 			return true
 		})

@@ -33,7 +33,8 @@ func duCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "du PATH", Short: "Show what takes the space in a tree", Args: cobra.ExactArgs(1),
 		Long: "Scan the tree at PATH inside the cluster. LOGICAL is the size of the files, and DATA is what they hold\n" +
-			"without holes. STORED is the disk space that their classes need for it, and COLD is the part that is only in\n" +
+			"without holes, plus the extended attributes and hard links that quotas count.\n" +
+			"STORED is the disk space that their classes need for the data, and COLD is the part that is only in\n" +
 			"object storage. SNAPSHOTS is overwritten and deleted data that only snapshots hold. Hard links count once.\n\n" +
 			"Without flags, a volume or a quota tree is not scanned: the command prints its counters at once.",
 		Example: "  hawser du /main/projects\n  hawser du /main/projects --depth 2 --top 10\n  hawser du /main/scratch --by user",

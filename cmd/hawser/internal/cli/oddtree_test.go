@@ -40,7 +40,7 @@ var oddJobs = []struct {
 	run  func(*oddTree)
 }{
 	{"find", []string{"jobs/treescan"}, func(o *oddTree) { o.wantTheses("/main/home") }},
-	{"du", nil, func(o *oddTree) { o.says("du /main/home --depth 1", "u0", "u7", "deep", "sparse") }},
+	{"du", nil, func(o *oddTree) { o.says("du /main/home --depth 1", "u0", "u7", "deep", "sparse", "64 KiB") }},
 	{"check", []string{"jobs/check"}, func(o *oddTree) { o.says("check") }},
 	{"scrub", []string{"backend/scrub.go"}, func(o *oddTree) { o.says("scrub /main/home") }},
 	{"locks close", []string{"backend/opens.go"}, func(o *oddTree) { o.says("locks close /main/home") }},
@@ -48,7 +48,8 @@ var oddJobs = []struct {
 	{"convert", []string{"datastore/recode", "vfs/recoding"}, func(o *oddTree) { o.says("class set /main/home copies=1 --convert") }},
 	{"quota", nil, func(o *oddTree) {
 		o.says("quota set /main/home --files 100000")
-		o.says("quota list /main", "/main/home")
+		o.awaits("du /main/home", "64 KiB")
+		o.says("quota list /main", "64 KiB")
 	}},
 	{"seal", nil, func(o *oddTree) { o.fails("dataset seal /main/home", "/main/home/deep/", "levels deep") }},
 	{"diff", []string{"fsm/volume"}, func(o *oddTree) {
@@ -60,6 +61,10 @@ var oddJobs = []struct {
 		o.fails("snapshot rollback /main/home monday --yes", "/main/home/deep/", "levels deep")
 		o.lists("find /main/home --name new", "/main/home/u0/new /main/home/u7/new")
 		o.says("snapshot rollback /main/home/sparse monday --yes")
+		o.says("rm /main/home/attribute/work --yes --now")
+		o.awaits("du /main/home", " 40 B")
+		o.says("snapshot rollback /main/home/attribute monday --yes")
+		o.says("du /main/home", "64 KiB")
 	}},
 	{"restore", []string{"backend/snapshotrestore.go"}, func(o *oddTree) {
 		o.fails("snapshot restore /main/home monday --to /main/old", "/main/home/deep/", "levels deep")
@@ -67,10 +72,11 @@ var oddJobs = []struct {
 	}},
 	{"backup", []string{"jobs/backup"}, func(o *oddTree) {
 		o.says("backup create /main " + o.dir + "/backup")
-		o.says("backup restore " + o.dir + "/backup /whole")
+		o.says("backup restore " + o.dir + "/backup /whole --settings")
 		o.wantTheses("/whole/home")
+		o.awaits("du /whole/home", "64 KiB")
 	}},
-	{"pattern", nil, func(o *oddTree) { o.fails("lifecycle set /main/home/* --purge-after 1d --yes", `'/home/\*'`) }},
+	{"pattern", nil, func(o *oddTree) { o.fails("lifecycle set /main/home/* --purge-after 1d --yes", `'/main/home/\*'`) }},
 	{"copies", []string{"jobs/lifecycle"}, func(o *oddTree) {
 		o.says("remote add lake s3://lake --endpoint http://127.0.0.1:1 --anonymous --no-check")
 		o.says("lifecycle set /main/home/?* --match work --settle 1s --copy-to lake:homes --yes")
@@ -105,6 +111,7 @@ var oddJobs = []struct {
 		o.wantTheses("/main/home")
 	}},
 	{"export", []string{"cli/offline"}, func(o *oddTree) {
+		o.says("check")
 		o.stop[0]()
 		c := o.configs[0]
 		_, notices, err := run("data", "export", "--volume", "main", "--to", o.dir+"/export", "--data-dir", c.Node.Data, "--disk", c.Node.Disks[0])

@@ -216,15 +216,14 @@ func newSurplus(dir cluster.Ino, at string, e volume.Dirent, wanted bool) *surpl
 func (p *planner) compareAttributes(n *node) {
 	want, have := load(p.snapshot.View, n.source), load(p.present, n.ino)
 	for _, q := range n.childQuotas {
-		q.add(&want.Attr, n.ino == 0)
+		q.add(p.usage.charge(want), n.ino == 0)
 	}
 	if n.reset = n.ino == 0 || !want.sameAttributes(have); n.ino == 0 {
-		p.usage.add(n.quotaDir, &want.Attr, 1)
+		p.usage.add(n.quotaDir, &want.Attr, p.usage.charge(want), 1)
 	} else if n.reset {
 		p.Reset++
-		p.usage.add(n.quotaDir, &have.Attr, -1)
-		have.UID, have.GID = want.UID, want.GID
-		p.usage.add(n.quotaDir, &have.Attr, 1)
+		p.usage.add(n.quotaDir, &have.Attr, p.usage.charge(have), -1)
+		p.usage.add(n.quotaDir, &want.Attr, p.usage.charge(want)-want.Used+have.Used, 1) // it keeps its data
 	}
 }
 
@@ -355,7 +354,7 @@ func (p *planner) dispose(ctx context.Context, s *surplus, depth int) (stays boo
 		p.removed[s.ino]++
 	}
 	if s.isDir || have.Nlink == 1 || p.removed[s.ino] == have.Nlink {
-		p.usage.add(s.ino, &have.Attr, -1)
+		p.usage.add(s.ino, &have.Attr, p.usage.charge(have), -1)
 	}
 	if !s.isDir {
 		p.removeFiles = append(p.removeFiles, s)

@@ -44,8 +44,8 @@ type childQuota struct {
 	grows      bool // the rollback creates something in it; what only moves there may exceed the limits
 }
 
-func (q *childQuota) add(a *cluster.Attr, created bool) {
-	q.used.Bytes += a.Used
+func (q *childQuota) add(bytes uint64, created bool) {
+	q.used.Bytes += bytes
 	q.used.Inodes++
 	q.grows = q.grows || created
 }
@@ -59,8 +59,17 @@ type quotaChange struct {
 	bytes, inodes int64
 }
 
-// add adds sign × a to the quotas of its owners, and to the trees that contain the inode at.
-func (u usageChange) add(at cluster.Ino, a *cluster.Attr, sign int64) {
+// charge returns the bytes that quotas count for a.
+func (u usageChange) charge(a *version) uint64 {
+	bytes := a.Used
+	if u.live.MetadataCounted() {
+		a.view.InodesWithMetadata([]cluster.Ino{a.Ino}, func(_ int, _ *cluster.Attr, metadata uint64) { bytes += metadata })
+	}
+	return bytes
+}
+
+// add adds sign × an inode with some bytes to the quotas of the owners in a, and to the trees that contain the inode at.
+func (u usageChange) add(at cluster.Ino, a *cluster.Attr, bytes uint64, sign int64) {
 	quotas := []volume.Quota{
 		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(a.UID)}),
 		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(a.GID)}),
@@ -74,7 +83,7 @@ func (u usageChange) add(at cluster.Ino, a *cluster.Attr, sign int64) {
 		if u.quotas[q.QuotaKey] == nil {
 			u.quotas[q.QuotaKey] = &quotaChange{Quota: q.At(u.now)}
 		}
-		u.quotas[q.QuotaKey].bytes += sign * int64(a.Used)
+		u.quotas[q.QuotaKey].bytes += sign * int64(bytes)
 		u.quotas[q.QuotaKey].inodes += sign
 	}
 }

@@ -211,8 +211,13 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			f.write("d/home/u/sub/new=1")
 			f.must(volume.BeginSeal{Dir: f.ino("d/home")})
 		}, cluster.EROFS},
-		"sealed hard link":  {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
-		"quota":             {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
+		"sealed hard link": {func(f *fixture) { f.link("d/new", "out/link"); seal("out")(f) }, cluster.EROFS},
+		"quota":            {func(f *fixture) { f.setQuota("d", volume.Usage{Bytes: 10}) }, cluster.EDQUOT},
+		"quota with metadata": {func(f *fixture) {
+			f.must(volume.RemoveXattr{Ino: f.ino("d/f"), Name: "notes"})
+			f.must(volume.CountMetadata{})
+			f.setQuota("d", volume.Usage{Bytes: 100})
+		}, cluster.EDQUOT},
 		"each_child bytes":  {eachChild(volume.Usage{Bytes: 2}), cluster.EDQUOT},
 		"each_child inodes": {eachChild(volume.Usage{Inodes: 2}), cluster.EDQUOT},
 		"expired grace period": {func(f *fixture) { // the fixture's commands have times long ago
@@ -233,6 +238,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			for _, name := range []string{"d/big", "d/f", "d/home/u/sub/f"} {
 				f.must(volume.SetAttr{Ino: f.ino(name), Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}})
 			}
+			f.must(volume.SetXattr{Ino: f.ino("d/f"), Name: "notes", Value: make([]byte, 100)})
 			f.snapshot("s")
 			f.remove("d/big")
 			f.write("d/new=2")

@@ -53,6 +53,8 @@ type File struct {
 	*treewalk.Node
 	Event Event
 	Attr  cluster.Attr // if the scan loads attributes, and the event is not Left
+	// Metadata is what quotas count besides Attr.Used, in bytes. It is loaded with Attr.
+	Metadata uint64
 }
 
 // A Scan describes what to read. Only Source and Batch are required.
@@ -170,7 +172,10 @@ func (r *run) flush() error {
 // load reads the attributes, and drops the files that have vanished since their directory's page was read.
 func (r *run) load() {
 	r.order.sort(r.files, func(f *File) bool { return f.Event == Entered })
-	r.view.InodesOf(r.order.inos, func(i int, a *cluster.Attr) { r.files[r.order.entries[i].index].Attr = *a })
+	r.view.InodesWithMetadata(r.order.inos, func(i int, a *cluster.Attr, metadata uint64) {
+		f := &r.files[r.order.entries[i].index]
+		f.Attr, f.Metadata = *a, metadata
+	})
 	kept := 0
 	for i := range r.files {
 		f := &r.files[i]

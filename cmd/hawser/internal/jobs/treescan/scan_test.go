@@ -227,7 +227,8 @@ func TestSeveralBatches(t *testing.T) {
 	}
 	got := f.survey(".", Survey{Depth: 1})
 	slices.Sort(got)
-	f.expect(got, "a {602 10 10 20 0 0}", "b {2 10 10 20 0 0}", "{605 20 20 40 0 0}")
+	const bytes = 10 + (n+1-8)*256 // each file has n+1 names, of which eight are free
+	f.expect(got, fmt.Sprintf("a {602 10 %d 20 0 0}", bytes), fmt.Sprintf("b {2 10 %d 20 0 0}", bytes), fmt.Sprintf("{605 20 %d 40 0 0}", 2*bytes))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	batches := 0

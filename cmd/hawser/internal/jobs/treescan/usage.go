@@ -17,8 +17,8 @@ const maxGroups = 100_000
 type Usage struct {
 	Files   uint64 `json:"files"`         // including directories
 	Logical uint64 `json:"logical_bytes"` // the sizes of regular files, including holes
-	Bytes   uint64 `json:"bytes"`         // written or reserved, as quotas count them
-	// Stored is the disk space that the local part of Bytes needs under the files' classes.
+	Bytes   uint64 `json:"bytes"`         // data, reservations and large metadata, as quotas count them
+	// Stored is the disk space that the local data in Bytes needs under the files' classes.
 	Stored uint64 `json:"stored_bytes"`
 	Cold   uint64 `json:"cold_bytes"` // the part of Bytes that is only in object storage
 	// Snapshots counts one copy of the overwritten and deleted data that only snapshots hold.
@@ -100,14 +100,15 @@ func (t *tally) measure(v volume.View, files []File) {
 		if f.Event != Entered || t.Omit[f.Ino] || f.Attr.Nlink > 1 && !f.IsDir() && !t.linked.add(f.Ino) {
 			continue
 		}
-		if u.Files = 1; f.Type != cluster.TypeRegular {
+		u.Files, u.Bytes = 1, f.Attr.Used+f.Metadata
+		if f.Type != cluster.TypeRegular {
 			continue
 		}
-		u.Logical, u.Bytes = f.Attr.Size, f.Attr.Used
-		if t.hasCold && u.Bytes > 0 {
+		u.Logical = f.Attr.Size
+		if t.hasCold && f.Attr.Used > 0 {
 			u.Cold = coldBytes(v, &f.Attr)
 		}
-		u.Stored = volume.Footprint(f.Attr.Class, u.Bytes-u.Cold)
+		u.Stored = volume.Footprint(f.Attr.Class, f.Attr.Used-u.Cold)
 	}
 	if !t.hasOld {
 		return

@@ -48,7 +48,8 @@ var growthExemptions = map[string][]string{
 	"not measured: it needs a lost node, pool or cluster": {
 		"ReplaceNode", "PreviewPoolRecovery", "RecoverPool", "BeginClusterRestore", "RestoredAccess",
 	},
-	"not measured: it needs a job that is still running": {"CancelRestore", "IncludeInBackup"},
+	"not measured: it reads the inodes once, and only in a volume that had quotas before feature level 10": {"counting metadata for quotas"},
+	"not measured: it needs a job that is still running":                                                   {"CancelRestore", "IncludeInBackup"},
 }
 
 // A rowStep is a part of a row.

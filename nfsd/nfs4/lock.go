@@ -141,6 +141,9 @@ func (c *compound) lock() proto.Status {
 	if st != proto.OK {
 		return st
 	}
+	if !reclaim {
+		c.noteLateLock(&want)
+	}
 	return c.returnStateid(sid)
 }
 

@@ -130,7 +130,7 @@ func (c *compound) open() proto.Status {
 	sid.Encode(c.e)
 	c.changeInfo(found.change)
 	flags := uint32(proto.OpenResultLocktypePosix)
-	if !c.at.SillyRename() {
+	if c.preservesUnlinked() {
 		// Linux then removes the file even while a bind mount holds it, of which the server knows nothing.
 		flags |= proto.OpenResultPreserveUnlinked
 	}

@@ -67,3 +67,52 @@ func (c *compound) holdUnlinked(a *openArgs, f vfs.File) (state.Stateid, proto.S
 	}
 	return state.Stateid{}, proto.ErrStale
 }
+
+// A program that removes its lock files checks after each lock that the name still leads to its file: it
+// compares fstat with stat. Linux answers both from one cached inode, and after OPEN4_RESULT_PRESERVE_UNLINKED it
+// keeps the name even of a file without links (nfs_lookup_verify_inode). So the check would pass for a file that
+// another client has removed, and two programs would hold the lock. Only STALE makes Linux look the name up again.
+//
+// The plain remedies break programs. Without the flag, a tree with open files cannot be removed, and Linux 6.1 fails
+// the fstat of a file that another client has removed. Refusing the lock fails flock(1), and refusing the first
+// GETATTR fails the libraries that only read the link count. So such a late lock is granted, and while it is held:
+//
+//   - The first GETATTR succeeds. Like those that accompany other operations, it omits the ctime, although RFC 8881
+//     §18.7.3 asks for every supported attribute. The next stat then cannot be answered from the cache.
+//   - Each further GETATTR gets STALE. A stat by name then finds the new file, or none.
+
+// noteLateLock notes whether the lock that was just granted may be that of a lock file which another client has removed.
+// The locks of databases lie beyond the first byte, and the readers of a replaced file take shared locks.
+func (c *compound) noteLateLock(l *vfs.Lock) {
+	if l.Start > 0 || !c.preservesUnlinked() || c.p.state.UnlinkedBy(c.client, c.cur) {
+		return
+	}
+	c.attrOK = false // the removal may have come just before the lock
+	a, st := c.getattr()
+	if st != proto.OK || a.Nlink == 0 && (l.Exclusive || a.Size == 0) {
+		c.p.state.MarkLateLock(c.client, c.cur)
+	}
+}
+
+// preservesUnlinked reports whether OPEN tells the client that it can remove the files that it has open.
+func (c *compound) preservesUnlinked() bool { return c.minor > 0 && !c.at.SillyRename() }
+
+// afterLateLock returns those of the attributes asked that GETATTR may show of a file with the attributes a.
+func (c *compound) afterLateLock(asked bitmap, a *vfs.Attr) (bitmap, proto.Status) {
+	if a.Nlink > 0 || c.client == nil {
+		return asked, proto.OK
+	}
+	const statOps = 3 // SEQUENCE, PUTFH and GETATTR
+	more := 0
+	if c.ops == statOps {
+		more = 1
+	}
+	stats, held := c.p.state.LateLock(c.client, c.cur, more)
+	switch {
+	case !held:
+		return asked, proto.OK
+	case more > 0 && stats > 1:
+		return asked, proto.ErrStale
+	}
+	return asked.without(attrSet(proto.AttrTimeMetadata)), proto.OK
+}

@@ -144,3 +144,62 @@ func TestOpenByNameRacesWithRename(t *testing.T) {
 	fs.replaced.Store(true)
 	s.mustOpen(s.root(), openHow{name: "f"})
 }
+
+// TestLockOfRemovedFile checks which locks make a client look the name of its file up again: it gets
+// the lock, one GETATTR that it cannot cache, and then STALE until it unlocks.
+func TestLockOfRemovedFile(t *testing.T) {
+	for name, x := range map[string]struct {
+		kind                 uint32
+		off                  uint64
+		content              string
+		own, early, lookedUp bool
+	}{
+		"a waiter":                    {kind: proto.WriteLt, lookedUp: true},
+		"a waiter for a pid file":     {kind: proto.WritewLt, content: "1", lookedUp: true},
+		"a waiter for a shared lock":  {kind: proto.ReadLt, lookedUp: true},
+		"a reader of a replaced file": {kind: proto.ReadLt, content: "data"},
+		"a database":                  {kind: proto.WriteLt, off: 1 << 30},
+		"the remover":                 {kind: proto.WriteLt, own: true},
+		"an earlier holder":           {kind: proto.WriteLt, early: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			s, remover := r.newSession("locker"), r.newSession("remover")
+			if x.own {
+				remover = s
+			}
+			root := s.root()
+			o := s.mustOpen(root, openHow{create: true, name: "f", access: proto.ShareAccessBoth})
+			s.is(o.fh, writeOp(o.sid, 0, proto.FileSync, []byte(x.content)), proto.OK)
+			remove := func() { remover.is(root, named(proto.OpRemove, "f"), proto.OK) }
+			if !x.early {
+				remove()
+			}
+			lock := s.mustLock(o, x.kind, x.off, "owner")
+			if x.early {
+				remove()
+			}
+			stat := func(want proto.Status, cacheable bool) {
+				t.Helper()
+				st, d := s.one(o.fh, proto.OpGetattr, getattr(proto.AttrNumlinks, proto.AttrTimeMetadata))
+				if st != want {
+					t.Fatalf("GETATTR returns %v, want %v", st, want)
+				}
+				if st != proto.OK {
+					return
+				}
+				if shown, _ := decodeBitmap(d); shown.has(proto.AttrTimeMetadata) != cacheable || !shown.has(proto.AttrNumlinks) {
+					t.Errorf("GETATTR shows %v, want the ctime: %v", shown, cacheable)
+				}
+			}
+			s.do(putfh(o.fh), readOp(o.sid, 0, 1), getattr(proto.AttrSize)).is(proto.OK)
+			stat(proto.OK, !x.lookedUp)
+			if x.lookedUp {
+				stat(proto.ErrStale, false)
+				s.do(putfh(o.fh), readOp(o.sid, 0, 1), getattr(proto.AttrSize)).is(proto.OK)
+				s.is(o.fh, unlockOp(lock, 0, ^uint64(0)), proto.OK)
+			}
+			stat(proto.OK, true)
+		})
+	}
+}

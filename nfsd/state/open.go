@@ -44,6 +44,10 @@ type Open struct {
 	lostWrite  bool         // see refuse
 	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
 	unlinkedByClient bool
+	// lateLock: its latest lock came after the file had lost its last name. lateStats counts the
+	// client's requests for the attributes since. Under client.mu.
+	lateLock  bool
+	lateStats int
 
 	next, prev *Open // other opens of the file; under the shard's lock
 }

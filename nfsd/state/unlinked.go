@@ -30,6 +30,31 @@ func (m *Manager) UnlinkedBy(c *Client, f vfs.File) bool {
 	return slices.ContainsFunc(opens, func(o *Open) bool { return o.unlinkedByClient })
 }
 
+// MarkLateLock notes on c's opens of f that c has just locked f, which had no name any more.
+func (m *Manager) MarkLateLock(c *Client, f vfs.File) {
+	opens := m.clientOpens(c, f)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range opens {
+		o.lateLock, o.lateStats = true, 0
+	}
+}
+
+// LateLock reports whether c still holds a lock of f after MarkLateLock. It adds more to a
+// counter that the mark has reset, and returns the sum.
+func (m *Manager) LateLock(c *Client, f vfs.File, more int) (stats int, held bool) {
+	opens := m.clientOpens(c, f)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range opens {
+		if o.lateLock && o.holdsLocks() {
+			o.lateStats += more
+			stats, held = max(stats, o.lateStats), true
+		}
+	}
+	return stats, held
+}
+
 func (m *Manager) clientOpens(c *Client, f vfs.File) (opens []*Open) {
 	m.shares.each(f, func(o *Open) {
 		if o.client == c {

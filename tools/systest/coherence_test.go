@@ -57,6 +57,47 @@ with open(b/"f") as f:
 with open(a/"f") as f:
     (a/"f").unlink()
     expect("content", Path(f"/proc/self/fd/{f.fileno()}").read_text(), "kept")`},
+	{"a tree with open files can be removed", `
+(a/"d").mkdir()
+with open(a/"d"/"f", "w+") as f, open(a/"d"/"g", "w") as locked:
+    fcntl.flock(locked, fcntl.LOCK_EX)
+    f.write("kept")
+    for name in "fg":
+        (a/"d"/name).unlink()
+    expect("names", os.listdir(a/"d") + os.listdir(b/"d"), [])
+    (a/"d").rmdir()
+    os.fchmod(f.fileno(), 0o600)
+    f.seek(0)
+    expect("content", f.read(), "kept")
+    expect("mode", os.fstat(f.fileno()).st_mode & 0o777, 0o600)
+    expect("reopened content", Path(f"/proc/self/fd/{f.fileno()}").read_text(), "kept")
+    expect("links", os.fstat(locked.fileno()).st_nlink, 0)`},
+	{"descriptors of a file that another node replaces keep working", `
+(a/"f").write_text("old")
+with open(b/"f", "r+") as f:
+    fcntl.flock(f, fcntl.LOCK_EX)
+    (a/"tmp").write_text("new")
+    (a/"tmp").rename(a/"f")
+    for mode in 0o600, 0o640:
+        os.fchmod(f.fileno(), mode)
+        expect("mode", os.fstat(f.fileno()).st_mode & 0o777, mode)
+        expect("content", os.pread(f.fileno(), 9, 0), b"old")
+        fcntl.flock(f, fcntl.LOCK_UN)
+        fcntl.flock(f, fcntl.LOCK_SH)`},
+	{"a waiter gets the lock of a removed file, and notices the removal", `
+def begin(path):
+    return os.open(path, os.O_RDWR | os.O_CREAT)
+for i in range(5):
+    name = f"lock{i}"
+    holder, waiter = begin(a/name), begin(b/name)
+    fcntl.flock(holder, fcntl.LOCK_EX)
+    (a/name).unlink()
+    os.close(holder)
+    successor = begin(a/name)
+    fcntl.flock(waiter, fcntl.LOCK_EX)
+    locked = os.fstat(waiter)
+    expect("links", locked.st_nlink, 0)
+    assert locked.st_ino != (b/name).stat().st_ino, "the name still leads to the removed file"`},
 	{"close publishes content and size", `
 for size in range(1, 41):
     (a/"f").write_text("x" * size)

@@ -20,8 +20,7 @@ func (c *compound) takePlaces() proto.Status {
 	if !begins || c.fs.Quorums == nil {
 		return proto.OK
 	}
-	next := c.following()
-	if transfersData(next) && c.onlyReads() {
+	if transfersData(c.following()) && c.onlyReads() {
 		c.makeRepeatable() // it can be refused at any time, so it needs no place
 		return proto.OK
 	}
@@ -36,20 +35,26 @@ func (c *compound) takePlaces() proto.Status {
 		}
 		return proto.OK
 	}
-	// The client repeats a refused request as a new one, which would not find the stored results.
-	if !c.replay || c.onlyReads() {
-		return proto.ErrDelay
-	}
-	origin := c.at.Origin(c.origin)
-	mayChangeOtherVolume := c.minor == 2 && next == proto.OpPutfh // as a COPY does
-	if !mayChangeOtherVolume && c.p.shared.NeverExecuted(c.cur.Volume, origin) {
-		return proto.ErrDelay
-	}
-	how, onlyWrites := c.soleWrite()
-	if onlyWrites && c.p.shared.MayRepeatWrite(how, c.cur.Volume, origin) {
+	if c.p.shared.Refuses(c.kind(), c.cur.Volume, c.at.Origin(c.origin)) {
 		return proto.ErrDelay
 	}
 	return proto.OK
+}
+
+// kind classifies the remaining operations for shared.Identity.Refuses.
+func (c *compound) kind() shared.RequestKind {
+	how, onlyWrites := c.soleWrite()
+	switch {
+	case c.onlyReads():
+		return shared.Read
+	case !c.replay:
+		return shared.NewChange
+	case c.minor == 2 && c.following() == proto.OpPutfh: // as in a COPY
+		return shared.ReplayElsewhere
+	case onlyWrites && how == vfs.Unstable:
+		return shared.UnstableReplay
+	}
+	return shared.PossibleReplay
 }
 
 // makeRepeatable lets all remaining operations fail with vfs.ErrNoQuorum.

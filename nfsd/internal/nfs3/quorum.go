@@ -1,6 +1,9 @@
 package nfs3
 
-import "github.com/hawserfs/hawser/vfs"
+import (
+	"github.com/hawserfs/hawser/nfsd/internal/shared"
+	"github.com/hawserfs/hawser/vfs"
+)
 
 // This file keeps a volume without a quorum from holding all of a connection; see package places.
 
@@ -9,14 +12,7 @@ import "github.com/hawserfs/hawser/vfs"
 func (r *request) takePlaces() error {
 	id, volume := r.p.id, r.obj.File.Volume
 	r.places.Release() // those of an earlier attempt
-	if id.TakePlaces(r.call, &r.places, volume) {
-		return nil
-	}
-	repeatable := r.proc.flags&modifies == 0
-	if r.call.Procedure == procWrite {
-		repeatable = !r.tookOver || id.MayRepeatWrite(r.args.stable, volume, r.origin)
-	}
-	if !repeatable && !id.NeverExecuted(volume, r.origin) {
+	if id.TakePlaces(r.call, &r.places, volume) || !id.Refuses(r.kind(), volume, r.origin) {
 		return nil
 	}
 	// Linux sends a GETACL before it creates a file, and repeats an ACL call only if that gets no reply.
@@ -25,6 +21,20 @@ func (r *request) takePlaces() error {
 	}
 	r.placeless = true
 	return vfs.ErrNoQuorum
+}
+
+// kind classifies the request for shared.Identity.Refuses.
+func (r *request) kind() shared.RequestKind {
+	isWrite := r.call.Procedure == procWrite
+	switch {
+	case r.proc.flags&modifies == 0:
+		return shared.Read
+	case isWrite && !r.tookOver:
+		return shared.NewChange
+	case isWrite && r.args.stable == vfs.Unstable:
+		return shared.UnstableReplay
+	}
+	return shared.PossibleReplay
 }
 
 // dropsRetransmission reports whether the call ends without a reply, because an earlier transmission on the same

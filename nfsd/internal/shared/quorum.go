@@ -17,7 +17,7 @@ const PlaceWait = time.Second
 
 // TakePlaces adds the places of a call to t and takes them, before the call begins in a volume. A call that gets none in time
 // may begin without them once its volume has shown a quorum. So an election or a slow disk makes no call fail.
-// If TakePlaces returns false, the volume has lost its quorum, and the call should be refused if that is safe.
+// If TakePlaces returns false, the volume has lost its quorum, and Refuses decides about the call.
 // The caller releases t in either case.
 func (id *Identity) TakePlaces(call *oncrpc.Call, t *places.Ticket, volume vfs.VolumeID) bool {
 	fs := id.FS.Quorums
@@ -47,24 +47,50 @@ func (id *Identity) CaughtUp(volume vfs.VolumeID) bool {
 	return since != 0 && id.FS.Quorums.SyncedAfter(volume, since)
 }
 
-// NeverExecuted reports whether it is certain, without a quorum, that no earlier transmission of a
-// request has changed a volume. It needs FS.Quorums.
-func (id *Identity) NeverExecuted(volume vfs.VolumeID, o vfs.Origin) bool {
-	return id.CaughtUp(volume) && id.FS.Quorums.UnknownOrigin(volume, o)
+// A RequestKind says what can go wrong if a request is refused, and its client repeats it as a new one.
+type RequestKind int
+
+// The kinds of requests.
+const (
+	Read      RequestKind = iota // it changes nothing
+	NewChange                    // no earlier transmission can have been executed
+	// PossibleReplay is a change that an earlier front-end may have executed. The new request would not find the stored result.
+	PossibleReplay
+	// ReplayElsewhere is a PossibleReplay that may change another volume than the one that lacks its quorum.
+	ReplayElsewhere
+	// UnstableReplay is a PossibleReplay that is only an unstable WRITE, which NFS lets a client repeat after any restart
+	// of its server. It is refused even if it may have been executed. Otherwise the stream of one writer would fill its session
+	// or connection after a failover, for as long as its volume has no quorum.
+	//
+	// The WRITE then takes effect twice if an earlier front-end has proposed it, which RFC 8881 §2.10.6 forbids.
+	// The harm that the RFC describes cannot follow: the original cannot overwrite what its client writes later. The earlier
+	// front-end is fenced before this one changes the volume (member.GatedGroup), so both effects precede the reply.
+	// A client unlocks only after that reply. The second effect therefore shows only if another client has changed the same
+	// bytes without a lock between the two effects.
+	UnstableReplay
+)
+
+// refusals says when a request of each kind is refused, once its volume has lost its quorum. Otherwise it begins, and waits.
+var refusals = [...]struct {
+	refused    bool
+	ifNoResult bool // only if the local replica has no result of the request
+	ifCaughtUp bool // only if that replica has all changes of the earlier front-ends
+}{
+	Read:            {refused: true},
+	NewChange:       {refused: true},
+	PossibleReplay:  {refused: true, ifNoResult: true, ifCaughtUp: true},
+	ReplayElsewhere: {refused: false},
+	UnstableReplay:  {refused: true, ifNoResult: true},
 }
 
-// MayRepeatWrite reports whether a WRITE without a place may be refused although an earlier front-end may have
-// executed it. Otherwise the stream of one writer would fill its session or connection after a failover, for as
-// long as its volume has no quorum. It needs FS.Quorums.
-//
-// The client repeats the WRITE as a new request. That is allowed only for an unstable WRITE, which NFS lets a client
-// repeat after any restart of its server, and only if the local replica has no result for it. The WRITE then takes
-// effect twice if an earlier front-end has proposed it, which RFC 8881 §2.10.6 forbids.
-//
-// The harm that the RFC describes cannot follow: the original cannot overwrite what its client writes later. The earlier
-// front-end is fenced before this one changes the volume (member.GatedGroup), so both effects precede the reply.
-// A client unlocks only after that reply. The second effect therefore shows only if another client has changed the same
-// bytes without a lock between the two effects.
-func (id *Identity) MayRepeatWrite(how vfs.Stability, volume vfs.VolumeID, o vfs.Origin) bool {
-	return how == vfs.Unstable && id.FS.Quorums.UnknownOrigin(volume, o)
+// Refuses reports whether a request for which TakePlaces has returned false is to be refused.
+func (id *Identity) Refuses(kind RequestKind, volume vfs.VolumeID, o vfs.Origin) bool {
+	rule := refusals[kind]
+	if rule.ifCaughtUp && !id.CaughtUp(volume) {
+		return false
+	}
+	if rule.ifNoResult && !id.FS.Quorums.UnknownOrigin(volume, o) {
+		return false
+	}
+	return rule.refused
 }

@@ -118,6 +118,9 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	case done:
 		return c.attrResult(body)
 	}
+	if err := m.inodes.admitChange(r, f); err != nil {
+		return Attr{}, err
+	}
 	if err := s.admitACL(&set); err != nil {
 		return Attr{}, err
 	}

@@ -137,6 +137,9 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 		return Attr{}, ChangeInfo{}, cluster.EEXIST
 	}
 	body, err := c.once(volume.Link{Cred: r.cred, Ino: f.Ino, Dir: dir.Ino, Name: name})
+	if errors.Is(err, cluster.ENOENT) { // f has no name; see inodeReader.accessible
+		err = cluster.ESTALE
+	}
 	if err != nil {
 		return Attr{}, ChangeInfo{}, err
 	}

@@ -65,7 +65,7 @@ type NamespaceFS interface {
 	Readlink(r *Request, f File) (string, error)
 	// Create makes a file of any type in dir.
 	Create(r *Request, dir File, name string, args CreateArgs) (Created, error)
-	// Link makes dir/name a hard link to f.
+	// Link makes dir/name a hard link to f. It fails with ESTALE if f has no name left.
 	Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, error)
 	// Remove removes dir/name, a directory only if it is empty.
 	Remove(r *Request, dir File, name string) (ChangeInfo, error)

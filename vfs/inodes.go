@@ -74,17 +74,46 @@ func (in *inodeReader) forRead(r *Request, f File) (Attr, error) {
 	return in.get(r, f)
 }
 
+// A file without names is kept for those who have it open. Any other request for it comes from a client whose
+// cached name is outdated, and only ESTALE makes that client look the name up again. So such a file:
+//
+//   - Can be read and written while anybody may have it open (accessible). A read-only open may be unknown after a
+//     crash, and an NFSv3 or pNFS client uses no open of its own.
+//   - Takes changes of its attributes only from a caller that is known to have it open (admitChange). A chmod by
+//     name would otherwise succeed, and be lost.
+//   - Gets no new name (System.Link).
+
 // accessible reports whether an unlinked file is still accessible: it is open here, it has a recorded
 // open, or a fenced front-end may have had it open. Otherwise it is about to be freed.
 func (in *inodeReader) accessible(a *Attr) bool {
-	open := a.Type != cluster.TypeRegular || in.opens.has(a.Ino)
-	if !open {
-		in.View.States(a.Ino, func(st *volume.State) bool {
-			open = !in.drops.has(a.Ino, st.Other)
-			return !open
-		})
+	return in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
+}
+
+// admitChange fails with ESTALE if f has no name, and r's caller is not known to have it open. If f loses
+// its name afterwards, the change counts as the earlier of the two.
+func (in *inodeReader) admitChange(r *Request, f File) error {
+	isCallers := anyState
+	if r.unopened.file == f {
+		isCallers = func(st *volume.State) bool { return st.Client == r.unopened.client }
+	} else if in.opens.has(f.Ino) {
+		return nil
 	}
-	return open || in.View.HeldOver(a.Ino)
+	a, err := in.get(r, f)
+	if err == nil && a.Nlink == 0 && !in.hasRecord(f.Ino, isCallers) {
+		return cluster.ESTALE
+	}
+	return err
+}
+
+func anyState(*volume.State) bool { return true }
+
+// hasRecord reports whether a file has a recorded state that matches, and is not about to be dropped.
+func (in *inodeReader) hasRecord(ino Ino, matches func(*volume.State) bool) (found bool) {
+	in.View.States(ino, func(st *volume.State) bool {
+		found = matches(st) && !in.drops.has(ino, st.Other)
+		return !found
+	})
+	return found
 }
 
 // attr is like get, but prefers the attributes that r's last command returned.

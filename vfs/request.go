@@ -22,6 +22,7 @@ type Request struct {
 	striped    bool
 	layout     WriteLayout
 	unlinked   File
+	unopened   unopened
 	affected   Affected
 	atomic     atomicOptions
 	transition transition
@@ -94,6 +95,16 @@ func (r *Request) SetUnlinked(f File) { r.unlinked = f }
 
 // Unlinked returns the latest file whose last name r removed with FS.Remove, if any.
 func (r *Request) Unlinked() (File, bool) { return r.unlinked, r.unlinked != File{} }
+
+// unopened holds the arguments of SetUnopened.
+type unopened struct {
+	file   File
+	client uint64
+}
+
+// SetUnopened says that the caller has no open of f, unless one is recorded for client, which may be 0.
+// The attributes of f then cannot be changed once it has no name. The zero File ends that.
+func (r *Request) SetUnopened(f File, client uint64) { r.unopened = unopened{file: f, client: client} }
 
 // Affected describes the files behind the names of a successful FS.Remove or FS.Rename.
 type Affected struct {

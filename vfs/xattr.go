@@ -78,7 +78,13 @@ func (s *System) changeXattr(r *Request, f File, c fsm.Body) (ChangeInfo, error)
 	if err != nil {
 		return ChangeInfo{}, err
 	}
-	body, err := k.once(c)
+	body, done, err := k.executed(c.Kind())
+	if !done {
+		if err := k.m.inodes.admitChange(r, f); err != nil {
+			return ChangeInfo{}, err
+		}
+		body, err = k.propose(c)
+	}
 	if err != nil {
 		return ChangeInfo{}, err
 	}

@@ -318,6 +318,7 @@ func (c *compound) applyAttrs(sid state.Stateid, a *change) (bitmap, proto.Statu
 	if st := c.undelegate(c.cur, conflict); st != proto.OK {
 		return bitmap{}, st
 	}
+	c.noteUnopened()
 	now, err := c.fs.Setattr(&c.req, c.cur, a.set, opened)
 	if err != nil {
 		return bitmap{}, a.failure(err)

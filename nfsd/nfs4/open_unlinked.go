@@ -68,6 +68,20 @@ func (c *compound) holdUnlinked(a *openArgs, f vfs.File) (state.Stateid, proto.S
 	return state.Stateid{}, proto.ErrStale
 }
 
+// noteUnopened tells the file system if the client does not have the current file open, before a change of
+// its attributes. Linux sends no stateid with those, whether a program has named a path or a descriptor.
+func (c *compound) noteUnopened() {
+	switch {
+	case c.minor == 0, c.client.Migrated(), c.client.Predecessor() != 0: // any open may be this client's
+	case c.p.state.Holds(c.client, c.cur):
+		c.req.SetUnopened(vfs.File{}, 0)
+	case c.client.Loaded():
+		c.req.SetUnopened(c.cur, c.client.ID)
+	default: // a record of this client is only that of a late close
+		c.req.SetUnopened(c.cur, 0)
+	}
+}
+
 // A program that removes its lock files checks after each lock that the name still leads to its file: it
 // compares fstat with stat. Linux answers both from one cached inode, and after OPEN4_RESULT_PRESERVE_UNLINKED it
 // keeps the name even of a file without links (nfs_lookup_verify_inode). So the check would pass for a file that

@@ -48,6 +48,7 @@ func (c *compound) setxattr() proto.Status {
 	if st := c.undelegate(c.cur, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
+	c.noteUnopened()
 	change, err := c.fs.Setxattr(&c.req, c.cur, name, value, xattrHow[how])
 	if err != nil {
 		return xattrStatus(err)
@@ -64,6 +65,7 @@ func (c *compound) removexattr() proto.Status {
 	if st := c.undelegate(c.cur, recall.Modify|recall.OwnAttrs); st != proto.OK {
 		return st
 	}
+	c.noteUnopened()
 	change, err := c.fs.Removexattr(&c.req, c.cur, name)
 	if err != nil {
 		return xattrStatus(err)

@@ -98,6 +98,26 @@ for i in range(5):
     locked = os.fstat(waiter)
     expect("links", locked.st_nlink, 0)
     assert locked.st_ino != (b/name).stat().st_ino, "the name still leads to the removed file"`},
+	{"changes by name reach the file that another node has renamed into place", `
+def publish(path):
+    (path.parent/"tmp").write_text("x")
+    (path.parent/"tmp").rename(path)
+def now(path):
+    with open(path) as f:
+        return os.fstat(f.fileno())
+for name, change, reached in (
+    ("chmod", lambda p: p.chmod(0o444), lambda p: now(p).st_mode & 0o777 == 0o444),
+    ("touch", lambda p: os.utime(p, (5, 5)), lambda p: now(p).st_mtime == 5),
+    ("truncate", lambda p: os.truncate(p, 0), lambda p: now(p).st_size == 0),
+    ("link", lambda p: os.link(p, f"{p}.link"), lambda p: now(p).st_nlink == 2),
+    ("xattr", lambda p: os.setxattr(p, "user.a", b"1"), lambda p: "user.a" in os.listxattr(p)),
+):
+    (a/name).mkdir()
+    publish(a/name/"f")
+    (a/name/"f").stat()
+    publish(b/name/"f")
+    change(a/name/"f")
+    assert reached(b/name/"f"), f"the {name} is lost"`},
 	{"close publishes content and size", `
 for size in range(1, 41):
     (a/"f").write_text("x" * size)

@@ -306,7 +306,7 @@ func (fs *FS) link(r *vfs.Request, f, dir vfs.File, name string) (vfs.Attr, vfs.
 	case n.attr.Type == cluster.TypeDirectory:
 		return vfs.Attr{}, vfs.ChangeInfo{}, cluster.EISDIR
 	case n.attr.Nlink == 0:
-		return vfs.Attr{}, vfs.ChangeInfo{}, cluster.ENOENT
+		return vfs.Attr{}, vfs.ChangeInfo{}, cluster.ESTALE
 	}
 	before := d.attr.Change
 	fs.change++

@@ -155,6 +155,7 @@ func (r *request) prepare() error {
 	r.req.Reset(r.call.Context(), user)
 	r.req.SetTrace(r.call.Trace)
 	err := r.enter(&r.obj, r.args.handle)
+	r.req.SetUnopened(r.obj.File, 0) // NFSv3 has no opens
 	if err == nil {
 		err = userErr
 	}

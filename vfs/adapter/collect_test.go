@@ -144,6 +144,27 @@ func TestListAndDelete(t *testing.T) {
 	}
 }
 
+// TestDeleteMovedOfUnlikeCopies deletes a batch whose copies differ in their sets and epochs. Each must be compared
+// with its own listing, so the copy that was rewritten with the set and epoch of another one stays.
+func TestDeleteMovedOfUnlikeCopies(t *testing.T) {
+	s, ctx := newSite(t, 2), t.Context()
+	older := s.copiesSet(1, 2)
+	b := s.add(older, 3)
+	newer := s.move(older, 1, 2)
+	rewrite := func(x sample) {
+		s.remove(1, x.key(0))
+		s.put(1, x.key(0), newer, x.data)
+	}
+	rewrite(b[0])
+	s.add(s.copiesSet(1, 2), 1)
+	listed, err := s.blobs.List(ctx, 1, testGroup, cluster.BlobKey{}, 10)
+	s.succeed(err)
+
+	rewrite(b[1])
+	s.succeed(s.blobs.DeleteMoved(ctx, 1, testGroup, listed))
+	s.equal("the remaining copies", s.stored(1), idsOf(b[1]))
+}
+
 // collectVolume and collectStores complete the adapters as the server does.
 type collectVolume struct {
 	CollectView

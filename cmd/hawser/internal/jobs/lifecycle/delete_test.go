@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +42,25 @@ func TestChangedUnitIsNotDetached(t *testing.T) {
 	f.check(p.delete(t.Context(), u))
 	if f.Index() != first {
 		t.Errorf("the pass has proposed %d commands", f.Index()-first)
+	}
+}
+
+// TestEveryFileIsCheckedBeforeDeletion makes one file busy after the scan. Nothing may be deleted, wherever the file
+// is in the unit or in the successors that are to replace it.
+func TestEveryFileIsCheckedBeforeDeletion(t *testing.T) {
+	var files []string
+	for _, unit := range []string{"a", "b", "c", "d"} {
+		files = append(files, unit+"/x=1", unit+"/y=1", unit+"/z=1")
+	}
+	for _, file := range files {
+		name, _, _ := strings.Cut(file, "=")
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, Rule{Keep: 3}, files...)
+			p, u := f.dueUnit()
+			f.dirty = map[cluster.Ino]bool{f.ino(name): true}
+			f.check(p.delete(t.Context(), u))
+			f.expect("a b c d")
+		})
 	}
 }
 

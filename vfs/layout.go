@@ -21,7 +21,7 @@ type LayoutFencer interface {
 	FenceLayouts(r *Request, f File, client, start, end uint64) error
 }
 
-// A LayoutFinder is a LayoutFencer that knows which files have write layouts.
+// A LayoutFinder is a LayoutFencer that knows which files have write layouts. The server does not use it.
 type LayoutFinder interface {
 	// MayHaveWriteLayout reports whether a client may have a valid write layout of f. It costs one local
 	// lookup, and counts the same layouts as FenceLayouts.
@@ -50,7 +50,7 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 	if err != nil {
 		return WriteLayout{}, err
 	}
-	// FenceLayouts and MayHaveWriteLayout must find the layout in the local replica.
+	// FenceLayouts must find the layout in the local replica.
 	if err := m.replica.wait(r, r.on(m.ID)); err != nil {
 		return WriteLayout{}, err
 	}

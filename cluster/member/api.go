@@ -237,7 +237,7 @@ func (n *Node) Addresses(ctx context.Context) ([]registry.Identity, error) {
 
 // OnRelease registers a front-end, which makes this node eligible for identities until
 // cancel is called. fn prepares an identity for handoff to a node ("" for none): it holds
-// new requests, finishes those in flight, commits dirty data and sends that node the state
+// new requests, finishes those in flight, and sends that node the state
 // it needs. If the handoff then fails, resume is called; otherwise OnIdentity reports the
 // new epoch.
 func (n *Node) OnRelease(fn releaseFunc) (cancel func()) { return n.failover.OnRelease(fn) }

@@ -26,8 +26,8 @@ import (
 //   - Copying: the reconcile loop adds the target pool's nodes to the group. Once they are current,
 //     the old front-ends recall their delegations and end their asynchronous copies, and the move
 //     waits until no client holds a lock that cannot follow, and none could hang or crash.
-//   - Switching: the old front-ends delay new requests, finish the others and commit their dirty
-//     data. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
+//   - Switching: the old front-ends delay new requests, finish the others and delete their queued
+//     states. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
 //     The new front-ends delay requests too, so that no client begins to follow an earlier move away from them.
 //   - Fencing: the old front-ends unmount the volume. The leader fences all writers, so that a
 //     front-end that did not answer can change nothing any more. It then passes the clients' state to

@@ -73,7 +73,7 @@ type PowerDownRequest struct {
 
 // A PowerDown is the outcome of a PowerDownRequest.
 type PowerDown struct {
-	Stopped []cluster.NodeID `json:"stopped"`          // they have flushed their writes, and are exiting
+	Stopped []cluster.NodeID `json:"stopped"`          // they have finished their requests, and are exiting
 	Absent  []cluster.NodeID `json:"absent,omitempty"` // they were down before
 	// Failures describe the other nodes, which may still be running.
 	Failures []string `json:"failures,omitempty"`

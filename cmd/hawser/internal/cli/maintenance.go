@@ -137,7 +137,7 @@ func runForNode(ctx context.Context, command string, node cluster.NodeID, out io
 func clusterStop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stop", Short: "Stop all nodes for a power-down", Args: cobra.NoArgs,
-		Long: "All nodes stop serving and flush their writes, and then their servers exit. To power up, start them in\n" +
+		Long: "All nodes stop serving and finish their requests, and then their servers exit. To power up, start them in\n" +
 			"any order. The cluster waits for late nodes: it keeps their clients' locks, and repairs their data\n" +
 			"only where no redundancy is left.",
 	}
@@ -149,7 +149,7 @@ func clusterStop() *cobra.Command {
 			return err
 		}
 		err = printResult(cmd, outcome, func(w io.Writer) {
-			fmt.Fprintf(w, "The nodes %v have flushed their writes and are stopping. You can shut their machines down.\n", outcome.Stopped)
+			fmt.Fprintf(w, "The nodes %v have finished their requests and are stopping. You can shut their machines down.\n", outcome.Stopped)
 			if len(outcome.Absent) > 0 {
 				fmt.Fprintf(w, "The nodes %v were already down.\n", outcome.Absent)
 			}

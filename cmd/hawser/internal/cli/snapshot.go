@@ -27,7 +27,7 @@ func snapshotCommand() *cobra.Command {
 func snapshotCreate() *cobra.Command {
 	cmd := report(&cobra.Command{
 		Use: "create VOLUME NAME", Short: "Take a snapshot of a volume", Args: cobra.ExactArgs(2),
-		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged as stable.\nClients read it at .snapshot/NAME in any directory.",
+		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged.\nClients read it at .snapshot/NAME in any directory.",
 		Example: "  hawser snapshot create /main monday\n  hawser snapshot create /main monday --junctions",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
 		return c.CreateSnapshot(ctx, api.SnapshotRequest{Volume: c.args[0], Name: c.args[1]})

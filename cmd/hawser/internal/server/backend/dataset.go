@@ -189,7 +189,7 @@ func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Se
 			d.Reason += "; if no program has it open, run `hawser locks close` on the dataset"
 		}
 	case volume.SealFlushing:
-		d.Reason, d.Unconfirmed = "waiting for nodes to flush buffered writes", v.Unconfirmed(s)
+		d.Reason, d.Unconfirmed = "waiting for nodes to finish their changes", v.Unconfirmed(s)
 	case volume.Sealed:
 		d.State = api.DatasetSealed
 	case volume.Unsealing:

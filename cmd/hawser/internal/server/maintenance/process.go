@@ -34,7 +34,7 @@ type Config struct {
 	Changed func(context.Context) []string
 	// CheckRestart returns an error if the server would not start again. It may be nil.
 	CheckRestart func(context.Context) error
-	// StopServing closes the front-end permanently, and returns when that has flushed its writes.
+	// StopServing closes the front-end permanently, and returns when that has finished its requests.
 	StopServing func(context.Context) error
 	Logger      *slog.Logger
 }

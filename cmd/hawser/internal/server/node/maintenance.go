@@ -46,7 +46,7 @@ func (n *Node) startServing() {
 	})
 }
 
-// stop closes the front-end, and waits until that has flushed its writes.
+// stop closes the front-end, and waits until that has finished its requests.
 func (s *servingRun) stop(ctx context.Context) error {
 	s.cancel()
 	select {

@@ -176,7 +176,7 @@ compat: packages build $(BIN)/apidiff
 		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
 	done
 	@echo 'New exported names, which the next release freezes:'
-	@$(BIN)/apidiff -m $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | sed -n 's/^- \(.*\): added$$/  \1/p'
+	@$(BIN)/apidiff -m $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | sed -n 's/^- \(.*\): added$$/  \1/p' | LC_ALL=C sort -u
 	LC_ALL=C sort -u testdata/api/roles/*.txt | LC_ALL=C comm -13 $(BIN)/names.txt - | sed 's/^/removed: /' | { ! grep .; }
 	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
 

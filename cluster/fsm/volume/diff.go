@@ -15,12 +15,14 @@ import (
 // data between blobs, are not differences.
 type Diff struct {
 	From, To View
-	// TooLong, if set, receives each path that is too long to compare. Paths then skips its tree instead of failing.
-	TooLong func(path string) error
 
 	live     View
 	from, to horizon
+	tooLong  *func(path string) error // a pointer keeps Diff comparable
 }
+
+// OnTooLong makes Paths pass each path that is too long to compare to fn, and skip its tree instead of failing.
+func (d *Diff) OnTooLong(fn func(path string) error) { d.tooLong = &fn }
 
 // Diff compares two snapshots, in either order. The ID 0 stands for v itself, which should
 // then read one state, such as an fsm.Snapshot. It returns ESTALE if a snapshot is not readable.
@@ -158,8 +160,8 @@ func (w *pathDiff) identical(from, to cluster.Ino) bool {
 // walk compares a path and its entries. It omits what precedes start, which is relative to the path.
 func (w *pathDiff) walk(ctx context.Context, at string, from, to Dirent, start DiffPosition) error {
 	if len(at) > maxDiffPath {
-		if w.TooLong != nil {
-			return w.TooLong(at)
+		if w.tooLong != nil {
+			return (*w.tooLong)(at)
 		}
 		return cluster.ENAMETOOLONG.Errorf("%s is longer than %d bytes: compare a subdirectory", bytename.Path(at).Brief(), maxDiffPath)
 	}

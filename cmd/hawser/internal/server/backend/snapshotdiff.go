@@ -63,7 +63,7 @@ func (svc *snapshotService) DiffSnapshots(ctx context.Context, name, from, to, a
 		out.Changes = append(out.Changes, api.PathChange{FilePath: api.NewFilePath(p), Change: change})
 		return nil
 	}
-	diff.TooLong = func(p string) error { return add(p, api.ChangeSkipped) }
+	diff.OnTooLong(func(p string) error { return add(p, api.ChangeSkipped) })
 	next, err := diff.PathsFrom(ctx, fromIno, toIno, start, func(p string, c *volume.Change) error { return add(p, changeName(c)) })
 	if errors.Is(err, errDiffFull) {
 		out.Truncated, out.Next = true, formatDiffPosition(next)

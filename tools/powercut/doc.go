@@ -8,6 +8,9 @@
 // half or none of the unsynced data. The test then reopens everything and resumes the job. It
 // checks that no referenced data is lost, that no garbage remains, and that the job finishes.
 //
+// Streams of WRITEs that the production front-end joins get the same power cuts. No answered WRITE may be
+// lost, and none may execute twice when it is retransmitted.
+//
 // The Raft log is not under test: proposed commands are reapplied, as from a log that survived.
 // Scrubbing has similar tests in datastore/scrub.
 //

@@ -123,6 +123,7 @@ const (
 	fillsNothing                    // a new member is reported to have blobs that it lacks
 	neverResumed                    // a job is not resumed
 	mixesShards                     // the wrong shard is rebuilt
+	breaksRule                      // a rule of package mutation is switched off
 )
 
 // A lab holds the settings and failures of one job's test.
@@ -279,7 +280,9 @@ func (r *rig) Propose(ctx context.Context, cmd []byte) (uint64, []byte, error) {
 		return 0, nil, cluster.EAGAIN
 	}
 	e := cluster.Entry{Index: uint64(len(r.log) + 1), Term: 1, Command: cmd}
+	r.cutter.mu.Lock() // a put can meet the power cut meanwhile
 	r.log = append(r.log, e)
+	r.cutter.mu.Unlock()
 	result := r.machine.Apply([]cluster.Entry{e})[0]
 	if e.Index%flushEvery == 0 {
 		if _, _, err := r.machine.Flush(); err != nil {
@@ -384,18 +387,7 @@ func (r *rig) check(when string) {
 	view := r.view()
 	volume.Check(view, func(p volume.Problem) { r.failf("%s: %v", when, p) })
 	for ino, want := range r.from.files {
-		got := make([]byte, len(want))
-		view.Extents(ino, 0, uint64(len(want)), func(e *volume.Extent) bool {
-			if e.Blob == 0 {
-				copy(got[e.Off:], e.Bytes)
-				return true
-			}
-			if err := r.fill(e.Blob, e.BlobOff, got[e.Off:][:e.Len]); err != nil {
-				r.failf("%s: inode %d, blob %v: %v", when, ino, e.Blob, err)
-			}
-			return true
-		})
-		if !bytes.Equal(got, want) {
+		if !bytes.Equal(r.content(when, ino, len(want)), want) {
 			r.failf("%s: inode %d has another content", when, ino)
 		}
 	}
@@ -424,6 +416,23 @@ func (r *rig) check(when string) {
 			return true
 		})
 	}
+}
+
+// content reads a file of at most size bytes from the state and the stores, and pads it with zeros.
+func (r *rig) content(when string, ino cluster.Ino, size int) []byte {
+	r.t.Helper()
+	got := make([]byte, size)
+	r.view().Extents(ino, 0, uint64(size), func(e *volume.Extent) bool {
+		if e.Blob == 0 {
+			copy(got[e.Off:], e.Bytes)
+			return true
+		}
+		if err := r.fill(e.Blob, e.BlobOff, got[e.Off:][:e.Len]); err != nil {
+			r.failf("%s: inode %d, blob %v: %v", when, ino, e.Blob, err)
+		}
+		return true
+	})
+	return got
 }
 
 // checkShards checks that a blob's shards are consistent with each other, if all of them are available.

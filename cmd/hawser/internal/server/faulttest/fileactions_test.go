@@ -181,11 +181,10 @@ func (w *world) writeBurst(nfs *client.Client, fh client.FH, off int, data []byt
 
 // checkVerifier checks that only a recovery changes the write verifier of the main volume.
 func (w *world) checkVerifier(verifier uint64) {
-	recovered := w.recovered.Load()
-	if w.verifier != 0 && w.verified == recovered && verifier != w.verifier {
+	if w.verifier != 0 && verifier != w.verifier {
 		w.fail("the write verifier has changed from %#x to %#x", w.verifier, verifier)
 	}
-	w.verifier, w.verified = verifier, recovered
+	w.verifier = verifier
 }
 
 // replaceRange replaces n bytes at off of a file in a random way. n must not exceed off.

@@ -36,8 +36,7 @@ type world struct {
 	serial   int // makes names unique
 	steps    int
 	renewed  time.Time // the leases of the sessions
-	verifier uint64    // of the WRITEs to the main volume, or 0 before the first
-	verified int64     // the value of recovered at the time of that WRITE
+	verifier uint64    // of the WRITEs to the main volume, or 0 if a recovery may have changed it
 
 	live      tree
 	removed   tree // by `hawser rm`, and kept for an undo

@@ -112,6 +112,7 @@ func (c *compound) writeDirect(off uint64, p []byte, how vfs.Stability) (vfs.Sta
 	r.SetOrigin(c.at.Origin(c.origin), c.replay)
 	r.SetTrace(c.call.Trace)
 	r.SetOp(c.index)
+	r.SetClient(c.sender())
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
 	_, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
 	if m := c.p.cfg.Meter; m != nil && err == nil {

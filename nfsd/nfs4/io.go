@@ -198,7 +198,7 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	if err := c.call.ReserveReply(c.req.Cred().UID, int(n)); err != nil {
 		return vfs.Data{}, status(err)
 	}
-	c.req.SetClient(c.reader())
+	c.req.SetClient(c.sender())
 	// No file extends beyond MaxFileSize, so a clamped offset still yields EOF.
 	data, err := c.fs.Read(&c.req, c.cur, min(off, cluster.MaxFileSize), int(n))
 	switch {
@@ -214,8 +214,8 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	return data, status(err)
 }
 
-// reader returns the id of the client that reads, as its opens have it, or 0 if the request does not tell.
-func (c *compound) reader() uint64 {
+// sender returns the id of the client that reads or writes, as its opens have it, or 0 if the request does not tell.
+func (c *compound) sender() uint64 {
 	switch {
 	case c.layout != nil:
 		return c.layout.Client
@@ -264,6 +264,7 @@ func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stabi
 		return c.writeDirect(off, p, how)
 	}
 	c.noteBypass(off, proto.ShareAccessWrite)
+	c.req.SetClient(c.sender())
 	return c.fs.Write(&c.req, c.cur, off, p, how)
 }
 

@@ -51,6 +51,7 @@ func TestAgainstLinkRate(t *testing.T) {
 				{"write-all", []int{3, 6}, func(l shapedLab) []linkFigure { return l.write("main", n, links/3, 0.85) }},
 				{"creates", []int{3}, shapedLab.creates},
 				{"pnfs-write", []int{3, 6}, func(l shapedLab) []linkFigure { return l.write("pnfs", 1, links/3, 0.85) }},
+				{"pnfs-write-ec", []int{6}, func(l shapedLab) []linkFigure { return l.write("pnfs-ec", 1, links/2.25, 0.79) }},
 				{"pnfs-read", []int{3, 4, 6}, func(l shapedLab) []linkFigure { return l.read("pnfs", "4.2", 0.8*links) }},
 				{"pnfs-read-written-without", []int{6}, func(l shapedLab) []linkFigure { return l.read("pnfs", "4.0", 0.8*links) }},
 				{"pnfs-read-ec", []int{6}, func(l shapedLab) []linkFigure { return l.read("pnfs-ec", "4.2", 3) }},

@@ -63,6 +63,8 @@ type serverConn struct {
 	lastRead int64
 	missed   int
 
+	completed atomic.Bool // a frame has been read since the last tick
+
 	calls atomic.Int32 // in flight
 	bytes atomic.Int64 // in the bodies of those calls
 
@@ -108,9 +110,15 @@ func (s *serverConn) awaitsReply() bool { return false }
 
 // tick is called each PingInterval. An idle dialer sends pings, so a connection that receives
 // nothing has lost its peer or its network.
+//
+// On a busy link, one large request can take many intervals, and the dialer's pings wait behind it.
+// The dialer then gets a pong without a ping, or it would give up a connection that works.
 func (s *serverConn) tick() {
-	read := s.read.Load()
+	read, completed := s.read.Load(), s.completed.Swap(false)
 	if read != s.lastRead {
+		if !completed {
+			s.w.sendLater(newFrame(&header{typ: framePong}, nil, nil))
+		}
 		s.lastRead, s.missed = read, 0
 		return
 	}
@@ -134,6 +142,7 @@ func (s *serverConn) readLoop() error {
 			return err
 		}
 		s.received(&h)
+		s.completed.Store(true)
 		switch h.typ {
 		case framePing:
 			buf.Release()

@@ -84,7 +84,7 @@ func (w *put) review(ctx context.Context) error {
 type bulkLoad struct {
 	inFlight  atomic.Int32
 	completed stamp
-	latency   atomic.Int64 // of the last one to complete, ns
+	latency   atomic.Int64 // of the last one to complete, in ns per MiB
 }
 
 func (b *bulkLoad) observe(d time.Duration) {
@@ -92,14 +92,21 @@ func (b *bulkLoad) observe(d time.Duration) {
 	b.completed.set()
 }
 
+// perMiB returns the time that an attempt has taken for each MiB of its blob. A smaller blob counts as 1 MiB.
+func (w *put) perMiB(a *attempt) time.Duration {
+	const mib = 1 << 20
+	return a.age() * mib / time.Duration(max(w.len, mib))
+}
+
 // congested reports whether a late attempt is one of several large puts that are all slow. A
 // burst saturates the links before the average latency shows it, and a hedge would add to the load.
+// A stream has blobs of 1 to 4 MiB, whose times on a full link differ as much, so it compares the times per MiB.
 func (w *put) congested(a *attempt) bool {
-	b, age := &w.p.bulk, a.age()
+	b, age := &w.p.bulk, w.perMiB(a)
 	switch {
 	case w.len < minChained:
 		return false
-	case b.completed.within(age):
+	case b.completed.within(a.age()):
 		return age < min(4*time.Duration(b.latency.Load()), maxHedge)
 	}
 	return b.inFlight.Load() > 1 && age < busyResponseTimeout

@@ -71,7 +71,7 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 	}
 	p.puts.observe(won.age())
 	if n >= minChained {
-		p.bulk.observe(won.age())
+		p.bulk.observe(w.perMiB(won))
 	}
 	p.budget.earn()
 	if won.set.reduced() {

@@ -206,3 +206,23 @@ func TestBounds(t *testing.T) {
 		t.Errorf("the answers take %d bytes", s.bytes)
 	}
 }
+
+// FuzzLoad checks that a store which has accepted a file answers, and saves a file that it accepts again.
+func FuzzLoad(f *testing.F) {
+	golden, err := os.ReadFile("../../testdata/golden/v9/lookups.json")
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(golden)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			s := New(Config{})
+			if s.Load(data) != nil {
+				return
+			}
+			s.Outages()
+			wantAnswer(t, s, "ana", "1001", "1001")
+			load(t, saved(t, s))
+		})
+	})
+}

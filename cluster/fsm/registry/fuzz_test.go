@@ -108,6 +108,7 @@ func FuzzRecords(f *testing.F) {
 	f.Add(appendHead(nil, &head{nextStore: 1, nextVolume: 1}))
 	f.Add(appendIdentity(nil, &Identity{ID: 1, Addr: netip.MustParsePrefix("2001:db8::5/64"), Node: "n", Fence: []cluster.NodeID{"m"}}))
 	f.Fuzz(func(t *testing.T, in []byte) {
+		_, _ = parseExportsRecord(in)
 		if n, ok := decodeNode(in); ok {
 			if again, ok := decodeNode(appendNode(nil, &n)); !ok || again != n {
 				t.Errorf("node %+v, and again %+v", n, again)

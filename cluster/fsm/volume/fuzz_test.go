@@ -69,6 +69,12 @@ func FuzzRecords(f *testing.F) {
 		_, _ = parseSnapshot(val)
 		_, _ = parseRestore(val)
 		_, _ = parseScheduleState(val)
+		_, _ = parseStranding(val)
+		if len(key) >= 2 { // its callers have matched that prefix
+			_, _ = parseWindowMark(key, val)
+		}
+		_, _ = decodeSetSize(val)
+		_, _ = decodeListedCommit(val)
 		if x, ok := decodeExtent(1<<20, val); ok && (x.Off >= 1<<20 || x.End() != 1<<20) {
 			t.Fatalf("%x is the extent %+v", val, x)
 		}

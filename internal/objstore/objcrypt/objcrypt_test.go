@@ -128,3 +128,32 @@ func BenchmarkSeal(b *testing.B) {
 		must(key.Seal("o", data))
 	}
 }
+
+// FuzzObject damages an encrypted object. Whatever still decrypts, whole or as a range, must be the original data.
+func FuzzObject(f *testing.F) {
+	key, data := GenerateKey(), randomBytes(PackageSize+100)
+	good := must(key.Seal("o", data))
+	f.Add(uint32(0), []byte{}, uint32(0), uint32(5))
+	f.Add(uint32(2), []byte{1}, uint32(0), uint32(0))
+	f.Add(uint32(sealedPackageSize), []byte{0, 0, 0xff, 0xff}, uint32(116), uint32(PackageSize))
+	f.Fuzz(func(t *testing.T, at uint32, flips []byte, cut, off uint32) {
+		sealed := bytes.Clone(good)
+		for i, bits := range flips {
+			sealed[(int(at)+i)%len(sealed)] ^= bits
+		}
+		sealed = sealed[:len(sealed)-int(cut)%len(sealed)]
+		if got, err := key.Open("o", sealed); (err == nil) != bytes.Equal(sealed, good) || err == nil && !bytes.Equal(got, data) {
+			t.Errorf("got %d bytes and the error %v", len(got), err)
+		}
+		if _, err := key.Open("o", flips); err == nil && len(flips) > 0 {
+			t.Errorf("%x decrypts", flips)
+		}
+		store, got := objtest.New(), make([]byte, 50)
+		store.Set("o", sealed)
+		first := int(off) % (len(data) - len(got))
+		err := Object{Store: store, Key: key, Name: "o", Size: int64(len(data))}.Read(t.Context(), int64(first), got)
+		if err == nil && !bytes.Equal(got, data[first:][:len(got)]) {
+			t.Errorf("wrong bytes at %d", first)
+		}
+	})
+}

@@ -27,9 +27,45 @@ func (quotaFS) OwnerQuota(_ *vfs.Request, _ vfs.File, id uint32, group bool) (q 
 	return q, nil
 }
 
-func TestGetQuota(t *testing.T) {
+// newServer serves two volumes, and exports the first by a rule.
+func newServer(t testing.TB, text string) *oncrpc.Server {
 	fs := quotaFS{memfs.New(memfs.Options{Volumes: []string{"a", "b"}})}
 	root, _, _ := fs.Lookup(vfs.NewRequest(t.Context(), vfs.Cred{}), vfs.Root, "a")
+	rule, err := exports.ParseRule(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table := &exports.Table{Exports: []exports.Export{{Path: "/a", Dir: exports.Dir(root), Rules: []exports.Rule{rule}}}}
+	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
+	id := &shared.Identity{FS: capability.Resolve(fs), Guard: guard.New(capability.Resolve(fs), service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
+	id.Gate.Init()
+	rpc := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(id)}})
+	t.Cleanup(rpc.Close)
+	return rpc
+}
+
+// FuzzCall sends any arguments as user 9, who has no quota and may read no other. No reply may exceed its request.
+func FuzzCall(f *testing.F) {
+	f.Add(uint32(1), uint32(procGetQuota), []byte("\x00\x00\x00\x02/a\x00\x00\x00\x00\x00\x07"))
+	f.Add(uint32(2), uint32(procGetActiveQuota), []byte("\x00\x00\x00\x04/a/b\x00\x00\x00\x01\x00\x00\x00\x08"))
+	rpc, peer := newServer(f, "*"), netip.MustParseAddrPort("127.0.0.1:40000")
+	f.Fuzz(func(t *testing.T, version, procedure uint32, args []byte) {
+		call := oncrpc.Request{
+			Program: program, Version: version, Procedure: procedure,
+			Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{UID: 9, GID: 9}},
+		}
+		request := append(call.Marshal(), args...)
+		reply := rpc.ServeDatagram(request, peer, peer)
+		if len(reply) > len(request) {
+			t.Errorf("got %d bytes for %d", len(reply), len(request))
+		}
+		if _, d, err := oncrpc.ParseReply(reply); err == nil && procedure != procNull && d.Uint32() == statusOK {
+			t.Error("got the quota of another user or group")
+		}
+	})
+}
+
+func TestGetQuota(t *testing.T) {
 	own, peer := query{"/a", typeUser, 7}, netip.MustParseAddrPort("127.0.0.1:40000")
 	for _, x := range []struct {
 		rule         string
@@ -50,16 +86,7 @@ func TestGetQuota(t *testing.T) {
 		{"*(secure,sec=krb5)", 2, 7, own, statusNoQuota},
 		{"*(xprtsec=mtls)", 2, 7, own, statusNoQuota},
 	} {
-		rule, err := exports.ParseRule(x.rule)
-		if err != nil {
-			t.Fatal(err)
-		}
-		table := &exports.Table{Exports: []exports.Export{{Path: "/a", Dir: exports.Dir(root), Rules: []exports.Rule{rule}}}}
-		service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
-		id := &shared.Identity{FS: capability.Resolve(fs), Guard: guard.New(capability.Resolve(fs), service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
-		id.Gate.Init()
-		rpc := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(id)}})
-		t.Cleanup(rpc.Close)
+		rpc := newServer(t, x.rule)
 		call := oncrpc.Request{
 			Program: program, Version: x.version, Procedure: procGetQuota,
 			Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{UID: x.uid, GID: 8}},

@@ -76,6 +76,10 @@ var oddJobs = []struct {
 		o.wantTheses("/whole/home")
 		o.awaits("du /whole/home", "64 KiB")
 	}},
+	{"restore from a backup", nil, func(o *oddTree) {
+		o.says("backup restore " + o.dir + "/backup /whole/part --path /main/home")
+		o.wantTheses("/whole/part")
+	}},
 	{"pattern", nil, func(o *oddTree) { o.fails("lifecycle set /main/home/* --purge-after 1d --yes", `'/main/home/\*'`) }},
 	{"copies", []string{"jobs/lifecycle"}, func(o *oddTree) {
 		o.says("remote add lake s3://lake --endpoint http://127.0.0.1:1 --anonymous --no-check")

@@ -332,7 +332,7 @@ func checkUploadQuota(g *gateway) {
 		t.Errorf("joining without room for the object twice: got %v, want QuotaExceeded", err)
 	}
 	g.wantKeys(bucket)
-	c.must(1, "quota", "set", "/main/s3/small", "--size", "10MiB")
+	c.must(1, "quota", "set", "/main/s3/small", "--size", "11MiB") // the gateway's extended attributes count too
 	c.noError(complete())
 	g.wantObject(bucket, key, data)
 }

@@ -142,8 +142,8 @@ var disruptions = []disruption{
 
 // TestFailover disrupts the node that serves a client's floating address while
 // the client does all kinds of work. No call fails, nothing is executed twice
-// or not at all, no lock is held by two, and another client on another
-// address is not disturbed. All machines have stateful firewalls. The gate runs only the first disruption.
+// or not at all, no lock is held by two, a file that was only closed is complete, and another
+// client on another address is not disturbed. All machines have stateful firewalls. The gate runs only the first disruption.
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	c := startFirewalledCluster(t, 3, 2, nodeConfig)
@@ -173,8 +173,12 @@ func TestFailover(t *testing.T) {
 			b.run(time.Minute, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs", apart))
 			main := a.keepWorking(fmt.Sprintf("%s survive %s 0", work, dir))
 			other := b.keepWorking(fmt.Sprintf("%s contend %s 0", work, dir))
+			finishHalves := writeHalves(a, b, fmt.Sprint("halves", n), 100*time.Millisecond, 10*testtier.Guard, "strict", "relaxed")
 			d.happen(c, floating(0))
 			time.Sleep(3 * time.Second) // the node rejoins under load
+			if err := finishHalves(); err != nil {
+				t.Errorf("a client that only closes its files saw an error: %v", err)
+			}
 			rounds, err := other()
 			if err != nil {
 				t.Errorf("the client of another address saw an error: %v", err)
@@ -210,6 +214,13 @@ func TestFailover(t *testing.T) {
 		})
 	}
 	c.waitHealthy(2 * time.Minute)
+	if !testtier.Gate() {
+		t.Run("address moved during a close", func(t *testing.T) {
+			defer func(outer *testing.T) { c.t = outer }(c.t)
+			c.t = t
+			testMoveDuringClose(a.of(t), b.of(t), floating(0))
+		})
+	}
 	c.check()
 }
 

@@ -134,10 +134,10 @@ type soakReport struct {
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 
 // TestSoak injects random events for the duration in HAWSER_SOAK (such as 1h), while three
-// kernel clients run workloads that verify every byte. Nodes are killed, stopped, paused and
-// partitioned, and lose and gain disks. Disks fail, slow down, fill up and flip bits. Nodes and
-// disks are drained, added and removed. Classes are converted, addresses move, and the Raft logs
-// are truncated continually.
+// kernel clients run workloads that verify every byte. Two of them also write the halves of files
+// that they only close. Nodes are killed, stopped, paused and partitioned, and lose and gain disks.
+// Disks fail, slow down, fill up and flip bits. Nodes and disks are drained, added and removed.
+// Classes are converted, addresses move, and the Raft logs are truncated continually.
 //
 // No acknowledged data may be lost, and no read may return wrong data. No client call may fail,
 // except with ENOSPC while all disks are full. In the end all data must have its full
@@ -155,11 +155,15 @@ func TestSoak(t *testing.T) {
 	s.mount()
 	s.fillDisks()
 	s.work(seed, lasts)
+	finishHalves := writeHalves(s.clients[0].client, s.clients[1].client, "halves", time.Second, lasts+time.Hour, "strict", "relaxed")
 	s.began = time.Now()
 	s.wg.Go(s.watchRoom)
 	err = s.runEvents(s.began.Add(lasts))
 	happened := time.Since(s.began)
 	s.report(happened)
+	if err == nil {
+		err = finishHalves()
+	}
 	if err == nil {
 		err = s.end()
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -211,6 +212,8 @@ func testRollingUpgrade(t *testing.T, from release) {
 	a.run(testtier.Guard, "mkdir /mnt/nfs/main/released; "+work+" write /mnt/nfs/main/released/f 1048576 7")
 	finishLedger := a.keepWorking(work + " ledger " + ledger + " 0 1")
 	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
+	// Up to release 0.6, a close can return before the data of a relaxed file is stored.
+	finishHalves := writeHalves(a, b, "halves", time.Second, 10*testtier.Guard, "strict")
 
 	c.roll(hawser, 1, 2)
 	if from.level < newestLevel {
@@ -247,7 +250,15 @@ func testRollingUpgrade(t *testing.T, from release) {
 	c.start(3)
 	c.waitHealthy(testtier.Guard)
 	t.Log(c.must(2, "upgrade", "finish"))
+	if err := finishHalves(); err != nil {
+		t.Fatal(err)
+	}
+	finishHalves = writeHalves(a, b, "upgraded-halves", 100*time.Millisecond, 10*testtier.Guard, "strict", "relaxed")
+	moveAddress(c, floating(0))
 	c.roll(hawser, 1)
+	if err := finishHalves(); err != nil {
+		t.Fatal(err)
+	}
 	c.wantFeatureLevel(1, newestLevel)
 	c.snapshotAndLimitReleasedFiles(a, work)
 

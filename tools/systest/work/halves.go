@@ -1,0 +1,134 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+const (
+	// halfSize takes two WRITEs, because Linux asks for a stable write if it flushes only one.
+	halfSize = 1<<20 + 64<<10
+	// halvesEnd is the file on the client that ends its rank.
+	halvesEnd = "/tmp/halves.end"
+	// rankEnded is the progress of a rank that has ended.
+	rankEnded = 1 << 30
+)
+
+// A rank is one of two clients that each write a half of the same new files. It only closes those files, and
+// never syncs them. The size of its file in dir tells the other rank how many of them it has closed.
+type rank struct {
+	dir string
+	n   int // 0 or 1
+}
+
+// halves runs a rank until either rank ends, with the files in the subdirectories of dir in turn. When both
+// ranks have closed a file, each must find the other's half on the server. It prints the number of those files.
+func halves(dir string, subdirs []string, n int, pause time.Duration) (err error) {
+	r := rank{dir, n}
+	defer func() { err = errors.Join(err, r.announce(rankEnded)) }()
+	file := func(round int) string { return filepath.Join(dir, subdirs[round%len(subdirs)], fmt.Sprint(round)) }
+	for round := 1; ; round++ {
+		both, err := r.exchange(file(round), round)
+		if err != nil || !both {
+			fmt.Println(round - 1)
+			return err
+		}
+		if n == 0 && round > 1 {
+			// After a crash, a removed file keeps its space for some minutes.
+			if err := errors.Join(os.Truncate(file(round-1), 0), os.Remove(file(round-1))); err != nil {
+				return err
+			}
+		}
+		time.Sleep(pause)
+	}
+}
+
+// exchange writes the rank's half of a file and verifies the other half. It reports false if a rank has ended.
+func (r rank) exchange(file string, round int) (both bool, err error) {
+	if _, err := os.Stat(halvesEnd); err == nil {
+		return false, nil
+	}
+	if err := r.write(file, round); err != nil {
+		return false, err
+	}
+	if err := r.announce(round); err != nil {
+		return false, err
+	}
+	other := rank{r.dir, 1 - r.n}
+	for {
+		closed, err := other.progress()
+		if err != nil || closed == rankEnded {
+			return false, err
+		}
+		if closed >= round {
+			return true, other.verify(file, round)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func (r rank) half(round int) []byte {
+	data := make([]byte, halfSize)
+	_, _ = io.ReadFull(newContent(2*round+r.n), data)
+	return data
+}
+
+// write writes the rank's half and closes the file. It waits for space if the soak has filled the disks.
+func (r rank) write(file string, round int) error {
+	for failed := false; ; failed = true {
+		f, err := os.OpenFile(file, os.O_CREATE|os.O_WRONLY, 0o644)
+		if err == nil {
+			if failed {
+				_ = f.Sync() // Linux repeats the error of a close until an fsync has returned it
+			}
+			_, err = f.WriteAt(r.half(round), int64(r.n*halfSize))
+			err = errors.Join(err, f.Close())
+		}
+		if !errors.Is(err, syscall.ENOSPC) {
+			return err
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+// verify reads the rank's half from the server.
+func (r rank) verify(file string, round int) error {
+	f, err := os.OpenFile(file, os.O_RDONLY|syscall.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	got := make([]byte, halfSize)
+	n, err := f.ReadAt(got, int64(r.n*halfSize))
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if !bytes.Equal(got[:n], r.half(round)) {
+		return fmt.Errorf("rank %d has closed %s, but its half differs: %d bytes, of which %d are zeros", r.n, file, n, bytes.Count(got[:n], []byte{0}))
+	}
+	return nil
+}
+
+func (r rank) progressFile() string { return filepath.Join(r.dir, fmt.Sprint("rank", r.n)) }
+
+func (r rank) announce(closed int) error { return os.Truncate(r.progressFile(), int64(closed)) }
+
+// progress opens the rank's file, so that the kernel asks the server for the size.
+func (r rank) progress() (closed int, err error) {
+	f, err := os.Open(r.progressFile())
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	return int(info.Size()), nil
+}

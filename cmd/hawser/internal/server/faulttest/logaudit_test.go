@@ -33,6 +33,7 @@ type logAudit struct {
 	takeovers map[cluster.IdentityID][]*auditedWriter // the writers that must be fenced before an identity is served
 	moving    []*auditedWriter                        // and before the new pool serves
 	deferred  []*auditedWriter                        // and before a deferred fence is complete
+	stopped   bool                                    // a recovery has ended its group, and no node serves it until the recovery fences all writers
 	movedTo   *string                                 // its pool, if it has ever begun to move
 }
 
@@ -124,7 +125,7 @@ func (a *logAudit) joinedCommits(fileid uint64) int {
 func (a *logAudit) forget() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.groups, a.moving, a.deferred = nil, nil, nil
+	a.groups, a.moving, a.deferred, a.stopped = nil, nil, nil, false
 }
 
 func (a *logAudit) group(id cluster.GroupID) *auditedGroup {
@@ -248,12 +249,17 @@ func (a *logAudit) checkFences(kind fsm.Kind, command, result []byte) error {
 		}
 	case registry.KindServeIdentity:
 		i, err := registry.DecodeIdentity(result)
-		if err != nil || a.movedTo != nil && *a.movedTo != i.Pool {
+		if err != nil || a.stopped || a.movedTo != nil && *a.movedTo != i.Pool {
 			return err
 		}
 		return requireFenced(a.takeovers[i.ID], fmt.Sprintf("%s serves %s", i.Node, i.Addr))
+	case registry.KindStopVolume:
+		v, err := registry.DecodeVolume(result)
+		a.stopped = a.stopped || v.ID == mainVolume
+		return err
 	case registry.KindContinueVolume: // it fences all writers, and skips at least 2^40 indexes
 		v, err := registry.DecodeVolume(result)
+		a.stopped = a.stopped && v.ID != mainVolume
 		g := a.group(v.ID)
 		for _, w := range g.writers {
 			w.fenced = true

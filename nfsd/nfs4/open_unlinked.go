@@ -95,15 +95,20 @@ func (c *compound) noteUnopened() {
 //     §18.7.3 asks for every supported attribute. The next stat then cannot be answered from the cache.
 //   - Each further GETATTR gets STALE. A stat by name then finds the new file, or none.
 
+// sqliteLocks is the offset at which the locks of SQLite begin, even in an empty file.
+const sqliteLocks = 1 << 30
+
 // noteLateLock notes whether the lock that was just granted may be that of a lock file which another client has removed.
-// The locks of databases lie beyond the first byte, and the readers of a replaced file take shared locks.
+// In a file with data, shared locks are usually those of readers, and locks of later bytes those of records.
 func (c *compound) noteLateLock(l *vfs.Lock) {
-	if l.Start > 0 || !c.preservesUnlinked() || c.p.state.UnlinkedBy(c.client, c.cur) {
+	keepsName := c.preservesUnlinked() && c.client.IsLinux() // STALE would only harm other clients
+	if l.Start >= sqliteLocks || !keepsName || c.p.state.UnlinkedBy(c.client, c.cur) {
 		return
 	}
 	c.attrOK = false // the removal may have come just before the lock
 	a, st := c.getattr()
-	if st != proto.OK || a.Nlink == 0 && (l.Exclusive || a.Size == 0) {
+	guardsFile := l.Exclusive && l.Start == 0
+	if st != proto.OK || a.Nlink == 0 && (guardsFile || a.Size == 0) {
 		c.p.state.MarkLateLock(c.client, c.cur)
 	}
 }

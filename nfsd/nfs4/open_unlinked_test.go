@@ -157,6 +157,8 @@ func TestLockOfRemovedFile(t *testing.T) {
 		"a waiter":                    {kind: proto.WriteLt, lookedUp: true},
 		"a waiter for a pid file":     {kind: proto.WritewLt, content: "1", lookedUp: true},
 		"a waiter for a shared lock":  {kind: proto.ReadLt, lookedUp: true},
+		"a waiter for a later byte":   {kind: proto.WriteLt, off: 1, lookedUp: true},
+		"a writer of a record":        {kind: proto.WriteLt, off: 1, content: "data"},
 		"a reader of a replaced file": {kind: proto.ReadLt, content: "data"},
 		"a database":                  {kind: proto.WriteLt, off: 1 << 30},
 		"the remover":                 {kind: proto.WriteLt, own: true},
@@ -164,7 +166,7 @@ func TestLockOfRemovedFile(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
-			s, remover := r.newSession("locker"), r.newSession("remover")
+			s, remover := r.newSession("Linux NFSv4.2 locker"), r.newSession("remover")
 			if x.own {
 				remover = s
 			}

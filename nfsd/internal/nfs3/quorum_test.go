@@ -109,7 +109,9 @@ type loopbackPipe struct{ net.Conn }
 func (loopbackPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 700} }
 
 // mountV4 returns a client of the rig's NFSv4 program. The tests of that package have no Raft group.
-func (r *rig) mountV4(slots int) *client.Client {
+func (r *rig) mountV4(slots int) *client.Client { return r.mountWith(client.Options{Slots: slots}) }
+
+func (r *rig) mountWith(o client.Options) *client.Client {
 	r.start()
 	srv := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: r.v4}}})
 	r.Cleanup(func() { srv.Close() })
@@ -118,7 +120,8 @@ func (r *rig) mountV4(slots int) *client.Client {
 		_, err := srv.Attach(loopbackPipe{far})
 		return near, err
 	}
-	c, err := client.Dial(r.Context(), "pipe", client.Options{Slots: slots, MaxIO: 4096, NoRetry: true, Dial: dial})
+	o.MaxIO, o.NoRetry, o.Dial = 4096, true, dial
+	c, err := client.Dial(r.Context(), "pipe", o)
 	r.must(err)
 	r.Cleanup(func() { _ = c.Abort() })
 	return c

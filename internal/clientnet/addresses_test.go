@@ -121,6 +121,25 @@ func TestCalls(t *testing.T) {
 	}
 }
 
+// TestFailedAddressIsForgotten checks that a node on which an address has failed is avoided only for some time after the address has left.
+func TestFailedAddressIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newHosts(3)
+		defer all.wait()
+		all.run(25)
+		all.set("f..")
+		all.run(40)
+		left := Scope{Floating: []netip.Prefix{floating}, Peers: []string{"b", "c"}}
+		for _, want := range []int{1, 0} {
+			time.Sleep(shunFor * 3 / 4)
+			all[0].Check(t.Context(), left)
+			if got := all[0].Report()[floating].Failed; len(got) != want {
+				t.Errorf("the failed addresses are %v, want %d", got, want)
+			}
+		}
+	})
+}
+
 // TestNoFalseAlarms plays faults that prove nothing against a node: a slow node, a short filter, and the loss of the
 // last good witness beside one with a broken path. The node must never be troubled.
 func TestNoFalseAlarms(t *testing.T) {

@@ -341,6 +341,8 @@ func TestLease(t *testing.T) {
 	if c, ss, _ := r.p.state.Counts(); c != 0 || ss != 0 {
 		t.Fatal(c, ss)
 	}
+	s = r.newSession("a") // the same boot of the expired client
+	s.mustLock(s.mustOpen(root, openHow{name: "f", access: proto.ShareAccessBoth}), proto.WriteLt, 0, "owner")
 }
 
 // A file that is open stays when its last name is removed.

@@ -164,7 +164,8 @@ func TestFailingSave(t *testing.T) {
 	})
 }
 
-// TestHangingDisk lets a pipe block the loading, and then the saving. The node must still record and stop.
+// TestHangingDisk lets a pipe block the loading, and then the saving. The node must still record and stop,
+// and save again once the call has returned.
 func TestHangingDisk(t *testing.T) {
 	for _, suffix := range []string{"", ".new"} {
 		s := newSite()
@@ -185,5 +186,12 @@ func TestHangingDisk(t *testing.T) {
 			}
 			return nil
 		})
+		must(t, os.RemoveAll(f.path()))
+		must(t, os.RemoveAll(f.path()+".new"))
+		f.Timeout = testtier.Guard
+		startAndStop(f)
+		if _, err := read(f.path()); err != nil {
+			t.Errorf("nothing is saved after the hang: %v", err)
+		}
 	}
 }

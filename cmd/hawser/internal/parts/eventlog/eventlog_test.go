@@ -118,6 +118,26 @@ func TestFileRecovers(t *testing.T) {
 	wantMessages(t, l.Query(Query{Limit: Keep}), "node is down", "retried")
 }
 
+// TestSavesResumeAfterHang checks that the file gets the events of a hang once the disk responds again.
+func TestSavesResumeAfterHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, l, hung := t.TempDir(), New("n1"), make(chan bool)
+		go l.Load(dir, func() bool { return !<-hung }, discard).Run(t.Context())
+		record := func(message string) {
+			l.record(Event{Kind: event.Node, Message: message})
+			time.Sleep(time.Minute)
+		}
+		record("before")
+		record("during")
+		close(hung)
+		synctest.Wait()
+		record("after")
+		saved := New("n1")
+		saved.Load(dir, always, discard)
+		wantMessages(t, saved.Query(Query{Limit: Keep}), "before", "during", "after")
+	})
+}
+
 // TestHungSaveDoesNotDelayStop hangs a save. Events must still be recorded, and Run must end with its context.
 func TestHungSaveDoesNotDelayStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

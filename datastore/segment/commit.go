@@ -104,6 +104,7 @@ func (s *Store) roll() {
 	if s.active != nil {
 		s.changeSegment(s.active, func(g *seg) { g.sealed = true })
 		s.unstamped[s.active.no] = true
+		s.tails = append(s.tails, s.active)
 		s.active.closeFile() // uncommitted entries still hold it
 	}
 	s.active, s.next = s.next, nil

@@ -74,6 +74,9 @@ func (s *Store) upkeep(due bool) {
 		}
 	}
 	if due && s.mayWrite() == nil {
+		if err := s.punchTails(); err != nil {
+			s.log.Warn("failed to free the unused end of a segment", "err", err)
+		}
 		s.restamp()
 		if _, err := s.compact(); err != nil {
 			s.log.Warn("failed to move the blobs of a nearly empty segment", "err", err)
@@ -84,6 +87,41 @@ func (s *Store) upkeep(due bool) {
 			s.log.Warn("failed to reclaim space", "err", err)
 		}
 	}
+}
+
+// punchTails frees the unused ends of the segments that have become full since the store was loaded. It leaves other
+// segments alone, because records that can be salvaged may follow a damaged one at which a load has stopped.
+func (s *Store) punchTails() error {
+	s.maintainMu.Lock()
+	defer s.maintainMu.Unlock()
+	for g := s.takeTail(); g != nil; g = s.takeTail() {
+		f, err := s.openSegment(g.no)
+		if err != nil {
+			return err
+		}
+		err = f.punch(g.end, s.segSize-g.end)
+		f.drop()
+		if err != nil && err != errNoHoles {
+			return err
+		}
+		s.account(g.no, func(*seg) { s.unstamped[g.no] = true })
+	}
+	return nil
+}
+
+// takeTail returns the next segment for punchTails, or nil. The index must have passed it, so that no replay
+// makes it the active segment again.
+func (s *Store) takeTail() *seg {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.tails) > 0 && s.tails[0].no < s.applied.Load() {
+		g := s.tails[0]
+		s.tails = s.tails[1:]
+		if s.segs[g.no] == g && g.end < s.segSize {
+			return g
+		}
+	}
+	return nil
 }
 
 // short reports whether space could run out soon, and reclaiming may help.

@@ -187,12 +187,12 @@ func (s *Store) allocated() uint64 {
 	return uint64(s.segBytes + int64(len(s.free))*s.segSize)
 }
 
-// footprint returns how many bytes of the disk a segment takes.
+// footprint returns how many bytes of the disk a segment takes, without the unused end of a full one.
 func (s *Store) footprint(g *seg) int64 {
 	if !g.sealed {
 		return s.segSize
 	}
-	return Align + g.live + g.dead + g.tombs + s.segSize - g.end
+	return Align + g.live + g.dead + g.tombs
 }
 
 // changeSegment applies a change to a segment and to the store's totals. The caller holds mu.

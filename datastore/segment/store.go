@@ -75,6 +75,7 @@ type Store struct {
 	segBytes   int64           // the sum of their footprints
 	sparse     map[uint32]*seg // the full segments that have few blobs left, or none
 	unstamped  map[uint32]bool // the segments that were written after their stamps were taken
+	tails      []*seg          // the segments that have become full, and still have their unused ends
 	active     *seg
 	next       *seg     // the prepared successor of active
 	free       []string // names of the files that are ready for reuse

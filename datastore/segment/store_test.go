@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"unsafe"
@@ -425,5 +427,43 @@ func TestGather(t *testing.T) {
 		if want < 0 && (!bytes.Equal(dst[:n], data) || !isZero(dst[n:])) {
 			t.Fatalf("%d bytes in %d parts: not what was gathered", n, len(parts))
 		}
+	}
+}
+
+// TestUnusedEndsAreFreed fills segments with blobs that leave almost half of each unused. That space must return to
+// the file system, and the blobs must survive a rebuild of the index.
+func TestUnusedEndsAreFreed(t *testing.T) {
+	const segments, size = 6, 1 << 20
+	dir, data := t.TempDir(), bytes.Repeat([]byte{7}, size*6/10)
+	options := Options{Manual: true, SegmentSize: size, Reserve: 1}
+	s, err := Open(dir, options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := range segments {
+		if err := s.Put(bg, key(n), Meta{}, checksum.Sums(nil).Append(data), data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.upkeep(true)
+	for no := uint32(1); no < segments; no++ {
+		var stat unix.Stat_t
+		if err := unix.Stat(s.segmentPath(no), &stat); err != nil {
+			t.Fatal(err)
+		}
+		if taken := stat.Blocks * 512; taken > size*7/10 {
+			t.Errorf("segment %d takes %d bytes for %d", no, taken, len(data))
+		}
+	}
+	mustClose(t, s)
+	if err := os.RemoveAll(filepath.Join(dir, "idx")); err != nil {
+		t.Fatal(err)
+	}
+	if s, err = Open(dir, options); err != nil {
+		t.Fatal(err)
+	}
+	defer mustClose(t, s)
+	if u := s.Usage(); u.Blobs != segments {
+		t.Errorf("the segments have %d blobs, want %d", u.Blobs, segments)
 	}
 }

@@ -15,11 +15,12 @@ const (
 	aheadRank   rank = 1 << 1  // a member is fuller than most stores
 	suspectRank rank = 1 << 6  // a member was recently slow or returned an error
 	slowRank    rank = 1 << 12 // a member is far slower than its peers
-	missingRank rank = 1 << 18 // a copy is missing
-	failedRank  rank = 1 << 24 // a member is unreachable or has failed
+	reserveRank rank = 1 << 18 // a member has room only for upkeep, which is the reserve of repair
+	missingRank rank = 1 << 24 // a copy is missing
+	failedRank  rank = 1 << 30 // a member is unreachable or has failed
 )
 
-// suspect reports whether the set has a suspect, slow or failed member.
+// suspect reports whether the set has a suspect, slow or failed member, or one that is full for clients.
 func (r rank) suspect() bool { return r >= failedRank || r%missingRank >= suspectRank }
 
 // ahead reports whether the set has a member that is fuller than most stores.
@@ -131,6 +132,9 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 		}
 		if p.cfg.Slow(id) {
 			r += slowRank
+		}
+		if upkeep && p.full(id, false) {
+			r += reserveRank
 		}
 		if p.cfg.Ahead(id) {
 			r += aheadRank

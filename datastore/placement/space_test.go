@@ -188,3 +188,19 @@ func TestDeepest(t *testing.T) {
 		}
 	})
 }
+
+// TestUpkeepSparesReserve checks that upkeep uses the reserve of repair only if no complete set has other room.
+func TestUpkeepSparesReserve(t *testing.T) {
+	w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4), set(3, 2, 3))
+	w.local[1], w.full[2] = true, true
+	for _, want := range []cluster.ReplicaSetID{2, 1} {
+		placed, _, err := w.place().Place(bg, 1, Options{Copies: 2, MinCopies: 1, Upkeep: true}, w.alloc, data, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if placed.Set != want {
+			t.Errorf("upkeep went to set %d, want %d", placed.Set, want)
+		}
+		w.full[4] = true
+	}
+}

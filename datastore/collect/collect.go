@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -173,6 +174,8 @@ type Collector struct {
 
 	mu     sync.Mutex
 	sweeps []*sweep // oldest first; mu guards the slice
+	// behind has the stores that have missed deletions, until they have been searched. mu guards it.
+	behind map[cluster.StoreID]bool
 
 	garbage, orphans, moved, listed, errors atomic.Uint64
 
@@ -193,7 +196,7 @@ func New(cfg Config) *Collector {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Collector{
 		cfg: cfg, next: map[cluster.StoreID]cluster.BlobKey{}, none: map[cluster.ReplicaSetID]uint64{}, missed: map[cluster.StoreID]bool{},
-		held: map[place]heldCopy{},
+		held: map[place]heldCopy{}, behind: map[cluster.StoreID]bool{},
 	}
 }
 
@@ -296,7 +299,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 	keys := make([]cluster.BlobKey, len(blobs))
 	for i, id := range set.Members {
 		if !c.cfg.Stores.Up(id) {
-			c.missed[id] = true
+			c.missDeletion(id)
 			continue
 		}
 		for j, b := range blobs {
@@ -305,7 +308,7 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 		if err := c.cfg.Stores.Delete(ctx, id, c.cfg.Group, keys); err != nil {
 			// The store is unreachable after all, so its copies become orphans.
 			c.cfg.Logger.Debug("failed to delete garbage", "store", id, "blobs", len(keys), "err", err)
-			c.missed[id] = true
+			c.missDeletion(id)
 			c.errors.Add(1)
 			if ctx.Err() != nil {
 				return false, ctx.Err()
@@ -319,12 +322,36 @@ func (c *Collector) stepSet(ctx context.Context, set Set, upTo uint64) (more boo
 	return more, nil
 }
 
+// missDeletion notes that a store has kept garbage, which can be anywhere among its copies.
+func (c *Collector) missDeletion(id cluster.StoreID) {
+	c.missed[id] = true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.behind[id] { // repeated failures must not keep the search from ending
+		delete(c.next, id)
+	}
+	c.behind[id] = true
+}
+
+// Behind returns the stores that have missed deletions, and are searched for those copies as soon as they are up.
+// It may be called concurrently with a step.
+func (c *Collector) Behind() []cluster.StoreID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Sorted(maps.Keys(c.behind))
+}
+
 // StepOrphans examines the next batch of a store's blobs and deletes the orphans. done reports
 // that it reached the end of the store.
 func (c *Collector) StepOrphans(ctx context.Context, id cluster.StoreID) (done bool, err error) {
 	done, err = c.stepOrphans(ctx, id)
 	if err != nil {
 		c.errors.Add(1)
+	}
+	if done || err != nil { // the routine search repeats a failed one
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.behind, id)
 	}
 	return done, err
 }

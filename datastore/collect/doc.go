@@ -5,7 +5,7 @@
 // Garbage is a blob that lost its last reference and entered its replica set's delete queue. Its
 // copies are deleted after a delay, so that a read that has just looked up the old extents still
 // succeeds. The blob then leaves the queue. A member that is down keeps its copy, which becomes
-// an orphan.
+// an orphan. That store is searched as soon as it is up again (Schedule.catchUp).
 //
 // An orphan is a copy of a blob that was never committed, or that has left the delete queue. The
 // collector finds orphans by listing each store.

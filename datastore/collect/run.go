@@ -129,6 +129,9 @@ func (s *Schedule) Step(ctx context.Context) (err error) {
 	if s.c.stepSweeps(ctx, s.pace) {
 		s.more = true
 	}
+	if s.catchUp(ctx) {
+		s.more = true
+	}
 	if e := s.c.sets().SetChanges(); e != s.epochs {
 		if soon := now.Add(s.pace.Soon); !s.searching && soon.Before(s.due) {
 			s.due = soon
@@ -140,6 +143,30 @@ func (s *Schedule) Step(ctx context.Context) (err error) {
 		s.due = time.Now().Add(pause)
 	}
 	return errors.Join(err, s.failed)
+}
+
+// catchUp runs one burst of the search of the stores that have missed deletions and are up again. It reports
+// whether the next burst is due at once, which it is for a full store.
+func (s *Schedule) catchUp(ctx context.Context) (more bool) {
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
+	end := time.Now().Add(s.pace.Orphans / burstShare)
+	for _, id := range s.c.Behind() {
+		for n := 0; s.c.cfg.Stores.Up(id); n++ {
+			if n == maxBurst || !time.Now().Before(end) {
+				return s.c.full(id)
+			}
+			done, err := s.c.StepOrphans(ctx, id)
+			if err != nil {
+				s.c.cfg.Logger.Debug("failed to search a disk that has missed deletions", "store", id, "err", err)
+				return false
+			}
+			if done {
+				break
+			}
+		}
+	}
+	return false
 }
 
 // Pause returns the time until the next step is due.

@@ -164,3 +164,40 @@ func TestSearchResumes(t *testing.T) {
 		}
 	})
 }
+
+// TestReturningStoreIsSearchedAtOnce deletes garbage while a member is down. Its copies must go with the first
+// step after its return, long before the next routine search, and its live copy must stay.
+func TestReturningStoreIsSearchedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.low = 1000
+		c := New(Config{Group: 3, Volume: f, Stores: f, Batch: 10, Delay: time.Second})
+		s := c.Schedule(Pace{})
+		run := func(steps int) {
+			for range steps {
+				if err := s.Step(bg); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(s.Pause())
+			}
+		}
+		run(10) // the first search
+		for n := range 25 {
+			f.put(id(n), 1, 2)
+			f.index++
+			f.queue[1][id(n)] = f.index
+		}
+		f.put(id(30), 1, 2)
+		f.records[id(30)] = true
+		f.down[2] = true
+		run(6)
+		if len(f.queue[1]) > 0 || len(f.stores[2]) != 26 || len(c.Behind()) != 1 {
+			t.Fatalf("%d blobs are queued, the store has %d copies, and %v are behind", len(f.queue[1]), len(f.stores[2]), c.Behind())
+		}
+		f.down[2] = false
+		run(1)
+		if len(f.stores[2]) != 1 || len(c.Behind()) > 0 {
+			t.Errorf("the store has %d copies, and %v are behind", len(f.stores[2]), c.Behind())
+		}
+	})
+}

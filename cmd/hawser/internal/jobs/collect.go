@@ -44,6 +44,14 @@ func (cs *Collectors) Counters(id cluster.VolumeID) (collect.Counters, bool) {
 	return collect.Counters{}, false
 }
 
+// Behind returns the stores that have missed deletions of a volume; see collect.Collector.Behind.
+func (cs *Collectors) Behind(id cluster.VolumeID) []cluster.StoreID {
+	if c := cs.of.get(id); c != nil {
+		return c.Behind()
+	}
+	return nil
+}
+
 // CollectVolume adapts a volume for the garbage collector.
 func CollectVolume(v *member.Volume) collect.Volume { return collectVolume{v, v.View} }
 

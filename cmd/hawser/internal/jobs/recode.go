@@ -60,6 +60,7 @@ type recoder struct {
 	ctx     context.Context // lasts until the node stops
 	v       *member.Volume
 	cold    *recode.Recoder // for the queue of blobs to encode
+	hurried *recode.Recoder // for that queue while disks are filling, when no blob waits to become cold
 	walks   *recode.Recoder // for conversions
 	overdue *recode.Recoder // for this node's share of the queue, while another node maintains the volume
 	share   recode.Share    // only the job of helping uses it
@@ -88,6 +89,9 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	x.tier.Wait = c.Wait
 	c.Tier, c.NoSpace = x.tier, func(class cluster.Class) bool { return cfg.Data.NoSpace(v.Info.ID, class) }
 	x.cold, x.walks = recode.New(c), recode.New(c)
+	hurry := c
+	hurry.After = time.Nanosecond
+	x.hurried = recode.New(hurry)
 	help := c
 	help.After += helpAfter
 	help.Wait, help.Takes = rs.helpRate.Wait, x.share.Has
@@ -105,7 +109,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 func (rs *Recoders) Status() (out []RecodeStatus) {
 	for _, x := range rs.of.all() {
 		c := x.cold.Counters()
-		for _, w := range []recode.Counters{x.walks.Counters(), x.overdue.Counters()} {
+		for _, w := range []recode.Counters{x.hurried.Counters(), x.walks.Counters(), x.overdue.Counters()} {
 			c.Blobs, c.Bytes, c.Gone, c.Kept, c.Errors = c.Blobs+w.Blobs, c.Bytes+w.Bytes, c.Gone+w.Gone, c.Kept+w.Kept, c.Errors+w.Errors
 		}
 		c.Blobs, c.Bytes = c.Blobs+x.tier.Moved.Load(), c.Bytes+x.tier.Bytes.Load()
@@ -125,18 +129,37 @@ func (x *recoder) coding() runner.Job {
 	return runner.Job{
 		Name: "erasure coding", Leads: x.leads, Every: x.cfg.Recode.Every,
 		Step: func(ctx context.Context) (failure error) {
-			for done := false; !done && ctx.Err() == nil && x.leads() && !x.cold.Idle(x.v.Group.Now()); {
+			r := x.cold
+			if len(x.ToCode(0, 1)) > 0 && x.disksAreFilling() {
+				r = x.hurried
+			}
+			before := r.Counters().Blobs
+			for done := false; !done && ctx.Err() == nil && x.leads() && !r.Idle(x.v.Group.Now()); {
 				var err error
-				_, done, err = x.cold.Step(ctx, x.v.Group.Now())
+				_, done, err = r.Step(ctx, x.v.Group.Now())
 				failure = cmp.Or(failure, err)
+			}
+			if errors.Is(failure, cluster.ENOSPC) && r.Counters().Blobs > before {
+				return nil // the copies of those blobs make room for the next step, which writers may be waiting for
 			}
 			return failure
 		},
 		Progress: func() string {
 			c := x.cold.Counters()
-			return fmt.Sprintf("%d blobs encoded, %d waiting", c.Blobs, c.Waiting)
+			return fmt.Sprintf("%d blobs encoded, %d waiting", c.Blobs+x.hurried.Counters().Blobs, c.Waiting)
 		},
 	}
+}
+
+// disksAreFilling reports whether a disk is full, or within five points of the clients' watermark. A
+// watermark of 100% is for disks whose usage says little.
+func (x *recoder) disksAreFilling() bool {
+	marks := x.cfg.Data.Space.Marks()
+	views, _ := x.cfg.Data.Space.Views()
+	return slices.ContainsFunc(views, func(v member.StoreView) bool {
+		nearlyFull := marks.Data < 100 && v.Free < marks.Kept(v.Capacity, false)+v.Capacity/20
+		return v.Up && (v.Full || nearlyFull)
+	})
 }
 
 // helping is the job that encodes a share of the overdue blobs of a volume that another node maintains.

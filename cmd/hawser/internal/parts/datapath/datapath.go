@@ -40,6 +40,8 @@ type Config struct {
 	FreeDelay time.Duration // how long garbage stays in the delete queue
 	// Collected returns how many blobs this node has removed from a volume's delete queues.
 	Collected func(cluster.VolumeID) uint64
+	// Behind returns the stores that have missed deletions of a volume, and are about to be searched for them.
+	Behind func(cluster.VolumeID) []cluster.StoreID
 }
 
 // A Path gives a node access to the cluster's blobs. It implements placement.Map and

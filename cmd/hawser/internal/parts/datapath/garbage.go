@@ -64,6 +64,9 @@ func (r *Returning) estimateGarbage() storeBytes {
 		for id, n := range e.bytes {
 			sum.add(id, n)
 		}
+		for _, id := range r.behind(v.Info.ID) {
+			sum.add(id, plenty)
+		}
 	}
 	r.estimates = estimates
 	return sum
@@ -84,7 +87,7 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	}
 	// Data moves from the files to the queues, so this order misses nothing.
 	view := v.View()
-	unplaced := unreapedBytes(view)
+	unplaced := unreapedBytes(view) + unencodedBytes(view, oldest)
 	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
 	if !complete {
 		unplaced = plenty
@@ -122,6 +125,20 @@ func unreapedBytes(view volume.View) (n uint64) {
 	if seen == maxUnlinked && n > 0 {
 		return plenty
 	}
+	return n
+}
+
+// unencodedBytes returns the most data that encoding is about to put into the delete queues, which it does at
+// once on filling disks. It counts the blobs that have waited since the time oldest or later.
+func unencodedBytes(view volume.View, oldest cluster.Time) (n uint64) {
+	seen := 0
+	view.ToCode(0, func(x volume.ToCode) bool {
+		if x.Since >= oldest {
+			n += cluster.MaxBlob
+		}
+		seen++
+		return seen < maxQueued
+	})
 	return n
 }
 

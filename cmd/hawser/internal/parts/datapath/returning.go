@@ -21,7 +21,7 @@ import (
 const (
 	// maxFreeDelay is the longest Config.FreeDelay for which clients are kept waiting.
 	maxFreeDelay = 5 * time.Minute
-	// surveyTimeout bounds the wait for a node's report. A node that does not answer has no garbage.
+	// surveyTimeout bounds the wait for a node's report.
 	surveyTimeout = 2 * time.Second
 	// surveyAge is how long a survey serves health and the writes that wait.
 	surveyAge = 3 * time.Second
@@ -40,10 +40,11 @@ type Returning struct {
 	local     *blob.Server
 	freeDelay time.Duration
 	collected func(cluster.VolumeID) uint64
+	behind    func(cluster.VolumeID) []cluster.StoreID
 
 	reports   rounds[spaceReport]
 	estimates map[cluster.VolumeID]estimate // owned by the running round of reports
-	surveys   rounds[struct{}]
+	surveys   rounds[bool]                  // the result says that no node was too slow
 	waits     spaceWaits
 
 	mu       sync.Mutex
@@ -65,7 +66,7 @@ type spaceReport struct {
 }
 
 func newReturning(p *Path, cfg Config) *Returning {
-	r := &Returning{path: p, local: cfg.Local, freeDelay: cfg.FreeDelay, collected: cfg.Collected}
+	r := &Returning{path: p, local: cfg.Local, freeDelay: cfg.FreeDelay, collected: cfg.Collected, behind: cfg.Behind}
 	r.reports.run, r.surveys.run = r.report, r.survey
 	// A volume's new leader begins the delay again.
 	r.waits.limit = 2*cfg.FreeDelay + time.Minute
@@ -96,17 +97,18 @@ func (r *Returning) report() spaceReport {
 	return report
 }
 
-// askNodes returns the reports of the nodes. That of a node which does not answer is empty.
-func (r *Returning) askNodes() []spaceReport {
+// askNodes returns the reports of the nodes. That of a node which does not answer is empty. inTime is
+// false if the wait for one has timed out.
+func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 	m := r.path.member
 	records, err := m.Registry()
 	if err != nil {
-		return nil
+		return nil, true
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout)
 	defer cancel()
 	nodes := records.Nodes()
-	reports := make([]spaceReport, len(nodes))
+	reports = make([]spaceReport, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
 		switch {
@@ -118,13 +120,14 @@ func (r *Returning) askNodes() []spaceReport {
 		}
 	}
 	wg.Wait()
-	return reports
+	return reports, ctx.Err() == nil
 }
 
 // survey adds the nodes' reports to the outlook.
-func (r *Returning) survey() (done struct{}) {
+func (r *Returning) survey() (inTime bool) {
 	full := r.path.Space.summary().full
-	reports, garbage := r.askNodes(), storeBytes{}
+	reports, inTime := r.askNodes()
+	garbage := storeBytes{}
 	for _, report := range reports {
 		for id, n := range report.Garbage {
 			garbage.add(id, n)
@@ -145,7 +148,7 @@ func (r *Returning) survey() (done struct{}) {
 			}
 		}
 	}
-	return done
+	return inTime
 }
 
 // expected returns the capacity and the predicted free space of a store, or zeros if it gains no space.
@@ -235,14 +238,14 @@ func (r *Returning) reviewPut(ctx context.Context, g cluster.GroupID, o placemen
 }
 
 // shouldWait refuses only after a survey that began after the call, because the writer may just
-// have removed a file.
+// have removed a file. A node that was too slow for that survey may have garbage, so the writer waits for another.
 func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, willFit func() bool) bool {
 	if !r.enabled() {
 		return false
 	}
 	if r.takeSurveyTurn() || !willFit() {
-		_, err := r.surveys.next(ctx)
-		if err == nil && !willFit() {
+		inTime, err := r.surveys.next(ctx)
+		if err == nil && inTime && !willFit() {
 			r.waits.end(w)
 			return false
 		}

@@ -38,10 +38,12 @@ const (
 type hardware struct {
 	nodes, disks int    // disks of each node
 	size         uint64 // bytes of the smallest disk; the others are up to a quarter larger
+	equal        bool   // all disks have the smallest size
 	firstExtra   uint64 // bytes by which each disk of the first node is larger
 	marks        blob.Marks
 	fill         float64     // the mean at the start, in percent
 	classes      []api.Class // one for each volume
+	patient      bool        // repair, encoding and the routine search for orphans wait for an hour
 }
 
 // A filledCluster is a cluster whose disks hold known data. It has three oracles:
@@ -93,6 +95,9 @@ func (c *testCluster) formFilled(h hardware) *filledCluster {
 	f := &filledCluster{testCluster: c, hardware: h}
 	c.options.secure, c.options.logLimit = false, true // encryption and frequent Raft snapshots would take most of the time
 	c.collect = collect.Pace{Garbage: time.Second, Orphans: 200 * time.Millisecond, Rest: 10 * time.Second, Soon: 2 * time.Second}
+	if h.patient {
+		c.collect.Garbage, c.collect.Rest = 10*time.Second, time.Hour
+	}
 	c.tune = h.apply
 	for range h.nodes {
 		f.addMachine()
@@ -117,13 +122,19 @@ func (h hardware) apply(cfg *conf.Config) {
 	cfg.Store.HighWater, cfg.Repair.HighWater = conf.Percent(h.marks.Data), conf.Percent(h.marks.Upkeep)
 	cfg.Repair.After, cfg.Repair.Rate = 8*time.Second, conf.Size(h.size/16) // a repair takes several seconds
 	cfg.Pack.Every, cfg.EC.After, cfg.EC.Every = time.Hour, time.Second, time.Second
+	if h.patient {
+		cfg.Repair.After, cfg.EC.After = time.Hour, time.Hour
+	}
 }
 
 func (f *filledCluster) addMachine() {
 	m := f.newMachine()
 	m.store.bays = map[string]*bay{}
 	for _, dir := range m.conf.Node.Disks {
-		b := &bay{dir: dir, size: uint64(m.conf.Store.Reserve) + f.size + f.rng.Uint64N(f.size/4)}
+		b := &bay{dir: dir, size: uint64(m.conf.Store.Reserve) + f.size}
+		if !f.equal {
+			b.size += f.rng.Uint64N(f.size / 4)
+		}
 		if len(f.machines) == 0 {
 			b.size += f.firstExtra
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/datastore/blob"
@@ -15,7 +16,7 @@ import (
 )
 
 // TestFullCluster loses disks and nodes of clusters whose disks are small, unequal and well filled. The wide
-// tier runs only the first three scenarios.
+// tier runs only the first five scenarios.
 func TestFullCluster(t *testing.T) {
 	// A disk keeps at least one blob's size free, so the smaller disks need lower watermarks.
 	tiny, small, defaults := blob.Marks{Data: 50, Upkeep: 60}, blob.Marks{Data: 80, Upkeep: 90}, blob.Marks{Data: 92, Upkeep: 96}
@@ -28,6 +29,8 @@ func TestFullCluster(t *testing.T) {
 		{"bad-blocks", (*filledCluster).awayWithBadBlocks, hardware{nodes: 3, disks: 2, size: 12 << 20, marks: tiny, fill: 12, classes: []api.Class{two}}},
 		{"one-roomy-node", (*filledCluster).onlyOneNodeHasRoom, hardware{nodes: 3, disks: 2, size: 12 << 20, firstExtra: 60 << 20, marks: tiny, fill: 5, classes: []api.Class{two}}},
 		{"node-returns", (*filledCluster).nodeReturnsEmpty, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 48, classes: []api.Class{three, three, two}}},
+		{"deleted-while-down", (*filledCluster).deleteWhileNodeIsDown, hardware{nodes: 3, disks: 1, size: 24 << 20, marks: tiny, fill: 5, classes: []api.Class{three}, equal: true, patient: true}},
+		{"awaits-encoding", (*filledCluster).writeMoreThanCopiesFit, hardware{nodes: 3, disks: 1, size: 24 << 20, marks: tiny, fill: 5, classes: []api.Class{{Copies: 3, Code: "2+1"}}, patient: true}},
 		{"node-of-three", (*filledCluster).nodeStaysDown, hardware{nodes: 3, disks: 2, size: 40 << 20, marks: small, fill: 65, classes: []api.Class{three, three}}},
 		{"node-of-four", (*filledCluster).nodeStaysDown, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 68, classes: []api.Class{three, three}}},
 		{"lost-chunks", (*filledCluster).diskDiesWithBadBlocks, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 60, classes: []api.Class{two, three}}},
@@ -36,7 +39,7 @@ func TestFullCluster(t *testing.T) {
 		// The largest disk holds more than a twentieth of the data. With a fill of 89.5, its last set can find no disk with room.
 		{"largest-disk", (*filledCluster).largestDiskDies, hardware{nodes: 4, disks: 5, size: 100 << 20, marks: defaults, fill: 88, classes: []api.Class{three, three}}},
 	}
-	for _, s := range testtier.Pick(all[:3], all) {
+	for _, s := range testtier.Pick(all[:5], all) {
 		scenario(t, s.name, testtier.Seed(t), func(c *testCluster) {
 			f := c.formFilled(s.hardware)
 			defer f.nfs.Abort()
@@ -179,6 +182,28 @@ func (f *filledCluster) nodeReturnsEmpty() {
 	if movedIn(15) > 0 {
 		f.fail("data has moved in an even cluster")
 	}
+}
+
+// deleteWhileNodeIsDown frees the space of a full cluster during a node's reboot. After its return, writes must wait and succeed.
+func (f *filledCluster) deleteWhileNodeIsDown() {
+	f.writeUntilFull()
+	time.Sleep(time.Minute) // the searches for orphans that follow the volume's creation end
+	m := f.pick(slices.DeleteFunc(f.except(f.home), func(m *machine) bool { return m == f.leader(mainVolume+1) }))
+	m.powerOff()
+	f.retry("truncate", func() error { return f.create(0, "filler").Truncate(f.ctx(), 0) })
+	time.Sleep(40 * time.Second) // the outlook of the surveys expires
+	m.start()
+	time.Sleep(time.Second) // the writers learn that its disk is up, and full
+	f.step()
+}
+
+// writeMoreThanCopiesFit writes small blobs of a coded class until it gets ENOSPC. They must be encoded long before ec.after.
+func (f *filledCluster) writeMoreThanCopiesFit() {
+	f.writeUntilFull()
+	if asCopies := f.size * 5 / 4 * uint64(f.marks.Data) / 100; f.filled < asCopies*5/4 {
+		f.fail("only %d KiB were written, and up to %d KiB fit as copies", f.filled>>10, asCopies>>10)
+	}
+	f.must(f.create(0, "filler").Truncate(f.ctx(), 0))
 }
 
 // nodeStaysDown stops a node whose data does not fit on the others. Health must have warned of that, unless too few

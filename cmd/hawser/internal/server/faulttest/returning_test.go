@@ -189,3 +189,21 @@ func TestGarbageThatMakesNoRoom(t *testing.T) {
 		wantFailure(c, inB)
 	})
 }
+
+// TestSlowSurvey removes a file, and then freezes the only node that can report its garbage. A write in
+// another pool must wait, and not fail.
+func TestSlowSurvey(t *testing.T) {
+	onSmallDisks(t, "frozen", time.Second, func(c *testCluster, inB, inC filler) {
+		next := inC.create("next")
+		c.must(inB.fill("old").Close(c.ctx()))
+		inB.remove("old")
+		for _, m := range c.inPool("b") {
+			m.freeze()
+		}
+		c.wantResult("the write", inC.write(next, 0, proto.FileSync)(), proto.ErrDelay)
+		for _, m := range c.inPool("b") {
+			m.thaw()
+		}
+		c.wantResult("the write", c.outlastDelays(inC.write(next, 0, proto.FileSync)), nil)
+	})
+}

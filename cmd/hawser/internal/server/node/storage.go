@@ -35,6 +35,7 @@ func (n *Node) startStorage() {
 		Member: n.member, Peer: n.peer, Local: local, Marks: n.disks.Marks, LostAfter: n.lostAfter, Hedge: hedgeAfter,
 		Report: func(p placement.Problem) { n.jobs.Scrubs.Report(p) }, Logger: n.log,
 		FreeDelay: c.Store.FreeDelay, Collected: n.collected,
+		Behind: func(id cluster.VolumeID) []cluster.StoreID { return n.jobs.Collectors.Behind(id) },
 	})
 	n.jobs = jobs.New(n.ctx, jobs.Config{
 		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log, Runner: n.runner,

@@ -192,6 +192,7 @@ func (f *filledCluster) populate() {
 	f.noteFills()
 }
 
+// writeFile leaves a gap after each chunk, because the server would join adjacent ones into a larger blob.
 func (f *filledCluster) writeFile(volume int, name string) {
 	file := f.create(volume, name)
 	var writes sync.WaitGroup
@@ -200,7 +201,7 @@ func (f *filledCluster) writeFile(volume int, name string) {
 	ctx := f.ctx()
 	write := func(k *chunk) error { return errOf(file.Write(ctx, k.off, k.content(), proto.FileSync)) }
 	for i := range chunks {
-		chunks[i] = chunk{volume: volume, name: name, fh: file.FH(), off: uint64(i) * chunkSize}
+		chunks[i] = chunk{volume: volume, name: name, fh: file.FH(), off: uint64(i) * 2 * chunkSize}
 		writes.Go(func() { errs[i] = write(&chunks[i]) })
 	}
 	writes.Wait()

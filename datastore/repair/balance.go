@@ -15,7 +15,7 @@ import (
 
 const (
 	// even is the difference in fill, as a fraction of capacity, that balancing tolerates.
-	even = 0.05
+	even = 0.03
 	// minShare is the fraction of a disk that a set must fill to be worth a move. Small volumes
 	// would otherwise spread over ever more disks of a large cluster.
 	minShare = 1e-5

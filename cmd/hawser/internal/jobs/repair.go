@@ -250,7 +250,8 @@ func (r *Repairs) answer(ctx context.Context, id cluster.VolumeID, what byte) (a
 		return a, fmt.Errorf("reading the state of the disks: %w", err)
 	}
 	if a.Status = x.Status(); what == QueryPreview {
-		a.Preview = x.Preview(ctx)
+		isEven := !r.tracker.shouldBalance()
+		a.Preview = slices.DeleteFunc(x.Preview(ctx), func(m repair.Move) bool { return isEven && m.Reason == repair.Balance })
 	}
 	a.Status.Shorten(maxWaits)
 	return a, nil

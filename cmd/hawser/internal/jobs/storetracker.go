@@ -14,6 +14,9 @@ import (
 const (
 	// A count of the sets' bytes is used for countAge, and for at least countRest times as long as it took.
 	countAge, countRest = 250 * time.Millisecond, 100
+	// Balancing begins when two disks of a class differ by over beginSpread of their capacity, and ends at endSpread,
+	// which the planner can reach. Without that gap, the writes of clients would keep starting it again.
+	beginSpread, endSpread = 0.05, 0.04
 	// overheadPeriod is longer than a store keeps the space of deleted blobs.
 	overheadPeriod = 15 * time.Second
 	// maxDoublings bounds the wait for a store that keeps getting lost.
@@ -55,7 +58,11 @@ func (t *storeTracker) update(stores []repair.Store, reported bool, lostAfter ti
 	defer t.mu.Unlock()
 	t.noteOverheads(stores)
 	steady := t.noteReturns(stores, lostAfter)
-	t.balances = reported && steady && mayBeUneven(stores)
+	tolerated := beginSpread
+	if t.balances {
+		tolerated = endSpread
+	}
+	t.balances = reported && steady && spread(stores) > tolerated
 	leaves := func(s repair.Store) bool { return s.Lost || s.Draining }
 	if !t.balances && !slices.ContainsFunc(stores, leaves) {
 		return
@@ -105,7 +112,7 @@ func (t *storeTracker) unreclaimed(s *repair.Store) uint64 {
 	return overhead(s) - least
 }
 
-// shouldBalance reports whether the stores of the last update may be uneven, and are steady enough to balance.
+// shouldBalance reports whether the stores of the last update are uneven, and are steady enough to balance.
 func (t *storeTracker) shouldBalance() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -140,15 +147,20 @@ func (t *storeTracker) noteReturns(stores []repair.Store, lostAfter time.Duratio
 	return steady
 }
 
-// mayBeUneven reports whether two disks of a class differ by about five points or more. The planner decides exactly.
-func mayBeUneven(stores []repair.Store) bool {
-	var fills [cluster.DiskClasses][]uint8
+// spread returns the greatest difference between the fills of two disks of one class, as a fraction.
+func spread(stores []repair.Store) (most float64) {
+	var free [cluster.DiskClasses][]float64
 	for i := range stores {
 		if s := &stores[i]; s.Up && s.Measured && !s.Draining && s.Disk.Valid() {
-			fills[s.Disk] = append(fills[s.Disk], s.Fill)
+			free[s.Disk] = append(free[s.Disk], float64(s.Space.Free)/float64(s.Capacity))
 		}
 	}
-	return slices.ContainsFunc(fills[:], func(f []uint8) bool { return len(f) > 1 && slices.Max(f)-slices.Min(f) >= 5 })
+	for _, f := range free {
+		if len(f) > 0 {
+			most = max(most, slices.Max(f)-slices.Min(f))
+		}
+	}
+	return most
 }
 
 // countSets counts the sets of the volumes that are open on a node.

@@ -11,8 +11,8 @@ import (
 
 func unevenStores() []repair.Store {
 	return []repair.Store{
-		{ID: 1, Up: true, Measured: true, Fill: 80, Space: repair.Space{Stored: 80}},
-		{ID: 2, Up: true, Measured: true, Fill: 10, Space: repair.Space{Stored: 10}},
+		{ID: 1, Up: true, Measured: true, Capacity: 100, Space: repair.Space{Stored: 80, Free: 20}},
+		{ID: 2, Up: true, Measured: true, Capacity: 100, Space: repair.Space{Stored: 10, Free: 90}},
 	}
 }
 
@@ -69,4 +69,22 @@ func TestSurplus(t *testing.T) {
 		t.Error("the sets are counted although each disk class is even")
 		return storeCount{}
 	})
+}
+
+// TestBalancingBeginsAndEnds changes the spread of two disks, in thousandths.
+func TestBalancingBeginsAndEnds(t *testing.T) {
+	var tracker storeTracker
+	for _, step := range []struct {
+		spread uint64
+		want   bool
+	}{{49, false}, {51, true}, {41, true}, {39, false}, {49, false}} {
+		stores := []repair.Store{
+			{ID: 1, Up: true, Measured: true, Capacity: 1000, Space: repair.Space{Free: 500}},
+			{ID: 2, Up: true, Measured: true, Capacity: 1000, Space: repair.Space{Free: 500 + step.spread}},
+		}
+		tracker.update(stores, true, time.Minute, func() storeCount { return storeCount{} })
+		if got := tracker.shouldBalance(); got != step.want {
+			t.Errorf("at a spread of %d, balancing is %v", step.spread, got)
+		}
+	}
 }

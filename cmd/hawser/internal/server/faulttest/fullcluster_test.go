@@ -28,7 +28,7 @@ func TestFullCluster(t *testing.T) {
 	}{
 		{"bad-blocks", (*filledCluster).awayWithBadBlocks, hardware{nodes: 3, disks: 2, size: 12 << 20, marks: tiny, fill: 12, classes: []api.Class{two}}},
 		{"one-roomy-node", (*filledCluster).onlyOneNodeHasRoom, hardware{nodes: 3, disks: 2, size: 12 << 20, firstExtra: 60 << 20, marks: tiny, fill: 5, classes: []api.Class{two}}},
-		{"node-returns", (*filledCluster).nodeReturnsEmpty, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 48, classes: []api.Class{three, three, two}}},
+		{"node-returns", (*filledCluster).nodeReturnsEmpty, hardware{nodes: 4, disks: 2, size: 40 << 20, marks: small, fill: 34, classes: []api.Class{three, three, two}}},
 		{"deleted-while-down", (*filledCluster).deleteWhileNodeIsDown, hardware{nodes: 3, disks: 1, size: 24 << 20, marks: tiny, fill: 5, classes: []api.Class{three}, equal: true, patient: true}},
 		{"awaits-encoding", (*filledCluster).writeMoreThanCopiesFit, hardware{nodes: 3, disks: 1, size: 24 << 20, marks: tiny, fill: 5, classes: []api.Class{{Copies: 3, Code: "2+1"}}, patient: true}},
 		{"node-of-three", (*filledCluster).nodeStaysDown, hardware{nodes: 3, disks: 2, size: 40 << 20, marks: small, fill: 65, classes: []api.Class{three, three}}},

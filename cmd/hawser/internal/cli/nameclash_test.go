@@ -29,3 +29,17 @@ func TestHealthNamesClientsWithOneName(t *testing.T) {
 		t.Errorf("want one event about the clash, got:\n%s", events)
 	}
 }
+
+// TestHealthNamesClonesBehindNAT lets two boots of one name mount in turn from one address.
+func TestHealthNamesClonesBehindNAT(t *testing.T) {
+	d := newDrill(t, nil)
+	d.form(1)
+	n := d.nodes[0]
+	for _, boot := range []uint64{1, 2, 1} {
+		c, err := client.Dial(d.Context(), n.conf.Listen.NFS[0], client.Options{Owner: []byte("twin"), Verifier: boot})
+		d.must(err)
+		c.Abort()
+	}
+	out, _, _ := run("health", "--config", n.Config())
+	d.wantOutput(out, `WARNING: the clients behind 127.0.0.1 have the same name "twin"`)
+}

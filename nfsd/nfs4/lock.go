@@ -135,6 +135,9 @@ func (c *compound) lock() proto.Status {
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
 	sid, st = c.takeLock(l, want, take)
+	if st == proto.ErrDenied {
+		c.p.state.NoteDeniedLock(c.client, c.cur)
+	}
 	if blocking && st == proto.ErrDenied {
 		c.p.state.NoteLockCall(c.client, c.cur.Volume, true, c.p.cfg.Now())
 	}

@@ -205,3 +205,28 @@ func TestLockOfRemovedFile(t *testing.T) {
 		})
 	}
 }
+
+// TestLockOfRemovedFileAfterFailover locks a removed file under an open from before a failover. The descriptor of
+// a client's own temporary file must keep working, and a waiter must still notice that its lock file is gone.
+func TestLockOfRemovedFileAfterFailover(t *testing.T) {
+	for waits, want := range map[bool]proto.Status{false: proto.OK, true: proto.ErrStale} {
+		w := newWorld(t)
+		s := w.r.newSession("Linux NFSv4.2 locker")
+		root := s.root()
+		o := s.mustOpen(root, openHow{create: true, name: "f", access: proto.ShareAccessBoth})
+		if !waits {
+			s.is(root, named(proto.OpRemove, "f"), proto.OK)
+		}
+		w.takeover(s)
+		if waits {
+			holder := w.r.newSession("holder")
+			held := holder.mustLock(holder.mustOpen(root, openHow{name: "f", access: proto.ShareAccessBoth}), proto.WriteLt, 0, "holder")
+			s.is(o.fh, s.lockOp(lockArgs{kind: proto.WriteLt, len: 1, owner: "owner", sid: o.sid}), proto.ErrDenied)
+			holder.is(root, named(proto.OpRemove, "f"), proto.OK)
+			holder.is(o.fh, unlockOp(held, 0, ^uint64(0)), proto.OK)
+		}
+		s.mustLock(o, proto.WriteLt, 0, "owner")
+		s.is(o.fh, getattr(proto.AttrNumlinks), proto.OK)
+		s.is(o.fh, getattr(proto.AttrNumlinks), want)
+	}
+}

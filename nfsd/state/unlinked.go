@@ -30,13 +30,29 @@ func (m *Manager) UnlinkedBy(c *Client, f vfs.File) bool {
 	return slices.ContainsFunc(opens, func(o *Open) bool { return o.unlinkedByClient })
 }
 
+// NoteDeniedLock notes on c's opens of f that another owner holds a lock that c wants; see MarkLateLock.
+func (m *Manager) NoteDeniedLock(c *Client, f vfs.File) {
+	if !c.Restores() {
+		return
+	}
+	opens := m.clientOpens(c, f)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, o := range opens {
+		o.denied = true
+	}
+}
+
 // MarkLateLock notes on c's opens of f that c has just locked f, which had no name any more.
+//
+// For an open from before a failover or a move, it is unknown whether c has removed f itself, as it does
+// with a temporary file. Such an open gets the mark only if c has had to wait for a lock of f.
 func (m *Manager) MarkLateLock(c *Client, f vfs.File) {
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range opens {
-		o.lateLock, o.lateStats = true, 0
+		o.lateLock, o.lateStats = o.given || o.denied, 0
 	}
 }
 

@@ -29,10 +29,12 @@ func (w *quotaLog) refused(r *Request, ino Ino) {
 		}
 		q := slices.MaxFunc(candidates, func(a, b Quota) int { return cmp.Compare(fullness(a), fullness(b)) })
 		log := w.cfg.Logger.With("volume", w.Name)
+		beforeGrace := q.At(0)
+		hard := beforeGrace.Enforced()
 		if q.Enforced() != (volume.Usage{}) {
-			log = w.logger(q).With("bytes", q.Used.Bytes, "files", q.Used.Inodes, "hard_bytes", q.Hard.Bytes, "hard_files", q.Hard.Inodes)
+			log = w.logger(q).With("bytes", q.Used.Bytes, "files", q.Used.Inodes, "hard_bytes", hard.Bytes, "hard_files", hard.Inodes)
 		}
-		if q.Enforced() != q.Hard {
+		if q.Enforced() != hard {
 			log.Warn("soft quota limit exceeded for longer than the grace period; see `hawser quota list`",
 				event.Quota.Attr(), "soft_bytes", q.Soft.Bytes, "soft_files", q.Soft.Inodes, "uid", r.cred.UID)
 			return

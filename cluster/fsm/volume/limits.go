@@ -20,6 +20,9 @@ const (
 
 	// countStep is how many directories and entries one CountQuotas visits.
 	countStep limit = 256
+
+	// minImpliedFiles is how many files even a small limit on size allows; see Quota.implyFiles.
+	minImpliedFiles limit = 100_000
 )
 
 // loweredLimits has the values that a test has substituted for limits. It exists

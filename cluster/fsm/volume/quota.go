@@ -56,6 +56,8 @@ type Quota struct {
 
 	crossed GraceTimes   // when the usage rose above the soft limits; see quotagrace.go
 	now     cluster.Time // see At; not stored
+
+	impliedFiles uint64 // see implyFiles; not stored
 }
 
 // Headroom returns what can be added before an enforced limit; math.MaxUint64 without one.

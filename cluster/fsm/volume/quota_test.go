@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -292,4 +293,63 @@ func TestQuotaCountsMetadata(t *testing.T) {
 	e.count()
 	e.check()
 	want(800 + nameBytes)
+}
+
+// TestQuotaChargesLongTargets checks that symbolic links cannot hold a user's data for free.
+func TestQuotaChargesLongTargets(t *testing.T) {
+	e := newQuotaEnv(t)
+	e.must("w", SetQuota{QuotaTarget{QuotaUser, 0}, Limits{Hard: Usage{Bytes: 1000}}})
+	e.count()
+	e.must("w", CountMetadata{})
+	link := func(name string, size int) Create {
+		return Create{Dir: 1, Name: name, Type: cluster.TypeSymlink, Gen: 1, Target: strings.Repeat("t", size)}
+	}
+	e.expect(cluster.OK, link("long", 1256))
+	e.expect(cluster.OK, link("short", 256))
+	e.expect(cluster.EDQUOT, link("more", 257))
+	e.expect(cluster.OK, Remove{Dir: 1, Name: "long"})
+	e.expect(cluster.OK, link("more", 257))
+	e.check()
+}
+
+// TestSizeLimitBoundsFiles checks that a quota without a limit on files does not allow any number of empty ones.
+func TestSizeLimitBoundsFiles(t *testing.T) {
+	lowerLimit(t, minImpliedFiles, 5)
+	small, large := Usage{Bytes: 1000}, Usage{Bytes: 8 << 10}
+	for name, c := range map[string]struct {
+		limits  Limits
+		counted bool
+		files   uint64
+		want    cluster.Errno
+	}{
+		"small":           {Limits{Hard: small}, true, 5, cluster.EDQUOT},
+		"large":           {Limits{Hard: large}, true, 8, cluster.EDQUOT},
+		"earlier log":     {Limits{Hard: small}, false, 5, cluster.OK},
+		"own hard limit":  {Limits{Hard: Usage{small.Bytes, 10}}, true, 5, cluster.OK},
+		"own soft limit":  {Limits{Hard: small, Soft: Usage{Inodes: 10}}, true, 5, cluster.OK},
+		"only soft limit": {Limits{Soft: small}, true, 5, cluster.OK},
+	} {
+		for _, target := range []QuotaTarget{{QuotaUser, 0}, treeAt(1)} {
+			t.Run(fmt.Sprint(name, " ", target.Kind), func(t *testing.T) {
+				e := newQuotaEnv(t)
+				e.must("w", SetQuota{target, c.limits})
+				e.count()
+				if c.counted {
+					e.must("w", CountMetadata{})
+				}
+				for i := range c.files - 2 { // besides the root and the last one
+					e.add(1, fmt.Sprint(i), cluster.TypeFIFO)
+				}
+				e.add(1, "last", cluster.TypeFIFO)
+				if q := e.view.Quota(target); q.Full() != (c.want != cluster.OK) || q.Limits != c.limits {
+					t.Errorf("the quota is %+v, and Full is %v", q, q.Full())
+				}
+				if _, err := e.apply("w", Create{Dir: 1, Name: "more", Type: cluster.TypeFIFO, Gen: 1}); !errors.Is(err, c.want.Err()) {
+					t.Errorf("got %v, want %v", err, c.want)
+				}
+				e.must("w", Remove{Dir: 1, Name: "last"})
+				e.add(1, "instead", cluster.TypeFIFO)
+			})
+		}
+	}
 }

@@ -113,7 +113,7 @@ func (l quotaChanges) store(tx *fsm.Tx, enforce bool) {
 		}
 		d := loadDefault(tx, e.Kind)
 		e.noteCrossings(d, e.previous, tx.Time())
-		q := e.inherit(d).At(tx.Time())
+		q := e.inherit(d).implyFiles(tx).At(tx.Time())
 		if enforce && q.Used.grewPast(e.previous, q.Enforced()) {
 			tx.Refuse(cluster.EDQUOT)
 		}

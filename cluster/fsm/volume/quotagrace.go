@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -60,7 +61,7 @@ func (q *Quota) Enforced() Usage {
 	}
 	return Usage{
 		Bytes:  limit(q.Hard.Bytes, q.Soft.Bytes, q.GraceEnds.Bytes),
-		Inodes: limit(q.Hard.Inodes, q.Soft.Inodes, q.GraceEnds.Inodes),
+		Inodes: limit(cmp.Or(q.Hard.Inodes, q.impliedFiles), q.Soft.Inodes, q.GraceEnds.Inodes),
 	}
 }
 

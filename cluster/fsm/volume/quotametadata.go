@@ -8,7 +8,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Quotas charge the metadata that a user can make large without adding files: extended attributes and hard links.
+// Quotas charge the metadata that a user can make large without adding files: extended attributes, hard links and long
+// targets of symbolic links. A limit on size also bounds the number of files.
 // That begins with a volume's first CountMetadata, so older logs replay unchanged. Each inode records what it has
 // been charged, in quotaMark.metadata. The counters are therefore exact sums at every step of the count.
 
@@ -17,8 +18,10 @@ var FeatureMetadataQuotas = fsm.Feature{Name: "quotas that count extended attrib
 
 // These must not change: logs replay with them.
 const (
-	freeNames = 8   // of a file
-	nameBytes = 256 // the charge for each further name
+	freeNames    = 8    // of a file
+	nameBytes    = 256  // the charge for each further name
+	freeTarget   = 256  // bytes in the target of a symbolic link
+	bytesPerFile = 1024 // of a limit on size; see Quota.implyFiles
 )
 
 // metadataCounted is the position of a count that has finished.
@@ -47,11 +50,21 @@ func (v View) MetadataCounted() bool { return metadataPosition(v.Reader) == meta
 
 // metadataBytes returns the size of n's metadata, as quotas count it.
 func (n *inode) metadataBytes() uint64 {
-	size := uint64(n.XattrNames) + uint64(n.XattrBytes)
+	size := uint64(n.XattrNames) + uint64(n.XattrBytes) + uint64(max(len(n.Target)-freeTarget, 0))
 	if n.Type != cluster.TypeDirectory && n.Nlink > freeNames {
 		size += uint64(n.Nlink-freeNames) * nameBytes
 	}
 	return size
+}
+
+// implyFiles returns q with a limit on files if it has a hard limit on size and none on files. Empty files add
+// nothing to the size, so any number of them would be within the quota.
+func (q Quota) implyFiles(r fsm.Reader) Quota {
+	onlySize := q.Hard.Bytes != 0 && q.Hard.Inodes == 0 && q.Soft.Inodes == 0
+	if onlySize && metadataPosition(r) != 0 {
+		q.impliedFiles = max(q.Hard.Bytes/bytesPerFile, uint64(minImpliedFiles.value()))
+	}
+	return q
 }
 
 // metadataDue returns what quotaMark.metadata should be.

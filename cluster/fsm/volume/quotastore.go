@@ -144,11 +144,11 @@ func moveTreeRef(tx *fsm.Tx, from, to uint64) {
 // Like Quotas and QuotasOf, it applies the defaults of users and groups.
 func (v View) Quota(t QuotaTarget) Quota {
 	if t.isOwner() {
-		return loadQuota(v.Reader, QuotaKey(t)).inherit(loadDefault(v.Reader, t.Kind))
+		return loadQuota(v.Reader, QuotaKey(t)).inherit(loadDefault(v.Reader, t.Kind)).implyFiles(v.Reader)
 	}
 	dir, _ := t.dir(v.Reader)
 	q, _ := dir.ownTree(v.Reader)
-	return q
+	return q.implyFiles(v.Reader)
 }
 
 // Quotas calls fn for each record of a tree, user or group.
@@ -156,7 +156,7 @@ func (v View) Quotas(fn func(q *Quota)) {
 	for kind := QuotaTree; kind <= QuotaGroup; kind++ {
 		d := loadDefault(v.Reader, kind)
 		ascendUsage(v.Reader, uint8(kind), 0, func(id uint64, val []byte) bool {
-			q := mustParseQuota(QuotaKey{kind, id}, val).inherit(d)
+			q := mustParseQuota(QuotaKey{kind, id}, val).inherit(d).implyFiles(v.Reader)
 			fn(&q)
 			return true
 		})
@@ -172,7 +172,7 @@ func (v View) QuotasOf(ino cluster.Ino) (all []Quota) {
 	n, _ := loadInode(v.Reader, ino)
 	for _, e := range quotaChanges(nil).addInode(v.Reader, n.charge(), 0) {
 		if q := e.inherit(loadDefault(v.Reader, e.Kind)); q.Set {
-			all = append(all, q)
+			all = append(all, q.implyFiles(v.Reader))
 		}
 	}
 	return all

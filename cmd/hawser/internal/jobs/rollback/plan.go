@@ -219,11 +219,12 @@ func (p *planner) compareAttributes(n *node) {
 		q.add(p.usage.charge(want), n.ino == 0)
 	}
 	if n.reset = n.ino == 0 || !want.sameAttributes(have); n.ino == 0 {
-		p.usage.add(n.quotaDir, &want.Attr, p.usage.charge(want), 1)
+		p.usage.replace(n.quotaDir, nil, want)
 	} else if n.reset {
 		p.Reset++
-		p.usage.add(n.quotaDir, &have.Attr, p.usage.charge(have), -1)
-		p.usage.add(n.quotaDir, &want.Attr, p.usage.charge(want)-want.Used+have.Used, 1) // it keeps its data
+		p.usage.replace(n.quotaDir, have, want)
+	} else if want.Type != cluster.TypeDirectory && want.Nlink > have.Nlink {
+		p.usage.replace(n.quotaDir, have, want)
 	}
 }
 
@@ -354,7 +355,7 @@ func (p *planner) dispose(ctx context.Context, s *surplus, depth int) (stays boo
 		p.removed[s.ino]++
 	}
 	if s.isDir || have.Nlink == 1 || p.removed[s.ino] == have.Nlink {
-		p.usage.add(s.ino, &have.Attr, p.usage.charge(have), -1)
+		p.usage.replace(s.ino, have, nil)
 	}
 	if !s.isDir {
 		p.removeFiles = append(p.removeFiles, s)

@@ -2,6 +2,7 @@ package rollback
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize"
@@ -57,6 +58,17 @@ func (q *childQuota) exceeded() bool {
 type quotaChange struct {
 	volume.Quota
 	bytes, inodes int64
+	// Some step adds bytes, or an inode. The volume refuses such a step while the usage is over the limit.
+	addsBytes, addsInodes bool
+}
+
+// fits reports whether the volume will accept the steps that change q.
+func (q *quotaChange) fits() bool {
+	within := func(used uint64, change int64, limit uint64) bool {
+		return limit == 0 || uint64(max(int64(used)+change, 0)) <= limit
+	}
+	limits := q.Enforced()
+	return (!q.addsBytes || within(q.Used.Bytes, q.bytes, limits.Bytes)) && (!q.addsInodes || within(q.Used.Inodes, q.inodes, limits.Inodes))
 }
 
 // charge returns the bytes that quotas count for a.
@@ -68,8 +80,8 @@ func (u usageChange) charge(a *version) uint64 {
 	return bytes
 }
 
-// add adds sign × an inode with some bytes to the quotas of the owners in a, and to the trees that contain the inode at.
-func (u usageChange) add(at cluster.Ino, a *cluster.Attr, bytes uint64, sign int64) {
+// of returns the changes of the quotas of the owners in a, and of the trees that contain the inode at.
+func (u usageChange) of(at cluster.Ino, a *cluster.Attr) (changes []*quotaChange) {
 	quotas := []volume.Quota{
 		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaUser, ID: uint64(a.UID)}),
 		u.live.Quota(volume.QuotaTarget{Kind: volume.QuotaGroup, ID: uint64(a.GID)}),
@@ -83,8 +95,37 @@ func (u usageChange) add(at cluster.Ino, a *cluster.Attr, bytes uint64, sign int
 		if u.quotas[q.QuotaKey] == nil {
 			u.quotas[q.QuotaKey] = &quotaChange{Quota: q.At(u.now)}
 		}
-		u.quotas[q.QuotaKey].bytes += sign * int64(bytes)
-		u.quotas[q.QuotaKey].inodes += sign
+		changes = append(changes, u.quotas[q.QuotaKey])
+	}
+	return changes
+}
+
+// replace accounts for the version want of an inode taking the place of have. One of them may be nil. An inode that
+// stays keeps its data.
+func (u usageChange) replace(at cluster.Ino, have, want *version) {
+	var from []*quotaChange
+	var before uint64
+	if have != nil {
+		from, before = u.of(at, &have.Attr), u.charge(have)
+	}
+	for _, q := range from {
+		q.bytes -= int64(before)
+		q.inodes--
+	}
+	if want == nil {
+		return
+	}
+	after, grows := u.charge(want), false
+	if have != nil {
+		after = after - want.Used + have.Used
+		grows = after > before || u.live.MetadataCounted() && len(want.xattrsNotIn(have)) > 0
+	}
+	for _, q := range u.of(at, &want.Attr) {
+		joins := !slices.Contains(from, q)
+		q.bytes += int64(after)
+		q.inodes++
+		q.addsBytes = q.addsBytes || grows || joins && after > 0
+		q.addsInodes = q.addsInodes || joins
 	}
 }
 
@@ -97,13 +138,16 @@ func (u usageChange) check() error {
 		}
 	}
 	for _, q := range u.quotas {
-		left, bytes, inodes := q.Headroom(), uint64(max(q.bytes, 0)), uint64(max(q.inodes, 0))
-		if bytes <= left.Bytes && inodes <= left.Inodes {
+		if q.fits() {
 			continue
 		}
+		bytes, inodes := uint64(max(q.bytes, 0)), uint64(max(q.inodes, 0))
 		owner := fmt.Sprintf("%v %d", q.Kind, q.ID)
 		if q.Kind == volume.QuotaTree {
 			owner = fmt.Sprintf("the volume's directory %q", "/"+strings.TrimPrefix(u.live.DirPaths([]cluster.Ino{q.Dir})[q.Dir], "/"))
+		}
+		if bytes == 0 && inodes == 0 {
+			return cluster.EDQUOT.Errorf("the rollback must write to the quota of %s, which is exceeded: raise it with `hawser quota set`", owner)
 		}
 		return cluster.EDQUOT.Errorf("the rollback would add %s and %d files, which exceeds the quota of %s: raise it with `hawser quota set`", humanize.IBytes(bytes), inodes, owner)
 	}

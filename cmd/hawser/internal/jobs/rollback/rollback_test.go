@@ -218,6 +218,10 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			f.must(volume.CountMetadata{})
 			f.setQuota("d", volume.Usage{Bytes: 100})
 		}, cluster.EDQUOT},
+		"over quota, and no larger afterwards": {func(f *fixture) {
+			f.write("d/large=01234567890123456789")
+			f.setQuota("d", volume.Usage{Bytes: 10})
+		}, cluster.EDQUOT},
 		"each_child bytes":  {eachChild(volume.Usage{Bytes: 2}), cluster.EDQUOT},
 		"each_child inodes": {eachChild(volume.Usage{Inodes: 2}), cluster.EDQUOT},
 		"expired grace period": {func(f *fixture) { // the fixture's commands have times long ago
@@ -246,6 +250,44 @@ func TestRefusalsChangeNothing(t *testing.T) {
 			want := f.describe(".")
 			if _, err := f.attempt("s"); !errors.Is(err, c.want) || len(f.View().Snapshots()) != 1 {
 				t.Errorf("got %v and %d snapshots, want %v and 1", err, len(f.View().Snapshots()), c.want)
+			}
+			f.expect(".", want)
+		})
+	}
+}
+
+// TestRollbackOverQuota rolls back a tree that is over its quota because the upgrade has charged its metadata. A rollback
+// that only frees space must work. One that the quota would stop halfway must change nothing.
+func TestRollbackOverQuota(t *testing.T) {
+	annotate := func(f *fixture, name string, size int) {
+		f.must(volume.SetXattr{Ino: f.ino("d/f"), Name: name, Value: make([]byte, size)})
+	}
+	for name, c := range map[string]struct {
+		change func(*fixture)
+		want   error
+	}{
+		"added attribute":   {func(f *fixture) { annotate(f, "more", 100) }, nil},
+		"changed attribute": {func(f *fixture) { annotate(f, "notes", 101) }, cluster.EDQUOT},
+		"removed link":      {func(f *fixture) { f.remove("d/link0") }, cluster.EDQUOT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, "d/f=1")
+			annotate(f, "notes", 100)
+			for i := range 10 {
+				f.link("d/f", fmt.Sprint("d/link", i))
+			}
+			want := f.snapshot("s")
+			f.write("d/new=2")
+			c.change(f)
+			f.setQuota("d", volume.Usage{Bytes: 10})
+			f.must(volume.CountMetadata{})
+			if c.want == nil {
+				f.rollBack("s", want)
+				return
+			}
+			want = f.describe(".")
+			if _, err := f.attempt("s"); !errors.Is(err, c.want) {
+				t.Errorf("got %v, want %v", err, c.want)
 			}
 			f.expect(".", want)
 		})

@@ -322,8 +322,6 @@ func (p *pass) previewPurge(ctx context.Context) ([]Entry, error) {
 	for _, rule := range slices.Sorted(maps.Keys(p.yielded)) {
 		entries = append(entries, Entry{Name: "unused files in " + rule, Skip: true, Reason: "another rule covers them", OtherRule: rule})
 	}
-	if u := p.progress.Unhandled; u.Count > 0 {
-		entries = append(entries, Entry{Name: fmt.Sprintf("%d unused files", u.Count), Skip: true, Reason: "the first, " + u.First})
-	}
-	return entries, err
+	entries = p.progress.Unhandled.appendTo(entries, "unused files")
+	return p.crowded.appendTo(entries, "directories"), err
 }

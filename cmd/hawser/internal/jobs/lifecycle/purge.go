@@ -164,9 +164,9 @@ func (p *pass) scanDue(ctx context.Context, visit func([]IdleFile) error) error 
 	if err != nil {
 		return err
 	}
-	p.Unhandled = x.Unhandled
-	p.Entries += x.Unhandled.Count
-	p.Skipped += x.Unhandled.Count
+	p.Unhandled = Unhandled{Count: p.crowded.Count + x.Unhandled.Count, First: cmp.Or(p.crowded.First, x.Unhandled.First)}
+	p.Entries += p.Unhandled.Count
+	p.Skipped += p.Unhandled.Count
 	return nil
 }
 

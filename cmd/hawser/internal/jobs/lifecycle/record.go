@@ -57,6 +57,14 @@ func (u *Unhandled) add(path, limit string) {
 	u.Count++
 }
 
+// appendTo appends to a preview one entry for all that u counts.
+func (u Unhandled) appendTo(entries []Entry, what string) []Entry {
+	if u.Count == 0 {
+		return entries
+	}
+	return append(entries, Entry{Name: fmt.Sprint(u.Count, " ", what), Skip: true, Reason: "the first, " + u.First})
+}
+
 type cursor struct {
 	Status
 	Deleting *deletion `json:"deleting,omitempty"`

@@ -81,6 +81,7 @@ type pass struct {
 	waiting error // why the safety net holds back the deletions
 
 	idleOpens []idleOpen
+	crowded   Unhandled // the directories that the scan skips; see ration
 
 	progress purgeProgress   // of a purge rule
 	yielded  map[string]bool // the other rules that keep files from it
@@ -112,12 +113,13 @@ func (w Worker) Preview(ctx context.Context, spec Spec) ([]Entry, error) {
 	if r.Purges() {
 		return w.newPass(r, nil).previewPurge(ctx)
 	}
-	units, err := w.newPass(r, nil).scan(ctx)
+	p := w.newPass(r, nil)
+	units, err := p.scan(ctx)
 	entries := make([]Entry, len(units))
 	for i, u := range units {
 		entries[i] = u.Entry
 	}
-	return entries, err
+	return p.crowded.appendTo(entries, "directories"), err
 }
 
 // Run is the durable.Handler of JobType.
@@ -190,8 +192,8 @@ func (p *pass) finish(ctx context.Context, pause time.Duration) error {
 
 // summarize counts the units, and forgets those that are gone.
 func (p *pass) summarize(units []*unit) {
-	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = len(units), 0, 0, time.Time{}
-	p.Unhandled = Unhandled{}
+	p.Entries, p.Skipped, p.Postponed, p.GraceUntil = len(units)+p.crowded.Count, p.crowded.Count, 0, time.Time{}
+	p.Unhandled = p.crowded
 	for _, u := range units {
 		if u.tree.TooLarge {
 			p.Unhandled.add(p.unitPath(u), p.sizeLimit())

@@ -80,32 +80,49 @@ func (p *pass) list(ctx context.Context, d *directory) (matches []volume.Dirent,
 	return matches, cmp.Or(err, p.resolveLinks(ctx, d))
 }
 
-// scan returns the units of each directory with their actions, newest first.
-func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
+// listAll returns the directories of the rule with their matches, except those that would exceed maxUnits.
+func (p *pass) listAll(ctx context.Context) ([]*directory, error) {
 	dirs, err := p.directories(ctx)
 	if err != nil {
 		return nil, err
 	}
 	p.missing = len(dirs) == 0
-	for _, d := range dirs {
-		entries, err := p.list(ctx, d)
-		if err == nil && len(units)+len(entries) > maxUnits {
-			err = fmt.Errorf("more than %d entries match: use narrower patterns", maxUnits)
-		}
-		if err == nil && len(units) == 0 && len(entries) > 0 {
-			err = p.refresh(ctx)
-		}
-		if err != nil {
+	listed := p.newRation(maxUnits, "entries")
+	for i, d := range dirs {
+		dirs[i] = nil // frees the lists of a directory that is skipped
+		d.matches, err = p.list(ctx, d)
+		switch {
+		case len(dirs) > 1 && max(len(d.matches), len(d.links)) > maxUnits:
+			p.crowded.add(p.path(d.path), fmt.Sprintf("has more than %d matching entries or symbolic links", maxUnits))
+		case err != nil:
 			return nil, err
+		default:
+			listed.add(d, len(d.matches))
 		}
-		for _, e := range entries {
+	}
+	return listed.result()
+}
+
+// scan returns the units of each directory with their actions, newest first.
+func (p *pass) scan(ctx context.Context) (units []*unit, _ error) {
+	dirs, err := p.listAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range dirs {
+		if len(units) == 0 && len(d.matches) > 0 {
+			if err := p.refresh(ctx); err != nil {
+				return nil, err
+			}
+		}
+		for _, e := range d.matches {
 			u, err := p.inspect(ctx, d, e.Name, e.Ino)
 			if err != nil {
 				return nil, err
 			}
 			units = append(units, u)
 		}
-		p.plan(d, units[len(units)-len(entries):])
+		p.plan(d, units[len(units)-len(d.matches):])
 	}
 	p.planCopies(units)
 	return units, nil

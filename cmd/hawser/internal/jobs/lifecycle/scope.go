@@ -23,6 +23,63 @@ type directory struct {
 	links   map[string]cluster.Ino // its symbolic links, by name
 	linked  map[string]string      // the name of a link, by the entry that it points into
 	entries uint64                 // how many the directory has, unless a client has changed it
+	matches []volume.Dirent        // the entries that the rule covers
+}
+
+// A ration collects directories up to a limit on their total weight. At the limit, it skips all directories of the
+// owner who has the most, so that one user cannot stop a rule for the others.
+type ration struct {
+	*pass
+	limit int
+	what  string // is limited
+
+	kept    []*directory
+	total   int
+	weights map[uint32]int // by owner
+	barred  map[uint32]bool
+}
+
+func (p *pass) newRation(limit int, what string) *ration {
+	return &ration{pass: p, limit: limit, what: what, weights: map[uint32]int{}, barred: map[uint32]bool{}}
+}
+
+func (r *ration) add(d *directory, weight int) {
+	if r.skips(d) || r.total > r.limit {
+		return
+	}
+	r.kept = append(r.kept, d)
+	r.total += weight
+	r.weights[d.attr.UID] += weight
+	if r.total <= r.limit {
+		return
+	}
+	owner := d.attr.UID
+	for _, k := range r.kept {
+		if r.weights[k.attr.UID] > r.weights[owner] {
+			owner = k.attr.UID
+		}
+	}
+	if r.weights[owner] > r.limit/10 { // or else the rule is too wide, whatever one user does
+		r.barred[owner] = true
+		r.total -= r.weights[owner]
+		r.kept = slices.DeleteFunc(r.kept, r.skips)
+	}
+}
+
+// skips reports whether the owner of d is barred, and then counts d.
+func (r *ration) skips(d *directory) bool {
+	if r.barred[d.attr.UID] {
+		r.crowded.add(r.path(d.path), fmt.Sprintf("belongs to user %d, who has the most of more than %d matching %s", d.attr.UID, r.limit, r.what))
+	}
+	return r.barred[d.attr.UID]
+}
+
+// result returns the directories that were kept. It fails if skipping owners has not helped, or has left nothing.
+func (r *ration) result() ([]*directory, error) {
+	if r.total > r.limit || len(r.kept) == 0 && len(r.barred) > 0 {
+		return nil, fmt.Errorf("more than %d %s match: use narrower patterns", r.limit, r.what)
+	}
+	return r.kept, nil
 }
 
 // matchName follows the shell: only a leading dot in the pattern matches one in a name.
@@ -154,6 +211,7 @@ func (s scope) mayClaim(own scope) bool {
 
 // directories returns the existing directories of the rule. It follows no symbolic links.
 func (p *pass) directories(ctx context.Context) ([]*directory, error) {
+	p.crowded = Unhandled{}
 	base := p.Base()
 	attr, ok := p.view.Inode(p.view.DirAt(base))
 	if !ok {
@@ -161,11 +219,14 @@ func (p *pass) directories(ctx context.Context) ([]*directory, error) {
 	}
 	level := []*directory{{path: base, attr: attr}}
 	for _, pattern := range components(p.Dir[len(base):]) {
-		var next []*directory
+		next := p.newRation(maxDirectories, "directories")
 		for _, parent := range level {
 			visit := func(e *volume.Dirent) {
-				if e.Type == cluster.TypeDirectory && len(next) <= maxDirectories && p.scope().matchesComponent(pattern, e.Name) {
-					next = append(next, &directory{path: parent.path + "/" + e.Name, rel: parent.rel + e.Name + "/", attr: cluster.Attr{Ino: e.Ino}})
+				if e.Type != cluster.TypeDirectory || !p.scope().matchesComponent(pattern, e.Name) {
+					return
+				}
+				if a, ok := p.view.Inode(e.Ino); ok {
+					next.add(&directory{path: parent.path + "/" + e.Name, rel: parent.rel + e.Name + "/", attr: a}, 1)
 				}
 			}
 			if !hasWildcard(pattern) {
@@ -175,15 +236,13 @@ func (p *pass) directories(ctx context.Context) ([]*directory, error) {
 				return nil, err
 			}
 		}
-		if level = next; len(level) > maxDirectories {
-			return nil, fmt.Errorf("more than %d directories match: use a narrower path", maxDirectories)
+		var err error
+		if level, err = next.result(); err != nil {
+			return nil, err
 		}
 	}
-	for _, d := range level {
-		d.attr, _ = p.view.Inode(d.attr.Ino)
-	}
 	slices.SortFunc(level, func(a, b *directory) int { return strings.Compare(a.rel, b.rel) })
-	return slices.DeleteFunc(level, func(d *directory) bool { return d.attr.Ino == 0 }), p.Wait(ctx, len(level))
+	return level, p.Wait(ctx, len(level))
 }
 
 // readDir visits the entries of a directory, within the rate limit.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // useGlob replaces the fixture's rule with one for a pattern of directories.
@@ -156,5 +158,69 @@ func TestGoldenRecordsV6(t *testing.T) {
 	err = errors.Join(err, d.Decode(&r.Spec), d.Decode(&r.cursor), d.Decode(&m), d.Decode(&c))
 	if got := fmt.Sprintf("%s\n%s\n%s\n%s\n", encode(r.Spec), encode(r.cursor), encode(m), encode(c)); err != nil || got != string(want) {
 		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+}
+
+// crowd creates entries of a user in a directory.
+func (f *fixture) crowd(dir cluster.Ino, uid uint32, typ cluster.FileType, n int) {
+	owner := cluster.SetAttr{Mask: cluster.SetUID, UID: uid}
+	for i := range n {
+		f.must(volume.Create{Dir: dir, Name: fmt.Sprint(uid, "-", i), Type: typ, Gen: 1, Attr: owner})
+	}
+}
+
+func (f *fixture) expectUnhandled(count int, first string) {
+	f.Helper()
+	if got := f.newPass().Unhandled; got.Count != count || !strings.Contains(got.First, first) {
+		f.Errorf("the rule reports %+v, want %d and %q", got, count, first)
+	}
+}
+
+// TestOneOwnerHasTooManyDirectories checks that both kinds of rule skip that owner, say so, and serve the others.
+func TestOneOwnerHasTooManyDirectories(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/1=a", "a/2=b")
+	f.crowd(f.dir, 7, cluster.TypeDirectory, maxDirectories+5)
+	f.write("z/1=c", "z/2=d", "7-0/1=e", "7-0/2=f")
+	f.useGlob("/run/*")
+	f.sleep(time.Hour)
+	f.check(f.attempt())
+	for dir, want := range map[string]string{"a": "2", "z": "2", "7-0": "1 2"} {
+		f.expectIn(dir, want)
+	}
+	f.expectUnhandled(maxDirectories+5, "belongs to user 7")
+
+	f.removeRule()
+	f.spec.Rule = Rule{Match: "*", PurgeAfter: time.Minute}
+	f.check(Set(t.Context(), f, f.spec))
+	f.sleep(time.Hour)
+	f.check(f.attempt())
+	for dir, want := range map[string]string{"a": "", "z": "", "7-0": "1 2"} {
+		f.expectIn(dir, want)
+	}
+	f.expectUnhandled(maxDirectories+5, "belongs to user 7")
+}
+
+// TestOneDirectoryHasTooManyEntries checks that a rule skips that directory, even if its owner has the others too.
+func TestOneDirectoryHasTooManyEntries(t *testing.T) {
+	testtier.FullOnly(t)
+	f := newFixture(t, Rule{Keep: 1}, "a/1=a", "a/2=b", "z/1=c", "z/2=d")
+	f.crowd(f.ino("m"), 0, cluster.TypeRegular, maxUnits+1)
+	f.useGlob("/run/*")
+	f.sleep(time.Hour)
+	f.check(f.attempt())
+	f.expectIn("a", "2")
+	f.expectIn("z", "2")
+	f.expectUnhandled(1, "/main/run/m has more than")
+
+	// The directory is now within the limit, but all directories together are not.
+	f.must(volume.Remove{Dir: f.ino("m"), Name: "0-0"})
+	f.must(volume.SetAttr{Ino: f.ino("m"), Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}})
+	f.write("z/3=e")
+	f.sleep(time.Hour)
+	f.check(f.attempt())
+	f.expectIn("z", "3")
+	f.expectUnhandled(1, "/main/run/m belongs to user 7")
+	if n := f.View().EntryCount(f.ino("m")); n != maxUnits {
+		t.Errorf("the skipped directory has %d entries left", n)
 	}
 }

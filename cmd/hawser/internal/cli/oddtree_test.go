@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -26,7 +27,8 @@ import (
 // An oddTree is a node whose directory /main/home has ordinary homes, each with the file work/thesis, beside odd ones.
 type oddTree struct {
 	*forest
-	dir string // for backups and exports
+	dir    string // for backups, exports and the source of a migration
+	bucket memoryBucket
 }
 
 const ordinaryHomes = 8
@@ -114,6 +116,34 @@ var oddJobs = []struct {
 		o.says("rm undo /main/home")
 		o.wantTheses("/main/home")
 	}},
+	{"migrate", []string{"jobs/migrate"}, func(o *oddTree) {
+		o.plantLocal()
+		o.fails("migrate " + o.dir + "/source /main/migrated")
+		out, _ := o.try("migrate report /main/migrated")
+		o.has("migrate report", out, []string{"deep/d/d/"})
+		o.wantTheses("/main/migrated")
+	}},
+	{"pack", []string{"cli/webdataset", "cli/erofsimage"}, func(o *oddTree) { // all or nothing, or a dataset would lack samples
+		_, _, err := run("dataset", "pack", o.dir+"/source", o.dir+"/shards")
+		o.has("dataset pack", fmt.Sprint(err), []string{"source/special/loop.jpg"})
+		if found, _ := filepath.Glob(o.dir + "/shards/*.tar*"); len(found) > 0 {
+			o.t.Errorf("the refused pack has written %q", found)
+		}
+		noError(o.t, os.Remove(o.dir+"/source/special/data.mdb")) // an image has no holes
+		out, _, err := run("dataset", "pack", o.dir+"/source", o.dir+"/images", "--format", "erofs")
+		noError(o.t, err)
+		o.has("dataset pack", out, []string{fmt.Sprintf("packed %d files", ordinaryHomes+2), `skipped 1 (device, FIFO or socket), such as "special/fifo"`})
+	}},
+	{"import", []string{"jobs/importer"}, func(o *oddTree) {
+		for i := range ordinaryHomes {
+			o.bucket.Set(fmt.Sprint("set/u", i, "/work/thesis"), []byte("text"))
+		}
+		for _, key := range []string{"u4/" + strings.Repeat("n", 300), "u4/../up", "u4/a\x00b"} {
+			o.bucket.Set("set/"+key, []byte("text"))
+		}
+		o.says("dataset import lake:set /main/imported", "skipped: 3", `skipped "u4/../up"`)
+		o.wantTheses("/main/imported")
+	}},
 	{"export", []string{"cli/offline"}, func(o *oddTree) {
 		o.says("check")
 		o.stop[0]()
@@ -128,8 +158,6 @@ var oddJobs = []struct {
 
 // notOverOddTree says why some code that walks trees has no row in oddJobs.
 var notOverOddTree = map[string]string{
-	"jobs/importer":  "it walks only the tree that it has made from a bucket, and its own tests have the odd keys",
-	"jobs/migrate":   "its source is another file system, and its own tests check the report of entries that it cannot copy",
 	"parts/pathfind": "it only looks for names to show in messages, within a budget",
 	"jobs/durable":   "it stores the records of jobs",
 	"jobs/inner":     "it reads junctions",
@@ -147,7 +175,7 @@ func TestEveryJobMeetsOddTree(t *testing.T) {
 	for code := range notOverOddTree {
 		covered = append(covered, code)
 	}
-	walks := regexp.MustCompile(`treewalk\.(Walk|Entries|NewReader)\(|treescan\.Scan\{`)
+	walks := regexp.MustCompile(`treewalk\.(Walk|Entries|NewReader)\(|treescan\.Scan\{|shardset\.Sorter\[`)
 	inJob := regexp.MustCompile(`/internal/jobs/\w+/`)
 	checked := 0
 	for _, top := range []string{"cmd", "cluster", "datastore", "nfsd", "vfs"} {
@@ -173,8 +201,8 @@ func TestEveryJobMeetsOddTree(t *testing.T) {
 // TestOddTree checks that one user's odd entries stop no job for the other users.
 func TestOddTree(t *testing.T) {
 	testtier.FullOnly(t)
-	o, bucket := &oddTree{dir: t.TempDir()}, memoryBucket{objtest.New()}
-	host := node.Host{Remotes: func(registry.Remote, func(objstore.Op, int64, error)) (remotes.Client, error) { return bucket, nil }}
+	o := &oddTree{dir: t.TempDir(), bucket: memoryBucket{objtest.New()}}
+	host := node.Host{Remotes: func(registry.Remote, func(objstore.Op, int64, error)) (remotes.Client, error) { return o.bucket, nil }}
 	o.forest = startForestOn(t, host, func(*conf.Config) {}, o.dir, "")
 	o.plant()
 	for _, job := range oddJobs {
@@ -219,6 +247,24 @@ func (o *oddTree) plant() {
 		o.mkdir("/main/home/*", "/main/home/deep", "/main/home/deep/work")
 		o.dig("/main/home/deep/work")
 	}
+}
+
+// plantLocal creates homes in the local directory source, for the jobs that read another file system.
+func (o *oddTree) plantLocal() {
+	t, source := o.t, o.dir+"/source/"
+	write := func(name string) {
+		noError(t, os.MkdirAll(filepath.Dir(source+name), 0o755))
+		noError(t, os.WriteFile(source+name, []byte("text"), 0o644))
+	}
+	for i := range ordinaryHomes {
+		write(fmt.Sprint("u", i, "/work/thesis"))
+	}
+	write("special/\xff\x1b[2J\n")
+	write("special/data.mdb")
+	noError(t, os.Truncate(source+"special/data.mdb", 1<<40))
+	noError(t, os.Symlink("loop.jpg", source+"special/loop.jpg"))
+	noError(t, syscall.Mkfifo(source+"special/fifo", 0o644))
+	noError(t, os.MkdirAll(source+"deep"+strings.Repeat("/d", 1010), 0o755))
 }
 
 // dig creates a chain of directories with two files: one that is too deep for the trash, and one whose path is too long to purge.

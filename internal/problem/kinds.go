@@ -569,8 +569,8 @@ var kinds = map[Kind]definition{
 	},
 	RuleSkips: {
 		subject: "volume", runbook: "lifecycle.md#entries-beyond-the-limits",
-		meaning: "A lifecycle rule or purge rule skips entries that are too deep or have too long a path. It handles the others.",
-		remedy:  "Remove the tree with `hawser rm`, or ask its owner to flatten it.",
+		meaning: "A lifecycle rule or purge rule skips entries that are too deep, too many, or have too long a path. It handles the others.",
+		remedy:  "Remove the tree with `hawser rm`, or ask its owner to flatten it or thin it out.",
 	},
 	RuleWaiting: {
 		subject: "volume", runbook: "locks.md#after-a-crash",

@@ -54,13 +54,18 @@ func (r rank) exchange(file string, round int) (both bool, err error) {
 	if _, err := os.Stat(halvesEnd); err == nil {
 		return false, nil
 	}
+	other := rank{r.dir, 1 - r.n}
+	if round%3 == r.n { // the ranks are late in turn, and begin together in each third round
+		if err := other.awaitData(file, round); err != nil {
+			return false, err
+		}
+	}
 	if err := r.write(file, round); err != nil {
 		return false, err
 	}
 	if err := r.announce(round); err != nil {
 		return false, err
 	}
-	other := rank{r.dir, 1 - r.n}
 	for {
 		closed, err := other.progress()
 		if err != nil || closed == rankEnded {
@@ -70,6 +75,25 @@ func (r rank) exchange(file string, round int) (both bool, err error) {
 			return true, other.verify(file, round)
 		}
 		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// awaitData opens a file for writing again and again, until it is not empty or rank r has closed it. Some of
+// those opens meet the close of r.
+func (r rank) awaitData(file string, round int) error {
+	for flags := os.O_CREATE | os.O_WRONLY; ; flags = os.O_WRONLY {
+		size, err := sizeAtOpen(file, flags)
+		if errors.Is(err, syscall.ENOSPC) {
+			return nil // write waits for space
+		}
+		if err != nil || size > 0 {
+			return err
+		}
+		closed, err := r.progress()
+		if err != nil || closed >= round {
+			return err
+		}
+		time.Sleep(time.Millisecond)
 	}
 }
 
@@ -119,9 +143,11 @@ func (r rank) progressFile() string { return filepath.Join(r.dir, fmt.Sprint("ra
 
 func (r rank) announce(closed int) error { return os.Truncate(r.progressFile(), int64(closed)) }
 
-// progress opens the rank's file, so that the kernel asks the server for the size.
-func (r rank) progress() (closed int, err error) {
-	f, err := os.Open(r.progressFile())
+func (r rank) progress() (closed int, err error) { return sizeAtOpen(r.progressFile(), os.O_RDONLY) }
+
+// sizeAtOpen opens a file, so that the kernel asks the server for its size.
+func sizeAtOpen(file string, flags int) (int, error) {
+	f, err := os.OpenFile(file, flags, 0o644)
 	if err != nil {
 		return 0, err
 	}

@@ -48,7 +48,7 @@ type streamedBlock struct {
 
 // streamToken returns what the writer puts into block n.
 func streamToken(n int) lin.Token {
-	return tokenOf(fmt.Appendf(nil, "%s%04x", streamText, n), 8)
+	return tokenOf(fmt.Appendf(nil, "%s%04x", streamText, uint16(n)), 8)
 }
 
 // startRelaxed creates a relaxed directory in parent, which has the given path, and starts the holder of delegations.

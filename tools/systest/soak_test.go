@@ -109,9 +109,6 @@ type running struct {
 // A window is a period in which clients may get ENOSPC.
 type window struct{ from, to time.Time }
 
-// hasEnded reports whether the window is over at a time. Its end is zero while its event lasts.
-func (w window) hasEnded(at time.Time) bool { return !w.to.IsZero() && at.After(w.to) }
-
 // A soakClient is a kernel client at work.
 type soakClient struct {
 	*client

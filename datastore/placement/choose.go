@@ -189,9 +189,19 @@ func (p *Placement) spaceIsDown(sets []SetInfo, upkeep bool) bool {
 		width = max(width, len(sets[i].Members))
 	}
 	return slices.ContainsFunc(sets, func(s SetInfo) bool {
-		return len(s.Members) == width &&
-			!slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return p.full(id, upkeep) }) &&
+		return len(s.Members) == width && p.hasSpace(&s, upkeep) &&
 			slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return !p.up(id) })
+	})
+}
+
+// hasSpace reports whether all members of a set have space, even if some are down. A store that is given up
+// has none, because a writer would wait for it for ever.
+func (p *Placement) hasSpace(s *SetInfo, upkeep bool) bool {
+	return !slices.ContainsFunc(s.Members, func(id cluster.StoreID) (givenUp bool) {
+		if p.cfg.GivenUp != nil {
+			givenUp, _ = p.cfg.GivenUp(id)
+		}
+		return givenUp || p.full(id, upkeep)
 	})
 }
 

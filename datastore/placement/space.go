@@ -13,7 +13,7 @@ import (
 func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskClass) bool {
 	sets := onDisk(p.cfg.Map.Sets(g, copies), disk)
 	for i := range sets {
-		if s := &sets[i]; !s.reduced() && !slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool { return p.full(id, false) }) {
+		if s := &sets[i]; !s.reduced() && p.hasSpace(s, false) {
 			return false // there is space, even if it is unreachable now
 		}
 	}

@@ -253,7 +253,9 @@ func overshoots(bytes uint64, from, to *holding) bool {
 
 // largestMovable returns the largest set of a pile that may move between two stores, or nil.
 func (b *balancer) largestMovable(p *pile, from, to *holding) (largest *Set) {
-	if to.Full || to.Ahead || !suits(p.shape.coding.disk, to.disk) || mayShareFileSystem(from.disk, to.disk) {
+	// A slow store is emptier because clients avoid it. Sets that moved there would be slow too.
+	unwanted := to.Full || to.Ahead || to.Slow
+	if unwanted || !suits(p.shape.coding.disk, to.disk) || mayShareFileSystem(from.disk, to.disk) {
 		return nil
 	}
 	for _, s := range p.sets {

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// A count of the sets' bytes is used for countAge, and for at least countRest times as long as it took.
-	countAge, countRest = 250 * time.Millisecond, 100
+	// countAge is how long a count of the sets' bytes is used, for each group of sets. It must be short in a small
+	// cluster, whose moves are quick. Balancing would overshoot by all the moves that the count lacks.
+	countAge = 50 * time.Microsecond
 	// Balancing begins when two disks of a class differ by over beginSpread of their capacity, and ends at endSpread,
 	// which the planner can reach. Without that gap, the writes of clients would keep starting it again.
 	beginSpread, endSpread = 0.05, 0.04
@@ -39,8 +40,9 @@ type storeTracker struct {
 
 // A storeCount has the bytes that the readable sets of some volumes take on each store.
 type storeCount struct {
-	bytes map[cluster.StoreID]uint64
-	whole bool // it covers all data of the cluster
+	bytes  map[cluster.StoreID]uint64
+	whole  bool // it covers all data of the cluster
+	groups int  // of replica sets, which is a measure of its cost
 }
 
 // returns records how often a store has come back after it was lost.
@@ -67,9 +69,9 @@ func (t *storeTracker) update(stores []repair.Store, reported bool, lostAfter ti
 	if !t.balances && !slices.ContainsFunc(stores, leaves) {
 		return
 	}
-	if began := time.Now(); !began.Before(t.expires) {
+	if !time.Now().Before(t.expires) {
 		t.count = count()
-		t.expires = time.Now().Add(max(countAge, countRest*time.Since(began)))
+		t.expires = time.Now().Add(time.Duration(t.count.groups) * countAge)
 	}
 	for i := range stores {
 		s := &stores[i]
@@ -176,6 +178,7 @@ func countSets(m *member.Node, stores []repair.Store) storeCount {
 		view := v.View()
 		sizes := view.SetSizes()
 		for _, g := range view.SetGroups() {
+			c.groups++
 			left := slices.DeleteFunc(slices.Clone(g.Members), func(id cluster.StoreID) bool { return lost[id] })
 			if !g.Used || len(left) < g.Code.Takes() {
 				continue

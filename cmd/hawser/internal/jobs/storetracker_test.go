@@ -88,3 +88,25 @@ func TestBalancingBeginsAndEnds(t *testing.T) {
 		}
 	}
 }
+
+// TestAgeOfCount checks that a small cluster sees each move in the next plan, even after a count that was held up.
+// Its plans would otherwise go on emptying the same disk, and then move the data back. A large cluster counts seldom.
+func TestAgeOfCount(t *testing.T) {
+	for groups, want := range map[int]int{300: 10, 100_000: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var tracker storeTracker
+			counts := 0
+			for range 10 {
+				tracker.update(unevenStores(), true, time.Minute, func() storeCount {
+					counts++
+					time.Sleep(20 * time.Millisecond)
+					return storeCount{groups: groups}
+				})
+				time.Sleep(20 * time.Millisecond)
+			}
+			if counts != want {
+				t.Errorf("%d groups of sets were counted %d times, want %d", groups, counts, want)
+			}
+		})
+	}
+}

@@ -68,3 +68,67 @@ func TestFillLocal(t *testing.T) {
 		t.Errorf("got %d reports of the corrupt replica, want %d", reports, want)
 	}
 }
+
+// TestFillFromCombinesCopies corrupts both copies of a blob. A read must succeed unless they share a corrupt block.
+func TestFillFromCombinesCopies(t *testing.T) {
+	data := make([]byte, 9*checksum.Block+100)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+	for name, c := range map[string]struct {
+		corrupt [2][]int // the blocks of each copy
+		want    error
+	}{
+		"other blocks":    {corrupt: [2][]int{{0, 4, 9}, {3, 5, 8}}},
+		"the same block":  {corrupt: [2][]int{{0, 4}, {3, 4}}, want: cluster.EIO},
+		"the same last":   {corrupt: [2][]int{{0, 9}, {9}}, want: cluster.EIO},
+		"the same, first": {corrupt: [2][]int{{0}, {0, 9}}, want: cluster.EIO},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := blob.NewServer(nil)
+			for i, blocks := range c.corrupt {
+				server.Add(cluster.StoreID(i+1), corruptedStore(t, data, blocks))
+			}
+			stores := firstLocal{Client: blob.NewClient(nil, server)}
+			p := placement.New(placement.Config{Map: stores, Client: stores})
+			for source, off := range []uint32{0, 77, 0} { // no source, a local one and a remote one
+				dst := make([]byte, len(data)-int(off))
+				err := p.FillFrom(t.Context(), cluster.StoreID(source), 1, placement.Coded{Blob: 7, Members: []cluster.StoreID{1, 2}}, off, dst)
+				if !errors.Is(err, c.want) {
+					t.Fatalf("offset %d: got %v, want %v", off, err, c.want)
+				}
+				if err == nil && !bytes.Equal(dst, data[off:]) {
+					t.Errorf("offset %d: the bytes differ", off)
+				}
+			}
+			err := placement.Fill(t.Context(), p, 1, placement.Coded{Blob: 7, Members: []cluster.StoreID{1, 2}}, 0, make([]byte, len(data)))
+			if !errors.Is(err, cluster.EIO) {
+				t.Errorf("Fill returns %v, although no copy is whole", err)
+			}
+		})
+	}
+}
+
+// corruptedStore returns a store whose blob 7 has data, with a flipped byte in each of some blocks.
+func corruptedStore(t *testing.T, data []byte, blocks []int) *segment.Store {
+	dir := t.TempDir()
+	s, err := segment.Open(dir, segment.Options{SegmentSize: 1 << 20, Manual: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	if err := s.Put(t.Context(), cluster.BlobKey{Group: 1, Blob: 7}, segment.Meta{Set: 1}, checksum.Sums(nil).Append(data), data); err != nil {
+		t.Fatal(err)
+	}
+	name := filepath.Join(dir, "seg-00000001")
+	stored, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := bytes.Index(stored, data)
+	for _, block := range blocks {
+		stored[start+block*checksum.Block] ^= 1
+	}
+	if err := os.WriteFile(name, stored, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}

@@ -43,6 +43,7 @@ type worker struct {
 	rec  *Recorder
 	at   *place
 	c    *client.Client
+	open client.Stateid // under which c reads; anonymous unless holdOpen has set it
 
 	done         *atomic.Int64
 	dials, calls patience
@@ -67,7 +68,7 @@ func (w *worker) connect() bool {
 func (w *worker) drop() {
 	if w.c != nil {
 		_ = w.c.Abort()
-		w.c = nil
+		w.c, w.open = nil, client.Stateid{}
 	}
 }
 
@@ -142,7 +143,7 @@ func (w *worker) access(b Block) {
 		})
 		return
 	}
-	w.do(b, false, put().Read(client.Stateid{}, off, blockSize), func(r *client.Results) (any, error) {
+	w.do(b, false, put().Read(w.open, off, blockSize), func(r *client.Results) (any, error) {
 		d, err := r.OK(proto.OpPutfh, proto.OpRead)
 		if err != nil {
 			return nil, err

@@ -118,11 +118,7 @@ func TestCluster(t *testing.T) {
 	// The relaxed class is not linearizable by design: its readers use no read index.
 	t.Run("the check detects the relaxed class", func(t *testing.T) {
 		findViolation(t, "blocks", Blocks, func(try uint64) *Recorder {
-			at := makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("unstable-", try), proto.Unstable)
-			cr := newCrew(t)
-			rec := c.startWorkers(cr, "blocks", at, 1, seed+try, (*worker).block)
-			cr.finish()
-			return rec
+			return recordCutOffReads(t, c, makePlace(t, c.nodes[0].nfs, "relaxed", fmt.Sprint("cut-off-", try), proto.Unstable), true)
 		})
 	})
 	t.Run("reads through a node that has just been cut off", func(t *testing.T) { checkCutOffReads(t, c) })

@@ -157,7 +157,7 @@ var notSettings = exemptions{
 		registry.Volume.Move registry.Volume.Adopter registry.Remote.Version registry.Remote.Removed
 		registry.Identity.Node registry.Identity.Epoch registry.Identity.Fence registry.Identity.Serving registry.Identity.Retired registry.Identity.Since
 		volume.Quota.Used volume.Quota.Inherited volume.Quota.GraceEnds volume.Quota.parent volume.Quota.refs volume.Quota.walked
-		volume.Quota.crossed volume.Quota.now
+		volume.Quota.crossed volume.Quota.now volume.Quota.impliedFiles
 		volume.Seal.Since volume.Seal.Files volume.Seal.Dirs volume.Seal.Bytes volume.Seal.Obstacle volume.Seal.Confirmed volume.Seal.Fenced
 		volume.Seal.Reopening volume.Seal.Replaces volume.Seal.walk volume.Seal.unseenLinks volume.Seal.followsSizes
 		volume.DeletionGuard.Held volume.DeletionGuard.Confirmed volume.DeletionGuard.Covered volume.DeletionGuard.Bin volume.DeletionGuard.batch

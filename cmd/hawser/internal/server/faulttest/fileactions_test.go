@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -61,7 +62,7 @@ func (w *world) write(name string, off int, data []byte) error {
 			if err != nil {
 				return err
 			}
-			w.checkVerifier(verifier)
+			w.checkVerifier(volumeOf(name), verifier)
 			off += len(part)
 		}
 		return nil
@@ -175,16 +176,27 @@ func (w *world) writeBurst(nfs *client.Client, fh client.FH, off int, data []byt
 		return err
 	}))
 	for _, verifier := range verifiers {
-		w.checkVerifier(verifier)
+		w.checkVerifier("main", verifier)
 	}
 }
 
-// checkVerifier checks that only a recovery changes the write verifier of the main volume.
-func (w *world) checkVerifier(verifier uint64) {
-	if w.verifier != 0 && verifier != w.verifier {
-		w.fail("the write verifier has changed from %#x to %#x", w.verifier, verifier)
+// volumeOf returns the volume that has a path of the model.
+func volumeOf(name string) string {
+	if slices.Contains(strings.Split(name, "/"), junctionName) {
+		return guestVolume
 	}
-	w.verifier = verifier
+	return "main"
+}
+
+// checkVerifier checks that only a recovery changes the write verifier of a volume.
+func (w *world) checkVerifier(volume string, verifier uint64) {
+	if last, known := w.verifiers[volume]; known && verifier != last {
+		w.fail("the write verifier of %s has changed from %#x to %#x", volume, last, verifier)
+	}
+	if w.verifiers == nil {
+		w.verifiers = map[string]uint64{}
+	}
+	w.verifiers[volume] = verifier
 }
 
 // replaceRange replaces n bytes at off of a file in a random way. n must not exceed off.

@@ -101,6 +101,7 @@ func TestColdObjectsStayAfterRecovery(t *testing.T) {
 		older := w.writeCold("older")
 		w.closeSessions()
 		c.recoverFrom(c.machines[0])
+		clear(w.verifiers)
 		w.awaitWell()
 
 		reads := w.bucket.Count(objstore.OpRead)

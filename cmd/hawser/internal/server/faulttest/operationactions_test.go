@@ -149,7 +149,7 @@ func (w *world) beginRecovery(pool string) (lost []*machine) {
 		}
 		return ""
 	})
-	w.verifier = 0
+	clear(w.verifiers)
 	return lost
 }
 
@@ -164,7 +164,7 @@ func (w *world) endRecovery(pool string, lost []*machine) {
 	w.await(w.missingVoters)
 	w.acceptRecovery(pool)
 	w.awaitWell()
-	w.verifier = 0 // a replica that has returned may have replaced the recovered one
+	clear(w.verifiers) // a replica that has returned may have replaced the recovered one
 }
 
 // acceptRecovery gives up the other replicas that the volumes of a pool know of.

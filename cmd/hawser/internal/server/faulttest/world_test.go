@@ -31,12 +31,12 @@ var areaClasses = map[string]api.Class{"one": {Copies: 1}, "two": {Copies: 2, Co
 // goroutine uses it, so the cluster's background jobs are the only source of concurrency.
 type world struct {
 	*testCluster
-	sessions map[*machine]*client.Client
-	pending  []outcome
-	serial   int // makes names unique
-	steps    int
-	renewed  time.Time // the leases of the sessions
-	verifier uint64    // of the WRITEs to the main volume, or 0 if a recovery may have changed it
+	sessions  map[*machine]*client.Client
+	pending   []outcome
+	serial    int // makes names unique
+	steps     int
+	renewed   time.Time         // the leases of the sessions
+	verifiers map[string]uint64 // of the WRITEs to each volume since its last recovery
 
 	live      tree
 	removed   tree // by `hawser rm`, and kept for an undo

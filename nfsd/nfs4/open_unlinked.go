@@ -107,10 +107,11 @@ func (c *compound) noteLateLock(l *vfs.Lock) {
 	}
 	c.attrOK = false // the removal may have come just before the lock
 	a, st := c.getattr()
-	guardsFile := l.Exclusive && l.Start == 0
-	if st != proto.OK || a.Nlink == 0 && (guardsFile || a.Size == 0) {
-		c.p.state.MarkLateLock(c.client, c.cur)
+	if st == proto.OK && a.Nlink > 0 {
+		return
 	}
+	guardsFile := l.Exclusive && l.Start == 0
+	c.p.state.MarkLateLock(c.client, c.cur, st != proto.OK || guardsFile || a.Size == 0)
 }
 
 // preservesUnlinked reports whether OPEN tells the client that it can remove the files that it has open.

@@ -149,20 +149,21 @@ func TestOpenByNameRacesWithRename(t *testing.T) {
 // the lock, one GETATTR that it cannot cache, and then STALE until it unlocks.
 func TestLockOfRemovedFile(t *testing.T) {
 	for name, x := range map[string]struct {
-		kind                 uint32
-		off                  uint64
-		content              string
-		own, early, lookedUp bool
+		kind                         uint32
+		off                          uint64
+		content                      string
+		own, early, denied, lookedUp bool
 	}{
-		"a waiter":                    {kind: proto.WriteLt, lookedUp: true},
-		"a waiter for a pid file":     {kind: proto.WritewLt, content: "1", lookedUp: true},
-		"a waiter for a shared lock":  {kind: proto.ReadLt, lookedUp: true},
-		"a waiter for a later byte":   {kind: proto.WriteLt, off: 1, lookedUp: true},
-		"a writer of a record":        {kind: proto.WriteLt, off: 1, content: "data"},
-		"a reader of a replaced file": {kind: proto.ReadLt, content: "data"},
-		"a database":                  {kind: proto.WriteLt, off: 1 << 30},
-		"the remover":                 {kind: proto.WriteLt, own: true},
-		"an earlier holder":           {kind: proto.WriteLt, early: true},
+		"a waiter":                                 {kind: proto.WriteLt, lookedUp: true},
+		"a waiter for a pid file":                  {kind: proto.WritewLt, content: "1", lookedUp: true},
+		"a waiter for a shared lock":               {kind: proto.ReadLt, lookedUp: true},
+		"a waiter for a later byte":                {kind: proto.WriteLt, off: 1, lookedUp: true},
+		"a writer of a record":                     {kind: proto.WriteLt, off: 1, content: "data"},
+		"a reader of a replaced file":              {kind: proto.ReadLt, content: "data"},
+		"a waiter for a shared lock of a pid file": {kind: proto.ReadLt, content: "1", denied: true, lookedUp: true},
+		"a database":                               {kind: proto.WriteLt, off: 1 << 30},
+		"the remover":                              {kind: proto.WriteLt, own: true},
+		"an earlier holder":                        {kind: proto.WriteLt, early: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
@@ -174,6 +175,11 @@ func TestLockOfRemovedFile(t *testing.T) {
 			o := s.mustOpen(root, openHow{create: true, name: "f", access: proto.ShareAccessBoth})
 			s.is(o.fh, writeOp(o.sid, 0, proto.FileSync, []byte(x.content)), proto.OK)
 			remove := func() { remover.is(root, named(proto.OpRemove, "f"), proto.OK) }
+			if x.denied {
+				held := remover.mustLock(remover.mustOpen(root, openHow{name: "f", access: proto.ShareAccessBoth}), proto.WriteLt, 0, "holder")
+				s.is(o.fh, s.lockOp(lockArgs{kind: x.kind, len: 1, owner: "owner", sid: o.sid}), proto.ErrDenied)
+				remover.is(o.fh, unlockOp(held, 0, ^uint64(0)), proto.OK)
+			}
 			if !x.early {
 				remove()
 			}

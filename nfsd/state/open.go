@@ -44,7 +44,7 @@ type Open struct {
 	lostWrite  bool         // see refuse
 	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
 	unlinkedByClient bool
-	// denied: this front-end has refused a lock to its client since a failover or a move. Under client.mu.
+	// denied: this front-end has refused a lock to its client. Under client.mu.
 	denied bool
 	// lateLock: its latest lock came after the file had lost its last name. lateStats counts the
 	// client's requests for the attributes since. Under client.mu.

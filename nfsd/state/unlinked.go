@@ -32,9 +32,6 @@ func (m *Manager) UnlinkedBy(c *Client, f vfs.File) bool {
 
 // NoteDeniedLock notes on c's opens of f that another owner holds a lock that c wants; see MarkLateLock.
 func (m *Manager) NoteDeniedLock(c *Client, f vfs.File) {
-	if !c.Restores() {
-		return
-	}
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,14 +42,15 @@ func (m *Manager) NoteDeniedLock(c *Client, f vfs.File) {
 
 // MarkLateLock notes on c's opens of f that c has just locked f, which had no name any more.
 //
-// For an open from before a failover or a move, it is unknown whether c has removed f itself, as it does
-// with a temporary file. Such an open gets the mark only if c has had to wait for a lock of f.
-func (m *Manager) MarkLateLock(c *Client, f vfs.File) {
+// An open gets the mark if c has had to wait for a lock of f. Otherwise the lock must look like that of a lock
+// file, and the open must be from this front-end. After a failover or a move, it is unknown whether c has removed
+// f itself, as it does with a temporary file.
+func (m *Manager) MarkLateLock(c *Client, f vfs.File, likeLockFile bool) {
 	opens := m.clientOpens(c, f)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range opens {
-		o.lateLock, o.lateStats = o.given || o.denied, 0
+		o.lateLock, o.lateStats = o.denied || o.given && likeLockFile, 0
 	}
 }
 

@@ -62,7 +62,7 @@ func TestEveryUseIsVisible(t *testing.T) {
 }
 
 // TestRestoredAccessTimeStays reads files and sets their access times back, as tar --atime-preserve
-// does. One of them is spilled, and one is set back while the round is already under way.
+// does. One of them is spilled, and one is set back while the round is already in progress.
 func TestRestoredAccessTimeStays(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		e := newEnv(t, strict, func(cfg *vfs.Config) { cfg.TouchEvery, cfg.MaxTouched = time.Minute, 3 })

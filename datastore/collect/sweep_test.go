@@ -319,7 +319,8 @@ func TestHeldCopies(t *testing.T) {
 func TestSweepsAreBounded(t *testing.T) {
 	m, c := newMixedSite(1, 1, false)
 	m.down[4] = true
-	if c.Sweep(1, 4, false); len(c.sweeps) > 0 {
+	c.Sweep(1, 4, false)
+	if len(c.sweeps) > 0 {
 		t.Error("a store that is down gets a sweep")
 	}
 	for set := range cluster.ReplicaSetID(maxSweeps + 1) {
@@ -382,7 +383,8 @@ func TestIndexSparesIdleVolume(t *testing.T) {
 		}
 	}
 	f.index = 10
-	if steps(); f.asked != 1 {
+	steps()
+	if f.asked != 1 {
 		t.Errorf("an idle volume was asked %d times", f.asked)
 	}
 	f.index++
@@ -412,7 +414,8 @@ func TestNewLeaderSweepsOnlyFullStores(t *testing.T) {
 	for full, want := range map[bool]int{false: 0, true: 3} {
 		m, c := newMixedSite(1, 1, false)
 		m.full = full
-		if c.Schedule(Pace{}); len(c.sweeps) != want {
+		c.Schedule(Pace{})
+		if len(c.sweeps) != want {
 			t.Errorf("full %v: got %d sweeps, want %d", full, len(c.sweeps), want)
 		}
 	}

@@ -104,7 +104,8 @@ func TestDirectoryNamedLikePattern(t *testing.T) {
 	f.check(f.attempt())
 	f.expectIn("*", "2")
 	f.expectIn("x", "1 2")
-	if f.useGlob("/run/["); f.spec.Glob {
+	f.useGlob("/run/[")
+	if f.spec.Glob {
 		t.Error("a name that is no valid pattern was taken for one")
 	}
 	for _, glob := range []bool{false, true} {

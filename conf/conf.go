@@ -77,8 +77,8 @@ type Raft struct {
 
 // Cache sizes the caches.
 type Cache struct {
-	Data     Size `conf:"data" reload:"true" desc:"read cache for file data" min:"16MiB" max:"4TiB"`
-	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart" min:"16MiB" max:"1TiB"`
+	Data     Size `conf:"data" reload:"true" desc:"read cache for file data; if not set, a sixteenth of the usable memory where that is more than the default" min:"16MiB" max:"4TiB"`
+	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart; if not set, a thirty-second of the usable memory where that is more than the default" min:"16MiB" max:"1TiB"`
 	Dirty    Size `conf:"dirty" reload:"true" desc:"has no effect, because no write is buffered" min:"16MiB" max:"64GiB"`
 
 	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled"`
@@ -199,8 +199,8 @@ type Log struct {
 	SlowOps time.Duration `conf:"slow_ops" reload:"true" desc:"latency from which an NFS request is logged, with where its time went; 0s: never" min:"0s" max:"1h"`
 }
 
-// Default returns the configuration in which every setting has its default. Load lowers the
-// memory settings of a process that may use less than 4 GiB.
+// Default returns the configuration in which every setting has its default. Load adapts the
+// memory settings to the memory that the process may use.
 func Default() Config {
 	return Config{
 		Node:   Node{Roles: []string{"meta", "data", "nfs"}, Data: "/var/lib/hawser"},

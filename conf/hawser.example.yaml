@@ -66,7 +66,7 @@ store:
 repair:
   # time a node or disk may be unavailable before its data is re-replicated, and a node's votes move (1s to 720h)
   after: 10m
-  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 25MiB for each disk of the node but at least 100MiB, of which one disk takes up to 200MiB (0, or 1MiB to 100GiB)
+  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 200MiB for each SSD of the node, up to 1500MiB, and 25MiB for each other disk, but at least 100MiB (0, or 1MiB to 100GiB)
   rate: 0B
   # replica sets moved concurrently per volume; the volume leader's value applies; 0: as many as the disks admit (0, or 1 to 64)
   parallel: 0
@@ -114,9 +114,9 @@ scrub:
   error_window: 1d
 # memory and disk caches
 cache:
-  # read cache for file data (16MiB to 4TiB)
+  # read cache for file data; if not set, a sixteenth of the usable memory where that is more than the default (16MiB to 4TiB)
   data: 512MiB
-  # state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart (16MiB to 1TiB)
+  # state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart; if not set, a thirty-second of the usable memory where that is more than the default (16MiB to 1TiB)
   metadata: 256MiB
   # has no effect, because no write is buffered (16MiB to 64GiB)
   dirty: 256MiB

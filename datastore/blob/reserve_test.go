@@ -57,15 +57,26 @@ func TestReservations(t *testing.T) {
 	})
 }
 
+type ssdStore struct{ Store }
+
+func (ssdStore) DiskClass() cluster.DiskClass { return cluster.SSD }
+
 // TestPullRatesFollowDisks measures, in virtual time, what the receiving disks of a node fetch.
 func TestPullRatesFollowDisks(t *testing.T) {
 	for _, x := range []struct {
 		setting               int64
 		disks, receiving, mib int
+		ssds                  int // the first of the disks
 	}{
 		{setting: RateByDisks, disks: 1, receiving: 1, mib: 100},
 		{setting: RateByDisks, disks: 24, receiving: 1, mib: 200},
 		{setting: RateByDisks, disks: 24, receiving: 6, mib: 600},
+		{setting: RateByDisks, disks: 1, ssds: 1, receiving: 1, mib: 200},
+		{setting: RateByDisks, disks: 24, ssds: 24, receiving: 1, mib: 400},
+		{setting: RateByDisks, disks: 24, ssds: 24, receiving: 6, mib: 1500},
+		{setting: RateByDisks, disks: 24, ssds: 1, receiving: 2, mib: 600},
+		{setting: RateByDisks, disks: 10, ssds: 2, receiving: 6, mib: 600},
+		{setting: 50 << 20, disks: 2, ssds: 2, receiving: 2, mib: 50},
 		{setting: 50 << 20, disks: 24, receiving: 2, mib: 50},
 		{setting: 500 << 20, disks: 1, receiving: 1, mib: 500},
 	} {
@@ -77,6 +88,9 @@ func TestPullRatesFollowDisks(t *testing.T) {
 			s.Makes(func(_ context.Context, _ *ShardRequest, _ []byte, pay func(int) error) error { return pay(1 << 20) })
 			for id := range cluster.StoreID(x.disks) {
 				s.Add(id, new(memstore.Store))
+			}
+			for id := range cluster.StoreID(x.ssds) {
+				s.Add(id, ssdStore{new(memstore.Store)})
 			}
 			var pulls atomic.Uint32
 			var wg sync.WaitGroup

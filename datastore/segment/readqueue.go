@@ -25,7 +25,11 @@ func readLimit(class cluster.DiskClass) ioqueue.Cost {
 func (s *Store) SetDiskClass(class cluster.DiskClass) {
 	s.readQueue.SetLimit(readLimit(class))
 	s.staging.small.SetLimit(readLimit(class))
+	s.diskClass.Store(uint32(class))
 }
+
+// DiskClass returns the class that SetDiskClass has set, or AnyDisk.
+func (s *Store) DiskClass() cluster.DiskClass { return cluster.DiskClass(s.diskClass.Load()) }
 
 // ReadQueue describes the queue of the disk's reads.
 func (s *Store) ReadQueue() ioqueue.Stats { return s.readQueue.Stats() }

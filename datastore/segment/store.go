@@ -49,6 +49,7 @@ type Store struct {
 	mode            loadMode // of the last load
 
 	readQueue *ioqueue.Queue // see readqueue.go
+	diskClass atomic.Uint32  // a cluster.DiskClass
 
 	reads, writes activity
 	speed         slow.Disk

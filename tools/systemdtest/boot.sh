@@ -10,7 +10,7 @@ if [ ! -d "$root" ]; then
 	cp -aL /etc/{os-release,passwd,group} "$root/etc"
 	touch "$root/etc/fstab"
 	# Health must not depend on how full the host's disk is.
-	printf '[Manager]\nDefaultEnvironment=HAWSER_STORE_WARN_MARGIN=0\n' >"$root/etc/systemd/system.conf"
+	printf '[Manager]\nDefaultEnvironment=HAWSER_STORE_HIGH_WATER=100 HAWSER_REPAIR_HIGH_WATER=100\n' >"$root/etc/systemd/system.conf"
 	echo "$name" >"$root/etc/hostname"
 	tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
 	for unit in console-getty.service dbus.{service,socket} systemd-{logind,firstboot,sysusers,tmpfiles-setup}.service \

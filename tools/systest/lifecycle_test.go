@@ -43,8 +43,8 @@ func TestLifecycle(t *testing.T) {
 	writer := b.start(testtier.Guard, cd+"exec 3>>step-1/d/model; until test -e close; do sleep 1; done")
 	const dryRun = "lifecycle set /main/run --match step-* --keep 2 --settle 1s --dry-run"
 	await("open for writing", dryRun)
+	await("may be incomplete", dryRun)
 	await("to delete: 1 of 6", dryRun)
-	run("may be incomplete", dryRun)
 	run("no lifecycle rules", "lifecycle list")
 	run("no /main/typo", "lifecycle set /main/typo --match * --keep 1")
 	run("prefix of their own", "lifecycle set /main/run --match * --copy-to s3://bucket")

@@ -104,7 +104,9 @@ func install(t *testing.T, name string) *site {
 	for _, m := range s.nodes[1:] {
 		m.run(strings.Replace(steps.otherNodes, "TOKEN", token, 1))
 	}
-	s.nodes[2].run(tolerateWarnings(steps.anyNode))
+	// The leader needs a moment to assign a new address to a node.
+	const awaitAddresses = "while hawser address list | grep -q unserved; do sleep 0.1; done\n"
+	s.nodes[2].run(tolerateWarnings(strings.Replace(steps.anyNode, "hawser doctor", awaitAddresses+"hawser doctor", 1)))
 	s.mount(lab, deb)
 	return s
 }

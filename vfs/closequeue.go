@@ -12,6 +12,22 @@ import (
 )
 
 // A LateCloseFS is an FS that can delete the record of an open after the reply to its CLOSE.
+//
+// A crash can lose the closes in the closeQueue, but a clean stop or a handoff loses none. Such a file counts as
+// open for writing until its client unmounts. It holds no lock and does not delay the move of its volume. But an
+// open with a deny mode is refused, and removing the file frees no space yet. Linux stalls for 5 s when it first
+// reopens the file.
+//
+// A seal or rule that meets such a file closes it, and logs an event. It does so if the file has at most 1 MiB and
+// no lock, and its client has not used the open since the failover, which must be nfs.lease and at least a minute
+// ago. A handoff of a floating address does not count as a crash, but any restart does for a client that mounts a
+// node's own address.
+//
+// A node records a close before it replies if the file is larger than 1 MiB, if the client uses NFSv4.0, Kerberos,
+// pNFS, a write delegation, locks or a deny mode, or if the cluster has volumes in several pools.
+//
+// If "hawser locks close" closes a file that is in use, the client opens it again, and its program gets an error
+// if the open is no longer allowed. The node that serves the client must be up.
 type LateCloseFS interface {
 	// MayCloseLater reports whether the reply to a CLOSE of f may precede the deletion that CloseLater queues.
 	MayCloseLater(f File) bool

@@ -56,6 +56,8 @@ func (cm *committer) commitAlone(w *write) error {
 
 // commitInPieces commits a write that would replace too many extents for one command.
 // Only the last piece stores its result, so a replay repeats an unfinished write from its start.
+//
+// A reader can see a part of such a write, which replaces over 16,384 extents.
 func (cm *committer) commitInPieces(w *write) error {
 	for done := 0; done < len(w.data); done += cluster.MaxInline {
 		end := min(done+cluster.MaxInline, len(w.data))

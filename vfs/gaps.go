@@ -42,6 +42,17 @@ const (
 
 // A gapWaiter holds requests until a gap is filled. It cannot tell a gap from a hole of a sparse file,
 // so it bounds the time that each user loses.
+//
+// A READ waits for a gap for up to a second. Near the end of a quota, a WRITE waits for those before it for up to
+// 20 s, unless none is committed for 5 s. A sparse file that is being written can look like a gap. After a wait in
+// vain, that user's reads or writes in the volume do not wait on that node for a minute.
+//
+// A reader can still get zeros if a WRITE is over a second late, or if less than 256 KiB or more than 256 MiB are
+// missing. A file can keep a hole after ENOSPC or a client's crash, if several files reach one quota together, or
+// if its WRITEs stall for 5 s near the end of a quota.
+//
+// With less than 1 MiB left in a quota, a write beyond the end of a file is refused unless the hole before it
+// would fit too. That keeps an interrupted download free of holes.
 type gapWaiter struct {
 	*env
 	mu     sync.Mutex

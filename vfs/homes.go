@@ -21,6 +21,11 @@ import (
 // of that home. A home's read for a peer waits only in the queue of a store, a remote or the disk cache,
 // whose turns belong to loads that ask no home. The two kinds of queues share neither memory nor
 // connections. A home does not wait for a frame that it is itself getting from another node either.
+//
+// A front-end that reads a blob through its home keeps only what it reads often, in memory. If a home is dead or
+// slow, a read waits once for about a second, or longer if the data's source is slow too. The other nodes then
+// fetch that home's share of the data again. pNFS sends a client directly to the homes only for a file's first 16
+// GiB. For erasure-coded data on hard disks, it does so only if cache.disk is set.
 
 // bypassesDiskCache reports whether the node has a disk cache that is of no use for a located segment,
 // because all copies or shards of its blob are on SSDs already.

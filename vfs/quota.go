@@ -17,6 +17,9 @@ import (
 type Quota = volume.Quota
 
 // A QuotaFS is an FS with quotas for users and groups.
+//
+// Changing a user's soft limit restarts that user's grace period. Changing the default's soft limit or --grace
+// restarts all periods.
 type QuotaFS interface {
 	// OwnerQuota returns the quota of a user, or of a group, in f's volume. Set is false
 	// if there is none. It checks no permissions.
@@ -79,6 +82,10 @@ func (rep *replica) headroom(ino Ino) (bytes uint64, tightest volume.QuotaKey) {
 }
 
 // A quotaWorker does a volume's background work for quotas while this node leads it.
+//
+// A file that had hard links in several trees before they got their quotas is charged to only one of those trees.
+// An undo of a removal into another quota tree, and a restore below an --each-child quota, can exceed the quota.
+// The option --existing gives no quota to a subdirectory that is a junction.
 type quotaWorker struct {
 	*env
 	proposer *proposer

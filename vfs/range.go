@@ -148,6 +148,9 @@ func (c *call) step(b fsm.Body) (volume.AttrResult, error) {
 }
 
 // Clone implements FS.
+//
+// A clone of over 4,096 extents can stop part-way if its source is truncated. A large clone over existing data can
+// exceed a quota, if other writers use up the quota meanwhile.
 func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n uint64) error {
 	if src.Volume != dst.Volume || src.Control() {
 		return cluster.EXDEV

@@ -47,6 +47,10 @@ const (
 )
 
 // A prefetcher recognizes how a volume's files are being read, and loads what will be read next.
+//
+// Adaptive read-ahead grows to 8 MiB for a sequential reader, and loads whole blobs of up to 4 MiB from hard
+// disks. If the reader still waits, the window grows up to fourfold, within a quarter of cache.data and half of
+// each source's queue.
 type prefetcher struct {
 	*env
 	replica *replica

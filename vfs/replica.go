@@ -128,6 +128,10 @@ func (rep *replica) readIndexFor(r *Request) (index uint64, err error) {
 }
 
 // readIndex returns an index at which a client's read is linearizable.
+//
+// If a node fails while it holds a read lease, the volume's writes wait once, for about 150 ms. If a hypervisor
+// hides a pause from a node, the node can return stale results for up to 120 ms, or for 2 s in a relaxed READ or a
+// deleted snapshot, or for 3 s in a tree that was unsealed meanwhile.
 func (rep *replica) readIndex(ctx context.Context) (uint64, error) {
 	if rep.Lease != nil {
 		return rep.Lease.ReadIndex(ctx)

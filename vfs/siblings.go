@@ -14,6 +14,13 @@ import (
 // This file reads ahead across the files of a directory. It follows READs and not opens: NFSv3 and the holder
 // of a delegation send no OPEN, and a client that has a file in its own cache sends no READ.
 // It only fills the cache, so a file does not count as used before a client reads it.
+//
+// Read-ahead across files starts after about eight uncached files, or after 1% of a large directory. It stays
+// within the directory, and loads only files that the user may read. The files ahead of one reader are limited to
+// about a sixteenth of cache.data, or 64 MiB if that is less. A reader that stops early wastes up to 32 loads.
+//
+// A node keeps the order of up to two million files, in about 30 bytes each. It learns a file's directory from
+// lookups and listings, so after a failover, read-ahead resumes once a client repeats those.
 
 const (
 	// maxSibling is the size of the largest file that is loaded before it is opened, in bytes.

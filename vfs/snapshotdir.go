@@ -7,6 +7,9 @@ import (
 )
 
 // A snapshotDir is the SnapshotDir of a live directory. Reads of it are linearizable.
+//
+// A new directory has no .snapshot until the next snapshot is taken. A client that has looked for it too early
+// remembers that it was missing, until the directory is touched.
 type snapshotDir struct {
 	*inodeReader
 	parent File

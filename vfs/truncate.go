@@ -9,6 +9,8 @@ import (
 
 // truncate executes a SetAttr that includes the size. If the state machine accepts cmd but
 // finds too many records to free, truncate frees them in bounded steps and repeats cmd.
+//
+// Cutting over 4,096 extents from the end of a file is therefore not atomic, unless that empties the file.
 func (c *call) truncate(f File, cmd volume.SetAttr) (Attr, error) {
 	cred := cmd.Cred
 	if err := c.shrink(f, &cmd); err != nil {

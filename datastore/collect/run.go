@@ -87,6 +87,11 @@ type Bookmarks interface {
 
 // A Schedule empties the delete queues, and now and then searches the stores for orphans,
 // one after the other. It is valid for one term of leadership.
+//
+// A search runs in bursts, so that it ends within hours even for tens of millions of blobs. The rest after it is
+// longer by the time that the bursts have saved, unless the volume changes meanwhile. So an idle volume costs one
+// batch per Pace.Orphans at most, on average. A long search saves its position after every 256,000 copies, and the
+// next leader continues from there. "hawser jobs" shows it as "orphan search".
 type Schedule struct {
 	c      *Collector
 	pace   Pace

@@ -98,6 +98,9 @@ func (c *Collector) hold(l *leftover) {
 
 // reviewHeld sweeps the places whose moves have ended, and ends the moves that are abandoned. A new
 // leader has the time of grace to resume a move.
+//
+// An unfinished move keeps its copies for ten minutes, in case it resumes, or for about half a minute on a full
+// disk.
 func (c *Collector) reviewHeld(ctx context.Context, grace time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()

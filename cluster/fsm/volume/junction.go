@@ -46,6 +46,10 @@ type Junction struct {
 // PinJunction pins a directory and its ancestors. It does nothing if the ID is pinned. It fails
 // with ECONFLICT unless Path leads through Dirs, with ENOTEMPTY if the last of them has entries,
 // and with EROFS in a sealed tree or a mirror.
+//
+// Clients can keep showing a junction that was removed from a sealed tree until the tree is unsealed. If the
+// directory under a junction has a quota, lifecycle rule or migration, that takes effect again when the junction
+// is removed. A rollback is refused if its snapshot has something else at a junction's path.
 type PinJunction struct{ Junction }
 
 // Kind returns KindPinJunction.

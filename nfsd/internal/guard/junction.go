@@ -16,6 +16,8 @@ import (
 //
 // An object in an absent volume is a pseudo-directory that tells its location to a client with
 // any export there. The pool that serves the volume applies that export.
+//
+// Linux unmounts a junction after 500 to 1,000 s without use.
 
 // inherited returns the export of a volume's root for a caller that matches none on the root itself.
 func (v *View) inherited(id vfs.VolumeID) *grant {

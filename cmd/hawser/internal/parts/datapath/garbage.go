@@ -14,6 +14,11 @@ import (
 // The delete queues record no sizes, so a volume's leader estimates its garbage when another node
 // asks. Too high an estimate only delays an ENOSPC, but too low an estimate fails a write that
 // would have fitted. Whatever cannot be measured within the limits below therefore counts as plenty.
+//
+// A write to full disks waits if deleted data of any volume is about to make room for it. That amount is an
+// estimate, and a disk gains space in steps of store.segment_size, so a write may wait first and then fail. It
+// gets ENOSPC once its file has waited for twice store.free_delay plus a minute without a successful write, once
+// garbage collection is stuck for that long, and always if store.free_delay is over five minutes.
 const (
 	plenty = 1 << 50 // bytes, more than any disk holds
 

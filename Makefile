@@ -129,7 +129,7 @@ test-package: packages $(BIN)/nfpm
 	OCI=$(if $(IS_WIDE),no,yes) GO=$(GO) NFPM=$(BIN)/nfpm tools/dist/test.sh
 
 ## test-systemd: install the package as the README says in containers that run systemd, take it through faults and an upgrade, and run its Ansible playbook; needs root
-SYSTEMD_PACKAGES = systemd-container $(if $(IS_WIDE),,ansible-core curl jq)
+SYSTEMD_PACKAGES = systemd-container $(if $(IS_WIDE),,ansible-core curl jq rpm)
 test-systemd: PACKAGES += $(SYSTEMD_PACKAGES)
 test-systemd: packages $(BIN)/nfpm
 	GO=$(GO) NFPM=$(BIN)/nfpm tools/systemdtest/packages.sh $(BIN)/systemd

@@ -10,15 +10,12 @@ hawser:
         peer: 10.0.0.0/24
         nfs: [10.0.0.0/24]
         metrics: 10.0.0.0/24
-    # A file for `hawser apply`. Its exports replace all others.
+    # Each run adds what is missing of this cluster file. It has no exports, which would replace those of `hawser export`.
     hawser_cluster:
       addresses:
         - address: 10.0.0.50/24
         - address: 10.0.0.51/24
         - address: 10.0.0.52/24
-      exports:
-        - path: /main
-          clients: ["10.0.0.0/24(rw,no_root_squash,pnfs,self_service)"]
   children:
     r1:
       vars: {hawser_rack: r1}

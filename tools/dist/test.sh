@@ -73,7 +73,7 @@ check_files() {
 	[[ $(chroot "$root" "$program" version) == *" $2 "* ]]
 	chroot "$root" "$program" config check "$1/share/hawser/hawser.example.yaml"
 	ls "$root$1"/share/{man/man1/hawser{,-cluster-init}.1.gz,bash-completion/*/hawser,zsh/*/_hawser,fish/*/hawser.fish} >/dev/null
-	ls "$root$1"/share/hawser/ansible/{hawser,inventory.example}.yaml >/dev/null
+	ls "$root$1"/share/hawser/ansible/{hawser,inventory.example,inventory.twelve}.yaml >/dev/null
 	grep -q "alert: HawserCritical" "$root$1/share/hawser/prometheus-rules.yaml"
 	grep -q "^===== github.com/hashicorp/raft@" "$root$1/share/hawser/THIRD-PARTY-LICENSES"
 }

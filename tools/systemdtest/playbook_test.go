@@ -23,12 +23,14 @@ type controller struct {
 	*site
 	dir      string
 	playbook string // the directory in the package
+	example  string // the first inventory
 	deb      string // the package to install
 }
 
 func newController(s *site) *controller {
 	c := &controller{site: s, dir: s.t.TempDir(), deb: findPackage(s.t, "current")}
 	c.playbook = unpack(s.t, c.deb) + "/usr/share/hawser/ansible"
+	c.example = c.playbook + "/inventory.example.yaml"
 	c.extendInventory("hawser: {}")
 	return c
 }
@@ -60,7 +62,7 @@ func (c *controller) try(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*testtier.Guard)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "ansible-playbook", "-vvvv", "--diff", "-e", string(vars),
-		"-i", c.playbook+"/inventory.example.yaml", "-i", c.dir+"/more.yaml", c.playbook+"/hawser.yaml")
+		"-i", c.example, "-i", c.dir+"/more.yaml", c.playbook+"/hawser.yaml")
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Env = []string{
 		"PATH=/usr/sbin:/usr/bin", "LC_ALL=C.UTF-8", "HOME=" + c.dir, "MACHINES=" + c.dir,
@@ -91,10 +93,35 @@ func (c *controller) play(args ...string) (changed bool) {
 	return regexp.MustCompile(`changed=[1-9]`).MatchString(recap)
 }
 
+// wantOutput runs the playbook, which must succeed, report a change, and show each text as the message of a task.
+func (c *controller) wantOutput(texts []string, args ...string) {
+	c.t.Helper()
+	out, err := c.try(args...)
+	if err != nil || !regexp.MustCompile(`changed=[1-9]`).MatchString(out) {
+		c.t.Fatalf("got %v, want a change:\n%s", err, excerpt(out))
+	}
+	shown := strings.Join(regexp.MustCompile(`(?ms)^(ok|changed): \[\w+\] => \{\s*("changed": \w+,\s*)?"msg":.*?^\}`).FindAllString(out, -1), "\n")
+	for _, text := range texts {
+		if !strings.Contains(shown, text) {
+			c.t.Fatalf("the playbook has not shown %q, but only:\n%s", text, shown)
+		}
+	}
+}
+
+// preview runs the playbook in check mode, which must show each text and restart no node.
+func (c *controller) preview(texts ...string) {
+	c.t.Helper()
+	before := c.processes()
+	c.wantOutput(texts, "--check")
+	if c.processes() != before {
+		c.t.Fatal("the preview has started a node")
+	}
+}
+
 // processes returns a text that changes when any node restarts, also in place.
 func (c *controller) processes() (starts string) {
 	for _, m := range c.nodes {
-		starts += m.run("journalctl --sync; journalctl -u hawser | grep -c 'hawser started'") + " "
+		starts += m.run("journalctl --sync; journalctl -u hawser | grep -c 'hawser started' || true") + " "
 	}
 	return starts
 }
@@ -159,6 +186,7 @@ func testPlaybook(t *testing.T) {
 	t.Log("form")
 	c.converge()
 	first.want("hawser status -o json", `"peer_tls": "required"`)
+	first.run("hawser export add /main '10.0.0.0/24(rw,no_root_squash,pnfs,self_service)'")
 	s.mount(lab, c.deb)
 
 	t.Log("grow")
@@ -166,6 +194,7 @@ func testPlaybook(t *testing.T) {
 	before := c.processes()
 	addMachine().addMatchingDisk("a")
 	c.extendInventory(fmt.Sprintf(fourth, ""))
+	c.preview("Install the package on n4", "Add n4 to the cluster")
 	c.play()
 	if after := c.processes(); !strings.HasPrefix(after, before) {
 		t.Fatalf("the nodes had started %s times, and now %s times", before, after)
@@ -185,7 +214,7 @@ func testPlaybook(t *testing.T) {
 	c.wantRefusal("10.0.9.0/24 contains none")
 	added.run("hawser config check")
 	c.extendInventory(fmt.Sprintf(fourth, "listen: {metrics: '10.0.0.0/24:9750'}"))
-	c.play("--check")
+	c.preview("Reload n4, and restart all members if")
 	added.run("! grep 9750 /etc/hawser/hawser.yaml")
 	c.play()
 	added.run("grep -L 9750 /etc/hawser/hawser.yaml.*~ | grep .") // the copy of the old file
@@ -197,6 +226,7 @@ func testPlaybook(t *testing.T) {
 
 	t.Log("upgrade")
 	c.deb = findPackage(t, "next")
+	c.preview("Install the package on n1, n2, n3, n4", "Restart all members")
 	c.converge()
 	for _, m := range s.nodes {
 		m.want("hawser status -o json", `"version": "1.1.1"`)
@@ -205,6 +235,87 @@ func testPlaybook(t *testing.T) {
 	c.deb = findPackage(t, "current")
 	c.wantRefusal("will not downgrade")
 	s.check()
+}
+
+// admitRPM lets rpm install packages on a Debian machine, whose rpm database lacks the shell that their scripts need.
+func (m *machine) admitRPM() {
+	m.t.Helper()
+	m.run(`mkdir -p /var/tmp
+		printf '%s\n' 'Name: shell' 'Version: 1' 'Release: 1' 'Summary: shell' 'License: none' 'Provides: /bin/sh' %description %files >shell.spec
+		rpmbuild -bb shell.spec; rpm --install rpmbuild/RPMS/*/shell-*.rpm`)
+}
+
+// testPlaybookPreview installs one node from the .rpm. A preview must show each change and make none, values must
+// arrive as they are written, and the example inventory must keep what was changed by hand.
+func testPlaybookPreview(t *testing.T) {
+	m := newMachine(t, newLab(t, 1), 1)
+	m.boot()
+	m.addMatchingDisk("a")
+	m.admitRPM()
+	c := newController(&site{t: t, nodes: []*machine{m}})
+	rpms, _ := filepath.Glob(filepath.Dir(c.deb) + "/*.rpm") // the pattern is valid
+	c.deb = rpms[0]
+	example, err := os.ReadFile(c.example)
+	if err != nil {
+		t.Fatal(err)
+	}
+	firstRack, _, _ := strings.Cut(string(example), "    r2:")
+	c.write("first-rack.yaml", firstRack)
+	c.example = c.dir + "/first-rack.yaml"
+	set := func(vars string) { c.extendInventory("hawser: {hosts: {n1: {" + vars + "}}}") }
+
+	t.Log("unquoted text")
+	set(`hawser_rack: 1.10, hawser_host_config: {node: {pool: 010}, listen: {web: off}, nfs: {delegation_volumes: [a, 07]}},
+		hawser_init_args: [--copies, 1, --name, 010],
+		hawser_cluster: {directories: [{path: /main/a, mode: 0711, user: 1000}], addresses: [{address: 10.0.0.50/24, group: 1.10}]}`)
+	c.wantRefusal(`the value of: hawser_rack, pool, web, delegation_volumes, mode, group, --name"`)
+
+	t.Log("form")
+	const rack = `hawser_rack: "1.10", `
+	set(rack)
+	c.preview("Install the package on n1", "Create a cluster on n1", "address: 10.0.0.52/24")
+	m.run("! command -v hawser")
+	c.wantOutput([]string{"Create a cluster on n1", "+ address 10.0.0.52"})
+	m.run("rpm --query hawser")
+	m.want("hawser status -o json", `"rack": "1.10"`)
+
+	t.Log("changes by hand")
+	m.run(`hawser volume create scratch; hawser export add /scratch '10.0.0.0/24(rw)'; hawser export add /main '10.0.0.0/24(rw)'
+		hawser address add 10.0.0.53/24; hawser cluster dump >before`)
+	if c.play("--check") || c.play() {
+		t.Fatal("the example inventory changes a cluster that was extended by hand")
+	}
+	m.run("hawser cluster dump | diff before -")
+
+	t.Log("quoted values")
+	set(rack + `hawser_cluster: {directories: [{path: /main/quoted, mode: "0711", user: 1000}],
+		exports: [{path: /main, clients: ["10.0.0.0/24(rw,no_root_squash)"]}]}`)
+	changes := []string{"- export /scratch", "-> 10.0.0.0/24(rw,no_root_squash)", "+ directory /main/quoted: mode=0711 user=1000"}
+	c.preview(changes...)
+	m.run("hawser cluster dump | diff before -")
+	c.wantOutput(changes)
+	m.run("! hawser export list | grep scratch")
+
+	t.Log("a cluster file")
+	c.write("cluster.yaml", "{directories: [{path: '/main/{{ é }}', mode: 0711, user: 01000}], volumes: [{name: 1.10}]}\r\n")
+	const file = `hawser_cluster_file: "{{ inventory_dir }}/cluster.yaml", `
+	set(rack + file)
+	c.wantRefusal("only one of")
+	c.write("first-rack.yaml", regexp.MustCompile(`(?m)^    hawser_cluster:\n(      .*\n)+`).ReplaceAllString(firstRack, ""))
+	c.wantOutput([]string{"{{ é }}", "mode=0711 user=1000", "+ volume 1.10"})
+	m.want("hawser volume list", "1.10")
+
+	t.Log("a restart that cannot begin")
+	const metrics = `hawser_host_config: {listen: {metrics: "10.0.0.0/24:9750"}}, `
+	set(rack + metrics)
+	c.wantRefusal("waited 1m0s for node n1 to be safe to stop")
+	set(rack + metrics + "hawser_restart_args: [--force]")
+	c.preview("Reload n1, and restart all members if")
+	c.wantOutput([]string{"Restart all members"})
+	m.run("curl --silent --fail http://10.0.0.11:9750/metrics")
+	if c.play("--check") {
+		t.Fatal("a preview reports a change after the run")
+	}
 }
 
 // testPlaybookOnRelease takes over a cluster of the last release that was installed by hand, and upgrades
@@ -221,6 +332,8 @@ func testPlaybookOnRelease(t *testing.T) {
 	c.play()
 	first.want("hawser upgrade status", "until then you can roll back")
 	s.check()
+	c.wantOutput([]string{"Finish the upgrade"}, "--check", "-e", "hawser_finish_upgrade=true")
+	first.want("hawser upgrade status", "until then you can roll back")
 	c.converge("-e", "hawser_finish_upgrade=true")
 	first.want("hawser upgrade status -o json | head -n 2", fmt.Sprintf(`"level": %d`, cluster.NewestLevel))
 	s.check()

@@ -18,6 +18,7 @@ func TestSystemd(t *testing.T) {
 	t.Run("release", testUpgradeFromRelease)
 	t.Run("rollback", testRollback)
 	t.Run("playbook", testPlaybook)
+	t.Run("playbook preview", testPlaybookPreview)
 	t.Run("playbook on release", testPlaybookOnRelease)
 }
 

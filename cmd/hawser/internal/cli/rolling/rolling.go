@@ -9,6 +9,7 @@
 package rolling
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type Options struct {
 	Ignore []problem.Kind
 	// Timeout limits each wait, and the maintenance of each node.
 	Timeout time.Duration
+	// BeginWithin, unless it is 0, replaces Timeout for the waits before the first node restarts.
+	BeginWithin time.Duration
 	// Exec restarts a node. If it is nil, each node restarts itself.
 	Exec func(context.Context, cluster.NodeID) error
 	// Progress receives a line when a step begins, and repeatedly with the reason for a wait that lasts.
@@ -150,6 +153,7 @@ func (r *run) restart(ctx context.Context, node cluster.NodeID) error {
 	if err != nil {
 		return err
 	}
+	r.BeginWithin = 0
 	r.show("restarting node %s", node)
 	old := api.RestartRequest{Node: node, Process: r.last.process(node).ID}
 	if r.Exec != nil {
@@ -256,11 +260,12 @@ const (
 	quietFor = 5 * time.Second
 )
 
-// await repeats an attempt until it succeeds, is refused permanently, or has failed for Timeout. Most
+// await repeats an attempt until it succeeds, is refused permanently, or has failed for too long. Most
 // errors pass, because the node that answers may be the one that restarts.
 func (r *run) await(ctx context.Context, what string, attempt func(context.Context) error) error {
 	r.show("waiting for %s", what) // a single attempt can take minutes
 	began := time.Now()
+	limit := cmp.Or(r.BeginWithin, r.Timeout)
 	for backoff := (wait.Backoff{First: 200 * time.Millisecond, Max: time.Second}); ; {
 		trying, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := attempt(trying)
@@ -271,8 +276,8 @@ func (r *run) await(ctx context.Context, what string, attempt func(context.Conte
 		switch waited := time.Since(began); {
 		case err == nil, errors.Is(err, cluster.EINVAL), errors.Is(err, cluster.EACCES), errors.Is(err, cluster.ENOENT):
 			return err
-		case waited >= r.Timeout:
-			return fmt.Errorf("waited %v for %s: %w", r.Timeout, what, err)
+		case waited >= limit:
+			return fmt.Errorf("waited %v for %s: %w", limit, what, err)
 		case waited >= quietFor && ctx.Err() == nil:
 			r.show("waiting for %s: %v", what, err)
 		}

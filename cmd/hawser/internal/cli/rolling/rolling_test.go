@@ -158,6 +158,19 @@ func TestStopsAtProblem(t *testing.T) {
 	})
 }
 
+// TestBeginWithin checks that a restart which cannot begin fails early, and that later steps still get the whole timeout.
+func TestBeginWithin(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, o := newFakeCluster(t, false), Options{BeginWithin: 5 * time.Second}
+		c.nodes[1].Problems.Add(problem.CheckFailed, "n2", "it has a problem")
+		c.run(t.Context(), o, "waited 5s for the cluster to be well: node n2 reports: it has a problem", "[]")
+		c.nodes[1].Problems, c.unsafe = nil, []string{"group 0 would lose quorum"}
+		c.run(t.Context(), o, "waited 5s for node n2 to be safe to stop", "[]")
+		c.unsafe = nil
+		c.run(t.Context(), o, "", "[n2 n3 n1]")
+	})
+}
+
 // TestResumeCuresNode lets a node return with a fault of its own. Resuming must wait while its settings
 // are unchanged. Once they have changed, it must restart that node first, and only once in each run.
 func TestResumeCuresNode(t *testing.T) {

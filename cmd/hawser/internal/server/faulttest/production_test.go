@@ -2,19 +2,47 @@ package faulttest
 
 import (
 	"fmt"
+	"maps"
+	"os"
 	"slices"
 	"time"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// productionRoles has the roles of the nodes in each rack of the design in docs/production.md.
-var productionRoles = [][][]string{
-	{{"meta", "nfs", "data"}, {"meta", "nfs", "data"}, {"data"}, {"data"}},
-	{{"meta", "nfs", "data"}, {"meta", "nfs", "data"}, {"data"}, {"data"}},
-	{{"meta", "nfs", "data"}, {"nfs", "data"}, {"data"}, {"data"}},
+// productionRoles returns the roles of the nodes in each rack of the design in docs/production.md, from its inventory.
+func productionRoles() (racks [][][]string, _ error) {
+	text, err := os.ReadFile("../../../../../conf/ansible/inventory.twelve.yaml")
+	if err != nil {
+		return nil, err
+	}
+	type host struct {
+		Config struct{ Node struct{ Roles []string } } `yaml:"hawser_host_config"`
+	}
+	type rack struct{ Hosts map[string]host }
+	var inventory struct {
+		Hawser struct{ Children map[string]rack }
+	}
+	if err := yaml.Unmarshal(text, &inventory); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{"r1", "r2", "r3"} {
+		hosts := inventory.Hawser.Children[name].Hosts
+		if len(hosts) != 4 {
+			return nil, fmt.Errorf("rack %s has %d nodes, want 4", name, len(hosts))
+		}
+		var roles [][]string
+		for _, node := range slices.Sorted(maps.Keys(hosts)) {
+			roles = append(roles, hosts[node].Config.Node.Roles)
+		}
+		slices.SortStableFunc(roles, func(a, b []string) int { return len(b) - len(a) }) // n9 comes before n10
+		racks = append(racks, roles)
+	}
+	return racks, nil
 }
 
 // runProductionDesign forms the twelve nodes of that design, and powers each rack off in turn. Clients must
@@ -22,7 +50,9 @@ var productionRoles = [][][]string{
 func (c *testCluster) runProductionDesign() {
 	c.options = options{secure: true} // without homes, because a cache home could hide that data is unreadable
 	c.collect = collect.Pace{Garbage: time.Second}
-	for i, rack := range productionRoles {
+	racks, err := productionRoles()
+	c.must(err)
+	for i, rack := range racks {
 		for _, roles := range rack {
 			m := c.newMachine()
 			m.conf.Node.Rack = fmt.Sprint("r", i+1)
@@ -41,7 +71,7 @@ func (c *testCluster) runProductionDesign() {
 	c.retry("class set", func() error {
 		return errOf(founder.node.Backend().SetClass(c.ctx(), api.Class{Path: "/datasets", Code: "4+2"}))
 	})
-	for i, rack := range productionRoles {
+	for i, rack := range racks {
 		s.powerOffRack(c.machines[i*len(rack):][:len(rack)])
 	}
 }

@@ -50,7 +50,7 @@ mkdir -p "$work"/hawser/{etc,var/lib}/hawser
 
 pack() { tar -C "$1" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -cf "$2" .; }
 created=$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)
-image=$work/oci:${version//[+~]/-}
+image=$work/oci:localhost/hawser:${version//[+~]/-}
 umoci init --layout "$work/oci"
 umoci new --image "$image"
 for layer in debian hawser; do

@@ -1,6 +1,7 @@
 #!/bin/bash
 # testimage.sh FILE VERSION: runs an OCI archive with runc, in a network namespace that has only a loopback
-# interface. Like a server of the Helm chart, it has three capabilities and a read-only root. Run by test.sh.
+# interface. Like a server of the Helm chart, it has three capabilities and a read-only root.
+# It then runs the manual's line for podman, in such a namespace too. Run by test.sh.
 set -Eeuo pipefail
 trap 'echo "FAIL: line $LINENO: $BASH_COMMAND" >&2; tail -n 20 "$work/log" >&2' ERR
 
@@ -11,7 +12,7 @@ trap 'runc delete --force $name; rm -rf "$work"' EXIT
 mkdir "$work"/{oci,data,etc}
 touch "$work/log"
 tar -C "$work/oci" -xf "$file"
-umoci unpack --image "$work/oci:$version" "$work/bundle"
+umoci unpack --image "$work/oci:localhost/hawser:$version" "$work/bundle"
 [[ $(find "$work/bundle/rootfs" -type f -perm /6000) == '' ]]
 
 cp conf/kubernetes/chart/files/ready.sh "$work/etc"
@@ -53,4 +54,31 @@ inside sh -ec 'mountpoint -q /var/lib/hawser; umount --version; sleep 0; sha256s
 inside openssl storeutl -noout -certs /etc/ssl/certs/ca-certificates.crt | tail -n 1 | grep -Eqx 'Total found: [0-9]{3}'
 
 runc kill $name TERM
+wait $server
+
+# Podman gets a store of its own, and "host" is the new network namespace.
+export CONTAINERS_STORAGE_CONF=$work/storage.conf CONTAINERS_CONF=$work/containers.conf
+cat >"$CONTAINERS_STORAGE_CONF" <<END
+[storage]
+driver = "vfs"
+graphroot = "$work/podman/images"
+runroot = "$work/podman/run"
+END
+cat >"$CONTAINERS_CONF" <<END
+[containers]
+cgroups = "disabled"
+default_ulimits = []
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+runtime = "crun"
+tmp_dir = "$work/podman/tmp"
+END
+line=$(grep '^    podman ' docs/install.md)
+trap 'podman rm --all --force --time 0 >/dev/null; rm -rf "$work"' EXIT
+(cd "$(dirname "$file")" && exec unshare --net bash -ec "ip link set lo up; ${line/amd64/$(dpkg --print-architecture)}") </dev/null &>"$work/log" &
+server=$!
+await grep -q 'Ctrl-C stops it' "$work/log"
+nsenter --net --target $server bash -ec "$(grep '^    nfs-c' "$work/log")" | grep -x ID=debian >/dev/null
+podman stop --all >/dev/null
 wait $server

@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -43,4 +44,25 @@ func TestDevServesItsUser(t *testing.T) {
 			mkdir /mnt/nfs/.hawser/readahead=none'
 		setpriv --reuid 1002 --regid 1002 --clear-groups touch /mnt/nfs/other
 		umount /mnt/nfs; kill $dev; wait $dev`)
+}
+
+// TestDevWithoutRoot runs `hawser dev` and the README's lines for libnfs as an ordinary user. The command must print those lines too.
+func TestDevWithoutRoot(t *testing.T) {
+	testtier.FullOnly(t)
+	testtier.MayRepeat(t)
+	t.Parallel()
+	if _, err := exec.LookPath("nfs-cp"); err != nil {
+		testtier.Missing(t, "the package libnfs-utils")
+	}
+	lines := regexp.MustCompile(`(?m)^    nfs-cp .*\n    nfs-cat .*\n`).FindString(readManual(t, "../README.md"))
+	run := startNodes(t, 0, 1, "").startShell()
+	run(`mount -t tmpfs tmpfs /mnt; cd /mnt; install "$(command -v hawser)" hawser
+		user='setpriv --reuid 1001 --regid 1001 --clear-groups'
+		$user ./hawser dev >~/out 2>&1 </dev/null & dev=$!
+		until grep -qs 'Ctrl-C stops it' ~/out; do kill -0 $dev; sleep 0.2; done
+		cat >readme <<'END'` + "\n" + lines + `END
+		grep nfs-c ~/out | diff readme -
+		$user sh -e readme >copy </dev/null
+		tail -n +2 copy | cmp - /etc/os-release # after the line of nfs-cp
+		kill $dev; wait $dev`)
 }

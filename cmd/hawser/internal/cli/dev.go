@@ -287,6 +287,10 @@ func (d *devCluster) announce() {
 	}
 	fmt.Fprintf(d.out, "\nTo mount that volume with NFSv3 and client-local locks:\n\n"+
 		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock 127.0.0.1:/main /mnt\n", d.port)
+	reader := min(2, d.nodes)
+	fmt.Fprintf(d.out, "\nWithout root, write a file through n1 and read it through n%[3]d, with the package libnfs-utils:\n\n"+
+		"    nfs-cp /etc/os-release 'nfs://127.0.0.1/main/hello?nfsport=%[1]d&mountport=%[1]d'\n"+
+		"    nfs-cat 'nfs://127.0.0.1/main/hello?nfsport=%[2]d&mountport=%[2]d'\n", d.port, d.port+reader-1, reader)
 	if d.pools > 1 {
 		fmt.Fprint(d.out, "\nLinux follows referrals only to port 2049, so use a node of the volume's pool: see `hawser node list`.\n")
 	}

@@ -1,3 +1,3 @@
 package nfs4
 
-//go:generate go run ./internal/reference ../../docs/nfs.md
+//go:generate go run ./internal/reference ../../docs/protocol.md

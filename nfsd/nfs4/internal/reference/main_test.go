@@ -10,10 +10,10 @@ import (
 )
 
 func TestCurrent(t *testing.T) {
-	const file = "../../../../docs/nfs.md"
+	const file = "../../../../docs/protocol.md"
 	text, err := os.ReadFile(file)
 	if err != nil || !strings.HasSuffix(string(text), reference()) {
-		t.Errorf("docs/nfs.md is not current (%v): run go generate ./nfsd/nfs4", err)
+		t.Errorf("docs/protocol.md is not current (%v): run go generate ./nfsd/nfs4", err)
 	}
 }
 

@@ -111,7 +111,7 @@ func drawTrend(t history.Trend) (chart, error) {
 		unit, suffix = time.Hour, "h"
 	}
 	p := plot{
-		title: t.Class, legend: []string{"usable space", "capacity"}, data: [][]float64{available, capacity},
+		title: t.Class, legend: []string{"free space", "capacity"}, data: [][]float64{available, capacity},
 		labels: agoLabels(len(available), float64(span)/trendSteps/float64(unit), suffix),
 		format: func(v float64) string { return humanize.IBytes(uint64(v)) },
 		top: func(highest float64) float64 {

@@ -128,7 +128,7 @@ type NFS struct {
 type Addresses struct {
 	Floating  []string `conf:"floating" desc:"addresses to add to the cluster if missing, as ADDRESS/PREFIX or ADDRESS/PREFIX@GROUP; a group is spread across nodes; remove one with hawser address remove"`
 	Interface string   `conf:"interface" desc:"network interface for floating addresses; empty: the one whose subnet contains the address"`
-	Failback  string   `conf:"failback" desc:"auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly" oneof:"auto,manual"`
+	Failback  string   `conf:"failback" desc:"auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly; default is auto in a cluster that was created by release 0.7 or later, and otherwise manual" oneof:"auto,manual,default"`
 	Probe     bool     `conf:"probe" desc:"probe other nodes over the clients' network, to notice a dead switch port or an unusable address; if false, the node checks only its carrier"`
 
 	Hook         string        `conf:"hook" kind:"path" desc:"program that routes an address to this node where ARP cannot; run after a takeover as PROGRAM ADDRESS NODE, and safe to repeat; empty: none"`
@@ -222,7 +222,7 @@ func Default() Config {
 			MaxClients: 65536, MaxSlots: 128, Delegations: "off", SealedDelegations: true, DelegationWatermark: 5000,
 			Sec: []string{"sys"},
 		},
-		Addresses: Addresses{Failback: "manual", Probe: true, HookTimeout: 30 * time.Second, HookInterval: 5 * time.Minute},
+		Addresses: Addresses{Failback: "default", Probe: true, HookTimeout: 30 * time.Second, HookInterval: 5 * time.Minute},
 		Health:    Health{TakeoverAfter: 1500 * time.Millisecond, DownAfter: 3 * time.Second, FenceAfter: time.Minute, DiskTimeout: 5 * time.Second, HookTimeout: 30 * time.Second},
 		Volumes:   defaultVolumes(),
 		Audit:     Audit{Size: 1 << 30},

@@ -102,7 +102,7 @@ func TestLoadRefuses(t *testing.T) {
 		{"a broadcast", "addresses:\n  floating: [10.0.1.255/23]\n", "is a network or broadcast address"},
 		{"an address twice", "addresses:\n  floating: [10.0.0.5/24, 10.0.0.5/16]\n", ":2: addresses.floating lists 10.0.0.5 twice"},
 		{"own address", "listen:\n  nfs: [\"10.0.0.5:2049\"]\naddresses:\n  floating: [10.0.0.5/24]\n", ":4: addresses.floating lists 10.0.0.5, which is this node's static address"},
-		{"failback", "addresses:\n  failback: never\n", ":2: addresses.failback is \"never\": must be one of auto, manual"},
+		{"failback", "addresses:\n  failback: never\n", ":2: addresses.failback is \"never\": must be one of auto, manual, default"},
 		{"take-over after down", "health:\n  takeover_after: 3s\n", ":2: health.takeover_after must be less than health.down_after (3s)"},
 		{"fence before down", "health:\n  down_after: 1m\n  fence_after: 10s\n", ":3: health.fence_after must be at least"},
 		{"wrong percentage", "store:\n  high_water: most\n", ":2: store.high_water is \"most\": must be a whole percentage"},

@@ -184,8 +184,8 @@ addresses:
   floating: []
   # network interface for floating addresses; empty: the one whose subnet contains the address
   interface: ""
-  # auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly (auto, manual)
-  failback: manual
+  # auto returns an address to its home node (hawser address add --home) once that node is healthy, and spreads the addresses without a home evenly; default is auto in a cluster that was created by release 0.7 or later, and otherwise manual (auto, manual, default)
+  failback: default
   # probe other nodes over the clients' network, to notice a dead switch port or an unusable address; if false, the node checks only its carrier
   probe: true
   # program that routes an address to this node where ARP cannot; run after a takeover as PROGRAM ADDRESS NODE, and safe to repeat; empty: none

@@ -27,6 +27,8 @@ type place struct {
 	// yielded means that the node has given an address away while it could serve it, as far as the leader
 	// knows. The node may be stopping or unable to add addresses, or an administrator has moved the address.
 	yielded bool
+	// failing means that the node keeps crashing, or is on probation after a setback. Failback gives it nothing.
+	failing bool
 	// hookFails means that its takeover hook is failing.
 	hookFails bool
 	// draining means that the node must give up its addresses.
@@ -92,7 +94,7 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 			to = i.Home
 		case lost, leaves:
 			to = load.best(i.Group, placesIn(places, i.Pool), i.Node)
-		case failback && homeFree && home.steady && i.Home != i.Node:
+		case failback && homeFree && home.steady && !home.failing && i.Home != i.Node:
 			to = i.Home
 		}
 		if to == "" && lost {
@@ -117,7 +119,7 @@ func planEvenOut(identities []registry.Identity, places []place) (moves []move) 
 	for _, p := range places {
 		steady[p.id] = p.ready && p.steady
 		waits[p.pool] = waits[p.pool] || p.hookFails && !p.lost
-		if p.steady && !p.yielded {
+		if p.steady && !p.yielded && !p.failing {
 			takers[p.pool] = append(takers[p.pool], p)
 		}
 	}

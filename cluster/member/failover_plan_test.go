@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -235,6 +236,109 @@ func TestFailbackWithoutHomes(t *testing.T) {
 			return len(held) == 2 && held[0].Home == "n2" && held[1].Home == "n2"
 		})
 	})
+}
+
+// A flapper is the node n2 of two in a new cluster with the default failback. It is the home of one of four addresses.
+type flapper struct {
+	t       *testing.T
+	leader  *testNode
+	node    *testNode
+	front   *fakeFront
+	crashes atomic.Int64
+}
+
+func startFlapper(t *testing.T) *flapper {
+	f := &flapper{t: t}
+	nodes := startCluster(t, 2, oneCopy, func(c *Config) {
+		c.FailbackIfNew = true
+		if c.Self == "n2" {
+			c.Crashes = func() int { return int(f.crashes.Load()) }
+		}
+	})
+	f.leader, f.node = nodes[0], nodes[1]
+	attach(t, f.leader)
+	f.front = attach(t, f.node)
+	for i, home := range []cluster.NodeID{"n2", "", "", ""} {
+		_, err := f.leader.AddAddress(within(t, time.Minute), fmt.Sprintf("10.0.0.%d/24", 50+i), "", home)
+		succeed(t, err)
+	}
+	f.expectAfter(steadyAfter+5*time.Second, 2, "at first")
+	return f
+}
+
+// held returns the addresses of n2.
+func (f *flapper) held() []registry.Identity {
+	all, err := f.leader.Addresses(within(f.t, time.Minute))
+	succeed(f.t, err)
+	return slices.DeleteFunc(all, func(i registry.Identity) bool { return i.Node != "n2" })
+}
+
+// fail interrupts the front-end of n2 until it has no address.
+func (f *flapper) fail() {
+	f.front.detach()
+	f.expectAfter(5*time.Second, 0, "without a front-end")
+	f.front = attach(f.t, f.node)
+}
+
+func (f *flapper) expectAfter(d time.Duration, want int, when string) {
+	f.t.Helper()
+	time.Sleep(d)
+	if got := len(f.held()); got != want {
+		f.t.Fatalf("%s, n2 has %d addresses, want %d", when, got, want)
+	}
+}
+
+// TestFailingNodeAttractsNoAddress checks each reason for which failback passes a node over, and that each one ends.
+func TestFailingNodeAttractsNoAddress(t *testing.T) {
+	testtier.Slow(t)
+	const soon = steadyAfter + 10*time.Second
+	t.Run("flapping", simulated(func(t *testing.T) {
+		f := startFlapper(t)
+		f.fail()
+		f.expectAfter(soon, 2, "after one failure")
+		f.fail()
+		f.expectAfter(100*time.Second, 0, "soon after the second failure")
+		f.expectAfter(soon, 2, "two minutes after the second failure")
+		f.fail()
+		f.expectAfter(150*time.Second, 0, "after the third failure")
+
+		succeed(t, f.leader.BeginMaintenance(within(t, time.Minute), registry.BeginMaintenance{Node: "n2", For: time.Minute}))
+		time.Sleep(time.Second)
+		succeed(t, f.leader.EndMaintenance(within(t, time.Minute), registry.EndMaintenance{Node: "n2"}))
+		f.expectAfter(soon, 2, "after a maintenance")
+	}))
+	t.Run("crashing", simulated(func(t *testing.T) {
+		f := startFlapper(t)
+		f.crashes.Store(3)
+		f.fail()
+		f.expectAfter(soon, 0, "while it keeps crashing")
+		f.crashes.Store(0)
+		f.expectAfter(5*time.Second, 2, "when its crashes have ended")
+	}))
+	t.Run("a home that stops", simulated(func(t *testing.T) {
+		f := startFlapper(t)
+		for _, i := range f.held() {
+			succeed(t, f.node.Handover(within(t, time.Minute), i.ID, ""))
+		}
+		f.expectAfter(steadyAfter/2, 0, "after it has handed its addresses off")
+		f.expectAfter(soon, 1, "when it has not stopped after all")
+	}))
+}
+
+// TestSetbacksExpire checks that a long outage is one setback, and that an hour of work cancels the earlier ones.
+func TestSetbacksExpire(t *testing.T) {
+	now := time.Now()
+	n := newWatcher(time.Second, time.Second).node(now, "n1")
+	for _, step := range []struct {
+		after time.Duration
+		want  int
+	}{{time.Second, 0}, {time.Minute, 1}, {time.Second, 1}, {time.Minute, 2}, {59 * time.Minute, 3}, {time.Hour, 1}} {
+		now = now.Add(step.after)
+		n.setBack(now)
+		if n.setbacks != step.want {
+			t.Fatalf("%+v: %d setbacks", step, n.setbacks)
+		}
+	}
 }
 
 // A watchStep is a step of TestWatcherPlaces.

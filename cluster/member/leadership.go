@@ -183,7 +183,7 @@ type lead struct {
 	looked   time.Time // when pending last checked the nodes
 	// holders has the node of each identity, as markUnwilling last saw it.
 	holders map[cluster.IdentityID]cluster.NodeID
-	offered move // the latest result of evenOut, until its identity has changed hands
+	offered move // the latest result of planEvenOut, until its identity has changed hands
 }
 
 // steadyAfter is how long a node's front-end must be up before an address fails back to it.
@@ -254,7 +254,7 @@ func (ld *leadership) pending(r registry.View) bool {
 		ld.watcher.slept(now, gap)
 	}
 	ld.lead.looked = now
-	for _, m := range planIdentities(identities, ld.places(r), ld.cfg.Failback) {
+	for _, m := range planIdentities(identities, ld.places(r), false) { // failback forces nothing
 		if m.force && m.identity.Node != "" {
 			return true
 		}
@@ -272,11 +272,13 @@ func (ld *leadership) decide(r registry.View) (moves []move, nonce uint64) {
 		return nil, 0
 	}
 	places := ld.places(r)
-	moves = planIdentities(identities, places, ld.cfg.Failback)
-	if ld.cfg.Failback {
-		ld.markUnwilling(identities, places)
-		if len(moves) == 0 {
-			moves = ld.evenOut(identities, places)
+	failback := ld.cfg.Failback || ld.cfg.FailbackIfNew && r.FailsBack()
+	ld.markUnwilling(identities, places)
+	moves = planIdentities(identities, places, failback)
+	if failback && len(moves) == 0 {
+		moves = planEvenOut(identities, places)
+		if len(moves) > 0 {
+			ld.lead.offered = moves[0]
 		}
 	}
 	for _, m := range moves {
@@ -287,18 +289,10 @@ func (ld *leadership) decide(r registry.View) (moves []move, nonce uint64) {
 	return moves, ld.lead.nonce
 }
 
-// evenOut calls planEvenOut, and remembers the move. The caller holds mu.
-func (ld *leadership) evenOut(identities []registry.Identity, places []place) []move {
-	moves := planEvenOut(identities, places)
-	if len(moves) > 0 {
-		ld.lead.offered = moves[0]
-	}
-	return moves
-}
-
-// markUnwilling sets yielded and hookFails in places. A node stays yielded until it drains or its
-// front-end is interrupted. The caller holds mu.
+// markUnwilling sets yielded, failing and hookFails in places. A node stays yielded until it drains, its
+// front-end is interrupted, or an address fails on it, for which its probation takes over. The caller holds mu.
 func (ld *leadership) markUnwilling(identities []registry.Identity, places []place) {
+	now := time.Now()
 	holders, left := map[cluster.IdentityID]cluster.NodeID{}, map[cluster.NodeID]bool{}
 	for _, i := range identities {
 		holders[i.ID] = i.Node
@@ -310,17 +304,28 @@ func (ld *leadership) markUnwilling(identities []registry.Identity, places []pla
 		}
 		if i.Node != before && i.Node != i.Home && !i.Retired {
 			left[before] = true
+			if i.Home != "" && i.Home == before {
+				ld.watcher.node(now, before).setBack(now) // the home may be stopping, or unable to add the address
+			}
 		}
 	}
 	ld.lead.holders = holders
 	for i := range places {
 		p := &places[i]
 		w := ld.watcher.nodes[p.id]
-		if p.draining {
+		if p.draining || p.clients.Troubled() {
 			w.yielded = time.Time{}
 		} else if left[p.id] && p.ready {
 			w.yielded = w.ready
 		}
+		interrupted := p.lost || w.ready.IsZero() || w.ready.After(w.setback)
+		if interrupted || p.clients.Troubled() {
+			w.setBack(now)
+		}
+		if p.lastResort {
+			w.setbacks = 0 // a maintenance is no failure
+		}
+		p.failing = w.beat.Crashes > 0 || now.Sub(w.setback) < probation.Delay(w.setbacks-1)
 		p.yielded = w.yielded.Equal(w.ready)
 		p.hookFails = len(w.beat.Hooks) > 0
 	}

@@ -101,6 +101,8 @@ type Config struct {
 	// Failback returns floating addresses to their home node once that is healthy, and evens out
 	// the addresses that have no home.
 	Failback bool
+	// FailbackIfNew turns Failback on in a cluster that was created at feature level 10 or later.
+	FailbackIfNew bool
 	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
 	// quorum, from feature level 4 on. Every front-end must then use Volume.Gated.
 	DeferFences bool

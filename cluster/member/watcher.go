@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/clientnet"
 	"github.com/hawserfs/hawser/internal/slow"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A StoreReport is a node's report on one of its stores.
@@ -179,6 +180,25 @@ type watched struct {
 	front, ready time.Time
 	// yielded is the value of ready when an address last left the node. See place.yielded.
 	yielded time.Time
+	// setback is when the node was last seen to be unfit for addresses. setbacks counts how often that has
+	// happened since the node last worked for the longest probation.
+	setback  time.Time
+	setbacks int
+}
+
+// probation is how long a node must work after a setback before failback gives it addresses. It grows with
+// each further setback, so a node that fails at any shorter interval than Max soon gets none.
+var probation = wait.Backoff{First: steadyAfter, Max: time.Hour, Factor: 4}
+
+// setBack records that the node is unfit for addresses. Setbacks within steadyAfter count as one, because
+// no address has failed back between them.
+func (n *watched) setBack(now time.Time) {
+	if worked := now.Sub(n.setback); worked >= probation.Max {
+		n.setbacks = 1
+	} else if worked >= steadyAfter {
+		n.setbacks++
+	}
+	n.setback = now
 }
 
 func newWatcher(suspectAfter, downAfter time.Duration) *watcher {
@@ -262,7 +282,7 @@ func (w *watcher) place(now time.Time, id cluster.NodeID, takeoverAfter, steadyA
 func (w *watcher) node(now time.Time, id cluster.NodeID) *watched {
 	n := w.nodes[id]
 	if n == nil {
-		n = &watched{last: now, front: now}
+		n = &watched{last: now, front: now, setback: now}
 		w.nodes[id] = n
 	}
 	return n

@@ -44,6 +44,7 @@ store: {segment_size: 16MiB, reserve: 16MiB, high_water: 100%%, free_delay: 1s}
 repair: {high_water: 100%%}
 cache: {data: 16MiB, metadata: 16MiB, dirty: 16MiB}
 nfs: {lease: 10s}
+addresses: {failback: manual}
 health: {takeover_after: 1s, down_after: 2s, fence_after: 5s}
 log: {level: info}
 `

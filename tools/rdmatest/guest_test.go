@@ -108,6 +108,7 @@ store: {segment_size: 64MiB, reserve: 64MiB, high_water: 100%%}
 repair: {high_water: 100%%}
 cache: {data: 64MiB, metadata: 32MiB, dirty: 32MiB}
 nfs: {rdma_memory: 16MiB, portmapper: false, delegations: write}
+addresses: {failback: manual}
 `
 
 type nodeOptions struct {

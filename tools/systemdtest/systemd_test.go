@@ -47,15 +47,18 @@ func testLife(t *testing.T) {
 	s.nodes[0].run("hawser check --data")
 }
 
-// holder returns the node that serves the address which the client has mounted.
-func (s *site) holder() *machine {
-	for _, m := range s.nodes {
-		if m.run("ip -brief addr show to 10.0.0.50") != "" {
-			return m
+// holder returns the node that serves the address which the client has mounted. It waits, because the
+// address may be failing back.
+func (s *site) holder() (holder *machine) {
+	testtier.Eventually(s.t, "a node with the address", func() bool {
+		for _, m := range s.nodes {
+			if m.run("ip -brief addr show to 10.0.0.50") != "" {
+				holder = m
+			}
 		}
-	}
-	s.t.Fatal("no node has the address")
-	return nil
+		return holder != nil
+	})
+	return holder
 }
 
 // reload checks that `systemctl reload` applies a good file, fails with a wrong one, and restarts nothing.

@@ -150,11 +150,17 @@ func startNodes(t *testing.T, n, clients int, config string, prepare ...func(dir
 	return c
 }
 
-// addNode adds a node that does not run yet.
+// defaultFailback leaves addresses.failback to the configuration file, because a node ignores an empty variable.
+const defaultFailback = "HAWSER_ADDRESSES_FAILBACK="
+
+// addNode adds a node that does not run yet. Its failback is manual, so that an address stays where a test has
+// put it or found it. withEnv(t, defaultFailback) undoes that.
 func (c *testCluster) addNode() {
 	i := len(c.nodes) + 1
 	command := func(ctx context.Context, args ...string) *exec.Cmd {
-		return c.lab.Command(ctx, i, c.binary(i), args...)
+		cmd := c.lab.Command(ctx, i, c.binary(i), args...)
+		cmd.Env = append(cmd.Environ(), "HAWSER_ADDRESSES_FAILBACK=manual")
+		return cmd
 	}
 	c.nodes = append(c.nodes, &testNode{Server: serverproc.Server{Dir: c.path(i, ""), Command: command}, i: i})
 }

@@ -2,6 +2,7 @@ package systest
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -238,4 +239,45 @@ func (c *testCluster) apart(address string) string {
 		})
 	}
 	return other
+}
+
+// TestAddressReturns kills the home of an address in a new cluster, under a client that writes and locks. After the
+// node's restart, the address must return without a command, and the client must see no error in either move.
+func TestAddressReturns(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startCluster(t, 3, 1, withEnv(t, defaultFailback))
+	_, work := c.workProgram()
+	address := floating(0)
+	c.must(1, "address", "add", address+"/24", "--home", "n2")
+	awaitHome := func() {
+		// A loaded machine can make the node miss heartbeats, which prolongs its probation.
+		c.wait(10*time.Minute, "the address to be at home", func() error {
+			node, err := c.serves(address)
+			if err == nil && node != 2 {
+				return fmt.Errorf("node %d has it", node)
+			}
+			return err
+		})
+	}
+	k := c.client(1, "1G")
+	k.run(testtier.Guard, fmt.Sprintf("mount -t nfs4 -o vers=4.2 %s:/ /mnt/nfs; %s prepare /mnt/nfs/main 100; mkdir /mnt/nfs/main/d", address, work))
+	awaitHome()
+	finish := k.keepWorking(work + " survive /mnt/nfs/main/d 0")
+	c.kill(2)
+	c.wait(testtier.Guard, "the address to fail over", func() error {
+		node, err := c.serves(address)
+		if err == nil && node == 2 {
+			return errors.New("node 2 still has it")
+		}
+		return err
+	})
+	c.start(2)
+	awaitHome()
+	out, err := finish()
+	if err != nil {
+		t.Fatalf("the client saw an error: %v", err)
+	}
+	pulses := decodeJSON[map[string]pulse](t, out)
+	k.run(testtier.Guard, fmt.Sprintf("%s counted /mnt/nfs/main/d %d; umount /mnt/nfs", work, pulses["count"].Rounds))
 }

@@ -30,6 +30,7 @@
 //	XS                 the exports that directory handles can name
 //	Z                  the encrypted credentials and keys
 //	b name             the state of a backup or restore of the whole cluster
+//	f                  present if failback is the default
 //	m node             maintenance; without a node, the power-down of the cluster
 //
 // # Invariants

@@ -7,7 +7,8 @@ import (
 )
 
 // RaiseLevel raises the cluster's feature level. It does nothing if the level is
-// already that high. Propose it only when every node supports the level.
+// already that high. Propose it only when every node supports the level. From cluster.Level10 on, a
+// level that is set before the first volume exists marks the cluster for View.FailsBack.
 type RaiseLevel struct {
 	Level cluster.Level
 }
@@ -27,10 +28,13 @@ func (c *RaiseLevel) decode(d *codec.Dec) {
 	}
 }
 
-func (c *RaiseLevel) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
+func (c *RaiseLevel) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	if c.Level > (View{tx}).Level() {
 		tx.Set(keyLevel, codec.AppendUint16(nil, uint16(c.Level)))
 		tx.Publish(LevelRaised{c.Level})
+	}
+	if c.Level >= cluster.Level10 && h.nextVolume == 1 {
+		tx.Set(keyFailback, []byte{recordFormat})
 	}
 	return cluster.OK, nil
 }
@@ -43,4 +47,10 @@ func (v View) Level() cluster.Level {
 	}
 	d := codec.NewDec(value)
 	return cluster.Level(d.Uint16())
+}
+
+// FailsBack reports whether the cluster was created at cluster.Level10 or later, so that failback is its default.
+func (v View) FailsBack() bool {
+	_, ok := v.Get(nil, keyFailback)
+	return ok
 }

@@ -25,6 +25,7 @@ var (
 	keyCluster   = []byte{'C'}
 	keyRebalance = []byte{'B'}
 	keyLevel     = []byte{'F'}
+	keyFailback  = []byte{'f'}
 )
 
 func nodeKey(id cluster.NodeID) []byte { return append([]byte{'N'}, id...) }

@@ -33,7 +33,7 @@ func addressAdd() *cobra.Command {
 	cmd := &cobra.Command{Use: "add ADDRESS/PREFIX", Short: "Add a floating address: an unused IP address in the clients' subnet", Args: cobra.ExactArgs(1)}
 	var req api.AddressRequest
 	cmd.Flags().StringVar(&req.Group, "group", "", "address group; each group is balanced across the nodes")
-	cmd.Flags().StringVar(&req.Home, "home", "", "preferred node; the address returns to it if addresses.failback is auto")
+	cmd.Flags().StringVar(&req.Home, "home", "", "preferred node; the address returns to it unless failback is manual")
 	cmd.Flags().StringVar(&req.Pool, "pool", "", "the pool whose nodes serve the address (default: that of --home, or the only one)")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "add the address even if a host answers for it, as a router with proxy ARP does")
 	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
@@ -92,7 +92,7 @@ func addressDrain() *cobra.Command {
 }
 
 func addressUndrain() *cobra.Command {
-	cmd := &cobra.Command{Use: "undrain NODE", Short: "Allow addresses on a node again; they move back only if addresses.failback is auto", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "undrain NODE", Short: "Allow addresses on a node again; they move back unless failback is manual", Args: cobra.ExactArgs(1)}
 	return action(cmd, time.Minute, func(ctx context.Context, c *call) error {
 		return c.announce(c.Drain(ctx, api.DrainRequest{Node: c.args[0]}), "Node %s can serve addresses again.", c.args[0])
 	})
@@ -128,7 +128,7 @@ func addressRows(w io.Writer, list []member.IdentityStatus) {
 func addressRebalance() *cobra.Command {
 	var req api.SpreadRequest
 	cmd := &cobra.Command{
-		Use: "rebalance", Short: "Spread the addresses evenly, for example after a rolling restart", Args: cobra.NoArgs,
+		Use: "rebalance", Short: "Spread the addresses evenly now, without waiting for failback", Args: cobra.NoArgs,
 		Long: "Return addresses to their home nodes, and spread the others evenly, within each group and in total.\n" +
 			"It makes the fewest moves, gracefully and one at a time. If it is interrupted, run it again.",
 		Example: "  hawser address rebalance --dry-run\n  hawser address rebalance",

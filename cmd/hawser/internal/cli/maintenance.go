@@ -55,7 +55,7 @@ func nodeMaintenanceCancel() *cobra.Command {
 			return err
 		}
 		err := endMaintenance(ctx, c, target)
-		return c.announce(err, "%s is not in maintenance. Run `hawser address rebalance` to give it addresses again, unless failback is automatic.", target.title())
+		return c.announce(err, "%s is not in maintenance. If failback is manual, run `hawser address rebalance` to give it addresses again.", target.title())
 	})
 }
 

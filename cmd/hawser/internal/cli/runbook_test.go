@@ -157,7 +157,6 @@ func drillBrokenLink(d *drill) {
 
 	d.forward(n3.conf.Listen.Advertise, n3.conf.Listen.Peer)
 	d.awaitWell(n1, n3)
-	d.do(n1, "hawser address rebalance")
 	d.await(n1, "can be stopped safely", "safe-to-stop", "n2")
 }
 

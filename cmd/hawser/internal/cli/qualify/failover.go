@@ -53,7 +53,7 @@ func (r *run) failOver(ctx context.Context) (*Failover, error) {
 	if errors.Is(err, errAction) {
 		// The error can quote a health problem, so only the terminal gets its text.
 		r.Progress(fmt.Sprintf("%v\nsee `hawser status`; node %s can stay in maintenance for up to %v\n"+
-			"once it is up, run `hawser node maintenance cancel %[2]s` and `hawser address rebalance`", err, address.Node, restartTimeout))
+			"once it is up, run `hawser node maintenance cancel %[2]s`", err, address.Node, restartTimeout))
 		return nil, fmt.Errorf("the restart of node %s was not safe, or did not finish", address.Node)
 	}
 	if err != nil {

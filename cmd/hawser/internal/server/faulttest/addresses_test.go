@@ -191,3 +191,41 @@ func TestAddressTaken(t *testing.T) {
 		}
 	})
 }
+
+// TestFailbackSetting powers a node off under the clients. Whether it gets an address back must follow an explicit
+// setting, and otherwise the level at which the cluster was created.
+func TestFailbackSetting(t *testing.T) {
+	unset := conf.Default().Addresses.Failback
+	for _, x := range []struct {
+		name, setting string
+		level         cluster.Level
+		returns       bool
+	}{
+		{name: "new", setting: unset, returns: true},
+		{name: "new and manual", setting: "manual"},
+		{name: "upgraded", setting: unset, level: cluster.Level9},
+		{name: "upgraded and auto", setting: "auto", level: cluster.Level9, returns: true},
+	} {
+		scenario(t, x.name, testtier.Seed(t), func(c *testCluster) {
+			c.level = x.level
+			c.tune = func(cfg *conf.Config) { cfg.Addresses.Failback = x.setting }
+			founder := c.found(3)
+			if x.level != 0 {
+				c.retry("upgrade finish", func() error { return errOf(founder.node.Backend().FinishUpgrade(c.ctx())) })
+			}
+			c.serve(founder)
+			victim := c.pick(c.machines)
+			victim.powerOff()
+			c.run(5 * time.Second)
+			victim.start()
+			if x.returns {
+				c.await(c.unevenAddresses)
+				return
+			}
+			c.run(40 * time.Second)
+			if slices.ContainsFunc(c.floating, func(a netip.Addr) bool { return c.holder(a) == victim }) {
+				c.fail("%s has got an address back", victim)
+			}
+		})
+	}
+}

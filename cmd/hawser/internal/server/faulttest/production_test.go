@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/collect"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -57,7 +58,7 @@ func (c *testCluster) runProductionDesign() {
 			m := c.newMachine()
 			m.conf.Node.Rack = fmt.Sprint("r", i+1)
 			m.conf.Node.Roles = roles
-			m.conf.Addresses.Failback = "auto"
+			m.conf.Addresses.Failback = conf.Default().Addresses.Failback
 			m.conf.EC.After, m.conf.EC.Every = time.Second, time.Second
 			m.conf.Store.FreeDelay = time.Second
 			c.machines = append(c.machines, m)

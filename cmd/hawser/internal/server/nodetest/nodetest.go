@@ -24,6 +24,7 @@ func Small(name string) conf.Config {
 	c.Store.SegmentSize, c.Store.Reserve = 16<<20, 16<<20
 	c.Store.WarnMargin = 0 // health must not depend on how full the machine's disk is
 	c.Cache.Data, c.Cache.Metadata = 16<<20, 16<<20
+	c.Addresses.Failback = "manual" // an address stays where the test has put it or found it
 	return c
 }
 

@@ -26,6 +26,7 @@ stopWaitSeconds: 600
 # Allow an upgrade that lowers replicas, or while a pod is not ready.
 skipUpgradeChecks: false
 
+# The caches grow with limits.memory. Without that limit, they have the sizes that fit this request.
 resources:
   requests: {cpu: "1", memory: 3Gi}
 nodeSelector: {}

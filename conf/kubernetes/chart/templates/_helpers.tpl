@@ -13,7 +13,14 @@ listen:
 {{- if include "hawser.apiSecret" . }}
 api: {tls_cert: /run/api/tls.crt, tls_key: /run/api/tls.key}
 {{- end }}
-{{ with .Values.config }}{{ toYaml . }}{{ end }}
+{{- $config := deepCopy .Values.config }}
+{{- /* Without a limit, the caches would grow with the machine's memory, far beyond the pod's request. */}}
+{{- if not (dig "limits" "memory" "" (default dict .Values.resources)) }}
+{{- range $key, $size := dict "data" "512MiB" "metadata" "256MiB" }}
+{{- if not (hasKey $config (print "cache." $key)) }}{{ $config = merge $config (dict "cache" (dict $key $size)) }}{{ end }}
+{{- end }}
+{{- end }}
+{{ with $config }}{{ toYaml . }}{{ end }}
 {{- end }}
 
 {{- define "hawser.env" -}}

@@ -10,7 +10,7 @@ import (
 // with nfs-ganesha on CephFS. It prints ratios and judges none.
 func TestAgainstCephFSCrowd(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1)
+	c := startCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
 	c.asConfiguredByDefault()
 	ceph := c.addPeerHost()
 	ceph.startCephFS()
@@ -32,7 +32,7 @@ func TestAgainstCephFSCrowd(t *testing.T) {
 			}
 		}
 		measure("--workloads mount,shared-model,import-storm,checkpoint --size 64MiB --files 200 --checkpoint-size 2MiB")
-		// The file is twice as large as the default cache.data.
+		// The file is twice as large as cache.data.
 		measure("--workloads cold-read --size 1GiB --depth 8", "--drop-caches", evict[s])
 		return r
 	})

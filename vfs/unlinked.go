@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -17,6 +18,8 @@ type unlinkReporter struct {
 	proposer *proposer
 	opens    *openTable
 	watchers *watchList
+
+	failed atomic.Bool // some opens may lack a record, and the watchers will not return them again
 }
 
 // run releases the unlinked files that are not open here, and records the opens of
@@ -107,6 +110,7 @@ func (x *unlinkReporter) recordOpens(ctx context.Context, session *writer.Sessio
 		}
 		index, _, err := session.Propose(x.base, volume.PutStates{Files: files})
 		if err != nil {
+			x.failed.Store(true)
 			if session.Fenced() {
 				x.proposer.fenced(session)
 			}

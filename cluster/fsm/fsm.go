@@ -57,6 +57,7 @@ type Writer struct {
 	LowWater uint32
 	Opened   cluster.Time
 	FencedAt cluster.Time // 0 if it is not fenced, or its record is in format 1
+	Retired  bool         // see FenceWriter.Retired
 }
 
 // A Reader reads a state machine's keys. A Tx also sees the writes of its batch so far, whereas

@@ -86,10 +86,10 @@ func (tx *Tx) LiveWriters() []Writer {
 	return tx.live
 }
 
-// LastFenced returns the writer with the latest FencedAt, or false if there is none.
+// LastFenced returns the writer with the latest FencedAt, or false if there is none. Retired writers do not count.
 func (tx *Tx) LastFenced() (last Writer, ok bool) {
 	for _, w := range tx.writers.list {
-		if w.Fenced && w.FencedAt > last.FencedAt {
+		if w.Fenced && !w.Retired && w.FencedAt > last.FencedAt {
 			last, ok = w.Writer, true
 		}
 	}

@@ -30,7 +30,7 @@ func TestUnknownCommand(t *testing.T) {
 	}{
 		{"envelope version", volume.New(), patch(volume.Reap{}, 0, fsm.CommandVersion+1), true},
 		{"engine kind", volume.New(), patch(volume.Reap{}, 1, byte(fsm.KindSkipWriters-1)), true},
-		{"engine field", volume.New(), append(encode(&fsm.FenceWriter{Writer: 1}), 0), true},
+		{"engine field", volume.New(), append(encode(&fsm.FenceWriter{Writer: 1, Retired: true}), 0), true},
 		{"volume kind", volume.New(), patch(volume.Reap{}, 1, 125), true},
 		{"volume field", volume.New(), append(encode(volume.Reap{}), 0), true},
 		{"clone flag", volume.New(), patch(volume.Clone{}, -1, 0x80), true},

@@ -32,6 +32,9 @@ func DecodeOpenWriter(body []byte) (cluster.WriterID, error) {
 // and fails with ENOENT if the writer never existed.
 type FenceWriter struct {
 	Writer cluster.WriterID
+	// Retired says that the writer's front-end has stopped and recorded all its opens, so that no file needs
+	// to be kept for its clients. It has no effect on a writer that is already fenced, and needs cluster.Level10.
+	Retired bool
 }
 
 // Kind implements Body.
@@ -39,7 +42,11 @@ func (*FenceWriter) Kind() Kind { return KindFenceWriter }
 
 // AppendTo implements Body.
 func (c *FenceWriter) AppendTo(dst []byte) []byte {
-	return codec.AppendUint32(dst, uint32(c.Writer))
+	dst = codec.AppendUint32(dst, uint32(c.Writer))
+	if c.Retired {
+		dst = codec.AppendBool(dst, true)
+	}
+	return dst
 }
 
 // DropSessions deletes the stored results of sessions that have ended. One command deletes a
@@ -138,6 +145,7 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 		return codec.AppendUint32(tx.Result(cluster.OK), uint32(m.openWriter(node, nonce)))
 	case KindFenceWriter:
 		id := cluster.WriterID(d.Uint32())
+		retired := d.Len() > 0 && d.Bool()
 		if !tx.Decoded(&d) {
 			return tx.Result(cluster.EINVAL)
 		}
@@ -145,7 +153,7 @@ func (m *Machine) applyEngine(kind Kind, body []byte) []byte {
 		if w == nil {
 			return tx.Result(cluster.ENOENT)
 		}
-		m.fence(w)
+		m.fence(w, retired)
 		return tx.Result(cluster.OK)
 	case KindDropSessions:
 		return m.dropSessions(&d)
@@ -170,7 +178,7 @@ func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID
 		if w.Nonce == nonce {
 			return w.ID
 		}
-		m.fence(w)
+		m.fence(w, false)
 		// Keep the lanes of the node's previous writer, so that a front-end that was fenced and
 		// opens a new one can still get the results of the commands that were in flight.
 		if last != nil {
@@ -187,11 +195,11 @@ func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID
 	return w.ID
 }
 
-func (m *Machine) fence(w *writerState) {
+func (m *Machine) fence(w *writerState, retired bool) {
 	if w.Fenced {
 		return
 	}
-	w.Fenced, w.FencedAt = true, m.tx.Time()
+	w.Fenced, w.FencedAt, w.Retired = true, m.tx.Time(), retired
 	m.storeWriter(w)
 	m.tx.Publish(WriterFenced{w.Writer})
 }

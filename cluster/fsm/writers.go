@@ -44,7 +44,11 @@ func appendWriter(dst []byte, w *Writer) []byte {
 	dst = codec.AppendBool(dst, w.Fenced)
 	dst = codec.AppendUvarint(dst, uint64(w.LowWater))
 	dst = codec.AppendVarint(dst, int64(w.Opened))
-	return codec.AppendVarint(dst, int64(w.FencedAt))
+	dst = codec.AppendVarint(dst, int64(w.FencedAt))
+	if w.Retired {
+		dst = codec.AppendBool(dst, true)
+	}
+	return dst
 }
 
 func decodeWriter(id cluster.WriterID, value []byte) (Writer, bool) {
@@ -57,6 +61,7 @@ func decodeWriter(id cluster.WriterID, value []byte) (Writer, bool) {
 	w.Opened = cluster.Time(d.Varint())
 	if format == 2 {
 		w.FencedAt = cluster.Time(d.Varint())
+		w.Retired = d.Len() > 0 && d.Bool()
 	}
 	return w, d.Done() == nil && (format == 1 || format == 2)
 }

@@ -259,7 +259,7 @@ func (d *diagnosis) space() {
 	for _, v := range d.s.Volumes {
 		if own, err := d.n.Volume(v.ID); err == nil && short {
 			if end := time.Unix(0, int64(own.View().HoldEnds())); time.Now().Before(end) {
-				d.Add(problem.SpaceHeld, v.Name, "volume %s: removed files keep their space until %s, because the clients of a stopped node may have them open", v.Name, end.UTC().Format(time.RFC3339))
+				d.Add(problem.SpaceHeld, v.Name, "volume %s: removed files keep their space until %s, because the clients of a failed or removed node may have them open", v.Name, end.UTC().Format(time.RFC3339))
 			}
 		}
 		if d.n.MetadataFull(v.ID) {

@@ -513,7 +513,7 @@ var kinds = map[Kind]definition{
 	},
 	SpaceHeld: {
 		subject: "volume", runbook: "recovery.md#removed-files-keep-their-space",
-		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash or restart.",
+		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash or removal. Writes that need it wait.",
 		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
 	},
 	NoSpareSpace: {

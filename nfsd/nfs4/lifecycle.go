@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/nfsd/state"
 )
 
@@ -31,8 +32,12 @@ func (p *Program) Resume() {
 }
 
 // PrepareStop tells the requests that wait in a queue a second from now, or later, to retry.
-// The caller is about to wait for the last requests.
-func (p *Program) PrepareStop() { time.AfterFunc(fence.Patience, p.gate.Waits.Raise) }
+// The caller is about to wait for the last requests, and then stops the file system. From now on, that can
+// record the clients' opens even after Abandon.
+func (p *Program) PrepareStop() {
+	time.AfterFunc(fence.Patience, p.gate.Waits.Raise)
+	p.fs.Watch(struct{ vfs.Watcher }{watcher{p}}) // without the optional methods
+}
 
 // Abandon permanently stops executing and answering requests for the identity. It closes
 // back channels and connections on which requests wait or arrive. The caller closes

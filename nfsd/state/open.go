@@ -468,7 +468,7 @@ func (m *Manager) Close(c *Client, sid Stateid, f vfs.File) proto.Status {
 }
 
 // Unrecorded marks the unrecorded opens of f as recorded, and returns the states for the caller
-// to store. The file has lost its last link, and must live as long as these opens.
+// to store. The file has lost its last link and must live as long as these opens, or the front-end is stopping.
 func (m *Manager) Unrecorded(f vfs.File) (all []vfs.State) {
 	var opens []*Open
 	m.shares.each(f, func(o *Open) { opens = append(opens, o) })
@@ -477,7 +477,7 @@ func (m *Manager) Unrecorded(f vfs.File) (all []vfs.State) {
 		c.mu.Lock()
 		if !c.dead && c.opens[o.key] == o && o.with == 0 {
 			o.with, o.without = o.access, o.deny
-			all = append(all, o.record())
+			all = append(all, o.stampedRecord())
 		}
 		c.mu.Unlock()
 	}

@@ -196,12 +196,17 @@ func (m *Manager) PlanLock(l *Lock) (record vfs.State, needed bool) {
 	if !seqRecorded(o.other) || o.with != 0 || o.unknown || o.seq == 1 {
 		return record, false
 	}
-	if o.last.seq != o.seq {
+	return o.stampedRecord(), true
+}
+
+// stampedRecord returns the record of an open that has had none, with its seqid. c.mu is held.
+func (o *Open) stampedRecord() vfs.State {
+	if !o.unknown && o.last.seq != o.seq {
 		o.last = issue{seq: o.seq}
 	}
-	record = o.record()
+	record := o.record()
 	o.last.stamp(&record)
-	return record, true
+	return record
 }
 
 // LockPlanned notes that the record from PlanLock has been stored.

@@ -100,7 +100,7 @@ func innerGrowth(v View, body []byte) growth {
 // fenced. It is 0 if there is no such writer.
 func (v View) HoldEnds() (end cluster.Time) {
 	fsm.LoadWriters(v.Reader, func(w fsm.Writer) bool {
-		if w.Fenced && w.FencedAt > 0 {
+		if w.Fenced && !w.Retired && w.FencedAt > 0 {
 			end = max(end, fencedAt(&w)+HoldTime)
 		}
 		return true

@@ -42,6 +42,24 @@ func TestLastCloseLeavesTheWritersHold(t *testing.T) {
 	}
 }
 
+// TestRetiredWriterHoldsNothing removes a file, and then retires its only holder. Reap must free the file at once,
+// unless that writer had already been fenced.
+func TestRetiredWriterHoldsNothing(t *testing.T) {
+	for _, fencedBefore := range []bool{false, true} {
+		e := newSealEnv(t)
+		e.remove("a", "outside")
+		if fencedBefore {
+			e.must("", fenceWriter(e.writers["a"].id))
+		}
+		e.must("", &fsm.FenceWriter{Writer: e.writers["a"].id, Retired: true})
+		e.must("", Reap{Max: 10})
+		e.must("", Reap{Max: 10})
+		if _, stays := e.view.Inode(e.outside); stays != fencedBefore {
+			t.Errorf("with fencedBefore=%t, the file stays: %t", fencedBefore, stays)
+		}
+	}
+}
+
 // TestUnknownWriterHoldsNothing gives the hold of a file to a writer that does not exist. Reap must free the file.
 func TestUnknownWriterHoldsNothing(t *testing.T) {
 	e := newSealEnv(t)

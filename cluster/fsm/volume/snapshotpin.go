@@ -70,7 +70,7 @@ func livePins(tx *fsm.Tx) (pins []pin) {
 	eachSnapshotKey(tx, snapshotPins, func(_, val []byte) { pins = append(pins, mustParse(parsePin, val)) })
 	return slices.DeleteFunc(pins, func(p pin) bool {
 		w, known := tx.Writer(p.writer)
-		expired := !known || holdExpired(&w, tx.Time())
+		expired := !known || fencedLongAgo(&w, tx.Time())
 		if expired {
 			tx.Delete(p.key())
 		}

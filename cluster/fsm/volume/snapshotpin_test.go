@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 func TestPinOutlastsItsWriter(t *testing.T) {
@@ -18,6 +19,15 @@ func TestPinOutlastsItsWriter(t *testing.T) {
 	e.wantErr(DeleteSnapshot{ID: id}, cluster.ECONFLICT)
 	e.now += HoldTime + 1
 	e.must("", DeleteSnapshot{ID: id})
+}
+
+func TestPinOutlastsRetiredWriter(t *testing.T) {
+	e := newData(t)
+	a := e.open("a", "a")
+	id := e.snapshot("s")
+	e.must("a", PinSnapshots{Dir: cluster.RootIno, IDs: []SnapshotID{id}})
+	e.must("", &fsm.FenceWriter{Writer: a.id, Retired: true})
+	e.wantErr(DeleteSnapshot{ID: id}, cluster.ECONFLICT)
 }
 
 func TestRollbacksOfOneDirectoryKeepTheirPins(t *testing.T) {

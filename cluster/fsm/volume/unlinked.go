@@ -22,7 +22,8 @@ type EventReapable struct{}
 
 const (
 	// HoldTime is how long a fenced writer keeps holding unlinked files. It can no longer report
-	// its opens, so the front-end that takes over records them as the clients return.
+	// its opens, so the front-end that takes over records them as the clients return. A retired
+	// writer has recorded its opens, and holds nothing.
 	HoldTime = cluster.Time(10 * time.Minute)
 	// maxSkew is the tolerated difference between two nodes' clocks when deciding whether a file
 	// was created after a writer was fenced.
@@ -170,7 +171,10 @@ func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) boo
 	return true
 }
 
-// holdExpired reports whether a writer was fenced more than HoldTime ago.
-func holdExpired(w *fsm.Writer, now cluster.Time) bool {
+// holdExpired reports whether a writer holds unlinked files no longer.
+func holdExpired(w *fsm.Writer, now cluster.Time) bool { return w.Retired || fencedLongAgo(w, now) }
+
+// fencedLongAgo reports whether a writer was fenced more than HoldTime ago.
+func fencedLongAgo(w *fsm.Writer, now cluster.Time) bool {
 	return mutation.Held.Broken() || w.Fenced && now > fencedAt(w)+HoldTime
 }

@@ -42,6 +42,7 @@ func (b storeBytes) add(id cluster.StoreID, n uint64) { b[id] = min(b[id]+n, ple
 // An estimate is the garbage of one volume.
 type estimate struct {
 	bytes   storeBytes
+	held    bool // removed files may be kept for the clients of a failed node
 	at      time.Time
 	applied uint64
 
@@ -55,8 +56,8 @@ type queuedBlob struct {
 	id  cluster.BlobID
 }
 
-// estimateGarbage returns the garbage of the volumes that this node collects.
-func (r *Returning) estimateGarbage() storeBytes {
+// estimateGarbage returns the garbage of the volumes that this node collects, and whether some of it may be held.
+func (r *Returning) estimateGarbage() (_ storeBytes, held bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), samplingTime)
 	defer cancel()
 	sum, estimates := storeBytes{}, map[cluster.VolumeID]estimate{}
@@ -66,6 +67,7 @@ func (r *Returning) estimateGarbage() storeBytes {
 		}
 		e := r.updateEstimate(ctx, v, r.estimates[v.Info.ID])
 		estimates[v.Info.ID] = e
+		held = held || e.held
 		for id, n := range e.bytes {
 			sum.add(id, n)
 		}
@@ -74,7 +76,7 @@ func (r *Returning) estimateGarbage() storeBytes {
 		}
 	}
 	r.estimates = estimates
-	return sum
+	return sum, held
 }
 
 func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e estimate) estimate {
@@ -92,7 +94,9 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	}
 	// Data moves from the files to the queues, so this order misses nothing.
 	view := v.View()
-	unplaced := unreapedBytes(view) + unencodedBytes(view, oldest)
+	unreaped := unreapedBytes(view)
+	e.held = unreaped > 0 && v.Now() < view.HoldEnds()
+	unplaced := unreaped + unencodedBytes(view, oldest)
 	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
 	if !complete {
 		unplaced = plenty
@@ -113,14 +117,14 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	return e
 }
 
-// unreapedBytes returns the most data that is about to enter the delete queues.
+// unreapedBytes returns the most data that is about to enter the delete queues, or will when a hold ends.
 func unreapedBytes(view volume.View) (n uint64) {
 	if view.HasTruncated() || len(view.DeletingSnapshots()) > 0 {
 		return plenty
 	}
 	seen := 0
 	view.Unlinked(func(u volume.Unlinked) bool {
-		if u.Ready || !isKept(view, u.Ino) {
+		if u.Ready || !isOpen(view, u.Ino) {
 			a, _ := view.Inode(u.Ino)
 			n = min(n+a.Used, plenty)
 		}
@@ -147,14 +151,13 @@ func unencodedBytes(view volume.View, oldest cluster.Time) (n uint64) {
 	return n
 }
 
-// isKept reports whether a removed file is still open, or is kept for the clients of a crashed node.
-func isKept(view volume.View, ino cluster.Ino) bool {
-	open := false
+// isOpen reports whether a removed file has a recorded open.
+func isOpen(view volume.View, ino cluster.Ino) (open bool) {
 	view.States(ino, func(*volume.State) bool {
 		open = true
 		return false
 	})
-	return open || view.HeldOver(ino)
+	return open
 }
 
 // listQueued returns the blobs that were queued at the time oldest or later. complete is false if

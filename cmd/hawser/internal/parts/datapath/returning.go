@@ -61,8 +61,9 @@ type outlook struct {
 
 // A spaceReport is the reply of peer.ServiceGarbage.
 type spaceReport struct {
-	Garbage storeBytes                       `json:"garbage"` // of the volumes that the node leads
-	Stores  map[cluster.StoreID]segment.Room `json:"stores"`  // the node's own
+	Garbage storeBytes                       `json:"garbage"`        // of the volumes that the node leads
+	Stores  map[cluster.StoreID]segment.Room `json:"stores"`         // the node's own
+	Held    bool                             `json:"held,omitempty"` // some garbage may wait for the end of volume.HoldTime
 }
 
 func newReturning(p *Path, cfg Config) *Returning {
@@ -87,7 +88,8 @@ func (r *Returning) Close() {
 }
 
 func (r *Returning) report() spaceReport {
-	report := spaceReport{Garbage: r.estimateGarbage(), Stores: map[cluster.StoreID]segment.Room{}}
+	garbage, held := r.estimateGarbage()
+	report := spaceReport{Garbage: garbage, Held: held, Stores: map[cluster.StoreID]segment.Room{}}
 	for _, id := range r.local.Stores() {
 		st, _ := r.local.Local(id)
 		if measured, ok := st.(interface{ Room() segment.Room }); ok {
@@ -131,6 +133,9 @@ func (r *Returning) survey() (inTime bool) {
 	for _, report := range reports {
 		for id, n := range report.Garbage {
 			garbage.add(id, n)
+		}
+		if report.Held {
+			r.waits.restart()
 		}
 	}
 	r.mu.Lock()

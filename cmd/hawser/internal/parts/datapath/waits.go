@@ -61,6 +61,13 @@ func (t *spaceWaits) extend(w waiter, progress uint64) bool {
 	return now.Sub(x.began) < t.limit
 }
 
+// restart begins all waits again, because the space that they await cannot return yet.
+func (t *spaceWaits) restart() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	clear(t.waits)
+}
+
 // end forgets the wait of w.
 func (t *spaceWaits) end(w waiter) {
 	if !t.inUse.Load() {

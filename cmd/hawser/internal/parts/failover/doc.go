@@ -13,7 +13,8 @@
 //
 // In a handoff (identity.go, handoff.go), the old node finishes its requests, deletes its queued states
 // and sends its read-only opens to the new node. It keeps those files open until the new node
-// confirms.
+// confirms. A front-end that stops after all its handoffs records the opens of its own identity, and
+// retires its writers, so that removed files need not be kept as after a crash (FrontEnd.Close).
 //
 // The resets of a takeover also pass Linux's stateful firewalls on both ends. A client waits for its own
 // timeout if only a dead or unreachable node knew its connection, or if the nodes restarted together.

@@ -198,6 +198,7 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 	passed := x.latest.Epoch != id.Epoch
 	if err == nil {
 		x.now = s
+		f.retained.Add(1)
 		if passed {
 			s.current.Store(false)
 		}
@@ -331,6 +332,7 @@ func (x *floatingIP) stopServing() {
 		x.f.wg.Go(func() { x.f.retainOpens(s) })
 	case !s.ready.Load(): // the previous node still keeps the files open
 		s.program.LetGo()
+		x.f.retained.Add(-1)
 	}
 	x.f.cfg.Logger.Info("stopped serving floating address", "addr", x.prefix, "epoch", s.id.Epoch)
 }
@@ -427,8 +429,8 @@ func (f *FrontEnd) floating() (all []*floatingIP) {
 }
 
 // HandOff moves all floating addresses to other nodes and waits until they are removed
-// here or ctx ends. It moves one at a time, so that each goes to the node that then has
-// the fewest.
+// here and those nodes have confirmed their open files, or ctx ends. It moves one at a time, so that
+// each goes to the node that then has the fewest.
 func (f *FrontEnd) HandOff(ctx context.Context) error {
 	var faults []error
 	given := map[*floatingIP]*servedIdentity{}
@@ -446,6 +448,8 @@ func (f *FrontEnd) HandOff(ctx context.Context) error {
 	for x, was := range given {
 		for x.current() == was && wait.Sleep(ctx, 5*time.Millisecond) {
 		}
+	}
+	for len(faults) == 0 && f.retained.Load() > 0 && wait.Sleep(ctx, 5*time.Millisecond) {
 	}
 	return errors.Join(faults...)
 }

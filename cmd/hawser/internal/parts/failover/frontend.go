@@ -46,6 +46,8 @@ type FrontEnd struct {
 	own     atomic.Pointer[servedIdentity] // the identity of the node's own addresses
 	waiters *lockwait.Table
 	grace   gracePeriod
+	// retained counts the floating identities, served or former, whose clients' files are open in fs.
+	retained atomic.Int32
 
 	mu          sync.Mutex
 	closing     bool
@@ -325,7 +327,7 @@ func (f *FrontEnd) Close() error {
 		}
 	})()
 	var faults []error
-	own := f.own.Load()
+	own, prepared := f.own.Load(), false
 	select {
 	case <-f.obsolete:
 		if own != nil {
@@ -339,7 +341,9 @@ func (f *FrontEnd) Close() error {
 			for _, s := range f.Served() {
 				s.Program.PrepareStop()
 			}
-			faults = append(faults, f.server.Shutdown(ctx))
+			err := f.server.Shutdown(ctx)
+			faults = append(faults, err)
+			prepared = err == nil
 		}
 	}
 	f.cancel()
@@ -353,7 +357,10 @@ func (f *FrontEnd) Close() error {
 	if f.holder != nil {
 		faults = append(faults, f.holder.Close())
 	}
-	if f.fs != nil {
+	// Only the node's own identity still reports its opens to fs.
+	if prepared && f.retained.Load() == 0 {
+		faults = append(faults, f.fs.Retire(ctx))
+	} else if f.fs != nil {
 		faults = append(faults, f.fs.Shutdown(ctx))
 	}
 	return errors.Join(faults...)

@@ -217,6 +217,7 @@ func (f *FrontEnd) retainOpens(s *servedIdentity) {
 		return
 	}
 	s.program.LetGo()
+	f.retained.Add(-1)
 }
 
 // addLeaving notes that s is being handed off; removeLeaving undoes it.

@@ -27,6 +27,7 @@ type Cache struct {
 
 	loads      *fifo.Semaphore // of maxBlockLoads
 	preloaders *fifo.Semaphore // of maxPreloaders
+	diskReads  atomic.Int32    // reads of tables that are in progress
 
 	mu     sync.Mutex
 	size   int64
@@ -76,8 +77,11 @@ func (c *Cache) Used() int64 {
 	return c.blocks.Size() + c.records.used() + c.ranges.used()
 }
 
-// Saturated reports whether a read of an uncached block would have to wait.
-func (c *Cache) Saturated() bool { return c.loads.Stats().Outstanding >= maxBlockLoads }
+// Saturated reports whether a read of an uncached block would have to wait. Every request
+// asks, so Saturated takes the semaphore's lock only while the disk is being read.
+func (c *Cache) Saturated() bool {
+	return c.diskReads.Load() > 0 && c.loads.Stats().Outstanding >= maxBlockLoads
+}
 
 // AwaitLoads waits until the reads of uncached blocks that wait now have reached the disk, or ctx ends.
 func (c *Cache) AwaitLoads(ctx context.Context) {

@@ -155,3 +155,15 @@ func TestPreloadIsParallelAndBounded(t *testing.T) {
 		t.Errorf("%d preloaders are still counted", busy)
 	}
 }
+
+// BenchmarkSaturated makes the check that precedes every request from all processors, while the disk is idle.
+func BenchmarkSaturated(b *testing.B) {
+	cache := NewCache(0)
+	b.RunParallel(func(pb *testing.PB) {
+		for pb.Next() {
+			if cache.Saturated() {
+				b.Error("an unused cache is saturated")
+			}
+		}
+	})
+}

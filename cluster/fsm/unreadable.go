@@ -41,12 +41,7 @@ func (m *Machine) OpenCheckpointFile(path string) (io.ReadCloser, error) {
 }
 
 // rereading returns a file system whose failed reads reach Options.OnUnreadable, if that is set.
-func (s *state) rereading(disk vfs.FS) vfs.FS {
-	if s.m.opts.OnUnreadable == nil {
-		return disk
-	}
-	return rereadFS{disk, s}
-}
+func (s *state) rereading(disk vfs.FS) vfs.FS { return rereadFS{disk, s} }
 
 // A rereadFS passes the failed reads of a state to Options.OnUnreadable. It lies below Pebble, so that
 // a lookup, a scan, a command or a compaction continues unharmed if the read succeeds later.
@@ -79,8 +74,11 @@ func (f rereadFile) Read(p []byte) (int, error) {
 	return reread(f.s, func() (int, error) { return f.File.Read(p) })
 }
 
-// ReadAt implements vfs.File.
+// ReadAt implements vfs.File, and counts the read for Cache.Saturated.
 func (f rereadFile) ReadAt(p []byte, off int64) (int, error) {
+	reads := &f.s.m.opts.Cache.diskReads
+	reads.Add(1)
+	defer reads.Add(-1)
 	return reread(f.s, func() (int, error) { return f.File.ReadAt(p, off) })
 }
 
@@ -88,7 +86,7 @@ func (f rereadFile) ReadAt(p []byte, off int64) (int, error) {
 // opened or closed needs no repetition, because the callers can return the error.
 func reread[T any](s *state, read func() (T, error)) (T, error) {
 	v, err := read()
-	if err == nil || !Unreadable(err) {
+	if err == nil || !Unreadable(err) || s.m.opts.OnUnreadable == nil {
 		return v, err
 	}
 	if inUse := s.m.current.Load() == s || s.obsolete.Load(); !inUse {

@@ -22,13 +22,13 @@ const (
 // A region is an aligned range of a file that holds at most one parked stream.
 type region struct {
 	ino   Ino
-	shift uint8 // the logarithm of its size
+	shift uint64 // the logarithm of its size; a smaller type would add padding, which slows hashing
 	index uint64
 }
 
 // regionOf returns the region around an offset, for reads of n bytes.
 func regionOf(ino Ino, off, n uint64) region {
-	shift := uint8(bits.Len64(regionReads*max(n, minRegionRead) - 1))
+	shift := uint64(bits.Len64(regionReads*max(n, minRegionRead) - 1))
 	return region{ino, shift, off >> shift}
 }
 
@@ -41,20 +41,23 @@ func (t *parkedStreams) lock(r region) *shard[map[region]stream] {
 	return t.shards.lock(Ino((uint64(r.ino)*golden + r.index) * golden >> 32))
 }
 
-func (t *parkedStreams) park(ino Ino, s stream) {
+// park adds a stream that has dropped out of a file's recent ones, and unlocks the file's shard. It does
+// that as soon as it has the region's lock: other reads of the file proceed, but none can miss the stream.
+func (t *parkedStreams) park(ino Ino, s stream, file *shard[streamFiles]) {
 	r := regionOf(ino, s.next, uint64(s.lastLen))
 	shard := t.lock(r)
 	defer shard.Unlock()
+	file.Unlock()
 	if shard.part == nil {
 		shard.part = map[region]stream{}
 	}
-	if _, replaces := shard.part[r]; !replaces && len(shard.part) >= maxParked/fileShards {
+	shard.part[r] = s
+	if len(shard.part) > maxParked/fileShards {
 		for victim := range shard.part {
 			delete(shard.part, victim)
 			break
 		}
 	}
-	shard.part[r] = s
 }
 
 // resume removes and returns the stream that a read of [off, end) continues, if there is one.

@@ -2,6 +2,9 @@ package vfs
 
 import (
 	"math/rand/v2"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -77,4 +80,56 @@ func TestRandomReadsAreNoCrowd(t *testing.T) {
 			t.Errorf("%d blocks: read-ahead is %d%% of the reads, and %d streams are parked", blocks, percent, parked)
 		}
 	}
+}
+
+// TestConcurrentCrowdLosesNoStream has more goroutines than fileStreams read their own parts of one file. A
+// read that fell between the recent streams and the parked ones would begin a further stream.
+func TestConcurrentCrowdLosesNoStream(t *testing.T) {
+	const readers, n, reads, part = fileStreams + 1, 128 << 10, 5000, 1 << 30
+	var table streamTable
+	var turn atomic.Uint64
+	var wg sync.WaitGroup
+	for reader := range uint64(readers) {
+		wg.Go(func() {
+			for i := range uint64(reads) {
+				for turn.Load() < i*readers+reader {
+					runtime.Gosched()
+				}
+				turn.Add(1) // the next reader has the stream that this read displaces
+				off := reader*part + i*n
+				table.advance(1, window{bytes: 8 << 20, shared: 1 << 40}, off, off+n, readers*part)
+			}
+		})
+	}
+	wg.Wait()
+	streams := fileStreams
+	for part := range table.parked.shards.each() {
+		streams += len(*part)
+	}
+	if streams != readers {
+		t.Errorf("%d readers have %d streams", readers, streams)
+	}
+}
+
+// BenchmarkAdvance has all processors read one file in blocks of 4 KiB.
+func BenchmarkAdvance(b *testing.B) {
+	const n = 4 << 10
+	w := window{bytes: 8 << 20, shared: 1 << 40}
+	for name, size := range map[string]uint64{"random in 1 GiB": 1 << 30, "random in 1 TiB": 1 << 40} {
+		b.Run(name, func(b *testing.B) {
+			var table streamTable
+			b.RunParallel(func(pb *testing.PB) {
+				for pb.Next() {
+					off := rand.Uint64N(size/n) * n
+					table.advance(1, w, off, off+n, size)
+				}
+			})
+		})
+	}
+	b.Run("in order", func(b *testing.B) {
+		var table streamTable
+		for off := uint64(0); b.Loop(); off += n {
+			table.advance(1, w, off, off+n, 1<<50)
+		}
+	})
 }

@@ -140,22 +140,27 @@ type readers struct {
 }
 
 // advance records a read of [off, end) of a file of size bytes.
-func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) readPlan {
+func (t *streamTable) advance(ino Ino, w window, off, end, size uint64) (p readPlan) {
 	shard := t.shards.lock(ino)
-	defer shard.Unlock()
 	if shard.part == nil {
 		shard.part = streamFiles{}
 	}
 	file := shard.part.of(ino)
 	file.reads++
 	s, slot := t.streamOf(ino, file, off, end)
+	oldest := file.recent[fileStreams-1]
 	s.lastLen, s.lastRead = uint32(end-off), file.reads
 	copy(file.recent[1:], file.recent[:slot])
 	file.recent[0] = s
-	if s.crowd > 0 && file.trust <= 0 && s.run() < provenRun*(end-off) {
-		return readPlan{}
+	if s.crowd == 0 || file.trust > 0 || s.run() >= provenRun*(end-off) {
+		p = file.recent[0].plan(w, end-off, size)
 	}
-	return file.recent[0].plan(w, end-off, size)
+	if slot == fileStreams {
+		t.parked.park(ino, oldest, shard)
+	} else {
+		shard.Unlock()
+	}
+	return p
 }
 
 // waited records that a read of [off, end) has waited for its data. That enlarges the window of a stream
@@ -177,6 +182,7 @@ func (t *streamTable) waited(ino Ino, off, end uint64) {
 }
 
 // streamOf returns the stream of a read, with the read added, and the slot of file.recent that it frees.
+// That is fileStreams if the oldest stream has to be parked.
 func (t *streamTable) streamOf(ino Ino, file *readers, off, end uint64) (s stream, slot int) {
 	for i := range file.recent {
 		if file.recent[i].near(off, end) {
@@ -186,21 +192,18 @@ func (t *streamTable) streamOf(ino Ino, file *readers, off, end uint64) (s strea
 			return s, i
 		}
 	}
-	slot = fileStreams - 1
-	oldest := file.recent[slot]
-	if oldest.next == 0 {
-		return stream{start: off, next: end}, slot
+	if last := fileStreams - 1; file.recent[last].next == 0 {
+		return stream{start: off, next: end}, last
 	}
 	s, resumed := t.parked.resume(ino, off, end)
-	t.parked.park(ino, oldest)
 	if !resumed {
 		file.trust = max(file.trust-1, -maxTrust)
-		return stream{start: off, next: end}, slot
+		return stream{start: off, next: end}, fileStreams
 	}
 	file.trust = min(file.trust+1, maxTrust)
 	s.crowd = min(file.reads-s.lastRead, maxParked) // each other reader has read about once meanwhile
 	s.add(off, end)
-	return s, slot
+	return s, fileStreams
 }
 
 // of returns a file's streams. If the shard is full, it forgets an arbitrary file.

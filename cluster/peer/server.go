@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/quickio"
+	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
 // A Handler serves one request, in its own goroutine. ctx ends at the caller's deadline, when
@@ -77,6 +78,9 @@ type serverConn struct {
 func (e *Endpoint) serve(conn net.Conn, from cluster.NodeID) {
 	s := &serverConn{e: e, flow: flow{node: from}, conn: conn, cancels: make(map[uint32]context.CancelFunc)}
 	s.ctx, s.stop = context.WithCancel(e.ctx)
+	if peerCertificate(conn) != nil {
+		s.ctx = tcpopt.WithEncryption(s.ctx)
+	}
 	s.w.init(conn)
 	if !e.register(s) {
 		_ = conn.Close()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -12,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/internal/pki"
 )
 
 // A movingStore gives the place of a blob to another one before the blob is sent
@@ -119,4 +121,88 @@ func TestSection(t *testing.T) {
 	if _, err := c.Get(bg, addr, 3, key(1), 0, 1<<20); !errors.Is(err, cluster.ECORRUPT) || damaged != 1 {
 		t.Errorf("a damaged copy: %v, noticed %d times", err, damaged)
 	}
+}
+
+// securePair returns the credentials of the nodes "node" and "client".
+func securePair(t *testing.T) map[cluster.NodeID]*pki.Credentials {
+	keys := map[cluster.NodeID]*pki.Key{}
+	var nodes []cluster.TrustedNode
+	for _, id := range []cluster.NodeID{"node", "client"} {
+		key, err := pki.LoadOrCreateKey(filepath.Join(t.TempDir(), "key"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys[id] = key
+		nodes = append(nodes, cluster.TrustedNode{ID: id, Key: key.Public()})
+	}
+	trust, err := pki.NewTrust(cluster.TLSRequired, nodes...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair := map[cluster.NodeID]*pki.Credentials{}
+	for id, key := range keys {
+		if pair[id], err = pki.Open(id, key, trust); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return pair
+}
+
+// A heldStore makes each read wait until the test receives from reading and closes resume.
+type heldStore struct {
+	movingStore
+	reading, resume chan struct{}
+}
+
+func (h *heldStore) Read(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Blocks, error) {
+	h.reading <- struct{}{}
+	<-h.resume
+	return h.Store.Read(ctx, key, off, n)
+}
+
+// TestNoSectionWithTLS reads a large blob over TLS. The handler must read it, and not the connection's
+// writer, so that another store answers while the disk hangs.
+func TestNoSectionWithTLS(t *testing.T) {
+	disk, err := segment.Open(t.TempDir(), segment.Options{SegmentSize: 8 << 20, Manual: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer disk.Close()
+	pair := securePair(t)
+	srv, ep := node(t, func(c *peer.Config) { c.Security = pair["node"] })
+	held := &heldStore{movingStore: movingStore{Store: disk}, reading: make(chan struct{}), resume: make(chan struct{})}
+	srv.Add(3, held)
+	mine, err := peer.Listen(peer.Config{Self: "client", Listen: "127.0.0.1:0", Security: pair["client"]})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mine.Close()
+	c, addr := NewClient(OverPeer(mine), nil), ep.Addr().String()
+	data := bytes.Repeat([]byte("a large blob"), 50_000)
+	for _, id := range []cluster.StoreID{1, 3} {
+		if err := put(c, addr, id, key(1), data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	get := func(id cluster.StoreID) {
+		dst := make([]byte, len(data))
+		if err := c.GetInto(bg, addr, id, key(1), 0, dst); err != nil {
+			t.Errorf("store %d: %v", id, err)
+		} else if !bytes.Equal(dst, data) {
+			t.Errorf("store %d has returned other bytes", id)
+		}
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		get(3)
+	}()
+	select {
+	case <-held.reading:
+	case <-done:
+		t.Fatal("the connection's writer has read the blob")
+	}
+	get(1)
+	close(held.resume)
+	<-done
 }

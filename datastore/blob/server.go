@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/internal/tcpopt"
 )
 
 // A Store holds the blobs of one disk. *segment.Store implements it.
@@ -184,7 +185,8 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 		return Reply{Head: appendUsage(nil, u)}, nil
 	case opGet:
 		ctx := ioqueue.WithUser(ctx, h.user())
-		if f, ok := st.(sectioned); ok && h.flags&getUnchecked != 0 && h.n >= leastSection {
+		sendfile := h.flags&getUnchecked != 0 && h.n >= leastSection && !tcpopt.Encrypted(ctx)
+		if f, ok := st.(sectioned); ok && sendfile {
 			if b, ok := f.SectionContext(ctx, key, h.off, h.n); ok {
 				return Reply{Head: rangeHead(b.Off, b.Len), Body: [][]byte{b.Sums}, File: peer.FileRange{FD: b.FD, Off: b.At, Len: b.N}, Done: b.Release}, nil
 			}

@@ -176,6 +176,33 @@ func TestColdReadIsNotCopied(t *testing.T) {
 	}
 }
 
+// TestColdReadFillsOneBuffer reads a cold blob into the store's memory, as for a peer with TLS. That must
+// need no second buffer even without a pipe.
+func TestColdReadFillsOneBuffer(t *testing.T) {
+	s, data, f := onWatchedFileSystem(t)
+	openPipes.Add(maxPipes)
+	defer openPipes.Add(-maxPipes)
+	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		t.Fatal(err)
+	}
+	runtime.GC() // the second collection empties the pools
+	runtime.GC()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	b, err := s.Read(bg, key(0), 0, MaxPayload)
+	runtime.ReadMemStats(&after)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Release()
+	if !bytes.Equal(b.Data, data) {
+		t.Error("wrong bytes")
+	}
+	if got := after.TotalAlloc - before.TotalAlloc; got > MaxPayload*5/4 {
+		t.Errorf("the read allocated %d bytes", got)
+	}
+}
+
 // TestReadStaysWithinItsBlob reads the first of three large blobs from the disk, whole or in parts,
 // locally or for sendfile. The kernel must not read more than a few pages of the others.
 func TestReadStaysWithinItsBlob(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 // Clients read their own node's stores on the goroutine of their request, and must get to another
 // copy if the disk hangs. A read therefore takes what the page cache has without waiting, and
-// leaves the rest to the store's read activity. For a large read, the activity only waits until the
-// page cache has the rest too (pagecache.go).
+// leaves the rest to the store's read activity. For a large read into the caller's memory, the activity
+// only waits until the page cache has the rest too (pagecache.go).
 
 // readCached reads into parts for as long as no wait is needed, and returns the number of bytes.
 // possible is false if the file system cannot read in that way.
@@ -45,27 +45,37 @@ func (s *Store) readSegment(f *file, a, b []byte, off int64) error {
 	if len(a)+len(b) == 0 {
 		return nil
 	}
-	return s.readDetached(f, a, b, off)
-}
-
-// readDetached is readSegment in the read activity. That must not use the caller's memory, so it
-// costs a copy.
-func (s *Store) readDetached(f *file, a, b []byte, off int64) error {
-	rest := bufpool.Get(len(a) + len(b))
-	release := func() {
-		rest.Release()
-		f.drop()
-	}
-	f.hold()
-	read := func() error { return f.readFull(rest.B, off) }
-	err := s.reads.run(operation{do: read, bytes: int64(len(rest.B)), refused: release, abandoned: release})
+	rest := bufpool.Get(len(a) + len(b)) // the read activity must not use the caller's memory
+	err := s.readDetached(f, rest.B, off)
 	if errors.Is(err, errUnresponsive) {
 		return err
 	}
 	n := copy(a, rest.B)
 	copy(b, rest.B[n:])
-	release()
+	rest.Release()
 	return err
+}
+
+// readOwn fills a buffer of the store from a segment. Like readDetached, it may keep the buffer.
+func (s *Store) readOwn(f *file, p []byte, off int64) error {
+	n, _ := readCached(f.fd, [][]byte{p}, off)
+	if n == len(p) {
+		return nil
+	}
+	return s.readDetached(f, p[n:], off+int64(n))
+}
+
+// readDetached fills p in the read activity. After errUnresponsive, the disk may still write to p, so the
+// caller must leave that memory to the garbage collector.
+func (s *Store) readDetached(f *file, p []byte, off int64) error {
+	f.hold()
+	return s.reads.run(operation{bytes: int64(len(p)), refused: f.drop, do: func() error {
+		defer f.drop()
+		if len(p) > shortStep && f.random.Load() {
+			f.requestPages(off, len(p))
+		}
+		return f.readFull(p, off)
+	}})
 }
 
 // segmentToRead returns a segment's file. The caller drops it.

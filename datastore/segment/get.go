@@ -135,16 +135,20 @@ func (s *Store) readAt(user ioqueue.User, info Info, loc location, off, n uint32
 		data, dst = buf.B[before:], nil
 	}
 	header := buf.B[:r.headLen]
-	if r.from == loc.off {
-		err = s.readSegment(f, buf.B, dst, r.from)
-	} else if err = s.readSegment(f, data, nil, r.at); err == nil {
+	wanted := buf.B[before-int(r.at-r.from):] // from r.from on, without dst
+	if dst == nil {
+		err = s.readOwn(f, wanted, r.from)
+	} else {
+		err = s.readSegment(f, wanted, dst, r.from)
+	}
+	if err == nil && r.from != loc.off {
 		header, err = s.readHead(f, loc, header)
+	}
+	if errors.Is(err, errUnresponsive) {
+		return Blocks{}, err // the disk may still write to buf
 	}
 	if err != nil {
 		buf.Release()
-		if errors.Is(err, errUnresponsive) {
-			return Blocks{}, err
-		}
 		return Blocks{}, fmt.Errorf("segment: blob %v in segment %d at %d: %w: %w", key.Blob, loc.seg, loc.off, err, cluster.EIO)
 	}
 	sums, ok := s.sumsOf(header, info, loc, len(data))

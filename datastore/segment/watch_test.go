@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/cluster/background"
 	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
@@ -133,6 +135,32 @@ func TestCallersLeaveHungDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAbandonedReadKeepsItsBuffer lets a hung read end after its caller has given up. It must not write to
+// memory that the pool has handed out since.
+func TestAbandonedReadKeepsItsBuffer(t *testing.T) {
+	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
+		release := d.hang(errorfs.OpFileReadAt, segPrefix)
+		if _, err := d.Read(bg, key(1), 0, 1); !errors.Is(err, cluster.EDISK) {
+			t.Errorf("got %v, want EDISK", err)
+		}
+		var taken []*bufpool.Buffer
+		for size := bufpool.Align; size <= 64<<10; size *= 2 {
+			for range 16 {
+				b := bufpool.Get(size)
+				clear(b.B)
+				taken = append(taken, b)
+			}
+		}
+		release()
+		d.mustRecover(t)
+		for _, b := range taken {
+			if slices.Max(b.B) != 0 {
+				t.Errorf("the disk has written to another user's buffer of %d bytes", len(b.B))
+			}
+		}
+	})
 }
 
 // TestCachedIndexHidesNoHang hangs the read of a blob, on a file system that cannot say what is cached. Reads of the

@@ -190,7 +190,7 @@ func (fr *fileReader) fetch(r *Request, rd *reading, f File, a *Attr, off, end u
 	b := fr.prefetcher.note(r, f, a, rd.segs, off, end, a.Size)
 	err := fr.loader.fetch(r, rd, rd.segs, off, end, b)
 	if err == nil && rd.cold {
-		fr.prefetcher.noteWait(r, f, a, off, end, a.Size)
+		fr.prefetcher.noteWait(r, f, a, rd.segs, off, end, a.Size)
 	}
 	return err
 }

@@ -111,14 +111,39 @@ func (pf *prefetcher) note(r *Request, f File, a *Attr, segs []segment, off, end
 }
 
 // noteWait records that a read which was passed to note has had to wait for its data.
-func (pf *prefetcher) noteWait(r *Request, f File, a *Attr, off, end, size uint64) {
+func (pf *prefetcher) noteWait(r *Request, f File, a *Attr, segs []segment, off, end, size uint64) {
 	switch w := pf.cfg.window(a.Class.ReadAhead, pf.cache.Limit()); {
 	case w.bytes == 0 || r.striped:
 	case off == 0:
 		pf.noteSiblingWait(r, f, size)
+		pf.noteSealedWait(r, f, a, segs)
 	case !w.fixed:
 		pf.streams.waited(f.ID(), off, end)
 	}
+}
+
+// An epochWatcher is a Controller that warms a sealed tree when a user begins to read all of it.
+type epochWatcher interface {
+	// NoteMiss must not block, or keep the groups of call.Cred.
+	NoteMiss(call ControlCall, size, treeBytes uint64)
+}
+
+// noteSealedWait tells the epochWatcher that a read of the start of a file has waited, if the file is small and sealed.
+func (pf *prefetcher) noteSealedWait(r *Request, f File, a *Attr, segs []segment) {
+	watcher, ok := pf.cfg.Control.(epochWatcher)
+	if !ok || a.Seal == 0 || a.Size > maxSibling || !f.Live() {
+		return
+	}
+	w := pf.windowFor(a, segs)
+	seal, ok := pf.View.Seal(a.Seal)
+	if !ok || (w.remote && !w.fixed) {
+		return
+	}
+	dir := File{Volume: pf.ID, Ino: seal.Dir}
+	if top, ok := pf.View.Inode(r.export.Ino); ok && top.Seal == a.Seal { // the client sees only that part of the tree
+		dir.Ino = top.Ino
+	}
+	watcher.NoteMiss(ControlCall{Cred: r.cred, Dir: dir, Payer: r.control.Payer}, a.Size, seal.Bytes)
 }
 
 // noteStripedRead is noteRead for remote data at a data server. That sees only the reads of the blobs whose

@@ -10,11 +10,12 @@ const nobody = 65534
 // controlGrant returns what user, before squashing, may do in a vfs.ControlDir of o's export.
 func (o *Object) controlGrant(user vfs.Cred) vfs.ControlGrant {
 	g := o.grant
+	payer := vfs.Payer{Limits: o.Limiter(), UID: user.UID} // reads can start a warm-up in any export
 	if !g.selfService() {
-		return vfs.ControlGrant{}
+		return vfs.ControlGrant{Payer: payer}
 	}
 	squashed := g.AllSquash || g.RootSquash && user.UID == 0 || user.UID == nobody
-	return vfs.ControlGrant{Enabled: true, Client: g.host, Squashed: squashed, Payer: vfs.Payer{Limits: g.limiter, UID: user.UID}}
+	return vfs.ControlGrant{Enabled: true, Client: g.host, Squashed: squashed, Payer: payer}
 }
 
 // selfService accepts a nil grant.

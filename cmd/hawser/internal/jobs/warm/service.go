@@ -34,6 +34,7 @@ const (
 	Load     Op = "load"
 	Unpin    Op = "unpin"
 	UnpinAll Op = "unpin-all"
+	Announce Op = "announce" // User reads the directory Epoch through the node From
 )
 
 const (
@@ -44,7 +45,10 @@ const (
 	maxSpread     = 16 // the most nodes that count for that
 	parallelLoads = 8
 	remoteLoads   = 32 // in parallel, to hide the latency of object storage
-	callTimeout   = 5 * time.Minute
+	// The warm-up of an epoch must outrun readers that have dozens of threads.
+	epochFrames = 1024
+	epochLoads  = 128
+	callTimeout = 5 * time.Minute
 )
 
 // A Frame is the part of a blob that starts at a multiple of blobcache.Frame.
@@ -63,10 +67,18 @@ type Request struct {
 	Spread []cluster.NodeID `json:"spread,omitempty"`
 	// User, if set, is the user whose turns the loads take, instead of those of background work.
 	User *uint32 `json:"user,omitempty"`
+	// Epoch, if set, is the sealed directory that User has begun to read. Such a Load is not sent to other nodes.
+	Epoch cluster.Ino    `json:"epoch,omitempty"`
+	From  cluster.NodeID `json:"from,omitempty"`
 }
 
 // FrameLimit returns how many frames the request may have.
-func (q *Request) FrameLimit() int { return maxFrames * min(max(len(q.Spread), 1), maxSpread) }
+func (q *Request) FrameLimit() int {
+	if q.Epoch != 0 {
+		return epochFrames
+	}
+	return maxFrames * min(max(len(q.Spread), 1), maxSpread)
+}
 
 // A Share says how much of a dataset a node has loaded, and how much it has left to other nodes, in bytes.
 type Share struct {
@@ -86,10 +98,14 @@ type Tiers struct {
 const userShare = 4
 
 // UserBudget returns how many bytes a user's warm-up may load into the tier that warm-ups fill.
-func (t Tiers) UserBudget() uint64 {
+// An epoch whose tree does not fit into that tier gets nothing.
+func (t Tiers) UserBudget(user *User) uint64 {
 	tier := t.Memory
 	if t.Disk.Limit > 0 {
 		tier = t.Disk
+	}
+	if user.EpochBytes > uint64(max(tier.Limit-tier.Pinned, 0)) {
+		return 0
 	}
 	return uint64(max((tier.Limit-tier.Pinned)/userShare, blobcache.Frame))
 }
@@ -97,6 +113,8 @@ func (t Tiers) UserBudget() uint64 {
 // A User is the user of a mount for whom a warm-up runs.
 type User struct {
 	Cred cluster.Cred
+	// EpochBytes is the size of the sealed tree if the user's reads have started the warm-up, and 0 if the user has asked for it.
+	EpochBytes uint64
 	// Bandwidth returns the user's limit in bytes per second.
 	Bandwidth func() uint64
 	// Charge takes the bytes of each batch after it is loaded, and waits until the user's limits allow them.
@@ -120,6 +138,8 @@ type Service struct {
 	Peer   *peer.Endpoint
 	FS     func() *vfs.System      // returns nil while the node does not serve NFS
 	Homes  func() []cluster.NodeID // see home.Config.Members
+	// ShareEpoch receives the announcements of other nodes.
+	ShareEpoch func(dir vfs.File, uid uint32)
 }
 
 // Call executes q on a node.
@@ -173,6 +193,10 @@ func (s *Service) execute(ctx context.Context, q Request) (t Result, err error) 
 		}
 	case UnpinAll:
 		err = fs.Cache().UnpinAll(ctx)
+	case Announce:
+		if q.User != nil && q.From != s.Member.Self() {
+			s.ShareEpoch(vfs.File{Volume: q.Volume, Ino: q.Epoch}, *q.User)
+		}
 	default:
 		err = cluster.ENOTSUP
 	}
@@ -198,6 +222,9 @@ func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) (share Sh
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelLoads)
+	if q.Epoch != 0 {
+		g.SetLimit(epochLoads)
+	}
 	if slices.ContainsFunc(q.Frames, func(f Frame) bool { b, _ := v.View().Blob(f.Blob); return b.Remote != 0 }) {
 		g.SetLimit(remoteLoads)
 	}

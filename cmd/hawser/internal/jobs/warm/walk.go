@@ -1,8 +1,10 @@
 package warm
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -30,9 +32,9 @@ var ErrLimit = errors.New("the warm-up has reached its share of the caches")
 
 // Walk passes the frames of the files at or below root to send, in batches, with the counts so far. It
 // asks limit for the size of each batch. The last batch may be empty. Unless user is nil, it omits
-// what that user cannot list or read.
+// what that user cannot list or read. For an epoch, it also omits what the files' classes do not read ahead.
 func Walk(
-	ctx context.Context, view func() volume.View, root cluster.Attr, user *cluster.Cred, limit func() int, send func([]Frame, Counts) error,
+	ctx context.Context, view func() volume.View, root cluster.Attr, user *User, limit func() int, send func([]Frame, Counts) error,
 ) error {
 	w := walker{view: view, user: user, send: send, limit: limit, size: limit(), seen: map[Frame]bool{}}
 	if err := treewalk.Walk(ctx, view().ReadDir, treewalk.Entry{Ino: root.Ino, Type: root.Type}, treewalk.Rules{}, w.visit); err != nil {
@@ -43,7 +45,7 @@ func Walk(
 
 type walker struct {
 	view   func() volume.View
-	user   *cluster.Cred // may be nil
+	user   *User // may be nil
 	send   func([]Frame, Counts) error
 	seen   map[Frame]bool // packed files share frames
 	batch  []Frame
@@ -58,7 +60,7 @@ func (w *walker) readable(n *treewalk.Node) bool {
 		want |= volume.MayExec
 	}
 	a, ok := w.view().Inode(n.Ino)
-	return ok && volume.Allowed(&a, w.user, want)
+	return ok && volume.Allowed(&a, &w.user.Cred, want)
 }
 
 func (w *walker) visit(n *treewalk.Node) error {
@@ -75,6 +77,9 @@ func (w *walker) visit(n *treewalk.Node) error {
 			return len(extents) < page
 		})
 		for i := range extents {
+			if w.user != nil && w.user.EpochBytes > 0 && !w.readsAhead(n.Ino, extents[i].Blob) {
+				continue
+			}
 			if err := w.extent(&extents[i]); err != nil {
 				return err
 			}
@@ -84,6 +89,14 @@ func (w *walker) visit(n *treewalk.Node) error {
 			return nil
 		}
 	}
+}
+
+// readsAhead reports whether a file's class lets an epoch load one of its blobs. A bucket's requests cost
+// money, so its blobs need a fixed read-ahead.
+func (w *walker) readsAhead(file cluster.Ino, blob cluster.BlobID) bool {
+	a, _ := w.view().Inode(file)
+	b, _ := w.view().Blob(blob)
+	return a.Class.ReadAhead != cluster.NoReadAhead && (b.Remote == 0 || a.Class.ReadAhead != cluster.AdaptiveReadAhead)
 }
 
 func (w *walker) extent(e *volume.Extent) error {
@@ -116,5 +129,7 @@ func (w *walker) extent(e *volume.Extent) error {
 func (w *walker) flush() error {
 	batch := w.batch
 	w.batch = nil
+	// Blobs get their ids in about the order in which the disks store them.
+	slices.SortStableFunc(batch, func(a, b Frame) int { return cmp.Compare(a.Blob, b.Blob) })
 	return w.send(batch, w.counts)
 }

@@ -23,20 +23,25 @@ type cacheService struct {
 
 const cacheStatusTimeout = 3 * time.Second
 
-// Caches returns the cache usage of every node with the nfs role.
-func (svc *cacheService) Caches(ctx context.Context) ([]api.NodeCache, error) {
+// askAll sends a quick request to every node with the nfs role, and returns the usage of their caches.
+func (svc *cacheService) askAll(ctx context.Context, q warm.Request) ([]api.NodeCache, error) {
 	run, err := svc.newCacheRun(nil)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cacheStatusTimeout)
 	defer cancel()
-	run.call(ctx, warm.Request{Op: warm.Status}, warm.Counts{})
+	run.call(ctx, q, warm.Counts{})
 	list := make([]api.NodeCache, len(run.results))
 	for i, r := range run.results {
 		list[i] = r.NodeCache
 	}
 	return list, nil
+}
+
+// Caches returns the cache usage of every node with the nfs role.
+func (svc *cacheService) Caches(ctx context.Context) ([]api.NodeCache, error) {
+	return svc.askAll(ctx, warm.Request{Op: warm.Status})
 }
 
 // Warm loads a tree into the caches of the selected nodes, or unpins it. Unless nodes are named, data
@@ -79,15 +84,13 @@ func (svc *cacheService) walk(
 	if homes := svc.caches.Homes(); q.Op == warm.Load && !run.named && len(homes) > 1 {
 		q.Spread = homes
 	}
-	var cred *cluster.Cred
 	limit := q.FrameLimit
 	if user != nil {
 		run.call(ctx, warm.Request{Op: warm.Status}, warm.Counts{}) // for the sizes of the caches
-		cred = &user.Cred
 		limit = func() int { return run.framesFor(user, q.FrameLimit()) }
 	}
 	reported, active := time.Now(), true
-	err := warm.Walk(ctx, tree.view, tree.root, cred, limit, func(frames []warm.Frame, counts warm.Counts) error {
+	err := warm.Walk(ctx, tree.view, tree.root, user, limit, func(frames []warm.Frame, counts warm.Counts) error {
 		if err := tree.check(); err != nil {
 			return err
 		}

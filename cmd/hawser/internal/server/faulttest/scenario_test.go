@@ -84,6 +84,7 @@ var gate = []string{
 	"TestLostReplies/kill/volume-leader",
 	"TestCrashAfterClose/lost",
 	"TestCounts/commits",
+	"TestEpochs/first",
 	"TestStoreFaults/failing/follower",
 	"TestNodeDataFaults/full/both-leader",
 	"TestWipedReplica/group1/volume-leader",

@@ -20,7 +20,7 @@ func (n *Node) startCaches() *warm.Service {
 	}
 	n.homes = home.New(home.Config{Self: n.member.Self(), Members: n.data.Homes, Call: n.data.CallHome, Logger: n.log})
 	n.peer.Handle(peer.ServiceHome, home.Server(n.readForPeer).Handle)
-	s := &warm.Service{Member: n.member, Peer: n.peer, FS: n.fileSystem, Homes: n.data.Homes}
+	s := &warm.Service{Member: n.member, Peer: n.peer, FS: n.fileSystem, Homes: n.data.Homes, ShareEpoch: n.users.ShareEpoch}
 	n.peer.Handle(peer.ServiceCache, s.Handle)
 	return s
 }

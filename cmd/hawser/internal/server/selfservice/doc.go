@@ -4,7 +4,7 @@
 // Package vfs presents that directory, checks the permissions and commits the changes, and the volume's state
 // machine decides what a user's seal may cover. This package computes the reports (reports.go, status.go and warm.go),
 // limits them for each user (tasks.go), refuses the seals that would keep a rule or a job from its work, and
-// records the changes in the audit log.
+// records the changes in the audit log. It also starts a warm-up for a user who begins to read a sealed tree (epoch.go).
 //
 // # Limits
 //

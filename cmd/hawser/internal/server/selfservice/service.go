@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/warm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/twogen"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -37,6 +38,8 @@ type Config struct {
 	Admit func(ctx context.Context, uid uint32)
 	// Warm loads the files below root that a user can read, and returns a result for each node.
 	Warm func(ctx context.Context, v *member.Volume, root cluster.Attr, user warm.User) ([]api.WarmResult, error)
+	// AnnounceEpoch has the other nodes call ShareEpoch.
+	AnnounceEpoch func(ctx context.Context, dir vfs.File, uid uint32) error
 }
 
 // A Service is the vfs.Controller of a node.
@@ -46,6 +49,7 @@ type Service struct {
 
 	mu      sync.Mutex
 	changes map[uint32]*rate.Limiter // by user
+	epochs  twogen.Map[taskKey, *epoch]
 }
 
 // New returns a Service, which the caller must close.

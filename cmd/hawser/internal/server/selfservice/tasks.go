@@ -217,6 +217,15 @@ func (t *taskTable) unshare(key taskKey, x *task) {
 	}
 }
 
+// launch begins a task whose result nobody awaits, unless a limit does not allow it, or the key has an unfinished warm-up.
+func (t *taskTable) launch(key taskKey, payer vfs.Payer, l lane, work computation) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ctx.Err() == nil && t.shared[key] == nil {
+		t.start(key, &payer, l, work)
+	}
+}
+
 // start begins a task, or returns nil if its user has too many. The caller holds mu.
 func (t *taskTable) start(key taskKey, payer *vfs.Payer, l lane, work computation) *task {
 	who := userLane{key.uid, l}
@@ -236,6 +245,7 @@ func (t *taskTable) start(key taskKey, payer *vfs.Payer, l lane, work computatio
 		t.shared[key] = x
 	}
 	t.wg.Go(func() {
+		defer cancel(nil)
 		x.text, x.err = t.compute(ctx, x, who, user, work)
 		if x.err != nil && errors.Is(context.Cause(ctx), errCancelled) {
 			x.err = errCancelled

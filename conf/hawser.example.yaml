@@ -66,7 +66,7 @@ store:
 repair:
   # time a node or disk may be unavailable before its data is re-replicated, and a node's votes move (1s to 720h)
   after: 10m
-  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 200MiB for each SSD of the node, up to 1500MiB, and 25MiB for each other disk, but at least 100MiB (0, or 1MiB to 100GiB)
+  # inbound limit per node, in bytes per second; throttled further when clients compete for resources, unless one more failure would lose data; 0: 200MiB for each SSD of the node, up to 1500MiB, and 25MiB for each other disk, but at least 100MiB, of which one disk takes up to 200MiB (0, or 1MiB to 100GiB)
   rate: 0B
   # replica sets moved concurrently per volume; the volume leader's value applies; 0: as many as the disks admit (0, or 1 to 64)
   parallel: 0

@@ -65,22 +65,12 @@ type PullLimits struct {
 }
 
 // RateByDisks is a value of PullLimits.Rate. It limits each store to pace.DiskPullRate, and the
-// server to the pace.NodePullRate of its stores. SSDs have higher rates.
+// server to the pace.NodePullRate of its stores, of which an SSD counts as several.
 const RateByDisks = math.MinInt64
 
-const (
-	ssdPullRate = 400 << 20 // bytes per second that one SSD fetches
-	// An SSD adds as much to the server's rate as ssdWeight other disks. All SSDs together count
-	// as at most maxSSDWeight disks, which use half of a 25 Gbit/s link.
-	ssdWeight    = 8
-	maxSSDWeight = 60
-)
-
-// isSSD reports whether a store is known to be on an SSD.
-func isSSD(st Store) bool {
-	classed, ok := st.(interface{ DiskClass() cluster.DiskClass })
-	return ok && classed.DiskClass() == cluster.SSD
-}
+// In the server's rate, an SSD counts as ssdWeight other disks. All SSDs together count as at most
+// maxSSDWeight disks, which use half of a 25 Gbit/s link.
+const ssdWeight, maxSSDWeight = 8, 60
 
 // A puller fetches blobs for the stores of a server.
 type puller struct {
@@ -99,27 +89,24 @@ type intake struct {
 	rate, nodeRate *pace.Yielding
 }
 
-// pullRates returns the rates that a value of PullLimits.Rate gives the server and one of its stores.
-func (s *Server) pullRates(setting int64, id cluster.StoreID) (node, store int64) {
+// pullRates returns the rates that a value of PullLimits.Rate gives the server and each store.
+func (s *Server) pullRates(setting int64) (node, store int64) {
 	if setting != RateByDisks {
 		return setting, 0
 	}
 	stores, ssds := *s.stores.Load(), 0
 	for _, st := range stores {
-		if isSSD(st) {
+		if classed, ok := st.(interface{ DiskClass() cluster.DiskClass }); ok && classed.DiskClass() == cluster.SSD {
 			ssds++
 		}
 	}
-	node = pace.NodePullRate(len(stores) - ssds + min(ssds*ssdWeight, maxSSDWeight))
-	if isSSD(stores[id]) {
-		return node, ssdPullRate
-	}
-	return node, pace.DiskPullRate
+	disks := len(stores) - ssds + min(ssds*ssdWeight, maxSSDWeight)
+	return pace.NodePullRate(disks), pace.DiskPullRate
 }
 
 // intake returns a store's intake, with the rates that apply now.
 func (s *Server) intake(p *puller, id cluster.StoreID) *intake {
-	nodeRate, storeRate := s.pullRates(p.setting.Load(), id)
+	nodeRate, storeRate := s.pullRates(p.setting.Load())
 	in := p.intakes.get(id, func() *intake {
 		l := &p.limits
 		return &intake{
@@ -145,7 +132,7 @@ func (s *Server) Pulls(c *Client, l PullLimits) {
 	if l.Waiting <= 0 {
 		l.Waiting = 256
 	}
-	rate, _ := s.pullRates(l.Rate, 0)
+	rate, _ := s.pullRates(l.Rate)
 	p := &puller{client: c, limits: l, rate: pace.NewYielding(rate, l.Busy)}
 	p.setting.Store(l.Rate)
 	s.pulls.Store(p)

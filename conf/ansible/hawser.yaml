@@ -225,9 +225,9 @@
       ansible.builtin.debug:
         msg: "{{ steps | select | list }}"
       vars:
-        installing: "{{ states | selectattr('installs') | map(attribute='host') | join(', ') }}"
-        reloading: "{{ members | selectattr('reconfigures') | map(attribute='host') | join(', ') }}"
-        joining: "{{ states | rejectattr('member') | map(attribute='host') | reject('==', hawser_first) | join(', ') }}"
+        installing: "{{ states | selectattr('installs') | map(attribute='host') | sort | join(', ') }}"
+        reloading: "{{ members | selectattr('reconfigures') | map(attribute='host') | sort | join(', ') }}"
+        joining: "{{ states | rejectattr('member') | map(attribute='host') | reject('==', hawser_first) | sort | join(', ') }}"
         steps:
           - "{{ 'Install the package on ' ~ installing if installing else '' }}"
           - "{{ 'Reload ' ~ reloading ~ ', and restart all members if a setting needs that' if reloading else '' }}"

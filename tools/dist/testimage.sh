@@ -66,12 +66,11 @@ runroot = "$work/podman/run"
 END
 cat >"$CONTAINERS_CONF" <<END
 [containers]
-cgroups = "disabled"
 default_ulimits = []
 [engine]
 cgroup_manager = "cgroupfs"
 events_logger = "none"
-runtime = "crun"
+runtime = "runc"
 tmp_dir = "$work/podman/tmp"
 END
 line=$(grep '^    podman ' docs/install.md)

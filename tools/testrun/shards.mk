@@ -135,7 +135,7 @@ shard-model:
 shard-mutations:
 	@$(SHARD_TEST) -run '^$(MUTATION_TESTS)$$' ./$(FAULTTEST)
 
-package_PACKAGES  = rpm binutils gpg gpg-agent gpgv $(if $(IS_WIDE),,umoci runc podman crun libnfs-utils jq)
+package_PACKAGES  = rpm binutils gpg gpg-agent gpgv $(if $(IS_WIDE),,umoci runc podman libnfs-utils jq)
 package_PROGRAMS := nfpm
 shard-package:
 	@$(SHARD) $(MAKE_AGAIN) test-package

@@ -9,8 +9,6 @@ hawser:
         peer: 10.0.0.0/24
         nfs: [10.0.0.0/24]
         metrics: 10.0.0.0/24
-      addresses:
-        failback: auto
     # Each run adds what is missing of this cluster file. It has no exports, which would replace those of `hawser export`.
     hawser_cluster:
       volumes:

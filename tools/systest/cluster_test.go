@@ -114,12 +114,30 @@ func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory 
 // startNodes starts n nodes that belong to no cluster.
 func startNodes(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
+	return startNodesIn(t, newLab(t, n, clients), n, config, prepare...)
+}
+
+// newLab creates a lab, which is removed when the test ends.
+func newLab(t *testing.T, hosts, clients int) *kclient.Lab {
+	t.Helper()
 	needKernels(t)
 	serverproc.DependOnSource(t)
-	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), n, clients)
+	t.TempDir() // makes the test remove all its directories after the guests have ended
+	lab, err := kclient.NewLab(fmt.Sprintf("hs%05d", rand.IntN(100_000)), hosts, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() {
+		if err := lab.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return lab
+}
+
+// startNodesIn starts n nodes that belong to no cluster on the first hosts of a lab.
+func startNodesIn(t *testing.T, lab *kclient.Lab, n int, config string, prepare ...func(directory string)) *testCluster {
+	t.Helper()
 	c := &testCluster{t: t, lab: lab, dir: t.TempDir()}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -127,9 +145,6 @@ func startNodes(t *testing.T, n, clients int, config string, prepare ...func(dir
 		}
 		for i := range c.nodes {
 			c.kill(i + 1)
-		}
-		if err := lab.Close(); err != nil {
-			t.Error(err)
 		}
 	})
 	for i := 1; i <= n; i++ {

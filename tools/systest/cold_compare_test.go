@@ -1,134 +1,248 @@
 package systest
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"os"
-	"path/filepath"
-	"sync"
+	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/tools/kclient"
 )
 
 const (
-	coldNodes   = 6
-	coldLatency = 5 * time.Millisecond
+	coldCopiesDir = "copies"
+	coldCodedDir  = "coded"
+	coldLinkRate  = "200mbit"
+	coldSample    = 112 << 10 // the bytes of a small file
 )
 
-// A coldJob is a workload on a dataset of the work program.
+// A coldRoute is the way in which a job reaches a system.
+type coldRoute int
+
+const (
+	byOwnClient    coldRoute = iota // through one front-end
+	byKernel                        // through one front-end
+	byLimitedLinks                  // with the project's own client, through all front-ends
+)
+
+// A coldJob reads a dataset of the work program, or writes one with a thread for each directory.
 type coldJob struct {
 	name, dir         string
+	route             coldRoute
 	dirs, files, size int // files counts those of one directory
-	unit              int // the bytes that count as 1 in the rate
-	readers           int
+	readers           int // 0 for a checkpoint
 	shuffled          bool
 }
 
-// Each job has its own files, so that no job warms the data of the next.
+// Each job has its own files, so that no job warms the data of the next. The warm-ups are not
+// measured. They let new processes connect to each other and allocate their buffers.
 var (
-	coldReads = []coldJob{
-		{name: "files of a shuffled epoch", dir: "data/train", dirs: 16, files: 125, size: 112 << 10, unit: 112 << 10, readers: 8, shuffled: true},
-		{name: "files of an epoch in order", dir: "data/test", dirs: 4, files: 200, size: 112 << 10, unit: 112 << 10, readers: 1},
-		{name: "MiB of a model", dir: "data/model", dirs: 1, files: 2, size: 192 << 20, unit: 1 << 20, readers: 1},
+	coldWarmUps = []coldJob{
+		{name: "MiB of a warm-up read", dir: "warm-up", dirs: 32, files: 1, size: 4 << 20, readers: 32},
+		{name: "MiB of a warm-up write", dir: coldCopiesDir + "/warm-up", dirs: 32, files: 1, size: 4 << 20},
 	}
-	coldCheckpoint = coldJob{name: "MiB of a checkpoint", dirs: 4, files: 1, size: 32 << 20, unit: 1 << 20, readers: 4}
+	coldJobs = []coldJob{
+		{name: "files of a shuffled epoch", dir: "train", route: byKernel, dirs: 32, files: 125, size: coldSample, readers: 8, shuffled: true},
+		{name: "files of an epoch in order", dir: "test", route: byKernel, dirs: 8, files: 150, size: coldSample, readers: 1},
+		{name: "MiB of a model", dir: "model", route: byKernel, dirs: 2, files: 1, size: 512 << 20, readers: 1},
+		{name: "files of a shuffled epoch, 64 threads", dir: "train64", dirs: 64, files: 125, size: coldSample, readers: 64, shuffled: true},
+		{name: "MiB of a model, 64 threads", dir: "model64", dirs: 64, files: 1, size: 24 << 20, readers: 64},
+		{name: "MiB of a checkpoint", dir: coldCopiesDir + "/kernel", route: byKernel, dirs: 4, files: 1, size: 128 << 20},
+		{name: "MiB of a checkpoint, 64 threads", dir: coldCopiesDir + "/threads", dirs: 64, files: 1, size: 12 << 20},
+		{name: "MiB of a checkpoint, limited links", dir: coldCopiesDir + "/links", route: byLimitedLinks, dirs: 64, files: 1, size: 4 << 20},
+		{name: "MiB of a checkpoint, limited links, 4+2", dir: coldCodedDir + "/links", route: byLimitedLinks, dirs: 64, files: 1, size: 4 << 20},
+	}
 )
 
-func checkpointOfTurn(turn int) coldJob {
-	job := coldCheckpoint
-	job.dir = fmt.Sprint("checkpoints/", turn)
-	return job
-}
+func (j coldJob) writes() bool { return j.readers == 0 }
 
 func (j coldJob) bytes() float64 { return float64(j.dirs * j.files * j.size) }
 
-func (j coldJob) writeArgs() string {
-	return fmt.Sprintf("dataset-write %s %d %d %d", j.dir, j.dirs, j.files, j.size)
+// units returns what the job's rate counts: small files, or else MiB.
+func (j coldJob) units() float64 { return j.bytes() / float64(min(j.size, 1<<20)) }
+
+// leastDiskBytes returns how many bytes the disks must transfer for each byte of the job.
+func (j coldJob) leastDiskBytes() float64 {
+	switch {
+	case !j.writes():
+		return 0.98
+	case strings.HasPrefix(j.dir, coldCodedDir):
+		return 1.5
+	}
+	return 3
 }
 
-func (j coldJob) readArgs(turn int) string {
+// inTurn gives a checkpoint the directory of a turn.
+func (j coldJob) inTurn(turn int) coldJob {
+	if j.writes() {
+		j.dir += fmt.Sprint(turn)
+	}
+	return j
+}
+
+// shrunk divides the number of small files, or the size of large ones.
+func (j coldJob) shrunk(divisor int) coldJob {
+	if j.files > 1 {
+		j.files = max(1, j.files/divisor)
+	} else {
+		j.size = max(1<<20, j.size/divisor)
+	}
+	return j
+}
+
+func (j coldJob) writeArgs(servers string) string {
+	return fmt.Sprintf("train-write %s %s %d %d %d", servers, j.dir, j.dirs, j.files, j.size)
+}
+
+func (j coldJob) readArgs(servers string, turn int) string {
 	seed := 0
 	if j.shuffled {
 		seed = turn
 	}
-	return fmt.Sprintf("dataset-read %s %d %d %d %d %d", j.dir, j.dirs, j.files, j.size, j.readers, seed)
+	return fmt.Sprintf("train-read %s %s %d %d %d %d %d", servers, j.dir, j.dirs, j.files, j.size, cmp.Or(j.readers, j.dirs), seed)
 }
 
-// A coldServer is a contender on slow disks.
-type coldServer struct {
-	contender
-	disks       []slowDisk
-	cpuSeconds  func(*testing.T) float64
-	emptyCaches func() (addr string) // returns the address to mount
-	turns       int
+func (j coldJob) args(servers string, turn int) string {
+	if j.writes() {
+		return j.writeArgs(servers)
+	}
+	return j.readArgs(servers, turn)
 }
 
 // TestAgainstCephFSCold runs a training job's reads and checkpoints on six nodes, in turns with
-// nfs-ganesha on CephFS with six OSDs. Both have slow disks, keep three copies, encrypt their
-// internal traffic, and begin each turn with empty caches. The test checks that all data is
-// correct and comes from the disks. It prints ratios and costs, and judges none.
+// nfs-ganesha on CephFS with six OSDs. Both have slow disks, encrypt their internal traffic, and
+// begin each turn with new processes and empty caches. The test checks that all data is correct
+// and comes from the disks. It prints ratios and costs, and judges none.
+//
+// HAWSER_COMPARE_WITH names a second Hawser program, which then takes turns too.
+// HAWSER_COMPARE_SECONDS omits further turns that would end later. HAWSER_COMPARE_SHRINK divides the jobs' sizes.
 func TestAgainstCephFSCold(t *testing.T) {
 	runs := compareRuns(t)
-	needKernels(t)
-	c, ours := startColdCluster(t)
-	theirs := startColdCephFS(c)
-	servers := map[contender]*coldServer{ours.contender: ours, theirs.contender: theirs}
-	k := c.client(1, "1G")
-	for _, s := range servers {
-		k.inFreshMount(s.addr, "vers=4.2", "mkdir data checkpoints")
-		for _, job := range coldReads {
-			k.timeWork(s.addr, job.writeArgs())
-		}
+	deadline := time.Now().Add(time.Duration(numberInEnv(t, "HAWSER_COMPARE_SECONDS", 3600)) * time.Second)
+	b := newColdBench(t)
+	m := comparison{hawser: []contender{b.add("Hawser", newColdHawser(t, b.lab, hawser))}}
+	if other := os.Getenv("HAWSER_COMPARE_WITH"); other != "" {
+		m.hawser = append(m.hawser, b.add("other", newColdHawser(t, b.lab, other)))
 	}
-	c.must(1, "dataset", "seal", "/main/data")
-	c.must(1, "class", "set", "/main/checkpoints", "consistency=relaxed")
+	m.peers = []contender{b.add("CephFS", newColdCeph(t, b.lab))}
+	b.kernel = (&testCluster{t: t, lab: b.lab}).client(1, "1G")
 
-	spent := costs{}
-	comparison{runs, []contender{ours.contender}, []contender{theirs.contender}}.run(t, func(s contender) rates {
-		return servers[s].turn(k, spent)
-	})
-	spent.log(t)
-	for _, s := range servers {
-		addr := s.emptyCaches()
-		for turn := 1; turn <= runs; turn++ {
-			k.timeWork(addr, checkpointOfTurn(turn).readArgs(turn))
-		}
+	results := turnRates{}
+	var lastTurn time.Duration
+	for b.turn == 0 || b.turn < runs && time.Until(deadline) > lastTurn {
+		b.turn++
+		began := time.Now()
+		m.takeTurn(t, results, b.runJobs)
+		lastTurn = time.Since(began)
+	}
+	b.logf("the medians of %d turns:", b.turn)
+	m.report(t, results)
+	b.spent.log(t)
+	b.logf("the measurements have ended")
+	for _, s := range slices.Concat(m.hawser, m.peers) {
+		b.verifyCheckpoints(s)
 	}
 }
 
-// turn empties the server's caches and runs each job once.
-func (s *coldServer) turn(k *client, spent costs) rates {
-	t, r := k.t, rates{}
-	s.turns++
-	addr := s.emptyCaches()
-	measure := func(job coldJob, args string) (readPerByte, writtenPerByte float64) {
-		before, cpuBefore := usageOfDisks(t, s.disks), s.cpuSeconds(t)
-		seconds := k.timeWork(addr, args)
-		after, cpuAfter := usageOfDisks(t, s.disks), s.cpuSeconds(t)
-		units := job.bytes() / float64(job.unit)
-		r[job.name] = units / seconds
-		spent.add(job.name+": ms of the servers' CPU time for each", s.contender, (cpuAfter-cpuBefore)*1000/units)
-		spent.add(job.name+": ms of the disks' CPU time for each", s.contender, (after.cpuSeconds-before.cpuSeconds)*1000/units)
-		spent.add(job.name+": disk reads for each", s.contender, (after.reads-before.reads)/units)
-		spent.add(job.name+": disk writes for each", s.contender, (after.writes-before.writes)/units)
-		return (after.bytesRead - before.bytesRead) / job.bytes(), (after.bytesWritten - before.bytesWritten) / job.bytes()
+func numberInEnv(t *testing.T, name string, unset int) int {
+	text := cmp.Or(os.Getenv(name), strconv.Itoa(unset))
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		t.Fatalf("%s=%s: want a positive number", name, text)
 	}
-	for _, job := range coldReads {
-		read, _ := measure(job, job.readArgs(s.turns))
-		spent.add(job.name+": bytes read per byte", s.contender, read)
-		if read < 0.98 {
-			t.Errorf("%s on %s: only %.2f of the data came from the disks", job.name, s.name, read)
+	return n
+}
+
+// A coldBench runs the jobs on each of its systems.
+type coldBench struct {
+	t       *testing.T
+	lab     *kclient.Lab
+	kernel  *client
+	began   time.Time
+	jobs    []coldJob
+	systems map[contender]coldSystem
+	turn    int // from 1
+	spent   costs
+}
+
+func newColdBench(t *testing.T) *coldBench {
+	b := &coldBench{t: t, lab: newLab(t, coldNodes, 1), began: time.Now(), systems: map[contender]coldSystem{}, spent: costs{}}
+	for _, job := range coldJobs {
+		b.jobs = append(b.jobs, job.shrunk(numberInEnv(t, "HAWSER_COMPARE_SHRINK", 1)))
+	}
+	return b
+}
+
+func (b *coldBench) logf(format string, args ...any) {
+	fmt.Fprintf(b.t.Output(), "[%3.0f s] %s\n", time.Since(b.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// add writes the datasets to a new system through its first host, and stops the system.
+func (b *coldBench) add(name string, system coldSystem) contender {
+	b.logf("%s runs", name)
+	var writing errgroup.Group
+	var datasets []string
+	for _, job := range slices.Concat(coldWarmUps, b.jobs) {
+		if !job.writes() {
+			datasets = append(datasets, job.dir)
+			writing.Go(func() error {
+				_, err := b.work(job.writeArgs(b.servers(1)))
+				return err
+			})
 		}
 	}
-	job := checkpointOfTurn(s.turns)
-	_, written := measure(job, job.writeArgs())
-	spent.add(job.name+": bytes written per byte", s.contender, written)
-	if written < 3 {
-		t.Errorf("%s on %s: only %.2f copies reached the disks", job.name, s.name, written)
+	if err := writing.Wait(); err != nil {
+		b.t.Fatal(err)
 	}
-	t.Logf("turn %d of %s: %v", s.turns, s.name, r)
-	return r
+	for _, empty := range []string{coldCopiesDir, coldCodedDir} {
+		b.timeWork(coldJob{dir: empty}.writeArgs(b.servers(1)))
+	}
+	system.tune(datasets)
+	b.logf("%s has the datasets", name)
+	system.stop()
+	s := contender{name: name}
+	b.systems[s] = system
+	return s
+}
+
+// servers returns the work program's name for the NFS servers of some hosts.
+func (b *coldBench) servers(hosts ...int) string {
+	var addrs []string
+	for _, i := range hosts {
+		addrs = append(addrs, b.lab.HostAddr(i)+":2049")
+	}
+	return strings.Join(addrs, ",")
+}
+
+// work runs the work program on the lab's bridge.
+func (b *coldBench) work(args string) (string, error) {
+	program, err := buildWork()
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(b.t.Context(), 20*time.Minute)
+	defer cancel()
+	out, err := b.lab.Command(ctx, 0, program, strings.Fields(args)...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("work %s: %w\n%s", args, err, out)
+	}
+	return string(out), nil
+}
+
+// timeWork runs the work program on the lab's bridge, and returns the seconds that it prints.
+func (b *coldBench) timeWork(args string) float64 {
+	out, err := b.work(args)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return decodeJSON[float64](b.t, out)
 }
 
 // timeWork runs the work program in a new mount with 4 MiB of read-ahead, and returns the seconds that it prints.
@@ -139,90 +253,98 @@ func (k *client) timeWork(addr, args string) float64 {
 	return decodeJSON[float64](k.t, k.inFreshMount(addr, "vers=4.2", readAhead+work+" "+args))
 }
 
-// coldConfig has the default settings. A node's data and metadata share its slow disk, as those of an OSD do.
-const coldConfig = `
-node: {name: n%[1]d, data: %[2]s/slow/data, disks: [%[2]s/slow/disk]}
-listen: {peer: "%[3]s:7420", nfs: ["%[3]s:2049"], admin: %[2]s/admin.sock}
-`
-
-func startColdCluster(t *testing.T) (*testCluster, *coldServer) {
-	s := &coldServer{}
-	// The disks are made before the nodes, so that they are removed after the nodes have ended.
-	var points []string
-	for range coldNodes {
-		disk, point := newSlowDisk(t, coldLatency), t.TempDir()
-		disk.format(t)
-		runHere(t, "mount", disk.device, point)
-		t.Cleanup(func() { runHere(t, "umount", point) })
-		s.disks = append(s.disks, disk)
-		points = append(points, point)
-	}
-	unused := points
-	c := startNodes(t, coldNodes, 1, coldConfig, func(dir string) {
-		if err := os.Symlink(unused[0], filepath.Join(dir, "slow")); err != nil {
-			t.Fatal(err)
+// timeJob runs a job of this turn, and returns its seconds.
+func (b *coldBench) timeJob(job coldJob, frontEnd int) float64 {
+	job = job.inTurn(b.turn)
+	switch job.route {
+	case byKernel:
+		return b.kernel.timeWork(b.lab.HostAddr(frontEnd), job.args("mount", b.turn))
+	case byLimitedLinks:
+		var hosts []int
+		for i := 1; i <= coldNodes; i++ {
+			hosts = append(hosts, i)
+			b.check(b.lab.Shape(i, coldLinkRate))
+			defer func() { b.check(b.lab.Unshape(i)) }()
 		}
-		unused = unused[1:]
-	})
-	c.must(1, "cluster", "init", "--secure", "--name", t.Name())
-	c.joinAll("--token", c.must(1, "cluster", "token"))
-	c.must(1, "export", "add", "/main", "*(rw,no_root_squash)")
-	s.contender = contender{name: "Hawser", addr: c.lab.HostAddr(1)}
-	s.cpuSeconds = c.cpuSeconds
-	s.emptyCaches = func() string {
-		c.restartCold(points...)
-		// Mount a follower. Node 1 has written the datasets, and so has more than its share of them.
-		if c.leader(1) == 2 {
-			return c.lab.HostAddr(3)
-		}
-		return c.lab.HostAddr(2)
+		return b.timeWork(job.args(b.servers(hosts...), b.turn))
 	}
-	return c, s
+	return b.timeWork(job.args(b.servers(frontEnd), b.turn))
 }
 
-// stopTogether stops all running nodes at once.
-func (c *testCluster) stopTogether() {
-	var stopping sync.WaitGroup
-	for _, n := range c.nodes {
-		stopping.Go(func() { c.stop(n.i) })
-	}
-	stopping.Wait()
-}
-
-// restartCold restarts all nodes, and then evicts the files under dirs from the page cache.
-func (c *testCluster) restartCold(dirs ...string) {
-	c.stopTogether()
-	for _, n := range c.nodes {
-		if err := c.launch(n.i); err != nil {
-			c.t.Fatal(err)
-		}
-	}
-	c.waitHealthy(testtier.Guard)
-	for _, dir := range dirs {
-		runHere(c.t, "sync", "--file-system", dir)
-		runHere(c.t, "find", dir, "-ignore_readdir_race", "-type", "f", "-exec", "dd", "if={}", "iflag=nocache", "count=0", "status=none", ";")
+func (b *coldBench) check(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
 	}
 }
 
-func startColdCephFS(c *testCluster) *coldServer {
-	s := &coldServer{}
-	var devices []string
-	for range coldNodes {
-		disk := newSlowDisk(c.t, coldLatency)
-		s.disks = append(s.disks, disk)
-		devices = append(devices, disk.device)
+// runJobs starts a system with empty caches, runs each job once, and stops the system.
+func (b *coldBench) runJobs(s contender) rates {
+	system := b.systems[s]
+	b.logf("turn %d, %s starts", b.turn, s.name)
+	frontEnd := system.start()
+	system.evict()
+	b.logf("turn %d, %s warms up", b.turn, s.name)
+	for _, job := range coldWarmUps {
+		b.timeJob(job, frontEnd)
 	}
-	ceph := c.addPeerHost()
-	ceph.startSecureCephFS(devices)
-	s.contender = contender{name: "CephFS", addr: ceph.addr}
-	s.cpuSeconds = ceph.cpuSeconds
-	s.emptyCaches = func() string {
-		c.stopTogether() // six idle nodes would take CPU time from Ceph
-		ceph.emptyCephCaches()
-		for _, device := range devices {
-			runHere(c.t, "blockdev", "--flushbufs", device)
+	r := rates{}
+	for _, job := range b.jobs {
+		r[job.name] = b.measure(s, job, frontEnd)
+	}
+	b.logf("turn %d, %s stops", b.turn, s.name)
+	system.stop()
+	return r
+}
+
+// measure returns a job's rate, and records its costs. These include the client's mount and unmount.
+func (b *coldBench) measure(s contender, job coldJob, frontEnd int) float64 {
+	before := usageOf(b.t, b.systems[s])
+	seconds := b.timeJob(job, frontEnd)
+	after := usageOf(b.t, b.systems[s])
+
+	diskBytes := after.disks.bytesRead - before.disks.bytesRead
+	diskRequests := after.disks.reads - before.disks.reads
+	if job.writes() {
+		diskBytes = after.disks.bytesWritten - before.disks.bytesWritten
+		diskRequests = after.disks.writes - before.disks.writes
+	}
+	if diskBytes < job.leastDiskBytes()*job.bytes() {
+		b.t.Errorf("%s on %s: the disks transferred only %.2f bytes per byte", job.name, s.name, diskBytes/job.bytes())
+	}
+	rate := job.units() / seconds
+	line := fmt.Sprintf("turn %d, %s, %s: %.0f/s for %.1f s", b.turn, s.name, job.name, rate, seconds)
+	b.spent.add(job.name+": per second", s, rate)
+	for _, cost := range []struct {
+		unit  string
+		value float64
+	}{
+		{"servers' CPU ms each", (after.serverCPU - before.serverCPU) * 1000 / job.units()},
+		{"disks' CPU ms each", (after.disks.cpuSeconds - before.disks.cpuSeconds) * 1000 / job.units()},
+		{"machine's CPU ms each", (after.machineCPU - before.machineCPU) * 1000 / job.units()},
+		{"disk requests each", diskRequests / job.units()},
+		{"disk bytes per byte", diskBytes / job.bytes()},
+		{"received bytes per byte", (after.bytesReceived - before.bytesReceived) / job.bytes()},
+	} {
+		b.spent.add(job.name+": "+cost.unit, s, cost.value)
+		line += fmt.Sprintf("; %.2f %s", cost.value, cost.unit)
+	}
+	b.logf("%s", line)
+	return rate
+}
+
+// verifyCheckpoints reads the checkpoints of all turns from a system with empty caches.
+func (b *coldBench) verifyCheckpoints(s contender) {
+	system := b.systems[s]
+	frontEnd := system.start()
+	system.evict()
+	for turn := 1; turn <= b.turn; turn++ {
+		for _, job := range b.jobs {
+			if job.writes() {
+				b.timeWork(job.inTurn(turn).readArgs(b.servers(frontEnd), turn))
+			}
 		}
-		return ceph.addr
 	}
-	return s
+	system.stop()
+	b.logf("the checkpoints on %s are correct", s.name)
 }

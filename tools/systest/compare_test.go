@@ -142,7 +142,7 @@ func (s seconds) median() float64 { return median(s) }
 
 func median(s []float64) float64 {
 	sorted := slices.Sorted(slices.Values(s))
-	return sorted[len(sorted)/2]
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 func spread(s seconds) string {

@@ -93,13 +93,38 @@ func (p *peerHost) waitForNFS() {
 	})
 }
 
+// stopDaemons sends a signal to the daemons of some hosts, and waits until they have ended.
+func stopDaemons(t *testing.T, signal syscall.Signal, hosts ...*peerHost) {
+	t.Helper()
+	var daemons []*exec.Cmd
+	for _, p := range hosts {
+		daemons = append(daemons, p.daemons...)
+		p.daemons = nil
+	}
+	for _, cmd := range daemons {
+		if err := cmd.Process.Signal(signal); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, cmd := range daemons {
+		_ = cmd.Wait() // the signal may be its status
+	}
+}
+
 // startGanesha exports path through an nfs-ganesha back-end, with no grace period and
 // no portmapper. All other settings are the package's defaults.
 func (p *peerHost) startGanesha(backend, path string) {
 	p.c.t.Helper()
-	conf := p.configure("ganesha.conf", `
+	p.launchGanesha(backend, path)
+	p.waitForNFS()
+}
+
+// launchGanesha starts nfs-ganesha with a host name of its own, because servers with one name end each other's Ceph sessions.
+func (p *peerHost) launchGanesha(backend, path string) {
+	p.c.t.Helper()
+	conf := p.configure(fmt.Sprintf("ganesha%d.conf", p.host), `
 NFS_CORE_PARAM { Protocols = 4; Enable_RQUOTA = false; }
-NFSv4 { Graceless = true; Only_Numeric_Owners = true; RecoveryBackend = fs; RecoveryRoot = %[1]s; }
+NFSv4 { Graceless = true; Only_Numeric_Owners = true; RecoveryBackend = fs; RecoveryRoot = %[1]s/%[2]s; }
 EXPORT {
 	Export_Id = 1;
 	Path = `+path+`;
@@ -110,8 +135,8 @@ EXPORT {
 	FSAL { Name = `+backend+`; }
 }
 `)
-	p.daemon("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec ganesha.nfsd -F -L STDERR -p "$PWD/pid" -f "$0"`, conf)
-	p.waitForNFS()
+	const script = `hostname "$1"; mkdir -p "$2"; ulimit -n "$(ulimit -Hn)"; exec ganesha.nfsd -F -L STDERR -p "$0.pid" -f "$0"`
+	p.daemon("unshare", "--uts", "sh", "-ec", script, conf, fmt.Sprint("host", p.host), p.addr)
 }
 
 const cephID = "00000000-0000-4000-8000-000000000001"
@@ -134,7 +159,7 @@ ms_cluster_mode = secure
 ms_service_mode = secure
 `
 
-// cephConfig follows cephOpen or cephSecure. It puts all three replicas on one host.
+// cephConfig follows cephOpen or cephSecure. It lets any three OSDs hold the replicas.
 const cephConfig = `
 fsid = ` + cephID + `
 mon_host = v2:%[2]s:3300
@@ -161,70 +186,61 @@ func (p *peerHost) ceph(args string) string {
 func (p *peerHost) startCephFS() {
 	p.c.t.Helper()
 	p.configure("ceph.conf", cephOpen+cephConfig)
-	p.run("mkdir", "osd0", "osd1", "osd2")
-	p.startCephDaemons(3, 32)
+	p.startMonitor()
+	p.formatOSDs(3)
+	for i := range 3 {
+		p.startOSD(i)
+	}
+	p.createFileSystem(32)
+	p.startMDS()
+	p.startGanesha("CEPH", "/")
 }
 
-// startSecureCephFS is startCephFS with encrypted connections, and with an OSD on each block device.
-func (p *peerHost) startSecureCephFS(devices []string) {
-	p.c.t.Helper()
-	p.configure("ceph.conf", cephSecure+cephConfig)
-	names := []string{"mon.", "mds.a", "client.admin"}
-	for i, device := range devices {
-		dir := fmt.Sprint("osd", i)
-		p.run("mkdir", dir)
-		p.run("ln", "-s", device, dir+"/block")
-		names = append(names, fmt.Sprint("osd.", i))
-	}
-	p.run("ceph-authtool", "--create-keyring", "keyring")
-	for _, name := range names {
-		p.run("ceph-authtool", "keyring", "--gen-key", "--name", name, "--cap", "mon", "allow *", "--cap", "osd", "allow *", "--cap", "mds", "allow *")
-	}
-	// An OSD reads one object of a placement group at a time, so slow disks need more groups.
-	p.startCephDaemons(len(devices), 128)
-}
-
-func (p *peerHost) startCephDaemons(osds, placementGroups int) {
+func (p *peerHost) startMonitor() {
 	p.c.t.Helper()
 	p.run("mkdir", "mon")
 	p.run("monmaptool", "monmap", "--create", "--fsid", cephID, "--addv", "a", "[v2:"+p.addr+":3300]")
 	p.run("ceph-mon", "--id", "a", "--mkfs", "--monmap", "monmap")
 	p.daemon("ceph-mon", "--id", "a", "--foreground")
-	for i := range osds {
-		id := fmt.Sprint(i)
-		uuid := "00000000-0000-4000-8000-00000000001" + id
-		p.ceph("osd new " + uuid + " " + id)
-		p.run("ceph-osd", "--id", id, "--mkfs", "--osd-uuid", uuid)
-		p.daemon("ceph-osd", "--id", id, "--foreground")
-	}
+}
+
+// formatOSDs registers and formats the OSDs 0 to count-1, all at once.
+func (p *peerHost) formatOSDs(count int) {
+	p.c.t.Helper()
+	const script = `uuid=00000000-0000-4000-8000-00000000001$0
+		mkdir -p osd$0
+		/usr/bin/python3 /usr/bin/ceph osd new $uuid $0
+		ceph-osd --id $0 --mkfs --osd-uuid $uuid`
+	p.run("sh", "-c", `seq 0 "$1" | xargs -P0 -n1 sh -ec "$0"`, script, fmt.Sprint(count-1))
+}
+
+func (p *peerHost) startOSD(id int) {
+	p.c.t.Helper()
+	p.daemon("ceph-osd", "--id", fmt.Sprint(id), "--foreground", "--public-addr", p.addr)
+}
+
+func (p *peerHost) createFileSystem(placementGroups int) {
+	p.c.t.Helper()
 	p.ceph("osd pool create metadata 16")
 	p.ceph(fmt.Sprint("osd pool create data ", placementGroups))
 	p.ceph("fs new main metadata data")
+}
+
+func (p *peerHost) startMDS() {
+	p.c.t.Helper()
 	p.daemon("ceph-mds", "--id", "a", "--foreground")
-	p.c.wait(testtier.Guard, "an active MDS", func() error {
-		if state := p.ceph("mds stat"); !strings.Contains(state, "up:active") {
+	p.awaitCeph("mds stat", "up:active")
+}
+
+// awaitCeph waits until the output of Ceph's admin tool contains want.
+func (p *peerHost) awaitCeph(args, want string) {
+	p.c.t.Helper()
+	p.c.wait(testtier.Guard, want, func() error {
+		if state := p.ceph(args); !strings.Contains(state, want) {
 			return errors.New(state)
 		}
 		return nil
 	})
-	p.startGanesha("CEPH", "/")
-}
-
-// emptyCephCaches restarts nfs-ganesha, which is the latest daemon, and empties the caches of the MDS and the OSDs.
-func (p *peerHost) emptyCephCaches() {
-	p.c.t.Helper()
-	last := len(p.daemons) - 1
-	ganesha := p.daemons[last]
-	p.daemons = p.daemons[:last]
-	if err := ganesha.Process.Signal(syscall.SIGTERM); err != nil {
-		p.c.t.Fatal(err)
-	}
-	if err := ganesha.Wait(); err != nil {
-		p.c.t.Logf("stopping nfs-ganesha: %v", err)
-	}
-	p.ceph("tell mds.a cache drop")
-	p.ceph("tell osd.* cache drop")
-	p.startGanesha("CEPH", "/")
 }
 
 // setEarlyReply sets whether the MDS replies to a change before its journal is durable, as it does by default.

@@ -121,21 +121,32 @@ type comparison struct {
 
 // run logs each server's median rates, and the median and range of the ratios within a turn.
 func (m comparison) run(t *testing.T, measure func(contender) rates) {
-	all := slices.Concat(m.hawser, m.peers)
-	results := map[string]map[contender][]float64{}
+	results := turnRates{}
 	for range m.runs {
-		for _, s := range all {
-			for name, rate := range measure(s) {
-				if rate <= 0 {
-					t.Fatalf("%s on %s: rate %v", name, s.name, rate)
-				}
-				if results[name] == nil {
-					results[name] = map[contender][]float64{}
-				}
-				results[name][s] = append(results[name][s], rate)
+		m.takeTurn(t, results, measure)
+	}
+	m.report(t, results)
+}
+
+// turnRates holds one rate for each turn, by workload and server.
+type turnRates map[string]map[contender][]float64
+
+// takeTurn measures each server once.
+func (m comparison) takeTurn(t *testing.T, results turnRates, measure func(contender) rates) {
+	for _, s := range slices.Concat(m.hawser, m.peers) {
+		for name, rate := range measure(s) {
+			if rate <= 0 {
+				t.Fatalf("%s on %s: rate %v", name, s.name, rate)
 			}
+			if results[name] == nil {
+				results[name] = map[contender][]float64{}
+			}
+			results[name][s] = append(results[name][s], rate)
 		}
 	}
+}
+
+func (m comparison) report(t *testing.T, results turnRates) {
 	if len(results) == 0 {
 		t.Fatal("no results")
 	}
@@ -145,7 +156,7 @@ func (m comparison) run(t *testing.T, measure func(contender) rates) {
 		for _, h := range m.hawser {
 			fmt.Fprintf(w, "%s\t%s\t%.0f/s", name, h.name, median(row[h]))
 			for _, p := range m.peers {
-				ratios := make([]float64, m.runs)
+				ratios := make([]float64, len(row[h]))
 				for i := range ratios {
 					ratios[i] = row[h][i] / row[p][i]
 				}

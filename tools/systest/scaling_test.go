@@ -174,18 +174,19 @@ func writeFiles(mounts, mib int) string {
 // received returns the MiB that each node has received.
 func (l shapedLab) received() (mib []float64) {
 	for _, n := range l.nodes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", n.Cmd.Process.Pid))
-		if err != nil {
-			l.t.Fatal(err)
-		}
-		_, counters, _ := strings.Cut(string(text), "eth0:")
-		var bytes float64
-		if _, err := fmt.Sscan(counters, &bytes); err != nil {
-			l.t.Fatalf("no counters of eth0 in %s: %v", text, err)
-		}
-		mib = append(mib, bytes/(1<<20))
+		mib = append(mib, bytesReceived(l.t, n.Cmd)/(1<<20))
 	}
 	return mib
+}
+
+// bytesReceived returns the bytes that have arrived over the link of a process's host.
+func bytesReceived(t *testing.T, p *exec.Cmd) (bytes float64) {
+	text := readText(t, fmt.Sprintf("/proc/%d/net/dev", p.Process.Pid))
+	_, counters, _ := strings.Cut(text, "eth0:")
+	if _, err := fmt.Sscan(counters, &bytes); err != nil {
+		t.Fatalf("no counters of eth0 in %s: %v", text, err)
+	}
+	return bytes
 }
 
 // transfer runs a script that moves mib MiB. It returns its throughput in links, and the

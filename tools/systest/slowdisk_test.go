@@ -17,7 +17,7 @@ type slowDisk struct {
 	server *exec.Cmd
 }
 
-// newSlowDisk creates a disk of 16 GiB, which is removed when the test ends.
+// newSlowDisk creates a disk of 256 GiB, which is removed when the test ends.
 func newSlowDisk(t *testing.T, latency time.Duration) slowDisk {
 	t.Helper()
 	work, err := buildWork()
@@ -28,7 +28,7 @@ func newSlowDisk(t *testing.T, latency time.Duration) slowDisk {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	server := exec.Command(work, "slow-disk", file, fmt.Sprint(16<<30), fmt.Sprint(latency.Microseconds()))
+	server := exec.Command(work, "slow-disk", file, fmt.Sprint(256<<30), fmt.Sprint(latency.Microseconds()))
 	server.Stderr = os.Stderr
 	out, err := server.StdoutPipe()
 	if err != nil {
@@ -49,7 +49,7 @@ func newSlowDisk(t *testing.T, latency time.Duration) slowDisk {
 	t.Cleanup(func() { runHere(t, "losetup", "--detach", d.device) })
 	d.setQueue(t, "rotational", "0") // the disk does not seek, and both Hawser and Ceph adapt to this flag
 	d.setQueue(t, "read_ahead_kb", "128")
-	const reads = 50
+	const reads = 10
 	began := time.Now()
 	runHere(t, "dd", "if="+d.device, "of=/dev/null", "iflag=direct", "bs=4k", fmt.Sprint("count=", reads))
 	t.Logf("a read of %s takes %v", d.device, time.Since(began)/reads)
@@ -73,9 +73,14 @@ func (d slowDisk) setQueue(t *testing.T, name, value string) {
 	set(value)
 }
 
-// format creates an ext4 file system that has no initialization left to do.
-func (d slowDisk) format(t *testing.T) {
-	runHere(t, "mkfs.ext4", "-q", "-N", "8192", "-J", "size=32", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", d.device)
+// mountNew creates an ext4 file system, which does no initialization in the background, and
+// returns where it is mounted until the test ends.
+func (d slowDisk) mountNew(t *testing.T) string {
+	runHere(t, "mkfs.ext4", "-q", "-N", "8192", "-O", "sparse_super2,^resize_inode", "-J", "size=32", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=0", d.device)
+	point := t.TempDir()
+	runHere(t, "mount", "-o", "noinit_itable", d.device, point)
+	t.Cleanup(func() { runHere(t, "umount", point) })
+	return point
 }
 
 // diskUsage is what some disks have done since they were created.
@@ -85,7 +90,7 @@ func usageOfDisks(t *testing.T, disks []slowDisk) (sum diskUsage) {
 	const sector = 512
 	for _, d := range disks {
 		var reads, sectorsRead, writes, sectorsWritten, other float64
-		stat := runHere(t, "cat", d.sysfs("stat"))
+		stat := readText(t, d.sysfs("stat"))
 		if _, err := fmt.Sscan(stat, &reads, &other, &sectorsRead, &other, &writes, &other, &sectorsWritten); err != nil {
 			t.Fatalf("%v in %q", err, stat)
 		}
@@ -96,6 +101,15 @@ func usageOfDisks(t *testing.T, disks []slowDisk) (sum diskUsage) {
 		sum.cpuSeconds += cpuSeconds(t, d.server)
 	}
 	return sum
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }
 
 // runHere runs a command outside the lab, and returns its output. The command must succeed.

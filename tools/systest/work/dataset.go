@@ -7,10 +7,9 @@ import (
 	"hash/crc32"
 	"io"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 )
 
@@ -23,14 +22,40 @@ type dataset struct {
 	root              string
 	dirs, files, size int // files counts those of one subdirectory
 	random            []byte
+	routes            []route // the threads use them in turn
 }
 
 // newDataset takes the arguments DIR SUBDIRS FILES BYTES.
 func newDataset(args []string) dataset {
 	random := make([]byte, 2*datasetBlock)
 	_, _ = io.ReadFull(newContent(1), random)
-	return dataset{root: args[0], dirs: number(args[1]), files: number(args[2]), size: number(args[3]), random: random}
+	return dataset{
+		root: args[0], dirs: number(args[1]), files: number(args[2]), size: number(args[3]),
+		random: random, routes: []route{mountRoute{}},
+	}
 }
+
+// withRepetitiveDataset calls use with a dataset whose blocks repeat one page, so that it takes little
+// of a slow disk's memory. It takes the arguments SERVERS DIR SUBDIRS FILES BYTES.
+func withRepetitiveDataset(args []string, use func(dataset) error) (err error) {
+	d := newDataset(args[1:])
+	d.random = bytes.Repeat(d.random[:diskPage], len(d.random)/diskPage)
+	if args[0] == "mount" {
+		return use(d)
+	}
+	d.routes = nil
+	for addr := range strings.SplitSeq(args[0], ",") {
+		r, dialErr := dialRoute(addr)
+		if dialErr != nil {
+			return dialErr
+		}
+		defer func() { err = errors.Join(err, r.close()) }()
+		d.routes = append(d.routes, r)
+	}
+	return use(d)
+}
+
+func (d dataset) routeOf(thread int) route { return d.routes[thread%len(d.routes)] }
 
 // block returns the content of a file's block at an offset.
 func (d dataset) block(path string, offset int) []byte {
@@ -38,19 +63,20 @@ func (d dataset) block(path string, offset int) []byte {
 	return d.random[start:][:min(datasetBlock, d.size-offset)]
 }
 
-// write creates the dataset with one writer for each subdirectory, and prints the seconds taken.
+// write creates the dataset with one writer for each subdirectory, and prints the seconds that the files took.
 func (d dataset) write() error {
-	began := time.Now()
-	if err := os.Mkdir(d.root, 0o755); err != nil {
+	if err := d.routeOf(0).mkdir(d.root); err != nil {
 		return err
 	}
-	err := parallel(d.dirs, func(writer int) error {
-		dir := filepath.Join(d.root, fmt.Sprintf("%03d", writer))
-		if err := os.Mkdir(dir, 0o755); err != nil {
-			return err
-		}
+	dirOf := func(writer int) string { return filepath.Join(d.root, fmt.Sprintf("%03d", writer)) }
+	err := parallel(d.dirs, func(writer int) error { return d.routeOf(writer).mkdir(dirOf(writer)) })
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	err = parallel(d.dirs, func(writer int) error {
 		for i := range d.files {
-			if err := d.writeFile(filepath.Join(dir, fmt.Sprintf("%05d", i))); err != nil {
+			if err := d.writeFile(d.routeOf(writer), filepath.Join(dirOf(writer), fmt.Sprintf("%05d", i))); err != nil {
 				return err
 			}
 		}
@@ -60,8 +86,8 @@ func (d dataset) write() error {
 	return err
 }
 
-func (d dataset) writeFile(path string) error {
-	f, err := os.Create(path)
+func (d dataset) writeFile(r route, path string) error {
+	f, err := r.create(path)
 	if err != nil {
 		return err
 	}
@@ -75,7 +101,7 @@ func (d dataset) writeFile(path string) error {
 // seed, or sorted by name if seed is 0.
 func (d dataset) read(readers, seed int) error {
 	began := time.Now()
-	paths, err := filepath.Glob(filepath.Join(d.root, "*", "*"))
+	paths, err := d.routeOf(0).list(d.root)
 	if err != nil {
 		return err
 	}
@@ -87,14 +113,14 @@ func (d dataset) read(readers, seed int) error {
 		rng.Shuffle(len(paths), func(i, j int) { paths[i], paths[j] = paths[j], paths[i] })
 	}
 	var taken atomic.Int64
-	err = parallel(readers, func(int) error {
+	err = parallel(readers, func(reader int) error {
 		buf := make([]byte, min(datasetBlock, d.size))
 		for {
 			i := int(taken.Add(1)) - 1
 			if i >= len(paths) {
 				return nil
 			}
-			if err := d.verifyFile(paths[i], buf); err != nil {
+			if err := d.verifyFile(d.routeOf(reader), paths[i], buf); err != nil {
 				return fmt.Errorf("%s: %w", paths[i], err)
 			}
 		}
@@ -103,13 +129,11 @@ func (d dataset) read(readers, seed int) error {
 	return err
 }
 
-func (d dataset) verifyFile(path string, buf []byte) error {
-	// os.Open would add system calls for Go's poller, and each is slow in user-mode Linux.
-	fd, err := syscall.Open(path, syscall.O_RDONLY, 0)
+func (d dataset) verifyFile(r route, path string, buf []byte) error {
+	f, err := r.open(path)
 	if err != nil {
 		return err
 	}
-	f := os.NewFile(uintptr(fd), path)
 	defer f.Close()
 	for offset := 0; offset < d.size; offset += datasetBlock {
 		want := d.block(path, offset)

@@ -78,6 +78,12 @@ var subcommands = map[string]struct {
 	"dataset-read": {"DIR SUBDIRS FILES BYTES READERS SEED: verify those files, shuffled unless SEED is 0; print the seconds", 6, func(a []string) error {
 		return newDataset(a).read(number(a[4]), number(a[5]))
 	}},
+	"train-write": {"mount|HOST:PORT,... DIR SUBDIRS FILES BYTES: dataset-write for slow disks, in a mount or in /main of these servers", 5, func(a []string) error {
+		return withRepetitiveDataset(a, dataset.write)
+	}},
+	"train-read": {"mount|HOST:PORT,... DIR SUBDIRS FILES BYTES READERS SEED: dataset-read for those files", 7, func(a []string) error {
+		return withRepetitiveDataset(a, func(d dataset) error { return d.read(number(a[5]), number(a[6])) })
+	}},
 	"slow-disk": {"FILE BYTES MICROSECONDS: mount over FILE a file in memory whose reads and writes take that long", 3, func(a []string) error {
 		return serveSlowDisk(a[0], number(a[1]), time.Duration(number(a[2]))*time.Microsecond)
 	}},

@@ -67,6 +67,7 @@ type fuseReply struct {
 	id    uint64
 	errno unix.Errno
 	body  []byte
+	pages [][]byte  // follow the body
 	due   time.Time // zero for a reply that is not delayed
 }
 
@@ -74,17 +75,16 @@ type fuseReply struct {
 // however many are in flight, and a flush is free. A volume on a network behaves similarly.
 type slowDisk struct {
 	fuse    int
-	data    []byte
+	data    *pageStore
 	latency time.Duration
 }
 
 // serveSlowDisk mounts a slowDisk over a file, prints a line, and serves the disk until it is unmounted.
 func serveSlowDisk(file string, size int, latency time.Duration) error {
-	data, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
+	data, err := newPageStore(size)
 	if err != nil {
 		return err
 	}
-	_ = unix.Madvise(data, unix.MADV_HUGEPAGE) // only saves CPU time
 	fuse, err := unix.Open("/dev/fuse", unix.O_RDWR, 0)
 	if err != nil {
 		return fmt.Errorf("opening /dev/fuse: %w", err)
@@ -143,16 +143,16 @@ func (d slowDisk) execute(request fuseRequest, payload []byte) (reply fuseReply,
 		})
 	case fuseGetattr:
 		reply.body, err = binary.Append(nil, binary.NativeEndian, fuseAttrReply{
-			ValidSeconds: 3600, Inode: 1, Size: uint64(len(d.data)), Mode: unix.S_IFREG | 0o600, Links: 1,
+			ValidSeconds: 3600, Inode: 1, Size: uint64(d.data.size()), Mode: unix.S_IFREG | 0o600, Links: 1,
 		})
 	case fuseOpen:
 		reply.body, err = binary.Append(nil, binary.NativeEndian, fuseOpenReply{Flags: fuseOpenDirect | fuseParallelWrites})
 	case fuseRead:
 		reply.due = time.Now().Add(d.latency)
-		reply.body = d.data[request.Offset:][:request.Size]
+		reply.pages = d.data.read(int(request.Offset), int(request.Size))
 	case fuseWrite:
 		reply.due = time.Now().Add(d.latency)
-		copy(d.data[request.Offset:], payload[:request.Size])
+		d.data.write(int(request.Offset), payload[:request.Size])
 		reply.body, err = binary.Append(nil, binary.NativeEndian, []uint32{request.Size, 0})
 	case fuseFsync, fuseRelease:
 	default:
@@ -174,10 +174,15 @@ func (d slowDisk) sendWhenDue(replies <-chan fuseReply) {
 
 func (d slowDisk) send(reply fuseReply) {
 	var header [16]byte
-	binary.NativeEndian.PutUint32(header[0:], uint32(len(header)+len(reply.body)))
+	parts := append([][]byte{header[:], reply.body}, reply.pages...)
+	length := 0
+	for _, part := range parts {
+		length += len(part)
+	}
+	binary.NativeEndian.PutUint32(header[0:], uint32(length))
 	binary.NativeEndian.PutUint32(header[4:], -uint32(reply.errno))
 	binary.NativeEndian.PutUint64(header[8:], reply.id)
-	_, err := unix.Writev(d.fuse, [][]byte{header[:], reply.body})
+	_, err := unix.Writev(d.fuse, parts)
 	if err != nil && !errors.Is(err, unix.ENOENT) { // ENOENT: the kernel has abandoned the request
 		fmt.Fprintln(os.Stderr, "work: replying to the kernel:", err)
 	}

@@ -144,14 +144,14 @@ func (a *attempt) cancelHopsFrom(i int) {
 var errRouteStalled = errors.New("forwarding has stalled")
 
 // bypassStalled ends each hop whose source has its copy but whose route delivers nothing.
-// A hop gets four times the time that its source needed, and at least timeout.
-func (a *attempt) bypassStalled(timeout time.Duration) {
+// A hop gets four times the time that its source needed, between least and most.
+func (a *attempt) bypassStalled(least, most time.Duration) {
 	for _, h := range a.hops {
 		if !h.active() || !a.done[h.source].Load() {
 			continue
 		}
 		h.sourceDone = cmp.Or(h.sourceDone, a.age())
-		limit := max(timeout, min(4*h.sourceDone, maxHedge))
+		limit := max(least, min(4*h.sourceDone, most))
 		if a.age()-h.sourceDone >= limit && !h.route.completed.within(limit) {
 			h.cancel(errRouteStalled)
 		}

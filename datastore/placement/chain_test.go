@@ -317,3 +317,26 @@ func TestBusyRelayIsBypassed(t *testing.T) {
 		cancel()
 	})
 }
+
+// TestSlowHopIsAwaited has a chain whose source needs 3 s, as on full links. A hop that needs a few times
+// as long must not be repeated, but one that delivers nothing must be, before the attempt's time is up.
+func TestSlowHopIsAwaited(t *testing.T) {
+	for name, cut := range map[string]bool{"slow": false, "cut": true} {
+		bubble.Run(t, name, func(t *testing.T) {
+			m := newMesh(t, set(1, 3, 1, 2, 3))
+			m.disks[2].delay = 3 * time.Second
+			if cut {
+				m.cut(2, 3)
+			} else {
+				m.disks[3].delay = 9 * time.Second
+			}
+			_, abandoned := m.mustPut(t, m.p)
+			if len(abandoned) > 0 {
+				t.Errorf("%d attempts were abandoned", len(abandoned))
+			}
+			if bypassed := m.p.stores.route(2, 3).failed.isSet(); bypassed != cut {
+				t.Errorf("the hop was bypassed: %v", bypassed)
+			}
+		})
+	}
+}

@@ -8,7 +8,8 @@
 // leave orphans.
 //
 // A slow store makes the put wait. After 200 ms, or four times the usual latency, the put may
-// hedge once, within a budget, to a set of the same size (hedge.go).
+// hedge once, within a budget, to a set of the same size (hedge.go). A large put does so only if
+// the store has fallen far behind the others, which full links do not cause.
 //
 // A store that the cluster has found to be slow (Config.Slow) is the last choice for puts and reads.
 //

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -12,6 +13,8 @@ import (
 const (
 	putsPerHedge = 10 // successful puts that earn one hedge
 	hedgeBurst   = 32 // hedges that can be saved up
+	// unevenLinks is the factor by which the times of large copies differ between stores when links are full.
+	unevenLinks = 8
 	// reviewInterval is how often a late put checks the stores it waits for.
 	reviewInterval = 50 * time.Millisecond
 )
@@ -59,7 +62,7 @@ func (w *put) viable() (list []*attempt) {
 // unavailable store, and may hedge otherwise. An error ends the put.
 func (w *put) review(ctx context.Context) error {
 	for _, a := range w.running {
-		a.bypassStalled(w.p.responseTimeout())
+		a.bypassStalled(w.p.responseTimeout(), w.p.cfg.Timeout/2)
 		for i, id := range a.set.Members {
 			if !a.done[i].Load() {
 				w.p.diagnose(ctx, id, a.directWait(i))
@@ -74,55 +77,79 @@ func (w *put) review(ctx context.Context) error {
 		if w.coded != nil { // the caller can write replicas instead
 			return w.noSet()
 		}
-	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge) && !w.congested(viable[0]):
+	case !w.hedged && viable[0].age() >= w.p.puts.hedge(w.p.cfg.Hedge):
 		return w.hedge(ctx, viable[0])
 	}
 	return nil
 }
 
-// A bulkLoad tracks the large puts of this node.
+// A bulkLoad tracks the copies of large blobs that this node sends to one store.
 type bulkLoad struct {
 	inFlight  atomic.Int32
 	completed stamp
-	latency   atomic.Int64 // of the last one to complete, in ns per MiB
+	latency   atomic.Int64 // moving average, in ns per MiB
 }
 
-func (b *bulkLoad) observe(d time.Duration) {
-	b.latency.Store(int64(d))
+func (b *bulkLoad) observe(perMiB time.Duration) {
+	old := cmp.Or(b.latency.Load(), int64(perMiB))
+	b.latency.Store((old + int64(perMiB)) / 2)
 	b.completed.set()
 }
 
-// perMiB returns the time that an attempt has taken for each MiB of its blob. A smaller blob counts as 1 MiB.
-func (w *put) perMiB(a *attempt) time.Duration {
+// perMiB divides a time by the MiB of the put's blob, because a stream has blobs of 1 to 4 MiB, whose
+// times on a full link differ as much. A smaller blob counts as 1 MiB.
+func (w *put) perMiB(d time.Duration) time.Duration {
 	const mib = 1 << 20
-	return a.age() * mib / time.Duration(max(w.len, mib))
+	return d * mib / time.Duration(max(w.len, mib))
 }
 
-// congested reports whether a late attempt is one of several large puts that are all slow. A
-// burst saturates the links before the average latency shows it, and a hedge would add to the load.
-// A stream has blobs of 1 to 4 MiB, whose times on a full link differ as much, so it compares the times per MiB.
-func (w *put) congested(a *attempt) bool {
-	b, age := &w.p.bulk, w.perMiB(a)
-	switch {
-	case w.len < minChained:
-		return false
-	case b.completed.within(a.age()):
-		return age < min(4*time.Duration(b.latency.Load()), maxHedge)
+// keepsUp reports whether a store that a large attempt awaits is within unevenLinks of the median of the other
+// remote stores. The attempt is then late because links are full, and a hedge would add to their load.
+// Only a copy that was completed during the attempt shows that a store is fast, because a burst fills
+// the links before any average shows it. With no other store to compare, the links are not to blame.
+func (w *put) keepsUp(a *attempt, id cluster.StoreID) bool {
+	own, age := w.p.stores.get(id), a.age()
+	var others []time.Duration
+	for key, st := range w.p.stores.m.Range {
+		other, b := key.(cluster.StoreID), &st.(*store).bulk
+		foreign := b.inFlight.Load() // the copies of other puts
+		if slices.Contains(a.set.Members, other) {
+			foreign--
+		}
+		switch {
+		case other == id || w.p.cfg.Client.Local(other):
+		case b.completed.within(age):
+			others = append(others, time.Duration(b.latency.Load()))
+		case foreign > 0:
+			others = append(others, w.p.cfg.Timeout)
+		}
 	}
-	return b.inFlight.Load() > 1 && age < busyResponseTimeout
+	slices.Sort(others)
+	silence := age
+	if own.bulk.completed.within(age) {
+		silence = time.Duration(now() - own.bulk.completed.at.Load())
+	}
+	lag := max(w.perMiB(silence), time.Duration(own.bulk.latency.Load()))
+	return len(others) > 0 && lag < unevenLinks*others[(len(others)-1)/2]
 }
 
 // hedge starts a second attempt beside a slow one, if the budget allows it and a
 // set of the same size has none of the slow stores.
 func (w *put) hedge(ctx context.Context, a *attempt) error {
 	slow := a.slow()
+	if w.len >= minChained {
+		slow = slices.DeleteFunc(slow, func(id cluster.StoreID) bool { return w.keepsUp(a, id) })
+	}
+	if len(slow) == 0 {
+		return nil
+	}
 	avoid := func(id cluster.StoreID) bool {
 		return slices.Contains(slow, id) || w.p.unavailable(id) || w.p.cfg.Slow(id)
 	}
 	set, ok := w.next(slices.DeleteFunc(slices.Clone(w.sets), func(s SetInfo) bool {
 		return len(s.Members) < len(a.set.Members) || slices.ContainsFunc(s.Members, avoid)
 	}))
-	if len(slow) == 0 || !ok || !w.p.budget.spend() {
+	if !ok || !w.p.budget.spend() {
 		return nil
 	}
 	for _, id := range slow {

@@ -161,7 +161,6 @@ type Placement struct {
 	puts   latencyAverage
 	gets   latencyAverage
 	budget hedgeBudget
-	bulk   bulkLoad
 
 	hedges, reduced atomic.Uint64
 }

@@ -58,10 +58,6 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 			return Placed{}, nil, err
 		}
 	}
-	if n >= minChained {
-		p.bulk.inFlight.Add(1)
-		defer p.bulk.inFlight.Add(-1)
-	}
 	won, err := w.run(ctx)
 	if o.Urgent && p.cfg.Review != nil {
 		err = p.cfg.Review(ctx, g, o, err)
@@ -70,9 +66,6 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 		return Placed{}, w.ids(nil), err
 	}
 	p.puts.observe(won.age())
-	if n >= minChained {
-		p.bulk.observe(w.perMiB(won))
-	}
 	p.budget.earn()
 	if won.set.reduced() {
 		p.reduced.Add(1)
@@ -273,9 +266,17 @@ func (w *put) begin(ctx context.Context, set SetInfo) error {
 func (w *put) copyTo(ctx context.Context, a *attempt, i int) {
 	id := a.set.Members[i]
 	st := w.p.stores.get(id)
+	large := w.len >= minChained
+	if large {
+		st.bulk.inFlight.Add(1)
+		defer st.bulk.inFlight.Add(-1)
+	}
 	u, err := w.send(ctx, a, i)
 	a.done[i].Store(true)
 	if err == nil {
+		if large {
+			st.bulk.observe(w.perMiB(a.age()))
+		}
 		if !a.hops[i].active() { // a forwarded copy does not show that this node can reach the store
 			st.succeed()
 		}

@@ -19,6 +19,7 @@ type stores struct {
 // A store holds the observations of one store. Times are monotonic nanoseconds since start.
 type store struct {
 	puts *ioqueue.Queue // see putLimit
+	bulk bulkLoad
 
 	busy    atomic.Int64  // bytes in flight to it
 	reads   atomic.Int64  // gets in flight to it

@@ -194,14 +194,12 @@ func (p *Placement) spaceIsDown(sets []SetInfo, upkeep bool) bool {
 	})
 }
 
-// hasSpace reports whether all members of a set have space, even if some are down. A store that is given up
-// has none, because a writer would wait for it for ever.
+// hasSpace reports whether all members of a set have space, even if some are down. A lost store
+// has none, because a writer could wait for it for ever.
 func (p *Placement) hasSpace(s *SetInfo, upkeep bool) bool {
-	return !slices.ContainsFunc(s.Members, func(id cluster.StoreID) (givenUp bool) {
-		if p.cfg.GivenUp != nil {
-			givenUp, _ = p.cfg.GivenUp(id)
-		}
-		return givenUp || p.full(id, upkeep)
+	return !slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool {
+		lost := p.cfg.Lost != nil && p.cfg.Lost(id)
+		return lost || p.full(id, upkeep)
 	})
 }
 

@@ -85,6 +85,9 @@ type Config struct {
 	// GivenUp, if not nil, reports whether a store was removed permanently, and whether a node has it
 	// open nevertheless. Reads do not wait for such a store. It is called for each read.
 	GivenUp func(cluster.StoreID) (givenUp, open bool)
+	// Lost, if not nil, reports whether a store has failed, was removed or has been down for long. Puts do
+	// not wait for its free space.
+	Lost func(cluster.StoreID) bool
 	// Stores returns how many stores of a disk class are neither draining nor lost for long.
 	// Without it, Options.MinCopies defaults to one.
 	Stores func(cluster.DiskClass) int

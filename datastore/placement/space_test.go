@@ -205,19 +205,19 @@ func TestUpkeepSparesReserve(t *testing.T) {
 	}
 }
 
-// TestSpaceBesideRemovedStore has free space only in a set whose other member is gone, and whose repair waits for
-// space. A writer waits while that member may return, and gets ENOSPC once it is given up.
-func TestSpaceBesideRemovedStore(t *testing.T) {
-	for givenUp, want := range map[bool]cluster.Errno{false: cluster.EAGAIN, true: cluster.ENOSPC} {
+// TestSpaceBesideLostStore has free space only in a set whose other member is gone, and whose repair waits for
+// space. A writer waits while that member is merely down, and gets ENOSPC once it is lost.
+func TestSpaceBesideLostStore(t *testing.T) {
+	for lost, want := range map[bool]cluster.Errno{false: cluster.EAGAIN, true: cluster.ENOSPC} {
 		w := newWorld(t, 3, set(1, 2, 1, 2), set(2, 2, 1, 3))
 		w.down[2], w.full[3] = true, true
 		p := w.place()
-		p.cfg.GivenUp = func(id cluster.StoreID) (bool, bool) { return givenUp && id == 2, false }
+		p.cfg.Lost = func(id cluster.StoreID) bool { return lost && id == 2 }
 		if _, _, err := p.Put(bg, 1, 2, w.alloc, data); !errors.Is(err, want) {
-			t.Errorf("with givenUp=%v, the put returns %v, want %v", givenUp, err, want)
+			t.Errorf("with lost=%v, the put returns %v, want %v", lost, err, want)
 		}
-		if got := p.NoSpace(1, 2, cluster.AnyDisk); got != givenUp {
-			t.Errorf("with givenUp=%v, NoSpace is %v", givenUp, got)
+		if got := p.NoSpace(1, 2, cluster.AnyDisk); got != lost {
+			t.Errorf("with lost=%v, NoSpace is %v", lost, got)
 		}
 	}
 }

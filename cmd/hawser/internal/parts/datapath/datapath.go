@@ -71,7 +71,7 @@ func New(cfg Config) *Path {
 		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
 		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
 		Ahead: p.Space.isAhead, Fill: p.Space.fill, Slow: p.Space.isSlow, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
-		Review: p.Returning.reviewPut, GivenUp: p.givenUp,
+		Review: p.Returning.reviewPut, GivenUp: p.givenUp, Lost: p.Lost,
 	})
 	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {

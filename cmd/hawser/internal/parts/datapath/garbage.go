@@ -18,7 +18,8 @@ import (
 // A write to full disks waits if deleted data of any volume is about to make room for it. That amount is an
 // estimate, and a disk gains space in steps of store.segment_size, so a write may wait first and then fail. It
 // gets ENOSPC once its file has waited for twice store.free_delay plus a minute without a successful write, once
-// garbage collection is stuck for that long, and always if store.free_delay is over five minutes.
+// garbage collection is stuck for that long, and always if store.free_delay is over five minutes. The time during
+// which removed files are held for the clients of a failed node does not count.
 const (
 	plenty = 1 << 50 // bytes, more than any disk holds
 

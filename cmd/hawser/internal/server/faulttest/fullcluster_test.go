@@ -85,6 +85,7 @@ func (f *filledCluster) awayWithBadBlocks() {
 
 // onlyOneNodeHasRoom fills all nodes but the first, and then loses one of their disks. Neither repair nor
 // the clients may put both copies on the first node, and health must name the data that has only one.
+// A second disk then fails, whose sets have no room to move. Writers must get ENOSPC, although that disk is not removed.
 func (f *filledCluster) onlyOneNodeHasRoom() {
 	roomy := f.machines[0]
 	f.writeUntilFull()
@@ -95,6 +96,11 @@ func (f *filledCluster) onlyOneNodeHasRoom() {
 		f.step()
 	}
 	f.writeUntilFull()
+	second := f.drives[slices.IndexFunc(f.drives, func(d *drive) bool { return d.m == lost.m && d != lost })]
+	f.breakDrive(second)
+	time.Sleep(30 * time.Second) // the writers forget that the disk was full
+	f.writeUntilFull()
+	second.dead.Store(false)
 	for _, s := range f.sets() {
 		if members, _ := f.working(s); len(members) == 2 && members[0].m == members[1].m {
 			f.fail("the set %+v has both copies on %s", s, members[0].m)
@@ -110,10 +116,11 @@ func (f *filledCluster) onlyOneNodeHasRoom() {
 
 // writeUntilFull extends the file "filler" of the first volume until a write gets ENOSPC.
 func (f *filledCluster) writeUntilFull() {
+	const size = chunkSize / 4 // less than closes a replica set, so that the writable sets hold data too
 	file := f.create(0, "filler")
-	for err := error(nil); !errors.Is(err, proto.ErrNospc); f.filled += chunkSize {
+	for err := error(nil); !errors.Is(err, proto.ErrNospc); f.filled += size {
 		f.must(err)
-		err = f.outlastDelays(func() error { return errOf(file.Write(f.ctx(), f.filled, make([]byte, chunkSize), proto.FileSync)) })
+		err = f.outlastDelays(func() error { return errOf(file.Write(f.ctx(), f.filled, make([]byte, size), proto.FileSync)) })
 	}
 }
 

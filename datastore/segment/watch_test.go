@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/cluster/background"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/internal/stall"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )

@@ -30,9 +30,6 @@ func readCached(fd int, parts [][]byte, off int64) (n int, possible bool) {
 
 // readSegment fills a and then b from a segment. b may be empty.
 func (s *Store) readSegment(f *file, a, b []byte, off int64) error {
-	if !s.reads.watched {
-		return f.readPair(a, b, off)
-	}
 	takeCached := func() (possible bool) {
 		n, possible := readCached(f.fd, [][]byte{a, b}, off)
 		a, b, off = a[min(n, len(a)):], b[max(0, n-len(a)):], off+int64(n)

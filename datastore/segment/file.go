@@ -135,23 +135,6 @@ func (f *file) readFull(p []byte, off int64) error {
 	return err
 }
 
-// readPair is readFull into a and then b, normally with one system call.
-func (f *file) readPair(a, b []byte, off int64) error {
-	if len(b) == 0 {
-		return f.readFull(a, off)
-	}
-	if f.fd >= 0 {
-		n, err := unix.Preadv(f.fd, [][]byte{a, b}, off)
-		if n == len(a)+len(b) || err != nil && err != unix.EINTR {
-			return err
-		}
-	}
-	if err := f.readFull(a, off); err != nil {
-		return err
-	}
-	return f.readFull(b, off+int64(len(a)))
-}
-
 // adviseRandom turns the kernel's read-ahead off or on. The kernel would take a random
 // read that follows a cached page for a sequential one. Concurrent readers share the
 // setting, which affects only how much is read.

@@ -163,6 +163,7 @@ func (s *trainingSite) wantWarmUps(what string, want int) {
 func TestEpochs(t *testing.T) {
 	run := func(name string, play func(*testCluster)) { scenario(t, name, testtier.Seed(t), play) }
 	run("first", playFirstEpoch)
+	run("threads", playEpochWithThreads)
 	run("omitted", playEpochWithOmissions)
 	run("none", playEpochsWithoutWarmUp)
 	run("budget", playEpochBeyondBudget)
@@ -190,6 +191,38 @@ func playFirstEpoch(c *testCluster) {
 	s.read(trainer, names)
 	if cache := s.cacheOf(s.reader); cache.Misses+cache.Prefetches != epochStart+10 {
 		c.fail("the readers have loaded more than their samples: %+v", cache)
+	}
+}
+
+// playEpochWithThreads reads a tree on three disks with 64 threads. The warm-up must outrun the threads, and load most files.
+func playEpochWithThreads(c *testCluster) {
+	const threads, perThread = 64, 15
+	s := newTrainingSite(c, 1<<30)
+	names := s.fill(api.Class{Path: "/main/set"}, 0o755, 0)
+	for i := range threads {
+		s.root = s.dial(c.machines[i%3], 0)
+		names = append(names, s.fill(api.Class{Path: fmt.Sprint("/main/set/", i)}, 0o755, perThread)...)
+	}
+	rand.New(rand.NewPCG(3, 3)).Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	s.seal("/main/set")
+	for _, m := range c.machines {
+		m.store.readLatency.Store(int64(100 * time.Millisecond / tick))
+	}
+	var trainers []*client.Client
+	for range threads {
+		trainers = append(trainers, s.dial(s.reader, trainerUID))
+	}
+	began := time.Now()
+	var readers sync.WaitGroup
+	for i, trainer := range trainers {
+		readers.Go(func() { s.read(trainer, names[i*perThread:][:perThread]) })
+	}
+	readers.Wait()
+	cache := s.cacheOf(s.reader)
+	own := cache.Misses + cache.Prefetches
+	c.note("the epoch took %v, and its threads have loaded %d of %d files", time.Since(began), own, len(names))
+	if own > uint64(len(names)/2) {
+		c.fail("the warm-up has not outrun the threads")
 	}
 }
 

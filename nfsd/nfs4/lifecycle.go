@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
-	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // Quiesce is the first step of a handoff. It waits for requests in flight to be

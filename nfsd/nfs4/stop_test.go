@@ -7,14 +7,16 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/ioqueue"
+	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
+	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
 // TestStopEndsWaitsInQueues has a request wait in a full queue after a stop has begun. It must be told to
 // retry after fence.Patience.
 func TestStopEndsWaitsInQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, one := new(Program), ioqueue.Cost{Reads: 1}
+		p, one := &Program{fs: &capability.FS{FS: memfs.New(memfs.Options{})}}, ioqueue.Cost{Reads: 1}
 		queue, began := ioqueue.New(one, nil), time.Now()
 		queue.TryEnter(one)
 		p.PrepareStop()

@@ -433,7 +433,6 @@ func (f *FrontEnd) floating() (all []*floatingIP) {
 // each goes to the node that then has the fewest.
 func (f *FrontEnd) HandOff(ctx context.Context) error {
 	var faults []error
-	given := map[*floatingIP]*servedIdentity{}
 	for _, x := range f.floating() {
 		now := x.current()
 		if now == nil {
@@ -441,15 +440,10 @@ func (f *FrontEnd) HandOff(ctx context.Context) error {
 		}
 		if err := f.cfg.Member.Handover(ctx, now.id.ID, ""); err != nil {
 			faults = append(faults, err)
-			continue
-		}
-		given[x] = now
-	}
-	for x, was := range given {
-		for x.current() == was && wait.Sleep(ctx, 5*time.Millisecond) {
 		}
 	}
-	for len(faults) == 0 && f.retained.Load() > 0 && wait.Sleep(ctx, 5*time.Millisecond) {
+	// Each failed handoff leaves one identity here.
+	for int(f.retained.Load()) > len(faults) && wait.Sleep(ctx, 5*time.Millisecond) {
 	}
 	return errors.Join(faults...)
 }

@@ -22,6 +22,8 @@ type interruption struct {
 	nodes    int
 	level    cluster.Level
 	floating bool             // the reader uses a floating address
+	v40      bool             // the reader uses NFSv4.0
+	locks    bool             // the reader has a shared lock on the open file
 	ends     []func(*machine) // the node starts again after each
 	holds    bool             // removed files keep their space afterwards
 }
@@ -37,9 +39,24 @@ func TestOpenFileOutlivesFrontEnd(t *testing.T) {
 		{name: "no-handoff", nodes: 1, floating: true, ends: []func(*machine){stop}, holds: true},
 		{name: "takeover", nodes: 3, floating: true, ends: []func(*machine){kill}, holds: true},
 		{name: "crash-and-restart", nodes: 1, ends: []func(*machine){kill, stop}, holds: true},
+		{name: "nfs-4.0", nodes: 1, v40: true, ends: []func(*machine){stop, stop}},
+		{name: "lock", nodes: 1, locks: true, ends: []func(*machine){stop, stop}},
+		{name: "no-quorum", nodes: 3, ends: []func(*machine){stopLast}, holds: true},
 		{name: "level-9", nodes: 1, level: cluster.Level9, ends: []func(*machine){stop}, holds: true},
 	} {
 		scenario(t, x.name, testtier.Seed(t), x.play)
+	}
+}
+
+// stopLast stops m after all other nodes, and starts those again.
+func stopLast(m *machine) {
+	others := m.c.except(m)
+	for _, other := range others {
+		other.stop()
+	}
+	m.stop()
+	for _, other := range others {
+		other.start()
 	}
 }
 
@@ -58,7 +75,7 @@ func (x interruption) play(c *testCluster) {
 	}
 	var reader *client.Client
 	w.retry("mount", func() (err error) {
-		reader, err = client.Dial(w.ctx(), netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.clients.Dial})
+		reader, err = client.Dial(w.ctx(), netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: 2, Dial: w.clients.Dial, V40: x.v40})
 		return err
 	})
 	defer reader.Abort()
@@ -71,7 +88,11 @@ func (x interruption) play(c *testCluster) {
 	}
 	pause := func(seconds int) {
 		for range seconds {
-			w.must(calls4{reader}.renew(w.ctx()))
+			if x.v40 {
+				w.must(reader.Renew(w.ctx()))
+			} else {
+				w.must(calls4{reader}.renew(w.ctx()))
+			}
 			time.Sleep(time.Second)
 		}
 	}
@@ -92,7 +113,10 @@ func (x interruption) play(c *testCluster) {
 		w.must(err)
 		return f
 	}
-	kept := open("open")
+	kept, shared := open("open"), client.Range{Type: proto.ReadLt, Length: 1}
+	if x.locks {
+		w.must(kept.Lock(w.ctx(), "reader", shared))
+	}
 	open("reopened")
 	before := open("reopened").Stateid()
 
@@ -102,7 +126,9 @@ func (x interruption) play(c *testCluster) {
 		w.awaitWell()
 	}
 	reopened := open("reopened")
-	if after := reopened.Stateid(); after.Other == before.Other && after.Seqid != before.Seqid+1 {
+	after := reopened.Stateid()
+	jumped := x.v40 && after.Seqid > before.Seqid // NFSv4.0 does not record its seqids
+	if after.Other == before.Other && after.Seqid != before.Seqid+1 && !jumped {
 		w.fail("the seqid %d follows %d", after.Seqid, before.Seqid)
 	}
 	w.must(reopened.Close(w.ctx()))
@@ -120,6 +146,9 @@ func (x interruption) play(c *testCluster) {
 	}
 	if exists("closed") != x.holds {
 		w.fail("the closed file is kept: %t", !x.holds)
+	}
+	if x.locks {
+		w.must(kept.Unlock(w.ctx(), "reader", shared))
 	}
 	w.must(kept.Close(w.ctx()))
 	pause(10)

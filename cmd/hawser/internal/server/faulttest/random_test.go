@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/conf"
 )
 
 // TestRandom combines faults at random. It runs a fixed series of seeds, or only
@@ -38,6 +39,28 @@ func (c *testCluster) playRandom() {
 		c.heal()
 		c.spreadAddresses()
 	}
+}
+
+// TestRandomFailback keeps the default of addresses.failback, which the fixture turns off, and injects a random
+// fault at about the moment when an address returns. It cannot call observe, which demands that addresses stay.
+func TestRandomFailback(t *testing.T) {
+	const failbackAfter = 30 * time.Second
+	seeds(t, 4, func(seed uint64) {
+		scenario(t, strconv.FormatUint(seed, 10), seed, func(c *testCluster) {
+			c.tune = func(cfg *conf.Config) { cfg.Addresses.Failback = conf.Default().Addresses.Failback }
+			c.form(3)
+			m := c.pick(c.machines)
+			endings[c.rng.IntN(len(endings))].end(m)
+			c.run(5 * time.Second)
+			m.start()
+			c.run(failbackAfter - time.Second)
+			c.runUpTo(3 * time.Second)
+			c.randomFault()
+			c.runUpTo(8 * time.Second)
+			c.heal()
+			c.run(failbackAfter)
+		})
+	})
 }
 
 // randomChange changes the membership or destroys data, in a way that loses nothing.

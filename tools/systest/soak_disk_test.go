@@ -2,6 +2,7 @@ package systest
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -9,6 +10,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +24,12 @@ import (
 type soakDisk struct {
 	image string // path of the image file
 	mount string
+	size  int64 // of the next image
+	// capacity is the size of the file system without diskReserve.
+	capacity atomic.Int64
+
+	mu   sync.Mutex       // is held while the disk is measured or replaced
+	ends map[string]int64 // where the records of a segment file were last seen to end
 }
 
 const (
@@ -27,11 +38,14 @@ const (
 	diskSize = 1536 << 20
 	// diskReserve is store.reserve of soakConfig.
 	diskReserve = 48 << 20
+	// diskSegment is store.segment_size of soakConfig.
+	diskSegment = 16 << 20
+	page        = 4096
 )
 
 // newDisk makes a disk and mounts it.
 func newDisk(image, mount string) (*soakDisk, error) {
-	d := &soakDisk{image, mount}
+	d := &soakDisk{image: image, mount: mount, size: diskSize}
 	if err := os.MkdirAll(mount, 0o755); err != nil {
 		return nil, err
 	}
@@ -52,17 +66,24 @@ func (d *soakDisk) make() error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(f.Truncate(diskSize), f.Close()); err != nil {
+	if err := errors.Join(f.Truncate(d.size), f.Close()); err != nil {
 		return err
 	}
-	return errors.Join(
+	var st unix.Statfs_t
+	err = errors.Join(
 		command("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal", "-E", "nodiscard,lazy_itable_init=1", d.image),
 		command("mount", "-o", "loop,discard", d.image, d.mount),
+		unix.Statfs(d.mount, &st),
 	)
+	d.capacity.Store(int64(st.Blocks)*st.Bsize - diskReserve)
+	d.ends = map[string]int64{}
+	return err
 }
 
 // replace replaces the disk with an empty one. No process may be using it.
 func (d *soakDisk) replace() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if err := d.unmount(); err != nil {
 		return err
 	}
@@ -87,6 +108,77 @@ func command(name string, args ...string) error {
 	return nil
 }
 
+// freeBytes returns how much more the store can hold. That is the segments for which the file system has space
+// or which are kept for reuse, and the unwritten part of the last segments.
+func (d *soakDisk) freeBytes() (int64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var st unix.Statfs_t
+	if err := unix.Statfs(d.mount, &st); err != nil {
+		return 0, err
+	}
+	entries, err := os.ReadDir(d.storeDir())
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return 0, err
+	}
+	unused := max(0, int64(st.Bavail)*st.Bsize-diskReserve)
+	var unwritten int64
+	isWritten := false // a later segment has records
+	for _, e := range slices.Backward(entries) {
+		name := filepath.Join(d.storeDir(), e.Name())
+		var file unix.Stat_t
+		switch {
+		case strings.HasPrefix(e.Name(), "free-") && unix.Stat(name, &file) == nil:
+			unused += file.Blocks * 512
+		case strings.HasPrefix(e.Name(), "seg-") && !isWritten:
+			end, err := recordsEnd(name, max(page, d.ends[name]))
+			if errors.Is(err, os.ErrNotExist) {
+				continue // it was freed meanwhile
+			}
+			if err != nil {
+				return 0, err
+			}
+			d.ends[name] = end
+			unwritten += diskSegment - end
+			isWritten = end > page
+		}
+	}
+	return unused/diskSegment*diskSegment + unwritten, nil
+}
+
+// recordsEnd follows the records of a segment file from an offset, and returns where they end. A reused
+// segment has old records after that, whose headers name another segment.
+func recordsEnd(name string, end int64) (int64, error) {
+	fd, err := unix.Open(name, unix.O_RDONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(fd)
+	header, err := unix.Mmap(-1, 0, page, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = unix.Munmap(header) }()
+	field := func(at int) int64 { return int64(binary.LittleEndian.Uint32(header[at:])) }
+	for {
+		at, err := unix.Seek(fd, end, unix.SEEK_DATA) // deleted records are holes
+		if errors.Is(err, unix.ENXIO) {
+			return end, nil
+		}
+		if err != nil {
+			return 0, err
+		}
+		if _, err := unix.Pread(fd, header, at); err != nil {
+			return 0, err
+		}
+		head, payload, segment := field(12), field(24), field(40)
+		if string(header[:4]) != "HSR1" || filepath.Base(name) != fmt.Sprintf("seg-%08x", segment) || head == 0 {
+			return end, nil
+		}
+		end = at + head + (payload+page-1)/page*page
+	}
+}
+
 // fill allocates all the space that the store could use.
 func (d *soakDisk) fill() error {
 	return d.ioctl(func(fd int) error {
@@ -94,7 +186,7 @@ func (d *soakDisk) fill() error {
 		if err := unix.Fstatfs(fd, &st); err != nil {
 			return err
 		}
-		if int64(st.Blocks)*st.Bsize > diskSize {
+		if int64(st.Blocks)*st.Bsize > largerDiskSize {
 			return errNothing // the disk is being replaced, and this is the file system below the mount point
 		}
 		n := int64(st.Bavail)*st.Bsize - diskReserve - 2<<20
@@ -169,13 +261,12 @@ func (d *soakDisk) flip(r *rand.Rand) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	const page = 4096
 	for range 50 {
 		if len(segments) == 0 {
 			return "", nil
 		}
 		name := segments[r.IntN(len(segments))]
-		where, err := flipIn(name, r, page)
+		where, err := flipIn(name, r)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
@@ -187,7 +278,7 @@ func (d *soakDisk) flip(r *rand.Rand) (string, error) {
 }
 
 // flipIn tries to flip a bit at one random position in a segment.
-func flipIn(name string, r *rand.Rand, page int64) (string, error) {
+func flipIn(name string, r *rand.Rand) (string, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return "", err

@@ -42,17 +42,21 @@ func (s *soak) report(took time.Duration) {
 			total += s.counts[name]
 		}
 	}
-	snapshots := 0
-	for i := range s.c.nodes {
-		text, err := os.ReadFile(s.c.path(i+1, "log"))
-		if err == nil {
-			snapshots += strings.Count(string(text), compacting)
-		}
-	}
+	snapshots := strings.Count(s.logs(), compacting)
 	s.t.Logf("%d events in %v, %.0f an hour, and %d snapshots of logs", total, took.Round(time.Second), float64(total)/took.Hours(), snapshots)
 	if snapshots == 0 {
 		s.t.Error("no log was ever cut")
 	}
+}
+
+// logs returns the logs of all nodes.
+func (s *soak) logs() string {
+	var all strings.Builder
+	for i := range s.c.nodes {
+		text, _ := os.ReadFile(s.c.path(i+1, "log")) // a node that never ran has none
+		all.Write(text)
+	}
+	return all.String()
 }
 
 // explain logs the state of the cluster after a failure.
@@ -84,19 +88,22 @@ func (s *soak) settle() {
 			return nil
 		}},
 		{"the cluster to be well", s.checkRecovered},
-		{"nothing to be left to repair", func() error {
-			out, err := s.adminOnce("repair", "status")
-			if err == nil && !strings.Contains(out, "nothing to repair or move") {
-				err = errors.New(out)
-			}
-			return err
-		}},
+		{"nothing to be left to repair", s.nothingMoves},
 	} {
 		if err := s.until(recoveryLimit, x.what, x.cond); err != nil {
 			s.explain()
 			s.t.Fatal(err)
 		}
 	}
+}
+
+// nothingMoves returns an error while any set is moving or waits for a move.
+func (s *soak) nothingMoves() error {
+	out, err := s.adminOnce("repair", "status")
+	if err == nil && !strings.Contains(out, "nothing to repair or move") {
+		err = errors.New(out)
+	}
+	return err
 }
 
 // guestClock is how far a guest's clock may lag. It is set with a resolution of one second, and
@@ -115,7 +122,7 @@ func (s *soak) audit() {
 		if o.Longest > recoveryLimit.Seconds() {
 			s.t.Errorf("a call of client %d took longer than %v", i+1, recoveryLimit)
 		}
-		s.checkNoSpaceErrors(i+1, o.Full)
+		s.checkNoSpaceErrors(fmt.Sprint("client ", i+1), unixTimes(o.Full))
 		for _, what := range o.Gone {
 			s.t.Errorf("client %d had a file open, and lost it when that was removed elsewhere: %s", i+1, what)
 		}

@@ -49,7 +49,7 @@ var errNothing = errors.New("nothing to do")
 const second = time.Second
 
 // events lists all events. A slow disk has its file system frozen most of the time, so writes
-// and syncs take a tenth of a second or more, while reads are unaffected.
+// and syncs take a tenth of a second or more, while reads are unaffected. Only the agenda starts an event without weight.
 var events = []event{
 	{"a node is killed", slotFault, 8, [2]time.Duration{second / 2, 4 * second}, (*soak).killed},
 	{"a node is killed, and away for so long that its copies are rebuilt", slotFault, 2, [2]time.Duration{9 * second, 13 * second}, (*soak).killed},
@@ -61,6 +61,8 @@ var events = []event{
 	{"a disk is slow", slotFault, 4, [2]time.Duration{second / 10, second}, (*soak).diskSlow},
 	{"bits flip on a disk", slotFault, 4, [2]time.Duration{second, 3 * second}, (*soak).bitsFlip},
 	{"a disk is added", slotFault, 1, [2]time.Duration{second / 10, second}, (*soak).diskAdded},
+	{"a node stays away beyond repair.after", slotFault, 0, [2]time.Duration{10 * second, 20 * second}, (*soak).staysAway},
+	{"a disk is replaced with a larger one", slotFault, 0, [2]time.Duration{second / 2, 2 * second}, (*soak).diskEnlarged},
 	{"a node is drained and undrained", slotPlacement, 4, [2]time.Duration{2 * second, 10 * second}, (*soak).nodeDrained},
 	{"a disk is drained and undrained", slotPlacement, 4, [2]time.Duration{2 * second, 8 * second}, (*soak).diskDrained},
 	{"a node is added", slotPlacement, 2, [2]time.Duration{0, second}, (*soak).nodeAdded},
@@ -70,6 +72,10 @@ var events = []event{
 	{"all disks are full", slotSpace, 2, [2]time.Duration{4 * second, 8 * second}, (*soak).allFull},
 	{"a class is converted", class, 6, [2]time.Duration{3 * second, 12 * second}, (*soak).converted},
 	{"an address moves", address, 4, [2]time.Duration{second, 3 * second}, (*soak).addressMoves},
+}
+
+func eventNamed(name string) *event {
+	return &events[slices.IndexFunc(events, func(e event) bool { return e.name == name })]
 }
 
 func (s *soak) killed(n *soakNode) *act {
@@ -194,10 +200,9 @@ func (s *soak) bitsFlip(n *soakNode) *act {
 	}
 }
 
-// diskAdded adds a disk to a node, up to three in all. A filled cluster gets none, because it would
-// not stay as full.
+// diskAdded adds a disk to a node, up to three in all.
 func (s *soak) diskAdded(n *soakNode) *act {
-	if len(s.disksOf(n)) > 2 || s.fill > 0 {
+	if len(s.disksOf(n)) > 2 {
 		return nil
 	}
 	return &act{
@@ -258,7 +263,7 @@ func (s *soak) exchange() *event {
 	if len(s.live()) > usual {
 		name = "a node is drained and removed"
 	}
-	return &events[slices.IndexFunc(events, func(e event) bool { return e.name == name })]
+	return eventNamed(name)
 }
 
 func (s *soak) nodeAdded(*soakNode) *act {

@@ -27,8 +27,6 @@ type soakStatus struct {
 			Node  string `json:"node"`
 			UUID  string `json:"uuid"`
 			State string `json:"state"`
-			Free  uint64 `json:"free"`
-			Full  bool   `json:"full"`
 		} `json:"stores"`
 		Volumes []struct {
 			Sets struct{ Degraded, Lost, Reduced int } `json:"replica_sets"`
@@ -75,11 +73,14 @@ func (s *soak) healthy() *soakNode {
 	return nodes[s.r.IntN(len(nodes))]
 }
 
-// adminOnce runs a command once, on the next usable node.
-func (s *soak) adminOnce(args ...string) (string, error) {
+// nextNode returns the usable nodes in turns.
+func (s *soak) nextNode() *soakNode {
 	nodes := s.usableNodes()
-	return s.c.admin(nodes[s.turn.Add(1)%uint64(len(nodes))].i, args...)
+	return nodes[s.turn.Add(1)%uint64(len(nodes))]
 }
+
+// adminOnce runs a command once, on the next usable node.
+func (s *soak) adminOnce(args ...string) (string, error) { return s.c.admin(s.nextNode().i, args...) }
 
 // adminRetry retries a command that must succeed within a minute, even while leaders change.
 func (s *soak) adminRetry(args ...string) error {
@@ -125,7 +126,16 @@ func (s *soak) provision(n *soakNode) error {
 	if err := os.MkdirAll(s.c.path(n.i, ""), 0o755); err != nil {
 		return err
 	}
-	if err := errors.Join(s.addDisk(n), s.addDisk(n), s.configure(n)); err != nil {
+	disks := 2
+	if s.fill > 0 {
+		disks = 1 // the clients of a busy machine could not fill more in time
+	}
+	for range disks {
+		if err := s.addDisk(n); err != nil {
+			return err
+		}
+	}
+	if err := s.configure(n); err != nil {
 		return err
 	}
 	return s.launch(n)
@@ -171,7 +181,7 @@ func (s *soak) configure(n *soakNode) error {
 	for _, d := range s.disksOf(n) {
 		directories = append(directories, d.storeDir())
 	}
-	text := strings.Replace(soakConfig, "DISKS", strings.Join(directories, ", "), 1)
+	text := s.config(strings.Join(directories, ", "))
 	return os.WriteFile(s.c.path(n.i, "hawser.yaml"), fmt.Appendf(nil, text, n.i, s.c.path(n.i, ""), s.c.lab.HostAddr(n.i)), 0o644)
 }
 
@@ -333,27 +343,13 @@ func (s *soak) checkRecovered() error {
 // repaired returns an error while repairs are pending. It ignores drains and rebalancing, whose
 // data has all its copies.
 func (s *soak) repaired() error {
-	out, err := s.adminOnce("repair", "status", "-o", "json")
-	if err != nil {
-		return err
-	}
-	type need struct{ Reason string }
-	var all []struct {
-		Volume, Error string
-		Status        struct{ Moves, Waits []need }
-	}
-	if err := json.Unmarshal([]byte(out), &all); err != nil {
-		return err
-	}
-	for _, v := range all {
-		if v.Error != "" {
-			return errors.New(v.Error)
-		}
+	volumes, err := s.repairStatus()
+	for _, v := range volumes {
 		for _, x := range append(v.Status.Moves, v.Status.Waits...) {
 			if x.Reason != "drain" && x.Reason != "balance" {
 				return fmt.Errorf("volume %s is being repaired: %+v", v.Volume, v.Status)
 			}
 		}
 	}
-	return nil
+	return err
 }

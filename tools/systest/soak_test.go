@@ -37,7 +37,7 @@ node: {name: n%[1]d, data: %[2]s/data, disks: [DISKS]}
 listen: {peer: "%[3]s:7420", nfs: ["%[3]s:2049"], admin: %[2]s/admin.sock}
 raft: {snapshot_threshold: 256, trailing_logs: 128}
 store: {segment_size: 16MiB, reserve: 48MiB, warn_margin: 0%%, free_delay: 5s}
-repair: {after: 4s}
+repair: {after: AFTER}
 pack: {after: 5s, every: 1s}
 ec: {after: 1s, every: 500ms}
 scrub: {rate: 200MiB}
@@ -58,24 +58,29 @@ type soak struct {
 	c      *testCluster
 	r      *rand.Rand
 	began  time.Time
+	lasts  time.Duration
 	images string
 	nodes  []*soakNode
-	// fill is the percentage of the disks that datasets occupy before the events begin. Each
-	// element of datasets has the arguments of the work program's dataset-write.
-	fill     int
-	datasets []string
-	rooms    []roomSample // watchRoom owns them until it returns
+	// fill is the percentage of the disks that the data takes, or 0 for a cluster without datasets.
+	fill   int
+	ledger ledger
+	met    int // events of the agenda that are over
+	// hasCrashed is true once a node of a filled cluster has been killed.
+	hasCrashed atomic.Bool
+	rooms      []roomSample // watchRoom owns them until it returns
 	// running lists the events in progress. sick is the node that has not yet recovered from a
 	// fault, or 0. again is true if that node gets another fault before it recovers.
-	running   []*running
-	sick      atomic.Int64
-	again     bool
-	sickSince time.Time
-	looked    time.Time      // last check of the sick node
-	places    int            // events started in slotPlacement
-	counts    map[string]int // guarded by mu
-	ended     chan *running
-	clients   []*soakClient
+	running        []*running
+	sick           atomic.Int64
+	again          bool
+	sickSince      time.Time
+	wellSince      time.Time
+	lastConversion time.Time
+	looked         time.Time      // last check of the sick node
+	places         int            // events started in slotPlacement
+	counts         map[string]int // guarded by mu
+	ended          chan *running
+	clients        []*soakClient
 
 	ctx    context.Context // canceled when the test should end
 	cancel context.CancelFunc
@@ -94,6 +99,7 @@ type soakNode struct {
 	// runs is true if its process should be running. out is true if it is neither a member nor
 	// joining.
 	runs, joining, leaving, out bool
+	away                        bool // it stays down beyond repair.after
 }
 
 func (n *soakNode) name() string { return fmt.Sprintf("n%d", n.i) }
@@ -103,6 +109,7 @@ type running struct {
 	event *event
 	act   *act
 	node  *soakNode // set for events in slotFault
+	isDue bool      // it is an event of the agenda
 	err   error
 }
 
@@ -139,8 +146,11 @@ func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 5)) }
 // No acknowledged data may be lost, and no read may return wrong data. No client call may fail,
 // except with ENOSPC while all disks are full. In the end all data must have its full
 // redundancy. HAWSER_SOAK sets the duration, and HAWSER_SEED repeats the random choices of an earlier run.
-// HAWSER_SOAK_FILL=80 first fills the disks to 80%, which needs 20 GB of temporary space. ENOSPC is then
-// also allowed while fewer than three nodes have room, but only for a quarter of the run.
+//
+// HAWSER_SOAK_FILL=85 keeps the disks 85% full with several volumes and classes, which needs 20 GB of
+// temporary space. That cluster has no administrator, and meets the events of the agenda. No write may get
+// ENOSPC while the data fits, no replica set may depend on one node, and the disks must end even and at rest.
+// A run much shorter than 30 minutes fails, because it cannot fill the new disks in time.
 func TestSoak(t *testing.T) {
 	testtier.FullOnly(t)
 	lasts, err := time.ParseDuration(cmp.Or(os.Getenv("HAWSER_SOAK"), testtier.Pick("20s", "2m")))
@@ -152,14 +162,22 @@ func TestSoak(t *testing.T) {
 	s.mount()
 	s.fillDisks()
 	s.work(seed, lasts)
-	finishHalves := writeHalves(s.clients[0].client, s.clients[1].client, "halves", time.Second, lasts+time.Hour, "strict", "relaxed")
-	s.began = time.Now()
+	finishHalves := writeHalves(s.clients[0].client, s.clients[1].client, "halves", s.halvesPause(), lasts+time.Hour, "strict", "relaxed")
+	s.began, s.lasts = time.Now(), lasts
+	sets := &setCheck{s: s, depends: map[string]bool{}}
 	s.wg.Go(s.watchRoom)
+	s.wg.Go(sets.watch)
+	filling, stopFilling := context.WithCancel(s.ctx)
+	filled := make(chan error, 1)
+	s.wg.Go(func() {
+		filled <- s.onAllClients(func(k *soakClient) error { return s.keepFilled(k, filling.Done()) })
+	})
 	err = s.runEvents(s.began.Add(lasts))
+	stopFilling()
 	happened := time.Since(s.began)
 	s.report(happened)
 	if err == nil {
-		err = finishHalves()
+		err = errors.Join(<-filled, finishHalves())
 	}
 	if err == nil {
 		err = s.end()
@@ -172,20 +190,55 @@ func TestSoak(t *testing.T) {
 	}
 	s.settle()
 	s.audit()
-	s.checkShortages(happened)
+	if s.fill == 0 {
+		s.checkEventRate()
+		return
+	}
+	s.checkNoSpaceErrors("the writer of datasets", s.ledger.refused)
+	for i, k := range s.clients[:2] {
+		s.checkNoSpaceErrors(fmt.Sprint("the writer of halves on client ", i+1), s.halvesRefused(k))
+	}
+	s.checkRoom(happened)
+	s.checkAgenda()
+	sets.checkAll()
+	if err := s.awaitEven(); err != nil {
+		t.Error(err)
+	}
 	s.verifyFill()
+}
+
+// halvesPause returns the pause between two files of writeHalves. After a crash, those files keep their space
+// for ten minutes, of which a filled cluster has little.
+func (s *soak) halvesPause() time.Duration {
+	if s.fill > 0 {
+		return 10 * time.Second
+	}
+	return time.Second
+}
+
+// checkEventRate checks that enough random events have happened.
+func (s *soak) checkEventRate() {
 	total := 0
 	for name, n := range s.counts {
 		if name != nameReused {
 			total += n
 		}
 	}
-	if lasts >= nameReuseAfter && s.counts[nameReused] == 0 {
-		t.Errorf("no removed node's name was used again within %v", lasts)
+	if s.lasts >= nameReuseAfter && s.counts[nameReused] == 0 {
+		s.t.Errorf("no removed node's name was used again within %v", s.lasts)
 	}
-	if least := int(minEventsPerHour * lasts.Hours()); total < least {
-		t.Errorf("%d events in %v; %d must happen", total, lasts, least)
+	if least := int(minEventsPerHour * s.lasts.Hours()); total < least {
+		s.t.Errorf("%d events in %v; %d must happen", total, s.lasts, least)
 	}
+}
+
+// config returns soakConfig for a list of disks.
+func (s *soak) config(disks string) string {
+	after := 4 * time.Second
+	if s.fill > 0 {
+		after = filledRepairAfter
+	}
+	return strings.NewReplacer("DISKS", disks, "AFTER", after.String()).Replace(soakConfig)
 }
 
 // newSoak creates the cluster, with two disks per node.
@@ -214,7 +267,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 			}
 		}
 	}
-	s.c = startClusterOf(t, usual, soakClients, strings.Replace(soakConfig, "DISKS", "%[2]s/disk1/store, %[2]s/disk2/store", 1), prepare)
+	s.c = startClusterOf(t, usual, soakClients, s.config("%[2]s/disk1/store, %[2]s/disk2/store"), prepare)
 	// Create the entries of future nodes now, so that the list never changes while it is in use.
 	for range 3 {
 		s.c.addNode()
@@ -294,7 +347,7 @@ func (s *soak) work(seed uint64, lasts time.Duration) {
 	}
 }
 
-// runEvents starts events until the given time, and waits until they have ended.
+// runEvents starts events until the given time and until the agenda is met, and waits until they have ended.
 func (s *soak) runEvents(until time.Time) error {
 	next := time.Now()
 	for {
@@ -303,7 +356,7 @@ func (s *soak) runEvents(until time.Time) error {
 		}
 		now := time.Now()
 		switch {
-		case now.Before(until):
+		case now.Before(until) || s.hasAgenda():
 			if now.After(next) && len(s.running) < maxConcurrent {
 				s.begin()
 				next = now.Add(time.Duration(s.r.Int64N(int64(time.Second))))
@@ -334,6 +387,9 @@ func (s *soak) poll() error {
 				s.mu.Lock()
 				s.counts[x.event.name]++
 				s.mu.Unlock()
+				if x.isDue {
+					s.met++
+				}
 			case !errors.Is(x.err, errNothing):
 				return fmt.Errorf("%s (%s): %w", x.event.name, x.act.what, x.err)
 			}
@@ -367,8 +423,8 @@ func (s *soak) poll() error {
 	return nil
 }
 
-// begin starts a random event, if it can happen now.
-func (s *soak) begin() {
+// randomEvent chooses an event by the weights.
+func (s *soak) randomEvent() *event {
 	weights := 0
 	for i := range events {
 		weights += events[i].weight
@@ -377,7 +433,18 @@ func (s *soak) begin() {
 	for ; at >= events[i].weight; i++ {
 		at -= events[i].weight
 	}
-	x := &running{event: &events[i]}
+	return &events[i]
+}
+
+// begin starts the event that is due or else a random event, if it can happen now.
+func (s *soak) begin() {
+	x := &running{event: s.randomEvent()}
+	if due := s.dueEvent(); due != nil {
+		x = &running{event: due, isDue: true}
+		s.again = false
+	} else if !s.mayHappen(x.event) {
+		return
+	}
 	if slices.ContainsFunc(s.running, func(y *running) bool { return x.event.slot == y.event.slot }) ||
 		x.event.slot == slotFault && s.sick.Load() != 0 && !s.again {
 		return // the event cannot start now
@@ -402,6 +469,12 @@ func (s *soak) begin() {
 	}
 	if x.event.slot == slotPlacement {
 		s.places++
+	}
+	if x.event.slot == class {
+		s.lastConversion = time.Now()
+	}
+	if x.isDue && x.event.name == firstCrash {
+		s.hasCrashed.Store(true)
 	}
 	lasts := x.event.lasts[0] + time.Duration(s.r.Int64N(int64(x.event.lasts[1]-x.event.lasts[0])))
 	s.log("%s: %s, %.1f s", x.event.name, x.act.what, lasts.Seconds())
@@ -469,6 +542,7 @@ func (s *soak) heal() error {
 	case err == nil:
 		s.log("n%d is well, after %.1f s", sick, time.Since(s.sickSince).Seconds())
 		s.sick.Store(0)
+		s.wellSince = time.Now()
 	case time.Since(s.sickSince) > recoveryLimit:
 		return fmt.Errorf("n%d is not well after %v: %w", sick, recoveryLimit, err)
 	}

@@ -16,6 +16,8 @@ const (
 	halfSize = 1<<20 + 64<<10
 	// halvesEnd is the file on the client that ends its rank.
 	halvesEnd = "/tmp/halves.end"
+	// halvesFull is the file on the client that lists the times of ENOSPC errors, in nanoseconds of Unix time.
+	halvesFull = "/tmp/halves.full"
 	// rankEnded is the progress of a rank that has ended.
 	rankEnded = 1 << 30
 )
@@ -40,13 +42,23 @@ func halves(dir string, subdirs []string, n int, pause time.Duration) (err error
 			return err
 		}
 		if n == 0 && round > 1 {
-			// After a crash, a removed file keeps its space for some minutes.
-			if err := errors.Join(os.Truncate(file(round-1), 0), os.Remove(file(round-1))); err != nil {
+			if err := discard(file(round-1), pause); err != nil {
 				return err
 			}
 		}
 		time.Sleep(pause)
 	}
+}
+
+// discard removes a file. After a crash, a removed file keeps its space for some minutes, so a rank
+// with short pauses empties the file first.
+func discard(file string, pause time.Duration) error {
+	if pause <= time.Second {
+		if err := os.Truncate(file, 0); err != nil {
+			return err
+		}
+	}
+	return os.Remove(file)
 }
 
 // exchange writes the rank's half of a file and verifies the other half. It reports false if a rank has ended.
@@ -117,8 +129,21 @@ func (r rank) write(file string, round int) error {
 		if !errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
+		if err := noteFull(); err != nil {
+			return err
+		}
 		time.Sleep(time.Second)
 	}
+}
+
+// noteFull adds the current time to halvesFull.
+func noteFull() error {
+	f, err := os.OpenFile(halvesFull, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, time.Now().UnixNano())
+	return errors.Join(err, f.Close())
 }
 
 // verify reads the rank's half from the server.

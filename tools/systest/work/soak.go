@@ -25,7 +25,7 @@ type soaker struct {
 	dir, name string
 	end       string
 	// sparing is for a nearly full cluster. After a crash, removed files keep their space for ten
-	// minutes, so a sparing soaker empties its files before it removes them, and publishes less often.
+	// minutes, so a sparing soaker removes large files less often, and publishes less often.
 	sparing bool
 	failed  atomic.Bool
 
@@ -140,6 +140,8 @@ type keeper struct {
 	largest int
 	files   []*kept
 	next    int
+	// owed is when the files that were removed so far are paid for at sparingRate.
+	owed time.Time
 }
 
 type kept struct {
@@ -152,6 +154,9 @@ const (
 	keptFiles = 12
 	keptBytes = 12 << 20
 )
+
+// sparingRate is how many bytes a sparing keeper may remove in a second, on average.
+const sparingRate = 8 << 10
 
 func (k *keeper) run() error {
 	if err := k.s.call("mkdir", k.dir, func() error { return os.Mkdir(k.dir, 0o755) }); err != nil {
@@ -195,6 +200,9 @@ func (k *keeper) step() error {
 	what := k.r.IntN(100)
 	if len(k.files) >= keptFiles || bytes > keptBytes {
 		what = 90 + k.r.IntN(10) // remove one
+		if k.mustSpare() {
+			what = 20 + k.r.IntN(70) // neither add nor remove one
+		}
 	}
 	if len(k.files) < 2 || what < 20 {
 		return k.create()
@@ -211,7 +219,7 @@ func (k *keeper) step() error {
 		return k.truncate(f)
 	case what < 63:
 		return k.rename(i)
-	case what < 90:
+	case what < 90 || k.mustSpare():
 		return k.verify(f)
 	default:
 		return k.remove(i)
@@ -343,11 +351,9 @@ func (k *keeper) truncate(f *kept) error {
 func (k *keeper) rename(i int) error {
 	f, to := k.files[i], ""
 	j := k.r.IntN(len(k.files))
-	if j != i && k.r.IntN(2) == 0 {
+	if j != i && k.r.IntN(2) == 0 && !k.mustSpare() {
 		to = k.files[j].path
-		if err := k.spare(to); err != nil {
-			return err
-		}
+		k.charge(k.files[j])
 	} else {
 		j, to = -1, k.name()
 	}
@@ -364,19 +370,20 @@ func (k *keeper) rename(i int) error {
 func (k *keeper) remove(i int) error {
 	f := k.files[i]
 	k.files = slices.Delete(k.files, i, i+1)
-	if err := k.spare(f.path); err != nil {
-		return err
-	}
+	k.charge(f)
 	return k.s.call("remove", f.path, func() error { return os.Remove(f.path) })
 }
 
-// spare empties a file that is about to lose its name, if the soaker is sparing.
-func (k *keeper) spare(path string) error {
-	if !k.s.sparing {
-		return nil
+// charge counts a file that is about to lose its name against sparingRate.
+func (k *keeper) charge(f *kept) {
+	if now := time.Now(); k.owed.Before(now) {
+		k.owed = now
 	}
-	return k.s.call("truncate", path, func() error { return os.Truncate(path, 0) })
+	k.owed = k.owed.Add(time.Duration(len(f.data)) * time.Second / sparingRate)
 }
+
+// mustSpare reports whether the keeper may remove no file at the moment.
+func (k *keeper) mustSpare() bool { return k.s.sparing && time.Now().Before(k.owed) }
 
 // verify reads a file and checks its content.
 func (k *keeper) verify(f *kept) error {
@@ -428,7 +435,7 @@ const published = 30
 func (p *publisher) run() error {
 	reads := 3
 	if p.s.sparing {
-		reads = 24
+		reads = 48
 	}
 	for !p.s.over() {
 		if err := p.publish(); err != nil {

@@ -53,7 +53,7 @@ SIMULATORS := tools/sim tools/smallmodel tools/powercut
 FAULTTEST  := cmd/hawser/internal/server/faulttest
 SEQUENTIAL := $(SIMULATORS) $(FAULTTEST) cluster/fsm/volume datastore/pack tools/lin \
 	cmd/hawser/internal/csidriver tools/conformance conf cluster/fsm/codec cluster/fsm/registry datastore/checksum datastore/erasure nfsd/xdr
-UNITS       = $(shell $(GO) list ./... | grep -v /tools/systest)
+UNITS       = $(shell $(GO) list ./... | grep -v '/tools/systest$$')
 CONCURRENT  = $(filter-out $(addprefix %/,$(SEQUENTIAL)),$(UNITS))
 # Tests of concurrent packages that are too slow under the race detector,
 # which also turns on Pebble's invariant checks, or that count allocations.

@@ -124,8 +124,8 @@ func (pf *prefetcher) noteWait(r *Request, f File, a *Attr, segs []segment, off,
 
 // An epochWatcher is a Controller that warms a sealed tree when a user begins to read all of it.
 type epochWatcher interface {
-	// NoteMiss must not block, or keep the groups of call.Cred.
-	NoteMiss(call ControlCall, size, treeBytes uint64)
+	// NoteMiss must not block, or keep file or the groups of call.Cred.
+	NoteMiss(call ControlCall, file *Attr, treeBytes uint64)
 }
 
 // noteSealedWait tells the epochWatcher that a read of the start of a file has waited, if the file is small and sealed.
@@ -143,7 +143,7 @@ func (pf *prefetcher) noteSealedWait(r *Request, f File, a *Attr, segs []segment
 	if top, ok := pf.View.Inode(r.export.Ino); ok && top.Seal == a.Seal { // the client sees only that part of the tree
 		dir.Ino = top.Ino
 	}
-	watcher.NoteMiss(ControlCall{Cred: r.cred, Dir: dir, Payer: r.control.Payer}, a.Size, seal.Bytes)
+	watcher.NoteMiss(ControlCall{Cred: r.cred, Dir: dir, Payer: r.control.Payer}, a, seal.Bytes)
 }
 
 // noteStripedRead is noteRead for remote data at a data server. That sees only the reads of the blobs whose

@@ -34,7 +34,7 @@ const (
 	Load     Op = "load"
 	Unpin    Op = "unpin"
 	UnpinAll Op = "unpin-all"
-	Announce Op = "announce" // User reads the directory Epoch through the node From
+	Announce Op = "announce" // User reads the directory Epoch through the sending node
 )
 
 const (
@@ -68,8 +68,7 @@ type Request struct {
 	// User, if set, is the user whose turns the loads take, instead of those of background work.
 	User *uint32 `json:"user,omitempty"`
 	// Epoch, if set, is the sealed directory that User has begun to read. Such a Load is not sent to other nodes.
-	Epoch cluster.Ino    `json:"epoch,omitempty"`
-	From  cluster.NodeID `json:"from,omitempty"`
+	Epoch cluster.Ino `json:"epoch,omitempty"`
 }
 
 // FrameLimit returns how many frames the request may have.
@@ -165,6 +164,9 @@ func (s *Service) Handle(ctx context.Context, req *peer.Request) (peer.Reply, er
 		if len(q.Frames) > q.FrameLimit() {
 			return reply{}, cluster.EINVAL
 		}
+		if q.Op == Announce && q.User != nil { // a node's call to itself does not pass here
+			s.ShareEpoch(vfs.File{Volume: q.Volume, Ino: q.Epoch}, *q.User)
+		}
 		result, err := s.execute(ctx, q)
 		if err != nil {
 			return reply{result, err.Error()}, nil
@@ -179,7 +181,7 @@ func (s *Service) execute(ctx context.Context, q Request) (t Result, err error) 
 		return t, errors.New("the node is not serving NFS")
 	}
 	switch q.Op {
-	case Status:
+	case Status, Announce:
 	case Load:
 		t.Share, err = s.load(ctx, fs, q)
 		if errors.Is(err, cacheindex.ErrPinLimit) {
@@ -193,10 +195,6 @@ func (s *Service) execute(ctx context.Context, q Request) (t Result, err error) 
 		}
 	case UnpinAll:
 		err = fs.Cache().UnpinAll(ctx)
-	case Announce:
-		if q.User != nil && q.From != s.Member.Self() {
-			s.ShareEpoch(vfs.File{Volume: q.Volume, Ino: q.Epoch}, *q.User)
-		}
 	default:
 		err = cluster.ENOTSUP
 	}

@@ -32,7 +32,7 @@ func (b *Backend) WarmAs(ctx context.Context, v *member.Volume, root cluster.Att
 
 // AnnounceEpoch tells the other front-ends that a user reads a sealed directory through this node.
 func (b *Backend) AnnounceEpoch(ctx context.Context, dir vfs.File, uid uint32) error {
-	_, err := b.caches.askAll(ctx, warm.Request{Op: warm.Announce, Volume: dir.Volume, User: &uid, Epoch: dir.Ino, From: b.caches.member.Self()})
+	_, err := b.caches.askAll(ctx, warm.Request{Op: warm.Announce, Volume: dir.Volume, User: &uid, Epoch: dir.Ino})
 	return err
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -164,6 +165,8 @@ func TestEpochs(t *testing.T) {
 	run := func(name string, play func(*testCluster)) { scenario(t, name, testtier.Seed(t), play) }
 	run("first", playFirstEpoch)
 	run("threads", playEpochWithThreads)
+	run("crowd", playSampleOfCrowd)
+	run("asked", playWarmUpBesideEpoch)
 	run("omitted", playEpochWithOmissions)
 	run("none", playEpochsWithoutWarmUp)
 	run("budget", playEpochBeyondBudget)
@@ -224,6 +227,38 @@ func playEpochWithThreads(c *testCluster) {
 	if own > uint64(len(names)/2) {
 		c.fail("the warm-up has not outrun the threads")
 	}
+}
+
+// playSampleOfCrowd has many clients of one user wait for the same few files together, which is still a sample.
+func playSampleOfCrowd(c *testCluster) {
+	const ranks, sample = 32, 5
+	s := newTrainingSite(c, 128<<20)
+	names := s.fill(api.Class{Path: "/main/set"}, 0o755, 40)
+	s.seal("/main/set")
+	for _, m := range c.machines {
+		m.store.readLatency.Store(int64(100 * time.Millisecond / tick))
+	}
+	var trainers []*client.Client
+	for range ranks {
+		trainers = append(trainers, s.dial(s.reader, trainerUID))
+	}
+	var readers sync.WaitGroup
+	for _, trainer := range trainers {
+		readers.Go(func() { s.read(trainer, names[:sample]) })
+	}
+	readers.Wait()
+	s.wantCached("a crowd's sample", s.reader, sample, sample)
+}
+
+// playWarmUpBesideEpoch checks that a warm-up which a user asks for does not wait for the slow warm-up of an epoch.
+func playWarmUpBesideEpoch(c *testCluster) {
+	s := newTrainingSite(c, 128<<20)
+	s.fill(api.Class{Path: "/main/other"}, 0o755, 0)
+	trainer, _ := s.beginSlowWarmUp()
+	s.export("/", ",max_user_bandwidth=1MiB,self_service")
+	_, err := s.readFile(trainer, path.Join("/main/other", vfs.ControlDir, "warm"))
+	s.must(err)
+	s.wantWarmUps("another warm-up", 1)
 }
 
 // playEpochWithOmissions warms a tree, of whose directories only the first and the last may be loaded.

@@ -32,7 +32,8 @@ const (
 type epoch struct {
 	latest        time.Time
 	misses, bytes uint64
-	decided       bool // its warm-up has started, or another node shares the epoch
+	recent        [epochMisses]cluster.Ino // the latest missed files; all clients of a job may wait for the same one
+	decided       bool                     // its warm-up has started, or another node shares the epoch
 }
 
 // continueEpoch returns the current epoch of a key, which may be new. The caller holds mu.
@@ -46,15 +47,19 @@ func (s *Service) continueEpoch(key taskKey) *epoch {
 	return e
 }
 
-// NoteMiss records that a user has waited for a file of size bytes below call.Dir, which is part of
+// NoteMiss records that a user has waited for a file below call.Dir, which is part of
 // a sealed tree of treeBytes. Package vfs calls it.
-func (s *Service) NoteMiss(call vfs.ControlCall, size, treeBytes uint64) {
+func (s *Service) NoteMiss(call vfs.ControlCall, file *vfs.Attr, treeBytes uint64) {
 	key := taskKey{uid: call.Cred.UID, dir: call.Dir}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.continueEpoch(key)
+	if slices.Contains(e.recent[:], file.Ino) {
+		return
+	}
+	e.recent[e.misses%epochMisses] = file.Ino
 	e.misses++
-	e.bytes += size
+	e.bytes += file.Size
 	if e.misses == announceMisses {
 		s.tasks.launch(key, call.Payer, glances, func(ctx context.Context, _ *task, _ lane) ([]byte, error) {
 			return nil, s.cfg.AnnounceEpoch(ctx, key.dir, key.uid)
@@ -65,7 +70,7 @@ func (s *Service) NoteMiss(call vfs.ControlCall, size, treeBytes uint64) {
 	}
 	e.decided = true
 	call.Cred.GIDs = slices.Clone(call.Cred.GIDs) // the request's memory is used again
-	s.tasks.launch(key, call.Payer, warmUps, func(ctx context.Context, x *task, _ lane) ([]byte, error) {
+	s.tasks.launch(key, call.Payer, epochWarmUps, func(ctx context.Context, x *task, _ lane) ([]byte, error) {
 		// Reading a damaged record panics. That fails a client's request for its file, and must not end the process here.
 		defer func() { _ = recover() }()
 		v, err := s.volume(&call)

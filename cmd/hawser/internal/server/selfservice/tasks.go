@@ -30,10 +30,11 @@ const (
 	glances lane = iota // read a bounded number of inodes
 	scans
 	warmUps
+	epochWarmUps // start by themselves; four of them can fill the cache
 )
 
 // laneWidths is how many tasks of each lane a node runs at a time. A user runs one of each.
-var laneWidths = [...]int{glances: 4, scans: 2, warmUps: 8}
+var laneWidths = [...]int{glances: 4, scans: 2, warmUps: 8, epochWarmUps: 4}
 
 var turn = ioqueue.Cost{Reads: 1}
 
@@ -241,7 +242,7 @@ func (t *taskTable) start(key taskKey, payer *vfs.Payer, l lane, work computatio
 	ctx, cancel := context.WithCancelCause(t.ctx)
 	x := &task{cancel: cancel, done: make(chan struct{})}
 	x.payer.Store(payer)
-	if l == warmUps {
+	if l == warmUps || l == epochWarmUps {
 		t.shared[key] = x
 	}
 	t.wg.Go(func() {

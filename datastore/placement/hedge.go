@@ -107,6 +107,8 @@ func (w *put) perMiB(d time.Duration) time.Duration {
 // remote stores. The attempt is then late because links are full, and a hedge would add to their load.
 // Only a copy that was completed during the attempt shows that a store is fast, because a burst fills
 // the links before any average shows it. With no other store to compare, the links are not to blame.
+// Nor are they if the others are quick, so Config.Hedge counts against the store. Without that, a disk that is
+// not slow enough for Config.Slow would set the pace of a checkpoint on idle links.
 func (w *put) keepsUp(a *attempt, id cluster.StoreID) bool {
 	own, age := w.p.stores.get(id), a.age()
 	var others []time.Duration
@@ -130,16 +132,13 @@ func (w *put) keepsUp(a *attempt, id cluster.StoreID) bool {
 		silence = time.Duration(now() - own.bulk.completed.at.Load())
 	}
 	lag := max(w.perMiB(silence), time.Duration(own.bulk.latency.Load()))
-	return len(others) > 0 && lag < unevenLinks*others[(len(others)-1)/2]
+	return len(others) > 0 && lag+w.perMiB(w.p.cfg.Hedge) < unevenLinks*others[(len(others)-1)/2]
 }
 
 // hedge starts a second attempt beside a slow one, if the budget allows it and a
 // set of the same size has none of the slow stores.
 func (w *put) hedge(ctx context.Context, a *attempt) error {
-	slow := a.slow()
-	if w.len >= minChained {
-		slow = slices.DeleteFunc(slow, func(id cluster.StoreID) bool { return w.keepsUp(a, id) })
-	}
+	slow := slices.DeleteFunc(a.slow(), func(id cluster.StoreID) bool { return w.len >= minChained && w.keepsUp(a, id) })
 	if len(slow) == 0 {
 		return nil
 	}

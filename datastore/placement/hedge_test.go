@@ -136,7 +136,7 @@ func TestFullLinksAreNotHedged(t *testing.T) {
 // The other disks take 50 ms, so the checkpoint needs 2 s without a fault.
 func TestSlowDiskDelaysNoCheckpoint(t *testing.T) {
 	for _, bad := range []cluster.StoreID{1, 3} {
-		for _, slow := range []time.Duration{500 * time.Millisecond, 3 * time.Second, time.Hour} {
+		for _, slow := range []time.Duration{250 * time.Millisecond, 350 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second, time.Hour} {
 			for _, from := range []time.Duration{0, time.Second} {
 				run(t, fmt.Sprintf("store %d takes %v after %v", bad, slow, from), func(t *testing.T) {
 					_, took := checkpoint(t, func(id cluster.StoreID, elapsed time.Duration) time.Duration {

@@ -139,7 +139,6 @@ func TestOperations(t *testing.T) {
 	}
 }
 
-// A server answers what makes no sense with an error.
 // A refusingStore fails each put with its error.
 type refusingStore struct {
 	Store
@@ -148,6 +147,17 @@ type refusingStore struct {
 
 func (s refusingStore) Put(context.Context, cluster.BlobKey, segment.Meta, checksum.Sums, ...[]byte) error {
 	return s.err
+}
+
+// A cancellingStore cancels each put, and fails it with another error.
+type cancellingStore struct {
+	Store
+	cancel context.CancelFunc
+}
+
+func (s cancellingStore) Put(context.Context, cluster.BlobKey, segment.Meta, checksum.Sums, ...[]byte) error {
+	s.cancel()
+	return cluster.EAGAIN
 }
 
 func TestCancelledRequestIsNoWarning(t *testing.T) {
@@ -165,8 +175,24 @@ func TestCancelledRequestIsNoWarning(t *testing.T) {
 			t.Errorf("after %v, %d warnings are logged, want %d", cause, n, warnings)
 		}
 	}
+
+	// An error need not wrap the cancellation that has caused it.
+	said.Reset()
+	cancelled, cancel := context.WithCancel(bg)
+	srv.Add(1, cancellingStore{disk, cancel})
+	data := []byte("data")
+	h := putHead(1, key(1), PutOptions{Meta: segment.Meta{Set: 1, Epoch: 1}}, uint32(len(data)))
+	sums := checksum.Sums(nil).Append(data)
+	_, err := srv.Serve(cancelled, &Request{Group: key(1).Group, Head: h.append(nil), Body: append(sums, data...)})
+	if !errors.Is(err, cluster.EAGAIN) {
+		t.Errorf("the cancelled put returned %v, want the store's error", err)
+	}
+	if said.Len() > 0 {
+		t.Errorf("the cancelled put has logged %s", &said)
+	}
 }
 
+// A server answers what makes no sense with an error.
 func TestBadRequests(t *testing.T) {
 	srv, _ := node(t)
 	ok := (&head{op: opPut, store: 1, blob: 1, n: 10}).append(nil)

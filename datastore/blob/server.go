@@ -159,7 +159,8 @@ func (s *Server) Serve(ctx context.Context, req *Request) (Reply, error) {
 	e := errnoOf(err)
 	// A read that is still queued is cancelled whenever another copy has answered first.
 	gaveUp := h.op == opGet && (ctx.Err() != nil || errors.Is(err, ioqueue.ErrBusy))
-	if !gaveUp && !errors.Is(err, context.Canceled) && e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
+	cancelled := errors.Is(err, context.Canceled) || errors.Is(ctx.Err(), context.Canceled)
+	if !gaveUp && !cancelled && e != cluster.ENOBLOB && e != cluster.ENOSPC && e != cluster.ESTALE {
 		s.log.Warn("blob request failed", "op", h.op, "store", h.store, "group", req.Group, "blob", h.blob, "err", err)
 	}
 	return Reply{}, e

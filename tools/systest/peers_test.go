@@ -21,7 +21,7 @@ import (
 // leader and the local disk join the first comparison. It prints ratios and judges none.
 func TestAgainstPeers(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1)
+	c := startCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
 	c.asConfiguredByDefault()
 	ceph, local, single := c.addPeerHost(), c.addPeerHost(), c.addPeerHost()
 	ceph.startCephFS()
@@ -72,7 +72,7 @@ func TestAgainstPeers(t *testing.T) {
 		m.run(t, epochs(t, "sealed --jobs 8 --epochs 3"))
 	})
 	t.Run("cold", func(t *testing.T) {
-		// Five times the default cache.data.
+		// Five times cache.data.
 		prepare(t, train+"cold --prepare --workloads files --files 2560 --sample-size 1MiB")
 		c.must(1, "dataset", "seal", "/main/cold")
 		c.asConfiguredByDefault() // the restart empties the nodes' caches

@@ -126,6 +126,7 @@ func (s *soak) provision(n *soakNode) error {
 	if err := os.MkdirAll(s.c.path(n.i, ""), 0o755); err != nil {
 		return err
 	}
+	s.chooseFailback(s.c.path(n.i, ""))
 	disks := 2
 	if s.fill > 0 {
 		disks = 1 // the clients of a busy machine could not fill more in time
@@ -153,6 +154,13 @@ func (s *soak) decommission(n *soakNode) error {
 	}
 	n.out, n.disks = true, nil
 	return os.RemoveAll(s.c.path(n.i, "data"))
+}
+
+// chooseFailback gives a node of a filled cluster the default, because no administrator returns its addresses.
+func (s *soak) chooseFailback(directory string) {
+	if s.fill > 0 {
+		withEnv(s.t, defaultFailback)(directory)
+	}
 }
 
 func (s *soak) addDisk(n *soakNode) error { return s.addDiskIn(n, s.c.path(n.i, "")) }

@@ -261,6 +261,7 @@ func newSoak(t *testing.T, seed uint64) *soak {
 		}
 		n := &soakNode{i: len(s.nodes) + 1, host: true, runs: true}
 		s.nodes = append(s.nodes, n)
+		s.chooseFailback(directory)
 		for range 2 {
 			if err := s.addDiskIn(n, directory); err != nil {
 				t.Fatal(err)

@@ -111,15 +111,24 @@ func TestHungWriteStopsNothingElse(t *testing.T) {
 	_, err = w.Write(make([]byte, size))
 	must(t, err)
 	result := make(chan error, 1)
-	go func() { result <- writeInRing(w, []byte("x"), 0) }()
+	go func() {
+		// The kernel may cancel a request, as when the thread that submitted it ends.
+		err := errNotWritten
+		for tries := 0; tries < 100 && errors.Is(err, errNotWritten); tries++ {
+			err = writeInRing(w, []byte("x"), 0)
+		}
+		result <- err
+	}()
 	for range 10 {
 		runtime.GC()
 	}
 	if len(result) > 0 {
 		t.Fatalf("the write has ended although the pipe is full: %v", <-result)
 	}
-	_, err = io.ReadFull(r, make([]byte, size+1))
+	_, err = io.ReadFull(r, make([]byte, size))
 	must(t, errors.Join(err, <-result))
+	_, err = io.ReadFull(r, make([]byte, 1))
+	must(t, err)
 }
 
 func TestDiskErrorIsReturned(t *testing.T) {

@@ -87,19 +87,20 @@ func (f *filledCluster) awayWithBadBlocks() {
 // the clients may put both copies on the first node, and health must name the data that has only one.
 // A second disk then fails, whose sets have no room to move. Writers must get ENOSPC, although that disk is not removed.
 func (f *filledCluster) onlyOneNodeHasRoom() {
+	const size = chunkSize / 4 // less than closes a replica set, so that the writable sets hold data too
 	roomy := f.machines[0]
-	f.writeUntilFull()
+	f.writeUntilFull(size)
 	lost := f.drives[slices.IndexFunc(f.drives, func(d *drive) bool { return d.m != roomy && d.m != f.home })]
 	f.breakDrive(lost)
 	f.removeDrive(lost)
 	for range 10 {
 		f.step()
 	}
-	f.writeUntilFull()
+	f.writeUntilFull(size)
 	second := f.drives[slices.IndexFunc(f.drives, func(d *drive) bool { return d.m == lost.m && d != lost })]
 	f.breakDrive(second)
 	time.Sleep(30 * time.Second) // the writers forget that the disk was full
-	f.writeUntilFull()
+	f.writeUntilFull(size)
 	second.dead.Store(false)
 	for _, s := range f.sets() {
 		if members, _ := f.working(s); len(members) == 2 && members[0].m == members[1].m {
@@ -114,9 +115,8 @@ func (f *filledCluster) onlyOneNodeHasRoom() {
 	f.must(f.create(0, "filler").Truncate(f.ctx(), 0))
 }
 
-// writeUntilFull extends the file "filler" of the first volume until a write gets ENOSPC.
-func (f *filledCluster) writeUntilFull() {
-	const size = chunkSize / 4 // less than closes a replica set, so that the writable sets hold data too
+// writeUntilFull extends the file "filler" of the first volume by size bytes at a time, until a write gets ENOSPC.
+func (f *filledCluster) writeUntilFull(size uint64) {
 	file := f.create(0, "filler")
 	for err := error(nil); !errors.Is(err, proto.ErrNospc); f.filled += size {
 		f.must(err)
@@ -193,7 +193,7 @@ func (f *filledCluster) nodeReturnsEmpty() {
 
 // deleteWhileNodeIsDown frees the space of a full cluster during a node's reboot. After its return, writes must wait and succeed.
 func (f *filledCluster) deleteWhileNodeIsDown() {
-	f.writeUntilFull()
+	f.writeUntilFull(chunkSize)
 	time.Sleep(time.Minute) // the searches for orphans that follow the volume's creation end
 	m := f.pick(slices.DeleteFunc(f.except(f.home), func(m *machine) bool { return m == f.leader(mainVolume+1) }))
 	m.powerOff()
@@ -206,7 +206,7 @@ func (f *filledCluster) deleteWhileNodeIsDown() {
 
 // writeMoreThanCopiesFit writes small blobs of a coded class until it gets ENOSPC. They must be encoded long before ec.after.
 func (f *filledCluster) writeMoreThanCopiesFit() {
-	f.writeUntilFull()
+	f.writeUntilFull(chunkSize)
 	if asCopies := f.size * 5 / 4 * uint64(f.marks.Data) / 100; f.filled < asCopies*5/4 {
 		f.fail("only %d KiB were written, and up to %d KiB fit as copies", f.filled>>10, asCopies>>10)
 	}

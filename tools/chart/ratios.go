@@ -19,6 +19,8 @@ const (
 	epochs = "Kernel client, a sealed dataset"
 	serial = "Kernel client, one thread"
 	cold   = "Six nodes, cold caches, slow disks"
+	wide   = "The same, with 64 threads"
+	links  = "The same, on limited links"
 	ior    = "IOR, two kernel clients"
 	mdtest = "mdtest, two kernel clients"
 )
@@ -46,6 +48,11 @@ var workloads = []workload{
 	{cold, "epoch in order", "in order", "CephFSCold/files of an epoch in order"},
 	{cold, "load a model", "model", "CephFSCold/MiB of a model"},
 	{cold, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint"},
+	{wide, "shuffled epoch", "shuffled", "CephFSCold/files of a shuffled epoch, 64 threads"},
+	{wide, "load a model", "model", "CephFSCold/MiB of a model, 64 threads"},
+	{wide, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint, 64 threads"},
+	{links, "checkpoint, three copies", "copies", "CephFSCold/MiB of a checkpoint, limited links"},
+	{links, "checkpoint, 4+2", "4+2", "CephFSCold/MiB of a checkpoint, limited links, 4+2"},
 	{ior, "easy: write", "`ior-easy`: write", ""},
 	{ior, "easy: read", "read", ""},
 	{ior, "hard: write", "`ior-hard`: write", ""},

@@ -24,9 +24,16 @@
           {{ [{'hawser_rack': hawser_rack | default('')}, hawser_config, hawser_host_config | default({}),
               hawser_cluster | default({}), hawser_init_args | default([])] }}
         text_keys: hawser_rack|rack|name|pool|domain|interface|delegations|delegation_volumes|web|api|mode|volume|match|marker|remote|key|home|dns
-        # This matches a text key whose value, or an item of whose list, is no string, and any key with a fraction.
-        pattern: '"((?:--)?(?:{{ text_keys }})(?="[:,] (?:\[(?:"[^"]*", )*)?(?:true|false|[-0-9]))|\w+(?=": [0-9]+[.]))'
-        unquoted: "{{ given | to_json | regex_findall(pattern) }}"
+        # This matches a text key whose value, or an item of whose list, is no string, any key with a fraction, and an owner that is a boolean.
+        pattern: '"((?:--)?(?:{{ text_keys }})(?="[:,] (?:\[(?:"[^"]*", )*)?(?:true|false|[-0-9]))|\w+(?=": [0-9]+[.])|(?:user|group)(?=": (?:true|false)))'
+        unquoted: "{{ given | to_json | regex_findall(pattern) + (octal or '').split() }}"
+        # Where a number is allowed, only the inventory's files show that 8 was written as 010.
+        files: "{{ ansible_inventory_sources + ([inventory_dir, playbook_dir] | product(['/group_vars', '/host_vars']) | map('join') | list) }}"
+        padded: "{{ lookup('pipe', 'grep -hosRE ' ~ padded_pattern | quote ~ ' ' ~ files | map('quote') | join(' ') ~ ' || true') }}"
+        padded_pattern: '(\w+): +(0+[1-7][0-7]+)\b'
+        octal: >-
+          {% for key, digits in padded | regex_findall(padded_pattern)
+             if given | to_json is search('"%s": %d[,}]' % (key, digits | int(base=8))) %}{{ key }} {% endfor %}
 
     - name: Check that there is one cluster file
       ansible.builtin.assert:
@@ -128,12 +135,6 @@
         validate: hawser config check --config %s # as an argument, a file that does not fit the machine only gets warnings
       register: written
 
-    # Only a reload tells whether the server has its file's settings, and a preview must not reload.
-    - name: Note that the server lacks the new settings
-      ansible.builtin.command: touch /run/hawser.unapplied
-      when: written is changed
-      changed_when: false
-
 - name: Run the cluster
   hosts: hawser
   become: true
@@ -176,14 +177,20 @@
 
     - name: Show the settings that have changed
       ansible.builtin.debug:
-        msg: "{{ (reloaded.stdout | from_json).applied }}"
-      when: reloaded is changed
+        msg: "{{ settings }}"
+      vars:
+        result: "{{ reloaded.stdout | from_json }}"
+        settings: "{{ result.applied + result.needs_restart }}"
+      when: reloaded is not skipped and settings | length > 0
 
-    - name: Look for settings that an earlier run has not applied
-      ansible.builtin.stat:
-        path: /run/hawser.unapplied
+    # Only a reload tells whether the server has its file's settings, and a preview must not reload.
+    - name: Check whether the configuration was touched since the last complete run
+      ansible.builtin.shell: find /etc/hawser/hawser.yaml ! -cnewer /var/cache/hawser.applied | grep -q .
       when: ansible_check_mode
-      register: unapplied
+      check_mode: false
+      register: untouched
+      changed_when: false
+      failed_when: false
 
     - name: Note the node's state
       ansible.builtin.set_fact:
@@ -196,7 +203,7 @@
           answers: "{{ status is not skipped }}"
           installs: "{{ installs }}"
           outdated: "{{ status is not skipped and (installs or current.rc != 0 or needs_restart | length > 0) }}"
-          reconfigures: "{{ ansible_check_mode and (written is changed or unapplied.stat.exists) }}"
+          reconfigures: "{{ ansible_check_mode and (written is changed or untouched.rc != 0) }}"
       vars:
         # In a preview, the server may be stopped, and the package and the settings are still the old ones.
         node: "{{ {'member': data.stat.exists} if status is skipped else (status.stdout | from_json).cluster }}"
@@ -232,7 +239,7 @@
           - "{{ 'Install the package on ' ~ installing if installing else '' }}"
           - "{{ 'Reload ' ~ reloading ~ ', and restart all members if a setting needs that' if reloading else '' }}"
           - "{{ 'Create a cluster on ' ~ hawser_first if hawser_create else '' }}"
-          - "{{ 'Restart all members, one at a time' if hawser_restart else '' }}"
+          - "{{ 'Restart all members, one at a time, and spread the floating addresses' if hawser_restart else '' }}"
           - "{{ 'Add ' ~ joining ~ ' to the cluster' if joining else '' }}"
       when: steps | select | list | length > 0
       changed_when: ansible_check_mode
@@ -267,8 +274,26 @@
 
         - name: Restart the members one at a time
           ansible.builtin.command:
-            argv: "{{ ['hawser', 'cluster', 'restart', '--begin-within', '1m'] + hawser_restart_args | default([]) }}"
+            argv: "{{ ['hawser', 'cluster', 'restart', '--give-up-after', hawser_restart_patience | default('1m')] + hawser_restart_args | default([]) }}"
           when: hawser_restart
+          register: restarted
+          failed_when: restarted.rc != 0 and 'restarting node' not in restarted.stderr
+
+        # Ansible shows a command's output only when it has ended.
+        - name: Continue a slow restart
+          when: hawser_restart and restarted.rc != 0
+          block:
+            - name: Show what the restart waits for
+              ansible.builtin.debug:
+                msg: "{{ restarted.stderr_lines[-2] }}"
+
+            - name: Wait for that, and restart the other members
+              ansible.builtin.command:
+                argv: "{{ ['hawser', 'cluster', 'restart', '--resume'] + hawser_restart_args | default([]) }}"
+              register: resumed
+              until: resumed.rc == 0 or 'waiting for' in resumed.stderr # otherwise this node's own server is still starting
+              retries: 90
+              delay: 10
 
         - name: Create a join token
           ansible.builtin.command: hawser cluster token --ttl 30m
@@ -283,7 +308,7 @@
           when: hawser_grow and token.rc != 0
 
     - name: Note that the server has its settings
-      ansible.builtin.command: rm -f /run/hawser.unapplied
+      ansible.builtin.command: touch /var/cache/hawser.applied
       changed_when: false
 
     - name: Add the new nodes

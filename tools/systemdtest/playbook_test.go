@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -269,6 +270,9 @@ func testPlaybookPreview(t *testing.T) {
 		hawser_init_args: [--copies, 1, --name, 010],
 		hawser_cluster: {directories: [{path: /main/a, mode: 0711, user: 1000}], addresses: [{address: 10.0.0.50/24, group: 1.10}]}`)
 	c.wantRefusal(`the value of: hawser_rack, pool, web, delegation_volumes, mode, group, --name"`)
+	set(`hawser_cluster: {directories: [{path: /main/a, user: 01000}], addresses: [{address: 10.0.0.50/24, group: no}],
+		snapshots: [{volume: main, hourly: 024, daily: 07, weekly: "010"}]}, other_role: {files: 0644}`)
+	c.wantRefusal(`the value of: group, user, hourly"`)
 
 	t.Log("form")
 	const rack = `hawser_rack: "1.10", `
@@ -309,13 +313,20 @@ func testPlaybookPreview(t *testing.T) {
 	const metrics = `hawser_host_config: {listen: {metrics: "10.0.0.0/24:9750"}}, `
 	set(rack + metrics)
 	c.wantRefusal("waited 1m0s for node n1 to be safe to stop")
-	set(rack + metrics + "hawser_restart_args: [--force]")
+
+	t.Log("a slow restart")
+	set(rack + metrics + "hawser_restart_args: [--force], hawser_restart_patience: 1ms")
 	c.preview("Reload n1, and restart all members if")
-	c.wantOutput([]string{"Restart all members"})
+	c.wantOutput([]string{"listen.metrics", "Restart all members", "waited 1ms for node n1 to return"})
 	m.run("curl --silent --fail http://10.0.0.11:9750/metrics")
 	if c.play("--check") {
 		t.Fatal("a preview reports a change after the run")
 	}
+
+	t.Log("a server that still has a setting which was tried by hand")
+	m.run(`cd /etc/hawser; cp -p hawser.yaml good; echo 'log: {format: json}' >>hawser.yaml
+		systemctl restart hawser; mv good hawser.yaml`)
+	c.preview("Reload n1, and restart all members if")
 }
 
 // testPlaybookOnRelease takes over a cluster of the last release that was installed by hand, and upgrades
@@ -328,7 +339,19 @@ func testPlaybookOnRelease(t *testing.T) {
 	c.wantRefusal("give it that name")
 	first.run("! grep new- /etc/hawser/hawser.yaml")
 
-	c.extendInventory(fmt.Sprintf(config, ""))
+	t.Log("a setting whose fault shows after the first restart")
+	for _, m := range s.nodes {
+		m.addMatchingDisk("a")
+	}
+	c.extendInventory(fmt.Sprintf(config, "node: {disks: [/disks/*/hawser]},"))
+	c.wantRefusal("the configuration no longer includes it", "-e", `{"hawser_restart_patience": "15s", "hawser_restart_args": ["--timeout", "20s"]}`)
+	starts := strings.Fields(c.processes())
+	slices.Sort(starts)
+	if !slices.Equal(starts, []string{"1", "1", "2"}) {
+		t.Fatalf("the nodes have started %v times, but the restart must stop after one node", starts)
+	}
+
+	c.extendInventory(fmt.Sprintf(config, "node: {disks: [/var/lib/hawser/disk, /disks/*/hawser]},"))
 	c.play()
 	first.want("hawser upgrade status", "until then you can roll back")
 	s.check()

@@ -90,7 +90,7 @@ func clusterRestart() *cobra.Command {
 	cmd.Flags().BoolVar(&o.Resume, "resume", false, "omit the nodes that have restarted since the last run began")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "restart a node even if it is not safe to stop, as in a cluster of one or two")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", 15*time.Minute, "how long to wait for each step")
-	cmd.Flags().DurationVar(&o.BeginWithin, "begin-within", 0, "how long to wait for each step before the first node restarts (0: --timeout)")
+	cmd.Flags().DurationVar(&o.GiveUpAfter, "give-up-after", 0, "stop waiting for a step after this time, but let a node's maintenance last for --timeout (0: --timeout)")
 	ignore := cmd.Flags().StringSlice("ignore", nil, "continue despite health problems of this `KIND`; can be repeated")
 	command := cmd.Flags().String("exec", "", "restart each node with this shell `COMMAND` on this machine, where {} is the node's name")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {

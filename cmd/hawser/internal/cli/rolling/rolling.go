@@ -34,8 +34,8 @@ type Options struct {
 	Ignore []problem.Kind
 	// Timeout limits each wait, and the maintenance of each node.
 	Timeout time.Duration
-	// BeginWithin, unless it is 0, replaces Timeout for the waits before the first node restarts.
-	BeginWithin time.Duration
+	// GiveUpAfter, unless it is 0, replaces Timeout for the waits. A shorter maintenance would begin the repair of a slow node.
+	GiveUpAfter time.Duration
 	// Exec restarts a node. If it is nil, each node restarts itself.
 	Exec func(context.Context, cluster.NodeID) error
 	// Progress receives a line when a step begins, and repeatedly with the reason for a wait that lasts.
@@ -153,7 +153,6 @@ func (r *run) restart(ctx context.Context, node cluster.NodeID) error {
 	if err != nil {
 		return err
 	}
-	r.BeginWithin = 0
 	r.show("restarting node %s", node)
 	old := api.RestartRequest{Node: node, Process: r.last.process(node).ID}
 	if r.Exec != nil {
@@ -265,7 +264,7 @@ const (
 func (r *run) await(ctx context.Context, what string, attempt func(context.Context) error) error {
 	r.show("waiting for %s", what) // a single attempt can take minutes
 	began := time.Now()
-	limit := cmp.Or(r.BeginWithin, r.Timeout)
+	limit := cmp.Or(r.GiveUpAfter, r.Timeout)
 	for backoff := (wait.Backoff{First: 200 * time.Millisecond, Max: time.Second}); ; {
 		trying, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := attempt(trying)

@@ -158,16 +158,17 @@ func TestStopsAtProblem(t *testing.T) {
 	})
 }
 
-// TestBeginWithin checks that a restart which cannot begin fails early, and that later steps still get the whole timeout.
-func TestBeginWithin(t *testing.T) {
+// TestGiveUpAfter checks that each wait ends early with its reason, and that a patient run then restarts only the other nodes.
+func TestGiveUpAfter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, o := newFakeCluster(t, false), Options{BeginWithin: 5 * time.Second}
+		c, o := newFakeCluster(t, false), Options{GiveUpAfter: 5 * time.Second}
 		c.nodes[1].Problems.Add(problem.CheckFailed, "n2", "it has a problem")
 		c.run(t.Context(), o, "waited 5s for the cluster to be well: node n2 reports: it has a problem", "[]")
 		c.nodes[1].Problems, c.unsafe = nil, []string{"group 0 would lose quorum"}
 		c.run(t.Context(), o, "waited 5s for node n2 to be safe to stop", "[]")
 		c.unsafe = nil
-		c.run(t.Context(), o, "", "[n2 n3 n1]")
+		c.run(t.Context(), o, "waited 5s for node n2 to return: unreachable", "[n2]")
+		c.run(t.Context(), Options{Resume: true}, "", "[n2 n3 n1]")
 	})
 }
 

@@ -128,6 +128,8 @@ func TestDashboardAndAlertsInPrometheus(t *testing.T) {
 	x := startCluster(t, 3, func(i int, c *conf.Config) { c.Listen.Metrics = targets[i] })
 	stop := startHostileClient(t, x.nodes[0])
 	panels := dashboardQueries(t)
+	problems := panels["List of problems"][0]
+	delete(panels, "List of problems") // it is empty while all is well
 	for _, queries := range panels {
 		for _, query := range queries {
 			p.await(query)
@@ -147,6 +149,7 @@ func TestDashboardAndAlertsInPrometheus(t *testing.T) {
 	for _, title := range []string{"Unreachable nodes", "Disks down", "Quotas exceeded"} {
 		p.await(panels[title][0] + " == 1")
 	}
+	p.await(problems + ` and on (kind, subject) hawser_problem{kind="node-down",subject="n3"}`)
 
 	const nodeAlerts = `ALERTS{alertname="HawserNodeSilent"} or ALERTS{kind="node-down"}`
 	if _, err := x.nodes[0].BeginMaintenance(within(t), api.NodeMaintenanceRequest{Node: "n3", For: time.Hour, Force: true}); err != nil {

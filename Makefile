@@ -203,8 +203,8 @@ examples: PACKAGES += autofs
 examples: packages
 	HAWSER_TIER=wide $(GOTEST) -run '^TestTrainingTools$$' ./tools/systest -update
 
-## screenshot: take docs/web.png with Chromium, from a cluster on this machine under a light load; needs 4 minutes and an idle machine
-screenshot: PACKAGES = chromium
+## screenshot: take docs/web.png with Chromium, from a cluster on this machine under a light load; needs root, 4 minutes and an idle machine
+screenshot: PACKAGES = chromium e2fsprogs
 screenshot: packages build
 	tools/screenshot.sh $(BIN)/hawser docs/web.png
 

@@ -2,8 +2,10 @@
 # screenshot.sh HAWSER PNG: takes a picture of the top of the web page. Run by `make screenshot`.
 #
 # The cluster runs on loopback, from PORT on, and has a rate-limited load for LOAD_SECONDS.
+# Each node gets an empty file system in a sparse file, so the script needs root.
 # The picture ends above the table of disks, which shows paths of this machine.
 set -euo pipefail
+[ -n "${SCREENSHOT_MOUNTS:-}" ] || SCREENSHOT_MOUNTS=private exec unshare --mount "$0" "$@"
 hawser=$1 png=$2 port=${PORT:-22049} seconds=${LOAD_SECONDS:-225}
 page=http://127.0.0.1:$((port + 50))/
 
@@ -13,9 +15,16 @@ work=$(mktemp -d)
 cleanup() {
 	kill $(jobs -p) 2>/dev/null || true
 	wait
+	umount --quiet "$work"/n?/data || true
 	rm -rf "$work"
 }
 trap cleanup EXIT
+
+for node in n1 n2 n3; do
+	mkdir -p "$work/$node/data"
+	mkfs.ext4 -q -m 0 -T largefile4 -J size=64 "$work/$node.img" 1T
+	mount -o loop "$work/$node.img" "$work/$node/data"
+done
 
 "$hawser" dev --dir "$work" --port "$port" >"$work/dev.log" 2>&1 &
 until grep -qs 'The web page is at' "$work/dev.log"; do
@@ -39,8 +48,7 @@ load 3 rand-read --rate 60 --random-block 64KiB
 sleep "$seconds"
 
 flags=(--headless --disable-gpu --no-first-run --disable-background-networking --disable-component-update --disable-sync --no-proxy-server
-	--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.*' --user-data-dir="$work/chromium" --hide-scrollbars --window-size=1360,704)
-[ "$(id -u)" != 0 ] || flags+=(--no-sandbox)
+	--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.*' --user-data-dir="$work/chromium" --hide-scrollbars --window-size=1360,704 --no-sandbox)
 for _ in 1 2 3; do # on a busy machine, the page may lack an answer
 	html=$(timeout 100 chromium "${flags[@]}" --dump-dom --screenshot="$work/page.png" "$page" 2>"$work/chromium.log") ||
 		fail "chromium has failed: $(<"$work/chromium.log")"

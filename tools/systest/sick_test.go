@@ -14,16 +14,17 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// A dataDisk is a small ext4 file system mounted at a node's node.data.
+// A dataDisk is an ext4 file system in a sparse file, mounted at a directory of a node.
 type dataDisk struct {
 	t   *testing.T
 	dir string
 }
 
-func mountDataDisk(t *testing.T, dir string) dataDisk {
+// mountDataDisk makes a file system of a size such as 512M, with further options for mkfs.ext4.
+func mountDataDisk(t *testing.T, dir, size string, options ...string) dataDisk {
 	d, image := dataDisk{t, dir}, dir+".img"
 	d.run("mkdir", dir)
-	d.run("mkfs.ext4", "-q", "-b", "4096", "-m", "0", image, "512M")
+	d.run(append([]string{"mkfs.ext4", "-q", "-b", "4096", "-m", "0", image, size}, options...)...)
 	d.run("mount", "-o", "loop", image, dir)
 	t.Cleanup(func() { d.run("umount", "--lazy", dir) })
 	return d
@@ -74,7 +75,7 @@ func TestSickNode(t *testing.T) {
 	var disks []dataDisk
 	// As by default, the blob store shares the disk of node.data.
 	config := strings.Replace(nodeConfig, "%[2]s/disk", "%[2]s/data/disk", 1)
-	c := startFirewalledCluster(t, 3, 2, config, func(dir string) { disks = append(disks, mountDataDisk(t, filepath.Join(dir, "data"))) })
+	c := startFirewalledCluster(t, 3, 2, config, func(dir string) { disks = append(disks, mountDataDisk(t, filepath.Join(dir, "data"), "512M")) })
 	address := floating(0)
 	c.must(1, "address", "add", address+"/24")
 	writer, reader := c.firewalledClient(1, "256M"), c.firewalledClient(2, "256M")

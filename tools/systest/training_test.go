@@ -11,12 +11,16 @@ import (
 
 // TestTrainingTools prepares and packs a dataset through one node and reads it through another.
 // The same clients then check self-service, the manual's files for a compute node, and the output that
-// the manual shows. The cluster is secure and its disks have a class, so that this output is that of a usual site.
+// the manual shows. The cluster is secure and has empty disks of a class, so that this output is that of a usual site.
 func TestTrainingTools(t *testing.T) {
 	testtier.FullOnly(t)
 	testtier.MayRepeat(t)
 	t.Parallel()
-	c := startNodes(t, 3, 2, strings.Replace(nodeConfig, "/disk]", "/disk@ssd]", 1))
+	// Health must not warn of the machine's own disk, which has node.data.
+	usual := strings.NewReplacer("/disk]", "/disk@ssd]", "repair: {high_water: 100%%}\n", "", "high_water: 100%%", "warn_margin: 0%%")
+	c := startNodes(t, 3, 2, usual.Replace(nodeConfig), func(dir string) {
+		mountDataDisk(t, dir+"/disk", "1T", "-T", "largefile4", "-J", "size=16")
+	})
 	c.must(1, "cluster", "init", "--secure", "--name", "lab")
 	c.joinAll("--token", c.must(1, "cluster", "token"))
 	c.must(1, "export", "add", "/", "*(rw,no_root_squash)")

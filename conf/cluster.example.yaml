@@ -16,9 +16,8 @@ directories:
     mode: "1777"
 
 classes:
-  - path: /main/checkpoints
-    consistency: relaxed
   - path: /main/datasets
+    consistency: relaxed
     readahead: 16MiB
 
 quotas:

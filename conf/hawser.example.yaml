@@ -84,7 +84,7 @@ pack:
   max_inline: 1GiB
 # erasure coding and class conversion
 ec:
-  # time before a replicated blob in an erasure-coded class is encoded; full blobs of a sequential write are encoded immediately (1s to 720h)
+  # time before a replicated blob in an erasure-coded class is encoded; writes of 1 MiB or more are encoded at once (1s to 720h)
   after: 1h
   # interval between scans for data to encode or convert (100ms to 1h)
   every: 10s

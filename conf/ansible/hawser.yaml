@@ -22,18 +22,20 @@
       vars:
         given: >-
           {{ [{'hawser_rack': hawser_rack | default('')}, hawser_config, hawser_host_config | default({}),
-              hawser_cluster | default({}), hawser_init_args | default([])] }}
-        text_keys: hawser_rack|rack|name|pool|domain|interface|delegations|delegation_volumes|web|api|mode|volume|match|marker|remote|key|home|dns
+              hawser_cluster | default({}), hawser_init_args | default([]), {'addresses.group': address_groups}] }}
+        # A directory's group can be a number.
+        address_groups: "{{ hawser_cluster.addresses | default([], true) | map(attribute='group', default='') | list }}"
+        text_keys: hawser_rack|addresses[.]group|rack|name|pool|domain|interface|delegations|delegation_volumes|web|api|mode|volume|match|marker|remote|key|home|dns
         # This matches a text key whose value, or an item of whose list, is no string, any key with a fraction, and an owner that is a boolean.
         pattern: '"((?:--)?(?:{{ text_keys }})(?="[:,] (?:\[(?:"[^"]*", )*)?(?:true|false|[-0-9]))|\w+(?=": [0-9]+[.])|(?:user|group)(?=": (?:true|false)))'
-        unquoted: "{{ given | to_json | regex_findall(pattern) + (octal or '').split() }}"
-        # Where a number is allowed, only the inventory's files show that 8 was written as 010.
+        unquoted: "{{ given | to_json | regex_findall(pattern) + (respelled or '').split() }}"
+        # Where a number is allowed, or a template has made text of it, only the inventory's files show that 8 was written as 010.
         files: "{{ ansible_inventory_sources + ([inventory_dir, playbook_dir] | product(['/group_vars', '/host_vars']) | map('join') | list) }}"
         padded: "{{ lookup('pipe', 'grep -hosRE ' ~ padded_pattern | quote ~ ' ' ~ files | map('quote') | join(' ') ~ ' || true') }}"
-        padded_pattern: '(\w+): +(0+[1-7][0-7]+)\b'
-        octal: >-
+        padded_pattern: '(\w+): +(0+[1-7][0-7]+|[0-9]+[.][0-9]+0)\b'
+        respelled: >-
           {% for key, digits in padded | regex_findall(padded_pattern)
-             if given | to_json is search('"%s": %d[,}]' % (key, digits | int(base=8))) %}{{ key }} {% endfor %}
+             if given | to_json is search('[ []"?%s"?[],}]' % (digits | from_yaml | string | regex_escape)) %}{{ key }} {% endfor %}
 
     - name: Check that there is one cluster file
       ansible.builtin.assert:
@@ -289,9 +291,13 @@
 
             - name: Wait for that, and restart the other members
               ansible.builtin.command:
-                argv: "{{ ['hawser', 'cluster', 'restart', '--resume'] + hawser_restart_args | default([]) }}"
+                argv: "{{ ['sh', '-c', script, 'sh'] + hawser_restart_args | default([]) }}"
+              vars:
+                script: |
+                  systemctl start hawser || { journalctl --unit hawser --lines 20 --output cat >&2; exit 3; }
+                  hawser cluster restart --resume "$@"
               register: resumed
-              until: resumed.rc == 0 or 'waiting for' in resumed.stderr # otherwise this node's own server is still starting
+              until: resumed.rc != 1 or 'waiting for' in resumed.stderr # otherwise this node's own server is still restarting
               retries: 90
               delay: 10
 

@@ -269,10 +269,13 @@ func testPlaybookPreview(t *testing.T) {
 	set(`hawser_rack: 1.10, hawser_host_config: {node: {pool: 010}, listen: {web: off}, nfs: {delegation_volumes: [a, 07]}},
 		hawser_init_args: [--copies, 1, --name, 010],
 		hawser_cluster: {directories: [{path: /main/a, mode: 0711, user: 1000}], addresses: [{address: 10.0.0.50/24, group: 1.10}]}`)
-	c.wantRefusal(`the value of: hawser_rack, pool, web, delegation_volumes, mode, group, --name"`)
+	c.wantRefusal(`the value of: hawser_rack, pool, web, delegation_volumes, mode, group, --name, addresses.group"`)
 	set(`hawser_cluster: {directories: [{path: /main/a, user: 01000}], addresses: [{address: 10.0.0.50/24, group: no}],
 		snapshots: [{volume: main, hourly: 024, daily: 07, weekly: "010"}]}, other_role: {files: 0644}`)
-	c.wantRefusal(`the value of: group, user, hourly"`)
+	c.wantRefusal(`the value of: group, addresses.group, user, hourly"`)
+	set(`site: {dropbox: 0711, row: 1.10}, owner: 01000, hawser_rack: "{{ site.row }}",
+		hawser_cluster: {directories: [{path: /main/a, mode: "{{ site.dropbox }}", user: "{{ owner }}"}], addresses: [{address: 10.0.0.50/24, group: 01}]}`)
+	c.wantRefusal(`the value of: addresses.group, dropbox, row, owner"`)
 
 	t.Log("form")
 	const rack = `hawser_rack: "1.10", `
@@ -327,6 +330,11 @@ func testPlaybookPreview(t *testing.T) {
 	m.run(`cd /etc/hawser; cp -p hawser.yaml good; echo 'log: {format: json}' >>hawser.yaml
 		systemctl restart hawser; mv good hawser.yaml`)
 	c.preview("Reload n1, and restart all members if")
+
+	t.Log("a server that cannot start again")
+	m.run("systemd-run python3 -m http.server --bind 10.0.0.11 9751")
+	set(rack + strings.Replace(metrics, "9750", "9751", 1) + "hawser_restart_args: [--force], hawser_restart_patience: 5s")
+	c.wantRefusal("address already in use")
 }
 
 // testPlaybookOnRelease takes over a cluster of the last release that was installed by hand, and upgrades

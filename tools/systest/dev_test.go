@@ -54,7 +54,9 @@ func TestDevWithoutRoot(t *testing.T) {
 	if _, err := exec.LookPath("nfs-cp"); err != nil {
 		testtier.Missing(t, "the package libnfs-utils")
 	}
-	lines := regexp.MustCompile(`(?m)^    nfs-cp .*\n    nfs-cat .*\n`).FindString(readManual(t, "../README.md"))
+	readme := readManual(t, "../README.md")
+	lines := regexp.MustCompile(`(?m)^    nfs-cp .*\n    nfs-cat .*\n`).FindString(readme)
+	listing := regexp.MustCompile(`nfs-ls '.*'`).FindString(readme)
 	run := startNodes(t, 0, 1, "").startShell()
 	run(`mount -t tmpfs tmpfs /mnt; cd /mnt; install "$(command -v hawser)" hawser
 		user='setpriv --reuid 1001 --regid 1001 --clear-groups'
@@ -64,5 +66,6 @@ func TestDevWithoutRoot(t *testing.T) {
 		grep nfs-c ~/out | diff readme -
 		$user sh -e readme >copy </dev/null
 		tail -n +2 copy | cmp - /etc/os-release # after the line of nfs-cp
+		$user ` + listing + ` </dev/null | grep ' hello$'
 		kill $dev; wait $dev`)
 }

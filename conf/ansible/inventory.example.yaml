@@ -10,7 +10,7 @@ hawser:
         peer: 10.0.0.0/24
         nfs: [10.0.0.0/24]
         metrics: 10.0.0.0/24
-    # Each run adds what is missing of this cluster file. It has no exports, which would replace those of `hawser export`.
+    # Each run applies this cluster file. It has no exports, which would replace those of `hawser export`.
     hawser_cluster:
       addresses:
         - address: 10.0.0.50/24

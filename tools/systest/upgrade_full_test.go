@@ -33,30 +33,69 @@ const (
 	disksPerNode = 5
 )
 
-// testFullUpgrade has a release with large replica sets fill twenty disks to 87%, and removes one disk by force. If stuck
-// is set, the release tries to repair that first, and fails. After the upgrade, all data must get its three copies.
-func testFullUpgrade(t *testing.T, old string, stuck bool) {
+// TestUpgradeOfFullCluster has release 0.5, whose replica sets are large, fill twenty disks to 87%. One disk is
+// removed by force, after the upgrade or before it. The new release must give all data its three copies.
+func TestUpgradeOfFullCluster(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	old := releases[4].build(t)
+	t.Run("filled", func(t *testing.T) {
+		c, files := startFullCluster(t, old)
+		c.upgradeFullCluster()
+		c.must(1, "disk", "remove", "3", "--force", "--yes")
+		c.wantRepaired(files)
+	})
+	// The release places its sets at random, and can sometimes repair them all. That leaves nothing to test.
+	const tries = 6
+	wasStuck := false
+	for try := 0; try < tries && !wasStuck && !t.Failed(); try++ {
+		t.Run("stuck", func(t *testing.T) {
+			c, files := startFullCluster(t, old)
+			c.must(1, "disk", "remove", "3", "--force", "--yes")
+			wasStuck = c.repairGetsStuck()
+			if wasStuck {
+				c.upgradeFullCluster()
+				c.wantRepaired(files)
+			}
+		})
+	}
+	if !wasStuck && !t.Failed() {
+		t.Fatalf("the release has repaired each of %d clusters", tries)
+	}
+}
+
+// startFullCluster starts four nodes with a binary, and fills their disks. It also returns the number of files.
+func startFullCluster(t *testing.T, binary string) (*testCluster, int) {
 	c := startClusterOf(t, 4, 1, fullConfig, func(dir string) {
 		for i := range disksPerNode {
 			mountSmallDisk(t, filepath.Join(dir, fmt.Sprint("d", i)))
 		}
-		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
+		if err := os.Symlink(binary, filepath.Join(dir, "hawser")); err != nil {
 			t.Fatal(err)
 		}
 	})
 	c.awaitReleasedVoters(3, 3)
-	files := c.fillTo(87)
-	removeDisk := func() { c.must(1, "disk", "remove", "3", "--force", "--yes") }
-	if stuck {
-		removeDisk()
-		c.wait(5*testtier.Guard, "the release's moves to fail", func() error {
-			time.Sleep(2 * time.Second)
-			if p := c.repaired(t); p.failed < 5 || p.waits == 0 {
-				return fmt.Errorf("%+v", p)
-			}
-			return nil
-		})
-	}
+	return c, c.fillTo(87)
+}
+
+// repairGetsStuck waits until the repair has finished, or until five moves have failed and sets still wait.
+func (c *testCluster) repairGetsStuck() (stuck bool) {
+	c.wait(5*testtier.Guard, "the release's repair to fail or finish", func() error {
+		time.Sleep(2 * time.Second)
+		p := c.repaired(c.t)
+		stuck = p.failed >= 5 && p.waits > 0
+		finished := p.done > 0 && p.moves+p.waits == 0
+		if !stuck && !finished {
+			return fmt.Errorf("%+v", p)
+		}
+		return nil
+	})
+	return stuck
+}
+
+// upgradeFullCluster restarts each node with this release, and finishes the upgrade.
+func (c *testCluster) upgradeFullCluster() {
+	t := c.t
 	t.Logf("the release leaves the fills %.0f and the repair %+v", c.fills(), c.repaired(t))
 	for i := 1; i <= len(c.nodes); i++ { // a cluster this full is not well, so roll would wait in vain
 		c.install(i, hawser)
@@ -66,9 +105,11 @@ func testFullUpgrade(t *testing.T, old string, stuck bool) {
 		_, err := c.admin(1, "upgrade", "finish")
 		return err
 	})
-	if !stuck {
-		removeDisk()
-	}
+}
+
+// wantRepaired waits until all data has three copies, and verifies the files.
+func (c *testCluster) wantRepaired(files int) {
+	t := c.t
 	c.wait(3*testtier.Guard, "three copies of everything", func() error {
 		time.Sleep(2 * time.Second)
 		if p := c.repaired(t); p.moves+p.waits > 0 || p.done == 0 {

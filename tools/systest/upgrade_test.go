@@ -178,19 +178,12 @@ func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 
 // TestRollingUpgrade upgrades a cluster of each release, rolls it back,
 // upgrades it again and finishes, while clients of two nodes keep working.
-// The wide tier starts only from the last release. The full tier also upgrades full clusters of 0.5.
+// The wide tier starts only from the last release.
 func TestRollingUpgrade(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
 	for _, r := range testtier.Pick(releases[len(releases)-1:], releases) {
 		t.Run(r.commit[:7], func(t *testing.T) { testRollingUpgrade(t, r) })
-	}
-	if testtier.Full() {
-		t.Run("full", func(t *testing.T) {
-			old := releases[4].build(t)
-			t.Run("filled", func(t *testing.T) { testFullUpgrade(t, old, false) })
-			t.Run("stuck", func(t *testing.T) { testFullUpgrade(t, old, true) })
-		})
 	}
 }
 

@@ -31,6 +31,8 @@ const (
 	copySize = maxBlob + segment.Align
 	// The watermarks, and the fill up to which every repair must go, in percent.
 	clientMark, repairMark, ordinaryMark = 92, 96, 90
+	// unfinishedMark replaces ordinaryMark for a repair that cannot finish, which leaves the clients room to grow.
+	unfinishedMark = 81
 )
 
 // fillStores writes files that never change, and then sizes the stores so that they are up to 90% full.
@@ -382,8 +384,11 @@ func (w *World) unrepairedBlob(view volume.View, b *volume.Blob, set *volume.Rep
 		return "has a leftover or a bad copy"
 	}
 	mark := uint64(ordinaryMark)
-	if len(members) == 1 {
+	switch {
+	case len(members) == 1:
 		mark = repairMark
+	case !w.lostDataFits():
+		mark = unfinishedMark
 	}
 	size := view.SetSize(set.ID).Blobs*copySize + 1
 	for _, s := range w.stores {
@@ -393,6 +398,25 @@ func (w *World) unrepairedBlob(view volume.View, b *volume.Blob, set *volume.Rep
 		}
 	}
 	return ""
+}
+
+// lostDataFits reports whether each node's other stores can hold all that its lost stores have, also of other volumes.
+func (w *World) lostDataFits() bool {
+	lost, room := map[*node]uint64{}, map[*node]uint64{}
+	for _, s := range w.stores {
+		limit := s.capacity * ordinaryMark / 100
+		if s.lost {
+			lost[s.n] += s.used()
+		} else if s.used() < limit {
+			room[s.n] += limit - s.used()
+		}
+	}
+	for n, bytes := range lost {
+		if bytes > room[n] {
+			return false
+		}
+	}
+	return true
 }
 
 // settleFull waits until repair has done all that it can.

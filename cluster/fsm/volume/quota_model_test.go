@@ -114,7 +114,9 @@ func (m *quotaModel) verify() {
 // annotate changes an extended attribute now and then. From the middle of a short run on, it counts metadata.
 func (m *quotaModel) annotate(step int) {
 	ino, name := m.names[m.rng.IntN(len(m.names))].Ino, fmt.Sprint(m.rng.IntN(2))
+	attr, _ := m.view.Inode(ino)
 	switch k := m.rng.IntN(8); {
+	case attr.Nlink == 0: // the step has removed it; it would be charged again if it grew, but the model counts only names
 	case k < 2:
 		m.try(annotate(ino, name, 2+m.rng.IntN(30)))
 	case k < 3:

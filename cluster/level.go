@@ -21,7 +21,11 @@ const (
 	Level8  Level = 8
 	Level9  Level = 9
 	Level10 Level = 10
+	Level11 Level = 11
 
+	// OldestLevel is the lowest level at which this program serves, which is that of the previous
+	// release. It also opens data of every lower level, and raises that level before it serves.
+	OldestLevel = Level10
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level10
+	NewestLevel = Level11
 )

@@ -1,6 +1,6 @@
 module github.com/hawserfs/hawser/tools/sidecars
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/kubernetes-csi/external-provisioner/v5/cmd/csi-provisioner

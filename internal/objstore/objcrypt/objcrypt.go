@@ -41,7 +41,7 @@ func SealedSize(n int64) int64 {
 }
 
 func (k *Key) config(name string) sio.Config {
-	return sio.Config{MinVersion: sio.Version20, MaxVersion: sio.Version20, CipherSuites: []byte{sio.AES_256_GCM}, Key: k.derive("hawser object " + name)}
+	return sio.Config{MinVersion: sio.Version20, MaxVersion: sio.Version20, CipherSuites: []byte{sio.AES_GCM}, Key: k.derive("hawser object " + name)}
 }
 
 // Seal encrypts an object, which must not be empty.

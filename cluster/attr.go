@@ -1,5 +1,7 @@
 package cluster
 
+import "slices"
+
 // A FileType is an inode's type.
 type FileType uint8
 
@@ -117,12 +119,7 @@ func (c *Cred) InGroup(gid uint32) bool {
 	if c.GID == gid {
 		return true
 	}
-	for _, g := range c.GIDs {
-		if g == gid {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(c.GIDs, gid)
 }
 
 // A SetMask selects the fields of a SetAttr that apply.

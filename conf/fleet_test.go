@@ -13,7 +13,7 @@ import (
 // TestSubnets resolves subnets on a machine that also has floating addresses, which must never count.
 func TestSubnets(t *testing.T) {
 	var local []localAddress
-	for _, text := range strings.Fields("127.0.0.1 10.0.0.11 10.0.0.11 10.0.0.50! 10.0.0.60 10.0.1.11 10.0.2.50! fe80::1 fd00::11 fd00::50!") {
+	for text := range strings.FieldsSeq("127.0.0.1 10.0.0.11 10.0.0.11 10.0.0.50! 10.0.0.60 10.0.1.11 10.0.2.50! fe80::1 fd00::11 fd00::50!") {
 		ip, transient := strings.CutSuffix(text, "!")
 		local = append(local, localAddress{ip: netip.MustParseAddr(ip), transient: transient})
 	}

@@ -73,7 +73,7 @@ func (e *env) importFrom(remote cluster.RemoteID, bucket *objtest.Fake, name str
 	}
 	job, _ := e.view().Job(key)
 	e.group.do(e.T, volume.ImportObjects{
-		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: remote, Gen: 1,
+		Fence: job.Fence(), Root: cluster.RootIno, Number: 1, Remote: remote, Gen: 1,
 		Objects: []volume.ImportedObject{{Path: name, ETag: bucket.Set(name, data).ETag, Size: uint64(size)}},
 	})
 	entry, _ := e.view().Lookup(cluster.RootIno, name)
@@ -84,7 +84,7 @@ func (e *env) importFrom(remote cluster.RemoteID, bucket *objtest.Fake, name str
 func (e *env) remount(generation uint64) {
 	m := e.group.machine
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main"}, Group: e.group, View: e.view(), Listen: m.Listen, Snapshot: m.Snapshot,
+		ID: 1, Name: "main", Group: e.group, View: e.view(), Listen: m.Listen, Snapshot: m.Snapshot,
 		Changes: 1, Generation: generation,
 	})
 }

@@ -92,7 +92,7 @@ func TestNoLateCloseWithSeveralPools(t *testing.T) {
 	if !e.MayCloseLater(f) {
 		t.Error("a close waits although there is only one pool")
 	}
-	e.Refer(vfs.Absent{Volume: vfs.Volume{ID: f.Volume + 1, Name: "away"}})
+	e.Refer(vfs.Absent{ID: f.Volume + 1, Name: "away"})
 	if e.MayCloseLater(f) {
 		t.Error("a close does not wait although another pool has a volume")
 	}
@@ -103,7 +103,7 @@ func TestCloseQueueWithSeveralPools(t *testing.T) {
 	for size, want := range map[uint64]bool{1 << 20: false, 1<<20 + 1: true} {
 		e := newEnv(t, strict, nil)
 		f := e.create("f")
-		e.Refer(vfs.Absent{Volume: vfs.Volume{ID: f.Volume + 1, Name: "away"}})
+		e.Refer(vfs.Absent{ID: f.Volume + 1, Name: "away"})
 		if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize, Size: size}, true); err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ func importLarge(t *testing.T) (*tierEnv, vfs.File, []byte) {
 	e := &tierEnv{bucket: objtest.New()}
 	open := func(cluster.RemoteID) (objstore.Store, error) { return e.bucket, nil }
 	reads := &tier.FirstReads{
-		Reader: tier.Reader{Open: open, Report: func(cluster.RemoteID, error) { e.reports.Add(1) }}, OpenForJob: open,
+		Open: open, Report: func(cluster.RemoteID, error) { e.reports.Add(1) }, OpenForJob: open,
 		Commit: func(ctx context.Context, _ cluster.VolumeID, c fsm.Body) error {
 			return tierVolume{e.group}.Commit(ctx, c)
 		},
@@ -40,7 +40,7 @@ func importLarge(t *testing.T) (*tierEnv, vfs.File, []byte) {
 	e.must(v.Commit(t.Context(), volume.PutJob{Job: volume.Job{JobKey: key}}))
 	job, _ := v.View().Job(key)
 	e.must(v.Commit(t.Context(), volume.ImportObjects{
-		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: 1, Gen: 1,
+		Fence: job.Fence(), Root: cluster.RootIno, Number: 1, Remote: 1, Gen: 1,
 		Objects: []volume.ImportedObject{{Path: "f", ETag: e.bucket.Set("f", data).ETag, Size: importedSize}},
 	}))
 	entry, _ := v.View().Lookup(cluster.RootIno, "f")

@@ -44,7 +44,7 @@ func TestFresh(t *testing.T) {
 	g.do(t, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1})
 	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Stale, c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: g,
+		ID: 2, Name: "lagging", Group: g,
 		//lint:ignore SA1019 Programs written against a release mount volumes this way.
 		View: volume.View{Reader: g.machine.Reader()}, Subscribe: g.machine.Subscribe,
 	})

@@ -89,7 +89,7 @@ const remoteHomeCalls = 2 * remoteLoads
 
 // homeLoader returns the function that loads parts of a located segment's blob through s.home.
 func (l *blobLoader) homeLoader(user ioqueue.User, s segment) blobcache.Load {
-	request := home.Request{Key: blobcache.Key{Group: l.ID, Blob: s.blob}, Generation: l.Generation, User: user.ID}
+	request := home.Request{Group: l.ID, Blob: s.blob, Generation: l.Generation, User: user.ID}
 	return func(_ context.Context, dst []byte, off uint32) error {
 		if s.object != nil {
 			calls := l.queues.remoteCallsTo(s.home)

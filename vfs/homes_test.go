@@ -520,9 +520,9 @@ func TestHomeDeclines(t *testing.T) {
 		}
 		for _, q := range []home.Request{
 			{Key: key, Generation: 9, Len: 100},
-			{Key: blobcache.Key{Group: 2, Blob: key.Blob}, Len: 100},
-			{Key: blobcache.Key{Group: 1, Blob: key.Blob + 1}, Len: 100},
-			{Key: blobcache.Key{Group: 1}, Len: 100},
+			{Group: 2, Blob: key.Blob, Len: 100},
+			{Group: 1, Blob: key.Blob + 1, Len: 100},
+			{Group: 1, Len: 100},
 			{Key: key},
 			{Key: key, Off: sampleSize - 1, Len: 2},
 			{Key: key, Off: 1<<32 - 1, Len: 2},

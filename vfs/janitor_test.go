@@ -62,8 +62,8 @@ func (w *watched) open(t *testing.T, b *blobs) *env {
 		t.Fatal(err)
 	}
 	s.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}},
-		Group:  w, View: volume.View{Reader: w}, Listen: w.listen, Snapshot: w.machine.Snapshot,
+		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
+		Group: w, View: volume.View{Reader: w}, Listen: w.listen, Snapshot: w.machine.Snapshot,
 	})
 	e := &env{T: t, System: s, group: w.group, blobs: b}
 	t.Cleanup(e.close)

@@ -93,8 +93,8 @@ func TestFailingJobsAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.Mount(vfs.Mount{
-				Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}},
-				Group:  g, View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen, Snapshot: g.machine.Snapshot,
+				ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
+				Group: g, View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen, Snapshot: g.machine.Snapshot,
 			})
 			e := &env{T: t, System: s, group: g.group, blobs: b}
 			t.Cleanup(e.close)

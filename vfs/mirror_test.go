@@ -30,12 +30,12 @@ func TestReadersWaitForMirrorSwitch(t *testing.T) {
 	job, _ := volume.DecodeJob(commit(volume.BeginMirror{Job: volume.PutJob{Job: volume.Job{JobKey: volume.JobKey{Type: "restore"}}}}))
 	step := volume.StepMirror{Fence: job.Fence(), To: volume.MirrorPoint{Number: 1}}
 	write := func(off uint64, c byte) volume.Update {
-		return volume.Update{UpdateKey: volume.UpdateKey{Ino: f.Ino, Kind: volume.UpdateData}, Extents: []volume.NewExtent{{Off: off, Len: 1, Bytes: []byte{c}}}}
+		return volume.Update{Ino: f.Ino, Kind: volume.UpdateData, Extents: []volume.NewExtent{{Off: off, Len: 1, Bytes: []byte{c}}}}
 	}
 	commit(volume.StageUpdates{Fence: job.Fence(), Updates: []volume.Update{
 		// The cookie is that of a name whose hash collided at the source.
-		{UpdateKey: volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateEntry, Pos: siphash.Hash(0, 1, []byte("f"))>>1 | 7}, Value: "f", Child: f.Ino},
-		{UpdateKey: volume.UpdateKey{Ino: f.Ino, Kind: volume.UpdateInode}, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Mode: 0o666, Nlink: 1, Size: 2, Class: relaxed}},
+		{Ino: cluster.RootIno, Kind: volume.UpdateEntry, Pos: siphash.Hash(0, 1, []byte("f"))>>1 | 7, Value: "f", Child: f.Ino},
+		{Ino: f.Ino, Kind: volume.UpdateInode, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Mode: 0o666, Nlink: 1, Size: 2, Class: relaxed}},
 		write(0, 'a'), write(1, 'a'),
 	}})
 	commit(step)

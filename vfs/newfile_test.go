@@ -22,7 +22,7 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	g.do(t, volume.Format{Class: strict, Mode: 0o755})
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: g,
+		ID: 2, Name: "lagging", Group: g,
 		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")

@@ -82,8 +82,8 @@ func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 	}
 	m := g.node.m
 	s.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}},
-		Group:  g, View: volume.View{Reader: m.Reader()}, Listen: m.Listen, Snapshot: m.Snapshot,
+		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
+		Group: g, View: volume.View{Reader: m.Reader()}, Listen: m.Listen, Snapshot: m.Snapshot,
 	})
 	return s
 }

@@ -46,7 +46,7 @@ func TestLeaseSkipsOnlyUnrelatedWrites(t *testing.T) {
 	}
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "leased"}, Group: g, Lease: l,
+		ID: 2, Name: "leased", Group: g, Lease: l,
 		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 	})
 	lookup := func(r *vfs.Request, dir vfs.File, name string) vfs.File {
@@ -110,7 +110,7 @@ func newLeasedVolume(t *testing.T) (e *env, l *pendingLease, quiet, busy vfs.Fil
 	l.commit(t, volume.Format{Class: strict, Mode: 0o755})
 	e = newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "leased"}, Group: l.lazyFollower, Lease: l,
+		ID: 2, Name: "leased", Group: l.lazyFollower, Lease: l,
 		View: volume.View{Reader: l.machine.Reader()}, Listen: l.machine.Listen,
 	})
 	quiet = l.create(t, cluster.RootIno, "quiet", cluster.TypeDirectory)

@@ -51,7 +51,7 @@ func TestRelaxedReadIsBounded(t *testing.T) {
 				c.Now = func() cluster.Time { return now() + cluster.Time(step.Load()) }
 			})
 			e.Mount(vfs.Mount{
-				Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: g,
+				ID: 2, Name: "lagging", Group: g,
 				View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
 			})
 			dir, _, err := e.Lookup(req(), vfs.Root, "lagging")

@@ -114,7 +114,7 @@ func newLaggingVolume(t *testing.T, lease func(*group) vfs.ReadLease) (*env, *gr
 	g.do(t, volume.Format{Class: strict, Mode: 0o755})
 	e := newEnv(t, strict, withoutBackgroundWork)
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "lagging"}, Group: proposingFollower{&lazyFollower{group: g}}, Lease: lease(g),
+		ID: 2, Name: "lagging", Group: proposingFollower{&lazyFollower{group: g}}, Lease: lease(g),
 		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen, Snapshot: g.machine.Snapshot,
 	})
 	root, _, err := e.Lookup(req(), vfs.Root, "lagging")

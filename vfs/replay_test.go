@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -184,9 +185,7 @@ func (x *replayTest) run(c *compound, by, n int, replay bool) error {
 	r := vfs.NewRequest(context.Background(), vfs.Cred{})
 	r.SetOrigin(c.origin, replay)
 	files := make(map[string]vfs.File)
-	for k, f := range c.files {
-		files[k] = f
-	}
+	maps.Copy(files, c.files)
 	for i, op := range c.ops[:n] {
 		r.SetOp(uint32(i))
 		tagged := x.front[0].group.tagged.Load()

@@ -48,7 +48,7 @@ func TestReadIndexLeavesRoomForHeartbeats(t *testing.T) {
 	}
 	g, view := &sharedRound{lazyFollower: follower, done: make(chan struct{})}, volume.View{Reader: follower.machine.Reader()}
 	e := newEnv(t, strict, nil)
-	e.Mount(vfs.Mount{Volume: vfs.Volume{ID: 2, Name: "crowded"}, Group: g, View: view, Listen: g.machine.Listen})
+	e.Mount(vfs.Mount{ID: 2, Name: "crowded", Group: g, View: view, Listen: g.machine.Listen})
 	root, _ := view.Inode(cluster.RootIno)
 
 	var requests sync.WaitGroup

@@ -75,7 +75,7 @@ func testSeal(t *testing.T, clientLease time.Duration, test func(*testing.T, *se
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Mount(vfs.Mount{Volume: vfs.Volume{ID: 1, Name: "main"}, Group: f, View: volume.View{Reader: f.replica.Reader()}, Listen: f.replica.Listen})
+		s.Mount(vfs.Mount{ID: 1, Name: "main", Group: f, View: volume.View{Reader: f.replica.Reader()}, Listen: f.replica.Listen})
 		e := &sealEnv{a: a, b: &env{T: t, System: s, group: g}, follower: f, file: a.create("f")}
 		t.Cleanup(e.b.stop)
 		a.write(e.file, 0, []byte("old"), vfs.FileSync)

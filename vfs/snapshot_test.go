@@ -135,7 +135,7 @@ func TestSnapshotDeletedDuringRead(t *testing.T) {
 			id := e.takeSnapshot("s")
 			e.write(f, 0, []byte("new"), vfs.FileSync)
 			hook := &scanHook{Reader: e.view().Reader, prefix: test.prefix}
-			e.Mount(vfs.Mount{Volume: vfs.Volume{ID: 1}, Changes: 2, Group: e.group, View: volume.View{Reader: hook}, Listen: e.group.machine.Listen})
+			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, View: volume.View{Reader: hook}, Listen: e.group.machine.Listen})
 			hook.before.Store(new(func() { e.dropSnapshot(id) }))
 			e.wantErrno(test.read(e, root.At(id), f.At(id)), cluster.ESTALE)
 		})

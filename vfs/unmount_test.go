@@ -61,7 +61,7 @@ func TestUnmount(t *testing.T) {
 	}
 
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "old", FSID: vfs.FSID{Major: 1, Minor: 1}}, Changes: 2,
+		ID: 1, Name: "old", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 2,
 		Group: e.group, View: volume.View{Reader: e.group.machine.Reader()}, Listen: e.group.machine.Listen, Snapshot: e.group.machine.Snapshot,
 	})
 	if list() <= deleted {
@@ -77,7 +77,7 @@ func TestUnmount(t *testing.T) {
 
 	// It came back before this node looked: the old mount goes, with its writer.
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}}, Changes: 4,
+		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 4,
 		Group: e.group, View: volume.View{Reader: e.group.machine.Reader()}, Listen: e.group.machine.Listen, Snapshot: e.group.machine.Snapshot,
 	})
 	e.write(f, 0, []byte("newer"), vfs.FileSync)

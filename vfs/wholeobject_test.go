@@ -36,7 +36,7 @@ func TestSmallObjectIsFetchedWhole(t *testing.T) {
 		job, _ := v.View().Job(key)
 		for i, name := range []string{"cold", "warmed"} {
 			e.must(v.Commit(t.Context(), volume.ImportObjects{
-				ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: 1, Gen: 1,
+				Fence: job.Fence(), Root: cluster.RootIno, Number: 1, Remote: 1, Gen: 1,
 				Objects: []volume.ImportedObject{{Path: name, ETag: "e", Size: uint64(len(object.data))}},
 			}))
 			entry, _ := v.View().Lookup(cluster.RootIno, name)
@@ -72,7 +72,7 @@ func TestImportedFileCloneAndWarm(t *testing.T) {
 		e.must(v.Commit(t.Context(), volume.PutJob{Job: volume.Job{JobKey: key}}))
 		job, _ := v.View().Job(key)
 		e.must(v.Commit(t.Context(), volume.ImportObjects{
-			ImportPass: volume.ImportPass{Fence: job.Fence(), Root: cluster.RootIno, Number: 1}, Remote: 1, Gen: 1,
+			Fence: job.Fence(), Root: cluster.RootIno, Number: 1, Remote: 1, Gen: 1,
 			Objects: []volume.ImportedObject{{Path: "src", ETag: "e", Size: 100}, {Path: "dst", ETag: "e"}},
 		}))
 		file := func(name string) vfs.File {

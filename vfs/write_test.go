@@ -48,7 +48,7 @@ func TestRecoveryChangesVerifier(t *testing.T) {
 	f, g := e.create("f"), e.group
 	before := e.write(f, 0, []byte("a"), vfs.Unstable)
 	e.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main"}, Changes: 1, Generation: 1<<32 + 70,
+		ID: 1, Name: "main", Changes: 1, Generation: 1<<32 + 70,
 		Group: g, View: e.view(), Listen: g.machine.Listen,
 	})
 	after := e.write(f, 0, []byte("a"), vfs.Unstable)

@@ -126,11 +126,11 @@ func (k *linux) put(l link, p netip.Prefix, lifetime time.Duration) error {
 		// decided which node owns the address.
 		a.Flags = unix.IFA_F_NODAD
 	}
-	return k.netlink.AddrReplace(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index}}, a)
+	return k.netlink.AddrReplace(&netlink.Device{Index: l.index}, a)
 }
 
 func (k *linux) remove(l link, p netip.Prefix) error {
-	err := k.netlink.AddrDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index}}, netlinkAddr(l, p))
+	err := k.netlink.AddrDel(&netlink.Device{Index: l.index}, netlinkAddr(l, p))
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
 		return nil // it has already expired
 	}

@@ -172,7 +172,7 @@ func parseCommandLine(t *testing.T, line string) []byte {
 		t.Fatalf("no colon in %q", line)
 	}
 	var env Envelope
-	for _, f := range strings.Fields(head) {
+	for f := range strings.FieldsSeq(head) {
 		name, v, _ := strings.Cut(f, "=")
 		n, err := strconv.ParseUint(v, 10, 64)
 		if err != nil {

@@ -1,5 +1,7 @@
 package fsm
 
+import "slices"
+
 import "bytes"
 
 // An overlay holds the uncommitted writes of a batch. It is a skip list in an arena, so a batch
@@ -162,8 +164,8 @@ func (o *overlay) savepoint() { o.undo = o.undo[:0] }
 
 // rollback undoes the writes since the savepoint.
 func (o *overlay) rollback() {
-	for i := len(o.undo) - 1; i >= 0; i-- {
-		u := o.undo[i]
+	for _, u := range slices.Backward(o.undo) {
+
 		node := &o.nodes[u.node]
 		node.valOff, node.valLen, node.state = u.valOff, u.valLen, u.state
 	}

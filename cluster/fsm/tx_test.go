@@ -93,9 +93,7 @@ func TestTxModel(t *testing.T) {
 					text += "fail ENOENT"
 				}
 				after := model{}
-				for k, v := range state {
-					after[k] = v
-				}
+				maps.Copy(after, state)
 				result := runScript(after, index, &Envelope{}, []byte(text))
 				if _, err := SplitResult(result); err == nil {
 					state = after

@@ -186,7 +186,7 @@ func (m *Machine) openWriter(node cluster.NodeID, nonce uint64) cluster.WriterID
 		}
 		last = w
 	}
-	w := &writerState{Writer: Writer{ID: m.writers.next, Node: node, Nonce: nonce, Opened: m.tx.Time()}}
+	w := &writerState{ID: m.writers.next, Node: node, Nonce: nonce, Opened: m.tx.Time()}
 	m.writers.next++
 	m.writers.add(w)
 	m.storeWriter(w)

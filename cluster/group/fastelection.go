@@ -51,15 +51,13 @@ func (g *Group) ended(from cluster.NodeID) {
 		return
 	}
 	g.endedAgain.Store(false)
-	g.wg.Add(1)
-	go func() {
-		defer g.wg.Done()
+	g.wg.Go(func() {
 		gone := g.replaceLeader(from)
 		g.probingLeader.Store(false)
 		if !gone && g.endedAgain.Load() { // the leader may have exited just after it accepted the probe
 			g.ended(from)
 		}
-	}()
+	})
 }
 
 // replaceLeader checks whether the leader's process has exited. If so, it campaigns at each of
@@ -147,7 +145,7 @@ func (t *transport) retryPooled(call func() error) error {
 // startElection makes Raft campaign immediately, as in a leadership transfer to this member.
 func (t *transport) startElection() {
 	rpc := raft.RPC{
-		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
+		Command:  &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax},
 		RespChan: make(chan raft.RPCResponse, 1),
 	}
 	select {

@@ -90,8 +90,8 @@ func TestTurnsAreOneStepApart(t *testing.T) {
 func (n *testNode) askVote(voter *testNode, term uint64) error {
 	var answer raft.RequestVoteResponse
 	err := n.group.trans.RequestVote(raft.ServerID(voter.id), raft.ServerAddress(voter.id), &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id)},
-		Term:      term, LeadershipTransfer: true, // else who has a leader does not look at it
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: []byte(n.id),
+		Term: term, LeadershipTransfer: true, // else who has a leader does not look at it
 	}, &answer)
 	if err == nil && answer.Granted {
 		err = errors.New("it was given the vote")

@@ -36,7 +36,7 @@ func arrivalCommands() [][]byte {
 	v := volume.View{Reader: m.Reader()}
 	job, _ := v.Job(key)
 	a, _ := v.Inode(large)
-	target := volume.UnitTarget{Fence: job.Fence(), Dir: dir, UnitRef: volume.UnitRef{Name: "large", Ino: large, Mtime: a.Mtime}}
+	target := volume.UnitTarget{Fence: job.Fence(), Dir: dir, Name: "large", Ino: large, Mtime: a.Mtime}
 	l.add(volume.ConvertUnit{UnitTarget: target, Path: "/main/run/large", Class: cluster.Class{Copies: 2}, Large: true})
 	l.add(volume.DetachUnit{UnitTarget: target, Path: "/run", Large: true})
 	l.add(volume.DeleteEntries{

@@ -16,7 +16,7 @@ func init() {
 func extractCommands() [][]byte {
 	const staging, file = cluster.RootIno + 1, cluster.RootIno + 2
 	l := &goldenLog{commands: volumeCommands()[:3]}
-	job := volume.Job{JobKey: volume.JobKey{Type: "extract", Name: "/main/file"}}
+	job := volume.Job{Type: "extract", Name: "/main/file"}
 	job.Version = l.add(volume.PutJob{Job: job})
 	step := func(action volume.ExtractAction, dir cluster.Ino, name string, u volume.Update) {
 		l.add(volume.Extract{Fence: job.Fence(), Action: action, Dir: dir, Name: name, Staging: ".staging", Update: u})
@@ -28,7 +28,7 @@ func extractCommands() [][]byte {
 	step(volume.ExtractCreate, cluster.RootIno, ".staging", volume.Update{UpdateKey: key(0, volume.UpdateInode), Attr: cluster.Attr{Gen: 4, Type: cluster.TypeDirectory}})
 	step(volume.ExtractCreate, staging, "a", inode)
 	step(volume.ExtractLink, staging, "b", volume.Update{UpdateKey: key(0, volume.UpdateEntry), Child: file})
-	step(volume.ExtractContents, 0, "", volume.Update{UpdateKey: volume.UpdateKey{Ino: file, Kind: volume.UpdateXattr, Xattr: "color"}, Value: "red"})
+	step(volume.ExtractContents, 0, "", volume.Update{Ino: file, Kind: volume.UpdateXattr, Xattr: "color", Value: "red"})
 	step(volume.ExtractContents, 0, "", volume.Update{UpdateKey: key(file, volume.UpdateData), Extents: []volume.NewExtent{{Off: 200, Len: 1, Bytes: []byte("x")}}})
 	step(volume.ExtractFinish, 0, "", inode)
 	step(volume.ExtractPublish, cluster.RootIno, "file", volume.Update{UpdateKey: key(staging, volume.UpdateEntry), Value: "a"})

@@ -17,9 +17,9 @@ const goldenImportRoot cluster.Ino = 13
 // importCommands imports a tree and refreshes it.
 func importCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommandsV2(), lastIno: goldenImportRoot - 1}
-	job := volume.Job{JobKey: volume.JobKey{Type: "import", Name: fmt.Sprint(l.create(1, "imported", cluster.TypeDirectory))}}
+	job := volume.Job{Type: "import", Name: fmt.Sprint(l.create(1, "imported", cluster.TypeDirectory))}
 	job.Version = l.add(volume.PutJob{Job: job})
-	c := volume.ImportObjects{ImportPass: volume.ImportPass{Fence: job.Fence(), Root: goldenImportRoot, Number: 1}, Remote: 1, Prefix: "p/", Gen: 7}
+	c := volume.ImportObjects{Fence: job.Fence(), Root: goldenImportRoot, Number: 1, Remote: 1, Prefix: "p/", Gen: 7}
 	c.Objects = []volume.ImportedObject{
 		{Path: "changed", ETag: "a", Size: 1}, {Path: "same", ETag: "b-2", Size: 5 << 20, Modified: goldenTime}, {Path: "dir/"}, {Path: "gone/empty", ETag: "c"},
 	}

@@ -33,7 +33,7 @@ func describeImportSums(m *fsm.Machine) string {
 // countedSumsCommands stores checksums together with a job's record.
 func countedSumsCommands() [][]byte {
 	l := &goldenLog{commands: importSumsCommands(), seq: 200}
-	job := volume.Job{JobKey: volume.JobKey{Type: "import", Name: "counted"}, Cursor: []byte(`{"verified_bytes":1}`)}
+	job := volume.Job{Type: "import", Name: "counted", Cursor: []byte(`{"verified_bytes":1}`)}
 	l.add(volume.RecordSums{Blobs: []volume.BlobSums{{Blob: 1<<63 + 3, Sums: []uint32{5}}}, Progress: &volume.PutJob{Job: job}})
 	return l.commands
 }

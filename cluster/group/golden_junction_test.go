@@ -20,7 +20,7 @@ func junctionCommands() [][]byte {
 	outer := l.create(cluster.RootIno, "outer", cluster.TypeDirectory)
 	for i, name := range []string{"kept", "released"} {
 		dirs := []cluster.Ino{outer, l.create(outer, name, cluster.TypeDirectory)}
-		l.add(volume.PinJunction{Junction: volume.Junction{ID: uint64(300 + i), Target: cluster.VolumeID(2 + i), Path: "/outer/" + name, Dirs: dirs}})
+		l.add(volume.PinJunction{ID: uint64(300 + i), Target: cluster.VolumeID(2 + i), Path: "/outer/" + name, Dirs: dirs})
 	}
 	l.add(volume.UnpinJunction{ID: 301})
 	return l.commands

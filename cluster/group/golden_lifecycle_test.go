@@ -21,7 +21,7 @@ func lifecycleCommands() [][]byte {
 	l.create(l.create(dir, "deleted", cluster.TypeDirectory), "model", cluster.TypeRegular)
 	l.create(l.create(dir, "detached", cluster.TypeDirectory), "model", cluster.TypeRegular)
 	l.create(dir, "kept", cluster.TypeRegular)
-	job := volume.Job{JobKey: volume.JobKey{Type: "lifecycle", Name: "/run/*"}}
+	job := volume.Job{Type: "lifecycle", Name: "/run/*"}
 	job.Version = l.add(volume.PutJob{Job: job})
 
 	m, err := fsm.Open(fsm.Options{Dir: "state", FS: vfs.NewMem(), Core: volume.New()})
@@ -36,7 +36,7 @@ func lifecycleCommands() [][]byte {
 	target := func(name string) volume.UnitTarget {
 		e, _ := v.Lookup(dir, name)
 		a, _ := v.Inode(e.Ino)
-		return volume.UnitTarget{Fence: job.Fence(), Dir: dir, UnitRef: volume.UnitRef{Name: name, Ino: e.Ino, Mtime: a.Mtime, Digest: v.Unit(e.Ino, nil).Digest}}
+		return volume.UnitTarget{Fence: job.Fence(), Dir: dir, Name: name, Ino: e.Ino, Mtime: a.Mtime, Digest: v.Unit(e.Ino, nil).Digest}
 	}
 	deleted, kept := target("deleted"), target("kept")
 	l.add(volume.DetachUnit{UnitTarget: deleted, Path: "/run", Successors: []volume.UnitRef{kept.UnitRef}})

@@ -17,7 +17,7 @@ func init() {
 func migrateCommands() [][]byte {
 	const file, partial, removed = cluster.RootIno + 1, cluster.RootIno + 2, cluster.RootIno + 3
 	l := &goldenLog{commands: volumeCommands()[:3]}
-	job := volume.Job{JobKey: volume.JobKey{Type: "migrate", Name: "1"}, Spec: []byte("{}")}
+	job := volume.Job{Type: "migrate", Name: "1", Spec: []byte("{}")}
 	job.ID = l.add(volume.PutJob{Job: job})
 	attr := cluster.Attr{Gen: 5, Type: cluster.TypeRegular, Mode: 0o640, UID: 7, Size: 300, Mtime: 9}
 	data := []volume.NewExtent{{Off: 200, Len: 1, Bytes: []byte("x")}}
@@ -47,7 +47,7 @@ func describeMigration(m *fsm.Machine) string {
 func migrateMoveCommands() [][]byte {
 	const outer, moved = cluster.RootIno + 1, cluster.RootIno + 2
 	l := &goldenLog{commands: volumeCommands()[:3]}
-	job := volume.Job{JobKey: volume.JobKey{Type: "migrate", Name: "1"}, Spec: []byte("{}")}
+	job := volume.Job{Type: "migrate", Name: "1", Spec: []byte("{}")}
 	job.ID = l.add(volume.PutJob{Job: job})
 	attr := cluster.Attr{Gen: 5, Type: cluster.TypeDirectory, Mode: 0o750}
 	l.add(volume.Migrate{Fence: job.SpecFence(), Dir: cluster.RootIno, Steps: []volume.MigrationStep{

@@ -17,7 +17,7 @@ func init() {
 // mirrorCommands restores a file to a new volume, and leaves its next update staged.
 func mirrorCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommands()[:3]}
-	job := volume.Job{JobKey: volume.JobKey{Type: "verify", Name: "vault:main"}, Due: goldenTime, Spec: []byte("spec"), Cursor: []byte("cursor"), Error: "down", Failures: 2}
+	job := volume.Job{Type: "verify", Name: "vault:main", Due: goldenTime, Spec: []byte("spec"), Cursor: []byte("cursor"), Error: "down", Failures: 2}
 	l.add(volume.DeleteJob{JobKey: job.JobKey, ID: l.add(volume.PutJob{Job: job})})
 	job.Type, job.Progress = "restore", volume.JobProgress{Files: 1, TotalFiles: 2, Bytes: 3, TotalBytes: 4}
 	job.Version = l.add(volume.BeginMirror{Job: volume.PutJob{Job: job}})
@@ -25,7 +25,7 @@ func mirrorCommands() [][]byte {
 	data := func(n uint32) volume.Update {
 		id := cluster.MakeBlobID(1, n)
 		return volume.Update{
-			UpdateKey: volume.UpdateKey{Ino: 9, Kind: volume.UpdateData}, Blobs: []volume.NewBlob{{ID: id, Set: 1, Epoch: 1, Len: 100, CRC: n}},
+			Ino: 9, Kind: volume.UpdateData, Blobs: []volume.NewBlob{{ID: id, Set: 1, Epoch: 1, Len: 100, CRC: n}},
 			Extents: []volume.NewExtent{{Len: 100, Blob: id}, {Off: 100, Len: 100}, {Off: 200, Len: 1, Bytes: []byte("x")}},
 		}
 	}

@@ -17,22 +17,22 @@ func init() {
 // mirrorClassesCommands restores a file with its own class, and with its data in an encrypted object.
 func mirrorClassesCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommands()[:3]}
-	job := volume.Job{JobKey: volume.JobKey{Type: "restore"}}
+	job := volume.Job{Type: "restore"}
 	job.Version = l.add(volume.BeginMirror{Job: volume.PutJob{Job: job}})
 	const key = 0x0123456789abcdef
 	fence := l.add(volume.FenceKey{Key: key})
 	id := cluster.MakeBlobID(1, 1)
 	class := cluster.Class{Copies: 2, Code: cluster.Code{K: 2, M: 1}, Disk: cluster.HDD, Remote: 2, RemoteAfter: 60}
 	l.add(volume.StageUpdates{Fence: job.Fence(), Updates: []volume.Update{{
-		UpdateKey: volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateEntry, Pos: siphash.Hash(0, 1, []byte("file")) >> 1 &^ 7},
-		Value:     "file", Child: 9,
+		Ino: cluster.RootIno, Kind: volume.UpdateEntry, Pos: siphash.Hash(0, 1, []byte("file")) >> 1 &^ 7,
+		Value: "file", Child: 9,
 	}, {
-		UpdateKey: volume.UpdateKey{Ino: 9, Kind: volume.UpdateInode}, WholeClass: true,
+		Ino: 9, Kind: volume.UpdateInode, WholeClass: true,
 		Attr: cluster.Attr{Gen: 5, Type: cluster.TypeRegular, Mode: 0o640, Nlink: 1, Size: 100, Class: class},
 	}, {
-		UpdateKey: volume.UpdateKey{Ino: 9, Kind: volume.UpdateData}, KeyFence: fence,
+		Ino: 9, Kind: volume.UpdateData, KeyFence: fence,
 		Blobs: []volume.NewBlob{{ID: id, Len: 100, CRC: 7}}, Extents: []volume.NewExtent{{Len: 100, Blob: id}},
-		Object: &volume.Object{ObjectSource: volume.ObjectSource{Remote: 2, Key: "f"}, Len: 100, Sums: []uint32{7}, KeyID: key},
+		Object: &volume.Object{Remote: 2, Key: "f", Len: 100, Sums: []uint32{7}, KeyID: key},
 	}}})
 	l.add(volume.StepMirror{Fence: job.Fence(), To: volume.MirrorPoint{Chain: 77, Number: 1, Time: goldenTime}})
 	return l.commands

@@ -21,7 +21,7 @@ func init() {
 // sealRefreshCommands leaves one seal reopening, and one refreshed while its successor walks the tree.
 func sealRefreshCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
-	job := volume.Job{JobKey: volume.JobKey{Type: "import", Name: "2"}}
+	job := volume.Job{Type: "import", Name: "2"}
 	job.Version = l.add(volume.PutJob{Job: job})
 	reopen := func(name string) (cluster.Ino, uint64) {
 		dir := l.create(cluster.RootIno, name, cluster.TypeDirectory)
@@ -37,7 +37,7 @@ func sealRefreshCommands() [][]byte {
 	l.add(volume.ConfirmSeal{ID: id, State: volume.Unsealing})
 	l.add(volume.FinishUnseal{ID: id})
 	l.add(volume.ImportObjects{
-		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: dir, Number: 2}, Remote: 1, Gen: 1,
+		Fence: job.Fence(), Root: dir, Number: 2, Remote: 1, Gen: 1,
 		Objects: []volume.ImportedObject{{Path: "d/new", ETag: "e", Size: 1}},
 	})
 	l.add(volume.BeginSeal{Dir: dir, Path: "refreshed"})

@@ -17,7 +17,7 @@ func init() {
 func snapshotGraceCommands() [][]byte {
 	l, old := &goldenLog{commands: volumeCommands()}, volume.SnapshotSchedule{Daily: 7}
 	l.add(volume.SetSnapshotSchedule{Schedule: old})
-	l.add(volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule{Daily: 1}}, Grace: 3600e9})
+	l.add(volume.ChangeSnapshotSchedule{Old: old, New: volume.SnapshotSchedule{Daily: 1}, Grace: 3600e9})
 	l.add(volume.RunSnapshotSchedule{Period: volume.Daily})
 	return l.commands
 }

@@ -26,7 +26,7 @@ func windowCommands() [][]byte {
 		Blobs: []volume.NewBlob{{ID: id, Set: 3, Epoch: 1, Len: 4}},
 		Moves: []volume.Move{{Ino: file, Off: third, Len: 4, CRC: volume.InlineSum(data), NewBlob: id}},
 		Windows: []volume.WindowDone{
-			{Window: volume.Window{Ino: file, Number: 2}, List: volume.Written, Index: index, Park: true},
+			{Ino: file, Number: 2, List: volume.Written, Index: index, Park: true},
 		},
 	})
 	return l.commands

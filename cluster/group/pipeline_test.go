@@ -170,7 +170,7 @@ func TestPipelineTellsTheCommitIndex(t *testing.T) {
 		p.notifyCommit() // nothing was sent, so it is not known what the follower has
 		synctest.Wait()
 		req := &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ID: []byte("n1")}, Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10,
+			ID: []byte("n1"), Term: 3, PrevLogEntry: 10, PrevLogTerm: 2, LeaderCommitIndex: 10,
 			Entries: []*raft.Log{{Index: 11, Term: 3}},
 		}
 		if _, err := p.AppendEntries(req, nil); err != nil {

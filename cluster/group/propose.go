@@ -224,11 +224,9 @@ func (g *Group) barrier() (uint64, error) {
 // await runs a Raft call that takes no context, and stops waiting for it when ctx ends.
 func await(ctx context.Context, wg *sync.WaitGroup, step func() error) error {
 	done := make(chan error, 1)
-	wg.Add(1)
-	go func() {
-		defer wg.Done()
+	wg.Go(func() {
 		done <- step()
-	}()
+	})
 	select {
 	case err := <-done:
 		return err

@@ -317,8 +317,8 @@ func TestDeposedLeaderAcknowledgesWhatIsOnItsDisk(t *testing.T) {
 		}
 		mutation.Break(off)
 		request := &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.id), Addr: []byte(other.id)},
-			Term:      l.group.raft.CurrentTerm() + 100, PrevLogEntry: prev.Index, PrevLogTerm: prev.Term,
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.id), Addr: []byte(other.id),
+			Term: l.group.raft.CurrentTerm() + 100, PrevLogEntry: prev.Index, PrevLogTerm: prev.Term,
 			Entries: []*raft.Log{e},
 		}
 		response := new(raft.AppendEntriesResponse)

@@ -19,7 +19,7 @@ func TestAttachmentsApplyOnEveryNode(t *testing.T) {
 		a := registry.AttachedNode{Name: "a", Address: netip.MustParseAddr("192.0.2.1"), Rule: "192.0.2.1(rw)"}
 		b := registry.AttachedNode{Name: "b", Address: netip.MustParseAddr("192.0.2.2"), Rule: "192.0.2.2(rw)"}
 		attach := &registry.Attach{
-			ClaimDir: registry.ClaimDir{Path: "/main/claims/c/data", Volume: 1, Ino: 7}, Nodes: []registry.AttachedNode{a, b},
+			Path: "/main/claims/c/data", Volume: 1, Ino: 7, Nodes: []registry.AttachedNode{a, b},
 			Limits: registry.AttachmentLimits{Claim: 2, Address: 2, Root: 2, Total: 2},
 		}
 		admits := func(n *testNode, node registry.AttachedNode) bool {

@@ -77,8 +77,8 @@ func attachWorkers(claim, first, end int) (commands []fsm.Body) {
 	const limit = 300_000
 	for ; first < end; first += registry.MaxAttachedNodes {
 		c := &registry.Attach{
-			ClaimDir: registry.ClaimDir{Path: fmt.Sprintf("/main/claims/pvc-%036d/data", claim), Volume: 1, Ino: cluster.Ino(100 + claim)},
-			Limits:   registry.AttachmentLimits{Claim: limit, Address: limit, Root: limit, Total: limit},
+			Path: fmt.Sprintf("/main/claims/pvc-%036d/data", claim), Volume: 1, Ino: cluster.Ino(100 + claim),
+			Limits: registry.AttachmentLimits{Claim: limit, Address: limit, Root: limit, Total: limit},
 		}
 		for i := first; i < min(end, first+registry.MaxAttachedNodes); i++ {
 			c.Nodes = append(c.Nodes, workerNode(i))

@@ -21,7 +21,7 @@ import (
 // places reads "n1 n2+ n3- n4! n5d": + for one that is steady, - for one that
 // is not ready and not lost, ! for one that is lost, d for one that drains, m for one in maintenance.
 func readPlaces(text string) (out []place) {
-	for _, w := range strings.Fields(text) {
+	for w := range strings.FieldsSeq(text) {
 		p := place{id: cluster.NodeID(strings.TrimRight(w, "+-!dm")), ready: !strings.ContainsAny(w, "-!")}
 		p.steady, p.lost, p.draining = strings.Contains(w, "+"), strings.Contains(w, "!"), strings.ContainsAny(w, "dm")
 		p.lastResort = strings.Contains(w, "m")

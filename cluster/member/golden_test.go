@@ -20,7 +20,7 @@ func TestGoldenCalls(t *testing.T) {
 	lines := bytes.Split(golden, []byte("\n"))
 	full := nodeHealth{Space: &spaceReport{Free: 4096, Full: true, Blocked: []cluster.GroupID{0, 2}}}
 	checkGoldenCall(t, lines[0], request{Heartbeat: &heartbeat{Node: "n1", Incarnation: "a", PeerAddr: "10.0.0.1:7420", nodeHealth: full}})
-	checkGoldenCall(t, lines[1], reply{nodeHealth: nodeHealth{Space: &spaceReport{Free: 1 << 20}}})
+	checkGoldenCall(t, lines[1], reply{Space: &spaceReport{Free: 1 << 20}})
 	checkGoldenCall(t, lines[2], request{Conns: &connsRequest{ID: 7}})
 	checkGoldenCall(t, lines[3], reply{Conns: packConns([]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:700")})})
 }

@@ -16,7 +16,7 @@ import (
 func TestStoreViews(t *testing.T) {
 	const minute = cluster.Time(time.Minute)
 	now := 100 * minute
-	opening := &storeUp{StoreCondition: StoreCondition{Opening: "reading the index"}}
+	opening := &storeUp{Opening: "reading the index"}
 	downFor := func(minutes cluster.Time) registry.Store {
 		return registry.Store{State: registry.StoreDown, Since: now - minutes*minute}
 	}
@@ -158,7 +158,7 @@ func TestOpeningStore(t *testing.T) {
 					reports = healthy()
 				}
 				if opening.Load() {
-					reports = append(reports, StoreReport{UUID: healthy()[0].UUID, StoreCondition: StoreCondition{Opening: "reading the index"}})
+					reports = append(reports, StoreReport{UUID: healthy()[0].UUID, Opening: "reading the index"})
 				}
 				return reports
 			}
@@ -194,7 +194,7 @@ func TestOpeningNeedsLevel9(t *testing.T) {
 		n := startCluster(t, 1, oneCopy, atLevel(cluster.Level8), func(c *Config) {
 			healthy := c.Stores
 			c.Stores = func() []StoreReport {
-				return append(healthy(), StoreReport{UUID: "other", StoreCondition: StoreCondition{Opening: "reading the index"}})
+				return append(healthy(), StoreReport{UUID: "other", Opening: "reading the index"})
 			}
 		})[0]
 		if reports := n.health.storeReports(); len(reports) != 1 {

@@ -46,7 +46,7 @@ func TestPlanMembers(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			var nodes []registry.Node
 			tab := table{Up: map[cluster.NodeID]bool{}, Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}}
-			for _, w := range strings.Fields(x.nodes) {
+			for w := range strings.FieldsSeq(x.nodes) {
 				name, state, _ := strings.Cut(w, ":")
 				n := registry.Node{ID: cluster.NodeID(name), Roles: registry.AllRoles}
 				tab.Up[n.ID] = true
@@ -67,7 +67,7 @@ func TestPlanMembers(t *testing.T) {
 				nodes = append(nodes, n)
 			}
 			var members []group.Member
-			for _, w := range strings.Fields(x.members) {
+			for w := range strings.FieldsSeq(x.members) {
 				members = append(members, group.Member{ID: cluster.NodeID(strings.Trim(w, "*")), Voter: strings.HasSuffix(w, "*")})
 			}
 			got := plan(nodes, members, tab, 5000)

@@ -62,7 +62,7 @@ func (r *Recoverer) skipInRegistry(in *recoveryIntent, v registry.View) (command
 		all := v.Remotes()
 		known := cluster.RemoteID(len(all))
 		for id := known + 1; id <= min(max(known, in.LastRemote)+skippedRemotes, registry.MaxRemotes); id++ {
-			commands = append(commands, &registry.PutRemote{Remote: registry.Remote{ID: id, Version: 1, Name: reservedRemoteName(all, id), Removed: true}})
+			commands = append(commands, &registry.PutRemote{ID: id, Version: 1, Name: reservedRemoteName(all, id), Removed: true})
 		}
 	}
 	// A client id has only 20 bits of the epoch.

@@ -59,7 +59,7 @@ func allocate(t *testing.T, n *testNode, round byte) map[string]uint64 {
 	inRegistry(&registry.AssignIdentity{ID: all[0].ID, Epoch: all[0].Epoch, Clean: true})
 	got["identity"], got["epoch of an identity"] = uint64(all[len(all)-1].ID), uint64(all[0].Epoch)
 	remote := cluster.RemoteID(len(r.Remotes()) + 1)
-	inRegistry(&registry.PutRemote{Remote: registry.Remote{ID: remote, Version: 1, Name: name, Bucket: name}})
+	inRegistry(&registry.PutRemote{ID: remote, Version: 1, Name: name, Bucket: name})
 	got["remote"] = uint64(remote)
 	return got
 }
@@ -135,7 +135,7 @@ func TestRecoveryKeepsTheIDsThatAVolumeUses(t *testing.T) {
 		if got := plan.Groups[1].LostRemotes; !remote.Reserved() || len(got) != 1 || got[0] != remote.Name {
 			t.Fatalf("got the remote %+v, and the plan names %q", remote, got)
 		}
-		_, err = n.groups.propose0(ctx, &registry.PutRemote{Remote: registry.Remote{ID: 9, Version: 2, Name: remote.Name, Bucket: "b"}})
+		_, err = n.groups.propose0(ctx, &registry.PutRemote{ID: 9, Version: 2, Name: remote.Name, Bucket: "b"})
 		succeed(t, err)
 	})
 }

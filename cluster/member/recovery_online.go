@@ -74,7 +74,7 @@ const maxAwaited = 128
 // StopVolume ends the group of a volume that has lost its quorum. The nodes then continue the volume
 // from their newest replica by themselves. It returns ECONFLICT if the volume has changed since info was read.
 func (n *Node) StopVolume(ctx context.Context, info registry.Volume, s GroupSurvey) error {
-	command := &registry.StopVolume{VolumeStep: registry.VolumeStep{ID: info.ID, Step: info.Move.Step}}
+	command := &registry.StopVolume{ID: info.ID, Step: info.Move.Step}
 	for _, log := range s.Open {
 		if len(command.Awaited) < maxAwaited || slices.Contains(s.Able, log.Node) {
 			command.Awaited = append(command.Awaited, log.Node)
@@ -86,7 +86,7 @@ func (n *Node) StopVolume(ctx context.Context, info registry.Volume, s GroupSurv
 // ContinueVolume makes a volume continue from a kept replica, instead of its present group if it has
 // one. It returns ECONFLICT if the volume has changed since info was read.
 func (n *Node) ContinueVolume(ctx context.Context, info registry.Volume, source registry.KeptReplica) error {
-	command := &registry.ContinueVolume{VolumeStep: registry.VolumeStep{ID: info.ID, Step: info.Move.Step}, Source: source, Gap: uint32(randomGap())}
+	command := &registry.ContinueVolume{ID: info.ID, Step: info.Move.Step, Source: source, Gap: uint32(randomGap())}
 	return n.replaceGroup(ctx, info, command, func(rec registry.Recovery) bool { return rec.Source.Same(source) })
 }
 
@@ -107,7 +107,7 @@ func (n *Node) replaceGroup(ctx context.Context, info registry.Volume, command f
 // AcceptRecovery ends the hold on a volume. It returns ECONFLICT if the volume has changed since info
 // was read, or has a rival that is not in givenUp.
 func (n *Node) AcceptRecovery(ctx context.Context, info registry.Volume, givenUp []registry.KeptReplica) error {
-	_, err := n.groups.propose0(ctx, &registry.AcceptRecovery{VolumeStep: registry.VolumeStep{ID: info.ID, Step: info.Move.Step}, GivenUp: givenUp})
+	_, err := n.groups.propose0(ctx, &registry.AcceptRecovery{ID: info.ID, Step: info.Move.Step, GivenUp: givenUp})
 	if errors.Is(err, cluster.ECONFLICT) || errors.Is(err, cluster.EEXIST) {
 		return cluster.ECONFLICT.Errorf("volume %s has changed meanwhile: repeat the command", info.Title())
 	}

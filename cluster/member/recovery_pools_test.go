@@ -339,7 +339,7 @@ func TestPurgeDeletesKeptReplicas(t *testing.T) {
 		succeed(t, err)
 		awaitReplicas(t, nodes, info.ID, nodes...)
 		nodes[1].awaitInode(t, info.ID, nodes[0].create(t, info.ID, "f"))
-		_, err = nodes[0].groups.propose0(ctx, &registry.StopVolume{VolumeStep: registry.VolumeStep{ID: info.ID}, Offline: true})
+		_, err = nodes[0].groups.propose0(ctx, &registry.StopVolume{ID: info.ID, Offline: true})
 		succeed(t, err)
 		replicas := func() (all []string) {
 			for _, n := range nodes {

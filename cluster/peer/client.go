@@ -101,7 +101,7 @@ func newClientConn(e *Endpoint, slot *connSlot, addr string, conn net.Conn, a *h
 		window = min(window, max(window/4*3, MaxBody))
 	}
 	c := &clientConn{
-		e: e, slot: slot, addr: addr, flow: flow{node: a.node}, conn: conn,
+		e: e, slot: slot, addr: addr, node: a.node, conn: conn,
 		free:   make(chan uint32, calls),
 		window: semaphore.NewWeighted(window),
 		stop:   make(chan struct{}),

@@ -189,11 +189,9 @@ func (e *Endpoint) spawn(f func()) bool {
 	if e.closed {
 		return false
 	}
-	e.wg.Add(1)
-	go func() {
-		defer e.wg.Done()
+	e.wg.Go(func() {
 		f()
-	}()
+	})
 	return true
 }
 

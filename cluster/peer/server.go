@@ -76,7 +76,7 @@ type serverConn struct {
 // serve serves a peer's connection until it ends and its handlers have
 // returned.
 func (e *Endpoint) serve(conn net.Conn, from cluster.NodeID) {
-	s := &serverConn{e: e, flow: flow{node: from}, conn: conn, cancels: make(map[uint32]context.CancelFunc)}
+	s := &serverConn{e: e, node: from, conn: conn, cancels: make(map[uint32]context.CancelFunc)}
 	s.ctx, s.stop = context.WithCancel(e.ctx)
 	if peerCertificate(conn) != nil {
 		s.ctx = tcpopt.WithEncryption(s.ctx)
@@ -87,11 +87,9 @@ func (e *Endpoint) serve(conn net.Conn, from cluster.NodeID) {
 		s.stop()
 		return
 	}
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
+	s.wg.Go(func() {
 		s.w.run(s.ctx.Done())
-	}()
+	})
 	err := s.readLoop()
 	s.fail(err)
 	s.wg.Wait()
@@ -198,9 +196,7 @@ func (s *serverConn) start(h *header, req *Request) error {
 	}
 	s.cancels[id] = cancel
 	s.mu.Unlock()
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
+	s.wg.Go(func() {
 		reply, err := handler(ctx, req)
 		cancel()
 		s.mu.Lock()
@@ -209,7 +205,7 @@ func (s *serverConn) start(h *header, req *Request) error {
 		s.calls.Add(-1)
 		s.bytes.Add(-size)
 		s.reply(id, service, req, reply, err)
-	}()
+	})
 	return nil
 }
 

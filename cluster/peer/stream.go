@@ -28,7 +28,7 @@ type streamConn struct {
 }
 
 func newStreamConn(e *Endpoint, conn net.Conn, node cluster.NodeID, accepted bool) *streamConn {
-	return &streamConn{Conn: conn, quick: quickio.New(conn), flow: flow{node: node}, e: e, accepted: accepted}
+	return &streamConn{Conn: conn, quick: quickio.New(conn), node: node, e: e, accepted: accepted}
 }
 
 // StreamNode returns the node at the other end of a stream from DialStream or a Streams

@@ -170,7 +170,7 @@ func TestNoSectionWithTLS(t *testing.T) {
 	defer disk.Close()
 	pair := securePair(t)
 	srv, ep := node(t, func(c *peer.Config) { c.Security = pair["node"] })
-	held := &heldStore{movingStore: movingStore{Store: disk}, reading: make(chan struct{}), resume: make(chan struct{})}
+	held := &heldStore{Store: disk, reading: make(chan struct{}), resume: make(chan struct{})}
 	srv.Add(3, held)
 	mine, err := peer.Listen(peer.Config{Self: "client", Listen: "127.0.0.1:0", Security: pair["client"]})
 	if err != nil {

@@ -62,7 +62,7 @@ func (c *Collector) Sweep(set cluster.ReplicaSetID, store cluster.StoreID, repla
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.sweeps) < maxSweeps {
-		c.sweeps = append(c.sweeps, &sweep{place: place{set: set, store: store}, replaced: replaced, asked: time.Now()})
+		c.sweeps = append(c.sweeps, &sweep{set: set, store: store, replaced: replaced, asked: time.Now()})
 	}
 }
 

@@ -33,7 +33,7 @@ type Yielding struct {
 // NewYielding returns a limit of at most rate bytes per second. A rate of 0 or less is unlimited
 // and never throttles. others reports whether clients are active, and may be nil.
 func NewYielding(rate int64, others func() bool) *Yielding {
-	y := &Yielding{Limit: Limit{rate: rate}, most: rate, others: others}
+	y := &Yielding{rate: rate, most: rate, others: others}
 	if rate > 0 && others != nil {
 		y.rate = max(1, rate/lowest) // start slowly, to spare active clients
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -388,9 +389,8 @@ func TestMoveOnce(t *testing.T) {
 // counted on: it may be about to be deleted. It is put anew.
 func TestMoveStale(t *testing.T) {
 	w := newWorld(t, fiveStores, "1: 1 2 3", 5)
-	for key, c := range w.copies[3] {
-		w.copies[4][key] = c // of epoch 1
-	}
+	// of epoch 1
+	maps.Copy(w.copies[4], w.copies[3])
 	w.store(3).Lost, w.store(3).Up = true, false
 	m := mover{volume: w, stores: w, pulls: 1}
 	if err := m.move(bg, Move{Set: w.sets[0], Reason: Lost, From: 3, To: 4}, &Progress{}); err != nil {

@@ -98,7 +98,7 @@ func readSets(t *testing.T, text string) (sets []Set) {
 		}
 		id, _ := strconv.Atoi(strings.TrimSpace(head))
 		s := Set{ID: cluster.ReplicaSetID(id), Epoch: 1}
-		for _, w := range strings.Fields(rest) {
+		for w := range strings.FieldsSeq(rest) {
 			name, value, _ := strings.Cut(w, "=")
 			n, _ := strconv.Atoi(value)
 			switch name {
@@ -208,7 +208,7 @@ func (m *model) load(t *testing.T, d *datadriven.TestData) {
 		m.in.Stores = readStores(d.Input)
 	case "codes":
 		m.in.Codes = nil
-		for _, w := range strings.Fields(d.Input) {
+		for w := range strings.FieldsSeq(d.Input) {
 			c, err := cluster.ParseCode(w)
 			if err != nil {
 				t.Fatal(err)
@@ -217,7 +217,7 @@ func (m *model) load(t *testing.T, d *datadriven.TestData) {
 		}
 	case "disks":
 		m.in.Disks = nil
-		for _, w := range strings.Fields(d.Input) {
+		for w := range strings.FieldsSeq(d.Input) {
 			c, err := cluster.ParseDiskClass(w)
 			if err != nil {
 				t.Fatal(err)

@@ -3,6 +3,7 @@ package scrub
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -94,9 +95,7 @@ func TestPassLeavesUnused(t *testing.T) {
 	w.flip(1, key(1, 101))
 	// This node has not heard yet that 3 and 4 were deleted.
 	w.stale = map[cluster.BlobKey]Want{}
-	for k, v := range w.want {
-		w.stale[k] = v
-	}
+	maps.Copy(w.stale, w.want)
 	delete(w.want, key(1, 3))
 	delete(w.want, key(1, 4))
 	w.drop(1, key(1, 3), key(1, 4))

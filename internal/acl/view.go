@@ -54,7 +54,7 @@ func viewOfNFS4(a *cluster.Attr) View {
 		e.Bits = e.Bits&mask | unmasked.Bits&^mask
 	}
 	return View{
-		POSIX:       POSIX{Access: withMode(access, mode), Default: defaults},
+		Access: withMode(access, mode), Default: defaults,
 		Protected:   !shown || hasExplicitDenial(own),
 		Approximate: !shown && len(defaults) > 0,
 	}

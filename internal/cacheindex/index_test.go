@@ -63,7 +63,7 @@ func TestOverlappingRanges(t *testing.T) {
 			t.Fatalf("at %d: got %p, want %p; cost is %d, counted %d", off, got, want, cost, x.used)
 		}
 		if want == nil || want.End < off+n {
-			e := &Entry[int]{Range: Range{Off: off, End: off + n}, Cost: int64(n)}
+			e := &Entry[int]{Off: off, End: off + n, Cost: int64(n)}
 			live[e] = true
 			x.Admit(e)
 			x.Add(e)

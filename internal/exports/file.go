@@ -26,7 +26,7 @@ type Entry struct {
 // ParseEntry parses a path and the words that follow it on a line of /etc/exports.
 func ParseEntry(path string, clients []string) (Entry, error) {
 	words := []word{{text: path}}
-	for _, text := range strings.Fields(strings.Join(clients, " ")) {
+	for text := range strings.FieldsSeq(strings.Join(clients, " ")) {
 		words = append(words, word{text: text})
 	}
 	var list entryList

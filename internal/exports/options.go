@@ -94,10 +94,10 @@ type optionParser struct {
 }
 
 func parseOptions(list []string) (_ Options, ignored []string, _ error) {
-	p := optionParser{Options: Options{
+	p := optionParser{
 		Secure: true, Transports: Plain | TLS | MutualTLS, AnonUID: nobody, AnonGID: nobody,
 		permissions: Permissions{ReadOnly: true, RootSquash: true},
-	}}
+	}
 	for _, option := range list {
 		apply := p.flag
 		if strings.Contains(option, "=") {

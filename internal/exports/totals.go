@@ -47,7 +47,7 @@ func (l *Limiter) appendTurns(turns []turn, uid uint32, ops, bytes int) []turn {
 	}
 	add := func(kind totals.Kind, user uint32, rate uint64, units int) {
 		if rate > 0 && units > 0 {
-			turns = append(turns, turn{totals.Limit{Key: totals.Key{Rule: l.id, Kind: kind, User: user}, Rate: rate}, units})
+			turns = append(turns, turn{totals.Limit{Rule: l.id, Kind: kind, User: user, Rate: rate}, units})
 		}
 	}
 	if l.options.limitsUser(uid) {

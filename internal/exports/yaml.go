@@ -122,7 +122,7 @@ func appendWords(words []word, prefix string, n *yaml.Node) ([]word, error) {
 		if size += len(item.Value); size > MaxFile {
 			return nil, atLine(n.Line, errors.New("the list is too long after expanding its aliases"))
 		}
-		for _, text := range strings.Fields(item.Value) {
+		for text := range strings.FieldsSeq(item.Value) {
 			words = append(words, word{prefix + text, item.Line})
 		}
 	}

@@ -252,7 +252,9 @@ type SetAttr struct {
 }
 
 // Ptr returns a pointer to v.
-func Ptr[T any](v T) *T { return &v }
+//
+//go:fix inline
+func Ptr[T any](v T) *T { return new(v) }
 
 // append appends an fattr4.
 func (s *SetAttr) append(e *xdr.Encoder) {

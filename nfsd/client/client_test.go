@@ -195,7 +195,7 @@ func TestWork(t *testing.T) {
 			if err != nil || !bytes.Equal(fh, f.FH()) || a.Size != 10 || a.Numlinks != 2 || a.Type != proto.TypeReg || a.Mode != 0o644 {
 				t.Errorf("LOOKUP: %+v, %v", a, err)
 			}
-			check(t, c.Setattr(ctx, fh, Stateid{}, &SetAttr{Mode: Ptr(uint32(0o600)), Mtime: Ptr(time.Unix(5, 7))}))
+			check(t, c.Setattr(ctx, fh, Stateid{}, &SetAttr{Mode: new(uint32(0o600)), Mtime: new(time.Unix(5, 7))}))
 			if a := must(c.Getattr(ctx, fh))(t); a.Mode != 0o600 || !a.Mtime.Equal(time.Unix(5, 7)) || !a.Has(proto.AttrMode) || a.Has(proto.AttrMaxread) {
 				t.Errorf("after SETATTR: %+v", a)
 			}

@@ -123,7 +123,7 @@ func (f *File) lockStateid(owner string) *Stateid {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if ls := f.locks[owner]; ls != nil {
-		return Ptr(ls.state)
+		return new(ls.state)
 	}
 	return nil
 }

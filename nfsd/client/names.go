@@ -143,7 +143,7 @@ func (c *Client) Mkdir(ctx context.Context, dir FH, name string, mode uint32) (F
 
 // Symlink makes a symbolic link.
 func (c *Client) Symlink(ctx context.Context, dir FH, name, target string) (FH, error) {
-	return c.create(ctx, NewCompound().PutFH(dir).Create(name, proto.TypeLnk, target, 0, 0, &SetAttr{Mode: Ptr(uint32(0o777))}))
+	return c.create(ctx, NewCompound().PutFH(dir).Create(name, proto.TypeLnk, target, 0, 0, &SetAttr{Mode: new(uint32(0o777))}))
 }
 
 // Mknod makes a FIFO, socket or device.

@@ -25,8 +25,7 @@ type Lookup func(uid uint32) ([]uint32, error)
 // System looks users up in this machine's name services (NSS).
 func System(uid uint32) ([]uint32, error) {
 	u, err := userdb.System().LookupID(uid)
-	var unknown user.UnknownUserIdError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[user.UnknownUserIdError](err); ok {
 		return nil, ErrUnknown
 	}
 	if err != nil {

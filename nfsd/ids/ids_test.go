@@ -38,7 +38,7 @@ func (d *directory) lookup(uint32) ([]uint32, error) {
 func TestRemembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &directory{gids: []uint32{7, 8}}
-		g := New(Config{Lookup: d.lookup, Limits: Limits{TTL: time.Minute}})
+		g := New(Config{Lookup: d.lookup, TTL: time.Minute})
 		check := func(step string, asked int64, want []uint32, ok bool) {
 			t.Helper()
 			got, gotOK := g.Of(context.Background(), 5)
@@ -65,7 +65,7 @@ func TestRemembers(t *testing.T) {
 func TestBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &directory{gids: []uint32{1}}
-		g := New(Config{Lookup: d.lookup, Limits: Limits{Max: 10}})
+		g := New(Config{Lookup: d.lookup, Max: 10})
 		for uid := range uint32(1000) {
 			g.Of(context.Background(), uid)
 		}
@@ -82,7 +82,7 @@ func TestBounds(t *testing.T) {
 func TestSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &directory{gids: []uint32{1}, gate: make(chan struct{})}
-		g := New(Config{Lookup: d.lookup, Limits: Limits{Wait: 20 * time.Millisecond, MaxBusy: 3}})
+		g := New(Config{Lookup: d.lookup, Wait: 20 * time.Millisecond, MaxBusy: 3})
 		var wg sync.WaitGroup
 		for i := range 40 {
 			wg.Go(func() {

@@ -14,7 +14,7 @@ func TestNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked []string
 		fail := error(nil)
-		n := NewNames(NamesConfig{Domains: []string{"lab", "example.org"}, Limits: Limits{Max: 2}, Lookup: func(name string, group bool) (uint32, error) {
+		n := NewNames(NamesConfig{Domains: []string{"lab", "example.org"}, Max: 2, Lookup: func(name string, group bool) (uint32, error) {
 			asked = append(asked, name)
 			switch {
 			case fail != nil:
@@ -73,7 +73,7 @@ func TestQualifiedNames(t *testing.T) {
 	var log strings.Builder
 	n := NewNames(NamesConfig{
 		Domains: []string{"AD.ORG"}, DefaultDomain: func() string { return "localdomain" },
-		Limits: Limits{Wait: time.Hour, Logger: slog.New(slog.NewTextHandler(&log, nil))},
+		Wait: time.Hour, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Lookup: func(name string, _ bool) (uint32, error) {
 			if database[name] == 0 {
 				return 0, ErrUnknown
@@ -109,7 +109,7 @@ func TestNamesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stuck := make(chan struct{})
 		defer close(stuck)
-		n := NewNames(NamesConfig{Domains: []string{"d"}, Limits: Limits{Wait: time.Millisecond, MaxBusy: 1}, Lookup: func(string, bool) (uint32, error) {
+		n := NewNames(NamesConfig{Domains: []string{"d"}, Wait: time.Millisecond, MaxBusy: 1, Lookup: func(string, bool) (uint32, error) {
 			<-stuck
 			return 1, nil
 		}})

@@ -34,7 +34,7 @@ func restartInOutage(t *testing.T) *lastgood.Store {
 func TestPrincipalsInOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kept := restartInOutage(t)
-		cfg := PrincipalsConfig{Realms: []string{"A.ORG"}, Limits: Limits{Kept: kept}, Lookup: func(string) (User, error) { return User{}, ErrUnknown }}
+		cfg := PrincipalsConfig{Realms: []string{"A.ORG"}, Kept: kept, Lookup: func(string) (User, error) { return User{}, ErrUnknown }}
 		p, nobody := NewPrincipals(cfg), User{UID: Nobody, GID: Nobody}
 		check := func(p *Principals, principal string, want User, wantErr error) {
 			t.Helper()

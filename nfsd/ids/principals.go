@@ -32,8 +32,7 @@ func SystemUser(name string) (User, error) { return systemUser(name, nil) }
 // systemUser is SystemUser for a server whose local users belong to the given realms.
 func systemUser(name string, localRealms []string) (User, error) {
 	found, err := userdb.System().Lookup(name)
-	var unknown user.UnknownUserError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[user.UnknownUserError](err); ok {
 		return User{}, ErrUnknown
 	}
 	if err == nil && !isLocalAccount(name, found.Username, localRealms) {

@@ -26,7 +26,7 @@ func TestPrincipals(t *testing.T) {
 	}
 	asked := 0
 	p := NewPrincipals(PrincipalsConfig{
-		Realms: []string{"A.ORG", "B.ORG", "lower.org"}, LocalRealms: []string{"PEOPLE.ORG"}, Limits: Limits{Wait: time.Hour},
+		Realms: []string{"A.ORG", "B.ORG", "lower.org"}, LocalRealms: []string{"PEOPLE.ORG"}, Wait: time.Hour,
 		Lookup: func(name string) (User, error) {
 			asked++
 			uid, known := database[name]
@@ -109,7 +109,7 @@ func TestNobodyIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		p := NewPrincipals(PrincipalsConfig{
-			Realms: []string{"A.ORG"}, Limits: Limits{Logger: slog.New(slog.NewTextHandler(&log, nil))},
+			Realms: []string{"A.ORG"}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Lookup: func(string) (User, error) { return User{}, ErrUnknown },
 		})
 		for i := range 2 * logBurst {

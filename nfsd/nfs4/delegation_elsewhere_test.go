@@ -2,6 +2,7 @@ package nfs4
 
 import (
 	"context"
+	"maps"
 	"testing"
 	"time"
 
@@ -100,9 +101,7 @@ func readingCases() map[string]conflictCase {
 func TestWriteDelegationConflicts(t *testing.T) {
 	for where, away := range map[string]bool{"here": false, "elsewhere": true} {
 		cases := changingCases()
-		for name, c := range readingCases() {
-			cases[name] = c
-		}
+		maps.Copy(cases, readingCases())
 		for name, c := range cases {
 			bubble.Run(t, name+" "+where, func(t *testing.T) {
 				r, s, cb, root, fh := delegRig(t, writes)

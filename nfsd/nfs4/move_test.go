@@ -69,7 +69,7 @@ func (fs *switchingFS) Absent(id vfs.VolumeID) *vfs.Absent {
 	if !fs.moved.Load() {
 		return nil
 	}
-	return &vfs.Absent{Volume: vfs.Volume{ID: id}, Locate: func() vfs.Location { return vfs.Location{} }}
+	return &vfs.Absent{ID: id, Locate: func() vfs.Location { return vfs.Location{} }}
 }
 
 func (*switchingFS) VolumeRoot(*vfs.Request, vfs.VolumeID) (vfs.File, vfs.Attr, error) {
@@ -184,7 +184,7 @@ func (fs *departedFS) Absent(id vfs.VolumeID) *vfs.Absent {
 	if id != departed {
 		return nil
 	}
-	return &vfs.Absent{Volume: vfs.Volume{ID: id}, Locate: func() vfs.Location { return vfs.Location{NoFailover: fs.noFailover.Load()} }}
+	return &vfs.Absent{ID: id, Locate: func() vfs.Location { return vfs.Location{NoFailover: fs.noFailover.Load()} }}
 }
 
 // TestBusyClientIsToldOfMove reminds a front-end that has not seen a move of two clients that never renew their leases. The

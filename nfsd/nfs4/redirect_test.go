@@ -121,7 +121,7 @@ func TestFollowerKeepsLeaseAfterFailover(t *testing.T) {
 	w.fnc.die()
 	w.r = newRig(t, func(c *Config) {
 		w.join(c)
-		c.FS = &departedFS{switchingFS: switchingFS{FS: c.FS}}
+		c.FS = &departedFS{FS: c.FS}
 	})
 	expiresAfter := func(d time.Duration, s *sess) bool {
 		w.r.advance(d)

@@ -169,7 +169,7 @@ var _ = register("getattr",
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
 		before := t.Attrs(c, fh, proto.AttrChange, proto.AttrTimeMetadata)
-		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o600))}), "SETATTR")
+		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o600))}), "SETATTR")
 		after := t.Attrs(c, fh, proto.AttrChange, proto.AttrTimeMetadata)
 		if after.Change == before.Change {
 			t.Fatalf("change is %d before and after SETATTR", after.Change)
@@ -224,7 +224,7 @@ var _ = register("setattr",
 		Equal(t, "contents", string(p), "0123\x00\x00\x00\x00")
 	}},
 	Case{"size-of-a-directory", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
-		err := t.Client().Setattr(t, t.Dir, client.Stateid{}, &client.SetAttr{Size: client.Ptr(uint64(0))})
+		err := t.Client().Setattr(t, t.Dir, client.Stateid{}, &client.SetAttr{Size: new(uint64(0))})
 		t.Is(err, "SETATTR", proto.ErrIsdir, proto.ErrInval)
 	}},
 	Case{"size-needs-an-open-for-writing", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
@@ -287,21 +287,21 @@ var _ = register("setattr",
 	Case{"by-another-user", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
-		err := t.Other().Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0))})
+		err := t.Other().Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0))})
 		t.Is(err, "SETATTR of a mode", proto.ErrPerm, proto.ErrAccess)
 		Equal(t, "mode", t.Attrs(c, fh, proto.AttrMode).Mode, uint32(0o666))
 	}},
 	Case{"bad-stateid", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
-		err := c.Setattr(t, fh, unissuedStateid(), &client.SetAttr{Size: client.Ptr(uint64(0))})
+		err := c.Setattr(t, fh, unissuedStateid(), &client.SetAttr{Size: new(uint64(0))})
 		t.Is(err, "SETATTR of size", proto.ErrBadStateid, proto.ErrStaleStateid)
 		Equal(t, "contents", t.Contents(c, "file"), "x")
 	}},
 	Case{"reports-what-was-set", "RFC 7530 §16.32, RFC 8881 §18.30", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
-		set := &client.SetAttr{Mode: client.Ptr(uint32(0o600)), Mtime: client.Ptr(time.Unix(5, 0))}
+		set := &client.SetAttr{Mode: new(uint32(0o600)), Mtime: new(time.Unix(5, 0))}
 		t.Get(c, "SETATTR", compound().PutFH(fh).Setattr(client.Stateid{}, set), func(d *xdr.Decoder) {
 			if got := client.GetBitmap(d); !slices.Equal(got, []int{proto.AttrMode, proto.AttrTimeModifySet}) {
 				t.Fatalf("attrsset is %v", got)
@@ -336,7 +336,7 @@ var _ = register("verify",
 		c := t.Client()
 		fh := t.Create(c, "file", "x")
 		ops := with(compound().PutFH(fh), proto.OpVerify, fattr(proto.AttrSize, 0, 77))
-		ops.Setattr(client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0))})
+		ops.Setattr(client.Stateid{}, &client.SetAttr{Mode: new(uint32(0))})
 		r := t.Do(c, ops)
 		defer r.Release()
 		Equal(t, "status", r.Status, proto.ErrNotSame)

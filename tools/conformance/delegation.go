@@ -131,7 +131,7 @@ var _ = register("delegation",
 	Case{"recalled-by-a-change", "RFC 8881 §10.4", V12, func(t *T) {
 		c, fh, sid := t.delegated()
 		t.conflict(c, sid, func(b *client.Client) error {
-			return b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o600))})
+			return b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o600))})
 		}, func() { t.Ok(c.Delegreturn(t, fh, sid), "DELEGRETURN") })
 	}},
 	Case{"recalled-by-a-remove", "RFC 8881 §18.25.4", V12, func(t *T) {

@@ -87,7 +87,7 @@ var _ = register("read",
 	Case{"needs-permission", "RFC 7530 §16.23, RFC 8881 §18.22", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "x", "secret")
-		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o600))}), "SETATTR")
+		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o600))}), "SETATTR")
 		t.Want(t.Other(), "READ by another user", compound().PutFH(fh).Read(client.Stateid{}, 0, 10), proto.ErrAccess)
 	}},
 	Case{"bad-stateids", "RFC 7530 §9.1.4.4, RFC 8881 §8.2.4", All, func(t *T) {
@@ -201,7 +201,7 @@ var _ = register("write",
 	Case{"needs-permission", "RFC 7530 §16.36, RFC 8881 §18.32", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "x", "0123")
-		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o644))}), "SETATTR")
+		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o644))}), "SETATTR")
 		t.Want(t.Other(), "WRITE by another user", compound().PutFH(fh).Write(client.Stateid{}, 0, []byte("x"), proto.FileSync), proto.ErrAccess)
 	}},
 	Case{"what-is-no-file", "RFC 7530 §16.36, RFC 8881 §18.32", All, func(t *T) {
@@ -232,7 +232,7 @@ var _ = register("write",
 	Case{"clears-set-uid", "RFC 7530 §6.2.4, RFC 8881 §6.2.4", All, func(t *T) {
 		c := t.Client()
 		fh := t.Create(c, "x", "0123")
-		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o6777))}), "SETATTR")
+		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o6777))}), "SETATTR")
 		t.Want(t.Other(), "WRITE by another user", compound().PutFH(fh).Write(client.Stateid{}, 0, []byte("x"), proto.FileSync), proto.OK)
 		Equal(t, "mode", t.Attrs(c, fh, proto.AttrMode).Mode, 0o777)
 	}},

@@ -28,12 +28,12 @@ var _ = register("open",
 	}},
 	Case{"unchecked-makes-and-keeps", "RFC 7530 §16.16.5, RFC 8881 §18.16.3", All, func(t *T) {
 		c := t.Client()
-		f, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: client.Ptr(uint32(0o640)), Size: client.Ptr(uint64(32))}))
+		f, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: new(uint32(0o640)), Size: new(uint64(32))}))
 		t.Ok(err, "OPEN that creates")
 		a := t.Attrs(c, f.FH())
 		Equal(t, "mode", a.Mode, 0o640)
 		Equal(t, "size", a.Size, 32)
-		g, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: client.Ptr(uint32(0o600)), Size: client.Ptr(uint64(16))}))
+		g, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: new(uint32(0o600)), Size: new(uint64(16))}))
 		t.Ok(err, "OPEN of what exists")
 		Equal(t, "the handle", string(g.FH()), string(f.FH()))
 		a = t.Attrs(c, f.FH())
@@ -43,7 +43,7 @@ var _ = register("open",
 	Case{"unchecked-truncates", "RFC 7530 §16.16.5, RFC 8881 §18.16.3", All, func(t *T) {
 		c := t.Client()
 		t.Create(c, "x", "contents")
-		_, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: client.Ptr(uint32(0o600)), Size: client.Ptr(uint64(0))}))
+		_, err := t.try(c, "x", creating(proto.Unchecked, client.SetAttr{Mode: new(uint32(0o600)), Size: new(uint64(0))}))
 		t.Ok(err, "OPEN")
 		_, a, err := c.Lookup(t, t.Dir, "x")
 		t.Ok(err, "LOOKUP")
@@ -54,7 +54,7 @@ var _ = register("open",
 		c := t.Client()
 		_, err := t.try(c, "x", creating(proto.Guarded, client.SetAttr{}))
 		t.Ok(err, "OPEN")
-		_, err = t.try(c, "x", creating(proto.Guarded, client.SetAttr{Size: client.Ptr(uint64(0))}))
+		_, err = t.try(c, "x", creating(proto.Guarded, client.SetAttr{Size: new(uint64(0))}))
 		t.Is(err, "OPEN of what exists", proto.ErrExist)
 		t.mkdir(c, t.Dir, "dir")
 		_, err = t.try(c, "dir", creating(proto.Guarded, client.SetAttr{}))
@@ -76,7 +76,7 @@ var _ = register("open",
 		c := t.Client()
 		how := client.OpenHow{
 			Access: proto.ShareAccessBoth, Create: true, Mode: proto.Exclusive41, Verifier: 5,
-			Set: client.SetAttr{Mode: client.Ptr(uint32(0o600))},
+			Set: client.SetAttr{Mode: new(uint32(0o600))},
 		}
 		f, err := t.try(c, "x", how)
 		t.Ok(err, "OPEN")
@@ -92,7 +92,7 @@ var _ = register("open",
 		how := client.OpenHow{Access: proto.ShareAccessBoth, Create: true, Mode: proto.Exclusive, Verifier: 5}
 		f, err := t.try(c, "x", how)
 		t.Ok(err, "OPEN")
-		t.Ok(c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o644))}), "SETATTR")
+		t.Ok(c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o644))}), "SETATTR")
 		how.Verifier = 7
 		_, err = t.try(c, "x", how)
 		t.Is(err, "OPEN with another verifier", proto.ErrExist)

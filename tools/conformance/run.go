@@ -125,7 +125,7 @@ func removeAll(ctx context.Context, c *client.Client, dir client.FH, name string
 		return err
 	}
 	if a.Type == proto.TypeDir {
-		_ = c.Setattr(ctx, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o777))})
+		_ = c.Setattr(ctx, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o777))})
 		all, err := c.ReadAllDir(ctx, fh, proto.AttrType)
 		if err != nil {
 			return err
@@ -172,7 +172,7 @@ func (e *env) run(ctx context.Context, c *Case) (r Result) {
 		t.Fatalf("can't make the case's directory: %v", err)
 	}
 	// The mode that MKDIR asked for may have been masked.
-	_ = e.admin.Setattr(ctx, dir, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o777))})
+	_ = e.admin.Setattr(ctx, dir, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o777))})
 	t.Dir = dir
 	c.Run(t)
 	return r

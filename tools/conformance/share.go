@@ -44,7 +44,7 @@ var _ = register("share",
 		a, b := t.Client(), t.Client()
 		fh := t.Create(a, "x", "contents")
 		t.Open(a, "x", client.OpenHow{Access: proto.ShareAccessRead, Deny: proto.ShareDenyWrite})
-		_, err := t.try(b, "x", creating(proto.Unchecked, client.SetAttr{Size: client.Ptr(uint64(0))}))
+		_, err := t.try(b, "x", creating(proto.Unchecked, client.SetAttr{Size: new(uint64(0))}))
 		t.Is(err, "OPEN that truncates", proto.ErrShareDenied)
 		Equal(t, "size", t.Attrs(a, fh, proto.AttrSize).Size, 8)
 	}},
@@ -54,8 +54,8 @@ var _ = register("share",
 		t.Open(a, "x", client.OpenHow{Access: proto.ShareAccessBoth, Deny: proto.ShareDenyBoth})
 		t.Want(b, "READ", compound().PutFH(fh).Read(client.Stateid{}, 0, 10), proto.ErrLocked)
 		t.Want(b, "WRITE", compound().PutFH(fh).Write(client.Stateid{}, 0, []byte("x"), proto.FileSync), proto.ErrLocked)
-		t.Is(b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Size: client.Ptr(uint64(0))}), "SETATTR of size", proto.ErrLocked)
-		t.Ok(b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o666))}), "SETATTR of mode")
+		t.Is(b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Size: new(uint64(0))}), "SETATTR of size", proto.ErrLocked)
+		t.Ok(b.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o666))}), "SETATTR of mode")
 		Equal(t, "contents", t.Attrs(a, fh, proto.AttrSize).Size, 8)
 	}},
 	Case{"gone-with-close", "RFC 7530 §9.9, RFC 8881 §9.7", All, func(t *T) {

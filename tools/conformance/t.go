@@ -164,7 +164,7 @@ func (t *T) Create(c *client.Client, name string, contents string) client.FH {
 	t.Ok(err, "creating "+name)
 	t.Ok(f.WriteAll(t, 0, []byte(contents)), "writing "+name)
 	t.Ok(f.Close(t), "closing "+name)
-	t.Ok(c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o666))}), "SETATTR of "+name)
+	t.Ok(c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o666))}), "SETATTR of "+name)
 	return f.FH()
 }
 

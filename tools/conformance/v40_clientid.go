@@ -59,7 +59,7 @@ func (t *T) numbers(c *client.Client, owner string) *numbers {
 func (n *numbers) openOp(seq uint32, name string, access uint32) *client.Compound {
 	how := client.OpenHow{
 		Access: access, Owner: []byte(n.owner), Seqid: seq, Create: true, Mode: proto.Unchecked,
-		Set: client.SetAttr{Mode: client.Ptr(uint32(0o666))},
+		Set: client.SetAttr{Mode: new(uint32(0o666))},
 	}
 	return compound().PutFH(n.t.Dir).Open(n.c.ID(), name, &how).Plain(proto.OpGetfh)
 }

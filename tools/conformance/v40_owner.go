@@ -241,7 +241,7 @@ var _ = register("owner",
 var _ = register("retransmission",
 	Case{"non-idempotent-operations", "RFC 7530 §16.33.5, §3.1.1", V0, func(t *T) {
 		c := t.Client()
-		set := &client.SetAttr{Mode: client.Ptr(uint32(0o777))}
+		set := &client.SetAttr{Mode: new(uint32(0o777))}
 		file := t.Create(c, "file", "")
 		for what, ops := range map[string]*client.Compound{
 			"CREATE": compound().PutFH(t.Dir).Create("made", proto.TypeDir, "", 0, 0, set),

@@ -78,7 +78,7 @@ var _ = register("xattr",
 		c := t.Client()
 		fh := t.Create(c, "x", "")
 		t.optional(c.Setxattr(t, fh, "one", []byte("1"), proto.SetxattrEither), "SETXATTR")
-		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o600))}), "SETATTR")
+		t.Ok(c.Setattr(t, fh, client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o600))}), "SETATTR")
 		_, err := t.Other().Getxattr(t, fh, "one")
 		t.Is(err, "GETXATTR by another user", proto.ErrAccess, proto.ErrPerm)
 	}},
@@ -264,10 +264,10 @@ var _ = register("4.2",
 		if !slices.Contains(t.Attrs(c, t.Dir, proto.AttrSupportedAttrs).Supported, proto.AttrModeUmask) {
 			t.Skipf("mode_umask is not supported")
 		}
-		f, err := t.try(c, "x", creating(proto.Guarded, client.SetAttr{Mode: client.Ptr(uint32(0o666)), Umask: client.Ptr(uint32(0o027))}))
+		f, err := t.try(c, "x", creating(proto.Guarded, client.SetAttr{Mode: new(uint32(0o666)), Umask: new(uint32(0o027))}))
 		t.Ok(err, "OPEN")
 		Equal(t, "mode", t.Attrs(c, f.FH(), proto.AttrMode).Mode, 0o640)
-		err = c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: client.Ptr(uint32(0o666)), Umask: client.Ptr(uint32(0))})
+		err = c.Setattr(t, f.FH(), client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o666)), Umask: new(uint32(0))})
 		t.Is(err, "SETATTR of mode_umask", proto.ErrInval)
 		t.Want(c, "GETATTR of mode_umask", compound().PutFH(t.Dir).Getattr(proto.AttrModeUmask), proto.ErrInval)
 	}},

@@ -192,12 +192,7 @@ func covers(allowed []string, imp string) bool {
 }
 
 func contains(list []string, s string) bool {
-	for _, v := range list {
-		if v == s {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(list, s)
 }
 
 // walk parses the imports of every Go file of the project.

@@ -218,7 +218,7 @@ func (s *suite) run(p program, limit usage, env []string, args ...string) (outco
 		cancel()
 	}()
 	err = cmd.Wait()
-	o := outcome{output: text.String(), usage: usage{took: time.Since(began)}}
+	o := outcome{output: text.String(), took: time.Since(began)}
 	if ended := cmd.ProcessState; ended != nil {
 		o.cpu = ended.UserTime() + ended.SystemTime()
 	}

@@ -135,7 +135,7 @@ func (s stream) startFrontEnd(r *rig, ino cluster.Ino) *frontEnd {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	fs.Mount(vfs.Mount{Volume: vfs.Volume{ID: theGroup, Name: "main"}, Group: slowGroup{r}, View: r.view(), Listen: r.machine.Listen})
+	fs.Mount(vfs.Mount{ID: theGroup, Name: "main", Group: slowGroup{r}, View: r.view(), Listen: r.machine.Listen})
 	context.AfterFunc(r.ctx, fs.Abort)
 	return &frontEnd{rig: r, stream: s, fs: fs, file: vfs.File{Volume: theGroup, Ino: ino, Gen: 7}}
 }

@@ -297,7 +297,8 @@ type ledger struct {
 }
 
 func (n *node) ledger() repair.Ledger {
-	return ledger{n: n, Ledger: adapter.Ledger{
+	return ledger{
+		n:     n,
 		Group: theGroup, View: n.view,
 		Level: func() cluster.Level { return cluster.NewestLevel },
 		Look:  func() ([]repair.Store, bool) { return n.storeStates(), true },
@@ -305,7 +306,7 @@ func (n *node) ledger() repair.Ledger {
 			_, err := n.command(ctx, b)
 			return err
 		},
-	}}
+	}
 }
 
 // Probe implements repair.Ledger.

@@ -89,7 +89,7 @@ func (g *group) commit(n int, reply bool) {
 			g.w.failf("a command that cannot be parsed: %v", err)
 		}
 		index := g.last() + 1
-		g.log = append(g.log, logEntry{Entry: cluster.Entry{Index: index, Term: g.term, Command: p.cmd}, env: env, body: p.body})
+		g.log = append(g.log, logEntry{Index: index, Term: g.term, Command: p.cmd, env: env, body: p.body})
 		if reply {
 			g.leader.replica.answers[index] = p.reply
 		}

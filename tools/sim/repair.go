@@ -45,7 +45,7 @@ func (f repairStores) List(ctx context.Context, id cluster.StoreID, after cluste
 	list, err := collectStores(f).List(ctx, id, theGroup, after, n)
 	copies := make([]repair.Copy, len(list))
 	for i, x := range list {
-		copies[i] = repair.Copy{Blob: repair.Blob{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC}, Shard: x.Key.Shard, Set: x.Set, Epoch: x.Epoch}
+		copies[i] = repair.Copy{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC, Shard: x.Key.Shard, Set: x.Set, Epoch: x.Epoch}
 	}
 	return copies, err
 }

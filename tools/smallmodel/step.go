@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -545,13 +546,13 @@ func (m *Model) describeMessage(q *message) string {
 	case sendDelete:
 		return fmt.Sprintf("delete%s from store %d", names(), q.store)
 	case sendDeleteMoved:
-		s := ""
+		var s strings.Builder
 		for b, c := range q.row {
 			if c != 0 {
-				s += fmt.Sprintf(" %s of epoch %d", m.name(m.blobs[b]), c.meta().Epoch)
+				s.WriteString(fmt.Sprintf(" %s of epoch %d", m.name(m.blobs[b]), c.meta().Epoch))
 			}
 		}
-		return fmt.Sprintf("delete%s from store %d, which was moved", s, q.store)
+		return fmt.Sprintf("delete%s from store %d, which was moved", s.String(), q.store)
 	case sendPull:
 		return fmt.Sprintf("pull%s to store %d for epoch %d", names(), q.store, q.copy.meta().Epoch)
 	case sendCommand:

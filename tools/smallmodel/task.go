@@ -279,7 +279,7 @@ func (f repairStores) List(_ context.Context, id cluster.StoreID, after cluster.
 	}
 	for i, c := range x[:len(f.m.blobs)] {
 		if b := f.m.blobs[i]; c != 0 && b > after.Blob && len(all) < n {
-			all = append(all, repair.Copy{Blob: repair.Blob{ID: b, Len: blobLen, CRC: sumOf(b, c.variant())}, Set: c.meta().Set, Epoch: c.meta().Epoch})
+			all = append(all, repair.Copy{ID: b, Len: blobLen, CRC: sumOf(b, c.variant()), Set: c.meta().Set, Epoch: c.meta().Epoch})
 		}
 	}
 	return all, nil

@@ -177,7 +177,7 @@ func (c *testCluster) addNode() {
 		cmd.Env = append(cmd.Environ(), "HAWSER_ADDRESSES_FAILBACK=manual")
 		return cmd
 	}
-	c.nodes = append(c.nodes, &testNode{Server: serverproc.Server{Dir: c.path(i, ""), Command: command}, i: i})
+	c.nodes = append(c.nodes, &testNode{Dir: c.path(i, ""), Command: command, i: i})
 }
 
 // joinAll joins the other nodes to node 1 and waits until the cluster is healthy.

@@ -152,7 +152,7 @@ func unixTimes(nanoseconds []int64) (times []time.Time) {
 
 // halvesRefused returns the times at which a client got ENOSPC for the half of a file.
 func (s *soak) halvesRefused(k *soakClient) (times []time.Time) {
-	for _, field := range strings.Fields(k.run(time.Minute, "touch /tmp/halves.full; cat /tmp/halves.full")) {
+	for field := range strings.FieldsSeq(k.run(time.Minute, "touch /tmp/halves.full; cat /tmp/halves.full")) {
 		nanoseconds, err := strconv.ParseInt(field, 10, 64)
 		if err != nil {
 			s.t.Fatal(err)

@@ -202,7 +202,7 @@ func testPrograms() (programs []testProgram) {
 			continue
 		}
 		dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", p.PID))
-		program := testProgram{process: process{pid: p.PID, cpu: cpu(p)}, dir: dir}
+		program := testProgram{pid: p.PID, cpu: cpu(p), dir: dir}
 		for _, child := range children[p.PID] {
 			args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", child.PID))
 			program.children = append(program.children, process{child.PID, string(args), cpu(child)})

@@ -138,7 +138,7 @@ func (s *site) newSample() sample {
 	s.written++
 	data := make([]byte, 5000+10*s.written)
 	_, _ = rand.NewChaCha8([32]byte{byte(s.written), byte(s.written >> 8)}).Read(data) // it never fails
-	return sample{Blob: repair.Blob{ID: cluster.MakeBlobID(1, s.written), Len: uint32(len(data)), CRC: checksum.Sum(data)}, data: data}
+	return sample{ID: cluster.MakeBlobID(1, s.written), Len: uint32(len(data)), CRC: checksum.Sum(data), data: data}
 }
 
 // asWriter applies a command of the writer that has put no blob after the one numbered lowWater.

@@ -61,7 +61,7 @@ func (l Ledger) Stranded(after cluster.BlobID, n int) (list []repair.Stranded) {
 		if !stored || !stranded {
 			return true // it has changed meanwhile
 		}
-		x := repair.Stranded{Blob: repair.Blob{ID: id, Len: b.Len, CRC: b.CRC}, Set: RepairSet(set, true), Former: record.Members, Fate: repair.FateStranded}
+		x := repair.Stranded{ID: id, Len: b.Len, CRC: b.CRC, Set: RepairSet(set, true), Former: record.Members, Fate: repair.FateStranded}
 		if record.Lost {
 			x.Fate = repair.FateLost
 		}

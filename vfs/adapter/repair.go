@@ -99,7 +99,7 @@ func (p RepairStores) List(ctx context.Context, id cluster.StoreID, after cluste
 	copies := make([]repair.Copy, len(infos))
 	for i, x := range infos {
 		copies[i] = repair.Copy{
-			Blob: repair.Blob{ID: x.Key.Blob, Len: x.Len, CRC: x.CRC}, Shard: x.Key.Shard, Set: x.Meta.Set, Epoch: x.Meta.Epoch,
+			ID: x.Key.Blob, Len: x.Len, CRC: x.CRC, Shard: x.Key.Shard, Set: x.Meta.Set, Epoch: x.Meta.Epoch,
 		}
 	}
 	return copies, err

@@ -78,7 +78,7 @@ func TestRepairList(t *testing.T) {
 	s.succeed(err)
 	s.equal("the listing", copies, []repair.Copy{
 		{Blob: b[1].Blob, Set: s.open.ID, Epoch: s.open.Epoch},
-		{Blob: repair.Blob{ID: shards[0].ID, Len: info.Len, CRC: info.CRC}, Shard: 2, Set: coded.ID, Epoch: coded.Epoch},
+		{ID: shards[0].ID, Len: info.Len, CRC: info.CRC, Shard: 2, Set: coded.ID, Epoch: coded.Epoch},
 	})
 	if _, err := s.repairStores().List(t.Context(), 9, cluster.BlobKey{}, 2); err == nil {
 		t.Error("an unreachable store seems empty")

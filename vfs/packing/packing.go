@@ -31,7 +31,7 @@ func (v View) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
 func (v View) Windows(from pack.Mark, n int) (marks []pack.WindowMark) {
 	v.WindowMarks(lists[from.List], volume.Window{Ino: from.Ino, Number: from.Window}, func(m volume.WindowMark) bool {
 		marks = append(marks, pack.WindowMark{
-			Mark: pack.Mark{Ino: m.Ino, Index: m.Index, List: from.List, Window: m.Number},
+			Ino: m.Ino, Index: m.Index, List: from.List, Window: m.Number,
 			Last: time.Unix(0, int64(m.Last)), Since: time.Unix(0, int64(m.Since)), Inline: m.Inline,
 		})
 		return len(marks) < n

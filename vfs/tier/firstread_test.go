@@ -91,7 +91,7 @@ func TestReadsDoNotWaitForHashing(t *testing.T) {
 			if c.unhindered == c.blobs-1 { // only the last read waits, so others may evict the object
 				time.Sleep(time.Millisecond)
 				for i := range maxFirstReads {
-					f.object(firstReadKey{ObjectSource: volume.ObjectSource{Key: strconv.Itoa(i)}})
+					f.object(firstReadKey{Key: strconv.Itoa(i)})
 				}
 			}
 			close(bucket.resume)

@@ -29,7 +29,7 @@ func (w *delegationWatcher) Recalled(f vfs.File) {
 // other, and that front-ends with the file open are notified of grants and recalls.
 func testDelegations(t *T) {
 	f, g := t.file("f"), t.file("g")
-	w := &delegationWatcher{watcher: watcher{f: f}}
+	w := &delegationWatcher{f: f}
 	defer t.FS.Watch(w)()
 	told := func(what string, n *atomic.Int32, fn func()) {
 		before := n.Load()

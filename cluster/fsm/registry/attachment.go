@@ -127,7 +127,7 @@ func (n *AttachedNode) decodeNode(d *codec.Dec) {
 func (a *Attachment) record() []byte { return a.appendNode(a.appendDir([]byte{recordFormat})) }
 
 func decodeAttachment(name string, value []byte) (Attachment, bool) {
-	a := Attachment{ClaimDir: ClaimDir{Path: name}}
+	a := Attachment{Path: name}
 	d := codec.NewDec(value)
 	format := d.Uint8()
 	a.decodeDir(&d)

@@ -56,7 +56,7 @@ func (c *InitCluster) run(tx *fsm.Tx, h *head) (cluster.Errno, []byte) {
 	case c.UUID == UUID{} || c.Name == "" || binary.BigEndian.Uint64(c.UUID[:]) == 0:
 		return cluster.EINVAL, nil // an FSID's Major would be 0
 	}
-	made := head{Cluster: Cluster{UUID: c.UUID, Name: c.Name, Key: c.Key, Created: tx.Time()}, nextStore: 1, nextVolume: 1, nextIdentity: 1}
+	made := head{UUID: c.UUID, Name: c.Name, Key: c.Key, Created: tx.Time(), nextStore: 1, nextVolume: 1, nextIdentity: 1}
 	tx.Set(keyCluster, appendHead(nil, &made))
 	return cluster.OK, nil
 }

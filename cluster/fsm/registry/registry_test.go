@@ -415,7 +415,7 @@ func TestOldRecords(t *testing.T) {
 	if got, ok := decodeNode(old); !ok || got != n {
 		t.Errorf("node: %+v, %v", got, ok)
 	}
-	h := head{Cluster: Cluster{UUID: uuid(1), Name: "c"}, nextStore: 2, nextVolume: 3, nextIdentity: 1}
+	h := head{UUID: uuid(1), Name: "c", nextStore: 2, nextVolume: 3, nextIdentity: 1}
 	v := appendHead(nil, &h)
 	if got, ok := decodeHead(v[:len(v)-10]); !ok || got != h {
 		t.Errorf("head: %+v, %v", got, ok)

@@ -179,11 +179,12 @@ func makeDirLike(tx *fsm.Tx, parent *inode, name string, model *inode) (inode, c
 		return inode{}, cluster.EMLINK
 	}
 	rec, _ := loadRecord(tx)
-	n := inode{copied: model.copied, overQuota: true, Attr: cluster.Attr{
+	n := inode{
+		copied: model.copied, overQuota: true,
 		Ino: rec.NextIno, Gen: rootGen, Type: cluster.TypeDirectory, Nlink: 2, Size: dirSize, Parent: parent.Ino,
 		UID: model.UID, GID: model.GID, Mode: model.Mode, ACL: model.ACL, Class: model.Class,
 		Atime: model.Atime, Mtime: model.Mtime, Btime: tx.Time(),
-	}}
+	}
 	rec.NextIno++
 	storeRecord(tx, &rec)
 	n.touch(tx)
@@ -210,7 +211,7 @@ func copyXattrs(tx *fsm.Tx, from, to *inode) {
 	names, _ := View{Reader: tx}.Xattrs(from.Ino) // the inode exists
 	for _, name := range names {
 		_, val, _ := loadXattr(tx, from.Ino, name)
-		u := Update{UpdateKey: UpdateKey{Xattr: name}, Value: string(val)}
+		u := Update{Xattr: name, Value: string(val)}
 		u.setXattr(tx, to)
 	}
 	to.touch(tx)

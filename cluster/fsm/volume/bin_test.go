@@ -192,7 +192,7 @@ func TestOriginsAreBounded(t *testing.T) {
 		var want []byte
 		for i := range c.plain + c.standIns {
 			ino := cluster.Ino(bottom + i)
-			n := inode{Attr: cluster.Attr{Ino: ino, Parent: ino + 1, Gen: 1, Type: cluster.TypeDirectory, Nlink: 3, Size: dirSize}}
+			n := inode{Ino: ino, Parent: ino + 1, Gen: 1, Type: cluster.TypeDirectory, Nlink: 3, Size: dirSize}
 			if i >= c.plain {
 				n.Size += uint64(firstOrigin + i)
 			}

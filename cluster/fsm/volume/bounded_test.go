@@ -283,7 +283,7 @@ func (w *world) measureImport() {
 	w.try("", ImportObjects{ImportPass: pass, Remote: 1, Gen: 1, Objects: []ImportedObject{object}})
 	w.try("", PruneImport{ImportPass: pass, Paths: []string{"0"}})
 	w.try("", RecordSums{Blobs: []BlobSums{{Blob: w.shared.ID}}})
-	file := Update{UpdateKey: UpdateKey{Ino: w.big, Kind: UpdateInode}, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1}}
+	file := Update{Ino: w.big, Kind: UpdateInode, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1}}
 	w.try("create", Extract{Fence: pass.Fence, Action: ExtractCreate, Dir: w.dir, Name: "new", Update: file})
 	w.try("finish", Extract{Fence: pass.Fence, Action: ExtractFinish, Update: file})
 	j, _ := w.view.Job(pass.Fence.JobKey)
@@ -380,10 +380,10 @@ func (w *world) measureMirror() {
 	const extents = 100
 	file := func(i int, size uint64) Update {
 		attr := cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1, Size: size}
-		return Update{UpdateKey: UpdateKey{Ino: cluster.Ino(i + 2), Kind: UpdateInode}, Attr: attr}
+		return Update{Ino: cluster.Ino(i + 2), Kind: UpdateInode, Attr: attr}
 	}
 	contents := func(i int) fsm.Body {
-		data := Update{UpdateKey: UpdateKey{Ino: cluster.Ino(i + 2), Kind: UpdateData}}
+		data := Update{Ino: cluster.Ino(i + 2), Kind: UpdateData}
 		for k := range uint64(extents) {
 			data.Extents = append(data.Extents, inline(2*k, []byte{1}))
 		}

@@ -298,7 +298,7 @@ func TestChargedInode(t *testing.T) {
 			Link{Ino: file, Dir: dir},
 			Rename{FromDir: 9, ToDir: dir},
 			Extract{Dir: dir, Update: Update{UpdateKey: UpdateKey{Ino: 9, Kind: UpdateInode}}},
-			ImportObjects{ImportPass: ImportPass{Root: dir}},
+			ImportObjects{Root: dir},
 			Migrate{Dir: dir},
 			BeginRestore{Source: file, Dir: dir},
 			AdvanceRestore{ID: restore},

@@ -191,7 +191,7 @@ func mayOpen(a *cluster.Attr, cred *cluster.Cred, access uint8) bool {
 // requested attributes that it has set.
 func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, cluster.Errno) {
 	now := tx.Time()
-	n := inode{Attr: cluster.Attr{
+	n := inode{
 		Gen:   c.Gen,
 		Type:  c.Type,
 		Mode:  defaultFileMode,
@@ -202,7 +202,7 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 		Mtime: now,
 		Btime: now,
 		Class: dir.Class,
-	}}
+	}
 	n.touch(tx)
 	inherited := dir.Mode&cluster.ModeSetGID != 0
 	if inherited {

@@ -23,8 +23,8 @@ func newDeletionEnv(t *testing.T) deletionEnv {
 func (e deletionEnv) deletion(cause DeletionCause, path string) DeleteEntries {
 	return DeleteEntries{
 		Fence: e.job.SpecFence(), Cause: cause, Title: "title", Reason: "reason", Root: e.top, Path: "/set",
-		DeletionTerms: DeletionTerms{Version: e.job.Version, Overwrite: true, Before: math.MaxInt64},
-		Entries:       []DoomedEntry{{Path: path, Ino: e.view.InodeBelow(e.top, path)}},
+		Version: e.job.Version, Overwrite: true, Before: math.MaxInt64,
+		Entries: []DoomedEntry{{Path: path, Ino: e.view.InodeBelow(e.top, path)}},
 	}
 }
 

@@ -17,8 +17,10 @@ func (w *world) purgeOf(job string, trash cluster.Time, paths ...string) DeleteE
 		w.fence(job)
 		return w.purgeOf(job, trash, paths...)
 	}
-	c := DeleteEntries{Fence: j.SpecFence(), Cause: CausePurge, Root: cluster.RootIno, Trash: trash}
-	c.Before = math.MaxInt64
+	c := DeleteEntries{
+		Fence: j.SpecFence(), Cause: CausePurge, Root: cluster.RootIno, Trash: trash,
+		Before: math.MaxInt64,
+	}
 	for _, name := range paths {
 		c.Entries = append(c.Entries, DoomedEntry{Path: name, Ino: w.view.InodeBelow(cluster.RootIno, name)})
 	}

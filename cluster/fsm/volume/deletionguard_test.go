@@ -8,7 +8,7 @@ import (
 
 // updatedJob creates a job and writes it again, so that its Version differs from its ID.
 func (e *dataEnv) updatedJob() Job {
-	j := Job{JobKey: JobKey{Type: "test", Name: "job"}}
+	j := Job{Type: "test", Name: "job"}
 	for range 2 {
 		j, _ = DecodeJob(e.must("", PutJob{Job: j}))
 	}
@@ -19,7 +19,7 @@ func (e *dataEnv) updatedJob() Job {
 // confirmed pass must not be held again, and the title must stay until another replaces it.
 func TestGuardChanges(t *testing.T) {
 	e := newSealEnv(t)
-	e.ends("no job", ChangeGuard{JobKey: JobKey{Type: "test"}, Change: GuardPause}, cluster.ENOENT)
+	e.ends("no job", ChangeGuard{Type: "test", Change: GuardPause}, cluster.ENOENT)
 	key, share := e.updatedJob().JobKey, DeletionShare{Doomed: 1, Total: 2}
 	for i, c := range []struct {
 		change ChangeGuard

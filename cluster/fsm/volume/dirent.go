@@ -125,7 +125,7 @@ func findDirent(r fsm.Reader, v *record, dir cluster.Ino, name string) (slot, bo
 		h := mustSlot(dir, first+i, val)
 		if h.ino != 0 && string(h.name) == name {
 			return slot{
-				Dirent:  Dirent{Cookie: first + i, Ino: h.ino, Gen: h.gen, Type: h.typ, Name: name},
+				Cookie: first + i, Ino: h.ino, Gen: h.gen, Type: h.typ, Name: name,
 				chained: h.chained,
 			}, true
 		}
@@ -156,7 +156,7 @@ func getSlot(r fsm.Reader, dir cluster.Ino, cookie uint64) (slot, bool) {
 	}
 	h := mustSlot(dir, cookie, val)
 	return slot{
-		Dirent:  Dirent{Cookie: cookie, Ino: h.ino, Gen: h.gen, Type: h.typ, Name: string(h.name)},
+		Cookie: cookie, Ino: h.ino, Gen: h.gen, Type: h.typ, Name: string(h.name),
 		chained: h.chained,
 	}, true
 }
@@ -198,7 +198,7 @@ func deleteDirent(tx *fsm.Tx, dir cluster.Ino, e *slot) {
 	}
 	if e.Cookie == first {
 		// Leave a placeholder, so that lookups reach the other names with this hash.
-		putSlot(tx, dir, &slot{Dirent: Dirent{Cookie: first}, chained: true})
+		putSlot(tx, dir, &slot{Cookie: first, chained: true})
 		return
 	}
 	deleteVersioned(tx, nil, 0, appendDirentKey(nil, dir, e.Cookie))

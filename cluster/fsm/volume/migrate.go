@@ -351,7 +351,7 @@ func (m *migration) setAttributes(n *inode, s *MigrationStep) cluster.Errno {
 		names, _ := View{Reader: m.tx}.Xattrs(n.Ino) // the inode exists
 		for _, name := range names {
 			if _, kept := slices.BinarySearchFunc(s.Xattrs, name, func(x Xattr, name string) int { return cmp.Compare(x.Name, name) }); !kept {
-				(&Update{UpdateKey: UpdateKey{Xattr: name}, Remove: true}).setXattr(m.tx, n)
+				(&Update{Xattr: name, Remove: true}).setXattr(m.tx, n)
 			}
 		}
 	}
@@ -360,7 +360,7 @@ func (m *migration) setAttributes(n *inode, s *MigrationStep) cluster.Errno {
 		if !sorted || checkXattrName(x.Name) != cluster.OK || n.Type > cluster.TypeDirectory {
 			return cluster.EINVAL
 		}
-		(&Update{UpdateKey: UpdateKey{Xattr: x.Name}, Value: x.Value}).setXattr(m.tx, n)
+		(&Update{Xattr: x.Name, Value: x.Value}).setXattr(m.tx, n)
 	}
 	if n.XattrNames > maxXattrNames || n.XattrBytes > maxXattrBytes {
 		return cluster.EINVAL

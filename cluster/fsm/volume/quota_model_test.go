@@ -72,7 +72,7 @@ func (m *quotaModel) walk(above []cluster.Ino) {
 
 // verify compares each quota that is not being counted with the model.
 func (m *quotaModel) verify() {
-	m.dirs, m.names = nil, []quotaName{{Dirent: Dirent{Ino: cluster.RootIno}}}
+	m.dirs, m.names = nil, []quotaName{{Ino: cluster.RootIno}}
 	m.walk([]cluster.Ino{cluster.RootIno})
 	attrs := map[cluster.Ino]cluster.Attr{}
 	for _, n := range m.names {

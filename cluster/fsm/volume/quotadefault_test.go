@@ -89,7 +89,7 @@ func TestQuotaGrace(t *testing.T) {
 		}
 	}
 	e.must("w", SetQuota{userQuota(3), Limits{Soft: Usage{Bytes: 20}}})
-	d := DefaultQuota{Limits: Limits{Soft: Usage{Bytes: 50}}}
+	d := DefaultQuota{Soft: Usage{Bytes: 50}}
 	e.setDefault(QuotaUser, d)
 	e.pass(30 * day)
 	grow(cluster.OK, early, own) // without a grace period, a soft limit only warns

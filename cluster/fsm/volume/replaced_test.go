@@ -39,7 +39,7 @@ func TestGuardedCommit(t *testing.T) {
 	}
 	opens := func(access uint8) func(cluster.Ino) {
 		return func(ino cluster.Ino) {
-			e.must("b", PutListedState{PutState: PutState{Ino: ino, State: State{Client: 1, Access: access}}, Listed: true})
+			e.must("b", PutListedState{Ino: ino, State: State{Client: 1, Access: access}, Listed: true})
 		}
 	}
 	var scattered []uint64

@@ -130,7 +130,7 @@ func applyBeginRestore(tx *fsm.Tx, _ *fsm.Envelope, c *BeginRestore, dst []byte)
 		}
 		tx.Delete(restoreKey(all[i].ID))
 	}
-	w := restoreWalk{Restore: Restore{BeginRestore: *c, ID: tx.Index(), Begun: tx.Time(), State: Restoring}, tx: tx, from: from.View}
+	w := restoreWalk{BeginRestore: *c, ID: tx.Index(), Begun: tx.Time(), State: Restoring, tx: tx, from: from.View}
 	if errno := w.enter(c.Source, c.Dir, w.TempName()); errno != cluster.OK {
 		return dst, errno
 	}

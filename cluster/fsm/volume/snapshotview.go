@@ -27,7 +27,7 @@ func (v View) At(id SnapshotID) (SnapshotView, error) {
 	if !ok {
 		return SnapshotView{}, cluster.ESTALE
 	}
-	return SnapshotView{View: View{Reader: snapshotReader{v.Reader, s.horizon()}}, Info: s, live: v}, nil
+	return SnapshotView{Reader: snapshotReader{v.Reader, s.horizon()}, Info: s, live: v}, nil
 }
 
 // Err returns ESTALE if the snapshot has been deleted. If it returns nil, all earlier

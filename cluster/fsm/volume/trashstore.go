@@ -49,10 +49,10 @@ func openTrash(tx *fsm.Tx, rec *record) inode {
 		return trash
 	}
 	root, _ := loadInode(tx, cluster.RootIno)
-	trash := inode{Attr: cluster.Attr{
+	trash := inode{
 		Ino: rec.NextIno, Gen: rootGen, Type: cluster.TypeDirectory, Nlink: 2, Size: trashSize,
 		Atime: tx.Time(), Btime: tx.Time(), Parent: cluster.RootIno, Class: root.Class,
-	}}
+	}
 	rec.NextIno++
 	storeRecord(tx, rec)
 	addUsage(tx, 0, 1)
@@ -62,13 +62,13 @@ func openTrash(tx *fsm.Tx, rec *record) inode {
 
 // store writes the record of r. The caller stores trash.
 func (r *Removal) store(tx *fsm.Tx, trash *inode) {
-	u := Update{UpdateKey: UpdateKey{Xattr: removalName(r.Ino)}, Value: string(appendRemoval(nil, r))}
+	u := Update{Xattr: removalName(r.Ino), Value: string(appendRemoval(nil, r))}
 	u.setXattr(tx, trash)
 }
 
 // forget deletes the record of a removal whose entry has left the trash, and the trash with its last one.
 func (r *Removal) forget(tx *fsm.Tx, trash *inode) {
-	u := Update{UpdateKey: UpdateKey{Xattr: removalName(r.Ino)}, Remove: true}
+	u := Update{Xattr: removalName(r.Ino), Remove: true}
 	u.setXattr(tx, trash)
 	deleteIfStored(tx, removalSizeKey(r.Ino))
 	if storeInode(tx, trash); trash.Entries == 0 {

@@ -35,7 +35,7 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 	v.addClass(c.Class)
 	noteTier(tx, c.Class.Remote)
 	storeRecord(tx, &v)
-	storeInode(tx, &inode{Attr: cluster.Attr{
+	storeInode(tx, &inode{
 		Ino:    cluster.RootIno,
 		Gen:    rootGen,
 		Type:   cluster.TypeDirectory,
@@ -49,7 +49,7 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 		Change: tx.Index(),
 		Parent: cluster.RootIno,
 		Class:  c.Class,
-	}})
+	})
 	addUsage(tx, 0, 1)
 	return dst, cluster.OK
 }

@@ -132,7 +132,7 @@ func TestMirrorReusesNumberOfEmptiedFile(t *testing.T) {
 		}
 	}
 	key := UpdateKey{Ino: 2, Kind: UpdateInode}
-	data := Update{UpdateKey: UpdateKey{Ino: key.Ino, Kind: UpdateData}}
+	data := Update{Ino: key.Ino, Kind: UpdateData}
 	for i := range uint64(20) {
 		data.Extents = append(data.Extents, inline(2*i, []byte{1}))
 	}

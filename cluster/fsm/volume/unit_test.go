@@ -67,7 +67,7 @@ func TestLargeUnitKeepsSealsAndJunctions(t *testing.T) {
 			w.must("", PinJunction{Junction{ID: 1, Target: 2, Path: "/run/unit/inner", Dirs: []cluster.Ino{dir, unit, inner}}})
 		}
 		a, _ := w.view.Inode(unit)
-		target := UnitTarget{Fence: w.fence("lifecycle"), Dir: dir, UnitRef: UnitRef{Name: "unit", Ino: unit, Mtime: a.Mtime}}
+		target := UnitTarget{Fence: w.fence("lifecycle"), Dir: dir, Name: "unit", Ino: unit, Mtime: a.Mtime}
 		if _, err := w.apply("", DetachUnit{UnitTarget: target, Path: "/run", Large: true}); !errors.Is(err, want) {
 			t.Errorf("with %s inside, got %v, want %v", inside, err, want)
 		}

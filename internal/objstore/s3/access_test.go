@@ -139,7 +139,7 @@ func (x *site) wantError(kind error, text, secret string) {
 // TestKeysFromFile rotates the keys in a file. No request may fail while the file has good keys, even if the
 // old ones are revoked at once. Without the file, requests must wait, and must not be anonymous.
 func TestKeysFromFile(t *testing.T) {
-	withSite(t, Config{Access: Access{CredentialsFile: "/keys"}}, func(x *site) {
+	withSite(t, Config{CredentialsFile: "/keys"}, func(x *site) {
 		write := func(access string) {
 			x.files.Store("/keys", "aws_access_key_id="+access+"\naws_secret_access_key=hidden")
 		}
@@ -164,8 +164,8 @@ func TestKeysFromFile(t *testing.T) {
 // requests must wait for new keys. Every other refusal must last. As with AWS, the response to HEAD does not name its cause.
 func TestLateRenewal(t *testing.T) {
 	fixed := Config{AccessKey: "first", SecretKey: "hidden"}
-	fromFile := Config{Access: Access{CredentialsFile: "/keys"}}
-	fromService := Config{AccessKey: "first", SecretKey: "hidden", Access: Access{TokenService: "http://" + serviceAddr}}
+	fromFile := Config{CredentialsFile: "/keys"}
+	fromService := Config{AccessKey: "first", SecretKey: "hidden", TokenService: "http://" + serviceAddr}
 	for _, c := range []struct {
 		config Config
 		status int
@@ -331,8 +331,8 @@ func testProxy(t *testing.T, proxyScheme, bucketScheme string) {
 	deleteWith := func(login string) error {
 		s, err := New(Config{
 			Endpoint: bucketScheme + "://" + bucket.Listener.Addr().String(), Bucket: "bucket",
-			CA:       string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: bucket.Certificate().Raw})),
-			Access:   Access{Proxy: proxy.URL, ProxyLoginFile: "/login"},
+			CA:    string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: bucket.Certificate().Raw})),
+			Proxy: proxy.URL, ProxyLoginFile: "/login",
 			ReadFile: func(string) ([]byte, error) { return []byte(login + "\n"), nil },
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 				if addr != proxy.Listener.Addr().String() {

@@ -58,7 +58,7 @@ func rootOf(id vfs.VolumeID) vfs.File { return vfs.File{Volume: id, Ino: cluster
 
 // volumeRoot returns the object of f, the root of a volume.
 func (v *View) volumeRoot(f vfs.File) Object {
-	o := Object{Handle: Handle{File: f}, absent: v.Absent(f.Volume)}
+	o := Object{File: f, absent: v.Absent(f.Volume)}
 	switch {
 	case o.absent != nil:
 	case f == rootOf(f.Volume) && v.guard.fs.Referrals != nil:

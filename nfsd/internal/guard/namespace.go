@@ -11,7 +11,7 @@ import (
 
 // Root returns the directory that lists the volumes.
 func (v *View) Root() (Object, error) {
-	o := Object{Handle: Handle{File: vfs.Root}}
+	o := Object{File: vfs.Root}
 	if v.all != nil && (v.all.refusal == nil || len(v.access.Grants) == 1) {
 		o.grant = v.all
 		return o, o.Refusal()

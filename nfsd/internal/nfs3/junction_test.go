@@ -19,8 +19,8 @@ func TestJunctionIdentity(t *testing.T) {
 	r := newRig(t)
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2}},
-		Group:  g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+		ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2},
+		Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
 	})
 	defer func() { r.must(r.fs.Shutdown(context.Background())) }() // before g closes
 	identity := func(a *fattr) [2]uint64 { return [2]uint64{a.fsid, a.fileid} }
@@ -68,8 +68,8 @@ func TestJunctionParent(t *testing.T) {
 	r := newRig(t)
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2}},
-		Group:  g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+		ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2},
+		Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
 	})
 	defer func() { r.must(r.fs.Shutdown(context.Background())) }() // before g closes
 	inner := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "inner")

@@ -92,7 +92,7 @@ func TestWriteWaitsForQuorum(t *testing.T) {
 func (r *rig) mountOther() *group {
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 2, Name: "other"}, Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+		ID: 2, Name: "other", Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
 	})
 	return g
 }

@@ -158,8 +158,8 @@ func (r *rig) failOver() {
 		r.Cleanup(func() { r.must(r.fs.Shutdown(context.Background())) })
 	}
 	fs.Mount(vfs.Mount{
-		Volume: vfs.Volume{ID: 1, Name: "main", FSID: vfs.FSID{Major: 8, Minor: 1}},
-		Group:  g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+		ID: 1, Name: "main", FSID: vfs.FSID{Major: 8, Minor: 1},
+		Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
 	})
 	r.epoch++
 	r.v4, err = nfs4.New(nfs4.Config{

@@ -37,7 +37,7 @@ func (g granter) Free(ctx context.Context, waiters []lockwait.Waiter) ([]bool, e
 // given to a dead client would never expire.
 func (g granter) Notify(ctx context.Context, callback string) error {
 	c, ok := parseCallback(callback)
-	r := &request{Server: g.Server, args: args{claim: c, block: true}}
+	r := &request{Server: g.Server, claim: c, block: true}
 	if !ok || r.resolve(ctx) != nil || !g.queue.Waiting(r.waiter()) {
 		return nil
 	}

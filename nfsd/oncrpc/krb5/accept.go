@@ -211,8 +211,7 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	}
 	if err != nil {
 		major, minor := uint32(gss.StatusFailure), int32(0)
-		var k messages.KRBError
-		if errors.As(err, &k) {
+		if k, ok := errors.AsType[messages.KRBError](err); ok {
 			if minor = k.ErrorCode; minor == errorcode.KRB_AP_ERR_TKT_EXPIRED {
 				major = gss.StatusExpired
 			}

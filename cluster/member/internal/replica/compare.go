@@ -193,7 +193,7 @@ func (r *Replica) handle(ctx context.Context, q request) (reply, error) {
 		return reply{}, nil
 	}
 	if cause := r.reads.failure(reportedAfter); cause != nil {
-		return reply{Digest: Digest{Corrupt: oneLine(cause)}}, nil // applying and hashing may both wait for that read
+		return reply{Corrupt: oneLine(cause)}, nil // applying and hashing may both wait for that read
 	}
 	wait, cancel := context.WithTimeout(ctx, pollWait)
 	defer cancel()

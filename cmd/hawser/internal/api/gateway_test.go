@@ -260,7 +260,7 @@ func TestClaimScope(t *testing.T) {
 		{"SetQuota", QuotaRequest{Path: claimRoot}, false},
 		{"SetQuota", QuotaRequest{Path: claim, Kind: QuotaUser}, false},
 		{"SetClass", Class{Path: claimRoot}, false},
-		{"SetClass", Class{Path: claim, Tier: Tier{Remote: "lake"}}, false},
+		{"SetClass", Class{Path: claim, Remote: "lake"}, false},
 		{"ChangeExports", exportRequest(ExportRemove, data), true},
 		{"ChangeExports", exportRequest(ExportApply, data, "10.0.0.1"), false},
 		{"ChangeExports", exportRequest(ExportAdd, claimRoot, "10.0.0.1"), false},

@@ -12,7 +12,7 @@ import (
 func (f *fake) Scrub(ctx context.Context, req ScrubRequest, report func(ScrubEvent)) (ScrubSummary, error) {
 	report(ScrubEvent{Problem: "a copy is gone"})
 	report(ScrubEvent{Progress: "half"})
-	return ScrubSummary{Counts: scrub.Counts{Copies: 7, Repaired: 2}}, f.call(ctx, "scrub %+v", req)
+	return ScrubSummary{Copies: 7, Repaired: 2}, f.call(ctx, "scrub %+v", req)
 }
 
 func (f *fake) ScrubStatus(ctx context.Context) ([]NodeScrubs, error) {

@@ -170,7 +170,7 @@ directories: [{path: /main, user: 7}, {path: /v, mode: 1777}, {path: /main/home/
 quotas: [{path: /main/home, each_child: true, files: 9}]
 seals: [{path: /main/set}]`)
 	// On another cluster, the directory and its quota exist only if the dump has them.
-	check(t, a.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/home/bob"), Permissions: api.Permissions{Mode: 0o700, UID: 1002}}))
+	check(t, a.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/home/bob"), Mode: 0o700, UID: 1002}))
 	b.apply(a.dump())
 	if q, err := b.Quota(t.Context(), api.QuotaRequest{Path: "/main/home/bob"}); err != nil || q.Files != 9 {
 		t.Errorf("the quota of a child: got %+v, %v", q, err)
@@ -200,7 +200,7 @@ quotas: [{path: /main, each_user: true, files: 1, grace: 90m}, {path: /main, use
 		t.Errorf("the last change is %v", changes[len(changes)-1])
 	}
 	c.apply(file)
-	check(t, c.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/d"), Permissions: api.Permissions{Mode: 0o700, UID: 9}}))
+	check(t, c.CreateDirectory(t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/d"), Mode: 0o700, UID: 9}))
 	if list, err := c.Quotas(t.Context(), "/main"); err != nil || !list[len(list)-1].Inherited {
 		t.Fatalf("got %+v, %v; want user 9 under the default", list, err)
 	}

@@ -35,8 +35,10 @@ func planLifecycle(ctx context.Context, p *planner, list *yaml.Node) {
 }
 
 func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.LifecycleStatus) error {
-	next := api.LifecycleRule{Path: e.path}
-	next.Match = value(e, "match", "", func(s string) (string, error) { return s, nil })
+	next := api.LifecycleRule{
+		Path:  e.path,
+		Match: value(e, "match", "", func(s string) (string, error) { return s, nil }),
+	}
 	for _, s := range next.Settings() {
 		value(e, s.Key, "", func(text string) (string, error) { return text, s.Set(text) })
 	}

@@ -127,12 +127,13 @@ func (p *eventPrinter) format(e eventlog.Event) string {
 		return string(line)
 	}
 	e = e.ForPeople()
-	line := fmt.Sprintf("%s  %-*s  %-5s  %-9s  %s ", e.Time.Local().Format(time.DateTime), p.nodeWidth, e.Node, e.Level, e.Kind, e.Message)
+	var line strings.Builder
+	line.WriteString(fmt.Sprintf("%s  %-*s  %-5s  %-9s  %s ", e.Time.Local().Format(time.DateTime), p.nodeWidth, e.Node, e.Level, e.Kind, e.Message))
 	for _, f := range e.Fields {
 		if f.Value == "" || strings.Contains(f.Value, " ") {
 			f.Value = strconv.Quote(f.Value)
 		}
-		line += " " + f.Name + "=" + f.Value
+		line.WriteString(" " + f.Name + "=" + f.Value)
 	}
-	return strings.TrimSpace(line)
+	return strings.TrimSpace(line.String())
 }

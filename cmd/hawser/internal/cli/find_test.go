@@ -31,7 +31,7 @@ func (*scanner) DiskUsage(_ context.Context, path string) (api.DiskUsage, error)
 }
 
 func (*scanner) ScanUsage(_ context.Context, req api.UsageRequest, _ func(api.UsageEvent)) (api.UsageRow, error) {
-	return api.UsageRow{FilePath: api.NewFilePath(req.Path), Usage: treescan.Usage{Files: 4, Bytes: 5}}, nil
+	return api.UsageRow{FilePath: api.NewFilePath(req.Path), Files: 4, Bytes: 5}, nil
 }
 
 func TestScanOutput(t *testing.T) {

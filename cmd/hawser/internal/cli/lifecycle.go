@@ -43,7 +43,7 @@ func findLifecycleRule(ctx context.Context, c *call, match string) (api.Lifecycl
 	if err == nil && match == "" {
 		err = fmt.Errorf("%q has %d lifecycle rules: give a pattern, such as --match 'step-*'", path, len(list))
 	}
-	return api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}, err
+	return api.LifecycleRule{Path: path, Match: match}, err
 }
 
 // findCoveredRule returns the only rule of the directory that a junction covers at the command's

@@ -12,8 +12,10 @@ import (
 func TestDroppedExclusions(t *testing.T) {
 	patterns := []string{"/a/tmp", "**/b/tmp", "/core", "*.o"}
 	for earlier, want := range map[bool]string{true: "[core gone]", false: "[a/tmp b/tmp core gone]"} {
-		last := api.Migration{EarlierPatterns: earlier}
-		last.Exclude = []string{"a/tmp", "b/tmp", "core", "*.o", "gone"}
+		last := api.Migration{
+			EarlierPatterns: earlier,
+			Exclude:         []string{"a/tmp", "b/tmp", "core", "*.o", "gone"},
+		}
 		if got := fmt.Sprint(droppedExclusions(last, patterns)); got != want {
 			t.Errorf("with earlier patterns %v: got %s, want %s", earlier, got, want)
 		}

@@ -20,7 +20,7 @@ func TestMonitorNamesStayText(t *testing.T) {
 		var w strings.Builder
 		writeTop(&w, monitor.Top{Clients: []monitor.TopClient{{Names: []string{name}}}, Files: []monitor.TopFile{{Path: name}}}, 1)
 		writeClients(&w, []monitor.Client{{Names: []string{name}}})
-		page := monitor.Events{Page: eventlog.Page{Events: []eventlog.Event{{Fields: []eventlog.Field{{Name: "path", Value: name}}}}}}
+		page := monitor.Events{Events: []eventlog.Event{{Fields: []eventlog.Field{{Name: "path", Value: name}}}}}
 		(&eventPrinter{out: &w}).print(page)
 		(&eventPrinter{out: &w, json: true}).print(page)
 		start, decoded := w.Len(), ""
@@ -46,9 +46,9 @@ func TestMonitorNamesStayText(t *testing.T) {
 func TestTopNamesFullQueues(t *testing.T) {
 	var w strings.Builder
 	writeTop(&w, monitor.Top{Queues: []monitor.TopQueue{{
-		Node: "n1", Queue: monitor.Queue{Direction: monitor.Reads, Kind: "store", ID: "3"}, Running: 64, Waiting: 900,
+		Node: "n1", Direction: monitor.Reads, Kind: "store", ID: "3", Running: 64, Waiting: 900,
 		MeanWait: time.Second, Oldest: 2 * time.Second, Busiest: &monitor.QueueUser{UID: new(uint32(987654)), Waiting: 890},
-	}, {Queue: monitor.Queue{ID: "\x1b"}, Busiest: &monitor.QueueUser{Waiting: 2}}}}, 5)
+	}, {ID: "\x1b", Busiest: &monitor.QueueUser{Waiting: 2}}}}, 5)
 	got := strings.Join(strings.Fields(w.String()), " ")
 	hasRows := strings.Contains(got, "n1 read store 3 64 900 1s 2s user 987654: 890") && strings.HasSuffix(got, "jobs: 2")
 	if !hasRows || strings.Contains(got, "\x1b") {

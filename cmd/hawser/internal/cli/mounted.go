@@ -21,7 +21,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/selfservice"
 	"github.com/hawserfs/hawser/internal/bytename"
@@ -179,10 +178,11 @@ func (d mountedDir) du(cmd *cobra.Command) error {
 	c := &call{cmd: cmd, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	scan := func(context.Context, api.UsageRequest, func(api.UsageEvent)) (api.UsageRow, error) {
 		r, err := d.read(vfs.ReportScan)
-		return api.UsageRow{FilePath: api.NewFilePath(string(d)), Usage: treescan.Usage{
-			Files: r.count("files"), Logical: r.count("logical_bytes"), Bytes: r.count("bytes"), Stored: r.count("stored_bytes"),
+		return api.UsageRow{
+			FilePath: api.NewFilePath(string(d)),
+			Files:    r.count("files"), Logical: r.count("logical_bytes"), Bytes: r.count("bytes"), Stored: r.count("stored_bytes"),
 			Cold: r.count("cold_bytes"), Snapshots: r.count("snapshot_bytes"),
-		}}, err
+		}, err
 	}
 	return scanUsage(cmd.Context(), c, api.UsageRequest{}, scan)
 }

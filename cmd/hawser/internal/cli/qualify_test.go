@@ -76,7 +76,7 @@ func TestQualificationShowsItsParts(t *testing.T) {
 			Metadata: &monitor.MeasuredDisk{Path: "/meta", Class: "ssd", Speed: speed},
 			Disks:    []qualify.Disk{{Path: "/a", Class: "hdd", Speed: &speed}, {Path: "/b", Class: "hdd"}},
 		}},
-		Links:    []qualify.Link{{From: "n1", To: "n2", LinkSpeed: speedtest.LinkSpeed{Rate: 3, RoundTrip: time.Second}}},
+		Links:    []qualify.Link{{From: "n1", To: "n2", Rate: 3, RoundTrip: time.Second}},
 		Findings: []doctor.Finding{passed("config"), passed("security")},
 	})
 	got := strings.Join(strings.Fields(text.String()), " ")

@@ -9,7 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -36,7 +35,7 @@ func listChildren(c *call, dir string, template api.Quota) (found children, _ er
 			hasQuota[q.Path] = true
 		}
 	}
-	req := api.FindRequest{Path: dir, Filter: treescan.Filter{Types: "d", MaxDepth: new(1)}, OmitCovered: true}
+	req := api.FindRequest{Path: dir, Types: "d", MaxDepth: new(1), OmitCovered: true}
 	err = eachFound(ctx, c, req, func(name string) {
 		if hasQuota[template.Path+"/"+name] {
 			found.with++

@@ -21,7 +21,7 @@ type quotaFlags struct {
 
 // quotaSelector adds the flags that select quotas.
 func quotaSelector(cmd *cobra.Command) *quotaFlags {
-	f := &quotaFlags{QuotaRequest: api.QuotaRequest{Kind: api.QuotaTree}}
+	f := &quotaFlags{Kind: api.QuotaTree}
 	cmd.Flags().Var(ownerFlag{f, api.QuotaUser}, "user", "the quota of a user (name or id) in the volume PATH; can be repeated")
 	cmd.Flags().Var(ownerFlag{f, api.QuotaGroup}, "group", "the quota of a group (name or id) in the volume PATH; can be repeated")
 	cmd.Flags().BoolVar(&f.eachChild, "each-child", false, "the quota that each new subdirectory of PATH gets")

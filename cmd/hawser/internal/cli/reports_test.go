@@ -28,7 +28,7 @@ type twoJobs struct{}
 
 func (twoJobs) Jobs(context.Context) (monitor.Jobs, error) {
 	return monitor.Jobs{Jobs: []monitor.Job{
-		{Status: runner.Status{Name: "packing", State: runner.Idle}}, {Status: runner.Status{Name: "scrub", State: runner.Retrying}},
+		{Name: "packing", State: runner.Idle}, {Name: "scrub", State: runner.Retrying},
 	}}, nil
 }
 

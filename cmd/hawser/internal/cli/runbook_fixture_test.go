@@ -57,7 +57,7 @@ func (d *drill) must(err error) {
 func (d *drill) machine(name string) *drillNode {
 	dir, err := os.MkdirTemp(d.dir, name)
 	d.must(err)
-	n := &drillNode{Server: serverproc.Server{Dir: dir, Command: self}, conf: nodetest.Config(d, name, dir)}
+	n := &drillNode{Dir: dir, Command: self, conf: nodetest.Config(d, name, dir)}
 	n.conf.NFS.Portmapper, n.conf.Backup.Directories = false, []string{filepath.Join(d.dir, "backups")}
 	d.Cleanup(func() {
 		if d.stop(n); d.Failed() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"strings"
 	"sync"
 
 	"github.com/dustin/go-humanize"
@@ -157,21 +158,22 @@ func datasetLine(d api.Dataset) string {
 	case api.DatasetFailed:
 		return fmt.Sprintf("%s: writable; sealing failed: %s", bytename.Path(d.Path), oneLine(d.Reason))
 	}
-	line := fmt.Sprintf("%s: %s", bytename.Path(d.Path), d.State)
+	var line strings.Builder
+	line.WriteString(fmt.Sprintf("%s: %s", bytename.Path(d.Path), d.State))
 	if d.Root != path.Clean("/"+d.Path) {
-		line += " as part of " + bytename.Path(d.Root).String()
+		line.WriteString(" as part of " + bytename.Path(d.Root).String())
 	}
 	if d.User != nil {
-		line += fmt.Sprintf(" by user %d", *d.User)
+		line.WriteString(fmt.Sprintf(" by user %d", *d.User))
 	}
-	line += fmt.Sprintf(" (files: %d, directories: %d, size: %s)", d.Files, d.Directories, humanize.IBytes(d.Bytes))
+	line.WriteString(fmt.Sprintf(" (files: %d, directories: %d, size: %s)", d.Files, d.Directories, humanize.IBytes(d.Bytes)))
 	if d.Reason != "" {
-		line += "; " + oneLine(d.Reason)
+		line.WriteString("; " + oneLine(d.Reason))
 	}
 	separator := ": "
 	for _, node := range d.Unconfirmed {
-		line += separator + string(node)
+		line.WriteString(separator + string(node))
 		separator = ", "
 	}
-	return line
+	return line.String()
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/csidriver"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -57,7 +56,7 @@ func settingCases(t *testing.T, dir string) []settingCase {
 	remoteFiles := " --ca-file " + dir + "/ca --credentials-file " + dir + "/credentials"
 	clients := []string{"198.51.100.7(rw,max_ops=500)", "198.51.100.0/24(ro)"} // the options are stored and copied as text
 	rule := func(path, match string) api.LifecycleRule {
-		return api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match}}
+		return api.LifecycleRule{Path: path, Match: match}
 	}
 	return []settingCase{
 		newKey("site"),

@@ -125,7 +125,7 @@ func (f *forest) counts(command, want string) {
 func (f *forest) mkdir(paths ...string) {
 	f.t.Helper()
 	for _, p := range paths {
-		req := api.DirectoryRequest{FilePath: api.NewFilePath(p), Permissions: api.Permissions{Mode: 0o755}}
+		req := api.DirectoryRequest{FilePath: api.NewFilePath(p), Mode: 0o755}
 		if err := f.first.Backend().CreateDirectory(f.t.Context(), req); err != nil {
 			f.t.Fatal(err)
 		}

@@ -129,7 +129,7 @@ func (k *keeper) RepairStatus(context.Context) ([]api.VolumeRepair, error) {
 
 func (k *keeper) Scrub(_ context.Context, r api.ScrubRequest, report func(api.ScrubEvent)) (api.ScrubSummary, error) {
 	report(api.ScrubEvent{Progress: "reading"})
-	sum := api.ScrubSummary{Counts: scrub.Counts{Copies: 100, Bytes: 1 << 30, Bad: 2, Missing: 1, Repaired: 3}, Stores: []cluster.StoreID{1, 2}}
+	sum := api.ScrubSummary{Copies: 100, Bytes: 1 << 30, Bad: 2, Missing: 1, Repaired: 3, Stores: []cluster.StoreID{1, 2}}
 	if len(k.lost) > 0 {
 		report(api.ScrubEvent{Problem: "a copy"})
 		sum.Repaired, sum.Failed, sum.Skipped = 2, 1, []cluster.StoreID{2}

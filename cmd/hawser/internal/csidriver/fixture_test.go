@@ -101,7 +101,7 @@ func (f *fixture) filled(name string) claim {
 
 func (f *fixture) mkdir(dir string) {
 	f.t.Helper()
-	must(f.t, f.admin.CreateDirectory(f.t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: api.Permissions{Mode: 0o755}}))
+	must(f.t, f.admin.CreateDirectory(f.t.Context(), api.DirectoryRequest{FilePath: api.NewFilePath(dir), Mode: 0o755}))
 }
 
 func (f *fixture) has(dir string) bool {

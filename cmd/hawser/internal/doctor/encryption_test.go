@@ -40,7 +40,7 @@ func TestEncryptedDevice(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
 	}
-	dirs := []directory{{setting: dataDir, path: "/a", diskFacts: diskFacts{encrypted: true}}, {setting: storeDir, path: "/b"}}
+	dirs := []directory{{setting: dataDir, path: "/a", encrypted: true}, {setting: storeDir, path: "/b"}}
 	if f := reviewEncryption(dirs); len(f) != 1 || f[0].Severity != Note || !strings.Contains(f[0].Message, "/b") || strings.Contains(f[0].Message, "/a") {
 		t.Errorf("got %+v, want a note about /b", f)
 	}

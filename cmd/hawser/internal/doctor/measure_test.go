@@ -13,7 +13,7 @@ func TestMeasurementKeepsSpace(t *testing.T) {
 	c := conf.Default()
 	for _, size := range []uint64{4 << 30, 100 << 30, 20 << 40} {
 		for _, setting := range []string{dataDir, storeDir} {
-			d := directory{setting: setting, diskFacts: diskFacts{size: size, free: spaceToKeep(c, size)}}
+			d := directory{setting: setting, size: size, free: spaceToKeep(c, size)}
 			if found := reviewSpace(c, d); len(found) > 0 || d.free > size/2 {
 				t.Errorf("%d of %d bytes stay free: %v", d.free, size, found)
 			}

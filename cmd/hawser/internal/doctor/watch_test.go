@@ -134,7 +134,7 @@ func TestWatchShowsErrorsInHealth(t *testing.T) {
 		if c.cause == nil {
 			continue
 		}
-		s := &server{Watch: Watch{Conf: conf.Default(), Load: func() error { return nil }}}
+		s := &server{Conf: conf.Default(), Load: func() error { return nil }}
 		s.Conf.Node.Data = t.TempDir()
 		s.status.Cluster = member.Status{Self: "n1", Member: true, PeerTLS: "required"}
 		assess := func() health.Report {
@@ -178,7 +178,7 @@ func TestWatchFindsUnwritableDirectories(t *testing.T) {
 // TestWatchReportsFullStoreOnce checks that a used-up reserve is a problem unless that very store
 // already reports that it is full.
 func TestWatchReportsFullStoreOnce(t *testing.T) {
-	s := &server{Watch: Watch{Conf: conf.Default(), Load: func() error { return nil }}}
+	s := &server{Conf: conf.Default(), Load: func() error { return nil }}
 	s.Conf.Node.Data = t.TempDir()
 	useUpReserve(s)
 	s.check()

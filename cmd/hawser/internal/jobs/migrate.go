@@ -94,8 +94,8 @@ func (m *Migrations) addTidying(job *runner.Job, v *member.Volume) {
 func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Migrator, error) {
 	writer, err := m.cfg.writer(ctx, v.Info.ID)
 	return migrate.Migrator{
-		Destination: migrate.Destination{Volume: v, Writer: writer, WaitApplied: v.Group.WaitApplied, ReadFile: m.cfg.blobsOf(v).ReadFile},
-		Open:        m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v),
+		Volume: v, Writer: writer, WaitApplied: v.Group.WaitApplied, ReadFile: m.cfg.blobsOf(v).ReadFile,
+		Open: m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v),
 		Ask: func(ctx context.Context, node cluster.NodeID, t *migrate.Task) ([]migrate.Outcome, error) {
 			reply, err := m.call(ctx, v, node, migrationRequest{Task: t})
 			return reply.Outcomes, err
@@ -107,7 +107,7 @@ func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Mi
 func (m *Migrations) DryRun(
 	ctx context.Context, v *member.Volume, spec migrate.Spec, force bool, found func(string, migrate.Finding),
 ) (migrate.Preview, error) {
-	migrator := migrate.Migrator{Destination: migrate.Destination{Volume: v}, Open: m.cfg.Sources.Open, Net: m.cfg.safetyNet(v)}
+	migrator := migrate.Migrator{Volume: v, Open: m.cfg.Sources.Open, Net: m.cfg.safetyNet(v)}
 	return migrator.DryRun(ctx, spec, force, found)
 }
 

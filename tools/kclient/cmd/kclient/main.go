@@ -20,8 +20,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := root().ExecuteContext(ctx); err != nil {
-		var status exitStatus
-		if errors.As(err, &status) {
+		if status, ok := errors.AsType[exitStatus](err); ok {
 			os.Exit(int(status))
 		}
 		fmt.Fprintln(os.Stderr, "kclient:", err)

@@ -32,7 +32,7 @@ func troubledCluster() *api.Endpoints {
 	return &api.Endpoints{
 		Hosts: func(context.Context) (hosts []monitor.Host, _ error) {
 			for _, name := range []cluster.NodeID{"dead", "deadlocked", "frozen", "old", "well"} {
-				hosts = append(hosts, monitor.Host{Node: name, HostFacts: monitor.HostFacts{Version: "0.4.0"}})
+				hosts = append(hosts, monitor.Host{Node: name, Version: "0.4.0"})
 			}
 			return hosts, nil
 		},

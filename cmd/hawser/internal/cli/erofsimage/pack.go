@@ -69,7 +69,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 	if err := dest.Claim(plan.fingerprint); err != nil {
 		return nil, err
 	}
-	r := &Result{Index: Index{Format: indexFormat, Files: scan.files}, Skipped: scan.skipped, Notes: scan.notes}
+	r := &Result{Format: indexFormat, Files: scan.files, Skipped: scan.skipped, Notes: scan.notes}
 	r.Reused, err = writeImages(ctx, o, plan, dest)
 	if err != nil {
 		return nil, err

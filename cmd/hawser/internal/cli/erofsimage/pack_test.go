@@ -270,7 +270,7 @@ func TestChangeWhileReading(t *testing.T) {
 	source := options(t).Source
 	info, err := os.Stat(source + "/z/small")
 	must(t, err)
-	f := sourceFile{tree: &tree{ctx: t.Context(), source: source}, node: &node{entry: entry{Path: "z/small", Attrs: attributesOf(info)}}}
+	f := sourceFile{tree: &tree{ctx: t.Context(), source: source}, node: &node{Path: "z/small", Attrs: attributesOf(info)}}
 	defer f.Close()
 	_, err = f.Read(make([]byte, 2))
 	must(t, err)

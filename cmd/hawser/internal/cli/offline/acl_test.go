@@ -58,7 +58,7 @@ func TestExportACLs(t *testing.T) {
 	}
 	var reports []string
 	x := &exporter{
-		ctx: t.Context(), blobReader: blobReader{view: v.View()}, to: to, sum: new(ExportSummary), ownerOff: true,
+		ctx: t.Context(), view: v.View(), to: to, sum: new(ExportSummary), ownerOff: true,
 		report: func(text string) { reports = append(reports, text) }, progress: func(string) {},
 	}
 	if err := x.run("/"); err != nil || len(reports) != 1 || !strings.Contains(reports[0], "denied: ") {

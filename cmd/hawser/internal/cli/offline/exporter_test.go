@@ -40,7 +40,7 @@ func TestOnlyBrokenDestinationEndsExport(t *testing.T) {
 	}
 	export := func(report func(string)) (ExportSummary, error) {
 		x := &exporter{
-			ctx: t.Context(), blobReader: blobReader{view: v.View()}, to: to, scratch: filepath.Join(to, exportScratch),
+			ctx: t.Context(), view: v.View(), to: to, scratch: filepath.Join(to, exportScratch),
 			sum: new(ExportSummary), ownerOff: true, report: report, progress: func(string) {},
 		}
 		err := x.run("/")

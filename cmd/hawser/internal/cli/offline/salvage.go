@@ -30,7 +30,7 @@ type salvage struct {
 // openSalvage locks the data directories, recreates scratch, and scans the disks.
 // It reports and skips unreadable disks.
 func openSalvage(ctx context.Context, data, disks []string, spare SpareSecrets, scratch string, report, progress func(string)) (_ *salvage, err error) {
-	s := &salvage{opened: opened{log: slog.New(slog.DiscardHandler)}}
+	s := &salvage{log: slog.New(slog.DiscardHandler)}
 	s.registry = sync.OnceValues(func() (registry.View, error) {
 		zero, err := s.salvaged(ctx, data, cluster.ClusterGroup, registry.New, report)
 		if err != nil {

@@ -40,7 +40,7 @@ type fakeCluster struct {
 func newFakeCluster(t *testing.T, earlier bool) *fakeCluster {
 	c := &fakeCluster{t: t}
 	for _, name := range []cluster.NodeID{"n1", "n2", "n3"} {
-		n := &fakeNode{Process: api.Process{Node: name, Earlier: earlier}}
+		n := &fakeNode{Node: name, Earlier: earlier}
 		if !earlier {
 			n.ID, n.Level = "first", cluster.Level6
 		}

@@ -64,7 +64,7 @@ type Config struct {
 // are those of ResNet-50 on an H100 in MLPerf Storage.
 func Default() Config {
 	return Config{
-		Layout: Layout{Files: 2000, SampleSize: 112 << 10, Shards: 8, ShardSize: 64 << 20, Depth: 8},
+		Files: 2000, SampleSize: 112 << 10, Shards: 8, ShardSize: 64 << 20, Depth: 8,
 		Epochs: 3, Jobs: 8, Accelerators: 2, Batch: 50, Compute: 28 * time.Millisecond,
 		Seed: 1, CheckpointSize: 64 << 20,
 	}

@@ -97,8 +97,10 @@ func (r *Room) addInRoot(ctx context.Context, name string, saved *backup.Summary
 	if err != nil || root.Remote != "" { // it is unknown how much of the data stays on the disks
 		return
 	}
-	s := backup.Share{Bytes: saved.WrittenBytes()}
-	s.Copies = root.Copies
+	s := backup.Share{
+		Bytes:  saved.WrittenBytes(),
+		Copies: root.Copies,
+	}
 	s.Code, _ = cluster.ParseCode(root.Code)
 	s.Disk, _ = cluster.ParseDiskClass(root.Disk)
 	r.shares = append(r.shares, s)

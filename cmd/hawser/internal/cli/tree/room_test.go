@@ -30,7 +30,7 @@ func TestRoom(t *testing.T) {
 		{backup.Form{Copies: 1}, []member.StoreStatus{{Full: true}}, "--ignore-space"},
 		{backup.Form{Copies: 1}, nil, ""},
 	} {
-		r := Room{shares: []backup.Share{{Storage: backup.Storage{Form: test.form}, Bytes: 100 * mib}}}
+		r := Room{shares: []backup.Share{{Form: test.form, Bytes: 100 * mib}}}
 		err := r.checkStores(test.stores)
 		if (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 			t.Errorf("%v on %+v: got %v, want %q", test.form, test.stores, err, test.refusal)
@@ -41,9 +41,9 @@ func TestRoom(t *testing.T) {
 // TestRestoreThatDoesNotFit has more cold data than the disks hold. A rehearsal must refuse
 // before it starts any job, unless it ignores the space. A take-over must begin.
 func TestRestoreThatDoesNotFit(t *testing.T) {
-	cold := backup.Share{Storage: backup.Storage{Form: backup.Form{Copies: 1}, Remote: 1}, Bytes: 200 << 20}
+	cold := backup.Share{Copies: 1, Remote: 1, Bytes: 200 << 20}
 	started := 0
-	client := &api.Client{Endpoints: api.Endpoints{
+	client := &api.Client{
 		BeginClusterRestore: func(context.Context, api.BackupRequest) (api.ClusterRestore, error) {
 			volumes, remotes := []backup.SavedVolume{{Name: "main"}}, map[string]string{"lake": "lake"}
 			return api.ClusterRestore{Dump: "volumes: []", Volumes: volumes, Remotes: remotes, WithSettings: true}, nil
@@ -61,7 +61,7 @@ func TestRestoreThatDoesNotFit(t *testing.T) {
 			started++
 			return api.BackupJob{}, nil
 		},
-	}}
+	}
 	for _, r := range []ClusterRestore{{}, {IgnoreSpace: true}, {TakeOver: true}} {
 		r.Client, r.Notice, started = client, func(string) {}, 0
 		_, _, err := r.Run(t.Context())

@@ -51,7 +51,7 @@ func (t *Tree) DeleteSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 	results, err := Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
 		deleted, err := t.client.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
 		if errors.Is(err, cluster.ENOENT) {
-			return SnapshotChange{Snapshot: api.Snapshot{Name: name}, Unchanged: true}, nil
+			return SnapshotChange{Name: name, Unchanged: true}, nil
 		}
 		return SnapshotChange{Snapshot: deleted}, err
 	})

@@ -114,7 +114,7 @@ func (c *testCluster) wantBackups(want ...uint64) {
 // volumes displace no others, and that a lower retention waits for its grace period.
 func TestClusterSchedule(t *testing.T) {
 	c := newTestCluster(t, objtest.New(), 1)
-	must(0, c.create(false, Options{Every: 20 * time.Minute, Retention: Retention{Keep: 2}}))
+	must(0, c.create(false, Options{Every: 20 * time.Minute, Keep: 2}))
 	c.stepAfter(0)
 	c.stepAfter(5 * time.Minute)
 	c.wantBackups(1)
@@ -130,7 +130,7 @@ func TestClusterSchedule(t *testing.T) {
 	c.stepAfter(20 * time.Minute)
 	c.wantBackups(4, 5)
 
-	must(0, c.create(false, Options{Every: 20 * time.Minute, Retention: Retention{Keep: 1}}))
+	must(0, c.create(false, Options{Every: 20 * time.Minute, Keep: 1}))
 	c.stepAfter(19 * time.Minute)
 	c.wantBackups(5, 6)
 	if keep := c.included[len(c.included)-1].Options.Keep; keep != 2 {
@@ -178,7 +178,7 @@ func TestTwoClustersAtOneDestination(t *testing.T) {
 // its job. The cluster's job must then neither add nor prune a backup until a full one is requested.
 func TestRecoveredVolumeStopsClusterJob(t *testing.T) {
 	for _, losesJob := range []bool{false, true} {
-		store, o := objtest.New(), Options{Every: time.Hour, Retention: Retention{Keep: 1}}
+		store, o := objtest.New(), Options{Every: time.Hour, Keep: 1}
 		c, v := newTestCluster(t, store, 1), newSite(t, store, 1)
 		v.location = Location{Name: "vault:site/volumes/main-1", Remote: 1, Path: "site/volumes/main-1/"}
 		v.Stores.Recovered = func(cluster.VolumeID) bool { return true }
@@ -386,7 +386,7 @@ func TestVersionOfClusterManifest(t *testing.T) {
 	for want, inVolumes := range map[string][]string{clusterMagic: nil, leanMagic: {"main"}} {
 		store := objtest.New()
 		c := newTestCluster(t, store, 1)
-		c.describe = func(bool) Configuration { return Configuration{Facts: Facts{InVolumes: inVolumes}} }
+		c.describe = func(bool) Configuration { return Configuration{InVolumes: inVolumes} }
 		must(0, c.create(false, Options{}))
 		c.stepAfter(0)
 		if got, _ := store.Get(c.manifestKey(1)); !bytes.HasPrefix(got, []byte(want)) {

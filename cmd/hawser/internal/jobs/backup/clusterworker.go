@@ -250,7 +250,7 @@ func (a *clusterAttempt) publish(ctx context.Context, list []Junction, newest ba
 	if err := a.checkNames(ctx, list); err != nil {
 		return err
 	}
-	m := manifest{Summary: Summary{Volume: WholeCluster, Time: now, Full: true}, Every: spec.Every}
+	m := manifest{Volume: WholeCluster, Time: now, Full: true, Every: spec.Every}
 	m.Chain = rand.Uint64()
 	if err := a.update(ctx, func(j *ClusterJob) {
 		j.Reserved = max(j.Reserved, newest.Number) + 1

@@ -35,7 +35,7 @@ type Storage struct {
 }
 
 // otherStorage counts the data whose own Storage finds no room among the shares.
-var otherStorage = Storage{Form: Form{Copies: 3}}
+var otherStorage = Storage{Copies: 3}
 
 // shareOf returns the data of a file in a snapshot.
 func shareOf(v volume.View, a *cluster.Attr) Share {

@@ -21,8 +21,8 @@ func TestContentsOfBackup(t *testing.T) {
 	s.file("empty", 0)
 	want := []Share{
 		{Storage{Form: FormOf(codedClass)}, cluster.MinCoded},
-		{Storage{Form: Form{Copies: 1, Disk: cluster.HDD}}, 1100},
-		{Storage{Form: Form{Copies: 2}, Remote: 1}, 20_000},
+		{Storage{Copies: 1, Disk: cluster.HDD}, 1100},
+		{Storage{Copies: 2, Remote: 1}, 20_000},
 	}
 	expect := func(s *site, want []Share, written uint64) *Contents {
 		t.Helper()

@@ -111,7 +111,7 @@ func (x *copier) createOne(ctx context.Context, n *copied) (err error) {
 		if n.ino == 0 {
 			n.ino, err = x.createInode(ctx, x.made[p.dir], p.name, n.record)
 		} else if _, linked := x.Volume.View().Lookup(x.made[p.dir], p.name); !linked {
-			link := volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateEntry}, Child: n.ino}
+			link := volume.Update{Kind: volume.UpdateEntry, Child: n.ino}
 			_, err = x.proposeExtract(ctx, volume.Extract{Action: volume.ExtractLink, Dir: x.made[p.dir], Name: p.name, Update: link})
 		}
 		if err != nil {

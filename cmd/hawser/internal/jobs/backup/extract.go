@@ -170,7 +170,7 @@ func (t *task) prepareStaging(ctx context.Context) error {
 			return err
 		}
 		var err error
-		if a.Ino, err = t.createInode(ctx, dir, s.Name, &record{Update: volume.Update{Attr: cluster.Attr{Type: cluster.TypeDirectory}}}); err != nil {
+		if a.Ino, err = t.createInode(ctx, dir, s.Name, &record{Attr: cluster.Attr{Type: cluster.TypeDirectory}}); err != nil {
 			return fmt.Errorf("create a directory beside %q: %w", t.spec.Extraction.Target, err)
 		}
 	}

@@ -127,7 +127,7 @@ func (s *scanner) withRetries(differences iter.Seq2[*difference, error], missing
 					continue
 				}
 				a, _ := s.to.Inode(r.Ino)
-				retry := &difference{record: record{Update: volume.Update{UpdateKey: r.UpdateKey}}, inode: &volume.Change{To: a}, retry: true}
+				retry := &difference{UpdateKey: r.UpdateKey, inode: &volume.Change{To: a}, retry: true}
 				if a.Nlink > 0 && !yield(retry, nil) {
 					return false
 				}

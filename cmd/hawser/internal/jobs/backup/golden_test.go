@@ -32,7 +32,7 @@ func TestGoldenIncompleteBackup(t *testing.T) {
 
 func TestGoldenJobRecord(t *testing.T) {
 	gaps := (*Gaps)(nil).add(3, 5000, "lost")
-	spec := Spec{Options: Options{Partial: true}, VolumeSince: 7, Extraction: extraction{Source: "/a\xff", Dir: 2, Name: "b", Target: "/main/b"}}
+	spec := Spec{Partial: true, VolumeSince: 7, Extraction: extraction{Source: "/a\xff", Dir: 2, Name: "b", Target: "/main/b"}}
 	c := cursor{
 		Pending:   &source{Skipped: draft{Size: 9}, Uploads: sequence{Seed: 1, Next: 2, Cluster: "c"}},
 		Abandoned: &backupID{Number: 4, Chain: 5}, Gaps: gaps, Staging: staging{Name: ".s", Ino: 6, Copy: 7}, Next: 8, Damage: []string{"d"},
@@ -98,7 +98,7 @@ func TestGoldenOuterDirs(t *testing.T) {
 var (
 	goldenConfiguration = Configuration{
 		Dump: "volumes:\n  - name: main\n", DeletionsPaused: true,
-		Facts: Facts{InVolumes: []string{"main"}, Exported: []ExportedDir{{Path: []byte("/main/\xff"), Ino: 2, Gen: 3}}},
+		InVolumes: []string{"main"}, Exported: []ExportedDir{{Path: []byte("/main/\xff"), Ino: 2, Gen: 3}},
 	}
 	goldenRestore       = ClusterRestore{Repository: 1, Location: "l", Backup: 2, Stage: ClassesRestored, Unfit: 3, Lost: []string{"x"}}
 	goldenRestoreSpec   = Spec{Settings: &takeOver}

@@ -93,7 +93,7 @@ func (h *testHost) Upload(ctx context.Context, remote cluster.RemoteID, data []b
 	h.uploaded += len(data)
 	blob, err := h.site.PutData(ctx, cluster.Class{}, 0, 0, [][]byte{data})
 	sums := make([]uint32, (len(data)+volume.ObjectChunk-1)/volume.ObjectChunk)
-	object := volume.Object{ObjectSource: volume.ObjectSource{Remote: remote, Key: fmt.Sprint(blob.ID)}, Len: blob.Len, Sums: sums}
+	object := volume.Object{Remote: remote, Key: fmt.Sprint(blob.ID), Len: blob.Len, Sums: sums}
 	return volume.Offload{To: blob.ID, CRC: blob.CRC, Object: object}, err
 }
 

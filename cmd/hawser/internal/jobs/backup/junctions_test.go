@@ -50,7 +50,7 @@ func newNest(t *testing.T) *nest {
 
 func (n *nest) addJunction() {
 	dir := n.make(volume.Create{Dir: root, Name: "j\xff", Type: cluster.TypeDirectory})
-	n.do(volume.PinJunction{Junction: volume.Junction{ID: 1, Target: 2, Path: "/j\xff", Dirs: []cluster.Ino{dir}}})
+	n.do(volume.PinJunction{ID: 1, Target: 2, Path: "/j\xff", Dirs: []cluster.Ino{dir}})
 }
 
 // create requests a backup with junctions, and runs the outer job once.
@@ -220,7 +220,7 @@ func TestJunctionAddedDuringSnapshot(t *testing.T) {
 
 func TestGoldenJunctions(t *testing.T) {
 	const dir = "../../../../../testdata/golden/v7/"
-	spec := Spec{Options: Options{Junctions: true}, Outer: outerRequest{Job: 3, Request: 4}}
+	spec := Spec{Junctions: true, Outer: outerRequest{Job: 3, Request: 4}}
 	c := cursor{Included: 4, Missed: "m", Reached: &manifest{Junctions: "00ff"}}
 	req := Inclusion{Volume: "guest", VolumeID: 2, Location: "vault:main/volumes/guest-2", Options: spec.Options, Outer: spec.Outer, Full: true}
 	lines := bytes.Join([][]byte{marshal(spec), marshal(c), marshal(req), nil}, []byte("\n"))

@@ -57,8 +57,8 @@ func TestRecordChoosesNoPlace(t *testing.T) {
 	data := volume.UpdateKey{Ino: 2, Kind: volume.UpdateData}
 	for _, u := range []volume.Update{
 		{UpdateKey: data, Extents: []volume.NewExtent{{Len: 1, Blob: cluster.MakeBlobID(1, 1)}}},
-		{UpdateKey: data, Object: &volume.Object{ObjectSource: volume.ObjectSource{Remote: 1, Key: "k"}, Len: 1, Sums: []uint32{0}}},
-		{UpdateKey: volume.UpdateKey{Ino: 2, Kind: volume.UpdateInode}, Attr: cluster.Attr{Type: cluster.TypeRegular, Class: oneCopy}, WholeClass: true},
+		{UpdateKey: data, Object: &volume.Object{Remote: 1, Key: "k", Len: 1, Sums: []uint32{0}}},
+		{Ino: 2, Kind: volume.UpdateInode, Attr: cluster.Attr{Type: cluster.TypeRegular, Class: oneCopy}, WholeClass: true},
 	} {
 		d := codec.NewDec(appendRecord(nil, &record{Update: u}))
 		decodeRecord(&d)

@@ -178,12 +178,12 @@ func TestFirstBackupWithClasses(t *testing.T) {
 
 // TestNeed checks the space for copies, a code and cold data, of which only a part is old enough.
 func TestNeed(t *testing.T) {
-	delayed := Storage{Form: Form{Copies: 2}, Remote: 1, Delayed: true}
+	delayed := Storage{Copies: 2, Remote: 1, Delayed: true}
 	var need Need
 	need.Add(&Summary{Contents: &Contents{Offloaded: 1400, Shares: []Share{
-		{Storage{Form: Form{Copies: 3}}, 100},
+		{Storage{Copies: 3}, 100},
 		{Storage{Form: FormOf(codedClass)}, 400},
-		{Storage{Form: Form{Copies: 2}, Remote: 1}, 1000},
+		{Storage{Copies: 2, Remote: 1}, 1000},
 		{delayed, 800},
 	}}})
 	if want := (Need{Disks: 300 + 600 + 800, Remotes: 1400, DisksOnly: 300 + 600 + 2000 + 1600}); need != want {

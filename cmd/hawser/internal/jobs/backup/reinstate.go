@@ -150,7 +150,7 @@ func (t *task) reinstate(ctx context.Context) (err error) {
 	s.Failed, s.Withheld = nil, 0
 	err = t.reinstateFrom(ctx, from)
 	if errors.Is(err, errDamaged) && (t.spec.Partial || !s.Protected && t.repo.pruned(ctx, from.backupID)) {
-		*s = settingsState{Protected: true, SettingsReport: SettingsReport{Lost: s.Lost}}
+		*s = settingsState{Protected: true, Lost: s.Lost}
 		t.report(&s.Lost, "quotas, seals, rules or classes are missing, because backup %d is pruned or damaged", from.Number)
 	} else if err != nil {
 		return withPartialHint(fmt.Errorf("restore the settings: %w", err))

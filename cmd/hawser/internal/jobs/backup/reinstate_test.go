@@ -59,7 +59,7 @@ func (s *site) damageSettings() {
 func (s *site) addJunctionIn(dir cluster.Ino) {
 	at := s.dir(dir, "j", oneCopy)
 	path := s.View().DirPaths([]cluster.Ino{at})[at]
-	s.do(volume.PinJunction{Junction: volume.Junction{ID: uint64(at), Target: 2, Path: path, Dirs: []cluster.Ino{dir, at}}})
+	s.do(volume.PinJunction{ID: uint64(at), Target: 2, Path: path, Dirs: []cluster.Ino{dir, at}})
 }
 
 // wantReport compares the restore's report with want, which needs only a part of each line.

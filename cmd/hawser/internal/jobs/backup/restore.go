@@ -189,7 +189,7 @@ func removeAll(ctx context.Context, v volume.View, after position) records {
 				yield(nil, err)
 				return
 			}
-			r := &record{Update: volume.Update{UpdateKey: d.UpdateKey, Remove: d.Kind != volume.UpdateData}, backup: math.MaxUint64}
+			r := &record{UpdateKey: d.UpdateKey, Remove: d.Kind != volume.UpdateData, backup: math.MaxUint64}
 			if !r.Remove {
 				r.pieces = []piece{{len: chunkSize, hole: true}}
 			}

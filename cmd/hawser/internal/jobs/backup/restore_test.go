@@ -209,7 +209,7 @@ func TestDamageIsDetected(t *testing.T) {
 }
 
 func FuzzRecord(f *testing.F) {
-	f.Add(appendRecord(nil, &record{Update: volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateData}}, pieces: []piece{{off: blockSize, len: 5000}}}))
+	f.Add(appendRecord(nil, &record{Kind: volume.UpdateData, pieces: []piece{{off: blockSize, len: 5000}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		d := codec.NewDec(data)
 		r := decodeRecord(&d)

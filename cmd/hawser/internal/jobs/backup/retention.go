@@ -80,7 +80,7 @@ func (t *task) pruneOrDelegate(ctx context.Context, retention Retention, now tim
 			return errPruneExists
 		}
 		*s = Spec{
-			Options: Options{Rate: t.spec.Rate}, Location: t.spec.Location, Repository: t.spec.Repository,
+			Rate: t.spec.Rate, Location: t.spec.Location, Repository: t.spec.Repository,
 			VolumeSince: t.Volume.Record().Since, Delegated: true,
 		}
 		j.Cursor, j.Progress = nil, volume.JobProgress{}

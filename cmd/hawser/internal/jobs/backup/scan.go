@@ -74,7 +74,7 @@ func (s *scanner) differences(ctx context.Context, after position) iter.Seq2[*di
 				ino := max(c.From.Ino, c.To.Ino)
 				if !s.parts(&c, ino, after, func(u volume.Update) bool {
 					u.Ino = ino
-					return u.Compare(after.UpdateKey) <= 0 || yield(&difference{record: record{Update: u}, inode: &c}, nil)
+					return u.Compare(after.UpdateKey) <= 0 || yield(&difference{Update: u, inode: &c}, nil)
 				}) {
 					return
 				}
@@ -205,7 +205,7 @@ func (s *scanner) xattrs(c *volume.Change, emit func(volume.Update) bool) bool {
 		if oldErr == nil && err == nil && bytes.Equal(old, value) {
 			continue
 		}
-		if !emit(volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateXattr, Xattr: name}, Remove: err != nil, Value: string(value)}) {
+		if !emit(volume.Update{Kind: volume.UpdateXattr, Xattr: name, Remove: err != nil, Value: string(value)}) {
 			return false
 		}
 	}
@@ -226,7 +226,7 @@ func (s *scanner) entries(c *volume.Change, cookie uint64, emit func(volume.Upda
 		if cookie = min(old.Cookie, e.Cookie); cookie == math.MaxUint64 {
 			return true
 		}
-		u := volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateEntry, Pos: cookie}, Remove: e.Cookie != cookie, Value: e.Name, Child: e.Ino}
+		u := volume.Update{Kind: volume.UpdateEntry, Pos: cookie, Remove: e.Cookie != cookie, Value: e.Name, Child: e.Ino}
 		if old != e && !emit(u) {
 			return false
 		}
@@ -244,7 +244,7 @@ func (s *scanner) chunks(c *volume.Change, pos uint64, emit func(volume.Update) 
 	from, to := nextData(s.from, &c.From, pos), nextData(s.to, &c.To, pos)
 	for min(from, to) != math.MaxUint64 {
 		pos = min(from, to) / chunkSize * chunkSize
-		if !emit(volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateData, Pos: pos}}) {
+		if !emit(volume.Update{Kind: volume.UpdateData, Pos: pos}) {
 			return false
 		}
 		from, to = nextData(s.from, &c.From, max(from, pos+chunkSize)), nextData(s.to, &c.To, max(to, pos+chunkSize))

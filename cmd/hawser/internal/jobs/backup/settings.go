@@ -189,7 +189,7 @@ func (t *task) storeSettings(ctx context.Context, s *source, before settings) er
 	sent := s.Sent
 	key := volume.UpdateKey{Ino: cluster.RootIno, Kind: volume.UpdateXattr}
 	for part := range slices.Chunk(text, volume.MaxXattrValue) {
-		if err := w.add(ctx, &record{Update: volume.Update{UpdateKey: key, Value: string(part)}, backup: s.Number}); err != nil {
+		if err := w.add(ctx, &record{UpdateKey: key, Value: string(part), backup: s.Number}); err != nil {
 			return err
 		}
 		key.Pos += uint64(len(part))

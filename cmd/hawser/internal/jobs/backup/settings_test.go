@@ -142,7 +142,7 @@ func TestSealWaitsForJunction(t *testing.T) {
 		s.atLevel8(1).rules = Rules{Rules: []Rule{{Name: "/set/*"}}}
 		set := s.dir(root, "set", cluster.Class{Copies: 1})
 		shard, at := s.fileIn(set, "shard", 10), s.dir(set, "j", cluster.Class{Copies: 1})
-		pin := volume.PinJunction{Junction: volume.Junction{ID: 1, Target: 2, Path: "/set/j", Dirs: []cluster.Ino{set, at}}}
+		pin := volume.PinJunction{ID: 1, Target: 2, Path: "/set/j", Dirs: []cluster.Ino{set, at}}
 		s.do(pin)
 		s.seal(set)
 		s.backUp()

@@ -353,7 +353,7 @@ func (s *site) maintain(jobType string, o Options) error {
 	return s.attempt(s.t.Context(), jobType)
 }
 
-func keep(n uint32) Options { return Options{Retention: Retention{Keep: n}} }
+func keep(n uint32) Options { return Options{Keep: n} }
 
 // mirror returns a new volume with a restore job that has not run yet.
 func (s *site) mirror(o Options) *site {

@@ -38,8 +38,8 @@ func TestBinsOfAnEarlierReleaseDoNotExpire(t *testing.T) {
 			job, _ := s.View().Job(key)
 			s.do(volume.DeleteEntries{
 				Fence: job.SpecFence(), Cause: volume.CauseMigration, Root: root, Trash: 1,
-				DeletionTerms: volume.DeletionTerms{Overwrite: true},
-				Entries:       []volume.DoomedEntry{{Path: "deleted", Ino: s.file("deleted", 10)}},
+				Overwrite: true,
+				Entries:   []volume.DoomedEntry{{Path: "deleted", Ino: s.file("deleted", 10)}},
 			})
 		}
 		s.backUp()

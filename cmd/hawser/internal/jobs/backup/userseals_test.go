@@ -19,7 +19,7 @@ func TestRestoreKeepsWhoSealed(t *testing.T) {
 	for _, dir := range []cluster.Ino{own, joined, at} {
 		s.do(volume.SetAttr{Ino: dir, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: user.UID}})
 	}
-	pin := volume.PinJunction{Junction: volume.Junction{ID: 1, Target: 2, Path: "/joined/j", Dirs: []cluster.Ino{joined, at}}}
+	pin := volume.PinJunction{ID: 1, Target: 2, Path: "/joined/j", Dirs: []cluster.Ino{joined, at}}
 	s.do(pin)
 	want := map[cluster.Ino]volume.SealUser{admin: {}, own: user, joined: user}
 	for _, dir := range []cluster.Ino{admin, own, joined} {

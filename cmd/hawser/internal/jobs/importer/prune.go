@@ -34,7 +34,7 @@ func (r *run) prune(ctx context.Context) error {
 	}
 	r.Phase = Sealing
 	if (p.listed != r.Files || r.Blocked) && !r.Relisted {
-		r.Cursor = Cursor{Phase: Listing, Counts: Counts{Removed: r.Removed}, Relisted: true}
+		r.Cursor = Cursor{Phase: Listing, Removed: r.Removed, Relisted: true}
 	}
 	return nil
 }

@@ -134,7 +134,7 @@ func TestPurgeSparesTreesOfJobs(t *testing.T) {
 	f.rename(f.dir, "detached", volume.DetachedName(detached))
 	f.rename(f.dir, "imitated", volume.DetachedName(imitated))
 	f.putJob(volume.JobKey{Type: backup.TypeExtract, Name: "x"}, volume.JobActive, "", fmt.Sprintf(`{"staging":{"ino":%d}}`, f.ino(".hawser-staging")))
-	other := Spec{Dir: "/elsewhere", Rule: Rule{Match: "*", Keep: 1}}
+	other := Spec{Dir: "/elsewhere", Match: "*", Keep: 1}
 	f.putJob(other.key(), volume.JobActive, string(encode(other)), string(encode(cursor{Deleting: &deletion{Dir: f.dir, Ino: detached}})))
 	f.sleep(2 * purgeAge)
 	want := []string{".hawser-staging/f", volume.DetachedName(detached) + "/f"}

@@ -268,7 +268,7 @@ func TestManyCopiesFitTheCursor(t *testing.T) {
 	scan := func(from, to int) (unknown int) {
 		var units []*unit
 		for i := from; i < to; i++ {
-			units = append(units, &unit{Entry: Entry{Name: fmt.Sprint(i)}, changed: cluster.Time(i)})
+			units = append(units, &unit{Name: fmt.Sprint(i), changed: cluster.Time(i)})
 		}
 		p.planCopies(units)
 		for _, u := range units {

@@ -168,7 +168,7 @@ func (p *pass) recordOrTrash(ctx context.Context, d *deletion) error {
 	net := *p.net
 	net.Cause, net.Path, net.Trash = volume.CauseLifecycle, d.Base, d.Trash
 	_, err := net.Delete(ctx, safety.Request{
-		Reason: d.Reason, PauseChecked: true, DeletionTerms: volume.DeletionTerms{Version: p.run.Job().Version, Before: d.Written},
+		Reason: d.Reason, PauseChecked: true, Version: p.run.Job().Version, Before: d.Written,
 		Entries:  []volume.DoomedEntry{{Path: string(d.Rel) + string(d.Name), Ino: d.Ino, Dir: d.Dir, Fingerprint: d.Fingerprint}},
 		UnitSize: size,
 	})

@@ -11,7 +11,7 @@ import (
 )
 
 func purgeRule(dir, match string, hours time.Duration) Spec {
-	return Spec{Dir: dir, Glob: hasWildcard(dir), Rule: Rule{Match: match, PurgeAfter: hours * time.Hour}}
+	return Spec{Dir: dir, Glob: hasWildcard(dir), Match: match, PurgeAfter: hours * time.Hour}
 }
 
 // TestForecastAge adds one rule to a purge rule of 10 hours for /run. The forecast for /run/x may have a
@@ -26,7 +26,7 @@ func TestForecastAge(t *testing.T) {
 		"a subdirectory": {purgeRule("/run/x/y", "*", 20), 10},
 		"a lower age":    {purgeRule("/run/x/y", "*", 5), 5},
 		"an outer rule":  {purgeRule("", "*", 20), 10},
-		"no purge rule":  {Spec{Dir: "/run/x", Rule: Rule{Match: "*", Keep: 1}}, 10},
+		"no purge rule":  {Spec{Dir: "/run/x", Match: "*", Keep: 1}, 10},
 	} {
 		f := newFixture(t, Rule{PurgeAfter: 10 * time.Hour})
 		f.check(Set(t.Context(), f, c.other))
@@ -39,7 +39,7 @@ func TestForecastAge(t *testing.T) {
 // TestForecastWithoutPurges checks that neither a nil forecast nor that of another kind of rule announces a purge.
 func TestForecastWithoutPurges(t *testing.T) {
 	for _, forecast := range []*Forecast{nil, NewForecast(newFixture(t, Rule{Keep: 1}).View(), "/run")} {
-		if _, covered := forecast.Due(&treescan.File{Node: &treewalk.Node{Entry: treewalk.Entry{Type: cluster.TypeRegular}}}); covered {
+		if _, covered := forecast.Due(&treescan.File{Node: &treewalk.Node{Type: cluster.TypeRegular}}); covered {
 			t.Error("a file is due")
 		}
 		if forecast.Any() != (forecast != nil) || forecast.Purges() || forecast.PurgeAfter() != 0 {
@@ -53,7 +53,7 @@ func TestForecastWithoutPurges(t *testing.T) {
 func TestForecastCoversWhatIsPurged(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "outside.tmp", "x/a.tmp", "x/b.txt", "x/dir.tmp/b.txt", "x/admin/a.tmp", "x/user/a.tmp", "x/steps/a.tmp")
 	f.check(Set(t.Context(), f, purgeRule("/run/x", "*.tmp", 10)))
-	f.check(Set(t.Context(), f, Spec{Dir: "/run/x/steps", Rule: Rule{Match: "*", Keep: 1}}))
+	f.check(Set(t.Context(), f, Spec{Dir: "/run/x/steps", Match: "*", Keep: 1}))
 	f.seal("x/admin")
 	f.sealAsUser(f.ino("x/user"))
 	got, forecast := map[string]time.Duration{}, NewForecast(f.View(), "/run")

@@ -77,7 +77,7 @@ func TestRepeatedChangesAndConfirmation(t *testing.T) {
 }
 
 func TestRemovalOfAnotherRuleWaits(t *testing.T) {
-	for _, other := range []Spec{{Dir: "/run", Rule: Rule{Match: "a", Keep: 9}}, {Dir: "/run/a", Rule: Rule{Match: "*", Keep: 9}}} {
+	for _, other := range []Spec{{Dir: "/run", Match: "a", Keep: 9}, {Dir: "/run/a", Match: "*", Keep: 9}} {
 		f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1", "c/f=1")
 		f.check(Set(t.Context(), f, other))
 		_, err := RemoveWithGrace(t.Context(), f, other.Dir, other.Match, f.now)
@@ -90,7 +90,7 @@ func TestRemovalOfAnotherRuleWaits(t *testing.T) {
 
 func TestGracesFitTheRecord(t *testing.T) {
 	long := strings.Repeat("<", maxText) // JSON escapes it
-	s := Spec{Rule: Rule{Match: long[:255], Marker: long, CopyTo: long}, Dir: long, CopyPrefix: long}
+	s := Spec{Match: long[:255], Marker: long, CopyTo: long, Dir: long, CopyPrefix: long}
 	for range 3 * maxGraces {
 		if s.addGrace(grace{Since: time.Now(), Rule: &s.Rule}); len(encode(s)) > volume.MaxJobData {
 			t.Fatalf("%d graces take %d bytes", len(s.Graces), len(encode(s)))
@@ -120,7 +120,7 @@ func TestWhichChangesWait(t *testing.T) {
 		"a purge instead":         {Rule{Match: "*", Keep: 1}, purge(time.Hour), true},
 		"entries instead of that": {purge(time.Hour), Rule{Match: "*", Keep: 1}, true},
 	} {
-		r := Record{Spec: Spec{Rule: x.old}}
+		r := Record{Rule: x.old}
 		r.replaceWithGrace(Spec{Rule: x.next}, time.Unix(1e9, 0))
 		if waits := len(r.Graces) > 0; waits != x.waits {
 			t.Errorf("%s: got the graces %+v", name, r.Graces)
@@ -165,9 +165,9 @@ func TestLimitsOfGrace(t *testing.T) {
 func TestRemovalDelaysOnlyAffectedRules(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1})
 	for _, s := range []Spec{
-		{Dir: "/run", Rule: Rule{Match: "#a", Keep: 9}},
-		{Dir: "/run", Rule: Rule{Match: "?a", Code: "2+1"}},
-		{Dir: "/unrelated", Rule: Rule{Match: "*", Keep: 1}},
+		{Dir: "/run", Match: "#a", Keep: 9},
+		{Dir: "/run", Match: "?a", Code: "2+1"},
+		{Dir: "/unrelated", Match: "*", Keep: 1},
 	} {
 		f.check(Set(t.Context(), f, s))
 	}
@@ -191,7 +191,7 @@ func TestRemovalDelaysOnlyAffectedRules(t *testing.T) {
 // fail, and the former rule must not come back.
 func TestGraceOfRemovedRule(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1})
-	f.check(Set(t.Context(), f, Spec{Dir: "/run", Rule: Rule{Match: "a", Keep: 9}}))
+	f.check(Set(t.Context(), f, Spec{Dir: "/run", Match: "a", Keep: 9}))
 	f.once(volume.KindPutJob, func(fsm.Body) {
 		_, err := Remove(t.Context(), f, f.spec.Dir, f.spec.Match)
 		f.check(err)
@@ -204,7 +204,7 @@ func TestGraceOfRemovedRule(t *testing.T) {
 
 // TestIsMarker checks that only the markers of a rule and of its earlier versions count, and that a version without one adds none.
 func TestIsMarker(t *testing.T) {
-	s := Spec{Rule: Rule{Marker: "new"}, Graces: []grace{{}, {Rule: &Rule{}}, {Rule: &Rule{Marker: "old"}}}}
+	s := Spec{Marker: "new", Graces: []grace{{}, {Rule: &Rule{}}, {Rule: &Rule{Marker: "old"}}}}
 	for name, want := range map[string]bool{"new": true, "old": true, "data": false, "": false} {
 		if got := s.isMarker(name); got != want {
 			t.Errorf("%q: got %v", name, got)

@@ -70,10 +70,10 @@ func TestBusy(t *testing.T) {
 		},
 		"seal": func(f *fixture, u string) { f.must(volume.BeginSeal{Dir: f.ino(u + "/d"), Path: "/d"}) },
 		"other rule": func(f *fixture, u string) {
-			f.check(Set(f.Context(), f, Spec{Dir: "/run", Rule: Rule{Match: u, Keep: 1}}))
+			f.check(Set(f.Context(), f, Spec{Dir: "/run", Match: u, Keep: 1}))
 		},
 		"inner rule": func(f *fixture, u string) {
-			f.check(Set(f.Context(), f, Spec{Dir: "/run/" + u + "/d", Rule: Rule{Match: "*", Keep: 1}}))
+			f.check(Set(f.Context(), f, Spec{Dir: "/run/" + u + "/d", Match: "*", Keep: 1}))
 		},
 	} {
 		for _, unit := range testtier.Pick([]string{"a"}, []string{"a", "b"}) {

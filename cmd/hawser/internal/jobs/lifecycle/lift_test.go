@@ -158,7 +158,7 @@ func TestSettingARuleKeepsOtherGraces(t *testing.T) {
 			f.unseal(s)
 		},
 		"removal": func(f *fixture) {
-			f.check(Set(f.Context(), f, Spec{Dir: "/run", Rule: Rule{Match: "a", Keep: 9}}))
+			f.check(Set(f.Context(), f, Spec{Dir: "/run", Match: "a", Keep: 9}))
 			_, err := RemoveWithGrace(f.Context(), f, "/run", "a", f.now)
 			f.check(err)
 		},
@@ -220,9 +220,9 @@ func (f *fixture) mirror() volume.JobFence {
 	source := f.View()
 	var updates []volume.Update
 	source.InodesFrom(cluster.RootIno, func(a cluster.Attr) bool {
-		updates = append(updates, volume.Update{UpdateKey: volume.UpdateKey{Ino: a.Ino, Kind: volume.UpdateInode}, Attr: a})
+		updates = append(updates, volume.Update{Ino: a.Ino, Kind: volume.UpdateInode, Attr: a})
 		source.ReadDir(a.Ino, 0, func(e *volume.Dirent) bool {
-			updates = append(updates, volume.Update{UpdateKey: volume.UpdateKey{Ino: a.Ino, Kind: volume.UpdateEntry, Pos: e.Cookie}, Value: e.Name, Child: e.Ino})
+			updates = append(updates, volume.Update{Ino: a.Ino, Kind: volume.UpdateEntry, Pos: e.Cookie, Value: e.Name, Child: e.Ino})
 			return true
 		})
 		return true

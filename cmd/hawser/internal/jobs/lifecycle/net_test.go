@@ -376,11 +376,11 @@ func TestRangesSpareOtherUnits(t *testing.T) {
 func TestThreatToMoved(t *testing.T) {
 	f := newPurgeFixture(t)
 	for _, s := range []Spec{
-		{Dir: "/run/long", Rule: Rule{Match: "*", PurgeAfter: 2 * purgeAge}},
-		{Dir: "/site/scratch/*", Glob: true, Rule: Rule{Match: "*", PurgeAfter: purgeAge}},
-		{Dir: "/ckpt", Rule: Rule{Match: "step-*", Keep: 1}},
-		{Dir: "/jobs/*", Glob: true, Rule: Rule{Match: "step-*", Keep: 1}},
-		{Dir: "/cold", Rule: Rule{Match: "*", Code: "2+1"}},
+		{Dir: "/run/long", Match: "*", PurgeAfter: 2 * purgeAge},
+		{Dir: "/site/scratch/*", Glob: true, Match: "*", PurgeAfter: purgeAge},
+		{Dir: "/ckpt", Match: "step-*", Keep: 1},
+		{Dir: "/jobs/*", Glob: true, Match: "step-*", Keep: 1},
+		{Dir: "/cold", Match: "*", Code: "2+1"},
 	} {
 		f.check(Set(t.Context(), f, s))
 	}
@@ -413,7 +413,7 @@ func TestGoldenNet(t *testing.T) {
 func TestShareOfPass(t *testing.T) {
 	const due, total = safety.BrakeFloor + 1, 1000
 	f := newFixture(t, Rule{Keep: 90, Brake: 10})
-	units := slices.Repeat([]*unit{{}, {Entry: Entry{Delete: true, NotBefore: f.now}}}, total/2)
+	units := slices.Repeat([]*unit{{}, {Delete: true, NotBefore: f.now}}, total/2)
 	p := f.newPass()
 	f.paused = true
 	f.check(p.admitUnits(t.Context(), units))
@@ -422,7 +422,7 @@ func TestShareOfPass(t *testing.T) {
 	}
 	f.paused = false
 	for i := range due {
-		units[i] = &unit{Entry: Entry{Delete: true}}
+		units[i] = &unit{Delete: true}
 	}
 	f.check(p.admitUnits(t.Context(), units))
 	held := f.View().DeletionGuard(f.spec.key()).Held

@@ -91,7 +91,7 @@ func TestDirectorySealedDuringScan(t *testing.T) {
 func TestExtractedEntryOutlivesTheRecordOfItsRestore(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1", "c/f=1")
 	j, err := f.PutJob(t.Context(), volume.Job{
-		JobKey: volume.JobKey{Type: backup.TypeExtract, Name: "/main/run/a"}, State: volume.JobDone,
+		Type: backup.TypeExtract, Name: "/main/run/a", State: volume.JobDone,
 		Cursor: fmt.Appendf(nil, `{"staging":{"copy":%d}}`, f.ino("a")),
 	})
 	f.check(err)
@@ -125,7 +125,7 @@ func TestUnfinishedImportIsSkipped(t *testing.T) {
 		f := newFixture(t, Rule{DeleteAfter: time.Minute}, "a/d/labels=1", "b=1")
 		spec := importer.Spec{Remote: 1, Root: f.ino(root), Pass: 1}
 		_, err := f.PutJob(t.Context(), volume.Job{
-			JobKey: volume.JobKey{Type: importer.JobType, Name: fmt.Sprint(uint64(spec.Root))}, State: volume.JobDone,
+			Type: importer.JobType, Name: fmt.Sprint(uint64(spec.Root)), State: volume.JobDone,
 			Spec: fmt.Appendf(nil, `{"remote":1,"root":%d,"pass":1}`, spec.Root), Cursor: []byte(`{"phase":"done"}`),
 		})
 		f.check(err)
@@ -171,7 +171,7 @@ func TestMoveWaitsForRecords(t *testing.T) {
 func TestRulesDoNotFightOverLinkedFile(t *testing.T) {
 	f := newFixture(t, Rule{Code: "2+1"}, "a=1", "b=1", ".other/keep=1")
 	f.must(volume.Link{Dir: f.ino(".other"), Name: "a", Ino: f.ino("a")})
-	f.check(Set(t.Context(), f, Spec{Dir: "/run/.other", Rule: Rule{Match: "*", Code: "4+2"}}))
+	f.check(Set(t.Context(), f, Spec{Dir: "/run/.other", Match: "*", Code: "4+2"}))
 	for _, name := range []string{"a", "b"} {
 		f.must(volume.SetClass{Ino: f.ino(name), Class: cluster.Class{Copies: 1, Code: cluster.Code{K: 4, M: 2}}})
 	}

@@ -257,7 +257,7 @@ func (p *pass) commitPurge(ctx context.Context, files []IdleFile) error {
 	}
 	req := safety.Request{
 		Reason: "unused for " + parse.FormatAge(p.PurgeAfter), PauseChecked: true,
-		DeletionTerms: volume.DeletionTerms{Version: job.Version, Before: before},
+		Version: job.Version, Before: before,
 	}
 	for _, f := range files {
 		req.Entries = append(req.Entries, volume.DoomedEntry{Path: f.Path[len(p.net.Path)+1:], Ino: f.Ino})

@@ -95,8 +95,8 @@ func TestPurgeWaitsForUnknownUses(t *testing.T) {
 
 func TestPurgeYieldsToOtherRules(t *testing.T) {
 	f := newPurgeFixture(t, "job/step-1/model=1", "job/log=1", "long/f=1", "best.pt=1")
-	keep := Spec{Dir: "/run", Rule: Rule{Match: "*.pt", Keep: 1}}
-	for _, s := range []Spec{keep, {Dir: "/run/job", Rule: Rule{Match: "step-*", Keep: 1}}, {Dir: "/run/long", Rule: Rule{Match: "*", PurgeAfter: 2 * purgeAge}}} {
+	keep := Spec{Dir: "/run", Match: "*.pt", Keep: 1}
+	for _, s := range []Spec{keep, {Dir: "/run/job", Match: "step-*", Keep: 1}, {Dir: "/run/long", Match: "*", PurgeAfter: 2 * purgeAge}} {
 		f.check(Set(t.Context(), f, s))
 	}
 	f.runPurge("best.pt job/step-1/model long/f")

@@ -250,9 +250,9 @@ func TestPurgeAsksAboutEachCommand(t *testing.T) {
 	f.must(&fsm.FenceWriter{Writer: 1})
 	long := strings.Repeat("x", volume.MaxPurgeBytes/2)
 	files := []IdleFile{
-		{PurgeFile: volume.PurgeFile{Path: long, Ino: 101}},
-		{PurgeFile: volume.PurgeFile{Path: long, Ino: 102}},
-		{PurgeFile: volume.PurgeFile{Path: "/run/f", Ino: f.ino("f")}},
+		{Path: long, Ino: 101},
+		{Path: long, Ino: 102},
+		{Path: "/run/f", Ino: f.ino("f")},
 	}
 	p, first := f.newPass(), f.Index()
 	var asked [][]cluster.Ino

@@ -178,7 +178,7 @@ func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error 
 // Remove deletes a rule and returns it. Its job stays until it has finished a deletion in
 // progress, and freed its unfinished copies.
 func Remove(ctx context.Context, v Volume, dir, match string) (old Record, _ error) {
-	spec := Spec{Dir: dir, Rule: Rule{Match: match}, Removed: true}
+	spec := Spec{Dir: dir, Match: match, Removed: true}
 	j, err := update(ctx, v, spec.key(), func(r *Record) error {
 		if old = *r; r.Match == "" {
 			return cluster.ENOENT.Errorf("the directory has no rule for %q: see `hawser lifecycle list`", match)

@@ -65,7 +65,7 @@ func (r Record) save() backup.Rule {
 // Restore adds a saved rule, unless the volume has a rule for its directory and pattern. The
 // rule's job stays inactive until it has its pause, so an interrupted call can be repeated.
 func Restore(ctx context.Context, v Volume, saved backup.Rule, remotes backup.RemoteMap) error {
-	r, err := decode(volume.Job{JobKey: volume.JobKey{Name: saved.Name}, Version: 1, Spec: saved.Spec, Cursor: saved.State})
+	r, err := decode(volume.Job{Name: saved.Name, Version: 1, Spec: saved.Spec, Cursor: saved.State})
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func TestRestoredRuleSparesRestoredEntry(t *testing.T) {
 // to an inner one, and that a restored rule gets the new cluster's remote.
 func TestSavedRules(t *testing.T) {
 	f := newFixture(t, Rule{PurgeAfter: time.Hour}, "set/f=1", "job/step-1/f=1")
-	inner := Spec{Dir: "/run/job", Rule: Rule{Match: "step-*", Keep: 1, Remote: "old"}, RemoteID: 1}
+	inner := Spec{Dir: "/run/job", Match: "step-*", Keep: 1, Remote: "old", RemoteID: 1}
 	f.check(Set(t.Context(), f, inner))
 	f.must(volume.BeginSeal{Dir: f.ino("set"), Path: "/run/set"})
 	saved := Save(f.View())
@@ -157,14 +157,14 @@ func TestRemotesOfSavedRule(t *testing.T) {
 		saved, want Spec
 		uses        []cluster.RemoteID
 	}{
-		{Spec{Rule: Rule{Remote: "a"}, RemoteID: 1}, Spec{Rule: Rule{Remote: "lake"}, RemoteID: 7}, []cluster.RemoteID{1}},
-		{Spec{Rule: Rule{CopyTo: "b:p"}, CopyRemote: 2}, Spec{Rule: Rule{CopyTo: "sea:p"}, CopyRemote: 8}, []cluster.RemoteID{2}},
-		{Spec{Rule: Rule{CopyTo: "s3://b/p"}, CopyRemote: 2}, Spec{Rule: Rule{CopyTo: "s3://b/p"}, CopyRemote: 8}, []cluster.RemoteID{2}},
+		{Spec{Remote: "a", RemoteID: 1}, Spec{Remote: "lake", RemoteID: 7}, []cluster.RemoteID{1}},
+		{Spec{CopyTo: "b:p", CopyRemote: 2}, Spec{CopyTo: "sea:p", CopyRemote: 8}, []cluster.RemoteID{2}},
+		{Spec{CopyTo: "s3://b/p", CopyRemote: 2}, Spec{CopyTo: "s3://b/p", CopyRemote: 8}, []cluster.RemoteID{2}},
 	} {
 		f := newFixture(t, Rule{Keep: 1})
 		c.saved.Dir, c.saved.Match = "/run", "*"
 		c.want.Dir, c.want.Match = "/run", "*"
-		rule := Record{Spec: c.saved, cursor: cursor{Copies: []uint64{1}, Status: Status{Activity: "copying"}}}.save()
+		rule := Record{Spec: c.saved, Copies: []uint64{1}, Activity: "copying"}.save()
 		if !slices.Equal(rule.Remotes, c.uses) {
 			t.Errorf("%+v uses the remotes %v, want %v", c.saved, rule.Remotes, c.uses)
 		}
@@ -277,9 +277,9 @@ func TestRestoredRuleSparesUnfinishedTree(t *testing.T) {
 // TestEachRuleIsSavedAlone saves nested rules of both kinds. Each must keep its own pause and form, and name all rules that shield files from it.
 func TestEachRuleIsSavedAlone(t *testing.T) {
 	f := newFixture(t, Rule{PurgeAfter: time.Hour}, "a/b/f=1", "c/f=1")
-	paused := Spec{Dir: "/run/a/b", Rule: Rule{Match: "*", Keep: 1, Code: "2+1", CodeAfter: time.Hour}}
+	paused := Spec{Dir: "/run/a/b", Match: "*", Keep: 1, Code: "2+1", CodeAfter: time.Hour}
 	for _, s := range []Spec{
-		{Dir: "/run/a", Rule: Rule{Match: "*", DeleteAfter: time.Hour}}, paused, {Dir: "/run/c", Rule: Rule{Match: "*", Disk: "hdd"}},
+		{Dir: "/run/a", Match: "*", DeleteAfter: time.Hour}, paused, {Dir: "/run/c", Match: "*", Disk: "hdd"},
 	} {
 		f.check(Set(t.Context(), f, s))
 	}
@@ -322,16 +322,12 @@ func TestSavedRuleKeepsItsState(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1})
 	since := f.now.UTC()
 	want := Record{
-		Spec: Spec{
-			Dir: "/run/*", Glob: true, Consented: 5, RemoteID: 1, CopyRemote: 2, CopyPrefix: "p/",
-			Rule:   Rule{Match: "step-*", Marker: "ok", Settle: time.Hour, Keep: 3, DeleteAfter: time.Hour, Trash: time.Hour, Brake: 10, Remote: "a", CopyTo: "b:p"},
-			Graces: []grace{{Since: since, Rule: &Rule{Keep: 4}}, {Since: since, Unsealed: []cluster.Ino{7, 8}}},
-		},
-		cursor: cursor{
-			Status:   Status{Deleted: 3},
-			Deleting: &deletion{Dir: 2, Ino: 9, Name: []byte("step-1")}, Claims: true, Widened: since,
-			Fingerprints: []uint32{1, 2}, Restored: []cluster.Ino{3, 4}, RestoredRanges: []inoRange{{5, 6}, {10, 12}},
-		},
+		Dir: "/run/*", Glob: true, Consented: 5, RemoteID: 1, CopyRemote: 2, CopyPrefix: "p/",
+		Match: "step-*", Marker: "ok", Settle: time.Hour, Keep: 3, DeleteAfter: time.Hour, Trash: time.Hour, Brake: 10, Remote: "a", CopyTo: "b:p",
+		Graces:   []grace{{Since: since, Rule: &Rule{Keep: 4}}, {Since: since, Unsealed: []cluster.Ino{7, 8}}},
+		Deleted:  3,
+		Deleting: &deletion{Dir: 2, Ino: 9, Name: []byte("step-1")}, Claims: true, Widened: since,
+		Fingerprints: []uint32{1, 2}, Restored: []cluster.Ino{3, 4}, RestoredRanges: []inoRange{{5, 6}, {10, 12}},
 	}
 	running := want
 	running.Copies, running.Activity, running.Resume = []uint64{1}, "copying", &purgeProgress{Files: 10}

@@ -151,7 +151,7 @@ func (p *pass) since(t cluster.Time) time.Duration { return time.Duration(p.now 
 
 // inspect walks a unit and decides whether to skip it.
 func (p *pass) inspect(ctx context.Context, d *directory, name string, ino cluster.Ino) (*unit, error) {
-	u := &unit{Entry: Entry{Name: d.rel + name}, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
+	u := &unit{Name: d.rel + name, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
 	u.lifted = p.lift.mirror || p.lift.unfinished && p.inside(d, map[cluster.Ino]bool{p.lift.root: true})
 	p.noteSeal(u, &d.attr)
 	var largest uint64

@@ -60,7 +60,7 @@ func TestOneRuleForAllRuns(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1, CopyTo: "r:p"}, "x/1=a", "x/2=b", "y/1=c", "y/2=d", "own/1=e", "own/2=f", ".hidden/1=g", ".hidden/2=h", "file=i")
 	f.symlink("link", ".hidden")
 	f.useGlob("/run/*")
-	own := Spec{Dir: "/run/own", Rule: Rule{Match: "*", Keep: 1}}
+	own := Spec{Dir: "/run/own", Match: "*", Keep: 1}
 	f.check(Set(t.Context(), f, own))
 	f.run(".hidden file link own x y")
 	f.write("later/1=j", "later/2=k")
@@ -138,7 +138,7 @@ func TestShellSets(t *testing.T) {
 		{"/run/[!f]", "*", false, true},
 		{"/run/[^f]", "[0-9]*", true, true},
 	} {
-		if s := (Spec{Dir: c.dir, Glob: c.glob, Rule: Rule{Match: c.match}}); s.Portable() != c.portable {
+		if s := (Spec{Dir: c.dir, Glob: c.glob, Match: c.match}); s.Portable() != c.portable {
 			t.Errorf("%+v: got the opposite", c)
 		}
 	}
@@ -146,7 +146,7 @@ func TestShellSets(t *testing.T) {
 
 func TestOuterRuleSkipsDirectoriesOfPattern(t *testing.T) {
 	f := newFixture(t, Rule{DeleteAfter: time.Minute}, "run1/f=1", "other/f=1", "run.log=1")
-	f.check(Set(t.Context(), f, Spec{Dir: "/run/run*", Glob: true, Rule: Rule{Match: "*", Keep: 1}}))
+	f.check(Set(t.Context(), f, Spec{Dir: "/run/run*", Glob: true, Match: "*", Keep: 1}))
 	f.run("run1")
 }
 

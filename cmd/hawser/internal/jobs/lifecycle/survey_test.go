@@ -110,7 +110,7 @@ func TestClaimFreesOnlyKeysBelowItsName(t *testing.T) {
 	const key = "p/" + claimDir + "a.json"
 	x, err := readJSON[claim](t.Context(), f.bucket, key)
 	f.check(err)
-	x.Objects = append(x.Objects, claimedObject{object: object{Key: "ab/f"}})
+	x.Objects = append(x.Objects, claimedObject{Key: "ab/f"})
 	f.bucket.Set(key, encode(*x))
 	f.replaceEntry()
 	f.run(".old ab")

@@ -94,7 +94,7 @@ func TestUserSealPausesNoSavedRule(t *testing.T) {
 // decides there, and a file must be purged just after the forecast time, and not before.
 func TestForecast(t *testing.T) {
 	f := newFixture(t, Rule{PurgeAfter: purgeAge}, "f=1", "long/f=1")
-	f.check(Set(t.Context(), f, Spec{Dir: "/run/long", Rule: Rule{Match: "*", PurgeAfter: 2 * purgeAge}}))
+	f.check(Set(t.Context(), f, Spec{Dir: "/run/long", Match: "*", PurgeAfter: 2 * purgeAge}))
 	for tree, want := range map[string]time.Duration{"": purgeAge, "/run/x": purgeAge, "/run/long/x": 2 * purgeAge, "/home": 0} {
 		if got := NewForecast(f.View(), tree).PurgeAfter(); got != want || Reaches(f.View(), tree) != (want > 0) {
 			t.Errorf("%q: got the age %v, want %v", tree, got, want)

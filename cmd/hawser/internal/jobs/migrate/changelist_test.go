@@ -210,7 +210,7 @@ func TestListRefusals(t *testing.T) {
 	check(s.begin(Options{}, false))
 	refused("after an unfinished pass", s.begin(listed, true), cluster.EINVAL)
 	s.attempt()
-	refused("a new map", s.begin(Options{FilesFrom: true, IDMaps: IDMaps{Users: idMap("1:2")}}, true), cluster.EINVAL)
+	refused("a new map", s.begin(Options{FilesFrom: true, Users: idMap("1:2")}, true), cluster.EINVAL)
 
 	check(s.begin(listed, false))
 	refused("a part for an earlier pass", AddToList(t.Context(), s, s.root, 1, nil, true), cluster.ECONFLICT)

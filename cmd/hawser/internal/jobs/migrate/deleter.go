@@ -81,7 +81,7 @@ func (d *deleter) flush(ctx context.Context) (err error) {
 }
 
 func (d *deleter) deleteThroughNet(ctx context.Context, victims []victim, outcomes []Outcome) error {
-	req := safety.Request{Reason: reasonAbsent, DeletionTerms: volume.DeletionTerms{Overwrite: d.Overwrite}}
+	req := safety.Request{Reason: reasonAbsent, Overwrite: d.Overwrite}
 	if d.Overwrite {
 		req.Reason = reasonOverwrite
 	}

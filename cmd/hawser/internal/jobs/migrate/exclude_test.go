@@ -29,7 +29,7 @@ func (s *site) migrateAt(level cluster.Level, o Options) {
 // TestExcludeFollowsRsync checks that a pass neither copies nor deletes what rsync would exclude.
 func TestExcludeFollowsRsync(t *testing.T) {
 	s := newSite(t)
-	for _, name := range strings.Fields("a/b/y.tmp a/cache a/old/logs/x cache/x core.7 kept/x step-1 step-final x.tmp") {
+	for name := range strings.FieldsSeq("a/b/y.tmp a/cache a/old/logs/x cache/x core.7 kept/x step-1 step-final x.tmp") {
 		s.write(name, 1)
 	}
 	patterns := []string{"step-[!f]*", "core.[[:digit:]]", "**/*.tmp", "cache/", "old/logs"}
@@ -44,13 +44,13 @@ func TestExcludeFollowsRsync(t *testing.T) {
 // TestPatternsAcrossAnUpgrade checks that no pattern of a migration changes its meaning unnoticed.
 func TestPatternsAcrossAnUpgrade(t *testing.T) {
 	for _, pattern := range []string{"[!f]", "[[:digit:]]", "**/x", "[]a]"} {
-		s := Spec{Options: Options{Exclude: []string{pattern}}}
+		s := Spec{Exclude: []string{pattern}}
 		err := s.ChoosePatterns(cluster.Level6, &Spec{})
 		if _, ok := errors.AsType[fsm.LevelError](err); !ok {
 			t.Errorf("%q at level 6: got %v, want a level error", pattern, err)
 		}
 	}
-	old := Spec{Options: Options{Exclude: []string{"cache/", "a/b"}}}
+	old := Spec{Exclude: []string{"cache/", "a/b"}}
 	check(old.ChoosePatterns(cluster.Level6, &Spec{}))
 	const file = cluster.TypeRegular
 	if !old.excludes(".", "cache", file) || !old.excludes("a", "b", file) || old.excludes("x/a", "b", file) {

@@ -152,7 +152,7 @@ func TestMappedIDs(t *testing.T) {
 		s.shareWith("dir/shared", 71001)
 		check(os.Link(s.path("dir/shared"), s.path("link")))
 		s.migrate(Options{})
-		o := Options{IDMaps: IDMaps{Users: idMap(fmt.Sprint(os.Geteuid(), ":75000,71000-71999:81000")), Groups: idMap(fmt.Sprint(os.Getegid(), ":76000"))}}
+		o := Options{Users: idMap(fmt.Sprint(os.Geteuid(), ":75000,71000-71999:81000")), Groups: idMap(fmt.Sprint(os.Getegid(), ":76000"))}
 		if x := s.migrate(o); x.Work != (Work{Updated: 2}) {
 			t.Errorf("the work is %+v", x.Work)
 		}

@@ -25,7 +25,7 @@ func TestHelpersShareTheWork(t *testing.T) {
 	defer helper.Close()
 	var helped, lost atomic.Int32
 	m := Migrator{
-		Destination: Destination{Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil }},
+		Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
 		Open: func(ctx context.Context, _ source.Location) (*source.Tree, error) {
 			return s.open(ctx, source.Location{Source: s.dir})
 		},
@@ -46,7 +46,7 @@ func TestHelpersShareTheWork(t *testing.T) {
 	}
 	tree := must(m.Open(t.Context(), source.Location{}))
 	tree.Root.Close(t.Context())
-	spec := Spec{Location: source.Location{Source: "nfs://filer/"}, Fingerprint: tree.Fingerprint.Root, Root: s.root, Options: Options{Parallel: 1, Verify: true}}
+	spec := Spec{Source: "nfs://filer/", Fingerprint: tree.Fingerprint.Root, Root: s.root, Parallel: 1, Verify: true}
 	check(Begin(t.Context(), s, spec, false))
 	x, _ := Find(s.View(), s.root)
 	check(durable.NewRun(s, x.Job).Do(t.Context(), m.Run))

@@ -63,8 +63,8 @@ func TestLocalSourceIsShared(t *testing.T) {
 				return nil
 			}
 			m := Migrator{
-				Destination: Destination{Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil }},
-				Open:        s.open, Net: s.net(), Logger: slog.New(slog.DiscardHandler), Helpers: []cluster.NodeID{"n2"}, SharesLocal: true,
+				Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
+				Open: s.open, Net: s.net(), Logger: slog.New(slog.DiscardHandler), Helpers: []cluster.NodeID{"n2"}, SharesLocal: true,
 			}
 			other := m
 			other.Open = func(ctx context.Context, l source.Location) (*source.Tree, error) {

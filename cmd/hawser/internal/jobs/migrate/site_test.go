@@ -237,8 +237,8 @@ func (s *site) attempt() Migration {
 	s.read.Store(0)
 	x, _ := Find(s.View(), s.root)
 	m := Migrator{
-		Destination: Destination{Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil }},
-		Open:        s.open, Logger: slog.New(slog.DiscardHandler), Net: s.net(),
+		Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
+		Open: s.open, Logger: slog.New(slog.DiscardHandler), Net: s.net(),
 	}
 	_ = durable.NewRun(s, x.Job).Do(s.t.Context(), m.Run) // the record has the error
 	x, _ = Find(s.View(), s.root)

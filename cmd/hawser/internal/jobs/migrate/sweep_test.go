@@ -30,7 +30,7 @@ func (s *site) writeMany(dir string, n int) {
 func (s *site) dryRun(o Options) (findings []string, p Preview) {
 	s.t.Helper()
 	before := s.Index()
-	m := Migrator{Destination: Destination{Volume: s}, Open: s.open, Net: s.net()}
+	m := Migrator{Volume: s, Open: s.open, Net: s.net()}
 	p = must(m.DryRun(s.t.Context(), s.spec(o), false, func(name string, f Finding) { findings = append(findings, string(f.Kind)+" "+name) }))
 	if s.Index() != before {
 		s.t.Error("a dry run has changed the volume")

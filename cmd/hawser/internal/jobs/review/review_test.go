@@ -161,7 +161,7 @@ func (e *env) blob(id cluster.BlobID) *volume.Blob {
 
 func (e *env) offload(id cluster.BlobID) error {
 	to, _ := e.Alloc()
-	object := volume.Object{ObjectSource: volume.ObjectSource{Remote: 1, Key: "k"}, Len: blobLen, Sums: []uint32{1}}
+	object := volume.Object{Remote: 1, Key: "k", Len: blobLen, Sums: []uint32{1}}
 	_, err := e.apply(volume.Offload{Blob: id, From: e.blob(id).Stored, To: to, CRC: checksum.Sum(content), Object: object})
 	return err
 }

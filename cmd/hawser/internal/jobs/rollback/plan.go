@@ -102,7 +102,7 @@ func makePlan(ctx context.Context, live, present volume.View, t Target, now clus
 		return nil, errDeleted
 	}
 	p := &planner{
-		plan: plan{snapshot: snapshot}, Target: t, live: live, present: present, usage: usageChange{live: live, now: now, quotas: map[volume.QuotaKey]*quotaChange{}},
+		snapshot: snapshot, Target: t, live: live, present: present, usage: usageChange{live: live, now: now, quotas: map[volume.QuotaKey]*quotaChange{}},
 		seen: map[cluster.Ino]sighting{}, linked: map[cluster.Ino]*node{}, kept: map[cluster.Ino]*node{}, removed: map[cluster.Ino]uint32{},
 	}
 	p.seals = map[cluster.Ino]string{}

@@ -45,11 +45,9 @@ func newFixture(t *testing.T) *fixture {
 	f.must(volume.PutJob{Job: volume.Job{JobKey: key, State: volume.JobActive}})
 	job, _ := f.View().Job(key)
 	f.pass = &Pass{
-		Net: Net{
-			Volume: f, Level: func() cluster.Level { return f.level },
-			ClusterPaused: func(context.Context) (bool, error) { return f.paused, f.unknown },
-		},
-		Cause: volume.CauseMigration, Fence: job.SpecFence(), Title: "/title", Root: f.View().DirAt("/tree"), Path: "/tree", Batch: 7,
+		Volume: f, Level: func() cluster.Level { return f.level },
+		ClusterPaused: func(context.Context) (bool, error) { return f.paused, f.unknown },
+		Cause:         volume.CauseMigration, Fence: job.SpecFence(), Title: "/title", Root: f.View().DirAt("/tree"), Path: "/tree", Batch: 7,
 	}
 	return f
 }
@@ -86,7 +84,7 @@ func (f *fixture) file(name string) volume.DoomedEntry {
 }
 
 func requestFor(entries ...volume.DoomedEntry) Request {
-	return Request{Reason: "reason", DeletionTerms: volume.DeletionTerms{Overwrite: true}, Entries: entries}
+	return Request{Reason: "reason", Overwrite: true, Entries: entries}
 }
 
 var mostOfTree = Share{Doomed: 900, Total: 1000}
@@ -217,10 +215,10 @@ func (emptyVolume) Commit(context.Context, fsm.Body) error       { return cluste
 // TestJobWithoutGuard checks that the cluster's pause also stops a job that has never used the net, and that the
 // end of its pass proposes nothing.
 func TestJobWithoutGuard(t *testing.T) {
-	p := &Pass{Net: Net{
+	p := &Pass{
 		Volume: emptyVolume{}, Level: func() cluster.Level { return cluster.NewestLevel },
 		ClusterPaused: func(context.Context) (bool, error) { return true, nil },
-	}}
+	}
 	if err := p.CheckPause(t.Context()); !errors.Is(err, ErrPaused) {
 		t.Errorf("the pause: got %v", err)
 	}
@@ -348,7 +346,7 @@ func TestDeleteBlamesFullTrash(t *testing.T) {
 func TestUndoPassesTooDeepEntry(t *testing.T) {
 	f := newFixture(t)
 	f.pass.Cause, f.pass.Trash = volume.CausePurge, time.Hour
-	req := Request{DeletionTerms: volume.DeletionTerms{Before: 1 << 62}}
+	req := Request{Before: 1 << 62}
 	for _, name := range []string{"a/file", strings.Repeat("d/", 4200) + "file", "z/file"} {
 		ino := f.pass.Root
 		for part := range strings.SplitSeq(name, "/") {

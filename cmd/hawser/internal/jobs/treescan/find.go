@@ -193,7 +193,7 @@ func (f *finder) scanInodes(ctx context.Context, root cluster.Attr) error {
 // scanNames is the search that reads only directories. It takes the matches straight from the
 // database, and the walk sees only the subdirectories, so a file needs no Node.
 func (f *finder) scanNames(ctx context.Context, root cluster.Attr) error {
-	r := &run{Scan: Scan{Source: f.Source, Batch: func([]File, int) error { return f.report() }}}
+	r := &run{Source: f.Source, Batch: func([]File, int) error { return f.report() }}
 	failed := r.open()
 	if failed != nil {
 		return failed

@@ -142,11 +142,11 @@ func TestUsage(t *testing.T) {
 		"0 {3 1000 1000 2000 0 0}", "7 {1 10000 100 200 0 0}", "{4 11000 1100 2200 0 0}")
 	f.expect(f.survey("c/small", Survey{Depth: 1}), "{1 10 10 20 0 0}")
 
-	job := volume.Job{JobKey: volume.JobKey{Type: "import"}}
+	job := volume.Job{Type: "import"}
 	f.must(volume.PutJob{Job: job})
 	job.Version = f.Index()
 	f.must(volume.ImportObjects{
-		ImportPass: volume.ImportPass{Fence: job.Fence(), Root: f.dir("c"), Number: 1}, Remote: 1, Gen: 1,
+		Fence: job.Fence(), Root: f.dir("c"), Number: 1, Remote: 1, Gen: 1,
 		Objects: []volume.ImportedObject{{Path: "cold", ETag: "e", Size: 500}},
 	})
 	f.expect(f.survey("c", Survey{}), "{3 510 510 20 500 0}")

@@ -93,7 +93,7 @@ func (s *Space) take(class string) *series {
 			return x
 		}
 	}
-	return &series{Trend: Trend{Class: class}}
+	return &series{Class: class}
 }
 
 // A Class has the volumes for whose files the disks have the same space.

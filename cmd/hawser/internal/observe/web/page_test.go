@@ -65,13 +65,13 @@ func (f *fakeSource) Status(context.Context) (api.Status, error) {
 }
 
 func (*fakeSource) Top(context.Context, monitor.TopQuery) (monitor.Top, error) {
-	r := monitor.Rates{Throughput: monitor.Throughput{Read: 25e5}, P99: 1500 * time.Microsecond, CacheHit: new(0.42)}
+	r := monitor.Rates{Read: 25e5, P99: 1500 * time.Microsecond, CacheHit: new(0.42)}
 	return monitor.Top{
 		Nodes: []monitor.TopNode{{Node: "n1", Rates: r}}, Clients: []monitor.TopClient{{Names: []string{hostile}, Rates: r}},
 		Files: []monitor.TopFile{{Path: hostile}, {Volume: "v", Inode: 9}}, Missing: []monitor.Missing{{Node: "n2", Error: hostile}},
 		Users: []monitor.TopUser{{UID: 1007, Client: netip.MustParseAddr("192.0.2.7"), Rates: r}},
 		Queues: []monitor.TopQueue{
-			{Queue: monitor.Queue{ID: hostile}, Busiest: &monitor.QueueUser{UID: new(uint32(0)), Waiting: 890}},
+			{ID: hostile, Busiest: &monitor.QueueUser{UID: new(uint32(0)), Waiting: 890}},
 			{Busiest: &monitor.QueueUser{Waiting: 7}},
 			{},
 		},
@@ -117,7 +117,7 @@ func (*fakeSource) Exports(context.Context) ([]api.Export, error) {
 }
 
 func (*fakeSource) Jobs(context.Context) (monitor.Jobs, error) {
-	return monitor.Jobs{Jobs: []monitor.Job{{Status: runner.Status{Name: "packing", State: runner.Retrying, Error: hostile}}}}, nil
+	return monitor.Jobs{Jobs: []monitor.Job{{Name: "packing", State: runner.Retrying, Error: hostile}}}, nil
 }
 
 func (*fakeSource) Quotas(context.Context, string) ([]api.Quota, error) {
@@ -129,7 +129,7 @@ func (f *fakeSource) Locks(ctx context.Context, _ string) (api.LockList, error) 
 	if f.noQuorum.Load() {
 		<-ctx.Done()
 	}
-	lock := api.Lock{LockHolder: api.LockHolder{Name: hostile}, Path: hostile, Start: 10, Length: 10}
+	lock := api.Lock{Name: hostile, Path: hostile, Start: 10, Length: 10}
 	return api.LockList{Locks: slices.Repeat([]api.Lock{lock}, f.locks)}, ctx.Err()
 }
 
@@ -259,7 +259,7 @@ func TestTimeline(t *testing.T) {
 	const step = 10 * time.Second
 	start := time.Unix(1e9, 0)
 	read := func(i time.Duration, v float64) []monitor.Point {
-		return []monitor.Point{{Time: start.Add(i * step), Rates: monitor.Rates{Throughput: monitor.Throughput{Read: v}}}}
+		return []monitor.Point{{Time: start.Add(i * step), Read: v}}
 	}
 	var tl timeline
 	both := monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(0, 1)}, {Node: "b", Points: read(0, 2)}}}

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -198,7 +199,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	}
 	f.served[id] = true
 	f.fs.Mount(vfs.Mount{
-		Volume:   vfs.Volume{ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID)},
+		ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID),
 		Group:    v.Gated(),
 		Lease:    v.Gated().LeasedReads(),
 		View:     v.View(),
@@ -347,8 +348,8 @@ func (f *FrontEnd) Close() error {
 		}
 	}
 	f.cancel()
-	for i := len(f.unhook) - 1; i >= 0; i-- {
-		f.unhook[i]()
+	for _, v := range slices.Backward(f.unhook) {
+		v()
 	}
 	f.wg.Wait()
 	if own != nil {

@@ -95,7 +95,7 @@ func (n *graceNode) do(b fsm.Body) {
 // beginGrace recovers volume 1, and returns the index of the grace period.
 func (n *graceNode) beginGrace() uint64 {
 	v, _ := n.view().Volume(1)
-	n.do(&registry.StopVolume{VolumeStep: registry.VolumeStep{ID: 1, Step: v.Move.Step}})
+	n.do(&registry.StopVolume{ID: 1, Step: v.Move.Step})
 	return n.index
 }
 

@@ -34,7 +34,7 @@ func TestHoldersAreListed(t *testing.T) {
 			n := newHostNode(t, false)
 			defer n.front.cancel()
 			n.do(&registry.PutIdentity{Addr: netip.PrefixFrom(second, 24), Pool: "a"})
-			o := nlmhost.Owner{Host: nlmhost.Host{Addr: lockHost(x.host).Client, Name: "host"}, SVID: 7}
+			o := nlmhost.Owner{Addr: lockHost(x.host).Client, Name: "host", SVID: 7}
 			key := nlmhost.Key(stateKey(n.front.cluster.Key))
 			dropped := slices.Values([]*volume.LockInfo{
 				{Wire: []byte("an NFSv4 client and its owner")},

@@ -15,7 +15,7 @@ import (
 // refer makes a volume of another pool absent from the file system.
 func (f *FrontEnd) refer(info registry.Volume) {
 	f.fs.Refer(vfs.Absent{
-		Volume: vfs.Volume{ID: info.ID, Name: info.Name, FSID: vfs.FSID(info.FSID)}, Changes: uint64(info.Changes),
+		ID: info.ID, Name: info.Name, FSID: vfs.FSID(info.FSID), Changes: uint64(info.Changes),
 		Locate: func() vfs.Location {
 			r, err := f.cfg.Member.Registry()
 			if err != nil {

@@ -46,7 +46,7 @@ func (f *fixture) do(c fsm.Body) {
 func (f *fixture) newLock(name string) volume.Lock {
 	f.do(volume.Create{Dir: cluster.RootIno, Name: name, Type: cluster.TypeRegular, Gen: 1})
 	e, _ := f.View().Lookup(cluster.RootIno, name)
-	owner := nlmhost.Owner{Host: nlmhost.Host{Addr: netip.MustParseAddr("198.51.100.1"), Name: "host"}}
+	owner := nlmhost.Owner{Addr: netip.MustParseAddr("198.51.100.1"), Name: "host"}
 	return volume.Lock{Ino: e.Ino, Owner: volume.LockOwner{1}, Client: cluster.FirstNLMClient, Wire: owner.Encode()}
 }
 

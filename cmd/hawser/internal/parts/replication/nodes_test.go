@@ -13,7 +13,7 @@ import (
 // 4 to 6, and n3 has 7 to 9. Each group has two sets of 1 MiB.
 func TestExposures(t *testing.T) {
 	group := func(copies uint8, code cluster.Code, members ...cluster.StoreID) volume.SetGroup {
-		return volume.SetGroup{ReplicaSet: volume.ReplicaSet{Members: members, Copies: copies, Code: code}, IDs: []cluster.ReplicaSetID{1, 2}, Used: true}
+		return volume.SetGroup{Members: members, Copies: copies, Code: code, IDs: []cluster.ReplicaSetID{1, 2}, Used: true}
 	}
 	none, code := cluster.Code{}, cluster.Code{K: 2, M: 1}
 	loseFourth := func(s *member.StoreView) { s.Lost = s.ID == 4 }
@@ -25,7 +25,7 @@ func TestExposures(t *testing.T) {
 		"apart":                   {groups: []volume.SetGroup{group(2, none, 1, 4), group(1, code, 1, 4, 7)}},
 		"two of three copies":     {groups: []volume.SetGroup{group(3, none, 1, 2, 4)}},
 		"a class with one copy":   {groups: []volume.SetGroup{group(1, none, 1)}},
-		"an empty set":            {groups: []volume.SetGroup{{ReplicaSet: volume.ReplicaSet{Members: []cluster.StoreID{1, 2}, Copies: 2}}}},
+		"an empty set":            {groups: []volume.SetGroup{{Members: []cluster.StoreID{1, 2}, Copies: 2}}},
 		"unreadable already":      {groups: []volume.SetGroup{group(2, none, 4)}, change: loseFourth},
 		"the other nodes leave":   {groups: []volume.SetGroup{group(2, none, 1, 2)}, change: func(s *member.StoreView) { s.Draining = s.Node != "n1" }},
 		"a member is merely down": {groups: []volume.SetGroup{group(2, none, 1, 4)}, change: func(s *member.StoreView) { s.Up = s.ID != 4 }},

@@ -140,7 +140,7 @@ func (svc *cacheService) newCacheRun(names []string) (*cacheRun, error) {
 	for _, n := range r.Nodes() {
 		if n.Roles.Has(registry.RoleNFS) && n.State != registry.NodeRemoved && (len(names) == 0 || slices.Contains(names, string(n.ID))) {
 			run.nodes = append(run.nodes, n)
-			run.results = append(run.results, api.WarmResult{NodeCache: api.NodeCache{Node: n.ID}})
+			run.results = append(run.results, api.WarmResult{Node: n.ID})
 		}
 	}
 	for _, name := range names {

@@ -130,7 +130,7 @@ func (b *Backend) ClusterBackups(dump DumpFunc, log *slog.Logger) *backup.Cluste
 	svc := b.backups
 	return &backup.ClusterWorker{
 		Cluster: svc.member, Stores: svc.jobStores, Logger: log,
-		InnerCalls: backup.InnerCalls{Include: b.IncludeInBackup, JobsOf: b.BackupJobs},
+		Include: b.IncludeInBackup, JobsOf: b.BackupJobs,
 		Describe: func(ctx context.Context, withSecrets bool) (c backup.Configuration, err error) {
 			if c, err = svc.describeSettings(ctx, dump); err != nil {
 				return c, err

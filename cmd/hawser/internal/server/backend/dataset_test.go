@@ -68,7 +68,7 @@ func TestUnsealPostponesDeletions(t *testing.T) {
 	ctx, n := startMember(t, cluster.NewestLevel)
 	datasets, v := &datasetService{member: n}, n.Volumes()[0]
 	wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/d")}), "")
-	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Rule: lifecycle.Rule{Match: "*", DeleteAfter: time.Hour}}), "")
+	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Match: "*", DeleteAfter: time.Hour}), "")
 	d, err := datasets.Seal(ctx, "/main/d")
 	wantError(t, err, "")
 	wantError(t, v.Commit(ctx, volume.AdvanceSeal{ID: d.ID}), "")
@@ -92,7 +92,7 @@ func TestCancelImportPostponesDeletions(t *testing.T) {
 	root, err := importer.MakeRoot(ctx, v, "d")
 	wantError(t, err, "")
 	wantError(t, importer.Begin(ctx, v, importer.Spec{Remote: 1, Root: root}, false), "")
-	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Rule: lifecycle.Rule{Match: "*", DeleteAfter: time.Hour}}), "")
+	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Match: "*", DeleteAfter: time.Hour}), "")
 	if list, err := datasets.PreviewCancelImport(ctx, "/main/d"); err != nil || len(list) != 1 || !slices.Equal(list[0].Unprotected, []string{"d"}) {
 		t.Errorf("got the preview %+v, %v, want the rule to expose d", list, err)
 	}

@@ -29,7 +29,7 @@ func (svc *directoryService) Directory(ctx context.Context, name string) (*api.D
 	case a.Type != cluster.TypeDirectory:
 		return nil, cluster.ENOTDIR.Errorf("%q is a %s, not a directory", name, typeName(a.Type))
 	}
-	d := &api.Directory{Permissions: api.Permissions{Mode: a.Mode, UID: a.UID, GID: a.GID}, Empty: true, Sealed: v.View().Immutable(a.Ino)}
+	d := &api.Directory{Mode: a.Mode, UID: a.UID, GID: a.GID, Empty: true, Sealed: v.View().Immutable(a.Ino)}
 	v.View().ReadDir(a.Ino, 0, func(*volume.Dirent) bool {
 		d.Empty = false
 		return false

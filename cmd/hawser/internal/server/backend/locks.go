@@ -110,8 +110,10 @@ func heldLocks(vol *member.Volume, only cluster.Ino, clients clientRecords) iter
 			return more
 		}
 		emitLock := func(l *volume.LockInfo) bool {
-			h := heldLock{lock: vfs.Lock{Owner: vfs.LockOwner(l.Owner), Start: l.Start, End: l.End}}
-			h.Lock = api.Lock{LockHolder: clients.describe(l.Client, l.Wire), Inode: uint64(l.Ino), Type: "read", Start: l.Start}
+			h := heldLock{
+				lock: vfs.Lock{Owner: vfs.LockOwner(l.Owner), Start: l.Start, End: l.End},
+				Lock: api.Lock{LockHolder: clients.describe(l.Client, l.Wire), Inode: uint64(l.Ino), Type: "read", Start: l.Start},
+			}
 			if l.Exclusive {
 				h.Type = "write"
 			}

@@ -13,7 +13,7 @@ func TestMigrationIsDoneOnlyIfEveryEntryIsUpToDate(t *testing.T) {
 	for totals, want := range map[migrate.Totals]api.MigrationState{
 		{Lossy: 1}: api.MigrationDone, {Failed: 1}: api.MigrationIncomplete, {Changed: 1}: api.MigrationIncomplete,
 	} {
-		x := migrate.Migration{Cursor: migrate.Cursor{Phase: migrate.Done, Totals: totals}}
+		x := migrate.Migration{Phase: migrate.Done, Totals: totals}
 		if got := svc.describe(nil, "/main/copy", &x).State; got != want {
 			t.Errorf("a pass with %+v is %s, want %s", totals, got, want)
 		}

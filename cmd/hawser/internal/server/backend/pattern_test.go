@@ -5,9 +5,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 )
 
 // TestShellSetsNeedLevel7 checks that no pattern is stored while a node may still read it as its opposite.
@@ -15,14 +12,14 @@ func TestShellSetsNeedLevel7(t *testing.T) {
 	ctx, n := startMember(t, cluster.Level6)
 	rules, migrations := &lifecycleService{member: n}, &migrationService{member: n}
 	set := func(path, match string) error {
-		return errOf(rules.SetLifecycleRule(ctx, api.LifecycleRule{Path: path, Rule: lifecycle.Rule{Match: match, Keep: 1}, Confirmed: true}))
+		return errOf(rules.SetLifecycleRule(ctx, api.LifecycleRule{Path: path, Match: match, Keep: 1, Confirmed: true}))
 	}
 	const refusal = "need feature level 7"
 	wantError(t, set("/main", "[^f]*"), "")
 	wantError(t, set("/main", "[!f]*"), refusal)
 	wantError(t, set("/main/[[:digit:]]", "*"), refusal)
 	wantError(t, errOf(migrations.BeginMigration(ctx, api.MigrationRequest{
-		Location: source.Location{Source: "/old"}, FilePath: api.NewFilePath("/main/new"), Options: migrate.Options{Exclude: []string{"[!f]*"}},
+		Source: "/old", FilePath: api.NewFilePath("/main/new"), Exclude: []string{"[!f]*"},
 	})), refusal)
 	wantError(t, errOf(n.Upgrade().Finish(ctx)), "")
 	wantError(t, set("/main", "[!f]*"), "")

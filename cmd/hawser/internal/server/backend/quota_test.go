@@ -34,7 +34,7 @@ func TestDefaultQuotaRequests(t *testing.T) {
 	ctx, n := startMember(t, cluster.NewestLevel)
 	quotas, one, hour := &quotaService{member: n}, new(uint64(1)), new(time.Hour)
 	for _, dir := range []string{"/main/a", "/main/b"} {
-		req := api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: api.Permissions{Mode: 0o700, UID: 7}}
+		req := api.DirectoryRequest{FilePath: api.NewFilePath(dir), Mode: 0o700, UID: 7}
 		wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, req), "")
 	}
 	for want, req := range map[string]api.QuotaRequest{

@@ -310,7 +310,7 @@ func (w *pathScrub) reportStranded(b *volume.Blob, set *volume.ReplicaSet) {
 		return // freed meanwhile
 	}
 	lost := scrub.Problem{Key: cluster.BlobKey{Group: w.g, Blob: b.Stored}, Missing: true, Text: "has no known intact copy: see `hawser check --lost`"}
-	w.d.record(former[0], &scrub.Result{Counts: scrub.Counts{Missing: 1, Failed: 1}, Problems: []scrub.Problem{lost}})
+	w.d.record(former[0], &scrub.Result{Missing: 1, Failed: 1, Problems: []scrub.Problem{lost}})
 }
 
 func (w *pathScrub) flush() {

@@ -21,7 +21,7 @@ var restoreStates = map[volume.RestoreState]api.RestoreState{
 
 func describeRestore(v *member.Volume, r *volume.Restore) api.Restore {
 	out := api.Restore{
-		RestoreRef: api.RestoreRef{Volume: v.Name(), ID: r.ID}, FilePath: api.NewFilePath(r.Path),
+		Volume: v.Name(), ID: r.ID, FilePath: api.NewFilePath(r.Path),
 		State: restoreStates[r.State], Files: r.Files, Dirs: r.Dirs, Bytes: r.Bytes,
 	}
 	if _, ok := v.View().Lookup(r.Dir, r.TempName()); ok {

@@ -15,7 +15,7 @@ import (
 // TestWaitingRuleIsAProblem stores two activities of a rule. Only the wait for a close must be a problem, with its file and client.
 func TestWaitingRuleIsAProblem(t *testing.T) {
 	ctx, n := startMember(t, cluster.NewestLevel)
-	v, spec := n.Volumes()[0], lifecycle.Spec{Rule: lifecycle.Rule{Match: "*", DeleteAfter: time.Hour}}
+	v, spec := n.Volumes()[0], lifecycle.Spec{Match: "*", DeleteAfter: time.Hour}
 	wantError(t, lifecycle.Set(ctx, v, spec), "")
 	problemsWith := func(activity string) problem.List {
 		_, err := durable.Update(ctx, v, spec.Key(), func(j *volume.Job) error {

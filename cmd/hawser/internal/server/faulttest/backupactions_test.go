@@ -178,7 +178,7 @@ func updateStandby(w *world) bool {
 	}
 	w.needBackup()
 	w.note("follow the backups")
-	administer(w, w.admin().RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Options: backup.Options{Follow: true}})
+	administer(w, w.admin().RestoreBackup, api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Follow: true})
 	w.standby = true
 	w.expectStandby()
 	return true

@@ -81,7 +81,7 @@ func billyCrossesJunction(c *testCluster) {
 	fs := c.dialBilly("a", "/in-b")
 	defer func() { c.must(fs.Close()) }()
 	c.must(fs.MkdirAll("far", 0o755))
-	junction := api.JunctionRequest{FilePath: api.FilePath{Path: "/in-b/far"}, Volume: "in-c"}
+	junction := api.JunctionRequest{Path: "/in-b/far", Volume: "in-c"}
 	c.must(errOf(c.inPool("b")[0].node.Backend().AddJunction(c.ctx(), junction)))
 
 	c.must(util.WriteFile(fs, "far/dir/f", []byte("far"), 0o644))

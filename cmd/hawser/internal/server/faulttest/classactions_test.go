@@ -21,10 +21,10 @@ func convert(w *world) bool {
 }
 
 func offload(w *world) bool {
-	return w.convertSomething(api.Class{Tier: api.Tier{Remote: remoteName, RemoteAfter: "1s"}})
+	return w.convertSomething(api.Class{Remote: remoteName, RemoteAfter: "1s"})
 }
 
-func recall(w *world) bool { return w.convertSomething(api.Class{Tier: api.Tier{Remote: "none"}}) }
+func recall(w *world) bool { return w.convertSomething(api.Class{Remote: "none"}) }
 
 // convertSomething starts to convert an area or an entry. Earlier conversions may still be running.
 func (w *world) convertSomething(class api.Class) bool {

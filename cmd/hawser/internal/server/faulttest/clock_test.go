@@ -201,8 +201,10 @@ func (c *testCluster) promise(m *machine, p promise) promise {
 
 // runPurgeRule sets the purge rule of a promise, which makes it run.
 func (c *testCluster) runPurgeRule(p promise) {
-	rule := api.LifecycleRule{Path: path.Join(c.load.path, p.scratch()), Confirmed: true}
-	rule.Rule = lifecycle.Rule{Match: "*", PurgeAfter: clockStep / 2}
+	rule := api.LifecycleRule{
+		Path: path.Join(c.load.path, p.scratch()), Confirmed: true,
+		Rule: lifecycle.Rule{Match: "*", PurgeAfter: clockStep / 2},
+	}
 	c.retry("lifecycle set", func() error {
 		_, err := c.leader(mainVolume).node.Backend().SetLifecycleRule(c.ctx(), rule)
 		return err

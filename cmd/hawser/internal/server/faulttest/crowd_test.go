@@ -95,8 +95,8 @@ func newCrowd(c *testCluster, node *machine, size int) *crowd {
 		m.version, m.owner = w.version(i), fmt.Appendf(nil, "crowd %d", i)
 		first := uint64(i) * counterSize
 		cr.clients = append(cr.clients, &crowdClient{
-			locker: locker{life: &life{mount: m}, lockers: shared},
-			slot:   wish{first: first, last: first + counterSize - 1, exclusive: true},
+			life: &life{mount: m}, lockers: shared,
+			slot: wish{first: first, last: first + counterSize - 1, exclusive: true},
 		})
 	}
 	return cr

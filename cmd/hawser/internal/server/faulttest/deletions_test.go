@@ -10,7 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -67,7 +66,7 @@ func TestBackupIsNoUse(t *testing.T) {
 		w := newEmptyWorld(c, 1)
 		defer w.unmount()
 		w.mkdir("scratch")
-		administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain("scratch"), Rule: lifecycle.Rule{Match: "*", PurgeAfter: 24 * time.Hour}})
+		administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain("scratch"), Match: "*", PurgeAfter: 24 * time.Hour})
 		w.must(w.write("scratch/f", 0, largeContents))
 		lastUse := func() cluster.Time {
 			for range 3 { // a front-end commits access times every 10 s

@@ -66,7 +66,7 @@ func sampleAt(name string) []byte { return bytes.Repeat([]byte(name), sampleSize
 
 // fill creates the directory of a class, with one copy of each of count files. It returns their paths, shuffled.
 func (s *trainingSite) fill(class api.Class, mode uint32, count int) (names []string) {
-	s.must(s.admin().CreateDirectory(s.ctx(), api.DirectoryRequest{FilePath: api.NewFilePath(class.Path), Permissions: api.Permissions{Mode: mode}}))
+	s.must(s.admin().CreateDirectory(s.ctx(), api.DirectoryRequest{FilePath: api.NewFilePath(class.Path), Mode: mode}))
 	class.Copies = 1
 	s.retry("class set", func() error { return errOf(s.admin().SetClass(s.ctx(), class)) })
 	dir, err := s.root.Walk(s.ctx(), class.Path)

@@ -12,7 +12,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/support"
@@ -278,7 +277,7 @@ func (g *grown) reportRows() []growthRow {
 func (g *grown) settingRows() []growthRow {
 	a := &g.admin
 	address := api.AddressRequest{Address: "10.0.0.101"}
-	claims := api.DirectoryRequest{FilePath: api.NewFilePath("/main/claims"), Permissions: api.Permissions{Mode: 0o755}}
+	claims := api.DirectoryRequest{FilePath: api.NewFilePath("/main/claims"), Mode: 0o755}
 	worker := api.AttachedNode{Name: "worker", Address: clientAddr}
 	exports := api.ExportRequest{Action: api.ExportAdd, Exports: []api.Export{{Path: "/main/work", Clients: []string{"10.0.0.201(rw)"}}}}
 	counted := func(dir string) rowStep {
@@ -340,8 +339,8 @@ func (g *grown) treeRows() []growthRow {
 	rollback := api.RollbackRequest{FilePath: work, Snapshot: snapshot.Name}
 	removing := asking(a.RemoveTree, api.RemoveTreeRequest{FilePath: restored})
 	junction := api.JunctionRequest{FilePath: api.NewFilePath("/main/inner"), Volume: "inner"}
-	keepOne := api.LifecycleRule{Path: "/main/runs", Rule: lifecycle.Rule{Match: "e*", Marker: "c", Settle: time.Second, Keep: 1}, Confirmed: true}
-	purge := api.LifecycleRule{Path: "/main/old", Rule: lifecycle.Rule{Match: "*", PurgeAfter: 1000 * time.Hour}, Confirmed: true}
+	keepOne := api.LifecycleRule{Path: "/main/runs", Match: "e*", Marker: "c", Settle: time.Second, Keep: 1, Confirmed: true}
+	purge := api.LifecycleRule{Path: "/main/old", Match: "*", PurgeAfter: 1000 * time.Hour, Confirmed: true}
 	converting := func(class api.Class) rowStep {
 		class.Path, class.Convert = "/main/cold", true
 		return asking(a.SetClass, class)
@@ -370,7 +369,7 @@ func (g *grown) treeRows() []growthRow {
 		preparation(g.creating("runs"), g.creating("runs/e1"), g.creating("runs/e2"), settling),
 		grows(byChange, "PreviewLifecycleRule", asking(a.PreviewLifecycleRule, keepOne)),
 		grows(constant, "CheckCopyDestination",
-			telling(a.CheckCopyDestination, api.LifecycleRule{Path: keepOne.Path, Rule: lifecycle.Rule{Match: "e*", CopyTo: remoteName + ":" + copyPrefix}})),
+			telling(a.CheckCopyDestination, api.LifecycleRule{Path: keepOne.Path, Match: "e*", CopyTo: remoteName + ":" + copyPrefix})),
 		grows(byChange, "SetLifecycleRule, lifecycle record", asking(a.SetLifecycleRule, keepOne),
 			polling(a.Directory, "/main/runs/e1", func(d *api.Directory) bool { return d == nil })),
 		grows(constant, "ChangeDeletions, DeletionStops, DeletionLog",
@@ -383,7 +382,7 @@ func (g *grown) treeRows() []growthRow {
 
 		grows(byChange, "Conversions, class conversion", converting(api.Class{Code: "2+1"}), converted),
 		grows(byChange, "erasure coding", g.creating("cold/coded"), settling),
-		grows(byChange, "offloading", converting(api.Class{Tier: api.Tier{Remote: remoteName, RemoteAfter: "1s"}}), converted, settling),
+		grows(byChange, "offloading", converting(api.Class{Remote: remoteName, RemoteAfter: "1s"}), converted, settling),
 		grows(constant, "CancelConversion", converting(api.Class{Copies: 3}), telling(a.CancelConversion, api.ConversionRequest{Path: "/main/cold"})),
 		grows(byChange, "object deletion", asking(a.RemoveTree, api.RemoveTreeRequest{FilePath: api.NewFilePath("/main/cold"), Now: true}), settling),
 
@@ -442,7 +441,7 @@ func (g *grown) backupRows() []growthRow {
 	all := api.BackupRequest{Location: backupLocation}
 	keepOne := backup.Retention{Keep: 1}
 	extract := api.BackupRequest{Location: backupLocation, Source: new(api.NewFilePath("/main/work")), Target: new(api.NewFilePath("/main/extracted"))}
-	follow := api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Options: backup.Options{Follow: true}}
+	follow := api.BackupRequest{Location: backupLocation, Volume: standbyVolume, Follow: true}
 	return []growthRow{
 		grows(linear, "CreateBackup, backup record: the first backup", creating, finished, settling),
 		grows(bySnapshots(15), "backup record: with --keep, while nothing has expired", g.changingOneFile, creating, finished, settling),
@@ -453,8 +452,8 @@ func (g *grown) backupRows() []growthRow {
 		grows(byChange, "extract record", asking(a.RestoreBackup, extract), finished),
 		grows(linear, "VerifyBackups, verify record", asking(a.VerifyBackups, all), finished),
 		grows(linear, "MaintainBackups",
-			asking(a.MaintainBackups, api.MaintenanceRequest{Type: backup.TypeVerify, BackupRequest: api.BackupRequest{Location: backupLocation, Volume: "main"}}), finished),
-		grows(linear, "PruneBackups, prune record", asking(a.PruneBackups, api.BackupRequest{Location: backupLocation, Options: backup.Options{Retention: keepOne}}), finished),
+			asking(a.MaintainBackups, api.MaintenanceRequest{Type: backup.TypeVerify, Location: backupLocation, Volume: "main"}), finished),
+		grows(linear, "PruneBackups, prune record", asking(a.PruneBackups, api.BackupRequest{Location: backupLocation, Retention: keepOne}), finished),
 		grows(linear, "RestoreBackup, restore record", asking(a.RestoreBackup, follow), finished),
 		preparation(idling(30 * time.Second)),
 		grows(constant, "PreviewPromote, PromoteVolume", asking(a.PreviewPromote, standbyVolume), asking(a.PromoteVolume, api.PromoteRequest{Volume: standbyVolume}), finished),

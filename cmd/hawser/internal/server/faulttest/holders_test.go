@@ -102,7 +102,7 @@ func recoverUnlistedHolder(c *testCluster) {
 	v, err := node.Member().Volume(id)
 	c.must(err)
 	e, _ := v.View().Lookup(cluster.RootIno, "old")
-	owner := nlmhost.Owner{Host: nlmhost.Host{Addr: netip.MustParseAddr("203.0.113.1"), Name: "daemon"}}
+	owner := nlmhost.Owner{Addr: netip.MustParseAddr("203.0.113.1"), Name: "daemon"}
 	lock := volume.Lock{Ino: e.Ino, Owner: volume.LockOwner{1}, Client: cluster.FirstNLMClient, Wire: owner.Encode(), Exclusive: true}
 	c.must(v.Commit(c.ctx(), lock))
 

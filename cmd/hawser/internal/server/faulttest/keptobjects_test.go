@@ -24,7 +24,7 @@ var largeContents = bytes.Repeat([]byte("data"), 25_000)
 func (w *world) writeCold(dir string) (keys []string) {
 	earlier := w.bucket.keysBelow(tier.Root)
 	w.mkdir(dir)
-	administer(w, w.admin().SetClass, api.Class{Path: inMain(dir), Tier: api.Tier{Remote: remoteName, RemoteAfter: "1s"}})
+	administer(w, w.admin().SetClass, api.Class{Path: inMain(dir), Remote: remoteName, RemoteAfter: "1s"})
 	w.must(w.write(dir+"/f", 0, largeContents))
 	w.await(func() string {
 		keys = slices.DeleteFunc(w.bucket.keysBelow(tier.Root), func(key string) bool { return slices.Contains(earlier, key) })

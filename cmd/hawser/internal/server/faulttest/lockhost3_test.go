@@ -63,7 +63,7 @@ func (l *hostLease) callNLM(proc uint32, k *modelLock, reclaim bool) error {
 	h := l.host
 	args := nlmArgs{
 		host: h.name, state: h.nsmState(), fh: k.fh, owner: fmt.Appendf(nil, "1@%s", h.name), process: 1,
-		wish: wish{last: math.MaxInt64 - 1, exclusive: !k.shared}, reclaim: reclaim,
+		last: math.MaxInt64 - 1, exclusive: !k.shared, reclaim: reclaim,
 	}
 	for {
 		err := l.call3(func(ctx context.Context, c calls3) error { return c.nlm(ctx, proc, args) })

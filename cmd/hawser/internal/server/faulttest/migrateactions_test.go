@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 )
 
 // migrationSources is the directory that all nodes may read, below the cluster's.
@@ -77,8 +75,8 @@ func (w *world) beginMigration(name string) {
 	e := w.live[name]
 	e.files, e.state = tree{name: {files: e.origin.files}}.clone()[name].files, importing
 	req := api.MigrationRequest{
-		Location: source.Location{Source: e.origin.dir}, FilePath: api.NewFilePath(inMain(name)),
-		Options: migrate.Options{Delete: true, Overwrite: true, Exclude: []string{excludedPattern}, Verify: w.rng.IntN(2) == 0}, Force: true,
+		Source: e.origin.dir, FilePath: api.NewFilePath(inMain(name)),
+		Delete: true, Overwrite: true, Exclude: []string{excludedPattern}, Verify: w.rng.IntN(2) == 0, Force: true,
 	}
 	req.Trash = new(time.Duration) // a name in the trash would still count as a hard link
 	req.Groups = w.groupMap()

@@ -10,8 +10,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/problem"
 )
@@ -30,7 +28,7 @@ func migrateBesideOthers(w *world) bool {
 		w.must(os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
 		w.must(os.WriteFile(filepath.Join(dir, file), data, 0o644))
 	}
-	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: api.NewFilePath(inMain(name)), Force: true}
+	req := api.MigrationRequest{Source: dir, FilePath: api.NewFilePath(inMain(name)), Force: true}
 	var last api.Migration
 	unlessEnded := func() (missing string) {
 		m, err := w.admin().Migration(w.ctx(), inMain(name))
@@ -102,7 +100,7 @@ func migrateIntoBrake(w *world) bool {
 		}
 		return ""
 	}
-	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: at, Options: migrate.Options{Delete: true}}
+	req := api.MigrationRequest{Source: dir, FilePath: at, Delete: true}
 	administer(w, w.admin().BeginMigration, req)
 	w.await(func() string { return unlessIn(api.MigrationDone, lost+1) })
 	for i := range lost {
@@ -158,7 +156,7 @@ func migrateDisplacing(w *world) bool {
 		}
 		return ""
 	}
-	req := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: at, Options: migrate.Options{Delete: true}}
+	req := api.MigrationRequest{Source: dir, FilePath: at, Delete: true}
 	administer(w, w.admin().BeginMigration, req)
 	w.await(func() string { return unlessIn(api.MigrationDone, "current", "next") })
 	nfs, displaced := w.nfs(), inMain(path.Join(name, "current"))

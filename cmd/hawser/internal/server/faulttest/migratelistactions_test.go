@@ -44,7 +44,7 @@ func migrateList(w *world) bool {
 
 	req := api.MigrationRequest{
 		Location: last.Location, FilePath: last.FilePath, Trash: new(time.Duration),
-		Options: migrate.Options{Delete: true, Overwrite: true, Exclude: last.Exclude, FilesFrom: true},
+		Delete: true, Overwrite: true, Exclude: last.Exclude, FilesFrom: true,
 	}
 	begin := func(ctx context.Context, paths []source.Name) (api.Migration, error) {
 		m, err := w.admin().BeginMigration(ctx, req)

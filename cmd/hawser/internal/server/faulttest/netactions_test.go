@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -31,7 +30,7 @@ func purgeAndUndo(w *world) bool {
 	dir, at := path.Join(top, "user"), api.NewFilePath(inMain(top)+"/*")
 	w.note("clone %s into %s, and undo its purge", from, dir)
 	w.mkdir(top)
-	rule := api.LifecycleRule{Path: at.Path, Rule: lifecycle.Rule{Match: "*", PurgeAfter: time.Second, Trash: time.Hour}, Confirmed: true}
+	rule := api.LifecycleRule{Path: at.Path, Match: "*", PurgeAfter: time.Second, Trash: time.Hour, Confirmed: true}
 	administer(w, w.admin().SetLifecycleRule, rule)
 	administer(w, w.admin().ChangeDeletions, api.DeletionsRequest{FilePath: at, Action: api.PauseDeletions})
 	w.mkdir(dir)

@@ -489,8 +489,8 @@ func (c *testCluster) recoverWithVanishedHosts() {
 func (c *testCluster) addColdDirectory(m *machine) {
 	admin := m.node.Backend()
 	c.must(errOf(admin.AddRemote(c.ctx(), bucketRequest(remoteName))))
-	c.must(admin.CreateDirectory(c.ctx(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/cold"), Permissions: api.Permissions{Mode: 0o777}}))
-	c.must(errOf(admin.SetClass(c.ctx(), api.Class{Path: "/main/cold", Tier: api.Tier{Remote: remoteName, RemoteAfter: "1s"}})))
+	c.must(admin.CreateDirectory(c.ctx(), api.DirectoryRequest{FilePath: api.NewFilePath("/main/cold"), Mode: 0o777}))
+	c.must(errOf(admin.SetClass(c.ctx(), api.Class{Path: "/main/cold", Remote: remoteName, RemoteAfter: "1s"})))
 }
 
 // writeColdFile creates a file in /main/cold, and waits for its object.

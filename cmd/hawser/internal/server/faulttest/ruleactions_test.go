@@ -40,7 +40,7 @@ func (w *world) setRuleOf(area string) {
 
 func removeRules(w *world) {
 	for _, area := range sortedKeys(w.rules) {
-		administer(w, w.admin().RemoveLifecycleRule, api.LifecycleRule{Path: inMain(area), Rule: lifecycle.Rule{Match: "e*"}, Confirmed: true}, cluster.ENOENT)
+		administer(w, w.admin().RemoveLifecycleRule, api.LifecycleRule{Path: inMain(area), Match: "e*", Confirmed: true}, cluster.ENOENT)
 	}
 	clear(w.rules)
 }

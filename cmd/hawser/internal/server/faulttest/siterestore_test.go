@@ -54,7 +54,7 @@ func (w *world) restoreSite() {
 
 // restoreUnderFaults repeats the command until it has ended. partial lets it omit a volume without a backup.
 func (w *world) restoreUnderFaults(partial bool) (command *clitree.ClusterRestore) {
-	req := api.BackupRequest{Location: siteLocation, Options: backup.Options{Partial: partial}}
+	req := api.BackupRequest{Location: siteLocation, Partial: partial}
 	disturbances := 9 // they include a crash
 	w.retry("the restore", func() error {
 		command = &clitree.ClusterRestore{Client: &api.Client{Endpoints: *w.admin()}, Request: req, TakeOver: true, Notice: func(string) {}}

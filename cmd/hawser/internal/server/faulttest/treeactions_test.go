@@ -110,7 +110,7 @@ func scanEntry(w *world) bool {
 			return err
 		}
 		names = nil
-		_, err = w.admin().Find(w.ctx(), api.FindRequest{Path: inMain(name), Filter: treescan.Filter{Types: "f"}}, func(e api.FindEvent) {
+		_, err = w.admin().Find(w.ctx(), api.FindRequest{Path: inMain(name), Types: "f"}, func(e api.FindEvent) {
 			for _, l := range e.Listings {
 				for _, base := range l.All() {
 					names = append(names, string(base))
@@ -148,7 +148,7 @@ func purgeScratch(w *world) bool {
 	_, err := w.readAll(nfs, w.handle(nfs, inMain(path.Join(dir, "read"))))
 	w.must(err)
 	w.await(func() string { // a crash would lose the read until then
-		read := api.FindRequest{Path: inMain(path.Join(dir, "read")), Filter: treescan.Filter{AccessedAfter: created}}
+		read := api.FindRequest{Path: inMain(path.Join(dir, "read")), AccessedAfter: created}
 		if found, _ := w.admin().Find(w.ctx(), read, func(api.FindEvent) {}); found.Matches == 0 {
 			return "the read is not recorded"
 		}
@@ -167,7 +167,7 @@ func purgeScratch(w *world) bool {
 
 func removeScratch(w *world) {
 	if w.purging {
-		administer(w, w.admin().RemoveLifecycleRule, api.LifecycleRule{Path: inMain(scratchArea), Rule: lifecycle.Rule{Match: "*"}}, cluster.ENOENT)
+		administer(w, w.admin().RemoveLifecycleRule, api.LifecycleRule{Path: inMain(scratchArea), Match: "*"}, cluster.ENOENT)
 		administer(w, w.admin().RemoveTree, api.RemoveTreeRequest{FilePath: api.NewFilePath(inMain(scratchArea)), Now: true, MissingOK: true})
 		w.await(func() string { return w.unlessFreed(scratchArea) })
 	}

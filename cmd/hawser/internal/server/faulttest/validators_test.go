@@ -40,9 +40,9 @@ func TestUpkeepKeepsValidators(t *testing.T) {
 		})
 		convert(api.Class{Copies: 2, Code: "2+1"})
 		u.step("encoding", func(b api.FileBlob) bool { return b.Need == 2 || b.Len < 64<<10 }) // a small blob stays replicated
-		convert(api.Class{Tier: api.Tier{Remote: remoteName, RemoteAfter: "1s"}})
+		convert(api.Class{Remote: remoteName, RemoteAfter: "1s"})
 		u.step("the cold tier", func(b api.FileBlob) bool { return b.State == "offloaded" })
-		convert(api.Class{Tier: api.Tier{Remote: "none"}})
+		convert(api.Class{Remote: "none"})
 		u.step("a recall", func(b api.FileBlob) bool { return b.Remote == "" })
 
 		administer(w, w.admin().Seal, inMain("two/kept"))

@@ -57,7 +57,7 @@ func TestRandomLayouts(t *testing.T) {
 		for i := range in.Sets {
 			set := &in.Sets[i]
 			set.ID = cluster.ReplicaSetID(i + 1)
-			c.Sets = append(c.Sets, Set{ID: set.ID, Members: set.Members, Form: Form{Copies: set.Copies, Code: set.Code}})
+			c.Sets = append(c.Sets, Set{ID: set.ID, Members: set.Members, Copies: set.Copies, Code: set.Code})
 		}
 		rackOf := map[cluster.StoreID]string{}
 		for _, d := range s.stores {

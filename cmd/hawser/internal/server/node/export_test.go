@@ -189,7 +189,7 @@ func decorate(t *testing.T, n *testNode) {
 		_, err = c.Symlink(ctx, sub, "link", "deep/file")
 		must(err)
 		must(c.Setattr(ctx, file, client.Stateid{}, &client.SetAttr{
-			Mode: client.Ptr(uint32(0o640)), Mtime: client.Ptr(time.Unix(1_000_000_000, 5)),
+			Mode: new(uint32(0o640)), Mtime: new(time.Unix(1_000_000_000, 5)),
 		}))
 	})
 }

@@ -312,7 +312,7 @@ func TestJunctionsSettle(t *testing.T) {
 			Parent: 1, Target: cluster.VolumeID(target.ID), Path: "/" + state.name, Dirs: []registry.JunctionDir{{Ino: e.Ino, Gen: e.Gen}},
 		}))
 		if state.pinned {
-			ns.is("pin", main.Commit(ctx, volume.PinJunction{Junction: volume.Junction{ID: j.ID, Path: j.Path, Dirs: []cluster.Ino{e.Ino}}}), nil)
+			ns.is("pin", main.Commit(ctx, volume.PinJunction{ID: j.ID, Path: j.Path, Dirs: []cluster.Ino{e.Ino}}), nil)
 		}
 		if state.removing {
 			record(&registry.AdvanceJunction{ID: j.ID, State: registry.JunctionRemoving})

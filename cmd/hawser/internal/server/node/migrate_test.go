@@ -14,7 +14,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/conf"
@@ -119,7 +118,7 @@ func TestMigration(t *testing.T) {
 		})
 	}
 
-	local := api.MigrationRequest{Location: source.Location{Source: dir}, FilePath: api.NewFilePath("/main/local")}
+	local := api.MigrationRequest{Source: dir, FilePath: api.NewFilePath("/main/local")}
 	if _, err := n.BeginMigration(within(t), local); !errors.Is(err, cluster.EPERM) {
 		t.Errorf("from a directory that n1 may not read: %v", err)
 	}
@@ -138,8 +137,8 @@ func TestMigration(t *testing.T) {
 	before = n.servedState("/main/local")
 	for _, version := range source.Versions {
 		remote := api.MigrationRequest{
-			Location: source.Location{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/local", Version: version},
-			Options:  migrate.Options{Verify: true, Parallel: 1},
+			Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/local", Version: version,
+			Verify: true, Parallel: 1,
 		}
 		m, report := n.migrate(remote, "/main/v"+version)
 		if check(m.Path); m.Files != 5 || m.Verified != m.Bytes || (version == "4.2") != (report == nil) {
@@ -151,7 +150,7 @@ func TestMigration(t *testing.T) {
 	}
 
 	// The source contains the destination.
-	whole := api.MigrationRequest{Location: source.Location{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/local"}}
+	whole := api.MigrationRequest{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/local"}
 	if _, report := n.migrate(whole, "/main/local/self"); !slices.Equal(report, []string{"skipped /main/local/self/self"}) {
 		t.Errorf("the report of a copy into its source is %q", report)
 	}

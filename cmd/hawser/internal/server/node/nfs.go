@@ -43,7 +43,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 // objectReader returns the reader of remote blobs for clients.
 func (n *Node) objectReader() *tier.FirstReads {
 	return &tier.FirstReads{
-		Reader: tier.Reader{Open: n.remotes.Open, Report: n.remotes.Report}, OpenForJob: n.remotes.OpenForJob,
+		Open: n.remotes.Open, Report: n.remotes.Report, OpenForJob: n.remotes.OpenForJob,
 		Commit: func(ctx context.Context, id cluster.VolumeID, c fsm.Body) error {
 			v, err := n.member.Volume(id)
 			if err != nil {

@@ -337,10 +337,8 @@ func TestDrainNode(t *testing.T) {
 	eventually(t, "nothing is put there", func() bool {
 		for _, s := range x.sets(n) {
 			if s.State == volume.Writable {
-				for _, m := range s.Members {
-					if m == id {
-						return false
-					}
+				if slices.Contains(s.Members, id) {
+					return false
 				}
 			}
 		}

@@ -68,9 +68,11 @@ func TestAdminAcrossPools(t *testing.T) {
 
 	must(nil, far.CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/j")}))
 	must(far.AddJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath("/main/j"), Volume: "v"}))
-	must(nil, near.CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/j/d"), Permissions: api.Permissions{Mode: 0o777}}))
-	local := api.MigrationRequest{FilePath: api.NewFilePath("/main/j/m")}
-	local.Source = backups
+	must(nil, near.CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/j/d"), Mode: 0o777}))
+	local := api.MigrationRequest{
+		FilePath: api.NewFilePath("/main/j/m"),
+		Source:   backups,
+	}
 	refused("only a node that serves volume v")(near.BeginMigration(ctx, local))
 	near.use(func(c *client.Client) { writeFiles(t, c, "/main") })
 	far.use(func(c *client.Client) {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/selfservice"
@@ -277,7 +276,7 @@ func testRulesAndQuotas(t *testing.T, n *testNode, u selfServiceUsers, dir strin
 	u.owner.expect(dir+"/.hawser/usage", "bytes files", "1000 4")
 
 	const age = 30 * 24 * time.Hour
-	rule := api.LifecycleRule{Path: "/main/" + scratch, Rule: lifecycle.Rule{Match: "*", PurgeAfter: age}, Confirmed: true}
+	rule := api.LifecycleRule{Path: "/main/" + scratch, Match: "*", PurgeAfter: age, Confirmed: true}
 	succeed(t, errorOf(n.SetLifecycleRule(ctx, rule)))
 	u.owner.awaitStatus(scratch+"/set", "seal blocker purge_after", "none rule 30d")
 	for _, tree := range []string{dir, scratch, scratch + "/set"} {
@@ -382,7 +381,7 @@ func testStatusOfLargeTree(t *testing.T, n *testNode, u selfServiceUsers, dir st
 	for i := range 17_000 {
 		succeed(t, errorOf(u.owner.Symlink(t.Context(), top, strconv.Itoa(i), "f")))
 	}
-	rule := api.LifecycleRule{Path: "/main/" + dir, Rule: lifecycle.Rule{Match: "*", PurgeAfter: 24 * time.Hour}}
+	rule := api.LifecycleRule{Path: "/main/" + dir, Match: "*", PurgeAfter: 24 * time.Hour}
 	succeed(t, errorOf(n.SetLifecycleRule(within(t), rule)))
 	u.owner.expect(dir+"/.hawser/status", "purge_next cold", "unknown no")
 	u.owner.expect(dir+"/.hawser/scan", "files", "17002")

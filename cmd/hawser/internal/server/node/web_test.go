@@ -147,7 +147,7 @@ func TestHistorySurvivesRestart(t *testing.T) {
 		page, err := io.ReadAll(resp.Body)
 		return err == nil && strings.Contains(string(page), "Chart: copies=1")
 	})
-	point := monitor.Point{Time: time.Now().Add(-30 * time.Minute), Rates: monitor.Rates{Throughput: monitor.Throughput{Read: 42}}}
+	point := monitor.Point{Time: time.Now().Add(-30 * time.Minute), Read: 42}
 	n.monitor.RestorePoints([]monitor.Point{point})
 	n.stop()
 

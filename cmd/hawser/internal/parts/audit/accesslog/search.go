@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -72,9 +73,7 @@ func (q Query) Merge(pages ...Page) Page {
 		if p.ContinueUntil.After(all.ContinueUntil) {
 			all.ContinueUntil = p.ContinueUntil
 		}
-		for node, begins := range p.Begins {
-			all.Begins[node] = begins
-		}
+		maps.Copy(all.Begins, p.Begins)
 	}
 	all.Records = slices.DeleteFunc(all.Records, func(r Record) bool { return r.Time.Before(all.ContinueUntil) })
 	slices.SortStableFunc(all.Records, func(a, b Record) int { return a.Time.Compare(b.Time) })

@@ -103,9 +103,10 @@ func (c *compound) checkForeignStateid(sid state.Stateid, access uint32) proto.S
 
 // writeDirect writes to the current file as a data server, always synchronously.
 //
-// It answers DATA_SYNC unless the client asks for more. Only then does Linux send a LAYOUTCOMMIT, from which it
-// learns the change attribute of its own writes. Otherwise it would take them for another client's, and drop its cache.
-func (c *compound) writeDirect(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+// It answers FILE_SYNC, although Linux then takes its own writes for another client's, and drops its cache.
+// After DATA_SYNC, Linux can put off its LAYOUTCOMMIT until the close, and takes the change attribute in that reply
+// for the result of its own writes. It would miss another client's update, and its next write would undo that update.
+func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifier, error) {
 	ctx, cancel := context.WithTimeout(c.call.Context(), c.arrived+directWriteTimeout-time.Since(lapEpoch))
 	defer cancel()
 	r := vfs.NewRequest(ctx, *c.req.Cred())
@@ -114,9 +115,9 @@ func (c *compound) writeDirect(off uint64, p []byte, how vfs.Stability) (vfs.Sta
 	r.SetOp(c.index)
 	r.SetClient(c.sender())
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
-	_, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
+	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
 	if m := c.p.cfg.Meter; m != nil && err == nil {
 		m.directWritten.Add(uint64(len(p)))
 	}
-	return max(how, vfs.DataSync), verifier, err
+	return done, verifier, err
 }

@@ -261,7 +261,7 @@ func (c *compound) write() proto.Status {
 
 func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
 	if c.layout != nil {
-		return c.writeDirect(off, p, how)
+		return c.writeDirect(off, p)
 	}
 	c.noteBypass(off, proto.ShareAccessWrite)
 	c.req.SetClient(c.sender())

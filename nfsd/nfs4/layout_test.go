@@ -275,19 +275,19 @@ func TestDataServerChecks(t *testing.T) {
 	})
 }
 
-// TestDataServerStability checks that a data server stores each WRITE before its reply, and says DATA_SYNC unless
-// the client asks for more. Linux keeps its cache of the file only after that answer.
+// TestDataServerStability checks that a data server stores each WRITE before its reply, and says FILE_SYNC.
+// After any weaker answer, Linux can miss another client's update.
 func TestDataServerStability(t *testing.T) {
 	layoutTest(t, func(t *testing.T, x *layoutRig) {
 		l := x.layout(x.file.sid, proto.LayoutIOModeRW)
-		for asked, want := range map[uint32]uint32{proto.Unstable: proto.DataSync, proto.DataSync: proto.DataSync, proto.FileSync: proto.FileSync} {
+		for _, asked := range []uint32{proto.Unstable, proto.DataSync, proto.FileSync} {
 			st, d := x.ds.one(l.fh, proto.OpWrite, writeOp(x.file.sid, 0, asked, []byte("data")))
 			if st != proto.OK {
 				t.Fatal(st)
 			}
 			d.Uint32() // the count
-			if got := d.Uint32(); got != want {
-				t.Errorf("a WRITE that asks for the stability %d gets %d, want %d", asked, got, want)
+			if got := d.Uint32(); got != proto.FileSync {
+				t.Errorf("a WRITE that asks for the stability %d gets %d, want FILE_SYNC", asked, got)
 			}
 			if x.striped.dirty.Load() {
 				t.Errorf("a WRITE that asks for the stability %d is not stored", asked)

@@ -36,10 +36,6 @@ type LateCloseFS interface {
 	CloseLater(f File, other StateID) bool
 	// FinishCloses waits for the deletions that are queued for f.
 	FinishCloses(ctx context.Context, f File) error
-	// ClientStatesIn is FS.ClientStates for one volume. It finds nothing in one that is not mounted.
-	//
-	// Deprecated: Use FS.ClientStates.
-	ClientStatesIn(r *Request, id VolumeID, client uint64, fn func(File, State) bool) error
 }
 
 // An OpenWatcher is a Watcher with a further method.

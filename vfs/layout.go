@@ -12,26 +12,13 @@ type WriteLayout = volume.WriteLayout
 // Its methods are safe to repeat, so they ignore the request's origin.
 type LayoutFencer interface {
 	// GrantLayout returns a layout for Request.SetLayout. It fails with ENOENT unless the
-	// client has a State of f, and with ENOTSUP below feature level 5.
+	// client has a State of f.
 	GrantLayout(r *Request, f File, client uint64) (WriteLayout, error)
 	// FenceLayouts makes writes to [start, end) under the client's existing layouts of f fail,
 	// including those in flight. If the client has none, it costs one local lookup.
 	// Layouts from another front-end count only if they were granted before this one last
 	// called FS.States in the volume.
 	FenceLayouts(r *Request, f File, client, start, end uint64) error
-}
-
-// A LayoutFinder is a LayoutFencer that knows which files have write layouts. The server does not use it.
-type LayoutFinder interface {
-	// MayHaveWriteLayout reports whether a client may have a valid write layout of f. It costs one local
-	// lookup, and counts the same layouts as FenceLayouts.
-	MayHaveWriteLayout(f File, client uint64) bool
-}
-
-// MayHaveWriteLayout implements LayoutFinder.
-func (s *System) MayHaveWriteLayout(f File, client uint64) bool {
-	m, err := s.mount(f)
-	return err != nil || m.View.HasWriteLayout(f.Ino, client)
 }
 
 // GrantLayout implements LayoutFencer.

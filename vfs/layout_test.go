@@ -22,12 +22,6 @@ func TestDelayedLayoutWriteKeepsNewerData(t *testing.T) {
 		if err := errors.Join(opened, err); err != nil {
 			t.Fatal(err)
 		}
-		if !e.MayHaveWriteLayout(f, 7) {
-			t.Error("the granted layout is not found")
-		}
-		if e.MayHaveWriteLayout(f, 8) || e.MayHaveWriteLayout(e.create("other"), 7) {
-			t.Error("the layout counts for another client or file")
-		}
 		g.faults(func(cmd []byte) (none fault) {
 			if bytes.Contains(cmd, []byte("delayed")) {
 				return before

@@ -11,7 +11,7 @@ import (
 // A ReserveFS is an FS that can set space aside.
 type ReserveFS interface {
 	// Reserve is like Allocate, and also charges the holes in the range to the file's
-	// quotas and to the free space. It fails with ENOTSUP below feature level 4.
+	// quotas and to the free space.
 	Reserve(r *Request, f File, off, n uint64) error
 }
 

@@ -98,8 +98,8 @@ func (s *System) States(r *Request, f File) ([]State, error) {
 	return list, nil
 }
 
-// A StateFinder answers questions about a file's states without reading all of them. It is optional,
-// and its errors are those of FS.States.
+// A StateFinder answers questions about a file's states without reading all of them.
+// Its errors are those of FS.States.
 type StateFinder interface {
 	// StatesOf returns the states that one client has of f.
 	StatesOf(r *Request, f File, client uint64) ([]State, error)
@@ -153,14 +153,6 @@ func (s *System) ClientStates(r *Request, client uint64, fn func(File, State) bo
 		}
 	}
 	return nil
-}
-
-// ClientStatesIn implements LateCloseFS.
-func (s *System) ClientStatesIn(r *Request, id VolumeID, client uint64, fn func(File, State) bool) (err error) {
-	if m := (*s.mounts.Load())[id]; m != nil {
-		_, err = m.clientStates(r, client, fn)
-	}
-	return err
 }
 
 // clientStates calls fn for the states of a client, and reports whether it has always returned true.

@@ -1,13 +1,13 @@
 package rescue
 
 import (
-	"cmp"
-	"math"
+	"bytes"
 	"strings"
 
 	nfs "github.com/willscott/go-nfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 )
@@ -21,19 +21,37 @@ const (
 	fattrSize    = 84
 )
 
-// maxRead bounds the bytes that one READ or READDIR returns.
+// maxRead bounds the bytes that one READ or READDIR returns. go-nfs would read 16 MiB.
 const maxRead = 1 << 20
 
 // mutations maps each procedure that writes to the number of optional attributes in its error reply.
+// The filter refuses these itself, because go-nfs misreads the arguments of LINK and truncates its reply.
 var mutations = map[nfs.NFSProcedure]int{
 	nfs.NFSProcedureSetAttr: 2, nfs.NFSProcedureWrite: 2, nfs.NFSProcedureCreate: 2, nfs.NFSProcedureMkDir: 2,
 	nfs.NFSProcedureSymlink: 2, nfs.NFSProcedureMkNod: 2, nfs.NFSProcedureRemove: 2, nfs.NFSProcedureRmDir: 2,
 	nfs.NFSProcedureRename: 4, nfs.NFSProcedureLink: 3, nfs.NFSProcedureCommit: 2,
 }
 
-// A filter passes only well-formed, bounded, read-only calls to go-nfs, and corrects its replies.
-type filter struct{ pool pool }
+// A filter passes read-only calls to go-nfs, and corrects its replies.
+type filter struct{ goNFS *client.Client }
 
+// forward has go-nfs execute call with the given arguments, and returns the encoded results.
+func (f filter) forward(call *oncrpc.Call, args []byte) ([]byte, error) {
+	reply, err := f.goNFS.RPC(call.Context(), 0, &oncrpc.Request{
+		Program: call.Program, Version: call.Version, Procedure: call.Procedure,
+		Encode: func(e *xdr.Encoder) { e.Raw(args) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer reply.Release()
+	return bytes.Clone(unread(&reply.Results)), nil
+}
+
+// unread returns the bytes that d has not decoded yet.
+func unread(d *xdr.Decoder) []byte { return d.Between(d.Offset(), d.Offset()+d.Remaining()) }
+
+// serveMount forwards only MNT. go-nfs lacks DUMP, EXPORT and UMNTALL.
 func (f filter) serveMount(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
 	switch nfs.MountProcedure(call.Procedure) {
 	case nfs.MountProcNull, nfs.MountProcUmnt, nfs.MountProcUmntAll:
@@ -50,8 +68,8 @@ func (f filter) serveMount(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 			return oncrpc.GarbageArgs
 		}
 		var args xdr.Encoder
-		args.String(cmp.Or(dir, "/"))
-		results, err := f.pool.forward(call, args.Bytes())
+		args.String(dir)
+		results, err := f.forward(call, args.Bytes())
 		if err != nil {
 			return oncrpc.SystemErr
 		}
@@ -72,19 +90,19 @@ func (f filter) serveNFS(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 	case mutations[proc] > 0:
 		return fail(reply, proc, nfs.NFSStatusROFS)
 	}
-	args, status := sanitize(proc, call.Args)
+	args, status := checkArgs(proc, call.Args)
 	if call.Args.Err() != nil {
 		return oncrpc.GarbageArgs
 	}
 	if status != nfs.NFSStatusOk {
 		return fail(reply, proc, status)
 	}
-	results, err := f.pool.forward(call, args)
+	results, err := f.forward(call, args)
 	if err != nil {
 		return oncrpc.SystemErr
 	}
 	if status := nfs.NFSStatus(xdr.NewDecoder(results).Uint32()); status != nfs.NFSStatusOk {
-		return fail(reply, proc, status) // go-nfs truncates some error replies
+		return fail(reply, proc, status) // go-nfs truncates the error replies of FSSTAT, FSINFO and PATHCONF
 	}
 	if plus := proc == nfs.NFSProcedureReadDirPlus; plus || proc == nfs.NFSProcedureReadDir {
 		results = dropDots(results, plus)
@@ -104,14 +122,11 @@ func fail(reply *xdr.Encoder, proc nfs.NFSProcedure, status nfs.NFSStatus) oncrp
 	return oncrpc.Success
 }
 
-// sanitize re-encodes the arguments of a read-only procedure with bounded sizes.
-func sanitize(proc nfs.NFSProcedure, d *xdr.Decoder) ([]byte, nfs.NFSStatus) {
-	var e xdr.Encoder
+// checkArgs returns the arguments of a read-only procedure for go-nfs. It shortens a large READ, and
+// refuses a name that go-nfs would pass to the view as a path.
+func checkArgs(proc nfs.NFSProcedure, d *xdr.Decoder) ([]byte, nfs.NFSStatus) {
+	args := unread(d)
 	handle := d.Opaque(maxHandle)
-	if len(handle) != handleSize {
-		return nil, nfs.NFSStatusBadHandle
-	}
-	e.Opaque(handle)
 	switch proc {
 	case nfs.NFSProcedureLookup:
 		name := d.String(maxPath)
@@ -121,21 +136,14 @@ func sanitize(proc nfs.NFSProcedure, d *xdr.Decoder) ([]byte, nfs.NFSStatus) {
 		if !isComponent(name) {
 			return nil, nfs.NFSStatusNoEnt
 		}
-		e.String(name)
-	case nfs.NFSProcedureAccess:
-		e.Uint32(d.Uint32())
 	case nfs.NFSProcedureRead:
-		e.Uint64(min(d.Uint64(), math.MaxInt64))
+		var e xdr.Encoder
+		e.Opaque(handle)
+		e.Uint64(d.Uint64()) // offset
 		e.Uint32(min(d.Uint32(), maxRead))
-	case nfs.NFSProcedureReadDir, nfs.NFSProcedureReadDirPlus:
-		e.Uint64(d.Uint64()) // cookie
-		e.Uint64(d.Uint64()) // verifier
-		e.Uint32(min(d.Uint32(), maxRead))
-		if proc == nfs.NFSProcedureReadDirPlus {
-			e.Uint32(min(d.Uint32(), maxRead))
-		}
+		args = e.Bytes()
 	}
-	return e.Bytes(), nfs.NFSStatusOk
+	return args, nfs.NFSStatusOk
 }
 
 // dropDots removes "." and ".." from a directory listing. go-nfs gives them the cookies 0

@@ -2,14 +2,21 @@ package rescue
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
+	"errors"
+	"net"
+	"sync"
 	"testing"
+	"time"
 
 	nfs "github.com/willscott/go-nfs"
 	"go.uber.org/goleak"
 
+	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/tools/loopback"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -21,18 +28,54 @@ func words(values ...uint32) (b []byte) {
 	return b
 }
 
-func emptyServer(t testing.TB) filter {
-	p := startPool(newHandler(&view{}))
-	t.Cleanup(p.close)
-	return filter{p}
+// serveEmpty runs Serve without volumes, and returns a function that makes a call over TCP.
+func serveEmpty(t testing.TB) func(program, proc uint32, args []byte) ([]byte, oncrpc.AcceptStat, error) {
+	ln, err := net.Listen("tcp", loopback.Any())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx := t.Context()
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := Serve(ctx, ln, nil, func(string) {}); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(serving.Wait)
+	c := client.DialRaw(ln.Addr().String(), client.Options{})
+	t.Cleanup(func() { _ = c.Abort() })
+	return func(program, proc uint32, args []byte) ([]byte, oncrpc.AcceptStat, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		reply, err := c.RPC(ctx, 0, &oncrpc.Request{Program: program, Version: 3, Procedure: proc, Encode: func(e *xdr.Encoder) { e.Raw(args) }})
+		if refused, ok := errors.AsType[*oncrpc.CallError](err); ok {
+			return nil, refused.Stat, nil
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		defer reply.Release()
+		return bytes.Clone(unread(&reply.Results)), oncrpc.Success, nil
+	}
 }
 
-func newCall(program, proc uint32, args []byte) *oncrpc.Call {
-	return &oncrpc.Call{Program: program, Version: 3, Procedure: proc, Args: xdr.NewDecoder(args)}
+// Only go-nfs answers MNT, with the handle of the top directory and two flavors.
+func TestMount(t *testing.T) {
+	call := serveEmpty(t)
+	want := words(0, 16, 0, 0, 0, 0, 2, 1, 0)
+	for _, dir := range [][]byte{words(1, '/'<<24), words(0)} {
+		got, stat, err := call(programMount, uint32(nfs.MountProcMount), dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if stat != oncrpc.Success || !bytes.Equal(got, want) {
+			t.Errorf("MNT %x: got %v %x, want %x", dir, stat, got, want)
+		}
+	}
 }
 
 func TestErrorReplies(t *testing.T) {
-	f := emptyServer(t)
+	call := serveEmpty(t)
 	for _, c := range []struct {
 		name       string
 		proc       nfs.NFSProcedure
@@ -42,32 +85,39 @@ func TestErrorReplies(t *testing.T) {
 		{"4 GiB handle", nfs.NFSProcedureGetAttr, words(1<<32 - 1), nil, oncrpc.GarbageArgs},
 		{"1 GiB name", nfs.NFSProcedureLookup, words(16, 0, 0, 0, 0, 1<<30), nil, oncrpc.GarbageArgs},
 		{"unknown procedure", 22, nil, nil, oncrpc.ProcUnavail},
-		{"short handle", nfs.NFSProcedureGetAttr, words(4, 0), words(10001), oncrpc.Success},
+		{"short handle", nfs.NFSProcedureGetAttr, words(4, 0), words(70), oncrpc.Success},
 		{"stale handle", nfs.NFSProcedureFSInfo, words(16, 9, 0, 0, 1), words(70, 0), oncrpc.Success},
+		{"no cookie", nfs.NFSProcedureReadDir, words(16, 0, 0, 0, 0), words(22, 0), oncrpc.Success},
 		{"slash in a name", nfs.NFSProcedureLookup, words(16, 0, 0, 0, 0, 1, '/'<<24), words(2, 0), oncrpc.Success},
 		{"write", nfs.NFSProcedureWrite, nil, words(30, 0, 0), oncrpc.Success},
 		{"link", nfs.NFSProcedureLink, nil, words(30, 0, 0, 0), oncrpc.Success},
 	} {
-		var reply xdr.Encoder
-		stat := f.serveNFS(newCall(programNFS, uint32(c.proc), c.args), &reply)
-		if stat != c.stat || !bytes.Equal(reply.Bytes(), c.want) {
-			t.Errorf("%s: got %v %x, want %v %x", c.name, stat, reply.Bytes(), c.stat, c.want)
+		got, stat, err := call(programNFS, uint32(c.proc), c.args)
+		if err != nil {
+			t.Fatalf("%s: %v", c.name, err)
+		}
+		if stat != c.stat || !bytes.Equal(got, c.want) {
+			t.Errorf("%s: got %v %x, want %v %x", c.name, stat, got, c.stat, c.want)
 		}
 	}
 }
 
-// No call may make go-nfs crash, hang or drop a pooled connection.
+// No call may make go-nfs crash, hang or drop its connection.
 func FuzzFilter(f *testing.F) {
 	for proc := range uint8(23) {
 		f.Add(proc, words(16, 0, 0, 0, 0, 0, 0, 0, 0, 4096, 4096))
 		f.Add(proc, words(0))
 	}
-	server := emptyServer(f)
+	call := serveEmpty(f)
 	f.Fuzz(func(t *testing.T, proc uint8, args []byte) {
-		var reply xdr.Encoder
-		if server.serveNFS(newCall(programNFS, uint32(proc), args), &reply) == oncrpc.SystemErr ||
-			server.serveMount(newCall(programMount, uint32(proc), args), &reply) == oncrpc.SystemErr {
-			t.Error("go-nfs failed to execute a call that passed the filter")
+		for _, program := range []uint32{programNFS, programMount} {
+			_, stat, err := call(program, uint32(proc), args)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if stat == oncrpc.SystemErr {
+				t.Error("go-nfs failed to execute a call that passed the filter")
+			}
 		}
 	})
 }

@@ -2,7 +2,6 @@ package rescue
 
 import (
 	"context"
-	"math"
 	"net"
 	"os"
 	"path"
@@ -88,4 +87,6 @@ func (h *handler) DataForVerifier(path string, verifier uint64) []os.FileInfo {
 
 func (*handler) Change(billy.Filesystem) billy.Change            { return nil }
 func (*handler) InvalidateHandle(billy.Filesystem, []byte) error { return nil }
-func (*handler) HandleLimit() int                                { return math.MaxInt32 }
+
+// HandleLimit keeps a page of a listing near maxRead. go-nfs returns up to half this many entries, of at most 512 bytes each.
+func (*handler) HandleLimit() int { return 2 * maxRead / 512 }

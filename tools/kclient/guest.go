@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/cpu"
 )
 
 // umlProgram is the kernel of Debian's package user-mode-linux.
@@ -76,7 +78,7 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	if modules, err = filepath.EvalSymlinks(found[0]); err != nil {
 		return nil, err
 	}
-	cpu, err := nextCPU()
+	processor, err := nextCPU()
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +98,7 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 		lab: l, tap: i, scratch: scratch, pollEvery: cmp.Or(o.PollEvery, 2*time.Millisecond),
 		exited: make(chan struct{}), ready: make(chan struct{}), polling: make(chan struct{}, 1), waiting: map[int]chan int{},
 	}
-	g.process = l.Command(context.WithoutCancel(ctx), 0, "taskset", "-c", cpu, linux,
+	g.process = l.Command(context.WithoutCancel(ctx), 0, "taskset", "-c", processor, linux,
 		"mem="+memory, "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "init="+init,
 		"lpj=5000000", "initcall_blacklist=raid6_select_algo,calibrate_xor_blocks", // skips the benchmarks of a boot, which take a second
 		"k_scratch="+scratch, "k_modules="+modules, "k_ip="+GuestAddr(i)+"/24", fmt.Sprintf("k_name=client%d", i), "k_end=1",
@@ -106,6 +108,13 @@ func (l *Lab) StartGuest(ctx context.Context, i int, o Options) (*Guest, error) 
 	}
 	g.process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	g.process.Env = append(os.Environ(), "TMPDIR="+memoryDir(scratch))
+	if cpu.X86.HasAMXTile {
+		library, err := buildAMXLibrary(ctx, scratch)
+		if err != nil {
+			return nil, errors.Join(err, os.RemoveAll(scratch))
+		}
+		g.process.Env = append(g.process.Env, "LD_PRELOAD="+library)
+	}
 	if g.console, err = g.process.StdinPipe(); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(scratch))
 	}

@@ -142,3 +142,55 @@ func TestPNFS(t *testing.T) {
 	c.on(1, "$work verify relaxed/fallback $size 2")
 	c.check()
 }
+
+// pnfsTurn is a program that takes a turn in a large file. Its arguments are the way in which it makes its
+// change durable, the file, the offset of a word, the word that it expects before that, and its own word.
+// It also rewrites the second half of the file, so that the client writes through a layout. It then
+// creates the file /tmp/synced, and keeps the large file open until that one is removed.
+const pnfsTurn = `import fcntl, mmap, os, sys, time
+way, path, offset, seen, word = sys.argv[1], sys.argv[2], int(sys.argv[3]), sys.argv[4].encode(), sys.argv[5].encode()
+f = os.open(path, os.O_RDWR); half = os.fstat(f).st_size // 2
+if way == "lock": fcntl.lockf(f, fcntl.LOCK_EX)
+if os.pread(f, 4, offset - 4) != seen: sys.exit("read %r, want %r" % (os.pread(f, 4, offset - 4), seen))
+if way == "msync":
+    m = mmap.mmap(f, 0); m[half:] = word * (half // 4); m[offset:offset + 4] = word; m.flush()
+else:
+    os.pwrite(f, word * (half // 4), half); os.pwrite(f, word, offset)
+    fcntl.lockf(f, fcntl.LOCK_UN) if way == "lock" else os.fdatasync(f)
+open("/tmp/synced", "w").close()
+while os.path.exists("/tmp/synced"): time.sleep(0.05)
+`
+
+// TestPNFSUpdatesInTurn has two clients update one page of a large file in turn. The first client keeps the
+// file open during the second one's turn. Its close must not hide that update, and its next write must not undo it.
+func TestPNFSUpdatesInTurn(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startPNFS(t)
+	for i := range c.clients {
+		c.on(i, "cat >/tmp/turn.py <<'END'\n"+pnfsTurn+"END")
+	}
+	for _, way := range []string{"fdatasync", "msync", "lock"} {
+		file, offset, last := "/mnt/nfs/"+way, 4096, "old."
+		begin := func(client int, word string) (closeFile func()) {
+			k := c.clients[client]
+			wait := k.start(testtier.Guard, fmt.Sprintf("trap 'touch /tmp/ended' EXIT; /usr/bin/python3 /tmp/turn.py %s %s %d %s %s", way, file, offset, last, word))
+			k.run(testtier.Guard, "until test -e /tmp/synced -o -e /tmp/ended; do sleep 0.05; done")
+			offset, last = offset+len(word), word
+			return func() {
+				k.run(testtier.Guard, "rm -f /tmp/synced")
+				if _, err := wait(); err != nil {
+					t.Fatalf("with %s: %v", way, err)
+				}
+				k.run(testtier.Guard, "rm /tmp/ended")
+			}
+		}
+		c.on(1, `/usr/bin/python3 -c "import sys; sys.stdout.write('old.' * ($size // 4))" >`+file)
+		written := c.on(0, "direct 3 write")
+		closeFirst := begin(0, "one.")
+		begin(1, "two.")()
+		closeFirst()
+		begin(0, "end.")()
+		c.on(1, "expect $(dd if="+file+" bs=4 skip=1024 count=3 status=none) = one.two.end.; expect $(direct 3 write) -gt "+written)
+	}
+}

@@ -3,7 +3,7 @@
 # and that of the last release into OUT/released.
 set -euo pipefail
 
-release=4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07 # 0.6
+release=a3df716f2224ebdb3f4072751fbdd0c42bab4889 # 0.7
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"

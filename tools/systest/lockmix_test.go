@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -155,17 +154,13 @@ func newLockMix(t *testing.T) *lockMix {
 
 // startCluster starts two pools of the last release.
 func (m *lockMix) startCluster(config string) {
-	old := releases[len(releases)-1].build(m.t)
+	old := previousRelease.build(m.t)
 	pools := []string{"a", "a", "a", "b", "b", "b"}
 	m.c = startNodes(m.t, len(pools), 3, config, func(dir string) {
 		withEnv(m.t, "HAWSER_NODE_POOL="+pools[0])(dir)
 		pools = pools[1:]
-		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
-			m.t.Fatal(err)
-		}
-	})
+	}, withBinary(m.t, old))
 	m.c.formPools()
-	m.c.awaitReleasedVoters(5, 3)
 	m.c.must(1, "volume", "create", "far", "--pool", "b")
 	m.c.must(1, "volume", "create", "roving", "--pool", "a")
 	for _, p := range []mixPool{poolA, poolB} {

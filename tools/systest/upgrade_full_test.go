@@ -38,7 +38,7 @@ const (
 func TestUpgradeOfFullCluster(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	old := releases[4].build(t)
+	old := release05.build(t)
 	t.Run("filled", func(t *testing.T) {
 		c, files := startFullCluster(t, old)
 		c.upgradeFullCluster()
@@ -70,10 +70,7 @@ func startFullCluster(t *testing.T, binary string) (*testCluster, int) {
 		for i := range disksPerNode {
 			mountSmallDisk(t, filepath.Join(dir, fmt.Sprint("d", i)))
 		}
-		if err := os.Symlink(binary, filepath.Join(dir, "hawser")); err != nil {
-			t.Fatal(err)
-		}
-	})
+	}, withBinary(t, binary))
 	c.awaitReleasedVoters(3, 3)
 	return c, c.fillTo(87)
 }
@@ -93,12 +90,14 @@ func (c *testCluster) repairGetsStuck() (stuck bool) {
 	return stuck
 }
 
-// upgradeFullCluster restarts each node with this release, and finishes the upgrade.
+// upgradeFullCluster stops all nodes, starts them with this release, and finishes the upgrade.
 func (c *testCluster) upgradeFullCluster() {
 	t := c.t
 	t.Logf("the release leaves the fills %.0f and the repair %+v", c.fills(), c.repaired(t))
-	for i := 1; i <= len(c.nodes); i++ { // a cluster this full is not well, so roll would wait in vain
+	for i := 1; i <= len(c.nodes); i++ {
 		c.install(i, hawser)
+	}
+	for i := 1; i <= len(c.nodes); i++ {
 		c.start(i)
 	}
 	c.wait(testtier.Guard, "the end of the upgrade", func() error {

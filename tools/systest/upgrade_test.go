@@ -6,46 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
-
-// A release is a commit that counts as released, and its newest feature level.
-type release struct {
-	commit string
-	level  int
-}
-
-var releases = []release{
-	{"74141295ad98524e9a09b0a98e0c1467268c3826", 1},
-	{"f15564cf5e0cf496c5c98a57faae2801c462f874", 5},
-	{"50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
-	{"b18c3c956276db0a39ae9a294e9d2123505f1792", 7},
-	{"05f42ff19eee0371115b60e29c33eff6a410c0b2", 8},
-	{"4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07", 9},
-}
-
-const newestLevel = int(cluster.NewestLevel)
-
-// build builds the release from the repository's history.
-func (r release) build(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", filepath.Join(dir, "source.tar"), r.commit).CombinedOutput(); err != nil {
-		testtier.Missing(t, fmt.Sprintf("commit %s in the git history (%v: %s)", r.commit, err, out))
-	}
-	build := exec.Command("sh", "-c", "tar xf source.tar && go build -buildvcs=false -o hawser ./cmd/hawser")
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("building commit %s: %v\n%s", r.commit, err, out)
-	}
-	return filepath.Join(dir, "hawser")
-}
 
 // install stops node i and replaces its binary.
 func (c *testCluster) install(i int, binary string) {
@@ -86,32 +52,6 @@ func (c *testCluster) rollByCommand(binary string) {
 	}
 }
 
-// rollByExec is rollByCommand for servers that cannot replace themselves. The command of --exec names
-// each node in a file, and the test restarts that node as systemd would.
-func (c *testCluster) rollByExec(binary string) {
-	c.t.Helper()
-	for i := 1; i <= 3; i++ {
-		c.relink(i, binary)
-	}
-	c.wantRefusal(2, "cannot restart itself", "cluster", "restart")
-	named, ended := c.path(2, "restart-"), make(chan error, 1)
-	go func() {
-		out, err := c.admin(2, "cluster", "restart", "--exec", "touch "+named+"{}")
-		if err != nil {
-			err = fmt.Errorf("%w: %s", err, out)
-		}
-		ended <- err
-	}()
-	for _, i := range []int{2, 1, 3} {
-		c.wait(testtier.Guard, fmt.Sprint("the command to restart node ", i), func() error { return os.Remove(fmt.Sprint(named, "n", i)) })
-		c.stop(i)
-		c.start(i)
-	}
-	if err := <-ended; err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // wantRefusal runs a command on node i that must fail with the message.
 func (c *testCluster) wantRefusal(i int, message string, args ...string) {
 	c.t.Helper()
@@ -130,28 +70,19 @@ func (c *testCluster) wantFeatureLevel(i, want int) {
 	}
 }
 
-// awaitReleasedVoters waits until node 1 of a new cluster sees some voters in group 0 and in main.
-// Up to release 0.6, neither a join nor health waits for them.
-func (c *testCluster) awaitReleasedVoters(inGroup0, inMain int) {
+// wantNoRebuilds checks that no node has rebuilt a replica. That would hide from `hawser check` that
+// two releases have computed different states.
+func (c *testCluster) wantNoRebuilds() {
 	c.t.Helper()
-	c.wait(testtier.Guard, "the voters", func() error {
-		s, err := c.status(1)
+	for _, n := range c.nodes {
+		log, err := os.ReadFile(c.path(n.i, "log"))
 		if err != nil {
-			return err
+			c.t.Fatal(err)
 		}
-		voters := map[uint32]int{}
-		for _, g := range s.Cluster.Groups {
-			for _, m := range g.Members {
-				if m.Voter {
-					voters[g.ID]++
-				}
-			}
+		if strings.Contains(string(log), "rebuilding the replica") {
+			c.t.Errorf("node %d rebuilt a replica", n.i)
 		}
-		if voters[0] != inGroup0 || voters[1] != inMain {
-			return fmt.Errorf("the groups have %v voters", voters)
-		}
-		return nil
-	})
+	}
 }
 
 // snapshotAndLimitReleasedFiles gives a snapshot and a quota to files that a release wrote.
@@ -176,25 +107,32 @@ func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 	k.run(testtier.Guard, work+" verify /mnt/nfs/main/restored/f 1048576 7")
 }
 
-// TestRollingUpgrade upgrades a cluster of each release, rolls it back,
-// upgrades it again and finishes, while clients of two nodes keep working.
-// The wide tier starts only from the last release.
-func TestRollingUpgrade(t *testing.T) {
-	testtier.FullOnly(t)
-	t.Parallel()
-	for _, r := range testtier.Pick(releases[len(releases)-1:], releases) {
-		t.Run(r.commit[:7], func(t *testing.T) { testRollingUpgrade(t, r) })
+// holdLock has one client lock a file. The function that it returns checks that a rival is still
+// refused, releases the lock, and checks that the rival then gets it.
+func holdLock(holder, rival *client, file string) (release func()) {
+	holder.t.Helper()
+	wait := holder.start(10*testtier.Guard, "exec 9>"+file+`; flock 9; touch /tmp/lock.held
+		while test -e /tmp/lock.held; do sleep 0.1; done; echo kept >&9; sync /dev/fd/9`)
+	holder.run(testtier.Guard, "until test -e /tmp/lock.held; do sleep 0.05; done")
+	return func() {
+		holder.t.Helper()
+		rival.run(testtier.Guard, "exec 9>>"+file+"; flock -n -E 77 9 || status=$?; test ${status-0} = 77")
+		holder.run(testtier.Guard, "rm /tmp/lock.held")
+		if _, err := wait(); err != nil {
+			holder.t.Fatal(err)
+		}
+		rival.run(testtier.Guard, "flock "+file+" grep kept "+file)
 	}
 }
 
-func testRollingUpgrade(t *testing.T, from release) {
+// TestRollingUpgrade upgrades a cluster of the previous release, rolls it back, upgrades it again and
+// finishes. Meanwhile clients of two nodes keep working. They hold locks, and some only close their files.
+func TestRollingUpgrade(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	from := previousRelease
 	old := from.build(t)
-	c := startCluster(t, 3, 2, func(dir string) {
-		if err := os.Symlink(old, filepath.Join(dir, "hawser")); err != nil {
-			t.Fatal(err)
-		}
-	})
-	c.awaitReleasedVoters(3, 3)
+	c := startCluster(t, 3, 2, withBinary(t, old))
 	c.must(1, "address", "add", floating(0)+"/24")
 	c.server(floating(0))
 	_, work := c.workProgram()
@@ -205,35 +143,19 @@ func testRollingUpgrade(t *testing.T, from release) {
 	a.run(testtier.Guard, "mkdir /mnt/nfs/main/released; "+work+" write /mnt/nfs/main/released/f 1048576 7")
 	finishLedger := a.keepWorking(work + " ledger " + ledger + " 0 1")
 	finishMixed := b.keepWorking(work + " survive " + mixed + " 0")
-	// Up to release 0.6, a close can return before the data of a relaxed file is stored.
-	finishHalves := writeHalves(a, b, "halves", time.Second, 10*testtier.Guard, "strict")
+	finishHalves := writeHalves(a, b, "halves", time.Second, 10*testtier.Guard, "strict", "relaxed")
+	releaseLock := holdLock(a, b, "/mnt/nfs/main/locked")
 
 	c.roll(hawser, 1, 2)
-	if from.level < newestLevel {
-		c.wantRefusal(1, fmt.Sprint("node n3 supports only feature level ", from.level), "upgrade", "finish")
-	}
+	c.wantRefusal(1, fmt.Sprint("node n3 supports only feature level ", from.level), "upgrade", "finish")
 	c.roll(hawser, 3)
 	c.must(1, "volume", "create", "second")
 	c.wantFeatureLevel(3, from.level)
-	if from.level == 1 {
-		c.wantRefusal(1, "readahead need feature level 3", "class", "set", "/main", "readahead=none")
-		c.wantRefusal(1, "need feature level 4", "snapshot", "create", "/main", "early")
-		c.wantRefusal(1, "need feature level 4", "quota", "set", "/main/released", "--size", "2MiB")
-	} else {
-		// Both releases must apply the commands of these features alike.
-		c.must(1, "snapshot", "create", "/main", "early")
-		c.must(1, "quota", "set", "/main/mixed", "--size", "100GiB")
-	}
+	// Both releases must apply the commands of these features alike.
+	c.must(1, "snapshot", "create", "/main", "early")
+	c.must(1, "quota", "set", "/main/mixed", "--size", "100GiB")
 	c.roll(old, 3, 2, 1)
-	switch {
-	case from.level >= 7:
-		c.rollByCommand(hawser)
-	case from.level == 6:
-		c.rollByExec(hawser)
-		c.wantRefusal(1, "need feature level 7", "cluster", "stop")
-	default:
-		c.roll(hawser, 1, 2, 3)
-	}
+	c.rollByCommand(hawser)
 	t.Log(c.must(2, "upgrade", "status"))
 	data, before := c.path(3, "data"), c.path(3, "data.before")
 	c.stop(3)
@@ -254,6 +176,7 @@ func testRollingUpgrade(t *testing.T, from release) {
 	}
 	c.wantFeatureLevel(1, newestLevel)
 	c.snapshotAndLimitReleasedFiles(a, work)
+	releaseLock()
 
 	written, err := finishLedger()
 	if _, other := finishMixed(); err != nil || other != nil {
@@ -264,15 +187,10 @@ func testRollingUpgrade(t *testing.T, from release) {
 	t.Log(c.must(1, "check"))
 	for i := 1; i <= 3; i++ {
 		c.wantFeatureLevel(i, newestLevel)
-		// A rebuild would hide from the check that the two releases computed different states.
-		if log, err := os.ReadFile(c.path(i, "log")); err != nil || strings.Contains(string(log), "rebuilding the replica") {
-			t.Errorf("node %d rebuilt a replica, or its log is unreadable (%v)", i, err)
-		}
 	}
+	c.wantNoRebuilds()
 
-	if from.level < newestLevel {
-		c.wantReleaseShutOut(from, old, before)
-	}
+	c.wantReleaseShutOut(from, old, before)
 	c.killAll(1, 2, 3)
 	c.must(1, "check", "--offline")
 }

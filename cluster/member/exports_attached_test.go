@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 )
 
@@ -13,7 +12,7 @@ import (
 // been propagated, even if the node was cut off, and that a restarted node has the current ones.
 func TestAttachmentsApplyOnEveryNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level6))
+		nodes := votingCluster(t, 3, threeCopies)
 		ctx, leader := t.Context(), leader0(t, nodes)
 		follower := nodes[slices.IndexFunc(nodes, func(n *testNode) bool { return n != leader })]
 		a := registry.AttachedNode{Name: "a", Address: netip.MustParseAddr("192.0.2.1"), Rule: "192.0.2.1(rw)"}
@@ -39,10 +38,6 @@ func TestAttachmentsApplyOnEveryNode(t *testing.T) {
 					t.Errorf("%s admits a: %t, want %t; b: %t", n.Self(), admits(n, a), wantA, admits(n, b))
 				}
 			}
-		}
-		fails(t, "before the upgrade", leader.Exports().Attach(ctx, attach), "upgrade finish")
-		if _, err := leader.Upgrade().Finish(ctx); err != nil {
-			t.Fatal(err)
 		}
 		fails(t, "a rule that would not load", leader.Exports().Attach(ctx, &registry.Attach{Nodes: []registry.AttachedNode{{}}}), "missing client")
 		propagate(leader.Exports().Attach(ctx, attach), true)

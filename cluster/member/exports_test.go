@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +16,7 @@ import (
 
 func TestExportsApplyOnEveryNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level2))
+		nodes := votingCluster(t, 3, threeCopies)
 		ctx, leader := t.Context(), leader0(t, nodes)
 		follower := nodes[slices.IndexFunc(nodes, func(n *testNode) bool { return n != leader })]
 		commit := func(version uint64, wantUnconfirmed ...cluster.NodeID) {
@@ -33,20 +32,15 @@ func TestExportsApplyOnEveryNode(t *testing.T) {
 			}
 		}
 
-		_, err := leader.Exports().Commit(ctx, &exports.Table{Version: 1})
-		fails(t, "before the upgrade", err, "upgrade finish")
-		if _, err := leader.Upgrade().Finish(ctx); err != nil {
-			t.Fatal(err)
-		}
 		if table, err := follower.Exports().Latest(ctx); err != nil || !table.IsOpen() {
-			t.Fatalf("after the upgrade: got %v, %v; want the open export", table, err)
+			t.Fatalf("a new cluster: got %v, %v; want the open export", table, err)
 		}
 		commit(1)
 		commit(1) // as after a lost reply
 		if _, err := follower.Exports().Commit(ctx, &exports.Table{Version: 1, Exports: exports.Open().Exports}); !errors.Is(err, cluster.ECONFLICT) {
 			t.Errorf("concurrent change: got %v, want ECONFLICT", err)
 		}
-		_, err = leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Path: strings.Repeat("x", registry.MaxExportBytes)}}})
+		_, err := leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Path: strings.Repeat("x", registry.MaxExportBytes)}}})
 		fails(t, "a large table", err, "the limit is")
 		_, err = leader.Exports().Commit(ctx, &exports.Table{Version: 2, Exports: []exports.Export{{Rules: []exports.Rule{{}}}}})
 		fails(t, "a rule that would not load", err, "missing client")
@@ -76,52 +70,10 @@ func TestExportsApplyOnEveryNode(t *testing.T) {
 	})
 }
 
-// TestNewExportOptionsNeedLevel8 sets options that release 0.4 cannot parse, in the table and in an attachment.
-// They must be refused until the upgrade is finished, because such a node would stop serving.
-func TestNewExportOptionsNeedLevel8(t *testing.T) {
+func TestNewVolumeHasOneOrder(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level7))
-		ctx, leader := t.Context(), leader0(t, nodes)
-		table := exports.Open()
-		table.Version = 1
-		for _, option := range []string{"self_service", "no_self_service", "audit=none", "total_ops=5"} {
-			rule, err := exports.ParseRule("192.0.2.1(" + option + ")")
-			if err != nil {
-				t.Fatal(err)
-			}
-			table.Exports[0].Rules = append(table.Exports[0].Rules[:1], rule)
-			_, err = leader.Exports().Commit(ctx, table)
-			fails(t, "a table with "+option, err, "upgrade finish")
-			err = leader.Exports().Attach(ctx, &registry.Attach{Nodes: []registry.AttachedNode{{Rule: rule.String()}}})
-			fails(t, "an attachment with "+option, err, "upgrade finish")
-		}
-		if _, err := leader.Upgrade().Finish(ctx); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := leader.Exports().Commit(ctx, table); err != nil {
-			t.Errorf("after the upgrade: %v", err)
+		if main := startCluster(t, 1, oneCopy)[0].open(t, 1); !main.View().OneOrder() {
+			t.Error("the volume keeps an order of names in each directory")
 		}
 	})
-}
-
-// TestLevel9OptionAndOrder checks that silly_rename and a new volume's single order of names are used only
-// once no node of release 0.5 can be in the cluster.
-func TestLevel9OptionAndOrder(t *testing.T) {
-	for level, want := range map[cluster.Level]bool{cluster.Level8: false, cluster.Level9: true} {
-		t.Run(fmt.Sprint(level), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				leader := leader0(t, votingCluster(t, 3, threeCopies, atLevel(level)))
-				rule, err := exports.ParseRule("*(silly_rename)")
-				succeed(t, err)
-				if err := leader.Exports().checkOptions(rule); (err == nil) != want {
-					t.Errorf("the check of silly_rename returns %v", err)
-				}
-				main := leader.open(t, 1)
-				eventually(t, "the volume is formatted", func() bool { return main.View().Formatted() })
-				if got := main.View().OneOrder(); got != want {
-					t.Errorf("OneOrder is %v, want %v", got, want)
-				}
-			})
-		})
-	}
 }

@@ -133,6 +133,9 @@ func (op *groupOpener) startRaft(id, channel cluster.GroupID, machine *fsm.Machi
 // checkLevel refuses a command that the cluster's feature level does not allow. Every
 // proposal of this node passes through it.
 func (op *groupOpener) checkLevel(machine *fsm.Machine, cmd []byte) error {
+	if op.local.Level() < op.cfg.oldestLevel() {
+		return admitBelowLevel(cmd)
+	}
 	err := machine.CheckLevel(cmd, op.local.Level())
 	if err == nil {
 		return nil

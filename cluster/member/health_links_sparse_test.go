@@ -185,26 +185,20 @@ func TestSparseProbes(t *testing.T) {
 }
 
 // TestRaftLinksAreProbed checks that a node of a large cluster always probes the voters of its groups, and
-// the members of those in which it votes. Below feature level 7, it must probe all nodes.
+// the members of those in which it votes.
 func TestRaftLinksAreProbed(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
-		nodes, _ := formOnLAN(t, meshNodes+1, atLevel(cluster.Level6), func(c *Config) {
+		nodes, _ := formOnLAN(t, meshNodes+1, func(c *Config) {
 			if strings.HasPrefix(string(c.Self), "n1") { // n1, and those from n10 on
 				c.Pool = "a"
 			}
 		})
-		time.Sleep(3 * time.Second)
-		if i := slices.IndexFunc(nodes, func(n *testNode) bool { return n.probed() != meshNodes }); i >= 0 {
-			t.Fatalf("at level 6, %s probes %d nodes", nodes[i].Self(), nodes[i].probed())
-		}
-		_, err := nodes[0].Upgrade().Finish(within(t, time.Minute))
-		succeed(t, err)
-		_, err = nodes[0].CreateVolumeIn(within(t, time.Minute), "second", oneCopy, "")
+		_, err := nodes[0].CreateVolumeIn(within(t, time.Minute), "second", oneCopy, "")
 		succeed(t, err)
 		time.Sleep(8 * time.Second)
 		if !slices.ContainsFunc(nodes, func(n *testNode) bool { return n.probed() < meshNodes }) {
-			t.Fatal("at level 7, all nodes still probe all others")
+			t.Fatal("all nodes probe all others")
 		}
 		for _, n := range nodes {
 			for _, g := range n.Status().Groups {

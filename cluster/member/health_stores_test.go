@@ -188,21 +188,6 @@ func TestOpeningStore(t *testing.T) {
 	})
 }
 
-// TestOpeningNeedsLevel9 checks that heartbeats omit an opening store while release 0.5 may read them.
-func TestOpeningNeedsLevel9(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		n := startCluster(t, 1, oneCopy, atLevel(cluster.Level8), func(c *Config) {
-			healthy := c.Stores
-			c.Stores = func() []StoreReport {
-				return append(healthy(), StoreReport{UUID: "other", Opening: "reading the index"})
-			}
-		})[0]
-		if reports := n.health.storeReports(); len(reports) != 1 {
-			t.Errorf("got %+v, want only the open store", reports)
-		}
-	})
-}
-
 func TestGoldenStoreConditions(t *testing.T) {
 	golden, err := os.ReadFile("../../testdata/golden/v7/store-conditions.jsonl")
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member/internal/timekeeper"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -35,35 +34,31 @@ func (n *testNode) awaitExcluded(t *testing.T, reason string) {
 	})
 }
 
-// TestCloneNeverReplacesOriginal runs a clone beside its original, with and without the marker of feature
-// level 7. It must not get the original's place when that stops, and the original must be able to move afterwards.
+// TestCloneNeverReplacesOriginal runs a clone beside its original. It must not get the original's place
+// when that stops, and the original must be able to move afterwards.
 func TestCloneNeverReplacesOriginal(t *testing.T) {
 	testtier.Slow(t)
-	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
-		simulate(t, func(t *testing.T) {
-			nodes := votingCluster(t, 3, threeCopies, atLevel(level))
-			original := nodes[2]
-			clone := startNode(t, "n3", original.copyDir(t), loopback.Any())
-			clone.awaitExcluded(t, "clone")
-			wantRefusal(t, clone.Join(within(t, time.Minute), nodes[0].addr), "clone")
-			original.stop(t)
-			if level == cluster.Level7 {
-				clone.stop(t)
-				clone = startNode(t, "n3", clone.dir, clone.addr)
-			}
-			time.Sleep(time.Minute)
-			if addr, _ := nodes[0].locator.resolve("n3"); addr != original.addr {
-				t.Fatalf("n3 is at %s, want %s", addr, original.addr)
-			}
-			if got := nodes[0].Status().Details.Has(problem.NodeCloned); got != (level == cluster.Level7) {
-				t.Errorf("at level %d, the clone is reported: %t", level, got)
-			}
-			clone.stop(t)
-			nodes[2] = startNode(t, "n3", original.dir, loopback.Any())
-			awaitRejoined(t, nodes)
-			eventually(t, "the clone is forgotten", func() bool { return !nodes[0].Status().Details.Has(problem.NodeCloned) })
-		})
-	}
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, threeCopies)
+		original := nodes[2]
+		clone := startNode(t, "n3", original.copyDir(t), loopback.Any())
+		clone.awaitExcluded(t, "clone")
+		wantRefusal(t, clone.Join(within(t, time.Minute), nodes[0].addr), "clone")
+		original.stop(t)
+		clone.stop(t)
+		clone = startNode(t, "n3", clone.dir, clone.addr)
+		time.Sleep(time.Minute)
+		if addr, _ := nodes[0].locator.resolve("n3"); addr != original.addr {
+			t.Fatalf("n3 is at %s, want %s", addr, original.addr)
+		}
+		if !nodes[0].Status().Details.Has(problem.NodeCloned) {
+			t.Error("the clone is not reported")
+		}
+		clone.stop(t)
+		nodes[2] = startNode(t, "n3", original.dir, loopback.Any())
+		awaitRejoined(t, nodes)
+		eventually(t, "the clone is forgotten", func() bool { return !nodes[0].Status().Details.Has(problem.NodeCloned) })
+	})
 }
 
 // TestOldMachineOfMovedNode starts the machine that a node has moved away from. It has the address

@@ -164,6 +164,9 @@ func (ms *membership) join(ctx context.Context, addr string, replace bool) error
 	if ms.local.Member() {
 		return ms.joinAgain(ctx, addr)
 	}
+	if err := ms.checkLevelAt(ctx, addr); err != nil {
+		return err
+	}
 	answer, err := ms.requestJoin(ctx, addr, replace)
 	if err != nil {
 		return fmt.Errorf("failed to join through %s: %w", addr, err)
@@ -173,6 +176,9 @@ func (ms *membership) join(ctx context.Context, addr string, replace bool) error
 
 // finishJoin records that the cluster has admitted this node, and starts its groups.
 func (ms *membership) finishJoin(ctx context.Context, answer reply, trust cluster.Trust) error {
+	if err := ms.cfg.checkJoinedLevel(max(answer.Level, cluster.Level1)); err != nil {
+		return fmt.Errorf("%w; the cluster has recorded this node, so remove it with `hawser node remove`, and move its node.data aside", err)
+	}
 	id := ms.local.get()
 	id.Cluster, id.Recovery, id.Peers = answer.Cluster, answer.Recovery, answer.Peers
 	id.Level, id.Required, id.Trust = answer.Level, answer.Required, trust

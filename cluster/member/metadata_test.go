@@ -43,7 +43,7 @@ func TestDataOnlyNodeDropsReplicas(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
 		ctx := within(t, time.Hour)
-		n1 := startNode(t, "n1", t.TempDir(), loopback.Any(), func(c *Config) { c.InitialLevel = cluster.Level3 })
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any())
 		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 3}))
 		join := func(name cluster.NodeID, options ...func(*Config)) *testNode {
 			n := startNode(t, name, t.TempDir(), loopback.Any(), options...)
@@ -61,12 +61,11 @@ func TestDataOnlyNodeDropsReplicas(t *testing.T) {
 				t.Fatalf("%s dropped its replica %s", n.Self(), when)
 			}
 		}
-		n2, n3, n4 := join("n2"), join("n3"), join("n4", dataOnly)
-		keeps(n4, "at level 3")
+		n2, n3, n4 := join("n2"), join("n3"), join("n4")
+		eventually(t, "n4 has a replica", func() bool { return hasVolumeReplicas(n4.dir) })
 		n3.stop(t)
 		time.Sleep(5 * time.Second)
-		_, err := n1.groups.propose0(ctx, &registry.RaiseLevel{Level: cluster.Level4})
-		succeed(t, err)
+		n4 = restart(n4, dataOnly)
 		keeps(n4, "while only two other copies were up")
 		startNode(t, "n3", n3.dir, n3.addr)
 		eventually(t, "n4 drops its replica", func() bool { return !hasVolumeReplicas(n4.dir) })

@@ -117,7 +117,8 @@ type Config struct {
 	NameHolder func(r registry.View, v *Volume, client uint64) string
 	// Releasing is called before this node releases all state of a client in a volume. It may be nil.
 	Releasing func(r registry.View, v *Volume, client uint64)
-	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest.
+	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest. It is for tests of
+	// upgrades. A level below cluster.OldestLevel also lets the node serve there, in place of an old release.
 	InitialLevel cluster.Level
 	Logger       *slog.Logger
 	// Runner reports the failures of the node's background work. If it is nil, they are only logged.
@@ -173,53 +174,26 @@ type Node struct {
 }
 
 // Start starts a node from its state on disk. A node that is not a member is idle until Init or
-// Join.
+// Join. A member below cluster.OldestLevel needs RaiseOldLevel first.
 func Start(cfg Config) (*Node, error) {
-	if err := recovering(cfg.Dir); err != nil {
+	if err := cfg.CheckServes(); err != nil {
 		return nil, err
 	}
-	var err error
-	if cfg.Pool, err = registry.ParsePool(cfg.Pool); err != nil {
-		return nil, err
-	}
-	id, err := loadIdentity(cfg.Dir, cfg.Self)
-	if err != nil {
-		return nil, err
-	}
-	ledger, err := replica.LoadLedger(cfg.Dir, id.Incarnation)
+	n, err := loadNode(cfg)
 	if err != nil {
 		return nil, err
 	}
 	if err := os.RemoveAll(trashDir(cfg.Dir)); err != nil {
-		return nil, err
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Runner == nil {
-		cfg.Runner = runner.New(cfg.Logger.With("node", cfg.Self))
-	}
-	if cfg.TakeoverAfter <= 0 {
-		cfg.TakeoverAfter = 1500 * time.Millisecond
-	}
-	n := newNode(cfg, id, ledger)
-	if err := n.clock.Load(cfg.Dir); err != nil {
-		n.log.Warn("failed to read the last confirmed time; taking it from the other nodes or the clocks", "err", err)
-	}
-	if err := n.keys.adopt(id.Trust); err != nil {
 		n.cancel()
 		return nil, err
 	}
-	cfg.Peer.RequireLevel(id.required())
-	cfg.Peer.SetClusterID(id.peerID())
-	cfg.Peer.OnRecovered(n.recovery.onRecovered)
 	cfg.Peer.Handle(peer.ServiceMember, n.serve)
 	cfg.Peer.HandleEnrollment(n.serveEnrollment)
 	if err := n.locator.detectClone(); err != nil {
 		n.cancel()
 		return nil, err
 	}
-	if id.Cluster != "" && !n.locator.isClone.Load() {
+	if n.local.Member() && !n.locator.isClone.Load() {
 		if err := n.opener.openZero(); err != nil {
 			n.cancel()
 			return nil, err
@@ -242,6 +216,46 @@ func Start(cfg Config) (*Node, error) {
 	n.startJob("trusted keys", time.Second, n.trust.follow)
 	n.startJob("key revocation", 2*time.Second, n.membership.resumeRevocation)
 	n.startJob("key rotation", resumeRotationEvery, n.rotation.resume)
+	return n, nil
+}
+
+// loadNode reads the node's files and prepares its endpoint. It opens no group.
+func loadNode(cfg Config) (*Node, error) {
+	if err := recovering(cfg.Dir); err != nil {
+		return nil, err
+	}
+	var err error
+	if cfg.Pool, err = registry.ParsePool(cfg.Pool); err != nil {
+		return nil, err
+	}
+	id, err := loadIdentity(cfg.Dir, cfg.Self)
+	if err != nil {
+		return nil, err
+	}
+	ledger, err := replica.LoadLedger(cfg.Dir, id.Incarnation)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Runner == nil {
+		cfg.Runner = runner.New(cfg.Logger.With("node", cfg.Self))
+	}
+	if cfg.TakeoverAfter <= 0 {
+		cfg.TakeoverAfter = 1500 * time.Millisecond
+	}
+	n := newNode(cfg, id, ledger)
+	if err := n.clock.Load(cfg.Dir); err != nil {
+		n.log.Warn("failed to read the last confirmed time; taking it from the other nodes or the clocks", "err", err)
+	}
+	if err := n.keys.adopt(id.Trust); err != nil {
+		n.cancel()
+		return nil, err
+	}
+	cfg.Peer.RequireLevel(cfg.peerLevel(id))
+	cfg.Peer.SetClusterID(id.peerID())
+	cfg.Peer.OnRecovered(n.recovery.onRecovered)
 	return n, nil
 }
 

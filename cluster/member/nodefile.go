@@ -117,7 +117,7 @@ func (nf *nodeFile) update(change func(*identity)) error {
 	if err := id.save(nf.cfg.Dir); err != nil {
 		return err
 	}
-	nf.cfg.Peer.RequireLevel(id.required())
+	nf.cfg.Peer.RequireLevel(nf.cfg.peerLevel(id))
 	nf.cfg.Peer.SetClusterID(id.peerID())
 	nf.level.Store(uint32(id.Level))
 	nf.mu.Lock()

@@ -143,6 +143,11 @@ func testRecoveryWithPools(t *testing.T, level cluster.Level) {
 	// The survivor has a replica of the other pool's volume, as if that had been moving.
 	succeed(t, os.CopyFS(stopped[0].groupDir(info.ID), os.DirFS(stopped[2].groupDir(info.ID))))
 	interruptEachStep(t, stopped[0].Recoverer, stopped[0].Run)
+	if level < cluster.OldestLevel {
+		raise := startRaising(t, nodes, 0)
+		<-raise.done
+		succeed(t, raise.err)
+	}
 	nodes[0] = stopped[0].start(t)
 	succeed(t, nodes[0].Ready(within(t, time.Minute)))
 	nodes[0].wantProblem(t, info, problem.VolumeOrphaned)
@@ -158,7 +163,7 @@ func testRecoveryWithPools(t *testing.T, level cluster.Level) {
 	awaitReplicas(t, nodes, info.ID, nodes[1:]...)
 	nodes[2].awaitInode(t, info.ID, ino)
 	nodes[2].awaitInode(t, info.ID, later)
-	if level >= registry.FeatureRecoveries.Level {
+	if level >= cluster.Level7 { // a recovery at an earlier level records no hold
 		nodes[0].accept(t, 1)
 		nodes[1].accept(t, info.ID)
 	}

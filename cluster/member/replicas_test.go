@@ -239,9 +239,9 @@ func TestOnlyCopyStaysInService(t *testing.T) {
 	})
 }
 
-func TestLevel1RebuildsWithoutComparing(t *testing.T) {
+func TestRecoveryRefusesUnverifiedReplica(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n1 := startNode(t, "n1", t.TempDir(), loopback.Any(), func(c *Config) { c.InitialLevel = cluster.Level1 })
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any())
 		n2, ctx := startNode(t, "n2", t.TempDir(), loopback.Any()), within(t, testtier.Guard)
 		if err := errors.Join(n1.Init(ctx, "test", cluster.Class{Copies: 1}), n2.Join(ctx, n1.addr)); err != nil {
 			t.Fatal(err)
@@ -249,11 +249,6 @@ func TestLevel1RebuildsWithoutComparing(t *testing.T) {
 		n2 = restartWith(t, n2, 1, statetest.Truncate)
 		if err := n2.Ready(ctx); err != nil || !hasOldCopy(n2, 1) {
 			t.Errorf("ready: %v; old copy kept: %v", err, hasOldCopy(n2, 1))
-		}
-		_, err := replicaOf(t, n1, 1).Compare(ctx, nil)
-		errno, _ := errors.AsType[cluster.Errno](err)
-		if errno != cluster.EVERSION || !errors.As(err, new(fsm.LevelError)) {
-			t.Errorf("got %v, want EVERSION and a LevelError", err)
 		}
 		n2.stop(t)
 		if err := (&Recoverer{Dir: n2.dir, Self: "n2", Now: time.Now}).Run(); err == nil || !strings.Contains(err.Error(), "not verified") {

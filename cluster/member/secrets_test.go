@@ -175,29 +175,32 @@ func TestSecretsNeedAMajorityOfHolders(t *testing.T) {
 	})
 }
 
-// TestRemoteAccessNeedsLevel9 checks that no node of an earlier release gets a record that it cannot read.
-func TestRemoteAccessNeedsLevel9(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		ctx := within(t, 10*time.Minute)
-		n := votingCluster(t, 3, oneCopy, atLevel(cluster.Level8))[0]
-		r := testRemote(1, testCredentials)
-		r.Access.Proxy = "http://127.0.0.1:1"
-		wantRefusal(t, n.PutRemote(ctx, r), "upgrade finish")
-		_, err := n.Upgrade().Finish(ctx)
+// keepInClear stores remotes as a release before feature level 6 did. The nodes cannot create their
+// keys, and so cannot encrypt the credentials, until upgrade is called.
+func keepInClear(t *testing.T, nodes ...*testNode) (put func(registry.Remote), upgrade func()) {
+	for _, n := range nodes {
+		succeed(t, os.Mkdir(filepath.Join(n.dir, keyFile), 0o700))
+	}
+	put = func(r registry.Remote) {
+		_, err := nodes[0].groups.propose0(within(t, time.Minute), &registry.PutRemote{Remote: r})
 		succeed(t, err)
-		succeed(t, n.PutRemote(ctx, r))
-	})
+	}
+	return put, func() {
+		for _, n := range nodes {
+			succeed(t, os.Remove(filepath.Join(n.dir, keyFile)))
+		}
+	}
 }
 
 // Credentials from level 5, also earlier ones, leave the files of all nodes, including one that is down at first.
 func TestCredentialsAreSealedAfterAnUpgrade(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		ctx := within(t, 10*time.Minute)
-		nodes := votingCluster(t, 3, oneCopy, atLevel(cluster.Level5))
+		nodes := votingCluster(t, 3, oneCopy)
+		put, upgrade := keepInClear(t, nodes...)
 		earlier := registry.RemoteKeys{Access: "a", Secret: rand.Text()}
-		wantRefusal(t, nodes[0].Secrets().AddKey(ctx, "vault", testKeyID, testKey), "upgrade finish")
 		for i, credentials := range []registry.RemoteKeys{earlier, testCredentials} {
-			succeed(t, nodes[0].PutRemote(ctx, testRemote(uint64(i+1), credentials)))
+			put(testRemote(uint64(i+1), credentials))
 			for _, n := range nodes {
 				_, err := n.RegistryAt(ctx)
 				zero, _ := n.groups.group0()
@@ -211,8 +214,7 @@ func TestCredentialsAreSealedAfterAnUpgrade(t *testing.T) {
 		if found := exposed(nodes[2]); !slices.ContainsFunc(found, func(name string) bool { return filepath.Ext(name) == ".sst" }) {
 			t.Fatalf("only %q hold credentials at level 5, want the state among them", found)
 		}
-		_, err := nodes[0].Upgrade().Finish(ctx)
-		succeed(t, err)
+		upgrade()
 		nodes[2].stop(t)
 		succeed(t, nodes[0].Secrets().AddKey(ctx, "vault", testKeyID, testKey))
 		awaitSecrets(t, nodes[:2]...)
@@ -237,21 +239,18 @@ func TestUpgradeWithRemovedRemote(t *testing.T) {
 	removed.Removed = true
 	for name, current := range map[string]registry.RemoteKeys{"anonymous": {}, "credentials": {Access: "a", Secret: "b"}} {
 		t.Run(name, simulated(func(t *testing.T) {
-			n, ctx := startCluster(t, 1, oneCopy, atLevel(cluster.Level5))[0], within(t, 10*time.Minute)
+			n := startCluster(t, 1, oneCopy)[0]
+			put, upgrade := keepInClear(t, n)
 			for _, r := range []registry.Remote{testRemote(1, testCredentials), removed, {ID: 2, Version: 1, Name: "lake", Bucket: "other", Keys: current}} {
-				succeed(t, n.PutRemote(ctx, r))
+				put(r)
 			}
 			// Health reports the credentials for as long as the node cannot create its key.
-			obstacle := filepath.Join(n.dir, keyFile)
-			succeed(t, os.Mkdir(obstacle, 0o700))
-			_, err := n.Upgrade().Finish(ctx)
-			succeed(t, err)
 			if name == "credentials" {
 				if time.Sleep(exposedAfter + 5*time.Second); !n.Secrets().Problems().Has(problem.Security) {
 					t.Error("health does not report the credentials in clear")
 				}
 			}
-			succeed(t, os.Remove(obstacle))
+			upgrade()
 			eventually(t, "the erasure", func() bool { return n.local.get().Erased > 0 && len(n.Secrets().Problems()) == 0 })
 			r, _ := n.Registry()
 			if got, _ := n.Secrets().Credentials(2); got != current || slices.ContainsFunc(r.Remotes(), inClear) {

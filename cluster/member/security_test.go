@@ -139,9 +139,8 @@ func TestSecureConversion(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
 		ctx := within(t, 10*time.Minute)
-		old := startNode(t, "old", t.TempDir(), loopback.Any(), func(c *Config) { c.InitialLevel = cluster.Level2 })
+		old := startNode(t, "old", t.TempDir(), loopback.Any())
 		succeed(t, old.Init(ctx, "old", cluster.Class{Copies: 1}))
-		wantRefusal(t, old.Security().Convert(ctx), "upgrade finish")
 		wantRefusal(t, old.Security().Init(ctx, "old", cluster.Class{Copies: 1}), "cluster secure")
 		_, _, err := old.Security().Token(ctx, time.Hour, false)
 		wantRefusal(t, err, "not secure")
@@ -238,7 +237,7 @@ func TestSecureAfterInterruptedInit(t *testing.T) {
 			ctx := within(t, 5*time.Minute)
 			n := startNode(t, "n1", t.TempDir(), loopback.Any())
 			id := n.local.get()
-			id.Cluster, id.Founder, id.Level = newUUID(), true, cluster.Level3
+			id.Cluster, id.Founder, id.Level = newUUID(), true, cluster.NewestLevel
 			if secure {
 				succeed(t, n.membership.foundTrust(&id))
 			}

@@ -16,25 +16,27 @@ import (
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
-// wantLevel checks the level in use, and whether the first release would accept node.json.
+// wantLevel checks the level in use, and whether the previous release would accept node.json.
 func wantLevel(t *testing.T, level cluster.Level, rollback bool, nodes ...*testNode) {
 	t.Helper()
 	for _, n := range nodes {
 		id, err := loadIdentity(n.dir, n.Self())
-		if err != nil || n.Level() != level || (id.Format <= 2) != rollback {
-			t.Fatalf("%s: got level %d, format %d, %v; want level %d, rollback %v", n.Self(), n.Level(), id.Format, err, level, rollback)
+		if err != nil || n.Level() != level || (id.required() <= cluster.OldestLevel) != rollback {
+			t.Fatalf("%s: got level %d, required %d, %v; want level %d, rollback %v", n.Self(), n.Level(), id.required(), err, level, rollback)
 		}
 	}
 }
 
-// interceptLevels lets hook answer a node's level requests with an empty reply or an error.
+// interceptLevels lets hook answer a node's level requests like the previous release, or with an error.
 func interceptLevels(n *testNode, hook func(levelRequest) (handled bool, err error)) {
 	serve := n.serve
 	n.endpoint.Handle(peer.ServiceMember, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
 		var q request
 		if json.Unmarshal(req.Body, &q) == nil && q.Levels != nil {
 			if handled, err := hook(*q.Levels); handled {
-				return peer.Reply{Body: [][]byte{[]byte("{}")}}, err
+				old := NodeLevel{Node: q.Levels.Node, Level: cluster.OldestLevel, Supported: cluster.OldestLevel, Required: cluster.OldestLevel}
+				body, _ := json.Marshal(reply{Levels: &old})
+				return peer.Reply{Body: [][]byte{body}}, err
 			}
 		}
 		return serve(ctx, req)
@@ -43,7 +45,7 @@ func interceptLevels(n *testNode, hook func(levelRequest) (handled bool, err err
 
 func TestUpgradeFinish(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.Level1))
+		nodes := votingCluster(t, 3, threeCopies, atLevel(cluster.OldestLevel))
 		ctx, u := within(t, time.Hour), nodes[1].Upgrade()
 
 		nodes[2].stop(t)
@@ -53,21 +55,21 @@ func TestUpgradeFinish(t *testing.T) {
 		eventually(t, "n3 answers", func() bool { s, _ := u.Status(ctx); return len(s.Blockers) == 0 })
 		interceptLevels(nodes[2], func(levelRequest) (bool, error) { return true, nil })
 		_, err = u.Finish(ctx)
-		fails(t, "a node is old", err, "node n3 supports only feature level 1")
-		wantLevel(t, cluster.Level1, true, nodes...)
+		fails(t, "a node is old", err, "node n3 supports only feature level 10")
+		wantLevel(t, cluster.OldestLevel, true, nodes...)
 
 		interceptLevels(nodes[2], func(q levelRequest) (bool, error) { return q.Require != 0, cluster.ENOSPC })
 		_, err = u.Finish(ctx)
 		fails(t, "a node cannot write", err, "upgrade interrupted")
-		wantLevel(t, cluster.Level1, false, nodes[:2]...)
-		if s, err := u.Status(ctx); err != nil || !s.Finishing || s.Level != cluster.Level1 {
-			t.Fatalf("got %+v, %v; want finishing at level 1", s, err)
+		wantLevel(t, cluster.OldestLevel, false, nodes[:2]...)
+		if s, err := u.Status(ctx); err != nil || !s.Finishing || s.Level != cluster.OldestLevel {
+			t.Fatalf("got %+v, %v; want finishing at level 10", s, err)
 		}
 		late := startNode(t, "n4", t.TempDir(), loopback.Any())
 		if err := late.Join(ctx, nodes[0].addr); err != nil {
 			t.Fatal(err)
 		}
-		wantLevel(t, cluster.Level1, false, late)
+		wantLevel(t, cluster.OldestLevel, false, late)
 
 		interceptLevels(nodes[2], func(q levelRequest) (bool, error) { return q.Sync, cluster.EAGAIN })
 		for range 2 {
@@ -86,15 +88,15 @@ func TestLevelOfNewCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		n := votingCluster(t, 1, threeCopies)[0]
 		wantLevel(t, cluster.NewestLevel, false, n)
-		old := heartbeat{Node: "old", Incarnation: newUUID(), PeerAddr: loopback.Any(), Roles: registry.AllRoles}
+		old := heartbeat{Node: "old", Incarnation: newUUID(), PeerAddr: loopback.Any(), Roles: registry.AllRoles, Supported: cluster.OldestLevel}
 		if err := n.membership.admit(within(t, time.Minute), old); !errors.Is(err, cluster.EVERSION) {
-			t.Errorf("admitting the first release: got %v, want EVERSION", err)
+			t.Errorf("admitting the previous release: got %v, want EVERSION", err)
 		}
 	})
 }
 
 func TestLevelSurvivesRecovery(t *testing.T) {
-	for _, c := range []struct{ group, node cluster.Level }{{1, 1}, {2, 2}, {1, 2}} {
+	for _, c := range []struct{ group, node cluster.Level }{{10, 10}, {11, 11}, {10, 11}} {
 		simulate(t, func(t *testing.T) {
 			n := votingCluster(t, 1, threeCopies, atLevel(c.group))[0]
 			err := n.local.update(func(id *identity) { id.Level = c.node })
@@ -103,7 +105,7 @@ func TestLevelSurvivesRecovery(t *testing.T) {
 				t.Fatal(err)
 			}
 			n = startNode(t, "n1", n.dir, n.addr)
-			wantLevel(t, c.node, c.node == cluster.Level1, n)
+			wantLevel(t, c.node, c.node == cluster.OldestLevel, n)
 			if r, err := n.Registry(); err != nil || r.Level() != c.node {
 				t.Errorf("%+v: group 0 has another level (%v)", c, err)
 			}

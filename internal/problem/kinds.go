@@ -558,8 +558,8 @@ var kinds = map[Kind]definition{
 	},
 	DeletionsPaused: {
 		subject: "volume, or none for the cluster", runbook: "lifecycle.md#pausing",
-		meaning: "An administrator has paused the automatic deletions of one job or of the whole cluster.",
-		remedy:  "Run `hawser deletions resume`, with the path if one job is paused.",
+		meaning: "An administrator has paused the automatic deletions of one job or of the whole cluster, or an upgrade from release 0.5 or earlier has.",
+		remedy:  "Run `hawser deletions resume`, with the path if one job is paused. After an upgrade, review `hawser lifecycle show` first, because the rules now delete more.",
 	},
 	SealWaiting: {
 		subject: "volume", runbook: "training.md#sealing",

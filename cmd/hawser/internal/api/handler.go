@@ -41,6 +41,13 @@ func newHandler(e *Endpoints) http.Handler {
 	return mux
 }
 
+// Refusing makes a server answer every request with the error that reason returns.
+func Refusing(reason func() error) Option {
+	return func(http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, nil, reason()) })
+	}
+}
+
 // serve decodes a request, calls fn and encodes its results.
 func (r *Route) serve(fn reflect.Value, w http.ResponseWriter, req *http.Request) {
 	args, err := r.readArgs(w, req)

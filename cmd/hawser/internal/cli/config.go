@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/doctor"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
@@ -93,6 +95,14 @@ func checkConfig(cmd *cobra.Command, args []string, reload bool) error {
 			writeEach(cmd.ErrOrStderr(), "warning:", warnings)
 			c.Warnings = append(c.Warnings, warnings...)
 		}
+		// A restart of this node alone would take it out of its cluster. A stopped one may be part of a full stop.
+		tooOld := (&member.Config{Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data}).CheckServes()
+		if tooOld != nil && len(args) == 0 && serverRuns(cmd.Context(), c) {
+			invalid = errors.Join(invalid, tooOld)
+		} else if tooOld != nil {
+			writeEach(cmd.ErrOrStderr(), "warning:", []string{tooOld.Error()})
+			c.Warnings = append(c.Warnings, tooOld.Error())
+		}
 	}
 	report := configReport{Valid: invalid == nil, Warnings: c.Warnings}
 	if invalid != nil {
@@ -117,6 +127,14 @@ func checkConfig(cmd *cobra.Command, args []string, reload bool) error {
 		return fmt.Errorf("invalid configuration:\n%w", invalid)
 	}
 	return err
+}
+
+// serverRuns reports whether a server listens on the admin socket of c.
+func serverRuns(ctx context.Context, c conf.Config) bool {
+	ctx, cancel := context.WithTimeout(ctx, shortTimeout)
+	defer cancel()
+	_, err := api.Dial(c.Listen.Admin).Status(ctx)
+	return !api.NotRunning(err)
 }
 
 func (r configReport) write(w io.Writer) {

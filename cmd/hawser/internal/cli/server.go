@@ -60,6 +60,12 @@ func serverCommand() *cobra.Command {
 			for _, warning := range c.Warnings {
 				log.Warn("check the configuration", "reason", warning)
 			}
+			if err := node.RaiseOldLevel(cmd.Context(), c, log, func() { notifyReady(log) }); err != nil {
+				if cmd.Context().Err() != nil { // a signal has ended the wait
+					return nil
+				}
+				return err
+			}
 			// /proc/self/exe is this program, even if an upgrade has replaced its file.
 			beside := watchdog.New(log, append([]string{"/proc/self/exe", sentinelVerb}, source.flags()...)...)
 			n, err := node.Start(c, cmd.Root().Version, beside, log, node.WithPortmapper(), node.WithRestart(func() { restartProcess(log) }),

@@ -164,44 +164,20 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err := member.CheckLevel(c.Node.Data); err != nil { // before the stores are touched
 		return nil, err
 	}
+	if err := (&member.Config{Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, InitialLevel: n.host.InitialLevel}).CheckServes(); err != nil {
+		return nil, err
+	}
 	eventFile := events.Load(c.Node.Data, n.savesEvents, log)
 	if n.disks, err = disk.OpenService(c, n.host.Stores, log); err != nil {
 		return nil, err
 	}
-	// The peer port must be protected from its first connection.
-	peerSecurity, err := member.PeerSecurity(c.Node.Data, cluster.NodeID(c.Node.Name))
-	if err != nil {
+	if n.peer, err = listenPeer(c, n.host.Network, log); err != nil {
 		return nil, err
 	}
-	n.peer, err = peer.Listen(peer.Config{Self: cluster.NodeID(c.Node.Name), Listen: c.Listen.Peer, Security: peerSecurity, Network: n.host.Network, Logger: log})
-	if err != nil {
-		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
-	}
 	n.peer.Handle(peer.ServiceBlob, n.disks.Server.Handle)
-	nfsAddr := ""
-	if n.role("nfs") {
-		nfsAddr = strings.Join(c.Listen.NFS, ",")
-	}
 	n.hook, n.probeName = n.newHook(), rand.Text()
 	n.lostLocks = lostlocks.NewReporter(log)
-	n.member, err = member.Start(member.Config{
-		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, Peer: n.peer, PeerAddr: c.Listen.Advertise, NFSAddr: nfsAddr,
-		Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Stores: n.disks.Reports, Busy: (&jobs.Activity{FileOps: n.fileOps}).Busy, HookFaults: n.hookFaults, WriteFault: n.host.WriteFault,
-		Crashes: crashloop.Read(events, cluster.NodeID(c.Node.Name)).Crashes,
-		DirDisk: disk.ClassOf(c, c.Node.Data), DirDevice: disk.DeviceOf(c.Node.Data), Machine: n.host.Machine,
-		OnApply: n.host.OnApply, InitialLevel: n.host.InitialLevel,
-		StateFS: n.host.States, LostAfter: n.lostAfter,
-		Pool: c.Node.Pool, RDMA: n.rdmaState, LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
-		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery, Restart: n.restart,
-		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve), TimeOfDay: n.host.TimeOfDay,
-		CacheBytes: int64(c.Cache.Metadata), TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter,
-		FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout, DeferFences: true, Logger: log,
-		Failback: c.Addresses.Failback == "auto", FailbackIfNew: c.Addresses.Failback == "default",
-		Runner: n.runner, ClientNetwork: n.clientNetwork(), MigrantOf: state.MigrantOf, UnrelayedPeer: state.UnrelayedPeer,
-		NameHolder: clientname.OfHolder,
-		Releasing:  func(r registry.View, v *member.Volume, client uint64) { n.lostLocks.Releasing(r, v, client) },
-	})
-	if err != nil {
+	if n.member, err = member.Start(n.memberConfig()); err != nil {
 		return nil, err
 	}
 	n.keepLookups()
@@ -245,6 +221,58 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	}
 	log.Info(crashloop.Started, event.Node.Attr(), "version", version, "node", c.Node.Name, "peer", c.Listen.Peer, "member", n.member.Member())
 	return n, nil
+}
+
+// listenPeer opens the peer port, which is protected from its first connection. A nil network means TCP.
+func listenPeer(c conf.Config, network peer.Network, log *slog.Logger) (*peer.Endpoint, error) {
+	self := cluster.NodeID(c.Node.Name)
+	security, err := member.PeerSecurity(c.Node.Data, self)
+	if err != nil {
+		return nil, err
+	}
+	e, err := peer.Listen(peer.Config{Self: self, Listen: c.Listen.Peer, Security: security, Network: network, Logger: log})
+	if err != nil {
+		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
+	}
+	return e, nil
+}
+
+// groupConfig returns the part of a member.Config that a node needs to run its Raft groups, except for Peer.
+func groupConfig(c conf.Config, log *slog.Logger) member.Config {
+	return member.Config{
+		Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, PeerAddr: c.Listen.Advertise, Roles: roles(c.Node.Roles), Rack: c.Node.Rack, Pool: c.Node.Pool,
+		LogStore: group.LogStore(c.Raft.Log), HeartbeatTimeout: c.Raft.HeartbeatTimeout, ReadLeases: c.Raft.ReadLeases,
+		SnapshotThreshold: c.Raft.SnapshotThreshold, TrailingLogs: c.Raft.TrailingLogs, CompareEvery: c.Raft.CompareEvery,
+		LogLimit: int64(c.Raft.LogLimit), ReserveBytes: uint64(c.Raft.Reserve), CacheBytes: int64(c.Cache.Metadata),
+		TakeoverAfter: c.Health.TakeoverAfter, DownAfter: c.Health.DownAfter, FenceAfter: c.Health.FenceAfter, DiskTimeout: c.Health.DiskTimeout,
+		Logger: log,
+	}
+}
+
+// memberConfig connects the node's membership to its other components.
+func (n *Node) memberConfig() member.Config {
+	c, m := n.conf, groupConfig(n.conf, n.log)
+	if n.role("nfs") {
+		m.NFSAddr = strings.Join(c.Listen.NFS, ",")
+	}
+	m.Peer, m.Runner, m.Restart = n.peer, n.runner, n.restart
+	m.DeferFences = true
+	m.Failback, m.FailbackIfNew = c.Addresses.Failback == "auto", c.Addresses.Failback == "default"
+	m.LostAfter = n.lostAfter
+
+	m.Stores, m.HookFaults, m.RDMA = n.disks.Reports, n.hookFaults, n.rdmaState
+	m.Busy = (&jobs.Activity{FileOps: n.fileOps}).Busy
+	m.Crashes = crashloop.Read(n.events, m.Self).Crashes
+	m.ClientNetwork = n.clientNetwork()
+	m.DirDisk, m.DirDevice = disk.ClassOf(c, c.Node.Data), disk.DeviceOf(c.Node.Data)
+
+	m.MigrantOf, m.UnrelayedPeer = state.MigrantOf, state.UnrelayedPeer
+	m.NameHolder = clientname.OfHolder
+	m.Releasing = func(r registry.View, v *member.Volume, client uint64) { n.lostLocks.Releasing(r, v, client) }
+
+	m.Machine, m.StateFS, m.WriteFault = n.host.Machine, n.host.States, n.host.WriteFault
+	m.TimeOfDay, m.OnApply, m.InitialLevel = n.host.TimeOfDay, n.host.OnApply, n.host.InitialLevel
+	return m
 }
 
 // listenAdmin serves the admin API on its socket and to peers.

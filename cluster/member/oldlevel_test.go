@@ -1,0 +1,335 @@
+package member
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/tools/loopback"
+)
+
+// An oldNetwork makes the hellos of an endpoint without TLS claim the level of an older program.
+type oldNetwork struct {
+	peer.Network
+	supported cluster.Level
+}
+
+func (o oldNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := o.Network.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &oldConn{Conn: c, supported: o.supported}, nil
+}
+
+func (o oldNetwork) Listen(addr string) (net.Listener, error) {
+	ln, err := o.Network.Listen(addr)
+	return oldListener{ln, o.supported}, err
+}
+
+type oldListener struct {
+	net.Listener
+	supported cluster.Level
+}
+
+func (l oldListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &oldConn{Conn: c, supported: l.supported}, nil
+}
+
+type oldConn struct {
+	net.Conn
+	supported cluster.Level
+	greeted   atomic.Bool
+}
+
+func (c *oldConn) Write(p []byte) (int, error) {
+	if !c.greeted.Swap(true) {
+		const levelOffset = 26
+		p = bytes.Clone(p)
+		binary.BigEndian.PutUint16(p[levelOffset:], uint16(c.supported))
+		end := len(p) - crc32.Size
+		binary.BigEndian.PutUint32(p[end:], crc32.Checksum(p[:end], crc32.MakeTable(crc32.Castagnoli)))
+	}
+	return c.Conn.Write(p)
+}
+
+// startOld starts a node that stands for a program that supports one level, in a cluster of another.
+func startOld(t *testing.T, name cluster.NodeID, dir, addr string, supported, level cluster.Level) *testNode {
+	t.Helper()
+	network := testNetwork
+	defer func() { testNetwork = network }()
+	testNetwork = oldNetwork{network, supported}
+	return startNode(t, name, dir, addr, atLevel(level))
+}
+
+// oldCluster returns the running nodes of a cluster of an older program.
+func oldCluster(t *testing.T, size int, supported, level cluster.Level) (nodes []*testNode) {
+	t.Helper()
+	for i := range size {
+		nodes = append(nodes, startOld(t, nameOf(i), t.TempDir(), loopback.Any(), supported, level))
+	}
+	form(t, oneCopy, nodes...)
+	time.Sleep(time.Minute) // the nodes get their votes, and save each other's addresses
+	return nodes
+}
+
+func nameOf(index int) cluster.NodeID { return cluster.NodeID(fmt.Sprint("n", index+1)) }
+
+// A raising is a call of RaiseOldLevel.
+type raising struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // valid after done
+	reason atomic.Value
+}
+
+// startRaising stops a node if it runs, and calls RaiseOldLevel on its data.
+func startRaising(t *testing.T, nodes []*testNode, index int) *raising {
+	t.Helper()
+	n, name := nodes[index], nameOf(index)
+	n.stop(t)
+	security, err := PeerSecurity(n.dir, name)
+	succeed(t, err)
+	ep, err := peer.Listen(peer.Config{Self: name, Listen: n.addr, Network: testNetwork, Security: security})
+	succeed(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &raising{cancel: cancel, done: make(chan struct{})}
+	r.reason.Store("")
+	cfg := Config{Self: name, Dir: n.dir, Peer: ep, PeerAddr: n.addr, HeartbeatTimeout: time.Second, CacheBytes: 8 << 20}
+	go func() {
+		defer close(r.done)
+		r.err = errors.Join(RaiseOldLevel(ctx, cfg, func(why error) { r.reason.Store(why.Error()) }), ep.Close())
+	}()
+	t.Cleanup(r.stop)
+	return r
+}
+
+func (r *raising) stop() {
+	r.cancel()
+	<-r.done
+}
+
+// wantWaiting checks that the call still waits after a while, and why.
+func (r *raising) wantWaiting(t *testing.T, reason string) {
+	t.Helper()
+	select {
+	case <-r.done:
+		t.Fatalf("the wait has ended with error %v", r.err)
+	case <-time.After(time.Minute):
+	}
+	for _, want := range []string{reason, oldLevelAdvice} {
+		if got := r.reason.Load().(string); !strings.Contains(got, want) {
+			t.Fatalf("the reason is %q, and lacks %q", got, want)
+		}
+	}
+}
+
+// startRaised starts each node as soon as its call has ended, as a server does, and checks the result.
+func startRaised(t *testing.T, nodes []*testNode, calls map[int]*raising, paused bool) {
+	t.Helper()
+	pending := maps.Clone(calls)
+	eventually(t, "the level is raised", func() bool {
+		for i, r := range pending {
+			select {
+			case <-r.done:
+				succeed(t, r.err)
+				nodes[i] = startNode(t, nameOf(i), nodes[i].dir, nodes[i].addr)
+				delete(pending, i)
+			default:
+			}
+		}
+		return len(pending) == 0
+	})
+	for i := range calls {
+		succeed(t, nodes[i].Ready(within(t, time.Minute)))
+		r, err := nodes[i].Registry()
+		succeed(t, err)
+		if nodes[i].Level() != cluster.OldestLevel || r.Level() != cluster.OldestLevel {
+			t.Errorf("%s is at level %d, and its group 0 at %d", nameOf(i), nodes[i].Level(), r.Level())
+		}
+		if r.DeletionsPaused() != paused {
+			t.Errorf("%s: the deletions are paused: %v", nameOf(i), !paused)
+		}
+	}
+}
+
+func stopAll(t *testing.T, nodes []*testNode) {
+	for _, n := range nodes {
+		n.stop(t)
+	}
+}
+
+// contentsOf returns the contents of all files below dir.
+func contentsOf(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	files := map[string]string{}
+	succeed(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		data, err := os.ReadFile(path)
+		files[path] = string(data)
+		return err
+	}))
+	return files
+}
+
+// TestOldLevelRisesWithoutDeadNode also lets that node return, after the deletions were resumed.
+func TestOldLevelRisesWithoutDeadNode(t *testing.T) {
+	for level, paused := range map[cluster.Level]bool{1: false, 4: false, 5: true, 8: true, 9: false} {
+		t.Run(fmt.Sprint(level), simulated(func(t *testing.T) {
+			nodes := oldCluster(t, 3, level, level)
+			stopAll(t, nodes)
+			if _, err := Start(Config{Self: "n1", Dir: nodes[0].dir}); !errors.Is(err, cluster.EVERSION) {
+				t.Fatalf("Start below the oldest level: got %v, want EVERSION", err)
+			}
+			first := startRaising(t, nodes, 0)
+			first.wantWaiting(t, "a quorum of its nodes")
+			startRaised(t, nodes, map[int]*raising{0: first, 1: startRaising(t, nodes, 1)}, paused)
+			succeed(t, nodes[0].PauseDeletions(within(t, time.Minute), false))
+			startRaised(t, nodes, map[int]*raising{2: startRaising(t, nodes, 2)}, false)
+		}))
+	}
+}
+
+// TestOldLevelStaysBesideOlderPrograms restarts some nodes of a running cluster, and then puts their program back.
+func TestOldLevelStaysBesideOlderPrograms(t *testing.T) {
+	for name, c := range map[string]struct {
+		size, restarted int
+		supported       cluster.Level
+	}{
+		"one of three":           {3, 1, cluster.Level9},
+		"a quorum":               {3, 2, cluster.Level9},
+		"one of two":             {2, 1, cluster.Level9},
+		"unfinished release 0.7": {3, 2, cluster.Level10},
+	} {
+		t.Run(name, simulated(func(t *testing.T) {
+			nodes := oldCluster(t, c.size, c.supported, cluster.Level9)
+			var calls []*raising
+			var before []map[string]string
+			for i := range c.restarted {
+				nodes[i].stop(t)
+				before = append(before, contentsOf(t, nodes[i].dir))
+				calls = append(calls, startRaising(t, nodes, i))
+			}
+			for _, r := range calls {
+				r.wantWaiting(t, "still runs an older release")
+			}
+			for i, r := range calls {
+				r.stop()
+				if !maps.Equal(before[i], contentsOf(t, nodes[i].dir)) {
+					t.Errorf("the files of %s have changed", nameOf(i))
+				}
+				nodes[i] = startOld(t, nameOf(i), nodes[i].dir, nodes[i].addr, c.supported, cluster.Level9)
+			}
+			r, err := nodes[0].RegistryAt(within(t, time.Minute))
+			if err != nil || r.Level() != cluster.Level9 {
+				t.Errorf("the cluster has not stayed at level 9 (%v)", err)
+			}
+		}))
+	}
+}
+
+// TestOldLevelLeaderAsksEveryMember has a node.json without addresses, like that of a founder of the first release.
+func TestOldLevelLeaderAsksEveryMember(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := oldCluster(t, 2, cluster.Level1, cluster.Level1) // only n1 votes
+		nodes[0].stop(t)
+		id, err := readIdentity(nodes[0].dir, "n1")
+		succeed(t, err)
+		id.Peers, id.Level = nil, 0
+		succeed(t, id.save(nodes[0].dir))
+		first := startRaising(t, nodes, 0)
+		first.wantWaiting(t, "node n2 still runs an older release")
+		startRaised(t, nodes, map[int]*raising{0: first, 1: startRaising(t, nodes, 1)}, false)
+	})
+}
+
+// TestOldLevelAfterCrash starts from each state that an interrupted raise or Finish can leave.
+func TestOldLevelAfterCrash(t *testing.T) {
+	pause, raise := &registry.PauseDeletions{Paused: true}, &registry.RaiseLevel{Level: cluster.OldestLevel}
+	for name, c := range map[string]struct {
+		committed []fsm.Body
+		required  cluster.Level
+	}{
+		"paused":             {committed: []fsm.Body{pause}},
+		"raised":             {committed: []fsm.Body{pause, raise}},
+		"finishing level 9":  {required: cluster.Level9},
+		"finishing level 10": {required: cluster.Level10},
+	} {
+		t.Run(name, simulated(func(t *testing.T) {
+			nodes := oldCluster(t, 3, cluster.Level10, cluster.Level8)
+			for _, command := range c.committed {
+				_, err := nodes[0].groups.propose0(within(t, time.Minute), command)
+				succeed(t, err)
+			}
+			stopAll(t, nodes)
+			calls := map[int]*raising{}
+			for i, n := range nodes {
+				id, err := readIdentity(n.dir, nameOf(i))
+				succeed(t, err)
+				id.Level, id.Required = cluster.Level8, c.required
+				succeed(t, id.save(n.dir))
+				calls[i] = startRaising(t, nodes, i)
+			}
+			startRaised(t, nodes, calls, true)
+		}))
+	}
+}
+
+func TestOldLevelRisesAfterRecovery(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := oldCluster(t, 3, cluster.Level6, cluster.Level6)
+		stopAll(t, nodes)
+		succeed(t, (&Recoverer{Self: "n1", Dir: nodes[0].dir, Now: time.Now}).Run())
+		startRaised(t, nodes, map[int]*raising{0: startRaising(t, nodes, 0)}, true)
+		excluded := startRaising(t, nodes, 1)
+		<-excluded.done
+		fails(t, "a node that the recovery has left out", excluded.err, "without this node")
+	})
+}
+
+func TestOldLevelRisesInSecureCluster(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := votingCluster(t, 3, oneCopy, atLevel(cluster.Level9))
+		succeed(t, nodes[0].Security().Convert(within(t, time.Minute)))
+		stopAll(t, nodes)
+		startRaised(t, nodes, map[int]*raising{0: startRaising(t, nodes, 0), 2: startRaising(t, nodes, 2)}, false)
+		startRaised(t, nodes, map[int]*raising{1: startRaising(t, nodes, 1)}, false)
+	})
+}
+
+func TestJoinRefusesOldLevel(t *testing.T) {
+	for _, supported := range []cluster.Level{cluster.Level9, cluster.Level10} {
+		simulate(t, func(t *testing.T) {
+			old := oldCluster(t, 1, supported, cluster.Level9)[0]
+			n := startNode(t, "n2", t.TempDir(), loopback.Any())
+			if err := n.Join(within(t, time.Minute), old.addr); !errors.Is(err, cluster.EVERSION) {
+				t.Errorf("got %v, want EVERSION", err)
+			}
+			if r, err := old.Registry(); err != nil || len(r.Nodes()) != 1 || n.Member() {
+				t.Errorf("the node has joined a program of level %d (%v)", supported, err)
+			}
+		})
+	}
+}

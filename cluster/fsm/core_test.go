@@ -31,6 +31,11 @@ func (s script) AppendTo(dst []byte) []byte { return append(dst, s...) }
 //	fail ERRNO, panic, emit X, writer ID, live, big BYTES, index, time
 type scriptCore struct{}
 
+// A scriptEvent is the event of the operation "emit".
+type scriptEvent string
+
+func (scriptEvent) IsEvent() {}
+
 // store is what a script works on: a Tx, or the model of one.
 type store interface {
 	Reader
@@ -38,7 +43,7 @@ type store interface {
 	Delete(key []byte)
 	DeleteRange(lower, upper []byte, limit int) (n int, more bool)
 	Result(e cluster.Errno) []byte
-	Emit(event any)
+	Publish(e Event)
 }
 
 func (scriptCore) Apply(tx *Tx, index uint64, env *Envelope, body []byte) []byte {
@@ -108,7 +113,7 @@ func runScript(tx store, index uint64, env *Envelope, body []byte) []byte {
 		case "panic":
 			panic("asked for")
 		case "emit":
-			tx.Emit(f[1])
+			tx.Publish(scriptEvent(f[1]))
 		case "writer":
 			w, ok := tx.(*Tx).Writer(cluster.WriterID(num(1)))
 			out = fmt.Appendf(out, " %s lwm=%d fenced=%v ok=%v", w.Node, w.LowWater, w.Fenced, ok)

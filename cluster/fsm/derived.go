@@ -40,33 +40,18 @@ func cacheOf(r Reader) *recordCache {
 	return s.cache
 }
 
-// A derivedValue is a result of Derive or DeriveFrom, and the revision at which it holds.
+// A derivedValue is a result of DeriveFrom, and the revision at which it holds.
 type derivedValue[T any] struct {
 	revision Revision
 	value    T
 }
 
-// Derive returns the result of compute, which must depend only on the records in r. A Machine's
-// Reader keeps that result until the next commit, so the caller must not modify it. key identifies
-// compute among those of a Core, and always goes with the same type.
-func Derive[T any](r Reader, key byte, compute func() T) T {
-	return derive(key, compute, func() Revision {
-		c := cacheOf(r)
-		if c == nil {
-			return Revision{}
-		}
-		return Revision{c, c.version.Load()}
-	})
-}
-
-// DeriveFrom is Derive for a result that depends only on the records whose keys begin with key. It
-// outlasts the commits that change none of them.
+// DeriveFrom returns the result of compute, which must depend only on the records in r whose keys
+// begin with key. A Machine's Reader keeps that result until one of those records changes, so the
+// caller must not modify it. A key always goes with the same compute.
 func DeriveFrom[T any](r Reader, key byte, compute func() T) T {
-	return derive(key, compute, func() Revision { return RevisionOf(r, string([]byte{key})) })
-}
-
-func derive[T any](key byte, compute func() T, current func() Revision) T {
-	revision := current()
+	prefix := string([]byte{key})
+	revision := RevisionOf(r, prefix)
 	if revision.cache == nil {
 		return compute()
 	}
@@ -75,7 +60,7 @@ func derive[T any](key byte, compute func() T, current func() Revision) T {
 		return d.value
 	}
 	value := compute()
-	if revision.Same(current()) {
+	if revision.Same(RevisionOf(r, prefix)) {
 		slot.Store(&derivedValue[T]{revision, value})
 	}
 	return value

@@ -6,39 +6,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func TestDerivedValueEqualsDatabase(t *testing.T) {
-	m := openFilled(t, Options{Dir: "group", FS: vfs.NewMem()}, 1)
-	scans, meanwhile := 0, func() {}
-	expect := func(want string, wantScans int) {
-		t.Helper()
-		got := Derive(m.Reader(), 'R', func() string {
-			defer meanwhile()
-			scans++
-			return scanText(m.Reader(), "R", "S")
-		})
-		if got != want || scans != wantScans {
-			t.Fatalf("got %q after %d scans, want %q after %d", got, scans, want, wantScans)
-		}
-	}
-	applyScript(m, "set Ra 1")
-	if _, err := m.Checkpoint("saved"); err != nil {
-		t.Fatal(err)
-	}
-	expect("Ra=1 ", 1)
-	expect("Ra=1 ", 1)
-
-	applyScript(m, "set Ra 2")
-	meanwhile = func() { applyScript(m, "set Ra 3") }
-	expect("Ra=2 ", 2)
-	meanwhile = func() {}
-	expect("Ra=3 ", 3)
-
-	if err := m.Restore("saved"); err != nil {
-		t.Fatal(err)
-	}
-	expect("Ra=1 ", 4)
-}
-
 // TestDerivedValueOutlastsOtherCommits checks that DeriveFrom computes again exactly when one of its
 // records has changed, also during the computation or by a restore.
 func TestDerivedValueOutlastsOtherCommits(t *testing.T) {

@@ -48,7 +48,7 @@ func (e *engineTest) open(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.m = m
-	m.Subscribe(func(index uint64, events []any) {
+	m.Listen(func(index uint64, events []Event) {
 		fmt.Fprintf(&e.events, "%d:", index)
 		for _, ev := range events {
 			fmt.Fprintf(&e.events, " %+v", ev)

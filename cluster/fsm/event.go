@@ -18,7 +18,6 @@ func (Marked) IsEvent()       {}
 func (WriterOpened) IsEvent() {}
 func (WriterFenced) IsEvent() {}
 func (refusal) IsEvent()      {}
-func (untyped) IsEvent()      {}
 
 // Publish delivers an event to the machine's listeners once the batch is readable, unless the
 // command fails.
@@ -52,20 +51,6 @@ func (m *Machine) notify(index uint64, events []Event) {
 	}
 }
 
-// untyped carries a value from Emit that is not an Event.
-type untyped struct{ value any }
-
-// Emit is Publish for a value of any type.
-//
-// Deprecated: Use Publish.
-func (tx *Tx) Emit(event any) {
-	e, ok := event.(Event)
-	if !ok {
-		e = untyped{event}
-	}
-	tx.Publish(e)
-}
-
 // Subscribe is Listen with untyped events.
 //
 // Deprecated: Use Listen.
@@ -74,9 +59,6 @@ func (m *Machine) Subscribe(fn func(index uint64, events []any)) (cancel func())
 		values := make([]any, len(events))
 		for i, e := range events {
 			values[i] = e
-			if u, ok := e.(untyped); ok {
-				values[i] = u.value
-			}
 		}
 		fn(index, values)
 	})

@@ -107,10 +107,10 @@ func TestRestoreKeepsReaders(t *testing.T) {
 	}
 }
 
-func TestSubscribe(t *testing.T) {
+func TestListen(t *testing.T) {
 	m := openTest(t, vfs.NewMem())
 	var got []string
-	cancel := m.Subscribe(func(index uint64, events []any) {
+	cancel := m.Listen(func(index uint64, events []Event) {
 		v, _ := m.Reader().Get(nil, []byte("A"))
 		applied, _ := m.Applied()
 		got = append(got, fmt.Sprintf("%d %v A=%s applied %d", index, events, v, applied))
@@ -133,7 +133,7 @@ func TestLargeBatch(t *testing.T) {
 		entries = append(entries, entry(i+1, fmt.Sprintf("emit %d; set A%d %s", i, i, text)))
 	}
 	parts := 0
-	defer m.Subscribe(func(uint64, []any) { parts++ })()
+	defer m.Listen(func(uint64, []Event) { parts++ })()
 	for i, r := range m.Apply(entries) {
 		if _, err := SplitResult(r); err != nil {
 			t.Fatalf("entry %d: %v", i+1, err)

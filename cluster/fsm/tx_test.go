@@ -37,7 +37,7 @@ func (m model) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 
 func (m model) Set(key, value []byte) { m[string(key)] = string(value) }
 func (m model) Delete(key []byte)     { delete(m, string(key)) }
-func (m model) Emit(any)              {}
+func (m model) Publish(Event)         {}
 
 func (m model) DeleteRange(lower, upper []byte, limit int) (n int, more bool) {
 	m.Ascend(lower, upper, func(k, _ []byte) bool {

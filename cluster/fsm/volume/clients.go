@@ -14,12 +14,6 @@ func (v View) NextClient(first uint64) (client uint64, ok bool) {
 	return client, ok
 }
 
-// HasLocks reports whether any client has a byte-range lock or a share reservation.
-func (v View) HasLocks() bool {
-	_, locked := v.nextIndexed(appendLockBound, 0)
-	return locked || v.Denying()
-}
-
 // Holdings says which kinds of state a client has that it could not get back once they are released.
 type Holdings struct {
 	Locks       bool // byte-range locks or share reservations

@@ -35,9 +35,6 @@ func TestClientsAreListedInOrder(t *testing.T) {
 			t.Errorf("HasClient(%d) = %v", client, !want)
 		}
 	}
-	if !e.view.HasLocks() {
-		t.Error("HasLocks overlooks byte-range locks")
-	}
 	e.releaseClient(60, 0)
 	if got, _ := e.view.NextClient(41); got != 50 {
 		t.Errorf("the client after the last lock is %d, want 50", got)

@@ -37,7 +37,7 @@ func TestLastCloseLeavesTheWritersHold(t *testing.T) {
 	}
 	e.publishes("the release", ReleaseUnlinked{Inos: []cluster.Ino{e.outside}}, EventReapable{})
 	e.reap(10)
-	if e.view.HasLocks() {
+	if _, locked := e.view.nextIndexed(appendLockBound, 0); locked || e.view.Denying() {
 		t.Error("the lock has outlived its file")
 	}
 }

@@ -154,12 +154,6 @@ func loadRecord(r fsm.Reader) (record, bool) {
 	return v, true
 }
 
-// Allocated reports whether the inode number was ever given out, even if its file is gone.
-func (v View) Allocated(ino cluster.Ino) bool {
-	rec, _ := loadRecord(v.Reader)
-	return ino < rec.NextIno
-}
-
 func storeRecord(tx *fsm.Tx, v *record) {
 	s := scratches.Get().(*scratch)
 	defer scratches.Put(s)

@@ -101,7 +101,7 @@ func TestStatesReplaceOnlyTheirOwnID(t *testing.T) {
 		{dropOf(e.file, 2), 1, false},
 	} {
 		e.must("a", c.command)
-		if got := e.states(e.file); len(got) != c.states || e.view.Denying() != c.denying || e.view.HasLocks() != c.denying {
+		if got := e.states(e.file); len(got) != c.states || e.view.Denying() != c.denying {
 			t.Fatalf("step %d: got the states %+v, and Denying is %v", i, got, e.view.Denying())
 		}
 		e.check()

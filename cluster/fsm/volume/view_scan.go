@@ -10,13 +10,9 @@ import (
 // maxInodeGap is how many inodes a scan steps over rather than seeking again.
 const maxInodeGap = 32
 
-// InodesOf calls fn for those of some inodes that exist, with their index. inos must be sorted,
-// and may have duplicates. The attributes are valid during the call.
-func (v View) InodesOf(inos []cluster.Ino, fn func(i int, a *cluster.Attr)) {
-	v.InodesWithMetadata(inos, func(i int, a *cluster.Attr, _ uint64) { fn(i, a) })
-}
-
-// InodesWithMetadata is InodesOf, and also passes the bytes that quotas count for extended attributes and hard links.
+// InodesWithMetadata calls fn for those of some inodes that exist, with their index and the bytes that quotas
+// count for their extended attributes and hard links. inos must be sorted, and may have duplicates. The
+// attributes are valid during the call.
 func (v View) InodesWithMetadata(inos []cluster.Ino, fn func(i int, a *cluster.Attr, metadata uint64)) {
 	var n inode
 	for first, end := 0, 0; first < len(inos); first = end {

@@ -25,3 +25,23 @@ func (s *State) emitOpened(tx *fsm.Tx, ino cluster.Ino) {
 		tx.Publish(EventChanged{Ino: ino})
 	}
 }
+
+// ChangeShift is the number of bits that the change attribute of clients has below a log index. Releases up to 0.6 count buffered writes in them.
+const ChangeShift = 16
+
+// ShownChange returns the change attribute that clients see for a stored inode that no seal has marked.
+func ShownChange(a *cluster.Attr) uint64 {
+	if a.Kept.Change != 0 {
+		return a.Kept.Change
+	}
+	return a.Change << ChangeShift
+}
+
+// UnsealedChange returns the change attribute that clients see for a stored inode that is not under an
+// active seal. A seal's id is a log index, so the value grows with each seal and each later change.
+func UnsealedChange(a *cluster.Attr) uint64 {
+	if a.Seal == 0 {
+		return ShownChange(a)
+	}
+	return max(a.Change, a.Seal)<<ChangeShift + 1
+}

@@ -69,7 +69,6 @@ func cloneFrom(tx *fsm.Tx, from fsm.Reader, src, to inode, c *Clone, dst []byte)
 		step = c.stepLength(tx, src.fileMap(), &to, length)
 	}
 	exts, done := sourceExtents(from, src.fileMap(), c.SrcOff, c.SrcOff+step)
-	to.emitReplaced(tx, c.DstOff, done)
 	m := beginMap(tx, &to)
 	m.hole(c.DstOff, c.DstOff+done)
 	for i := range exts {

@@ -1,9 +1,6 @@
 package volume
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
-)
+import "github.com/hawserfs/hawser/cluster"
 
 // Format creates the volume's root directory. It is the first command of a volume's log, and
 // does nothing when repeated.
@@ -184,39 +181,6 @@ type NewExtent struct {
 	Bytes   []byte
 }
 
-// CommitExtents makes written data visible. No other command commits a client's writes.
-// It fails with ERETRY if it would replace more than cluster.MaxInline extents and reservations.
-// The caller then commits the data in inline pieces.
-type CommitExtents struct {
-	Ino   cluster.Ino
-	Mtime cluster.Time // 0: the envelope's time
-	// KillPriv clears set-user-id and set-group-id, as a write by an
-	// unprivileged user does.
-	KillPriv bool
-	Blobs    []NewBlob
-	Extents  []NewExtent // in order; later ones cover earlier ones
-	// KillSetGID clears set-group-id even without group execute permission, as a
-	// write by a user outside the file's group does. It needs feature level 2.
-	KillSetGID bool
-	// ReportBefore requests AttrResult.Before. It needs feature level 3.
-	ReportBefore bool
-	// Layout, if set, makes the command fail with ECONFLICT if that layout has ended or
-	// an extent is fenced. It needs feature level 5.
-	Layout WriteLayout
-	// Keep, if set, replaces the ctime and change attribute of the commit. It needs FeatureKeptStamps.
-	Keep KeptStamp
-	// Seen, unless it is 0, makes the command fail with ECONFLICT if another writer may have replaced
-	// any of its bytes after that log index. It needs FeatureGuardedCommits.
-	Seen uint64
-	// Listed records the command's ranges for that check. It needs FeatureGuardedCommits.
-	Listed bool
-	// MarkWindows makes the volume mark windows for packing from now on. It needs FeatureWindowMarks.
-	MarkWindows bool
-	// Joined names the WRITEs whose data the command has, instead of its envelope's origin. The command fails
-	// with ERETRY if one of them was executed before. It needs FeatureJoinedWrites.
-	Joined fsm.Origins
-}
-
 // Relocate moves file data into new blobs. Readers see no change, and neither do the size,
 // mtime, change attribute or usage. A Move is skipped if the file no longer has the data that it
 // describes.
@@ -382,14 +346,6 @@ type State struct {
 type PutState struct {
 	Ino   cluster.Ino
 	State State
-}
-
-// PutListedState is a PutState, of the same kind, with a trailing option.
-type PutListedState struct {
-	PutState
-	// Listed records an open that may be a truncation for the check of CommitExtents.Seen.
-	// It needs FeatureGuardedCommits.
-	Listed bool
 }
 
 // RecallDelegations asks the front-end that granted a file's write delegation to recall it. It

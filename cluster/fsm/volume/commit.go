@@ -3,11 +3,79 @@ package volume
 import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // FeatureJoinedWrites is the feature of CommitExtents.Joined.
 var FeatureJoinedWrites = fsm.Feature{Name: "commits of several WRITEs", Level: cluster.Level10}
+
+// CommitExtents makes written data visible. No other command commits a client's writes.
+// It fails with ERETRY if it would replace more than cluster.MaxInline extents and reservations.
+// The caller then commits the data in inline pieces.
+type CommitExtents struct {
+	Ino   cluster.Ino
+	Mtime cluster.Time // 0: the envelope's time
+	// KillPriv clears set-user-id and set-group-id, as a write by an
+	// unprivileged user does.
+	KillPriv bool
+	Blobs    []NewBlob
+	Extents  []NewExtent // in order; later ones cover earlier ones
+	// KillSetGID clears set-group-id even without group execute permission, as a
+	// write by a user outside the file's group does. It needs feature level 2.
+	KillSetGID bool
+	// ReportBefore requests AttrResult.Before. It needs feature level 3.
+	ReportBefore bool
+	// Layout, if set, makes the command fail with ECONFLICT if that layout has ended or
+	// an extent is fenced. It needs feature level 5.
+	Layout WriteLayout
+	// MarkWindows makes the volume mark windows for packing from now on. It needs FeatureWindowMarks.
+	MarkWindows bool
+	// Joined names the WRITEs whose data the command has, instead of its envelope's origin. The command fails
+	// with ERETRY if one of them was executed before. It needs FeatureJoinedWrites.
+	Joined fsm.Origins
+	// BufferedCommit is zero, except in old logs.
+	BufferedCommit
+}
+
+// Kind returns KindCommitExtents.
+func (CommitExtents) Kind() fsm.Kind { return KindCommitExtents }
+
+// AppendTo appends the command's encoding to dst.
+func (c CommitExtents) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(c.Ino))
+	dst = codec.AppendUint64(dst, uint64(c.Mtime))
+	dst = appendFlags(dst, c.KillPriv, c.KillSetGID)
+	dst = appendNewBlobs(dst, c.Blobs)
+	dst = appendNewExtents(dst, c.Extents)
+	dst = optionBefore.appendIf(dst, c.ReportBefore)
+	if c.Layout != (WriteLayout{}) {
+		dst = c.Layout.AppendTo(append(dst, byte(optionLayout)))
+	}
+	dst = c.BufferedCommit.appendOptions(dst)
+	if len(c.Joined) > 0 {
+		dst = c.Joined.AppendTo(append(dst, byte(optionJoined)))
+	}
+	return optionWindows.appendIf(dst, c.MarkWindows)
+}
+
+// decode leaves the bytes of extents aliasing the command.
+func (c *CommitExtents) decode(d *codec.Dec) {
+	c.Ino = cluster.Ino(d.Uvarint())
+	c.Mtime = cluster.Time(d.Uint64())
+	c.KillPriv, c.KillSetGID = decodeFlags(d)
+	c.Blobs = decodeNewBlobs(d)
+	c.Extents = decodeNewExtents(d)
+	c.ReportBefore = optionBefore.take(d)
+	if optionLayout.take(d) {
+		c.Layout.decode(d)
+	}
+	c.BufferedCommit.decodeOptions(d)
+	if optionJoined.take(d) {
+		c.Joined.Decode(d)
+	}
+	c.MarkWindows = optionWindows.take(d)
+}
 
 // EventGrown reports that a commit has made a file longer, and that the file has holes.
 type EventGrown struct{ Ino cluster.Ino }
@@ -65,7 +133,6 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	if errno := m.end(&n.Attr); errno != cluster.OK {
 		return dst, errno
 	}
-	c.noteCommit(tx, &n)
 	if n.Size > old.Size && n.Used < n.Size {
 		tx.Publish(EventGrown{Ino: n.Ino})
 	}
@@ -73,7 +140,7 @@ func applyCommit(tx *fsm.Tx, env *fsm.Envelope, c *CommitExtents, dst []byte) ([
 	if c.Mtime != 0 {
 		n.Mtime = c.Mtime
 	}
-	c.Keep.keep(tx, &old, &n)
+	c.replayBuffered(tx, &old, &n)
 	res := AttrResult{Before: old.Stamp(), HasBefore: c.ReportBefore}
 	return storeWritten(tx, &n, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), res, dst)
 }

@@ -10,6 +10,8 @@
 // (setVersioned). If one of them refuses, the engine rolls back the whole command. Each command
 // does a bounded amount of work, so large operations take several.
 //
+// The files named replay*.go hold the commands and fields that only old logs have.
+//
 // Permissions and errors follow Linux, in its order. The checks for looking up a name (search
 // permission, then existence) precede those for changing it (write permission, the sticky bit,
 // then types).
@@ -17,9 +19,6 @@
 // # Invariants
 //
 // A client's data becomes visible only through CommitExtents, atomically (applyCommit).
-//
-// A command that replaces bytes of a relaxed file publishes EventReplaced, and release 0.6's commit of buffered writes
-// is refused if its front-end has missed such an event for its bytes (replaced.go).
 //
 // A migration gives a file its name, data and permissions in one command. Without Overwrite, it
 // replaces and removes only what a migration made and no client has changed (migration.removeOld).

@@ -84,60 +84,6 @@ func decodeNewExtents(d *codec.Dec) (extents []NewExtent) {
 	return extents
 }
 
-// Kind returns KindCommitExtents.
-func (CommitExtents) Kind() fsm.Kind { return KindCommitExtents }
-
-// AppendTo appends the command's encoding to dst.
-func (c CommitExtents) AppendTo(dst []byte) []byte {
-	dst = codec.AppendUvarint(dst, uint64(c.Ino))
-	dst = codec.AppendUint64(dst, uint64(c.Mtime))
-	dst = appendFlags(dst, c.KillPriv, c.KillSetGID)
-	dst = appendNewBlobs(dst, c.Blobs)
-	dst = appendNewExtents(dst, c.Extents)
-	dst = optionBefore.appendIf(dst, c.ReportBefore)
-	if c.Layout != (WriteLayout{}) {
-		dst = c.Layout.AppendTo(append(dst, byte(optionLayout)))
-	}
-	if c.Keep.Ctime != 0 {
-		dst = c.Keep.appendTo(append(dst, byte(optionKeptStamp)))
-	}
-	dst = optionListed.appendIf(dst, c.Listed)
-	if c.Seen != 0 {
-		dst = codec.AppendUvarint(append(dst, byte(optionSeen)), c.Seen)
-	}
-	if len(c.Joined) > 0 {
-		dst = c.Joined.AppendTo(append(dst, byte(optionJoined)))
-	}
-	return optionWindows.appendIf(dst, c.MarkWindows)
-}
-
-// decode leaves the bytes of extents aliasing the command.
-func (c *CommitExtents) decode(d *codec.Dec) {
-	c.Ino = cluster.Ino(d.Uvarint())
-	c.Mtime = cluster.Time(d.Uint64())
-	c.KillPriv, c.KillSetGID = decodeFlags(d)
-	c.Blobs = decodeNewBlobs(d)
-	c.Extents = decodeNewExtents(d)
-	c.ReportBefore = optionBefore.take(d)
-	if optionLayout.take(d) {
-		c.Layout.decode(d)
-	}
-	if optionKeptStamp.take(d) {
-		c.Keep.decode(d)
-	}
-	c.Listed = optionListed.take(d)
-	if optionSeen.take(d) {
-		c.Seen = d.Uvarint()
-		if c.Seen == 0 {
-			d.Fail()
-		}
-	}
-	if optionJoined.take(d) {
-		c.Joined.Decode(d)
-	}
-	c.MarkWindows = optionWindows.take(d)
-}
-
 // Kind returns KindPunch.
 func (Punch) Kind() fsm.Kind { return KindPunch }
 

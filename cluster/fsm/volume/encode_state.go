@@ -75,16 +75,6 @@ func (c *PutState) decode(d *codec.Dec) {
 	decodeState(d, &c.State)
 }
 
-// AppendTo appends the command's encoding to dst.
-func (c PutListedState) AppendTo(dst []byte) []byte {
-	return optionListed.appendIf(c.PutState.AppendTo(dst), c.Listed)
-}
-
-func (c *PutListedState) decode(d *codec.Dec) {
-	c.PutState.decode(d)
-	c.Listed = optionListed.take(d)
-}
-
 // Kind returns KindRecallDelegations.
 func (RecallDelegations) Kind() fsm.Kind { return KindRecallDelegations }
 

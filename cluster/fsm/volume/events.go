@@ -10,7 +10,6 @@ func (EventMirror) IsEvent()      {}
 func (EventReapable) IsEvent()    {}
 func (EventRecall) IsEvent()      {}
 func (EventRemovals) IsEvent()    {}
-func (EventReplaced) IsEvent()    {}
 func (EventReplicaSets) IsEvent() {}
 func (EventReserved) IsEvent()    {}
 func (EventSeal) IsEvent()        {}

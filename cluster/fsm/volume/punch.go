@@ -31,7 +31,6 @@ func applyPunch(tx *fsm.Tx, _ *fsm.Envelope, c *Punch, dst []byte) ([]byte, clus
 		n.Size = c.Off + c.Len
 		return written(tx, &n, ClearSetID(n.Mode, c.KillPriv, c.KillSetGID), AttrResult{}, dst)
 	}
-	n.emitReplaced(tx, c.Off, c.Len)
 	end := n.Size
 	if c.Off < end && c.Len < end-c.Off {
 		end = c.Off + c.Len

@@ -119,9 +119,6 @@ func (c *SetAttr) apply(tx *fsm.Tx, n *inode) cluster.Errno {
 			return errno
 		}
 	}
-	if c.hidesTruncation() {
-		n.emitReplaced(tx, n.Size, maxOffset)
-	}
 	if set.Mask&cluster.SetUID != 0 {
 		n.UID = set.UID
 	}

@@ -45,15 +45,13 @@ func shared(tx *fsm.Tx, ino cluster.Ino, s *State) cluster.Errno {
 }
 
 // applyPutState runs PutState.
-func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutListedState, dst []byte) ([]byte, cluster.Errno) {
+func applyPutState(tx *fsm.Tx, _ *fsm.Envelope, c *PutState, dst []byte) ([]byte, cluster.Errno) {
 	if !c.State.valid() {
 		return dst, cluster.EINVAL
 	}
-	n, errno := loadFile(tx, c.Ino)
-	if errno != cluster.OK {
+	if _, errno := loadFile(tx, c.Ino); errno != cluster.OK {
 		return dst, errno
 	}
-	c.noteOpen(tx, &n)
 	return dst, recordState(tx, c.Ino, &c.State)
 }
 

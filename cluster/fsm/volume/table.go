@@ -92,7 +92,7 @@ func commandRows() [256]row {
 		KindLock:              {fsm.Base, command(applyLock), exempt, lockScope, uncharged},
 		KindUnlock:            {fsm.Base, command(applyUnlock), exempt, firstInode, uncharged},
 		KindReleaseClient:     {fsm.Base, command(applyReleaseClient), noGrowth, unscoped, uncharged},
-		KindPutState:          {fsm.Base, command(applyPutState), exempt, putStateScope, uncharged},
+		KindPutState:          {fsm.Base, command(applyPutListedState), exempt, putStateScope, uncharged},
 		KindPutStates:         {fsm.Base, command(applyPutStates), exempt, unscoped, uncharged},
 		KindDropStates:        {fsm.Base, command(applyDropStates), noGrowth, dropStatesScope, uncharged},
 		KindRecallDelegations: {fsm.Base, command(applyRecallDelegations), noGrowth, unscoped, uncharged},

@@ -70,7 +70,6 @@ func truncate(tx *fsm.Tx, n *inode, size uint64) cluster.Errno {
 			return errno
 		}
 	}
-	n.emitReplaced(tx, size, maxOffset)
 	n.Size = size
 	return cluster.OK
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// This file serves nodes of release 0.6, which buffer writes, and the log entries that they have left.
+// This file replays the commits of releases 0.5 and 0.6, whose front-ends buffered writes.
 //
-// Such a front-end must not commit buffered writes on top of another writer's later change. It learns of the
-// changes that its replica has applied from EventReplaced, and names that log index in CommitExtents.Seen.
-// The state machine checks the commands after that index (missesChange).
+// Such a front-end had to avoid committing buffered writes on top of another writer's later change. It named
+// the last log index whose changes it had seen in CommitExtents.Seen, and the state machine checks the commands
+// after that index (missesChange).
 //
 // Mostly, none of them has changed the file. But front-ends that write different parts of one file
 // must not keep refusing each other, so the volume lists its latest commits in a fixed number of slots.
@@ -23,6 +23,87 @@ import (
 
 // FeatureGuardedCommits is the feature of CommitExtents.Seen, CommitExtents.Listed and PutListedState.Listed.
 var FeatureGuardedCommits = fsm.Feature{Name: "commits that yield to later changes", Level: cluster.Level9}
+
+// BufferedCommit holds the fields of CommitExtents that only old logs set.
+type BufferedCommit struct {
+	// Keep, if set, replaces the ctime and change attribute of the commit.
+	Keep KeptStamp
+	// Seen, unless it is 0, makes the command fail with ECONFLICT if another writer may have replaced
+	// any of its bytes after that log index.
+	Seen uint64
+	// Listed records the command's ranges for that check.
+	Listed bool
+}
+
+func (b *BufferedCommit) appendOptions(dst []byte) []byte {
+	if b.Keep.Ctime != 0 {
+		dst = b.Keep.appendTo(append(dst, byte(optionKeptStamp)))
+	}
+	dst = optionListed.appendIf(dst, b.Listed)
+	if b.Seen != 0 {
+		dst = codec.AppendUvarint(append(dst, byte(optionSeen)), b.Seen)
+	}
+	return dst
+}
+
+func (b *BufferedCommit) decodeOptions(d *codec.Dec) {
+	if optionKeptStamp.take(d) {
+		b.Keep.decode(d)
+	}
+	b.Listed = optionListed.take(d)
+	if optionSeen.take(d) {
+		b.Seen = d.Uvarint()
+		if b.Seen == 0 {
+			d.Fail()
+		}
+	}
+}
+
+// replayBuffered lists a commit that has changed n from old, and gives n the stamp that the commit keeps.
+func (c *CommitExtents) replayBuffered(tx *fsm.Tx, old *cluster.Attr, n *inode) {
+	if c.Listed && n.buffers() {
+		c.list(tx, old.Change)
+	}
+	c.Keep.keep(tx, old, n)
+}
+
+// A KeptStamp is what a front-end has shown for buffered writes, and asks their commit to keep. The
+// front-end guarantees that no node has shown these values for other contents.
+type KeptStamp struct {
+	Seen   uint64       // Attr.Change of the stored file to which the writes were added
+	Ctime  cluster.Time // 0: the commit keeps nothing
+	Change uint64       // as clients see it; 0: the commit keeps only the ctime
+}
+
+// keep gives n, which a commit has just changed from old, the values of k. It leaves the commit's own
+// values if clients could otherwise miss a change.
+func (k *KeptStamp) keep(tx *fsm.Tx, old *cluster.Attr, n *inode) {
+	writer := tx.Envelope().Writer
+	// An earlier commit of the same writer had to pass this check too, so it hides no other change.
+	unchanged := old.Change <= k.Seen || old.Kept.Writer == writer
+	// A sealed file shows its ctime plus one.
+	noticeable := k.Ctime != old.Ctime && k.Ctime != old.Ctime+1
+	if k.Ctime == 0 || !unchanged || !noticeable || n.Seal != 0 {
+		return
+	}
+	n.Ctime, n.Kept.Writer = k.Ctime, writer
+	if k.Change > UnsealedChange(old) && k.Change>>ChangeShift < tx.Index() {
+		n.Kept.Change = k.Change
+	}
+}
+
+func (k *KeptStamp) appendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, k.Seen)
+	dst = codec.AppendUint64(dst, uint64(k.Ctime))
+	return codec.AppendUvarint(dst, k.Change)
+}
+
+func (k *KeptStamp) decode(d *codec.Dec) {
+	k.Seen, k.Ctime, k.Change = d.Uvarint(), cluster.Time(d.Uint64()), d.Uvarint()
+	if k.Ctime == 0 {
+		d.Fail()
+	}
+}
 
 const (
 	// recentSlots is the number of records of each kind under prefixRecent.
@@ -44,42 +125,41 @@ func recentKey(kind byte, n uint64) []byte {
 	return codec.AppendUint16([]byte{prefixRecent, kind}, uint16(n%recentSlots))
 }
 
-// EventReplaced reports that a command has written, truncated, punched or cloned to [Off, End) of a
-// relaxed file. The range may lie beyond the stored size. Commands that only move data publish none.
-type EventReplaced struct {
-	Ino      cluster.Ino
-	Writer   cluster.WriterID
-	Off, End uint64
-}
-
-// emitReplaced publishes EventReplaced for length bytes at off, if n can have buffered writes.
-func (n *inode) emitReplaced(tx *fsm.Tx, off, length uint64) {
-	if n.buffers() {
-		tx.Publish(EventReplaced{Ino: n.Ino, Writer: tx.Envelope().Writer, Off: off, End: off + min(length, maxOffset-off)})
-	}
-}
-
-// buffers reports whether front-ends may buffer writes to n.
+// buffers reports whether front-ends could buffer writes to n.
 func (n *inode) buffers() bool {
 	return n.Type == cluster.TypeRegular && n.Class.Consistency == cluster.Relaxed
 }
 
-// hidesTruncation reports whether c is what remains of a truncation to the file's stored size. Linux
-// omits a size that would change nothing, and it does not know of the writes that other nodes buffer.
-func (c *SetAttr) hidesTruncation() bool {
-	const relevant = cluster.SetSize | cluster.SetAtime | cluster.SetAtimeNow | cluster.SetMtimeNow
-	return c.Attr.Mask&relevant == cluster.SetMtimeNow
+// PutListedState is a PutState, of the same kind, with a trailing option that only old logs set.
+type PutListedState struct {
+	PutState
+	// Listed records an open that may be a truncation for the check of CommitExtents.Seen.
+	Listed bool
+}
+
+// AppendTo appends the command's encoding to dst.
+func (c PutListedState) AppendTo(dst []byte) []byte {
+	return optionListed.appendIf(c.PutState.AppendTo(dst), c.Listed)
+}
+
+func (c *PutListedState) decode(d *codec.Dec) {
+	c.PutState.decode(d)
+	c.Listed = optionListed.take(d)
+}
+
+func applyPutListedState(tx *fsm.Tx, env *fsm.Envelope, c *PutListedState, dst []byte) ([]byte, cluster.Errno) {
+	if c.Listed {
+		c.noteOpen(tx) // rolled back if the command fails
+	}
+	return applyPutState(tx, env, &c.PutState, dst)
 }
 
 // noteOpen treats an open of an empty file for writing as a truncation, because Linux sends nothing else
 // for O_TRUNC over NFSv4. An open that creates needs no such guess: it says whether it truncates.
-func (c *PutListedState) noteOpen(tx *fsm.Tx, n *inode) {
+func (c *PutListedState) noteOpen(tx *fsm.Tx) {
 	writes := c.State.Kind == StateOpen && c.State.Access&ShareWrite != 0
-	if !writes || n.Size > 0 || !n.buffers() {
-		return
-	}
-	n.emitReplaced(tx, 0, maxOffset)
-	if c.Listed {
+	n, ok := loadInode(tx, c.Ino)
+	if ok && writes && n.Size == 0 && n.buffers() {
 		tx.Set(recentKey(recentOpen, uint64(n.Ino)), codec.AppendUvarint(nil, tx.Index()))
 	}
 }
@@ -94,7 +174,7 @@ func lastOpen(r fsm.Reader, ino cluster.Ino) uint64 {
 	return d.Uvarint()
 }
 
-// MayBeReplaced reports whether a command after a log index may have published EventReplaced for a file.
+// MayBeReplaced reports whether a command after a log index may have replaced bytes of a file.
 func (v View) MayBeReplaced(ino cluster.Ino, index uint64) bool {
 	n, ok := loadInode(v.Reader, ino)
 	return ok && max(n.Change, lastOpen(v.Reader, ino)) > index
@@ -149,16 +229,10 @@ func (c *CommitExtents) ranges() []byteRange {
 	return merged
 }
 
-// noteCommit publishes and lists the ranges of c. n still has its previous change attribute.
-func (c *CommitExtents) noteCommit(tx *fsm.Tx, n *inode) {
-	if !n.buffers() {
-		return
-	}
-	l := listedCommit{index: tx.Index(), previous: n.Change, writer: tx.Envelope().Writer, ranges: c.ranges()}
-	for _, r := range l.ranges {
-		n.emitReplaced(tx, r.off, r.end-r.off)
-	}
-	if c.Listed && len(l.ranges) <= maxListedRanges {
+// list records the ranges of c, whose file had the change attribute previous.
+func (c *CommitExtents) list(tx *fsm.Tx, previous uint64) {
+	l := listedCommit{index: tx.Index(), previous: previous, writer: tx.Envelope().Writer, ranges: c.ranges()}
+	if len(l.ranges) <= maxListedRanges {
 		tx.Set(recentKey(recentCommit, l.index), l.appendTo(nil))
 	}
 }

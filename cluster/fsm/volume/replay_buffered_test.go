@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"reflect"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -91,7 +92,7 @@ func TestGuardedCommit(t *testing.T) {
 	e.check()
 }
 
-// TestMovedDataIsNotReplaced packs a file's bytes, and recodes the new blob. Neither may publish EventReplaced or refuse a commit.
+// TestMovedDataIsNotReplaced packs a file's bytes, and recodes the new blob. Neither may refuse a commit.
 func TestMovedDataIsNotReplaced(t *testing.T) {
 	e := newRelaxed(t)
 	ino, set, coded := e.newFile(), e.set(1, 2), e.codedSet(ecSet.Code, ecSet.Members...)
@@ -101,13 +102,24 @@ func TestMovedDataIsNotReplaced(t *testing.T) {
 	e.must("b", CommitExtents{Ino: ino, Blobs: []NewBlob{old}, Extents: []NewExtent{{Len: size, Blob: old.ID}}})
 	commit := listedWrite(ino, 0)
 	commit.Seen = e.index
-	e.takeEvents()
 	e.must("b", Relocate{Blobs: []NewBlob{packed}, Moves: []Move{{Ino: ino, Len: size, Blob: old.ID, NewBlob: packed.ID}}})
 	e.must("b", Recode{Blob: packed.ID, From: packed.ID, To: shards})
-	for _, event := range e.takeEvents() {
-		if _, replaced := event.(EventReplaced); replaced {
-			t.Errorf("got the event %+v", event)
+	e.must("a", commit)
+}
+
+// TestEncodeKept encodes the commands and results that carry kept values. Each must decode to the same value.
+func TestEncodeKept(t *testing.T) {
+	commit := CommitExtents{Ino: 1, Blobs: []NewBlob{{ID: 2}}, Extents: []NewExtent{{Len: 3, Blob: 2}}, Keep: KeptStamp{4, 5, 6}}
+	for _, x := range []struct {
+		value  appender
+		decode func([]byte) (any, error)
+	}{
+		{commit, decodeAs[CommitExtents]()},
+		{AttrResult{Attr: cluster.Attr{Type: 1, Kept: cluster.Kept{Writer: 2, Change: 3}}}, resultAs(DecodeAttrResult)},
+		{XattrResult{Change: someChange, Kept: 1}, resultAs(DecodeXattrResult)},
+	} {
+		if got, err := x.decode(x.value.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, x.value) {
+			t.Errorf("got %+v, %v; want %+v", got, err, x.value)
 		}
 	}
-	e.must("a", commit)
 }

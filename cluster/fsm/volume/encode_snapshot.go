@@ -30,14 +30,6 @@ func (c SweepSnapshot) AppendTo(dst []byte) []byte { return codec.AppendUvarint(
 
 func (c *SweepSnapshot) decode(d *codec.Dec) { c.ID = SnapshotID(d.Uvarint32()) }
 
-// Kind returns KindSetSnapshotSchedule.
-func (SetSnapshotSchedule) Kind() fsm.Kind { return KindSetSnapshotSchedule }
-
-// AppendTo appends the command's encoding to dst.
-func (c SetSnapshotSchedule) AppendTo(dst []byte) []byte { return appendSchedule(dst, c.Schedule) }
-
-func (c *SetSnapshotSchedule) decode(d *codec.Dec) { c.Schedule = decodeSchedule(d) }
-
 // Kind returns KindRunSnapshotSchedule.
 func (RunSnapshotSchedule) Kind() fsm.Kind { return KindRunSnapshotSchedule }
 
@@ -59,14 +51,6 @@ func (c *BeginRestore) decode(d *codec.Dec) {
 	c.Snapshot, c.Source, c.Dir = SnapshotID(d.Uvarint32()), cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint())
 	c.Name, c.Path = d.String(maxString), d.String(MaxRestorePath)
 }
-
-// Kind returns KindAdvanceRestore.
-func (AdvanceRestore) Kind() fsm.Kind { return KindAdvanceRestore }
-
-// AppendTo appends the command's encoding to dst.
-func (c AdvanceRestore) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, c.ID) }
-
-func (c *AdvanceRestore) decode(d *codec.Dec) { c.ID = d.Uvarint() }
 
 // Kind returns KindCancelRestore.
 func (CancelRestore) Kind() fsm.Kind { return KindCancelRestore }

@@ -41,11 +41,6 @@ type BeginRestore struct {
 	Path     string // of the destination, for display
 }
 
-// AdvanceRestore takes one bounded step of a restore, if it is unfinished.
-type AdvanceRestore struct {
-	ID uint64
-}
-
 // CancelRestore stops a restore, if it is running.
 type CancelRestore struct {
 	ID uint64
@@ -136,10 +131,6 @@ func applyBeginRestore(tx *fsm.Tx, _ *fsm.Envelope, c *BeginRestore, dst []byte)
 	}
 	storeRestore(tx, &w.Restore)
 	return codec.AppendUvarint(dst, w.ID), cluster.OK
-}
-
-func applyAdvanceRestore(tx *fsm.Tx, _ *fsm.Envelope, c *AdvanceRestore, dst []byte) ([]byte, cluster.Errno) {
-	return dst, advanceRestore(tx, c.ID, nil)
 }
 
 func advanceRestore(tx *fsm.Tx, id uint64, scan *restoreScan) cluster.Errno {

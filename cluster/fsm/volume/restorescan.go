@@ -6,17 +6,19 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// StepRestore is an AdvanceRestore whose bound includes the records that it skips, because
-// they are newer or older than the snapshot. It needs cluster.Level5.
-type StepRestore AdvanceRestore
+// StepRestore takes one bounded step of a restore, if it is unfinished. The bound includes the
+// records that it skips, because they are newer or older than the snapshot.
+type StepRestore struct {
+	ID uint64
+}
 
 // Kind returns KindStepRestore.
 func (StepRestore) Kind() fsm.Kind { return KindStepRestore }
 
 // AppendTo appends the command's encoding to dst.
-func (c StepRestore) AppendTo(dst []byte) []byte { return AdvanceRestore(c).AppendTo(dst) }
+func (c StepRestore) AppendTo(dst []byte) []byte { return codec.AppendUvarint(dst, c.ID) }
 
-func (c *StepRestore) decode(d *codec.Dec) { (*AdvanceRestore)(c).decode(d) }
+func (c *StepRestore) decode(d *codec.Dec) { c.ID = d.Uvarint() }
 
 func applyStepRestore(tx *fsm.Tx, _ *fsm.Envelope, c *StepRestore, dst []byte) ([]byte, cluster.Errno) {
 	return dst, advanceRestore(tx, c.ID, &restoreScan{Reader: tx})
@@ -30,7 +32,7 @@ const (
 )
 
 // A restoreScan reads the live state for a StepRestore. It counts the records that scans
-// visit, and limits their ranges. A nil one, for AdvanceRestore, does neither.
+// visit, and limits their ranges. A nil one, for old logs, does neither.
 type restoreScan struct {
 	fsm.Reader
 	visited int

@@ -52,12 +52,6 @@ func (s SnapshotSchedule) keep(p Period) int {
 	return int([...]uint16{Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly}[p])
 }
 
-// SetSnapshotSchedule replaces the schedule. It fails with EINVAL if that would keep more
-// than MaxSnapshots.
-type SetSnapshotSchedule struct {
-	Schedule SnapshotSchedule
-}
-
 // RunSnapshotSchedule creates the snapshot of Period if it is due at the envelope's time,
 // and deletes the oldest ones beyond the retention. It fails with ENOSPC like CreateSnapshot.
 type RunSnapshotSchedule struct {
@@ -104,17 +98,17 @@ func (v View) DueSnapshots(now cluster.Time) (due []Period) {
 	return due
 }
 
-func applySetSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *SetSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {
+func replaceSchedule(tx *fsm.Tx, schedule SnapshotSchedule) cluster.Errno {
 	s := loadSchedule(tx)
-	s.SnapshotSchedule = c.Schedule
+	s.SnapshotSchedule = schedule
 	switch {
 	case !(View{Reader: tx}).Formatted():
-		return dst, cluster.ESTALE
+		return cluster.ESTALE
 	case s.keep(Hourly)+s.keep(Daily)+s.keep(Weekly) > MaxSnapshots:
-		return dst, cluster.EINVAL
+		return cluster.EINVAL
 	}
 	storeSchedule(tx, &s)
-	return dst, cluster.OK
+	return cluster.OK
 }
 
 func applyRunSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *RunSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {

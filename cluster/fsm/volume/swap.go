@@ -6,7 +6,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// SwapSnapshotSchedule is a SetSnapshotSchedule that fails with ECONFLICT unless the schedule is Old.
+// SwapSnapshotSchedule replaces the schedule. It fails with ECONFLICT unless the schedule is Old,
+// and with EINVAL if New would keep more than MaxSnapshots.
 type SwapSnapshotSchedule struct {
 	Old, New SnapshotSchedule
 }
@@ -23,11 +24,11 @@ func (c *SwapSnapshotSchedule) decode(d *codec.Dec) {
 	c.Old, c.New = decodeSchedule(d), decodeSchedule(d)
 }
 
-func applySwapSnapshotSchedule(tx *fsm.Tx, env *fsm.Envelope, c *SwapSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {
+func applySwapSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *SwapSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {
 	if loadSchedule(tx).SnapshotSchedule != c.Old {
 		return dst, cluster.ECONFLICT
 	}
-	return applySetSnapshotSchedule(tx, env, &SetSnapshotSchedule{Schedule: c.New}, dst)
+	return dst, replaceSchedule(tx, c.New)
 }
 
 // SwapQuota is a SetQuota that fails with ECONFLICT unless View.QuotaLimits returns Old.

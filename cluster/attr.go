@@ -59,7 +59,7 @@ type Kept struct {
 }
 
 // An ACL is an NFSv4 ACL, or a POSIX access ACL and default ACL, in an opaque encoding. The zero value
-// means that the mode alone decides access. An NFSv4 ACL needs Level3, and POSIX ACLs need Level8.
+// means that the mode alone decides access.
 type ACL string
 
 // A Consistency says when a write is visible and durable.
@@ -92,12 +92,11 @@ type Class struct {
 	// placement to the server.
 	Unit StripeUnit
 	// MinCopies is the fewest replicas with which a blob is acknowledged while stores
-	// are unavailable, 1 to Copies; it needs Level2. 0 means two, or one if Copies is
+	// are unavailable, 1 to Copies. 0 means two, or one if Copies is
 	// 1 or the cluster has only one store.
 	MinCopies uint8
-	// ReadAhead needs Level3 unless it is AdaptiveReadAhead.
 	ReadAhead ReadAhead
-	// Remote, unless 0, is where the data of cold files moves. It needs Level5.
+	// Remote, unless 0, is where the data of cold files moves.
 	Remote RemoteID
 	// RemoteAfter is how many seconds a file must be unchanged to be cold. If it is 0, existing
 	// data is cold when its file gets the class, and new data after an hour.
@@ -137,8 +136,7 @@ const (
 	SetMtimeNow
 	SetACL
 	// SetDelegated says that the times come from the holder of a write delegation, which the
-	// caller has verified (RFC 9754 §5). Only SetAtime and SetMtime may accompany it. It needs
-	// Level6.
+	// caller has verified (RFC 9754 §5). Only SetAtime and SetMtime may accompany it.
 	SetDelegated
 )
 

@@ -32,7 +32,7 @@ type ClientRecord struct {
 }
 
 // The client ids of NLM (NFSv3) lock holders. They belong to no identity, and have neither
-// a ClientRecord nor a lease. They are used from Level3 on.
+// a ClientRecord nor a lease.
 const (
 	FirstNLMClient uint64 = 1 << 51
 	LastNLMClient  uint64 = 1<<52 - 1

@@ -43,7 +43,7 @@ type Trust struct {
 	// TokenSalt is an input to every join token. Replacing it revokes them all.
 	TokenSalt string        `json:"token_salt"`
 	Nodes     []TrustedNode `json:"nodes"`
-	// During a rotation, from Level6 on, OtherCA and each node's OtherKey are accepted too.
+	// During a rotation, OtherCA and each node's OtherKey are accepted too.
 	Rotation Rotation `json:"rotation,omitempty"`
 	OtherCA  []byte   `json:"other_ca,omitempty"`
 }

@@ -34,7 +34,7 @@
 //  2. Write its encoder, its decoder and a handler. The handler must be deterministic and bounded, and store
 //     nothing node-specific. The engine rolls back a command that fails. Write inodes, entries, extents and
 //     xattrs only through their helpers, which preserve them for snapshots.
-//  3. Add a row to that package's table.go, with a feature of an unreleased cluster.Level. Below that level,
+//  3. Add a row to that package's table.go, with a Feature of cluster.NewestLevel. Below that level,
 //     every proposal of the command fails. To refuse earlier, or to refuse a new field, call Feature.Check. The
 //     type volume.row explains a volume's other columns. If the column scope is too narrow, or omits a name
 //     that the command changes, reads become stale. The value unscoped is always safe.
@@ -43,7 +43,8 @@
 // To change an existing command, add a kind, a trailing field, or a flag decoded with FailUnknown. Older nodes
 // cannot detect a new enumeration value. The table knows only kinds, so the caller sets a new field or flag
 // only from the new level on. The level gates what is proposed, sent or written, never how a command is
-// applied: old entries must replay unchanged.
+// applied: old entries must replay unchanged. Once cluster.OldestLevel has reached a feature, delete the
+// feature and its checks, but keep setting its flags. Move what only old logs need to a file named replay*.go.
 //
 // A new kind of record in a volume needs a key prefix. Add an unused byte, such as a small letter other than s,
 // to the constants and to knownPrefixes in keys.go, and extend the volume's Check.

@@ -7,13 +7,11 @@ import (
 )
 
 // A Feature is a group of commands, fields or messages that a cluster may use from one feature level on.
+// Only what is newer than cluster.OldestLevel has a feature. The zero value is available at every level.
 type Feature struct {
 	Name  string // a plural noun for error messages, such as "snapshots"
 	Level cluster.Level
 }
-
-// Base is the feature of the commands that every release can apply.
-var Base = Feature{Name: "basic commands", Level: cluster.Level1}
 
 // FeatureMarks is the feature of KindMark.
 var FeatureMarks = Feature{Name: "comparisons of replicas", Level: cluster.Level2}
@@ -30,7 +28,7 @@ func (f Feature) Check(level cluster.Level) error {
 
 // A FeatureLister is a Core that knows the feature of each of its commands.
 type FeatureLister interface {
-	// Feature returns the zero Feature for a kind that the Core does not know.
+	// Feature returns the zero Feature for a kind that needs none, or that the Core does not know.
 	Feature(Kind) Feature
 }
 
@@ -54,18 +52,9 @@ func (m *Machine) CheckLevel(cmd []byte, level cluster.Level) error {
 	if len(cmd) <= kindOffset {
 		return nil // every release rejects it in the same way
 	}
-	return m.feature(Kind(cmd[kindOffset])).Check(level)
-}
-
-func (m *Machine) feature(kind Kind) Feature {
-	if kind == KindMark {
-		return FeatureMarks
-	}
-	if kind == KindSkipWriters {
-		return featureSkippedWriters
-	}
+	kind := Kind(cmd[kindOffset])
 	if core, ok := m.opts.Core.(FeatureLister); ok && kind >= FirstCoreKind {
-		return core.Feature(kind)
+		return core.Feature(kind).Check(level)
 	}
-	return Base
+	return nil
 }

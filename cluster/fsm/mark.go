@@ -3,7 +3,7 @@ package fsm
 import "crypto/sha256"
 
 // Mark is a command that changes nothing. It gives the replicas a common index at
-// which to compare their states. It needs cluster.Level2.
+// which to compare their states.
 type Mark struct{}
 
 // Kind implements Body.

@@ -7,8 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureSkippedWriters = Feature{Name: "skipped writer ids", Level: cluster.Level6}
-
 // MaxSkippedWriter bounds SkipWriters.Next. It leaves room for 2^30 more writers below the
 // blob ids that have their highest bit set, which belong to no writer.
 const MaxSkippedWriter cluster.WriterID = 1 << 30

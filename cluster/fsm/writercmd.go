@@ -33,7 +33,7 @@ func DecodeOpenWriter(body []byte) (cluster.WriterID, error) {
 type FenceWriter struct {
 	Writer cluster.WriterID
 	// Retired says that the writer's front-end has stopped and recorded all its opens, so that no file needs
-	// to be kept for its clients. It has no effect on a writer that is already fenced, and needs cluster.Level10.
+	// to be kept for its clients. It has no effect on a writer that is already fenced.
 	Retired bool
 }
 

@@ -38,15 +38,15 @@ func (e *Endpoint) DialProbe(ctx context.Context, addr string) (*Probe, error) {
 // Close closes the probe's connection.
 func (p *Probe) Close() { p.conn.fail(ErrClosed) }
 
-// SendFullSize sends a full-size message, and waits for a small reply. It needs feature level 7.
+// SendFullSize sends a full-size message, and waits for a small reply.
 func (p *Probe) SendFullSize(ctx context.Context) error { return p.Send(ctx, padding) }
 
-// Send sends up to MaxBody bytes, which the other node discards, and waits for a small reply. It needs feature level 7.
+// Send sends up to MaxBody bytes, which the other node discards, and waits for a small reply.
 func (p *Probe) Send(ctx context.Context, data []byte) error {
 	return p.exchange(ctx, nil, [][]byte{data})
 }
 
-// ReceiveFullSize asks for a full-size message, and waits for it. It needs feature level 7.
+// ReceiveFullSize asks for a full-size message, and waits for it.
 func (p *Probe) ReceiveFullSize(ctx context.Context) error {
 	return p.exchange(ctx, []byte{wantFullSize}, nil)
 }

@@ -18,8 +18,6 @@ const (
 
 const apiTokenPrefix = 'A'
 
-var featureAPITokens = fsm.Feature{Name: "API tokens", Level: cluster.Level6}
-
 // An APIToken admits its holder to the remote admin API. The registry has only the digest of
 // the secret, and does not interpret the role or the paths.
 type APIToken struct {

@@ -44,11 +44,10 @@ type PutNode struct {
 	// Incarnation must be that of the existing member, or the command fails with EEXIST. It
 	// changes only when a removed node rejoins.
 	Incarnation UUID
-	// Pool is the pool of a node that joins or rejoins; SetNodePool changes that of a member. It
-	// needs cluster.Level6 unless it is empty.
+	// Pool is the pool of a node that joins or rejoins; SetNodePool changes that of a member.
 	Pool string
 	// KeepPredecessor keeps the time at which an earlier node of that name was removed, for
-	// View.LastRemoval. It needs cluster.Level9.
+	// View.LastRemoval.
 	KeepPredecessor bool
 }
 
@@ -198,7 +197,7 @@ type CreateVolume struct {
 	Name   string
 	Class  cluster.Class
 	Voters []cluster.NodeID
-	Pool   string // needs cluster.Level6 unless it is empty
+	Pool   string
 }
 
 // Kind implements fsm.Body.

@@ -27,14 +27,13 @@ type Export struct {
 }
 
 // SetExports replaces all exports. It fails with ECONFLICT unless Version follows the
-// current version or the command repeats the last one. It needs cluster.Level3.
+// current version or the command repeats the last one.
 type SetExports struct {
 	Version uint64
 	Exports []Export
-	// KeepScopes preserves the result of View.ScopedExports. It needs cluster.Level6.
+	// KeepScopes preserves the result of View.ScopedExports.
 	KeepScopes bool
-	// AuditedSince is empty, or has a time or 0 for each export; see View.AuditedSince. It needs
-	// KeepScopes and cluster.Level9.
+	// AuditedSince is empty, or has a time or 0 for each export; see View.AuditedSince. It needs KeepScopes.
 	AuditedSince []cluster.Time
 }
 

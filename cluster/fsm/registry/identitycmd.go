@@ -18,7 +18,7 @@ type PutIdentity struct {
 	Addr  netip.Prefix
 	Group string
 	Home  cluster.NodeID // "": none
-	Pool  string         // needs cluster.Level6 unless it is empty
+	Pool  string
 }
 
 // Kind implements fsm.Body.

@@ -9,8 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureJunctions = fsm.Feature{Name: "junctions", Level: cluster.Level6}
-
 // MaxJunctions bounds the junctions of a cluster. It must not change: logs replay with it.
 const MaxJunctions = 4096
 

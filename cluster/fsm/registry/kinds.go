@@ -4,7 +4,6 @@ import "github.com/hawserfs/hawser/cluster/fsm"
 
 // The kinds of the registry's commands, in numeric order. They are stored in logs, so a number
 // never changes and is never reused. The numbers below fsm.FirstCoreKind belong to the engine.
-// The table in table.go gives the feature level of each kind.
 const (
 	KindInitCluster    fsm.Kind = 16
 	KindPutNode        fsm.Kind = 17

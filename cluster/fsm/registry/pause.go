@@ -9,8 +9,6 @@ import (
 // keyDeletionsPaused exists while the automatic deletions of all volumes are paused.
 var keyDeletionsPaused = []byte{'D'}
 
-var featurePauses = fsm.Feature{Name: "pauses of automatic deletions", Level: cluster.Level7}
-
 // PauseDeletions pauses or resumes the automatic deletions of all volumes.
 type PauseDeletions struct{ Paused bool }
 

@@ -36,12 +36,11 @@ type Remote struct {
 	// access to any data that still refers to it.
 	Removed bool
 
-	// These need cluster.Level6. Sealed means that the credentials are in the Secrets record, and Keys is
+	// Sealed means that the credentials are in the Secrets record, and Keys is
 	// empty. KeyID, unless it is 0, names the key that encrypts what the cluster writes to the remote.
 	Sealed bool
 	KeyID  cluster.KeyID
 
-	// Access needs FeatureRemoteAccess, unless it is zero.
 	Access RemoteAccess
 }
 
@@ -75,12 +74,12 @@ func (RemoteKeys) Format(f fmt.State, _ rune) { fmt.Fprint(f, "[redacted]") }
 func (r Remote) URL() string { return "s3://" + r.Bucket + "/" + r.Prefix }
 
 // Reserved reports whether the record only keeps an id from being reused, because a recovery
-// may have lost the remote that had it. From cluster.Level6 on, it can be given a location.
+// may have lost the remote that had it. It can be given a location.
 func (r Remote) Reserved() bool { return r.Removed && r.Bucket == "" }
 
 // PutRemote adds, changes or removes a remote. It fails with ECONFLICT unless Version
 // follows the stored one or the command repeats the last one, with EEXIST if the name is
-// taken, and with EINVAL if it changes the bucket or prefix. It needs cluster.Level5.
+// taken, and with EINVAL if it changes the bucket or prefix.
 type PutRemote struct{ Remote }
 
 // Kind implements fsm.Body.

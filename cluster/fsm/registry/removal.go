@@ -8,8 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureCheckedRemovals = fsm.Feature{Name: "checked removals", Level: cluster.Level6}
-
 // RemoveIfUnchanged removes Node like RemoveNode or, if Node is empty, Store like
 // SetStoreState. It fails with ECONFLICT if View.MembersDigest no longer returns Digest.
 // Two removals that were each found safe alone therefore cannot both take effect.

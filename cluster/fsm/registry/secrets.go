@@ -14,10 +14,7 @@ const (
 	MaxKeyName      = 63
 )
 
-var (
-	featureSecrets = fsm.Feature{Name: "encryption keys", Level: cluster.Level6}
-	keySecrets     = []byte{'Z'}
-)
+var keySecrets = []byte{'Z'}
 
 // Secrets holds the remotes' credentials and the encryption keys. They are encrypted with a
 // record key, which is new in each version and is stored encrypted for each node's own key.
@@ -55,7 +52,7 @@ type Secret struct {
 
 // SetSecrets replaces the secrets and, unless Remote.ID is 0, applies a PutRemote together with
 // that. It fails with ESTALE unless the secrets have the version Previous and the trust record,
-// from which the holders' keys come, has TrustVersion. It needs cluster.Level6.
+// from which the holders' keys come, has TrustVersion.
 type SetSecrets struct {
 	Previous, TrustVersion uint64
 	Holders                []SecretHolder

@@ -8,8 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureSkippedIDs = fsm.Feature{Name: "skipped ids", Level: cluster.Level6}
-
 // SkipIDs advances the registry's counters past the values that a history lost in a recovery
 // may have used. Those values survive in stores, volumes and clients. No counter uses up
 // more than half of its remaining range.

@@ -13,9 +13,9 @@ var keyTrust = []byte{'K'}
 // maxTrustField bounds a key or certificate, in bytes.
 const maxTrustField = 4096
 
-// SetTrust replaces the trust record, from feature level 3 on. It fails with ESTALE
+// SetTrust replaces the trust record. It fails with ESTALE
 // unless the current version is Previous, and with EINVAL if it would not raise the
-// version or would lower the TLS mode. A record with a rotation needs cluster.Level6.
+// version or would lower the TLS mode.
 type SetTrust struct {
 	Previous uint64
 	Trust    cluster.Trust

@@ -440,7 +440,7 @@ func TestEveryCommandIsBounded(t *testing.T) {
 		measure(large)
 	}
 	for kind, c := range commands {
-		if c.apply != nil && !large.kinds[fsm.Kind(kind)] {
+		if c.handler.apply != nil && !large.kinds[fsm.Kind(kind)] {
 			t.Errorf("kind %d (%s) is missing from boundedCases", kind, c.feature.Name)
 		}
 	}

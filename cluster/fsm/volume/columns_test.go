@@ -221,7 +221,7 @@ func TestColumnsMatchBehavior(t *testing.T) {
 	// Format does nothing in a formatted volume, and RecallDelegations only emits an event.
 	checker.effective[KindFormat], checker.effective[KindRecallDelegations] = true, true
 	for kind, r := range commands {
-		if r.apply != nil && !checker.effective[fsm.Kind(kind)] {
+		if r.handler.apply != nil && !checker.effective[fsm.Kind(kind)] {
 			t.Errorf("no command of kind %d changed a record: add one to runSmallCases", kind)
 		}
 	}

@@ -9,7 +9,7 @@ type Format struct {
 	Class   cluster.Class
 	Mode    uint32 // of the root directory
 	// OneOrder makes a name's cookie independent of its directory, as on ext4, because programs pair the listings
-	// of two directories without sorting them. It needs FeatureOneOrder.
+	// of two directories without sorting them.
 	OneOrder bool
 }
 
@@ -43,18 +43,18 @@ type Create struct {
 	// permissions allow Open.Access and no other open conflicts (ESHARE). Otherwise the command
 	// changes nothing.
 	Open *State
-	// Level2 selects the rules of feature level 2: only the creator can repeat an
+	// Level2 is always set, except in the first release's logs. With it, only the creator can repeat an
 	// exclusive create, and a truncation clears set-group-id as in SetAttr.
 	Level2 bool
 	// Delegation, if not nil, is a write delegation for the client of Open. It is recorded only
 	// if the command creates the file and the file is relaxed. With DelegationOnly, it is then
-	// recorded instead of Open. Both need feature level 6.
+	// recorded instead of Open.
 	Delegation     *State
 	DelegationOnly bool
-	// Whiteouts lets any user create the character device 0:0. It needs FeatureWhiteouts.
+	// Whiteouts lets any user create the character device 0:0.
 	Whiteouts bool
 	// Withholds lets an inherited NFSv4 ACL limit the mode that follows an exclusive create, as a
-	// POSIX default ACL always does. It needs FeatureWithholding.
+	// POSIX default ACL always does.
 	Withholds bool
 }
 
@@ -88,7 +88,7 @@ type Remove struct {
 	Dir  cluster.Ino
 	Name string
 	// OnlyDirectory refuses other types with ENOTDIR, and NoDirectory a directory with
-	// EISDIR. They need feature level 3.
+	// EISDIR.
 	OnlyDirectory, NoDirectory bool
 }
 
@@ -106,7 +106,7 @@ type Rename struct {
 	FromName string
 	ToDir    cluster.Ino
 	ToName   string
-	// Dated records the arrival of the inode; see arrival.go. It needs FeatureArrivals.
+	// Dated records the arrival of the inode; see arrival.go.
 	Dated bool
 }
 
@@ -127,16 +127,16 @@ type SetAttr struct {
 	// Open means that the size changes through a file that is open for writing, so write
 	// permission is not checked again.
 	Open bool
-	// Level2 selects the rules of feature level 2: a change of size or ownership by a
+	// Level2 is always set, except in the first release's logs. With it, a change of size or ownership by a
 	// user outside the file's group always clears set-group-id, and Open also
 	// permits setting the modification time to now together with the size.
 	Level2 bool
 	// ReportBefore requests AttrResult.Before. CheckCtime fails with ECONFLICT unless
-	// the inode has Ctime. Both need feature level 3.
+	// the inode has Ctime.
 	ReportBefore, CheckCtime bool
 	Ctime                    cluster.Time
 	// VisibleMode says that the group bits of the new mode are a mask, which also covers the
-	// named entries of the ACL. It needs feature level 6, and is ignored if the ACL is set too.
+	// named entries of the ACL. It is ignored if the ACL is set too.
 	VisibleMode bool
 }
 
@@ -147,7 +147,7 @@ type SetClass struct {
 	Ino   cluster.Ino
 	Class cluster.Class
 	// Only, unless it is zero, selects the fields of Class to set, so that a user's command cannot undo an
-	// administrator's. The command then fails with EROFS if the inode is immutable. It needs FeatureSelfService.
+	// administrator's. The command then fails with EROFS if the inode is immutable.
 	Only ClassFields
 }
 
@@ -188,7 +188,7 @@ type Relocate struct {
 	Blobs []NewBlob // as in CommitExtents
 	Moves []Move    // at most MaxMoves
 	Done  []Mark    // marks to remove if all Moves of their file succeed
-	// Windows is like Done for the marks of windows. It needs FeatureWindowMarks.
+	// Windows is like Done for the marks of windows.
 	Windows []WindowDone
 }
 
@@ -229,10 +229,10 @@ type Punch struct {
 	KillPriv   bool // as in CommitExtents
 	KillSetGID bool // as in CommitExtents
 	// Reserve makes Extend reserve the holes in the range. It fails with ENOSPC if that
-	// raises View.Reserved above Capacity. It needs feature level 4.
+	// raises View.Reserved above Capacity.
 	Reserve  bool
 	Capacity uint64
-	// CountReserved makes reservations count toward MaxPunch. It needs feature level 5.
+	// CountReserved makes reservations count toward MaxPunch.
 	CountReserved bool
 }
 
@@ -248,10 +248,10 @@ type Clone struct {
 	// result's Done includes it.
 	Base       uint64
 	KillSetGID bool // as in CommitExtents
-	// Snapshot, unless it is 0, is the snapshot that Src is read from. It needs cluster.Level5.
+	// Snapshot, unless it is 0, is the snapshot that Src is read from.
 	Snapshot SnapshotID
 	// OverQuota lets a later step exceed hard limits, so that a clone that was admitted as
-	// a whole does not stop after it has overwritten a part of Dst. It needs cluster.Level6.
+	// a whole does not stop after it has overwritten a part of Dst.
 	OverQuota bool
 }
 
@@ -336,7 +336,7 @@ type State struct {
 	Owner        []byte    // the client's name for the owner; at most 1024 bytes
 	Digest       LockOwner // for StateLock, the Owner of its locks
 	// Seq is the seqid of an open's stateid, or 0, and Request identifies the request that issued
-	// it. The state machine only stores them. They need cluster.Level6.
+	// it. The state machine only stores them.
 	Seq, Request uint32
 }
 
@@ -399,7 +399,7 @@ type ReapResult struct {
 // state and increments its epoch, provided that Epoch is the current one.
 type PutReplicaSet struct {
 	Set ReplicaSet
-	// Counted makes a new set keep its size from the start. It needs FeatureSetSizes.
+	// Counted makes a new set keep its size from the start.
 	Counted bool
 }
 
@@ -454,7 +454,7 @@ type Touch struct {
 	Inos  []cluster.Ino
 	Atime cluster.Time
 	// Seen, unless it is 0, also skips the inodes that have changed after this log index, because
-	// that change may have set the access time. It needs feature level 10.
+	// that change may have set the access time.
 	Seen uint64
 }
 

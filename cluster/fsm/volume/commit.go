@@ -22,17 +22,17 @@ type CommitExtents struct {
 	Blobs    []NewBlob
 	Extents  []NewExtent // in order; later ones cover earlier ones
 	// KillSetGID clears set-group-id even without group execute permission, as a
-	// write by a user outside the file's group does. It needs feature level 2.
+	// write by a user outside the file's group does.
 	KillSetGID bool
-	// ReportBefore requests AttrResult.Before. It needs feature level 3.
+	// ReportBefore requests AttrResult.Before.
 	ReportBefore bool
 	// Layout, if set, makes the command fail with ECONFLICT if that layout has ended or
-	// an extent is fenced. It needs feature level 5.
+	// an extent is fenced.
 	Layout WriteLayout
-	// MarkWindows makes the volume mark windows for packing from now on. It needs FeatureWindowMarks.
+	// MarkWindows makes the volume mark windows for packing from now on.
 	MarkWindows bool
 	// Joined names the WRITEs whose data the command has, instead of its envelope's origin. The command fails
-	// with ERETRY if one of them was executed before. It needs FeatureJoinedWrites.
+	// with ERETRY if one of them was executed before.
 	Joined fsm.Origins
 	// BufferedCommit is zero, except in old logs.
 	BufferedCommit

@@ -52,13 +52,12 @@ type Conversion struct {
 	MinCopies uint8             // of the new class
 	ReadAhead cluster.ReadAhead // of the new class
 
-	// These need cluster.Level5.
 	Remote       cluster.RemoteID // of the new class; 0 brings offloaded data back
 	RemoteAfter  uint32           // of the new class
 	CopyImported bool             // also copy imported data into the cluster
 
 	// KeepsRivals means that the records of later conversions to other classes stay while this one
-	// runs. Only those records keep it from converting their files again. It needs cluster.Level8.
+	// runs. Only those records keep it from converting their files again.
 	KeepsRivals bool
 }
 

@@ -8,10 +8,19 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A handler runs one kind of command. dst begins with space for the Errno. The handler appends
-// the encoded result and returns it with OK or an error, which may also have a result. The
-// engine rolls back the writes of a command that fails.
-type handler func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno)
+// A handler runs one kind of command.
+type handler struct {
+	// apply appends the encoded result to dst, which begins with space for the Errno. It returns that
+	// with OK or an error, which may also have a result. The engine rolls back the writes of a command that fails.
+	apply   func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno)
+	feature fsm.Feature // what a cluster needs to propose the command
+}
+
+// needs returns h for a command that the previous release cannot apply.
+func (h handler) needs(f fsm.Feature) handler {
+	h.feature = f
+	return h
+}
 
 // A decoder is a command that reads itself from d.
 type decoder[C any] interface {
@@ -22,7 +31,7 @@ type decoder[C any] interface {
 // command makes a handler of a function that gets the decoded command. A body
 // that cannot be decoded is refused with EINVAL.
 func command[C any, P decoder[C]](apply func(tx *fsm.Tx, env *fsm.Envelope, c P, dst []byte) ([]byte, cluster.Errno)) handler {
-	return func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno) {
+	return handler{apply: func(tx *fsm.Tx, env *fsm.Envelope, body, dst []byte) ([]byte, cluster.Errno) {
 		c := P(new(C))
 		d := codec.NewDec(body)
 		c.decode(&d)
@@ -30,7 +39,7 @@ func command[C any, P decoder[C]](apply func(tx *fsm.Tx, env *fsm.Envelope, c P,
 			return dst, cluster.EINVAL
 		}
 		return apply(tx, env, c, dst)
-	}
+	}}
 }
 
 // decodeBody decodes the body of a command for a column of the table. The result is incomplete
@@ -55,12 +64,12 @@ func (core) CachedRanges() []byte {
 }
 
 // Feature implements fsm.FeatureLister.
-func (core) Feature(kind fsm.Kind) fsm.Feature { return commands[kind].feature }
+func (core) Feature(kind fsm.Kind) fsm.Feature { return commands[kind].handler.feature }
 
 // Apply runs one command.
 func (core) Apply(tx *fsm.Tx, _ uint64, env *fsm.Envelope, body []byte) []byte {
 	dst := tx.Result(cluster.OK)
-	h := commands[env.Kind].apply
+	h := commands[env.Kind].handler.apply
 	if h == nil {
 		return tx.UnknownKind()
 	}

@@ -76,7 +76,7 @@ type DeleteEntries struct {
 	DeletionTerms
 	Entries []DoomedEntry
 	// UnitSize, if not zero, is the size of a large unit. The job has just checked the unit with
-	// View.SizeOfWholeUnit, and the command does not walk it. It needs FeatureLargeUnits.
+	// View.SizeOfWholeUnit, and the command does not walk it.
 	UnitSize Usage
 }
 

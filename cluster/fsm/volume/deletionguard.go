@@ -40,7 +40,7 @@ type ChangeGuard struct {
 	JobKey
 	Change GuardChange
 	Title  string        // replaces that of the guard, unless it is empty
-	Share  DeletionShare // for GuardHold and, from cluster.Level8 on, for GuardConfirm
+	Share  DeletionShare // for GuardHold and GuardConfirm
 }
 
 func applyChangeGuard(tx *fsm.Tx, _ *fsm.Envelope, c *ChangeGuard, dst []byte) ([]byte, cluster.Errno) {

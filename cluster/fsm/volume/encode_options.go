@@ -2,7 +2,7 @@ package volume
 
 import "github.com/hawserfs/hawser/cluster/fsm/codec"
 
-// An option is a tag that may follow a command or result, from feature level 3. Options
+// An option is a tag that may follow a command or result. Options
 // have a fixed order, and Dec.Done reports any that are left.
 type option byte
 

@@ -204,7 +204,7 @@ func TestEncode(t *testing.T) {
 		if !kinds[kind] {
 			t.Errorf("no example of kind %d", kind)
 		}
-		if commands[kind].apply == nil {
+		if commands[kind].handler.apply == nil {
 			t.Errorf("kind %d has no handler", kind)
 		}
 	}

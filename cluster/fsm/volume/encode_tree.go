@@ -30,7 +30,7 @@ const createOpen byte = 0x80
 // createLevel2 in an encoded CreateHow is Create.Level2.
 const createLevel2 byte = 0x40
 
-// createUmasked in an encoded CreateHow says that Attr.Umasked follows the Open. It needs Level3.
+// createUmasked in an encoded CreateHow says that Attr.Umasked follows the Open.
 const createUmasked byte = 0x20
 
 // Kind returns KindCreate, or its variant for names that are not UTF-8.

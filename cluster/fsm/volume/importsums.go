@@ -11,7 +11,7 @@ import (
 type RecordSums struct {
 	Blobs []BlobSums
 	// Progress, if not nil, is executed too, so that a job counts exactly what it has verified.
-	// The command then has its result, and fails with it. It needs feature level 6.
+	// The command then has its result, and fails with it.
 	Progress *PutJob
 }
 

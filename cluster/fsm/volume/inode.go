@@ -78,7 +78,7 @@ func decodeInode(val []byte) (inode, error) {
 const (
 	createdPlainly     = iota
 	createdExclusively // a verifier follows
-	createdWithheld    // a verifier and the withheld bits follow; needs FeaturePOSIXACLs
+	createdWithheld    // a verifier and the withheld bits follow
 )
 
 func appendCreation(dst []byte, n *inode) []byte {

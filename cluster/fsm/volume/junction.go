@@ -21,8 +21,6 @@ import (
 //	0 id     a pin
 //	1 ino    how many pins are on a directory, and how many are on or below it
 
-var featureJunctions = fsm.Feature{Name: "junctions", Level: cluster.Level6}
-
 // The second bytes of the keys.
 const (
 	junctionPins   = 0

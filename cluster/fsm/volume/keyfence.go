@@ -6,8 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureKeyFences = fsm.Feature{Name: "encryption keys", Level: cluster.Level6}
-
 // FenceKey makes every Offload with an encryption key fail whose proposer read View.KeyFence
 // before this command. It precedes the search for the data that needs a key, so that an upload
 // in flight cannot commit after that search. Later uploads are not affected.

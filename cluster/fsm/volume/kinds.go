@@ -7,7 +7,7 @@ import "github.com/hawserfs/hawser/cluster/fsm"
 //
 // The highest bit is byteNames, so a kind takes its number both with and without that bit. The
 // kinds that are listed with the bit accept names that are not UTF-8, and so do those for junctions,
-// removals and automatic deletions. The table in table.go gives the feature level of each kind.
+// removals and automatic deletions.
 const (
 	KindFormat            fsm.Kind = 16
 	KindCreate            fsm.Kind = 17

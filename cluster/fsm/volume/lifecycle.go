@@ -39,7 +39,7 @@ type DetachUnit struct {
 	UnitTarget
 	Path       string
 	Successors []UnitRef
-	// Large makes the command check only the root of each unit whose Digest is 0. It needs FeatureLargeUnits.
+	// Large makes the command check only the root of each unit whose Digest is 0.
 	Large bool
 }
 

@@ -47,7 +47,7 @@ const (
 	MigrateRemove                        // only removes Old
 	MigrateUpdate                        // replaces the attributes of Ino, except its size
 	MigrateWrite                         // adds Extents to Ino, which must be a PartialCopy
-	MigrateMove                          // renames the directory Ino to Name, and gives it Source; needs FeatureMigrationMoves
+	MigrateMove                          // renames the directory Ino to Name, and gives it Source
 )
 
 // A MigrationStep changes one entry or inode.

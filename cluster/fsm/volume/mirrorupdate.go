@@ -44,7 +44,6 @@ type Update struct {
 	Value string       // a symbolic link's target, an attribute's value or an entry's name
 	Child cluster.Ino  // of UpdateEntry
 	// WholeClass gives the inode all of Attr.Class, and not only its consistency and read-ahead.
-	// It needs cluster.Level8.
 	WholeClass bool
 
 	// UpdateData maps Extents, which lie within cluster.MaxBlob bytes from Pos. One with
@@ -52,7 +51,7 @@ type Update struct {
 	Blobs   []NewBlob // at most one
 	Extents []NewExtent
 	// Object, unless it is nil, holds the blob in place of a replica set. It and KeyFence follow
-	// the rules of Offload, and need cluster.Level8.
+	// the rules of Offload.
 	Object   *Object
 	KeyFence uint64
 

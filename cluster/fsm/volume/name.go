@@ -32,7 +32,7 @@ func CheckName(name string) cluster.Errno {
 const byteNames fsm.Kind = 0x80
 
 // HasByteNames reports whether commands of a kind carry a name that is not
-// UTF-8. They need cluster.Level2.
+// UTF-8.
 func HasByteNames(kind fsm.Kind) bool { return kind&byteNames != 0 }
 
 // IsCreate reports whether commands of a kind are Creates.

@@ -43,7 +43,7 @@ type Object struct {
 	Sums    []uint32 // CRC32C of each ObjectChunk; nil for an imported blob until it is verified
 	Corrupt bool     // the imported object did not match its ETag
 	// KeyID, unless it is 0, names the key that an offloaded object is encrypted with. Len and
-	// Sums describe the plaintext. It needs cluster.Level6.
+	// Sums describe the plaintext.
 	KeyID cluster.KeyID
 }
 

@@ -43,7 +43,7 @@ var (
 // Any node may propose it, any number of times.
 type IndexParents struct {
 	// NamesOnly builds only what View.NamesIndexed needs. It never reduces an index that has begun
-	// without it. It needs cluster.Level8.
+	// without it.
 	NamesOnly bool
 }
 

@@ -36,7 +36,6 @@ const (
 
 // A Seal makes a directory tree immutable. Each inode of the tree has the seal's ID in
 // Attr.Seal. That mark counts only while the seal is active, so unsealing needs no walk.
-// All commands for seals need cluster.Level3.
 type Seal struct {
 	ID    uint64 // the index of its BeginSeal
 	State SealState
@@ -78,14 +77,14 @@ type EventSeal struct{}
 type BeginSeal struct {
 	Dir  cluster.Ino
 	Path string
-	User SealUser // needs FeatureSelfService
+	User SealUser
 }
 
 // AdvanceSeal takes one bounded step towards Sealed, if it can.
 type AdvanceSeal struct {
 	ID uint64
 	// FollowSizes makes Seal.Bytes include what front-ends commit to a file after the walk has
-	// marked it. It needs FeatureSealSizes.
+	// marked it.
 	FollowSizes bool
 }
 
@@ -103,7 +102,7 @@ type ConfirmSeal struct {
 // or is in SealRefreshing. It fails with EPERM unless User.MayEnd the seal.
 type BeginUnseal struct {
 	ID   uint64
-	User SealUser // needs FeatureSelfService
+	User SealUser
 }
 
 // FinishUnseal makes a tree writable. The proposer must have waited for the leases of

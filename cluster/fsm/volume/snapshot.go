@@ -175,8 +175,7 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 }
 
 // SnapshotSteps returns the next command of each unfinished deletion and restore. Any
-// node may propose them, any number of times. Below cluster.Level5, convert a StepRestore
-// to an AdvanceRestore.
+// node may propose them, any number of times.
 func (v View) SnapshotSteps() (steps []fsm.Body) {
 	for _, s := range v.DeletingSnapshots() {
 		steps = append(steps, SweepSnapshot{ID: s.ID})

@@ -3,41 +3,12 @@ package volume
 import (
 	"fmt"
 	"slices"
-
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
-)
-
-// The features that a volume's commands belong to.
-var (
-	featureByteNames    = fsm.Feature{Name: "names that are not UTF-8", Level: cluster.Level2}
-	featureSeals        = fsm.Feature{Name: "sealed datasets", Level: cluster.Level3}
-	featureQuotas       = fsm.Feature{Name: "quotas", Level: cluster.Level4}
-	featureSnapshots    = fsm.Feature{Name: "snapshots", Level: cluster.Level4}
-	featureRestoreSteps = fsm.Feature{Name: "bounded restore steps", Level: cluster.Level5}
-	featureSwaps        = fsm.Feature{Name: "conditional changes of settings", Level: cluster.Level5}
-	featureLayouts      = fsm.Feature{Name: "write layouts", Level: cluster.Level5}
-	featureJobs         = fsm.Feature{Name: "background jobs", Level: cluster.Level5}
-	featureColdTier     = fsm.Feature{Name: "cold tiers", Level: cluster.Level5}
-	featureImports      = fsm.Feature{Name: "imports", Level: cluster.Level5}
-	featureMirrors      = fsm.Feature{Name: "restores from a backup", Level: cluster.Level5}
-	featureGrace        = fsm.Feature{Name: "grace periods", Level: cluster.Level6}
-	featureExtracts     = fsm.Feature{Name: "restores of single files from a backup", Level: cluster.Level6}
-	featureMigrations   = fsm.Feature{Name: "migrations", Level: cluster.Level6}
-	featureAudits       = fsm.Feature{Name: "audits of redundancy", Level: cluster.Level6}
-	featureSealRefresh  = fsm.Feature{Name: "refreshes of sealed datasets", Level: cluster.Level6}
-	featureRollbacks    = fsm.Feature{Name: "rollbacks", Level: cluster.Level6}
-	featureParents      = fsm.Feature{Name: "indexes of parents", Level: cluster.Level6}
-	featureRemovals     = fsm.Feature{Name: "removals of whole trees", Level: cluster.Level6}
-	featurePurges       = fsm.Feature{Name: "purge rules", Level: cluster.Level6}
-	featureLifecycle    = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
 )
 
 // A row holds all properties of one kind of command. No column has a default: rows are written
 // without field names, so that one which omits a column does not compile.
 type row struct {
-	feature fsm.Feature // what a cluster needs to propose the command
-	apply   handler
+	handler handler    // runs it; a command of the newest level has command(applyX).needs(featureX)
 	growth  growthFunc // whether it is refused while there is no space for metadata; see growth.go
 	scope   scopeFunc  // which reads under a lease must wait for it; see scope.go
 	charged chargeFunc // whose quotas can refuse it; see charged.go
@@ -57,7 +28,7 @@ func init() {
 // checkRows returns an error if a row has some of its columns, but not all.
 func checkRows(rows *[256]row) error {
 	for kind, r := range rows {
-		set := []bool{r.feature.Name != "", r.feature.Level != 0, r.apply != nil, r.growth != nil, r.scope != nil, r.charged != nil}
+		set := []bool{r.handler.apply != nil, r.growth != nil, r.scope != nil, r.charged != nil}
 		if slices.Contains(set, true) && slices.Contains(set, false) {
 			return fmt.Errorf("volume: the row of command kind %d lacks a column", kind)
 		}
@@ -67,138 +38,138 @@ func checkRows(rows *[256]row) error {
 
 func commandRows() [256]row {
 	return [256]row{
-		KindFormat:      {fsm.Base, command(applyFormat), exempt, unscoped, uncharged},
-		KindCreate:      {fsm.Base, command(applyCreate), createGrowth, createScope, createCharge},
-		KindLink:        {fsm.Base, command(applyLink), grows, linkScope, linkCharge},
-		KindRemove:      {fsm.Base, command(applyRemove), exempt, removeScope, uncharged},
-		KindRename:      {fsm.Base, command(applyRename), exempt, renameScope, renameCharge},
-		KindSetAttr:     {fsm.Base, command(applySetAttr), setAttrGrowth, setAttrScope, setAttrCharge},
-		KindSetClass:    {fsm.Base, command(applySetClass), exempt, unscoped, uncharged},
-		KindTouch:       {fsm.Base, command(applyTouch), noGrowth, listedInodes, uncharged},
-		KindSetXattr:    {fsm.Base, command(applySetXattr), grows, unscoped, xattrCharge},
-		KindRemoveXattr: {fsm.Base, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
+		KindFormat:      {command(applyFormat), exempt, unscoped, uncharged},
+		KindCreate:      {command(applyCreate), createGrowth, createScope, createCharge},
+		KindLink:        {command(applyLink), grows, linkScope, linkCharge},
+		KindRemove:      {command(applyRemove), exempt, removeScope, uncharged},
+		KindRename:      {command(applyRename), exempt, renameScope, renameCharge},
+		KindSetAttr:     {command(applySetAttr), setAttrGrowth, setAttrScope, setAttrCharge},
+		KindSetClass:    {command(applySetClass), exempt, unscoped, uncharged},
+		KindTouch:       {command(applyTouch), noGrowth, listedInodes, uncharged},
+		KindSetXattr:    {command(applySetXattr), grows, unscoped, xattrCharge},
+		KindRemoveXattr: {command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
-		KindCommitExtents:   {fsm.Base, command(applyCommit), exempt, firstInode, commitCharge},
-		KindPunch:           {fsm.Base, command(applyPunch), punchGrowth, firstInode, punchCharge},
-		KindClone:           {fsm.Base, command(applyClone), grows, unscoped, cloneCharge},
-		KindReleaseUnlinked: {fsm.Base, command(applyReleaseUnlinked), noGrowth, listedInodes, uncharged},
-		KindReap:            {fsm.Base, command(applyReap), exempt, unscoped, uncharged},
-		KindPutReplicaSet:   {fsm.Base, command(applyPutReplicaSet), exempt, unscoped, uncharged},
-		KindCollected:       {fsm.Base, command(applyCollected), noGrowth, noInodes, uncharged},
-		KindRelocate:        {fsm.Base, command(applyRelocate), exempt, unscoped, uncharged},
-		KindRecode:          {fsm.Base, command(applyRecode), exempt, unscoped, uncharged},
-		KindPutConversion:   {fsm.Base, command(applyPutConversion), exempt, unscoped, uncharged},
+		KindCommitExtents:   {command(applyCommit), exempt, firstInode, commitCharge},
+		KindPunch:           {command(applyPunch), punchGrowth, firstInode, punchCharge},
+		KindClone:           {command(applyClone), grows, unscoped, cloneCharge},
+		KindReleaseUnlinked: {command(applyReleaseUnlinked), noGrowth, listedInodes, uncharged},
+		KindReap:            {command(applyReap), exempt, unscoped, uncharged},
+		KindPutReplicaSet:   {command(applyPutReplicaSet), exempt, unscoped, uncharged},
+		KindCollected:       {command(applyCollected), noGrowth, noInodes, uncharged},
+		KindRelocate:        {command(applyRelocate), exempt, unscoped, uncharged},
+		KindRecode:          {command(applyRecode), exempt, unscoped, uncharged},
+		KindPutConversion:   {command(applyPutConversion), exempt, unscoped, uncharged},
 
-		KindLock:              {fsm.Base, command(applyLock), exempt, lockScope, uncharged},
-		KindUnlock:            {fsm.Base, command(applyUnlock), exempt, firstInode, uncharged},
-		KindReleaseClient:     {fsm.Base, command(applyReleaseClient), noGrowth, unscoped, uncharged},
-		KindPutState:          {fsm.Base, command(applyPutListedState), exempt, putStateScope, uncharged},
-		KindPutStates:         {fsm.Base, command(applyPutStates), exempt, unscoped, uncharged},
-		KindDropStates:        {fsm.Base, command(applyDropStates), noGrowth, dropStatesScope, uncharged},
-		KindRecallDelegations: {fsm.Base, command(applyRecallDelegations), noGrowth, unscoped, uncharged},
+		KindLock:              {command(applyLock), exempt, lockScope, uncharged},
+		KindUnlock:            {command(applyUnlock), exempt, firstInode, uncharged},
+		KindReleaseClient:     {command(applyReleaseClient), noGrowth, unscoped, uncharged},
+		KindPutState:          {command(applyPutListedState), exempt, putStateScope, uncharged},
+		KindPutStates:         {command(applyPutStates), exempt, unscoped, uncharged},
+		KindDropStates:        {command(applyDropStates), noGrowth, dropStatesScope, uncharged},
+		KindRecallDelegations: {command(applyRecallDelegations), noGrowth, unscoped, uncharged},
 
-		KindCreate | byteNames:      {featureByteNames, command(applyCreate), createGrowth, createScope, createCharge},
-		KindLink | byteNames:        {featureByteNames, command(applyLink), grows, linkScope, linkCharge},
-		KindRemove | byteNames:      {featureByteNames, command(applyRemove), exempt, removeScope, uncharged},
-		KindRename | byteNames:      {featureByteNames, command(applyRename), exempt, renameScope, renameCharge},
-		KindSetXattr | byteNames:    {featureByteNames, command(applySetXattr), grows, unscoped, xattrCharge},
-		KindRemoveXattr | byteNames: {featureByteNames, command(applyRemoveXattr), noGrowth, unscoped, uncharged},
+		KindCreate | byteNames:      {command(applyCreate), createGrowth, createScope, createCharge},
+		KindLink | byteNames:        {command(applyLink), grows, linkScope, linkCharge},
+		KindRemove | byteNames:      {command(applyRemove), exempt, removeScope, uncharged},
+		KindRename | byteNames:      {command(applyRename), exempt, renameScope, renameCharge},
+		KindSetXattr | byteNames:    {command(applySetXattr), grows, unscoped, xattrCharge},
+		KindRemoveXattr | byteNames: {command(applyRemoveXattr), noGrowth, unscoped, uncharged},
 
-		KindBeginSeal:    {featureSeals, command(applyBeginSeal), exempt, unscoped, uncharged},
-		KindAdvanceSeal:  {featureSeals, command(applyAdvanceSeal), noGrowth, unscoped, uncharged},
-		KindConfirmSeal:  {featureSeals, command(applyConfirmSeal), noGrowth, unscoped, uncharged},
-		KindBeginUnseal:  {featureSeals, command(applyBeginUnseal), noGrowth, unscoped, uncharged},
-		KindReopenSeal:   {featureSealRefresh, command(applyReopenSeal), noGrowth, unscoped, uncharged},
-		KindFinishUnseal: {featureSeals, command(applyFinishUnseal), noGrowth, unscoped, uncharged},
+		KindBeginSeal:    {command(applyBeginSeal), exempt, unscoped, uncharged},
+		KindAdvanceSeal:  {command(applyAdvanceSeal), noGrowth, unscoped, uncharged},
+		KindConfirmSeal:  {command(applyConfirmSeal), noGrowth, unscoped, uncharged},
+		KindBeginUnseal:  {command(applyBeginUnseal), noGrowth, unscoped, uncharged},
+		KindReopenSeal:   {command(applyReopenSeal), noGrowth, unscoped, uncharged},
+		KindFinishUnseal: {command(applyFinishUnseal), noGrowth, unscoped, uncharged},
 
-		KindSetQuota:    {featureQuotas, command(applySetQuota), exempt, unscoped, uncharged},
-		KindRemoveQuota: {featureQuotas, command(applyRemoveQuota), exempt, unscoped, uncharged},
-		KindCountQuotas: {featureQuotas, command(applyCountQuotas), exempt, unscoped, uncharged},
+		KindSetQuota:    {command(applySetQuota), exempt, unscoped, uncharged},
+		KindRemoveQuota: {command(applyRemoveQuota), exempt, unscoped, uncharged},
+		KindCountQuotas: {command(applyCountQuotas), exempt, unscoped, uncharged},
 
-		KindSwapDefaultQuota: {FeatureDefaultQuotas, command(applySwapDefaultQuota), exempt, unscoped, uncharged},
+		KindSwapDefaultQuota: {command(applySwapDefaultQuota), exempt, unscoped, uncharged},
 
-		KindCreateSnapshot:      {featureSnapshots, command(applyCreateSnapshot), exempt, unscoped, uncharged},
-		KindDeleteSnapshot:      {featureSnapshots, command(applyDeleteSnapshot), exempt, unscoped, uncharged},
-		KindSweepSnapshot:       {featureSnapshots, command(applySweepSnapshot), exempt, noInodes, uncharged},
-		KindSetSnapshotSchedule: {featureSnapshots, command(applySetSnapshotSchedule), exempt, unscoped, uncharged},
-		KindRunSnapshotSchedule: {featureSnapshots, command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
-		KindBeginRestore:        {featureSnapshots, command(applyBeginRestore), grows, unscoped, beginRestoreCharge},
-		KindAdvanceRestore:      {featureSnapshots, command(applyAdvanceRestore), restoreGrowth, unscoped, restoreCharge},
-		KindCancelRestore:       {featureSnapshots, command(applyCancelRestore), noGrowth, unscoped, uncharged},
+		KindCreateSnapshot:      {command(applyCreateSnapshot), exempt, unscoped, uncharged},
+		KindDeleteSnapshot:      {command(applyDeleteSnapshot), exempt, unscoped, uncharged},
+		KindSweepSnapshot:       {command(applySweepSnapshot), exempt, noInodes, uncharged},
+		KindSetSnapshotSchedule: {command(applySetSnapshotSchedule), exempt, unscoped, uncharged},
+		KindRunSnapshotSchedule: {command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
+		KindBeginRestore:        {command(applyBeginRestore), grows, unscoped, beginRestoreCharge},
+		KindAdvanceRestore:      {command(applyAdvanceRestore), restoreGrowth, unscoped, restoreCharge},
+		KindCancelRestore:       {command(applyCancelRestore), noGrowth, unscoped, uncharged},
 
-		KindStepRestore: {featureRestoreSteps, command(applyStepRestore), restoreGrowth, unscoped, restoreCharge},
+		KindStepRestore: {command(applyStepRestore), restoreGrowth, unscoped, restoreCharge},
 
-		KindSwapSnapshotSchedule:   {featureSwaps, command(applySwapSnapshotSchedule), exempt, unscoped, uncharged},
-		KindChangeSnapshotSchedule: {featureGrace, command(applyChangeSnapshotSchedule), exempt, unscoped, uncharged},
-		KindSwapQuota:              {featureSwaps, command(applySwapQuota), exempt, unscoped, uncharged},
+		KindSwapSnapshotSchedule:   {command(applySwapSnapshotSchedule), exempt, unscoped, uncharged},
+		KindChangeSnapshotSchedule: {command(applyChangeSnapshotSchedule), exempt, unscoped, uncharged},
+		KindSwapQuota:              {command(applySwapQuota), exempt, unscoped, uncharged},
 
-		KindListMigrants:    {FeatureMigrants, command(applyListMigrants), exempt, unscoped, uncharged},
-		KindClaimStates:     {FeatureMigrants, command(applyClaimStates), noGrowth, unscoped, uncharged},
-		KindTransferClients: {FeatureMigrants, command(applyTransferClients), noGrowth, unscoped, uncharged},
+		KindListMigrants:    {command(applyListMigrants), exempt, unscoped, uncharged},
+		KindClaimStates:     {command(applyClaimStates), noGrowth, unscoped, uncharged},
+		KindTransferClients: {command(applyTransferClients), noGrowth, unscoped, uncharged},
 
-		KindGrantLayout:  {featureLayouts, command(applyGrantLayout), exempt, noInodes, uncharged},
-		KindFenceLayouts: {featureLayouts, command(applyFenceLayouts), exempt, noInodes, uncharged},
+		KindGrantLayout:  {command(applyGrantLayout), exempt, noInodes, uncharged},
+		KindFenceLayouts: {command(applyFenceLayouts), exempt, noInodes, uncharged},
 
-		KindPutReplicaSets: {FeatureSetBatches, command(applyPutReplicaSets), exempt, unscoped, uncharged},
+		KindPutReplicaSets: {command(applyPutReplicaSets), exempt, unscoped, uncharged},
 
-		KindCountSets:     {FeatureSetSizes, command(applyCountSets), exempt, noInodes, uncharged},
-		KindTransferBlobs: {FeatureSetSizes, command(applyTransferBlobs), exempt, noInodes, uncharged},
-		KindDropSets:      {FeatureSetSizes, command(applyDropSets), noGrowth, noInodes, uncharged},
+		KindCountSets:     {command(applyCountSets), exempt, noInodes, uncharged},
+		KindTransferBlobs: {command(applyTransferBlobs), exempt, noInodes, uncharged},
+		KindDropSets:      {command(applyDropSets), noGrowth, noInodes, uncharged},
 
-		KindSkipIDs: {featureSkippedIDs, command(applySkipIDs), exempt, unscoped, uncharged},
+		KindSkipIDs: {command(applySkipIDs), exempt, unscoped, uncharged},
 
-		KindJudgeBlobs: {FeatureStrandedBlobs, command(applyJudgeBlobs), exempt, noInodes, uncharged},
+		KindJudgeBlobs: {command(applyJudgeBlobs), exempt, noInodes, uncharged},
 
-		KindPutJob:    {featureJobs, command(applyPutJob), exempt, noInodes, uncharged},
-		KindDeleteJob: {featureJobs, command(applyDeleteJob), noGrowth, noInodes, uncharged},
+		KindPutJob:    {command(applyPutJob), exempt, noInodes, uncharged},
+		KindDeleteJob: {command(applyDeleteJob), noGrowth, noInodes, uncharged},
 
-		KindOffload:        {featureColdTier, command(applyOffload), exempt, noInodes, uncharged},
-		KindObjectsDeleted: {featureColdTier, command(applyObjectsDeleted), noGrowth, noInodes, uncharged},
-		KindDequeueCold:    {featureColdTier, command(applyDequeueCold), noGrowth, noInodes, uncharged},
+		KindOffload:        {command(applyOffload), exempt, noInodes, uncharged},
+		KindObjectsDeleted: {command(applyObjectsDeleted), noGrowth, noInodes, uncharged},
+		KindDequeueCold:    {command(applyDequeueCold), noGrowth, noInodes, uncharged},
 
-		KindFenceKey: {featureKeyFences, command(applyFenceKey), exempt, noInodes, uncharged},
+		KindFenceKey: {command(applyFenceKey), exempt, noInodes, uncharged},
 
-		KindImportObjects: {featureImports, command(applyImportObjects), grows, unscoped, importCharge},
-		KindPruneImport:   {featureImports, command(applyPruneImport), exempt, unscoped, uncharged},
-		KindRecordSums:    {featureImports, command(applyRecordSums), exempt, noInodes, uncharged},
+		KindImportObjects: {command(applyImportObjects), grows, unscoped, importCharge},
+		KindPruneImport:   {command(applyPruneImport), exempt, unscoped, uncharged},
+		KindRecordSums:    {command(applyRecordSums), exempt, noInodes, uncharged},
 
-		KindBeginMirror:  {featureMirrors, command(applyBeginMirror), exempt, unscoped, uncharged},
-		KindStageUpdates: {featureMirrors, command(applyStageUpdates), grows, unscoped, rootCharge},
-		KindStepMirror:   {featureMirrors, command(applyStepMirror), prepaid, unscoped, rootCharge},
+		KindBeginMirror:  {command(applyBeginMirror), exempt, unscoped, uncharged},
+		KindStageUpdates: {command(applyStageUpdates), grows, unscoped, rootCharge},
+		KindStepMirror:   {command(applyStepMirror), prepaid, unscoped, rootCharge},
 
-		KindExtract:     {featureExtracts, command(applyExtract), grows, unscoped, extractCharge},
-		KindStepAudit:   {featureAudits, command(applyStepAudit), exempt, noInodes, uncharged},
-		KindReviewBlobs: {featureAudits, command(applyReviewBlobs), exempt, noInodes, uncharged},
+		KindExtract:     {command(applyExtract), grows, unscoped, extractCharge},
+		KindStepAudit:   {command(applyStepAudit), exempt, noInodes, uncharged},
+		KindReviewBlobs: {command(applyReviewBlobs), exempt, noInodes, uncharged},
 
-		KindPinJunction:   {featureJunctions, command(applyPinJunction), exempt, unscoped, uncharged},
-		KindUnpinJunction: {featureJunctions, command(applyUnpinJunction), noGrowth, unscoped, uncharged},
+		KindPinJunction:   {command(applyPinJunction), exempt, unscoped, uncharged},
+		KindUnpinJunction: {command(applyUnpinJunction), noGrowth, unscoped, uncharged},
 
-		KindIndexParents: {featureParents, command(applyIndexParents), indexGrowth, unscoped, uncharged},
+		KindIndexParents: {command(applyIndexParents), indexGrowth, unscoped, uncharged},
 
-		KindMigrate:     {featureMigrations, command(applyMigrate), grows, unscoped, migrateCharge},
-		KindForgetNotes: {featureMigrations, command(applyForgetNotes), noGrowth, noInodes, uncharged},
+		KindMigrate:     {command(applyMigrate), grows, unscoped, migrateCharge},
+		KindForgetNotes: {command(applyForgetNotes), noGrowth, noInodes, uncharged},
 
-		KindIfUnchanged:  {featureRollbacks, command(applyIfUnchanged), innerGrowth, unscoped, innerCharge},
-		KindPinSnapshots: {featureRollbacks, command(applyPinSnapshots), exempt, unscoped, uncharged},
+		KindIfUnchanged:  {command(applyIfUnchanged), innerGrowth, unscoped, innerCharge},
+		KindPinSnapshots: {command(applyPinSnapshots), exempt, unscoped, uncharged},
 
-		KindRemoveTree:  {featureRemovals, command(applyRemoveTree), exempt, unscoped, uncharged},
-		KindUndoRemoval: {featureRemovals, command(applyUndoRemoval), exempt, unscoped, uncharged},
-		KindFreeRemoval: {featureRemovals, command(applyFreeRemoval), exempt, unscoped, uncharged},
-		KindPurgeFiles:  {featurePurges, command(applyPurgeFiles), exempt, unscoped, uncharged},
+		KindRemoveTree:  {command(applyRemoveTree), exempt, unscoped, uncharged},
+		KindUndoRemoval: {command(applyUndoRemoval), exempt, unscoped, uncharged},
+		KindFreeRemoval: {command(applyFreeRemoval), exempt, unscoped, uncharged},
+		KindPurgeFiles:  {command(applyPurgeFiles), exempt, unscoped, uncharged},
 
-		KindDeleteEntries:    {FeatureSafetyNet, command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
-		KindChangeGuard:      {FeatureSafetyNet, command(applyChangeGuard), exempt, noInodes, uncharged},
-		KindRestoreEntries:   {FeatureSafetyNet, command(applyRestoreEntries), grows, unscoped, rootCharge},
-		KindKeepRestoreTimes: {FeatureSafetyNet, command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
-		KindSizeRemoval:      {FeatureSafetyNet, command(applySizeRemoval), exempt, noInodes, uncharged},
+		KindDeleteEntries:    {command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
+		KindChangeGuard:      {command(applyChangeGuard), exempt, noInodes, uncharged},
+		KindRestoreEntries:   {command(applyRestoreEntries), grows, unscoped, rootCharge},
+		KindKeepRestoreTimes: {command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
+		KindSizeRemoval:      {command(applySizeRemoval), exempt, noInodes, uncharged},
 
-		KindCountMetadata: {FeatureMetadataQuotas, command(applyCountMetadata), exempt, unscoped, uncharged},
+		KindCountMetadata: {command(applyCountMetadata), exempt, unscoped, uncharged},
 
-		KindRestartAges: {FeatureArrivals, command(applyRestartAges), exempt, unscoped, uncharged},
+		KindRestartAges: {command(applyRestartAges), exempt, unscoped, uncharged},
 
-		KindDetachUnit:   {featureLifecycle, command(applyDetachUnit), noGrowth, unscoped, uncharged},
-		KindReattachUnit: {featureLifecycle, command(applyReattachUnit), noGrowth, unscoped, uncharged},
-		KindReclaimUnit:  {featureLifecycle, command(applyReclaimUnit), exempt, unscoped, uncharged},
-		KindConvertUnit:  {featureLifecycle, command(applyConvertUnit), exempt, unscoped, uncharged},
+		KindDetachUnit:   {command(applyDetachUnit), noGrowth, unscoped, uncharged},
+		KindReattachUnit: {command(applyReattachUnit), noGrowth, unscoped, uncharged},
+		KindReclaimUnit:  {command(applyReclaimUnit), exempt, unscoped, uncharged},
+		KindConvertUnit:  {command(applyConvertUnit), exempt, unscoped, uncharged},
 	}
 }

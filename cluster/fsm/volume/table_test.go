@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -8,15 +9,25 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// The first release stops at any kind after KindRecallDelegations.
-func TestOnlyCommandsOfTheFirstReleaseNeedNoLevel(t *testing.T) {
-	for kind, c := range commands {
-		if c.apply == nil {
-			continue
-		}
-		base := fsm.Kind(kind) <= KindRecallDelegations
-		if f := c.feature; f.Name == "" || f.Level < cluster.Level1 || f.Level > cluster.NewestLevel || base != (f.Level == cluster.Level1) {
-			t.Errorf("kind %d has the feature %+v", kind, f)
+// TestNewCommandNeedsItsLevel gives one row a feature of the newest level. Only that command may be refused, and only below that level.
+func TestNewCommandNeedsItsLevel(t *testing.T) {
+	feature := fsm.Feature{Name: "new commands", Level: cluster.NewestLevel}
+	t.Cleanup(func() { commands = commandRows() })
+	commands[KindReap].handler = command(applyReap).needs(feature)
+	e := newData(t)
+	t.Cleanup(e.close)
+	for _, c := range []struct {
+		body  fsm.Body
+		level cluster.Level
+		want  error
+	}{
+		{Reap{}, cluster.OldestLevel, fsm.LevelError{Feature: feature}},
+		{Reap{}, cluster.NewestLevel, nil},
+		{Touch{}, cluster.OldestLevel, nil},
+		{&fsm.Mark{}, cluster.OldestLevel, nil},
+	} {
+		if err := e.m.CheckLevel(fsm.AppendCommand(nil, &fsm.Envelope{}, c.body), c.level); !errors.Is(err, c.want) {
+			t.Errorf("%T at level %d: got %v, want %v", c.body, c.level, err, c.want)
 		}
 	}
 }
@@ -33,8 +44,7 @@ func TestPrefixesBelongToTheCore(t *testing.T) {
 // must notice, also for a column that is added later.
 func TestIncompleteRowIsRefused(t *testing.T) {
 	clearers := []func(r *row){
-		func(r *row) { r.feature = fsm.Feature{} },
-		func(r *row) { r.apply = nil },
+		func(r *row) { r.handler = handler{} },
 		func(r *row) { r.growth = nil },
 		func(r *row) { r.scope = nil },
 		func(r *row) { r.charged = nil },

@@ -202,7 +202,7 @@ func TestJoinedAppends(t *testing.T) {
 // how many of the entries that the leader has applied are on neither follower's disk.
 func commitsLostInSharedSync(t *testing.T) uint64 {
 	disks := lossyDisks{}
-	c, _ := idleCluster(t, cluster.NewestLevel, disks.use)
+	c, _ := idleCluster(t, disks.use)
 	leader, followers := c.nodes[0].group, []*lossyDisk{disks["n2"], disks["n3"]}
 	for _, d := range followers {
 		d.set(true, false)
@@ -249,7 +249,7 @@ func TestCommitsShareSyncs(t *testing.T) {
 	const syncTime = 40 * time.Millisecond
 	bubble.Test(t, func(t *testing.T) {
 		var latency atomic.Int64
-		c, _ := idleCluster(t, cluster.NewestLevel, lossyDisks{}.use, func(cfg *Config) {
+		c, _ := idleCluster(t, lossyDisks{}.use, func(cfg *Config) {
 			cfg.WriteFault = func() error {
 				time.Sleep(time.Duration(latency.Load()))
 				return nil

@@ -16,8 +16,8 @@ import (
 )
 
 // The library's pipeline encodes each message by reflection, and passes it through one more
-// goroutine on each side. For a small commit, that costs more than the system calls do. So from
-// feature level 6, a pipeline uses an append stream: a Raft connection that starts with
+// goroutine on each side. For a small commit, that costs more than the system calls do. So a
+// pipeline uses an append stream: a Raft connection that starts with
 // appendStreamMark and then carries only appends and their replies (appendcodec.go).
 // The follower's end is in appendserver.go.
 
@@ -26,12 +26,11 @@ const (
 	appendStreamBuffer = 32 << 10 // bytes
 )
 
-// These limit the requests in flight. A follower can join only the requests that it has received,
-// so the wide window has room for one in each maxBatchDelay during two syncs of a slow disk. The
-// connection's flow control limits their bytes. Below feature level 9, a follower may sync each
-// request alone, and the wide window would only lengthen its queue.
+// These count the requests in flight. A follower can join only the requests that it has received,
+// so the wide window, which is the limit, has room for one in each maxBatchDelay during two syncs of
+// a slow disk. The connection's flow control limits their bytes.
 const (
-	narrowWindow = 3 // as in the library's pipeline
+	narrowWindow = 3 // beyond it, a reply is due within transportTimeout
 	wideWindow   = 64
 )
 
@@ -46,7 +45,7 @@ type appender interface {
 	Close() error
 }
 
-// A libraryPipeline is the appender for followers that may run an earlier release.
+// A libraryPipeline is the appender for a follower to which no append stream can be opened.
 type libraryPipeline struct{ raft.AppendPipeline }
 
 func (p libraryPipeline) send(req *raft.AppendEntriesRequest) error {
@@ -68,7 +67,6 @@ type appendStream struct {
 	net.Conn
 	r        *bufio.Reader
 	w        *bufio.Writer
-	level    func() cluster.Level
 	inFlight chan *appendCall
 	replied  wait.Signal
 	replyDue atomic.Pointer[time.Time] // set by awaitRoom, and cleared by each reply
@@ -77,20 +75,20 @@ type appendStream struct {
 }
 
 // dialAppends opens an append stream to a member.
-func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration, level func() cluster.Level) (*appendStream, error) {
+func (l *streamLayer) dialAppends(to cluster.NodeID, timeout time.Duration) (*appendStream, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	conn, err := l.dialTracked(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	return newAppendStream(conn, level), nil
+	return newAppendStream(conn), nil
 }
 
-func newAppendStream(conn net.Conn, level func() cluster.Level) *appendStream {
+func newAppendStream(conn net.Conn) *appendStream {
 	s := &appendStream{
 		Conn: conn, r: bufio.NewReader(conn), w: bufio.NewWriterSize(conn, appendStreamBuffer),
-		level: level, inFlight: make(chan *appendCall, wideWindow), replied: wait.NewSignal(), closed: make(chan struct{}),
+		inFlight: make(chan *appendCall, wideWindow), replied: wait.NewSignal(), closed: make(chan struct{}),
 	}
 	_ = s.w.WriteByte(appendStreamMark) // sent with the first request
 	return s
@@ -125,7 +123,7 @@ func (s *appendStream) awaitRoom() error {
 		if left <= 0 {
 			return os.ErrDeadlineExceeded
 		}
-		if len(s.inFlight) < wideWindow && s.level() >= cluster.Level9 {
+		if len(s.inFlight) < wideWindow {
 			return nil
 		}
 		select {

@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/hawserfs/hawser/cluster"
 )
 
 var sampleAppend = &raft.AppendEntriesRequest{
@@ -73,18 +71,15 @@ func FuzzAppendStream(f *testing.F) {
 	})
 }
 
-// A member of an earlier release would not understand an append stream.
-func TestAppendStreamNeedsLevel6(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level5, cluster.Level6} {
-		c, l := patient(t, func(cfg *Config) { cfg.Level = func() cluster.Level { return level } })
-		var p *pipeline
-		soon(t, "no pipeline", func() bool { p = l.group.trans.pipeline("n1"); return p != nil })
-		if _, stream := p.inner.(*appendStream); stream != (level == cluster.Level6) {
-			t.Errorf("level %d uses %T", level, p.inner)
-		}
-		c.propose(c.nodes[0], "b=1")
-		c.settle()
+func TestPipelineUsesAppendStream(t *testing.T) {
+	c, l := patient(t)
+	var p *pipeline
+	soon(t, "no pipeline", func() bool { p = l.group.trans.pipeline("n1"); return p != nil })
+	if _, stream := p.inner.(*appendStream); !stream {
+		t.Errorf("the pipeline uses %T", p.inner)
 	}
+	c.propose(c.nodes[0], "b=1")
+	c.settle()
 }
 
 func TestAppendStreamFailures(t *testing.T) {
@@ -93,7 +88,7 @@ func TestAppendStreamFailures(t *testing.T) {
 		leader, follower := net.Pipe()
 		t.Cleanup(func() { _ = follower.Close() })
 		go func() { _, _ = io.Copy(io.Discard, follower) }()
-		return newAppendStream(leader, func() cluster.Level { return cluster.Level9 }), follower
+		return newAppendStream(leader), follower
 	}
 	t.Run("no replies", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -138,18 +133,6 @@ func TestAppendStreamFailures(t *testing.T) {
 					t.Fatalf("the sender waited for %v, want %v", took, pause)
 				}
 				synctest.Wait()
-			}
-		})
-	})
-	t.Run("a follower that may not join appends", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
-			s, _ := open(t)
-			s.level = func() cluster.Level { return cluster.Level8 }
-			for range narrowWindow {
-				noError(t, s.send(sampleAppend))
-			}
-			if err := s.send(sampleAppend); !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Fatalf("a request beyond the narrow window returned %v", err)
 			}
 		})
 	})

@@ -141,7 +141,6 @@ func (c *testCluster) tryStart(n *testNode) error {
 	cfg := Config{
 		ID: 7, Self: n.id, Dir: filepath.Join(n.dir, "raft"), Peer: n.peer, Resolve: c.resolve, Machine: n.machine,
 		Logger: logger, HeartbeatTimeout: 200 * time.Millisecond, SegmentSize: 1 << 20,
-		Level: func() cluster.Level { return cluster.NewestLevel },
 	}
 	if c.change != nil {
 		c.change(&cfg)

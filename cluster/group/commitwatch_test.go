@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
@@ -15,7 +14,7 @@ import (
 func TestCommitProbe(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		disks := lossyDisks{}
-		c, _ := idleCluster(t, cluster.NewestLevel, disks.use)
+		c, _ := idleCluster(t, disks.use)
 		g := c.nodes[0].group
 		var prober CommitProber
 		idle := func(d time.Duration) {

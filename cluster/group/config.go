@@ -33,7 +33,6 @@ type Config struct {
 	Machine cluster.StateMachine                        // owned by the caller; Close does not close it
 	Logger  *slog.Logger
 	Runner  *runner.Runner         // reports failed compactions; nil only logs them
-	Level   func() cluster.Level   // returns the cluster's feature level; nil means cluster.Level1
 	Admit   func(cmd []byte) error // an error makes Propose fail at once; nil admits every command
 	Leases  *LeaseConfig           // nil disables read leases
 
@@ -104,9 +103,6 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.idlePause == 0 {
 		c.idlePause = max(c.CommitTimeout, c.HeartbeatTimeout/idleRounds)
-	}
-	if c.Level == nil {
-		c.Level = func() cluster.Level { return cluster.Level1 }
 	}
 	if c.clock == nil {
 		c.clock = leaseclock.Now

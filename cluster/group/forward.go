@@ -17,14 +17,11 @@ import (
 //	ServicePropose       command          -> head: index u64, body: result
 //	ServiceProposeBatch  (len command)... -> (index len result)...
 //
-// The second uses uvarints and needs feature level 3. If it fails, the outcome of all
+// The second uses uvarints. If it fails, the outcome of all
 // its commands is unknown. The header of either reply may end with a commitNotice.
 
 // proposeThere forwards a command to the leader.
 func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
-	if g.cfg.Level() < cluster.Level3 {
-		return g.forwardOne(ctx, cmd)
-	}
 	if p := g.forwards.doAlone(ctx, proposal{data: cmd}); p != nil {
 		return p.index, p.result, p.err
 	}

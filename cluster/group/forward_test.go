@@ -11,13 +11,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/peer"
 )
 
-// Batches are forwarded only from level 3 on. If the reply to one is lost, each
+// If the reply to a forwarded batch is lost, each
 // caller retries and gets the result of its own command's first execution.
 func TestForwardedBatches(t *testing.T) {
-	var level, batches atomic.Int32
-	c, l := patient(t, func(cfg *Config) {
-		cfg.Level = func() cluster.Level { return cluster.Level(level.Load()) }
-	})
+	var batches atomic.Int32
+	c, l := patient(t)
 	l.peer.HandleGroup(peer.ServiceProposeBatch, 7, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
 		r, err := l.group.serveProposeBatch(ctx, req)
 		if batches.Add(1) == 1 {
@@ -43,11 +41,6 @@ func TestForwardedBatches(t *testing.T) {
 		}
 		wg.Wait()
 	}
-	level.Store(int32(cluster.Level2))
-	if burst(); batches.Load() > 0 {
-		t.Fatal("a batch was forwarded at level 2")
-	}
-	level.Store(int32(cluster.Level3))
 	for batches.Load() < 3 && !t.Failed() {
 		burst()
 	}

@@ -26,7 +26,7 @@ type idleLeaseCluster struct {
 
 func newIdleLeaseCluster(t *testing.T) *idleLeaseCluster {
 	c, start := new(idleLeaseCluster), time.Now()
-	c.testCluster, _ = idleCluster(t, cluster.NewestLevel, func(cfg *Config) {
+	c.testCluster, _ = idleCluster(t, func(cfg *Config) {
 		cfg.Leases = &LeaseConfig{Enabled: c.enabled.Load}
 		cfg.clock = func() time.Duration {
 			if hook := c.onClock.Swap(nil); hook != nil {

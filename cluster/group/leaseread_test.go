@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/readlease"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -218,7 +217,7 @@ func TestRenewalInstallsOnlyUsableLease(t *testing.T) {
 // TestGroupWithoutLeases checks that a group without a LeaseConfig grants no lease, and orders reads with a quorum.
 func TestGroupWithoutLeases(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, _ := idleCluster(t, cluster.NewestLevel)
+		c, _ := idleCluster(t)
 		lead := c.nodes[0].group
 		wantNoGrant(t, "without leases", lead, "n2", lead.raft.CurrentTerm())
 		index, err := lead.LeasedReads().ReadIndex(t.Context())

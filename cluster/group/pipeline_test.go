@@ -12,7 +12,6 @@ import (
 	metrics "github.com/hashicorp/go-metrics/compat"
 	"github.com/hashicorp/raft"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 )
 
@@ -330,10 +329,11 @@ func pauseDispatches(t *testing.T, length time.Duration) *dispatchPause {
 // A member acknowledges its promotion before the leader counts it as a voter. One of the other three
 // voters is down, so the commit needs that acknowledgement. It must not wait for a later entry.
 func TestPromotionAcknowledgedEarlyCommits(t *testing.T) {
-	for name, level := range map[string]cluster.Level{"library pipeline": cluster.Level5, "append stream": cluster.NewestLevel} {
+	const tooSlowForStream = 300 * time.Millisecond
+	for name, dialTime := range map[string]time.Duration{"library pipeline": tooSlowForStream, "append stream": 0} {
 		bubble.Run(t, name, func(t *testing.T) {
 			const delay = 20 * time.Millisecond
-			c, _ := idleCluster(t, level, func(cfg *Config) {
+			c, host := idleCluster(t, func(cfg *Config) {
 				if cfg.Self == "n2" { // or the old voters would commit the promotion during the pause
 					cfg.WriteFault = func() error {
 						time.Sleep(2 * delay)
@@ -341,12 +341,17 @@ func TestPromotionAcknowledgedEarlyCommits(t *testing.T) {
 					}
 				}
 			})
+			host.dialTime.Store(int64(dialTime))
 			leader, added := c.nodes[0].group, c.addNode("n4")
 			if err := leader.AddMember(c.ctx(), added.id, false); err != nil {
 				t.Fatal(err)
 			}
 			c.kill(c.nodes[2])
 			time.Sleep(settleTime)
+			inner := leader.trans.pipeline("n4").inner
+			if _, stream := inner.(*appendStream); stream != (dialTime == 0) {
+				t.Fatalf("the pipeline uses %T", inner)
+			}
 			pause := pauseDispatches(t, delay)
 			if err := leader.AddMember(c.ctx(), added.id, true); err != nil {
 				t.Fatalf("the promotion is not committed: %v", err)

@@ -53,7 +53,7 @@ func (q *quiescer) appending(last uint64) {
 func (q *quiescer) holdReplication(id raft.ServerID, s followerState, replies chan<- raft.AppendFuture) bool {
 	g := q.g
 	// A non-nil serving also shows that Open has finished initializing g.
-	if g.serving.Load() == nil || g.cfg.Level() < cluster.Level4 {
+	if g.serving.Load() == nil {
 		return false
 	}
 	// A change of the configuration is an append, and so ends the link.

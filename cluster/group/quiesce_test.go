@@ -13,16 +13,21 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A meteredHost counts the writes on the connections that a node dials, and can drop them.
 type meteredHost struct {
 	*memnet.Network
-	writes atomic.Int64
-	cut    atomic.Bool
+	writes   atomic.Int64
+	cut      atomic.Bool
+	dialTime atomic.Int64 // a time.Duration
 }
 
 func (h *meteredHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if !wait.Sleep(ctx, time.Duration(h.dialTime.Load())) {
+		return nil, ctx.Err()
+	}
 	c, err := h.Network.Dial(ctx, addr)
 	return meteredConn{c, h}, err
 }
@@ -44,11 +49,10 @@ const settleTime = 2 * time.Second
 
 // idleCluster starts three nodes in a bubble and leaves them idle. The first one leads,
 // and uses the returned host.
-func idleCluster(t *testing.T, level cluster.Level, changes ...func(*Config)) (*testCluster, *meteredHost) {
+func idleCluster(t *testing.T, changes ...func(*Config)) (*testCluster, *meteredHost) {
 	t.Cleanup(func() { time.Sleep(transportTimeout) }) // for dials in flight
 	c := newCluster(t, 0, func(cfg *Config) {
 		cfg.HeartbeatTimeout, cfg.Heartbeats = time.Second, NewHeartbeats(cfg.Peer)
-		cfg.Level = func() cluster.Level { return level }
 		for _, change := range changes {
 			change(cfg)
 		}
@@ -106,7 +110,7 @@ func quiesced(g *Group) (n int) {
 
 func TestIdleGroupsShareHeartbeats(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, host := idleCluster(t, cluster.Level4)
+		c, host := idleCluster(t)
 		measure := func() int64 {
 			before := host.writes.Load()
 			time.Sleep(4 * time.Second)
@@ -139,18 +143,9 @@ func TestIdleGroupsShareHeartbeats(t *testing.T) {
 	})
 }
 
-func TestQuiescingNeedsLevel4(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c, _ := idleCluster(t, cluster.Level3)
-		if n := quiesced(c.nodes[0].group); n != 0 {
-			t.Fatalf("got %d quiesced followers, want none", n)
-		}
-	})
-}
-
 func TestQuiescedNonVoter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, _ := idleCluster(t, cluster.Level6, func(cfg *Config) { cfg.QuiesceOnlyNonVoters = true })
+		c, _ := idleCluster(t, func(cfg *Config) { cfg.QuiesceOnlyNonVoters = true })
 		leader, added := c.nodes[0].group, c.addNode("n4")
 		if err := leader.AddMember(c.ctx(), added.id, false); err != nil {
 			t.Fatal(err)
@@ -180,7 +175,7 @@ func TestQuiescedGroup(t *testing.T) {
 	testtier.FullOnly(t)
 	run := func(name string, test func(*testing.T, *testCluster, *Group, *meteredHost)) {
 		bubble.Run(t, name, func(t *testing.T) {
-			c, host := idleCluster(t, cluster.Level4)
+			c, host := idleCluster(t)
 			if n := quiesced(c.nodes[0].group); n != 2 {
 				t.Fatalf("got %d quiesced followers, want 2", n)
 			}

@@ -89,7 +89,7 @@ func TestOnlyVotersInTermConfirm(t *testing.T) {
 // otherwise fail after their timeout. The calls to a silent voter must be bounded, and be forgotten once they end.
 func TestSilentVotersAreSkipped(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, _ := idleCluster(t, cluster.NewestLevel, func(cfg *Config) {
+		c, _ := idleCluster(t, func(cfg *Config) {
 			cfg.Channel, cfg.ElectionTimeout = cfg.ID+1, 2*cfg.HeartbeatTimeout
 		})
 		lead := c.nodes[0].group

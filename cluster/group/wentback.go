@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/group/internal/disklog"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -20,7 +19,7 @@ import (
 // abstains like any other that has lost entries (catchup.go).
 //
 // The notice travels in the field Leader of an append. The library has replaced that field by the
-// header's Addr, and reads it only if that is empty. It is sent from feature level 7.
+// header's Addr, and reads it only if that is empty.
 
 const wentBackMagic = "\x00went back\x00"
 
@@ -52,7 +51,7 @@ func (l *logLengths) raise(id raft.ServerID, committed uint64) {
 func (t *transport) sendAppend(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	had := t.lengths.get(id) // first, because the reply may be older than a later value
 	err := t.NetworkTransport.AppendEntries(id, addr, req, resp)
-	if err != nil || resp.Success || resp.Term > req.Term || resp.LastLog >= had || t.level() < cluster.Level7 {
+	if err != nil || resp.Success || resp.Term > req.Term || resp.LastLog >= had {
 		return err
 	}
 	marked := *req

@@ -113,7 +113,7 @@ func (op *groupOpener) startRaft(id, channel cluster.GroupID, machine *fsm.Machi
 	}
 	g, err := group.Open(group.Config{
 		ID: id, Channel: channel, Self: op.cfg.Self, Dir: dir, Log: op.cfg.LogStore, Peer: op.cfg.Peer, Leases: op.leaseConfig(id, machine),
-		Resolve: op.locator.resolve, Machine: machine, Level: op.local.Level, Logger: op.log, // Open adds the group key
+		Resolve: op.locator.resolve, Machine: machine, Logger: op.log, // Open adds the group key
 		Runner: op.cfg.Runner, HeartbeatTimeout: silence, SnapshotInterval: snapshotEvery, SnapshotThreshold: op.cfg.SnapshotThreshold, TrailingLogs: op.cfg.TrailingLogs,
 		// The timeout of group 0 differs, so its voters would share no call.
 		Heartbeats: op.heartbeats, QuiesceOnlyNonVoters: id == cluster.ClusterGroup, Budget: op.logBudget, WriteFault: op.cfg.WriteFault,

@@ -278,7 +278,7 @@ func (e *Endpoint) accept(raw net.Conn, ok bool) {
 		a = e.answer(&h, ok)
 		if denied = e.authenticate(conn, h.node); denied != nil {
 			a.deny(denied)
-			e.explainUnlisted(conn, &h, &a)
+			e.explainUnlisted(conn, &a)
 		} else {
 			e.noteRecovery(&h, raw.RemoteAddr().String())
 		}

@@ -50,7 +50,7 @@ const (
 	helloRecovered
 	helloNeedsTLS
 	helloUntrusted
-	helloUnlisted // only to a dialer that supports feature level 7; bytes holds the version of the trust record
+	helloUnlisted // bytes holds the version of the trust record
 )
 
 func (s helloStatus) String() string {

@@ -142,9 +142,9 @@ func (e *Endpoint) trustVersion() uint64 {
 // explainUnlisted tells a refused dialer if its certificate is valid, but the record of trusted
 // keys lacks its key. If that record is newer than its own, it was removed. Otherwise this node has
 // not heard of its join yet.
-func (e *Endpoint) explainUnlisted(conn net.Conn, dialer, answer *hello) {
+func (e *Endpoint) explainUnlisted(conn net.Conn, answer *hello) {
 	cert, s := peerCertificate(conn), e.currentSecurity()
-	if answer.status != helloUntrusted || dialer.level < cluster.Level7 || cert == nil || e.trustVersion() == 0 {
+	if answer.status != helloUntrusted || cert == nil || e.trustVersion() == 0 {
 		return
 	}
 	if s.Verify(cert) == nil && s.Authorize(cert) != nil {

@@ -441,7 +441,7 @@ func TestEveryCommandIsBounded(t *testing.T) {
 	}
 	for kind, c := range commands {
 		if c.handler.apply != nil && !large.kinds[fsm.Kind(kind)] {
-			t.Errorf("kind %d (%s) is missing from boundedCases", kind, c.feature.Name)
+			t.Errorf("kind %d is missing from boundedCases", kind)
 		}
 	}
 	var lines []string

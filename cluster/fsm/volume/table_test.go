@@ -26,7 +26,7 @@ func TestNewCommandNeedsItsLevel(t *testing.T) {
 		{Touch{}, cluster.OldestLevel, nil},
 		{&fsm.Mark{}, cluster.OldestLevel, nil},
 	} {
-		if err := e.m.CheckLevel(fsm.AppendCommand(nil, &fsm.Envelope{}, c.body), c.level); !errors.Is(err, c.want) {
+		if err := e.m.CheckLevel(fsm.AppendCommand(nil, fsm.Envelope{}, c.body), c.level); !errors.Is(err, c.want) {
 			t.Errorf("%T at level %d: got %v, want %v", c.body, c.level, err, c.want)
 		}
 	}

@@ -48,7 +48,7 @@ type DoomedEntry struct {
 type DeletionTerms struct {
 	Version   uint64       // if not 0, the version that the job's record must have
 	Overwrite bool         // for a migration, as in Migrate
-	Before    cluster.Time // for a purge rule, as in PurgeFiles; for a lifecycle rule, ReclaimUnit.Written
+	Before    cluster.Time // for a purge rule, the bound of LastUse; for a lifecycle rule, ReclaimUnit.Written
 }
 
 // DeleteEntries deletes entries of a job's tree with root's privileges, and adds each to the
@@ -58,7 +58,9 @@ type DeletionTerms struct {
 //
 //   - For a migration, the entry is at its path, and is an intact copy or Overwrite is set. A
 //     directory is empty, and no client has a file open for writing.
-//   - For a purge rule, Root is at Path, and the entry meets the conditions of PurgeFiles.
+//   - For a purge rule, Root is at Path, and the entry is a regular file that is at its path, has a
+//     LastUse before Before, and is not Pinned. A file that has been sealed stays, because its reads were
+//     not recorded then. The command sets its access time instead, so that its age begins again.
 //   - For a lifecycle rule, the entry is a detached unit in its Dir. Without Trash it is only
 //     recorded, and ReclaimUnit removes it. With Trash, the command fails with ENOTEMPTY if the
 //     unit has a writer or was written after Before.

@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"path"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -41,4 +43,73 @@ func (c *SetSnapshotSchedule) decode(d *codec.Dec) { c.Schedule = decodeSchedule
 
 func applySetSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *SetSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {
 	return dst, replaceSchedule(tx, c.Schedule)
+}
+
+// PurgeFiles is the predecessor of DeleteEntries for purge rules, and keeps no record of its deletions.
+// It removes the Files that are still at their paths and that preparePurge accepts, and skips the others.
+// It fails with ECONFLICT unless Fence holds.
+type PurgeFiles struct {
+	Fence  JobFence
+	Before cluster.Time
+	Files  []PurgeFile
+}
+
+// Kind returns KindPurgeFiles.
+func (PurgeFiles) Kind() fsm.Kind { return KindPurgeFiles }
+
+// AppendTo appends the command's encoding to dst.
+func (c PurgeFiles) AppendTo(dst []byte) []byte {
+	dst = appendUvarints(c.Fence.appendTo(dst), uint64(c.Before), uint64(len(c.Files)))
+	for _, f := range c.Files {
+		dst = codec.AppendUvarint(codec.AppendString(dst, f.Path), uint64(f.Ino))
+	}
+	return dst
+}
+
+func (c *PurgeFiles) decode(d *codec.Dec) {
+	c.Fence.decode(d)
+	c.Before = cluster.Time(d.Uvarint())
+	n, left := d.Count(2), MaxPurgeBytes
+	if n > MaxPurgeFiles {
+		d.Fail()
+		return
+	}
+	for range n {
+		f := PurgeFile{d.String(left), cluster.Ino(d.Uvarint())}
+		c.Files, left = append(c.Files, f), left-len(f.Path)
+	}
+}
+
+func applyPurgeFiles(tx *fsm.Tx, _ *fsm.Envelope, c *PurgeFiles, dst []byte) ([]byte, cluster.Errno) {
+	if !c.Fence.holds(tx) {
+		return dst, cluster.ECONFLICT
+	}
+	for _, f := range c.Files {
+		if errno := c.purge(tx, f); errno != cluster.OK {
+			return dst, errno
+		}
+	}
+	return dst, cluster.OK
+}
+
+func (c *PurgeFiles) purge(tx *fsm.Tx, f PurgeFile) cluster.Errno {
+	v := View{Reader: tx}
+	parent, name := path.Split(f.Path)
+	rec, _ := loadRecord(tx)
+	dir, _ := loadInode(tx, v.DirAt(parent))
+	e, _ := findDirent(tx, &rec, dir.Ino, name)
+	if e.Ino != f.Ino || e.Type != cluster.TypeRegular {
+		return cluster.OK
+	}
+	n := mustInode(tx, &e.Dirent)
+	if !preparePurge(tx, &dir, &n, c.Before) {
+		return cluster.OK
+	}
+	changed := n.Ctime
+	errno := removeEntry(tx, &dir, &e, &n)
+	if n.discarded = n.Nlink == 0; !n.discarded {
+		n.Ctime = changed // or each of its other names would stay for another period
+	}
+	storeInode(tx, &n)
+	return errno
 }

@@ -24,7 +24,7 @@ type recordCache struct {
 	// changed has, by a key's first byte, the version during or after the last commit of such a key.
 	changed  [256]atomic.Uint64
 	changing []byte            // the first bytes of the current commit's keys
-	derived  [256]atomic.Value // by key: see Derive
+	derived  [256]atomic.Value // by key: see DeriveFrom
 }
 
 func newRecordCache(c *Cache, core Core) *recordCache {

@@ -14,7 +14,7 @@ import (
 // saves two messages. Raft checks the append like any other, so a late one is harmless.
 
 // wantsNotice, as the header of a forwarded command or batch, asks for a commitNotice at the end
-// of the reply's header. Earlier releases ignore it and send the append.
+// of the reply's header.
 const wantsNotice = 1
 
 // A commitNotice says that the leader of term has applied its entry at index.

@@ -75,7 +75,7 @@ func (g *Group) readAsLeader() (uint64, error) {
 const allowLease = 1
 
 // wholeLog, as the header of a request for a read index, asks for the last index of the leader's
-// log instead. Earlier releases ignore it.
+// log instead.
 const wholeLog = 2
 
 // askLeader runs one round on a follower, by asking the leader for a read index.

@@ -44,7 +44,7 @@ const (
 	prefixMigrant    = 'g' // migrant former: see migrant.go
 	prefixTrash      = 't' // see trashstore.go
 	prefixDeletion   = 'd' // kind …: see deletionlog.go
-	prefixRecent     = 'w' // kind slot: see replaced.go
+	prefixRecent     = 'w' // kind slot: see replay_buffered.go
 	prefixRemote     = 'Z' // kind …: see object.go
 )
 

@@ -37,8 +37,7 @@ import (
 // quotas, blob records, layouts and stored results, and of several files' attributes at once.
 //
 // Only the holder computes scopes, for its own reads. The leader waits for it to acknowledge every
-// command, whatever the scope. Nodes of different releases therefore need not agree on scopes:
-// a holder of release 0.4 takes a read index after any Remove, Rename or Lock, and no command has changed.
+// command, whatever the scope. Nodes of different releases therefore need not agree on scopes.
 
 // RightsScope is in the scope of each command that may change who can use an existing inode: its
 // owners, its permissions other than the set-id bits, its names, or its states that deny access. A read of

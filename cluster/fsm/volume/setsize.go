@@ -11,7 +11,7 @@ import (
 
 // A replica set's size record counts its blobs up to a stored id. Each command that adds or removes
 // such a blob updates the record, and CountSets advances the id, so the count stays exact while it is
-// being built. Only the commands of FeatureSetSizes create a record, so older logs replay unchanged.
+// being built. Only commands that older logs lack create a record, so those logs replay unchanged.
 
 // FeatureSetSizes is the feature of counted and closed replica sets.
 var FeatureSetSizes = fsm.Feature{Name: "sizes of replica sets", Level: cluster.Level9}

@@ -91,10 +91,8 @@ func commandRows() [256]row {
 		KindCreateSnapshot:      {command(applyCreateSnapshot), exempt, unscoped, uncharged},
 		KindDeleteSnapshot:      {command(applyDeleteSnapshot), exempt, unscoped, uncharged},
 		KindSweepSnapshot:       {command(applySweepSnapshot), exempt, noInodes, uncharged},
-		KindSetSnapshotSchedule: {command(applySetSnapshotSchedule), exempt, unscoped, uncharged},
 		KindRunSnapshotSchedule: {command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
 		KindBeginRestore:        {command(applyBeginRestore), grows, unscoped, beginRestoreCharge},
-		KindAdvanceRestore:      {command(applyAdvanceRestore), restoreGrowth, unscoped, restoreCharge},
 		KindCancelRestore:       {command(applyCancelRestore), noGrowth, unscoped, uncharged},
 
 		KindStepRestore: {command(applyStepRestore), restoreGrowth, unscoped, restoreCharge},
@@ -155,7 +153,6 @@ func commandRows() [256]row {
 		KindRemoveTree:  {command(applyRemoveTree), exempt, unscoped, uncharged},
 		KindUndoRemoval: {command(applyUndoRemoval), exempt, unscoped, uncharged},
 		KindFreeRemoval: {command(applyFreeRemoval), exempt, unscoped, uncharged},
-		KindPurgeFiles:  {command(applyPurgeFiles), exempt, unscoped, uncharged},
 
 		KindDeleteEntries:    {command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
 		KindChangeGuard:      {command(applyChangeGuard), exempt, noInodes, uncharged},
@@ -171,5 +168,10 @@ func commandRows() [256]row {
 		KindReattachUnit: {command(applyReattachUnit), noGrowth, unscoped, uncharged},
 		KindReclaimUnit:  {command(applyReclaimUnit), exempt, unscoped, uncharged},
 		KindConvertUnit:  {command(applyConvertUnit), exempt, unscoped, uncharged},
+
+		// Only old logs have these; see replay.go.
+		KindSetSnapshotSchedule: {command(applySetSnapshotSchedule), exempt, unscoped, uncharged},
+		KindAdvanceRestore:      {command(applyAdvanceRestore), restoreGrowth, unscoped, restoreCharge},
+		KindPurgeFiles:          {command(applyPurgeFiles), exempt, unscoped, uncharged},
 	}
 }

@@ -64,7 +64,7 @@ csi:
   # public one, which their release notes name, or your mirror of it.
   registry: ""
   sidecars:
-    provisioner: sig-storage/csi-provisioner:v5.3.0
+    provisioner: sig-storage/csi-provisioner:v6.4.1
     attacher: sig-storage/csi-attacher:v4.10.0
-    resizer: sig-storage/csi-resizer:v1.14.0
-    snapshotter: sig-storage/csi-snapshotter:v8.3.0
+    resizer: sig-storage/csi-resizer:v2.3.1
+    snapshotter: sig-storage/csi-snapshotter:v8.7.1

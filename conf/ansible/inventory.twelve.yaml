@@ -1,7 +1,7 @@
 # An inventory for hawser.yaml with the twelve nodes of docs/production.md.
 hawser:
   vars:
-    hawser_package: "{{ inventory_dir }}/hawser_0.7.0_amd64.deb"
+    hawser_package: "{{ inventory_dir }}/hawser_0.8.0_amd64.deb"
     hawser_config:
       node:
         disks: [/disks/*/hawser]

@@ -17,7 +17,7 @@ func (j *Jobs) HandleBackups(directories []string, calls backup.InnerCalls) {
 			return err
 		}
 		return backup.Worker{
-			Volume: v, Writer: writer, Host: j.newBackupHost(v, writer), Logger: cfg.Logger, Level: cfg.Member.Level(),
+			Volume: v, Writer: writer, Host: j.newBackupHost(v, writer), Logger: cfg.Logger,
 			Stores:   cfg.backupStores(directories),
 			ReadBlob: cfg.blobsOf(v), Inner: cfg.innerVolumes(v), InnerCalls: calls,
 		}.Run(ctx, r)

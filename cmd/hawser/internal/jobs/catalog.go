@@ -35,7 +35,7 @@ type catalogQuery struct {
 	Fresh bool `json:"fresh,omitempty"` // answer as of a read index
 	// Examine says that Key could not be repaired, so that its blob may have no good copy.
 	Examine bool `json:"examine,omitempty"`
-	// Sum asks for the sum of the keys of Key.Group instead. It needs volume.FeatureSetSizes.
+	// Sum asks for the sum of the keys of Key.Group instead.
 	Sum bool `json:"sum,omitempty"`
 }
 
@@ -77,9 +77,6 @@ var _ scrub.SummingCatalog = catalog{}
 
 // KeySum implements scrub.SummingCatalog.
 func (c catalog) KeySum(ctx context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, err error) {
-	if c.cfg.Member.Level() < volume.FeatureSetSizes.Level {
-		return 0, false, nil
-	}
 	a, err := c.query(ctx, catalogQuery{Store: store, Key: cluster.BlobKey{Group: g}, Fresh: true, Sum: true})
 	if err != nil || a.Sum == nil {
 		return 0, false, err

@@ -30,7 +30,7 @@ func (cs *Collectors) run(ctx context.Context, v *member.Volume) {
 	c := collect.New(collect.Config{
 		Group: v.Info.ID, Volume: CollectVolume(v), Stores: guardedStores{cfg.Data, v}, Delay: max(cfg.FreeDelay, time.Nanosecond), Logger: cfg.Logger,
 		Inspector: cfg.Data, Parallel: leftoverChecks, Moves: collectMoves{CollectView: v.View, collectors: cs, volume: v},
-		Bookmarks: bookmarks{records: v, commit: v.Commit, level: cfg.Member.Level},
+		Bookmarks: bookmarks{records: v, commit: v.Commit},
 	})
 	defer cs.of.add(v.Info.ID, c)()
 	cfg.runOn(ctx, v, guardCollection(v, c.Job(v.Group.IsLeader, cfg.Collect)))
@@ -117,7 +117,6 @@ var bookmarkKey = volume.JobKey{Type: "orphan search", Name: "of the disks"}
 type bookmarks struct {
 	records durable.Records
 	commit  func(context.Context, fsm.Body) error
-	level   func() cluster.Level
 }
 
 // Load implements collect.Bookmarks.
@@ -131,9 +130,6 @@ func (b bookmarks) Load() (mark collect.Bookmark) {
 
 // Save implements collect.Bookmarks.
 func (b bookmarks) Save(ctx context.Context, mark collect.Bookmark) (err error) {
-	if b.level() < cluster.Level9 { // an earlier release would never delete the record
-		return nil
-	}
 	j, _ := b.records.View().Job(bookmarkKey)
 	if mark == (collect.Bookmark{}) {
 		return b.commit(ctx, volume.DeleteJob{JobKey: bookmarkKey, ID: j.ID})

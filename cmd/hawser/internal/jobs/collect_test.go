@@ -23,7 +23,7 @@ func TestBookmarks(t *testing.T) {
 		*jobtest.Volume
 		jobtest.Proposer
 	}{v, propose}
-	b := bookmarks{records: records, commit: propose.Commit, level: func() cluster.Level { return cluster.Level9 }}
+	b := bookmarks{records: records, commit: propose.Commit}
 	for _, want := range []collect.Bookmark{{Store: 2}, {Store: 3, After: cluster.BlobKey{Group: 1, Blob: 1<<60 + 1, Shard: 4}}, {}} {
 		if err := b.Save(t.Context(), want); err != nil {
 			t.Fatal(err)

@@ -34,7 +34,7 @@ func (j *Jobs) HandleLifecycle() {
 	})
 }
 
-// PreviewLifecycle returns what a rule would do now. It needs cluster.Level5.
+// PreviewLifecycle returns what a rule would do now.
 func (j *Jobs) PreviewLifecycle(ctx context.Context, v *member.Volume, spec lifecycle.Spec) ([]lifecycle.Entry, error) {
 	return j.cfg.lifecycleWorker(v, pace.New(previewRate)).Preview(ctx, spec)
 }

@@ -58,7 +58,6 @@ func (m *Migrations) run(ctx context.Context, v *member.Volume) {
 				return err
 			}
 			migrator.Helpers = m.helpers(v)
-			migrator.SharesLocal = cfg.Member.Level() >= cluster.Level7
 			return migrator.Run(ctx, r)
 		}},
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
-// runMetadataCount makes a volume's quotas count metadata, once the cluster has that feature. Then it returns.
+// runMetadataCount makes a volume's quotas count metadata, and then returns.
 func (cfg *Config) runMetadataCount(ctx context.Context, v *member.Volume) {
 	ctx, done := context.WithCancel(ctx)
 	defer done()
@@ -20,7 +20,7 @@ func (cfg *Config) runMetadataCount(ctx context.Context, v *member.Volume) {
 			return false
 		}
 		live := v.View().Formatted() && v.Record().State == registry.VolumeLive
-		return live && v.Group.IsLeader() && cfg.Member.Level() >= volume.FeatureMetadataQuotas.Level
+		return live && v.Group.IsLeader()
 	}
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "counting metadata for quotas", Leads: due, LeaderChanged: v.Group.Watch, Every: time.Second, Immediate: true, Quiet: true,

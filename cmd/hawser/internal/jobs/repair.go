@@ -87,9 +87,6 @@ func (r *Repairs) resizer(v *member.Volume) adapter.Resizer {
 
 // putSets implements repair.Config.PutSets.
 func (r *Repairs) putSets(ctx context.Context, v *member.Volume, sets []repair.Set) error {
-	if volume.FeatureSetBatches.Check(r.cfg.Member.Level()) != nil {
-		return errors.ErrUnsupported
-	}
 	for batch := range slices.Chunk(sets, volume.MaxSetBatch) {
 		records := make([]volume.ReplicaSet, len(batch))
 		for i, s := range batch {

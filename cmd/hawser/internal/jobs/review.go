@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/review"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/internal/runner"
@@ -14,9 +13,7 @@ import (
 func (x *recoder) reviewing(blobs *recode.Recoder) runner.Job {
 	// The first audit also switches on the bounds of the volume's commands, so a new volume's
 	// leader begins it at once, even if it has no front-end to move data with.
-	leads := func() bool {
-		return x.cfg.Member.Level() >= cluster.Level6 && (x.leads() || x.v.Group.IsLeader() && !x.Audited())
-	}
+	leads := func() bool { return x.leads() || x.v.Group.IsLeader() && !x.Audited() }
 	r := &review.Reviewer{Volume: x.v, Conform: blobs.Conform, Now: x.v.Group.Now, Proceed: leads}
 	return runner.Job{
 		Name: "class review", Leads: leads, LeaderChanged: x.v.Group.Watch, Every: x.cfg.Recode.Every, Immediate: true,

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 )
@@ -19,7 +18,7 @@ func (j *Jobs) RollbackWorker(ctx context.Context, v *member.Volume, report func
 	}
 	writer, err := j.cfg.writer(ctx, v.Info.ID)
 	return rollback.Worker{
-		Volume: v, Report: report, RestartsAges: j.cfg.Member.Level() >= volume.FeatureArrivals.Level,
+		Volume: v, Report: report,
 		Propose: writer.ProposeOrAbandon,
 		Dirty:   func(ctx context.Context) (map[cluster.Ino]bool, error) { return j.cfg.dirtyFiles(ctx, v) },
 	}, err

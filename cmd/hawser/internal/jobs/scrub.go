@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
@@ -174,7 +173,7 @@ const FetchTimeout = 20 * time.Second
 // Fetch implements scrub.Source. It tells the volume about a blob that it cannot obtain.
 func (s scrubSource) Fetch(ctx context.Context, self cluster.StoreID, w scrub.Want) (scrub.Fetched, error) {
 	f, err := s.fetch(ctx, self, w)
-	if err != nil && !w.Stranded && s.cfg.Member.Level() >= volume.FeatureStrandedBlobs.Level {
+	if err != nil && !w.Stranded {
 		_, _ = s.catalog.query(ctx, catalogQuery{Store: self, Key: w.Key, Examine: true}) // the next attempt asks again
 	}
 	return f, err

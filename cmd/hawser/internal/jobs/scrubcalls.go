@@ -17,7 +17,7 @@ const (
 	ScrubCheck   = "check"   // verify some copies now
 	ScrubStep    = "step"    // verify the next copies of a store
 	ScrubStatus  = "status"  // return the scrub status of the node's stores
-	scrubCatalog = "catalog" // what a store should hold; from feature level 4 on
+	scrubCatalog = "catalog" // what a store should hold
 )
 
 // maxScrubKeys bounds the copies of one request.
@@ -30,7 +30,7 @@ type ScrubRequest struct {
 	After cluster.BlobKey   `json:"after,omitzero"`
 	Keys  []cluster.BlobKey `json:"keys,omitempty"`
 	Query catalogQuery      `json:"query,omitzero"`
-	// Unread asks for a step in the disk's order. Earlier releases neither send nor heed it.
+	// Unread asks for a step in the disk's order.
 	Unread *scrub.Span `json:"unread,omitempty"`
 }
 

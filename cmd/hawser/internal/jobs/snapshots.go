@@ -31,7 +31,7 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "snapshot maintenance", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) error {
-			progress, err := snapshotRound(ctx, v, cfg.Member.Level(), cfg.Logger)
+			progress, err := snapshotRound(ctx, v, cfg.Logger)
 			if progress {
 				wake.Notify()
 			}
@@ -41,16 +41,13 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 }
 
 // snapshotRound commits each pending command once, and reports whether any succeeded.
-func snapshotRound(ctx context.Context, v *member.Volume, level cluster.Level, log *slog.Logger) (progress bool, err error) {
+func snapshotRound(ctx context.Context, v *member.Volume, log *slog.Logger) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
 	due, err := duePeriods(ctx, v)
 	for _, p := range due {
 		commands = append(commands, volume.RunSnapshotSchedule{Period: p})
 	}
 	for _, c := range commands {
-		if step, ok := c.(volume.StepRestore); ok && level < cluster.Level5 {
-			c = volume.AdvanceRestore(step)
-		}
 		switch e := commitPaced(ctx, v, c); {
 		case e == nil:
 			progress = true

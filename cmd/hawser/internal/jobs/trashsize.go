@@ -21,7 +21,7 @@ func (cfg *Config) runTrashSizes(ctx context.Context, v *member.Volume) {
 		Immediate: true, Quiet: true,
 		Step: func(ctx context.Context) error {
 			_, mirror := v.View().Mirror()
-			if mirror || v.Record().State != registry.VolumeLive || !cfg.safetyNet(v).Active() {
+			if mirror || v.Record().State != registry.VolumeLive {
 				return nil
 			}
 			for _, r := range v.View().Removals() {

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
@@ -29,7 +28,7 @@ func (s *site) wantAccess(outer *Repository, want Access) {
 // settings are lost, the result must admit nobody, or be an error if an intact backup was expected.
 func TestRestoredAccess(t *testing.T) {
 	s := newSource(t)
-	h := s.atLevel8(1)
+	h := s.newHost(1)
 	kept, removed := s.dir(root, "kept", oneCopy), s.dir(root, "removed", oneCopy)
 	s.addJunctionIn(kept)
 	h.exports = []Export{{Dir: kept, Clients: []string{"a"}}, {Dir: removed, Clients: []string{"b"}}, {Clients: []string{"c"}}}
@@ -85,8 +84,7 @@ func TestAccessWithoutSettings(t *testing.T) {
 	s := newSource(t)
 	c := newClusterWithBackups(t, s.store)
 	outer := c.repository()
-	s.Level = cluster.Level7
-	s.backUp()
+	s.backUpWithoutSettings()
 	early, _ := s.newTarget()
 	early.restoreNow(takeOver)
 	early.wantAccess(outer, Access{Dump: "1"})
@@ -94,7 +92,6 @@ func TestAccessWithoutSettings(t *testing.T) {
 		t.Errorf("a backup without settings has the report %+v", got)
 	}
 
-	s.atLevel8(1)
 	s.ahead = 150 * time.Minute
 	s.backUp()
 	late := s.restored(2)

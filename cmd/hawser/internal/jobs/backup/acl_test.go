@@ -8,11 +8,9 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// TestPOSIXACLsNeedLevel8 backs up a tree with POSIX ACLs. A restore of the volume or of the tree must refuse
-// them while nodes of release 0.4 may be in the cluster, and bring them back exactly afterwards.
-func TestPOSIXACLsNeedLevel8(t *testing.T) {
+// TestPOSIXACLs backs up a tree with POSIX ACLs. A restore of the volume or of the tree must bring them back exactly.
+func TestPOSIXACLs(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	list := []acl.POSIXEntry{
 		{Tag: acl.POSIXOwner, Bits: 7},
 		{Tag: acl.POSIXUser, ID: 9, Bits: 7},
@@ -27,12 +25,8 @@ func TestPOSIXACLsNeedLevel8(t *testing.T) {
 
 	whole, part := s.mirror(Options{}), s.second()
 	must(0, part.beginExtract(Options{}, "/team", "copy"))
-	for jobType, d := range map[string]*site{TypeRestore: whole, TypeExtract: part} {
-		d.Level = cluster.Level7
-		wantError(t, d.attempt(t.Context(), jobType), "POSIX ACLs")
-		d.atLevel8(1)
-		d.finish(jobType)
-	}
+	whole.finish(TypeRestore)
+	part.finish(TypeExtract)
 	whole.wantTree(want)
 	part.wantCopy("copy", s.subtree("team"))
 }

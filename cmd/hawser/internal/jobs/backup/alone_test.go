@@ -17,7 +17,7 @@ var onlyClasses, allSettings = SettingsRequest{Scope: OnlyClasses}, SettingsRequ
 // sourceWithSettings returns a volume with one backup, and its coded directory, which has a quota and an export.
 func sourceWithSettings(t *testing.T) (*site, cluster.Ino) {
 	s := newSource(t)
-	h := s.atLevel8(1)
+	h := s.newHost(1)
 	home := s.dir(root, "home", codedClass)
 	s.fileIn(home, "f", 20_000)
 	s.do(volume.SetQuota{Target: treeQuota(home), Limits: hardLimit(1 << 20)})
@@ -30,7 +30,6 @@ func sourceWithSettings(t *testing.T) (*site, cluster.Ino) {
 // newVolume is newTarget for a volume with a number of copies.
 func (s *site) newVolume(copies uint8) (*site, *testHost) {
 	d, h := s.newTarget()
-	d.Level = cluster.Level9
 	d.do(volume.SetClass{Ino: root, Class: cluster.Class{Copies: copies}})
 	return d, h
 }

@@ -15,25 +15,19 @@ const readFailure = "read inode"
 
 // A readError is a failure to read a file of the snapshot.
 type readError struct {
-	file *cluster.Attr
-	err  error
+	ino cluster.Ino
+	err error
 }
 
 func (e *readError) Unwrap() error { return e.err }
 
 func (e *readError) Error() string {
-	return fmt.Sprintf("%s %d: %v; if `hawser check --data` finds the file damaged, replace or delete it", readFailure, e.file.Ino, e.err)
+	return fmt.Sprintf("%s %d: %v; if `hawser check --data` finds the file damaged, replace or delete it", readFailure, e.ino, e.err)
 }
 
 // lost reports whether waiting will not make the data readable.
 func (e *readError) lost() bool {
 	return errors.Is(e.err, cluster.EIO) || errors.Is(e.err, cluster.ENOBLOB)
-}
-
-// obsolete reports whether the data is lost, and a new snapshot might not need it.
-func (e *readError) obsolete(live volume.View) bool {
-	now, _ := live.Inode(e.file.Ino)
-	return now.Change != e.file.Change && e.lost()
 }
 
 // A blockMap says where a block is stored. The zero value is a hole.
@@ -87,7 +81,7 @@ func (c *chunkSide) load(ctx context.Context, read BlobReader, want func(i int) 
 		}
 		off := c.pos + uint64(first)*blockSize
 		if err := c.fill(ctx, read, off, c.data[first*blockSize:min(i*blockSize, len(c.data))]); err != nil {
-			return &readError{c.attr, err}
+			return &readError{c.attr.Ino, err}
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ type Configuration struct {
 	// Omissions describes what the backup has had to leave out.
 	Omissions []string `json:"omissions,omitempty"`
 
-	// The remaining fields need FeatureSettings.
+	// Release 0.4 did not save the remaining fields.
 	Facts
 	DeletionsPaused bool `json:"deletions_paused,omitempty"`
 }

@@ -12,7 +12,7 @@ import (
 // TestContentsOfBackup checks the shares of a full and of an incremental backup, and that only used remotes are named.
 func TestContentsOfBackup(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1).remotes["unused"] = 2
+	s.newHost(1).remotes["unused"] = 2
 	coded := s.dir(root, "coded", codedClass)
 	s.fileIn(coded, "large", cluster.MinCoded)
 	small := s.fileIn(coded, "small", 100)

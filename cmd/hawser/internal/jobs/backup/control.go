@@ -109,7 +109,7 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			}
 		}
 		spec.Location, spec.Repository, spec.Cluster = r.location, r.header, s.Cluster
-		if keyName == NoKey && s.Level >= cluster.Level7 {
+		if keyName == NoKey {
 			spec.PlainOnRequest = true
 		}
 		hadJunctions := spec.Junctions
@@ -172,9 +172,6 @@ func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, 
 
 // RestoreWith is Restore, with the backup's settings unless settings is nil.
 func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
-	if r.header.OneOrder && r.level < volume.FeatureOneOrder.Level {
-		return Status{}, volume.FeatureOneOrder.Check(r.level)
-	}
 	next := Spec{Options: o, Location: r.location, Repository: r.header, Settings: settings}
 	old, _ := v.View().Job(restoreKey)
 	earlier, state, _ := decodeJob(&old) // activate reports an error

@@ -185,13 +185,9 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if last := t.cursor.Last; last != nil { // a follower may have seen it
 		s.Number = max(s.Number, last.Number+1)
 	}
-	withSettings := t.Level >= FeatureSettings.Level
-	var before settings
-	if withSettings {
-		var err error
-		if before, err = t.currentSettings(); err != nil {
-			return err
-		}
+	before, err := t.currentSettings()
+	if err != nil {
+		return err
 	}
 	j := t.run.Job()
 	id, err := t.snapshotWithJunctions(ctx, s, fmt.Sprint(snapshotPrefix(j.ID), j.Version))
@@ -204,10 +200,8 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if t.cursor.Pending, t.progress = s, (volume.JobProgress{}); s.Full {
 		t.progress.TotalFiles, t.progress.TotalBytes = s.Files, s.Bytes
 	}
-	if withSettings {
-		if err := t.storeSettings(ctx, s, before); err != nil {
-			return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: id}))
-		}
+	if err := t.storeSettings(ctx, s, before); err != nil {
+		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: id}))
 	}
 	return t.save(ctx)
 }
@@ -230,11 +224,7 @@ func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 			return t.checkpointIfDue(ctx, sent, w, missing)
 		})
 	}
-	switch e, unreadable := errors.AsType[*readError](err); {
-	case unreadable && e.obsolete(t.Volume.View()):
-		// Without its snapshot, the backup starts again.
-		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: s.Snapshot}))
-	case unreadable && sent != s.Draft.After: // the next attempt need not send these files again
+	if _, unreadable := errors.AsType[*readError](err); unreadable && sent != s.Draft.After { // the next attempt need not send these files again
 		return errors.Join(err, t.checkpoint(ctx, sent, w, missing))
 	}
 	if errors.Is(err, cluster.ESTALE) {

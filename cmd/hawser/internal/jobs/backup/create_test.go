@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -166,18 +165,6 @@ func TestSnapshotDeletedDuringBackup(t *testing.T) {
 	s.restored(1).wantTree(s.tree())
 }
 
-func TestUnreadableFileFailsTheBackupBelowLevel6(t *testing.T) {
-	s := newSource(t)
-	s.Level = cluster.Level5
-	s.file("lost", blockSize)
-	s.ReadBlob = func(context.Context, cluster.BlobID, uint32, []byte) error { return cluster.EIO }
-	s.request(Now)
-	wantError(t, s.attempt(t.Context(), TypeBackup), "read inode 2")
-	s.do(volume.Remove{Dir: root, Name: "lost"})
-	wantError(t, s.attempt(t.Context(), TypeBackup), "read inode 2")
-	s.finish(TypeBackup)
-}
-
 func TestDirectoryGuards(t *testing.T) {
 	s, dir := newSource(t).withoutCheckpoints(), t.TempDir()
 	path := filepath.Join(dir, "allowed", "main")
@@ -190,7 +177,7 @@ func TestDirectoryGuards(t *testing.T) {
 	s.file("f", 10)
 	s.request(Now)
 	must(0, os.CopyFS(dir+"/stale", os.DirFS(path)))
-	s.runUntil(TypeBackup, after(4)) // all but the manifest is written
+	s.runUntil(TypeBackup, after(5)) // all but the manifest is written
 	must(0, os.Rename(path, dir+"/real"))
 	wantError(t, s.attempt(t.Context(), TypeBackup), "same shared file system")
 	_, err := s.Stores.Create(t.Context(), s, s.location, Now, func(*Options) {})

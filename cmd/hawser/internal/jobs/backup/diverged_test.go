@@ -135,7 +135,6 @@ func (s *site) cursorOf(jobType string) cursor {
 func TestWhichBackupsAreResumed(t *testing.T) {
 	begin := func(when Trigger) (*site, backupID) {
 		s := newSource(t)
-		s.atLevel8(1)
 		s.request(when)
 		s.runUntil(TypeBackup, func(fsm.Body) bool {
 			pending := s.cursorOf(TypeBackup).Pending

@@ -24,9 +24,9 @@
 // A backup that could not read some chunks has holes there, and is incomplete. Its manifest
 // has version 2, and names one more layer that lists those chunks. The next backup reads them again.
 //
-// With FeatureSettings, each inode's record has its whole class, and the manifest names one more
+// Each inode's record has its whole class, and the manifest names one more
 // layer with the quotas, seals, rules, exports and junctions at the time of the snapshot (settings.go).
-// Older releases ignore both. The restore of a whole cluster stores each file in its class
+// Release 0.4 wrote neither. The restore of a whole cluster stores each file in its class
 // (placing.go), and applies the settings before its job ends (reinstate.go).
 //
 // In an encrypted repository, the header has version 3. It names the administrator's key, and
@@ -106,7 +106,7 @@
 // backed up. It also leaves out a rule of an enclosing export, if that rule would take the place of a stricter
 // export rule that is left out.
 //
-// # Backups without FeatureSettings
+// # Backups without settings
 //
 // Release 0.4 saved the volumes' settings only in the configuration, by path, and did not save the class of a
 // single file. Where such a backup lacks the facts, the restore exposes and deletes nothing. It leaves out a

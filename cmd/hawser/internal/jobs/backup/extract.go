@@ -149,9 +149,6 @@ func (t *task) extract(ctx context.Context) error {
 }
 
 func (t *task) proposeExtract(ctx context.Context, c volume.Extract) ([]byte, error) {
-	if err := t.admitACL(&c.Update.Attr); err != nil {
-		return nil, err
-	}
 	c.Fence = t.run.Job().Fence()
 	return t.Writer.Propose(ctx, c, c.Update.Blobs)
 }

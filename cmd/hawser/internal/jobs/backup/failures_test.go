@@ -65,7 +65,7 @@ func (s *site) finishDespiteFailures(jobType string) {
 // that completes the restore from a later backup. Each failure must end its attempt, and no setting may be lost.
 func TestSettingsOutlastEachFailure(t *testing.T) {
 	s := newSource(t).withoutCheckpoints()
-	s.atLevel8(1).rules = Rules{Rules: []Rule{{Name: "/cold/*"}}, RestoreTimes: []cluster.Time{5}}
+	s.newHost(1).rules = Rules{Rules: []Rule{{Name: "/cold/*"}}, RestoreTimes: []cluster.Time{5}}
 	cold, set, joined := s.dir(root, "cold", coldClass), s.dir(root, "set", oneCopy), s.dir(root, "joined", oneCopy)
 	s.fileIn(cold, "f", 20_000)
 	s.fileIn(s.dir(set, "coded", codedClass), "f", 10)
@@ -108,7 +108,6 @@ func TestSettingsOutlastEachFailure(t *testing.T) {
 // still report the file with a hole, the code that does not fit and the withheld remote.
 func TestInterruptedSwitchKeepsWhatIsLeftOut(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	s.dir(root, "coded", codedClass)
 	damaged := s.fileIn(s.dir(root, "cold", coldClass), "f", 20_000)
 	s.backUp()

@@ -157,7 +157,7 @@ const patience = 8
 // maySkip reports whether the backup goes on without a chunk that it has failed to read.
 func (t *task) maySkip(ctx context.Context, d *difference, err error) bool {
 	e, ok := errors.AsType[*readError](err)
-	return ok && ctx.Err() == nil && t.Level >= cluster.Level6 && (e.lost() || d.retry || t.impatient)
+	return ok && ctx.Err() == nil && (e.lost() || d.retry || t.impatient)
 }
 
 // skip records that the backup lacks a chunk, and makes the chunk a hole so that no older data shows there.

@@ -64,7 +64,7 @@ func TestGoldenSettings(t *testing.T) {
 	dir := must(filepath.Abs(goldenV8Dir))
 	d := newSource(t)
 	d.Stores.Directories, d.location = []string{dir}, Location{Name: "golden", Path: dir + "/backup-settings"}
-	h := d.atLevel8(1)
+	h := d.newHost(1)
 	d.restoreWith(0, takeOver)
 	d.finish(TypeRestore)
 	d.wantTree(string(must(os.ReadFile(dir + "/backup-settings.txt"))))

@@ -4,14 +4,10 @@ import (
 	"context"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// FeatureSettings is the feature of backups and restores with a volume's classes and settings.
-var FeatureSettings = fsm.Feature{Name: "backups with the classes, quotas, seals and rules of volumes", Level: cluster.Level8}
-
-// A Host is the cluster around a Worker's volume. The Worker uses it only with FeatureSettings.
+// A Host is the cluster around a Worker's volume.
 type Host interface {
 	// Remotes returns the ids of the cluster's remotes by name.
 	Remotes() (map[string]cluster.RemoteID, error)

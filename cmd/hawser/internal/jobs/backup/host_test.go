@@ -27,10 +27,10 @@ type testHost struct {
 	uploaded int                    // bytes
 }
 
-// atLevel8 gives a site a host whose remote "lake" has an id.
-func (s *site) atLevel8(lake cluster.RemoteID) *testHost {
+// newHost gives a site a new host, whose remote "lake" has an id.
+func (s *site) newHost(lake cluster.RemoteID) *testHost {
 	h := &testHost{site: s, remotes: map[string]cluster.RemoteID{"lake": lake}, settled: map[cluster.Ino][]Form{}, offsets: map[uint64]bool{}}
-	s.Level, s.Host = cluster.Level8, h
+	s.Host = h
 	return h
 }
 

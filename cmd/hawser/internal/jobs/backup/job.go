@@ -24,7 +24,7 @@ const (
 	TypeRestore = "restore"
 	TypeVerify  = "verify"
 	TypePrune   = "prune"
-	TypeExtract = "extract" // restores one file or tree; needs cluster.Level6
+	TypeExtract = "extract" // restores one file or tree
 )
 
 // Types lists the types of job records that a Worker runs.
@@ -46,12 +46,12 @@ type Options struct {
 	Backup uint64        `json:"backup,omitempty"` // to restore (0: the newest) or verify (0: all)
 	Follow bool          `json:"follow,omitempty"`
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"` // 0: derived from the source's schedule
-	// Partial makes a restore leave out damaged file data instead of failing. It needs cluster.Level6.
+	// Partial makes a restore leave out damaged file data instead of failing.
 	Partial bool `json:"partial,omitempty"`
-	// Key names an encryption key, which needs cluster.Level6. For a backup job, it is that of the
+	// Key names an encryption key. For a backup job, it is that of the
 	// repository. Other jobs find their key by its id, and a request that names one only insists on it.
 	Key string `json:"encryption,omitempty"`
-	// Junctions makes a backup job include the volumes in the junctions. It needs inner.Feature.
+	// Junctions makes a backup job include the volumes in the junctions.
 	Junctions bool `json:"junctions,omitempty"`
 }
 
@@ -70,15 +70,15 @@ type Spec struct {
 	Extraction  extraction   `json:"extraction,omitzero"`
 	Grace       grace        `json:"grace,omitzero"`
 	Claim       *keyClaim    `json:"key_claim,omitempty"`
-	// PlainOnRequest means that a command has given NoKey. It needs cluster.Level7.
+	// PlainOnRequest means that a command has given NoKey.
 	PlainOnRequest bool `json:"plain_on_request,omitempty"`
 	// Outer is the last request of the job that includes this volume.
 	Outer outerRequest `json:"outer,omitzero"`
 	// Settings, of a restore, is set from its beginning or never, unless it has a Scope.
 	Settings *SettingsRequest `json:"settings,omitempty"`
-	// Delegated means that a prune job applies the retention of the backup job. It needs cluster.Level9.
+	// Delegated means that a prune job applies the retention of the backup job.
 	Delegated bool `json:"delegated,omitempty"`
-	// Unreachable means that a promotion expects the repository not to answer. It needs FeatureVolumeSettings.
+	// Unreachable means that a promotion expects the repository not to answer.
 	Unreachable bool `json:"unreachable,omitempty"`
 }
 
@@ -101,7 +101,7 @@ type cursor struct {
 	Reached *manifest   `json:"reached,omitempty"` // the last backup that was restored or verified
 	Gaps    *Gaps       `json:"gaps,omitempty"`    // what the restore of Target has left out
 	Staging staging     `json:"staging,omitzero"`
-	// These need FeatureSettings. Placing is that of the record at After.
+	// Placing is that of the record at After.
 	Placing  placing       `json:"placing,omitzero"`
 	Settings settingsState `json:"settings,omitzero"`
 
@@ -188,7 +188,6 @@ type Worker struct {
 	Stores   Stores
 	Host     Host
 	Logger   *slog.Logger
-	Level    cluster.Level // of the cluster
 	// Inner and InnerCalls serve the jobs with Options.Junctions.
 	Inner inner.Lister
 	InnerCalls

@@ -30,8 +30,6 @@ type Stores struct {
 	// Directories confines locations that are directories. It comes from the node's own
 	// configuration, because peers can write job records.
 	Directories []string
-	// Level is the cluster's feature level. Only Create, CreateWithGrace and the start of a restore use it.
-	Level cluster.Level
 }
 
 // Check returns an error unless this node may use a location. It makes no request.

@@ -13,7 +13,6 @@ import (
 // TestMalformedManifest stores manifests that have a valid checksum, but that no release writes. Each must count as damage.
 func TestMalformedManifest(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	s.backUp()
 	r := s.repo()
 	valid := must(r.find(t.Context(), 1))

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -58,7 +57,7 @@ func TestRecoveredVolumeStaysEncrypted(t *testing.T) {
 }
 
 // TestUnintendedPlaintext gives a recovered volume a plain schedule without a record of consent, as
-// earlier releases did. It must be reported until a command gives NoKey at level 7.
+// earlier releases did. It must be reported until a command gives NoKey.
 func TestUnintendedPlaintext(t *testing.T) {
 	s, _ := newEncryptedSource(t)
 	s.backUp()
@@ -71,10 +70,14 @@ func TestUnintendedPlaintext(t *testing.T) {
 		}
 	}
 	restored := s.restored(0)
-	restored.Stores.Level = cluster.Level6
 	schedule(restored, "encrypted", "")
-	schedule(restored, "plain", NoKey, "vault:plain")
-	restored.Stores.Level = cluster.Level7
+	schedule(restored, "plain", NoKey)
+	j, _ := restored.View().Job(volume.JobKey{Type: TypeBackup, Name: "vault:plain"})
+	spec, _, err := decodeJob(&j)
+	must(0, err)
+	spec.PlainOnRequest = false
+	j.Spec = marshal(spec)
+	must(restored.PutJob(t.Context(), j))
 	schedule(restored, "plain", "", "vault:plain")
 	schedule(restored, "plain", NoKey)
 	schedule(restored, "plain", "")

@@ -14,7 +14,7 @@ import (
 )
 
 // TestRestoreKeepsOrder restores a volume with each kind of cookies into a volume that was formatted with the other kind.
-// Release 0.5, and a cluster that may still run it, must refuse the new kind.
+// The new kind must have a header that release 0.5 refuses.
 func TestRestoreKeepsOrder(t *testing.T) {
 	for oneOrder, version := range map[bool]string{false: "hawser-backup 1\n", true: "hawser-backup 6\n"} {
 		s := newOrderedSite(t, objtest.New(), 1, oneOrder)
@@ -27,17 +27,7 @@ func TestRestoreKeepsOrder(t *testing.T) {
 		}
 
 		d := newOrderedSite(t, s.store, 2, !oneOrder)
-		restoreAt := func(level cluster.Level) error {
-			d.Stores.Level = level
-			_, err := must(d.Stores.Open(t.Context(), d.location)).Restore(t.Context(), d, Options{})
-			return err
-		}
-		err := restoreAt(cluster.Level8)
-		if oneOrder {
-			wantError(t, err, "one order")
-			err = restoreAt(cluster.Level9)
-		}
-		must(0, err)
+		must(d.repo().Restore(t.Context(), d, Options{}))
 		d.finish(TypeRestore)
 		d.wantTree(want)
 	}
@@ -48,7 +38,6 @@ func TestGoldenOneOrder(t *testing.T) {
 	dir := must(filepath.Abs("../../../../../testdata/golden/v9"))
 	for name, version := range map[string]string{"backup-one-order": "hawser-backup 6\n", "backup-one-order-encrypted": "hawser-backup 7\n"} {
 		s := newSource(t).withoutCheckpoints()
-		s.Stores.Level = cluster.Level9
 		s.Stores.Directories, s.location = []string{dir}, Location{Name: "golden", Path: filepath.Join(dir, name)}
 		s.withKeys(map[string]*objcrypt.Key{"golden": must(objcrypt.NewKey(bytes.Repeat([]byte{7}, 32)))})
 		if stored := must(os.ReadFile(filepath.Join(s.location.Path, headerKey))); !bytes.HasPrefix(stored, []byte(version)) {

@@ -37,7 +37,7 @@ func (t *task) newPlacer() (p placer, err error) {
 	root, _ := t.Volume.View().Inode(cluster.RootIno)
 	mirror, _ := t.Volume.View().Mirror()
 	p = placer{task: t, root: root.Class, whole: t.withSettings(t.cursor.Target) && !t.spec.Settings.KeepClass}
-	p.settled = p.whole || t.Level >= FeatureSettings.Level && !t.spec.Follow && mirror.At.Number == 0
+	p.settled = p.whole || !t.spec.Follow && mirror.At.Number == 0
 	if p.whole {
 		p.remotes, err = t.usableRemotes(t.cursor.Target.Contents)
 	}

@@ -37,7 +37,6 @@ func (s *site) wantClasses(source *site, lake cluster.RemoteID) {
 // file that was moved out of its directory. The data must go directly to its final place, also after interruptions.
 func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	for i := range 70 {
 		s.fileIn(s.dir(root, fmt.Sprint(i), cluster.Class{Copies: 3}), "f", 20_000)
 	}
@@ -51,7 +50,7 @@ func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 
 	for _, interrupted := range []bool{false, true} {
 		d := s.second()
-		h := d.atLevel8(7)
+		h := d.newHost(7)
 		d.restoreWith(0, takeOver)
 		saved := func(b fsm.Body) bool { return interrupted && b.Kind() == volume.KindPutJob && d.rng.IntN(2) == 0 }
 		for killed := true; killed && d.status(TypeRestore).State != Done; {
@@ -76,7 +75,7 @@ func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 	}
 
 	alone := s.second()
-	alone.atLevel8(7)
+	alone.newHost(7)
 	must(alone.repo().Restore(t.Context(), alone, Options{}))
 	alone.finish(TypeRestore)
 	alone.wantTree(want)
@@ -89,14 +88,13 @@ func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 // copies must replace the code. Repetitions then complete the classes, except one that the administrator has changed.
 func TestClassesAreCompletedLater(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	archive := s.dir(root, "archive", codedClass)
 	coded, changed := s.fileIn(archive, "a", 20_000), s.fileIn(archive, "b", 20_000)
 	cold := s.fileIn(s.dir(root, "cold", coldClass), "f", 20_000)
 	s.backUp()
 
 	d := s.second()
-	h := d.atLevel8(7)
+	h := d.newHost(7)
 	h.unfit = []Form{FormOf(codedClass), {Copies: 1, Code: codedClass.Code}}
 	expect := func(req SettingsRequest, withheld int, failed ...string) {
 		t.Helper()
@@ -122,11 +120,10 @@ func TestClassesAreCompletedLater(t *testing.T) {
 	d.tree()
 }
 
-// TestFirstBackupWithClasses continues the backups of an earlier level, which must have nothing new. The next one must
+// TestFirstBackupWithClasses continues the backups of release 0.4, which have no classes. The next one must
 // have the class of each unchanged file without sending its data, and all later ones must count the data as a full one does.
 func TestFirstBackupWithClasses(t *testing.T) {
 	s := newSource(t)
-	s.Level = cluster.Level7
 	s.populate()
 	safe := s.dir(root, "safe", cluster.Class{Copies: 3})
 	s.fileIn(safe, "large", 1<<20)
@@ -136,15 +133,14 @@ func TestFirstBackupWithClasses(t *testing.T) {
 	if got := len(linkedInodes(s.View(), 0)); got != scanPage {
 		t.Errorf("a page has %d inodes", got)
 	}
-	s.withoutCheckpoints().backUp()
+	s.withoutCheckpoints().backUpWithoutSettings()
 	old := must(s.repo().find(t.Context(), 0))
 	for r, err := range s.repo().files(t.Context(), old, 0) {
 		if err != nil || r.Attr.Class.Copies != 0 || old.Contents != nil || old.Settings != nil {
-			t.Fatalf("below level 8, the backup %+v has the record %+v (%v)", old, r, err)
+			t.Fatalf("the old backup %+v has the record %+v (%v)", old, r, err)
 		}
 	}
 
-	s.atLevel8(1)
 	s.do(volume.Remove{Dir: safe, Name: "5"})
 	s.file("new", 20_000)
 	for round := range 3 {
@@ -154,7 +150,6 @@ func TestFirstBackupWithClasses(t *testing.T) {
 			t.Errorf("the data was sent again: %+v", last)
 		}
 		d := s.second()
-		d.atLevel8(1)
 		d.restoreWith(0, takeOver)
 		d.finish(TypeRestore)
 		d.wantTree(want)
@@ -195,7 +190,6 @@ func TestNeed(t *testing.T) {
 // the remote. A class without an age sends its files there even if the new cluster's clock is behind.
 func TestColdFilesAreJudgedByCtime(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	dir := s.dir(root, "aging", cluster.Class{Copies: 1, Remote: 1, RemoteAfter: 86400})
 	s.fileIn(dir, "old", 20_000)
 	s.ahead = 72 * time.Hour
@@ -227,14 +221,14 @@ func TestWhichRestoresSettleData(t *testing.T) {
 	s.do(s.write(file, chunkSize, 20_000))
 	s.backUp()
 	d := s.mirror(Options{})
-	h := d.atLevel8(1)
+	h := d.newHost(1)
 	d.finish(TypeRestore)
 	if len(h.settled[file]) != 2 || !h.offsets[chunkSize] {
 		t.Errorf("a restore has settled %v at the offsets %v", h.settled, h.offsets)
 	}
 
 	standby := s.mirror(Options{Follow: true})
-	h = standby.atLevel8(1)
+	h = standby.newHost(1)
 	must(standby.repo().Restore(t.Context(), standby, Options{Follow: true}))
 	standby.runUntil(TypeRestore, func(fsm.Body) bool {
 		if got := standby.cursorOf(TypeRestore).Placing; got != (placing{}) {
@@ -256,7 +250,6 @@ func TestWhichRestoresSettleData(t *testing.T) {
 // newer backup, which changes, removes and completes files. All data must be stored with the class of its own file.
 func TestRestoreMovesToNewerBackup(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	cold := s.fileIn(s.dir(root, "cold", coldClass), "f", 20_000)
 	safe := cluster.Class{Copies: 3}
 	dir := s.dir(root, "safe", safe)

@@ -18,7 +18,7 @@ import (
 const maxReported = 32
 
 // A SettingsRequest makes a restore bring back the classes, quotas, seals and rules, if the backup has
-// them. Repeating it for a finished restore adds only those that were left out. It needs FeatureSettings.
+// them. Repeating it for a finished restore adds only those that were left out.
 type SettingsRequest struct {
 	// TakeOver includes the classes and rules that write to remotes.
 	TakeOver bool `json:"take_over,omitempty"`
@@ -27,7 +27,7 @@ type SettingsRequest struct {
 	// BeforeJunctions means that the junctions have yet to be added. A volume that had some then
 	// gets the seals above them, and its rules, only from a repetition without this option.
 	BeforeJunctions bool `json:"before_junctions,omitempty"`
-	// Scope is empty in the restore of a whole cluster, and otherwise needs FeatureVolumeSettings.
+	// Scope is empty in the restore of a whole cluster.
 	// With a Scope, each remote is the one of the same name.
 	Scope Scope `json:"scope,omitempty"`
 	// KeepClass, with a Scope, gives all files the class of the volume's root. It never changes during a job.
@@ -89,7 +89,7 @@ type settingsState struct {
 	// Rules has the ruleID of each rule that is not restored yet.
 	Rules []uint64 `json:"rules,omitempty"`
 	// PausedRules has the ruleID of each rule that the restored backup has as paused. If that backup is pruned, the rule
-	// comes from a later one, whose source may have finished a tree that is unfinished here. It needs cluster.Level9.
+	// comes from a later one, whose source may have finished a tree that is unfinished here.
 	PausedRules []uint64 `json:"paused_rules,omitempty"`
 	SettingsReport
 }
@@ -231,7 +231,7 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 	}
 	for _, rule := range saved.Lifecycle.Rules {
 		s.Rules = append(s.Rules, ruleID(&rule))
-		if rule.Paused && t.Level >= cluster.Level9 {
+		if rule.Paused {
 			s.PausedRules = append(s.PausedRules, ruleID(&rule))
 		}
 	}

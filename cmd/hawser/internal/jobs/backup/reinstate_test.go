@@ -24,7 +24,7 @@ var (
 // newTarget returns an empty volume in another cluster, whose remote "lake" has the id 7.
 func (s *site) newTarget() (*site, *testHost) {
 	d := s.second().withoutCheckpoints()
-	return d, d.atLevel8(7)
+	return d, d.newHost(7)
 }
 
 // restoreNow restores the newest backup with its settings, or repeats that.
@@ -88,7 +88,7 @@ func (h *testHost) wantRules(want ...string) {
 // of them may return before that rule does, and deletions must be paused again only when a repetition adds a rule.
 func TestChainOfRulesWaits(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1).rules.Rules = []Rule{
+	s.newHost(1).rules.Rules = []Rule{
 		{Name: "/outer", YieldsTo: []int{1}},
 		{Name: "/middle", YieldsTo: []int{2}},
 		{Name: "/coded", Form: FormOf(codedClass)},
@@ -121,7 +121,7 @@ func TestChainOfRulesWaits(t *testing.T) {
 // has nothing left to do must not need the repository.
 func TestRepetitionKeepsLaterChanges(t *testing.T) {
 	s := newSource(t)
-	source := s.atLevel8(1)
+	source := s.newHost(1)
 	source.rules.Rules = []Rule{{Name: "/kept", Remotes: []cluster.RemoteID{1}}, {Name: "/removed", Remotes: []cluster.RemoteID{1}}}
 	quota := treeQuota(s.dir(root, "home", oneCopy))
 	s.do(volume.SetQuota{Target: quota, Limits: hardLimit(1 << 20)})
@@ -147,7 +147,7 @@ func TestRepetitionKeepsLaterChanges(t *testing.T) {
 // report the loss. It must not apply the settings of a later backup to those files.
 func TestBackupIsPrunedBeforeItsSettingsAreRead(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1).rules.Rules = []Rule{{Name: "/*"}}
+	s.newHost(1).rules.Rules = []Rule{{Name: "/*"}}
 	s.dir(root, "cold", coldClass)
 	s.backUp()
 	d, h := s.newTarget()
@@ -169,8 +169,8 @@ func TestRepetitionWithoutReadableSettings(t *testing.T) {
 	for name, lose := range map[string]func(*site){
 		"damaged": (*site).damageSettings,
 		"replaced by a backup without settings": func(s *site) {
-			s.Level = cluster.Level7
-			s.replaceBackups()
+			s.backUpWithoutSettings()
+			must(0, s.maintain(TypePrune, keep(1)))
 		},
 		"deleted": func(s *site) {
 			s.damageSettings()
@@ -179,7 +179,7 @@ func TestRepetitionWithoutReadableSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSource(t)
-			s.atLevel8(1).rules = Rules{
+			s.newHost(1).rules = Rules{
 				Rules: []Rule{{Name: "/*", Remotes: []cluster.RemoteID{1}}}, Unfinished: []cluster.Ino{s.dir(root, "set", oneCopy)},
 			}
 			s.backUp()
@@ -200,7 +200,7 @@ func TestRepetitionWithoutReadableSettings(t *testing.T) {
 // can no longer take its seal or its quota must not keep the other settings from returning.
 func TestTreesChangeBeforeTheirSettings(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1).rules.Rules = []Rule{{Name: "/*"}}
+	s.newHost(1).rules.Rules = []Rule{{Name: "/*"}}
 	removed, trashed := s.dir(root, "removed", oneCopy), s.dir(root, "trashed", oneCopy)
 	given, kept := s.dir(root, "given", oneCopy), s.dir(root, "kept", oneCopy)
 	setOwner := func(uid uint32) volume.SetAttr {
@@ -230,7 +230,7 @@ func TestTreesChangeBeforeTheirSettings(t *testing.T) {
 // TestWhatWaitsForJunctions checks that only the rules and the seals above a junction wait, and only while each request asks for that.
 func TestWhatWaitsForJunctions(t *testing.T) {
 	s := newSource(t)
-	source := s.atLevel8(1)
+	source := s.newHost(1)
 	early := SettingsRequest{BeforeJunctions: true}
 	expect := func(d *site, req SettingsRequest, awaits bool, seals int) {
 		t.Helper()
@@ -269,7 +269,7 @@ func TestWhatWaitsForJunctions(t *testing.T) {
 // TestReportIsBounded checks that a report with too many lines ends with a reference to the log.
 func TestReportIsBounded(t *testing.T) {
 	s := newSource(t)
-	h := s.atLevel8(1)
+	h := s.newHost(1)
 	for i := range maxReported + 2 {
 		h.rules.Rules = append(h.rules.Rules, Rule{Name: fmt.Sprint("/", i), Remotes: []cluster.RemoteID{1}})
 	}
@@ -283,7 +283,6 @@ func TestReportIsBounded(t *testing.T) {
 // the settings from one repository, and that a repetition neither adds nor drops the settings.
 func TestWhichRestoresCanBeRepeated(t *testing.T) {
 	s, other := newSource(t), newSource(t)
-	s.atLevel8(1)
 	s.file("f", 10)
 	s.backUp()
 	other.backUp()
@@ -317,7 +316,7 @@ func TestWhichRestoresCanBeRepeated(t *testing.T) {
 // the administrator has given it, and must not get back a remote that the administrator has taken from it.
 func TestCompletionSparesChosenRemotes(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1).remotes = map[string]cluster.RemoteID{"lake": 1, "sea": 2, "pond": 3}
+	s.newHost(1).remotes = map[string]cluster.RemoteID{"lake": 1, "sea": 2, "pond": 3}
 	s.dir(root, "pond", cluster.Class{Copies: 1, Remote: 3, RemoteAfter: 60})
 	inSea := cluster.Class{Copies: 1, Remote: 2, RemoteAfter: 60}
 	taken, chosen, waiting := s.dir(root, "taken", coldClass), s.dir(root, "chosen", inSea), s.dir(root, "waiting", inSea)
@@ -350,20 +349,17 @@ func TestCompletionSparesChosenRemotes(t *testing.T) {
 // TestWithheldRuleKeepsItsPause rehearses the restore of a rule that an unfinished seal has paused. The source then
 // finishes the seal and prunes the backup. The restored tree is still unsealed, so the take-over must pause the rule.
 func TestWithheldRuleKeepsItsPause(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level8, cluster.Level9} {
-		s := newSource(t)
-		source, lake := s.atLevel8(1), []cluster.RemoteID{1}
-		source.rules.Rules = []Rule{{Name: "/other/*", Remotes: lake}, {Name: "/set/*", Remotes: lake, Paused: true}}
-		s.backUp()
-		d, h := s.newTarget()
-		d.Level = level
-		d.restoreNow(SettingsRequest{})
-		source.rules.Rules[1].Paused = false
-		s.replaceBackups()
-		d.restoreNow(takeOver)
-		if r := h.rules.Rules; len(r) != 2 || r[0].Paused || r[1].Paused != (level == cluster.Level9) {
-			t.Errorf("at level %d, got the rules %+v", level, r)
-		}
+	s := newSource(t)
+	source, lake := s.newHost(1), []cluster.RemoteID{1}
+	source.rules.Rules = []Rule{{Name: "/other/*", Remotes: lake}, {Name: "/set/*", Remotes: lake, Paused: true}}
+	s.backUp()
+	d, h := s.newTarget()
+	d.restoreNow(SettingsRequest{})
+	source.rules.Rules[1].Paused = false
+	s.replaceBackups()
+	d.restoreNow(takeOver)
+	if r := h.rules.Rules; len(r) != 2 || r[0].Paused || !r[1].Paused {
+		t.Errorf("got the rules %+v", r)
 	}
 }
 
@@ -376,7 +372,6 @@ func TestCompletionSparesNamesakes(t *testing.T) {
 
 func completeWithNamesake(t *testing.T, gen uint32, later time.Duration) {
 	s := newSource(t)
-	s.atLevel8(1)
 	s.dir(root, "a", coldClass)
 	s.backUp()
 	d, _ := s.newTarget()
@@ -417,7 +412,6 @@ func (v interposer) Commit(ctx context.Context, b fsm.Body) error {
 func TestRestoredSealWaitsForWriter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newSource(t)
-		s.atLevel8(1)
 		set := s.dir(root, "set", oneCopy)
 		file := s.fileIn(set, "f", 10)
 		s.seal(set)
@@ -444,7 +438,6 @@ func TestRestoredSealWaitsForWriter(t *testing.T) {
 func TestRestoredQuotaCountsAllFiles(t *testing.T) {
 	const files = 300
 	s := newSource(t).withoutCheckpoints()
-	s.atLevel8(1)
 	home := s.dir(root, "home", oneCopy)
 	for i := range files {
 		s.make(volume.Create{Dir: home, Name: fmt.Sprint(i), Type: cluster.TypeRegular})

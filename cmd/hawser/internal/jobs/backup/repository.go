@@ -109,7 +109,6 @@ type Repository struct {
 	header   header
 	location Location
 	node     cluster.NodeID
-	level    cluster.Level
 	keys     Keyring
 	keyID    cluster.KeyID // of the administrator's key that the header was encrypted with, or 0
 }
@@ -117,7 +116,7 @@ type Repository struct {
 // repository returns a location whose header is not loaded yet.
 func (s Stores) repository(l Location, rate uint64) (*Repository, error) {
 	b, err := s.bucket(l, rate)
-	return &Repository{bucket: b, location: l, node: s.Node, level: s.Level, keys: s.Keys}, err
+	return &Repository{bucket: b, location: l, node: s.Node, keys: s.Keys}, err
 }
 
 // Open opens an existing repository, or fails with ENOENT.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -65,9 +64,6 @@ func (t *task) pruneIsDelegated() bool {
 
 func (t *task) pruneOrDelegate(ctx context.Context, retention Retention, now time.Time) error {
 	p := pruner{repo: t.repo, candidates: t.tuning.candidates, report: func(uint64, uint64, uint64) error { return nil }}
-	if t.Level < cluster.Level9 {
-		return p.run(ctx, retention, now)
-	}
 	brief, cancel := context.WithCancel(ctx) // a rate limit would fail ahead of a deadline
 	defer cancel()
 	timer := time.AfterFunc(min(t.tuning.prune, cmp.Or(t.spec.Every/2, t.tuning.prune)), cancel)

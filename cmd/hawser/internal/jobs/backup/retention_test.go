@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
@@ -112,8 +111,6 @@ func TestSlowPruneIsDelegated(t *testing.T) {
 	} {
 		bubble.Run(t, c.name, func(t *testing.T) {
 			s := newSource(t)
-			s.atLevel8(1)
-			s.Level = cluster.Level9
 			s.file("f", 9000)
 			s.backUp()
 			s.requestKeeping(Now, 1)

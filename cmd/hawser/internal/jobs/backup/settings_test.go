@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"bytes"
-	"context"
 	"math"
 	"slices"
 	"strings"
@@ -19,7 +17,6 @@ import (
 // its own, also if the restore is interrupted after any command, and a tree in the trash must keep its quota and class.
 func TestSettingsAreThoseOfTheSnapshot(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	safe := cluster.Class{Copies: 3}
 	home, set, removed := s.dir(root, "home", safe), s.dir(root, "set", safe), s.dir(root, "removed", safe)
 	shard := s.fileIn(set, "shard", 5000)
@@ -41,7 +38,6 @@ func TestSettingsAreThoseOfTheSnapshot(t *testing.T) {
 
 	for number, interrupted := uint64(1), 1; ; number, interrupted = 2, interrupted+1 {
 		d := s.second().withoutCheckpoints()
-		d.atLevel8(1)
 		d.restoreWith(number, takeOver)
 		killed := d.runUntil(TypeRestore, after(interrupted))
 		if d.status(TypeRestore).State != Done {
@@ -73,7 +69,7 @@ func TestSettingsAreThoseOfTheSnapshot(t *testing.T) {
 // files of its snapshot may not be meant for the export. The restore then finds the export at its directory's later path.
 func TestSettingChangesDuringSnapshot(t *testing.T) {
 	s := newSource(t)
-	h := s.atLevel8(1)
+	h := s.newHost(1)
 	dir := s.dir(root, "draft", cluster.Class{Copies: 1})
 	s.request(Now)
 	s.applied = func(b fsm.Body) {
@@ -87,7 +83,6 @@ func TestSettingChangesDuringSnapshot(t *testing.T) {
 	want := s.backUp()
 
 	d := s.second()
-	d.atLevel8(1)
 	d.restoreWith(0, takeOver)
 	d.finish(TypeRestore)
 	d.wantTree(want)
@@ -102,7 +97,7 @@ func TestSettingChangesDuringSnapshot(t *testing.T) {
 func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
 	s := newSource(t)
 	importing := s.dir(root, "importing", cluster.Class{Copies: 1})
-	s.atLevel8(1).rules = Rules{
+	s.newHost(1).rules = Rules{
 		Rules: []Rule{
 			{Name: "/purge/*", YieldsTo: []int{1}},
 			{Name: "/purge/runs/*", Remotes: []cluster.RemoteID{1}},
@@ -112,7 +107,7 @@ func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
 	}
 	s.backUp()
 	d := s.second()
-	h := d.atLevel8(7)
+	h := d.newHost(7)
 	d.restoreWith(0, SettingsRequest{Remotes: takeOver.Remotes})
 	d.finish(TypeRestore)
 	report := d.status(TypeRestore).Settings
@@ -139,7 +134,7 @@ func TestRulesWaitForThoseTheyYieldTo(t *testing.T) {
 func TestSealWaitsForJunction(t *testing.T) {
 	for interrupted, killed := 1, true; killed; interrupted++ {
 		s := newSource(t)
-		s.atLevel8(1).rules = Rules{Rules: []Rule{{Name: "/set/*"}}}
+		s.newHost(1).rules = Rules{Rules: []Rule{{Name: "/set/*"}}}
 		set := s.dir(root, "set", cluster.Class{Copies: 1})
 		shard, at := s.fileIn(set, "shard", 10), s.dir(set, "j", cluster.Class{Copies: 1})
 		pin := volume.PinJunction{ID: 1, Target: 2, Path: "/set/j", Dirs: []cluster.Ino{set, at}}
@@ -148,7 +143,7 @@ func TestSealWaitsForJunction(t *testing.T) {
 		s.backUp()
 
 		d := s.second().withoutCheckpoints()
-		h := d.atLevel8(1)
+		h := d.newHost(1)
 		d.restoreWith(0, SettingsRequest{BeforeJunctions: true})
 		d.finish(TypeRestore)
 		if !d.status(TypeRestore).Settings.AwaitsJunctions || len(h.rules.Rules) > 0 {
@@ -175,11 +170,10 @@ func TestSealWaitsForJunction(t *testing.T) {
 func TestRefreshThatHasChangedNothing(t *testing.T) {
 	s := newSource(t)
 	dataset := s.dir(root, "dataset", cluster.Class{Copies: 1})
-	s.atLevel8(1).rules = Rules{Unfinished: []cluster.Ino{dataset}}
+	s.newHost(1).rules = Rules{Unfinished: []cluster.Ino{dataset}}
 	s.seal(dataset)
 	s.backUp()
 	d := s.second()
-	d.atLevel8(1)
 	d.restoreWith(0, takeOver)
 	d.finish(TypeRestore)
 	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], "is sealed with its earlier files") {
@@ -190,7 +184,6 @@ func TestRefreshThatHasChangedNothing(t *testing.T) {
 // TestRunningConversionIsListed backs up a volume with a running and a cancelled conversion. The restore must list only the first.
 func TestRunningConversionIsListed(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	for _, name := range []string{"running", "cancelled"} {
 		dir := s.dir(root, name, cluster.Class{Copies: 1})
 		s.do(volume.PutConversion{Conversion: volume.NewConversion(dir, "/main/"+name, cluster.Class{Copies: 1})})
@@ -200,7 +193,6 @@ func TestRunningConversionIsListed(t *testing.T) {
 	s.do(volume.PutConversion{Conversion: cancelled})
 	s.backUp()
 	d := s.second()
-	d.atLevel8(1)
 	d.restoreWith(0, takeOver)
 	d.finish(TypeRestore)
 	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], `"/main/running" was being converted`) {
@@ -208,7 +200,7 @@ func TestRunningConversionIsListed(t *testing.T) {
 	}
 }
 
-// TestFirstBackupSpansTheUpgrade begins a volume's first backup below level 8, and finishes it afterwards. The
+// TestFirstBackupSpansTheUpgrade finishes a volume's first backup, which release 0.4 has begun. The
 // cluster's dump must keep the volume's settings until a backup of the volume has them.
 func TestFirstBackupSpansTheUpgrade(t *testing.T) {
 	c := newTestCluster(t, objtest.New(), 1)
@@ -219,19 +211,8 @@ func TestFirstBackupSpansTheUpgrade(t *testing.T) {
 		j.Volume, j.Location = "main", InnerLocation(c.location.Name, "main", 1)
 		return len(VolumesWithSettings(c.view(), []Status{j})) == 0
 	}
-	s.Level = cluster.Level7
 	s.file("f", 10)
-	s.request(Now)
-	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
-	s.applied = func(fsm.Body) {
-		if j, _ := s.View().Job(volume.JobKey{Type: TypeBackup, Name: s.location.Name}); bytes.Contains(j.Cursor, []byte(`"pending"`)) {
-			interrupt()
-		}
-	}
-	_ = s.attempt(ctx, TypeBackup) // it is interrupted
-	s.applied = nil
-	s.atLevel8(1)
+	s.beginOldBackup()
 	if last := s.status(TypeBackup).Last; last != nil || !inDump() {
 		t.Errorf("while the first backup runs, the last is %+v, and the dump has the settings: %t", last, inDump())
 	}
@@ -248,7 +229,6 @@ func TestFirstBackupSpansTheUpgrade(t *testing.T) {
 // TestDamagedSettings deletes an object of a backup's settings. Verify must say so, and only a partial restore may end.
 func TestDamagedSettings(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	s.file("f", 10)
 	want := s.backUp()
 	s.damageSettings()
@@ -257,7 +237,6 @@ func TestDamagedSettings(t *testing.T) {
 		t.Errorf("verify finds nothing: %+v", got)
 	}
 	d := s.second()
-	d.atLevel8(1)
 	d.restoreWith(0, takeOver)
 	wantError(t, d.attempt(t.Context(), TypeRestore), "restore the settings")
 	must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &takeOver))
@@ -278,7 +257,7 @@ func (s *site) savedSettings() settings {
 // must succeed, with the quotas of a directory and the conversion that only its snapshot still has.
 func TestBusyVolumeGetsItsBackup(t *testing.T) {
 	s := newSource(t)
-	h := s.atLevel8(1)
+	h := s.newHost(1)
 	h.rules.Rules = []Rule{{Name: "/*", State: []byte("1")}}
 	kept, removed := s.dir(root, "kept", oneCopy), s.dir(root, "removed", oneCopy)
 	quotas := []volume.QuotaTarget{treeQuota(kept), treeQuota(removed), {Kind: volume.QuotaEachChild, ID: uint64(removed)}, {Kind: volume.QuotaUser, ID: 999}}
@@ -313,7 +292,7 @@ func TestBusyVolumeGetsItsBackup(t *testing.T) {
 func TestWhichSettingsAreSaved(t *testing.T) {
 	s := newSource(t)
 	long := strings.Repeat("x", 2*volume.MaxXattrValue)
-	s.atLevel8(1).rules.Rules = []Rule{{Name: long}}
+	s.newHost(1).rules.Rules = []Rule{{Name: long}}
 	home := s.dir(root, "home", oneCopy)
 	eachChild := savedQuota{volume.QuotaTarget{Kind: volume.QuotaEachChild, ID: uint64(home)}, hardLimit(1 << 20)}
 	s.do(volume.SetQuota{Target: eachChild.QuotaTarget, Limits: eachChild.Limits})

@@ -62,13 +62,14 @@ func newOrderedSite(t *testing.T, store *objtest.Fake, key byte, oneOrder bool) 
 	s.machine = must(fsm.Open(fsm.Options{Dir: "/state", FS: vfs.NewMem(), Core: volume.New(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
 	t.Cleanup(func() { must(0, s.machine.Close()) })
 	s.Worker = Worker{
-		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler), Level: cluster.Level6,
+		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler),
 		Stores: Stores{
 			Node: "n1", Keys: &testKeys{}, Remote: func(cluster.RemoteID) (objstore.Store, error) { return store, nil },
 			RetainKey: func(context.Context, cluster.KeyID) error { return nil },
 		},
 		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond, prune: time.Hour},
 	}
+	s.newHost(1)
 	must(0, s.Commit(t.Context(), volume.Format{HashKey: [16]byte{key}, OneOrder: oneOrder, Mode: 0o755, Class: cluster.Class{Copies: 1}}))
 	must(0, s.Commit(t.Context(), &fsm.OpenWriter{Node: "n1", Nonce: 1}))
 	s.do(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
@@ -346,6 +347,27 @@ func (s *site) backUp() string {
 	s.request(Now)
 	s.finish(TypeBackup)
 	return s.tree()
+}
+
+// beginOldBackup leaves the job's record as release 0.4 stored it at the start of a backup, which has no settings.
+func (s *site) beginOldBackup() {
+	s.request(Now)
+	s.runUntil(TypeBackup, func(fsm.Body) bool {
+		return bytes.Contains(s.View().Jobs(TypeBackup)[0].Cursor, []byte(`"pending"`))
+	})
+	j := s.View().Jobs(TypeBackup)[0]
+	_, c, err := decodeJob(&j)
+	must(0, err)
+	c.Pending.Contents, c.Pending.Settings, c.Pending.EveryInode = nil, nil, false
+	j.Cursor = marshal(c)
+	must(s.PutJob(s.t.Context(), j))
+}
+
+// backUpWithoutSettings finishes a backup that release 0.4 has begun.
+func (s *site) backUpWithoutSettings() {
+	s.t.Helper()
+	s.beginOldBackup()
+	s.finish(TypeBackup)
 }
 
 func (s *site) maintain(jobType string, o Options) error {

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // A command ends with the update that reaches one of these bounds.
@@ -39,9 +37,6 @@ func (t *task) stage(ctx context.Context, batch []*record) error {
 			if err := t.admitTrash(ctx); err != nil {
 				return err
 			}
-		}
-		if err := t.admitACL(&r.Attr); err != nil {
-			return err
 		}
 		if to, err = placer.place(ctx, r, to); err != nil {
 			return fmt.Errorf("choose the class of inode %d: %w", r.Ino, err)
@@ -81,22 +76,11 @@ func (t *task) stage(ctx context.Context, batch []*record) error {
 // admitTrash prepares the mirror for a backup with removed trees. The state machine recognizes
 // them only after its first audit has begun, which proves that every replica does.
 func (t *task) admitTrash(ctx context.Context) error {
-	if t.Level < cluster.Level6 {
-		return fsm.LevelError{Feature: fsm.Feature{Name: "restores of backups with removed trees", Level: cluster.Level6}}
-	}
 	if view := t.Volume.View(); !view.Audited() {
 		step, _ := view.NextAuditStep(cluster.Time(time.Now().UnixNano()), 1)
 		if err := t.Volume.Commit(ctx, step); !view.Audited() {
 			return cmp.Or(err, error(cluster.EAGAIN))
 		}
-	}
-	return nil
-}
-
-// admitACL refuses to restore an ACL that the nodes of an earlier release may not understand.
-func (t *task) admitACL(a *cluster.Attr) error {
-	if acl.IsPOSIX(a.ACL) {
-		return volume.FeaturePOSIXACLs.Check(t.Level)
 	}
 	return nil
 }

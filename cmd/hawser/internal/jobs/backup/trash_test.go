@@ -4,21 +4,16 @@ import (
 	"math"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-func TestRemovedTreesAreRestoredOnlyAtLevel6(t *testing.T) {
+func TestRemovedTreesAreRestored(t *testing.T) {
 	s := newSource(t)
 	file := s.file("removed", 10)
 	s.do(volume.RemoveTree{Dir: root, Name: "removed", Ino: file, Path: "/removed", Due: math.MaxInt64})
 	s.backUp()
-	d := s.mirror(Options{})
-	d.Level = cluster.Level5
-	wantError(t, d.attempt(t.Context(), TypeRestore), "removed trees")
-	d.Level = cluster.Level6
-	d.finish(TypeRestore)
+	d := s.restored(0)
 	d.do(volume.UndoRemoval{Ino: file, Dir: root, Name: "back"})
 	if e, _ := d.View().Lookup(root, "back"); e.Ino != file {
 		t.Errorf("the undo has restored %+v", e)
@@ -30,7 +25,6 @@ func TestRemovedTreesAreRestoredOnlyAtLevel6(t *testing.T) {
 func TestBinsOfAnEarlierReleaseDoNotExpire(t *testing.T) {
 	for _, hasBin := range []bool{false, true} {
 		s := newSource(t)
-		s.Level = cluster.Level7
 		s.do(volume.RemoveTree{Dir: root, Name: "removed", Ino: s.file("removed", 10), Path: "/removed", Due: math.MaxInt64})
 		if hasBin {
 			key := volume.JobKey{Type: "migrate", Name: "1"}
@@ -42,15 +36,15 @@ func TestBinsOfAnEarlierReleaseDoNotExpire(t *testing.T) {
 				Entries:   []volume.DoomedEntry{{Path: "deleted", Ino: s.file("deleted", 10)}},
 			})
 		}
-		s.backUp()
+		s.backUpWithoutSettings()
 		alone := s.mirror(Options{})
-		host := alone.atLevel8(1)
+		host := alone.newHost(1)
 		alone.finish(TypeRestore)
 		if host.paused {
 			t.Error("the restore of a single volume has paused the cluster's deletions")
 		}
 		d := s.second()
-		h := d.atLevel8(1)
+		h := d.newHost(1)
 		d.restoreWith(0, takeOver)
 		d.applied = func(fsm.Body) {
 			if _, isMirror := d.View().Mirror(); !isMirror && h.paused != hasBin {

@@ -12,7 +12,6 @@ import (
 // junction. Each must come back as it was, also if the restore is interrupted after any command.
 func TestRestoreKeepsWhoSealed(t *testing.T) {
 	s := newSource(t)
-	s.atLevel8(1)
 	class, user := cluster.Class{Copies: 1}, volume.UserSealing(7)
 	admin, own, joined := s.dir(root, "admin", class), s.dir(root, "own", class), s.dir(root, "joined", class)
 	at := s.dir(joined, "j", class)
@@ -29,7 +28,6 @@ func TestRestoreKeepsWhoSealed(t *testing.T) {
 
 	for interrupted, killed := 1, true; killed; interrupted++ {
 		d := s.second().withoutCheckpoints()
-		d.atLevel8(1)
 		d.restoreWith(0, SettingsRequest{BeforeJunctions: true})
 		killed = d.runUntil(TypeRestore, after(interrupted))
 		if d.status(TypeRestore).State != Done {

@@ -2,7 +2,6 @@ package check
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -16,10 +15,6 @@ func (c *Checker) Replicas(ctx context.Context, name string, self cluster.NodeID
 	report, err := r.Compare(ctx, func(node cluster.NodeID, bytes uint64) {
 		c.progress("%s: node %s has hashed %d MiB", name, node, bytes>>20)
 	})
-	if errors.Is(err, cluster.EVERSION) {
-		c.notCompared("%s: needs `hawser upgrade finish`", name)
-		return true, nil
-	}
 	if err != nil {
 		return false, err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -57,7 +56,7 @@ func (r *run) classIsChanging() bool {
 func (r *run) beginCopy(ctx context.Context) error {
 	root, _ := r.Volume.View().Inode(r.Root)
 	c := volume.NewConversion(r.Root, r.Path, root.Class)
-	c.CopyImported, c.KeepsRivals = true, r.Level >= cluster.Level8
+	c.CopyImported, c.KeepsRivals = true, true
 	if err := r.Volume.Commit(ctx, volume.PutConversion{Conversion: c}); err != nil {
 		return fmt.Errorf("start the copy: %w", err)
 	}

@@ -33,8 +33,7 @@ type fixture struct {
 	store    objstore.Store // replaces bucket for the job, unless it is nil
 	spec     Spec
 	reported error
-	level    cluster.Level // Level6 if zero
-	mu       sync.Mutex    // serializes the job's commands
+	mu       sync.Mutex // serializes the job's commands
 
 	downloads Downloads
 }
@@ -121,7 +120,7 @@ func (f *fixture) begin() {
 func (f *fixture) attempt() error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return cmp.Or[objstore.Store](f.store, f.bucket), nil }
 	report := func(_ cluster.RemoteID, err error) { f.reported = err }
-	im := Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), cmp.Or(f.level, cluster.Level6), &f.downloads}
+	im := Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), &f.downloads}
 	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), im.Run)
 }
 

@@ -109,9 +109,6 @@ func (r *run) skip(key, reason string) {
 }
 
 func (r *run) noteArchived(key string) {
-	if r.Level < cluster.Level8 {
-		return
-	}
 	r.Archived++
 	if r.Archived == 1 {
 		r.FirstArchived = fmt.Sprintf("%.*s", maxSkippedText, key)

@@ -63,7 +63,7 @@ type Counts struct {
 	Skipped  uint64 `json:"skipped"`
 	Verified uint64 `json:"verified_bytes,omitempty"`
 	NoDigest uint64 `json:"without_digest,omitempty"` // verified objects whose first read is the reference
-	// Archived counts the objects in an archive storage class, from cluster.Level8 on. They get files too.
+	// Archived counts the objects in an archive storage class. They get files too.
 	Archived      uint64 `json:"archived,omitempty"`
 	FirstArchived string `json:"first_archived_key,omitempty"` // below the imported prefix
 	// SkippedKeys are the first of the skipped objects.

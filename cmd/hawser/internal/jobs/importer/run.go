@@ -26,7 +26,6 @@ type Importer struct {
 	Report    func(cluster.RemoteID, error)             // called for a missing, changed or corrupt object
 	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
 	Logger    *slog.Logger
-	Level     cluster.Level
 	Downloads *Downloads // outlasts the attempts
 }
 

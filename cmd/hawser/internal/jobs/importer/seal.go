@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
@@ -21,7 +20,7 @@ func ownSeal(v volume.View, root cluster.Ino) (volume.Seal, error) {
 }
 
 // unseal returns when the import can change the tree. A sealed tree stays read-only for
-// everyone else, except below cluster.Level6.
+// everyone else.
 func (r *run) unseal(ctx context.Context) error {
 	return r.poll(ctx, func() (bool, error) {
 		s, err := ownSeal(r.Volume.View(), r.Root)
@@ -31,10 +30,7 @@ func (r *run) unseal(ctx context.Context) error {
 		case s.State == volume.Unsealing || s.State == volume.SealFlushing || s.Replaces != 0:
 			return false, nil
 		case s.State == volume.Sealed:
-			err := r.Volume.Commit(ctx, volume.ReopenSeal{Fence: r.record.Job().Fence(), ID: s.ID})
-			if _, tooEarly := errors.AsType[fsm.LevelError](err); !tooEarly {
-				return false, err
-			}
+			return false, r.Volume.Commit(ctx, volume.ReopenSeal{Fence: r.record.Job().Fence(), ID: s.ID})
 		}
 		// BeginUnseal has no fence. This one shows that the seal is not that of a newer run.
 		if err := r.Volume.Commit(ctx, volume.PruneImport{ImportPass: r.pass()}); err != nil {

@@ -180,13 +180,7 @@ func (v *verifier) flush(ctx context.Context) error {
 	return nil
 }
 
-// putWithSums is a durable.PutFunc. Below cluster.Level6 it needs two commands.
+// putWithSums is a durable.PutFunc.
 func (v *verifier) putWithSums(ctx context.Context, j volume.Job) (volume.Job, error) {
-	if v.Level >= cluster.Level6 {
-		return v.Volume.PutJobWithSums(ctx, j, v.pending)
-	}
-	if err := v.Volume.Commit(ctx, volume.RecordSums{Blobs: v.pending}); err != nil {
-		return j, err
-	}
-	return v.Volume.PutJob(ctx, j)
+	return v.Volume.PutJobWithSums(ctx, j, v.pending)
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
@@ -110,7 +109,6 @@ func TestVerificationResumesAfterAnOutage(t *testing.T) {
 // file. A check without data must find it damaged, but only for as long as it cannot be read.
 func TestArchivedObjectsAreNamed(t *testing.T) {
 	f := newFixture(t, "cold=1", "hot=2")
-	f.level = cluster.Level8
 	f.bucket.Archive("p/cold")
 	f.begin()
 	err := f.attempt()
@@ -204,29 +202,20 @@ func TestCountsSurviveInterruption(t *testing.T) {
 }
 
 func TestEachObjectCountsOnce(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level5, cluster.Level6} {
-		var objects []string
-		for i := range volume.MaxImportBatch + 2 {
-			objects = append(objects, fmt.Sprint(i, "=1"))
-		}
-		f := newFixture(t, objects...)
-		f.level = level
-		f.Proposer = func(c fsm.Body) ([]byte, error) {
-			if c, ok := c.(volume.RecordSums); ok && c.Progress != nil && level < cluster.Level6 {
-				t.Errorf("level %d cannot decode checksums with a job's record", level)
-			}
-			return f.propose(c)
-		}
-		f.begin()
-		if err := f.attempt(); err != nil {
-			t.Fatal(err)
-		}
-		f.unseal()
-		f.must(volume.Link{Ino: f.ino("0"), Dir: f.spec.Root, Name: "link"})
-		f.spec.Verify = true
-		f.begin()
-		if err := f.attempt(); err != nil || f.record().Verified != uint64(len(objects)) {
-			t.Errorf("level %d: got %v, %+v, want %d verified bytes", level, err, f.record().Counts, len(objects))
-		}
+	var objects []string
+	for i := range volume.MaxImportBatch + 2 {
+		objects = append(objects, fmt.Sprint(i, "=1"))
+	}
+	f := newFixture(t, objects...)
+	f.begin()
+	if err := f.attempt(); err != nil {
+		t.Fatal(err)
+	}
+	f.unseal()
+	f.must(volume.Link{Ino: f.ino("0"), Dir: f.spec.Root, Name: "link"})
+	f.spec.Verify = true
+	f.begin()
+	if err := f.attempt(); err != nil || f.record().Verified != uint64(len(objects)) {
+		t.Errorf("got %v, %+v, want %d verified bytes", err, f.record().Counts, len(objects))
 	}
 }

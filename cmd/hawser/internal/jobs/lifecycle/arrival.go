@@ -78,7 +78,7 @@ func (u *unit) waitUntil(t time.Time) {
 // before its successors are written, and does not wait. With ByName, old data that arrives can displace
 // newer units, which then wait instead.
 func (p *pass) postponeLatecomers(r *ranking, units []*unit) {
-	if !p.wide || p.Keep == 0 {
+	if p.Keep == 0 {
 		return
 	}
 	recent := func(u *unit) bool { return u.arrived > p.Consented && p.since(u.arrived) < durable.GracePeriod }
@@ -110,7 +110,7 @@ func (p *pass) postponeLarge(d *directory, units []*unit) {
 	}
 }
 
-// widen notes that the rule is about to delete something that it skipped below cluster.Level9. It returns
+// widen notes that the rule is about to delete something that release 0.5 skipped. It returns
 // until when that must wait, or the zero time.
 func (p *pass) widen() time.Time {
 	if p.Consented != 0 {

@@ -64,7 +64,7 @@ func TestAgeCountsFromArrival(t *testing.T) {
 			snapshot, err := v.CreateSnapshot(f.Context(), "old")
 			f.check(err)
 			f.rename(f.ino("a"), "d", "e")
-			w := rollback.Worker{Volume: v, Propose: v.propose, Dirty: f.worker().Dirty, Report: func(rollback.Progress) {}, RestartsAges: true}
+			w := rollback.Worker{Volume: v, Propose: v.propose, Dirty: f.worker().Dirty, Report: func(rollback.Progress) {}}
 			_, _, err = w.Run(f.Context(), rollback.Target{Dir: f.dir, Path: "/run", Snapshot: snapshot, Source: f.dir})
 			f.check(err)
 		}, "a/d/f"},
@@ -176,10 +176,8 @@ func TestReservedNamesArePurged(t *testing.T) {
 	f.check(err)
 	f.must(volume.BeginRestore{Snapshot: snapshot, Source: f.ino("plain"), Dir: f.dir, Name: "copy"})
 	partial := f.View().Restores()[0].TempName()
-	for _, f.level = range []cluster.Level{cluster.Level8, cluster.Level9} {
-		f.sleep(2 * purgeAge)
-		f.runPurge(".hawser-keep/f .hawser-restore-0 " + partial)
-	}
+	f.sleep(2 * purgeAge)
+	f.runPurge(".hawser-keep/f .hawser-restore-0 " + partial)
 	f.sleep(durable.GracePeriod)
 	f.runPurge(partial)
 	f.expectLogged("earlier releases skipped", 1)
@@ -204,10 +202,8 @@ func TestLargeEntry(t *testing.T) {
 	for i := range volume.MaxUnitInodes {
 		f.must(volume.Create{Dir: dir, Name: fmt.Sprint(i), Type: cluster.TypeRegular, Gen: 1})
 	}
-	for _, f.level = range []cluster.Level{cluster.Level8, cluster.Level9} {
-		f.sleep(2 * durable.GracePeriod)
-		f.run("a b")
-	}
+	f.sleep(2 * durable.GracePeriod)
+	f.run("a b")
 	if r := All(f.View())[0]; r.Postponed != 1 || r.Moved != 2 {
 		t.Errorf("got the status %+v", r.Status)
 	}

@@ -136,7 +136,7 @@ func (c *copier) contents(ctx context.Context) (m manifest, err error) {
 	var reader cluster.Cred
 	var excess float64 // of holes over data; an integer could overflow
 	var sparsest object
-	m.Digest = c.walk(ctx, c.unit.ref.Ino, func(path string, a *cluster.Attr) {
+	m.Digest = c.view.WholeUnit(ctx, c.unit.ref.Ino, func(path string, a *cluster.Attr) {
 		if path == "" {
 			reader = c.unit.dir.reader(a)
 		}

@@ -26,11 +26,12 @@ type deletion struct {
 	Reason    string       `json:"reason"`
 	Confirmed bool         `json:"confirmed,omitempty"`
 	Rel       []byte       `json:"rel,omitempty"` // the path of Dir below the rule's base
-	// These need cluster.Level7. Base and Trash are the rule's, which may be changed or removed meanwhile.
+	// The records of release 0.3 and earlier lack these three. Base and Trash are the rule's, which may be
+	// changed or removed meanwhile.
 	Fingerprint uint64        `json:"fingerprint,omitempty"` // for the record of deletions
 	Base        string        `json:"base,omitempty"`
 	Trash       time.Duration `json:"trash_ns,omitempty"`
-	// Large needs volume.FeatureLargeUnits.
+	// Large means that no command can walk the unit.
 	Large bool `json:"large,omitempty"`
 }
 
@@ -53,9 +54,7 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 	activity := fmt.Sprintf("deleting %q", u.Name)
 	p.Deleting = &deletion{Dir: u.dir.attr.Ino, Rel: []byte(u.dir.rel), Name: []byte(u.ref.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
 	p.Deleting.Large = u.large()
-	if p.Net.Active() {
-		p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.Trash
-	}
+	p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.Trash
 	if err := p.save(ctx, activity); err != nil {
 		return err
 	}

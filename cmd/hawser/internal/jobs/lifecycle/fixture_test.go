@@ -26,8 +26,7 @@ type fixture struct {
 	seq      uint64 // of the writer
 	now      time.Time
 	held     time.Duration // how far the confirmed time is behind now
-	level    cluster.Level
-	paused   bool // the cluster's deletions
+	paused   bool          // the cluster's deletions
 	spec     Spec
 	dir      cluster.Ino
 	dirty    map[cluster.Ino]bool
@@ -38,7 +37,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
-	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New(), level: cluster.NewestLevel}
+	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New()}
 	f.Proposer = f.propose
 	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
 	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})

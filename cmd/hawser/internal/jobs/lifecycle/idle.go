@@ -37,7 +37,7 @@ type IdleFile struct {
 	Due   time.Time
 
 	links     uint32
-	wasSealed bool // volume.PurgeFiles begins its age again
+	wasSealed bool // the command begins its age again
 	reserved  bool // its path has a name with reservedPrefix
 }
 
@@ -127,10 +127,7 @@ func (p *pass) belongsToJob(n *treewalk.Node) bool {
 		r, _ := decode(j)
 		return r.Deleting != nil && r.Deleting.Ino == n.Ino
 	}
-	switch {
-	case !p.wide:
-		return true
-	case n.Name == volume.DetachedName(n.Ino):
+	if n.Name == volume.DetachedName(n.Ino) {
 		return slices.ContainsFunc(p.view.Jobs(JobType), deletes)
 	}
 	return slices.ContainsFunc(p.view.Restores(), restores) || slices.Contains(backup.StagingDirs(p.view), n.Ino)
@@ -144,7 +141,7 @@ func postdated(a *cluster.Attr, now time.Time) bool {
 // restartPostdated makes the ages of postdated files count from now. Their ctime cannot serve, because
 // their reads have not been recorded.
 func (p *pass) restartPostdated(ctx context.Context, files []treescan.File) error {
-	if p.run == nil || !p.wide {
+	if p.run == nil {
 		return nil
 	}
 	now := p.Now()

@@ -78,7 +78,7 @@ func (l Lift) Exposures(ctx context.Context, v Volume, now time.Time) (list []Ex
 		}
 		r.Graces = nil
 		p := w.newPass(r, nil)
-		p.lift, p.wide = l, true
+		p.lift = l
 		if x := p.exposure(ctx); x.Err != nil || len(x.roots) > 0 || l.mirror {
 			list = append(list, x)
 		}

@@ -21,7 +21,7 @@ import (
 
 func (f *fixture) net() safety.Net {
 	return safety.Net{
-		Volume: f, Level: func() cluster.Level { return f.level },
+		Volume:        f,
 		ClusterPaused: func(context.Context) (bool, error) { return f.paused, nil },
 	}
 }
@@ -31,7 +31,7 @@ func (f *fixture) changeGuard(change volume.GuardChange) {
 	f.Helper()
 	key := f.spec.key()
 	if change == volume.GuardConfirm {
-		f.check(safety.Confirm(f.Context(), f, f.level, safety.Stop{JobKey: key, DeletionGuard: f.View().DeletionGuard(key)}))
+		f.check(safety.Confirm(f.Context(), f, safety.Stop{JobKey: key, DeletionGuard: f.View().DeletionGuard(key)}))
 	} else {
 		f.check(safety.Change(f.Context(), f, key, key.Name, change))
 	}
@@ -172,16 +172,6 @@ func TestRulesRecordAndFreeAtOnce(t *testing.T) {
 	g.expectRecord("/run/a/f: unused for 30d, 3 bytes")
 	if f.View().Removals() != nil || g.View().Removals() != nil {
 		t.Error("a rule without a trash has kept its deletions")
-	}
-}
-
-// TestRulesBelowLevel7 checks that rules delete with the commands of earlier releases until the upgrade is finished.
-func TestRulesBelowLevel7(t *testing.T) {
-	for _, rule := range bothKinds {
-		f := newFixture(t, rule, numbered("%d=1", safety.BrakeFloor+1)...)
-		f.level = cluster.Level6
-		f.before = func(c fsm.Body) error { return volume.New().(fsm.FeatureLister).Feature(c.Kind()).Check(f.level) }
-		f.run("")
 	}
 }
 

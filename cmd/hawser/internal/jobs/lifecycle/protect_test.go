@@ -250,14 +250,13 @@ func (f *fixture) writeDated(files ...string) {
 }
 
 // TestDeletedEntryIsRecognized brings back deleted entries with their modification times. An entry must stay only if it has
-// its old size and directory. Below level 7 the rule recognizes it, and from then on also a new rule, by the volume's record.
+// its old size and directory. The rule recognizes it, and so does a new rule, by the volume's record.
 func TestDeletedEntryIsRecognized(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
+	for _, newRule := range []bool{false, true} {
 		f := newFixture(t, Rule{DeleteAfter: time.Minute})
-		f.level = level
 		f.writeDated("a=1", "b=1")
 		f.run("")
-		if level == cluster.Level7 {
+		if newRule {
 			f.removeRule()
 			f.check(Set(t.Context(), f, f.spec))
 		}

@@ -245,16 +245,9 @@ func (p *pass) keepTotals(ctx context.Context) error {
 	return err
 }
 
-// commitPurge deletes files through the safety net or, until the cluster has that, as earlier releases did.
+// commitPurge deletes files through the safety net.
 func (p *pass) commitPurge(ctx context.Context, files []IdleFile) error {
 	job, before := p.run.Job(), p.now-cluster.Time(p.PurgeAfter)
-	if !p.Net.Active() {
-		c := volume.PurgeFiles{Fence: job.Fence(), Before: before}
-		for _, f := range files {
-			c.Files = append(c.Files, f.PurgeFile)
-		}
-		return p.commitNow(ctx, c)
-	}
 	req := safety.Request{
 		Reason: "unused for " + parse.FormatAge(p.PurgeAfter), PauseChecked: true,
 		Version: job.Version, Before: before,

@@ -246,7 +246,6 @@ func TestFailedPurgeSkipsNothing(t *testing.T) {
 // remember that the failover has held back files.
 func TestPurgeAsksAboutEachCommand(t *testing.T) {
 	f := newPurgeFixture(t, "f=1")
-	f.level = cluster.Level6
 	f.must(&fsm.FenceWriter{Writer: 1})
 	long := strings.Repeat("x", volume.MaxPurgeBytes/2)
 	files := []IdleFile{

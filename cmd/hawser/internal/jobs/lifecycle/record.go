@@ -78,9 +78,9 @@ type cursor struct {
 	// Fingerprints are those of the last deleted units. Restored are the roots of restored ones.
 	Fingerprints []uint32      `json:"fingerprints,omitempty"`
 	Restored     []cluster.Ino `json:"restored,omitempty"`
-	// RestoredRanges contain the roots that Restored has no room for. They need cluster.Level7.
+	// RestoredRanges contain the roots that Restored has no room for.
 	RestoredRanges []inoRange `json:"restored_ranges,omitempty"`
-	// Widened is when the rule first met something that it skipped below cluster.Level9.
+	// Widened is when the rule first met something that release 0.5 skipped.
 	Widened time.Time `json:"widened,omitzero"`
 	// Resume is how far an unfinished pass of a purge rule has come.
 	Resume *purgeProgress `json:"resume,omitempty"`

@@ -19,7 +19,7 @@ const maxRanges = 128
 type inoRange [2]cluster.Ino
 
 // KeepRestores makes the evidence of the recent restores permanent. Call it before another restore
-// begins, which can displace their records before any rule has seen them. It needs volume.FeatureSafetyNet.
+// begins, which can displace their records before any rule has seen them.
 func KeepRestores(ctx context.Context, v Volume) error {
 	times := slices.DeleteFunc(slices.Sorted(maps.Keys(recentRestores(v.View()))), v.View().KeepsRestoreTime)
 	for part := range slices.Chunk(times, volume.MaxRestoreTimes) {
@@ -64,10 +64,8 @@ func (p *pass) rememberRestored(units []*unit) {
 			continue
 		case len(p.Restored) < maxRemembered:
 			p.Restored = append(p.Restored, root)
-		case p.Net.Active():
-			overflow = append(overflow, inoRange{root, root})
 		default:
-			continue
+			overflow = append(overflow, inoRange{root, root})
 		}
 		if p.Deletes() {
 			p.Logger.Info("an entry was restored; its lifecycle rule will not delete it", event.Lifecycle.Attr(), "path", p.unitPath(u), "match", p.Match)

@@ -48,7 +48,6 @@ type Rule struct {
 func (r *Rule) Deletes() bool { return r.Keep > 0 || r.DeleteAfter > 0 || r.Purges() }
 
 // Purges reports whether r deletes unused files at any depth, instead of acting on entries.
-// It needs cluster.Level6.
 func (r *Rule) Purges() bool { return r.PurgeAfter > 0 }
 
 // Moves reports whether r can change the class of entries.
@@ -116,10 +115,10 @@ type Spec struct {
 	CopyRemote cluster.RemoteID `json:"copy_remote,omitempty"`
 	CopyPrefix string           `json:"copy_prefix,omitempty"`
 	Removed    bool             `json:"removed,omitempty"` // the job only finishes its deletion and frees its claims
-	// Glob makes Dir a pattern. It needs cluster.Level6.
+	// Glob makes Dir a pattern.
 	Glob   bool    `json:"glob,omitempty"`
 	Graces []grace `json:"graces,omitempty"`
-	// Consented is when an administrator last confirmed the rule at cluster.Level9 or later, or 0.
+	// Consented is when an administrator last confirmed the rule, or 0. Release 0.5 did not record it.
 	Consented cluster.Time `json:"consented,omitempty"`
 }
 

@@ -64,7 +64,6 @@ type pass struct {
 	net  *safety.Pass // nil in a preview
 	view volume.View
 	lift Lift // what a preview takes for gone
-	wide bool // the cluster has the features of cluster.Level9
 
 	large map[cluster.Ino]bool // by the root of each unit
 
@@ -88,8 +87,7 @@ type pass struct {
 }
 
 func (w Worker) newPass(r Record, run *durable.Run) *pass {
-	wide := w.Net.Level != nil && w.Net.Level() >= volume.FeatureLargeUnits.Level
-	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View(), wide: wide, large: map[cluster.Ino]bool{}}
+	return &pass{Worker: w, Record: r, run: run, view: w.Volume.View(), large: map[cluster.Ino]bool{}}
 }
 
 // judgedAt returns the time by which the pass judges. A preview also shows what is only waiting for
@@ -196,7 +194,7 @@ func (p *pass) summarize(units []*unit) {
 	p.Unhandled = p.crowded
 	for _, u := range units {
 		if u.tree.TooLarge {
-			p.Unhandled.add(p.unitPath(u), p.sizeLimit())
+			p.Unhandled.add(p.unitPath(u), tooDeep)
 		}
 		if u.Skip {
 			p.Skipped++
@@ -282,7 +280,7 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 
 // recallDelegations recalls the write delegations that clients keep after closing a file. It also notes the idle opens.
 func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
-	p.walk(ctx, u.ref.Ino, func(path string, a *cluster.Attr) {
+	p.view.WholeUnit(ctx, u.ref.Ino, func(path string, a *cluster.Attr) {
 		p.meetOpen(ctx, p.unitPath(u)+path, a)
 		if err == nil && p.view.WriteDelegated(a.Ino) {
 			err = p.commit(ctx, volume.RecallDelegations{Ino: a.Ino})
@@ -317,11 +315,6 @@ func (p *pass) commit(ctx context.Context, c fsm.Body) error {
 	if err := p.Wait(ctx, commandCost); err != nil {
 		return err
 	}
-	return p.commitNow(ctx, c)
-}
-
-// commitNow is commit without the rate limit.
-func (p *pass) commitNow(ctx context.Context, c fsm.Body) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	return p.Volume.Commit(ctx, c)

@@ -44,16 +44,11 @@ type unit struct {
 	deleted bool // by this pass
 }
 
+// tooDeep describes a unit that the rule cannot walk.
+var tooDeep = fmt.Sprintf("exceeds %d levels", volume.MaxUnitDepth)
+
 // large reports whether no command can walk the unit.
 func (u *unit) large() bool { return u.tree.Inodes > volume.MaxUnitInodes }
-
-// walk visits the inodes of a unit.
-func (p *pass) walk(ctx context.Context, root cluster.Ino, visit func(path string, a *cluster.Attr)) volume.Unit {
-	if p.wide {
-		return p.view.WholeUnit(ctx, root, visit)
-	}
-	return p.view.Unit(root, visit)
-}
 
 // omitLargeDigest prepares a reference for a command, and reports whether its unit is large.
 func (p *pass) omitLargeDigest(ref *volume.UnitRef) bool {
@@ -156,7 +151,7 @@ func (p *pass) inspect(ctx context.Context, d *directory, name string, ino clust
 	p.noteSeal(u, &d.attr)
 	var largest uint64
 	u.arrived = max(p.arrivals.ofDir(d.attr.Ino), p.arrivals.own(ino))
-	u.tree = p.walk(ctx, ino, func(path string, a *cluster.Attr) {
+	u.tree = p.view.WholeUnit(ctx, ino, func(path string, a *cluster.Attr) {
 		modified := time.Unix(0, int64(min(a.Mtime, a.Ctime)))
 		if path == "" {
 			u.ref.Mtime, u.Time, u.owner, u.born = a.Mtime, modified, a.UID, a.Btime
@@ -204,7 +199,7 @@ func (p *pass) obstacle(u *unit) string {
 	case u.tree.Junction:
 		return "is or contains a junction"
 	case u.tree.TooLarge:
-		return p.sizeLimit()
+		return tooDeep
 	case u.tree.Open && p.Client != nil:
 		return "open for writing or locked by " + p.Client(u.tree.OpenBy)
 	case u.tree.Open:
@@ -213,14 +208,6 @@ func (p *pass) obstacle(u *unit) string {
 		return "has uncommitted writes"
 	}
 	return ""
-}
-
-// sizeLimit describes a unit that is too large.
-func (p *pass) sizeLimit() string {
-	if p.wide {
-		return fmt.Sprintf("exceeds %d levels", volume.MaxUnitDepth)
-	}
-	return fmt.Sprintf("exceeds %d files and directories, or %d levels", volume.MaxUnitInodes, volume.MaxUnitDepth)
 }
 
 // unfinished returns why r does not take a unit for finished at a time, or "".

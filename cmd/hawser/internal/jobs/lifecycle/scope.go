@@ -168,12 +168,6 @@ func (s *Spec) checkPatterns() error {
 	return nil
 }
 
-// Portable reports whether nodes below cluster.Level7 read the patterns of s in the same way.
-func (s *Spec) Portable() bool {
-	differs := func(name string) bool { return hasWildcard(name) && !glob.Portable(name) }
-	return glob.Portable(s.Match) && !slices.ContainsFunc(components(s.Dir[len(s.Base()):]), differs)
-}
-
 func (s scope) matchesComponent(pattern, name string) bool {
 	if s.Glob && hasWildcard(pattern) {
 		return matchName(pattern, name)

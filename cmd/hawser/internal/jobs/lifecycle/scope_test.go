@@ -119,7 +119,7 @@ func TestDirectoryNamedLikePattern(t *testing.T) {
 }
 
 // TestShellSets checks that a rule reads negated sets and classes as the shell does, in its path and in
-// its pattern, and that it is not portable then: earlier releases would delete the other entries.
+// its pattern.
 func TestShellSets(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "r1/s1=a", "r1/s2=b", "r1/sf=c", "rx/s1=d", "rx/s2=e")
 	f.removeRule()
@@ -129,19 +129,6 @@ func TestShellSets(t *testing.T) {
 	f.check(f.attempt())
 	f.expectIn("r1", "s2 sf")
 	f.expectIn("rx", "s1 s2")
-	for _, c := range []struct {
-		dir, match     string
-		glob, portable bool
-	}{
-		{"/run", "[!f]", false, false},
-		{"/run/[[:digit:]]", "*", true, false},
-		{"/run/[!f]", "*", false, true},
-		{"/run/[^f]", "[0-9]*", true, true},
-	} {
-		if s := (Spec{Dir: c.dir, Glob: c.glob, Match: c.match}); s.Portable() != c.portable {
-			t.Errorf("%+v: got the opposite", c)
-		}
-	}
 }
 
 func TestOuterRuleSkipsDirectoriesOfPattern(t *testing.T) {

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/xattr"
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// TestPOSIXACLsAcrossAnUpgrade migrates a directory whose mask limits an entry. Below level 8 the copy must have an NFSv4 ACL.
+// TestPOSIXACLsAcrossAnUpgrade has the copy of a directory whose mask limits an entry, with the NFSv4 ACL that release 0.4 gave it.
 // The first pass after the upgrade must not close that directory to its users, and a new copy must have the exact ACLs.
 func TestPOSIXACLsAcrossAnUpgrade(t *testing.T) {
 	list := []acl.POSIXEntry{
@@ -30,12 +31,13 @@ func TestPOSIXACLsAcrossAnUpgrade(t *testing.T) {
 		}
 		return nil
 	}
-	s.level = cluster.Level7
 	share("old")
 	s.migrate(Options{})
+	old := s.copyOf("old").Attr
+	check(acl.ToNFS4(&old))
+	s.do(volume.SetAttr{Ino: old.Ino, Attr: cluster.SetAttr{Mask: cluster.SetACL, ACL: old.ACL}})
 	check(checkOld())
 
-	s.level = cluster.Level8
 	share("new")
 	s.write("old/added", 1)
 	s.when("details", "added", checkOld)

@@ -3,13 +3,12 @@ package migrate
 import (
 	"context"
 
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // adapted returns a file whose Details, and those of all that it opens, are those of the copies.
-// They have the mapped ids, and an ACL that the cluster can store.
+// They have the mapped ids.
 func (w *worker) adapted(f source.File) source.File { return adaptedFile{f, w} }
 
 type adaptedFile struct {
@@ -27,13 +26,7 @@ func (f adaptedFile) Open(ctx context.Context, e *source.Entry) (source.File, er
 
 func (f adaptedFile) Details(ctx context.Context) (source.Details, error) {
 	d, err := f.File.Details(ctx)
-	if err != nil {
-		return d, err
-	}
-	if level := f.w.level; level == nil || level() < volume.FeaturePOSIXACLs.Level {
-		d.TranslatePOSIXACL()
-	}
-	if f.w.MapsIDs() {
+	if err == nil && f.w.MapsIDs() {
 		err = acl.MapIDs(&d.Attr, f.w.translateID)
 	}
 	return d, err

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
@@ -20,9 +19,6 @@ import (
 // tree of notes, so that it can have any length and outlasts a crash. It stays until a pass ends, and
 // the problems of that pass join the next list. A pass that ends as done has therefore left nothing
 // behind that an earlier one had to do.
-
-// FeatureChangeLists is needed for Options.FilesFrom.
-var FeatureChangeLists = fsm.Feature{Name: "lists of changes", Level: cluster.Level7}
 
 // listNotes have no values. A key is the listPrefix of a directory, a name, a slash and a scope.
 const listNotes volume.NoteKind = 'F'

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -115,8 +114,7 @@ func Forget(ctx context.Context, v Volume, root cluster.Ino) error {
 		return err
 	}
 	// Rules have counted the ages of the copies from the record's last change.
-	err = v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{root}})
-	if _, tooEarly := errors.AsType[fsm.LevelError](err); err != nil && !tooEarly {
+	if err := v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{root}}); err != nil {
 		return err
 	}
 	return v.Commit(ctx, volume.DeleteJob{JobKey: j.JobKey, ID: j.ID})

@@ -41,7 +41,7 @@ func (d *deleter) addTree(ctx context.Context, e volume.Dirent) (whole bool, _ e
 }
 
 // usesNet reports whether an entry is deleted through the safety net. A partial copy is not worth a record.
-func (d *deleter) usesNet(x *victim) bool { return !x.partial && d.net != nil && d.net.Active() }
+func (d *deleter) usesNet(x *victim) bool { return !x.partial && d.net != nil }
 
 func (d *deleter) add(ctx context.Context, x victim) error {
 	if len(d.victims) > 0 {
@@ -97,7 +97,7 @@ func (d *deleter) deleteThroughNet(ctx context.Context, victims []victim, outcom
 	return err
 }
 
-// deleteDirectly deletes entries of one directory with the command of earlier feature levels.
+// deleteDirectly deletes entries of one directory without the safety net.
 func (d *deleter) deleteDirectly(ctx context.Context, victims []victim, outcomes []Outcome) error {
 	changes := make([]change, len(victims))
 	for i, x := range victims {

@@ -59,7 +59,7 @@ func (m Migrator) DryRun(ctx context.Context, spec Spec, force bool, found func(
 		last.Job.ID = math.MaxUint64 // its record would be newer than all marks
 	}
 	dry := &dryRun{fates: map[cluster.Ino]fate{}, turn: make(chan struct{}, 1), found: found}
-	w := worker{Destination: m.Destination, Job: last.Job, Spec: spec, level: m.Net.Level}
+	w := worker{Destination: m.Destination, Job: last.Job, Spec: spec}
 	p := &pass{worker: w, migrator: &m, dryRun: dry}
 	tree, err := m.open(ctx, &spec)
 	if err != nil {
@@ -74,7 +74,7 @@ func (m Migrator) DryRun(ctx context.Context, spec Spec, force bool, found func(
 	if working.Err() != nil {
 		err = context.Cause(working)
 	}
-	return Preview{p.progress.Totals, p.progress.Work, m.Net.Active() && dry.held}, err
+	return Preview{p.progress.Totals, p.progress.Work, dry.held}, err
 }
 
 func (r *dryRun) report(name string, f Finding) {

@@ -1,25 +1,23 @@
 package migrate
 
 import (
-	"errors"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// migrateAt runs a pass that begins at a feature level.
-func (s *site) migrateAt(level cluster.Level, o Options) {
+// migrateWithPatterns runs a pass whose patterns are those of rsync.
+func (s *site) migrateWithPatterns(o Options) {
 	s.t.Helper()
 	check(o.Check())
 	check(s.begin(Options{}, false))
 	x, _ := Find(s.View(), s.root)
 	next := x.Spec
 	next.Options = o
-	check(next.ChoosePatterns(level, &x.Spec))
+	check(next.UseRsyncPatterns(&x.Spec))
 	check(Begin(s.t.Context(), s, next, false))
 	if x = s.attempt(); x.Phase != Done || x.Failed > 0 {
 		s.t.Fatalf("the pass ended as %+v, with the error %q", x.Cursor, x.Job.Error)
@@ -33,35 +31,27 @@ func TestExcludeFollowsRsync(t *testing.T) {
 		s.write(name, 1)
 	}
 	patterns := []string{"step-[!f]*", "core.[[:digit:]]", "**/*.tmp", "cache/", "old/logs"}
-	s.migrateAt(cluster.Level7, Options{Exclude: patterns})
+	s.migrateWithPatterns(Options{Exclude: patterns})
 	want := strings.Fields("a a/b a/cache a/old kept kept/x step-final")
 	s.expectNames(want...)
 	check(os.RemoveAll(s.path("kept")))
-	s.migrateAt(cluster.Level7, Options{Delete: true, Exclude: append(patterns, "k[!x]pt/")})
+	s.migrateWithPatterns(Options{Delete: true, Exclude: append(patterns, "k[!x]pt/")})
 	s.expectNames(want...)
 }
 
 // TestPatternsAcrossAnUpgrade checks that no pattern of a migration changes its meaning unnoticed.
 func TestPatternsAcrossAnUpgrade(t *testing.T) {
-	for _, pattern := range []string{"[!f]", "[[:digit:]]", "**/x", "[]a]"} {
-		s := Spec{Exclude: []string{pattern}}
-		err := s.ChoosePatterns(cluster.Level6, &Spec{})
-		if _, ok := errors.AsType[fsm.LevelError](err); !ok {
-			t.Errorf("%q at level 6: got %v, want a level error", pattern, err)
-		}
-	}
 	old := Spec{Exclude: []string{"cache/", "a/b"}}
-	check(old.ChoosePatterns(cluster.Level6, &Spec{}))
 	const file = cluster.TypeRegular
 	if !old.excludes(".", "cache", file) || !old.excludes("a", "b", file) || old.excludes("x/a", "b", file) {
-		t.Error("a pass at level 6 must read slashes as the nodes of that release do")
+		t.Error("a pass of release 0.3 must read slashes as that release did")
 	}
 	next := old
-	if err := next.ChoosePatterns(cluster.Level7, &old); err == nil || !strings.Contains(err.Error(), `"/a/b"`) {
+	if err := next.UseRsyncPatterns(&old); err == nil || !strings.Contains(err.Error(), `"/a/b"`) {
 		t.Errorf("got %v, want a refusal that names the anchored pattern", err)
 	}
 	next.Exclude = []string{"cache/", "/a/b"}
-	check(next.ChoosePatterns(cluster.Level7, &old))
+	check(next.UseRsyncPatterns(&old))
 }
 
 // TestGoldenPatterns checks that a stored pass keeps the rules of rsync, and that it had others without the flag.

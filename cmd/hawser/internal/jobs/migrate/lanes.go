@@ -39,7 +39,7 @@ func newLanes(m *Migrator, w *worker, parallel int) *lanes {
 	nodes := []cluster.NodeID{thisNode}
 	if w.IsNFS() {
 		nodes = append(nodes, m.Helpers...)
-	} else if m.SharesLocal {
+	} else {
 		l.candidates = m.Helpers
 	}
 	l.free = make(chan cluster.NodeID, parallel*(len(nodes)+len(l.candidates)))
@@ -138,7 +138,7 @@ func (h *Helper) Execute(ctx context.Context, m Migrator, t *Task) ([]Outcome, e
 	if <-shared.ready; shared.err != nil {
 		return nil, shared.err
 	}
-	w := worker{m.Destination, x, t.Fence, m.Net.Level}
+	w := worker{m.Destination, x, t.Fence}
 	if t.Local != nil {
 		return w.executeLocal(ctx, shared.tree, t)
 	}

@@ -33,9 +33,7 @@ type Migrator struct {
 	Helpers []cluster.NodeID
 	Ask     func(context.Context, cluster.NodeID, *Task) ([]Outcome, error)
 	Logger  *slog.Logger
-	// SharesLocal says that the helpers understand the tasks of a local source.
-	SharesLocal bool
-	Net         safety.Net
+	Net     safety.Net
 }
 
 // open opens a migration's source, and checks that it has not been unmounted or replaced.
@@ -94,7 +92,7 @@ func (m Migrator) Run(ctx context.Context, record *durable.Run) error {
 		return err
 	}
 	x.Job = record.Job()
-	p := &pass{worker: worker{m.Destination, x, x.Job.SpecFence(), m.Net.Level}, migrator: &m, record: record, progress: x.Cursor}
+	p := &pass{worker: worker{m.Destination, x, x.Job.SpecFence()}, migrator: &m, record: record, progress: x.Cursor}
 	if _, exists := m.Volume.View().Inode(x.Root); !exists {
 		m.Logger.Info("migration abandoned: its directory was deleted", "path", x.Path)
 		return forgetAllNotes(ctx, m.Volume, x.Job)

@@ -49,7 +49,7 @@ type Spec struct {
 	Root        cluster.Ino    `json:"root"`
 	Path        string         `json:"path"` // of Root, for display
 	Options
-	// RsyncPatterns gives Exclude the meaning of glob.MatchPath. It needs cluster.Level7.
+	// RsyncPatterns gives Exclude the meaning of glob.MatchPath. Every new pass has it.
 	RsyncPatterns bool `json:"rsync_patterns,omitempty"`
 
 	safety.Settings

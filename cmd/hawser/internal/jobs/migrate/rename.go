@@ -20,7 +20,7 @@ import (
 // doubt or fails, it copies the directory again. A move to a name that is taken waits (displace.go).
 
 // placeNotes has the inode number and the name of each directory's copy, by the number in the
-// source. These notes outlast a pass, and may be out of date. They need volume.FeatureMigrationMoves.
+// source. These notes outlast a pass, and may be out of date.
 const placeNotes volume.NoteKind = 'w'
 
 const (
@@ -40,16 +40,9 @@ func (p *pass) notedPlace(id uint64) (cluster.Ino, string) {
 	return cluster.Ino(ino), name
 }
 
-func (p *pass) notesPlaces() bool {
-	level := p.migrator.Net.Level
-	return level != nil && volume.FeatureMigrationMoves.Check(level()) == nil
-}
-
-func (p *pass) followsRenames() bool { return p.Delete && p.notesPlaces() }
-
 // missingPlaceNote returns the placeNote of the directory, unless that is stored or there is nothing to move.
 func (d *directory) missingPlaceNote() []volume.JobNote {
-	if d.parent == nil || !d.notesPlaces() {
+	if d.parent == nil {
 		return nil
 	}
 	if ino, name := d.notedPlace(d.entry.ID); ino == d.ino && name == string(d.entry.Name) || isEmpty(d.Volume.View(), d.ino) {
@@ -77,7 +70,7 @@ func (p *places) unlock() { <-p.turn }
 // mustPostpone reports whether a subdirectory is new, and has taken the name of another that may only
 // have been renamed, as by `mv logs logs.1; mkdir logs`. The others then get the chance to move that copy.
 func (d *directory) mustPostpone(ctx context.Context, e *source.Entry, old volume.Dirent) bool {
-	if old.Type != cluster.TypeDirectory || !d.followsRenames() || len(d.postponed) == maxPostponed {
+	if old.Type != cluster.TypeDirectory || !d.Delete || len(d.postponed) == maxPostponed {
 		return false
 	}
 	if d.Volume.View().Migrated(old.Ino).Source.ID == e.ID {
@@ -112,7 +105,7 @@ func (d *directory) descendPostponed(ctx context.Context) error {
 // enter moves the directory's copy to its place if it has been renamed. Until leave is called, nothing
 // moves that copy, or the one that the directory takes over. It fails with errDeferred if the name is not free yet.
 func (d *directory) enter(ctx context.Context) (leave func(), err error) {
-	if d.parent == nil || !d.followsRenames() {
+	if d.parent == nil || !d.Delete {
 		return func() {}, nil
 	}
 	renamed := d.wasRenamed(ctx)

@@ -93,10 +93,6 @@ func TestCopiesThatMustStayAreNotMoved(t *testing.T) {
 	for name, prepare := range map[string]func(*site) Options{
 		"without --delete": func(*site) Options { return Options{} },
 		"excluded":         func(*site) Options { return Options{Delete: true, Exclude: []string{"/old"}} },
-		"below level 7": func(s *site) Options {
-			s.level = cluster.Level6
-			return withDelete
-		},
 		"with another migration": func(s *site) Options {
 			check(Begin(t.Context(), s, Spec{Root: s.copyOf("old/sub").Ino}, true))
 			return withDelete

@@ -64,7 +64,7 @@ func TestLocalSourceIsShared(t *testing.T) {
 			}
 			m := Migrator{
 				Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
-				Open: s.open, Net: s.net(), Logger: slog.New(slog.DiscardHandler), Helpers: []cluster.NodeID{"n2"}, SharesLocal: true,
+				Open: s.open, Net: s.net(), Logger: slog.New(slog.DiscardHandler), Helpers: []cluster.NodeID{"n2"},
 			}
 			other := m
 			other.Open = func(ctx context.Context, l source.Location) (*source.Tree, error) {

@@ -60,7 +60,6 @@ type site struct {
 	broken source.Name
 	// fingerprint, if set, replaces that of the source.
 	fingerprint *source.Fingerprint
-	level       cluster.Level
 	settings    safety.Settings
 	// version is the NFS version that passes claim to use.
 	version string
@@ -75,7 +74,6 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{Volume: jobtest.NewVolume(t), t: t, dir: filepath.Join(t.TempDir(), "source"), blobs: [][]byte{nil}}
-	s.level = cluster.NewestLevel
 	s.Proposer = func(b fsm.Body) ([]byte, error) { return s.apply(0, b) }
 	check(os.Mkdir(s.dir, 0o755))
 	must(s.apply(0, volume.Format{Mode: 0o755, Class: cluster.Class{Copies: 1}}))
@@ -228,7 +226,7 @@ func (s *site) spec(o Options) Spec {
 func (s *site) begin(o Options, force bool) error { return Begin(s.t.Context(), s, s.spec(o), force) }
 
 func (s *site) net() safety.Net {
-	return safety.Net{Volume: s, Level: func() cluster.Level { return s.level }}
+	return safety.Net{Volume: s, ClusterPaused: func(context.Context) (bool, error) { return false, nil }}
 }
 
 // attempt runs the job once, and returns its record.

@@ -95,7 +95,7 @@ func TestDryRunListsWhatAPassDoes(t *testing.T) {
 func (s *site) changeGuard(change volume.GuardChange) {
 	job := safety.Stop{JobKey: jobKey(s.root), DeletionGuard: s.View().DeletionGuard(jobKey(s.root))}
 	if change == volume.GuardConfirm {
-		check(safety.Confirm(s.t.Context(), s, s.level, job))
+		check(safety.Confirm(s.t.Context(), s, job))
 	} else {
 		check(safety.Change(s.t.Context(), s, job.JobKey, "", change))
 	}
@@ -171,30 +171,20 @@ func TestPauseHoldsOnlyDeletions(t *testing.T) {
 	})
 }
 
-// TestDeletionsGoToTheTrash restores a deleted file, which later passes must then keep. Below the
-// level of the safety net, a pass must delete without it, and store no new kind of note.
+// TestDeletionsGoToTheTrash restores a deleted file, which later passes must then keep.
 func TestDeletionsGoToTheTrash(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
-		s := newSite(t)
-		s.level, s.settings.Trash = level, time.Hour
-		s.write("dir/kept", 1)
-		s.write("gone", 1)
-		s.migrate(Options{})
-		check(os.Remove(s.path("gone")))
-		x := s.migrate(withDelete)
-		s.expectEqual()
-		removals := s.View().Removals()
-		if level == cluster.Level6 {
-			if notes := s.View().JobNotes(x.Job.ID, placeNotes, "", 1); len(removals)+len(notes) > 0 {
-				t.Errorf("level 6 has the removals %+v and the notes %+v", removals, notes)
-			}
-			continue
-		}
-		bin := removals[0].Ino
-		s.do(volume.RestoreEntries{Bin: bin, From: bin, To: s.root, Entries: []volume.RestoredEntry{{Name: "gone", As: "gone"}}})
-		s.migrate(withDelete, "conflict gone")
-		s.expectNames("dir", "dir/kept", "gone")
-	}
+	s := newSite(t)
+	s.settings.Trash = time.Hour
+	s.write("dir/kept", 1)
+	s.write("gone", 1)
+	s.migrate(Options{})
+	check(os.Remove(s.path("gone")))
+	s.migrate(withDelete)
+	s.expectEqual()
+	bin := s.View().Removals()[0].Ino
+	s.do(volume.RestoreEntries{Bin: bin, From: bin, To: s.root, Entries: []volume.RestoredEntry{{Name: "gone", As: "gone"}}})
+	s.migrate(withDelete, "conflict gone")
+	s.expectNames("dir", "dir/kept", "gone")
 }
 
 // TestGoldenDeletions decodes and encodes the fields that concern deletions.

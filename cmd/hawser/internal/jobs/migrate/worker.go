@@ -86,7 +86,6 @@ type worker struct {
 	Destination
 	Migration
 	fence volume.SpecFence
-	level func() cluster.Level // of the cluster; may be nil
 }
 
 // execute runs a task whose files dir can open.

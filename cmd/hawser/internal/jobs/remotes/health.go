@@ -25,7 +25,6 @@ const (
 )
 
 // A report is a call of peer.ServiceRemotes, in JSON. It replaces the sender's last one.
-// Remotes exist only from cluster.Level5 on, so none is sent before.
 type report struct {
 	Node      cluster.NodeID              `json:"node"`
 	Problems  map[cluster.RemoteID]string `json:"problems"`

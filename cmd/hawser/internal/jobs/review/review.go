@@ -42,7 +42,7 @@ type Volume interface {
 	Commit(ctx context.Context, c fsm.Body) error
 }
 
-// A Reviewer reviews the blobs of one volume, which must be at cluster.Level6 or above.
+// A Reviewer reviews the blobs of one volume.
 // It is not safe for concurrent use, but several nodes may run one each.
 type Reviewer struct {
 	Volume Volume

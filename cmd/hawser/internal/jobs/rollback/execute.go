@@ -62,9 +62,6 @@ func (x *execution) run(ctx context.Context) error {
 // restartAges keeps rules from deleting what is about to get its old place or its old times back. A new
 // inode needs nothing, because ages count from its creation.
 func (x *execution) restartAges(ctx context.Context) error {
-	if !x.RestartsAges {
-		return nil
-	}
 	var inos []cluster.Ino
 	for _, n := range slices.Concat(x.dirs, x.files) {
 		if n.ino != 0 {

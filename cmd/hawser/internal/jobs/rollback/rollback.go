@@ -49,15 +49,13 @@ type Progress struct {
 	Done, Total uint64 // steps
 }
 
-// A Worker rolls back the directories of one volume. It needs cluster.Level6.
+// A Worker rolls back the directories of one volume.
 type Worker struct {
 	Volume Volume
 	// Propose executes a command exactly once. It is called concurrently.
 	Propose func(context.Context, fsm.Body) ([]byte, error)
 	// Dirty returns the files for which any node has uncommitted data.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
-	// RestartsAges says that the cluster has volume.FeatureArrivals.
-	RestartsAges bool
 	// Report is called before the first change and after each step, never concurrently.
 	Report func(Progress)
 }

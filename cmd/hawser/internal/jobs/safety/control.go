@@ -17,13 +17,9 @@ func Change(ctx context.Context, v Volume, job volume.JobKey, title string, chan
 }
 
 // Confirm releases the brake for the share that a job had when the caller read it, because the job may
-// have counted more since. Below cluster.Level8, it releases the brake for the whole pass.
-func Confirm(ctx context.Context, v Volume, level cluster.Level, job Stop) error {
-	c := volume.ChangeGuard{JobKey: job.JobKey, Change: volume.GuardConfirm, Title: job.Title}
-	if level >= cluster.Level8 {
-		c.Share = job.Held
-	}
-	return v.Commit(ctx, c)
+// have counted more since.
+func Confirm(ctx context.Context, v Volume, job Stop) error {
+	return v.Commit(ctx, volume.ChangeGuard{JobKey: job.JobKey, Change: volume.GuardConfirm, Title: job.Title, Share: job.Held})
 }
 
 // A Stop is a job whose deletions are paused, or wait for confirmation.

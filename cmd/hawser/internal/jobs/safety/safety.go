@@ -50,8 +50,7 @@ var (
 // Waits reports whether err is ErrHeld or ErrPaused.
 func Waits(err error) bool { return errors.Is(err, ErrHeld) || errors.Is(err, ErrPaused) }
 
-// Settings are a job's choices, which it stores in its Spec. Any but the zero value needs
-// volume.FeatureSafetyNet.
+// Settings are a job's choices, which it stores in its Spec.
 type Settings struct {
 	// Trash is how long a deletion can be undone. With 0, it frees the space at once.
 	Trash time.Duration `json:"trash_ns,omitempty"`
@@ -88,18 +87,13 @@ type Volume interface {
 	Commit(context.Context, fsm.Body) error
 }
 
-// A Net is the safety net of one volume. The zero Net is not Active.
+// A Net is the safety net of one volume.
 type Net struct {
 	Volume Volume
-	Level  func() cluster.Level
 	// ClusterPaused reports whether all deletions are paused. It sees every pause that has been
-	// acknowledged. It may be nil.
+	// acknowledged.
 	ClusterPaused func(context.Context) (bool, error)
 }
-
-// Active reports whether the cluster's feature level has the net. Until then, a job deletes with
-// the commands of earlier releases, and must not call Pass.Delete. The other methods do nothing.
-func (n Net) Active() bool { return n.Level != nil && volume.FeatureSafetyNet.Check(n.Level()) == nil }
 
 // A Pass deletes entries of one tree for one attempt at a job. It holds no state of its own, so it
 // is safe for concurrent use, and the next attempt makes another.
@@ -128,16 +122,12 @@ func (p *Pass) commit(ctx context.Context, c fsm.Body) error {
 
 // CheckPause returns ErrPaused if the deletions of the job or of the cluster are paused.
 func (p *Pass) CheckPause(ctx context.Context) error {
-	if !p.Active() {
-		return nil
+	if p.guard().Paused {
+		return ErrPaused
 	}
-	paused := p.guard().Paused
-	if !paused && p.ClusterPaused != nil {
-		var err error
-		paused, err = p.ClusterPaused(ctx)
-		if err != nil {
-			return fmt.Errorf("failed to learn whether deletions are paused: %w", err)
-		}
+	paused, err := p.ClusterPaused(ctx)
+	if err != nil {
+		return fmt.Errorf("failed to learn whether deletions are paused: %w", err)
 	}
 	if paused {
 		return ErrPaused
@@ -150,7 +140,7 @@ func (p *Pass) CheckPause(ctx context.Context) error {
 // cannot do so asks before each Delete, with all that the pass has deleted and is about to delete.
 // A confirmation lasts until End, or until the pass asks for more than it covers.
 func (p *Pass) Admit(ctx context.Context, share Share) error {
-	if err := p.CheckPause(ctx); err != nil || !p.Active() {
+	if err := p.CheckPause(ctx); err != nil {
 		return err
 	}
 	g := p.guard()
@@ -180,7 +170,7 @@ func covers(g volume.DeletionGuard, share Share) bool {
 
 // Armed reports whether the brake can hold the pass. Otherwise the job need not count its share.
 func (p *Pass) Armed() bool {
-	if !p.Active() || p.Percent() >= BrakeOff {
+	if p.Percent() >= BrakeOff {
 		return false
 	}
 	g := p.guard()

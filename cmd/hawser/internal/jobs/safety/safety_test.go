@@ -23,7 +23,6 @@ type fixture struct {
 	*jobtest.Volume
 	jobtest.Proposer
 	pass     *Pass
-	level    cluster.Level
 	paused   bool       // the cluster's deletions
 	unknown  error      // why the cluster's pause cannot be read
 	refusal  error      // the result of every proposal, unless it is nil
@@ -31,7 +30,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{T: t, Volume: jobtest.NewVolume(t), level: cluster.NewestLevel}
+	f := &fixture{T: t, Volume: jobtest.NewVolume(t)}
 	f.Proposer = func(c fsm.Body) ([]byte, error) {
 		f.proposed = append(f.proposed, c)
 		if f.refusal != nil {
@@ -45,7 +44,7 @@ func newFixture(t *testing.T) *fixture {
 	f.must(volume.PutJob{Job: volume.Job{JobKey: key, State: volume.JobActive}})
 	job, _ := f.View().Job(key)
 	f.pass = &Pass{
-		Volume: f, Level: func() cluster.Level { return f.level },
+		Volume:        f,
 		ClusterPaused: func(context.Context) (bool, error) { return f.paused, f.unknown },
 		Cause:         volume.CauseMigration, Fence: job.SpecFence(), Title: "/title", Root: f.View().DirAt("/tree"), Path: "/tree", Batch: 7,
 	}
@@ -156,29 +155,20 @@ func TestHoldAndConfirmation(t *testing.T) {
 }
 
 // TestLimitOfConfirmation confirms a share, and then asks for the largest one that this covers and for one more.
-// The second must be held, except at a level that cannot store the limit.
+// The second must be held.
 func TestLimitOfConfirmation(t *testing.T) {
-	for _, x := range []struct {
-		level           cluster.Level
-		held, covered   uint64
-		beyond          error
-		beyondProposals int
-	}{
-		{cluster.Level8, 200, 200 + BrakeFloor, ErrHeld, 2},
-		{cluster.Level8, 5000, 5500, ErrHeld, 2},
-		{cluster.Level7, 200, 5000, nil, 0},
-	} {
+	for _, x := range []struct{ held, covered uint64 }{{200, 200 + BrakeFloor}, {5000, 5500}} {
 		f, ctx := newFixture(t), t.Context()
 		p := f.pass
 		whole := func(n uint64) Share { return Share{Doomed: n, Total: n} }
 		f.want("the first count", p.Admit(ctx, whole(x.held)), ErrHeld, 1)
-		f.want("the confirmation", Confirm(ctx, f, x.level, Stops(f.View())[0]), nil, 1)
-		if p.Armed() != (x.beyond != nil) {
-			t.Errorf("%+v: the brake is armed: %t", x, p.Armed())
+		f.want("the confirmation", Confirm(ctx, f, Stops(f.View())[0]), nil, 1)
+		if !p.Armed() {
+			t.Errorf("%+v: the brake is not armed", x)
 		}
 		f.want("a covered share", p.Admit(ctx, whole(x.covered)), nil, 0)
-		f.want("a larger share", p.Admit(ctx, whole(x.covered+1)), x.beyond, x.beyondProposals)
-		if g := p.guard(); x.beyond != nil && (g.Confirmed || g.Held != whole(x.covered+1)) {
+		f.want("a larger share", p.Admit(ctx, whole(x.covered+1)), ErrHeld, 2)
+		if g := p.guard(); g.Confirmed || g.Held != whole(x.covered+1) {
 			t.Errorf("%+v: got the guard %+v", x, g)
 		}
 	}
@@ -216,7 +206,7 @@ func (emptyVolume) Commit(context.Context, fsm.Body) error       { return cluste
 // end of its pass proposes nothing.
 func TestJobWithoutGuard(t *testing.T) {
 	p := &Pass{
-		Volume: emptyVolume{}, Level: func() cluster.Level { return cluster.NewestLevel },
+		Volume:        emptyVolume{},
 		ClusterPaused: func(context.Context) (bool, error) { return true, nil },
 	}
 	if err := p.CheckPause(t.Context()); !errors.Is(err, ErrPaused) {
@@ -235,23 +225,10 @@ func TestCheckedPause(t *testing.T) {
 	f.paused, req.PauseChecked = true, true
 	_, err := f.pass.Delete(t.Context(), req)
 	f.want("the cluster is paused", err, nil, 1)
-	f.pass.ClusterPaused = nil
-	f.want("without the cluster", f.pass.CheckPause(t.Context()), nil, 0)
+	f.paused = false
 	f.change(volume.GuardPause)
 	_, err = f.pass.Delete(t.Context(), req)
 	f.want("the job is paused", err, ErrPaused, 1)
-}
-
-// TestInactiveNet checks that neither the zero Net nor one below its feature level holds or pauses a pass.
-func TestInactiveNet(t *testing.T) {
-	f := newFixture(t)
-	f.level, f.paused = cluster.Level6, true
-	for _, p := range []*Pass{f.pass, {}} {
-		f.want("a large share", p.Admit(t.Context(), mostOfTree), nil, 0)
-		if p.Armed() {
-			t.Error("the brake is armed")
-		}
-	}
 }
 
 // TestAwait checks that a pass that is paused or held asks once in each period until it is admitted, fails or is cancelled.

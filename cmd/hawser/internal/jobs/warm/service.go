@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cluster/peer"
@@ -22,8 +21,6 @@ import (
 	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/home"
 )
-
-var featureRemoteCaches = fsm.Feature{Name: "requests to another node's cache", Level: cluster.Level3}
 
 // An Op selects what a Request does. The values are sent between nodes.
 type Op string
@@ -147,9 +144,6 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Resu
 	defer cancel()
 	if node.ID == s.Member.Self() {
 		return s.execute(ctx, q)
-	}
-	if err := featureRemoteCaches.Check(s.Member.Level()); err != nil {
-		return Result{}, err
 	}
 	r, err := peer.CallJSON[reply](ctx, s.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceCache}, q)
 	if err == nil && r.Error != "" {

@@ -15,15 +15,15 @@ import (
 	"github.com/hawserfs/hawser/internal/tcpprobe"
 )
 
-// msgProbeClient asks a node to probe a client from one of its addresses, from level 6. The body
+// msgProbeClient asks a node to probe a client from one of its addresses. The body
 // is "SERVER:PORT CLIENT". The reply is ENXIO if the client does not answer. Never change the value.
 const msgProbeClient = "probe client"
 
-// msgResetClient asks a node to reset a client's connections to one of its addresses, from
-// level 6. The body is "SERVER CLIENT". Never change the value.
+// msgResetClient asks a node to reset a client's connections to one of its addresses.
+// The body is "SERVER CLIENT". Never change the value.
 const msgResetClient = "reset client"
 
-// resetClient implements nfs4.Config.ResetClient. Only a failed probe leads here, so the level is 6.
+// resetClient implements nfs4.Config.ResetClient.
 func (f *FrontEnd) resetClient(ctx context.Context, server, client netip.Addr) {
 	for _, s := range f.dataServers() {
 		if s.Addr.Addr() == server {
@@ -46,9 +46,6 @@ func (f *FrontEnd) answerResetRequest(m *member.Message) error {
 
 // probeClient implements nfs4.Config.ProbeClient. A server that is no floating address is this node's own.
 func (f *FrontEnd) probeClient(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error) {
-	if f.cfg.Member.Level() < cluster.Level6 {
-		return false, cluster.EVERSION
-	}
 	for _, s := range f.dataServers() {
 		if s.Addr.Addr() != server.Addr() {
 			continue

@@ -8,11 +8,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 )
 
-// msgEvictClient carries a big-endian client id, from level 3. Never change the value.
+// msgEvictClient carries a big-endian client id. Never change the value.
 const msgEvictClient = "evict client"
 
 // BreakLocks releases all locks, shares and opens of a client. An NFSv4 client is first
-// expired by the node that serves it. It needs cluster.Level3.
+// expired by the node that serves it.
 func (f *FrontEnd) BreakLocks(ctx context.Context, client uint64) error {
 	r, err := f.cfg.Member.RegistryAt(ctx)
 	if err != nil {

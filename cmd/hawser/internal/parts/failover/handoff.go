@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -52,7 +51,7 @@ func (b *openState) complete() bool { return b.next == len(b.parts) }
 // message handles a message from another front-end.
 func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 	switch m.Kind {
-	case msgWaiterCallback, msgWakeWaiters, msgWaiterUpdates:
+	case msgWakeWaiters, msgWaiterUpdates:
 		return f.waiterMessage(&m)
 	case msgEvictClient:
 		return f.evictClient(ctx, &m)
@@ -156,11 +155,7 @@ func (f *FrontEnd) probe(ctx context.Context, to cluster.NodeID, id cluster.Iden
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	err := f.cfg.Member.Tell(ctx, to, member.Message{Kind: msgProbe, Identity: id})
-	if errors.Is(err, cluster.EVERSION) {
-		return nil
-	}
-	return err
+	return f.cfg.Member.Tell(ctx, to, member.Message{Kind: msgProbe, Identity: id})
 }
 
 // sendOpens sends the open state to the next node and reports whether all of it arrived.
@@ -178,11 +173,6 @@ func (f *FrontEnd) sendOpens(ctx context.Context, to cluster.NodeID, id registry
 			Kind: msgOpens, Identity: id.ID, Epoch: id.Epoch + 1, From: b.from, Of: b.fromEpoch, Part: i, Parts: len(parts), Body: part,
 			Interrupted: b.interrupted,
 		})
-		if errors.Is(err, cluster.EVERSION) {
-			f.cfg.Logger.Info("the next node does not support open-state handoff; unlinked open files are kept for ten minutes",
-				"addr", id.Addr, "err", err)
-			return false, nil
-		}
 		if err != nil {
 			return false, err
 		}

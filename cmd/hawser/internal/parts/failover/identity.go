@@ -58,7 +58,6 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.Valid = func() bool { return s.current.Load() && (f.cfg.Member.Valid() || mutation.ServingLease.Broken()) }
 	c.CutOff = func() bool { return f.cutOff(id) }
 	c.Conflict, c.SettleOpens, c.Waiters = f.conflict, f.settleOpens, f.waiters
-	c.TellWaiter = func(ctx context.Context, callback []byte) { f.announceWaiter(ctx, &id, callback) }
 	c.Monitor = func(ctx context.Context, server, client netip.Addr) (bool, error) {
 		return f.hosts().monitorHost(ctx, registry.LockHost{Identity: id.ID, Server: server, Client: client})
 	}

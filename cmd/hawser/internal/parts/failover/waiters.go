@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -14,9 +13,8 @@ import (
 
 // The kinds of messages about lock waiters. Nodes compare these values: never change them.
 const (
-	msgWaiterCallback = "who waits for a lock"                // one callback; sent at level 1
-	msgWakeWaiters    = "who waited for locks at another one" // an identity's callbacks, after a failover
-	msgWaiterUpdates  = "lock waiter updates"                 // for lockwait.Table.Receive; from level 2
+	msgWakeWaiters   = "who waited for locks at another one" // an identity's callbacks, after a failover
+	msgWaiterUpdates = "lock waiter updates"                 // for lockwait.Table.Receive
 )
 
 const (
@@ -33,33 +31,15 @@ func nfs4Server(id cluster.IdentityID) lockwait.Server {
 
 // broadcastWaiters is the lockwait.Broadcast of the node's table.
 func (f *FrontEnd) broadcastWaiters(ctx context.Context, updates []byte) {
-	if f.cfg.Member.Level() >= cluster.Level2 {
-		f.broadcast(ctx, member.Message{Kind: msgWaiterUpdates, Body: updates})
-	}
-}
-
-// announceWaiter replaces broadcastWaiters at level 1, where other nodes learn just
-// enough to wake a waiter after a failover.
-func (f *FrontEnd) announceWaiter(ctx context.Context, id *registry.Identity, callback []byte) {
-	if f.cfg.Member.Level() < cluster.Level2 {
-		f.broadcast(ctx, member.Message{Kind: msgWaiterCallback, Identity: id.ID, Epoch: id.Epoch, Body: callback})
-	}
-}
-
-func (f *FrontEnd) broadcast(ctx context.Context, m member.Message) {
 	ctx, cancel := context.WithTimeout(ctx, waiterBroadcastTimeout)
 	defer cancel()
-	f.cfg.Member.TellOthers(ctx, m)
+	f.cfg.Member.TellOthers(ctx, member.Message{Kind: msgWaiterUpdates, Body: updates})
 }
 
 // waiterMessage handles a message about lock waiters.
 func (f *FrontEnd) waiterMessage(m *member.Message) error {
-	switch m.Kind {
-	case msgWaiterUpdates:
+	if m.Kind == msgWaiterUpdates {
 		return f.waiters.Receive(m.Body)
-	case msgWaiterCallback:
-		f.waiters.Remember(nfs4Server(m.Identity), string(m.Body))
-		return nil
 	}
 	s := f.serving(m.Identity)
 	if s == nil || s.id.Epoch != m.Epoch {
@@ -82,12 +62,12 @@ func (f *FrontEnd) passOnWaiters(id *registry.Identity) {
 		for {
 			// Rebuilt for each attempt: the old node's last messages may arrive late.
 			var err error
-			for _, m := range waiterHandoff(f.waiters, id, f.cfg.Member.Level()) {
+			for _, m := range waiterHandoff(f.waiters, id) {
 				if err = f.cfg.Member.Tell(ctx, id.Node, m); err != nil {
 					break
 				}
 			}
-			if err == nil || errors.Is(err, cluster.EVERSION) || !wait.Sleep(ctx, retryFloating) {
+			if err == nil || !wait.Sleep(ctx, retryFloating) {
 				return
 			}
 		}
@@ -96,11 +76,9 @@ func (f *FrontEnd) passOnWaiters(id *registry.Identity) {
 
 // waiterHandoff returns the messages for an identity's new node. The table comes first,
 // so that the waiters find their old places when they are woken.
-func waiterHandoff(t *lockwait.Table, id *registry.Identity, level cluster.Level) (all []member.Message) {
-	if level >= cluster.Level2 {
-		for _, updates := range t.Snapshot() {
-			all = append(all, member.Message{Kind: msgWaiterUpdates, Body: updates})
-		}
+func waiterHandoff(t *lockwait.Table, id *registry.Identity) (all []member.Message) {
+	for _, updates := range t.Snapshot() {
+		all = append(all, member.Message{Kind: msgWaiterUpdates, Body: updates})
 	}
 	for i, callback := range t.Callbacks(nfs4Server(id.ID)) {
 		if i == 0 || len(all[len(all)-1].Body)+len(callback) > lockwait.MaxMessage {

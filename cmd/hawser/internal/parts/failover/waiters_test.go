@@ -14,25 +14,17 @@ import (
 // The message kinds are spelled out because released nodes compare them.
 func TestWaiterHandoff(t *testing.T) {
 	f := &FrontEnd{waiters: lockwait.NewTable(nil, nil)}
-	for _, m := range []member.Message{{Identity: 2, Body: []byte("a")}, {Identity: 2, Body: []byte("a")}, {Identity: 3, Body: []byte("x")}} {
-		m.Kind = "who waits for a lock"
-		if err := f.message(t.Context(), m); err != nil {
-			t.Fatal(err)
-		}
-	}
+	f.waiters.Queue(nfs4Server(3), nil).Wait(t.Context(), lockwait.Waiter{Server: nfs4Server(3), Callback: "x", File: lockwait.File{Ino: 4}})
 	f.waiters.Queue(nfs4Server(2), nil).Wait(t.Context(), lockwait.Waiter{Server: nfs4Server(2), Callback: "b", File: lockwait.File{Ino: 5}})
 	id := &registry.Identity{ID: 2, Epoch: 6}
-	wake := []member.Message{{Kind: "who waited for locks at another one", Identity: 2, Epoch: 6, Body: []byte("ab")}}
-	if got := waiterHandoff(f.waiters, id, cluster.Level1); !reflect.DeepEqual(got, wake) {
-		t.Errorf("level 1: got %+v, want %+v", got, wake)
-	}
-	got := waiterHandoff(f.waiters, id, cluster.Level2)
+	wake := []member.Message{{Kind: "who waited for locks at another one", Identity: 2, Epoch: 6, Body: []byte("b")}}
+	got := waiterHandoff(f.waiters, id)
 	if got[0].Kind != "lock waiter updates" || !reflect.DeepEqual(got[1:], wake) {
-		t.Fatalf("level 2: got %+v, want the table and then %+v", got, wake)
+		t.Fatalf("got %+v, want the table and then %+v", got, wake)
 	}
 	next := &FrontEnd{waiters: lockwait.NewTable(nil, nil)}
-	if err := next.message(t.Context(), got[0]); err != nil || next.waiters.Len() != 1 {
-		t.Errorf("the next node has %d waiters (%v), want 1", next.waiters.Len(), err)
+	if err := next.message(t.Context(), got[0]); err != nil || next.waiters.Len() != 2 {
+		t.Errorf("the next node has %d waiters (%v), want 2", next.waiters.Len(), err)
 	}
 	next.own.Store(&servedIdentity{id: registry.Identity{ID: 3, Epoch: 6}})
 	for _, id := range []cluster.IdentityID{2, 3} { // not served here, and not in that epoch

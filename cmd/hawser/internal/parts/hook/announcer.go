@@ -50,7 +50,7 @@ type AnnouncerConfig struct {
 	Logger *slog.Logger
 }
 
-// A Peer is another node. Ask calls its Announcer.Answer, and fails with ENOTSUP if its release has none.
+// A Peer is another node. Ask calls its Announcer.Answer.
 type Peer struct {
 	Node cluster.NodeID
 	Ask  func(context.Context, Question) (Answer, error)
@@ -210,7 +210,7 @@ func (a *Announcer) survey(ctx context.Context) (_ findings, busy bool) {
 	var found, silent []finding
 	for _, r := range a.ask(ctx, append(a.cfg.Peers(), self), Question{Survey: true}) {
 		busy = busy || r.Running
-		if r.err != nil && !errors.Is(r.err, cluster.ENOTSUP) {
+		if r.err != nil {
 			p := problem.NodeUnreachable.New(string(r.node), "node %s does not report its health: %v", r.node, r.err)
 			silent = append(silent, finding{Problem: p, Node: a.cfg.Node})
 		}

@@ -41,7 +41,7 @@ type siteNode struct {
 	runTime   time.Duration // of its program
 	hang      chan struct{} // if set, its status waits until this is closed
 
-	cutOff, oldRelease bool
+	cutOff bool
 }
 
 var (
@@ -124,10 +124,7 @@ func (s *site) call(from, to siteNode, q Question) (decoded Answer, _ error) {
 	s.mu.Lock()
 	s.calls++
 	s.mu.Unlock()
-	switch {
-	case to.oldRelease:
-		return Answer{}, cluster.ENOTSUP
-	case to.announcer == nil, from.cutOff != to.cutOff:
+	if to.announcer == nil || from.cutOff != to.cutOff {
 		return Answer{}, errors.New("no route")
 	}
 	answer, err := to.announcer.Answer(q)
@@ -271,12 +268,9 @@ func TestAnnouncementIsRetried(t *testing.T) {
 	})
 }
 
-// TestSilentNodeIsNotWell checks that a status that hangs is announced, and that a node of an older release is not.
+// TestSilentNodeIsNotWell checks that a status that hangs is announced.
 func TestSilentNodeIsNotWell(t *testing.T) {
-	simulateSite(t, func(s *site, n1, _, n3 *siteNode) {
-		n3.stop()
-		n3.oldRelease = true
-		s.expect(time.Minute)
+	simulateSite(t, func(s *site, n1, _, _ *siteNode) {
 		n1.hang = make(chan struct{})
 		s.expect(time.Minute, "n1 warning +node-unreachable")
 		close(n1.hang)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/activity"
-	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -90,10 +89,7 @@ func (m *Monitor) sample(ctx context.Context) {
 }
 
 func (m *Monitor) endWindow(start, end time.Time) {
-	var queues map[Queue]ioqueue.Stats
-	if m.cfg.Queues != nil {
-		queues = m.cfg.Queues()
-	}
+	queues := m.cfg.Queues()
 	h := &m.history
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -2,7 +2,6 @@ package monitor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -42,12 +41,12 @@ var (
 	measureLinkMethod = newMethod("measure-link", (*Monitor).localMeasureLink).withTimeout(measureTimeout)
 )
 
-// MeasureDisk runs a DiskTest. It fails with ENOTSUP if the node's release lacks that test.
+// MeasureDisk runs a DiskTest.
 func (m *Monitor) MeasureDisk(ctx context.Context, test DiskTest) (MeasuredDisk, error) {
 	return measureOn(ctx, m, test.Node, measureDiskMethod, test)
 }
 
-// MeasureLink runs a LinkTest. It fails with ENOTSUP if the sender's release lacks that test.
+// MeasureLink runs a LinkTest.
 func (m *Monitor) MeasureLink(ctx context.Context, test LinkTest) (speedtest.LinkSpeed, error) {
 	return measureOn(ctx, m, test.From, measureLinkMethod, test)
 }
@@ -57,11 +56,7 @@ func measureOn[Q, R any](ctx context.Context, m *Monitor, id cluster.NodeID, f m
 	if err != nil {
 		return result, err
 	}
-	result, err = f.call(ctx, m, node, test)
-	if errors.Is(err, cluster.ENOTSUP) {
-		err = cluster.ENOTSUP.Errorf("node %s runs release 0.4 or earlier, which lacks these tests", id)
-	}
-	return result, err
+	return f.call(ctx, m, node, test)
 }
 
 func (m *Monitor) localMeasureDisk(test DiskTest) (MeasuredDisk, error) {

@@ -1,20 +1,17 @@
 package monitor
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/peer"
 )
 
 // TestMeasure asks n0 for tests on other nodes. The named node must run each test, only one at a time, and only with
 // a member. The error must say so if a node has an earlier release or does not answer.
 func TestMeasure(t *testing.T) {
-	withCluster(t, cluster.Level7, func(t *testing.T, nodes []*testNode) {
+	withCluster(t, func(t *testing.T, nodes []*testNode) {
 		link := func(from, to cluster.NodeID) error {
 			_, err := nodes[0].MeasureLink(t.Context(), LinkTest{From: from, To: to})
 			return err
@@ -36,13 +33,6 @@ func TestMeasure(t *testing.T) {
 		wantError(link("n1", "n1"), "no link to itself")
 		wantError(link("n1", "127.0.0.1:3"), "there is no node")
 		wantError(link("n9", "n1"), "there is no node")
-
-		nodes[2].cfg.Peer.Handle(peer.ServiceMonitor, func(context.Context, *peer.Request) (peer.Reply, error) {
-			return peer.Reply{}, cluster.ENOTSUP
-		})
-		err = link("n2", "n1")
-		wantError(err, "node n2 runs release 0.4")
-		want(t, "ENOTSUP", errors.Is(err, cluster.ENOTSUP), true)
 
 		nodes[2].hang()
 		wantError(link("n2", "n1"), "no answer within")

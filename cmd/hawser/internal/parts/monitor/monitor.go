@@ -37,7 +37,6 @@ type ClientRecord struct {
 
 // A Catalog is this node's view of the cluster's metadata. Its strings are valid UTF-8.
 type Catalog interface {
-	Level() cluster.Level
 	// Peers returns the other members.
 	Peers() []Node
 	// VolumeName returns "" for an unknown volume.
@@ -56,14 +55,14 @@ type Config struct {
 	Host    func() HostFacts
 	Probe   func() []Finding                 // see Monitor.Probe
 	Disks   func() map[string]*optrace.IOLog // by directory
-	Queues  func() map[Queue]ioqueue.Stats   // may be nil
+	Queues  func() map[Queue]ioqueue.Stats
 	Jobs    func() []runner.Status
 	Openers func([]cluster.VolumeID) []uint64 // see Monitor.Openers
 	// CancelWarmUps ends and returns this node's warm-ups at or below a path, of one user or, if uid is nil, of all.
 	CancelWarmUps func(path string, uid *uint32) []runner.Status
 	// MeasureDisk runs a test on this node.
 	MeasureDisk func(DiskTest) (MeasuredDisk, error)
-	// Totals may be nil. Its uses are shared with FrontEnds, which returns the other front-ends of this node's pool.
+	// The uses in Totals are shared with FrontEnds, which returns the other front-ends of this node's pool.
 	Totals    *totals.Table
 	FrontEnds func() []Node
 	// SupportFile returns one of this node's files for a support bundle, compressed.
@@ -112,9 +111,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		wg.Go(func() { m.sample(ctx) })
 		wg.Go(func() { m.logSlowOps(ctx) })
 	}
-	if m.cfg.Totals != nil {
-		wg.Go(func() { m.shareTotals(ctx) })
-	}
+	wg.Go(func() { m.shareTotals(ctx) })
 	m.shareEvents(ctx)
 	wg.Wait()
 }

@@ -22,13 +22,13 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/internal/totals"
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // A testNode is a Monitor and its Catalog.
 type testNode struct {
 	*Monitor
-	level cluster.Level
 	peers []Node
 	disk  optrace.IOLog
 	queue atomic.Pointer[map[Queue]ioqueue.Stats]
@@ -41,7 +41,6 @@ func (n *testNode) queues() map[Queue]ioqueue.Stats {
 	return nil
 }
 
-func (n *testNode) Level() cluster.Level             { return n.level }
 func (n *testNode) Peers() []Node                    { return n.peers }
 func (*testNode) VolumeName(cluster.VolumeID) string { return "main" }
 
@@ -58,7 +57,7 @@ func (*testNode) Paths(parents map[optrace.File]cluster.Ino) map[optrace.File]st
 }
 
 // withCluster runs test on the nodes n0 to n2, with a fake clock.
-func withCluster(t *testing.T, level cluster.Level, test func(*testing.T, []*testNode)) {
+func withCluster(t *testing.T, test func(*testing.T, []*testNode)) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		members, network := []Node{{"n0", "127.0.0.1:1"}, {"n1", "127.0.0.1:2"}, {"n2", "127.0.0.1:3"}}, new(memnet.Network)
@@ -70,11 +69,11 @@ func withCluster(t *testing.T, level cluster.Level, test func(*testing.T, []*tes
 				t.Fatal(err)
 			}
 			defer e.Close()
-			n, events := &testNode{level: level, peers: []Node{members[(i+1)%3], members[(i+2)%3]}}, eventlog.New(self.ID)
+			n, events := &testNode{peers: []Node{members[(i+1)%3], members[(i+2)%3]}}, eventlog.New(self.ID)
 			n.Monitor = New(Config{
 				Self: self.ID, Catalog: n, Peer: e, Events: events, Activity: true, SlowOps: time.Second, Logger: events.Tee(slog.New(slog.DiscardHandler)),
-				Queues: n.queues,
-				Disks:  func() map[string]*optrace.IOLog { return map[string]*optrace.IOLog{"/disk": &n.disk} },
+				Queues: n.queues, Totals: totals.NewTable(), FrontEnds: n.Peers,
+				Disks: func() map[string]*optrace.IOLog { return map[string]*optrace.IOLog{"/disk": &n.disk} },
 			})
 			wg.Go(func() { n.Run(ctx) })
 			nodes = append(nodes, n)
@@ -113,7 +112,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 // TestTopShowsQueues has work wait in queues of two nodes. Top must list those queues, the slowest first,
 // with the mean wait of the last window and the busiest user, and omit them once nothing waits.
 func TestTopShowsQueues(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		disk, dirty, idle := Queue{Reads, "disk", "/d"}, Queue{Writes, "dirty", ""}, Queue{Reads, "store", "1"}
 		nextWindow := func() []TopQueue {
 			time.Sleep(activity.Window)
@@ -144,7 +143,7 @@ func TestTopShowsQueues(t *testing.T) {
 }
 
 func TestTopSumsNodes(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		miss := read(0, 2e6)
 		miss.AddBlobs(1)
 		miss.Spent[optrace.Stores] = 60 * time.Millisecond
@@ -172,7 +171,7 @@ func TestTopSumsNodes(t *testing.T) {
 // TestRestorePoints restores points into a node that has recorded one. History must have only those of the
 // last hour that precede that point, whatever the clock said when they were saved.
 func TestRestorePoints(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		time.Sleep(historyStep)
 		own := n[0].Points()[0]
 		recent := Point{Time: own.Time.Add(-time.Minute)}
@@ -183,7 +182,7 @@ func TestRestorePoints(t *testing.T) {
 }
 
 func TestTopSumsUsers(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		as := func(uid uint32, x *optrace.Trace) *optrace.Trace {
 			x.SetUser(uid)
 			return x
@@ -202,7 +201,7 @@ func TestTopSumsUsers(t *testing.T) {
 }
 
 func TestEventsOutliveTheirNode(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		n[0].hang()
 		n[1].hang()
 		n[2].cfg.Logger.Warn("during a partition", event.Leader.Attr(), "group", 1)
@@ -233,17 +232,8 @@ func TestEventKeepers(t *testing.T) {
 	want(t, "after a failure", fmt.Sprint(m.keepers(1)), "[{n20 } {n04 } {n09 } {n14 }]")
 }
 
-func TestNoCallsBelowLevel5(t *testing.T) {
-	withCluster(t, cluster.Level4, func(t *testing.T, n []*testNode) {
-		n[1].cfg.Logger.Warn("local", event.Node.Attr())
-		time.Sleep(time.Second)
-		got, _ := n[0].Events(t.Context(), eventlog.Query{Limit: 10})
-		want(t, "events and missing nodes", [2]int{len(got.Events), len(got.Missing)}, [2]int{0, 2})
-	})
-}
-
 func TestSlowOpCauses(t *testing.T) {
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		n[2].disk.Begin(cluster.BlobKey{Group: 1, Blob: 5}) // hangs
 		run := func(phase optrace.Phase, blob cluster.BlobID, times int, text string) {
 			t.Helper()
@@ -271,7 +261,7 @@ func TestSlowOpCauses(t *testing.T) {
 }
 
 func TestHistoryIsBounded(t *testing.T) {
-	m, at := &Monitor{Recorder: activity.NewRecorder()}, time.Unix(1e9, 0)
+	m, at := &Monitor{Recorder: activity.NewRecorder(), cfg: Config{Queues: new(testNode).queues}}, time.Unix(1e9, 0)
 	for range 400 {
 		m.endWindow(at, at.Add(historyStep))
 		at = at.Add(historyStep)
@@ -283,7 +273,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 func TestFullTablesFitInReplies(t *testing.T) {
 	testtier.FullOnly(t)
-	withCluster(t, cluster.Level5, func(t *testing.T, n []*testNode) {
+	withCluster(t, func(t *testing.T, n []*testNode) {
 		for i := range 20_000 {
 			x := read(i, 1e14)
 			x.Written, x.Client = 1e14, netip.MustParseAddr(fmt.Sprintf("fd00:ffff:ffff:ffff:ffff:ffff:ffff:%x", 0x1000+i))

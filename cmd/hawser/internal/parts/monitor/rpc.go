@@ -10,12 +10,9 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/hook"
 )
-
-var featureRemoteQueries = fsm.Feature{Name: "queries of another node", Level: cluster.Level5}
 
 // callTimeout limits how long an unresponsive node delays a report.
 const callTimeout = 2 * time.Second
@@ -78,9 +75,6 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	if node.ID == m.cfg.Self {
 		return f.execute(m, q)
 	}
-	if err := featureRemoteQueries.Check(m.cfg.Catalog.Level()); err != nil {
-		return r, err
-	}
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
@@ -128,9 +122,6 @@ var healthMethod = newMethod("health", func(m *Monitor, q hook.Question) (hook.A
 
 // HealthPeers implements hook.AnnouncerConfig.Peers.
 func (m *Monitor) HealthPeers() (peers []hook.Peer) {
-	if featureRemoteQueries.Check(m.cfg.Catalog.Level()) != nil {
-		return nil
-	}
 	for _, node := range m.cfg.Catalog.Peers() {
 		ask := func(ctx context.Context, q hook.Question) (hook.Answer, error) {
 			return healthMethod.call(ctx, m, node, q)

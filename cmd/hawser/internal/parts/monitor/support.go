@@ -22,7 +22,7 @@ func (m *Monitor) localSupportFile(name string) (SupportFile, error) {
 	return SupportFile{compressed}, err
 }
 
-// SupportFile fetches a file from a node. It fails with ENOTSUP if that node's release has no such files.
+// SupportFile fetches a file from a node.
 func (m *Monitor) SupportFile(ctx context.Context, node, name string) (SupportFile, error) {
 	nodes := m.nodes()
 	i := slices.IndexFunc(nodes, func(n Node) bool { return string(n.ID) == node })

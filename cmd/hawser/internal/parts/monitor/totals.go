@@ -33,8 +33,6 @@ func (m *Monitor) shareTotals(ctx context.Context) {
 }
 
 func (m *Monitor) receiveTotals(r totalsReport) (struct{}, error) {
-	if m.cfg.Totals != nil {
-		m.cfg.Totals.Receive(string(r.Node), r.Uses)
-	}
+	m.cfg.Totals.Receive(string(r.Node), r.Uses)
 	return struct{}{}, nil
 }

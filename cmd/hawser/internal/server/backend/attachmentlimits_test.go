@@ -2,13 +2,11 @@ package backend
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -30,7 +28,7 @@ func (r inflatedRegistry) Get(dst, key []byte) ([]byte, bool) {
 
 // TestATokensPathsShareItsLimit nearly fills the share of one token, and leaves another's alone.
 func TestATokensPathsShareItsLimit(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "big", Paths: []string{"/main/a", "/main/b"}}), "")
 	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "small", Paths: []string{"/main/c"}}), "")
 	stored, err := n.RegistryAt(ctx)
@@ -51,17 +49,16 @@ func TestATokensPathsShareItsLimit(t *testing.T) {
 	}
 }
 
-// TestFullTableOfLevel6 fills the table as a driver does below level 7. Health must say so. After
-// the upgrade, further rules must leave the table alone, and attachments must empty it.
-func TestFullTableOfLevel6(t *testing.T) {
-	ctx, n := startMember(t, cluster.Level6)
+// TestTableFullOfClaims fills the table with the rules that the driver of release 0.3 has left. Health must
+// say so. Further rules must leave the table alone, and attachments must empty it.
+func TestTableFullOfClaims(t *testing.T) {
+	ctx, n := startMember(t)
 	const data = "/main/claims/a/data"
 	svc := &exportService{member: n}
 	svc.routed = &api.Endpoints{ExportRoot: svc.ExportRoot, IndexParents: svc.IndexParents}
 	for _, dir := range []string{"/main/claims", "/main/claims/a", data} {
 		wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir)}), "")
 	}
-	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "csi", Paths: []string{"/main/claims"}}), "")
 	options := strings.Repeat("rw,", 330) + "rw" // so that few rules fill the table
 	add := func(first, end int) error {
 		e := api.Export{Path: data}
@@ -86,12 +83,8 @@ func TestFullTableOfLevel6(t *testing.T) {
 	}
 	wantError(t, add(0, 520), "")
 	wantError(t, add(520, 530), "the limit is")
-	if err := attach(0); !errors.Is(err, cluster.ENOTSUP) {
-		t.Errorf("an attachment at level 6: got %v, want ENOTSUP", err)
-	}
 	want(520, true)
-	_, err := n.Upgrade().Finish(ctx)
-	wantError(t, err, "")
+	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "csi", Paths: []string{"/main/claims"}}), "")
 	wantError(t, add(520, 620), "")
 	want(520, true)
 	for i := range 5 {

@@ -8,28 +8,14 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/exports"
 )
 
-// Below feature level 7, the CSI driver admits a node with a rule in the export table, which does
-// not say whose address it has. Such a rule is taken to belong to the next node that is attached
+// The export table can still hold a rule with which the CSI driver of release 0.3 admitted a node. The
+// rule does not say whose address it has, so it is taken to belong to the next node that is attached
 // to that claim, or detached from it, with that address.
-
-// attachmentRegistry returns the current registry, or ENOTSUP if the cluster has no attachments
-// yet. A node of an older release gives the same error, and the driver then edits the table.
-func attachmentRegistry(ctx context.Context, m *member.Node) (registry.View, error) {
-	r, err := m.RegistryAt(ctx)
-	if err != nil {
-		return r, err
-	}
-	if err := registry.FeatureAttachments.Check(r.Level()); err != nil {
-		return r, cluster.ENOTSUP.Errorf("%v", err)
-	}
-	return r, nil
-}
 
 func attachedNode(n api.AttachedNode) (registry.AttachedNode, error) {
 	if !n.Address.IsValid() || n.Address.Zone() != "" || n.Name != "" && registry.CheckName(n.Name, registry.MaxAttachedName) != nil {
@@ -40,7 +26,7 @@ func attachedNode(n api.AttachedNode) (registry.AttachedNode, error) {
 
 // Attach exports a claim to a node. It returns when every server has the change.
 func (svc *exportService) Attach(ctx context.Context, req api.AttachRequest) error {
-	r, err := attachmentRegistry(ctx, svc.member)
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return err
 	}
@@ -134,7 +120,7 @@ func explainAttach(name string, err error) error {
 
 // Detach ends a node's access to a claim. It returns when no server admits the node any more.
 func (svc *exportService) Detach(ctx context.Context, req api.DetachRequest) error {
-	r, err := attachmentRegistry(ctx, svc.member)
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return err
 	}

@@ -11,20 +11,16 @@ import (
 	"unicode"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
-
-var featureBackups = fsm.Feature{Name: "backups", Level: cluster.Level5}
 
 // backupService starts and lists the jobs that write, read and maintain backups.
 type backupService struct {
@@ -42,17 +38,15 @@ const (
 func (svc *backupService) stores() backup.Stores {
 	return backup.Stores{
 		Node: svc.member.Self(), Cluster: svc.member.Obituary().Cluster, Remote: svc.remotes.Open, Directories: svc.directories,
-		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey, Level: svc.member.Level(), Recovered: svc.member.WasRecovered,
+		Keys: svc.remotes, RetainKey: svc.member.Secrets().RetainKey, Recovered: svc.member.WasRecovered,
 	}
 }
 
-// resolveLocation resolves a location, if the feature level allows backups.
+// resolveLocation checks the name of a location, and finds its remote or directory.
 func (svc *backupService) resolveLocation(ctx context.Context, name string) (l backup.Location, err error) {
 	switch _, err = svc.member.RegistryAt(ctx); {
 	case err != nil:
 		return l, err
-	case svc.member.Level() < featureBackups.Level:
-		return l, fsm.LevelError{Feature: featureBackups}
 	case len(name) > maxBackupLocation || strings.ContainsFunc(name, unicode.IsControl) || strings.ContainsRune(name, unicode.ReplacementChar):
 		return l, cluster.EINVAL.Errorf("a backup location must be printable UTF-8 of up to %d bytes", maxBackupLocation)
 	case path.IsAbs(name):
@@ -187,9 +181,6 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
 		return job, err
 	}
-	if err := inner.Feature.Check(svc.member.Level()); err != nil && requested.Junctions {
-		return job, err
-	}
 	when := backup.Now
 	if req.Full {
 		when = backup.NowFull
@@ -306,7 +297,7 @@ func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequ
 	if req.Settings != nil && req.Settings.Scope == "" {
 		return job, cluster.EINVAL.Errorf("the settings of a promotion need a scope")
 	}
-	settings, err := svc.settingsFor(req.Settings)
+	settings, err := settingsFor(req.Settings)
 	if err != nil {
 		return job, err
 	}
@@ -389,9 +380,6 @@ func addBackupStatus(s *api.Status, m *member.Node) {
 			if text := j.LagProblem(); text != "" {
 				s.Cluster.Report(problem.BackupLag.New(v.Name(), "%s", text))
 			}
-		}
-		if m.Level() < cluster.Level7 { // nobody could confirm a plain destination
-			continue
 		}
 		for _, location := range backup.UnintendedPlaintext(v.View()) {
 			s.Cluster.Report(problem.BackupPlain.New(v.Name(),

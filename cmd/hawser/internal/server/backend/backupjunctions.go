@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 // statuses describes the jobs of a volume, with the volumes that its scheduled backups omit.
@@ -26,7 +25,7 @@ func (svc *backupService) statuses(v *member.Volume) []api.BackupJob {
 func (svc *backupService) IncludeInBackup(ctx context.Context, req backup.Inclusion) error {
 	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(req.Options.Check(), volumeErr, err, inner.Feature.Check(svc.member.Level())); err != nil {
+	if err = cmp.Or(req.Options.Check(), volumeErr, err); err != nil {
 		return err
 	}
 	if v.Info.ID != req.VolumeID {

@@ -6,10 +6,10 @@ import (
 	"path"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -22,19 +22,15 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 	switch {
 	case err != nil:
 		return job, err
-	case (req.Partial || req.Source != nil) && svc.member.Level() < cluster.Level6:
-		return job, fsm.LevelError{Feature: fsm.Feature{Name: "restores of parts of a backup", Level: cluster.Level6}}
 	case req.Settings != nil && req.Source != nil, req.Settings != nil && req.Follow && req.Settings.Scope != backup.OnlyClasses:
 		return job, cluster.EINVAL.Errorf("settings are restored only with a whole volume that follows no backups")
-	case req.Settings != nil && svc.member.Level() < backup.FeatureSettings.Level:
-		return job, fsm.LevelError{Feature: backup.FeatureSettings}
 	case req.Source != nil:
 		return svc.extractBackup(ctx, r, req)
 	}
 	if _, rest := splitVolume(req.Volume); rest != "" {
 		return job, cluster.EINVAL.Errorf("%q is not a volume: to restore one file or tree there, name it with --path", req.Volume)
 	}
-	settings, err := svc.settingsFor(req.Settings)
+	settings, err := settingsFor(req.Settings)
 	if err != nil {
 		return job, err
 	}
@@ -57,17 +53,16 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 }
 
 // settingsFor checks the settings that a request asks for. In place of nil, it returns those that every volume gets.
-func (svc *backupService) settingsFor(asked *backup.SettingsRequest) (*backup.SettingsRequest, error) {
-	levelErr := backup.FeatureVolumeSettings.Check(svc.member.Level())
+func settingsFor(asked *backup.SettingsRequest) (*backup.SettingsRequest, error) {
 	switch {
-	case asked == nil && levelErr == nil:
+	case asked == nil:
 		return &backup.SettingsRequest{Scope: backup.OnlyClasses}, nil
-	case asked == nil, asked.Scope == "" && !asked.KeepClass:
+	case asked.Scope == "" && !asked.KeepClass:
 		return asked, nil
 	case asked.Scope != backup.OnlyClasses && asked.Scope != backup.AllSettings:
 		return nil, cluster.EINVAL.Errorf("unknown scope of settings %q: use %s or %s", asked.Scope, backup.OnlyClasses, backup.AllSettings)
 	}
-	return asked, levelErr
+	return asked, nil
 }
 
 func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repository, req api.BackupRequest) (job api.BackupJob, _ error) {
@@ -88,7 +83,7 @@ func (svc *backupService) extractBackup(ctx context.Context, r *backup.Repositor
 	if dir.Type != cluster.TypeDirectory {
 		return job, cluster.ENOTDIR.Errorf("%q is not a directory", path.Dir(target))
 	}
-	if err := keepRestores(ctx, svc.member, v); err != nil {
+	if err := lifecycle.KeepRestores(ctx, v); err != nil {
 		return job, err
 	}
 	return r.Extract(ctx, v, req.Options, req.Source.Exact(), dir.Ino, target)

@@ -21,8 +21,6 @@ type catalog struct {
 	finder *pathfind.Finder
 }
 
-func (c catalog) Level() cluster.Level { return c.member.Level() }
-
 func (c catalog) Peers() (peers []monitor.Node) {
 	r, err := c.member.Registry()
 	if err != nil {

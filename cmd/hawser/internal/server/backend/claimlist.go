@@ -29,7 +29,7 @@ func (svc *claimService) ClaimPaths(ctx context.Context) ([]string, error) {
 // limit of 0 leaves the size of the page to the server.
 func (svc *claimService) Claims(ctx context.Context, root string, after uint64, limit int) (api.ClaimPage, error) {
 	page := api.ClaimPage{Claims: []api.Claim{}}
-	r, err := attachmentRegistry(ctx, svc.member)
+	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
 		return page, err
 	}

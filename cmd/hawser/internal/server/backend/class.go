@@ -69,11 +69,6 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	if err := svc.placement.check(c); err != nil {
 		return class, err
 	}
-	if c.Unit != a.Class.Unit {
-		if err := svc.placement.waitForStripeSupport(ctx, c); err != nil {
-			return class, err
-		}
-	}
 	if err := v.SetClass(ctx, a.Ino, c); err != nil {
 		return class, err
 	}
@@ -141,10 +136,7 @@ func (svc *classService) CheckClass(ctx context.Context, class api.Class) (api.C
 		}
 	}
 	check := api.ClassCheck{Class: svc.describeClass("", c)}
-	if err = svc.placement.check(c); err == nil {
-		err = svc.placement.waitForStripeSupport(ctx, c)
-	}
-	if err != nil {
+	if err := svc.placement.check(c); err != nil {
 		check.Problem = err.Error()
 	}
 	return check, nil

@@ -22,7 +22,7 @@ func (svc *backupService) CreateClusterBackup(ctx context.Context, req api.Creat
 	change := optionChange(req)
 	change(&requested)
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(requested.Check(), err, registry.FeatureClusterBackups.Check(svc.member.Level())); err != nil {
+	if err = cmp.Or(requested.Check(), err); err != nil {
 		return job, err
 	}
 	if req.Junctions != nil && !*req.Junctions {
@@ -146,10 +146,6 @@ func (b *Backend) ClusterBackups(dump DumpFunc, log *slog.Logger) *backup.Cluste
 // describeSettings returns the cluster's configuration without its remotes and keys.
 func (svc *backupService) describeSettings(ctx context.Context, dump DumpFunc) (c backup.Configuration, err error) {
 	client := &api.Client{Endpoints: *svc.routed}
-	if svc.member.Level() < backup.FeatureSettings.Level {
-		c.Dump, c.Omissions, err = dump(ctx, client, nil)
-		return c, err
-	}
 	before, err := svc.member.Exports().Latest(ctx)
 	if err != nil {
 		return c, err

@@ -20,7 +20,7 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 		return out, cluster.EINVAL.Errorf("--follow and --path concern one volume: use them with its own destination, which `hawser backup list DEST --junctions` shows")
 	}
 	repo, err := svc.repository(ctx, req.Location)
-	if err = cmp.Or(req.Check(), registry.FeatureClusterBackups.Check(svc.member.Level()), err); err != nil {
+	if err = cmp.Or(req.Check(), err); err != nil {
 		return out, err
 	}
 	if err := repo.CheckKey(req.Key); err != nil {
@@ -34,10 +34,6 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 	progress, saved, err := repo.PlanClusterRestore(ctx, r, req.Backup)
 	if err != nil {
 		return out, err
-	}
-	levelErr := backup.FeatureSettings.Check(svc.member.Level())
-	if levelErr != nil && len(saved.InVolumes) > 0 {
-		return out, levelErr
 	}
 	if old.Repository != progress.Repository || progress.Stage < old.Stage {
 		if err := svc.closeUnusedCluster(ctx, r); err != nil {
@@ -60,7 +56,7 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 	out = api.ClusterRestore{
 		Progress: progress, Backup: saved.Backup, Encrypted: repo.KeyName() != "", Volumes: saved.Volumes, Dump: saved.Dump,
 		Remotes: map[string]string{}, Notices: saved.Omissions,
-		Facts: saved.Facts, WithSettings: levelErr == nil, WasPaused: saved.DeletionsPaused,
+		Facts: saved.Facts, WithSettings: true, WasPaused: saved.DeletionsPaused,
 	}
 	for _, remote := range saved.Remotes {
 		if err := svc.restoreRemote(ctx, remote, &out); err != nil {
@@ -163,11 +159,10 @@ func (svc *backupService) restoreRemote(ctx context.Context, saved backup.SavedR
 		remote, err = svc.routed.AddRemote(ctx, api.RemoteRequest{
 			Name: saved.Name, URL: saved.URL, Endpoint: &saved.Endpoint, Region: &saved.Region, CA: &saved.CA, VirtualHost: &saved.VirtualHost,
 			OpaqueETags: &saved.OpaqueETags, Rate: &saved.Rate, Key: keyName, NoCheck: true,
-			Keys: (*api.RemoteKeys)(cmp.Or(saved.Credentials, &backup.SavedCredentials{})),
-			// An earlier release refuses these fields, even if they are empty.
-			Proxy: unlessEmpty(saved.Proxy), ProxyLoginFile: unlessEmpty(saved.ProxyLoginFile),
-			CredentialsFile: unlessEmpty(saved.CredentialsFile), Profile: unlessEmpty(saved.Profile),
-			TokenService: unlessEmpty(saved.TokenService), Role: unlessEmpty(saved.Role), IdentityFile: unlessEmpty(saved.IdentityFile),
+			Keys:  (*api.RemoteKeys)(cmp.Or(saved.Credentials, &backup.SavedCredentials{})),
+			Proxy: &saved.Proxy, ProxyLoginFile: &saved.ProxyLoginFile,
+			CredentialsFile: &saved.CredentialsFile, Profile: &saved.Profile,
+			TokenService: &saved.TokenService, Role: &saved.Role, IdentityFile: &saved.IdentityFile,
 		})
 	}
 	switch {
@@ -182,11 +177,4 @@ func (svc *backupService) restoreRemote(ctx context.Context, saved backup.SavedR
 		out.Remotes[saved.Name] = remote.Name
 	}
 	return nil
-}
-
-func unlessEmpty(text string) *string {
-	if text == "" {
-		return nil
-	}
-	return &text
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // startMember starts a cluster of one node, without stores or background jobs.
-func startMember(t *testing.T, level cluster.Level) (context.Context, *member.Node) {
+func startMember(t *testing.T) (context.Context, *member.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
 	t.Cleanup(cancel)
 	log := slog.New(slog.DiscardHandler)
@@ -33,7 +33,7 @@ func startMember(t *testing.T, level cluster.Level) (context.Context, *member.No
 	}
 	t.Cleanup(func() { _ = ep.Close() })
 	n, err := member.Start(member.Config{
-		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles, InitialLevel: level,
+		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles,
 		Stores:           func() []member.StoreReport { return nil },
 		HeartbeatTimeout: 100 * time.Millisecond, DownAfter: time.Minute, FenceAfter: time.Hour, DiskTimeout: time.Hour, Logger: log,
 	})
@@ -47,25 +47,8 @@ func startMember(t *testing.T, level cluster.Level) (context.Context, *member.No
 	return ctx, n
 }
 
-func TestSealNeedsLevel3(t *testing.T) {
-	ctx, n := startMember(t, cluster.Level2)
-	b := &datasetService{member: n}
-	if _, err := b.Seal(ctx, "/main"); err == nil || !strings.Contains(err.Error(), "need feature level 3") {
-		t.Errorf("seal at level 2: got %v, want a refusal that names level 3", err)
-	}
-	if d, err := b.Dataset(ctx, "/main"); err != nil || d.State != api.DatasetWritable {
-		t.Errorf("after the refusal: got %+v, %v; want writable", d, err)
-	}
-	if _, err := n.Upgrade().Finish(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if d, err := b.Seal(ctx, "/main"); err != nil || d.State != api.DatasetSealing {
-		t.Errorf("after the upgrade: got %+v, %v; want sealing", d, err)
-	}
-}
-
 func TestUnsealPostponesDeletions(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	datasets, v := &datasetService{member: n}, n.Volumes()[0]
 	wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/d")}), "")
 	wantError(t, lifecycle.Set(ctx, v, lifecycle.Spec{Match: "*", DeleteAfter: time.Hour}), "")
@@ -87,7 +70,7 @@ func TestUnsealPostponesDeletions(t *testing.T) {
 }
 
 func TestCancelImportPostponesDeletions(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	datasets, v := &datasetService{member: n}, n.Volumes()[0]
 	root, err := importer.MakeRoot(ctx, v, "d")
 	wantError(t, err, "")
@@ -108,7 +91,7 @@ func TestCancelImportPostponesDeletions(t *testing.T) {
 }
 
 func TestWaitingSealIsAProblem(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	v, open := n.Volumes()[0], volume.State{Other: volume.StateID{1}, Client: 0xabc, Access: volume.ShareWrite}
 	wantError(t, v.Commit(ctx, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: &open}), "")
 	d, err := (&datasetService{member: n}).Seal(ctx, "/main")

@@ -29,7 +29,7 @@ func (svc *datasetService) beginImport(ctx context.Context, name string, req api
 	if err != nil {
 		return err
 	}
-	r, prefix, err := svc.remotes.Resolve(req.Source) // a remote implies cluster.Level5
+	r, prefix, err := svc.remotes.Resolve(req.Source)
 	if err != nil {
 		return err
 	}

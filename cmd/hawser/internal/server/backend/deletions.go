@@ -84,7 +84,7 @@ func (svc *deletionService) ChangeDeletions(ctx context.Context, req api.Deletio
 			continue
 		}
 		if change == volume.GuardConfirm {
-			err = safety.Confirm(ctx, v, svc.member.Level(), job)
+			err = safety.Confirm(ctx, v, job)
 		} else {
 			err = safety.Change(ctx, v, job.JobKey, job.Title, change)
 		}

@@ -59,7 +59,7 @@ func fullTableProblems(t *exports.Table) []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{problem.Exports.New("", "the exports take %d of %d bytes, so new ones fail: use networks or netgroups; "+
-		"Kubernetes claims leave the table after `hawser upgrade finish` and an upgrade of the CSI driver", size, registry.MaxExportBytes)}
+		"a Kubernetes claim leaves the table when it is next attached or detached", size, registry.MaxExportBytes)}
 }
 
 // currentExports returns the exports that this node has loaded.
@@ -206,7 +206,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 	}
 	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
 	var roots []string
-	if req.Action == api.ExportAdd && registry.FeatureAttachments.Check(r.Level()) == nil {
+	if req.Action == api.ExportAdd {
 		roots = tokenPaths(r)
 	}
 	edit := splitEdit(stored, next, attached, roots)
@@ -226,7 +226,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 // commitEdit detaches last, so that a rule that moves into the table applies throughout.
 func (svc *exportService) commitEdit(ctx context.Context, r registry.View, old *exports.Table, edit exportEdit) (unconfirmed []cluster.NodeID, err error) {
 	for _, e := range edit.table.Exports {
-		if e.Dir.Ino > cluster.RootIno && gainsClients(old, e) && svc.member.Level() >= cluster.Level6 {
+		if e.Dir.Ino > cluster.RootIno && gainsClients(old, e) {
 			if err := svc.routed.IndexParents(ctx, e.Path); err != nil {
 				return nil, fmt.Errorf("failed to index the volume of %s, so the exports are unchanged; repeat the command to continue: %w",
 					bytename.Path(e.Path).Word(), err)
@@ -262,7 +262,7 @@ func (svc *exportService) IndexParents(ctx context.Context, name string) error {
 
 // IndexNames is IndexParents for the access log, which needs only a part of the index.
 func (svc *exportService) IndexNames(ctx context.Context, name string) error {
-	return svc.index(ctx, name, volume.IndexParents{NamesOnly: svc.member.Level() >= cluster.Level8})
+	return svc.index(ctx, name, volume.IndexParents{NamesOnly: true})
 }
 
 func (svc *exportService) index(ctx context.Context, name string, step volume.IndexParents) error {

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
@@ -21,13 +19,6 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
-)
-
-var (
-	featureLifecycle     = fsm.Feature{Name: "lifecycle rules", Level: cluster.Level5}
-	featurePurges        = fsm.Feature{Name: "purge rules", Level: cluster.Level6}
-	featureRuleWildcards = fsm.Feature{Name: "wildcards in the path of a rule", Level: cluster.Level6}
-	featureRuleSets      = fsm.Feature{Name: "patterns with [!...] or character classes", Level: cluster.Level7}
 )
 
 // lifecycleService validates, previews and stores lifecycle rules.
@@ -110,9 +101,7 @@ func (svc *lifecycleService) SetLifecycleRule(ctx context.Context, r api.Lifecyc
 	if !r.Confirmed {
 		return describeRule(v, spec), lifecycle.SetWithGrace(ctx, v, spec, timeOf(v.Now()))
 	}
-	if svc.member.Level() >= volume.FeatureLargeUnits.Level {
-		spec.Consented = v.Now()
-	}
+	spec.Consented = v.Now()
 	return describeRule(v, spec), lifecycle.Set(ctx, v, spec)
 }
 
@@ -161,15 +150,6 @@ func (svc *lifecycleService) resolveRule(ctx context.Context, r api.LifecycleRul
 		return spec, cluster.EINVAL.Errorf("%w", err)
 	}
 	if _, err := svc.member.RegistryAt(ctx); err != nil {
-		return spec, err
-	}
-	if err := featureLifecycle.Check(svc.member.Level()); err != nil {
-		return spec, err
-	}
-	if err := featurePurges.Check(svc.member.Level()); err != nil && r.Purges() {
-		return spec, err
-	}
-	if err := volume.FeatureSafetyNet.Check(svc.member.Level()); err != nil && r.Safety() != (safety.Settings{}) {
 		return spec, err
 	}
 	if r.Remote != "" {
@@ -249,10 +229,6 @@ func (svc *lifecycleService) ruleVolume(ctx context.Context, name string, spec *
 		return nil, err
 	case a.Type != cluster.TypeDirectory:
 		return nil, cluster.ENOTDIR.Errorf("%q is not a directory", name)
-	case spec.Glob && svc.member.Level() < featureRuleWildcards.Level:
-		return nil, fsm.LevelError{Feature: featureRuleWildcards}
-	case !spec.Portable() && svc.member.Level() < featureRuleSets.Level:
-		return nil, fsm.LevelError{Feature: featureRuleSets}
 	}
 	return v, svc.checkMoves(*spec, a.Class)
 }
@@ -267,14 +243,6 @@ func (svc *lifecycleService) checkMoves(spec lifecycle.Spec, from cluster.Class)
 		}
 	}
 	return nil
-}
-
-// keepRestores precedes a restore into a volume, so that rules still recognize the entries of earlier ones.
-func keepRestores(ctx context.Context, m *member.Node, v *member.Volume) error {
-	if m.Level() < volume.FeatureSafetyNet.Level {
-		return nil
-	}
-	return lifecycle.KeepRestores(ctx, v)
 }
 
 // lifecycleUsers describes the rules of a volume that use a remote.

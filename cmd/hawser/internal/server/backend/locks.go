@@ -12,7 +12,6 @@ import (
 	"strconv"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -25,8 +24,6 @@ import (
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
-
-var featureLockBreaks = fsm.Feature{Name: "requests to break locks", Level: cluster.Level3}
 
 // lockService lists and breaks the clients' locks.
 type lockService struct {
@@ -189,13 +186,10 @@ func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.L
 		return holder, cluster.EINVAL.Errorf("%q is not a client id: use the CLIENT column of `hawser locks list`", id)
 	}
 	clients, err := svc.clientRecords(ctx)
-	front := svc.frontEnd()
-	switch {
-	case err != nil:
+	if err != nil {
 		return holder, err
-	case svc.member.Level() < featureLockBreaks.Level:
-		return holder, fsm.LevelError{Feature: featureLockBreaks}
 	}
+	front := svc.frontEnd()
 	owners := map[uint64][]byte{}
 	for _, v := range liveVolumes(svc.member) {
 		if err := v.Sync(ctx); err != nil {

@@ -41,7 +41,7 @@ func (svc *maintenanceService) checkOutage(d time.Duration) error {
 	case d < time.Second || d > maxOutage:
 		return cluster.EINVAL.Errorf("the duration is %v: it must be between 1s and 30 days", d)
 	}
-	return registry.FeatureMaintenance.Check(svc.member.Level())
+	return nil
 }
 
 // BeginMaintenance takes a node, or all nodes of a rack, out of service for a time. Unless req.Force

@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -54,15 +53,6 @@ func (svc *migrationService) withPass(
 	if err := cmp.Or(checkMigration(name, &req), req.Check()); err != nil {
 		return err
 	}
-	if svc.member.Level() < cluster.Level6 {
-		return fsm.LevelError{Feature: fsm.Feature{Name: "migrations", Level: cluster.Level6}}
-	}
-	if req.MapsIDs() && svc.member.Level() < cluster.Level7 {
-		return fsm.LevelError{Feature: fsm.Feature{Name: "--map-users and --map-groups", Level: cluster.Level7}}
-	}
-	if err := migrate.FeatureChangeLists.Check(svc.member.Level()); req.FilesFrom && err != nil {
-		return err
-	}
 	vol, rest := splitVolume(name)
 	v, _, err := Lookup(ctx, svc.member, "/"+vol)
 	if err != nil {
@@ -76,7 +66,7 @@ func (svc *migrationService) withPass(
 	if err := spec.InheritIDMaps(last.IDMaps); err != nil {
 		return err
 	}
-	if err := spec.ChoosePatterns(svc.member.Level(), &last.Spec); err != nil {
+	if err := spec.UseRsyncPatterns(&last.Spec); err != nil {
 		return err
 	}
 	if err := last.CheckList(&spec); err != nil {

@@ -7,23 +7,19 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
-// deletionSettings returns how a pass uses the safety net. Below the net's feature level, it deletes permanently.
+// deletionSettings returns how a pass uses the safety net.
 func (svc *migrationService) deletionSettings(req *api.MigrationRequest) (s safety.Settings, _ error) {
 	chosen := req.Trash != nil || req.Brake != 0
-	missing := volume.FeatureSafetyNet.Check(svc.member.Level())
 	switch {
 	case chosen && !req.Delete:
 		return s, cluster.EINVAL.Errorf("--trash and --brake are for a pass with --delete")
-	case chosen && missing != nil:
-		return s, missing
-	case !req.Delete, missing != nil:
+	case !req.Delete:
 		return s, nil
 	}
 	s = safety.Settings{Trash: svc.keep.Truncate(time.Second), Brake: req.Brake}

@@ -124,9 +124,6 @@ func (svc *moveService) warnings(ctx context.Context, r registry.View, v *member
 	to, _ := r.Pool(pool)
 	location := failover.LocatePool(r, pool)
 	remount := "remount " + strings.Join(location.Sources("/"+info.Name), " or ")
-	if svc.member.Level() < cluster.Level7 {
-		add("a Linux NFSv4 client that has reads or writes queued at the switch can hang or crash, and must then %s: run `hawser upgrade finish` first", remount)
-	}
 	if mounts := svc.member.UnrelayedMounts(r, info); mounts != "" {
 		add("the move would have to wait, because %s", mounts)
 	}

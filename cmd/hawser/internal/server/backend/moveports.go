@@ -15,8 +15,8 @@ import (
 )
 
 // Linux follows a volume from an unprivileged port, and its mount fails permanently if the server
-// refuses that. Under the export option secure, only a session gets it admitted, and only from
-// cluster.Level7 on. NFSv4.0 has no sessions.
+// refuses that. Under the export option secure, only a session gets it admitted.
+// NFSv4.0 has no sessions.
 
 // A portCheck says what the option secure means for a move.
 type portCheck struct {
@@ -46,9 +46,6 @@ func (svc *moveService) checkPorts(ctx context.Context, v registry.Volume) (port
 		option += fmt.Sprintf(" and %d more", len(paths)-1)
 	}
 	const remedy = "unmount the volume on those clients and pass --force"
-	if svc.member.Level() < cluster.Level7 {
-		return portCheck{"Linux clients cannot follow the volume under " + option + " until you run `hawser upgrade finish`: do that, or " + remedy, true}, nil
-	}
 	warning := "Linux NFSv4.0 clients cannot follow the volume under " + option + ", and their mounts would fail"
 	hosts, err := svc.refusedHosts(ctx, v40Hosts(r, v.Pool), paths)
 	if err != nil || len(hosts) == 0 {

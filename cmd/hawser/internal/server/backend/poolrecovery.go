@@ -99,9 +99,6 @@ func (svc *poolService) planRecovery(ctx context.Context, req api.PoolRecoveryRe
 	if err != nil {
 		return nil, fmt.Errorf("group 0 must have a quorum: start its voters, or if they are gone, use `hawser cluster recover`: %w", err)
 	}
-	if err := registry.FeatureRecoveries.Check(r.Level()); err != nil {
-		return nil, err
-	}
 	if _, ok := r.Pool(pool); !ok {
 		return nil, cluster.ENOENT.Errorf("there is no pool %s: `hawser pool list` lists them", registry.PoolTitle(pool))
 	}

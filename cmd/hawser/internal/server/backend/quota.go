@@ -159,8 +159,6 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 		err = cluster.EINVAL.Errorf("a quota on %s would nest more than %d quotas: remove one above or below it (see `hawser quota list`)", ref.path, maxQuotaNesting)
 	case req.Kind.IsDefault():
 		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
-	case svc.member.Level() < cluster.Level5:
-		err = ref.volume.SetQuota(ctx, ref.target, limits)
 	default:
 		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
 	}
@@ -176,7 +174,7 @@ func (svc *quotaService) RemoveQuota(ctx context.Context, req api.QuotaRequest) 
 	if err != nil {
 		return err
 	}
-	q, err := ref.get() // no quota exists below feature level 4
+	q, err := ref.get()
 	switch {
 	case err != nil:
 		return err

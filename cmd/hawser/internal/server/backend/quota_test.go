@@ -10,7 +10,7 @@ import (
 )
 
 func TestQuotaNestingIsBounded(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	quotas, dir := &quotaService{member: n}, "/main"
 	for range maxQuotaNesting {
 		wantError(t, errOf(quotas.SetQuota(ctx, api.QuotaRequest{Path: dir})), "")
@@ -22,16 +22,15 @@ func TestQuotaNestingIsBounded(t *testing.T) {
 	wantError(t, errOf(quotas.SetQuota(ctx, api.QuotaRequest{Path: dir})), "")
 }
 
-func TestDefaultQuotaNeedsLevel7(t *testing.T) {
-	ctx, n := startMember(t, cluster.Level6)
-	quotas, req := &quotaService{member: n}, api.QuotaRequest{Path: "/main", Kind: api.QuotaEachUser, Files: new(uint64(1))}
-	wantError(t, errOf(quotas.SetQuota(ctx, req)), "need feature level 7")
-	wantError(t, quotas.RemoveQuota(ctx, req), "has no each-user quota")
+func TestRemoveMissingDefaultQuota(t *testing.T) {
+	ctx, n := startMember(t)
+	err := (&quotaService{member: n}).RemoveQuota(ctx, api.QuotaRequest{Path: "/main", Kind: api.QuotaEachUser})
+	wantError(t, err, "has no each-user quota")
 }
 
 // TestDefaultQuotaRequests checks what is refused, and how a default and those under it are listed.
 func TestDefaultQuotaRequests(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	quotas, one, hour := &quotaService{member: n}, new(uint64(1)), new(time.Hour)
 	for _, dir := range []string{"/main/a", "/main/b"} {
 		req := api.DirectoryRequest{FilePath: api.NewFilePath(dir), Mode: 0o700, UID: 7}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -79,10 +78,7 @@ func (svc *remoteService) AddRemote(ctx context.Context, req api.RemoteRequest) 
 	if err != nil {
 		return api.Remote{}, err
 	}
-	if old, _ := v.Remote(r.ID); old.Reserved() && v.Level() < cluster.Level6 {
-		return api.Remote{}, fsm.LevelError{Feature: fsm.Feature{Name: "remotes that a recovery has lost", Level: cluster.Level6}}
-	}
-	if err := svc.checkAccess(r.Access); err != nil {
+	if err := checkAccess(r.Access); err != nil {
 		return api.Remote{}, err
 	}
 	return svc.saveRemote(ctx, r, req)
@@ -150,17 +146,14 @@ func applyAccess(r *registry.Remote, req api.RemoteRequest) {
 	setIfGiven(&a.ProxyLoginFile, req.ProxyLoginFile)
 }
 
-// checkAccess refuses the settings that the cluster's level or a node could not use.
-func (svc *remoteService) checkAccess(a registry.RemoteAccess) error {
-	if a == (registry.RemoteAccess{}) {
-		return nil
-	}
+// checkAccess refuses the settings that a node could not use.
+func checkAccess(a registry.RemoteAccess) error {
 	for _, file := range []string{a.ProxyLoginFile, a.CredentialsFile, a.IdentityFile} {
 		if file != "" && !filepath.IsAbs(file) { // not quoted: it may be the secret itself
 			return cluster.EINVAL.Errorf("a file that every node reads needs its full path")
 		}
 	}
-	return registry.FeatureRemoteAccess.Check(svc.member.Level())
+	return nil
 }
 
 func setIfGiven[T any](field, value *T) {
@@ -180,7 +173,7 @@ func (svc *remoteService) SetRemote(ctx context.Context, req api.RemoteRequest) 
 	}
 	endpoint := r.Endpoint
 	applyRemoteRequest(&r, req)
-	if err := svc.checkAccess(r.Access); err != nil {
+	if err := checkAccess(r.Access); err != nil {
 		return api.Remote{}, err
 	}
 	if r.Endpoint != endpoint && !req.NoCheck {

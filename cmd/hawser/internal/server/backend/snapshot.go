@@ -146,9 +146,6 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 		return api.SnapshotSchedule{}, err
 	}
 	include := req.Junctions != nil && *req.Junctions
-	if err := inner.Feature.Check(svc.member.Level()); err != nil && (include || req.AtLeast) {
-		return api.SnapshotSchedule{}, err
-	}
 	old := v.View().SnapshotSchedule()
 	current := api.VolumeSnapshots{Schedule: api.SnapshotSchedule(old)}
 	for _, s := range v.View().Snapshots() {
@@ -163,16 +160,13 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	}
 	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
 	var c fsm.Body = swap
-	switch level := svc.member.Level(); {
-	case level < cluster.Level5:
-		c = volume.SetSnapshotSchedule{Schedule: swap.New}
-	case level < cluster.Level6:
+	switch {
 	case req.SkipsGrace():
 		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap}
 	case len(current.Displaced(next)) > 0:
 		c = volume.ChangeSnapshotSchedule{SwapSnapshotSchedule: swap, Grace: cluster.Time(durable.GracePeriod)}
 	}
-	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) && !errors.As(err, new(fsm.LevelError)) {
+	if err = v.Commit(ctx, c); errors.Is(err, cluster.EINVAL) {
 		err = cluster.EINVAL.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 	}
 	switch {

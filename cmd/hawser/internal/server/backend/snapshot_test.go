@@ -27,23 +27,9 @@ var (
 	someRestore  = api.RestoreRequest{Snapshot: "s", Source: api.NewFilePath("/main"), Destination: api.NewFilePath("/main/back")}
 )
 
-func TestSnapshotsNeedLevel4(t *testing.T) {
-	ctx, n := startMember(t, cluster.Level3)
-	b := &snapshotService{member: n}
-	for _, err := range []error{
-		errOf(b.CreateSnapshot(ctx, someSnapshot)),
-		errOf(b.ScheduleSnapshots(ctx, api.ScheduleRequest{Volume: "main"})),
-		errOf((&quotaService{member: n}).SetQuota(ctx, api.QuotaRequest{Path: "/main", Kind: api.QuotaTree})),
-	} {
-		wantError(t, err, "need feature level 4: upgrade every node")
-	}
-	wantError(t, errOf(n.Upgrade().Finish(ctx)), "")
-	wantError(t, errOf(b.CreateSnapshot(ctx, someSnapshot)), "")
-}
-
 func TestCancelRestore(t *testing.T) {
 	testtier.FullOnly(t)
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	b := &snapshotService{member: n}
 	wantError(t, errOf(b.CreateSnapshot(ctx, someSnapshot)), "")
 	begun, err := b.BeginRestore(ctx, someRestore)
@@ -60,7 +46,7 @@ func TestCancelRestore(t *testing.T) {
 
 func TestConcurrentPartialUpdates(t *testing.T) {
 	testtier.FullOnly(t)
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	b, v := &snapshotService{member: n}, n.Volumes()[0].View()
 	for keep := uint16(1); keep <= 10; keep++ {
 		limit := uint64(keep)

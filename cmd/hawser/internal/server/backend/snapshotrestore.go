@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
@@ -58,7 +59,7 @@ func (svc *snapshotService) BeginRestore(ctx context.Context, req api.RestoreReq
 	if err != nil {
 		return api.Restore{}, err
 	}
-	if err := keepRestores(ctx, svc.member, v); err != nil {
+	if err := lifecycle.KeepRestores(ctx, v); err != nil {
 		return api.Restore{}, err
 	}
 	id, err := v.BeginRestore(ctx, c)

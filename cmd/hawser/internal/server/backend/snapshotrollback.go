@@ -6,13 +6,10 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 )
-
-var featureRollbacks = fsm.Feature{Name: "rollbacks", Level: cluster.Level6}
 
 // rollbackService returns directories to their state in a snapshot.
 type rollbackService struct {
@@ -67,8 +64,6 @@ func (svc *rollbackService) rollbackTarget(ctx context.Context, req api.Rollback
 	switch {
 	case err != nil:
 		return nil, t, err
-	case svc.member.Level() < featureRollbacks.Level:
-		return nil, t, fsm.LevelError{Feature: featureRollbacks}
 	case dir.Type != cluster.TypeDirectory:
 		return nil, t, cluster.ENOTDIR.Errorf("%q is not a directory: copy a single file from .snapshot, or use `hawser snapshot restore`", t.Path)
 	}

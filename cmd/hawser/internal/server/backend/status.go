@@ -81,46 +81,16 @@ func (svc *statusService) current() api.Status {
 	}
 	svc.addFrontEndStatus(&s)
 	s.Risks = append(s.Risks, svc.member.UncheckedAddresses()...)
-	excuseMissingVoters(&s, svc.member.Level())
 	if svc.diagnose != nil {
 		svc.diagnose(&s, currentExports(svc.member))
 	}
-	svc.addSpareStatus(&s)
+	c.Report(replication.SpareProblems(svc.jobs.Repairs.Volumes(), svc.space.Marks())...)
 	for _, p := range c.Details {
 		if p.Kind == problem.WritesBlocked {
 			s.WritesBlocked = append(s.WritesBlocked, p.Subject)
 		}
 	}
 	return s
-}
-
-// addSpareStatus reports a lack of space for repairs. During an upgrade that is only a risk, because the
-// procedure waits until all is well, and an older `cluster restart` does not know that the problem is harmless.
-func (svc *statusService) addSpareStatus(s *api.Status) {
-	problems := replication.SpareProblems(svc.jobs.Repairs.Volumes(), svc.space.Marks())
-	if svc.member.Level() < cluster.Level9 {
-		s.Risks = append(s.Risks, problems.Texts()...)
-		return
-	}
-	s.Cluster.Report(problems...)
-}
-
-// excuseMissingVoters makes a lack of voters a risk until the upgrade is finished, because the procedure waits
-// until all is well, and an older `cluster restart` does not know that the problem is harmless.
-func excuseMissingVoters(s *api.Status, level cluster.Level) {
-	if level >= cluster.Level10 {
-		return
-	}
-	var problems problem.List
-	for _, p := range s.Cluster.Details {
-		if p.Kind == problem.VotersMissing {
-			s.Risks = append(s.Risks, p.Text)
-		} else {
-			problems = append(problems, p)
-		}
-	}
-	s.Cluster.Details, s.Cluster.Problems = nil, []string{}
-	s.Cluster.Report(problems...)
 }
 
 // excuseFullStores withdraws the calls to delete files while all writes that lack space will get it.

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
-// applyTier sets the cold tier of c. No remote exists below the feature level that this needs.
+// applyTier sets the cold tier of c.
 func (svc *classService) applyTier(ctx context.Context, t api.Tier, c *cluster.Class) error {
 	switch t.Remote {
 	case "":

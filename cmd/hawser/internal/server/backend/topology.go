@@ -24,7 +24,7 @@ type topology struct {
 // Layout implements api.Topology.
 func (t topology) Layout(ctx context.Context, fresh bool) (api.Layout, error) {
 	r, err := t.member.Registry()
-	if err == nil && fresh && r.Level() >= registry.FeaturePools.Level { // before that, there is no pool or junction to learn of
+	if err == nil && fresh {
 		r, err = t.member.RegistryAt(ctx)
 	}
 	if err != nil {

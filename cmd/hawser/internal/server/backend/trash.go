@@ -238,10 +238,9 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	if req.To == nil && c.Dir != 0 && c.Dir != r.Dir() { // the tree may rely on the permissions of its directory
 		return api.Removal{}, cluster.ECONFLICT.Errorf("%q is not the directory from which the tree was removed: check who can enter it, and give the path with --to", path.Dir(name))
 	}
-	if svc.member.Level() >= volume.FeatureArrivals.Level { // nobody could use the tree while it was in the trash
-		if err := v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{r.Ino}}); err != nil {
-			return api.Removal{}, err
-		}
+	// Nobody could use the tree while it was in the trash.
+	if err := v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{r.Ino}}); err != nil {
+		return api.Removal{}, err
 	}
 	switch err = v.Commit(ctx, c); {
 	case errors.Is(err, cluster.ENOENT) && inodeAt(v.View(), r.Path) == r.Ino: // the command was repeated

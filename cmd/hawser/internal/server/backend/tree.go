@@ -9,16 +9,12 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 // TreeVolumes lists the volume of a path, and then those in the junctions below it. Each precedes its inner ones.
 func (svc *junctionService) TreeVolumes(ctx context.Context, name string) ([]api.TreeVolume, error) {
 	r, err := svc.member.RegistryAt(ctx)
 	if err != nil {
-		return nil, err
-	}
-	if err := inner.Feature.Check(svc.member.Level()); err != nil {
 		return nil, err
 	}
 	first, rest := splitVolume(r.ResolvePath(name))

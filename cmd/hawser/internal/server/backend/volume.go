@@ -63,9 +63,6 @@ func (svc *volumeService) CreateVolume(ctx context.Context, req api.Volume) (api
 	if err := svc.placement.check(c); err != nil {
 		return api.Volume{}, err
 	}
-	if err := svc.placement.waitForStripeSupport(ctx, c); err != nil {
-		return api.Volume{}, err
-	}
 	info, err := svc.member.CreateVolumeIn(ctx, req.Name, c, svc.member.Pool())
 	if err != nil {
 		return api.Volume{}, err

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
@@ -14,7 +13,7 @@ import (
 
 // TestWaitingRuleIsAProblem stores two activities of a rule. Only the wait for a close must be a problem, with its file and client.
 func TestWaitingRuleIsAProblem(t *testing.T) {
-	ctx, n := startMember(t, cluster.NewestLevel)
+	ctx, n := startMember(t)
 	v, spec := n.Volumes()[0], lifecycle.Spec{Match: "*", DeleteAfter: time.Hour}
 	wantError(t, lifecycle.Set(ctx, v, spec), "")
 	problemsWith := func(activity string) problem.List {

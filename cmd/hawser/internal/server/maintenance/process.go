@@ -252,28 +252,14 @@ func members(r registry.View) []registry.Node {
 	return slices.DeleteFunc(r.Nodes(), func(n registry.Node) bool { return n.State == registry.NodeRemoved })
 }
 
-// askMembers asks every member. Those of earlier releases cannot answer, which is no error.
+// askMembers asks every member.
 func (p *Process) askMembers(ctx context.Context, a action) ([]api.Process, []error, error) {
 	r, err := p.cfg.Member.Registry()
 	if err != nil {
 		return nil, nil, err
 	}
 	replies, faults := p.askAll(ctx, members(r), a)
-	refused := func(err error) bool { return errors.Is(err, cluster.EAGAIN) }
-	if registry.FeatureMaintenance.Check(r.Level()) == nil || !slices.ContainsFunc(faults, refused) {
-		return replies, faults, nil
-	}
-	// A node that is starting refuses in the same way as one that lacks the service.
-	upgrade, err := p.cfg.Member.Upgrade().Status(ctx)
-	for i := range replies {
-		earlier := func(l member.NodeLevel) bool {
-			return l.Node == replies[i].Node && l.Error == "" && registry.FeatureMaintenance.Check(l.Supported) != nil
-		}
-		if refused(faults[i]) && slices.ContainsFunc(upgrade.Nodes, earlier) {
-			replies[i].Earlier, faults[i] = true, nil
-		}
-	}
-	return replies, faults, err
+	return replies, faults, nil
 }
 
 // List describes the process of every member. It needs no quorum.

@@ -74,7 +74,7 @@ func (s *Service) NoteMiss(call vfs.ControlCall, file *vfs.Attr, treeBytes uint6
 		// Reading a damaged record panics. That fails a client's request for its file, and must not end the process here.
 		defer func() { _ = recover() }()
 		v, err := s.volume(&call)
-		if err != nil || s.cfg.Member.Level() < cluster.Level10 { // older nodes announce no epochs
+		if err != nil {
 			return nil, err
 		}
 		ctx, end := v.While(ctx)

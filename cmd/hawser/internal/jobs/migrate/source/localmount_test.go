@@ -119,7 +119,7 @@ func TestNamesCannotLeaveTheTree(t *testing.T) {
 }
 
 // TestSetGIDIsKeptOrReported copies set-group-id programs with POSIX ACLs, which must keep the bit. After a
-// translation, clients must see the bit with its effect, or the report must say that it is gone.
+// translation to an NFSv4 ACL, clients must see the bit with its effect, or the report must say that it is gone.
 func TestSetGIDIsKeptOrReported(t *testing.T) {
 	for _, c := range []struct {
 		group, named uint32
@@ -138,7 +138,8 @@ func TestSetGIDIsKeptOrReported(t *testing.T) {
 		if d.Attr.Mode != 0o2750 || d.Lost != nil {
 			t.Errorf("%+v: before the translation, got the mode %o and the losses %q", c, d.Attr.Mode, d.Lost)
 		}
-		d.TranslatePOSIXACL()
+		d.noteACL(nil, acl.ToNFS4(&d.Attr))
+		err = errors.Join(err, d.confirm(&e, &e))
 		if err != nil || (acl.VisibleMode(&d.Attr) == 0o2750) != c.kept || (d.Attr.Mode&cluster.ModeSetGID != 0) != c.kept || (d.Lost == nil) != c.kept {
 			t.Errorf("%+v: got the mode %o, the losses %q and %v", c, d.Attr.Mode, d.Lost, err)
 		}

@@ -115,14 +115,6 @@ func (d *Details) checkSetGID(original uint32) {
 	d.lose("the set-group-id bit was dropped, because the mode and the ACL disagree on whether the file's group may execute it")
 }
 
-// TranslatePOSIXACL is for a cluster that cannot store POSIX ACLs yet. It replaces one with the equivalent NFSv4 ACL.
-func (d *Details) TranslatePOSIXACL() {
-	if mode := d.Attr.Mode; acl.IsPOSIX(d.Attr.ACL) {
-		d.noteACL(nil, acl.ToNFS4(&d.Attr))
-		d.checkSetGID(mode)
-	}
-}
-
 // Limits for one file. Its extended attributes must fit one command.
 const (
 	maxXattrNames  = 32 << 10

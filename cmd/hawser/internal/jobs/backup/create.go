@@ -32,6 +32,9 @@ type source struct {
 
 // witnesses returns the newest objects of s, which a stale copy of the repository lacks.
 func (s *source) witnesses() (keys []string) {
+	if n := len(s.Settings); n > 0 {
+		keys = append(keys, s.Settings[n-1].Index.key(s.Chain))
+	}
 	if n := len(s.Layers); n > 0 {
 		keys = append(keys, s.Layers[n-1].Index.key(s.Chain))
 	}

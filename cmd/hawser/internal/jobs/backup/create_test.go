@@ -165,6 +165,23 @@ func TestSnapshotDeletedDuringBackup(t *testing.T) {
 	s.restored(1).wantTree(s.tree())
 }
 
+// TestStaleCopyLacksSettings interrupts a backup that has stored only its settings. It must not go on in a copy of the
+// directory that lacks them.
+func TestStaleCopyLacksSettings(t *testing.T) {
+	s, dir := newSource(t).withoutCheckpoints(), t.TempDir()
+	path := filepath.Join(dir, "main")
+	s.Stores.Directories, s.location = []string{dir}, Location{Name: path, Path: path}
+	s.request(Now)
+	must(0, os.CopyFS(dir+"/stale", os.DirFS(path)))
+	s.runUntil(TypeBackup, func(fsm.Body) bool {
+		_, c, _ := decodeJob(&s.View().Jobs(TypeBackup)[0])
+		return c.Pending != nil && len(c.Pending.Settings) > 0
+	})
+	must(0, os.Rename(path, dir+"/real"))
+	must(0, os.Rename(dir+"/stale", path))
+	wantError(t, s.attempt(t.Context(), TypeBackup), "same shared file system")
+}
+
 func TestDirectoryGuards(t *testing.T) {
 	s, dir := newSource(t).withoutCheckpoints(), t.TempDir()
 	path := filepath.Join(dir, "allowed", "main")

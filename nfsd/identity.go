@@ -46,12 +46,12 @@ type Identity struct {
 }
 
 // NewIdentity returns the programs that accompany v4, whose Start must have returned.
-func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
+func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) *Identity {
 	id := &Identity{}
 	id.tasks = append(id.tasks, v4.Run)
 	id.programs = append(id.programs, oncrpc.Program{Number: proto.Program, MinVersion: proto.Version, MaxVersion: proto.Version, Handler: v4})
 	if !cfg.V3 {
-		return id, nil
+		return id
 	}
 	if cfg.V3Meter == nil {
 		cfg.V3Meter = new(V3Meter)
@@ -66,12 +66,9 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) (*Identity, error) {
 	if !v4.Shared().HideACLs {
 		id.programs = append(id.programs, v3.ACLProgram())
 	}
-	locks, err := nlm.New(v4.Shared(), nlm.Dial, &cfg.V3Meter.locks)
-	if err != nil {
-		return nil, err
-	}
+	locks := nlm.New(v4.Shared(), nlm.Dial, &cfg.V3Meter.locks)
 	id.programs, id.tasks = append(id.programs, locks.Programs()...), append(id.tasks, locks.Run)
-	return id, nil
+	return id
 }
 
 // VanishedHostDelay is how long NotifyRestart waits for a client that answers nothing.

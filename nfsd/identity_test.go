@@ -16,10 +16,7 @@ func TestHideACLsTurnsOffNFSACL(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := NewIdentity(v4, IdentityConfig{V3: true})
-		if err != nil {
-			t.Fatal(err)
-		}
+		id := NewIdentity(v4, IdentityConfig{V3: true})
 		if slices.ContainsFunc(id.Programs(), func(p oncrpc.Program) bool { return p.Number == 100227 }) == hide {
 			t.Errorf("with HideACLs=%v, the programs are %+v", hide, id.Programs())
 		}

@@ -104,7 +104,7 @@ func TestRDMARetransmissionKey(t *testing.T) {
 			if peer := call.Conn.RemoteAddr().(*net.TCPAddr); peer.AddrPort().Addr() != rdmaClient {
 				t.Errorf("the client is %v", peer)
 			}
-			keys <- replay.KeyOf(call, false)
+			keys <- replay.KeyOf(call)
 			return oncrpc.Success
 		}))
 		askRDMA(t, &f, rdmaOwn)

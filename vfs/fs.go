@@ -22,6 +22,26 @@ type FS interface {
 	CleanupFS
 	WatchFS
 	XattrFS
+	HolderFS
+	ImmutableFS
+	LateCloseFS
+	MigrantFS
+	ParentFS
+	QuorumFS
+	QuotaFS
+	ReferralFS
+	ReopenFS
+	ReserveFS
+	ResultFS
+	SlotFS
+	Admitter
+	LayoutFencer
+	Preloader
+	Revalidator
+	SealFinder
+	SnapshotFinder
+	StateFinder
+	Striper
 }
 
 // HandleFS is the part of FS that converts between files and file handles.

@@ -9,7 +9,7 @@ import (
 
 // aclSupport returns the aclsupport attribute.
 func (p *Program) aclSupport() uint32 {
-	if fs := p.fs.ACLs; fs != nil && !p.cfg.HideACLs && fs.SupportsACLs() {
+	if !p.cfg.HideACLs {
 		return proto.ACLSupportAllowACL | proto.ACLSupportDenyACL
 	}
 	return 0

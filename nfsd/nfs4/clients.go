@@ -30,7 +30,9 @@ func (p *Program) Start(ctx context.Context) error {
 			p.log.Error("failed to restore some clients after failover; remount on the affected clients", "err", err)
 		}
 		for _, r := range records {
-			p.recordEventually(ctx, r.ID) // only the record of a cancelled roll call has changed
+			if old := state.PredecessorOf(r); old != 0 {
+				p.release(ctx, []state.Gone{{Client: old}})
+			}
 		}
 		clients, sessions, _ := p.state.Counts()
 		p.log.Info("serving identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
@@ -200,12 +202,6 @@ func (p *Program) release(ctx context.Context, gone []state.Gone) bool {
 // releaseOne releases a client's state and only then deletes its record, so that after a
 // failover the record shows that state may remain.
 func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
-	if g.Predecessor != 0 {
-		if err := p.fs.ReleaseClient(ctx, g.Predecessor); err != nil {
-			return err
-		}
-		g.Predecessor = 0
-	}
 	if g.Client != 0 {
 		if err := p.fs.ReleaseClient(ctx, g.Client); err != nil {
 			return err
@@ -285,11 +281,6 @@ func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
 	}
 	if p.inGrace() && p.state.IsObsolete(old) {
 		return p.clearForReclaim(ctx, old)
-	}
-	if c := p.state.Client(old); c != nil && c.Predecessor() != 0 {
-		if err := p.fs.ReleaseClient(ctx, c.Predecessor()); err != nil {
-			return err
-		}
 	}
 	return p.fs.ReleaseClient(ctx, old)
 }

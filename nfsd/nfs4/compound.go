@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
@@ -52,7 +51,7 @@ const nobody = 65534
 // A compound is a COMPOUND being executed.
 type compound struct {
 	p     *Program
-	fs    *capability.FS
+	fs    vfs.FS
 	call  *oncrpc.Call
 	args  xdr.Decoder // a copy of d from before the first operation
 	d     *xdr.Decoder

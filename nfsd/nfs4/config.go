@@ -20,7 +20,6 @@ import (
 	"github.com/hawserfs/hawser/internal/lanes"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/wait"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/pnfs"
@@ -60,8 +59,6 @@ type Config struct {
 	// ReclaimMisdirected, if not nil, is told of each file in an absent volume that a Linux client
 	// tries to reclaim after a recovery. The client gives the file up, but its migrant keeps any locks.
 	ReclaimMisdirected func(ctx context.Context, f vfs.File, migrant uint64)
-	// Level returns the feature level of the cluster. If it is nil, the newest level applies.
-	Level func() cluster.Level
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
 	// and otherwise nil.
 	Opens [][]byte
@@ -81,7 +78,7 @@ type Config struct {
 	// if its lease has ended, and reports whether it did. It may be nil.
 	Conflict func(ctx context.Context, clientID uint64) bool
 	// SettleOpens calls Program.SettleOpens on the front-end of another identity. It may be nil.
-	SettleOpens func(ctx context.Context, clientID uint64, f vfs.File) (pending bool, _ error)
+	SettleOpens func(ctx context.Context, clientID uint64, f vfs.File) error
 	// TellWaiter sends a lock waiter to the nodes that may serve the identity next, which pass
 	// it to Program.Waited. It returns when they have it, or after a short time. If it is nil,
 	// waiters get their locks after a crash only by polling.
@@ -101,8 +98,7 @@ type Config struct {
 	// DelegateTimes lets the write delegation of a new file include its times (RFC 9754 §5).
 	// Those that another front-end has granted are honored either way.
 	DelegateTimes bool
-	// DelegateSealed grants read and directory delegations in sealed trees, if FS
-	// implements vfs.SealFinder.
+	// DelegateSealed grants read and directory delegations in sealed trees.
 	DelegateSealed bool
 	// Moving reports whether a volume is about to move to another pool. Its files then get no
 	// delegations and no asynchronous copies. It may be nil.
@@ -121,7 +117,7 @@ type Config struct {
 	// Audit, if not nil, records the requests to the exports that have the option audit=.
 	Audit fileaudit.Recorder
 	// DataServers lists the cluster's pNFS data servers in a stable order. They must share
-	// StateKey and this server's port. nil, or an FS that is no vfs.Striper: no pNFS.
+	// StateKey and this server's port. nil: no pNFS.
 	DataServers func() []DataServer
 	// ServesRDMA reports whether a data server's node can be offered to an RDMA client. If it is
 	// nil, all can.
@@ -219,7 +215,7 @@ const overhead = 16 << 10
 // A Program serves NFSv4 for one identity. It is an oncrpc.Handler.
 type Program struct {
 	cfg   Config
-	fs    *capability.FS
+	fs    vfs.FS
 	guard *guard.Guard
 	log   *slog.Logger
 	state *state.Manager
@@ -231,11 +227,9 @@ type Program struct {
 	gate    fence.Gate
 	shared  *shared.Identity
 
-	seals   vfs.SealFinder // nil: sealed trees are not delegated
 	recalls *recall.Coordinator
 	waiters *lockwait.Queue
 	copies  copies
-	striper vfs.Striper // nil: no pNFS
 	devices *pnfs.Devices
 	reach   *pnfs.Reach
 	probes  *pnfs.Probes
@@ -277,16 +271,10 @@ func New(cfg Config) (*Program, error) {
 	if cfg.ResolveName == nil && cfg.Names != nil {
 		cfg.ResolveName = neverFailing(cfg.Names)
 	}
-	p := &Program{cfg: cfg, fs: capability.Resolve(cfg.FS), log: cfg.Logger, kick: wait.NewSignal()}
+	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: wait.NewSignal()}
 	p.warnRefusal = rate.Sometimes{First: 10, Interval: 10 * time.Second}
 	for _, f := range cfg.Flavors {
 		p.flavors |= f
-	}
-	if cfg.DelegateSealed {
-		p.seals = p.fs.SealFinder
-	}
-	if cfg.DataServers != nil {
-		p.striper, p.fences.fs = p.fs.Striper, p.fs.Fencer
 	}
 	p.devices = pnfs.NewDevices()
 	p.reach, p.probes = pnfs.NewReach(p.devices), p.newProbes()
@@ -317,16 +305,12 @@ func New(cfg Config) (*Program, error) {
 		Attach:         func(s *state.Session) any { return newBackChannel(p, s) },
 	}
 	p.v40 = newHandler40(p)
-	sc.RecordSeqids = func() bool { return p.atLevel(cluster.Level6) }
 	p.state = state.New(sc)
 	p.recalls = recall.New(p.fs, p.state, cfg.Now, p.log)
 	p.shared = p.newShared()
 	p.pool.New = func() any { return newCompound(p) }
 	return p, nil
 }
-
-// atLevel reports whether the cluster has reached a feature level.
-func (p *Program) atLevel(l cluster.Level) bool { return p.cfg.Level == nil || p.cfg.Level() >= l }
 
 // maxCached is the largest reply that a slot keeps, in bytes. A Linux client asks
 // for several KiB, the size of its largest reply to OPEN.

@@ -21,7 +21,7 @@ const directWriteTimeout = 30 * time.Second
 
 // mayHaveLayout reports whether the client may use data servers for the current file.
 func (c *compound) mayHaveLayout(access uint32) bool {
-	return c.p.striper != nil && c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
+	return c.p.cfg.DataServers != nil && c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
 }
 
 // enterLayout is PUTFH of a layout's handle.

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -18,11 +17,10 @@ import (
 // A lockRing is one file as several clients have opened it, through two nodes. Client i has a shared lock on byte i.
 type lockRing []*client.File
 
-func newLockRing(t *testing.T, n int, level cluster.Level) (ring lockRing) {
+func newLockRing(t *testing.T, n int) (ring lockRing) {
 	var rigs []*rig
 	for i := range 2 {
 		rigs = append(rigs, newRig(t, func(c *Config) {
-			c.Level = func() cluster.Level { return level }
 			c.Waiters = lockwait.NewTable(nil, func(_ context.Context, message []byte) {
 				time.Sleep(time.Millisecond)
 				if err := rigs[1-i].p.cfg.Waiters.Receive(message); err != nil {
@@ -56,7 +54,7 @@ func TestDeadlock(t *testing.T) {
 	for _, n := range []int{2, 3, 5} {
 		for _, pause := range []time.Duration{0, 100 * time.Millisecond} {
 			bubble.Run(t, fmt.Sprint(n, "/", pause), func(t *testing.T) {
-				ring := newLockRing(t, n, cluster.Level9)
+				ring := newLockRing(t, n)
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
 				results := make(chan error, n)
@@ -84,15 +82,11 @@ func TestDeadlock(t *testing.T) {
 }
 
 // TestNoFalseDeadlock lets the last client of a ring of three ask for its lock while the first client waits.
-// It must only be denied if the middle client is not in a blocking call, or if a node may not understand probes.
+// It must only be denied if the middle client is not in a blocking call.
 func TestNoFalseDeadlock(t *testing.T) {
-	for _, name := range []string{"idle", "given up", "level 8"} {
+	for _, name := range []string{"idle", "given up"} {
 		bubble.Run(t, name, func(t *testing.T) {
-			level := cluster.Level9
-			if name == "level 8" {
-				level = cluster.Level8
-			}
-			ring := newLockRing(t, 3, level)
+			ring := newLockRing(t, 3)
 			denied := func(i int) {
 				t.Helper()
 				if err := ring[i].Lock(t.Context(), "o", ring.next(i)); !errors.Is(err, proto.ErrDenied) {
@@ -105,11 +99,8 @@ func TestNoFalseDeadlock(t *testing.T) {
 				synctest.Wait()
 			}
 			block(0)
-			switch name {
-			case "given up":
+			if name == "given up" {
 				denied(1)
-			case "level 8":
-				block(1)
 			}
 			denied(2)
 			denied(2)

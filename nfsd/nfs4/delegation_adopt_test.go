@@ -148,15 +148,6 @@ func testWriteDelegationAgain(t *testing.T) {
 	}
 }
 
-// LastInSlot implements vfs.SlotFS.
-func (f *fencedFS) LastInSlot(r *vfs.Request, file vfs.File, o vfs.Origin) (vfs.Origin, bool, error) {
-	slots, ok := f.FS.(vfs.SlotFS)
-	if !ok {
-		return vfs.Origin{}, false, cluster.EIO
-	}
-	return slots.LastInSlot(r, file, o)
-}
-
 // TestFirstRequestAfterTakeoverWaitsForDelegation sends the first requests of two sessions after a
 // failover, while a third client has a write delegation. Either could be a retransmission. The new one
 // must wait for the delegation, and the one that has executed must get its result.

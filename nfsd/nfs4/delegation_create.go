@@ -36,7 +36,7 @@ func (c *compound) createdOther(a *openArgs) vfs.StateID {
 // planDelegation returns the delegation to record if the OPEN creates its file in the current
 // directory, or nil.
 func (c *compound) planDelegation(a *openArgs) *vfs.State {
-	if c.p.cfg.Delegate == nil || !c.p.cfg.DelegateWrite || a.access&proto.ShareAccessWrite == 0 || !c.p.atLevel(cluster.Level6) {
+	if c.p.cfg.Delegate == nil || !c.p.cfg.DelegateWrite || a.access&proto.ShareAccessWrite == 0 {
 		return nil
 	}
 	// The inode number is not known yet, and does not affect the scope.
@@ -51,10 +51,8 @@ func (c *compound) planDelegation(a *openArgs) *vfs.State {
 // likelyClass returns the class of the current directory, if possible without a read index. Create
 // checks the class again.
 func (c *compound) likelyClass() cluster.Class {
-	if fs := c.fs.Peeker; fs != nil {
-		if dir, ok := fs.Peek(c.cur.Volume, c.cur.Ino); ok {
-			return dir.Class
-		}
+	if dir, ok := c.fs.Peek(c.cur.Volume, c.cur.Ino); ok {
+		return dir.Class
 	}
 	if dir, st := c.getattr(); st == proto.OK {
 		return dir.Class

@@ -60,23 +60,19 @@ func TestCreateRecordsDelegation(t *testing.T) {
 	open, deleg := vfs.StateOpen, vfs.StateDelegation
 	for name, c := range map[string]struct {
 		access, deny uint32
-		level        cluster.Level
-		commits      int32
 		want         []vfs.StateKind
 	}{
-		"with an open":       {proto.ShareAccessWrite, 0, cluster.Level6, 1, []vfs.StateKind{open, deleg}},
-		"instead of an open": {xorWrite, 0, cluster.Level6, 1, []vfs.StateKind{deleg}},
-		"share reservation":  {xorWrite, proto.ShareDenyWrite, cluster.Level6, 1, []vfs.StateKind{open, deleg}},
-		"not wanted":         {xorWrite | proto.ShareAccessWantNoDeleg, 0, cluster.Level6, 1, []vfs.StateKind{open}},
-		"before level 6":     {xorWrite, 0, cluster.Level5, 2, []vfs.StateKind{open, deleg}},
+		"with an open":       {proto.ShareAccessWrite, 0, []vfs.StateKind{open, deleg}},
+		"instead of an open": {xorWrite, 0, []vfs.StateKind{deleg}},
+		"share reservation":  {xorWrite, proto.ShareDenyWrite, []vfs.StateKind{open, deleg}},
+		"not wanted":         {xorWrite | proto.ShareAccessWantNoDeleg, 0, []vfs.StateKind{open}},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			w, s, _, root, _ := delegWorld(t)
-			w.r.p.cfg.Level = func() cluster.Level { return c.level }
 			before := w.fnc.calls.Load()
 			d, fh := s.takeCreated(s.do(s.createOps(root, "new", c.access, c.deny)...))
-			if n := w.fnc.calls.Load() - before; n != c.commits {
-				t.Errorf("%d commits, want %d", n, c.commits)
+			if n := w.fnc.calls.Load() - before; n != 1 {
+				t.Errorf("%d commits, want 1", n)
 			}
 			if got := w.r.stateKinds(fh); !slices.Equal(got, c.want) {
 				t.Errorf("recorded %v, want %v", got, c.want)

@@ -16,10 +16,10 @@ func (w watcher) Unsealing(id vfs.SealID) int {
 
 // sealOf returns the seal under which f may be delegated.
 func (p *Program) sealOf(f vfs.File) (vfs.SealID, bool) {
-	if p.seals == nil || f == vfs.Root {
+	if !p.cfg.DelegateSealed || f == vfs.Root {
 		return vfs.SealID{}, false
 	}
-	return p.seals.Sealed(f)
+	return p.fs.Sealed(f)
 }
 
 // sealable reports whether the OPEN may get a delegation if its file is sealed.
@@ -81,7 +81,7 @@ func (p *Program) grantSealed(d *state.Delegation, seal vfs.SealID) bool {
 // seal that is still in force. Otherwise sid stays unknown, and counts as revoked.
 func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	claimed, ok := sid.SealedFile()
-	if !ok || c.p.seals == nil || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
+	if !ok || !c.p.cfg.DelegateSealed || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
 		return proto.OK
 	}
 	f, seal, err := c.findSealed(claimed)
@@ -105,15 +105,15 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 
 // findSealed completes the file that the stateid of a sealed delegation names.
 func (c *compound) findSealed(f vfs.File) (vfs.File, vfs.SealID, error) {
-	if fs := c.fs.Snapshots; fs != nil && !f.Live() {
-		return fs.FindInSnapshot(&c.req, f.Volume, f.Snapshot, f.Ino)
+	if !f.Live() {
+		return c.fs.FindInSnapshot(&c.req, f.Volume, f.Snapshot, f.Ino)
 	}
-	return c.p.seals.FindSealed(&c.req, f.Volume, f.Ino)
+	return c.fs.FindSealed(&c.req, f.Volume, f.Ino)
 }
 
 // noteDirectory records, for getDirDelegation, which version of a directory the client is sent.
 func (c *compound) noteDirectory(asked bitmap, s *subject) {
-	if s.ftype == cluster.TypeDirectory && s.attr != nil && c.p.seals != nil && c.session != nil && asked.has(proto.AttrChange) {
+	if s.ftype == cluster.TypeDirectory && s.attr != nil && c.p.cfg.DelegateSealed && c.session != nil && asked.has(proto.AttrChange) {
 		c.client.SawDirectory(s.file, s.attr.Change)
 	}
 }

@@ -83,8 +83,7 @@
 //  1. Write a compound method in this package, and reach other files through c.view. Register it in
 //     ops.go, with the flag changes if it mutates, and modifies if a read-only export must refuse it.
 //     The last column says how the access log records it.
-//  2. Put file system logic in both vfs.System and vfs/memfs, with a case in vfs/vfstest. Extend
-//     vfs.FS through a new optional interface, with a field in nfsd/internal/capability.
+//  2. Put file system logic in both vfs.System and vfs/memfs, with a case in vfs/vfstest.
 //  3. Make retries safe: look for the stored result first, as System.Write does with executed.
 //  4. Add cases to tools/conformance, TestPermissionTable and tools/systest.
 //  5. Update nfsd/nfs4/internal/reference/remarks.go and run "make generate".

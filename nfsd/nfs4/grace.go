@@ -19,7 +19,7 @@ func (p *Program) inGrace() bool { return p.cfg.Grace != nil && p.cfg.Grace() }
 
 // reclaimsLost reports whether the client may reclaim state of which the server has no record.
 func (c *compound) reclaimsLost() bool {
-	return c.p.state.AnswersRollCall(c.client) || c.p.inGrace() && c.p.state.Reclaims(c.client)
+	return c.p.inGrace() && c.p.state.Reclaims(c.client)
 }
 
 // admitClaim checks whether a reclaim, or else a new request that could conflict with one, may be

@@ -20,12 +20,11 @@ const settleWait = 2 * time.Second
 // closeInBatch lets the deletion of the record that a CLOSE ends share a commit with others. It waits for that
 // commit unless the file may be closed late. If it returns false, the caller must delete the record.
 func (c *compound) closeInBatch(ch *state.Change) bool {
-	fs := c.fs.LateCloser
-	if !ch.Late || fs == nil || c.call.Cred.GSS != nil || !c.p.atLevel(cluster.Level7) || c.p.moving(c.cur.Volume) {
+	if !ch.Late || c.call.Cred.GSS != nil || c.p.moving(c.cur.Volume) {
 		return false
 	}
-	mayBeLate := fs.MayCloseLater(c.cur)
-	if !fs.CloseLater(c.cur, ch.Drop[0]) {
+	mayBeLate := c.fs.MayCloseLater(c.cur)
+	if !c.fs.CloseLater(c.cur, ch.Drop[0]) {
 		return false
 	}
 	return mayBeLate || c.awaitClose(ch.Drop[0])
@@ -35,7 +34,7 @@ func (c *compound) closeInBatch(ch *state.Change) bool {
 // leaves the queue when this front-end is fenced.
 func (c *compound) awaitClose(other vfs.StateID) bool {
 	ctx := c.call.Context()
-	if err := c.fs.LateCloser.FinishCloses(ctx, c.cur); err != nil {
+	if err := c.fs.FinishCloses(ctx, c.cur); err != nil {
 		return false
 	}
 	states, err := c.fs.StatesOf(vfs.NewRequest(ctx, vfs.Cred{}), c.cur, c.client.ID)
@@ -48,30 +47,20 @@ func (c *compound) awaitClose(other vfs.StateID) bool {
 // finishCloses precedes an open of f. If a crash left the record of a closed open beside a newer open by
 // the same owner, the next front-end could take the closed one for the current one, and ignore its CLOSE.
 func (c *compound) finishCloses(a *openArgs, f vfs.File) proto.Status {
-	if a.created || c.fs.LateCloser == nil {
+	if a.created {
 		return proto.OK
 	}
-	return status(c.fs.LateCloser.FinishCloses(c.call.Context(), f))
+	return status(c.fs.FinishCloses(c.call.Context(), f))
 }
 
-// SettleOpens waits for the closes of f that this front-end has queued. If pending is true, the client is
-// answering a roll call of release 0.4, and the caller should ask again later.
-func (p *Program) SettleOpens(ctx context.Context, client uint64, f vfs.File) (pending bool, _ error) {
-	if p.fs.LateCloser == nil {
-		return false, nil
-	}
-	if err := p.fs.LateCloser.FinishCloses(ctx, f); err != nil {
-		return false, err
-	}
-	return p.state.RollCallPending(client, p.cfg.Now()), nil
+// SettleOpens waits for the closes of f that this front-end has queued.
+func (p *Program) SettleOpens(ctx context.Context, f vfs.File) error {
+	return p.fs.FinishCloses(ctx, f)
 }
 
 // settleBeforeDeny waits for the queued closes of those opens of f that would conflict with a deny mode.
-// It returns EAGAIN while SettleOpens is pending. The opens of an unreachable front-end stay.
-func (p *Program) settleBeforeDeny(ctx context.Context, f vfs.File, deny uint8) error {
-	if !p.atLevel(cluster.Level7) {
-		return nil
-	}
+// The opens of an unreachable front-end stay.
+func (p *Program) settleBeforeDeny(ctx context.Context, f vfs.File, deny uint8) {
 	ctx, cancel := context.WithTimeout(ctx, settleWait)
 	defer cancel()
 	states, _ := p.fs.States(vfs.NewRequest(ctx, vfs.Cred{}), f) // the operation itself reports an error
@@ -82,38 +71,32 @@ func (p *Program) settleBeforeDeny(ctx context.Context, f vfs.File, deny uint8) 
 			continue
 		}
 		asked[s.Client] = true
-		settle := p.cfg.SettleOpens
+		var err error
 		if cluster.ClientIdentity(s.Client) == p.cfg.Identity {
-			settle = p.SettleOpens
+			err = p.SettleOpens(ctx, f)
+		} else if p.cfg.SettleOpens != nil {
+			err = p.cfg.SettleOpens(ctx, s.Client, f)
 		}
-		if settle == nil {
-			continue
-		}
-		pending, err := settle(ctx, s.Client, f)
 		if err != nil {
 			p.log.Debug("failed to ask whether a conflicting open has been closed", "client", s.Client, "err", err)
 		}
-		if pending {
-			return cluster.EAGAIN
-		}
 	}
-	return nil
 }
 
 // settleForOpen is settleBeforeDeny for the file of an OPEN. A retry must get its stored result.
-func (c *compound) settleForOpen(a *openArgs) proto.Status {
+func (c *compound) settleForOpen(a *openArgs) {
 	if a.deny == 0 || c.replay || a.claim == proto.ClaimPrevious {
-		return proto.OK
+		return
 	}
 	f := c.cur
 	if a.name != "" {
 		var err error
 		f, _, err = c.fs.Lookup(vfs.NewRequest(c.call.Context(), *c.req.Cred()), c.cur, a.name)
 		if err != nil {
-			return proto.OK // the operation itself creates the file, or reports the error
+			return // the operation itself creates the file, or reports the error
 		}
 	}
-	return status(c.p.settleBeforeDeny(c.call.Context(), f, uint8(a.deny)))
+	c.p.settleBeforeDeny(c.call.Context(), f, uint8(a.deny))
 }
 
 // CloseOpen ends a recorded open of a client of this identity for an administrator. A client that still

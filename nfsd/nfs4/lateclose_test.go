@@ -13,23 +13,17 @@ import (
 )
 
 // lostCloses accepts every late close and never deletes its record, as if the node had crashed.
-type lostCloses struct{ vfs.LateCloseFS }
+type lostCloses struct{ vfs.FS }
 
 func (lostCloses) MayCloseLater(vfs.File) bool                  { return true }
 func (lostCloses) CloseLater(vfs.File, vfs.StateID) bool        { return true }
 func (lostCloses) FinishCloses(context.Context, vfs.File) error { return nil }
 
-func losesCloses(c *Config) {
-	c.FS = struct {
-		vfs.FS
-		lostCloses
-	}{FS: c.FS}
-}
+func losesCloses(c *Config) { c.FS = lostCloses{c.FS} }
 
 // awaitedCloses allows no late close. It deletes the record of a queued close in FinishCloses, unless it is fenced.
 type awaitedCloses struct {
-	vfs.LateCloseFS
-	fs      vfs.FS
+	vfs.FS
 	fenced  bool
 	queued  []vfs.StateID
 	deleted int
@@ -49,7 +43,7 @@ func (a *awaitedCloses) FinishCloses(ctx context.Context, f vfs.File) error {
 		return nil
 	}
 	for _, other := range queued {
-		if err := a.fs.DropState(vfs.NewRequest(ctx, vfs.Cred{}), f, other, true); err != nil {
+		if err := a.DropState(vfs.NewRequest(ctx, vfs.Cred{}), f, other, true); err != nil {
 			return err
 		}
 		a.deleted++
@@ -62,13 +56,7 @@ func (a *awaitedCloses) FinishCloses(ctx context.Context, f vfs.File) error {
 func TestAwaitedCloseUsesTheQueue(t *testing.T) {
 	for fenced, want := range map[bool]int{false: 1, true: 0} {
 		queue := &awaitedCloses{fenced: fenced}
-		r := newRig(t, func(c *Config) {
-			queue.fs = c.FS
-			c.FS = struct {
-				vfs.FS
-				*awaitedCloses
-			}{c.FS, queue}
-		})
+		r := newRig(t, func(c *Config) { queue.FS, c.FS = c.FS, queue })
 		s := r.newSession("a")
 		o := s.mustOpen(s.root(), openHow{create: true, name: "new", access: toWrite})
 		r.wantRecordedOpen(o.fh, true)
@@ -104,14 +92,6 @@ func TestWhichClosesWait(t *testing.T) {
 		r := newRig(t, losesCloses)
 		s := r.newSession("a")
 		closeWaits(r, s, s.mustOpen(s.root(), create), false)
-	})
-	t.Run("unfinished upgrade", func(t *testing.T) {
-		r := newRig(t, func(c *Config) {
-			losesCloses(c)
-			c.Level = func() cluster.Level { return cluster.Level6 }
-		})
-		s := r.newSession("a")
-		closeWaits(r, s, s.mustOpen(s.root(), create), true)
 	})
 	t.Run("deny mode", func(t *testing.T) {
 		r := newRig(t, losesCloses)
@@ -160,8 +140,7 @@ func TestWhichClosesWait(t *testing.T) {
 	})
 	t.Run("pNFS", func(t *testing.T) {
 		layoutTest(t, func(_ *testing.T, x *layoutRig) {
-			x.level = cluster.Level7
-			x.r.p.fs.LateCloser = lostCloses{}
+			x.striped.FS = lostCloses{x.striped.FS}
 			x.layout(x.file.sid, proto.LayoutIOModeRW)
 			unscoped := x.mem.AppendHandle(nil, x.files["/main/p/a/f"])
 			x.r.wantRecordedOpen(unscoped, true)

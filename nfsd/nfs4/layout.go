@@ -34,10 +34,10 @@ type DataServer struct {
 
 var layoutAttrs = attrSet(proto.AttrFSLayoutTypes, proto.AttrMdsthreshold)
 
-// roles returns the pNFS flags of EXCHANGE_ID. They ignore the exports and the feature
-// level, which can change while the client stays connected.
+// roles returns the pNFS flags of EXCHANGE_ID. They ignore the exports, which can change while the
+// client stays connected.
 func (p *Program) roles() uint32 {
-	if p.striper == nil {
+	if p.cfg.DataServers == nil {
 		return proto.ExchgIDFlagUseNonPNFS
 	}
 	return proto.ExchgIDFlagUsePNFSMDS | proto.ExchgIDFlagUsePNFSDS
@@ -46,14 +46,8 @@ func (p *Program) roles() uint32 {
 // offersLayouts reports whether the caller can get layouts in the current file's volume.
 // Layouts name data servers by address, which Kerberos and TLS may not be able to authenticate.
 func (c *compound) offersLayouts() bool {
-	return c.p.striper != nil && c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
-		c.call.Cred.GSS == nil && c.call.Transport == oncrpc.TransportNone &&
-		c.p.atLevel(cluster.Level4)
-}
-
-// offersWriteLayouts reports whether the export is writable and delayed writes can be fenced.
-func (c *compound) offersWriteLayouts() bool {
-	return !c.at.ReadOnly() && c.p.fences.fs != nil && c.p.atLevel(cluster.Level5)
+	return c.p.cfg.DataServers != nil && c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
+		c.call.Cred.GSS == nil && c.call.Transport == oncrpc.TransportNone
 }
 
 // encodeThreshold appends the mdsthreshold attribute (RFC 8881 §5.12.6).
@@ -109,7 +103,7 @@ func (c *compound) layoutget() proto.Status {
 		return proto.ErrBadiomode
 	case length < minLength, overflows(off, length), overflows(off, minLength):
 		return proto.ErrInval
-	case !c.offersLayouts(), !c.at.PNFS(), write && !c.offersWriteLayouts():
+	case !c.offersLayouts(), !c.at.PNFS(), write && c.at.ReadOnly():
 		return proto.ErrLayoutunavailable
 	}
 	a, st := c.getattr()
@@ -183,7 +177,7 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 	if len(servers) < 2 {
 		return nil, proto.ErrLayoutunavailable
 	}
-	s, err := c.p.striper.Striping(&c.req, c.cur, vfs.StripingQuery{
+	s, err := c.fs.Striping(&c.req, c.cur, vfs.StripingQuery{
 		Write: write, Reader: c.client.ID, Servers: slices.Sorted(maps.Keys(servers)),
 	})
 	if err != nil {
@@ -200,7 +194,7 @@ func (c *compound) fileLayout(write bool) ([]byte, proto.Status) {
 	h := pnfs.Handle{File: c.p.handleOf(c.cur, c.at.Scope), Client: c.client.ID}
 	if write {
 		var st proto.Status
-		if h.Generation, st = c.p.fences.grant(&c.req, c.cur, c.client.ID); st != proto.OK {
+		if h.Generation, st = c.grantWriteLayout(); st != proto.OK {
 			return nil, st
 		}
 	}

@@ -14,16 +14,14 @@ import (
 // later. Linux repeats it at the metadata server without waiting for a LAYOUTRETURN, and
 // nothing marks it as a repetition, so every WRITE there fences its range first.
 type layoutFences struct {
-	fs vfs.LayoutFencer // nil: no write layouts
-
 	synced     sync.Map // set of vfs.VolumeID: the local replica has the previous front-end's layouts
 	unreleased sync.Map // id to owner of the expired clients whose layouts may still be valid
 }
 
-// grant returns the generation of a new write layout.
-func (l *layoutFences) grant(r *vfs.Request, f vfs.File, client uint64) (uint64, proto.Status) {
-	layout, err := l.fs.GrantLayout(r, f, client)
-	if e := errno(err); e == cluster.ENOENT || e == cluster.ENOTSUP {
+// grantWriteLayout returns the generation of a new write layout of the current file.
+func (c *compound) grantWriteLayout() (uint64, proto.Status) {
+	layout, err := c.fs.GrantLayout(&c.req, c.cur, c.client.ID)
+	if errno(err) == cluster.ENOENT {
 		return 0, proto.ErrLayoutunavailable
 	}
 	return layout.Generation, status(err)
@@ -46,7 +44,7 @@ func (l *layoutFences) released(client uint64) { l.unreleased.Delete(client) }
 // ignores the export's options, which may have changed since the layouts were granted.
 func (c *compound) fenceLayouts(off, length uint64) error {
 	l := &c.p.fences
-	if l.fs == nil || c.session == nil || c.cur == vfs.Root {
+	if c.session == nil || c.cur == vfs.Root {
 		return nil
 	}
 	end := off + min(length, math.MaxUint64-off)
@@ -74,5 +72,5 @@ func (c *compound) fenceLayoutsOf(client, start, end uint64) error {
 		}
 		l.synced.Store(c.cur.Volume, nil)
 	}
-	return l.fs.FenceLayouts(&c.req, c.cur, client, start, end)
+	return c.fs.FenceLayouts(&c.req, c.cur, client, start, end)
 }

@@ -37,14 +37,6 @@ func (s *stripedFS) ReleaseClient(ctx context.Context, client uint64) error {
 	return s.FS.ReleaseClient(ctx, client)
 }
 
-func (f *fencedFS) GrantLayout(r *vfs.Request, file vfs.File, client uint64) (vfs.WriteLayout, error) {
-	return f.FS.(vfs.LayoutFencer).GrantLayout(r, file, client)
-}
-
-func (f *fencedFS) FenceLayouts(r *vfs.Request, file vfs.File, client, start, end uint64) error {
-	return f.FS.(vfs.LayoutFencer).FenceLayouts(r, file, client, start, end)
-}
-
 // A WRITE that reaches a data server after its repetition at the metadata server is refused.
 func TestFallbackFencesLayout(t *testing.T) {
 	layoutTest(t, func(t *testing.T, x *layoutRig) {

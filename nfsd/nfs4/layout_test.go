@@ -29,10 +29,6 @@ func (*stripedFS) Striping(_ *vfs.Request, _ vfs.File, q vfs.StripingQuery) (vfs
 	return vfs.Striping{Unit: 1 << 20, Nodes: append(q.Servers, q.Servers[0]), First: 1}, nil
 }
 
-func (f *fencedFS) Striping(r *vfs.Request, file vfs.File, q vfs.StripingQuery) (vfs.Striping, error) {
-	return f.FS.(vfs.Striper).Striping(r, file, q)
-}
-
 func (s *stripedFS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
 	if s.beforeWrite != nil {
 		if err := s.beforeWrite(r); err != nil {
@@ -92,18 +88,17 @@ func getdeviceinfoOp(id []byte, maxCount uint32) op {
 type layoutRig struct {
 	*exportRig
 	striped *stripedFS
-	level   cluster.Level
 	ds      *sess
 	file    opened
 }
 
 func layoutTest(t *testing.T, test func(*testing.T, *layoutRig)) {
 	bubble.Test(t, func(t *testing.T) {
-		x := &layoutRig{exportRig: &exportRig{exportTree: newExportTree(t), minor: 2}, level: cluster.Level5}
+		x := &layoutRig{exportRig: &exportRig{exportTree: newExportTree(t), minor: 2}}
 		x.striped = &stripedFS{FS: x.mem}
 		configure := func(c *Config) {
 			x.configure(c)
-			c.FS, c.Level = x.striped, func() cluster.Level { return x.level }
+			c.FS = x.striped
 			c.DataServers = func() []DataServer {
 				return []DataServer{
 					{netip.MustParsePrefix("127.0.0.9/24"), "n1"},
@@ -207,14 +202,8 @@ func TestLayoutsWithheld(t *testing.T) {
 		get := layoutgetOp(x.file.sid, proto.LayoutIOModeRW, 4096)
 		x.a.transport = oncrpc.TransportTLS
 		x.onFile(proto.ErrLayoutunavailable, get)
-		x.a.transport, x.level = oncrpc.TransportNone, cluster.Level3
-		x.onFile(proto.ErrLayoutunavailable, get)
-		read := layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096)
-		x.onFile(proto.ErrLayoutunavailable, read)
-		x.level = cluster.Level4
-		x.onFile(proto.OK, read)
-		x.onFile(proto.ErrLayoutunavailable, get)
-		x.level = cluster.Level5
+		x.a.transport = oncrpc.TransportNone
+		x.onFile(proto.OK, layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096))
 		x.onFile(proto.OK, setSize(x.file.sid, layoutThreshold-1), get)
 		x.onFile(proto.ErrLayoutunavailable, layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096))
 		x.a.want(proto.ErrLayoutunavailable, x.a.at("/main/p/a"), x.a.openOp("new", proto.ShareAccessBoth), layoutgetOp(state.Current, proto.LayoutIOModeRW, 4096))

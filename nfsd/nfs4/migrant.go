@@ -13,19 +13,16 @@ import (
 // This file is the part of Transparent State Migration (RFC 8881 §11.14.2) that runs in a COMPOUND.
 // state/migrant.go explains the mechanism.
 
-// transport returns the Transport of the request, as far as a client record can hold it.
+// transport returns the Transport of the request.
 func (c *compound) transport() state.Transport {
-	switch {
-	case !c.p.atLevel(cluster.Level7):
-		return state.TransportUnknown
-	case c.call.Transport == oncrpc.TransportNone:
+	if c.call.Transport == oncrpc.TransportNone {
 		return state.TransportPlain
 	}
 	return state.TransportTLS
 }
 
-// noteTransport completes the record of a client from before cluster.Level7. Until that is stored, a
-// move waits for the client's locks, so the request need not fail with it.
+// noteTransport raises the Transport in the client's record, which releases before 0.4 have left unknown.
+// Until that is stored, a move waits for the client's locks, so the request need not fail with it.
 func (c *compound) noteTransport() {
 	if c.p.state.NoteTransport(c.client, c.transport()) {
 		c.p.recordEventually(c.call.Context(), c.client.ID)
@@ -59,10 +56,10 @@ func (p *Program) retryRecords(ctx context.Context) {
 // recognize finds out whether the client comes from an earlier pool of a volume. It must precede the
 // use of any stateid there. Nothing needs to be stored, because the next front-end finds out again.
 func (c *compound) recognize(id vfs.VolumeID) proto.Status {
-	if c.session == nil || c.fs.Migrants == nil || c.recognized == id {
+	if c.session == nil || c.recognized == id {
 		return proto.OK
 	}
-	former, err := c.fs.Migrants.FormerIDs(&c.req, id, c.client.Migrant())
+	former, err := c.fs.FormerIDs(&c.req, id, c.client.Migrant())
 	if err != nil {
 		return status(err)
 	}
@@ -74,10 +71,10 @@ func (c *compound) recognize(id vfs.VolumeID) proto.Status {
 // recognizeEverywhere is recognize for an operation that has a stateid but no file. It looks only
 // for a stateid that would be refused otherwise, so that a volume without a quorum delays no others.
 func (c *compound) recognizeEverywhere(sid state.Stateid) proto.Status {
-	if c.fs.Migrants == nil || c.client.Migrated() || c.p.state.Test(c.client, sid) != proto.ErrBadStateid {
+	if c.client.Migrated() || c.p.state.Test(c.client, sid) != proto.ErrBadStateid {
 		return proto.OK
 	}
-	for _, id := range c.fs.Migrants.MovedVolumes() {
+	for _, id := range c.fs.MovedVolumes() {
 		if st := c.recognize(id); st != proto.OK {
 			return st
 		}
@@ -99,7 +96,7 @@ func (c *compound) claimedStates(f vfs.File, sid state.Stateid, owner []byte) ([
 	if len(claimed) == 0 {
 		return states, nil
 	}
-	if err := c.fs.Migrants.ClaimStates(&c.req, f, c.client.Migrant(), c.client.ID, claimed); err != nil {
+	if err := c.fs.ClaimStates(&c.req, f, c.client.Migrant(), c.client.ID, claimed); err != nil {
 		return nil, err
 	}
 	return c.fs.States(&c.req, f)
@@ -130,7 +127,7 @@ func (c *compound) formerDigests(owner string) (digests []vfs.LockOwner) {
 
 // Remind tells the front-end that some of its clients have state in a volume that has moved to another pool.
 func (p *Program) Remind(id vfs.VolumeID, clients []uint64) {
-	if p.fs.Referrals == nil || p.fs.Referrals.Absent(id) == nil {
+	if p.fs.Absent(id) == nil {
 		return
 	}
 	for _, client := range clients {
@@ -153,7 +150,7 @@ func (p *Program) Remind(id vfs.VolumeID, clients []uint64) {
 //   - A request that only a program sends, such as an OPEN or a WRITE.
 //   - A request for names or attributes, if the client has sent none of the others for a lease. It is then polling.
 func (c *compound) announceMoves() {
-	if c.session == nil || c.fs.Referrals == nil || !c.client.HasDepartures() {
+	if c.session == nil || !c.client.HasDepartures() {
 		return
 	}
 	now := c.p.cfg.Now()
@@ -162,10 +159,10 @@ func (c *compound) announceMoves() {
 		c.client.PostponeNotices(now)
 		return
 	}
-	absent := func(id vfs.VolumeID) bool { return c.fs.Referrals.Absent(id) != nil }
+	absent := func(id vfs.VolumeID) bool { return c.fs.Absent(id) != nil }
 	// At an address that does not fail over, the failure of one node would cost the client its locks. They are safer with its migrant.
 	worthFollowing := func(id vfs.VolumeID) bool {
-		a := c.fs.Referrals.Absent(id)
+		a := c.fs.Absent(id)
 		return a != nil && !a.Locate().NoFailover
 	}
 	due := false

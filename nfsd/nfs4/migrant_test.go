@@ -1,16 +1,16 @@
 package nfs4
 
 import (
+	"encoding/binary"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// TestOldClientShowsItsTransport checks that the record of a client from before level 7 promises to
+// TestOldClientShowsItsTransport checks that the record of a client from before release 0.4 promises to
 // follow a volume only after a request without TLS, also if the first attempt to store it fails.
 func TestOldClientShowsItsTransport(t *testing.T) {
 	portTest(t, func(t *testing.T, x *exportRig, read []op) {
@@ -21,14 +21,17 @@ func TestOldClientShowsItsTransport(t *testing.T) {
 				t.Errorf("%s, the record says that the client follows: %v", when, follows)
 			}
 		}
-		check("after a mount at level 7", x.a, true)
-		x.r.p.cfg.Level = func() cluster.Level { return cluster.Level6 }
+		check("after a mount", x.a, true)
 		plain, encrypted := x.client(3, 700), x.client(4, 700)
-		encrypted.transport = oncrpc.TransportTLS
-		plain.want(proto.OK, read...)
-		check("at level 6", plain, false)
+		for _, c := range []*exportClient{plain, encrypted} {
+			const transportBits = 3 << 10
+			record := x.reg.records[c.s.clientID]
+			binary.BigEndian.PutUint32(record, binary.BigEndian.Uint32(record)&^transportBits)
+		}
+		check("without a transport", plain, false)
 
-		x.failover() // to a front-end at the newest level
+		x.failover()
+		encrypted.transport = oncrpc.TransportTLS
 		encrypted.want(proto.OK, read...)
 		check("after a request with TLS", encrypted, false)
 		encrypted.transport = oncrpc.TransportNone

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -29,10 +28,7 @@ func (p *Program) Copies(id vfs.VolumeID) int { return p.copies.count(id) }
 // SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots,
 // and that would not follow the volume.
 func (p *Program) SnapshotLocks(id vfs.VolumeID) int {
-	if !p.atLevel(cluster.Level7) {
-		return p.state.SnapshotLocks(id)
-	}
-	return p.state.StrandedSnapshotLocks(id)
+	return p.state.SnapshotLocks(id)
 }
 
 // LockingHosts is state.Manager.LockingHosts at the present time.
@@ -49,8 +45,7 @@ func (p *Program) AwaitRequests(ctx context.Context) error { return p.gate.Settl
 //
 // It must run outside the request gate, because the switch waits for the requests inside.
 func (p *Program) awaitSwitch(call *oncrpc.Call) {
-	fs := p.shared.FS.Referrals
-	for fs != nil && fs.Switching() && p.entersSuspended(*call.Args) {
+	for p.fs.Switching() && p.entersSuspended(*call.Args) {
 		if !wait.Sleep(call.Context(), fence.PollInterval) {
 			return
 		}
@@ -70,7 +65,7 @@ func (p *Program) entersSuspended(args xdr.Decoder) bool {
 			args.Skip(16 + 4*4)
 		case proto.OpSavefh:
 		case proto.OpPutfh:
-			if h, err := p.guard.ParseHandle(args.Opaque(proto.FHSize)); err == nil && p.shared.FS.Referrals.Suspended(h.File.Volume) {
+			if h, err := p.guard.ParseHandle(args.Opaque(proto.FHSize)); err == nil && p.fs.Suspended(h.File.Volume) {
 				return true
 			}
 		default:

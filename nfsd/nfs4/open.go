@@ -25,7 +25,6 @@ type openArgs struct {
 
 	other    vfs.StateID // the stateid under which Create recorded the open; valid if recorded
 	recorded bool
-	unlinked bool // it is lost, and its file has no name
 	created  bool // the request has created the file
 	lost     bool // it reclaims an open that a recovery has dropped, which is granted like a new one
 }
@@ -107,9 +106,7 @@ func (c *compound) open() proto.Status {
 		return st
 	}
 	a.lost = lost
-	if st := c.settleForOpen(&a); st != proto.OK {
-		return st
-	}
+	c.settleForOpen(&a)
 	writes := a.create || a.access&proto.ShareAccessWrite != 0
 	if writes && c.at.ChangeWaits(c.user) {
 		return c.awaitRule()
@@ -174,10 +171,6 @@ func (c *compound) find(a *openArgs) (o foundFile, st proto.Status) {
 	}
 	switch st = openable(o.attr.Type); {
 	case st == proto.OK && a.lost:
-		a.unlinked = o.attr.Nlink == 0 && c.client.Predecessor() != 0
-		if c.predecessorHas(a, o.file) {
-			return o, proto.OK
-		}
 		if st = c.mayAccessOrOwns(o.file, a.access); st == proto.ErrAccess && c.lockedBefore(a, o.file) {
 			return o, proto.OK
 		}
@@ -434,7 +427,7 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	}
 	args := state.OpenArgs{
 		Owner: a.owner, File: f, Access: a.access, Deny: a.deny, UID: c.req.Cred().UID, Other: a.other, Recorded: a.recorded,
-		Reclaim: a.claim == proto.ClaimPrevious && !a.lost, Repeated: c.replay, Created: a.created, Unlinked: a.unlinked, Now: c.p.cfg.Now(),
+		Reclaim: a.claim == proto.ClaimPrevious && !a.lost, Repeated: c.replay, Created: a.created, Now: c.p.cfg.Now(),
 	}
 	var o state.Opened
 	var st proto.Status

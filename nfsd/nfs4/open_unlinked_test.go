@@ -57,8 +57,7 @@ func TestReopenRemovedFile(t *testing.T) {
 // The crash may have lost its CLOSE.
 func TestReopenRemovedFileAfterFailover(t *testing.T) {
 	for closed, want := range map[bool]proto.Status{true: proto.ErrStale, false: proto.OK} {
-		w := newWorld(t)
-		w.r.p.fs.LateCloser = lostCloses{}
+		w := newWorldWith(t, losesCloses, nil)
 		s := w.r.newSession("a")
 		root := s.root()
 		first := s.mustOpen(root, openHow{create: true, name: "f", owner: "first", access: toWrite})

@@ -1,7 +1,6 @@
 package nfs4
 
 import (
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -17,9 +16,6 @@ import (
 // source returns the Source of a session that the caller creates. Neither Kerberos nor RDMA counts
 // as a privileged port here, although secure admits both, because any user can have them.
 func (c *compound) source() state.Source {
-	if !c.p.atLevel(cluster.Level7) {
-		return state.Source{}
-	}
 	source := state.Source{Known: true}
 	if guard.FromPrivilegedPort(c.call.Conn) {
 		source.Root = c.peer()
@@ -43,5 +39,5 @@ func (c *compound) needsNewSession(st proto.Status) bool {
 	if st != proto.ErrPerm && st != proto.ErrStale || c.session == nil || c.index != 1 {
 		return false
 	}
-	return !c.session.Source.Known && c.view.RefusesPort() && c.p.atLevel(cluster.Level7)
+	return !c.session.Source.Known && c.view.RefusesPort()
 }

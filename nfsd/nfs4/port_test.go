@@ -5,7 +5,6 @@ import (
 	"net"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -133,16 +132,25 @@ func TestSessionIDsAreNotCounters(t *testing.T) {
 	})
 }
 
-// A session from before level 7 never admits an unprivileged port. At that level the client is told
+// forgetSource stores the client's session without its Source, as releases before 0.4 did.
+func (x *exportRig) forgetSource(c *exportClient) {
+	m := x.r.p.state
+	client := m.Client(c.s.clientID)
+	m.Sessions(client)[0].Source = state.Source{}
+	m.SetExtension(client, m.Extension(client)) // marks the record as changed
+	if st := x.r.p.record(x.t.Context(), client.ID); st != proto.OK {
+		x.t.Fatal(st)
+	}
+}
+
+// A session without a Source never admits an unprivileged port. The client is told
 // to replace it, but only by a request that fails anyway.
 func TestOldSessionIsReplaced(t *testing.T) {
 	portTest(t, func(t *testing.T, x *exportRig, read []op) {
-		x.r.p.cfg.Level = func() cluster.Level { return cluster.Level6 }
 		root := x.client(3, 700)
 		moved := root.via(3, 40000)
-		moved.want(proto.ErrPerm, read...)
-
-		x.failover() // to a front-end at the newest level
+		x.forgetSource(root)
+		x.failover()
 		moved.want(proto.OK, x.unscoped("/other/f"), readByte)
 		moved.want(proto.ErrPerm, append([]op{x.unscoped("/other/f"), readByte}, read...)...)
 		r := moved.raw(append([]op{moved.s.sequence(0, moved.s.seq[0]+1)}, read...)...)

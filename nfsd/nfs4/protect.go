@@ -1,7 +1,6 @@
 package nfs4
 
 import (
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -19,9 +18,6 @@ func (c *compound) machineCred() state.MachineCred {
 	}
 	return state.NewMachineCred(c.call.Cred.GSS.Principal)
 }
-
-// canProtect reports whether every node can read the record of a protected client.
-func (p *Program) canProtect() bool { return p.atLevel(cluster.Level3) }
 
 // decodeProtectOps decodes a state_protect_ops4 and returns the first word of the reply's
 // spo_must_enforce. That must confirm DELEGPURGE on request; no caller can execute it.

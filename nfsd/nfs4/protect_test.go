@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -42,17 +41,15 @@ func exchangeProtected(t *testing.T, p *Program, cred oncrpc.Cred) (id uint64, h
 
 func TestMachCredNegotiation(t *testing.T) {
 	for i, c := range []struct {
-		level cluster.Level
-		cred  oncrpc.Cred
-		want  uint32
+		cred oncrpc.Cred
+		want uint32
 	}{
-		{cluster.Level3, withGSS(oncrpc.GSSIntegrity, 0), proto.SP4MachCred},
-		{cluster.Level3, withGSS(oncrpc.GSSPrivacy, 0), proto.SP4MachCred},
-		{cluster.Level3, withGSS(oncrpc.GSSNone, 0), proto.SP4None},
-		{cluster.Level3, user(0), proto.SP4None},
-		{cluster.Level2, withGSS(oncrpc.GSSIntegrity, 0), proto.SP4None},
+		{withGSS(oncrpc.GSSIntegrity, 0), proto.SP4MachCred},
+		{withGSS(oncrpc.GSSPrivacy, 0), proto.SP4MachCred},
+		{withGSS(oncrpc.GSSNone, 0), proto.SP4None},
+		{user(0), proto.SP4None},
 	} {
-		r := newRig(t, func(cfg *Config) { cfg.Level = func() cluster.Level { return c.level } })
+		r := newRig(t, nil)
 		if _, how := exchangeProtected(t, r.p, c.cred); how != c.want {
 			t.Errorf("case %d: got protection %d, want %d", i, how, c.want)
 		}

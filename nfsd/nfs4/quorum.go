@@ -17,7 +17,7 @@ import (
 // (see refuseRequest), so only a request without a place is refused.
 func (c *compound) takePlaces() proto.Status {
 	begins := c.index == 0 || c.index == 1 && c.inSlot
-	if !begins || c.fs.Quorums == nil {
+	if !begins {
 		return proto.OK
 	}
 	if transfersData(c.following()) && c.onlyReads() {
@@ -119,7 +119,7 @@ func (c *compound) awaitSlot(s *state.Session, slot, seq uint32, parked <-chan [
 			return nil, false
 		case <-time.After(shared.PlaceWait):
 		}
-		if volume, ok := s.Abandoned(slot, seq); ok && c.fs.Quorums.LostQuorum(ctx, volume) {
+		if volume, ok := s.Abandoned(slot, seq); ok && c.fs.LostQuorum(ctx, volume) {
 			s.Displace(slot, seq)
 		}
 	}

@@ -63,36 +63,8 @@ func (c *compound) allocate() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if fs := c.fs.Reserver; fs != nil {
-		if err := fs.Reserve(&c.req, c.cur, off, n); err == nil || errno(err) != cluster.ENOTSUP {
-			c.attrOK = false
-			return typeStatus(err)
-		}
-	}
-	if !c.replay { // a retry must not fail because space has shrunk since it succeeded
-		if st := c.checkSpace(n); st != proto.OK {
-			return st
-		}
-	}
-	return typeStatus(c.fs.Allocate(&c.req, c.cur, off, n))
-}
-
-// checkSpace checks that there is space for n bytes of the current file. It reserves nothing,
-// but a request that cannot fit fails now rather than in the middle of writing.
-func (c *compound) checkSpace(n uint64) proto.Status {
-	a, st := c.getattr()
-	if st != proto.OK {
-		return st
-	}
-	c.attrOK = false // it is about to change
-	space, err := c.fs.Statfs(&c.req, c.cur)
-	switch {
-	case err != nil:
-		return status(err)
-	case space.TotalBytes > 0 && n > a.Used && n-a.Used > space.AvailBytes:
-		return proto.ErrNospc
-	}
-	return proto.OK
+	c.attrOK = false
+	return typeStatus(c.fs.Reserve(&c.req, c.cur, off, n))
 }
 
 // deallocate is DEALLOCATE (RFC 7862 §15.4).

@@ -45,11 +45,11 @@ func (c *compound) mayHaveExecuted(f vfs.File) bool { return c.mayHaveExecutedAt
 
 // mayHaveExecutedAt is mayHaveExecuted for the export of another object than the current one.
 func (c *compound) mayHaveExecutedAt(at *guard.Object, f vfs.File) bool {
-	if !c.replay || c.fs.Slots == nil {
-		return c.replay
+	if !c.replay {
+		return false
 	}
 	origin := at.Origin(c.origin)
-	last, found, err := c.fs.Slots.LastInSlot(&c.req, f, origin)
+	last, found, err := c.fs.LastInSlot(&c.req, f, origin)
 	return err != nil || found && last.Seq == origin.Seq && last.Sum == origin.Sum
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// TestRollCallOfOldRelease takes over a client in each step of a roll call of release 0.4, and lets it reclaim. Its lock
-// must exclude a rival throughout. A summons must leave its record at once, and a predecessor's state at RECLAIM_COMPLETE.
+// TestRollCallOfOldRelease takes over a client in each step of a roll call of release 0.4, and lets it open a file.
+// A summoned client must keep its open and its lock. Those of a predecessor must be released.
 func TestRollCallOfOldRelease(t *testing.T) {
 	const summoned, hasPredecessor = 1 << 15, 1 << 16
 	for name, flag := range map[string]uint32{"summoned": summoned, "reclaiming": hasPredecessor} {
@@ -23,11 +23,6 @@ func TestRollCallOfOldRelease(t *testing.T) {
 			lock := lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: file.sid}
 			_, st := holder.lock(file.fh, lock)
 			w.want("the lock", st, proto.OK)
-			wantExcluded := func() {
-				t.Helper()
-				_, st := rival.lock(file.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: contested.sid})
-				w.want("the rival's lock", st, proto.ErrDenied)
-			}
 
 			record := w.reg.records[old]
 			binary.BigEndian.PutUint32(record, binary.BigEndian.Uint32(record)|flag)
@@ -37,19 +32,14 @@ func TestRollCallOfOldRelease(t *testing.T) {
 				delete(w.reg.records, old)
 			}
 			w.takeover(holder, rival)
-			if binary.BigEndian.Uint32(w.reg.records[holder.clientID])&summoned != 0 {
-				t.Error("the summons is still stored")
-			}
-			wantExcluded()
-			holder.mustOpen(file.fh, openHow{owner: "reader", access: proto.ShareAccessRead, claim: proto.ClaimPrevious})
-			lock.sid, lock.reclaim = holder.mustOpen(file.fh, reclaimOpen).sid, true
-			_, st = holder.lock(file.fh, lock)
-			w.want("the reclaim of the lock", st, proto.OK)
-			holder.do(reclaimComplete()).is(proto.OK)
-			wantExcluded()
 			w.r.wantRecordedOpen(other.fh, flag == summoned)
-			_, st = holder.tryOpen(other.fh, reclaimOpen)
-			w.want("a later reclaim", st, proto.ErrNoGrace)
+			want := proto.OK
+			if flag == summoned {
+				want = proto.ErrDenied
+			}
+			_, st = rival.lock(file.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "p", sid: contested.sid})
+			w.want("the rival's lock", st, want)
+			holder.mustOpen(root, how)
 		})
 	}
 }

@@ -34,7 +34,7 @@ func exchangeFlags(minor uint32) uint32 {
 }
 
 // exchangeID is EXCHANGE_ID (RFC 8881 §18.35). A request for SP4_MACH_CRED gets SP4_NONE
-// if the call has no integrity protection or the feature level is too low.
+// if the call has no integrity protection.
 func (c *compound) exchangeID() proto.Status {
 	var a state.ExchangeArgs
 	a.Verifier = c.d.Uint64()
@@ -44,7 +44,7 @@ func (c *compound) exchangeID() proto.Status {
 	switch c.d.Uint32() {
 	case proto.SP4None:
 	case proto.SP4MachCred:
-		enforce, a.Protect = decodeProtectOps(c.d), c.p.canProtect()
+		enforce, a.Protect = decodeProtectOps(c.d), true
 	case proto.SP4SSV:
 		return c.refuseSSV()
 	default:
@@ -328,9 +328,6 @@ func (c *compound) reclaimComplete() proto.Status {
 		return proto.ErrNofilehandle
 	case oneFS:
 		return proto.OK // a volume that moves here needs no reclaim
-	}
-	if st := c.endRollCall(); st != proto.OK {
-		return st
 	}
 	if st := c.p.state.ReclaimComplete(c.client, c.replay); st != proto.OK {
 		return st

@@ -23,7 +23,7 @@ func (p *Program) newShared() *shared.Identity {
 		Recalls: p.recalls, Waiters: c.Waiters, Expire: p.yield, Settle: p.settleBeforeDeny,
 		Grace: c.Grace, Monitor: c.Monitor, ReclaimLost: c.ReclaimLost,
 		Sessions: replay.NewSessions(c.ServerOwner, c.Epoch > 1, c.Now()),
-		Level:    c.Level, Now: c.Now, Logger: p.log,
+		Now:      c.Now, Logger: p.log,
 		WarnAbsent: rate.Sometimes{First: 10, Interval: 10 * time.Second},
 	}
 	names := map[Flavor]exports.Flavor{Sys: exports.Sys, Krb5: exports.Krb5, Krb5i: exports.Krb5i, Krb5p: exports.Krb5p}

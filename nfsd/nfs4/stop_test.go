@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/ioqueue"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -16,7 +15,7 @@ import (
 // retry after fence.Patience.
 func TestStopEndsWaitsInQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, one := &Program{fs: &capability.FS{FS: memfs.New(memfs.Options{})}}, ioqueue.Cost{Reads: 1}
+		p, one := &Program{fs: memfs.New(memfs.Options{})}, ioqueue.Cost{Reads: 1}
 		queue, began := ioqueue.New(one, nil), time.Now()
 		queue.TryEnter(one)
 		p.PrepareStop()

@@ -201,7 +201,7 @@ func isPlain(call *oncrpc.Call) bool {
 
 // mayRelay reports whether a call can be relayed. One that has been relayed already is a datagram.
 func (p *Program) mayRelay(call *oncrpc.Call) bool {
-	return p.cfg.Relay != nil && call.Conn != nil && !call.Conn.Datagram() && isPlain(call) && p.atLevel(cluster.Level7)
+	return p.cfg.Relay != nil && call.Conn != nil && !call.Conn.Datagram() && isPlain(call)
 }
 
 // recordUnrelayed makes the moves of the current volume wait for the client, if it could not follow safely.
@@ -210,7 +210,7 @@ func (c *compound) recordUnrelayed() proto.Status {
 		return proto.OK
 	}
 	follows := isPlain(c.call) && !c.client.Stays()
-	if follows || !c.client.MustListUnrelayed(c.cur.Volume) || !c.p.atLevel(cluster.Level7) {
+	if follows || !c.client.MustListUnrelayed(c.cur.Volume) {
 		return proto.OK
 	}
 	stored := c.p.state.ListUnrelayed(c.client, c.cur.Volume)

@@ -96,20 +96,21 @@ func TestStrayIsRelayed(t *testing.T) {
 
 // A stray is delayed even if its port or address may not use the old session. That admits nothing else.
 func TestStrayFromRefusedPort(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
+	for _, oldSession := range []bool{true, false} {
 		bubble.Test(t, func(t *testing.T) {
-			x, fs, now := &exportRig{exportTree: newExportTree(t), minor: 2}, new(switchingFS), level
+			x, fs := &exportRig{exportTree: newExportTree(t), minor: 2}, new(switchingFS)
 			configure := func(c *Config) {
 				x.configure(c)
 				fs.FS, c.FS = c.FS, fs
-				c.Level = func() cluster.Level { return now }
 				c.Relay = func(context.Context, cluster.IdentityID, netip.AddrPort, []byte) ([]byte, error) {
 					return nil, cluster.ENOENT
 				}
 			}
 			x.world = &world{t: t, r: newRig(t, configure)}
 			root := x.client(1, 700)
-			now = cluster.Level7
+			if oldSession {
+				x.forgetSource(root)
+			}
 			x.export("/main *(rw)", "/other *(rw)")
 			fs.moved.Store(true)
 			root.want(proto.OK, x.unscoped("/main"), getattr(proto.AttrFSLocations))
@@ -117,7 +118,7 @@ func TestStrayFromRefusedPort(t *testing.T) {
 			root.via(1, 40000).want(proto.ErrDelay, x.unscoped("/main/f"), readByte)
 			root.s.seq[0]++
 			elsewhere, want := root.via(2, 40000), proto.ErrDelay
-			if level < cluster.Level7 {
+			if oldSession {
 				want = proto.ErrAccess // the session's id may be guessable
 			}
 			next := root.s.sequence(0, root.s.seq[0]+1)

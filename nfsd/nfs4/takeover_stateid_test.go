@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -118,29 +117,6 @@ func TestOvertakenCloseKeepsLock(t *testing.T) {
 			s.again(ops...).is(want)
 			s.is(old.fh, s.lockt(proto.WriteLt, 0, 10, "q"), proto.ErrDenied)
 		})
-	}
-}
-
-// Below level 6 no seqid is recorded, because an earlier release could not decode it. The open
-// still keeps its stateid.
-func TestOpenContinuesStateidBelowLevel6(t *testing.T) {
-	level := func(c *Config) { c.Level = func() cluster.Level { return cluster.Level5 } }
-	w := newWorldWith(t, level, nil)
-	s := w.r.newSession("a")
-	root := s.root()
-	how := openHow{owner: "o", name: "f", access: forBoth, create: true}
-	s.mustOpen(root, how)
-	o := s.mustOpen(root, how)
-	for range 2 {
-		w.takeover(s)
-		was := o.sid
-		if o = s.mustOpen(root, how); o.sid.Other != was.Other || o.sid.Seq <= was.Seq {
-			t.Fatalf("the stateid is %v after %v", o.sid, was)
-		}
-		states, err := w.fs.States(rootRequest(t), mustFile(t, w.r, o.fh))
-		if err != nil || len(states) != 1 || states[0].Seq != 0 {
-			t.Fatalf("the records are %+v, %v", states, err)
-		}
 	}
 }
 

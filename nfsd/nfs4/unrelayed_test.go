@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -47,23 +46,18 @@ func TestUnrelayedUseIsRecorded(t *testing.T) {
 	kerberos := oncrpc.Call{Cred: withGSS(oncrpc.GSSIntegrity, 0)}
 	for name, c := range map[string]struct {
 		owner  string
-		level  cluster.Level
 		call   oncrpc.Call
 		delays bool
 	}{
-		"Kerberos":  {linux, cluster.Level7, kerberos, true},
-		"TLS":       {linux, cluster.Level7, oncrpc.Call{Cred: user(0), Transport: oncrpc.TransportTLS}, true},
-		"RDMA":      {linux, cluster.Level7, oncrpc.Call{Cred: user(0), Conn: rdmaConn(t)}, true},
-		"plain":     {linux, cluster.Level7, oncrpc.Call{Cred: user(0)}, false},
-		"not Linux": {"host", cluster.Level7, kerberos, false},
-		"level 6":   {linux, cluster.Level6, kerberos, false},
+		"Kerberos":  {linux, kerberos, true},
+		"TLS":       {linux, oncrpc.Call{Cred: user(0), Transport: oncrpc.TransportTLS}, true},
+		"RDMA":      {linux, oncrpc.Call{Cred: user(0), Conn: rdmaConn(t)}, true},
+		"plain":     {linux, oncrpc.Call{Cred: user(0)}, false},
+		"not Linux": {"host", kerberos, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			reg := newRegistry()
-			r := newRig(t, func(cfg *Config) {
-				reg.with(cfg)
-				cfg.Level = func() cluster.Level { return c.level }
-			})
+			r := newRig(t, reg.with)
 			s := r.newSession(c.owner)
 			root := s.root()
 			id := mustFile(t, r, root).Volume

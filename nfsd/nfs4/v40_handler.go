@@ -3,12 +3,10 @@ package nfs4
 import (
 	"sync/atomic"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/fileaudit"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 // A handler40 implements the parts in which NFSv4.0 (RFC 7530) differs from later minor
@@ -19,13 +17,11 @@ type handler40 struct {
 	swept   atomic.Int64
 	replays replay.Cache
 	probes  probes
-	origins *replay.Origins
 }
 
 func newHandler40(p *Program) *handler40 {
-	now := p.cfg.Now()
-	h := &handler40{p: p, origins: replay.NewOrigins("v4.0 "+p.cfg.ServerOwner, p.cfg.Epoch > 1, now)}
-	h.swept.Store(int64(now))
+	h := &handler40{p: p}
+	h.swept.Store(int64(p.cfg.Now()))
 	h.probes = probes{p: p, up: map[uint64]bool{}}
 	return h
 }
@@ -42,7 +38,7 @@ const maxOps40 = 1024
 // begin starts a request, and sets its limits and origin. It returns true if the request is a
 // retransmission, whose whole reply it has encoded; one of a request in flight waits for that.
 func (h *handler40) begin(c *compound) bool {
-	k := replay.KeyOf(c.call, h.p.shared.HasLevel(cluster.Level4)) // all nodes must derive the same key
+	k := replay.KeyOf(c.call)
 	reply, entry, err := h.replays.Begin(c.call.Context(), k, h.p.cfg.Now)
 	if err != nil {
 		c.call.Conn.Close() // the server is closing
@@ -53,18 +49,8 @@ func (h *handler40) begin(c *compound) bool {
 	}
 	c.four = request40{replay: entry}
 	c.limit = h.p.cfg.MaxIO + overhead
-	c.origin, c.replay = h.originOf(k)
+	c.origin, c.replay = h.p.shared.Sessions.Assign40(k, h.p.cfg.Now())
 	return false
-}
-
-// originOf returns the origin of a request, and whether a previous front-end may have executed the request.
-// Each connection has its own results, except where an older node would look for them by the host,
-// or where the file system cannot list them for their deletion.
-func (h *handler40) originOf(k replay.Key) (vfs.Origin, bool) {
-	if h.p.atLevel(cluster.Level8) && h.p.fs.Results != nil {
-		return h.p.shared.Sessions.Assign40(k, h.p.cfg.Now())
-	}
-	return h.origins.Assign(k, h.p.cfg.Now())
 }
 
 // end completes a request that begin started. Its reply is in c.e.

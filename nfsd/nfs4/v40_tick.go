@@ -15,11 +15,6 @@ func (h *handler40) tick(ctx context.Context, now cluster.Time) {
 		return
 	}
 	h.probes.keep(func(id uint64) bool { return h.p.state.Client(id) != nil })
-	if idle := h.origins.Expire(now); len(idle) > 0 {
-		h.p.mu.Lock()
-		h.p.ended = append(h.p.ended, idle...)
-		h.p.mu.Unlock()
-	}
 	for _, u := range h.p.state.SweepOwners(now) {
 		c := newCompound(h.p)
 		c.req.Reset(ctx, vfs.Cred{})

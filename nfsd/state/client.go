@@ -32,9 +32,7 @@ type Client struct {
 	obsolete bool   // set when it is loaded; see grace.go
 	reclaims bool   // it has replaced an obsolete client without a reboot; under Manager.mu
 
-	// See rollcall.go.
-	summoned    bool          // set when it is loaded
-	predecessor atomic.Uint64 // written under Manager.mu
+	predecessor uint64 // only for PredecessorOf
 
 	transport atomic.Uint32 // a Transport; written under Manager.mu
 
@@ -248,9 +246,6 @@ func (m *Manager) insert(c *Client) {
 	c.sealed = make(map[vfs.File]bool)
 	m.clients[c.ID] = c
 	m.slots[c.Slot] = c
-	if old := c.Predecessor(); old != 0 {
-		m.successors[old] = c
-	}
 	if c.confirmedRec {
 		m.confirmed[c.name()] = c
 	} else {
@@ -283,15 +278,12 @@ type Gone struct {
 	Verifier uint64      // the client's co_verifier
 	Files    []vfs.File  // close once for each occurrence
 	Sessions []SessionID // the client's sessions
-
-	Predecessor uint64 // another client whose locks and states to release, or 0
 }
 
 // remove drops c with all its state. m.mu is held.
 func (m *Manager) remove(c *Client) Gone {
 	delete(m.clients, c.ID)
 	delete(m.slots, c.Slot)
-	delete(m.successors, c.Predecessor())
 	name := c.name()
 	if m.confirmed[name] == c {
 		delete(m.confirmed, name)
@@ -299,7 +291,7 @@ func (m *Manager) remove(c *Client) Gone {
 	if m.unconfirmed[name] == c {
 		delete(m.unconfirmed, name)
 	}
-	g := Gone{Owner: c.Owner, Peer: c.Peer, Verifier: c.Verifier, Predecessor: c.Predecessor()}
+	g := Gone{Owner: c.Owner, Peer: c.Peer, Verifier: c.Verifier}
 	for _, s := range c.sessions {
 		m.sessions.drop(s.ID)
 		g.Sessions = append(g.Sessions, s.ID)
@@ -371,7 +363,7 @@ func (m *Manager) Expire(now cluster.Time) []Gone {
 func (m *Manager) ExpireClient(id uint64, now cluster.Time) []Gone {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c := m.holder(id); c != nil && m.lapsed(c, now) {
+	if c := m.clients[id]; c != nil && m.lapsed(c, now) {
 		return []Gone{m.remove(c)}
 	}
 	return nil

@@ -36,8 +36,6 @@ type Config struct {
 	MaxHoldings int
 	// MaxDelegations bounds the delegations of one client. Zero disables delegations.
 	MaxDelegations int
-	// RecordSeqids, if not nil, reports whether the records of new opens may include their seqids.
-	RecordSeqids func() bool
 	// Attach, if not nil, creates the value of Session.Attached.
 	Attach func(*Session) any
 	// Extend, if not nil, decodes the output of Extension.AppendRecord.
@@ -65,7 +63,6 @@ type Manager struct {
 	mu          sync.Mutex // guards the fields below, and the marked fields of Client
 	clients     map[uint64]*Client
 	slots       map[uint16]*Client // by Client.Slot
-	successors  map[uint64]*Client // by Client.Predecessor
 	confirmed   map[clientName]*Client
 	unconfirmed map[clientName]*Client
 	nextClient  uint32
@@ -81,7 +78,6 @@ func New(cfg Config) *Manager {
 		unseals:     unseals{m: make(map[vfs.SealID][]*bulkRecall)},
 		clients:     make(map[uint64]*Client),
 		slots:       make(map[uint16]*Client),
-		successors:  make(map[uint64]*Client),
 		confirmed:   make(map[clientName]*Client),
 		unconfirmed: make(map[clientName]*Client),
 	}

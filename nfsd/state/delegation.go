@@ -245,7 +245,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 
 // mayOffer reports whether c may get another delegation. c.mu is held.
 func (m *Manager) mayOffer(c *Client) bool {
-	return !c.dead && !c.lost.Load() && !c.inRollCall() && len(c.delegations) < m.cfg.MaxDelegations
+	return !c.dead && !c.lost.Load() && len(c.delegations) < m.cfg.MaxDelegations
 }
 
 // quiet reports whether no local open writes f or denies reading.
@@ -298,7 +298,7 @@ func (d *Delegation) Record() vfs.State {
 func (c *Client) delegationRecord(other vfs.StateID, uid uint32, change uint64, scope vfs.File) vfs.State {
 	owner := binary.BigEndian.AppendUint32(nil, uid)
 	owner = binary.BigEndian.AppendUint64(owner, change)
-	if scope.Ino != 0 { // omitted when unused, because older releases cannot decode it
+	if scope.Ino != 0 { // omitted when unused, as in the records of older releases
 		owner = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(owner, uint64(scope.Ino)), scope.Gen)
 	}
 	return vfs.State{

@@ -5,7 +5,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// The stateid of a write delegation has flags above its share access. They need cluster.Level6.
+// The stateid of a write delegation has flags above its share access.
 const (
 	// flagCreated marks a delegation that was recorded by the command that created its file. As
 	// with KindCreate, the MAC omits the file.

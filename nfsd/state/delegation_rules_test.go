@@ -38,12 +38,11 @@ func grantDelegation(t *testing.T, m *Manager, c *Client, f vfs.File, access uin
 	return d
 }
 
-// TestDelegationRefusedForClientsState checks that a client gets no delegation during a roll call, under a stateid that it
+// TestDelegationRefusedForClientsState checks that a client gets no delegation under a stateid that it
 // already has, or of a file that it holds under a seal.
 func TestDelegationRefusedForClientsState(t *testing.T) {
 	for name, prepare := range map[string]func(*Manager, *Client, vfs.StateID){
-		"roll call": func(_ *Manager, c *Client, _ vfs.StateID) { c.predecessor.Store(1) },
-		"sealed":    func(m *Manager, c *Client, _ vfs.StateID) { grantUnderSeal(t, m, c, theFile) },
+		"sealed": func(m *Manager, c *Client, _ vfs.StateID) { grantUnderSeal(t, m, c, theFile) },
 		"stateid in use": func(m *Manager, c *Client, other vfs.StateID) {
 			m.Offer(c, another, &vfs.Attr{}, both, 7, other, 0)
 		},

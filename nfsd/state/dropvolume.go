@@ -57,25 +57,16 @@ func (m *Manager) RecallVolume(id vfs.VolumeID, now cluster.Time) (outstanding i
 	return outstanding
 }
 
-// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's
-// snapshots. The file system does not record those, so any from before a failover are missing.
-func (m *Manager) SnapshotLocks(id vfs.VolumeID) int {
-	return m.snapshotLocks(id, func(*Client) bool { return true })
-}
-
-// StrandedSnapshotLocks is SnapshotLocks for the clients that are not known to follow a volume.
-func (m *Manager) StrandedSnapshotLocks(id vfs.VolumeID) int {
-	return m.snapshotLocks(id, func(c *Client) bool { return !c.follows() })
-}
-
-func (m *Manager) snapshotLocks(id vfs.VolumeID, counts func(*Client) bool) (n int) {
+// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots, for the clients
+// that are not known to follow a volume. The file system does not record those locks, so any from before a failover are missing.
+func (m *Manager) SnapshotLocks(id vfs.VolumeID) (n int) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
 	m.mu.Unlock()
 	for _, c := range clients {
 		c.mu.Lock()
 		for _, l := range c.locks {
-			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 && counts(c) {
+			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 && !c.follows() {
 				n++
 			}
 		}

@@ -184,7 +184,7 @@ func TestStrandedSnapshotLocks(t *testing.T) {
 		m := enrolManager()
 		c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Minor: 1, Transport: transport})
 		enrolledLock(t, m, c, enrolledOpen(t, m, c, "o", f, proto.ShareAccessRead), f)
-		if got := m.StrandedSnapshotLocks(1); got != want {
+		if got := m.SnapshotLocks(1); got != want {
 			t.Errorf("with the transport %d, got %d, want %d", transport, got, want)
 		}
 	}

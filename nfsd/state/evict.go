@@ -6,7 +6,7 @@ import "github.com/hawserfs/hawser/vfs"
 func (m *Manager) Evict(id uint64) []Gone {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c := m.holder(id); c != nil {
+	if c := m.clients[id]; c != nil {
 		return []Gone{m.remove(c)}
 	}
 	return nil

@@ -41,7 +41,6 @@ func TestWhichClosesAreLate(t *testing.T) {
 		"state from another pool": func(c *Client, _ *Open) { c.NoteFormerIDs([]uint64{9}) },
 	} {
 		m := enrolManager()
-		m.cfg.RecordSeqids = func() bool { return true }
 		c := enrolled(t, m, "a", 1)
 		sid := enrolledOpen(t, m, c, "o", theFile, proto.ShareAccessWrite)
 		change(c, m.table.get(sid.Other).open)

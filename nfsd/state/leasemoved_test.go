@@ -32,7 +32,7 @@ func TestDepartureConcernsFollowers(t *testing.T) {
 			c = m.Client(c.ID)
 		}
 		m.NoteDeparture(1, 0)
-		toFollow := c.HasYetToFollow(func(id vfs.VolumeID) bool { return id == 1 })
+		toFollow := c.notices[1].left > 0
 		if c.HasDepartures() != k.want || toFollow != k.want {
 			t.Errorf("a client with %s has departures: %v, and has yet to follow: %v", name, c.HasDepartures(), toFollow)
 		}
@@ -56,7 +56,7 @@ func TestDepartureNotices(t *testing.T) {
 			t.Errorf("notice %d is sent early: %v, and when it is due: %v", n, early, told)
 		}
 	}
-	if c.HasYetToFollow(first) || !c.HasDepartures() {
+	if c.notices[1].left > 0 || !c.HasDepartures() {
 		t.Error("the wrong volume has notices left")
 	}
 	c.NoteReferred(2)

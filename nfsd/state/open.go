@@ -83,8 +83,6 @@ type OpenArgs struct {
 	// Repeated says that a previous front-end may have executed the request, so the owner's deny
 	// modes may result from this same request.
 	Repeated bool
-	// Unlinked says that the open needs a record at once, because it may be all that keeps its file.
-	Unlinked bool
 	// Created says that the request has created the file.
 	Created bool
 	// Now is the time of the request.
@@ -183,7 +181,7 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 		// A restored open is recorded again, because Learn may have raced with its CLOSE.
 		covered = !o.unknown && o.covers(access, deny)
 	}
-	return record, (mustRecord(access, deny) || len(a.Replaces) > 0 || a.Unlinked) && !covered, proto.OK
+	return record, (mustRecord(access, deny) || len(a.Replaces) > 0) && !covered, proto.OK
 }
 
 // Undo is called when an OPEN fails after record was stored. It returns the state that the owner

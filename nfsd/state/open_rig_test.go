@@ -27,13 +27,14 @@ type rigKind int
 
 const (
 	rigV40    rigKind = iota // NFSv4.0
-	rigV41                   // NFSv4.1, without seqids in the records
+	rigV41                   // NFSv4.1, with the stateids of releases before 0.3, whose records have no seqids
 	rigSeqids                // NFSv4.1, with seqids in the records
 )
 
 // An openRig drives the opens and locks of one client on one file, as the front-end does.
 type openRig struct {
 	t        *testing.T
+	kind     rigKind
 	m        *Manager
 	c        *Client
 	file     vfs.File
@@ -42,9 +43,8 @@ type openRig struct {
 
 func newOpenRig(t *testing.T, kind rigKind) *openRig {
 	t.Helper()
-	r := &openRig{t: t, m: newManager(), file: vfs.File{Volume: 2, Ino: 5, Gen: 7}, requests: new(uint16)}
+	r := &openRig{t: t, kind: kind, m: newManager(), file: vfs.File{Volume: 2, Ino: 5, Gen: 7}, requests: new(uint16)}
 	r.m.cfg.Extend = ExtendV40
-	r.m.cfg.RecordSeqids = func() bool { return kind == rigSeqids }
 	if kind == rigV40 {
 		r.c = client40(t, r.m, "host")
 		return r
@@ -118,6 +118,9 @@ func (r *openRig) newSalt() []byte {
 // request returns the arguments of a new OPEN.
 func (r *openRig) request(owner string, access, deny uint32) OpenArgs {
 	other := r.m.NewOther(r.c, KindOpen, access, []byte(owner), r.file, r.newSalt())
+	if r.kind == rigV41 {
+		other = r.m.newOther(r.c, other[0]&^flagSeqRecorded, []byte(owner), r.file, r.newSalt())
+	}
 	return OpenArgs{Owner: []byte(owner), File: r.file, Access: access, Deny: deny, Other: other}
 }
 

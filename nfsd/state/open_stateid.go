@@ -17,7 +17,7 @@ import (
 //   - NFSv4.0 keeps its stateid, with a seqid beyond all earlier ones. An open without a record
 //     has a stateid that depends only on its owner and file, so any front-end can derive it.
 //   - In later versions, an open that has a record or a lock keeps its stateid, and its seqid is
-//     recorded too (flagSeqRecorded). If it predates cluster.Level6, the seqid jumps instead.
+//     recorded too (flagSeqRecorded). If it predates release 0.3, the seqid jumps instead.
 //   - Any other open is read-only and has no locks. It gets a new stateid, because recording its
 //     seqid would cost every reader a commit. See reopenTime.
 

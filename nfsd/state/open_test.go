@@ -99,7 +99,6 @@ func TestOpenIsRecordedWhenNeeded(t *testing.T) {
 	}{
 		{"a reader", rigV41, modeR, func(*openRig, *OpenArgs) {}, false},
 		{"a writer", rigV41, modeW, func(*openRig, *OpenArgs) {}, true},
-		{"a reader of an unlinked file", rigV41, modeR, func(_ *openRig, a *OpenArgs) { a.Unlinked = true }, true},
 		{"a reader that replaces records", rigV41, modeR, func(_ *openRig, a *OpenArgs) { a.Replaces = []vfs.StateID{{1}} }, true},
 		{"a recorded writer", rigV41, modeW, recorded, false},
 		{"a recorded writer that gets another stateid", rigV40, modeW, recorded, true},

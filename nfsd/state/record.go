@@ -13,34 +13,33 @@ import (
 )
 
 // The versions of a client record. A front-end reads all that it knows. Version 2 says that the
-// client may have delegations, and version 3 that it may have write delegations. Only such
-// clients use them, so that older releases can take over all other clients.
+// client may have delegations, and version 3 that it may have write delegations.
 const (
 	recordPlain   = 1
 	recordReads   = 2
 	recordVersion = 3
 )
 
-// recordProtected is a flag in the version: a MachineCred follows. It needs cluster.Level3.
+// recordProtected is a flag in the version: a MachineCred follows.
 const recordProtected = 1 << 8
 
-// recordSources is a flag in the version: each session ends with its Source. It needs cluster.Level7.
+// recordSources is a flag in the version: each session ends with its Source.
 const recordSources = 1 << 9
 
-// Two bits of the version hold the client's Transport. They need cluster.Level7.
+// Two bits of the version hold the client's Transport.
 const (
 	recordTransportShift = 10
 	recordTransport      = 3 << recordTransportShift
 )
 
-// recordUnrelayed is a flag in the version: a volumeList follows the Extension. It needs cluster.Level7.
+// recordUnrelayed is a flag in the version: a volumeList follows the Extension.
 const recordUnrelayed = 1 << 12
 
-// recordRecovery is a flag in the version: Client.recovery and Client.reclaims end the record. It needs cluster.Level7.
+// recordRecovery is a flag in the version: Client.recovery and Client.reclaims end the record.
 const recordRecovery = 1 << 13
 
-// These flags in the version belong to the roll calls of release 0.4. The first two are no longer written.
-// With the last, Client.predecessor ends the record.
+// These flags in the version belong to the roll calls of release 0.4. They are only read.
+// With the last, the id that PredecessorOf returns ends the record.
 const (
 	recordClosesLate  = 1 << 14
 	recordSummoned    = 1 << 15
@@ -134,9 +133,6 @@ func (c *Client) encode(without *Session) []byte {
 	if c.recovery != 0 {
 		v |= recordRecovery
 	}
-	if c.Predecessor() != 0 {
-		v |= recordPredecessor
-	}
 	if c.protected() {
 		e.Uint32(v | recordProtected)
 		e.FixedOpaque(c.machine[:])
@@ -194,9 +190,6 @@ func (c *Client) encode(without *Session) []byte {
 		e.Uint64(c.recovery)
 		e.Bool(c.reclaims)
 	}
-	if c.Predecessor() != 0 {
-		e.Uint64(c.Predecessor())
-	}
 	return e.Bytes()
 }
 
@@ -226,7 +219,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	v &^= recordUnrelayed
 	recovered := v&recordRecovery != 0
 	v &^= recordRecovery
-	summoned, succeeds := v&recordSummoned != 0, v&recordPredecessor != 0
+	succeeds := v&recordPredecessor != 0
 	v &^= recordClosesLate | recordSummoned | recordPredecessor
 	var machine MachineCred
 	if v&recordProtected != 0 {
@@ -236,7 +229,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	if d.Err() == nil && (v < recordPlain || v > recordVersion) {
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
-	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine, summoned: summoned}
+	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
 	c.transport.Store(transport)
 	if v > recordPlain {
 		c.delegating = v
@@ -283,12 +276,22 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		c.recovery, c.reclaims = d.Uint64(), d.Bool()
 	}
 	if succeeds {
-		c.predecessor.Store(d.Uint64())
+		c.predecessor = d.Uint64()
 	}
 	if d.Err() != nil || d.Remaining() != 0 || slot == 0 || slot > 1<<16-1 || c.Minor > 2 {
 		return nil, nil, nil, errRecord
 	}
 	return c, sessions, ext, nil
+}
+
+// PredecessorOf returns the former id of a client that release 0.4 has left in a roll call, in which the client reclaimed
+// all its state under a new id. The caller must release the former id. The result is 0 for any other or unreadable record.
+func PredecessorOf(r vfs.ClientRecord) uint64 {
+	c, _, _, err := decode(r.ID, r.Record)
+	if err != nil {
+		return 0
+	}
+	return c.predecessor
 }
 
 // Load creates clients from the records that a previous front-end stored. It must be the first
@@ -327,9 +330,6 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 	}
 	c.loadedAt, c.migrant = now, c.deriveMigrant()
 	c.obsolete = c.recovery < m.cfg.Recovery
-	if c.summoned {
-		c.cancelRollCall()
-	}
 	c.Renew(now)
 	m.insert(c)
 	m.nextSlot = max(m.nextSlot, c.Slot)

@@ -96,7 +96,7 @@ func (m *Manager) sealedMAC(c *Client, o vfs.StateID, f, scope vfs.File, seal vf
 func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, seal vfs.SealID, uid uint32, salt []byte) *Delegation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.delegations) >= m.cfg.MaxDelegations || c.inRollCall() {
+	if len(c.delegations) >= m.cfg.MaxDelegations {
 		return nil
 	}
 	other, ok := m.sealedOther(c, f, scope, seal, salt)

@@ -73,7 +73,6 @@ func TestSealedOfferRefusals(t *testing.T) {
 	}{
 		"delegated to another": {theFile, func(m *Manager, _, b *Client) { delegate(m, b, theFile, 0) }, true},
 		"delegated to it":      {theFile, func(m *Manager, a, _ *Client) { delegate(m, a, theFile, 0) }, false},
-		"roll call":            {theFile, func(_ *Manager, a, _ *Client) { a.predecessor.Store(1) }, false},
 		"expired":              {theFile, func(m *Manager, a, _ *Client) { m.ExpireClient(a.ID, 11*second) }, false},
 		"no space for a nonce": {vfs.File{Volume: 1, Ino: 1 << 42}, func(*Manager, *Client, *Client) {}, false},
 		"held under the seal": {theFile, func(m *Manager, a, _ *Client) {

@@ -8,7 +8,7 @@ import "github.com/hawserfs/hawser/nfsd/xdr"
 // Only the reply to CREATE_SESSION gives the id to a caller that has not presented it. It cannot be
 // guessed (makeUnguessable), and the reply is repeated only to the same Source (mayCreate).
 //
-// The zero Source is unknown: the session is older than cluster.Level7, so it may have been
+// The zero Source is unknown: the session is older than release 0.4, so it may have been
 // created or served by a release that kept neither rule.
 type Source struct {
 	Known bool

@@ -124,7 +124,7 @@ func (m *Manager) NewOther(c *Client, kind Kind, access uint32, owner []byte, f 
 		f = vfs.File{}
 	}
 	tag := byte(kind)<<4 | byte(access&proto.ShareAccessBoth)
-	if (kind == KindOpen || kind == KindCreate) && c.Minor > 0 && f.Live() && m.cfg.RecordSeqids != nil && m.cfg.RecordSeqids() {
+	if (kind == KindOpen || kind == KindCreate) && c.Minor > 0 && f.Live() {
 		tag |= flagSeqRecorded
 	}
 	return m.newOther(c, tag, owner, f, salt)

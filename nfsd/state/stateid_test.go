@@ -54,26 +54,21 @@ func TestStateidIsGenuineForItsClientAndFile(t *testing.T) {
 	}
 }
 
-// TestStateidPromisesRecordedSeqid checks that only the NFSv4.1 opens of live files promise a recorded seqid, and only if the
-// configuration allows it.
+// TestStateidPromisesRecordedSeqid checks that only the NFSv4.1 opens of live files promise a recorded seqid.
 func TestStateidPromisesRecordedSeqid(t *testing.T) {
-	yes, no := func() bool { return true }, func() bool { return false }
 	for i, k := range []struct {
 		kind     Kind
 		minor    uint32
 		snapshot vfs.SnapshotID
-		allowed  func() bool
 		want     bool
 	}{
-		{KindOpen, 1, 0, yes, true},
-		{KindCreate, 2, 0, yes, true},
-		{KindLock, 1, 0, yes, false},
-		{KindOpen, 0, 0, yes, false},
-		{KindOpen, 1, 3, yes, false},
-		{KindOpen, 1, 0, no, false},
-		{KindOpen, 1, 0, nil, false},
+		{KindOpen, 1, 0, true},
+		{KindCreate, 2, 0, true},
+		{KindLock, 1, 0, false},
+		{KindOpen, 0, 0, false},
+		{KindOpen, 1, 3, false},
 	} {
-		m := New(Config{RecordSeqids: k.allowed})
+		m := New(Config{})
 		other := m.NewOther(&Client{Minor: k.minor}, k.kind, modeR, nil, vfs.File{Ino: 5, Snapshot: k.snapshot}, nil)
 		got := seqRecorded(other)
 		if got != k.want {

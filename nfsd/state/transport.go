@@ -3,9 +3,9 @@ package state
 // A Transport says whether a client uses TLS. A client's value only grows.
 type Transport uint32
 
-// The values of Transport. All but TransportUnknown need cluster.Level7.
+// The values of Transport.
 const (
-	TransportUnknown Transport = iota // it has sent no request at cluster.Level7
+	TransportUnknown Transport = iota // only releases before 0.4 have served it
 	TransportPlain
 	TransportTLS
 )

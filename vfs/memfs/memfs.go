@@ -208,6 +208,9 @@ func (fs *FS) MountedOn(f vfs.File) vfs.Ino {
 	return f.Ino
 }
 
+// The size of each volume. Half of it is always free.
+const totalBytes, totalFiles = 1 << 40, 1 << 30
+
 // Statfs implements vfs.FS.
 func (fs *FS) Statfs(_ *vfs.Request, f vfs.File) (vfs.Statfs, error) {
 	fs.mu.Lock()
@@ -218,10 +221,9 @@ func (fs *FS) Statfs(_ *vfs.Request, f vfs.File) (vfs.Statfs, error) {
 			used += n.attr.Used
 		}
 	}
-	const total, files = 1 << 40, 1 << 30
 	return vfs.Statfs{
-		TotalBytes: total, FreeBytes: total / 2, AvailBytes: total / 2,
-		TotalFiles: files, FreeFiles: files / 2, AvailFiles: files / 2,
+		TotalBytes: totalBytes, FreeBytes: totalBytes / 2, AvailBytes: totalBytes / 2,
+		TotalFiles: totalFiles, FreeFiles: totalFiles / 2, AvailFiles: totalFiles / 2,
 		UsedBytes: used,
 	}, nil
 }

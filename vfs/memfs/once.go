@@ -1,7 +1,11 @@
 package memfs
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"iter"
+	"maps"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs"
@@ -71,6 +75,66 @@ func (fs *FS) LastInSlot(_ *vfs.Request, _ vfs.File, o vfs.Origin) (vfs.Origin, 
 	}
 	o.Seq, o.Sum = s.seq, s.sum
 	return o, true, nil
+}
+
+// firstResult returns the stored result of the first call of the request with origin o, or nil.
+func (fs *FS) firstResult(o vfs.Origin) any {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	s := fs.slots[slotKey{o.Session, o.Slot}]
+	if s == nil || s.seq != o.Seq || s.sum != o.Sum {
+		return nil
+	}
+	return s.results[callKey{}]
+}
+
+// Executed implements vfs.ResultFS.
+func (fs *FS) Executed(_ *vfs.Request, _ vfs.File, o vfs.Origin) (bool, error) {
+	first := fs.firstResult(o)
+	if create, ok := first.(result[vfs.Created]); ok && errors.Is(create.err, cluster.EEXIST) {
+		return false, nil
+	}
+	return first != nil, nil
+}
+
+// UnknownOrigin implements vfs.QuorumFS.
+func (fs *FS) UnknownOrigin(_ vfs.VolumeID, o vfs.Origin) bool {
+	last, found, _ := fs.LastInSlot(nil, vfs.File{}, o)
+	return !found || last != o
+}
+
+// Sessions implements vfs.ResultFS. It yields each session once, because all volumes share the results.
+func (fs *FS) Sessions(prefix []byte) iter.Seq[[16]byte] {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	found := map[[16]byte]bool{}
+	for key := range fs.slots {
+		if bytes.HasPrefix(key.session[:], prefix) {
+			found[key.session] = true
+		}
+	}
+	return maps.Keys(found)
+}
+
+// Reopened implements vfs.ReopenFS.
+func (fs *FS) Reopened(_ *vfs.Request, f vfs.File, prefix []byte) (bool, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	var found, changed uint64 // the file's newest change attribute in each kind of result
+	for key, s := range fs.slots {
+		if !bytes.HasPrefix(key.session[:], prefix) {
+			continue
+		}
+		for _, stored := range s.results {
+			if r, ok := stored.(result[vfs.Created]); ok && !r.value.Created && r.value.File == f {
+				found = max(found, r.value.Attr.Change)
+			}
+			if r, ok := stored.(result[vfs.Attr]); ok && r.value.Ino == f.Ino {
+				changed = max(changed, r.value.Change)
+			}
+		}
+	}
+	return found != 0 && found >= changed, nil
 }
 
 // DropSessions implements vfs.FS.
@@ -144,6 +208,14 @@ func (fs *FS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.St
 func (fs *FS) Allocate(r *vfs.Request, f vfs.File, off, count uint64) error {
 	_, err := once(fs, r, func() (none, error) { return none{}, fs.allocate(r, f, off, count) })
 	return err
+}
+
+// Reserve implements vfs.ReserveFS. The free space never shrinks, so there is nothing to charge.
+func (fs *FS) Reserve(r *vfs.Request, f vfs.File, off, count uint64) error {
+	if count > totalBytes/2 {
+		return cluster.ENOSPC
+	}
+	return fs.Allocate(r, f, off, count)
 }
 
 // Deallocate implements vfs.FS.

@@ -86,9 +86,6 @@ func (fs *FS) Access(r *vfs.Request, f vfs.File, want uint32) (uint32, error) {
 	return have & want, nil
 }
 
-// SupportsACLs implements vfs.ACLFS.
-func (*FS) SupportsACLs() bool { return true }
-
 // shown returns n's attributes as clients see them.
 func (n *node) shown() vfs.Attr {
 	a := n.attr

@@ -93,6 +93,20 @@ func (fs *FS) States(_ *vfs.Request, f vfs.File) ([]vfs.State, error) {
 	return slices.Clone(n.states), nil
 }
 
+// StatesOf implements vfs.StateFinder.
+func (fs *FS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
+	states, err := fs.States(r, f)
+	return slices.DeleteFunc(states, func(s vfs.State) bool { return s.Client != client }), err
+}
+
+// Disturbed implements vfs.StateFinder.
+func (fs *FS) Disturbed(r *vfs.Request, f vfs.File) (bool, error) {
+	states, err := fs.States(r, f)
+	return slices.ContainsFunc(states, func(s vfs.State) bool {
+		return s.Kind == vfs.StateCopy || s.Kind == vfs.StateDelegation || s.Disturbs()
+	}), err
+}
+
 // ClientStates implements vfs.FS.
 func (fs *FS) ClientStates(_ *vfs.Request, client uint64, fn func(f vfs.File, s vfs.State) bool) error {
 	type found struct {

@@ -108,6 +108,18 @@ func (fs *FS) Lookup(r *vfs.Request, dir vfs.File, name string) (vfs.File, vfs.A
 	return v.file(n), n.shown(), nil
 }
 
+// VolumeRoot implements vfs.ReferralFS.
+func (fs *FS) VolumeRoot(_ *vfs.Request, id vfs.VolumeID) (vfs.File, vfs.Attr, error) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	v := fs.volumes[id]
+	if v == nil {
+		return vfs.File{}, vfs.Attr{}, cluster.ESTALE
+	}
+	n := v.nodes[cluster.RootIno]
+	return v.file(n), n.shown(), nil
+}
+
 // Peek implements vfs.PeekFS.
 func (fs *FS) Peek(id vfs.VolumeID, ino vfs.Ino) (vfs.Attr, bool) {
 	fs.mu.Lock()

@@ -8,10 +8,6 @@ import (
 )
 
 func testHolders(t *T) {
-	fs, ok := t.FS.(vfs.HolderFS)
-	if !ok {
-		return
-	}
 	const base = cluster.FirstNLMClient
 	f := t.file("f")
 	for _, i := range []byte{0, 1, 3, 4} {
@@ -19,14 +15,14 @@ func testHolders(t *T) {
 		t.ok(err)
 	}
 	t.ok(t.FS.PutState(req(Root), f, vfs.State{Other: vfs.StateID{2}, Client: base + 2, Owner: []byte{2}, Deny: vfs.ShareRead}))
-	got, err := fs.Holders(req(Root), base+1, base+3)
+	got, err := t.FS.Holders(req(Root), base+1, base+3)
 	if want := map[uint64][]byte{base + 1: {1}, base + 2: {2}, base + 3: {3}}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("Holders: got %v, %v; want %v", got, err, want)
 	}
-	if n, err := fs.CountHoldings(req(Root), base+1, base+3); n != 3 {
+	if n, err := t.FS.CountHoldings(req(Root), base+1, base+3); n != 3 {
 		t.Errorf("CountHoldings: got %d, %v; want 3", n, err)
 	}
-	if own, err := fs.OwnerLocks(req(Root), f, vfs.LockOwner{3}); err != nil || len(own) != 1 || own[0].Client != base+3 {
+	if own, err := t.FS.OwnerLocks(req(Root), f, vfs.LockOwner{3}); err != nil || len(own) != 1 || own[0].Client != base+3 {
 		t.Errorf("OwnerLocks: got %v, %v; want the lock of owner 3", own, err)
 	}
 	t.ok(t.FS.Denied(req(Root), f, vfs.StateID{}, vfs.AccessRead))

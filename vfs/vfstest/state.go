@@ -89,10 +89,6 @@ func testShares(t *T) {
 
 // checkStateFinder compares the answers of a vfs.StateFinder with all opens and lock states of a file.
 func (t *T) checkStateFinder(f vfs.File, all []vfs.State, client uint64) {
-	finder, ok := t.FS.(vfs.StateFinder)
-	if !ok {
-		return
-	}
 	var own []vfs.State
 	disturbed := false
 	for _, s := range all {
@@ -101,10 +97,10 @@ func (t *T) checkStateFinder(f vfs.File, all []vfs.State, client uint64) {
 			own = append(own, s)
 		}
 	}
-	if got, err := finder.StatesOf(req(Root), f, client); err != nil || !reflect.DeepEqual(got, own) {
+	if got, err := t.FS.StatesOf(req(Root), f, client); err != nil || !reflect.DeepEqual(got, own) {
 		t.Errorf("StatesOf: got %+v, %v; want %+v", got, err, own)
 	}
-	if got, err := finder.Disturbed(req(Root), f); err != nil || got != disturbed {
+	if got, err := t.FS.Disturbed(req(Root), f); err != nil || got != disturbed {
 		t.Errorf("Disturbed: got %t, %v; want %t", got, err, disturbed)
 	}
 }

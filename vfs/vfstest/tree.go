@@ -501,10 +501,8 @@ func testParents(t *T) {
 	if err != nil || p != t.Dir || a != t.attr(t.Dir) {
 		t.Errorf("parent: %v, %v", p, err)
 	}
-	if fs, ok := t.FS.(vfs.PeekFS); ok {
-		if a, ok := fs.Peek(d.Volume, d.Ino); !ok || a.Gen != d.Gen || a.Parent != t.Dir.Ino {
-			t.Errorf("Peek: got %+v, %v; want %v in %v", a, ok, d, t.Dir)
-		}
+	if a, ok := t.FS.Peek(d.Volume, d.Ino); !ok || a.Gen != d.Gen || a.Parent != t.Dir.Ino {
+		t.Errorf("Peek: got %+v, %v; want %v in %v", a, ok, d, t.Dir)
 	}
 	f := t.file("f")
 	_, _, err = t.FS.LookupParent(req(Root), f)

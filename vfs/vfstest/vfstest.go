@@ -37,10 +37,7 @@ func Run(t *testing.T, fs vfs.FS) {
 	if err != nil || vol == (vfs.File{}) {
 		t.Fatalf("no volume: %v", err)
 	}
-	groups := []map[string]func(*T){treeTests, permTests, dataTests, lockTests, xattrTests, stateTests, replayTests}
-	if a, ok := fs.(vfs.ACLFS); ok && a.SupportsACLs() {
-		groups = append(groups, aclTests)
-	}
+	groups := []map[string]func(*T){treeTests, permTests, dataTests, lockTests, xattrTests, stateTests, replayTests, aclTests}
 	for _, tests := range groups {
 		for name, fn := range tests {
 			t.Run(name, func(t *testing.T) {

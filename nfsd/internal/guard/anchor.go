@@ -19,7 +19,7 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 	if in.subdirs[h.File] != nil {
 		return h.File, nil
 	}
-	attr, ok := v.guard.peek(h.File.Volume, h.File.Ino)
+	attr, ok := v.guard.fs.Peek(h.File.Volume, h.File.Ino)
 	if !ok || attr.Gen != h.File.Gen {
 		var err error
 		if attr, err = v.guard.fs.Getattr(r, h.File); errors.Is(err, cluster.ESTALE) {
@@ -41,7 +41,7 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 // fileAnchor is anchor for a live file that is not a directory.
 func (v *View) fileAnchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, error) {
 	for caughtUp := false; ; caughtUp = true {
-		parents, _ := v.guard.peekParents(h.File)
+		parents, _ := v.guard.fs.PeekParents(h.File.Volume, h.File.Ino)
 		switch g, sure := v.fileGrant(h, parents, in); {
 		case sure && g != nil:
 			return g.scope, nil
@@ -64,7 +64,7 @@ func (v *View) fileGrant(h Handle, parents []vfs.Ino, in volumeGrants) (best *gr
 	named := in.whole
 	if h.Scope != (vfs.File{}) {
 		if named = in.subdirs[h.Scope]; named == nil {
-			if scope, _ := v.guard.peek(h.Scope.Volume, h.Scope.Ino); scope.Gen == h.Scope.Gen {
+			if scope, _ := v.guard.fs.Peek(h.Scope.Volume, h.Scope.Ino); scope.Gen == h.Scope.Gen {
 				named, _ = v.peekGrant(h.Scope.Volume, h.Scope.Ino, in)
 			}
 		}
@@ -111,7 +111,7 @@ func (g *Guard) peekAbove(volume vfs.VolumeID, dir vfs.Ino, match func(vfs.File)
 		if dir == cluster.RootIno {
 			return vfs.File{}, true
 		}
-		attr, ok := g.peek(volume, dir)
+		attr, ok := g.fs.Peek(volume, dir)
 		if !ok {
 			break
 		}
@@ -121,18 +121,4 @@ func (g *Guard) peekAbove(volume vfs.VolumeID, dir vfs.Ino, match func(vfs.File)
 		dir = attr.Parent
 	}
 	return vfs.File{}, false
-}
-
-func (g *Guard) peek(volume vfs.VolumeID, ino vfs.Ino) (vfs.Attr, bool) {
-	if fs := g.fs.Peeker; fs != nil {
-		return fs.Peek(volume, ino)
-	}
-	return vfs.Attr{}, false
-}
-
-func (g *Guard) peekParents(f vfs.File) (dirs []vfs.Ino, indexed bool) {
-	if fs := g.fs.Parents; fs != nil {
-		return fs.PeekParents(f.Volume, f.Ino)
-	}
-	return nil, false
 }

@@ -8,13 +8,13 @@ import (
 
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/fileaudit"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // A Guard applies exports to a file system. It is safe for concurrent use.
 type Guard struct {
-	fs      *capability.FS
+	fs      vfs.FS
 	exports *exports.Service
 	key     [32]byte
 
@@ -27,7 +27,7 @@ type Guard struct {
 
 // New returns a Guard. With a nil service, everything is exported to everyone. The secret
 // authenticates file handles, so it must be permanent and equal for all nodes and protocols.
-func New(fs *capability.FS, service *exports.Service, secret [32]byte) *Guard {
+func New(fs vfs.FS, service *exports.Service, secret [32]byte) *Guard {
 	g := &Guard{fs: fs, exports: service, key: sha256.Sum256(append([]byte("hawser scoped handle\x00"), secret[:]...))}
 	if service == nil {
 		all := &grant{options: &exports.Options{}, reachable: true}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -29,7 +28,7 @@ func TestHandleFormat(t *testing.T) {
 }
 
 func FuzzParseHandle(f *testing.F) {
-	g := New(capability.Resolve(memfs.New(memfs.Options{})), nil, [32]byte{1})
+	g := New(memfs.New(memfs.Options{}), nil, [32]byte{1})
 	f.Add(g.AppendHandle(nil, sample))
 	f.Add(g.AppendHandle(nil, Handle{File: vfs.Root}))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -44,7 +43,7 @@ func TestPendingLookupGrantsNothing(t *testing.T) {
 	pending := exports.Grant{Export: &exports.Export{Dir: exports.Dir(sample.Scope)}}
 	outer := exports.Grant{Export: &table.Exports[0], Rule: &table.Exports[0].Rules[0]}
 	for admission, grants := range map[error][]exports.Grant{cluster.EAGAIN: {pending}, nil: {outer, pending}} {
-		v := newView(New(capability.Resolve(memfs.New(memfs.Options{})), nil, [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(memfs.New(memfs.Options{}), nil, [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true, false})
 		if _, err := v.Enter(nil, sample); !errors.Is(err, cluster.EAGAIN) || !errors.Is(v.Admit(), admission) {
 			t.Errorf("Enter: %v, Admit: %v; want EAGAIN and %v", err, v.Admit(), admission)
 		}
@@ -80,7 +79,7 @@ func TestExportNestingOnLaggingNode(t *testing.T) {
 		{Export: &exports.Export{Dir: exports.Dir(inner.File)}, Rule: &readOnly},
 	}}
 	for _, want := range []error{nil, cluster.EAGAIN} {
-		v := newView(New(capability.Resolve(laggingFS{mem, want}), nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(laggingFS{mem, want}, nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
 		if o, err := v.Enter(r, Handle{File: below.File}); !errors.Is(err, want) || !o.ReadOnly() {
 			t.Errorf("got read-only %v, %v; want true, %v", o.ReadOnly(), err, want)
 		}
@@ -126,7 +125,7 @@ func TestReleasedFileHandles(t *testing.T) {
 		for _, dir := range c.exported {
 			access.Grants = append(access.Grants, exports.Grant{Export: &exports.Export{Dir: exports.Dir(dir)}, Rule: &table.Exports[0].Rules[0]})
 		}
-		v := newView(New(capability.Resolve(indexedFS{mem, c.parents}), nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(indexedFS{mem, c.parents}, nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
 		dir, err := v.Enter(r, Handle{inner.File, old.File})
 		o, err1 := v.Enter(r, released)
 		if err := errors.Join(err, err1); err != nil || o.Subdirectory() != c.governed || v.Child(&dir, file.File).Scope != c.scope {

@@ -9,8 +9,8 @@ import (
 // different one. It detaches the old directory under the programs that work in it, and keeps two
 // caches and two sets of local locks for a file.
 //
-// An object's location decides its export, so the handle needs no Scope. But before feature
-// level 6, everything below an exported subdirectory had it as its Scope, and clients keep those
+// An object's location decides its export, so the handle needs no Scope. But before release
+// 0.3, everything below an exported subdirectory had it as its Scope, and clients keep those
 // handles across an upgrade. The exports of that time, exports.Table.Scoped, therefore still
 // decide the Scope.
 
@@ -41,7 +41,7 @@ func (v *View) fileScope(dir *Object, f vfs.File) vfs.File {
 		return export
 	}
 	// The local replica may not have applied the creation of f yet.
-	parents, indexed := v.guard.peekParents(f)
+	parents, indexed := v.guard.fs.PeekParents(f.Volume, f.Ino)
 	if indexed && (len(parents) == 0 || len(parents) == 1 && parents[0] == dir.File.Ino) {
 		return permanent.Scope
 	}

@@ -47,10 +47,7 @@ func (g *grant) withoutScope() *grant {
 
 // Absent returns a volume's description if another pool serves it, and otherwise nil.
 func (v *View) Absent(id vfs.VolumeID) *vfs.Absent {
-	if fs := v.guard.fs.Referrals; fs != nil {
-		return fs.Absent(id)
-	}
-	return nil
+	return v.guard.fs.Absent(id)
 }
 
 // rootOf returns a File that stands for a volume's root in leadsToExport.
@@ -61,7 +58,7 @@ func (v *View) volumeRoot(f vfs.File) Object {
 	o := Object{File: f, absent: v.Absent(f.Volume)}
 	switch {
 	case o.absent != nil:
-	case f == rootOf(f.Volume) && v.guard.fs.Referrals != nil:
+	case f == rootOf(f.Volume):
 		// This is the placeholder of a volume that was absent a moment ago.
 		o.grant = &grant{refusal: cluster.EAGAIN, reachable: true}
 	default:
@@ -77,7 +74,7 @@ func (v *View) cross(r *vfs.Request, j *exports.Junction) (vfs.File, vfs.Attr, e
 	if !j.Active {
 		return vfs.File{}, vfs.Attr{}, cluster.EAGAIN
 	}
-	return v.guard.fs.Referrals.VolumeRoot(r, j.Target)
+	return v.guard.fs.VolumeRoot(r, j.Target)
 }
 
 // crossEntries wraps a callback of ReadDir so that it gets the roots of volumes in place of the
@@ -153,7 +150,7 @@ func (v *View) Follow(r *vfs.Request, root Object, path string) (_ Object, rest 
 	if id == root.File.Volume {
 		return root, path, nil
 	}
-	f, attr, err := v.guard.fs.Referrals.VolumeRoot(r, id)
+	f, attr, err := v.guard.fs.VolumeRoot(r, id)
 	if err != nil {
 		return Object{}, rest, err
 	}

@@ -16,7 +16,7 @@ import (
 // aboveJunction returns the directory that contains a junction. If the outer volume is absent, it
 // returns that volume's root, and the other pool checks each lookup from there.
 func (v *View) aboveJunction(r *vfs.Request, j *exports.Junction, user vfs.Cred) (vfs.File, vfs.Attr, error) {
-	root, attr, err := v.guard.fs.Referrals.VolumeRoot(r, j.Parent)
+	root, attr, err := v.guard.fs.VolumeRoot(r, j.Parent)
 	dir := v.volumeRoot(root)
 	if err != nil || len(j.Dirs) == 1 || dir.absent != nil {
 		return root, attr, err

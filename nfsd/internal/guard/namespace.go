@@ -32,7 +32,7 @@ func (v *View) enter(r *vfs.Request, h Handle) (Object, error) {
 	if h.File == vfs.Root {
 		return v.Root()
 	}
-	if fs := v.guard.fs.Referrals; fs != nil && fs.Suspended(h.File.Volume) {
+	if v.guard.fs.Suspended(h.File.Volume) {
 		return Object{}, cluster.EAGAIN
 	}
 	if a := v.Absent(h.File.Volume); a != nil {

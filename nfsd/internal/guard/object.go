@@ -86,7 +86,7 @@ func (v *View) Access(r *vfs.Request, user vfs.Cred, o *Object, a *vfs.Attr, wan
 	}
 	readOnly := o.ReadOnly() && !o.mayBeWritable()
 	stored := a.Type == cluster.TypeRegular || a.Type == cluster.TypeDirectory || a.Type == cluster.TypeSymlink
-	if fs := v.guard.fs.Immutables; stored && (readOnly || fs != nil && fs.Immutable(o.File, a)) {
+	if stored && (readOnly || v.guard.fs.Immutable(o.File, a)) {
 		want &^= vfs.AccessModify | vfs.AccessExtend | vfs.AccessDelete
 	}
 	return v.guard.fs.Access(r, o.File, want)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
@@ -63,7 +62,7 @@ func newRig(t testing.TB, list string) *rig {
 	}
 	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
 	x.id = &shared.Identity{
-		FS: capability.Resolve(fs), Guard: guard.New(capability.Resolve(fs), service, [32]byte{}), Exports: service,
+		FS: fs, Guard: guard.New(fs, service, [32]byte{}), Exports: service,
 		Flavors: []exports.Flavor{exports.Sys, exports.Krb5p}, Gate: new(fence.Gate),
 	}
 	x.id.Gate.Init()

@@ -93,28 +93,9 @@ func (a *args) decodeACLEntries(d *xdr.Decoder, bit uint32) (list []acl.POSIXEnt
 	return list
 }
 
-// servesACLs reports whether POSIX ACLs can be stored. Until then both procedures answer NFS3ERR_NOTSUPP. Linux does
-// not remember that answer, and behaves as without the program: it applies the umask, and cp -p falls back to chmod.
-func (r *request) servesACLs() bool {
-	return r.fs.ACLs != nil && r.fs.ACLs.SupportsACLs() && r.p.id.HasLevel(cluster.Level8)
-}
-
-// aclView returns the view of the first operand. An approximate default ACL needs cluster.Level9,
-// because only then do the inherited entries limit the mode that follows an exclusive create.
-func (r *request) aclView() acl.View {
-	v := acl.ViewOf(&r.obj.attr)
-	if v.Approximate && !r.p.id.HasLevel(cluster.Level9) {
-		v.Default, v.Approximate = nil, false
-	}
-	return v
-}
-
 // getacl is GETACL.
 func (r *request) getacl() error {
-	if !r.servesACLs() {
-		return errNotsupp
-	}
-	mask, p := r.args.count, r.aclView()
+	mask, p := r.args.count, acl.ViewOf(&r.obj.attr)
 	if mask&(aclAccess|aclAccessCount) == 0 {
 		p.Access = nil
 	}
@@ -187,7 +168,7 @@ func (r *request) decideACL() (vfs.SetAttr, error) {
 	a := &r.obj.attr
 	sent, err := r.args.acl.Canonical()
 	switch {
-	case !r.servesACLs() || a.Type == cluster.TypeSymlink:
+	case a.Type == cluster.TypeSymlink:
 		return vfs.SetAttr{}, errNotsupp
 	case errors.Is(err, acl.ErrTooLong):
 		return vfs.SetAttr{}, errNospc
@@ -205,7 +186,7 @@ func (r *request) decideACL() (vfs.SetAttr, error) {
 // aclChange returns what a POSIX ACL means for the first operand, whoever has sent it. The result is zero if nothing changes.
 func (r *request) aclChange(want acl.POSIX) (vfs.SetAttr, error) {
 	a := &r.obj.attr
-	have := r.aclView()
+	have := acl.ViewOf(a)
 	if r.args.count&aclAccess == 0 && acl.Extended(have.Access) {
 		want.Access = have.Access
 	}

@@ -153,21 +153,19 @@ func TestExclusiveCreateObeysTheDefaultACL(t *testing.T) {
 }
 
 // TestExclusiveCreateObeysAnNFS4ACL creates a file as cp does, below entries for only the owner and a colleague. The mode
-// that follows must admit no stranger, once all nodes know that rule.
+// that follows must admit no stranger.
 func TestExclusiveCreateObeysAnNFS4ACL(t *testing.T) {
-	for level, stranger := range map[cluster.Level]status{cluster.Level8: statusOK, cluster.Level9: errAccess} {
-		r := newRigAt(t, level, cluster.Class{Copies: 1})
-		r.group.do(volume.SetAttr{Ino: cluster.RootIno, Attr: vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(
-			acl.Entry{Flags: acl.FileInherit, Who: acl.Owner, Rights: acl.AllRights},
-			acl.Entry{Flags: acl.FileInherit, Who: acl.User, ID: 2, Rights: acl.Read},
-		)}})
-		f := r.ok(procCreate, r.root, "f", int(vfs.Exclusive), uint64(7)).opaque
-		r.ok(procSetattr, f, withMode(0o644), 0)
-		r.uid = 2
-		r.want(statusOK, r.read(f))
-		r.uid = 3
-		r.want(stranger, r.read(f))
-	}
+	r := newRig(t)
+	r.group.do(volume.SetAttr{Ino: cluster.RootIno, Attr: vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(
+		acl.Entry{Flags: acl.FileInherit, Who: acl.Owner, Rights: acl.AllRights},
+		acl.Entry{Flags: acl.FileInherit, Who: acl.User, ID: 2, Rights: acl.Read},
+	)}})
+	f := r.ok(procCreate, r.root, "f", int(vfs.Exclusive), uint64(7)).opaque
+	r.ok(procSetattr, f, withMode(0o644), 0)
+	r.uid = 2
+	r.want(statusOK, r.read(f))
+	r.uid = 3
+	r.want(errAccess, r.read(f))
 }
 
 // TestAppendKeepsTheACL opens an existing file as Linux 7.2 does. The SETACL that follows must have no effect and no error
@@ -290,15 +288,12 @@ func (r *rig) addEntry(f []byte, e acl.Entry) {
 	r.group.do(volume.SetAttr{Ino: r.file(f).Ino, Attr: vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(entries...)}})
 }
 
-// TestRevokeApproximateDefault lets user 3 read new files, but not new directories. The default ACL must list that user from level 9 on,
+// TestRevokeApproximateDefault lets user 3 read new files, but not new directories. The default ACL must list that user,
 // and the SETACL of a create must keep the right. Removing the entry must fail, and removing the default ACL must end the inheritance.
 func TestRevokeApproximateDefault(t *testing.T) {
 	r, team := newTeamRig(t)
 	r.addEntry(team, acl.Entry{Flags: acl.FileInherit | acl.InheritOnly, Who: acl.User, ID: 3, Rights: acl.Read})
 	shown := func(mode uint32) wireACL { return slices.Insert(sharedACL(2, mode), 6, 2, 3, 0) }
-	r.level = cluster.Level8
-	r.wantACL(team, shown(0o770), nil)
-	r.level = cluster.Level9
 	r.wantACL(team, shown(0o770), shown(0o770))
 	before := r.ok(procCreate, team, "before", int(vfs.Exclusive), uint64(7)).opaque
 	r.ok(procSetattr, before, withMode(0o660), 0)
@@ -395,19 +390,4 @@ func TestSetACLAndSetGID(t *testing.T) {
 	}
 	equal(t, "the mode after a new default ACL", set(sharedACL(2, 0o770)), 0o2770)
 	equal(t, "the mode after a new access ACL", set(sharedACL(3, 0o770)), 0o770)
-}
-
-// TestNoPOSIXACLsBelowLevel8 checks that nothing stores or shows a POSIX ACL while nodes of release 0.4 may
-// be in the cluster, and that the same front-end does so once the level has risen.
-func TestNoPOSIXACLsBelowLevel8(t *testing.T) {
-	r := newRigAt(t, cluster.Level7, cluster.Class{Copies: 1})
-	f := r.create("f", 0o640)
-	r.want(errNotsupp, r.message(procGetACL, f, aclAllBits))
-	r.want(errNotsupp, r.setACL(f, aclAccess, modeACL(0o600), nil))
-	var req vfs.Request
-	req.Reset(t.Context(), vfs.Cred{})
-	_, err := r.fs.Setattr(&req, r.file(f), vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.POSIX{}.Encode()}, false)
-	equal(t, "the file system's answer", err, error(cluster.ENOTSUP))
-	r.level = cluster.Level8
-	r.want(statusOK, r.setACL(f, aclAccess, sharedACL(2, 0o660), nil))
 }

@@ -22,8 +22,8 @@ func (r *request) getattr() error {
 // noteRevalidation reports a request that may be all that the server sees of an open. Linux sends
 // GETATTR for a cached file, or only LOOKUP if its directory has changed.
 func (r *request) noteRevalidation(f vfs.File, a *vfs.Attr) {
-	if fs := r.fs.Revalidator; fs != nil && a.Type == cluster.TypeRegular {
-		fs.Revalidated(f, *a)
+	if a.Type == cluster.TypeRegular {
+		r.fs.Revalidated(f, *a)
 	}
 }
 
@@ -66,8 +66,8 @@ func (r *request) access() error {
 	}
 	r.outcome.granted = rights
 	// Clients send ACCESS when they first open a file. Later opens send only GETATTR, like stat.
-	if fs := r.fs.Preloader; fs != nil && rights&(vfs.AccessRead|vfs.AccessExecute) != 0 && r.obj.attr.Type == cluster.TypeRegular {
-		fs.Preload(r.obj.File, r.obj.attr)
+	if rights&(vfs.AccessRead|vfs.AccessExecute) != 0 && r.obj.attr.Type == cluster.TypeRegular {
+		r.fs.Preload(r.obj.File, r.obj.attr)
 	}
 	r.putOperand(&r.obj)
 	r.e.Uint32(rights)

@@ -124,7 +124,7 @@ func TestAuditUnknown(t *testing.T) {
 	r.create("f", 0o644)
 	r.export(vfs.Root, "rw,no_root_squash,audit=changes")
 	r.p.id.Guard.RecordTo(got)
-	r.p.id.FS.FS = lostRemoval{r.p.id.FS.FS}
+	r.p.id.FS = lostRemoval{r.p.id.FS}
 	var out xdr.Encoder
 	args := xdr.NewDecoder(r.message(procRemove, r.root, "f").args)
 	r.p.ServeRPC(&oncrpc.Call{Version: Version, Procedure: procRemove, Cred: oncrpc.Cred{Sys: &oncrpc.AuthSys{}}, Args: args}, &out)

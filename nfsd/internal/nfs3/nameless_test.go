@@ -210,8 +210,7 @@ func (x *replacedFile) checkV3() {
 
 func (x *replacedFile) checkNLM() {
 	const program, version, test, lock, unlock, granted, staleHandle = 100021, 4, 1, 2, 4, 0, 7
-	locks, err := nlm.New(x.v4.Shared(), nil, &nlm.Meter{})
-	x.must(err)
+	locks := nlm.New(x.v4.Shared(), nil, &nlm.Meter{})
 	srv := oncrpc.NewServer(oncrpc.Config{Programs: locks.Programs()})
 	defer srv.Close()
 	send := func(proc uint32, values ...any) uint32 {

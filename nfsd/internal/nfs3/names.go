@@ -80,7 +80,7 @@ func (r *request) create() error {
 		return err
 	}
 	if !made.Created {
-		if fs := r.fs.Immutables; fs != nil && made.Set == 0 && fs.Immutable(r.obj.File, &r.obj.attr) {
+		if made.Set == 0 && r.fs.Immutable(r.obj.File, &r.obj.attr) {
 			return errExist // see refuseChange
 		}
 		r.noteReopen(made.File)

@@ -102,20 +102,18 @@ func otherResize(f vfs.File, size uint64) fsm.Body {
 }
 
 func TestWCC(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level2, cluster.Level3} {
-		r := newRigAt(t, level, cluster.Class{Copies: 1})
-		f := r.create("f", 0o644)
-		for _, m := range r.changes(r.root, f) {
-			subject, atomic := r.root, true
-			if m.proc == procWrite || m.proc == procSetattr {
-				subject, atomic = f, level == cluster.Level3
-			}
-			before, res := r.attr(subject), r.want(statusOK, m)
-			if got := res.before[0]; (got != nil) != atomic || atomic && *got != before.Stamp {
-				t.Errorf("level %d, procedure %d: got pre-op %v, want %v (present: %v)", level, m.proc, got, before.Stamp, atomic)
-			}
-			equal(t, "post-op", *res.attrs[len(res.attrs)-1], *r.attr(subject))
+	r := newRig(t)
+	f := r.create("f", 0o644)
+	for _, m := range r.changes(r.root, f) {
+		subject := r.root
+		if m.proc == procWrite || m.proc == procSetattr {
+			subject = f
 		}
+		before, res := r.attr(subject), r.want(statusOK, m)
+		if got := res.before[0]; got == nil || *got != before.Stamp {
+			t.Errorf("procedure %d: got pre-op %v, want %v", m.proc, got, before.Stamp)
+		}
+		equal(t, "post-op", *res.attrs[len(res.attrs)-1], *r.attr(subject))
 	}
 }
 
@@ -216,7 +214,7 @@ func TestExclusiveCreate(t *testing.T) {
 }
 
 func TestWriteVerifier(t *testing.T) {
-	r := newRigAt(t, cluster.NewestLevel, cluster.Class{Copies: 1, Consistency: cluster.Relaxed})
+	r := newRigOf(t, cluster.Class{Copies: 1, Consistency: cluster.Relaxed})
 	f := r.create("f", 0o644)
 	r.want(statusOK, r.write(f, 0, vfs.Unstable, "truncated"))
 	r.want(statusOK, r.guardedTruncate(f))

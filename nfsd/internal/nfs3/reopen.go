@@ -159,11 +159,8 @@ func (t *reopenTable) forgetRefusal(o opener) {
 
 // noteReopen records that a CREATE in the first operand has found the file f. Linux sends no ACL that a mode can express.
 func (r *request) noteReopen(f vfs.File) {
-	if !r.servesACLs() {
-		return
-	}
 	var inherited *aclDigest
-	if dir := r.aclView(); acl.Extended(dir.Default) {
+	if dir := acl.ViewOf(&r.obj.attr); acl.Extended(dir.Default) {
 		inherited = new(digestOf(acl.POSIX{Access: dir.Inherited(r.args.set.Mode)}))
 	}
 	r.p.reopens.noteCreate(r.openerOf(f), r.args.set.Mode, inherited, r.p.id.Now())
@@ -172,10 +169,10 @@ func (r *request) noteReopen(f vfs.File) {
 // noteNew records that the first operand has a new object. Below an approximate default ACL, the SETACL that Linux sends next
 // would take inherited rights away, so it counts as an echo too. If that echo is unexpected, the object only allows less.
 func (r *request) noteNew(f vfs.File, t cluster.FileType) {
-	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) || !r.servesACLs() {
+	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) {
 		return
 	}
-	dir := r.aclView()
+	dir := acl.ViewOf(&r.obj.attr)
 	sent := acl.POSIX{Access: dir.Default}
 	if t == cluster.TypeDirectory {
 		sent.Default = dir.Default
@@ -214,10 +211,10 @@ func (r *request) refuseEcho(sent acl.POSIX, harmless bool) error {
 func (r *request) refuseSuspect(mode uint32, sent aclDigest) error {
 	o, now := r.openerOf(r.obj.File), r.p.id.Now()
 	recent, refused := r.p.reopens.history(o, mode, sent, now)
-	if refused || !recent && !r.tookOver || r.fs.Reopens == nil {
+	if refused || !recent && !r.tookOver {
 		return nil
 	}
-	reopened, err := r.fs.Reopens.Reopened(&r.req, o.file, replay.HostPrefix(&r.origin))
+	reopened, err := r.fs.Reopened(&r.req, o.file, replay.HostPrefix(&r.origin))
 	if err != nil || !reopened {
 		return err
 	}

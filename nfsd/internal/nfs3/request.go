@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/internal/replay"
@@ -35,7 +34,7 @@ type operand struct {
 // A request is a call being executed.
 type request struct {
 	p    *Program
-	fs   *capability.FS
+	fs   vfs.FS
 	call *oncrpc.Call
 	e    *xdr.Encoder
 	proc *procedure
@@ -262,7 +261,7 @@ func (r *request) unlessExecuted(check error) error {
 	if errors.Is(check, vfs.ErrNoQuorum) {
 		return check // the search would wait for the quorum too, and a WRITE can be repeated
 	}
-	switch executed, err := r.executed(); {
+	switch executed, err := r.fs.Executed(&r.req, r.obj.File, r.origin); {
 	case err != nil:
 		return err
 	case !executed:
@@ -270,13 +269,6 @@ func (r *request) unlessExecuted(check error) error {
 	}
 	r.req.SetOrigin(r.origin, true)
 	return nil
-}
-
-func (r *request) executed() (bool, error) {
-	if r.fs.Results == nil {
-		return false, nil
-	}
-	return r.fs.Results.Executed(&r.req, r.obj.File, r.origin)
 }
 
 // mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,
@@ -288,6 +280,6 @@ func (r *request) mayRetryAsNew() bool {
 	if r.origin == (vfs.Origin{}) {
 		return false
 	}
-	executed, err := r.executed()
+	executed, err := r.fs.Executed(&r.req, r.obj.File, r.origin)
 	return err == nil && !executed
 }

@@ -3,7 +3,6 @@ package nfs3
 import (
 	"testing"
 
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -18,7 +17,7 @@ func (fs revalidationCounter) Revalidated(vfs.File, vfs.Attr) { *fs.calls++ }
 func TestGetattrRevalidates(t *testing.T) {
 	r, calls := newRig(t), 0
 	f := r.create("f", 0o644)
-	r.p.id.FS = capability.Resolve(revalidationCounter{r.fs, &calls})
+	r.p.id.FS = revalidationCounter{r.fs, &calls}
 	r.attr(r.root)
 	r.attr(f)
 	equal(t, "revalidations", calls, 1)
@@ -29,7 +28,7 @@ func TestLookupRevalidates(t *testing.T) {
 	r, calls := newRig(t), 0
 	r.create("f", 0o644)
 	r.mkdir("d")
-	r.p.id.FS = capability.Resolve(revalidationCounter{r.fs, &calls})
+	r.p.id.FS = revalidationCounter{r.fs, &calls}
 	r.lookup(r.root, "d")
 	r.lookup(r.root, "f")
 	equal(t, "revalidations", calls, 1)

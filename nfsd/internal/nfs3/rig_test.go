@@ -93,7 +93,6 @@ type noStores struct {
 type rig struct {
 	testing.TB
 	group   *group
-	level   cluster.Level
 	table   atomic.Pointer[exports.Table]
 	noLease atomic.Bool
 	meter   Meter
@@ -108,10 +107,10 @@ type rig struct {
 	xid, uid, stamp uint32
 }
 
-func newRig(t testing.TB) *rig { return newRigAt(t, cluster.NewestLevel, cluster.Class{Copies: 1}) }
+func newRig(t testing.TB) *rig { return newRigOf(t, cluster.Class{Copies: 1}) }
 
-func newRigAt(t testing.TB, level cluster.Level, class cluster.Class) *rig {
-	r := &rig{TB: t, level: level}
+func newRigOf(t testing.TB, class cluster.Class) *rig {
+	r := &rig{TB: t}
 	r.group = r.newGroup(class)
 	r.export(vfs.Root, "rw,no_root_squash")
 	r.failOver()
@@ -146,7 +145,7 @@ func (r *rig) failOver() {
 	g := r.group
 	fs, err := vfs.New(vfs.Config{
 		Key: vfs.HandleKey{1}, Node: "a", Placer: noStores{}, Blobs: noStores{}, CacheBytes: 1 << 20,
-		Now: g.now, Nonce: func() uint64 { return uint64(g.now()) }, Level: func() cluster.Level { return r.level },
+		Now: g.now, Nonce: func() uint64 { return uint64(g.now()) }, Level: func() cluster.Level { return cluster.NewestLevel },
 		HoldFor: time.Hour, TouchEvery: time.Hour, ReleaseEvery: time.Hour,
 		AwaitLease: func(ctx context.Context) bool { return ctx.Err() == nil || !r.noLease.Load() }, // a caller that can wait gets the lease
 	})
@@ -164,7 +163,6 @@ func (r *rig) failOver() {
 	r.epoch++
 	r.v4, err = nfs4.New(nfs4.Config{
 		FS: fs, ServerOwner: "test", Scope: "test", Identity: 1, Epoch: r.epoch, StateKey: [32]byte{1}, MaxIO: 8192, Now: g.now,
-		Level:   func() cluster.Level { return r.level },
 		Exports: exports.NewService(exports.Config{Table: r.table.Load, Resolver: brokenResolver{}}), Valid: func() bool { return !r.noLease.Load() },
 	})
 	r.must(err)

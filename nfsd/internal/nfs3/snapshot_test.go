@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
@@ -60,12 +59,6 @@ func TestSnapshotDirectory(t *testing.T) {
 		r.want(errStale, m)
 	}
 	equal(t, "a real entry", r.file(r.mkdir(".snapshot")), r.file(r.lookup(r.root, ".snapshot")))
-}
-
-func TestSnapshotDirectoryNeedsLevel5(t *testing.T) {
-	r := newRigAt(t, cluster.Level4, cluster.Class{Copies: 1})
-	r.group.do(volume.CreateSnapshot{Name: "s"})
-	r.want(errNoent, r.message(procLookup, r.root, ".snapshot"))
 }
 
 func TestSnapshotStaysInExport(t *testing.T) {

@@ -3,7 +3,6 @@ package nfs3
 import (
 	"testing"
 
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -24,7 +23,7 @@ func TestStalledCallChangesNothingAfterTakeover(t *testing.T) {
 	f := r.create("f", 0o644)
 	for _, m := range r.changes(r.root, f) {
 		name, dir, file := procedures[m.proc].name, *r.attr(r.root), *r.attr(f)
-		r.p.id.FS = capability.Resolve(stalledFS{r.fs, r.v4.Abandon})
+		r.p.id.FS = stalledFS{r.fs, r.v4.Abandon}
 		equal(t, name+": RPC status", r.send(m).stat, oncrpc.SystemErr)
 		r.failOver()
 		equal(t, name+": directory", *r.attr(r.root), dir)

@@ -63,7 +63,7 @@ func (r *request) grant(conn Conn) error {
 	if !r.queue.Waiting(w) {
 		return nil
 	}
-	before, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner)
+	before, err := r.cfg.FS.OwnerLocks(r.req, r.file, r.want.Owner)
 	if err == nil {
 		err = r.acquireUnlessSuspended(w)
 	}
@@ -102,7 +102,7 @@ func (r *request) grant(conn Conn) error {
 // requests, and then checks that there are no locks. A later lock would be lost without notice.
 func (r *request) acquireUnlessSuspended(w lockwait.Waiter) error {
 	defer r.cfg.Gate.Track().Done()
-	if fs := r.cfg.FS.Referrals; fs != nil && fs.Suspended(r.file.Volume) || r.inGrace() {
+	if r.cfg.FS.Suspended(r.file.Volume) || r.inGrace() {
 		return cluster.EAGAIN
 	}
 	return r.acquire(w)

@@ -21,7 +21,7 @@ func (r *request) checkLimit() error {
 		return nil
 	}
 	first, last := r.key.Clients(r.Addr)
-	n, err := r.holders.CountHoldings(r.req, first, last)
+	n, err := r.cfg.FS.CountHoldings(r.req, first, last)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (r *request) checkUnlockLimit() error {
 	if r.offset == 0 || r.length == 0 || !errors.Is(r.checkLimit(), cluster.ENOSPC) {
 		return nil
 	}
-	own, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner)
+	own, err := r.cfg.FS.OwnerLocks(r.req, r.file, r.want.Owner)
 	if slices.ContainsFunc(own, func(l vfs.Lock) bool { return l.Start < r.want.Start && r.want.End < l.End }) {
 		return cluster.ENOSPC
 	}

@@ -108,7 +108,7 @@ func (r *request) held() (bool, error) { return r.holds(r.want) }
 
 // holds is held for the range and mode of want.
 func (r *request) holds(want vfs.Lock) (bool, error) {
-	own, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner)
+	own, err := r.cfg.FS.OwnerLocks(r.req, r.file, r.want.Owner)
 	next := want.Start
 	for _, l := range own {
 		if l.Start <= next && next <= l.End && l.Exclusive == want.Exclusive {
@@ -128,7 +128,7 @@ func (r *request) unlock() error {
 		r.queue.Cancel(r.ctx, r.waitsForRange)
 	}
 	if _, refusal := r.enter(); refusal != nil {
-		if own, err := r.holders.OwnerLocks(r.req, r.file, r.want.Owner); err != nil {
+		if own, err := r.cfg.FS.OwnerLocks(r.req, r.file, r.want.Owner); err != nil {
 			return err
 		} else if len(own) == 0 {
 			return refusal

@@ -325,8 +325,6 @@ func TestInsecureLocks(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		const exempt = "*(sec=krb5,rw,no_root_squash,insecure_locks)"
 		r.export(exempt)
-		r.a.do(procLock, failed)
-		r.level = cluster.Level4
 		r.b.addr = netip.AddrPortFrom(r.b.addr.Addr(), firstUnprivilegedPort)
 		r.b.do(procLock, failed)
 		for rule, want := range map[string]status{
@@ -378,14 +376,6 @@ func TestMeter(t *testing.T) {
 	})
 }
 
-func TestNeedsLevel3(t *testing.T) {
-	rigTest(t, func(r *rig) {
-		r.level = cluster.Level2
-		r.a.do(procLock, noLocks)
-		r.a.expect(r.a.share(procShare, vfs.ShareRead, 0), noLocks)
-	})
-}
-
 func TestTruncatedCalls(t *testing.T) {
 	rigTest(t, func(r *rig) {
 		call := r.a.request(procLock)
@@ -431,7 +421,6 @@ func FuzzCallback(f *testing.F) {
 // TestDeadlock lets two hosts upgrade their shared locks. The second request must be refused, unless the first was cancelled.
 func TestDeadlock(t *testing.T) {
 	rigTest(t, func(r *rig) {
-		r.level = cluster.Level9
 		for _, h := range []*host{r.a, r.b} {
 			h.shared = true
 			h.do(procLock, granted)

@@ -101,7 +101,7 @@ func (s *Server) release(ctx context.Context, h nlmhost.Host, ended func(nlmhost
 	})
 	req := vfs.NewRequest(ctx, vfs.Cred{})
 	req.SetRepeatable(true)
-	holders, err := s.holders.Holders(req, first, last)
+	holders, err := s.cfg.FS.Holders(req, first, last)
 	for client, encoded := range holders {
 		if o, ok := nlmhost.Decode(encoded); ok && h.SpeaksFor(o.Host) && ended(o.Host) {
 			releaseErr := s.fenced.ReleaseClient(ctx, client)

@@ -139,7 +139,7 @@ func (r *request) useStoredOrder() error {
 	e.Uint64(r.want.End)
 	sum := crc32.ChecksumIEEE(e.Bytes()) &^ sumFlags
 
-	own, tookOver := r.cfg.Sessions.Assign(replay.KeyOf(r.call, true), r.cfg.Now())
+	own, tookOver := r.cfg.Sessions.Assign(replay.KeyOf(r.call), r.cfg.Now())
 	own.Slot, own.Sum = replay.NumSlots+2*(sum>>2%lockSlots), sum
 	opposite := own
 	if r.isLock() {
@@ -155,11 +155,10 @@ func (r *request) useStoredOrder() error {
 	}
 	r.req.SetOrigin(own, tookOver)
 
-	fs := r.cfg.FS.Slots
-	if fs == nil || !tookOver || r.direction == notUp {
+	if !tookOver || r.direction == notUp {
 		return nil
 	}
-	last, found, err := fs.LastInSlot(r.req, r.file, opposite)
+	last, found, err := r.cfg.FS.LastInSlot(r.req, r.file, opposite)
 	if !found || last.Sum&^sumFlags != sum || !follows(last.Seq, r.call.XID) {
 		return err
 	}

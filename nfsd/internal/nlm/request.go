@@ -68,7 +68,7 @@ func (r *request) executeOnce() ([]byte, error) {
 		observe(true)
 		return r.encodeResult(statusOf(err), nil), nil
 	}
-	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call, true), r.cfg.Now)
+	result, entry, err := r.replies.Begin(r.ctx, replay.KeyOf(r.call), r.cfg.Now)
 	if entry == nil {
 		return result, err
 	}
@@ -118,14 +118,14 @@ func (r *request) enter() (guard.Object, error) {
 	user, userErr := r.cfg.User(r.call)
 	o, err := r.cfg.Guard.View(r.call).Enter(r.req, guard.Handle{File: r.file, Scope: r.scope})
 	err = cmp.Or(userErr, err)
-	if exempt, ok := o.InsecureLocks(); ok && r.cfg.HasLevel(cluster.Level4) && !r.call.Cred.Unresolved() {
+	if exempt, ok := o.InsecureLocks(); ok && !r.call.Cred.Unresolved() {
 		sys := r.call.Cred.Sys
 		o, user, err = exempt, vfs.Cred{UID: sys.UID, GID: sys.GID, GIDs: sys.GIDs}, nil
 	}
 	if !o.Pseudo() && (errors.Is(err, guard.ErrFlavor) || errors.Is(err, cluster.EACCES)) {
 		r.warnSecurity.Do(func() {
 			r.cfg.Logger.Warn("refused an NFSv3 lock request without Kerberos or TLS: mount with NFSv4, "+
-				"or set the export option insecure_locks (feature level 4)", "client", r.Addr)
+				"or set the export option insecure_locks", "client", r.Addr)
 		})
 	}
 	if err == nil && o.Pseudo() {
@@ -146,12 +146,6 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 	o, err := r.enter()
 	if err != nil {
 		return err
-	}
-	if !r.cfg.HasLevel(cluster.Level3) {
-		r.warnLevel.Do(func() {
-			r.cfg.Logger.Warn("NFSv3 locks need feature level 3: upgrade every node, then run `hawser upgrade finish`", "client", r.Addr)
-		})
-		return cluster.EVERSION
 	}
 	user := vfs.Cred{UID: shared.UID(r.call)}
 	attr, err := r.cfg.FS.Getattr(r.req, r.file)
@@ -174,11 +168,9 @@ func (r *request) authorize(rights uint32, exclusive bool) error {
 	return err
 }
 
-func (r *request) sealed() (is bool) {
-	if fs := r.cfg.FS.Seals; fs != nil {
-		_, is = fs.Sealed(r.file)
-	}
-	return is
+func (r *request) sealed() bool {
+	_, sealed := r.cfg.FS.Sealed(r.file)
+	return sealed
 }
 
 // recallRounds extends the wait for a delegation to about a second, because Linux pauses

@@ -33,7 +33,6 @@ type rig struct {
 	file    vfs.File
 	waiters *lockwait.Table
 	exports atomic.Pointer[exports.Table]
-	level   cluster.Level
 	limit   int // of the next Server
 	meter   Meter
 	lapsed  uint64 // an NFSv4 client whose lease has ended
@@ -71,7 +70,7 @@ func rigTest(t *testing.T, test func(*rig)) {
 }
 
 func newRig(t testing.TB) *rig {
-	r := &rig{t: t, fs: memfs.New(memfs.Options{}), waiters: lockwait.NewTable(nil, nil), level: cluster.Level3, limit: maxHoldings}
+	r := &rig{t: t, fs: memfs.New(memfs.Options{}), waiters: lockwait.NewTable(nil, nil), limit: maxHoldings}
 	r.exports.Store(exports.Open())
 	dir, _, err := r.fs.Lookup(r.root(), vfs.Root, "main")
 	r.ok(err)
@@ -98,7 +97,6 @@ func (r *rig) start(id cluster.IdentityID) {
 	v4, err := nfs4.New(nfs4.Config{
 		FS: movableFS{r.fs, &r.suspended}, Identity: id, Epoch: r.epoch.Add(1), ServerOwner: fmt.Sprint("test", id), Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
 		Exports: exports.NewService(exports.Config{Table: r.exports.Load, Resolver: brokenResolver{}}),
-		Level:   func() cluster.Level { return r.level },
 		Grace:   r.grace.Load,
 		Monitor: func(context.Context, netip.Addr, netip.Addr) (bool, error) { return r.missed.Load(), nil },
 		Conflict: func(ctx context.Context, client uint64) bool {
@@ -106,8 +104,7 @@ func (r *rig) start(id cluster.IdentityID) {
 		},
 	})
 	r.ok(err)
-	s, err := New(v4.Shared(), r.dial, &r.meter)
-	r.ok(err)
+	s := New(v4.Shared(), r.dial, &r.meter)
 	s.limit = r.limit
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

@@ -2,7 +2,6 @@ package nlm
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"sync"
@@ -27,7 +26,6 @@ type Server struct {
 	cfg       *shared.Identity
 	meter     *Meter
 	fenced    fencedFS // for all changes
-	holders   vfs.HolderFS
 	key       nlmhost.Key
 	queue     *lockwait.Queue
 	callbacks *callbacks
@@ -39,20 +37,16 @@ type Server struct {
 	limit     int                               // see maxHoldings
 	credits   recent[netip.Addr, *atomic.Int32] // requests until the next count
 
-	warnLevel    sync.Once
 	warnSecurity rate.Sometimes
 	warnLimit    rate.Sometimes
 }
 
 // New returns a Server. It grants locks to waiters only while Run runs. meter may be nil.
-func New(cfg *shared.Identity, dial Dialer, meter *Meter) (*Server, error) {
-	if cfg.FS.Holders == nil {
-		return nil, errors.New("NFSv3 locks need a file system that implements vfs.HolderFS")
-	}
-	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, holders: cfg.FS.Holders, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
+func New(cfg *shared.Identity, dial Dialer, meter *Meter) *Server {
+	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
 	s.warnSecurity.Interval, s.warnLimit.Interval = time.Minute, time.Minute
 	s.queue = cfg.Waiters.Queue(s.waitServer(), granter{s})
-	return s, nil
+	return s
 }
 
 func (s *Server) waitServer() lockwait.Server {

@@ -41,9 +41,7 @@ func (r *request) share() error {
 		return err
 	}
 	if share.Deny != 0 && r.cfg.Settle != nil {
-		if err := r.cfg.Settle(r.ctx, r.file, share.Deny); err != nil {
-			return err
-		}
+		r.cfg.Settle(r.ctx, r.file, share.Deny)
 	}
 	states, err := r.cfg.FS.States(r.req, r.file)
 	switch {

@@ -1,7 +1,7 @@
 // Package replay makes retransmitted requests take effect once in protocols without
 // sessions (for NFSv4.0, see RFC 7530 §16.33.5 and §16.34.5).
 //
-// A Cache answers retransmissions that reach the same front-end. Origins derives the
+// A Cache answers retransmissions that reach the same front-end. Sessions derives the
 // idempotency keys under which the file system stores results, which cover
 // retransmissions that reach another node after a failover.
 //

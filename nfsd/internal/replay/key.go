@@ -18,10 +18,10 @@ type Key struct {
 }
 
 // KeyOf returns the key of a call. Some clients change the AUTH_SYS stamp when they
-// retransmit; with ignoreStamp, the key is that of the call with a stamp of zero.
-func KeyOf(call *oncrpc.Call, ignoreStamp bool) Key {
+// retransmit, so the key is that of the call with a stamp of zero.
+func KeyOf(call *oncrpc.Call) Key {
 	peer := peerOf(call)
-	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, 0, ignoreStamp)}
+	return Key{peer: peer, xid: call.XID, sum: checksum(call, peer, 0, true)}
 }
 
 // KeyOfArgs is like KeyOf, but covers only the arguments, which start at offset args, and

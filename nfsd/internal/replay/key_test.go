@@ -8,14 +8,11 @@ import (
 )
 
 func TestKeyIgnoresStamp(t *testing.T) {
-	key := func(stamp uint32, ignore bool) Key {
+	key := func(stamp uint32) Key {
 		r := oncrpc.Request{XID: 1, Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{Stamp: stamp}}}
-		return KeyOf(&oncrpc.Call{XID: r.XID, Cred: r.Cred, Args: xdr.NewDecoder(r.Marshal())}, ignore)
+		return KeyOf(&oncrpc.Call{XID: r.XID, Cred: r.Cred, Args: xdr.NewDecoder(r.Marshal())})
 	}
-	if got, want := key(0x01020304, true), key(0, false); got != want {
+	if got, want := key(0x01020304), key(0); got != want {
 		t.Errorf("got key %v, want %v", got, want)
-	}
-	if key(1, false) == key(0, false) {
-		t.Error("the key of older releases must cover the stamp")
 	}
 }

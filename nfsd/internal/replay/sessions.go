@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"iter"
+	"math/bits"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -11,10 +12,17 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// maxGeneration bounds the sessions of one generation, and those that Idle returns.
-const maxGeneration = 1 << 15
+const (
+	// NumSlots is the number of request slots of a session.
+	NumSlots = 1024
+	// hostTimeout is how long the results of an idle session are kept. It is far longer
+	// than a client retransmits.
+	hostTimeout = cluster.Time(60 * 60 * 1e9)
+	// maxGeneration bounds the sessions of one generation, and those that Idle returns.
+	maxGeneration = 1 << 15
+)
 
-// Sessions is like Origins, but gives each client address and port its own slots, so that
+// Sessions derives a vfs.Origin for each request. Each client address and port has its own slots, so that
 // a host's other connections cannot overwrite a result. Its session ids share a prefix, by
 // which a front-end finds those that its predecessors left. Every node and release must
 // derive the same origins. It is safe for concurrent use.
@@ -31,7 +39,8 @@ type Sessions struct {
 	hasRotated bool // no session is idle in the first generation
 }
 
-// NewSessions is like NewOrigins, for the calls of the identity with this server owner.
+// NewSessions returns the Sessions of a front-end that starts at now, for the identity with this
+// server owner. Set tookOver if another front-end may have served the identity before.
 func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions {
 	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now}
 }
@@ -39,7 +48,8 @@ func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions 
 // Prefix returns the first bytes of all session ids.
 func (s *Sessions) Prefix() []byte { return s.prefix[:] }
 
-// Assign is like Origins.Assign, for an NFSv3 or NLM call.
+// Assign returns the arguments of vfs.Request.SetOrigin for an NFSv3 or NLM call: its origin, and
+// whether a previous front-end may have executed it. It marks the session as active.
 func (s *Sessions) Assign(k Key, now cluster.Time) (origin vfs.Origin, replay bool) {
 	return s.assign(k, k.HostHash(), now)
 }
@@ -60,6 +70,11 @@ func (s *Sessions) assign(k Key, host uint64, now cluster.Time) (origin vfs.Orig
 	s.used.Put(origin.Session, struct{}{})
 	return origin, s.tookOver && now-s.started < maxAge
 }
+
+// slot maps an XID to a slot. A stored result lasts until its slot is reused, so
+// concurrent requests need different slots. Clients increment XIDs in their native byte
+// order, so both ends of the XID contribute.
+func slot(xid uint32) uint32 { return (xid ^ bits.ReverseBytes32(xid)) % NumSlots }
 
 // HostPrefix returns the first bytes of the session id of an origin from Sessions.Assign. They are the same for all
 // connections of a host, because Key.connection changes only the last three bytes.

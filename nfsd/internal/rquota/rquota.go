@@ -83,9 +83,8 @@ func (s server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 // lookup uses only the path's first component, the volume, so it reveals no names. A
 // volume that is not exported to the caller looks like one that does not exist.
 func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
-	fs := s.FS.Quotas
 	user, err := s.User(call)
-	if err != nil || fs == nil || q.kind > typeGroup {
+	if err != nil || q.kind > typeGroup {
 		return none, err
 	}
 	if call.Cred.Sys == nil && call.Cred.GSS == nil {
@@ -98,7 +97,7 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	root, _, err := s.FS.Lookup(r, vfs.Root, name)
 	view := s.Guard.View(call)
 	if id := view.VolumeAt(root.Volume, rest); err == nil && id != root.Volume {
-		root, _, err = s.FS.Referrals.VolumeRoot(r, id)
+		root, _, err = s.FS.VolumeRoot(r, id)
 	}
 	if err != nil || root == vfs.Root || view.Absent(root.Volume) != nil {
 		return none, err
@@ -110,7 +109,7 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	if !slices.ContainsFunc(creds, q.allows) {
 		return none, cluster.EPERM
 	}
-	return fs.OwnerQuota(r, root, q.id, q.kind == typeGroup)
+	return s.FS.OwnerQuota(r, root, q.id, q.kind == typeGroup)
 }
 
 func (q query) allows(c vfs.Cred) bool {

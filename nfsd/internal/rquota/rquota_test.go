@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
@@ -37,7 +36,7 @@ func newServer(t testing.TB, text string) *oncrpc.Server {
 	}
 	table := &exports.Table{Exports: []exports.Export{{Path: "/a", Dir: exports.Dir(root), Rules: []exports.Rule{rule}}}}
 	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
-	id := &shared.Identity{FS: capability.Resolve(fs), Guard: guard.New(capability.Resolve(fs), service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
+	id := &shared.Identity{FS: fs, Guard: guard.New(fs, service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
 	id.Gate.Init()
 	rpc := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(id)}})
 	t.Cleanup(rpc.Close)

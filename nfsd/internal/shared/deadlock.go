@@ -3,16 +3,12 @@ package shared
 import (
 	"context"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // Deadlocked is lockwait.Queue.Deadlocked with the locks of the identity's file system.
 func (id *Identity) Deadlocked(ctx context.Context, q *lockwait.Queue, w lockwait.Waiter) bool {
-	if id.FS.Holders == nil || !id.HasLevel(cluster.Level9) {
-		return false
-	}
 	return q.Deadlocked(ctx, w, func() lockwait.Holdings { return id.holdings(ctx) })
 }
 
@@ -20,7 +16,7 @@ func (id *Identity) Deadlocked(ctx context.Context, q *lockwait.Queue, w lockwai
 func (id *Identity) holdings(ctx context.Context) lockwait.Holdings {
 	r := vfs.NewRequest(ctx, vfs.Cred{})
 	return func(w *lockwait.Waiter) (held []lockwait.Range) {
-		locks, err := id.FS.Holders.OwnerLocks(r, vfs.File(w.File), w.Owner)
+		locks, err := id.FS.OwnerLocks(r, vfs.File(w.File), w.Owner)
 		if err != nil {
 			return nil // the client's next retry searches again
 		}

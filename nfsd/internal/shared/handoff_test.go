@@ -10,9 +10,10 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/ioqueue"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
+	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
 // TestHandoffEndsWaitsInQueues has a read and a write wait in a full queue when a handoff begins. The handoff
@@ -20,7 +21,7 @@ import (
 // fails, requests must wait for their turns again.
 func TestHandoffEndsWaitsInQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		id := &Identity{FS: new(capability.FS), Gate: new(fence.Gate)}
+		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate)}
 		id.Gate.Init()
 		one := ioqueue.Cost{Reads: 1}
 		queue, results := ioqueue.New(one, nil), make(chan error, 2)
@@ -58,17 +59,20 @@ func TestHandoffEndsWaitsInQueues(t *testing.T) {
 	})
 }
 
-// A blockedAdmitter admits requests once it is closed.
-type blockedAdmitter chan struct{}
+// A blockedAdmitter admits requests once open is closed.
+type blockedAdmitter struct {
+	vfs.FS
+	open chan struct{}
+}
 
-func (a blockedAdmitter) Admit(context.Context, uint32) { <-a }
+func (a blockedAdmitter) Admit(context.Context, uint32) { <-a.open }
 
 // TestAdmissionPrecedesGate lets the file system delay a request. The request must not run meanwhile, and
 // a handoff must not wait for it.
 func TestAdmissionPrecedesGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		admitter, ran := make(blockedAdmitter), make(chan struct{}, 1)
-		id := &Identity{FS: &capability.FS{Admitter: admitter}, Gate: new(fence.Gate)}
+		admitter, ran := make(chan struct{}), make(chan struct{}, 1)
+		id := &Identity{FS: blockedAdmitter{open: admitter}, Gate: new(fence.Gate)}
 		id.Gate.Init()
 		go id.Serve(new(oncrpc.Call), func() (oncrpc.AcceptStat, exports.Pause) {
 			ran <- struct{}{}

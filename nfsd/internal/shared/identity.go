@@ -16,7 +16,6 @@ import (
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/optrace"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
@@ -30,7 +29,7 @@ type Identity struct {
 	ID  cluster.IdentityID
 	Key [32]byte // secret, permanent, and equal for all identities
 
-	FS      *capability.FS
+	FS      vfs.FS
 	Guard   *guard.Guard
 	Exports *exports.Service // nil: everything is exported
 	Flavors []exports.Flavor // enabled, the preferred one first; Sys includes None
@@ -50,14 +49,13 @@ type Identity struct {
 	// lapsed, and reports whether the client is gone.
 	Expire func(ctx context.Context, client uint64) bool
 	// Settle waits for the queued closes of those opens of f that conflict with a deny
-	// mode. It returns EAGAIN while that is undecided. It may be nil.
-	Settle func(ctx context.Context, f vfs.File, deny uint8) error
+	// mode. It may be nil.
+	Settle func(ctx context.Context, f vfs.File, deny uint8)
 	// Grace, Monitor and ReclaimLost are those of nfs4.Config. Each may be nil.
 	Grace       func() bool
 	Monitor     func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
 	ReclaimLost func(vfs.File, vfs.Lock)
 
-	Level  func() cluster.Level // the feature level; nil: the newest
 	Now    func() cluster.Time
 	Logger *slog.Logger
 
@@ -72,9 +70,7 @@ type Identity struct {
 func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, exports.Pause)) oncrpc.AcceptStat {
 	call.Trace.SetUser(UID(call))
 	call.WithContext(id.Gate.Waits.Bind(call.Context()))
-	if fs := id.FS.Admitter; fs != nil { // outside the gate, so that it does not delay a handoff
-		fs.Admit(call.Context(), UID(call))
-	}
+	id.FS.Admit(call.Context(), UID(call)) // outside the gate, so that it does not delay a handoff
 	panicked := true
 	defer func() {
 		// The RPC server answers a panic with an error, which needs the lease like any other reply.
@@ -129,9 +125,6 @@ func (id *Identity) admit(ctx context.Context, t *optrace.Trace, execute func() 
 	// retransmit it to the next front-end.
 	return stat, pause, ctx.Err() == nil && id.Gate.AwaitLease(ctx, valid)
 }
-
-// HasLevel reports whether the cluster has reached a feature level.
-func (id *Identity) HasLevel(l cluster.Level) bool { return id.Level == nil || id.Level() >= l }
 
 // Drop leaves a call unanswered, so that the client retransmits it on a new connection.
 func Drop(call *oncrpc.Call) oncrpc.AcceptStat {

@@ -5,17 +5,17 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/internal/exports"
-	"github.com/hawserfs/hawser/nfsd/internal/capability"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
+	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
 // TestPanicNeedsLeaseToReply lets a request panic, as after a read of a corrupt replica. If the node has
 // given up its serving lease by then, the client must get no error, so that it retries at the next node.
 func TestPanicNeedsLeaseToReply(t *testing.T) {
 	for _, leased := range []bool{true, false} {
-		id := &Identity{FS: new(capability.FS), Gate: new(fence.Gate), Valid: func() bool { return leased }}
+		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate), Valid: func() bool { return leased }}
 		id.Gate.Init()
 		handler := oncrpc.HandlerFunc(func(call *oncrpc.Call, _ *xdr.Encoder) oncrpc.AcceptStat {
 			return id.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) { panic("a corrupt record") })

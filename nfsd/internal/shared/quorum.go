@@ -20,31 +20,27 @@ const PlaceWait = time.Second
 // If TakePlaces returns false, the volume has lost its quorum, and Refuses decides about the call.
 // The caller releases t in either case.
 func (id *Identity) TakePlaces(call *oncrpc.Call, t *places.Ticket, volume vfs.VolumeID) bool {
-	fs := id.FS.Quorums
-	if fs == nil {
-		return true
-	}
 	call.NeedPlaces(t)
 	if t.TryTake() {
 		return true
 	}
 	defer call.Trace.Enter(call.Trace.Enter(optrace.Queue))
-	if !fs.AnyQuorumLost() { // otherwise the places may not become free
+	if !id.FS.AnyQuorumLost() { // otherwise the places may not become free
 		ctx, cancel := context.WithTimeout(call.Context(), PlaceWait)
 		defer cancel()
 		t.Take(ctx)
 	}
-	return t.Complete() || !fs.LostQuorum(call.Context(), volume)
+	return t.Complete() || !id.FS.LostQuorum(call.Context(), volume)
 }
 
 // NoteStart records that no other front-end serves the identity from now on.
 func (id *Identity) NoteStart() { id.started.Store(int64(leaseclock.Now())) }
 
 // CaughtUp reports whether the local replica of a volume has all changes of the identity's earlier
-// front-ends. It needs FS.Quorums.
+// front-ends.
 func (id *Identity) CaughtUp(volume vfs.VolumeID) bool {
 	since := time.Duration(id.started.Load())
-	return since != 0 && id.FS.Quorums.SyncedAfter(volume, since)
+	return since != 0 && id.FS.SyncedAfter(volume, since)
 }
 
 // A RequestKind says what can go wrong if a request is refused, and its client repeats it as a new one.
@@ -89,7 +85,7 @@ func (id *Identity) Refuses(kind RequestKind, volume vfs.VolumeID, o vfs.Origin)
 	if rule.ifCaughtUp && !id.CaughtUp(volume) {
 		return false
 	}
-	if rule.ifNoResult && !id.FS.Quorums.UnknownOrigin(volume, o) {
+	if rule.ifNoResult && !id.FS.UnknownOrigin(volume, o) {
 		return false
 	}
 	return rule.refused

@@ -12,7 +12,7 @@ const sweepInterval = 5 * time.Minute
 func (id *Identity) RunSweeps(ctx context.Context) {
 	ticker := time.NewTicker(sweepInterval)
 	defer ticker.Stop()
-	for id.FS.Results != nil {
+	for {
 		select {
 		case <-ticker.C:
 			id.SweepResults(ctx)
@@ -22,13 +22,13 @@ func (id *Identity) RunSweeps(ctx context.Context) {
 	}
 }
 
-// SweepResults deletes the stored results of the idle connections in Sessions. It needs FS.Results.
+// SweepResults deletes the stored results of the idle connections in Sessions.
 func (id *Identity) SweepResults(ctx context.Context) {
 	// Without the lease, a connection that looks idle may be active on another node.
 	if !id.Gate.AwaitLease(ctx, id.Valid) || !id.Gate.IsOpen() {
 		return
 	}
-	idle := id.Sessions.Idle(id.FS.Results.Sessions(id.Sessions.Prefix()), id.Now())
+	idle := id.Sessions.Idle(id.FS.Sessions(id.Sessions.Prefix()), id.Now())
 	if len(idle) == 0 {
 		return
 	}

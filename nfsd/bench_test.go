@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -31,7 +32,7 @@ const benchFile = 8 << 20
 
 // startBench starts a server with a file, and returns the file open.
 func startBench(b testing.TB, conns int) (*client.Client, *client.File) {
-	p, err := nfs4.New(nfs4.Config{
+	p, err := nfs4test.New(nfs4.Config{
 		FS: &cachedFS{memfs.New(memfs.Options{}), make([]byte, benchFile)}, ServerOwner: "test", Scope: "test",
 		Meter: new(nfs4.Meter),
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs/memfs"
@@ -27,7 +28,7 @@ func startNFS(t *testing.T, change func(*nfs4.Config)) (*Server, string) {
 	if change != nil {
 		change(&cfg)
 	}
-	p, err := nfs4.New(cfg)
+	p, err := nfs4test.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

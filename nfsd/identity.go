@@ -20,7 +20,7 @@ import (
 type IdentityConfig struct {
 	V3      bool     // serve NFSv3 and its side protocols
 	NoV4    bool     // refuse NFSv4; needs V3
-	V3Meter *V3Meter // nil: NFSv3 calls are not counted
+	V3Meter *V3Meter // required with V3
 }
 
 // A V3Meter counts NFSv3 and NLM calls, like nfs4.Meter. The zero value is ready for use.
@@ -52,9 +52,6 @@ func NewIdentity(v4 *nfs4.Program, cfg IdentityConfig) *Identity {
 	id.programs = append(id.programs, oncrpc.Program{Number: proto.Program, MinVersion: proto.Version, MaxVersion: proto.Version, Handler: v4})
 	if !cfg.V3 {
 		return id
-	}
-	if cfg.V3Meter == nil {
-		cfg.V3Meter = new(V3Meter)
 	}
 	v3 := nfs3.New(v4.Shared(), &cfg.V3Meter.nfs)
 	nfs := &id.programs[0]

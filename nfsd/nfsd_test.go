@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/ids"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -76,7 +77,7 @@ func TestServer(t *testing.T) {
 
 // TestNFS4 checks the whole front-end, from its listener to a file system in memory.
 func TestNFS4(t *testing.T) {
-	p, err := nfs4.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
+	p, err := nfs4test.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

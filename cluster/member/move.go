@@ -66,8 +66,6 @@ type ClientState struct {
 	Copies        int `json:"copies,omitempty"`         // asynchronous, from or to the volume
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
 
-	RollCall uint64 `json:"roll_call,omitempty"` // a client that is reclaiming its state at the request of release 0.4
-
 	Follower string `json:"follower,omitempty"` // names a client of the target pool that is following the previous move
 
 	// LockingHosts has the addresses of the first few Linux clients that are taking locks, separated by spaces.
@@ -81,7 +79,6 @@ func (s *ClientState) Add(other ClientState) {
 	s.Delegations += other.Delegations
 	s.Copies += other.Copies
 	s.SnapshotLocks += other.SnapshotLocks
-	s.RollCall = max(s.RollCall, other.RollCall)
 	s.Follower = max(s.Follower, other.Follower)
 	s.LockingDelay = max(s.LockingDelay, other.LockingDelay)
 	hosts := strings.Fields(s.LockingHosts + " " + other.LockingHosts)
@@ -108,8 +105,6 @@ func (s ClientState) obstacle(m registry.Move) string {
 	switch {
 	case s.Delegations > 0 && mutation.MoveAwaitsDelegations.Holds():
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
-	case s.RollCall != 0:
-		return fmt.Sprintf("client %016x has yet to say which files it closed before a failover", s.RollCall)
 	case s.Follower != "": // also with Force, which any NFSv4.0 client of the pool makes necessary
 		return s.Follower + " may still be following the previous move, and its mount could fail: " +
 			"wait for its next request, or for ten minutes if it is down"

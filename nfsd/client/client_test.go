@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -76,7 +77,7 @@ func newServer(t testing.TB) *server {
 func (s *server) start() {
 	s.t.Helper()
 	s.epoch++
-	p, err := nfs4.New(nfs4.Config{
+	p, err := nfs4test.New(nfs4.Config{
 		FS: s.fs, Clients: &s.store, ServerOwner: "test", Scope: "test", Lease: 5 * time.Second,
 		Identity: 1, Epoch: s.epoch, StateKey: [32]byte{1},
 	})

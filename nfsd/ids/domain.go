@@ -21,13 +21,9 @@ const domainWait = 5 * time.Second
 // domainRetry is the time before DNS is asked again after it has failed.
 const domainRetry = time.Minute
 
-var systemDomain = KeptDomain(lastgood.New(lastgood.Config{}))
-
-// SystemDomain returns the NFSv4 domain that rpc.idmapd would use on this machine. The first call
-// determines it, and may query DNS. While DNS fails, the result is a guess, which a later call corrects.
-func SystemDomain() string { return systemDomain() }
-
-// KeptDomain returns a function like SystemDomain that prefers the last good answer to a guess.
+// KeptDomain returns a function that returns the NFSv4 domain that rpc.idmapd would use on this machine.
+// Its first call determines the domain, and may query DNS. While DNS fails, the result is the last good
+// answer or else a guess, which a later call corrects.
 func KeptDomain(kept *lastgood.Store) func() string {
 	host, _ := os.Hostname() // without a name, the machine has no DNS domain
 	return keptDomain(kept, "/etc/idmapd.conf", host, net.DefaultResolver)

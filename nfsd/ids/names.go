@@ -49,7 +49,7 @@ func SystemName(name string, group bool) (uint32, error) {
 // A NamesConfig configures Names. Zero fields select the defaults.
 type NamesConfig struct {
 	Domains []string // the domains of the local users and groups
-	// DefaultDomain, such as SystemDomain, returns one more. It is called only for a name outside Domains.
+	// DefaultDomain, such as the result of KeptDomain, returns one more. It is called only for a name outside Domains.
 	DefaultDomain func() string
 	Lookup        NameLookup // default SystemName
 	Limits

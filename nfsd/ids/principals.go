@@ -25,11 +25,9 @@ type User struct {
 // A UserLookup returns the user with a name, or ErrUnknown.
 type UserLookup func(name string) (User, error)
 
-// SystemUser is the UserLookup that uses this machine's name services. A qualified name, NAME@DOMAIN,
+// systemUser looks a user up in this machine's name services. A qualified name, NAME@DOMAIN,
 // finds only the user whom they call so, or by winbind's form of that name.
-func SystemUser(name string) (User, error) { return systemUser(name, nil) }
-
-// systemUser is SystemUser for a server whose local users belong to the given realms.
+// The server's local users belong to localRealms.
 func systemUser(name string, localRealms []string) (User, error) {
 	found, err := userdb.System().Lookup(name)
 	if _, ok := errors.AsType[user.UnknownUserError](err); ok {
@@ -87,7 +85,7 @@ func refuseAlias(asked, found, id string, group bool, lookup NameLookup) error {
 type PrincipalsConfig struct {
 	Realms      []string   // required: the server's own realms, whose principals map to local users
 	LocalRealms []string   // further realms whose principals map to local users, except to root
-	Lookup      UserLookup // default SystemUser
+	Lookup      UserLookup // default: this machine's name services
 	Limits
 }
 

@@ -136,11 +136,11 @@ func TestNobodyIsLoggedOnce(t *testing.T) {
 }
 
 func TestSystemUser(t *testing.T) {
-	u, err := SystemUser("root")
+	u, err := systemUser("root", nil)
 	if err != nil || u.UID != 0 || u.GID != 0 || len(u.GIDs) == 0 {
 		t.Error(u, err)
 	}
-	if _, err := SystemUser("no such user, surely"); !errors.Is(err, ErrUnknown) {
+	if _, err := systemUser("no such user, surely", nil); !errors.Is(err, ErrUnknown) {
 		t.Error(err)
 	}
 }

@@ -140,8 +140,8 @@ func TestFsidCrossing(t *testing.T) {
 
 func TestSetattr(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Names = func(_ context.Context, owner string, group bool) (uint32, bool) {
-			return 77, owner == "ann@example.org" && !group
+		c.ResolveName = func(_ context.Context, owner string, group bool) (uint32, bool, error) {
+			return 77, owner == "ann@example.org" && !group, nil
 		}
 	})
 	s := r.newSession("a")

@@ -21,23 +21,21 @@ import (
 // identity. Clients that lose no state are not notified.
 func (p *Program) Start(ctx context.Context) error {
 	p.shared.NoteStart()
-	if p.cfg.Clients != nil {
-		records, err := p.cfg.Clients.Load(ctx)
-		if err != nil {
-			return fmt.Errorf("nfs4: reading the client records of the identity: %w", err)
-		}
-		if err := p.state.Load(p.cfg.Now(), records); err != nil {
-			p.log.Error("failed to restore some clients after failover; remount on the affected clients", "err", err)
-		}
-		for _, r := range records {
-			if old := state.PredecessorOf(r); old != 0 {
-				p.release(ctx, []state.Gone{{Client: old}})
-			}
-		}
-		clients, sessions, _ := p.state.Counts()
-		p.log.Info("serving identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
-			"restored_clients", clients, "sessions", sessions)
+	records, err := p.cfg.Clients.Load(ctx)
+	if err != nil {
+		return fmt.Errorf("nfs4: reading the client records of the identity: %w", err)
 	}
+	if err := p.state.Load(p.cfg.Now(), records); err != nil {
+		p.log.Error("failed to restore some clients after failover; remount on the affected clients", "err", err)
+	}
+	for _, r := range records {
+		if old := state.PredecessorOf(r); old != 0 {
+			p.release(ctx, []state.Gone{{Client: old}})
+		}
+	}
+	clients, sessions, _ := p.state.Counts()
+	p.log.Info("serving identity", "identity", p.cfg.Identity, "epoch", p.cfg.Epoch,
+		"restored_clients", clients, "sessions", sessions)
 	p.inherit()
 	p.adopt(ctx)
 	var w vfs.Watcher = watcher{p}
@@ -134,7 +132,7 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	p.retryRecords(ctx)
 	p.release(ctx, again)
 	p.expire(ctx, p.state.Expire(now))
-	if p.cfg.Recovery != 0 && !p.inGrace() {
+	if p.cfg.Recovery != 0 && !p.cfg.Grace() {
 		p.expire(ctx, p.state.ExpireObsolete())
 	}
 	p.v40.tick(ctx, now)
@@ -167,13 +165,10 @@ func (p *Program) ExpireClient(ctx context.Context, clientID uint64) bool {
 // yield asks the front-end that serves a conflicting client to expire it if its lease has ended.
 // It reports whether the client was expired.
 func (p *Program) yield(ctx context.Context, holder uint64) bool {
-	switch {
-	case cluster.ClientIdentity(holder) == p.cfg.Identity:
+	if cluster.ClientIdentity(holder) == p.cfg.Identity {
 		return p.ExpireClient(ctx, holder)
-	case p.cfg.Conflict != nil:
-		return p.cfg.Conflict(ctx, holder)
 	}
-	return false
+	return p.cfg.Conflict(ctx, holder)
 }
 
 // release removes the state and records of dropped clients from the file system and the client
@@ -211,7 +206,7 @@ func (p *Program) releaseOne(ctx context.Context, g *state.Gone) error {
 	}
 	p.forgetSessions(g.Sessions)
 	g.Sessions = nil
-	if g.Record == 0 || p.cfg.Clients == nil {
+	if g.Record == 0 {
 		return nil
 	}
 	err := p.cfg.Clients.Delete(ctx, g.Record)
@@ -249,10 +244,6 @@ func (p *Program) record(ctx context.Context, id uint64) proto.Status {
 }
 
 func (p *Program) store(ctx context.Context, r state.Record) proto.Status {
-	if p.cfg.Clients == nil {
-		p.state.Recorded(r)
-		return proto.OK
-	}
 	if err := p.cfg.Clients.Put(ctx, r.ID, r.Bytes, r.Replaces); err != nil {
 		if errno(err) != cluster.EFENCED {
 			p.log.Warn("failed to store client record; the client will retry", "client", r.ID, "err", err)
@@ -279,7 +270,7 @@ func (p *Program) releasePrevious(ctx context.Context, old uint64) error {
 	if old == 0 {
 		return nil
 	}
-	if p.inGrace() && p.state.IsObsolete(old) {
+	if p.cfg.Grace() && p.state.IsObsolete(old) {
 		return p.clearForReclaim(ctx, old)
 	}
 	return p.fs.ReleaseClient(ctx, old)

@@ -261,7 +261,7 @@ func (c *compound) operation(op proto.Op) proto.Status {
 			c.charge(l, op, c.d.Offset()-args+c.e.Len()-body)
 		}
 		if st == statusFenced {
-			st, c.fenced = proto.ErrDelay, c.p.cfg.Clients != nil
+			st, c.fenced = proto.ErrDelay, true
 		}
 		if c.d.Err() != nil {
 			st = proto.ErrBadxdr

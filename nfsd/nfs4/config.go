@@ -3,7 +3,6 @@ package nfs4
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -29,34 +28,33 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// Config configures a Program. Zero fields select the defaults.
+// Config configures a Program. Its functions, interfaces and pointers are required, except Delegate and Now.
+// Zero limits select the defaults.
 type Config struct {
-	FS vfs.FS // required
+	FS vfs.FS
 	// Identity is the virtual server whose clients are served. Epoch differs between all
-	// Programs of an identity. Both default to 1, which suits a single server.
+	// Programs of an identity.
 	Identity cluster.IdentityID
 	Epoch    uint32
-	// StateKey authenticates stateids. It must be secret and equal on all nodes. It is required
-	// with Clients, and otherwise defaults to a random key.
+	// StateKey authenticates stateids. It must be secret and equal on all nodes.
 	StateKey [32]byte
-	// Clients stores the client records for the next front-end. If it is nil, they end with this
-	// Program.
+	// Clients stores the client records for the next front-end.
 	Clients vfs.ClientStore
 	// Recovery grows with each recovery that may have lost grants or releases. Clients from before it
-	// must reclaim their state, which they can while Grace reports true. Grace may be nil. The caller
+	// must reclaim their state, which they can while Grace reports true. The caller
 	// must afterwards release the state of clients that have no record.
 	Recovery uint64
 	Grace    func() bool
 	// EndedRecovery is the latest Recovery whose grace period has ended. A client that has missed that
 	// one cannot reclaim.
 	EndedRecovery uint64
-	// Monitor, if not nil, durably lists an NFSv3 client that asks the address server for a lock, so
+	// Monitor durably lists an NFSv3 client that asks the address server for a lock, so
 	// that it can be told of a recovery. It reports whether a grace period has ended without that.
 	Monitor func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
-	// ReclaimLost, if not nil, is told of each lock that is reclaimed during a grace period, and is
+	// ReclaimLost is told of each lock that is reclaimed during a grace period, and is
 	// then refused or taken away because of another owner's lock.
 	ReclaimLost func(vfs.File, vfs.Lock)
-	// ReclaimMisdirected, if not nil, is told of each file in an absent volume that a Linux client
+	// ReclaimMisdirected is told of each file in an absent volume that a Linux client
 	// tries to reclaim after a recovery. The client gives the file up, but its migrant keeps any locks.
 	ReclaimMisdirected func(ctx context.Context, f vfs.File, migrant uint64)
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
@@ -66,30 +64,23 @@ type Config struct {
 	// the clients keep their leases and recalled delegations for at least that long.
 	Reconnect time.Duration
 	// Valid reports whether this node holds its serving lease. Replies are held back while it
-	// does not. If Valid is nil, they never are.
+	// does not.
 	Valid func() bool
 	// CutOff reports whether clients are known to be unable to use the identity's address. Their leases
-	// do not run out meanwhile. It may be nil.
+	// do not run out meanwhile.
 	CutOff func() bool
 	// Lost is called once, in its own goroutine, when the Program finds that another node serves
 	// the identity (EFENCED). The Program has been abandoned by then.
 	Lost func()
 	// Conflict asks the front-end of another identity to expire a client with conflicting state
-	// if its lease has ended, and reports whether it did. It may be nil.
+	// if its lease has ended, and reports whether it did.
 	Conflict func(ctx context.Context, clientID uint64) bool
-	// SettleOpens calls Program.SettleOpens on the front-end of another identity. It may be nil.
+	// SettleOpens calls Program.SettleOpens on the front-end of another identity.
 	SettleOpens func(ctx context.Context, clientID uint64, f vfs.File) error
-	// TellWaiter sends a lock waiter to the nodes that may serve the identity next, which pass
-	// it to Program.Waited. It returns when they have it, or after a short time. If it is nil,
-	// waiters get their locks after a crash only by polling.
-	TellWaiter func(ctx context.Context, who []byte)
-	// Waiters is the node's table of lock waiters, shared by all its servers. nil: the
-	// Program orders only its own clients' waiters.
+	// Waiters is the node's table of lock waiters, shared by all its servers.
 	Waiters *lockwait.Table
-	// Names resolves name@domain to a user or group id. If it is nil, clients must send numeric
-	// ids.
-	Names func(ctx context.Context, owner string, group bool) (uint32, bool)
-	// ResolveName, if not nil, replaces Names. After an error, which means that there is no answer yet, the client retries.
+	// ResolveName resolves name@domain to a user or group id. After an error, which means that there is
+	// no answer yet, the client retries.
 	ResolveName func(ctx context.Context, owner string, group bool) (id uint32, found bool, _ error)
 	// Delegate reports whether files in a volume's relaxed directories may get read delegations,
 	// and with DelegateWrite also write delegations. If it is nil, none do.
@@ -101,9 +92,9 @@ type Config struct {
 	// DelegateSealed grants read and directory delegations in sealed trees.
 	DelegateSealed bool
 	// Moving reports whether a volume is about to move to another pool. Its files then get no
-	// delegations and no asynchronous copies. It may be nil.
+	// delegations and no asynchronous copies.
 	Moving func(vfs.VolumeID) bool
-	// Relay, if not nil, passes on the requests that a client sends in another pool's session while it
+	// Relay passes on the requests that a client sends in another pool's session while it
 	// follows a volume.
 	Relay Relay
 	// HideACLs withholds the acl attribute and the NFSACL program from clients. Stored ACLs are still enforced.
@@ -111,25 +102,22 @@ type Config struct {
 	// Flavors lists the flavors that clients may use, in order of preference. The default is
 	// Sys. If that is the only one, oncrpc.Config.Security should be nil.
 	Flavors []Flavor
-	// Exports decides what each client may reach; nil: everything. StateKey also
+	// Exports decides what each client may reach. StateKey also
 	// authenticates the handles of subdirectory exports, so it must never change.
 	Exports *exports.Service
-	// Audit, if not nil, records the requests to the exports that have the option audit=.
+	// Audit records the requests to the exports that have the option audit=.
 	Audit fileaudit.Recorder
 	// DataServers lists the cluster's pNFS data servers in a stable order. They must share
-	// StateKey and this server's port. nil: no pNFS.
+	// StateKey and this server's port.
 	DataServers func() []DataServer
-	// ServesRDMA reports whether a data server's node can be offered to an RDMA client. If it is
-	// nil, all can.
+	// ServesRDMA reports whether a data server's node can be offered to an RDMA client.
 	ServesRDMA func(cluster.NodeID) bool
-	// ClientsAt returns the client records of a data server; nil: clients that cannot
-	// reach one are not detected.
+	// ClientsAt returns the client records of a data server, to detect clients that cannot reach it.
 	ClientsAt func(netip.Addr) []vfs.ClientRecord
 	// ProbeClient reports whether a client answers packets from the address of a data server,
-	// or from the address that it has mounted. An error means that this is unknown. If it is nil,
-	// an unreachable data server is detected only after the client has timed out.
+	// or from the address that it has mounted. An error means that this is unknown.
 	ProbeClient func(ctx context.Context, server netip.AddrPort, client netip.Addr) (bool, error)
-	// ResetClient, if set, asks a data server to reset its connections with a client that no longer
+	// ResetClient asks a data server to reset its connections with a client that no longer
 	// answers its probes.
 	ResetClient func(ctx context.Context, server, client netip.Addr)
 	// ServerOwner is so_major_id. It must be unique to the identity, and equal on all nodes that
@@ -151,9 +139,9 @@ type Config struct {
 	// with Delegate or DelegateSealed.
 	MaxDelegations int
 
-	// Meter, if not nil, counts the operations.
+	// Meter counts the operations.
 	Meter *Meter
-	// Clashes records the client names that several machines use. By default, each Program has its own.
+	// Clashes records the client names that several machines use.
 	Clashes *NameClashes
 
 	Now    func() cluster.Time // must not go backwards; default the monotonic clock
@@ -161,12 +149,6 @@ type Config struct {
 }
 
 func (c *Config) defaults() error {
-	if c.Clashes == nil {
-		c.Clashes = &NameClashes{}
-	}
-	if c.FS == nil {
-		return errors.New("nfs4: Config.FS is missing")
-	}
 	if c.ServerOwner == "" || c.Scope == "" {
 		return errors.New("nfs4: Config.ServerOwner and Config.Scope must be set: clients use them to identify the server")
 	}
@@ -188,23 +170,13 @@ func (c *Config) defaults() error {
 	if c.Lease < time.Second {
 		return errors.New("nfs4: Config.Lease must be at least 1s: Linux clients cannot mount with a shorter lease")
 	}
-	if c.Identity == 0 {
-		c.Identity, c.Epoch = 1, max(c.Epoch, 1)
-	}
 	if c.StateKey == ([32]byte{}) {
-		if c.Clients != nil {
-			return errors.New("nfs4: Config.StateKey is missing: stateids would be rejected after a failover")
-		}
-		rand.Read(c.StateKey[:])
+		return errors.New("nfs4: Config.StateKey is missing: stateids would be rejected after a failover")
 	}
 	if c.Now == nil {
 		start := time.Now()
 		c.Now = func() cluster.Time { return cluster.Time(start.UnixNano() + int64(time.Since(start))) }
 	}
-	if c.Waiters == nil {
-		c.Waiters = lockwait.NewTable(c.Now, nil)
-	}
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return nil
 }
 
@@ -267,9 +239,6 @@ type Program struct {
 func New(cfg Config) (*Program, error) {
 	if err := cfg.defaults(); err != nil {
 		return nil, err
-	}
-	if cfg.ResolveName == nil && cfg.Names != nil {
-		cfg.ResolveName = neverFailing(cfg.Names)
 	}
 	p := &Program{cfg: cfg, fs: cfg.FS, log: cfg.Logger, kick: wait.NewSignal()}
 	p.warnRefusal = rate.Sometimes{First: 10, Interval: 10 * time.Second}

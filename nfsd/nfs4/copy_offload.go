@@ -26,7 +26,7 @@ const (
 // offload starts an asynchronous COPY. It returns OFFLOAD_DENIED if the caller must copy
 // synchronously.
 func (c *compound) offload(p *pair) (state.Stateid, proto.Status) {
-	if !c.replay && (c.p.moving(c.saved.Volume) || c.p.moving(c.cur.Volume)) {
+	if !c.replay && (c.p.cfg.Moving(c.saved.Volume) || c.p.cfg.Moving(c.cur.Volume)) {
 		return state.Stateid{}, proto.ErrOffloadDenied
 	}
 	j := &copyJob{
@@ -195,7 +195,7 @@ func (p *Program) within(j *copyJob, do func(r *vfs.Request) error) (error, erro
 				return nil, err
 			}
 			return nil, errLost
-		case p.cfg.Valid == nil || p.cfg.Valid():
+		case p.cfg.Valid():
 			defer p.gate.Leave()
 			if p.state.Client(j.client) == nil {
 				return nil, errNobody
@@ -225,7 +225,7 @@ func (p *Program) copyAll(j *copyJob) (st proto.Status, v vfs.Verifier, err erro
 		var n uint64
 		done := j.done.Load()
 		// A client would take a count of 0 for the end of the source.
-		if done > 0 && (p.moving(j.src.Volume) || p.moving(j.dst.Volume)) {
+		if done > 0 && (p.cfg.Moving(j.src.Volume) || p.cfg.Moving(j.dst.Volume)) {
 			j.n = done
 		}
 		failed, err := p.within(j, func(r *vfs.Request) (err error) {

@@ -21,7 +21,7 @@ const directWriteTimeout = 30 * time.Second
 
 // mayHaveLayout reports whether the client may use data servers for the current file.
 func (c *compound) mayHaveLayout(access uint32) bool {
-	return c.p.cfg.DataServers != nil && c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
+	return c.at.PNFS() && c.client != nil && c.client.MayHaveLayout(access)
 }
 
 // enterLayout is PUTFH of a layout's handle.
@@ -56,9 +56,7 @@ func (c *compound) checkDirectOp(op proto.Op) proto.Status {
 // refuseDirect returns the status of a data server's failed operation. After NFS4ERR_DELAY
 // Linux would sleep for 15 s instead of using the metadata server.
 func (c *compound) refuseDirect(st proto.Status) proto.Status {
-	if m := c.p.cfg.Meter; m != nil {
-		m.directRefused.Add(1)
-	}
+	c.p.cfg.Meter.directRefused.Add(1)
 	if st == proto.ErrDelay || st == proto.ErrMoved {
 		return proto.ErrPNFSNoLayout
 	}
@@ -116,8 +114,8 @@ func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifie
 	r.SetClient(c.sender())
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
 	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
-	if m := c.p.cfg.Meter; m != nil && err == nil {
-		m.directWritten.Add(uint64(len(p)))
+	if err == nil {
+		c.p.cfg.Meter.directWritten.Add(uint64(len(p)))
 	}
 	return done, verifier, err
 }

@@ -129,7 +129,7 @@ func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uin
 		return proto.WNDContention, false // the client is about to return one
 	case a.claim == proto.ClaimPrevious && c.mayAccess(f, a.access) != proto.OK:
 		return proto.WNDResource, false // a reclaim itself checks no permission
-	case c.replay, !c.mayNotify(), c.p.moving(f.Volume), c.p.inGrace():
+	case c.replay, !c.mayNotify(), c.p.cfg.Moving(f.Volume), c.p.cfg.Grace():
 		return proto.WNDResource, false
 	}
 	v, err := c.fs.Volume(&c.req, f)

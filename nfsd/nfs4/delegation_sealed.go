@@ -48,7 +48,7 @@ func (c *compound) delegateOnly(a *openArgs, o *foundFile) bool {
 // client is shown, and may have been read before the seal.
 func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *state.Delegation {
 	// Just after a failover, the client's delegations have not all been counted.
-	if c.replay || c.client.Hides(c.p.cfg.Now) || c.p.moving(f.Volume) {
+	if c.replay || c.client.Hides(c.p.cfg.Now) || c.p.cfg.Moving(f.Volume) {
 		return nil
 	}
 	d := c.p.state.OfferSealed(c.client, f, c.scopeOf(f), seal, c.req.Cred().UID, c.newSalt())

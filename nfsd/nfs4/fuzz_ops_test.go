@@ -41,10 +41,10 @@ type fuzzWorld struct {
 
 // newFuzzWorld makes one.
 func newFuzzWorld(t testing.TB, minor uint32) *fuzzWorld {
-	p, err := New(Config{
+	p, err := New(Complete(Config{
 		FS: smallFS{memfs.New(memfs.Options{})}, ServerOwner: "o", Scope: "s",
 		Now: func() cluster.Time { return 1 },
-	})
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}

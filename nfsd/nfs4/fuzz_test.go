@@ -58,7 +58,7 @@ func FuzzCompound(f *testing.F) {
 	add(createSession(5, 1, linuxFore))
 	f.Fuzz(func(t *testing.T, n uint8, session bool, ops []byte) {
 		fs := memfs.New(memfs.Options{})
-		p, err := New(Config{FS: smallFS{fs}, ServerOwner: "o", Scope: "s", Now: func() cluster.Time { return 1 }})
+		p, err := New(Complete(Config{FS: smallFS{fs}, ServerOwner: "o", Scope: "s", Now: func() cluster.Time { return 1 }}))
 		if err != nil {
 			t.Fatal(err)
 		}

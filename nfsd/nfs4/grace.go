@@ -15,18 +15,16 @@ import (
 // This file is the part of the grace period after a recovery that needs the file system or a COMPOUND.
 // state/grace.go explains the mechanism. Only locks, deny modes and delegations wait for its end.
 
-func (p *Program) inGrace() bool { return p.cfg.Grace != nil && p.cfg.Grace() }
-
 // reclaimsLost reports whether the client may reclaim state of which the server has no record.
 func (c *compound) reclaimsLost() bool {
-	return c.p.inGrace() && c.p.state.Reclaims(c.client)
+	return c.p.cfg.Grace() && c.p.state.Reclaims(c.client)
 }
 
 // admitClaim checks whether a reclaim, or else a new request that could conflict with one, may be
 // executed now. lost is the result of reclaimsLost for a reclaim.
 func (c *compound) admitClaim(reclaim, conflicts bool) (lost bool, st proto.Status) {
 	switch {
-	case !reclaim && conflicts && c.p.inGrace():
+	case !reclaim && conflicts && c.p.cfg.Grace():
 		return false, proto.ErrGrace
 	case !reclaim:
 		return false, proto.OK
@@ -151,7 +149,7 @@ func (p *Program) disarm(r *vfs.Request, f vfs.File, s vfs.State) error {
 
 // noteLocks leaves notes for the locks of a lock state, as a recovery does. Only the end of a grace period deletes notes.
 func (p *Program) noteLocks(r *vfs.Request, f vfs.File, s vfs.State) error {
-	if !p.inGrace() {
+	if !p.cfg.Grace() {
 		return nil
 	}
 	locks, err := p.fs.Locks(r, f, s.Client)

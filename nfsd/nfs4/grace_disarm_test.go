@@ -45,6 +45,13 @@ func (fs *refusingFS) States(r *vfs.Request, f vfs.File) ([]vfs.State, error) {
 	return fs.FS.States(r, f)
 }
 
+func (fs *refusingFS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
+	if err := fs.refusal("States"); err != nil {
+		return nil, err
+	}
+	return fs.FS.StatesOf(r, f, client)
+}
+
 func (fs *refusingFS) Unlock(r *vfs.Request, f vfs.File, l vfs.Lock) error {
 	if err := fs.refusal("Unlock"); err != nil {
 		return err

@@ -203,8 +203,8 @@ func (c *compound) readData(sid state.Stateid, off uint64, count uint32, around 
 	data, err := c.fs.Read(&c.req, c.cur, min(off, cluster.MaxFileSize), int(n))
 	switch {
 	case err == nil:
-		if m := c.p.cfg.Meter; m != nil && c.layout != nil {
-			m.directRead.Add(uint64(data.N))
+		if c.layout != nil {
+			c.p.cfg.Meter.directRead.Add(uint64(data.N))
 		}
 		c.call.Trace.AddBytes(data.N, 0)
 		return data, proto.OK

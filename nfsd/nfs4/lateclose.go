@@ -20,7 +20,7 @@ const settleWait = 2 * time.Second
 // closeInBatch lets the deletion of the record that a CLOSE ends share a commit with others. It waits for that
 // commit unless the file may be closed late. If it returns false, the caller must delete the record.
 func (c *compound) closeInBatch(ch *state.Change) bool {
-	if !ch.Late || c.call.Cred.GSS != nil || c.p.moving(c.cur.Volume) {
+	if !ch.Late || c.call.Cred.GSS != nil || c.p.cfg.Moving(c.cur.Volume) {
 		return false
 	}
 	mayBeLate := c.fs.MayCloseLater(c.cur)
@@ -74,7 +74,7 @@ func (p *Program) settleBeforeDeny(ctx context.Context, f vfs.File, deny uint8) 
 		var err error
 		if cluster.ClientIdentity(s.Client) == p.cfg.Identity {
 			err = p.SettleOpens(ctx, f)
-		} else if p.cfg.SettleOpens != nil {
+		} else {
 			err = p.cfg.SettleOpens(ctx, s.Client, f)
 		}
 		if err != nil {

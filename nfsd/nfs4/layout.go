@@ -34,19 +34,14 @@ type DataServer struct {
 
 var layoutAttrs = attrSet(proto.AttrFSLayoutTypes, proto.AttrMdsthreshold)
 
-// roles returns the pNFS flags of EXCHANGE_ID. They ignore the exports, which can change while the
+// roles are the pNFS flags of EXCHANGE_ID. They ignore the exports, which can change while the
 // client stays connected.
-func (p *Program) roles() uint32 {
-	if p.cfg.DataServers == nil {
-		return proto.ExchgIDFlagUseNonPNFS
-	}
-	return proto.ExchgIDFlagUsePNFSMDS | proto.ExchgIDFlagUsePNFSDS
-}
+const roles uint32 = proto.ExchgIDFlagUsePNFSMDS | proto.ExchgIDFlagUsePNFSDS
 
 // offersLayouts reports whether the caller can get layouts in the current file's volume.
 // Layouts name data servers by address, which Kerberos and TLS may not be able to authenticate.
 func (c *compound) offersLayouts() bool {
-	return c.p.cfg.DataServers != nil && c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
+	return c.cur != vfs.Root && c.view.PNFS(c.cur.Volume) &&
 		c.call.Cred.GSS == nil && c.call.Transport == oncrpc.TransportNone
 }
 
@@ -69,7 +64,7 @@ func (c *compound) dataServers() map[cluster.NodeID]netip.AddrPort {
 		if !c.p.reach.Allows(c.client.ID, s.Addr.Addr(), c.p.cfg.Now()) || slices.Contains(silent, s.Addr.Addr()) {
 			continue
 		}
-		if c.overRDMA() && c.p.cfg.ServesRDMA != nil && !c.p.cfg.ServesRDMA(s.Node) {
+		if c.overRDMA() && !c.p.cfg.ServesRDMA(s.Node) {
 			continue
 		}
 		_, listed := servers[s.Node]

@@ -22,7 +22,7 @@ func (c *compound) route() pnfs.Route {
 
 // silentServers returns the data servers whose probes the client does not answer.
 func (c *compound) silentServers(r pnfs.Route) []netip.Addr {
-	if c.p.cfg.ProbeClient == nil || !r.Client.IsValid() {
+	if !r.Client.IsValid() {
 		return nil
 	}
 	return c.p.probes.Await(c.call.Context(), c.client.ID, r)
@@ -59,12 +59,10 @@ func (p *Program) refreshProbes(ctx context.Context) {
 		}
 		for _, server := range servers {
 			p.log.Warn("client no longer reaches a pNFS data server; check routes and firewalls", "client", r.Client, "address", server)
-			if p.cfg.ResetClient != nil {
-				wg.Go(func() { p.cfg.ResetClient(ctx, server, r.Client) })
-			}
+			wg.Go(func() { p.cfg.ResetClient(ctx, server, r.Client) })
 		}
 	}
-	for p.cfg.ProbeClient != nil && wait.Sleep(ctx, pnfs.ProbeEvery) {
+	for wait.Sleep(ctx, pnfs.ProbeEvery) {
 		if p.gate.IsOpen() {
 			p.probes.Refresh(ctx, exists, lost)
 		}
@@ -74,9 +72,6 @@ func (p *Program) refreshProbes(ctx context.Context) {
 // UnreachableDataServers returns, for each data server that some clients cannot reach, the sorted
 // addresses of those clients. Their layouts leave it out.
 func (p *Program) UnreachableDataServers() map[netip.Addr][]string {
-	if p.cfg.DataServers == nil {
-		return nil
-	}
 	clients, servers := map[netip.Addr][]string{}, p.cfg.DataServers()
 	add := func(id uint64, server netip.Addr) {
 		client := p.state.Client(id)

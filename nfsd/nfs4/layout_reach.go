@@ -19,7 +19,7 @@ import (
 // noteBypass inspects a READ or WRITE at the metadata server. It restricts the client if the
 // range belongs to a data server that has never heard from it, or not for a whole lease.
 func (c *compound) noteBypass(off uint64, access uint32) {
-	if c.layout != nil || c.p.cfg.ClientsAt == nil || !c.mayHaveLayout(access) {
+	if c.layout != nil || !c.mayHaveLayout(access) {
 		return
 	}
 	small := func() bool { // a truncated file keeps its layout, unused

@@ -57,9 +57,7 @@ func (p *Program) lose() {
 	}
 	p.log.Warn("identity taken over by another node; closing its client connections", "identity", p.cfg.Identity)
 	p.Abandon()
-	if p.cfg.Lost != nil {
-		p.lostOnce.Do(func() { go p.cfg.Lost() })
-	}
+	p.lostOnce.Do(func() { go p.cfg.Lost() })
 }
 
 // Lost reports whether this Program has permanently stopped serving the identity.

@@ -129,7 +129,7 @@ func (c *compound) lock() proto.Status {
 	blocking := kind == proto.ReadwLt || kind == proto.WritewLt
 	take := c.tryLock // POSIX lets it fail only if the lock is held
 	switch {
-	case lost && c.p.inGrace():
+	case lost && c.p.cfg.Grace():
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.retakeLock(want, l.Owner()) }
 	case blocking:
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
@@ -282,7 +282,7 @@ func (c *compound) lockt() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if c.p.inGrace() {
+	if c.p.cfg.Grace() {
 		return proto.ErrGrace
 	}
 	want.Client = c.client.ID

@@ -31,17 +31,11 @@ type lap struct {
 var lapEpoch = time.Now()
 
 func (m *Meter) begin() lap {
-	if m == nil {
-		return lap{}
-	}
 	return lap{m: m, last: time.Since(lapEpoch)}
 }
 
 // end counts an operation that began when the one before it ended.
 func (l *lap) end(op proto.Op, st proto.Status) {
-	if l.m == nil {
-		return
-	}
 	now := time.Since(lapEpoch)
 	if op > proto.MaxOp42 {
 		op = 0

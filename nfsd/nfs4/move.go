@@ -19,8 +19,6 @@ import (
 // CB_OFFLOAD to a client that has yet to connect, so asynchronous copies end early with a short count,
 // and the client copies the rest synchronously.
 
-func (p *Program) moving(id vfs.VolumeID) bool { return p.cfg.Moving != nil && p.cfg.Moving(id) }
-
 // Copies returns the number of asynchronous copies from or to a volume whose clients have yet to
 // learn the result.
 func (p *Program) Copies(id vfs.VolumeID) int { return p.copies.count(id) }

@@ -57,7 +57,8 @@ func TestReopenRemovedFile(t *testing.T) {
 // The crash may have lost its CLOSE.
 func TestReopenRemovedFileAfterFailover(t *testing.T) {
 	for closed, want := range map[bool]proto.Status{true: proto.ErrStale, false: proto.OK} {
-		w := newWorldWith(t, losesCloses, nil)
+		w := newWorld(t)
+		w.fnc.FS = lostCloses{w.fnc.FS}
 		s := w.r.newSession("a")
 		root := s.root()
 		first := s.mustOpen(root, openHow{create: true, name: "f", owner: "first", access: toWrite})

@@ -39,11 +39,10 @@ func (w *outageWatch) run(ctx context.Context) {
 // because the node has needed several seconds to find that out.
 func (w *outageWatch) check() {
 	p := w.p
-	cutOff := p.cfg.CutOff != nil && p.cfg.CutOff()
-	if cutOff || time.Since(*w.served.Load()) > 2*w.interval {
+	if p.cfg.CutOff() || time.Since(*w.served.Load()) > 2*w.interval {
 		p.state.RestartLeases(p.cfg.Now())
 	}
-	if p.cfg.Valid == nil || p.cfg.Valid() {
+	if p.cfg.Valid() {
 		w.served.Store(new(time.Now()))
 	}
 }

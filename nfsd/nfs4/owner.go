@@ -11,18 +11,10 @@ import (
 // A naming resolves the user and group names that clients send.
 type naming struct {
 	ctx  context.Context
-	find nameResolver // may be nil
+	find nameResolver
 }
 
 type nameResolver = func(ctx context.Context, owner string, group bool) (uint32, bool, error)
-
-// neverFailing adapts Config.Names to Config.ResolveName.
-func neverFailing(names func(context.Context, string, bool) (uint32, bool)) nameResolver {
-	return func(ctx context.Context, owner string, group bool) (uint32, bool, error) {
-		id, found := names(ctx, owner, group)
-		return id, found, nil
-	}
-}
 
 // decode decodes an owner or owner_group (RFC 8881 §5.9): a decimal number without leading
 // zeros, "nobody", or name@domain.
@@ -47,14 +39,12 @@ func (n *naming) resolve(b []byte, id *uint32, group bool) proto.Status {
 		*id = uint32(v)
 		return proto.OK
 	}
-	if n.find != nil {
-		switch got, found, err := n.find(n.ctx, string(b), group); {
-		case err != nil:
-			return proto.ErrDelay
-		case found:
-			*id = got
-			return proto.OK
-		}
+	switch got, found, err := n.find(n.ctx, string(b), group); {
+	case err != nil:
+		return proto.ErrDelay
+	case found:
+		*id = got
+		return proto.OK
 	}
 	return proto.ErrBadowner
 }

@@ -137,8 +137,8 @@ func (x *exportRig) forgetSource(c *exportClient) {
 	m := x.r.p.state
 	client := m.Client(c.s.clientID)
 	m.Sessions(client)[0].Source = state.Source{}
-	m.SetExtension(client, m.Extension(client)) // marks the record as changed
-	if st := x.r.p.record(x.t.Context(), client.ID); st != proto.OK {
+	record := m.RecordWithout(&state.Session{Client: client}) // no session is omitted
+	if st := x.r.p.store(x.t.Context(), record); st != proto.OK {
 		x.t.Fatal(st)
 	}
 }

@@ -51,6 +51,11 @@ func (f *quorumFS) States(r *vfs.Request, file vfs.File) ([]vfs.State, error) {
 	return f.FS.States(r, file)
 }
 
+func (f *quorumFS) StatesOf(r *vfs.Request, file vfs.File, client uint64) ([]vfs.State, error) {
+	f.hang()
+	return f.FS.StatesOf(r, file, client)
+}
+
 // TestAbandonedRequestLosesSlot uses a slot again while its request hangs. The new request must run once the quorum
 // is lost, and not before. The end of the abandoned request must not replace the cached reply.
 func TestAbandonedRequestLosesSlot(t *testing.T) {

@@ -48,7 +48,7 @@ func (c *compound) movedStatus() proto.Status {
 		return proto.ErrMoved
 	}
 	// Linux repeats a delayed READ or WRITE on the old connection, from which it must be relayed.
-	if !c.client.IsLinux() || !c.p.mayRelay(c.call) || c.reclaimsLost() {
+	if !c.client.IsLinux() || !mayRelay(c.call) || c.reclaimsLost() {
 		return proto.ErrMoved
 	}
 	if c.p.followers.tell(c.client.ID, c.cur.Volume, now) > noticePatience && op != proto.OpLookup {
@@ -61,8 +61,8 @@ func (c *compound) movedStatus() proto.Status {
 // reportMisdirected reports the reclaim of the current, absent file. No answer could save the file: Linux marks all its
 // state for reclaim when it loses its client id, and from then on heeds only NFS4ERR_DELAY, by repeating the request here.
 func (c *compound) reportMisdirected() {
-	if report := c.p.cfg.ReclaimMisdirected; report != nil && c.client.Migrant() != 0 {
-		report(c.call.Context(), c.cur, c.client.Migrant())
+	if c.client.Migrant() != 0 {
+		c.p.cfg.ReclaimMisdirected(c.call.Context(), c.cur, c.client.Migrant())
 	}
 }
 

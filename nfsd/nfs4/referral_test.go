@@ -11,7 +11,7 @@ import (
 )
 
 // plainServerFlags is what EXCHANGE_ID returns on a server without pNFS.
-const plainServerFlags = proto.ExchgIDFlagUseNonPNFS | proto.ExchgIDFlagSuppMovedRefer | proto.ExchgIDFlagSuppMovedMigr
+const plainServerFlags = roles | proto.ExchgIDFlagSuppMovedRefer | proto.ExchgIDFlagSuppMovedMigr
 
 func TestReferralsSpreadClients(t *testing.T) {
 	servers := []vfs.Server{{Host: "2001:db8::1"}, {Host: "10.9.0.50", Network: netip.MustParsePrefix("10.9.0.0/16")}}

@@ -31,6 +31,9 @@ type rig struct {
 	callbacks []oncrpc.Program // what the clients that dial serve
 }
 
+// Complete is nfs4test.Complete, which this package cannot import.
+var Complete func(Config) Config
+
 func newRig(t testing.TB, change func(*Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, fs: memfs.New(memfs.Options{})}
@@ -43,7 +46,7 @@ func newRig(t testing.TB, change func(*Config)) *rig {
 		change(&cfg)
 	}
 	var err error
-	if r.p, err = New(cfg); err != nil {
+	if r.p, err = New(Complete(cfg)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.p.Start(context.Background()); err != nil {

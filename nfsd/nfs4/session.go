@@ -80,7 +80,7 @@ func (c *compound) exchangeID() proto.Status {
 	if r.Protected {
 		c.p.log.Debug("negotiated SP4_MACH_CRED", "client", string(a.Owner), "from", a.Peer)
 	}
-	out := c.p.roles() | proto.ExchgIDFlagSuppMovedRefer | proto.ExchgIDFlagSuppMovedMigr
+	out := roles | proto.ExchgIDFlagSuppMovedRefer | proto.ExchgIDFlagSuppMovedMigr
 	if r.Confirmed {
 		out |= proto.ExchgIDFlagConfirmedR
 	}

@@ -51,6 +51,13 @@ func (s *snapshotFS) States(r *vfs.Request, f vfs.File) ([]vfs.State, error) {
 	return s.FS.States(r, f)
 }
 
+func (s *snapshotFS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
+	if !f.Live() && s.deleted.Load() {
+		return nil, cluster.ESTALE
+	}
+	return s.FS.StatesOf(r, f, client)
+}
+
 // TestCloseInDeletedSnapshot opens a file in a snapshot. Another front-end takes over, and the snapshot
 // is deleted before that front-end has seen the open's stateid. The CLOSE must succeed in every minor
 // version, with the GETATTR that Linux puts before it. A stateid that was never issued must be refused.

@@ -119,7 +119,7 @@ func (c *compound) noteFollower() {
 	}
 	now := c.p.cfg.Now()
 	excuseFollower(c.client, now)
-	if !c.p.mayRelay(c.call) {
+	if !mayRelay(c.call) {
 		return
 	}
 	c.p.followers.add(c.client, c.cur.Volume, now)
@@ -200,8 +200,8 @@ func isPlain(call *oncrpc.Call) bool {
 }
 
 // mayRelay reports whether a call can be relayed. One that has been relayed already is a datagram.
-func (p *Program) mayRelay(call *oncrpc.Call) bool {
-	return p.cfg.Relay != nil && call.Conn != nil && !call.Conn.Datagram() && isPlain(call)
+func mayRelay(call *oncrpc.Call) bool {
+	return call.Conn != nil && !call.Conn.Datagram() && isPlain(call)
 }
 
 // recordUnrelayed makes the moves of the current volume wait for the client, if it could not follow safely.
@@ -230,7 +230,7 @@ func (p *Program) strayTarget(call *oncrpc.Call) (_ cluster.IdentityID, ok bool)
 	}
 	identity := cluster.ClientIdentity(args.Uint64())
 	args.Skip(8 + 4*4)
-	if identity == p.cfg.Identity || proto.Op(args.Uint32()) != proto.OpPutfh || !p.mayRelay(call) {
+	if identity == p.cfg.Identity || proto.Op(args.Uint32()) != proto.OpPutfh || !mayRelay(call) {
 		return 0, false
 	}
 	_, err := p.guard.ParseHandle(args.Opaque(proto.FHSize))

@@ -115,6 +115,13 @@ func (f *forgetfulFS) States(r *vfs.Request, x vfs.File) ([]vfs.State, error) {
 	return f.FS.States(r, x)
 }
 
+func (f *forgetfulFS) StatesOf(r *vfs.Request, x vfs.File, client uint64) ([]vfs.State, error) {
+	if f.fails.Load() {
+		return nil, cluster.EAGAIN
+	}
+	return f.FS.StatesOf(r, x, client)
+}
+
 // TestDelayOfUnknownStateidUsesANumber has a front-end that has just taken over fail
 // to find out what a stateid stands for. The client counts its request (RFC 7530 §9.1.7),
 // and so must the front-end, where it knows the owner.

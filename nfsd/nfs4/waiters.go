@@ -35,10 +35,7 @@ func (c *compound) lockOrWait(want vfs.Lock, owner string) (*vfs.Lock, error) {
 	case !c.willNotify():
 		c.p.waiters.Poll(ctx, w, func() { conflict, err = c.lockInTurn(want, w) })
 	default:
-		announce := c.p.waiters.Wait(ctx, w)
-		if announce && c.p.cfg.TellWaiter != nil {
-			c.p.cfg.TellWaiter(ctx, []byte(w.Callback))
-		}
+		c.p.waiters.Wait(ctx, w)
 		if c.p.shared.Deadlocked(ctx, c.p.waiters, w) {
 			return nil, proto.ErrDeadlock
 		}
@@ -109,8 +106,8 @@ func decodeNotifyLock(d *xdr.Decoder) notifyLockArgs {
 	return notifyLockArgs{d.Opaque(vfs.MaxHandle), d.Uint64(), string(d.Opaque(proto.OpaqueLimit))}
 }
 
-// Waited passes in the lock waiters of the identity's previous front-end: the values given
-// to its Config.TellWaiter, concatenated. Each is asked to retry once its client has a back
+// Waited passes in the lock waiters of the identity's previous front-end: their callbacks
+// (lockwait.Table.Callbacks), concatenated. Each is asked to retry once its client has a back
 // channel here. Waited may be repeated. It returns an error if part of the list is malformed.
 func (p *Program) Waited(list []byte) error {
 	var callbacks []string

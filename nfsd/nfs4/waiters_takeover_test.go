@@ -66,14 +66,11 @@ func TestHandOverTellsWaiters(t *testing.T) {
 	}
 }
 
-// Others are told of a waiter before it is answered; and when they serve its client, that is
+// The table has a waiter before it is answered; and when another node serves its client, that is
 // told to ask again, as soon as it can be called back.
 func TestWaitersAreWokenAfterFailover(t *testing.T) {
-	told := make(chan []byte, 9)
-	w := newWorldWith(t, func(c *Config) {
-		c.TellWaiter = func(_ context.Context, who []byte) { told <- who }
-		c.Lease = time.Minute
-	}, nil)
+	w := newWorldWith(t, func(c *Config) { c.Lease = time.Minute }, nil)
+	callbacks := func() []string { return w.r.p.cfg.Waiters.Callbacks(w.r.p.lockServer()) }
 	cb := &cbClient{slots: map[uint32]uint32{}}
 	w.r.callbacks = []oncrpc.Program{cb.program()}
 	holder, waiter := w.r.newSession("holder"), w.r.newSession("waiter")
@@ -83,27 +80,27 @@ func TestWaitersAreWokenAfterFailover(t *testing.T) {
 		after time.Duration
 		kind  uint32
 		owner string
-		want  int // times that others were told
+		want  int // waiters in the table
 	}{
 		{"who does not wait", 0, proto.WriteLt, "w", 0},
 		{"who waits", 0, proto.WritewLt, "w", 1},
 		{"and asks again at once", time.Second, proto.WritewLt, "w", 1},
 		{"another one", time.Second, proto.ReadwLt, "v", 2},
-		{"and again when a client does by itself", 28 * time.Second, proto.WritewLt, "w", 3},
+		{"and again when a client does by itself", 28 * time.Second, proto.WritewLt, "w", 2},
 	} {
 		w.r.advance(k.after)
 		w.r.p.Tick(t.Context(), w.r.p.cfg.Now())
 		if _, st := waiter.lock(wanted.fh, lockArgs{kind: k.kind, len: 10, owner: k.owner, sid: wanted.sid}); st != proto.ErrDenied {
 			t.Fatalf("%s: %v", k.name, st)
 		}
-		if len(told) != k.want {
-			t.Fatalf("%s: others were told %d times, want %d", k.name, len(told), k.want)
+		if n := len(callbacks()); n != k.want {
+			t.Fatalf("%s: %d waiters, want %d", k.name, n, k.want)
 		}
 	}
 	// As the other node has it: also of clients that are gone, and cut off.
 	list := []byte{7: 9, 15: 0}
-	for len(told) > 0 {
-		list = append(list, <-told...)
+	for _, callback := range callbacks() {
+		list = append(list, callback...)
 	}
 
 	w.takeover(holder, waiter)

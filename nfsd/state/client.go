@@ -260,13 +260,6 @@ func (m *Manager) Client(id uint64) *Client {
 	return m.clients[id]
 }
 
-// ClientOf returns the client whose slot is in a stateid, or nil.
-func (m *Manager) ClientOf(sid Stateid) *Client {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.slots[otherSlot(sid.Other)]
-}
-
 // Gone describes a client whose state has been dropped. The caller must close its files, release
 // its locks and states in the file system, forget the results of its sessions, and delete its
 // record.

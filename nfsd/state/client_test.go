@@ -181,7 +181,7 @@ func TestClientGoneListsItsState(t *testing.T) {
 	delegate(m, c, vfs.File{Volume: 2, Ino: 7}, 0)
 	m.DropVolume(2) // revokes that delegation, whose file is then closed
 	enrolledSealed(t, m, c, vfs.File{Volume: 3, Ino: 8})
-	if clients, sessions, opens := m.Counts(); clients != 1 || sessions != 1 || opens != 1 || m.ClientOf(opened) != c {
+	if clients, sessions, opens := m.Counts(); clients != 1 || sessions != 1 || opens != 1 || m.slots[otherSlot(opened.Other)] != c {
 		t.Errorf("there are %d clients, %d sessions and %d opens", clients, sessions, opens)
 	}
 	if gone := m.Evict(0); gone != nil {
@@ -193,7 +193,7 @@ func TestClientGoneListsItsState(t *testing.T) {
 	if gone := m.Evict(c.ID); !reflect.DeepEqual(gone, want) {
 		t.Errorf("got %+v, want %+v", gone, want)
 	}
-	if m.Client(c.ID) != nil || m.ClientOf(opened) != nil || m.Session(&s.ID) != nil || len(m.Sessions(c)) != 0 {
+	if m.Client(c.ID) != nil || m.slots[otherSlot(opened.Other)] != nil || m.Session(&s.ID) != nil || len(m.Sessions(c)) != 0 {
 		t.Error("the client or its session is left")
 	}
 	if m.Has(theFile) || m.Delegated() || m.table.get(locked.Other) != nil || m.HasOpen(c, []byte("o"), theFile) {

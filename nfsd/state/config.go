@@ -36,9 +36,9 @@ type Config struct {
 	MaxHoldings int
 	// MaxDelegations bounds the delegations of one client. Zero disables delegations.
 	MaxDelegations int
-	// Attach, if not nil, creates the value of Session.Attached.
+	// Attach creates the value of Session.Attached.
 	Attach func(*Session) any
-	// Extend, if not nil, decodes the output of Extension.AppendRecord.
+	// Extend decodes the output of Extension.AppendRecord.
 	Extend func(*Client, []byte) (Extension, error)
 }
 

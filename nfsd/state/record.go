@@ -111,14 +111,6 @@ func (m *Manager) Extension(c *Client) Extension {
 	return c.ext
 }
 
-// SetExtension sets the client's Extension and marks its record as changed.
-func (m *Manager) SetExtension(c *Client, x Extension) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c.ext = x
-	c.changes++
-}
-
 // encode returns c's record, omitting the session without. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))
@@ -317,13 +309,10 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 		return err
 	case m.clients[c.ID] != nil, m.slots[c.Slot] != nil:
 		return fmt.Errorf("state: duplicate client number %d", c.Slot)
-	case m.cfg.Extend == nil:
-	case len(ext) > 0:
+	case len(ext) > 0, c.Minor == 0: // the NFSv4.0 code requires the Extension
 		if c.ext, err = m.cfg.Extend(c, ext); err != nil {
 			return err
 		}
-	case c.Minor == 0:
-		return errRecord // the NFSv4.0 code requires the Extension
 	}
 	if m.confirmed[c.name()] != nil {
 		return fmt.Errorf("state: duplicate client name %q", c.Owner)

@@ -212,7 +212,6 @@ func TestRecordIsStoredAfterEachChange(t *testing.T) {
 	m.Recorded(first)
 	for name, change := range map[string]func(){
 		"SetCallback":   func() { m.SetCallback(m.Sessions(c)[0], 5, CallbackCred{}) },
-		"SetExtension":  func() { m.SetExtension(c, rawExt("x")) },
 		"CreateSession": func() { m.CreateSession(0, CreateSessionArgs{ClientID: c.ID, Sequence: 2, Fore: asks}) },
 	} {
 		change()
@@ -224,8 +223,8 @@ func TestRecordIsStoredAfterEachChange(t *testing.T) {
 			t.Errorf("%s: changed %v, and again %v, replaces %#x", name, changed, again, r.Replaces)
 		}
 	}
-	if first.Replaces != old.ID || m.Extension(c) == nil {
-		t.Errorf("the first write replaces %#x, and the extension is %v", first.Replaces, m.Extension(c))
+	if first.Replaces != old.ID {
+		t.Errorf("the first write replaces %#x", first.Replaces)
 	}
 	m.Evict(c.ID)
 	m.Recorded(first)

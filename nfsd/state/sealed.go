@@ -31,14 +31,8 @@ func isSealed(o vfs.StateID) bool { return o[0] == sealedTag || o[0] == snapshot
 // file of such a delegation open.
 func (d *Delegation) Sealed() bool { return isSealed(d.other) }
 
-// SealedInode returns the inode that the stateid of a sealed delegation claims to be
-// for. It returns false for any other stateid.
-func (s Stateid) SealedInode() (vfs.VolumeID, vfs.Ino, bool) {
-	f, ok := s.SealedFile()
-	return f.Volume, f.Ino, ok && f.Live()
-}
-
-// SealedFile is like SealedInode, but also accepts a delegation in a snapshot. The result has no Gen.
+// SealedFile returns the file that the stateid of a sealed delegation claims to be for, without its Gen.
+// It returns false for any other stateid.
 func (s Stateid) SealedFile() (vfs.File, bool) {
 	if !isSealed(s.Other) {
 		return vfs.File{}, false

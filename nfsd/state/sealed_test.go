@@ -34,16 +34,14 @@ func grantManyUnderSeal(t *testing.T, m *Manager, c *Client, n int) (list []*Del
 	return list
 }
 
-// TestSealedStateidNamesItsFile checks that the stateid of a sealed delegation yields its file. SealedInode must accept
-// only live files.
+// TestSealedStateidNamesItsFile checks that the stateid of a sealed delegation yields its file.
 func TestSealedStateidNamesItsFile(t *testing.T) {
 	for _, f := range []vfs.File{theFile, theFile.At(3), {Volume: math.MaxUint32, Ino: 5}, {Volume: 1, Ino: 1<<42 - 1}} {
 		m, a, _ := delegationHolders(t)
 		sid := grantUnderSeal(t, m, a, f).Stateid()
 		got, ok := sid.SealedFile()
-		_, _, live := sid.SealedInode()
-		if got != f || !ok || live != f.Live() {
-			t.Errorf("%+v: got %+v, %v and live %v", f, got, ok, live)
+		if got != f || !ok {
+			t.Errorf("%+v: got %+v, %v", f, got, ok)
 		}
 	}
 }
@@ -57,8 +55,7 @@ func TestMalformedSealedStateid(t *testing.T) {
 	} {
 		sid := Stateid{1, other}
 		_, isFile := sid.SealedFile()
-		_, _, isInode := sid.SealedInode()
-		if isFile || isInode || sid.sealedFor(theFile) {
+		if isFile || sid.sealedFor(theFile) {
 			t.Errorf("%s: the stateid names a file", name)
 		}
 	}

@@ -133,9 +133,7 @@ func (m *Manager) addSession(c *Client, s *Session) {
 	s.Client = c
 	s.slots = make([]slot, s.Fore.MaxRequests)
 	s.Places = places.OfCalls(len(s.slots))
-	if m.cfg.Attach != nil {
-		s.Attached = m.cfg.Attach(s)
-	}
+	s.Attached = m.cfg.Attach(s)
 	c.sessions[s.ID] = s
 	m.sessions.put(s)
 }

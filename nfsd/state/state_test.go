@@ -20,6 +20,8 @@ func newManager() *Manager {
 		Identity: 1, Epoch: 3, Key: [32]byte{1}, Lease: 10 * second, Courtesy: 100 * second,
 		Fore:       ChannelAttrs{MaxRequest: 1 << 20, MaxResponse: 1 << 20, MaxCached: 8192, MaxOps: 16, MaxRequests: 8},
 		MaxClients: 3, MaxSessions: 2, MaxHoldings: 5,
+		Attach: func(*Session) any { return nil },
+		Extend: func(*Client, []byte) (Extension, error) { return nil, nil },
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs"
@@ -36,7 +37,7 @@ type server struct {
 
 func newServer(t *testing.T, fs vfs.FS, changes ...func(*nfsd.Config)) *server {
 	t.Helper()
-	p, err := nfs4.New(nfs4.Config{FS: fs, ServerOwner: "test", Scope: "test"})
+	p, err := nfs4test.New(nfs4.Config{FS: fs, ServerOwner: "test", Scope: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/tools/loopback"
@@ -25,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // serve serves an in-memory file system and returns its address.
 func serve(t *testing.T) string {
 	t.Helper()
-	p, err := nfs4.New(nfs4.Config{
+	p, err := nfs4test.New(nfs4.Config{
 		FS:       memfs.New(memfs.Options{Class: cluster.Class{Consistency: cluster.Relaxed, Copies: 1}}),
 		Delegate: func(vfs.Volume) bool { return true }, ServerOwner: "test", Scope: "test", Lease: 5 * time.Second,
 	})

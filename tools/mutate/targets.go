@@ -53,7 +53,7 @@ var safetyTrees = []string{
 
 // outsideSafety has the packages in safetyTrees that only serve tests, measure or report.
 var outsideSafety = []string{
-	"internal/testutil/...", "internal/mutation", "datastore/internal/memstore", "nfsd/client/...", "nfsd/internal/rpcrdma/requester",
+	"internal/testutil/...", "internal/mutation", "datastore/internal/memstore", "nfsd/client/...", "nfsd/nfs4/nfs4test", "nfsd/internal/rpcrdma/requester",
 	"vfs/memfs", "vfs/vfstest", "cmd/hawser/internal/jobs/jobtest", "cmd/hawser/internal/jobs/check/checktest",
 	"cmd/hawser/internal/server/faulttest", "cmd/hawser/internal/server/nodetest",
 	"cmd/hawser/internal/parts/eventlog", "cmd/hawser/internal/parts/monitor",

@@ -96,7 +96,13 @@ func (fs *FS) States(_ *vfs.Request, f vfs.File) ([]vfs.State, error) {
 // StatesOf implements vfs.StateFinder.
 func (fs *FS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
 	states, err := fs.States(r, f)
-	return slices.DeleteFunc(states, func(s vfs.State) bool { return s.Client != client }), err
+	var own []vfs.State
+	for _, s := range states {
+		if s.Client == client {
+			own = append(own, s)
+		}
+	}
+	return own, err
 }
 
 // Disturbed implements vfs.StateFinder.

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs/memfs"
@@ -38,7 +39,7 @@ func must(t *testing.T, err error) {
 
 // serve starts an in-memory server and returns a function that connects to it.
 func serve(t *testing.T) func(ctx context.Context, uid uint32) *FS {
-	p, err := nfs4.New(nfs4.Config{
+	p, err := nfs4test.New(nfs4.Config{
 		FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test", Lease: lease,
 		Identity: 1, Epoch: 1, StateKey: [32]byte{1},
 	})

@@ -168,10 +168,10 @@ func (g *Gate) Settle(ctx context.Context) error {
 const PollInterval = 5 * time.Millisecond
 
 // AwaitLease holds a reply until valid reports that this node has the serving lease;
-// without it, another node may already have answered. A nil valid is a permanent lease.
+// without it, another node may already have answered.
 // It returns false if the gate is closed or ctx ends first: the reply must be dropped.
 func (g *Gate) AwaitLease(ctx context.Context, valid func() bool) bool {
-	if g.state.Load() != closed && (valid == nil || valid()) {
+	if g.state.Load() != closed && valid() {
 		return true
 	}
 	t := time.NewTicker(PollInterval)

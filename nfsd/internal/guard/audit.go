@@ -125,7 +125,7 @@ func (v *View) Audit(call *oncrpc.Call, e *fileaudit.Event, o, source *Object) {
 	// A copy reads its source, which may be in another export.
 	auditsAccess := o.auditLevel() >= exports.AuditAccess || source != nil && source.auditLevel() >= exports.AuditAccess
 	wanted := e.IsChange() && (o.Audited() || auditsAccess) || e.IsAccess() && auditsAccess
-	if !wanted || v.guard.recorder == nil {
+	if !wanted {
 		return
 	}
 	e.Client = v.host
@@ -137,7 +137,7 @@ func (v *View) Audit(call *oncrpc.Call, e *fileaudit.Event, o, source *Object) {
 
 // noteFound tells the recorder the name of an entry of dir.
 func (v *View) noteFound(dir *Object, name string, f vfs.File, kind vfs.FileType) {
-	if dir.Audited() && v.guard.recorder != nil && f.Volume == dir.File.Volume && dir.File.Snapshot == f.Snapshot {
+	if dir.Audited() && f.Volume == dir.File.Volume && dir.File.Snapshot == f.Snapshot {
 		v.guard.recorder.Found(Entry(dir.File, name, f), kind == cluster.TypeDirectory)
 	}
 }

@@ -18,23 +18,17 @@ type Guard struct {
 	exports *exports.Service
 	key     [32]byte
 
-	recorder fileaudit.Recorder // may be nil
+	recorder fileaudit.Recorder
 
-	open   *View       // of every call, if exports is nil
 	conns  sync.Map    // *oncrpc.Conn to *connection
 	direct *connection // of calls without a connection
 }
 
-// New returns a Guard. With a nil service, everything is exported to everyone. The secret
+// New returns a Guard. The secret
 // authenticates file handles, so it must be permanent and equal for all nodes and protocols.
 func New(fs vfs.FS, service *exports.Service, secret [32]byte) *Guard {
 	g := &Guard{fs: fs, exports: service, key: sha256.Sum256(append([]byte("hawser scoped handle\x00"), secret[:]...))}
-	if service == nil {
-		all := &grant{options: &exports.Options{}, reachable: true}
-		g.open = &View{guard: g, all: all, junctions: new(exports.Junctions)}
-	} else {
-		g.direct = g.newConnection(netip.AddrPort{})
-	}
+	g.direct = g.newConnection(netip.AddrPort{})
 	return g
 }
 
@@ -107,9 +101,6 @@ func flavorIndex(cred *oncrpc.Cred) int {
 
 // View returns what the caller may reach under the current exports.
 func (g *Guard) View(call *oncrpc.Call) *View {
-	if g.open != nil {
-		return g.open
-	}
 	c := g.connection(call.Conn)
 	return g.cachedView(call, c, &c.views, c.privileged)
 }

@@ -17,18 +17,18 @@ var sample = Handle{vfs.File{Volume: 1, Ino: 2, Gen: 3}, vfs.File{Volume: 1, Ino
 // Clients keep handles across upgrades, so these bytes must never change.
 func TestHandleFormat(t *testing.T) {
 	const want = "02000000010000000000000002000000030000000000000000000000040000000520c6ca96f3d82968766f873b44c7371a"
-	g := New(nil, nil, [32]byte{1})
+	g := New(nil, openExports(), [32]byte{1})
 	b := g.AppendHandle(nil, sample)
 	if got, err := g.ParseHandle(b); hex.EncodeToString(b) != want || got != sample || err != nil {
 		t.Errorf("handle %x decodes to %v, %v; want %s and %v", b, got, err, want, sample)
 	}
-	if _, err := New(nil, nil, [32]byte{2}).ParseHandle(b); !errors.Is(err, cluster.EBADHANDLE) {
+	if _, err := New(nil, openExports(), [32]byte{2}).ParseHandle(b); !errors.Is(err, cluster.EBADHANDLE) {
 		t.Errorf("with another secret: got %v, want EBADHANDLE", err)
 	}
 }
 
 func FuzzParseHandle(f *testing.F) {
-	g := New(memfs.New(memfs.Options{}), nil, [32]byte{1})
+	g := New(memfs.New(memfs.Options{}), openExports(), [32]byte{1})
 	f.Add(g.AppendHandle(nil, sample))
 	f.Add(g.AppendHandle(nil, Handle{File: vfs.Root}))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -43,7 +43,7 @@ func TestPendingLookupGrantsNothing(t *testing.T) {
 	pending := exports.Grant{Export: &exports.Export{Dir: exports.Dir(sample.Scope)}}
 	outer := exports.Grant{Export: &table.Exports[0], Rule: &table.Exports[0].Rules[0]}
 	for admission, grants := range map[error][]exports.Grant{cluster.EAGAIN: {pending}, nil: {outer, pending}} {
-		v := newView(New(memfs.New(memfs.Options{}), nil, [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(memfs.New(memfs.Options{}), openExports(), [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true, false})
 		if _, err := v.Enter(nil, sample); !errors.Is(err, cluster.EAGAIN) || !errors.Is(v.Admit(), admission) {
 			t.Errorf("Enter: %v, Admit: %v; want EAGAIN and %v", err, v.Admit(), admission)
 		}
@@ -55,6 +55,8 @@ type laggingFS struct {
 	vfs.FS
 	err error
 }
+
+func (laggingFS) Peek(vfs.VolumeID, vfs.Ino) (vfs.Attr, bool) { return vfs.Attr{}, false }
 
 func (fs laggingFS) Getattr(r *vfs.Request, f vfs.File) (vfs.Attr, error) {
 	if fs.err != nil {
@@ -79,7 +81,7 @@ func TestExportNestingOnLaggingNode(t *testing.T) {
 		{Export: &exports.Export{Dir: exports.Dir(inner.File)}, Rule: &readOnly},
 	}}
 	for _, want := range []error{nil, cluster.EAGAIN} {
-		v := newView(New(laggingFS{mem, want}, nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(laggingFS{mem, want}, openExports(), [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
 		if o, err := v.Enter(r, Handle{File: below.File}); !errors.Is(err, want) || !o.ReadOnly() {
 			t.Errorf("got read-only %v, %v; want true, %v", o.ReadOnly(), err, want)
 		}
@@ -125,7 +127,7 @@ func TestReleasedFileHandles(t *testing.T) {
 		for _, dir := range c.exported {
 			access.Grants = append(access.Grants, exports.Grant{Export: &exports.Export{Dir: exports.Dir(dir)}, Rule: &table.Exports[0].Rules[0]})
 		}
-		v := newView(New(indexedFS{mem, c.parents}, nil, [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(indexedFS{mem, c.parents}, openExports(), [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
 		dir, err := v.Enter(r, Handle{inner.File, old.File})
 		o, err1 := v.Enter(r, released)
 		if err := errors.Join(err, err1); err != nil || o.Subdirectory() != c.governed || v.Child(&dir, file.File).Scope != c.scope {
@@ -149,3 +151,5 @@ func TestPseudoDirectoriesFollowAttachments(t *testing.T) {
 		t.Errorf("the change attribute went from %d to %d", before, after)
 	}
 }
+
+func openExports() *exports.Service { return exports.NewService(exports.Config{Table: exports.Open}) }

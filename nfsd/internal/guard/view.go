@@ -256,7 +256,7 @@ type peerCheck struct {
 // host. Client ids are guessable, but one client can have several addresses.
 // So another address qualifies if it has every export of host, with the same options.
 func (v *View) ActFor(host string) error {
-	if host == v.host || v.access == nil {
+	if host == v.host {
 		return nil
 	}
 	if v.admission != nil {

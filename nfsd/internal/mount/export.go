@@ -18,7 +18,7 @@ import (
 func (s *server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *xdr.Encoder) error {
 	peer, _ := netip.ParseAddrPort(call.Conn.RemoteAddr().String()) // an invalid address matches only "*"
 	rules := map[string]*exports.Rule{}
-	for _, g := range s.exports.Client(peer.Addr()).Access().Grants {
+	for _, g := range s.Exports.Client(peer.Addr()).Access().Grants {
 		if g.Rule == nil && !partial {
 			return cluster.EAGAIN
 		}

@@ -37,19 +37,12 @@ const (
 	retryDelay = 100 * time.Millisecond
 )
 
-type server struct {
-	*shared.Identity
-	exports *exports.Service // never nil
-}
+type server struct{ *shared.Identity }
 
 // New returns the MOUNT program of an identity. Versions 1 and 2 lack MNT; older tools list
 // exports with them.
 func New(id *shared.Identity) oncrpc.Program {
-	s := &server{id, id.Exports}
-	if s.exports == nil {
-		open := exports.Open()
-		s.exports = exports.NewService(exports.Config{Table: func() *exports.Table { return open }})
-	}
+	s := &server{id}
 	return oncrpc.Program{Number: program, MinVersion: 1, MaxVersion: 3, Handler: s, UDP: true}
 }
 

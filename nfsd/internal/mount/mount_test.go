@@ -63,7 +63,7 @@ func newRig(t testing.TB, list string) *rig {
 	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
 	x.id = &shared.Identity{
 		FS: fs, Guard: guard.New(fs, service, [32]byte{}), Exports: service,
-		Flavors: []exports.Flavor{exports.Sys, exports.Krb5p}, Gate: new(fence.Gate),
+		Flavors: []exports.Flavor{exports.Sys, exports.Krb5p}, Gate: new(fence.Gate), Valid: func() bool { return true },
 	}
 	x.id.Gate.Init()
 	x.rpc = oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(x.id)}})

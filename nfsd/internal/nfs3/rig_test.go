@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
@@ -161,7 +162,7 @@ func (r *rig) failOver() {
 		Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
 	})
 	r.epoch++
-	r.v4, err = nfs4.New(nfs4.Config{
+	r.v4, err = nfs4test.New(nfs4.Config{
 		FS: fs, ServerOwner: "test", Scope: "test", Identity: 1, Epoch: r.epoch, StateKey: [32]byte{1}, MaxIO: 8192, Now: g.now,
 		Exports: exports.NewService(exports.Config{Table: r.table.Load, Resolver: brokenResolver{}}), Valid: func() bool { return !r.noLease.Load() },
 	})

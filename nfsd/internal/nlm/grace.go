@@ -14,22 +14,17 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 )
 
-func (s *Server) inGrace() bool { return s.cfg.Grace != nil && s.cfg.Grace() }
-
 // admitClaim returns EAGAIN for a new lock or share during a grace period. Otherwise it makes sure
 // that the host is told of the next one. onlyHeld is set for a reclaim that must not be granted anything
 // new, because there is no grace period, or because others may have had the lock since an earlier one.
 func (r *request) admitClaim() (onlyHeld bool, err error) {
-	grace := r.inGrace()
+	grace := r.cfg.Grace()
 	if grace && !r.reclaim {
 		return false, cluster.EAGAIN
 	}
-	missed := false
-	if r.cfg.Monitor != nil {
-		missed, err = r.cfg.Monitor(r.ctx, r.server, r.Addr)
-		if err != nil {
-			return false, cluster.EAGAIN
-		}
+	missed, err := r.cfg.Monitor(r.ctx, r.server, r.Addr)
+	if err != nil {
+		return false, cluster.EAGAIN
 	}
 	return r.reclaim && (!grace || missed), nil
 }

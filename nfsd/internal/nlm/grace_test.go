@@ -191,7 +191,7 @@ func TestReclaimAfterLossOfPermission(t *testing.T) {
 var mountedAddr, clientAddr = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
 
 // TestAdmitClaim checks that a claim must wait while its host cannot be listed, because that host would not be told
-// of the next recovery, and what a reclaim may be granted. A server without grace periods admits every new claim.
+// of the next recovery, and what a reclaim may be granted.
 func TestAdmitClaim(t *testing.T) {
 	monitored := func(grace, missed bool, err error) *shared.Identity {
 		return &shared.Identity{
@@ -209,12 +209,12 @@ func TestAdmitClaim(t *testing.T) {
 		reclaim, onlyHeld bool
 		err               error
 	}{
-		"a claim without grace periods":   {cfg: &shared.Identity{}},
-		"a reclaim without grace periods": {cfg: &shared.Identity{}, reclaim: true, onlyHeld: true},
-		"the host cannot be listed":       {cfg: monitored(false, false, cluster.EIO), err: cluster.EAGAIN},
-		"a reclaim in time":               {cfg: monitored(true, false, nil), reclaim: true},
-		"a reclaim after a missed period": {cfg: monitored(true, true, nil), reclaim: true, onlyHeld: true},
-		"a claim after a missed period":   {cfg: monitored(false, true, nil)},
+		"a claim outside a grace period":   {cfg: monitored(false, false, nil)},
+		"a reclaim outside a grace period": {cfg: monitored(false, false, nil), reclaim: true, onlyHeld: true},
+		"the host cannot be listed":        {cfg: monitored(false, false, cluster.EIO), err: cluster.EAGAIN},
+		"a reclaim in time":                {cfg: monitored(true, false, nil), reclaim: true},
+		"a reclaim after a missed period":  {cfg: monitored(true, true, nil), reclaim: true, onlyHeld: true},
+		"a claim after a missed period":    {cfg: monitored(false, true, nil)},
 	} {
 		r := &request{Server: &Server{cfg: x.cfg}}
 		r.reclaim, r.server, r.Addr = x.reclaim, mountedAddr, clientAddr

@@ -18,7 +18,7 @@ func (g granter) Unlocked(f vfs.File) { g.queue.Released(lockwait.File(f)) }
 
 // Free counts the locks of a deleted file as free, so that its waiters are removed.
 func (g granter) Free(ctx context.Context, waiters []lockwait.Waiter) ([]bool, error) {
-	if !g.cfg.Gate.IsOpen() || g.inGrace() {
+	if !g.cfg.Gate.IsOpen() || g.cfg.Grace() {
 		return nil, cluster.EAGAIN
 	}
 	req := vfs.NewRequest(ctx, vfs.Cred{})
@@ -102,7 +102,7 @@ func (r *request) grant(conn Conn) error {
 // requests, and then checks that there are no locks. A later lock would be lost without notice.
 func (r *request) acquireUnlessSuspended(w lockwait.Waiter) error {
 	defer r.cfg.Gate.Track().Done()
-	if r.cfg.FS.Suspended(r.file.Volume) || r.inGrace() {
+	if r.cfg.FS.Suspended(r.file.Volume) || r.cfg.Grace() {
 		return cluster.EAGAIN
 	}
 	return r.acquire(w)

@@ -12,7 +12,7 @@ func (r *request) test() (status, *vfs.Lock) {
 	if err := r.authorize(anyAccess, false); err != nil {
 		return statusOf(err), nil
 	}
-	if r.inGrace() {
+	if r.cfg.Grace() {
 		return retryLater, nil
 	}
 	holder, err := r.attempt(r.cfg.FS.TestLock)
@@ -30,7 +30,7 @@ func (r *request) lock() status {
 	if err != nil {
 		return statusOf(err)
 	}
-	if onlyHeld && (!r.inGrace() || !r.hasNote()) {
+	if onlyHeld && (!r.cfg.Grace() || !r.hasNote()) {
 		held, err := r.held()
 		if err == nil && !held {
 			return denied

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -94,7 +95,7 @@ func (r *rig) ok(err error) {
 
 // start serves an identity with a new Server.
 func (r *rig) start(id cluster.IdentityID) {
-	v4, err := nfs4.New(nfs4.Config{
+	v4, err := nfs4test.New(nfs4.Config{
 		FS: movableFS{r.fs, &r.suspended}, Identity: id, Epoch: r.epoch.Add(1), ServerOwner: fmt.Sprint("test", id), Scope: "test", StateKey: [32]byte{1}, Waiters: r.waiters,
 		Exports: exports.NewService(exports.Config{Table: r.exports.Load, Resolver: brokenResolver{}}),
 		Grace:   r.grace.Load,

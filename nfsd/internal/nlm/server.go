@@ -41,7 +41,7 @@ type Server struct {
 	warnLimit    rate.Sometimes
 }
 
-// New returns a Server. It grants locks to waiters only while Run runs. meter may be nil.
+// New returns a Server. It grants locks to waiters only while Run runs.
 func New(cfg *shared.Identity, dial Dialer, meter *Meter) *Server {
 	s := &Server{cfg: cfg, meter: meter, fenced: fencedFS{cfg}, key: cfg.Key, callbacks: newCallbacks(dial), limit: maxHoldings}
 	s.warnSecurity.Interval, s.warnLimit.Interval = time.Minute, time.Minute

@@ -40,7 +40,7 @@ func (r *request) share() error {
 	if err := r.undelegate(share.Disturbs()); err != nil {
 		return err
 	}
-	if share.Deny != 0 && r.cfg.Settle != nil {
+	if share.Deny != 0 {
 		r.cfg.Settle(r.ctx, r.file, share.Deny)
 	}
 	states, err := r.cfg.FS.States(r.req, r.file)

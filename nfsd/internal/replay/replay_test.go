@@ -43,7 +43,7 @@ func TestOrigins(t *testing.T) {
 	s := NewSessions("owner", true, 0)
 	k := Key{peer: netip.MustParseAddrPort("127.0.0.1:700"), xid: 0x05000001, sum: 9}
 	got, replay := s.Assign40(k, maxAge-1)
-	const session = "SESSION"
+	const session = "528957c10c60e0523e2a5627a62597f7"
 	if fmt.Sprintf("%x", got.Session) != session || got.Slot != 4 || got.Seq != k.xid || got.Sum != k.sum || got.Ordered || !replay {
 		t.Errorf("Assign40 = %x, %v; want a replay with session %s, slot 4", got.Session, replay, session)
 	}

@@ -37,6 +37,7 @@ func newServer(t testing.TB, text string) *oncrpc.Server {
 	table := &exports.Table{Exports: []exports.Export{{Path: "/a", Dir: exports.Dir(root), Rules: []exports.Rule{rule}}}}
 	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
 	id := &shared.Identity{FS: fs, Guard: guard.New(fs, service, [32]byte{}), Flavors: []exports.Flavor{exports.Sys}, Gate: new(fence.Gate)}
+	id.Valid = func() bool { return true }
 	id.Gate.Init()
 	rpc := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{New(id)}})
 	t.Cleanup(rpc.Close)

@@ -21,7 +21,7 @@ import (
 // fails, requests must wait for their turns again.
 func TestHandoffEndsWaitsInQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate)}
+		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate), Valid: func() bool { return true }}
 		id.Gate.Init()
 		one := ioqueue.Cost{Reads: 1}
 		queue, results := ioqueue.New(one, nil), make(chan error, 2)
@@ -72,7 +72,7 @@ func (a blockedAdmitter) Admit(context.Context, uint32) { <-a.open }
 func TestAdmissionPrecedesGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		admitter, ran := make(chan struct{}), make(chan struct{}, 1)
-		id := &Identity{FS: blockedAdmitter{open: admitter}, Gate: new(fence.Gate)}
+		id := &Identity{FS: blockedAdmitter{open: admitter}, Gate: new(fence.Gate), Valid: func() bool { return true }}
 		id.Gate.Init()
 		go id.Serve(new(oncrpc.Call), func() (oncrpc.AcceptStat, exports.Pause) {
 			ran <- struct{}{}

@@ -31,14 +31,14 @@ type Identity struct {
 
 	FS      vfs.FS
 	Guard   *guard.Guard
-	Exports *exports.Service // nil: everything is exported
+	Exports *exports.Service
 	Flavors []exports.Flavor // enabled, the preferred one first; Sys includes None
 	MaxIO   int              // bytes in a READ or WRITE
 
 	HideACLs bool // that of nfs4.Config
 
 	Gate  *fence.Gate
-	Valid func() bool // reports the serving lease; nil: permanent
+	Valid func() bool // reports the serving lease
 	Lose  func()      // closes the gate after EFENCED has shown a takeover
 
 	Recalls *recall.Coordinator
@@ -49,9 +49,9 @@ type Identity struct {
 	// lapsed, and reports whether the client is gone.
 	Expire func(ctx context.Context, client uint64) bool
 	// Settle waits for the queued closes of those opens of f that conflict with a deny
-	// mode. It may be nil.
+	// mode.
 	Settle func(ctx context.Context, f vfs.File, deny uint8)
-	// Grace, Monitor and ReclaimLost are those of nfs4.Config. Each may be nil.
+	// Grace, Monitor and ReclaimLost are those of nfs4.Config.
 	Grace       func() bool
 	Monitor     func(ctx context.Context, server, client netip.Addr) (missed bool, err error)
 	ReclaimLost func(vfs.File, vfs.Lock)
@@ -74,7 +74,7 @@ func (id *Identity) Serve(call *oncrpc.Call, execute func() (oncrpc.AcceptStat, 
 	panicked := true
 	defer func() {
 		// The RPC server answers a panic with an error, which needs the lease like any other reply.
-		if panicked && id.Valid != nil && !id.Valid() {
+		if panicked && !id.Valid() {
 			Drop(call)
 		}
 	}()
@@ -109,13 +109,13 @@ func (id *Identity) admit(ctx context.Context, t *optrace.Trace, execute func() 
 	defer id.Gate.Leave()
 	defer id.Gate.Track().Done()
 	// Without the lease, this node may have missed a change of the exports.
-	if id.Exports != nil && !id.Gate.AwaitLease(ctx, id.Valid) {
+	if !id.Gate.AwaitLease(ctx, id.Valid) {
 		return 0, exports.Pause{}, false
 	}
 	t.Enter(optrace.Other)
 	stat, pause := execute()
 	valid := func() bool { // reads the clock for the trace only if the reply has to wait
-		if id.Valid == nil || id.Valid() {
+		if id.Valid() {
 			return true
 		}
 		t.Enter(optrace.Queue)

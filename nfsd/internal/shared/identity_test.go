@@ -15,10 +15,14 @@ import (
 // given up its serving lease by then, the client must get no error, so that it retries at the next node.
 func TestPanicNeedsLeaseToReply(t *testing.T) {
 	for _, leased := range []bool{true, false} {
-		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate), Valid: func() bool { return leased }}
+		valid := true
+		id := &Identity{FS: memfs.New(memfs.Options{}), Gate: new(fence.Gate), Valid: func() bool { return valid }}
 		id.Gate.Init()
 		handler := oncrpc.HandlerFunc(func(call *oncrpc.Call, _ *xdr.Encoder) oncrpc.AcceptStat {
-			return id.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) { panic("a corrupt record") })
+			return id.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) {
+				valid = leased
+				panic("a corrupt record")
+			})
 		})
 		server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: 1, Handler: handler}}})
 		addr := netip.MustParseAddrPort("127.0.0.1:2049")

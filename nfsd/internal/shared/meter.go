@@ -24,11 +24,8 @@ type Meter[P Procedure] struct {
 	failed  [maxProcedures]atomic.Uint64
 }
 
-// Observe records a call, unless m is nil.
+// Observe records a call.
 func (m *Meter[P]) Observe(proc P, took time.Duration, failed bool) {
-	if m == nil {
-		return
-	}
 	m.latency[proc].Observe(took)
 	if failed {
 		m.failed[proc].Add(1)

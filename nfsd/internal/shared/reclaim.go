@@ -27,10 +27,10 @@ func (id *Identity) Reclaim(
 	for conflict != nil {
 		part, ok := usurpedPart(*conflict, want, notes)
 		if !ok {
-			id.reportLost(f, want)
+			id.ReclaimLost(f, want)
 			break
 		}
-		id.reportLost(f, part)
+		id.ReclaimLost(f, part)
 		if err := id.FS.Unlock(vfs.NewRequest(ctx, vfs.Cred{}), f, part); err != nil {
 			return nil, err
 		}
@@ -69,12 +69,6 @@ func usurpedPart(other, want vfs.Lock, notes []vfs.Lock) (_ vfs.Lock, ok bool) {
 		}
 	}
 	return vfs.Lock{}, false
-}
-
-func (id *Identity) reportLost(f vfs.File, l vfs.Lock) {
-	if id.ReclaimLost != nil {
-		id.ReclaimLost(f, l)
-	}
 }
 
 // dropNotes deletes the notes that a reclaimed lock covers, so that no event reports their locks as lost.

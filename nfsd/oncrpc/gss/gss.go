@@ -33,12 +33,12 @@ const procNull = 0
 // A Config configures a Server. Zero fields select the defaults unless they are required.
 type Config struct {
 	Mechanism Mechanism // required
-	Users     Users     // required unless Resolve is set
 	Max       int       // contexts (default 16384)
 	Now       func() time.Time
 	Logger    *slog.Logger
-	// Resolve replaces Users where a lookup can fail temporarily. With an error it
-	// returns an unprivileged user, and the call's credential is marked Unresolved.
+	// Resolve maps a principal to its user, and is required. It is called for each request, so it
+	// should cache its results. With an error it returns an unprivileged user,
+	// and the call's credential is marked Unresolved.
 	Resolve func(ctx context.Context, principal string) (User, error)
 }
 
@@ -52,11 +52,8 @@ var _ oncrpc.Security = (*Server)(nil)
 
 // New returns a Server without contexts.
 func New(cfg Config) (*Server, error) {
-	if cfg.Mechanism == nil || cfg.Users == nil && cfg.Resolve == nil {
-		return nil, errors.New("gss: Config.Mechanism and Config.Users or Config.Resolve must be set")
-	}
-	if cfg.Resolve == nil {
-		cfg.Resolve = func(ctx context.Context, principal string) (User, error) { return cfg.Users(ctx, principal), nil }
+	if cfg.Mechanism == nil || cfg.Resolve == nil {
+		return nil, errors.New("gss: Config.Mechanism and Config.Resolve must be set")
 	}
 	cfg.Max = cmp.Or(cfg.Max, 16384)
 	if cfg.Now == nil {
@@ -65,9 +62,6 @@ func New(cfg Config) (*Server, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Server{cfg: cfg, table: newTable(cfg.Max)}, nil
 }
-
-// Contexts returns how many contexts there are.
-func (s *Server) Contexts() int { return s.table.len() }
 
 // A credential is rpc_gss_cred_t.
 type credential struct {
@@ -132,7 +126,7 @@ func (s *Server) create(call *oncrpc.SecuredCall, c *credential) oncrpc.Admissio
 		verf, err = e.ctx.MIC(binary.BigEndian.AppendUint32(nil, windowSize))
 	}
 	if err == nil {
-		err = s.table.add(e)
+		s.table.add(e)
 	}
 	var out xdr.Encoder
 	if err != nil {

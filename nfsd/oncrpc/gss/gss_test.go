@@ -137,7 +137,7 @@ func TestContextEnds(t *testing.T) {
 		if got := r.call(r.data(1, procNull, nil)); got.auth != oncrpc.GSSCtxProblem {
 			t.Errorf("%+v", got)
 		}
-		if n := r.srv.Contexts(); n != 0 {
+		if n := r.srv.table.len(); n != 0 {
 			t.Errorf("%d contexts", n)
 		}
 	})
@@ -161,7 +161,7 @@ func TestContextRefused(t *testing.T) {
 			t.Errorf("%x: %+v", body, got)
 		}
 	}
-	if r.srv.Contexts() != 0 {
+	if r.srv.table.len() != 0 {
 		t.Error("there is a context")
 	}
 }
@@ -172,7 +172,7 @@ func FuzzAdmit(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 2, 0, 0, 0, 0}, []byte("verf"), opaque(8), uint32(6))
 	s, err := New(Config{
 		Mechanism: &toy{time.Now().Add(time.Hour)},
-		Users:     func(context.Context, string) User { return User{} },
+		Resolve:   func(context.Context, string) (User, error) { return User{}, nil },
 	})
 	if err != nil {
 		f.Fatal(err)

@@ -1,7 +1,6 @@
 package gss
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"time"
@@ -70,7 +69,3 @@ type User struct {
 	UID, GID uint32
 	GIDs     []uint32
 }
-
-// Users maps a principal to its user. It is called for each request, so it should cache its
-// results.
-type Users func(ctx context.Context, principal string) User

@@ -120,7 +120,7 @@ func newRig(t *testing.T) *rig {
 	var err error
 	r.srv, err = New(Config{
 		Mechanism: &toy{now.Add(time.Hour)},
-		Users:     func(_ context.Context, p string) User { return User{UID: uint32(len(p))} },
+		Resolve:   func(_ context.Context, p string) (User, error) { return User{UID: uint32(len(p))}, nil },
 		Now:       func() time.Time { return *r.now.Load() },
 	})
 	if err != nil {
@@ -302,4 +302,12 @@ func (r *rig) open(m message, got reply) []byte {
 		r.t.Fatalf("%x", got.results)
 	}
 	return plain[4:]
+}
+
+// len returns the number of contexts.
+func (t *table) len() (n int) {
+	for _, shard := range t {
+		n += shard.Len()
+	}
+	return n
 }

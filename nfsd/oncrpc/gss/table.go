@@ -1,10 +1,11 @@
 package gss
 
 import (
-	"container/list"
 	"crypto/rand"
 	"sync"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 )
 
 // windowSize is the size of the sequence window. Requests below the window are dropped silently,
@@ -67,38 +68,20 @@ type entry struct {
 const shards = 16
 
 // A table is a sharded LRU cache of contexts.
-type table struct {
-	max   int // contexts per shard
-	shard [shards]shard
-}
-
-type shard struct {
-	mu    sync.Mutex
-	byID  map[handle]*list.Element
-	order list.List // the most recently used at the front
-}
+type table [shards]*lru.Cache[handle, *entry]
 
 func newTable(limit int) *table {
-	t := &table{max: max(1, limit/shards)}
-	for i := range t.shard {
-		t.shard[i].byID = make(map[handle]*list.Element)
+	t := new(table)
+	for i := range t {
+		t[i], _ = lru.New[handle, *entry](max(1, limit/shards)) // fails only for a size below 1
 	}
 	return t
 }
 
 // add assigns a handle to e and stores it.
-func (t *table) add(e *entry) error {
-	if _, err := rand.Read(e.handle[:]); err != nil {
-		return err
-	}
-	s := &t.shard[e.handle[0]%shards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for s.order.Len() >= t.max {
-		s.remove(s.order.Back())
-	}
-	s.byID[e.handle] = s.order.PushFront(e)
-	return nil
+func (t *table) add(e *entry) {
+	rand.Read(e.handle[:])
+	t[e.handle[0]%shards].Add(e.handle, e)
 }
 
 // get returns the context of a handle, or nil.
@@ -106,40 +89,9 @@ func (t *table) get(h []byte) *entry {
 	if len(h) != handleSize {
 		return nil
 	}
-	s := &t.shard[h[0]%shards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	el := s.byID[handle(h)]
-	if el == nil {
-		return nil
-	}
-	s.order.MoveToFront(el)
-	return el.Value.(*entry)
+	e, _ := t[h[0]%shards].Get(handle(h))
+	return e
 }
 
 // drop forgets a context.
-func (t *table) drop(e *entry) {
-	s := &t.shard[e.handle[0]%shards]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if el := s.byID[e.handle]; el != nil {
-		s.remove(el)
-	}
-}
-
-// len returns how many contexts there are.
-func (t *table) len() (n int) {
-	for i := range t.shard {
-		s := &t.shard[i]
-		s.mu.Lock()
-		n += s.order.Len()
-		s.mu.Unlock()
-	}
-	return n
-}
-
-// remove drops an element. s.mu is held.
-func (s *shard) remove(el *list.Element) {
-	delete(s.byID, el.Value.(*entry).handle)
-	s.order.Remove(el)
-}
+func (t *table) drop(e *entry) { t[e.handle[0]%shards].Remove(e.handle) }

@@ -65,9 +65,7 @@ func TestTableIsBounded(t *testing.T) {
 	var all []*entry
 	for range 100 * shards {
 		e := &entry{expires: time.Now()}
-		if err := tab.add(e); err != nil {
-			t.Fatal(err)
-		}
+		tab.add(e)
 		all = append(all, e)
 		if first := all[0]; tab.get(first.handle[:]) != first {
 			t.Fatal("one that is in use all the time is gone")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/tools/bench"
@@ -18,7 +19,7 @@ import (
 // memoryServer starts an NFS server in memory, and returns its address.
 func memoryServer(t *testing.T) string {
 	t.Helper()
-	p, err := nfs4.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
+	p, err := nfs4test.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

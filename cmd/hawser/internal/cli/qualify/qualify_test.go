@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/vfs/memfs"
@@ -29,7 +30,7 @@ func must(t *testing.T, err error) {
 
 // serve starts an NFS server in memory, and returns its address.
 func serve(t *testing.T) string {
-	p, err := nfs4.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
+	p, err := nfs4test.New(nfs4.Config{FS: memfs.New(memfs.Options{}), ServerOwner: "test", Scope: "test"})
 	must(t, err)
 	s, err := nfsd.Listen(nfsd.Config{
 		Listen:   []string{"127.0.0.1:0"},

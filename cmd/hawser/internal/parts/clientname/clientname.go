@@ -51,18 +51,13 @@ func describe(client uint64, name, address string) string {
 	return fmt.Sprintf("%s (%.100q at %s)", idOf(client), name, address)
 }
 
-// recordOf returns the record of a client, which has another id if it is a migrant or answers a roll call of release 0.4.
+// recordOf returns the record of a client, which has another id if it is a migrant.
 func recordOf(r registry.View, client uint64) (cluster.ClientRecord, bool) {
 	if record, ok := r.Client(client); ok {
 		return record, true
 	}
 	if volume.IsMigrant(client) {
 		return recordOfMigrant(r, client)
-	}
-	for _, record := range r.Clients(cluster.ClientIdentity(client)) {
-		if state.PredecessorOf(record) == client {
-			return record, true
-		}
 	}
 	return cluster.ClientRecord{}, false
 }

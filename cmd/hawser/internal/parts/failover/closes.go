@@ -16,29 +16,24 @@ type settleRequest struct {
 	Gen    uint32           `json:"gen"`
 }
 
-type settleReply struct {
-	Pending bool `json:"pending"`
-}
-
 // settleOpens implements nfs4.Config.SettleOpens.
-func (f *FrontEnd) settleOpens(ctx context.Context, client uint64, file vfs.File) (pending bool, _ error) {
+func (f *FrontEnd) settleOpens(ctx context.Context, client uint64, file vfs.File) error {
 	request := settleRequest{client, file.Volume, file.Ino, file.Gen}
 	r, err := f.cfg.Member.Registry()
 	if err != nil {
-		return false, err
+		return err
 	}
 	id, _ := r.Identity(cluster.ClientIdentity(client))
 	node, ok := r.Node(id.Node)
 	if !ok {
-		return false, nil
+		return nil
 	}
-	var reply settleReply
 	if node.ID == f.cfg.Self {
-		reply, err = f.settleHere(ctx, request)
+		_, err = f.settleHere(ctx, request)
 	} else {
-		reply, err = peer.CallJSON[settleReply](ctx, f.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceSettleOpens, Node: node.ID}, request)
+		_, err = peer.CallJSON[struct{}](ctx, f.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceSettleOpens, Node: node.ID}, request)
 	}
-	return reply.Pending, err
+	return err
 }
 
 // serveSettle serves peer.ServiceSettleOpens.
@@ -46,11 +41,10 @@ func (f *FrontEnd) serveSettle(ctx context.Context, req *peer.Request) (peer.Rep
 	return peer.ServeJSON(ctx, req, f.settleHere)
 }
 
-func (f *FrontEnd) settleHere(ctx context.Context, q settleRequest) (reply settleReply, err error) {
+func (f *FrontEnd) settleHere(ctx context.Context, q settleRequest) (reply struct{}, _ error) {
 	s := f.serving(cluster.ClientIdentity(q.Client))
 	if s == nil {
 		return reply, cluster.EAGAIN.Errorf("the identity of client %016x is not served here", q.Client)
 	}
-	reply.Pending, err = s.program.SettleOpens(ctx, q.Client, vfs.File{Volume: q.Volume, Ino: q.Ino, Gen: q.Gen})
-	return reply, err
+	return reply, s.program.SettleOpens(ctx, vfs.File{Volume: q.Volume, Ino: q.Ino, Gen: q.Gen})
 }

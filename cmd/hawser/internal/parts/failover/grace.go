@@ -290,14 +290,8 @@ func (k *graceKeeper) releaseUnrecorded() error {
 	if err != nil || r.Grace(k.grace.pool).Open() {
 		return err
 	}
-	reclaiming := map[uint64]bool{} // the former ids of clients that are in a roll call
-	for _, i := range r.Identities() {
-		for _, record := range r.Clients(i.ID) {
-			reclaiming[state.PredecessorOf(record)] = true
-		}
-	}
 	for client := range holders {
-		if _, recorded := r.Client(client); recorded || reclaiming[client] || volume.IsMigrant(client) {
+		if _, recorded := r.Client(client); recorded || volume.IsMigrant(client) {
 			continue
 		}
 		if err := k.files.ReleaseClient(k.ctx, client); err != nil {

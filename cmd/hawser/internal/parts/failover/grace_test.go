@@ -99,12 +99,11 @@ func (n *graceNode) beginGrace() uint64 {
 	return n.index
 }
 
-// putClient records an NFSv4.1 client that has finished its reclaims after a recovery. Unless predecessor
-// is 0, the client had that id before a roll call.
-func (n *graceNode) putClient(id, recovery, predecessor uint64) {
-	const plain, hasRecovery, hasPredecessor = 1, 1 << 13, 1 << 16
+// putClient records an NFSv4.1 client that has finished its reclaims after a recovery.
+func (n *graceNode) putClient(id, recovery uint64) {
+	const plain, hasRecovery = 1, 1 << 13
 	var e xdr.Encoder
-	e.Uint32(plain | hasRecovery | hasPredecessor)
+	e.Uint32(plain | hasRecovery)
 	e.Uint32(1) // slot
 	e.Uint32(1) // minor version
 	e.String("owner")
@@ -113,7 +112,6 @@ func (n *graceNode) putClient(id, recovery, predecessor uint64) {
 	e.FixedOpaque(make([]byte, 16)) // no sessions and no extension
 	e.Uint64(recovery)
 	e.Bool(true) // it may reclaim
-	e.Uint64(predecessor)
 	i, _ := n.view().Identity(cluster.ClientIdentity(id))
 	n.do(&registry.PutClient{Identity: i.ID, Epoch: i.Epoch, ID: id, Record: e.Bytes()})
 }
@@ -262,11 +260,11 @@ func TestLengthOfGrace(t *testing.T) {
 		end     time.Duration
 	}{
 		"no client needs it": {func(n *graceNode) {
-			n.putClient(ourClient(1), n.second, 0)
-			n.putClient(cluster.MakeClientID(otherIdentity, 0, 1), 0, 0)
+			n.putClient(ourClient(1), n.second)
+			n.putClient(cluster.MakeClientID(otherIdentity, 0, 1), 0)
 			n.putHost(1, 0)
 		}, graceEvery},
-		"an NFSv4 client has not returned": {func(n *graceNode) { n.putClient(ourClient(1), n.first, 0) }, 90*time.Second + graceEvery},
+		"an NFSv4 client has not returned": {func(n *graceNode) { n.putClient(ourClient(1), n.first) }, 90*time.Second + graceEvery},
 		"an NFSv3 client has been told":    {func(n *graceNode) { n.putHost(1, n.second) }, clientLease + graceEvery},
 		"many NFSv3 clients have not been told": {func(n *graceNode) {
 			for i := range byte(maxNotices / 2) {
@@ -389,18 +387,18 @@ func TestGraceIsInterrupted(t *testing.T) {
 }
 
 // TestUnreclaimedStateIsReleased starts a front-end after the end of a grace period. It must release the holders
-// without a record, also after a failure, but neither a migrant nor the former id of a client in a roll call.
+// without a record, also after a failure, but not a migrant.
 func TestUnreclaimedStateIsReleased(t *testing.T) {
 	for call, attempts := range map[string]time.Duration{"none": 1, "Holders": 2, "RegistryAt": 2, "ReleaseClient": 2} {
 		bubble.Run(t, call, func(t *testing.T) {
 			n := newGraceNode(t)
-			recorded, former, migrant := ourClient(1), ourClient(2), vfs.MigrantID(1)
-			n.putClient(recorded, n.second, former)
+			recorded, migrant := ourClient(1), vfs.MigrantID(1)
+			n.putClient(recorded, n.second)
 			n.do(&registry.UpdateGrace{Pool: "a", End: n.second})
-			n.holders = map[uint64][]byte{recorded: nil, former: nil, migrant: nil, ourClient(3): nil, ourClient(4): nil}
+			n.holders = map[uint64][]byte{recorded: nil, migrant: nil, ourClient(3): nil, ourClient(4): nil}
 			n.failing, n.failsFor = call, 2*sweepAfter
 			n.run()
-			for _, client := range []uint64{recorded, former, migrant} {
+			for _, client := range []uint64{recorded, migrant} {
 				n.want(fmt.Sprint("release ", client))
 			}
 			for _, client := range []uint64{ourClient(3), ourClient(4), volume.NoteClient} {

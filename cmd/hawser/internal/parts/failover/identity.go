@@ -54,7 +54,6 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.FS, c.Identity, c.Epoch, c.Opens = f.fs, id.ID, id.Epoch, opens
 	c.StateKey, c.Clients = stateKey(f.cluster.Key), f.cfg.Member.ClientStore(id.ID, id.Epoch)
 	c.ServerOwner, c.Scope = id.ID.ServerOwner(f.cluster.ID()), f.cluster.ID()
-	c.Level = f.cfg.Member.Level
 	c.Valid = func() bool { return s.current.Load() && (f.cfg.Member.Valid() || mutation.ServingLease.Broken()) }
 	c.CutOff = func() bool { return f.cutOff(id) }
 	c.Conflict, c.SettleOpens, c.Waiters = f.conflict, f.settleOpens, f.waiters
@@ -72,14 +71,12 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	if err != nil {
 		return nil, err
 	}
-	if err = s.program.Start(ctx); err == nil {
-		s.rpc, err = nfsd.NewIdentity(s.program, f.cfg.Programs)
-	}
-	if err != nil {
+	if err := s.program.Start(ctx); err != nil {
 		s.program.Abandon()
 		s.program.LetGo()
 		return nil, fmt.Errorf("loading client state: %w", err)
 	}
+	s.rpc = nfsd.NewIdentity(s.program, f.cfg.Programs)
 	run, stop := context.WithCancel(f.ctx)
 	s.stop = stop
 	s.wg.Go(func() { s.rpc.Run(run) })

@@ -62,11 +62,6 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 				return state, err
 			}
 		}
-		rollCall, err := s.program.SettleVolume(ctx, id)
-		if err != nil {
-			return state, err
-		}
-		state.Add(member.ClientState{RollCall: rollCall})
 		state.Add(member.ClientState{Delegations: s.program.RecallVolume(id), Copies: s.program.Copies(id), SnapshotLocks: s.program.SnapshotLocks(id)})
 	}
 	state.Add(lockingClients(identities, id))

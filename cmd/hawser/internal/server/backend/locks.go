@@ -208,7 +208,7 @@ func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.L
 	return holder, front.BreakLocks(ctx, client)
 }
 
-// clientRecords holds the records of NFSv4 clients by id, and by those of their migrants and predecessors.
+// clientRecords holds the records of NFSv4 clients by id, and by those of their migrants.
 type clientRecords map[uint64]cluster.ClientRecord
 
 func (svc *lockService) clientRecords(ctx context.Context) (clientRecords, error) {
@@ -226,9 +226,6 @@ func readClientRecords(r registry.View) clientRecords {
 			all[c.ID] = c
 			if migrant, _ := state.MigrantOf(c); migrant != 0 {
 				all[migrant] = c
-			}
-			if old := state.PredecessorOf(c); old != 0 {
-				all[old] = c
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 // whether or not nfs.domain is set, and users type the machine's own domain.
 func TestNames(t *testing.T) {
 	t.Parallel()
+	domain := ids.KeptDomain(lastgood.New(lastgood.Config{}))()
 	realms := []string{"A.TEST", "B.TEST"}
 	for _, c := range []struct {
 		domain string
@@ -25,9 +26,9 @@ func TestNames(t *testing.T) {
 		{"c.test", realms, "root@c.test", true},
 		{"c.test", realms, "root@a.test", false},
 		{"c.test", nil, "root@c.test", true},
-		{"", nil, "root@" + ids.SystemDomain(), true},
-		{"", realms, "root@" + ids.SystemDomain(), true},
-		{"c.test", nil, "root@" + ids.SystemDomain(), false},
+		{"", nil, "root@" + domain, true},
+		{"", realms, "root@" + domain, true},
+		{"c.test", nil, "root@" + domain, false},
 	} {
 		id, ok := names(&conf.NFS{Domain: c.domain}, c.realms, ids.Limits{Kept: lastgood.New(lastgood.Config{})}).ID(t.Context(), c.owner, false)
 		if id != 0 || ok != c.want {

@@ -20,12 +20,12 @@ type admission struct {
 // capacity refuses a write for which the disks have no space.
 // It reports whether the write goes to a reservation, and so may exceed the watermark.
 func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool, _ error) {
-	if ad.cfg.MetadataFull != nil && ad.cfg.MetadataFull(ad.ID) {
+	if ad.cfg.Space.MetadataFull(ad.ID) {
 		return false, fmt.Errorf("vfs: node.data is full; delete files or enlarge it: %w", cluster.ENOSPC)
 	}
 	// Small files stay in the metadata, like names.
 	full := func() bool {
-		return off+n > volume.InlineLimit && (ad.cfg.NoSpace != nil && ad.cfg.NoSpace(ad.ID, a.Class) || ad.space.reservedAway(ad.ID, a.Class, n))
+		return off+n > volume.InlineLimit && (ad.cfg.Space.NoSpace(ad.ID, a.Class) || ad.space.reservedAway(ad.ID, a.Class, n))
 	}
 	wasFull := full()
 	if wasFull {
@@ -41,7 +41,7 @@ func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool
 		if need > 0 {
 			need += n
 		}
-		if ad.spaceReturns(r, a, need) {
+		if ad.cfg.Space.SpaceReturns(r.ctx, ad.ID, *a, need) {
 			return false, ErrSpaceReturning
 		}
 		return false, fmt.Errorf("vfs: disks are full; delete files or add disks: %w", cluster.ENOSPC)
@@ -53,10 +53,6 @@ func (ad *admission) capacity(r *Request, a *Attr, off, n uint64) (reserved bool
 // time.
 var ErrSpaceReturning = fmt.Errorf("vfs: disks are full until deleted data is freed: %w", cluster.EAGAIN)
 
-func (ad *admission) spaceReturns(r *Request, a *Attr, need uint64) bool {
-	return ad.cfg.SpaceReturns != nil && ad.cfg.SpaceReturns(r.ctx, ad.ID, *a, need)
-}
-
 // reservation delays a reservation that fits only once the garbage is freed. Refusing a reservation
 // is left to the state machine.
 func (ad *admission) reservation(r *Request, a *Attr, off, n uint64) error {
@@ -65,7 +61,7 @@ func (ad *admission) reservation(r *Request, a *Attr, off, n uint64) error {
 		return nil
 	}
 	holes := ad.View.Unallocated(a.Ino, off, off+n)
-	if holes > avail && ad.spaceReturns(r, a, ad.space.reservedBytes(a.Class)+holes) {
+	if holes > avail && ad.cfg.Space.SpaceReturns(r.ctx, ad.ID, *a, ad.space.reservedBytes(a.Class)+holes) {
 		return ErrSpaceReturning
 	}
 	return nil

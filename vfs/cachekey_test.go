@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/tier"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A mapTier is a disk cache without a limit. It serves only the ranges that it was given.
@@ -84,7 +85,7 @@ func (e *env) importFrom(remote cluster.RemoteID, bucket *objtest.Fake, name str
 func (e *env) remount(generation uint64) {
 	m := e.group.machine
 	e.Mount(vfs.Mount{
-		ID: 1, Name: "main", Group: e.group, View: e.view(), Listen: m.Listen, Snapshot: m.Snapshot,
+		ID: 1, Name: "main", Group: e.group, Lease: vfstest.NoLease(e.group), View: e.view(), Machine: m,
 		Changes: 1, Generation: generation,
 	})
 }
@@ -94,7 +95,9 @@ func (e *env) remount(generation uint64) {
 func TestDiskCacheAfterPoolRecovery(t *testing.T) {
 	ssd, bucket := new(mapTier), objtest.New()
 	for generation, name := range []string{"lost", "new"} {
-		e := newEnv(t, strict, func(c *vfs.Config) { c.Objects, c.DiskCache = readerOf(bucket), ssd })
+		e := newEnv(t, strict, func(c *vfs.Config) {
+			c.Objects, c.DiskCache, c.AllDisksSlow = objects{Reader: readerOf(bucket)}, ssd, true
+		})
 		e.remount(uint64(generation))
 		e.wantContent(e.importFile(bucket, name, 64<<10))
 	}

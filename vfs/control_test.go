@@ -10,13 +10,13 @@ import (
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A countingController commits every change, and counts them.
-type countingController struct{ changes int }
-
-func (*countingController) Report(_ context.Context, call vfs.ControlCall) ([]byte, error) {
-	return make([]byte, vfs.Report(call.Name).Size()), nil
+type countingController struct {
+	vfstest.LoneNode
+	changes int
 }
 
 func (c *countingController) Change(_ context.Context, _ vfs.ControlCall, cmd fsm.Body, commit func(fsm.Body) error) error {

@@ -19,7 +19,7 @@ func (in *inodeReader) controlOf(f File) controlDir { return controlDir{in, f.At
 
 // offersControl reports whether name is that of a ControlDir for r. Nodes of earlier levels lack the commands.
 func (c *Config) offersControl(r *Request, name string) bool {
-	return name == ControlDir && r.control.Enabled && c.Control != nil && c.Level() >= volume.FeatureSelfService.Level
+	return name == ControlDir && r.control.Enabled && c.Level() >= volume.FeatureSelfService.Level
 }
 
 // isControlName reports whether name in dir leads r to a ControlDir. Nobody can create such a name:

@@ -90,6 +90,9 @@ type Controller interface {
 	// Change passes cmd to commit, unless it refuses it. cmd is a volume.SetClass, a volume.BeginUnseal,
 	// or a volume.BeginSeal whose Path it must fill in.
 	Change(ctx context.Context, call ControlCall, cmd fsm.Body, commit func(fsm.Body) error) error
+	// NoteMiss reports that a read of a small file in a sealed tree has waited, so that the tree can be warmed when
+	// a user begins to read all of it. It must not block, or keep file or the groups of call.Cred.
+	NoteMiss(call ControlCall, file *Attr, treeBytes uint64)
 }
 
 // A controlEntry describes a ControlDir, or one of its entries.

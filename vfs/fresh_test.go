@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A lazyFollower applies log entries only when the test's requests wait for them.
@@ -44,9 +45,8 @@ func TestFresh(t *testing.T) {
 	g.do(t, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1})
 	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Stale, c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		ID: 2, Name: "lagging", Group: g,
-		//lint:ignore SA1019 Programs written against a release mount volumes this way.
-		View: volume.View{Reader: g.machine.Reader()}, Subscribe: g.machine.Subscribe,
+		ID: 2, Name: "lagging", Group: g, Lease: vfstest.NoLease(g),
+		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")
 	if err != nil {

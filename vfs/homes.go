@@ -27,14 +27,21 @@ import (
 // fetch that home's share of the data again. pNFS sends a client directly to the homes only for a file's first 16
 // GiB. For erasure-coded data on hard disks, it does so only if cache.disk is set.
 
+// onSlowDisks reports whether the data on some stores is worth caching at a home and on disk. Most virtual disks
+// claim to rotate, whatever is behind them. A disk cache or a class shows that the administrator considers them slow.
+func (l *blobLoader) onSlowDisks(stores []cluster.StoreID, class cluster.DiskClass) bool {
+	consideredSlow := l.cfg.DiskCache != nil || class == cluster.HDD
+	return l.cfg.AllDisksSlow || consideredSlow && l.cfg.Locator.OnHardDisks(stores)
+}
+
 // bypassesDiskCache reports whether the node has a disk cache that is of no use for a located segment,
 // because all copies or shards of its blob are on SSDs already.
 func (l *blobLoader) bypassesDiskCache(s *segment) bool {
-	if l.cfg.DiskCache == nil || s.object != nil || l.cfg.OnHardDisks == nil {
+	if l.cfg.DiskCache == nil || s.object != nil {
 		return false
 	}
 	for i := range s.members {
-		if l.cfg.OnHardDisks(s.members[i:i+1], s.disk) {
+		if l.onSlowDisks(s.members[i:i+1], s.disk) {
 			return false
 		}
 	}
@@ -52,14 +59,14 @@ func (l *blobLoader) cacheFor(s *segment) *blobcache.Cache {
 // expensive reports whether a located segment's blob is read through its home.
 func (l *blobLoader) expensive(s *segment) bool {
 	switch {
-	case l.cfg.Homes == nil || s.blob == 0:
+	case s.blob == 0:
 		return false
 	case s.object != nil:
 		return !s.object.Corrupt // its reads must fail, even if a home has cached it
 	case !s.code.IsZero() && l.cfg.DiskCache != nil:
 		return !l.bypassesDiskCache(s) // one shard on a hard disk slows down the whole blob
 	}
-	return l.cfg.OnHardDisks != nil && l.cfg.OnHardDisks(s.members, s.disk)
+	return l.onSlowDisks(s.members, s.disk)
 }
 
 // stripedByShard reports whether pNFS reads a located segment at the nodes of its shards, and not at its home.
@@ -149,7 +156,7 @@ func (s *System) ServedToPeers() uint64 { return s.peers.served.Load() }
 
 // ReadForPeer is a home.Server. It asks no other home. It may be called during and after Shutdown.
 func (s *System) ReadForPeer(ctx context.Context, q home.Request) (home.Reply, error) {
-	if s.cfg.Homes == nil || !s.peers.enter(&s.tasks) {
+	if !s.peers.enter(&s.tasks) {
 		return home.Reply{}, cluster.EAGAIN
 	}
 	defer s.tasks.Done()

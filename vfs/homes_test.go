@@ -25,6 +25,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/home"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 const sampleSize = 32 << 10
@@ -46,6 +47,7 @@ type poolFault func(context.Context) error
 
 type poolNode struct {
 	*env
+	unverified
 	pool        *poolEnv
 	name        cluster.NodeID
 	homes       *home.Pool
@@ -253,8 +255,9 @@ func TestStoredDataAndHomes(t *testing.T) {
 				class.Code = code21
 			}
 			p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
-				c.OnHardDisks = func(stores []cluster.StoreID, _ cluster.DiskClass) bool {
-					return tc.hdd || tc.mixed && slices.Equal(stores, []cluster.StoreID{2})
+				c.AllDisksSlow = tc.hdd
+				if tc.mixed {
+					c.Locator = hardDisks{stores: []cluster.StoreID{2}}
 				}
 				if tc.memoryOnly {
 					c.DiskCache = nil
@@ -292,9 +295,7 @@ func TestStoredDataAndHomes(t *testing.T) {
 func TestStreamFromSSDsBypassesDiskCache(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size, step = 4 << 20, 256 << 10
-		a := newPoolEnv(t, 1, strict, func(c *vfs.Config) {
-			c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return false }
-		}).nodes[0]
+		a := newPoolEnv(t, 1, strict, nil).nodes[0]
 		f, _ := a.randomFile("f", size, 1<<20)
 		for off := uint64(0); off < size; off += step {
 			a.read(f, off, step)
@@ -397,7 +398,7 @@ func TestStalledRemotesLeaveRoomAtHome(t *testing.T) {
 			const block, queueDepth = 4 << 10, 256
 			p := newPoolEnv(t, 2, strict, func(c *vfs.Config) {
 				c.Objects, c.ReadAhead, c.CacheBytes = stalledRemotes{c.Objects}, -1, 256<<20
-				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+				c.AllDisksSlow = true
 			})
 			a := p.nodes[0]
 			a.members.Store(&[]cluster.NodeID{"b"})
@@ -481,7 +482,7 @@ func TestPeersTakeTurns(t *testing.T) {
 		store := &heldStore{pass: make(chan struct{})}
 		p := newPoolEnv(t, 2, strict, func(c *vfs.Config) {
 			store.BlobReader, c.Blobs, c.ReadAhead = c.Blobs, store, -1
-			c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+			c.AllDisksSlow = true
 		})
 		a, b := p.nodes[0], p.nodes[1]
 		for _, n := range p.nodes {
@@ -539,7 +540,7 @@ func TestHomeDeclines(t *testing.T) {
 func TestStripingFindsHomes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const size, read = 6*cluster.MaxBlob + 1000, 1 << 20
-		p := newPoolEnv(t, 3, strict, func(c *vfs.Config) { c.CacheBytes, c.Locator = 256<<20, struct{ vfs.Locator }{} })
+		p := newPoolEnv(t, 3, strict, func(c *vfs.Config) { c.CacheBytes = 256 << 20 })
 		p.latency = 100 * time.Millisecond
 		a, all := p.nodes[0], *p.nodes[0].members.Load()
 		f, data := a.importFile(p.bucket, "f", size)
@@ -574,7 +575,7 @@ func TestStripedShardsAndHomes(t *testing.T) {
 			class := relaxed
 			class.Code = code21
 			p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
-				c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+				c.AllDisksSlow = true
 				if !hasDisk {
 					c.DiskCache = nil
 				}
@@ -625,7 +626,7 @@ func TestWarmGoesAfterClients(t *testing.T) {
 }
 
 // storesOfB places every store on node b.
-type storesOfB struct{ vfs.Locator }
+type storesOfB struct{ vfstest.LoneNode }
 
 func (storesOfB) NodeOf(cluster.StoreID) cluster.NodeID { return "b" }
 
@@ -640,7 +641,7 @@ func TestHungDiskLeavesRoomAtHome(t *testing.T) {
 		p := newPoolEnv(t, 2, class, func(c *vfs.Config) {
 			store.BlobReader = c.Blobs
 			c.Blobs, c.Locator, c.ReadAhead, c.CacheBytes = store, storesOfB{}, -1, 256<<20
-			c.OnHardDisks = func([]cluster.StoreID, cluster.DiskClass) bool { return true }
+			c.AllDisksSlow = true
 		})
 		a := p.nodes[0]
 		a.members.Store(&[]cluster.NodeID{"b"})

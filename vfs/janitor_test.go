@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // watched is a group whose janitor is watched: how often it looks at the lists
@@ -37,7 +38,9 @@ func (w *watched) Ascend(lower, upper []byte, fn func(key, value []byte) bool) {
 
 func (w *watched) Get(dst, key []byte) ([]byte, bool) { return w.machine.Reader().Get(dst, key) }
 
-func (w *watched) listen(fn fsm.Listener) (cancel func()) {
+func (w *watched) Snapshot() *fsm.Snapshot { return w.machine.Snapshot() }
+
+func (w *watched) Listen(fn fsm.Listener) (cancel func()) {
 	told := func(events []fsm.Event) { fn(0, events) }
 	w.tell.Store(&told)
 	return w.machine.Listen(func(index uint64, events []fsm.Event) {
@@ -54,16 +57,15 @@ func (w *watched) listen(fn fsm.Listener) (cancel func()) {
 }
 
 func (w *watched) open(t *testing.T, b *blobs) *env {
-	s, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: nonce,
-		CacheBytes: 16 << 20, ReleaseEvery: 5 * time.Millisecond,
-	})
+	cfg := vfstest.Config(b, b)
+	cfg.CacheBytes, cfg.ReleaseEvery = 16<<20, 5*time.Millisecond
+	s, err := vfs.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: w, View: volume.View{Reader: w}, Listen: w.listen, Snapshot: w.machine.Snapshot,
+		Group: w, Lease: vfstest.NoLease(w), View: volume.View{Reader: w}, Machine: w,
 	})
 	e := &env{T: t, System: s, group: w.group, blobs: b}
 	t.Cleanup(e.close)

@@ -124,9 +124,7 @@ func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
 		if err := m.replica.strict(r); err != nil {
 			return err
 		}
-		if m.Releasing != nil {
-			m.Releasing(client)
-		}
+		s.cfg.FrontEnd.Releasing(m.ID, client)
 		if err := m.delistMigrant(r, client); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package vfs_test
 
 import (
 	"errors"
-	"sync/atomic"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -12,11 +11,11 @@ import (
 // Without space for metadata, writes are refused, but acknowledged data is committed and
 // files can be truncated and removed.
 func TestMetadataFull(t *testing.T) {
-	var full atomic.Bool
-	e := newEnv(t, relaxed, func(c *vfs.Config) { c.MetadataFull = func(vfs.VolumeID) bool { return full.Load() } })
+	var disks space
+	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Space = &disks })
 	f := e.create("f")
 	e.write(f, 0, []byte("acknowledged"), vfs.Unstable)
-	full.Store(true)
+	disks.metadataFull.Store(true)
 
 	if _, _, err := e.Write(req(), f, 0, []byte("x"), vfs.Unstable); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("write: got %v, want ENOSPC", err)

@@ -30,7 +30,7 @@ var metadataTurn = ioqueue.Cost{Reads: 1}
 // Admit implements Admitter.
 func (s *System) Admit(ctx context.Context, uid uint32) {
 	loads := s.cfg.MetadataLoads
-	if loads == nil || !loads.Saturated() {
+	if !loads.Saturated() {
 		return
 	}
 	queue := s.queues.of(Source{Kind: FromMetadata})

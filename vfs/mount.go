@@ -119,7 +119,7 @@ func newMount(s *System, v Mount) *mount {
 // start begins the background work.
 func (m *mount) start() {
 	// Listen first, because a writer that missed an unlink would keep the file alive forever.
-	m.cancel = m.listen(m.event)
+	m.cancel = m.Machine.Listen(m.event)
 	m.mirror.refresh()
 	cfg, n := m.cfg, m.notifier
 	m.every(cfg.TouchEvery, nil, m.touches.commit)

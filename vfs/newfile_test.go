@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A forwardingFollower is a lazyFollower whose proposals succeed.
@@ -22,8 +23,8 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	g.do(t, volume.Format{Class: strict, Mode: 0o755})
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		ID: 2, Name: "lagging", Group: g,
-		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
+		ID: 2, Name: "lagging", Group: g, Lease: vfstest.NoLease(g),
+		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A replica is a state machine on a disk that can crash.
@@ -73,17 +74,17 @@ func (g *relay) close() {
 
 // serve starts a front-end on the node.
 func (g *relay) serve(clock func() cluster.Time) *vfs.System {
-	s, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: g.blobs, Blobs: g.blobs, Now: clock, Nonce: nonce,
-		CacheBytes: 1 << 20, ReleaseEvery: 5 * time.Millisecond, TouchEvery: 5 * time.Millisecond,
-	})
+	cfg := vfstest.Config(g.blobs, g.blobs)
+	cfg.Now, cfg.Nonce, cfg.CacheBytes = clock, nonce, 1<<20
+	cfg.ReleaseEvery, cfg.TouchEvery = 5*time.Millisecond, 5*time.Millisecond
+	s, err := vfs.New(cfg)
 	if err != nil {
 		g.t.Fatal(err)
 	}
 	m := g.node.m
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: g, View: volume.View{Reader: m.Reader()}, Listen: m.Listen, Snapshot: m.Snapshot,
+		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: m.Reader()}, Machine: m,
 	})
 	return s
 }

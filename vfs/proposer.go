@@ -22,7 +22,7 @@ type proposer struct {
 
 	writer   *writer.Writer
 	fencedID atomic.Uint32 // the last session known to be fenced
-	leasedID atomic.Uint32 // the last session that Config.AwaitLease has confirmed
+	leasedID atomic.Uint32 // the last session that FrontEnd.AwaitLease has confirmed
 }
 
 // leasedSession returns the writer session for a client's change.
@@ -37,7 +37,7 @@ func (p *proposer) leasedSession(r *Request) (*writer.Session, error) {
 		return s, err
 	}
 	r.trace.Enter(optrace.Queue)
-	if await := p.cfg.AwaitLease; await != nil && !await(r.ctx) {
+	if !p.cfg.FrontEnd.AwaitLease(r.ctx) {
 		return nil, cluster.EAGAIN.Errorf("the front-end has no serving lease")
 	}
 	p.leasedID.Store(uint32(s.ID()))
@@ -134,8 +134,6 @@ func (p *proposer) fenced(s *writer.Session) {
 			return // the volume is not served any more
 		}
 		p.cfg.Logger.Warn("writer fenced", "volume", p.Name, "writer", s.ID())
-		if p.cfg.Fenced != nil {
-			p.cfg.Fenced(p.ID)
-		}
+		p.cfg.FrontEnd.Fenced(p.ID)
 	}
 }

@@ -89,7 +89,7 @@ func (rep *replica) awaitGroup(r *Request, await func(context.Context) error) er
 		if !timedOut {
 			return err
 		}
-		serving := rep.cfg.AwaitLease == nil || rep.cfg.AwaitLease(ctx) // it does not wait, because ctx has ended
+		serving := rep.cfg.FrontEnd.AwaitLease(ctx) // it does not wait, because ctx has ended
 		if serving && rep.noQuorum.CompareAndSwap(false, true) {
 			endLoss := rep.countLoss()
 			rep.tasks.Go(func() {

@@ -90,11 +90,8 @@ func TestRefusalNamesItsQuota(t *testing.T) {
 }
 
 func TestReserveTakesCapacity(t *testing.T) {
-	var full atomic.Bool
-	e := newEnv(t, strict, func(c *vfs.Config) {
-		c.Space = func(vfs.VolumeID, cluster.Class) (total, free, avail uint64) { return 1 << 30, 1 << 30, 4 * quotaBlock }
-		c.NoSpace = func(vfs.VolumeID, cluster.Class) bool { return full.Load() }
-	})
+	disks := &space{class: strict, total: 1 << 30, free: 1 << 30, avail: 4 * quotaBlock}
+	e := newEnv(t, strict, func(c *vfs.Config) { c.Space = disks })
 	f, g := e.create("f"), e.create("g")
 	e.wantErrno(e.Reserve(req(), f, 0, 4*quotaBlock+1), cluster.ENOSPC)
 	for range 2 {
@@ -104,7 +101,7 @@ func TestReserveTakesCapacity(t *testing.T) {
 	e.wantErrno(e.writeBlock(g, 9), cluster.ENOSPC)
 	e.wantErrno(e.Deallocate(req(), f, 0, quotaBlock), cluster.OK)
 	e.wantErrno(e.writeBlock(g, 9), cluster.OK)
-	full.Store(true)
+	disks.full.Store(true)
 	e.wantErrno(e.writeBlock(f, 3), cluster.OK)
 	e.wantErrno(e.writeBlock(f, 4), cluster.ENOSPC)
 	if a, err := e.Getattr(req(), f); err != nil || a.Used != 3*quotaBlock {

@@ -219,10 +219,10 @@ func (fr *fileReader) mapOf(rd *reading, f File, a Attr, off, end uint64) (Attr,
 		a = now
 	}
 	// The file keeps changing, so read from a snapshot of the state.
-	if _, mirror := fr.View.Mirror(); mirror || fr.Snapshot == nil {
+	if _, mirror := fr.View.Mirror(); mirror {
 		return Attr{}, cluster.EAGAIN
 	}
-	snap := fr.Snapshot()
+	snap := fr.Machine.Snapshot()
 	if snap == nil {
 		return Attr{}, cluster.EAGAIN
 	}

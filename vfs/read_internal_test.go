@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
@@ -20,5 +21,20 @@ func TestResetReadingRetainsNothing(t *testing.T) {
 	}
 	if segs[0].bytes != nil || bufs[0] != nil || parts[0] != (blobcache.Part{}) {
 		t.Error("the capacity of a list still refers to memory")
+	}
+}
+
+// allHardDisks is a Locator whose stores are all hard disks.
+type allHardDisks struct{ Locator }
+
+func (allHardDisks) OnHardDisks([]cluster.StoreID) bool { return true }
+
+// TestClassDecidesHomesWithoutDiskCache checks that hard disks have homes only if a class has asked for them.
+func TestClassDecidesHomesWithoutDiskCache(t *testing.T) {
+	l := blobLoader{env: &env{cfg: &Config{Locator: allHardDisks{}}}}
+	for class, want := range map[cluster.DiskClass]bool{cluster.AnyDisk: false, cluster.HDD: true} {
+		if got := l.expensive(&segment{blob: 1, members: []cluster.StoreID{1}, disk: class}); got != want {
+			t.Errorf("a blob of the class %v has a home: got %v, want %v", class, got, want)
+		}
 	}
 }

@@ -104,7 +104,7 @@ func (pf *prefetcher) note(r *Request, f File, a *Attr, segs []segment, off, end
 		pf.noteSibling(r, f, off, end, size)
 		return pf.noteRead(r.user(), f, w, off, end, size)
 	}
-	if w.remote && pf.cfg.Homes != nil && off < end {
+	if w.remote && off < end {
 		pf.noteStripedRead(r.user(), f, w, off, end, size)
 	}
 	return exact
@@ -122,16 +122,9 @@ func (pf *prefetcher) noteWait(r *Request, f File, a *Attr, segs []segment, off,
 	}
 }
 
-// An epochWatcher is a Controller that warms a sealed tree when a user begins to read all of it.
-type epochWatcher interface {
-	// NoteMiss must not block, or keep file or the groups of call.Cred.
-	NoteMiss(call ControlCall, file *Attr, treeBytes uint64)
-}
-
-// noteSealedWait tells the epochWatcher that a read of the start of a file has waited, if the file is small and sealed.
+// noteSealedWait tells the Controller that a read of the start of a file has waited, if the file is small and sealed.
 func (pf *prefetcher) noteSealedWait(r *Request, f File, a *Attr, segs []segment) {
-	watcher, ok := pf.cfg.Control.(epochWatcher)
-	if !ok || a.Seal == 0 || a.Size > maxSibling || !f.Live() {
+	if a.Seal == 0 || a.Size > maxSibling || !f.Live() {
 		return
 	}
 	w := pf.windowFor(a, segs)
@@ -143,7 +136,7 @@ func (pf *prefetcher) noteSealedWait(r *Request, f File, a *Attr, segs []segment
 	if top, ok := pf.View.Inode(r.export.Ino); ok && top.Seal == a.Seal { // the client sees only that part of the tree
 		dir.Ino = top.Ino
 	}
-	watcher.NoteMiss(ControlCall{Cred: r.cred, Dir: dir, Payer: r.control.Payer}, a, seal.Bytes)
+	pf.cfg.Control.NoteMiss(ControlCall{Cred: r.cred, Dir: dir, Payer: r.control.Payer}, a, seal.Bytes)
 }
 
 // noteStripedRead is noteRead for remote data at a data server. That sees only the reads of the blobs whose

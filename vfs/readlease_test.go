@@ -25,6 +25,8 @@ func (l *pendingLease) commit(t *testing.T, body fsm.Body) []byte {
 	return l.do(t, body)
 }
 
+func (*pendingLease) LocalIndex() (uint64, bool) { return 0, false }
+
 func (l *pendingLease) Current(ino uint64) (forInode, forAll bool) {
 	var effect readlease.Effect
 	if !volume.Effect(&effect, *l.pending.Load()) {
@@ -47,7 +49,7 @@ func TestLeaseSkipsOnlyUnrelatedWrites(t *testing.T) {
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
 		ID: 2, Name: "leased", Group: g, Lease: l,
-		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen,
+		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	lookup := func(r *vfs.Request, dir vfs.File, name string) vfs.File {
 		f, _, err := e.Lookup(r, dir, name)
@@ -111,7 +113,7 @@ func newLeasedVolume(t *testing.T) (e *env, l *pendingLease, quiet, busy vfs.Fil
 	e = newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
 		ID: 2, Name: "leased", Group: l.lazyFollower, Lease: l,
-		View: volume.View{Reader: l.machine.Reader()}, Listen: l.machine.Listen,
+		View: volume.View{Reader: l.machine.Reader()}, Machine: l.machine,
 	})
 	quiet = l.create(t, cluster.RootIno, "quiet", cluster.TypeDirectory)
 	busy = l.create(t, cluster.RootIno, "busy", cluster.TypeDirectory)
@@ -260,6 +262,8 @@ func TestLeaseSeesChangesOfAnExistingFile(t *testing.T) {
 
 // A wholeLease is a read lease that any unapplied command voids.
 type wholeLease struct{ *group }
+
+func (wholeLease) LocalIndex() (uint64, bool) { return 0, false }
 
 func (l wholeLease) Current(uint64) (forInode, forAll bool) {
 	last, _ := l.leader.Applied()

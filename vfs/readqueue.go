@@ -195,9 +195,6 @@ func (l *blobLoader) estimate(s *segment) (Source, ioqueue.Cost) {
 
 // storeAtHome returns a store of s.home that has the first bytes of a segment, or 0. It needs the store that origin records.
 func (l *blobLoader) storeAtHome(s *segment) cluster.StoreID {
-	if l.cfg.Locator == nil {
-		return 0
-	}
 	for _, id := range s.members {
 		hasBytes := s.code.IsZero() || id == s.store
 		if hasBytes && l.cfg.Locator.NodeOf(id) == s.home {

@@ -45,6 +45,7 @@ func heldEnv(t *testing.T, lower blobcache.Tier) (*env, *heldStore) {
 	h := &heldStore{pass: make(chan struct{})}
 	return newEnv(t, strict, func(c *vfs.Config) {
 		h.BlobReader, c.Blobs, c.ReadAhead, c.DiskCache = c.Blobs, h, -1, lower
+		c.AllDisksSlow = true
 	}), h
 }
 
@@ -112,7 +113,7 @@ func TestWaitingReadsHoldNoMemory(t *testing.T) {
 		e, store := heldEnv(t, nil)
 		f, data := e.randomFile("f", reads<<20, 1<<20)
 		crowd, refused := e.flood(1, f, data, 1<<20)
-		if _, frames, _ := e.CacheStats(); frames != admitted || store.bytes != admitted<<20 {
+		if _, frames, _ := e.Cache().Stats(); frames != admitted || store.bytes != admitted<<20 {
 			t.Errorf("%d frames are loading %d bytes, want %d of 1 MiB", frames, store.bytes, admitted)
 		}
 		time.Sleep(ioqueue.MaxWait + time.Second)

@@ -24,7 +24,7 @@ import (
 func (c *call) refusal(b fsm.Body) error {
 	m := c.m
 	begun := c.replay || c.origin.Step > 0
-	if m.Snapshot == nil || begun && mutation.RefusalOnce.Holds() {
+	if begun && mutation.RefusalOnce.Holds() {
 		return nil
 	}
 	likely, err := c.likelyRefused(b)
@@ -36,7 +36,7 @@ func (c *call) refusal(b fsm.Body) error {
 			return err
 		}
 	}
-	snapshot := m.Snapshot()
+	snapshot := m.Machine.Snapshot()
 	if snapshot == nil {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 var newDirectory = vfs.CreateArgs{Type: cluster.TypeDirectory, How: vfs.Guarded}
@@ -106,7 +107,7 @@ func (g proposingFollower) Propose(ctx context.Context, cmd []byte) (uint64, []b
 	return g.group.Propose(ctx, cmd)
 }
 
-func noLease(*group) vfs.ReadLease { return nil }
+func noLease(g *group) vfs.ReadLease { return vfstest.NoLease(g) }
 
 // newLaggingVolume mounts a volume whose replica applies commands only when a request waits for them.
 func newLaggingVolume(t *testing.T, lease func(*group) vfs.ReadLease) (*env, *group, vfs.File) {
@@ -115,7 +116,7 @@ func newLaggingVolume(t *testing.T, lease func(*group) vfs.ReadLease) (*env, *gr
 	e := newEnv(t, strict, withoutBackgroundWork)
 	e.Mount(vfs.Mount{
 		ID: 2, Name: "lagging", Group: proposingFollower{&lazyFollower{group: g}}, Lease: lease(g),
-		View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen, Snapshot: g.machine.Snapshot,
+		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	root, _, err := e.Lookup(req(), vfs.Root, "lagging")
 	if err != nil {

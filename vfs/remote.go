@@ -12,16 +12,13 @@ import (
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
-// An ObjectReader reads the blobs that are in object storage.
+// An ObjectReader reads the blobs that are in object storage, and verifies large imported objects as they
+// are read. *tier.FirstReads implements it.
 type ObjectReader interface {
 	// ReadObject fills dst from offset off of a blob. It fails with EAGAIN if the remote is
 	// unavailable, ENOBLOB if the blob may have moved, and EIO if the object is unusable.
+	// It must bound the time that it takes.
 	ReadObject(ctx context.Context, o *volume.Object, off uint32, dst []byte) error
-}
-
-// An ImportVerifier is an ObjectReader that verifies large imported objects as they are read.
-type ImportVerifier interface {
-	ObjectReader
 	// ObserveRead receives the bytes that were read from offset off of a blob without checksums.
 	// It must not keep data. Its error, which is EIO if the object is corrupt, fails the read.
 	ObserveRead(ctx context.Context, v cluster.VolumeID, blob cluster.BlobID, o *volume.Object, off uint32, data []byte) error
@@ -31,9 +28,6 @@ type ImportVerifier interface {
 func (l *blobLoader) objectLoader(s *segment) blobcache.Load {
 	o := s.object
 	return func(ctx context.Context, dst []byte, off uint32) error {
-		if l.cfg.Objects == nil {
-			return cluster.EIO
-		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(l.base, cancel)()
@@ -49,23 +43,22 @@ func (l *blobLoader) limited(s *segment, load blobcache.Load) blobcache.Load {
 	return l.gates.of(s.object.Remote).limit(load)
 }
 
-// verifyImport shows a loaded part of a blob to the ImportVerifier, when a client first reads its
-// frame. The verifier thus sees all of a file that this node's clients read, whoever has fetched it.
+// verifyImport shows a loaded part of a blob to the ObjectReader, when a client first reads its
+// frame. The ObjectReader thus sees all of a file that this node's clients read, whoever has fetched it.
 func (l *blobLoader) verifyImport(ctx context.Context, blob cluster.BlobID, p *blobcache.Part) error {
 	if !volume.WasImported(blob) {
 		return nil
 	}
 	return p.Inspect(func(off uint32, data []byte) error {
-		verifier, verifies := l.cfg.Objects.(ImportVerifier)
 		located := []segment{{blob: blob}}
 		locate(l.View, located) // a blob that is gone has no object
 		switch o := located[0].object; {
-		case !verifies || o == nil || !o.Imported() || len(o.Sums) > 0 || wholeObject(o):
+		case o == nil || !o.Imported() || len(o.Sums) > 0 || wholeObject(o):
 			return nil
 		case o.Corrupt:
 			return cluster.EIO
 		default:
-			return verifier.ObserveRead(ctx, l.ID, blob, o, off, data)
+			return l.cfg.Objects.ObserveRead(ctx, l.ID, blob, o, off, data)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func newTierEnv(t *testing.T, cacheBytes int64) *tierEnv {
 		Open:   func(cluster.RemoteID) (objstore.Store, error) { return e.store, nil },
 		Report: func(cluster.RemoteID, error) { e.reports.Add(1) },
 	}
-	e.env = newEnv(t, cluster.Class{Copies: 1, Remote: 1}, func(c *vfs.Config) { c.Objects, c.CacheBytes = reader, cacheBytes })
+	e.env = newEnv(t, cluster.Class{Copies: 1, Remote: 1}, func(c *vfs.Config) { c.Objects, c.CacheBytes = objects{Reader: reader}, cacheBytes })
 	reader.Local = e.blobs
 	e.mover = &tier.Mover{
 		ID: 1, Volume: tierVolume{e.group}, Prefix: tier.PrefixOf("c", 1), Blobs: reader,

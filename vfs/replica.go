@@ -73,7 +73,7 @@ func (rep *replica) strictFor(r *Request, ino Ino) error {
 	if r.rightsOnly {
 		ino = volume.RightsScope
 	}
-	if a := r.on(rep.ID); !a.strict && rep.Lease != nil {
+	if a := r.on(rep.ID); !a.strict {
 		forInode, forAll := rep.Lease.Current(uint64(ino))
 		// The obstacle is often the client's previous change, which the replica is about to apply.
 		// A read index would be no lower than that, so the question can wait.
@@ -108,15 +108,10 @@ func (rep *replica) findCurrent(r *Request, f File) (Attr, bool, error) {
 	return a, ok, nil
 }
 
-// A localIndexer is a ReadLease that can tell when its read index needs no wait.
-type localIndexer interface {
-	LocalIndex() (uint64, bool)
-}
-
 // readIndexFor is readIndex for a request; see awaitGroup. It starts no timer while the read lease suffices.
 func (rep *replica) readIndexFor(r *Request) (index uint64, err error) {
-	if lease, ok := rep.Lease.(localIndexer); ok && r.repeatable {
-		if index, ok := lease.LocalIndex(); ok {
+	if r.repeatable {
+		if index, ok := rep.Lease.LocalIndex(); ok {
 			return index, nil
 		}
 	}
@@ -133,10 +128,7 @@ func (rep *replica) readIndexFor(r *Request) (index uint64, err error) {
 // hides a pause from a node, the node can return stale results for up to 120 ms, or for 2 s in a relaxed READ or a
 // deleted snapshot, or for 3 s in a tree that was unsealed meanwhile.
 func (rep *replica) readIndex(ctx context.Context) (uint64, error) {
-	if rep.Lease != nil {
-		return rep.Lease.ReadIndex(ctx)
-	}
-	return rep.Group.ReadIndex(ctx)
+	return rep.Lease.ReadIndex(ctx)
 }
 
 // syncWithQuorum applies everything that was committed before the call. It relies on no

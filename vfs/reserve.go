@@ -70,12 +70,9 @@ type reservedSums struct {
 	footprint [cluster.DiskClasses]uint64
 }
 
-// available is Config.Space less the reservations. The total is 0 if it is unknown.
+// available is Space.Capacity less the reservations. The total is 0 if it is unknown.
 func (l *spaceLedger) available(id VolumeID, class cluster.Class) (total, free, avail uint64) {
-	if l.cfg.Space == nil {
-		return 0, 0, 0
-	}
-	total, free, avail = l.cfg.Space(id, class)
+	total, free, avail = l.cfg.Space.Capacity(id, class)
 	reserved := l.reservedBytes(class)
 	return total, free - min(free, reserved), avail - min(avail, reserved)
 }

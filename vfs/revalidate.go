@@ -27,9 +27,6 @@ func (s *System) Revalidated(f File, a Attr) {
 
 // purged reports whether the volume has a purge rule.
 func (t *touchSet) purged() bool {
-	if t.cfg.Purges == nil {
-		return false
-	}
 	now, checked := t.cfg.Now(), t.purgesChecked.Load()
 	age := now - cluster.Time(checked)
 	if (age >= purgesRecheck || age < 0) && t.purgesChecked.CompareAndSwap(checked, int64(now)) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,8 +83,8 @@ func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }
 // TestFencedCommand: a command of a fenced front-end has no effect, and is not
 // repeated by itself under another writer. The front-end reports its fencing once.
 func TestFencedCommand(t *testing.T) {
-	var told atomic.Int32
-	e := newEnv(t, strict, func(c *vfs.Config) { c.Fenced = func(vfs.VolumeID) { told.Add(1) } })
+	var front frontEnd
+	e := newEnv(t, strict, func(c *vfs.Config) { c.FrontEnd = &front })
 	f := e.create("f")
 	e.group.faults(func(cmd []byte) fault {
 		env, _, err := fsm.ParseCommand(cmd)
@@ -102,8 +101,8 @@ func TestFencedCommand(t *testing.T) {
 	if a, _ := e.Getattr(req(), f); a.Size != 0 {
 		t.Errorf("size %d", a.Size)
 	}
-	if told.Load() != 1 {
-		t.Errorf("the fencing was reported %d times", told.Load())
+	if front.fenced.Load() != 1 {
+		t.Errorf("the fencing was reported %d times", front.fenced.Load())
 	}
 	e.write(f, 0, []byte("again"), vfs.FileSync)
 	if got := e.read(f, 0, 10); string(got) != "again" {

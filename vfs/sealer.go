@@ -69,7 +69,7 @@ func (x *sealer) advance(ctx context.Context) error {
 		confirmed := slices.Contains(s.Confirmed, session.ID())
 		switch s.State {
 		case volume.SealMarking:
-			if x.Reclaiming != nil && x.Reclaiming() {
+			if x.cfg.FrontEnd.Reclaiming() {
 				continue // the volume does not show which files are open for writing
 			}
 			if x.View.SealWaits(s, x.cfg.Now()) {

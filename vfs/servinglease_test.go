@@ -1,9 +1,7 @@
 package vfs_test
 
 import (
-	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -15,12 +13,10 @@ import (
 func TestStalledRequestAfterTakeover(t *testing.T) {
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
-			var lost atomic.Bool
-			old := newEnv(t, class, func(c *vfs.Config) {
-				c.AwaitLease = func(context.Context) bool { return !lost.Load() }
-			})
+			var front frontEnd
+			old := newEnv(t, class, func(c *vfs.Config) { c.FrontEnd = &front })
 			f := old.create("f")
-			lost.Store(true)
+			front.noLease.Store(true)
 			old.group.do(t, &fsm.FenceWriter{Writer: old.group.leader.Writers()[0].ID})
 			next := open(t, old.group, old.blobs, func(c *vfs.Config) { c.Node = "b" })
 			next.write(f, 0, []byte("new"), vfs.FileSync)

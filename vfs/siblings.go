@@ -113,7 +113,7 @@ func (pf *prefetcher) noteSiblingWait(r *Request, f File, size uint64) {
 
 // inDirectory calls task in the background with a directory's attributes, unless the directory is gone or the metadata is busy.
 func (pf *prefetcher) inDirectory(dir fileorder.Dir, task func(volume.View, *Attr)) {
-	if loads := pf.cfg.MetadataLoads; loads != nil && loads.Saturated() {
+	if pf.cfg.MetadataLoads.Saturated() {
 		return
 	}
 	if !pf.siblingTasks.take(1, maxSiblingTasks) {

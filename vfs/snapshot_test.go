@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 func (e *env) takeSnapshot(name string) vfs.SnapshotID {
@@ -135,7 +136,7 @@ func TestSnapshotDeletedDuringRead(t *testing.T) {
 			id := e.takeSnapshot("s")
 			e.write(f, 0, []byte("new"), vfs.FileSync)
 			hook := &scanHook{Reader: e.view().Reader, prefix: test.prefix}
-			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, View: volume.View{Reader: hook}, Listen: e.group.machine.Listen})
+			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: hook}, Machine: e.group.machine})
 			hook.before.Store(new(func() { e.dropSnapshot(id) }))
 			e.wantErrno(test.read(e, root.At(id), f.At(id)), cluster.ESTALE)
 		})

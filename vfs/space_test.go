@@ -38,19 +38,13 @@ func (p marked) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, a
 func TestFullDisks(t *testing.T) {
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
-			var full atomic.Bool
-			e := newEnv(t, class, func(c *vfs.Config) {
-				c.Placer = marked{c.Placer.(*blobs), &full}
-				c.NoSpace = func(id vfs.VolumeID, c cluster.Class) bool { return id == 1 && c == class && full.Load() }
-				c.Space = func(_ vfs.VolumeID, c cluster.Class) (total, free, avail uint64) {
-					return 100 * uint64(c.Copies), 50, 40
-				}
-			})
+			disks := &space{class: class, total: 100, free: 50, avail: 40}
+			e := newEnv(t, class, func(c *vfs.Config) { c.Space, c.Placer = disks, marked{c.Placer.(*blobs), &disks.full} })
 			f, g := e.create("f"), e.create("g")
 			large, small := fill('l', 3_000_000), fill('s', 100)
 			e.write(f, 0, large, vfs.Unstable)
 			e.write(g, 0, small, vfs.Unstable)
-			full.Store(true)
+			disks.full.Store(true)
 
 			for _, n := range []int{1, 100, 100_000, 5_000_000} {
 				for _, how := range []vfs.Stability{vfs.Unstable, vfs.FileSync} {
@@ -94,7 +88,7 @@ func TestFullDisks(t *testing.T) {
 				t.Errorf("%+v, %v", st, err)
 			}
 
-			full.Store(false)
+			disks.full.Store(false)
 			e.write(h, 0, large, vfs.FileSync)
 			if !bytes.Equal(e.read(h, 0, len(large)), large) {
 				t.Error("wrong bytes once there is room")

@@ -42,19 +42,21 @@ type Striping struct {
 	First uint32
 }
 
-// A Locator knows where stripes are placed.
+// A Locator knows where stripes are placed, and what the stores are. *datapath.Path implements it.
 type Locator interface {
 	// Pattern is placement.Placement.Pattern.
 	Pattern(g cluster.GroupID, o placement.Options) placement.Pattern
 	// NodeOf returns the node of a store, or "" if it is unknown.
 	NodeOf(cluster.StoreID) cluster.NodeID
+	// OnHardDisks reports whether all of some stores are hard disks.
+	OnHardDisks(stores []cluster.StoreID) bool
 }
 
 // Striping implements Striper. Placement is periodic, so the extents of one period describe the
 // whole file, wherever it was written and whichever members repair has replaced since.
 func (s *System) Striping(r *Request, f File, q StripingQuery) (Striping, error) {
 	m, a, err := s.regularMount(r, f)
-	if err != nil || s.cfg.Locator == nil || len(q.Servers) == 0 {
+	if err != nil || len(q.Servers) == 0 {
 		return Striping{}, err
 	}
 	stripe, sample := a.Class.Unit.OrDefault(), m.replica.segmentAt(f, a.Size/2)

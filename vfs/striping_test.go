@@ -48,6 +48,8 @@ type roamingEnv struct {
 
 func (*roamingEnv) NodeOf(id cluster.StoreID) cluster.NodeID { return sixNodes[id-1] }
 
+func (*roamingEnv) OnHardDisks([]cluster.StoreID) bool { return false }
+
 // newRoamingEnv has the uneven sets of a cluster that has grown from three nodes.
 func newRoamingEnv(t *testing.T, class cluster.Class) *roamingEnv {
 	e := &roamingEnv{nodes: map[cluster.NodeID]*placement.Placement{}}

@@ -24,11 +24,10 @@ type System struct {
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 
-	dirtyLimit atomic.Int64
-	gates      remoteGates
-	queues     *readQueues
-	peers      peerReads
-	siblings   siblingState
+	gates    remoteGates
+	queues   *readQueues
+	peers    peerReads
+	siblings siblingState
 
 	watchers watchList
 	space    spaceLedger
@@ -49,14 +48,13 @@ var _ FS = (*System)(nil)
 
 // New returns a System without volumes.
 func New(cfg Config) (*System, error) {
-	if cfg.Node == "" || cfg.Placer == nil || cfg.Blobs == nil || cfg.Now == nil || cfg.Nonce == nil || cfg.Key == (HandleKey{}) {
-		return nil, fmt.Errorf("vfs: Node, Key, Placer, Blobs, Now and Nonce must be set: %w", cluster.EINVAL)
+	if cfg.Node == "" || cfg.Key == (HandleKey{}) {
+		return nil, fmt.Errorf("vfs: Node and Key must be set: %w", cluster.EINVAL)
 	}
 	cfg = cfg.withDefaults()
 	s := &System{cfg: cfg, cache: blobcache.NewTiered(cfg.CacheBytes, cfg.DiskCache)}
 	s.siblings.parents = newParentHints(cfg.Parents)
 	s.queues = newReadQueues(s.cache)
-	s.dirtyLimit.Store(cfg.HeldTotal)
 	s.base, s.stop = context.WithCancel(context.Background())
 	s.space = spaceLedger{cfg: &s.cfg, mounts: &s.mounts}
 	s.ending = map[VolumeID]*ending{}
@@ -118,6 +116,3 @@ func (s *System) ParseHandle(handle []byte) (File, error) {
 	}
 	return f, err
 }
-
-// CacheStats returns the memory cache's hits, misses and bytes.
-func (s *System) CacheStats() (hits, misses uint64, bytes int64) { return s.cache.Stats() }

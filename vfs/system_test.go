@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,8 +17,10 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/tier"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
@@ -116,6 +119,60 @@ func (b *blobs) Get(_ context.Context, _ cluster.GroupID, id cluster.BlobID, mem
 	return &blob.Buf{Bytes: p[off : off+n]}, nil
 }
 
+// A frontEnd counts its fenced writers, and can lose its serving lease.
+type frontEnd struct {
+	vfstest.LoneNode
+	fenced  atomic.Int32
+	noLease atomic.Bool
+}
+
+func (f *frontEnd) AwaitLease(context.Context) bool { return !f.noLease.Load() }
+func (f *frontEnd) Fenced(vfs.VolumeID)             { f.fenced.Add(1) }
+
+// space is the room of volume 1 for files of one class. The disks of other classes never fill.
+type space struct {
+	vfstest.LoneNode
+	class              cluster.Class
+	total, free, avail uint64
+	full, metadataFull atomic.Bool
+}
+
+func (s *space) MetadataFull(vfs.VolumeID) bool { return s.metadataFull.Load() }
+
+func (s *space) NoSpace(id vfs.VolumeID, c cluster.Class) bool {
+	return id == 1 && c == s.class && s.full.Load()
+}
+
+func (s *space) Capacity(_ vfs.VolumeID, c cluster.Class) (total, free, avail uint64) {
+	if c != s.class {
+		return 0, 0, 0
+	}
+	return s.total, s.free, s.avail
+}
+
+// hardDisks is a vfs.Locator for which the listed stores are hard disks.
+type hardDisks struct {
+	vfstest.LoneNode
+	stores []cluster.StoreID
+}
+
+func (h hardDisks) OnHardDisks(stores []cluster.StoreID) bool {
+	return !slices.ContainsFunc(stores, func(id cluster.StoreID) bool { return !slices.Contains(h.stores, id) })
+}
+
+// unverified completes a vfs.ObjectReader that verifies no imported object.
+type unverified struct{}
+
+func (unverified) ObserveRead(context.Context, vfs.VolumeID, cluster.BlobID, *volume.Object, uint32, []byte) error {
+	return nil
+}
+
+// objects is a vfs.ObjectReader that only reads.
+type objects struct {
+	tier.Reader
+	unverified
+}
+
 // An env is a System over one group.
 type env struct {
 	*testing.T
@@ -132,12 +189,12 @@ func newEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *env {
 
 // open starts a front-end of node a.
 func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
-	cfg := vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: b, Blobs: b, Now: now, Nonce: nonce,
-		CacheBytes: 16 << 20, ReleaseEvery: 10 * time.Millisecond, TouchEvery: 20 * time.Millisecond,
-	}
+	cfg := vfstest.Config(b, b)
+	cfg.Nonce, cfg.CacheBytes = nonce, 16<<20
+	cfg.ReleaseEvery, cfg.TouchEvery = 10*time.Millisecond, 20*time.Millisecond
 	if os.Getenv("VFS_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		cfg.Runner = runner.New(cfg.Logger)
 	}
 	if change != nil {
 		change(&cfg)
@@ -148,7 +205,7 @@ func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 	}
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: g, View: volume.View{Reader: g.machine.Reader()}, Listen: g.machine.Listen, Snapshot: g.machine.Snapshot,
+		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	e := &env{T: t, System: s, group: g, blobs: b}
 	t.Cleanup(e.close)

@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // unmounted is told of volumes that are served no more.
@@ -24,8 +25,8 @@ func (u *unmounted) Unmounted(id vfs.VolumeID)   { u.n.Add(int32(id)) }
 // its data comes back with it; and nobody takes the end of
 // its writer for a fence, which would end the whole front-end.
 func TestUnmount(t *testing.T) {
-	var fenced atomic.Bool
-	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Fenced = func(vfs.VolumeID) { fenced.Store(true) } })
+	var front frontEnd
+	e := newEnv(t, relaxed, func(c *vfs.Config) { c.FrontEnd = &front })
 	told := &unmounted{}
 	defer e.Watch(told)()
 	list := func() uint64 {
@@ -56,13 +57,13 @@ func TestUnmount(t *testing.T) {
 		t.Errorf("the list changed, and its change attribute went from %d to %d", before, deleted)
 	}
 	e.eventually("the watchers are told, once all is committed", func() bool { return told.n.Load() == 1 })
-	if fenced.Load() {
+	if front.fenced.Load() > 0 {
 		t.Error("the front-end takes itself for fenced")
 	}
 
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "old", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 2,
-		Group: e.group, View: volume.View{Reader: e.group.machine.Reader()}, Listen: e.group.machine.Listen, Snapshot: e.group.machine.Snapshot,
+		Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
 	})
 	if list() <= deleted {
 		t.Error("the list changed again, and its change attribute did not")
@@ -78,11 +79,11 @@ func TestUnmount(t *testing.T) {
 	// It came back before this node looked: the old mount goes, with its writer.
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 4,
-		Group: e.group, View: volume.View{Reader: e.group.machine.Reader()}, Listen: e.group.machine.Listen, Snapshot: e.group.machine.Snapshot,
+		Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
 	})
 	e.write(f, 0, []byte("newer"), vfs.FileSync)
-	if _, _, err := e.Lookup(req(), vfs.Root, "main"); err != nil || fenced.Load() {
-		t.Errorf("%v, fenced: %v", err, fenced.Load())
+	if _, _, err := e.Lookup(req(), vfs.Root, "main"); err != nil || front.fenced.Load() > 0 {
+		t.Errorf("%v, fenced: %v", err, front.fenced.Load() > 0)
 	}
 }
 

@@ -10,6 +10,12 @@ import (
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
 
+// RemoteLimits are the rate limits that a node's jobs share for each remote. *remotes.Pool implements them.
+type RemoteLimits interface {
+	// Throttle charges n bytes that were fetched from a remote, and waits until its limit allows them.
+	Throttle(ctx context.Context, remote cluster.RemoteID, n int) error
+}
+
 // Cache returns the cache of file data.
 func (s *System) Cache() *blobcache.Cache { return s.cache }
 
@@ -28,8 +34,8 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 		var fetched int
 		fetched, err = m.loader.warm(ctx, &segs[0], pinUntil)
 		// Waiting afterwards charges nothing for a cached frame, and delays no reader of this one.
-		if o := segs[0].object; err == nil && o != nil && fetched > 0 && s.cfg.ThrottleWarm != nil {
-			return s.cfg.ThrottleWarm(ctx, o.Remote, fetched)
+		if o := segs[0].object; err == nil && o != nil && fetched > 0 {
+			return s.cfg.Remotes.Throttle(ctx, o.Remote, fetched)
 		}
 		if !errors.Is(err, cluster.ENOBLOB) { // ENOBLOB means that it was moved or deleted meanwhile
 			break

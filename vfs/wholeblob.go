@@ -11,7 +11,7 @@ import (
 
 // onHardDisks reports whether a located segment is read from one hard disk.
 func (l *blobLoader) onHardDisks(s *segment) bool {
-	return l.cfg.AllHardDisks != nil && s.object == nil && s.code.IsZero() && l.cfg.AllHardDisks(s.members)
+	return s.object == nil && s.code.IsZero() && l.cfg.Locator.OnHardDisks(s.members)
 }
 
 // extended returns a located segment that continues to the end of its blob, or as far as that is

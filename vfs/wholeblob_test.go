@@ -51,7 +51,9 @@ func TestHardDisksDeliverWholeBlobs(t *testing.T) {
 				d := new(seekingDisk)
 				e := newEnv(t, strict, func(cfg *vfs.Config) {
 					d.BlobReader, cfg.Blobs, cfg.CacheBytes = cfg.Blobs, d, 96<<20
-					cfg.AllHardDisks = func([]cluster.StoreID) bool { return c.hard }
+					if c.hard {
+						cfg.Locator = hardDisks{stores: []cluster.StoreID{1}}
+					}
 				})
 				var readers sync.WaitGroup
 				for i := range c.files {

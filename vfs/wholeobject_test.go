@@ -15,6 +15,7 @@ import (
 
 // A wholeOnly is an object that refuses partial reads.
 type wholeOnly struct {
+	unverified
 	data  []byte
 	reads int
 }
@@ -58,15 +59,20 @@ func TestSmallObjectIsFetchedWhole(t *testing.T) {
 	})
 }
 
+// chargedBytes counts the bytes that are charged to any remote.
+type chargedBytes int
+
+func (c *chargedBytes) Throttle(_ context.Context, _ cluster.RemoteID, n int) error {
+	*c += chargedBytes(n)
+	return nil
+}
+
 func TestImportedFileCloneAndWarm(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		charged := 0
+		var charged chargedBytes
 		e := &tierEnv{env: newEnv(t, cluster.Class{Copies: 1}, func(c *vfs.Config) {
 			c.Objects, c.CacheBytes = &wholeOnly{data: make([]byte, 100)}, 64<<20
-			c.ThrottleWarm = func(_ context.Context, _ cluster.RemoteID, n int) error {
-				charged += n
-				return nil
-			}
+			c.Remotes = &charged
 		})}
 		v, key := tierVolume{e.group}, volume.JobKey{Type: "import"}
 		e.must(v.Commit(t.Context(), volume.PutJob{Job: volume.Job{JobKey: key}}))

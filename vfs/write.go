@@ -113,12 +113,3 @@ func (s *System) Commit(r *Request, f File) (Verifier, error) {
 // Nodes of release 0.6 and earlier buffer writes, and put their writer's id, which is never 0, into the upper half
 // of their verifiers. A client that has lost such a node therefore sees another verifier, and resends its writes.
 func (m *mount) verifier() Verifier { return Verifier(uint32(m.Generation + 1)) }
-
-// DirtyQueue returns zero, because no write is buffered.
-func (s *System) DirtyQueue() ioqueue.Stats { return ioqueue.Stats{} }
-
-// DirtyLimit returns Config.HeldTotal or what SetDirtyLimit has set. The value has no effect.
-func (s *System) DirtyLimit() int64 { return s.dirtyLimit.Load() }
-
-// SetDirtyLimit sets the result of DirtyLimit.
-func (s *System) SetDirtyLimit(bytes int64) { s.dirtyLimit.Store(bytes) }

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // TestAnsweredWriteOutlivesItsNode ends a front-end right after an unstable write, without a commit. Another node
@@ -49,7 +50,7 @@ func TestRecoveryChangesVerifier(t *testing.T) {
 	before := e.write(f, 0, []byte("a"), vfs.Unstable)
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", Changes: 1, Generation: 1<<32 + 70,
-		Group: g, View: e.view(), Listen: g.machine.Listen,
+		Group: g, Lease: vfstest.NoLease(g), View: e.view(), Machine: g.machine,
 	})
 	after := e.write(f, 0, []byte("a"), vfs.Unstable)
 	if before == after || (before|after)>>32 != 0 {

@@ -36,8 +36,7 @@ type Miss struct {
 
 // Missing returns what Acquire would load now. It does not count as a use.
 func (c *Cache) Missing(k Key, size, off, n uint32, wide bool) Miss {
-	lower, indexed := c.lower.(IndexedTier)
-	m := Miss{Lower: indexed}
+	m := Miss{Lower: c.lower != nil}
 	for end := min(off+n, size); off < end; {
 		s := c.shard(k, off)
 		s.mu.Lock()
@@ -46,7 +45,7 @@ func (c *Cache) Missing(k Key, size, off, n uint32, wide bool) Miss {
 		if f == nil {
 			m.Loads++
 			m.Bytes += int64(bufferSize(r.Len()))
-			m.Lower = m.Lower && lower.Contains(k, r.Off, r.Len())
+			m.Lower = m.Lower && c.lower.Contains(k, r.Off, r.Len())
 		}
 		off = r.End
 	}

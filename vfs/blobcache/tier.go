@@ -17,12 +17,7 @@ type Tier interface {
 	Unpin(ctx context.Context, k Key, off uint32) error
 	UnpinAll(ctx context.Context) error
 	Usage() Usage
-}
-
-// An IndexedTier is a Tier that knows its contents without I/O.
-type IndexedTier interface {
-	Tier
-	// Contains reports whether Get would try to read n bytes at off. It does not count as a use.
+	// Contains reports whether Get would try to read n bytes at off. It does no I/O, and does not count as a use.
 	Contains(k Key, off, n uint32) bool
 }
 

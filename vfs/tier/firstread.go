@@ -106,7 +106,7 @@ func (h heldRead) release() {
 	h.buf.Release()
 }
 
-// ObserveRead implements vfs.ImportVerifier.
+// ObserveRead implements vfs.ObjectReader.
 func (f *FirstReads) ObserveRead(ctx context.Context, v cluster.VolumeID, blob cluster.BlobID, o *volume.Object, off uint32, data []byte) error {
 	r := f.object(firstReadKey{v, o.ObjectSource})
 	// The response with the digest says where the object ends. A read that may be the last waits for it.

@@ -49,7 +49,8 @@ func (r Reader) Read(ctx context.Context, view volume.View, g cluster.VolumeID, 
 	return placement.Fill(ctx, r.Local, g, at, off, dst)
 }
 
-// ReadObject implements vfs.ObjectReader. Its errors also wrap the store's.
+// ReadObject fills dst from offset off of a remote blob, and fails as vfs.ObjectReader says.
+// Its errors also wrap the store's.
 func (r Reader) ReadObject(ctx context.Context, o *volume.Object, off uint32, dst []byte) error {
 	if uint64(off)+uint64(len(dst)) > uint64(o.Len) {
 		return cluster.EINVAL.Errorf("%d bytes at offset %d are outside a blob of %d bytes", len(dst), off, o.Len)

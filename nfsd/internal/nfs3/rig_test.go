@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A group applies a volume's commands at once, in place of Raft.
@@ -141,15 +142,21 @@ func (r *rig) export(dir vfs.File, options string) {
 	r.table.Store(&exports.Table{Exports: []exports.Export{{Path: "/", Dir: exports.Dir(dir), Rules: []exports.Rule{rule}}}})
 }
 
+// A frontEnd lacks its serving lease while noLease is set. A caller that can wait gets the lease.
+type frontEnd struct {
+	vfstest.LoneNode
+	noLease *atomic.Bool
+}
+
+func (f frontEnd) AwaitLease(ctx context.Context) bool { return ctx.Err() == nil || !f.noLease.Load() }
+
 // failOver starts a new front-end, whose first command fences the previous one.
 func (r *rig) failOver() {
 	g := r.group
-	fs, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "a", Placer: noStores{}, Blobs: noStores{}, CacheBytes: 1 << 20,
-		Now: g.now, Nonce: func() uint64 { return uint64(g.now()) }, Level: func() cluster.Level { return cluster.NewestLevel },
-		HoldFor: time.Hour, TouchEvery: time.Hour, ReleaseEvery: time.Hour,
-		AwaitLease: func(ctx context.Context) bool { return ctx.Err() == nil || !r.noLease.Load() }, // a caller that can wait gets the lease
-	})
+	cfg := vfstest.Config(noStores{}, noStores{})
+	cfg.FrontEnd, cfg.Now, cfg.Nonce = frontEnd{noLease: &r.noLease}, g.now, func() uint64 { return uint64(g.now()) }
+	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, time.Hour, time.Hour
+	fs, err := vfs.New(cfg)
 	r.must(err)
 	if r.fs != nil {
 		r.fs.Abort()
@@ -159,7 +166,7 @@ func (r *rig) failOver() {
 	}
 	fs.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 8, Minor: 1},
-		Group: g, View: volume.View{Reader: g.Reader()}, Listen: g.Listen, Snapshot: g.Snapshot,
+		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
 	})
 	r.epoch++
 	r.v4, err = nfs4test.New(nfs4.Config{

@@ -27,7 +27,7 @@ func (e *Exporter) Queues() map[monitor.Queue]ioqueue.Stats {
 		return all
 	}
 	all[writeQueue("requests", "")], all[readQueue("replies", "")] = f.MemoryQueues()
-	all[writeQueue("dirty", "")] = f.FS().DirtyQueue()
+	all[writeQueue("dirty", "")] = ioqueue.Stats{} // the manual lists it, although no write is buffered
 	for _, served := range f.Served() {
 		all[writeQueue("copy", number(served.ID))] = served.Program.CopyQueue()
 	}

@@ -125,9 +125,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 func (f *FrontEnd) openFS() (err error) {
 	c := f.cfg.FS
 	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
-	c.Now, c.Nonce = f.cfg.Member.Now, nonce
-	c.Fenced = func(vfs.VolumeID) { f.restart("the node's writer was fenced") }
-	c.AwaitLease = func(ctx context.Context) bool { return f.awaitLease(ctx, f.cfg.Member.Revalidated()) }
+	c.FrontEnd, c.Now, c.Nonce = f, f.cfg.Member.Now, nonce
 	f.fs, err = vfs.New(c)
 	if err != nil {
 		return err
@@ -136,6 +134,28 @@ func (f *FrontEnd) openFS() (err error) {
 	f.hook(f.cfg.Member.OnVolumeRecord(f.syncMount))
 	f.hook(f.cfg.Member.OnVolume(func(v *member.Volume) { f.syncMount(v.Info.ID) }))
 	return nil
+}
+
+// AwaitLease implements vfs.FrontEnd.
+func (f *FrontEnd) AwaitLease(ctx context.Context) bool {
+	return f.awaitLease(ctx, f.cfg.Member.Revalidated())
+}
+
+// Fenced implements vfs.FrontEnd.
+func (f *FrontEnd) Fenced(cluster.VolumeID) { f.restart("the node's writer was fenced") }
+
+// Reclaiming implements vfs.FrontEnd.
+func (f *FrontEnd) Reclaiming() bool { return f.grace.open.Load() }
+
+// Releasing implements vfs.FrontEnd. It reports the locks that the client loses.
+func (f *FrontEnd) Releasing(id cluster.VolumeID, client uint64) {
+	r, err := f.cfg.Member.Registry()
+	if err != nil {
+		return // the node is stopping
+	}
+	if v, err := f.cfg.Member.Volume(id); err == nil {
+		f.cfg.LostLocks.Releasing(r, v, client)
+	}
 }
 
 // restartOnRecovery replaces the front-end when a recovery gives a volume another group. Its clients'
@@ -200,17 +220,13 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	f.served[id] = true
 	f.fs.Mount(vfs.Mount{
 		ID: id, Name: info.Name, FSID: vfs.FSID(info.FSID),
-		Group:    v.Gated(),
-		Lease:    v.Gated().LeasedReads(),
-		View:     v.View(),
-		Listen:   v.Machine.Listen,
-		Snapshot: v.Machine.Snapshot,
-		Changes:  uint64(info.Changes),
-		MoveStep: info.Move.Step,
-
+		Group:      v.Gated(),
+		Lease:      v.Gated().LeasedReads(),
+		View:       v.View(),
+		Machine:    v.Machine,
+		Changes:    uint64(info.Changes),
+		MoveStep:   info.Move.Step,
 		Generation: v.Generation(),
-		Releasing:  func(client uint64) { f.cfg.LostLocks.Releasing(r, v, client) },
-		Reclaiming: f.grace.open.Load,
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/internal/clientnet"
 )
 
-// awaitLease implements vfs.Config.AwaitLease. leased is closed once the node has its serving
+// awaitLease does the work of AwaitLease. leased is closed once the node has its serving
 // lease. A takeover makes the front-end obsolete before the lease is renewed, so the lease
 // must be checked first.
 func (f *FrontEnd) awaitLease(ctx context.Context, leased <-chan struct{}) bool {

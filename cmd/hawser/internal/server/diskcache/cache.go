@@ -77,7 +77,7 @@ type Cache struct {
 // sizes are the current values of Config.Size and Config.IndexMemory.
 type sizes struct{ disk, index int64 }
 
-var _ blobcache.IndexedTier = (*Cache)(nil)
+var _ blobcache.Tier = (*Cache)(nil)
 
 // New returns a cache that misses until Start.
 func New(cfg Config) *Cache {

@@ -30,7 +30,7 @@ func (c *Cache) Get(k blobcache.Key, off uint32, dst []byte) bool {
 	return false
 }
 
-// Contains implements blobcache.IndexedTier.
+// Contains implements blobcache.Tier.
 func (c *Cache) Contains(k blobcache.Key, off, n uint32) bool {
 	if c.reads.suspended() {
 		return false

@@ -34,12 +34,6 @@ func (n *Node) readForPeer(ctx context.Context, q home.Request) (home.Reply, err
 	return fs.ReadForPeer(ctx, q)
 }
 
-// onHardDisks implements vfs.Config.OnHardDisks. Most virtual disks claim to rotate, whatever is behind them.
-// A disk cache or a class shows that the administrator considers them slow.
-func (n *Node) onHardDisks(members []cluster.StoreID, class cluster.DiskClass) bool {
-	return n.host.HardDisks || (n.ssd != nil || class == cluster.HDD) && n.data.OnHardDisks(members)
-}
-
 // diskTier returns the disk cache, or nil if there is none. The node must be a member.
 func (n *Node) diskTier() blobcache.Tier {
 	if n.ssd == nil {

@@ -29,7 +29,7 @@ func TestWarmDiskCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2.serving()
-	knowsDisks := func() bool { return n2.onHardDisks([]cluster.StoreID{1, 2}, cluster.AnyDisk) }
+	knowsDisks := func() bool { return n2.data.OnHardDisks([]cluster.StoreID{1, 2}) }
 	eventually(t, "n2 knows the disks", knowsDisks)
 	ignore := func(api.WarmResult) {}
 	warm := func(req api.WarmRequest, node string) api.WarmResult {

@@ -14,7 +14,7 @@ import (
 
 // TestWarmSpreads warms files on the hard disks of two nodes with disk caches. Each node must pin only its share,
 // and read the other one from its home. A node that is named must load everything. Only hard disks may
-// have homes, and on a node without a disk cache only those that a class has asked for.
+// have homes.
 func TestWarmSpreads(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -26,15 +26,11 @@ func TestWarmSpreads(t *testing.T) {
 	for _, n := range nodes {
 		n.serving()
 		eventually(t, "the node knows the other one and its disk", func() bool {
-			return len(n.homes.Nodes()) == 2 && n.onHardDisks(disks, cluster.AnyDisk)
+			return len(n.homes.Nodes()) == 2 && n.data.OnHardDisks(disks)
 		})
 	}
-	plain := &Node{data: n1.data}
-	if n1.onHardDisks([]cluster.StoreID{1, 9}, cluster.HDD) {
+	if n1.data.OnHardDisks([]cluster.StoreID{1, 9}) {
 		t.Error("a blob has a home although one of its stores is no hard disk")
-	}
-	if plain.onHardDisks(disks, cluster.AnyDisk) || !plain.onHardDisks(disks, cluster.HDD) {
-		t.Error("without a disk cache, the class does not decide whether a blob has a home")
 	}
 	n1.use(func(c *client.Client) {
 		dir, err := c.Walk(within(t), "/main")

@@ -25,13 +25,13 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 		Self: n.member.Self(), Member: n.member, Peer: n.peer, Protocol: n.protocol, Interface: n.conf.Addresses.Interface, Device: n.host.Device,
 		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
-			ClientLease: n.conf.NFS.Lease, Parents: n.monitor.Parents, NoSealLeaseReads: !n.conf.Raft.ReadLeases, Control: n.users,
-			Objects: n.objectReader(), ThrottleWarm: n.remotes.Throttle, Runner: n.runner, Purges: lifecycle.HasPurgeRule,
-			Placer: n.data.Placement, Blobs: n.data.Placement, Space: n.data.Space.Fit, NoSpace: n.data.NoSpace, Locator: n.data,
-			SpaceReturns: n.data.Returning.ShouldWait, GapWait: time.Second,
-			Homes: n.homes, OnHardDisks: n.onHardDisks, AllHardDisks: n.data.OnHardDisks, MetadataLoads: n.member.MetadataCache(),
-			MetadataFull: n.member.MetadataFull, Logger: n.log, CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(),
-			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline),
+			Space: n.data, Placer: n.data.Placement,
+			Blobs: n.data.Placement, Objects: n.objectReader(), Homes: n.homes, Locator: n.data,
+			Remotes: n.remotes, MetadataLoads: n.member.MetadataCache(), Control: n.users,
+			Logger: n.log, Runner: n.runner, Purges: lifecycle.HasPurgeRule, Parents: n.monitor.Parents,
+			CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), AllDisksSlow: n.host.HardDisks,
+			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline), GapWait: time.Second,
+			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 		},
 		Watchdog: func(held []netip.Prefix) {
 			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary(), RDMA: n.usesRDMA()})

@@ -84,7 +84,7 @@ func TestPacking(t *testing.T) {
 	n = start(t, c)
 	n.serving()
 	read()
-	_, misses, _ := n.front.FS().CacheStats()
+	_, misses, _ := n.front.FS().Cache().Stats()
 	t.Logf("%d files were read with %d loads", files, misses)
 	n.stop()
 	if sum, f := offlineCheck(t, true, c); sum.Problems > 0 {

@@ -55,7 +55,7 @@ func TestReadAheadClass(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, cached := n.front.FS().CacheStats(); cached < size {
+		if _, _, cached := n.front.FS().Cache().Stats(); cached < size {
 			t.Errorf("%d bytes are cached after OPEN, want at least %d", cached, size)
 		}
 		if err := f.Close(within(t)); err != nil {

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
@@ -14,27 +13,12 @@ type ACLFS interface {
 }
 
 // SupportsACLs implements ACLFS.
-func (s *System) SupportsACLs() bool { return s.cfg.Level() >= cluster.Level3 }
-
-// admitACL removes or refuses the attributes that the feature level does not allow in a command.
-func (s *System) admitACL(set *SetAttr) error {
-	supported := s.SupportsACLs()
-	if !supported {
-		set.Umasked = 0
-	}
-	if !supported && set.Mask&cluster.SetACL != 0 {
-		return cluster.ENOTSUP
-	}
-	if set.Mask&cluster.SetACL != 0 && acl.IsPOSIX(set.ACL) && s.cfg.Level() < volume.FeaturePOSIXACLs.Level {
-		return cluster.ENOTSUP
-	}
-	return nil
-}
+func (s *System) SupportsACLs() bool { return true }
 
 // preferPOSIX applies acl.PreferPOSIX to an NFSv4 ACL in set. Both forms give the same rights, so a
 // concurrent change of f's ACL does no harm.
 func (m *mount) preferPOSIX(r *Request, f File, set *SetAttr) error {
-	if set.Mask&cluster.SetACL == 0 || acl.IsPOSIX(set.ACL) || m.cfg.Level() < volume.FeaturePOSIXACLs.Level {
+	if set.Mask&cluster.SetACL == 0 || acl.IsPOSIX(set.ACL) {
 		return nil
 	}
 	a, err := m.inodes.attr(r, f)

@@ -186,9 +186,7 @@ func (t *touchSet) command(inos []Ino, changeAtUse map[Ino]uint64) volume.Touch 
 			continue
 		}
 		cmd.Inos = append(cmd.Inos, ino)
-		if t.cfg.Level() >= cluster.Level10 {
-			cmd.Seen = max(cmd.Seen, changeAtUse[ino])
-		}
+		cmd.Seen = max(cmd.Seen, changeAtUse[ino])
 	}
 	return cmd
 }

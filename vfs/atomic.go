@@ -8,8 +8,8 @@ import (
 // A Stamp is a file's size, mtime and ctime.
 type Stamp = cluster.Stamp
 
-// atomicOptions are checks and reports that a request wants within its command. They need
-// feature level 3, and an FS may ignore them, so callers also make the checks beforehand.
+// atomicOptions are checks and reports that a request wants within its command. An FS may
+// ignore them, so callers also make the checks beforehand.
 type atomicOptions struct {
 	track, checkCtime       bool
 	ctime                   Time
@@ -40,14 +40,6 @@ func (r *Request) TrackTransition() { r.atomic.track = true }
 // other change in between. ok is false if they are unknown, as for a retransmitted write.
 func (r *Request) Transition() (before Stamp, after Attr, ok bool) {
 	return r.transition.before, r.transition.after, r.transition.ok
-}
-
-// atomicOptions returns the options of r that the feature level allows.
-func (c *Config) atomicOptions(r *Request) atomicOptions {
-	if r.atomic == (atomicOptions{}) || c.Level() < cluster.Level3 {
-		return atomicOptions{}
-	}
-	return r.atomic
 }
 
 // recordTransition keeps the result of a command, if the request has asked for it.

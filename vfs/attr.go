@@ -121,22 +121,15 @@ func (s *System) Setattr(r *Request, f File, set SetAttr, opened bool) (Attr, er
 	if err := m.inodes.admitChange(r, f); err != nil {
 		return Attr{}, err
 	}
-	if err := s.admitACL(&set); err != nil {
-		return Attr{}, err
-	}
 	if err := m.preferPOSIX(r, f, &set); err != nil {
 		return Attr{}, err
 	}
-	if set.Mask&cluster.SetDelegated != 0 && !s.cfg.level6Rules() {
-		return Attr{}, cluster.EAGAIN // the node that granted the delegation learned of the level first
-	}
-	opt := s.cfg.atomicOptions(r)
-	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: s.cfg.level2Rules()}
-	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = opt.track, opt.checkCtime, opt.ctime
+	cmd := volume.SetAttr{Cred: r.cred, Ino: f.Ino, Attr: set, Open: opened, Level2: true}
+	cmd.ReportBefore, cmd.CheckCtime, cmd.Ctime = r.atomic.track, r.atomic.checkCtime, r.atomic.ctime
 	if c.origin.Step > 0 { // an earlier attempt passed the check, and its steps changed the ctime
 		cmd.ReportBefore, cmd.CheckCtime = false, false
 	}
-	cmd.VisibleMode = set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode && s.cfg.level6Rules()
+	cmd.VisibleMode = set.Mask&(cluster.SetMode|cluster.SetACL) == cluster.SetMode
 	if set.Mask&cluster.SetSize != 0 {
 		if err := m.steps.begin(r, f.Ino); err != nil {
 			return Attr{}, err

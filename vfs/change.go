@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -28,12 +27,11 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	cmd := volume.Create{
 		Cred: r.cred, Dir: dir.Ino, Name: name, Type: args.Type, How: volume.CreateHow(args.How),
 		Verifier: args.Verifier, Attr: args.Attr, Gen: max(gen, 1), Target: args.Target, Major: args.Major, Minor: args.Minor,
-		Open: storedState(args.Open), Level2: s.cfg.level2Rules(),
+		Open: storedState(args.Open), Level2: true,
 	}
-	cmd.Whiteouts = volume.IsWhiteout(args.Type, args.Major, args.Minor) && s.cfg.Level() >= volume.FeatureWhiteouts.Level
-	modeFollows := args.How == Exclusive && args.Attr.Mask&cluster.SetMode == 0
-	cmd.Withholds = modeFollows && s.cfg.Level() >= volume.FeatureWithholding.Level
-	if args.Delegation != nil && s.cfg.level6Rules() {
+	cmd.Whiteouts = volume.IsWhiteout(args.Type, args.Major, args.Minor)
+	cmd.Withholds = args.How == Exclusive && args.Attr.Mask&cluster.SetMode == 0 // the mode follows
+	if args.Delegation != nil {
 		cmd.Delegation, cmd.DelegationOnly = storedState(args.Delegation), args.DelegationOnly
 	}
 	body, done, err := c.executed(cmd.Kind())
@@ -44,10 +42,7 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 		return Created{}, err
 	}
 	if done {
-		return s.created(&c, &cmd, body)
-	}
-	if err := s.admitACL(&cmd.Attr); err != nil {
-		return Created{}, err
+		return c.created(dir.Ino, body)
 	}
 	if err := m.closes.beforeRecord(r.ctx, args.Open); err != nil {
 		return Created{}, err
@@ -57,19 +52,18 @@ func (s *System) Create(r *Request, dir File, name string, args CreateArgs) (Cre
 	if err != nil {
 		return Created{}, err
 	}
-	return s.created(&c, &cmd, body)
+	return c.created(dir.Ino, body)
 }
 
-// proposeCreate executes a Create. One that may truncate a file delays all reads under the lease of a node
-// of release 0.4 (volume.Scope), and programs create most new files with O_TRUNC. So if the name is
-// unknown here, the first step is a guarded Create, which does the same for a new name and nothing for an
-// existing one. Below cluster.Level7, the next front-end might give that step's EEXIST to the client.
+// proposeCreate executes a Create. One that may truncate a file counts as a change of that file for the read
+// leases (volume.Effect), and programs create most new files with O_TRUNC. So if the name is unknown here, the
+// first step is a guarded Create, which does the same for a new name and nothing for an existing one.
 func (c *call) proposeCreate(cmd volume.Create) ([]byte, error) {
 	if !cmd.Truncates() {
 		return c.propose(cmd)
 	}
 	first := cmd
-	if _, exists := c.m.View.Lookup(cmd.Dir, cmd.Name); !exists && c.m.cfg.Level() >= cluster.Level7 {
+	if _, exists := c.m.View.Lookup(cmd.Dir, cmd.Name); !exists {
 		first.How = volume.Guarded
 	}
 	body, err := c.propose(first)
@@ -92,32 +86,19 @@ func foundName(cmd *volume.Create, err error) bool {
 	return cmd.Truncates() && errors.Is(err, cluster.EEXIST)
 }
 
-// created decodes the result of a Create.
-func (s *System) created(c *call, cmd *volume.Create, body []byte) (Created, error) {
+// created decodes the result of a Create in dir.
+func (c *call) created(dir Ino, body []byte) (Created, error) {
 	m := c.m
 	res, err := volume.DecodeCreateResult(body)
 	if err != nil {
 		return Created{}, err
 	}
-	if cmd.How == volume.Exclusive && res.Attr.UID != cmd.Owner() {
-		// At feature level 1 the state machine accepts the verifier from any user.
-		return Created{}, cmp.Or(c.dropOpen(cmd, res.Attr.Ino), error(cluster.EEXIST))
-	}
 	c.remember(&res.Attr)
-	m.names.noteParent(res.Attr.Ino, cmd.Dir)
+	m.names.noteParent(res.Attr.Ino, dir)
 	return Created{
 		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
 		Delegated: res.Delegated,
 	}, nil
-}
-
-// dropOpen deletes the open that cmd has recorded, if any, because its request fails.
-func (c *call) dropOpen(cmd *volume.Create, ino Ino) error {
-	if cmd.Open == nil {
-		return nil
-	}
-	_, err := c.m.proposer.propose(c.r, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: cmd.Open.Other}}})
-	return err
 }
 
 // Link implements FS.
@@ -163,8 +144,7 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 	if err != nil {
 		return ChangeInfo{}, err
 	}
-	opt := s.cfg.atomicOptions(r)
-	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: opt.directory, NoDirectory: opt.nonDirectory})
+	body, err := c.once(volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: r.atomic.directory, NoDirectory: r.atomic.nonDirectory})
 	if err != nil {
 		return ChangeInfo{}, c.m.removalError(r, dir, name, err)
 	}
@@ -202,7 +182,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 	}
 	body, err := c.once(volume.Rename{
 		Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName,
-		Dated: s.cfg.Level() >= volume.FeatureArrivals.Level,
+		Dated: true,
 	})
 	if err != nil {
 		return from, to, c.m.removalError(r, fromDir, fromName, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/readlease"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -20,23 +21,22 @@ func (e *env) createOnce(args vfs.CreateArgs, replay bool) (vfs.Created, error) 
 	return e.Create(r, e.root(), "f", args)
 }
 
-// TestTruncatingCreateHasScopeFromLevel7 checks that O_TRUNC does not make the Create of a new file
-// delay other reads, once all front-ends know its steps.
-func TestTruncatingCreateHasScopeFromLevel7(t *testing.T) {
-	for _, level := range []cluster.Level{cluster.Level6, cluster.Level7} {
-		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
-		var scopes []bool
-		e.group.faults(func(cmd []byte) fault {
-			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindCreate {
-				_, scoped := volume.Scope(nil, cmd)
-				scopes = append(scopes, scoped)
-			}
-			return none
-		})
-		made, err := e.createOnce(truncatingCreate, false)
-		if !made.Created || err != nil || len(scopes) != 1 || scopes[0] != (level == cluster.Level7) {
-			t.Errorf("level %d: got %+v, %v from commands with the scopes %v", level, made, err, scopes)
+// TestTruncatingCreateHasScope checks that O_TRUNC does not make the Create of a new file
+// delay other reads.
+func TestTruncatingCreateHasScope(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	var scopes []bool
+	e.group.faults(func(cmd []byte) fault {
+		if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindCreate {
+			var effect readlease.Effect
+			scoped := volume.Effect(&effect, cmd) && effect.Names[0].Use == readlease.Adds
+			scopes = append(scopes, scoped)
 		}
+		return none
+	})
+	made, err := e.createOnce(truncatingCreate, false)
+	if !made.Created || err != nil || len(scopes) != 1 || !scopes[0] {
+		t.Errorf("got %+v, %v from commands with the scopes %v", made, err, scopes)
 	}
 }
 
@@ -62,10 +62,10 @@ func TestTruncatingCreateLosesRace(t *testing.T) {
 }
 
 // TestTruncatingCreateResumes repeats a request whose front-end has died after the guarded step had
-// found the name. The next one may not yet know of level 7.
+// found the name.
 func TestTruncatingCreateResumes(t *testing.T) {
 	for _, replay := range []bool{false, true} {
-		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return cluster.Level6 } })
+		e := newEnv(t, strict, nil)
 		f := e.create("f")
 		e.write(f, 0, []byte("earlier"), vfs.FileSync)
 		guarded := truncatingCreate

@@ -130,7 +130,7 @@ func (cm *committer) command(writes []*write, pieces []piece) (volume.CommitExte
 	first, terms := writes[0], &writes[0].terms
 	cmd := volume.CommitExtents{
 		Ino: terms.ino, KillPriv: terms.kill.priv(), KillSetGID: terms.kill.setGID(), ReportBefore: terms.tracked, Layout: terms.layout,
-		Listed: first.class.Consistency == cluster.Relaxed && cm.cfg.listsChanges(), MarkWindows: cm.beginsWindowMarks(),
+		MarkWindows: cm.beginsWindowMarks(),
 	}
 	for i := range pieces {
 		p := &pieces[i]
@@ -150,10 +150,6 @@ func (cm *committer) command(writes []*write, pieces []piece) (volume.CommitExte
 	}
 	return cmd, fsm.Origin{}
 }
-
-// listsChanges reports whether nodes of release 0.6 may be buffering writes. They check the listed
-// commits and opens, so as not to commit those writes on top of a later change.
-func (c *Config) listsChanges() bool { return c.Level() == volume.FeatureGuardedCommits.Level }
 
 // A piece is a range of written bytes that becomes one extent, inline or with a blob of its own.
 type piece struct {

@@ -123,8 +123,6 @@ type Config struct {
 	Nonce  func() uint64          // returns a new random number
 	Purges func(volume.View) bool // reports whether a volume has a purge rule; see System.Revalidated
 
-	// Level returns the cluster's feature level. nil: cluster.NewestLevel.
-	Level func() cluster.Level
 	// Parents, if not nil, learns the directory of each file that is looked up, listed or created.
 	Parents *activity.Parents
 	// MaxInlineBytes bounds a volume's inline data that waits to be packed. Beyond it, small writes
@@ -175,9 +173,6 @@ func (c Config) withDefaults() Config {
 	dur(&c.Stale, 2*time.Second)
 	dur(&c.SealLease, 3*time.Second)
 	dur(&c.ClientLease, time.Minute)
-	if c.Level == nil {
-		c.Level = func() cluster.Level { return cluster.NewestLevel }
-	}
 	return c
 }
 

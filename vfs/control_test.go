@@ -56,17 +56,6 @@ func TestControlChangeExecutesOnce(t *testing.T) {
 	})
 }
 
-// TestControlNeedsLevel8 checks that there is no control directory while older nodes could not apply its commands.
-func TestControlNeedsLevel8(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		e := newEnv(t, cluster.Class{Copies: 1}, func(c *vfs.Config) {
-			c.Control, c.Level = &countingController{}, func() cluster.Level { return cluster.Level7 }
-		})
-		_, _, err := e.Lookup(controlRequest(), e.root(), vfs.ControlDir)
-		e.wantErrno(err, cluster.ENOENT)
-	})
-}
-
 // TestWarmTakesUsersTurn warms a file for a user. The store must see that user, and not background work.
 func TestWarmTakesUsersTurn(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

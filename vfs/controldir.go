@@ -17,15 +17,15 @@ type controlDir struct {
 // controlOf returns the controlDir that f is, is in, or has.
 func (in *inodeReader) controlOf(f File) controlDir { return controlDir{in, f.At(0)} }
 
-// offersControl reports whether name is that of a ControlDir for r. Nodes of earlier levels lack the commands.
-func (c *Config) offersControl(r *Request, name string) bool {
-	return name == ControlDir && r.control.Enabled && c.Level() >= volume.FeatureSelfService.Level
+// offersControl reports whether name is that of a ControlDir for r.
+func (r *Request) offersControl(name string) bool {
+	return name == ControlDir && r.control.Enabled
 }
 
 // isControlName reports whether name in dir leads r to a ControlDir. Nobody can create such a name:
 // `mkdir -p` tries to, and in a shared directory it would let a user show false reports to the others.
 func (m *mount) isControlName(r *Request, dir File, name string) bool {
-	if !m.cfg.offersControl(r, name) {
+	if !r.offersControl(name) {
 		return false
 	}
 	f, _, err := m.names.lookup(r, dir, name)
@@ -198,7 +198,7 @@ func (d controlDir) seek(f File, off uint64, what SeekWhat) (uint64, error) {
 
 // call describes r for the Controller.
 func (d controlDir) call(r *Request, name string) (ControlCall, error) {
-	if !d.cfg.offersControl(r, ControlDir) {
+	if !r.offersControl(ControlDir) {
 		return ControlCall{}, cluster.ESTALE
 	}
 	cred := r.cred

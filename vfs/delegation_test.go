@@ -27,13 +27,11 @@ func (e *env) createDelegatedIn(dir vfs.File, name string) vfs.Created {
 	return made
 }
 
-func TestCreateDelegatesFromLevel6(t *testing.T) {
+func TestCreateDelegates(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		for _, level := range []cluster.Level{cluster.Level5, cluster.Level6} {
-			e := newEnv(t, relaxed, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
-			if got := e.createDelegated("f").Delegated; got != (level == cluster.Level6) {
-				t.Errorf("level %d: Delegated is %v", level, got)
-			}
+		e := newEnv(t, relaxed, nil)
+		if !e.createDelegated("f").Delegated {
+			t.Error("the new file is not delegated")
 		}
 	})
 }

@@ -29,7 +29,7 @@ func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.
 // showPast is show for a file that is not live.
 func (e *env) showPast(a Attr) Attr {
 	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
-	if a.ACL != "" && e.cfg.level6Rules() {
+	if a.ACL != "" {
 		a.Mode = acl.VisibleMode(&a)
 	}
 	return a

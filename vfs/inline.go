@@ -36,5 +36,5 @@ func (r *inlineRoom) take(off uint64, n int) bool {
 // beginsWindowMarks reports whether the next commit should set volume.CommitExtents.MarkWindows.
 func (e *env) beginsWindowMarks() bool {
 	_, begun := e.View.InlineBytes()
-	return !begun && e.cfg.Level() >= volume.FeatureWindowMarks.Level
+	return !begun
 }

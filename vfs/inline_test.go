@@ -10,23 +10,12 @@ import (
 )
 
 // TestInlineBound makes more small writes than the metadata may hold. The rest must go to blobs until
-// there is room again, but a tiny file stays inline. An older feature level has no bound.
+// there is room again, but a tiny file stays inline.
 func TestInlineBound(t *testing.T) {
 	const page, writes, bound = 4096, 10, 4 * 4096
-	for name, c := range map[string]struct {
-		class  cluster.Class
-		level  cluster.Level
-		inline uint64
-	}{
-		"strict":    {strict, cluster.Level9, bound},
-		"relaxed":   {relaxed, cluster.Level9, bound},
-		"old level": {strict, cluster.Level8, writes * page},
-	} {
+	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
 		t.Run(name, func(t *testing.T) {
-			e := newEnv(t, c.class, func(cfg *vfs.Config) {
-				cfg.MaxInlineBytes = bound
-				cfg.Level = func() cluster.Level { return c.level }
-			})
+			e := newEnv(t, class, func(c *vfs.Config) { c.MaxInlineBytes = bound })
 			// Each read also makes the local replica catch up.
 			write := func(f vfs.File, off uint64, n int) (inline uint64) {
 				p := bytes.Repeat([]byte{byte(1 + off/page)}, n)
@@ -39,7 +28,7 @@ func TestInlineBound(t *testing.T) {
 			}
 			f := e.create("f")
 			for i := range uint64(writes) {
-				if got, want := write(f, i*page, page), min((i+1)*page, c.inline); got != want {
+				if got, want := write(f, i*page, page), min((i+1)*page, bound); got != want {
 					t.Errorf("after write %d: %d inline bytes, want %d", i, got, want)
 				}
 			}

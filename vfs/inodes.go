@@ -163,7 +163,7 @@ const changeShift = volume.ChangeShift
 func (in *inodeReader) show(a Attr) Attr {
 	a.Change = volume.ShownChange(&a)
 	a.Kept = cluster.Kept{}
-	if (a.ACL != "" || a.Seal != 0 || in.mirror.enabled.Load()) && in.cfg.level6Rules() {
+	if a.ACL != "" || a.Seal != 0 || in.mirror.enabled.Load() {
 		a.Mode = acl.VisibleMode(&a)
 		in.showImmutable(&a)
 	}

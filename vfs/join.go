@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
 )
@@ -46,9 +45,6 @@ type batch struct {
 
 // write commits w, together with its neighbours if those are waiting too.
 func (j *joiner) write(w *write) error {
-	if j.cfg.Level() < volume.FeatureJoinedWrites.Level {
-		return j.committer.commitAlone(w)
-	}
 	b, ahead, first := j.enter(w)
 	if !first {
 		return j.follow(b, w)

@@ -58,11 +58,8 @@ type sentWrite struct {
 	took time.Duration
 }
 
-func newStreamEnv(t *testing.T, class cluster.Class, level cluster.Level) *streamEnv {
-	e := &streamEnv{env: newEnv(t, class, func(c *vfs.Config) {
-		c.Placer = slowPlacer{c.Placer.(*blobs)}
-		c.Level = func() cluster.Level { return level }
-	})}
+func newStreamEnv(t *testing.T, class cluster.Class) *streamEnv {
+	e := &streamEnv{env: newEnv(t, class, func(c *vfs.Config) { c.Placer = slowPlacer{c.Placer.(*blobs)} })}
 	e.file = e.create("f")
 	e.group.faults(func(cmd []byte) fault {
 		if head, _, err := fsm.ParseCommand(cmd); err == nil && head.Kind == volume.KindCommitExtents {
@@ -157,7 +154,7 @@ func TestStreamsAreJoined(t *testing.T) {
 	} {
 		for _, class := range []cluster.Class{strict, relaxed} {
 			bubble.Run(t, fmt.Sprint(name, " ", class.Consistency), func(t *testing.T) {
-				e := newStreamEnv(t, class, cluster.NewestLevel)
+				e := newStreamEnv(t, class)
 				for _, i := range c.order {
 					e.send(uint64(i*c.size), c.size)
 				}
@@ -187,7 +184,7 @@ func TestBatchesAreBounded(t *testing.T) {
 		"by their inline bytes": {size: cluster.MaxInline, step: cluster.MaxInline + 1, count: 96, commits: 3},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			e := newStreamEnv(t, strict, cluster.NewestLevel)
+			e := newStreamEnv(t, strict)
 			e.send(0, mebibyte)
 			for i := range c.count {
 				e.send(uint64(mebibyte+i*c.step), c.size)
@@ -198,18 +195,6 @@ func TestBatchesAreBounded(t *testing.T) {
 			}
 		})
 	}
-}
-
-// TestOldLevelJoinsNothing checks that no command has a field that a node of release 0.6 would stop at.
-func TestOldLevelJoinsNothing(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, relaxed, cluster.Level9)
-		e.sendStream(8, mebibyte)
-		e.finish()
-		if got := e.commits.Load(); got != 8 {
-			t.Errorf("got %d commits for 8 writes", got)
-		}
-	})
 }
 
 // TestWritesWithOtherTermsStayApart sends a third write that differs from the waiting second one.
@@ -228,7 +213,7 @@ func TestWritesWithOtherTermsStayApart(t *testing.T) {
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			e := newStreamEnv(t, strict, cluster.NewestLevel)
+			e := newStreamEnv(t, strict)
 			e.sendStream(2, mebibyte)
 			r := e.request(t.Context(), c.cred)
 			c.change(r)
@@ -248,7 +233,7 @@ func TestWritesWithOtherTermsStayApart(t *testing.T) {
 // TestJoinedWriteClearsSetIDByItsOwnGroups joins the writes of one user who is in the file's group for only one of them.
 func TestJoinedWriteClearsSetIDByItsOwnGroups(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, strict, cluster.NewestLevel)
+		e := newStreamEnv(t, strict)
 		_, err := e.Setattr(req(), e.file, vfs.SetAttr{Mask: cluster.SetMode | cluster.SetGID, Mode: 0o2666, GID: 9}, false)
 		e.wantErrno(err, cluster.OK)
 		for i, gid := range []uint32{9, 9, 8} {
@@ -264,7 +249,7 @@ func TestJoinedWriteClearsSetIDByItsOwnGroups(t *testing.T) {
 // TestFenceRefusesOnlyItsWrite fences the range of one of three joined writes under a layout.
 func TestFenceRefusesOnlyItsWrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, strict, cluster.NewestLevel)
+		e := newStreamEnv(t, strict)
 		e.wantErrno(e.PutState(req(), e.file, vfs.State{Client: 1, Access: volume.ShareWrite}), cluster.OK)
 		layout, err := e.GrantLayout(req(), e.file, 1)
 		e.wantErrno(err, cluster.OK)
@@ -282,7 +267,7 @@ func TestFenceRefusesOnlyItsWrite(t *testing.T) {
 // TestQuotaRefusesOnlyWhatDoesNotFit lowers a quota while three joined writes are being stored.
 func TestQuotaRefusesOnlyWhatDoesNotFit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, strict, cluster.NewestLevel)
+		e := newStreamEnv(t, strict)
 		e.sendStream(4, mebibyte)
 		e.limitVolume(7 * mebibyte / 2)
 		e.running.Wait()
@@ -299,7 +284,7 @@ func TestQuotaRefusesOnlyWhatDoesNotFit(t *testing.T) {
 func TestCancelledWriteTakesNoEffect(t *testing.T) {
 	for cancelled := 1; cancelled <= 2; cancelled++ {
 		bubble.Run(t, fmt.Sprint("write ", cancelled), func(t *testing.T) {
-			e := newStreamEnv(t, strict, cluster.NewestLevel)
+			e := newStreamEnv(t, strict)
 			ctx, cancel := context.WithCancel(t.Context())
 			for i := range 3 {
 				r := e.request(t.Context(), vfs.Cred{})
@@ -344,7 +329,7 @@ func TestJoinedWritesSurviveFaults(t *testing.T) {
 		},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
-			e := newStreamEnv(t, strict, cluster.NewestLevel)
+			e := newStreamEnv(t, strict)
 			inject(e)
 			e.sendStream(3, mebibyte)
 			e.finish()
@@ -355,7 +340,7 @@ func TestJoinedWritesSurviveFaults(t *testing.T) {
 // TestFencedBatchFails fences the front-end while writes wait. None of them may use a later session.
 func TestFencedBatchFails(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, strict, cluster.NewestLevel)
+		e := newStreamEnv(t, strict)
 		e.sendStream(3, mebibyte)
 		successor := open(t, e.group, e.blobs, nil)
 		successor.create("g") // its session fences the earlier one of the node
@@ -366,7 +351,7 @@ func TestFencedBatchFails(t *testing.T) {
 // replayOverLaterWrite joins writes, overwrites them from another client, and repeats them at another node.
 // It reports whether the later bytes have survived. announced says whether that node expects replays.
 func replayOverLaterWrite(t *testing.T, announced bool) (survived bool) {
-	e := newStreamEnv(t, strict, cluster.NewestLevel)
+	e := newStreamEnv(t, strict)
 	e.sendStream(4, mebibyte)
 	e.finish()
 	later := fill('z', 4*mebibyte)
@@ -408,7 +393,7 @@ func TestJoinedWritesExecuteOnce(t *testing.T) {
 // TestJoinedWritesShareTransition checks that each write of a batch reports the attributes around their commit.
 func TestJoinedWritesShareTransition(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		e := newStreamEnv(t, relaxed, cluster.NewestLevel)
+		e := newStreamEnv(t, relaxed)
 		for i := range uint64(3) {
 			r := e.request(t.Context(), vfs.Cred{})
 			r.TrackTransition()
@@ -438,7 +423,7 @@ func TestJoinedWritesOfAnyShape(t *testing.T) {
 		}
 		ranges = rapid.Permutation(ranges).Draw(rt, "order")
 		bubble.Test(t, func(t *testing.T) {
-			e := newStreamEnv(t, class, cluster.NewestLevel)
+			e := newStreamEnv(t, class)
 			for _, r := range ranges {
 				e.send(r.Off, int(r.Len))
 			}

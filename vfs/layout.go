@@ -26,9 +26,6 @@ func (s *System) GrantLayout(r *Request, f File, client uint64) (WriteLayout, er
 	if !f.Live() {
 		return WriteLayout{}, cluster.EROFS
 	}
-	if s.cfg.Level() < cluster.Level5 {
-		return WriteLayout{}, cluster.ENOTSUP
-	}
 	m, _, err := s.regularMount(r, f)
 	if err != nil {
 		return WriteLayout{}, err

@@ -109,11 +109,6 @@ func TestReserveTakesCapacity(t *testing.T) {
 	}
 }
 
-func TestReserveNeedsLevel4(t *testing.T) {
-	e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return cluster.Level3 } })
-	e.wantErrno(e.Reserve(req(), e.create("f"), 0, 1), cluster.ENOTSUP)
-}
-
 func TestStatfsSoftLimit(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	f := e.create("f")

@@ -73,7 +73,7 @@ func (s *System) Allocate(r *Request, f File, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	kill := s.cfg.killFor(&r.cred, &a)
+	kill := killFor(&r.cred, &a)
 	if n > 0 && off+n <= a.Size && kill.apply(a.Mode) != a.Mode {
 		// Only the set-id bits change. A punch beyond the maximum file size has just that
 		// effect.
@@ -112,13 +112,13 @@ func (s *System) Deallocate(r *Request, f File, off, n uint64) error {
 		return err
 	}
 	defer m.steps.end(f.Ino)
-	return c.punch(volume.Punch{Ino: f.Ino, Off: off, Len: n}, s.cfg.killFor(&r.cred, &a))
+	return c.punch(volume.Punch{Ino: f.Ino, Off: off, Len: n}, killFor(&r.cred, &a))
 }
 
 // punch repeats a bounded Punch until the whole range is done.
 func (c *call) punch(p volume.Punch, kill setIDKill) error {
 	p.KillPriv, p.KillSetGID = kill.priv(), kill.setGID()
-	p.CountReserved = c.m.cfg.Level() >= cluster.Level5
+	p.CountReserved = true
 	for {
 		res, err := c.step(p)
 		if err != nil || !res.More {
@@ -155,9 +155,6 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if src.Volume != dst.Volume || src.Control() {
 		return cluster.EXDEV
 	}
-	if !src.Live() && s.cfg.Level() < cluster.Level5 {
-		return cluster.ENOTSUP
-	}
 	c, err := s.begin(r, dst)
 	if err != nil {
 		return err
@@ -174,7 +171,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 	if err != nil {
 		return err
 	}
-	kill := s.cfg.killFor(&r.cred, &target)
+	kill := killFor(&r.cred, &target)
 	if n == 0 {
 		a, err := m.inodes.get(r, src)
 		if err != nil {
@@ -206,7 +203,7 @@ func (s *System) Clone(r *Request, src File, srcOff uint64, dst File, dstOff, n 
 		res, err := c.step(volume.Clone{
 			Snapshot: src.Snapshot, Src: src.Ino, Dst: dst.Ino, SrcOff: srcOff + base, DstOff: dstOff + base, Len: n - base,
 			KillPriv: kill.priv(), KillSetGID: kill.setGID(), Base: base,
-			OverQuota: base > 0 && overwrites && s.cfg.Level() >= cluster.Level6,
+			OverQuota: base > 0 && overwrites,
 		})
 		if err != nil || !res.More {
 			return err

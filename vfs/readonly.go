@@ -1,9 +1,6 @@
 package vfs
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
-)
+import "github.com/hawserfs/hawser/cluster/fsm/volume"
 
 // An ImmutableFS is an FS with files that nobody can change, whatever their permissions.
 type ImmutableFS interface {
@@ -20,12 +17,8 @@ func (s *System) Immutable(f File, a *Attr) bool {
 	if f.IsControlDir() {
 		return false
 	}
-	return !f.Live() || m != nil && s.cfg.level6Rules() && (m.sealed.underSeal(a) || m.mirror.mirrored())
+	return !f.Live() || m != nil && (m.sealed.underSeal(a) || m.mirror.mirrored())
 }
-
-// level6Rules reports whether all nodes show the attributes of feature level 6. Before that,
-// a failover would take a client back to the old ones.
-func (c *Config) level6Rules() bool { return c.Level() >= cluster.Level6 }
 
 // showImmutable makes the attributes of a live file, as show has prepared them, differ between
 // the times when it is immutable and those when it is not. Unsealing and promotion change no

@@ -91,9 +91,6 @@ func (c *call) resume(kind fsm.Kind) (res volume.AttrResult, done bool, err erro
 // the command had no effect because this front-end was fenced. It does not retry, because the client
 // may have made newer changes through another node.
 func (c *call) propose(b fsm.Body) ([]byte, error) {
-	if volume.HasByteNames(b.Kind()) && c.m.cfg.Level() < cluster.Level2 {
-		return nil, cluster.EINVAL // RFC 8881 §14.5
-	}
 	if err := c.refusal(b); err != nil {
 		return nil, err
 	}

@@ -17,9 +17,6 @@ type ReserveFS interface {
 
 // Reserve implements ReserveFS.
 func (s *System) Reserve(r *Request, f File, off, n uint64) error {
-	if s.cfg.Level() < cluster.Level4 {
-		return cluster.ENOTSUP
-	}
 	c, err := s.begin(r, f)
 	if err != nil {
 		return err
@@ -51,7 +48,7 @@ func (s *System) Reserve(r *Request, f File, off, n uint64) error {
 	if total, _, avail := s.space.available(m.ID, a.Class); total > 0 {
 		p.Capacity = own + volume.Footprint(a.Class, min(avail, volume.MaxReserved))
 	}
-	return c.punch(p, s.cfg.killFor(&r.cred, &a))
+	return c.punch(p, killFor(&r.cred, &a))
 }
 
 // A spaceLedger subtracts the reservations of all volumes from the free space. It caches their

@@ -17,7 +17,7 @@ const retireTimeout = 2 * time.Second
 // The watchers must know every open of this front-end.
 func (s *System) Retire(ctx context.Context) error {
 	defer context.AfterFunc(ctx, s.Abort)()
-	if s.cfg.Level() < cluster.Level10 || s.flush(ctx) != nil {
+	if s.flush(ctx) != nil {
 		return s.Shutdown(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, retireTimeout)

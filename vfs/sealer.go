@@ -76,7 +76,7 @@ func (x *sealer) advance(ctx context.Context) error {
 				continue
 			}
 			x.recallAhead(s)
-			cmd = volume.AdvanceSeal{ID: s.ID, FollowSizes: x.cfg.Level() >= volume.FeatureSealSizes.Level}
+			cmd = volume.AdvanceSeal{ID: s.ID, FollowSizes: true}
 		case volume.SealFlushing:
 			cmd = x.flushStep(s, confirmed)
 		case volume.Unsealing:

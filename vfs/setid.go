@@ -1,9 +1,6 @@
 package vfs
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
-)
+import "github.com/hawserfs/hawser/cluster/fsm/volume"
 
 // A setIDKill says which set-id bits a change to a file's content clears.
 // Each value clears at least what the smaller ones do.
@@ -25,15 +22,12 @@ func (k setIDKill) apply(mode uint32) uint32 { return volume.ClearSetID(mode, k.
 
 // killFor returns what a change by cred clears in the file with attributes a.
 // Membership is decided here, so that writes need not carry the user's groups.
-func (c *Config) killFor(cred *Cred, a *Attr) setIDKill {
+func killFor(cred *Cred, a *Attr) setIDKill {
 	switch {
 	case cred.Root():
 		return killNone
-	case !cred.InGroup(a.GID) && c.level2Rules():
+	case !cred.InGroup(a.GID):
 		return killSetGID
 	}
 	return killPriv
 }
-
-// level2Rules reports whether commands may select the permission rules of feature level 2.
-func (c *Config) level2Rules() bool { return c.Level() >= cluster.Level2 }

@@ -2,7 +2,6 @@ package vfs_test
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -10,21 +9,18 @@ import (
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
-// atEachLevel runs fn in both classes at both feature levels.
-func atEachLevel(t *testing.T, fn func(*env, cluster.Level)) {
-	for _, level := range []cluster.Level{cluster.Level1, cluster.Level2} {
-		for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
-			t.Run(fmt.Sprint(name, "/level ", level), func(t *testing.T) {
-				fn(newEnv(t, class, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } }), level)
-			})
-		}
+// inEachClass runs fn in both classes.
+func inEachClass(t *testing.T, fn func(*env)) {
+	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
+		t.Run(name, func(t *testing.T) {
+			fn(newEnv(t, class, nil))
+		})
 	}
 }
 
-// A user outside the group clears set-user-id at any level. A set-group-id bit without
-// group execute permission stays at level 1, whose nodes know no command to clear it.
-func TestSetIDByLevel(t *testing.T) {
-	atEachLevel(t, func(e *env, level cluster.Level) {
+// A user outside the group clears set-user-id, and set-group-id even without group execute permission.
+func TestStrangerClearsSetID(t *testing.T) {
+	inEachClass(t, func(e *env) {
 		for _, op := range []string{"write", "allocate", "punch", "clone", "truncate", "open"} {
 			args := vfs.CreateArgs{Type: cluster.TypeRegular, Attr: vfs.SetAttr{Mask: cluster.SetMode | cluster.SetSize, Mode: 0o6666, Size: 9}}
 			made, err := e.Create(req(), e.root(), op, args)
@@ -47,7 +43,7 @@ func TestSetIDByLevel(t *testing.T) {
 			case "open":
 				_, err = e.Create(r, e.root(), op, args)
 			}
-			want := map[cluster.Level]uint32{cluster.Level1: 0o2666, cluster.Level2: 0o666}[level]
+			const want = 0o666
 			if a, _ := e.view().Inode(f.Ino); err != nil || a.Mode != want {
 				e.Errorf("%s: got mode %o, %v; want %o", op, a.Mode, err, want)
 			}
@@ -56,7 +52,7 @@ func TestSetIDByLevel(t *testing.T) {
 }
 
 func TestExclusiveCreateOnlyRepeatsForItsCreator(t *testing.T) {
-	atEachLevel(t, func(e *env, _ cluster.Level) {
+	inEachClass(t, func(e *env) {
 		args := vfs.CreateArgs{
 			Type: cluster.TypeRegular, How: vfs.Exclusive, Verifier: 42,
 			Attr: vfs.SetAttr{Mask: cluster.SetUID, UID: vfstest.Alice.UID},

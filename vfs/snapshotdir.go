@@ -18,9 +18,6 @@ type snapshotDir struct {
 // find answers a lookup of SnapshotDir that found no real entry. Clients look a name up
 // before they create it, so it stays free in directories that no snapshot has contained.
 func (d snapshotDir) find(r *Request) (File, Attr, error) {
-	if d.cfg.Level() < cluster.Level5 { // older nodes reject the handles
-		return File{}, Attr{}, cluster.ENOENT
-	}
 	a, err := d.attr(r)
 	if err != nil {
 		return File{}, Attr{}, err

@@ -28,7 +28,7 @@ type State struct {
 	Owner        []byte    // the open- or lock-owner, at most 1024 bytes
 	Digest       LockOwner // for StateLock, the Owner of its Locks
 	// For StateOpen, Seq is the seqid of the stateid, or 0 if that is not recorded, and Request
-	// identifies the request that issued it. They need cluster.Level6.
+	// identifies the request that issued it.
 	Seq, Request uint32
 }
 

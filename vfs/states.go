@@ -52,8 +52,7 @@ func (s *System) PutState(r *Request, f File, st State) error {
 	}
 	c.m.drops.remove(f.Ino, st.Other)
 	c.m.drops.beforeShare(r, &st)
-	put := volume.PutState{Ino: f.Ino, State: *storedState(&st)}
-	_, err = c.propose(volume.PutListedState{PutState: put, Listed: s.cfg.listsChanges()})
+	_, err = c.propose(volume.PutState{Ino: f.Ino, State: *storedState(&st)})
 	return err
 }
 

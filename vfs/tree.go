@@ -72,7 +72,7 @@ func (ns *namespace) lookup(r *Request, dir File, name string) (File, Attr, erro
 		if !ok && name == SnapshotDir {
 			return snapshotDir{ns.inodes, dir}.find(r)
 		}
-		if !ok && ns.cfg.offersControl(r, name) {
+		if !ok && r.offersControl(name) {
 			a, err := ns.inodes.shown(r, dir.At(firstControl))
 			return dir.At(firstControl), a, err
 		}

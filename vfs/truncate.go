@@ -26,7 +26,7 @@ func (c *call) truncate(f File, cmd volume.SetAttr) (Attr, error) {
 		}
 		cmd.ReportBefore, cmd.CheckCtime = false, false // the steps change the ctime
 		tail := volume.Punch{Ino: f.Ino, Off: cmd.Attr.Size, Len: cluster.MaxFileSize - cmd.Attr.Size}
-		if err := c.punch(tail, c.m.cfg.killFor(&cred, &a)); err != nil {
+		if err := c.punch(tail, killFor(&cred, &a)); err != nil {
 			return Attr{}, err
 		}
 	}
@@ -65,7 +65,7 @@ func (c *call) shrink(f File, cmd *volume.SetAttr) error {
 	if cmd.Check(&a) != cluster.OK || set.Size >= a.Size {
 		return nil // the state machine decides, and stores the result for a retry
 	}
-	kill := m.cfg.killFor(&cmd.Cred, &a)
+	kill := killFor(&cmd.Cred, &a)
 	cmd.Cred, cmd.ReportBefore = Cred{}, false
 	return c.punch(volume.Punch{Ino: f.Ino, Off: set.Size, Len: a.Size - set.Size}, kill)
 }
@@ -86,10 +86,8 @@ func (rep *replica) fragmented(ino Ino, off, end uint64) bool {
 
 // countRecords returns how many extents and reservations overlap [off, end) of a file. It
 // stops counting above volume.MaxPunch.
-func (rep *replica) countRecords(ino Ino, off, end uint64) (n int) {
-	if rep.cfg.Level() >= cluster.Level5 {
-		n = rep.View.CountReservations(ino, off, end, volume.MaxPunch)
-	}
+func (rep *replica) countRecords(ino Ino, off, end uint64) int {
+	n := rep.View.CountReservations(ino, off, end, volume.MaxPunch)
 	rep.View.Extents(ino, off, end, func(*volume.Extent) bool {
 		n++
 		return n <= volume.MaxPunch

@@ -73,23 +73,21 @@ func TestTruncateDuringChown(t *testing.T) {
 
 func TestTruncateReleasesReservationsInSteps(t *testing.T) {
 	testtier.FullOnly(t)
-	for level, want := range map[cluster.Level]int32{cluster.Level4: 0, cluster.Level5: 2} {
-		e := newEnv(t, strict, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
-		f := e.create("f")
-		var punches atomic.Int32
-		e.group.faults(func(cmd []byte) fault {
-			if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindPunch {
-				punches.Add(1)
-			}
-			return none
-		})
-		for i := range uint64(volume.MaxPunch + 100) {
-			e.wantErrno(e.Reserve(req(), f, 2*i, 1), cluster.OK)
+	e := newEnv(t, strict, nil)
+	f := e.create("f")
+	var punches atomic.Int32
+	e.group.faults(func(cmd []byte) fault {
+		if env, _, _ := fsm.ParseCommand(cmd); env.Kind == volume.KindPunch {
+			punches.Add(1)
 		}
-		punches.Store(0)
-		_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, false)
-		if left := e.view().Reserved(cluster.AnyDisk); err != nil || left != 0 || punches.Load() != want {
-			t.Errorf("level %d: got %v and %d bytes reserved after %d steps, want none after %d", level, err, left, punches.Load(), want)
-		}
+		return none
+	})
+	for i := range uint64(volume.MaxPunch + 100) {
+		e.wantErrno(e.Reserve(req(), f, 2*i, 1), cluster.OK)
+	}
+	punches.Store(0)
+	_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, false)
+	if left := e.view().Reserved(cluster.AnyDisk); err != nil || left != 0 || punches.Load() != 2 {
+		t.Errorf("got %v and %d bytes reserved after %d steps, want none after 2", err, left, punches.Load())
 	}
 }

@@ -90,8 +90,8 @@ func (c *call) write(f File, off uint64, p []byte) error {
 	}
 	m.recentWrites.noteWriter(r, &a, off)
 	terms := writeTerms{
-		ino: a.Ino, session: session, client: c.origin.Session, user: r.user(), kill: m.cfg.killFor(&r.cred, &a),
-		layout: r.layout, reserved: reserved, tracked: m.cfg.atomicOptions(r).track,
+		ino: a.Ino, session: session, client: c.origin.Session, user: r.user(), kill: killFor(&r.cred, &a),
+		layout: r.layout, reserved: reserved, tracked: r.atomic.track,
 	}
 	return m.joiner.write(&write{call: *c, terms: terms, class: a.Class, off: off, data: p})
 }

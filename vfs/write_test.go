@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs"
@@ -55,29 +53,6 @@ func TestRecoveryChangesVerifier(t *testing.T) {
 	after := e.write(f, 0, []byte("a"), vfs.Unstable)
 	if before == after || (before|after)>>32 != 0 {
 		t.Errorf("the verifier is %x before the recovery, and %x after it", before, after)
-	}
-}
-
-// TestWritesAreListedDuringUpgrade checks that a node of release 0.6 can still commit the other parts of a file
-// that it has buffered. It could not if this node's commit were unlisted.
-func TestWritesAreListedDuringUpgrade(t *testing.T) {
-	for level, listed := range map[cluster.Level]bool{cluster.Level9: true, cluster.Level10: false} {
-		e := newEnv(t, relaxed, func(c *vfs.Config) { c.Level = func() cluster.Level { return level } })
-		f := e.create("f")
-		old, err := fsm.DecodeOpenWriter(e.group.do(t, &fsm.OpenWriter{Node: "old", Nonce: 1}))
-		e.wantErrno(err, cluster.OK)
-		seen := e.group.Applied()
-		e.write(f, 0, []byte("new"), vfs.Unstable)
-		flush := func(lane uint16, off uint64) error {
-			cmd := volume.CommitExtents{Ino: f.Ino, Seen: seen, Extents: []volume.NewExtent{{Off: off, Len: 3, Bytes: []byte("old")}}}
-			_, result := e.group.apply(fsm.AppendCommand(nil, fsm.Envelope{Writer: old, Lane: lane, Seq: 1, Time: now()}, cmd))
-			_, err := fsm.SplitResult(result)
-			return err
-		}
-		e.wantErrno(flush(0, 0), cluster.ECONFLICT)
-		if err := flush(1, 3); (err == nil) != listed {
-			t.Errorf("level %d: the flush of other bytes returns %v", level, err)
-		}
 	}
 }
 

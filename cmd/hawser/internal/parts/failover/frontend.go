@@ -124,7 +124,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 
 func (f *FrontEnd) openFS() (err error) {
 	c := f.cfg.FS
-	c.Key, c.Node, c.Level = vfs.HandleKey(f.cluster.Key), f.cfg.Self, f.cfg.Member.Level
+	c.Key, c.Node = vfs.HandleKey(f.cluster.Key), f.cfg.Self
 	c.FrontEnd, c.Now, c.Nonce = f, f.cfg.Member.Now, nonce
 	f.fs, err = vfs.New(c)
 	if err != nil {

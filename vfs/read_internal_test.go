@@ -12,7 +12,7 @@ import (
 // last read alive.
 func TestResetReadingRetainsNothing(t *testing.T) {
 	load := func(context.Context, []byte, uint32) error { return nil }
-	parts := blobcache.New(1<<20).Acquire(nil, blobcache.Key{}, 1, 0, 1, false, load, func(run func()) { run() })
+	parts := blobcache.New(1<<20, nil).Acquire(nil, blobcache.Key{}, 1, 0, 1, false, load, func(run func()) { run() })
 	segs, bufs := []segment{{bytes: []byte{1}}}, [][]byte{{3}}
 	rd := &reading{segs: segs, parts: parts, bufs: bufs, holes: []Hole{{1, 2}}}
 	rd.reset()

@@ -113,8 +113,8 @@ func TestWaitingReadsHoldNoMemory(t *testing.T) {
 		e, store := heldEnv(t, nil)
 		f, data := e.randomFile("f", reads<<20, 1<<20)
 		crowd, refused := e.flood(1, f, data, 1<<20)
-		if _, frames, _ := e.Cache().Stats(); frames != admitted || store.bytes != admitted<<20 {
-			t.Errorf("%d frames are loading %d bytes, want %d of 1 MiB", frames, store.bytes, admitted)
+		if u, _ := e.Cache().Usage(); u.Misses != admitted || store.bytes != admitted<<20 {
+			t.Errorf("%d frames are loading %d bytes, want %d of 1 MiB", u.Misses, store.bytes, admitted)
 		}
 		time.Sleep(ioqueue.MaxWait + time.Second)
 		close(store.pass)

@@ -15,8 +15,6 @@ import (
 const (
 	// Block is the unit in which parts of a blob are loaded and kept, in bytes.
 	Block = 4 << 10
-	// Chunk is a multiple of Block that divides Frame, in bytes.
-	Chunk = 64 << 10
 	// Frame is the most that is loaded at once, in bytes.
 	Frame = 1 << 20
 
@@ -58,11 +56,8 @@ type shard struct {
 	_                        [24]byte // fills the CPU cache line
 }
 
-// New returns a cache of limit bytes.
-func New(limit int64) *Cache { return NewTiered(limit, nil) }
-
-// NewTiered returns a cache of limit bytes above lower, which may be nil.
-func NewTiered(limit int64, lower Tier) *Cache {
+// New returns a cache of limit bytes above lower, which may be nil.
+func New(limit int64, lower Tier) *Cache {
 	n := min(max(limit/shardSize, 1), shards)
 	c := &Cache{shards: make([]shard, n), limit: new(atomic.Int64), lower: lower}
 	c.memory = &Cache{shards: c.shards, limit: c.limit}
@@ -93,12 +88,6 @@ func (c *Cache) Resize(limit int64) {
 		s.index.Trim()
 		s.mu.Unlock()
 	}
-}
-
-// Stats returns how many parts were found and not found in memory, and the bytes kept.
-func (c *Cache) Stats() (hits, misses uint64, bytes int64) {
-	u, _ := c.Usage()
-	return u.Hits, u.Misses, u.Bytes
 }
 
 func (c *Cache) shard(k Key, off uint32) *shard {

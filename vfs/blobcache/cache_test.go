@@ -53,7 +53,7 @@ func TestReads(t *testing.T) {
 		want[i] = content(Key{Group: 1, Blob: cluster.BlobID(i + 1)})
 	}
 	for _, limit := range []int64{0, 4 << 20, 64 << 20} {
-		c := New(limit)
+		c := New(limit, nil)
 		var wg sync.WaitGroup
 		for w := range 4 {
 			wg.Go(func() {
@@ -75,15 +75,15 @@ func TestReads(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if _, _, used := c.Stats(); used > limit {
-			t.Errorf("%d bytes kept of %d", used, limit)
+		if u, _ := c.Usage(); u.Bytes > limit {
+			t.Errorf("%d bytes kept of %d", u.Bytes, limit)
 		}
 	}
 }
 
 // TestOneLoad: readers of the same bytes share one load, and an error is not kept.
 func TestOneLoad(t *testing.T) {
-	c := New(16 << 20)
+	c := New(16<<20, nil)
 	k := Key{1, 9}
 	var loads atomic.Int32
 	gate := make(chan struct{})
@@ -120,7 +120,7 @@ func TestOneLoad(t *testing.T) {
 // TestLoadPanics recovers from a panic in a load, as the RPC server does. A reader that waits for the
 // frame must get an error, and the next one must load the frame again.
 func TestLoadPanics(t *testing.T) {
-	c, k := New(4<<20), Key{Group: 1, Blob: 1}
+	c, k := New(4<<20, nil), Key{Group: 1, Blob: 1}
 	var fill func()
 	broken := func(context.Context, []byte, uint32) error { panic("a bug") }
 	waiting := c.Acquire(nil, k, size, 0, Block, false, broken, func(f func()) { fill = f })[0]
@@ -145,7 +145,7 @@ func TestLoadPanics(t *testing.T) {
 // The frames of blobs that were made one after the other, as those of a large
 // file are, spread over all shards: else the cache holds less than its limit.
 func TestShardsAreEven(t *testing.T) {
-	c := New(shards * shardSize)
+	c := New(shards*shardSize, nil)
 	for _, frames := range []uint32{1, 4} {
 		const mean = 64
 		count := map[*shard]int{}
@@ -167,7 +167,7 @@ func TestShardsAreEven(t *testing.T) {
 
 // TestResize shrinks a cache that is full of pinned frames, and enlarges it again.
 func TestResize(t *testing.T) {
-	c := New(8 << 20)
+	c := New(8<<20, nil)
 	pin := func(blobs cluster.BlobID) Usage {
 		for blob := range blobs {
 			if err := c.Warm(t.Context(), Key{Group: 1, Blob: blob}, 0, Frame, time.Now().Add(time.Hour), func(context.Context, []byte, uint32) error { return nil }); err != nil {

@@ -52,7 +52,7 @@ func TestShuffledEpochs(t *testing.T) {
 		"packed":     {files: 1000, perBlob: 8, fileSize: 110_000},
 		"in pieces":  {files: 256, perBlob: 1, fileSize: 512 << 10},
 	} {
-		c := New(int64(d.files) * int64(d.fileSize) / 2)
+		c := New(int64(d.files)*int64(d.fileSize)/2, nil)
 		d.epoch(c, 1)
 		for epoch := 2; epoch <= 6; epoch++ {
 			got := d.epoch(c, epoch)
@@ -65,7 +65,7 @@ func TestShuffledEpochs(t *testing.T) {
 
 func TestMuchLargerDataset(t *testing.T) {
 	for _, times := range []int{5, 10} {
-		c := New(300 * 32 << 10)
+		c := New(300*32<<10, nil)
 		d := dataset{files: 300 * times, perBlob: 1, fileSize: 32 << 10}
 		d.epoch(c, 1)
 		for epoch := 2; epoch <= 4; epoch++ {
@@ -77,7 +77,7 @@ func TestMuchLargerDataset(t *testing.T) {
 }
 
 func TestScanKeepsHotSet(t *testing.T) {
-	c := New(500 * 32 << 10)
+	c := New(500*32<<10, nil)
 	hot := dataset{group: 1, files: 400, perBlob: 1, fileSize: 32 << 10}
 	hot.epoch(c, 1)
 	hot.epoch(c, 2)
@@ -92,7 +92,7 @@ func TestAdaptsToNewDataset(t *testing.T) {
 		oldEpochs, files, byEpoch int
 		want                      float64
 	}{{1, 1000, 2, 0.45}, {4, 1000, 3, 0.45}, {4, 400, 4, 1}, {4, 50, 4, 1}} {
-		c := New(500 * 32 << 10)
+		c := New(500*32<<10, nil)
 		d := dataset{group: 1, files: 1000, perBlob: 1, fileSize: 32 << 10}
 		for epoch := range tc.oldEpochs {
 			d.epoch(c, epoch)
@@ -109,7 +109,7 @@ func TestAdaptsToNewDataset(t *testing.T) {
 }
 
 func TestPrefetchSurvivesUntilRead(t *testing.T) {
-	c := New(500 * 32 << 10)
+	c := New(500*32<<10, nil)
 	d := dataset{group: 1, files: 1000, perBlob: 1, fileSize: 32 << 10}
 	d.epoch(c, 1)
 	d.epoch(c, 2)
@@ -126,7 +126,7 @@ func TestPrefetchSurvivesUntilRead(t *testing.T) {
 }
 
 func TestPinInMemory(t *testing.T) {
-	c := New(10 * Block)
+	c := New(10*Block, nil)
 	k := Key{9, 1}
 	if err := c.Warm(t.Context(), k, 0, Block, time.Now().Add(1000*time.Hour), noLoad); err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestHeapStaysWithinLimit(t *testing.T) {
 	}
 	const limit = 16 << 20
 	before := heap()
-	c := New(limit)
+	c := New(limit, nil)
 	dataset{files: 17_500, perBlob: 1, fileSize: 100}.epoch(c, 1)
 	got := heap() - before
 	if t.Logf("%d bytes", got); got > limit {
@@ -166,19 +166,19 @@ func TestHeapStaysWithinLimit(t *testing.T) {
 }
 
 func TestLookup(t *testing.T) {
-	c, k := New(16<<20), Key{1, 1}
+	c, k := New(16<<20, nil), Key{1, 1}
 	c.Prefetch(k, size, Frame-1, 2, false, noLoad, inline)
 	if parts, ok := c.Lookup(nil, k, Frame-Block, 2*Block+1); ok || len(parts) > 0 {
 		t.Error("found more than the two blocks that were loaded")
 	}
 	parts, ok := c.Lookup(nil, k, Frame-Block, 2*Block)
-	if hits, misses, _ := c.Stats(); !ok || len(parts) != 2 || hits != 2 || misses != 0 {
-		t.Errorf("got %d parts, %d hits, %d misses, want 2, 2, 0", len(parts), hits, misses)
+	if u, _ := c.Usage(); !ok || len(parts) != 2 || u.Hits != 2 || u.Misses != 0 {
+		t.Errorf("got %d parts, %d hits, %d misses, want 2, 2, 0", len(parts), u.Hits, u.Misses)
 	}
 }
 
 func BenchmarkHit(b *testing.B) {
-	c, k := New(512<<20), Key{1, 1}
+	c, k := New(512<<20, nil), Key{1, 1}
 	parts := c.Acquire(nil, k, size, 0, Block, false, noLoad, inline)
 	b.ReportAllocs()
 	for b.Loop() {

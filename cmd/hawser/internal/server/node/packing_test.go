@@ -84,8 +84,8 @@ func TestPacking(t *testing.T) {
 	n = start(t, c)
 	n.serving()
 	read()
-	_, misses, _ := n.front.FS().Cache().Stats()
-	t.Logf("%d files were read with %d loads", files, misses)
+	memory, _ := n.front.FS().Cache().Usage()
+	t.Logf("%d files were read with %d loads", files, memory.Misses)
 	n.stop()
 	if sum, f := offlineCheck(t, true, c); sum.Problems > 0 {
 		t.Errorf("%+v", f)

@@ -55,8 +55,8 @@ func TestReadAheadClass(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, _, cached := n.front.FS().Cache().Stats(); cached < size {
-			t.Errorf("%d bytes are cached after OPEN, want at least %d", cached, size)
+		if u, _ := n.front.FS().Cache().Usage(); u.Bytes < size {
+			t.Errorf("%d bytes are cached after OPEN, want at least %d", u.Bytes, size)
 		}
 		if err := f.Close(within(t)); err != nil {
 			t.Error(err)

@@ -23,7 +23,7 @@ var (
 // A Reserver keeps the reservations of a volume's moves at their targets; see blob.Reservation.
 type Reserver interface {
 	// Reserve obtains or renews a slot, and room for the bytes that m has yet to copy. ENOSPC means
-	// that they do not fit, and ENOTSUP that the target's node knows no reservations.
+	// that they do not fit.
 	Reserve(ctx context.Context, m *Move, bytes uint64) (granted bool, err error)
 	// Release ends the reservation of m.
 	Release(ctx context.Context, m *Move) error
@@ -89,10 +89,7 @@ func (r *Rooms) carry(ctx context.Context, m *mover, x Move, p *Progress) error 
 	defer r.track(x.Set.ID)()
 	need := p.diskBytes()
 	need -= min(need, m.alreadyCopied(ctx, &x))
-	switch err := r.await(ctx, &x, need); {
-	case errors.Is(err, cluster.ENOTSUP):
-		return r.move(ctx, m, x, p)
-	case err != nil:
+	if err := r.await(ctx, &x, need); err != nil {
 		return err
 	}
 	defer r.release(ctx, &x)

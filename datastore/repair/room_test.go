@@ -75,7 +75,6 @@ func TestMoveUnderReservation(t *testing.T) {
 		"no room":          {answers: []error{cluster.ENOSPC}, want: ErrNoRoom, epoch: 1},
 		"no slot":          {answers: []error{ErrBusy}, want: ErrBusy, epoch: 1},
 		"a slot frees":     {answers: []error{ErrBusy, ErrBusy, nil}, epoch: 3, releases: 1, leftovers: moved},
-		"an older node":    {answers: []error{cluster.ENOTSUP}, epoch: 3, leftovers: moved},
 		"replies are lost": {answers: []error{nil, cluster.EAGAIN}, epoch: 3, releases: 1, leftovers: moved},
 		"displaced":        {answers: []error{nil, nil, ErrBusy}, want: ErrBusy, epoch: 2, releases: 1, leftovers: []string{"3 false"}},
 	} {

@@ -42,6 +42,10 @@ type nodeLoad struct {
 	moves int  // that it receives
 	up    bool // one of its disks is up
 	takes bool // one of its disks is up and eligible
+
+	// joining has the bytes of the waiting sets whose vacantNode it is, by disk class. leaving has the bytes
+	// of its lost disks that go to such a node.
+	joining, leaving [cluster.DiskClasses]uint64
 }
 
 // fill returns the fraction of the store that is taken once it has more bytes, or 0 if that is unknown.
@@ -138,6 +142,11 @@ func newQueue(p *planner, needs []need) *queue {
 		}
 	}
 	for _, n := range firsts {
+		for _, bytes := range q.crossing(n) {
+			*bytes += q.batches[n.batchKey()].bytes
+		}
+	}
+	for _, n := range firsts {
 		b := q.batches[n.batchKey()]
 		q.promise(b, q.followed(n, b)...)
 	}
@@ -166,6 +175,18 @@ func (q *queue) waiting(n *need) *uint64 {
 		return &q.lacking[n.set.Disk]
 	}
 	return &q.other[n.set.Disk]
+}
+
+// crossing returns the counters of the nodes that n joins and leaves, if it has a vacantNode.
+func (q *queue) crossing(n *need) (counters []*uint64) {
+	vacant := q.vacantNode(n)
+	if vacant == nil {
+		return nil
+	}
+	if from := q.loads[n.from]; from != nil {
+		counters = append(counters, &from.node.leaving[n.set.Disk])
+	}
+	return append(counters, &vacant.joining[n.set.Disk])
 }
 
 // backlog returns the bytes that wait as n does.
@@ -220,6 +241,9 @@ func (q *queue) start(n *need, b *batch) (started bool, why string) {
 	size, l := n.set.diskBytes(), q.loads[to.ID]
 	l.free = minus(l.free, size)
 	*q.waiting(n) = minus(q.backlog(n), size)
+	for _, bytes := range q.crossing(n) {
+		*bytes -= size
+	}
 	b.bytes -= size
 	q.promise(b, to.ID)
 	q.used[to.ID]++

@@ -152,24 +152,66 @@ func (q *queue) purposeOf(n *need) purpose {
 // shortfall returns how many bytes are missing to finish all the work that a need is part of.
 func (q *queue) shortfall(n *need, p purpose) uint64 {
 	s, from := n.set, q.loads[n.from]
-	// If the set needs every node, a member can only be replaced within its node.
-	needsAllNodes := q.nodesUp(s.Disk)*max(1, int(s.Code.M)) == max(int(s.Copies), s.Code.Shards())
-	confined := needsAllNodes && (n.reason == Lost || n.reason == Drain) && from != nil && from.node.takes
+	// If the set needs every node, only one node can take the new member. That is usually the old member's node.
+	vacant := q.vacantNode(n)
+	only := vacant
+	if only == nil && q.needsAllNodes(s) && (n.reason == Lost || n.reason == Drain) && from != nil && from.node.takes {
+		only = from.node
+	}
 	space := q.spaceOf(s.Disk)
 	var work, room uint64 // of all volumes
 	for _, l := range q.loads {
 		switch {
-		case !suits(s.Disk, l.Store), confined && l.node != from.node:
+		case !suits(s.Disk, l.Store), only != nil && l.node != only:
 		case l.Lost && p != forRequest, l.Draining && n.reason == Drain:
 			work += l.stored
 		case l.Up && l.takes():
 			room += minus(l.free, l.floor(space.limit(p, l)))
 		}
 	}
-	if !confined {
+	switch {
+	case only == nil:
 		work = max(work, q.backlog(n))
+	case n.reason != Drain:
+		work = minus(work, only.leaving[s.Disk])
+	}
+	if vacant != nil {
+		work += vacant.joining[s.Disk]
 	}
 	return minus(work, room)
+}
+
+// needsAllNodes reports whether a set is spread properly only if it has members on every node that is up.
+func (q *queue) needsAllNodes(s *Set) bool {
+	return q.nodesUp(s.Disk)*max(1, int(s.Code.M)) == max(int(s.Copies), s.Code.Shards())
+}
+
+// vacantNode returns the only node that can add the copy which a set lacks, if the set has no member there.
+// Such a set is too narrow, or has lost one of two copies on a node. For any other need, vacantNode returns nil.
+func (q *queue) vacantNode(n *need) (vacant *nodeLoad) {
+	s, from := n.set, q.loads[n.from]
+	if !s.Code.IsZero() || !q.needsAllNodes(s) {
+		return nil
+	}
+	// The data of a node that is down competes for the space of all other nodes.
+	widens := n.reason == Widen && q.spaceOf(s.Disk).nodes == q.nodesUp(s.Disk)
+	replacesDisk := n.reason == Lost && from != nil && from.node.takes
+	if !widens && !replacesDisk {
+		return nil
+	}
+	pool := q.pool(s.Disk)
+	for i := range pool {
+		node := q.loads[pool[i].ID].node
+		onNode := func(id cluster.StoreID) bool { return q.loads[id] != nil && q.loads[id].node == node }
+		if !pool[i].Up || node == vacant || slices.ContainsFunc(s.Members, onNode) {
+			continue
+		}
+		if vacant != nil {
+			return nil
+		}
+		vacant = node
+	}
+	return vacant
 }
 
 // An allowance says which space one need may use.

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,33 +9,39 @@ import (
 )
 
 // A client is an NFS client with its applications. It never crashes. It stays with its
-// front-end, and moves to another only if that one is down and fenced.
+// front-end, and moves to another only if that one is down and fenced. Only the
+// retransmissions of a stream go to any node.
 type client struct {
-	w  *World
-	n  int
-	at *node
-	// A file that only this client writes, with relaxed consistency, and its expected content.
-	own      cluster.Ino
-	content  []byte
-	unstable []unstable // not known to be committed
-}
-
-type unstable struct {
-	off uint64
-	p   []byte
-	v   verifier
+	w   *World
+	n   int
+	at  *node
+	seq uint32 // of the last requests in its slots
+	// A file that only this client writes, and its expected content.
+	own     cluster.Ino
+	content []byte
 }
 
 // answer is a front-end's reply.
 type answer struct {
 	err error
-	v   verifier
 	ino cluster.Ino
 }
 
-// ask runs an operation on the front-end. It returns false if the front-end died before it
-// replied.
-func (c *client) ask(t *task, do func(t *task, fe *frontEnd, early func()) answer) (answer, bool) {
+// An operation is what a front-end does for a request. It may call early to reply with success at once.
+type operation func(t *task, fe *frontEnd, early func()) answer
+
+// ask runs an operation on the client's front-end. It returns false if the front-end died before
+// it replied.
+func (c *client) ask(t *task, do operation) (answer, bool) {
+	to := c.connect(t)
+	f, p := &future[answer]{task: t}, to.proc
+	c.send(to, do, f.resolve)
+	t.wait(0, func() bool { return f.set || !p.alive })
+	return f.val, f.set
+}
+
+// connect waits until the client's front-end is up or may be replaced, and returns its node.
+func (c *client) connect(t *task) *node {
 	for !c.at.up {
 		if c.at.fenced { // none of its commands can take effect now
 			for _, n := range c.w.nodes {
@@ -48,24 +53,26 @@ func (c *client) ask(t *task, do func(t *task, fe *frontEnd, early func()) answe
 		}
 		t.sleep(c.w.between(10*time.Millisecond, 300*time.Millisecond))
 	}
-	f := &future[answer]{task: t}
-	fe, p := c.at.fe, c.at.proc
+	return c.at
+}
+
+// send starts an operation on a node's front-end. reply gets the answer, unless the front-end dies.
+func (c *client) send(to *node, do operation, reply func(answer)) {
+	fe, p := to.fe, to.proc
 	c.w.after(c.w.between(20*time.Microsecond, 300*time.Microsecond), func() {
 		if !p.alive {
 			return
 		}
 		c.w.spawn(p, func(ft *task) {
-			early := func() { f.resolve(answer{}) }
+			early := func() { reply(answer{}) }
 			a := do(ft, fe, early)
 			c.w.after(c.w.between(20*time.Microsecond, 300*time.Microsecond), func() {
 				if p.alive {
-					f.resolve(a)
+					reply(a)
 				}
 			})
 		})
 	})
-	t.wait(0, func() bool { return f.set || !p.alive })
-	return f.val, f.set
 }
 
 // run issues random operations until the simulation winds down.
@@ -75,12 +82,12 @@ func (c *client) run(t *task) {
 	for !w.settling {
 		t.sleep(w.between(100*time.Microsecond, 10*time.Millisecond))
 		switch k := w.rng.IntN(100); {
-		case k < 42:
-			c.writeStrict(t)
+		case k < 54:
+			c.writeOnce(t)
 		case k < 62:
-			c.writeOwn(t)
-		case k < 70:
-			c.commitOwn(t)
+			c.streamOwn(t)
+		case k < 68:
+			c.streamShared(t)
 		case k < 86:
 			c.anyFile(t, func(t *task, fe *frontEnd, ino cluster.Ino) error { return fe.read(t, ino) })
 		case k < 89:
@@ -96,7 +103,6 @@ func (c *client) run(t *task) {
 			c.create(t)
 		}
 	}
-	c.commitOwn(t)
 	w.clientsDone++
 }
 
@@ -129,118 +135,22 @@ func (w *World) size() int {
 	return maxInline + 1 + w.rng.IntN(maxBlob-maxInline)
 }
 
-func (c *client) writeStrict(t *task) {
+// writeOnce writes to a shared file without an origin, and does not retransmit.
+func (c *client) writeOnce(t *task) {
 	w := c.w
 	ino, ok := w.sharedFile()
 	if !ok {
 		return
 	}
 	n := w.size()
-	op, off := w.nextOp(), uint64(w.rng.IntN(maxFile-n))
-	p := data(op, n)
+	call := w.newWrite(ino, uint64(w.rng.IntN(maxFile-n)), n)
 	a, ok := c.ask(t, func(t *task, fe *frontEnd, early func()) answer {
 		defer fe.use(ino)()
-		return answer{err: fe.writeThrough(t, fe.session(t), ino, off, p, op, early)}
+		return answer{err: fe.commitAlone(&write{writeCall: call, session: fe.session(t), task: t, early: early})}
 	})
 	if ok && a.err == nil {
-		w.rules.checkAcknowledged(op)
+		w.rules.checkAcknowledged(call.op)
 		w.count.writes++
-	}
-}
-
-// writeOwn writes Unstable to the client's own file.
-func (c *client) writeOwn(t *task) {
-	w := c.w
-	if c.own == 0 {
-		c.ownFile(t)
-		return
-	}
-	n := w.size()
-	off := uint64(w.rng.IntN(maxFile - n))
-	p := data(w.nextOp(), n)
-	c.content = overwrite(c.content, off, p)
-	c.unstable = append(c.unstable, unstable{off: off, p: p})
-	c.send(t, &c.unstable[len(c.unstable)-1])
-}
-
-func overwrite(dst []byte, off uint64, p []byte) []byte {
-	if end := int(off) + len(p); end > len(dst) {
-		dst = append(dst, make([]byte, end-len(dst))...)
-	}
-	copy(dst[off:], p)
-	return dst
-}
-
-// send repeats an unstable write until it is accepted.
-func (c *client) send(t *task, u *unstable) {
-	for {
-		a, ok := c.ask(t, func(t *task, fe *frontEnd, _ func()) answer {
-			s := fe.session(t)
-			v := fe.verifier(s) // sampled before the write
-			return answer{err: fe.buffer(s, c.own, u.off, u.p), v: v}
-		})
-		if ok && a.err == nil {
-			u.v = a.v
-			return
-		}
-		t.sleep(c.w.between(time.Millisecond, 50*time.Millisecond))
-	}
-}
-
-// commitOwn commits the client's own file, resending the writes that the verifier shows to be
-// lost. It then checks that the log has all the data.
-func (c *client) commitOwn(t *task) {
-	if len(c.unstable) == 0 {
-		return
-	}
-	for {
-		a, ok := c.ask(t, func(t *task, fe *frontEnd, _ func()) answer {
-			if err := fe.flush(t, c.own); err != nil {
-				return answer{err: err}
-			}
-			return answer{v: fe.verifier(fe.session(t))} // sampled after the flush
-		})
-		if !ok || a.err != nil {
-			t.sleep(c.w.between(time.Millisecond, 50*time.Millisecond))
-			if !ok || errors.Is(a.err, cluster.EAGAIN) || errors.Is(a.err, cluster.ENOSPC) || errors.Is(a.err, cluster.ERETRY) {
-				if !ok {
-					c.resend(t, func(*unstable) bool { return true })
-				}
-				continue
-			}
-			c.w.failf("client %d: commit: %v", c.n, a.err)
-		}
-		if !c.resend(t, func(u *unstable) bool { return u.v != a.v }) {
-			break
-		}
-	}
-	c.unstable = c.unstable[:0]
-	f := c.w.rules.files[c.own]
-	now, _ := f.at(c.w.rules.front)
-	if string(now) != string(c.content) {
-		c.w.failf("client %d was told that inode %d is committed, but the log has another content (%d bytes, want %d)", c.n, c.own, len(now), len(c.content))
-	}
-	c.w.rules.acked = max(c.w.rules.acked, f.versions[len(f.versions)-1].index)
-	c.w.count.flushes++
-}
-
-// resend repeats the first lost write and all later ones, so that older data never overwrites
-// newer data. It reports whether any write was lost.
-func (c *client) resend(t *task, lost func(*unstable) bool) (any bool) {
-	for i := range c.unstable {
-		if u := &c.unstable[i]; any || lost(u) {
-			any = true
-			c.send(t, u)
-		}
-	}
-	return any
-}
-
-// ownFile creates the client's own file.
-func (c *client) ownFile(t *task) {
-	ino, ok := c.make(t, fmt.Sprintf("own-%d-%d", c.n, c.w.nextOp()))
-	if ok {
-		c.own, c.content = ino, nil
 	}
 }
 

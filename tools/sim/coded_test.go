@@ -49,15 +49,15 @@ func TestBrokenCodedRepair(t *testing.T) {
 	}{
 		{"a blob is committed before all members have their shards", BreakCopies, nil, true, 0, "the shard of"},
 		{"a store answers before a shard is durable", BreakSync, nil, false, 0, "not durable"},
-		{"the id of shards that were given up is taken for copies", BreakGivenUp, without(mutation.LowWater), false, 15, "final below"},
+		{"the id of shards that were given up is taken for copies", BreakGivenUp, without(mutation.LowWater), false, 16, "final below"},
 		{"shards are put to a set that is being moved", BreakChoose, without(mutation.SetWritable), false, 0, "state 1"},
-		{"… or at an old epoch", 0, without(mutation.BlobEpoch), false, 0, "of epoch"},
+		{"… or at an old epoch", 0, without(mutation.BlobEpoch), false, 5, "of epoch"},
 		{"what a front-end may yet commit is deleted", BreakCollect, nil, true, 0, "not durable"},
 		{"a member is added before it has its shards", BreakFill, nil, false, 1000, "the shard of"},
-		{"a shard is made of others that do not make up the blob", 0, without(mutation.RebuildVerifies), false, 1055, "two contents"},
-		{"… and its consequence", 0, without(mutation.RebuildVerifies), true, 1055, "another content"},
-		{"shards are deleted from a store that is being filled", 0, without(mutation.CollectSettled), false, 1166, "not durable"},
-		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), false, 1018, "the shard of"},
+		{"a shard is made of others that do not make up the blob", 0, without(mutation.RebuildVerifies), false, 1064, "two contents"},
+		{"… and its consequence", 0, without(mutation.RebuildVerifies), true, 1109, "another content"},
+		{"shards are deleted from a store that is being filled", 0, without(mutation.CollectSettled), false, 1209, "not durable"},
+		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), false, 1096, "the shard of"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := find(t, Config{Seed: c.seed, Break: c.off, Code: true, Repair: true, Outcomes: c.outcomes}, c.rules, 2_000_000)

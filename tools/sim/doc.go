@@ -6,10 +6,13 @@
 // cmd/hawser/internal/server/faulttest.
 //
 // It runs the real state machine (cluster/fsm with cluster/fsm/volume, on a file system that
-// forgets unflushed data), writer (vfs/writer), dirty data (vfs/dirty) and background jobs. The
-// front-end's steps between them are transcribed from vfs and datastore/placement. The Raft
-// group, the network and the stores are models. The front-end buffers writes as the nodes of
-// release 0.6 do, whose commands must still be safe.
+// forgets unflushed data), writer (vfs/writer) and background jobs. The front-end's steps between
+// them are transcribed from vfs and datastore/placement, whose goroutines the simulator could not
+// schedule. The Raft group, the network and the stores are models.
+//
+// A front-end joins the WRITEs of a stream into batches (join.go). Replies get lost, and clients
+// retransmit single WRITEs, also to other nodes (stream.go). Each acknowledged WRITE must take
+// effect exactly once.
 //
 // With Config.Code, full blobs are erasure-coded as they are written, and datastore/recode
 // concurrently converts blobs between replicas and shards. With Config.Repair as well, shards

@@ -15,20 +15,20 @@ import (
 // A frontEnd is one incarnation of a node's front-end, with its writer. It follows the steps
 // that vfs takes for a volume.
 type frontEnd struct {
-	w          *World
-	n          *node
-	writer     *writer.Writer
-	opening    bool
-	losses     uint32
-	lastID     cluster.BlobID
-	dirtyFiles map[cluster.Ino]*dirtyFile
-	busy       map[cluster.Ino]int // operations in progress
+	w       *World
+	n       *node
+	writer  *writer.Writer
+	opening bool
+	lastID  cluster.BlobID
+	batches []*batch            // in the order of their first writes
+	writing map[uint64]bool     // the operations of the WRITEs in progress
+	busy    map[cluster.Ino]int // operations in progress
 }
 
 func newFrontEnd(n *node) *frontEnd {
 	w := n.w
 	return &frontEnd{
-		w: w, n: n, dirtyFiles: map[cluster.Ino]*dirtyFile{}, busy: map[cluster.Ino]int{},
+		w: w, n: n, writing: map[uint64]bool{}, busy: map[cluster.Ino]int{},
 		writer: writer.New(writer.Config{
 			Group: proposer{n}, Node: n.id, Nonce: w.rng.Uint64, Now: w.time, Lanes: 256,
 			Base: context.Background(), Logger: slog.New(slog.DiscardHandler),
@@ -64,10 +64,16 @@ func (fe *frontEnd) session(t *task) *writer.Session {
 
 // proposeBy executes a command of session s.
 func (fe *frontEnd) proposeBy(s *writer.Session, b fsm.Body) (uint64, []byte, error) {
+	return fe.proposeFrom(s, &fsm.Origin{}, b)
+}
+
+// proposeFrom executes a command of session s with an origin, which may be zero.
+func (fe *frontEnd) proposeFrom(s *writer.Session, o *fsm.Origin, b fsm.Body) (uint64, []byte, error) {
 	fe.w.body = b
-	index, body, err := s.Propose(context.Background(), b)
+	index, body, err := s.ProposeFrom(context.Background(), o, b)
 	if errors.Is(err, cluster.EFENCED) {
-		fe.fenced(s)
+		fe.w.notef("node %s finds writer %d fenced", fe.n.id, s.ID())
+		s.Fence()
 	}
 	return index, body, err
 }
@@ -79,30 +85,6 @@ func (fe *frontEnd) propose(t *task, b fsm.Body) (uint64, []byte, error) {
 		err = cluster.EAGAIN
 	}
 	return index, body, err
-}
-
-// fenced discards all uncommitted work of session s.
-func (fe *frontEnd) fenced(s *writer.Session) {
-	fe.w.notef("node %s finds writer %d fenced", fe.n.id, s.ID())
-	s.Fence()
-	for _, ino := range fe.dirtyInos() {
-		if h := fe.dirtyFiles[ino]; h.session == s {
-			fe.abandon(h)
-		}
-	}
-}
-
-// A verifier changes whenever unstable data may have been lost.
-type verifier struct {
-	writer cluster.WriterID
-	losses uint32
-}
-
-func (fe *frontEnd) verifier(s *writer.Session) verifier {
-	if fe.w.broken(BreakVerifier) {
-		return verifier{}
-	}
-	return verifier{s.ID(), fe.losses}
 }
 
 // use keeps an inode from being released while an operation is in progress.

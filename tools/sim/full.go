@@ -41,8 +41,8 @@ func (w *World) fillStores(t *task) {
 	t.sleep(2 * time.Second) // the planner creates the sets
 	for i := range coldFiles {
 		ino, _ := c.make(t, fmt.Sprint("cold", i))
-		op, fe := w.nextOp(), c.at.fe
-		if err := fe.writeThrough(t, fe.session(t), ino, 0, data(op, maxFile), op, nil); err != nil {
+		fe := c.at.fe
+		if err := fe.commitAlone(&write{writeCall: w.newWrite(ino, 0, maxFile), session: fe.session(t), task: t}); err != nil {
 			w.failf("filling the stores: %v", err)
 		}
 	}
@@ -58,7 +58,7 @@ func (c *client) trickle(t *task) {
 	c.create(t)
 	for !c.w.settling {
 		t.sleep(c.w.between(10*time.Millisecond, 400*time.Millisecond))
-		c.writeStrict(t)
+		c.writeOnce(t)
 		c.anyFile(t, func(t *task, fe *frontEnd, ino cluster.Ino) error { return fe.read(t, ino) })
 	}
 	c.w.clientsDone++

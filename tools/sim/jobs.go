@@ -38,7 +38,6 @@ func (n *node) startJobs() {
 		}
 	}
 	every(200*time.Millisecond, 3*time.Second, func(*task) { n.replica.snapshot() })
-	every(time.Second, 5*time.Second, n.fe.flushOld)
 	every(100*time.Millisecond, time.Second, n.fe.releaseUnlinked)
 	every(100*time.Millisecond, time.Second, leads(n.fe.reap))
 	every(200*time.Millisecond, 600*time.Millisecond, leads(n.fencer))
@@ -81,13 +80,6 @@ func (n *node) startJobs() {
 		}
 		w.count.orphans = max(w.count.orphans, o.Counters().Orphans)
 	}))
-}
-
-// flushOld commits all dirty data. It stands in for the periodic flush.
-func (fe *frontEnd) flushOld(t *task) {
-	for _, ino := range fe.dirtyInos() {
-		_ = fe.flush(t, ino) // the client's commit retries it
-	}
 }
 
 // releaseUnlinked releases the unlinked files that are not open on this node.
@@ -172,7 +164,8 @@ func (fe *frontEnd) maintainSets(t *task) {
 			bad = i
 		}
 	}
-	if bad < 0 && set.State == volume.Writable && !w.oneIn(3) {
+	// At rest, a needless move would replace the damaged copies that the scrub must repair.
+	if bad < 0 && set.State == volume.Writable && (w.settling || !w.oneIn(3)) {
 		return
 	}
 	if !set.Code.IsZero() {

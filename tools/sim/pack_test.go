@@ -34,7 +34,7 @@ func TestBrokenPack(t *testing.T) {
 		seed  uint64 // a seed that fails quickly; 0 if any does
 		want  string
 	}{
-		{"bytes that were overwritten meanwhile come back", without(mutation.SameBytes), 61, "changes by being moved"},
+		{"bytes that were overwritten meanwhile come back", without(mutation.SameBytes), 70, "changes by being moved"},
 		{"a blob that was overwritten meanwhile comes back", without(mutation.SameExtent), 0, "changes by being moved"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -37,8 +37,8 @@ func TestBrokenRecode(t *testing.T) {
 		want     string
 	}{
 		{"a new form before all members have their shards", BreakCopies, nil, false, 0, "not durable"},
-		{"… of what was damaged on its way", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), false, 3, "another length or checksum"},
-		{"… and its consequence", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), true, 4, "another content"},
+		{"… of what was damaged on its way", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), false, 6, "another length or checksum"},
+		{"… and its consequence", BreakRecode, without(mutation.RecodeSame, mutation.RecodeVerifies), true, 6, "another content"},
 		{"… on a set that is not writable", BreakChoose, without(mutation.SetWritable), false, 0, "state 1"},
 		{"what a writer may yet make a form of is deleted", BreakCollect, nil, true, 0, "not durable"},
 	} {

@@ -27,8 +27,8 @@ func TestBrokenRepair(t *testing.T) {
 	}{
 		{"a member is added before it has all blobs", BreakFill, nil, 0, "not durable"},
 		{"copies are deleted from a store that is being filled", 0, without(mutation.CollectSettled), 19, "not durable"},
-		{"a late or second pull replaces a copy", BreakLate | BreakTwice, nil, 428, "not durable"},
-		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), 87, "not durable"},
+		{"a late or second pull replaces a copy", BreakLate | BreakTwice, nil, 432, "not durable"},
+		{"a set is moved while it is written to", 0, without(mutation.SetEpoch, mutation.SetQuiet), 117, "not durable"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			err := find(t, Config{Seed: c.seed, Break: c.off, Repair: true}, c.rules, 8_000_000)

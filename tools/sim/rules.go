@@ -24,7 +24,8 @@ type rules struct {
 	files   map[cluster.Ino]*fileModel
 	inos    []cluster.Ino // the keys of files, in creation order
 	sets    map[cluster.ReplicaSetID]volume.ReplicaSet
-	done    map[uint64]uint64 // maps an operation to the index of its command
+	done    map[uint64]uint64     // maps an operation to the index of its command
+	calls   map[uint64]*writeCall // by operation
 	shards  map[cluster.BlobKey][]byte
 	forms   map[cluster.BlobID]cluster.BlobID // maps the id of a recoded form to its blob
 }
@@ -74,7 +75,7 @@ func newRules(w *World) *rules {
 	return &rules{
 		w: w, writers: map[cluster.WriterID]*writerModel{}, blobs: map[cluster.BlobID]*blobModel{},
 		files: map[cluster.Ino]*fileModel{}, sets: map[cluster.ReplicaSetID]volume.ReplicaSet{}, done: map[uint64]uint64{},
-		shards: map[cluster.BlobKey][]byte{}, forms: map[cluster.BlobID]cluster.BlobID{},
+		calls: map[uint64]*writeCall{}, shards: map[cluster.BlobKey][]byte{}, forms: map[cluster.BlobID]cluster.BlobID{},
 	}
 }
 
@@ -190,7 +191,7 @@ func (r *rules) applied(at *replica, e *logEntry) {
 func (r *rules) effect(at *replica, e *logEntry, w *writerModel, body []byte, err error) {
 	if err != nil {
 		if err == cluster.ERETRY {
-			r.w.count.again++
+			r.countRetry(e)
 		}
 		if err == cluster.EINTERNAL {
 			r.w.failf("entry %d: %T%+v fails by a bug", e.Index, e.body, e.body)
@@ -250,14 +251,60 @@ func (r *rules) effect(at *replica, e *logEntry, w *writerModel, body []byte, er
 	}
 }
 
+// operations returns the operations of the WRITEs that a command commits.
+func operations(c *volume.CommitExtents) (ops []uint64) {
+	if len(c.Joined) == 0 {
+		return []uint64{uint64(c.Mtime)}
+	}
+	for _, o := range c.Joined {
+		ops = append(ops, uint64(o.Sum))
+	}
+	return ops
+}
+
+// doneInBatch reports whether an operation was executed together with others.
+func (r *rules) doneInBatch(op uint64) bool {
+	at, ok := r.done[op]
+	return ok && len(r.w.group.log[at-1].body.(volume.CommitExtents).Joined) > 0
+}
+
+// countRetry counts a command that was refused with ERETRY, by its cause.
+func (r *rules) countRetry(e *logEntry) {
+	c, _ := e.body.(volume.CommitExtents)
+	switch {
+	case len(c.Joined) == 0:
+		r.w.count.again++
+	case slices.ContainsFunc(operations(&c), r.doneInBatch):
+		r.w.count.repeatedInBatch++
+	}
+}
+
+// replays reports whether an entry has only returned the stored result of an operation. Another
+// execution would have had another result, because each commit changes the file's attributes.
+func (r *rules) replays(e *logEntry, op uint64) bool {
+	at, ok := r.done[op]
+	return ok && !e.env.Origin.IsZero() && bytes.Equal(e.result, r.w.group.log[at-1].result)
+}
+
 // commit checks a command that makes data visible, and applies it to the model.
 func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerModel) {
-	op := uint64(c.Mtime)
-	if at, ok := r.done[op]; ok {
-		r.w.failf("entry %d executes operation %d, which entry %d has executed", e.Index, op, at)
+	ops := operations(c)
+	if r.replays(e, ops[0]) {
+		if r.doneInBatch(ops[0]) {
+			r.w.count.repeatedAlone++
+		}
+		return
 	}
-	r.done[op] = e.Index
+	for _, op := range ops {
+		if at, ok := r.done[op]; ok {
+			r.w.failf("entry %d executes operation %d, which entry %d has executed", e.Index, op, at)
+		}
+		r.done[op] = e.Index
+	}
 	r.w.count.commits++
+	if len(ops) > 1 {
+		r.w.count.joined++
+	}
 	for i := range c.Blobs {
 		r.commitBlob(e, &c.Blobs[i], w)
 	}
@@ -277,6 +324,17 @@ func (r *rules) commit(e *logEntry, c *volume.CommitExtents, w *writerModel) {
 			}
 		}
 	})
+	for _, op := range ops {
+		r.checkWritten(e, r.calls[op])
+	}
+}
+
+// checkWritten checks that a file has the data of a WRITE after the entry that has executed it.
+func (r *rules) checkWritten(e *logEntry, c *writeCall) {
+	content, _ := r.files[c.ino].at(e.Index)
+	if len(content) < int(c.off) || !bytes.HasPrefix(content[c.off:], c.data) {
+		r.missf("entry %d lacks data of operation %d", e.Index, c.op)
+	}
 }
 
 // commitBlob checks that a blob is committed once, by its writer, and only where it is durable.

@@ -36,7 +36,7 @@ func TestBrokenScrub(t *testing.T) {
 		seed uint64 // a seed that fails quickly; 0 if any does
 		want string
 	}{
-		{"nothing is repaired", BreakScrub, 4, "copies are whole"},
+		{"nothing is repaired", BreakScrub, 0, "copies are whole"},
 		{"what is fetched is not verified", BreakScrubVerify, 0, "two contents"},
 		{"the damaged copy is deleted first", BreakScrubOrder, 0, "deletes blob"},
 	} {

@@ -17,39 +17,35 @@ type Break uint32
 
 // The rules that can be switched off outside of the state machine.
 const (
-	BreakCopies    Break = 1 << iota // a commit does not wait for all members; with Code, this applies to shards
-	BreakSync                        // a store replies before a copy is durable; with Code, this applies to shards
-	BreakNewID                       // a blob id is used again
-	BreakSequence                    // a command whose outcome is unknown is sent under a new number
-	BreakAck                         // a write is acknowledged before its commit
-	BreakFence                       // a writer is considered fenced without being fenced
-	BreakVerifier                    // the verifier does not reveal lost data
-	BreakCollect                     // orphans are deleted though their writer may still commit them
-	BreakLogCut                      // the log is truncated beyond the flushed index
-	BreakReadIndex                   // strict reads use the local state without a read index
-	BreakWhole                       // a write is committed in parts
-	BreakFinish                      // blobs are declared final before the outcome is known
-	BreakChoose                      // blobs are put to sets that are not writable
-	// Deprecated: BreakOrigin has no effect. The fault test of whole nodes repeats requests at other nodes.
-	BreakOrigin
-	BreakScrub       // corrupt or missing copies are not repaired
-	BreakScrubVerify // a scrub does not verify the checksums of what it fetches
-	BreakScrubOrder  // a scrub deletes a damaged copy before there is another
-	BreakFill        // a new member is reported to have blobs that it lacks
-	BreakMoved       // copies are deleted although they were stored again after being listed
-	BreakLate        // a late pull overwrites a copy from a later epoch
-	BreakTwice       // a pull replaces what another one has put meanwhile
-	BreakRecode      // recoded data is corrupted where no transport checksum detects it
-	BreakGivenUp     // the id of abandoned shards is reused for copies
+	BreakCopies      Break = 1 << iota // a commit does not wait for all members; with Code, this applies to shards
+	BreakSync                          // a store replies before a copy is durable; with Code, this applies to shards
+	BreakNewID                         // a blob id is used again
+	BreakSequence                      // a command whose outcome is unknown is sent under a new number
+	BreakAck                           // a write is acknowledged before its commit
+	BreakFence                         // a writer is considered fenced without being fenced
+	BreakBatch                         // the writes of a batch are acknowledged although its command has failed
+	BreakPieces                        // the command of a batch lacks the data of its last write
+	BreakCollect                       // orphans are deleted though their writer may still commit them
+	BreakLogCut                        // the log is truncated beyond the flushed index
+	BreakReadIndex                     // strict reads use the local state without a read index
+	BreakWhole                         // a write is committed in parts
+	BreakFinish                        // blobs are declared final before the outcome is known
+	BreakChoose                        // blobs are put to sets that are not writable
+	BreakScrub                         // corrupt or missing copies are not repaired
+	BreakScrubVerify                   // a scrub does not verify the checksums of what it fetches
+	BreakScrubOrder                    // a scrub deletes a damaged copy before there is another
+	BreakFill                          // a new member is reported to have blobs that it lacks
+	BreakMoved                         // copies are deleted although they were stored again after being listed
+	BreakLate                          // a late pull overwrites a copy from a later epoch
+	BreakTwice                         // a pull replaces what another one has put meanwhile
+	BreakRecode                        // recoded data is corrupted where no transport checksum detects it
+	BreakGivenUp                       // the id of abandoned shards is reused for copies
 )
 
 // Config says what is simulated.
 type Config struct {
 	Seed  uint64
 	Steps uint64 // steps before the run winds down; 0 lets the seed pick several thousand
-	// Deprecated: Segments and TakeOver have no effect. The fault test of whole nodes runs
-	// real stores and real failovers.
-	Segments, TakeOver bool
 	// Repair lets datastore/repair maintain the sets. Members that are unreachable for long are
 	// replaced and may return, and stores are drained.
 	Repair bool
@@ -80,8 +76,10 @@ type Counts struct {
 	Time                                                                 time.Duration // simulated
 	Entries                                                              uint64
 	crashes, cuts, leaders, installs, retries, duplicates, fenced, again uint64
-	commits, writes, flushes, reads, hedged, abandoned, moves            uint64
+	commits, writes, reads, hedged, abandoned, moves                     uint64
 	collected, orphans, losses                                           uint64
+	joined, lostReplies                                                  uint64 // commits of several WRITEs, and lost replies to WRITEs
+	repeatedAlone, repeatedInBatch                                       uint64 // commands with a WRITE that a batch has executed before
 	relocated, skippedMoves                                              uint64 // with Pack: moves made, and moves skipped because the data had changed
 	pulled, movedDeleted                                                 uint64 // with Repair: copies pulled, and moved copies deleted
 	damaged, healed                                                      uint64 // with Damage
@@ -90,19 +88,20 @@ type Counts struct {
 	rebuilt                                                              uint64 // with Code and Repair: shards rebuilt
 	snapshotReads, restores                                              uint64 // with Snapshots: files compared with the model
 
-	transferred uint64                         // with Full: blobs that have passed to a closed set
-	fates       [volume.FateRescued + 1]uint64 // with Full: verdicts
+	transferred  uint64                         // with Full: blobs that have passed to a closed set
+	tightRepairs uint64                         // with Full: repairs of data that is not endangered, up to about ordinaryMark or beyond
+	fates        [volume.FateRescued + 1]uint64 // with Full: verdicts
 }
 
 // String returns the counts as a line of text.
 func (c Counts) String() string {
 	return fmt.Sprintf("%d steps, %v simulated, %d entries: %d crashes, %d cuts, %d leaders lost, %d snapshots installed, "+
-		"%d proposals repeated (%d duplicates, %d fenced, %d to be put again), %d commits, %d writes, %d flushes, %d reads, "+
+		"%d proposals repeated (%d duplicates, %d fenced, %d to be put again), %d commits, %d writes, %d batches, %d reads, "+
 		"%d hedged, %d ids given up, %d members moved, %d garbage and %d orphans collected, %d stores lost, "+
 		"%d copies hurt, %d healed, %d blobs recoded, "+
 		"%d put as shards, %d of them as copies then, %d not to the end, %d copies pulled, %d shards made of others, %d copies given up",
 		c.Steps, c.Time.Round(time.Millisecond), c.Entries, c.crashes, c.cuts, c.leaders, c.installs,
-		c.retries, c.duplicates, c.fenced, c.again, c.commits, c.writes, c.flushes, c.reads,
+		c.retries, c.duplicates, c.fenced, c.again, c.commits, c.writes, c.joined, c.reads,
 		c.hedged, c.abandoned, c.moves, c.collected, c.orphans, c.losses, c.damaged, c.healed, c.recoded,
 		c.encoded, c.unencoded, c.torn, c.pulled, c.rebuilt, c.movedDeleted)
 }
@@ -428,9 +427,10 @@ func (c *Counts) faults() map[string]*uint64 {
 	return map[string]*uint64{
 		"crashes": &c.crashes, "cuts": &c.cuts, "leaders lost": &c.leaders, "snapshots installed": &c.installs,
 		"proposals repeated": &c.retries, "duplicates": &c.duplicates, "commands of fenced writers": &c.fenced,
-		"blobs put again": &c.again, "commits": &c.commits, "writes": &c.writes, "flushes": &c.flushes, "reads": &c.reads,
+		"blobs put again": &c.again, "commits": &c.commits, "writes": &c.writes, "batches": &c.joined, "reads": &c.reads,
 		"hedged puts": &c.hedged, "ids given up": &c.abandoned, "members moved": &c.moves,
-		"garbage": &c.collected, "orphans": &c.orphans, "stores lost": &c.losses,
+		"garbage": &c.collected, "orphans": &c.orphans, "stores lost": &c.losses, "lost replies": &c.lostReplies,
+		"joined WRITEs repeated alone": &c.repeatedAlone, "joined WRITEs repeated in a batch": &c.repeatedInBatch,
 	}
 }
 
@@ -457,6 +457,7 @@ func (c *Counts) add(d *Counts) {
 	c.snapshotReads += d.snapshotReads
 	c.restores += d.restores
 	c.transferred += d.transferred
+	c.tightRepairs += d.tightRepairs
 	for fate, n := range d.fates {
 		c.fates[fate] += n
 	}

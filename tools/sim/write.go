@@ -1,11 +1,13 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
@@ -34,52 +36,99 @@ func (p *placed) newBlob() volume.NewBlob {
 	return volume.NewBlob{ID: p.id, Set: p.set, Epoch: p.epoch, Len: uint32(len(p.data)), CRC: checksum.Sum(p.data)}
 }
 
-// writeThrough writes p and commits it (vfs: call.writeThrough).
-func (fe *frontEnd) writeThrough(t *task, s *writer.Session, ino cluster.Ino, off uint64, p []byte, op uint64, early func()) error {
+// commitAlone commits one write under its own origin (vfs: committer.commitAlone).
+func (fe *frontEnd) commitAlone(w *write) error {
 	for range retries {
-		c := volume.CommitExtents{Ino: ino, Mtime: cluster.Time(op)}
-		var ids []cluster.BlobID
-		if len(p) <= maxInline {
-			c.Extents = append(c.Extents, volume.NewExtent{Off: off, Len: uint32(len(p)), Bytes: p})
-		}
-		for done := 0; done < len(p) && len(p) > maxInline; {
-			n := min(len(p)-done, maxBlob)
-			pl, err := fe.put(t, s, p[done:done+n])
-			if err != nil {
-				s.Finish(ids...)
-				return cluster.EAGAIN
-			}
-			ids = append(ids, pl.id)
-			c.Blobs = append(c.Blobs, pl.newBlob())
-			c.Extents = append(c.Extents, volume.NewExtent{Off: off + uint64(done), Len: uint32(n), Blob: pl.id})
-			done += n
-		}
-		if fe.w.broken(BreakAck) {
-			early()
-		}
-		if fe.w.broken(BreakFinish) {
-			s.Finish(ids...) // before the outcome is known
-		}
-		if fe.w.broken(BreakWhole) && len(c.Blobs) > 1 {
-			d := c
-			d.Blobs, d.Extents = c.Blobs[:1], c.Extents[:1]
-			c.Blobs, c.Extents = c.Blobs[1:], c.Extents[1:]
-			if _, _, err := fe.proposeBy(s, d); err != nil {
-				return cluster.EAGAIN
-			}
-		}
-		_, _, err := fe.proposeBy(s, c)
-		s.Finish(ids...)
-		switch {
-		case errors.Is(err, cluster.ERETRY):
-			continue
-		case errors.Is(err, cluster.EFENCED):
-			return cluster.EAGAIN
-		default:
+		if err := fe.commit([]*write{w}); !errors.Is(err, cluster.ERETRY) {
 			return err
 		}
 	}
 	return cluster.EAGAIN
+}
+
+// commit stores writes with equal terms, and makes them visible in one command. It runs in the
+// task of the first write (vfs: committer.commit).
+func (fe *frontEnd) commit(writes []*write) error {
+	first := writes[0]
+	s := first.session
+	c, origin := command(writes)
+	if fe.w.broken(BreakPieces) && len(writes) > 1 {
+		writes = writes[:len(writes)-1]
+	}
+	var ids []cluster.BlobID
+	for _, x := range cutPieces(writes) {
+		if x.Len > maxInline {
+			p, err := fe.put(first.task, s, x.Bytes)
+			if err != nil {
+				s.Finish(ids...)
+				return cluster.EAGAIN
+			}
+			ids = append(ids, p.id)
+			c.Blobs = append(c.Blobs, p.newBlob())
+			x.Blob, x.Bytes = p.id, nil
+		}
+		c.Extents = append(c.Extents, x)
+	}
+	if fe.w.broken(BreakAck) {
+		first.early()
+	}
+	if fe.w.broken(BreakFinish) {
+		s.Finish(ids...) // before the outcome is known
+	}
+	if fe.w.broken(BreakWhole) && len(c.Blobs) > 1 {
+		d := c
+		d.Blobs, d.Extents = c.Blobs[:1], c.Extents[:1]
+		c.Blobs, c.Extents = c.Blobs[1:], c.Extents[1:]
+		if _, _, err := fe.proposeBy(s, d); err != nil {
+			return cluster.EAGAIN
+		}
+	}
+	_, _, err := fe.proposeFrom(s, &origin, c)
+	s.Finish(ids...)
+	if errors.Is(err, cluster.EFENCED) {
+		return cluster.EAGAIN
+	}
+	return err
+}
+
+// command returns the command for some writes without its data, and the origin of its envelope
+// (vfs: committer.command). Mtime tells the model the operation of the first write.
+func command(writes []*write) (volume.CommitExtents, fsm.Origin) {
+	first := writes[0]
+	c := volume.CommitExtents{Ino: first.ino, Mtime: cluster.Time(first.op)}
+	if len(writes) == 1 {
+		return c, first.origin
+	}
+	for _, w := range writes {
+		c.Joined = append(c.Joined, w.origin)
+	}
+	return c, fsm.Origin{}
+}
+
+// cutPieces joins adjacent writes into inline extents of at most maxBlob bytes (vfs: cutPieces).
+func cutPieces(writes []*write) (pieces []volume.NewExtent) {
+	byOffset := func(a, b *write) int { return cmp.Compare(a.off, b.off) }
+	for _, w := range slices.SortedStableFunc(slices.Values(writes), byOffset) {
+		for off, rest := w.off, w.data; len(rest) > 0; {
+			if len(pieces) == 0 || roomAt(&pieces[len(pieces)-1], off) == 0 {
+				pieces = append(pieces, volume.NewExtent{Off: off})
+			}
+			p := &pieces[len(pieces)-1]
+			n := min(len(rest), roomAt(p, off))
+			p.Bytes = append(p.Bytes, rest[:n]...)
+			p.Len += uint32(n)
+			off, rest = off+uint64(n), rest[n:]
+		}
+	}
+	return pieces
+}
+
+// roomAt returns how many bytes at offset off can be added to a piece.
+func roomAt(p *volume.NewExtent, off uint64) int {
+	if off != p.Off+uint64(p.Len) {
+		return 0
+	}
+	return maxBlob - int(p.Len)
 }
 
 // shardPutTimeout is how long a put of shards is tried before it falls back to copies.

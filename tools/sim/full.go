@@ -31,7 +31,8 @@ const (
 	copySize = maxBlob + segment.Align
 	// The watermarks, and the fill up to which every repair must go, in percent.
 	clientMark, repairMark, ordinaryMark = 92, 96, 90
-	// unfinishedMark replaces ordinaryMark for a repair that cannot finish, which leaves the clients room to grow.
+	// unfinishedMark replaces ordinaryMark on a node that has no room for all the data that it lacks (repairWork,
+	// repairRoom). Repair then leaves the clients room for an eighth more data below clientMark.
 	unfinishedMark = 81
 )
 
@@ -96,6 +97,26 @@ func (s *store) measure(d *repair.Store) {
 	d.Removed, d.GivenUp = s.lost, s.lost
 }
 
+// noteSurplus tells the planner how much data of the lost and draining stores no longer has to move,
+// because it has been repaired or is unreadable (cmd/hawser/internal/jobs: storeTracker.update).
+func (w *World) noteSurplus(in *repair.Input) {
+	lost := func(id cluster.StoreID) bool { return in.Stores[id-1].Lost }
+	needed := map[cluster.StoreID]uint64{}
+	for _, set := range in.Sets {
+		if len(slices.DeleteFunc(slices.Clone(set.Members), lost)) == 0 {
+			continue
+		}
+		for _, id := range set.Members {
+			needed[id] += set.Bytes + set.Blobs*segment.Align
+		}
+	}
+	for i := range in.Stores {
+		if d := &in.Stores[i]; d.Measured && (d.Lost || d.Draining) {
+			d.Space.Surplus = int64(d.Space.Stored) - int64(w.store(d.ID).foreign+needed[d.ID])
+		}
+	}
+}
+
 // diskBytes returns the space that the blobs of a set take on each member.
 func (n *node) diskBytes(set cluster.ReplicaSetID) (size uint64) {
 	for _, b := range adapter.RepairView(n.view).Blobs(set, 0, 1<<20) {
@@ -121,18 +142,22 @@ func (n *node) admit(m *repair.Move) bool {
 // checkRoom checks a planned move against the blobs of its set and the target's space.
 func (n *node) checkRoom(m *repair.Move) {
 	size := n.diskBytes(m.Set.ID)
-	w, reachable := n.w, 0
+	w := n.w
+	reachable := map[*node]bool{} // the nodes of the reachable members
 	for _, id := range m.Set.Members {
 		if (collectStores{n}).Up(id) {
-			reachable++
+			reachable[w.store(id).n] = true
 		}
 	}
 	mark := uint64(clientMark)
-	if reachable <= m.Set.Code.Takes() || m.From != 0 && w.store(m.From).lost {
+	if endangered := len(reachable) <= 1; endangered || m.From != 0 && w.store(m.From).lost {
 		mark = repairMark
 	}
 	if !w.store(m.To).fits(size, mark) {
 		w.failf("the move %+v fills store %d above %d%%", *m, m.To, mark)
+	}
+	if m.Reason == repair.Lost && !m.Endangered && !w.store(m.To).fits(size, ordinaryMark-2) {
+		w.count.tightRepairs++
 	}
 }
 
@@ -189,6 +214,9 @@ func (w *World) loseStores(t *task) {
 		t.sleep(w.between(500*time.Millisecond, 5*time.Second))
 		if s := w.stores[w.rng.IntN(len(w.stores))]; !w.settling && !s.lost {
 			s.lost, w.lastLoss = true, w.now
+			if w.oneIn(2) {
+				s.foreign = 0 // otherwise the repair of a nearly full node could never finish
+			}
 			w.count.losses++
 			w.notef("store %d is lost", s.id)
 		}
@@ -373,7 +401,7 @@ func (w *World) unrepaired() string {
 }
 
 func (w *World) unrepairedBlob(view volume.View, b *volume.Blob, set *volume.ReplicaSet) string {
-	members := slices.DeleteFunc(slices.Clone(w.stores), func(s *store) bool { return s.lost || !slices.Contains(set.Members, s.id) })
+	members := w.liveMembers(set)
 	good, whole := w.goodCopies(b.ID), len(members) == maxCopies
 	readable := slices.ContainsFunc(good, func(s *store) bool { return slices.Contains(view.BlobMembers(b, set), s.id) })
 	switch {
@@ -384,40 +412,74 @@ func (w *World) unrepairedBlob(view volume.View, b *volume.Blob, set *volume.Rep
 	case len(good) > 0 && whole && !b.Stranded && set.State == volume.Writable && !slices.Equal(good, members):
 		return "has a leftover or a bad copy"
 	}
-	mark := uint64(ordinaryMark)
-	switch {
-	case len(members) == 1:
-		mark = repairMark
-	case !w.lostDataFits():
-		mark = unfinishedMark
+	if whole {
+		return ""
 	}
 	size := view.SetSize(set.ID).Blobs*copySize + 1
 	for _, s := range w.stores {
-		apart := !slices.ContainsFunc(members, func(m *store) bool { return m.n == s.n })
-		if !whole && !s.lost && apart && s.fits(size, mark) {
-			return fmt.Sprintf("lacks a copy, although the set fits on store %d", s.id)
+		if s.lost || slices.ContainsFunc(members, func(m *store) bool { return m.n == s.n }) {
+			continue
+		}
+		work, room := s.n.repairWork(view), s.n.repairRoom(len(members) < len(set.Members))
+		mark := uint64(ordinaryMark)
+		switch {
+		case len(members) == 1:
+			mark = repairMark
+		case work > room:
+			mark = unfinishedMark
+		}
+		if s.fits(size, mark) {
+			return fmt.Sprintf("lacks a copy, although the set fits on store %d, which is %d%% full (its node lacks %d bytes and has room for %d)",
+				s.id, 100*s.used()/s.capacity, work, room)
 		}
 	}
 	return ""
 }
 
-// lostDataFits reports whether each node's other stores can hold all that its lost stores have, also of other volumes.
-func (w *World) lostDataFits() bool {
-	lost, room := map[*node]uint64{}, map[*node]uint64{}
-	for _, s := range w.stores {
-		limit := s.capacity * ordinaryMark / 100
+// repairWork returns the bytes that the node's stores must still receive to complete the repair. There are
+// as many nodes as copies, so no other node can take them. They include what other volumes have on its lost stores.
+func (n *node) repairWork(view volume.View) (work uint64) {
+	for _, s := range n.stores {
 		if s.lost {
-			lost[s.n] += s.used()
-		} else if s.used() < limit {
-			room[s.n] += limit - s.used()
+			work += s.foreign
 		}
 	}
-	for n, bytes := range lost {
-		if bytes > room[n] {
-			return false
+	for _, set := range view.ReplicaSets() {
+		live := n.w.liveMembers(&set)
+		lacksCopy := len(live) > 0 && len(live) < maxCopies
+		if lacksCopy && !slices.ContainsFunc(live, func(m *store) bool { return m.n == n }) {
+			work += view.SetSize(set.ID).Blobs * copySize
 		}
 	}
-	return true
+	return work
+}
+
+// repairRoom returns the bytes that the node's stores may receive. Only a move that replaces a dead store may
+// go beyond clientMark. Any other move also leaves one store of the node at ordinaryMark.
+func (n *node) repairRoom(replacesDead bool) uint64 {
+	var reserve, room, kept uint64
+	for _, s := range n.stores {
+		if !s.lost {
+			reserve += s.roomBelow(repairMark)
+			room += s.roomBelow(clientMark)
+			kept = max(kept, s.roomBelow(clientMark)-s.roomBelow(ordinaryMark))
+		}
+	}
+	if replacesDead {
+		return reserve
+	}
+	return room - kept
+}
+
+// roomBelow returns the bytes that fit into the store below a percentage of its capacity.
+func (s *store) roomBelow(percent uint64) uint64 {
+	limit := s.capacity * percent / 100
+	return limit - min(limit, s.used())
+}
+
+// liveMembers returns the members of a set that are not lost.
+func (w *World) liveMembers(set *volume.ReplicaSet) []*store {
+	return slices.DeleteFunc(slices.Clone(w.stores), func(s *store) bool { return s.lost || !slices.Contains(set.Members, s.id) })
 }
 
 // settleFull waits until repair has done all that it can.

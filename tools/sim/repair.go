@@ -177,6 +177,9 @@ func (n *node) repairer(*task) {
 	if w.cfg.Code {
 		in.Codes = []cluster.Code{w.code}
 	}
+	if w.cfg.Full {
+		w.noteSurplus(&in)
+	}
 	plan := repair.NewPlan(&in)
 	// A simulated front-end uses any set, so no set may have fewer copies than the clients rely
 	// on.

@@ -46,12 +46,13 @@ func TestFullStores(t *testing.T) {
 	simulateWorlds(t, Config{Full: true}, testtier.Pick[uint64](2, 60))
 }
 
-// TestFullStoresCoverage checks that those worlds transfer, strand, lose and rescue blobs.
+// TestFullStoresCoverage checks that those worlds transfer, strand, lose and rescue blobs,
+// and repair onto nearly full stores.
 func TestFullStoresCoverage(t *testing.T) {
 	var total Counts
-	for seed := uint64(1); min(total.transferred, total.movedDeleted, slices.Min(total.fates[1:])) == 0; seed++ {
+	for seed := uint64(1); min(total.transferred, total.tightRepairs, total.movedDeleted, slices.Min(total.fates[1:])) == 0; seed++ {
 		if seed > 20 {
-			t.Fatalf("%d blobs were transferred, and the verdicts number %v: %v", total.transferred, total.fates[1:], total)
+			t.Fatalf("%d blobs were transferred, %d repairs were tight, and the verdicts number %v: %v", total.transferred, total.tightRepairs, total.fates[1:], total)
 		}
 		c, err := runOnce(Config{Seed: seed, Full: true})
 		if err != nil {

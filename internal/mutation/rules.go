@@ -82,7 +82,6 @@ const (
 	RecodedBlobs   // the new form of a recoded blob is no orphan
 	SnapshotRefs   // an extent that only a snapshot has keeps its blob
 	CloneRefs      // a cloned extent keeps its blob
-	GuardedCommit  // buffered writes are refused if their front-end has missed a change of their bytes
 
 	// Package datastore/segment.
 	ReplaceBad      // a copy that can be read is not replaced

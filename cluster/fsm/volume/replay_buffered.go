@@ -7,7 +7,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
-	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // This file replays the commits of releases 0.5 and 0.6, whose front-ends buffered writes.
@@ -239,7 +238,7 @@ func (c *CommitExtents) list(tx *fsm.Tx, previous uint64) {
 
 // missesChange reports whether another writer may have replaced any of c's bytes of n after c.Seen.
 func (c *CommitExtents) missesChange(tx *fsm.Tx, n *inode) bool {
-	if c.Seen == 0 || mutation.GuardedCommit.Broken() {
+	if c.Seen == 0 {
 		return false
 	}
 	if lastOpen(tx, n.Ino) > c.Seen {

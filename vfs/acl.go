@@ -5,16 +5,6 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// An ACLFS is an FS that stores ACLs, and applies them wherever FS checks the mode.
-type ACLFS interface {
-	// SupportsACLs reports whether Setattr and Create accept cluster.SetACL now.
-	// They fail with ENOTSUP otherwise.
-	SupportsACLs() bool
-}
-
-// SupportsACLs implements ACLFS.
-func (s *System) SupportsACLs() bool { return true }
-
 // preferPOSIX applies acl.PreferPOSIX to an NFSv4 ACL in set. Both forms give the same rights, so a
 // concurrent change of f's ACL does no harm.
 func (m *mount) preferPOSIX(r *Request, f File, set *SetAttr) error {

@@ -38,14 +38,6 @@ type LateCloseFS interface {
 	FinishCloses(ctx context.Context, f File) error
 }
 
-// An OpenWatcher is a Watcher with a further method.
-//
-// Deprecated: Nothing calls Awaited any more.
-type OpenWatcher interface {
-	Watcher
-	Awaited(f File)
-}
-
 // closeBatch is how many closes are committed at once without waiting for dropEvery. It is small,
 // because each one that a crash loses leaves its file open.
 const closeBatch = 8

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/agnivade/levenshtein"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/hawserfs/hawser/internal/yamlfile"
@@ -151,7 +152,7 @@ func (s *scanner) isTemplate(key string, value *yaml.Node) bool {
 	if strings.HasPrefix(key, "x-") || strings.HasPrefix(key, ".") {
 		return true
 	}
-	return s.onlyAnchors(value) && distance(strings.ToLower(key), s.nearest(key)) > 2
+	return s.onlyAnchors(value) && levenshtein.ComputeDistance(strings.ToLower(key), s.nearest(key)) > 2
 }
 
 // onlyAnchors reports whether an alias uses n, or each of the values in n.
@@ -173,7 +174,7 @@ func (s *scanner) nearest(path string) string {
 	path = strings.ToLower(path[:min(len(path), 80)])
 	best, least := "", 1<<30
 	for k := range s.known {
-		d := distance(path, k)
+		d := levenshtein.ComputeDistance(path, k)
 		if lastKey(k) == lastKey(path) {
 			d = min(d, 2)
 		}
@@ -185,24 +186,3 @@ func (s *scanner) nearest(path string) string {
 }
 
 func lastKey(path string) string { return path[strings.LastIndexByte(path, '.')+1:] }
-
-// distance is the Levenshtein distance of a and b.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
-}

@@ -29,14 +29,7 @@
         text_keys: hawser_rack|addresses[.]group|rack|name|pool|domain|interface|delegations|delegation_volumes|web|api|mode|volume|match|marker|remote|key|home|dns
         # This matches a text key whose value, or an item of whose list, is no string, any key with a fraction, and an owner that is a boolean.
         pattern: '"((?:--)?(?:{{ text_keys }})(?="[:,] (?:\[(?:"[^"]*", )*)?(?:true|false|[-0-9]))|\w+(?=": [0-9]+[.])|(?:user|group)(?=": (?:true|false)))'
-        unquoted: "{{ given | to_json | regex_findall(pattern) + (respelled or '').split() }}"
-        # Where a number is allowed, or a template has made text of it, only the inventory's files show that 8 was written as 010.
-        files: "{{ ansible_inventory_sources + ([inventory_dir, playbook_dir] | product(['/group_vars', '/host_vars']) | map('join') | list) }}"
-        padded: "{{ lookup('pipe', 'grep -hosRE ' ~ padded_pattern | quote ~ ' ' ~ files | map('quote') | join(' ') ~ ' || true') }}"
-        padded_pattern: '(\w+): +(0+[1-7][0-7]+|[0-9]+[.][0-9]+0)\b'
-        respelled: >-
-          {% for key, digits in padded | regex_findall(padded_pattern)
-             if given | to_json is search('[ []"?%s"?[],}]' % (digits | from_yaml | string | regex_escape)) %}{{ key }} {% endfor %}
+        unquoted: "{{ given | to_json | regex_findall(pattern) }}"
 
     - name: Check that there is one cluster file
       ansible.builtin.assert:
@@ -170,7 +163,7 @@
       when: not ansible_check_mode or running.rc == 0
       check_mode: false
       register: status
-      until: status.rc == 0 # systemd does not wait for a server of 0.5
+      until: status.rc == 0
       retries: 30
       delay: 2
       changed_when: false

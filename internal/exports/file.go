@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/hawserfs/hawser/internal/textfile"
 	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
@@ -36,7 +37,8 @@ func ParseEntry(path string, clients []string) (Entry, error) {
 	return list.entries[0], nil
 }
 
-var yamlStart = regexp.MustCompile(`^(---|%YAML|[{[]|-\s|["']?\w+["']?\s*:)`)
+// yamlStart also matches a Markdown code fence, for which the YAML parser has the better message.
+var yamlStart = regexp.MustCompile(`^(---|%YAML|\x60{3}|[{[]|-\s|["']?\w+["']?\s*:)`)
 
 // ParseFile parses YAML or the format of /etc/exports, depending on the first line that is
 // not a comment. Errors name their line.
@@ -44,14 +46,14 @@ func ParseFile(data []byte) ([]Entry, error) {
 	if len(data) > MaxFile {
 		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFile)
 	}
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(string(data), "\ufeff"))
+	text := textfile.Normalize(data)
 	if before, _, found := strings.Cut(text, "\x00"); found {
-		return nil, atLine(1+strings.Count(before, "\n"), errors.New("NUL byte: save the file as UTF-8, not UTF-16"))
+		return nil, atLine(1+strings.Count(before, "\n"), errors.New("NUL byte: save the file as UTF-8 text"))
 	}
 	for line := range strings.Lines(text) {
 		switch line = strings.TrimSpace(line); {
 		case yamlStart.MatchString(line):
-			return parseYAML(text)
+			return parseYAML(data)
 		case line != "" && line[0] != '#':
 			return parseClassic(text)
 		}

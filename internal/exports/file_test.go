@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding/unicode"
 )
 
 func format(entries []Entry) (text string) {
@@ -20,7 +22,11 @@ func samples(t testing.TB) (texts []string) {
 			t.Fatal(err)
 		}
 		text := string(data)
-		texts = append(texts, text, strings.TrimSpace(text), "\ufeff"+strings.ReplaceAll(text, "\n", " \r\n"))
+		utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		texts = append(texts, text, utf16, strings.TrimSpace(text), "\ufeff"+strings.ReplaceAll(text, "\n", " \r\n"))
 	}
 	return texts
 }
@@ -43,7 +49,7 @@ func TestParseFile(t *testing.T) {
 var badFiles = map[string]string{
 	"# only a comment\n":                   "no exports",
 	"\\\n":                                 "no exports",
-	"\xff\xfe/\x00":                        "line 1: NUL",
+	"/\x00a\x00":                           "line 1: NUL",
 	"/a *\n/b host (rw)":                   "line 2: missing client",
 	"/a":                                   "line 1: missing client",
 	"/a -rw":                               "line 1: missing client",
@@ -72,15 +78,18 @@ var badFiles = map[string]string{
 	"/a *(max_bandwidth=100)":              "at least",
 	"/a *(refer=/b@h)":                     "not supported",
 	"exports:":                             "line 1: exports must be a list",
-	"exports: []\n---\nexports: []":        "line 2: more than one",
+	"exports: []\n---\nexports: []":        "line 2: second YAML document",
+	"---\n":                                "no exports",
+	"```yaml\nexports: []\n```":            "line 1: invalid YAML: Markdown code fence",
 
 	"exports:\n- path: /a\n  client: h":             `line 3: unknown or repeated key "client"`,
 	"exports:\n- path: /a":                          "line 2: missing client",
 	"exports:\n- clients: h":                        `line 2: missing key "path"`,
-	"exports:\n- path: /a\n  clients: *(rw)":        "line 3",
+	"exports:\n- path: /a\n  clients: *(rw)":        "line 3: invalid YAML: a value that starts with * or @ needs quotes",
+	"exports:\n- path: /a\n  clients: [@lab]":       "line 3: invalid YAML: a value that starts with * or @ needs quotes",
 	"exports:\n- path: /a\n  clients: [h(rw,sync)]": "line 3: invalid export rule",
 	"exports:\n- path: /a\n  clients: [~]":          "line 3: expected a string",
-	"exports:\n- path: /\xe9":                       "line 2: invalid character",
+	"exports:\n- path: /\xe9":                       "line 2: invalid YAML: unsupported encoding",
 }
 
 func TestBadFiles(t *testing.T) {

@@ -3,11 +3,8 @@ package exports
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -20,10 +17,13 @@ import (
 //	  - path: /main
 //	    options: rw
 //	    clients: ["192.0.2.0/24", "*(ro)"]
-func parseYAML(text string) ([]Entry, error) {
-	root, err := yamlDocument(text)
+func parseYAML(data []byte) ([]Entry, error) {
+	root, err := yamlfile.Parse("", data)
 	if err != nil {
 		return nil, err
+	}
+	if root == nil {
+		return nil, errEmptyFile
 	}
 	top, err := yamlFields(root, "exports")
 	if err != nil {
@@ -48,26 +48,6 @@ func ParseList(sequence *yaml.Node) ([]Entry, error) {
 		}
 	}
 	return list.entries, nil
-}
-
-func yamlDocument(text string) (*yaml.Node, error) {
-	lines := strings.Split(text, "\n")
-	for i, line := range lines { // the library reports these without a line
-		if !utf8.ValidString(line) || strings.ContainsFunc(line, func(c rune) bool { return c != '\t' && unicode.IsControl(c) }) {
-			return nil, atLine(i+1, errors.New("invalid character: save the file as UTF-8"))
-		}
-	}
-	var doc, extra yaml.Node
-	d := yaml.NewDecoder(strings.NewReader(text))
-	if err := d.Decode(&doc); err != nil {
-		return nil, fmt.Errorf("%w (use plain spaces, check the indentation, and quote clients that start with * or @)", err)
-	}
-	if err := d.Decode(&extra); err == nil {
-		return nil, atLine(extra.Line, errors.New("more than one YAML document"))
-	} else if !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return doc.Content[0], nil
 }
 
 // yamlFields returns the values of a mapping in the order of keys. Only the first is required.

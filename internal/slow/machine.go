@@ -2,11 +2,9 @@ package slow
 
 import (
 	"context"
-	"os"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/internal/wait"
@@ -39,19 +37,11 @@ func (System) CPUTime() time.Duration {
 
 // Traffic implements Machine.
 func (System) Traffic() int64 {
-	table, _ := os.ReadFile("/proc/self/net/dev")
-	return sumTraffic(string(table))
-}
-
-func sumTraffic(table string) (bytes int64) {
-	const received, sent = 0, 8 // columns
-	for line := range strings.Lines(table) {
-		_, counters, _ := strings.Cut(line, ":")
-		if columns := strings.Fields(counters); len(columns) > sent {
-			in, _ := strconv.ParseInt(columns[received], 10, 64)
-			out, _ := strconv.ParseInt(columns[sent], 10, 64)
-			bytes += in + out
-		}
+	self, err := procfs.Self()
+	if err != nil {
+		return 0
 	}
-	return bytes
+	interfaces, _ := self.NetDev()
+	total := interfaces.Total()
+	return int64(total.RxBytes + total.TxBytes)
 }

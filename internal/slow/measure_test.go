@@ -1,6 +1,7 @@
 package slow
 
 import (
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,10 +149,18 @@ func TestPath(t *testing.T) {
 
 // TestSystemCounters checks that the kernel's counters are understood.
 func TestSystemCounters(t *testing.T) {
-	const table = "Inter-|   Receive |  Transmit\n face |bytes packets errs drop fifo frame compressed multicast|bytes packets\n" +
-		"    lo: 10 1 0 0 0 0 0 0 10 1 0 0 0 0 0 0\n  eth0:12345678900 9 0 0 0 0 0 0 300 2 0 0 0 0 0 0\n"
-	if got := sumTraffic(table); got != 12345679220 {
-		t.Errorf("got %d bytes of traffic", got)
+	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	const size = 1000
+	before := System{}.Traffic()
+	if _, err := conn.WriteTo(make([]byte, size), conn.LocalAddr()); err != nil {
+		t.Fatal(err)
+	}
+	if got := (System{}).Traffic() - before; got < 2*size {
+		t.Errorf("got %d bytes of traffic after sending and receiving %d", got, size)
 	}
 	if got := (System{}).CPUTime(); got <= 0 {
 		t.Errorf("the test has used %v", got)

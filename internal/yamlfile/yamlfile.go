@@ -2,7 +2,6 @@
 package yamlfile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,30 +11,40 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // A LineError is an error at a line of a file.
 type LineError struct {
+	File string // empty if the caller names the file
 	Line int
 	Err  error
 }
 
-func (e *LineError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
+func (e *LineError) Error() string {
+	if e.File == "" {
+		return fmt.Sprintf("line %d: %v", e.Line, e.Err)
+	}
+	return fmt.Sprintf("%s:%d: %v", e.File, e.Line, e.Err)
+}
+
 func (e *LineError) Unwrap() error { return e.Err }
 
-// Parse returns the root of the only YAML document in a file's text, or nil if there is none.
-func Parse(file string, text []byte) (root *yaml.Node, _ error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
+// Parse returns the root of the only YAML document in a file, or nil if there is none. Its errors are LineErrors.
+func Parse(file string, data []byte) (root *yaml.Node, _ error) {
+	text := textfile.Normalize(data)
+	decoder := yaml.NewDecoder(strings.NewReader(text))
 	for {
 		var doc yaml.Node
 		switch err := decoder.Decode(&doc); {
 		case errors.Is(err, io.EOF):
 			return root, nil
 		case err != nil:
-			return nil, syntaxError(file, string(text), err)
+			return nil, syntaxError(file, text, err)
 		case len(doc.Content) == 0 || IsNull(doc.Content[0]):
 		case root != nil:
-			return nil, fmt.Errorf("%s:%d: second YAML document: remove the --- line, or split the file", file, doc.Line)
+			return nil, &LineError{file, doc.Line, errors.New("second YAML document: remove the --- line, or split the file")}
 		default:
 			root = doc.Content[0]
 		}
@@ -84,6 +93,7 @@ var (
 		{regexp.MustCompile("^ *```"), "Markdown code fence: remove the ``` lines"},
 		{regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f]`), "control character: save the file as UTF-8 text"},
 		{regexp.MustCompile(`^[^"'#]*\[[[:xdigit:]]*:[^\]\s]*\]:\d`), `an IPv6 address needs quotes, as in "[fd00::1]:2049"`},
+		{regexp.MustCompile(`^[^"'#]*(: |- |[\[,]) *(@|\*($|[^\w-]))`), "a value that starts with * or @ needs quotes"},
 		{regexp.MustCompile(`^ *[a-z_]+(:\S| *=)`), "write a setting as KEY: VALUE, with a space after the colon"},
 	}
 )
@@ -93,9 +103,8 @@ var (
 func syntaxError(file, text string, err error) error {
 	m := parserMessage.FindStringSubmatch(err.Error())
 	reported, _ := strconv.Atoi(m[1])
-	at := func(line int, cause string) error { return fmt.Errorf("%s:%d: invalid YAML: %s", file, line, cause) }
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") { // UTF-16
-		return at(max(reported, 1), m[2])
+	at := func(line int, cause string) error {
+		return &LineError{file, line, fmt.Errorf("invalid YAML: %s", cause)}
 	}
 	anchor := unknownAnchor.FindStringSubmatch(m[2])
 	for i, line := range strings.Split(text, "\n") {

@@ -270,12 +270,10 @@ func testPlaybookPreview(t *testing.T) {
 		hawser_init_args: [--copies, 1, --name, 010],
 		hawser_cluster: {directories: [{path: /main/a, mode: 0711, user: 1000}], addresses: [{address: 10.0.0.50/24, group: 1.10}]}`)
 	c.wantRefusal(`the value of: hawser_rack, pool, web, delegation_volumes, mode, group, --name, addresses.group"`)
-	set(`hawser_cluster: {directories: [{path: /main/a, user: 01000}], addresses: [{address: 10.0.0.50/24, group: no}],
-		snapshots: [{volume: main, hourly: 024, daily: 07, weekly: "010"}]}, other_role: {files: 0644}`)
-	c.wantRefusal(`the value of: group, addresses.group, user, hourly"`)
-	set(`site: {dropbox: 0711, row: 1.10}, owner: 01000, hawser_rack: "{{ site.row }}",
-		hawser_cluster: {directories: [{path: /main/a, mode: "{{ site.dropbox }}", user: "{{ owner }}"}], addresses: [{address: 10.0.0.50/24, group: 01}]}`)
-	c.wantRefusal(`the value of: addresses.group, dropbox, row, owner"`)
+	set(`hawser_cluster: {directories: [{path: /main/a, user: 1000}], addresses: [{address: 10.0.0.50/24, group: no}]}`)
+	c.wantRefusal(`the value of: group, addresses.group"`)
+	set(`hawser_cluster: {addresses: [{address: 10.0.0.50/24, group: 01}]}`)
+	c.wantRefusal(`the value of: addresses.group"`)
 
 	t.Log("form")
 	const rack = `hawser_rack: "1.10", `

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // KeySize is the length of a key, in bytes.
@@ -85,11 +86,12 @@ func (k *Key) File() string {
 	return fmt.Sprintf("# Hawser encryption key %v. Without it, what it encrypts cannot be restored.\n%s\n", k.id, k.Text())
 }
 
-// ParseKey reads a key file or the result of Text. It ignores a byte order mark, surrounding
-// space, and lines that start with '#'. Its errors never quote the text.
+// ParseKey reads a key file or the result of Text. It ignores surrounding space,
+// and lines that start with '#'. Its errors never quote the text.
 func ParseKey(text string) (*Key, error) {
+	text = textfile.Normalize([]byte(text))
 	var words []string
-	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r", "\n")) {
+	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
 		words = append(words, strings.Fields(line)...)
 	}

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // Keys are S3 credentials.
@@ -33,7 +35,7 @@ var (
 // ParseKeys reads an AWS credentials file, or a file of environment variables. An empty
 // profile selects the only section, or "default". Errors never quote the file.
 func ParseKeys(file []byte, profile string) (Keys, error) {
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(string(file), "\ufeff"))
+	text := textfile.Normalize(file)
 	if strings.Contains(text, "\x00") {
 		return Keys{}, errors.New("not a text file: save it as UTF-8")
 	}

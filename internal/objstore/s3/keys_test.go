@@ -19,7 +19,8 @@ func TestParseKeys(t *testing.T) {
 		{"aws_access_key_id = id\ns3/cr+t#=", "", "line 2"},
 		{pair + "aws_access_key_id = 2", "", "line 3"},
 		{pair + "aws_session_token = “t”", "", "ASCII"},
-		{"\xff\xfea\x00", "", "UTF-8"},
+		{"a\x00", "", "UTF-8"},
+		{"\xff\xfe" + strings.Join(strings.Split(pair, ""), "\x00") + "\x00", "", ""},
 		{"", "", "must both be set"},
 	} {
 		got, err := ParseKeys([]byte(c.file), c.profile)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/singleflight"
+
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 const (
@@ -203,8 +205,8 @@ func (s *Store) readLine(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	line := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
-	if line == "" || strings.ContainsAny(line, "\r\n") {
+	line := strings.TrimSpace(textfile.Normalize(text))
+	if line == "" || strings.Contains(line, "\n") {
 		return "", fmt.Errorf("%s must have exactly one line", path)
 	}
 	return line, nil

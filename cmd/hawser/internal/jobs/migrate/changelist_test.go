@@ -48,7 +48,7 @@ func TestParseList(t *testing.T) {
 		"./a//b/\n\n/src/c\n/src\n.": {"a/b", "c", ".", "."}, "a\nb\x00\xff\x00": {"a\nb", "\xff"},
 		"/other/a": nil, "/src2": nil, "../a": nil, "a/../b": nil, strings.Repeat("x", 256): nil,
 		"\ufeffa/b\r\n/src/c\rd\n \r\n": {"a/b", "c", "d"}, "a/b \t\n": {"a/b", "a/b \t"}, " a\r\x00": {" a\r"}, "\xff\n": {"\xff"},
-		"": nil, "\ufeff \r\n": nil, "\xff\xfea\x00": nil, "\xfe\xff\x00a": nil,
+		"": nil, "\ufeff \r\n": nil, "\xff\xfea\x00\n\x00b\x00": {"a", "b"}, "\xfe\xff\x00a": {"a"},
 	} {
 		for _, l := range []source.Location{local, remote} {
 			if got, err := ParseList(text, l); !slices.Equal(got, want) || (err != nil) != (want == nil) {

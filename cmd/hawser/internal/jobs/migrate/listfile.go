@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // blanks are the characters that editors and reports leave around a path.
@@ -17,10 +18,7 @@ const blanks = " \t\u00a0"
 //
 // The blanks around a line can be padding, or part of a name. Such a line yields both paths.
 func ParseList(text string, l source.Location) (paths []source.Name, _ error) {
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
-		return nil, cluster.EINVAL.Errorf("the list is in UTF-16: save it as UTF-8")
-	}
-	text = strings.TrimPrefix(text, "\ufeff")
+	text = textfile.Decode([]byte(text))
 	separators, padding := "\r\n", blanks
 	if strings.Contains(text, "\x00") {
 		separators, padding = "\x00", ""

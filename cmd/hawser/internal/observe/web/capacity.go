@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 )
@@ -45,7 +46,7 @@ func outlookOf(t history.Trend) (o outlook) {
 	case f.Days < 1:
 		o.Verdict, o.Basis, o.Tone = "Full within a day", growth, "bad"
 	default:
-		o.Verdict, o.Basis = "Full in about "+plural(math.Round(f.Days), "day"), growth
+		o.Verdict, o.Basis = "Full in about "+english.Plural(int(math.Round(f.Days)), "day", ""), growth
 		if f.Days < urgentDays {
 			o.Tone = "bad"
 		} else if f.Days < soonDays {
@@ -56,22 +57,15 @@ func outlookOf(t history.Trend) (o outlook) {
 	return o
 }
 
-func plural(n float64, unit string) string {
-	if n != 1 {
-		unit += "s"
-	}
-	return fmt.Sprintf("%.0f %s", n, unit)
-}
-
 // period rounds a duration down to minutes or hours, or to the nearest day.
 func period(d time.Duration) string {
 	switch {
 	case d < time.Hour:
-		return plural(math.Floor(d.Minutes()), "minute")
+		return english.Plural(int(d.Minutes()), "minute", "")
 	case d < 2*history.Day:
-		return plural(math.Floor(d.Hours()), "hour")
+		return english.Plural(int(d.Hours()), "hour", "")
 	}
-	return plural(math.Round(d.Hours()/24), "day")
+	return english.Plural(int(math.Round(d.Hours()/24)), "day", "")
 }
 
 // trendSpans are the lengths of a trend's chart. Their quarters, which get labels, are round.

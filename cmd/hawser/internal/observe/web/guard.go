@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // contentPolicy allows only the embedded files. Charts are data: images, which cannot run scripts.
@@ -75,11 +76,11 @@ func readToken(path string) (string, error) {
 		return "", fmt.Errorf("failed to load web.token_file: %w", err)
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, 2*maxToken))
+	text, err := io.ReadAll(io.LimitReader(f, 4*maxToken))
 	if err != nil {
 		return "", fmt.Errorf("failed to load web.token_file: %w", err)
 	}
-	token := strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
+	token := strings.TrimSpace(textfile.Decode(text))
 	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return "", fmt.Errorf("web.token_file %s must hold one line of %d to %d ASCII characters: create it with `head -c 24 /dev/urandom | base64`", path, minToken, maxToken)
 	}

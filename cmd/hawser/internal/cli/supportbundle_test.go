@@ -328,7 +328,7 @@ func TestSupportBundleHoldsNoSecret(t *testing.T) {
 		for name, phrase := range map[string]string{
 			"settings.yaml": node + ".keytab", "status.json": `"self": "` + node, "log.txt": `msg="hawser started"`,
 			"journal.txt": `msg="hawser started"`, "metrics.txt": "hawser_log_dropped_lines_total", "goroutines.txt": "node.(*Node)",
-			"heap.pprof": "inuse_space", "cpu.pprof": "nanoseconds",
+			"goroutine-leaks.txt": "goroutineleak profile: total", "heap.pprof": "inuse_space", "cpu.pprof": "nanoseconds",
 		} {
 			phrases["node-"+node+"/"+name] = phrase
 		}

@@ -156,7 +156,7 @@ func (c *collection) collectNode(ctx context.Context, host monitor.Host) (suppli
 	dir := "node-" + url.PathEscape(string(host.Node)) + "/"
 	// A server that is deadlocked still supplies its goroutines, so no file waits for another.
 	first := files(support.SettingsFile, support.StatusFile, support.LogFile, support.JournalFile, support.MetricsFile,
-		support.GoroutinesFile, support.HeapFile)
+		support.GoroutinesFile, support.LeaksFile, support.HeapFile)
 	failures := c.fetch(ctx, dir, c.Timeout, first)
 	if len(failures) == len(first) {
 		return false, c.lackNode(host, failures[support.SettingsFile])

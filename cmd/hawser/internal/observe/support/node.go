@@ -36,6 +36,7 @@ const (
 	JournalFile    = "journal.txt"
 	MetricsFile    = "metrics.txt"
 	GoroutinesFile = "goroutines.txt"
+	LeaksFile      = "goroutine-leaks.txt"
 	HeapFile       = "heap.pprof"
 	CPUFile        = "cpu.pprof"
 )
@@ -102,6 +103,8 @@ func (n *Node) produce(ctx context.Context, name string) ([]byte, error) {
 		return metricsText(n.Metrics())
 	case GoroutinesFile:
 		return profile("goroutine", 1) // the form 2 would have the functions' arguments
+	case LeaksFile:
+		return profile("goroutineleak", 1)
 	case HeapFile:
 		return profile("heap", 0)
 	case CPUFile:

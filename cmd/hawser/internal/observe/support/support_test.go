@@ -142,6 +142,31 @@ func TestHungComponent(t *testing.T) {
 	})
 }
 
+func waitForever() { <-make(chan struct{}) }
+
+func waitForTest(ctx context.Context) { <-ctx.Done() }
+
+// TestLeakedGoroutines starts a goroutine that nothing can wake, and one that merely waits. Only the first is a leak.
+func TestLeakedGoroutines(t *testing.T) {
+	go waitForever()
+	go waitForTest(t.Context())
+	var n Node
+	testtier.Eventually(t, "the leak to be reported", func() bool {
+		compressed, err := n.Read(t.Context(), LeaksFile)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := Decompress(compressed)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(string(text), "waitForTest") {
+			t.Fatalf("a goroutine that can be woken counts as leaked:\n%s", text)
+		}
+		return strings.Contains(string(text), "waitForever")
+	})
+}
+
 // TestFilesAreBounded checks that a node refuses a file that is too long, or that does not fit into a peer message.
 func TestFilesAreBounded(t *testing.T) {
 	random := make([]byte, maxCompressed)

@@ -79,7 +79,6 @@ type Raft struct {
 type Cache struct {
 	Data     Size `conf:"data" reload:"true" desc:"read cache for file data; if not set, a sixteenth of the usable memory where that is more than the default" min:"16MiB" max:"4TiB"`
 	Metadata Size `conf:"metadata" reload:"true" desc:"state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart; if not set, a thirty-second of the usable memory where that is more than the default" min:"16MiB" max:"1TiB"`
-	Dirty    Size `conf:"dirty" reload:"true" desc:"has no effect, because no write is buffered" min:"16MiB" max:"64GiB"`
 
 	Disk      string `conf:"disk" kind:"path" desc:"existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled"`
 	DiskSize  Size   `conf:"disk_size" reload:"true" desc:"space that cache.disk may use" min:"16MiB" max:"64TiB"`
@@ -214,7 +213,7 @@ func Default() Config {
 		Pack:   defaultPack(),
 		EC:     defaultEC(),
 		Scrub:  defaultScrub(),
-		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, Dirty: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
+		Cache:  Cache{Data: 512 << 20, Metadata: 256 << 20, DiskSize: 10 << 30, DiskIndex: 512 << 20},
 		NFS: NFS{
 			Versions: []string{"3", "4"}, Portmapper: true,
 			Lease: time.Minute, ACLs: true, Activity: true, KeepLookups: 24 * time.Hour,

@@ -60,7 +60,6 @@ func loadFor(memory uint64, file string, overrides []string) (Config, Sources, e
 		}
 	}
 	if len(errs) == 0 {
-		l.keepStoredName()
 		c.derive()
 		errs = c.check(l.where)
 	}

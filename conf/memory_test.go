@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestDefaultsFitMemory loads a configuration that sets only cache.dirty, under several memory limits.
-// The other sizes must shrink or grow in proportion and stay valid, and cache.dirty must stay as it was set.
+// TestDefaultsFitMemory loads a configuration that sets only cache.disk_size, under several memory limits.
+// The other sizes must shrink or grow in proportion and stay valid, and cache.disk_size must stay as it was set.
 func TestDefaultsFitMemory(t *testing.T) {
 	const mib = 1 << 20
 	for memory, want := range map[uint64][]Size{
@@ -17,8 +17,8 @@ func TestDefaultsFitMemory(t *testing.T) {
 		1 << 30:  {128 * mib, 64 * mib, 128 * mib, 256 * mib, 300 * mib},
 		32 * mib: {16 * mib, 16 * mib, 16 * mib, 16 * mib, 300 * mib},
 	} {
-		c, _, err := loadFor(memory, "", []string{"node.name=n1", "cache.dirty=300MiB"})
-		got := []Size{c.Cache.Data, c.Cache.Metadata, c.Cache.DiskIndex, c.NFS.MaxRequestMem, c.Cache.Dirty}
+		c, _, err := loadFor(memory, "", []string{"node.name=n1", "cache.disk_size=300MiB"})
+		got := []Size{c.Cache.Data, c.Cache.Metadata, c.Cache.DiskIndex, c.NFS.MaxRequestMem, c.Cache.DiskSize}
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("with %d MiB: got %v and %v, want %v", memory/mib, got, err, want)
 		}

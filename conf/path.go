@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -25,7 +26,7 @@ var (
 // path exists it stays in use, so that an upgrade never abandons stored data.
 func (l *loader) path(f *Field, n *yaml.Node) (string, error) {
 	path, err := expandPath(strings.TrimSpace(n.Value))
-	old := legacyText(n)
+	old := oldText(n)
 	if err == nil && path == old {
 		if f.Path == "node.disks" && !filepath.IsAbs(path) {
 			l.warn(f.Path, "lists the relative path %q, which depends on the server's working directory (/ under systemd): write the full path", path)
@@ -47,6 +48,19 @@ func (l *loader) path(f *Field, n *yaml.Node) (string, error) {
 		l.warn(f.Path, "is %q, but the existing path %q stays in use: set it to that path", n.Value, abs)
 	}
 	return old, nil
+}
+
+// oldText returns a scalar as the first release read it: converted to its YAML
+// type and printed again, which turns 010 into 8 and 1.10 into 1.1.
+func oldText(n *yaml.Node) string {
+	var v any
+	if err := n.Decode(&v); err != nil {
+		return n.Value
+	}
+	if f, ok := v.(float64); ok {
+		return strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	return fmt.Sprint(v)
 }
 
 // isPattern reports whether an item of node.disks is a pattern. Releases up to 0.5 accepted a * only in the name

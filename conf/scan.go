@@ -2,6 +2,7 @@ package conf
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/agnivade/levenshtein"
@@ -10,8 +11,8 @@ import (
 	"github.com/hawserfs/hawser/internal/yamlfile"
 )
 
-// removed lists obsolete settings. They are ignored, because generated files contain them.
-var removed = map[string]bool{"nfs.grace": true}
+// Removed lists the settings that no longer exist. They are ignored, because generated files contain them.
+var Removed = []string{"cache.dirty", "nfs.grace"}
 
 // maxScanErrors limits the report on a file that is not a Hawser configuration.
 const maxScanErrors = 20
@@ -109,7 +110,7 @@ func (s *scanner) setting(prefix string, key, value *yaml.Node) {
 	f := s.known[path]
 	if f == nil {
 		switch {
-		case removed[path], prefix == "" && s.isTemplate(path, value):
+		case slices.Contains(Removed, path), prefix == "" && s.isTemplate(path, value):
 		case strings.ContainsRune(path, '\u00a0'):
 			s.fail(key, "non-breaking space in %.80q: use plain spaces", key.Value)
 		case prefix != "" && yamlfile.IsNull(value) && strings.IndexAny(key.Value, "0123456789") == 0:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/viper"
@@ -107,6 +108,7 @@ func (l *layers) override(args []string) error {
 		switch key = strings.TrimSpace(key); {
 		case !ok:
 			errs = append(errs, fmt.Errorf("--set %.80q: write KEY=VALUE, as in --set cache.data=2GiB", arg))
+		case slices.Contains(Removed, key):
 		case s.known[key] == nil || s.known[key].section:
 			errs = append(errs, fmt.Errorf("--set: unknown setting %.80q: did you mean %s? `hawser config defaults` lists all settings", key, s.nearest(key)))
 		default:

@@ -23,7 +23,7 @@ func TestLayers(t *testing.T) {
 		t.Errorf("got %+v, %+v", c.Node, c.Log)
 	}
 	for path, want := range map[string]string{
-		"node.name": file + ":2", "node.rack": "--set", "log.level": "environment variable HAWSER_LOG_LEVEL", "cache.data": file + ":5", "cache.dirty": DefaultSource,
+		"node.name": file + ":2", "node.rack": "--set", "log.level": "environment variable HAWSER_LOG_LEVEL", "cache.data": file + ":5", "cache.disk_size": DefaultSource,
 	} {
 		if sources[path] != want {
 			t.Errorf("%s comes from %q, want %q", path, sources[path], want)

@@ -3,7 +3,6 @@ package conf
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -145,25 +144,6 @@ func TestThousandsSeparatorWarns(t *testing.T) {
 func TestEmptyFileWarns(t *testing.T) {
 	if c := mustLoad(t, "# comment"); len(c.Warnings) != 1 {
 		t.Fatalf("got warnings %q, want one", c.Warnings)
-	}
-}
-
-func TestStoredNameStaysInUse(t *testing.T) {
-	for _, x := range []struct{ written, stored, want string }{
-		{"010", "8", "8"},
-		{"1.10", "1.1", "1.1"},
-		{"1e9", "1000000000", "1000000000"},
-		{"TRUE", "true", "true"},
-		{"010", "010", "010"},
-		{"010", "other", "010"},
-		{`"010"`, "8", "010"},
-	} {
-		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, "node.json"), fmt.Appendf(nil, `{"node": %q}`, x.stored), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c := mustLoad(t, fmt.Sprintf("node: {name: %s, data: %q}\nlisten.admin: /s", x.written, dir))
-		wantSetting(t, c, "node.name", x.want)
 	}
 }
 

@@ -68,7 +68,7 @@ func TestMountStoppedCluster(t *testing.T) {
 		describe | diff -a /tmp/want -; umount /mnt/nfs`)
 	stop()
 
-	mount, stop = c.serveData("--data", c.path(1, "data"), "--data", c.path(2, "data"), "--disk", t.TempDir())
+	mount, stop = c.serveData("--data-dir", c.path(1, "data"), "--data-dir", c.path(2, "data"), "--disk", t.TempDir())
 	k.run(testtier.Guard, mount+shell+`
 		fails Input/output cat /mnt/nfs/main/checkpoint; ls /mnt/nfs/other/small; umount /mnt/nfs`)
 	stop()

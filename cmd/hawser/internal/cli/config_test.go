@@ -45,7 +45,7 @@ func TestConfigShowNamesSources(t *testing.T) {
 }
 
 func TestConfigCheckJSON(t *testing.T) {
-	out, _, invalid := run("config", "check", "-o", "json", writeConfigFile(t, "cache:\n  data: 1,5GiB\n  dirty: 1,024MiB"))
+	out, _, invalid := run("config", "check", "-o", "json", writeConfigFile(t, "cache:\n  data: 1,5GiB\n  metadata: 1,024MiB"))
 	var got configReport
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
 		t.Fatal(err)

@@ -74,7 +74,6 @@ func dataExport() *cobra.Command {
 // from configuration files and applies the default disk.
 func stoppedNodeFlags(cmd *cobra.Command, data, disks, remoteDirs *[]string) (addConfigs func(files []string) error) {
 	cmd.Flags().StringSliceVar(data, "data-dir", nil, "data directory of a stopped node; may be repeated")
-	keepFormerName(cmd, "data", "data-dir")
 	cmd.Flags().StringSliceVar(disks, "disk", nil, "disk directory of a stopped node; may be repeated")
 	cmd.Flags().StringSliceVar(remoteDirs, "remotes-dir", nil, "`directory` from which remotes may read their files, as in remotes.directories; may be repeated")
 	return func(files []string) error {

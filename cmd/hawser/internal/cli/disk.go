@@ -138,15 +138,16 @@ func diskReplace() *cobra.Command {
 			"on the root file system, unless DISK is open there too and is not the default disk in node.data.",
 	}
 	added := newDiskFlags(cmd)
-	every := cmd.Flags().Duration("every", 2*time.Second, "interval between progress checks")
-	hideFlag(cmd, "every") // elsewhere it sets a schedule
 	return storeAction(cmd, noTimeout, func(ctx context.Context, c *call, id cluster.StoreID) error {
 		added.Folder, added.Replaces = c.args[1], id
-		return replaceDisk(ctx, c, *added, *every)
+		return replaceDisk(ctx, c, *added)
 	})
 }
 
-func replaceDisk(ctx context.Context, c *call, added api.FolderRequest, every time.Duration) error {
+// drainCheckInterval is how often replaceDisk asks whether the old disk is empty.
+const drainCheckInterval = 2 * time.Second
+
+func replaceDisk(ctx context.Context, c *call, added api.FolderRequest) error {
 	id := added.Replaces
 	req := api.DiskRequest{Store: id}
 	if _, err := c.DiskNeeded(ctx, req); err != nil {
@@ -167,7 +168,7 @@ func replaceDisk(ctx context.Context, c *call, added api.FolderRequest, every ti
 			break
 		}
 		progress.show(fmt.Sprintf("Disk %d is draining: %s.", id, strings.Join(needed.Reasons, "; ")))
-		if !wait.Sleep(ctx, every) {
+		if !wait.Sleep(ctx, drainCheckInterval) {
 			return fmt.Errorf("disk %d is still draining; rerun this command to finish, or cancel with `hawser disk undrain %d`: %w", id, id, ctx.Err())
 		}
 	}

@@ -125,17 +125,3 @@ func (f optionalFlag[T]) Set(text string) error {
 	*f.value = &v
 	return err
 }
-
-// keepFormerName makes the released name of a flag set that flag. The help does not show it.
-func keepFormerName(cmd *cobra.Command, former, name string) {
-	f := cmd.Flags().Lookup(name)
-	cmd.Flags().Func(former, "", func(text string) error {
-		f.Changed = true
-		return f.Value.Set(text)
-	})
-	allowRepeats(cmd, former) // the flag itself decides
-	hideFlag(cmd, former)
-}
-
-// hideFlag takes a released flag out of the help.
-func hideFlag(cmd *cobra.Command, name string) { cmd.Flags().Lookup(name).Hidden = true }

@@ -82,8 +82,6 @@ func rebalanceCommand() *cobra.Command {
 			"by over three percentage points. This command is needed only after `hawser rebalance cancel`.",
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
-	cmd.Flags().BoolVar(&req.Stop, "stop", false, "pause balancing after the moves in progress")
-	hideFlag(cmd, "stop")
 	cancel := &cobra.Command{Use: "cancel", Short: "Pause balancing after the moves in progress", Args: cobra.NoArgs}
 	cmd.AddCommand(reportRebalance(cancel, &api.RebalanceRequest{Stop: true}))
 	return reportRebalance(cmd, &req)
@@ -91,7 +89,7 @@ func rebalanceCommand() *cobra.Command {
 
 func reportRebalance(cmd *cobra.Command, req *api.RebalanceRequest) *cobra.Command {
 	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.VolumeMoves, error) {
-		if req.DryRun && !req.Stop {
+		if req.DryRun {
 			return c.PreviewRebalance(ctx) // which a read-only token may call
 		}
 		return c.Rebalance(ctx, *req)

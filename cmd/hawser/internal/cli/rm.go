@@ -29,7 +29,6 @@ func rmCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&req.Now, "now", false, "begin to free it at once, so that the removal cannot be undone")
 	cmd.Flags().BoolVar(&req.MissingOK, "missing-ok", false, "succeed if PATH does not exist")
 	keep := cmd.Flags().Duration("keep-for", 0, "how long the removal can be undone (default: volumes.keep_removed)")
-	keepFormerName(cmd, "keep", "keep-for")
 	cmd.MarkFlagsMutuallyExclusive("now", "keep-for")
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
 		if !strings.HasPrefix(c.args[0], "/") { // it may be a mistyped subcommand, or relative to a mount

@@ -151,7 +151,7 @@ func drillNewerReplica(d *drill) {
 	kept, err := filepath.Glob(filepath.Join(n3.conf.Node.Data, "kept", "*", "2-*"))
 	d.must(err)
 	to := filepath.Join(d.dir, "export")
-	_, progress, err := run("data", "export", "--to", to, "--data", kept[0], "--volume", "2", "--disk", n3.conf.Node.Disks[0])
+	_, progress, err := run("data", "export", "--to", to, "--data-dir", kept[0], "--volume", "2", "--disk", n3.conf.Node.Disks[0])
 	if files, _ := filepath.Glob(filepath.Join(to, "newer", "file*")); len(files) != 1 {
 		d.Errorf("the export of the kept replica lacks the newer file: %v\n%s", err, progress)
 	}

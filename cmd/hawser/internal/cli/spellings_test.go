@@ -32,28 +32,20 @@ func (l *requestLog) RemoveTree(_ context.Context, r api.RemoveTreeRequest) (api
 	return api.Removal{}, nil
 }
 
-// TestFormerSpellings checks that a released spelling sends the same request as the one in the help.
-func TestFormerSpellings(t *testing.T) {
-	for want, lines := range map[string][]string{
-		"stop true":     {"rebalance cancel", "rebalance --stop"},
-		"v cancel true": {"volume move cancel v", "volume move v --cancel"},
-		"keep 48h0m0s":  {"rm /main/a --keep-for 2d", "rm /main/a --keep 2d"},
+// TestSpellings checks the requests of the commands that stop a job or give a time to keep.
+func TestSpellings(t *testing.T) {
+	for line, want := range map[string]string{
+		"rebalance cancel":         "stop true",
+		"volume move cancel v":     "v cancel true",
+		"rm /main/a --keep-for 2d": "keep 48h0m0s",
 	} {
-		for _, line := range lines {
-			var l requestLog
-			if _, _, err := run(append(strings.Fields(line), "--socket", serveAdmin(t, &l))...); err != nil || l.last != want {
-				t.Errorf("%s: sent %q, %v, want %q", line, l.last, err, want)
-			}
+		var l requestLog
+		if _, _, err := run(append(strings.Fields(line), "--socket", serveAdmin(t, &l))...); err != nil || l.last != want {
+			t.Errorf("%s: sent %q, %v, want %q", line, l.last, err, want)
 		}
 	}
-	wantUsageError(t, "hawser rm /main/a --keep 1h --keep-for 2h", "takes one value")
-	wantUsageError(t, "hawser rm /main/a --keep 1h --now", "none of the others")
-
-	export, _, _ := Root("test").Find([]string{"data", "export"})
-	err := export.ParseFlags([]string{"--data", "/a", "--data-dir", "/b", "--data", "/c"})
-	if got := flagText(export, "data-dir"); err != nil || got != "[/a,/b,/c]" {
-		t.Errorf("got the data directories %s, %v", got, err)
-	}
+	wantUsageError(t, "hawser rm /main/a --keep-for 1h --keep-for 2h", "takes one value")
+	wantUsageError(t, "hawser rm /main/a --keep-for 1h --now", "none of the others")
 }
 
 // TestHelpShowsOneSpelling checks that no flag in the help stops a job, and that those which
@@ -63,11 +55,11 @@ func TestHelpShowsOneSpelling(t *testing.T) {
 	walk(Root("test"), func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			topics, limited := usedBy[f.Name]
-			if limited && !f.Hidden && !strings.Contains(topics, strings.Fields(cmd.CommandPath())[1]) {
+			if limited && !strings.Contains(topics, strings.Fields(cmd.CommandPath())[1]) {
 				t.Errorf("the help of %s shows --%s", cmd.CommandPath(), f.Name)
 			}
-			if f.Hidden && strings.Contains(cmd.Long+" "+cmd.Example+" ", "--"+f.Name+" ") {
-				t.Errorf("the help of %s mentions --%s", cmd.CommandPath(), f.Name)
+			if f.Hidden {
+				t.Errorf("the help of %s hides --%s", cmd.CommandPath(), f.Name)
 			}
 		})
 	})

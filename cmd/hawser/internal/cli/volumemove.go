@@ -31,33 +31,29 @@ func volumeMove() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&req.Pool, "pool", "", "the pool that should serve the volume")
 	f.BoolVar(&req.Force, "force", false, "move the volume even if clients lose their locks, could hang or must remount")
-	f.BoolVar(&req.Cancel, "cancel", false, "leave the volume in its pool, unless it has switched already")
 	f.BoolVar(&dryRun, "dry-run", false, "list what clients would lose, and change nothing")
 	f.BoolVar(&noWait, "no-wait", false, "return once the move has started")
 	f.BoolVar(&yes, "yes", false, "skip the confirmation prompt")
-	cmd.MarkFlagsMutuallyExclusive("pool", "cancel")
-	hideFlag(cmd, "cancel")
 	cmd.AddCommand(volumeMoveCancel())
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (move api.VolumeMove, err error) {
 		switch req.Volume = c.args[0]; {
 		case req.Pool == "" && (req.Force || dryRun):
 			return move, errors.New("--force and --dry-run need --pool")
-		case req.Pool == "" && !req.Cancel:
+		case req.Pool == "":
 			return c.MoveStatus(ctx, req.Volume)
-		case req.Pool != "":
-			if move, err = c.PreviewMove(ctx, req.Volume, req.Pool); err != nil {
+		}
+		if move, err = c.PreviewMove(ctx, req.Volume, req.Pool); err != nil {
+			return move, err
+		}
+		if writeEach(c.errOut, "warning:", move.Warnings); dryRun {
+			return move, nil
+		}
+		if move.NeedsForce && !req.Force {
+			return move, errors.New("nothing was changed: this move needs --force")
+		}
+		if in := cmd.InOrStdin(); len(move.Warnings) > 0 && !yes && interactive(in, c.errOut) {
+			if err := askToContinue(cmd.Context(), in, c.errOut); err != nil {
 				return move, err
-			}
-			if writeEach(c.errOut, "warning:", move.Warnings); dryRun {
-				return move, nil
-			}
-			if move.NeedsForce && !req.Force {
-				return move, errors.New("nothing was changed: this move needs --force")
-			}
-			if in := cmd.InOrStdin(); len(move.Warnings) > 0 && !yes && interactive(in, c.errOut) {
-				if err := askToContinue(cmd.Context(), in, c.errOut); err != nil {
-					return move, err
-				}
 			}
 		}
 		// The prompt does not count against the timeout.
@@ -68,7 +64,7 @@ func volumeMove() *cobra.Command {
 		if err != nil || noWait {
 			return move, err
 		}
-		if move, err = followMove(c, move); err == nil && req.Pool != "" && move.Pool != req.Pool {
+		if move, err = followMove(c, move); err == nil && move.Pool != req.Pool {
 			err = fmt.Errorf("the move was cancelled: volume %s stays in pool %s", move.Volume, move.Pool)
 		}
 		return move, err

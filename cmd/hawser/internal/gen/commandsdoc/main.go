@@ -104,11 +104,7 @@ func writeCommand(b *strings.Builder, cmd *cobra.Command, shared []string) {
 
 // allFlags describes each flag that the help of cmd lists.
 func allFlags(cmd *cobra.Command) (list []string) {
-	add := func(f *pflag.Flag) {
-		if !f.Hidden {
-			list = append(list, describe(f))
-		}
-	}
+	add := func(f *pflag.Flag) { list = append(list, describe(f)) }
 	cmd.LocalFlags().VisitAll(add)
 	cmd.InheritedFlags().VisitAll(add)
 	return list

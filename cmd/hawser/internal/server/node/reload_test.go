@@ -29,7 +29,7 @@ func TestReload(t *testing.T) {
 	n := startSingle(t, c, api.Class{})
 	n.serving()
 	c.Cache.Data, c.Cache.DiskSize, c.Cache.Metadata = 32<<20, 64<<20, 32<<20
-	c.Cache.Dirty, c.NFS.Lease = 48<<20, c.NFS.Lease+time.Second
+	c.NFS.Lease += time.Second
 	c.Store.HighWater, c.Scrub.MaxErrors = 99, 1
 
 	renamed, device := c, c
@@ -41,7 +41,7 @@ func TestReload(t *testing.T) {
 	}
 
 	changes, err := n.reload(c)
-	if err != nil || len(changes.Applied) != 6 || !slices.Equal(changes.NeedsRestart, []string{"nfs.lease"}) {
+	if err != nil || len(changes.Applied) != 5 || !slices.Equal(changes.NeedsRestart, []string{"nfs.lease"}) {
 		t.Fatalf("got %+v, %v", changes, err)
 	}
 	if memory, ssd := n.fileSystem().Cache().Usage(); memory.Limit != 32<<20 || ssd.Limit != 64<<20 || n.disks.Marks().Data != 99 {

@@ -163,21 +163,12 @@ lint: compat $(BIN)/staticcheck $(BIN)/gofumpt
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 
-# compat fails if a name of a released baseline is gone or has changed, or if the
-# binary contains a switch for a safety check. Only NewestLevel changes with each release.
-# It also lists the exported Go names that are new since the last baseline.
-BASELINES := testdata/api/v1 testdata/api/v5 testdata/api/v6 testdata/api/v7 testdata/api/v8 testdata/api/v9
+# compat fails if a documented name of the last release is gone, if billyfs or the options of its client
+# have changed incompatibly, or if the binary contains a switch for a safety check.
 compat: packages build $(BIN)/apidiff
-	$(BIN)/apidiff -m -w $(BIN)/new.apidiff $$($(GO) list -m)
-	$(GO) run ./cmd/hawser/internal/gen/surface >$(BIN)/names.txt
-	for b in $(BASELINES); do \
-		xz -dc $$b/go.apidiff.xz >$(BIN)/old.apidiff || exit; \
-		$(BIN)/apidiff -m -incompatible $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | { ! grep -v 'cluster.NewestLevel: value changed'; } || exit; \
-		LC_ALL=C comm -13 $(BIN)/names.txt $$b/names.txt | sed 's/^/removed: /' | { ! grep .; } || exit; \
-	done
-	@echo 'New exported names, which the next release freezes:'
-	@$(BIN)/apidiff -m $(BIN)/old.apidiff $(BIN)/new.apidiff 2> >(grep -v '^Ignoring internal' >&2) | sed -n 's/^- \(.*\): added$$/  \1/p' | LC_ALL=C sort -u
-	LC_ALL=C sort -u testdata/api/roles/*.txt | LC_ALL=C comm -13 $(BIN)/names.txt - | sed 's/^/removed: /' | { ! grep .; }
+	$(GO) run ./cmd/hawser/internal/gen/surface | LC_ALL=C comm -13 - testdata/api/names.txt | sed 's/^/removed: /' | { ! grep .; }
+	$(BIN)/apidiff -incompatible testdata/api/billyfs.apidiff ./nfsd/client/billyfs | { ! grep .; }
+	$(BIN)/apidiff -incompatible testdata/api/client.apidiff ./nfsd/client | { ! grep -E '^- (Options|CallbackAddr)\b'; }
 	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
 
 ## size: print the lines of product code and the number of exported names, now and at the last release

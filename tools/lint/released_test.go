@@ -10,13 +10,7 @@ import (
 
 // released has the digest of each directory of testdata that belongs to a release.
 var released = map[string]string{
-	"api/roles":  "5cf1f976e984e3e7bda7a7d55530d420b4d654b8aac7eddd02194cd1c7d0367d",
-	"api/v1":     "53112f8fdf55902f59465589b6293bbb1a9a989e1d386f133da707152d4a464d",
-	"api/v5":     "c22c25c2c048bf987275910f066e296d5629c9e80333c589a7c5dbd23a33315c",
-	"api/v6":     "d911c91b264c5b4975a64633ef85c03ee7c70f4d2cfed34fedf2a89dee3a7046",
-	"api/v7":     "0fa8fda13159acec2eea8651190525fb11bd78d251c1a7ed42d76bc4f6a1eb68",
-	"api/v8":     "dab655679fb5911429c2191457119fbb366475718115866ec95818e9ad654861",
-	"api/v9":     "09834f0cd733653b8478271cda048d4a26dd54ec6ee1b480231b26199bce18d8",
+	"api":        "cff9b4bd52db87789a7cf8651f857a20c633117c1d7686dc2fab62f226514344",
 	"golden/v1":  "edb9df3ccb316dfacacb26c6927844779119ba18be5fb519bc0f2513cd9039a3",
 	"golden/v2":  "6ac903fc1209b85b64bcfb5f02b9a32700ace06e4630bb39c35893175f6be2d9",
 	"golden/v3":  "73a0b356c16f1a3273274acd3636555f4f851e4e13e70b032d891928564cd9c2",

@@ -3,7 +3,6 @@ package api
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -47,11 +46,6 @@ func (r *Route) parseAccess(tag string) (a access, _ error) {
 		return a, errors.New("it must have both the role csi and a method in claimScope, or neither")
 	}
 	return a, nil
-}
-
-// Roles returns the roles that may make the call.
-func (r *Route) Roles() []Role {
-	return slices.DeleteFunc([]Role{RoleReadOnly, RoleAdmin, RoleCSI}, func(role Role) bool { return !role.allows(r) })
 }
 
 // allows reports whether a role may make a call. The requests of RoleCSI must also pass the

@@ -1,6 +1,6 @@
-// Command surface lists the names that scripts depend on: commands, flags, settings,
-// admin routes, the routes of each role, JSON fields and metrics. `make lint` checks
-// that every name of the released baseline is still there.
+// Command surface lists the names that scripts can depend on: commands, flags, settings, metrics,
+// and the JSON fields of the server's replies, which the commands print. `make compat` checks that
+// it lists every documented name of the last release.
 package main
 
 import (
@@ -26,15 +26,11 @@ func main() {
 	n.command(cli.Root(""))
 	n.matches("setting", "(?m)^- `([a-z0-9_.]+)` \\(", conf.Reference())
 	n.matches("metric", "(?m)^- `(hawser_\\w+)", metrics.Docs(""))
-	for _, r := range api.Routes {
-		n = append(n, "route "+r.Method+" "+r.Path)
-		for _, role := range r.Roles() {
-			n = append(n, fmt.Sprintf("role %s %s %s", role, r.Method, r.Path))
-		}
-		n.fields("json "+r.Name, r.Type)
+	for _, path := range conf.Removed { // the server still accepts these
+		n = append(n, "setting "+path)
 	}
-	for pattern := range api.Profiles {
-		n = append(n, "route "+pattern)
+	for _, r := range api.Routes {
+		n.fields("json "+r.Name, r.Type)
 	}
 	slices.Sort(n)
 	fmt.Println(strings.Join(slices.Compact(n), "\n"))
@@ -54,7 +50,9 @@ func (n *names) command(c *cobra.Command) {
 	c.LocalFlags().VisitAll(flag)
 	c.InheritedFlags().VisitAll(flag)
 	for _, sub := range c.Commands() {
-		n.command(sub)
+		if !sub.Hidden {
+			n.command(sub)
+		}
 	}
 }
 
@@ -72,7 +70,9 @@ func (n *names) fields(path string, t reflect.Type) {
 		n.fields(path, t.Elem())
 	case reflect.Func:
 		for in := range t.Ins() {
-			n.fields(path+".in", in)
+			if in.Kind() == reflect.Func { // it receives the events of a stream
+				n.fields(path+".event", in.In(0))
+			}
 		}
 		for out := range t.Outs() {
 			n.fields(path, out)

@@ -1,24 +1,12 @@
 package conf
 
 import (
-	"fmt"
 	"strconv"
 	"time"
-
-	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // A Percent is a percentage, written as in 92%.
 type Percent uint64
-
-// ParsePercent parses a percentage from 0 to 100. The percent sign is optional.
-func ParsePercent(s string) (Percent, error) {
-	n, err := parse.Percent(s)
-	if err != nil {
-		return 0, fmt.Errorf("invalid percentage %q: %w", s, err)
-	}
-	return Percent(n), nil
-}
 
 // String returns the percentage with its sign.
 func (p Percent) String() string { return strconv.Itoa(int(p)) + "%" }

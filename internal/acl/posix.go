@@ -11,7 +11,7 @@ import (
 )
 
 // An object has either an NFSv4 ACL or POSIX ACLs, because neither kind can express the other. The POSIX
-// form follows Linux, and needs cluster.Level8.
+// form follows Linux.
 
 // A POSIXEntry is an entry of a POSIX.1e ACL.
 type POSIXEntry struct {

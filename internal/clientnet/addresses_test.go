@@ -62,7 +62,7 @@ func (all hosts) verdicts() string {
 // TestCalls changes the conditions of some nodes, in the letters of TestFaults and these:
 // r rejects connections, k has closed its port only to the nodes and gets new clients, f has a filter for
 // its floating address, t has lost that address to another machine, e cannot open connections, s has stopped serving,
-// w does not reply, and 4 runs release 0.4. It checks the verdicts 40 s and 2 min later, that no other node is
+// and w does not reply. It checks the verdicts 40 s and 2 min later, that no other node is
 // ever blamed, and that all verdicts end with the fault.
 func TestCalls(t *testing.T) {
 	for _, c := range []struct {
@@ -76,7 +76,6 @@ func TestCalls(t *testing.T) {
 		{name: "a port that is closed from the start", before: ".c.", after: ".c.", verdicts: ".C.", leavers: "b"},
 		{name: "two closed ports", before: "...", after: ".cc", verdicts: ".CC", leavers: "bc"},
 		{name: "a closed port and one witness", before: "...", after: "co.", verdicts: "C-.", leavers: "a"},
-		{name: "a closed port and old witnesses", before: ".44", after: "c44", verdicts: "C..", leavers: "a"},
 		{name: "a port that does not reply", before: "w..", after: "w..", verdicts: "C..", leavers: "a"},
 		{name: "a filtered address", before: "...", after: "f..", verdicts: "U.."},
 		{name: "one of two addresses", before: "...", after: "f..", verdicts: "U..", second: true},

@@ -28,7 +28,7 @@ type host struct {
 	filtered                          atomic.Bool // its floating address gets no answers
 	closed                            atomic.Bool // its firewall admits only the answers to its own probes
 	rejects, welcomes, taken, blind   atomic.Bool // see TestCalls
-	stopped, slow, old                atomic.Bool
+	stopped, slow                     atomic.Bool
 	holdsSecond                       bool
 	heard                             atomic.Pointer[time.Time]
 	probes, calls                     atomic.Int32
@@ -85,9 +85,6 @@ func newHosts(count int) hosts {
 			if other.off.Load() {
 				<-ctx.Done()
 				return Answer{}, errors.New("no answer")
-			}
-			if other.old.Load() {
-				q.Name = ""
 			}
 			return other.Answer(ctx, q), nil
 		}
@@ -169,7 +166,6 @@ func (all hosts) set(letters string) {
 		h.blind.Store(is("e"))
 		h.stopped.Store(is("s"))
 		h.slow.Store(is("w"))
-		h.old.Store(is("4"))
 	}
 }
 

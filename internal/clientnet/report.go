@@ -32,7 +32,7 @@ type Status struct {
 	Closed bool `json:"closed,omitempty"`
 	// Silent lists the node's floating addresses that do not answer, although the network works.
 	Silent []netip.Addr `json:"silent,omitempty"`
-	// Unusable gives the cause for each of those. Release 0.4 omits it, and its evidence is too weak to move an address.
+	// Unusable gives the cause for each of those.
 	Unusable map[netip.Addr]string `json:"unusable,omitempty"`
 	// Failed lists the floating addresses that are or have recently been unusable on the node.
 	Failed []netip.Addr `json:"failed,omitempty"`

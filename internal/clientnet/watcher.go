@@ -61,7 +61,6 @@ type Question struct {
 	// Probe, if valid, is an address of the asking node that the witness is to probe.
 	Probe netip.AddrPort `json:"probe,omitzero"`
 	// Name, if set, asks for an NFS call instead of a probe, and is the name that the reply must have.
-	// A witness of release 0.4 ignores it.
 	Name string `json:"name,omitempty"`
 }
 

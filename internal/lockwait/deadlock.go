@@ -36,7 +36,6 @@ type Holdings func(*Waiter) []Range
 
 // Deadlocked follows Wait. It reports whether w completes a cycle of owners that wait for each other's locks on
 // its file, and then removes w. Each call of read must return Holdings that are at least as new as that call.
-// Deadlocked needs feature level 9.
 func (q *Queue) Deadlocked(ctx context.Context, w Waiter, read func() Holdings) bool {
 	t := q.table
 	own, earlier, later := t.around(&w)

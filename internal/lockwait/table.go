@@ -82,8 +82,8 @@ type Waiter struct {
 	Exclusive  bool
 }
 
-// callbackOnly reports whether only Server and Callback are known, which is all that
-// nodes exchange at feature level 1. Such a waiter can be woken, but has no turn.
+// callbackOnly reports whether only Server and Callback are known, as for the waiters that Queue.Wake
+// adds. Such a waiter can be woken, but has no turn.
 func (w *Waiter) callbackOnly() bool { return w.File == File{} }
 
 func (w *Waiter) overlaps(o *Waiter) bool { return w.Start <= o.End && o.Start <= w.End }
@@ -99,7 +99,7 @@ const (
 	active    status = iota + 1 // can claim the lock at once
 	suspended                   // keeps its place, but is skipped until it asks again
 	granted                     // has got the lock or was cancelled; only in updates
-	probed                      // must show that it still waits; only in updates, from feature level 9
+	probed                      // must show that it still waits; only in updates
 )
 
 type entry struct {

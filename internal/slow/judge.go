@@ -75,7 +75,7 @@ var kinds = map[Kind]struct {
 }
 
 // services describes the service times of each kind of store. Nodes exchange them under a kind of their
-// own, which earlier releases ignore.
+// own.
 var services = map[Kind]struct {
 	kind Kind
 	// healthy is a service time that is never too long. The probes of idle peers may be answered from a drive's cache.

@@ -51,7 +51,7 @@ type BackupRequest struct {
 	Source *FilePath `json:"source,omitempty"`
 	Target *FilePath `json:"target,omitempty"`
 	// Settings makes the restore of a volume bring back its classes, quotas, seals and rules.
-	// Without it, a volume gets only its classes, and none before backup.FeatureVolumeSettings.
+	// Without it, a volume gets only its classes.
 	Settings *backup.SettingsRequest `json:"settings,omitempty"`
 	backup.Options
 }

@@ -117,9 +117,7 @@ func (r *Route) readStream(ctx context.Context, d *json.Decoder, report reflect.
 		case fields["done"] != nil:
 			return json.Unmarshal(fields["done"], result)
 		case r.eventKey != "":
-			if line = fields[r.eventKey]; line == nil {
-				return nil // older servers omit an empty result
-			}
+			line = fields[r.eventKey]
 		}
 		event := reflect.New(r.event)
 		if err := json.Unmarshal(line, event.Interface()); err != nil {
@@ -171,7 +169,7 @@ func (c *Client) send(ctx context.Context, r *Route, args []reflect.Value) (io.R
 	case response.StatusCode == http.StatusNotFound, response.StatusCode == http.StatusMethodNotAllowed:
 		return nil, cluster.ENOTSUP.Errorf("unexpected response from the server: %s; check that it runs the same version as this command", response.Status)
 	}
-	// The reply was cut off, or is a proxy's. After ENOTSUP, callers would fall back to an older call.
+	// The reply was cut off, or is a proxy's.
 	return nil, fmt.Errorf("unexpected response from the server: %s; check whether the command took effect", response.Status)
 }
 

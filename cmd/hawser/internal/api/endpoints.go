@@ -91,7 +91,7 @@ type Endpoints struct {
 	VolumeAddresses func(ctx context.Context, path string) ([]netip.Addr, error) `route:"GET /v1/addresses/serving local" role:"read-only csi" query:"path"`
 
 	// The attachments of claims. Attach and Detach return when every node that serves clients has the
-	// change. They and Claims fail with ENOTSUP below feature level 7. ClaimPaths is sorted.
+	// change. ClaimPaths is sorted.
 	Attach     func(context.Context, AttachRequest) error                                         `route:"POST /v1/claims/attach local" role:"admin csi"`
 	Detach     func(context.Context, DetachRequest) error                                         `route:"POST /v1/claims/detach local" role:"admin csi"`
 	ClaimPaths func(context.Context) ([]string, error)                                            `route:"GET /v1/claims/paths local" role:"read-only csi"`
@@ -336,13 +336,13 @@ type Endpoints struct {
 	Jobs    func(context.Context) (monitor.Jobs, error)                         `route:"GET /v1/jobs local" role:"read-only"`
 	Hosts   func(context.Context) ([]monitor.Host, error)                       `route:"GET /v1/hosts local" role:"read-only"`
 
-	// SupportFile returns a file of a node for `hawser support-bundle`. It fails with ENOTSUP if that node's release has none.
+	// SupportFile returns a file of a node for `hawser support-bundle`.
 	SupportFile func(ctx context.Context, node, name string) (monitor.SupportFile, error) `route:"GET /v1/support local" role:"admin" query:"node name"`
 
 	// FileAudit searches the access logs of all nodes.
 	FileAudit func(context.Context, FileAuditRequest) (monitor.FileAudit, error) `route:"GET /v1/audit/files local" role:"admin" query:"path=Path uid=UID since=Since until=Until limit=Limit" defaults:"limit=1000"`
 
-	// MeasureDisk and MeasureLink load one part for a few seconds. They fail with ENOTSUP on a node of release 0.4.
+	// MeasureDisk and MeasureLink load one part for a few seconds.
 	MeasureDisk func(context.Context, monitor.DiskTest) (monitor.MeasuredDisk, error) `route:"POST /v1/disks/measure local readonly" role:"admin"`
 	MeasureLink func(context.Context, monitor.LinkTest) (speedtest.LinkSpeed, error)  `route:"POST /v1/links/measure local readonly" role:"admin"`
 

@@ -44,9 +44,10 @@ type Process struct {
 	// Earlier says that it is of a release that can neither describe nor restart itself. The other fields are then empty.
 	Earlier bool `json:"earlier,omitempty"`
 	// ID differs after each start.
-	ID      string        `json:"id,omitempty"`
-	Version string        `json:"version,omitempty"`
-	Level   cluster.Level `json:"level,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Version string `json:"version,omitempty"`
+	// Level is the cluster's feature level. Without it, the command of release 0.7 would begin no maintenance.
+	Level cluster.Level `json:"level,omitempty"`
 	// RestartDue says that it has been running since PlanRestart.
 	RestartDue bool `json:"restart_due,omitempty"`
 	// PlanFailed says that the latest PlanRestart has failed on this node, so other nodes may lack RestartDue.

@@ -103,8 +103,7 @@ func TestCallThatTheServerLacks(t *testing.T) {
 	}
 }
 
-// TestBrokenReplyIsNotALackingCall matters because callers fall back to older calls after ENOTSUP.
-// The CSI driver would detach a node by its address, and so miss it or cut off another.
+// TestBrokenReplyIsNotALackingCall matters because ENOTSUP says that the call has had no effect, which is unknown here.
 func TestBrokenReplyIsNotALackingCall(t *testing.T) {
 	for status, body := range map[int]string{http.StatusBadGateway: "<html>", http.StatusServiceUnavailable: `{"error": "no lea`} {
 		c := newClient("", direct{http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) })})

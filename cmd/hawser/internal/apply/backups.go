@@ -11,11 +11,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -58,14 +56,8 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	req := api.CreateBackupRequest{
 		Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within, Key: next.Key,
 	}
-	if e.has("junctions") && p.level >= inner.Feature.Level { // an older server refuses the field
+	if e.has("junctions") {
 		req.Junctions = &next.Junctions
-	}
-	if next.Junctions {
-		err = p.needLevel(inner.Feature.Level, "backups with junctions")
-	}
-	if err != nil {
-		return err
 	}
 	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
 	wantsPlain := next.Key == backup.NoKey
@@ -92,7 +84,7 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if err := checkKeyExists(ctx, p.client, req.Key); err != nil {
 		return err
 	}
-	if c.Action == Create && p.level >= cluster.Level7 { // an older server lacks the call
+	if c.Action == Create {
 		if err := p.client.CheckBackup(ctx, name, to); err != nil {
 			return err
 		}
@@ -181,9 +173,6 @@ func backupRecord(volume string, o backup.Options) record {
 }
 
 func dumpBackups(ctx context.Context, d *dumper) (list []record, _ error) {
-	if d.level < cluster.Level5 {
-		return nil, nil
-	}
 	jobs, err := backupJobs(ctx, d.client)
 	for _, j := range jobs {
 		if j.PlainOnRequest { // a new destination would otherwise inherit the key of the volume's other backups

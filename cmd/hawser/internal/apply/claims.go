@@ -18,25 +18,10 @@ import (
 var errClaim = errors.New("the CSI driver manages this")
 
 // loadClaimRoots returns the paths of the CSI tokens.
-func loadClaimRoots(ctx context.Context, client *api.Client, level cluster.Level) ([]string, error) {
-	if level < cluster.Level6 {
-		return nil, nil
-	}
+func loadClaimRoots(ctx context.Context, client *api.Client) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	roots, err := client.ClaimPaths(ctx)
-	if !errors.Is(err, cluster.ENOTSUP) {
-		return roots, err
-	}
-	// A server of an earlier release has the paths only in the list of tokens.
-	tokens, err := client.APITokens(ctx)
-	if errors.Is(err, cluster.EACCES) { // a read-only token cannot run the plan
-		return nil, nil
-	}
-	for _, t := range tokens {
-		roots = append(roots, t.Paths...)
-	}
-	return roots, err
+	return client.ClaimPaths(ctx)
 }
 
 func (p *planner) isClaim(dir string) bool { return slices.Contains(p.claimRoots, path.Dir(dir)) }

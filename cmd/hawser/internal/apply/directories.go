@@ -10,11 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -106,9 +104,6 @@ func (p *planner) createDirectory(ctx context.Context, dir string, perm api.Perm
 		return fmt.Errorf("the restored files lack %s, and a restore creates no directory", display(dir))
 	}
 	if err := api.CheckDirectoryName(name); err != nil {
-		return err
-	}
-	if err := p.needLevel(cluster.Level2, "names that are not UTF-8"); err != nil && !utf8.ValidString(name) {
 		return err
 	}
 	if err := p.needDirectory(ctx, parent); err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
@@ -21,7 +20,6 @@ import (
 // A dumper reads a cluster's configuration.
 type dumper struct {
 	client  *api.Client
-	level   cluster.Level
 	volumes []string        // the live ones, sorted
 	trees   []string        // those of them whose classes, quotas, rules and seals are dumped
 	dirs    map[string]bool // for the section directories
@@ -66,17 +64,16 @@ func DumpForBackup(ctx context.Context, client *api.Client, inVolumes []string) 
 
 func (d *dumper) dump(ctx context.Context) (Document, error) {
 	client := d.client
-	level, err := featureLevel(ctx, client)
-	if err != nil {
+	if err := catchUp(ctx, client); err != nil {
 		return Document{}, err
 	}
 	volumes, err := liveVolumes(ctx, client)
 	if err != nil {
 		return Document{}, err
 	}
-	d.level, d.volumes, d.dirs = level, volumes, map[string]bool{}
+	d.volumes, d.dirs = volumes, map[string]bool{}
 	d.trees = slices.DeleteFunc(slices.Clone(volumes), func(name string) bool { return slices.Contains(d.inVolumes, name) })
-	if d.junctionList, d.junctions, err = loadJunctions(ctx, client, level); err != nil {
+	if d.junctionList, d.junctions, err = loadJunctions(ctx, client); err != nil {
 		return Document{}, err
 	}
 	status, err := client.Status(ctx)

@@ -10,7 +10,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/exports"
@@ -108,7 +107,7 @@ func checkExports(ctx context.Context, p *planner, next []api.Export) error {
 	if len(table.AppendTo(nil)) > registry.MaxExportBytes {
 		return fmt.Errorf("the exports take more than %d bytes: use networks or netgroups", registry.MaxExportBytes)
 	}
-	return p.needLevel(cluster.Level3, "changes to exports")
+	return nil
 }
 
 func replaceExports(ctx context.Context, p *planner, old, next []api.Export) error {

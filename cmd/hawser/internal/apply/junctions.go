@@ -12,7 +12,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -61,12 +60,10 @@ func (m junctionMap) encloses(outer, dir string) bool {
 }
 
 // loadJunctions returns the cluster's active junctions, outermost first.
-func loadJunctions(ctx context.Context, client *api.Client, level cluster.Level) (list []api.Junction, m junctionMap, err error) {
-	if level >= cluster.Level6 {
-		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-		defer cancel()
-		list, err = client.Junctions(ctx, "")
-	}
+func loadJunctions(ctx context.Context, client *api.Client) (list []api.Junction, m junctionMap, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	list, err = client.Junctions(ctx, "")
 	list = slices.DeleteFunc(list, func(j api.Junction) bool { return j.State != "active" && j.State != api.JunctionLost })
 	slices.SortFunc(list, func(a, b api.Junction) int { return cmp.Compare(a.Exact(), b.Exact()) })
 	m = junctionMap{}
@@ -83,7 +80,7 @@ func planJunctions(ctx context.Context, p *planner, list *yaml.Node) {
 		if !e.has("volume") {
 			e.fail(e.line, "missing key %q", "volume")
 		}
-		if err := cmp.Or(p.declare(e, "junction", display(dir)), p.needLevel(cluster.Level6, "junctions")); err != nil || p.junctions[dir] == volume {
+		if err := p.declare(e, "junction", display(dir)); err != nil || p.junctions[dir] == volume {
 			return err
 		}
 		if err := cmp.Or(p.junctions.check(dir, volume), p.needDirectory(ctx, "/"+volume)); err != nil {

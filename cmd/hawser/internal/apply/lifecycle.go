@@ -8,7 +8,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 )
@@ -43,7 +42,7 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 		value(e, s.Key, "", func(text string) (string, error) { return text, s.Set(text) })
 	}
 	c := Change{Action: Create, Kind: lifecycleKind, Name: lifecycleName(next), To: next.Describe()}
-	if err := cmp.Or(p.declare(e, c.Kind, c.Name), next.Check(e.path), p.needLevel(cluster.Level5, "lifecycle rules")); err != nil {
+	if err := cmp.Or(p.declare(e, c.Kind, c.Name), next.Check(e.path)); err != nil {
 		return err
 	}
 	var old lifecycle.Rule
@@ -94,9 +93,6 @@ func lifecycleRisk(old lifecycle.Rule, next api.LifecyclePreview) string {
 }
 
 func dumpLifecycle(ctx context.Context, d *dumper) (list []record, _ error) {
-	if d.level < cluster.Level5 {
-		return nil, nil
-	}
 	rules, err := d.client.LifecycleRules(ctx, "")
 	if err != nil {
 		return nil, err

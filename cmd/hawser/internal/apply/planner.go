@@ -10,8 +10,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/yamlfile"
 )
@@ -25,7 +23,6 @@ const (
 type planner struct {
 	*Plan
 	client *api.Client
-	level  cluster.Level
 	// restoring means that a Restorer runs the plan, so nobody has accepted its risks, and it creates no directory.
 	restoring bool
 
@@ -71,13 +68,13 @@ func newPlanner(ctx context.Context, client *api.Client) (_ *planner, err error)
 		Plan: &Plan{Changes: []*Change{}}, client: client,
 		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
 	}
-	if p.level, err = featureLevel(ctx, client); err != nil {
+	if err := catchUp(ctx, client); err != nil {
 		return nil, err
 	}
-	if _, p.junctions, err = loadJunctions(ctx, client, p.level); err != nil {
+	if _, p.junctions, err = loadJunctions(ctx, client); err != nil {
 		return nil, err
 	}
-	if p.claimRoots, err = loadClaimRoots(ctx, client, p.level); err != nil {
+	if p.claimRoots, err = loadClaimRoots(ctx, client); err != nil {
 		return nil, err
 	}
 	return p, nil
@@ -93,16 +90,13 @@ func (p *planner) planFile(ctx context.Context, root *yaml.Node) {
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(cmp.Or(a.path, noPath), cmp.Or(b.path, noPath)) })
 }
 
-// featureLevel first makes a linearizable read, because a node answers from its own replica
-// when asked for the level, the volumes or the addresses.
-func featureLevel(ctx context.Context, client *api.Client) (cluster.Level, error) {
+// catchUp makes a linearizable read, because a node answers from its own replica
+// when asked for the volumes or the addresses.
+func catchUp(ctx context.Context, client *api.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	if _, err := client.Directory(ctx, "/"); err != nil {
-		return 0, err
-	}
-	s, err := client.UpgradeStatus(ctx)
-	return s.Level, err
+	_, err := client.Directory(ctx, "/")
+	return err
 }
 
 func readFile(name string, file io.Reader) (*yaml.Node, error) {
@@ -241,7 +235,3 @@ func (p *planner) noticeUnlisted(kind, name string) {
 }
 
 func (p *planner) add(c Change) { p.Changes = append(p.Changes, &c) }
-
-func (p *planner) needLevel(level cluster.Level, feature string) error {
-	return fsm.Feature{Name: feature, Level: level}.Check(p.level)
-}

@@ -10,7 +10,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
@@ -34,7 +33,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		q := readQuota(e)
 		name := quotaName(q)
-		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needLevel(cluster.Level4, "quotas"), p.needDirectory(ctx, q.Path)); err != nil {
+		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needDirectory(ctx, q.Path)); err != nil {
 			return err
 		}
 		if _, set := current.byName[name]; set && q.Kind == api.QuotaTree && p.isClaim(q.Path) {
@@ -43,9 +42,6 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		req := api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
 		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path}
 		if q.Kind.IsDefault() {
-			if err := volume.FeatureDefaultQuotas.Check(p.level); err != nil {
-				return err
-			}
 			req.Grace, c.path = &q.Grace, afterPaths // so that it never limits those whom the file exempts
 		}
 		c.run = send(p.client.SetQuota, req)

@@ -2,7 +2,6 @@ package apply
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -69,8 +68,6 @@ func (r *Restorer) readAccessOf(ctx context.Context, volume string, f *restoredF
 	defer cancel()
 	access, err := r.client.RestoredAccess(ctx, volume)
 	switch {
-	case errors.Is(err, cluster.ENOTSUP): // a server of an earlier release cannot tell, which admits nobody
-		return nil
 	case err != nil:
 		return err
 	case access.Dump != "":

@@ -3,12 +3,10 @@ package apply
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -19,7 +17,7 @@ var sealSection = section{name: "seals", plan: planSeals, dump: dumpSeals}
 func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
 	p.eachEntry(ctx, list, []string{"path"}, func(ctx context.Context, e *entry) error {
 		name := display(e.path)
-		if err := cmp.Or(p.declare(e, "seal", name), p.needLevel(cluster.Level3, "seals"), p.needDirectory(ctx, e.path)); err != nil {
+		if err := cmp.Or(p.declare(e, "seal", name), p.needDirectory(ctx, e.path)); err != nil {
 			return err
 		}
 		if !p.creates(e.path) {
@@ -44,9 +42,6 @@ func protected(d api.Dataset) bool {
 func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
 	for _, volume := range d.trees {
 		datasets, err := d.client.Datasets(ctx, volume)
-		if errors.Is(err, cluster.ENOTSUP) {
-			return nil, nil // the server has not been restarted since an upgrade, and cannot list seals
-		}
 		if err != nil {
 			return nil, err
 		}

@@ -7,10 +7,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -21,7 +19,7 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 	p.eachEntry(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"}, func(ctx context.Context, e *entry) (err error) {
 		name := value(e, "volume", "", parseVolumeName)
 		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}
-		if err := cmp.Or(p.declare(e, kind, name), p.needLevel(cluster.Level4, "snapshots"), p.needDirectory(ctx, "/"+name)); err != nil {
+		if err := cmp.Or(p.declare(e, kind, name), p.needDirectory(ctx, "/"+name)); err != nil {
 			return err
 		}
 		if next.Hourly+next.Daily+next.Weekly > volume.MaxSnapshots {
@@ -37,9 +35,6 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		}
 		req := api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly}
 		if junctions != old.Junctions {
-			if err := p.needLevel(inner.Feature.Level, "snapshot schedules with junctions"); err != nil {
-				return err
-			}
 			req.Junctions = &junctions
 		}
 		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next, junctions).String(), run: send(p.client.ScheduleSnapshots, req)}
@@ -104,9 +99,6 @@ func scheduleRecord(s api.SnapshotSchedule, junctions bool) record {
 }
 
 func dumpSchedules(ctx context.Context, d *dumper) (list []record, _ error) {
-	if d.level < cluster.Level4 {
-		return nil, nil
-	}
 	for _, name := range d.volumes {
 		s, err := volumeSnapshots(ctx, d.client, name)
 		if err != nil {

@@ -95,5 +95,5 @@ func withoutJunctions(ctx context.Context, c *api.Client, name string) string {
 	if resolved, err := c.ResolvePath(ctx, name); err == nil {
 		return resolved.Exact()
 	}
-	return name // an older server has no junctions
+	return name
 }

@@ -206,14 +206,13 @@ func snapshotDiff() *cobra.Command {
 	}
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		all := api.SnapshotDiff{Changes: []api.PathChange{}} // has the changes only for JSON
-		listed, skipped := 0, 0
+		skipped := 0
 		for more := true; more; more = all.Next != "" {
 			page, err := c.DiffSnapshots(ctx, c.args[0], c.args[1], c.optionalArg(2), all.Next)
 			if err != nil {
 				return err
 			}
 			all.Truncated, all.Next = page.Truncated, page.Next
-			listed += len(page.Changes)
 			for _, x := range page.Changes {
 				if x.Change == api.ChangeSkipped {
 					skipped++
@@ -226,9 +225,6 @@ func snapshotDiff() *cobra.Command {
 			}
 		}
 		err := printResult(cmd, all, func(io.Writer) {})
-		if all.Truncated { // by a server of an earlier release
-			return fmt.Errorf("only the first %d changes are listed: compare a subdirectory", listed)
-		}
 		if skipped > 0 {
 			return fmt.Errorf("paths that are too long were not compared (%d): they are listed as %s", skipped, api.ChangeSkipped)
 		}

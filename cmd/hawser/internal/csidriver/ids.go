@@ -26,10 +26,6 @@ const (
 
 // nodeID returns a node's address in IPv6 form with its name as the zone, as in
 // ::ffff:10.0.0.7%worker-1, or only the address if it has no name.
-//
-// A controller of level 6 can meet these ids during an upgrade or a rollback. It reports success
-// without detaching a node whose id is not an address. An address with a zone makes it fail, so
-// that Kubernetes tries again.
 func nodeID(n api.AttachedNode) string {
 	if n.Name == "" {
 		return n.Address.String()

@@ -3,7 +3,6 @@ package csidriver
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -38,15 +36,6 @@ func (c *Controller) ListVolumes(ctx context.Context, req *csi.ListVolumesReques
 	if from, ok := strings.CutPrefix(req.StartingToken, staticToken); ok {
 		return c.static.list(from, int(req.MaxEntries)), nil
 	}
-	reply, err := c.listClaims(ctx, req)
-	if errors.Is(err, cluster.ENOTSUP) {
-		// A list without the nodes' names would make the attacher publish every claim every minute.
-		return nil, status.Errorf(codes.FailedPrecondition, "volumes cannot be listed until the servers' upgrade is finished: %v", err)
-	}
-	return reply, err
-}
-
-func (c *Controller) listClaims(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	roots, err := c.server.ClaimPaths(ctx)
 	if err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package csidriver
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -46,7 +44,7 @@ func (c *Controller) ControllerPublishVolume(ctx context.Context, req *csi.Contr
 		c.static.add(req.VolumeId, node)
 	} else {
 		options := exportOptions(req.VolumeContext[exportAttribute], readOnly, req.VolumeCapability.GetMount().MountFlags)
-		err = c.attach(ctx, api.AttachRequest{Path: dir, Node: node, Options: options, Exclusive: isSingleNode(req.VolumeCapability)})
+		err = c.server.Attach(ctx, api.AttachRequest{Path: dir, Node: node, Options: options, Exclusive: isSingleNode(req.VolumeCapability)})
 	}
 	if err != nil {
 		return nil, err
@@ -54,25 +52,6 @@ func (c *Controller) ControllerPublishVolume(ctx context.Context, req *csi.Contr
 	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{
 		serversKey: strings.Join(servers, ","), readOnlyKey: strconv.FormatBool(readOnly),
 	}}, nil
-}
-
-// attach records the attachment. Below feature level 7 it can only export the claim to the node's address.
-func (c *Controller) attach(ctx context.Context, req api.AttachRequest) error {
-	if err := c.server.Attach(ctx, req); !errors.Is(err, cluster.ENOTSUP) {
-		return err
-	}
-	if req.Exclusive {
-		e, err := c.server.Export(ctx, req.Path)
-		if err != nil {
-			return err
-		}
-		own := req.Node.Address.String() + "("
-		if e != nil && slices.ContainsFunc(e.Clients, func(other string) bool { return !strings.HasPrefix(other, own) }) {
-			return status.Errorf(codes.FailedPrecondition, "%s is for a single node, and is published on %v", req.Path, e.Clients)
-		}
-	}
-	_, err := c.server.ChangeExports(ctx, api.ExportRequest{Action: api.ExportAdd, Exports: []api.Export{{Path: req.Path, Clients: []string{req.Rule()}}}})
-	return err
 }
 
 // serversFor returns the addresses at which a node is to mount dir, best first. They are those of
@@ -123,16 +102,8 @@ func (c *Controller) ControllerUnpublishVolume(ctx context.Context, req *csi.Con
 	case err != nil: // the driver has not exported it
 		return reply, nil
 	case req.NodeId == "":
-		return reply, c.unexport(ctx, api.Export{Path: x.data()})
+		_, err := c.server.ChangeExports(ctx, api.ExportRequest{Action: api.ExportRemove, Exports: []api.Export{{Path: x.data()}}})
+		return reply, ignoreMissing(err)
 	}
-	err = c.server.Detach(ctx, api.DetachRequest{Path: x.data(), Node: node})
-	if errors.Is(err, cluster.ENOTSUP) {
-		err = c.unexport(ctx, api.Export{Path: x.data(), Clients: []string{node.Address.String()}})
-	}
-	return reply, err
-}
-
-func (c *Controller) unexport(ctx context.Context, e api.Export) error {
-	_, err := c.server.ChangeExports(ctx, api.ExportRequest{Action: api.ExportRemove, Exports: []api.Export{e}})
-	return ignoreMissing(err)
+	return reply, c.server.Detach(ctx, api.DetachRequest{Path: x.data(), Node: node})
 }

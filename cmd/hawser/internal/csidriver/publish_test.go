@@ -1,11 +1,8 @@
 package csidriver
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +10,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -138,37 +134,6 @@ func TestAttachmentsOfLevel6(t *testing.T) {
 	f.reconcile(x, f.machine("replacement", 4))
 	f.unpublish(x.id(), "10.0.0.2")
 	f.wantHosts(x, 4)
-}
-
-// TestDriverBelowLevel7 uses servers that refuse the calls for attachments.
-func TestDriverBelowLevel7(t *testing.T) {
-	t.Parallel()
-	f := start(t)
-	x := f.filled("a")
-	f.Controller = NewController(f.server.Intercept(func(ctx context.Context, c *api.Call, next func(context.Context) error) error {
-		if slices.Contains([]string{"Attach", "Detach", "Claims"}, c.Route.Name) {
-			return cluster.ENOTSUP
-		}
-		return next(ctx)
-	}))
-	must(t, f.publish(x, f.machine("a", 1), shared))
-	must(t, f.publish(x, "10.0.0.2", shared))
-	wantCode(t, f.publish(x, f.machine("c", 3), capability(csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER)), codes.FailedPrecondition)
-	f.wantHosts(x, 1, 2)
-	_, err := f.ListVolumes(t.Context(), &csi.ListVolumesRequest{})
-	wantCode(t, err, codes.FailedPrecondition)
-	for range 2 {
-		f.unpublish(x.id(), f.machine("b", 2))
-		f.wantHosts(x, 1)
-	}
-
-	// A controller of level 6 removes the rule of any id that is an address. That must not seem to succeed.
-	id := f.machine("a", 1)
-	_, err = netip.ParseAddr(id)
-	must(t, err)
-	if err := f.unexport(t.Context(), api.Export{Path: x.data(), Clients: []string{id}}); !errors.Is(err, cluster.EACCES) {
-		t.Errorf("the removal of the client %s: got %v", id, err)
-	}
 }
 
 // TestExportCommandsCoverAttachments edits the export of an attached claim by hand.

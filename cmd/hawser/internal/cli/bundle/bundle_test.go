@@ -31,7 +31,7 @@ func troubledCluster() *api.Endpoints {
 	_ = w.Close()
 	return &api.Endpoints{
 		Hosts: func(context.Context) (hosts []monitor.Host, _ error) {
-			for _, name := range []cluster.NodeID{"dead", "deadlocked", "frozen", "old", "well"} {
+			for _, name := range []cluster.NodeID{"dead", "deadlocked", "frozen", "well"} {
 				hosts = append(hosts, monitor.Host{Node: name, Version: "0.4.0"})
 			}
 			return hosts, nil
@@ -40,8 +40,6 @@ func troubledCluster() *api.Endpoints {
 			switch {
 			case node == "dead":
 				return monitor.SupportFile{}, errors.New("connection refused")
-			case node == "old":
-				return monitor.SupportFile{}, cluster.ENOTSUP
 			case node == "frozen", node == "deadlocked" && (name == support.StatusFile || name == support.MetricsFile):
 				<-ctx.Done()
 			}
@@ -72,7 +70,6 @@ func TestGaps(t *testing.T) {
 			"the archive lacks the files of node dead: connection refused",
 			"the archive lacks metrics.txt, status.json of node deadlocked: no answer within 1m0s",
 			"the archive lacks the files of node frozen: no answer within 1m0s",
-			"the archive lacks the files of node old: it runs hawser 0.4.0, which cannot supply them",
 		}
 		if !slices.EqualFunc(s.Gaps, want, func(g Gap, text string) bool { return g.String() == text }) {
 			t.Errorf("got the gaps %q", s.Gaps)

@@ -96,7 +96,7 @@ func (c *collection) collectCluster(ctx context.Context, hosts []monitor.Host) (
 	return supplied, err
 }
 
-// clusterSources uses only calls that release 0.4 has too.
+// clusterSources returns the sources of the files that describe the whole cluster.
 func (c *collection) clusterSources(hosts []monitor.Host) map[string]source {
 	return map[string]source{
 		"hosts.json":     func(context.Context) ([]byte, error) { return support.JSON(hosts) },
@@ -174,15 +174,8 @@ func (c *collection) collectNode(ctx context.Context, host monitor.Host) (suppli
 
 // lackNode records why a node has supplied nothing. It returns an error instead if the caller lacks the role.
 func (c *collection) lackNode(host monitor.Host, cause error) error {
-	switch {
-	case errors.Is(cause, cluster.EACCES):
+	if errors.Is(cause, cluster.EACCES) {
 		return needsAdmin(cause)
-	case errors.Is(cause, cluster.ENOTSUP) && host.Error != "":
-		cause = errors.New(host.Error)
-	case errors.Is(cause, cluster.ENOTSUP) && host.Version == c.Version:
-		cause = errors.New("the server that this command uses is too old to fetch them: run the command on that node instead")
-	case errors.Is(cause, cluster.ENOTSUP):
-		cause = fmt.Errorf("it runs hawser %s, which cannot supply them", host.Version)
 	}
 	c.lack(host.Node, "", cause)
 	return nil

@@ -2,7 +2,6 @@ package qualify
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -61,15 +60,9 @@ func (r *run) testLink(ctx context.Context, l Link) (speedtest.LinkSpeed, error)
 func (r *run) measureDisks(ctx context.Context, n *Node) {
 	const remedy = "see the other findings about this node, and `hawser health`"
 	metadata, err := r.testDisk(ctx, n.Name, "")
-	switch {
-	case errors.Is(err, cluster.ENOTSUP):
-		n.lacksTests = true
-		n.warn(diskCheck, fmt.Sprintf("its disks and its sending were not measured: %v", err),
-			"finish the upgrade, and run the command again")
-		return
-	case err != nil:
+	if err != nil {
 		n.warn(diskCheck, fmt.Sprintf("the metadata disk was not measured: %v", err), remedy)
-	default:
+	} else {
 		n.Metadata = &metadata
 	}
 	for i, d := range n.Disks {
@@ -125,15 +118,14 @@ func planLinks(nodes []*Node) (links []Link) {
 // measureLinks measures one link at a time, because links share ports and switches.
 func (r *run) measureLinks(ctx context.Context, nodes []*Node) {
 	for _, l := range planLinks(nodes) {
-		sender := r.report.node(l.From)
-		if sender.lacksTests || ctx.Err() != nil {
-			continue
+		if ctx.Err() != nil {
+			return
 		}
 		r.Progress(fmt.Sprintf("measuring the link from node %s to node %s", l.From, l.To))
 		var err error
 		l.LinkSpeed, err = r.testLink(ctx, l)
 		if err != nil {
-			sender.warn(linkCheck, fmt.Sprintf("the link to node %s was not measured: %v", l.To, err), "see `hawser health` on both nodes")
+			r.report.node(l.From).warn(linkCheck, fmt.Sprintf("the link to node %s was not measured: %v", l.To, err), "see `hawser health` on both nodes")
 			continue
 		}
 		r.report.Links = append(r.report.Links, l)

@@ -48,8 +48,6 @@ type Node struct {
 	Throughput *Throughput      `json:"throughput,omitempty"` // nil unless it serves the directory
 	// Metadata is the disk of node.data, or nil if that was not measured.
 	Metadata *monitor.MeasuredDisk `json:"metadata_disk,omitempty"`
-
-	lacksTests bool // its release cannot measure disks and links
 }
 
 // A Disk is a data disk.

@@ -1,11 +1,11 @@
 // Package rolling restarts the nodes of a cluster one at a time, for `hawser cluster restart`.
 //
-// It runs in the command, so that it outlives the restart of the node that it talks to, and works with
-// servers of earlier releases. It stores nothing. Each process remembers that its restart is due, and
-// its successor does not, so an interrupted run can be resumed from any node and without a clock.
+// It runs in the command, so that it outlives the restart of the node that it talks to. It stores nothing.
+// Each process remembers that its restart is due, and its successor does not, so an interrupted run can
+// be resumed from any node and without a clock.
 //
-// Where the feature level allows it, a node is in maintenance during its restart. That expires if the
-// command is killed, and keeps a concurrent command from stopping a node that the cluster then needs.
+// A node is in maintenance during its restart. That expires if the command is killed, and keeps a
+// concurrent command from stopping a node that the cluster then needs.
 package rolling
 
 import (
@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -134,14 +133,11 @@ func (r *run) plan(ctx context.Context) (todo []cluster.NodeID, _ error) {
 		r.Resume = false // the last run has restarted no node, but one that its plan has missed would look restarted
 	}
 	for _, p := range r.last.processes {
-		if p.Earlier && r.Exec == nil {
-			return nil, fmt.Errorf("node %s runs a release that cannot restart itself: say how to restart it, as in --exec 'ssh {} systemctl restart hawser'", p.Node)
-		}
-		if !r.Resume || p.RestartDue || p.Earlier || slices.Contains(r.curable, p.Node) {
+		if !r.Resume || p.RestartDue || slices.Contains(r.curable, p.Node) {
 			todo = append(todo, p.Node)
 		}
 	}
-	if r.Resume || r.last.process(r.last.self).Earlier {
+	if r.Resume {
 		return todo, nil
 	}
 	return todo, r.await(ctx, "the nodes to check their configurations", r.api.PlanRestart)
@@ -175,11 +171,9 @@ func (r *run) prepare(ctx context.Context, node cluster.NodeID) error {
 	if err := r.settle(ctx); err != nil {
 		return err
 	}
-	if registry.FeatureMaintenance.Check(r.last.process(node).Level) == nil {
-		_, err := r.api.BeginMaintenance(ctx, api.NodeMaintenanceRequest{Node: string(node), For: r.Timeout, Force: r.Force, Restart: true})
-		if err != nil {
-			return err
-		}
+	_, err := r.api.BeginMaintenance(ctx, api.NodeMaintenanceRequest{Node: string(node), For: r.Timeout, Force: r.Force, Restart: true})
+	if err != nil {
+		return err
 	}
 	if r.Force {
 		return nil
@@ -201,8 +195,6 @@ func (r *run) replace(ctx context.Context, old api.RestartRequest) error {
 	switch p := s.process(old.Node); {
 	case p.Error != "":
 		return errors.New(p.Error)
-	case p.Earlier:
-		return errors.New("it runs an earlier release: check that the new package is installed there")
 	case p.ID != old.Process:
 		return nil
 	case r.Exec == nil && !p.Stopping:

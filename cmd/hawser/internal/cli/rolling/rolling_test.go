@@ -37,14 +37,10 @@ type fakeCluster struct {
 	loseRequest func()
 }
 
-func newFakeCluster(t *testing.T, earlier bool) *fakeCluster {
+func newFakeCluster(t *testing.T) *fakeCluster {
 	c := &fakeCluster{t: t}
 	for _, name := range []cluster.NodeID{"n1", "n2", "n3"} {
-		n := &fakeNode{Node: name, Earlier: earlier}
-		if !earlier {
-			n.ID, n.Level = "first", cluster.Level6
-		}
-		c.nodes = append(c.nodes, n)
+		c.nodes = append(c.nodes, &fakeNode{Node: name, ID: "first"})
 	}
 	return c
 }
@@ -57,7 +53,7 @@ func (c *fakeCluster) restart(_ context.Context, name cluster.NodeID) error {
 	}
 	c.restarted = append(c.restarted, name)
 	n := c.nodes[slices.IndexFunc(c.nodes, func(n *fakeNode) bool { return n.Node == name })]
-	n.Process, n.up = api.Process{Node: name, ID: fmt.Sprint(len(c.restarted)), Level: cluster.Level6}, time.Now().Add(20*time.Second)
+	n.Process, n.up = api.Process{Node: name, ID: fmt.Sprint(len(c.restarted))}, time.Now().Add(20*time.Second)
 	if n.problem != "" {
 		n.Problems.Add(n.problem, string(name), "it has a problem")
 	}
@@ -65,12 +61,9 @@ func (c *fakeCluster) restart(_ context.Context, name cluster.NodeID) error {
 }
 
 func (c *fakeCluster) endpoints() *api.Endpoints {
-	answer := func(since7 bool) error {
-		switch self := c.nodes[0]; {
-		case self.down():
+	answer := func() error {
+		if c.nodes[0].down() {
 			return fmt.Errorf("this command must run on a node of the cluster: %w", syscall.ECONNREFUSED)
-		case self.Earlier && since7:
-			return cluster.ENOTSUP
 		}
 		return nil
 	}
@@ -80,10 +73,10 @@ func (c *fakeCluster) endpoints() *api.Endpoints {
 			for _, n := range c.nodes {
 				s.Nodes = append(s.Nodes, member.NodeStatus{ID: n.Node, State: "up"})
 			}
-			return api.Status{Cluster: s}, answer(false)
+			return api.Status{Cluster: s}, answer()
 		},
 		Processes: func(context.Context) (list []api.Process, _ error) {
-			if err := answer(true); err != nil {
+			if err := answer(); err != nil {
 				return nil, err
 			}
 			for _, n := range c.nodes {
@@ -99,9 +92,9 @@ func (c *fakeCluster) endpoints() *api.Endpoints {
 		},
 		PlanRestart: func(context.Context) error {
 			for _, n := range c.nodes {
-				n.RestartDue = !n.Earlier
+				n.RestartDue = true
 			}
-			return answer(true)
+			return answer()
 		},
 		RestartNode: func(ctx context.Context, req api.RestartRequest) error {
 			if lose := c.loseRequest; lose != nil {
@@ -111,10 +104,13 @@ func (c *fakeCluster) endpoints() *api.Endpoints {
 			}
 			return errors.Join(c.restart(ctx, req.Node), errors.New("the reply was lost"))
 		},
-		SafeToStop: func(context.Context, string) (api.Consequences, error) {
-			return api.Consequences{Reasons: c.unsafe}, answer(false)
+		BeginMaintenance: func(context.Context, api.NodeMaintenanceRequest) (api.NodeMaintenance, error) {
+			return api.NodeMaintenance{}, answer()
 		},
-		SpreadAddresses: func(context.Context, api.SpreadRequest) (api.Spread, error) { return api.Spread{}, answer(false) },
+		SafeToStop: func(context.Context, string) (api.Consequences, error) {
+			return api.Consequences{Reasons: c.unsafe}, answer()
+		},
+		SpreadAddresses: func(context.Context, api.SpreadRequest) (api.Spread, error) { return api.Spread{}, answer() },
 	}
 }
 
@@ -132,7 +128,7 @@ func (c *fakeCluster) run(ctx context.Context, o Options, fails, restarted strin
 func TestResume(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		for after := time.Second; after < 100*time.Second; after += time.Second {
-			c := newFakeCluster(t, false)
+			c := newFakeCluster(t)
 			ctx, cancel := context.WithTimeout(t.Context(), after)
 			_, _ = Run(ctx, c.endpoints(), Options{Timeout: time.Minute, Progress: func(string) {}}) // the last ones finish
 			cancel()
@@ -146,7 +142,7 @@ func TestResume(t *testing.T) {
 // does a node that is not safe to stop, unless the administrator overrides them.
 func TestStopsAtProblem(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		c.nodes[1].problem, c.nodes[2].problem = problem.CheckFailed, problem.SettingsDiffer
 		c.run(t.Context(), Options{}, "node n2 reports: it has a problem (check-failed)", "[n2]")
 		c.run(t.Context(), Options{Resume: true}, "no node was restarted", "[n2]")
@@ -161,7 +157,7 @@ func TestStopsAtProblem(t *testing.T) {
 // TestGiveUpAfter checks that each wait ends early with its reason, and that a patient run then restarts only the other nodes.
 func TestGiveUpAfter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, o := newFakeCluster(t, false), Options{GiveUpAfter: 5 * time.Second}
+		c, o := newFakeCluster(t), Options{GiveUpAfter: 5 * time.Second}
 		c.nodes[1].Problems.Add(problem.CheckFailed, "n2", "it has a problem")
 		c.run(t.Context(), o, "waited 5s for the cluster to be well: node n2 reports: it has a problem", "[]")
 		c.nodes[1].Problems, c.unsafe = nil, []string{"group 0 would lose quorum"}
@@ -176,7 +172,7 @@ func TestGiveUpAfter(t *testing.T) {
 // are unchanged. Once they have changed, it must restart that node first, and only once in each run.
 func TestResumeCuresNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, resume := newFakeCluster(t, false), Options{Resume: true}
+		c, resume := newFakeCluster(t), Options{Resume: true}
 		n2 := c.nodes[1]
 		n2.problem = problem.NotServing
 		c.run(t.Context(), Options{}, "(not-serving)", "[n2]")
@@ -202,7 +198,7 @@ func TestResumeCuresNode(t *testing.T) {
 // TestCurableNodeComesFirst gives the node that answers, which would come last, a fault and new settings.
 func TestCurableNodeComesFirst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		c.nodes[0].Problems.Add(problem.CheckFailed, "n1", "its old key is missing")
 		c.nodes[0].Changed = []string{"nfs.tls_key"}
 		c.run(t.Context(), Options{}, "", "[n1 n2 n3]")
@@ -212,7 +208,7 @@ func TestCurableNodeComesFirst(t *testing.T) {
 // TestExpiringCertificate checks that the warning about a certificate that is still valid holds up no restart.
 func TestExpiringCertificate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		c.nodes[1].problem = problem.CertificateExpiring
 		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
 	})
@@ -222,7 +218,7 @@ func TestExpiringCertificate(t *testing.T) {
 // before or after their restart, or the status of the node that answers has it.
 func TestNoSpareSpace(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		for _, n := range c.nodes {
 			n.Problems.Add(problem.NoSpareSpace, "any", "space is missing")
 			n.problem = problem.NoSpareSpace
@@ -238,7 +234,7 @@ func TestNoSpareSpace(t *testing.T) {
 // TestMissingVoters checks that a lack of voters holds up no restart, which may be what cures it.
 func TestMissingVoters(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		for _, n := range c.nodes {
 			n.Problems.Add(problem.VotersMissing, "0", "voters are missing")
 			n.problem = problem.VotersMissing
@@ -263,7 +259,7 @@ func TestProgressWhileOwnNodeRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var shown string
 		o := Options{Timeout: time.Minute, Progress: func(line string) { shown += line + "\n" }}
-		err := RestartOne(t.Context(), newFakeCluster(t, false).endpoints(), "n1", o)
+		err := RestartOne(t.Context(), newFakeCluster(t).endpoints(), "n1", o)
 		if err != nil || strings.Contains(shown, "must run on") || !strings.Contains(shown, "n1 to return: the server that this command uses") {
 			t.Errorf("got the error %v, and the progress\n%s", err, shown)
 		}
@@ -274,7 +270,7 @@ func TestProgressWhileOwnNodeRestarts(t *testing.T) {
 // must give its node's place among all three, and a wait must be shown when it begins and later with its reason.
 func TestProgressCountsNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		expect := func(o Options, lines ...string) {
 			t.Helper()
 			shown := "\n"
@@ -308,7 +304,7 @@ func TestProgressCountsNodes(t *testing.T) {
 // TestRestartOne checks that only the chosen node restarts, and only once it is safe to stop.
 func TestRestartOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, o := newFakeCluster(t, false), Options{Timeout: time.Minute, Progress: func(string) {}}
+		c, o := newFakeCluster(t), Options{Timeout: time.Minute, Progress: func(string) {}}
 		c.unsafe = []string{"group 0 would lose quorum"}
 		err := RestartOne(t.Context(), c.endpoints(), "n3", o)
 		if err == nil || len(c.restarted) > 0 {
@@ -326,7 +322,7 @@ func TestRestartOne(t *testing.T) {
 // be repeated until that one serves again.
 func TestSecondFailure(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		c.loseRequest = func() { c.nodes[2].up = time.Now().Add(10 * time.Second) }
 		c.run(t.Context(), Options{}, "", "[n2 n3 n1]")
 	})
@@ -335,26 +331,10 @@ func TestSecondFailure(t *testing.T) {
 // TestResumeBeforeFirstNode stops a run while it waits for the cluster to be well. Resuming it must restart every node.
 func TestResumeBeforeFirstNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, false)
+		c := newFakeCluster(t)
 		c.nodes[1].Problems.Add(problem.CheckFailed, "", "it has a problem")
 		c.run(t.Context(), Options{}, "no node was restarted", "[]")
 		c.nodes[1].Problems = nil
 		c.run(t.Context(), Options{Resume: true}, "", "[n2 n3 n1]")
-	})
-}
-
-// TestEarlierRelease upgrades nodes that lack the calls of a restart. One of them at first lacks the new package.
-func TestEarlierRelease(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newFakeCluster(t, true)
-		c.run(t.Context(), Options{}, "--exec", "[]")
-		withoutThird := func(ctx context.Context, node cluster.NodeID) error {
-			if node == "n3" {
-				return nil
-			}
-			return c.restart(ctx, node)
-		}
-		c.run(t.Context(), Options{Exec: withoutThird}, "node n3 to return: it runs an earlier release", "[n1 n2]")
-		c.run(t.Context(), Options{Exec: c.restart, Resume: true}, "", "[n1 n2 n3]")
 	})
 }

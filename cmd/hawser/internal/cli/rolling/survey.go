@@ -18,11 +18,10 @@ type survey struct {
 	problems  problem.List // in the status of self
 }
 
-// survey asks for the state. To a server of an earlier release, all nodes seem to be of one.
+// survey asks for the state.
 func (r *run) survey(ctx context.Context) (survey, error) {
 	processes, err := r.api.Processes(ctx)
-	earlier := errors.Is(err, cluster.ENOTSUP)
-	if err != nil && !earlier {
+	if err != nil {
 		return survey{}, err
 	}
 	status, err := r.api.Status(ctx)
@@ -31,9 +30,6 @@ func (r *run) survey(ctx context.Context) (survey, error) {
 	}
 	s := survey{self: status.Cluster.Self, processes: processes, problems: status.Problems()}
 	for _, node := range status.Cluster.Nodes {
-		if earlier && node.State != "removed" {
-			s.processes = append(s.processes, api.Process{Node: node.ID, Earlier: true})
-		}
 		// The maintenance of a node hides that it is down.
 		if p := s.find(node.ID); p != nil && p.Error == "" && node.State != "up" {
 			p.Error = fmt.Sprintf("node %s is %s", node.ID, node.State)
@@ -129,8 +125,7 @@ func (s *survey) trouble(ignore []problem.Kind, curable []cluster.NodeID) error 
 }
 
 // next chooses among the nodes that are left. One that an interrupted run has prepared comes first, and then the curable ones.
-// The node that answers comes last, so that it can report the failure of another, unless it is of an
-// earlier release, which cannot tell when another has restarted.
+// The node that answers comes last, so that it can report the failure of another.
 func (s *survey) next(todo, curable []cluster.NodeID) cluster.NodeID {
 	if i := slices.IndexFunc(todo, s.restarting); i >= 0 {
 		return todo[i]
@@ -138,8 +133,7 @@ func (s *survey) next(todo, curable []cluster.NodeID) cluster.NodeID {
 	if len(curable) > 0 {
 		return curable[0]
 	}
-	selfFirst := s.process(s.self).Earlier
-	if i := slices.IndexFunc(todo, func(id cluster.NodeID) bool { return (id == s.self) == selfFirst }); i >= 0 {
+	if i := slices.IndexFunc(todo, func(id cluster.NodeID) bool { return id != s.self }); i >= 0 {
 		return todo[i]
 	}
 	return todo[0]

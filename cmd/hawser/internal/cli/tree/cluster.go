@@ -220,10 +220,8 @@ func (r *ClusterRestore) requestFor(ctx context.Context, v backup.SavedVolume) (
 	req = r.Request
 	// A volume that was deleted before a rotation has an older key, which the cluster's backup has supplied.
 	req.Location, req.Volume, req.Backup, req.Key = v.Location, v.Name, 0, ""
-	if r.saved.WithSettings {
-		early := r.saved.Progress.Stage == backup.RestoringVolumes && !r.hasJunctions
-		req.Settings = &backup.SettingsRequest{TakeOver: r.takesOver(), Remotes: r.saved.Remotes, BeforeJunctions: early}
-	}
+	early := r.saved.Progress.Stage == backup.RestoringVolumes && !r.hasJunctions
+	req.Settings = &backup.SettingsRequest{TakeOver: r.takesOver(), Remotes: r.saved.Remotes, BeforeJunctions: early}
 	if r.saved.Encrypted {
 		if req.Key, err = r.keyOf(ctx, v); err != nil {
 			return req, err
@@ -347,9 +345,7 @@ func (r *ClusterRestore) finish(ctx context.Context) error {
 // record stores that a stage is reached.
 func (r *ClusterRestore) record(ctx context.Context, stage backup.RestoreStage) error {
 	p := r.saved.Progress
-	if r.saved.WithSettings {
-		p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
-	}
+	p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
 	p.Stage, p.TakenOver = stage, p.TakenOver || r.TakeOver
 	p.Skipped, _ = r.settings.Skipped() // conclude reports the reasons
 	if err := r.advance(ctx, p); err != nil {

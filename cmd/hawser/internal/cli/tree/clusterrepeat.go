@@ -90,9 +90,7 @@ func (r *ClusterRestore) continuePruned(ctx context.Context) error {
 		}
 		p.TakenOver = true
 	}
-	if r.saved.WithSettings {
-		p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
-	}
+	p.Unfit, p.Lost = r.countUnfit(), keepLost(p.Lost, r.settings.Lost())
 	if err := r.advance(ctx, p); err != nil {
 		return err
 	}

@@ -54,10 +54,6 @@ func (r *Room) getsSavedClasses(ctx context.Context, req api.BackupRequest) bool
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	upgrade, err := r.Client.UpgradeStatus(ctx)
-	if err == nil && upgrade.Level < backup.FeatureVolumeSettings.Level {
-		return false
-	}
 	root, err := r.Client.Class(ctx, "/"+strings.Trim(req.Volume, "/"))
 	if err != nil {
 		return errors.Is(err, cluster.ENOENT)

@@ -46,7 +46,7 @@ func TestRestoreThatDoesNotFit(t *testing.T) {
 	client := &api.Client{
 		BeginClusterRestore: func(context.Context, api.BackupRequest) (api.ClusterRestore, error) {
 			volumes, remotes := []backup.SavedVolume{{Name: "main"}}, map[string]string{"lake": "lake"}
-			return api.ClusterRestore{Dump: "volumes: []", Volumes: volumes, Remotes: remotes, WithSettings: true}, nil
+			return api.ClusterRestore{Dump: "volumes: []", Volumes: volumes, Remotes: remotes}, nil
 		},
 		Status: func(context.Context) (api.Status, error) {
 			return api.Status{Cluster: member.Status{Stores: []member.StoreStatus{{Free: 100 << 20}}}}, nil

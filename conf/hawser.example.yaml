@@ -118,8 +118,6 @@ cache:
   data: 512MiB
   # state machine cache, shared by all volumes on this node; the memtables in it change size only with a restart; if not set, a thirty-second of the usable memory where that is more than the default (16MiB to 1TiB)
   metadata: 256MiB
-  # has no effect, because no write is buffered (16MiB to 64GiB)
-  dirty: 256MiB
   # existing directory on a local SSD, for a read cache of buckets and hard disks; empty: disabled
   disk: ""
   # space that cache.disk may use (16MiB to 64TiB)

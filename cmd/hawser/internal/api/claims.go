@@ -244,10 +244,11 @@ func (s *claimScope) checkExport(e Export) error {
 	return nil
 }
 
-// ChangeExports returns no details, because they can name other exports.
+// ChangeExports only removes: a token admits nodes with Attach, and so cannot fill the export table.
+// It returns no details, because they can name other exports.
 func (s *claimScope) ChangeExports(ctx context.Context, req ExportRequest) (ExportChange, error) {
-	if req.Action != ExportAdd && req.Action != ExportRemove || len(req.Exports) != 1 {
-		return ExportChange{}, s.refuse("may only add or remove the clients of one export")
+	if req.Action != ExportRemove || len(req.Exports) != 1 {
+		return ExportChange{}, s.refuse("may only remove the clients of one export")
 	}
 	if err := s.checkExport(req.Exports[0]); err != nil {
 		return ExportChange{}, err

@@ -41,8 +41,6 @@ type NodeMaintenance struct {
 type Process struct {
 	Node  cluster.NodeID `json:"node"`
 	Error string         `json:"error,omitempty"`
-	// Earlier says that it is of a release that can neither describe nor restart itself. The other fields are then empty.
-	Earlier bool `json:"earlier,omitempty"`
 	// ID differs after each start.
 	ID      string `json:"id,omitempty"`
 	Version string `json:"version,omitempty"`

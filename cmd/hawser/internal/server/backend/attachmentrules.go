@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"maps"
-	"net/netip"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -52,7 +51,6 @@ type pathClient struct{ path, client string }
 // An exportEdit is what an export request changes in the table and in the attachments.
 type exportEdit struct {
 	table  *exports.Table
-	attach []exports.Export // with the rules of new, unnamed attachments
 	detach []registry.Attachment
 }
 
@@ -77,9 +75,8 @@ func orphanedAttachments(r registry.View) []registry.Attachment {
 }
 
 // splitEdit takes the change from withAttachments(stored, attached) to next apart. An attachment
-// stays if its address keeps its rule. A new rule that a CSI token could add to a claim in one of
-// roots becomes an attachment, so that drivers of earlier releases do not fill the table.
-func splitEdit(stored, next *exports.Table, attached []registry.Attachment, roots []string) exportEdit {
+// stays if its address keeps its rule. All other rules go into the table.
+func splitEdit(stored, next *exports.Table, attached []registry.Attachment) exportEdit {
 	inTable, before, after := rulesOf(stored), rulesOf(withAttachments(stored, attached)), rulesOf(next)
 	edit := exportEdit{table: &exports.Table{Version: next.Version, Junctions: next.Junctions}}
 	for _, a := range attached {
@@ -88,24 +85,16 @@ func splitEdit(stored, next *exports.Table, attached []registry.Attachment, root
 		}
 	}
 	for _, e := range next.Exports {
-		kept, added := exports.Export{Path: e.Path, Dir: e.Dir}, exports.Export{Path: e.Path, Dir: e.Dir}
-		isClaim := api.IsClaimExport(roots, e.Path)
+		kept := exports.Export{Path: e.Path, Dir: e.Dir}
 		for _, r := range e.Rules {
-			switch key := (pathClient{e.Path, r.Client}); {
-			case inTable[key] == after[key]:
-				kept.Rules = append(kept.Rules, r)
-			case before[key] == after[key]: // it is attached
-			case isClaim && api.CheckClaimRule(r.String()) == nil:
-				added.Rules = append(added.Rules, r)
-			default:
+			key := pathClient{e.Path, r.Client}
+			onlyAttached := before[key] == after[key] && inTable[key] != after[key]
+			if !onlyAttached {
 				kept.Rules = append(kept.Rules, r)
 			}
 		}
 		if len(kept.Rules) > 0 {
 			edit.table.Exports = append(edit.table.Exports, kept)
-		}
-		if len(added.Rules) > 0 {
-			edit.attach = append(edit.attach, added)
 		}
 	}
 	return edit
@@ -125,20 +114,6 @@ func rulesOf(t *exports.Table) map[pathClient]boundRule {
 		}
 	}
 	return rules
-}
-
-// attachRules commits the new attachments of an edit.
-func (svc *exportService) attachRules(ctx context.Context, r registry.View, list []exports.Export) error {
-	for _, e := range list {
-		var nodes []registry.AttachedNode
-		for _, rule := range e.Rules {
-			nodes = append(nodes, registry.AttachedNode{Address: netip.MustParseAddr(rule.Client), Rule: rule.String()})
-		}
-		if err := svc.commitAttach(ctx, r, e, nodes, false); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // detachAll removes attachments, and returns when no server has them.

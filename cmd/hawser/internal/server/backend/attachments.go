@@ -55,7 +55,7 @@ func (svc *exportService) Attach(ctx context.Context, req api.AttachRequest) err
 			return err
 		}
 	}
-	if err := svc.commitAttach(ctx, r, e, []registry.AttachedNode{node}, req.Exclusive); err != nil {
+	if err := svc.commitAttach(ctx, r, e, node, req.Exclusive); err != nil {
 		return err
 	}
 	if err := svc.dropTableRule(ctx, req.Path, node.Address); err != nil {
@@ -83,17 +83,16 @@ func (svc *exportService) checkTableRules(ctx context.Context, e exports.Export,
 	return err
 }
 
-// commitAttach attaches nodes to the directory of e, in commands of a bounded size.
-func (svc *exportService) commitAttach(ctx context.Context, r registry.View, e exports.Export, nodes []registry.AttachedNode, exclusive bool) error {
+// commitAttach attaches a node to the directory of e.
+func (svc *exportService) commitAttach(ctx context.Context, r registry.View, e exports.Export, node registry.AttachedNode, exclusive bool) error {
 	if err := svc.routed.IndexParents(ctx, e.Path); err != nil {
 		return err
 	}
 	dir := registry.ClaimDir{Path: e.Path, Volume: e.Dir.Volume, Ino: e.Dir.Ino, Gen: e.Dir.Gen}
-	for part := range slices.Chunk(nodes, registry.MaxAttachedNodes) {
-		c := &registry.Attach{ClaimDir: dir, Nodes: part, Exclusive: exclusive, Limits: attachmentLimits(r, registry.ClaimRoot(e.Path))}
-		if err := svc.member.Exports().Attach(ctx, c); err != nil {
-			return explainAttach(e.Path, err)
-		}
+	limits := attachmentLimits(r, registry.ClaimRoot(e.Path))
+	c := &registry.Attach{ClaimDir: dir, Nodes: []registry.AttachedNode{node}, Exclusive: exclusive, Limits: limits}
+	if err := svc.member.Exports().Attach(ctx, c); err != nil {
+		return explainAttach(e.Path, err)
 	}
 	return nil
 }

@@ -205,11 +205,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 		}
 	}
 	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
-	var roots []string
-	if req.Action == api.ExportAdd {
-		roots = tokenPaths(r)
-	}
-	edit := splitEdit(stored, next, attached, roots)
+	edit := splitEdit(stored, next, attached)
 	if req.Action == api.ExportApply {
 		edit.detach = orphanedAttachments(r)
 		change.Removed = append(change.Removed, describeAttachments(edit.detach)...)
@@ -234,9 +230,6 @@ func (svc *exportService) commitEdit(ctx context.Context, r registry.View, old *
 		}
 	}
 	if err := svc.indexAudited(ctx, r, old, edit.table); err != nil {
-		return nil, err
-	}
-	if err := svc.attachRules(ctx, r, edit.attach); err != nil {
 		return nil, err
 	}
 	// Commit even an unchanged table: an interrupted command may not have waited for the nodes.

@@ -70,8 +70,8 @@ func entriesOfPOSIX(a *cluster.Attr) []Entry {
 	return p.translate(a)
 }
 
-// ToNFS4 replaces an object's POSIX ACLs with the NFSv4 ACL that a migration stores below
-// cluster.Level8. After an error, only the owner has access.
+// ToNFS4 replaces an object's POSIX ACLs with the NFSv4 ACL that the migrations of release 0.4
+// have stored. After an error, only the owner has access.
 func ToNFS4(a *cluster.Attr) error {
 	if !IsPOSIX(a.ACL) {
 		return nil

@@ -181,35 +181,28 @@ func TestNumberOfLinkTests(t *testing.T) {
 	}
 }
 
-// TestPartsThatAreNotMeasured has a node of release 0.4, one that does not answer, a full disk and a link that stalls.
+// TestPartsThatAreNotMeasured has a node that does not answer, a full disk and a link that stalls.
 // The report must give each reason once, and have the figures of the other parts.
 func TestPartsThatAreNotMeasured(t *testing.T) {
 	h := hardware{nodes: 4, down: "n4"}
-	refusal := func(node cluster.NodeID) error {
-		if node == "n2" {
-			return cluster.ENOTSUP.Errorf("release 0.4")
-		}
-		return nil
-	}
 	h.disk = func(test monitor.DiskTest, _ *speedtest.DiskSpeed) error {
 		if test.Node == "n1" && test.Path == "/ssd" {
 			return errors.New("it is full")
 		}
-		return refusal(test.Node)
+		return nil
 	}
 	h.link = func(test monitor.LinkTest, _ *speedtest.LinkSpeed) error {
 		if test.From == "n3" && test.To == "n1" {
 			return errors.New("it stalls")
 		}
-		return refusal(test.From)
+		return nil
 	}
 	r := h.check(t)
 	wantWarnings(t, r,
 		"n1: the data disk /ssd was not measured: it is full",
-		"n2: its disks and its sending were not measured: release 0.4",
 		"n3: the link to node n1 was not measured: it stalls",
 		"n4: its disks and links were not measured, because it did not answer")
-	if disks, links := len(r.measuredDisks()), len(r.Links); disks != 5 || links != 3 {
-		t.Errorf("%d disks and %d links have figures, want 5 and 3", disks, links)
+	if disks, links := len(r.measuredDisks()), len(r.Links); disks != 8 || links != 5 {
+		t.Errorf("%d disks and %d links have figures, want 8 and 5", disks, links)
 	}
 }

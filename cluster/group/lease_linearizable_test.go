@@ -144,7 +144,7 @@ func leasesAreLinearizable(t *testing.T, seed uint64, faults int) bool {
 		disks.use(cfg)
 		host, rate := hosts[cfg.Self], rates[cfg.Self]
 		cfg.HeartbeatTimeout = 500 * time.Millisecond
-		cfg.Leases = &LeaseConfig{Enabled: func() bool { return true }, Scope: firstByteScope}
+		cfg.Leases = &LeaseConfig{Enabled: func() bool { return true }, Effect: firstByteScope}
 		cfg.clock = func() time.Duration {
 			defer passThrough(&host.process)
 			return time.Duration(float64(time.Since(start)) * rate)

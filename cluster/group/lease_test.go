@@ -9,8 +9,9 @@ import (
 )
 
 // firstByteScope makes the first byte of a command its key.
-func firstByteScope(keys []uint64, cmd []byte) ([]uint64, bool) {
-	return append(keys, uint64(cmd[0])), true
+func firstByteScope(e *readlease.Effect, cmd []byte) bool {
+	e.Keys = append(e.Keys, uint64(cmd[0]))
+	return true
 }
 
 // A leaseCluster has three members that hold leases, on a clock that only the test advances.
@@ -24,7 +25,7 @@ type leaseCluster struct {
 func newLeaseCluster(t *testing.T) *leaseCluster {
 	c := &leaseCluster{disks: lossyDisks{}}
 	c.testCluster, c.lead = patient(t, c.disks.use, func(cfg *Config) {
-		cfg.Leases = &LeaseConfig{Enabled: func() bool { return false }, Scope: firstByteScope}
+		cfg.Leases = &LeaseConfig{Enabled: func() bool { return false }, Effect: firstByteScope}
 		cfg.clock = func() time.Duration { return time.Duration(c.now.Load()) }
 	})
 	t.Cleanup(func() {

@@ -27,7 +27,7 @@ func detachedReads(leases LeaseConfig, now *time.Duration) *LeasedReads {
 // TestCurrentAfterReceivedEntries appends entries that the member does not apply. A read of key x is local only if none of
 // them may affect that key, and only local reads are counted.
 func TestCurrentAfterReceivedEntries(t *testing.T) {
-	unscoped := func(keys []uint64, _ []byte) ([]uint64, bool) { return keys, false }
+	unscoped := func(*readlease.Effect, []byte) bool { return false }
 	command := func(key byte) *raft.Log {
 		return &raft.Log{Index: 11, Term: 2, Type: raft.LogCommand, Data: []byte{key}}
 	}
@@ -37,12 +37,12 @@ func TestCurrentAfterReceivedEntries(t *testing.T) {
 		appends        []*raft.Log
 		forKey, forAll bool
 	}{
-		"nothing":          {LeaseConfig{Scope: firstByteScope}, nil, true, true},
-		"the key":          {LeaseConfig{Scope: firstByteScope}, []*raft.Log{command('x')}, false, false},
-		"another key":      {LeaseConfig{Scope: firstByteScope}, []*raft.Log{command('y')}, true, false},
-		"unscoped command": {LeaseConfig{Scope: unscoped}, []*raft.Log{command('y')}, false, false},
+		"nothing":          {LeaseConfig{Effect: firstByteScope}, nil, true, true},
+		"the key":          {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x')}, false, false},
+		"another key":      {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('y')}, true, false},
+		"unscoped command": {LeaseConfig{Effect: unscoped}, []*raft.Log{command('y')}, false, false},
 		"no scopes":        {LeaseConfig{}, []*raft.Log{command('y')}, false, false},
-		"replaced command": {LeaseConfig{Scope: firstByteScope}, []*raft.Log{command('x'), barrier}, true, true},
+		"replaced command": {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x'), barrier}, true, true},
 	} {
 		r := detachedReads(c.leases, new(time.Duration))
 		for _, entry := range c.appends {

@@ -97,9 +97,6 @@ func Listen(cfg Config) (*Endpoint, error) {
 // Addr returns the listener's address.
 func (e *Endpoint) Addr() net.Addr { return e.ln.Addr() }
 
-// Self returns the node's name.
-func (e *Endpoint) Self() cluster.NodeID { return e.cfg.Self }
-
 // SetClusterID sets the cluster's identity for connections made from now on.
 // It must be at most 64 bytes long.
 func (e *Endpoint) SetClusterID(id string) {

@@ -124,7 +124,7 @@ func TestRevocationClosesConnections(t *testing.T) {
 		}
 		for _, p := range pairs {
 			if err := p[0].Ping(t.Context(), p[1].Addr().String()); !errors.Is(err, ErrUnreachable) {
-				t.Errorf("from %s: got %v, want a refusal", p[0].Self(), err)
+				t.Errorf("from %s: got %v, want a refusal", p[0].cfg.Self, err)
 			}
 		}
 	})

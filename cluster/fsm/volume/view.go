@@ -64,12 +64,6 @@ func (v View) Readlink(ino cluster.Ino) (string, error) {
 	return n.Target, nil
 }
 
-// Verifier returns the verifier of a file, and whether an exclusive create made it.
-func (v View) Verifier(ino cluster.Ino) (uint64, bool) {
-	n, ok := loadInode(v.Reader, ino)
-	return n.Verifier, ok && n.Exclusive
-}
-
 // Xattr returns an extended attribute, or ENODATA if it does not exist.
 func (v View) Xattr(ino cluster.Ino, name string) ([]byte, error) {
 	if _, ok := loadInode(v.Reader, ino); !ok {

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
@@ -43,9 +42,6 @@ const (
 	maxAttachedRule = 1024
 	changeSlots     = 4096 // how many of the last changes are recorded
 )
-
-// FeatureAttachments is the feature of Attach and Detach.
-var FeatureAttachments = fsm.Feature{Name: "attachments of claims", Level: cluster.Level7}
 
 // A ClaimDir is the exported directory of a claim.
 type ClaimDir struct {

@@ -17,9 +17,6 @@ const (
 	maxBackupRecordName  = 2048
 )
 
-// FeatureClusterBackups is the feature of SwapBackupRecord.
-var FeatureClusterBackups = fsm.Feature{Name: "backups of the whole cluster", Level: cluster.Level7}
-
 // A BackupRecord holds the state of a backup or restore of the whole cluster. The registry does not interpret it.
 type BackupRecord struct {
 	Name    string

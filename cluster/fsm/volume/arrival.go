@@ -10,9 +10,6 @@ import (
 // ages of the inode, and of everything below it, from that time at the earliest. A directory's ctime cannot
 // serve for this, because each new entry changes it.
 
-// FeatureArrivals covers RestartAges and Rename.Dated.
-var FeatureArrivals = fsm.Feature{Name: "ages that count from a move", Level: cluster.Level9}
-
 // MaxRestartedAges bounds the inodes of one RestartAges.
 const MaxRestartedAges = 256
 

@@ -7,9 +7,6 @@ import (
 	"github.com/hawserfs/hawser/internal/mutation"
 )
 
-// FeatureJoinedWrites is the feature of CommitExtents.Joined.
-var FeatureJoinedWrites = fsm.Feature{Name: "commits of several WRITEs", Level: cluster.Level10}
-
 // CommitExtents makes written data visible. No other command commits a client's writes.
 // It fails with ERETRY if it would replace more than cluster.MaxInline extents and reservations.
 // The caller then commits the data in inline pieces.

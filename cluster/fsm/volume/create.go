@@ -16,12 +16,6 @@ const (
 	symlinkMode     = 0o777
 )
 
-// FeatureWhiteouts is the feature of Create.Whiteouts.
-var FeatureWhiteouts = fsm.Feature{Name: "whiteouts that users create", Level: cluster.Level8}
-
-// FeatureWithholding is the feature of Create.Withholds.
-var FeatureWithholding = fsm.Feature{Name: "NFSv4 ACLs that limit exclusive creates", Level: cluster.Level9}
-
 // IsWhiteout reports whether a file is the device with which overlayfs marks a deleted name. It has no
 // driver, so Linux lets any user create it.
 func IsWhiteout(t cluster.FileType, major, minor uint32) bool {

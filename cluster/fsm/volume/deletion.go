@@ -10,9 +10,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
-// FeatureSafetyNet is the feature of the commands through which jobs delete, and of their settings.
-var FeatureSafetyNet = fsm.Feature{Name: "the record, brake, pause and undo of automatic deletions", Level: cluster.Level7}
-
 // These limits must not change: logs replay with them.
 const (
 	MaxDoomedEntries = 64       // in one command

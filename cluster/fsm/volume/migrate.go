@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// FeatureMigrationMoves is what a cluster needs for MigrateMove.
-var FeatureMigrationMoves = fsm.Feature{Name: "renames by migrations", Level: cluster.Level7}
-
 // MaxMigrationSteps bounds the steps, and the notes, of one Migrate.
 const MaxMigrationSteps = 256
 

@@ -13,9 +13,6 @@ import (
 // That begins with a volume's first CountMetadata, so older logs replay unchanged. Each inode records what it has
 // been charged, in quotaMark.metadata. The counters are therefore exact sums at every step of the count.
 
-// FeatureMetadataQuotas is the feature of CountMetadata.
-var FeatureMetadataQuotas = fsm.Feature{Name: "quotas that count extended attributes and hard links", Level: cluster.Level10}
-
 // These must not change: logs replay with them.
 const (
 	freeNames    = 8    // of a file

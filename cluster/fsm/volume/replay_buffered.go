@@ -20,9 +20,6 @@ import (
 // Each names the file's previous change, which makes a chain from the inode back to Seen. Any other command
 // or a reused slot breaks the chain, and the commit is refused. That costs only another attempt.
 
-// FeatureGuardedCommits is the feature of CommitExtents.Seen, CommitExtents.Listed and PutListedState.Listed.
-var FeatureGuardedCommits = fsm.Feature{Name: "commits that yield to later changes", Level: cluster.Level9}
-
 // BufferedCommit holds the fields of CommitExtents that only old logs set.
 type BufferedCommit struct {
 	// Keep, if set, replaces the ctime and change attribute of the commit.

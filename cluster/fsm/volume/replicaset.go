@@ -17,9 +17,6 @@ const (
 	maxCopies  = 3
 )
 
-// FeatureSetBatches is the feature of PutReplicaSets.
-var FeatureSetBatches = fsm.Feature{Name: "changing several replica sets in one command", Level: cluster.Level7}
-
 // MaxSetBatch is the most sets in a PutReplicaSets. It must not change: logs replay with it.
 const MaxSetBatch = 256
 

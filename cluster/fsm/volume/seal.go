@@ -88,9 +88,6 @@ type AdvanceSeal struct {
 	FollowSizes bool
 }
 
-// FeatureSealSizes is the feature of AdvanceSeal.FollowSizes.
-var FeatureSealSizes = fsm.Feature{Name: "sizes of seals that include buffered writes", Level: cluster.Level9}
-
 // ConfirmSeal reports that the envelope's writer has done its part of State, which is
 // SealFlushing or Unsealing. It fails with ECONFLICT if the seal is in another state.
 type ConfirmSeal struct {

@@ -8,9 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// FeatureSelfService covers SealUser and SetClass.Only.
-var FeatureSelfService = fsm.Feature{Name: "seals and classes that users set", Level: cluster.Level8}
-
 // These limits on active seals in a volume must not change: logs replay with them.
 const (
 	MaxSealsOfUser  = 16

@@ -6,9 +6,6 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// FeaturePOSIXACLs is the feature of an ACL for which acl.IsPOSIX holds, in any command.
-var FeaturePOSIXACLs = fsm.Feature{Name: "POSIX ACLs", Level: cluster.Level8}
-
 // allSet has every bit of a SetMask that selects an attribute.
 const allSet = cluster.SetMode | cluster.SetUID | cluster.SetGID | cluster.SetSize |
 	cluster.SetAtime | cluster.SetMtime | cluster.SetAtimeNow | cluster.SetMtimeNow | cluster.SetACL

@@ -7,7 +7,6 @@ import (
 	"github.com/dchest/siphash"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 )
 
 // The limits of a unit, which one command must be able to verify. They must not change:
@@ -19,10 +18,6 @@ const (
 
 // unitPage is how many entries WholeUnit reads at a time.
 const unitPage = 1024
-
-// FeatureLargeUnits covers the fields with which commands accept a unit of more than MaxUnitInodes. No command
-// can walk such a unit, so the job does that: before DetachUnit, and again once the unit has lost its name.
-var FeatureLargeUnits = fsm.Feature{Name: "large entries of lifecycle rules", Level: cluster.Level9}
 
 // A Unit summarizes a file or a directory tree that a lifecycle rule treats as a whole.
 type Unit struct {

@@ -20,9 +20,6 @@ import (
 // The marks of Written count their windows' inline bytes, and one record holds the sum. A count
 // can be too low if the window had inline data before it was marked. The error ends with the mark.
 
-// FeatureWindowMarks is the feature of CommitExtents.MarkWindows.
-var FeatureWindowMarks = fsm.Feature{Name: "packing marks for parts of files", Level: cluster.Level9}
-
 // WindowSize is the size of a window in bytes. It must not change: logs replay with it.
 const WindowSize = 4 << 20
 

@@ -50,16 +50,3 @@ func (m *Machine) notify(index uint64, events []Event) {
 		(*fn)(index, events)
 	}
 }
-
-// Subscribe is Listen with untyped events.
-//
-// Deprecated: Use Listen.
-func (m *Machine) Subscribe(fn func(index uint64, events []any)) (cancel func()) {
-	return m.Listen(func(index uint64, events []Event) {
-		values := make([]any, len(events))
-		for i, e := range events {
-			values[i] = e
-		}
-		fn(index, values)
-	})
-}

@@ -31,10 +31,6 @@ func CheckName(name string) cluster.Errno {
 // handler.
 const byteNames fsm.Kind = 0x80
 
-// HasByteNames reports whether commands of a kind carry a name that is not
-// UTF-8.
-func HasByteNames(kind fsm.Kind) bool { return kind&byteNames != 0 }
-
 // IsCreate reports whether commands of a kind are Creates.
 func IsCreate(kind fsm.Kind) bool { return kind&^byteNames == KindCreate }
 

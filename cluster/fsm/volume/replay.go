@@ -10,6 +10,10 @@ import (
 
 // This file holds the commands that no node proposes any more. Old logs have them, so their
 // encodings and their effects must not change.
+//
+// Old logs also lack flags that every proposer now sets wherever they apply, such as Create.Level2,
+// SetAttr.VisibleMode, Rename.Dated, Punch.CountReserved and Conversion.KeepsRivals. A command without
+// its flag follows the old rule. Each of those rules differs by one condition, which stays in the handler.
 
 // AdvanceRestore is the predecessor of StepRestore. Its bound omits the records that it skips.
 type AdvanceRestore struct {

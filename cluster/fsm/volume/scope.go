@@ -1,8 +1,6 @@
 package volume
 
 import (
-	"slices"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -66,16 +64,6 @@ func (v View) Resolve(n readlease.Name) (ino uint64, scoped bool) {
 		return n.Dir, true // the command affects nothing but the directory
 	}
 	return uint64(e.Ino), n.Use != readlease.Moves || e.Type != cluster.TypeDirectory
-}
-
-// Scope is Effect for a caller that cannot resolve names. It appends the inodes to inos, and returns
-// false also if cmd reaches an inode through a name.
-func Scope(inos []uint64, cmd []byte) ([]uint64, bool) {
-	e := readlease.Effect{Keys: inos}
-	if !Effect(&e, cmd) || slices.ContainsFunc(e.Names, readlease.Name.Reaches) {
-		return inos, false
-	}
-	return e.Keys, true
 }
 
 // unscoped makes every read wait for the command. That is always safe.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/readlease"
 )
 
 func TestScope(t *testing.T) {
@@ -40,10 +41,10 @@ func TestScope(t *testing.T) {
 		{Rename{FromDir: 1, FromName: "f", ToDir: 1, ToName: "g"}, nil, false},
 	} {
 		cmd := fsm.AppendCommand(nil, fsm.Envelope{}, c.body)
-		if inos, scoped := Scope(nil, cmd); scoped != c.scoped || !slices.Equal(inos, c.inos) {
+		if inos, scoped := inodeScope(cmd); scoped != c.scoped || !slices.Equal(inos, c.inos) {
 			t.Errorf("%T: got %v, %v; want %v, %v", c.body, inos, scoped, c.inos, c.scoped)
 		}
-		if _, scoped := Scope(nil, cmd[:2]); scoped {
+		if _, scoped := inodeScope(cmd[:2]); scoped {
 			t.Errorf("%T: a truncated command has a scope", c.body)
 		}
 	}
@@ -54,8 +55,18 @@ func TestNoScopeWithoutBody(t *testing.T) {
 	for _, body := range []fsm.Body{Punch{}, Touch{}, Create{}, SetAttr{}, PutState{}, DropStates{}, Link{}, Lock{}, &fsm.FenceWriter{}} {
 		cmd := fsm.AppendCommand(nil, fsm.Envelope{}, body)
 		envelope := cmd[:len(cmd)-len(body.AppendTo(nil))]
-		if inos, scoped := Scope(nil, envelope); scoped {
+		if inos, scoped := inodeScope(envelope); scoped {
 			t.Errorf("%T: got the scope %v", body, inos)
 		}
 	}
+}
+
+// inodeScope returns the inodes in the scope of cmd. It returns false if cmd may affect any read,
+// or if cmd reaches an inode through a name.
+func inodeScope(cmd []byte) ([]uint64, bool) {
+	var e readlease.Effect
+	if !Effect(&e, cmd) || slices.ContainsFunc(e.Names, readlease.Name.Reaches) {
+		return nil, false
+	}
+	return e.Keys, true
 }

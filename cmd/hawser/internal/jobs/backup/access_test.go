@@ -37,7 +37,7 @@ func TestRestoredAccess(t *testing.T) {
 	strict, _ := s.newTarget()
 	partial, _ := s.newTarget()
 	for _, d := range []*site{strict, partial} {
-		must(d.repo().RestoreWith(t.Context(), d, Options{Partial: d == partial}, &takeOver))
+		must(d.repo().Restore(t.Context(), d, Options{Partial: d == partial}, &takeOver))
 		_, err := d.Stores.RestoredAccess(t.Context(), d, nil)
 		wantError(t, err, "has not been restored")
 		d.finish(TypeRestore)

@@ -55,9 +55,9 @@ func TestVolumeAloneGetsSettingsOnRequest(t *testing.T) {
 	if d.class(home) != codedClass || d.View().Quota(treeQuota(home)).Set || len(d.View().Seals()) > 0 {
 		t.Errorf("got the class %+v, or a quota or a seal", d.class(home))
 	}
-	_, err := d.repo().RestoreWith(t.Context(), d, Options{}, &onlyClasses)
+	_, err := d.repo().Restore(t.Context(), d, Options{}, &onlyClasses)
 	wantError(t, err, "has been used")
-	_, err = d.repo().RestoreWith(t.Context(), d, Options{Backup: 1}, &allSettings)
+	_, err = d.repo().Restore(t.Context(), d, Options{Backup: 1}, &allSettings)
 	wantError(t, err, "has been used")
 
 	d.restoreNow(allSettings)
@@ -97,12 +97,12 @@ func TestPromotionRestoresSettings(t *testing.T) {
 	s, home := sourceWithSettings(t)
 	follow := func(settings *SettingsRequest) *site {
 		d, _ := s.newVolume(3)
-		must(d.repo().RestoreWith(t.Context(), d, Options{Follow: true}, settings))
+		must(d.repo().Restore(t.Context(), d, Options{Follow: true}, settings))
 		d.followTo(1)
 		return d
 	}
 	promote := func(d *site, offline bool, settings SettingsRequest) {
-		must(d.Stores.PromoteWith(t.Context(), d, offline, &settings))
+		must(d.Stores.Promote(t.Context(), d, offline, &settings))
 		d.finish(TypeRestore)
 	}
 	current, old, cutOff := follow(&onlyClasses), follow(nil), follow(&onlyClasses)

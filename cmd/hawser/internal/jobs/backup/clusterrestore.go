@@ -39,8 +39,7 @@ type ClusterRestore struct {
 	// TakenOver means that the entries that concern the old cluster's addresses and buckets were applied.
 	TakenOver bool `json:"taken_over,omitempty"`
 
-	// Unfit counts the settings of the volumes' backups
-	// that have failed, and that a repetition tries again.
+	// Unfit counts the settings of the volumes' backups that have failed, and that a repetition tries again.
 	Unfit int `json:"unfit,omitempty"`
 	// Lost describes what the steps that are not repeated have left out.
 	Lost []string `json:"lost,omitempty"`

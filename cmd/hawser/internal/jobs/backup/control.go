@@ -165,13 +165,9 @@ func (r *Repository) Maintain(ctx context.Context, v Volume, jobType string, o O
 	})
 }
 
-// Restore makes an unused volume a mirror of r, or changes the options of such a mirror.
-func (r *Repository) Restore(ctx context.Context, v Volume, o Options) (Status, error) {
-	return r.RestoreWith(ctx, v, o, nil)
-}
-
-// RestoreWith is Restore, with the backup's settings unless settings is nil.
-func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
+// Restore makes an unused volume a mirror of r, or changes the options of such a mirror. If settings
+// is nil, the volume gets none of the backup's settings.
+func (r *Repository) Restore(ctx context.Context, v Volume, o Options, settings *SettingsRequest) (Status, error) {
 	next := Spec{Options: o, Location: r.location, Repository: r.header, Settings: settings}
 	old, _ := v.View().Job(restoreKey)
 	earlier, state, _ := decodeJob(&old) // activate reports an error
@@ -208,13 +204,8 @@ func (r *Repository) RestoreWith(ctx context.Context, v Volume, o Options, setti
 }
 
 // Promote makes a mirror writable at the repository's newest backup or, if offline is set,
-// at the last one that it has in full.
-func (s Stores) Promote(ctx context.Context, v Volume, offline bool) (Status, error) {
-	return s.PromoteWith(ctx, v, offline, nil)
-}
-
-// PromoteWith is Promote, with the backup's settings unless settings is nil.
-func (s Stores) PromoteWith(ctx context.Context, v Volume, offline bool, settings *SettingsRequest) (Status, error) {
+// at the last one that it has in full. If settings is nil, the volume gets none of the backup's settings.
+func (s Stores) Promote(ctx context.Context, v Volume, offline bool, settings *SettingsRequest) (Status, error) {
 	m, ok := v.View().Mirror()
 	if !ok {
 		return Status{}, cluster.EINVAL.Errorf("volume %s does not follow backups: it is already writable", v.Name())

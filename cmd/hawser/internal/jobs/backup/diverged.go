@@ -39,7 +39,7 @@ func (c *cursor) mayFollow(newest backupID, spec *Spec) bool {
 }
 
 // wasRecovered reports whether a volume may have returned to an earlier state, together with its job records.
-func (s Stores) wasRecovered(v Volume) bool { return s.Recovered != nil && s.Recovered(v.Record().ID) }
+func (s Stores) wasRecovered(v Volume) bool { return s.Recovered(v.Record().ID) }
 
 // MayHaveToStop reports whether a recovery may have stopped a job of TypeBackup. Such a job should run before it is
 // due, or it would look well until then.

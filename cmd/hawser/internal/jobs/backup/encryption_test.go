@@ -121,7 +121,7 @@ func TestEncryptedBackupDetectsChanges(t *testing.T) {
 			r, err := s.Stores.Open(t.Context(), s.location)
 			if err == nil {
 				d := s.second()
-				must(r.RestoreWith(t.Context(), d, Options{}, &takeOver))
+				must(r.Restore(t.Context(), d, Options{}, &takeOver))
 				err = d.attempt(t.Context(), TypeRestore)
 			}
 			if !errors.Is(err, errDamaged) || !strings.Contains(err.Error(), key) {

@@ -115,7 +115,7 @@ func TestInterruptedSwitchKeepsWhatIsLeftOut(t *testing.T) {
 	for interrupted, killed := 1, true; killed; interrupted++ {
 		d, h := s.newTarget()
 		h.unfit = withoutCodes
-		must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &SettingsRequest{}))
+		must(d.repo().Restore(t.Context(), d, Options{Partial: true}, &SettingsRequest{}))
 		killed = d.runUntil(TypeRestore, after(interrupted))
 		if d.status(TypeRestore).Waiting {
 			d.finish(TypeRestore)
@@ -151,7 +151,7 @@ func TestRestoreChangesItsBackup(t *testing.T) {
 	s.backUp()
 	d := s.mirror(Options{Backup: 2})
 	d.runUntil(TypeRestore, func(fsm.Body) bool { return d.cursorOf(TypeRestore).After != position{} })
-	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}))
+	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}, nil))
 	d.applied = func(fsm.Body) {
 		if d.reached(2) {
 			t.Error("the job reports a backup that it has discarded")

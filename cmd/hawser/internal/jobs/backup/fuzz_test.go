@@ -26,7 +26,7 @@ func FuzzManifest(f *testing.F) {
 		_, _, _ = s.repo().List(t.Context(), 10)
 		verified := s.maintain(TypeVerify, Options{})
 		d := s.second()
-		_, err := d.repo().Restore(t.Context(), d, Options{})
+		_, err := d.repo().Restore(t.Context(), d, Options{}, nil)
 		if err == nil {
 			err = d.attempt(t.Context(), TypeRestore)
 		}

@@ -38,7 +38,7 @@ var takeOver = SettingsRequest{TakeOver: true, Remotes: map[string]string{"lake"
 
 // restoreWith requests the restore of a backup with its settings, or repeats that.
 func (s *site) restoreWith(number uint64, req SettingsRequest) {
-	must(s.repo().RestoreWith(s.t.Context(), s, Options{Backup: number}, &req))
+	must(s.repo().Restore(s.t.Context(), s, Options{Backup: number}, &req))
 }
 
 func (h *testHost) Rules() Rules                        { return h.rules }

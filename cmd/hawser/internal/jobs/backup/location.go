@@ -23,7 +23,7 @@ type Stores struct {
 	Cluster string // its id, including the last recovery
 	Remote  func(cluster.RemoteID) (objstore.Store, error)
 	Keys    Keyring
-	// Recovered reports whether a recovery has ever replaced a volume's group. It may be nil.
+	// Recovered reports whether a recovery has ever replaced a volume's group.
 	Recovered func(cluster.VolumeID) bool
 	// RetainKey is member.Secrets.RetainKey. Only Create and CreateWithGrace use it.
 	RetainKey func(context.Context, cluster.KeyID) error

@@ -47,7 +47,7 @@ func TestRecoveredVolumeStaysEncrypted(t *testing.T) {
 
 	standby.followTo(1)
 	must(0, s.createWithKey(OnSchedule, "new"))
-	must(standby.Stores.Promote(t.Context(), standby, true))
+	must(standby.Stores.Promote(t.Context(), standby, true, nil))
 	standby.finish(TypeRestore)
 	standby.wantKey("promoted", "", "new")
 

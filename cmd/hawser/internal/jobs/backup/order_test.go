@@ -27,7 +27,7 @@ func TestRestoreKeepsOrder(t *testing.T) {
 		}
 
 		d := newOrderedSite(t, s.store, 2, !oneOrder)
-		must(d.repo().Restore(t.Context(), d, Options{}))
+		must(d.repo().Restore(t.Context(), d, Options{}, nil))
 		d.finish(TypeRestore)
 		d.wantTree(want)
 	}

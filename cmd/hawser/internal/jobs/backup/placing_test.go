@@ -76,7 +76,7 @@ func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 
 	alone := s.second()
 	alone.newHost(7)
-	must(alone.repo().Restore(t.Context(), alone, Options{}))
+	must(alone.repo().Restore(t.Context(), alone, Options{}, nil))
 	alone.finish(TypeRestore)
 	alone.wantTree(want)
 	if got := alone.class(cold); got != alone.class(root) {
@@ -229,7 +229,7 @@ func TestWhichRestoresSettleData(t *testing.T) {
 
 	standby := s.mirror(Options{Follow: true})
 	h = standby.newHost(1)
-	must(standby.repo().Restore(t.Context(), standby, Options{Follow: true}))
+	must(standby.repo().Restore(t.Context(), standby, Options{Follow: true}, nil))
 	standby.runUntil(TypeRestore, func(fsm.Body) bool {
 		if got := standby.cursorOf(TypeRestore).Placing; got != (placing{}) {
 			t.Errorf("the standby has saved %+v", got)
@@ -238,7 +238,7 @@ func TestWhichRestoresSettleData(t *testing.T) {
 	})
 	s.file("later", 20_000)
 	want := s.backUp()
-	must(standby.Stores.Promote(t.Context(), standby, false))
+	must(standby.Stores.Promote(t.Context(), standby, false, nil))
 	standby.finish(TypeRestore)
 	standby.wantTree(want)
 	if len(h.settled) > 0 {

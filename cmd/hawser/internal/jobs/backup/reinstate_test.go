@@ -184,12 +184,12 @@ func TestRepetitionWithoutReadableSettings(t *testing.T) {
 			}
 			s.backUp()
 			d, _ := s.newTarget()
-			must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &SettingsRequest{}))
+			must(d.repo().Restore(t.Context(), d, Options{Partial: true}, &SettingsRequest{}))
 			d.finishDespiteFailures(TypeRestore)
 			lose(s)
 			d.restoreWith(0, takeOver)
 			wantError(t, d.attempt(t.Context(), TypeRestore), "restore the settings")
-			must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &takeOver))
+			must(d.repo().Restore(t.Context(), d, Options{Partial: true}, &takeOver))
 			d.finish(TypeRestore)
 			d.wantReport(SettingsReport{Lost: []string{"left unsealed", "backup 1 is pruned or damaged"}})
 		})
@@ -287,7 +287,7 @@ func TestWhichRestoresCanBeRepeated(t *testing.T) {
 	s.backUp()
 	other.backUp()
 	request := func(from, to *site, o Options, settings *SettingsRequest) error {
-		_, err := from.repo().RestoreWith(t.Context(), to, o, settings)
+		_, err := from.repo().Restore(t.Context(), to, o, settings)
 		return err
 	}
 

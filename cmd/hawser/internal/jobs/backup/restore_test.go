@@ -51,9 +51,9 @@ func TestPromotionYieldsACompleteBackup(t *testing.T) {
 		} else if d.wantTree(trees[m.At.Number]); m.Staged > 0 {
 			staged++
 		}
-		_, err := d.Stores.Promote(t.Context(), d, false)
+		_, err := d.Stores.Promote(t.Context(), d, false, nil)
 		wantError(t, err, "--now")
-		must(d.Stores.Promote(t.Context(), d, true))
+		must(d.Stores.Promote(t.Context(), d, true, nil))
 		d.finish(TypeRestore)
 		d.wantTree(trees[d.status(TypeRestore).Last.Number])
 		d.file("written", 5000)
@@ -85,7 +85,7 @@ func TestRestoresOnlyRead(t *testing.T) {
 
 	standby := s.mirror(Options{Follow: true})
 	standby.followTo(1)
-	must(standby.Stores.Promote(t.Context(), standby, false))
+	must(standby.Stores.Promote(t.Context(), standby, false, nil))
 	standby.finish(TypeRestore)
 	standby.wantTree(want)
 }
@@ -104,10 +104,10 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	s := newSource(t).withoutCheckpoints()
 	ino := s.file("f", 5000)
 	want := s.backUp()
-	_, err := s.repo().Restore(t.Context(), s, Options{})
+	_, err := s.repo().Restore(t.Context(), s, Options{}, nil)
 	wantError(t, err, "never overwrites")
 	d := s.mirror(Options{Follow: true})
-	_, err = d.Stores.Promote(t.Context(), d, true)
+	_, err = d.Stores.Promote(t.Context(), d, true, nil)
 	wantError(t, err, "no complete backup")
 	stale := d.View().Jobs(TypeRestore)[0].Fence()
 	d.followTo(1)
@@ -146,11 +146,11 @@ func TestFollowerIsReadOnly(t *testing.T) {
 		t.Error("a removed file that may be open lost its data")
 	}
 	for _, o := range []Options{{}, {Backup: 1}} {
-		_, err = d.repo().Restore(t.Context(), d, o)
+		_, err = d.repo().Restore(t.Context(), d, o, nil)
 		wantError(t, err, "follows these backups")
 	}
-	must(d.Stores.Promote(t.Context(), d, true)) // until its job runs, it is an ordinary restore
-	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}))
+	must(d.Stores.Promote(t.Context(), d, true, nil)) // until its job runs, it is an ordinary restore
+	must(d.repo().Restore(t.Context(), d, Options{Backup: 1}, nil))
 	d.finish(TypeRestore)
 	d.wantTree(want)
 }

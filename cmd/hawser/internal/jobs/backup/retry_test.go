@@ -251,7 +251,7 @@ func TestDamagedObjectDoesNotStopTheOthers(t *testing.T) {
 
 	d := s.mirror(Options{})
 	wantError(t, d.attempt(t.Context(), TypeRestore), "--partial")
-	must(d.repo().Restore(t.Context(), d, Options{Partial: true}))
+	must(d.repo().Restore(t.Context(), d, Options{Partial: true}, nil))
 	d.finish(TypeRestore)
 	st := d.status(TypeRestore)
 	if d.tree(); st.State != Incomplete || st.Gaps().Files != 2 || st.Gaps().First[1].Path != "c" || fmt.Sprint(d.blockSums(good)) != fmt.Sprint(s.blockSums(good)) {

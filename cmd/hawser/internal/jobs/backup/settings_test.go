@@ -239,7 +239,7 @@ func TestDamagedSettings(t *testing.T) {
 	d := s.second()
 	d.restoreWith(0, takeOver)
 	wantError(t, d.attempt(t.Context(), TypeRestore), "restore the settings")
-	must(d.repo().RestoreWith(t.Context(), d, Options{Partial: true}, &takeOver))
+	must(d.repo().Restore(t.Context(), d, Options{Partial: true}, &takeOver))
 	d.finish(TypeRestore)
 	d.wantTree(want)
 	if lost := d.status(TypeRestore).Settings.Lost; len(lost) != 1 || !strings.Contains(lost[0], "damaged") {

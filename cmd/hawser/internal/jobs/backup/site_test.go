@@ -65,6 +65,7 @@ func newOrderedSite(t *testing.T, store *objtest.Fake, key byte, oneOrder bool) 
 		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler),
 		Stores: Stores{
 			Node: "n1", Keys: &testKeys{}, Remote: func(cluster.RemoteID) (objstore.Store, error) { return store, nil },
+			Recovered: func(cluster.VolumeID) bool { return false },
 			RetainKey: func(context.Context, cluster.KeyID) error { return nil },
 		},
 		tuning: tuning{batch: 64 << 10, fanout: 2, candidates: 16, seek: 2, poll: time.Millisecond, prune: time.Hour},
@@ -380,7 +381,7 @@ func keep(n uint32) Options { return Options{Keep: n} }
 // mirror returns a new volume with a restore job that has not run yet.
 func (s *site) mirror(o Options) *site {
 	d := s.second()
-	must(d.repo().Restore(s.t.Context(), d, o))
+	must(d.repo().Restore(s.t.Context(), d, o, nil))
 	return d
 }
 

@@ -150,14 +150,15 @@ func (f *fixture) rename(dir cluster.Ino, from, to string) {
 func (f *fixture) worker() Worker {
 	return Worker{
 		Volume: f, Net: f.net(), Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
-		Dirty:     func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
-		InUse:     func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error) { return f.dirty, nil },
-		Source:    func() (volume.View, func(), error) { return f.View(), func() {}, nil },
-		Open:      func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil },
-		Imported:  func(cluster.RemoteID) []string { return f.imported },
-		Wait:      func(context.Context, int) error { return nil },
-		Now:       func() time.Time { return f.now },
-		Confirmed: func() time.Time { return f.now.Add(-f.held) },
+		Dirty:      func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty, nil },
+		InUse:      func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error) { return f.dirty, nil },
+		Source:     func() (volume.View, func(), error) { return f.View(), func() {}, nil },
+		Open:       func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil },
+		Imported:   func(cluster.RemoteID) []string { return f.imported },
+		Reclaiming: func() bool { return false },
+		Wait:       func(context.Context, int) error { return nil },
+		Now:        func() time.Time { return f.now },
+		Confirmed:  func() time.Time { return f.now.Add(-f.held) },
 	}
 }
 

@@ -44,7 +44,7 @@ type Worker struct {
 	CloseLost func(ctx context.Context, ino cluster.Ino, path string) error
 	// Client names an NFS client in a message. It may be nil.
 	Client func(id uint64) string
-	// Imported returns the prefixes of a remote that datasets were imported from. It may be nil.
+	// Imported returns the prefixes of a remote that datasets were imported from.
 	Imported func(cluster.RemoteID) []string
 	ReadBlob backup.BlobReader
 	Wait     func(ctx context.Context, inodes int) error // the rate limit
@@ -52,7 +52,7 @@ type Worker struct {
 	// Confirmed returns the time by which a run judges ages and grace periods. It is never after Now.
 	Confirmed func() time.Time
 	Logger    *slog.Logger
-	// Reclaiming reports whether clients may have yet to reclaim their opens and locks after a recovery. It may be nil.
+	// Reclaiming reports whether clients may have yet to reclaim their opens and locks after a recovery.
 	Reclaiming func() bool
 }
 
@@ -127,7 +127,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) error {
 		return err
 	}
 	p := w.newPass(r, run)
-	if w.Reclaiming != nil && w.Reclaiming() { // the volume does not show which files are in use
+	if w.Reclaiming() { // the volume does not show which files are in use
 		run.RepeatAt(w.Now().Add(minInterval))
 		return p.save(ctx, "waiting until the clients have reclaimed their files after a recovery")
 	}

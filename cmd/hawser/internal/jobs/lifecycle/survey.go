@@ -150,7 +150,7 @@ func (c *copier) existing(ctx context.Context, files map[string]*object) (map[st
 // imported reports whether a dataset may refer to objects under the copier's name.
 func (c *copier) imported() bool {
 	own := c.CopyPrefix + c.name + "/"
-	return c.Imported != nil && slices.ContainsFunc(c.Imported(c.CopyRemote), func(prefix string) bool {
+	return slices.ContainsFunc(c.Imported(c.CopyRemote), func(prefix string) bool {
 		return strings.HasPrefix(own, prefix) || strings.HasPrefix(prefix, own)
 	})
 }

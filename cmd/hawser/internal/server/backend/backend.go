@@ -46,7 +46,7 @@ type Config struct {
 	Process *maintenance.Process
 	// FrontEnd returns the running front-end, or nil if there is none.
 	FrontEnd func() *failover.FrontEnd
-	// Diagnose adds what `hawser doctor` calls an error to a status. It may be nil.
+	// Diagnose adds what `hawser doctor` calls an error to a status.
 	Diagnose func(*api.Status, []api.Export)
 	// Reread reads the configuration file again, and Reload also applies it.
 	Reread func() (conf.Config, error)

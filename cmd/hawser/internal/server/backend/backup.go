@@ -302,7 +302,7 @@ func (svc *backupService) PromoteVolume(ctx context.Context, req api.PromoteRequ
 		return job, err
 	}
 	err = liftWithGrace(ctx, v, lifecycle.Promoting(v.View()), req.Confirmed, func() (err error) {
-		job, err = svc.stores().PromoteWith(ctx, v, req.Now, settings)
+		job, err = svc.stores().Promote(ctx, v, req.Now, settings)
 		return err
 	})
 	return job, err

@@ -49,7 +49,7 @@ func (svc *backupService) RestoreBackup(ctx context.Context, req api.BackupReque
 	if err != nil {
 		return job, err
 	}
-	return r.RestoreWith(ctx, v, req.Options, settings)
+	return r.Restore(ctx, v, req.Options, settings)
 }
 
 // settingsFor checks the settings that a request asks for. In place of nil, it returns those that every volume gets.

@@ -40,7 +40,7 @@ type statusService struct {
 	accessLog *accesslog.Log
 	lookups   *lastgood.Store
 	frontEnd  func() *failover.FrontEnd
-	diagnose  func(*api.Status, []api.Export) // may be nil
+	diagnose  func(*api.Status, []api.Export)
 }
 
 // Status returns this node's view of the cluster, with the problems of all its components.
@@ -81,9 +81,7 @@ func (svc *statusService) current() api.Status {
 	}
 	svc.addFrontEndStatus(&s)
 	s.Risks = append(s.Risks, svc.member.UncheckedAddresses()...)
-	if svc.diagnose != nil {
-		svc.diagnose(&s, currentExports(svc.member))
-	}
+	svc.diagnose(&s, currentExports(svc.member))
 	c.Report(replication.SpareProblems(svc.jobs.Repairs.Volumes(), svc.space.Marks())...)
 	for _, p := range c.Details {
 		if p.Kind == problem.WritesBlocked {

@@ -18,7 +18,7 @@ func FuzzMatch(f *testing.F) {
 			MatchPath(pattern, name, true)
 		}
 		plain := !strings.ContainsFunc(name, func(r rune) bool { return r == '/' || r >= utf8.RuneSelf })
-		if Check(pattern) != nil || !Portable(pattern) || !plain {
+		if Check(pattern) != nil || !portable(pattern) || !plain {
 			return
 		}
 		if want, _ := path.Match(pattern, name); got != want {

@@ -2,13 +2,12 @@
 // of rsync for paths.
 //
 // Check refuses what another program would read in a way that Match does not. Match accepts more,
-// because stored rules have patterns from releases that used path.Match. It reads every pattern for
-// which Portable holds as that function does, except that it never splits a UTF-8 character.
+// because stored rules have patterns from releases that used path.Match. It reads each valid pattern
+// without "[!" or "[:" as that function does, except that it never splits a UTF-8 character.
 package glob
 
 import (
 	"errors"
-	"path"
 	"regexp"
 	"strings"
 	"unicode"
@@ -198,10 +197,4 @@ func Check(pattern string) error {
 		}
 	}
 	return nil
-}
-
-// Portable reports whether the releases that used path.Match read the sets of a pattern as Match does.
-func Portable(pattern string) bool {
-	_, err := path.Match(pattern, "")
-	return err == nil && !strings.Contains(pattern, "[!") && !strings.Contains(pattern, "[:")
 }

@@ -100,6 +100,12 @@ func randomText(rng *rand.Rand, alphabet string, maxLen int) string {
 	return string(text)
 }
 
+// portable reports whether the releases that used path.Match read the sets of a pattern as Match does.
+func portable(pattern string) bool {
+	_, err := path.Match(pattern, "")
+	return err == nil && !strings.Contains(pattern, "[!") && !strings.Contains(pattern, "[:")
+}
+
 // TestStoredPatternsKeepTheirMeaning compares Match with path.Match for random patterns that a released
 // rule can have, including those that Check now refuses.
 func TestStoredPatternsKeepTheirMeaning(t *testing.T) {
@@ -107,7 +113,7 @@ func TestStoredPatternsKeepTheirMeaning(t *testing.T) {
 	for range 200_000 {
 		pattern, name := randomText(rng, `ab*?[[]]^-\!.:{,}`, 7), randomText(rng, `ab]-[.\`, 2)
 		want, _ := path.Match(pattern, name)
-		if Match(pattern, name) != want && Portable(pattern) {
+		if Match(pattern, name) != want && portable(pattern) {
 			t.Fatalf("%q and %q: want %v", pattern, name, want)
 		}
 		if want && strings.Contains(pattern, "[") {

@@ -173,10 +173,7 @@ func TestStaleCopyLacksSettings(t *testing.T) {
 	s.Stores.Directories, s.location = []string{dir}, Location{Name: path, Path: path}
 	s.request(Now)
 	must(0, os.CopyFS(dir+"/stale", os.DirFS(path)))
-	s.runUntil(TypeBackup, func(fsm.Body) bool {
-		_, c, _ := decodeJob(&s.View().Jobs(TypeBackup)[0])
-		return c.Pending != nil && len(c.Pending.Settings) > 0
-	})
+	s.storeOnlySettings()
 	must(0, os.Rename(path, dir+"/real"))
 	must(0, os.Rename(dir+"/stale", path))
 	wantError(t, s.attempt(t.Context(), TypeBackup), "same shared file system")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -181,8 +182,10 @@ func TestDamageIsDetected(t *testing.T) {
 	testtier.FullOnly(t)
 	s := newSource(t)
 	s.populate()
-	want := s.backUp()
-	repo := s.repo()
+	s.storeOnlySettings()
+	settingsKeys := s.store.Keys()
+	s.finish(TypeBackup)
+	want, repo := s.tree(), s.repo()
 	for _, key := range s.store.Keys() {
 		if !strings.Contains(key, objectPrefix) && !strings.Contains(key, manifestPrefix) {
 			continue
@@ -194,6 +197,9 @@ func TestDamageIsDetected(t *testing.T) {
 		for _, bad := range [][]byte{flipped, good[:len(good)-1], {}, bucket{}.encodePack("another", good), wrap("another", good)} {
 			s.store.Set(key, bad)
 			wantError(t, s.maintain(TypeVerify, Options{}), key)
+			if slices.Contains(settingsKeys, key) { // a restore reads them last: see TestDamagedSettings
+				continue
+			}
 			wantError(t, d.attempt(t.Context(), TypeRestore), key)
 			if _, visible := d.View().Lookup(root, "a"); visible || s.status(TypeVerify).State != Failed {
 				t.Fatalf("%s: an incomplete restore is visible, or verify has not failed", key)

@@ -350,6 +350,15 @@ func (s *site) backUp() string {
 	return s.tree()
 }
 
+// storeOnlySettings interrupts a backup as soon as it has stored its settings.
+func (s *site) storeOnlySettings() {
+	s.request(Now)
+	s.runUntil(TypeBackup, func(fsm.Body) bool {
+		_, c, _ := decodeJob(&s.View().Jobs(TypeBackup)[0])
+		return c.Pending != nil && len(c.Pending.Settings) > 0
+	})
+}
+
 // beginOldBackup leaves the job's record as release 0.4 stored it at the start of a backup, which has no settings.
 func (s *site) beginOldBackup() {
 	s.request(Now)

@@ -67,7 +67,7 @@ func (j *copyJob) record() vfs.State {
 	e.Uint32(uint32(j.status))
 	e.Uint64(j.done.Load())
 	e.Uint64(uint64(j.verifier))
-	if j.scope.Ino != 0 || !j.src.Live() { // omitted when unused, because older releases lack exports and snapshots
+	if j.scope.Ino != 0 || !j.src.Live() { // omitted when unused, as in the records of older releases
 		e.Uint64(uint64(j.scope.Ino))
 		e.Uint32(j.scope.Gen)
 	}

@@ -109,13 +109,13 @@ func TestPNFS(t *testing.T) {
 			c.on(1-i, fmt.Sprintf("$work verify %s $size %d", file, i))
 		}
 	}
-	// A client keeps a large file that it has written in its cache. Linux 7 can fetch it once, also from its own server.
+	// A client fetches a large file that it has written once more, and then keeps it in its cache.
 	c.on(0, `fetched() { awk '$1 == "bytes:" { print $6 }' /proc/self/mountstats; }
 		written=$(direct 3 write); head -c $size /dev/zero >cached
-		case $(uname -r) in 6.*) ;; *) cat cached >/dev/null ;; esac
+		cat cached >/dev/null
 		before=$(fetched); cat cached >/dev/null; expect $(fetched) = $before
 		head -c $size /dev/zero >>cached; cat cached >/dev/null
-		expect $(fetched) -le $((before + size)); expect $(direct 3 write) -gt $written; rm cached`)
+		expect $(fetched) -le $((before + 2 * size)); expect $(direct 3 write) -gt $written; rm cached`)
 	c.on(0, "mkdir sealed; $work write sealed/f $size 1")
 	c.must(1, "dataset", "seal", "/main/sealed")
 	c.on(1, `before=$(direct 3 read); $work verify sealed/f $size 1; expect $(direct 3 read) -gt $before

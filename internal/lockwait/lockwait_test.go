@@ -220,11 +220,10 @@ func TestExpiry(t *testing.T) {
 		r.locked(func() { r.unreachable = "b" })
 		r.enqueue(writer('a', 0))
 		r.queues[0].Wake([]string{"b"})
-		r.queues[0].table.Remember(Server{1, NFS4}, "c")
 		time.Sleep(time.Duration(lifetime))
 		r.expect("")
-		if got := r.queues[0].table.Len(); got != 3 {
-			r.Errorf("got %d waiters, want 3", got)
+		if got := r.queues[0].table.Len(); got != 2 {
+			r.Errorf("got %d waiters, want 2", got)
 		}
 		time.Sleep(sweepEvery)
 		r.expectEmpty()

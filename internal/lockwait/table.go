@@ -160,13 +160,6 @@ func NewTable(now func() cluster.Time, broadcast Broadcast) *Table {
 // Len returns the number of waiters.
 func (t *Table) Len() int { return int(t.size.Load()) }
 
-// Remember adds a waiter of which only the callback is known, for Callbacks.
-func (t *Table) Remember(s Server, callback string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.set(Waiter{Server: s, Callback: callback}, suspended)
-}
-
 // Callbacks returns the distinct callbacks of a server's waiters, sorted.
 func (t *Table) Callbacks(s Server) (all []string) {
 	t.mu.Lock()

@@ -8,15 +8,11 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // A volume that is restored alone, or promoted, gets its settings as in the restore of a whole cluster. But its cluster
 // is in use and may have the original. So only the classes return unasked, and each rule is paused instead of the cluster.
-
-// FeatureVolumeSettings is the feature of a SettingsRequest with a Scope.
-var FeatureVolumeSettings = fsm.Feature{Name: "restores of one volume with its settings", Level: cluster.Level9}
 
 // A Scope says which settings a volume gets that is restored alone.
 type Scope string

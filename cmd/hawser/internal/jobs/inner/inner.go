@@ -16,13 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
-
-// Feature is that of all commands and schedules that include junctions.
-var Feature = fsm.Feature{Name: "commands with --junctions", Level: cluster.Level7}
 
 const (
 	// callTimeout bounds the call for one volume. It outlasts a failover.

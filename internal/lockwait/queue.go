@@ -118,22 +118,16 @@ func (q *Queue) observe(ctx context.Context, list []update) error {
 }
 
 // Wait queues a denied request whose client can be notified. A retry keeps its place.
-// announce is true for a new waiter, and again often enough to keep alive the copies
-// that other nodes hold through Table.Remember.
-func (q *Queue) Wait(ctx context.Context, w Waiter) (announce bool) {
+func (q *Queue) Wait(ctx context.Context, w Waiter) {
 	t := q.table
 	t.change(ctx, func() []update {
 		e := t.set(w, active)
 		if e == nil {
 			return nil
 		}
-		if announce = e.announced == 0 || e.refreshed-e.announced >= announceEvery; announce {
-			e.announced = e.refreshed
-		}
 		e.wake = false
 		return []update{e.update}
 	})
-	return announce
 }
 
 // Poll queues a denied request whose client cannot be notified. No lock is reserved for

@@ -42,8 +42,6 @@ const (
 	// probeAfter is how long a lock stays unclaimed before all its waiters are notified.
 	// Those that have gone away then time out together instead of one by one.
 	probeAfter = turnTimeout / 2
-	// announceEvery is shorter than the interval at which clients retry on their own.
-	announceEvery = cluster.Time(20 * time.Second)
 )
 
 // A Protocol says how a waiter is notified. The values are sent between nodes.
@@ -107,7 +105,6 @@ type entry struct {
 
 	// The rest is local to this node, and by its clock.
 	refreshed cluster.Time
-	announced cluster.Time
 	freeSince cluster.Time // since when the lock is seen to be free; 0 if it is not
 	notified  bool         // in the present turn
 	wake      bool         // to be notified whether or not the lock is free

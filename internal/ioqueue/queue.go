@@ -108,14 +108,6 @@ func (q *Queue) Enter(ctx context.Context, u User, c Cost) error {
 	return q.wait(ctx, q.enqueue(u, c), patience(ctx, u), interruption(ctx))
 }
 
-// EnterPatiently is Enter without a limit on the wait.
-func (q *Queue) EnterPatiently(ctx context.Context, u User, c Cost) error {
-	if q.TryEnter(c) {
-		return nil
-	}
-	return q.wait(ctx, q.enqueue(u, c), nil, interruption(ctx))
-}
-
 // Await is Enter for work that must not be refused. It fails only when ctx ends.
 func (q *Queue) Await(ctx context.Context, u User, c Cost) error {
 	if q.TryEnter(c) {

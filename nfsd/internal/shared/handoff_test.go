@@ -16,7 +16,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
 
-// TestHandoffEndsWaitsInQueues has a read and a write wait in a full queue when a handoff begins. The handoff
+// TestHandoffEndsWaitsInQueues has two reads wait in a full queue when a handoff begins. The handoff
 // must wait for them no longer than fence.Patience, and both must be told to retry. If the handoff then
 // fails, requests must wait for their turns again.
 func TestHandoffEndsWaitsInQueues(t *testing.T) {
@@ -26,19 +26,16 @@ func TestHandoffEndsWaitsInQueues(t *testing.T) {
 		one := ioqueue.Cost{Reads: 1}
 		queue, results := ioqueue.New(one, nil), make(chan error, 2)
 		queue.TryEnter(one)
-		request := func(write bool) {
-			call, enter := new(oncrpc.Call), queue.Enter
-			if write {
-				enter = queue.EnterPatiently
-			}
+		request := func() {
+			call := new(oncrpc.Call)
 			go id.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) {
-				results <- enter(call.Context(), ioqueue.Client(0), one)
+				results <- queue.Enter(call.Context(), ioqueue.Client(0), one)
 				return oncrpc.Success, exports.Pause{}
 			})
 			synctest.Wait()
 		}
-		request(false)
-		request(true)
+		request()
+		request()
 		began := time.Now()
 		id.Gate.Pause()
 		if err := id.Gate.Drain(t.Context()); err != nil || time.Since(began) != fence.Patience {
@@ -51,7 +48,7 @@ func TestHandoffEndsWaitsInQueues(t *testing.T) {
 		}
 
 		id.Gate.Resume()
-		request(false)
+		request()
 		queue.Leave(one)
 		if err := <-results; err != nil {
 			t.Errorf("after the handoff has failed, a request got %v", err)

@@ -21,8 +21,8 @@ const (
 	missingHeader = "Hawser-Missing"
 )
 
-// Profiles are the routes for `go tool pprof`, which are served only on the admin socket.
-var Profiles = map[string]http.HandlerFunc{
+// profiles are the routes for `go tool pprof`, which are served only on the admin socket.
+var profiles = map[string]http.HandlerFunc{
 	"GET /debug/pprof/":        pprof.Index,
 	"GET /debug/pprof/profile": pprof.Profile,
 	"GET /debug/pprof/trace":   pprof.Trace,
@@ -35,7 +35,7 @@ func newHandler(e *Endpoints) http.Handler {
 			mux.HandleFunc(r.Method+" "+r.Path, func(w http.ResponseWriter, req *http.Request) { r.serve(fn, w, req) })
 		}
 	}
-	for pattern, h := range Profiles {
+	for pattern, h := range profiles {
 		mux.HandleFunc(pattern, h)
 	}
 	return mux

@@ -25,8 +25,8 @@ func (n *Node) Join(ctx context.Context, addr string) error {
 	return n.membership.join(ctx, addr, false)
 }
 
-// Ready waits until this node has the cluster's records and runs its volumes. With
-// Config.DeferFences, it waits only a few seconds for a volume without a leader.
+// Ready waits until this node has the cluster's records and runs its volumes. It
+// waits only a few seconds for a volume without a leader.
 func (n *Node) Ready(ctx context.Context) error {
 	if err := n.membership.Ready(ctx); err != nil {
 		return err
@@ -45,17 +45,6 @@ func (n *Node) DrainNode(ctx context.Context, id cluster.NodeID, drain bool) err
 // unknown store.
 func (n *Node) DrainStore(ctx context.Context, id cluster.StoreID, drain bool) error {
 	return n.membership.DrainStore(ctx, id, drain)
-}
-
-// RemoveStore removes a store permanently. It returns ENOENT for an unknown store.
-func (n *Node) RemoveStore(ctx context.Context, id cluster.StoreID) error {
-	return n.membership.RemoveStore(ctx, id)
-}
-
-// RemoveNode removes a node from the cluster and its groups permanently. It returns ENOENT
-// for an unknown node. In a secure cluster it also waits until the node's key is revoked.
-func (n *Node) RemoveNode(ctx context.Context, id cluster.NodeID) error {
-	return n.membership.RemoveNode(ctx, id)
 }
 
 // Rebalance enables rebalancing of the stores for d; 0 stops it.
@@ -137,8 +126,7 @@ func (n *Node) OnVolume(fn func(*Volume)) (cancel func()) { return n.groups.OnVo
 
 // DeleteVolume hides a volume from clients and retains its data for the duration keep, during
 // which UndeleteVolume can restore it. It waits briefly for all nodes that are up to apply the
-// change. It returns ENOENT for an unknown volume, and EAGAIN while a node may be running a
-// release without volume deletion.
+// change. It returns ENOENT for an unknown volume.
 func (n *Node) DeleteVolume(ctx context.Context, id cluster.VolumeID, keep time.Duration) (registry.Volume, error) {
 	return n.lifecycle.DeleteVolume(ctx, id, keep)
 }
@@ -162,18 +150,8 @@ func (n *Node) OnVolumeRecord(fn func(cluster.VolumeID)) (cancel func()) {
 	return n.lifecycle.OnVolumeRecord(fn)
 }
 
-// CreateVolume creates a volume in the least loaded pool, and waits until it can be used. It
-// returns EEXIST if the name is taken.
-func (n *Node) CreateVolume(ctx context.Context, name string, class cluster.Class) (registry.Volume, error) {
-	pool, err := n.LeastLoadedPool(ctx)
-	if err != nil {
-		return registry.Volume{}, err
-	}
-	return n.lifecycle.CreateVolume(ctx, name, class, pool)
-}
-
-// CreateVolumeIn is CreateVolume for a given pool. It returns ENOENT if the pool has no node with
-// the meta role, and EAGAIN if too few of those are up.
+// CreateVolumeIn creates a volume in a pool, and waits until it can be used. It returns EEXIST if the
+// name is taken, ENOENT if the pool has no node with the meta role, and EAGAIN if too few of those are up.
 func (n *Node) CreateVolumeIn(ctx context.Context, name string, class cluster.Class, pool string) (registry.Volume, error) {
 	return n.lifecycle.CreateVolume(ctx, name, class, pool)
 }
@@ -190,9 +168,6 @@ func (n *Node) StoreViews(lostAfter time.Duration) (views []StoreView, ok bool) 
 
 // Addr returns the peer address of a store's node, and whether the store is believed to be up.
 func (n *Node) Addr(id cluster.StoreID) (addr string, up bool) { return n.health.Addr(id) }
-
-// Know reports whether all nodes support f, according to the leader of group 0.
-func (n *Node) Know(f Features) bool { return n.health.Know(f) }
 
 // Valid reports whether this node holds its serving lease, so that no other node can be
 // serving its identities. If so, OnIdentity has reported every forced reassignment of
@@ -286,8 +261,7 @@ func (n *Node) OnMessage(fn func(context.Context, Message) error) (cancel func()
 }
 
 // Tell sends a message to the front-end of a node, which may be this one, and returns the
-// handler's error. It returns EVERSION if that node's release does not support messages, and
-// EAGAIN if the node has no front-end or its address is unknown.
+// handler's error. It returns EAGAIN if the node has no front-end or its address is unknown.
 func (n *Node) Tell(ctx context.Context, to cluster.NodeID, m Message) error {
 	return n.front.Tell(ctx, to, m)
 }
@@ -314,11 +288,6 @@ func (n *Node) ExpireClient(ctx context.Context, clientID uint64) (bool, error) 
 	}
 	return n.front.ExpireClient(ctx, clientID)
 }
-
-// SetConns records the client addresses of the connections to an identity that this node serves.
-// They are sent to the other nodes, so that the identity's next node can wake its clients. Only
-// the first MaxConns are kept.
-func (n *Node) SetConns(id cluster.IdentityID, conns []netip.AddrPort) { n.sharer.SetConns(id, conns) }
 
 // Conns returns the client addresses of an identity's connections, as last set here or received
 // from the node that serves it. The list may be stale or empty.

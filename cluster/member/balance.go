@@ -70,7 +70,7 @@ func (b *balancer) balance() {
 	}
 	b.last = now
 	r, err := b.groups.Registry()
-	if err != nil || r.Level() < cluster.Level4 {
+	if err != nil {
 		return
 	}
 	nodes := b.groups.roster(r).pools[r.NodePool(b.cfg.Self)]
@@ -171,7 +171,7 @@ func (vl *volumeLifecycle) firstVoters(ctx context.Context, zero *groupMember, p
 	}
 	members, err := zero.group.Members()
 	voters := votersOf(members)
-	if err != nil || vl.local.Level() < cluster.Level4 {
+	if err != nil {
 		return voters, err
 	}
 	load, leads := countSeats(vl.groups.seatings(nil, table{}))

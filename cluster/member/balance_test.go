@@ -50,7 +50,7 @@ func TestPlanShrink(t *testing.T) {
 			id, voter := strings.CutSuffix(w, "*")
 			members, holders[cluster.NodeID(id)] = append(members, group.Member{ID: cluster.NodeID(id), Voter: voter}), id[0] != 'd'
 		}
-		g := votes.Group{ID: 1, Leader: members[0].ID, Voters: votersOf(members), Nodes: nodes(x.nodes), Level: cluster.NewestLevel, AwaitsNode: true}
+		g := votes.Group{ID: 1, Leader: members[0].ID, Voters: votersOf(members), Nodes: nodes(x.nodes), AwaitsNode: true}
 		step := planMembers(g, nil, members, holders, table{})
 		if got := strings.TrimSpace(step.what + " " + string(step.node)); got != x.want {
 			t.Errorf("%s: got %q, want %q", x.name, got, x.want)
@@ -91,7 +91,7 @@ func TestPlanBalanceConverges(t *testing.T) {
 			}
 			load, _ := countSeats(groups)
 			next := votes.Next(votes.Group{
-				ID: g.id, Leader: g.leader, Voters: g.voters, Nodes: g.nodes, Level: cluster.NewestLevel,
+				ID: g.id, Leader: g.leader, Voters: g.voters, Nodes: g.nodes,
 				Load: func() votes.Load { return load },
 			})
 			step = memberStep{string(next.Action), next.Node}

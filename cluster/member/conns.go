@@ -116,17 +116,6 @@ func (c *connTable) set(id cluster.IdentityID, l connList) {
 	c.lists[id] = l
 }
 
-// SetConns implements [Node.SetConns].
-func (cs *connSharer) SetConns(id cluster.IdentityID, conns []netip.AddrPort) {
-	r, err := cs.groups.Registry()
-	if err != nil {
-		return
-	}
-	if i, ok := r.Identity(id); ok && i.Node == cs.cfg.Self {
-		cs.conns.setOwn(id, i.Epoch, conns)
-	}
-}
-
 // setOwn stores this node's list for an epoch.
 func (c *connTable) setOwn(id cluster.IdentityID, epoch uint32, conns []netip.AddrPort) {
 	packed := packConns(conns)

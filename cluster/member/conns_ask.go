@@ -50,14 +50,15 @@ func (n *Node) AskConns(ctx context.Context, id cluster.IdentityID, known []neti
 }
 
 // OnConns registers the function that returns the client ends of the connections that the
-// front-end has now. It covers those that are newer than the last SetConns when the next node
+// front-end has now. It covers those that are newer than the last SetEpochConns when the next node
 // of an identity asks, or is handed the identity. fn must not block.
 func (n *Node) OnConns(fn func(cluster.IdentityID) []netip.AddrPort) (cancel func()) {
 	return add(&n.sharer.mu, &n.sharer.live, fn)
 }
 
-// SetEpochConns is SetConns for the epoch in which this node has served the identity, which
-// may have ended.
+// SetEpochConns records the client addresses of an identity's connections in the epoch in which this
+// node has served it, which may have ended. The first MaxConns are sent to the other nodes, so that the
+// identity's next node can wake its clients.
 func (n *Node) SetEpochConns(i registry.Identity, conns []netip.AddrPort) {
 	n.sharer.conns.setOwn(i.ID, i.Epoch, conns)
 }
@@ -70,7 +71,7 @@ func (cs *connSharer) liveConns(id cluster.IdentityID) []netip.AddrPort {
 }
 
 // serve takes a list of client ends. A request without an epoch asks for all that this node
-// knows instead. Older releases ignore it as outdated, and answer with none.
+// knows instead.
 func (cs *connSharer) serve(q connsRequest) (packed []byte) {
 	if q.Epoch != 0 {
 		cs.conns.receive(q)

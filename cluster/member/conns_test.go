@@ -145,7 +145,7 @@ func TestStoppingNodeSendsItsConns(t *testing.T) {
 		old := nodes[0]
 		id := serveAddressOn(t, nodes, old)
 		conns := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.200:700")}
-		old.SetConns(id, conns)
+		old.SetEpochConns(old.identity(t, id), conns)
 		if err := old.Close(); err != nil {
 			t.Fatal(err)
 		}

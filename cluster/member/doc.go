@@ -57,7 +57,8 @@
 // index and every counter whose values can survive in stores, backups or clients
 // (recovery_counters.go).
 //
-// Group 0 records a feature level only after every member durably requires it (Upgrade.raise).
+// Group 0 records a feature level only after every member durably requires it (Upgrade.raise). The
+// exception is the raise of old data to cluster.OldestLevel, which precedes Start (oldlevel.go).
 //
 // A node loads the exports before it renews its serving lease (health.renewLease). A change
 // returns only after every node has confirmed it or one lease has passed (Exports.Commit).

@@ -67,7 +67,7 @@ func testObituary(t *testing.T) {
 		t.Errorf("the leader was told of an earlier process, and takes %q for ended", got)
 	}
 	older, newest := netip.MustParseAddrPort("10.0.0.101:700"), netip.MustParseAddrPort("10.0.0.102:800")
-	n.SetConns(i.ID, []netip.AddrPort{older})
+	n.SetEpochConns(n.identity(t, i.ID), []netip.AddrPort{older})
 	eventually(t, "the leader knows the older connection", func() bool { return len(leader.Conns(i.ID)) == 1 })
 	o := n.Obituary()
 	o.AddConn(netip.MustParseAddr("::ffff:10.0.0.50"), newest)

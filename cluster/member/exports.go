@@ -9,15 +9,9 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
-)
-
-var (
-	featureUserLimits  = fsm.Feature{Name: "limits for users", Level: cluster.Level6}
-	featureRDMAOptions = fsm.Feature{Name: "the options rdma and no_rdma", Level: cluster.Level6}
 )
 
 // Exports keeps this node's copy of the export table, and changes the table in group 0. The table
@@ -132,20 +126,6 @@ func (x *Exports) Latest(ctx context.Context) (*exports.Table, error) {
 
 // Validate reports whether the cluster can store t.
 func (x *Exports) Validate(t *exports.Table) error {
-	if err := registry.FeatureExports.Check(x.local.Level()); err != nil {
-		return err
-	}
-	if err := featureUserLimits.Check(x.local.Level()); err != nil && t.LimitsUsers() { // older nodes could not load the table
-		return err
-	}
-	if err := featureRDMAOptions.Check(x.local.Level()); err != nil && t.StatesRDMA() {
-		return err
-	}
-	for _, e := range t.Exports {
-		if err := x.checkOptions(e.Rules...); err != nil {
-			return err
-		}
-	}
 	c := x.command(t)
 	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {
 		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)
@@ -154,27 +134,12 @@ func (x *Exports) Validate(t *exports.Table) error {
 	return err
 }
 
-// checkOptions refuses an option that a node of an earlier release cannot parse, while the cluster may have such a node.
-func (x *Exports) checkOptions(rules ...exports.Rule) error {
-	for _, r := range rules {
-		if name := r.Level9Option(); name != "" {
-			return fsm.Feature{Name: "exports with the option " + name, Level: cluster.Level9}.Check(x.local.Level())
-		}
-	}
-	for _, r := range rules {
-		if name := r.Level8Option(); name != "" {
-			return fsm.Feature{Name: "exports with the option " + name, Level: cluster.Level8}.Check(x.local.Level())
-		}
-	}
-	return nil
-}
-
 func (x *Exports) command(t *exports.Table) *registry.SetExports {
-	c := &registry.SetExports{Version: t.Version, KeepScopes: x.local.Level() >= cluster.Level6}
+	c := &registry.SetExports{Version: t.Version, KeepScopes: true}
 	for _, e := range t.Exports {
 		c.Exports = append(c.Exports, registry.Export{Path: e.Path, Volume: e.Dir.Volume, Ino: e.Dir.Ino, Gen: e.Dir.Gen, Rules: exports.Texts(e.Rules)})
 	}
-	if r, err := x.groups.Registry(); err == nil && x.local.Level() >= cluster.Level9 { // without the registry, the proposal fails too
+	if r, err := x.groups.Registry(); err == nil { // without the registry, the proposal fails too
 		c.AuditedSince = AuditCoverage(r, x.Table()).TimesAfter(t.Exports, x.Now())
 	}
 	return c

@@ -16,12 +16,8 @@ func (x *Exports) Attachments() *exports.Attachments { return x.attached }
 // Attach commits c, whose rules must be valid. Propagate makes it apply on every node.
 func (x *Exports) Attach(ctx context.Context, c *registry.Attach) error {
 	for _, n := range c.Nodes {
-		rule, err := exports.ParseRule(n.Rule)
-		if err != nil { // it would stop every node
+		if _, err := exports.ParseRule(n.Rule); err != nil { // it would stop every node
 			return cluster.EINVAL.Errorf("%w", err)
-		}
-		if err := x.checkOptions(rule); err != nil {
-			return err
 		}
 	}
 	_, err := x.groups.propose0(ctx, c)

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// Floating addresses belong on the nodes that clients can reach. From feature level 7, each node
+// Floating addresses belong on the nodes that clients can reach. Each node
 // checks that with package clientnet and adds the result to its heartbeats. The leader of group 0 asks
 // a node that has lost a network to hand its addresses off, if its pool has a better one.
 // It also moves an address that fails alone, unless that has already failed on another node.
@@ -49,7 +49,7 @@ func (hc *health) watchClients() {
 		}
 		next = wait.Tick(clientnet.Interval)
 		r, err := hc.groups.Registry()
-		if err != nil || hc.local.Level() < cluster.Level7 {
+		if err != nil {
 			continue
 		}
 		scope := scopes.get(r, func() clientnet.Scope { return clientScope(r, hc.cfg.Self) })
@@ -192,8 +192,7 @@ func (hc *health) lacksNetworkToCheck() bool {
 }
 
 // uncheckedAddresses returns either the gaps in the check of this node's addresses that are warnings, or the others.
-// A firewall is a warning, because it may stop the clients too. The manual of release 0.4 described such a
-// firewall, so the warning waits until the upgrade is finished.
+// A firewall is a warning, because it may stop the clients too.
 func (hc *health) uncheckedAddresses(warnings bool) (list problem.List) {
 	if hc.clients == nil {
 		return nil
@@ -201,7 +200,7 @@ func (hc *health) uncheckedAddresses(warnings bool) (list problem.List) {
 	gaps, self := hc.clients.Gaps(), hc.cfg.Self
 	for _, network := range slices.SortedFunc(maps.Keys(gaps), netip.Prefix.Compare) {
 		gap := gaps[network]
-		if isWarning := gap == clientnet.Blocked && hc.local.Level() >= cluster.Level8; isWarning == warnings {
+		if isWarning := gap == clientnet.Blocked; isWarning == warnings {
 			list.Add(problem.AddressesUnchecked, string(self),
 				"the check that clients can use node %s on the network of %s is off: %s", self, network, gapCauses[gap])
 		}
@@ -251,8 +250,6 @@ func (d *diagnosis) clientNetwork(node cluster.NodeID, network netip.Prefix, s c
 			d.unusableAddress(i, s.Unusable[i.Addr.Addr()])
 		case s.State.Failed():
 			d.Add(problem.AddressOffNetwork, i.Addr.String(), "clients of address %s wait: its node %s has lost their network", i.Addr, node)
-		case slices.Contains(s.Silent, i.Addr.Addr()):
-			d.Add(problem.AddressSilent, i.Addr.String(), "other nodes do not reach the NFS port of address %s, although its node %s is on their network", i.Addr, node)
 		}
 	}
 }

@@ -15,11 +15,6 @@ import (
 // contact with a quorum.
 const deferAfter = 2 * time.Second
 
-// defersFences reports whether a volume without a quorum may be fenced later.
-func (e *env) defersFences(r registry.View) bool {
-	return e.cfg.DeferFences && r.Level() >= cluster.Level4
-}
-
 // fenceNodes fences the nodes' writers in every volume of this node's pool, or defers that where
 // the volume does not respond. On success the fence gate reflects every deferred fence. A volume
 // that is in another pool needs no fence, because a move fences all writers of the old pool.
@@ -34,11 +29,10 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 	if err != nil {
 		return err
 	}
-	volumes, defers := volumesOf(r, r.NodePool(fo.cfg.Self)), fo.defersFences(r)
 	var open []registry.Volume
-	for _, info := range volumes {
+	for _, info := range volumesOf(r, r.NodePool(fo.cfg.Self)) {
 		// A recovered volume may fail to open for a long time, and must not hold up the others.
-		if _, err := fo.groups.Volume(info.ID); err == nil || !defers || !wasRecovered(info) {
+		if _, err := fo.groups.Volume(info.ID); err == nil || !wasRecovered(info) {
 			open = append(open, info)
 		} else if err := fo.deferFence(ctx, info.ID, nodes); err != nil && !fo.groups.departed(info) {
 			return err
@@ -46,17 +40,13 @@ func (fo *failover) fenceNodes(ctx context.Context, nodes ...cluster.NodeID) err
 	}
 	// All at once, so that volumes without a quorum cannot use up the time of the others.
 	return fo.groups.forVolumes(ctx, open, len(open), func(ctx context.Context, v *Volume) error {
-		attempt := ctx
-		if defers {
-			var cancel context.CancelFunc
-			attempt, cancel = context.WithTimeout(ctx, deferAfter)
-			defer cancel()
-		}
+		attempt, cancel := context.WithTimeout(ctx, deferAfter)
+		defer cancel()
 		writers, err := liveWriters(attempt, v, nodes)
 		if err == nil {
 			err = fo.fenceWriters(attempt, v, writers)
 		}
-		if err == nil || !defers || attempt.Err() == nil || ctx.Err() != nil {
+		if err == nil || attempt.Err() == nil || ctx.Err() != nil {
 			return err
 		}
 		fo.log.Warn("a volume does not respond; its clients wait until its leader has fenced the replaced front-ends", "volume", v.Name(), "peers", nodes)

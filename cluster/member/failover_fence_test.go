@@ -17,8 +17,8 @@ import (
 
 func TestFenceIsDeferred(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		ctx, defers := within(t, 5*time.Minute), func(c *Config) { c.DeferFences = true }
-		n1, n2 := startNode(t, "n1", t.TempDir(), loopback.Any(), defers), startNode(t, "n2", t.TempDir(), loopback.Any())
+		ctx := within(t, 5*time.Minute)
+		n1, n2 := startNode(t, "n1", t.TempDir(), loopback.Any()), startNode(t, "n2", t.TempDir(), loopback.Any())
 		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 1}))
 		succeed(t, n2.Join(ctx, n1.addr))
 		_, err := n1.groups.propose0(ctx, &registry.CreateVolume{Name: "other", Class: cluster.Class{Copies: 1}, Voters: []cluster.NodeID{"n2"}})
@@ -39,7 +39,7 @@ func TestFenceIsDeferred(t *testing.T) {
 
 		// The fence outlives the process, and binds a takeover with nothing to fence.
 		n1.stop(t)
-		n1 = startNode(t, "n1", n1.dir, n1.addr, defers)
+		n1 = startNode(t, "n1", n1.dir, n1.addr)
 		succeed(t, n1.Ready(ctx))
 		succeed(t, n1.failover.fenceNodes(ctx))
 		_, err = n1.Volumes()[0].Gated().ReadIndex(ctx)
@@ -70,7 +70,7 @@ func TestFenceIsNotDeferredForHealthyVolume(t *testing.T) {
 	testtier.FullOnly(t)
 	simulate(t, func(t *testing.T) {
 		ctx := within(t, time.Hour)
-		n1 := startNode(t, "n1", t.TempDir(), loopback.Any(), func(c *Config) { c.DeferFences = true })
+		n1 := startNode(t, "n1", t.TempDir(), loopback.Any())
 		n2 := startNode(t, "n2", t.TempDir(), loopback.Any())
 		succeed(t, n1.Init(ctx, "c", cluster.Class{Copies: 1}))
 		succeed(t, n2.Join(ctx, n1.addr))

@@ -71,7 +71,7 @@ type GatedGroup struct {
 	volume *Volume
 }
 
-// Gated returns the group as a front-end must use it with Config.DeferFences.
+// Gated returns the group as a front-end must use it.
 func (v *Volume) Gated() GatedGroup { return GatedGroup{v.Group, v} }
 
 // gated returns the error of call, which uses the volume's group, as GatedGroup describes.

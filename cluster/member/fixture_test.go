@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -40,7 +41,13 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...f
 	n := &testNode{dir: dir, addr: ep.Addr().String(), endpoint: ep, store: fmt.Sprintf("%032x", name)}
 	cfg := Config{
 		Self: name, Dir: dir, Peer: ep, PeerAddr: n.addr, Roles: registry.AllRoles,
-		Stores:           func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
+		Stores: func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
+		Busy:   func() bool { return false }, HookFaults: func() HookFaults { return nil }, Crashes: func() int { return 0 },
+		RDMA: func() (none RDMAState) { return none }, LostAfter: func() time.Duration { return math.MaxInt64 },
+		MigrantOf:        func(cluster.ClientRecord) (uint64, bool) { return 0, false },
+		UnrelayedPeer:    func(cluster.ClientRecord, cluster.VolumeID) string { return "" },
+		NameHolder:       func(registry.View, *Volume, uint64) string { return "a client" },
+		Releasing:        func(registry.View, *Volume, uint64) {},
 		HeartbeatTimeout: time.Second, CacheBytes: 8 << 20, ProbeDisk: n.disk.write,
 		TakeoverAfter: 3 * time.Second, DownAfter: 4 * time.Second, FenceAfter: 6 * time.Second, Logger: log,
 	}
@@ -49,7 +56,7 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...f
 	}
 	n.Node, err = Start(cfg)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal(errors.Join(err, ep.Close()))
 	}
 	t.Cleanup(func() { n.stop(t) })
 	return n
@@ -63,6 +70,20 @@ func (n *testNode) stop(t *testing.T) {
 		t.Error(err)
 	}
 	n.Node = nil
+}
+
+// CreateVolume creates a volume in the least loaded pool, as `hawser volume create` does.
+func (n *testNode) CreateVolume(ctx context.Context, name string, class cluster.Class) (registry.Volume, error) {
+	pool, err := n.LeastLoadedPool(ctx)
+	if err != nil {
+		return registry.Volume{}, err
+	}
+	return n.CreateVolumeIn(ctx, name, class, pool)
+}
+
+// RemoveNode removes a node without a check.
+func (n *testNode) RemoveNode(ctx context.Context, id cluster.NodeID) error {
+	return n.RemoveNodeIf(ctx, id, func() error { return nil })
 }
 
 // within returns a context for a step of a test.

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"sync"
 
@@ -46,9 +45,6 @@ func (fe *frontEnd) Tell(ctx context.Context, to cluster.NodeID, m Message) erro
 		return err
 	}
 	response, err := fe.cfg.Peer.Call(ctx, addr, peer.ServiceMember, cluster.ClusterGroup, head, m.Body)
-	if errors.Is(err, cluster.EINVAL) { // older releases reject a request without a JSON body as malformed
-		return cluster.EVERSION.Errorf("node %s does not support %q messages: upgrade it", to, m.Kind)
-	}
 	if err != nil {
 		return fmt.Errorf("failed to send node %s a %q message: %w", to, m.Kind, err)
 	}

@@ -39,7 +39,7 @@ func (op *groupOpener) openGroup(id, channel cluster.GroupID, core fsm.Core, fou
 	dir, log, ledger := op.groupDir(id), op.log.With("group", uint32(id)), op.replicas.ledger
 	cfg := replica.Config{
 		ID: id, Self: op.cfg.Self, Dir: dir, AsideDir: asideDir(op.cfg.Dir, id), Existed: ledger.Opened(id), Log: op.cfg.LogStore,
-		Peer: op.cfg.Peer, Channel: channel, Resolve: op.locator.resolve, Others: ledger.Peers(), Level: op.local.Level,
+		Peer: op.cfg.Peer, Channel: channel, Resolve: op.locator.resolve, Others: ledger.Peers(),
 		CompareEvery: cmp.Or(op.cfg.CompareEvery, time.Hour), Restart: op.cfg.Restart, Logger: log,
 		OthersCanElect:  func(ctx context.Context) bool { return op.othersCanElect(ctx, id) },
 		OthersAreIntact: func(ctx context.Context, members []group.Member) bool { return op.othersAreIntact(ctx, id, members) },
@@ -172,7 +172,7 @@ func (op *groupOpener) leaseConfig(id cluster.GroupID, machine *fsm.Machine) *gr
 	}
 	return &group.LeaseConfig{
 		// Every commit waits for the holders of leases, so a slow node takes none.
-		Enabled: func() bool { return op.cfg.ReadLeases && op.local.Level() >= cluster.Level3 && !op.speed.slow() },
+		Enabled: func() bool { return op.cfg.ReadLeases && !op.speed.slow() },
 		Effect:  volume.Effect,
 		Resolve: volume.View{Reader: machine.Reader()}.Resolve,
 	}

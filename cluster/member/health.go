@@ -168,15 +168,8 @@ func (hc *health) beat() heartbeat {
 	b := heartbeat{
 		Node: hc.cfg.Self, Process: hc.process, Incarnation: incarnation, PeerAddr: hc.cfg.PeerAddr, NFSAddr: hc.cfg.NFSAddr,
 		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Pool: hc.cfg.Pool, Stores: hc.storeReports(), Applied: map[cluster.GroupID]uint64{},
-		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy != nil && hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
-		Findings: hc.findings(), Speed: hc.monitor.speed.report(),
-	}
-	if hc.cfg.HookFaults != nil && hc.local.Level() >= cluster.Level5 {
-		b.Hooks = hc.cfg.HookFaults()
-	}
-	b.Crashes = hc.crashes(hc.cfg.Self)
-	if hc.cfg.RDMA != nil {
-		b.RDMA = hc.cfg.RDMA()
+		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
+		Findings: hc.findings(), Speed: hc.monitor.speed.report(), Hooks: hc.cfg.HookFaults(), Crashes: hc.cfg.Crashes(), RDMA: hc.cfg.RDMA(),
 	}
 	if hc.clients != nil {
 		b.Clients = hc.clients.Report()
@@ -198,18 +191,10 @@ func (hc *health) beat() heartbeat {
 
 // crashes returns the result of a node's Config.Crashes, as far as it is known here.
 func (hc *health) crashes(id cluster.NodeID) int {
-	switch {
-	case id != hc.cfg.Self:
-		return hc.view().Crashes[id]
-	case hc.cfg.Crashes != nil:
+	if id == hc.cfg.Self {
 		return hc.cfg.Crashes()
 	}
-	return 0
-}
-
-// Know implements [Node.Know].
-func (hc *health) Know(f Features) bool {
-	return hc.view().Know&f == f
+	return hc.view().Crashes[id]
 }
 
 // beatSoon triggers a heartbeat immediately.

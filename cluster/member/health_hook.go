@@ -20,7 +20,7 @@ type HookFaults map[netip.Prefix]HookFault
 
 // hookFaults returns a node's faults. Those of another node come through the leader.
 func (hc *health) hookFaults(node cluster.NodeID) HookFaults {
-	if node == hc.cfg.Self && hc.cfg.HookFaults != nil {
+	if node == hc.cfg.Self {
 		return hc.cfg.HookFaults()
 	}
 	return hc.view().Hooks[node]

@@ -17,8 +17,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A linkMonitor probes the other nodes and keeps the graph of which nodes can reach which. It
-// probes from feature level 6 on; until then all links count as working. Like the monitor, it
+// A linkMonitor probes the other nodes and keeps the graph of which nodes can reach which. Like the monitor, it
 // reads only memory, so a hung disk does not look like a broken link.
 type linkMonitor struct {
 	*env
@@ -110,7 +109,7 @@ func (lm *linkMonitor) run(act func(*linkView)) {
 		}
 		zero, err := lm.groups.group0()
 		latest := lm.monitor.latest.Load()
-		if err != nil || latest == nil || lm.local.Level() < cluster.Level6 {
+		if err != nil || latest == nil {
 			continue
 		}
 		if members, err := zero.group.Members(); err == nil {
@@ -122,7 +121,7 @@ func (lm *linkMonitor) run(act func(*linkView)) {
 // update chooses the nodes to probe, and publishes a new view.
 func (lm *linkMonitor) update(ro *roster, voters []cluster.NodeID) *linkView {
 	health, stalled := lm.monitor.health(), lm.checkCommits()
-	sparse, needed := len(ro.members) > meshNodes && lm.local.Level() >= cluster.Level7, ro.members
+	sparse, needed := len(ro.members) > meshNodes, ro.members
 	if sparse {
 		needed = lm.raftPeers(ro, voters)
 	}
@@ -351,9 +350,6 @@ func (lm *linkMonitor) reportLocked(health nodeHealth) links.Report {
 		Sick: health.Sick != "", Abstains: slices.Sorted(maps.Keys(health.CatchingUp)),
 	}
 	r.Unreachable = lm.faulty.Unreachable
-	if lm.local.Level() < cluster.Level7 {
-		return r
-	}
 	now := time.Now()
 	r.Narrow, r.Lossy, r.Flapping = lm.faulty.Narrow, lm.faulty.Lossy, lm.faulty.Flapping
 	r.Stalled = lm.stalled
@@ -395,15 +391,6 @@ func (lm *linkMonitor) peersLocked(match func(*probedPeer) bool) (ids []cluster.
 func (n *Node) LinkBroken(to cluster.NodeID) bool {
 	v := n.links.view()
 	return !v.Reaches(n.cfg.Self, to) && !v.Resumed(to)
-}
-
-// CutOff returns the running nodes that broken links would keep from taking part in the cluster
-// if the node stopped were not running. An empty name asks for those that are cut off now.
-func (n *Node) CutOff(stopped cluster.NodeID) []cluster.NodeID {
-	if stopped == "" {
-		return n.links.view().CutOff()
-	}
-	return n.CutOffWithout(stopped)
 }
 
 // CutOffWithout is CutOff for any number of stopped nodes.

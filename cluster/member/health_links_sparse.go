@@ -9,8 +9,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/member/internal/links"
 )
 
-// If every node probed every other, the cost of an idle node would grow with the cluster. So from
-// feature level 7 on, a node of a large cluster probes a link only while there is a reason:
+// If every node probed every other, the cost of an idle node would grow with the cluster. So
+// a node of a large cluster probes a link only while there is a reason:
 //
 //   - Its ends share a Raft group, and one of them votes there. Every leadership and every heartbeat
 //     depends on such links alone, and they include those to the voters of group 0, which relay reports.

@@ -12,7 +12,7 @@ import (
 )
 
 // Small probes pass a link that drops only large packets, as after the loss of a setting for
-// jumbo frames, but real work does not. So from feature level 7 on, a node also tests a link with
+// jumbo frames, but real work does not. So a node also tests a link with
 // full-size messages: at once when work on it stalls, and otherwise at a rate that does not depend
 // on the number of nodes.
 
@@ -95,9 +95,6 @@ func (lm *linkMonitor) widthLoop(ctx context.Context, id cluster.NodeID, p *prob
 		case <-p.widthNow:
 		case <-ctx.Done():
 			return
-		}
-		if lm.local.Level() < cluster.Level7 {
-			continue
 		}
 		began := time.Now()
 		lm.probeWidth(ctx, id, p)

@@ -13,7 +13,6 @@ import (
 const reportLifetime = 5 * time.Second
 
 // nodeHealth is a node's own view of its health, in heartbeats and in replies to them.
-// Releases that do not know these fields ignore them and count as healthy.
 type nodeHealth struct {
 	// Sick is the reason why the node cannot append, apply or serve; empty if it can.
 	Sick string `json:"sick,omitempty"`

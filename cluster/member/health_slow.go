@@ -17,7 +17,6 @@ import (
 )
 
 // A speedReport is what a node's heartbeat says about the speed of its parts; see package slow.
-// It is sent from feature level 8 on, because earlier releases would return work to a slow node.
 type speedReport struct {
 	Times slow.Times     `json:"times,omitempty"`
 	Slow  []slow.Finding `json:"slow,omitempty"`
@@ -127,7 +126,7 @@ func (w *speedWatch) sleep(d time.Duration) bool {
 func (w *speedWatch) observe(latest *heartbeatCopy, probe time.Duration, sick bool) {
 	now := time.Now()
 	elapsed := now.Sub(w.judged)
-	if elapsed < slow.Interval || latest == nil || w.local.Level() < cluster.Level8 {
+	if elapsed < slow.Interval || latest == nil {
 		return
 	}
 	samples := map[slow.Part]slow.Sample{}

@@ -19,7 +19,7 @@ type StoreCondition struct {
 	// Incomplete says that it lacks copies, which are being restored.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Opening says how far its node has come in opening it, or in rebuilding its index. It is down
-	// meanwhile, and its report has only a UUID and a path. It is sent from feature level 9.
+	// meanwhile, and its report has only a UUID and a path.
 	Opening string `json:"opening,omitempty"`
 }
 
@@ -46,20 +46,14 @@ func (s StoreStatus) Problems() (list problem.List) {
 func (hc *health) storeReports() (reports []StoreReport) {
 	own := hc.local.get().Cluster
 	for _, s := range hc.cfg.Stores() {
-		if s.Opening != "" && (own == "" || hc.local.Level() < cluster.Level9) {
-			continue // an earlier release would take the store to be up
+		if own == "" && s.down() {
+			continue // a join registers only the stores that are up
 		}
 		if own != "" {
 			if s.Cluster != "" && s.Cluster != own {
 				continue
 			}
 			s.Cluster = ""
-		}
-		if hc.local.Level() < cluster.Level7 {
-			if s.Unresponsive != "" {
-				continue // every release takes a missing store to be down
-			}
-			s.StoreCondition = StoreCondition{}
 		}
 		reports = append(reports, s)
 	}

@@ -55,16 +55,11 @@ func (n *Node) logClockProblems(previous problem.List) problem.List {
 	return current
 }
 
-// clockPeers returns the nodes to compare clocks with. It reads only memory. Below feature level 7,
-// a node has only its own clock, whose jumps it still resists.
+// clockPeers returns the nodes to compare clocks with. It reads only memory.
 func (n *Node) clockPeers() timekeeper.Peers {
 	p := timekeeper.Peers{Self: n.cfg.Self, Ask: n.askTime}
 	zero, err := n.groups.group0()
 	if err != nil {
-		return p
-	}
-	if n.local.Level() < cluster.Level7 {
-		p.Voters = []cluster.NodeID{n.cfg.Self}
 		return p
 	}
 	members, err := zero.group.Members()
@@ -85,15 +80,14 @@ func (n *Node) askTime(ctx context.Context, id cluster.NodeID) (timekeeper.Readi
 
 // saveTime keeps the record of the confirmed time current.
 func (n *Node) saveTime(context.Context) error {
-	if n.local.Level() < cluster.Level7 {
+	if !n.local.Member() {
 		return nil
 	}
 	return runner.Expected(n.clock.Save(n.cfg.Dir)) // health reports a disk that fails
 }
 
 // ConfirmTime accepts the time of a majority of the clocks at once, although they have jumped or
-// all nodes were stopped. Whatever is due by that time is then deleted. Below feature level 7, it
-// concerns only this node and its clock.
+// all nodes were stopped. Whatever is due by that time is then deleted.
 func (n *Node) ConfirmTime(ctx context.Context) error {
 	if !n.local.Member() {
 		return ErrNotMember

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// From feature level 4 on, the size of a heartbeat's reply does not depend on the number
+// The size of a heartbeat's reply does not depend on the number
 // of nodes. It has the counters (applied indexes and disk usage) of a window of nodes,
 // which advances with every heartbeat. Which nodes and stores are up or full, and which nodes have
 // started or left a group, is sent whenever the requester's digest of that is out of date. If the
@@ -21,7 +21,7 @@ const viewWindow = 8
 type viewRequest struct {
 	Digest uint64 `json:"digest"` // of the requester's table
 	Turn   uint32 `json:"turn"`   // selects the window
-	// Changes says that the requester understands table.ChangedStores. Earlier releases ignore it.
+	// Changes is always set, because a leader of release 0.7 sends no table.ChangedStores without it.
 	Changes bool `json:"changes,omitempty"`
 }
 
@@ -85,7 +85,7 @@ func (t *table) partial(q *viewRequest) *table {
 	switch {
 	case q.Digest == t.Digest:
 		p.Up, p.FrontEnds, p.RDMA, p.Stores = nil, nil, nil, map[cluster.StoreID]storeUp{}
-	case q.Changes && known >= 0:
+	case known >= 0:
 		p.ChangedStores, p.Stores = true, t.storesChangedSince(t.earlier[known].stores)
 		p.Window = slices.Concat(nodes, t.groupsChangedSince(t.earlier[known].applied))
 	default:

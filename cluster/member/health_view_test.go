@@ -96,7 +96,6 @@ func TestReplyHasOnlyChangedStores(t *testing.T) {
 		stores int
 	}{
 		{viewRequest{Digest: before.Digest, Changes: true}, 4*viewWindow + 2},
-		{viewRequest{Digest: before.Digest}, 401},
 		{viewRequest{Digest: 1, Changes: true}, 401},
 	} {
 		wire, err := json.Marshal(after.partial(&c.q))

@@ -154,11 +154,8 @@ func testIdentitiesMove(t *testing.T) {
 	phase(t, "each node knows the client ends of all", func(t *testing.T) {
 		i := nodes[0].identity(t, ids[0])
 		conns := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.7:700"), netip.MustParseAddrPort("[2001:db8::7]:701")}
-		byName(nodes, i.Node).SetConns(i.ID, conns)
+		byName(nodes, i.Node).SetEpochConns(i, conns)
 		for _, n := range nodes {
-			if n.Self() != i.Node {
-				n.SetConns(i.ID, nil) // not its business
-			}
 			eventually(t, "it knows", func() bool { return slices.Equal(n.Conns(i.ID), conns) })
 		}
 	})
@@ -185,7 +182,6 @@ func testIdentitiesMove(t *testing.T) {
 			{"n3", nil, cluster.EAGAIN}, // its front-end takes none
 			{"n9", nil, cluster.EAGAIN},
 			{"n2", cluster.EAGAIN, cluster.EAGAIN},
-			{"n2", cluster.EINVAL, cluster.EVERSION}, // as nodes of before answer
 		} {
 			answer = c.answer
 			if err := nodes[0].Tell(ctx, c.to, m); !errors.Is(err, c.want) {

@@ -6,12 +6,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// ImportObjects commits c, which needs cluster.Level5, and returns its outcomes.
+// ImportObjects commits c, and returns its outcomes.
 func (v *Volume) ImportObjects(ctx context.Context, c volume.ImportObjects) ([]byte, error) {
 	return propose(ctx, v.Group, c)
 }
 
-// PutJobWithSums is PutJob together with volume.RecordSums. It needs cluster.Level6.
+// PutJobWithSums is PutJob together with volume.RecordSums.
 func (v *Volume) PutJobWithSums(ctx context.Context, j volume.Job, sums []volume.BlobSums) (volume.Job, error) {
 	body, err := propose(ctx, v.Group, volume.RecordSums{Blobs: sums, Progress: &volume.PutJob{Job: j}})
 	if err != nil {

@@ -38,10 +38,10 @@ type leadership struct {
 	built   time.Time
 }
 
-// reports returns the latest heartbeat of each node that is up, the UUIDs of the stores that are up on
-// their recorded node, and whether all nodes support disk classes. The last heartbeat of a silent node
-// is left out, because its disks may be in another machine by now.
-func (ld *leadership) reports(r registry.View, stores map[string]registry.Store) ([]heartbeat, map[string]bool, bool) {
+// reports returns the latest heartbeat of each node that is up, and the UUIDs of the stores that are up on
+// their recorded node. The last heartbeat of a silent node is left out, because its disks may be in
+// another machine by now.
+func (ld *leadership) reports(stores map[string]registry.Store) ([]heartbeat, map[string]bool) {
 	ld.mu.Lock()
 	var beats []heartbeat
 	there := map[string]bool{} // stores that are up on their recorded node
@@ -58,9 +58,8 @@ func (ld *leadership) reports(r registry.View, stores map[string]registry.Store)
 			there[s.UUID] = there[s.UUID] || stores[s.UUID].Node == id
 		}
 	}
-	knowDisks := ld.watcher.know(r.Nodes())&DiskClasses != 0
 	ld.mu.Unlock()
-	return beats, there, knowDisks
+	return beats, there
 }
 
 // receive records a heartbeat on the leader and returns the view of all nodes. known is false
@@ -104,7 +103,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		Crashes:    map[cluster.NodeID]int{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
-		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: ld.watcher.know(nodes),
+		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: allFeatures,
 		RDMA: ld.rdmaStates(nodes),
 	}
 	if cause := ld.proof.Failure(now); cause != "" {
@@ -167,9 +166,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			StoreDevice: report.StoreDevice, StoreCondition: report.StoreCondition,
 		}
 	}
-	if r.Level() >= cluster.Level4 {
-		t.follow(ld.table)
-	}
+	t.follow(ld.table)
 	return t
 }
 
@@ -233,7 +230,7 @@ func (ld *leadership) takeLead(ctx context.Context) (nonce uint64, err error) {
 }
 
 // checkNonce makes this node begin its term again if group 0 has recorded another nonce, and so
-// would refuse its assignments. A deposed leader of an earlier release forwards its TakeLead.
+// would refuse its assignments.
 func (ld *leadership) checkNonce(term, recorded uint64) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
@@ -400,13 +397,6 @@ func (ld *leadership) verdicts(up map[cluster.NodeID]bool) []verdict {
 	return slices.DeleteFunc(ld.watcher.judge(now, up), func(v verdict) bool {
 		return !v.up && now.Sub(ld.watcher.node(now, v.node).last) <= limit
 	})
-}
-
-// lacking returns the nodes that have not reported support for f in this term.
-func (ld *leadership) lacking(nodes []registry.Node, f Features) []cluster.NodeID {
-	ld.mu.Lock()
-	defer ld.mu.Unlock()
-	return ld.watcher.unaware(nodes, f)
 }
 
 // serveEnded records a process-exit notice. It returns false unless this node has begun its term

@@ -44,7 +44,7 @@ type volumeLifecycle struct {
 func (vl *volumeLifecycle) format(v *Volume) error {
 	return vl.step("formatting a volume", func(ctx context.Context) error {
 		c := formatCommand(v.Info)
-		c.OneOrder = vl.local.Level() >= volume.FeatureOneOrder.Level
+		c.OneOrder = true
 		_, err := propose(ctx, v.Group, c)
 		return err
 	})

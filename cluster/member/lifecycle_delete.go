@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -128,29 +127,11 @@ func (vl *volumeLifecycle) waitPropagated(ctx context.Context) {
 	})
 }
 
-// everDeleted reports whether a volume was ever deleted, which implies that all nodes support
-// deletion.
-func everDeleted(r registry.View) bool {
-	return slices.ContainsFunc(r.Volumes(), func(v registry.Volume) bool { return v.Changes > 0 })
-}
-
 // serve executes a lifecycleRequest on the leader of group 0.
 func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error {
 	r, err := vl.groups.RegistryAt(ctx)
 	if err != nil {
 		return err
-	}
-	if !everDeleted(r) {
-		var unaware []cluster.NodeID
-		soon, cancel := context.WithTimeout(ctx, propagationTimeout)
-		defer cancel()
-		err := vl.groups.until(soon, "all nodes to report their features", func() bool {
-			unaware = vl.leader.lacking(r.Nodes(), DeletedVolumes)
-			return len(unaware) == 0
-		})
-		if err != nil {
-			return cluster.EAGAIN.Errorf("nodes %v have not reported support for volume deletion: before the first deletion, every node must be up and upgraded, or removed", unaware)
-		}
 	}
 	var body fsm.Body
 	switch q.Do {

@@ -292,32 +292,3 @@ func testPurgeInterrupted(t *testing.T) {
 	}
 	eventually(t, "what was left is gone", func() bool { return !n.hasGroup(1) })
 }
-
-// TestUnaware: nothing is deleted while a node may run a version that does not know of it.
-func TestUnaware(t *testing.T) { simulate(t, testUnaware) }
-
-func testUnaware(t *testing.T) {
-	n := startNode(t, "n1", t.TempDir(), loopback.Any())
-	ctx := within(t, 60*time.Second)
-	if err := n.Init(ctx, "test", cluster.Class{Copies: 1}); err != nil {
-		t.Fatal(err)
-	}
-	old := n.health.beat()
-	old.Node, old.Incarnation, old.Stores, old.Knows = "old", newUUID(), nil, 0
-	if err := n.membership.admit(ctx, old); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.DeleteVolume(ctx, 1, time.Hour); !errors.Is(err, cluster.EAGAIN) {
-		t.Fatalf("deleted, though a node does not know of it: %v", err)
-	}
-	if err := n.RemoveNode(ctx, "old"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := n.DeleteVolume(ctx, 1, time.Hour); err != nil {
-		t.Fatal(err)
-	}
-	old.Node, old.Incarnation = "older", newUUID()
-	if err := n.membership.admit(context.WithoutCancel(ctx), old); !errors.Is(err, cluster.EVERSION) {
-		t.Errorf("a node that does not know of deleted volumes joins: %v", err)
-	}
-}

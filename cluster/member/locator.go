@@ -41,7 +41,7 @@ type announced struct {
 	at   time.Time
 }
 
-// A location is a node's own statement of its address. The first release ignores it.
+// A location is a node's own statement of its address.
 type location struct {
 	Cluster     string         `json:"cluster"`
 	Node        cluster.NodeID `json:"node"`
@@ -53,7 +53,7 @@ type location struct {
 // A locateRequest asks for the receiver's location and the addresses that it uses.
 type locateRequest struct {
 	From *location `json:"from,omitempty"`
-	// Clone replaces From if the sender knows that it is a clone, from feature level 7 on.
+	// Clone replaces From if the sender knows that it is a clone.
 	Clone *location `json:"clone,omitempty"`
 }
 
@@ -259,10 +259,7 @@ func (l *locator) exchange(ctx context.Context, r registry.View, addr string) (m
 		l.learnFromRefusal(addr, err)
 		return nil, err
 	}
-	if a.Location == nil {
-		return nil, cluster.EVERSION.Errorf("the node at %s runs a release that ignores address changes", addr)
-	}
-	return a.Peers, l.accept(ctx, r, a.Location)
+	return a.Peers, l.accept(ctx, r, &a.Location)
 }
 
 func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
@@ -282,7 +279,7 @@ func (l *locator) serve(ctx context.Context, q locateRequest) (reply, error) {
 	if q.Clone != nil && len(q.Clone.Addr) <= registry.MaxAddr {
 		l.noteClone(q.Clone)
 	}
-	return reply{Location: l.self(), Peers: l.addresses(r)}, nil
+	return reply{Location: *l.self(), Peers: l.addresses(r)}, nil
 }
 
 // accept starts using a member's announced address.

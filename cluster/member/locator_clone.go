@@ -26,7 +26,7 @@ import (
 //
 // Both sides remember that they were seen together. The clone records it in cloneFile, opens no
 // group from then on, and only tells the members that it runs. The members refuse the address of
-// its process, which is all that holds below feature level 7.
+// its process.
 
 // cloneFile marks a data directory as a clone. Its content is for the administrator.
 const (
@@ -53,8 +53,7 @@ func (l *locator) detectClone() error {
 	// The copy of a cluster of one node is a cluster of its own. A clone may give the previous address
 	// as its own, if it listens on all of its machine's.
 	if len(peers) > 1 && previous != "" && l.runsAt(l.ctx, previous, l.self()) {
-		_, err := l.markClone()
-		return err
+		return l.markClone()
 	}
 	return nil
 }
@@ -74,18 +73,14 @@ func (l *locator) runsAt(ctx context.Context, addr string, node *location) bool 
 	}
 	a, _ := peer.CallJSON[reply](ctx, l.cfg.Peer, to, request{Locate: &locateRequest{}})
 	at := a.Location
-	return at != nil && at.Node == node.Node && at.Incarnation == node.Incarnation && at.Process != node.Process
+	return at.Node == node.Node && at.Incarnation == node.Incarnation && at.Process != node.Process
 }
 
-// markClone records that this node is a clone, and reports whether that outlasts a restart.
-func (l *locator) markClone() (durable bool, _ error) {
+// markClone durably records that this node is a clone.
+func (l *locator) markClone() error {
 	l.isClone.Store(true)
 	l.log.Error("this node is a clone of a running member, and takes no part in the cluster", event.Node.Attr())
-	if l.local.Level() < cluster.Level7 {
-		return false, nil
-	}
-	err := fsync.WriteFile(filepath.Join(l.cfg.Dir, cloneFile), []byte(cloneText))
-	return err == nil, err
+	return fsync.WriteFile(filepath.Join(l.cfg.Dir, cloneFile), []byte(cloneText))
 }
 
 // withdrawClone ends the part of a running node that a member has recognized as a clone. Only
@@ -94,11 +89,9 @@ func (l *locator) withdrawClone() {
 	if l.isClone.Swap(true) {
 		return
 	}
-	durable, err := l.markClone()
-	if err != nil {
+	if err := l.markClone(); err != nil {
 		l.log.Error("failed to mark the data directory as a clone; stop this node", "err", err)
-	}
-	if durable && l.cfg.Restart != nil {
+	} else if l.cfg.Restart != nil {
 		l.cfg.Restart()
 	}
 }
@@ -113,9 +106,6 @@ func (l *locator) checkNotClone() error {
 
 // announceClone tells the members, including the original, that this clone runs.
 func (l *locator) announceClone() {
-	if l.local.Level() < cluster.Level7 {
-		return
-	}
 	ctx, cancel := context.WithTimeout(l.ctx, announceTimeout)
 	defer cancel()
 	var wg sync.WaitGroup

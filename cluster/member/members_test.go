@@ -19,8 +19,8 @@ import (
 // it is removed.
 func TestPlanMembers(t *testing.T) {
 	plan := func(nodes []registry.Node, members []group.Member, tab table, applied uint64) memberStep {
-		g := votes.Group{ID: 7, Voters: votersOf(members), Nodes: candidates(nodes, tab, 7, applied), Level: cluster.NewestLevel}
-		return planMembers(g, nodes, members, planHolders(g.Level, nodes, nil), tab)
+		g := votes.Group{ID: 7, Voters: votersOf(members), Nodes: candidates(nodes, tab, 7, applied)}
+		return planMembers(g, nodes, members, planHolders(nodes, nil), tab)
 	}
 	for _, x := range []struct{ name, nodes, members, want string }{
 		{"alone", "n1:5000", "n1*", ""},

@@ -102,10 +102,8 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 			return err
 		}
 	}
-	if id.Level > cluster.Level1 {
-		if _, err := ms.groups.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
-			return err
-		}
+	if _, err := ms.groups.propose0(ctx, &registry.RaiseLevel{Level: id.Level}); err != nil {
+		return err
 	}
 	if id.Trust.Version > 0 {
 		// ESTALE means that an earlier attempt committed it.
@@ -128,9 +126,6 @@ func (ms *membership) Init(ctx context.Context, name string, class cluster.Class
 
 // foundTrust gives the founder of a secure cluster its first trust record.
 func (ms *membership) foundTrust(id *identity) error {
-	if err := registry.FeatureTrust.Check(id.Level); err != nil {
-		return fmt.Errorf("%w: %w", cluster.EVERSION.Errorf("cannot create the cluster"), err)
-	}
 	_, own, err := ms.keys.own()
 	if err != nil {
 		return err
@@ -303,10 +298,7 @@ func (ms *membership) Ready(ctx context.Context) error {
 		return err
 	}
 	ms.lifecycle.notifyVolumes() // Node.Volumes must include a volume that has just moved here
-	var giveUp time.Time
-	if ms.defersFences(r) {
-		giveUp = time.Now().Add(leaderlessAfter * max(ms.cfg.HeartbeatTimeout, time.Second))
-	}
+	giveUp := time.Now().Add(leaderlessAfter * max(ms.cfg.HeartbeatTimeout, time.Second))
 	for _, v := range volumesOf(r, r.NodePool(ms.cfg.Self)) {
 		if err := ms.lifecycle.waitVolume(ctx, v.ID, giveUp); err != nil {
 			return err
@@ -336,8 +328,7 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		if err := ms.checkRemoved(ctx, b.Node); err != nil {
 			return err
 		}
-		record.Rejoin = true
-		record.KeepPredecessor = r.Level() >= cluster.Level9
+		record.Rejoin, record.KeepPredecessor = true, true
 	default:
 		return cluster.EEXIST.Errorf("node %q already exists with a different data directory: if node.data is not mounted, mount it; if that node is lost, replace it with `hawser node replace`; otherwise give the new node another name", b.Node)
 	}
@@ -362,7 +353,6 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 		if known, _ := r.StoreByUUID(uuid); known.State == registry.StoreRemoved {
 			continue // its record cannot change, which is no reason to refuse its node
 		}
-		s.Disk = cluster.AnyDisk // updateRecords sets it once all nodes support disk classes
 		if err := ms.putStore(ctx, b.Node, s); err != nil {
 			return err
 		}
@@ -373,14 +363,8 @@ func (ms *membership) admit(ctx context.Context, b heartbeat) error {
 
 // checkRelease refuses a joining node whose release is too old for the cluster.
 func (ms *membership) checkRelease(r registry.View, b heartbeat) error {
-	if b.Knows&DeletedVolumes == 0 && everDeleted(r) {
-		return cluster.EVERSION.Errorf("node %q runs a release without volume deletion, which this cluster has used: upgrade that node", b.Node)
-	}
-	if err := registry.FeaturePools.Check(r.Level()); err != nil && b.Pool != "" {
-		return fmt.Errorf("node %q sets node.pool, but %w", b.Node, err)
-	}
-	if supported, required := max(b.Supported, cluster.Level1), max(r.Level(), ms.local.required()); supported < required {
-		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, supported, required)
+	if required := max(r.Level(), ms.local.required()); b.Supported < required {
+		return cluster.EVERSION.Errorf("node %q supports feature level %d and the cluster requires %d; upgrade that node", b.Node, b.Supported, required)
 	}
 	return nil
 }

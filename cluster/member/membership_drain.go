@@ -34,30 +34,11 @@ func (ms *membership) DrainStore(ctx context.Context, id cluster.StoreID, drain 
 	return noStore(id, err)
 }
 
-// RemoveStore implements [Node.RemoveStore].
-func (ms *membership) RemoveStore(ctx context.Context, id cluster.StoreID) error {
-	_, err := ms.groups.propose0(ctx, &registry.SetStoreState{ID: id, State: registry.StoreRemoved})
-	return noStore(id, err)
-}
-
 func noStore(id cluster.StoreID, err error) error {
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
 		return cluster.ENOENT.Errorf("disk %d not found or already removed: see `hawser status`", id)
 	}
 	return err
-}
-
-// RemoveNode implements [Node.RemoveNode].
-func (ms *membership) RemoveNode(ctx context.Context, id cluster.NodeID) error {
-	_, err := ms.groups.propose0(ctx, &registry.RemoveNode{ID: id})
-	if errors.Is(err, cluster.ENOENT) {
-		return cluster.ENOENT.Errorf("node %q not found: see `hawser status`", id)
-	}
-	ms.groups.wakeReconciler()
-	if err != nil {
-		return err
-	}
-	return ms.awaitRevocation(ctx, id)
 }
 
 // Rebalance implements [Node.Rebalance].

@@ -46,7 +46,7 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 		uuid := hex.EncodeToString(s.UUID[:])
 		stores[uuid], uuidsOf[s.Node] = s, append(uuidsOf[s.Node], uuid)
 	}
-	beats, there, knowDisks := ms.leader.reports(r, stores)
+	beats, there := ms.leader.reports(stores)
 	for _, b := range beats {
 		node, ok := r.Node(b.Node)
 		record, err := nodeRecord(b)
@@ -75,9 +75,6 @@ func (ms *membership) updateRecords(r registry.View) (failures error) {
 				continue // it counts as down, so that repair starts after repair.after
 			}
 			reported[s.UUID] = true
-			if !knowDisks {
-				s.Disk = cluster.AnyDisk
-			}
 			known, ok := stores[s.UUID]
 			switch {
 			case !ok:

@@ -6,35 +6,34 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/pki"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// RemoveNodeIf is RemoveNode, provided that check returns nil. If another node or store is
-// added or removed before the removal commits, check is called again. Below feature level 6,
-// that holds only for removals that are requested on this node.
+// RemoveNodeIf removes a node from the cluster and its groups permanently, provided that check returns
+// nil. In a secure cluster it also waits until the node's key is revoked. If another node or store is
+// added or removed before the removal commits, check is called again.
 func (n *Node) RemoveNodeIf(ctx context.Context, id cluster.NodeID, check func() error) error {
 	return n.membership.removeNodeIf(ctx, id, check)
 }
 
-// RemoveStoreIf is RemoveStore with a check like that of RemoveNodeIf.
+// RemoveStoreIf removes a store permanently, with a check like that of RemoveNodeIf.
 func (n *Node) RemoveStoreIf(ctx context.Context, id cluster.StoreID, check func() error) error {
-	return n.membership.removeIf(ctx, registry.RemoveIfUnchanged{Store: id}, &registry.SetStoreState{ID: id, State: registry.StoreRemoved}, check)
+	return n.membership.removeIf(ctx, registry.RemoveIfUnchanged{Store: id}, check)
 }
 
 func (ms *membership) removeNodeIf(ctx context.Context, id cluster.NodeID, check func() error) error {
-	if err := ms.removeIf(ctx, registry.RemoveIfUnchanged{Node: id}, &registry.RemoveNode{ID: id}, check); err != nil {
+	if err := ms.removeIf(ctx, registry.RemoveIfUnchanged{Node: id}, check); err != nil {
 		return err
 	}
 	ms.groups.wakeReconciler()
 	return ms.awaitRevocation(ctx, id)
 }
 
-// removeIf commits removal with the digest that preceded check, or unconditional below feature level 6.
-func (ms *membership) removeIf(ctx context.Context, removal registry.RemoveIfUnchanged, unconditional fsm.Body, check func() error) error {
+// removeIf commits removal with the digest that preceded check.
+func (ms *membership) removeIf(ctx context.Context, removal registry.RemoveIfUnchanged, check func() error) error {
 	select {
 	case ms.removing <- struct{}{}:
 		defer func() { <-ms.removing }()
@@ -50,11 +49,7 @@ func (ms *membership) removeIf(ctx context.Context, removal registry.RemoveIfUnc
 		if err := check(); err != nil {
 			return err
 		}
-		command := unconditional
-		if ms.local.Level() >= cluster.Level6 {
-			command = &removal
-		}
-		switch _, err := ms.groups.propose0(ctx, command); {
+		switch _, err := ms.groups.propose0(ctx, &removal); {
 		case errors.Is(err, cluster.ECONFLICT):
 		case errors.Is(err, cluster.ENOENT):
 			return cluster.ENOENT.Errorf("no such node or disk: see `hawser status`")

@@ -72,7 +72,7 @@ func TestReplaceTakesTheNameOfADeadNodeOnly(t *testing.T) {
 			succeed(t, nodes[2].Replace(ctx, nodes[1].addr, token))
 			eventually(t, "three voters again", allVote)
 			// A repetition must work even if the node has a store that was removed.
-			succeed(t, nodes[0].RemoveStore(ctx, 3))
+			succeed(t, nodes[0].RemoveStoreIf(ctx, 3, func() error { return nil }))
 			if kind == "secure" {
 				token = nodes[0].token(t, time.Hour)
 			}

@@ -98,7 +98,7 @@ func TestInitResumes(t *testing.T) {
 			n := startNode(t, "n1", t.TempDir(), loopback.Any())
 			ctx := within(t, 30*time.Second)
 			id := n.local.get()
-			id.Cluster, id.Founder = newUUID(), true
+			id.Cluster, id.Founder, id.Level = newUUID(), true, cluster.NewestLevel
 			if err := errors.Join(n.membership.become(id), crash(ctx, n)); err != nil {
 				t.Fatal(err)
 			}
@@ -138,7 +138,7 @@ func TestJoinResumes(t *testing.T) {
 			}
 			if saved {
 				id := n.local.get()
-				id.Cluster, id.Peers = answer.Cluster, answer.Peers
+				id.Cluster, id.Peers, id.Level = answer.Cluster, answer.Peers, answer.Level
 				if err := n.membership.become(id); err != nil {
 					t.Fatal(err)
 				}

@@ -35,7 +35,7 @@ const replacementWait = time.Minute
 // describe returns the state of a group that this node leads.
 func (ms *membership) describe(g *group.Group, r registry.View, nodes []registry.Node, members []group.Member, t table) votes.Group {
 	s := votes.Group{
-		ID: g.ID(), Leader: ms.cfg.Self, Voters: votersOf(members), Level: r.Level(),
+		ID: g.ID(), Leader: ms.cfg.Self, Voters: votersOf(members),
 		Nodes: candidates(nodes, t, g.ID(), g.Applied()),
 	}
 	if s.ID != cluster.ClusterGroup {
@@ -50,7 +50,7 @@ func (ms *membership) describe(g *group.Group, r registry.View, nodes []registry
 		case registry.NodeRemoved:
 			s.AwaitsNode = s.AwaitsNode || age.Abs() < replacementWait
 		case registry.NodeDown:
-			overdue[n.ID] = ms.cfg.LostAfter != nil && n.Since != 0 && age > ms.cfg.LostAfter()
+			overdue[n.ID] = n.Since != 0 && age > ms.cfg.LostAfter()
 		}
 	}
 	// Without a serving lease, t and r may be of any age.
@@ -190,7 +190,7 @@ func planMembers(g votes.Group, nodes []registry.Node, members []group.Member, h
 
 // planShrink returns the step that drops a replica that a volume does not need. listed has the group's members.
 func planShrink(g votes.Group, listed, holders map[cluster.NodeID]bool) memberStep {
-	if g.ID == cluster.ClusterGroup || g.Level < cluster.Level4 {
+	if g.ID == cluster.ClusterGroup {
 		return memberStep{}
 	}
 	var surplus cluster.NodeID

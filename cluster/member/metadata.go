@@ -18,16 +18,15 @@ import (
 // metadata has as many copies as data.
 const minHolders = 3
 
-// planHolders returns those of a pool's nodes that should replicate its volumes. From feature
-// level 4 on, that excludes data-only nodes, unless they are the oldest ones that make up
-// minHolders, or still vote in group 0, whose leader needs the volumes in earlier releases.
-func planHolders(level cluster.Level, nodes []registry.Node, zero []group.Member) map[cluster.NodeID]bool {
+// planHolders returns those of a pool's nodes that should replicate its volumes. That excludes
+// data-only nodes, unless they are the oldest ones that make up minHolders, or still vote in group 0.
+func planHolders(nodes []registry.Node, zero []group.Member) map[cluster.NodeID]bool {
 	holders, voters := map[cluster.NodeID]bool{}, votersOf(zero)
 	var spare []registry.Node
 	for _, n := range nodes {
 		switch {
 		case n.State == registry.NodeRemoved:
-		case level < cluster.Level4 || n.Roles != registry.RoleData || slices.Contains(voters, n.ID):
+		case n.Roles != registry.RoleData || slices.Contains(voters, n.ID):
 			holders[n.ID] = true
 		default:
 			spare = append(spare, n)
@@ -61,7 +60,7 @@ func (md *Metadata) holders(nodes []registry.Node, pool string) (map[cluster.Nod
 		return nil, err
 	}
 	members, err := zero.group.Members()
-	return planHolders(md.local.Level(), nodesIn(nodes, pool), members), err
+	return planHolders(nodesIn(nodes, pool), members), err
 }
 
 // replicaPools returns the pools whose holders should have a replica of a volume.
@@ -104,7 +103,7 @@ func (md *Metadata) pool() string {
 // Remote reports whether this node is not meant to replicate any volumes. Its local
 // replicas, if it still has any, then say nothing about the cluster.
 func (md *Metadata) Remote() bool {
-	if md.cfg.Roles != registry.RoleData || md.local.Level() < cluster.Level4 {
+	if md.cfg.Roles != registry.RoleData {
 		return false
 	}
 	r, err := md.groups.Registry()
@@ -134,18 +133,6 @@ func (md *Metadata) volumePool(id cluster.VolumeID) string {
 		}
 	}
 	return md.pool()
-}
-
-// Try is TryPool for this node's pool. A data-only node whose pool has no volumes uses the first
-// pool that has some.
-func (md *Metadata) Try(ctx context.Context, do func(addr string) error) error {
-	pool := md.pool()
-	if r, err := md.groups.Registry(); err == nil && md.Remote() && len(volumesOf(r, pool)) == 0 {
-		if kept := r.Kept(); len(kept) > 0 {
-			pool = kept[0].Pool
-		}
-	}
-	return md.TryPool(ctx, pool, do)
 }
 
 // TryVolume is TryPool for the pool that serves a volume.

@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -44,7 +45,7 @@ func (md *Metadata) inspect(ctx context.Context, info registry.Volume) (s volume
 				return err
 			}
 			if a.Volume == nil {
-				return cluster.EVERSION.Errorf("its release cannot describe a volume")
+				return errors.New("its reply describes no volume")
 			}
 			s = *a.Volume
 			return nil

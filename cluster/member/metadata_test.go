@@ -28,10 +28,9 @@ func TestPlanHolders(t *testing.T) {
 		{ID: "x", Roles: registry.AllRoles},
 	}
 	for want, got := range map[string]map[cluster.NodeID]bool{
-		"[d1 d2 m n x]": planHolders(cluster.Level3, all, nil),
-		"[m n x]":       planHolders(cluster.Level4, all, []group.Member{{ID: "d1"}}),
-		"[d1 m n x]":    planHolders(cluster.Level4, all, []group.Member{{ID: "d1", Voter: true}}),
-		"[d2 m n]":      planHolders(cluster.Level4, all[:5], nil),
+		"[m n x]":    planHolders(all, []group.Member{{ID: "d1"}}),
+		"[d1 m n x]": planHolders(all, []group.Member{{ID: "d1", Voter: true}}),
+		"[d2 m n]":   planHolders(all[:5], nil),
 	} {
 		if fmt.Sprint(slices.Sorted(maps.Keys(got))) != want {
 			t.Errorf("got %v, want %s", got, want)

@@ -15,7 +15,7 @@ import (
 // follows reports whether a client is known to be able to follow a volume with its state.
 func (mv *mover) follows(r registry.View, client uint64) bool {
 	record, ok := r.Client(client)
-	if !ok || mv.cfg.MigrantOf == nil || r.Level() < volume.FeatureMigrants.Level {
+	if !ok {
 		return false
 	}
 	_, follows := mv.cfg.MigrantOf(record)
@@ -34,9 +34,6 @@ func (mv *mover) poolMigrants(r registry.View, pool string) (list []volume.Migra
 
 // identityMigrants is poolMigrants for one identity.
 func (mv *mover) identityMigrants(r registry.View, identity cluster.IdentityID) (list []volume.Migrant) {
-	if mv.cfg.MigrantOf == nil || r.Level() < volume.FeatureMigrants.Level {
-		return nil
-	}
 	for _, record := range r.Clients(identity) {
 		if id, _ := mv.cfg.MigrantOf(record); id != 0 {
 			list = append(list, volume.Migrant{ID: id, Former: record.ID})
@@ -70,7 +67,7 @@ func (mv *mover) strandedState(r registry.View, v *Volume) string {
 		return obstacleGrace
 	}
 	client, obstacle := mv.strandedClient(r, v)
-	if obstacle == "" || mv.cfg.NameHolder == nil {
+	if obstacle == "" {
 		return obstacle
 	}
 	return obstacle + "; one of them is " + mv.cfg.NameHolder(r, v, client)

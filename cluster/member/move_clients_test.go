@@ -154,7 +154,7 @@ func TestMoveAwaitsUnknownClient(t *testing.T) {
 		v := x.a.open(t, 1)
 		lockFor(t, x.ctx, v, "n1", "f", x.lease(x.a))
 		succeed(t, x.a.MoveVolume(x.ctx, 1, "b", false))
-		eventually(t, "the move waits for the lock", func() bool { return x.a.mover.obstacle(v, v.Record()) == obstacleLocks })
+		eventually(t, "the move waits for the lock", func() bool { return x.a.mover.obstacle(v, v.Record()) == obstacleLocks+"; one of them is a client" })
 		x.unknown.Store(false)
 		awaitReplicas(t, []*testNode{x.a, x.b}, 1, x.b)
 	})

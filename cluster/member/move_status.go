@@ -151,7 +151,7 @@ const maxNamedHosts = 10
 func (mv *mover) unrelayedMounts(r registry.View, info registry.Volume) string {
 	var hosts []string
 	for _, id := range r.Identities() {
-		if mv.cfg.UnrelayedPeer == nil || r.IdentityPool(id) != info.Pool {
+		if r.IdentityPool(id) != info.Pool {
 			continue
 		}
 		for _, record := range r.Clients(id.ID) {

@@ -25,7 +25,7 @@ import (
 	"github.com/hawserfs/hawser/internal/stall"
 )
 
-// Config configures a node.
+// Config configures a node. Start requires every function whose comment does not allow nil.
 type Config struct {
 	Self     cluster.NodeID
 	Dir      string // the node's state; the Raft groups are below it
@@ -39,22 +39,22 @@ type Config struct {
 	Pool string
 	// Stores reports the node's stores, and is called with every heartbeat.
 	Stores func() []StoreReport
-	// Busy, if not nil, reports whether clients are using files on this node. It is called with
+	// Busy reports whether clients are using files on this node. It is called with
 	// every heartbeat.
 	Busy func() bool
-	// HookFaults, if not nil, is called with every heartbeat and must not block.
+	// HookFaults is called with every heartbeat and must not block.
 	HookFaults func() HookFaults
-	// Crashes, if not nil, returns the number of recent crashes while the node keeps crashing, and otherwise 0.
+	// Crashes returns the number of recent crashes while the node keeps crashing, and otherwise 0.
 	// It is called with every heartbeat and must not block.
 	Crashes func() int
-	// RDMA, if not nil, is called with every heartbeat and must not block.
+	// RDMA is called with every heartbeat and must not block.
 	RDMA func() RDMAState
-	// ClientNetwork, if not nil, lets the node check that clients can reach it, from feature level 7 on.
+	// ClientNetwork, if not nil, lets the node check that clients can reach it.
 	ClientNetwork *clientnet.Machine
 
 	LogStore          group.LogStore
 	HeartbeatTimeout  time.Duration // of the Raft groups
-	ReadLeases        bool          // request read leases on volumes, from feature level 3 on
+	ReadLeases        bool          // request read leases on volumes
 	SnapshotThreshold uint64
 	TrailingLogs      uint64
 	CacheBytes        int64 // shared by the state machines of all groups
@@ -68,8 +68,7 @@ type Config struct {
 	TakeoverAfter time.Duration
 	DownAfter     time.Duration
 	FenceAfter    time.Duration
-	// LostAfter returns how long a node may be down before its votes move to other nodes. If it
-	// is nil, the node keeps its votes until it is removed.
+	// LostAfter returns how long a node may be down before its votes move to other nodes.
 	LostAfter func() time.Duration
 	// DiskTimeout is how long writes under Dir may make no progress before the node
 	// counts as sick; default 5 s.
@@ -82,13 +81,13 @@ type Config struct {
 	DirDevice StoreDevice
 	// Machine replaces the system's scheduler and counters, by which the node judges its speed. It may be nil.
 	Machine slow.Machine
-	// WriteFault is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
+	// WriteFault, if not nil, is group.Config.WriteFault for every group. It also fails the default ProbeDisk.
 	WriteFault func() error
 	// StateFS is fsm.Options.FS for every group. It must pass its calls on to the disk of Dir.
 	StateFS vfs.FS
-	// TimeOfDay replaces the machine's clock, from which Node.Now derives.
+	// TimeOfDay, if not nil, replaces the machine's clock, from which Node.Now derives.
 	TimeOfDay func() cluster.Time
-	// OnApply is group.Config.OnApply for every group.
+	// OnApply, if not nil, is group.Config.OnApply for every group.
 	OnApply func(cluster.GroupID, cluster.Entry, []byte)
 	// LogLimit bounds the total size of the Raft logs, in bytes; default 8 GiB. A small or
 	// nearly full disk lowers it.
@@ -103,19 +102,16 @@ type Config struct {
 	Failback bool
 	// FailbackIfNew turns Failback on in a cluster that was created at feature level 10 or later.
 	FailbackIfNew bool
-	// DeferFences lets Takeover and ClaimOwnIdentity finish although a volume has no
-	// quorum, from feature level 4 on. Every front-end must then use Volume.Gated.
-	DeferFences bool
 	// MigrantOf returns the migrant (see volume.MigrantID) of the client that a record describes, or 0
 	// if its state cannot follow a volume. A move waits for the client's locks unless it is known that it
-	// follows. If MigrantOf is nil, no state can follow.
+	// follows.
 	MigrantOf func(cluster.ClientRecord) (id uint64, follows bool)
 	// UnrelayedPeer returns the address of the client that a record describes if a move of the volume
-	// could hang or crash it, and otherwise "". It may be nil.
+	// could hang or crash it, and otherwise "".
 	UnrelayedPeer func(cluster.ClientRecord, cluster.VolumeID) string
-	// NameHolder names a client with state in a volume, for an administrator. It may be nil.
+	// NameHolder names a client with state in a volume, for an administrator.
 	NameHolder func(r registry.View, v *Volume, client uint64) string
-	// Releasing is called before this node releases all state of a client in a volume. It may be nil.
+	// Releasing is called before this node releases all state of a client in a volume.
 	Releasing func(r registry.View, v *Volume, client uint64)
 	// InitialLevel is the feature level of a cluster that Init creates; 0: the newest. It is for tests of
 	// upgrades. A level below cluster.OldestLevel also lets the node serve there, in place of an old release.

@@ -146,7 +146,7 @@ func (n *Node) checkOldPeers() error {
 	if err := n.ctx.Err(); err != nil {
 		return err // the members only seem to be dead
 	}
-	if slices.ContainsFunc(replies, func(a reply) bool { return a.Levels != nil && a.Levels.Level >= cluster.OldestLevel }) {
+	if slices.ContainsFunc(replies, func(a reply) bool { return a.Levels.Level >= cluster.OldestLevel }) {
 		return nil
 	}
 	if i := slices.IndexFunc(faults, func(err error) bool { return errors.Is(err, cluster.EVERSION) }); i >= 0 {
@@ -240,7 +240,7 @@ func (ms *membership) checkLevelAt(ctx context.Context, addr string) error {
 		return nil
 	}
 	a, err := ms.ask(ctx, addr, request{Levels: &levelRequest{Node: id}})
-	if err != nil || a.Levels == nil {
+	if err != nil {
 		return nil
 	}
 	return ms.cfg.checkJoinedLevel(a.Levels.Level)

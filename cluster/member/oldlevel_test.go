@@ -297,6 +297,54 @@ func TestOldLevelAfterCrash(t *testing.T) {
 	}
 }
 
+func TestOldLevelWithInterruptedInit(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := []*testNode{startNode(t, "n1", t.TempDir(), loopback.Any())}
+		succeed(t, nodes[0].local.update(func(id *identity) { id.Cluster, id.Founder = newUUID(), true }))
+		raise := startRaising(t, nodes, 0)
+		<-raise.done
+		succeed(t, raise.err)
+		n := startNode(t, "n1", nodes[0].dir, nodes[0].addr)
+		succeed(t, n.Init(within(t, time.Minute), "test", oneCopy))
+		if r, err := n.Registry(); err != nil || r.Level() != cluster.OldestLevel {
+			t.Errorf("group 0 lacks the oldest level (%v)", err)
+		}
+	})
+}
+
+// TestOldLevelRisesInAllPools has two pools and a data-only node, of which only the founder votes.
+func TestOldLevelRisesInAllPools(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var nodes []*testNode
+		for i, option := range []func(*Config){inPool("a"), inPool("b"), dataOnly} {
+			nodes = append(nodes, startNode(t, nameOf(i), t.TempDir(), loopback.Any(), option, atLevel(cluster.Level8)))
+		}
+		form(t, oneCopy, nodes...)
+		stopAll(t, nodes)
+		calls := map[int]*raising{}
+		for i := range nodes {
+			calls[i] = startRaising(t, nodes, i)
+		}
+		startRaised(t, nodes, calls, true)
+	})
+}
+
+// TestOldLevelIgnoresVotesOfPreviousRelease starts an unfinished node of release 0.7 beside one that already
+// runs group 0. Together they would have a quorum.
+func TestOldLevelIgnoresVotesOfPreviousRelease(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes := oldCluster(t, 3, cluster.Level10, cluster.Level9)
+		stopAll(t, nodes)
+		first := startRaising(t, nodes, 0)
+		first.wantWaiting(t, "a quorum of its nodes")
+		old := startOld(t, "n2", nodes[1].dir, nodes[1].addr, cluster.Level10, cluster.Level9)
+		first.wantWaiting(t, "node n2 still runs an older release")
+		if _, err := old.RegistryAt(within(t, time.Minute)); err == nil {
+			t.Error("the two nodes form a quorum")
+		}
+	})
+}
+
 func TestOldLevelRisesAfterRecovery(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		nodes := oldCluster(t, 3, cluster.Level6, cluster.Level6)

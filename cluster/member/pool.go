@@ -69,7 +69,7 @@ func (n *Node) FitFrontEnds() []registry.Node {
 
 // changesPool reports whether a node is to leave its pool now for the configured one.
 func changesPool(r registry.View, node registry.Node, configured string) bool {
-	return node.Pool != configured && node.State != registry.NodeRemoved && r.Level() >= registry.FeaturePools.Level && neededByPool(r, node) == ""
+	return node.Pool != configured && node.State != registry.NodeRemoved && neededByPool(r, node) == ""
 }
 
 // neededByPool returns the reason why a node cannot leave its pool, or "" if it can.

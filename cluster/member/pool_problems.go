@@ -13,8 +13,7 @@ import (
 // pools reports the volumes that are unavailable in any pool, and a node.pool that has no effect.
 func (d *diagnosis) pools() {
 	self, known := d.r.Node(d.s.Self)
-	// Below the level of pools this would be a problem that keeps the upgrade from being finished.
-	if configured := d.n.cfg.Pool; known && self.Pool != configured && d.r.Level() >= registry.FeaturePools.Level {
+	if configured := d.n.cfg.Pool; known && self.Pool != configured {
 		reason := neededByPool(d.r, self)
 		if reason == "" {
 			reason = "its floating addresses have yet to move to other nodes"

@@ -93,7 +93,7 @@ func clientOf(t *testing.T, n *testNode) uint64 {
 // The nodes of a pool keep a volume until its new pool has current replicas, however the records change.
 func TestLastReplicasStay(t *testing.T) {
 	members := []group.Member{{ID: "old1", Voter: true}, {ID: "old2", Voter: true}, {ID: "old3"}, {ID: "new", Voter: true}}
-	s := votes.Group{ID: 1, Leader: "new", Voters: votersOf(members), Nodes: nodes("old1- old2- old3- new"), Level: cluster.NewestLevel}
+	s := votes.Group{ID: 1, Leader: "new", Voters: votersOf(members), Nodes: nodes("old1- old2- old3- new")}
 	holders := map[cluster.NodeID]bool{"new": true}
 	if step := planMembers(s, nil, members, holders, table{}); step.what != "" {
 		t.Errorf("without a move, the step is %v", step)

@@ -91,7 +91,7 @@ type recoveryIntent struct {
 
 	Elsewhere []cluster.VolumeID `json:"elsewhere,omitempty"` // see GroupPlan
 	Rejoin    *rejoinIntent      `json:"rejoin,omitempty"`
-	Sources   *recoverySources   `json:"sources,omitempty"` // nil below the level of registry.FeatureRecoveries
+	Sources   *recoverySources   `json:"sources,omitempty"` // nil for data below feature level 7
 	// Generation is set in the intent of a kept replica, and is the one that it is recovered for.
 	Generation uint64 `json:"generation,omitempty"`
 }
@@ -303,7 +303,7 @@ func (r *Recoverer) checkHasVolumes(zero *fsm.Machine) error {
 	if err != nil {
 		return err
 	}
-	if !planHolders(v.Level(), nodesIn(v.Nodes(), pool), members)[r.Self] {
+	if !planHolders(nodesIn(v.Nodes(), pool), members)[r.Self] {
 		return fmt.Errorf("%w: %s does not keep the volumes' metadata up to date; use a node with the meta or nfs role", errDataOnly, r.Self)
 	}
 	for _, info := range volumesOf(v, pool) {

@@ -129,7 +129,7 @@ func (r *Recoverer) advance(in *recoveryIntent, m *fsm.Machine, id cluster.Group
 // cluster without advancing its counters. New writers then stop reusing the ids of lost
 // ones, and garbage collection deletes the blobs of those.
 func (rg *recoveryGuard) skipLostWriters(v *Volume) error {
-	if rg.local.get().Recovery == "" || rg.local.Level() < cluster.Level6 || fsm.NextWriter(v.Machine.Reader()) >= cluster.WriterID(minGap) {
+	if rg.local.get().Recovery == "" || fsm.NextWriter(v.Machine.Reader()) >= cluster.WriterID(minGap) {
 		return nil
 	}
 	return rg.step("skipping the writer ids of a lost history", func(ctx context.Context) error {

@@ -97,7 +97,7 @@ func (kp *keeper) findUnknown(r registry.View) {
 // prepare takes steps 1 and 4 for a volume that is not running. The volume must not be opened after an error.
 func (kp *keeper) prepare(r registry.View, info registry.Volume, rec registry.Recovery) error {
 	if rec.Generation == 0 {
-		return kp.adoptUncompared(r, info)
+		return kp.finishAdoption(r, info)
 	}
 	if kp.prepared[info.ID] == rec.Generation {
 		return nil
@@ -167,11 +167,11 @@ func (kp *keeper) offer(r registry.View, info registry.Volume, rec registry.Reco
 	if err != nil || len(kept) == 0 && !rec.Held {
 		return err
 	}
-	if kp.prepared[info.ID] != rec.Generation || r.Level() < registry.FeatureRecoveries.Level {
+	if kp.prepared[info.ID] != rec.Generation {
 		return nil
 	}
 	if rec.Generation == 0 && kp.hasAdopted(info) && kp.lacksReplica(info.ID) {
-		return nil // adoptUncompared has yet to finish
+		return nil // finishAdoption has yet to finish
 	}
 	// A recovery that compared no replicas has left these behind. Their blobs may be long gone.
 	// The record is read again, because rec may be older than info.
@@ -275,21 +275,15 @@ func (kp *keeper) hasAdopted(info registry.Volume) bool {
 	return err == nil && info.Adopter == incarnation
 }
 
-// adoptUncompared replaces steps 2 to 4 below the level of registry.FeatureRecoveries. Group 0
-// then accepts the first replica that is offered, so only the volume's own pool may offer one.
-func (kp *keeper) adoptUncompared(r registry.View, info registry.Volume) error {
-	if !info.Orphaned() && !kp.hasAdopted(info) || info.Pool != r.NodePool(kp.cfg.Self) || !kp.lacksReplica(info.ID) {
+// finishAdoption takes step 4 for a volume that this node adopted below feature level 7, where group 0
+// accepted the first replica that the volume's own pool offered.
+func (kp *keeper) finishAdoption(r registry.View, info registry.Volume) error {
+	if info.Orphaned() || !kp.hasAdopted(info) || info.Pool != r.NodePool(kp.cfg.Self) || !kp.lacksReplica(info.ID) {
 		return nil
 	}
 	kept, err := kp.keptOf(info.ID)
 	if err != nil || len(kept) == 0 {
 		return err
-	}
-	if info.Orphaned() {
-		if r.Level() >= registry.FeatureRecoveries.Level {
-			return nil
-		}
-		return kp.propose("adopting a volume", &registry.AdoptVolume{ID: info.ID, Node: kp.cfg.Self})
 	}
 	newest := slices.MaxFunc(kept, registry.KeptReplica.Compare)
 	for _, k := range kept {

@@ -62,12 +62,8 @@ func (n *Node) EndGrace(ctx context.Context, pool string, index uint64) error {
 	return err
 }
 
-// PutLockHost lists a host as one that knows of the grace period with an index, if the cluster can record that.
+// PutLockHost lists a host as one that knows of the grace period with an index.
 func (n *Node) PutLockHost(ctx context.Context, h registry.LockHost, index uint64) error {
-	r, err := n.groups.Registry()
-	if err != nil || r.Level() < registry.FeatureRecoveries.Level {
-		return err
-	}
-	_, err = n.groups.propose0(ctx, &registry.UpdateGrace{Host: h, Knows: index})
+	_, err := n.groups.propose0(ctx, &registry.UpdateGrace{Host: h, Knows: index})
 	return err
 }

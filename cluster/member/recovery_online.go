@@ -34,7 +34,7 @@ func (n *Node) Survey(ctx context.Context, r registry.View, info registry.Volume
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	nodes := slices.DeleteFunc(r.Nodes(), func(node registry.Node) bool { return node.State != registry.NodeUp || !info.Involves(node.Pool) })
-	states := make([]*replicaState, len(nodes))
+	states := make([]replicaState, len(nodes))
 	var wg sync.WaitGroup
 	for i, node := range nodes {
 		wg.Go(func() {
@@ -47,7 +47,7 @@ func (n *Node) Survey(ctx context.Context, r registry.View, info registry.Volume
 	var longest uint64
 	generation := r.Recovery(info.ID).Generation
 	for i, state := range states {
-		if state == nil || state.Node != nodes[i].ID {
+		if state.Node != nodes[i].ID {
 			s.Silent = append(s.Silent, nodes[i].ID)
 			continue
 		}

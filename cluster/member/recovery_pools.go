@@ -56,9 +56,9 @@ type recoverySources struct {
 	Accepted bool `json:"accepted,omitempty"`
 }
 
-// sources returns the recoverySources of a plan, or nil if the cluster cannot record them.
+// sources returns the recoverySources of a plan, or nil if the data is from a release that cannot record them.
 func (r *Recoverer) sources(p RecoveryPlan) (*recoverySources, error) {
-	if p.level < registry.FeatureRecoveries.Level || p.Begun {
+	if p.level < cluster.Level7 || p.Begun {
 		return nil, nil
 	}
 	s := &recoverySources{Replicas: map[cluster.VolumeID]registry.KeptReplica{}, Accepted: !p.Pooled}

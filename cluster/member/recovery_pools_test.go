@@ -296,7 +296,7 @@ func TestGoldenKeptReplica(t *testing.T) {
 // TestUnfinishedRecoveryBlocksNoOtherVolume checks that a front-end can start while a replica cannot be shelved.
 func TestUnfinishedRecoveryBlocksNoOtherVolume(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		n := startCluster(t, 1, oneCopy, func(c *Config) { c.DeferFences = true })[0]
+		n := startCluster(t, 1, oneCopy)[0]
 		ctx := within(t, time.Minute)
 		info, _ := n.recoveryOf(t, 1)
 		succeed(t, os.WriteFile(filepath.Join(n.dir, "kept"), nil, 0o600))

@@ -82,7 +82,7 @@ func orphanProblem(r registry.View, info registry.Volume, rec registry.Recovery)
 // quorum is lost with some nodes and group 0 has a leader. The other volumes need not stop then.
 func (d *diagnosis) advisePoolRecovery(id cluster.VolumeID, lost []cluster.NodeID) {
 	info, ok := d.r.Volume(id)
-	if !ok || len(lost) == 0 || d.s.Groups[0].Leader == "" || d.r.Level() < registry.FeatureRecoveries.Level {
+	if !ok || len(lost) == 0 || d.s.Groups[0].Leader == "" {
 		return
 	}
 	p := &d.List[len(d.List)-1]

@@ -18,9 +18,6 @@ import (
 // members at a common index, and Publish makes those that are outvoted rebuild.
 type Replica = replica.Replica
 
-// A Comparison is the result of Replica.Compare.
-type Comparison = replica.Report
-
 // replicas is what the groups on this node share.
 type replicas struct {
 	ledger *replica.Ledger

@@ -10,8 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/group"
 )
 
-// A replicaRequest asks a node about its replica of a group. Older releases reply without
-// a replicaState.
+// A replicaRequest asks a node about its replica of a group.
 type replicaRequest struct {
 	Group cluster.GroupID `json:"group"`
 }
@@ -20,17 +19,17 @@ type replicaState struct {
 	Node cluster.NodeID `json:"node"`
 	// Complete says that the replica is open and has every entry that it acknowledged.
 	Complete bool `json:"complete"`
-	// Damaged says that it is marked for a rebuild, or cannot be read. Releases before feature level 8 leave it out.
+	// Damaged says that it is marked for a rebuild, or cannot be read.
 	Damaged bool `json:"damaged,omitempty"`
 	// Voters is set only by the leader.
 	Voters []cluster.NodeID `json:"voters,omitempty"`
-	// Log is set if the replica is open. Releases before feature level 7 leave it out.
+	// Log is set if the replica is open.
 	Log *ReplicaLog `json:"log,omitempty"`
 }
 
 // replicaState answers a replicaRequest.
-func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
-	state := &replicaState{Node: op.cfg.Self}
+func (op *groupOpener) replicaState(id cluster.GroupID) replicaState {
+	state := replicaState{Node: op.cfg.Self}
 	var own *Replica
 	var generation uint64
 	if zero, err := op.groups.group0(); err == nil && id == cluster.ClusterGroup {
@@ -52,21 +51,18 @@ func (op *groupOpener) replicaState(id cluster.GroupID) *replicaState {
 }
 
 // otherReplicas asks all other nodes about their replicas of a group, and yields the answers as they
-// arrive. A state is empty if its node does not answer, and nil if its release cannot tell.
-func (op *groupOpener) otherReplicas(ctx context.Context, id cluster.GroupID) iter.Seq[*replicaState] {
-	return func(yield func(*replicaState) bool) {
+// arrive. A state is empty if its node does not answer.
+func (op *groupOpener) otherReplicas(ctx context.Context, id cluster.GroupID) iter.Seq[replicaState] {
+	return func(yield func(replicaState) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer cancel()
 		addrs := op.replicas.ledger.Peers()
-		replies := make(chan *replicaState, len(addrs))
+		replies := make(chan replicaState, len(addrs))
 		for _, addr := range addrs {
 			wg.Go(func() {
-				a, err := op.ask(ctx, addr, request{Replica: &replicaRequest{Group: id}})
-				if err != nil {
-					a.Replica = &replicaState{}
-				}
+				a, _ := op.ask(ctx, addr, request{Replica: &replicaRequest{Group: id}})
 				replies <- a.Replica
 			})
 		}
@@ -83,7 +79,7 @@ func (op *groupOpener) otherReplicas(ctx context.Context, id cluster.GroupID) it
 func (op *groupOpener) othersAreIntact(ctx context.Context, id cluster.GroupID, members []group.Member) bool {
 	intact := map[cluster.NodeID]bool{}
 	for state := range op.otherReplicas(ctx, id) {
-		if state == nil || state.Node == op.cfg.Self {
+		if state.Node == op.cfg.Self {
 			continue
 		}
 		intact[state.Node] = state.Complete && !state.Damaged
@@ -100,11 +96,8 @@ func (op *groupOpener) othersAreIntact(ctx context.Context, id cluster.GroupID, 
 // The answer is no while the leader is damaged, because this node may have the better copy.
 func (op *groupOpener) othersCanElect(ctx context.Context, id cluster.GroupID) bool {
 	var voters, complete []cluster.NodeID
-	older := 0 // nodes that cannot tell, and are presumed to be complete voters
 	for state := range op.otherReplicas(ctx, id) {
 		switch {
-		case state == nil:
-			older++
 		case state.Damaged && state.Voters != nil:
 			return false
 		case state.Complete:
@@ -113,7 +106,7 @@ func (op *groupOpener) othersCanElect(ctx context.Context, id cluster.GroupID) b
 				voters = state.Voters
 			}
 		}
-		votes := older
+		votes := 0
 		for _, voter := range voters {
 			if slices.Contains(complete, voter) {
 				votes++
@@ -123,5 +116,5 @@ func (op *groupOpener) othersCanElect(ctx context.Context, id cluster.GroupID) b
 			return true
 		}
 	}
-	return voters == nil && older > 0
+	return false
 }

@@ -39,7 +39,7 @@ func replicaOf(t *testing.T, n *testNode, id cluster.GroupID) (r *Replica) {
 	return r
 }
 
-func compareOn(t *testing.T, n *testNode, id cluster.GroupID) Comparison {
+func compareOn(t *testing.T, n *testNode, id cluster.GroupID) replica.Report {
 	t.Helper()
 	r, ctx := replicaOf(t, n, id), within(t, testtier.Guard)
 	report, err := r.Compare(ctx, nil)
@@ -95,7 +95,7 @@ func TestRejoinedFounderDoesNotBootstrap(t *testing.T) {
 		}
 		err := nodes[0].Join(within(t, 15*time.Second), nodes[1].addr)
 		g := replicaOf(t, nodes[0], 1).Group
-		if _, abstains := g.CatchingUp(); err == nil || g.Stats().LastLog != 0 || !abstains {
+		if _, abstains := g.CatchingUp(); err != nil || g.Stats().LastLog != 0 || !abstains {
 			t.Fatalf("join: %v, abstains: %v, %+v; want an empty member that waits", err, abstains, g.Stats())
 		}
 		for i, n := range nodes {

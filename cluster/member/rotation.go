@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/pki"
@@ -160,8 +159,6 @@ func (rt *rotation) advance(ctx context.Context, oldCA []byte) error {
 		switch {
 		case t.Mode != cluster.TLSRequired:
 			return false, errNotSecure
-		case rt.keys.local.Level() < cluster.Level6:
-			return false, fsm.LevelError{Feature: fsm.Feature{Name: "rotations of the node keys", Level: cluster.Level6}}
 		case t.Rotation == cluster.RotationSwitched:
 			return true, rt.retire(ctx, t)
 		case t.Rotation == cluster.NotRotating && !bytes.Equal(t.CA, oldCA):
@@ -225,7 +222,7 @@ func (rt *rotation) retire(ctx context.Context, t *cluster.Trust) error {
 }
 
 // serveTrust answers a trustRequest.
-func (n *Node) serveTrust(ctx context.Context, q trustRequest) (*trustReply, error) {
+func (n *Node) serveTrust(ctx context.Context, q trustRequest) (trustReply, error) {
 	a, err := n.trust.serve(ctx, q)
 	if err == nil && q.Share != nil {
 		err = n.secrets.update(ctx, nil, *q.Share)

@@ -15,7 +15,7 @@ import (
 type request struct {
 	Heartbeat *heartbeat `json:"heartbeat,omitempty"`
 	Join      *heartbeat `json:"join,omitempty"` // a joining node describes itself as in a heartbeat
-	// Replace accompanies Join. A leader that ignores it refuses the name as taken.
+	// Replace accompanies Join.
 	Replace bool `json:"replace,omitempty"`
 	// Any node answers these, not only the leader of group 0.
 	Confirm *confirmRequest `json:"confirm,omitempty"`
@@ -29,12 +29,11 @@ type request struct {
 	Left    *leftRequest    `json:"left,omitempty"`
 	Links   *links.Message  `json:"links,omitempty"`
 	Replica *replicaRequest `json:"replica,omitempty"`
-	Time    bool            `json:"time,omitempty"` // from feature level 7 on
-	// Mount asks a node to follow the volumes' records before it answers. An older node ignores it.
-	Mount bool `json:"mount,omitempty"`
-	// Witness needs feature level 7.
+	Time    bool            `json:"time,omitempty"`
+	// Mount asks a node to follow the volumes' records before it answers.
+	Mount   bool                `json:"mount,omitempty"`
 	Witness *clientnet.Question `json:"witness,omitempty"`
-	// These are for a node that replicates the volumes concerned, from feature level 6 on.
+	// These are for a node that replicates the volumes concerned.
 	Cleanup *cleanupRequest `json:"cleanup,omitempty"`
 	Inspect *inspectRequest `json:"inspect,omitempty"`
 	Load    *loadRequest    `json:"load,omitempty"`
@@ -64,9 +63,9 @@ type reply struct {
 	Level    cluster.Level             `json:"level,omitempty"`
 	Required cluster.Level             `json:"required_level,omitempty"`
 
-	Levels   *NodeLevel     `json:"levels,omitempty"`
-	Trust    *trustReply    `json:"trust,omitempty"`
-	Location *location      `json:"location,omitempty"` // with Peers
+	Levels   NodeLevel      `json:"levels,omitzero"`
+	Trust    trustReply     `json:"trust,omitzero"`
+	Location location       `json:"location,omitzero"` // with Peers
 	Links    *links.Message `json:"links,omitempty"`
 
 	Volume      *volumeState `json:"volume,omitempty"`      // answers Inspect
@@ -77,7 +76,7 @@ type reply struct {
 	Time    timekeeper.Reading `json:"time,omitzero"`
 	Witness clientnet.Answer   `json:"witness,omitzero"`
 
-	Replica *replicaState `json:"replica,omitempty"`
+	Replica replicaState  `json:"replica,omitzero"`
 	Confirm *confirmReply `json:"confirm,omitempty"`
 	Expired bool          `json:"expired,omitempty"`
 	Done    bool          `json:"done,omitempty"` // a Lifecycle, Ended or Exports request was carried out; yes to Left

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// BeginSeal commits volume.BeginSeal, which needs cluster.Level3. The front-ends do the rest.
+// BeginSeal commits volume.BeginSeal. The front-ends do the rest.
 func (v *Volume) BeginSeal(ctx context.Context, dir cluster.Ino, path string) error {
 	_, err := propose(ctx, v.Group, volume.BeginSeal{Dir: dir, Path: path})
 	return err

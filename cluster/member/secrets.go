@@ -9,13 +9,12 @@ import (
 	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/group"
 )
 
-// Secrets keeps the remotes' credentials and the encryption keys in group 0, from feature
-// level 6 on. They are encrypted for the key of every node, so neither the Raft log nor a snapshot
+// Secrets keeps the remotes' credentials and the encryption keys in group 0.
+// They are encrypted for the key of every node, so neither the Raft log nor a snapshot
 // reveals them, while each node can read them without a quorum and after a recovery.
 //
 // Every change encrypts all secrets again, for the current members only. A secret is added only
@@ -169,8 +168,6 @@ func (s *Secrets) prepare(ctx context.Context, edit secretEdit, reported []clust
 	switch {
 	case edit == nil && old.Version == 0:
 		return nil, nil
-	case r.Level() < cluster.Level6:
-		return nil, fsm.LevelError{Feature: fsm.Feature{Name: "encryption keys", Level: cluster.Level6}}
 	case edit != nil && trust.Version == 0:
 		reported = s.reportedKeys(ctx, r)
 	}
@@ -281,4 +278,10 @@ func (s *Secrets) checkMajority(holders []registry.SecretHolder) error {
 		return cluster.EAGAIN.Errorf("too few nodes could keep the secret, because %v did not send their keys: check that they are up and can write to node.data", missing)
 	}
 	return nil
+}
+
+// PutRemote commits registry.PutRemote. It stores r.Keys among the Secrets instead of in the
+// remote's record. If they are empty and r is Sealed, the stored ones stay.
+func (n *Node) PutRemote(ctx context.Context, r registry.Remote) error {
+	return n.secrets.putRemote(ctx, r)
 }

@@ -20,7 +20,7 @@ const (
 	excludedAfter = 15 * time.Second
 	// retryErasureAfter follows a failed erasure, because each attempt compacts the state.
 	retryErasureAfter = 10 * time.Second
-	// exposedAfter is how long credentials may remain in clear at level 6 before that is a problem.
+	// exposedAfter is how long credentials may remain in clear before that is a problem.
 	exposedAfter = time.Minute
 )
 
@@ -32,7 +32,7 @@ func (s *Secrets) run() {
 	protected := time.Now() // when this node last had nothing to encrypt or to erase
 	for wait.Sleep(s.ctx, syncSecretsEvery) {
 		zero, err := s.groups.group0()
-		if err != nil || s.local.Level() < cluster.Level6 {
+		if err != nil {
 			protected = time.Now()
 			continue
 		}

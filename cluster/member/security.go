@@ -122,9 +122,6 @@ func (s Security) createCA(ctx context.Context) error {
 		if len(r.Volumes()) == 0 { // the founder's record or CA may not be committed yet
 			return false, cluster.EINVAL.Errorf("its creation was interrupted: run `hawser cluster init` again first")
 		}
-		if err := registry.FeatureTrust.Check(r.Level()); err != nil {
-			return false, fmt.Errorf("%w: %w", cluster.EVERSION.Errorf("cannot enable TLS"), err)
-		}
 		for _, node := range r.Nodes() {
 			if node.State == registry.NodeRemoved { // it gets no key, so no group may need it
 				if err := s.ms.checkRemoved(ctx, node.ID); err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// CreateSnapshot commits volume.CreateSnapshot, which needs cluster.Level4.
+// CreateSnapshot commits volume.CreateSnapshot.
 func (v *Volume) CreateSnapshot(ctx context.Context, name string) (volume.SnapshotID, error) {
 	id, err := v.proposeForID(ctx, volume.CreateSnapshot{Name: name})
 	return volume.SnapshotID(id), err

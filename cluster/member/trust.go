@@ -21,14 +21,14 @@ type trustSync struct {
 	locator *locator
 }
 
-// A trustRequest asks for a node's TLS state, from feature level 3 on.
+// A trustRequest asks for a node's TLS state.
 type trustRequest struct {
 	Node  cluster.NodeID `json:"node"`            // the intended receiver
 	Key   bool           `json:"key,omitempty"`   // create a key if needed, and return Own
 	Sync  bool           `json:"sync,omitempty"`  // first adopt group 0's record, durably
 	Renew bool           `json:"renew,omitempty"` // first renew the certificate
 
-	// These need feature level 6. See Node.serveTrust.
+	// Node.serveTrust answers these.
 	Share  *cluster.TrustedNode `json:"share,omitempty"`  // encrypt the secrets for this node too
 	Settle bool                 `json:"settle,omitempty"` // replace the old key file if that is due, and return Superseded
 	Next   bool                 `json:"next,omitempty"`   // return Next
@@ -102,22 +102,18 @@ func (ts *trustSync) survey(ctx context.Context, ids []cluster.NodeID, q trustRe
 			q.Node = id
 			addr, _ := ts.locator.resolve(id)
 			a, err := ts.ask(ctx, addr, request{Trust: &q})
-			if err == nil && a.Trust == nil {
-				err = errors.New("its release does not support TLS")
-			}
 			if err != nil {
 				replies[i].Cert, faults[i] = CertStatus{Node: id, Error: err.Error()}, fmt.Errorf("node %s: %w", id, err)
 				return
 			}
-			replies[i] = *a.Trust
+			replies[i] = a.Trust
 		})
 	}
 	wg.Wait()
 	return replies, errors.Join(faults...)
 }
 
-func (ts *trustSync) serve(ctx context.Context, q trustRequest) (_ *trustReply, err error) {
-	var a trustReply
+func (ts *trustSync) serve(ctx context.Context, q trustRequest) (a trustReply, err error) {
 	switch c := ts.keys.current.Load(); {
 	case q.Node != ts.cfg.Self:
 		err = cluster.EAGAIN.Errorf("node %s answers at the address of node %s", ts.cfg.Self, q.Node)
@@ -129,19 +125,19 @@ func (ts *trustSync) serve(ctx context.Context, q trustRequest) (_ *trustReply, 
 		err = c.Renew()
 	}
 	if err != nil {
-		return nil, err
+		return a, err
 	}
 	a.Trust = ts.keys.trust()
 	a.Cert = CertStatus{Node: q.Node, TLS: a.Trust.Mode.String(), Plaintext: ts.cfg.Peer.Plaintext()}
 	if c := ts.keys.current.Load(); c != nil {
 		cert, err := c.Certificate()
 		if err != nil {
-			return nil, err
+			return a, err
 		}
 		a.Cert.Serial, a.Cert.Expires = cert.Leaf.SerialNumber.Text(16), cert.Leaf.NotAfter
 		a.Cert.Key, a.Cert.CA = fingerprint(cert.Leaf.RawSubjectPublicKeyInfo), fingerprint(c.Trust().CA)
 	}
-	return &a, nil
+	return a, nil
 }
 
 // follow adopts group 0's record. Without a leader it also asks the peers that it

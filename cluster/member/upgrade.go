@@ -47,7 +47,7 @@ type NodeLevel struct {
 	Error     string         `json:"error,omitempty"`
 }
 
-// A levelRequest asks for a NodeLevel. The first release ignores it.
+// A levelRequest asks for a NodeLevel.
 type levelRequest struct {
 	Node    cluster.NodeID `json:"node"`              // the intended receiver
 	Require cluster.Level  `json:"require,omitempty"` // to require before replying
@@ -148,22 +148,19 @@ func (u Upgrade) query(ctx context.Context, id cluster.NodeID, q levelRequest) N
 	q.Node = id
 	addr, _ := u.locator.resolve(id)
 	a, err := u.ask(ctx, addr, request{Levels: &q})
-	switch {
-	case err != nil:
+	if err != nil {
 		return NodeLevel{Node: id, Error: err.Error()}
-	case a.Levels == nil:
-		return NodeLevel{Node: id, Level: cluster.Level1, Supported: cluster.Level1, Required: cluster.Level1}
 	}
-	return *a.Levels
+	return a.Levels
 }
 
-func (u Upgrade) serve(ctx context.Context, q levelRequest) (*NodeLevel, error) {
+func (u Upgrade) serve(ctx context.Context, q levelRequest) (NodeLevel, error) {
 	if q.Node != u.cfg.Self {
-		return nil, cluster.EAGAIN.Errorf("node %s answers at the address of node %s", u.cfg.Self, q.Node)
+		return NodeLevel{}, cluster.EAGAIN.Errorf("node %s answers at the address of node %s", u.cfg.Self, q.Node)
 	}
 	if q.Require != 0 {
 		if err := u.local.update(func(id *identity) { id.Required = max(id.Required, q.Require) }); err != nil {
-			return nil, err
+			return NodeLevel{}, err
 		}
 	}
 	if q.Sync {
@@ -172,10 +169,10 @@ func (u Upgrade) serve(ctx context.Context, q levelRequest) (*NodeLevel, error) 
 			err = u.adopt(r)
 		}
 		if err != nil {
-			return nil, err
+			return NodeLevel{}, err
 		}
 	}
-	return &NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
+	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
 }
 
 // adopt records group 0's level on disk and starts using it.

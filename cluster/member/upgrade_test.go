@@ -35,7 +35,7 @@ func interceptLevels(n *testNode, hook func(levelRequest) (handled bool, err err
 		if json.Unmarshal(req.Body, &q) == nil && q.Levels != nil {
 			if handled, err := hook(*q.Levels); handled {
 				old := NodeLevel{Node: q.Levels.Node, Level: cluster.OldestLevel, Supported: cluster.OldestLevel, Required: cluster.OldestLevel}
-				body, _ := json.Marshal(reply{Levels: &old})
+				body, _ := json.Marshal(reply{Levels: old})
 				return peer.Reply{Body: [][]byte{body}}, err
 			}
 		}

@@ -50,7 +50,7 @@ func (v *Volume) Class() cluster.Class {
 // PutSet creates or changes a replica set, and returns the result once it is applied locally. It
 // returns ECONFLICT if the set is no longer at the given epoch.
 func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.ReplicaSet, error) {
-	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s, Counted: v.countsSets()})
+	body, err := propose(ctx, v.Group, &volume.PutReplicaSet{Set: s, Counted: true})
 	if err != nil {
 		return s, err
 	}
@@ -60,11 +60,9 @@ func (v *Volume) PutSet(ctx context.Context, s volume.ReplicaSet) (volume.Replic
 
 // PutSets is PutSet for up to volume.MaxSetBatch sets, in one command.
 func (v *Volume) PutSets(ctx context.Context, sets []volume.ReplicaSet) error {
-	_, err := propose(ctx, v.Group, &volume.PutReplicaSets{Sets: sets, Counted: v.countsSets()})
+	_, err := propose(ctx, v.Group, &volume.PutReplicaSets{Sets: sets, Counted: true})
 	return err
 }
-
-func (v *Volume) countsSets() bool { return v.cluster.Level() >= volume.FeatureSetSizes.Level }
 
 // CommitAsLeader commits a command unless this node has lost the lead, and returns its result once
 // it is applied locally.
@@ -88,7 +86,7 @@ func (v *Volume) SetClass(ctx context.Context, ino cluster.Ino, class cluster.Cl
 // PutConversion starts a conversion or records its progress, and returns the stored record.
 func (v *Volume) PutConversion(ctx context.Context, c volume.Conversion) (volume.Conversion, error) {
 	if c.ID == 0 {
-		c.KeepsRivals = v.cluster.Level() >= cluster.Level8
+		c.KeepsRivals = true
 	}
 	body, err := propose(ctx, v.Group, &volume.PutConversion{Conversion: c})
 	if err != nil {
@@ -114,9 +112,7 @@ func (v *Volume) Sync(ctx context.Context) error {
 // releaseClients drops the locks and opens of clients, in steps.
 func (v *Volume) releaseClients(ctx context.Context, ids []uint64) error {
 	for _, id := range ids {
-		if v.releasing != nil {
-			v.releasing(v.cluster, v, id)
-		}
+		v.releasing(v.cluster, v, id)
 		for more := true; more; {
 			body, err := propose(ctx, v.Group, &volume.ReleaseClient{Client: id})
 			if err != nil {

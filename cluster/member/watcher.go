@@ -21,7 +21,7 @@ type StoreReport struct {
 	Full     bool   `json:"full,omitempty"` // it accepts no more client writes
 	// Disk is the class of its disk, or AnyDisk if that is unknown.
 	Disk cluster.DiskClass `json:"disk,omitempty"`
-	// Path is its directory, for display only. Earlier releases omit and ignore it.
+	// Path is its directory, for display only.
 	Path string `json:"path,omitempty"`
 	StoreDevice
 	// Cluster is the id of the cluster that has used the store, if any. Only a request to join
@@ -29,16 +29,19 @@ type StoreReport struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Speed is the latest measurement of its disk, which only its own node uses.
 	Speed slow.Sample `json:"-"`
-	// StoreCondition is sent from feature level 7.
 	StoreCondition
 }
 
 // A StoreDevice identifies the hardware of a store, for display only. A field is empty if it is
-// unknown. Earlier releases omit and ignore both.
+// unknown.
 type StoreDevice struct {
 	Device string `json:"device,omitempty"` // such as /dev/sdb1
 	Serial string `json:"serial,omitempty"` // of each disk under the device, separated by commas
 }
+
+// allFeatures has the bits for disk classes, stripe units and the deletion of volumes. A node of
+// release 0.7 refuses or ignores these unless the heartbeats and the leader's table have the bits.
+const allFeatures = 0b111
 
 // A heartbeat is the report that a node sends to the leader of group 0 several times a second.
 type heartbeat struct {
@@ -61,27 +64,23 @@ type heartbeat struct {
 	// so that writers use fewer copies instead of failing with ENOSPC.
 	Aside bool `json:"aside,omitempty"`
 	// Busy says that clients are using files on the node.
-	Busy  bool     `json:"busy,omitempty"`
-	Knows Features `json:"knows,omitempty"`
-	// Supported is the highest feature level of its program; the first release omits it.
+	Busy bool `json:"busy,omitempty"`
+	// Knows is always allFeatures.
+	Knows uint64 `json:"knows,omitempty"`
+	// Supported is the highest feature level of its program.
 	Supported cluster.Level `json:"supported_level,omitempty"`
 	// View asks for a partial table; nil asks for all of it.
-	View *viewRequest `json:"view,omitempty"`
-	// Hooks is sent from feature level 5.
-	Hooks HookFaults `json:"hooks,omitempty"`
-	// Pool is the pool in the node's configuration. Earlier releases ignore it and Leaderless.
+	View  *viewRequest `json:"view,omitempty"`
+	Hooks HookFaults   `json:"hooks,omitempty"`
+	// Pool is the pool in the node's configuration.
 	Pool string `json:"pool,omitempty"`
 	// Leaderless lists the open volumes whose leader the node does not know.
 	Leaderless []cluster.VolumeID `json:"leaderless,omitempty"`
-	// RDMA is ignored by earlier releases.
-	RDMA RDMAState `json:"rdma,omitempty"`
-	// Clients is sent from feature level 7.
-	Clients clientnet.Report `json:"clients,omitempty"`
-	// Speed is sent from feature level 8.
-	Speed speedReport `json:"speed,omitzero"`
-	// Findings is ignored by earlier releases.
-	Findings findings `json:"findings,omitzero"`
-	// Crashes is the result of Config.Crashes. Earlier releases ignore it.
+	RDMA       RDMAState          `json:"rdma,omitempty"`
+	Clients    clientnet.Report   `json:"clients,omitempty"`
+	Speed      speedReport        `json:"speed,omitzero"`
+	Findings   findings           `json:"findings,omitzero"`
+	// Crashes is the result of Config.Crashes.
 	Crashes int `json:"crashes,omitempty"`
 }
 
@@ -98,8 +97,8 @@ type table struct {
 	Busy bool `json:"busy,omitempty"`
 	// CatchingUp is each node's nodeHealth.CatchingUp, unless that is empty.
 	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
-	// Know holds the features that all nodes support.
-	Know Features `json:"know,omitempty"`
+	// Know is always allFeatures.
+	Know uint64 `json:"know,omitempty"`
 	// Hooks has the nodes with a failing takeover hook, all of them even in a partial table.
 	Hooks map[cluster.NodeID]HookFaults `json:"hooks,omitempty"`
 
@@ -121,7 +120,7 @@ type table struct {
 	// Clients has each node's heartbeat.Clients, like Hooks in full, but only while some node has trouble.
 	Clients map[cluster.NodeID]clientnet.Report `json:"clients,omitempty"`
 
-	// Disarmed is set while the leader could not fail an address over. Earlier releases ignore it.
+	// Disarmed is set while the leader could not fail an address over.
 	Disarmed *disarmed `json:"disarmed,omitempty"`
 
 	// Digest is set if the leader can send partial tables. Window lists the nodes whose

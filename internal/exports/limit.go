@@ -134,13 +134,6 @@ func (o *Options) limitsUser(uid uint32) bool {
 	return o.LimitedUsers == nil || slices.Contains(o.LimitedUsers, uid)
 }
 
-// LimitsUsers reports whether any rule has limits for users.
-func (t *Table) LimitsUsers() bool {
-	return slices.ContainsFunc(t.Exports, func(e Export) bool {
-		return slices.ContainsFunc(e.Rules, func(r Rule) bool { return r.Options.UserLimits != (Limits{}) })
-	})
-}
-
 // A debt holds the times at which the charges so far are paid off.
 type debt struct{ opsPaid, bytesPaid time.Time }
 

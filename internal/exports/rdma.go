@@ -2,7 +2,6 @@ package exports
 
 import (
 	"fmt"
-	"slices"
 )
 
 // RDMAAccess says whether a rule admits clients over RDMA.
@@ -18,13 +17,6 @@ const (
 	RDMAAdmitted                   // the option rdma
 	RDMARefused                    // the option no_rdma
 )
-
-// StatesRDMA reports whether any rule has the option rdma or no_rdma.
-func (t *Table) StatesRDMA() bool {
-	return slices.ContainsFunc(t.Exports, func(e Export) bool {
-		return slices.ContainsFunc(e.Rules, func(r Rule) bool { return r.Options.RDMA != RDMAUnstated })
-	})
-}
 
 // RDMANotice warns if a rule of e relies on the option secure and does not say whether it admits
 // RDMA clients. Otherwise it returns "".

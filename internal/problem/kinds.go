@@ -109,10 +109,8 @@ const (
 
 // Kinds that concern the clients' network.
 const (
-	ClientNetworkLost Kind = "client-network-lost" // the subject is a node
-	AddressOffNetwork Kind = "address-off-network" // the subject is a floating address on such a node
-	AddressSilent     Kind = "address-silent"      // the subject is a floating address that fails alone on a node of release 0.4
-
+	ClientNetworkLost  Kind = "client-network-lost" // the subject is a node
+	AddressOffNetwork  Kind = "address-off-network" // the subject is a floating address on such a node
 	NFSPortClosed      Kind = "nfs-port-closed"     // the subject is a node
 	AddressUnusable    Kind = "address-unusable"    // the subject is a floating address
 	AddressesUnchecked Kind = "addresses-unchecked" // the subject is a node
@@ -640,11 +638,6 @@ var kinds = map[Kind]definition{
 		subject: "address", runbook: "recovery.md#a-node-has-lost-the-client-network", causes: []Kind{ClientNetworkLost},
 		meaning: "The floating address is on a node that has lost the clients' network, so its clients wait.",
 		outage:  "address {} is on a node without the clients' network",
-	},
-	AddressSilent: {
-		subject: "address", runbook: "recovery.md#clients-cannot-use-an-address",
-		meaning: "Other nodes cannot reach the NFS port of a floating address on a node of release 0.4.",
-		remedy:  "Check the routes and filters for {}, and that no other host uses it.",
 	},
 	NFSPortClosed: {
 		subject: "node", runbook: "recovery.md#clients-cannot-use-an-address",

@@ -12,7 +12,7 @@ var (
 	// quotation matches a problem's line, and a code span.
 	quotation = regexp.MustCompile("(?m)^    problem: (.+)$|`([^`\n]+)`")
 	// notMessage matches the code spans that are one word, a command or a setting with its value.
-	notMessage = regexp.MustCompile(`^\S+$|^(hawser|arping|cd|findmnt|ls|od|truncate) |^(cluster|pool) recover$|(^| )--|^\w+\.\w+: `)
+	notMessage = regexp.MustCompile(`^\S+$|^(hawser|arping|cd|findmnt|ls|od|truncate) |^(cluster|pool) recover$|^break locks$|(^| )--|^\w+\.\w+: `)
 )
 
 // TestQuotedMessages reads the pages in which people look up a message. Each message that they quote must be

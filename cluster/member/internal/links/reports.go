@@ -32,7 +32,7 @@ type Report struct {
 	// Abstains lists the groups in whose elections the node takes no part.
 	Abstains []cluster.GroupID `json:"abstains,omitempty"`
 
-	// The other fields are set from feature level 7 on. They do not affect the ranking.
+	// The other fields do not affect the ranking.
 
 	// Narrow lists those of Unreachable with which only small messages can be exchanged.
 	Narrow []cluster.NodeID `json:"narrow,omitempty"`

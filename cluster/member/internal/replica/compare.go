@@ -33,12 +33,8 @@ type reply struct {
 }
 
 // Compare collects the digests of all members at a common index. It changes no
-// replica; Publish does. progress may be nil, and is called concurrently. The error is
-// EVERSION if the cluster's feature level is too low.
+// replica; Publish does. progress may be nil, and is called concurrently.
 func (r *Replica) Compare(ctx context.Context, progress func(node cluster.NodeID, bytes uint64)) (Report, error) {
-	if err := fsm.FeatureMarks.Check(r.cfg.Level()); err != nil {
-		return Report{}, fmt.Errorf("%w: %w", cluster.EVERSION.Errorf("cannot start a comparison"), err)
-	}
 	select {
 	case r.comparing <- struct{}{}:
 		defer func() { <-r.comparing }()
@@ -156,7 +152,7 @@ func (r *Replica) comparePeriodically(ctx context.Context) {
 			continue
 		}
 		leader, known := r.Group.Leader()
-		if !known || leader != r.cfg.Self && !suspect || r.cfg.Level() < cluster.Level2 || time.Since(attempted) < retry.Delay(attempts) {
+		if !known || leader != r.cfg.Self && !suspect || time.Since(attempted) < retry.Delay(attempts) {
 			continue
 		}
 		report, err := r.Compare(ctx, nil)

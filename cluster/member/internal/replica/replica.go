@@ -42,7 +42,6 @@ type Config struct {
 	Channel cluster.GroupID // as in group.Config, but without a default
 	Resolve func(cluster.NodeID) (addr string, ok bool)
 	Others  []string // peer addresses of the other nodes
-	Level   func() cluster.Level
 	// OthersCanElect reports whether a quorum of the other voters has complete replicas.
 	OthersCanElect func(context.Context) bool
 	// OthersAreIntact reports whether the other voters among some members have a quorum of complete

@@ -53,7 +53,6 @@ type Group struct {
 	Leader cluster.NodeID
 	Voters []cluster.NodeID // may include removed nodes
 	Nodes  []Node           // without the removed nodes
-	Level  cluster.Level
 	// Load breaks ties. It may be nil, and Next calls it only if a step is due.
 	Load func() Load
 	// Arrived says that the volume has just moved to its pool, which may have too few nodes to
@@ -127,7 +126,7 @@ func Balance(nodes []Node, voters []cluster.NodeID, load Load) Step {
 // First returns the voters of a new group, sorted. They are fewer than Size if too few nodes are
 // current. Ties go to the earlier of nodes.
 func First(nodes []Node) []cluster.NodeID {
-	g := Group{Nodes: nodes, Level: cluster.NewestLevel}
+	g := Group{Nodes: nodes}
 	for step := Next(g); step.Action != ""; step = Next(g) {
 		if step.Action == Promote {
 			g.Voters = append(g.Voters, step.Node)
@@ -167,10 +166,6 @@ func newPlan(g Group) *plan {
 	return p
 }
 
-// upgrading reports whether the next leader may run a release that moves votes only for pools and
-// load. That leader could undo another move, or never finish it.
-func (p *plan) upgrading() bool { return p.Level < cluster.Level9 }
-
 func (p *plan) load() Load {
 	if p.Load == nil {
 		return nil
@@ -198,7 +193,7 @@ func (p *plan) fill() (_ Node, ok bool) {
 func (p *plan) retire() Step {
 	complete := len(p.voters) >= max(p.size, 1)
 	lastThree := len(p.Voters) == 3 && !p.Arrived // fewer voters tolerate no failure
-	if !complete || lastThree || p.Level < cluster.Level4 {
+	if !complete || lastThree {
 		return Step{}
 	}
 	return p.demote(slices.MinFunc(p.former, func(a, b Node) int {
@@ -233,7 +228,7 @@ func (p *plan) shrink() Step {
 // replace demotes a lost voter if a successor is ready. The next step fills the vacancy.
 func (p *plan) replace() Step {
 	hasSuccessor := slices.ContainsFunc(p.spares, func(n Node) bool { return !n.Avoided })
-	if !hasSuccessor || p.upgrading() {
+	if !hasSuccessor {
 		return Step{}
 	}
 	return p.demote(p.voters[slices.IndexFunc(p.voters, isLost)])
@@ -243,11 +238,7 @@ func (p *plan) replace() Step {
 func (p *plan) spread() Step {
 	now := p.crowdingAfter("")
 	return p.move(func(from, to Node) bool {
-		after := p.crowdingAfter(from.ID, to)
-		if p.upgrading() {
-			return after.poolPairs < now.poolPairs
-		}
-		return after.compare(now) < 0
+		return p.crowdingAfter(from.ID, to).compare(now) < 0
 	})
 }
 
@@ -336,7 +327,6 @@ func (p *plan) crowdingAfter(demoted cluster.NodeID, promoted ...Node) (c crowdi
 		c.poolMajority = c.poolMajority || samePool+1 > p.size/2
 		c.rackMajority = c.rackMajority || sameRack+1 > p.size/2
 	}
-	c.rackMajority = c.rackMajority && !p.upgrading() // earlier releases put even pools before all racks
 	return c
 }
 

@@ -15,7 +15,7 @@ import (
 // parse reads nodes of the form NAME/RACK@POOL, in the order of their joining. The marks after a node are
 // * for a voter, ! for down, # for lost, ? for avoided, - for not eligible and ~ for removed. The first node leads.
 func parse(text string) Group {
-	g := Group{Level: cluster.NewestLevel}
+	g := Group{}
 	for i, word := range strings.Fields(text) {
 		has := func(marks string) bool { return strings.ContainsAny(word, marks) }
 		rest, pool, _ := strings.Cut(strings.TrimRight(word, "*!#?-~"), "@")
@@ -50,7 +50,6 @@ func (g *Group) apply(s Step) {
 
 // TestSteps compares all steps until a group rests: + is a promotion, - a demotion and > a transfer.
 func TestSteps(t *testing.T) {
-	upgrading := func(g *Group) { g.Level = cluster.Level8 }
 	for _, x := range []struct {
 		name, nodes, want string
 		change            func(*Group)
@@ -79,16 +78,12 @@ func TestSteps(t *testing.T) {
 		{"a former voter awaits its successor", "a* b* c! d*-", "", nil},
 		{"and is then demoted", "a* b* c d*-", "+c -d", nil},
 		{"unless the quorum needs it", "a* b*! c*! d*-", "", nil},
-		{"or the level is too low", "a* b* c* d*-", "", func(g *Group) { g.Level = cluster.Level3 }},
 		{"a leader hands off first", "d*- a*", ">a -d", nil},
 		{"without meta nodes the voters stay", "a*- b*-", "", nil},
 		{"the third voter stays", "a* b* c*-", "", nil},
 		{"except after a move to a small pool", "a* b*- c*-", "-c -b", func(g *Group) { g.Arrived = true }},
 		{"the older of two stays", "b* a*", "-a", nil},
 		{"two await a replacement", "a* b*", "", func(g *Group) { g.AwaitsNode = true }},
-		{"an upgrade delays moves for racks", "a/1* b/1* c/2* d/3", "", upgrading},
-		{"and replacements", "a* b* c*# d", "", upgrading},
-		{"but not moves for pools", "a@1* b@1* c@2* d@3", "+d -b", upgrading},
 	} {
 		g := parse(x.nodes)
 		if x.change != nil {
@@ -123,7 +118,7 @@ func newWorld(t *testing.T, rng *rand.Rand) *world {
 		})
 	}
 	for i := range w.groups {
-		g := Group{ID: cluster.GroupID(i), Nodes: w.nodes, Level: cluster.Level8, Load: w.load}
+		g := Group{ID: cluster.GroupID(i), Nodes: w.nodes, Load: w.load}
 		for _, k := range rng.Perm(len(w.nodes))[:Size(len(w.nodes))] {
 			g.Voters = append(g.Voters, w.nodes[k].ID)
 		}
@@ -250,16 +245,13 @@ func (w *world) checkBest(g Group) {
 	}
 }
 
-// TestConverges takes random clusters through an upgrade and through faults that interrupt moves, with a new
+// TestConverges takes random clusters through faults that interrupt moves, with a new
 // leader for each step. The votes must come to rest, leave lost nodes, and end as safe as any choice could be.
 func TestConverges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(uint64(testtier.Seed(t)), 0))
 	for range testtier.Pick(500, 20_000) {
 		w := newWorld(t, rng)
 		w.run(rng.IntN(3) - 1)
-		for i := range w.groups {
-			w.groups[i].Level = cluster.Level9
-		}
 		for range rng.IntN(4) {
 			w.setFaults(0.25)
 			w.run(rng.IntN(4))

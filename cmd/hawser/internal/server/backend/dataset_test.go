@@ -34,7 +34,9 @@ func startMember(t *testing.T) (context.Context, *member.Node) {
 	t.Cleanup(func() { _ = ep.Close() })
 	n, err := member.Start(member.Config{
 		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles,
-		Stores:           func() []member.StoreReport { return nil },
+		Stores: func() []member.StoreReport { return nil },
+		Busy:   func() bool { return false }, HookFaults: func() member.HookFaults { return nil }, Crashes: func() int { return 0 },
+		RDMA: func() (none member.RDMAState) { return none }, LostAfter: func() time.Duration { return time.Hour },
 		HeartbeatTimeout: 100 * time.Millisecond, DownAfter: time.Minute, FenceAfter: time.Hour, DiskTimeout: time.Hour, Logger: log,
 	})
 	if err != nil {

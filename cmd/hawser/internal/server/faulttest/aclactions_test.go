@@ -112,7 +112,7 @@ func shareFile(w *world) bool {
 	list := w.someACL()
 	w.note("give %s the ACL %v", name, list)
 	err := w.setACL(name, accessACLBit, list)
-	if w.level != 0 || f.hasNFS4ACL {
+	if f.hasNFS4ACL {
 		if !errors.Is(err, proto.ErrNotsupp) {
 			w.fail("an ACL that cannot be stored has the result %v", err)
 		}
@@ -126,9 +126,6 @@ func shareFile(w *world) bool {
 
 // shareNewEntry creates an entry with a default ACL, and files in it that inherit over NFSv4.
 func shareNewEntry(w *world) bool {
-	if w.level != 0 {
-		return false
-	}
 	name, list := w.newEntryName(w.someArea()), w.someACL()
 	w.note("create %s with the default ACL %v", name, list)
 	w.mkdir(name)
@@ -144,9 +141,6 @@ func shareNewEntry(w *world) bool {
 
 // migrateSharedEntry migrates files with ACLs.
 func migrateSharedEntry(w *world) bool {
-	if w.level != 0 {
-		return false
-	}
 	o := &origin{dir: filepath.Join(w.dir, migrationSources, w.newName("s")), files: map[string]*file{}}
 	w.must(os.MkdirAll(o.dir, 0o755))
 	for range 3 {

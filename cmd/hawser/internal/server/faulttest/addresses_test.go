@@ -126,34 +126,22 @@ func TestTwoFilteredPorts(t *testing.T) {
 }
 
 // TestFirewallForClients lets only the clients reach the NFS ports. Nothing may move, and health must say that the check is
-// off: as a risk until the upgrade is finished, and otherwise as a warning. A dead switch port must still move its address.
+// off. A dead switch port must still move its address.
 func TestFirewallForClients(t *testing.T) {
-	for name, level := range map[string]cluster.Level{"upgrading": cluster.Level7, "newest": 0} {
-		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
-			c.level = level
-			c.form(3)
-			before := c.epochs()
-			for _, m := range c.machines {
-				c.lan.Filter(m.addr, nfsPort, func(from netip.Addr) bool { return from != clientAddr })
-			}
-			c.observe(noticeWithin + watchFor)
-			if c.epochs() != before {
-				c.fail("an address has moved")
-			}
-			if level == 0 {
-				c.checkReported(problem.Warning, problem.AddressesUnchecked, "firewall")
-			}
-			for _, m := range c.machines {
-				r := m.health()
-				named := strings.Contains(strings.Join(r.Risks, "\n"), "a firewall keeps")
-				if level != 0 && (r.Status != problem.OK || !named) {
-					c.fail("%s has the risks %q", m, r.Risks)
-				}
-			}
-			c.pick(c.machines).setClientLink(memnet.Lose)
-			c.observe(watchFor)
-		})
-	}
+	single(t, func(c *testCluster) {
+		c.form(3)
+		before := c.epochs()
+		for _, m := range c.machines {
+			c.lan.Filter(m.addr, nfsPort, func(from netip.Addr) bool { return from != clientAddr })
+		}
+		c.observe(noticeWithin + watchFor)
+		if c.epochs() != before {
+			c.fail("an address has moved")
+		}
+		c.checkReported(problem.Warning, problem.AddressesUnchecked, "firewall")
+		c.pick(c.machines).setClientLink(memnet.Lose)
+		c.observe(watchFor)
+	})
 }
 
 // TestAddressTaken lets another machine announce a floating address again and again. The address must move once,

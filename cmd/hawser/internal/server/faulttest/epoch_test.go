@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
@@ -174,7 +173,6 @@ func TestEpochs(t *testing.T) {
 	run("shared", playSharedEpoch)
 	run("faults", playEpochUnderFaults)
 	run("export", playEpochInInnerExport)
-	run("upgrading", playEpochBeforeUpgrade)
 }
 
 // playFirstEpoch checks that samples load nothing extra, even those of two users together. One more file
@@ -404,14 +402,4 @@ func playEpochInInnerExport(c *testCluster) {
 	s.export("/main/set/part", "")
 	s.read(s.dial(s.reader, trainerUID), names[:epochStart])
 	s.wantCached("the start of an epoch", s.reader, 80, 80)
-}
-
-// playEpochBeforeUpgrade checks that no warm-up starts at a level whose nodes may not announce their epochs.
-func playEpochBeforeUpgrade(c *testCluster) {
-	c.level = cluster.Level9
-	s := newTrainingSite(c, 128<<20)
-	names := s.fill(api.Class{Path: "/main/set"}, 0o755, 80)
-	s.seal("/main/set")
-	s.read(s.dial(s.reader, trainerUID), names[:epochStart])
-	s.wantCached("the start of an epoch", s.reader, epochStart, epochStart)
 }

@@ -147,7 +147,7 @@ func playFeatures(c *testCluster, chosen []feature, rounds int) {
 			c.fail("these features found nothing to work on: %v", unused)
 		}
 		if round == firstBackup {
-			w.upgrade() // the backups of earlier levels lack much of what the model checks
+			w.upgrade()
 			w.beginSiteBackups()
 			for _, act := range siteActions {
 				steps = append(steps, step{"site", act})

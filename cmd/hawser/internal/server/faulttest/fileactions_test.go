@@ -155,7 +155,7 @@ func writeStream(w *world) bool {
 		w.writeBurst(first, fh, off, data)
 		f.data = overwritten(f.data, off, data)
 		w.checkEntry(second, inMain(dir), w.live[dir], map[*file]uint64{})
-		if w.level != 0 || w.audit.joinedCommits(a.Fileid) > earlier {
+		if w.audit.joinedCommits(a.Fileid) > earlier {
 			break
 		}
 		if burst == maxBursts {

@@ -20,7 +20,6 @@ import (
 type interruption struct {
 	name     string
 	nodes    int
-	level    cluster.Level
 	floating bool             // the reader uses a floating address
 	v40      bool             // the reader uses NFSv4.0
 	locks    bool             // the reader has a shared lock on the open file
@@ -42,7 +41,6 @@ func TestOpenFileOutlivesFrontEnd(t *testing.T) {
 		{name: "nfs-4.0", nodes: 1, v40: true, ends: []func(*machine){stop, stop}},
 		{name: "lock", nodes: 1, locks: true, ends: []func(*machine){stop, stop}},
 		{name: "no-quorum", nodes: 3, ends: []func(*machine){stopLast}, holds: true},
-		{name: "level-9", nodes: 1, level: cluster.Level9, ends: []func(*machine){stop}, holds: true},
 	} {
 		scenario(t, x.name, testtier.Seed(t), x.play)
 	}
@@ -61,7 +59,6 @@ func stopLast(m *machine) {
 }
 
 func (x interruption) play(c *testCluster) {
-	c.level = x.level
 	w := newEmptyWorld(c, x.nodes)
 	defer w.unmount()
 	node := w.pick(w.machines)

@@ -4,10 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"time"
-
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/vfs/home"
 )
 
 // TestHomes lets the clients read through the homes of their blobs, and powers one node off. Every node must
@@ -24,20 +20,6 @@ func TestHomes(t *testing.T) {
 		for _, m := range c.running() {
 			if homes := m.node.Homes().Nodes(); len(homes) != 2 || slices.Contains(homes, lost.name) {
 				c.fail("%s uses the homes %v", m, homes)
-			}
-		}
-	})
-}
-
-// TestHomesAwaitUpgrade runs the clients in a cluster that may still have nodes of release 0.4. No node may ask another.
-func TestHomesAwaitUpgrade(t *testing.T) {
-	single(t, func(c *testCluster) {
-		c.options.homes, c.level = true, cluster.Level7
-		c.form(3)
-		c.run(5 * time.Second)
-		for _, m := range c.machines {
-			if s := m.node.Homes().Stats(); s != (home.Stats{}) {
-				c.fail("%s has %+v", m, s)
 			}
 		}
 	})

@@ -42,13 +42,13 @@ func TestFeaturesWithLocks(t *testing.T) {
 	})
 	seeds(t, 3, func(seed uint64) {
 		scenario(t, strconv.FormatUint(seed, 10), seed, func(c *testCluster) {
-			c.level = []cluster.Level{cluster.Level6, cluster.Level7}[c.rng.IntN(2)]
+			c.level = cluster.OldestLevel
 			playFeatures(c, append(slices.Clone(others), locksFeature), 2)
 		})
 	})
 }
 
-// startLockHosts adds the pools and the hosts, which take their first locks. Below level 7, few actions work, so the upgrade follows.
+// startLockHosts adds the pools and the hosts, which take their first locks.
 func startLockHosts(w *world) {
 	w.addPools(awayPool, awayPool, awayPool, thirdPool)
 	w.addresses = map[string][]netip.Addr{}
@@ -81,9 +81,6 @@ func startLockHosts(w *world) {
 	w.locks.rival = newHost("rival", v42)
 	w.locks.rival.boot(w.pool, time.Second, w.locks.testAll)
 	takeLocks(w)
-	if w.level < cluster.Level7 {
-		w.upgrade()
-	}
 }
 
 func (w *world) prepareLockPool(pool string, addr netip.Addr) {

@@ -345,13 +345,9 @@ func TestNoPartIsSlow(t *testing.T) {
 			m.setSpeed(memnet.Speed{Delay: 80 * time.Millisecond})
 		}},
 		{"busiest-disk", (*machine).saturateStore},
-		{"earlier-level", func(m *machine) { m.slowData(300 * time.Millisecond) }},
 	}
 	for _, x := range testtier.Slice(t, 2, cases) {
 		scenario(t, x.name, testtier.Seed(t), func(c *testCluster) {
-			if x.name == "earlier-level" {
-				c.level = cluster.Level7
-			}
 			c.tune = func(cfg *conf.Config) { cfg.Cache.Data = 1 }
 			if x.name == "busiest-disk" {
 				startCounting(c) // without cache homes and a workload, because its files have one copy

@@ -77,10 +77,7 @@ func (w *workload) startStreamWriter(nfs *client.Client, s *stream, addr netip.A
 	w.c.must(err)
 	m := w.newSpecialist("writer of a stream", addr, nil)
 	m.version, m.pipelines, m.wake = v, true, w.race.join()
-	joined := func() {}
-	if w.c.level == 0 { // nodes join no WRITEs at an earlier level
-		joined = w.duties.expect("had WRITEs joined over %v", v)
-	}
+	joined := w.duties.expect("had WRITEs joined over %v", v)
 	w.run(m, func(ctx context.Context) {
 		for burst := 0; m.writeBurst(ctx, s, burst); burst++ {
 			if w.c.audit.joinedCommits(a.Fileid) > 0 {

@@ -56,7 +56,7 @@ func (x *parentIndexer) want(id cluster.VolumeID) {
 func (x *parentIndexer) step(ctx context.Context) (failed error) {
 	for key := range x.wanted.Range {
 		v, err := x.member.Volume(key.(cluster.VolumeID))
-		if err != nil || v.View().NamesIndexed() || x.member.Level() < cluster.Level8 {
+		if err != nil || v.View().NamesIndexed() {
 			x.wanted.Delete(key)
 			continue
 		}

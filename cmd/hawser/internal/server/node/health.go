@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/hook"
@@ -16,7 +15,8 @@ func (n *Node) diagnose() func(*api.Status, []api.Export) {
 	doctor := n.startDoctor()
 	return func(s *api.Status, exports []api.Export) {
 		doctor.Annotate(s, exports)
-		n.addFillStatus(s)
+		s.Cluster.Report(n.fillMark().Stores(s.Cluster.Stores)...)
+		s.Cluster.Report(n.nodeDataFilling()...)
 		if announcer := n.announcer.Load(); announcer != nil {
 			s.Cluster.Report(announcer.Problems()...)
 		}
@@ -25,26 +25,6 @@ func (n *Node) diagnose() func(*api.Status, []api.Export) {
 
 // severity returns the health of this node and of its pool, for /healthz.
 func (n *Node) severity() problem.Severity { return health.Assess(n.backend.LocalStatus()).Status }
-
-// addFillStatus reports the disks that are filling up. During an upgrade that is only a risk, because the
-// procedure waits until all is well, and an older `cluster restart` does not know that the problem is harmless.
-func (n *Node) addFillStatus(s *api.Status) {
-	problems := append(n.fillMark().Stores(s.Cluster.Stores), n.nodeDataFilling()...)
-	if n.member.Level() < cluster.Level9 {
-		s.Risks = append(s.Risks, problems.Texts()...)
-		return
-	}
-	s.Cluster.Report(problems...)
-}
-
-// sharedFillProblems returns the problems of addFillStatus that the other nodes cannot find themselves.
-func (n *Node) sharedFillProblems() problem.List {
-	problems := n.nodeDataFilling()
-	if len(problems) == 0 || n.member.Level() < cluster.Level9 {
-		return nil
-	}
-	return problems
-}
 
 func (n *Node) fillMark() health.FillMark { return health.FillMarkOf(n.settings.Load().Store) }
 

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/lastgood"
@@ -42,9 +41,6 @@ func (n *Node) keepLookups() {
 
 // lookupPeers returns the peer addresses of the nodes that may take this node's clients over.
 func (n *Node) lookupPeers() (addrs []string) {
-	if n.member.Level() < cluster.Level9 {
-		return nil
-	}
 	for _, other := range n.otherFrontEnds() {
 		addrs = append(addrs, other.Addr)
 	}

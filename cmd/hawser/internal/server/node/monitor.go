@@ -41,8 +41,6 @@ func (n *Node) otherFrontEnds() (others []monitor.Node) {
 	return others
 }
 
-func (n *Node) savesEvents() bool { return n.member.Member() && n.member.Level() >= cluster.Level5 }
-
 // openers returns the clients that this node knows may have a file open in one of some volumes. After a
 // failover or a move, a front-end learns of an open only when it is used, so the volumes' records count too.
 func (n *Node) openers(volumes []cluster.VolumeID) (clients []uint64) {

@@ -167,7 +167,7 @@ func Start(c conf.Config, version string, beside *watchdog.Sentinel, log *slog.L
 	if err := (&member.Config{Self: cluster.NodeID(c.Node.Name), Dir: c.Node.Data, InitialLevel: n.host.InitialLevel}).CheckServes(); err != nil {
 		return nil, err
 	}
-	eventFile := events.Load(c.Node.Data, n.savesEvents, log)
+	eventFile := events.Load(c.Node.Data, func() bool { return n.member.Member() }, log)
 	if n.disks, err = disk.OpenService(c, n.host.Stores, log); err != nil {
 		return nil, err
 	}
@@ -256,7 +256,6 @@ func (n *Node) memberConfig() member.Config {
 		m.NFSAddr = strings.Join(c.Listen.NFS, ",")
 	}
 	m.Peer, m.Runner, m.Restart = n.peer, n.runner, n.restart
-	m.DeferFences = true
 	m.Failback, m.FailbackIfNew = c.Addresses.Failback == "auto", c.Addresses.Failback == "default"
 	m.LostAfter = n.lostAfter
 
@@ -465,7 +464,7 @@ func (n *Node) frontEnd() *failover.FrontEnd {
 
 // sharedProblems returns the problems of this node's components that the other nodes report too.
 func (n *Node) sharedProblems() problem.List {
-	list := append(n.accessLog.Problems(), n.sharedFillProblems()...)
+	list := append(n.accessLog.Problems(), n.nodeDataFilling()...)
 	if f := n.frontEnd(); f != nil {
 		list = append(list, f.ConnectionProblems()...)
 	}

@@ -27,7 +27,8 @@ func RaiseOldLevel(ctx context.Context, c conf.Config, log *slog.Logger, listeni
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if cfg.Peer, err = listenPeer(c, nil, log); err != nil {
+	// The endpoint would log each connection of an older node, many times a second, and bury the advice.
+	if cfg.Peer, err = listenPeer(c, nil, slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, cfg.Peer.Close()) }()

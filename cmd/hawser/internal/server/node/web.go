@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/web"
@@ -13,7 +12,7 @@ func (n *Node) keepHistory() {
 	n.space = history.NewSpace()
 	file := &history.File{
 		Dir: n.conf.Node.Data, Space: n.space, Activity: n.monitor, Timeout: n.conf.Health.DiskTimeout, Logger: n.log,
-		Enabled: func() bool { return n.member.Member() && n.member.Level() >= cluster.Level8 },
+		Enabled: n.member.Member,
 	}
 	n.wg.Go(func() { file.Run(n.ctx) })
 }

@@ -47,9 +47,14 @@ func (n *Node) DrainStore(ctx context.Context, id cluster.StoreID, drain bool) e
 	return n.membership.DrainStore(ctx, id, drain)
 }
 
-// Rebalance enables rebalancing of the stores for d; 0 stops it.
-func (n *Node) Rebalance(ctx context.Context, d time.Duration) error {
-	return n.membership.Rebalance(ctx, d)
+// PauseBalancing pauses or resumes the balancing of the stores.
+func (n *Node) PauseBalancing(ctx context.Context, paused bool) error {
+	var c registry.Rebalance
+	if paused {
+		c.Until = registry.RebalancePaused
+	}
+	_, err := n.groups.propose0(ctx, &c)
+	return err
 }
 
 // PauseDeletions commits registry.PauseDeletions.

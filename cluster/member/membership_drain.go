@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -38,16 +37,6 @@ func noStore(id cluster.StoreID, err error) error {
 	if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.EPERM) {
 		return cluster.ENOENT.Errorf("disk %d not found or already removed: see `hawser status`", id)
 	}
-	return err
-}
-
-// Rebalance implements [Node.Rebalance].
-func (ms *membership) Rebalance(ctx context.Context, d time.Duration) error {
-	until := registry.RebalancePaused
-	if d > 0 {
-		until = ms.Now() + cluster.Time(d)
-	}
-	_, err := ms.groups.propose0(ctx, &registry.Rebalance{Until: until})
 	return err
 }
 

@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -49,13 +48,13 @@ func (svc *repairService) Rebalance(ctx context.Context, req api.RebalanceReques
 		return nil, member.ErrNotMember
 	}
 	if req.Stop {
-		return []api.VolumeMoves{}, svc.member.Rebalance(ctx, 0)
+		return []api.VolumeMoves{}, svc.member.PauseBalancing(ctx, true)
 	}
 	list, err := svc.routed.PreviewRebalance(ctx)
 	if err != nil || req.DryRun {
 		return list, err
 	}
-	return list, svc.member.Rebalance(ctx, rebalanceFor)
+	return list, svc.member.PauseBalancing(ctx, false)
 }
 
 // PreviewRebalance asks each volume's leader for the moves that a rebalance would make.
@@ -70,6 +69,3 @@ func (svc *repairService) PreviewRebalance(ctx context.Context) ([]api.VolumeMov
 	}
 	return list, nil
 }
-
-// rebalanceFor is how long the nodes of release 0.6 and earlier balance after a request.
-const rebalanceFor = 7 * 24 * time.Hour

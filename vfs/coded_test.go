@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -102,11 +103,7 @@ func TestReadsRecoded(t *testing.T) {
 		return true
 	})
 	for _, code := range []cluster.Code{code21, {}} {
-		put := e.blobs.PutOwned
-		placed, _, err := put(context.Background(), 1, 1, s.Alloc, [][]byte{data}, func() {})
-		if !code.IsZero() {
-			placed, _, err = e.blobs.PutCoded(context.Background(), 1, code, s.Alloc, [][]byte{data}, func() {})
-		}
+		placed, _, err := e.blobs.Place(context.Background(), 1, placement.Options{Copies: 1, Code: code}, s.Alloc, [][]byte{data})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
@@ -64,7 +65,7 @@ func TestColdRandomReadDiskBytes(t *testing.T) {
 			t.Run(fmt.Sprintf("blob=%d drop=%d", blobSize, dropEvery), func(t *testing.T) {
 				server := blob.NewServer(nil)
 				e := newEnv(t, strict, func(c *vfs.Config) {
-					c.Blobs = placement.New(placement.Config{Map: allUp{}, Client: blob.NewClient(nil, server)})
+					c.Blobs = placementtest.New(placement.Config{Map: allUp{}, Client: blob.NewClient(nil, server)})
 				})
 				f, data := e.randomFile("f", size, blobSize)
 				store, file := e.onDisk()

@@ -248,7 +248,7 @@ func (cm *committer) put(ctx context.Context, s *writer.Session, class cluster.C
 // place stores data as the shards of a code, or as replicas if the code is zero.
 func (cm *committer) place(ctx context.Context, s *writer.Session, code cluster.Code, o placement.Options, data [][]byte) (placement.Placed, error) {
 	o.Code = code
-	placed, abandoned, err := placement.Place(ctx, cm.cfg.Placer, cm.ID, o, s.Alloc, data, nil)
+	placed, abandoned, err := cm.cfg.Placer.Place(ctx, cm.ID, o, s.Alloc, data)
 	s.Finish(abandoned...)
 	return placed, err
 }

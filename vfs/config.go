@@ -56,15 +56,15 @@ type Mount struct {
 	MoveStep uint32
 }
 
-// A Placer puts blobs on replica sets; *placement.Placement is one.
-type Placer interface {
-	Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error)
-	PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error)
-	PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error)
-}
+// A Placer puts blobs on replica sets.
+type Placer = placement.Placer
 
-// A BlobReader reads blobs from any of their members; *placement.Placement is one.
-type BlobReader = placement.Reader
+// A BlobReader reads blobs from any of their members. *placement.Placement implements it, and documents the methods.
+type BlobReader interface {
+	Source(c placement.Coded, off uint32) cluster.StoreID
+	FillFrom(ctx context.Context, source cluster.StoreID, g cluster.GroupID, c placement.Coded, off uint32, dst []byte) error
+	HasSlowStore() bool
+}
 
 // A FrontEnd is the NFS server that uses a System. It knows whether its clients are still its own.
 // *failover.FrontEnd implements it.

@@ -17,25 +17,11 @@ type onDisks struct {
 	disks map[cluster.DiskClass]int
 }
 
-func (p *onDisks) see(ctx context.Context) {
+func (p *onDisks) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.disks[placement.DiskOf(ctx)]++
-}
-
-func (p *onDisks) Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
-	p.see(ctx)
-	return p.blobs.Put(ctx, g, copies, alloc, data)
-}
-
-func (p *onDisks) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	return p.Put(ctx, g, copies, alloc, data)
-}
-
-func (p *onDisks) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	p.see(ctx)
-	return p.blobs.PutCoded(ctx, g, code, alloc, data, release)
+	p.disks[o.Disk]++
+	p.mu.Unlock()
+	return p.blobs.Place(ctx, g, o, alloc, data)
 }
 
 // TestDisks: whichever way a file's bytes are put, they go to disks of its class.

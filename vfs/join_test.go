@@ -33,11 +33,9 @@ const (
 // A slowPlacer takes putTime for each blob.
 type slowPlacer struct{ *blobs }
 
-func (p slowPlacer) Put(
-	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte,
-) (placement.Placed, []cluster.BlobID, error) {
+func (p slowPlacer) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	time.Sleep(putTime)
-	return p.blobs.Put(ctx, g, copies, alloc, data)
+	return p.blobs.Place(ctx, g, o, alloc, data)
 }
 
 // A streamEnv sends writes to a file without waiting for their replies, as a client does.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -137,13 +136,7 @@ func (l *blobLoader) loadFunc(user ioqueue.User, s *segment) blobcache.Load {
 	}
 	c, store := s.location(), s.store
 	return func(ctx context.Context, dst []byte, off uint32) error {
-		ctx = ioqueue.WithUser(ctx, user)
 		// A Placement has its own timeouts, and a local read is cheaper without a timer.
-		if p, ok := l.cfg.Blobs.(*placement.Placement); ok {
-			return p.FillFrom(ctx, store, l.ID, c, off, dst)
-		}
-		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-		defer cancel()
-		return placement.Fill(ctx, l.cfg.Blobs, l.ID, c, off, dst)
+		return l.cfg.Blobs.FillFrom(ioqueue.WithUser(ctx, user), store, l.ID, c, off, dst)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -122,8 +121,7 @@ func (p *proposer) publishLowWater(ctx context.Context) error {
 // awaitsSlowStore reports whether a replica set lacks a member while some store is slow.
 func (p *proposer) awaitsSlowStore(id cluster.ReplicaSetID) bool {
 	set, _ := p.View.ReplicaSet(id)
-	blobs, placed := p.cfg.Blobs.(*placement.Placement)
-	return placed && len(set.Members) < int(set.Copies) && blobs.HasSlowStore()
+	return len(set.Members) < int(set.Copies) && p.cfg.Blobs.HasSlowStore()
 }
 
 // fenced ends session s, and reports that once.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -22,8 +21,6 @@ const (
 	// remaps is how often the extents are read again, at a new read index, because a blob is
 	// gone.
 	remaps = 3
-	// loadTimeout bounds the loading of a part of a blob.
-	loadTimeout = time.Minute
 )
 
 var zeros [64 << 10]byte

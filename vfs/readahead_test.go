@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -19,9 +19,9 @@ type meteredReader struct {
 	bytes atomic.Int64
 }
 
-func (m *meteredReader) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	m.bytes.Add(int64(n))
-	return m.BlobReader.Get(ctx, g, id, members, off, n)
+func (m *meteredReader) FillFrom(ctx context.Context, source cluster.StoreID, g cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+	m.bytes.Add(int64(len(dst)))
+	return m.BlobReader.FillFrom(ctx, source, g, c, off, dst)
 }
 
 // meteredEnv returns an env, and a function that stops it and returns the bytes it loaded.

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/blobcache"
@@ -165,11 +164,7 @@ func (l *blobLoader) origin(s *segment) Source {
 	if s.object != nil {
 		return Source{Kind: FromRemote, ID: uint32(s.object.Remote)}
 	}
-	if p, ok := l.cfg.Blobs.(*placement.Placement); ok {
-		s.store = p.Source(s.location(), s.blobOff)
-	} else if len(s.members) > 0 {
-		s.store = s.members[0]
-	}
+	s.store = l.cfg.Blobs.Source(s.location(), s.blobOff)
 	return Source{Kind: FromStore, ID: uint32(s.store)}
 }
 

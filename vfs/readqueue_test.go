@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
@@ -22,7 +22,7 @@ import (
 
 const storeDepth = 64 // loads from one store at a time
 
-// A heldStore is a store whose loads wait until they receive from pass.
+// A heldStore is a store whose loads of replicas wait until they receive from pass.
 type heldStore struct {
 	vfs.BlobReader
 	pass chan struct{}
@@ -32,12 +32,15 @@ type heldStore struct {
 	bytes int
 }
 
-func (h *heldStore) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, at []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
+func (h *heldStore) FillFrom(ctx context.Context, source cluster.StoreID, g cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+	if !c.Code.IsZero() {
+		return h.BlobReader.FillFrom(ctx, source, g, c, off, dst)
+	}
 	h.mu.Lock()
-	h.users, h.bytes = append(h.users, ioqueue.UserOf(ctx)), h.bytes+int(n)
+	h.users, h.bytes = append(h.users, ioqueue.UserOf(ctx)), h.bytes+len(dst)
 	h.mu.Unlock()
 	<-h.pass
-	return h.BlobReader.Get(ctx, g, id, at, off, n)
+	return h.BlobReader.FillFrom(ctx, source, g, c, off, dst)
 }
 
 // heldEnv returns an env without read-ahead on a heldStore.
@@ -128,7 +131,7 @@ func TestWaitingReadsHoldNoMemory(t *testing.T) {
 // A panickingStore is a store whose loads panic.
 type panickingStore struct{ vfs.BlobReader }
 
-func (panickingStore) Get(context.Context, cluster.GroupID, cluster.BlobID, []cluster.StoreID, uint32, uint32) (*blob.Buf, error) {
+func (panickingStore) FillFrom(context.Context, cluster.StoreID, cluster.GroupID, placement.Coded, uint32, []byte) error {
 	panic("the load has failed")
 }
 

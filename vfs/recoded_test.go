@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
@@ -38,7 +39,7 @@ func newCodedEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *e
 // time, until it is stopped; what had the old form is gone soon. pass waits for one whole pass.
 func (e *env) recodeAll() (pass func(), stop func() recode.Counters) {
 	v := recoded{recoding.View{View: e.view()}, e}
-	r := recode.New(recode.Config{Group: 1, Volume: v, Blobs: e.blobs, After: time.Nanosecond, Parallel: 2})
+	r := recode.New(recode.Config{Group: 1, Volume: v, Blobs: e.blobs, After: time.Nanosecond, Parallel: 2, Wait: pace.New(0).Wait})
 	end, kick := make(chan struct{}), make(chan struct{})
 	rng := rand.New(rand.NewPCG(1, 1))
 	var wg sync.WaitGroup

@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
@@ -87,7 +88,10 @@ func (e *tierEnv) drain(hours int64) error {
 func (e *tierEnv) convert(remote cluster.RemoteID, after uint32) recode.Progress {
 	e.hours.Add(2)
 	v := recoded{recoding.View{View: e.view()}, e.env}
-	x := recode.New(recode.Config{Group: 1, Volume: v, Blobs: e.blobs, Tier: e.mover, NoSpace: func(cluster.Class) bool { return e.full }}).
+	x := recode.New(recode.Config{
+		Group: 1, Volume: v, Blobs: e.blobs, Tier: e.mover, NoSpace: func(cluster.Class) bool { return e.full },
+		Wait: pace.New(0).Wait,
+	}).
 		Convert(recode.Conversion{Dir: cluster.RootIno, Copies: 1, Remote: remote, RemoteAfter: after}, v, nil)
 	_, err := x.Pass(e.Context())
 	e.must(err)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -20,16 +19,11 @@ type marked struct {
 	full *atomic.Bool
 }
 
-func (p marked) Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
-	if p.full.Load() && !blob.IsUpkeep(ctx) {
+func (p marked) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	if p.full.Load() && !o.Upkeep {
 		return placement.Placed{}, nil, cluster.ENOSPC
 	}
-	return p.blobs.Put(ctx, g, copies, alloc, data)
-}
-
-func (p marked) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	return p.Put(ctx, g, copies, alloc, data)
+	return p.blobs.Place(ctx, g, o, alloc, data)
 }
 
 // TestFullDisks: where the disks are full, who writes data is told at once, also

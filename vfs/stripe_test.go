@@ -21,17 +21,12 @@ func setOf(s placement.Stripe) cluster.ReplicaSetID {
 	return cluster.ReplicaSetID((s.Of+s.Unit)%stripeSets) + 2
 }
 
-func (p striped) Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
-	placed, ids, err := p.blobs.Put(ctx, g, copies, alloc, data)
-	if s, ok := placement.StripeOf(ctx); ok {
-		placed.Set, placed.Epoch = setOf(s), 1
+func (p striped) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	placed, ids, err := p.blobs.Place(ctx, g, o, alloc, data)
+	if o.Striped && o.Code.IsZero() {
+		placed.Set, placed.Epoch = setOf(o.Stripe), 1
 	}
 	return placed, ids, err
-}
-
-func (p striped) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	return p.Put(ctx, g, copies, alloc, data)
 }
 
 func newStriped(t *testing.T, class cluster.Class) *env {

@@ -9,8 +9,10 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/adapter"
@@ -35,7 +37,7 @@ func (s site) CodedSets(_ cluster.GroupID, c cluster.Code) []placement.SetInfo {
 func (site) Addr(cluster.StoreID) (string, bool) { return "", true }
 func (s site) Local(id cluster.StoreID) bool     { return sixNodes[id-1] == s.node }
 
-func (site) Put(context.Context, string, cluster.StoreID, cluster.BlobKey, segment.Meta, checksum.Sums, [][]byte) (segment.Usage, error) {
+func (site) Put(context.Context, string, cluster.StoreID, cluster.BlobKey, blob.PutOptions, checksum.Sums, [][]byte) (segment.Usage, error) {
 	return segment.Usage{}, nil
 }
 
@@ -62,7 +64,7 @@ func newRoamingEnv(t *testing.T, class cluster.Class) *roamingEnv {
 	}
 	for _, n := range sixNodes {
 		s := site{sets: adapter.NewSetCache(e.view), node: n}
-		e.nodes[n] = placement.New(placement.Config{Map: s, Client: s, Hedge: time.Hour})
+		e.nodes[n] = placementtest.New(placement.Config{Map: s, Client: s, Hedge: time.Hour})
 	}
 	e.Placement = e.nodes["n1"]
 	return e

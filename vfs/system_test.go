@@ -15,7 +15,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -44,7 +43,8 @@ type blobs struct {
 	coded int // gets of coded blobs
 }
 
-func (b *blobs) Put(_ context.Context, _ cluster.GroupID, _ uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+// put stores a blob on set 1.
+func (b *blobs) put(alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	id, err := alloc()
 	if err != nil {
 		return placement.Placed{}, nil, err
@@ -72,17 +72,14 @@ func (b *blobs) Put(_ context.Context, _ cluster.GroupID, _ uint8, alloc func() 
 	}, nil, nil
 }
 
-func (b *blobs) PutOwned(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	return b.Put(ctx, g, copies, alloc, data)
-}
-
-// PutCoded puts a blob on a set of the code, if there is one.
-func (b *blobs) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
+// Place puts a coded blob on a set of its code, if there is one.
+func (b *blobs) Place(_ context.Context, _ cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	if o.Code.IsZero() {
+		return b.put(alloc, data)
+	}
 	for _, s := range (volume.View{Reader: b.group.leader.Reader()}).ReplicaSets() {
-		if s.Code == code && s.State == volume.Writable {
-			placed, ids, err := b.Put(ctx, g, 1, alloc, data)
+		if s.Code == o.Code && s.State == volume.Writable {
+			placed, ids, err := b.put(alloc, data)
 			placed.Set, placed.Epoch = s.ID, s.Epoch
 			return placed, ids, err
 		}
@@ -90,34 +87,39 @@ func (b *blobs) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Co
 	return placement.Placed{}, nil, cluster.ENOSPC
 }
 
-func (b *blobs) GetCoded(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+func (b *blobs) Fill(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.coded++
+	coded, members := !c.Code.IsZero(), 1
+	if coded {
+		b.coded++
+		members = c.Code.Shards()
+	} else {
+		b.gets++
+	}
 	p, ok := b.data[c.Blob]
-	if !ok || len(c.Members) != c.Code.Shards() {
+	if !ok || len(c.Members) != members {
 		return cluster.ENOBLOB
 	}
-	if int(c.Len) != len(p) || int(off)+len(dst) > len(p) {
+	if coded && int(c.Len) != len(p) || int(off)+len(dst) > len(p) {
 		return cluster.EINVAL
 	}
 	copy(dst, p[off:])
 	return nil
 }
 
-func (b *blobs) Get(_ context.Context, _ cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.gets++
-	p, ok := b.data[id]
-	if !ok || len(members) != 1 {
-		return nil, cluster.ENOBLOB
-	}
-	if int(off+n) > len(p) {
-		return nil, cluster.EINVAL
-	}
-	return &blob.Buf{Bytes: p[off : off+n]}, nil
+func (b *blobs) FillFrom(ctx context.Context, _ cluster.StoreID, g cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+	return b.Fill(ctx, g, c, off, dst)
 }
+
+func (*blobs) Source(c placement.Coded, _ uint32) cluster.StoreID {
+	if len(c.Members) == 0 {
+		return 0
+	}
+	return c.Members[0]
+}
+
+func (*blobs) HasSlowStore() bool { return false }
 
 // A frontEnd counts its fenced writers, and can lose its serving lease.
 type frontEnd struct {

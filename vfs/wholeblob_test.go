@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/blob"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -21,12 +21,10 @@ type seekingDisk struct {
 	requests atomic.Int64
 }
 
-func (d *seekingDisk) Get(
-	ctx context.Context, g cluster.GroupID, id cluster.BlobID, at []cluster.StoreID, off, n uint32,
-) (*blob.Buf, error) {
+func (d *seekingDisk) FillFrom(ctx context.Context, source cluster.StoreID, g cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
 	d.requests.Add(1)
 	time.Sleep(10 * time.Millisecond)
-	return d.meteredReader.Get(ctx, g, id, at, off, n)
+	return d.meteredReader.FillFrom(ctx, source, g, c, off, dst)
 }
 
 // TestHardDisksDeliverWholeBlobs reads files of full blobs with READs of 1 MiB. Streams must load most blobs

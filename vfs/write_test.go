@@ -62,14 +62,12 @@ type userPlacer struct {
 	puts, others atomic.Int32
 }
 
-func (p *userPlacer) Put(
-	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte,
-) (placement.Placed, []cluster.BlobID, error) {
+func (p *userPlacer) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	p.puts.Add(1)
 	if ioqueue.UserOf(ctx) != ioqueue.Client(7) {
 		p.others.Add(1)
 	}
-	return p.blobs.Put(ctx, g, copies, alloc, data)
+	return p.blobs.Place(ctx, g, o, alloc, data)
 }
 
 // TestPutsAreForTheWriter has a user write two blobs. The stores must see that user.

@@ -55,7 +55,7 @@ func key(n uint32) cluster.BlobKey {
 }
 
 func put(c *Client, addr string, id cluster.StoreID, k cluster.BlobKey, data ...[]byte) error {
-	_, err := c.Put(bg, addr, id, k, segment.Meta{Set: 1, Epoch: 1}, checksum.Sums(nil).Append(data...), data)
+	_, err := c.Put(bg, addr, id, k, PutOptions{Meta: segment.Meta{Set: 1, Epoch: 1}}, checksum.Sums(nil).Append(data...), data)
 	return err
 }
 
@@ -76,7 +76,7 @@ func TestOperations(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer mine.Close()
-				transport, addr = OverPeer(mine), ep.Addr().String()
+				transport, addr, own = OverPeer(mine), ep.Addr().String(), NewServer(nil)
 			}
 			c := NewClient(transport, own)
 			if c.Local(1) != local || c.Local(9) {
@@ -86,7 +86,7 @@ func TestOperations(t *testing.T) {
 			if err := put(c, addr, 1, key(1), data[:5], data[5:100_000], data[100_000:]); err != nil {
 				t.Fatal(err)
 			}
-			u, err := c.Put(bg, addr, 1, key(1), segment.Meta{}, checksum.Sums(nil).Append(data), [][]byte{data})
+			u, err := c.Put(bg, addr, 1, key(1), PutOptions{}, checksum.Sums(nil).Append(data), [][]byte{data})
 			if err != nil || u.Blobs != 1 || u.Used < uint64(len(data)) {
 				t.Fatalf("the same again: %+v %v", u, err)
 			}
@@ -168,7 +168,7 @@ func TestCancelledRequestIsNoWarning(t *testing.T) {
 	disk, _ := srv.Local(1)
 	for warnings, cause := range []error{context.Canceled, cluster.EDISK} {
 		srv.Add(1, refusingStore{disk, fmt.Errorf("put: %w", cause)})
-		if err := put(NewClient(OverPeer(mine), nil), ep.Addr().String(), 1, key(1), []byte("data")); err == nil {
+		if err := put(NewClient(OverPeer(mine), NewServer(nil)), ep.Addr().String(), 1, key(1), []byte("data")); err == nil {
 			t.Error("the put has succeeded")
 		}
 		if n := strings.Count(said.String(), "level=WARN"); n != warnings {
@@ -244,10 +244,10 @@ func TestDamagedOnTheWay(t *testing.T) {
 	defer mine.Close()
 	data := bytes.Repeat([]byte("x"), 10000)
 	sums := checksum.Sums(nil).Append(data)
-	c := NewClient(OverPeer(mine), nil)
+	c := NewClient(OverPeer(mine), NewServer(nil))
 	bad := bytes.Clone(data)
 	bad[9999] ^= 1
-	if _, err := c.Put(bg, ep.Addr().String(), 1, key(1), segment.Meta{}, sums, [][]byte{bad}); !errors.Is(err, cluster.ECORRUPT) {
+	if _, err := c.Put(bg, ep.Addr().String(), 1, key(1), PutOptions{}, sums, [][]byte{bad}); !errors.Is(err, cluster.ECORRUPT) {
 		t.Errorf("put: %v", err)
 	}
 	if st, _ := srv.Local(1); st.Usage().Blobs != 0 {
@@ -257,7 +257,7 @@ func TestDamagedOnTheWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, at := range []int{0, 11, 12, 10011} {
-		c := NewClient(damager{OverPeer(mine), at}, nil)
+		c := NewClient(damager{OverPeer(mine), at}, NewServer(nil))
 		if _, err := c.Get(bg, ep.Addr().String(), 1, key(1), 0, 10000); !errors.Is(err, cluster.ECORRUPT) {
 			t.Errorf("get, byte %d: %v", at, err)
 		}
@@ -271,7 +271,7 @@ func TestConcurrentAndDead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mine.Close()
-	c := NewClient(OverPeer(mine), nil)
+	c := NewClient(OverPeer(mine), NewServer(nil))
 	var wg sync.WaitGroup
 	for w := range 8 {
 		wg.Go(func() {
@@ -324,7 +324,7 @@ func BenchmarkRemote(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer mine.Close()
-	c := NewClient(OverPeer(mine), nil)
+	c := NewClient(OverPeer(mine), NewServer(nil))
 	data := make([]byte, 1<<20)
 	if err := put(c, ep.Addr().String(), 1, key(1), data); err != nil {
 		b.Fatal(err)

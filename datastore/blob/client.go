@@ -18,7 +18,7 @@ type Client struct {
 }
 
 // NewClient returns a client that calls the stores of local directly and all others over
-// transport. local may be nil.
+// transport.
 func NewClient(transport Transport, local *Server) *Client {
 	return &Client{transport: transport, local: local}
 }
@@ -35,19 +35,8 @@ func (c *Client) Local(id cluster.StoreID) bool {
 func (c *Client) Hosts(id cluster.StoreID) bool { return c.store(id) != nil }
 
 func (c *Client) store(id cluster.StoreID) Store {
-	if c.local == nil {
-		return nil
-	}
 	st, _ := c.local.Local(id)
 	return st
-}
-
-// Put stores a blob durably in a store of the node at addr and returns the store's new usage.
-// sums are the checksums of data. Repeating a put succeeds, but different content under the same
-// key is ECONFLICT. A store above its watermark returns ENOSPC. Put does not retain data or
-// sums.
-func (c *Client) Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
-	return c.PutWith(ctx, addr, id, key, PutOptions{Meta: meta, Upkeep: IsUpkeep(ctx)}, sums, data)
 }
 
 // PutOptions describes how a blob is stored.
@@ -58,8 +47,11 @@ type PutOptions struct {
 	Upkeep bool
 }
 
-// PutWith is Put with options.
-func (c *Client) PutWith(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, o PutOptions, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
+// Put stores a blob durably in a store of the node at addr and returns the store's new usage.
+// sums are the checksums of data. Repeating a put succeeds, but different content under the same
+// key is ECONFLICT. A store above its watermark returns ENOSPC. Put does not retain data or
+// sums.
+func (c *Client) Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, o PutOptions, sums checksum.Sums, data [][]byte) (segment.Usage, error) {
 	if st := c.store(id); st != nil {
 		return c.local.put(ctx, st, key, o.Meta, sums, o.Upkeep, data...)
 	}
@@ -298,7 +290,7 @@ func (c *Client) Usage(ctx context.Context, addr string, id cluster.StoreID) (se
 }
 
 func (c *Client) call(ctx context.Context, addr string, g cluster.GroupID, h *head, body ...[]byte) (Response, error) {
-	if c.transport == nil || addr == "" {
+	if addr == "" {
 		return Response{}, fmt.Errorf("disk %d has no address: %w", h.store, cluster.EAGAIN)
 	}
 	return c.transport.Call(ctx, addr, g, h.append(make([]byte, 0, headLen)), body...)

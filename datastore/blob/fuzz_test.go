@@ -38,7 +38,7 @@ func FuzzReply(f *testing.F) {
 	f.Add(make([]byte, 32), []byte{}, uint32(0), uint32(1))
 	f.Add(make([]byte, infoLen), make([]byte, 3*infoLen), uint32(1<<32-1), uint32(1<<32-1))
 	f.Fuzz(func(t *testing.T, head, body []byte, off, n uint32) {
-		c := NewClient(wire{head, body}, nil)
+		c := NewClient(wire{head, body}, NewServer(nil))
 		if b, err := c.Get(bg, "x", 1, key(1), off, n); err == nil {
 			if len(b.Bytes) != int(n) || !bytes.Contains(body, b.Bytes) {
 				t.Fatalf("asked for %d bytes, got %d", n, len(b.Bytes))
@@ -50,6 +50,6 @@ func FuzzReply(f *testing.F) {
 		}
 		_, _ = c.Stat(bg, "x", 1, key(1))
 		_, _ = c.Usage(bg, "x", 1)
-		_, _ = c.Put(bg, "x", 1, key(1), segment.Meta{Set: 1}, checksum.Sums(nil).Append(data), [][]byte{data})
+		_, _ = c.Put(bg, "x", 1, key(1), PutOptions{Meta: segment.Meta{Set: 1}}, checksum.Sums(nil).Append(data), [][]byte{data})
 	})
 }

@@ -68,23 +68,10 @@ func (c *Client) Verify(ctx context.Context, addr string, id cluster.StoreID, ke
 		return segment.Info{}, err
 	}
 	defer r.free()
-	if len(r.Head) < infoLen {
+	if len(r.Head) <= infoLen { // a store that has read its copy appends a byte
 		return segment.Info{}, cluster.ECORRUPT
 	}
-	info := parseInfo(r.Head, key.Group)
-	if len(r.Head) > infoLen {
-		return info, nil
-	}
-	// An older node has only consulted its index.
-	buf, err := c.Get(ctx, addr, id, key, 0, info.Len)
-	if err != nil {
-		return info, err
-	}
-	defer buf.Release()
-	if buf.Sums.Whole(len(buf.Bytes)) != info.CRC {
-		return info, cluster.ECORRUPT
-	}
-	return info, nil
+	return parseInfo(r.Head, key.Group), nil
 }
 
 func verify(ctx context.Context, st Store, key cluster.BlobKey) (segment.Info, error) {

@@ -46,12 +46,12 @@ func TestHungDiskLeavesRoomOnConnections(t *testing.T) {
 			hung := &hungStore{Store: store, resume: make(chan struct{})}
 			defer close(hung.resume)
 			srv.Add(1, hung)
-			client, data := NewClient(OverPeer(mine), nil), make([]byte, c.size)
+			client, data := NewClient(OverPeer(mine), NewServer(nil)), make([]byte, c.size)
 			sums := checksum.Sums(nil).Append(data)
 			putTo := func(id cluster.StoreID, timeout time.Duration) error {
 				ctx, cancel := context.WithTimeout(bg, timeout)
 				defer cancel()
-				_, err := client.Put(ctx, ep.Addr().String(), id, key(1), segment.Meta{}, sums, [][]byte{data})
+				_, err := client.Put(ctx, ep.Addr().String(), id, key(1), PutOptions{}, sums, [][]byte{data})
 				return err
 			}
 			for range 2 {

@@ -51,9 +51,9 @@ const (
 	putUpkeep     = 1 // the put may use the upkeep reserve
 	putBackground = 2 // as getBackground
 	pullUrgent    = 1 // the pull is not throttled for clients
-	statVerify    = 1 // the store reads its copy, and appends a byte to its reply; older nodes do neither
+	statVerify    = 1 // the store reads its copy, and appends a byte to its reply
 	getUnchecked  = 1 // only the client verifies the data; on a mismatch it retries without the flag
-	getBackground = 2 // the read is not for a client; older nodes ignore this flag and the user id
+	getBackground = 2 // the read is not for a client
 )
 
 func putHead(id cluster.StoreID, key cluster.BlobKey, o PutOptions, n uint32) head {

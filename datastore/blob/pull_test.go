@@ -60,7 +60,7 @@ func pullers(t testing.TB, l PullLimits) (a, b *Server, addrs [2]string, c *Clie
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { mine.Close() })
-	return a, b, addrs, NewClient(OverPeer(mine), nil)
+	return a, b, addrs, NewClient(OverPeer(mine), NewServer(nil))
 }
 
 func TestPull(t *testing.T) {
@@ -265,7 +265,7 @@ func TestUrgentPulls(t *testing.T) {
 				a, b, addrs := NewServer(nil), NewServer(nil), [2]string{"a", "b"}
 				a.Add(1, new(memstore.Store))
 				b.Add(11, new(memstore.Store))
-				c := NewClient(memTransport{"a": a, "b": b}, nil)
+				c := NewClient(memTransport{"a": a, "b": b}, NewServer(nil))
 				b.Pulls(c, PullLimits{Rate: 8 * n, Busy: func() bool { return true }})
 				b.Makes(func(_ context.Context, _ *ShardRequest, _ []byte, pay func(int) error) error { return pay(n) })
 				for i := range uint32(3) {

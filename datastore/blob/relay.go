@@ -38,20 +38,15 @@ type ForwardRequest struct {
 type Relay struct {
 	ep     *peer.Endpoint
 	client *Client
-	level  func() cluster.Level
 	memory *semaphore.Weighted
 }
 
 // NewRelay serves peer.ServiceRelay on ep, for the puts that local.Handle receives.
-// level returns the cluster's feature level.
-func NewRelay(ep *peer.Endpoint, local *Server, level func() cluster.Level) *Relay {
-	r := &Relay{ep: ep, client: NewClient(OverPeer(ep), local), level: level, memory: semaphore.NewWeighted(relayMemory)}
+func NewRelay(ep *peer.Endpoint, local *Server) *Relay {
+	r := &Relay{ep: ep, client: NewClient(OverPeer(ep), local), memory: semaphore.NewWeighted(relayMemory)}
 	ep.Handle(peer.ServiceRelay, r.handle)
 	return r
 }
-
-// Enabled reports whether every node of the cluster serves forward requests.
-func (r *Relay) Enabled() bool { return r.level() >= cluster.Level4 }
 
 // Forward returns the usage of q.To once the blob is durable there. It may be called
 // before the put to q.From, whose result it neither awaits nor implies. An error may
@@ -110,7 +105,7 @@ func (r *Relay) handle(ctx context.Context, req *peer.Request) (peer.Reply, erro
 	if a.arrived() {
 		user = a.user
 	}
-	u, err := r.client.PutWith(ioqueue.WithUser(ctx, user), q.To.Addr, q.To.Store, q.Key, q.Options, b.Sums, [][]byte{b.Bytes})
+	u, err := r.client.Put(ioqueue.WithUser(ctx, user), q.To.Addr, q.To.Store, q.Key, q.Options, b.Sums, [][]byte{b.Bytes})
 	return peer.Reply{Head: appendUsage(nil, u)}, err
 }
 

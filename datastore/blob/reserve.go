@@ -24,7 +24,7 @@ const (
 // Reservations only schedule moves, and no copy's safety depends on them. A store keeps them in
 // memory, and a renewal repeats the whole request. A restart or a delayed release therefore drops a
 // reservation until its next renewal, and a lost reply or a dead leader wastes a slot for
-// ReservationLife. A store accepts pulls without a reservation, which older leaders send.
+// ReservationLife. A store therefore accepts pulls without a reservation.
 //
 // Clients may write into reserved room. The move then ends above their watermark, by its own size
 // at most, and the clients have stored more than if the move had finished first.
@@ -59,8 +59,7 @@ func (h *head) reservation(g cluster.GroupID) Reservation {
 // Reserve obtains or renews a reservation. granted is false while other moves have the store's slots
 // or its room, and after a more urgent move has taken the reservation away.
 //
-// Errors: ENOSPC (the bytes would not fit even without the other moves), EDISK, ENOTSUP (the
-// store's node is too old to know reservations).
+// Errors: ENOSPC (the bytes would not fit even without the other moves), EDISK.
 func (c *Client) Reserve(ctx context.Context, addr string, id cluster.StoreID, r Reservation) (granted bool, err error) {
 	if st := c.store(id); st != nil {
 		return c.local.reserve(id, st, r)

@@ -20,7 +20,7 @@ func TestReservations(t *testing.T) {
 		s := NewServer(nil)
 		s.Add(1, new(memstore.Store))
 		s.Marks(Marks{Data: 50, Upkeep: 75})
-		for _, c := range []*Client{NewClient(nil, s), NewClient(memTransport{"a": s}, nil)} {
+		for _, c := range []*Client{NewClient(nil, s), NewClient(memTransport{"a": s}, NewServer(nil))} {
 			expect := func(what string, r Reservation, want bool, wantErr error) {
 				t.Helper()
 				if granted, err := c.Reserve(bg, "a", 1, r); granted != want || !errors.Is(err, wantErr) {
@@ -114,21 +114,12 @@ func TestPullRatesFollowDisks(t *testing.T) {
 	}
 }
 
-// withoutFlags is a transport to nodes that know no flags.
-type withoutFlags struct{ Transport }
-
-func (w withoutFlags) Call(ctx context.Context, addr string, g cluster.GroupID, raw []byte, body ...[]byte) (Response, error) {
-	h, _ := parseHead(raw)
-	h.flags = 0
-	return w.Transport.Call(ctx, addr, g, h.append(nil), body...)
-}
-
-// TestVerify checks that a copy with a bad block fails, also on a node that only consults its index.
+// TestVerify checks that a copy with a bad block fails.
 func TestVerify(t *testing.T) {
 	s := NewServer(nil)
 	s.Add(1, &damagedStore{Store: new(memstore.Store), bad: key(2)})
 	wire := memTransport{"a": s}
-	for name, c := range map[string]*Client{"local": NewClient(nil, s), "remote": NewClient(wire, nil), "older": NewClient(withoutFlags{wire}, nil)} {
+	for name, c := range map[string]*Client{"local": NewClient(nil, s), "remote": NewClient(wire, NewServer(nil))} {
 		for n, want := range map[uint32]error{1: nil, 2: cluster.ECORRUPT} {
 			if err := put(c, "a", 1, key(n), []byte("data")); err != nil {
 				t.Fatal(err)

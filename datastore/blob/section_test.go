@@ -67,7 +67,7 @@ func TestSection(t *testing.T) {
 	}
 	defer mine.Close()
 	transport := &fillCounter{Filler: overPeer{mine}}
-	c, addr := NewClient(transport, nil), ep.Addr().String()
+	c, addr := NewClient(transport, NewServer(nil)), ep.Addr().String()
 	data := make([]byte, 1<<20)
 	for i := range data {
 		data[i] = byte(i >> 9)
@@ -177,7 +177,7 @@ func TestNoSectionWithTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer mine.Close()
-	c, addr := NewClient(OverPeer(mine), nil), ep.Addr().String()
+	c, addr := NewClient(OverPeer(mine), NewServer(nil)), ep.Addr().String()
 	data := bytes.Repeat([]byte("a large blob"), 50_000)
 	for _, id := range []cluster.StoreID{1, 3} {
 		if err := put(c, addr, id, key(1), data); err != nil {

@@ -1,7 +1,6 @@
 package blob
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -51,14 +50,3 @@ func (s *Server) admit(st Store, upkeep bool) error {
 	}
 	return nil
 }
-
-type upkeepKey struct{}
-
-// Upkeep returns a context whose puts may exceed the watermark for client writes. It is for data
-// that was already acknowledged, or that is moved to gain space or redundancy.
-//
-// Deprecated: Set PutOptions.Upkeep or placement.Options.Upkeep.
-func Upkeep(ctx context.Context) context.Context { return context.WithValue(ctx, upkeepKey{}, true) }
-
-// IsUpkeep reports whether the puts of a context are upkeep.
-func IsUpkeep(ctx context.Context) bool { return ctx.Value(upkeepKey{}) != nil }

@@ -86,7 +86,7 @@ func TestFullStore(t *testing.T) {
 			srv.Pulls(here, PullLimits{})
 			c := here
 			if name == "remote" {
-				c = NewClient(OverPeer(ep), nil)
+				c = NewClient(OverPeer(ep), NewServer(nil))
 			}
 			data := [][]byte{bytes.Repeat([]byte{7}, cluster.MaxBlob)}
 			sums := checksum.Sums(nil).Append(data...)
@@ -110,7 +110,7 @@ func TestFullStore(t *testing.T) {
 				}
 			}
 			client := func(k cluster.BlobKey) error {
-				_, err := c.Put(bg, addr, 1, k, segment.Meta{}, sums, data)
+				_, err := c.Put(bg, addr, 1, k, PutOptions{}, sums, data)
 				return err
 			}
 			within("clients' puts", fill(client), 50)
@@ -127,7 +127,7 @@ func TestFullStore(t *testing.T) {
 				return err
 			}), 65)
 			within("upkeep's puts", fill(func(k cluster.BlobKey) error {
-				_, err := c.Put(Upkeep(bg), addr, 1, k, segment.Meta{}, sums, data)
+				_, err := c.Put(bg, addr, 1, k, PutOptions{Upkeep: true}, sums, data)
 				return err
 			}), 75)
 			if _, err := c.Pull(bg, addr, 1, &PullRequest{Key: key(1 << 20), Len: 1, Sources: []Source{{2, addr}}}); !errors.Is(err, cluster.ENOSPC) {

@@ -33,11 +33,11 @@ func TestUserReachesRemoteStore(t *testing.T) {
 	store, _ := srv.Local(1)
 	recorder := userRecorder{store, make(chan ioqueue.User, 1)}
 	srv.Add(1, recorder)
-	c, addr := NewClient(OverPeer(mine), nil), ep.Addr().String()
+	c, addr := NewClient(OverPeer(mine), NewServer(nil)), ep.Addr().String()
 	data := []byte("data")
 	for _, want := range []ioqueue.User{ioqueue.Client(0), ioqueue.Client(1000), ioqueue.Background} {
 		ctx := ioqueue.WithUser(bg, want)
-		if _, err := c.Put(ctx, addr, 1, key(1), segment.Meta{}, checksum.Sums(nil).Append(data), [][]byte{data}); err != nil {
+		if _, err := c.Put(ctx, addr, 1, key(1), PutOptions{}, checksum.Sums(nil).Append(data), [][]byte{data}); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-recorder.users; got != want {

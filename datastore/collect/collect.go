@@ -129,24 +129,24 @@ type Stores interface {
 	Delete(ctx context.Context, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error
 }
 
-// Config configures a Collector.
+// Config configures a Collector. The fields up to Bookmarks are required.
 type Config struct {
-	Group  cluster.GroupID
-	Volume Volume
-	Stores Stores
+	Group     cluster.GroupID
+	Volume    Volume
+	Stores    Stores
+	Inspector Inspector
+	// Moves is used only by a Schedule, and for a store that is full.
+	Moves Moves
+	// Bookmarks is used only by a Schedule.
+	Bookmarks Bookmarks
+
 	// Delay is how long a blob stays in the delete queue. The default is 60 s.
 	Delay time.Duration
 	// Batch is how many blobs are deleted or listed at a time. The default is 1000.
 	Batch  int
 	Logger *slog.Logger
-	// Inspector may be nil. A leftover is then deleted only if all members are up, and their indexes are trusted.
-	Inspector Inspector
 	// Parallel is how many leftovers are checked concurrently. The default is 1.
 	Parallel int
-	// Moves enables Sweep. If it is nil, only the search for orphans finds leftovers.
-	Moves Moves
-	// Bookmarks may be nil. Each leader then begins the search for orphans again.
-	Bookmarks Bookmarks
 }
 
 // Counters holds the totals since New.

@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,7 +187,7 @@ func (f *fake) Delete(_ context.Context, id cluster.StoreID, _ cluster.GroupID, 
 }
 
 func (f *fake) collector(batch int) *Collector {
-	return New(Config{Group: 3, Volume: f, Stores: f, Batch: batch})
+	return newCollector(Config{Group: 3, Volume: f, Stores: f, Batch: batch})
 }
 
 func id(n int) cluster.BlobID { return cluster.MakeBlobID(1, uint32(n)) }
@@ -317,7 +318,7 @@ func TestOrphanCommittedMeanwhile(t *testing.T) {
 
 func TestBrokenStore(t *testing.T) {
 	f := newFake()
-	c := New(Config{Volume: f, Stores: f, Delay: time.Second})
+	c := newCollector(Config{Volume: f, Stores: f, Delay: time.Second})
 	f.broken[2] = true
 	f.put(id(1), 1, 2)
 	f.queue[1][id(1)] = 0
@@ -432,7 +433,7 @@ func TestRun(t *testing.T) {
 	f := newFake()
 	f.low = 100
 	f.put(id(1), 1, 2, 3)
-	c := New(Config{Volume: f, Stores: f, Delay: time.Millisecond})
+	c := newCollector(Config{Volume: f, Stores: f, Delay: time.Millisecond})
 	ctx, cancel := context.WithCancel(bg)
 	done := make(chan struct{})
 	go func() {
@@ -454,7 +455,7 @@ func TestRunSoon(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake()
 			f.low = 100
-			c := New(Config{Volume: f, Stores: f})
+			c := newCollector(Config{Volume: f, Stores: f})
 			ctx, cancel := context.WithCancel(bg)
 			begin, left := time.Now(), false
 			lead := func() bool { // is asked by Run, to which f belongs
@@ -489,7 +490,7 @@ func TestRunSoon(t *testing.T) {
 func TestRunAfterFailedSearch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
-		c, jobs := New(Config{Volume: f, Stores: f}), runner.New(slog.New(slog.DiscardHandler))
+		c, jobs := newCollector(Config{Volume: f, Stores: f}), runner.New(slog.New(slog.DiscardHandler))
 		job, recovers := c.Job(nil, Pace{}), time.Now().Add(time.Hour)
 		step := job.Step
 		job.Step = func(ctx context.Context) error {
@@ -535,3 +536,26 @@ func TestGarbageCoded(t *testing.T) {
 		t.Errorf("deleted %v, want %v", f.deleted, want)
 	}
 }
+
+// newCollector returns a Collector that, unless cfg says otherwise, finds intact copies, no full store and no move.
+func newCollector(cfg Config) *Collector {
+	cfg.Inspector = cmp.Or[Inspector](cfg.Inspector, allIntact{})
+	cfg.Moves = cmp.Or[Moves](cfg.Moves, noMoves{})
+	cfg.Bookmarks = cmp.Or[Bookmarks](cfg.Bookmarks, new(memoryBookmarks))
+	return New(cfg)
+}
+
+type allIntact struct{}
+
+func (allIntact) Intact(context.Context, cluster.StoreID, cluster.BlobKey, uint32, uint32) bool {
+	return true
+}
+func (allIntact) Full(cluster.StoreID) bool { return false }
+
+type noMoves struct{}
+
+func (noMoves) Blobs(cluster.ReplicaSetID, cluster.BlobID, int) []cluster.BlobID { return nil }
+func (noMoves) Unsettled() []cluster.ReplicaSetID                                { return nil }
+func (noMoves) Abandoned(cluster.ReplicaSetID, cluster.StoreID) bool             { return false }
+func (noMoves) Stuck(cluster.ReplicaSetID, []cluster.StoreID) bool               { return false }
+func (noMoves) Fence(context.Context, cluster.ReplicaSetID, uint32) error        { return cluster.ENOTSUP }

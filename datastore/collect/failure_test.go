@@ -51,7 +51,7 @@ var dueAt = time.Unix(1000, 0)
 func dueCollector(t *testing.T, f *flaky) *Collector {
 	t.Helper()
 	f.index = 1
-	c := New(Config{Volume: f, Stores: f, Batch: 2, Delay: time.Minute})
+	c := newCollector(Config{Volume: f, Stores: f, Batch: 2, Delay: time.Minute})
 	if _, err := c.StepGarbage(bg, dueAt.Add(-time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestCallsOfSearch(t *testing.T) {
 		for _, b := range x.blobs {
 			f.put(b, 1, 3)
 		}
-		c := New(Config{Volume: f, Stores: f})
+		c := newCollector(Config{Volume: f, Stores: f})
 		done, err := c.StepOrphans(bg, 3)
 		succeeds := x.failing == ""
 		if done != succeeds || (err == nil) != succeeds || !slices.Equal(f.calls, x.calls) || c.Counters() != x.want {

@@ -61,10 +61,6 @@ type Inspector interface {
 	Full(id cluster.StoreID) bool
 }
 
-func (c *Collector) full(id cluster.StoreID) bool {
-	return c.cfg.Inspector != nil && c.cfg.Inspector.Full(id)
-}
-
 // A copyCheck is Stores.Has or Inspector.Intact.
 type copyCheck = func(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, length, crc uint32) bool
 
@@ -91,7 +87,7 @@ func (c *Collector) dispensable(ctx context.Context, l *leftover) bool {
 	if !c.enough(l, len(up)) || !l.allPass(ctx, up, c.cfg.Stores.Has) {
 		return false
 	}
-	return c.cfg.Inspector == nil || mutation.CollectIntact.Broken() || l.allPass(ctx, l.witnesses(up), c.cfg.Inspector.Intact)
+	return mutation.CollectIntact.Broken() || l.allPass(ctx, l.witnesses(up), c.cfg.Inspector.Intact)
 }
 
 // reachable returns the indexes of the members that are up.
@@ -111,14 +107,11 @@ func (c *Collector) enough(l *leftover, up int) bool {
 	if up == len(l.home.Members) {
 		return true
 	}
-	if c.cfg.Inspector == nil {
-		return false
-	}
 	spare := up - l.home.Code.Takes()
 	if spare != 0 {
 		return spare > 0
 	}
-	return c.cfg.Moves != nil && c.full(l.store) && c.cfg.Moves.Stuck(l.home.Set, l.home.Members)
+	return c.cfg.Inspector.Full(l.store) && c.cfg.Moves.Stuck(l.home.Set, l.home.Members)
 }
 
 // witnesses returns those of the reachable members that must read their copies. In a complete set,

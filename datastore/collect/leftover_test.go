@@ -35,7 +35,7 @@ func newSite(home Home, blobs, apart int) (*site, *Collector) {
 		s.put(b, home.Members...)
 		s.put(b, 9)
 	}
-	return s, New(Config{Volume: s, Stores: s, Moves: s, Inspector: s, Batch: 4, Parallel: 2})
+	return s, newCollector(Config{Volume: s, Stores: s, Moves: s, Inspector: s, Batch: 4, Parallel: 2})
 }
 
 func (s *site) Full(cluster.StoreID) bool { return s.full }

@@ -159,7 +159,7 @@ func (s *Schedule) catchUp(ctx context.Context) (more bool) {
 	for _, id := range s.c.Behind() {
 		for n := 0; s.c.cfg.Stores.Up(id); n++ {
 			if n == maxBurst || !time.Now().Before(end) {
-				return s.c.full(id)
+				return s.c.cfg.Inspector.Full(id)
 			}
 			done, err := s.c.StepOrphans(ctx, id)
 			if err != nil {
@@ -254,7 +254,7 @@ func (s *Schedule) begin() {
 	}
 	s.route.left = slices.Concat(members, others)
 	s.route.stores = len(s.route.left)
-	if first && s.c.cfg.Bookmarks != nil {
+	if first {
 		s.resume(s.c.cfg.Bookmarks.Load())
 	}
 }
@@ -286,7 +286,7 @@ func (s *Schedule) notePosition(ctx context.Context) {
 
 // saveBookmark only logs a failure, because a volume without room for metadata must still be searched.
 func (c *Collector) saveBookmark(ctx context.Context, b Bookmark) {
-	if c.cfg.Bookmarks == nil || c.cfg.Bookmarks.Load() == b {
+	if c.cfg.Bookmarks.Load() == b {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, bookmarkTimeout)

@@ -25,7 +25,7 @@ type crowd struct {
 
 func newCrowd(batches uint32, stores int) *crowd {
 	c := &crowd{fake: newFake(), batches: batches, stores: stores, latency: 15 * time.Millisecond}
-	c.schedule = New(Config{Volume: c, Stores: c, Batch: 1}).Schedule(Pace{})
+	c.schedule = newCollector(Config{Volume: c, Stores: c, Batch: 1}).Schedule(Pace{})
 	return c
 }
 
@@ -142,7 +142,9 @@ func TestSearchResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batches = 3 * 2000
 		c, marks := newCrowd(batches/3, 3), &memoryBookmarks{}
-		elect := func() { c.schedule = New(Config{Volume: c, Stores: c, Batch: 1, Bookmarks: marks}).Schedule(Pace{}) }
+		elect := func() {
+			c.schedule = newCollector(Config{Volume: c, Stores: c, Batch: 1, Bookmarks: marks}).Schedule(Pace{})
+		}
 		elect()
 		c.runUntil(func() bool { return c.lists > batches/2 })
 		if got := c.schedule.c.progress(); !strings.Contains(got, "1 of 3 disks") {
@@ -171,7 +173,7 @@ func TestReturningStoreIsSearchedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		f.low = 1000
-		c := New(Config{Group: 3, Volume: f, Stores: f, Batch: 10, Delay: time.Second})
+		c := newCollector(Config{Group: 3, Volume: f, Stores: f, Batch: 10, Delay: time.Second})
 		s := c.Schedule(Pace{})
 		run := func(steps int) {
 			for range steps {

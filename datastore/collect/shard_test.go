@@ -54,7 +54,7 @@ func TestMovedShards(t *testing.T) {
 		}
 		s.low = 100
 		s.records[id(1)] = true
-		c := New(Config{Group: 3, Volume: s, Stores: s})
+		c := newCollector(Config{Group: 3, Volume: s, Stores: s})
 		if _, err := c.StepOrphans(bg, 4); err != nil {
 			t.Fatal(err)
 		}

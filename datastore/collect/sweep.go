@@ -54,9 +54,9 @@ type heldCopy struct {
 
 // Sweep asks the Schedule to delete a store's needless copies of a set, at a cost that follows the
 // size of the set. replaced means that a move has just replaced this member. Sweep may be called
-// concurrently with a step, and does nothing without Config.Moves.
+// concurrently with a step.
 func (c *Collector) Sweep(set cluster.ReplicaSetID, store cluster.StoreID, replaced bool) {
-	if c.cfg.Moves == nil || !c.cfg.Stores.Up(store) {
+	if !c.cfg.Stores.Up(store) {
 		return
 	}
 	c.mu.Lock()
@@ -69,9 +69,6 @@ func (c *Collector) Sweep(set cluster.ReplicaSetID, store cluster.StoreID, repla
 // inherit begins a term of leadership. The unfinished moves of earlier leaders may have filled
 // stores, which cannot wait for the search.
 func (c *Collector) inherit() {
-	if c.cfg.Moves == nil {
-		return
-	}
 	clear(c.held)
 	c.mu.Lock()
 	for _, w := range c.sweeps {
@@ -80,7 +77,7 @@ func (c *Collector) inherit() {
 	c.mu.Unlock()
 	sets := c.cfg.Moves.Unsettled()
 	for _, id := range c.cfg.Stores.All() {
-		if len(sets) > 0 && c.full(id) {
+		if len(sets) > 0 && c.cfg.Inspector.Full(id) {
 			for _, set := range sets {
 				c.Sweep(set, id, false)
 			}
@@ -91,7 +88,7 @@ func (c *Collector) inherit() {
 // hold notes a leftover that stays for a move, so that reviewHeld notices the end of that move.
 func (c *Collector) hold(l *leftover) {
 	p := place{set: l.home.Set, store: l.store}
-	if _, known := c.held[p]; !known && c.cfg.Moves != nil && len(c.held) < maxSweeps {
+	if _, known := c.held[p]; !known && len(c.held) < maxSweeps {
 		c.held[p] = heldCopy{Copy: l.Copy, since: time.Now()}
 	}
 }

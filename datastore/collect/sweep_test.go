@@ -32,7 +32,7 @@ const testLen, testCRC = 1000, 77
 func newMixedSite(blobs, apart int, settled bool) (*mixedSite, *Collector) {
 	s, _ := newSite(Home{Members: []cluster.StoreID{1, 2}, Epoch: 6, Len: testLen, CRC: testCRC, Settled: settled}, blobs, apart)
 	m := &mixedSite{site: s, homes: map[cluster.BlobID]Home{}, corrupt: map[cluster.BlobID]bool{}, failing: map[string]bool{}}
-	return m, New(Config{Volume: m, Stores: m, Moves: m, Inspector: m, Batch: 8, Parallel: 2})
+	return m, newCollector(Config{Volume: m, Stores: m, Moves: m, Inspector: m, Batch: 8, Parallel: 2})
 }
 
 func (m *mixedSite) Home(b cluster.BlobID) (Home, bool) {
@@ -332,30 +332,6 @@ func TestSweepsAreBounded(t *testing.T) {
 	}
 }
 
-// TestOptionalParts checks the collector without Moves and without an Inspector, while a member is down. Neither
-// may delete a leftover that the complete collector would keep.
-func TestOptionalParts(t *testing.T) {
-	for name, x := range map[string]struct {
-		members []cluster.StoreID
-		omit    func(*Config)
-	}{
-		"Moves":     {[]cluster.StoreID{1, 2}, func(cfg *Config) { cfg.Moves = nil }},
-		"Inspector": {[]cluster.StoreID{1, 2, 3}, func(cfg *Config) { cfg.Inspector = nil }},
-	} {
-		s, c := newSite(Home{Members: x.members, Epoch: 6}, 2, 1)
-		s.full, s.down[1], s.epochs[id(2)] = true, true, 6
-		x.omit(&c.cfg)
-		c.Schedule(Pace{})
-		c.Sweep(1, 9, false)
-		c.stepSweeps(bg, Pace{})
-		_, err := c.StepOrphans(bg, 9)
-		c.reviewHeld(bg, 0)
-		if err != nil || len(s.stores[9]) != 2 {
-			t.Errorf("without %s, %d copies remain: %v", name, len(s.stores[9]), err)
-		}
-	}
-}
-
 // An indexedFake has a SetIndex, and counts its use.
 type indexedFake struct {
 	*fake
@@ -373,7 +349,7 @@ func (f *indexedFake) SetsWithGarbage() []Set {
 func TestIndexSparesIdleVolume(t *testing.T) {
 	f := &indexedFake{fake: newFake()}
 	f.SetIndex = allSets{f.fake}
-	c, now := New(Config{Volume: f, Stores: f, Delay: time.Minute}), time.Unix(1000, 0)
+	c, now := newCollector(Config{Volume: f, Stores: f, Delay: time.Minute}), time.Unix(1000, 0)
 	steps := func() {
 		for range 5 {
 			now = now.Add(time.Minute)
@@ -431,7 +407,7 @@ func TestBookmarkIsUsedOnce(t *testing.T) {
 			f.put(id(n), 1)
 		}
 		marks := fixedBookmark{Store: 1, After: cluster.BlobKey{Blob: id(2)}}
-		c := New(Config{Volume: f, Stores: f, Bookmarks: marks})
+		c := newCollector(Config{Volume: f, Stores: f, Bookmarks: marks})
 		stepFor(t, c.Schedule(Pace{}), time.Minute)
 		if want := []string{"1 3-0", "1 4-0", "1 1-0", "1 2-0"}; !slices.Equal(f.deleted, want) {
 			t.Errorf("%q were deleted, want %q", f.deleted, want)

@@ -45,7 +45,7 @@ func (p *Packer) Compact(ctx context.Context, now time.Time) error {
 // have in them. more reports that it has left further blobs for the next pass.
 func (p *Packer) chooseThin(now time.Time) (take map[cluster.BlobID]bool, owners map[cluster.Ino]uint64, more bool) {
 	take, owners = map[cluster.BlobID]bool{}, map[cluster.Ino]uint64{}
-	thin := p.volume.Thin(p.thin, lookThin)
+	thin := p.cfg.Volume.Thin(p.thin, lookThin)
 	p.thin = 0
 	if len(thin) == lookThin {
 		p.thin = thin[len(thin)-1] + 1
@@ -56,12 +56,12 @@ func (p *Packer) chooseThin(now time.Time) (take map[cluster.BlobID]bool, owners
 			p.thin = id
 			break
 		}
-		rec, ok := p.volume.Blob(id)
+		rec, ok := p.cfg.Volume.Blob(id)
 		if !ok || rec.Fixed {
 			left++
 			continue
 		}
-		of := p.volume.Owners(id)
+		of := p.cfg.Volume.Owners(id)
 		if !p.hasWaited(id, now) && p.anyBusy(of, now) {
 			left++ // an overwrite in progress may free the blob anyway
 			continue
@@ -87,18 +87,18 @@ func (p *Packer) hasWaited(id cluster.BlobID, now time.Time) bool {
 
 func (p *Packer) anyBusy(inos []cluster.Ino, now time.Time) bool {
 	return slices.ContainsFunc(inos, func(ino cluster.Ino) bool {
-		f, ok := p.volume.File(ino)
+		f, ok := p.cfg.Volume.File(ino)
 		return ok && now.Sub(f.Changed) < p.cfg.After
 	})
 }
 
 // compactFile moves a file's extents out of blobs. It stops searching once it has found most bytes.
 func (p *Packer) compactFile(ctx context.Context, b *batches, ino cluster.Ino, blobs map[cluster.BlobID]bool, most uint64) error {
-	f, ok := p.volume.File(ino)
+	f, ok := p.cfg.Volume.File(ino)
 	var off, found uint64
 	for more := ok; more; {
 		var pieces []piece
-		p.volume.Extents(ino, off, func(e *Extent) bool {
+		p.cfg.Volume.Extents(ino, off, func(e *Extent) bool {
 			p.searched++
 			off = e.Off + uint64(e.Len)
 			if blobs[e.Blob] {

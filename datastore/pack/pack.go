@@ -102,6 +102,15 @@ type Volume interface {
 	Thin(from cluster.BlobID, n int) []cluster.BlobID
 	// Owners returns the files that may refer to a blob.
 	Owners(id cluster.BlobID) []cluster.Ino
+	// OpenAlike returns the sets through which Mover.Put reaches the stores of a replica set, or else that
+	// set itself.
+	OpenAlike(id cluster.ReplicaSetID) []cluster.ReplicaSetID
+	// Windows returns up to n marks of from's list in order, starting at from's window.
+	Windows(from Mark, n int) []WindowMark
+	// IsWritten reports whether a window is in the list Written.
+	IsWritten(ino cluster.Ino, window uint64) bool
+	// InlineBytes returns the inline bytes of the list Written.
+	InlineBytes() uint64
 }
 
 // A Mover reads and puts blobs and proposes moves.
@@ -116,7 +125,7 @@ type Mover interface {
 	Relocate(ctx context.Context, blobs []Placed, moves []Move, done []Mark) (did int, err error)
 }
 
-// Config says what is packed, when and how fast.
+// Config says what is packed, when and how fast. Volume, Mover, Wait and Lead are required.
 type Config struct {
 	Volume Volume
 	Mover  Mover
@@ -129,17 +138,12 @@ type Config struct {
 	// Min and Max bound the size of packed blobs, in bytes. The defaults are 1 MiB and
 	// cluster.MaxBlob.
 	Min, Max int
-	// Wait blocks until the rate limit allows n bytes to be written. If it is nil, there is no
-	// limit.
+	// Wait blocks until the rate limit allows n bytes to be written.
 	Wait func(ctx context.Context, n int) error
 	// Home returns the replica set that Put would use for a class with a stripe, and whether it
 	// is known. It may be nil.
 	Home func(ctx context.Context, class Class) (cluster.ReplicaSetID, bool)
-	// OpenSets returns the sets through which Put reaches the stores of a replica set, or else that
-	// set itself. It may be nil.
-	OpenSets func(cluster.ReplicaSetID) []cluster.ReplicaSetID
-	// Lead reports whether this node should continue packing. If it is nil, the node always
-	// does.
+	// Lead reports whether this node should continue packing.
 	Lead   func() bool
 	Logger *slog.Logger
 	// MaxInline is the bound on the volume's inline bytes, or 0. From half of it on, inline data
@@ -182,7 +186,6 @@ type Packer struct {
 	seen map[cluster.Ino]time.Time // when each file was first seen being written
 	late []pass                    // passes that began less than After ago, oldest first
 
-	volume WindowVolume
 	parked Mark                          // where joinParked resumes
 	rests  twogen.Map[cluster.Ino, rest] // in which each file had its last expensive join
 
@@ -203,24 +206,11 @@ func New(cfg Config) *Packer {
 	cfg.Linger = cmp.Or(cfg.Linger, 10*cfg.After)
 	cfg.Max = cmp.Or(cfg.Max, cluster.MaxBlob)
 	cfg.Min = cmp.Or(cfg.Min, 1<<20)
-	if cfg.Wait == nil {
-		cfg.Wait = func(context.Context, int) error { return nil }
-	}
 	if cfg.Home == nil {
 		cfg.Home = func(context.Context, Class) (cluster.ReplicaSetID, bool) { return 0, false }
 	}
-	if cfg.OpenSets == nil {
-		cfg.OpenSets = func(id cluster.ReplicaSetID) []cluster.ReplicaSetID { return []cluster.ReplicaSetID{id} }
-	}
-	if cfg.Lead == nil {
-		cfg.Lead = func() bool { return true }
-	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	volume, ok := cfg.Volume.(WindowVolume)
-	if !ok {
-		volume = noWindows{cfg.Volume}
-	}
-	return &Packer{cfg: cfg, volume: volume, parked: Mark{List: Parked}, seen: make(map[cluster.Ino]time.Time)}
+	return &Packer{cfg: cfg, parked: Mark{List: Parked}, seen: make(map[cluster.Ino]time.Time)}
 }
 
 // Counters returns the current totals. It may be called during a pass.
@@ -268,7 +258,7 @@ func (p *Packer) lingers(ino cluster.Ino, now time.Time) bool {
 
 // Pack makes one pass over the marked files and the written windows, and visits some parked windows.
 func (p *Packer) Pack(ctx context.Context, now time.Time) error {
-	defer func() { p.inline.Store(p.volume.InlineBytes()) }()
+	defer func() { p.inline.Store(p.cfg.Volume.InlineBytes()) }()
 	b := p.newBatches(now)
 	for _, step := range []func(context.Context, *batches) error{p.packFiles, p.packWritten, p.joinParked} {
 		if err := step(ctx, b); err != nil {
@@ -292,7 +282,7 @@ func (p *Packer) packFiles(ctx context.Context, b *batches) error {
 	p.begin(b.now)
 	this := pass{at: b.now}
 	for from := cluster.Ino(0); ; {
-		marks := p.volume.Marks(from, markPage)
+		marks := p.cfg.Volume.Marks(from, markPage)
 		for _, m := range marks {
 			this.index = max(this.index, m.Index)
 			if err := p.packFile(ctx, b, m); err != nil {
@@ -314,7 +304,7 @@ func (p *Packer) packFile(ctx context.Context, b *batches, m Mark) error {
 		b.wait(m.Ino)
 		return nil
 	}
-	f, ok := p.volume.File(m.Ino)
+	f, ok := p.cfg.Volume.File(m.Ino)
 	if !ok || f.Size <= InlineLimit {
 		delete(p.seen, m.Ino)
 		b.done(m)

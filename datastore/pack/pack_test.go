@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/vfs/packing"
@@ -221,7 +222,7 @@ func (w *world) Relocate(_ context.Context, blobs []pack.Placed, moves []pack.Mo
 }
 
 func (w *world) packer(change func(c *pack.Config)) *pack.Packer {
-	c := pack.Config{Volume: packing.View{View: w.view}, Mover: w}
+	c := pack.Config{Volume: packing.View{View: w.view}, Mover: w, Wait: pace.New(0).Wait, Lead: func() bool { return true }}
 	if change != nil {
 		change(&c)
 	}

@@ -57,7 +57,7 @@ type findings struct {
 // A planner selects the pieces to move in a range of a file. It judges each section on its own. A
 // section is a window, or a stripe if that is smaller, and has the extents that begin in it.
 type planner struct {
-	volume    WindowVolume
+	volume    Volume
 	ino       cluster.Ino
 	off, end  uint64 // the range that is left
 	section   uint64 // bytes
@@ -78,7 +78,7 @@ type section struct {
 }
 
 func (p *Packer) newPlanner(ino cluster.Ino, f *File) planner {
-	pl := planner{volume: p.volume, ino: ino, section: window, short: uint32(min(shortExtent, p.cfg.Max/2))}
+	pl := planner{volume: p.cfg.Volume, ino: ino, section: window, short: uint32(min(shortExtent, p.cfg.Max/2))}
 	if f.Unit != cluster.NoUnit {
 		pl.section = min(window, f.Unit.Bytes())
 	}

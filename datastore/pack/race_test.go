@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/erasure"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs/packing"
@@ -65,7 +66,7 @@ func newRace(t *testing.T, seed uint64) *race {
 }
 
 func (r *race) newPacker() *pack.Packer {
-	return pack.New(pack.Config{Volume: r, Mover: r, Min: 20_000, MaxInline: 200_000})
+	return pack.New(pack.Config{Volume: r, Mover: r, Min: 20_000, MaxInline: 200_000, Wait: pace.New(0).Wait, Lead: func() bool { return true }})
 }
 
 func (r *race) overwrite(ino cluster.Ino, off, n uint64) {

@@ -91,7 +91,7 @@ func (b *batches) put(ctx context.Context, ino cluster.Ino, f *File, pieces []pi
 		for i := 0; i < len(pieces) && s.Near == 0; i++ {
 			if id := pieces[i].Blob; id != 0 {
 				x, _ := b.p.cfg.Volume.Blob(id)
-				s.Near = b.p.cfg.OpenSets(x.Set)[0]
+				s.Near = b.p.cfg.Volume.OpenAlike(x.Set)[0]
 			}
 		}
 	}
@@ -224,6 +224,6 @@ func (b *batches) astray(ctx context.Context, ino cluster.Ino, f *File, pieces [
 
 // together reports whether the blobs of two replica sets may have been written to the same set.
 func (b *batches) together(x, y cluster.ReplicaSetID) bool {
-	open := b.p.cfg.OpenSets(x)
-	return slices.ContainsFunc(b.p.cfg.OpenSets(y), func(id cluster.ReplicaSetID) bool { return slices.Contains(open, id) })
+	open := b.p.cfg.Volume.OpenAlike(x)
+	return slices.ContainsFunc(b.p.cfg.Volume.OpenAlike(y), func(id cluster.ReplicaSetID) bool { return slices.Contains(open, id) })
 }

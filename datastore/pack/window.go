@@ -25,24 +25,6 @@ type WindowMark struct {
 	Inline uint64    // bytes
 }
 
-// A WindowVolume is a Volume that also marks the windows of files.
-type WindowVolume interface {
-	Volume
-	// Windows returns up to n marks of from's list in order, starting at from's window.
-	Windows(from Mark, n int) []WindowMark
-	// IsWritten reports whether a window is in the list Written.
-	IsWritten(ino cluster.Ino, window uint64) bool
-	// InlineBytes returns the inline bytes of the list Written.
-	InlineBytes() uint64
-}
-
-// noWindows is the WindowVolume of a Volume that only marks files.
-type noWindows struct{ Volume }
-
-func (noWindows) Windows(Mark, int) []WindowMark     { return nil }
-func (noWindows) IsWritten(cluster.Ino, uint64) bool { return false }
-func (noWindows) InlineBytes() uint64                { return 0 }
-
 const (
 	// One pass visits up to maxParked parked windows. It stops earlier once it has joined
 	// maxJoined bytes of them, or has read maxFutile extents of windows that must wait.
@@ -65,14 +47,14 @@ func (p *Packer) age(now, t time.Time) time.Duration {
 
 // pressed reports whether the volume has so much inline data that packing it comes before all else.
 func (p *Packer) pressed() bool {
-	return p.cfg.MaxInline > 0 && p.volume.InlineBytes() >= p.cfg.MaxInline/2
+	return p.cfg.MaxInline > 0 && p.cfg.Volume.InlineBytes() >= p.cfg.MaxInline/2
 }
 
 // packWritten packs the written windows that are due.
 func (p *Packer) packWritten(ctx context.Context, b *batches) error {
 	pressed := p.pressed()
 	for from := (Mark{List: Written}); ; {
-		marks := p.volume.Windows(from, markPage)
+		marks := p.cfg.Volume.Windows(from, markPage)
 		for _, m := range marks {
 			quiet := p.age(b.now, m.Last) >= p.cfg.After
 			overdue := p.age(b.now, m.Since) >= p.cfg.Linger
@@ -97,7 +79,7 @@ func (p *Packer) packWritten(ctx context.Context, b *batches) error {
 // joinParked judges the next parked windows again. Nothing announces that a snapshot or a clone
 // has released their data, so successive passes go round the list.
 func (p *Packer) joinParked(ctx context.Context, b *batches) error {
-	marks := p.volume.Windows(p.parked, maxParked)
+	marks := p.cfg.Volume.Windows(p.parked, maxParked)
 	var joined, futile uint64
 	for _, m := range marks {
 		if joined >= maxJoined || futile >= maxFutile || joined > 0 && p.pressed() {
@@ -105,7 +87,7 @@ func (p *Packer) joinParked(ctx context.Context, b *batches) error {
 		}
 		p.parked = m.Mark
 		p.parked.Window++
-		if p.volume.IsWritten(m.Ino, m.Window) {
+		if p.cfg.Volume.IsWritten(m.Ino, m.Window) {
 			continue
 		}
 		found, err := p.packWindow(ctx, b, m, true)
@@ -125,7 +107,7 @@ func (p *Packer) joinParked(ctx context.Context, b *batches) error {
 
 // packWindow adds the movable pieces of a marked window to the batches.
 func (p *Packer) packWindow(ctx context.Context, b *batches, m WindowMark, mayJoin bool) (findings, error) {
-	f, ok := p.volume.File(m.Ino)
+	f, ok := p.cfg.Volume.File(m.Ino)
 	if !ok || f.Size <= InlineLimit {
 		b.done(m.Mark)
 		return findings{}, b.flushManyMarks(ctx)

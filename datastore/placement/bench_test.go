@@ -69,7 +69,7 @@ func BenchmarkRead(b *testing.B) {
 		}
 		f.sets = append(f.sets, s)
 	}
-	p := New(Config{Map: f, Client: client, Hedge: time.Minute, Timeout: time.Minute})
+	p := new(world).placeWith(Config{Map: f, Client: client, Hedge: time.Minute, Timeout: time.Minute})
 	next := cluster.BlobID(1 << 32)
 	alloc := func() (cluster.BlobID, error) { next++; return next, nil }
 	data := make([]byte, cluster.MaxBlob)
@@ -84,9 +84,9 @@ func BenchmarkRead(b *testing.B) {
 			var err error
 			if form == "ec=4+2" {
 				c.Code = code42
-				pl, _, err = p.PutCoded(context.Background(), 1, code42, alloc, [][]byte{data}, func() {})
+				pl, _, err = p.Place(context.Background(), 1, Options{Code: code42}, alloc, [][]byte{data})
 			} else {
-				pl, _, err = p.Put(context.Background(), 1, 3, alloc, [][]byte{data})
+				pl, _, err = p.Place(context.Background(), 1, Options{Copies: 3}, alloc, [][]byte{data})
 			}
 			if err != nil {
 				b.Fatal(err)
@@ -101,7 +101,7 @@ func BenchmarkRead(b *testing.B) {
 				var n atomic.Uint32
 				read := func(dst []byte) {
 					i := n.Add(1)
-					if err := Fill(context.Background(), p, 1, all[i/4%blobs], i%4*part, dst); err != nil {
+					if err := p.Fill(context.Background(), 1, all[i/4%blobs], i%4*part, dst); err != nil {
 						b.Error(err)
 					}
 				}

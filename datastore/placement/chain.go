@@ -27,7 +27,6 @@ const (
 
 // A Relay has one store's node forward a blob to another store; *blob.Relay is one.
 type Relay interface {
-	Enabled() bool
 	Forward(context.Context, *blob.ForwardRequest) (segment.Usage, error)
 }
 
@@ -61,7 +60,7 @@ func (h *hop) active() bool { return h != nil && !h.bypassed.isSet() }
 // chain returns each member's hop, or nil for a member that gets a direct put.
 func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 	p, hops := w.p, make([]*hop, len(members))
-	if w.coded != nil || w.len < minChained || p.cfg.Relay == nil || !p.cfg.Relay.Enabled() {
+	if w.coded != nil || w.len < minChained {
 		return hops
 	}
 	order := p.chainOrder(members)
@@ -86,7 +85,7 @@ func (w *put) chain(ctx context.Context, members []cluster.StoreID) []*hop {
 func (p *Placement) chainOrder(members []cluster.StoreID) []blob.Source {
 	order := make([]blob.Source, 0, len(members))
 	for _, id := range members {
-		healthy := !p.stores.get(id).failed.isSet() && !p.cfg.Slow(id)
+		healthy := !p.stores.get(id).failed.isSet() && !p.slow(id)
 		if addr, up := p.cfg.Map.Addr(id); up && healthy && !p.cfg.Client.Local(id) {
 			order = append(order, blob.Source{Store: id, Addr: addr})
 		}

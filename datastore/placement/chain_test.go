@@ -28,7 +28,6 @@ import (
 type mesh struct {
 	*world
 	p     *Placement
-	level cluster.Level
 	nodes [5]*meshNode
 	disks map[cluster.StoreID]*meshDisk
 }
@@ -88,7 +87,7 @@ func meshAddr(id cluster.StoreID) string { return fmt.Sprintf("127.0.0.%d:1", id
 func (*mesh) Addr(id cluster.StoreID) (string, bool) { return meshAddr(id), true }
 
 func newMesh(t *testing.T, sets ...SetInfo) *mesh {
-	m := &mesh{world: newWorld(t, 0, sets...), level: cluster.Level4, disks: map[cluster.StoreID]*meshDisk{}}
+	m := &mesh{world: newWorld(t, 0, sets...), disks: map[cluster.StoreID]*meshDisk{}}
 	network, all := new(memnet.Network), blob.NewServer(nil)
 	m.Client = blob.NewClient(nil, all)
 	for i := cluster.StoreID(1); i <= 4; i++ {
@@ -106,9 +105,10 @@ func newMesh(t *testing.T, sets ...SetInfo) *mesh {
 		}
 		srv.Marks(blob.Marks{Data: 90, Upkeep: 95})
 		ep.Handle(peer.ServiceBlob, srv.Handle)
-		relay := blob.NewRelay(ep, srv, func() cluster.Level { return m.level })
+		relay := blob.NewRelay(ep, srv)
 		if i == 1 {
-			m.p = New(Config{Map: m, Client: blob.NewClient(blob.OverPeer(ep), srv), Relay: relay, Ping: ep.Ping, Rand: func(int) int { return 0 }})
+			m.p = m.placeWith(Config{Map: m, Client: blob.NewClient(blob.OverPeer(ep), srv), Relay: relay, Rand: func(int) int { return 0 }})
+			monitorOf(m.p).ping = ep.Ping
 		}
 	}
 	return m
@@ -132,19 +132,16 @@ func (m *mesh) blobsSent() (n [4]int) {
 
 func TestChainTraffic(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		set   SetInfo
-		level cluster.Level
-		want  [4]int
+		name string
+		set  SetInfo
+		want [4]int
 	}{
-		{"local member", set(1, 3, 3, 1, 2), cluster.Level4, [4]int{6, 6, 0, 0}},
-		{"no local member", set(1, 3, 2, 3, 4), cluster.Level4, [4]int{6, 4, 4, 4}},
-		{"two members on a node", set(1, 3, 2, 3, 12), cluster.Level4, [4]int{6, 4, 2, 0}},
-		{"older feature level", set(1, 3, 1, 2, 3), cluster.Level3, [4]int{12, 0, 0, 0}},
+		{"local member", set(1, 3, 3, 1, 2), [4]int{6, 6, 0, 0}},
+		{"no local member", set(1, 3, 2, 3, 4), [4]int{6, 4, 4, 4}},
+		{"two members on a node", set(1, 3, 2, 3, 12), [4]int{6, 4, 2, 0}},
 	} {
 		bubble.Run(t, c.name, func(t *testing.T) {
 			m := newMesh(t, c.set)
-			m.level = c.level
 			for i := range 6 {
 				m.p.cfg.Rand = func(n int) int { return i % n }
 				m.mustPut(t, m.p)

@@ -100,12 +100,12 @@ func (p *Placement) up(id cluster.StoreID) bool {
 	if _, up := p.cfg.Map.Addr(id); up || p.cfg.Client.Local(id) {
 		return true
 	}
-	return p.cfg.Down != nil && !p.cfg.Down(id) && !p.stores.get(id).failed.isSet()
+	return !p.cfg.Monitor.Status(id).Down && !p.stores.get(id).failed.isSet()
 }
 
 // full reports whether a store has reached its watermark.
 func (p *Placement) full(id cluster.StoreID, upkeep bool) bool {
-	return p.stores.get(id).isFull(p.cfg.Suspect, upkeep) || !upkeep && p.cfg.Full(id)
+	return p.stores.get(id).isFull(p.cfg.Suspect, upkeep) || !upkeep && p.cfg.Monitor.Status(id).Full
 }
 
 func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
@@ -121,8 +121,9 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 		if late && !p.up(id) {
 			return 0, false
 		}
-		st := p.stores.get(id)
-		if p.full(id, upkeep) {
+		st, status := p.stores.get(id), p.cfg.Monitor.Status(id)
+		fullForClients := status.Full || st.isFull(p.cfg.Suspect, false)
+		if upkeep && st.isFull(p.cfg.Suspect, true) || !upkeep && fullForClients {
 			return 0, false
 		}
 		if st.failed.within(p.cfg.Suspect) {
@@ -130,13 +131,13 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 		} else if late || st.suspect(p.cfg.Suspect) {
 			r += suspectRank
 		}
-		if p.cfg.Slow(id) {
+		if status.Slow {
 			r += slowRank
 		}
-		if upkeep && p.full(id, false) {
+		if fullForClients {
 			r += reserveRank
 		}
-		if p.cfg.Ahead(id) {
+		if status.Ahead {
 			r += aheadRank
 		}
 		local = local || isLocal
@@ -151,7 +152,7 @@ func (p *Placement) rank(s *SetInfo, upkeep bool) (rank, bool) {
 // node. They are not if the volume uses less than half of the stores. It may then have just one
 // of this node's, which would get a copy of everything that the node writes.
 func (p *Placement) favorsLocal(s *SetInfo) bool {
-	return s.Breadth == 0 || 2*int(s.Breadth) >= p.cfg.Stores(s.Disk)
+	return s.Breadth == 0 || 2*int(s.Breadth) >= p.cfg.Monitor.Usable(s.Disk)
 }
 
 // noSetReason returns the reason why none of sets can be chosen. It is ENOSPC if there are no stores, or
@@ -160,7 +161,7 @@ func (p *Placement) favorsLocal(s *SetInfo) bool {
 // are temporary, and ENOSPC would make the client discard its data needlessly.
 func (p *Placement) noSetReason(sets []SetInfo, disk cluster.DiskClass, upkeep bool) cluster.Errno {
 	if len(sets) == 0 {
-		if p.cfg.Has(disk) {
+		if p.cfg.Monitor.Has(disk) {
 			return cluster.EAGAIN
 		}
 		return cluster.ENOSPC
@@ -198,8 +199,7 @@ func (p *Placement) spaceIsDown(sets []SetInfo, upkeep bool) bool {
 // has none, because a writer could wait for it for ever.
 func (p *Placement) hasSpace(s *SetInfo, upkeep bool) bool {
 	return !slices.ContainsFunc(s.Members, func(id cluster.StoreID) bool {
-		lost := p.cfg.Lost != nil && p.cfg.Lost(id)
-		return lost || p.full(id, upkeep)
+		return p.cfg.Monitor.Status(id).Lost || p.full(id, upkeep)
 	})
 }
 

@@ -60,7 +60,7 @@ func TestPutKeepsWhatItReturns(t *testing.T) {
 					w.slow[id] = time.Duration(rng.IntN(4)) * time.Millisecond
 					w.mu.Unlock()
 					// One that knows nothing of the stores tries them all.
-					if pl, _, err := w.place().Put(bg, 1, 3, w.alloc, data); err == nil {
+					if pl, _, err := w.place().Place(bg, 1, Options{Copies: 3}, w.alloc, data); err == nil {
 						mu.Lock()
 						all = append(all, pl)
 						mu.Unlock()

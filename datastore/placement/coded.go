@@ -43,14 +43,14 @@ type Coded struct {
 	Members []cluster.StoreID // member i has shard i+1
 }
 
-// GetCoded fills dst from a coded blob at offset off. It reads only the data shards that contain
+// getCoded fills dst from a coded blob at offset off. It reads only the data shards that contain
 // the range. If one is missing, corrupt or slow, it reconstructs it from the same range of other
 // shards.
 //
 // Errors: ENOBLOB if more shards are missing than the code tolerates (the caller's extents are
 // stale and must be read again), EAGAIN if unreachable members may have enough, EIO if too many
 // shards are corrupt, EINVAL for a range outside the blob.
-func (p *Placement) GetCoded(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
+func (p *Placement) getCoded(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
 	if !c.Code.Valid() || len(c.Members) != c.Code.Shards() || len(dst) == 0 || uint64(off)+uint64(len(dst)) > uint64(c.Len) {
 		return fmt.Errorf("placement: reading [%d, %d) of blob %v of %d bytes, code %v: %w",
 			off, int(off)+len(dst), c.Blob, c.Len, c.Code, cluster.EINVAL)
@@ -68,8 +68,8 @@ func (p *Placement) newCodedGet(g cluster.GroupID, c *Coded, off uint32, dst []b
 	}
 }
 
-// A codedGet is one call of GetCoded. Remote shards are received directly into dst, so such a
-// read must end before anything else writes to its range and before GetCoded returns.
+// A codedGet is one call of getCoded. Remote shards are received directly into dst, so such a
+// read must end before anything else writes to its range and before getCoded returns.
 type codedGet struct {
 	p    *Placement
 	c    *Coded
@@ -197,7 +197,7 @@ func (r *codedGet) run(ctx context.Context) error {
 		r.shards[i].wanted = true
 		r.shards[i].slow = r.p.doubtful(r.c.Members[i])
 		r.left++
-		if !r.shards[i].slow || !r.p.cfg.Slow(r.c.Members[i]) { // askParts turns to a slow store if it must
+		if !r.shards[i].slow || !r.p.slow(r.c.Members[i]) { // askParts turns to a slow store if it must
 			r.ask(ctx, i, lo, hi)
 		}
 	}

@@ -35,7 +35,7 @@ func pattern(n int) []byte {
 func (w *world) putCoded(t *testing.T, p *Placement, code cluster.Code, data []byte) (Coded, []cluster.BlobID) {
 	t.Helper()
 	half := len(data) / 3
-	pl, abandoned, err := p.PutCoded(bg, 1, code, w.alloc, [][]byte{data[:half], data[half:]}, func() {})
+	pl, abandoned, err := p.Place(bg, 1, Options{Code: code}, w.alloc, [][]byte{data[:half], data[half:]})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,8 +86,8 @@ func TestCodedReads(t *testing.T) {
 		n := rapid.IntRange(1, len(data)-off).Draw(rt, "n")
 		dst := make([]byte, n)
 		g := &gets{world: w, bytes: map[cluster.StoreID]uint32{}}
-		p := New(Config{Map: w, Client: g, Hedge: time.Hour})
-		if err := p.GetCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
+		p := w.placeWith(Config{Client: g, Hedge: time.Hour})
+		if err := p.getCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
 			rt.Fatal("wrong bytes", err)
 		}
 		size := int(code.ShardLen(uint32(len(data))))
@@ -109,7 +109,7 @@ func TestCodedReads(t *testing.T) {
 		w.mu.Unlock()
 		clear(dst)
 		g.bytes = map[cluster.StoreID]uint32{}
-		if err := New(Config{Map: w, Client: g, Hedge: time.Hour}).GetCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
+		if err := w.placeWith(Config{Client: g, Hedge: time.Hour}).getCoded(bg, 1, c, uint32(off), dst); err != nil || !bytes.Equal(dst, data[off:off+n]) {
 			rt.Fatal("wrong bytes after losses", err)
 		}
 		for id, n := range g.bytes {
@@ -155,7 +155,7 @@ func TestCodedErrors(t *testing.T) {
 			ctx, cancel := context.WithTimeout(bg, time.Second)
 			defer cancel()
 			dst := make([]byte, len(data))
-			err := w.place().GetCoded(ctx, 1, b, 0, dst)
+			err := w.place().getCoded(ctx, 1, b, 0, dst)
 			if !errors.Is(err, c.want) {
 				t.Fatalf("%v, want %v", err, c.want)
 			}
@@ -172,12 +172,12 @@ func TestCodedErrors(t *testing.T) {
 	w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
 	b, _ := w.putCoded(t, w.place(), code42, pattern(100))
 	for _, off := range []uint32{96, 1 << 31, 1<<32 - 1} {
-		if err := w.place().GetCoded(bg, 1, b, off, make([]byte, 5)); !errors.Is(err, cluster.EINVAL) {
+		if err := w.place().getCoded(bg, 1, b, off, make([]byte, 5)); !errors.Is(err, cluster.EINVAL) {
 			t.Errorf("at %d: %v", off, err)
 		}
 	}
 	b.Members = b.Members[1:]
-	if err := w.place().GetCoded(bg, 1, b, 0, make([]byte, 5)); !errors.Is(err, cluster.EINVAL) {
+	if err := w.place().getCoded(bg, 1, b, 0, make([]byte, 5)); !errors.Is(err, cluster.EINVAL) {
 		t.Errorf("too few members: %v", err)
 	}
 }
@@ -205,7 +205,7 @@ func TestSlowShards(t *testing.T) {
 		off := rapid.IntRange(0, len(data)-1).Draw(rt, "off")
 		n := rapid.IntRange(1, len(data)-off).Draw(rt, "n")
 		dst := make([]byte, n)
-		if err := w.place().GetCoded(bg, 1, b, uint32(off), dst); err != nil {
+		if err := w.place().getCoded(bg, 1, b, uint32(off), dst); err != nil {
 			rt.Fatal(err)
 		}
 		if !bytes.Equal(dst, data[off:off+n]) {
@@ -248,13 +248,12 @@ func TestPutCoded(t *testing.T) {
 	}
 	w := newWorld(t, 12, one, set(3, 3, 7, 8, 9))
 	w.down[2] = true
-	n := 0
-	_, ids, err := w.place().PutCoded(bg, 1, code42, w.alloc, [][]byte{pattern(70_000)}, func() { n++ })
-	if !errors.Is(err, cluster.EAGAIN) || n != 1 || len(ids) != 0 {
-		t.Errorf("no set to write to: %v, released %d times, %v", err, n, ids)
+	_, ids, err := w.place().Place(bg, 1, Options{Code: code42}, w.alloc, [][]byte{pattern(70_000)})
+	if !errors.Is(err, cluster.EAGAIN) || len(ids) != 0 {
+		t.Errorf("no set to write to: %v, %v", err, ids)
 	}
-	if _, _, err := w.place().PutCoded(bg, 1, code42, w.alloc, nil, func() { n++ }); !errors.Is(err, cluster.EINVAL) || n != 2 {
-		t.Errorf("no data: %v, released %d times", err, n)
+	if _, _, err := w.place().Place(bg, 1, Options{Code: code42}, w.alloc, nil); !errors.Is(err, cluster.EINVAL) {
+		t.Errorf("no data: %v", err)
 	}
 }
 
@@ -266,12 +265,11 @@ func TestPutCodedGivesUp(t *testing.T) {
 		w.hang[6], w.hedge = true, 20*time.Millisecond
 		p := w.place()
 		for i, limit := range []time.Duration{time.Second, 0} {
-			began, unused := time.Now(), make(chan struct{})
-			_, ids, err := p.PutCoded(bg, 1, code42, w.alloc, [][]byte{pattern(70_000)}, func() { close(unused) })
+			began := time.Now()
+			_, ids, err := p.Place(bg, 1, Options{Code: code42}, w.alloc, [][]byte{pattern(70_000)})
 			if took := time.Since(began); !errors.Is(err, cluster.EAGAIN) || took > limit || (i == 0) != (len(ids) > 0) {
 				t.Errorf("attempt %d: %v after %v, abandoned %v", i, err, took, ids)
 			}
-			<-unused
 		}
 	})
 }

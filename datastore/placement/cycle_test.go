@@ -15,7 +15,7 @@ func TestCycleIsOnlyAPreference(t *testing.T) {
 	for near := range cluster.ReplicaSetID(reduced + 1) {
 		for unit := range uint64(n) {
 			o := Options{Copies: 2, MinCopies: 1, Cycle: Stripe{7, unit}, Near: near}
-			got, abandoned, err := p.Place(bg, 1, o, w.alloc, [][]byte{{1}}, nil)
+			got, abandoned, err := p.Place(bg, 1, o, w.alloc, [][]byte{{1}})
 			if err != nil || len(abandoned) > 0 || got.Set == 2 || got.Set == 3 || got.Set == reduced || near == 4 && got.Set != near {
 				t.Errorf("stripe %d near set %d: set %d after %d failed attempts, %v", unit, near, got.Set, len(abandoned), err)
 			}

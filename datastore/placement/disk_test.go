@@ -28,7 +28,7 @@ func seeDisks(t *testing.T, w *world) (wrong []cluster.DiskClass) {
 	p := w.place()
 	for disk, want := range map[cluster.DiskClass]cluster.ReplicaSetID{cluster.SSD: 1, cluster.HDD: 2, cluster.AnyDisk: 3} {
 		for range 20 {
-			pl, _, err := p.Put(On(bg, disk), 1, 2, w.alloc, data)
+			pl, _, err := p.Place(bg, 1, Options{Copies: 2, Disk: disk}, w.alloc, data)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,12 +61,9 @@ func TestPutOnDisks(t *testing.T) {
 // elsewhere; while sets for it come, it is not.
 func TestNoRoomOnDisks(t *testing.T) {
 	w := diskWorld(t)
-	has := false
-	cfg := w.place().cfg
-	cfg.Has = func(cluster.DiskClass) bool { return has }
-	p := New(cfg)
+	p := w.place()
 	put := func(disk cluster.DiskClass) error {
-		_, _, err := p.Put(On(bg, disk), 1, 2, w.alloc, data)
+		_, _, err := p.Place(bg, 1, Options{Copies: 2, Disk: disk}, w.alloc, data)
 		return err
 	}
 	w.full[1] = true
@@ -80,7 +77,7 @@ func TestNoRoomOnDisks(t *testing.T) {
 	if err := put(cluster.SSD); !errors.Is(err, cluster.ENOSPC) || !p.NoSpace(1, 2, cluster.SSD) {
 		t.Errorf("there is no such disk: %v", err)
 	}
-	has = true
+	monitorOf(p).has = true
 	if err := put(cluster.SSD); !errors.Is(err, cluster.EAGAIN) || p.NoSpace(1, 2, cluster.SSD) {
 		t.Errorf("there is one, and no set yet: %v", err)
 	}
@@ -102,11 +99,11 @@ func TestPutCodedOnDisks(t *testing.T) {
 	w := diskWorld(t)
 	p := w.place()
 	code := cluster.Code{K: 2, M: 1}
-	if pl, _, err := p.PutCoded(On(bg, cluster.HDD), 1, code, w.alloc, [][]byte{pattern(70_000)}, func() {}); err != nil || pl.Set != 9 {
+	if pl, _, err := p.Place(bg, 1, Options{Code: code, Disk: cluster.HDD}, w.alloc, [][]byte{pattern(70_000)}); err != nil || pl.Set != 9 {
 		t.Errorf("set %d, %v", pl.Set, err)
 	}
 	for _, disk := range []cluster.DiskClass{cluster.SSD, cluster.AnyDisk} {
-		if _, _, err := p.PutCoded(On(bg, disk), 1, code, w.alloc, [][]byte{pattern(70_000)}, func() {}); !errors.Is(err, cluster.ENOSPC) {
+		if _, _, err := p.Place(bg, 1, Options{Code: code, Disk: disk}, w.alloc, [][]byte{pattern(70_000)}); !errors.Is(err, cluster.ENOSPC) {
 			t.Errorf("%v: %v", disk, err)
 		}
 	}

@@ -11,7 +11,7 @@
 // hedge once, within a budget, to a set of the same size (hedge.go). A large put does so only if
 // the store has fallen far behind the others, which full links do not cause.
 //
-// A store that the cluster has found to be slow (Config.Slow) is the last choice for puts and reads.
+// A store that the cluster has found to be slow (Status.Slow) is the last choice for puts and reads.
 //
 // An unavailable store makes the put fail over. A store is unavailable if it is confirmed down,
 // it returns an error, its node does not respond to pings, or it has stopped completing puts

@@ -19,14 +19,14 @@ const (
 	// maxExtraLoad is how much busier an emptier set may be, in bytes, so that new disks do not
 	// limit the cluster's throughput.
 	maxExtraLoad = 2 * cluster.MaxBlob
-	// usageAge is how long the usage in a put's reply is preferred to Config.Fill.
+	// usageAge is how long the usage in a put's reply is preferred to Status.Fill.
 	usageAge = time.Second
 )
 
 // evenOut returns a healthy set that is as wide as chosen and clearly emptier, or else chosen.
 func (w *put) evenOut(chosen SetInfo, sets []SetInfo) SetInfo {
 	p := w.p
-	if p.cfg.Fill == nil || chosen.ID == w.opts.Near {
+	if chosen.ID == w.opts.Near {
 		return chosen
 	}
 	own, known := p.fillOf(&chosen)
@@ -65,10 +65,11 @@ type setFill struct{ sum, least, most int }
 func (p *Placement) fillOf(s *SetInfo) (setFill, bool) {
 	f := setFill{least: 1000}
 	for _, id := range s.Members {
-		fill, known := p.cfg.Fill(id)
-		if !known {
+		status := p.cfg.Monitor.Status(id)
+		if !status.Measured {
 			return f, false
 		}
+		fill := status.Fill
 		if st := p.stores.get(id); st.measured.within(usageAge) {
 			fill = 1000 - int(st.free.Load())
 		}

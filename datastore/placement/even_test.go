@@ -26,7 +26,7 @@ func putMany(t *testing.T, w *world, p *Placement) int {
 	clear(w.puts)
 	for unit := range uint64(cycleLen) {
 		for _, o := range []Options{{Copies: 1}, {Copies: 1, Cycle: Stripe{7, unit}}} {
-			if _, _, err := p.Place(bg, 1, o, w.alloc, [][]byte{{1}}, nil); err != nil {
+			if _, _, err := p.Place(bg, 1, o, w.alloc, [][]byte{{1}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -40,7 +40,7 @@ func TestStoreAheadIsLastResort(t *testing.T) {
 	w := singles(t, 3)
 	w.local[1] = true
 	p := w.place()
-	p.cfg.Ahead = func(id cluster.StoreID) bool { return id == 1 }
+	monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Ahead = id == 1 }
 	if n := putMany(t, w, p); n != 0 {
 		t.Errorf("it got %d blobs while the others had room", n)
 	}
@@ -56,11 +56,11 @@ func TestLocalStoreOfNarrowVolume(t *testing.T) {
 	w := singles(t, 10)
 	w.local[1] = true
 	p := w.place()
-	p.cfg.Stores = func(cluster.DiskClass) int { return 10 }
+	monitorOf(p).usable = 10
 	if n := putMany(t, w, p); n != 2*cycleLen {
 		t.Errorf("in a small cluster, it got %d blobs", n)
 	}
-	p.cfg.Stores = func(cluster.DiskClass) int { return 1000 }
+	monitorOf(p).usable = 1000
 	if n := putMany(t, w, p); n == 0 || n > cycleLen/2 {
 		t.Errorf("in a large cluster, it got %d blobs", n)
 	}
@@ -98,7 +98,7 @@ func widestSpread(t *testing.T, o Options, nodes [][]int) (spread int) {
 	}
 	used, fills := make([]int, len(in.Stores)), make([]int, len(in.Stores))
 	p := w.place()
-	p.cfg.Fill = func(id cluster.StoreID) (int, bool) { return fills[id-1], true }
+	monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Fill, s.Measured = fills[id-1], true }
 	for left := total * 9 / 10; left > 0; {
 		if o.Cycle.Of != 0 {
 			o.Cycle.Unit++
@@ -149,7 +149,7 @@ func TestDisksFillEvenly(t *testing.T) {
 func TestBusyEmptyStore(t *testing.T) {
 	w := singles(t, 2)
 	p := w.place()
-	p.cfg.Fill = func(id cluster.StoreID) (int, bool) { return 500 * int(id-1), true }
+	monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Fill, s.Measured = 500*int(id-1), true }
 	want := func(when string, id cluster.ReplicaSetID) {
 		t.Helper()
 		if got := (&put{p: p}).evenOut(w.sets[1], w.sets); got.ID != id {
@@ -157,10 +157,10 @@ func TestBusyEmptyStore(t *testing.T) {
 		}
 	}
 	want("idle", 1)
-	uneven := p.cfg.Fill
-	p.cfg.Fill = func(id cluster.StoreID) (int, bool) { return 500 + evenMargin*int(id), true }
+	uneven := monitorOf(p).adjust
+	monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Fill, s.Measured = 500+evenMargin*int(id), true }
 	want("hardly emptier", 2)
-	p.cfg.Fill = uneven
+	monitorOf(p).adjust = uneven
 	p.stores.get(1).busy.Store(maxExtraLoad + 1)
 	want("busy", 2)
 	p.stores.get(1).busy.Store(0)

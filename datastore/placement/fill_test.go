@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
@@ -43,13 +44,13 @@ func TestFillLocal(t *testing.T) {
 		server.Add(cluster.StoreID(i+1), s)
 	}
 	stores, reports := firstLocal{Client: blob.NewClient(nil, server)}, 0
-	p := placement.New(placement.Config{Map: stores, Client: stores, Report: func(placement.Problem) { reports++ }})
+	p := placementtest.New(placement.Config{Map: stores, Client: stores, Report: func(placement.Problem) { reports++ }})
 	ranges := [][2]uint32{{0, 10_000}, {4096, 8192}, {4096, 10_000}, {1, 4097}, {4096, 4100}}
 	check := func(want error, members ...cluster.StoreID) {
 		t.Helper()
 		for _, r := range ranges {
 			dst := make([]byte, r[1]-r[0])
-			err := placement.Fill(t.Context(), p, 1, placement.Coded{Blob: 7, Members: members}, r[0], dst)
+			err := p.Fill(t.Context(), 1, placement.Coded{Blob: 7, Members: members}, r[0], dst)
 			if same := bytes.Equal(dst, data[r[0]:r[1]]); !errors.Is(err, want) || err == nil && !same {
 				t.Errorf("range %v of stores %v: got error %v, right data %v; want error %v", r, members, err, same, want)
 			}
@@ -88,7 +89,7 @@ func TestFillFromCombinesCopies(t *testing.T) {
 				server.Add(cluster.StoreID(i+1), corruptedStore(t, data, blocks))
 			}
 			stores := firstLocal{Client: blob.NewClient(nil, server)}
-			p := placement.New(placement.Config{Map: stores, Client: stores})
+			p := placementtest.New(placement.Config{Map: stores, Client: stores})
 			for source, off := range []uint32{0, 77, 0} { // no source, a local one and a remote one
 				dst := make([]byte, len(data)-int(off))
 				err := p.FillFrom(t.Context(), cluster.StoreID(source), 1, placement.Coded{Blob: 7, Members: []cluster.StoreID{1, 2}}, off, dst)
@@ -99,7 +100,7 @@ func TestFillFromCombinesCopies(t *testing.T) {
 					t.Errorf("offset %d: the bytes differ", off)
 				}
 			}
-			err := placement.Fill(t.Context(), p, 1, placement.Coded{Blob: 7, Members: []cluster.StoreID{1, 2}}, 0, make([]byte, len(data)))
+			err := p.Fill(t.Context(), 1, placement.Coded{Blob: 7, Members: []cluster.StoreID{1, 2}}, 0, make([]byte, len(data)))
 			if !errors.Is(err, cluster.EIO) {
 				t.Errorf("Fill returns %v, although no copy is whole", err)
 			}

@@ -14,56 +14,29 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
-// Get reads n bytes at offset off of a blob that is replicated on members. It asks the nearest
-// member first, and the next one whenever a member has no good copy or does not answer within
-// the hedge delay.
+// A Reader reads replicated and erasure-coded blobs. *Placement implements it.
+type Reader interface {
+	Fill(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error
+}
+
+// Fill fills dst from a blob at offset off. The blob is replicated if c has no code. Fill then asks
+// the nearest member first, and the next one whenever a member has no good copy or does not answer within
+// the hedge delay. For a coded blob, see getCoded.
 //
 // Errors: ENOBLOB if no member has the blob (the caller's extents are stale and must be read
 // again), EAGAIN if an unreachable member may have it, EIO if every existing copy is corrupt,
 // EINVAL for a range outside the blob.
-func (p *Placement) Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	if len(members) == 0 {
-		return nil, fmt.Errorf("placement: blob %v has no members: %w", id, cluster.EINVAL)
+func (p *Placement) Fill(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
+	switch {
+	case !c.Code.IsZero():
+		return p.getCoded(ctx, g, c, off, dst)
+	case len(c.Members) == 0:
+		return fmt.Errorf("placement: blob %v has no members: %w", c.Blob, cluster.EINVAL)
 	}
-	key := cluster.BlobKey{Group: g, Blob: id}
-	order := p.nearest(members)
-	if p.nearby(order[0]) {
-		// Read a local store without a goroutine, and use the others only if it fails.
-		buf, err := p.getFrom(ctx, order[0], key, off, n)
-		if err == nil {
-			return buf, nil
-		}
-		if len(order) == 1 || ctx.Err() != nil {
-			return nil, verdict(id, []error{err})
-		}
-		return p.race(ctx, key, order[1:], []error{err}, off, n, nil)
-	}
-	return p.race(ctx, key, order, nil, off, n, nil)
+	return p.fill(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, off, dst)
 }
 
-// A Reader reads replicated and erasure-coded blobs. *Placement implements it.
-type Reader interface {
-	Get(ctx context.Context, g cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error)
-	GetCoded(ctx context.Context, g cluster.GroupID, c Coded, off uint32, dst []byte) error
-}
-
-// Fill fills dst from a blob at offset off. The blob is replicated if c has no code. The errors
-// are those of Get and GetCoded.
-func Fill(ctx context.Context, r Reader, g cluster.GroupID, c Coded, off uint32, dst []byte) error {
-	if !c.Code.IsZero() {
-		return r.GetCoded(ctx, g, c, off, dst)
-	}
-	if p, ok := r.(*Placement); ok && len(c.Members) > 0 {
-		return p.fill(ctx, cluster.BlobKey{Group: g, Blob: c.Blob}, c.Members, off, dst)
-	}
-	buf, err := r.Get(ctx, g, c.Blob, c.Members, off, uint32(len(dst)))
-	if err != nil {
-		return err
-	}
-	return drain(dst, buf, c.Blob)
-}
-
-// fill is Get into dst. It sorts the members only if there is a choice.
+// fill reads a replica into dst. It sorts the members only if there is a choice.
 func (p *Placement) fill(ctx context.Context, key cluster.BlobKey, members []cluster.StoreID, off uint32, dst []byte) error {
 	i := slices.IndexFunc(members, p.nearby)
 	oneIsLocal := i >= 0 && !slices.ContainsFunc(members[i+1:], p.nearby)
@@ -93,7 +66,7 @@ func (p *Placement) fillLocal(ctx context.Context, key cluster.BlobKey, members 
 
 // fillRemote is race into dst. It makes no copy if the first store wins.
 func (p *Placement) fillRemote(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off uint32, dst []byte) error {
-	buf, err := p.race(ctx, key, order, errs, off, uint32(len(dst)), dst)
+	buf, err := p.race(ctx, key, order, errs, off, dst)
 	if err != nil || buf == nil {
 		return err
 	}
@@ -104,21 +77,11 @@ func (p *Placement) fillRemote(ctx context.Context, key cluster.BlobKey, order [
 // one costs less than the switch to the goroutine that sends its request.
 const leastInPlace = 64 << 10
 
-// A host is a Client that knows which stores are on this node, including those whose disks hang.
-type host interface {
-	Hosts(id cluster.StoreID) bool
-}
-
-var _ host = (*blob.Client)(nil)
-
 // receivesInPlace reports whether a read at off may go straight into memory that other stores could
 // also have to fill. It must then end as soon as it is cancelled. A read of this node's disk does
-// not, and Client.Local is false for just those disks that hang.
+// not.
 func (p *Placement) receivesInPlace(id cluster.StoreID, off uint32) bool {
-	if h, ok := p.cfg.Client.(host); ok && h.Hosts(id) {
-		return false
-	}
-	return off%checksum.Block == 0 && !p.cfg.Client.Local(id)
+	return off%checksum.Block == 0 && !p.cfg.Client.Hosts(id)
 }
 
 // drain fills dst from buf and releases buf.
@@ -132,9 +95,9 @@ func drain(dst []byte, buf *blob.Buf, id cluster.BlobID) error {
 
 // race asks the stores in order, the next one whenever one fails or is slow.
 //
-// If dst is not nil, the first store may read straight into it, and the result is then nil if that store
+// The first store may read straight into it, and the result is then nil if that store
 // wins. Otherwise race cancels that read and waits for it, so that the caller can overwrite dst.
-func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off, n uint32, dst []byte) (*blob.Buf, error) {
+func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []cluster.StoreID, errs []error, off uint32, dst []byte) (*blob.Buf, error) {
 	type answer struct {
 		buf *blob.Buf
 		err error
@@ -155,7 +118,7 @@ func (p *Placement) race(ctx context.Context, key cluster.BlobKey, order []clust
 			return
 		}
 		go func() {
-			buf, err := p.getFrom(ctx, id, key, off, n)
+			buf, err := p.getFrom(ctx, id, key, off, uint32(len(dst)))
 			answers <- answer{buf, err}
 		}()
 	}
@@ -211,11 +174,9 @@ var errGivenUp = cluster.ENOBLOB.Errorf("the disk was removed")
 // observeGet runs get against a store, records the store's latency or failure, and reports a bad
 // copy. Store 0 has no copy, and neither has a store that is given up and out of service.
 func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, get func(addr string) error) error {
-	givenUp, open := id == 0, false
-	if id != 0 && p.cfg.GivenUp != nil {
-		givenUp, open = p.cfg.GivenUp(id)
-	}
-	if givenUp && !open {
+	status := p.cfg.Monitor.Status(id)
+	outOfService := status.GivenUp && !status.Readable && !p.cfg.Client.Hosts(id)
+	if id == 0 || outOfService {
 		return errGivenUp
 	}
 	addr, _ := p.cfg.Map.Addr(id)
@@ -230,10 +191,8 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 		st.observe(d)
 		p.gets.observe(d)
 	case damaged(err) || errors.Is(err, cluster.ENOBLOB):
-		if p.cfg.Report != nil {
-			p.cfg.Report(Problem{Group: key.Group, Blob: key.Blob, Store: id, Err: err})
-		}
-	case givenUp && errors.Is(err, cluster.EDISK):
+		p.cfg.Report(Problem{Group: key.Group, Blob: key.Blob, Store: id, Err: err})
+	case status.GivenUp && errors.Is(err, cluster.EDISK):
 		return errGivenUp
 	case ctx.Err() == nil:
 		st.suspected.set()
@@ -242,7 +201,7 @@ func (p *Placement) observeGet(ctx context.Context, id cluster.StoreID, key clus
 }
 
 // nearby reports whether a store is on this node, and is not slow.
-func (p *Placement) nearby(id cluster.StoreID) bool { return p.cfg.Client.Local(id) && !p.cfg.Slow(id) }
+func (p *Placement) nearby(id cluster.StoreID) bool { return p.cfg.Client.Local(id) && !p.slow(id) }
 
 // backlogged reports whether a store is nearby, but has a long queue.
 func (p *Placement) backlogged(id cluster.StoreID) bool {
@@ -276,7 +235,7 @@ func (p *Placement) nearest(members []cluster.StoreID) []cluster.StoreID {
 			v.class = 0
 		case !up && !p.cfg.Client.Local(id):
 			v.class = 4
-		case p.cfg.Slow(id):
+		case p.slow(id):
 			v.class = 3
 		case st.suspect(p.cfg.Suspect):
 			v.class = 2

@@ -24,16 +24,19 @@ func (p *Placement) responseTimeout() time.Duration {
 // unavailable reports whether a store is down, unreachable or failed. Only that, and
 // Options.Urgent, justify writing fewer copies.
 func (p *Placement) unavailable(id cluster.StoreID) bool {
-	if p.cfg.Down != nil && p.cfg.Down(id) && p.cfg.Full(id) {
+	if status := p.cfg.Monitor.Status(id); status.Down && status.Full {
 		return true // even a local store, which no put would try and find failed
 	}
 	return !p.up(id) || p.stores.get(id).failed.within(p.cfg.Suspect)
 }
 
+// slow reports whether a store is far slower than its peers.
+func (p *Placement) slow(id cluster.StoreID) bool { return p.cfg.Monitor.Status(id).Slow }
+
 // HasSlowStore reports whether one of the stores that puts or reads have considered is slow.
 func (p *Placement) HasSlowStore() bool {
 	for id := range p.stores.m.Range {
-		if p.cfg.Slow(id.(cluster.StoreID)) {
+		if p.slow(id.(cluster.StoreID)) {
 			return true
 		}
 	}
@@ -45,7 +48,7 @@ func (p *Placement) HasSlowStore() bool {
 func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited time.Duration) {
 	st := p.stores.get(id)
 	limit := p.cfg.Timeout / 2
-	if p.cfg.Ping == nil || st.stalled.Load() {
+	if st.stalled.Load() {
 		limit = min(limit, p.responseTimeout())
 	}
 	if waited >= limit && !st.completed.within(limit) {
@@ -53,7 +56,7 @@ func (p *Placement) diagnose(ctx context.Context, id cluster.StoreID, waited tim
 		p.markFailed(id, errStalled)
 		return
 	}
-	if p.cfg.Ping == nil || p.cfg.Client.Local(id) || st.responded.within(p.cfg.Hedge) || !st.probing.CompareAndSwap(false, true) {
+	if p.cfg.Client.Local(id) || st.responded.within(p.cfg.Hedge) || !st.probing.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
@@ -78,7 +81,7 @@ func (p *Placement) probe(ctx context.Context, id cluster.StoreID) (err error) {
 	}
 	for i := 0; i < pings || overloaded(); i++ {
 		ctx, cancel := context.WithTimeout(ctx, p.responseTimeout()/pings)
-		err = p.cfg.Ping(ctx, addr)
+		err = p.cfg.Monitor.Ping(ctx, addr)
 		cancel()
 		if err == nil || st.completed.within(time.Since(begun)) {
 			st.responded.set()
@@ -91,7 +94,7 @@ func (p *Placement) probe(ctx context.Context, id cluster.StoreID) (err error) {
 // transient reports whether a put only lost its connection to a node that still
 // responds, which happens on a congested link.
 func (p *Placement) transient(ctx context.Context, id cluster.StoreID, err error) bool {
-	if _, refused := errors.AsType[cluster.Errno](err); refused || p.cfg.Ping == nil || p.cfg.Client.Local(id) {
+	if _, refused := errors.AsType[cluster.Errno](err); refused || p.cfg.Client.Local(id) {
 		return false
 	}
 	return p.probe(context.WithoutCancel(ctx), id) == nil

@@ -21,21 +21,21 @@ func threeNodes(t *testing.T, frozen ...string) (*world, *Placement) {
 		w.sets = append(w.sets, set(10+id, 3, 1, 2, 3))
 	}
 	w.local[1] = true
-	return w, New(Config{
-		Map: w, Client: w, Rand: w.intN, Stores: func(cluster.DiskClass) int { return 3 },
-		Ping: func(ctx context.Context, addr string) error {
-			if slices.Contains(frozen, addr) {
-				<-ctx.Done()
-			}
-			return ctx.Err()
-		},
-	})
+	p := w.placeWith(Config{Client: w, Rand: w.intN})
+	monitorOf(p).usable = 3
+	monitorOf(p).ping = func(ctx context.Context, addr string) error {
+		if slices.Contains(frozen, addr) {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	}
+	return w, p
 }
 
 // copies puts a blob and returns how many replicas it got, or 0 for EAGAIN.
-func (w *world) copies(t *testing.T, p Putter, minCopies uint8) int {
+func (w *world) copies(t *testing.T, p *Placement, minCopies uint8) int {
 	t.Helper()
-	placed, _, err := Place(bg, p, 1, Options{Copies: 3, MinCopies: minCopies}, w.alloc, data, nil)
+	placed, _, err := p.Place(bg, 1, Options{Copies: 3, MinCopies: minCopies}, w.alloc, data)
 	if err != nil {
 		if !errors.Is(err, cluster.EAGAIN) {
 			t.Errorf("got %v, want success or EAGAIN", err)
@@ -89,7 +89,7 @@ func TestLostConnectionKeepsCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, p := threeNodes(t)
 		w.getErr[3], w.putErr[3], w.slow[3] = io.EOF, io.EOF, 10*time.Millisecond
-		if _, err := p.Get(bg, 1, 1, []cluster.StoreID{3}, 0, 1); err == nil {
+		if _, err := get(bg, p, 1, []cluster.StoreID{3}, 0, 1); err == nil {
 			t.Fatal("the read did not fail")
 		}
 		time.AfterFunc(time.Millisecond, func() {
@@ -174,9 +174,9 @@ func TestMinCopies(t *testing.T) {
 				for id := up + 1; id <= 3; id++ {
 					w.down[cluster.StoreID(id)] = true
 				}
-				got, wrapped := w.copies(t, p, o.MinCopies), w.copies(t, struct{ *Placement }{p}, o.MinCopies)
-				if got != want || predicted != want || wrapped != want {
-					t.Errorf("min_copies=%d, %d stores up: got %d copies, %d wrapped, %d predicted, want %d", minCopies, up, got, wrapped, predicted, want)
+				got := w.copies(t, p, o.MinCopies)
+				if got != want || predicted != want {
+					t.Errorf("min_copies=%d, %d stores up: got %d copies, %d predicted, want %d", minCopies, up, got, predicted, want)
 				}
 			}
 		}
@@ -193,7 +193,7 @@ func TestLateHeartbeatKeepsCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, p := threeNodes(t, "3")
 		confirmed := false
-		p.cfg.Down = func(cluster.StoreID) bool { return confirmed }
+		monitorOf(p).adjust = func(_ cluster.StoreID, s *Status) { s.Down = confirmed }
 		put := func(state string, want, tries int) {
 			t.Helper()
 			clear(w.puts)
@@ -236,8 +236,7 @@ func TestBurstKeepsCopies(t *testing.T) {
 func TestLocalStoreDownAndFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, p := threeNodes(t)
-		local := func(id cluster.StoreID) bool { return id == 1 }
-		w.down[1], p.cfg.Down, p.cfg.Full = true, local, local
+		w.down[1], w.full[1] = true, true
 		if p.NoSpace(1, 3, cluster.AnyDisk) {
 			t.Error("NoSpace is true although two stores have space")
 		}

@@ -108,7 +108,7 @@ func (w *put) perMiB(d time.Duration) time.Duration {
 // Only a copy that was completed during the attempt shows that a store is fast, because a burst fills
 // the links before any average shows it. With no other store to compare, the links are not to blame.
 // Nor are they if the others are quick, so Config.Hedge counts against the store. Without that, a disk that is
-// not slow enough for Config.Slow would set the pace of a checkpoint on idle links.
+// not slow enough for Status.Slow would set the pace of a checkpoint on idle links.
 func (w *put) keepsUp(a *attempt, id cluster.StoreID) bool {
 	own, age := w.p.stores.get(id), a.age()
 	var others []time.Duration
@@ -143,7 +143,7 @@ func (w *put) hedge(ctx context.Context, a *attempt) error {
 		return nil
 	}
 	avoid := func(id cluster.StoreID) bool {
-		return slices.Contains(slow, id) || w.p.unavailable(id) || w.p.cfg.Slow(id)
+		return slices.Contains(slow, id) || w.p.unavailable(id) || w.p.slow(id)
 	}
 	set, ok := w.next(slices.DeleteFunc(slices.Clone(w.sets), func(s SetInfo) bool {
 		return len(s.Members) < len(a.set.Members) || slices.ContainsFunc(s.Members, avoid)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -31,7 +32,7 @@ func TestBurstHedgesOnlyOutliers(t *testing.T) {
 			for unit := range uint64(4) {
 				wg.Go(func() {
 					o := Options{Copies: 2, Cycle: Stripe{1, unit}}
-					if _, _, err := p.Place(bg, 1, o, w.alloc, [][]byte{make([]byte, minChained)}, nil); err != nil {
+					if _, _, err := p.Place(bg, 1, o, w.alloc, [][]byte{make([]byte, minChained)}); err != nil {
 						t.Error(err)
 					}
 				})
@@ -59,9 +60,9 @@ func TestHedgeAllowsForBlobSize(t *testing.T) {
 				}
 			}
 			p := w.place()
-			p.cfg.Ping = func(context.Context, string) error { return nil }
+			monitorOf(p).ping = func(context.Context, string) error { return nil }
 			put := func(n int) {
-				if _, _, err := p.Place(bg, 1, Options{Copies: 2}, w.alloc, [][]byte{make([]byte, n)}, nil); err != nil {
+				if _, _, err := p.Place(bg, 1, Options{Copies: 2}, w.alloc, [][]byte{make([]byte, n)}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -86,14 +87,14 @@ func checkpoint(t *testing.T, delay func(id cluster.StoreID, elapsed time.Durati
 	w.hedge, w.local[1] = 200*time.Millisecond, true
 	p := w.place()
 	p.cfg.Client = delayedPuts{w, func(id cluster.StoreID) time.Duration { return delay(id, time.Since(began)) }}
-	p.cfg.Ping = func(context.Context, string) error { return nil }
+	monitorOf(p).ping = func(context.Context, string) error { return nil }
 	data := [][]byte{make([]byte, minChained)}
 	var wg sync.WaitGroup
 	for writer := range uint64(8) {
 		wg.Go(func() {
 			for unit := range uint64(40) {
 				o := Options{Copies: 2, Striped: true, Stripe: Stripe{1, writer + unit}}
-				if _, _, err := p.Place(bg, 1, o, w.alloc, data, nil); err != nil {
+				if _, _, err := p.Place(bg, 1, o, w.alloc, data); err != nil {
 					t.Error(err)
 				}
 			}
@@ -109,7 +110,7 @@ type delayedPuts struct {
 	delay func(cluster.StoreID) time.Duration
 }
 
-func (d delayedPuts) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m segment.Meta, s checksum.Sums, data [][]byte) (segment.Usage, error) {
+func (d delayedPuts) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m blob.PutOptions, s checksum.Sums, data [][]byte) (segment.Usage, error) {
 	if !wait.Sleep(ctx, d.delay(id)) {
 		return segment.Usage{}, ctx.Err()
 	}

@@ -25,7 +25,7 @@ type Options struct {
 	// background jobs; see blob.Marks.
 	Upkeep bool
 	// Urgent marks new data for which a client waits. If every complete set has a slow store
-	// (Config.Slow), such a put uses a reduced set of at least two members, or fails if it is coded.
+	// (Status.Slow), such a put uses a reduced set of at least two members, or fails if it is coded.
 	Urgent bool
 	// Cycle, if not zero, is a stripe of a file without a stripe unit. Its stripes prefer a
 	// repeating sequence of replica sets that have a member on this node.
@@ -39,8 +39,8 @@ func Replicas(r cluster.Replication) Options {
 	return Options{Copies: r.Copies, MinCopies: r.MinCopies, Disk: r.Disk}
 }
 
-// eligible returns the sets that have enough members. stores is Config.Stores.
-func (o Options) eligible(sets []SetInfo, stores func(cluster.DiskClass) int) []SetInfo {
+// eligible returns the sets that have enough members.
+func (o Options) eligible(sets []SetInfo, m Monitor) []SetInfo {
 	if !o.Code.IsZero() {
 		return sets
 	}
@@ -52,7 +52,7 @@ func (o Options) eligible(sets []SetInfo, stores func(cluster.DiskClass) int) []
 	if !slices.ContainsFunc(sets, small) {
 		return sets
 	}
-	if o.MinCopies == 0 && (!slices.ContainsFunc(sets, func(s SetInfo) bool { return !small(s) }) || stores(o.Disk) < least) {
+	if o.MinCopies == 0 && (!slices.ContainsFunc(sets, func(s SetInfo) bool { return !small(s) }) || m.Usable(o.Disk) < least) {
 		return sets
 	}
 	return slices.DeleteFunc(slices.Clone(sets), small)
@@ -74,33 +74,42 @@ func (p *Placement) setsOnAnyDisk(g cluster.GroupID, o Options) []SetInfo {
 // that down selects were unavailable too, or 0 if the put could not succeed. It
 // applies the rules of Place to the Map, and ignores recent errors and delays.
 func (p *Placement) Width(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) int {
-	set, _ := p.without(down).choose(o.eligible(p.setsFor(g, o), p.cfg.Stores), nil, o.Upkeep)
+	set, _ := p.without(down).choose(o.eligible(p.setsFor(g, o), p.cfg.Monitor), nil, o.Upkeep)
 	return len(set.Members)
 }
 
 // AwaitsStores reports, for a put whose Width is 0, whether it would get EAGAIN and not ENOSPC.
 func (p *Placement) AwaitsStores(g cluster.GroupID, o Options, down func(cluster.StoreID) bool) bool {
 	sets := p.setsFor(g, o)
-	eligible := o.eligible(sets, p.cfg.Stores)
+	eligible := o.eligible(sets, p.cfg.Monitor)
 	return len(eligible) == 0 && len(sets) > 0 || p.without(down).noSetReason(eligible, o.Disk, o.Upkeep) == cluster.EAGAIN
 }
 
 // without returns a Placement that has observed nothing, and for which more stores are down.
 func (p *Placement) without(down func(cluster.StoreID) bool) *Placement {
 	cfg := p.cfg
-	cfg.Map, cfg.Client, cfg.Down = mapWithout{cfg.Map, down}, remoteClient{cfg.Client}, nil
+	m := outage{cfg.Map, cfg.Monitor, down}
+	cfg.Map, cfg.Monitor, cfg.Client = m, m, remoteClient{cfg.Client}
 	return New(cfg)
 }
 
-// mapWithout is a Map in which more stores are down.
-type mapWithout struct {
+// An outage is a Map and a Monitor in which more stores are down, and no heartbeat is merely late.
+type outage struct {
 	Map
+	Monitor
 	down func(cluster.StoreID) bool
 }
 
-func (m mapWithout) Addr(id cluster.StoreID) (string, bool) {
+func (m outage) Addr(id cluster.StoreID) (string, bool) {
 	addr, up := m.Map.Addr(id)
 	return addr, up && !m.down(id)
+}
+
+func (m outage) Status(id cluster.StoreID) Status {
+	_, up := m.Addr(id)
+	status := m.Monitor.Status(id)
+	status.Down = !up
+	return status
 }
 
 // remoteClient is a Client without local stores, which would always count as up.

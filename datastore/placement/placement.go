@@ -46,8 +46,11 @@ type Map interface {
 
 // A Client transfers single copies. *blob.Client implements it.
 type Client interface {
+	// Local reports whether a store is on this node and its disk responds.
 	Local(id cluster.StoreID) bool
-	Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data [][]byte) (segment.Usage, error)
+	// Hosts reports whether a store is on this node, even if its disk hangs.
+	Hosts(id cluster.StoreID) bool
+	Put(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, o blob.PutOptions, sums checksum.Sums, data [][]byte) (segment.Usage, error)
 	Get(ctx context.Context, addr string, id cluster.StoreID, key cluster.BlobKey, off, n uint32) (*blob.Buf, error)
 	// GetInto is like Get, but reads into dst, which it never writes after returning. For a
 	// remote store it returns promptly when ctx ends.
@@ -55,13 +58,57 @@ type Client interface {
 	Delete(ctx context.Context, addr string, id cluster.StoreID, g cluster.GroupID, keys []cluster.BlobKey) error
 }
 
-// Config configures a Placement.
+// A Status is what the cluster knows about a store. An unknown store has the zero value.
+type Status struct {
+	// Down says that the cluster has confirmed that the store is down. A store that only the Map
+	// says is down may just have sent a heartbeat late: puts avoid it, but try it before they write fewer copies.
+	Down bool
+	// Lost says that the store has failed, was removed or has been down for long. Puts do not wait
+	// for its free space.
+	Lost bool
+	// Readable says that the store is lost, but may still answer reads.
+	Readable bool
+	// GivenUp says that the store was removed permanently. Reads do not wait for it.
+	GivenUp bool
+	// Full says that the store has reached the watermark for client writes.
+	Full bool
+	// Ahead says that the store is fuller than most. Puts prefer other stores, except for a stripe unit.
+	Ahead bool
+	// Slow says that the store is far slower than its peers. It is then read only if no other store can
+	// answer, and written only if no set of the same size is without such a store; see also Options.Urgent.
+	Slow bool
+	// Measured says that Fill is known.
+	Measured bool
+	// Fill is the thousandths of the store's capacity that are in use. Puts even the stores out,
+	// except for a stripe unit.
+	Fill int
+}
+
+// A Monitor reports the state of the cluster's stores. It must be safe for concurrent use. Status and
+// Usable are called for each blob, so they must be fast.
+type Monitor interface {
+	Status(id cluster.StoreID) Status
+	// Usable returns how many stores of a disk class are neither draining nor lost for long.
+	Usable(disk cluster.DiskClass) int
+	// Has reports whether a store of a disk class is known to exist, in which case sets of that
+	// class will be created shortly, or when the store returns.
+	Has(disk cluster.DiskClass) bool
+	// Ping returns nil if the node at addr responds before ctx ends. It must not queue behind puts.
+	Ping(ctx context.Context, addr string) error
+}
+
+// Config configures a Placement. The fields up to Review are required.
 type Config struct {
-	Map    Map
-	Client Client
-	// Relay lets the members of a set forward large blobs to each other. nil: this
-	// node sends every replica.
-	Relay Relay
+	Map     Map
+	Monitor Monitor
+	Client  Client
+	Relay   Relay
+	// Report is called for each copy that a read finds missing or corrupt. It must not block.
+	Report func(Problem)
+	// Review is called with the outcome of each urgent put, and returns the error to report. It must
+	// return nil if and only if err is nil.
+	Review func(ctx context.Context, g cluster.GroupID, o Options, err error) error
+
 	// SpreadChains starts each forwarding chain at a random member. This node's writes then use its
 	// connections to all its neighbors, but load the links less evenly than one ring does.
 	SpreadChains bool
@@ -74,47 +121,8 @@ type Config struct {
 	// Timeout bounds the transfer of one copy. A store that completes no put for half of it has
 	// failed. The default is 20 s.
 	Timeout time.Duration
-	// Ping returns nil if the node at addr responds before ctx ends. It must not
-	// queue behind puts. Without it, a store that completes no put for 500 ms (more
-	// under load) has failed.
-	Ping func(ctx context.Context, addr string) error
-	// Down reports whether the cluster has confirmed that a store is down. A store
-	// that only the Map says is down may just have sent a heartbeat late: puts avoid
-	// it, but try it before they write fewer copies. nil: the Map is always right.
-	Down func(cluster.StoreID) bool
-	// GivenUp, if not nil, reports whether a store was removed permanently, and whether a node has it
-	// open nevertheless. Reads do not wait for such a store. It is called for each read.
-	GivenUp func(cluster.StoreID) (givenUp, open bool)
-	// Lost, if not nil, reports whether a store has failed, was removed or has been down for long. Puts do
-	// not wait for its free space.
-	Lost func(cluster.StoreID) bool
-	// Stores returns how many stores of a disk class are neither draining nor lost for long.
-	// Without it, Options.MinCopies defaults to one.
-	Stores func(cluster.DiskClass) int
 	// Attempts is the most sets that one put tries. The default is 4.
 	Attempts int
-	// Full, if not nil, reports whether a store is known to have reached the watermark for
-	// client writes. It is called for each blob.
-	Full func(id cluster.StoreID) bool
-	// Ahead, if not nil, reports whether a store is fuller than most. Puts prefer other stores,
-	// except for a stripe unit. It is called for each blob.
-	Ahead func(id cluster.StoreID) bool
-	// Fill, if not nil, returns the thousandths of a store's capacity that are in use, and whether
-	// that is known. Puts then even the stores out, except for a stripe unit. It is called for each blob.
-	Fill func(id cluster.StoreID) (thousandths int, known bool)
-	// Slow, if not nil, reports whether a store is far slower than its peers. It is then read only if
-	// no other store can answer, and written only if no set of the same size is without such a store; see also Options.Urgent.
-	// It is called for each blob.
-	Slow func(id cluster.StoreID) bool
-	// Has, if not nil, reports whether a store of a disk class is known to exist, in which case
-	// sets of that class will be created shortly, or when the store returns.
-	Has func(cluster.DiskClass) bool
-	// Report, if not nil, is called for each copy that a read finds missing or corrupt. It must
-	// not block.
-	Report func(Problem)
-	// Review, if not nil, is called with the outcome of each urgent put, and returns the error to
-	// report. It must return nil if and only if err is nil.
-	Review func(ctx context.Context, g cluster.GroupID, o Options, err error) error
 	// Rand returns a number in [0, n). The default is rand.IntN.
 	Rand   func(n int) int
 	Logger *slog.Logger
@@ -133,21 +141,6 @@ func (c Config) withDefaults() Config {
 	c.Suspect = cmp.Or(c.Suspect, 3*time.Second)
 	c.Timeout = cmp.Or(c.Timeout, 20*time.Second)
 	c.Attempts = cmp.Or(c.Attempts, 4)
-	if c.Full == nil {
-		c.Full = func(cluster.StoreID) bool { return false }
-	}
-	if c.Ahead == nil {
-		c.Ahead = func(cluster.StoreID) bool { return false }
-	}
-	if c.Slow == nil {
-		c.Slow = func(cluster.StoreID) bool { return false }
-	}
-	if c.Has == nil {
-		c.Has = func(cluster.DiskClass) bool { return false }
-	}
-	if c.Stores == nil {
-		c.Stores = func(cluster.DiskClass) int { return 1 }
-	}
 	if c.Rand == nil {
 		c.Rand = rand.IntN
 	}
@@ -184,6 +177,11 @@ func New(cfg Config) *Placement {
 	return &Placement{cfg: cfg.withDefaults()}
 }
 
+// A Placer stores blobs. *Placement implements it.
+type Placer interface {
+	Place(ctx context.Context, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte) (placed Placed, abandoned []cluster.BlobID, err error)
+}
+
 // Placed says where a blob was put.
 type Placed struct {
 	Blob  cluster.BlobID
@@ -191,7 +189,7 @@ type Placed struct {
 	Epoch uint32
 	Len   uint32
 	CRC   uint32 // crc32c of the whole blob
-	// Abandoned is an earlier attempt that failed or was too slow, or 0. Only the function
-	// Place sets it, also with an error.
+	// Abandoned is an earlier attempt that failed or was too slow, or 0. Place sets it
+	// also with an error.
 	Abandoned cluster.BlobID
 }

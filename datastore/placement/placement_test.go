@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -29,7 +30,8 @@ var bg = context.Background()
 // A world is stores in memory, reached through a client that fails as told.
 type world struct {
 	*blob.Client
-	sets []SetInfo
+	sets  []SetInfo
+	ended <-chan struct{} // the test has ended
 
 	mu       sync.Mutex
 	down     map[cluster.StoreID]bool
@@ -42,7 +44,7 @@ type world struct {
 	problems []Problem
 	puts     map[cluster.StoreID]int
 	deleted  map[cluster.StoreID]int
-	full     map[cluster.StoreID]bool // that Config.Full says
+	full     map[cluster.StoreID]bool // for Status.Full
 	next     uint32
 	hedge    time.Duration
 	rand     *rand.Rand
@@ -69,7 +71,7 @@ func newWorld(t *testing.T, stores int, sets ...SetInfo) *world {
 	m := func() map[cluster.StoreID]bool { return map[cluster.StoreID]bool{} }
 	e := func() map[cluster.StoreID]error { return map[cluster.StoreID]error{} }
 	return &world{
-		rand:   rand.New(rand.NewPCG(1, 2)),
+		rand: rand.New(rand.NewPCG(1, 2)), ended: t.Context().Done(),
 		Client: blob.NewClient(nil, srv), sets: sets, down: m(), local: m(), hang: m(), putErr: e(), getErr: e(),
 		puts: map[cluster.StoreID]int{}, deleted: map[cluster.StoreID]int{}, full: m(), slow: map[cluster.StoreID]time.Duration{},
 	}
@@ -80,11 +82,69 @@ func set(id cluster.ReplicaSetID, copies uint8, members ...cluster.StoreID) SetI
 }
 
 func (w *world) place() *Placement {
-	return New(Config{Map: w, Client: w, Hedge: cmp.Or(w.hedge, time.Hour), Suspect: time.Hour, Rand: w.intN, Full: w.isFull, Report: func(p Problem) {
+	return w.placeWith(Config{Client: w, Hedge: cmp.Or(w.hedge, time.Hour), Suspect: time.Hour, Rand: w.intN})
+}
+
+// placeWith returns a Placement that takes from the world what cfg lacks.
+func (w *world) placeWith(cfg Config) *Placement {
+	cfg.Map, cfg.Relay = cmp.Or[Map](cfg.Map, w), cmp.Or[Relay](cfg.Relay, w)
+	cfg.Monitor = &fakeMonitor{world: w, stores: cfg.Map, usable: 1, ping: w.ping, adjust: func(cluster.StoreID, *Status) {}}
+	cfg.Review = func(_ context.Context, _ cluster.GroupID, _ Options, err error) error { return err }
+	cfg.Report = func(p Problem) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.problems = append(w.problems, p)
-	}})
+	}
+	return New(cfg)
+}
+
+// A fakeMonitor confirms at once what the Map says.
+type fakeMonitor struct {
+	world  *world
+	stores Map
+	adjust func(cluster.StoreID, *Status)
+	usable int
+	has    bool
+	ping   func(ctx context.Context, addr string) error
+}
+
+func monitorOf(p *Placement) *fakeMonitor { return p.cfg.Monitor.(*fakeMonitor) }
+
+func (m *fakeMonitor) Status(id cluster.StoreID) Status {
+	_, up := m.stores.Addr(id)
+	s := Status{Down: !up, Full: m.world.isFull(id)}
+	m.adjust(id, &s)
+	return s
+}
+
+func (m *fakeMonitor) Usable(cluster.DiskClass) int                { return m.usable }
+func (m *fakeMonitor) Has(cluster.DiskClass) bool                  { return m.has }
+func (m *fakeMonitor) Ping(ctx context.Context, addr string) error { return m.ping(ctx, addr) }
+
+// ping gets no answer from the node of a store that hangs.
+func (w *world) ping(ctx context.Context, addr string) error {
+	id, _ := strconv.Atoi(addr)
+	w.mu.Lock()
+	hangs := w.hang[cluster.StoreID(id)]
+	w.mu.Unlock()
+	if hangs {
+		select {
+		case <-ctx.Done():
+		case <-w.ended:
+		}
+	}
+	return ctx.Err()
+}
+
+// Forward refuses, so that the writer sends every replica itself.
+func (*world) Forward(context.Context, *blob.ForwardRequest) (segment.Usage, error) {
+	return segment.Usage{}, blob.ErrRelayBusy
+}
+
+// get reads n bytes of a replicated blob.
+func get(ctx context.Context, p *Placement, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
+	buf := &blob.Buf{Bytes: make([]byte, n)}
+	return buf, p.Fill(ctx, 1, Coded{Blob: id, Members: members}, off, buf.Bytes)
 }
 
 func (w *world) Sets(cluster.GroupID, uint8) []SetInfo { return w.sets }
@@ -136,7 +196,7 @@ func (w *world) before(ctx context.Context, errs map[cluster.StoreID]error, id c
 	return err
 }
 
-func (w *world) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m segment.Meta, s checksum.Sums, d [][]byte) (segment.Usage, error) {
+func (w *world) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m blob.PutOptions, s checksum.Sums, d [][]byte) (segment.Usage, error) {
 	w.mu.Lock()
 	w.puts[id]++
 	w.mu.Unlock()
@@ -166,7 +226,7 @@ func (w *world) GetInto(ctx context.Context, addr string, id cluster.StoreID, k 
 	if id == w.stuck {
 		time.Sleep(time.Minute) // a read of the disk cannot be cancelled
 	}
-	if w.Local(id) {
+	if k.Shard != 0 && w.Local(id) {
 		panic("a store of this node that hangs would be waited for")
 	}
 	done := make(chan struct{})
@@ -208,7 +268,7 @@ var data = [][]byte{bytes.Repeat([]byte("a"), 5000), bytes.Repeat([]byte("b"), 7
 // mustPut puts and checks that every member of the set has the blob.
 func (w *world) mustPut(t *testing.T, p *Placement) (Placed, []cluster.BlobID) {
 	t.Helper()
-	pl, abandoned, err := p.Put(bg, 1, 3, w.alloc, data)
+	pl, abandoned, err := p.Place(bg, 1, Options{Copies: 3}, w.alloc, data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -322,7 +382,7 @@ func TestPutFails(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(bg, limit)
 			defer cancel()
-			_, abandoned, err := w.place().Put(ctx, 1, 2, w.alloc, data)
+			_, abandoned, err := w.place().Place(ctx, 1, Options{Copies: 2}, w.alloc, data)
 			if !errors.Is(err, c.want) || len(abandoned) != c.ids {
 				t.Errorf("%v, abandoned %v; want %v and %d ids", err, abandoned, c.want, c.ids)
 			}
@@ -332,10 +392,10 @@ func TestPutFails(t *testing.T) {
 		})
 	}
 	w := newWorld(t, 2, set(1, 2, 1, 2))
-	if _, _, err := w.place().Put(bg, 1, 2, w.alloc, nil); !errors.Is(err, cluster.EINVAL) {
+	if _, _, err := w.place().Place(bg, 1, Options{Copies: 2}, w.alloc, nil); !errors.Is(err, cluster.EINVAL) {
 		t.Errorf("no data: %v", err)
 	}
-	if _, _, err := w.place().Put(bg, 1, 2, func() (cluster.BlobID, error) { return 0, cluster.EFENCED }, data); !errors.Is(err, cluster.EFENCED) {
+	if _, _, err := w.place().Place(bg, 1, Options{Copies: 2}, func() (cluster.BlobID, error) { return 0, cluster.EFENCED }, data); !errors.Is(err, cluster.EFENCED) {
 		t.Errorf("no id: %v", err)
 	}
 }
@@ -346,34 +406,29 @@ type stubborn struct {
 	free chan struct{}
 }
 
-func (s stubborn) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m segment.Meta, sums checksum.Sums, d [][]byte) (segment.Usage, error) {
+func (s stubborn) Put(ctx context.Context, addr string, id cluster.StoreID, k cluster.BlobKey, m blob.PutOptions, sums checksum.Sums, d [][]byte) (segment.Usage, error) {
 	if id == 2 {
 		<-s.free
 	}
 	return s.world.Put(ctx, addr, id, k, m, sums, d)
 }
 
-// PutOwned returns while a store still holds on to the data, and releases it
-// only afterwards; Put waits.
-func TestPutOwned(t *testing.T) {
+// Place waits until no store holds on to the data, even one of an abandoned attempt.
+func TestPlaceWaitsForData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4))
 		w.local[1] = true
 		s := stubborn{w, make(chan struct{})}
-		p := New(Config{Map: w, Client: s, Hedge: 300 * time.Millisecond})
-		released := make(chan struct{})
-		pl, abandoned, err := p.PutOwned(bg, 1, 2, w.alloc, data, func() { close(released) })
-		if err != nil || pl.Set != 2 || len(abandoned) != 1 {
+		p := w.placeWith(Config{Client: s, Hedge: 300 * time.Millisecond})
+		began := time.Now()
+		time.AfterFunc(time.Minute, func() { close(s.free) })
+		pl, abandoned, err := p.Place(bg, 1, Options{Copies: 2}, w.alloc, data)
+		if err != nil || pl.Set != 2 || len(abandoned) != 1 || pl.Abandoned != abandoned[0] {
 			t.Fatal(pl, abandoned, err)
 		}
-		synctest.Wait()
-		select {
-		case <-released:
-			t.Fatal("released while a put is under way")
-		default:
+		if time.Since(began) < time.Minute {
+			t.Error("Place returned while a put was under way")
 		}
-		close(s.free)
-		<-released
 	})
 }
 
@@ -413,7 +468,7 @@ func TestGet(t *testing.T) {
 			c.setup(w, cluster.BlobKey{Group: 1, Blob: pl.Blob})
 			ctx, cancel := context.WithTimeout(bg, time.Second)
 			defer cancel()
-			b, err := p.Get(ctx, 1, pl.Blob, []cluster.StoreID{1, 2, 3}, 4000, 9000)
+			b, err := get(ctx, p, pl.Blob, []cluster.StoreID{1, 2, 3}, 4000, 9000)
 			if !errors.Is(err, c.want) {
 				t.Fatalf("%v, want %v", err, c.want)
 			}
@@ -434,10 +489,10 @@ func TestGet(t *testing.T) {
 	w := newWorld(t, members, set(1, 3, 1, 2, 3))
 	p := w.place()
 	pl, _ := w.mustPut(t, p)
-	if _, err := p.Get(bg, 1, pl.Blob, []cluster.StoreID{1, 2, 3}, 0, 1<<20); !errors.Is(err, cluster.EINVAL) {
+	if _, err := get(bg, p, pl.Blob, []cluster.StoreID{1, 2, 3}, 0, 1<<20); !errors.Is(err, cluster.EINVAL) {
 		t.Errorf("outside: %v", err)
 	}
-	if _, err := p.Get(bg, 1, pl.Blob, nil, 0, 1); !errors.Is(err, cluster.EINVAL) {
+	if _, err := get(bg, p, pl.Blob, nil, 0, 1); !errors.Is(err, cluster.EINVAL) {
 		t.Errorf("no members: %v", err)
 	}
 }
@@ -449,12 +504,12 @@ func TestConcurrentPuts(t *testing.T) {
 	for range 8 {
 		wg.Go(func() {
 			for range 10 {
-				pl, _, err := p.Put(bg, 1, 3, w.alloc, data)
+				pl, _, err := p.Place(bg, 1, Options{Copies: 3}, w.alloc, data)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				b, err := p.Get(bg, 1, pl.Blob, w.set(pl.Set).Members, 0, pl.Len)
+				b, err := get(bg, p, pl.Blob, w.set(pl.Set).Members, 0, pl.Len)
 				if err != nil {
 					t.Error(err)
 					return

@@ -29,27 +29,25 @@ const reconnects = 2
 // alloc returns a new blob id; each attempt needs one. abandoned lists the ids of
 // the attempts that did not win, also with an error. They will never be used.
 //
-// release is called once, when nothing refers to data any more, which may be after
-// Place returns. If release is nil, Place waits for that moment.
+// Place returns only when nothing refers to data any more.
 //
 // Errors: ENOSPC (every set is out of space, or there is no set), EAGAIN (too few
 // stores are available, or those with space are down), EINVAL (no data, or too much),
 // the error of alloc, or ctx's.
-func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placed Placed, abandoned []cluster.BlobID, err error) {
-	release, wait := releaseOrWait(release)
-	defer wait()
+func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, alloc func() (cluster.BlobID, error), data [][]byte) (placed Placed, abandoned []cluster.BlobID, err error) {
 	n := 0
 	for _, d := range data {
 		n += len(d)
 	}
 	if n == 0 || n > cluster.MaxBlob {
-		release()
 		return Placed{}, nil, fmt.Errorf("placement: invalid blob size %d: %w", n, cluster.EINVAL)
 	}
-	w := p.newPut(g, alloc, data, n, release)
+	unused := make(chan struct{})
+	defer func() { <-unused }()
+	w := p.newPut(g, alloc, data, n, unused)
 	defer w.drop()
 	sets := p.setsFor(g, o)
-	w.opts, w.sets = o, o.eligible(sets, p.cfg.Stores)
+	w.opts, w.sets = o, o.eligible(sets, p.cfg.Monitor)
 	if len(w.sets) == 0 && len(sets) > 0 {
 		return Placed{}, nil, fmt.Errorf("placement: no writable replica set satisfies min_copies=%d: %w", o.MinCopies, cluster.EAGAIN)
 	}
@@ -59,30 +57,28 @@ func (p *Placement) Place(ctx context.Context, g cluster.GroupID, o Options, all
 		}
 	}
 	won, err := w.run(ctx)
-	if o.Urgent && p.cfg.Review != nil {
+	if o.Urgent {
 		err = p.cfg.Review(ctx, g, o, err)
 	}
+	abandoned = w.ids(won)
+	if len(abandoned) > 0 {
+		placed.Abandoned = slices.Min(abandoned)
+	}
 	if err != nil {
-		return Placed{}, w.ids(nil), err
+		return placed, abandoned, err
 	}
 	p.puts.observe(won.age())
 	p.budget.earn()
 	if won.set.reduced() {
 		p.reduced.Add(1)
 	}
-	return w.placed(won), w.ids(won), nil
+	placed.Blob, placed.Set, placed.Epoch = won.id, won.set.ID, won.set.Epoch
+	placed.Len, placed.CRC = uint32(w.len), w.sums.Whole(w.len)
+	return placed, abandoned, nil
 }
 
-// releaseOrWait replaces a nil release function by one whose call wait blocks for.
-func releaseOrWait(given func()) (release, wait func()) {
-	if given != nil {
-		return given, func() {}
-	}
-	unused := make(chan struct{})
-	return func() { close(unused) }, func() { <-unused }
-}
-
-func (p *Placement) newPut(g cluster.GroupID, alloc func() (cluster.BlobID, error), data [][]byte, n int, release func()) *put {
+// newPut returns a put that closes unused when nothing refers to data any more.
+func (p *Placement) newPut(g cluster.GroupID, alloc func() (cluster.BlobID, error), data [][]byte, n int, unused chan<- struct{}) *put {
 	sums := bufpool.Get(checksum.Size(n))
 	w := &put{
 		p: p, group: g, data: data, len: n, alloc: alloc,
@@ -92,7 +88,7 @@ func (p *Placement) newPut(g cluster.GroupID, alloc func() (cluster.BlobID, erro
 	w.refs.Store(1)
 	w.release = func() {
 		sums.Release()
-		release()
+		close(unused)
 	}
 	return w
 }
@@ -216,7 +212,7 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 
 // mustAvoid reports whether a client would wait for a slow member of a set.
 func (w *put) mustAvoid(s SetInfo) bool {
-	return w.opts.Urgent && slices.ContainsFunc(s.Members, w.p.cfg.Slow)
+	return w.opts.Urgent && slices.ContainsFunc(s.Members, w.p.slow)
 }
 
 // insteadOf returns the best of the sets without a slow member, which is a reduced one, or else the slow set itself.
@@ -343,7 +339,7 @@ func (w *put) send(ctx context.Context, a *attempt, i int) (segment.Usage, error
 		}
 		defer st.puts.Leave(cost)
 	}
-	return putCopy(ctx, w.p.cfg.Client, addr, id, w.key(a, i), o, sums, data)
+	return w.p.cfg.Client.Put(ctx, addr, id, w.key(a, i), o, sums, data)
 }
 
 // key returns the key under which member i gets its copy.
@@ -353,10 +349,6 @@ func (w *put) key(a *attempt, i int) cluster.BlobKey {
 		k.Shard = uint8(i + 1)
 	}
 	return k
-}
-
-func (w *put) placed(a *attempt) Placed {
-	return Placed{Blob: a.id, Set: a.set.ID, Epoch: a.set.Epoch, Len: uint32(w.len), CRC: w.sums.Whole(w.len)}
 }
 
 // ids returns the blob ids of all attempts except won.

@@ -20,7 +20,7 @@ func TestPutsTakeTurns(t *testing.T) {
 		p := w.place()
 		put := func(uid uint32) {
 			ctx, o := ioqueue.WithUser(bg, ioqueue.Client(uid)), Replicas(cluster.Replication{Copies: 1})
-			if _, _, err := p.Place(ctx, 1, o, w.alloc, [][]byte{[]byte("data")}, nil); err != nil {
+			if _, _, err := p.Place(ctx, 1, o, w.alloc, [][]byte{[]byte("data")}); err != nil {
 				t.Error(err)
 			}
 		}

@@ -67,7 +67,7 @@ func (p *Placement) copyShard(ctx context.Context, g cluster.GroupID, c Coded, i
 // of them is wrong despite its block checksums, and Rebuild substitutes other shards for each in
 // turn. This keeps a bad shard from corrupting the new one.
 //
-// The errors are those of GetCoded, and ECORRUPT if no combination of the available shards
+// The errors are those of getCoded, and ECORRUPT if no combination of the available shards
 // matches crc.
 func (p *Placement) Rebuild(ctx context.Context, g cluster.GroupID, c Coded, crc uint32, i int, dst []byte) error {
 	if err := c.check(i, dst); err != nil {

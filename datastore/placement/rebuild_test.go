@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/mutation"
@@ -32,7 +33,7 @@ func TestRebuild(t *testing.T) {
 				w.getErr = map[cluster.StoreID]error{b.Members[(i+2)%6]: cluster.ECORRUPT}
 				g := &gets{world: w, bytes: map[cluster.StoreID]uint32{}}
 				dst := make([]byte, size)
-				if err := New(Config{Map: w, Client: g, Hedge: time.Minute}).Rebuild(bg, 1, b, crc, i, dst); err != nil || !bytes.Equal(dst, buf.Bytes) {
+				if err := w.placeWith(Config{Client: g, Hedge: time.Minute}).Rebuild(bg, 1, b, crc, i, dst); err != nil || !bytes.Equal(dst, buf.Bytes) {
 					t.Errorf("%d bytes, shard %d: wrong, %v", n, i+1, err)
 				}
 				if g.bytes[id] != 0 {
@@ -85,7 +86,7 @@ func (w *world) spoil(t *testing.T, b Coded, i, at int) {
 	if err := w.Client.Delete(bg, "", b.Members[i], 1, []cluster.BlobKey{key}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Client.Put(bg, "", b.Members[i], key, segment.Meta{Set: 1, Epoch: 11}, checksum.Sums(nil).Append(p), [][]byte{p}); err != nil {
+	if _, err := w.Client.Put(bg, "", b.Members[i], key, blob.PutOptions{Meta: segment.Meta{Set: 1, Epoch: 11}}, checksum.Sums(nil).Append(p), [][]byte{p}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -160,7 +161,7 @@ func TestShard(t *testing.T) {
 				}
 				return nil
 			}
-			p := New(Config{Map: w, Client: g, Hedge: time.Minute})
+			p := w.placeWith(Config{Client: g, Hedge: time.Minute})
 			if err := p.Shard(bg, 1, b, checksum.Sum(pattern(n)), 1, dst, pay); err != nil || !bytes.Equal(dst, want) {
 				t.Fatal("wrong", err)
 			}
@@ -184,7 +185,7 @@ func TestShardOfFailedStore(t *testing.T) {
 		b, _ := w.putCoded(t, w.place(), code42, pattern(n))
 		want, dst := w.shardAt(t, b, 1), make([]byte, code42.ShardLen(n))
 		w.getErr = map[cluster.StoreID]error{3: cluster.EDISK, 4: cluster.EDISK}
-		p := New(Config{Map: downMap{w, 2}, Client: w, Hedge: time.Minute})
+		p := w.placeWith(Config{Map: downMap{w, 2}, Client: w, Hedge: time.Minute})
 		if err := p.Shard(bg, 1, b, checksum.Sum(pattern(n)), 1, dst, func(int) error { return nil }); err != nil || !bytes.Equal(dst, want) {
 			t.Errorf("the shard is wrong, or the error is %v", err)
 		}
@@ -210,7 +211,7 @@ func (w *world) move(b *Coded, i int, to cluster.StoreID) {
 		panic(err)
 	}
 	defer buf.Release()
-	if _, err := w.Client.Put(bg, "", to, key, segment.Meta{Set: 1, Epoch: 12}, checksum.Sums(nil).Append(buf.Bytes), [][]byte{buf.Bytes}); err != nil {
+	if _, err := w.Client.Put(bg, "", to, key, blob.PutOptions{Meta: segment.Meta{Set: 1, Epoch: 12}}, checksum.Sums(nil).Append(buf.Bytes), [][]byte{buf.Bytes}); err != nil {
 		panic(err)
 	}
 	if err := w.Client.Delete(bg, "", b.Members[i], 1, []cluster.BlobKey{key}); err != nil {
@@ -233,10 +234,10 @@ func TestReadWithoutGivenUpStores(t *testing.T) {
 		w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
 		p := w.place()
 		coded, _ := w.putCoded(t, p, code42, pattern(100_000))
-		p.cfg.GivenUp = func(id cluster.StoreID) (bool, bool) { return id == 1 && x.givenUp, x.open }
+		monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.GivenUp, s.Readable = id == 1 && x.givenUp, x.open }
 		w.getErr[1], w.getErr[2], w.getErr[3] = x.answer, cluster.ECORRUPT, cluster.ECORRUPT
 		for _, c := range []Coded{coded, {Blob: coded.Blob, Members: coded.Members[:2]}} {
-			if err := Fill(bg, p, 1, c, 0, make([]byte, 100)); !errors.Is(err, x.want) {
+			if err := p.Fill(bg, 1, c, 0, make([]byte, 100)); !errors.Is(err, x.want) {
 				t.Errorf("%s, code %v: got %v, want %v", name, c.Code, err, x.want)
 			}
 		}

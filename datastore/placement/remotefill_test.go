@@ -50,9 +50,9 @@ func TestFillRemote(t *testing.T) {
 			placed, _ := w.mustPut(t, w.place())
 			c.fault(w)
 			client := &lateWriter{world: w}
-			p := New(Config{Map: w, Client: client, Rand: func(int) int { return 0 }})
+			p := w.placeWith(Config{Client: client, Rand: func(int) int { return 0 }})
 			dst := make([]byte, placed.Len)
-			err := Fill(bg, p, 1, Coded{Blob: placed.Blob, Members: []cluster.StoreID{1, 2}}, 0, dst)
+			err := p.Fill(bg, 1, Coded{Blob: placed.Blob, Members: []cluster.StoreID{1, 2}}, 0, dst)
 			time.Sleep(time.Second)
 			synctest.Wait()
 			if right := bytes.Equal(dst, slices.Concat(data...)); err != nil || !right || client.copied.Load() != c.copies {
@@ -81,9 +81,9 @@ func TestHungLocalDiskDelaysNoRead(t *testing.T) {
 			w, want := newWorld(t, 6), slices.Concat(data...)
 			c := put(t, w, want)
 			w.stuck, w.hang[1] = 1, true
-			p := New(Config{Map: w, Client: w, Rand: func(int) int { return 0 }})
+			p := w.placeWith(Config{Client: w, Rand: func(int) int { return 0 }})
 			dst, begin := make([]byte, len(want)), time.Now()
-			err := Fill(bg, p, 1, c, 0, dst)
+			err := p.Fill(bg, 1, c, 0, dst)
 			if took := time.Since(begin); err != nil || !bytes.Equal(dst, want) || took > time.Second {
 				t.Errorf("wrong bytes, error %v, or a wait of %v in simulated time", err, took)
 			}

@@ -16,7 +16,7 @@ import (
 // avoiding returns a placement that knows some stores to be slow. Each of their operations takes a second.
 func (w *world) avoiding(slow ...cluster.StoreID) *Placement {
 	p := w.place()
-	p.cfg.Slow = func(id cluster.StoreID) bool { return slices.Contains(slow, id) }
+	monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Slow = slices.Contains(slow, id) }
 	for _, id := range slow {
 		w.slow[id] = time.Second
 	}
@@ -44,7 +44,7 @@ func TestPutAvoidsSlowStore(t *testing.T) {
 			p := w.avoiding(1)
 			for range 10 {
 				c.options.Copies = 3
-				placed, _, err := p.Place(bg, 1, c.options, w.alloc, data, nil)
+				placed, _, err := p.Place(bg, 1, c.options, w.alloc, data)
 				if err != nil || placed.Set != c.want.ID {
 					t.Fatalf("the blob is on set %d; error: %v", placed.Set, err)
 				}
@@ -59,7 +59,7 @@ func TestCodedPutWithSlowStore(t *testing.T) {
 	for _, urgent := range []bool{false, true} {
 		run(t, fmt.Sprint("urgent=", urgent), func(t *testing.T) {
 			w := newWorld(t, 6, codedSet(1, code42, 1, 2, 3, 4, 5, 6))
-			_, _, err := w.avoiding(1).Place(bg, 1, Options{Code: code42, Urgent: urgent}, w.alloc, data, nil)
+			_, _, err := w.avoiding(1).Place(bg, 1, Options{Code: code42, Urgent: urgent}, w.alloc, data)
 			if refused := errors.Is(err, cluster.EAGAIN); refused != urgent {
 				t.Errorf("got the error %v", err)
 			}
@@ -125,7 +125,7 @@ func TestReadsLeaveLongQueue(t *testing.T) {
 			w.slow[1], w.slow[2], w.slow[3] = c.took, c.took, c.took
 			p := w.avoiding(c.slow...)
 			read := func() {
-				buf, err := p.Get(bg, 1, b.Blob, b.Members, 0, 100)
+				buf, err := get(bg, p, b.Blob, b.Members, 0, 100)
 				if err != nil {
 					t.Error(err)
 				}

@@ -49,7 +49,7 @@ func (p *Placement) fillFrom(ctx context.Context, source cluster.StoreID, g clus
 	i, key := slices.Index(c.Members, source), cluster.BlobKey{Group: g, Blob: c.Blob}
 	switch {
 	case i < 0 || !c.Code.IsZero() || p.doubtful(source):
-		return Fill(ctx, p, g, c, off, dst)
+		return p.Fill(ctx, g, c, off, dst)
 	case p.cfg.Client.Local(source):
 		return p.fillLocal(ctx, key, c.Members, i, off, dst)
 	}
@@ -61,7 +61,7 @@ func (p *Placement) fillFrom(ctx context.Context, source cluster.StoreID, g clus
 
 // doubtful reports whether a store is slow, is down or has recently failed.
 func (p *Placement) doubtful(id cluster.StoreID) bool {
-	if p.cfg.Slow(id) {
+	if p.slow(id) {
 		return true
 	}
 	if p.cfg.Client.Local(id) {

@@ -5,8 +5,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
-	"github.com/hawserfs/hawser/datastore/segment"
 )
 
 // TestFillFromAsksSourceFirst gives each member different bytes under one key. A read must return those
@@ -16,7 +16,7 @@ func TestFillFromAsksSourceFirst(t *testing.T) {
 		w, c := newWorld(t, 3), Coded{Blob: 1, Len: 1, Members: []cluster.StoreID{1, 2, 3}}
 		for _, id := range c.Members {
 			data := []byte{byte(id)}
-			_, err := w.Put(bg, "", id, cluster.BlobKey{Group: 1, Blob: 1}, segment.Meta{}, checksum.Sums(nil).Append(data), [][]byte{data})
+			_, err := w.Put(bg, "", id, cluster.BlobKey{Group: 1, Blob: 1}, blob.PutOptions{}, checksum.Sums(nil).Append(data), [][]byte{data})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -26,7 +26,7 @@ func (p *Placement) NoSpace(g cluster.GroupID, copies uint8, disk cluster.DiskCl
 // FitsAfter reports whether the stores that freed selects would give a put a replica set, if they
 // were not full.
 func (p *Placement) FitsAfter(g cluster.GroupID, o Options, freed func(cluster.StoreID) bool) bool {
-	sets := o.eligible(p.setsFor(g, o), p.cfg.Stores)
+	sets := o.eligible(p.setsFor(g, o), p.cfg.Monitor)
 	unusable := func(id cluster.StoreID) bool {
 		staysFull := p.full(id, o.Upkeep) && !freed(id)
 		return staysFull || !p.up(id)

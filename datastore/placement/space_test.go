@@ -40,39 +40,39 @@ func TestUpkeepIsNotFull(t *testing.T) {
 	w := newWorld(t, 3, set(1, 3, 1, 2, 3))
 	w.full[2] = true
 	p := w.place()
-	if _, _, err := p.Put(bg, 1, 3, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3}, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("a client's put: %v", err)
 	}
 	if !p.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("NoSpace says that there is")
 	}
-	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err != nil {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data); err != nil {
 		t.Errorf("upkeep: %v", err)
 	}
 	// A put of upkeep that worked says nothing of clients'; one that didn't, does.
 	w.full[2] = false
 	w.putErr[2] = cluster.ENOSPC
-	if _, _, err := p.Put(bg, 1, 3, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3}, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("a client's put: %v", err)
 	}
 	delete(w.putErr, 2)
-	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err != nil {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data); err != nil {
 		t.Errorf("upkeep after a client's: %v", err)
 	}
 	if !p.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("a put of upkeep makes room for clients")
 	}
 	w.putErr[2] = cluster.ENOSPC
-	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); !errors.Is(err, cluster.ENOSPC) {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("upkeep on a full store: %v", err)
 	}
 	n := w.puts[2]
-	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); !errors.Is(err, cluster.ENOSPC) || w.puts[2] != n {
+	if _, _, err := p.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data); !errors.Is(err, cluster.ENOSPC) || w.puts[2] != n {
 		t.Errorf("a store that had no room for upkeep was asked again at once (%v)", err)
 	}
 	if q := w.place(); q.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("nothing is known, and NoSpace says so")
-	} else if _, _, err := q.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data, nil); err == nil || !q.NoSpace(1, 3, cluster.AnyDisk) {
+	} else if _, _, err := q.Place(bg, 1, Options{Copies: 3, Upkeep: true}, w.alloc, data); err == nil || !q.NoSpace(1, 3, cluster.AnyDisk) {
 		t.Error("what upkeep finds no room for, clients do", err)
 	}
 }
@@ -99,7 +99,7 @@ func TestFullIsNoReasonForFewerCopies(t *testing.T) {
 			w := newWorld(t, 3, sets...)
 			tc.setup(w)
 			p := w.place()
-			pl, _, err := p.Put(bg, 1, 3, w.alloc, data)
+			pl, _, err := p.Place(bg, 1, Options{Copies: 3}, w.alloc, data)
 			switch {
 			case tc.set != 0:
 				if err != nil || pl.Set != tc.set || p.NoSpace(1, 3, cluster.AnyDisk) {
@@ -194,7 +194,7 @@ func TestUpkeepSparesReserve(t *testing.T) {
 	w := newWorld(t, 4, set(1, 2, 1, 2), set(2, 2, 3, 4), set(3, 2, 3))
 	w.local[1], w.full[2] = true, true
 	for _, want := range []cluster.ReplicaSetID{2, 1} {
-		placed, _, err := w.place().Place(bg, 1, Options{Copies: 2, MinCopies: 1, Upkeep: true}, w.alloc, data, nil)
+		placed, _, err := w.place().Place(bg, 1, Options{Copies: 2, MinCopies: 1, Upkeep: true}, w.alloc, data)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,8 +212,8 @@ func TestSpaceBesideLostStore(t *testing.T) {
 		w := newWorld(t, 3, set(1, 2, 1, 2), set(2, 2, 1, 3))
 		w.down[2], w.full[3] = true, true
 		p := w.place()
-		p.cfg.Lost = func(id cluster.StoreID) bool { return lost && id == 2 }
-		if _, _, err := p.Put(bg, 1, 2, w.alloc, data); !errors.Is(err, want) {
+		monitorOf(p).adjust = func(id cluster.StoreID, s *Status) { s.Lost = lost && id == 2 }
+		if _, _, err := p.Place(bg, 1, Options{Copies: 2}, w.alloc, data); !errors.Is(err, want) {
 			t.Errorf("with lost=%v, the put returns %v, want %v", lost, err, want)
 		}
 		if got := p.NoSpace(1, 2, cluster.AnyDisk); got != lost {

@@ -54,6 +54,6 @@ func (p *Placement) HomeSet(g cluster.GroupID, o Options) (cluster.ReplicaSetID,
 	if !o.Striped {
 		return 0, false
 	}
-	set, ok := p.home(o.eligible(p.setsFor(g, o), p.cfg.Stores), o.Stripe, nil, true)
+	set, ok := p.home(o.eligible(p.setsFor(g, o), p.cfg.Monitor), o.Stripe, nil, true)
 	return set.ID, ok
 }

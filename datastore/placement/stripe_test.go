@@ -22,7 +22,7 @@ func stripeWorld(t *testing.T, n int) *world {
 
 func (w *world) stripe(t *testing.T, p *Placement, of, unit uint64) cluster.ReplicaSetID {
 	t.Helper()
-	pl, _, err := p.Put(In(bg, Stripe{of, unit}), 1, 2, w.alloc, [][]byte{{1}})
+	pl, _, err := p.Place(bg, 1, Options{Copies: 2, Striped: true, Stripe: Stripe{of, unit}}, w.alloc, [][]byte{{1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,11 +42,11 @@ func TestStripe(t *testing.T) {
 		if u > 0 && where[u] != where[u-1]%n+1 {
 			t.Errorf("unit %d is on set %d, the one before on %d", u, where[u], where[u-1])
 		}
-		if home, ok := p.Home(In(bg, Stripe{5, u}), 1, 2); !ok || home != where[u] {
+		if home, ok := p.HomeSet(1, Options{Copies: 2, Striped: true, Stripe: Stripe{5, u}}); !ok || home != where[u] {
 			t.Errorf("unit %d is on set %d, and its home is %d, %v", u, where[u], home, ok)
 		}
 	}
-	if _, ok := p.Home(bg, 1, 2); ok {
+	if _, ok := p.HomeSet(1, Options{Copies: 2}); ok {
 		t.Error("what is of no unit has a home")
 	}
 	w.local[3] = true
@@ -121,7 +121,7 @@ func TestStripeSpread(t *testing.T) {
 	p := w.place()
 	count := make([]float64, n+2)
 	for ino := range uint64(files) {
-		id, ok := p.Home(In(bg, Stripe{ino + 1000, 0}), 1, 2)
+		id, ok := p.HomeSet(1, Options{Copies: 2, Striped: true, Stripe: Stripe{ino + 1000, 0}})
 		if !ok {
 			t.Fatal("there is no set")
 		}
@@ -147,7 +147,7 @@ func TestStripeCoded(t *testing.T) {
 	p := w.place()
 	var first cluster.ReplicaSetID
 	for i := range uint64(12) {
-		pl, _, err := p.PutCoded(In(bg, Stripe{1, i / 2}), 1, code, w.alloc, [][]byte{pattern(70_000)}, func() {})
+		pl, _, err := p.Place(bg, 1, Options{Code: code, Striped: true, Stripe: Stripe{1, i / 2}}, w.alloc, [][]byte{pattern(70_000)})
 		if i == 0 {
 			first = pl.Set
 		}

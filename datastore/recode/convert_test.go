@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/pace"
 	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 )
 
@@ -112,7 +113,7 @@ func (t *tree) Form(b cluster.BlobID) (Form, bool) {
 }
 
 func (t *tree) recoder() *Recoder {
-	return New(Config{Group: 1, Volume: t, Blobs: t, Batch: 3})
+	return New(Config{Group: 1, Volume: t, Blobs: t, Batch: 3, Wait: pace.New(0).Wait})
 }
 
 // end makes passes until the conversion is done.

@@ -50,11 +50,10 @@ type Writer interface {
 // Blobs reads and writes blobs. *placement.Placement implements it.
 type Blobs interface {
 	placement.Reader
-	Put(ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error)
-	PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error)
+	placement.Placer
 }
 
-// Config configures a Recoder.
+// Config configures a Recoder. Volume, Blobs and Wait are required.
 type Config struct {
 	Group  cluster.GroupID
 	Volume Volume
@@ -65,8 +64,7 @@ type Config struct {
 	Batch int
 	// Parallel is how many blobs are recoded concurrently. The default is 1.
 	Parallel int
-	// Wait blocks until the rate limit allows n bytes to be moved. If it is nil, there is no
-	// limit.
+	// Wait blocks until the rate limit allows n bytes to be moved.
 	Wait func(ctx context.Context, n int) error
 	// Stripe moves a file's data to the replica sets of its stripe units. It returns the blobs
 	// and bytes moved, and the number of blobs that stay because they are shared. It stops if
@@ -77,7 +75,8 @@ type Config struct {
 	Upkeep bool
 	// Tier is needed only if the volume uses remotes.
 	Tier Tier
-	// NoSpace reports whether the disks of a class are too full for remote blobs to come back. nil: never.
+	// NoSpace reports whether the disks of a class are too full for remote blobs to come back. It is
+	// needed with Tier.
 	NoSpace func(cluster.Class) bool
 	// Takes reports whether Step should encode a queued blob, or leave it to another node. nil: all blobs.
 	Takes func(cluster.BlobID) bool
@@ -120,9 +119,6 @@ type Recoder struct {
 func New(cfg Config) *Recoder {
 	cfg.After = cmp.Or(cfg.After, time.Hour)
 	cfg.Batch = cmp.Or(cfg.Batch, 64)
-	if cfg.Wait == nil {
-		cfg.Wait = func(context.Context, int) error { return nil }
-	}
 	cfg.Parallel = max(1, cfg.Parallel)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Recoder{cfg: cfg}
@@ -313,7 +309,7 @@ func (r *Recoder) move(ctx context.Context, w Writer, b cluster.BlobID, form For
 	if mutation.RecodeVerifies.Holds() && !form.Imported && checksum.Sum(buf.B) != form.CRC {
 		return fmt.Errorf("recode: blob %v does not match its checksum and was not converted: %w", b, cluster.EIO)
 	}
-	placed, abandoned, err := placement.Place(ctx, r.cfg.Blobs, r.cfg.Group, o, w.Alloc, [][]byte{buf.B}, nil)
+	placed, abandoned, err := r.cfg.Blobs.Place(ctx, r.cfg.Group, o, w.Alloc, [][]byte{buf.B})
 	w.Finish(abandoned...)
 	if err != nil {
 		return err
@@ -330,5 +326,5 @@ func (r *Recoder) read(ctx context.Context, f Form, dst []byte) error {
 	if f.Remote != 0 {
 		return r.cfg.Tier.Read(ctx, f.Stored, dst)
 	}
-	return placement.Fill(ctx, r.cfg.Blobs, r.cfg.Group, placement.Coded{Blob: f.Stored, Len: f.Len, Code: f.Code, Members: f.Members}, 0, dst)
+	return r.cfg.Blobs.Fill(ctx, r.cfg.Group, placement.Coded{Blob: f.Stored, Len: f.Len, Code: f.Code, Members: f.Members}, 0, dst)
 }

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -147,18 +147,13 @@ func (f *fake) read(id cluster.BlobID, off, n uint32) ([]byte, error) {
 	return p[off:][:n], nil
 }
 
-func (f *fake) Get(_ context.Context, _ cluster.GroupID, id cluster.BlobID, _ []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	p, err := f.read(id, off, n)
-	return &blob.Buf{Bytes: p}, err
-}
-
-func (f *fake) GetCoded(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+func (f *fake) Fill(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
 	p, err := f.read(c.Blob, off, uint32(len(dst)))
 	copy(dst, p)
 	return err
 }
 
-func (f *fake) Put(ctx context.Context, _ cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+func (f *fake) Place(_ context.Context, _ cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	id, err := alloc()
 	if err != nil {
 		return placement.Placed{}, nil, err
@@ -173,23 +168,15 @@ func (f *fake) Put(ctx context.Context, _ cluster.GroupID, copies uint8, alloc f
 		}
 	}
 	p := bytes.Join(data, nil)
-	f.bytes[id], f.sets[id] = p, Form{Copies: copies, Disk: placement.DiskOf(ctx)}
+	f.bytes[id], f.sets[id] = p, Form{Copies: o.Copies, Disk: o.Disk}
+	if !o.Code.IsZero() {
+		f.sets[id] = Form{Code: o.Code, Copies: 1, Disk: o.Disk}
+	}
 	return placement.Placed{Blob: id, Len: uint32(len(p)), CRC: checksum.Sum(p)}, nil, nil
 }
 
-func (f *fake) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	placed, abandoned, err := f.Put(ctx, g, 0, alloc, data)
-	if err == nil {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.sets[placed.Blob] = Form{Code: code, Copies: 1, Disk: placement.DiskOf(ctx)}
-	}
-	return placed, abandoned, err
-}
-
 func (f *fake) recoder() *Recoder {
-	return New(Config{Group: 1, Volume: f, Blobs: f, After: time.Hour, Batch: 3})
+	return New(Config{Group: 1, Volume: f, Blobs: f, After: time.Hour, Batch: 3, Wait: pace.New(0).Wait})
 }
 
 // weigh makes a blob one of copies, which files of some classes refer to.
@@ -468,7 +455,7 @@ func TestShares(t *testing.T) {
 	}
 	for i := range 3 {
 		share := Share{Index: i, Of: 3}
-		r := New(Config{Group: 1, Volume: f, Blobs: f, Takes: share.Has})
+		r := New(Config{Group: 1, Volume: f, Blobs: f, Takes: share.Has, Wait: pace.New(0).Wait})
 		if _, _, err := r.Step(bg, hour); err != nil {
 			t.Fatal(err)
 		}

@@ -43,7 +43,7 @@ func (x *Converter) tier(ctx context.Context, b cluster.BlobID, f *Form, cold bo
 
 // canRecall returns an error if a download would be in vain.
 func (r *Recoder) canRecall(from cluster.RemoteID, to cluster.Class) error {
-	if r.cfg.NoSpace != nil && r.cfg.NoSpace(to) {
+	if r.cfg.NoSpace(to) {
 		return cluster.ENOSPC
 	}
 	return r.cfg.Tier.Ready(from)

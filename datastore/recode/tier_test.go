@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/pace"
 )
 
 func TestRecallKeepsRedundancy(t *testing.T) {
@@ -38,7 +39,10 @@ func TestBlobThatStaysLocalGetsItsCopies(t *testing.T) {
 	w.classes[1] = cluster.Class{Copies: 1}
 	dir := w.make(1, cluster.TypeDirectory)
 	shared := w.data(1, w.make(dir, cluster.TypeRegular), w.make(1, cluster.TypeRegular))
-	r := New(Config{Group: 1, Volume: w, Blobs: w, Tier: keepingTier{}})
+	r := New(Config{
+		Group: 1, Volume: w, Blobs: w, Tier: keepingTier{},
+		Wait: pace.New(0).Wait, NoSpace: func(cluster.Class) bool { return false },
+	})
 	if _, err := r.Convert(Conversion{Dir: dir, Copies: 3, Remote: 1}, w, nil).Pass(bg); err != nil {
 		t.Fatal(err)
 	}

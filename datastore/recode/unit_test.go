@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/placement"
 )
 
@@ -18,7 +19,7 @@ func TestConvertUnits(t *testing.T) {
 	a, b := w.make(dir, cluster.TypeRegular), w.make(dir, cluster.TypeRegular)
 	other := w.make(1, cluster.TypeRegular)
 	var striped []cluster.Ino
-	r := New(Config{Group: 1, Volume: w, Blobs: w, Stripe: func(_ context.Context, ino cluster.Ino, going func() error) (blobs, bytes, kept uint64, err error) {
+	r := New(Config{Group: 1, Volume: w, Blobs: w, Wait: pace.New(0).Wait, Stripe: func(_ context.Context, ino cluster.Ino, going func() error) (blobs, bytes, kept uint64, err error) {
 		if w.classes[ino].Unit != 3 || going() != nil {
 			t.Errorf("inode %d is striped with class %+v", ino, w.classes[ino])
 		}
@@ -57,11 +58,11 @@ type seesStripes struct {
 	seen []placement.Stripe
 }
 
-func (s *seesStripes) PutCoded(ctx context.Context, g cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	if x, ok := placement.StripeOf(ctx); ok {
-		s.seen = append(s.seen, x)
+func (s *seesStripes) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	if o.Striped && !o.Code.IsZero() {
+		s.seen = append(s.seen, o.Stripe)
 	}
-	return s.fake.PutCoded(ctx, g, code, alloc, data, release)
+	return s.fake.Place(ctx, g, o, alloc, data)
 }
 
 // TestRecodeStriped: blobs that are on one set are on one as shards, too, where their
@@ -69,7 +70,7 @@ func (s *seesStripes) PutCoded(ctx context.Context, g cluster.GroupID, code clus
 func TestRecodeStriped(t *testing.T) {
 	f := newFake()
 	s := &seesStripes{fake: f}
-	r := New(Config{Group: 1, Volume: f, Blobs: s})
+	r := New(Config{Group: 1, Volume: f, Blobs: s, Wait: pace.New(0).Wait})
 	for i, unit := range []cluster.StripeUnit{cluster.NoUnit, 1, 1, 1} {
 		b := f.add(cluster.MinCoded, 0)
 		f.weigh(b, 3, cluster.Class{Copies: 3, Code: code21, Unit: unit})

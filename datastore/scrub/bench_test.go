@@ -22,7 +22,7 @@ func BenchmarkStep(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	x := New(Config{ID: 1, Store: OnStore(s), Map: &world{}, Source: &world{}})
+	x := New(Config{ID: 1, Store: OnStore(s), Catalog: &world{}, Source: &world{}})
 	var after cluster.BlobKey
 	var total uint64
 	for b.Loop() {

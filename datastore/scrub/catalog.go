@@ -12,7 +12,7 @@ import (
 // repair them, or find those that are missing.
 var ErrGroupUnavailable = errors.New("the volume's metadata is unavailable")
 
-// A Catalog is like a Map, but may be on another node. An error other than ErrGroupUnavailable
+// A Catalog is the volumes' metadata, which may be on another node. An error other than ErrGroupUnavailable
 // interrupts the scrub. No error ever means that a copy is not wanted.
 type Catalog interface {
 	// Groups returns the groups of the volumes, in order.
@@ -20,7 +20,8 @@ type Catalog interface {
 	// List returns up to n copies of after's group that the store should have after that
 	// key, in order. The result may be stale.
 	List(ctx context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error)
-	// Lookup is like Map.Want. If fresh is set, the result reflects every earlier commit.
+	// Lookup returns the copy that the store should have under a key, if any. A key without a shard number
+	// matches whichever shard belongs on the store. If fresh is set, the result reflects every earlier commit.
 	Lookup(ctx context.Context, store cluster.StoreID, key cluster.BlobKey, fresh bool) (Want, bool, error)
 }
 
@@ -29,21 +30,4 @@ type SummingCatalog interface {
 	// KeySum returns what segment.Store.KeySum returns for a store that has every copy of a group that it
 	// should have, and no orphan. The result reflects every earlier commit.
 	KeySum(ctx context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, err error)
-}
-
-// mapCatalog adapts a Map.
-type mapCatalog struct{ Map }
-
-func (m mapCatalog) List(_ context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error) {
-	return m.Wanted(store, after.Group, after, n), nil
-}
-
-func (m mapCatalog) Lookup(ctx context.Context, store cluster.StoreID, key cluster.BlobKey, fresh bool) (Want, bool, error) {
-	if fresh {
-		if err := m.Sync(ctx, key.Group); err != nil {
-			return Want{}, false, err
-		}
-	}
-	w, ok := m.Want(store, key)
-	return w, ok, nil
 }

@@ -57,9 +57,6 @@ type census struct {
 
 // Recount starts a new census. It does not block.
 func (r *Runner) Recount() {
-	if r.Sync == nil {
-		return
-	}
 	r.mu.Lock()
 	r.requested++
 	r.mu.Unlock()

@@ -82,7 +82,7 @@ func TestCensusWithUnavailableGroup(t *testing.T) {
 	}
 	r := w.runner(func(c *RunConfig) {
 		c.Sync = func(context.Context) error { return nil }
-		c.Scrubber = w.scrubber(1, func(c *Config) { c.Catalog = withoutGroup{mapCatalog{w}, 2} })
+		c.Scrubber = w.scrubber(1, func(c *Config) { c.Catalog = withoutGroup{w, 2} })
 	})
 	run(t, r, func(Status) bool {
 		r.mu.Lock()
@@ -100,21 +100,22 @@ func TestCensusWithUnavailableGroup(t *testing.T) {
 
 // summing is a SummingCatalog that counts the copies that it lists.
 type summing struct {
-	mapCatalog
+	Catalog
 	listed int
 }
 
 func (c *summing) List(ctx context.Context, store cluster.StoreID, after cluster.BlobKey, n int) ([]Want, error) {
-	wants, err := c.mapCatalog.List(ctx, store, after, n)
+	wants, err := c.Catalog.List(ctx, store, after, n)
 	c.listed += len(wants)
 	return wants, err
 }
 
-func (c *summing) KeySum(_ context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, _ error) {
-	for _, w := range c.Wanted(store, g, cluster.BlobKey{}, 1<<20) {
+func (c *summing) KeySum(ctx context.Context, store cluster.StoreID, g cluster.GroupID) (sum uint64, known bool, _ error) {
+	wants, err := c.Catalog.List(ctx, store, cluster.BlobKey{Group: g}, 1<<20)
+	for _, w := range wants {
 		sum += idsum.Hash(uint64(w.Key.Blob))
 	}
-	return sum, true, nil
+	return sum, true, err
 }
 
 // TestCensusBySums restarts a store. The census must list nothing, until an orphan takes the place of a copy.
@@ -132,7 +133,7 @@ func TestCensusBySums(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.stores[0] = openStore(t, w.fs[0], 0)
-		catalog := &summing{mapCatalog: mapCatalog{w}}
+		catalog := &summing{Catalog: w}
 		r := w.runner(func(c *RunConfig) {
 			c.Sync = func(context.Context) error { return nil }
 			c.Scrubber = w.scrubber(1, func(c *Config) { c.Catalog = catalog })

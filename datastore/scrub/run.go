@@ -19,7 +19,8 @@ import (
 // RunConfig says how a store is scrubbed in the background.
 type RunConfig struct {
 	Scrubber *Scrubber
-	Pace     Pace
+	// Pace returns the current pace. A change takes effect within a minute.
+	Pace func() Pace
 	// FS and Dir name the store's directory, where the position is saved.
 	FS  vfs.FS
 	Dir string
@@ -27,17 +28,15 @@ type RunConfig struct {
 	Used func() uint64
 	// Failed reports whether the store is out of service. Scrubbing pauses while it is.
 	Failed func() bool
-	// Sync waits until the Catalog knows of all volumes. If it is nil, no census is taken.
+	// Sync waits until the Catalog knows of all volumes.
 	Sync func(context.Context) error
-	// Write, if not nil, makes the calls that write to Dir; see segment.Store.WriteBeside.
+	// Write makes the calls that write to Dir; see segment.Store.WriteBeside.
 	Write func(func() error) error
 	// Retry is the interval between retries of failed repairs. The default is 10 min.
 	Retry time.Duration
 	// Save is the minimum interval between saves of the position. The default is 30 s.
 	Save   time.Duration
 	Logger *slog.Logger
-	// CurrentPace, if not nil, replaces Pace. A change takes effect within a minute.
-	CurrentPace func() Pace
 }
 
 // MaxDoubts bounds the queue of suspect copies. Further ones are dropped and left to the next
@@ -79,12 +78,6 @@ func NewRunner(c RunConfig) *Runner {
 	c.Save = cmp.Or(c.Save, 30*time.Second)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	r := &Runner{cfg: c.Scrubber.cfg, RunConfig: c, queued: map[cluster.BlobKey]bool{}, wake: wait.NewSignal(), turn: make(chan struct{}, 1)}
-	if r.Write == nil {
-		r.Write = func(write func() error) error { return write() }
-	}
-	if r.CurrentPace == nil {
-		r.CurrentPace = func() Pace { return r.Pace }
-	}
 	r.Recount()
 	var err error
 	if r.state, err = load(c.FS, c.Dir); err != nil {
@@ -151,7 +144,7 @@ func (r *Runner) demand(ctx context.Context, do func() (Result, error)) (Result,
 	res, err := do()
 	r.noted(&res)
 	if err == nil {
-		wait.Sleep(ctx, Wait(res.Bytes, r.CurrentPace().Rate, time.Since(begun)))
+		wait.Sleep(ctx, Wait(res.Bytes, r.Pace().Rate, time.Since(begun)))
 	}
 	return res, err
 }
@@ -205,7 +198,7 @@ func (r *Runner) Status() Status {
 	s.State.Problems = append([]Problem(nil), r.state.Problems...)
 	if s.Running {
 		s.Done = min(1, float64(r.state.Counts.Bytes)/float64(max(used, 1)))
-		s.Rate = r.CurrentPace().RateAt(r.state.Began, time.Now(), left(used, r.state.Counts.Bytes))
+		s.Rate = r.Pace().RateAt(r.state.Began, time.Now(), left(used, r.state.Counts.Bytes))
 	}
 	if r.fault != nil {
 		s.Fault = r.fault.Error()
@@ -391,7 +384,7 @@ const compareRest = 8
 
 // passOn takes the pass's next step if one is due, and otherwise returns how long to wait.
 func (r *Runner) passOn(ctx context.Context, now time.Time) (pause time.Duration) {
-	pace := r.CurrentPace()
+	pace := r.Pace()
 	if pace != r.paced {
 		r.paced, r.next = pace, time.Time{}
 	}

@@ -19,16 +19,26 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
-// runner returns a runner of store 1 with a quick pace.
+// runner returns a runner of store 1 with a quick pace. It begins with a census only if a change sets Sync.
 func (w *world) runner(change ...func(*RunConfig)) *Runner {
 	c := RunConfig{
-		Scrubber: w.scrubber(1, func(c *Config) { c.Page = 4 }), Pace: Pace{Every: time.Hour, Rate: 1 << 30},
-		FS: w.fs[0], Dir: "/disk", Used: func() uint64 { return 1 << 40 }, Failed: func() bool { return false },
+		Scrubber: w.scrubber(1, func(c *Config) { c.Page = 4 }), Pace: steady(time.Hour, 1<<30),
+		Write: func(write func() error) error { return write() },
+		FS:    w.fs[0], Dir: "/disk", Used: func() uint64 { return 1 << 40 }, Failed: func() bool { return false },
 	}
 	for _, f := range change {
 		f(&c)
 	}
-	return NewRunner(c)
+	r := NewRunner(c)
+	if c.Sync == nil {
+		r.Sync = func(context.Context) error { return nil }
+		r.requested = 0
+	}
+	return r
+}
+
+func steady(every time.Duration, rate uint64) func() Pace {
+	return func() Pace { return Pace{Every: every, Rate: rate} }
 }
 
 // run runs a runner until cond holds, and ends it.
@@ -75,7 +85,7 @@ func TestRun(t *testing.T) {
 		t.Errorf("a pass was taken before its time: %+v", s)
 	}
 	// And when it is time, it is.
-	r = w.runner(func(c *RunConfig) { c.Pace.Every = time.Millisecond })
+	r = w.runner(func(c *RunConfig) { c.Pace = steady(time.Millisecond, 1<<30) })
 	run(t, r, func(Status) bool { return w.read(1, keys[5]) == nil })
 	w.mustHave()
 }
@@ -84,7 +94,7 @@ func TestRun(t *testing.T) {
 func TestRunResumes(t *testing.T) {
 	w := newWorld(t, 3)
 	w.fill(40)
-	slow := w.runner(func(c *RunConfig) { c.Pace, c.Save = Pace{Every: time.Hour, Rate: 200_000}, time.Millisecond })
+	slow := w.runner(func(c *RunConfig) { c.Pace, c.Save = steady(time.Hour, 200_000), time.Millisecond })
 	s := run(t, slow, func(s Status) bool { return s.State.Counts.Copies >= 12 })
 	r := w.runner()
 	got := r.Status()
@@ -101,7 +111,7 @@ func TestRunRate(t *testing.T) {
 	w := newWorld(t, 3)
 	keys := w.fill(40)
 	const rate = 400_000
-	r := w.runner(func(c *RunConfig) { c.Pace.Rate = rate })
+	r := w.runner(func(c *RunConfig) { c.Pace = steady(time.Hour, rate) })
 	begun := time.Now()
 	s := run(t, r, func(s Status) bool {
 		r.Doubt(keys[0])
@@ -181,7 +191,7 @@ func TestDemand(t *testing.T) {
 	w := newWorld(t, 3)
 	keys := w.fill(40)
 	w.flip(1, keys[8])
-	r := w.runner(func(c *RunConfig) { c.Pace.Every = time.Millisecond })
+	r := w.runner(func(c *RunConfig) { c.Pace = steady(time.Millisecond, 1<<30) })
 	ctx, stop := context.WithCancel(bg)
 	var wg sync.WaitGroup
 	wg.Go(func() { r.Run(ctx) })
@@ -327,7 +337,7 @@ func TestPaceChanges(t *testing.T) {
 	w := newWorld(t, 3)
 	w.fill(40)
 	pace := Pace{Every: time.Hour, Rate: 1}
-	r := w.runner(func(c *RunConfig) { c.CurrentPace = func() Pace { return pace } })
+	r := w.runner(func(c *RunConfig) { c.Pace = func() Pace { return pace } })
 	r.passOn(bg, time.Now())
 	first := r.Status().State.Counts.Copies
 	if pause := r.passOn(bg, time.Now()); pause != idlePause || r.Status().State.Counts.Copies != first {

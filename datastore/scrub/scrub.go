@@ -41,20 +41,6 @@ type Store interface {
 	Replace(ctx context.Context, key cluster.BlobKey, meta segment.Meta, sums checksum.Sums, data []byte) (written bool, err error)
 }
 
-// A Map is this node's view of the volumes' metadata.
-type Map interface {
-	// Groups returns the groups of the volumes, in order.
-	Groups() []cluster.GroupID
-	// Wanted returns up to n copies of a group that the store should have after a key, in order,
-	// according to the local replica.
-	Wanted(store cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) []Want
-	// Sync waits until the local replica has applied the group's earlier commits.
-	Sync(ctx context.Context, g cluster.GroupID) error
-	// Want returns the copy that the store should have under a key, if any. A key without a
-	// shard number matches whichever shard belongs on the store.
-	Want(store cluster.StoreID, key cluster.BlobKey) (Want, bool)
-}
-
 // A Fetched is a copy read from other stores. Release, if not nil, frees its memory.
 type Fetched struct {
 	Data    []byte
@@ -70,17 +56,15 @@ type Source interface {
 
 // Config configures a Scrubber.
 type Config struct {
-	ID     cluster.StoreID
-	Store  Store
-	Map    Map
-	Source Source
+	ID      cluster.StoreID
+	Store   Store
+	Catalog Catalog
+	Source  Source
 	// Page is how many copies one Step lists. The default is 256.
 	Page int
 	// Bytes is roughly how many bytes one Step reads. The default is 16 MiB.
 	Bytes  int64
 	Logger *slog.Logger
-	// Catalog, if set, is used instead of Map.
-	Catalog Catalog
 }
 
 // A Problem is a copy that could not be repaired.
@@ -137,9 +121,6 @@ func New(cfg Config) *Scrubber {
 	cfg.Page = cmp.Or(cfg.Page, 256)
 	cfg.Bytes = cmp.Or(cfg.Bytes, 16<<20)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	if cfg.Catalog == nil {
-		cfg.Catalog = mapCatalog{cfg.Map}
-	}
 	return &Scrubber{cfg: cfg, windows: new(windows)}
 }
 

@@ -33,7 +33,7 @@ func TestUnavailableGroupDoesNotStopPass(t *testing.T) {
 	damaged, later := key(1, 4), key(2, 5)
 	w.flip(1, damaged)
 	w.drop(1, later)
-	s := w.scrubber(1, func(c *Config) { c.Catalog = withoutGroup{mapCatalog{w}, 1} })
+	s := w.scrubber(1, func(c *Config) { c.Catalog = withoutGroup{w, 1} })
 
 	r := w.pass(s)
 	if r.Copies != 29 || r.Uncompared == 0 || r.Repaired != 1 || r.Failed != 1 || w.read(1, later) != nil {

@@ -153,7 +153,7 @@ func (w *world) mustHave() {
 }
 
 func (w *world) scrubber(m cluster.StoreID, change ...func(*Config)) *Scrubber {
-	c := Config{ID: m, Store: OnStore(w.stores[m-1]), Map: w, Source: w, Page: 8}
+	c := Config{ID: m, Store: OnStore(w.stores[m-1]), Catalog: w, Source: w, Page: 8}
 	for _, f := range change {
 		f(&c)
 	}
@@ -193,28 +193,26 @@ func (w *world) state() map[cluster.BlobKey]Want {
 	return w.want
 }
 
-func (w *world) Wanted(m cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) (all []Want) {
+func (w *world) List(_ context.Context, m cluster.StoreID, after cluster.BlobKey, n int) (all []Want, _ error) {
 	for k, want := range w.state() {
-		if k.Group == g && Compare(k, after) > 0 && slices.Contains(want.Members, m) {
+		if k.Group == after.Group && Compare(k, after) > 0 && slices.Contains(want.Members, m) {
 			all = append(all, want)
 		}
 	}
 	slices.SortFunc(all, func(a, b Want) int { return Compare(a.Key, b.Key) })
-	return all[:min(n, len(all))]
+	return all[:min(n, len(all))], nil
 }
 
-func (w *world) Sync(context.Context, cluster.GroupID) error {
-	if w.cut {
-		return cluster.EAGAIN
+func (w *world) Lookup(_ context.Context, m cluster.StoreID, k cluster.BlobKey, fresh bool) (Want, bool, error) {
+	if fresh {
+		if w.cut {
+			return Want{}, false, cluster.EAGAIN
+		}
+		w.syncs++
+		w.stale = nil
 	}
-	w.syncs++
-	w.stale = nil
-	return nil
-}
-
-func (w *world) Want(m cluster.StoreID, k cluster.BlobKey) (Want, bool) {
 	want, ok := w.state()[k]
-	return want, ok && slices.Contains(want.Members, m)
+	return want, ok && slices.Contains(want.Members, m), nil
 }
 
 func (w *world) Fetch(_ context.Context, self cluster.StoreID, want Want) (Fetched, error) {

@@ -209,11 +209,4 @@ func (s *Salvage) Close() error {
 	return nil
 }
 
-// IsStore reports whether a directory appears to hold a store.
-func IsStore(fs vfs.FS, dir string) bool {
-	fs = cmp.Or(fs, vfs.Default)
-	names, err := fs.List(dir)
-	return err == nil && slices.ContainsFunc(names, isStoreFile)
-}
-
 func isStoreFile(name string) bool { return name == "super" || strings.HasPrefix(name, segPrefix) }

@@ -70,13 +70,4 @@ func TestSalvageNothing(t *testing.T) {
 	if _, err := OpenSalvage(mem, "/disk", nil); err == nil || !strings.Contains(err.Error(), "has no segments") {
 		t.Errorf("%v", err)
 	}
-	if IsStore(mem, "/disk") || IsStore(mem, "/none") {
-		t.Error("an empty folder is a store")
-	}
-	s := open(t, mem)
-	mustPut(t, s, 1)
-	mustClose(t, s)
-	if !IsStore(mem, "/disk") {
-		t.Error("a store is none")
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/vfs/adapter"
@@ -26,8 +27,8 @@ func (r *rig) toCopies() error { return r.convert(cluster.Class{Copies: copies})
 // conversion.
 func (r *rig) convert(c cluster.Class) error {
 	v := recoded{recoding.View{View: r.view()}, r}
-	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}})
-	x := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: r.place, Stripe: adapter.Stripe(p)}).Convert(
+	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}, Wait: pace.New(0).Wait, Lead: func() bool { return true }})
+	x := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: r.place, Stripe: adapter.Stripe(p), Wait: pace.New(0).Wait}).Convert(
 		recode.Conversion{Dir: cluster.RootIno, Copies: c.Copies, Code: c.Code, Unit: c.Unit, Begun: now()}, v, r.ctx.Err)
 	for {
 		done, err := x.Pass(r.ctx)
@@ -97,7 +98,10 @@ func (r *rig) fragment() error {
 
 // compact merges short extents and empties underused blobs.
 func (r *rig) compact() error {
-	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}, After: time.Nanosecond, Min: 1, Max: 200_000})
+	p := pack.New(pack.Config{
+		Volume: packing.View{View: r.view()}, Mover: mover{r}, After: time.Nanosecond, Min: 1, Max: 200_000,
+		Wait: pace.New(0).Wait, Lead: func() bool { return true },
+	})
 	at := time.Now().Add(time.Hour)
 	if err := p.Pack(r.ctx, at); err != nil {
 		return err

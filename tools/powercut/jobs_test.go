@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/collect"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/recode"
@@ -65,7 +66,7 @@ func base(t *testing.T, class cluster.Class) *image {
 		t.Fatal(err)
 	}
 	for n := range 2 {
-		if _, _, err := r.place.Put(r.ctx, theGroup, copies, s.Alloc, [][]byte{content(30+n, 100<<10)}); err != nil {
+		if _, _, err := r.place.Place(r.ctx, theGroup, placement.Options{Copies: copies}, s.Alloc, [][]byte{content(30+n, 100<<10)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -364,7 +365,9 @@ func (v repaired) PutSet(_ context.Context, s repair.Set) (repair.Set, error) {
 
 // collect deletes all garbage and orphans.
 func (r *rig) collect() error {
-	c := collect.New(collect.Config{Group: theGroup, Volume: collected{r, r.view}, Stores: r.collectStores(), Delay: 1, Batch: 3})
+	c := collect.New(collect.Config{
+		Group: theGroup, Volume: collected{r, r.view}, Stores: r.collectStores(), Inspector: r.collectStores(), Delay: 1, Batch: 3,
+	})
 	for at, more := time.Unix(1, 0), true; more || at.Unix() < 4; at = at.Add(time.Second) {
 		var err error
 		if more, err = c.StepGarbage(r.ctx, at); err != nil {
@@ -423,13 +426,18 @@ func (r *rig) collectStores() collectStores {
 	return collectStores{r, adapter.Blobs{Client: r.client, Locate: locate}}
 }
 
+func (collectStores) Full(cluster.StoreID) bool { return false }
+
 func (collectStores) All() []cluster.StoreID { return []cluster.StoreID{1, 2, 3, 4, 5} }
 
 func (k collectStores) Up(id cluster.StoreID) bool { return id != k.lost }
 
 // recode encodes every blob that is waiting to be erasure-coded.
 func (r *rig) recode() error {
-	x := recode.New(recode.Config{Group: theGroup, Volume: recoded{recoding.View{View: r.view()}, r}, Blobs: r.place, After: 1})
+	x := recode.New(recode.Config{
+		Group: theGroup, Volume: recoded{recoding.View{View: r.view()}, r}, Blobs: r.place, After: 1,
+		Wait: pace.New(0).Wait,
+	})
 	for {
 		_, done, err := x.Step(r.ctx, now()+cluster.Time(time.Hour))
 		if err != nil || done {
@@ -474,7 +482,10 @@ func (w recodeWriter) Recode(ctx context.Context, b, from cluster.BlobID, to pla
 
 // pack moves the bytes of small files into blobs.
 func (r *rig) pack() error {
-	p := pack.New(pack.Config{Volume: packing.View{View: r.view()}, Mover: mover{r}, After: time.Nanosecond, Min: 1, Max: 12_000})
+	p := pack.New(pack.Config{
+		Volume: packing.View{View: r.view()}, Mover: mover{r}, After: time.Nanosecond, Min: 1, Max: 12_000,
+		Wait: pace.New(0).Wait, Lead: func() bool { return true },
+	})
 	at := time.Now().Add(time.Hour)
 	if err := p.Pack(r.ctx, at); err != nil {
 		return err
@@ -506,7 +517,7 @@ func (m mover) Put(ctx context.Context, class pack.Class, data []byte) (pack.Pla
 	if err != nil {
 		return pack.Placed{}, err
 	}
-	p, given, err := m.place.Put(ctx, theGroup, class.Copies, s.Alloc, [][]byte{data})
+	p, given, err := m.place.Place(ctx, theGroup, placement.Options{Copies: class.Copies}, s.Alloc, [][]byte{data})
 	s.Finish(given...)
 	return pack.Placed{ID: p.Blob, Set: p.Set, Epoch: p.Epoch, Len: p.Len, CRC: p.CRC}, err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/writer"
@@ -195,7 +196,7 @@ func open(l *lab, from *image, n int, lost, drains cluster.StoreID) *rig {
 	}
 	r.client = blob.NewClient(nil, server)
 	server.Pulls(r.client, blob.PullLimits{})
-	r.place = placement.New(placement.Config{Map: placed{r}, Client: placementStores{r.client, lost}, Hedge: time.Minute})
+	r.place = placementtest.New(placement.Config{Map: placed{r}, Client: placementStores{r.client, lost}, Hedge: time.Minute})
 	server.Makes(r.makeShard)
 	r.writer = writer.New(writer.Config{
 		Group: r, Node: "n1", Nonce: rand.Uint64, Now: now, Base: r.ctx, Logger: slog.New(slog.DiscardHandler),
@@ -361,7 +362,7 @@ func (r *rig) writeAt(ino cluster.Ino, off int, content []byte) {
 	if len(content) <= cluster.MaxInline {
 		c.Extents = []volume.NewExtent{{Off: uint64(off), Len: uint32(len(content)), Bytes: content}}
 	} else {
-		p, given, err := r.place.Put(r.ctx, theGroup, copies, s.Alloc, [][]byte{content})
+		p, given, err := r.place.Place(r.ctx, theGroup, placement.Options{Copies: copies}, s.Alloc, [][]byte{content})
 		s.Finish(given...)
 		if err != nil {
 			r.t.Fatal(err)
@@ -497,7 +498,7 @@ func (r *rig) fill(id cluster.BlobID, off uint32, dst []byte) error {
 	if err != nil {
 		return err
 	}
-	return placement.Fill(context.Background(), r.place, theGroup, c, off, dst)
+	return r.place.Fill(context.Background(), theGroup, c, off, dst)
 }
 
 // left lists the copies that the stores should no longer have.

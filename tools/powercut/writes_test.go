@@ -231,9 +231,9 @@ func (slowGroup) IsLeader() bool                              { return true }
 // A slowPlacer lets virtual time pass before each put of copies, so that an early answer precedes the put's syncs.
 type slowPlacer struct{ *placement.Placement }
 
-func (p slowPlacer) Put(
-	ctx context.Context, g cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), data [][]byte,
-) (placement.Placed, []cluster.BlobID, error) {
-	time.Sleep(time.Millisecond)
-	return p.Placement.Put(ctx, g, copies, alloc, data)
+func (p slowPlacer) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	if o.Code.IsZero() {
+		time.Sleep(time.Millisecond)
+	}
+	return p.Placement.Place(ctx, g, o, alloc, data)
 }

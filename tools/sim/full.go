@@ -233,7 +233,7 @@ func (n *node) verifyCopy(id cluster.StoreID, key cluster.BlobKey, crc uint32) e
 			err = cluster.EAGAIN
 		case !s.disk.durable(key):
 			err = cluster.ENOBLOB
-		case err == nil && checksum.Sum(p) != crc:
+		case err == nil && key.Shard == 0 && checksum.Sum(p) != crc: // the metadata has no checksum of a shard
 			err = cluster.ECORRUPT
 		}
 		reply(err)

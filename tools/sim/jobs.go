@@ -66,9 +66,10 @@ func (n *node) startJobs() {
 	}))
 	turn := 0
 	// A collector runs one step at a time, so the orphan scan has its own.
-	search := collect.Config{Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Delay: garbageDelay, Batch: 24}
+	search := collect.Config{
+		Group: theGroup, Volume: n.collected(), Stores: collectStores{n}, Inspector: n, Moves: neverStuck{}, Delay: garbageDelay, Batch: 24,
+	}
 	if w.cfg.Full {
-		search.Inspector = n
 		search.Batch = 128
 	}
 	o := collect.New(search)
@@ -323,3 +324,9 @@ func (r collectStores) Delete(_ context.Context, id cluster.StoreID, _ cluster.G
 	}
 	return err
 }
+
+// neverStuck is what the search for orphans needs of collect.Moves.
+type neverStuck struct{ collect.Moves }
+
+// Stuck implements collect.Moves.
+func (neverStuck) Stuck(cluster.ReplicaSetID, []cluster.StoreID) bool { return false }

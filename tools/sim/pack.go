@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/pack"
 	"github.com/hawserfs/hawser/vfs/adapter"
 	"github.com/hawserfs/hawser/vfs/packing"
@@ -18,6 +19,7 @@ func (n *node) packer() func(t *task) {
 	fresh := func() *pack.Packer {
 		return pack.New(pack.Config{
 			Volume: packedView{packing.View{View: n.replica.view}, n.w}, Mover: packMover{n}, After: time.Nanosecond, Min: 1, Max: maxBlob,
+			Wait: pace.New(0).Wait, Lead: func() bool { return true },
 		})
 	}
 	p := fresh()

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/vfs/recoding"
@@ -40,7 +40,7 @@ func (n *node) recoder(t *task) {
 	if w.oneIn(3) {
 		code = cluster.Code{}
 	}
-	r := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: v})
+	r := recode.New(recode.Config{Group: theGroup, Volume: v, Blobs: v, Wait: pace.New(0).Wait})
 	moved, err := r.Recode(context.Background(), ids[w.rng.IntN(len(ids))], code, maxCopies)
 	if moved > 0 {
 		w.count.recoded++
@@ -81,50 +81,33 @@ func (x recodeWriter) Recode(_ context.Context, b, from cluster.BlobID, to place
 	return true, err
 }
 
-// Get implements placement.Reader.
-func (v recoded) Get(_ context.Context, _ cluster.GroupID, id cluster.BlobID, members []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	p, err := v.n.fe.fetch(v.n.w.cur, found{stored: id, blob: id, blobOff: off, n: int(n), members: members})
-	return v.read(p, err)
-}
-
-// read returns the data that was read. With BreakRecode it sometimes corrupts the data where no
+// Fill implements placement.Reader. With BreakRecode it sometimes corrupts the data where no
 // transport checksum detects it.
-func (v recoded) read(p []byte, err error) (*blob.Buf, error) {
-	if err != nil {
-		return nil, err
-	}
-	p = bytes.Clone(p)
-	if v.n.w.broken(BreakRecode) && v.n.w.oneIn(8) {
-		p[0] ^= 1
-	}
-	return &blob.Buf{Bytes: p}, nil
-}
-
-// GetCoded implements placement.Reader.
-func (v recoded) GetCoded(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
-	buf, err := v.read(v.n.fe.fetch(v.n.w.cur, found{
+func (v recoded) Fill(_ context.Context, _ cluster.GroupID, c placement.Coded, off uint32, dst []byte) error {
+	p, err := v.n.fe.fetch(v.n.w.cur, found{
 		stored: c.Blob, blob: c.Blob, blobOff: off, n: len(dst), members: c.Members, code: c.Code, size: c.Len,
-	}))
-	if err == nil {
-		copy(dst, buf.Bytes)
-	}
-	return err
-}
-
-// Put implements recode.Blobs.
-func (v recoded) Put(_ context.Context, _ cluster.GroupID, _ uint8, _ func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
-	t := v.n.w.cur
-	p, err := v.n.fe.put(t, v.n.fe.session(t), bytes.Clone(slices.Concat(data...)))
+	})
 	if err != nil {
-		return placement.Placed{}, nil, err
+		return err
 	}
-	return placement.Placed{Blob: p.id, Set: p.set, Epoch: p.epoch, Len: uint32(len(p.data)), CRC: checksum.Sum(p.data)}, nil, nil
+	copy(dst, p)
+	if v.n.w.broken(BreakRecode) && v.n.w.oneIn(8) {
+		dst[0] ^= 1
+	}
+	return nil
 }
 
-// PutCoded implements recode.Blobs.
-func (v recoded) PutCoded(_ context.Context, _ cluster.GroupID, code cluster.Code, alloc func() (cluster.BlobID, error), data [][]byte, release func()) (placement.Placed, []cluster.BlobID, error) {
-	defer release()
-	p, given, err := v.n.fe.putTo(v.n.w.cur, alloc, bytes.Clone(slices.Concat(data...)), code)
+// Place implements placement.Placer.
+func (v recoded) Place(_ context.Context, _ cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	t, whole := v.n.w.cur, bytes.Clone(slices.Concat(data...))
+	var p placed
+	var given []cluster.BlobID
+	var err error
+	if o.Code.IsZero() {
+		p, err = v.n.fe.put(t, v.n.fe.session(t), whole)
+	} else {
+		p, given, err = v.n.fe.putTo(t, alloc, whole, o.Code)
+	}
 	if err != nil {
 		return placement.Placed{}, given, err
 	}

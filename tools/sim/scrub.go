@@ -135,7 +135,7 @@ func (w *World) injectDamage(t *task) {
 func (n *node) scrub() {
 	for _, s := range n.stores {
 		m := scrubbed{n, s}
-		cfg := scrub.Config{ID: s.id, Store: m, Map: m, Source: m, Page: 1 + n.w.rng.IntN(32), Bytes: 1 + n.w.rng.Int64N(1<<20)}
+		cfg := scrub.Config{ID: s.id, Store: m, Catalog: m, Source: m, Page: 1 + n.w.rng.IntN(32), Bytes: 1 + n.w.rng.Int64N(1<<20)}
 		if n.w.cfg.Full {
 			cfg.Page = 16
 		}
@@ -206,28 +206,28 @@ func (x scrubbed) Replace(_ context.Context, key cluster.BlobKey, meta segment.M
 	return f.val == nil, f.val
 }
 
-// Groups implements scrub.Map.
+// Groups implements scrub.Catalog.
 func (x scrubbed) Groups() []cluster.GroupID { return []cluster.GroupID{theGroup} }
 
-// Sync implements scrub.Map.
-func (x scrubbed) Sync(ctx context.Context, _ cluster.GroupID) error {
-	return x.n.collected().Sync(ctx)
-}
-
-// Want implements scrub.Map.
-func (x scrubbed) Want(id cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
+// Lookup implements scrub.Catalog.
+func (x scrubbed) Lookup(ctx context.Context, id cluster.StoreID, key cluster.BlobKey, fresh bool) (scrub.Want, bool, error) {
+	if fresh {
+		if err := x.n.collected().Sync(ctx); err != nil {
+			return scrub.Want{}, false, err
+		}
+	}
 	want, ok := adapter.WantKey(x.n.view(), id, key)
 	x.breakVerify(&want)
-	return want, ok
+	return want, ok, nil
 }
 
-// Wanted implements scrub.Map.
-func (x scrubbed) Wanted(id cluster.StoreID, g cluster.GroupID, after cluster.BlobKey, n int) []scrub.Want {
-	all := adapter.Wanted(x.n.view(), g, id, after, n)
+// List implements scrub.Catalog.
+func (x scrubbed) List(_ context.Context, id cluster.StoreID, after cluster.BlobKey, n int) ([]scrub.Want, error) {
+	all := adapter.Wanted(x.n.view(), after.Group, id, after, n)
 	for i := range all {
 		x.breakVerify(&all[i])
 	}
-	return all
+	return all, nil
 }
 
 // breakVerify injects BreakScrubVerify: scrub compares no checksum of a coded blob.

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
@@ -48,8 +49,11 @@ type shardAnswer struct {
 // Local implements placement.Client.
 func (gathered) Local(cluster.StoreID) bool { return false }
 
+// Hosts implements placement.Client.
+func (gathered) Hosts(cluster.StoreID) bool { return false }
+
 // Put implements placement.Client.
-func (gathered) Put(context.Context, string, cluster.StoreID, cluster.BlobKey, segment.Meta, checksum.Sums, [][]byte) (segment.Usage, error) {
+func (gathered) Put(context.Context, string, cluster.StoreID, cluster.BlobKey, blob.PutOptions, checksum.Sums, [][]byte) (segment.Usage, error) {
 	return segment.Usage{}, cluster.ENOTSUP
 }
 
@@ -93,7 +97,7 @@ func (gathered) Addr(cluster.StoreID) (string, bool) { return "", true }
 // placement returns a Placement that reads and rebuilds from the gathered shards. It never
 // waits, so its timeouts never expire.
 func (g gathered) placement() *placement.Placement {
-	return placement.New(placement.Config{Map: g, Client: g, Hedge: time.Hour, Timeout: time.Hour, Rand: func(int) int { return 0 }})
+	return placementtest.New(placement.Config{Map: g, Client: g, Hedge: time.Hour, Timeout: time.Hour, Rand: func(int) int { return 0 }})
 }
 
 // gather requests shards from the members in random order, skipping member but, until it has
@@ -136,7 +140,7 @@ func (n *node) shardOf(t *task, c *placement.Coded, i int) shardAnswer {
 func (fe *frontEnd) fetchCoded(t *task, x found) ([]byte, error) {
 	c := placement.Coded{Blob: x.stored, Len: x.size, Code: x.code, Members: x.members}
 	g, dst := fe.n.gather(t, &c, -1, int(c.Code.K)), make([]byte, x.n)
-	err := g.placement().GetCoded(context.Background(), theGroup, c, x.blobOff, dst)
+	err := g.placement().Fill(context.Background(), theGroup, c, x.blobOff, dst)
 	return dst, err
 }
 
@@ -216,7 +220,7 @@ func (w *World) fromShards(ino cluster.Ino, x found, want []byte) {
 		g[k.Shard] = shardAnswer{p: p}
 	}
 	c, dst := placement.Coded{Blob: x.stored, Len: x.size, Code: x.code, Members: x.members}, make([]byte, x.n)
-	if err := g.placement().GetCoded(context.Background(), theGroup, c, x.blobOff, dst); err != nil {
+	if err := g.placement().Fill(context.Background(), theGroup, c, x.blobOff, dst); err != nil {
 		w.failf("inode %d: of blob %v there is left: %v", ino, x.stored, err)
 	}
 	if !bytes.Equal(dst, want[x.off:][:x.n]) {

@@ -192,7 +192,7 @@ func (r *run) run(result *pulled) (ask message, waits bool) {
 }
 
 func (r *run) collector() *collect.Collector {
-	return collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: collectStores{r}, Delay: 1})
+	return collect.New(collect.Config{Group: theGroup, Volume: collected{r}, Stores: collectStores{r}, Inspector: collectStores{r}, Delay: 1})
 }
 
 // repair runs one round of datastore/repair, with at most one move.
@@ -385,6 +385,13 @@ func (r collectStores) Has(_ context.Context, id cluster.StoreID, key cluster.Bl
 	c, ok := r.ask(q).(copyOf)
 	return ok && c != 0 && length == blobLen && crc == sumOf(key.Blob, c.variant())
 }
+
+// Intact sends no message. The model's copies do not decay, and the collector has just asked Has.
+func (collectStores) Intact(context.Context, cluster.StoreID, cluster.BlobKey, uint32, uint32) bool {
+	return true
+}
+
+func (collectStores) Full(cluster.StoreID) bool { return false }
 
 func (r collectStores) DeleteMoved(_ context.Context, id cluster.StoreID, _ cluster.GroupID, copies []collect.Copy) error {
 	q := message{kind: sendDeleteMoved, store: id}

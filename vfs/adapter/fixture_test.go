@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/erasure"
 	"github.com/hawserfs/hawser/datastore/placement"
+	"github.com/hawserfs/hawser/datastore/placement/placementtest"
 	"github.com/hawserfs/hawser/datastore/repair"
 	"github.com/hawserfs/hawser/datastore/segment"
 )
@@ -51,8 +52,8 @@ type storeNode struct {
 // newSite returns a site with the stores 1 to n.
 func newSite(t *testing.T, n int) *site {
 	s := &site{sizedVolume: newSizedVolume(t, 100), nodes: map[string]*storeNode{}, down: map[cluster.StoreID]bool{}}
-	s.blobs = Blobs{Client: blob.NewClient(s, nil), Locate: s.Addr}
-	s.placement = placement.New(placement.Config{Map: siteMap{site: s}, Client: s.blobs.Client, Hedge: time.Minute})
+	s.blobs = Blobs{Client: blob.NewClient(s, blob.NewServer(nil)), Locate: s.Addr}
+	s.placement = placementtest.New(placement.Config{Map: siteMap{site: s}, Client: s.blobs.Client, Hedge: time.Minute})
 	for i := range n {
 		id, node := cluster.StoreID(i+1), &storeNode{Server: blob.NewServer(nil), fs: pebblevfs.NewMem()}
 		var err error

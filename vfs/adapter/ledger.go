@@ -36,7 +36,7 @@ func (l Ledger) Disks() []repair.Store {
 func (l Ledger) Probe(ctx context.Context, b repair.Blob, code cluster.Code, from []cluster.StoreID) error {
 	buf := bufpool.Get(int(b.Len))
 	defer buf.Release()
-	err := placement.Fill(ctx, l.Reader, l.Group, placement.Coded{Blob: b.ID, Len: b.Len, Code: code, Members: from}, 0, buf.B)
+	err := l.Reader.Fill(ctx, l.Group, placement.Coded{Blob: b.ID, Len: b.Len, Code: code, Members: from}, 0, buf.B)
 	switch {
 	case errors.Is(err, cluster.EIO), errors.Is(err, cluster.EINVAL): // EINVAL: a copy is too short
 		return cluster.ECORRUPT.Errorf("%v", err)

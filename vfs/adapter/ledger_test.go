@@ -8,19 +8,17 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/repair"
 )
 
 // A failingReader fails each read of a copy.
 type failingReader struct {
-	placement.Reader
 	err error
 }
 
-func (r failingReader) Get(context.Context, cluster.GroupID, cluster.BlobID, []cluster.StoreID, uint32, uint32) (*blob.Buf, error) {
-	return nil, r.err
+func (r failingReader) Fill(context.Context, cluster.GroupID, placement.Coded, uint32, []byte) error {
+	return r.err
 }
 
 // TestProbe checks that only a blob which no waiting can bring back counts as missing or corrupt.

@@ -33,13 +33,13 @@ func Want(view volume.View, g cluster.GroupID, id cluster.StoreID, stored cluste
 	return w, true
 }
 
-// WantKey implements scrub.Map.Want. A key without a shard number matches any shard.
+// WantKey answers scrub.Catalog.Lookup from a view. A key without a shard number matches any shard.
 func WantKey(view volume.View, id cluster.StoreID, key cluster.BlobKey) (scrub.Want, bool) {
 	w, ok := Want(view, key.Group, id, key.Blob)
 	return w, ok && (w.Key == key || key.Shard == 0)
 }
 
-// Wanted implements scrub.Map.Wanted for a view that does not change meanwhile. n must be positive.
+// Wanted answers scrub.Catalog.List from a view that does not change meanwhile. n must be positive.
 func Wanted(view volume.View, g cluster.GroupID, id cluster.StoreID, after cluster.BlobKey, n int) (wants []scrub.Want) {
 	return holdings{lists: view, records: view, sets: view.SetsOn(id)}.wanted(g, id, after, n)
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/hawserfs/hawser/datastore/pack"
 )
 
-// A View implements pack.WindowVolume.
+// A View implements pack.Volume.
 type View struct{ volume.View }
 
-var _ pack.WindowVolume = View{}
+var _ pack.Volume = View{}
 
 // lists maps the packer's lists of windows to the volume's.
 var lists = [...]volume.WindowList{pack.Written: volume.Written, pack.Parked: volume.Parked}
@@ -27,7 +27,7 @@ func (v View) Marks(from cluster.Ino, n int) (marks []pack.Mark) {
 	return marks
 }
 
-// Windows implements pack.WindowVolume.
+// Windows implements pack.Volume.
 func (v View) Windows(from pack.Mark, n int) (marks []pack.WindowMark) {
 	v.WindowMarks(lists[from.List], volume.Window{Ino: from.Ino, Number: from.Window}, func(m volume.WindowMark) bool {
 		marks = append(marks, pack.WindowMark{
@@ -39,13 +39,13 @@ func (v View) Windows(from pack.Mark, n int) (marks []pack.WindowMark) {
 	return marks
 }
 
-// IsWritten implements pack.WindowVolume.
+// IsWritten implements pack.Volume.
 func (v View) IsWritten(ino cluster.Ino, window uint64) bool {
 	_, ok := v.WindowMark(volume.Written, volume.Window{Ino: ino, Number: window})
 	return ok
 }
 
-// InlineBytes implements pack.WindowVolume.
+// InlineBytes implements pack.Volume.
 func (v View) InlineBytes() uint64 {
 	total, _ := v.View.InlineBytes()
 	return total

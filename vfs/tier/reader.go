@@ -46,7 +46,7 @@ func (r Reader) Read(ctx context.Context, view volume.View, g cluster.VolumeID, 
 	if err != nil {
 		return err
 	}
-	return placement.Fill(ctx, r.Local, g, at, off, dst)
+	return r.Local.Fill(ctx, g, at, off, dst)
 }
 
 // ReadObject fills dst from offset off of a remote blob, and fails as vfs.ObjectReader says.

@@ -31,7 +31,7 @@ func (ps *Packers) run(ctx context.Context, v *member.Volume) {
 	cfg := ps.cfg
 	p := &packer{cfg: cfg, v: v}
 	p.Packer = pack.New(pack.Config{
-		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads, OpenSets: v.View().OpenAlike,
+		Volume: packing.View{View: v.View()}, Mover: ps.Mover(v), After: cfg.Pack.After, Lead: p.leads,
 		Wait: limitTo(func() int64 { return cfg.Tuning().PackRate }), Logger: cfg.Logger.With("volume", v.Name()), MaxInline: cfg.MaxInline,
 	})
 	defer ps.of.add(v.Info.ID, p)()
@@ -61,7 +61,7 @@ func (p *packer) Read(ctx context.Context, id cluster.BlobID, off uint32, dst []
 	if err != nil {
 		return err
 	}
-	return placement.Fill(ctx, p.cfg.Data.Placement, p.v.Info.ID, c, off, dst)
+	return p.cfg.Data.Placement.Fill(ctx, p.v.Info.ID, c, off, dst)
 }
 
 // Put implements pack.Mover.

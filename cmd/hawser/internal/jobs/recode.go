@@ -81,7 +81,7 @@ func (rs *Recoders) run(ctx context.Context, v *member.Volume) {
 	}
 	mover := &packer{cfg: cfg, v: v}
 	stripes := pack.New(pack.Config{
-		Volume: packing.View{View: v.View()}, Mover: mover, Home: mover.home, OpenSets: v.View().OpenAlike,
+		Volume: packing.View{View: v.View()}, Mover: mover, Home: mover.home,
 		Wait: c.Wait, Lead: x.leads, Logger: c.Logger,
 	})
 	c.Stripe = adapter.Stripe(stripes)

@@ -38,9 +38,9 @@ const maxDoubts = 1024
 // Add registers a local store until remove is called. The caller passes the returned Runner to Run.
 func (s *Scrubs) Add(id cluster.StoreID, st *segment.Store) (r *scrub.Runner, remove func()) {
 	r = scrub.NewRunner(scrub.RunConfig{
-		Scrubber:    scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Catalog: catalog{s}, Source: scrubSource{s.cfg, catalog{s}}, Logger: s.cfg.Logger}),
-		CurrentPace: func() scrub.Pace { return s.cfg.Tuning().Scrub },
-		FS:          vfs.Default, Dir: st.Dir(),
+		Scrubber: scrub.New(scrub.Config{ID: id, Store: scrub.OnStore(st), Catalog: catalog{s}, Source: scrubSource{s.cfg, catalog{s}}, Logger: s.cfg.Logger}),
+		Pace:     func() scrub.Pace { return s.cfg.Tuning().Scrub },
+		FS:       vfs.Default, Dir: st.Dir(),
 		Used:   func() uint64 { return st.RecentUsage().Used },
 		Failed: func() bool { return st.Failed() != nil },
 		Sync: func(ctx context.Context) error {

@@ -12,8 +12,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
-	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/datastore/recode"
 	"github.com/hawserfs/hawser/vfs/packing"
@@ -51,7 +51,10 @@ func newEnv(t *testing.T) *env {
 	for n := range uint8(3) {
 		e.do(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}[:n+1], Copies: n + 1}})
 	}
-	r := recode.New(recode.Config{Volume: recodeVolume{recoding.View{View: e.View()}, e}, Blobs: e, Tier: e})
+	r := recode.New(recode.Config{
+		Volume: recodeVolume{recoding.View{View: e.View()}, e}, Blobs: e, Tier: e,
+		Wait: pace.New(0).Wait, NoSpace: func(cluster.Class) bool { return false },
+	})
 	e.reviewer = Reviewer{Volume: e, Conform: r.Conform, Now: func() cluster.Time { return 1 }, Proceed: func() bool { return true }}
 	return e
 }
@@ -100,13 +103,14 @@ func (e *env) Recode(_ context.Context, b, from cluster.BlobID, to placement.Pla
 	return true, err
 }
 
-func (e *env) Put(_ context.Context, _ cluster.GroupID, copies uint8, alloc func() (cluster.BlobID, error), _ [][]byte) (placement.Placed, []cluster.BlobID, error) {
+func (e *env) Place(_ context.Context, _ cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), _ [][]byte) (placement.Placed, []cluster.BlobID, error) {
 	id, _ := alloc()
-	return placement.Placed{Blob: id, Set: cluster.ReplicaSetID(copies), Epoch: 1, Len: blobLen, CRC: checksum.Sum(content)}, nil, e.putError
+	return placement.Placed{Blob: id, Set: cluster.ReplicaSetID(o.Copies), Epoch: 1, Len: blobLen, CRC: checksum.Sum(content)}, nil, e.putError
 }
 
-func (e *env) Get(_ context.Context, _ cluster.GroupID, _ cluster.BlobID, _ []cluster.StoreID, off, n uint32) (*blob.Buf, error) {
-	return &blob.Buf{Bytes: content[off : off+n]}, nil
+func (e *env) Fill(_ context.Context, _ cluster.GroupID, _ placement.Coded, off uint32, dst []byte) error {
+	copy(dst, content[off:])
+	return nil
 }
 
 func (e *env) Ready(cluster.RemoteID) error { return nil }
@@ -230,7 +234,7 @@ var waysToGetData = map[string]func(*env) cluster.BlobID{
 		id := e.write(f)
 		e.do(volume.CreateSnapshot{Name: "s"})
 		e.do(volume.SetClass{Ino: f, Class: scratch})
-		to, _, _ := e.Put(e.Context(), 0, 1, e.Alloc, nil)
+		to, _, _ := e.Place(e.Context(), 0, placement.Options{Copies: 1}, e.Alloc, nil)
 		if _, err := e.Recode(e.Context(), id, id, to); err != nil {
 			e.Fatal(err)
 		}
@@ -292,7 +296,7 @@ func TestRepairOfABlobThatAConversionLeftWeak(t *testing.T) {
 		"repeated conversion": func(e *env, f cluster.Ino) {
 			v := recodeVolume{recoding.View{View: e.View()}, e}
 			c := recode.Conversion{Dir: f, File: true, Copies: cold.Copies, Remote: cold.Remote}
-			if done, err := recode.New(recode.Config{Volume: v, Blobs: e, Tier: e}).Convert(c, v, nil).Pass(e.Context()); !done || err != nil {
+			if done, err := recode.New(recode.Config{Volume: v, Blobs: e, Tier: e, Wait: pace.New(0).Wait, NoSpace: func(cluster.Class) bool { return false }}).Convert(c, v, nil).Pass(e.Context()); !done || err != nil {
 				e.Fatalf("done: %v, error: %v", done, err)
 			}
 		},

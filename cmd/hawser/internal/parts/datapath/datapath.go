@@ -68,10 +68,9 @@ func New(cfg Config) *Path {
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter()) }
 	p.Returning = newReturning(p, cfg)
 	p.Placement = placement.New(placement.Config{
-		Map: p, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local, m.Level), Logger: cfg.Logger,
-		Report: cfg.Report, Full: p.Space.isFull, Has: p.Space.has, Stores: p.Space.stores, Down: p.isDown, Ping: ep.Ping, Hedge: cfg.Hedge,
-		Ahead: p.Space.isAhead, Fill: p.Space.fill, Slow: p.Space.isSlow, SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores,
-		Review: p.Returning.reviewPut, GivenUp: p.givenUp, Lost: p.Lost,
+		Map: p, Monitor: monitor{&p.Space, m, ep}, Client: p.Client, Relay: blob.NewRelay(ep, cfg.Local),
+		Report: cfg.Report, Review: p.Returning.reviewPut,
+		SpreadChains: runtime.GOMAXPROCS(0) >= spreadChainsCores, Hedge: cfg.Hedge, Logger: cfg.Logger,
 	})
 	// The callback is never cancelled, because volumes can open at any time.
 	m.OnVolume(func(v *member.Volume) {
@@ -107,11 +106,22 @@ func (p *Path) CodedSets(g cluster.GroupID, code cluster.Code) []placement.SetIn
 // Addr implements placement.Map.
 func (p *Path) Addr(id cluster.StoreID) (addr string, up bool) { return p.addrs.get(id) }
 
-// isDown implements placement.Config.Down. A store behind a broken link may still answer pings, and
-// even complete a put now and then, so the puts alone would keep returning to it.
-func (p *Path) isDown(id cluster.StoreID) bool {
-	return p.Space.isDown(id) || p.member.LinkBroken(p.NodeOf(id))
+// monitor implements placement.Monitor.
+type monitor struct {
+	*Space
+	member *member.Node
+	peer   *peer.Endpoint
 }
+
+// Status counts a store behind a broken link as down. That store may still answer pings, and
+// even complete a put now and then, so the puts alone would keep returning to it.
+func (m monitor) Status(id cluster.StoreID) placement.Status {
+	store := m.store(id)
+	store.Down = store.Down || m.member.LinkBroken(store.node)
+	return store.Status
+}
+
+func (m monitor) Ping(ctx context.Context, addr string) error { return m.peer.Ping(ctx, addr) }
 
 // All implements collect.Stores.
 func (p *Path) All() []cluster.StoreID {
@@ -136,8 +146,8 @@ func (p *Path) Up(id cluster.StoreID) bool {
 	return slices.ContainsFunc(views, func(v member.StoreView) bool { return v.ID == id && v.Bypassed })
 }
 
-// Full implements collect.Config.Full.
-func (p *Path) Full(id cluster.StoreID) bool { return p.Space.isFull(id) }
+// Full implements collect.Inspector.
+func (p *Path) Full(id cluster.StoreID) bool { return p.Space.store(id).Full }
 
 // MakeShard fetches or rebuilds a shard for a local store.
 func (p *Path) MakeShard(ctx context.Context, q *blob.ShardRequest, dst []byte, pay func(int) error) error {

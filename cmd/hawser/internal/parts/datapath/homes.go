@@ -23,16 +23,14 @@ func (p *Path) homeList() *homeList {
 		return list
 	}
 	list = &homeList{at: time.Now(), nodes: []cluster.NodeID{p.member.Self()}, addrs: []string{""}}
-	if p.member.Level() >= cluster.Level8 {
-		for _, n := range p.member.FitFrontEnds() {
-			list.nodes, list.addrs = append(list.nodes, n.ID), append(list.addrs, n.PeerAddr)
-		}
+	for _, n := range p.member.FitFrontEnds() {
+		list.nodes, list.addrs = append(list.nodes, n.ID), append(list.addrs, n.PeerAddr)
 	}
 	p.homes.Store(list)
 	return list
 }
 
-// Homes implements home.Config.Members. Below feature level 8, this node is the home of all that it reads.
+// Homes implements home.Config.Members.
 func (p *Path) Homes() []cluster.NodeID { return p.homeList().nodes }
 
 // CallHome implements home.Config.Call.
@@ -47,6 +45,6 @@ func (p *Path) CallHome(ctx context.Context, to cluster.NodeID, q home.Request, 
 
 // OnHardDisks reports whether all of some stores are hard disks.
 func (p *Path) OnHardDisks(stores []cluster.StoreID) bool {
-	hard := p.Space.summary().hard
-	return !slices.ContainsFunc(stores, func(id cluster.StoreID) bool { return !hard[id] })
+	facts := p.Space.summary().stores
+	return !slices.ContainsFunc(stores, func(id cluster.StoreID) bool { return !facts[id].hard })
 }

@@ -127,7 +127,7 @@ func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 
 // survey adds the nodes' reports to the outlook.
 func (r *Returning) survey() (inTime bool) {
-	full := r.path.Space.summary().full
+	facts := r.path.Space.summary().stores
 	reports, inTime := r.askNodes()
 	garbage := storeBytes{}
 	for _, report := range reports {
@@ -147,7 +147,7 @@ func (r *Returning) survey() (inTime bool) {
 	for _, report := range reports {
 		for id, room := range report.Stores {
 			// A store that counts as full may have gained space since its last heartbeat.
-			mayGain := garbage[id] > 0 || room.Dead > 0 || full[id]
+			mayGain := garbage[id] > 0 || room.Dead > 0 || facts[id].Full
 			if free := room.FreeAfter(garbage[id]); mayGain && free > expected[id].Free {
 				expected[id] = segment.Usage{Capacity: room.Capacity, Free: free}
 			}
@@ -179,9 +179,7 @@ func (r *Returning) takeSurveyTurn() bool {
 	return due
 }
 
-func (r *Returning) enabled() bool {
-	return r.freeDelay <= maxFreeDelay && r.path.member.Level() >= cluster.Level9
-}
+func (r *Returning) enabled() bool { return r.freeDelay <= maxFreeDelay }
 
 // willFit reports whether a put would find a replica set by the outlook.
 func (r *Returning) willFit(g cluster.GroupID, o placement.Options) bool {

@@ -132,9 +132,9 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 	return stores
 }
 
-// has implements placement.Config.Has. A lost store counts, because it may return. So does a new cluster's
+// Has implements placement.Monitor. A lost store counts, because it may return. So does a new cluster's
 // first store before it is registered, because the NFS port may already be open.
-func (s *Space) has(disk cluster.DiskClass) bool {
+func (s *Space) Has(disk cluster.DiskClass) bool {
 	views, ok := s.views()
 	if !ok || len(views) == 0 {
 		return true
@@ -145,18 +145,15 @@ func (s *Space) has(disk cluster.DiskClass) bool {
 // A storeSummary caches what placement asks about the stores for each blob.
 type storeSummary struct {
 	at     time.Time
-	nodes  map[cluster.StoreID]cluster.NodeID
-	full   map[cluster.StoreID]bool // accept no more client writes
-	down   map[cluster.StoreID]bool // are confirmed down
-	ahead  map[cluster.StoreID]bool // are fuller than most
-	slow   map[cluster.StoreID]bool // are far slower than their peers
-	hard   map[cluster.StoreID]bool // are hard disks
-	fill   map[cluster.StoreID]int  // see placement.Config.Fill
-	usable [cluster.DiskClasses]int // see placement.Config.Stores
+	stores map[cluster.StoreID]storeFacts
+	usable [cluster.DiskClasses]int // see placement.Monitor.Usable
+}
 
-	lost     []cluster.StoreID
-	readable []cluster.StoreID // are lost, but may answer reads
-	givenUp  map[cluster.StoreID]bool
+// storeFacts describes one store. Its Status does not reflect broken links.
+type storeFacts struct {
+	placement.Status
+	node cluster.NodeID
+	hard bool // it is a hard disk
 }
 
 func (s *Space) summary() *storeSummary {
@@ -164,36 +161,19 @@ func (s *Space) summary() *storeSummary {
 	if f != nil && time.Since(f.at) <= addrAge {
 		return f
 	}
-	f = &storeSummary{at: time.Now(), full: map[cluster.StoreID]bool{}, down: map[cluster.StoreID]bool{}}
+	f = &storeSummary{at: time.Now()}
 	views, known := s.views()
-	f.slow, f.hard = map[cluster.StoreID]bool{}, map[cluster.StoreID]bool{}
-	f.nodes = make(map[cluster.StoreID]cluster.NodeID, len(views))
-	f.givenUp = map[cluster.StoreID]bool{}
-	f.fill = make(map[cluster.StoreID]int, len(views))
-	for _, v := range views {
-		if v.Capacity > 0 {
-			f.fill[v.ID] = int(1000 * (1 - float64(v.Free)/float64(v.Capacity)))
+	f.stores = make(map[cluster.StoreID]storeFacts, len(views))
+	for i, planned := range s.RepairStores(views) {
+		v := &views[i]
+		status := placement.Status{
+			Down: !v.Up && !v.Late, Lost: v.Lost, Readable: v.Readable, GivenUp: v.GivenUp,
+			Full: v.Full, Ahead: planned.Ahead, Slow: v.Slow, Measured: v.Capacity > 0,
 		}
-		f.nodes[v.ID], f.hard[v.ID] = v.Node, v.Disk == cluster.HDD
-		f.full[v.ID], f.down[v.ID] = v.Full, !v.Up && !v.Late
-		if v.Slow {
-			f.slow[v.ID] = true
+		if status.Measured {
+			status.Fill = int(1000 * (1 - float64(v.Free)/float64(v.Capacity)))
 		}
-		if v.GivenUp {
-			f.givenUp[v.ID] = true
-		}
-		if v.Lost {
-			f.lost = append(f.lost, v.ID)
-		}
-		if v.Readable {
-			f.readable = append(f.readable, v.ID)
-		}
-	}
-	f.ahead = map[cluster.StoreID]bool{}
-	for _, store := range s.RepairStores(views) {
-		if store.Ahead {
-			f.ahead[store.ID] = true
-		}
+		f.stores[v.ID] = storeFacts{Status: status, node: v.Node, hard: v.Disk == cluster.HDD}
 	}
 	for disk := range f.usable {
 		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
@@ -205,45 +185,20 @@ func (s *Space) summary() *storeSummary {
 	return f
 }
 
-// isFull implements placement.Config.Full.
-func (s *Space) isFull(id cluster.StoreID) bool { return s.summary().full[id] }
+// store returns the facts about a store, which are at most addrAge old.
+func (s *Space) store(id cluster.StoreID) storeFacts { return s.summary().stores[id] }
 
-// isAhead implements placement.Config.Ahead.
-func (s *Space) isAhead(id cluster.StoreID) bool { return s.summary().ahead[id] }
-
-// fill implements placement.Config.Fill.
-func (s *Space) fill(id cluster.StoreID) (thousandths int, known bool) {
-	thousandths, known = s.summary().fill[id]
-	return thousandths, known
-}
-
-// isSlow implements placement.Config.Slow.
-func (s *Space) isSlow(id cluster.StoreID) bool { return s.summary().slow[id] }
-
-// isDown implements placement.Config.Down.
-func (s *Space) isDown(id cluster.StoreID) bool { return s.summary().down[id] }
-
-// stores implements placement.Config.Stores.
-func (s *Space) stores(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+// Usable implements placement.Monitor.
+func (s *Space) Usable(disk cluster.DiskClass) int { return s.summary().usable[disk] }
 
 // Lost reports whether a store's copies no longer count.
-func (p *Path) Lost(id cluster.StoreID) bool { return slices.Contains(p.Space.summary().lost, id) }
+func (p *Path) Lost(id cluster.StoreID) bool { return p.Space.store(id).Lost }
 
 // Readable reports whether a store is lost, but may still answer reads.
-func (p *Path) Readable(id cluster.StoreID) bool {
-	return slices.Contains(p.Space.summary().readable, id)
-}
-
-// givenUp implements placement.Config.GivenUp.
-func (p *Path) givenUp(id cluster.StoreID) (givenUp, open bool) {
-	if !p.Space.summary().givenUp[id] {
-		return false, false
-	}
-	return true, p.Readable(id) || p.Client.Hosts(id)
-}
+func (p *Path) Readable(id cluster.StoreID) bool { return p.Space.store(id).Readable }
 
 // NodeOf implements vfs.Locator.
-func (p *Path) NodeOf(id cluster.StoreID) cluster.NodeID { return p.Space.summary().nodes[id] }
+func (p *Path) NodeOf(id cluster.StoreID) cluster.NodeID { return p.Space.store(id).node }
 
 // Pattern implements vfs.Locator.
 func (p *Path) Pattern(g cluster.GroupID, o placement.Options) placement.Pattern {

@@ -91,7 +91,7 @@ func TestAheadReachesWriters(t *testing.T) {
 	if got := s.RepairStores(views)[0]; got.Fill != 92 || !got.Ahead || !got.NoRoom || got.Full {
 		t.Errorf("the planner sees %+v", got)
 	}
-	if !s.isAhead(1) || s.isAhead(2) {
+	if !s.store(1).Ahead || s.store(2).Ahead {
 		t.Error("the writers do not avoid exactly the fuller store")
 	}
 }
@@ -101,7 +101,7 @@ func TestAheadReachesWriters(t *testing.T) {
 func TestAwaitedStoreCounts(t *testing.T) {
 	views := []member.StoreView{{ID: 1, Up: true}, {ID: 2, Lost: true, Awaited: true}, {ID: 3, Lost: true}}
 	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return views, true }}
-	if got := s.stores(cluster.AnyDisk); got != 2 {
+	if got := s.Usable(cluster.AnyDisk); got != 2 {
 		t.Errorf("the writers count %d stores, want 2", got)
 	}
 	if got := s.RepairStores(views); !got[1].Awaited || got[2].Awaited {
@@ -112,7 +112,7 @@ func TestAwaitedStoreCounts(t *testing.T) {
 // TestWritersAwaitFirstStore checks that writers wait, and do not get ENOSPC, in a cluster that has no store yet.
 func TestWritersAwaitFirstStore(t *testing.T) {
 	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return nil, true }}
-	if !s.has(cluster.AnyDisk) {
+	if !s.Has(cluster.AnyDisk) {
 		t.Error("no store is expected")
 	}
 }
@@ -127,7 +127,7 @@ func TestFullFor(t *testing.T) {
 	}
 	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return views, true }}
 	for i, want := range []struct{ data, repair bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
-		if d, r := s.isFull(views[i].ID), s.FullForRepair(&views[i]); d != want.data || r != want.repair {
+		if d, r := s.store(views[i].ID).Full, s.FullForRepair(&views[i]); d != want.data || r != want.repair {
 			t.Errorf("store %d is full for clients: %v, for repair: %v", views[i].ID, d, r)
 		}
 	}

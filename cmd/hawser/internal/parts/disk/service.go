@@ -76,7 +76,7 @@ func (d *Service) Annotate(st *member.Status) {
 }
 
 // annotateConditions reports the conditions of this node's stores that the cluster's view lacks,
-// as it does without a leader or below feature level 7. It never has the cause of a failure.
+// as it does without a leader. It never has the cause of a failure.
 func (d *Service) annotateConditions(st *member.Status) {
 	for _, disk := range d.All() {
 		i := slices.IndexFunc(st.Stores, func(s member.StoreStatus) bool { return s.UUID == disk.HexUUID() })

@@ -141,7 +141,7 @@ func TestRepairCoded(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What it has of them goes, once its sets are settled.
-	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data})
+	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data, Inspector: n.data})
 	eventually(t, "its shards go", func() bool {
 		for done := false; !done; {
 			if done, err = o.StepOrphans(t.Context(), last); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs"
+	"github.com/hawserfs/hawser/datastore/blob"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -164,7 +165,7 @@ func TestDeleteVolume(t *testing.T) {
 	late := cluster.BlobKey{Group: id, Blob: cluster.MakeBlobID(1, 1<<20)}
 	data := []byte("late")
 	sums := checksum.Sums(nil).Append(data)
-	if _, err := n1.data.Client.Put(within(t), "", n1.disks.Server.Stores()[0], late, segment.Meta{Set: 1, Epoch: 1}, sums, [][]byte{data}); !errors.Is(err, cluster.ESTALE) {
+	if _, err := n1.data.Client.Put(within(t), "", n1.disks.Server.Stores()[0], late, blob.PutOptions{Meta: segment.Meta{Set: 1, Epoch: 1}}, sums, [][]byte{data}); !errors.Is(err, cluster.ESTALE) {
 		t.Errorf("a put of a purged volume: %v", err)
 	}
 	if err := n1.disks.All()[0].Put(within(t), late, segment.Meta{Set: 1, Epoch: 1}, sums, data); err != nil {

@@ -263,7 +263,7 @@ func TestRepairNode(t *testing.T) {
 	}
 	back.serving()
 	// Search now instead of waiting for the next periodic search.
-	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data})
+	o := collect.New(collect.Config{Group: 1, Volume: jobs.CollectVolume(v), Stores: n.data, Inspector: n.data})
 	testtier.Retry(t, "what it has too much goes", func() error { // once its sets are settled
 		for done := false; !done; {
 			if done, err = o.StepOrphans(t.Context(), gone[0]); err != nil {

@@ -277,7 +277,7 @@ func (f *copier) skip(ctx context.Context, b Blob, cause error) error {
 	if !noGoodCopy(cause) && !outOfReach {
 		return fatal
 	}
-	if f.ledger != nil && f.ledger.CanJudge() && hopeless(ctx, f.ledger, f.disks(), &f.set, b) {
+	if f.ledger != nil && hopeless(ctx, f.ledger, f.disks(), &f.set, b) {
 		f.stranded.Add(1)
 		f.mu.Lock()
 		defer f.mu.Unlock()

@@ -59,8 +59,6 @@ type Ledger interface {
 	IsStranded(id cluster.BlobID) bool
 	// Stranded returns up to n records of blobs that have ids above after, by id.
 	Stranded(after cluster.BlobID, n int) []Stranded
-	// CanJudge reports whether the cluster supports Judge.
-	CanJudge() bool
 	// Judge commits verdicts. It skips those whose set has changed.
 	Judge(ctx context.Context, verdicts []Verdict) error
 }
@@ -98,7 +96,7 @@ func hopeless(ctx context.Context, l Ledger, stores storeIndex, set *Set, b Blob
 
 // Examine records a blob as stranded if the members of its set cannot deliver it.
 func Examine(ctx context.Context, l Ledger, set Set, b Blob) error {
-	if !l.CanJudge() || l.IsStranded(b.ID) || !hopeless(ctx, l, indexStores(l.Disks()), &set, b) {
+	if l.IsStranded(b.ID) || !hopeless(ctx, l, indexStores(l.Disks()), &set, b) {
 		return nil
 	}
 	return l.Judge(ctx, []Verdict{{Blob: b.ID, Set: set.ID, Epoch: set.Epoch, Fate: FateStranded}})

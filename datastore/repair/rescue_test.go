@@ -17,8 +17,7 @@ import (
 type ledgerWorld struct {
 	*world
 	records map[cluster.BlobID]Stranded
-	old     bool // the cluster cannot record anything yet
-	largest int  // the most verdicts in one call
+	largest int // the most verdicts in one call
 }
 
 func newLedgerWorld(t *testing.T, set string, blobs int) *ledgerWorld {
@@ -26,8 +25,6 @@ func newLedgerWorld(t *testing.T, set string, blobs int) *ledgerWorld {
 }
 
 func (w *ledgerWorld) Disks() []Store { return w.stores }
-
-func (w *ledgerWorld) CanJudge() bool { return !w.old }
 
 func (w *ledgerWorld) IsStranded(id cluster.BlobID) bool { return w.records[id].Fate != 0 }
 
@@ -167,13 +164,11 @@ func TestHastyVerdict(t *testing.T) {
 // TestUndecidedBlob checks that a move which may not strand a blob copies all the others, and then fails.
 func TestUndecidedBlob(t *testing.T) {
 	for _, set := range fragileSets {
-		for _, old := range []bool{false, true} {
-			w := newLedgerWorld(t, set, 10)
-			w.old, w.store(1).Up, w.store(1).Lost = old, false, old // otherwise the disk is only briefly down
-			w.dropFirst()
-			if err := w.replaceFirst(); !errors.Is(err, cluster.EAGAIN) || len(w.copies[8]) != 9 || len(w.records) > 0 {
-				t.Errorf("%s, old %v: got %v, %d copies and the records %v", set, old, err, len(w.copies[8]), w.records)
-			}
+		w := newLedgerWorld(t, set, 10)
+		w.store(1).Up, w.store(1).Lost = false, false // the disk is only briefly down
+		w.dropFirst()
+		if err := w.replaceFirst(); !errors.Is(err, cluster.EAGAIN) || len(w.copies[8]) != 9 || len(w.records) > 0 {
+			t.Errorf("%s: got %v, %d copies and the records %v", set, err, len(w.copies[8]), w.records)
 		}
 	}
 }

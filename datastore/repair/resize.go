@@ -54,8 +54,6 @@ type Transfer struct {
 // A Resizer executes the commands that resize a volume's sets. Each command does a bounded amount
 // of work, and has been applied locally when its method returns.
 type Resizer interface {
-	// Enabled reports whether the cluster supports the commands.
-	Enabled() bool
 	// Size returns a set's Blobs, Bytes and Counted.
 	Size(set cluster.ReplicaSetID) (blobs, bytes uint64, counted bool)
 	// Count continues the counts of sets, in order.
@@ -121,7 +119,7 @@ func (x storeIndex) awaitsMove(s *Set) bool {
 // exceeds reports whether a set can be divided, and is larger than a known limit.
 func (s *Set) exceeds(limit uint64) bool { return limit > 0 && s.Blobs > 1 && s.Bytes > limit }
 
-func (r *Runner) canResize() bool { return r.cfg.Resizer != nil && r.cfg.Resizer.Enabled() }
+func (r *Runner) canResize() bool { return r.cfg.Resizer != nil }
 
 // holdOversized delays the moves of the sets that are about to be counted or split.
 func (r *Runner) holdOversized(in *Input) {

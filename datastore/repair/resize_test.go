@@ -14,8 +14,6 @@ type queriedResizer struct {
 	transferable bool
 }
 
-func (queriedResizer) Enabled() bool { return true }
-
 func (r queriedResizer) CanTransfer(cluster.ReplicaSetID, cluster.BlobID) bool { return r.transferable }
 
 // TestMovesAndResizingTakeTurns checks, for a set with a lost member and a failed move, that either

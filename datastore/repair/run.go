@@ -53,8 +53,7 @@ type Config struct {
 	Seed uint64
 	// Bytes returns Input.Bytes. nil: 0.
 	Bytes func() uint64
-	// PutSets is Volume.PutSet for many sets, in fewer commands. If it is nil or returns
-	// errors.ErrUnsupported, they are put singly.
+	// PutSets is Volume.PutSet for many sets, in fewer commands. If it is nil, they are put singly.
 	PutSets func(context.Context, []Set) error
 	// CurrentParallel, if not nil, replaces Parallel for each plan; see Input.Parallel.
 	CurrentParallel func() int
@@ -279,13 +278,11 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 
 // putSets creates or changes sets until one fails, and reports whether it is known to have put any.
 func (r *Runner) putSets(ctx context.Context, sets []Set) (put bool) {
-	err := errors.ErrUnsupported
+	var err error
 	if len(sets) > 1 && r.cfg.PutSets != nil {
 		err = r.cfg.PutSets(ctx, sets)
 		put = err == nil
-	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		err = nil
+	} else {
 		for i := 0; i < len(sets) && err == nil; i++ {
 			_, err = r.cfg.Volume.PutSet(ctx, sets[i])
 			put = put || err == nil

@@ -328,8 +328,7 @@ func (n *node) ledger() repair.Ledger {
 	return ledger{
 		n:     n,
 		Group: theGroup, View: n.view,
-		Level: func() cluster.Level { return cluster.NewestLevel },
-		Look:  func() ([]repair.Store, bool) { return n.storeStates(), true },
+		Look: func() ([]repair.Store, bool) { return n.storeStates(), true },
 		Commit: func(ctx context.Context, b fsm.Body) error {
 			_, err := n.command(ctx, b)
 			return err

@@ -305,7 +305,7 @@ func (s *site) move(set volume.ReplicaSet, members ...cluster.StoreID) volume.Re
 
 func (s *site) ledger() Ledger {
 	return Ledger{
-		Group: testGroup, View: s.view, Reader: s.placement, Level: func() cluster.Level { return s.level },
+		Group: testGroup, View: s.view, Reader: s.placement,
 		Commit: func(_ context.Context, c fsm.Body) error {
 			s.do(c)
 			return nil

@@ -19,7 +19,6 @@ type Ledger struct {
 	Group  cluster.GroupID
 	View   func() volume.View
 	Commit func(context.Context, fsm.Body) error
-	Level  func() cluster.Level
 	Look   func() ([]repair.Store, bool)
 	Reader placement.Reader
 }
@@ -70,9 +69,6 @@ func (l Ledger) Stranded(after cluster.BlobID, n int) (list []repair.Stranded) {
 	})
 	return list
 }
-
-// CanJudge implements repair.Ledger.
-func (l Ledger) CanJudge() bool { return l.Level() >= volume.FeatureStrandedBlobs.Level }
 
 // Judge implements repair.Ledger.
 func (l Ledger) Judge(ctx context.Context, verdicts []repair.Verdict) error {

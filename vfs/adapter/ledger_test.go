@@ -129,13 +129,9 @@ func TestJudgeInBatches(t *testing.T) {
 	}
 }
 
-func TestLedgerNeedsLevelAndDisks(t *testing.T) {
+func TestLedgerNeedsDisks(t *testing.T) {
 	s := newSite(t, 0)
 	l := s.ledger()
-	for level, want := range map[cluster.Level]bool{cluster.Level8: false, cluster.Level9: true, cluster.NewestLevel: true} {
-		s.level = level
-		s.equal("CanJudge", l.CanJudge(), want)
-	}
 	for known, want := range map[bool][]repair.Store{true: s.stores, false: nil} {
 		l.Look = func() ([]repair.Store, bool) { return s.stores, known }
 		s.equal("the disks", l.Disks(), want)

@@ -12,14 +12,10 @@ import (
 
 // Resizer implements repair.Resizer.
 type Resizer struct {
-	View  func() volume.View
-	Level func() cluster.Level
+	View func() volume.View
 	// Propose commits a command, and returns its result once View shows its effect.
 	Propose func(context.Context, fsm.Body) ([]byte, error)
 }
-
-// Enabled implements repair.Resizer.
-func (r Resizer) Enabled() bool { return r.Level() >= volume.FeatureSetSizes.Level }
 
 // Size implements repair.Resizer.
 func (r Resizer) Size(set cluster.ReplicaSetID) (blobs, bytes uint64, counted bool) {

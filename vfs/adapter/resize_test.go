@@ -24,7 +24,6 @@ type sizedVolume struct {
 	RepairView
 	open     volume.ReplicaSet
 	stores   []repair.Store
-	level    cluster.Level
 	written  uint32 // blobs
 	seq      uint64
 	proposed int  // commands of the resizer
@@ -33,7 +32,7 @@ type sizedVolume struct {
 
 // newSizedVolume returns a volume on disks whose sets are full with perSet blobs.
 func newSizedVolume(t *testing.T, perSet uint64) *sizedVolume {
-	v := &sizedVolume{setMachine: newSetMachine(t), level: cluster.Level9}
+	v := &sizedVolume{setMachine: newSetMachine(t)}
 	v.RepairView = v.view
 	for i, node := range []cluster.NodeID{"a", "b", "c"} {
 		v.stores = append(v.stores, repair.Store{ID: cluster.StoreID(i + 1), Node: node, Up: true, Capacity: 100 * perSet * testBlob})
@@ -90,7 +89,7 @@ func (v *sizedVolume) leader() *repair.Runner {
 	}
 	return repair.New(repair.Config{
 		Volume: v, Samples: v.Samples, Look: func() ([]repair.Store, bool) { return v.stores, true },
-		Resizer: Resizer{View: v.view, Level: func() cluster.Level { return v.level }, Propose: propose},
+		Resizer: Resizer{View: v.view, Propose: propose},
 	})
 }
 
@@ -135,12 +134,7 @@ func TestStuckSetIsSplit(t *testing.T) {
 	v.open.State = volume.ReadOnly
 	v.set(v.open)
 	v.stores[0] = repair.Store{ID: 1, Node: "a", Lost: true}
-	v.level = cluster.Level8
-	v.resize()
-	if v.proposed > 0 {
-		t.Fatalf("%d commands were proposed before the upgrade had finished", v.proposed)
-	}
-	v.level, v.lossy = cluster.Level9, true
+	v.lossy = true
 	v.resize()
 	v.wantSmall(blobs, perSet)
 }

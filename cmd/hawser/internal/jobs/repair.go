@@ -82,7 +82,7 @@ func (r *Repairs) resizer(v *member.Volume) adapter.Resizer {
 		defer cancel()
 		return v.CommitAsLeader(ctx, c)
 	}
-	return adapter.Resizer{View: v.View, Level: r.cfg.Member.Level, Propose: propose}
+	return adapter.Resizer{View: v.View, Propose: propose}
 }
 
 // putSets implements repair.Config.PutSets.

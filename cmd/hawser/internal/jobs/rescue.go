@@ -29,7 +29,7 @@ var rescueBackoff = wait.Backoff{First: time.Second, Max: 10 * time.Minute}
 // ledger returns the records of a volume's stranded blobs.
 func (cfg *Config) ledger(v *member.Volume) repair.Ledger {
 	return adapter.Ledger{
-		Group: v.Info.ID, View: v.View, Level: cfg.Member.Level, Reader: cfg.Data.Placement,
+		Group: v.Info.ID, View: v.View, Reader: cfg.Data.Placement,
 		Look: func() ([]repair.Store, bool) {
 			views, ok := cfg.Member.StoreViews(cfg.Tuning().LostAfter)
 			return cfg.Data.Space.RepairStores(views), ok

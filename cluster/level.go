@@ -9,9 +9,10 @@ package cluster
 // machine applies a command.
 type Level uint16
 
-// The feature levels. Their numbers are stored.
+// The feature levels. Their numbers are stored. Releases 0.1 to 0.7 have the levels 1, 5, 6, 7, 8, 9
+// and 10. Only the replay of old logs and the opening of old data name a level below OldestLevel.
 const (
-	Level1  Level = 1 // the first release, which does not record a level
+	Level1  Level = 1 // also the level of data that records none
 	Level2  Level = 2
 	Level3  Level = 3
 	Level4  Level = 4

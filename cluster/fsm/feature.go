@@ -13,9 +13,6 @@ type Feature struct {
 	Level cluster.Level
 }
 
-// FeatureMarks is the feature of KindMark.
-var FeatureMarks = Feature{Name: "comparisons of replicas", Level: cluster.Level2}
-
 // Check returns a LevelError if a cluster at the given level must not use f. The command tables
 // already check each proposal's kind. Check is for what they cannot see: a new field or message,
 // a dry run, or work that must not begin if a later command would be refused.

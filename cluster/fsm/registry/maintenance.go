@@ -11,9 +11,6 @@ import (
 
 const maintenancePrefix = 'm'
 
-// FeatureMaintenance is the feature of BeginMaintenance and EndMaintenance.
-var FeatureMaintenance = fsm.Feature{Name: "maintenance and power-downs", Level: cluster.Level7}
-
 // A Maintenance announces that a node, or the whole cluster, will be down for a while. It is in
 // force for as long as its record exists, so its readers need no clock. A job ends it in time.
 type Maintenance struct {

@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// FeaturePools is the feature of the commands for pools, and of the Pool fields of other commands.
-var FeaturePools = fsm.Feature{Name: "pools", Level: cluster.Level6}
-
 const (
 	poolPrefix = 'P'
 

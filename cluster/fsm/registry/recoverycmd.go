@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// FeatureRecoveries is the feature of the commands that change a Recovery.
-var FeatureRecoveries = fsm.Feature{Name: "recoveries of pools", Level: cluster.Level7}
-
 // keyChannels counts the channels that recoveries have used. They are numbered downwards from the
 // highest group id, which the ids of volumes never reach.
 var keyChannels = []byte{'H'}

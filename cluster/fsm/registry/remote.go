@@ -44,9 +44,6 @@ type Remote struct {
 	Access RemoteAccess
 }
 
-// FeatureRemoteAccess is needed by a Remote that has a RemoteAccess.
-var FeatureRemoteAccess = fsm.Feature{Name: "proxies and renewed credentials for remotes", Level: cluster.Level9}
-
 // RemoteAccess has the proxy of a remote, and the sources of its renewed credentials. It holds no secret:
 // those are in the files, which each node reads from its own file system.
 type RemoteAccess struct {

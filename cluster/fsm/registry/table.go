@@ -1,15 +1,6 @@
 package registry
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
-)
-
-// FeatureTrust is the feature of SetTrust.
-var FeatureTrust = fsm.Feature{Name: "secure clusters", Level: cluster.Level3}
-
-// FeatureExports is the feature of SetExports.
-var FeatureExports = fsm.Feature{Name: "changes to exports", Level: cluster.Level3}
+import "github.com/hawserfs/hawser/cluster/fsm"
 
 // commands lists every command of the registry by kind, with a function that returns an empty command
 // to decode into. Unlike a volume's table, it has no columns for growth, scope and quotas: the registry's

@@ -11,9 +11,6 @@ import (
 // at every server. They keep their stateids and stay in force. The client takes each of them over
 // under the id with which it next uses it.
 
-// FeatureMigrants is the feature of ListMigrants, TransferClients and ClaimStates.
-var FeatureMigrants = fsm.Feature{Name: "opens and locks that follow a volume", Level: cluster.Level7}
-
 // firstMigrant begins the ids of migrants. They belong to no identity, and end before those of NLM.
 const firstMigrant = cluster.FirstNLMClient / 2
 

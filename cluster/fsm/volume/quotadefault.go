@@ -12,9 +12,6 @@ import (
 // the usage of every id as soon as the volume's root has a tree, and Quota.inherit combines the
 // two whenever a limit is needed.
 
-// FeatureDefaultQuotas is the feature of SwapDefaultQuota.
-var FeatureDefaultQuotas = fsm.Feature{Name: "default quotas and their grace periods", Level: cluster.Level7}
-
 // MaxQuotaGrace bounds DefaultQuota.Grace. It must not change: logs replay with it.
 const MaxQuotaGrace = 365 * 24 * time.Hour
 

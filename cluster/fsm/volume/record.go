@@ -19,9 +19,6 @@ const (
 	volumeFormatOneOrder = 5 // has the same fields, and means record.OneOrder
 )
 
-// FeatureOneOrder covers Format.OneOrder and BeginMirror.OneOrder.
-var FeatureOneOrder = fsm.Feature{Name: "volumes whose directories share one order of names", Level: cluster.Level9}
-
 // maxCodes bounds the distinct codes that a volume can ever use.
 const maxCodes = 16
 

@@ -13,9 +13,6 @@ import (
 // such a blob updates the record, and CountSets advances the id, so the count stays exact while it is
 // being built. Only commands that older logs lack create a record, so those logs replay unchanged.
 
-// FeatureSetSizes is the feature of counted and closed replica sets.
-var FeatureSetSizes = fsm.Feature{Name: "sizes of replica sets", Level: cluster.Level9}
-
 // maxCounted is the most blobs that a CountSets reads. It must not change: logs replay with it.
 const maxCounted = 1024
 

@@ -21,9 +21,6 @@ const (
 	strandedTally = 't' // a Stranding: the number of blobs that have it, and their bytes
 )
 
-// FeatureStrandedBlobs is the feature of JudgeBlobs.
-var FeatureStrandedBlobs = fsm.Feature{Name: "records of lost data", Level: cluster.Level9}
-
 // MaxVerdicts is the most verdicts in a JudgeBlobs. It must not change: logs replay with it.
 const MaxVerdicts = 256
 

@@ -61,7 +61,6 @@ type mount struct {
 }
 
 func newMount(s *System, v Mount) *mount {
-	v.fillUnset()
 	base, end := context.WithCancel(s.base)
 	e := &env{Mount: v, cfg: &s.cfg, base: base, tasks: &s.tasks}
 	m := &mount{env: e, end: end, space: &s.space}

@@ -52,7 +52,6 @@ func New(cfg Config) (*System, error) {
 		return nil, fmt.Errorf("vfs: Node and Key must be set: %w", cluster.EINVAL)
 	}
 	cfg = cfg.withDefaults()
-	cfg.fillUnset()
 	s := &System{cfg: cfg, cache: blobcache.New(cfg.CacheBytes, cfg.DiskCache)}
 	s.siblings.parents = newParentHints(cfg.Parents)
 	s.queues = newReadQueues(s.cache)

@@ -323,7 +323,7 @@ func (v repaired) Sets() []repair.Set {
 
 func (r *rig) repairStores() repair.Stores {
 	k := r.collectStores()
-	s := adapter.RepairStores{Blobs: k.Blobs, Group: theGroup, Up: k.Up}
+	s := adapter.RepairStores{Blobs: k.Blobs, Group: theGroup, Up: k.Up, Readable: k.Up}
 	if r.fault == fillsNothing {
 		return noPulls{s}
 	}

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A stream is a client that sends adjacent unstable WRITEs in bursts, and no COMMIT. The first
@@ -128,14 +127,13 @@ type frontEnd struct {
 }
 
 func (s stream) startFrontEnd(r *rig, ino cluster.Ino) *frontEnd {
-	fs, err := vfs.New(vfs.Config{
-		Key: vfs.HandleKey{1}, Node: "front", Placer: slowPlacer{r.place}, Blobs: r.place, Now: now, Nonce: rand.Uint64,
-		CacheBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler),
-	})
+	cfg := vfstest.Config(slowPlacer{r.place}, r.place)
+	cfg.Node, cfg.Now, cfg.CacheBytes = "front", now, 1<<20
+	fs, err := vfs.New(cfg)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	fs.Mount(vfs.Mount{ID: theGroup, Name: "main", Group: slowGroup{r}, View: r.view(), Listen: r.machine.Listen})
+	fs.Mount(vfs.Mount{ID: theGroup, Name: "main", Group: slowGroup{r}, Lease: vfstest.NoLease(slowGroup{r}), View: r.view(), Machine: r.machine})
 	context.AfterFunc(r.ctx, fs.Abort)
 	return &frontEnd{rig: r, stream: s, fs: fs, file: vfs.File{Volume: theGroup, Ino: ino, Gen: 7}}
 }

@@ -74,7 +74,7 @@ type RepairStores struct {
 	Group cluster.GroupID
 	// Up reports whether a store's shards count as available.
 	Up func(cluster.StoreID) bool
-	// Readable, if not nil, reports whether a store that is not up may still answer reads.
+	// Readable reports whether a store that is not up may still answer reads.
 	Readable func(cluster.StoreID) bool
 }
 
@@ -113,7 +113,7 @@ func (p RepairStores) Pull(ctx context.Context, to cluster.StoreID, b repair.Blo
 		switch addr, up := p.Blobs.Locate(id); {
 		case up:
 			working = append(working, blob.Source{Store: id, Addr: addr})
-		case p.Readable != nil && p.Readable(id):
+		case p.Readable(id):
 			failed = append(failed, blob.Source{Store: id, Addr: addr})
 		}
 	}

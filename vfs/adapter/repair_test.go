@@ -12,7 +12,11 @@ import (
 )
 
 func (s *site) repairStores() RepairStores {
-	return RepairStores{Blobs: s.blobs, Group: testGroup, Up: func(id cluster.StoreID) bool { return !s.down[id] }}
+	return RepairStores{
+		Blobs: s.blobs, Group: testGroup,
+		Up:       func(id cluster.StoreID) bool { return !s.down[id] },
+		Readable: func(cluster.StoreID) bool { return false },
+	}
 }
 
 func (s *site) meta(id cluster.StoreID, key cluster.BlobKey) segment.Meta {

@@ -215,7 +215,7 @@ func (r *Returning) Expected(id cluster.VolumeID, policy cluster.Replication) bo
 	return r.willFit(id, placement.Replicas(policy))
 }
 
-// ShouldWait implements vfs.Config.SpaceReturns.
+// ShouldWait reports whether a change that lacks space should wait, as vfs.Space.SpaceReturns describes.
 func (r *Returning) ShouldWait(ctx context.Context, id cluster.VolumeID, file cluster.Attr, need uint64) bool {
 	o := placement.Replicas(file.Class.Replication())
 	o.Copies = max(1, o.Copies)

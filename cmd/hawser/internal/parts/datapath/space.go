@@ -205,7 +205,7 @@ func (p *Path) Pattern(g cluster.GroupID, o placement.Options) placement.Pattern
 	return p.Placement.Pattern(g, o)
 }
 
-// NoSpace implements vfs.Config.NoSpace.
+// NoSpace implements vfs.Space.
 func (p *Path) NoSpace(id cluster.VolumeID, class cluster.Class) bool {
 	return p.Placement.NoSpace(id, max(1, class.Copies), class.Disk)
 }

@@ -32,7 +32,7 @@ func TestEveryUseIsVisible(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		e.write(written, 0, []byte("x"), vfs.FileSync)
+		e.write(written, 0, []byte("x"))
 		e.Close(written)
 		shown, err := e.Getattr(req(), accessed)
 		if err != nil {
@@ -193,7 +193,7 @@ func TestSnapshotReadsDoNotCount(t *testing.T) {
 		})
 		unused, used := e.create("unused"), e.create("used")
 		for _, f := range []vfs.File{unused, used} {
-			e.write(f, 0, []byte("data"), vfs.FileSync)
+			e.write(f, 0, []byte("data"))
 		}
 		past := unused.At(e.takeSnapshot("s"))
 		time.Sleep(10 * time.Second)

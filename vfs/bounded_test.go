@@ -23,7 +23,7 @@ func newBoundedEnv(t *testing.T) *env {
 func (e *env) striped(name string, b byte) vfs.File {
 	f := e.create(name)
 	for i := range uint64(3 * volume.MaxPunch) {
-		e.write(f, 2*i, []byte{b}, vfs.Unstable)
+		e.write(f, 2*i, []byte{b})
 	}
 	_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode | cluster.SetUID, Mode: 0o4644, UID: vfstest.Alice.UID}, false)
 	e.wantErrno(err, cluster.OK)
@@ -86,7 +86,7 @@ func TestTruncationOfManyExtents(t *testing.T) {
 func TestLargeCloneUnderAQuotaIsAllOrNothing(t *testing.T) {
 	e := newBoundedEnv(t)
 	src, dst := e.striped("src", 1), e.create("dst")
-	e.write(dst, 0, []byte("old"), vfs.FileSync)
+	e.write(dst, 0, []byte("old"))
 	used := e.view().Usage().Bytes
 
 	e.limitVolume(used + 2*volume.MaxPunch) // room for two of the three steps
@@ -113,7 +113,7 @@ func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
 		e := newEnv(t, class, nil)
 		e.group.do(t, volume.StepAudit{})
 		f := e.create("f")
-		e.write(f, 0, []byte{1}, vfs.FileSync)
+		e.write(f, 0, []byte{1})
 		const size = 2 * cluster.MaxInline
 		for n := uint64(1); n < size; n *= 2 {
 			e.wantErrno(e.Clone(req(), f, 0, f, n, n), cluster.OK)
@@ -124,7 +124,7 @@ func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
 		}
 		commits := 0
 		e.before(volume.KindCommitExtents, func() { commits++ })
-		e.write(f, 0, want, vfs.FileSync)
+		e.write(f, 0, want)
 		if !bytes.Equal(e.read(f, 0, 2*size), want) || commits != 4 {
 			t.Errorf("%v: after %d commits, want the new data after a refusal and 3 pieces", class, commits)
 		}

@@ -51,7 +51,7 @@ func TestTruncatingCreateLosesRace(t *testing.T) {
 	if made.Created || made.Attr.Size != 0 || err != nil {
 		t.Fatalf("got %+v, %v; want the other's file, emptied", made, err)
 	}
-	e.write(made.File, 0, []byte("later"), vfs.FileSync)
+	e.write(made.File, 0, []byte("later"))
 	for _, replay := range []bool{false, true} {
 		again, err := e.createOnce(truncatingCreate, replay)
 		if again != made || err != nil {
@@ -67,7 +67,7 @@ func TestTruncatingCreateResumes(t *testing.T) {
 	for _, replay := range []bool{false, true} {
 		e := newEnv(t, strict, nil)
 		f := e.create("f")
-		e.write(f, 0, []byte("earlier"), vfs.FileSync)
+		e.write(f, 0, []byte("earlier"))
 		guarded := truncatingCreate
 		guarded.How = vfs.Guarded
 		_, err := e.createOnce(guarded, true) // a replay stores its refusal

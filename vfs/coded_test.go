@@ -51,7 +51,7 @@ func TestEncodeOnWrite(t *testing.T) {
 		}
 		const chunk = 1 << 20
 		for off := 0; off < len(data); off += chunk {
-			e.write(f, uint64(off), data[off:min(len(data), off+chunk)], vfs.Unstable)
+			e.write(f, uint64(off), data[off:min(len(data), off+chunk)])
 		}
 		if _, err := e.Commit(req(), f); err != nil {
 			t.Fatal(err)
@@ -72,7 +72,7 @@ func TestEncodeOnWrite(t *testing.T) {
 			t.Errorf("stores %v: wrong bytes where two blobs meet", stores)
 		}
 		// An overwrite is a new extent on top.
-		e.write(f, cluster.MaxBlob-5000, fill('x', 50_000), vfs.FileSync)
+		e.write(f, cluster.MaxBlob-5000, fill('x', 50_000))
 		copy(data[cluster.MaxBlob-5000:], fill('x', 50_000))
 		if got := e.read(f, cluster.MaxBlob-10_000, 100_000); !bytes.Equal(got, data[cluster.MaxBlob-10_000:][:100_000]) {
 			t.Errorf("stores %v: wrong bytes after an overwrite", stores)
@@ -88,7 +88,7 @@ func TestReadsRecoded(t *testing.T) {
 	e.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}, Copies: 1, Code: code21}})
 	f := e.create("f")
 	data := fill('d', 100_000)
-	e.write(f, 0, data, vfs.FileSync)
+	e.write(f, 0, data)
 	before, _ := e.view().Inode(f.Ino)
 	w := writer.New(writer.Config{
 		Group: e.group, Node: "b", Nonce: nonce, Now: now, Logger: slog.New(slog.DiscardHandler), Base: context.Background(),

@@ -50,7 +50,7 @@ func TestDelegationKeepsUnlinkedFile(t *testing.T) {
 			if err := e.Open(req(), f); err != nil {
 				t.Fatal(err)
 			}
-			e.write(f, 0, []byte("data"), vfs.FileSync)
+			e.write(f, 0, []byte("data"))
 			e.Close(f)
 		})
 	}

@@ -41,9 +41,9 @@ func TestDisks(t *testing.T) {
 					f := e.create("f")
 					data := make([]byte, 5<<20)
 					for off := 0; off < len(data); off += 1 << 20 {
-						e.write(f, uint64(off), data[off:off+1<<20], vfs.Unstable)
+						e.write(f, uint64(off), data[off:off+1<<20])
 					}
-					e.write(f, 0, data, vfs.FileSync)
+					e.write(f, 0, data)
 					if _, err := e.Commit(req(), f); err != nil {
 						t.Fatal(err)
 					}

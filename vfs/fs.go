@@ -117,9 +117,9 @@ type DataFS interface {
 	// Prefetch starts reading n bytes at off (0: to the end) into the cache, up to one
 	// read-ahead window. It does not wait.
 	Prefetch(r *Request, f File, off, n uint64) error
-	// Write writes p at off with at least the requested stability. It does not retain p.
-	Write(r *Request, f File, off uint64, p []byte, how Stability) (Stability, Verifier, error)
-	// Commit makes earlier Unstable writes durable and visible.
+	// Write writes p at off, and returns when it is durable and visible on all nodes. It does not retain p.
+	Write(r *Request, f File, off uint64, p []byte) (Verifier, error)
+	// Commit checks f and returns the verifier. Every write is durable already.
 	Commit(r *Request, f File) (Verifier, error)
 }
 

@@ -40,12 +40,12 @@ func TestReadAwaitsGap(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			a, b := gapNodes(t, class)
 			f := a.create("f")
-			a.write(f, gapWrite, []byte("x"), vfs.FileSync)
+			a.write(f, gapWrite, []byte("x"))
 			var late sync.WaitGroup
 			defer late.Wait()
 			late.Go(func() {
 				time.Sleep(100 * time.Millisecond)
-				b.write(f, 0, bytes.Repeat([]byte("x"), gapWrite), vfs.FileSync)
+				b.write(f, 0, bytes.Repeat([]byte("x"), gapWrite))
 			})
 			if got, took := a.firstByte(f); got != 'x' || took >= time.Second {
 				t.Errorf("read %q after %v", got, took)
@@ -75,7 +75,7 @@ func TestSparseFilesWaitOnce(t *testing.T) {
 			f := e.create(c.name)
 			_, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize, Size: c.size}, true)
 			e.wantErrno(err, cluster.OK)
-			e.write(f, c.off, []byte("x"), vfs.FileSync)
+			e.write(f, c.off, []byte("x"))
 			time.Sleep(c.age)
 			if got, took := e.firstByte(f); got != 0 || took != c.want {
 				t.Errorf("%s: read %q after %v, want a zero after %v", c.name, got, took, c.want)
@@ -103,14 +103,14 @@ func TestOnlyFollowersWait(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			a, b := gapNodes(t, strict)
 			f := a.create("f")
-			b.write(f, 8*gapWrite, []byte("x"), vfs.FileSync)
+			b.write(f, 8*gapWrite, []byte("x"))
 			time.Sleep(c.age)
 			if c.open != 0 {
 				b.wantErrno(b.PutState(req(), f, vfs.State{Kind: vfs.StateOpen, Client: reader, Access: c.open}), cluster.OK)
 			}
 			r := req()
 			r.SetClient(c.writer)
-			_, _, err := a.Write(r, f, gapWrite, []byte("x"), vfs.FileSync)
+			_, err := a.Write(r, f, gapWrite, []byte("x"))
 			a.wantErrno(err, cluster.OK)
 
 			r, began := req(), time.Now()
@@ -126,32 +126,32 @@ func TestOnlyFollowersWait(t *testing.T) {
 }
 
 // TestQuotaLeavesNoHole writes four full WRITEs and a short one, in several orders, into a quota with room for two and a half.
-// The file must end after the first two. Stable writes take turns between two nodes, as with pNFS.
+// The file must end after the first two. The writes may take turns between two nodes, as with pNFS.
 func TestQuotaLeavesNoHole(t *testing.T) {
 	for name, class := range map[string]cluster.Class{"strict": strict, "relaxed": relaxed} {
-		for _, how := range []vfs.Stability{vfs.Unstable, vfs.FileSync} {
+		for _, twoNodes := range []bool{false, true} {
 			for _, order := range [][]uint64{{0, 1, 2, 3, 4}, {4, 3, 2, 1, 0}, {1, 2, 4, 0, 3}} {
-				bubble.Run(t, fmt.Sprint(name, how, order), func(t *testing.T) { writeIntoQuota(t, class, how, order) })
+				bubble.Run(t, fmt.Sprint(name, twoNodes, order), func(t *testing.T) { writeIntoQuota(t, class, twoNodes, order) })
 			}
 		}
 	}
 }
 
-func writeIntoQuota(t *testing.T, class cluster.Class, how vfs.Stability, order []uint64) {
+func writeIntoQuota(t *testing.T, class cluster.Class, twoNodes bool, order []uint64) {
 	a, b := gapNodes(t, class)
 	f := a.create("f")
 	a.limitVolume(5 * gapWrite / 2)
 	var writes sync.WaitGroup
 	for _, i := range order {
 		node, size := a, gapWrite
-		if how == vfs.FileSync && i%2 == 1 {
+		if twoNodes && i%2 == 1 {
 			node = b
 		}
 		if i == 4 {
 			size = 1000
 		}
 		writes.Go(func() {
-			_, _, err := node.Write(req(), f, i*gapWrite, make([]byte, size), how)
+			_, err := node.Write(req(), f, i*gapWrite, make([]byte, size))
 			if errors.Is(err, cluster.EDQUOT) != (i >= 2) {
 				t.Errorf("write %d returns %v", i, err)
 			}
@@ -179,10 +179,10 @@ func TestQuotaAwaitsSlowWrites(t *testing.T) {
 			slow.Go(func() {
 				for i := range uint64(2) {
 					time.Sleep(4 * time.Second)
-					b.write(f, i*gapWrite, make([]byte, gapWrite), vfs.FileSync)
+					b.write(f, i*gapWrite, make([]byte, gapWrite))
 				}
 			})
-			if _, _, err := a.Write(req(), f, 4*gapWrite, []byte("x"), vfs.Unstable); !errors.Is(err, cluster.EDQUOT) {
+			if _, err := a.Write(req(), f, 4*gapWrite, []byte("x")); !errors.Is(err, cluster.EDQUOT) {
 				t.Errorf("the last write returns %v, want EDQUOT", err)
 			}
 		})
@@ -197,7 +197,7 @@ func TestSparseFileExceedsQuota(t *testing.T) {
 		e.limitVolume(2 * gapWrite)
 		began := time.Now()
 		for i := range uint64(5) {
-			e.write(f, 4*i*gapWrite, []byte("x"), vfs.FileSync)
+			e.write(f, 4*i*gapWrite, []byte("x"))
 		}
 		if took := time.Since(began); took != 5*time.Second {
 			t.Errorf("the writes took %v on the fake clock", took)

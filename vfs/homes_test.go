@@ -268,7 +268,7 @@ func TestStoredDataAndHomes(t *testing.T) {
 			f := a.create("f")
 			for version := range 2 {
 				data := bytes.Repeat([]byte{byte(version + 1)}, cluster.MaxBlob)
-				a.write(f, 0, data, vfs.Unstable)
+				a.write(f, 0, data)
 				if _, err := a.Commit(req(), f); err != nil {
 					t.Fatal(err)
 				}
@@ -584,7 +584,7 @@ func TestStripedShardsAndHomes(t *testing.T) {
 			a.members.Store(&[]cluster.NodeID{"b"})
 			a.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}, Copies: 1, Code: code21}})
 			f := a.create("f")
-			a.write(f, 0, make([]byte, cluster.MaxBlob), vfs.Unstable)
+			a.write(f, 0, make([]byte, cluster.MaxBlob))
 			if _, err := a.Commit(req(), f); err != nil {
 				t.Fatal(err)
 			}
@@ -648,7 +648,7 @@ func TestHungDiskLeavesRoomAtHome(t *testing.T) {
 		data := bytes.Repeat([]byte{7}, cluster.MaxBlob)
 		commit := func(name string) vfs.File {
 			f := a.create(name)
-			a.write(f, 0, data, vfs.Unstable)
+			a.write(f, 0, data)
 			if _, err := a.Commit(req(), f); err != nil {
 				t.Fatal(err)
 			}

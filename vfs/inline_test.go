@@ -19,7 +19,7 @@ func TestInlineBound(t *testing.T) {
 			// Each read also makes the local replica catch up.
 			write := func(f vfs.File, off uint64, n int) (inline uint64) {
 				p := bytes.Repeat([]byte{byte(1 + off/page)}, n)
-				e.write(f, off, p, vfs.FileSync)
+				e.write(f, off, p)
 				if !bytes.Equal(e.read(f, off, n), p) {
 					t.Errorf("the bytes at %d differ from those written", off)
 				}

@@ -86,7 +86,7 @@ func (e *streamEnv) sendAs(r *vfs.Request, off uint64, n int) *sentWrite {
 	e.sent = append(e.sent, w)
 	e.running.Go(func() {
 		began, data := time.Now(), slices.Clone(w.data)
-		_, _, w.err = e.Write(r, e.file, off, data, vfs.Unstable)
+		_, w.err = e.Write(r, e.file, off, data)
 		w.took = time.Since(began)
 		clear(data) // Write must not retain it
 	})
@@ -353,7 +353,7 @@ func replayOverLaterWrite(t *testing.T, announced bool) (survived bool) {
 	e.sendStream(4, mebibyte)
 	e.finish()
 	later := fill('z', 4*mebibyte)
-	e.write(e.file, 0, later, vfs.FileSync)
+	e.write(e.file, 0, later)
 
 	next := &streamEnv{file: e.file, env: open(t, e.group, e.blobs, func(c *vfs.Config) { c.Node, c.Placer = "next", slowPlacer{e.blobs} })}
 	for i := range 4 {

@@ -32,7 +32,7 @@ func TestDelayedLayoutWriteKeepsNewerData(t *testing.T) {
 			done, r := make(chan error, 1), request()
 			r.SetLayout(layout)
 			go func() {
-				_, _, err := e.Write(r, f, off, []byte("delayed"), vfs.FileSync)
+				_, err := e.Write(r, f, off, []byte("delayed"))
 				done <- err
 			}()
 			return done
@@ -42,7 +42,7 @@ func TestDelayedLayoutWriteKeepsNewerData(t *testing.T) {
 		if err := e.FenceLayouts(request(), f, 7, 0, 7); err != nil {
 			t.Fatal(err)
 		}
-		e.write(f, 0, []byte("newest "), vfs.FileSync)
+		e.write(f, 0, []byte("newest "))
 		g.fault.Store(nil)
 		if a, d := <-abandoned, <-disjoint; !errors.Is(a, cluster.ECONFLICT) || d != nil {
 			t.Errorf("got %v and %v, want ECONFLICT for the abandoned write only", a, d)

@@ -14,10 +14,10 @@ func TestMetadataFull(t *testing.T) {
 	var disks space
 	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Space = &disks })
 	f := e.create("f")
-	e.write(f, 0, []byte("acknowledged"), vfs.Unstable)
+	e.write(f, 0, []byte("acknowledged"))
 	disks.metadataFull.Store(true)
 
-	if _, _, err := e.Write(req(), f, 0, []byte("x"), vfs.Unstable); !errors.Is(err, cluster.ENOSPC) {
+	if _, err := e.Write(req(), f, 0, []byte("x")); !errors.Is(err, cluster.ENOSPC) {
 		t.Errorf("write: got %v, want ENOSPC", err)
 	}
 	if _, err := e.Commit(req(), f); err != nil {

@@ -52,8 +52,8 @@ func TestReadersWaitForMirrorSwitch(t *testing.T) {
 	if got := string(e.read(f, 0, 2)); got != "bb" {
 		t.Errorf("after the switch: got %q, want bb", got)
 	}
-	if _, _, err := e.Write(req(), f, 0, []byte("c"), vfs.Unstable); !errors.Is(err, cluster.EROFS) {
-		t.Errorf("an unstable write: got %v, want EROFS", err)
+	if _, err := e.Write(req(), f, 0, []byte("c")); !errors.Is(err, cluster.EROFS) {
+		t.Errorf("a write: got %v, want EROFS", err)
 	}
 	mirrored := e.nextAttr(f, vfs.Attr{Ctime: -1}, true)
 	commit(volume.StepMirror{Action: volume.MirrorPromote, Fence: job.Fence()})

@@ -38,7 +38,7 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	if err != nil || g.Applied() != applied {
 		t.Fatalf("create and open: %v; waited for %d entries, want 0", err, g.Applied()-applied)
 	}
-	e.write(made.File, 0, []byte("data"), vfs.FileSync)
+	e.write(made.File, 0, []byte("data"))
 	if n := g.reads.Load() - reads; n != 0 {
 		t.Errorf("took %d read indexes, want 0", n)
 	}

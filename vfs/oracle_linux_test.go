@@ -390,9 +390,8 @@ func (o *oracle) write() {
 	}
 	off, n := o.offset(), int(o.offset())
 	p := bytes.Repeat([]byte{rapid.Byte().Draw(o.r, "byte") | 1}, n)
-	how := rapid.SampledFrom([]vfs.Stability{vfs.Unstable, vfs.FileSync}).Draw(o.r, "stable")
-	_, _, sysErr := o.sys.Write(o.req(cred), x.sys, off, bytes.Clone(p), how)
-	_, _, memErr := o.mem.Write(o.req(cred), x.mem, off, p, how)
+	_, sysErr := o.sys.Write(o.req(cred), x.sys, off, bytes.Clone(p))
+	_, memErr := o.mem.Write(o.req(cred), x.mem, off, p)
 	o.agree("write", sysErr, memErr, o.local.write(cred, x, off, p))
 }
 

@@ -95,10 +95,10 @@ func accessOp(only vfs.FileType, right, mode uint32) tableOp {
 	}
 }
 
-func writeOp(how vfs.Stability) tableOp {
+func writeOp() tableOp {
 	return tableOp{
 		cluster.TypeRegular,
-		func(fs vfs.FS, r *vfs.Request, f vfsFixture) error { return third(fs.Write(r, f.x, 0, []byte{1}, how)) },
+		func(fs vfs.FS, r *vfs.Request, f vfsFixture) error { return second(fs.Write(r, f.x, 0, []byte{1})) },
 		func(l *local, c vfs.Cred, f localFixture) error { return l.write(c, f.x, 0, []byte{1}) },
 	}
 }
@@ -143,8 +143,7 @@ var tableOps = map[string]tableOp{
 	"access to read":         accessOp(0, vfs.AccessRead, unix.R_OK),
 	"access to write":        accessOp(cluster.TypeRegular, vfs.AccessModify, unix.W_OK),
 	"access to execute":      accessOp(0, vfs.AccessExecute|vfs.AccessLookup, unix.X_OK),
-	"stable write":           writeOp(vfs.FileSync),
-	"unstable write":         writeOp(vfs.Unstable),
+	"write":                  writeOp(),
 	"allocate within":        allocateOp(1),
 	"allocate beyond":        allocateOp(100),
 	"create":                 createOp(cluster.TypeRegular, 0o6755),

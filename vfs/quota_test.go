@@ -25,7 +25,7 @@ func (e *env) limitVolume(bytes uint64) {
 }
 
 func (e *env) writeBlock(f vfs.File, i uint64) error {
-	_, _, err := e.Write(req(), f, i*quotaBlock, make([]byte, quotaBlock), vfs.Unstable)
+	_, err := e.Write(req(), f, i*quotaBlock, make([]byte, quotaBlock))
 	return err
 }
 
@@ -41,7 +41,7 @@ func TestQuotaRefusesWrite(t *testing.T) {
 		e := newEnv(t, class, nil)
 		f, g := e.create("f"), e.create("g")
 		e.limitVolume(2 * quotaBlock)
-		before := e.write(f, 0, make([]byte, quotaBlock), vfs.Unstable)
+		before := e.write(f, 0, make([]byte, quotaBlock))
 		e.wantErrno(e.writeBlock(g, 0), cluster.OK)
 		e.wantErrno(e.writeBlock(g, 1), cluster.EDQUOT)
 		e.wantErrno(e.writeBlock(g, 0), cluster.OK)
@@ -76,7 +76,7 @@ func TestRefusalNamesItsQuota(t *testing.T) {
 		var log bytes.Buffer
 		e := newEnv(t, strict, func(c *vfs.Config) { c.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &log}, nil)) })
 		f := e.create("f")
-		e.write(e.create("source"), 0, []byte("x"), vfs.FileSync)
+		e.write(e.create("source"), 0, []byte("x"))
 		target := volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(cluster.RootIno)}
 		e.group.do(e, volume.SetQuota{Target: target, Limits: volume.Limits{Hard: volume.Usage{Bytes: 1, Inodes: 3}}})
 		e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
@@ -141,7 +141,7 @@ func TestGraceEnds(t *testing.T) {
 		limits := volume.Limits{Soft: volume.Usage{Bytes: 1}}
 		e.group.do(e, volume.SwapDefaultQuota{Owners: volume.QuotaUser, New: volume.DefaultQuota{Limits: limits, Grace: time.Hour}})
 		e.eventually("the count", func() bool { return e.view().Uncounted() == 0 })
-		before := e.write(f, 0, make([]byte, quotaBlock), vfs.FileSync)
+		before := e.write(f, 0, make([]byte, quotaBlock))
 		q, err := e.OwnerQuota(req(), f, 7, false)
 		if left := q.Until(q.GraceEnds.Bytes); err != nil || !q.Set || left <= 0 || left > time.Hour {
 			t.Errorf("got %+v, %v; want a grace period of up to an hour", q, err)

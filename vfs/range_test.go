@@ -19,7 +19,7 @@ func TestSeekInDenseFile(t *testing.T) {
 		e := newEnv(t, strict, func(*vfs.Config) {})
 		f := e.create("f")
 		for i := range uint64(extents) {
-			e.write(f, i*extent, make([]byte, extent), vfs.FileSync)
+			e.write(f, i*extent, make([]byte, extent))
 		}
 		seek := func() int64 {
 			var records atomic.Int64
@@ -32,7 +32,7 @@ func TestSeekInDenseFile(t *testing.T) {
 			return records.Load()
 		}
 		dense := seek()
-		e.write(f, 2*extents*extent, []byte("x"), vfs.FileSync)
+		e.write(f, 2*extents*extent, []byte("x"))
 		if sparse := seek(); dense >= extents || sparse < extents {
 			t.Errorf("read %d records without a hole and %d with one, for %d extents", dense, sparse, extents)
 		}

@@ -41,7 +41,7 @@ func (e *env) randomFile(name string, size, blobSize int) (vfs.File, []byte) {
 	f, data := e.create(name), make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(data)
 	for off := 0; off < size; off += blobSize {
-		e.write(f, uint64(off), data[off:min(size, off+blobSize)], vfs.FileSync)
+		e.write(f, uint64(off), data[off:min(size, off+blobSize)])
 	}
 	return f, data
 }

@@ -32,7 +32,7 @@ func TestClientsNoticeSealAndUnseal(t *testing.T) {
 			e.after(time.Minute, 0)
 			a = e.b.nextAttr(e.file, a, false)
 		}
-		e.b.write(e.file, 0, []byte("new"), vfs.Unstable)
+		e.b.write(e.file, 0, []byte("new"))
 		e.b.nextAttr(e.file, a, false)
 	})
 }

@@ -29,7 +29,7 @@ func TestReadIsOfOneState(t *testing.T) {
 				if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize}, true); err != nil {
 					t.Error(err)
 				}
-				if _, _, err := e.Write(req(), f, 0, p, vfs.FileSync); err != nil {
+				if _, err := e.Write(req(), f, 0, p); err != nil {
 					t.Error(err)
 				}
 			}
@@ -98,7 +98,7 @@ func TestReadsReuseEvictedBuffers(t *testing.T) {
 	const size, reads = 128 << 10, 64
 	e := newEnv(t, strict, func(c *vfs.Config) { c.CacheBytes = 1 })
 	f := e.create("f")
-	e.write(f, 0, fill(1, size), vfs.FileSync)
+	e.write(f, 0, fill(1, size))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for range reads {

@@ -140,7 +140,7 @@ func TestCodedFiles(t *testing.T) {
 				switch op := rnd.IntN(10); {
 				case op < 5:
 					p := fill(byte('a'+step%26), int(n))
-					e.write(f[i], off, p, vfs.Unstable)
+					e.write(f[i], off, p)
 					grow(i, off+n)
 					copy(want[i][off:], p)
 				case op == 5:

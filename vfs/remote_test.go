@@ -362,7 +362,7 @@ func TestTierModel(t *testing.T) {
 			switch j := (i + 1) % 3; rng.IntN(7) {
 			case 0, 1:
 				copy(want[i][off:], fill(byte(step), n))
-				e.write(files[i], uint64(off), fill(byte(step), n), vfs.FileSync)
+				e.write(files[i], uint64(off), fill(byte(step), n))
 			case 2:
 				copy(want[j][off:], want[i][:n])
 				e.must(e.Clone(req(), files[i], 0, files[j], uint64(off), uint64(n)))

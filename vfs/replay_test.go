@@ -115,8 +115,8 @@ func drawOperation(t *rapid.T) operation {
 			return outcomeOf(a, err)
 		},
 		"write": func(s vfs.FS, r *vfs.Request, files map[string]vfs.File, _ vfs.File) outcome {
-			how, _, err := s.Write(r, files[name], off, bytes.Repeat([]byte{fill}, int(n)), vfs.Unstable)
-			return outcomeOf(how, err)
+			verifier, err := s.Write(r, files[name], off, bytes.Repeat([]byte{fill}, int(n)))
+			return outcomeOf(verifier, err)
 		},
 		"allocate": func(s vfs.FS, r *vfs.Request, files map[string]vfs.File, _ vfs.File) outcome {
 			return outcomeOf(nil, s.Allocate(r, files[name], off, n+1))

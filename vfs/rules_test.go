@@ -38,9 +38,9 @@ func (e *env) create(name string) vfs.File {
 	return c.File
 }
 
-func (e *env) write(f vfs.File, off uint64, p []byte, how vfs.Stability) vfs.Verifier {
+func (e *env) write(f vfs.File, off uint64, p []byte) vfs.Verifier {
 	e.Helper()
-	_, v, err := e.Write(req(), f, off, p, how)
+	v, err := e.Write(req(), f, off, p)
 	if err != nil {
 		e.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func TestFencedCommand(t *testing.T) {
 		}
 		return none
 	})
-	_, _, err := e.Write(req(), f, 0, fill('x', 1<<20), vfs.FileSync)
+	_, err := e.Write(req(), f, 0, fill('x', 1<<20))
 	if !errors.Is(err, cluster.EAGAIN) {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestFencedCommand(t *testing.T) {
 	if front.fenced.Load() != 1 {
 		t.Errorf("the fencing was reported %d times", front.fenced.Load())
 	}
-	e.write(f, 0, []byte("again"), vfs.FileSync)
+	e.write(f, 0, []byte("again"))
 	if got := e.read(f, 0, 10); string(got) != "again" {
 		t.Errorf("%q", got)
 	}
@@ -130,7 +130,7 @@ func TestReplicaSetChanges(t *testing.T) {
 				return none
 			})
 			for off := 0; off < len(p); off += 3 << 20 {
-				e.write(f, uint64(off), p[off:off+3<<20], vfs.Unstable)
+				e.write(f, uint64(off), p[off:off+3<<20])
 			}
 			if _, err := e.Commit(req(), f); err != nil {
 				t.Fatal(err)
@@ -207,7 +207,7 @@ func TestChangeNamesContent(t *testing.T) {
 		})
 	}
 	for i := range writes {
-		e.write(f, uint64(i%3), fmt.Appendf(nil, "%06d", i), vfs.Stability(i%50/49*2))
+		e.write(f, uint64(i%3), fmt.Appendf(nil, "%06d", i))
 		runtime.Gosched()
 		if i%97 == 0 {
 			if _, err := e.Commit(req(), f); err != nil {
@@ -237,8 +237,8 @@ func testUnlinked(t *testing.T) {
 		return !ok
 	}
 	f, g := e.create("open"), e.create("closed")
-	e.write(f, 0, fill('x', 1<<20), vfs.FileSync)
-	e.write(g, 0, fill('x', 1<<20), vfs.FileSync)
+	e.write(f, 0, fill('x', 1<<20))
+	e.write(g, 0, fill('x', 1<<20))
 	if err := e.Open(req(), f); err != nil {
 		t.Fatal(err)
 	}
@@ -404,7 +404,7 @@ func TestUnlinkedAtOnce(t *testing.T) {
 	if err := e.Open(req(), f); err != nil {
 		t.Fatalf("the file's own open: %v", err)
 	}
-	e.write(f, 0, []byte("x"), vfs.FileSync)
+	e.write(f, 0, []byte("x"))
 	if err := e.DropState(req(), f, state.Other, true); err != nil {
 		t.Fatal(err)
 	}
@@ -419,7 +419,7 @@ func TestUnlinkedAtOnce(t *testing.T) {
 func TestOldMap(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	f := e.create("f")
-	e.write(f, 0, fill('a', 1<<20), vfs.FileSync)
+	e.write(f, 0, fill('a', 1<<20))
 	e.blobs.mu.Lock()
 	for id := range e.blobs.data {
 		delete(e.blobs.data, id)
@@ -432,7 +432,7 @@ func TestOldMap(t *testing.T) {
 	if n := e.group.reads.Load() - before; n != 4 {
 		t.Errorf("%d rounds of agreement", n)
 	}
-	e.write(f, 0, fill('b', 1<<20), vfs.FileSync)
+	e.write(f, 0, fill('b', 1<<20))
 	if got := e.read(f, 0, 3); string(got) != "bbb" {
 		t.Errorf("%q", got)
 	}
@@ -447,7 +447,7 @@ func TestRounds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newEnv(t, c.class, func(c *vfs.Config) { c.Stale = time.Hour })
 			f := e.create("f")
-			e.write(f, 0, []byte("x"), vfs.FileSync)
+			e.write(f, 0, []byte("x"))
 			root := e.root()
 			before := e.group.reads.Load()
 			r := req()
@@ -475,7 +475,7 @@ func TestReadAhead(t *testing.T) {
 	f := e.create("f")
 	const size = 32 << 20
 	for off := 0; off < size; off += 4 << 20 {
-		e.write(f, uint64(off), fill(byte(off>>20), 4<<20), vfs.FileSync)
+		e.write(f, uint64(off), fill(byte(off>>20), 4<<20))
 	}
 	for off := 0; off < size; off += 128 << 10 {
 		if got := e.read(f, uint64(off), 128<<10); !bytes.Equal(got, fill(byte(off>>22<<2), 128<<10)) {
@@ -493,7 +493,7 @@ func TestReadAhead(t *testing.T) {
 func TestAtime(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	f := e.create("f")
-	e.write(f, 0, []byte("x"), vfs.FileSync)
+	e.write(f, 0, []byte("x"))
 	before, _ := e.Getattr(req(), f)
 	e.read(f, 0, 1)
 	e.eventually("atime is set", func() bool {

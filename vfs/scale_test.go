@@ -47,7 +47,7 @@ func sparseFile(t *testing.T, class cluster.Class) {
 		}
 	}
 	for i := range uint64(written) {
-		e.write(f, i*step, fill(byte(i), page), vfs.Unstable)
+		e.write(f, i*step, fill(byte(i), page))
 	}
 	if _, err := e.Commit(req(), f); err != nil {
 		t.Fatal(err)

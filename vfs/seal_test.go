@@ -79,7 +79,7 @@ func testSeal(t *testing.T, clientLease time.Duration, test func(*testing.T, *se
 		s.Mount(vfs.Mount{ID: 1, Name: "main", Group: f, Lease: vfstest.NoLease(f), View: volume.View{Reader: f.replica.Reader()}, Machine: f.replica})
 		e := &sealEnv{a: a, b: &env{T: t, System: s, group: g}, follower: f, file: a.create("f")}
 		t.Cleanup(e.b.stop)
-		a.write(e.file, 0, []byte("old"), vfs.FileSync)
+		a.write(e.file, 0, []byte("old"))
 		time.Sleep(time.Second)
 		test(t, e)
 	})
@@ -113,19 +113,19 @@ func (e *sealEnv) loseFollower() {
 
 func (e *sealEnv) followerWrite(want error) {
 	e.a.Helper()
-	if _, _, err := e.b.Write(req(), e.file, 0, []byte("new"), vfs.Unstable); !errors.Is(err, want) {
+	if _, err := e.b.Write(req(), e.file, 0, []byte("new")); !errors.Is(err, want) {
 		e.a.Fatalf("write: got %v, want %v", err, want)
 	}
 }
 
 func TestSealKeepsAcknowledgedWrites(t *testing.T) {
 	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
-		e.b.write(e.file, 0, fill('x', 64<<10), vfs.Unstable)
+		e.b.write(e.file, 0, fill('x', 64<<10))
 		e.follower.stalled.Store(true)
 		e.seal()
 		e.after(5*time.Second, volume.SealFlushing)
 		e.followerWrite(nil) // b does not know of the seal yet
-		e.b.write(e.file, 64<<10, fill('x', 64<<10), vfs.Unstable)
+		e.b.write(e.file, 64<<10, fill('x', 64<<10))
 		e.follower.stalled.Store(false)
 		e.after(5*time.Second, volume.Sealed)
 		e.followerWrite(cluster.EROFS)
@@ -272,7 +272,7 @@ func TestUnsealWaitsForDelegations(t *testing.T) {
 					e.after(23*time.Second, volume.Unsealing)
 				}
 				e.after(4*time.Second, 0)
-				e.a.write(e.file, 0, []byte("new"), vfs.FileSync)
+				e.a.write(e.file, 0, []byte("new"))
 			})
 		})
 	}

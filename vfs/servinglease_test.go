@@ -19,7 +19,7 @@ func TestStalledRequestAfterTakeover(t *testing.T) {
 			front.noLease.Store(true)
 			old.group.do(t, &fsm.FenceWriter{Writer: old.group.leader.Writers()[0].ID})
 			next := open(t, old.group, old.blobs, func(c *vfs.Config) { c.Node = "b" })
-			next.write(f, 0, []byte("new"), vfs.FileSync)
+			next.write(f, 0, []byte("new"))
 			lock := vfs.Lock{Owner: vfs.LockOwner{1}, Client: 1, Exclusive: true}
 			if _, err := next.Lock(req(), f, lock); err != nil {
 				t.Fatal(err)
@@ -30,7 +30,7 @@ func TestStalledRequestAfterTakeover(t *testing.T) {
 					t.Errorf("%s: got %v, want EAGAIN", op, err)
 				}
 			}
-			_, _, err := old.Write(req(), f, 0, []byte("old"), vfs.FileSync)
+			_, err := old.Write(req(), f, 0, []byte("old"))
 			refused("Write", err)
 			refused("ReleaseClient", old.ReleaseClient(t.Context(), lock.Client))
 			refused("Unlock", old.Unlock(req(), f, lock))

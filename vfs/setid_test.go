@@ -31,7 +31,7 @@ func TestStrangerClearsSetID(t *testing.T) {
 			args.Attr = vfs.SetAttr{Mask: cluster.SetSize}
 			switch op {
 			case "write":
-				_, _, err = e.Write(r, f, 0, []byte{1}, vfs.FileSync)
+				_, err = e.Write(r, f, 0, []byte{1})
 			case "allocate":
 				err = e.Allocate(r, f, 0, 1)
 			case "punch":

@@ -40,7 +40,7 @@ func newSiblingEnv(t *testing.T, count, size int, cacheBytes int64) *siblingEnv 
 	})
 	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(count) {
 		e.files[i] = e.create(siblingName(i))
-		e.write(e.files[i], 0, bytes.Repeat([]byte{byte(e.files[i].Ino)}, size), vfs.FileSync)
+		e.write(e.files[i], 0, bytes.Repeat([]byte{byte(e.files[i].Ino)}, size))
 		e.setMode(e.files[i], 0o644)
 	}
 	return e
@@ -125,7 +125,7 @@ func TestSiblingsThatAreLeftOut(t *testing.T) {
 	}{
 		"forbidden file":      {func(e *siblingEnv) { e.setMode(e.files[victim], 0o600) }, 1},
 		"forbidden directory": {func(e *siblingEnv) { e.setMode(e.root(), 0o700) }, 2 * firstPlan},
-		"large":               {func(e *siblingEnv) { e.write(e.files[victim], cluster.MaxBlob, []byte{1}, vfs.FileSync) }, 1},
+		"large":               {func(e *siblingEnv) { e.write(e.files[victim], cluster.MaxBlob, []byte{1}) }, 1},
 		"no read-ahead": {func(e *siblingEnv) {
 			e.group.do(e, volume.SetClass{Ino: e.files[victim].Ino, Class: cluster.Class{Copies: 1, ReadAhead: cluster.NoReadAhead}})
 		}, 1},

@@ -39,13 +39,13 @@ func errOf2[T, U any](_ T, _ U, err error) error { return err }
 func TestSnapshotIsIsolatedFromLiveFile(t *testing.T) {
 	e := newEnv(t, relaxed, nil)
 	f, root, data := e.create("f"), e.root(), bytes.Repeat([]byte("old"), 20_000)
-	e.write(f, 0, data, vfs.FileSync)
+	e.write(f, 0, data)
 	id := e.takeSnapshot("s")
 	old, oldRoot := f.At(id), root.At(id)
 	lock := vfs.Lock{Owner: vfs.LockOwner{1}, Client: 1, End: 9, Exclusive: true}
 	deny := vfs.State{Other: vfs.StateID{1}, Kind: vfs.StateOpen, Client: 1, Access: vfs.ShareWrite, Deny: vfs.ShareRead}
 	e.wantErrno(errors.Join(errOf(e.Lock(req(), f, lock)), e.PutState(req(), f, deny), e.Deallocate(req(), f, 0, 8192)), cluster.OK)
-	e.write(f, 59_999, []byte("dirty"), vfs.Unstable)
+	e.write(f, 59_999, []byte("dirty"))
 	e.wantContent(old, data)
 	if at, err := e.Seek(req(), old, 0, vfs.SeekHole); at != 60_000 || err != nil {
 		t.Errorf("first hole at %d, %v; want 60000", at, err)
@@ -64,7 +64,7 @@ func TestSnapshotIsIsolatedFromLiveFile(t *testing.T) {
 	}
 
 	for what, err := range map[string]error{
-		"write":       errOf2(e.Write(req(), old, 0, []byte("x"), vfs.Unstable)),
+		"write":       errOf(e.Write(req(), old, 0, []byte("x"))),
 		"setattr":     errOf(e.Setattr(req(), old, vfs.SetAttr{Mask: cluster.SetMode}, true)),
 		"allocate":    e.Allocate(req(), old, 0, 1),
 		"reserve":     e.Reserve(req(), old, 0, 1),
@@ -131,10 +131,10 @@ func TestSnapshotDeletedDuringRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			e := newEnv(t, strict, nil)
 			f, root := e.create("f"), e.root()
-			e.write(f, 0, []byte("old"), vfs.FileSync)
+			e.write(f, 0, []byte("old"))
 			e.wantErrno(errOf(e.Setxattr(req(), f, "a", nil, vfs.Unchecked)), cluster.OK)
 			id := e.takeSnapshot("s")
-			e.write(f, 0, []byte("new"), vfs.FileSync)
+			e.write(f, 0, []byte("new"))
 			hook := &scanHook{Reader: e.view().Reader, prefix: test.prefix}
 			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: hook}, Machine: e.group.machine})
 			hook.before.Store(new(func() { e.dropSnapshot(id) }))

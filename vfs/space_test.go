@@ -36,18 +36,16 @@ func TestFullDisks(t *testing.T) {
 			e := newEnv(t, class, func(c *vfs.Config) { c.Space, c.Placer = disks, marked{c.Placer.(*blobs), &disks.full} })
 			f, g := e.create("f"), e.create("g")
 			large, small := fill('l', 3_000_000), fill('s', 100)
-			e.write(f, 0, large, vfs.Unstable)
-			e.write(g, 0, small, vfs.Unstable)
+			e.write(f, 0, large)
+			e.write(g, 0, small)
 			disks.full.Store(true)
 
 			for _, n := range []int{1, 100, 100_000, 5_000_000} {
-				for _, how := range []vfs.Stability{vfs.Unstable, vfs.FileSync} {
-					if _, _, err := e.Write(req(), f, 1024, make([]byte, n), how); !errors.Is(err, cluster.ENOSPC) {
-						t.Errorf("writing %d bytes: %v", n, err)
-					}
+				if _, err := e.Write(req(), f, 1024, make([]byte, n)); !errors.Is(err, cluster.ENOSPC) {
+					t.Errorf("writing %d bytes: %v", n, err)
 				}
 			}
-			if _, _, err := e.Write(req(), f, 10, nil, vfs.Unstable); err != nil {
+			if _, err := e.Write(req(), f, 10, nil); err != nil {
 				t.Errorf("writing nothing: %v", err)
 			}
 			for _, f := range []vfs.File{f, g} {
@@ -68,7 +66,7 @@ func TestFullDisks(t *testing.T) {
 			}
 			job.Abandon([]volume.NewBlob{placed})
 			h := e.create("h")
-			e.write(h, 0, make([]byte, 1024), vfs.FileSync) // stays in the state machine
+			e.write(h, 0, make([]byte, 1024)) // stays in the state machine
 			if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetSize, Size: 1000}, true); err != nil {
 				t.Errorf("truncating: %v", err)
 			}
@@ -83,7 +81,7 @@ func TestFullDisks(t *testing.T) {
 			}
 
 			disks.full.Store(false)
-			e.write(h, 0, large, vfs.FileSync)
+			e.write(h, 0, large)
 			if !bytes.Equal(e.read(h, 0, len(large)), large) {
 				t.Error("wrong bytes once there is room")
 			}

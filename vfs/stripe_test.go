@@ -79,7 +79,7 @@ func TestStripes(t *testing.T) {
 				write := func(f vfs.File, off, n int) {
 					n = min(n, size-off)
 					_, _ = content.Read(data[off : off+n])
-					e.write(f, uint64(off), data[off:off+n], vfs.Unstable)
+					e.write(f, uint64(off), data[off:off+n])
 				}
 				see := func(what string, f vfs.File) int {
 					t.Helper()
@@ -133,9 +133,9 @@ func TestStripesCoded(t *testing.T) {
 		e.group.do(t, volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1, 2, 3}, Copies: 1, Code: code21}})
 		f := e.create("f")
 		for off := uint64(0); off < 3<<20; off += 1 << 20 {
-			e.write(f, off, fill('x', 1<<20), vfs.Unstable)
+			e.write(f, off, fill('x', 1<<20))
 		}
-		e.write(f, 3<<20, fill('y', 1<<19), vfs.FileSync)
+		e.write(f, 3<<20, fill('y', 1<<19))
 		if copies, coded, _ := e.kinds(f); copies != 1<<19 || coded != 3<<20 {
 			t.Errorf("%s: %d bytes in copies, %d in shards", name, copies, coded)
 		}

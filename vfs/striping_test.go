@@ -116,7 +116,7 @@ func TestStripingFindsReplicas(t *testing.T) {
 			data := make([]byte, cluster.MaxInline+1)
 			for off := uint64(first); off < size; off += stripe {
 				e.Placement = e.nodes[writer(off)]
-				e.write(f, off, data, vfs.FileSync)
+				e.write(f, off, data)
 			}
 			e.Placement = e.nodes["n6"]
 			a := e.striping(f, vfs.StripingQuery{Servers: sixNodes})
@@ -156,7 +156,7 @@ func TestStripingFindsShards(t *testing.T) {
 	const size = 3 << 20
 	e := newRoamingEnv(t, cluster.Class{Copies: 3, Code: code21, Unit: 1})
 	f := e.create("f")
-	e.write(f, 0, make([]byte, size), vfs.FileSync)
+	e.write(f, 0, make([]byte, size))
 	server := e.striping(f, vfs.StripingQuery{Servers: sixNodes})
 	for off := uint64(0); off < size; off += 256 << 10 {
 		if want := e.holders(f, off); len(want) != 1 || server(off) != want[0] {

@@ -35,7 +35,7 @@ func TestTrace(t *testing.T) {
 			e.blobs.fail = func() error { time.Sleep(3 * time.Nanosecond); return nil }
 			e.blobs.group.faults(func([]byte) fault { time.Sleep(5 * time.Nanosecond); return none })
 			check("write", spent{optrace.Stores: 3, optrace.Raft: 5}, 1, func(r *vfs.Request) error {
-				_, _, err := e.Write(r, f, 0, fill('x', 100_000), vfs.FileSync)
+				_, err := e.Write(r, f, 0, fill('x', 100_000))
 				return err
 			})
 			e.blobs.group.faults(func([]byte) fault { return none })

@@ -17,7 +17,7 @@ import (
 func (e *env) fragmented(mode uint32) vfs.File {
 	f := e.create("f")
 	for i := range uint64(volume.MaxPunch + 100) {
-		e.write(f, i<<16, []byte("data"), vfs.Unstable)
+		e.write(f, i<<16, []byte("data"))
 	}
 	set := vfs.SetAttr{Mask: cluster.SetMode | cluster.SetUID, Mode: mode, UID: vfstest.Alice.UID}
 	if _, err := e.Setattr(req(), f, set, false); err != nil {

@@ -40,7 +40,7 @@ func TestUnmount(t *testing.T) {
 	f := e.create("f")
 	handle, before := e.AppendHandle(nil, f), list()
 	data := bytes.Repeat([]byte("held "), 10_000)
-	e.write(f, 0, data, vfs.Unstable)
+	e.write(f, 0, data)
 
 	e.Unmount(1, 1)
 	if _, err := e.Getattr(req(), f); !errors.Is(err, cluster.ESTALE) {
@@ -74,14 +74,14 @@ func TestUnmount(t *testing.T) {
 	if got := e.read(f, 0, len(data)); !bytes.Equal(got, data) {
 		t.Errorf("%d of %d bytes came back", len(got), len(data))
 	}
-	e.write(f, 0, []byte("new"), vfs.FileSync)
+	e.write(f, 0, []byte("new"))
 
 	// It came back before this node looked: the old mount goes, with its writer.
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 4,
 		Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
 	})
-	e.write(f, 0, []byte("newer"), vfs.FileSync)
+	e.write(f, 0, []byte("newer"))
 	if _, _, err := e.Lookup(req(), vfs.Root, "main"); err != nil || front.fenced.Load() > 0 {
 		t.Errorf("%v, fenced: %v", err, front.fenced.Load() > 0)
 	}
@@ -95,7 +95,7 @@ func testShutdownWithoutMajority(t *testing.T) {
 	f := e.create("f")
 	e.group.faults(func([]byte) fault { return before })
 	failed := make(chan error)
-	go func() { failed <- errOf2(e.Write(req(), f, 0, bytes.Repeat([]byte("held "), 10_000), vfs.Unstable)) }()
+	go func() { failed <- errOf(e.Write(req(), f, 0, bytes.Repeat([]byte("held "), 10_000))) }()
 	time.Sleep(time.Minute)
 	e.Abort()
 	e.wantErrno(<-failed, cluster.EAGAIN)

@@ -1,8 +1,6 @@
 package vfs
 
-import (
-	"github.com/hawserfs/hawser/cluster"
-)
+import "github.com/hawserfs/hawser/cluster"
 
 // The domain types that the file system shares with the cluster.
 type (
@@ -104,18 +102,7 @@ const (
 	AccessExecute uint32 = 0x20
 )
 
-// A Stability is the requested or achieved durability of a write. The values are those of
-// stable_how4 (RFC 8881 §18.32.1).
-type Stability uint32
-
-// The stabilities.
-const (
-	Unstable Stability = iota
-	DataSync
-	FileSync
-)
-
-// A Verifier changes whenever unstable data may have been lost (RFC 8881 §18.32.3). Only the
+// A Verifier changes whenever written data may have been lost (RFC 8881 §18.32.3). Only the
 // verifiers of one volume can be compared.
 type Verifier uint64
 

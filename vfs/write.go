@@ -42,19 +42,19 @@ func (s *System) regularMount(r *Request, f File) (*mount, Attr, error) {
 	return m, a, err
 }
 
-// Write implements FS. It returns when p is durable and visible on all nodes, whatever stability is requested.
-func (s *System) Write(r *Request, f File, off uint64, p []byte, _ Stability) (Stability, Verifier, error) {
+// Write implements FS.
+func (s *System) Write(r *Request, f File, off uint64, p []byte) (Verifier, error) {
 	if f == Root {
-		return 0, 0, cluster.EISDIR
+		return 0, cluster.EISDIR
 	}
 	c, err := s.begin(r, f)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	if err := c.write(f, off, p); err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	return FileSync, c.m.verifier(), nil
+	return c.m.verifier(), nil
 }
 
 // write admits a write and commits it, unless it was executed before.
@@ -96,7 +96,7 @@ func (c *call) write(f File, off uint64, p []byte) error {
 	return m.joiner.write(&write{call: *c, terms: terms, class: a.Class, off: off, data: p})
 }
 
-// Commit implements FS. Every write is durable already, so it only checks f.
+// Commit implements FS.
 func (s *System) Commit(r *Request, f File) (Verifier, error) {
 	if !f.Live() {
 		return 0, s.admitReader(r, f, false)

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
-// TestAnsweredWriteOutlivesItsNode ends a front-end right after an unstable write, without a commit. Another node
+// TestAnsweredWriteOutlivesItsNode ends a front-end right after a write, without a commit. Another node
 // must read the data, and have the same verifier.
 func TestAnsweredWriteOutlivesItsNode(t *testing.T) {
 	for _, class := range []cluster.Class{strict, relaxed} {
@@ -21,18 +21,15 @@ func TestAnsweredWriteOutlivesItsNode(t *testing.T) {
 			t.Run(fmt.Sprint(class.Consistency, size), func(t *testing.T) {
 				e := newEnv(t, class, nil)
 				f, data := e.create("f"), fill('a', size)
-				how, verifier, err := e.Write(req(), f, 0, data, vfs.Unstable)
+				verifier, err := e.Write(req(), f, 0, data)
 				e.wantErrno(err, cluster.OK)
-				if how != vfs.FileSync {
-					t.Errorf("the write has the stability %d", how)
-				}
 				e.Abort()
 				for _, node := range []cluster.NodeID{"a", "b"} {
 					next := open(t, e.group, e.blobs, func(c *vfs.Config) { c.Node = node })
 					next.wantContent(f, data)
 					committed, err := next.Commit(req(), f)
 					next.wantErrno(err, cluster.OK)
-					if written := next.write(f, 0, data, vfs.Unstable); committed != verifier || written != verifier {
+					if written := next.write(f, 0, data); committed != verifier || written != verifier {
 						t.Errorf("node %s has the verifiers %x and %x, want %x", node, committed, written, verifier)
 					}
 				}
@@ -45,12 +42,12 @@ func TestAnsweredWriteOutlivesItsNode(t *testing.T) {
 func TestRecoveryChangesVerifier(t *testing.T) {
 	e := newEnv(t, strict, nil)
 	f, g := e.create("f"), e.group
-	before := e.write(f, 0, []byte("a"), vfs.Unstable)
+	before := e.write(f, 0, []byte("a"))
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", Changes: 1, Generation: 1<<32 + 70,
 		Group: g, Lease: vfstest.NoLease(g), View: e.view(), Machine: g.machine,
 	})
-	after := e.write(f, 0, []byte("a"), vfs.Unstable)
+	after := e.write(f, 0, []byte("a"))
 	if before == after || (before|after)>>32 != 0 {
 		t.Errorf("the verifier is %x before the recovery, and %x after it", before, after)
 	}
@@ -74,7 +71,7 @@ func (p *userPlacer) Place(ctx context.Context, g cluster.GroupID, o placement.O
 func TestPutsAreForTheWriter(t *testing.T) {
 	p := new(userPlacer)
 	e := newEnv(t, relaxed, func(c *vfs.Config) { p.blobs, c.Placer = c.Placer.(*blobs), p })
-	_, _, err := e.Write(vfs.NewRequest(e.Context(), vfs.Cred{UID: 7}), e.create("f"), 0, fill('w', cluster.MaxBlob+mebibyte), vfs.Unstable)
+	_, err := e.Write(vfs.NewRequest(e.Context(), vfs.Cred{UID: 7}), e.create("f"), 0, fill('w', cluster.MaxBlob+mebibyte))
 	e.wantErrno(err, cluster.OK)
 	if p.puts.Load() != 2 || p.others.Load() > 0 {
 		t.Errorf("%d of %d puts were for others", p.others.Load(), p.puts.Load())

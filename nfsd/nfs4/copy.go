@@ -241,7 +241,7 @@ func (k *copier) step(r *vfs.Request, srcOff, dstOff, n uint64) (uint64, error) 
 	if len(buf) == 0 {
 		return 0, nil
 	}
-	if _, _, err := k.fs.Write(r, k.dst, dstOff, buf, vfs.FileSync); err != nil {
+	if _, err := k.fs.Write(r, k.dst, dstOff, buf); err != nil {
 		return 0, err
 	}
 	return uint64(len(buf)), nil

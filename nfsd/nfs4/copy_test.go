@@ -36,20 +36,20 @@ func (f *copyFS) ClientStates(r *vfs.Request, client uint64, fn func(vfs.File, v
 	return f.FS.ClientStates(r, client, fn)
 }
 
-func (f *copyFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (f *copyFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	if ch := f.shut.Load(); ch != nil && off >= f.from.Load() {
 		f.blocked.Add(1)
 		select {
 		case <-*ch:
 		case <-r.Context().Done():
-			return 0, 0, r.Context().Err()
+			return 0, r.Context().Err()
 		}
 	}
 	if e := f.fail.Load(); e != 0 {
-		return 0, 0, cluster.Errno(e)
+		return 0, cluster.Errno(e)
 	}
 	f.writes.Add(1)
-	return f.FS.Write(r, file, off, p, how)
+	return f.FS.Write(r, file, off, p)
 }
 
 func (f *copyFS) close(from uint64) (open func()) {
@@ -220,38 +220,6 @@ func TestCopyBetweenVolumes(t *testing.T) {
 	src2, dst2 := file(t, deaf, "main", "src"), file(t, deaf, "other", "dst")
 	if got, err := dst2.CopyRange(soon(t), 0, src2, 0, 0, false); err != nil || got.Copy != nil || got.Count != maxCopy {
 		t.Fatalf("%+v, %v", got, err)
-	}
-}
-
-// A stabilityFS counts the writes that do not ask for FileSync.
-type stabilityFS struct {
-	vfs.FS
-	unstable atomic.Int32
-}
-
-func (f *stabilityFS) Write(r *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
-	if how != vfs.FileSync {
-		f.unstable.Add(1)
-	}
-	return f.FS.Write(r, file, off, p, how)
-}
-
-// TestCopyWritesAreStable checks that a COPY, which answers FILE_SYNC, leaves nothing that could be lost.
-func TestCopyWritesAreStable(t *testing.T) {
-	fs := new(stabilityFS)
-	r, _ := copyRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
-	c := r.mounted(client.Options{})
-	src, dst := file(t, c, "main", "src"), file(t, c, "other", "dst")
-	data := fill(t, src, 0, 2<<20)
-	before := fs.unstable.Load()
-	if _, err := dst.Copy(soon(t), 0, src, 0, 0); err != nil {
-		t.Fatal(err)
-	}
-	if n := fs.unstable.Load() - before; n != 0 {
-		t.Errorf("%d writes of the copy were not stable", n)
-	}
-	if !bytes.Equal(content1(t, dst), data) {
-		t.Error("the copy differs")
 	}
 }
 

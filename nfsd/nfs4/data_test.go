@@ -119,13 +119,13 @@ func TestUnstableVerifier(t *testing.T) {
 		return d.Uint32(), d.Uint64()
 	}
 	how, v := write()
-	if how != proto.Unstable {
-		t.Fatal(how)
+	if how != proto.FileSync {
+		t.Fatalf("an unstable WRITE gets the stability %d, want FILE_SYNC", how)
 	}
 	if _, again := write(); again != v {
 		t.Fatal("the verifier changes without a loss")
 	}
-	fs.LoseUnstable()
+	fs.ChangeVerifier()
 	if _, again := write(); again == v {
 		t.Fatal("the verifier survives a loss")
 	}

@@ -99,12 +99,8 @@ func (c *compound) checkForeignStateid(sid state.Stateid, access uint32) proto.S
 	return state.CheckRecorded(states, c.layout.Client, sid, access)
 }
 
-// writeDirect writes to the current file as a data server, always synchronously.
-//
-// It answers FILE_SYNC, although Linux then takes its own writes for another client's, and drops its cache.
-// After DATA_SYNC, Linux can put off its LAYOUTCOMMIT until the close, and takes the change attribute in that reply
-// for the result of its own writes. It would miss another client's update, and its next write would undo that update.
-func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifier, error) {
+// writeDirect writes to the current file as a data server.
+func (c *compound) writeDirect(off uint64, p []byte) (vfs.Verifier, error) {
 	ctx, cancel := context.WithTimeout(c.call.Context(), c.arrived+directWriteTimeout-time.Since(lapEpoch))
 	defer cancel()
 	r := vfs.NewRequest(ctx, *c.req.Cred())
@@ -113,9 +109,9 @@ func (c *compound) writeDirect(off uint64, p []byte) (vfs.Stability, vfs.Verifie
 	r.SetOp(c.index)
 	r.SetClient(c.sender())
 	r.SetLayout(vfs.WriteLayout{Client: c.layout.Client, Generation: c.layout.Generation})
-	done, verifier, err := c.fs.Write(r, c.cur, off, p, vfs.FileSync)
+	verifier, err := c.fs.Write(r, c.cur, off, p)
 	if err == nil {
 		c.p.cfg.Meter.directWritten.Add(uint64(len(p)))
 	}
-	return done, verifier, err
+	return verifier, err
 }

@@ -184,9 +184,9 @@ func (f *fencedFS) Rename(r *vfs.Request, from vfs.File, a string, to vfs.File, 
 	return i, j, err
 }
 
-func (f *fencedFS) Write(r *vfs.Request, x vfs.File, off uint64, p []byte, how vfs.Stability) (s vfs.Stability, v vfs.Verifier, err error) {
-	err = f.change(func() (err error) { s, v, err = f.FS.Write(r, x, off, p, how); return err })
-	return s, v, err
+func (f *fencedFS) Write(r *vfs.Request, x vfs.File, off uint64, p []byte) (v vfs.Verifier, err error) {
+	err = f.change(func() (err error) { v, err = f.FS.Write(r, x, off, p); return err })
+	return v, err
 }
 
 func (f *fencedFS) Lock(r *vfs.Request, x vfs.File, l vfs.Lock) (c *vfs.Lock, err error) {

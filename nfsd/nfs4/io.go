@@ -248,24 +248,27 @@ func (c *compound) write() proto.Status {
 	if st := c.checkIO(sid, c.cur, proto.ShareAccessWrite); st != proto.OK {
 		return st
 	}
-	done, verifier, err := c.writeData(off, p, vfs.Stability(how))
+	verifier, err := c.writeData(off, p)
 	if err != nil {
 		return status(err)
 	}
 	c.call.Trace.AddBytes(0, len(p))
 	c.e.Uint32(uint32(len(p)))
-	c.e.Uint32(uint32(done))
+	// A pNFS data server answers FILE_SYNC too, although Linux then takes its own writes for another client's, and drops
+	// its cache. After DATA_SYNC, Linux can put off its LAYOUTCOMMIT until the close, and takes the change attribute in
+	// that reply for the result of its own writes. It would miss another client's update, and its next write would undo it.
+	c.e.Uint32(proto.FileSync)
 	c.e.Uint64(uint64(verifier))
 	return proto.OK
 }
 
-func (c *compound) writeData(off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (c *compound) writeData(off uint64, p []byte) (vfs.Verifier, error) {
 	if c.layout != nil {
 		return c.writeDirect(off, p)
 	}
 	c.noteBypass(off, proto.ShareAccessWrite)
 	c.req.SetClient(c.sender())
-	return c.fs.Write(&c.req, c.cur, off, p, how)
+	return c.fs.Write(&c.req, c.cur, off, p)
 }
 
 // commit is COMMIT (RFC 8881 §18.3). It ignores the range and commits the whole file.

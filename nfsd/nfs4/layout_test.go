@@ -21,7 +21,6 @@ type stripedFS struct {
 	vfs.FS
 	fences      fenceLog
 	failRelease atomic.Bool
-	dirty       atomic.Bool
 	beforeWrite func(*vfs.Request) error
 }
 
@@ -29,17 +28,16 @@ func (*stripedFS) Striping(_ *vfs.Request, _ vfs.File, q vfs.StripingQuery) (vfs
 	return vfs.Striping{Unit: 1 << 20, Nodes: append(q.Servers, q.Servers[0]), First: 1}, nil
 }
 
-func (s *stripedFS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (s *stripedFS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	if s.beforeWrite != nil {
 		if err := s.beforeWrite(r); err != nil {
-			return 0, 0, err
+			return 0, err
 		}
 	}
 	if s.fences.refuses(r.Layout(), off) {
-		return 0, 0, cluster.ECONFLICT
+		return 0, cluster.ECONFLICT
 	}
-	s.dirty.Store(how == vfs.Unstable)
-	return s.FS.Write(r, f, off, p, how)
+	return s.FS.Write(r, f, off, p)
 }
 
 func layoutgetOp(sid state.Stateid, mode, maxCount uint32) op {
@@ -264,7 +262,7 @@ func TestDataServerChecks(t *testing.T) {
 	})
 }
 
-// TestDataServerStability checks that a data server stores each WRITE before its reply, and says FILE_SYNC.
+// TestDataServerStability checks that a data server answers each WRITE with FILE_SYNC.
 // After any weaker answer, Linux can miss another client's update.
 func TestDataServerStability(t *testing.T) {
 	layoutTest(t, func(t *testing.T, x *layoutRig) {
@@ -277,9 +275,6 @@ func TestDataServerStability(t *testing.T) {
 			d.Uint32() // the count
 			if got := d.Uint32(); got != proto.FileSync {
 				t.Errorf("a WRITE that asks for the stability %d gets %d, want FILE_SYNC", asked, got)
-			}
-			if x.striped.dirty.Load() {
-				t.Errorf("a WRITE that asks for the stability %d is not stored", asked)
 			}
 		}
 	})

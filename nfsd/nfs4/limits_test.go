@@ -339,9 +339,9 @@ func TestLimitedClientKeepsDelegation(t *testing.T) {
 // A slowWriteFS takes a second for each write.
 type slowWriteFS struct{ vfs.FS }
 
-func (s slowWriteFS) Write(r *vfs.Request, f vfs.File, at uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (s slowWriteFS) Write(r *vfs.Request, f vfs.File, at uint64, p []byte) (vfs.Verifier, error) {
 	time.Sleep(time.Second)
-	return s.FS.Write(r, f, at, p, how)
+	return s.FS.Write(r, f, at, p)
 }
 
 // TestSlowBurstKeepsToTotal sends a minute's worth of writes, which all arrive before the first has been executed. Those

@@ -7,7 +7,6 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 // This file keeps a volume without a quorum from holding all of a session; see package places.
@@ -51,7 +50,7 @@ func (c *compound) kind() shared.RequestKind {
 		return shared.NewChange
 	case c.minor == 2 && c.following() == proto.OpPutfh: // as in a COPY
 		return shared.ReplayElsewhere
-	case onlyWrites && how == vfs.Unstable:
+	case onlyWrites && how == proto.Unstable:
 		return shared.UnstableReplay
 	}
 	return shared.PossibleReplay
@@ -69,14 +68,14 @@ func (c *compound) onlyReads() bool { return c.onlyReadsFrom(c.index+1, *c.d) }
 
 // soleWrite reports whether the next operation is a WRITE and no later one changes anything, and returns
 // the stability that the WRITE asks for. The current operation's arguments must have been decoded.
-func (c *compound) soleWrite() (_ vfs.Stability, ok bool) {
+func (c *compound) soleWrite() (how uint32, ok bool) {
 	d := *c.d
 	if c.index+1 >= c.ops || proto.Op(d.Uint32()) != proto.OpWrite {
 		return 0, false
 	}
 	state.DecodeStateid(&d)
 	d.Skip(8) // the offset
-	how := vfs.Stability(d.Uint32())
+	how = d.Uint32()
 	d.Opaque(d.Remaining())
 	return how, c.onlyReadsFrom(c.index+2, d)
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"net"
@@ -23,6 +24,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/nfs4/nfs4test"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/memfs"
 )
@@ -99,15 +101,36 @@ func quick(servers ...Server) Config {
 	return cfg
 }
 
+// answerUnstable makes a server answer UNSTABLE to each WRITE that ends a compound, like one that buffers writes.
+func answerUnstable(cfg *nfsd.Config) {
+	program := cfg.Programs[0].Handler
+	cfg.Programs[0].Handler = oncrpc.HandlerFunc(func(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptStat {
+		stat := program.ServeRPC(call, reply)
+		const resultLen, committedAt = 24, 12 // the operation, status, count, stability and verifier
+		buf := reply.Buffer()
+		result := buf[max(0, len(buf)-resultLen):]
+		writeOK := []byte{0, 0, 0, byte(proto.OpWrite), 0, 0, 0, 0}
+		if !reply.HasRefs() && len(result) == resultLen && bytes.HasPrefix(result, writeOK) {
+			binary.BigEndian.PutUint32(result[committedAt:], proto.Unstable)
+		}
+		return stat
+	})
+}
+
 func TestAllWorkloads(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"unstable": func(*Config) {},
 		"sync":     func(cfg *Config) { cfg.Sync = true; cfg.Minor = 1; cfg.Conns = 2 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newServer(t, memfs.New(memfs.Options{Class: cluster.Class{Consistency: cluster.Relaxed}}))
-			cfg := quick(s.server())
+			cfg := quick()
 			change(&cfg)
+			var changes []func(*nfsd.Config)
+			if !cfg.Sync {
+				changes = append(changes, answerUnstable)
+			}
+			s := newServer(t, memfs.New(memfs.Options{}), changes...)
+			cfg.Servers = []Server{s.server()}
 			r, err := Run(context.Background(), cfg)
 			if err != nil {
 				t.Fatal(err)
@@ -168,9 +191,9 @@ func (r *recorder) note(format string) {
 	r.log = append(r.log, format)
 }
 
-func (r *recorder) Write(q *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (r *recorder) Write(q *vfs.Request, f vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	r.note("write " + string(p[:16]) + string(rune(off)))
-	return r.FS.Write(q, f, off, p, how)
+	return r.FS.Write(q, f, off, p)
 }
 
 func (r *recorder) Remove(q *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo, error) {
@@ -247,11 +270,11 @@ type full struct {
 	left atomic.Int64
 }
 
-func (f *full) Write(q *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (f *full) Write(q *vfs.Request, file vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	if f.left.Add(-1) < 0 {
-		return 0, 0, cluster.ENOSPC
+		return 0, cluster.ENOSPC
 	}
-	return f.FS.Write(q, file, off, p, how)
+	return f.FS.Write(q, file, off, p)
 }
 
 func TestErrorsSayWhereAndWhat(t *testing.T) {
@@ -338,10 +361,10 @@ func TestUnresponsiveServer(t *testing.T) {
 // A flipper corrupts every write. The warm-up, which verifies what it reads, must notice.
 type flipper struct{ *memfs.FS }
 
-func (f *flipper) Write(q *vfs.Request, file vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (f *flipper) Write(q *vfs.Request, file vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	p = slices.Clone(p)
 	p[len(p)-1] ^= 1
-	return f.FS.Write(q, file, off, p, how)
+	return f.FS.Write(q, file, off, p)
 }
 
 func TestWrongDataIsFound(t *testing.T) {

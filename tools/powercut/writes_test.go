@@ -157,7 +157,7 @@ func (f *frontEnd) sendBurst(first int, answered []bool) {
 		writes.Go(func() {
 			r := vfs.NewRequest(f.ctx, vfs.Cred{})
 			r.SetOrigin(vfs.Origin{Session: [16]byte{1}, Slot: uint32(i), Seq: 1, Ordered: true}, false)
-			_, _, err := f.fs.Write(r, f.file, uint64(i*f.size), f.data(i), vfs.Unstable)
+			_, err := f.fs.Write(r, f.file, uint64(i*f.size), f.data(i))
 			f.cutter.mu.Lock()
 			defer f.cutter.mu.Unlock()
 			answered[i] = err == nil && f.after == nil
@@ -180,7 +180,7 @@ func (f *frontEnd) overwriteSurvivors(when string, answered []bool) (want [][]by
 			f.failf("%s: WRITE %d has taken effect in part", when, i)
 		case survived && !answered[i]:
 			data = f.data(100 + i)
-			if _, _, err := f.fs.Write(vfs.NewRequest(f.ctx, vfs.Cred{}), f.file, uint64(i*f.size), data, vfs.Unstable); err != nil {
+			if _, err := f.fs.Write(vfs.NewRequest(f.ctx, vfs.Cred{}), f.file, uint64(i*f.size), data); err != nil {
 				f.failf("%s: overwriting WRITE %d: %v", when, i, err)
 			}
 		}

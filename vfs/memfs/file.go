@@ -151,26 +151,23 @@ func (n *node) holes(off, end uint64) (holes []vfs.Hole) {
 	return holes
 }
 
-func (fs *FS) write(r *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
+func (fs *FS) write(r *vfs.Request, f vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
 	_, n, errno := fs.regular(f)
 	if errno != cluster.OK {
-		return 0, 0, errno
-	}
-	if n.attr.Class.Consistency == cluster.Strict {
-		how = vfs.FileSync
+		return 0, errno
 	}
 	if len(p) == 0 {
-		return how, fs.verifier, nil
+		return fs.verifier, nil
 	}
 	if off > cluster.MaxFileSize || uint64(len(p)) > cluster.MaxFileSize-off {
-		return 0, 0, cluster.EFBIG
+		return 0, cluster.EFBIG
 	}
 	fs.change++
 	n.writeAt(p, off)
 	n.attr.Size = max(n.attr.Size, off+uint64(len(p)))
 	killPriv(&n.attr, r.Cred())
 	fs.touch(n, true)
-	return how, fs.verifier, nil
+	return fs.verifier, nil
 }
 
 // Commit implements vfs.FS.

@@ -111,9 +111,8 @@ func (v *volume) newNode(fs *FS, t vfs.FileType, mode uint32) *node {
 	return n
 }
 
-// LoseUnstable changes the write verifier, as if unstable data had been lost. It discards no
-// data.
-func (fs *FS) LoseUnstable() {
+// ChangeVerifier changes the write verifier, as a recovery does. It discards no data.
+func (fs *FS) ChangeVerifier() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	fs.verifier++

@@ -192,16 +192,8 @@ func (fs *FS) Rename(r *vfs.Request, fromDir vfs.File, fromName string, toDir vf
 }
 
 // Write implements vfs.FS.
-func (fs *FS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte, how vfs.Stability) (vfs.Stability, vfs.Verifier, error) {
-	type written struct {
-		how vfs.Stability
-		v   vfs.Verifier
-	}
-	w, err := once(fs, r, func() (w written, err error) {
-		w.how, w.v, err = fs.write(r, f, off, p, how)
-		return w, err
-	})
-	return w.how, w.v, err
+func (fs *FS) Write(r *vfs.Request, f vfs.File, off uint64, p []byte) (vfs.Verifier, error) {
+	return once(fs, r, func() (vfs.Verifier, error) { return fs.write(r, f, off, p) })
 }
 
 // Allocate implements vfs.FS.

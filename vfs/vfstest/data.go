@@ -46,19 +46,17 @@ func pattern(seed uint64, n int) []byte {
 
 func testSizes(t *T) {
 	for i, n := range []int{0, 1, 511, 1024, 1025, 4096, 16 << 10, 16<<10 + 1, 100_000, 1 << 20, 4 << 20, 4<<20 + 1, 9_000_000} {
-		for _, how := range []vfs.Stability{vfs.Unstable, vfs.DataSync, vfs.FileSync} {
-			f := t.file(fmt.Sprintf("%d-%d", i, how))
-			want := pattern(uint64(n), n)
-			for off := 0; off < n; off += 1 << 20 {
-				t.write(f, uint64(off), want[off:min(n, off+1<<20)], how)
-			}
-			t.content(f, want)
-			t.commit(f)
-			t.content(f, want)
-			if n > 5000 {
-				if got := t.read(f, uint64(n-5000), 3000); !bytes.Equal(got, want[n-5000:n-2000]) {
-					t.Fatalf("size %d: a part is wrong", n)
-				}
+		f := t.file(fmt.Sprint(i))
+		want := pattern(uint64(n), n)
+		for off := 0; off < n; off += 1 << 20 {
+			t.write(f, uint64(off), want[off:min(n, off+1<<20)])
+		}
+		t.content(f, want)
+		t.commit(f)
+		t.content(f, want)
+		if n > 5000 {
+			if got := t.read(f, uint64(n-5000), 3000); !bytes.Equal(got, want[n-5000:n-2000]) {
+				t.Fatalf("size %d: a part is wrong", n)
 			}
 		}
 	}
@@ -87,7 +85,7 @@ func testModel(t *T) {
 			switch op := rng.IntN(20); {
 			case op < 12:
 				p := pattern(seed<<32+uint64(step), n)
-				t.write(f, uint64(off), p, vfs.Stability(rng.IntN(8)/6))
+				t.write(f, uint64(off), p)
 				grow(off + n)
 				copy(want[off:], p)
 			case op == 12:
@@ -124,15 +122,15 @@ func testModel(t *T) {
 // testChange checks that every visible change to a file advances its change attribute.
 func testChange(t *T) {
 	f := t.file("f")
-	for _, how := range []vfs.Stability{vfs.FileSync, vfs.Unstable, vfs.Unstable} {
-		t.moves(fmt.Sprint("write ", how), f, func() { t.write(f, 0, []byte("data"), how) })
+	for i := range 3 {
+		t.moves(fmt.Sprint("write ", i), f, func() { t.write(f, 0, []byte("data")) })
 	}
 	before := t.attr(f)
 	t.commit(f)
 	if after := t.attr(f); after.Change < before.Change {
 		t.Errorf("commit: change went back from %d to %d", before.Change, after.Change)
 	}
-	t.moves("write after commit", f, func() { t.write(f, 1, []byte("x"), vfs.Unstable) })
+	t.moves("write after commit", f, func() { t.write(f, 1, []byte("x")) })
 	t.moves("truncate", f, func() { t.setSize(f, 2) })
 	t.moves("deallocate", f, func() { t.ok(t.FS.Deallocate(req(Root), f, 0, 1)) })
 	t.moves("allocate", f, func() { t.ok(t.FS.Allocate(req(Root), f, 0, 100)) })
@@ -150,7 +148,7 @@ func testChange(t *T) {
 	})
 	last := t.attr(f).Change
 	for i := range 50 {
-		t.write(f, uint64(i), []byte{byte(i)}, vfs.Stability(i%3/2))
+		t.write(f, uint64(i), []byte{byte(i)})
 		if i%7 == 0 {
 			t.commit(f)
 		}
@@ -164,11 +162,11 @@ func testChange(t *T) {
 
 func testVerifier(t *T) {
 	f, g := t.file("f"), t.file("g")
-	v := t.write(f, 0, []byte("a"), vfs.Unstable)
-	if w := t.write(f, 1, []byte("b"), vfs.Unstable); w != v {
+	v := t.write(f, 0, []byte("a"))
+	if w := t.write(f, 1, []byte("b")); w != v {
 		t.Errorf("verifier changed from %x to %x", v, w)
 	}
-	if w := t.write(g, 1, []byte("b"), vfs.FileSync); w != v {
+	if w := t.write(g, 1, []byte("b")); w != v {
 		t.Errorf("another file's verifier is %x, not %x", w, v)
 	}
 	if w := t.commit(f); w != v {
@@ -177,35 +175,33 @@ func testVerifier(t *T) {
 }
 
 func testTruncate(t *T) {
-	for _, how := range []vfs.Stability{vfs.Unstable, vfs.FileSync} {
-		f := t.file(fmt.Sprint("f", how))
-		want := pattern(1, 2<<20)
-		t.write(f, 0, want, how)
-		for _, size := range []int{1<<20 + 5, 70_000, 12_345, 4096, 100, 1} {
-			t.setSize(f, uint64(size))
-			want = want[:size]
-			t.content(f, want)
-		}
-		// Truncated data does not reappear.
-		t.setSize(f, 50_000)
-		long := append(bytes.Clone(want), make([]byte, 50_000-1)...)
-		t.content(f, long)
-		t.write(f, 60_000, []byte("end"), how)
-		long = append(append(long, make([]byte, 10_000)...), "end"...)
-		t.content(f, long)
-		t.commit(f)
-		t.setSize(f, 0)
-		t.commit(f)
-		t.content(f, nil)
+	f := t.file("f")
+	want := pattern(1, 2<<20)
+	t.write(f, 0, want)
+	for _, size := range []int{1<<20 + 5, 70_000, 12_345, 4096, 100, 1} {
+		t.setSize(f, uint64(size))
+		want = want[:size]
+		t.content(f, want)
 	}
+	// Truncated data does not reappear.
+	t.setSize(f, 50_000)
+	long := append(bytes.Clone(want), make([]byte, 50_000-1)...)
+	t.content(f, long)
+	t.write(f, 60_000, []byte("end"))
+	long = append(append(long, make([]byte, 10_000)...), "end"...)
+	t.content(f, long)
+	t.commit(f)
+	t.setSize(f, 0)
+	t.commit(f)
+	t.content(f, nil)
 }
 
 func testSparse(t *T) {
 	f := t.file("f")
 	const unit = 1 << 20
 	p := pattern(3, unit)
-	t.write(f, 2*unit, p, vfs.Unstable)
-	t.write(f, 5*unit, p, vfs.FileSync)
+	t.write(f, 2*unit, p)
+	t.write(f, 5*unit, p)
 	t.setSize(f, 8*unit)
 	for _, c := range []struct {
 		off  uint64
@@ -259,7 +255,7 @@ func testSparse(t *T) {
 	// A very sparse file.
 	g := t.file("g")
 	const far = 1 << 50
-	t.write(g, far, []byte("far"), vfs.FileSync)
+	t.write(g, far, []byte("far"))
 	if got := t.read(g, far-3, 10); string(got) != "\x00\x00\x00far" {
 		t.Errorf("%q", got)
 	}
@@ -269,13 +265,13 @@ func testSparse(t *T) {
 
 func testAllocate(t *T) {
 	f := t.file("f")
-	t.write(f, 0, []byte("abc"), vfs.Unstable)
+	t.write(f, 0, []byte("abc"))
 	t.ok(t.FS.Allocate(req(Root), f, 0, 2))
 	t.content(f, []byte("abc"))
 	t.ok(t.FS.Allocate(req(Root), f, 4, 6))
 	t.content(f, append([]byte("abc"), make([]byte, 7)...))
 	p := pattern(1, 3<<20)
-	t.write(f, 0, p, vfs.Unstable)
+	t.write(f, 0, p)
 	t.ok(t.FS.Deallocate(req(Root), f, 1000, 2<<20))
 	clear(p[1000 : 1000+2<<20])
 	t.content(f, p)
@@ -287,14 +283,14 @@ func testAllocate(t *T) {
 func testClone(t *T) {
 	a, b := t.file("a"), t.file("b")
 	p := pattern(1, 2<<20)
-	t.write(a, 0, p, vfs.Unstable)
-	t.write(b, 0, []byte("old"), vfs.Unstable)
+	t.write(a, 0, p)
+	t.write(b, 0, []byte("old"))
 	t.ok(t.FS.Clone(req(Root), a, 0, b, 0, 0))
 	t.content(b, p)
 	// Later writes affect only one of the files.
-	t.write(a, 100, []byte("changed in a"), vfs.FileSync)
+	t.write(a, 100, []byte("changed in a"))
 	t.content(b, p)
-	t.write(b, 1<<20, []byte("changed in b"), vfs.FileSync)
+	t.write(b, 1<<20, []byte("changed in b"))
 	copy(p[100:], "changed in a")
 	t.content(a, p)
 	t.ok(t.FS.Clone(req(Root), a, 1<<20, a, 3<<20, 1<<20))
@@ -319,10 +315,9 @@ func testConcurrent(t *T) {
 		wg.Go(func() {
 			for i := range rounds {
 				p := bytes.Repeat([]byte{byte(w*rounds + i + 1)}, block)
-				how := vfs.Stability(i % 2 * 2)
 				// Every writer has a block of its own, and all share one.
 				for _, off := range []uint64{uint64(w+1) * block, 0} {
-					if _, _, err := t.FS.Write(req(Root), f, off, p, how); err != nil {
+					if _, err := t.FS.Write(req(Root), f, off, p); err != nil {
 						t.Error(err)
 						return
 					}
@@ -371,18 +366,18 @@ func testDataRefused(t *T) {
 	}{{t.Dir, cluster.EISDIR}, {vfs.Root, cluster.EISDIR}, {l, cluster.ESYMLINK}, {p, cluster.EINVAL}} {
 		_, err := t.FS.Read(req(Root), c.f, 0, 10)
 		t.result("read", err, c.want)
-		_, _, err = t.FS.Write(req(Root), c.f, 0, []byte("x"), vfs.Unstable)
+		_, err = t.FS.Write(req(Root), c.f, 0, []byte("x"))
 		t.result("write", err, c.want)
 		_, err = t.FS.Commit(req(Root), c.f)
 		t.result("commit", err, c.want)
 		t.result("open", t.FS.Open(req(Root), c.f), c.want)
 	}
 	f := t.file("f")
-	_, _, err := t.FS.Write(req(Root), f, 1<<63-2, []byte("xyz"), vfs.Unstable)
+	_, err := t.FS.Write(req(Root), f, 1<<63-2, []byte("xyz"))
 	t.fails(err, cluster.EFBIG)
-	_, _, err = t.FS.Write(req(Root), f, 1<<63+5, []byte("x"), vfs.Unstable)
+	_, err = t.FS.Write(req(Root), f, 1<<63+5, []byte("x"))
 	t.fails(err, cluster.EFBIG)
-	if _, _, err := t.FS.Write(req(Root), f, 5, nil, vfs.FileSync); err != nil {
+	if _, err := t.FS.Write(req(Root), f, 5, nil); err != nil {
 		t.Error(err)
 	}
 	t.content(f, nil)
@@ -393,7 +388,7 @@ func testAppend(t *T) {
 	var want []byte
 	for i := range 300 {
 		line := fmt.Appendf(nil, "line %d of a log\n", i)
-		t.write(f, uint64(len(want)), line, vfs.Stability(i%2*2))
+		t.write(f, uint64(len(want)), line)
 		want = append(want, line...)
 	}
 	t.content(f, want)
@@ -401,7 +396,7 @@ func testAppend(t *T) {
 
 func testUsed(t *T) {
 	f := t.file("f")
-	t.write(f, 1<<20, pattern(1, 1<<20), vfs.Unstable)
+	t.write(f, 1<<20, pattern(1, 1<<20))
 	t.commit(f)
 	if used := t.attr(f).Used; used != 1<<20 {
 		t.Errorf("%d bytes used", used)
@@ -416,17 +411,15 @@ func testWriteTimes(t *T) {
 	f := t.file("f")
 	_, err := t.FS.Setattr(req(Root), f, vfs.SetAttr{Mask: cluster.SetMtime, Mtime: 1000}, false)
 	t.ok(err)
-	for _, how := range []vfs.Stability{vfs.FileSync, vfs.Unstable} {
-		t.write(f, 0, []byte("x"), how)
-		if m := t.attr(f).Mtime; m == 1000 {
-			t.Errorf("write %d: mtime stays", how)
-		}
-		// An explicit time is not overwritten by the commit of earlier writes.
-		_, err := t.FS.Setattr(req(Root), f, vfs.SetAttr{Mask: cluster.SetMtime, Mtime: 1000}, false)
-		t.ok(err)
-		t.commit(f)
-		if m := t.attr(f).Mtime; m != 1000 {
-			t.Errorf("write %d: mtime %d after it was set", how, m)
-		}
+	t.write(f, 0, []byte("x"))
+	if m := t.attr(f).Mtime; m == 1000 {
+		t.Error("the mtime stays after a write")
+	}
+	// An explicit time is not overwritten by the commit of earlier writes.
+	_, err = t.FS.Setattr(req(Root), f, vfs.SetAttr{Mask: cluster.SetMtime, Mtime: 1000}, false)
+	t.ok(err)
+	t.commit(f)
+	if m := t.attr(f).Mtime; m != 1000 {
+		t.Errorf("mtime %d after it was set", m)
 	}
 }

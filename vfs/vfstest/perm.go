@@ -184,19 +184,17 @@ func testSetGID(t *T) {
 func testKillPriv(t *T) {
 	for i, c := range []struct {
 		cred vfs.Cred
-		how  vfs.Stability
 		was  uint32
 		want uint32
 	}{
-		{Alice, vfs.FileSync, 0o6755, 0o755},
-		{Alice, vfs.Unstable, 0o6755, 0o755},
-		{Alice, vfs.FileSync, 0o2745, 0o2745},
-		{Root, vfs.FileSync, 0o6755, 0o6755},
+		{Alice, 0o6755, 0o755},
+		{Alice, 0o2745, 0o2745},
+		{Root, 0o6755, 0o6755},
 	} {
 		f := t.make(Alice, t.Dir, fmt.Sprint(i), cluster.TypeRegular, 0o755).File
 		_, err := t.FS.Setattr(req(Root), f, mode(c.was), false)
 		t.ok(err)
-		_, _, err = t.FS.Write(req(c.cred), f, 0, []byte("x"), c.how)
+		_, err = t.FS.Write(req(c.cred), f, 0, []byte("x"))
 		t.ok(err)
 		if got := t.attr(f).Mode; got != c.want {
 			t.Errorf("%d: mode %o before the commit, want %o", i, got, c.want)

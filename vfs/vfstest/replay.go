@@ -30,7 +30,7 @@ func testReplay(t *T) {
 	state := vfs.State{Other: vfs.StateID{owner}, Client: owner, Access: vfs.ShareWrite}
 	f, g := t.file("f"), t.file("g")
 	data := pattern(1, 20000)
-	t.write(g, 0, data, vfs.FileSync)
+	t.write(g, 0, data)
 	slot := uint32(0)
 	for _, c := range []struct {
 		name    string
@@ -63,7 +63,7 @@ func testReplay(t *T) {
 		}, func() { t.setSize(f, 10) }, cluster.OK},
 		{"allocate", func(r *vfs.Request) (any, error) { return nil, t.FS.Allocate(r, f, 0, 60000) }, func() { t.setSize(f, 30000) }, cluster.OK},
 		{"clone", func(r *vfs.Request) (any, error) { return nil, t.FS.Clone(r, g, 0, f, 0, 20000) }, func() { t.setSize(f, 20001) }, cluster.OK},
-		{"deallocate", func(r *vfs.Request) (any, error) { return nil, t.FS.Deallocate(r, f, 0, 20000) }, func() { t.write(f, 100, []byte("y"), vfs.FileSync) }, cluster.OK},
+		{"deallocate", func(r *vfs.Request) (any, error) { return nil, t.FS.Deallocate(r, f, 0, 20000) }, func() { t.write(f, 100, []byte("y")) }, cluster.OK},
 		{"setxattr", func(r *vfs.Request) (any, error) { return t.FS.Setxattr(r, f, "a", []byte("1"), vfs.Guarded) }, nil, cluster.OK},
 		{"removexattr", func(r *vfs.Request) (any, error) { return t.FS.Removexattr(r, f, "a") }, nil, cluster.OK},
 		{"lock", func(r *vfs.Request) (any, error) { return t.FS.Lock(r, f, lock) }, func() { t.ok(t.FS.Unlock(req(Root), f, lock)) }, cluster.OK},
@@ -102,16 +102,16 @@ func testReplay(t *T) {
 	}
 	for _, n := range []int{10, 200000} { // inline, and in blobs
 		slot++
-		how, _, err := t.FS.Write(from(slot, 1, false), f, 0, bytes.Repeat([]byte("w"), n), vfs.FileSync)
+		verifier, err := t.FS.Write(from(slot, 1, false), f, 0, bytes.Repeat([]byte("w"), n))
 		t.ok(err)
 		if t.attr(f).Class.Consistency != cluster.Strict {
 			continue // relaxed data is not exactly-once
 		}
-		t.write(f, 5, []byte("other"), vfs.FileSync)
-		again, _, err := t.FS.Write(from(slot, 1, true), f, 0, bytes.Repeat([]byte("w"), n), vfs.FileSync)
+		t.write(f, 5, []byte("other"))
+		again, err := t.FS.Write(from(slot, 1, true), f, 0, bytes.Repeat([]byte("w"), n))
 		t.ok(err)
-		if got := t.read(f, 0, 10); how != again || !bytes.Equal(got, []byte("wwwwwother")) {
-			t.Errorf("write of %d bytes: %d and %d, content %q", n, how, again, got)
+		if got := t.read(f, 0, 10); verifier != again || !bytes.Equal(got, []byte("wwwwwother")) {
+			t.Errorf("write of %d bytes: %d and %d, content %q", n, verifier, again, got)
 		}
 	}
 	for _, client := range []uint64{owner, owner + 1} {

@@ -41,7 +41,7 @@ func testShares(t *T) {
 		{w, r, w, r, cluster.OK},
 	} {
 		f := t.file("f")
-		t.write(f, 0, []byte("data"), vfs.FileSync)
+		t.write(f, 0, []byte("data"))
 		t.ok(t.FS.PutState(req(Root), f, share(1, 1, c.a, c.ad)))
 		t.result("put", t.FS.PutState(req(Root), f, share(2, 2, c.b, c.bd)), c.want)
 		open := share(3, 3, c.b, c.bd)
@@ -183,13 +183,13 @@ func testStateUnlinked(t *T) {
 		"client":     func(vfs.File) { t.ok(t.FS.ReleaseClient(context.Background(), 61)) },
 	} {
 		f := t.file(name)
-		t.write(f, 0, []byte("data"), vfs.FileSync)
+		t.write(f, 0, []byte("data"))
 		t.ok(t.FS.PutState(req(Root), f, share(1, 61, vfs.ShareWrite, 0)))
 		_, err := t.FS.Remove(req(Root), t.Dir, name)
 		t.ok(err)
 		t.drain()
 		t.content(f, []byte("data"))
-		t.write(f, 4, []byte("more"), vfs.FileSync)
+		t.write(f, 4, []byte("more"))
 		t.content(f, []byte("datamore"))
 		drop(f)
 		if !t.gone(f) {
@@ -268,7 +268,7 @@ func testWatchChanges(t *T) {
 	t.ok(t.FS.Open(req(Root), f))
 	hears("mode", func() { change(0o644) })
 	hears("write", func() {
-		_, _, err := t.FS.Write(req(Root), f, 0, []byte("x"), vfs.FileSync)
+		_, err := t.FS.Write(req(Root), f, 0, []byte("x"))
 		t.ok(err)
 	})
 	s := share(1, 71, vfs.ShareRead, 0)

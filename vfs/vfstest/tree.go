@@ -102,7 +102,7 @@ func testVolumes(t *T) {
 	for i := 0; more != 1<<20 && i < 20; i++ {
 		before, err := t.FS.Statfs(req(Root), t.Vol)
 		t.ok(err)
-		t.write(t.file(fmt.Sprintf("used%d", i)), 0, make([]byte, 1<<20), vfs.FileSync)
+		t.write(t.file(fmt.Sprintf("used%d", i)), 0, make([]byte, 1<<20))
 		after, err := t.FS.Statfs(req(Root), t.Vol)
 		t.ok(err)
 		more = int64(after.UsedBytes) - int64(before.UsedBytes)
@@ -182,7 +182,7 @@ func testCreate(t *T) {
 
 func testCreateExisting(t *T) {
 	f := t.file("f")
-	t.write(f, 0, []byte("hello"), vfs.FileSync)
+	t.write(f, 0, []byte("hello"))
 	args := vfs.CreateArgs{Type: cluster.TypeRegular}
 	c, err := t.FS.Create(req(Root), t.Dir, "f", args)
 	t.ok(err)
@@ -190,7 +190,7 @@ func testCreateExisting(t *T) {
 		t.Errorf("existing: %+v", c)
 	}
 	t.content(f, []byte("hello"))
-	t.write(f, 5, []byte(" world"), vfs.Unstable)
+	t.write(f, 5, []byte(" world"))
 	args.Attr = vfs.SetAttr{Mask: cluster.SetSize | cluster.SetMode, Mode: 0o777}
 	t.moves("truncating create", f, func() {
 		c, err = t.FS.Create(req(Root), t.Dir, "f", args)
@@ -354,7 +354,7 @@ func testRemove(t *T) {
 	// An unlinked file lives on while it is open.
 	t.ok(t.FS.Open(req(Root), f))
 	t.ok(t.FS.Open(req(Root), f))
-	t.write(f, 0, []byte("still"), vfs.Unstable)
+	t.write(f, 0, []byte("still"))
 	before := t.attr(d)
 	ci, err := t.FS.Remove(req(Root), d, "f")
 	t.ok(err)
@@ -366,7 +366,7 @@ func testRemove(t *T) {
 	if n := t.attr(f).Nlink; n != 0 {
 		t.Errorf("%d links", n)
 	}
-	t.write(f, 5, []byte(" here"), vfs.FileSync)
+	t.write(f, 5, []byte(" here"))
 	t.content(f, []byte("still here"))
 	_, _, err = t.FS.Link(req(Root), f, d, "back")
 	if err == nil {
@@ -402,7 +402,7 @@ func testStale(t *T) {
 		t.result("getattr", err, cluster.ESTALE)
 		_, err = t.FS.Read(req(Root), g, 0, 1)
 		t.result("read", err, cluster.ESTALE)
-		_, _, err = t.FS.Write(req(Root), g, 0, []byte("x"), vfs.Unstable)
+		_, err = t.FS.Write(req(Root), g, 0, []byte("x"))
 		t.result("write", err, cluster.ESTALE)
 		_, err = t.FS.Commit(req(Root), g)
 		t.result("commit", err, cluster.ESTALE)
@@ -539,7 +539,7 @@ func testRequest(t *T) {
 	if _, _, err := t.FS.Lookup(r, c.File, "f"); err != nil {
 		t.Error(err)
 	}
-	_, _, err = t.FS.Write(r, f.File, 0, []byte("x"), vfs.FileSync)
+	_, err = t.FS.Write(r, f.File, 0, []byte("x"))
 	t.ok(err)
 	a, err = t.FS.Getattr(r, f.File)
 	if err != nil || a.Size != 1 || a.Change <= f.Attr.Change {

@@ -117,15 +117,12 @@ func (t *T) lookup(dir vfs.File, name string) (vfs.File, error) {
 	return f, err
 }
 
-func (t *T) write(f vfs.File, off uint64, p []byte, how vfs.Stability) vfs.Verifier {
+func (t *T) write(f vfs.File, off uint64, p []byte) vfs.Verifier {
 	t.Helper()
 	own := bytes.Clone(p)
-	got, v, err := t.FS.Write(req(Root), f, off, own, how)
+	v, err := t.FS.Write(req(Root), f, off, own)
 	t.ok(err)
 	clear(own) // the FS must not retain the buffer
-	if got < how {
-		t.Fatalf("written with stability %d, asked for %d", got, how)
-	}
 	return v
 }
 

@@ -63,7 +63,7 @@ func testXattrs(t *T) {
 	_, err = t.FS.Getxattr(req(Alice), f, "a")
 	t.fails(err, cluster.ENODATA)
 	// With data that is not committed.
-	t.write(f, 0, []byte("x"), vfs.Unstable)
+	t.write(f, 0, []byte("x"))
 	before := t.attr(f)
 	ci, err := t.FS.Setxattr(req(Root), f, "x", nil, vfs.Unchecked)
 	t.ok(err)

@@ -73,13 +73,13 @@ func TestSetACL(t *testing.T) {
 	equal(t, "only the counts", slices.Equal(r.ok(procGetACL, f, aclAccessCount).lists, words{5, 0, 0, 0}), true)
 
 	r.uid = 2
-	r.want(statusOK, r.write(f, 0, vfs.FileSync, "x"))
+	r.want(statusOK, r.write(f, 0, fileSync, "x"))
 	r.want(errPerm, r.setACL(f, aclAccess, sharedACL(3, 0o660), nil))
 	r.uid = 1
 	r.ok(procSetattr, f, withMode(0o640), 0)
 	r.wantACL(f, sharedACL(2, 0o640), nil)
 	r.uid = 2
-	r.want(errAccess, r.write(f, 0, vfs.FileSync, "x"))
+	r.want(errAccess, r.write(f, 0, fileSync, "x"))
 	r.uid = 1
 	r.want(statusOK, r.setACL(f, aclAccess, modeACL(0o604), nil))
 	r.wantACL(f, modeACL(0o604), nil)

@@ -17,6 +17,14 @@ const (
 	clientTime = 2
 )
 
+// A stability is a value of stable_how. Every WRITE is stored with fileSync, whatever it asks for.
+type stability uint32
+
+const (
+	unstable stability = 0
+	fileSync stability = 2
+)
+
 var errEnum = errors.New("nfs3: undefined enum value")
 
 // args holds the arguments of any procedure. Its slices alias the call.
@@ -29,7 +37,7 @@ type args struct {
 	offset   uint64 // or a cookie
 	count    uint32 // or the mask of ACCESS, GETACL or SETACL
 	dirCount uint32
-	stable   vfs.Stability
+	stable   stability
 	data     []byte
 
 	set     vfs.SetAttr
@@ -59,7 +67,7 @@ func (a *args) decode(proc uint32, d *xdr.Decoder) error {
 		a.offset, a.count = d.Uint64(), d.Uint32()
 	case procWrite:
 		a.offset, a.count = d.Uint64(), d.Uint32()
-		a.stable = vfs.Stability(decodeEnum(d, uint32(vfs.FileSync)))
+		a.stable = stability(decodeEnum(d, uint32(fileSync)))
 		if a.data = d.Opaque(d.Remaining()); uint32(len(a.data)) != a.count {
 			a.invalid = errInval
 		}

@@ -21,6 +21,6 @@ func TestLapsedOpenBesideNLMShare(t *testing.T) {
 		r.p.id.Expire = func(ctx context.Context, client uint64) bool {
 			return client == lapsed && r.fs.ReleaseClient(ctx, client) == nil
 		}
-		r.want(statusOK, r.write(f, 0, vfs.FileSync, "x"))
+		r.want(statusOK, r.write(f, 0, fileSync, "x"))
 	})
 }

@@ -89,13 +89,13 @@ func (r *request) write() error {
 	r.req.SetRightsOnly(false)
 	r.req.TrackTransition()
 	r.req.SetClient(replay.HostOf(r.call))
-	stable, verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes], r.args.stable)
+	verifier, err := r.fs.Write(&r.req, r.obj.File, r.args.offset, r.args.data[:r.bytes])
 	if err != nil {
 		return err
 	}
 	r.putFileWCC()
 	r.e.Uint32(uint32(r.bytes))
-	r.e.Uint32(uint32(stable))
+	r.e.Uint32(uint32(fileSync))
 	r.e.Uint64(uint64(verifier))
 	return nil
 }

@@ -23,7 +23,7 @@ func TestCrowdedTotal(t *testing.T) {
 			f := r.create("f", 0o666)
 			r.export(vfs.Root, "rw,no_root_squash,"+option)
 			waiting := crowd(t, r)
-			write := func() message { return r.write(f, 0, vfs.FileSync, strings.Repeat("x", 8<<10)) }
+			write := func() message { return r.write(f, 0, fileSync, strings.Repeat("x", 8<<10)) }
 			start := time.Now()
 			r.want(errJukebox, r.read(f))
 			equal(t, "time of the refusal", time.Since(start), totals.RefusalDelay)

@@ -58,8 +58,8 @@ func TestReplacedFile(t *testing.T) {
 func replaceFile(t *testing.T, kept keeper, v40 bool) *replacedFile {
 	r, ctx := newRig(t), t.Context()
 	x := &replacedFile{rig: r, kept: kept, v40: v40, old: r.create("f", 0o666), fresh: r.create("new", 0o666)}
-	r.want(0, r.write(x.old, 0, vfs.FileSync, "old"))
-	r.want(0, r.write(r.create("other", 0o666), 0, vfs.FileSync, "any"))
+	r.want(0, r.write(x.old, 0, fileSync, "old"))
+	r.want(0, r.write(r.create("other", 0o666), 0, fileSync, "any"))
 	_, err := r.fs.Setxattr(vfs.NewRequest(ctx, vfs.Cred{}), r.file(x.old), "a", []byte("1"), vfs.Unchecked)
 	r.must(err)
 	if kept == crash {
@@ -193,7 +193,7 @@ func (x *replacedFile) checkV3() {
 		io = errStale
 	}
 	for _, m := range []message{
-		r.message(procGetattr, old), r.message(procAccess, old, 0x3f), r.read(old), r.write(old, 0, vfs.FileSync, "x"),
+		r.message(procGetattr, old), r.message(procAccess, old, 0x3f), r.read(old), r.write(old, 0, fileSync, "x"),
 		r.message(procCommit, old, uint64(0), 0), r.message(procGetACL, old, aclAllBits),
 		r.message(procFsstat, old), r.message(procFsinfo, old), r.message(procPathconf, old),
 	} {

@@ -39,7 +39,7 @@ func TestProcedures(t *testing.T) {
 	equal(t, "attributes", *a, fattr{kind: 1, mode: 0o644, nlink: 2, fsid: 9, fileid: 2, Stamp: a.Stamp})
 	equal(t, "device", r.ok(procMknod, r.root, "null", 4, noAttrs, 1, 3).attrs[0].rdev, 1<<32|3)
 
-	equal(t, "short write", r.want(statusOK, r.write(f, 1, vfs.FileSync, strings.Repeat("x", 9000))).numbers[0], 8192)
+	equal(t, "short write", r.want(statusOK, r.write(f, 1, fileSync, strings.Repeat("x", 9000))).numbers[0], 8192)
 	res := r.want(statusOK, r.read(f))
 	equal(t, "count and eof", [2]uint64(res.numbers), [2]uint64{8192, 0})
 	equal(t, "data by reference", res.byRef, true)
@@ -53,7 +53,7 @@ func TestProcedures(t *testing.T) {
 	r.want(errNametoolong, r.message(procLookup, dir, strings.Repeat("x", 256)))
 	r.want(errBadtype, r.message(procMknod, dir, "x", 1))
 	r.want(errInval, r.message(procWrite, f, uint64(0), 5, 2, "x"))
-	r.want(errFbig, r.write(f, ^uint64(0), vfs.FileSync, "x"))
+	r.want(errFbig, r.write(f, ^uint64(0), fileSync, "x"))
 }
 
 func FuzzArgs(f *testing.F) {
@@ -65,7 +65,7 @@ func FuzzArgs(f *testing.F) {
 		var a args
 		err := a.decode(proc%numProcs, xdr.NewDecoder(data))
 		if max(len(a.name), len(a.name2)) > cluster.MaxName || len(a.create.Target) > cluster.MaxSymlink ||
-			err == nil && (a.stable > vfs.FileSync || a.create.How > vfs.Exclusive) {
+			err == nil && (a.stable > fileSync || a.create.How > vfs.Exclusive) {
 			t.Errorf("decoded arguments out of range: %+v", a)
 		}
 	})
@@ -124,7 +124,7 @@ func TestWCCHidesNoOtherChange(t *testing.T) {
 	equal(t, "pre-op with an earlier change", r.ok(procMkdir, r.root, "b", noAttrs).before[0], nil)
 	g.after = []fsm.Body{otherCreate("c", cluster.TypeFIFO)}
 	equal(t, "pre-op with a later change", r.ok(procMkdir, r.root, "d", noAttrs).before[0], nil)
-	for _, m := range []message{r.write(f, 10, vfs.FileSync, "x"), r.message(procSetattr, f, withSize(11), 0)} {
+	for _, m := range []message{r.write(f, 10, fileSync, "x"), r.message(procSetattr, f, withSize(11), 0)} {
 		g.before, g.after = []fsm.Body{otherResize(r.file(f), 7)}, []fsm.Body{otherResize(r.file(f), 99)}
 		res := r.want(statusOK, m)
 		equal(t, "sizes", [2]uint64{res.before[0].Size, res.attrs[0].Size}, [2]uint64{7, 11})
@@ -160,7 +160,7 @@ func TestRetransmissionTakesEffectOnce(t *testing.T) {
 	}
 	r.create("renamed", 0o644)
 	r.create("dir", 0o644)
-	r.want(statusOK, r.write(f, 0, vfs.FileSync, "later"))
+	r.want(statusOK, r.write(f, 0, fileSync, "later"))
 	dir, file := *r.attr(r.root), *r.attr(f)
 	for _, event := range []func(){func() {}, r.failOver, func() { r.group.clock.Add(int64(20 * time.Minute)) }} {
 		event()
@@ -216,11 +216,11 @@ func TestExclusiveCreate(t *testing.T) {
 func TestWriteVerifier(t *testing.T) {
 	r := newRigOf(t, cluster.Class{Copies: 1, Consistency: cluster.Relaxed})
 	f := r.create("f", 0o644)
-	r.want(statusOK, r.write(f, 0, vfs.Unstable, "truncated"))
+	r.want(statusOK, r.write(f, 0, unstable, "truncated"))
 	r.want(statusOK, r.guardedTruncate(f))
 	before := r.attr(f).Stamp
-	res := r.want(statusOK, r.write(f, 0, vfs.Unstable, "kept"))
-	equal(t, "stability", res.numbers[1], uint64(vfs.FileSync))
+	res := r.want(statusOK, r.write(f, 0, unstable, "kept"))
+	equal(t, "stability", res.numbers[1], uint64(fileSync))
 	equal(t, "pre-op", *res.before[0], before)
 	equal(t, "size", res.attrs[0].Size, 4)
 	committed := r.ok(procCommit, f, uint64(0), 0)
@@ -272,7 +272,7 @@ func TestIOPermissions(t *testing.T) {
 	} {
 		r.uid = c.uid
 		r.want(c.read, r.read(c.file))
-		r.want(c.write, r.write(c.file, 0, vfs.FileSync, "x"))
+		r.want(c.write, r.write(c.file, 0, fileSync, "x"))
 		r.want(c.write, r.message(procSetattr, c.file, withSize(0), 0))
 	}
 }
@@ -312,7 +312,7 @@ func TestNFSv4Conflicts(t *testing.T) {
 		r.create("other", 0o666)
 		io := func() []message {
 			return []message{
-				r.read(f), r.write(f, 0, vfs.FileSync, "x"),
+				r.read(f), r.write(f, 0, fileSync, "x"),
 				r.message(procSetattr, f, withSize(0), 0), r.message(procCreate, r.root, "f", 0, withSize(0)),
 			}
 		}

@@ -31,7 +31,7 @@ func (r *request) kind() shared.RequestKind {
 		return shared.Read
 	case isWrite && !r.tookOver:
 		return shared.NewChange
-	case isWrite && r.args.stable == vfs.Unstable:
+	case isWrite && r.args.stable == unstable:
 		return shared.UnstableReplay
 	}
 	return shared.PossibleReplay

@@ -54,13 +54,13 @@ func TestLostQuorumReleasesRequests(t *testing.T) {
 		r := newRig(t)
 		f, began := r.create("f", 0o666), time.Now()
 		r.group.loseQuorum(longOutage)
-		r.want(errJukebox, r.write(f, 0, vfs.FileSync, "refused"))
-		r.want(errJukebox, r.write(f, 0, vfs.Unstable, "refused"))
+		r.want(errJukebox, r.write(f, 0, fileSync, "refused"))
+		r.want(errJukebox, r.write(f, 0, unstable, "refused"))
 		r.want(errJukebox, r.read(f))
 		equal(t, "time of the refusals", time.Since(began), ioqueue.MaxWait)
 		r.ok(procGetattr, f)
 		synctest.Wait()
-		r.want(statusOK, r.write(f, 0, vfs.FileSync, "new"))
+		r.want(statusOK, r.write(f, 0, fileSync, "new"))
 		equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), "new")
 	})
 }
@@ -84,7 +84,7 @@ func TestWriteWaitsForQuorum(t *testing.T) {
 			r := newRig(t)
 			f := r.create("f", 0o666)
 			begin(r)
-			r.want(statusOK, r.write(f, 0, vfs.FileSync, "data"))
+			r.want(statusOK, r.write(f, 0, fileSync, "data"))
 		})
 	}
 }
@@ -430,9 +430,9 @@ func TestStreamLeavesRoomAfterFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		f := r.create("f", 0o666)
-		w, executed := r.connect(oncrpc.Config{}), r.write(f, 0, vfs.Unstable, "old")
+		w, executed := r.connect(oncrpc.Config{}), r.write(f, 0, unstable, "old")
 		equal(t, "first status", w.await(w.post(executed)), statusOK)
-		r.want(statusOK, r.write(f, 0, vfs.FileSync, "new"))
+		r.want(statusOK, r.write(f, 0, fileSync, "new"))
 		r.failOver()
 		r.ok(procGetattr, r.root)
 		r.start()
@@ -442,8 +442,8 @@ func TestStreamLeavesRoomAfterFailover(t *testing.T) {
 			w.post(r.message(procGetattr, r.root))
 		}
 		repeated := w.post(executed)
-		stable := w.post(r.write(f, 3, vfs.FileSync, "er"))
-		equal(t, "status of an unstable WRITE", w.await(w.post(r.write(f, 5, vfs.Unstable, "refused"))), errJukebox)
+		stable := w.post(r.write(f, 3, fileSync, "er"))
+		equal(t, "status of an unstable WRITE", w.await(w.post(r.write(f, 5, unstable, "refused"))), errJukebox)
 		equal(t, "status of the stable WRITE", w.await(stable), statusOK)
 		equal(t, "status of the repetition", w.await(repeated), statusOK)
 		synctest.Wait()

@@ -220,7 +220,7 @@ func (r *rig) message(proc uint32, values ...any) message {
 	return message{r.xid, proc, e.Bytes()}
 }
 
-func (r *rig) write(f []byte, off uint64, how vfs.Stability, data string) message {
+func (r *rig) write(f []byte, off uint64, how stability, data string) message {
 	return r.message(procWrite, f, off, len(data), int(how), data)
 }
 
@@ -366,7 +366,7 @@ func (r *rig) create(name string, mode uint32) []byte {
 // changes returns one call of each modifying procedure. They succeed in order.
 func (r *rig) changes(dir, f []byte) []message {
 	return []message{
-		r.write(f, 0, vfs.FileSync, "data"),
+		r.write(f, 0, fileSync, "data"),
 		r.message(procSetattr, f, withSize(2), 0),
 		r.message(procCreate, dir, "new", 1, noAttrs),
 		r.message(procMkdir, dir, "dir", noAttrs),

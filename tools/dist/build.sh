@@ -49,7 +49,7 @@ prefix=$work/prefix
 gzip -9n "$prefix"/share/man/man1/*
 find conf -maxdepth 1 -regex '.*\.\(yaml\|json\)' -exec install -Dm644 -t "$prefix/share/hawser" {} +
 install -Dm644 -t "$prefix/share/hawser/ansible" conf/ansible/*.yaml
-install -Dm644 -t "$prefix/share/doc/hawser" README.md LICENSE
+install -Dm644 -t "$prefix/share/doc/hawser" README.md CHANGELOG.md LICENSE
 cp -r --no-preserve=mode docs "$prefix/share/doc/hawser"
 rm "$prefix"/share/doc/hawser/docs/*.go
 # The manual links to these files.

@@ -72,7 +72,7 @@ beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1
 
 system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
 system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),unpacked/udev python/packages.txt)
-SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|^TestRecipe|^TestUpgradeOfFullCluster)
+SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|^TestRecipe|^TestUpgradeOfFullCluster|^TestLoneRestartInOldCluster)
 shard-system $(system_PARTS:%=shard-%):
 	@$(SHARD_TEST) $(call byLetter,system) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // serverDialTimeout bounds the connection and the handshake with one server.
@@ -58,7 +59,7 @@ func unsent(format string, args ...any) error { return &unsentError{fmt.Sprintf(
 
 func readSecret(file string) (string, error) {
 	text, err := os.ReadFile(file)
-	secret := strings.TrimSpace(string(text))
+	secret := strings.TrimSpace(textfile.Decode(text))
 	switch {
 	case strings.HasPrefix(file, APITokenPrefix) && err != nil:
 		return "", unsent("a token was given in place of the name of its file")

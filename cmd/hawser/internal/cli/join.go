@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/pki"
+	"github.com/hawserfs/hawser/internal/textfile"
 )
 
 // maxTokenFile bounds how many bytes of --token-file are read.
@@ -60,7 +61,7 @@ func joinRequest(cmd *cobra.Command, text string) (req api.JoinRequest, err erro
 		if err != nil {
 			return req, hideTokens(fmt.Errorf("failed to read --token-file: %w", err))
 		}
-		req.Token = string(token)
+		req.Token = textfile.Decode(token)
 	}
 	// An empty token is an error: it must not turn into an unauthenticated join.
 	_, err = pki.ParseToken(req.Token)

@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -26,6 +30,29 @@ func TestJoinErrorsHideToken(t *testing.T) {
 			root.SetArgs(append(strings.Fields(command+strings.ReplaceAll(args, "TOKEN", token)), "--socket", filepath.Join(t.TempDir(), "none")))
 			if err := root.Execute(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), token) {
 				t.Errorf("%s%s: got %v, want %q and no token", command, args, err, want)
+			}
+		}
+	}
+}
+
+// TestTokenFilesWithByteOrderMark expects each command to accept its token, and to fail only at a later step.
+func TestTokenFilesWithByteOrderMark(t *testing.T) {
+	dir := t.TempDir()
+	file, missing := filepath.Join(dir, "token"), filepath.Join(dir, "none")
+	for _, e := range []encoding.Encoding{unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)} {
+		for token, args := range map[string][]string{
+			pki.Token{}.Encode():          {"cluster", "join", "127.0.0.1", "--token-file", file, "--socket", missing, "--timeout", "100ms"},
+			api.APITokenPrefix + "secret": {"status", "--server", "https://127.0.0.1", "--server-token-file", file, "--server-ca", missing},
+		} {
+			text, err := e.NewEncoder().Bytes([]byte(token + "\r\n"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(file, text, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if _, _, err := run(args...); err == nil || !strings.Contains(err.Error(), missing) {
+				t.Errorf("%s with %v: got %v, want an error about %s", args[0], e, err, missing)
 			}
 		}
 	}

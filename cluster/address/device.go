@@ -43,6 +43,8 @@ func (d deviceKernel) remove(_ link, p netip.Prefix) error {
 	return nil
 }
 
+func (deviceKernel) promoteSecondaries(link) error { return nil }
+
 func (d deviceKernel) send(_ link, etherType uint16, _ [6]byte, packet []byte) error {
 	d.Send(etherType, packet)
 	return nil

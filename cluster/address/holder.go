@@ -44,6 +44,7 @@ type kernel interface {
 	links() ([]link, error)
 	put(l link, p netip.Prefix, lifetime time.Duration) error // also renews
 	remove(l link, p netip.Prefix) error
+	promoteSecondaries(l link) error
 	send(l link, etherType uint16, to [6]byte, packet []byte) error // to neighbours
 	sendIP(to netip.Addr, packet []byte) error
 	tracksConnections() bool
@@ -145,6 +146,13 @@ func (h *Holder) Add(p netip.Prefix) error {
 	l, as, err := place(links, h.cfg.Interface, p, h.cfg.Lifetime)
 	if err != nil {
 		return err
+	}
+	// The first IPv4 address of a subnet is its primary one. By default, Linux deletes all the others with it,
+	// such as a static address that DHCP has added later.
+	if as.Addr().Is4() {
+		if err := h.kernel.promoteSecondaries(l); err != nil {
+			h.cfg.Logger.Warn("failed to set promote_secondaries; the interface can lose other addresses with a floating one", "interface", l.name, "err", err)
+		}
 	}
 	err = h.kernel.put(l, as, h.cfg.Lifetime)
 	if errors.Is(err, syscall.EINVAL) && !as.IsSingleIP() {

@@ -52,6 +52,8 @@ func (k *fakeKernel) put(_ link, p netip.Prefix, lifetime time.Duration) error {
 	return k.fail
 }
 
+func (*fakeKernel) promoteSecondaries(link) error { return nil }
+
 // stay has the kernel keep an address for a while from now.
 func (k *fakeKernel) stay(p string, lifetime time.Duration) {
 	k.mu.Lock()

@@ -16,6 +16,7 @@ import (
 // A linux is the real kernel, in one network namespace.
 type linux struct {
 	netlink *netlink.Handle
+	route   *nl.SocketHandle // for the requests that netlink.Handle lacks
 	diag    *nl.SocketHandle // nil without socket diagnostics
 	packet  int              // AF_PACKET
 	raw4    int
@@ -37,6 +38,11 @@ func openKernel() (_ *linux, err error) {
 	if k.netlink, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 		return nil, err
 	}
+	route, err := nl.Subscribe(unix.NETLINK_ROUTE)
+	if err != nil {
+		return nil, err
+	}
+	k.route = &nl.SocketHandle{Socket: route}
 	if s, err := nl.Subscribe(unix.NETLINK_SOCK_DIAG); err == nil { // disconnect reports its absence
 		k.diag = &nl.SocketHandle{Socket: s}
 	}
@@ -129,6 +135,25 @@ func (k *linux) put(l link, p netip.Prefix, lifetime time.Duration) error {
 	return k.netlink.AddrReplace(&netlink.Device{Index: l.index}, a)
 }
 
+// devconfPromoteSecondaries is IPV4_DEVCONF_PROMOTE_SECONDARIES of linux/ip.h.
+const devconfPromoteSecondaries = 20
+
+// promoteSecondaries uses netlink, because /proc/sys is read-only in a container.
+func (k *linux) promoteSecondaries(l link) error {
+	device := nl.NewIfInfomsg(unix.AF_UNSPEC)
+	device.Index = int32(l.index)
+	families := nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
+	settings := families.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil)
+	settings.AddRtAttr(devconfPromoteSecondaries, nl.Uint32Attr(1))
+
+	request := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK)
+	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: k.route}
+	request.AddData(device)
+	request.AddData(families)
+	_, err := request.Execute(unix.NETLINK_ROUTE, 0)
+	return err
+}
+
 func (k *linux) remove(l link, p netip.Prefix) error {
 	err := k.netlink.AddrDel(&netlink.Device{Index: l.index}, netlinkAddr(l, p))
 	if errors.Is(err, unix.EADDRNOTAVAIL) {
@@ -180,11 +205,10 @@ func (k *linux) close() error {
 	if k.netlink != nil {
 		k.netlink.Close()
 	}
-	if k.diag != nil {
-		k.diag.Socket.Close()
-	}
-	if k.conntrack != nil {
-		k.conntrack.Socket.Close()
+	for _, s := range []*nl.SocketHandle{k.route, k.diag, k.conntrack} {
+		if s != nil {
+			s.Socket.Close()
+		}
 	}
 	var faults []error
 	for _, fd := range []int{k.packet, k.raw4, k.raw6, k.tracked} {

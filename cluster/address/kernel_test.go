@@ -244,6 +244,32 @@ func TestTakeover(t *testing.T) {
 	})
 }
 
+// TestPrimaryAddressLeavesAlone adds a floating address before all others of its subnet. Those must stay when it leaves.
+func TestPrimaryAddressLeavesAlone(t *testing.T) {
+	l := newLab(t)
+	l.do(t, "n1", func() error {
+		return errors.Join(
+			os.WriteFile("/proc/sys/net/ipv4/conf/all/promote_secondaries", []byte("0"), 0),
+			os.WriteFile("/proc/sys/net/ipv4/conf/eth0/promote_secondaries", []byte("0"), 0))
+	})
+	static := netip.MustParsePrefix("10.78.0.11/24")
+	first, second := netip.MustParsePrefix("10.78.0.50/24"), netip.MustParsePrefix("10.78.0.51/24")
+	l.in(t, "n1", "addr del "+static.String()+" dev eth0")
+	h := l.holder(t, "n1", Config{Interface: "eth0", Lifetime: time.Hour, Valid: func(netip.Addr) bool { return true }})
+	if err := errors.Join(h.Add(first), h.Add(second)); err != nil {
+		t.Fatal(err)
+	}
+	l.in(t, "n1", "addr add "+static.String()+" dev eth0")
+	if err := h.Remove(first); err != nil {
+		t.Fatal(err)
+	}
+	for p, want := range map[netip.Prefix]bool{first: false, second: true, static: true} {
+		if got := l.has(t, "n1", p); got != want {
+			t.Errorf("the interface has %v: %v, want %v", p, got, want)
+		}
+	}
+}
+
 // TestKernelDrops: the kernel takes the address of a process that does not renew it.
 func TestKernelDrops(t *testing.T) {
 	l := newLab(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/jcmturner/gofork/encoding/asn1"
 	"github.com/jcmturner/gokrb5/v8/asn1tools"
 	"github.com/jcmturner/gokrb5/v8/crypto"
+	"github.com/jcmturner/gokrb5/v8/iana/addrtype"
 	"github.com/jcmturner/gokrb5/v8/iana/asnAppTag"
 	"github.com/jcmturner/gokrb5/v8/iana/errorcode"
 	"github.com/jcmturner/gokrb5/v8/iana/flags"
@@ -195,7 +196,9 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	case keySize(t.EncPart.EType) == 0 || keySize(req.EncryptedAuthenticator.EType) == 0:
 		return failure(gss.StatusFailure, errorcode.KDC_ERR_ETYPE_NOSUPP, errEncType)
 	}
-	ok, err := req.Verify(keys, skew, hostAddress(peer), keytabName(keys, t))
+	service := keytabName(keys, t)
+	_ = t.DecryptEncPart(keys, service) // Verify repeats this, and reports a failure
+	ok, err := req.Verify(keys, skew, hostAddress(peer, t.DecryptedEncPart.CAddr), service)
 	if err == nil && !ok {
 		err = errDamaged
 	}
@@ -224,8 +227,12 @@ func (a *Acceptor) verify(req *messages.APReq, peer net.Addr) error {
 	return nil
 }
 
-// hostAddress returns the sender's address, for tickets that are bound to addresses.
-func hostAddress(peer net.Addr) types.HostAddress {
+// hostAddress returns the sender's address, which must be among the addresses that a ticket lists, if any.
+// winbind's tickets list only the machine's NetBIOS name. As in MIT Kerberos, any sender counts as that machine.
+func hostAddress(peer net.Addr, listed []types.HostAddress) types.HostAddress {
+	if len(listed) == 1 && listed[0].AddrType == addrtype.NetBios {
+		return listed[0]
+	}
 	t, ok := peer.(*net.TCPAddr)
 	if !ok {
 		return types.HostAddress{}

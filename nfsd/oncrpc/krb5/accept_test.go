@@ -3,11 +3,14 @@ package krb5
 import (
 	"bytes"
 	"errors"
+	"net"
 	"os"
 	"testing"
 	"time"
 
+	"github.com/jcmturner/gokrb5/v8/iana/addrtype"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/types"
 	"go.uber.org/goleak"
 
 	"github.com/hawserfs/hawser/nfsd/oncrpc/gss"
@@ -49,6 +52,13 @@ func talk(t *testing.T, client *keyring, server gss.Context) {
 	}
 }
 
+// The addresses that a ticket may list.
+var (
+	ownAddress   = types.HostAddressFromNetIP(peer.IP)
+	otherAddress = types.HostAddressFromNetIP(net.IPv4(192, 0, 2, 2))
+	netBIOSName  = types.HostAddress{AddrType: addrtype.NetBios, Address: []byte("CLIENT          ")}
+)
+
 func TestAccept(t *testing.T) {
 	name, kt := makeKeytab(t, "nfs/server")
 	a, err := Open(name)
@@ -70,6 +80,8 @@ func TestAccept(t *testing.T) {
 		{"no mutual authentication", func(c *ticket) { c.want = 0 }},
 		{"neither", func(c *ticket) { c.noSubkey, c.want = true, 0 }},
 		{"delegation", func(c *ticket) { c.want, c.cksumLen = wantMutual|1, 200 }},
+		{"from winbind", func(c *ticket) { c.addresses = []types.HostAddress{netBIOSName} }},
+		{"bound to its sender", func(c *ticket) { c.addresses = []types.HostAddress{netBIOSName, ownAddress} }},
 		{"clocks that differ", func(c *ticket) { c.skew = 4 * time.Minute }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -109,6 +121,8 @@ func TestAcceptRefuses(t *testing.T) {
 		{"authenticator of the future", func(c *ticket) { c.skew = 6 * time.Minute }, gss.StatusFailure},
 		{"damaged ticket", func(c *ticket) { c.corruptTicket = true }, gss.StatusFailure},
 		{"damaged authenticator", func(c *ticket) { c.corruptAuth = true }, gss.StatusFailure},
+		{"bound to another address", func(c *ticket) { c.addresses = []types.HostAddress{otherAddress} }, gss.StatusFailure},
+		{"bound to a name and another address", func(c *ticket) { c.addresses = []types.HostAddress{netBIOSName, otherAddress} }, gss.StatusFailure},
 		{"user-to-user", func(c *ticket) { c.useSession = true }, gss.StatusFailure},
 		{"not for GSS-API", func(c *ticket) { c.cksum = 7 }, gss.StatusBadBindings},
 		{"short checksum", func(c *ticket) { c.cksumLen = 20 }, gss.StatusBadBindings},

@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jcmturner/gofork/encoding/asn1"
+	"github.com/jcmturner/gokrb5/v8/asn1tools"
 	"github.com/jcmturner/gokrb5/v8/crypto"
+	"github.com/jcmturner/gokrb5/v8/iana/asnAppTag"
 	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
 	"github.com/jcmturner/gokrb5/v8/iana/flags"
 	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
@@ -69,6 +72,7 @@ type ticket struct {
 	authenticator types.Authenticator
 	corruptAuth   bool
 	corruptTicket bool
+	addresses     []types.HostAddress
 }
 
 func defaultTicket() ticket {
@@ -92,6 +96,9 @@ func (c *ticket) token(t testing.TB, kt *keytab.Keytab) []byte {
 	tkt, session, err := messages.NewTicket(cname, realm, types.NewPrincipalName(nametype.KRB_NT_SRV_HST, c.service), realm,
 		types.NewKrbFlags(), kt, c.etype, 1, now, now.Add(c.start), now.Add(c.end), now.Add(c.end))
 	must(err)
+	if c.addresses != nil {
+		must(bind(&tkt, kt, c.addresses))
+	}
 	c.sessionKey = session
 	if c.authCName != "" {
 		cname = types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, c.authCName)
@@ -128,6 +135,25 @@ func (c *ticket) token(t testing.TB, kt *keytab.Keytab) []byte {
 	b, err := req.Marshal()
 	must(err)
 	return frame(kindAPReq, b)
+}
+
+// bind lists addresses in a ticket.
+func bind(tkt *messages.Ticket, kt *keytab.Keytab, addresses []types.HostAddress) error {
+	key, version, err := kt.GetEncryptionKey(tkt.SName, tkt.Realm, tkt.EncPart.KVNO, tkt.EncPart.EType)
+	if err != nil {
+		return err
+	}
+	opened := *tkt
+	if err := opened.Decrypt(key); err != nil {
+		return err
+	}
+	opened.DecryptedEncPart.CAddr = addresses
+	part, err := asn1.Marshal(opened.DecryptedEncPart)
+	if err != nil {
+		return err
+	}
+	tkt.EncPart, err = crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncTicketPart), key, keyusage.KDC_REP_TICKET, version)
+	return err
 }
 
 // keys returns the client's part of the context, from the server's answer.

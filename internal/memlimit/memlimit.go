@@ -2,6 +2,7 @@
 package memlimit
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -17,7 +18,19 @@ import (
 func Bytes() uint64 {
 	var info unix.Sysinfo_t
 	_ = unix.Sysinfo(&info) // fails only for invalid arguments
-	return withinCgroup(os.DirFS("/"), uint64(info.Totalram)*uint64(info.Unit))
+	root := os.DirFS("/")
+	return withinCgroup(root, withinMeminfo(root, uint64(info.Totalram)*uint64(info.Unit)))
+}
+
+// withinMeminfo lowers memory to the total in /proc/meminfo. Only that file shows the limit of an LXC container:
+// sysinfo(2) gives the host's memory, and the control group with the limit may be above the container's root.
+func withinMeminfo(root fs.FS, memory uint64) uint64 {
+	text, _ := fs.ReadFile(root, "proc/meminfo") // a missing file is no limit
+	var kibibytes uint64
+	if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kibibytes); err != nil || kibibytes == 0 {
+		return memory
+	}
+	return min(memory, kibibytes<<10)
 }
 
 // A hierarchy is where a version of control groups has its memory limits.

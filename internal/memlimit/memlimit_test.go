@@ -37,3 +37,18 @@ func TestWithinCgroup(t *testing.T) {
 		}
 	}
 }
+
+// TestWithinMeminfo checks that a container's total counts on a host with 1 GiB, and that a useless file does not.
+func TestWithinMeminfo(t *testing.T) {
+	const host = 1 << 30
+	for text, want := range map[string]uint64{
+		"MemTotal:         786432 kB\nMemFree:            1024 kB\n": 768 << 20,
+		"MemTotal:        2097152 kB\n":                              host,
+		"MemTotal:              0 kB\n":                              host,
+		"":                                                           host,
+	} {
+		if got := withinMeminfo(fstest.MapFS{"proc/meminfo": {Data: []byte(text)}}, host); got != want {
+			t.Errorf("%q: got %d, want %d", text, got, want)
+		}
+	}
+}

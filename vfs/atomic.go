@@ -37,7 +37,8 @@ func (r *Request) RequireDirectory(directory bool) {
 func (r *Request) TrackTransition() { r.atomic.track = true }
 
 // Transition returns a file's attributes immediately before and after r changed it, with no
-// other change in between. ok is false if they are unknown, as for a retransmitted write.
+// other change in between. ok is false if they are unknown, as for a retransmitted write. Of the
+// writes that are committed together, only one has the transition.
 func (r *Request) Transition() (before Stamp, after Attr, ok bool) {
 	return r.transition.before, r.transition.after, r.transition.ok
 }

@@ -110,8 +110,9 @@ func (cm *committer) commit(writes []*write) error {
 			cm.proposer.noteJoined(&w.call, index)
 		}
 		w.remember(&res.Attr)
-		w.recordTransition(&res)
 	}
+	// A client expects the transitions to form a chain, and takes one that is repeated for another client's change.
+	first.recordTransition(&res)
 	return nil
 }
 

@@ -388,8 +388,8 @@ func TestJoinedWritesExecuteOnce(t *testing.T) {
 	})
 }
 
-// TestJoinedWritesShareTransition checks that each write of a batch reports the attributes around their commit.
-func TestJoinedWritesShareTransition(t *testing.T) {
+// TestTransitionsFormChain sends one write alone and two as a batch. Each commit must be reported exactly once.
+func TestTransitionsFormChain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		e := newStreamEnv(t, relaxed)
 		for i := range uint64(3) {
@@ -398,11 +398,14 @@ func TestJoinedWritesShareTransition(t *testing.T) {
 			e.sendAs(r, i*mebibyte, mebibyte)
 		}
 		e.finish()
-		for _, w := range e.sent[1:] {
-			before, after, ok := w.r.Transition()
-			if !ok || before.Size != mebibyte || after.Size != 3*mebibyte {
-				t.Errorf("the write at %d reports the sizes %d and %d (%v)", w.off, before.Size, after.Size, ok)
+		var sizes [][2]uint64
+		for _, w := range e.sent {
+			if before, after, ok := w.r.Transition(); ok {
+				sizes = append(sizes, [2]uint64{before.Size, after.Size})
 			}
+		}
+		if want := [][2]uint64{{0, mebibyte}, {mebibyte, 3 * mebibyte}}; !slices.Equal(sizes, want) {
+			t.Errorf("the writes report the sizes %v, want %v", sizes, want)
 		}
 	})
 }

@@ -117,6 +117,17 @@ func (r *request) putFileWCC() {
 	r.putOperand(&r.obj)
 }
 
+// putWriteWCC appends the wcc_data of a WRITE, which is empty without a transition. Linux would take
+// lone post-op attributes for the result of its own write, whatever else has changed the file.
+func (r *request) putWriteWCC() {
+	if _, _, atomic := r.req.Transition(); atomic {
+		r.putFileWCC()
+		return
+	}
+	r.putPreOp(vfs.Stamp{}, false)
+	r.putPostOp(r.obj.File, nil)
+}
+
 // putFailure appends what a failed procedure reports of an operand.
 func (r *request) putFailure(o *operand, form attrForm, st status) {
 	if form == noAttr {

@@ -93,7 +93,7 @@ func (r *request) write() error {
 	if err != nil {
 		return err
 	}
-	r.putFileWCC()
+	r.putWriteWCC()
 	r.e.Uint32(uint32(r.bytes))
 	r.e.Uint32(uint32(fileSync))
 	r.e.Uint64(uint64(verifier))

@@ -131,6 +131,17 @@ func TestWCCHidesNoOtherChange(t *testing.T) {
 	}
 }
 
+// TestWriteWithoutTransitionHasNoAttributes repeats a WRITE on another node, which knows only that it has run.
+func TestWriteWithoutTransitionHasNoAttributes(t *testing.T) {
+	r := newRig(t)
+	write := r.write(r.create("f", 0o644), 0, fileSync, "x")
+	r.want(statusOK, write)
+	r.failOver()
+	res := r.want(statusOK, write)
+	equal(t, "pre-op", res.before[0], nil)
+	equal(t, "post-op", res.attrs[0], nil)
+}
+
 func (r *rig) guardedTruncate(f []byte) message {
 	ctime := r.attr(f).Ctime
 	return r.message(procSetattr, f, withSize(0), 1, int(ctime/1e9), int(ctime%1e9))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // A releaseRequest asks the node that serves an identity to hand it off.
@@ -50,6 +51,8 @@ func (fo *failover) Handover(ctx context.Context, id cluster.IdentityID, to clus
 			return err
 		}
 	} else if err := fo.canServe(r, i, to); err != nil {
+		return err
+	} else if err := fo.awaitCurrent(ctx, i, to); err != nil {
 		return err
 	}
 	if to == i.Node {
@@ -114,6 +117,23 @@ func (fo *failover) canServe(r registry.View, i registry.Identity, to cluster.No
 	return nil
 }
 
+// currentWait is how long a requested move waits for a node that is behind. One that has just started is soon current.
+const currentWait = 8 * time.Second
+
+// awaitCurrent fails if a node remains behind, unless the node that serves the identity is behind too.
+func (fo *failover) awaitCurrent(ctx context.Context, i registry.Identity, to cluster.NodeID) error {
+	ctx, cancel := context.WithTimeout(ctx, currentWait)
+	defer cancel()
+	for {
+		if behind := fo.health.view().Behind; !behind[to] || behind[i.Node] {
+			return nil
+		}
+		if !wait.NextTick(ctx, maxHeartbeatEvery) {
+			return cluster.EAGAIN.Errorf("node %s is still fetching metadata, so its clients would wait: try again later, or choose another node", to)
+		}
+	}
+}
+
 // bestPlace returns the best node for an identity, other than its current one.
 func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.NodeID, error) {
 	t := fo.health.view()
@@ -121,7 +141,7 @@ func (fo *failover) bestPlace(r registry.View, i registry.Identity) (cluster.Nod
 	others := slices.DeleteFunc(t.places(r, i.Pool), func(p place) bool { return p.id == i.Node })
 	places := preferUsable(preferRDMA(fo.health.links.view().restrict(preferReached(others))))
 	for _, p := range places {
-		if p.id == i.Home && p.ready && !p.draining {
+		if p.id == i.Home && p.takesOwn() {
 			return p.id, nil
 		}
 	}

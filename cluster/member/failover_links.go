@@ -51,6 +51,7 @@ func (t *table) placesOf(nodes []registry.Node) (places []place) {
 		if node.State != registry.NodeRemoved && node.Roles.Has(registry.RoleNFS) {
 			places = append(places, place{
 				id: node.ID, pool: node.Pool, ready: t.FrontEnds[node.ID], draining: node.Draining, rdma: t.RDMA[node.ID], clients: t.Clients[node.ID],
+				behind: t.Behind[node.ID],
 			})
 		}
 	}

@@ -24,10 +24,13 @@ type place struct {
 	// steady means that the node has been ready long enough for its addresses to fail back to
 	// it.
 	steady bool
+	// behind means that the node is still fetching metadata. It gets an address only if no other node can take it.
+	behind bool
 	// yielded means that the node has given an address away while it could serve it, as far as the leader
 	// knows. The node may be stopping or unable to add addresses, or an administrator has moved the address.
 	yielded bool
-	// failing means that the node keeps crashing, or is on probation after a setback. Failback gives it nothing.
+	// failing means that the node keeps crashing, is on probation after a setback, or has been behind within
+	// steadyAfter. Failback gives it nothing.
 	failing bool
 	// hookFails means that its takeover hook is failing.
 	hookFails bool
@@ -43,6 +46,9 @@ type place struct {
 	// unusable lists the addresses that it must give up because they fail on it.
 	unusable []netip.Addr
 }
+
+// takesOwn reports whether the node is the first choice for the addresses whose home it is.
+func (p place) takesOwn() bool { return p.ready && !p.draining && !p.behind }
 
 // placesIn returns the places of a pool.
 func placesIn(places []place, pool string) []place {
@@ -87,7 +93,7 @@ func planIdentities(identities []registry.Identity, places []place, failback boo
 		holder, known := at[i.Node]
 		lost := !known || holder.lost // unserved, or its node no longer exists
 		home, to := at[i.Home], cluster.NodeID("")
-		homeFree := home.ready && !home.draining && home.pool == i.Pool
+		homeFree := home.takesOwn() && home.pool == i.Pool
 		leaves := holder.draining || slices.Contains(holder.unusable, i.Addr.Addr())
 		switch {
 		case homeFree && (lost || leaves && i.Home != i.Node):
@@ -181,18 +187,22 @@ func (l load) move(group string, from, to cluster.NodeID) {
 }
 
 // best returns the eligible node with the fewest addresses of the group, and then the fewest in
-// total. It returns "" if there is none. places must be sorted, so that every leader makes the
-// same choice.
+// total. Nodes that are behind come last. It returns "" if there is none. places must be sorted,
+// so that every leader makes the same choice.
 func (l load) best(group string, places []place, not cluster.NodeID) cluster.NodeID {
-	best := cluster.NodeID("")
+	var best place
 	for _, p := range places {
 		if !p.ready || p.draining || p.id == not {
 			continue
 		}
-		in, than := l.inGroup[groupOf{group, p.id}], l.inGroup[groupOf{group, best}]
-		if best == "" || in < than || in == than && l.all[p.id] < l.all[best] {
-			best = p.id
+		in, than := l.inGroup[groupOf{group, p.id}], l.inGroup[groupOf{group, best.id}]
+		better := in < than || in == than && l.all[p.id] < l.all[best.id]
+		if p.behind != best.behind {
+			better = best.behind
+		}
+		if best.id == "" || better {
+			best = p
 		}
 	}
-	return best
+	return best.id
 }

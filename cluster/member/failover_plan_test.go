@@ -1,6 +1,8 @@
 package member
 
 import (
+	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net/netip"
@@ -13,18 +15,20 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	_ "github.com/hawserfs/hawser/internal/testutil/fixedseed"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // places reads "n1 n2+ n3- n4! n5d": + for one that is steady, - for one that
-// is not ready and not lost, ! for one that is lost, d for one that drains, m for one in maintenance.
+// is not ready and not lost, ! for one that is lost, d for one that drains, m for one in maintenance,
+// b for one that is behind.
 func readPlaces(text string) (out []place) {
 	for w := range strings.FieldsSeq(text) {
-		p := place{id: cluster.NodeID(strings.TrimRight(w, "+-!dm")), ready: !strings.ContainsAny(w, "-!")}
+		p := place{id: cluster.NodeID(strings.TrimRight(w, "+-!dmb")), ready: !strings.ContainsAny(w, "-!")}
 		p.steady, p.lost, p.draining = strings.Contains(w, "+"), strings.Contains(w, "!"), strings.ContainsAny(w, "dm")
-		p.lastResort = strings.Contains(w, "m")
+		p.lastResort, p.behind = strings.Contains(w, "m"), strings.Contains(w, "b")
 		out = append(out, p)
 	}
 	return out
@@ -86,6 +90,10 @@ func TestPlanIdentities(t *testing.T) {
 		{name: "not if it is the only one", places: "n1d", identities: "-"},
 		{name: "one in maintenance gets none", places: "n1m n2 n3!", identities: "n2 n3@n1", want: "2>n2!"},
 		{name: "unless no other can serve them", places: "n1m n2d n3!", identities: "n2 n3", want: "2>n1!"},
+		{name: "one that is behind gets none, even as their home", places: "n1b n2 n3! n4b", identities: "n2 n3 n3@n1", want: "2>n2! 3>n2!"},
+		{name: "also in a drain", places: "n1b n2 n3d", identities: "n2 n3 n3@n1", want: "2>n2 3>n2"},
+		{name: "unless all are behind", places: "n1b n2b n3!", identities: "n3 n3", want: "1>n1! 2>n2!"},
+		{name: "one that is behind keeps its own", places: "n1b n2", identities: "n1"},
 		{name: "a lost draining node", places: "n1d! n2", identities: "n1", want: "1>n2!"},
 		{name: "away from home by hand stays", places: "n1+ n2+", identities: "n2@n1"},
 		{name: "failback", places: "n1+ n2+", identities: "n2@n1", failback: true, want: "1>n1"},
@@ -323,6 +331,59 @@ func TestFailingNodeAttractsNoAddress(t *testing.T) {
 		f.expectAfter(steadyAfter/2, 0, "after it has handed its addresses off")
 		f.expectAfter(soon, 1, "when it has not stopped after all")
 	}))
+}
+
+// TestNodeThatIsBehindGetsNoAddress stops a node's replica of the volume a few entries short. The node must get its address
+// neither by failback, by request, in a handoff nor in a failover, which a new leader decides. It does once it is current.
+func TestNodeThatIsBehindGetsNoAddress(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const address = "10.0.0.50/24"
+		nodes := votingCluster(t, 3, oneCopy, func(c *Config) { c.Failback, c.TakeoverAfter = true, 1500*time.Millisecond })
+		first, late := nodes[0], nodes[2]
+		for _, n := range nodes[:2] {
+			attach(t, n)
+		}
+		i, err := first.AddAddress(within(t, time.Minute), address, "", "n3")
+		succeed(t, err)
+		holder := func() cluster.NodeID {
+			all, err := nodes[1].Addresses(within(t, time.Minute))
+			succeed(t, err)
+			return all[0].Node
+		}
+		eventually(t, "n1 has the address", func() bool { return holder() == "n1" })
+		attach(t, late)
+
+		resumed, resume := context.WithCancel(t.Context())
+		defer resume()
+		late.Volumes()[0].Machine.Listen(func(uint64, []fsm.Event) { <-resumed.Done() })
+		for range 2 {
+			_, err := propose(within(t, time.Minute), first.Volumes()[0].Group, &fsm.OpenWriter{Node: "n2"})
+			succeed(t, err)
+			time.Sleep(time.Second)
+		}
+		expect := func(want cluster.NodeID, when string) {
+			t.Helper()
+			if got := holder(); got != want {
+				t.Fatalf("%s, the address is on %s, want %s", when, got, want)
+			}
+		}
+		time.Sleep(2 * steadyAfter)
+		expect("n1", "when failback is due")
+		if err := first.Handover(within(t, time.Minute), i.ID, "n3"); !errors.Is(err, cluster.EAGAIN) {
+			t.Fatalf("a move to n3: got %v, want EAGAIN", err)
+		}
+		succeed(t, first.Handover(within(t, time.Minute), i.ID, ""))
+		expect("n2", "after a handoff")
+		succeed(t, first.Handover(within(t, time.Minute), i.ID, "n1"))
+		first.stop(t)
+		eventually(t, "the address has failed over", func() bool { return holder() != "n1" })
+		expect("n2", "after a failover")
+		time.Sleep(2 * steadyAfter)
+		resume()
+		time.Sleep(steadyAfter / 2)
+		expect("n2", "soon after n3 has caught up")
+		eventually(t, "the address has returned", func() bool { return holder() == "n3" })
+	})
 }
 
 // TestSetbacksExpire checks that a long outage is one setback, and that an hour of work cancels the earlier ones.

@@ -87,6 +87,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 		t, known := hc.leader.receive(b)
 		if t != nil {
 			hc.setView(t)
+			hc.leader.noteFurthest(t.Applied)
 		}
 		if known {
 			if a := hc.leader.acknowledge(ctx, zero, &b); a != nil && !aside {
@@ -111,6 +112,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	if a.Table != nil {
 		hc.turn++
 		hc.setView(base.merged(*a.Table, hc.progress.BeforeReport(time.Now())))
+		hc.leader.noteFurthest(a.Table.Applied)
 	}
 	if a.Ack != nil && !aside {
 		// The renewal waits if this node is behind, which must not delay the next heartbeat.

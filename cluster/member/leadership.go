@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member/internal/armed"
+	"github.com/hawserfs/hawser/cluster/member/internal/progress"
 	"github.com/hawserfs/hawser/internal/event"
 )
 
@@ -29,6 +30,9 @@ type leadership struct {
 	confirmed confirmations // given by this node as a voter
 	confirmer *confirmer
 	proof     armed.Proof
+	// furthest has the highest applied indexes that any node has reported. Followers keep it too,
+	// because a new leader often has to fail its predecessor's addresses over at once.
+	furthest progress.History
 
 	mu      sync.Mutex
 	watcher *watcher
@@ -79,15 +83,42 @@ func (ld *leadership) receive(b heartbeat) (t *table, known bool) {
 		return nil, false
 	}
 	now := time.Now()
+	behind := b.FrontEnd && ld.lags(now, b.Applied, volumesOf(r, node.Pool))
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if known = node.State != registry.NodeRemoved; known {
 		ld.watcher.record(now, b)
+		w := ld.watcher.nodes[b.Node]
+		w.behind = behind
+		if behind {
+			w.lagged = now
+		}
 	}
 	if ld.table == nil || len(ld.table.Up) <= viewWindow || now.Sub(ld.built) >= tableLifetime {
 		ld.table, ld.built = ld.buildTable(now, r), now
 	}
 	return ld.table, known
+}
+
+// lags reports whether a node lacks an entry of group 0 or of one of volumes that another node had seconds ago, so that
+// its clients would wait. A replica that has not started, or that is being rebuilt, is missing from applied and lacks all.
+func (ld *leadership) lags(now time.Time, applied map[cluster.GroupID]uint64, volumes []registry.Volume) bool {
+	lagsIn := func(id cluster.GroupID) bool { return ld.furthest.Lags(now, id, applied[id]) }
+	return lagsIn(cluster.ClusterGroup) || slices.ContainsFunc(volumes, func(v registry.Volume) bool { return lagsIn(v.ID) })
+}
+
+// noteFurthest records the highest applied indexes among the rows of a heartbeat's reply.
+func (ld *leadership) noteFurthest(rows map[cluster.NodeID]map[cluster.GroupID]uint64) {
+	up, highest := ld.view().Up, map[cluster.GroupID]uint64{}
+	for node, row := range rows {
+		if !up[node] {
+			continue // a recovery may have discarded its entries
+		}
+		for id, index := range row {
+			highest[id] = max(highest[id], index)
+		}
+	}
+	ld.furthest.Record(time.Now(), highest)
 }
 
 // tableLifetime is how long the heartbeats of a large cluster share one table.
@@ -101,6 +132,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		Hooks:      map[cluster.NodeID]HookFaults{},
 		Findings:   map[cluster.NodeID]findings{},
 		Crashes:    map[cluster.NodeID]int{},
+		Behind:     map[cluster.NodeID]bool{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: allFeatures,
@@ -137,6 +169,9 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 			}
 			if w.beat.Crashes > 0 && node.State == registry.NodeUp {
 				t.Crashes[node.ID] = w.beat.Crashes
+			}
+			if w.behind && t.Up[node.ID] {
+				t.Behind[node.ID] = true
 			}
 			if len(w.beat.CatchingUp) > 0 {
 				t.CatchingUp[node.ID] = w.beat.CatchingUp
@@ -322,7 +357,8 @@ func (ld *leadership) markUnwilling(identities []registry.Identity, places []pla
 		if p.lastResort {
 			w.setbacks = 0 // a maintenance is no failure
 		}
-		p.failing = w.beat.Crashes > 0 || now.Sub(w.setback) < probation.Delay(w.setbacks-1)
+		onProbation := now.Sub(w.setback) < probation.Delay(w.setbacks-1)
+		p.failing = w.beat.Crashes > 0 || onProbation || now.Sub(w.lagged) < steadyAfter
 		p.yielded = w.yielded.Equal(w.ready)
 		p.hookFails = len(w.beat.Hooks) > 0
 	}

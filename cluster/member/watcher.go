@@ -111,6 +111,9 @@ type table struct {
 	// Crashes has the nodes with any heartbeat.Crashes until they count as down, like Hooks in full.
 	Crashes map[cluster.NodeID]int `json:"crashes,omitempty"`
 
+	// Behind has the front-ends that are still fetching metadata, like Hooks in full. See leadership.lags.
+	Behind map[cluster.NodeID]bool `json:"behind,omitempty"`
+
 	// Speeds is in full, like Hooks.
 	Speeds speeds `json:"speeds,omitzero"`
 
@@ -183,6 +186,9 @@ type watched struct {
 	// happened since the node last worked for the longest probation.
 	setback  time.Time
 	setbacks int
+	// behind is the verdict of leadership.lags on the latest heartbeat, and lagged is when it was last true.
+	behind bool
+	lagged time.Time
 }
 
 // probation is how long a node must work after a setback before failback gives it addresses. It grows with
@@ -275,7 +281,7 @@ func (w *watcher) place(now time.Time, id cluster.NodeID, takeoverAfter, steadyA
 	silent := now.Sub(n.front)
 	ready := n.seen && !n.ready.IsZero() && silent <= takeoverAfter/2
 	steady := ready && now.Sub(n.ready) >= steadyAfter
-	return place{id: id, ready: ready, lost: silent > takeoverAfter, steady: steady, rdma: n.beat.RDMA, clients: n.beat.Clients}
+	return place{id: id, ready: ready, lost: silent > takeoverAfter, steady: steady, behind: n.behind, rdma: n.beat.RDMA, clients: n.beat.Clients}
 }
 
 func (w *watcher) node(now time.Time, id cluster.NodeID) *watched {

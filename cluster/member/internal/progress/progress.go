@@ -5,6 +5,7 @@
 package progress
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -67,4 +68,11 @@ func (h *History) BeforeReport(now time.Time) (applied map[cluster.GroupID]uint6
 		}
 	}
 	return applied
+}
+
+// Lags reports whether a replica whose report arrives now lacks an entry that was applied at least ReportAge ago.
+func (h *History) Lags(now time.Time, id cluster.GroupID, applied uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.samples, func(s sample) bool { return now.Sub(s.at) >= ReportAge && s.applied[id] > applied })
 }

@@ -28,3 +28,20 @@ func TestEarlier(t *testing.T) {
 		t.Errorf("the history has %d samples, want %d", len(h.samples), want)
 	}
 }
+
+// TestLags checks that one missing entry counts once it is old, also if a later sample lacks its group.
+func TestLags(t *testing.T) {
+	var h History
+	began := time.Now()
+	h.Record(began, map[cluster.GroupID]uint64{1: 10})
+	h.Record(began.Add(step), nil)
+	for _, c := range []struct {
+		after   time.Duration
+		applied uint64
+		want    bool
+	}{{step, 0, false}, {ReportAge, 9, true}, {ReportAge + step, 9, true}, {ReportAge, 10, false}} {
+		if got := h.Lags(began.Add(c.after), 1, c.applied); got != c.want {
+			t.Errorf("after %v, a replica at index %d lags: %v", c.after, c.applied, got)
+		}
+	}
+}

@@ -105,6 +105,8 @@ type StoreView struct {
 	GivenUp bool
 	// Unreported says that the leader has no heartbeat with its space, so Used and Free may be very old.
 	Unreported bool
+	// FileSystem is StoreReport.FileSystem.
+	FileSystem uint64
 	StoreCondition
 }
 
@@ -138,8 +140,8 @@ func storeViews(nodes []registry.Node, stores []registry.Store, planned registry
 		v := StoreView{
 			ID: s.ID, Node: s.Node, Rack: node.Rack, Pool: node.Pool, Draining: s.Draining, Full: soft.Full, Disk: s.Disk,
 			Capacity: max(soft.Capacity, s.Capacity), Used: max(soft.Used, s.Used), Free: soft.Free,
-			StoreCondition: soft.StoreCondition,
-			Removed:        !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
+			StoreCondition: soft.StoreCondition, FileSystem: soft.FileSystem,
+			Removed: !known || node.State == registry.NodeRemoved || s.State == registry.StoreRemoved,
 		}
 		if soft.Capacity == 0 { // no heartbeat has reported it yet
 			v.Free = s.Capacity - min(s.Capacity, s.Used)

@@ -198,7 +198,7 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		t.Stores[s.ID] = storeUp{
 			Up: up && !bypassed, Bypassed: bypassed,
 			Capacity: report.Capacity, Used: report.Used, Free: report.Free, Full: report.Full, Path: report.Path,
-			StoreDevice: report.StoreDevice, StoreCondition: report.StoreCondition,
+			StoreDevice: report.StoreDevice, FileSystem: report.FileSystem, StoreCondition: report.StoreCondition,
 		}
 	}
 	t.follow(ld.table)

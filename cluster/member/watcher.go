@@ -24,6 +24,8 @@ type StoreReport struct {
 	// Path is its directory, for display only.
 	Path string `json:"path,omitempty"`
 	StoreDevice
+	// FileSystem is equal for the stores on one file system, even of different nodes, and 0 if it is unknown.
+	FileSystem uint64 `json:"file_system,omitempty"`
 	// Cluster is the id of the cluster that has used the store, if any. Only a request to join
 	// carries it.
 	Cluster string `json:"cluster,omitempty"`
@@ -154,13 +156,14 @@ type disarmed struct {
 
 // storeUp is the soft state of a store.
 type storeUp struct {
-	Up       bool   `json:"up"`
-	Capacity uint64 `json:"capacity"`
-	Used     uint64 `json:"used"`
-	Free     uint64 `json:"free"`
-	Full     bool   `json:"full,omitempty"`
-	Path     string `json:"path,omitempty"`
-	Bypassed bool   `json:"bypassed,omitempty"` // see StoreView
+	Up         bool   `json:"up"`
+	Capacity   uint64 `json:"capacity"`
+	Used       uint64 `json:"used"`
+	Free       uint64 `json:"free"`
+	Full       bool   `json:"full,omitempty"`
+	Path       string `json:"path,omitempty"`
+	Bypassed   bool   `json:"bypassed,omitempty"`    // see StoreView
+	FileSystem uint64 `json:"file_system,omitempty"` // see StoreReport
 	StoreDevice
 	StoreCondition
 }

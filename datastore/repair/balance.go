@@ -143,14 +143,9 @@ func newBalancer(p *planner, disks []disk, needs []need) *balancer {
 	return b
 }
 
-// otherBytes returns the space of a measured store that is neither free nor taken by its blobs.
-func (s *Store) otherBytes() uint64 { return minus(s.Capacity, s.Space.Free+s.Space.Stored) }
-
-// mayShareFileSystem reports whether the figures of two stores would fit two directories of one file system. A
-// move between those would change the fill of neither.
-func mayShareFileSystem(a, b *Store) bool {
-	return a.Measured && a.Capacity == b.Capacity && a.otherBytes() >= b.Space.Stored && b.otherBytes() >= a.Space.Stored
-}
+// shareFileSystem reports whether two stores are known to be directories of one file system. A move between those
+// would change the fill of neither.
+func shareFileSystem(a, b *Store) bool { return a.FileSystem != 0 && a.FileSystem == b.FileSystem }
 
 func byLevel(a, b *holding) int { return cmp.Compare(a.level, b.level) }
 
@@ -255,7 +250,7 @@ func overshoots(bytes uint64, from, to *holding) bool {
 func (b *balancer) largestMovable(p *pile, from, to *holding) (largest *Set) {
 	// A slow store is emptier because clients avoid it. Sets that moved there would be slow too.
 	unwanted := to.Full || to.Ahead || to.Slow
-	if unwanted || !suits(p.shape.coding.disk, to.disk) || mayShareFileSystem(from.disk, to.disk) {
+	if unwanted || !suits(p.shape.coding.disk, to.disk) || shareFileSystem(from.disk, to.disk) {
 		return nil
 	}
 	for _, s := range p.sets {

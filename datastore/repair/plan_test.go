@@ -47,7 +47,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // readStores reads lines like "3 n2/r1 down draining ssd 40 fill=85": number, node, rack, states and capacity.
 // A store with a fill, in percent, is measured and has the default watermarks. "surplus=5" and
-// "foreign=5" say how much of that fill no set needs, and how much is not Hawser's.
+// "foreign=5" say how much of that fill no set needs, and how much is not Hawser's. "fs=1" is its file system.
 func readStores(text string) (stores []Store) {
 	for line := range strings.Lines(text) {
 		w := strings.Fields(line)
@@ -62,6 +62,8 @@ func readStores(text string) (stores []Store) {
 				percent, _ := strconv.ParseFloat(fill, 64)
 				s.Measured = true
 				s.setStored(uint64(percent / 100 * float64(s.Capacity)))
+			} else if id, ok := strings.CutPrefix(x, "fs="); ok {
+				s.FileSystem, _ = strconv.ParseUint(id, 10, 64)
 			} else if part, percent, ok := strings.Cut(x, "="); ok {
 				n, _ := strconv.ParseUint(percent, 10, 64)
 				s.setPart(part, n*s.Capacity/100)

@@ -27,6 +27,8 @@ type Store struct {
 	Capacity uint64 // bytes
 	// Disk is the store's disk class, or AnyDisk if that is unknown.
 	Disk cluster.DiskClass
+	// FileSystem is equal for the stores on one file system, and 0 if it is unknown.
+	FileSystem uint64
 	// NoRoom means that it refuses the writes of clients. Unless it is Full, it takes repairs.
 	NoRoom bool
 	// Fill is the percentage of its capacity that is not free.

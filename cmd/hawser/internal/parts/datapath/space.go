@@ -116,7 +116,7 @@ func (s *Space) RepairStores(views []member.StoreView) []repair.Store {
 			ID: v.ID, Node: v.Node, Rack: v.Rack, Pool: v.Pool, Up: v.Up, Lost: v.Lost, Excused: v.Excused, Draining: v.Draining,
 			// A store above the client watermark can still receive repairs.
 			Full: s.FullForRepair(v), NoRoom: v.Full, Capacity: v.Capacity, Disk: v.Disk, Readable: v.Readable, Awaited: v.Awaited,
-			Slow: v.Slow, GivenUp: v.GivenUp, Removed: v.Removed, Measured: v.Capacity > 0,
+			Slow: v.Slow, GivenUp: v.GivenUp, Removed: v.Removed, Measured: v.Capacity > 0, FileSystem: v.FileSystem,
 			Space: repair.Space{
 				Free:        v.Free,
 				Stored:      v.Used,

@@ -3,6 +3,7 @@ package disk
 import (
 	"bytes"
 	"fmt"
+	"hash/fnv"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,23 @@ func deviceDir(devices, folder string) string {
 }
 
 func deviceNumber(dev uint64) string { return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)) }
+
+// identifyFileSystem returns a directory's member.StoreReport.FileSystem. Device numbers repeat on other machines, and
+// UUIDs on cloned disks, so it hashes the number with the id of the running kernel.
+func identifyFileSystem(folder string) uint64 {
+	table, _ := mounts.Read()                // an unreadable table is empty
+	device, ok := table.SourceDevice(folder) // the subvolumes of Btrfs have numbers of their own, but share their space
+	if !ok {
+		device = fileSystemOf(folder)
+	}
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil || device == 0 {
+		return 0
+	}
+	sum := fnv.New64a()
+	fmt.Fprint(sum, string(boot), device)
+	return sum.Sum64()
+}
 
 // DeviceOf returns what the kernel says about the hardware of a directory.
 func DeviceOf(folder string) member.StoreDevice { return detectDevice(sysDevices, folder) }

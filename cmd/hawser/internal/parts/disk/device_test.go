@@ -48,3 +48,13 @@ func TestDetectDevice(t *testing.T) {
 		}
 	}
 }
+
+func TestIdentifyFileSystem(t *testing.T) {
+	first, second, other := identifyFileSystem(t.TempDir()), identifyFileSystem(t.TempDir()), identifyFileSystem("/proc")
+	if first == 0 || first != second {
+		t.Errorf("two directories of one file system have the identities %d and %d", first, second)
+	}
+	if other == first {
+		t.Errorf("two file systems have the identity %d", first)
+	}
+}

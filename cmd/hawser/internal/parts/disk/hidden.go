@@ -20,12 +20,14 @@ import (
 // A pathWatch remembers where the path of an open store has to lead.
 type pathWatch struct {
 	fileSystem atomic.Uint64 // its device number when the store was opened; 0 if unknown
+	identity   atomic.Uint64 // the result of identifyFileSystem at that time
 	elsewhere  atomic.Bool
 }
 
 // expect notes that a store has just been opened in dir.
 func (w *pathWatch) expect(dir string) {
 	w.fileSystem.Store(fileSystemOf(dir))
+	w.identity.Store(identifyFileSystem(dir))
 	w.elsewhere.Store(false)
 }
 

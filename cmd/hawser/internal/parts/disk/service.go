@@ -107,7 +107,7 @@ func (d *Service) Reports() []member.StoreReport {
 		out[i] = member.StoreReport{
 			UUID: s.HexUUID(), Capacity: u.Capacity, Used: u.Used, Failed: failed,
 			Free: u.Free, Full: full, Disk: s.Class, Path: d.Path(s.HexUUID()),
-			Cluster: s.ClusterID(), StoreDevice: s.Device, StoreCondition: condition, Speed: s.Speed(),
+			Cluster: s.ClusterID(), StoreDevice: s.Device, FileSystem: s.path.identity.Load(), StoreCondition: condition, Speed: s.Speed(),
 		}
 	}
 	return append(out, opening...)

@@ -87,6 +87,10 @@ func TestDiskAdded(t *testing.T) {
 			return s.ID == d.Store && s.StoreDevice == n.disks.All()[1].Device
 		})
 	})
+	eventually(t, "another node knows that all disks share the file system of the tests", func() bool {
+		views, ok := x.nodes[0].member.StoreViews(time.Hour)
+		return ok && !slices.ContainsFunc(views, func(v member.StoreView) bool { return v.FileSystem == 0 || v.FileSystem != views[0].FileSystem })
+	})
 	need := api.DiskRequest{Store: first.Store}
 	if why, err := b.DiskNeeded(within(t), need); err != nil || len(why.Reasons) == 0 {
 		t.Fatalf("the first disk is not needed: %v, %v", why, err)

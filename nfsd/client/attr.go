@@ -251,11 +251,6 @@ type SetAttr struct {
 	Mtime      *time.Time
 }
 
-// Ptr returns a pointer to v.
-//
-//go:fix inline
-func Ptr[T any](v T) *T { return new(v) }
-
 // append appends an fattr4.
 func (s *SetAttr) append(e *xdr.Encoder) {
 	if s == nil {

@@ -97,8 +97,8 @@ func callbackAddr(cb state.Callback) (netip.AddrPort, error) {
 	if cb.Netid != "tcp" && cb.Netid != "tcp6" {
 		return netip.AddrPort{}, bad
 	}
-	host, low, ok := cutLast(cb.Addr)
-	host, high, ok2 := cutLast(host)
+	host, low, ok := strings.CutLast(cb.Addr, ".")
+	host, high, ok2 := strings.CutLast(host, ".")
 	h, err := strconv.ParseUint(high, 10, 8)
 	l, err2 := strconv.ParseUint(low, 10, 8)
 	a, err3 := netip.ParseAddr(host)
@@ -106,14 +106,6 @@ func callbackAddr(cb state.Callback) (netip.AddrPort, error) {
 		return netip.AddrPort{}, bad
 	}
 	return netip.AddrPortFrom(a.Unmap(), uint16(h<<8|l)), nil
-}
-
-func cutLast(s string) (before, after string, ok bool) {
-	i := strings.LastIndexByte(s, '.')
-	if i < 0 {
-		return "", "", false
-	}
-	return s[:i], s[i+1:], true
 }
 
 // callback40 calls a client over a new connection. The call is CB_NULL if encode is nil, and

@@ -251,7 +251,7 @@ func (f *fileTree) appendCreate(ops *nfs.Compound, dir nfs.FH, name string) {
 	for i := range data {
 		data[i] = byte(rand.Uint32()) // does not compress
 	}
-	how := &nfs.OpenHow{Owner: []byte("filler"), Create: true, Mode: proto.Guarded, Set: nfs.SetAttr{Mode: nfs.Ptr[uint32](0o644)}}
+	how := &nfs.OpenHow{Owner: []byte("filler"), Create: true, Mode: proto.Guarded, Set: nfs.SetAttr{Mode: new(uint32(0o644))}}
 	ops.PutFH(dir).Open(f.ID(), name, how).Close(nfs.CurrentStateid).Write(nfs.Stateid{}, 0, data, proto.FileSync)
 }
 

@@ -52,7 +52,7 @@ type rereadFS struct {
 
 // Open implements vfs.FS.
 func (r rereadFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	f, err := reread(r.s, func() (vfs.File, error) {
+	f, err := r.s.reread(func() (vfs.File, error) {
 		return descriptors.Await(func() (vfs.File, error) { return r.FS.Open(name, opts...) })
 	})
 	if err != nil {
@@ -71,7 +71,7 @@ type rereadFile struct {
 
 // Read implements vfs.File. A failed read does not advance the file's offset.
 func (f rereadFile) Read(p []byte) (int, error) {
-	return reread(f.s, func() (int, error) { return f.File.Read(p) })
+	return f.s.reread(func() (int, error) { return f.File.Read(p) })
 }
 
 // ReadAt implements vfs.File, and counts the read for Cache.Saturated.
@@ -79,12 +79,12 @@ func (f rereadFile) ReadAt(p []byte, off int64) (int, error) {
 	reads := &f.s.m.opts.Cache.diskReads
 	reads.Add(1)
 	defer reads.Add(-1)
-	return reread(f.s, func() (int, error) { return f.File.ReadAt(p, off) })
+	return f.s.reread(func() (int, error) { return f.File.ReadAt(p, off) })
 }
 
 // reread calls read, and again for as long as Options.OnUnreadable wants. A state that is being
 // opened or closed needs no repetition, because the callers can return the error.
-func reread[T any](s *state, read func() (T, error)) (T, error) {
+func (s *state) reread[T any](read func() (T, error)) (T, error) {
 	v, err := read()
 	if err == nil || !Unreadable(err) || s.m.opts.OnUnreadable == nil {
 		return v, err

@@ -47,10 +47,10 @@ func TestCommitNoticeNamesItsTerm(t *testing.T) {
 	data, sum := seal([]byte("b=1"))
 	req := commitNotice{l.id, term, last}.request()
 	req.Command.(*raft.AppendEntriesRequest).Entries = []*raft.Log{{Index: last + 1, Term: term, Data: data, Extensions: sum}}
-	if resp, err := callRaft[raft.AppendEntriesResponse](f.group.trans, req); err != nil || !resp.Success {
+	if resp, err := f.group.trans.callRaft[raft.AppendEntriesResponse](req); err != nil || !resp.Success {
 		t.Fatal(resp, err)
 	}
-	if resp, err := callRaft[raft.AppendEntriesResponse](f.group.trans, commitNotice{l.id, term - 1, last + 1}.request()); err != nil || resp.Success {
+	if resp, err := f.group.trans.callRaft[raft.AppendEntriesResponse](commitNotice{l.id, term - 1, last + 1}.request()); err != nil || resp.Success {
 		t.Fatalf("the notice of an earlier term got %+v, %v", resp, err)
 	}
 	f.group.trans.receiveNotice(l.id, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, term), last+1))

@@ -40,7 +40,7 @@ func (t *transport) receiveSnapshot(req *raft.InstallSnapshotRequest, data io.Re
 		RPCHeader: req.RPCHeader, Term: req.Term, PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm,
 	}
 	t.log.skipCompacted(probe)
-	has, err := callRaft[raft.AppendEntriesResponse](t, raft.RPC{Command: probe})
+	has, err := t.callRaft[raft.AppendEntriesResponse](raft.RPC{Command: probe})
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (t *transport) receiveSnapshot(req *raft.InstallSnapshotRequest, data io.Re
 			return nil, fmt.Errorf("cannot remove the log entries that conflict with the snapshot: %w", err)
 		}
 	}
-	return callRaft[raft.InstallSnapshotResponse](t, raft.RPC{Command: req, Reader: data})
+	return t.callRaft[raft.InstallSnapshotResponse](raft.RPC{Command: req, Reader: data})
 }
 
 // logPlaceholder is the type of the entries that truncateFor passes through the library.
@@ -74,7 +74,7 @@ func (t *transport) truncateFor(snapshot *raft.InstallSnapshotRequest) error {
 	case err != nil:
 		return err
 	}
-	resp, err := callRaft[raft.AppendEntriesResponse](t, raft.RPC{Command: &raft.AppendEntriesRequest{
+	resp, err := t.callRaft[raft.AppendEntriesResponse](raft.RPC{Command: &raft.AppendEntriesRequest{
 		RPCHeader: snapshot.RPCHeader, Term: snapshot.Term,
 		Entries: []*raft.Log{
 			{Type: logPlaceholder, Index: snapshot.LastLogIndex, Term: snapshot.LastLogTerm},
@@ -88,7 +88,7 @@ func (t *transport) truncateFor(snapshot *raft.InstallSnapshotRequest) error {
 }
 
 // callRaft passes a request to the library's main goroutine and waits for the response.
-func callRaft[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse](t *transport, rpc raft.RPC) (*Response, error) {
+func (t *transport) callRaft[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse](rpc raft.RPC) (*Response, error) {
 	responses := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = responses
 	select {
@@ -96,11 +96,11 @@ func callRaft[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse
 	case <-t.stop:
 		return nil, ErrClosed
 	}
-	return awaitResponse[Response](t, responses)
+	return t.awaitResponse[Response](responses)
 }
 
 // awaitResponse waits for the response to a request that was passed to the library.
-func awaitResponse[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse](t *transport, responses <-chan raft.RPCResponse) (*Response, error) {
+func (t *transport) awaitResponse[Response raft.AppendEntriesResponse | raft.InstallSnapshotResponse](responses <-chan raft.RPCResponse) (*Response, error) {
 	select {
 	case r := <-responses:
 		resp, _ := r.Response.(*Response)

@@ -257,7 +257,7 @@ func (lm *linkMonitor) probe(ctx context.Context, id cluster.NodeID, via *peer.P
 	ctx, cancel := context.WithTimeout(ctx, lm.probeTimeout())
 	defer cancel()
 	to := peer.Target{Addr: lm.addrOf(id), Service: peer.ServiceMember, Via: via}
-	a, err := peer.CallJSON[reply](ctx, lm.cfg.Peer, to, request{Links: lm.message(id)})
+	a, err := lm.cfg.Peer.CallJSON[reply](ctx, to, request{Links: lm.message(id)})
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (l *locator) runsAt(ctx context.Context, addr string, node *location) bool 
 		defer probe.Close()
 		to.Via = probe
 	}
-	a, _ := peer.CallJSON[reply](ctx, l.cfg.Peer, to, request{Locate: &locateRequest{}})
+	a, _ := l.cfg.Peer.CallJSON[reply](ctx, to, request{Locate: &locateRequest{}})
 	at := a.Location
 	return at.Node == node.Node && at.Incarnation == node.Incarnation && at.Process != node.Process
 }

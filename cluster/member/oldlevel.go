@@ -113,7 +113,7 @@ func (n *Node) serveBelowLevel(ctx context.Context, req *peer.Request) (peer.Rep
 		return peer.Reply{}, err
 	}
 	defer end()
-	return peer.ServeJSON(ctx, req, func(ctx context.Context, q request) (a reply, err error) {
+	return req.ServeJSON(ctx, func(ctx context.Context, q request) (a reply, err error) {
 		switch {
 		case q.Levels != nil:
 			a.Levels, err = n.upgrade.serve(ctx, levelRequest{Node: q.Levels.Node, Require: q.Levels.Require})

@@ -84,7 +84,7 @@ type reply struct {
 
 // askFrom is like askUntil, but calls from the given endpoint.
 func askFrom(ctx context.Context, until <-chan struct{}, e *peer.Endpoint, addr string, q request) (reply, error) {
-	return peer.CallJSON[reply](ctx, e, peer.Target{Addr: addr, Service: peer.ServiceMember, Stop: until}, q)
+	return e.CallJSON[reply](ctx, peer.Target{Addr: addr, Service: peer.ServiceMember, Stop: until}, q)
 }
 
 // beginRequest keeps the groups open until end is called. The context that it returns
@@ -120,7 +120,7 @@ func (n *Node) serve(ctx context.Context, req *peer.Request) (peer.Reply, error)
 	if len(req.Head) > 0 {
 		return peer.Reply{}, n.front.serveMessage(ctx, req)
 	}
-	return peer.ServeJSON(ctx, req, n.answer)
+	return req.ServeJSON(ctx, n.answer)
 }
 
 // answer executes the one request that q contains.

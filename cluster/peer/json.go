@@ -31,8 +31,8 @@ type TextError string
 func (e TextError) Error() string { return string(e) }
 
 // CallJSON calls a service whose request and reply bodies are JSON, and returns the decoded
-// reply. Its other errors are those of Endpoint.CallUntil.
-func CallJSON[R, Q any](ctx context.Context, e *Endpoint, to Target, request Q) (reply R, _ error) {
+// reply. Its other errors are those of CallUntil.
+func (e *Endpoint) CallJSON[R, Q any](ctx context.Context, to Target, request Q) (reply R, _ error) {
 	body, err := encodeJSON(request)
 	if err != nil {
 		return reply, err
@@ -60,7 +60,7 @@ func (e *Endpoint) callTarget(ctx context.Context, to Target, body [][]byte) (*R
 
 // ServeJSON is the body of a Handler for CallJSON. It decodes the request, calls execute and
 // encodes its result. It refuses a malformed request with EINVAL.
-func ServeJSON[Q, R any](ctx context.Context, req *Request, execute func(context.Context, Q) (R, error)) (Reply, error) {
+func (req *Request) ServeJSON[Q, R any](ctx context.Context, execute func(context.Context, Q) (R, error)) (Reply, error) {
 	request, err := decodeJSON[Q](req.Body)
 	if err != nil {
 		return Reply{}, cluster.EINVAL.Errorf("malformed request from %s", req.From)

@@ -13,7 +13,7 @@ type number struct {
 }
 
 func serveDouble(ctx context.Context, req *Request) (Reply, error) {
-	return ServeJSON(ctx, req, func(_ context.Context, q number) (number, error) {
+	return req.ServeJSON(ctx, func(_ context.Context, q number) (number, error) {
 		switch q.N {
 		case -1:
 			return q, cluster.ENOSPC
@@ -28,22 +28,22 @@ func TestJSONCalls(t *testing.T) {
 	a, b := listen(t, "a", nil), listen(t, "b", nil)
 	b.Handle(ServiceScrub, serveDouble)
 	to := Target{Addr: b.Addr().String(), Service: ServiceScrub, Node: "b"}
-	if got, err := CallJSON[number](t.Context(), a, to, number{4}); got.N != 8 || err != nil {
+	if got, err := a.CallJSON[number](t.Context(), to, number{4}); got.N != 8 || err != nil {
 		t.Errorf("got %v, %v", got, err)
 	}
 	for n, want := range map[int]error{-1: cluster.ENOSPC, -2: TextError("refused")} {
-		if _, err := CallJSON[number](t.Context(), a, to, number{n}); !errors.Is(err, want) {
+		if _, err := a.CallJSON[number](t.Context(), to, number{n}); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
-	if _, err := CallJSON[number](t.Context(), a, to, "text"); !errors.Is(err, cluster.EINVAL) {
+	if _, err := a.CallJSON[number](t.Context(), to, "text"); !errors.Is(err, cluster.EINVAL) {
 		t.Errorf("a malformed request: %v", err)
 	}
-	if got, err := CallJSON[string](t.Context(), a, to, number{4}); err == nil {
+	if got, err := a.CallJSON[string](t.Context(), to, number{4}); err == nil {
 		t.Errorf("a malformed reply was decoded as %q", got)
 	}
 	to.Node = "c"
-	if _, err := CallJSON[number](t.Context(), a, to, number{4}); err == nil {
+	if _, err := a.CallJSON[number](t.Context(), to, number{4}); err == nil {
 		t.Error("a reply from the wrong node was accepted")
 	}
 }
@@ -53,7 +53,7 @@ func TestJSONOnTheWire(t *testing.T) {
 	a, b := listen(t, "a", nil), listen(t, "b", nil)
 	b.Handle(ServiceScrub, serveDouble)
 	b.Handle(ServiceRemotes, func(ctx context.Context, req *Request) (Reply, error) {
-		return ServeJSON(ctx, req, func(context.Context, NoBody) (NoBody, error) { return NoBody{}, nil })
+		return req.ServeJSON(ctx, func(context.Context, NoBody) (NoBody, error) { return NoBody{}, nil })
 	})
 	for _, c := range []struct {
 		service             Service
@@ -85,8 +85,8 @@ func TestJSONOnTheWire(t *testing.T) {
 			t.Errorf("sent %q, want %q", got, want)
 		}
 	}
-	_, err := CallJSON[NoBody](t.Context(), a, to, number{4})
+	_, err := a.CallJSON[NoBody](t.Context(), to, number{4})
 	want(`head|{"n":4}`, err)
-	_, err = CallJSON[NoBody](t.Context(), a, to, NoBody{})
+	_, err = a.CallJSON[NoBody](t.Context(), to, NoBody{})
 	want("head|", err)
 }

@@ -104,4 +104,4 @@ func (v View) APIToken(name string) (APIToken, bool) {
 }
 
 // APITokens returns all tokens by name, including the expired ones.
-func (v View) APITokens() []APIToken { return list(v, apiTokenPrefix, decodeAPIToken) }
+func (v View) APITokens() []APIToken { return v.list(apiTokenPrefix, decodeAPIToken) }

@@ -81,4 +81,4 @@ func (v View) BackupRecord(name string) BackupRecord {
 }
 
 // BackupRecords returns all records by name. The caller must not modify their Data.
-func (v View) BackupRecords() []BackupRecord { return cachedList(v, backupPrefix, decodeBackupRecord) }
+func (v View) BackupRecords() []BackupRecord { return v.cachedList(backupPrefix, decodeBackupRecord) }

@@ -97,7 +97,7 @@ func (v View) DeferredFence(id cluster.VolumeID) DeferredFence {
 
 // DeferredFences returns the pending fences of the volumes that are not purged.
 func (v View) DeferredFences() []DeferredFence {
-	return slices.DeleteFunc(list(v, fencePrefix, decodeFence), func(f DeferredFence) bool {
+	return slices.DeleteFunc(v.list(fencePrefix, decodeFence), func(f DeferredFence) bool {
 		if len(f.Nodes) == 0 {
 			return true
 		}

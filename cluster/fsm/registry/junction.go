@@ -202,7 +202,7 @@ func (v View) Junction(id uint64) Junction {
 }
 
 // Junctions returns all junctions, oldest first.
-func (v View) Junctions() []Junction { return list(v, 'J', DecodeJunction) }
+func (v View) Junctions() []Junction { return v.list('J', DecodeJunction) }
 
 // JunctionsVersion counts the changes of the junctions.
 func (v View) JunctionsVersion() uint64 {

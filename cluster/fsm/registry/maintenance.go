@@ -135,7 +135,7 @@ func (v View) Maintenance(node cluster.NodeID) (Maintenance, bool) {
 
 // Maintenances returns the power-down, if there is one, and then the maintenances of the nodes by name.
 func (v View) Maintenances() Maintenances {
-	return cachedList(v, maintenancePrefix, decodeMaintenance)
+	return v.cachedList(maintenancePrefix, decodeMaintenance)
 }
 
 // Maintenances is a list of those that are in force.

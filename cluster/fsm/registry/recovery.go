@@ -159,7 +159,7 @@ func (v View) Recovery(id cluster.VolumeID) Recovery {
 
 // Recoveries returns the records of the volumes that have been recovered. The caller must not
 // modify the slices within them.
-func (v View) Recoveries() []Recovery { return cachedList(v, recoveryPrefix, decodeRecovery) }
+func (v View) Recoveries() []Recovery { return v.cachedList(recoveryPrefix, decodeRecovery) }
 
 func recoveryKey(id cluster.VolumeID) []byte {
 	return codec.AppendUint32([]byte{recoveryPrefix}, uint32(id))

@@ -160,7 +160,7 @@ func (v View) Remote(id cluster.RemoteID) (Remote, bool) {
 }
 
 // Remotes returns all remotes by id, including the removed ones.
-func (v View) Remotes() []Remote { return list(v, remotePrefix, decodeRemote) }
+func (v View) Remotes() []Remote { return v.list(remotePrefix, decodeRemote) }
 
 // RemoteByName returns the remote that has a name and is not removed.
 func (v View) RemoteByName(name string) (Remote, bool) {

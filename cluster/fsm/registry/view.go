@@ -38,7 +38,7 @@ func (v View) Node(id cluster.NodeID) (Node, bool) {
 
 // Nodes returns all nodes by name, including the removed ones.
 func (v View) Nodes() []Node {
-	return cachedList(v, 'N', decodeNode)
+	return v.cachedList('N', decodeNode)
 }
 
 // Store returns a store.
@@ -57,7 +57,7 @@ func (v View) StoreByUUID(id UUID) (Store, bool) {
 
 // Stores returns all stores by number.
 func (v View) Stores() []Store {
-	return cachedList(v, 'S', decodeStore)
+	return v.cachedList('S', decodeStore)
 }
 
 // Volume returns a volume, even a deleted or purged one.
@@ -67,7 +67,7 @@ func (v View) Volume(id cluster.VolumeID) (Volume, bool) {
 
 // VolumeTitle returns the Title of a volume. It usually decodes no record.
 func (v View) VolumeTitle(id cluster.VolumeID) (title string, ok bool) {
-	all := sharedList(v, 'V', decodeVolume)
+	all := v.sharedList('V', decodeVolume)
 	i := sort.Search(len(all), func(i int) bool { return all[i].ID >= id })
 	if i == len(all) || all[i].ID != id {
 		return "", false
@@ -86,7 +86,7 @@ func (v View) VolumeByName(name string) (Volume, bool) {
 
 // Volumes returns all volumes by id, including the deleted and purged ones.
 func (v View) Volumes() []Volume {
-	return cachedList(v, 'V', decodeVolume)
+	return v.cachedList('V', decodeVolume)
 }
 
 // Kept returns the volumes that have a group and data, by number: the live and the
@@ -111,7 +111,7 @@ func (v View) OwnIdentity(node cluster.NodeID) (Identity, bool) {
 
 // Identities returns all identities by number.
 func (v View) Identities() []Identity {
-	return cachedList(v, 'I', decodeIdentity)
+	return v.cachedList('I', decodeIdentity)
 }
 
 // Clients returns the client records of an identity, by id.
@@ -141,7 +141,7 @@ func (v View) HasClients(id cluster.IdentityID) bool { return v.ClientCount(id) 
 // ClientCount returns how many client records an identity has.
 func (v View) ClientCount(id cluster.IdentityID) int { return int(loadCount(v.Reader, id).records) }
 
-func list[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
+func (v View) list[T any](prefix byte, decode func([]byte) (T, bool)) []T {
 	var all []T
 	v.Ascend([]byte{prefix}, []byte{prefix + 1}, func(_, value []byte) bool {
 		if t, ok := decode(value); ok {
@@ -154,13 +154,13 @@ func list[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
 
 // cachedList is list for the records that every node reads several times a second. It decodes them
 // once for each change. The caller may modify the result, but not the slices within its records.
-func cachedList[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
-	return slices.Clone(sharedList(v, prefix, decode))
+func (v View) cachedList[T any](prefix byte, decode func([]byte) (T, bool)) []T {
+	return slices.Clone(v.sharedList(prefix, decode))
 }
 
 // sharedList is cachedList without the copy. The caller must not modify the result.
-func sharedList[T any](v View, prefix byte, decode func([]byte) (T, bool)) []T {
-	return fsm.DeriveFrom(v.Reader, prefix, func() []T { return list(v, prefix, decode) })
+func (v View) sharedList[T any](prefix byte, decode func([]byte) (T, bool)) []T {
+	return fsm.DeriveFrom(v.Reader, prefix, func() []T { return v.list(prefix, decode) })
 }
 
 // load returns the record under a key, if it exists and is well-formed.

@@ -210,12 +210,12 @@ func (b *Bolt) SetUint64(key []byte, value uint64) error {
 }
 
 // Get returns a stored value, or nil if there is none.
-func (b *Bolt) Get(key []byte) ([]byte, error) { return boltValue(b, key, b.store.Get) }
+func (b *Bolt) Get(key []byte) ([]byte, error) { return b.value(key, b.store.Get) }
 
 // GetUint64 returns a stored number, or 0 if there is none.
-func (b *Bolt) GetUint64(key []byte) (uint64, error) { return boltValue(b, key, b.store.GetUint64) }
+func (b *Bolt) GetUint64(key []byte) (uint64, error) { return b.value(key, b.store.GetUint64) }
 
-func boltValue[T []byte | uint64](b *Bolt, key []byte, get func([]byte) (T, error)) (value T, err error) {
+func (b *Bolt) value[T []byte | uint64](key []byte, get func([]byte) (T, error)) (value T, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	err = b.file.view(func() (err error) {

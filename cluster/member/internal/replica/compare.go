@@ -176,11 +176,11 @@ func (r *Replica) call(ctx context.Context, node cluster.NodeID, q request) (rep
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	// If another node answered at the address, its digest would count twice.
-	return peer.CallJSON[reply](ctx, r.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceReplica, Group: r.cfg.Channel, Node: node}, q)
+	return r.cfg.Peer.CallJSON[reply](ctx, peer.Target{Addr: addr, Service: peer.ServiceReplica, Group: r.cfg.Channel, Node: node}, q)
 }
 
 func (r *Replica) serve(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, r.handle)
+	return req.ServeJSON(ctx, r.handle)
 }
 
 func (r *Replica) handle(ctx context.Context, q request) (reply, error) {

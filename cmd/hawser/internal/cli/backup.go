@@ -237,7 +237,7 @@ func backupPrune() *cobra.Command {
 		if !*dryRun {
 			return maintainTree(ctx, c, o, c.PruneBackups)
 		}
-		return reportDestinations(ctx, c, func(ctx context.Context, location string) ([]uint64, error) {
+		return c.reportDestinations(ctx, func(ctx context.Context, location string) ([]uint64, error) {
 			return c.ExpiredBackups(ctx, location, o.Retention)
 		}, writeExpired)
 	})
@@ -281,7 +281,7 @@ func backupList() *cobra.Command {
 		return listBackups(ctx, c, c.args[0], *limit)
 	}, writeBackups)
 	return withInnerBackups(cmd, func(ctx context.Context, c *call) error {
-		return reportDestinations(ctx, c, func(ctx context.Context, location string) (api.BackupList, error) {
+		return c.reportDestinations(ctx, func(ctx context.Context, location string) (api.BackupList, error) {
 			return listBackups(ctx, c, location, *limit)
 		}, writeBackups)
 	})

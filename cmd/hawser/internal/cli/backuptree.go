@@ -126,7 +126,7 @@ type destinationResult[T any] struct {
 }
 
 // reportDestinations prints a result for each destination of a tree.
-func reportDestinations[T any](ctx context.Context, c *call, fetch func(ctx context.Context, location string) (T, error), text func(io.Writer, T)) error {
+func (c *call) reportDestinations[T any](ctx context.Context, fetch func(ctx context.Context, location string) (T, error), text func(io.Writer, T)) error {
 	results := []destinationResult[T]{}
 	failure := tree.EachDestination(ctx, &c.Endpoints, c.args[0], func(location string) error {
 		return c.bounded(func(ctx context.Context) error {

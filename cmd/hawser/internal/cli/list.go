@@ -14,7 +14,7 @@ import (
 )
 
 // listByVolume concatenates the lists of the volume that the command names, or of all live volumes.
-func listByVolume[T any](ctx context.Context, c *call, listOf func(ctx context.Context, volume string) ([]T, error)) ([]T, error) {
+func (c *call) listByVolume[T any](ctx context.Context, listOf func(ctx context.Context, volume string) ([]T, error)) ([]T, error) {
 	names, err := volumeNames(ctx, c)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func classList() *cobra.Command {
 		Example: "  hawser class list\n  hawser class list main",
 	}
 	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Class, error) {
-		return listByVolume(ctx, c, func(ctx context.Context, volume string) ([]api.Class, error) {
+		return c.listByVolume(ctx, func(ctx context.Context, volume string) ([]api.Class, error) {
 			return volumeClasses(ctx, c.Client, volume)
 		})
 	}, func(w io.Writer, list []api.Class) {
@@ -82,7 +82,7 @@ func datasetList() *cobra.Command {
 		Use: "list [VOLUME]", Short: "List the sealed and imported datasets", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser dataset list\n  hawser dataset list main",
 	}
-	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Dataset, error) { return listByVolume(ctx, c, c.Datasets) }, writeDatasets)
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Dataset, error) { return c.listByVolume(ctx, c.Datasets) }, writeDatasets)
 }
 
 var writeDatasets = asList("no datasets", datasetRows)

@@ -53,7 +53,7 @@ func quotaSet() *cobra.Command {
 		if *existing && !req.eachChild {
 			return nil, usageError(cmd, errors.New("--existing needs --each-child"))
 		}
-		list, err := eachQuota(c, req, c.SetQuota)
+		list, err := c.eachQuota(req, c.SetQuota)
 		switch {
 		case err != nil:
 		case *existing:
@@ -96,7 +96,7 @@ func quotaGet() *cobra.Command {
 	}
 	req := quotaSelector(cmd)
 	return report(cmd, shortTimeout, func(_ context.Context, c *call) (perQuota[api.Quota], error) {
-		return eachQuota(c, req, c.Quota)
+		return c.eachQuota(req, c.Quota)
 	}, writeSelectedQuotas)
 }
 
@@ -115,7 +115,7 @@ func quotaRemove() *cobra.Command {
 	}
 	req := quotaSelector(cmd)
 	return report(cmd, shortTimeout, func(_ context.Context, c *call) (perQuota[api.QuotaRequest], error) {
-		return eachQuota(c, req, func(ctx context.Context, r api.QuotaRequest) (api.QuotaRequest, error) {
+		return c.eachQuota(req, func(ctx context.Context, r api.QuotaRequest) (api.QuotaRequest, error) {
 			return r, c.RemoveQuota(ctx, r)
 		})
 	}, func(w io.Writer, removed perQuota[api.QuotaRequest]) {

@@ -86,7 +86,7 @@ func (list perQuota[T]) MarshalJSON() ([]byte, error) {
 }
 
 // eachQuota makes one call for each selected quota, each with its own timeout, and stops at the first that fails.
-func eachQuota[T any](c *call, f *quotaFlags, send func(context.Context, api.QuotaRequest) (T, error)) (results perQuota[T], _ error) {
+func (c *call) eachQuota[T any](f *quotaFlags, send func(context.Context, api.QuotaRequest) (T, error)) (results perQuota[T], _ error) {
 	requests := f.at(c.args[0])
 	for i, req := range requests {
 		err := c.bounded(func(ctx context.Context) error {

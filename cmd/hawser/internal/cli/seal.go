@@ -49,7 +49,7 @@ func datasetUnseal() *cobra.Command {
 		return d, err
 	})
 	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) {
-		return inTree(ctx, c, func(ctx context.Context, path string) []api.Exposure {
+		return c.inTree(ctx, func(ctx context.Context, path string) []api.Exposure {
 			exposures, _ := c.PreviewUnseal(ctx, path) // the server grants the grace period even if this fails
 			return exposures
 		}), nil
@@ -72,7 +72,7 @@ func datasetStatus() *cobra.Command {
 		writeCaches(w, d.Caches)
 	})
 	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
-		return tree.Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
+		return t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
 			return c.Dataset(ctx, tree.Address(v))
 		})
 	}, writeDatasetAt)
@@ -105,10 +105,10 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 		return finish(c, d)
 	}, func(w io.Writer, d api.Dataset) { fmt.Fprintln(w, datasetLine(d)) })
 	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
-		begun, _ := tree.Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
+		begun, _ := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
 			return begin(ctx, c, tree.Address(v))
 		})
-		results, err := tree.InTurn(t, func(i int, _ api.TreeVolume) (api.Dataset, error) {
+		results, err := t.InTurn(func(i int, _ api.TreeVolume) (api.Dataset, error) {
 			if begun[i].Result == nil {
 				return api.Dataset{}, errors.New(begun[i].Error)
 			}

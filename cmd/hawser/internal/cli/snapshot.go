@@ -171,7 +171,7 @@ func snapshotSchedule() *cobra.Command {
 	})
 	cmd.MarkFlagsOneRequired(append(periods, junctionsFlagName)...)
 	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
-		return inTree(ctx, c, func(ctx context.Context, volume string) []string {
+		return c.inTree(ctx, func(ctx context.Context, volume string) []string {
 			return scheduleLosses(ctx, c.Client, request([]string{volume}))
 		})
 	})

@@ -73,7 +73,7 @@ func reportTree[T any](
 
 // inTree calls preview for the command's first argument or, with --junctions, for each volume of
 // that tree, and returns the results that it gets. The command itself reports what fails.
-func inTree[T any](ctx context.Context, c *call, preview func(ctx context.Context, path string) []T) (all []T) {
+func (c *call) inTree[T any](ctx context.Context, preview func(ctx context.Context, path string) []T) (all []T) {
 	if !includesJunctions(c.cmd) {
 		return preview(ctx, c.args[0])
 	}
@@ -81,7 +81,7 @@ func inTree[T any](ctx context.Context, c *call, preview func(ctx context.Contex
 	if err != nil {
 		return nil
 	}
-	results, _ := tree.Each(ctx, t, func(ctx context.Context, v api.TreeVolume) ([]T, error) { return preview(ctx, tree.Address(v)), nil })
+	results, _ := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) ([]T, error) { return preview(ctx, tree.Address(v)), nil })
 	for _, r := range results {
 		all = append(all, *r.Result...)
 	}

@@ -21,6 +21,6 @@
 // all or nothing names the entry before it changes anything. Add a row to oddJobs in package cli, which checks that.
 //
 // Use treewalk.Walk to walk a tree, treescan.Scan to read the attributes of a large one, wait.Backoff
-// to space retries, twogen.Map for a bounded table of recent entries, and peer.CallJSON to ask another
+// to space retries, twogen.Map for a bounded table of recent entries, and peer.Endpoint.CallJSON to ask another
 // node.
 package jobs

@@ -113,7 +113,7 @@ func askWriters[Q any](ctx context.Context, cfg *Config, v *member.Volume, what 
 		if !ok {
 			return nil, cluster.EAGAIN
 		}
-		return peer.CallJSON[[]cluster.Ino](ctx, cfg.Peer, peer.Target{Addr: n.PeerAddr, Service: service, Group: v.Info.ID}, question)
+		return cfg.Peer.CallJSON[[]cluster.Ino](ctx, peer.Target{Addr: n.PeerAddr, Service: service, Group: v.Info.ID}, question)
 	}
 	files := map[cluster.Ino]bool{}
 	for _, node := range v.View().Unconfirmed(&volume.Seal{}) {
@@ -137,7 +137,7 @@ func (cfg *Config) localFilesInUse(id cluster.VolumeID, inos []cluster.Ino) ([]c
 }
 
 func (cfg *Config) serveFilesInUse(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, func(_ context.Context, inos []cluster.Ino) ([]cluster.Ino, error) {
+	return req.ServeJSON(ctx, func(_ context.Context, inos []cluster.Ino) ([]cluster.Ino, error) {
 		return cfg.localFilesInUse(req.Group, inos)
 	})
 }
@@ -151,7 +151,7 @@ func (cfg *Config) localDirtyFiles(id cluster.VolumeID) ([]cluster.Ino, error) {
 }
 
 func (cfg *Config) serveDirtyFiles(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, func(context.Context, peer.NoBody) ([]cluster.Ino, error) {
+	return req.ServeJSON(ctx, func(context.Context, peer.NoBody) ([]cluster.Ino, error) {
 		inos, err := cfg.localDirtyFiles(req.Group)
 		if err != nil || len(inos) > maxDirtyFiles {
 			return nil, cluster.EAGAIN

@@ -173,12 +173,12 @@ func (m *Migrations) call(ctx context.Context, v *member.Volume, node cluster.No
 		return migrationReply{}, err
 	}
 	n, _ := view.Node(node) // the call fails without an address
-	return peer.CallJSON[migrationReply](ctx, m.cfg.Peer, peer.Target{Addr: n.PeerAddr, Node: node, Service: peer.ServiceMigrate, Group: v.Info.ID}, q)
+	return m.cfg.Peer.CallJSON[migrationReply](ctx, peer.Target{Addr: n.PeerAddr, Node: node, Service: peer.ServiceMigrate, Group: v.Info.ID}, q)
 }
 
 // Handle serves peer.ServiceMigrate.
 func (m *Migrations) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, func(ctx context.Context, q migrationRequest) (a migrationReply, err error) {
+	return req.ServeJSON(ctx, func(ctx context.Context, q migrationRequest) (a migrationReply, err error) {
 		switch {
 		case q.Examine != nil:
 			a.Fingerprint, err = m.examine(ctx, *q.Examine)

@@ -224,7 +224,7 @@ func (r *Repairs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, er
 	if len(req.Head) != 1 {
 		return peer.Reply{}, cluster.EINVAL
 	}
-	return peer.ServeJSON(ctx, req, func(ctx context.Context, _ peer.NoBody) (RepairReply, error) {
+	return req.ServeJSON(ctx, func(ctx context.Context, _ peer.NoBody) (RepairReply, error) {
 		return r.answer(ctx, req.Group, req.Head[0])
 	})
 }
@@ -287,7 +287,7 @@ func (r *Repairs) askOnce(ctx context.Context, v *member.Volume, what byte) (a R
 		return a, cluster.EAGAIN.Errorf("volume %s has no leader: a majority of its voters must be up", v.Name())
 	}
 	node, _ := reg.Node(id)
-	a, err = peer.CallJSON[RepairReply](ctx, r.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceRepair, Group: v.Info.ID, Head: []byte{what}}, peer.NoBody{})
+	a, err = r.cfg.Peer.CallJSON[RepairReply](ctx, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceRepair, Group: v.Info.ID, Head: []byte{what}}, peer.NoBody{})
 	if err != nil {
 		return a, fmt.Errorf("querying node %s, the leader of volume %s: %w", id, v.Name(), err)
 	}

@@ -46,7 +46,7 @@ type ScrubReply struct {
 
 // Handle serves peer.ServiceScrub.
 func (s *Scrubs) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, s.do)
+	return req.ServeJSON(ctx, s.do)
 }
 
 // do executes a request on this node.
@@ -104,7 +104,7 @@ func (s *Scrubs) Ask(ctx context.Context, id cluster.StoreID, q ScrubRequest, ti
 func (s *Scrubs) Call(ctx context.Context, addr string, q ScrubRequest, timeout time.Duration) (ScrubReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a, err := peer.CallJSON[ScrubReply](ctx, s.cfg.Peer, peer.Target{Addr: addr, Service: peer.ServiceScrub}, q)
+	a, err := s.cfg.Peer.CallJSON[ScrubReply](ctx, peer.Target{Addr: addr, Service: peer.ServiceScrub}, q)
 	if errors.Is(err, cluster.EDISK) {
 		err = fmt.Errorf("the disk is not served by its node: %w", err)
 	}

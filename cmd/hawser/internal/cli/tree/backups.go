@@ -23,7 +23,7 @@ func AwaitBackups(ctx context.Context, client *api.Endpoints, outer api.BackupJo
 		return nil, err
 	}
 	reached := map[string]string{outer.Volume: outer.Location} // by the volumes that have passed the request on
-	_, err = InTurn(t, func(i int, v api.TreeVolume) (api.BackupJob, error) {
+	_, err = t.InTurn(func(i int, v api.TreeVolume) (api.BackupJob, error) {
 		if i == 0 {
 			return outer, nil
 		}

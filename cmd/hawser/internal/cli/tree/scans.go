@@ -24,7 +24,7 @@ func (t *Tree) Find(ctx context.Context, req api.FindRequest, report func(api.Fi
 	if err := req.Check(); err != nil {
 		return sum, err
 	}
-	_, err := InTurn(t, func(_ int, v api.TreeVolume) (api.FindSummary, error) {
+	_, err := t.InTurn(func(_ int, v api.TreeVolume) (api.FindSummary, error) {
 		req := req
 		relative, depth := t.below(v)
 		if req.MaxDepth != nil {
@@ -65,7 +65,7 @@ func (t *Tree) DiskUsage(ctx context.Context) (api.DiskUsage, error) {
 	if err != nil {
 		return sum, err
 	}
-	results, err := Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (api.DiskUsage, error) {
+	results, err := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (api.DiskUsage, error) {
 		if v.Outer == "" {
 			return api.DiskUsage{}, nil
 		}

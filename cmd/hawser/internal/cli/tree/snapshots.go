@@ -26,7 +26,7 @@ func (t *Tree) CreateSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 	if err := t.checkWhole(); err != nil {
 		return nil, err
 	}
-	results, err := Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
+	results, err := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
 		created, err := t.client.CreateSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
 		if !errors.Is(err, cluster.EEXIST) {
 			return SnapshotChange{Snapshot: created}, err
@@ -48,7 +48,7 @@ func (t *Tree) DeleteSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 	if err := t.checkWhole(); err != nil {
 		return nil, err
 	}
-	results, err := Each(ctx, t, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
+	results, err := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
 		deleted, err := t.client.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
 		if errors.Is(err, cluster.ENOENT) {
 			return SnapshotChange{Name: name, Unchanged: true}, nil
@@ -63,7 +63,7 @@ func (t *Tree) DeleteSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 
 // Snapshots lists the snapshots of each volume.
 func (t *Tree) Snapshots(ctx context.Context) ([]Result[api.VolumeSnapshots], error) {
-	return Each(ctx, t, t.snapshotsOf)
+	return t.Each(ctx, t.snapshotsOf)
 }
 
 func (t *Tree) snapshotsOf(ctx context.Context, v api.TreeVolume) (api.VolumeSnapshots, error) {
@@ -92,7 +92,7 @@ func (t *Tree) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (
 			outcomes[i] = errs[n]
 		}
 	}
-	return collect(t, schedules, outcomes)
+	return t.collect(schedules, outcomes)
 }
 
 // levels returns the indexes of the volumes by the number of junctions above them.

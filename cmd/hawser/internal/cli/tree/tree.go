@@ -57,25 +57,25 @@ type Result[T any] struct {
 }
 
 // Each calls do for all volumes at about the same time.
-func Each[T any](ctx context.Context, t *Tree, do func(context.Context, api.TreeVolume) (T, error)) ([]Result[T], error) {
+func (t *Tree) Each[T any](ctx context.Context, do func(context.Context, api.TreeVolume) (T, error)) ([]Result[T], error) {
 	values := make([]T, len(t.Volumes))
 	outcomes := inner.InParallel(ctx, len(values), func(ctx context.Context, i int) (err error) {
 		values[i], err = do(ctx, t.Volumes[i])
 		return err
 	})
-	return collect(t, values, outcomes)
+	return t.collect(values, outcomes)
 }
 
 // InTurn calls do for one volume after another, and sets no timeout.
-func InTurn[T any](t *Tree, do func(i int, v api.TreeVolume) (T, error)) ([]Result[T], error) {
+func (t *Tree) InTurn[T any](do func(i int, v api.TreeVolume) (T, error)) ([]Result[T], error) {
 	values, outcomes := make([]T, len(t.Volumes)), make([]error, len(t.Volumes))
 	for i, v := range t.Volumes {
 		values[i], outcomes[i] = do(i, v)
 	}
-	return collect(t, values, outcomes)
+	return t.collect(values, outcomes)
 }
 
-func collect[T any](t *Tree, values []T, outcomes []error) ([]Result[T], error) {
+func (t *Tree) collect[T any](values []T, outcomes []error) ([]Result[T], error) {
 	results := make([]Result[T], len(values))
 	for i, v := range t.Volumes {
 		results[i] = Result[T]{TreeVolume: v, Result: &values[i]}

@@ -173,7 +173,7 @@ func (r *Repository) ClusterBackup(ctx context.Context, number uint64) (b Cluste
 	if err != nil {
 		return b, err
 	}
-	stored, err := getJSON[clusterManifest](ctx, r.bucket, m.key())
+	stored, err := r.bucket.getJSON[clusterManifest](ctx, m.key())
 	if err != nil {
 		return b, err
 	}

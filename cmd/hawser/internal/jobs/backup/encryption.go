@@ -49,7 +49,7 @@ func (b bucket) plain() bucket {
 
 // loadHeader reads the repository's identity and keys.
 func (r *Repository) loadHeader(ctx context.Context) error {
-	stored, err := getJSON[storedHeader](ctx, r.plain(), headerKey)
+	stored, err := r.plain().getJSON[storedHeader](ctx, headerKey)
 	if err != nil {
 		return err
 	}

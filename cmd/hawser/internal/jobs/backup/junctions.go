@@ -119,7 +119,7 @@ func (t *task) snapshotWithJunctions(ctx context.Context, s *source, name string
 
 // readJunctions returns a stored list.
 func (r *Repository) readJunctions(ctx context.Context, name string) ([]Junction, error) {
-	list, err := getJSON[[]Junction](ctx, r.bucket, junctionsPrefix+name)
+	list, err := r.bucket.getJSON[[]Junction](ctx, junctionsPrefix+name)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ type segment struct {
 // segments returns a layer's segments in order, and its indexes.
 func (b bucket) segments(ctx context.Context, chain uint64, l layer) (list []segment, indexes []objectID, _ error) {
 	for id := l.Index; id != (objectID{}); {
-		x, err := getJSON[index](ctx, b, id.key(chain))
+		x, err := b.getJSON[index](ctx, id.key(chain))
 		if err != nil {
 			return nil, nil, err
 		}

@@ -150,7 +150,7 @@ func (b bucket) get(ctx context.Context, key string) (body []byte, _ error) {
 	return body, b.limit.Wait(ctx, len(body))
 }
 
-func getJSON[T any](ctx context.Context, b bucket, key string) (v T, _ error) {
+func (b bucket) getJSON[T any](ctx context.Context, key string) (v T, _ error) {
 	body, err := b.get(ctx, key)
 	if err == nil && json.Unmarshal(body, &v) != nil {
 		err = b.damaged(key, "malformed")

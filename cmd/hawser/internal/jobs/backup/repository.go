@@ -296,7 +296,7 @@ func (r *Repository) pruned(ctx context.Context, id backupID) bool {
 }
 
 func (r *Repository) manifest(ctx context.Context, id backupID) (*manifest, error) {
-	m, err := getJSON[manifest](ctx, r.bucket, id.key())
+	m, err := r.bucket.getJSON[manifest](ctx, id.key())
 	tooMany := len(m.Layers) > maxLayers || len(m.Missing) > 1 || len(m.Settings) > 1
 	if err == nil && (m.backupID != id || (len(m.Layers) == 0) != r.header.Cluster || tooMany) {
 		err = r.damaged(id.key(), "malformed")

@@ -104,7 +104,7 @@ func caProblem(r registry.Remote) (_ problem.Problem, ok bool) {
 
 // Handle serves peer.ServiceRemotes.
 func (p *Pool) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, p.receive)
+	return req.ServeJSON(ctx, p.receive)
 }
 
 func (p *Pool) receive(_ context.Context, r report) (peer.NoBody, error) {
@@ -177,7 +177,7 @@ func broadcast(ctx context.Context, wg *sync.WaitGroup, e *peer.Endpoint, nodes 
 	for _, n := range nodes {
 		if n.ID != r.Node && n.State == registry.NodeUp {
 			wg.Go(func() {
-				_, _ = peer.CallJSON[peer.NoBody](ctx, e, peer.Target{Addr: n.PeerAddr, Service: peer.ServiceRemotes}, r)
+				_, _ = e.CallJSON[peer.NoBody](ctx, peer.Target{Addr: n.PeerAddr, Service: peer.ServiceRemotes}, r)
 			})
 		}
 	}

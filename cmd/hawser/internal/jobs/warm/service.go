@@ -145,7 +145,7 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Resu
 	if node.ID == s.Member.Self() {
 		return s.execute(ctx, q)
 	}
-	r, err := peer.CallJSON[reply](ctx, s.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceCache}, q)
+	r, err := s.Peer.CallJSON[reply](ctx, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceCache}, q)
 	if err == nil && r.Error != "" {
 		err = errors.New(r.Error)
 	}
@@ -154,7 +154,7 @@ func (s *Service) Call(ctx context.Context, node registry.Node, q Request) (Resu
 
 // Handle serves peer.ServiceCache.
 func (s *Service) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, func(ctx context.Context, q Request) (reply, error) {
+	return req.ServeJSON(ctx, func(ctx context.Context, q Request) (reply, error) {
 		if len(q.Frames) > q.FrameLimit() {
 			return reply{}, cluster.EINVAL
 		}

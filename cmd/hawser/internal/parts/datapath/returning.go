@@ -76,7 +76,7 @@ func newReturning(p *Path, cfg Config) *Returning {
 
 // Handle serves peer.ServiceGarbage.
 func (r *Returning) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, func(ctx context.Context, _ peer.NoBody) (spaceReport, error) {
+	return req.ServeJSON(ctx, func(ctx context.Context, _ peer.NoBody) (spaceReport, error) {
 		return r.reports.next(ctx)
 	})
 }
@@ -118,7 +118,7 @@ func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 			wg.Go(func() { reports[i], _ = r.reports.next(ctx) })
 		case node.State != registry.NodeDown && node.State != registry.NodeRemoved && !m.LinkBroken(node.ID):
 			to := peer.Target{Addr: node.PeerAddr, Service: peer.ServiceGarbage, Node: node.ID}
-			wg.Go(func() { reports[i], _ = peer.CallJSON[spaceReport](ctx, r.path.peer, to, peer.NoBody{}) })
+			wg.Go(func() { reports[i], _ = r.path.peer.CallJSON[spaceReport](ctx, to, peer.NoBody{}) })
 		}
 	}
 	wg.Wait()

@@ -31,14 +31,14 @@ func (f *FrontEnd) settleOpens(ctx context.Context, client uint64, file vfs.File
 	if node.ID == f.cfg.Self {
 		_, err = f.settleHere(ctx, request)
 	} else {
-		_, err = peer.CallJSON[struct{}](ctx, f.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceSettleOpens, Node: node.ID}, request)
+		_, err = f.cfg.Peer.CallJSON[struct{}](ctx, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceSettleOpens, Node: node.ID}, request)
 	}
 	return err
 }
 
 // serveSettle serves peer.ServiceSettleOpens.
 func (f *FrontEnd) serveSettle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	return peer.ServeJSON(ctx, req, f.settleHere)
+	return req.ServeJSON(ctx, f.settleHere)
 }
 
 func (f *FrontEnd) settleHere(ctx context.Context, q settleRequest) (reply struct{}, _ error) {

@@ -43,15 +43,15 @@ var (
 
 // MeasureDisk runs a DiskTest.
 func (m *Monitor) MeasureDisk(ctx context.Context, test DiskTest) (MeasuredDisk, error) {
-	return measureOn(ctx, m, test.Node, measureDiskMethod, test)
+	return m.measureOn(ctx, test.Node, measureDiskMethod, test)
 }
 
 // MeasureLink runs a LinkTest.
 func (m *Monitor) MeasureLink(ctx context.Context, test LinkTest) (speedtest.LinkSpeed, error) {
-	return measureOn(ctx, m, test.From, measureLinkMethod, test)
+	return m.measureOn(ctx, test.From, measureLinkMethod, test)
 }
 
-func measureOn[Q, R any](ctx context.Context, m *Monitor, id cluster.NodeID, f method[Q, R], test Q) (result R, _ error) {
+func (m *Monitor) measureOn[Q, R any](ctx context.Context, id cluster.NodeID, f method[Q, R], test Q) (result R, _ error) {
 	node, err := m.findNode(id)
 	if err != nil {
 		return result, err
@@ -60,7 +60,7 @@ func measureOn[Q, R any](ctx context.Context, m *Monitor, id cluster.NodeID, f m
 }
 
 func (m *Monitor) localMeasureDisk(test DiskTest) (MeasuredDisk, error) {
-	return probeAlone(m, func() (MeasuredDisk, error) { return m.cfg.MeasureDisk(test) })
+	return m.probeAlone(func() (MeasuredDisk, error) { return m.cfg.MeasureDisk(test) })
 }
 
 func (m *Monitor) localMeasureLink(test LinkTest) (speed speedtest.LinkSpeed, _ error) {
@@ -73,7 +73,7 @@ func (m *Monitor) localMeasureLink(test LinkTest) (speed speedtest.LinkSpeed, _ 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), linkTestTimeout)
 	defer cancel()
-	speed, err = probeAlone(m, func() (speedtest.LinkSpeed, error) { return speedtest.Link(ctx, m.cfg.Peer, to.Addr, test.Bytes) })
+	speed, err = m.probeAlone(func() (speedtest.LinkSpeed, error) { return speedtest.Link(ctx, m.cfg.Peer, to.Addr, test.Bytes) })
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("the test did not finish within %v", linkTestTimeout)
 	}

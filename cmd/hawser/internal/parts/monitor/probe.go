@@ -21,11 +21,11 @@ type Finding struct {
 var probeMethod = newMethod("probe", (*Monitor).localProbe).withTimeout(time.Minute)
 
 func (m *Monitor) localProbe(struct{}) ([]Finding, error) {
-	return probeAlone(m, func() ([]Finding, error) { return m.cfg.Probe(), nil })
+	return m.probeAlone(func() ([]Finding, error) { return m.cfg.Probe(), nil })
 }
 
 // probeAlone runs one probe or measurement at a time, because two would distort each other's figures.
-func probeAlone[R any](m *Monitor, probe func() (R, error)) (zero R, _ error) {
+func (m *Monitor) probeAlone[R any](probe func() (R, error)) (zero R, _ error) {
 	busy := m.probing.Swap(true)
 	if busy {
 		return zero, errors.New("another command is probing the node: try again")

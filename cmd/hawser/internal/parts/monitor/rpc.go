@@ -53,7 +53,7 @@ var handlers = map[string]func(context.Context, *Monitor, *peer.Request) (peer.R
 // newMethod registers a method. It must be called while the package is initialized.
 func newMethod[Q, R any](name string, execute func(*Monitor, Q) (R, error)) method[Q, R] {
 	handlers[name] = func(ctx context.Context, m *Monitor, req *peer.Request) (peer.Reply, error) {
-		return peer.ServeJSON(ctx, req, func(_ context.Context, q Q) (R, error) {
+		return req.ServeJSON(ctx, func(_ context.Context, q Q) (R, error) {
 			r, err := execute(m, q)
 			if err != nil {
 				return r, peer.TextError(err.Error())
@@ -78,7 +78,7 @@ func (f method[Q, R]) call(ctx context.Context, m *Monitor, node Node, q Q) (r R
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	r, err := peer.CallJSON[R](ctx, m.cfg.Peer, peer.Target{Addr: node.Addr, Service: peer.ServiceMonitor, Head: []byte(f.name)}, q)
+	r, err := m.cfg.Peer.CallJSON[R](ctx, peer.Target{Addr: node.Addr, Service: peer.ServiceMonitor, Head: []byte(f.name)}, q)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no answer within %v", time.Since(began).Round(time.Second)) // another deadline may be earlier
 	}

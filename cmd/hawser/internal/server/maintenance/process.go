@@ -75,7 +75,7 @@ func NewProcess(cfg Config) *Process {
 // Serve answers other nodes until Close.
 func (p *Process) Serve() {
 	p.cfg.Peer.Handle(peer.ServiceAdmin, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-		return peer.ServeJSON(ctx, req, func(ctx context.Context, q request) (api.Process, error) { return p.execute(ctx, req.From, q) })
+		return req.ServeJSON(ctx, func(ctx context.Context, q request) (api.Process, error) { return p.execute(ctx, req.From, q) })
 	})
 }
 
@@ -225,7 +225,7 @@ func (p *Process) ask(ctx context.Context, node registry.Node, q request) (reply
 	if node.ID == p.cfg.Member.Self() {
 		reply, err = p.execute(ctx, node.ID, q)
 	} else {
-		reply, err = peer.CallJSON[api.Process](ctx, p.cfg.Peer, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceAdmin}, q)
+		reply, err = p.cfg.Peer.CallJSON[api.Process](ctx, peer.Target{Addr: node.PeerAddr, Service: peer.ServiceAdmin}, q)
 	}
 	if err != nil {
 		return api.Process{Node: node.ID}, fmt.Errorf("node %s: %w", node.ID, err)

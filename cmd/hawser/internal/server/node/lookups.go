@@ -29,7 +29,7 @@ func (n *Node) keepLookups() {
 		n.log.Warn("failed to read the saved answers of the name services; continuing without them", "err", err)
 	}
 	n.peer.Handle(peer.ServiceLookups, func(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-		return peer.ServeJSON(ctx, req, n.receiveLookups)
+		return req.ServeJSON(ctx, n.receiveLookups)
 	})
 	var writes wait.Flight
 	write := func(data []byte) error {
@@ -48,7 +48,7 @@ func (n *Node) lookupPeers() (addrs []string) {
 }
 
 func (n *Node) sendLookups(ctx context.Context, addr string, entries []lastgood.Entry) error {
-	_, err := peer.CallJSON[peer.NoBody](ctx, n.peer, peer.Target{Addr: addr, Service: peer.ServiceLookups}, entries)
+	_, err := n.peer.CallJSON[peer.NoBody](ctx, peer.Target{Addr: addr, Service: peer.ServiceLookups}, entries)
 	return err
 }
 

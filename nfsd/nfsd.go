@@ -56,13 +56,12 @@ type Config struct {
 	// Observe is oncrpc.Config.Observe.
 	Observe func(*optrace.Trace)
 
-	MaxIO         int           // bytes of data in a READ or WRITE (default 1 MiB)
-	MaxConns      int           // open connections
-	MaxInFlight   int           // calls being served on one connection
-	RequestMemory int           // bytes of requests being served
-	ReplyMemory   int           // bytes of replies not yet written
-	RDMAMemory    int           // bytes registered with each RDMA device
-	IdleTimeout   time.Duration // time after which a connection without calls is closed
+	MaxIO         int // bytes of data in a READ or WRITE (default 1 MiB)
+	MaxConns      int // open connections
+	MaxInFlight   int // calls being served on one connection
+	RequestMemory int // bytes of requests being served
+	ReplyMemory   int // bytes of replies not yet written
+	RDMAMemory    int // bytes registered with each RDMA device
 
 	Logger *slog.Logger
 }
@@ -127,7 +126,6 @@ func Listen(cfg Config) (*Server, error) {
 		ReplyMemory:   cfg.ReplyMemory,
 		RDMAMemory:    cfg.RDMAMemory,
 		MaxConns:      cfg.MaxConns,
-		IdleTimeout:   cfg.IdleTimeout,
 		Security:      cfg.Security,
 		TLS:           cfg.TLS,
 		Observe:       cfg.Observe,

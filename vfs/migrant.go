@@ -25,9 +25,6 @@ type MigrantFS interface {
 // MigrantID is volume.MigrantID.
 func MigrantID(hash uint64) uint64 { return volume.MigrantID(hash) }
 
-// IsMigrant is volume.IsMigrant.
-func IsMigrant(client uint64) bool { return volume.IsMigrant(client) }
-
 // A migrantCache holds a volume's list of migrants, which grows only during a move.
 type migrantCache struct {
 	moveStep atomic.Uint32 // the latest Mount.MoveStep

@@ -84,11 +84,8 @@ func (w *Watch) Tell() bool {
 	return now-logged >= int64(logEvery) && w.logged.CompareAndSwap(logged, now)
 }
 
-// Flush makes the memtables of db, the store that uses w, durable. If that fails, it returns the
-// error while Pebble keeps retrying.
-func (w *Watch) Flush(db *pebble.DB) error { return w.FlushWith(db.AsyncFlush) }
-
-// FlushWith is Flush for a caller that has only the store's method AsyncFlush.
+// FlushWith makes the memtables of the store that uses w durable, with that store's method AsyncFlush.
+// If that fails, it returns the error while Pebble keeps retrying.
 func (w *Watch) FlushWith(asyncFlush func() (<-chan struct{}, error)) error {
 	select {
 	case <-w.failed: // discard an earlier error

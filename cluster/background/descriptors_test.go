@@ -30,7 +30,7 @@ func TestPebbleNeverLacksDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	if err := errors.Join(db.Set([]byte("k"), nil, pebble.NoSync), w.Flush(db)); err != nil {
+	if err := errors.Join(db.Set([]byte("k"), nil, pebble.NoSync), w.FlushWith(db.AsyncFlush)); err != nil {
 		t.Fatal(err)
 	}
 	_, value, err := db.Get([]byte("k"))

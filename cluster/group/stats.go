@@ -1,8 +1,6 @@
 package group
 
 import (
-	"time"
-
 	"github.com/hashicorp/raft"
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/meter"
@@ -21,17 +19,16 @@ const (
 
 // Stats describes the current state of a member.
 type Stats struct {
-	ID          cluster.GroupID
-	Role        Role
-	Term        uint64
-	Leader      cluster.NodeID // "" if not known
-	Applied     uint64         // index of the last applied entry
-	Commit      uint64         // as far as this member knows; at least Applied
-	FirstLog    uint64         // 0 if the log is empty
-	LastLog     uint64         // Applied if the log is empty
-	Durable     uint64         // index up to which the log may be compacted
-	LastContact time.Duration  // time since the last contact with the leader; 0 on the leader, -1 if there was none
-	Members     []Member
+	ID       cluster.GroupID
+	Role     Role
+	Term     uint64
+	Leader   cluster.NodeID // "" if not known
+	Applied  uint64         // index of the last applied entry
+	Commit   uint64         // as far as this member knows; at least Applied
+	FirstLog uint64         // 0 if the log is empty
+	LastLog  uint64         // Applied if the log is empty
+	Durable  uint64         // index up to which the log may be compacted
+	Members  []Member
 }
 
 // Commits returns the latency histogram of this member's successful Propose calls.
@@ -53,17 +50,12 @@ func (g *Group) Stats() Stats {
 	switch g.raft.State() {
 	case raft.Leader:
 		s.Role = Leader
-		return s
 	case raft.Candidate:
 		s.Role = Candidate
 	case raft.Follower:
 		s.Role = Follower
 	default:
 		s.Role = Stopped
-	}
-	s.LastContact = -1
-	if t := g.raft.LastContact(); !t.IsZero() {
-		s.LastContact = time.Since(t)
 	}
 	return s
 }

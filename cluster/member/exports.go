@@ -22,7 +22,6 @@ import (
 // every node therefore has the new table or has stopped serving.
 type Exports struct {
 	*env
-	local   *nodeFile
 	groups  *groupSet
 	locator *locator
 
@@ -34,8 +33,8 @@ type Exports struct {
 // The tables of clusters that have stored none.
 var noExports, openExports = &exports.Table{}, exports.Open()
 
-func newExports(e *env, local *nodeFile, groups *groupSet, locator *locator) *Exports {
-	return &Exports{env: e, local: local, groups: groups, locator: locator, attached: new(exports.Attachments)}
+func newExports(e *env, groups *groupSet, locator *locator) *Exports {
+	return &Exports{env: e, groups: groups, locator: locator, attached: new(exports.Attachments)}
 }
 
 // Exports returns the node's export table.

@@ -21,7 +21,6 @@ import (
 // reads only memory, so a hung disk does not look like a broken link.
 type linkMonitor struct {
 	*env
-	local   *nodeFile
 	groups  *groupSet
 	locator *locator
 	monitor *monitor
@@ -73,9 +72,9 @@ func (p *probedPeer) suspect(now time.Time) bool {
 	return p.reach.Suspect(now) || p.width.Doubtful() || p.loss.Suspect()
 }
 
-func newLinkMonitor(e *env, local *nodeFile, groups *groupSet, l *locator, m *monitor) *linkMonitor {
+func newLinkMonitor(e *env, groups *groupSet, l *locator, m *monitor) *linkMonitor {
 	lm := &linkMonitor{
-		env: e, local: local, groups: groups, locator: l, monitor: m, testNow: wait.NewSignal(),
+		env: e, groups: groups, locator: l, monitor: m, testNow: wait.NewSignal(),
 		started: time.Now(), changed: wait.NewSignal(), roster: &roster{}, peers: map[cluster.NodeID]*probedPeer{}, reports: links.Table{},
 	}
 	lm.current.Store(&linkView{Graph: links.NewGraph(nil, nil, links.Report{}, nil)})

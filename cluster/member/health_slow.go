@@ -83,7 +83,6 @@ func (s speeds) slowStore(store registry.Store, from cluster.NodeID) bool {
 // A speedWatch measures and judges this node's parts. It runs in the monitor's loop, and reads only memory.
 type speedWatch struct {
 	*env
-	local   *nodeFile
 	machine slow.Machine
 	view    func() table
 
@@ -99,8 +98,8 @@ type speedWatch struct {
 	latest    atomic.Pointer[speedReport]
 }
 
-func newSpeedWatch(e *env, local *nodeFile) *speedWatch {
-	w := &speedWatch{env: e, local: local, machine: cmp.Or[slow.Machine](e.cfg.Machine, slow.System{}), judged: time.Now()}
+func newSpeedWatch(e *env) *speedWatch {
+	w := &speedWatch{env: e, machine: cmp.Or[slow.Machine](e.cfg.Machine, slow.System{}), judged: time.Now()}
 	w.latest.Store(&speedReport{})
 	return w
 }

@@ -234,7 +234,7 @@ func testDecideWithholds(t *testing.T) {
 	}
 	n := &Node{}
 	e := &env{cfg: Config{TakeoverAfter: time.Second}, ctx: t.Context(), log: slog.New(slog.DiscardHandler)}
-	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
+	n.leader = &leadership{env: e, groups: &groupSet{env: e}, links: newLinkMonitor(e, nil, nil, nil), watcher: newWatcher(time.Second, 3*time.Second)}
 	n.leader.lead = lead{term: 1, nonce: 1, withheld: map[cluster.NodeID]int{}}
 	n.leader.watcher.record(time.Now(), heartbeat{Node: "n1", FrontEnd: true})
 	n.leader.watcher.missed(time.Now(), "n9", "", time.Now().Add(-time.Minute))

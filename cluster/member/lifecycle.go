@@ -27,7 +27,6 @@ type volumeLifecycle struct {
 	locator  *locator
 	opener   *groupOpener
 	front    *frontEnd
-	leader   *leadership
 	health   *health
 	metadata *Metadata
 	gate     *fenceGate

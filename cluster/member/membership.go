@@ -31,7 +31,6 @@ type membership struct {
 	trust     *trustSync
 	opener    *groupOpener
 	leader    *leadership
-	monitor   *monitor
 	health    *health
 	lifecycle *volumeLifecycle
 	metadata  *Metadata

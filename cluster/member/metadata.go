@@ -44,7 +44,6 @@ func planHolders(nodes []registry.Node, zero []group.Member) map[cluster.NodeID]
 // Metadata locates the volumes' metadata, which data-only nodes and other pools do not replicate.
 type Metadata struct {
 	*env
-	local   *nodeFile
 	groups  *groupSet
 	locator *locator
 	health  *health

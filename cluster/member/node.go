@@ -274,7 +274,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	n.keys = &keyring{env: e, local: n.local}
 	n.trust = &trustSync{env: e, keys: n.keys, groups: n.groups, locator: n.locator}
 	n.recovery = &recoveryGuard{env: e, local: n.local, started: started, left: make(chan struct{})}
-	space, speed := &spaceWatch{}, newSpeedWatch(e, n.local)
+	space, speed := &spaceWatch{}, newSpeedWatch(e)
 	n.opener = &groupOpener{
 		env: e, faults: n.faults, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, recovery: n.recovery,
 		space: space, speed: speed, heartbeats: group.NewHeartbeats(cfg.Peer),
@@ -285,7 +285,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		detector: stall.Detector{Timeout: cmp.Or(cfg.DiskTimeout, defaultDiskTimeout)},
 		peers:    peerHealth{log: e.log, reports: map[cluster.NodeID]healthReport{}},
 	}
-	n.links = newLinkMonitor(e, n.local, n.groups, n.locator, n.monitor)
+	n.links = newLinkMonitor(e, n.groups, n.locator, n.monitor)
 	n.monitor.links = n.links
 	n.leader = &leadership{
 		env: e, groups: n.groups, locator: n.locator, links: n.links,
@@ -293,14 +293,14 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.leader.confirmed.begin(started)
 	n.steering = &steering{env: e, groups: n.groups, speed: speed, transfers: map[cluster.GroupID]*transfer{}}
-	n.exports = newExports(e, n.local, n.groups, n.locator)
+	n.exports = newExports(e, n.groups, n.locator)
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
 		links: n.links, exports: n.exports, clients: newClientWatcher(e, n.locator), beatNow: make(chan struct{}, 1),
 	}
 	n.leader.view, speed.view = n.health.view, n.health.view
 	n.monitor.takeView, n.monitor.changed = n.health.setView, n.health.beatSoon
-	n.metadata = &Metadata{env: e, local: n.local, groups: n.groups, locator: n.locator, health: n.health}
+	n.metadata = &Metadata{env: e, groups: n.groups, locator: n.locator, health: n.health}
 	n.sharer = &connSharer{env: e, groups: n.groups, locator: n.locator, conns: connTable{wake: make(chan struct{}, 1)}}
 	n.gate = &fenceGate{groups: n.groups}
 	n.failover = &failover{
@@ -308,13 +308,13 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		metadata: n.metadata,
 	}
 	n.lifecycle = &volumeLifecycle{
-		env: e, faults: n.faults, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, front: n.front, leader: n.leader, health: n.health,
+		env: e, faults: n.faults, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, front: n.front, health: n.health,
 		metadata: n.metadata, gate: n.gate, lease: n.lease, removed: map[cluster.VolumeID]bool{},
 		keeper: &keeper{env: e, replicas: n.replicas, local: n.local, groups: n.groups, health: n.health},
 	}
 	n.secrets = &Secrets{env: e, SecretReader: NewSecretReader(n.groups.Registry, cfg.Dir), local: n.local, groups: n.groups, keys: n.keys, trust: n.trust}
 	n.membership = &membership{
-		env: e, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, leader: n.leader, monitor: n.monitor, health: n.health, lifecycle: n.lifecycle,
+		env: e, replicas: n.replicas, local: n.local, groups: n.groups, locator: n.locator, opener: n.opener, leader: n.leader, health: n.health, lifecycle: n.lifecycle,
 		keys: n.keys, trust: n.trust, secrets: n.secrets, metadata: n.metadata, removing: make(chan struct{}, 1),
 	}
 	n.balancer = &balancer{env: e, groups: n.groups, health: n.health, membership: n.membership}

@@ -89,9 +89,7 @@ func neededByPool(r registry.View, node registry.Node) string {
 
 // A Location says where clients find a volume.
 type Location struct {
-	Pool    string
-	Local   bool   // Pool is this node's
-	DNSName string // of Pool; may be empty
+	Pool string
 	// Floating lists the pool's floating addresses, those that are served first.
 	Floating []netip.Addr
 }
@@ -106,7 +104,7 @@ func (n *Node) Locate(id cluster.VolumeID) (l Location, ok bool) {
 	if !ok {
 		return l, false
 	}
-	l = Location{Pool: info.Pool, Local: info.Pool == r.NodePool(n.cfg.Self), DNSName: r.PoolDNSName(info.Pool)}
+	l = Location{Pool: info.Pool}
 	var idle []netip.Addr
 	for _, i := range r.Identities() {
 		switch {

@@ -15,7 +15,7 @@ import (
 func TestLagIsJudgedByTime(t *testing.T) {
 	const rate, seconds = 5000, 60
 	e := &env{cfg: Config{Self: "n1"}}
-	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil, nil)}}
+	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
 	began := time.Now()
 	for s := range uint64(seconds + 1) {
 		n.health.progress.Record(began.Add(time.Duration(s)*time.Second), map[cluster.GroupID]uint64{1: s * rate})
@@ -37,7 +37,7 @@ func TestLagIsJudgedByTime(t *testing.T) {
 // must say of only that node that it has not started a group.
 func TestSilenceIsNoReport(t *testing.T) {
 	e := &env{cfg: Config{Self: "n1"}}
-	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil, nil)}}
+	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
 	d := diagnosis{n: n, t: table{
 		Up:      map[cluster.NodeID]bool{"n2": true, "n3": true},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{"n3": nil},

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,9 +16,8 @@ type Config struct {
 	ClusterID string // sent in the hello; "" (not yet a member) accepts and is accepted by any
 	Listen    string // host:port; port 0 takes a free one
 	Logger    *slog.Logger
-	TLS       *tls.Config // nil: no TLS
-	Security  Security    // mutual TLS among members; nil: an open cluster
-	Network   Network     // nil: TCP
+	Security  Security // mutual TLS among members; nil: an open cluster
+	Network   Network  // nil: TCP
 
 	MaxCalls       int           // calls in flight on a connection; default 256, at most 65536
 	MaxBytes       int64         // bytes of request bodies in flight on a connection, but 3/4 of that on a bulk one; default 32 MiB

@@ -255,14 +255,10 @@ func (e *Endpoint) released() {
 
 // accept exchanges hellos with a dialer and serves its connection.
 func (e *Endpoint) accept(raw net.Conn, ok bool) {
-	conn := raw
-	if e.cfg.TLS != nil {
-		conn = tls.Server(raw, e.cfg.TLS)
-	}
 	// Close must also interrupt a connection that has not sent its hello.
 	stop := context.AfterFunc(e.ctx, func() { _ = raw.Close() })
-	_ = conn.SetDeadline(time.Now().Add(e.cfg.DialTimeout))
-	conn, r, err := e.acceptTLS(e.ctx, conn)
+	_ = raw.SetDeadline(time.Now().Add(e.cfg.DialTimeout))
+	conn, r, err := e.acceptTLS(e.ctx, raw)
 	if err == nil && e.serveEnrollment(conn) {
 		err = net.ErrClosed // no hello follows
 	}
@@ -355,17 +351,9 @@ func (e *Endpoint) dial(ctx context.Context, addr string, use connUse, g cluster
 	}
 	tune(raw)
 	conn := raw
-	if e.cfg.TLS != nil {
-		conf := e.cfg.TLS
-		if conf.ServerName == "" && !conf.InsecureSkipVerify {
-			conf = conf.Clone()
-			conf.ServerName, _, _ = net.SplitHostPort(addr)
-		}
-		conn = tls.Client(raw, conf)
-	}
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	if e.tlsMode() >= cluster.TLSPreferred {
-		if conn, err = e.dialTLS(ctx, conn, curves); err != nil {
+		if conn, err = e.dialTLS(ctx, raw, curves); err != nil {
 			_ = raw.Close()
 			return nil, hello{}, err
 		}

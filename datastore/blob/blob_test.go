@@ -127,11 +127,8 @@ func TestOperations(t *testing.T) {
 			if l, err = c.List(bg, addr, 1, 4, cluster.BlobKey{}, MaxList); err != nil || len(l) != 7 {
 				t.Errorf("list: %v %v", l, err)
 			}
-			if u, err := c.Usage(bg, addr, 1); err != nil || u.Blobs != 7 {
-				t.Errorf("usage: %+v %v", u, err)
-			}
 			if !local {
-				if _, err := c.Usage(bg, addr, 9); !errors.Is(err, cluster.EDISK) {
+				if _, err := c.Stat(bg, addr, 9, key(1)); !errors.Is(err, cluster.EDISK) {
 					t.Errorf("no such store: %v", err)
 				}
 			}

@@ -273,22 +273,6 @@ func (c *Client) Stat(ctx context.Context, addr string, id cluster.StoreID, key 
 	return parseInfo(r.Head, key.Group), nil
 }
 
-// Usage returns a store's usage, or EDISK if it is out of service.
-func (c *Client) Usage(ctx context.Context, addr string, id cluster.StoreID) (segment.Usage, error) {
-	if st := c.store(id); st != nil {
-		if st.Failed() != nil {
-			return segment.Usage{}, cluster.EDISK
-		}
-		return st.Usage(), nil
-	}
-	r, err := c.call(ctx, addr, cluster.ClusterGroup, &head{op: opUsage, store: id})
-	if err != nil {
-		return segment.Usage{}, err
-	}
-	defer r.free()
-	return parseUsage(r.Head)
-}
-
 func (c *Client) call(ctx context.Context, addr string, g cluster.GroupID, h *head, body ...[]byte) (Response, error) {
 	if addr == "" {
 		return Response{}, fmt.Errorf("disk %d has no address: %w", h.store, cluster.EAGAIN)

@@ -49,7 +49,6 @@ func FuzzReply(f *testing.F) {
 			t.Fatalf("asked for 10 blobs, got %d", len(infos))
 		}
 		_, _ = c.Stat(bg, "x", 1, key(1))
-		_, _ = c.Usage(bg, "x", 1)
 		_, _ = c.Put(bg, "x", 1, key(1), PutOptions{Meta: segment.Meta{Set: 1}}, checksum.Sums(nil).Append(data), [][]byte{data})
 	})
 }

@@ -15,7 +15,7 @@ const (
 	opDelete
 	opList
 	opStat
-	opUsage
+	_ // asked for a store's usage; no release has sent it
 	opPull
 	opDeleteMoved
 	opPullShard

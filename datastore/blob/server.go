@@ -238,11 +238,6 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 			return Reply{}, err
 		}
 		return Reply{Head: appendInfo(nil, &info)}, nil
-	case opUsage:
-		if err := st.Failed(); err != nil {
-			return Reply{}, cluster.EDISK
-		}
-		return Reply{Head: appendUsage(nil, st.Usage())}, nil
 	case opDeleteMoved:
 		if h.n > MaxDelete || len(req.Body) != int(h.n)*infoLen {
 			return Reply{}, cluster.EINVAL

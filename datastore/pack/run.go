@@ -9,11 +9,6 @@ import (
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
-// Run calls Pass at an interval while Config.Lead reports true, until ctx ends. It logs failures.
-func (p *Packer) Run(ctx context.Context, every time.Duration) {
-	runner.New(p.cfg.Logger).Run(ctx, p.Job(every))
-}
-
 // Job returns what Run does as a job for a node's runner.
 func (p *Packer) Job(every time.Duration) runner.Job {
 	return runner.Job{

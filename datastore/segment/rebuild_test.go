@@ -159,7 +159,7 @@ func TestIndexWithoutSpace(t *testing.T) {
 				t.Fatalf("Reclaim: got %v, want ENOSPC", err)
 			}
 		}
-		if intact, _ := s.intact(key(0), info, loc); intact {
+		if intact, _ := s.intact(info, loc); intact {
 			t.Error("a deleted blob still occupies its space")
 		}
 		crashed := open(t, crashClone(mem, vfs.CrashCloneCfg{}))

@@ -155,7 +155,7 @@ func TestIndexErrorsPass(t *testing.T) {
 			if freed, err := d.Reclaim(); err == nil || d.Failed() == nil {
 				t.Fatalf("%s: %d bytes were reclaimed, with the error %v", suffix, freed, err)
 			}
-			if intact, _ := d.intact(key(0), info, loc); !intact {
+			if intact, _ := d.intact(info, loc); !intact {
 				t.Errorf("%s: a blob that the durable index lists was punched", suffix)
 			}
 			d.restart()

@@ -62,7 +62,7 @@ func (s *Store) needsReplacing(want Info) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	good, err := s.intact(want.Key, have, loc)
+	good, err := s.intact(have, loc)
 	switch {
 	case err != nil:
 		return false, err
@@ -73,7 +73,7 @@ func (s *Store) needsReplacing(want Info) (bool, error) {
 }
 
 // intact reports whether the copy at loc is fully readable and matches its header.
-func (s *Store) intact(key cluster.BlobKey, info Info, loc location) (bool, error) {
+func (s *Store) intact(info Info, loc location) (bool, error) {
 	b, err := s.readAt(ioqueue.Background, info, loc, 0, info.Len, nil)
 	if err == nil {
 		good := b.Sums.Whole(int(info.Len)) == info.CRC

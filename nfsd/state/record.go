@@ -104,13 +104,6 @@ func (m *Manager) Recorded(r Record) {
 	}
 }
 
-// Extension returns the client's Extension, or nil.
-func (m *Manager) Extension(c *Client) Extension {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return c.ext
-}
-
 // encode returns c's record, omitting the session without. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))

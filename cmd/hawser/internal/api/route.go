@@ -72,9 +72,6 @@ func anyRoute(path string, match func(*Route) bool) bool {
 // Local reports whether the call concerns only the node that receives it, or group 0.
 func (r *Route) Local() bool { return r.local }
 
-// ReadOnly reports whether the call changes nothing.
-func (r *Route) ReadOnly() bool { return r.readOnly }
-
 func (r *Route) in(e *Endpoints) reflect.Value { return reflect.ValueOf(e).Elem().FieldByName(r.Name) }
 
 func (r *Route) hasBody() bool { return len(r.params) > 0 && len(r.query) == 0 }

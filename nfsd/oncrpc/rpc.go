@@ -65,8 +65,6 @@ const (
 	AuthBadCred      AuthStat = 1
 	AuthRejectedCred AuthStat = 2
 	AuthBadVerf      AuthStat = 3
-	AuthRejectedVerf AuthStat = 4
-	AuthTooWeak      AuthStat = 5
 
 	GSSCredProblem AuthStat = 13 // RPCSEC_GSS_CREDPROBLEM (RFC 2203 §5.3.3.3): the client creates a new context
 	GSSCtxProblem  AuthStat = 14 // RPCSEC_GSS_CTXPROBLEM: likewise

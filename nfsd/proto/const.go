@@ -15,30 +15,21 @@ const (
 // Sizes of fixed and limits of variable fields, in bytes.
 const (
 	FHSize        = 128
-	VerifierSize  = 8
 	OtherSize     = 12
 	OpaqueLimit   = 1024
 	SessionIDSize = 16
 	DeviceIDSize  = 16
 )
 
-// The largest values.
-const (
-	MaxFileLen = 0xffffffffffffffff
-	MaxFileOff = 0xfffffffffffffffe
-)
-
 // File types (nfs_ftype4).
 const (
-	TypeReg       = 1
-	TypeDir       = 2
-	TypeBlk       = 3
-	TypeChr       = 4
-	TypeLnk       = 5
-	TypeSock      = 6
-	TypeFIFO      = 7
-	TypeAttrDir   = 8
-	TypeNamedAttr = 9
+	TypeReg  = 1
+	TypeDir  = 2
+	TypeBlk  = 3
+	TypeChr  = 4
+	TypeLnk  = 5
+	TypeSock = 6
+	TypeFIFO = 7
 )
 
 // Sources of a time in SETATTR (time_how4).
@@ -62,28 +53,19 @@ const (
 
 // Whether file handles expire (fh_expire_type).
 const (
-	FHPersistent       = 0x00000000
-	FHNoexpireWithOpen = 0x00000001
-	FHVolatileAny      = 0x00000002
-	FHVolMigration     = 0x00000004
-	FHVolRename        = 0x00000008
+	FHPersistent = 0x00000000
 )
 
 // Flags of the aclsupport attribute.
 const (
 	ACLSupportAllowACL = 0x00000001
 	ACLSupportDenyACL  = 0x00000002
-	ACLSupportAuditACL = 0x00000004
-	ACLSupportAlarmACL = 0x00000008
 )
 
 // How the change attribute behaves (change_attr_type4).
 const (
 	ChangeTypeIsMonotonicIncr        = 0
-	ChangeTypeIsVersionCounter       = 1
 	ChangeTypeIsVersionCounterNopnfs = 2
-	ChangeTypeIsTimeMetadata         = 3
-	ChangeTypeIsUndefined            = 4
 )
 
 // How durable a write is (stable_how4).
@@ -146,13 +128,12 @@ const (
 // LimitSize selects a limit in bytes in nfs_space_limit4.
 const LimitSize = 1
 
-// Delegation types (open_delegation_type4; the last two are from RFC 9754).
+// Delegation types (open_delegation_type4; the last one is from RFC 9754).
 const (
 	OpenDelegateNone            = 0
 	OpenDelegateRead            = 1
 	OpenDelegateWrite           = 2
 	OpenDelegateNoneExt         = 3
-	OpenDelegateReadAttrsDeleg  = 4
 	OpenDelegateWriteAttrsDeleg = 5
 )
 
@@ -174,10 +155,7 @@ const (
 	WNDResource               = 2
 	WNDNotSuppFtype           = 3
 	WNDWriteDelegNotSuppFtype = 4
-	WNDNotSuppUpgrade         = 5
-	WNDNotSuppDowngrade       = 6
 	WNDCancelled              = 7
-	WNDIsDir                  = 8
 )
 
 // Flags of a reply to OPEN.
@@ -210,7 +188,6 @@ const (
 	ExchgIDFlagSuppMovedMigr    = 0x00000002
 	ExchgIDFlagSuppFenceOps     = 0x00000004
 	ExchgIDFlagBindPrincStateid = 0x00000100
-	ExchgIDFlagUseNonPNFS       = 0x00010000
 	ExchgIDFlagUsePNFSMDS       = 0x00020000
 	ExchgIDFlagUsePNFSDS        = 0x00040000
 	ExchgIDFlagMaskPNFS         = 0x00070000
@@ -234,40 +211,27 @@ const (
 
 // Status flags of SEQUENCE (RFC 8881 §18.46).
 const (
-	Seq4StatusCBPathDown              = 0x00000001
-	Seq4StatusCBGSSContextsExpiring   = 0x00000002
-	Seq4StatusCBGSSContextsExpired    = 0x00000004
-	Seq4StatusExpiredAllStateRevoked  = 0x00000008
-	Seq4StatusExpiredSomeStateRevoked = 0x00000010
-	Seq4StatusAdminStateRevoked       = 0x00000020
-	Seq4StatusRecallableStateRevoked  = 0x00000040
-	Seq4StatusLeaseMoved              = 0x00000080
-	Seq4StatusRestartReclaimNeeded    = 0x00000100
-	Seq4StatusCBPathDownSession       = 0x00000200
-	Seq4StatusBackchannelFault        = 0x00000400
-	Seq4StatusDevidChanged            = 0x00000800
-	Seq4StatusDevidDeleted            = 0x00001000
+	Seq4StatusCBPathDown             = 0x00000001
+	Seq4StatusRecallableStateRevoked = 0x00000040
+	Seq4StatusLeaseMoved             = 0x00000080
+	Seq4StatusRestartReclaimNeeded   = 0x00000100
+	Seq4StatusCBPathDownSession      = 0x00000200
+	Seq4StatusBackchannelFault       = 0x00000400
 )
 
 // Hints of IO_ADVISE (IO_ADVISE_type4: RFC 7862 §15.5), bits of a bitmap4.
 const (
-	IOAdviseNormal                = 0
-	IOAdviseSequential            = 1
-	IOAdviseSequentialBackwards   = 2
-	IOAdviseRandom                = 3
-	IOAdviseWillneed              = 4
-	IOAdviseWillneedOpportunistic = 5
-	IOAdviseDontneed              = 6
-	IOAdviseNoreuse               = 7
-	IOAdviseRead                  = 8
-	IOAdviseWrite                 = 9
-	IOAdviseInitProximity         = 10
+	IOAdviseNormal     = 0
+	IOAdviseSequential = 1
+	IOAdviseRandom     = 3
+	IOAdviseWillneed   = 4
+	IOAdviseDontneed   = 6
+	IOAdviseRead       = 8
 )
 
 // Flags of fs_charset_cap (RFC 8881 §14.4).
 const (
 	FSCharsetCapContainsNonUTF8 = 0x1
-	FSCharsetCapAllowsOnlyUTF8  = 0x2
 )
 
 // What SECINFO_NO_NAME asks about (secinfo_style4).

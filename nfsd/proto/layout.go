@@ -13,7 +13,6 @@ const (
 // The values of layoutreturn_type4.
 const (
 	LayoutReturnFile = 1
-	LayoutReturnFSID = 2
 	LayoutReturnAll  = 3
 )
 

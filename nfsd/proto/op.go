@@ -183,18 +183,11 @@ type CBOp uint32
 
 // The callback operations.
 const (
-	CBGetattr            CBOp = 3
-	CBRecall             CBOp = 4
-	CBLayoutrecall       CBOp = 5
-	CBNotify             CBOp = 6
-	CBPushDeleg          CBOp = 7
-	CBRecallAny          CBOp = 8
-	CBRecallableObjAvail CBOp = 9
-	CBRecallSlot         CBOp = 10
-	CBSequence           CBOp = 11
-	CBWantsCancelled     CBOp = 12
-	CBNotifyLock         CBOp = 13
-	CBNotifyDeviceid     CBOp = 14
-	CBOffload            CBOp = 15
-	CBIllegal            CBOp = 10044
+	CBGetattr      CBOp = 3
+	CBRecall       CBOp = 4
+	CBLayoutrecall CBOp = 5
+	CBSequence     CBOp = 11
+	CBNotifyLock   CBOp = 13
+	CBOffload      CBOp = 15
+	CBIllegal      CBOp = 10044
 )

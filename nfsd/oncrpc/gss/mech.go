@@ -43,9 +43,7 @@ type Context interface {
 const (
 	StatusComplete       = 0
 	StatusDuplicateToken = 2       // GSS_S_DUPLICATE_TOKEN
-	StatusBadMech        = 1 << 16 // GSS_S_BAD_MECH
 	StatusBadBindings    = 4 << 16 // GSS_S_BAD_BINDINGS
-	StatusBadMIC         = 6 << 16 // GSS_S_BAD_MIC
 	StatusNoCred         = 7 << 16 // GSS_S_NO_CRED
 	StatusDefectiveToken = 9 << 16 // GSS_S_DEFECTIVE_TOKEN
 	StatusExpired        = 11 << 16

@@ -254,12 +254,21 @@ func (w *world) look() ([]Store, bool) {
 	return slices.Clone(w.stores), true
 }
 
+// config returns the settings of a leader that runs at most parallel moves, and does not balance.
+func (w *world) config(parallel int) Config {
+	return Config{
+		Volume: w, Stores: w, Look: w.look,
+		Demands:  func() Input { return Input{Codes: w.codes} },
+		Balance:  func() bool { return false },
+		Parallel: func() int { return parallel },
+	}
+}
+
 // runner is a leader.
 func (w *world) runner() *Runner {
-	return New(Config{
-		Volume: w, Stores: w, Look: w.look, Parallel: 1, Pulls: 1, Retry: time.Millisecond,
-		Codes: func() []cluster.Code { return w.codes },
-	})
+	cfg := w.config(1)
+	cfg.Pulls, cfg.Retry = 1, time.Millisecond
+	return New(cfg)
 }
 
 // steps lets a leader look and work until it has nothing to do, or dies.
@@ -519,7 +528,7 @@ func TestLeads(t *testing.T) {
 		w.steps(w.runner())
 		w.store(3).Lost, w.store(3).Up = true, false
 		w.hang = make(chan struct{})
-		r := New(Config{Volume: w, Stores: w, Look: w.look})
+		r := New(w.config(2))
 		ctx, cancel := context.WithCancel(bg)
 		var mu sync.Mutex
 		leads := true

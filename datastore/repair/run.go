@@ -27,22 +27,18 @@ type Config struct {
 	// Look returns the cluster's current stores. While ok is false, they are unknown and no work
 	// starts.
 	Look func() (stores []Store, ok bool)
-	// Codes, if not nil, returns the erasure codes that need sets.
-	Codes func() []cluster.Code
-	// Disks, if not nil, returns the disk classes that need sets.
-	Disks func() []cluster.DiskClass
-	// Balance, if not nil, reports whether the stores should be balanced.
+	// Demands returns the part of the input that says which sets the volume needs: Codes, Disks, Minimums and Bytes.
+	Demands func() Input
+	// Balance reports whether the stores should be balanced.
 	Balance func() bool
-	// Parallel is the number of concurrent moves. The default is 2.
-	Parallel int
+	// Parallel returns Input.Parallel for each plan.
+	Parallel func() int
 	// Pulls is how many blobs a move copies concurrently. The default is 4.
 	Pulls int
 	// Retry is the delay before a failed move is retried. It doubles with each failure, up to 30
 	// times its value. The default is 10 s.
 	Retry  time.Duration
 	Logger *slog.Logger
-	// Minimums returns Input.Minimums. nil: none.
-	Minimums func() []cluster.Replication
 	// Version returns a number that grows after each change to the volume, so that Run
 	// can skip plans for an idle one. nil: it skips none.
 	Version func() uint64
@@ -51,12 +47,8 @@ type Config struct {
 	SetsVersion func() uint64
 	// Seed is Input.Seed.
 	Seed uint64
-	// Bytes returns Input.Bytes. nil: 0.
-	Bytes func() uint64
 	// PutSets is Volume.PutSet for many sets, in fewer commands. If it is nil, they are put singly.
 	PutSets func(context.Context, []Set) error
-	// CurrentParallel, if not nil, replaces Parallel for each plan; see Input.Parallel.
-	CurrentParallel func() int
 	// Resizer, if not nil, keeps the sets small; see ResizeJob.
 	Resizer Resizer
 	// Samples, if not nil, is a cheap form of Volume.Sets. It omits sizes, and the closed sets that
@@ -141,10 +133,6 @@ type begun struct {
 
 // New returns a runner.
 func New(cfg Config) *Runner {
-	cfg.Parallel = cmp.Or(cfg.Parallel, 2)
-	if cfg.CurrentParallel == nil {
-		cfg.CurrentParallel = func() int { return cfg.Parallel }
-	}
 	cfg.Pulls = cmp.Or(cfg.Pulls, 4)
 	cfg.Retry = cmp.Or(cfg.Retry, 10*time.Second)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -241,7 +229,7 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 		return false
 	}
 	stores, ok := r.cfg.Look()
-	if !ok || unchanged && r.settled.covers(stores, r.balancing()) {
+	if !ok || unchanged && r.settled.covers(stores, r.cfg.Balance()) {
 		return false
 	}
 	versions := r.versions() // before the input, so that no later change is missed
@@ -297,7 +285,7 @@ func (r *Runner) putSets(ctx context.Context, sets []Set) (put bool) {
 // input gathers the input for a plan.
 func (r *Runner) input(ctx context.Context, stores []Store) Input {
 	in := r.localInput(stores)
-	if r.balancing() {
+	if r.cfg.Balance() {
 		r.weigh(&in)
 	}
 	searches := 0
@@ -319,30 +307,11 @@ func (r *Runner) input(ctx context.Context, stores []Store) Input {
 	return in
 }
 
-func (r *Runner) balancing() bool { return r.cfg.Balance != nil && r.cfg.Balance() }
-
-// demands returns the part of the input that says which sets the volume needs.
-func (r *Runner) demands() (in Input) {
-	if r.cfg.Codes != nil {
-		in.Codes = r.cfg.Codes()
-	}
-	if r.cfg.Disks != nil {
-		in.Disks = r.cfg.Disks()
-	}
-	if r.cfg.Minimums != nil {
-		in.Minimums = r.cfg.Minimums()
-	}
-	if r.cfg.Bytes != nil {
-		in.Bytes = r.cfg.Bytes()
-	}
-	return in
-}
-
 // localInput is the part of input that asks no store and counts no blobs.
 func (r *Runner) localInput(stores []Store) Input {
-	in := r.demands()
+	in := r.cfg.Demands()
 	in.Sets, in.Stores, in.Pause = r.cfg.Volume.Sets(), stores, map[cluster.ReplicaSetID]string{}
-	in.Parallel, in.Seed = r.cfg.CurrentParallel(), r.cfg.Seed
+	in.Parallel, in.Seed = r.cfg.Parallel(), r.cfg.Seed
 	in.Resizes = r.canResize()
 	r.holdOversized(&in)
 	now := time.Now()

@@ -99,7 +99,7 @@ func (r *Runner) volumeUnchanged() bool {
 	if now.volume == s.volume {
 		return true
 	}
-	in := r.demands()
+	in := r.cfg.Demands()
 	if !slices.Equal(in.Codes, s.in.Codes) || !slices.Equal(in.Disks, s.in.Disks) || !slices.Equal(in.Minimums, s.in.Minimums) {
 		return false
 	}

@@ -28,17 +28,14 @@ func newPolledWorld(t *testing.T, stores []Store) *polledWorld {
 		w.copies[s.ID] = map[cluster.BlobKey]Copy{}
 	}
 	w.r = New(Config{
-		Volume: w.world, Stores: w.world, Parallel: 1, Pulls: 1,
+		Volume: w.world, Stores: w.world, Parallel: func() int { return 1 }, Pulls: 1,
 		Look: func() ([]Store, bool) {
 			w.looks++
 			return w.look()
 		},
-		Codes:    func() []cluster.Code { return w.codes },
-		Disks:    func() []cluster.DiskClass { return w.disks },
-		Minimums: func() []cluster.Replication { return w.minimums },
-		Bytes:    func() uint64 { return w.bytes },
-		Balance:  func() bool { return w.balancing },
-		Version:  func() uint64 { return w.commits },
+		Demands: func() Input { return Input{Codes: w.codes, Disks: w.disks, Minimums: w.minimums, Bytes: w.bytes} },
+		Balance: func() bool { return w.balancing },
+		Version: func() uint64 { return w.commits },
 		SetsVersion: func() (sum uint64) {
 			for _, s := range w.sets {
 				sum += uint64(s.Epoch)

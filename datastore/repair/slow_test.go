@@ -34,7 +34,9 @@ func TestWideningToSlowStore(t *testing.T) {
 			w := newWorld(t, "1 n1\n2 n2\n3 n3 slow", "1: 1 2 copies=3", blobs)
 			w.sets[0].Closed = true
 			pulls := &heldPulls{Stores: w}
-			r := New(Config{Volume: w, Stores: pulls, Look: w.look})
+			cfg := w.config(2)
+			cfg.Stores = pulls
+			r := New(cfg)
 			defer r.resign()
 			w.lookUntil(r, func(s Status) bool { return len(s.Moves) == 1 })
 			if got := pulls.running.Load(); got != 1 {

@@ -106,12 +106,12 @@ func (r *Runner) Status() Status {
 	}
 	r.mu.Unlock()
 	stores, known := r.cfg.Look()
-	if s.Leads = s.Leads && known; !s.Leads || !r.balancing() && r.needsNothing(stores) {
+	if s.Leads = s.Leads && known; !s.Leads || !r.cfg.Balance() && r.needsNothing(stores) {
 		return s
 	}
 	in := r.localInput(stores)
 	in.Busy = busy // a move that has begun since is reported as waiting
-	if r.balancing() {
+	if r.cfg.Balance() {
 		r.weigh(&in)
 	}
 	for _, w := range pending(&in) {
@@ -137,7 +137,7 @@ func (r *Runner) needsNothing(stores []Store) bool {
 	if r.cfg.Samples == nil {
 		return false
 	}
-	in := r.demands()
+	in := r.cfg.Demands()
 	in.Sets, in.Stores, in.Seed = r.cfg.Samples(), stores, r.cfg.Seed
 	p := newPlanner(&in)
 	for i := range in.Sets {

@@ -89,7 +89,10 @@ func (v *sizedVolume) leader() *repair.Runner {
 	}
 	return repair.New(repair.Config{
 		Volume: v, Samples: v.Samples, Look: func() ([]repair.Store, bool) { return v.stores, true },
-		Resizer: Resizer{View: v.view, Propose: propose},
+		Resizer:  Resizer{View: v.view, Propose: propose},
+		Demands:  func() repair.Input { return repair.Input{} },
+		Balance:  func() bool { return false },
+		Parallel: func() int { return 2 },
 	})
 }
 

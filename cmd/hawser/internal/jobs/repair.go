@@ -54,12 +54,12 @@ func (r *Repairs) run(ctx context.Context, v *member.Volume) {
 		Look:   r.Stores, Balance: r.balance, Version: v.Group.Applied, SetsVersion: sets.Version, Seed: uint64(v.Info.ID),
 		Rooms:   rooms,
 		Resizer: r.resizer(v), Samples: adapter.RepairView(v.View).Samples,
-		PutSets:         func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
-		Bytes:           func() uint64 { return v.View().Usage().Bytes },
-		Codes:           func() []cluster.Code { return v.View().Codes() },
-		Disks:           func() []cluster.DiskClass { return v.View().Disks() },
-		Minimums:        func() []cluster.Replication { return v.View().Minimums() },
-		CurrentParallel: func() int { return cfg.Tuning().RepairParallel }, Logger: cfg.Logger.With("volume", v.Name()),
+		PutSets: func(ctx context.Context, sets []repair.Set) error { return r.putSets(ctx, v, sets) },
+		Demands: func() repair.Input {
+			view := v.View()
+			return repair.Input{Codes: view.Codes(), Disks: view.Disks(), Minimums: view.Minimums(), Bytes: view.Usage().Bytes}
+		},
+		Parallel: func() int { return cfg.Tuning().RepairParallel }, Logger: cfg.Logger.With("volume", v.Name()),
 	})
 	defer r.runners.add(v.Info.ID, x)()
 	// Creating a volume waits for the first plan, so start it right after the format.

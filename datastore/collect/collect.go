@@ -66,8 +66,12 @@ type Volume interface {
 	Sync(ctx context.Context) error
 	// Applied returns the last applied index.
 	Applied() uint64
-	// Sets returns all replica sets, also those that are not writable.
-	Sets() []Set
+	// SetsWithGarbage returns at least the sets whose delete queues are not empty.
+	SetsWithGarbage() []Set
+	// DistinctSets returns at least one set for each combination of members.
+	DistinctSets() []Set
+	// SetChanges returns a number that changes with the members or the state of any set.
+	SetChanges() uint64
 	// Garbage returns up to n blobs of a set's delete queue in id order, starting at from.
 	Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) []Freed
 	// Deletable reports whether no record names the blob, and none can in the
@@ -78,38 +82,6 @@ type Volume interface {
 	Home(b cluster.BlobID) (h Home, ok bool)
 	// Collected removes blobs from a set's delete queue.
 	Collected(ctx context.Context, set cluster.ReplicaSetID, blobs []cluster.BlobID) error
-}
-
-// A SetIndex is a Volume that spares the collector from reading all of its sets, of which a large
-// volume has tens of thousands.
-type SetIndex interface {
-	// SetsWithGarbage returns at least the sets whose delete queues are not empty.
-	SetsWithGarbage() []Set
-	// DistinctSets returns at least one set for each combination of members.
-	DistinctSets() []Set
-	// SetChanges returns a number that changes with the members or the state of any set.
-	SetChanges() uint64
-}
-
-// allSets is the SetIndex of a Volume that has none.
-type allSets struct{ Volume }
-
-func (v allSets) SetsWithGarbage() []Set { return v.Sets() }
-
-func (v allSets) DistinctSets() []Set { return v.Sets() }
-
-func (v allSets) SetChanges() (sum uint64) {
-	for _, s := range v.Sets() {
-		sum += uint64(s.Epoch)
-	}
-	return sum
-}
-
-func (c *Collector) sets() SetIndex {
-	if index, ok := c.cfg.Volume.(SetIndex); ok {
-		return index
-	}
-	return allSets{c.cfg.Volume}
 }
 
 // Stores gives access to the stores of all nodes.
@@ -251,7 +223,7 @@ func (c *Collector) setsToStep(upTo uint64) []Set {
 		return nil
 	}
 	applied := c.cfg.Volume.Applied()
-	sets := c.sets().SetsWithGarbage()
+	sets := c.cfg.Volume.SetsWithGarbage()
 	if len(sets) == 0 {
 		c.noneAtAll = applied + 1
 	}
@@ -376,7 +348,7 @@ func (c *Collector) stepOrphans(ctx context.Context, id cluster.StoreID) (done b
 	}
 	var orphans []cluster.BlobKey
 	var leftovers []leftover
-	sets := sync.OnceValue(func() []Set { return setsOf(c.sets().SetsWithGarbage(), id) }) // most batches need none
+	sets := sync.OnceValue(func() []Set { return setsOf(c.cfg.Volume.SetsWithGarbage(), id) }) // most batches need none
 	for i := range copies {
 		x := &copies[i]
 		switch {

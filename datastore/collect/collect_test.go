@@ -65,7 +65,17 @@ func (f *fake) Sync(context.Context) error {
 	return nil
 }
 func (f *fake) Applied() uint64 { return f.index }
-func (f *fake) Sets() []Set     { return f.sets }
+
+func (f *fake) SetsWithGarbage() []Set { return f.sets }
+func (f *fake) DistinctSets() []Set    { return f.sets }
+
+func (f *fake) SetChanges() (sum uint64) {
+	for _, s := range f.sets {
+		sum += uint64(s.Epoch)
+	}
+	return sum
+}
+
 func (f *fake) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) (g []Freed) {
 	f.looks++
 	for b, i := range f.queue[set] {

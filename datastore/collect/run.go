@@ -96,7 +96,7 @@ type Schedule struct {
 	c      *Collector
 	pace   Pace
 	more   bool   // more garbage or more sweeps are due
-	epochs uint64 // the last value of SetIndex.SetChanges
+	epochs uint64 // the last value of Volume.SetChanges
 
 	due       time.Time     // when the search's next burst is due
 	route     *route        // of the current search; a pointer keeps Schedule comparable
@@ -123,7 +123,7 @@ func (c *Collector) Schedule(pace Pace) *Schedule {
 	pace.defaults()
 	c.inherit()
 	c.searching.Store(nil)
-	return &Schedule{c: c, pace: pace, epochs: c.sets().SetChanges(), due: time.Now().Add(pace.Soon)}
+	return &Schedule{c: c, pace: pace, epochs: c.cfg.Volume.SetChanges(), due: time.Now().Add(pace.Soon)}
 }
 
 // Step does what is due. A failed search is returned until a later search has succeeded.
@@ -137,7 +137,7 @@ func (s *Schedule) Step(ctx context.Context) (err error) {
 	if s.catchUp(ctx) {
 		s.more = true
 	}
-	if e := s.c.sets().SetChanges(); e != s.epochs {
+	if e := s.c.cfg.Volume.SetChanges(); e != s.epochs {
 		if soon := now.Add(s.pace.Soon); !s.searching && soon.Before(s.due) {
 			s.due = soon
 		}
@@ -239,7 +239,7 @@ func (s *Schedule) begin() {
 	clear(s.c.missed)
 	first, listed := s.route == nil, s.c.listed.Load()
 	s.route = &route{members: map[cluster.StoreID]bool{}, began: listed, marked: listed}
-	for _, set := range s.c.sets().DistinctSets() {
+	for _, set := range s.c.cfg.Volume.DistinctSets() {
 		for _, id := range set.Members {
 			s.route.members[id] = true
 		}

@@ -332,10 +332,9 @@ func TestSweepsAreBounded(t *testing.T) {
 	}
 }
 
-// An indexedFake has a SetIndex, and counts its use.
+// An indexedFake knows which sets have garbage, and counts how often it is asked.
 type indexedFake struct {
 	*fake
-	SetIndex
 	asked int
 }
 
@@ -348,7 +347,6 @@ func (f *indexedFake) SetsWithGarbage() []Set {
 // changed, and that each set's later garbage is still deleted.
 func TestIndexSparesIdleVolume(t *testing.T) {
 	f := &indexedFake{fake: newFake()}
-	f.SetIndex = allSets{f.fake}
 	c, now := newCollector(Config{Volume: f, Stores: f, Delay: time.Minute}), time.Unix(1000, 0)
 	steps := func() {
 		for range 5 {

@@ -331,6 +331,16 @@ func (v collected) Sets() []collect.Set {
 	return local(v.run, func() []collect.Set { return slices.Clone(v.view().collectSets) })
 }
 
+func (v collected) SetsWithGarbage() []collect.Set { return v.Sets() }
+func (v collected) DistinctSets() []collect.Set    { return v.Sets() }
+
+func (v collected) SetChanges() (sum uint64) {
+	for _, s := range v.Sets() {
+		sum += uint64(s.Epoch)
+	}
+	return sum
+}
+
 func (v collected) Garbage(set cluster.ReplicaSetID, from cluster.BlobID, n int) []collect.Freed {
 	return local(v.run, func() (freed []collect.Freed) {
 		for _, g := range v.view().garbage[set] {

@@ -16,15 +16,13 @@ import (
 // CollectView implements the queries of collect.Volume on the view that it returns.
 type CollectView func() volume.View
 
-// Sets implements collect.Volume.
+// Sets returns all replica sets, also those that are not writable.
 func (v CollectView) Sets() []collect.Set { return collectSets(v().ReplicaSets()...) }
 
-var _ collect.SetIndex = CollectView(nil)
-
-// SetsWithGarbage implements collect.SetIndex.
+// SetsWithGarbage implements collect.Volume.
 func (v CollectView) SetsWithGarbage() []collect.Set { return collectSets(v().SetsWithGarbage()...) }
 
-// DistinctSets implements collect.SetIndex.
+// DistinctSets implements collect.Volume.
 func (v CollectView) DistinctSets() (sets []collect.Set) {
 	for _, g := range v().SetGroups() {
 		sets = append(sets, collectSets(g.ReplicaSet)...)
@@ -32,7 +30,7 @@ func (v CollectView) DistinctSets() (sets []collect.Set) {
 	return sets
 }
 
-// SetChanges implements collect.SetIndex.
+// SetChanges implements collect.Volume.
 func (v CollectView) SetChanges() uint64 { return v().SetChanges() }
 
 func collectSets(records ...volume.ReplicaSet) (sets []collect.Set) {

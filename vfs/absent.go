@@ -39,7 +39,7 @@ type Server struct {
 	Network netip.Prefix // the subnet of Host; invalid if it is unknown
 }
 
-// A ReferralFS is an FS whose volumes can be absent, and can be reached through junctions.
+// ReferralFS is the part of FS for volumes that are absent, or are reached through junctions.
 type ReferralFS interface {
 	// Absent returns nil unless the volume is absent. The result must not be modified.
 	Absent(id VolumeID) *Absent

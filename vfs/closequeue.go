@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
-// A LateCloseFS is an FS that can delete the record of an open after the reply to its CLOSE.
+// LateCloseFS is the part of FS that deletes the record of an open after the reply to its CLOSE.
 //
 // A crash can lose the closes in the closeQueue, but a clean stop or a handoff loses none. Such a file counts as
 // open for writing until its client unmounts. It holds no lock and does not delay the move of its volume. But an

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A HolderFS is an FS that can find the locks of clients that have no client record.
+// HolderFS is the part of FS that finds the locks of clients that have no client record.
 type HolderFS interface {
 	// OwnerLocks returns an owner's locks on f, ordered by offset.
 	OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error)

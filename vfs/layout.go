@@ -8,7 +8,7 @@ import (
 // A WriteLayout lets a pNFS client write a file through any front-end.
 type WriteLayout = volume.WriteLayout
 
-// A LayoutFencer is an FS that can refuse delayed writes of pNFS data servers.
+// LayoutFencer is the part of FS that refuses delayed writes of pNFS data servers.
 // Its methods are safe to repeat, so they ignore the request's origin.
 type LayoutFencer interface {
 	// GrantLayout returns a layout for Request.SetLayout. It fails with ENOENT unless the

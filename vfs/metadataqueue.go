@@ -11,7 +11,7 @@ import (
 // While the disk is saturated, new requests therefore wait in front of it, where users take turns. Only
 // the first of them is in the line. It holds nothing once it has passed, so it cannot deadlock.
 
-// An Admitter is an FS that delays new requests while it is overloaded.
+// Admitter is the part of FS that delays new requests during an overload.
 type Admitter interface {
 	// Admit returns when a user's request may start, or has waited as long as any queue allows.
 	Admit(ctx context.Context, uid uint32)

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A MigrantFS is an FS whose volumes can arrive from another pool with their clients' opens and
+// MigrantFS is the part of FS for volumes that arrive from another pool with their clients' opens and
 // locks. Those belong to migrants (see volume.MigrantID) until the clients claim them.
 type MigrantFS interface {
 	// MovedVolumes returns the mounted volumes that may have migrants.

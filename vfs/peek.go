@@ -1,6 +1,6 @@
 package vfs
 
-// A PeekFS is an FS that can read an inode without contacting another node.
+// PeekFS is the part of FS that reads an inode without contacting another node.
 type PeekFS interface {
 	// Peek returns an inode as this node has applied it. The result may be outdated, so it
 	// must not be sent to a client, and false does not prove that the inode is gone.

@@ -6,7 +6,7 @@ import (
 	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
-// A Preloader is an FS that can start loading a file when a client opens it.
+// Preloader is the part of FS that starts loading a file when a client opens it.
 type Preloader interface {
 	// Preload reports that f, whose attributes are a, is being opened for reading.
 	// It does not wait for data, and may update the access time.

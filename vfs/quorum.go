@@ -16,7 +16,7 @@ import (
 // ErrNoQuorum refuses a repeatable request that has changed nothing; see Request.SetRepeatable.
 var ErrNoQuorum = fmt.Errorf("vfs: the volume has no quorum: %w", cluster.EAGAIN)
 
-// A QuorumFS is an FS in which one volume can lose its quorum while the others work.
+// QuorumFS is the part of FS that detects that one volume has lost its quorum while the others work.
 type QuorumFS interface {
 	// LostQuorum waits for a volume's quorum, and reports whether it has given up as with ErrNoQuorum.
 	LostQuorum(ctx context.Context, id VolumeID) bool

@@ -16,7 +16,7 @@ import (
 // A Quota holds the limits and the usage of a user or group.
 type Quota = volume.Quota
 
-// A QuotaFS is an FS with quotas for users and groups.
+// QuotaFS is the part of FS for the quotas of users and groups.
 //
 // Changing a user's soft limit restarts that user's grace period. Changing the default's soft limit or --grace
 // restarts all periods.

@@ -2,7 +2,7 @@ package vfs
 
 import "github.com/hawserfs/hawser/cluster/fsm/volume"
 
-// An ImmutableFS is an FS with files that nobody can change, whatever their permissions.
+// ImmutableFS is the part of FS for files that nobody can change, whatever their permissions.
 type ImmutableFS interface {
 	// Immutable reports whether changes to the file with attributes a, as just returned for
 	// f, fail with EROFS. FS.Access ignores this, so that they do not fail with EACCES instead.

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A ReserveFS is an FS that can set space aside.
+// ReserveFS is the part of FS that sets space aside.
 type ReserveFS interface {
 	// Reserve is like Allocate, and also charges the holes in the range to the file's
 	// quotas and to the free space.

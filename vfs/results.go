@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A ResultFS is an FS that can be asked which results it stores for retransmitted requests.
+// ResultFS is the part of FS that tells which results are stored for retransmitted requests.
 type ResultFS interface {
 	// Executed reports whether f's volume has a result of the first mutating call of
 	// the request with origin o. A Create that has failed with EEXIST does not count.
@@ -59,7 +59,7 @@ func (s *System) Sessions(prefix []byte) iter.Seq[[16]byte] {
 	}
 }
 
-// A ReopenFS is an FS that can tell from its stored results whether a client has just opened an existing file with Create.
+// ReopenFS is the part of FS that tells from the stored results whether a client has just opened an existing file with Create.
 type ReopenFS interface {
 	// Reopened reports whether a Create of a session whose id starts with prefix has found
 	// the file f, and no Setattr of those sessions has changed f since.
@@ -95,7 +95,7 @@ func (s *System) Reopened(r *Request, f File, prefix []byte) (bool, error) {
 	return found != 0 && found >= changed, nil
 }
 
-// A SlotFS is an FS that can tell which request has used a slot last.
+// SlotFS is the part of FS that tells which request has used a slot last.
 type SlotFS interface {
 	// LastInSlot returns the origin of the last request that changed f's volume under the
 	// Session and Slot of o, if there was one.

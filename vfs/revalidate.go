@@ -9,7 +9,7 @@ import (
 // purgesRecheck is how long a front-end relies on its knowledge of whether a volume has a purge rule.
 const purgesRecheck = cluster.Time(time.Second)
 
-// A Revalidator is an FS that wants to know when a client may be about to read from its own cache.
+// Revalidator is the part of FS that learns when a client may be about to read from its own cache.
 type Revalidator interface {
 	// Revalidated reports that a client without opens has asked for a, the attributes of the regular file f.
 	Revalidated(f File, a Attr)

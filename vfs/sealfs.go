@@ -6,7 +6,7 @@ type SealID struct {
 	Index  uint64
 }
 
-// A SealFS is an FS with sealed trees, in which every change fails with EROFS.
+// SealFS is the part of FS for sealed trees, in which every change fails with EROFS.
 type SealFS interface {
 	// Sealed reports whether f is sealed and may be delegated. It does not block, and
 	// returns false when in doubt. The caller must record the delegation first, then

@@ -21,7 +21,7 @@ const (
 	readerVariants = 6
 )
 
-// A Striper is an FS that knows which nodes store each part of a file.
+// Striper is the part of FS that knows which nodes store each part of a file.
 type Striper interface {
 	// Striping returns the nodes that can serve a regular file from their own disks or caches,
 	// including the parts that are not written yet. It is a hint: every node can serve every range.

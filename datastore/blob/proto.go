@@ -15,7 +15,7 @@ const (
 	opDelete
 	opList
 	opStat
-	_ // asked for a store's usage; no release has sent it
+	_ // asked for a store's usage; release 0.7 does not send it
 	opPull
 	opDeleteMoved
 	opPullShard

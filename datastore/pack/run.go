@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runner"
 )
 
-// Job returns what Run does as a job for a node's runner.
+// Job returns the job that calls Pass at an interval while Config.Lead reports true.
 func (p *Packer) Job(every time.Duration) runner.Job {
 	return runner.Job{
 		Name: "packing", Leads: p.cfg.Lead, Every: every, Step: p.Pass,

@@ -51,7 +51,7 @@ func TestDisks(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					b, err := job.Put(t.Context(), class, [][]byte{data[:100]})
+					b, err := job.Put(t.Context(), class, placement.Replicas(class.Replication()), [][]byte{data[:100]})
 					if err != nil {
 						t.Fatal(err)
 					}

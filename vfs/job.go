@@ -32,15 +32,10 @@ func (s *System) Job(ctx context.Context, id VolumeID) (*Job, error) {
 	return &Job{m, session}, nil
 }
 
-// Put stores a blob of a class as upkeep (see placement.Options). The caller must pass the
+// Put stores a blob as upkeep, with the given placement. The caller must pass the
 // result to Propose or Abandon.
-func (j *Job) Put(ctx context.Context, class cluster.Class, data [][]byte) (volume.NewBlob, error) {
-	return j.PutWith(ctx, class, placement.Replicas(class.Replication()), data)
-}
-
-// PutWith is Put with explicit placement. The class only decides whether the blob
-// is erasure coded at once.
-func (j *Job) PutWith(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
+// The class only decides whether the blob is erasure coded at once.
+func (j *Job) Put(ctx context.Context, class cluster.Class, o placement.Options, data [][]byte) (volume.NewBlob, error) {
 	o.Upkeep = true
 	return j.put(ctx, class, o, data)
 }

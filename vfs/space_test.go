@@ -60,7 +60,7 @@ func TestFullDisks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			placed, err := job.Put(context.Background(), class, [][]byte{small})
+			placed, err := job.Put(context.Background(), class, placement.Replicas(class.Replication()), [][]byte{small})
 			if err != nil {
 				t.Fatalf("upkeep: %v", err)
 			}

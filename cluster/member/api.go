@@ -133,19 +133,19 @@ func (n *Node) OnVolume(fn func(*Volume)) (cancel func()) { return n.groups.OnVo
 // which UndeleteVolume can restore it. It waits briefly for all nodes that are up to apply the
 // change. It returns ENOENT for an unknown volume.
 func (n *Node) DeleteVolume(ctx context.Context, id cluster.VolumeID, keep time.Duration) (registry.Volume, error) {
-	return n.lifecycle.DeleteVolume(ctx, id, keep)
+	return n.lifecycle.submit(ctx, lifecycleRequest{Do: opDelete, Volume: id, Keep: keep})
 }
 
 // UndeleteVolume restores a deleted volume, under its old name if name is empty. It returns
 // ESTALE if the volume is purged, and EEXIST if another volume has the name.
 func (n *Node) UndeleteVolume(ctx context.Context, id cluster.VolumeID, name string) (registry.Volume, error) {
-	return n.lifecycle.UndeleteVolume(ctx, id, name)
+	return n.lifecycle.submit(ctx, lifecycleRequest{Do: opUndelete, Volume: id, Name: name})
 }
 
 // PurgeVolume permanently removes a deleted volume before its retention ends. It returns
 // EPERM if the volume is not deleted.
 func (n *Node) PurgeVolume(ctx context.Context, id cluster.VolumeID) (registry.Volume, error) {
-	return n.lifecycle.PurgeVolume(ctx, id)
+	return n.lifecycle.submit(ctx, lifecycleRequest{Do: opPurge, Volume: id})
 }
 
 // OnVolumeRecord calls fn with the id of every existing volume, in any state, and then whenever

@@ -29,21 +29,6 @@ const (
 	opPurge    = "purge"
 )
 
-// DeleteVolume implements [Node.DeleteVolume].
-func (vl *volumeLifecycle) DeleteVolume(ctx context.Context, id cluster.VolumeID, keep time.Duration) (registry.Volume, error) {
-	return vl.submit(ctx, lifecycleRequest{Do: opDelete, Volume: id, Keep: keep})
-}
-
-// UndeleteVolume implements [Node.UndeleteVolume].
-func (vl *volumeLifecycle) UndeleteVolume(ctx context.Context, id cluster.VolumeID, name string) (registry.Volume, error) {
-	return vl.submit(ctx, lifecycleRequest{Do: opUndelete, Volume: id, Name: name})
-}
-
-// PurgeVolume implements [Node.PurgeVolume].
-func (vl *volumeLifecycle) PurgeVolume(ctx context.Context, id cluster.VolumeID) (registry.Volume, error) {
-	return vl.submit(ctx, lifecycleRequest{Do: opPurge, Volume: id})
-}
-
 // submit runs the operation on the leader and returns the updated volume record.
 func (vl *volumeLifecycle) submit(ctx context.Context, q lifecycleRequest) (v registry.Volume, err error) {
 	if err := vl.locator.askLeader(ctx, request{Lifecycle: &q}, func() error { return vl.serve(ctx, q) }); err != nil {

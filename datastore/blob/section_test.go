@@ -24,8 +24,8 @@ type movingStore struct {
 	moves    bool
 }
 
-func (m *movingStore) SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool) {
-	s, ok := m.Store.SectionContext(ctx, key, off, n)
+func (m *movingStore) Section(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool) {
+	s, ok := m.Store.Section(ctx, key, off, n)
 	if ok {
 		m.sections++
 		if m.moves {
@@ -105,7 +105,7 @@ func TestSection(t *testing.T) {
 	}
 	// A bit that changes on the disk is noticed by the store as well.
 	st.moves = false
-	b, ok := disk.Section(key(1), 8192, 1)
+	b, ok := disk.Section(bg, key(1), 8192, 1)
 	if !ok {
 		t.Fatal("no section")
 	}

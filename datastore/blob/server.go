@@ -42,7 +42,7 @@ type watched interface {
 
 // A sectioned Store can expose a blob's location in a file, for sendfile.
 type sectioned interface {
-	SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool)
+	Section(ctx context.Context, key cluster.BlobKey, off, n uint32) (segment.Section, bool)
 }
 
 // leastSection is the smallest read, in bytes, that uses sendfile.
@@ -188,7 +188,7 @@ func (s *Server) serve(ctx context.Context, st Store, h *head, req *Request) (Re
 		ctx := ioqueue.WithUser(ctx, h.user())
 		sendfile := h.flags&getUnchecked != 0 && h.n >= leastSection && !tcpopt.Encrypted(ctx)
 		if f, ok := st.(sectioned); ok && sendfile {
-			if b, ok := f.SectionContext(ctx, key, h.off, h.n); ok {
+			if b, ok := f.Section(ctx, key, h.off, h.n); ok {
 				return Reply{Head: rangeHead(b.Off, b.Len), Body: [][]byte{b.Sums}, File: peer.FileRange{FD: b.FD, Off: b.At, Len: b.N}, Done: b.Release}, nil
 			}
 		}

@@ -218,7 +218,7 @@ func TestReadStaysWithinItsBlob(t *testing.T) {
 	for name, read := range map[string]func(off, n uint32) bool{
 		"read": func(off, n uint32) bool { return s.ReadInto(bg, key(0), off, make([]byte, n)) == nil },
 		"section": func(off, n uint32) bool {
-			section, ok := s.Section(key(0), off, n)
+			section, ok := s.Section(bg, key(0), off, n)
 			if ok {
 				section.Release()
 			}
@@ -305,7 +305,7 @@ func TestClientsReadOnlyTheirBlobs(t *testing.T) {
 	for name, read := range map[string]func(cluster.BlobKey) bool{
 		"read": func(k cluster.BlobKey) bool { return s.ReadInto(ctx, k, 0, make([]byte, size)) == nil },
 		"section": func(k cluster.BlobKey) bool {
-			section, ok := s.SectionContext(ctx, k, 0, size)
+			section, ok := s.Section(ctx, k, 0, size)
 			if ok {
 				section.Release()
 			}

@@ -34,12 +34,8 @@ func (s *Section) Release() {
 // sent, so the receiver must verify it and fall back to Read on a mismatch. Section waits
 // until the data is in the page cache, so that sending it does not wait for the disk. It returns
 // false if that is not possible or anything fails, and the caller must then use Read.
-func (s *Store) Section(key cluster.BlobKey, off, n uint32) (Section, bool) {
-	return s.SectionContext(context.Background(), key, off, n)
-}
-
-// SectionContext is Section for a read that waits for its turn until ctx ends.
-func (s *Store) SectionContext(ctx context.Context, key cluster.BlobKey, off, n uint32) (Section, bool) {
+// It waits for its turn until ctx ends.
+func (s *Store) Section(ctx context.Context, key cluster.BlobKey, off, n uint32) (Section, bool) {
 	defer s.ioLog.End(s.ioLog.Begin(key))
 	cost, err := s.admitRead(ctx, n)
 	if err != nil {

@@ -26,7 +26,7 @@ func TestSection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, ok := s.Section(key(1), r[0], r[1])
+		got, ok := s.Section(bg, key(1), r[0], r[1])
 		if !ok {
 			t.Fatalf("%v: no section", r)
 		}
@@ -46,7 +46,7 @@ func TestSection(t *testing.T) {
 	}{
 		"another blob": {2, 0, 1}, "nothing": {1, 0, 0}, "beyond the end": {1, uint32(len(data)), 1},
 	} {
-		if _, ok := s.Section(key(r.key), r.off, r.n); ok {
+		if _, ok := s.Section(bg, key(r.key), r.off, r.n); ok {
 			t.Errorf("%s: there is a section", what)
 		}
 	}
@@ -77,7 +77,7 @@ func TestSection(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got, ok := s.Section(key(1), 0, uint32(len(data)))
+		got, ok := s.Section(bg, key(1), 0, uint32(len(data)))
 		if !ok {
 			t.Fatalf("with %s cached, there is no section", what)
 		}

@@ -71,7 +71,7 @@ func (p *packer) Put(ctx context.Context, class pack.Class, data []byte) (pack.P
 		return pack.Placed{}, err
 	}
 	c := cluster.Class{Copies: class.Copies, Code: class.Code, Disk: class.Disk, Unit: class.Stripe.Unit}
-	b, err := job.PutWith(ctx, c, packOptions(class), [][]byte{data})
+	b, err := job.Put(ctx, c, packOptions(class), [][]byte{data})
 	return packing.Placed(b), err
 }
 

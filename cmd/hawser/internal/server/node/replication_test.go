@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/datastore/pack"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 )
@@ -80,7 +81,8 @@ func TestSafeToStopFollowsMinCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, minCopies := range []uint8{0, 2} {
-		if _, err := job.Put(within(t), cluster.Class{Copies: 3, MinCopies: minCopies}, [][]byte{{1}}); !errors.Is(err, cluster.EAGAIN) {
+		class := cluster.Class{Copies: 3, MinCopies: minCopies}
+		if _, err := job.Put(within(t), class, placement.Replicas(class.Replication()), [][]byte{{1}}); !errors.Is(err, cluster.EAGAIN) {
 			t.Errorf("put with min_copies=%d: got %v, want EAGAIN", minCopies, err)
 		}
 	}

@@ -104,7 +104,7 @@ func TestRealWork(t *testing.T) {
 	t.Parallel()
 	do := realWorkToDo()
 	c := startCluster(t, 3, 2)
-	here, work := c.workProgram()
+	_, work := c.workProgram()
 	a, b := c.client(1, "6G"), c.client(2, "1G") // the first client links hawser, and its linker was killed with 3G
 	a.run(time.Minute, c.mountCommand(1, "vers=4.2,nconnect=4"))
 	b.run(time.Minute, c.mountCommand(2, "vers=4.1"))
@@ -117,11 +117,9 @@ func TestRealWork(t *testing.T) {
 		if _, err := cp(); err != nil {
 			t.Fatal(err)
 		}
-		want, err := exec.Command(here, "manifest", src).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := strings.Count(string(want), "\n"); n < do.entries {
+		// A guest sees the host's times only to the second, so it describes the source too.
+		want := a.run(15*time.Minute, work+" manifest /mnt/host"+src)
+		if n := strings.Count(want, "\n"); n < do.entries {
 			t.Fatalf("the source tree has %d entries: too few to prove anything", n)
 		}
 		copies := []string{"cp", "tar"}
@@ -134,7 +132,7 @@ func TestRealWork(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			sameLines(t, copied, out, string(want))
+			sameLines(t, copied, out, want)
 		}
 	})
 

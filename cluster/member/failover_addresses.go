@@ -188,7 +188,12 @@ func (fo *failover) RemoveAddress(ctx context.Context, s string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := fo.groups.propose0(ctx, &registry.RemoveIdentity{ID: i.ID}); err != nil && !errors.Is(err, cluster.ENOENT) {
+	r, err := fo.groups.Registry()
+	if err != nil {
+		return err
+	}
+	remove := &registry.RemoveIdentity{ID: i.ID, Remember: registry.FeatureRemovedAddresses.Check(r.Level()) == nil}
+	if _, err := fo.groups.propose0(ctx, remove); err != nil && !errors.Is(err, cluster.ENOENT) {
 		return err
 	}
 	return fo.groups.until(ctx, fmt.Sprintf("the removal of address %s, which continues in the background", i.Addr), func() bool {

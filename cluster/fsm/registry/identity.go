@@ -128,11 +128,24 @@ func (c *RemoveIdentity) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 		return cluster.ENOENT, nil
 	case !i.Floating():
 		return cluster.EINVAL, nil
-	case !i.Retired:
-		i.Retired = true
-		return cluster.OK, putIdentity(tx, &i)
 	}
-	return cluster.OK, nil
+	if c.Remember {
+		tx.Set(removedAddressKey(i.Addr.Addr()), []byte{recordFormat})
+	}
+	if i.Retired {
+		return cluster.OK, nil
+	}
+	i.Retired = true
+	return cluster.OK, putIdentity(tx, &i)
+}
+
+// The records of removed addresses are never deleted. Each has used up an identity number, which bounds them.
+func removedAddressKey(a netip.Addr) []byte { return append([]byte{'a'}, a.AsSlice()...) }
+
+// AddressWasRemoved reports whether a floating address was ever removed, even if it was added again.
+func (v View) AddressWasRemoved(a netip.Addr) bool {
+	_, found := v.Get(nil, removedAddressKey(a))
+	return found
 }
 
 func (c *PurgeIdentity) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {

@@ -43,15 +43,32 @@ func (c *PutIdentity) decode(d *codec.Dec) {
 // EINVAL for a node's own identity.
 type RemoveIdentity struct {
 	ID cluster.IdentityID
+	// Remember records the address for View.AddressWasRemoved. It needs FeatureRemovedAddresses.
+	Remember bool
 }
+
+// FeatureRemovedAddresses covers RemoveIdentity.Remember.
+var FeatureRemovedAddresses = fsm.Feature{Name: "records of removed addresses", Level: cluster.Level11}
 
 // Kind implements fsm.Body.
 func (*RemoveIdentity) Kind() fsm.Kind { return KindRemoveIdentity }
 
 // AppendTo implements fsm.Body.
-func (c *RemoveIdentity) AppendTo(dst []byte) []byte { return codec.AppendUint16(dst, uint16(c.ID)) }
+func (c *RemoveIdentity) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUint16(dst, uint16(c.ID))
+	if c.Remember {
+		dst = codec.AppendBool(dst, true)
+	}
+	return dst
+}
 
-func (c *RemoveIdentity) decode(d *codec.Dec) { c.ID = cluster.IdentityID(d.Uint16()) }
+func (c *RemoveIdentity) decode(d *codec.Dec) {
+	c.ID = cluster.IdentityID(d.Uint16())
+	c.Remember = d.Len() > 0
+	if c.Remember && !d.Bool() {
+		d.Fail()
+	}
+}
 
 // PurgeIdentity deletes a retired, unassigned identity and its client records. The clients'
 // locks and opens must have been released. It fails with ECONFLICT if the identity is not

@@ -106,7 +106,7 @@ func (svc *addressService) Drain(ctx context.Context, req api.DrainRequest) erro
 const partConfigured = "addresses.floating of this node's configuration"
 
 // addAllConfigured adds addresses.floating to this node's pool, retrying until ctx ends.
-// Addresses that already exist are left unchanged.
+// Addresses that already exist are left unchanged, and those that were removed stay away.
 func (svc *addressService) addAllConfigured(ctx context.Context) {
 	pending := slices.Clone(svc.conf.Floating)
 	for delay := time.Duration(0); len(pending) > 0 && wait.Sleep(ctx, delay); delay = time.Second {
@@ -143,6 +143,19 @@ func (svc *addressService) addFloating(ctx context.Context, a conf.FloatingAddre
 	}
 	if svc.servesNFS && svc.frontEnd() == nil {
 		return cluster.EAGAIN.Errorf("the front-end, which probes for the address, has not started")
+	}
+	r, err := svc.member.RegistryAt(ctx)
+	if err != nil {
+		return err
+	}
+	// Deciding both from one view keeps a removal that is under way from being undone.
+	ip := a.Prefix.Addr()
+	if slices.ContainsFunc(r.Identities(), func(i registry.Identity) bool { return i.Addr.Addr() == ip }) {
+		return nil
+	}
+	if r.AddressWasRemoved(ip) {
+		svc.log.Warn("ignored an item of addresses.floating that was removed: delete the item, or run `hawser address add`", "addr", a.Prefix)
+		return nil
 	}
 	return svc.AddAddress(ctx, api.AddressRequest{Address: a.Prefix.String(), Group: a.Group, Pool: registry.PoolTitle(svc.member.Pool())})
 }

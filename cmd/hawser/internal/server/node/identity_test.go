@@ -322,8 +322,12 @@ func TestFloatingAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "a removed address is off", func() bool { return !hasAddr(t, addr) })
+	last.backend.AddConfiguredAddresses(ctx) // as at each start
 	if list, err := last.Addresses(ctx); err != nil || len(list) != 0 {
 		t.Errorf("addresses: %+v, %v", list, err)
+	}
+	if err := last.AddAddress(ctx, api.AddressRequest{Address: "10.9.0.50/24"}); err != nil {
+		t.Errorf("adding a removed address by a command: %v", err)
 	}
 }
 

@@ -65,10 +65,18 @@ func (js Junctions) Add(ctx context.Context, v *Volume, at string, target regist
 	return j, nil
 }
 
+// CheckJunctionPath returns ENAMETOOLONG if a path within a volume is too long for a junction.
+func CheckJunctionPath(at string) error {
+	if len(at) > volume.MaxJunctionPath || strings.Count(at, "/") > volume.MaxJunctionDepth {
+		return cluster.ENAMETOOLONG.Errorf("a junction's path in its volume can have at most %d bytes and %d names", volume.MaxJunctionPath, volume.MaxJunctionDepth)
+	}
+	return nil
+}
+
 // junctionDirs returns the directories on a path, if a junction can be placed there.
 func junctionDirs(v volume.View, at string) (dirs []registry.JunctionDir, _ error) {
-	if len(at) > volume.MaxJunctionPath || strings.Count(at, "/") > volume.MaxJunctionDepth {
-		return nil, cluster.ENAMETOOLONG.Errorf("a junction's path in its volume can have at most %d bytes and %d names", volume.MaxJunctionPath, volume.MaxJunctionDepth)
+	if err := CheckJunctionPath(at); err != nil {
+		return nil, err
 	}
 	dir := cluster.RootIno
 	for name := range strings.SplitSeq(at[1:], "/") {

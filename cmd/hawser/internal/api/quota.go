@@ -115,3 +115,6 @@ func (u DiskUsage) MarshalJSON() ([]byte, error) { return marshalPath(&u) }
 
 // UnmarshalJSON restores the path of a quota in a list.
 func (q *Quota) UnmarshalJSON(b []byte) error { return decode(json.NewDecoder(bytes.NewReader(b)), q) }
+
+// MaxQuotaNesting bounds the quota trees around a file, because each write updates them all.
+const MaxQuotaNesting = 32

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -40,7 +41,8 @@ func planAddresses(ctx context.Context, p *planner, list *yaml.Node) {
 		p.add(Change{Action: Create, Kind: "address", Name: req.Address, To: addressOptions(req.Group, req.Home, req.Pool).String(), run: func(ctx context.Context) error {
 			return p.client.AddAddress(ctx, req)
 		}})
-		return cmp.Or(checkNewAddress(status.Cluster.Nodes, prefix.Addr(), req.Home), checkHomePool(status.Cluster.Nodes, req))
+		return cmp.Or(checkNewAddress(status.Cluster.Nodes, prefix.Addr(), req.Home), checkHomePool(status.Cluster.Nodes, req),
+			p.reserve("floating addresses and NFS nodes", len(current), int(cluster.MaxIdentity)))
 	})
 	for _, a := range current {
 		if ip, _, floating := strings.Cut(a.Address, "/"); floating && a.State != "removing" {

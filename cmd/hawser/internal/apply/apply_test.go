@@ -156,9 +156,42 @@ func (c testCluster) checkInvalidFiles() {
 		{"addresses: [{address: 192.0.2.9/24, home: n1}]", "nfs role"},
 		{"addresses: [{address: 192.0.2.50/24, group: g}]", "cannot be changed"},
 	} {
-		if _, err := apply.NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(x[0])); !strings.Contains(fmt.Sprint(err), x[1]) {
-			c.t.Errorf("%q: got %v, want %q", x[0], err, x[1])
+		c.wantRefusal(x[0], x[1])
+	}
+}
+
+// TestPlanChecksMaximums fills each maximum with what exists and what a file adds, and then adds one more.
+func TestPlanChecksMaximums(t *testing.T) {
+	c := startCluster(t)
+	c.apply(`
+lifecycle: [{path: /main/old, match: "*", purge_after: 30d}]
+quotas: [{path: /main/q, files: 1000}]
+seals: [{path: /main/sets/old}, {path: /main/sets/old/inner}]`)
+	for _, x := range []struct {
+		section string
+		room    int
+		entry   func(i int) string
+		want    string
+	}{
+		{"lifecycle", 255, func(i int) string { return fmt.Sprintf("{path: /main/u%d, match: '*', purge_after: 30d}", i) }, "at most 256 lifecycle rules"},
+		{"seals", 1023, func(i int) string { return fmt.Sprintf("{path: /main/s%d}", i) }, "at most 1024 seals"},
+		{"quotas", 31, func(i int) string { return "{files: 1000, path: /main/q" + strings.Repeat("/q", i+1) + "}" }, "more than 32 quotas"},
+	} {
+		file := x.section + ":\n"
+		for i := range x.room {
+			file += "- " + x.entry(i) + "\n"
 		}
+		c.plan(file)
+		c.wantRefusal(file+"- "+x.entry(x.room), x.want)
+	}
+	c.wantRefusal("seals: [{path: /main/sets}]", "cannot nest")
+	c.wantRefusal("volumes: [{name: v}]\njunctions: [{volume: v, path: /main"+strings.Repeat("/j", 65)+"}]", "64 names")
+}
+
+func (c testCluster) wantRefusal(file, want string) {
+	c.t.Helper()
+	if _, err := apply.NewPlan(c.t.Context(), c.Client, "f", strings.NewReader(file)); !strings.Contains(fmt.Sprint(err), want) {
+		c.t.Errorf("%.200q: got %v, want %q", file, err, want)
 	}
 }
 

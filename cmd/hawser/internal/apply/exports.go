@@ -39,6 +39,10 @@ func planExports(ctx context.Context, p *planner, list *yaml.Node) {
 			}
 			next = append(next, api.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line})
 		}
+		// The shortest inode numbers give a lower bound, without a lookup of every directory.
+		if err := checkExportsSize(next, registry.Export{}); err != nil {
+			return err
+		}
 		changes := diffExports(old, next)
 		for _, e := range next {
 			// Replacing the table would export whichever directory now has the path.
@@ -100,9 +104,15 @@ func checkExports(ctx context.Context, p *planner, next []api.Export) error {
 	if len(p.errs) == 0 && !p.addsJunctions && !slices.ContainsFunc(next, func(e api.Export) bool { return p.creates(p.junctions.resolve(e.Path)) }) {
 		return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, DryRun: true})
 	}
+	return checkExportsSize(next, registry.Export{Ino: math.MaxUint64, Gen: math.MaxUint32})
+}
+
+// checkExportsSize returns an error if the table would be too large with the numbers of model in each export.
+func checkExportsSize(next []api.Export, model registry.Export) error {
 	var table registry.SetExports
 	for _, e := range next {
-		table.Exports = append(table.Exports, registry.Export{Path: e.Path, Ino: math.MaxUint64, Gen: math.MaxUint32, Rules: e.Clients})
+		model.Path, model.Rules = e.Path, e.Clients
+		table.Exports = append(table.Exports, model)
 	}
 	if len(table.AppendTo(nil)) > registry.MaxExportBytes {
 		return fmt.Errorf("the exports take more than %d bytes: use networks or netgroups", registry.MaxExportBytes)

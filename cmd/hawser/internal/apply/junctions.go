@@ -12,6 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -84,6 +86,10 @@ func planJunctions(ctx context.Context, p *planner, list *yaml.Node) {
 			return err
 		}
 		if err := cmp.Or(p.junctions.check(dir, volume), p.needDirectory(ctx, "/"+volume)); err != nil {
+			return err
+		}
+		inVolume := strings.TrimPrefix(dir, "/"+volumeOf(dir))
+		if err := cmp.Or(member.CheckJunctionPath(inVolume), p.reserve("junctions", len(existing), registry.MaxJunctions)); err != nil {
 			return err
 		}
 		p.junctions[dir], p.addsJunctions = volume, true

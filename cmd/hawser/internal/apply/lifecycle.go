@@ -49,6 +49,8 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	if i := slices.IndexFunc(rules, func(r api.LifecycleStatus) bool { return r.Path == next.Path && r.Match == next.Match }); i >= 0 {
 		old = rules[i].Rule
 		c.Action, c.From = Update, old.Describe()
+	} else if err := p.reserveRule(volumeOf(e.path), rules); err != nil {
+		return err
 	}
 	if old == next.Rule {
 		return nil
@@ -62,6 +64,16 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	c.run = send(p.client.SetLifecycleRule, next)
 	p.add(c)
 	return err
+}
+
+func (p *planner) reserveRule(volume string, rules []api.LifecycleStatus) error {
+	existing := 0
+	for _, r := range rules {
+		if volumeOf(r.Path) == volume {
+			existing++
+		}
+	}
+	return p.reserve("lifecycle rules in volume "+volume, existing, lifecycle.MaxRules)
 }
 
 // ruleDirectory returns the directory that a rule needs: its path or, if that is a pattern,

@@ -30,6 +30,7 @@ type planner struct {
 	classes  map[string]api.Class      // as the plan leaves them
 	owners   map[string]uint32         // the users of the declared directories
 	declared map[string]int            // the line of each declared object
+	reserved map[string]int            // how many objects the plan adds, by the description given to reserve
 
 	claimRoots []string // the paths of the CSI tokens
 
@@ -67,6 +68,7 @@ func newPlanner(ctx context.Context, client *api.Client) (_ *planner, err error)
 	p := &planner{
 		Plan: &Plan{Changes: []*Change{}}, client: client,
 		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
+		reserved: map[string]int{},
 	}
 	if err := catchUp(ctx, client); err != nil {
 		return nil, err
@@ -225,6 +227,16 @@ func (p *planner) declare(e *entry, kind, name string) error {
 	}
 	p.declared[key] = e.line
 	return e.err
+}
+
+// reserve counts a new object, and returns an error if there is no room for it beside the existing
+// ones and those that the plan has added.
+func (p *planner) reserve(objects string, existing, limit int) error {
+	p.reserved[objects]++
+	if existing+p.reserved[objects] > limit {
+		return fmt.Errorf("there can be at most %d %s, and %d exist already", limit, objects, existing)
+	}
+	return nil
 }
 
 // noticeUnlisted mentions an object of the cluster, unless the file declares it.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -30,6 +31,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		return
 	}
 	keys := []string{"path", "each_child", "each_user", "each_group", "user", "group", "size", "soft_size", "files", "soft_files", "grace"}
+	all := slices.Clone(current.all) // as the plan leaves them
 	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		q := readQuota(e)
 		name := quotaName(q)
@@ -50,6 +52,8 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 			if q.Kind.HasUsage() && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
 				p.notice("quota %s is below its usage: the files stay, but nothing can be added", name)
 			}
+		} else {
+			all = append(all, q)
 		}
 		if c.From != c.To {
 			p.add(c)
@@ -59,11 +63,42 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		}
 		return nil
 	})
+	p.step(ctx, list.Line, func(context.Context) error { return p.checkQuotaNesting(all, all[len(current.all):]) })
 	for _, q := range current.explicit {
 		if !p.isClaim(q.Path) {
 			p.noticeUnlisted("quota", quotaName(q))
 		}
 	}
+}
+
+// checkQuotaNesting returns an error if one of the added quotas puts a file into too many quota trees.
+func (p *planner) checkQuotaNesting(all, added []api.Quota) error {
+	trees, eachChild, changed := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	for _, q := range all {
+		trees[q.Path] = trees[q.Path] || q.Kind == api.QuotaTree || q.Kind == api.QuotaEachChild
+		eachChild[q.Path] = eachChild[q.Path] || q.Kind == api.QuotaEachChild
+	}
+	for _, q := range added {
+		changed[q.Path] = true
+	}
+	for _, q := range all {
+		nesting, affected := 0, false
+		if q.Kind == api.QuotaEachChild {
+			nesting++
+		}
+		for dir := q.Path; dir != "/"; dir = path.Dir(dir) {
+			inherits := p.creates(dir) && eachChild[path.Dir(dir)]
+			isRoot := path.Dir(dir) == "/" // its quota is that of the volume, and no tree
+			if inherits || trees[dir] && !isRoot {
+				nesting++
+			}
+			affected = affected || changed[dir] && !isRoot
+		}
+		if affected && nesting > api.MaxQuotaNesting {
+			return fmt.Errorf("quota %s would nest more than %d quotas", quotaName(q), api.MaxQuotaNesting)
+		}
+	}
+	return nil
 }
 
 func readQuota(e *entry) api.Quota {

@@ -3,10 +3,13 @@ package apply
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -15,22 +18,61 @@ var sealSection = section{name: "seals", plan: planSeals, dump: dumpSeals}
 // planSeals adds changes without a path. They run last, because nothing can be changed in a
 // sealed tree.
 func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
+	existing := map[string][]api.Dataset{} // by volume
+	var planned []string
 	p.eachEntry(ctx, list, []string{"path"}, func(ctx context.Context, e *entry) error {
 		name := display(e.path)
 		if err := cmp.Or(p.declare(e, "seal", name), p.needDirectory(ctx, e.path)); err != nil {
 			return err
+		}
+		if slices.ContainsFunc(planned, func(outer string) bool { return isBelow(e.path, outer) }) {
+			return nil
 		}
 		if !p.creates(e.path) {
 			if d, err := p.client.Dataset(ctx, e.path); err != nil || protected(d) {
 				return err
 			}
 		}
+		vol := volumeOf(e.path)
+		if _, loaded := existing[vol]; !loaded && !p.creates("/"+vol) {
+			datasets, err := p.client.Datasets(ctx, vol)
+			if err != nil {
+				return err
+			}
+			existing[vol] = slices.DeleteFunc(datasets, func(d api.Dataset) bool { return d.State == api.DatasetWritable || d.State == api.DatasetFailed })
+		}
+		// A seal covers its tree even where it has not marked it yet.
+		if slices.ContainsFunc(existing[vol], func(outer api.Dataset) bool { return protected(outer) && isBelow(e.path, outer.Path) }) {
+			return nil
+		}
+		if err := p.reserveSeal(e.path, existing[vol]); err != nil {
+			return err
+		}
+		planned = append(planned, e.path)
 		if p.creates(e.path) || p.dirs[e.path].Empty {
 			p.notice("%s is empty and will be sealed: fill it first, or run `hawser dataset unseal` later", name)
 		}
 		p.add(Change{Action: Create, Kind: "seal", Name: name, run: send(p.client.Seal, e.path)})
 		return nil
 	})
+}
+
+func isBelow(dir, outer string) bool { return strings.HasPrefix(dir, outer+"/") }
+
+// reserveSeal returns an error if a directory cannot be sealed beside the seals that its volume has.
+func (p *planner) reserveSeal(dir string, existing []api.Dataset) error {
+	if len(dir) > volume.MaxSealPath {
+		return fmt.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
+	}
+	for _, d := range existing {
+		switch {
+		case isBelow(d.Path, dir), isBelow(dir, d.Path):
+			return fmt.Errorf("%s overlaps the dataset %s, and seals cannot nest: unseal that first", display(dir), display(d.Path))
+		case d.Path == dir:
+			return nil // the plan takes over a user's seal
+		}
+	}
+	return p.reserve("seals in volume "+volumeOf(dir), len(existing), volume.MaxSeals)
 }
 
 // protected reports whether a tree is sealed, or will be without a further command. A user's seal does not

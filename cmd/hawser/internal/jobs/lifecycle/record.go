@@ -18,8 +18,8 @@ import (
 // JobType is the type of the job record of a rule.
 const JobType = "lifecycle"
 
-// maxRules, per volume, leaves job records for backups and imports.
-const maxRules = 256
+// MaxRules, per volume, leaves job records for backups and imports.
+const MaxRules = 256
 
 // A Volume commits commands. Commit returns after View shows the effect.
 type Volume interface {
@@ -166,8 +166,8 @@ func set(ctx context.Context, v Volume, spec Spec, replace func(*Record)) error 
 		switch {
 		case r.Removed:
 			return cluster.EAGAIN.Errorf("the removed rule for this pattern is finishing its deletions: retry shortly")
-		case r.Match == "" && len(v.View().Jobs(JobType)) >= maxRules:
-			return cluster.ENOSPC.Errorf("a volume is limited to %d lifecycle rules", maxRules)
+		case r.Match == "" && len(v.View().Jobs(JobType)) >= MaxRules:
+			return cluster.ENOSPC.Errorf("a volume is limited to %d lifecycle rules", MaxRules)
 		}
 		replace(r)
 		return nil

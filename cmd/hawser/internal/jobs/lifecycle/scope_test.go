@@ -45,7 +45,7 @@ func TestRuleBelongsToItsPath(t *testing.T) {
 // TestNumberOfRulesIsLimited fills a volume with rules. It must refuse another, but still let a rule change.
 func TestNumberOfRulesIsLimited(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1})
-	for i := 1; i < maxRules; i++ {
+	for i := 1; i < MaxRules; i++ {
 		f.check(Set(t.Context(), f, Spec{Dir: fmt.Sprint("/", i), Rule: f.spec.Rule}))
 	}
 	err := Set(t.Context(), f, Spec{Dir: "/another", Rule: f.spec.Rule})

@@ -24,9 +24,6 @@ type quotaService struct {
 	member *member.Node
 }
 
-// maxQuotaNesting bounds the trees around a file, because each write updates them all.
-const maxQuotaNesting = 32
-
 var quotaKinds = map[api.QuotaKind]volume.QuotaKind{
 	"": volume.QuotaTree, api.QuotaTree: volume.QuotaTree, api.QuotaEachChild: volume.QuotaEachChild,
 	api.QuotaUser: volume.QuotaUser, api.QuotaGroup: volume.QuotaGroup,
@@ -155,8 +152,8 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 		err = cluster.EINVAL.Errorf("the grace period must be between 0 and %s", parse.FormatDuration(volume.MaxQuotaGrace))
 	case req.Kind.IsDefault() && limits == volume.Limits{} && grace == 0:
 		err = cluster.EINVAL.Errorf("a default quota needs a limit or a grace period; to remove it, run `hawser quota remove --%s`", req.Kind)
-	case ref.volume.View().QuotasNestBeyond(ref.target, maxQuotaNesting):
-		err = cluster.EINVAL.Errorf("a quota on %s would nest more than %d quotas: remove one above or below it (see `hawser quota list`)", ref.path, maxQuotaNesting)
+	case ref.volume.View().QuotasNestBeyond(ref.target, api.MaxQuotaNesting):
+		err = cluster.EINVAL.Errorf("a quota on %s would nest more than %d quotas: remove one above or below it (see `hawser quota list`)", ref.path, api.MaxQuotaNesting)
 	case req.Kind.IsDefault():
 		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
 	default:

@@ -12,7 +12,7 @@ import (
 func TestQuotaNestingIsBounded(t *testing.T) {
 	ctx, n := startMember(t)
 	quotas, dir := &quotaService{member: n}, "/main"
-	for range maxQuotaNesting {
+	for range api.MaxQuotaNesting {
 		wantError(t, errOf(quotas.SetQuota(ctx, api.QuotaRequest{Path: dir})), "")
 		dir += "/d"
 		wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir)}), "")

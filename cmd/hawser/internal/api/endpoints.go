@@ -176,8 +176,7 @@ type Endpoints struct {
 	InnerBackups    func(ctx context.Context, location string) ([]string, error)                        `route:"GET /v1/backups/inner" role:"read-only" query:"location" on:"any"`
 
 	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
-	// type of file. CreateDirectory leaves an existing directory unchanged. SetPermissions
-	// refuses a directory that is not empty.
+	// type of file. CreateDirectory leaves an existing directory unchanged.
 	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" role:"read-only csi" query:"path" on:"path"`
 	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory" role:"admin" on:"FilePath"`
 	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" role:"admin csi" on:"parent:FilePath"`

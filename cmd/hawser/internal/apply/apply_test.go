@@ -216,10 +216,32 @@ seals: [{path: /main/set}]`)
 			t.Errorf("%s: got %+v, %v; want %+v", dir, d, err, want)
 		}
 	}
-	b.wantNoDiff("directories: [{path: /main/home, mode: 777}]") // it is not empty
 	if p := b.plan("classes: [{path: /main/home/bob/run, copies: 3}]"); len(p.Notices) != 1 || !strings.Contains(p.Notices[0], "created for root") {
 		t.Errorf("a directory that its user could not write to: got %q", p.Notices)
 	}
+}
+
+// TestPermissionsOfDirectoryInUse closes a directory that has an entry, and opens it only with consent.
+func TestPermissionsOfDirectoryInUse(t *testing.T) {
+	c := startCluster(t)
+	c.apply("directories: [{path: /main/hr, mode: 1755}, {path: /main/hr/list}]\nseals: [{path: /main/set}]")
+	c.apply("directories: [{path: /main/hr, mode: 1750, group: 7}]")
+	if d, err := c.Directory(t.Context(), "/main/hr"); err != nil || d.Permissions != (api.Permissions{Mode: 0o1750, GID: 7}) {
+		t.Fatalf("got %+v, %v", d, err)
+	}
+	for _, change := range []string{"mode: 1751", "mode: 1770", "mode: 770", "group: 8", "user: 8"} {
+		file := "directories: [{path: /main/hr, " + change + "}]"
+		if err := c.plan(file).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", change, err)
+		}
+		check(t, c.plan(file).Run(t.Context(), apply.Options{AllowRisk: true}))
+		c.wantNoDiff(file)
+	}
+	testtier.Eventually(t, "the seal covers its directory", func() bool {
+		d, err := c.Directory(t.Context(), "/main/set")
+		return err == nil && d.Sealed
+	})
+	c.wantRefusal("directories: [{path: /main/set, mode: 700}]", "is sealed")
 }
 
 // TestDefaultQuotas checks that a default is set after its exceptions, and that a dump has both, but

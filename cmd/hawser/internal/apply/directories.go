@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -33,27 +34,45 @@ func planDirectories(ctx context.Context, p *planner, list *yaml.Node) {
 			return err
 		}
 		if planned {
-			p.changePermissions(e.path, defaultPermissions, want)
-		} else if d := p.dirs[e.path]; d != nil && d.Empty && !d.Sealed {
-			p.changePermissions(e.path, d.Permissions, overlayPermissions(e, d.Permissions))
-		} else if d != nil && overlayPermissions(e, d.Permissions) != d.Permissions {
-			p.notice("directory %s is in use and keeps %v; use chmod or chown to change that", display(e.path), permissionRecord(d.Permissions))
+			p.changePermissions(e.path, api.Directory{Permissions: defaultPermissions, Empty: true}, want)
+		} else if d := p.dirs[e.path]; d != nil {
+			next := overlayPermissions(e, d.Permissions)
+			if d.Sealed && next != d.Permissions {
+				return fmt.Errorf("%s is sealed, and keeps %v: run `hawser dataset unseal` first", display(e.path), permissionRecord(d.Permissions))
+			}
+			p.changePermissions(e.path, *d, next)
 		}
 		return nil
 	})
 }
 
-// changePermissions is for empty directories, where a change can expose no file.
-func (p *planner) changePermissions(dir string, old, next api.Permissions) {
+func (p *planner) changePermissions(dir string, d api.Directory, next api.Permissions) {
+	old, risk := d.Permissions, ""
 	if old == next {
 		return
 	}
+	if !d.Empty && widens(old, next) {
+		risk = "more users can reach or remove the directory's existing entries"
+	}
 	p.add(Change{
 		Action: Update, Kind: "directory", Name: display(dir), From: permissionRecord(old).String(), To: permissionRecord(next).String(), path: dir,
+		Risk: risk,
 		run: func(ctx context.Context) error {
 			return p.client.SetPermissions(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: next})
 		},
 	})
+}
+
+// widens reports whether next may grant somebody more than old does. An owner can always change the mode.
+func widens(old, next api.Permissions) bool {
+	oldGroup, oldOthers := old.Mode>>3&7, old.Mode&7
+	if next.GID != old.GID { // a user may be in either group, in both or in neither
+		oldGroup &= oldOthers
+		oldOthers = oldGroup
+	}
+	gained := (next.Mode>>3&7)&^oldGroup | (next.Mode&7)&^oldOthers
+	losesSticky := old.Mode&^next.Mode&cluster.ModeSticky != 0
+	return next.UID != old.UID || gained != 0 || losesSticky
 }
 
 func overlayPermissions(e *entry, base api.Permissions) api.Permissions {

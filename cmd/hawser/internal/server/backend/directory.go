@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -58,14 +57,14 @@ func (svc *directoryService) CreateDirectory(ctx context.Context, req api.Direct
 	return err
 }
 
-// SetPermissions sets the mode and the owners of an empty directory.
+// SetPermissions sets the mode and the owners of a directory.
 func (svc *directoryService) SetPermissions(ctx context.Context, req api.DirectoryRequest) error {
 	v, a, err := Lookup(ctx, svc.member, req.Exact())
 	if err != nil {
 		return err
 	}
-	if d, err := svc.Directory(ctx, req.Exact()); err != nil || d == nil || !d.Empty {
-		return cmp.Or(err, cluster.EINVAL.Errorf("%q is not an empty directory: use chmod or chown on a client", req.Exact()))
+	if a.Type != cluster.TypeDirectory {
+		return cluster.ENOTDIR.Errorf("%q is a %s, not a directory", req.Exact(), typeName(a.Type))
 	}
 	return v.Commit(ctx, &volume.SetAttr{
 		Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},

@@ -32,14 +32,34 @@ func datasetImport() *cobra.Command {
 	cmd.Flags().BoolVar(&req.Verify, "verify", false, "check each object against its ETag and record checksums for later reads, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Refresh, "refresh", false, "update an earlier import: add, replace and remove files to match the bucket")
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
-	return report(cmd, time.Minute, func(ctx context.Context, c *call) (api.Dataset, error) {
+	allowIncomplete := cmd.Flags().Bool("allow-incomplete", false, "succeed although objects are skipped, or are in an archive class")
+	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
 		req.Source, req.FilePath = c.args[0], api.NewFilePath(c.args[1])
 		d, err := c.BeginImport(ctx, req)
-		if err != nil || *noWait {
-			return d, err
+		if err == nil && !*noWait {
+			d, err = awaitImport(c, d)
 		}
-		return awaitImport(c, d)
-	}, writeDataset)
+		if err == nil {
+			err = printResult(cmd, d, func(w io.Writer) { writeDataset(w, d) })
+		}
+		if err != nil || *noWait || *allowIncomplete {
+			return err
+		}
+		return checkComplete(d.Import)
+	}))
+}
+
+// checkComplete returns an error unless each object of a finished import has a readable file.
+func checkComplete(x *api.Import) error {
+	archived := x.Archived
+	if x.Copy {
+		archived = 0 // the cluster has their data
+	}
+	if x.Skipped+archived == 0 {
+		return nil
+	}
+	return fmt.Errorf("the dataset is incomplete (skipped objects: %d, in an archive class: %d): "+
+		"correct the bucket and repeat with --refresh, or accept that with --refresh --allow-incomplete", x.Skipped, archived)
 }
 
 func datasetCancel() *cobra.Command {
@@ -100,8 +120,13 @@ func writeDataset(w io.Writer, d api.Dataset) {
 		fmt.Fprintf(w, "skipped %d more: see the log of the volume's leader\n", more)
 	}
 	if x := d.Import; x.Archived > 0 {
-		fmt.Fprintf(w, "warning: objects in an archive storage class: %d, such as %q; the log of the volume's leader names more.\n"+
-			"Their files give EIO unless the objects are restored in the bucket.\n", x.Archived, x.FirstArchived)
+		keys := append([]string{x.FirstArchived}, x.MoreArchived...)
+		for _, key := range keys {
+			fmt.Fprintf(w, "archived %q: its file gives EIO unless the object is restored in the bucket\n", key)
+		}
+		if more := x.Archived - uint64(len(keys)); more > 0 {
+			fmt.Fprintf(w, "archived %d more: see the log of the volume's leader\n", more)
+		}
 	}
 }
 

@@ -141,7 +141,9 @@ var oddJobs = []struct {
 		for _, key := range []string{"u4/" + strings.Repeat("n", 300), "u4/../up", "u4/a\x00b"} {
 			o.bucket.Set("set/"+key, []byte("text"))
 		}
-		o.says("dataset import lake:set /main/imported", "skipped: 3", `skipped "u4/../up"`)
+		out, _, err := run("dataset", "import", "lake:set", "/main/imported", "--socket", o.configs[0].Listen.Admin)
+		o.has("dataset import", out+fmt.Sprint(err), []string{`skipped "u4/../up"`, "incomplete (skipped objects: 3,"})
+		o.says("dataset import lake:set /main/imported --refresh --allow-incomplete", "skipped: 3", `skipped "u4/../up"`)
 		o.wantTheses("/main/imported")
 	}},
 	{"export", []string{"cli/offline"}, func(o *oddTree) {

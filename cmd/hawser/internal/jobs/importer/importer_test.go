@@ -210,7 +210,7 @@ func TestQuota(t *testing.T) {
 }
 
 func TestGoldenRecord(t *testing.T) {
-	for _, set := range []string{"v5", "v6", "v8"} {
+	for _, set := range []string{"v5", "v6", "v8", "v11"} {
 		want, err := os.ReadFile("../../../../../testdata/golden/" + set + "/import-job.jsonl")
 		if err != nil {
 			t.Fatal(err)

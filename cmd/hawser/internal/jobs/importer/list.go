@@ -99,8 +99,10 @@ func invalid(o objstore.Info, name string) string {
 	return ""
 }
 
+func (c *Counts) hasRoomForKey() bool { return len(c.SkippedKeys)+len(c.MoreArchived) < maxSkippedKeys }
+
 func (r *run) skip(key, reason string) {
-	if r.Skipped++; r.Skipped <= maxSkippedKeys {
+	if r.Skipped++; r.hasRoomForKey() {
 		r.SkippedKeys = append(r.SkippedKeys, SkippedKey{fmt.Sprintf("%.*s", maxSkippedText, key), reason})
 	}
 	if r.Skipped <= maxSkippedLogs {
@@ -110,8 +112,10 @@ func (r *run) skip(key, reason string) {
 
 func (r *run) noteArchived(key string) {
 	r.Archived++
-	if r.Archived == 1 {
-		r.FirstArchived = fmt.Sprintf("%.*s", maxSkippedText, key)
+	if shortened := fmt.Sprintf("%.*s", maxSkippedText, key); r.Archived == 1 {
+		r.FirstArchived = shortened
+	} else if r.hasRoomForKey() {
+		r.MoreArchived = append(r.MoreArchived, shortened)
 	}
 	if r.Archived <= maxSkippedLogs {
 		r.Logger.Info("import found an archived object", "path", r.Path, "key", key)

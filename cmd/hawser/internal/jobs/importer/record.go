@@ -66,6 +66,8 @@ type Counts struct {
 	// Archived counts the objects in an archive storage class. They get files too.
 	Archived      uint64 `json:"archived,omitempty"`
 	FirstArchived string `json:"first_archived_key,omitempty"` // below the imported prefix
+	// MoreArchived are the next of those keys.
+	MoreArchived []string `json:"more_archived_keys,omitempty"`
 	// SkippedKeys are the first of the skipped objects.
 	SkippedKeys []SkippedKey `json:"skipped_keys,omitempty"`
 }

@@ -105,14 +105,15 @@ func TestVerificationResumesAfterAnOutage(t *testing.T) {
 	}
 }
 
-// TestArchivedObjectsAreNamed imports an archived object. The import must name it and create its
-// file. A check without data must find it damaged, but only for as long as it cannot be read.
+// TestArchivedObjectsAreNamed imports archived objects. The import must name them and create their
+// files. A check without data must find one damaged, but only for as long as it cannot be read.
 func TestArchivedObjectsAreNamed(t *testing.T) {
-	f := newFixture(t, "cold=1", "hot=2")
+	f := newFixture(t, "cold=1", "colder=3", "hot=2")
 	f.bucket.Archive("p/cold")
+	f.bucket.Archive("p/colder")
 	f.begin()
 	err := f.attempt()
-	if x := f.record(); err != nil || x.Files != 2 || x.Archived != 1 || x.FirstArchived != "cold" {
+	if x := f.record(); err != nil || x.Files != 3 || x.Archived != 2 || x.FirstArchived != "cold" || fmt.Sprint(x.MoreArchived) != "[colder]" {
 		t.Errorf("got %v and %+v", err, x.Counts)
 	}
 	r := tier.Reader{Open: func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }}

@@ -15,6 +15,9 @@ type MigrationRequest struct {
 	// Node has a local source. The default is that of the last pass, or the node that executes the request.
 	Node string `json:"node,omitempty"`
 	migrate.Options
+	// A pass keeps the last one's patterns, except for DropExclude, and its rate, unless DropRate is set.
+	DropExclude []string `json:"drop_exclude,omitempty"`
+	DropRate    bool     `json:"drop_rate,omitempty"`
 	// Force accepts a directory that is not empty, and a source other than that of the last pass.
 	Force bool `json:"force,omitempty"`
 	// Trash is how long deletions can be undone. The default is volumes.keep_removed.

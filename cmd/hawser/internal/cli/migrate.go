@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -43,12 +42,14 @@ func migrateCommand() *cobra.Command {
 	flags.BoolVar(&req.Verify, "verify", false, "compare the contents of every file with its copy, and replace a copy that differs")
 	flags.BoolVar(&req.Overwrite, "overwrite", false, "also replace, and with --delete remove, what clients have created or changed in PATH")
 	flags.BoolVar(&req.Force, "force", false, "accept a PATH that is not empty, or that was copied from another source")
-	flags.StringArrayVar(&req.Exclude, "exclude", nil, "neither copy nor delete what matches a `pattern`, as in rsync; may be repeated")
-	flags.Func("rate", "limit on reading the source, in `bytes` per second for all nodes together (default: none)", func(text string) (err error) {
+	flags.StringArrayVar(&req.Exclude, "exclude", nil, "neither copy nor delete what matches a `pattern`, as in rsync, now and in later passes; may be repeated")
+	flags.StringArrayVar(&req.DropExclude, "drop-exclude", nil, "stop excluding a `pattern` of the earlier passes; may be repeated")
+	flags.Func("rate", "limit on reading the source, in `bytes` per second for all nodes together; 0 for none (default: that of the last pass)", func(text string) (err error) {
 		req.Rate, err = parse.Rate(text)
+		req.DropRate = req.Rate == 0
 		return err
 	})
-	flags.IntVar(&req.Parallel, "parallel", migrate.DefaultParallel, "transfers that each node runs at a time")
+	flags.IntVar(&req.Parallel, "parallel", 0, fmt.Sprintf("transfers that each node runs at a time (default: that of the last pass, or %d)", migrate.DefaultParallel))
 	listFile := flags.String("files-from", "", "visit only the paths in a `file` that lists the changes since the last pass began; - for standard input")
 	flags.Func("map-users", "give users other ids, by a `list` of FROM:TO and FIRST-LAST:TO (default: that of the last pass)", req.Users.Add)
 	flags.Func("map-groups", "give groups other ids, by a `list` like that of --map-users", req.Groups.Add)
@@ -58,7 +59,7 @@ func migrateCommand() *cobra.Command {
 	flags.BoolVar(&req.TrustModes, "trust-modes", false, "accept a server or mount that does not disclose ACLs, because no file has one")
 	noWait := flags.Bool("no-wait", false, "return at once; see the progress with hawser migrate status")
 	cmd.AddCommand(migrateStatus(), migrateList(), migrateReport(), migrateCancel(), migrateForget())
-	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) (err error) {
+	return withJSON(action(cmd, time.Minute, func(_ context.Context, c *call) (err error) {
 		if req.Source, req.FilePath = c.args[0], api.NewFilePath(c.args[1]); strings.HasPrefix(req.Source, ".") {
 			if req.Source, err = filepath.Abs(req.Source); err != nil {
 				return err
@@ -66,7 +67,6 @@ func migrateCommand() *cobra.Command {
 		}
 		req.Trash = ifChanged(cmd, "trash", *trash)
 		req.FilesFrom = *listFile != ""
-		warnOfDroppedExclusions(ctx, c, req)
 		if *dryRun {
 			return previewMigration(c, req)
 		}
@@ -76,27 +76,6 @@ func migrateCommand() *cobra.Command {
 		}
 		return showMigration(c, m, !*noWait)
 	}))
-}
-
-// warnOfDroppedExclusions names the patterns that the last pass excluded and req does not.
-func warnOfDroppedExclusions(ctx context.Context, c *call, req api.MigrationRequest) {
-	last, err := c.Migration(ctx, req.Exact())
-	if err != nil {
-		return // this is the first pass, or starting it will report the error
-	}
-	for _, pattern := range droppedExclusions(last, req.Exclude) {
-		fmt.Fprintf(c.errOut, "warning: the last pass excluded %q, but this one does not: repeat --exclude in every pass\n", pattern)
-	}
-}
-
-// droppedExclusions returns the patterns of the last pass that are not among some new ones. A pattern
-// remains if it is rewritten as migrate.Spec.ChoosePatterns advises.
-func droppedExclusions(last api.Migration, patterns []string) []string {
-	return slices.DeleteFunc(slices.Clone(last.Exclude), func(old string) bool {
-		onlyAtTop := last.EarlierPatterns && strings.Contains(strings.TrimSuffix(old, "/"), "/")
-		rewritten := slices.Contains(patterns, "/"+old) || slices.Contains(patterns, "**/"+old)
-		return slices.Contains(patterns, old) || onlyAtTop && rewritten
-	})
 }
 
 func migrateStatus() *cobra.Command {
@@ -182,6 +161,12 @@ func writeMigration(w io.Writer, m api.Migration) {
 		migrationSource(m), bytename.Path(m.Path), m.Pass, m.State, took.Round(100*time.Millisecond))
 	if m.FilesFrom {
 		fmt.Fprintln(w, "scope:    only a list of changes")
+	}
+	if len(m.Exclude) > 0 {
+		fmt.Fprintf(w, "excluded: %q\n", m.Exclude)
+	}
+	if m.Rate > 0 {
+		fmt.Fprintf(w, "limit:    %s/s\n", humanize.IBytes(m.Rate))
 	}
 	fmt.Fprintf(w, "found:    %d files and %d directories, %s\n", m.Files, m.Directories, humanize.IBytes(m.Bytes))
 	fmt.Fprintf(w, "copied:   %d files, %s (%s/s); updated %d, removed %d\n",

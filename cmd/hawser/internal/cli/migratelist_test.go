@@ -62,20 +62,3 @@ func TestMigrateSendsItsListInParts(t *testing.T) {
 		}
 	}
 }
-
-// A laterPass is a server whose last pass had two exclusions.
-type laterPass struct{ listTaker }
-
-func (*laterPass) Migration(context.Context, string) (api.Migration, error) {
-	var last api.Migration
-	last.Exclude = []string{".snapshot", "*.tmp"}
-	return last, nil
-}
-
-// TestMigrateWarnsOfDroppedExclusions repeats only one of the patterns of the last pass.
-func TestMigrateWarnsOfDroppedExclusions(t *testing.T) {
-	_, warnings, err := run("migrate", "/src", "/main/copy", "--exclude", "*.tmp", "--no-wait", "--socket", serveAdmin(t, new(laterPass)))
-	if err != nil || !strings.Contains(warnings, `".snapshot"`) || strings.Contains(warnings, "*.tmp") {
-		t.Errorf("got %q and %v, want a warning about .snapshot alone", warnings, err)
-	}
-}

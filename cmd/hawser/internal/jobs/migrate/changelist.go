@@ -88,6 +88,8 @@ func (x *Migration) CheckList(next *Spec) error {
 		return cluster.EINVAL.Errorf("the last pass had more problems than its report holds: %s", remedy)
 	case x.idDigest() != next.idDigest():
 		return cluster.EINVAL.Errorf("other maps of ids concern every file: %s", remedy)
+	case x.RsyncPatterns && slices.ContainsFunc(x.Exclude, func(pattern string) bool { return !slices.Contains(next.Exclude, pattern) }):
+		return cluster.EINVAL.Errorf("a list of changes lacks what a dropped pattern has excluded: %s", remedy)
 	}
 	return nil
 }

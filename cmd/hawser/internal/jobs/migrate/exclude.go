@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -19,6 +20,34 @@ func checkExclude(patterns []string) error {
 		}
 	}
 	return nil
+}
+
+// Inherit takes the options that describe the migration, and not just one pass, from the last pass.
+// It adds that pass's patterns to those of s, except for the dropped ones: a forgotten pattern would
+// publish what it has hidden, and replace or delete the cluster's own files there.
+func (s *Spec) Inherit(last *Spec, dropped []string) error {
+	if err := cmp.Or(s.InheritIDMaps(last.IDMaps), s.UseRsyncPatterns(last)); err != nil {
+		return err
+	}
+	for _, pattern := range dropped {
+		if slices.Contains(s.Exclude, pattern) {
+			return cluster.EINVAL.Errorf("both --exclude and --drop-exclude name %q", pattern)
+		}
+	}
+	s.Exclude = slices.Clone(s.Exclude)
+	for _, pattern := range last.Exclude {
+		if slices.Contains(dropped, pattern) {
+			continue
+		}
+		if !last.RsyncPatterns {
+			pattern = translateOldPattern(pattern)
+		}
+		if !slices.Contains(s.Exclude, pattern) {
+			s.Exclude = append(s.Exclude, pattern)
+		}
+	}
+	s.Rate, s.Parallel = cmp.Or(s.Rate, last.Rate), cmp.Or(s.Parallel, last.Parallel, DefaultParallel)
+	return checkExclude(s.Exclude)
 }
 
 // excludes reports whether a pattern matches the entry name of the directory dir, which is relative to the root.

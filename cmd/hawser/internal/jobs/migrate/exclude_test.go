@@ -54,6 +54,34 @@ func TestPatternsAcrossAnUpgrade(t *testing.T) {
 	check(next.UseRsyncPatterns(&old))
 }
 
+func TestLaterPassInheritsOptions(t *testing.T) {
+	last := Spec{Exclude: []string{"/site", "a/b/", "*.tmp"}, Rate: 7, Parallel: 3, Delete: true, Overwrite: true}
+	for _, x := range []struct {
+		rsync                bool
+		given, dropped, want string
+	}{
+		{true, "", "", "/site a/b/ *.tmp"},
+		{true, "new *.tmp", "", "new *.tmp /site a/b/"},
+		{true, "", "/site gone", "a/b/ *.tmp"},
+		{false, "", "", "/site /a/b *.tmp"},
+	} {
+		last.RsyncPatterns = x.rsync
+		next := Spec{Exclude: strings.Fields(x.given)}
+		check(next.Inherit(&last, strings.Fields(x.dropped)))
+		if got := strings.Join(next.Exclude, " "); got != x.want {
+			t.Errorf("%+v: got the patterns %q", x, got)
+		}
+		if next.Rate != 7 || next.Parallel != 3 || next.Delete || next.Overwrite {
+			t.Errorf("%+v: got the options %+v", x, next.Options)
+		}
+	}
+	last.RsyncPatterns = true
+	finished := Migration{Job: volume.Job{Version: 1}, Spec: last, Phase: Done}
+	if err := finished.CheckList(&Spec{FilesFrom: true}); err == nil {
+		t.Error("a pass with a list of changes may drop a pattern")
+	}
+}
+
 // TestGoldenPatterns checks that a stored pass keeps the rules of rsync, and that it had others without the flag.
 func TestGoldenPatterns(t *testing.T) {
 	stored := must(os.ReadFile("../../../../../testdata/golden/v7/migrate-patterns.json"))

@@ -27,6 +27,15 @@ func (s *Spec) UseRsyncPatterns(last *Spec) error {
 	return nil
 }
 
+// translateOldPattern returns the pattern of rsync that matches what an old pattern did.
+func translateOldPattern(pattern string) string {
+	pattern = strings.TrimRight(pattern, "/")
+	if strings.Contains(pattern, "/") {
+		return "/" + strings.TrimLeft(pattern, "/")
+	}
+	return pattern
+}
+
 // matchesOldPattern matches a pattern with a slash before its end against the whole path of an
 // entry, and any other pattern against the last name.
 func matchesOldPattern(pattern, entry string) bool {

@@ -63,10 +63,10 @@ func (svc *migrationService) withPass(
 		return err
 	}
 	last, _ := migrate.Find(v.View(), inodeAt(v.View(), rest))
-	if err := spec.InheritIDMaps(last.IDMaps); err != nil {
-		return err
+	if req.DropRate {
+		last.Rate = 0
 	}
-	if err := spec.UseRsyncPatterns(&last.Spec); err != nil {
+	if err := spec.Inherit(&last.Spec, req.DropExclude); err != nil {
 		return err
 	}
 	if err := last.CheckList(&spec); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -121,34 +122,36 @@ func TestSmallFilesShareCommandsAndBlobs(t *testing.T) {
 }
 
 func TestRepeatCopiesOnlyChanges(t *testing.T) {
-	s := newSite(t)
-	for _, name := range []string{"same", "written", "chmod", "gone/a/b", "to-file/x", "to-dir", "linked", "unlinked"} {
-		s.write(name, 2000)
-	}
-	s.write("large", large)
-	s.setXattr("large", "user.old", nil)
-	check(os.Link(s.path("unlinked"), s.path("unlinked2")))
-	s.migrate(Options{})
-	if x := s.migrate(Options{Delete: true}); x.Work != (Work{}) || s.read.Load() != 0 || x.Files != 10 {
-		t.Errorf("a pass without changes has read %d bytes: %+v", s.read.Load(), x.Cursor)
-	}
+	synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
+		s := newSite(t)
+		for _, name := range []string{"same", "written", "chmod", "gone/a/b", "to-file/x", "to-dir", "linked", "unlinked"} {
+			s.write(name, 2000)
+		}
+		s.write("large", large)
+		s.setXattr("large", "user.old", nil)
+		check(os.Link(s.path("unlinked"), s.path("unlinked2")))
+		s.migrate(Options{})
+		if x := s.migrate(Options{Delete: true}); x.Work != (Work{}) || s.read.Load() != 0 || x.Files != 10 {
+			t.Errorf("a pass without changes has read %d bytes: %+v", s.read.Load(), x.Cursor)
+		}
 
-	s.write("written", 2000)
-	check(errors.Join(os.Chmod(s.path("chmod"), 0o600), unix.Removexattr(s.path("large"), "user.old"), os.RemoveAll(s.path("gone"))))
-	if x := s.migrate(Options{}); x.Work != (Work{Copied: 1, CopiedBytes: 2000, Updated: 2}) || s.copyOf("gone/a/b").Ino == 0 {
-		t.Errorf("the work is %+v, and the names are %q", x.Work, s.names())
-	}
-	if names := must(s.View().Xattrs(s.copyOf("large").Ino)); names != nil {
-		t.Errorf("the attributes %q remain", names)
-	}
+		s.write("written", 2000)
+		check(errors.Join(os.Chmod(s.path("chmod"), 0o600), unix.Removexattr(s.path("large"), "user.old"), os.RemoveAll(s.path("gone"))))
+		if x := s.migrate(Options{}); x.Work != (Work{Copied: 1, CopiedBytes: 2000, Updated: 2}) || s.copyOf("gone/a/b").Ino == 0 {
+			t.Errorf("the work is %+v, and the names are %q", x.Work, s.names())
+		}
+		if names := must(s.View().Xattrs(s.copyOf("large").Ino)); names != nil {
+			t.Errorf("the attributes %q remain", names)
+		}
 
-	check(errors.Join(os.RemoveAll(s.path("to-file")), os.Remove(s.path("to-dir")), os.Remove(s.path("unlinked2")), os.Link(s.path("linked"), s.path("linked2"))))
-	for _, name := range []string{"to-file", "to-dir/x", "unlinked2"} {
-		s.write(name, 10)
-	}
-	s.migrate(Options{}, "conflict to-file")
-	s.migrate(Options{Delete: true})
-	s.expectEqual()
+		check(errors.Join(os.RemoveAll(s.path("to-file")), os.Remove(s.path("to-dir")), os.Remove(s.path("unlinked2")), os.Link(s.path("linked"), s.path("linked2"))))
+		for _, name := range []string{"to-file", "to-dir/x", "unlinked2"} {
+			s.write(name, 10)
+		}
+		s.migrate(Options{}, "conflict to-file")
+		s.migrate(Options{Delete: true})
+		s.expectEqual()
+	})
 }
 
 func TestRewriteWithinATickIsCopiedAgain(t *testing.T) {
@@ -162,20 +165,56 @@ func TestRewriteWithinATickIsCopiedAgain(t *testing.T) {
 	})
 }
 
+// TestRewriteWithTheSameSizeAndTime runs on a fake clock, so that no file counts as recent. A pass that
+// is interrupted during the comparison must leave the difference for the next pass to find.
+func TestRewriteWithTheSameSizeAndTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		sizes := map[string]int{"small": 2000, "large": large, "linked": 10}
+		for name, size := range sizes {
+			s.write(name, size)
+		}
+		check(os.Link(s.path("linked"), s.path("twin")))
+		s.migrate(Options{})
+		for name, size := range sizes {
+			before := must(os.Stat(s.path(name)))
+			s.write(name, size)
+			changeTime := func(info os.FileInfo) syscall.Timespec { return info.Sys().(*syscall.Stat_t).Ctim }
+			for now := before; changeTime(now) == changeTime(before); now = must(os.Stat(s.path(name))) { // the kernel's clock may be coarse
+				check(os.Chtimes(s.path(name), time.Time{}, before.ModTime()))
+			}
+		}
+		s.when("read", "small", func() error { return source.ErrUnavailable })
+		check(s.begin(Options{}, false))
+		if x := s.attempt(); x.Phase == Done {
+			t.Error("a pass that cannot read a changed file has ended")
+		}
+		s.before = nil
+		check(s.begin(Options{}, false))
+		s.attempt()
+		s.expectEqual()
+		if s.migrate(Options{}); s.read.Load() != 0 {
+			t.Errorf("a pass without changes has read %d bytes", s.read.Load())
+		}
+	})
+}
+
 func TestVerifyReplacesACopyThatDiffers(t *testing.T) {
-	s := newSite(t)
-	s.write("small", 30<<10)
-	s.write("large", large)
-	check(os.Link(s.path("small"), s.path("twin")))
-	s.migrate(Options{})
-	for _, blob := range s.blobs[1:] {
-		blob[len(blob)-1]++
-	}
-	check(s.begin(Options{Verify: true}, false))
-	if x := s.attempt(); x.Repaired < 2 || x.Failed != 0 {
-		t.Errorf("the counts are %+v", x.Cursor)
-	}
-	s.expectEqual()
+	synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
+		s := newSite(t)
+		s.write("small", 30<<10)
+		s.write("large", large)
+		check(os.Link(s.path("small"), s.path("twin")))
+		s.migrate(Options{})
+		for _, blob := range s.blobs[1:] {
+			blob[len(blob)-1]++
+		}
+		check(s.begin(Options{Verify: true}, false))
+		if x := s.attempt(); x.Repaired < 2 || x.Failed != 0 {
+			t.Errorf("the counts are %+v", x.Cursor)
+		}
+		s.expectEqual()
+	})
 }
 
 func TestExclude(t *testing.T) {

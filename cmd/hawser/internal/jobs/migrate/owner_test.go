@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -104,18 +105,20 @@ func keepHardLinksOfOuter(t *testing.T, prepare func(*site)) {
 // TestTakesOverIdenticalCopies repeats a forgotten migration. It must read no file again, and from
 // then on treat those that the source still had as its own.
 func TestTakesOverIdenticalCopies(t *testing.T) {
-	s := newSite(t)
-	for _, name := range []string{"dir/early", "dir/late", "dir/kept"} {
-		s.write(name, 10)
-	}
-	s.migrate(Options{})
-	check(errors.Join(Forget(t.Context(), s, s.root), os.Remove(s.path("dir/early")), s.begin(Options{}, true)))
-	if x := s.attempt(); x.Failed != 0 || s.read.Load() != 0 {
-		t.Errorf("the pass has read %d bytes: %+v", s.read.Load(), x.Cursor)
-	}
-	check(os.Remove(s.path("dir/late")))
-	s.migrate(withDelete, "conflict dir/early")
-	s.expectNames("dir", "dir/early", "dir/kept")
+	synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
+		s := newSite(t)
+		for _, name := range []string{"dir/early", "dir/late", "dir/kept"} {
+			s.write(name, 10)
+		}
+		s.migrate(Options{})
+		check(errors.Join(Forget(t.Context(), s, s.root), os.Remove(s.path("dir/early")), s.begin(Options{}, true)))
+		if x := s.attempt(); x.Failed != 0 || s.read.Load() != 0 {
+			t.Errorf("the pass has read %d bytes: %+v", s.read.Load(), x.Cursor)
+		}
+		check(os.Remove(s.path("dir/late")))
+		s.migrate(withDelete, "conflict dir/early")
+		s.expectNames("dir", "dir/early", "dir/kept")
+	})
 }
 
 // TestKeepsWhatAnUndoHasMovedThere restores directories of the same and of a later migration into the

@@ -33,12 +33,15 @@ type plan struct {
 	action action
 	old    volume.MigratedInode // that has the name now
 	linked cluster.Ino          // the copy that the file's other names have, if it is usable
+	// inDoubt says that only a comparison can tell whether old still has the file's data.
+	inDoubt bool
 }
 
 // plan compares a file of the source with the entry that has its name in dir.
 func (w *worker) plan(dir cluster.Ino, f *Part) (p plan, _ error) {
 	v := w.Volume.View()
 	p.old = lookup(v, dir, string(f.Name))
+	untouched := p.old.Intact
 	switch {
 	case p.old.Type == cluster.TypeDirectory:
 		return p, &Finding{Conflict, "a directory has its name: use --delete to replace that"}
@@ -63,6 +66,9 @@ func (w *worker) plan(dir cluster.Ino, f *Part) (p plan, _ error) {
 		p.action = create
 	case w.Verify || p.old.Source.Stamp != w.stamp(&f.Entry) || !p.old.Intact:
 		p.action = inspect
+		// A program can restore a file's size and modification time, but not its change time.
+		sameStamp := (p.old.Source.Stamp^w.stamp(&f.Entry))&^(tagMask|lossyStamp) == 0
+		p.inDoubt = !sameStamp || !untouched
 	case wasReadSince(v, &f.Entry, &p.old):
 		p.action = inspect
 	}
@@ -89,6 +95,9 @@ func (f *Part) isCopiedTo(n *volume.MigratedInode) bool {
 
 func isDevice(t cluster.FileType) bool { return t == cluster.TypeBlock || t == cluster.TypeChar }
 
+// lossyStamp is flipped in the stamp of a copy that lacks some attribute. It lies outside tagMask.
+const lossyStamp = 1 << 63
+
 // stamp returns the volume.SourceMark.Stamp of a file, which is never 0. It depends on how the source
 // is read, because another version of NFS can show other ACLs and extended attributes, and on the maps of ids.
 func (s *Spec) stamp(e *source.Entry) uint64 {
@@ -103,7 +112,7 @@ func (s *Spec) stamp(e *source.Entry) uint64 {
 }
 
 // stampOf returns a digest of a file's attributes. Stamps are stored, so a change of this function
-// makes the next pass inspect every file.
+// makes the next pass compare every file.
 func stampOf(e *source.Entry) uint64 {
 	var b []byte
 	for _, n := range [...]uint64{uint64(e.Ctime), uint64(e.Mtime), e.Size, uint64(e.Mode), uint64(e.UID), uint64(e.GID)} {
@@ -131,7 +140,7 @@ func (s *Spec) stepWith(action volume.MigrationAction, d *source.Details, mark v
 	step := volume.MigrationStep{Action: action, Attr: d.Attr, Target: d.Target, Xattrs: d.Xattrs, Source: mark}
 	step.Attr.Gen = rand.Uint32() | 1
 	if len(d.Lost) > 0 {
-		step.Source.Stamp = s.tagged(0) // every pass then inspects the file, and reports its losses
+		step.Source.Stamp ^= lossyStamp // every pass then inspects the file, and reports its losses
 	}
 	return step
 }

@@ -34,31 +34,33 @@ func TestRenamedDirectoriesAreNotCopiedAgain(t *testing.T) {
 		"shifted":          "-b a/sub>t a>b t>a",
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t)
-			for _, file := range []string{"a/f", "a/sub/f", "b/f"} {
-				s.write(file, 10)
-			}
-			s.migrate(Options{})
-			for step := range strings.FieldsSeq(steps) {
-				switch from, to, renames := strings.Cut(step, ">"); {
-				case renames:
-					check(os.Rename(s.path(from), s.path(to)))
-				case step[0] == '+':
-					check(os.Mkdir(s.path(step[1:]), 0o755))
-				default:
-					check(os.RemoveAll(s.path(step[1:])))
+			synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
+				s := newSite(t)
+				for _, file := range []string{"a/f", "a/sub/f", "b/f"} {
+					s.write(file, 10)
 				}
-			}
-			findings, p := s.dryRun(withDelete)
-			x := s.migrate(withDelete)
-			s.expectEqual()
-			if s.read.Load() != 0 || x.Moved == 0 || x.Work != p.Work {
-				t.Errorf("the pass has read %d bytes for %+v, and the dry run has found %q", s.read.Load(), x.Work, findings)
-			}
-			check(Forget(t.Context(), s, s.root))
-			if notes := s.View().JobNotes(x.Job.ID, placeNotes, "", 1); notes != nil {
-				t.Errorf("a forgotten migration has left %v", notes)
-			}
+				s.migrate(Options{})
+				for step := range strings.FieldsSeq(steps) {
+					switch from, to, renames := strings.Cut(step, ">"); {
+					case renames:
+						check(os.Rename(s.path(from), s.path(to)))
+					case step[0] == '+':
+						check(os.Mkdir(s.path(step[1:]), 0o755))
+					default:
+						check(os.RemoveAll(s.path(step[1:])))
+					}
+				}
+				findings, p := s.dryRun(withDelete)
+				x := s.migrate(withDelete)
+				s.expectEqual()
+				if s.read.Load() != 0 || x.Moved == 0 || x.Work != p.Work {
+					t.Errorf("the pass has read %d bytes for %+v, and the dry run has found %q", s.read.Load(), x.Work, findings)
+				}
+				check(Forget(t.Context(), s, s.root))
+				if notes := s.View().JobNotes(x.Job.ID, placeNotes, "", 1); notes != nil {
+					t.Errorf("a forgotten migration has left %v", notes)
+				}
+			})
 		})
 	}
 }

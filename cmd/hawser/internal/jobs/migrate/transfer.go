@@ -58,9 +58,12 @@ func (d *directory) transfer(ctx context.Context, files []Part) error {
 		if err != nil {
 			return err
 		}
-		outcomes, err := d.copyAll(ctx, now)
+		var outcomes []Outcome
+		if err = d.settleDoubts(ctx, now); err == nil {
+			outcomes, err = d.copyAll(ctx, now)
+		}
 		if release(); err == nil && d.Verify {
-			err = d.verify(ctx, now, outcomes)
+			err = d.verify(ctx, now, outcomes, func(i int) bool { return outcomes[i].Problem == nil })
 		}
 		for i := 0; err == nil && i < len(now); i++ {
 			f, o := &now[i], &outcomes[i]
@@ -75,6 +78,22 @@ func (d *directory) transfer(ctx context.Context, files []Part) error {
 		}
 	}
 	return nil
+}
+
+// settleDoubts compares the files whose copies are in doubt, and has each copy replaced that does not
+// prove equal. It must precede copyAll, whose new stamps would hide a difference from every later pass.
+func (d *directory) settleDoubts(ctx context.Context, files []Part) error {
+	outcomes := make([]Outcome, len(files))
+	err := d.verify(ctx, files, outcomes, func(i int) bool {
+		p, err := d.plan(d.ino, &files[i])
+		return err == nil && p.inDoubt
+	})
+	for i, o := range outcomes {
+		if o.Differs || o.Problem != nil {
+			files[i].Differs = files[i].Copy
+		}
+	}
+	return err
 }
 
 // isFirstName reports whether no other name of a file has a usable copy yet.
@@ -145,13 +164,13 @@ func (d *directory) dispatch(ctx context.Context, op Operation, parts []Part, by
 	return d.lanes.run(ctx, d.file, &Task{Fence: d.fence, Op: op, Dir: d.ino, Parts: parts, Local: d.lanes.localDir(d.name)})
 }
 
-// verify compares the files that are now up to date with their copies, and adds the results to their outcomes.
-func (d *directory) verify(ctx context.Context, files []Part, outcomes []Outcome) (err error) {
+// verify compares the files whose indexes are chosen with their copies, and adds the results to their outcomes.
+func (d *directory) verify(ctx context.Context, files []Part, outcomes []Outcome, chosen func(i int) bool) (err error) {
 	var parts []Part
 	var indexes []int
 	var bytes uint64
 	for i := range files {
-		if f := &files[i]; outcomes[i].Problem == nil && f.totals().Bytes > 0 {
+		if f := &files[i]; f.totals().Bytes > 0 && chosen(i) {
 			f.Copy, f.Len = lookup(d.Volume.View(), d.ino, string(f.Name)).Ino, f.Size
 			parts, indexes, bytes = append(parts, *f), append(indexes, i), bytes+f.Size
 		}

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -45,7 +44,7 @@ func (m *mapTier) Offer(k blobcache.Key, off uint32, p []byte) {
 	m.ranges.Store(rangeOf(k, off, len(p)), append([]byte(nil), p...))
 }
 
-func (m *mapTier) Warm(ctx context.Context, k blobcache.Key, off, n uint32, _ time.Time, load blobcache.Load) error {
+func (m *mapTier) Warm(ctx context.Context, k blobcache.Key, off, n uint32, _ blobcache.Keep, load blobcache.Load) error {
 	data := make([]byte, n)
 	err := load(ctx, data, off)
 	if err == nil {

@@ -3,13 +3,13 @@ package vfs_test
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
@@ -63,7 +63,7 @@ func TestWarmTakesUsersTurn(t *testing.T) {
 		f, _ := e.randomFile("f", 64<<10, 64<<10)
 		close(store.pass)
 		user := ioqueue.Client(7)
-		if err := e.Warm(ioqueue.WithUser(t.Context(), user), e.blobAt(f, 0), 0, time.Time{}); err != nil {
+		if err := e.Warm(ioqueue.WithUser(t.Context(), user), e.blobAt(f, 0), 0, blobcache.Keep{}); err != nil {
 			t.Fatal(err)
 		}
 		if len(store.users) != 1 || store.users[0] != user {

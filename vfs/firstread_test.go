@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -89,7 +88,7 @@ func TestFirstRead(t *testing.T) {
 		e, f, data := importLarge(t)
 		e.view().Extents(f.Ino, 0, importedSize, func(x *volume.Extent) bool {
 			for off := uint32(0); off < x.Len; off += blobcache.Frame {
-				e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: x.Blob}, off, time.Time{}))
+				e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: x.Blob}, off, blobcache.Keep{}))
 			}
 			return true
 		})

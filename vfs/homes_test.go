@@ -607,7 +607,7 @@ func TestWarmGoesAfterClients(t *testing.T) {
 		other, otherData := e.randomFile("other", 8*block, 8*block)
 		crowd, _ := e.flood(1, f, data, block)
 		crowd.Go(func() {
-			if err := e.Warm(t.Context(), e.blobAt(other, 0), 0, time.Time{}); err != nil {
+			if err := e.Warm(t.Context(), e.blobAt(other, 0), 0, blobcache.Keep{}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -3,7 +3,6 @@ package vfs
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/ioqueue"
@@ -21,7 +20,7 @@ func (s *System) Cache() *blobcache.Cache { return s.cache }
 
 // Warm preloads the frame of a blob at off, as blobcache.Cache.Warm does.
 // It skips a blob that no file uses any more. It takes the turns of the ioqueue.User of ctx.
-func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil time.Time) error {
+func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, keep blobcache.Keep) error {
 	m, err := s.mount(File{Volume: k.Group})
 	if err != nil {
 		return err
@@ -32,7 +31,7 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 			return nil
 		}
 		var fetched int
-		fetched, err = m.loader.warm(ctx, &segs[0], pinUntil)
+		fetched, err = m.loader.warm(ctx, &segs[0], keep)
 		// Waiting afterwards charges nothing for a cached frame, and delays no reader of this one.
 		if o := segs[0].object; err == nil && o != nil && fetched > 0 {
 			return s.cfg.Remotes.Throttle(ctx, o.Remote, fetched)
@@ -45,7 +44,7 @@ func (s *System) Warm(ctx context.Context, k blobcache.Key, off uint32, pinUntil
 }
 
 // warm preloads the frame at which a located segment starts, and returns how many bytes it has fetched.
-func (l *blobLoader) warm(ctx context.Context, s *segment, pinUntil time.Time) (fetched int, err error) {
+func (l *blobLoader) warm(ctx context.Context, s *segment, keep blobcache.Keep) (fetched int, err error) {
 	key, n := l.cacheKey(s.blob), min(s.blobLen-s.blobOff, blobcache.Frame)
 	queue, cost, admitted := l.queues.of(l.origin(s)), ioqueue.Cost{Reads: 1, Bytes: int64(n)}, false
 	admit := func() (err error) {
@@ -72,7 +71,7 @@ func (l *blobLoader) warm(ctx context.Context, s *segment, pinUntil time.Time) (
 		}
 	}
 	load := l.loadFunc(ioqueue.UserOf(ctx), s)
-	err = l.cache.Warm(ctx, key, s.blobOff, n, pinUntil, func(ctx context.Context, dst []byte, off uint32) error {
+	err = l.cache.Warm(ctx, key, s.blobOff, n, keep, func(ctx context.Context, dst []byte, off uint32) error {
 		if err := admit(); err != nil {
 			return err
 		}

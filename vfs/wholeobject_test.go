@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -43,7 +42,7 @@ func TestSmallObjectIsFetchedWhole(t *testing.T) {
 			entry, _ := v.View().Lookup(cluster.RootIno, name)
 			v.View().Extents(entry.Ino, 0, 1, func(x *volume.Extent) bool {
 				if name == "warmed" {
-					e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: x.Blob}, blobcache.Frame, time.Time{}))
+					e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: x.Blob}, blobcache.Frame, blobcache.Keep{}))
 				}
 				return false
 			})
@@ -88,7 +87,7 @@ func TestImportedFileCloneAndWarm(t *testing.T) {
 		e.wantErrno(e.Clone(req(), file("src"), 0, file("dst"), 0, 0), cluster.EXDEV)
 		for range 2 {
 			v.View().Objects(1, func(id cluster.BlobID, _ volume.Object) bool {
-				e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: id}, 0, time.Time{}))
+				e.must(e.Warm(t.Context(), blobcache.Key{Group: 1, Blob: id}, 0, blobcache.Keep{}))
 				return true
 			})
 		}

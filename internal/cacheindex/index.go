@@ -4,6 +4,7 @@ package cacheindex
 import (
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -38,6 +39,7 @@ type Entry[V any] struct {
 	pinnedTo   int64  // Unix seconds
 	unread     uint32 // bytes to be read before a read counts as reuse
 	expected   uint32 // bytes to be read before the reservation ends
+	usedAt     uint32 // Index.age at the latest use
 	queue      queueID
 	home       queueID // the queue to use when neither reserved nor pinned
 }
@@ -59,6 +61,7 @@ type Index[V any] struct {
 	queues  [numQueues]queue[V]
 	history history
 	removed func(*Entry[V])
+	created time.Time
 
 	limit, used int64
 	count       int
@@ -70,7 +73,7 @@ type Index[V any] struct {
 
 // New returns an empty index. It calls removed for every entry that leaves it.
 func New[V any](limit int64, removed func(*Entry[V])) *Index[V] {
-	x := &Index[V]{frames: map[frameKey][]*Entry[V]{}, limit: limit, removed: removed}
+	x := &Index[V]{frames: map[frameKey][]*Entry[V]{}, limit: limit, removed: removed, created: time.Now()}
 	for i := range x.queues {
 		head := &x.queues[i].head
 		head.prev, head.next = head, head
@@ -98,7 +101,7 @@ func firstFrom[V any](list []*Entry[V], off uint32) int {
 	return sort.Search(len(list), func(i int) bool { return list[i].Off >= off })
 }
 
-// Add inserts e after Admit or Favor, and removes the entries that e contains.
+// Add inserts e after Admit, AdmitGuess or Favor, and removes the entries that e contains.
 // No entry may contain e. Call Trim afterwards.
 func (x *Index[V]) Add(e *Entry[V]) {
 	k := frameOf(e.Key, e.Off)
@@ -110,7 +113,7 @@ func (x *Index[V]) Add(e *Entry[V]) {
 	x.used += e.Cost
 	x.added += e.Cost
 	x.count++
-	e.unread = e.Len()
+	e.unread, e.usedAt = e.Len(), x.age()
 	x.enqueue(e, e.home)
 }
 

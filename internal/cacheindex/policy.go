@@ -1,10 +1,14 @@
 package cacheindex
 
+import "time"
+
 const (
 	// The rejected and once queues each keep 1/minShare of the limit.
 	minShare = 48
-	// Reservations cover at most 1/reservedShare of the limit.
-	reservedShare = 2
+	// Reservations and guesses together cover at most 1/reservedShare of the limit, and guesses alone 1/guessedShare.
+	reservedShare, guessedShare = 2, 4
+	// idleAfter is how long an entry counts as being read after its latest use, in seconds.
+	idleAfter = 10 * 60
 	// The cached data counts as stale once there are over hitWeight repeated misses per hit.
 	hitWeight = 8
 )
@@ -19,6 +23,7 @@ const (
 //   - A known range replaces an entry if this is its third read since that entry's last,
 //     which cannot happen between two ranges of one shuffled dataset.
 //   - Two reads suffice while the cache has few hits, as after a change of dataset.
+//   - A range that was read recently replaces any guess.
 //
 // The cache thus keeps a stable subset of a dataset that does not fit. If the dataset is twice its
 // size, at least 45% of the reads hit from the second shuffled epoch on.
@@ -38,6 +43,10 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 		since = past.last
 	}
 	for x.used+e.Cost > x.limit {
+		if guess := x.oldest(guessed); guess != nil && past.last != 0 {
+			x.evict(guess)
+			continue
+		}
 		victim := x.oldest(reused)
 		if o := x.oldest(once); victim == nil || o != nil && o.uses.last < victim.uses.last {
 			victim = o
@@ -52,13 +61,58 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 	return true
 }
 
+// AdmitGuess makes room for e, which nobody has asked for, and reports whether e may be added. A guess
+// takes free space, or replaces idle entries and older guesses. Its first read makes it an ordinary entry.
+func (x *Index[V]) AdmitGuess(e *Entry[V]) bool {
+	x.expirePins()
+	x.lapseReservations()
+	for _, part := range x.frames[frameOf(e.Key, e.Off)] {
+		if part.home == reused && !x.idle(part) {
+			return false // Add would merge the part into the guess
+		}
+	}
+	for !x.guessesFit(e.Cost) || x.used+e.Cost > x.limit {
+		victim := x.oldest(guessed)
+		if idle := x.idleEntry(); idle != nil && x.guessesFit(e.Cost) {
+			victim = idle
+		}
+		if victim == nil {
+			return false
+		}
+		x.evict(victim)
+	}
+	e.home = guessed
+	return true
+}
+
+// guessesFit reports whether the guesses, with a further cost, are within their budget.
+func (x *Index[V]) guessesFit(cost int64) bool {
+	cost += x.queues[guessed].cost
+	return cost <= x.limit/guessedShare && x.CanReserve(cost)
+}
+
+// age returns the seconds since New.
+func (x *Index[V]) age() uint32 { return uint32(time.Since(x.created) / time.Second) }
+
+func (x *Index[V]) idle(e *Entry[V]) bool { return x.age()-e.usedAt >= idleAfter }
+
+// idleEntry returns the least valuable of the idle entries, or nil.
+func (x *Index[V]) idleEntry() *Entry[V] {
+	for _, id := range [...]queueID{guessed, rejected, once, reused} {
+		if e := x.oldest(id); e != nil && x.idle(e) {
+			return e
+		}
+	}
+	return nil
+}
+
 // Skip remembers the miss of an entry that is not added.
 func (x *Index[V]) Skip(e *Entry[V]) { x.history.put(e.Range, e.uses, x.count) }
 
 // Favor treats e as repeatedly read. For a new entry it takes the place of Admit.
 func (x *Index[V]) Favor(e *Entry[V]) {
 	x.clock++
-	e.uses.last, e.home = x.clock, reused
+	e.uses.last, e.usedAt, e.home = x.clock, x.age(), reused
 	if e.Cached() && e.queue != pinned {
 		x.enqueue(e, reused)
 	}
@@ -78,7 +132,10 @@ func (x *Index[V]) Demote(e *Entry[V]) {
 // Read records a read of n bytes of e. Reading an entry piece by piece is one use.
 func (x *Index[V]) Read(e *Entry[V], n uint32) {
 	x.clock++
-	e.uses.last = x.clock
+	e.uses.last, e.usedAt = x.clock, x.age()
+	if e.home == guessed {
+		e.home = once
+	}
 	if n > e.unread {
 		e.home, x.missed = reused, max(0, x.missed-hitWeight*int64(n))
 	}
@@ -90,10 +147,10 @@ func (x *Index[V]) Read(e *Entry[V], n uint32) {
 }
 
 // Reserve protects e until n bytes of it have been read. A reservation lapses once a
-// cache's worth of other entries has been added, or if there are too many.
+// cache's worth of other entries has been added, if e is idle, or if there are too many.
 func (x *Index[V]) Reserve(e *Entry[V], n uint32) {
 	if e.queue != pinned {
-		e.expected, e.reservedAt = max(e.expected, n), x.added
+		e.expected, e.reservedAt, e.usedAt = max(e.expected, n), x.added, x.age()
 		x.enqueue(e, reserved)
 	}
 }
@@ -121,12 +178,10 @@ func (x *Index[V]) Trim() {
 // EvictOne evicts the least valuable entry that is not pinned, and reports whether there was one.
 func (x *Index[V]) EvictOne() bool {
 	x.expirePins()
-	for e := x.oldest(reserved); e != nil; e = x.oldest(reserved) {
-		if x.queues[reserved].cost <= x.limit/reservedShare && x.added-e.reservedAt <= x.limit {
-			break
-		}
-		e.expected = 0
-		x.enqueue(e, e.home)
+	x.lapseReservations()
+	if e := x.oldest(guessed); e != nil && (x.idle(e) || !x.guessesFit(0)) {
+		x.evict(e)
+		return true
 	}
 	for _, id := range [...]queueID{rejected, once} {
 		if x.queues[id].cost > x.limit/minShare {
@@ -134,7 +189,7 @@ func (x *Index[V]) EvictOne() bool {
 			return true
 		}
 	}
-	for _, id := range [...]queueID{reused, rejected, once, reserved} {
+	for _, id := range [...]queueID{guessed, reused, rejected, once, reserved} {
 		if e := x.oldest(id); e != nil {
 			x.evict(e)
 			return true
@@ -143,7 +198,19 @@ func (x *Index[V]) EvictOne() bool {
 	return false
 }
 
+func (x *Index[V]) lapseReservations() {
+	for e := x.oldest(reserved); e != nil; e = x.oldest(reserved) {
+		if x.CanReserve(0) && x.added-e.reservedAt <= x.limit && !x.idle(e) {
+			break
+		}
+		e.expected = 0
+		x.enqueue(e, e.home)
+	}
+}
+
 func (x *Index[V]) evict(e *Entry[V]) {
-	x.Skip(e)
+	if e.home != guessed { // a guess has no reads to remember
+		x.Skip(e)
+	}
 	x.Remove(e)
 }

@@ -7,6 +7,7 @@ const (
 	once                    // read for the first time
 	reused                  // read repeatedly, or preloaded
 	reserved                // loaded ahead of a reader
+	guessed                 // loaded for a reader who may never come
 	pinned
 	numQueues
 )

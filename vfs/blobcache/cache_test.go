@@ -170,7 +170,7 @@ func TestResize(t *testing.T) {
 	c := New(8<<20, nil)
 	pin := func(blobs cluster.BlobID) Usage {
 		for blob := range blobs {
-			if err := c.Warm(t.Context(), Key{Group: 1, Blob: blob}, 0, Frame, time.Now().Add(time.Hour), func(context.Context, []byte, uint32) error { return nil }); err != nil {
+			if err := c.Warm(t.Context(), Key{Group: 1, Blob: blob}, 0, Frame, Keep{PinUntil: time.Now().Add(time.Hour)}, func(context.Context, []byte, uint32) error { return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -128,12 +129,12 @@ func TestPrefetchSurvivesUntilRead(t *testing.T) {
 func TestPinInMemory(t *testing.T) {
 	c := New(10*Block, nil)
 	k := Key{9, 1}
-	if err := c.Warm(t.Context(), k, 0, Block, time.Now().Add(1000*time.Hour), noLoad); err != nil {
+	if err := c.Warm(t.Context(), k, 0, Block, Keep{PinUntil: time.Now().Add(1000 * time.Hour)}, noLoad); err != nil {
 		t.Fatal(err)
 	}
 	for _, pinned := range []bool{true, false} {
 		for blob := range cluster.BlobID(20) {
-			if err := c.Warm(t.Context(), Key{1, blob}, 0, Block, time.Time{}, noLoad); err != nil {
+			if err := c.Warm(t.Context(), Key{1, blob}, 0, Block, Keep{}, noLoad); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -184,5 +185,121 @@ func BenchmarkHit(b *testing.B) {
 	for b.Loop() {
 		parts, _ = c.Lookup(parts[:0], k, 0, Block)
 		parts[0].Ref().Release()
+	}
+}
+
+// guess warms the files of a dataset with one file in each blob as guesses, and returns how many of them are cached.
+func (d dataset) guess(t *testing.T, c *Cache) int {
+	t.Helper()
+	for file := range d.files {
+		if err := c.Warm(t.Context(), Key{d.group, cluster.BlobID(file)}, 0, d.fileSize, Keep{Guess: true}, noLoad); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return d.cached(c)
+}
+
+func (d dataset) cached(c *Cache) (files int) {
+	for file := range d.files {
+		if c.Contains(Key{d.group, cluster.BlobID(file)}, 0, d.fileSize) {
+			files++
+		}
+	}
+	return files
+}
+
+// smallFiles returns a dataset of which cacheOfSmallFiles holds 400 files.
+func smallFiles(group cluster.GroupID, files int) dataset {
+	return dataset{group: group, files: files, perBlob: 1, fileSize: Block}
+}
+
+func cacheOfSmallFiles() *Cache { return New(400*(Block+frameOverhead), nil) }
+
+// TestGuessesKeepWhatIsRead guesses five datasets beside one that is being read.
+func TestGuessesKeepWhatIsRead(t *testing.T) {
+	for _, tc := range []struct{ files, epochs, wantGuesses int }{{0, 0, 100}, {250, 3, 100}, {370, 3, 30}, {370, 1, 30}, {400, 3, 0}} {
+		c, hot := cacheOfSmallFiles(), smallFiles(9, tc.files)
+		for epoch := range tc.epochs {
+			hot.epoch(c, epoch)
+		}
+		for group := range cluster.GroupID(5) {
+			if got := smallFiles(group, 100).guess(t, c); got != tc.wantGuesses {
+				t.Errorf("%+v: %d files of guess %d are cached", tc, got, group)
+			}
+		}
+		if got := smallFiles(3, 100).cached(c); got != 0 {
+			t.Errorf("%+v: %d files of an older guess are cached", tc, got)
+		}
+		if got := hot.cached(c); got != tc.files {
+			t.Errorf("%+v: %d of the files that are being read are cached", tc, got)
+		}
+	}
+}
+
+func TestGuessesReplaceIdleData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, old, hot, next := cacheOfSmallFiles(), smallFiles(1, 200), smallFiles(2, 200), smallFiles(3, 100)
+		for epoch := range 2 {
+			hot.epoch(c, epoch)
+			old.epoch(c, epoch)
+		}
+		time.Sleep(10 * time.Minute)
+		hot.epoch(c, 2)
+		next.guess(t, c)
+		if got := next.epoch(c, 0); got != 1 {
+			t.Errorf("the guessed dataset has a hit rate of %.2f", got)
+		}
+		smallFiles(4, 100).guess(t, c)
+		if got, want := [3]int{old.cached(c), hot.cached(c), next.cached(c)}, [3]int{0, 200, 100}; got != want {
+			t.Errorf("the datasets have %v cached files, want %v", got, want)
+		}
+	})
+}
+
+// TestGuessesYieldToReaders begins to read a dataset that needs the room of the guesses.
+func TestGuessesYieldToReaders(t *testing.T) {
+	for _, tc := range []struct {
+		pause  time.Duration
+		epochs int
+	}{{0, 2}, {10 * time.Minute, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			c, hot := cacheOfSmallFiles(), smallFiles(1, 400)
+			smallFiles(2, 100).guess(t, c)
+			time.Sleep(tc.pause)
+			for epoch := range tc.epochs {
+				hot.epoch(c, epoch)
+			}
+			if got := hot.cached(c); got != hot.files {
+				t.Errorf("%+v: %d files are cached", tc, got)
+			}
+		})
+	}
+}
+
+func TestGuessesShareBudgetWithReadAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, guessed := cacheOfSmallFiles(), smallFiles(2, 100)
+		for blob := range cluster.BlobID(170) {
+			c.Prefetch(Key{1, blob}, Block, 0, Block, false, noLoad, inline)
+		}
+		if got := guessed.guess(t, c); got != 30 {
+			t.Errorf("%d guesses are cached beside read-ahead, want 30", got)
+		}
+		time.Sleep(10 * time.Minute)
+		if got := smallFiles(3, 100).guess(t, c); got != 100 {
+			t.Errorf("%d guesses are cached beside abandoned read-ahead, want 100", got)
+		}
+	})
+}
+
+// TestGuessKeepsPackedFiles guesses the frame of packed files that are being read.
+func TestGuessKeepsPackedFiles(t *testing.T) {
+	c, hot := cacheOfSmallFiles(), dataset{group: 1, files: 8, perBlob: 8, fileSize: Block}
+	hot.epoch(c, 0)
+	hot.epoch(c, 1)
+	dataset{group: 1, files: 1, perBlob: 1, fileSize: 8 * Block}.guess(t, c)
+	smallFiles(2, 100).guess(t, c)
+	if got := hot.epoch(c, 2); got != 1 {
+		t.Errorf("got a hit rate of %.2f, want 1", got)
 	}
 }

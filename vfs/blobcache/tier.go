@@ -1,9 +1,6 @@
 package blobcache
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 // A Tier is a cache below the memory cache. Its ranges start at a multiple of Block and
 // lie within one frame. It must be safe for concurrent use and retain no caller's slice.
@@ -13,7 +10,7 @@ type Tier interface {
 	// Offer passes bytes that Get missed. It must not block.
 	Offer(k Key, off uint32, p []byte)
 	// Warm, Unpin and UnpinAll are as for Cache.
-	Warm(ctx context.Context, k Key, off, n uint32, pinUntil time.Time, load Load) error
+	Warm(ctx context.Context, k Key, off, n uint32, keep Keep, load Load) error
 	Unpin(ctx context.Context, k Key, off uint32) error
 	UnpinAll(ctx context.Context) error
 	Usage() Usage

@@ -8,14 +8,21 @@ import (
 	"github.com/hawserfs/hawser/internal/cacheindex"
 )
 
-// Warm loads the frame at off, of n bytes, into the lowest tier, bypassing admission.
-// Unless pinUntil is zero, it also protects the frame from eviction until then.
-func (c *Cache) Warm(ctx context.Context, k Key, off, n uint32, pinUntil time.Time, load Load) (err error) {
+// Keep says how a cache keeps a frame that it warms. With the zero value, the frame counts as read repeatedly.
+type Keep struct {
+	// PinUntil, unless it is zero, protects the frame from eviction until then.
+	PinUntil time.Time
+	// Guess means that nobody has asked for the frame. It is loaded only if cacheindex.Index.AdmitGuess finds room.
+	Guess bool
+}
+
+// Warm loads the frame at off, of n bytes, into the lowest tier.
+func (c *Cache) Warm(ctx context.Context, k Key, off, n uint32, keep Keep, load Load) (err error) {
 	if off%Frame != 0 || n == 0 || n > Frame {
 		return cluster.EINVAL.Errorf("%d bytes at offset %d are not a frame", n, off)
 	}
 	if c.lower != nil {
-		return c.lower.Warm(ctx, k, off, n, pinUntil, load)
+		return c.lower.Warm(ctx, k, off, n, keep, load)
 	}
 	s := c.shard(k, off)
 	s.mu.Lock()
@@ -24,12 +31,17 @@ func (c *Cache) Warm(ctx context.Context, k Key, off, n uint32, pinUntil time.Ti
 	if missed {
 		f = newFrame(cacheindex.Range{Key: cacheindex.Key(k), Off: off, End: off + n})
 	}
-	s.index.Favor(f)
+	if !keep.Guess {
+		s.index.Favor(f)
+	} else if !missed || !s.index.AdmitGuess(f) {
+		s.mu.Unlock()
+		return nil
+	}
 	if missed {
 		s.index.Add(f)
 	}
-	if !pinUntil.IsZero() {
-		err = s.index.Pin(f, pinUntil)
+	if !keep.PinUntil.IsZero() {
+		err = s.index.Pin(f, keep.PinUntil)
 	}
 	f.Value.refs.Add(1)
 	s.index.Trim()

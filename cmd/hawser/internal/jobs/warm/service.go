@@ -205,9 +205,9 @@ func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) (share Sh
 	if err := v.Sync(ctx); err != nil {
 		return share, err
 	}
-	var pinUntil time.Time
+	keep := blobcache.Keep{Guess: q.Epoch != 0}
 	if q.PinFor > 0 {
-		pinUntil = time.Now().Add(min(q.PinFor, Forever))
+		keep.PinUntil = time.Now().Add(min(q.PinFor, Forever))
 	}
 	if q.User != nil {
 		ctx = ioqueue.WithUser(ctx, ioqueue.Client(*q.User))
@@ -238,7 +238,7 @@ func (s *Service) load(ctx context.Context, fs *vfs.System, q Request) (share Sh
 				return err
 			}
 			for { // unlike background work, a user's load stops waiting for its turn
-				err := fs.Warm(ctx, key, f.Off, pinUntil)
+				err := fs.Warm(ctx, key, f.Off, keep)
 				if q.User == nil || !errors.Is(err, ioqueue.ErrBusy) || !wait.Sleep(ctx, time.Second) {
 					return err
 				}

@@ -112,7 +112,7 @@ func (r rig) want(files, faults int) {
 
 func (r rig) warm(blob int, until time.Time) {
 	r.t.Helper()
-	must(r.t, r.Warm(r.t.Context(), key(blob), 0, blobSize, until, func(_ context.Context, dst []byte, _ uint32) error {
+	must(r.t, r.Warm(r.t.Context(), key(blob), 0, blobSize, blobcache.Keep{PinUntil: until}, func(_ context.Context, dst []byte, _ uint32) error {
 		copy(dst, content(blob))
 		return nil
 	}))
@@ -335,4 +335,30 @@ func TestResize(t *testing.T) {
 		r.wantHits(12, 3)
 		r.wantHits(12, 12)
 	})
+}
+
+// TestGuesses checks that guesses get only the room that readers leave, and are not fetched if there is none.
+func TestGuesses(t *testing.T) {
+	for _, tc := range []struct{ read, wantLoads, wantKept int }{{8, 20, 4}, {14, 20, 2}, {16, 0, 0}} {
+		inBubble(t, func(t *testing.T, dir string) {
+			r := open(t, dir, "a", 16)
+			r.wantHits(tc.read, 0)
+			loads := 0
+			for blob := 100; blob < 120; blob++ {
+				must(t, r.Warm(t.Context(), key(blob), 0, blobSize, blobcache.Keep{Guess: true}, func(_ context.Context, dst []byte, _ uint32) error {
+					loads++
+					copy(dst, content(blob))
+					return nil
+				}))
+			}
+			if loads != tc.wantLoads {
+				t.Errorf("%+v: %d guesses were loaded", tc, loads)
+			}
+			r.want(tc.read+tc.wantKept, 0)
+			r.wantHits(tc.read, tc.read)
+			if got := r.hit(119); got != (tc.wantKept > 0) {
+				t.Errorf("%+v: the latest guess hits: %v", tc, got)
+			}
+		})
+	}
 }

@@ -38,26 +38,30 @@ func (c *Cache) do(ctx context.Context, job func() error) error {
 	}
 }
 
-// Warm implements blobcache.Tier. It verifies a cached frame and replaces a bad one.
-func (c *Cache) Warm(ctx context.Context, k blobcache.Key, off, n uint32, pinUntil time.Time, load blobcache.Load) error {
+// Warm implements blobcache.Tier. Unless the frame is a guess, it verifies a cached frame and replaces a bad one.
+func (c *Cache) Warm(ctx context.Context, k blobcache.Key, off, n uint32, keep blobcache.Keep, load blobcache.Load) error {
 	r := rangeOf(k, off, int(n))
 	var buf []byte
 	store := func() error {
-		if err := c.put(r, buf, true); err != nil || pinUntil.IsZero() {
+		if err := c.put(r, buf, &keep); err != nil || keep.PinUntil.IsZero() {
 			return err
 		}
-		return c.pin(r, pinUntil)
+		return c.pin(r, keep.PinUntil)
 	}
-	cached := false
+	done := false
 	err := c.do(ctx, func() error {
 		buf = getBuffer(int(n))
+		if keep.Guess {
+			c.update(func() { done = c.covering(r) != nil || !c.index.AdmitGuess(c.newEntry(r)) })
+			return nil
+		}
 		entries := c.lookup(r)
-		if cached = entries != nil && c.read(entries, r, buf) == nil; !cached {
+		if done = entries != nil && c.read(entries, r, buf) == nil; !done {
 			return nil
 		}
 		return store()
 	})
-	if err == nil && !cached {
+	if err == nil && !done {
 		if err = load(ctx, buf, off); err == nil {
 			err = c.do(ctx, store)
 		}

@@ -81,7 +81,7 @@ func (c *Cache) Offer(k blobcache.Key, off uint32, p []byte) {
 	buf := getBuffer(len(p))
 	copy(buf, p)
 	job := func() {
-		_ = c.put(rangeOf(k, off, len(buf)), buf, false) // put counts and reports errors
+		_ = c.put(rangeOf(k, off, len(buf)), buf, nil) // put counts and reports errors
 		putBuffer(buf)
 		c.queued.Release(size)
 	}
@@ -92,8 +92,10 @@ func (c *Cache) Offer(k blobcache.Key, off uint32, p []byte) {
 	}
 }
 
-// put stores p as r, if favor is set or the policy admits it.
-func (c *Cache) put(r cacheindex.Range, p []byte, favor bool) (err error) {
+// put stores p as r, if the policy admits it. keep is nil unless p comes from a warm-up.
+func (c *Cache) put(r cacheindex.Range, p []byte, keep *blobcache.Keep) (err error) {
+	guess := keep != nil && keep.Guess
+	favor := keep != nil && !guess
 	e := c.newEntry(r)
 	var pinUntil time.Time
 	added := false
@@ -107,14 +109,21 @@ func (c *Cache) put(r cacheindex.Range, p []byte, favor bool) (err error) {
 			}
 			c.index.Remove(old)
 		}
-		if favor {
+		switch {
+		case favor:
 			c.index.Favor(e)
-		} else if !c.index.Admit(e) {
+		case guess:
+			if !c.index.AdmitGuess(e) {
+				return
+			}
+		case !c.index.Admit(e):
 			c.index.Skip(e)
 			return
 		}
 		c.index.Add(e)
-		c.index.Read(e, e.Len())
+		if !guess {
+			c.index.Read(e, e.Len())
+		}
 		c.index.Trim()
 		added = e.Cached()
 	})

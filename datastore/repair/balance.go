@@ -10,8 +10,11 @@ import (
 )
 
 // Balancing moves sets from fuller to emptier disks of one class, while two of those differ by more than even.
-// It needs no state and no coordination between volumes, because all look at the disks' total fill. Each move
+// It needs no stored state and no coordination between volumes, because all look at the disks' total fill. Each move
 // narrows the gap between its two disks, so the moving ends.
+
+// BeginSpread is the difference in fill, as a fraction of capacity, above which balancing begins.
+const BeginSpread = 0.05
 
 const (
 	// even is the difference in fill, as a fraction of capacity, that balancing tolerates.
@@ -69,6 +72,9 @@ func (p *planner) balance(needs []need) (moves []need) {
 			continue
 		}
 		b := newBalancer(p, disks, slices.Concat(needs, moves))
+		if p.in.Balanced && b.onlyForcedGaps() {
+			continue
+		}
 		for range maxBalanceMoves {
 			x, ok := b.next()
 			if !ok {
@@ -86,7 +92,26 @@ func (p *planner) balance(needs []need) (moves []need) {
 			})
 		}
 	}
+	p.plan.Balanced = len(moves) == 0 && (p.in.Balanced || len(p.in.Busy) == 0)
 	return moves
+}
+
+// onlyForcedGaps reports whether some stores differ by over BeginSpread, and no set may move between any such two.
+// Unequal racks or nodes force those gaps for good, so Input.Balance stays set. The writes of clients would then
+// keep causing moves across smaller gaps, which they do not among equal racks.
+func (b *balancer) onlyForcedGaps() (found bool) {
+	for _, from := range slices.Backward(b.order) {
+		for _, to := range b.order {
+			if from.level-to.level <= BeginSpread {
+				break
+			}
+			if slices.ContainsFunc(from.piles, func(p *pile) bool { return b.largestMovable(p, from, to) != nil }) {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
 }
 
 func newBalancer(p *planner, disks []disk, needs []need) *balancer {

@@ -3,6 +3,8 @@ package repair
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // TestRebalanceOfManyVolumes adds a node to disks that are 60% full with volumes so small that none
@@ -45,4 +47,28 @@ func TestRebalanceOfManyVolumes(t *testing.T) {
 	if percent := measure(); slices.Max(percent)-slices.Min(percent) > 5 {
 		t.Errorf("the disks are filled to %v percent", percent)
 	}
+}
+
+// TestBalancingRestsAmongUnequalRacks changes the gap between the two disks of the fullest rack. Balancing is
+// enabled throughout, and must still begin only above five points.
+func TestBalancingRestsAmongUnequalRacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newPolledWorld(t, readStores("1 n1/a 1000000 fill=70\n2 n2/a 1000000 fill=70\n3 n3/b 1000000 fill=20\n4 n4/c 1000000 fill=20"))
+		w.balancing = true
+		for _, step := range []struct {
+			gap   uint64
+			moves bool
+		}{{0, false}, {4, false}, {6, true}, {2, false}, {4, false}} {
+			at := slices.IndexFunc(w.sets, func(s Set) bool { return takesThreeCopies(&s) && s.has(1) })
+			id := w.sets[at].ID
+			w.commits++
+			w.commit(id, 1000+uint32(w.commits))
+			w.store(1).setStored((70 + step.gap) * 10_000)
+			time.Sleep(balanceRetry)
+			w.poll(8)
+			if moved := !w.set(id).has(1); moved != step.moves {
+				t.Errorf("at a gap of %d points, the set has moved: %v", step.gap, moved)
+			}
+		}
+	})
 }

@@ -73,6 +73,8 @@ type Runner struct {
 	rested  time.Time // see restPerSet
 	total   Totals
 
+	balanced bool // Plan.Balanced of the latest plan; guarded by mu
+
 	workers sync.WaitGroup
 	wake    wait.Signal // makes Run plan
 
@@ -150,6 +152,7 @@ func (r *Runner) forget() {
 	r.movedAt = map[cluster.ReplicaSetID]time.Time{}
 	r.begun = map[cluster.ReplicaSetID]begun{}
 	r.hints = map[cluster.StoreID]hint{}
+	r.balanced = false
 }
 
 // others returns all stores that may answer, which are searched for blobs that no member has.
@@ -250,7 +253,7 @@ func (r *Runner) look(ctx context.Context) (put bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.settled = now
+	r.settled, r.balanced = now, plan.Balanced
 	r.rested = time.Now().Add(time.Duration(len(in.Sets)) * restPerSet)
 	for _, id := range plan.Interrupt {
 		if m := r.moves[id]; m != nil {
@@ -327,7 +330,7 @@ func (r *Runner) localInput(stores []Store) Input {
 			s.Blobs, s.Bytes = n.blobs, n.bytes
 		}
 	}
-	in.Stores = r.currentSpace(stores)
+	in.Stores, in.Balanced = r.currentSpace(stores), r.balanced
 	for id, h := range r.hints {
 		if h.occupied {
 			in.Occupied = append(in.Occupied, id)

@@ -213,6 +213,8 @@ type Input struct {
 	Pause map[cluster.ReplicaSetID]string
 	// Balance enables moves that balance the stores, if they are uneven and none is merely away.
 	Balance bool
+	// Balanced is Plan.Balanced of the previous plan.
+	Balanced bool
 	// Parallel is the number of concurrent moves. With 0, only the disks limit them.
 	Parallel int
 	// Minimums are the policies with an explicit MinCopies that need replica sets.
@@ -238,4 +240,6 @@ type Plan struct {
 	Waits []Wait
 	// Interrupt lists the sets whose running moves must stop for more urgent ones.
 	Interrupt []cluster.ReplicaSetID
+	// Balanced means that balancing is enabled, and has no move left for this volume.
+	Balanced bool
 }

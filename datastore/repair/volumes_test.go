@@ -100,7 +100,9 @@ func (e *estate) rebalance(t *testing.T) {
 		moving = false
 		for _, v := range e.volumes {
 			v.Balance = true
-			for _, m := range e.plan(v).Moves {
+			p := e.plan(v)
+			v.Balanced = p.Balanced
+			for _, m := range p.Moves {
 				v.Sets[m.Set.ID-1].Members = m.Members()
 				e.store(m.From, -int64(m.Set.Bytes))
 				e.store(m.To, int64(m.Set.Bytes))
@@ -176,5 +178,83 @@ func TestNewNodeGetsItsShare(t *testing.T) {
 	}
 	if risks[1] > 10*risks[0] {
 		t.Errorf("many volumes raise the risk %.1f times", risks[1]/risks[0])
+	}
+}
+
+// addToRack adds a node to a rack.
+func (e *estate) addToRack(rack rune, disks int) {
+	e.addNode(disks)
+	for i := len(e.stores) - disks; i < len(e.stores); i++ {
+		e.stores[i].Rack = string(rack)
+	}
+}
+
+// rewrite deletes at least so many bytes of a volume, in halves of random sets, and writes as many.
+func (e *estate) rewrite(v *repair.Input, bytes uint64) (written uint64) {
+	for written < bytes {
+		s := &v.Sets[e.random.IntN(len(v.Sets))]
+		half := s.Bytes / 2
+		s.Bytes -= half
+		written += half
+		for _, id := range s.Members {
+			e.store(id, -int64(half))
+		}
+	}
+	v.Bytes -= written
+	e.write(v, written)
+	return written
+}
+
+// spreadInRacks returns the greatest difference between the fills of two disks in one rack.
+func (e *estate) spreadInRacks() (most int) {
+	for _, a := range e.stores {
+		for _, b := range e.stores {
+			if a.Rack == b.Rack {
+				most = max(most, int(a.Fill)-int(b.Fill))
+			}
+		}
+	}
+	return most
+}
+
+// TestUnequalRacksRest has racks whose fills must differ widely, so that balancing stays enabled. Rewriting all
+// data must move none, and a new disk in the fullest rack must get its share.
+func TestUnequalRacksRest(t *testing.T) {
+	testtier.FullOnly(t)
+	const disks, volumes, steps = 12, 3, 10
+	const step = 0.75 * disks * diskBytes / volumes / steps
+	for _, racks := range []string{"abbccc", "abcddd"} { // the rack of each node
+		e := &estate{random: rand.New(rand.NewPCG(1, 1))}
+		for _, rack := range racks {
+			e.addToRack(rack, disks)
+		}
+		for i := range volumes {
+			e.volumes = append(e.volumes, &repair.Input{Seed: uint64(i + 1)})
+		}
+		for range steps {
+			for _, v := range e.volumes {
+				e.write(v, step)
+			}
+		}
+		e.rebalance(t)
+		e.moved = 0
+		var written uint64
+		for range 2 * steps {
+			for _, v := range e.volumes {
+				written += e.rewrite(v, step/2)
+			}
+			e.rebalance(t)
+		}
+		if e.moved > 0 || e.spreadInRacks() > 5 {
+			t.Errorf("%s: writing %d GB has moved %d GB, and left a spread of %d in a rack", racks, written/1e9, e.moved/1e9, e.spreadInRacks())
+		}
+		e.moved = 0
+		e.addToRack('a', 1)
+		e.rebalance(t)
+		shares := float64(e.moved) / float64(e.stores[len(e.stores)-1].Space.Stored)
+		t.Logf("%s: a new disk has moved %.2f times its share, and left a spread of %d in a rack", racks, shares, e.spreadInRacks())
+		if e.spreadInRacks() > 4 || shares > 1.2 {
+			t.Errorf("%s: the new disk is not balanced well", racks)
+		}
 	}
 }

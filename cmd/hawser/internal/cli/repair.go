@@ -79,7 +79,7 @@ func rebalanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rebalance", Short: "Resume the balancing of the disks, and show its next moves", Args: cobra.NoArgs,
 		Long: "The cluster moves data from its fullest disks to the emptiest by itself, whenever two disks of a class differ\n" +
-			"by over three percentage points. This command is needed only after `hawser rebalance cancel`.",
+			"by over five percentage points. This command is needed only after `hawser rebalance cancel`.",
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
 	cancel := &cobra.Command{Use: "cancel", Short: "Pause balancing after the moves in progress", Args: cobra.NoArgs}

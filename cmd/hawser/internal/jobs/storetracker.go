@@ -17,7 +17,7 @@ const (
 	countAge = 50 * time.Microsecond
 	// Balancing begins when two disks of a class differ by over beginSpread of their capacity, and ends at endSpread,
 	// which the planner can reach. Without that gap, the writes of clients would keep starting it again.
-	beginSpread, endSpread = 0.05, 0.04
+	beginSpread, endSpread = repair.BeginSpread, 0.04
 	// overheadPeriod is longer than a store keeps the space of deleted blobs.
 	overheadPeriod = 15 * time.Second
 	// maxDoublings bounds the wait for a store that keeps getting lost.

@@ -112,7 +112,8 @@ func (k *keyring) under(t cluster.Trust) (*pki.Credentials, error) {
 }
 
 // adopt puts a committed trust record in force and saves it, unless a later one is known.
-// A revocation takes effect even if the disk is full.
+// A revocation takes effect even if the disk is full. A member answers calls once the record
+// in its node.json is in force, which for an open cluster is the empty record.
 func (k *keyring) adopt(t cluster.Trust) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -126,7 +127,11 @@ func (k *keyring) adopt(t cluster.Trust) error {
 		k.current.Store(c)
 		k.log.Info("updated the trusted node keys", "tls", t.Mode.String(), "nodes", len(t.Nodes))
 	}
-	if t = k.trust(); t.Version <= k.local.get().Trust.Version {
+	t, saved := k.trust(), k.local.get()
+	if saved.Cluster != "" && t.Version >= saved.Trust.Version {
+		k.cfg.Peer.SetJoined()
+	}
+	if t.Version <= saved.Trust.Version {
 		return nil
 	}
 	return k.local.update(func(id *identity) { id.Trust = t })

@@ -18,6 +18,8 @@ type Config struct {
 	Logger    *slog.Logger
 	Security  Security // mutual TLS among members; nil: an open cluster
 	Network   Network  // nil: TCP
+	// Unjoined refuses every call until Endpoint.SetJoined. The endpoint still gives its name in a hello.
+	Unjoined bool
 
 	MaxCalls       int           // calls in flight on a connection; default 256, at most 65536
 	MaxBytes       int64         // bytes of request bodies in flight on a connection, but 3/4 of that on a bulk one; default 32 MiB

@@ -30,6 +30,7 @@ type Endpoint struct {
 	handlers  atomic.Pointer[handlerTable]
 	recovered atomic.Pointer[func(Recovered)]
 	required  atomic.Uint32 // the cluster.Level that peers must support
+	joined    atomic.Bool
 
 	security   atomic.Pointer[Security]
 	enrollment atomic.Pointer[Enrollment]
@@ -87,6 +88,7 @@ func Listen(cfg Config) (*Endpoint, error) {
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.cluster.Store(&cfg.ClusterID)
 	e.security.Store(&cfg.Security)
+	e.joined.Store(!cfg.Unjoined)
 	e.handlers.Store(&handlerTable{services: map[Service]Handler{ServiceFullSize: serveFullSize}})
 	e.wg.Add(2)
 	go e.acceptLoop()
@@ -107,6 +109,13 @@ func (e *Endpoint) SetClusterID(id string) {
 }
 
 func (e *Endpoint) clusterID() string { return *e.cluster.Load() }
+
+// SetJoined ends Config.Unjoined. The cluster's Security must be in force by then.
+func (e *Endpoint) SetJoined() { e.joined.Store(true) }
+
+func (e *Endpoint) refuseUnjoined(context.Context, *Request) (Reply, error) {
+	return Reply{}, cluster.EAGAIN.Errorf("node %s is not a member of a cluster: use a node that is, or run `hawser status` there", e.cfg.Self)
+}
 
 // Handle makes h serve s; nil stops serving it. A service without a handler
 // answers EAGAIN.
@@ -145,6 +154,9 @@ func (e *Endpoint) changeHandlers(change func(*handlerTable)) {
 
 // handler returns the handler for a request, or nil.
 func (e *Endpoint) handler(s Service, g cluster.GroupID) Handler {
+	if !e.joined.Load() {
+		return e.refuseUnjoined
+	}
 	t := e.handlers.Load()
 	if h := t.groups[handlerKey{s, g}]; h != nil {
 		return h

@@ -99,7 +99,7 @@ func checkServer(ctx context.Context, c conf.Config, version string) (f findings
 		return f
 	}
 	if !status.Cluster.Member {
-		f.add(Warning, "cluster", "this node is in no cluster, and its peer port is open until it is").
+		f.add(Warning, "cluster", "this node is in no cluster").
 			fix("run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others")
 		return f
 	}

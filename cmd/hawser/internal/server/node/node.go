@@ -230,7 +230,7 @@ func listenPeer(c conf.Config, network peer.Network, log *slog.Logger) (*peer.En
 	if err != nil {
 		return nil, err
 	}
-	e, err := peer.Listen(peer.Config{Self: self, Listen: c.Listen.Peer, Security: security, Network: network, Logger: log})
+	e, err := peer.Listen(peer.Config{Self: self, Listen: c.Listen.Peer, Security: security, Network: network, Logger: log, Unjoined: true})
 	if err != nil {
 		return nil, fmt.Errorf("listen.peer %s: %w: it must be an address of this machine that no other program listens on", c.Listen.Peer, err)
 	}

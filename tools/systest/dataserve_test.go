@@ -63,6 +63,7 @@ func TestMountStoppedCluster(t *testing.T) {
 		describe | diff -a /tmp/want -
 		test /mnt/nfs/main/hard -ef /mnt/nfs/main/latest; test ! /mnt/nfs/main -ef /mnt/nfs/other
 		cp -a /mnt/nfs/main/checkpoint /tmp/; cmp /tmp/checkpoint /mnt/nfs/main/hard; df /mnt/nfs
+		fails denied setpriv --reuid 1002 cat /mnt/nfs/main/checkpoint
 		umount /mnt/nfs; `+mount+` -o rw,nordirplus; grep '/mnt/nfs nfs rw,.*nordirplus' /proc/mounts
 		fails Read-only chmod 0 /mnt/nfs/main/sparse; fails 'Read-only\|denied' rm -f /mnt/nfs/main/sparse
 		describe | diff -a /tmp/want -; umount /mnt/nfs`)

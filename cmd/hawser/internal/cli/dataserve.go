@@ -27,7 +27,8 @@ func dataServe() *cobra.Command {
 		Long: "Mount a stopped cluster to copy selected files. Name the nodes as for `hawser data export`.\n" +
 			"The command prints a mount line and runs until interrupted; the nodes cannot start meanwhile.\n" +
 			"Reading missing or corrupt data fails with an I/O error.\n\n" +
-			"No credentials, permissions or exports are checked: anyone who can connect can read every file.",
+			"You and root can read every file, and other users none. With a --listen address on the network,\n" +
+			"so can root on every host that reaches it.",
 	}
 	listen := cmd.Flags().String("listen", "127.0.0.1:20490", "TCP address for NFS and MOUNT")
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all)")
@@ -49,11 +50,9 @@ func dataServe() *cobra.Command {
 		defer ln.Close()
 		addr := ln.Addr().(*net.TCPAddr)
 		stderr := log.New(cmd.ErrOrStderr(), "", 0)
-		readers := "anyone who can reach " + addr.String()
-		if addr.IP.IsLoopback() {
-			readers = "any user of this machine"
+		if !addr.IP.IsLoopback() {
+			stderr.Printf("warning: root on any host that reaches %s can read every file", addr)
 		}
-		stderr.Printf("warning: no credentials are checked: %s can read every file", readers)
 		missing := func(line string) { stderr.Println("missing:", line) }
 		progress := func(line string) { stderr.Println(line) }
 		return offline.WithVolumes(cmd.Context(), req, missing, progress, func(volumes []*offline.Volume) error {

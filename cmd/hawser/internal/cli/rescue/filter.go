@@ -32,8 +32,11 @@ var mutations = map[nfs.NFSProcedure]int{
 	nfs.NFSProcedureRename: 4, nfs.NFSProcedureLink: 3, nfs.NFSProcedureCommit: 2,
 }
 
-// A filter passes read-only calls to go-nfs, and corrects its replies.
-type filter struct{ goNFS *client.Client }
+// A filter passes its owner's read-only calls to go-nfs, and corrects its replies.
+type filter struct {
+	goNFS *client.Client
+	owner owner
+}
 
 // forward has go-nfs execute call with the given arguments, and returns the encoded results.
 func (f filter) forward(call *oncrpc.Call, args []byte) ([]byte, error) {
@@ -63,6 +66,10 @@ func (f filter) serveMount(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		reply.Bool(false) // no groups
 		reply.Bool(false) // no more exports
 	case nfs.MountProcMount:
+		if !f.owner.admitsCall(call) {
+			reply.Uint32(uint32(nfs.MountStatusErrAcces))
+			break
+		}
 		dir := call.Args.String(maxPath)
 		if call.Args.Err() != nil || strings.Contains(dir, refPrefix) {
 			return oncrpc.GarbageArgs
@@ -87,6 +94,8 @@ func (f filter) serveNFS(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 		return oncrpc.Success
 	case proc > nfs.NFSProcedureCommit:
 		return oncrpc.ProcUnavail
+	case !f.owner.admitsCall(call):
+		return fail(reply, proc, nfs.NFSStatusAccess)
 	case mutations[proc] > 0:
 		return fail(reply, proc, nfs.NFSStatusROFS)
 	}

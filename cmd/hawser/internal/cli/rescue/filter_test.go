@@ -30,6 +30,11 @@ func words(values ...uint32) (b []byte) {
 
 // serveEmpty runs Serve without volumes, and returns a function that makes a call over TCP.
 func serveEmpty(t testing.TB) func(program, proc uint32, args []byte) ([]byte, oncrpc.AcceptStat, error) {
+	return serveEmptyTo(t, client.Options{})
+}
+
+// serveEmptyTo is serveEmpty for a client with options.
+func serveEmptyTo(t testing.TB, options client.Options) func(program, proc uint32, args []byte) ([]byte, oncrpc.AcceptStat, error) {
 	ln, err := net.Listen("tcp", loopback.Any())
 	if err != nil {
 		t.Fatal(err)
@@ -42,12 +47,13 @@ func serveEmpty(t testing.TB) func(program, proc uint32, args []byte) ([]byte, o
 		}
 	})
 	t.Cleanup(serving.Wait)
-	c := client.DialRaw(ln.Addr().String(), client.Options{})
+	c := client.DialRaw(ln.Addr().String(), options)
 	t.Cleanup(func() { _ = c.Abort() })
 	return func(program, proc uint32, args []byte) ([]byte, oncrpc.AcceptStat, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		reply, err := c.RPC(ctx, 0, &oncrpc.Request{Program: program, Version: 3, Procedure: proc, Encode: func(e *xdr.Encoder) { e.Raw(args) }})
+		cred := oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{UID: options.UID}}
+		reply, err := c.RPC(ctx, 0, &oncrpc.Request{Program: program, Version: 3, Procedure: proc, Cred: cred, Encode: func(e *xdr.Encoder) { e.Raw(args) }})
 		if refused, ok := errors.AsType[*oncrpc.CallError](err); ok {
 			return nil, refused.Stat, nil
 		}
@@ -59,10 +65,10 @@ func serveEmpty(t testing.TB) func(program, proc uint32, args []byte) ([]byte, o
 	}
 }
 
-// Only go-nfs answers MNT, with the handle of the top directory and two flavors.
+// Only go-nfs answers MNT, with the handle of the top directory and the flavor AUTH_SYS.
 func TestMount(t *testing.T) {
 	call := serveEmpty(t)
-	want := words(0, 16, 0, 0, 0, 0, 2, 1, 0)
+	want := words(0, 16, 0, 0, 0, 0, 1, 1)
 	for _, dir := range [][]byte{words(1, '/'<<24), words(0)} {
 		got, stat, err := call(programMount, uint32(nfs.MountProcMount), dir)
 		if err != nil {

@@ -42,7 +42,7 @@ func (h *handler) Mount(_ context.Context, _ net.Conn, req nfs.MountRequest) (nf
 	case err != nil:
 		return nfs.MountStatusErrNotDir, h.view, nil
 	}
-	return nfs.MountStatusOk, dir, []nfs.AuthFlavor{nfs.AuthFlavorUnix, nfs.AuthFlavorNull}
+	return nfs.MountStatusOk, dir, []nfs.AuthFlavor{nfs.AuthFlavorUnix}
 }
 
 func (h *handler) ToHandle(fs billy.Filesystem, elems []string) []byte {

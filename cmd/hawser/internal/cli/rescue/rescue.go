@@ -10,6 +10,7 @@ package rescue
 import (
 	"context"
 	"net"
+	"os"
 	"sync"
 
 	nfs "github.com/willscott/go-nfs"
@@ -24,11 +25,12 @@ import (
 const concurrentCalls = 8
 
 // Serve serves NFS and MOUNT on ln until ctx ends, with each volume as a directory of the
-// root. It checks no credentials. It calls report, concurrently, for data that it cannot
-// read. When it returns, no call uses the volumes any more.
+// root. Only root and the process's user may read. It calls report, concurrently, for data that it
+// cannot read. When it returns, no call uses the volumes any more.
 func Serve(ctx context.Context, ln net.Listener, volumes []*offline.Volume, report func(string)) error {
 	f, stop := startFilter(&view{volumes: volumes, report: report})
 	defer stop()
+	f.owner = owner(os.Geteuid())
 	server := oncrpc.NewServer(oncrpc.Config{
 		Programs: []oncrpc.Program{
 			{Number: programNFS, MinVersion: 3, MaxVersion: 3, Handler: oncrpc.HandlerFunc(f.serveNFS)},
@@ -37,7 +39,7 @@ func Serve(ctx context.Context, ln net.Listener, volumes []*offline.Volume, repo
 	})
 	defer server.Close()
 	defer context.AfterFunc(ctx, server.Abort)()
-	if err := server.Serve(ln); ctx.Err() == nil {
+	if err := server.Serve(ownerListener{ln, f.owner}); ctx.Err() == nil {
 		return err
 	}
 	return nil
@@ -50,7 +52,7 @@ func startFilter(v *view) (f filter, stop func()) {
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(ln) }) // fails only after Close
 	dial := func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }
-	f = filter{client.DialRaw("go-nfs", client.Options{MaxIO: maxRead, Dial: dial})}
+	f = filter{goNFS: client.DialRaw("go-nfs", client.Options{MaxIO: maxRead, Dial: dial})}
 	return f, func() {
 		_ = server.Close()
 		serving.Wait()

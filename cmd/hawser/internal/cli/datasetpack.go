@@ -70,6 +70,7 @@ func packShards(cmd *cobra.Command, o webdataset.Options) error {
 			fmt.Fprintf(w, "reused %d of %d shards from an earlier run\n", r.Reused, len(r.Shards))
 		}
 		writeTally(w, "skipped", r.Skipped)
+		writeReaders(w, r.Readers)
 	})
 }
 
@@ -92,6 +93,7 @@ func packImages(cmd *cobra.Command, o erofsimage.Options) error {
 		}
 		writeTally(w, "skipped", r.Skipped)
 		writeTally(w, "included", r.Notes)
+		writeReaders(w, r.Readers)
 	})
 }
 
@@ -107,5 +109,14 @@ func packProgress(cmd *cobra.Command) (show func(done float64, status string), s
 func writeTally(w io.Writer, verb string, tally shardset.Tally) {
 	for _, c := range tally {
 		fmt.Fprintf(w, "%s %d (%s), such as %q\n", verb, c.Count, c.Reason, c.Example)
+	}
+}
+
+func writeReaders(w io.Writer, r shardset.Readers) {
+	switch r.Audience {
+	case shardset.Group:
+		fmt.Fprintf(w, "at most you and group %d can read the result, because of the permissions of %q\n", r.GID, r.Because)
+	case shardset.Owner:
+		fmt.Fprintf(w, "only you can read the result, because of the permissions of %q\n", r.Because)
 	}
 }

@@ -29,9 +29,10 @@ type Options struct {
 // A Result is what Pack did.
 type Result struct {
 	Index
-	Reused  int            `json:"reused_images"` // finished by an earlier run
-	Skipped shardset.Tally `json:"skipped,omitempty"`
-	Notes   shardset.Tally `json:"notes,omitempty"` // entries that the images do not reproduce exactly
+	Reused  int              `json:"reused_images"` // finished by an earlier run
+	Skipped shardset.Tally   `json:"skipped,omitempty"`
+	Notes   shardset.Tally   `json:"notes,omitempty"` // entries that the images do not reproduce exactly
+	Readers shardset.Readers `json:"readers"`
 }
 
 // Pack writes the images of o.Source to o.Dest, which must be new, empty, or the destination of an
@@ -54,7 +55,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 		o.Progress = func(float64, string) {}
 	}
 
-	scan := scanner{Options: o, dest: dest, sorter: shardset.NewSorter(spool, compareEntries), posixACLs: showsPOSIXACLs(o.Source)}
+	scan := scanner{Options: o, dest: dest, sorter: shardset.NewSorter(spool, compareEntries), posixACLs: shardset.ShowsPOSIXACLs(o.Source)}
 	if err := scan.visit(ctx, rootPath); err != nil {
 		return nil, err
 	}
@@ -69,7 +70,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 	if err := dest.Claim(plan.fingerprint); err != nil {
 		return nil, err
 	}
-	r := &Result{Format: indexFormat, Files: scan.files, Skipped: scan.skipped, Notes: scan.notes}
+	r := &Result{Format: indexFormat, Files: scan.files, Skipped: scan.skipped, Notes: scan.notes, Readers: dest.Readers()}
 	r.Reused, err = writeImages(ctx, o, plan, dest)
 	if err != nil {
 		return nil, err

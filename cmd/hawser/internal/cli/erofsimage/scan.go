@@ -63,6 +63,7 @@ func (s *scanner) visit(ctx context.Context, rel string) error {
 	if err := s.replaceACL(&e); err != nil {
 		return err
 	}
+	s.dest.Include(path.Join(s.Source, rel), info, e.Withheld)
 	return s.sorter.Add(e, len(e.Path)+len(e.Target))
 }
 
@@ -74,7 +75,7 @@ func (s *scanner) replaceACL(e *entry) error {
 	if e.Attrs.Mode.Type() == fs.ModeSymlink {
 		return nil
 	}
-	bits, hasACL, err := overstatedBits(s.Source+"/"+e.Path, e.Attrs.Mode, s.posixACLs)
+	bits, hasACL, err := shardset.OverstatedBits(s.Source+"/"+e.Path, e.Attrs.Mode, s.posixACLs)
 	if hasACL {
 		e.Withheld = bits
 		s.notes.Add(e.Path, noteACL)

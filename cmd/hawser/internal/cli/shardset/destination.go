@@ -27,6 +27,10 @@ type Destination struct {
 	dir   *os.File
 	info  fs.FileInfo
 	state *os.File
+
+	realPath string
+	readers  Readers
+	passed   map[string]bool // the directories that IncludePath has examined
 }
 
 // OpenDestination checks that source is a directory, and creates and locks path for its shards.
@@ -45,8 +49,14 @@ func OpenDestination(source, path string) (*Destination, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Destination{dir: dir}
-	if err := d.lock(); err != nil {
+	d := &Destination{dir: dir, readers: Readers{Audience: Everyone}, passed: map[string]bool{}}
+	if d.realPath, err = realPath(path); err == nil {
+		_, err = d.IncludePath(source)
+	}
+	if err == nil {
+		err = d.lock()
+	}
+	if err != nil {
 		d.Close()
 		return nil, err
 	}
@@ -103,7 +113,9 @@ func (d *Destination) requireEmpty(problem string) error {
 }
 
 // Claim durably binds the directory to one plan, so that shards of different plans never mix.
+// The destination must have been told of all the plan's entries.
 func (d *Destination) Claim(fingerprint string) error {
+	fingerprint = d.readers.fingerprint() + fingerprint
 	old, err := io.ReadAll(io.LimitReader(d.state, int64(len(fingerprint))))
 	if err != nil {
 		return err
@@ -135,7 +147,7 @@ func (d *Destination) publish(name string, write func(io.WriteSeeker) error, ame
 		}
 	}()
 	_ = os.Remove(temp) // O_EXCL reports a failure
-	f, err := os.OpenFile(temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o666)
+	f, err := d.create(temp)
 	if err != nil {
 		return err
 	}

@@ -45,8 +45,9 @@ type Index struct {
 // A Result is what Pack did.
 type Result struct {
 	Index
-	Reused  int            `json:"reused_shards"` // finished by an earlier run
-	Skipped shardset.Tally `json:"skipped,omitempty"`
+	Reused  int              `json:"reused_shards"` // finished by an earlier run
+	Skipped shardset.Tally   `json:"skipped,omitempty"`
+	Readers shardset.Readers `json:"readers"`
 }
 
 // Pack writes the shards of o.Source to o.Dest, which must be new, empty, or the
@@ -69,7 +70,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 		o.Progress = func(float64, string) {}
 	}
 
-	scan := scanner{Options: o, dest: dest, sorter: shardset.NewSorter(spool, compareEntries)}
+	scan := scanner{Options: o, dest: dest, sorter: shardset.NewSorter(spool, compareEntries), posixACLs: shardset.ShowsPOSIXACLs(o.Source)}
 	if err := scan.directory(ctx, ""); err != nil {
 		return nil, err
 	}
@@ -91,7 +92,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 	if err := shardset.PublishIndex(dest, plan.Index); err != nil {
 		return nil, err
 	}
-	return &Result{Index: plan.Index, Reused: reused, Skipped: scan.skipped}, nil
+	return &Result{Index: plan.Index, Reused: reused, Skipped: scan.skipped, Readers: dest.Readers()}, nil
 }
 
 // writeShards writes the shards that dest lacks, and returns how many it already had.

@@ -44,6 +44,7 @@ type scanner struct {
 	sorter       *shardset.Sorter[entry]
 	files, bytes int64 // bytes includes tar headers and padding
 	skipped      shardset.Tally
+	posixACLs    bool // the source's file system has them
 }
 
 func (s *scanner) directory(ctx context.Context, dir string) error {
@@ -52,12 +53,16 @@ func (s *scanner) directory(ctx context.Context, dir string) error {
 		return err
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err != nil || s.dest.Is(info) {
+	info, err := f.Stat()
+	if err != nil || s.dest.Is(info) {
 		return err // the destination may be inside the source
 	}
+	filesBefore := s.files
 	for {
 		batch, err := f.ReadDir(1024)
-		if err == io.EOF {
+		if err == io.EOF && s.files > filesBefore {
+			return s.include(f.Name(), info, false)
+		} else if err == io.EOF {
 			return nil
 		} else if err != nil {
 			return err
@@ -99,6 +104,9 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 	case !hasExt:
 		s.skipped.Add(rel, "no extension")
 	default:
+		if err := s.include(s.Source+"/"+rel, info, d.Type() == fs.ModeSymlink); err != nil {
+			return err
+		}
 		e := entry{Key: path.Join(dir, stem), Ext: ext, Size: info.Size(), ModTime: info.ModTime().UnixNano()}
 		if s.Shuffle {
 			e.Order = siphash.Hash(s.Seed, 0, []byte(e.Key))
@@ -108,6 +116,20 @@ func (s *scanner) visit(ctx context.Context, dir string, d fs.DirEntry) error {
 		return s.sorter.Add(e, len(rel))
 	}
 	return nil
+}
+
+// include limits the shards to the readers of a file or directory. For a link, info describes its target.
+func (s *scanner) include(name string, info fs.FileInfo, isLink bool) (err error) {
+	posixACLs := s.posixACLs
+	if isLink {
+		if name, err = s.dest.IncludePath(name); err != nil {
+			return err
+		}
+		posixACLs = shardset.ShowsPOSIXACLs(path.Dir(name))
+	}
+	withheld, _, err := shardset.OverstatedBits(name, info.Mode(), posixACLs)
+	s.dest.Include(name, info, withheld)
+	return err
 }
 
 // reserved reports whether readers treat a top-level name or an extension as metadata.

@@ -1,4 +1,4 @@
-package erofsimage
+package shardset
 
 import (
 	"errors"
@@ -12,18 +12,18 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// An image has no ACLs, and the mode of a file with an ACL can allow more than that ACL. The group bits are the mask of a
+// A shard has no ACLs, and the mode of a file with an ACL can allow more than that ACL. The group bits are the mask of a
 // POSIX ACL, and any ACL can deny a named user or group what the other bits allow.
 
-// showsPOSIXACLs reports whether the file system of a directory has POSIX ACLs.
-func showsPOSIXACLs(dir string) bool {
+// ShowsPOSIXACLs reports whether the file system of a directory has POSIX ACLs.
+func ShowsPOSIXACLs(dir string) bool {
 	_, err := unix.Getxattr(dir, xattr.POSIXDefault, nil)
 	return err == nil || errors.Is(err, unix.ENODATA)
 }
 
-// overstatedBits returns the permission bits of a file or directory that would give someone more rights without its ACL.
-// hasACL is false if the mode says everything. posix is the result of showsPOSIXACLs for its file system.
-func overstatedBits(path string, mode fs.FileMode, posix bool) (bits fs.FileMode, hasACL bool, _ error) {
+// OverstatedBits returns the permission bits of a file or directory that would give someone more rights without its ACL.
+// hasACL is false if the mode says everything. posix is the result of ShowsPOSIXACLs for its file system.
+func OverstatedBits(path string, mode fs.FileMode, posix bool) (bits fs.FileMode, hasACL bool, _ error) {
 	get := func(name string, value []byte) (int, error) { return unix.Lgetxattr(path, name, value) }
 	stored, err := xattr.ReadACL(get, xattr.Query{NFS4: true})
 	if err != nil {
@@ -37,7 +37,7 @@ func overstatedBits(path string, mode fs.FileMode, posix bool) (bits fs.FileMode
 	return bits, hasACL, nil
 }
 
-// overstatedBy is overstatedBits for an ACL that exists. One that cannot be translated leaves only the owner's bits.
+// overstatedBy is OverstatedBits for an ACL that exists. One that cannot be translated leaves only the owner's bits.
 func overstatedBy(mode fs.FileMode, stored xattr.ACL) (bits fs.FileMode, hasACL bool) {
 	a := cluster.Attr{Type: cluster.TypeRegular, Mode: uint32(mode.Perm())}
 	if mode.IsDir() {

@@ -33,11 +33,14 @@ type Migrations struct {
 type migrationRequest struct {
 	Examine *source.Location `json:"examine,omitempty"`
 	Task    *migrate.Task    `json:"task,omitempty"`
+	// Parents accompanies Examine, and asks for that many directories above the source.
+	Parents int `json:"parents,omitempty"`
 }
 
 type migrationReply struct {
 	Fingerprint source.Fingerprint `json:"fingerprint,omitzero"`
 	Outcomes    []migrate.Outcome  `json:"outcomes,omitempty"`
+	Parents     []source.Parent    `json:"parents,omitempty"`
 }
 
 // run runs the volume's migrations that this node is responsible for. They have a scheduler of their
@@ -151,20 +154,34 @@ func (m *Migrations) Examine(ctx context.Context, v *member.Volume, node cluster
 	if reason := m.unfit(v, node); reason != "" && !l.IsNFS() {
 		return source.Fingerprint{}, cluster.EINVAL.Errorf("node %s %s: name another with --node", node, reason)
 	}
-	if node == m.cfg.Member.Self() {
-		return m.examine(ctx, l)
-	}
-	reply, err := m.call(ctx, v, node, migrationRequest{Examine: &l})
+	reply, err := m.examineAt(ctx, v, node, migrationRequest{Examine: &l})
 	return reply.Fingerprint, err
 }
 
-func (m *Migrations) examine(ctx context.Context, l source.Location) (source.Fingerprint, error) {
-	tree, err := m.cfg.Sources.Open(ctx, l)
+// Parents runs source.Opener.Parents on a node.
+func (m *Migrations) Parents(ctx context.Context, v *member.Volume, node cluster.NodeID, l source.Location, n int) ([]source.Parent, error) {
+	reply, err := m.examineAt(ctx, v, node, migrationRequest{Examine: &l, Parents: n})
+	return reply.Parents, err
+}
+
+func (m *Migrations) examineAt(ctx context.Context, v *member.Volume, node cluster.NodeID, q migrationRequest) (migrationReply, error) {
+	if node == m.cfg.Member.Self() {
+		return m.examine(ctx, q)
+	}
+	return m.call(ctx, v, node, q)
+}
+
+func (m *Migrations) examine(ctx context.Context, q migrationRequest) (a migrationReply, _ error) {
+	tree, err := m.cfg.Sources.Open(ctx, *q.Examine)
 	if err != nil {
-		return source.Fingerprint{}, err
+		return a, err
 	}
 	tree.Root.Close(ctx)
-	return tree.Fingerprint, nil
+	a.Fingerprint = tree.Fingerprint
+	if q.Parents > 0 {
+		a.Parents, err = m.cfg.Sources.Parents(ctx, *q.Examine, q.Parents)
+	}
+	return a, err
 }
 
 func (m *Migrations) call(ctx context.Context, v *member.Volume, node cluster.NodeID, q migrationRequest) (migrationReply, error) {
@@ -181,7 +198,7 @@ func (m *Migrations) Handle(ctx context.Context, req *peer.Request) (peer.Reply,
 	return req.ServeJSON(ctx, func(ctx context.Context, q migrationRequest) (a migrationReply, err error) {
 		switch {
 		case q.Examine != nil:
-			a.Fingerprint, err = m.examine(ctx, *q.Examine)
+			a, err = m.examine(ctx, q)
 		case q.Task != nil:
 			a.Outcomes, err = m.help(ctx, req.Group, q.Task)
 		default:

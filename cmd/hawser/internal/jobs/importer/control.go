@@ -14,13 +14,17 @@ import (
 
 func newGen() uint32 { return max(rand.Uint32(), 1) }
 
-// MakeRoot finds or creates the directory at a path within a volume, and its parents.
-func MakeRoot(ctx context.Context, v Volume, name string) (cluster.Ino, error) {
+// MakeRoot finds or creates the directory at a path within a volume, and its parents. parents has the
+// attributes for the nearest parents, from the inside out. Other new directories get the mode 755.
+func MakeRoot(ctx context.Context, v Volume, name string, parents ...cluster.SetAttr) (cluster.Ino, error) {
 	dir := cluster.RootIno
-	for part := range strings.FieldsFuncSeq(name, func(r rune) bool { return r == '/' }) {
-		err := v.Commit(ctx, volume.Create{
-			Dir: dir, Name: part, Type: cluster.TypeDirectory, How: volume.Guarded, Gen: newGen(), Attr: cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o755},
-		})
+	parts := strings.FieldsFunc(name, func(r rune) bool { return r == '/' })
+	for i, part := range parts {
+		attr := cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o755}
+		if above := len(parts) - 1 - i; above > 0 && above <= len(parents) {
+			attr = parents[above-1]
+		}
+		err := v.Commit(ctx, volume.Create{Dir: dir, Name: part, Type: cluster.TypeDirectory, How: volume.Guarded, Gen: newGen(), Attr: attr})
 		if errors.Is(err, cluster.EROFS) {
 			return 0, cluster.EROFS.Errorf("the path is in a sealed dataset or a read-only volume")
 		}

@@ -146,6 +146,19 @@ func (m *IDMaps) hasOwnerOf(a *cluster.Attr, e *source.Entry) bool {
 	return a.UID == uid && a.GID == gid
 }
 
+// ParentAttrs returns the attributes for the copies of the directories above a source.
+func (m *IDMaps) ParentAttrs(parents []source.Parent) (attrs []cluster.SetAttr, _ error) {
+	for _, p := range parents {
+		uid, userErr := m.translateID(p.UID, false)
+		gid, groupErr := m.translateID(p.GID, true)
+		if err := cmp.Or(userErr, groupErr); err != nil {
+			return nil, cluster.EINVAL.Errorf("a directory above the source cannot be copied: %v", err)
+		}
+		attrs = append(attrs, cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: p.Mode, UID: uid, GID: gid})
+	}
+	return attrs, nil
+}
+
 func (m *IDMaps) translateID(id uint32, group bool) (uint32, error) {
 	ids, what := &m.Users, "user"
 	if group {

@@ -33,9 +33,13 @@ type migrationService struct {
 // BeginMigration starts a pass.
 func (svc *migrationService) BeginMigration(ctx context.Context, req api.MigrationRequest) (api.Migration, error) {
 	name := path.Clean("/" + req.Exact())
-	begin := func(v *member.Volume, spec migrate.Spec) (err error) {
+	begin := func(v *member.Volume, spec migrate.Spec) error {
 		_, rest := splitVolume(name)
-		if spec.Root, err = importer.MakeRoot(ctx, v, rest); err != nil {
+		parents, err := svc.missingParents(ctx, v, &spec, rest)
+		if err != nil {
+			return err
+		}
+		if spec.Root, err = importer.MakeRoot(ctx, v, rest, parents...); err != nil {
 			return err
 		}
 		return migrate.Begin(ctx, v, spec, req.Force)
@@ -44,6 +48,19 @@ func (svc *migrationService) BeginMigration(ctx context.Context, req api.Migrati
 		return api.Migration{}, fmt.Errorf("cannot migrate to %q: %w", name, err)
 	}
 	return svc.Migration(ctx, name)
+}
+
+// missingParents returns the attributes for the parents that a destination lacks: those of the directories above the source.
+func (svc *migrationService) missingParents(ctx context.Context, v *member.Volume, spec *migrate.Spec, name string) ([]cluster.SetAttr, error) {
+	_, missing := descend(v.View(), cluster.RootIno, strings.FieldsFunc(name, func(r rune) bool { return r == '/' }))
+	if len(missing) < 2 {
+		return nil, nil
+	}
+	parents, err := svc.migrations.Parents(ctx, v, cmp.Or(spec.Node, svc.member.Self()), spec.Location, len(missing)-1)
+	if err != nil {
+		return nil, fmt.Errorf("cannot copy the directories above the source: %w; create the destination's parent first", err)
+	}
+	return spec.ParentAttrs(parents)
 }
 
 // withPass checks a request and examines its source. It calls use with the spec, which lacks its Root.

@@ -80,6 +80,43 @@ func (n *testNode) servedState(path string) (state []string) {
 	return state
 }
 
+// TestMigrationCopiesParents migrates a public directory that a private one protects, and then that copy over NFS.
+// The parents that each migration creates must protect it too.
+func TestMigrationCopiesParents(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testtier.Missing(t, "root")
+	}
+	home := filepath.Join(t.TempDir(), "home")
+	ana, data := home+"/ana", home+"/ana/data"
+	if err := errors.Join(os.MkdirAll(data, 0o755), os.Chmod(home, 0o711), os.Chmod(ana, 0o750), os.Chown(ana, 1001, 300)); err != nil {
+		t.Fatal(err)
+	}
+	c := config(t, "n1")
+	c.Migrate.Directories = []string{data}
+	n := startSingle(t, c, api.Class{})
+	n.serving()
+	local := api.MigrationRequest{Source: data}
+	if err := local.Users.Add("1001:2001"); err != nil {
+		t.Fatal(err)
+	}
+	n.migrate(local, "/main/home/ana/data")
+	n.migrate(api.MigrationRequest{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/home/ana/data"}, "/main/again/ana/data")
+	n.use(func(c *client.Client) {
+		for path, want := range map[string]string{
+			"/main/home": "711 0:0", "/main/home/ana": "750 2001:300", "/main/again": "711 0:0", "/main/again/ana": "750 2001:300",
+		} {
+			fh, walkErr := c.Walk(within(t), path)
+			a, attrErr := c.Getattr(within(t), fh, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup)
+			if err := errors.Join(walkErr, attrErr); err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprintf("%o %v:%v", a.Mode, a.Owner, a.OwnerGroup); got != want {
+				t.Errorf("%s: got %s, want %s", path, got, want)
+			}
+		}
+	})
+}
+
 // TestMigration copies a directory that only one node has, and then that copy over each version of NFS.
 // The copies must be complete, and no pass may write to its source.
 func TestMigration(t *testing.T) {

@@ -21,11 +21,11 @@ const mountFlags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV
 // necessary. It refuses a target that has images already. Unmounting target frees the loop devices.
 func Mount(ctx context.Context, dir, target string) (*Index, error) {
 	index, err := ReadIndex(dir)
+	if os.Geteuid() != 0 && (err == nil || errors.Is(err, os.ErrPermission)) {
+		return nil, errors.New("mounting images needs root")
+	}
 	if err != nil {
 		return nil, err
-	}
-	if os.Geteuid() != 0 {
-		return nil, errors.New("mounting images needs root")
 	}
 	target, err = filepath.Abs(target)
 	if err != nil {

@@ -22,7 +22,7 @@ func TestUnjoinedNodeAnswersNoCall(t *testing.T) {
 		t.Errorf("got the name %q: %v", name, err)
 	}
 	for service := range 256 {
-		_, err := peer.CallJSON[struct{}](within(t), stranger, peer.Target{Addr: addr, Service: peer.Service(service)}, struct{}{})
+		_, err := stranger.CallJSON[struct{}](within(t), peer.Target{Addr: addr, Service: peer.Service(service)}, struct{}{})
 		if !errors.Is(err, cluster.EAGAIN) || !strings.Contains(err.Error(), "not a member") {
 			t.Errorf("service %d: got %v, want a refusal", service, err)
 		}

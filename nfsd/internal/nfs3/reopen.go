@@ -166,17 +166,13 @@ func (r *request) noteReopen(f vfs.File) {
 	r.p.reopens.noteCreate(r.openerOf(f), r.args.set.Mode, inherited, r.p.id.Now())
 }
 
-// parentView returns the view of the first operand if it has an NFSv4 ACL. No other ACL needs help with a new object.
-func (r *request) parentView() acl.View {
-	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) {
-		return acl.View{}
-	}
-	return acl.ViewOf(&r.obj.attr)
-}
-
-// noteNew records that a directory has a new object. Below an approximate default ACL, the SETACL that Linux sends next
+// noteNew records that the first operand has a new object. Below an approximate default ACL, the SETACL that Linux sends next
 // would take inherited rights away, so it counts as an echo too. If that echo is unexpected, the object only allows less.
-func (r *request) noteNew(dir acl.View, f vfs.File, t cluster.FileType) {
+func (r *request) noteNew(f vfs.File, t cluster.FileType) {
+	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) {
+		return
+	}
+	dir := acl.ViewOf(&r.obj.attr)
 	sent := acl.POSIX{Access: dir.Default}
 	if t == cluster.TypeDirectory {
 		sent.Default = dir.Default

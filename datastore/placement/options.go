@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // Options is the placement policy for one blob.
@@ -11,7 +12,7 @@ type Options struct {
 	// Copies is the number of replicas to write.
 	Copies uint8
 	// MinCopies is the fewest replicas that a put may succeed with while stores are
-	// unavailable. 0 means two, or one if Copies is 1 or there is only one store.
+	// unavailable. 0 means two, or one if Copies is 1 or there is only one store, lost ones included.
 	MinCopies uint8
 	// Code, if set, stores the blob as shards, all of which must be written.
 	// Copies and MinCopies are then ignored.
@@ -52,8 +53,13 @@ func (o Options) eligible(sets []SetInfo, m Monitor) []SetInfo {
 	if !slices.ContainsFunc(sets, small) {
 		return sets
 	}
-	if o.MinCopies == 0 && (!slices.ContainsFunc(sets, func(s SetInfo) bool { return !small(s) }) || m.Usable(o.Disk) < least) {
-		return sets
+	if o.MinCopies == 0 {
+		// A cluster that has just got its second store has no larger sets yet.
+		allSmall := !slices.ContainsFunc(sets, func(s SetInfo) bool { return !small(s) })
+		awaitsStore := o.Copies > 1 && m.Misses(o.Disk) && mutation.KeepsMinimum.Holds()
+		if !awaitsStore && (allSmall || m.Usable(o.Disk) < least) {
+			return sets
+		}
 	}
 	return slices.DeleteFunc(slices.Clone(sets), small)
 }

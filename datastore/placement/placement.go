@@ -88,8 +88,10 @@ type Status struct {
 // Usable are called for each blob, so they must be fast.
 type Monitor interface {
 	Status(id cluster.StoreID) Status
-	// Usable returns how many stores of a disk class are neither draining nor lost for long.
+	// Usable returns how many stores of a disk class are neither draining nor lost.
 	Usable(disk cluster.DiskClass) int
+	// Misses reports whether a store of a disk class is lost, and neither removed nor draining.
+	Misses(disk cluster.DiskClass) bool
 	// Has reports whether a store of a disk class is known to exist, in which case sets of that
 	// class will be created shortly, or when the store returns.
 	Has(disk cluster.DiskClass) bool

@@ -104,6 +104,7 @@ type fakeMonitor struct {
 	stores Map
 	adjust func(cluster.StoreID, *Status)
 	usable int
+	misses bool
 	has    bool
 	ping   func(ctx context.Context, addr string) error
 }
@@ -117,6 +118,7 @@ func (m *fakeMonitor) Status(id cluster.StoreID) Status {
 	return s
 }
 
+func (m *fakeMonitor) Misses(cluster.DiskClass) bool               { return m.misses }
 func (m *fakeMonitor) Usable(cluster.DiskClass) int                { return m.usable }
 func (m *fakeMonitor) Has(cluster.DiskClass) bool                  { return m.has }
 func (m *fakeMonitor) Ping(ctx context.Context, addr string) error { return m.ping(ctx, addr) }
@@ -519,4 +521,25 @@ func TestConcurrentPuts(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+// TestLastStoreTakesNoDefaultWrites has only a set of one store, as min_copies=1 in some directory brings about.
+// While other stores are lost, only a class that asks for one copy may use that set.
+func TestLastStoreTakesNoDefaultWrites(t *testing.T) {
+	sets := []SetInfo{{ID: 1, Members: []cluster.StoreID{1}}}
+	for _, c := range []struct {
+		options Options
+		misses  bool
+		want    int
+	}{
+		{Options{Copies: 3}, true, 0},
+		{Options{Copies: 2}, true, 0},
+		{Options{Copies: 3, MinCopies: 1}, true, 1},
+		{Options{Copies: 1}, true, 1},
+		{Options{Copies: 3}, false, 1},
+	} {
+		if got := c.options.eligible(sets, &fakeMonitor{usable: 1, misses: c.misses}); len(got) != c.want {
+			t.Errorf("%+v: got %d sets", c, len(got))
+		}
+	}
 }

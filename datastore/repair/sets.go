@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 )
 
 // makeSets plans the writable sets.
@@ -145,13 +146,14 @@ func (p *planner) minWidth(copies uint8, disk cluster.DiskClass) int {
 	return 2
 }
 
-// awaitsSecondStore reports whether writes should wait for a failed store, instead of getting one copy
-// on the only eligible store. Disks that have failed together return one after another.
+// awaitsSecondStore reports whether writes should wait for a lost store, instead of getting one copy
+// on the only eligible store. Only an administrator ends that wait, by removing or draining the lost stores.
 func (p *planner) awaitsSecondStore(copies uint8, disk cluster.DiskClass) bool {
 	if copies == 1 || len(p.pool(disk)) != 1 || p.minWidth(copies, disk) == 1 {
 		return false
 	}
-	return slices.ContainsFunc(p.in.Stores, func(s Store) bool { return s.Awaited && !s.Draining && suits(disk, &s) })
+	missed := func(s Store) bool { return s.Lost && !s.Removed && !s.Draining && suits(disk, &s) }
+	return mutation.KeepsMinimum.Holds() && slices.ContainsFunc(p.in.Stores, missed)
 }
 
 // make plans a set, reusing the first spare set if there is one, and returns the remaining

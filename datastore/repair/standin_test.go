@@ -112,16 +112,16 @@ func TestEnoughDisksAreWritable(t *testing.T) {
 	}
 }
 
-// TestAwaitsSecondStore fails two of three stores. While they are awaited, only copies=1 and min_copies=1 may have
+// TestAwaitsSecondStore fails two of three stores. Until they are removed, only copies=1 and min_copies=1 may have
 // writable sets, even if the store has had others earlier. Afterwards the remaining store must take all writes.
 func TestAwaitsSecondStore(t *testing.T) {
 	in := &Input{Stores: readStores("1 a\n2 b\n3 c")}
 	runPlans(t, in)
-	check := func(awaited bool, want ...uint8) {
+	check := func(removed bool, want ...uint8) {
 		t.Helper()
 		for i := 1; i < len(in.Stores); i++ {
 			s := &in.Stores[i]
-			s.Up, s.Lost, s.Awaited = false, true, awaited
+			s.Up, s.Lost, s.Removed = false, true, removed
 		}
 		runPlans(t, in)
 		var got []uint8
@@ -132,14 +132,14 @@ func TestAwaitsSecondStore(t *testing.T) {
 		}
 		slices.Sort(got)
 		if got = slices.Compact(got); !slices.Equal(got, want) {
-			t.Errorf("awaited: %t, minimums %v: got writable sets for %v copies, want %v", awaited, in.Minimums, got, want)
+			t.Errorf("removed: %t, minimums %v: got writable sets for %v copies, want %v", removed, in.Minimums, got, want)
 		}
 	}
-	check(true, 1)
-	check(false, 1, 2, 3)
-	check(true, 1)
+	check(false, 1)
+	check(true, 1, 2, 3)
+	check(false, 1)
 	in.Minimums = []cluster.Replication{{Copies: 3, MinCopies: 1}}
-	check(true, 1, 3)
+	check(false, 1, 3)
 }
 
 // TestStandInsOutsideFootprint takes down all disks that a volume uses in a large cluster. Others must stand in.

@@ -56,6 +56,7 @@ func Bugs() []Bug {
 		// Copies and repair.
 		bug("putnosync", "a store acknowledges copies that it has not synced", SyncBlob),
 		bug("putsome", "a put does not wait for its last copy", PutEverywhere),
+		bug("lastdisk", "the last disk accepts writes alone once the others count as lost", KeepsMinimum),
 		bug("fillshort", "repair omits the last blob of a set", FillEverything),
 		bug("lostearly", "a blob counts as lost while a disk that may have it is away", LostAnswered),
 		bug("fillopen", "repair fills a new member while clients still write to the set", CloseSet, SetQuiet),

@@ -94,6 +94,7 @@ const (
 	// Package datastore/placement.
 	RebuildVerifies // a shard is rebuilt only from shards that decode to the blob
 	PutOnClass      // a blob goes to disks of its class only
+	KeepsMinimum    // a lost store does not lower the default of min_copies
 	PutEverywhere   // a put succeeds only when every member has its copy
 
 	// Package datastore/collect.

@@ -29,6 +29,7 @@ func (m mapOnly) Status(id cluster.StoreID) placement.Status {
 	return placement.Status{Down: !up}
 }
 
+func (mapOnly) Misses(cluster.DiskClass) bool      { return false }
 func (mapOnly) Usable(cluster.DiskClass) int       { return 1 }
 func (mapOnly) Has(cluster.DiskClass) bool         { return false }
 func (mapOnly) Ping(context.Context, string) error { return nil }

@@ -147,6 +147,7 @@ type storeSummary struct {
 	at     time.Time
 	stores map[cluster.StoreID]storeFacts
 	usable [cluster.DiskClasses]int // see placement.Monitor.Usable
+	misses [cluster.DiskClasses]bool
 }
 
 // storeFacts describes one store. Its Status does not reflect broken links.
@@ -178,7 +179,8 @@ func (s *Space) summary() *storeSummary {
 	for disk := range f.usable {
 		f.usable[disk] = math.MaxInt // an unknown count is no reason for fewer copies
 		if known {
-			f.usable[disk] = replication.Expected(views, cluster.DiskClass(disk))
+			f.usable[disk] = replication.Usable(views, cluster.DiskClass(disk))
+			f.misses[disk] = replication.Expected(views, cluster.DiskClass(disk)) > f.usable[disk]
 		}
 	}
 	s.cached.Store(f)
@@ -190,6 +192,9 @@ func (s *Space) store(id cluster.StoreID) storeFacts { return s.summary().stores
 
 // Usable implements placement.Monitor.
 func (s *Space) Usable(disk cluster.DiskClass) int { return s.summary().usable[disk] }
+
+// Misses implements placement.Monitor.
+func (s *Space) Misses(disk cluster.DiskClass) bool { return s.summary().misses[disk] }
 
 // Lost reports whether a store's copies no longer count.
 func (p *Path) Lost(id cluster.StoreID) bool { return p.Space.store(id).Lost }

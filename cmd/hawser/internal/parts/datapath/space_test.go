@@ -96,16 +96,25 @@ func TestAheadReachesWriters(t *testing.T) {
 	}
 }
 
-// TestAwaitedStoreCounts checks that a store that has just failed keeps the default min_copies at two, for the
-// writers and for the planner, and that one which has been lost for long does not count.
-func TestAwaitedStoreCounts(t *testing.T) {
-	views := []member.StoreView{{ID: 1, Up: true}, {ID: 2, Lost: true, Awaited: true}, {ID: 3, Lost: true}}
-	s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return views, true }}
-	if got := s.Usable(cluster.AnyDisk); got != 2 {
-		t.Errorf("the writers count %d stores, want 2", got)
-	}
-	if got := s.RepairStores(views); !got[1].Awaited || got[2].Awaited {
-		t.Errorf("the planner sees %+v", got)
+// TestLostStoreIsMissed checks that a lost store keeps the default min_copies at two until it is removed or drained.
+func TestLostStoreIsMissed(t *testing.T) {
+	for _, c := range []struct {
+		other member.StoreView
+		want  bool
+	}{
+		{member.StoreView{ID: 2, Lost: true, Awaited: true}, true},
+		{member.StoreView{ID: 2, Lost: true}, true},
+		{member.StoreView{ID: 2, Lost: true, Removed: true}, false},
+		{member.StoreView{ID: 2, Lost: true, Draining: true}, false},
+	} {
+		views := []member.StoreView{{ID: 1, Up: true}, c.other}
+		s := &Space{marks: testMarks, views: func() ([]member.StoreView, bool) { return views, true }}
+		if got := s.Misses(cluster.AnyDisk); got != c.want {
+			t.Errorf("the writers miss %+v: %t", c.other, got)
+		}
+		if got := s.RepairStores(views)[1]; got.Awaited != c.other.Awaited || got.Removed != c.other.Removed {
+			t.Errorf("the planner sees %+v", got)
+		}
 	}
 }
 

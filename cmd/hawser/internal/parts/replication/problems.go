@@ -115,7 +115,7 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 		}
 		switch n, fits := v.width(r, noStore), v.fits(r, noStore); {
 		case n == 0:
-			blocked("too few disks are available")
+			blocked("too few disks are available" + v.wayOut(r))
 		case !fits && v.Placement.AwaitsStores(v.Info.ID, placement.Replicas(r), v.down(noStore)):
 			blocked("every replica set with free space has a disk that is down")
 		case !fits || v.Placement.NoSpace(v.Info.ID, r.Copies, r.Disk):
@@ -131,6 +131,24 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 			add(problem.UnderReplicated, "new data gets only %d of %d copies: disks are down, draining or joining", n, r.Copies)
 		}
 	}
+}
+
+// wayOut names the commands with which a policy's writes go on although stores stay lost.
+// It is empty if no store is lost, or none works.
+func (v Volume) wayOut(r cluster.Replication) string {
+	working := count(v.Stores, r.Disk, func(s member.StoreView) bool { return s.Up && !s.Draining })
+	if working == 0 || Expected(v.Stores, r.Disk) == Usable(v.Stores, r.Disk) {
+		return ""
+	}
+	dir := "DIR"
+	if r == v.Class().Replication() {
+		dir = "/" + v.Name()
+	}
+	advice := fmt.Sprintf(": bring the others back, or accept fewer copies with `hawser class set %s min_copies=%d --convert`", dir, working)
+	if r.MinCopies == 0 {
+		advice += ", or with `hawser disk remove DISK` for each disk that is gone"
+	}
+	return advice
 }
 
 // storedPolicies returns the policies of the replicated data that the volume has.

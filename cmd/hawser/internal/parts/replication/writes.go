@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,9 +40,9 @@ func Usable(stores []member.StoreView, disk cluster.DiskClass) int {
 	return count(stores, disk, func(s member.StoreView) bool { return !s.Lost && !s.Draining })
 }
 
-// Expected is Usable, but also counts the failed stores that may soon return.
+// Expected is Usable, but also counts the lost stores that nobody has removed.
 func Expected(stores []member.StoreView, disk cluster.DiskClass) int {
-	return count(stores, disk, func(s member.StoreView) bool { return (!s.Lost || s.Awaited) && !s.Draining })
+	return count(stores, disk, func(s member.StoreView) bool { return !s.Removed && !s.Draining })
 }
 
 // width returns the copies that a write would get without some stores, whether
@@ -103,7 +104,9 @@ func BlockedByRemoval(ctx context.Context, volumes []Volume, gone Selector) (rea
 	for _, v := range volumes {
 		blocked := slices.DeleteFunc(v.Policies(), func(r cluster.Replication) bool {
 			lost := count(v.Stores, r.Disk, func(s member.StoreView) bool { return Running(s) && !s.Draining && gone(s) })
-			return lost == 0 || Usable(v.Stores, r.Disk)-lost >= int(r.MinCopies)
+			staying := count(v.Stores, r.Disk, func(s member.StoreView) bool { return !s.Removed && !s.Draining && !gone(s) })
+			need := cmp.Or(int(r.MinCopies), min(2, int(r.Copies), staying))
+			return lost == 0 || Usable(v.Stores, r.Disk)-lost >= need
 		})
 		i, err := v.FirstInUse(ctx, blocked)
 		if err != nil {

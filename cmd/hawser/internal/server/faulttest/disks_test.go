@@ -1,16 +1,23 @@
 package faulttest
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"net/netip"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 var diskFaults = []struct {
@@ -27,6 +34,76 @@ func TestStoreFaults(t *testing.T) {
 			c.stopIfSafe()
 		})
 	}
+}
+
+// TestLastDisk loses two of three disks for longer than repair.after. A write must wait until the disks
+// return, or until an administrator runs one of the commands that health names.
+func TestLastDisk(t *testing.T) {
+	const repairAfter = 2 * time.Second
+	for name, end := range map[string]func(c *testCluster, lost []*machine){
+		"return": func(_ *testCluster, lost []*machine) {
+			for _, m := range lost {
+				m.setErring(false)
+			}
+		},
+		"remove": func(c *testCluster, lost []*machine) {
+			c.awaitAdvice("`hawser disk remove DISK`")
+			for _, m := range lost {
+				c.removeStore(m.storeID())
+			}
+		},
+		"lower": func(c *testCluster, _ []*machine) {
+			c.awaitAdvice("`hawser class set /main min_copies=1 --convert`")
+			class := api.Class{Path: "/main", MinCopies: new(uint8(1)), Convert: true}
+			c.must(errOf(c.pick(c.machines).node.Backend().SetClass(c.ctx(), class)))
+		},
+	} {
+		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+			c.tune = func(cfg *conf.Config) { cfg.Repair.After = repairAfter }
+			c.form(3)
+			last := c.pick(c.machines)
+			nfs, err := client.Dial(c.ctx(), netip.AddrPortFrom(last.addr, nfsPort).String(), client.Options{Dial: c.clients.Dial})
+			c.must(err)
+			defer nfs.Abort()
+			file, err := nfs.CreateFile(c.ctx(), c.load.dir, "last-disk", 0o666)
+			c.must(err)
+			write := func(limit time.Duration) error {
+				ctx, cancel := context.WithTimeout(c.ctx(), limit)
+				defer cancel()
+				return errOf(file.Write(ctx, 0, bytes.Repeat([]byte("data"), 64<<10), proto.FileSync))
+			}
+
+			lost := c.except(last)
+			for _, m := range lost {
+				m.setErring(true)
+			}
+			c.awaitProblemEverywhere(problem.WritesBlocked)
+			c.run(5 * repairAfter)
+			if write(3*time.Second) == nil {
+				c.fail("a write is acknowledged, and lacks copies of its data on a second disk")
+			}
+			end(c, lost)
+			c.retry("a write", func() error { return write(10 * time.Second) })
+			c.must(file.Close(c.ctx()))
+
+			for _, m := range lost {
+				m.setErring(false)
+				if name == "remove" {
+					m.replaceStore()
+				}
+			}
+		})
+	}
+}
+
+// awaitAdvice waits until health names a command.
+func (c *testCluster) awaitAdvice(command string) {
+	c.await(func() string {
+		if r := c.machines[0].health(); !strings.Contains(fmt.Sprint(r.Problems), command) {
+			return fmt.Sprintf("health does not name %s: %q", command, r.Problems)
+		}
+		return ""
+	})
 }
 
 // TestNodeDataFaults fails the writes to node.data on one node.
@@ -116,7 +193,9 @@ func (m *machine) replaceStore() {
 		_, err := m.node.Backend().AddDisk(c.ctx(), api.FolderRequest{Folder: m.conf.Node.Disks[0], Replaces: old})
 		return err
 	})
-	c.removeStore(old)
+	if old != 0 { // otherwise it has been removed already
+		c.removeStore(old)
+	}
 }
 
 // removeStore removes a store that is gone, as soon as the cluster permits it.

@@ -53,6 +53,7 @@ var detectedBy = map[string][]string{
 	"gcclone":     {"TestFeaturePairs/clones-snapshots"},
 	"putnosync":   {"TestPowerCutDuringStall/others/both-leader", "TestPowerCuts/all/both-leader"},
 	"putsome":     {"TestNodeDown/power/follower"},
+	"lastdisk":    {"TestLastDisk/return"},
 	"fillshort":   {"TestBusyJobs/replace"},
 	"fillopen":    {"TestBusyJobs/replace"},
 	"movefence":   {"TestFeaturesWithMoves"},

@@ -257,8 +257,7 @@ func (c *Cluster) countDisks(gone replication.Selector) map[cluster.DiskClass]di
 	for class := range cluster.DiskClass(cluster.DiskClasses) {
 		var n diskCount
 		for _, s := range c.Stores {
-			expected := !s.Lost || s.Awaited
-			if !class.Suits(s.Disk) || s.Draining || !expected {
+			if !class.Suits(s.Disk) || s.Draining || s.Removed {
 				continue
 			}
 			n.expected++

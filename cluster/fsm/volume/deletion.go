@@ -77,7 +77,12 @@ type DeleteEntries struct {
 	// UnitSize, if not zero, is the size of a large unit. The job has just checked the unit with
 	// View.SizeOfWholeUnit, and the command does not walk it.
 	UnitSize Usage
+	// SparesSeals makes a migration or a purge rule skip the entries that a seal has yet to mark.
+	SparesSeals bool
 }
+
+// FeatureSparesSeals covers DeleteEntries.SparesSeals and DetachUnit.SparesSeals.
+var FeatureSparesSeals = fsm.Feature{Name: "deletions that spare unfinished seals", Level: cluster.Level11}
 
 // deletionGrowth refuses only deletions into a bin, which add names and free nothing.
 func deletionGrowth(_ View, body []byte) growth {
@@ -139,6 +144,9 @@ func (d *deleter) deleteName(e *DoomedEntry) cluster.Errno {
 	dir, _ := loadInode(tx, v.InodeBelow(d.Root, parent))
 	n := childInode(tx, dir.Ino, name)
 	if n.Ino == 0 || n.Ino != e.Ino || e.Dir != 0 && e.Dir != dir.Ino || v.Removed(&dir.Attr) {
+		return cluster.OK
+	}
+	if d.SparesSeals && v.InSealedTree(dir.Ino) {
 		return cluster.OK
 	}
 	if d.Cause == CausePurge && !preparePurge(tx, &dir, &n, d.Before) || d.Cause == CauseMigration && !d.mayPrune(&dir, &n) {

@@ -247,3 +247,20 @@ func TestBinLastsForItsLatestDeletion(t *testing.T) {
 		}
 	}
 }
+
+// TestDeletionsSpareUnfinishedSeal begins a seal above a file, as if after a job's scan. No job may delete the
+// file, although the seal has marked neither it nor its directory.
+func TestDeletionsSpareUnfinishedSeal(t *testing.T) {
+	e := newDeletionEnv(t)
+	e.begin(e.top)
+	for _, cause := range []DeletionCause{CausePurge, CauseMigration} {
+		c := e.deletion(cause, "sub/file")
+		c.SparesSeals = true
+		e.records("a file below an unfinished seal", c, 0)
+	}
+	unit := UnitRef{Name: "file", Ino: e.file, Mtime: e.attrOf(e.file).Mtime, Digest: e.view.Unit(e.file, nil).Digest}
+	detach := DetachUnit{UnitTarget: UnitTarget{e.job.Fence(), e.sub, unit}, Path: "/set/sub", SparesSeals: true}
+	e.ends("a unit below an unfinished seal", detach, cluster.ECONFLICT)
+	detach.SparesSeals = false
+	e.ends("the command of an old log", detach, cluster.OK)
+}

@@ -60,7 +60,7 @@ func (c DeleteEntries) AppendTo(dst []byte) []byte {
 	if c.UnitSize != (Usage{}) {
 		dst = appendUvarints(dst, c.UnitSize.Inodes, c.UnitSize.Bytes)
 	}
-	return dst
+	return optionSparesSeals.appendIf(dst, c.SparesSeals)
 }
 
 func (c *DeleteEntries) decode(d *codec.Dec) {
@@ -78,13 +78,13 @@ func (c *DeleteEntries) decode(d *codec.Dec) {
 		e := DoomedEntry{d.String(left), cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.Uvarint()}
 		c.Entries, left = append(c.Entries, e), left-len(e.Path)
 	}
-	if d.Len() == 0 {
-		return
+	if d.Len() > 1 { // a single byte is the option
+		c.UnitSize = Usage{Inodes: d.Uvarint(), Bytes: d.Uvarint()}
+		if c.UnitSize == (Usage{}) {
+			d.Fail()
+		}
 	}
-	c.UnitSize = Usage{Inodes: d.Uvarint(), Bytes: d.Uvarint()}
-	if c.UnitSize == (Usage{}) {
-		d.Fail()
-	}
+	c.SparesSeals = optionSparesSeals.take(d)
 }
 
 // Kind returns KindChangeGuard.

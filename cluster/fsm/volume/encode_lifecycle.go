@@ -32,7 +32,7 @@ func (c DetachUnit) AppendTo(dst []byte) []byte {
 	for _, s := range c.Successors {
 		dst = appendUnitRef(dst, s)
 	}
-	return optionLargeUnits.appendIf(dst, c.Large)
+	return optionSparesSeals.appendIf(optionLargeUnits.appendIf(dst, c.Large), c.SparesSeals)
 }
 
 func (c *DetachUnit) decode(d *codec.Dec) {
@@ -47,6 +47,7 @@ func (c *DetachUnit) decode(d *codec.Dec) {
 		c.Successors = append(c.Successors, decodeUnitRef(d))
 	}
 	c.Large = optionLargeUnits.take(d)
+	c.SparesSeals = optionSparesSeals.take(d)
 }
 
 // Kind returns KindReattachUnit.

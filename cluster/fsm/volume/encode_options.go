@@ -9,6 +9,7 @@ type option byte
 const (
 	optionDated         option = 'a'
 	optionOneOrder      option = 'o'
+	optionSparesSeals   option = 's'
 	optionLargeUnits    option = 'u'
 	optionFollowSizes   option = 'z'
 	optionBefore        option = 'B'

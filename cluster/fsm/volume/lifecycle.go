@@ -41,6 +41,8 @@ type DetachUnit struct {
 	Successors []UnitRef
 	// Large makes the command check only the root of each unit whose Digest is 0.
 	Large bool
+	// SparesSeals makes the command fail in a tree that a seal has yet to mark.
+	SparesSeals bool
 }
 
 // ReattachUnit gives a detached unit its Name. It fails with EEXIST if that is taken.
@@ -89,7 +91,8 @@ func (t *UnitTarget) detached(tx *fsm.Tx) bool {
 }
 
 func applyDetachUnit(tx *fsm.Tx, _ *fsm.Envelope, c *DetachUnit, dst []byte) ([]byte, cluster.Errno) {
-	if (View{Reader: tx}).DirAt(c.Path) != c.Dir || !c.unchanged(tx, c.Large) {
+	v := View{Reader: tx}
+	if v.DirAt(c.Path) != c.Dir || !c.unchanged(tx, c.Large) || c.SparesSeals && v.InSealedTree(c.Dir) {
 		return dst, cluster.ECONFLICT
 	}
 	walked := 0

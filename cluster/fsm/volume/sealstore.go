@@ -81,6 +81,26 @@ func (v View) UnderSeal(ino cluster.Ino) bool {
 	return sealState(v.Reader, a.Seal).Active()
 }
 
+// SealedAncestor returns the nearest directory, from dir upwards, that an active seal has marked.
+// BeginSeal marks the top of its tree, so this finds a seal whose walk has yet to reach dir.
+func (v View) SealedAncestor(dir cluster.Ino) (cluster.Attr, bool) {
+	for a, ok := v.Inode(dir); ok; a, ok = v.Inode(a.Parent) {
+		if sealState(v.Reader, a.Seal).Active() {
+			return a, true
+		}
+		if a.Parent == a.Ino {
+			break
+		}
+	}
+	return cluster.Attr{}, false
+}
+
+// InSealedTree reports whether a directory has a SealedAncestor.
+func (v View) InSealedTree(dir cluster.Ino) bool {
+	_, sealed := v.SealedAncestor(dir)
+	return sealed
+}
+
 // OverlappingSeal returns an active seal of directory dir, of an ancestor or of a descendant.
 func (v View) OverlappingSeal(dir cluster.Ino) (Seal, bool) {
 	above := v.ancestors(dir)

@@ -11,7 +11,7 @@ import (
 
 // safetyNet returns the net through which the jobs of a volume delete.
 func (cfg *Config) safetyNet(v *member.Volume) safety.Net {
-	return safety.Net{Volume: v, ClusterPaused: cfg.deletionsPaused}
+	return safety.Net{Volume: v, ClusterPaused: cfg.deletionsPaused, Level: cfg.Member.Level}
 }
 
 // deletionsPaused implements safety.Net.ClusterPaused.

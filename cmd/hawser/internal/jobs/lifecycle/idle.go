@@ -57,7 +57,8 @@ func (p *pass) scanIdle(ctx context.Context, s idleScan) error {
 	p.refreshLocal()
 	for _, d := range dirs {
 		done := d.rel < string(p.progress.Dir)
-		if err == nil && !done && !p.view.Immutable(d.attr.Ino) && !p.inside(d, p.imports) {
+		spared := p.view.Immutable(d.attr.Ino) || p.view.InSealedTree(d.attr.Ino) || p.inside(d, p.imports)
+		if err == nil && !done && !spared {
 			err = p.scanIdleIn(ctx, d, s)
 		}
 	}

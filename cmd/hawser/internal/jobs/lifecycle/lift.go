@@ -113,7 +113,7 @@ func (p *pass) exposure(ctx context.Context) Exposure {
 // exposed reports whether the lifted protection is all that keeps the rule away from a unit for long.
 func (u *unit) exposed() bool { return u.lifted && !u.sealed && u.OtherRule == "" }
 
-// noteSeal records in u the seal of one of its inodes, or of its directory.
+// noteSeal records in u the seal of one of its inodes, or of a directory above it.
 func (p *pass) noteSeal(u *unit, a *cluster.Attr) {
 	switch {
 	case a.Seal == 0 || p.disregards(a):

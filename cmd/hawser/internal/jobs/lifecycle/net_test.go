@@ -23,6 +23,7 @@ func (f *fixture) net() safety.Net {
 	return safety.Net{
 		Volume:        f,
 		ClusterPaused: func(context.Context) (bool, error) { return f.paused, nil },
+		Level:         func() cluster.Level { return cluster.NewestLevel },
 	}
 }
 

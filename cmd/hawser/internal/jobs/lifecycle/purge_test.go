@@ -246,9 +246,6 @@ func TestPurgeSparesUnfinishedTrees(t *testing.T) {
 		}{
 			"x": {"x/y/d/f x/y/e/f x/y/f", 0}, "x/y": {"x/y/d/f x/y/e/f x/y/f", 0}, "x/y/d": {"x/y/d/f", 2},
 		} {
-			if name == "marking seal" && root == "x" {
-				continue // a seal of an ancestor protects the rule's directory only once it has marked it
-			}
 			f := newPurgeFixture(t, "x/y/d/f=1", "x/y/e/f=1", "x/y/f=1")
 			f.removeRule()
 			f.spec.Dir = "/run/x/y"

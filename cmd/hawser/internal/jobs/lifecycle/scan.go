@@ -148,7 +148,9 @@ func (p *pass) since(t cluster.Time) time.Duration { return time.Duration(p.now 
 func (p *pass) inspect(ctx context.Context, d *directory, name string, ino cluster.Ino) (*unit, error) {
 	u := &unit{Name: d.rel + name, dir: d, ref: volume.UnitRef{Name: name, Ino: ino}}
 	u.lifted = p.lift.mirror || p.lift.unfinished && p.inside(d, map[cluster.Ino]bool{p.lift.root: true})
-	p.noteSeal(u, &d.attr)
+	if sealed, ok := p.view.SealedAncestor(d.attr.Ino); ok {
+		p.noteSeal(u, &sealed)
+	}
 	var largest uint64
 	u.arrived = max(p.arrivals.ofDir(d.attr.Ino), p.arrivals.own(ino))
 	u.tree = p.view.WholeUnit(ctx, ino, func(path string, a *cluster.Attr) {

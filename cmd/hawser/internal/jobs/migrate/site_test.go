@@ -226,7 +226,10 @@ func (s *site) spec(o Options) Spec {
 func (s *site) begin(o Options, force bool) error { return Begin(s.t.Context(), s, s.spec(o), force) }
 
 func (s *site) net() safety.Net {
-	return safety.Net{Volume: s, ClusterPaused: func(context.Context) (bool, error) { return false, nil }}
+	return safety.Net{
+		Volume: s, ClusterPaused: func(context.Context) (bool, error) { return false, nil },
+		Level: func() cluster.Level { return cluster.NewestLevel },
+	}
 }
 
 // attempt runs the job once, and returns its record.

@@ -93,7 +93,12 @@ type Net struct {
 	// ClusterPaused reports whether all deletions are paused. It sees every pause that has been
 	// acknowledged.
 	ClusterPaused func(context.Context) (bool, error)
+	// Level returns the cluster's feature level.
+	Level func() cluster.Level
 }
+
+// SparesSeals reports whether a command that deletes may have the field of that name set.
+func (n Net) SparesSeals() bool { return volume.FeatureSparesSeals.Check(n.Level()) == nil }
 
 // A Pass deletes entries of one tree for one attempt at a job. It holds no state of its own, so it
 // is safe for concurrent use, and the next attempt makes another.
@@ -255,6 +260,7 @@ func (p *Pass) deleteSome(ctx context.Context, req *Request, entries []volume.Do
 	err := p.commit(ctx, volume.DeleteEntries{
 		Fence: p.Fence, Cause: p.Cause, Title: p.Title, Reason: req.Reason, Root: p.Root, Path: p.Path,
 		Trash: cluster.Time(p.Trash), Batch: p.Batch, DeletionTerms: req.DeletionTerms, Entries: entries, UnitSize: req.UnitSize,
+		SparesSeals: p.SparesSeals(),
 	})
 	switch {
 	case errors.Is(err, cluster.EPERM):

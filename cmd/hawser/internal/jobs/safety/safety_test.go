@@ -46,6 +46,7 @@ func newFixture(t *testing.T) *fixture {
 	f.pass = &Pass{
 		Volume:        f,
 		ClusterPaused: func(context.Context) (bool, error) { return f.paused, f.unknown },
+		Level:         func() cluster.Level { return cluster.NewestLevel },
 		Cause:         volume.CauseMigration, Fence: job.SpecFence(), Title: "/title", Root: f.View().DirAt("/tree"), Path: "/tree", Batch: 7,
 	}
 	return f
@@ -272,7 +273,7 @@ func TestDeleteReportsEachEntry(t *testing.T) {
 	}
 	want := []fsm.Body{volume.DeleteEntries{
 		Fence: f.pass.Fence, Cause: volume.CauseMigration, Title: "/title", Reason: "reason", Root: f.pass.Root, Path: "/tree",
-		Trash: cluster.Time(time.Hour), Batch: 7, DeletionTerms: req.DeletionTerms, Entries: req.Entries[1:],
+		Trash: cluster.Time(time.Hour), Batch: 7, DeletionTerms: req.DeletionTerms, Entries: req.Entries[1:], SparesSeals: true,
 	}}
 	if !reflect.DeepEqual(f.proposed, want) {
 		t.Errorf("proposed %+v, want %+v", f.proposed, want)

@@ -28,6 +28,11 @@ func (s *System) OwnerLocks(r *Request, f File, owner LockOwner) ([]Lock, error)
 // Holders implements HolderFS.
 func (s *System) Holders(r *Request, first, last uint64) (map[uint64][]byte, error) {
 	all := map[uint64][]byte{}
+	for _, u := range *s.unmounted.Load() {
+		if u.deleted != nil {
+			maps.Copy(all, u.deleted.View.Holders(first, last))
+		}
+	}
 	return all, s.everywhere(func(m *mount) error {
 		err := m.replica.strict(r)
 		if err == nil {

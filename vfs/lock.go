@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -61,6 +62,10 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 	if !f.Live() {
 		return nil
 	}
+	unlock := volume.Unlock{Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Start: l.Start, End: l.End}
+	if d := s.deleted(f); d != nil {
+		return s.release(r.ctx, d, unlock)
+	}
 	c, err := s.begin(r, f)
 	if err != nil {
 		return err
@@ -71,7 +76,7 @@ func (s *System) Unlock(r *Request, f File, l Lock) error {
 	if l.Start > l.End {
 		return cluster.EINVAL
 	}
-	_, err = c.propose(volume.Unlock{Ino: f.Ino, Owner: volume.LockOwner(l.Owner), Start: l.Start, End: l.End})
+	_, err = c.propose(unlock)
 	return err
 }
 
@@ -105,20 +110,38 @@ func (s *System) Locks(r *Request, f File, client uint64) ([]Lock, error) {
 
 // locks returns the locks of f that scan finds.
 func (s *System) locks(r *Request, f File, scan func(volume.View, func(*volume.LockInfo) bool)) ([]Lock, error) {
+	var list []Lock
+	add := func(l *volume.LockInfo) bool {
+		list = append(list, showLock(l))
+		return true
+	}
+	if d := s.deleted(f); d != nil {
+		scan(d.View, add)
+		return list, nil
+	}
 	m, err := s.stateMount(r, f)
 	if m == nil {
 		return nil, err
 	}
-	var list []Lock
-	scan(m.View, func(l *volume.LockInfo) bool {
-		list = append(list, showLock(l))
-		return true
-	})
+	scan(m.View, add)
 	return list, nil
 }
 
 // ReleaseClient implements FS. After ErrNoQuorum it has still visited the other volumes.
 func (s *System) ReleaseClient(ctx context.Context, client uint64) error {
+	err := s.releaseInMounts(ctx, client)
+	for _, u := range *s.unmounted.Load() {
+		for u.deleted != nil && cluster.IsNLMClient(client) && u.deleted.View.HasClient(client) {
+			if releaseErr := s.release(ctx, u.deleted, volume.ReleaseClient{Client: client}); releaseErr != nil {
+				err = cmp.Or(err, releaseErr)
+				break
+			}
+		}
+	}
+	return err
+}
+
+func (s *System) releaseInMounts(ctx context.Context, client uint64) error {
 	return s.everywhere(func(m *mount) error {
 		r := newRepeatable(ctx)
 		if err := m.replica.strict(r); err != nil {

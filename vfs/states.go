@@ -61,6 +61,10 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 	if !f.Live() {
 		return nil
 	}
+	ref := volume.StateRef{Ino: f.Ino, Other: other}
+	if d := s.deleted(f); d != nil {
+		return s.release(r.ctx, d, volume.DropStates{Refs: []volume.StateRef{ref}})
+	}
 	c, err := s.begin(r, f)
 	if err != nil {
 		return err
@@ -69,7 +73,6 @@ func (s *System) DropState(r *Request, f File, other StateID, wait bool) error {
 	// count as open, and not be freed, for as long as the client lives.
 	a, ok := c.m.View.Inode(f.Ino)
 	wait = wait || ok && a.Nlink == 0
-	ref := volume.StateRef{Ino: f.Ino, Other: other}
 	if !wait && c.m.drops.add(ref) {
 		return nil
 	}

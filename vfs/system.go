@@ -112,7 +112,7 @@ func (s *System) AppendHandle(dst []byte, f File) []byte { return s.cfg.Key.Appe
 func (s *System) ParseHandle(handle []byte) (File, error) {
 	f, err := s.cfg.Key.Parse(handle)
 	if err == nil && f != Root && s.gone(f) {
-		return File{}, cluster.ESTALE
+		return f, cluster.ESTALE // an NFSv3 host can still unlock f; see Deleted
 	}
 	return f, err
 }

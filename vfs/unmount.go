@@ -1,9 +1,12 @@
 package vfs
 
 import (
+	"context"
 	"maps"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // An ending is a mount that is shutting down.
@@ -16,6 +19,30 @@ type ending struct {
 type unmounted struct {
 	changes uint64 // Mount.Changes
 	absent  *Absent
+	deleted *Deleted
+}
+
+// Deleted is the replica of a deleted volume that can still be restored. The volume keeps the locks and
+// shares of NFSv3 hosts, who would not notice their loss. A host can still release them, because it does
+// not ask a second time.
+type Deleted struct {
+	Group Group
+	View  volume.View
+}
+
+// deleted returns the replica of f's volume if that is deleted, and otherwise nil.
+func (s *System) deleted(f File) *Deleted { return (*s.unmounted.Load())[f.Volume].deleted }
+
+// release commits a command that releases locks or states in a deleted volume, which has no writer.
+func (s *System) release(ctx context.Context, d *Deleted, b fsm.Body) error {
+	index, result, err := d.Group.Propose(ctx, fsm.AppendCommand(nil, fsm.Envelope{Kind: b.Kind(), Time: s.cfg.Now()}, b))
+	if err != nil {
+		return err
+	}
+	if _, err := fsm.SplitResult(result); err != nil {
+		return err
+	}
+	return d.Group.WaitApplied(ctx, index)
 }
 
 // Mount starts to serve a volume. It only notes the MoveStep if the volume is already mounted,
@@ -48,12 +75,12 @@ func (s *System) Mount(v Mount) {
 }
 
 // Unmount stops serving a deleted volume, whose files then return ESTALE.
-// changes is the new Mount.Changes.
-func (s *System) Unmount(id VolumeID, changes uint64) {
+// changes is the new Mount.Changes. d is nil if the volume is purged, or this node does not serve its pool.
+func (s *System) Unmount(id VolumeID, changes uint64, d *Deleted) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.base.Err() == nil {
-		s.unmount(id, unmounted{changes: changes})
+		s.unmount(id, unmounted{changes: changes, deleted: d})
 	}
 }
 

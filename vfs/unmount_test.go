@@ -42,7 +42,7 @@ func TestUnmount(t *testing.T) {
 	data := bytes.Repeat([]byte("held "), 10_000)
 	e.write(f, 0, data)
 
-	e.Unmount(1, 1)
+	e.Unmount(1, 1, nil)
 	if _, err := e.Getattr(req(), f); !errors.Is(err, cluster.ESTALE) {
 		t.Errorf("GETATTR: %v", err)
 	}

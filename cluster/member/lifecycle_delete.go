@@ -136,8 +136,8 @@ func (vl *volumeLifecycle) serve(ctx context.Context, q lifecycleRequest) error 
 	return lifecycleError(r, &q, err)
 }
 
-// waitClientsReleased waits until no client has opens or locks in a deleted volume. Nothing
-// would release them after the volume is restored.
+// waitClientsReleased waits until a deleted volume has no clientToRelease. Nothing
+// would release its state after the volume is restored.
 func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.View, id cluster.VolumeID) error {
 	info, ok := r.Volume(id)
 	if !ok || info.State != registry.VolumeDeleted {
@@ -152,7 +152,7 @@ func (vl *volumeLifecycle) waitClientsReleased(ctx context.Context, r registry.V
 		if err != nil {
 			return vl.groups.Purged(id)
 		}
-		_, some := v.View().AnyClient()
+		_, some := v.clientToRelease()
 		return !some
 	})
 }

@@ -7,9 +7,11 @@ import (
 	"path/filepath"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -32,15 +34,28 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) (failures error) {
 	return failures
 }
 
-// releaseDeleted releases all locks and opens in a deleted volume, because its clients no longer
-// can. It runs on the volume's leader.
+// featureKeptLocks needs front-ends that let a host unlock in a deleted volume.
+var featureKeptLocks = fsm.Feature{Name: "NFSv3 locks in deleted volumes", Level: cluster.Level11}
+
+// clientToRelease returns a client whose state a deleted volume must drop. NFSv4 clients cannot release
+// their state there, and learn of its loss. An NFSv3 host would not, so it keeps its locks; see vfs.Deleted.
+func (v *Volume) clientToRelease() (client uint64, ok bool) {
+	keepsHosts := featureKeptLocks.Check(v.cluster.Level()) == nil && mutation.DeletionKeepsLocks.Holds()
+	client, ok = v.View().AnyClient()
+	if ok && keepsHosts && cluster.IsNLMClient(client) {
+		return v.View().NextClient(cluster.LastNLMClient + 1)
+	}
+	return client, ok
+}
+
+// releaseDeleted releases each clientToRelease of a deleted volume. It runs on the volume's leader.
 func (vl *volumeLifecycle) releaseDeleted(v *Volume) error {
 	if v.Record().State != registry.VolumeDeleted {
 		return nil
 	}
 	return vl.step("releasing the clients of a deleted volume", func(ctx context.Context) error {
 		for {
-			client, ok := v.View().AnyClient()
+			client, ok := v.clientToRelease()
 			if !ok {
 				return nil
 			}

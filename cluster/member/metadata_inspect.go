@@ -20,7 +20,7 @@ type inspectRequest struct {
 type volumeState struct {
 	Members   []group.Member `json:"members"` // the applied configuration
 	Formatted bool           `json:"formatted"`
-	Clients   bool           `json:"clients"` // some client has opens or locks
+	Clients   bool           `json:"clients"` // there is a clientToRelease
 }
 
 // inspectTimeout bounds the wait for one node's answer.
@@ -85,7 +85,7 @@ func (v *Volume) state(ctx context.Context) (s volumeState, err error) {
 	}
 	view := v.View()
 	s.Formatted = view.Formatted()
-	_, s.Clients = view.AnyClient()
+	_, s.Clients = v.clientToRelease()
 	s.Members, err = group.DecodeMembers(v.Machine.Configuration())
 	return s, err
 }

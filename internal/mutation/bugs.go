@@ -42,6 +42,7 @@ func Bugs() []Bug {
 		bug("refuseown", "a repeated request is refused because of its own change", StoredFirst, RefusalOnce),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
+		bug("undelete", "a deleted volume drops the locks of NFSv3 hosts", DeletionKeepsLocks),
 		bug("joinedwrite", "a WRITE that has joined others is answered before their commit", JoinedWaits),
 		bug("joinedtwice", "a joined WRITE executes again when it is retransmitted after a failover", JoinedOnce),
 

@@ -40,6 +40,7 @@ const (
 	ServingLease       // a front-end replies only while its node has the serving lease
 	TakeoverFences     // a takeover fences the writers of the previous node
 	TakeoverKeepsLocks // a takeover leaves the clients' locks in place
+	DeletionKeepsLocks // a deleted volume keeps the locks of NFSv3 hosts
 	StoredFirst        // a replay looks for its stored result before it does anything else
 	RefusalOnce        // a read does not refuse a request of which another copy may have executed
 	RefusalCurrent     // the read that refuses a change is linearizable

@@ -40,7 +40,9 @@ type request struct {
 func (r *request) resolve(ctx context.Context) error {
 	r.ctx, r.req = ctx, vfs.NewRequest(ctx, vfs.Cred{})
 	h, _, err := r.cfg.Guard.ParseV3Handle([]byte(r.fileHandle))
-	if err != nil {
+	inDeletedVolume := errors.Is(err, cluster.ESTALE) && h.File != vfs.File{}
+	releases := r.proc == procUnlock || r.proc == procUnshare
+	if err != nil && !(inDeletedVolume && releases) {
 		return err
 	}
 	r.file, r.scope = h.File, h.Scope

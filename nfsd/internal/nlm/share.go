@@ -68,7 +68,7 @@ func (r *request) share() error {
 // unshare needs no permission: only the holder can name its share.
 func (r *request) unshare() error {
 	states, err := r.cfg.FS.States(r.req, r.file)
-	if r.hasShare(states) {
+	if r.hasShare(states) || errors.Is(err, cluster.ESTALE) { // a deleted volume keeps its shares
 		err = r.fenced.DropState(r.req, r.file, r.shareID(), true)
 	}
 	if errors.Is(err, cluster.ESTALE) {

@@ -206,7 +206,7 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 	}
 	defer f.followMove(info, pool)()
 	if info.State != registry.VolumeLive {
-		f.fs.Unmount(id, uint64(info.Changes))
+		f.fs.Unmount(id, uint64(info.Changes), f.deletedReplica(info, pool))
 		return
 	}
 	if info.Pool != pool || info.Move.Phase == registry.MoveFencing {
@@ -228,6 +228,15 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		MoveStep:   info.Move.Step,
 		Generation: v.Generation(),
 	})
+}
+
+// deletedReplica returns this node's replica of a deleted volume of its pool, or nil.
+func (f *FrontEnd) deletedReplica(info registry.Volume, pool string) *vfs.Deleted {
+	v, err := f.cfg.Member.Volume(info.ID)
+	if err != nil || info.State != registry.VolumeDeleted || info.Pool != pool {
+		return nil
+	}
+	return &vfs.Deleted{Group: v.Gated(), View: v.View()}
 }
 
 // listen takes over the node's own identity and opens the listeners.

@@ -42,6 +42,7 @@ var detectedBy = map[string][]string{
 	"twice":       {"TestLostReplies/kill/volume-leader"},
 	"locks":       {"TestNodeDown/kill/follower"},
 	"droplocks":   {"TestNodeDown/kill/follower"},
+	"undelete":    {"TestUndeleteKeepsLocks/holds"},
 	"joinedwrite": {"TestNodeDown/power/follower", "TestDegraded/slow-node/follower"},
 	"joinedtwice": {"TestLostReplies/kill/follower", "TestLostReplies/kill/volume-leader"},
 	"gcinflight":  {"TestBusyJobs/interrupt", "TestBusyJobs/away"},

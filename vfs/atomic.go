@@ -46,6 +46,6 @@ func (r *Request) Transition() (before Stamp, after Attr, ok bool) {
 // recordTransition keeps the result of a command, if the request has asked for it.
 func (c *call) recordTransition(res *volume.AttrResult) {
 	if res.HasBefore {
-		c.r.transition = transition{res.Before, c.m.inodes.show(res.Attr), true}
+		c.r.transition = transition{res.Before, c.m.inodes.show(c.r, res.Attr), true}
 	}
 }

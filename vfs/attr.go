@@ -188,5 +188,5 @@ func (c *call) attrResult(body []byte) (Attr, error) {
 	}
 	c.remember(&res.Attr)
 	c.recordTransition(&res)
-	return c.m.inodes.show(res.Attr), nil
+	return c.m.inodes.show(c.r, res.Attr), nil
 }

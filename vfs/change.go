@@ -96,7 +96,7 @@ func (c *call) created(dir Ino, body []byte) (Created, error) {
 	c.remember(&res.Attr)
 	m.names.noteParent(res.Attr.Ino, dir)
 	return Created{
-		File: m.file(&res.Attr), Attr: m.inodes.show(res.Attr), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
+		File: m.file(&res.Attr), Attr: m.inodes.show(c.r, res.Attr), Dir: showInfo(res.Dir), Created: res.Created, Set: res.Set,
 		Delegated: res.Delegated,
 	}, nil
 }
@@ -129,7 +129,7 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 		return Attr{}, ChangeInfo{}, err
 	}
 	c.remember(&res.Attr)
-	return m.inodes.show(res.Attr), showInfo(res.Dir), nil
+	return m.inodes.show(r, res.Attr), showInfo(res.Dir), nil
 }
 
 // Remove implements FS.
@@ -149,9 +149,6 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 		return ChangeInfo{}, c.m.removalError(r, dir, name, err)
 	}
 	res, err := volume.DecodeRemoveResult(body)
-	if err == nil && res.Attr.Nlink == 0 {
-		r.SetUnlinked(c.m.file(&res.Attr))
-	}
 	r.SetAffected(Affected{File: c.m.file(&res.Attr), Type: res.Attr.Type})
 	return showInfo(res.Dir), err
 }
@@ -180,10 +177,11 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 	if c.m.isControlName(r, toDir, toName) {
 		return from, to, cluster.EEXIST
 	}
-	body, err := c.once(volume.Rename{
-		Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName,
-		Dated: true,
-	})
+	cmd := volume.Rename{Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName, Dated: true}
+	if ino := volume.AsideIno(toName); ino != 0 && s.cfg.Level() >= volume.FeatureAsides.Level {
+		cmd.Aside, cmd.Machine, cmd.Opened = true, r.machine, c.m.opens.has(ino)
+	}
+	body, err := c.once(cmd)
 	if err != nil {
 		return from, to, c.m.removalError(r, fromDir, fromName, err)
 	}

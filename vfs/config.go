@@ -121,6 +121,7 @@ type Config struct {
 
 	Now    func() cluster.Time
 	Nonce  func() uint64          // returns a new random number
+	Level  func() cluster.Level   // returns the cluster's feature level
 	Purges func(volume.View) bool // reports whether a volume has a purge rule; see System.Revalidated
 
 	// Parents, if not nil, learns the directory of each file that is looked up, listed or created.

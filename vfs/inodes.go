@@ -84,9 +84,16 @@ func (in *inodeReader) forRead(r *Request, f File) (Attr, error) {
 //   - Gets no new name (System.Link).
 
 // accessible reports whether an unlinked file is still accessible: it is open here, it has a recorded
-// open, or a fenced front-end may have had it open. Otherwise it is about to be freed.
+// open or an Aside, or a fenced front-end may have had it open. Otherwise it is about to be freed.
 func (in *inodeReader) accessible(a *Attr) bool {
-	return in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
+	_, aside := in.View.Aside(a.Ino)
+	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
+}
+
+// isAsideFor reports whether r's machine has renamed a file aside. The clients of NFSv3 and NFSv4.0 count as one machine.
+func (in *inodeReader) isAsideFor(r *Request, ino Ino) bool {
+	a, ok := in.View.Aside(ino)
+	return ok && a.Machine == r.machine
 }
 
 // admitChange fails with ESTALE if f has no name, and r's caller is not known to have it open. If f loses
@@ -99,7 +106,7 @@ func (in *inodeReader) admitChange(r *Request, f File) error {
 		return nil
 	}
 	a, err := in.get(r, f)
-	if err == nil && a.Nlink == 0 && !in.hasRecord(f.Ino, isCallers) {
+	if err == nil && a.Nlink == 0 && !in.hasRecord(f.Ino, isCallers) && !in.isAsideFor(r, f.Ino) {
 		return cluster.ESTALE
 	}
 	return err
@@ -159,8 +166,12 @@ func isRegular(a *Attr) error {
 // changeShift is the number of bits that the change attribute of clients has below a log index.
 const changeShift = volume.ChangeShift
 
-// show returns stored attributes as clients see them.
-func (in *inodeReader) show(a Attr) Attr {
+// show returns stored attributes as r's client sees them. Linux takes a file without links for stale,
+// so the machine that has renamed a file aside sees that name as a link.
+func (in *inodeReader) show(r *Request, a Attr) Attr {
+	if a.Nlink == 0 && in.isAsideFor(r, a.Ino) {
+		a.Nlink = 1
+	}
 	a.Change = volume.ShownChange(&a)
 	a.Kept = cluster.Kept{}
 	if a.ACL != "" || a.Seal != 0 || in.mirror.enabled.Load() {
@@ -183,7 +194,7 @@ func (in *inodeReader) shown(r *Request, f File) (Attr, error) {
 	if err != nil {
 		return Attr{}, err
 	}
-	return in.show(a), nil
+	return in.show(r, a), nil
 }
 
 // showInfo converts a stored ChangeInfo to the values that clients see.

@@ -125,6 +125,7 @@ func (m *mount) start() {
 	m.every(cfg.TouchEvery, nil, m.touches.commit)
 	m.every(cfg.ReleaseEvery, m.opens.wake, m.unlinks.run)
 	m.startJob(m.reaper.job())
+	m.startJob(runner.Job{Name: "hidden names", Every: 30 * cfg.ReleaseEvery, Leads: m.Group.IsLeader, Quiet: true, Step: m.reaper.endAsides})
 	m.startJob(runner.Job{Name: "blob release", Every: 5 * cfg.ReleaseEvery, Quiet: true, Step: m.proposer.publishLowWater})
 	m.tasks.Go(m.drops.run)
 	m.tasks.Go(m.closes.run)

@@ -21,7 +21,7 @@ type Request struct {
 	repeatable bool
 	striped    bool
 	layout     WriteLayout
-	unlinked   File
+	machine    string
 	unopened   unopened
 	affected   Affected
 	atomic     atomicOptions
@@ -89,12 +89,9 @@ func (r *Request) SetLayout(l WriteLayout) { r.striped, r.layout = true, l }
 // Layout returns the layout that SetLayout set, for implementations of LayoutFencer.
 func (r *Request) Layout() WriteLayout { return r.layout }
 
-// SetUnlinked is for implementations of FS.Remove, which call it with the file that lost
-// its last name.
-func (r *Request) SetUnlinked(f File) { r.unlinked = f }
-
-// Unlinked returns the latest file whose last name r removed with FS.Remove, if any.
-func (r *Request) Unlinked() (File, bool) { return r.unlinked, r.unlinked != File{} }
+// SetMachine names the machine that has sent r, by a name that outlasts its client state.
+// Only that machine can use the files that it has renamed aside; see volume.Aside.
+func (r *Request) SetMachine(name string) { r.machine = name }
 
 // unopened holds the arguments of SetUnopened.
 type unopened struct {

@@ -69,6 +69,10 @@ func (ns *namespace) lookup(r *Request, dir File, name string) (File, Attr, erro
 	}
 	for range lookups {
 		e, ok := ns.View.Lookup(dir.Ino, name)
+		if aside, found := ns.View.AsideAt(dir.Ino, name); !ok && found && aside.Machine == r.machine {
+			a, exists := ns.View.Inode(volume.AsideIno(name)) // NFSv4.0 opens the file again by this name
+			e, ok = volume.Dirent{Ino: a.Ino, Gen: a.Gen}, exists
+		}
 		if !ok && name == SnapshotDir {
 			return snapshotDir{ns.inodes, dir}.find(r)
 		}
@@ -217,7 +221,7 @@ func (s *System) ReadDir(r *Request, dir File, cookie uint64, attrs bool, fn fun
 			if !ok {
 				return true // removed while the directory is being read
 			}
-			a = m.inodes.show(stored)
+			a = m.inodes.show(r, stored)
 			d.Attr = &a
 		}
 		return fn(&d)

@@ -68,7 +68,6 @@ type Options struct {
 	LimitedUsers     []uint32 // to whom UserLimits and TotalUserLimits apply; nil: everyone
 	PNFS             bool     // clients get layouts
 	SelfService      bool     // each directory has an unlisted .hawser
-	SillyRename      bool     // NFSv4 clients rename a removed file that they still use, as they do with NFSv3
 	Audit            AuditLevel
 
 	permissions Permissions // without sec=, and the initial value for each flavor
@@ -137,8 +136,7 @@ func (p *optionParser) flag(name string) error {
 		p.PNFS = name == "pnfs"
 	case "self_service", "no_self_service":
 		p.SelfService = name == "self_service"
-	case "silly_rename", "no_silly_rename":
-		p.SillyRename = name == "silly_rename"
+	case "silly_rename", "no_silly_rename": // clients always rename a removed file that they still use
 	case "sync", "async", "wdelay", "no_wdelay", "hide", "nohide", "crossmnt", "nocrossmnt",
 		"subtree_check", "no_subtree_check",
 		"acl", "no_acl", "nordirplus", "security_label", "mountpoint", "mp":
@@ -298,9 +296,6 @@ func (o *Options) String() string {
 	}
 	if o.SelfService {
 		list = append(list, "self_service")
-	}
-	if o.SillyRename {
-		list = append(list, "silly_rename")
 	}
 	if o.Audit != AuditNone {
 		list = append(list, "audit="+auditNames[o.Audit])

@@ -15,7 +15,7 @@ func TestOptionsPrint(t *testing.T) {
 		{"self_service", ",self_service"},
 		{"no_self_service", ""},
 		{"self_service,no_self_service", ""},
-		{"silly_rename", ",silly_rename"},
+		{"silly_rename", ""},
 		{"no_silly_rename", ""},
 		{"audit=none", ""},
 		{"audit=changes", ",audit=changes"},

@@ -85,10 +85,6 @@ func (c *compound) getattrOp() proto.Status {
 	if st := c.askHolder(asked, &s); st != proto.OK {
 		return st
 	}
-	asked, st = c.afterLateLock(asked, s.attr)
-	if st != proto.OK {
-		return st
-	}
 	c.encodeAttrs(c.withhold(asked, &s), &s)
 	return proto.OK
 }

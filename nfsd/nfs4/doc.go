@@ -56,8 +56,6 @@
 //
 // A removed file cannot be opened again through /proc/self/exe or /dev/stderr if another client has removed or
 // replaced it. The server cannot tell such an open from the open of a cached name, which must find the new file.
-// That limit also applies to the client's own removal if the client's address or the volume moves afterwards. If the move
-// comes first, the limit can apply unless the client holds a lock, or uses its open between the move and the removal.
 //
 // Two mounts with different options on one client have separate caches. A change through one mount recalls the
 // other's delegation, but waits at most 100 ms for its return.

@@ -586,15 +586,15 @@ func TestExportsKeepDirectoryHandles(t *testing.T) {
 	}
 }
 
-// TestSillyRename checks that OPEN promises to preserve an unlinked file, except in an export with silly_rename.
+// TestSillyRename checks that OPEN never promises to preserve an unlinked file, whatever the export says.
 func TestSillyRename(t *testing.T) {
 	exportTest(t, func(t *testing.T, x *exportRig) {
-		x.export("/main 127.0.0.1(rw)", "/main/p/a 127.0.0.1(rw,silly_rename)")
-		for dir, want := range map[string]bool{"/main": x.minor > 0, "/main/p/a": false} {
+		x.export("/main 127.0.0.1(rw,no_silly_rename)", "/main/p/a 127.0.0.1(rw,silly_rename)")
+		for _, dir := range []string{"/main", "/main/p/a"} {
 			d := x.a.result(x.a.at(dir), x.a.openOp("f", proto.ShareAccessRead))
 			d.FixedOpaque(16 + 4 + 8 + 8) // the stateid and change_info4
-			if got := d.Uint32()&proto.OpenResultPreserveUnlinked != 0; got != want {
-				t.Errorf("OPEN in %s has PRESERVE_UNLINKED: %v, want %v", dir, got, want)
+			if d.Uint32()&proto.OpenResultPreserveUnlinked != 0 {
+				t.Errorf("OPEN in %s has PRESERVE_UNLINKED", dir)
 			}
 		}
 	})

@@ -135,17 +135,11 @@ func (c *compound) lock() proto.Status {
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
 	sid, st = c.takeLock(l, want, take)
-	if st == proto.ErrDenied {
-		c.p.state.NoteDeniedLock(c.client, c.cur)
-	}
 	if blocking && st == proto.ErrDenied {
 		c.p.state.NoteLockCall(c.client, c.cur.Volume, true, c.p.cfg.Now())
 	}
 	if st != proto.OK {
 		return st
-	}
-	if !reclaim {
-		c.noteLateLock(&want)
 	}
 	return c.returnStateid(sid)
 }

@@ -87,9 +87,6 @@ func (c *compound) remove() proto.Status {
 	if err != nil {
 		return status(err)
 	}
-	if f, ok := c.req.Unlinked(); ok && c.minor > 0 { // NFSv4.0 has no OPEN by handle
-		c.p.state.MarkUnlinkedBy(c.client, f)
-	}
 	c.changeInfo(change)
 	return proto.OK
 }

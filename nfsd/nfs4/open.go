@@ -126,11 +126,8 @@ func (c *compound) open() proto.Status {
 	c.setStateid(sid)
 	sid.Encode(c.e)
 	c.changeInfo(found.change)
+	// After OPEN4_RESULT_PRESERVE_UNLINKED, Linux would keep the cached name of a file that another client has removed.
 	flags := uint32(proto.OpenResultLocktypePosix)
-	if c.preservesUnlinked() {
-		// Linux then removes the file even while a bind mount holds it, of which the server knows nothing.
-		flags |= proto.OpenResultPreserveUnlinked
-	}
 	if c.mayNotify() {
 		flags |= proto.OpenResultMayNotifyLock
 	}

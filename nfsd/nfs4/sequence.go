@@ -38,6 +38,7 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	}
 	s := c.session
 	c.client = s.Client
+	c.req.SetMachine(c.client.Owner)
 	c.noteTransport()
 	c.limit = int(s.Fore.MaxResponse) - rpcHeader
 	if c.cache = cache; cache {

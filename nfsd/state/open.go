@@ -42,14 +42,6 @@ type Open struct {
 	locks      lockSet      // the lock states that depend on the open
 	reopenedBy cluster.Time // reopenTime after the first OPEN on this front-end
 	lostWrite  bool         // see refuse
-	// unlinkedByClient: the open's own client removed the file's last name. Under client.mu.
-	unlinkedByClient bool
-	// denied: this front-end has refused a lock to its client. Under client.mu.
-	denied bool
-	// lateLock: its latest lock came after the file had lost its last name. lateStats counts the
-	// client's requests for the attributes since. Under client.mu.
-	lateLock  bool
-	lateStats int
 
 	next, prev *Open // other opens of the file; under the shard's lock
 }

@@ -348,9 +348,6 @@ func (fs *FS) remove(r *vfs.Request, dir vfs.File, name string) (vfs.ChangeInfo,
 	fs.change++
 	fs.leave(d, name, n)
 	fs.unlinked(v, n)
-	if n.attr.Nlink == 0 {
-		r.SetUnlinked(v.file(n))
-	}
 	r.SetAffected(vfs.Affected{File: v.file(n), Type: n.attr.Type})
 	return vfs.ChangeInfo{Before: before, After: d.attr.Change}, nil
 }

@@ -25,6 +25,7 @@ func Config(placer vfs.Placer, blobs vfs.BlobReader) vfs.Config {
 		Logger: log, Runner: runner.New(log),
 		Now:    func() cluster.Time { return cluster.Time(time.Now().UnixNano()) },
 		Nonce:  rand.Uint64,
+		Level:  func() cluster.Level { return cluster.NewestLevel },
 		Purges: func(volume.View) bool { return false },
 	}
 }

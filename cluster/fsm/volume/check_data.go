@@ -325,7 +325,7 @@ func (c *checker) checkUnlinked() {
 		}
 		c.Unlinked++
 		list, ino, ok := parseUnlinkedKey(key)
-		if !ok || list > unlinkedReady && list != unlinkedStale {
+		if !ok || list == unlinkedCursor || list > unlinkedAside {
 			c.inodef(ino, "the unlinked list's key %x is damaged", key)
 			return
 		}
@@ -337,6 +337,11 @@ func (c *checker) checkUnlinked() {
 		_, ready := c.Get(nil, appendUnlinkedKey(nil, unlinkedReady, ino))
 		if list == unlinkedHeld && ready {
 			c.inodef(ino, "is held and ready to be reaped")
+		}
+		if list == unlinkedAside {
+			if a, err := decodeAside(val); err != nil || AsideIno(a.Name) != ino || ready {
+				c.inodef(ino, "has a hidden name that is damaged, or that does not keep it")
+			}
 		}
 		if list != unlinkedHeld {
 			return
@@ -350,7 +355,7 @@ func (c *checker) checkUnlinked() {
 			}
 			seen[w] = true
 		}
-		if d.Done() != nil || len(seen) == 0 && !hasStates(c.Reader, ino) {
+		if d.Done() != nil || len(seen) == 0 && !hasStates(c.Reader, ino) && !hasAside(c.Reader, ino) {
 			c.inodef(ino, "is held by a damaged list, or by none")
 		}
 	})

@@ -108,6 +108,10 @@ type Rename struct {
 	ToName   string
 	// Dated records the arrival of the inode; see arrival.go.
 	Dated bool
+	// Aside makes ToName an Aside with Machine and Opened, if it is a client's name for this removed file.
+	Aside   bool
+	Machine string
+	Opened  bool
 }
 
 // A RenameResult is what Rename returns.

@@ -7,6 +7,7 @@ import "github.com/hawserfs/hawser/cluster/fsm/codec"
 type option byte
 
 const (
+	optionAside         option = 'h'
 	optionDated         option = 'a'
 	optionOneOrder      option = 'o'
 	optionSparesSeals   option = 's'

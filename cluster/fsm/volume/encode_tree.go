@@ -213,7 +213,11 @@ func (c Rename) AppendTo(dst []byte) []byte {
 	dst = codec.AppendString(dst, c.FromName)
 	dst = codec.AppendUvarint(dst, uint64(c.ToDir))
 	dst = codec.AppendString(dst, c.ToName)
-	return optionDated.appendIf(dst, c.Dated)
+	dst = optionDated.appendIf(dst, c.Dated)
+	if c.Aside {
+		dst = codec.AppendBool(codec.AppendString(append(dst, byte(optionAside)), c.Machine), c.Opened)
+	}
+	return dst
 }
 
 func (c *Rename) decode(d *codec.Dec) {
@@ -223,6 +227,9 @@ func (c *Rename) decode(d *codec.Dec) {
 	c.ToDir = cluster.Ino(d.Uvarint())
 	c.ToName = d.String(maxString)
 	c.Dated = optionDated.take(d)
+	if c.Aside = optionAside.take(d); c.Aside {
+		c.Machine, c.Opened = d.String(maxString), d.Bool()
+	}
 }
 
 // AppendTo appends the result's encoding to dst.

@@ -219,6 +219,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	if reused {
 		dropXattrs(tx, n.Ino)
 		n.XattrNames, n.XattrBytes = 0, 0
+		deleteIfStored(tx, asideKey(n.Ino))
 		deleteUnlinked(tx, unlinkedHeld, n.Ino)
 		deleteUnlinked(tx, unlinkedReady, n.Ino)
 	}

@@ -159,6 +159,9 @@ func (r *rename) allowed() cluster.Errno {
 
 // apply makes the change.
 func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
+	if r.setsAside(tx) {
+		return r.setAside(tx)
+	}
 	isDir := r.moved.Type == cluster.TypeDirectory
 	deleteDirent(tx, r.FromDir, &r.source)
 	r.from.Entries--

@@ -128,6 +128,9 @@ func removeScope(e *readlease.Effect, body []byte) bool {
 	d := codec.NewDec(body)
 	c.decode(&d)
 	addName(e, c.Dir, c.Name, readlease.Changes)
+	if ino := AsideIno(c.Name); ino != 0 {
+		e.Keys = append(e.Keys, uint64(ino))
+	}
 	e.Keys = append(e.Keys, RightsScope)
 	return d.Err() == nil
 }

@@ -98,12 +98,14 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	if _, ok := findDirent(tx, &rec, dir.Ino, c.Name); ok {
 		return dst, cluster.EEXIST
 	}
+	_, isAside := View{Reader: tx}.AsideAt(dir.Ino, c.Name)
+	reveals := isAside && AsideIno(c.Name) == n.Ino
 	switch {
 	case !acl.MayAdd(&dir.Attr, &c.Cred, n.Type):
 		return dst, cluster.EACCES
 	case n.Type == cluster.TypeDirectory:
 		return dst, cluster.EISDIR
-	case n.Nlink == 0:
+	case n.Nlink == 0 && !reveals:
 		// An unlinked file is waiting to be reaped, and cannot get a name again.
 		return dst, cluster.ENOENT
 	case n.Nlink >= maxLinks:
@@ -112,6 +114,11 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	errno = insertDirent(tx, &rec, dir.Ino, Dirent{Ino: n.Ino, Gen: n.Gen, Type: n.Type, Name: c.Name})
 	if errno != cluster.OK {
 		return dst, errno
+	}
+	if reveals {
+		tx.Delete(asideKey(n.Ino))
+		deleteUnlinked(tx, unlinkedHeld, n.Ino)
+		n.overQuota = true // the space is already taken
 	}
 	n.Nlink++
 	n.touch(tx)
@@ -125,6 +132,10 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 }
 
 func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cluster.Errno) {
+	// The directory may be gone, so the user's right is that of the earlier removal.
+	if a, ok := (View{Reader: tx}).AsideAt(c.Dir, c.Name); ok && a.UID == c.Cred.UID && !c.OnlyDirectory {
+		return removeAside(tx, c).AppendTo(dst), cluster.OK
+	}
 	rec, ok := loadRecord(tx)
 	if !ok {
 		return dst, cluster.ESTALE

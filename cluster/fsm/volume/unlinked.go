@@ -108,9 +108,9 @@ func appendHolders(dst []cluster.WriterID, ino cluster.Ino, val []byte) []cluste
 }
 
 // setHolders stores the writers that may have an unlinked inode open. If there are none and it
-// has no states, it becomes ready to be reaped.
+// has no states and no Aside, it becomes ready to be reaped.
 func setHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) {
-	if len(holders) > 0 || mutation.HeldByState.Holds() && hasStates(tx, ino) {
+	if len(holders) > 0 || mutation.HeldByState.Holds() && hasStates(tx, ino) || hasAside(tx, ino) {
 		setHeld(tx, ino, holders)
 		return
 	}

@@ -155,8 +155,3 @@ func (o *Object) Origin(origin vfs.Origin) vfs.Origin {
 	}
 	return origin
 }
-
-// SillyRename reports whether o's export has the option silly_rename.
-func (o *Object) SillyRename() bool {
-	return o.grant != nil && !o.grant.pending() && o.grant.options.SillyRename
-}

@@ -165,7 +165,7 @@ func (x *replacedFile) checkDescriptor() {
 	x.wantV4("READ", true, errorOf(open.ReadAll(ctx)))
 	x.wantV4("SETATTR of the size", true, open.Truncate(ctx, 3))
 	x.wantV4("LOCK", true, open.Lock(ctx, "owner", client.Range{Type: proto.WriteLt, Length: 1}))
-	for range 2 { // only Linux needs STALE after such a lock
+	for range 2 {
 		x.wantV4("GETATTR under the lock", true, errorOf(x.c.Getattr(ctx, x.fh, proto.AttrSize)))
 	}
 	x.wantV4("LOCKU", true, open.Unlock(ctx, "owner", client.Range{Type: proto.WriteLt, Length: 1}))

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/vfs"
@@ -144,8 +145,15 @@ func (r *request) remove() error {
 	return err
 }
 
+// removesAside reports whether the request may be for the name of a volume.Aside, which outlasts its directory.
+func (r *request) removesAside() bool {
+	return r.call.Procedure == procRemove && volume.AsideIno(r.args.name) != 0
+}
+
 func (r *request) checkRemove(rmdir bool) error {
 	switch name := r.args.name; {
+	case !r.obj.known && r.removesAside():
+		return nil
 	case r.obj.attr.Type != cluster.TypeDirectory:
 		return errNotdir
 	case name == ".." && rmdir:

@@ -214,6 +214,9 @@ func (r *request) prepareChange() error {
 	r.req.SetRightsOnly(r.call.Procedure == procWrite)
 	r.req.SetRepeatable(r.call.Procedure == procWrite && !tookOver)
 	err := r.load(&r.obj)
+	if errors.Is(err, cluster.ESTALE) && r.removesAside() {
+		return nil
+	}
 	if err == nil && two {
 		err = r.load(&r.obj2)
 	}

@@ -1,6 +1,7 @@
 package nfs3
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -99,6 +100,8 @@ type rig struct {
 	noLease atomic.Bool
 	meter   Meter
 
+	releaseEvery time.Duration // for the next front-end; 0: an hour
+
 	epoch uint32
 	fs    *vfs.System
 	v4    *nfs4.Program
@@ -155,7 +158,7 @@ func (r *rig) failOver() {
 	g := r.group
 	cfg := vfstest.Config(noStores{}, noStores{})
 	cfg.FrontEnd, cfg.Now, cfg.Nonce = frontEnd{noLease: &r.noLease}, g.now, func() uint64 { return uint64(g.now()) }
-	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, time.Hour, time.Hour
+	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, time.Hour, cmp.Or(r.releaseEvery, time.Hour)
 	fs, err := vfs.New(cfg)
 	r.must(err)
 	if r.fs != nil {

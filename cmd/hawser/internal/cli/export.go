@@ -40,7 +40,6 @@ Options, with the default first:
   xprtsec=none:tls:mtls              allowed transport security
   secure_locks, insecure_locks       apply sec= and xprtsec= to NFSv3 locks, or not
   no_self_service, self_service      give users the unlisted directory .hawser, or not
-  no_silly_rename, silly_rename      NFSv4 clients remove a file that they use, or keep it as .nfsXXXX
   max_bandwidth=SIZE, max_ops=N      limits per second, client and node; unlimited by default
   max_user_bandwidth=SIZE            limits per second, user and node; unlimited by default
   max_user_ops=N

@@ -1,0 +1,124 @@
+package nfs3
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
+	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
+)
+
+// An asideFile is the file d/f, which a client is about to rename aside.
+type asideFile struct {
+	*rig
+	view      volume.View
+	dir, file []byte
+	ino       vfs.Ino
+	name      string
+}
+
+func newAsideFile(t *testing.T) *asideFile {
+	r := newRig(t)
+	r.releaseEvery = time.Millisecond
+	r.failOver()
+	x := &asideFile{rig: r, view: volume.View{Reader: r.group.Reader()}, dir: r.mkdir("d"), file: r.create("f", 0o666)}
+	r.want(0, r.write(x.file, 0, fileSync, "data"))
+	r.ok(procRename, r.root, "f", x.dir, "f")
+	x.ino = r.file(x.file).Ino
+	x.name = fmt.Sprintf(".nfs%016x00000001", uint64(x.ino))
+	return x
+}
+
+func (x *asideFile) await(what string, done func() bool) {
+	x.Helper()
+	testtier.Eventually(x.TB, what, done)
+}
+
+// renameAside renames the file over NFSv3, and waits until only its Aside keeps it.
+func (x *asideFile) renameAside() {
+	x.ok(procRename, x.dir, "f", x.dir, x.name)
+	x.await("the release of the file", func() bool { return len(x.view.UnopenedAsides()) == 1 })
+}
+
+func (x *asideFile) isListed() bool {
+	_, ok := x.view.Lookup(x.rig.file(x.dir).Ino, x.name)
+	return ok
+}
+
+func (x *asideFile) isFreed() bool {
+	_, ok := x.view.Inode(x.ino)
+	return !ok
+}
+
+func TestAsideOutlastsItsDirectory(t *testing.T) {
+	x := newAsideFile(t)
+	x.renameAside()
+	equal(x, "handle of the name", string(x.lookup(x.dir, x.name)), string(x.file))
+	x.ok(procRmdir, x.root, "d")
+	x.want(0, x.write(x.file, 4, fileSync, "more"))
+	x.ok(procSetattr, x.file, withMode(0o600), 0)
+	x.uid++
+	x.want(errStale, x.message(procRemove, x.dir, x.name))
+	x.uid--
+	x.ok(procRemove, x.dir, x.name)
+	x.await("the file's end", x.isFreed)
+}
+
+func TestNameThatResemblesAsideStays(t *testing.T) {
+	x := newAsideFile(t)
+	x.name = fmt.Sprintf(".nfs%016x00000001", uint64(x.ino+1))
+	x.ok(procRename, x.dir, "f", x.dir, x.name)
+	equal(x, "listed", x.isListed(), true)
+}
+
+func TestIdleAsideBecomesVisible(t *testing.T) {
+	x := newAsideFile(t)
+	x.renameAside()
+	equal(x, "listed", x.isListed(), false)
+	x.group.clock.Add(int64(time.Hour))
+	x.await("the name's return", x.isListed)
+	x.want(0, x.read(x.file))
+	x.ok(procRemove, x.dir, x.name)
+	x.await("the file's end", x.isFreed)
+}
+
+func TestIdleAsideWithoutDirectoryIsFreed(t *testing.T) {
+	x := newAsideFile(t)
+	x.renameAside()
+	x.ok(procRmdir, x.root, "d")
+	x.group.clock.Add(int64(24 * time.Hour))
+	x.await("the file's end", x.isFreed)
+}
+
+// TestAsideBelongsToItsMachine checks that the file is removed for every other client, and that
+// its name becomes visible once the open has ended without a REMOVE.
+func TestAsideBelongsToItsMachine(t *testing.T) {
+	x, ctx := newAsideFile(t), t.Context()
+	owner := x.mountWith(client.Options{Slots: 4, Owner: []byte("owner")})
+	other := x.mountWith(client.Options{Slots: 4, Owner: []byte("other")})
+	dir, err := owner.Walk(ctx, "main/d")
+	x.must(err)
+	fh, err := owner.Walk(ctx, "main/d/f")
+	x.must(err)
+	open, _, err := owner.Open(ctx, dir, "f", &client.OpenHow{Access: proto.ShareAccessBoth})
+	x.must(err)
+	_, _, err = owner.Rename(ctx, dir, "f", dir, x.name)
+	x.must(err)
+	equal(x, "listed", x.isListed(), false)
+	for c, links := range map[*client.Client]uint32{owner: 1, other: 0} {
+		a, err := c.Getattr(ctx, fh, proto.AttrNumlinks)
+		x.must(err)
+		equal(x, "links", a.Numlinks, links)
+		again, _, err := c.OpenFH(ctx, fh, proto.ShareAccessRead)
+		equal(x, "OPEN by handle succeeds", err == nil, c == owner)
+		if err == nil {
+			x.must(again.Close(ctx))
+		}
+	}
+	x.must(open.Close(ctx))
+	x.await("the name's return", x.isListed)
+}

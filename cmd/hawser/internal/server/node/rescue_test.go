@@ -64,7 +64,7 @@ func withRescue(t *testing.T, req offline.OpenRequest, use func(rescueClient)) i
 func (c rescueClient) call(program uint32, proc nfs.NFSProcedure, want nfs.NFSStatus, first []byte, rest func(*xdr.Encoder)) *xdr.Decoder {
 	c.t.Helper()
 	r, err := c.RPC(within(c.t), 0, &oncrpc.Request{
-		Program: program, Version: 3, Procedure: uint32(proc),
+		Program: program, Version: 3, Procedure: uint32(proc), Cred: oncrpc.Cred{Flavor: oncrpc.AuthSysF, Sys: &oncrpc.AuthSys{}},
 		Encode: func(e *xdr.Encoder) { e.Opaque(first); rest(e) },
 	})
 	if err != nil {

@@ -52,7 +52,7 @@ func (p *planner) changePermissions(dir string, d api.Directory, next api.Permis
 		return
 	}
 	if !d.Empty && widens(old, next) {
-		risk = "more users can reach or remove the directory's existing entries"
+		risk = "more users can read or change the existing entries"
 	}
 	p.add(Change{
 		Action: Update, Kind: "directory", Name: display(dir), From: permissionRecord(old).String(), To: permissionRecord(next).String(), path: dir,

@@ -32,9 +32,16 @@ const (
 // systemResolver uses the node's name services.
 type systemResolver struct{ dns *net.Resolver }
 
+// Addrs confirms a missing name for each family. A lookup of both families returns the error that
+// has arrived last, even with StrictErrors, so an empty AAAA answer can hide the failure of the A query.
 func (r systemResolver) Addrs(ctx context.Context, host string) ([]netip.Addr, error) {
-	addrs, err := r.dns.LookupNetIP(ctx, "ip", host)
-	return addrs, ignoreNotFound(err)
+	for _, family := range []string{"ip", "ip4", "ip6"} {
+		addrs, err := r.dns.LookupNetIP(ctx, family, host)
+		if err = ignoreNotFound(err); err != nil || len(addrs) > 0 {
+			return addrs, err
+		}
+	}
+	return nil, nil
 }
 
 func (r systemResolver) Names(ctx context.Context, addr netip.Addr) ([]string, error) {

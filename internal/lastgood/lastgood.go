@@ -79,6 +79,13 @@ func (Table[V]) decode(r record, keep time.Duration) Answer[V] {
 	return a
 }
 
+// Remember stores a fact that the caller has derived from its lookups. The Store forgets it a month after the last call.
+func (t Table[V]) Remember(key string, value V) {
+	if data, err := json.Marshal(value); err == nil {
+		t.Store.putOwn(t.id(key), record{value: data, at: time.Now()})
+	}
+}
+
 // Overdue notes that the lookup of a key takes too long, and returns the last answer.
 func (t Table[V]) Overdue(key string) Answer[V] {
 	t.Store.noteFailure(t.Service, t.id(key), errSlow)

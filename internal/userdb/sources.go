@@ -54,6 +54,12 @@ func localAccount(accounts string) string {
 	return "root"
 }
 
+// IsLocal reports whether /etc/passwd has an account with a name.
+func IsLocal(name string) bool {
+	accounts, _ := os.ReadFile("/etc/passwd") // without it, no account is local
+	return strings.Contains("\n"+string(accounts), "\n"+name+":")
+}
+
 // probe finds out whether a source answers. getent has one exit status for "not found" and "unavailable",
 // but its actions distinguish them: the first lookup goes on to the local account only if the source is unavailable.
 func probe(source, account string) (answers, known bool) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/hawserfs/hawser/internal/lastgood"
 	"github.com/hawserfs/hawser/internal/userdb"
 )
 
@@ -20,6 +21,7 @@ const Nobody = 65534
 type User struct {
 	UID, GID uint32
 	GIDs     []uint32 // all groups; must not be changed
+	local    bool     // an account of this machine, and not of a directory service
 }
 
 // A UserLookup returns the user with a name, or ErrUnknown.
@@ -48,7 +50,7 @@ func systemUser(name string, localRealms []string) (User, error) {
 		return User{}, err
 	}
 	gids, err := System(uint32(uid))
-	return User{UID: uint32(uid), GID: uint32(gid), GIDs: gids}, err
+	return User{UID: uint32(uid), GID: uint32(gid), GIDs: gids, local: userdb.IsLocal(name)}, err
 }
 
 // isLocalAccount reports whether found is winbind's usual name, such as LAB\bob, for a qualified name in a local realm, such as
@@ -97,6 +99,8 @@ type Principals struct {
 
 	// qualified maps each principal that was found as NAME@realm to its uint32 UID. The user database bounds its size.
 	qualified sync.Map
+	// qualifiedRealms has the realms of those principals. It outlasts a restart, and the pool's nodes share it.
+	qualifiedRealms lastgood.Table[bool]
 }
 
 // NewPrincipals returns a Principals with an empty cache.
@@ -107,6 +111,7 @@ func NewPrincipals(cfg PrincipalsConfig) *Principals {
 	}
 	p := &Principals{cfg: cfg, users: newOnceLog(), machines: newOnceLog()}
 	p.cache = newCache(cfg.Limits, "principal", p.find, p.keyOf)
+	p.qualifiedRealms = lastgood.Table[bool]{Store: p.Kept, Service: lastgood.Users, Kind: "qualified names in"}
 	return p
 }
 
@@ -166,6 +171,7 @@ func (p *Principals) Resolve(ctx context.Context, principal string) (User, error
 // find looks up the user of a principal. It passes to the next name only if the user database
 // denies one, so a failure does not turn a user into a local namesake. An SSSD that is offline or stopped
 // also denies its users, so a principal that has had a qualified name takes a short one only with the same id.
+// No other principal of its realm takes a local account, except root.
 func (p *Principals) find(principal string) (User, error) {
 	name, realm, _ := strings.Cut(principal, "@")
 	for _, candidate := range p.candidates(name, realm) {
@@ -179,8 +185,13 @@ func (p *Principals) find(principal string) (User, error) {
 			return User{}, ErrUnknown
 		case candidate != name:
 			p.qualified.Store(principal, u.UID)
+			if !u.local {
+				p.qualifiedRealms.Remember(realm, true)
+			}
 		}
-		if earlier, found := p.qualified.Load(principal); found && earlier != u.UID {
+		earlier, known := p.qualified.Load(principal)
+		namesake := u.local && name != "root" && p.qualifiedRealms.Last(realm).Value
+		if known && earlier != u.UID || !known && namesake {
 			return User{}, ErrUnknown
 		}
 		return u, nil
@@ -210,6 +221,9 @@ func (p *Principals) isLocal(realm string) bool {
 
 func (p *Principals) logNobody(name, realm string) {
 	remedy := "add one of these users to each node's user database"
+	if p.qualifiedRealms.Last(realm).Value {
+		remedy = "add the user to the directory service, because the realm's users get no account of /etc/passwd"
+	}
 	if !p.isLocal(realm) {
 		remedy = "make the realm's users known to each node as NAME@DOMAIN, or list it in nfs.local_realms if they are the local users"
 	}

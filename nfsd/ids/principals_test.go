@@ -103,6 +103,32 @@ func TestDirectoryOffline(t *testing.T) {
 	})
 }
 
+// TestLocalNamesake restarts a node while the directory denies its users. Once any user of a realm has had a
+// qualified name, no principal of that realm may get a local account, except root. Other realms keep theirs.
+func TestLocalNamesake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		database := map[string]User{
+			"root": {local: true}, "alice": {UID: 1000, local: true}, "bob": {UID: 1001, local: true}, "dave": {UID: 2004},
+			"alice@a.org": {UID: 2001}, "bob@a.org": {UID: 2002},
+		}
+		cfg := PrincipalsConfig{Realms: []string{"A.ORG", "B.ORG"}, Kept: lastgood.New(lastgood.Config{}), Lookup: func(name string) (User, error) {
+			if u, known := database[name]; known {
+				return u, nil
+			}
+			return User{}, ErrUnknown
+		}}
+		NewPrincipals(cfg).User(t.Context(), "alice@A.ORG")
+		delete(database, "alice@a.org")
+		delete(database, "bob@a.org")
+		restarted := NewPrincipals(cfg)
+		for principal, want := range map[string]uint32{"alice@A.ORG": 2001, "bob@A.ORG": Nobody, "root@A.ORG": 0, "dave@A.ORG": 2004, "bob@B.ORG": 1001} {
+			if got := restarted.User(t.Context(), principal).UID; got != want {
+				t.Errorf("%s: got user %d, want %d", principal, got, want)
+			}
+		}
+	})
+}
+
 // TestNobodyIsLoggedOnce repeats principals without users, after many machines. Each must be logged once with its
 // remedy, the log must be bounded, and a principal beyond that bound must be logged later.
 func TestNobodyIsLoggedOnce(t *testing.T) {
@@ -137,7 +163,7 @@ func TestNobodyIsLoggedOnce(t *testing.T) {
 
 func TestSystemUser(t *testing.T) {
 	u, err := systemUser("root", nil)
-	if err != nil || u.UID != 0 || u.GID != 0 || len(u.GIDs) == 0 {
+	if err != nil || u.UID != 0 || u.GID != 0 || len(u.GIDs) == 0 || !u.local {
 		t.Error(u, err)
 	}
 	if _, err := systemUser("no such user, surely", nil); !errors.Is(err, ErrUnknown) {

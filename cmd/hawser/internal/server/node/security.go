@@ -34,7 +34,7 @@ func security(nc *conf.NFS, limits ids.Limits) (oncrpc.Security, []string, error
 	who := ids.NewPrincipals(ids.PrincipalsConfig{Realms: realms, LocalRealms: nc.LocalRealms, Limits: limits})
 	s, err := gss.New(gss.Config{Mechanism: keys, Logger: limits.Logger, Resolve: func(ctx context.Context, principal string) (gss.User, error) {
 		u, err := who.Resolve(ctx, principal)
-		return gss.User(u), err
+		return gss.User{UID: u.UID, GID: u.GID, GIDs: u.GIDs}, err
 	}})
 	return s, realms, err
 }

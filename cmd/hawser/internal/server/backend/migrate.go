@@ -51,6 +51,7 @@ func (svc *migrationService) BeginMigration(ctx context.Context, req api.Migrati
 }
 
 // missingParents returns the attributes for the parents that a destination lacks: those of the directories above the source.
+// If one of those cannot be examined, it may keep anybody out, so the remaining parents admit only root.
 func (svc *migrationService) missingParents(ctx context.Context, v *member.Volume, spec *migrate.Spec, name string) ([]cluster.SetAttr, error) {
 	_, missing := descend(v.View(), cluster.RootIno, strings.FieldsFunc(name, func(r rune) bool { return r == '/' }))
 	if len(missing) < 2 {
@@ -60,7 +61,12 @@ func (svc *migrationService) missingParents(ctx context.Context, v *member.Volum
 	if err != nil {
 		return nil, fmt.Errorf("cannot copy the directories above the source: %w; create the destination's parent first", err)
 	}
-	return spec.ParentAttrs(parents)
+	attrs, err := spec.ParentAttrs(parents)
+	if above := strings.Count(spec.Directory(), "/") - 1; len(parents) < above {
+		closed := cluster.SetAttr{Mask: cluster.SetMode, Mode: 0o700}
+		attrs = append(attrs, slices.Repeat([]cluster.SetAttr{closed}, len(missing)-1-len(parents))...)
+	}
+	return attrs, err
 }
 
 // withPass checks a request and examines its source. It calls use with the spec, which lacks its Root.

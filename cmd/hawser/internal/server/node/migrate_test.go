@@ -81,7 +81,7 @@ func (n *testNode) servedState(path string) (state []string) {
 }
 
 // TestMigrationCopiesParents migrates a public directory that a private one protects, and then that copy over NFS.
-// The parents that each migration creates must protect it too.
+// The parents that each migration creates must protect it too, also if the server does not export the source's parents.
 func TestMigrationCopiesParents(t *testing.T) {
 	if os.Geteuid() != 0 {
 		testtier.Missing(t, "root")
@@ -101,9 +101,20 @@ func TestMigrationCopiesParents(t *testing.T) {
 	}
 	n.migrate(local, "/main/home/ana/data")
 	n.migrate(api.MigrationRequest{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/home/ana/data"}, "/main/again/ana/data")
+	export := func(path, client string) {
+		req := api.ExportRequest{Action: api.ExportApply, Exports: []api.Export{{Path: path, Clients: []string{client}}}}
+		if _, err := n.Backend().ChangeExports(within(t), req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const anyone = "*(rw,no_root_squash,insecure)"
+	export("/main/home/ana/data", anyone)
+	n.migrate(api.MigrationRequest{Source: "nfs://" + n.conf.Listen.NFS[0] + "/main/home/ana/data", Version: "3"}, "/main/hidden/ana/data")
+	export("/", anyone)
 	n.use(func(c *client.Client) {
 		for path, want := range map[string]string{
 			"/main/home": "711 0:0", "/main/home/ana": "750 2001:300", "/main/again": "711 0:0", "/main/again/ana": "750 2001:300",
+			"/main/hidden": "700 0:0", "/main/hidden/ana": "700 0:0",
 		} {
 			fh, walkErr := c.Walk(within(t), path)
 			a, attrErr := c.Getattr(within(t), fh, proto.AttrMode, proto.AttrOwner, proto.AttrOwnerGroup)

@@ -18,8 +18,8 @@ type Parent struct {
 }
 
 // Parents returns up to n directories above a source, from the nearest on. It omits the root, and
-// stops at a directory that an NFS server does not export. The caller must have opened the source,
-// because a parent need not be among the allowed directories.
+// stops at a directory whose permissions it cannot tell, such as one that an NFS server does not export.
+// The caller must have opened the source, because a parent need not be among the allowed directories.
 func (o Opener) Parents(ctx context.Context, l Location, n int) (parents []Parent, err error) {
 	dir := l.Directory()
 	if !l.IsNFS() {
@@ -27,14 +27,14 @@ func (o Opener) Parents(ctx context.Context, l Location, n int) (parents []Paren
 			return nil, err
 		}
 	}
-	o.Directories, l.TrustModes = []string{"/"}, true
+	o.Directories = []string{"/"}
 	for dir = path.Dir(dir); dir != "/" && len(parents) < n; dir = path.Dir(dir) {
 		p, err := o.describe(ctx, l.at(dir))
-		if err != nil && l.IsNFS() && !errors.Is(err, ErrUnavailable) {
-			break
+		if errors.Is(err, ErrUnavailable) {
+			return nil, err
 		}
 		if err != nil {
-			return nil, err
+			break
 		}
 		parents = append(parents, p)
 	}

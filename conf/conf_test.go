@@ -84,6 +84,7 @@ func TestLoadRefuses(t *testing.T) {
 		{"bad address", "listen:\n  peer: he re\n", ":2: listen.peer is \"he re\": must be a host name"},
 		{"wildcard peer", "listen:\n  peer: 0.0.0.0:7420\n", "listen.advertise is \"0.0.0.0:7420\", which other nodes cannot connect to"},
 		{"web page without a token", "listen:\n  web: 0.0.0.0\n", `:2: listen.web is "0.0.0.0:9743", which is not a loopback address`},
+		{"web token without TLS", "listen:\n  web: 0.0.0.0\nweb:\n  token_file: /token\n", "set web.token_file, web.tls_cert and web.tls_key"},
 		{"remote API without TLS", "listen:\n  api: 0.0.0.0\n", ":2: listen.api requires api.tls_cert"},
 		{"web key without a certificate", "web:\n  tls_key: /key\n", ":2: web.tls_key requires web.tls_cert"},
 		{"empty port for metrics", "listen:\n  metrics: 'localhost:'\n", ":2: listen.metrics is \"localhost:\": must be a host name"},

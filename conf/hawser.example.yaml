@@ -216,7 +216,7 @@ volumes:
 web:
   # file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes
   token_file: ""
-  # PEM certificate chain for HTTPS; reloaded when it changes; empty: plain HTTP
+  # PEM certificate chain for HTTPS; required unless listen.web is a loopback address; reloaded when it changes
   tls_cert: ""
   # PEM file with the private key of web.tls_cert; reloaded when it changes
   tls_key: ""

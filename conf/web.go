@@ -5,7 +5,7 @@ import "github.com/hawserfs/hawser/internal/parse"
 // Web protects the read-only page on listen.web.
 type Web struct {
 	TokenFile string `conf:"token_file" kind:"path" desc:"file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes"`
-	TLSCert   string `conf:"tls_cert" kind:"path" desc:"PEM certificate chain for HTTPS; reloaded when it changes; empty: plain HTTP"`
+	TLSCert   string `conf:"tls_cert" kind:"path" desc:"PEM certificate chain for HTTPS; required unless listen.web is a loopback address; reloaded when it changes"`
 	TLSKey    string `conf:"tls_key" kind:"path" desc:"PEM file with the private key of web.tls_cert; reloaded when it changes"`
 }
 
@@ -21,8 +21,9 @@ func (c *Config) WebURL() string {
 }
 
 func (c *Config) checkWeb(fault func(path, format string, args ...any)) {
-	if c.Listen.Web != "" && c.Web.TokenFile == "" && !parse.IsLoopback(c.Listen.Web) {
-		fault("listen.web", "is %q, which is not a loopback address: set web.token_file, or use 127.0.0.1", c.Listen.Web)
+	protected := c.Web.TokenFile != "" && c.Web.TLSCert != ""
+	if c.Listen.Web != "" && !protected && !parse.IsLoopback(c.Listen.Web) {
+		fault("listen.web", "is %q, which is not a loopback address: set web.token_file, web.tls_cert and web.tls_key, or use 127.0.0.1", c.Listen.Web)
 	}
 	switch w := &c.Web; {
 	case w.TLSCert != "" && w.TLSKey == "":

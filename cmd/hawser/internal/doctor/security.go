@@ -127,9 +127,6 @@ func reviewListeners(c conf.Config) (f findings) {
 	if exposed(c.Listen.Metrics) {
 		f.add(Note, "security", "listen.metrics (%s) has no authentication", c.Listen.Metrics).fix("admit only Prometheus to that port")
 	}
-	if exposed(c.Listen.Web) && c.Web.TLSCert == "" {
-		f.add(Warning, "security", "listen.web (%s) receives its token in cleartext", c.Listen.Web).fix("set web.tls_cert and web.tls_key")
-	}
 	if hasRole(c, "nfs") && slices.Contains(c.NFS.Sec, "sys") && c.NFS.TLSCert == "" {
 		f.add(Note, "security", "with sec=sys, NFS traffic is not encrypted and clients choose their user ids").fix("on an untrusted network, use Kerberos (nfs.sec) or TLS (nfs.tls_cert)")
 	}

@@ -34,7 +34,7 @@ type Server struct {
 	done chan struct{}
 }
 
-// Listen serves the page on addr. Without a token, addr must be a loopback address.
+// Listen serves the page on addr. Without a token and TLS, addr must be a loopback address.
 func Listen(addr string, c conf.Web, source *api.Endpoints, space *history.Space, log *slog.Logger) (*Server, error) {
 	l, err := listen(addr, c, log)
 	if err != nil {
@@ -67,12 +67,13 @@ func listen(addr string, c conf.Web, log *slog.Logger) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+	if protected := c.TokenFile != "" && c.TLSCert != ""; !protected && !tcp.IP.IsLoopback() {
+		return nil, errors.New("not a loopback address: set web.token_file, web.tls_cert and web.tls_key")
+	}
 	if c.TokenFile != "" {
 		if _, err := readToken(c.TokenFile); err != nil {
 			return nil, err
 		}
-	} else if !tcp.IP.IsLoopback() {
-		return nil, errors.New("not a loopback address: set web.token_file")
 	}
 	secure, err := tlsfiles.OpenSection("web", tlsfiles.Paths{Cert: c.TLSCert, Key: c.TLSKey}, log)
 	if err != nil {
@@ -85,9 +86,6 @@ func listen(addr string, c conf.Web, log *slog.Logger) (net.Listener, error) {
 	l := netutil.LimitListener(descriptors.Listener(port), maxConnections)
 	if secure != nil {
 		return tls.NewListener(l, secure), nil
-	}
-	if !tcp.IP.IsLoopback() {
-		log.Warn("the web page and its token cross the network unencrypted: set web.tls_cert and web.tls_key")
 	}
 	return l, nil
 }

@@ -54,6 +54,7 @@ func TestRefusesToStart(t *testing.T) {
 		}
 	}
 	refused(":0", conf.Web{}, "set web.token_file")
+	refused(":0", conf.Web{TokenFile: writeFile(t, dir, "good", token)}, "web.tls_cert")
 	refused(loopback.Any(), conf.Web{TokenFile: dir + "/none"}, "no such file")
 	refused(loopback.Any(), conf.Web{TLSCert: dir, TLSKey: dir}, "web.tls_cert")
 	for _, bad := range []string{"", "secret\n", token + "\nsecret", strings.Repeat("secret", 1000)} {

@@ -214,7 +214,7 @@ volumes:
   keep_removed: 1d
 # access to the web page
 web:
-  # file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes
+  # file with the page's password, at least 16 characters; required unless listen.web is a loopback address; empty: only root and the server's user are admitted; reloaded when it changes
   token_file: ""
   # PEM certificate chain for HTTPS; required unless listen.web is a loopback address; reloaded when it changes
   tls_cert: ""

@@ -4,7 +4,7 @@ import "github.com/hawserfs/hawser/internal/parse"
 
 // Web protects the read-only page on listen.web.
 type Web struct {
-	TokenFile string `conf:"token_file" kind:"path" desc:"file with the page's password, at least 16 characters; required unless listen.web is a loopback address; reloaded when it changes"`
+	TokenFile string `conf:"token_file" kind:"path" desc:"file with the page's password, at least 16 characters; required unless listen.web is a loopback address; empty: only root and the server's user are admitted; reloaded when it changes"`
 	TLSCert   string `conf:"tls_cert" kind:"path" desc:"PEM certificate chain for HTTPS; required unless listen.web is a loopback address; reloaded when it changes"`
 	TLSKey    string `conf:"tls_key" kind:"path" desc:"PEM file with the private key of web.tls_cert; reloaded when it changes"`
 }

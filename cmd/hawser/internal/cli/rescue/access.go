@@ -2,11 +2,8 @@ package rescue
 
 import (
 	"net"
-	"slices"
 
-	"github.com/prometheus/procfs"
-	"golang.org/x/sys/unix"
-
+	"github.com/hawserfs/hawser/internal/userdb"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 )
 
@@ -28,26 +25,10 @@ func (o owner) admitsCall(call *oncrpc.Call) bool {
 // admitsSocket reports whether a trusted user has connected from client to server. On another
 // machine, only a privileged port shows that.
 func (o owner) admitsSocket(client, server *net.TCPAddr) bool {
-	for _, s := range localSockets() {
-		from := s.LocalAddr.Equal(client.IP) && s.LocalPort == uint64(client.Port)
-		to := s.RemAddr.Equal(server.IP) && s.RemPort == uint64(server.Port)
-		if from && to && s.St == unix.BPF_TCP_ESTABLISHED { // a closed socket seems to belong to root
-			return o.trusts(s.UID)
-		}
+	if uid, local := userdb.SocketOwner(client, server); local {
+		return o.trusts(uid)
 	}
 	return client.Port < firstUnprivilegedPort
-}
-
-// localSockets lists the TCP sockets of this network namespace. It omits a table that it cannot read,
-// such as that of IPv6 on a machine without it.
-func localSockets() procfs.NetTCP {
-	proc, err := procfs.NewDefaultFS()
-	if err != nil {
-		return nil
-	}
-	v4, _ := proc.NetTCP()
-	v6, _ := proc.NetTCP6()
-	return slices.Concat(v4, v6)
 }
 
 // An ownerListener closes the connections that its owner does not admit.

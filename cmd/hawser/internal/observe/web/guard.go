@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"sync/atomic"
 
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/textfile"
+	"github.com/hawserfs/hawser/internal/userdb"
 )
 
 // contentPolicy allows only the embedded files. Charts are data: images, which cannot run scripts.
@@ -40,9 +43,22 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case g.tokenFile == "" && !parse.IsLoopback(r.Host):
 		// Any site can point its own name at 127.0.0.1 (DNS rebinding).
 		http.Error(w, "Open this page as localhost or by its loopback address. To use another name, set web.token_file.", http.StatusForbidden)
+	case g.tokenFile == "" && !isFromOwner(r):
+		http.Error(w, "Only root and the server's user can open this page. To admit other users, set web.token_file.", http.StatusForbidden)
 	case g.tokenFile == "" || g.authenticate(w, r):
 		g.next.ServeHTTP(w, r)
 	}
+}
+
+// isFromOwner reports whether root or the server's user has opened the connection of r.
+func isFromOwner(r *http.Request) bool {
+	server, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	client, err := netip.ParseAddrPort(r.RemoteAddr)
+	if !isTCP || err != nil {
+		return false
+	}
+	uid, found := userdb.SocketOwner(net.TCPAddrFromAddrPort(client), server)
+	return found && (uid == 0 || uid == uint64(os.Geteuid()))
 }
 
 // authenticate reports whether r has the token, and otherwise responds. It uses no cookie,

@@ -1,19 +1,26 @@
 package web
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testcert"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -28,15 +35,46 @@ func writeFile(t *testing.T, dir, name, content string) string {
 	return path
 }
 
+// statusWithoutToken requests a page that has no token, with a Host header and through a socket of the user uid.
+func statusWithoutToken(t *testing.T, host string, uid int) int {
+	t.Helper()
+	server := httptest.NewServer(&guard{next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	defer server.Close()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := unix.Setfsuid(uid); err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.Dial("tcp", server.Listener.Addr().String())
+	if err := errors.Join(err, unix.Setfsuid(os.Geteuid())); err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n\r\n", host)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	return resp.StatusCode
+}
+
+func TestOtherUserNeedsToken(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testtier.Missing(t, "root")
+	}
+	if got := statusWithoutToken(t, "localhost", 54321); got != http.StatusForbidden {
+		t.Errorf("got the status %d", got)
+	}
+}
+
 func TestHostCheck(t *testing.T) {
-	g := &guard{next: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
 	for host, want := range map[string]int{
 		"localhost": 200, "LOCALHOST:1": 200, "127.0.0.1:9743": 200, "[::1]:9743": 200, "[::1]": 200,
 		"": 403, "site.example:9743": 403, "localhost.example": 403, "127.0.0.1.example": 403, "0.0.0.0:9743": 403,
 	} {
-		w := httptest.NewRecorder()
-		if g.ServeHTTP(w, &http.Request{Host: host}); w.Code != want {
-			t.Errorf("Host %q: got %d, want %d", host, w.Code, want)
+		if got := statusWithoutToken(t, host, os.Geteuid()); got != want {
+			t.Errorf("Host %q: got %d, want %d", host, got, want)
 		}
 	}
 }

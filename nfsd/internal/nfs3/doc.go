@@ -37,7 +37,9 @@
 // both cases setfacl -k removes the inheritable entries, or fails if they include such a denial.
 //
 // Linux ignores the umask below any default ACL. NFSv3 therefore shows none unless new files and directories
-// both inherit an entry for OWNER@, and all get the same rights for other users.
+// both inherit an entry for OWNER@, and all get the same rights for other users. setfacl -k then sends no
+// SETACL, and succeeds. It cannot be told more than a create is, because Linux answers both from one cached
+// GETACL, and the only error that a create ignores, NFS3ERR_NOTSUPP, is one that setfacl ignores too.
 //
 // After nfs4_setfacl or cp -p on an NFSv4 mount, POSIX ACLs keep their form if that can express the same
 // rights, but lose the rights that the mask was hiding.

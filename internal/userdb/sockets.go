@@ -4,7 +4,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/prometheus/procfs"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -13,10 +13,10 @@ import (
 func SocketOwner(client, server *net.TCPAddr) (uid uint64, found bool) {
 	for range 3 { // a listing can skip a socket while others open and close
 		for _, s := range localSockets() {
-			from := s.LocalAddr.Equal(client.IP) && s.LocalPort == uint64(client.Port)
-			to := s.RemAddr.Equal(server.IP) && s.RemPort == uint64(server.Port)
-			if from && to && s.St == unix.BPF_TCP_ESTABLISHED { // a closed socket seems to belong to root
-				return s.UID, true
+			from := s.ID.Source.Equal(client.IP) && int(s.ID.SourcePort) == client.Port
+			to := s.ID.Destination.Equal(server.IP) && int(s.ID.DestinationPort) == server.Port
+			if from && to && s.State == netlink.TCP_ESTABLISHED { // a closed socket seems to belong to root
+				return uint64(s.UID), true
 			}
 		}
 	}
@@ -25,12 +25,8 @@ func SocketOwner(client, server *net.TCPAddr) (uid uint64, found bool) {
 
 // localSockets lists the TCP sockets of this network namespace. It omits a table that it cannot read,
 // such as that of IPv6 on a machine without it.
-func localSockets() procfs.NetTCP {
-	proc, err := procfs.NewDefaultFS()
-	if err != nil {
-		return nil
-	}
-	v4, _ := proc.NetTCP()
-	v6, _ := proc.NetTCP6()
+func localSockets() []*netlink.Socket {
+	v4, _ := netlink.SocketDiagTCP(unix.AF_INET)
+	v6, _ := netlink.SocketDiagTCP(unix.AF_INET6)
 	return slices.Concat(v4, v6)
 }

@@ -107,7 +107,7 @@ func TestStripeUnits(t *testing.T) {
 	if f, err := n.File(within(t), "/main/a/old", true); err != nil || !strings.HasSuffix(f.Class, ", unit=4MiB") || f.Health.Degraded+f.Health.Lost > 0 {
 		t.Errorf("%+v, %v", f.Class, err)
 	}
-	// A leader that has not heard of a node can't know that its version would understand.
+	// A node that is down does not prevent a change, also if the leader has never heard from it.
 	x.nodes[2].stop()
 	for i := range 2 {
 		x.nodes[i].stop()
@@ -115,10 +115,9 @@ func TestStripeUnits(t *testing.T) {
 	}
 	n = x.nodes[0]
 	n.serving()
-	if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Unit: "8MiB"}); err == nil || !strings.Contains(err.Error(), "needs stripe unit support") {
-		t.Errorf("a node is not known to understand: %v", err)
-	}
-	if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Unit: "none"}); err != nil {
-		t.Errorf("without a unit there is nothing to be understood: %v", err)
+	for _, unit := range []string{"8MiB", "none"} {
+		if _, err := n.SetClass(within(t), api.Class{Path: "/main/a", Unit: unit}); err != nil {
+			t.Errorf("unit %s: %v", unit, err)
+		}
 	}
 }

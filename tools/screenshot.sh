@@ -33,7 +33,6 @@ until grep -qs 'The web page is at' "$work/dev.log"; do
 done
 
 export HAWSER_CONFIG=$work/n1/hawser.yaml
-"$hawser" cluster secure >/dev/null
 "$hawser" export add /main '127.0.0.1(rw,no_root_squash,insecure)' >/dev/null
 "$hawser" export remove / >/dev/null
 

@@ -244,7 +244,7 @@ var kinds = map[Kind]definition{
 		subject: "node", runbook: "operations.md#installing",
 		meaning: "The node belongs to no cluster: it has not joined one yet, was removed, or is a clone of a member.",
 		outage:  "node {} is not an active member of a cluster", local: true,
-		remedy: "Run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others.",
+		remedy: "Run `hawser cluster init` on the first node, and `hawser cluster join` on the others.",
 	},
 	NodeDataMissing: {
 		subject: "node", runbook: "recovery.md#the-data-directory-is-missing",

@@ -102,7 +102,7 @@ func startCluster(t *testing.T, lab *kclient.Lab) *testCluster {
 	for i := range c.nodes {
 		c.start(i)
 	}
-	c.must(0, "cluster", "init", "--name", "lin")
+	c.must(0, "cluster", "init", "--insecure", "--name", "lin")
 	for i := 1; i < len(c.nodes); i++ {
 		c.must(i, "cluster", "join", c.net.addr(0))
 	}

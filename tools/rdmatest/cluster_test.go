@@ -19,7 +19,7 @@ import (
 // before any test that adds the device.
 func TestUnavailable(t *testing.T) {
 	n := startNode(t, 1, nodeOptions{rdma: "0.0.0.0", user: &syscall.Credential{Uid: 1000, Gid: 1000}})
-	n.must("cluster", "init")
+	n.must("cluster", "init", "--insecure")
 	wantProblem := func(text string) {
 		t.Helper()
 		for _, command := range []string{"health", "doctor"} {
@@ -60,7 +60,7 @@ func TestCluster(t *testing.T) {
 		c.nodes = append(c.nodes, startNode(t, i, nodeOptions{}))
 	}
 	first := c.nodes[0]
-	first.must("cluster", "init")
+	first.must("cluster", "init", "--insecure")
 	for _, n := range c.nodes[1:] {
 		n.must("cluster", "join", first.addr)
 	}

@@ -29,7 +29,7 @@ func startKernelServer(t *testing.T) {
 func TestAgainstKernel(t *testing.T) {
 	addDevice(t)
 	n := startNode(t, 1, nodeOptions{})
-	n.must("cluster", "init")
+	n.must("cluster", "init", "--insecure")
 	n.awaitHealth()
 	startKernelServer(t)
 	var files [2]*os.File

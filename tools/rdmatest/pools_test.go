@@ -15,7 +15,7 @@ import (
 func TestPools(t *testing.T) {
 	addDevice(t)
 	first, second := startNode(t, 1, nodeOptions{}), startNode(t, 2, nodeOptions{pool: "b"})
-	first.must("cluster", "init")
+	first.must("cluster", "init", "--insecure")
 	second.must("cluster", "join", first.addr)
 	eventually(t, func() error { _, err := first.Admin("volume", "create", "far", "--pool", "b"); return err })
 	data := randomBytes(6, 100_001)

@@ -16,7 +16,7 @@ import (
 func TestTwoTransports(t *testing.T) {
 	addDevice(t)
 	n := startNode(t, 1, nodeOptions{rdma: "0.0.0.0"})
-	n.must("cluster", "init")
+	n.must("cluster", "init", "--insecure")
 	n.awaitHealth()
 	n.must("volume", "create", "plain")
 	n.must("export", "add", "/main", clientAddr+"(no_root_squash,rdma,rw)")

@@ -38,8 +38,8 @@ func TestBackupToSecondSite(t *testing.T) {
 			t.Fatalf("want %q in the output", want)
 		}
 	}
-	hawser(1, "cluster init --name first", "")
-	hawser(4, "cluster init --name second --copies 2", "")
+	hawser(1, "cluster init --insecure --name first", "")
+	hawser(4, "cluster init --insecure --name second --copies 2", "")
 	for i, seed := range map[int]int{2: 1, 3: 1, 5: 4} {
 		c.must(i, "cluster", "join", c.lab.HostAddr(seed)+":7420")
 	}

@@ -86,7 +86,7 @@ nfs: {lease: 15s}
 log: {level: debug}
 `
 
-// startCluster creates a lab with a cluster of n nodes, and waits until it is healthy. It calls
+// startCluster creates a lab with an open cluster of n nodes, and waits until it is healthy. It calls
 // prepare with each node's directory before the node starts.
 func startCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
 	t.Helper()
@@ -97,16 +97,26 @@ func startCluster(t *testing.T, n, clients int, prepare ...func(directory string
 func startClusterOf(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, config, prepare...)
-	c.must(1, "cluster", "init", "--name", t.Name())
+	c.initOpen()
 	c.joinAll()
 	return c
 }
 
-// startSecureCluster is startCluster with `cluster init --secure`. It exports nothing.
+// initOpen creates an open cluster on node 1. Up to release 0.7, that is the default and has no flag.
+func (c *testCluster) initOpen() {
+	c.t.Helper()
+	args := []string{"cluster", "init", "--name", c.t.Name()}
+	if strings.Contains(c.must(1, "cluster", "init", "--help"), "--insecure") {
+		args = append(args, "--insecure")
+	}
+	c.must(1, args...)
+}
+
+// startSecureCluster is startCluster for a secure cluster, which exports nothing.
 func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, nodeConfig, prepare...)
-	c.must(1, "cluster", "init", "--secure", "--name", t.Name())
+	c.must(1, "cluster", "init", "--name", t.Name())
 	c.joinAll("--token", c.must(1, "cluster", "token"))
 	return c
 }

@@ -43,7 +43,7 @@ func TestAgainstClusterSize(t *testing.T) {
 					withEnv(t, "HAWSER_NODE_ROLES="+roles)(dir)
 				}
 			})
-			c.must(1, "cluster", "init", "--name", "size")
+			c.must(1, "cluster", "init", "--insecure", "--name", "size")
 			c.grow(1, 3)
 			for i := range 3 {
 				c.must(1, "volume", "create", fmt.Sprint("v", i))
@@ -144,7 +144,7 @@ func (c *testCluster) commitCost(n, runs int) string {
 func TestFailoverWithoutVolumeQuorum(t *testing.T) {
 	testtier.FullOnly(t)
 	c := startNodes(t, 4, 1, nodeConfig)
-	c.must(1, "cluster", "init", "--name", "c")
+	c.must(1, "cluster", "init", "--insecure", "--name", "c")
 	c.grow(1, 3)
 	c.grow(3, 4)
 	c.must(4, "volume", "create", "other")

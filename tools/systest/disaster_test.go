@@ -19,7 +19,7 @@ func TestDisasterDrill(t *testing.T) {
 		return c.must(i, strings.Fields(args)...)
 	}
 	form := func(first int) {
-		hawser(first, "cluster init --copies 2")
+		hawser(first, "cluster init --insecure --copies 2")
 		hawser(first+1, "cluster join "+c.lab.HostAddr(first)+":7420")
 		c.waitOutput(first, "all is well", "status")
 	}

@@ -45,7 +45,7 @@ func startFirewalledCluster(t *testing.T, n, clients int, config string, prepare
 	for i := 1; i <= n; i++ {
 		c.nft(i, nodeFirewall)
 	}
-	c.must(1, "cluster", "init", "--name", t.Name())
+	c.must(1, "cluster", "init", "--insecure", "--name", t.Name())
 	c.joinAll()
 	return c
 }

@@ -32,7 +32,7 @@ func startInPools(t *testing.T, clients int, config string, pools ...string) *te
 // formPools makes a cluster of nodes that have their pools in their settings.
 func (c *testCluster) formPools() {
 	c.t.Helper()
-	c.must(1, "cluster", "init", "--name", c.t.Name())
+	c.initOpen()
 	for i := 2; i <= len(c.nodes); i++ {
 		c.must(i, "cluster", "join", c.lab.HostAddr(1)+":7420")
 	}

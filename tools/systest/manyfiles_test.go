@@ -51,7 +51,7 @@ func TestAgainstManyFiles(t *testing.T) {
 	}
 	dir := cmp.Or(os.Getenv("HAWSER_COMPARE_DIR"), t.TempDir())
 	node := startLoopbackNode(t, dir, 1)
-	if _, err := node.Admin("cluster", "init", "--name", "many"); err == nil {
+	if _, err := node.Admin("cluster", "init", "--insecure", "--name", "many"); err == nil {
 		mustAdmin(t, node, "volume", "create", "few")
 	}
 	testtier.Retry(t, "the node to serve", func() error { _, err := node.Healthy(); return err })

@@ -106,6 +106,9 @@ func TestTutorial(t *testing.T) {
 	// The first terminal must not count as a job of the second.
 	prepare, serve := blocks[1][0].command, blocks[1][1].command
 	host(fmt.Sprintf("(%s; exec %s) >~/first 2>&1 </dev/null & first=$!; disown\n%s", prepare, serve, tutorialProse[serve]))
+	// The guest stands in for the same machine, so it gets the options of the rule for loopback.
+	host(`export HAWSER_CONFIG=~/tutorial/hawser-dev/n1/hawser.yaml
+		hawser export add $(hawser export list | sed 's|127.0.0.0/8|` + kclient.GuestAddr(1) + `|'); unset HAWSER_CONFIG`)
 	for _, step := range slices.Concat(blocks[2:]...) {
 		t.Log("#", step.command)
 		if strings.Contains(step.command, "/mnt/") || strings.Contains(step.command, "demo.sha256") {

@@ -9,18 +9,16 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
-	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -54,9 +52,9 @@ func devCommand() *cobra.Command {
 	limit := 90 * time.Second
 	cmd := &cobra.Command{
 		Use: "dev", Short: "Run a local test cluster until Ctrl-C", Args: cobra.NoArgs,
-		Long: "Start one process per node on loopback and form a cluster. Configuration, data and logs are kept in\n" +
-			"--dir and reused by the next run. Kill a node's process to see how the cluster handles a failure.\n" +
-			"Every user can write to the volume main of a new cluster, and use the directories .hawser.",
+		Long: "Start one process per node on loopback and form a secure cluster. Configuration, data and logs are\n" +
+			"kept in --dir and reused by the next run. Kill a node's process to see how the cluster handles a failure.\n" +
+			"A cluster without exports is exported to this machine, whose users can then all reach every file.",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			d.out = cmd.OutOrStdout()
 			if d.exe, err = os.Executable(); err != nil {
@@ -192,9 +190,9 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 		switch {
 		case st.Cluster.Member:
 		case i == 1:
-			err = c.Init(ctx, api.InitRequest{Name: "dev", Class: api.Class{Consistency: "strict", Copies: uint8(min(3, d.nodes))}})
+			err = c.Init(ctx, api.InitRequest{Name: "dev", Secure: true, Class: api.Class{Consistency: "strict", Copies: uint8(min(3, d.nodes))}})
 		default:
-			err = c.Join(ctx, api.JoinRequest{Address: d.peerAddr(1)})
+			err = d.join(ctx, c)
 		}
 		if err != nil {
 			return "", fmt.Errorf("node n%d: %w", i, err)
@@ -204,26 +202,41 @@ func (d *devCluster) form(ctx context.Context) (problem string, err error) {
 		return "", err
 	}
 	if err := d.admitUser(ctx); err != nil {
-		problem = cmp.Or(problem, fmt.Sprintf("failed to prepare the volume main for users other than root: %v", err))
+		problem = cmp.Or(problem, fmt.Sprintf("failed to export the volume main to this machine: %v", err))
 	}
 	return problem, nil
 }
 
-// admitUser gives the root of main to the user who runs the command, lets everyone create files there, and turns
-// self-service on. It does nothing once the exports have changed, and keeps the permissions of a root that has entries.
+// join makes a node a member through n1. The cluster is open, and has no tokens, if an older release has created it.
+func (d *devCluster) join(ctx context.Context, node *api.Client) error {
+	first, err := d.client(1)
+	if err != nil {
+		return err
+	}
+	st, err := first.Status(ctx)
+	var token api.Token
+	if err == nil && st.Cluster.PeerTLS == cluster.TLSRequired.String() {
+		token, err = first.Token(ctx, api.TokenRequest{TTL: time.Hour})
+	}
+	if err != nil {
+		return err
+	}
+	return node.Join(ctx, api.JoinRequest{Address: d.peerAddr(1), Token: token.Token})
+}
+
+// devRule admits this machine. Programs without root need insecure, and so any local user can claim any user id.
+const devRule = "127.0.0.0/8(rw,no_root_squash,insecure,self_service)"
+
+// admitUser gives the root of main to the user who runs the command, lets everyone create files there, and exports
+// all volumes by devRule. It does nothing if there are exports, and keeps the permissions of a root that has entries.
 func (d *devCluster) admitUser(ctx context.Context) error {
 	c, err := d.client(1)
 	if err != nil {
 		return err
 	}
 	list, err := c.Exports(ctx)
-	if err != nil {
+	if err != nil || len(list) > 0 {
 		return err
-	}
-	initial := exports.Open().Exports[0]
-	rule := initial.Rules[0].String()
-	if len(list) != 1 || list[0].Path != initial.Path || !slices.Equal(list[0].Clients, []string{rule}) {
-		return nil
 	}
 	const root = "/" + member.VolumeMain
 	dir, err := c.Directory(ctx, root)
@@ -235,7 +248,7 @@ func (d *devCluster) admitUser(ctx context.Context) error {
 		return err
 	}
 	// This comes last, so that the next run completes an interrupted one.
-	export := api.Export{Path: initial.Path, Clients: []string{strings.TrimSuffix(rule, ")") + ",self_service)"}}
+	export := api.Export{Path: "/", Clients: []string{devRule}}
 	_, err = c.ChangeExports(ctx, api.ExportRequest{Action: api.ExportSet, Exports: []api.Export{export}})
 	return err
 }
@@ -283,10 +296,10 @@ const devPatience = 15 * time.Second
 func (d *devCluster) announce() {
 	fmt.Fprintf(d.out, "A cluster of %d nodes is running; its data is in %s. As root, mount any node:\n\n", d.nodes, d.dir)
 	for i := 1; i <= d.nodes; i++ {
-		fmt.Fprintf(d.out, "    mount -t nfs4 -o port=%d 127.0.0.1:/main /mnt\n", d.port+i-1)
+		fmt.Fprintf(d.out, "    mount -t nfs4 -o port=%d,nosuid,nodev 127.0.0.1:/main /mnt\n", d.port+i-1)
 	}
 	fmt.Fprintf(d.out, "\nTo mount that volume with NFSv3 and client-local locks:\n\n"+
-		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock 127.0.0.1:/main /mnt\n", d.port)
+		"    mount -t nfs -o vers=3,proto=tcp,port=%[1]d,mountport=%[1]d,nolock,nosuid,nodev 127.0.0.1:/main /mnt\n", d.port)
 	reader := min(2, d.nodes)
 	fmt.Fprintf(d.out, "\nWithout root, write a file through n1 and read it through n%[3]d, with the package libnfs-utils:\n\n"+
 		"    nfs-cp /etc/os-release 'nfs://127.0.0.1/main/hello?nfsport=%[1]d&mountport=%[1]d'\n"+

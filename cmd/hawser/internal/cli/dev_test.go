@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -15,6 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/server/nodetest"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -131,8 +136,11 @@ func TestDev(t *testing.T) {
 	if out, _, err := run("volume", "create", "scratch", "--config", config); err != nil || !strings.Contains(out, "scratch") {
 		t.Errorf("volume create: %v, %s", err, out)
 	}
-	if out, _, err := run("export", "list", "--config", config); err != nil || !strings.Contains(out, "self_service") {
+	if out, _, err := run("export", "list", "--config", config); err != nil || out != "/ 127.0.0.0/8(rw,no_root_squash,insecure,self_service)\n" {
 		t.Errorf("the first exports: %v, %s", err, out)
+	}
+	if out, _, err := run("status", "-o", "json", "--config", config); err != nil || !strings.Contains(out, `"peer_tls": "required"`) {
+		t.Errorf("the cluster is not secure: %v, %s", err, out)
 	}
 	if _, _, err := run("export", "set", "/", "127.0.0.1(ro)", "--config", config); err != nil {
 		t.Error(err)
@@ -181,6 +189,26 @@ func TestDev(t *testing.T) {
 	if out, _, err := run(all...); err != nil || !strings.Contains(out, "2 volumes") || strings.Contains(out, "NOT CHECKED") {
 		t.Errorf("an offline check of all: %v, %s", err, out)
 	}
+}
+
+// TestDevGrowsOpenCluster adds a node to an open cluster, as release 0.7 has created them.
+func TestDevGrowsOpenCluster(t *testing.T) {
+	testtier.FullOnly(t)
+	d := &devCluster{dir: t.TempDir(), nodes: 1}
+	d.port, _ = strconv.Atoi(freePort(t))
+	if err := d.configure(1); err != nil {
+		t.Fatal(err)
+	}
+	c, err := conf.Load(d.file(1, "hawser.yaml"))
+	if err = errors.Join(err, c.CheckFolders()); err != nil {
+		t.Fatal(err)
+	}
+	_, stop := nodetest.Start(t, node.Start, c)
+	nodetest.Form(t, api.InitRequest{Name: "dev", Class: api.Class{Copies: 1}}, c)
+	stop()
+	r := startDev(t, "--dir", d.dir, "--nodes", "2")
+	defer r.stop(t)
+	r.wait(t, "A cluster of 2 nodes is running")
 }
 
 // TestDevStops: Ctrl-C at any time stops the nodes, and no process stays.

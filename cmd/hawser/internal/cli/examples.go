@@ -39,7 +39,7 @@ var examples = []string{
 	"hawser class conversions",
 	"hawser class cancel /main/archive",
 	"hawser cluster confirm-time",
-	"hawser cluster init --secure --name lab",
+	"hawser cluster init --name lab",
 	"hawser cluster join 10.0.0.1:7420 --token-file token",
 	"hawser cluster status",
 	"hawser cluster restart",

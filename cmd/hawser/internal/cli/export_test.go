@@ -55,7 +55,7 @@ func TestExportCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s, ctx := startExportServer(t, ""), t.Context()
+	s, ctx := startExportServer(t, "--insecure"), t.Context()
 	c, err := client.Dial(ctx, s.conf.Listen.NFS[0], client.Options{Minor: 2})
 	must(err)
 	defer c.Abort()
@@ -125,7 +125,7 @@ func TestExportCommands(t *testing.T) {
 }
 
 func TestSecureClusterExportsNothing(t *testing.T) {
-	s, ctx := startExportServer(t, "--secure"), t.Context()
+	s, ctx := startExportServer(t, ""), t.Context()
 	mount := func() error {
 		c, err := client.Dial(ctx, s.conf.Listen.NFS[0], client.Options{Minor: 2})
 		if err != nil {
@@ -139,6 +139,7 @@ func TestSecureClusterExportsNothing(t *testing.T) {
 		command, output string
 		allowed         bool
 	}{
+		{"status -o json", `"peer_tls": "required"`, false},
 		{"status", "notice: nothing is exported", false},
 		{"export add /main 127.0.0.0/8(insecure)", "+ /main", true},
 		{"export remove /main", "- /main", false},

@@ -31,7 +31,8 @@ func healthCommand() *cobra.Command {
 			"               a node's NFS port is closed; or a floating address is unserved, unusable or off the\n" +
 			"               clients' network, or the takeover hook has failed to route it\n\n" +
 			"A line that begins with \"->\" says what to do about the problem above it.\n" +
-			"Lines that begin with \"risk:\" name unsafe choices and checks that are off, and do not change the exit status.",
+			"Lines that begin with \"risk:\" name unsafe choices and checks that are off, and do not change the exit status.\n" +
+			"Nor does the warning that the cluster is open.",
 		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}
 	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")
@@ -61,7 +62,11 @@ func writeHealth(w io.Writer, r health.Report) {
 	texts, advice := r.Problems, newAdvice(r.Details)
 	switch r.Status {
 	case problem.OK:
-		fmt.Fprintln(w, "OK: all is well")
+		summary := "OK: all is well"
+		if r.Open {
+			summary += ", but with a WARNING: " + health.OpenClusterNotice
+		}
+		fmt.Fprintln(w, summary)
 	case problem.Warning:
 		fmt.Fprintln(w, "WARNING:", oneLine(texts[0]))
 		advice.writeRemedy(w, texts[0])

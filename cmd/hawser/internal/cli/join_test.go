@@ -61,9 +61,16 @@ func TestTokenFilesWithByteOrderMark(t *testing.T) {
 func TestOpenClusterNotice(t *testing.T) {
 	for mode, want := range map[string]bool{"off": true, "required": false} {
 		var out strings.Builder
-		writeStatus(&out, api.Status{Cluster: member.Status{Member: true, PeerTLS: mode}})
+		st := api.Status{Cluster: member.Status{Member: true, PeerTLS: mode}}
+		writeStatus(&out, st)
 		if got := out.String(); strings.Contains(got, openClusterNotice) != want || !strings.Contains(got, "all is well") {
 			t.Errorf("TLS %s: got\n%s", mode, got)
+		}
+		// Monitoring shows the first line, and the procedure of an upgrade waits for the exit status 0.
+		printed, _, err := run("health", "--socket", serveAdmin(t, fixedStatus{&fake{}, st}))
+		summary, _, _ := strings.Cut(printed, "\n")
+		if err != nil || !strings.HasPrefix(summary, "OK: all is well") || strings.Contains(summary, "WARNING: this cluster is open") != want {
+			t.Errorf("TLS %s: health says %q, with the error %v", mode, printed, err)
 		}
 	}
 }

@@ -37,9 +37,9 @@ func checkRepeatedInit(ctx context.Context, c *api.Client, req api.InitRequest, 
 	case st.Cluster.Name != req.Name:
 		return fmt.Errorf("%s, not of %q: check --name", already, req.Name)
 	case req.Secure && tls != cluster.TLSRequired.String():
-		return fmt.Errorf("%s, which is an open cluster: convert it with `hawser cluster secure`", already)
+		return fmt.Errorf("%s, which is an open cluster: convert it with `hawser cluster secure`, or pass --insecure", already)
 	case !req.Secure && tls != cluster.TLSOff.String():
-		return fmt.Errorf("%s, which is secure and cannot become open: pass --secure", already)
+		return fmt.Errorf("%s, which is secure and cannot become open: omit --insecure", already)
 	}
 	if err := checkSameClass(class, req.Class); err != nil {
 		return fmt.Errorf("%s, and its volume %s %w", already, member.VolumeMain, err)

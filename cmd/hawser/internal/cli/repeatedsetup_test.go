@@ -26,11 +26,11 @@ func TestRepeatedSetUp(t *testing.T) {
 	f.says("class set /main readahead=none")
 	before := f.says("cluster dump")
 
-	f.says("cluster init --name test --copies 1", "already a member", "!created")
-	f.fails("cluster init --name test --copies 1 --secure", "open cluster", "hawser cluster secure")
-	f.fails("cluster init --name other --copies 1", `cluster "test", not of "other"`)
-	f.fails("cluster init --name test", "has copies=1, not copies=3")
-	f.fails("cluster init --name test --copies 1 ec=4+2", "has ec=none, not ec=4+2")
+	f.says("cluster init --insecure --name test --copies 1", "already a member", "!created")
+	f.fails("cluster init --name test --copies 1", "open cluster", "hawser cluster secure", "--insecure")
+	f.fails("cluster init --insecure --name other --copies 1", `cluster "test", not of "other"`)
+	f.fails("cluster init --insecure --name test", "has copies=1, not copies=3")
+	f.fails("cluster init --insecure --name test --copies 1 ec=4+2", "has ec=none, not ec=4+2")
 
 	f.says("volume create v copies=2 consistency=relaxed readahead=4MiB --pool a", "already exists", "relaxed")
 	f.says("volume create /v copies=2 consistency=relaxed -o json", `"name": "v"`)
@@ -65,9 +65,10 @@ func TestRepeatedSecureInit(t *testing.T) {
 	}
 	nodetest.Start(t, node.Start, c)
 	f := &forest{t: t, configs: []conf.Config{c}}
-	f.says("cluster init --secure", "Secure cluster created")
+	f.fails("cluster init --secure --insecure", "insecure")
+	f.says("cluster init", "Secure cluster created")
 	f.says("cluster init --secure", "already a member")
-	f.fails("cluster init", "pass --secure")
+	f.fails("cluster init --insecure", "omit --insecure")
 }
 
 // TestApplyExitCode checks that only a dry run with --exit-code reports differences by its status, and that an error is not one.

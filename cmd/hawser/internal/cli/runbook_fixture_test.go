@@ -106,7 +106,7 @@ func (d *drill) form(size int) {
 		n := d.machine(fmt.Sprint("n", i+1))
 		d.start(n)
 		if d.nodes = append(d.nodes, n); i == 0 {
-			d.exec(n, "cluster", "init", "--copies", fmt.Sprint(min(size, 3)))
+			d.exec(n, "cluster", "init", "--insecure", "--copies", fmt.Sprint(min(size, 3)))
 		} else {
 			d.exec(n, "cluster", "join", d.nodes[0].conf.Listen.Peer)
 		}

@@ -28,7 +28,7 @@ func (d *drill) formPools(pools string) {
 		n.conf.Node.Pool = string(pool)
 		d.start(n)
 		if d.nodes = append(d.nodes, n); i == 0 {
-			d.exec(n, "cluster", "init")
+			d.exec(n, "cluster", "init", "--insecure")
 		} else {
 			d.exec(n, "cluster", "join", d.nodes[0].conf.Listen.Peer)
 		}

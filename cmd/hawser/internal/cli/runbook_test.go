@@ -440,7 +440,7 @@ func (d *drill) loseCluster() (_ *drillNode, dest string) {
 	n := d.machine("n2")
 	d.start(n)
 	d.nodes = []*drillNode{n}
-	d.exec(n, "cluster", "init", "--copies", "1")
+	d.exec(n, "cluster", "init", "--insecure", "--copies", "1")
 	return n, dest
 }
 

@@ -44,7 +44,7 @@ func TestServerOutlivesLogReader(t *testing.T) {
 				st, err := api.Dial(n.conf.Listen.Admin).Status(d.Context())
 				return fmt.Sprint(err, st.Cluster.Problems), st.Problems().Has(problem.LogBlocked)
 			})
-			d.exec(n, "cluster", "init", "--copies", "1")
+			d.exec(n, "cluster", "init", "--insecure", "--copies", "1")
 			d.mount(n, "main", d.writeFile)
 			d.must(server.Process.Signal(syscall.SIGTERM))
 			d.must(server.Wait())

@@ -34,7 +34,7 @@ func writeStatus(w io.Writer, st api.Status) {
 		return
 	}
 	if !c.Member {
-		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init --secure` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
+		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster yet: run `hawser cluster init` on the first node, `hawser cluster join ADDRESS` on the others\n", c.Self, st.Version)
 		return
 	}
 	if len(c.Problems) == 0 {

@@ -100,7 +100,7 @@ func checkServer(ctx context.Context, c conf.Config, version string) (f findings
 	}
 	if !status.Cluster.Member {
 		f.add(Warning, "cluster", "this node is in no cluster").
-			fix("run `hawser cluster init --secure` on the first node, and `hawser cluster join` on the others")
+			fix("run `hawser cluster init` on the first node, and `hawser cluster join` on the others")
 		return f
 	}
 	return slices.Concat(f, reviewStatus(status), reviewPools(ctx, status, needsNames(c), lookupName), checkHosts(ctx, c, client, status.Cluster.Self),

@@ -24,6 +24,8 @@ type Report struct {
 	Problems []string         `json:"problems"` // as listed by hawser status
 	Details  problem.List     `json:"problem_details,omitempty"`
 	Risks    []string         `json:"risks,omitempty"` // they do not affect Status
+	// Open says that any host can join the cluster. It does not affect Status, for which restarts and upgrades wait.
+	Open bool `json:"open,omitempty"`
 }
 
 // Unknown returns the report for a node whose status could not be read.
@@ -35,6 +37,7 @@ func Unknown(err error) Report {
 func Assess(st api.Status) Report {
 	r := Report{Status: problem.OK, Critical: []string{}, Problems: append([]string{}, st.Cluster.Problems...), Details: st.Problems()}
 	r.Risks = slices.Concat(st.Risks, st.RackRisks)
+	r.Open = st.Cluster.Member && st.Cluster.PeerTLS == cluster.TLSOff.String()
 	for _, p := range r.Details {
 		if p.Severity == problem.Critical && !slices.Contains(r.Critical, p.Outage) {
 			r.Critical = append(r.Critical, p.Outage)

@@ -57,7 +57,7 @@ exports:
   - path: /main/datasets
     clients: ["198.51.100.0/24(ro)"]
   - path: /scratch
-    clients: ["192.0.2.0/24(rw,no_root_squash)"]
+    clients: ["192.0.2.0/24(rw)", "192.0.2.10(rw,no_root_squash)"]    # the administration host
 
 addresses:
   - address: 192.0.2.50/24

@@ -8,10 +8,11 @@ quotas:
     size: 100GiB
     files: 10000000
 
-# This replaces all other exports. List the Kubernetes nodes; the driver works as root.
+# This replaces all other exports. List the Kubernetes nodes' network, and the one node
+# that runs the driver's controller, which creates and archives the claims as root.
 exports:
   - path: /main/kubernetes
-    clients: ["192.0.2.0/24(rw,no_root_squash)"]
+    clients: ["192.0.2.0/24(rw)", "192.0.2.101(rw,no_root_squash)"]
 
 # Unused addresses in the servers' subnet.
 addresses:

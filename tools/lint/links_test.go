@@ -61,6 +61,29 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// TestExamplesSquashRoot checks that no example trusts root on a network or on hosts that match a wildcard.
+// The only exception is the description of an open cluster's export.
+func TestExamplesSquashRoot(t *testing.T) {
+	wide := regexp.MustCompile(`\S*(/\d+|[*@]\S*)\([^)]*no_root_squash[^)]*\)`)
+	for _, pattern := range []string{"README.md", "docs/*.md", "conf/*.yaml", "conf/*/*.yaml", "conf/*/*/*.yaml"} {
+		files, _ := filepath.Glob("../../" + pattern) // the patterns are valid
+		if len(files) == 0 {
+			t.Errorf("no file matches %s", pattern)
+		}
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, rule := range wide.FindAllString(string(text), -1) {
+				if rule != "*(rw,no_root_squash,insecure)" || filepath.Base(file) != "exports.md" {
+					t.Errorf("%s has the export rule %s", file, rule)
+				}
+			}
+		}
+	}
+}
+
 // TestInstallationsAgree checks that the manual installs a cluster with the README's commands, which tools/systemdtest runs.
 func TestInstallationsAgree(t *testing.T) {
 	commands := func(page, title string) []string {

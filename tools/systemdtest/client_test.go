@@ -19,14 +19,14 @@ type client struct {
 	lines int // that the holder has been asked to write
 }
 
-// newClient boots a client, whose hawser is in the directory bin of this machine.
+// newClient boots the README's administration host, whose hawser is in the directory bin of this machine.
 func newClient(t *testing.T, lab *kclient.Lab, bin string) *client {
 	guest, err := lab.StartGuest(t.Context(), 1, kclient.Options{Memory: "512M"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	k := &client{t: t, guest: guest}
-	k.runOutside(`ip addr add 10.0.0.101/24 dev vec0
+	k.runOutside(`ip addr add 10.0.0.10/24 dev vec0
 		mount --bind /mnt/host` + bin + ` /usr/local/bin
 		mkdir /tmp/etc /tmp/etc.work; mount -t overlay -o lowerdir=/etc,upperdir=/tmp/etc,workdir=/tmp/etc.work etc /etc
 		mkfifo /run/started

@@ -187,7 +187,7 @@ func testPlaybook(t *testing.T) {
 	t.Log("form")
 	c.converge()
 	first.want("hawser status -o json", `"peer_tls": "required"`)
-	first.run("hawser export add /main '10.0.0.0/24(rw,no_root_squash,pnfs,self_service)'")
+	first.run("hawser export add /main '10.0.0.0/24(rw,pnfs,self_service)' '10.0.0.10(rw,no_root_squash,pnfs,self_service)'")
 	s.mount(lab, c.deb)
 
 	t.Log("grow")

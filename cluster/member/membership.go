@@ -260,6 +260,8 @@ func (ms *membership) requestJoin(ctx context.Context, addr string, replace bool
 			continue
 		case errors.As(err, &remote) && (at == addr || !errors.Is(err, cluster.EAGAIN)):
 			return reply{}, err // the request arrived and was refused
+		case errors.Is(err, peer.ErrRefused) && at == addr:
+			return reply{}, err // the address is right, and the node says what is wrong
 		case err != nil && at == addr:
 			return reply{}, fmt.Errorf("%w: %s", err, joinAddressAdvice)
 		}

@@ -16,6 +16,7 @@ var (
 	ErrConnection  = errors.New("connection to peer lost") // the call may have been executed
 	ErrStopped     = errors.New("call was stopped")        // by CallUntil's stop channel; it may have been executed
 	ErrTooLarge    = errors.New("call exceeds the maximum frame size")
+	ErrRefused     = errors.New("refused the connection")                        // comes with ErrUnreachable, a node's name and its reason
 	ErrRevoked     = errors.New("this node was removed, and its key is revoked") // comes with ErrUnreachable
 	errProtocol    = errors.New("peer protocol violation")
 	errSilent      = errors.New("peer is unresponsive")

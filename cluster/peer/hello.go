@@ -168,10 +168,10 @@ func (e *Endpoint) greet(conn net.Conn, use connUse, g cluster.GroupID) (hello, 
 	case a.use != useAnswer:
 		return hello{}, fmt.Errorf("%w: no handshake reply", errProtocol)
 	case a.status == helloUnlisted && a.bytes > e.trustVersion():
-		return a, fmt.Errorf("node %s refused the connection: %w", a.node, ErrRevoked)
+		return a, fmt.Errorf("node %s %w: %w", a.node, ErrRefused, ErrRevoked)
 	case a.status != helloOK:
 		e.noteRecovery(&a, conn.RemoteAddr().String())
-		return a, fmt.Errorf("node %s refused the connection: %v", a.node, a.status)
+		return a, fmt.Errorf("node %s %w: %v", a.node, ErrRefused, a.status)
 	case use == useCalls && (a.calls == 0 || a.bytes < MaxBody):
 		return hello{}, fmt.Errorf("%w: invalid limits of %d calls and %d bytes", errProtocol, a.calls, a.bytes)
 	}

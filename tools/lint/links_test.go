@@ -14,7 +14,7 @@ var (
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	fenced   = regexp.MustCompile("(?s)```.*?```")
 	notInID  = regexp.MustCompile(`[^a-z0-9 _-]`)
-	packaged = regexp.MustCompile(`^(README\.md|LICENSE|docs/.*|conf/.*\.(yaml|json|service))$`) // see tools/dist/build.sh
+	packaged = regexp.MustCompile(`^(README\.md|CHANGELOG\.md|LICENSE|docs/.*|conf/.*\.(yaml|json|service))$`) // see tools/dist/build.sh
 )
 
 func readPage(t *testing.T, path string) string {

@@ -76,14 +76,25 @@ func (s *System) Access(r *Request, f File, want uint32) (uint32, error) {
 			have, err := m.inodes.controlOf(f).access(r, f)
 			return want & have, err
 		}
-		if err := m.names.checkPastPath(r, f, &a); errors.Is(err, cluster.EACCES) {
+		switch present, err := m.names.presentLimit(r, f, &a); {
+		case errors.Is(err, cluster.EACCES):
 			return 0, nil
-		} else if err != nil {
+		case err != nil:
 			return 0, err
+		case present != nil:
+			want = grantedAccess(present, r.Cred(), want)
 		}
 	}
+	if f == Root {
+		want &^= AccessModify | AccessExtend | AccessDelete
+	}
+	return grantedAccess(&a, r.Cred(), want), nil
+}
+
+// grantedAccess returns those of the wanted access rights that the attributes a give to cred.
+func grantedAccess(a *Attr, cred *Cred, want uint32) uint32 {
 	if a.ACL != "" && a.Type == cluster.TypeDirectory {
-		return want & directoryAccess(&a, r.Cred()), nil
+		return want & directoryAccess(a, cred)
 	}
 	var have uint32
 	for _, n := range rights {
@@ -91,14 +102,14 @@ func (s *System) Access(r *Request, f File, want uint32) (uint32, error) {
 		if a.Type == cluster.TypeDirectory {
 			bits = n.dir
 		}
-		if want&n.right == 0 || bits == 0 || f == Root && bits&volume.MayWrite != 0 {
+		if want&n.right == 0 || bits == 0 {
 			continue
 		}
-		if volume.Allowed(&a, r.Cred(), bits) {
+		if volume.Allowed(a, cred, bits) {
 			have |= n.right
 		}
 	}
-	return have, nil
+	return have
 }
 
 // Setattr implements FS.

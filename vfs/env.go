@@ -3,11 +3,14 @@ package vfs
 import (
 	"context"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -27,8 +30,17 @@ type env struct {
 func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.Gen} }
 
 // showPast is show for a file that is not live.
+//
+// A client keeps the answers of ACCESS until the change attribute moves, or in NFSv3 the ctime.
+// Those answers depend on the live file's permissions, so both get an offset that follows these.
+// The live file's own times would also move with each write.
 func (e *env) showPast(a Attr) Attr {
 	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
+	if live, ok := e.View.Inode(a.Ino); ok && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
+		offset := 1 + crc32.ChecksumIEEE(fmt.Append(nil, volume.PermissionsOf(&live)))%(1<<changeShift-1)
+		a.Change += uint64(offset)
+		a.Ctime += cluster.Time(offset)
+	}
 	if a.ACL != "" {
 		a.Mode = acl.VisibleMode(&a)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/runner"
@@ -96,7 +97,7 @@ func newMount(s *System, v Mount) *mount {
 		env: e, proposer: m.proposer, steps: m.steps, sealed: m.sealed, notifier: m.notifier,
 		watchers: &s.watchers, wake: wait.NewSignal(),
 	}
-	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}}
+	m.snapshots = &snapshotSeals{env: e, watchers: &s.watchers, wake: wait.NewSignal(), used: map[SnapshotID]SealID{}, recalls: map[SnapshotID]uint64{}}
 
 	m.touches = &touchSet{env: e, proposer: m.proposer, sealed: m.sealed}
 	m.reaper = &reaper{env: e, proposer: m.proposer}
@@ -136,7 +137,7 @@ func (m *mount) start() {
 	m.everyWhile(m.sealed.needed, cfg.SealLease/3+1, m.sealed.wake, m.sealed.renew)
 	m.startJob(m.quotas.job())
 	m.every(time.Minute, m.quotas.warned, m.quotas.logWarnings)
-	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallDeleted)
+	m.every(time.Minute, m.snapshots.wake, m.snapshots.recallOutdated)
 }
 
 // finish shuts down a mount that is no longer published.
@@ -171,6 +172,8 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.sealsChanged()
 		case volume.EventSnapshots:
 			m.snapshots.wake.Notify()
+		case volume.EventPermissions:
+			m.snapshots.permissionsChanged(e.Ino)
 		case volume.EventUncounted:
 			m.quotas.wake.Notify()
 		case volume.EventSoftLimit:
@@ -192,7 +195,7 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.changedAll()
 			m.sealsChanged()
 			m.quotas.wake.Notify()
-			m.snapshots.wake.Notify()
+			m.snapshots.permissionsChanged(cluster.RootIno)
 		}
 	}
 }

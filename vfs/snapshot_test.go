@@ -184,3 +184,45 @@ func TestSnapshotOnLaggingFollower(t *testing.T) {
 		}
 	})
 }
+
+// The holder of a delegation would go on using the rights that it has cached.
+func TestPermissionsRecallSnapshotDelegations(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		old := e.file.At(e.a.takeSnapshot("s"))
+		e.b.wantContent(old, []byte("old"))
+		var w recallRecorder
+		defer e.b.Watch(&w)()
+		seal, _ := e.b.Sealed(old)
+		recalledAfterChmod := func(f vfs.File) uint64 {
+			e.a.wantErrno(errOf(e.a.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o400}, false)), cluster.OK)
+			time.Sleep(time.Second)
+			return w.seal.Load()
+		}
+		if recalledAfterChmod(e.a.create("newer")) != 0 {
+			t.Error("a file that the snapshot lacks has caused a recall")
+		}
+		if got := recalledAfterChmod(e.file); got != seal.Index {
+			t.Errorf("recalled seal %d, want %d", got, seal.Index)
+		}
+		if next, ok := e.b.Sealed(old); !ok || next == seal {
+			t.Errorf("the next seal is %v, %v; want a new one", next, ok)
+		}
+	})
+}
+
+func TestSnapshotRightsOnLaggingFollower(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		chmod := func(mode uint32) {
+			e.a.wantErrno(errOf(e.a.Setattr(req(), e.file, vfs.SetAttr{Mask: cluster.SetMode, Mode: mode}, false)), cluster.OK)
+		}
+		chmod(0o644)
+		old := e.file.At(e.a.takeSnapshot("s"))
+		e.b.wantContent(old, []byte("old"))
+		e.follower.stalled.Store(true)
+		chmod(0o600)
+		user := func() *vfs.Request { return vfs.NewRequest(t.Context(), vfs.Cred{UID: 7, GID: 7}) }
+		e.b.wantErrno(errOf(e.b.Access(user(), old, vfs.AccessRead)), cluster.EAGAIN)
+		e.follower.stalled.Store(false)
+		e.b.wantErrno(errOf(e.b.Listxattr(user(), old)), cluster.EACCES)
+	})
+}

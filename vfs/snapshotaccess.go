@@ -11,18 +11,70 @@ import (
 // zero File none. The permissions of the directories above it do not restrict r.
 func (r *Request) SetExport(dir File) { r.export = dir }
 
-// checkPastPath returns EACCES if f, which has attributes a, is a directory in a snapshot that
-// r's user could not reach when the snapshot was taken. A SnapshotDir leads there through today's
-// path, which can be more open. The check applies to each use of the directory and not to its
-// lookup, because the users of a client share its cached names.
-func (ns *namespace) checkPastPath(r *Request, f File, a *Attr) error {
-	if f.Live() || f.synthetic() || a.Type != cluster.TypeDirectory || r.cred.Root() {
-		return nil
+// checkPast returns EACCES if f, which has attributes a, is in a snapshot, and more than those
+// attributes keeps r's user from having the rights want there; see presentLimit.
+func (ns *namespace) checkPast(r *Request, f File, a *Attr, want uint32) error {
+	present, err := ns.presentLimit(r, f, a)
+	if present != nil && !volume.Allowed(present, &r.cred, want) {
+		return cluster.EACCES
+	}
+	return err
+}
+
+// presentLimit returns the live attributes of f if f is in a snapshot and still exists, and
+// otherwise nil. r's user has only the rights that both those and f's own attributes a grant.
+//
+// It fails with EACCES in an internal snapshot, and for a directory that the user could not reach
+// then or cannot reach now. The checks apply to each use of f and not to its lookup, because the
+// users of a client share its cached names.
+func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
+	if f.Live() || f.synthetic() || r.cred.Root() {
+		return nil, nil
+	}
+	if err := ns.replica.strictFor(r, volume.RightsScope); err != nil {
+		return nil, err
 	}
 	t, err := ns.replica.snapshotTree(r, f.Snapshot)
-	if err != nil {
-		return err
+	switch {
+	case err != nil:
+	case t.Info.Internal():
+		err = cluster.EACCES
+	case a.Type == cluster.TypeDirectory:
+		err = cmp.Or(ns.checkPastPath(r, &t, a), ns.checkPresentPath(r, &t, a))
 	}
+	if present, exists := ns.replica.peek(f.At(0)); exists && err == nil {
+		return new(present), nil
+	}
+	return nil, err
+}
+
+// checkPresentPath returns EACCES if r's user cannot reach the place where a directory of t is now.
+// A directory that is deleted or in the trash counts as being where t has it.
+func (ns *namespace) checkPresentPath(r *Request, t *snapshotTree, a *Attr) error {
+	inPast := true // dir is from t
+	for dir := *a; ; {
+		present, exists := ns.replica.peek(ns.file(&dir))
+		if exists && dir.Ino != a.Ino && !volume.Allowed(&present, &r.cred, volume.MayExec) {
+			return cluster.EACCES
+		}
+		if dir.Ino == cluster.RootIno || ns.file(&dir) == r.export {
+			return nil
+		}
+		var ok bool
+		if inPast = inPast && (!exists || ns.View.Removed(&present)); inPast {
+			dir, ok = t.Inode(dir.Parent)
+		} else {
+			dir, ok = ns.View.Inode(present.Parent)
+		}
+		if !ok {
+			return cmp.Or[error](t.Err(), cluster.EAGAIN) // a directory was removed meanwhile
+		}
+	}
+}
+
+// checkPastPath returns EACCES if r's user could not reach a directory of t when t was taken.
+// A SnapshotDir leads there through today's path, which can be more open.
+func (ns *namespace) checkPastPath(r *Request, t *snapshotTree, a *Attr) error {
 	var exempt map[Ino]bool
 	for dir := *a; dir.Ino != cluster.RootIno; {
 		if ns.file(&dir) == r.export {

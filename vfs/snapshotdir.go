@@ -59,6 +59,9 @@ func (d snapshotDir) attr(r *Request) (Attr, error) {
 // lookup returns the parent as it was in a snapshot. It must follow attr.
 func (d snapshotDir) lookup(r *Request, name string) (File, Attr, error) {
 	if s, ok := d.View.SnapshotNamed(name); ok {
+		if s.Internal() && !r.cred.Root() {
+			return File{}, Attr{}, cluster.EACCES // a client would cache ENOENT for its root too
+		}
 		f := d.parent.At(s.ID)
 		if a, err := d.shown(r, f); !errors.Is(err, cluster.ESTALE) {
 			return f, a, err
@@ -67,12 +70,12 @@ func (d snapshotDir) lookup(r *Request, name string) (File, Attr, error) {
 	return File{}, Attr{}, cluster.ENOENT
 }
 
-// list lists the snapshots that contain the parent, oldest first. It must follow attr.
+// list lists the snapshots that contain the parent, oldest first, except for internal ones. It must follow attr.
 func (d snapshotDir) list(r *Request, cookie uint64, attrs bool, fn func(*Dirent) bool) (eof bool, _ error) {
 	for _, s := range d.View.Snapshots() {
 		f := d.parent.At(s.ID)
 		e := Dirent{Cookie: uint64(s.ID) + 2, Name: s.Name, File: f, Type: cluster.TypeDirectory, MountedOn: f.ID()}
-		if e.Cookie <= cookie {
+		if e.Cookie <= cookie || s.Internal() {
 			continue
 		}
 		switch a, err := d.shown(r, f); {

@@ -23,7 +23,8 @@ const (
 )
 
 // A SnapshotFinder is a SealFS that reports each snapshot as a sealed tree. Deleting the
-// snapshot calls SealWatcher.Unsealing once, and does not wait for the delegations.
+// snapshot, or changing the permissions of a live file that it has, calls SealWatcher.Unsealing once,
+// and does not wait for the delegations.
 type SnapshotFinder interface {
 	// FindInSnapshot is like SealFinder.FindSealed for a file in a snapshot.
 	FindInSnapshot(r *Request, volume VolumeID, snapshot SnapshotID, ino Ino) (File, SealID, error)

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 
@@ -9,16 +10,22 @@ import (
 )
 
 // snapshotSeals presents a volume's snapshots as sealed trees, so that their files are
-// delegated, and recalls the delegations of deleted ones.
+// delegated. It recalls the delegations of a snapshot when that is deleted, and when one of its
+// files gets other permissions, because the holder of a delegation does not ask for those again.
 type snapshotSeals struct {
 	*env
 	watchers *watchList
 
 	wake wait.Signal
 
-	mu   sync.Mutex
-	used map[SnapshotID]SealID // the snapshots that may have delegations
+	mu       sync.Mutex
+	used     map[SnapshotID]SealID // the snapshots that may have delegations
+	recalls  map[SnapshotID]uint64 // how often a snapshot's seal has ended, so that the next seal is another
+	outdated Ino                   // the oldest inode that has got other permissions since the last recall, or 0
 }
+
+// recallShift places snapshotSeals.recalls above the log index in a SealID.
+const recallShift = 44
 
 // sealOf returns the seal of a snapshot, if it is readable on this node.
 func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
@@ -26,23 +33,37 @@ func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
 	if !ok {
 		return SealID{}, false
 	}
-	seal := SealID{Volume: x.ID, Index: s.Index}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.used[id] = seal
-	return seal, true
+	x.used[id] = SealID{Volume: x.ID, Index: s.Index + x.recalls[id]<<recallShift}
+	return x.used[id], true
 }
 
-func (x *snapshotSeals) recallDeleted() {
+// permissionsChanged ends the seals of the snapshots that may have an inode. It does not block.
+func (x *snapshotSeals) permissionsChanged(ino Ino) {
 	x.mu.Lock()
-	used := maps.Clone(x.used)
+	defer x.mu.Unlock()
+	if len(x.used) > 0 {
+		x.outdated = min(cmp.Or(x.outdated, ino), ino)
+		x.wake.Notify()
+	}
+}
+
+// recallOutdated recalls the delegations under the seals that have ended.
+func (x *snapshotSeals) recallOutdated() {
+	x.mu.Lock()
+	used, outdated := maps.Clone(x.used), x.outdated
+	x.outdated = 0
 	x.mu.Unlock()
 	for id, seal := range used {
-		if _, ok := x.View.Snapshot(id); !ok {
-			x.watchers.recalled(seal, 0)
+		if s, ok := x.View.Snapshot(id); !ok || outdated != 0 && s.MayHave(outdated) {
 			x.mu.Lock()
 			delete(x.used, id)
+			if x.recalls[id]++; !ok {
+				delete(x.recalls, id)
+			}
 			x.mu.Unlock()
+			x.watchers.recalled(seal, 0)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (ns *namespace) dir(r *Request, f File, want uint32) (Attr, error) {
 	case !volume.Allowed(&a, &r.cred, want):
 		return Attr{}, cluster.EACCES
 	}
-	return a, ns.checkPastPath(r, f, &a)
+	return a, ns.checkPast(r, f, &a, want)
 }
 
 // Lookup implements FS.

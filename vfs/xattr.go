@@ -24,7 +24,7 @@ func (s *System) attributed(r *Request, f File) (*mount, error) {
 	case !volume.Allowed(&a, &r.cred, volume.MayRead):
 		return nil, cluster.EACCES
 	}
-	return m, m.names.checkPastPath(r, f, &a)
+	return m, m.names.checkPast(r, f, &a, volume.MayRead)
 }
 
 // Getxattr implements FS.

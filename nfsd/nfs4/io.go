@@ -116,10 +116,10 @@ func (c *compound) authorize(sid state.Stateid, f vfs.File, access uint32) proto
 	return st
 }
 
-// mayAccessOrOwns is mayAccess, except that f's owner always passes.
+// mayAccessOrOwns is mayAccess, except that the owner of a live file always passes.
 func (c *compound) mayAccessOrOwns(f vfs.File, access uint32) proto.Status {
 	st := c.mayAccess(f, access)
-	if st == proto.ErrAccess {
+	if st == proto.ErrAccess && f.Live() {
 		if a, err := c.fs.Getattr(&c.req, f); err != nil || a.UID == c.req.Cred().UID {
 			st = status(err)
 		}

@@ -7,6 +7,7 @@ func (EventDelegated) IsEvent()   {}
 func (EventJobs) IsEvent()        {}
 func (EventGrown) IsEvent()       {}
 func (EventMirror) IsEvent()      {}
+func (EventPermissions) IsEvent() {}
 func (EventReapable) IsEvent()    {}
 func (EventRecall) IsEvent()      {}
 func (EventRemovals) IsEvent()    {}

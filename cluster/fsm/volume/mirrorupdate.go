@@ -235,6 +235,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	}
 	class, used := n.Class, n.Used
 	class.Consistency, class.ReadAhead = u.Attr.Class.Consistency, u.Attr.Class.ReadAhead
+	emitPermissions(tx, &n.Attr, &u.Attr)
 	n.Attr, n.Target = u.Attr, u.Value
 	n.Ino, n.Class, n.Used = u.Ino, class, used
 	switch {

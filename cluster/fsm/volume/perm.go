@@ -2,6 +2,7 @@ package volume
 
 import (
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
@@ -29,6 +30,28 @@ func Allowed(a *cluster.Attr, cred *cluster.Cred, want uint32) bool {
 		bits >>= 3
 	}
 	return want&^bits == 0
+}
+
+// Permissions are the attributes that decide who can use an object. Only a directory has a Parent.
+type Permissions struct {
+	UID, GID, Mode uint32
+	ACL            cluster.ACL
+	Parent         cluster.Ino
+}
+
+// PermissionsOf returns the Permissions among the attributes a.
+func PermissionsOf(a *cluster.Attr) Permissions {
+	return Permissions{a.UID, a.GID, a.Mode, a.ACL, a.Parent}
+}
+
+// EventPermissions reports that an inode has got other Permissions.
+type EventPermissions struct{ Ino cluster.Ino }
+
+// emitPermissions emits EventPermissions if a change of an existing inode affects its Permissions.
+func emitPermissions(tx *fsm.Tx, before, after *cluster.Attr) {
+	if before.Ino != 0 && PermissionsOf(before) != PermissionsOf(after) {
+		tx.Publish(EventPermissions{Ino: before.Ino})
+	}
 }
 
 // Owner reports whether cred is the object's owner or root.

@@ -191,6 +191,9 @@ func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
 	}
 	if isDir {
 		r.to.Nlink++
+		if r.moved.Parent != r.ToDir {
+			tx.Publish(EventPermissions{Ino: r.moved.Ino})
+		}
 		r.moved.Parent = r.ToDir
 		r.moved.copied = copyMark{}
 	}

@@ -53,6 +53,7 @@ func applySetAttr(tx *fsm.Tx, _ *fsm.Envelope, c *SetAttr, dst []byte) ([]byte, 
 		return dst, errno
 	}
 	storeInode(tx, &n)
+	emitPermissions(tx, &res.Attr, &n.Attr)
 	res.Attr = n.Attr
 	return res.AppendTo(dst), cluster.OK
 }

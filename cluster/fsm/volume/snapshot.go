@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -42,6 +43,21 @@ type Snapshot struct {
 }
 
 func (s *Snapshot) horizon() horizon { return horizon{s.ID, s.nextIno} }
+
+// MayHave reports whether an inode is older than s.
+func (s *Snapshot) MayHave(ino cluster.Ino) bool { return ino < s.nextIno }
+
+// The names of the snapshots that jobs keep for themselves have this prefix or this suffix.
+const (
+	BackupSnapshotPrefix = "hawser-backup-"
+	CloneSnapshotSuffix  = "+clone" // of a Kubernetes claim
+)
+
+// Internal reports whether a job keeps s for itself, so that it is not meant for users.
+func (s *Snapshot) Internal() bool {
+	isClone := strings.HasPrefix(s.Name, "csi-") && strings.HasSuffix(s.Name, CloneSnapshotSuffix)
+	return isClone || strings.HasPrefix(s.Name, BackupSnapshotPrefix)
+}
 
 // EventSnapshots reports a change to the snapshots, their schedule or a restore.
 type EventSnapshots struct{}

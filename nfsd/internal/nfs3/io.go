@@ -12,7 +12,7 @@ const copyBelow = 1024
 
 func (r *request) isOwner() bool { return r.obj.known && r.obj.attr.UID == r.req.Cred().UID }
 
-// permitIO checks that the user has one of rights on a regular file. The owner always
+// permitIO checks that the user has one of rights on a regular file. The owner of a live file always
 // passes, because it may have opened the file before the mode changed (RFC 1813 §4.4).
 func (r *request) permitIO(rights uint32) error {
 	switch {
@@ -22,7 +22,7 @@ func (r *request) permitIO(rights uint32) error {
 		return errIsdir
 	case r.obj.attr.Type != cluster.TypeRegular:
 		return errInval
-	case r.isOwner():
+	case r.isOwner() && r.obj.File.Live():
 		return nil
 	}
 	return r.permit(rights)

@@ -4,7 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -135,4 +138,115 @@ func TestSnapshotRespectsPastAncestors(t *testing.T) {
 	r.ok(procRename, r.root, "proj", home, "proj")
 	r.ok(procSetattr, home, withMode(0o755), 0)
 	check("another user after a chmod", 2002, errAccess)
+}
+
+// wantReader checks whether a user can read a file or list a directory, and that ACCESS agrees.
+func (r *rig) wantReader(what string, uid uint32, handle []byte, want bool) {
+	r.Helper()
+	const directory = 2
+	read := r.read(handle)
+	if r.attr(handle).kind == directory {
+		read = r.message(procReaddirplus, handle, uint64(0), uint64(0), 4096, 4096)
+	}
+	r.uid = uid
+	equal(r, what+": reading", r.send(read).status == statusOK, want)
+	equal(r, what+": ACCESS", r.ok(procAccess, handle, int(vfs.AccessRead)).numbers[0] != 0, want)
+	r.uid = 0
+}
+
+// TestSnapshotRespectsPresentPermissions changes the live tree home/proj/sub/f of user 1, after user 2
+// has got the handles of its old versions.
+func TestSnapshotRespectsPresentPermissions(t *testing.T) {
+	type tree struct{ home, proj, sub, f, private cluster.Ino }
+	set := func(ino cluster.Ino, a vfs.SetAttr) fsm.Body { return volume.SetAttr{Ino: ino, Attr: a} }
+	private := vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o700}
+	denyUser2 := vfs.SetAttr{Mask: cluster.SetACL, ACL: acl.New(
+		acl.Entry{Deny: true, Who: acl.User, ID: 2, Rights: acl.AllRights}, acl.Entry{Who: acl.Everyone, Rights: acl.AllRights},
+	)}
+	trash := func(x tree) fsm.Body {
+		return volume.RemoveTree{Dir: x.home, Name: "proj", Ino: x.proj, Path: "/home/proj", Due: 1 << 62}
+	}
+	deleted := func(x tree) []fsm.Body {
+		return []fsm.Body{volume.Remove{Dir: x.sub, Name: "f"}, volume.Remove{Dir: x.proj, Name: "sub"}}
+	}
+	move := func(x tree) fsm.Body {
+		return volume.Rename{FromDir: x.home, FromName: "proj", ToDir: x.private, ToName: "proj"}
+	}
+	for name, c := range map[string]struct {
+		change          func(x tree) []fsm.Body
+		readsDir, reads bool // whether user 2 can still use the handles of sub and f
+	}{
+		"file's mode":        {func(x tree) []fsm.Body { return []fsm.Body{set(x.f, private)} }, true, false},
+		"file's ACL":         {func(x tree) []fsm.Body { return []fsm.Body{set(x.f, denyUser2)} }, true, false},
+		"directory's mode":   {func(x tree) []fsm.Body { return []fsm.Body{set(x.sub, private)} }, false, true},
+		"ancestor's mode":    {func(x tree) []fsm.Body { return []fsm.Body{set(x.home, private)} }, false, true},
+		"ancestor's ACL":     {func(x tree) []fsm.Body { return []fsm.Body{set(x.proj, denyUser2)} }, false, true},
+		"moved":              {func(x tree) []fsm.Body { return []fsm.Body{move(x)} }, false, true},
+		"deleted":            {deleted, true, true},
+		"deleted, and moved": {func(x tree) []fsm.Body { return append(deleted(x), move(x)) }, false, true},
+		"in the trash":       {func(x tree) []fsm.Body { return []fsm.Body{trash(x)} }, true, true},
+		"closed, then trash": {func(x tree) []fsm.Body { return []fsm.Body{set(x.proj, private), set(x.f, private), trash(x)} }, false, false},
+		"trash, then closed": {func(x tree) []fsm.Body { return []fsm.Body{trash(x), set(x.home, private)} }, false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.uid = 1
+			mkdir := func(dir []byte, name string, mode uint32) []byte {
+				return r.ok(procMkdir, dir, name, withMode(mode)).opaque
+			}
+			home := mkdir(r.root, "home", 0o755)
+			proj := mkdir(home, "proj", 0o755)
+			sub := mkdir(proj, "sub", 0o755)
+			f := r.ok(procCreate, sub, "f", 1, withMode(0o644)).opaque
+			x := tree{r.file(home).Ino, r.file(proj).Ino, r.file(sub).Ino, r.file(f).Ino, r.file(mkdir(r.root, "private", 0o700)).Ino}
+			r.uid = 0
+			r.group.do(volume.CreateSnapshot{Name: "s"})
+			oldDir, old := r.walk(sub, ".snapshot/s"), r.walk(sub, ".snapshot/s/f")
+			r.group.do(c.change(x)...)
+			r.wantReader("another user in the directory", 2, oldDir, c.readsDir)
+			r.wantReader("another user in the file", 2, old, c.reads)
+			for _, uid := range []uint32{0, 1} {
+				r.wantReader("root or the owner in the directory", uid, oldDir, true)
+				r.wantReader("root or the owner in the file", uid, old, true)
+			}
+		})
+	}
+}
+
+// A client asks for its users' rights again only if the ctime has moved.
+func TestSnapshotFollowsChown(t *testing.T) {
+	r := newRig(t)
+	r.uid = 1
+	f := r.create("f", 0o600)
+	r.uid = 0
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	old := r.walk(r.root, ".snapshot/s/f")
+	before := r.attr(old).Ctime
+	r.ok(procSetattr, f, words{0, 1, 2, 0, 0, 0, 0}, 0)
+	r.wantReader("the former owner", 1, old, false)
+	r.wantReader("the new owner", 2, old, false)
+	after := r.attr(old).Ctime
+	equal(t, "the ctime has moved", after != before, true)
+	r.ok(procSetattr, f, withSize(1), 0)
+	equal(t, "the ctime after a change of the live data", r.attr(old).Ctime, after)
+}
+
+func TestInternalSnapshotsAreForRoot(t *testing.T) {
+	r := newRig(t)
+	r.create("f", 0o644)
+	internal := []string{"hawser-backup-7-1", "csi-01-claim+clone"}
+	for _, name := range append(internal, "s") {
+		r.group.do(volume.CreateSnapshot{Name: name})
+	}
+	list := r.lookup(r.root, ".snapshot")
+	r.wantEntries(list, "s")
+	for _, name := range internal {
+		for _, handle := range [][]byte{r.lookup(list, name), r.walk(list, name+"/f")} {
+			r.wantReader("root", 0, handle, true)
+			r.wantReader("a user", 1, handle, false)
+		}
+		r.uid = 1
+		r.want(errAccess, r.message(procLookup, list, name))
+		r.uid = 0
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 )
 
@@ -69,7 +70,9 @@ func (c claim) data() string   { return c.dir() + "/" + api.ClaimData }
 func (c claim) volume() string { return api.VolumeOf(c.root) }
 
 // cloneSnapshot names the snapshot that exists while the claim is being cloned from another.
-func (c claim) cloneSnapshot() string { return api.ClaimSnapshotPrefix(c.root) + c.name + "+clone" }
+func (c claim) cloneSnapshot() string {
+	return api.ClaimSnapshotPrefix(c.root) + c.name + volume.CloneSnapshotSuffix
+}
 
 func parseClaim(id string) (claim, error) {
 	dir, ok := strings.CutPrefix(id, claimScheme)

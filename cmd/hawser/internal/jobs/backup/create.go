@@ -156,7 +156,7 @@ func (t *task) canResume(newest backupID) bool {
 		(s.Scanned || t.hasSnapshot(s.Snapshot) && (s.Full || t.hasSnapshot(s.Base)))
 }
 
-func snapshotPrefix(job uint64) string { return fmt.Sprintf("hawser-backup-%d-", job) }
+func snapshotPrefix(job uint64) string { return fmt.Sprint(volume.BackupSnapshotPrefix, job, "-") }
 
 // deleteSnapshots deletes a job's snapshots that are older than keep. Newer ones may belong
 // to the next leader.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -56,6 +57,8 @@ func (x *Exports) Refresh() error {
 	if err != nil {
 		return err
 	}
+	// Read the level first: the exports from before it rose may lack the rules of writeOutInherited.
+	widen := r.Level() < cluster.Level11
 	old := x.Table()
 	t := old
 	switch version := r.ExportsVersion(); {
@@ -69,9 +72,10 @@ func (x *Exports) Refresh() error {
 	default:
 		t = openExports
 	}
-	if r.JunctionsVersion() > t.Junctions.Version {
+	if r.JunctionsVersion() > t.Junctions.Version || t.Junctions.Widen && !widen {
 		t = new(*t)
 		t.Junctions = loadJunctions(r)
+		t.Junctions.Widen = widen
 	}
 	// A client's rule can move between the two. With the attachments first, the usual move, into
 	// them, leaves no moment without it.
@@ -162,6 +166,24 @@ func (x *Exports) Commit(ctx context.Context, t *exports.Table) (unconfirmed []c
 		return nil, fmt.Errorf("the change may not have been stored; see `hawser export list`: %w", err)
 	}
 	return x.propagate(ctx, t.Version)
+}
+
+// writeOutInherited gives the volumes that stop inheriting at cluster.Level11 the rules that they
+// inherit, and describes those. It changes no client's rights, and can be repeated.
+func (x *Exports) writeOutInherited(ctx context.Context, r registry.View) ([]string, error) {
+	t, err := x.Latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, notices, err := t.WriteOutInherited(r.VolumePath)
+	if err != nil || len(notices) == 0 {
+		return nil, err
+	}
+	if _, err := x.Commit(ctx, &exports.Table{Version: t.Version + 1, Exports: list}); err != nil {
+		return nil, err
+	}
+	x.log.Warn("wrote out the inherited export rules", event.Admin.Attr(), "changes", notices)
+	return notices, nil
 }
 
 // propagate returns when no node serves by a table from before the call, or with a lower

@@ -77,3 +77,38 @@ func TestNewVolumeHasOneOrder(t *testing.T) {
 		}
 	})
 }
+
+// TestUpgradeWritesOutInheritedRules places a volume that has an export of its own at level 10.
+func TestUpgradeWritesOutInheritedRules(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n, ctx := votingCluster(t, 1, oneCopy, atLevel(cluster.Level10))[0], t.Context()
+		inner, err := n.CreateVolume(ctx, "inner", oneCopy)
+		succeed(t, err)
+		body, err := n.groups.propose0(ctx, &registry.AddJunction{Parent: 1, Target: inner.ID, Path: "/j", Dirs: []registry.JunctionDir{{Ino: 5}}})
+		succeed(t, err)
+		j, _ := registry.DecodeJunction(body)
+		succeed(t, n.Junctions().advance(ctx, &j, registry.JunctionActive))
+		list, err := parseExports([]registry.Export{
+			{Path: "/inner", Volume: inner.ID, Ino: cluster.RootIno, Gen: 1, Rules: []string{"192.0.2.0/25(ro)"}},
+			{Path: "/main", Volume: 1, Ino: cluster.RootIno, Gen: 1, Rules: []string{"192.0.2.1(rw)", "192.0.2.0/24(rw)", "admin(rw)"}},
+		})
+		succeed(t, err)
+		_, err = n.Exports().Commit(ctx, &exports.Table{Version: 1, Exports: list})
+		succeed(t, err)
+		if n.Exports().Table().Restricted()[inner.ID] {
+			t.Error("the volume has stopped inheriting before the upgrade is finished")
+		}
+
+		const added = "admin(rw,fallback) 192.0.2.0/24(rw,fallback)"
+		s, err := n.Upgrade().Finish(ctx)
+		if err != nil || len(s.Notices) != 1 || !strings.HasSuffix(s.Notices[0], ": "+added) {
+			t.Errorf("got the notices %q, %v; want the rules %s", s.Notices, err, added)
+		}
+		table, err := n.Exports().Latest(ctx)
+		succeed(t, err)
+		e, _ := table.Find("/inner")
+		if got := strings.Join(exports.Texts(e.Rules), " "); got != "192.0.2.0/25(ro) "+added || !table.Restricted()[inner.ID] {
+			t.Errorf("got the rules %s, and the restricted volumes %v", got, table.Restricted())
+		}
+	})
+}

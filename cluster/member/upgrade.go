@@ -22,6 +22,7 @@ type Upgrade struct {
 	local   *nodeFile
 	groups  *groupSet
 	locator *locator
+	exports *Exports
 }
 
 // Upgrade returns the controls of the cluster's feature level.
@@ -36,6 +37,7 @@ type UpgradeStatus struct {
 	Finishing bool        `json:"finishing"`
 	Blockers  []string    `json:"blockers"` // reasons why Finish would fail
 	Nodes     []NodeLevel `json:"nodes"`
+	Notices   []string    `json:"notices,omitempty"` // the settings that Finish has changed
 }
 
 // A NodeLevel holds one node's feature levels, or the error in asking for them.
@@ -100,10 +102,17 @@ func (u Upgrade) raise(ctx context.Context, level cluster.Level) (s UpgradeStatu
 			members = append(members, node.Incarnation)
 		}
 		if slices.Equal(members, prepared) {
+			// This cannot come earlier, because the previous release may not understand the new rules.
+			notices, err := u.exports.writeOutInherited(ctx, r)
+			if err != nil {
+				return s, fmt.Errorf("failed to write out the inherited export rules: %w", err)
+			}
 			if _, err := u.groups.propose0(ctx, &registry.RaiseLevel{Level: level}); err != nil {
 				return s, err
 			}
-			return u.survey(ctx, r, levelRequest{Sync: true}), nil
+			s = u.survey(ctx, r, levelRequest{Sync: true})
+			s.Notices = notices
+			return s, nil
 		}
 		if s = u.survey(ctx, r, levelRequest{Require: level}); len(s.Blockers) > 0 {
 			return s, errors.New(strings.Join(s.Blockers, "; "))

@@ -7,8 +7,8 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Junction places the volume Target on a directory of the volume Parent. A client that matches
-// no export of Target's root gets the nearest export around that directory, however it has
+// A Junction places the volume Target on a directory of the volume Parent. Unless Target has
+// an export of its own, a client gets the nearest export around that directory, however it has
 // reached Target.
 type Junction struct {
 	Parent, Target cluster.VolumeID
@@ -22,6 +22,8 @@ type Junction struct {
 // Junctions is one version of a cluster's junctions. It is immutable, and the zero value is empty.
 type Junctions struct {
 	Version uint64
+	// Widen lets a volume inherit although it has exports of its own, as it does below feature level 11.
+	Widen bool
 
 	at map[Dir]*Junction
 	of map[cluster.VolumeID]*Junction
@@ -50,17 +52,21 @@ func (js *Junctions) Of(volume cluster.VolumeID) *Junction { return js.of[volume
 // In returns the active junctions on the directories of a volume.
 func (js *Junctions) In(volume cluster.VolumeID) []*Junction { return js.in[volume] }
 
-// Above returns the directories whose exports a volume can inherit through junctions, innermost
-// first. The Dir of a volume's root has generation 1.
-func (js *Junctions) Above(volume cluster.VolumeID) (dirs []Dir) {
-	for j := js.of[volume]; j != nil; j = js.of[j.Parent] {
+// Above returns the directories that enclose a volume through junctions, innermost first.
+func (js *Junctions) Above(volume cluster.VolumeID) []Dir { return js.aboveUntil(volume, nil) }
+
+// aboveUntil returns the directories around a volume, up to the root of the first volume in stops.
+func (js *Junctions) aboveUntil(volume cluster.VolumeID, stops map[cluster.VolumeID]bool) (dirs []Dir) {
+	for j := js.of[volume]; j != nil && !stops[j.Target]; j = js.of[j.Parent] {
 		for _, dir := range slices.Backward(j.Dirs) {
 			dirs = append(dirs, dir)
 		}
-		dirs = append(dirs, Dir{Volume: j.Parent, Ino: cluster.RootIno, Gen: 1})
+		dirs = append(dirs, rootDir(j.Parent))
 	}
 	return dirs
 }
+
+func rootDir(volume cluster.VolumeID) Dir { return Dir{Volume: volume, Ino: cluster.RootIno, Gen: 1} }
 
 // Follow passes through the junctions on a path in a volume. It returns the last volume and the
 // rest of the path, which is empty or starts with a slash.

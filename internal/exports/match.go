@@ -68,10 +68,10 @@ func (m *matcher) await(a *attempt) {
 
 // firstMatch returns the first certain match by precedence, and the doubts before it.
 func (m *matcher) firstMatch(e *Export) (_ *Rule, doubts []doubt) {
-	for k := range kindAnyone + 1 {
+	for k := range kindFallback + 1 {
 		for i := range e.Rules {
 			r := &e.Rules[i]
-			if r.kind != k {
+			if r.rank() != k {
 				continue
 			}
 			matched, unknown := m.match(r)

@@ -21,7 +21,7 @@ func (t *Table) NestingNotice(e Export) string {
 		rest, ok := strings.CutPrefix(e.Path, strings.TrimSuffix(outer.Path, "/"))
 		whole := outer.Dir.Volume == e.Dir.Volume && outer.Dir.Ino == cluster.RootIno
 		encloses := ok && strings.HasPrefix(rest, "/") || len(above) > 0 && whole || slices.Contains(above, outer.Dir)
-		if !encloses {
+		if !encloses || !t.reaches(&outer, e.Dir.Volume) {
 			continue
 		}
 		for i := range e.Rules {
@@ -53,7 +53,7 @@ func (r *Rule) MayGrantMore(other *Rule) bool {
 }
 
 // Precedes reports whether r applies to a client that matches both rules in one export, whatever their order.
-func (r *Rule) Precedes(other *Rule) bool { return r.kind < other.kind }
+func (r *Rule) Precedes(other *Rule) bool { return r.rank() < other.rank() }
 
 // mayShareClients is false only for disjoint networks. A name can resolve to any address.
 func (r *Rule) mayShareClients(other *Rule) bool {

@@ -69,6 +69,7 @@ type Options struct {
 	PNFS             bool     // clients get layouts
 	SelfService      bool     // each directory has an unlisted .hawser
 	Audit            AuditLevel
+	Fallback         bool // the rule is tried after those without this option
 
 	permissions Permissions // without sec=, and the initial value for each flavor
 }
@@ -136,6 +137,8 @@ func (p *optionParser) flag(name string) error {
 		p.PNFS = name == "pnfs"
 	case "self_service", "no_self_service":
 		p.SelfService = name == "self_service"
+	case "fallback":
+		p.Fallback = true
 	case "silly_rename", "no_silly_rename": // clients always rename a removed file that they still use
 	case "sync", "async", "wdelay", "no_wdelay", "hide", "nohide", "crossmnt", "nocrossmnt",
 		"subtree_check", "no_subtree_check",
@@ -296,6 +299,9 @@ func (o *Options) String() string {
 	}
 	if o.SelfService {
 		list = append(list, "self_service")
+	}
+	if o.Fallback {
+		list = append(list, "fallback")
 	}
 	if o.Audit != AuditNone {
 		list = append(list, "audit="+auditNames[o.Audit])

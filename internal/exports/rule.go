@@ -21,6 +21,7 @@ const (
 	kindWildcard
 	kindNetgroup
 	kindAnyone
+	kindFallback // only a result of Rule.rank
 )
 
 // A Rule is one CLIENT(OPTIONS) of an export. Create it with ParseRule.
@@ -32,6 +33,14 @@ type Rule struct {
 	kind    kind
 	network netip.Prefix // valid for an address or a network
 	written string       // the options
+}
+
+// rank returns the kind that decides the rule's precedence.
+func (r *Rule) rank() kind {
+	if r.Options.Fallback {
+		return kindFallback
+	}
+	return r.kind
 }
 
 // String returns the rule in a form that ParseRule accepts.

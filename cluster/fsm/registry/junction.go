@@ -231,6 +231,12 @@ func (v View) ResolvePath(name string) string {
 	return "/" + in.Name + rest
 }
 
+// VolumePath returns the path of a volume's root under the volume's own name.
+func (v View) VolumePath(id cluster.VolumeID) string {
+	volume, _ := v.Volume(id)
+	return "/" + volume.Name
+}
+
 // JunctionPaths returns the full path of each junction by its ID. The path starts with the name
 // of a volume that is in no junction.
 func (v View) JunctionPaths(all []Junction) map[uint64]string {

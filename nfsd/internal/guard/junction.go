@@ -10,9 +10,9 @@ import (
 )
 
 // A junction's directory leads to the root of another volume, and that volume inherits the export
-// around the directory. A handle does not show which path led to it, so the inherited export also
-// applies under the volume's own name. The junction's record names the directories above it, so
-// this needs no metadata of the outer volume, which may be absent.
+// around the directory, unless it has any of its own. A handle does not show which path led to it,
+// so the same export applies under the volume's own name. The junction's record names the
+// directories above it, so this needs no metadata of the outer volume, which may be absent.
 //
 // An object in an absent volume is a pseudo-directory that tells its location to a client with
 // any export there. The pool that serves the volume applies that export.
@@ -22,6 +22,9 @@ import (
 // inherited returns the export of a volume's root for a caller that matches none on the root itself.
 func (v *View) inherited(id vfs.VolumeID) *grant {
 	for j := v.junctions.Of(id); j != nil; j = v.junctions.Of(j.Parent) {
+		if v.restricted[j.Target] {
+			return nil
+		}
 		outer := v.volumes[j.Parent]
 		for _, dir := range slices.Backward(j.Dirs) {
 			if g := outer.subdirs[vfs.File(dir)]; g != nil {
@@ -75,6 +78,16 @@ func (v *View) cross(r *vfs.Request, j *exports.Junction) (vfs.File, vfs.Attr, e
 		return vfs.File{}, vfs.Attr{}, cluster.EAGAIN
 	}
 	return v.guard.fs.VolumeRoot(r, j.Target)
+}
+
+// refuseExcluded refuses o, an entry of an exported directory, if it is a junction to a volume in which
+// the caller has no export. Hiding the name would not do: the directory's change attribute does not
+// follow the exports, so a client that is admitted later would go on missing it.
+func (v *View) refuseExcluded(r *vfs.Request, dir *Object, o Object) Object {
+	if o.Pseudo() && !dir.Pseudo() && dir.File != vfs.Root && errors.Is(v.leadsToExport(r, o.File), cluster.ESTALE) {
+		return Object{Handle: o.Handle, grant: &grant{refusal: cluster.EACCES}}
+	}
+	return o
 }
 
 // crossEntries wraps a callback of ReadDir so that it gets the roots of volumes in place of the

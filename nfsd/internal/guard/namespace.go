@@ -154,7 +154,7 @@ func (v *View) Lookup(r *vfs.Request, dir *Object, name string) (Object, vfs.Att
 		return Object{}, attr, err
 	}
 	v.noteFound(dir, name, f, attr.Type)
-	return v.found(r, v.Entry(dir, f, attr.Type), attr)
+	return v.found(r, v.refuseExcluded(r, dir, v.Entry(dir, f, attr.Type)), attr)
 }
 
 // found completes a lookup: it hides a pseudo-directory that leads to no export.
@@ -221,16 +221,16 @@ func (v *View) ReadDir(r *vfs.Request, dir *Object, cookie uint64, attrs bool, f
 	}
 	var failure error
 	visit := func(d *vfs.Dirent) bool {
-		o := v.Entry(dir, d.File, d.Type)
+		o := v.refuseExcluded(r, dir, v.Entry(dir, d.File, d.Type))
 		if attrs && (d.Type == cluster.TypeDirectory || !d.File.Live()) { // the parent index has the other names
 			v.noteFound(dir, d.Name, d.File, d.Type)
 		}
 		switch {
-		case !filter:
+		case !filter && (!o.Pseudo() || o.absent != nil):
 			return fn(d, o)
 		case !o.Pseudo():
 			return !o.grant.reachable || fn(d, o)
-		case !ancestors[d.File] && (d.File.Volume == dir.File.Volume || v.leadsToExport(r, d.File) != nil):
+		case filter && !ancestors[d.File] && (d.File.Volume == dir.File.Volume || v.leadsToExport(r, d.File) != nil):
 			return true
 		}
 		shown := *d

@@ -127,18 +127,19 @@ type View struct {
 	refusesPort bool // an export refuses the caller because of the option secure
 	undecided   bool // a rule waits for a name lookup
 
-	all       *grant // of "/", or nil
-	volumes   map[vfs.VolumeID]volumeGrants
-	junctions *exports.Junctions
-	admission error
-	version   uint64 // changes with the set of visible exports
+	all        *grant // of "/", or nil
+	volumes    map[vfs.VolumeID]volumeGrants
+	junctions  *exports.Junctions
+	restricted map[vfs.VolumeID]bool // see exports.Table.Restricted
+	admission  error
+	version    uint64 // changes with the set of visible exports
 
 	lastPeer atomic.Pointer[peerCheck]
 }
 
 func newView(guard *Guard, access *exports.Access, who caller) *View {
 	v := &View{guard: guard, access: access, admission: cluster.EACCES, volumes: map[vfs.VolumeID]volumeGrants{}}
-	v.junctions = &access.Table.Junctions
+	v.junctions, v.restricted = &access.Table.Junctions, access.Table.Restricted()
 	v.version = (access.Table.Version + v.junctions.Version + access.Attached) << 32
 	audited := auditLevelsOf(access)
 	for i, from := range access.Grants {

@@ -18,7 +18,8 @@ import (
 func (s *server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *xdr.Encoder) error {
 	peer, _ := netip.ParseAddrPort(call.Conn.RemoteAddr().String()) // an invalid address matches only "*"
 	rules := map[string]*exports.Rule{}
-	for _, g := range s.Exports.Client(peer.Addr()).Access().Grants {
+	access := s.Exports.Client(peer.Addr()).Access()
+	for _, g := range access.Grants {
 		if g.Rule == nil && !partial {
 			return cluster.EAGAIN
 		}
@@ -27,7 +28,7 @@ func (s *server) export(r *vfs.Request, call *oncrpc.Call, partial bool, reply *
 	if all := rules["/"]; all != nil {
 		delete(rules, "/")
 		_, err := s.FS.ReadDir(r, vfs.Root, 0, false, func(d *vfs.Dirent) bool {
-			if _, own := rules["/"+d.Name]; !own {
+			if _, own := rules["/"+d.Name]; !own && slices.Contains(access.Table.Outer(d.File.Volume), exports.Root) {
 				rules["/"+d.Name] = all
 			}
 			return true

@@ -23,6 +23,8 @@ type rig struct {
 	rpc   *oncrpc.Server
 	paths map[vfs.File]string
 	peer  netip.AddrPort
+	table *exports.Table
+	files map[string]vfs.File
 }
 
 // newRig exports a small tree. list has pairs of a path and a rule.
@@ -60,6 +62,7 @@ func newRig(t testing.TB, list string) *rig {
 		}
 		table.Exports = append(table.Exports, exports.Export{Path: f[0], Dir: exports.Dir(files[f[0]]), Rules: []exports.Rule{rule}})
 	}
+	x.table, x.files = table, files
 	service := exports.NewService(exports.Config{Table: func() *exports.Table { return table }})
 	x.id = &shared.Identity{
 		FS: fs, Guard: guard.New(fs, service, [32]byte{}), Exports: service,
@@ -165,6 +168,30 @@ func TestExportList(t *testing.T) {
 	}
 	if got, want := strings.Join(list, " "), "/main 127.0.0.0/8 /other *"; got != want || d.Err() != nil {
 		t.Errorf("got %q, %v; want %q", got, d.Err(), want)
+	}
+}
+
+func TestRestrictedVolume(t *testing.T) {
+	x := newRig(t, "/ * /main * /other 192.0.2.1")
+	dirs := []exports.Dir{exports.Dir(x.files["/main/b"])}
+	x.table.Junctions = exports.NewJunctions(1, []exports.Junction{{Parent: dirs[0].Volume, Target: x.files["/other"].Volume, Path: "/b", Dirs: dirs, Active: true}})
+	const hidden = "error 2"
+	for p, want := range map[string]string{"/other": hidden, "/main/b": denied, "/main/a/rel": denied, "/main/a/abs": hidden} {
+		if got := x.mnt(p); got != want {
+			t.Errorf("%s: got %q, want %q", p, got, want)
+		}
+	}
+	d, err := x.call(procExport, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for d.Bool() {
+		if p := d.String(maxPath); p != "/main" {
+			t.Errorf("the list has %s", p)
+		}
+		for d.Bool() {
+			d.String(maxName)
+		}
 	}
 }
 

@@ -181,6 +181,28 @@ func (r *Restorer) omitWidening(kept []grant, earlier []earlierGrant) []grant {
 				return true
 			})
 		}
+		kept = r.omitInherited(kept)
+	}
+	return kept
+}
+
+// omitInherited removes the rules that a restricted volume would inherit, because it has lost its junction or all of its own rules.
+func (r *Restorer) omitInherited(kept []grant) []grant {
+	junctions := r.restoredJunctions()
+	for _, volume := range slices.Sorted(maps.Keys(r.files)) {
+		f, isOwn := r.files[volume], func(dir string) bool { return volumeOf(dir) == volume }
+		wasRestricted := f.place != "" && slices.ContainsFunc(slices.Collect(maps.Keys(f.exports)), isOwn)
+		isRestricted := junctions.placeOf(volume) != "" && slices.ContainsFunc(kept, func(g grant) bool { return isOwn(g.dir) })
+		if !wasRestricted || isRestricted {
+			continue
+		}
+		kept = slices.DeleteFunc(kept, func(g grant) bool {
+			inherited := !isOwn(g.dir) && junctions.encloses(g.dir, "/"+volume)
+			if inherited {
+				r.omitGrant(&g, fmt.Sprintf("it would cover volume %s, which admitted only the clients of its own exports", volume))
+			}
+			return inherited
+		})
 	}
 	return kept
 }

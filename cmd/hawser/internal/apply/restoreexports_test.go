@@ -138,6 +138,10 @@ func TestInnerVolumeOfAnEarlierRelease(t *testing.T) {
 		dump:    "exports: [{path: /, clients: [192.0.2.1(rw)]}]",
 		earlier: junction + "exports: [{path: /, clients: [192.0.2.1(rw)]}, {path: /outer, clients: [192.0.2.1(ro)]}]",
 		lost:    "/ to 192.0.2.1(rw) is omitted, because it would cover volume main",
+	}, {
+		dump:    junction + "exports: [{path: /outer, clients: [192.0.2.1]}]",
+		earlier: junction + "exports: [{path: /outer, clients: [192.0.2.1]}, {path: /main, clients: [192.0.2.2]}]",
+		lost:    "/outer to 192.0.2.1 is omitted, because it would cover volume main, which admitted only",
 	}} {
 		c := startCluster(t)
 		c.apply("volumes: [{name: outer}]\ndirectories: [{path: /outer/j}]")

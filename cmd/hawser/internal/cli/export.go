@@ -19,6 +19,7 @@ import (
 const exportHelp = `Control which clients may use which directories. PATH is /, /VOLUME or /VOLUME/DIRECTORY.
 A rule is CLIENT(OPTIONS), as in exports(5). A change applies on every node when the command returns.
 The innermost export that matches a client applies: an inner export does not exclude an outer one's clients.
+But a volume in a junction admits only the clients of its own exports, if it has any.
 
 Clients, in order of precedence:
   192.0.2.7, 2001:db8::7, gpu1.example.com    one host
@@ -47,6 +48,7 @@ Options, with the default first:
   total_user_bandwidth=SIZE          the same for each user
   total_user_ops=N
   limit_users=UID:UID                apply the limits for users only to these
+  fallback                           try this rule only after the export's other rules
 
 Other options of exports(5), such as sync and fsid=, are accepted and have no effect.`
 

@@ -34,8 +34,9 @@ func junctionCommand() *cobra.Command {
 func junctionAdd() *cobra.Command {
 	return report(&cobra.Command{
 		Use: "add PATH VOLUME", Short: "Place a volume on an empty directory", Args: cobra.ExactArgs(2),
-		Long: "Place VOLUME on the empty directory PATH. The exports around PATH then cover VOLUME too. Until the\n" +
-			"junction is removed, nobody can rename or remove PATH or the directories above it.\n" +
+		Long: "Place VOLUME on the empty directory PATH. If VOLUME has an export of its own, it admits only the\n" +
+			"clients of its own exports. Otherwise it inherits those around PATH. The command prints who gains or loses access.\n" +
+			"Until the junction is removed, nobody can rename or remove PATH or the directories above it.\n" +
 			"The command names the schedules, quotas, classes and lifecycle rules around PATH that do not apply to VOLUME.",
 		Example: "  hawser junction add /main/datasets/laion laion",
 	}, junctionTimeout, func(ctx context.Context, c *call) (api.Junction, error) {

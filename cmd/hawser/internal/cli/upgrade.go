@@ -64,4 +64,5 @@ func writeUpgrade(w io.Writer, s member.UpgradeStatus) {
 		fmt.Fprintln(w, "\nThe upgrade cannot be finished yet:")
 	}
 	writeEach(w, " ", s.Blockers)
+	writeEach(w, "notice:", s.Notices)
 }

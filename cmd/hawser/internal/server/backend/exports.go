@@ -211,7 +211,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 		change.Removed = append(change.Removed, describeAttachments(edit.detach)...)
 	}
 	stillAttached := r.AttachmentCount() > uint64(len(edit.detach))
-	change.Notices = slices.Concat(change.Notices, reboundNotices(old, next), svc.ruleNotices(next), exportNotices(next, stillAttached))
+	change.Notices = slices.Concat(change.Notices, accessNotices(r, stored, edit.table), reboundNotices(old, next), svc.ruleNotices(next), exportNotices(next, stillAttached))
 	if err := svc.member.Exports().Validate(edit.table); err != nil || req.DryRun {
 		return change, err
 	}
@@ -388,7 +388,7 @@ func (svc *exportService) CheckExport(ctx context.Context, client, name string) 
 }
 
 // enclosingDirs returns the directories whose exports can apply to a path without junctions,
-// from the innermost to the root. They include those above the junction that its volume is in.
+// from the innermost to the root. They include those whose exports its volume inherits.
 func (svc *exportService) enclosingDirs(ctx context.Context, t *exports.Table, name string) (dirs []exports.Dir, _ error) {
 	for ; name != "/"; name = path.Dir(name) {
 		if dir, err := svc.exportDir(ctx, name); err == nil {
@@ -397,8 +397,8 @@ func (svc *exportService) enclosingDirs(ctx context.Context, t *exports.Table, n
 			return nil, err
 		}
 	}
-	if len(dirs) > 0 {
-		dirs = append(dirs, t.Junctions.Above(dirs[0].Volume)...)
+	if len(dirs) == 0 {
+		return []exports.Dir{exports.Root}, nil
 	}
-	return append(dirs, exports.Root), nil
+	return append(dirs, t.Outer(dirs[0].Volume)...), nil
 }

@@ -107,6 +107,10 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 	if err != nil {
 		return api.Junction{}, err
 	}
+	before, err := svc.member.Exports().Latest(ctx)
+	if err != nil {
+		return api.Junction{}, err
+	}
 	var j registry.Junction
 	err = whileInVolume(ctx, v, func(ctx context.Context) (err error) {
 		if err := v.Sync(ctx); err != nil {
@@ -123,7 +127,7 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 	}
 	added := describeJunction(r, j, r.JunctionPaths(append(r.Junctions(), j))[j.ID])
 	change := svc.describeChange(r, j)
-	added.Notices = slices.Concat(change.inherited(), change.bypassedModes(v.View()), change.leftBehind(), change.overlaps())
+	added.Notices = slices.Concat(change.inherited(), accessNotices(r, before, change.table), change.bypassedModes(v.View()), change.leftBehind(), change.overlaps())
 	if parent.Pool != target.Pool {
 		added.Notices = append(added.Notices, portNotices(r, target.Pool)...)
 	}
@@ -151,6 +155,10 @@ func (svc *junctionService) RemoveJunction(ctx context.Context, req api.Junction
 	if i < 0 {
 		return api.Junction{}, cluster.ENOENT.Errorf("%s is not a junction: see `hawser junction list`", bytename.Path(req.Exact()))
 	}
+	before, err := svc.member.Exports().Latest(ctx)
+	if err != nil {
+		return api.Junction{}, err
+	}
 	j, fullPath := all[i], r.JunctionPaths(all)[all[i].ID]
 	if err := svc.member.Junctions().Remove(ctx, j); err != nil {
 		return api.Junction{}, fmt.Errorf("%s: %w; if `hawser junction list` shows it as removing, that completes by itself",
@@ -158,6 +166,6 @@ func (svc *junctionService) RemoveJunction(ctx context.Context, req api.Junction
 	}
 	j.State = registry.JunctionRemoved
 	removed, change := describeJunction(r, j, fullPath), svc.describeChange(r, j)
-	removed.Notices = slices.Concat(svc.openerNotices(ctx, change), change.uncovered(), change.leftBehind())
+	removed.Notices = slices.Concat(svc.openerNotices(ctx, change), change.uncovered(before), accessNotices(r, before, change.table), change.leftBehind())
 	return removed, nil
 }

@@ -47,30 +47,36 @@ func (c *junctionChange) subject() string {
 	return "/" + c.name(c.junction.Target)
 }
 
-// around returns the exports that enclose the junction, other than "/".
-func (c *junctionChange) around() []exports.Export {
-	j := &c.junction
-	above := c.table.Junctions.Above(j.Parent)
+// accessNotices names the clients that lose or gain a volume in a junction.
+func accessNotices(r registry.View, before, after *exports.Table) []string {
+	return abridge(exports.AccessNotices(before, after, r.VolumePath))
+}
+
+// around returns the exports other than "/" that the junction's volume inherits under a table.
+func (c *junctionChange) around(t *exports.Table) []exports.Export {
+	outer := t.Outer(c.junction.Target)
 	return slices.DeleteFunc(slices.Clone(c.exports), func(e exports.Export) bool {
-		onPath := e.Dir.Ino == cluster.RootIno || slices.Contains(j.Dirs, registry.JunctionDir{Ino: e.Dir.Ino, Gen: e.Dir.Gen})
-		return (e.Dir.Volume != j.Parent || !onPath) && !slices.Contains(above, e.Dir)
+		return e.Dir == exports.Root || !slices.Contains(outer, e.Dir)
 	})
 }
 
 // inherited names the exports that have gained the volume.
 func (c *junctionChange) inherited() (notices []string) {
-	for _, e := range c.around() {
+	if c.table.Restricted()[c.junction.Target] {
+		return []string{fmt.Sprintf("/%s has exports of its own, so it admits only their clients, by either path", c.name(c.junction.Target))}
+	}
+	for _, e := range c.around(c.table) {
 		notices = append(notices, fmt.Sprintf("the export %s now covers %s, by either path", bytename.Path(e.Path).Word(), c.subject()))
 	}
 	return notices
 }
 
 // uncovered warns if the export "/" has taken the place of those around a removed junction.
-func (c *junctionChange) uncovered() (notices []string) {
+func (c *junctionChange) uncovered(before *exports.Table) (notices []string) {
 	if _, ok := c.table.Find("/"); !ok {
 		return nil
 	}
-	for _, e := range c.around() {
+	for _, e := range c.around(before) {
 		notices = append(notices, fmt.Sprintf("the export %s no longer restricts %s, where the export / applies again",
 			bytename.Path(e.Path).Word(), c.subject()))
 	}
@@ -125,7 +131,7 @@ func abridge(notices []string) []string {
 	if len(notices) <= most {
 		return notices
 	}
-	return append(notices[:most], fmt.Sprintf("the same holds for %d more exports: see `hawser export list`", len(notices)-most))
+	return append(notices[:most], fmt.Sprintf("%d more such notices are omitted: see `hawser export list`", len(notices)-most))
 }
 
 // portNotices warns if Linux cannot follow a referral to a pool.

@@ -94,7 +94,7 @@ func (svc *moveService) refusedHosts(ctx context.Context, hosts []netip.Addr, pa
 // needingPrivilegedPorts returns the paths of the exports that can apply in a volume, and that
 // admit some clients only from a privileged port.
 func needingPrivilegedPorts(table *exports.Table, id cluster.VolumeID) (paths []string) {
-	above := append(table.Junctions.Above(id), exports.Root)
+	above := table.Outer(id)
 	for _, e := range table.Exports {
 		if (e.Dir.Volume == id || slices.Contains(above, e.Dir)) && slices.ContainsFunc(e.Rules, needsPrivilegedPort) {
 			paths = append(paths, e.Path)

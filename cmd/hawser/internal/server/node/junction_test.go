@@ -228,6 +228,46 @@ func TestJunctionExports(t *testing.T) {
 	ns.is("after the junction's removal", err, proto.ErrStale)
 }
 
+// TestJunctionWidensNothing exports the volume inner, or a directory of it, to another host. The
+// client must lose it and the volume in it, under every name and handle.
+func TestJunctionWidensNothing(t *testing.T) {
+	t.Parallel()
+	ns, ctx := startJunctions(t), within(t)
+	ns.export("/", "rw,no_root_squash", "/main", "rw,no_root_squash")
+	dir := ns.mkdir("/inner", "d")
+	put(t, ns.nfs, dir, "f", []byte("f"))
+	_, err := ns.CreateSnapshot(ctx, api.SnapshotRequest{Volume: "inner", Name: "s"})
+	ns.is("snapshot", err, nil)
+	handles := []client.FH{ns.walk("/inner"), dir, ns.walk("/inner/d/f"), ns.walk("/inner/.snapshot/s/d/f"), ns.walk("/nested")}
+	change := func(action api.ExportAction, e api.Export, want ...string) {
+		t.Helper()
+		c, err := ns.ChangeExports(ctx, api.ExportRequest{Action: action, Exports: []api.Export{e}})
+		if err != nil || len(c.Notices) < len(want) || !slices.EqualFunc(c.Notices[:len(want)], want, strings.Contains) {
+			t.Errorf("%s %s: got %q, %v, want %q", action, e.Path, c.Notices, err, want)
+		}
+	}
+	for _, exported := range []string{"/inner", "/main/a/j/d"} {
+		change(api.ExportAdd, api.Export{Path: exported, Clients: []string{"192.0.2.1(rw)"}}, "lose access to /inner", "lose access to /nested")
+		for path, want := range map[string]error{"/main/a/j": proto.ErrAccess, "/inner": proto.ErrNoent, "/nested": proto.ErrNoent} {
+			_, err := ns.nfs.Walk(ctx, path)
+			ns.is(path, err, want)
+			if d, err := ns.CheckExport(ctx, "127.0.0.1", path); err != nil || d[0].Allowed {
+				t.Errorf("export check %s: got %+v, %v", path, d, err)
+			}
+		}
+		for _, fh := range handles {
+			_, err := ns.nfs.Getattr(ctx, fh, proto.AttrSize)
+			ns.is("an old handle", err, proto.ErrStale)
+		}
+		entries, err := ns.nfs.ReadAllDir(ctx, ns.walk("/main/a"), proto.AttrRdattrError, proto.AttrFilehandle)
+		if err != nil || len(entries) != 1 || len(entries[0].Attrs.Handle) > 0 || ns.names("/") != "main" {
+			t.Errorf("the listings are %+v, %v and %q", entries, err, ns.names("/"))
+		}
+		change(api.ExportRemove, api.Export{Path: exported}, "gain access to /inner", "gain access to /nested")
+		ns.walk("/main/a/j/n")
+	}
+}
+
 // TestJunctionNotices replaces the volume in a junction whose path is exported read-only.
 func TestJunctionNotices(t *testing.T) {
 	t.Parallel()
@@ -247,8 +287,9 @@ func TestJunctionNotices(t *testing.T) {
 	ns.is("create", err, nil)
 	ns.mkdir("/next", "d")
 	ns.export("/", "ro", "/main", "rw", "/main/a/j", "ro", "/next/d", "ro")
-	says(ns.RemoveJunction(ctx, at("/main/a/j", "")))("/main no longer restricts /inner and the volumes", "/main/a/j stays with its directory in volume inner")
-	says(ns.AddJunction(ctx, at("/main/a/j", "next")))("/main now covers /next,", "/main/a/j stays with its directory in volume inner", "/next/d: *(insecure,ro) is not fully enforced")
+	says(ns.RemoveJunction(ctx, at("/main/a/j", "")))("/main/a/j stays with its directory in volume inner")
+	says(ns.AddJunction(ctx, at("/main/a/j", "next")))("/next has exports of its own", "lose access to /next, unless another rule admits them: *(insecure,ro)",
+		"/main/a/j stays with its directory in volume inner")
 
 	// A junction must not hide that its exported directory has been moved, or `hawser apply`
 	// would export whichever directory has taken the old name.
@@ -270,7 +311,7 @@ func TestJunctionNotices(t *testing.T) {
 		t.Error("the export of a moved directory is not flagged")
 	}
 
-	says(ns.RemoveJunction(ctx, at("/main/new", "")))("/main/old no longer restricts /inner")
+	says(ns.RemoveJunction(ctx, at("/main/new", "")))("/main/old no longer restricts /inner and the volumes")
 	ns.export("/", "rw,no_root_squash", "/main/old", "rw")
 	says(ns.AddJunction(ctx, at("/main/old", "inner")))("/main/old now covers /inner")
 	if got := problem(); got != "" {

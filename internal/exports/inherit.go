@@ -1,0 +1,118 @@
+package exports
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hawserfs/hawser/cluster"
+)
+
+// Restricted returns the volumes that inherit no export, not even "/": those that are in a
+// junction, and whose root or one of whose directories is exported.
+func (t *Table) Restricted() map[cluster.VolumeID]bool {
+	restricted := map[cluster.VolumeID]bool{}
+	for i := range t.Exports {
+		if id := t.Exports[i].Dir.Volume; !t.Junctions.Widen && t.Junctions.Of(id) != nil {
+			restricted[id] = true
+		}
+	}
+	return restricted
+}
+
+// Outer returns the directories whose exports a volume inherits, innermost first.
+func (t *Table) Outer(volume cluster.VolumeID) []Dir { return t.outer(volume, t.Restricted()) }
+
+func (t *Table) outer(volume cluster.VolumeID, restricted map[cluster.VolumeID]bool) []Dir {
+	dirs := t.Junctions.aboveUntil(volume, restricted)
+	if len(dirs) > 0 {
+		volume = dirs[len(dirs)-1].Volume
+	}
+	if restricted[volume] {
+		return dirs
+	}
+	return append(dirs, Root)
+}
+
+// reaches reports whether an export is in a volume, or the volume inherits it.
+func (t *Table) reaches(e *Export, volume cluster.VolumeID) bool {
+	return e.Dir.Volume == volume || slices.Contains(t.Outer(volume), e.Dir)
+}
+
+// rootRules returns a function that lists the rules for a volume's root, in the order in which they apply.
+func (t *Table) rootRules() func(cluster.VolumeID) []Rule {
+	restricted, byDir := t.Restricted(), map[Dir][]Rule{}
+	for _, e := range t.Exports {
+		byDir[e.Dir] = slices.SortedStableFunc(slices.Values(e.Rules), func(a, b Rule) int { return cmp.Compare(a.rank(), b.rank()) })
+	}
+	return func(volume cluster.VolumeID) []Rule {
+		rules := slices.Clone(byDir[rootDir(volume)])
+		for _, dir := range t.outer(volume, restricted) {
+			rules = append(rules, byDir[dir]...)
+		}
+		return rules
+	}
+}
+
+// AccessNotices names the clients that lose, and then those that gain, the volumes that are in a
+// junction before or after a change.
+func AccessNotices(before, after *Table, pathOf func(cluster.VolumeID) string) []string {
+	placed := map[cluster.VolumeID]*Junction{}
+	maps.Copy(placed, before.Junctions.of)
+	maps.Copy(placed, after.Junctions.of)
+	var losses, gains []string
+	old, next := before.rootRules(), after.rootRules()
+	for _, id := range slices.Sorted(maps.Keys(placed)) {
+		if lost := clientsOnlyIn(old(id), next(id)); lost != "" {
+			losses = append(losses, fmt.Sprintf("these clients lose access to %s, unless another rule admits them: %s", pathOf(id), lost))
+		}
+		if gained := clientsOnlyIn(next(id), old(id)); gained != "" {
+			gains = append(gains, fmt.Sprintf("these clients gain access to %s: %s", pathOf(id), gained))
+		}
+	}
+	return append(losses, gains...)
+}
+
+// clientsOnlyIn formats the rules that may match a client that others do not.
+func clientsOnlyIn(rules, others []Rule) string {
+	rules = slices.DeleteFunc(rules, func(r Rule) bool { return slices.ContainsFunc(others, r.coveredBy) })
+	return strings.Join(Texts(rules), " ")
+}
+
+// WriteOutInherited returns exports that give every client the same rights without Junctions.Widen
+// as t gives with it. It also describes the rules that it has added.
+func (t *Table) WriteOutInherited(pathOf func(cluster.VolumeID) string) (_ []Export, notices []string, err error) {
+	next := *t
+	next.Junctions.Widen = false
+	rulesOf := t.rootRules()
+	for _, id := range slices.Sorted(maps.Keys(next.Restricted())) {
+		own := cmp.Or(exportOf(t.Exports, rootDir(id)), &Export{Path: pathOf(id), Dir: rootDir(id)})
+		rules := slices.Clone(own.Rules)
+		for _, r := range rulesOf(id) {
+			rules = appendLast(rules, r)
+		}
+		added := rules[len(own.Rules):]
+		if len(added) == 0 {
+			continue
+		}
+		if next.Exports, err = next.Add(Export{Path: own.Path, Dir: own.Dir, Rules: added}); err != nil {
+			return nil, nil, err
+		}
+		notices = append(notices, fmt.Sprintf("%s no longer inherits exports, so these rules were added to its own: %s",
+			QuotePath(own.Path), strings.Join(Texts(added), " ")))
+	}
+	return next.Exports, notices, nil
+}
+
+// appendLast adds r to an export's rules so that it applies only to the clients that match no other.
+func appendLast(rules []Rule, r Rule) []Rule {
+	if slices.ContainsFunc(rules, r.coveredBy) {
+		return rules
+	}
+	if slices.ContainsFunc(rules, func(other Rule) bool { return r.Precedes(&other) && r.mayShareClients(&other) }) {
+		r.Options.Fallback, r.written = true, strings.TrimPrefix(r.written+",fallback", ",")
+	}
+	return append(rules, r)
+}

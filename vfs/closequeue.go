@@ -13,15 +13,11 @@ import (
 
 // LateCloseFS is the part of FS that deletes the record of an open after the reply to its CLOSE.
 //
-// A crash can lose the closes in the closeQueue, but a clean stop or a handoff loses none. Such a file counts as
-// open for writing until its client unmounts. It holds no lock and does not delay the move of its volume. But an
+// A crash can lose the closes in the closeQueue, but a clean stop or a handoff loses none. The caller has therefore
+// given each close to a witness, which repeats it. Until then, the file counts as open for writing.
+// It holds no lock and does not delay the move of its volume. But an
 // open with a deny mode is refused, and removing the file frees no space yet. Linux stalls for 5 s when it first
 // reopens the file.
-//
-// A seal or rule that meets such a file closes it, and logs an event. It does so if the file has at most 1 MiB and
-// no lock, and its client has not used the open since the failover, which must be nfs.lease and at least a minute
-// ago. A handoff of a floating address does not count as a crash, but any restart does for a client that mounts a
-// node's own address.
 //
 // A node records a close before it replies if the file is larger than 1 MiB, if the client uses NFSv4.0, Kerberos,
 // pNFS, a write delegation, locks or a deny mode, or if the cluster has volumes in several pools.
@@ -42,8 +38,8 @@ type LateCloseFS interface {
 // because each one that a crash loses leaves its file open.
 const closeBatch = 8
 
-// MaxLateClose is the size in bytes of the largest file that is closed late. It bounds the space that a lost close can keep.
-const MaxLateClose = 1 << 20
+// maxLateClose is the size in bytes of the largest file that is closed late. It bounds the space that a lost close can keep.
+const maxLateClose = 1 << 20
 
 // A closeQueue deletes the records of closed opens in batches.
 //
@@ -94,7 +90,7 @@ func (s *System) CloseLater(f File, other StateID) bool {
 // isSmallAndNamed also holds for a new file that this replica does not have yet.
 func (m *mount) isSmallAndNamed(f File) bool {
 	a, ok := m.replica.peek(f)
-	return !ok || a.Nlink > 0 && a.Size <= MaxLateClose
+	return !ok || a.Nlink > 0 && a.Size <= maxLateClose
 }
 
 func (s *System) hasAbsentVolume() bool {

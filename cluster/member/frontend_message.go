@@ -22,8 +22,6 @@ type Message struct {
 	Part     int                `json:"part,omitempty"`  // counted from 0
 	Parts    int                `json:"parts,omitempty"` // total number of parts
 	Body     []byte             `json:"-"`               // at most peer.MaxBody bytes; valid while OnMessage's fn runs
-	// Interrupted is, in a handoff, when the identity was last taken over without one.
-	Interrupted cluster.Time `json:"interrupted,omitempty"`
 }
 
 // OnMessage implements [Node.OnMessage].

@@ -43,6 +43,8 @@ func Bugs() []Bug {
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
 		bug("undelete", "a deleted volume drops the locks of NFSv3 hosts", DeletionKeepsLocks),
+		bug("lostclose", "a CLOSE is confirmed although a crash would lose it", CloseWitnessed),
+		bug("closeopen", "a close that is repeated after a crash ends a file that is open again", CloseSparesReopen),
 		bug("joinedwrite", "a WRITE that has joined others is answered before their commit", JoinedWaits),
 		bug("joinedtwice", "a joined WRITE executes again when it is retransmitted after a failover", JoinedOnce),
 

@@ -44,6 +44,8 @@ const (
 	StoredFirst        // a replay looks for its stored result before it does anything else
 	RefusalOnce        // a read does not refuse a request of which another copy may have executed
 	RefusalCurrent     // the read that refuses a change is linearizable
+	CloseWitnessed     // a CLOSE is answered before its commit only once a witness has it
+	CloseSparesReopen  // a close that is repeated after a crash ends no later open
 	JoinedWaits        // a WRITE that has joined others is answered only after their commit
 
 	// Moves of a volume between pools (cluster/member).

@@ -77,6 +77,8 @@ type Config struct {
 	Conflict func(ctx context.Context, clientID uint64) bool
 	// SettleOpens calls Program.SettleOpens on the front-end of another identity.
 	SettleOpens func(ctx context.Context, clientID uint64, f vfs.File) error
+	// Witness stores a close where it outlasts this front-end, and reports whether it has done so.
+	Witness func(context.Context, state.LateClose) bool
 	// Waiters is the node's table of lock waiters, shared by all its servers.
 	Waiters *lockwait.Table
 	// ResolveName resolves name@domain to a user or group id. After an error, which means that there is

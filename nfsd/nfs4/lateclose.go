@@ -18,7 +18,7 @@ import (
 const settleWait = 2 * time.Second
 
 // closeInBatch lets the deletion of the record that a CLOSE ends share a commit with others. It waits for that
-// commit unless the file may be closed late. If it returns false, the caller must delete the record.
+// commit unless the file may be closed late, and a witness has the close. If it returns false, the caller must delete the record.
 func (c *compound) closeInBatch(ch *state.Change) bool {
 	if !ch.Late || c.call.Cred.GSS != nil || c.p.cfg.Moving(c.cur.Volume) {
 		return false
@@ -27,7 +27,8 @@ func (c *compound) closeInBatch(ch *state.Change) bool {
 	if !c.fs.CloseLater(c.cur, ch.Drop[0]) {
 		return false
 	}
-	return mayBeLate || c.awaitClose(ch.Drop[0])
+	witnessed := mayBeLate && c.p.cfg.Witness(c.call.Context(), ch.Proof)
+	return witnessed || c.awaitClose(ch.Drop[0])
 }
 
 // awaitClose waits for a queued close of the current file, and reports whether its record is gone. A close also
@@ -103,18 +104,18 @@ func (c *compound) settleForOpen(a *openArgs) {
 // uses the open is told that its stateid is bad, and opens the file again. The error is ELOCKED if the
 // client has a lock state on the file, because its locks depend on its opens.
 func (p *Program) CloseOpen(ctx context.Context, client uint64, f vfs.File, other vfs.StateID) error {
-	return p.closeOpenIf(ctx, client, f, other, func(*state.Client) bool { return true })
+	return p.closeOpenIf(ctx, client, f, other, func([]vfs.State) bool { return true })
 }
 
-// CloseUnclaimed is like CloseOpen, but also returns ELOCKED unless state.Manager.Unclaimed holds for the open.
-func (p *Program) CloseUnclaimed(ctx context.Context, client uint64, f vfs.File, other vfs.StateID) error {
-	return p.closeOpenIf(ctx, client, f, other, func(c *state.Client) bool {
-		return c != nil && p.state.Unclaimed(c, other, p.cfg.Now())
-	})
+// FinishLateClose deletes the record that a previous front-end has left of a closed open, if there is one.
+func (p *Program) FinishLateClose(ctx context.Context, l state.LateClose) error {
+	f := vfs.File{Volume: l.Volume, Ino: l.Ino, Gen: l.Gen}
+	isLeftover := func(s vfs.State) bool { return l.Epoch < p.cfg.Epoch && l.Ends(s.Other, s.Seq, s.Request) }
+	return p.closeOpenIf(ctx, l.Client, f, l.Other, func(states []vfs.State) bool { return slices.ContainsFunc(states, isLeftover) })
 }
 
-// closeOpenIf implements CloseOpen. The argument of allowed is nil if the client is unknown.
-func (p *Program) closeOpenIf(ctx context.Context, client uint64, f vfs.File, other vfs.StateID, allowed func(*state.Client) bool) error {
+// closeOpenIf implements CloseOpen. It does nothing unless wanted holds for the file's states.
+func (p *Program) closeOpenIf(ctx context.Context, client uint64, f vfs.File, other vfs.StateID, wanted func([]vfs.State) bool) error {
 	if !p.gate.Enter(ctx) {
 		return cluster.EAGAIN.Errorf("the client's address is moving to another node: retry")
 	}
@@ -124,12 +125,12 @@ func (p *Program) closeOpenIf(ctx context.Context, client uint64, f vfs.File, ot
 	defer mu.Unlock()
 	r := vfs.NewRequest(ctx, vfs.Cred{})
 	states, err := p.fs.States(r, f)
-	if err != nil {
+	if err != nil || !wanted(states) {
 		return err
 	}
 	recordsLock := slices.ContainsFunc(states, func(s vfs.State) bool { return s.Client == client && s.Kind == vfs.StateLock })
 	c := p.state.Client(client)
-	if recordsLock || c != nil && c.HasLockState(f) || !allowed(c) {
+	if recordsLock || c != nil && c.HasLockState(f) {
 		return cluster.ELOCKED
 	}
 	if err := p.fs.DropState(r, f, other, true); err != nil {

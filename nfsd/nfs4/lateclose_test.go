@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -92,6 +93,14 @@ func TestWhichClosesWait(t *testing.T) {
 		r := newRig(t, losesCloses)
 		s := r.newSession("a")
 		closeWaits(r, s, s.mustOpen(s.root(), create), false)
+	})
+	t.Run("no witness", func(t *testing.T) {
+		r := newRig(t, func(c *Config) {
+			losesCloses(c)
+			c.Witness = func(context.Context, state.LateClose) bool { return false }
+		})
+		s := r.newSession("a")
+		closeWaits(r, s, s.mustOpen(s.root(), create), true)
 	})
 	t.Run("deny mode", func(t *testing.T) {
 		r := newRig(t, losesCloses)

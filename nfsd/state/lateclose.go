@@ -1,17 +1,17 @@
 package state
 
 import (
-	"time"
-
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/vfs"
 )
 
-// The record of a plain open is deleted shortly after the reply to its CLOSE. A crash can lose that, and the
-// next front-end cannot tell such a record from that of an idle file. So it treats the file as open, which is
-// always safe: the record holds no lock, and can only delay a seal, a rule, a deny mode or the freeing of the
-// file. It ends with its client, when an administrator closes the file, or when a seal or a rule needs the
-// file and the open is Unclaimed.
+// The record of a plain open is deleted shortly after the reply to its CLOSE. Before that reply, a witness stores a
+// LateClose. If a crash loses the deletion, the witness has the next front-end repeat it.
+//
+// Nothing else tells such a record from that of an idle file. If the LateClose is lost too, as when all nodes lose
+// power, the file therefore stays open, which is always safe: the record holds no lock, and can only delay a seal, a
+// rule, a deny mode or the freeing of the file. It ends with its client, or when an administrator closes the file.
 //
 // The client is never asked. The protocol's only question is a reclaim of all its state, and Linux gives up
 // every lock whose reclaim fails, as it does in a volume that has moved or for a user without a Kerberos ticket.
@@ -29,23 +29,31 @@ func (c *Client) mayCloseLate(o *Open) bool {
 	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
 }
 
-// minUnclaimed is twice the time for which Linux caches a write by default.
-const minUnclaimed = cluster.Time(time.Minute)
+// A LateClose proves that a client has closed an open. Witnesses store its fields in this order.
+type LateClose struct {
+	Volume       vfs.VolumeID
+	Ino          vfs.Ino
+	Gen          uint32
+	Client       uint64
+	Epoch        uint32 // of the client's identity, at the CLOSE
+	Other        vfs.StateID
+	Seq, Request uint32 // as in the open's record
+}
 
-// Unclaimed reports whether c has not used an open since this front-end took c over, although that was a lease
-// and minUnclaimed ago, and c has been in contact. A client would have sent its cached writes by then.
-func (m *Manager) Unclaimed(c *Client, other vfs.StateID, now cluster.Time) bool {
-	patience := max(m.cfg.Lease, minUnclaimed)
-	if !c.loaded || now < c.loadedAt+patience || !c.RenewedSince(c.loadedAt+patience/2) {
-		return false
+// lateClose returns the LateClose of o. c.mu is held.
+func (m *Manager) lateClose(o *Open) LateClose {
+	return LateClose{
+		Volume: o.file.Volume, Ino: o.file.Ino, Gen: o.file.Gen, Client: o.client.ID, Epoch: m.cfg.Epoch,
+		Other: o.other, Seq: o.last.seq, Request: o.last.request,
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h := m.table.get(other)
-	if h == nil {
-		return true
-	}
-	return h.client == c && h.open != nil && h.open.idle && h.open.unknown // Learn has restored it along with another open
+}
+
+// Ends reports whether a record with this stateid, seqid and request is that of the closed open. If the owner opens the file
+// again while the record is there, the next front-end continues the stateid, and records a higher seqid before it replies.
+func (l *LateClose) Ends(other vfs.StateID, seq, request uint32) bool {
+	bothFirst := seq <= 1 && l.Seq <= 1 // a first seqid need not be recorded
+	sameIssue := bothFirst || seq == l.Seq && request == l.Request
+	return other == l.Other && (sameIssue || mutation.CloseSparesReopen.Broken())
 }
 
 // HasLockState reports whether c has a lock state on f. That includes one whose first LOCK is in progress.

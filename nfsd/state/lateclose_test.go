@@ -1,6 +1,10 @@
 package state
 
 import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"os"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -50,30 +54,24 @@ func TestWhichClosesAreLate(t *testing.T) {
 	}
 }
 
-// TestUnclaimed checks that an open is unclaimed only a lease after a takeover, if its client has been
-// in contact and has not used it.
-func TestUnclaimed(t *testing.T) {
-	m := enrolManager()
-	c := enrolled(t, m, "a", 1)
-	other := m.NewOther(c, KindOpen, proto.ShareAccessWrite, []byte("o"), theFile, nil)
-	expect := func(when string, now cluster.Time, want bool) {
-		t.Helper()
-		if got := m.Unclaimed(c, other, now); got != want {
-			t.Errorf("%s: got %t", when, got)
-		}
+// TestGoldenLateClose reads what a witness has stored, and checks which records it ends.
+func TestGoldenLateClose(t *testing.T) {
+	text, err := os.ReadFile("../../testdata/golden/v11/late-close.txt")
+	if err != nil {
+		t.Fatal(err)
 	}
-	lease := max(m.cfg.Lease, minUnclaimed)
-	c.Renew(lease)
-	expect("without a takeover", lease, false)
-	c.loaded = true
-	expect("too early", lease-1, false)
-	expect("unused", lease, true)
-	c.Renew(0)
-	expect("with a silent client", lease, false)
-	c.Renew(lease)
-	record := vfs.State{Other: other, Kind: vfs.StateOpen, Client: c.ID, Access: vfs.ShareWrite, Owner: []byte("o")}
-	m.Learn(c, &Lesson{File: theFile, States: []vfs.State{record}}, Stateid{})
-	expect("restored along with another open", lease, true)
-	m.CheckIO(c, Stateid{Other: other}, theFile, proto.ShareAccessWrite, 0)
-	expect("after a write", lease, false)
+	var got LateClose
+	if err := binary.Read(hex.NewDecoder(bytes.NewReader(text)), binary.BigEndian, &got); err != nil {
+		t.Fatal(err)
+	}
+	other := vfs.StateID{6}
+	if want := (LateClose{Volume: 1, Ino: 2, Gen: 3, Client: 4, Epoch: 5, Other: other, Seq: 7, Request: 8}); got != want {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+	if !got.Ends(other, 7, 8) {
+		t.Error("the close does not end its own record")
+	}
+	if got.Ends(vfs.StateID{9}, 7, 8) || got.Ends(other, 8, 8) || got.Ends(other, 7, 9) || got.Ends(other, 0, 0) {
+		t.Error("the close ends the record of another OPEN")
+	}
 }

@@ -304,8 +304,9 @@ type Change struct {
 	Unlock []vfs.Lock    // the locks to release
 	Drop   []vfs.StateID // the records to delete
 	Wait   bool          // finish before replying, because the old state blocks others
-	// Late says that Wait can be ignored. See lateclose.go.
-	Late bool
+	// Late says that Wait can be ignored once a witness has Proof. See lateclose.go.
+	Late  bool
+	Proof LateClose
 	// Outdated says that the CLOSE was sent before an OPEN returned a newer stateid, so the open
 	// must remain.
 	Outdated bool
@@ -437,6 +438,9 @@ func (m *Manager) PlanClose(c *Client, sid Stateid, f vfs.File) (ch Change, st p
 	// The next front-end could not tell a closed file from an idle one, so a deletion that a crash
 	// loses blocks seals and lifecycle rules.
 	ch.Wait, ch.Late = len(names) > 0, c.mayCloseLate(o)
+	if ch.Late {
+		ch.Proof = m.lateClose(o)
+	}
 	return ch, proto.OK
 }
 

@@ -369,7 +369,10 @@ func TestOpenCloseWaitsForItsRecord(t *testing.T) {
 		if want.Wait {
 			want.Drop = []vfs.StateID{sid.Other}
 		}
-		rigWant(r, "the CLOSE", r.planClose(sid), want)
+		got := r.planClose(sid)
+		rigWant(r, "the proof ends the open's record", got.Proof.Ends(sid.Other, sid.Seq, 0), want.Late)
+		want.Proof = got.Proof
+		rigWant(r, "the CLOSE", got, want)
 		r.close(sid)
 	}
 }

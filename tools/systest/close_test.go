@@ -10,7 +10,7 @@ import (
 )
 
 // TestSealAfterLostCloses kills the node of a client that writes small files, and then seals their
-// directory. The seal must end after `hawser locks close`, while the client stays mounted. Meanwhile the client goes on
+// directory. The seal must end by itself, while the client stays mounted. Meanwhile the client goes on
 // writing files, and keeps an idle file, a lock, a file without a name and a delegated file of a sealed
 // dataset. A second client must never get that lock.
 func TestSealAfterLostCloses(t *testing.T) {
@@ -37,12 +37,8 @@ END`)
 	thief := rival.start(10*testtier.Guard, `exec 9>>/mnt/nfs/lock; until test -e /tmp/stop; do
 		if flock -n 9; then echo stolen; exit 1; fi; sleep 0.05; done`)
 
-	// The queue of closes is empty for a moment after each batch, so a round is repeated until one is lost.
-	name := strings.TrimSpace(k.run(testtier.Guard, "uname -n"))
-	for round, lost := 0, false; !lost; round++ {
-		if round == 20 {
-			t.Fatal("no close has been lost")
-		}
+	// The queue of closes is empty for a moment after each batch, so there are several rounds.
+	for round := range 3 {
 		if round > 0 {
 			c.start(victim)
 			c.waitHealthy(testtier.Guard)
@@ -58,8 +54,6 @@ END`)
 		c.kill(victim)
 		k.run(testtier.Guard, ": >/tmp/leave; until test -e /tmp/left; do sleep 0.05; done; sleep 1")
 		c.must(victim%3+1, "dataset", "seal", "/main/"+dir, "--no-wait")
-		closed := c.must(victim%3+1, "locks", "close", "/main/"+dir)
-		lost = strings.Contains(closed, "closed /main/"+dir) && strings.Contains(closed, name)
 		c.wait(testtier.Guard, "the seal", func() error {
 			out, err := c.admin(victim%3+1, "dataset", "status", "/main/"+dir, "-o", "json")
 			if err == nil && !strings.Contains(out, `"sealed"`) {

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/internal/fileaudit"
 	"github.com/hawserfs/hawser/internal/lockwait"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -42,6 +43,7 @@ func Complete(c nfs4.Config) nfs4.Config {
 		ReclaimMisdirected: func(context.Context, vfs.File, uint64) {},
 		Conflict:           func(context.Context, uint64) bool { return false },
 		SettleOpens:        func(context.Context, uint64, vfs.File) error { return nil },
+		Witness:            func(context.Context, state.LateClose) bool { return true },
 		ResolveName:        func(context.Context, string, bool) (uint32, bool, error) { return 0, false, nil },
 		Moving:             func(vfs.VolumeID) bool { return false },
 		Relay: func(context.Context, cluster.IdentityID, netip.AddrPort, []byte) ([]byte, error) {

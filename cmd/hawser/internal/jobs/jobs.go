@@ -100,7 +100,7 @@ func New(ctx context.Context, c Config) *Jobs {
 func (j *Jobs) StartVolume(ctx context.Context, wg *sync.WaitGroup, v *member.Volume) {
 	for _, run := range []func(context.Context, *member.Volume){
 		j.Collectors.run, j.Repairs.run, j.Packers.run, j.Recoders.run, j.cfg.runSnapshots, j.cfg.runJunctions,
-		j.cfg.runTrash, j.cfg.runTrashSizes, j.runRecords, j.Migrations.run, j.cfg.runRescue, j.cfg.runLostCloses,
+		j.cfg.runTrash, j.cfg.runTrashSizes, j.runRecords, j.Migrations.run, j.cfg.runRescue,
 		j.cfg.runMetadataCount,
 	} {
 		wg.Go(func() {

@@ -53,9 +53,6 @@ func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycl
 		InUse: func(ctx context.Context, inos []cluster.Ino) (map[cluster.Ino]bool, error) {
 			return cfg.filesInUse(ctx, v, inos)
 		},
-		CloseLost: func(ctx context.Context, ino cluster.Ino, path string) error {
-			return cfg.closeLost(ctx, v, ino, path)
-		},
 		Source:   treescan.Of(v.Machine),
 		Imported: cfg.importedPrefixes,
 		Client:   func(id uint64) string { return clientname.Of(cfg.Member, id) },

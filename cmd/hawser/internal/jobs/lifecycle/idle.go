@@ -176,7 +176,7 @@ func (p *pass) idleAmong(ctx context.Context, d *directory, files []treescan.Fil
 		below := "/" + files[i].Path()
 		f := volume.PurgeFile{Path: d.path + below, Ino: a.Ino}
 		if p.view.Pinned(a.Ino) {
-			p.meetOpen(ctx, p.path(f.Path), a)
+			p.noteIdleOpen(p.path(f.Path), a)
 			continue
 		}
 		if j := slices.IndexFunc(others, func(r Record) bool { return r.covers(&p.Spec, f.Path) }); j >= 0 {

@@ -10,8 +10,8 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
-// A crash can lose the close of a file, which then holds back a rule. Such a file has a recorded open that no
-// front-end has seen in use. A pass tries to close it, and names a file that stays open in its Activity.
+// A power failure can lose the close of a file, which then holds back a rule. Such a file has a recorded open that no
+// front-end has seen in use. A pass names it in its Activity.
 
 const (
 	// openPatience is how long an open file must have been unchanged before a pass names it.
@@ -30,16 +30,6 @@ type idleOpen struct {
 	ino    cluster.Ino
 	path   string
 	client uint64
-}
-
-// meetOpen deals with a file that may hold back the rule by being open.
-func (p *pass) meetOpen(ctx context.Context, path string, a *cluster.Attr) {
-	if p.run != nil && p.CloseLost != nil && p.view.OpenForWriting(a.Ino) {
-		if err := p.CloseLost(ctx, a.Ino, path); err != nil {
-			p.CloseLost = nil // an unreachable node must not delay this pass at every file
-		}
-	}
-	p.noteIdleOpen(path, a)
 }
 
 // noteIdleOpen remembers a file that the pass has left out, if a client has had it open for writing without changing it.

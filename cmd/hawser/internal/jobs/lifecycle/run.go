@@ -40,8 +40,6 @@ type Worker struct {
 	InUse  func(context.Context, []cluster.Ino) (map[cluster.Ino]bool, error)
 	Source treescan.Source // for purge rules
 	Open   func(cluster.RemoteID) (objstore.Store, error)
-	// CloseLost closes a file if a crash has left it open. It may be nil.
-	CloseLost func(ctx context.Context, ino cluster.Ino, path string) error
 	// Client names an NFS client in a message. It may be nil.
 	Client func(id uint64) string
 	// Imported returns the prefixes of a remote that datasets were imported from.
@@ -281,7 +279,7 @@ func (p *pass) remoteFails(ctx context.Context, cause error) bool {
 // recallDelegations recalls the write delegations that clients keep after closing a file. It also notes the idle opens.
 func (p *pass) recallDelegations(ctx context.Context, u *unit) (err error) {
 	p.view.WholeUnit(ctx, u.ref.Ino, func(path string, a *cluster.Attr) {
-		p.meetOpen(ctx, p.unitPath(u)+path, a)
+		p.noteIdleOpen(p.unitPath(u)+path, a)
 		if err == nil && p.view.WriteDelegated(a.Ino) {
 			err = p.commit(ctx, volume.RecallDelegations{Ino: a.Ino})
 		}

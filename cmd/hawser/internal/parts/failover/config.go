@@ -28,6 +28,8 @@ type Config struct {
 	Protocol func() (nfsd.Config, nfs4.Config, error)
 	// Programs selects what each identity serves.
 	Programs nfsd.IdentityConfig
+	// ClosesFile is the path of the closes that this node has witnessed.
+	ClosesFile string
 	// Interface is address.Config.Interface.
 	Interface string
 	// Device is address.Config.Device.

@@ -50,6 +50,9 @@ type FrontEnd struct {
 	// retained counts the floating identities, served or former, whose clients' files are open in fs.
 	retained atomic.Int32
 
+	witness   atomic.Pointer[chosenWitness] // of this front-end's closes
+	witnessed wait.Signal                   // a close has been stored here
+
 	mu          sync.Mutex
 	closing     bool
 	epochs      identityEpochs
@@ -95,7 +98,7 @@ func Start(ctx context.Context, cfg Config) (_ *FrontEnd, err error) {
 		return nil, errors.New("the cluster's record is missing")
 	}
 	f := &FrontEnd{cfg: cfg, cluster: c, obsolete: make(chan struct{}), floatingIPs: map[cluster.IdentityID]*floatingIP{}}
-	f.served = map[cluster.VolumeID]bool{}
+	f.served, f.witnessed = map[cluster.VolumeID]bool{}, wait.NewSignal()
 	f.grace.load(r, r.NodePool(cfg.Self))
 	if f.grace.open.Load() {
 		cfg.LostLocks.RememberClients(r, f.grace.pool)
@@ -305,6 +308,7 @@ func (f *FrontEnd) follow() {
 	}
 	f.wg.Go(f.runGrace)
 	f.wg.Go(f.runReminders)
+	f.wg.Go(f.runWitness)
 	f.wg.Go(func() { _ = f.server.Serve() }) // Serve logs a listener's error itself
 }
 

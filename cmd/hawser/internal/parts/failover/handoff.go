@@ -42,8 +42,6 @@ type openState struct {
 	parts     [][]byte
 	next      int // the part that comes next
 	at        time.Time
-
-	interrupted cluster.Time // see servedIdentity
 }
 
 func (b *openState) complete() bool { return b.next == len(b.parts) }
@@ -55,8 +53,12 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.waiterMessage(&m)
 	case msgEvictClient:
 		return f.evictClient(ctx, &m)
-	case msgCloseOpen, msgCloseLost:
+	case msgCloseOpen:
 		return f.closeOpen(ctx, &m)
+	case msgWitnessClose:
+		return f.storeCloses(m.Body)
+	case msgFinishClose:
+		return f.finishClose(ctx, &m)
 	case msgRemind:
 		return f.receiveReminder(&m)
 	case msgMisdirected:
@@ -96,7 +98,7 @@ func (x *floatingIP) receiveOpens(m *member.Message) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if m.Part == 0 {
-		x.received = &openState{epoch: m.Epoch, from: m.From, fromEpoch: m.Of, parts: make([][]byte, m.Parts), at: time.Now(), interrupted: m.Interrupted}
+		x.received = &openState{epoch: m.Epoch, from: m.From, fromEpoch: m.Of, parts: make([][]byte, m.Parts), at: time.Now()}
 	}
 	b := x.received
 	if b == nil || b.epoch != m.Epoch || b.from != m.From || b.fromEpoch != m.Of || len(b.parts) != m.Parts || b.next != m.Part || x.latest.Epoch >= m.Epoch {
@@ -171,7 +173,6 @@ func (f *FrontEnd) sendOpens(ctx context.Context, to cluster.NodeID, id registry
 	for i, part := range parts {
 		err := f.cfg.Member.Tell(ctx, to, member.Message{
 			Kind: msgOpens, Identity: id.ID, Epoch: id.Epoch + 1, From: b.from, Of: b.fromEpoch, Part: i, Parts: len(parts), Body: part,
-			Interrupted: b.interrupted,
 		})
 		if err != nil {
 			return false, err

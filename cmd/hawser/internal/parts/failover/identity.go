@@ -21,8 +21,6 @@ type servedIdentity struct {
 	id      registry.Identity
 	program *nfs4.Program
 	rpc     *nfsd.Identity // all programs
-	// interrupted is when the identity was last taken over without a handoff, which can lose closes.
-	interrupted cluster.Time
 	// current is cleared when the epoch ends. No reply is sent after that.
 	current atomic.Bool
 	// released is set once this node has agreed to a handoff.
@@ -43,11 +41,10 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	if err := f.cfg.Member.Takeover(ctx, id); err != nil {
 		return nil, err
 	}
-	s := &servedIdentity{id: id, interrupted: f.cfg.Member.Now(), confirmed: make(chan struct{})}
+	s := &servedIdentity{id: id, confirmed: make(chan struct{})}
 	var opens [][]byte
 	if b != nil {
 		opens = b.parts
-		s.interrupted = b.interrupted
 	}
 	s.current.Store(true)
 	c := f.nfs4
@@ -56,7 +53,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.ServerOwner, c.Scope = id.ID.ServerOwner(f.cluster.ID()), f.cluster.ID()
 	c.Valid = func() bool { return s.current.Load() && (f.cfg.Member.Valid() || mutation.ServingLease.Broken()) }
 	c.CutOff = func() bool { return f.cutOff(id) }
-	c.Conflict, c.SettleOpens, c.Waiters = f.conflict, f.settleOpens, f.waiters
+	c.Conflict, c.SettleOpens, c.Witness, c.Waiters = f.conflict, f.settleOpens, f.tellWitness, f.waiters
 	c.Monitor = func(ctx context.Context, server, client netip.Addr) (bool, error) {
 		return f.hosts().monitorHost(ctx, registry.LockHost{Identity: id.ID, Server: server, Client: client})
 	}
@@ -121,7 +118,7 @@ func (f *FrontEnd) Release(ctx context.Context, id registry.Identity, to cluster
 	// Queued states must be deleted before the next node serves.
 	err = f.fs.Flush(ctx)
 	if err == nil {
-		b := openState{from: f.cfg.Self, fromEpoch: id.Epoch, parts: s.program.Opens(), interrupted: s.interrupted}
+		b := openState{from: f.cfg.Self, fromEpoch: id.Epoch, parts: s.program.Opens()}
 		s.complete, err = f.sendOpens(ctx, to, id, &b)
 		if to == "" { // no node will confirm
 			s.confirmOnce.Do(func() { close(s.confirmed) })

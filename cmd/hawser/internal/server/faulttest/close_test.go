@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +49,10 @@ func TestCrashAfterClose(t *testing.T) {
 	})
 	scenario(t, "lost", testtier.Seed(t), sealAfterLostClose)
 	scenario(t, "handoff", testtier.Seed(t), sealAfterHandoff)
+	scenario(t, "again", testtier.Seed(t), reopenAfterLostClose)
+	scenario(t, "all", testtier.Seed(t), func(c *testCluster) { killAllAfterClose(c, 3) })
+	scenario(t, "alone", testtier.Seed(t), func(c *testCluster) { killAllAfterClose(c, 1) })
+	scenario(t, "unwitnessed", testtier.Seed(t), sealAfterUnwitnessedClose)
 	scenario(t, "share", testtier.Seed(t), denyAfterLostClose)
 	scenario(t, "reopen", testtier.Seed(t), crashAfterReopen)
 	scenario(t, "rules", testtier.Seed(t), rulesAfterLostClose)
@@ -75,6 +81,44 @@ func (w *world) loseClose(m *machine, f *client.File) {
 	w.must(f.Close(w.ctx()))
 	m.kill()
 	m.start()
+}
+
+// loseCloseAndWitness is like loseClose, but ends all nodes, and loses their witnessed closes as a power failure can.
+func (w *world) loseCloseAndWitness(f *client.File) {
+	w.run(time.Second)
+	w.must(f.Close(w.ctx()))
+	for _, m := range w.machines {
+		m.kill()
+	}
+	for _, m := range w.machines {
+		for _, name := range []string{"closes", "closes.old"} {
+			w.must(os.RemoveAll(filepath.Join(m.conf.Node.Data, name)))
+		}
+		m.start()
+	}
+	w.awaitWell()
+}
+
+// closedWithin is how soon after a failover a witness has repeated a close.
+const closedWithin = 15 * time.Second
+
+// keepLease lets time pass, while a client renews its lease.
+func (w *world) keepLease(nfs *client.Client, d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); w.run(time.Second) {
+		w.await(func() string { return describe(calls4{nfs}.renew(w.ctx())) })
+	}
+}
+
+// wantSealed checks the state of a dataset whose only file has been closed, or is open for writing.
+func (w *world) wantSealed(dir string, closed bool) {
+	w.t.Helper()
+	sealed := w.unlessInState(dir, api.DatasetSealed) == ""
+	if sealed && !closed {
+		w.fail("the open file in %s counts as closed", dir)
+	}
+	if closed && !sealed {
+		w.fail("the closed file in %s still counts as open", dir)
+	}
 }
 
 // closeFiles runs `hawser locks close`, and compares the files that it reports.
@@ -111,8 +155,8 @@ func (w *world) hasStates() bool {
 	return some
 }
 
-// sealAfterLostClose lets seals meet a lost close, a large file that has been open and idle since before the crash, and a
-// small one that the client has used since. Only the first may finish by itself.
+// sealAfterLostClose lets seals meet a lost close, a small file that has been open and idle since before the crash, and
+// one that the client has used since. Only the first may finish by itself.
 // The client must never be asked to reclaim, and must keep its lock and its other opens.
 func sealAfterLostClose(c *testCluster) {
 	w := newWorld(c, 3)
@@ -127,24 +171,18 @@ func sealAfterLostClose(c *testCluster) {
 	w.must(locked.Lock(w.ctx(), "holder", wholeFile))
 	w.must(errOf(nfs.Remove(w.ctx(), w.parent(nfs, "three/unlinked"), "unlinked")))
 	used := w.openNew(nfs, usedDir+"/f")
-	w.must(idle.WriteAll(w.ctx(), 0, make([]byte, 2<<20)))
+	w.must(idle.WriteAll(w.ctx(), 0, []byte("early")))
 	w.loseClose(node, w.openNew(nfs, lostDir+"/f"))
 	w.must(used.WriteAll(w.ctx(), 0, []byte("soon")))
 
 	for _, dir := range []string{lostDir, idleDir, usedDir} {
 		administer(w, w.admin().Seal, inMain(dir))
-		w.awaitSealAt(dir, "f")
 	}
-	began := time.Now()
-	w.await(func() string {
-		if time.Since(began) < 2*node.conf.NFS.Lease {
-			return "two leases have not passed"
-		}
-		return ""
-	})
+	w.keepLease(nfs, closedWithin)
+	w.wantSealed(lostDir, true)
+	w.keepLease(nfs, 2*max(node.conf.NFS.Lease, time.Minute))
 	w.closeFiles("three/locked")
-	w.await(func() string { return w.unlessInState(lostDir, api.DatasetSealed) })
-	w.run(3 * time.Second)
+	w.wantSealed(idleDir, false)
 	w.awaitSealAt(idleDir, "f")
 	w.awaitSealAt(usedDir, "f")
 
@@ -164,8 +202,77 @@ func sealAfterLostClose(c *testCluster) {
 	w.must(rival.Lock(w.ctx(), "rival", wholeFile))
 }
 
-// sealAfterHandoff loses a close on a floating address. The client then opens another file, and the address
-// is handed off by a clean stop. Seals must close the first file, and wait for the second.
+// reopenAfterLostClose opens a file again before the witness repeats its lost close. The new open continues
+// the stateid of the closed one, and must stay.
+func reopenAfterLostClose(c *testCluster) {
+	w := newWorld(c, 3)
+	defer w.unmount()
+	const dir = "three/set"
+	w.mkdir(dir)
+	node := w.pick(w.machines)
+	nfs := w.clientOf(node)
+	parent := w.parent(nfs, dir+"/log")
+	open := func() *client.File {
+		how := client.OpenHow{Access: proto.ShareAccessWrite, Create: true, Mode: proto.Unchecked, Owner: []byte("appender")}
+		f, _, err := nfs.Open(w.ctx(), parent, "log", &how)
+		w.must(err)
+		return f
+	}
+	first := open()
+	stateid := first.Stateid()
+	w.loseClose(node, first)
+	second := open()
+	if second.Stateid().Other != stateid.Other {
+		w.note("the witness has come first")
+	}
+	administer(w, w.admin().Seal, inMain(dir))
+	w.keepLease(nfs, closedWithin)
+	w.wantSealed(dir, false)
+	w.must(second.WriteAll(w.ctx(), 0, []byte("later")))
+	w.must(second.Close(w.ctx()))
+	w.keepLease(nfs, closedWithin)
+	w.wantSealed(dir, true)
+}
+
+// killAllAfterClose kills all servers of a cluster just after a close, which must not be lost.
+func killAllAfterClose(c *testCluster, nodes int) {
+	w := newEmptyWorld(c, nodes)
+	defer w.unmount()
+	w.mkdir("set")
+	nfs := w.clientOf(w.pick(w.machines))
+	f := w.openNew(nfs, "set/f")
+	w.run(time.Second)
+	w.must(f.Close(w.ctx()))
+	for _, m := range w.machines {
+		m.kill()
+	}
+	for _, m := range w.machines {
+		m.start()
+	}
+	w.keepLease(nfs, closedWithin)
+	if w.hasStates() {
+		w.fail("the closed file still counts as open")
+	}
+}
+
+// sealAfterUnwitnessedClose lets a seal meet a close that its witness has lost too. The seal must name the file and its
+// client, and finish once the administrator has closed the file.
+func sealAfterUnwitnessedClose(c *testCluster) {
+	w := newWorld(c, 3)
+	defer w.unmount()
+	const dir = "three/lost"
+	w.mkdir(dir)
+	nfs := w.clientOf(w.pick(w.machines))
+	w.loseCloseAndWitness(w.openNew(nfs, dir+"/f"))
+	administer(w, w.admin().Seal, inMain(dir))
+	w.keepLease(nfs, closedWithin)
+	w.awaitSealAt(dir, "f")
+	w.closeFiles(dir, dir+"/f")
+	w.await(func() string { return w.unlessInState(dir, api.DatasetSealed) })
+}
+
+// sealAfterHandoff loses a close on a floating address, whose node loses power. The client then opens another file, and the
+// address is handed off by a clean stop. Seals must pass the first file, and wait for the second.
 func sealAfterHandoff(c *testCluster) {
 	w := newWorld(c, 3)
 	defer w.unmount()
@@ -186,7 +293,15 @@ func sealAfterHandoff(c *testCluster) {
 		return err
 	})
 	defer nfs.Abort()
-	w.loseClose(w.machines[0], w.openNew(nfs, lostDir+"/f"))
+	lost := w.openNew(nfs, lostDir+"/f")
+	w.run(time.Second)
+	w.must(lost.Close(w.ctx()))
+	w.machines[0].powerOff()
+	w.keepLease(nfs, closedWithin)
+	if w.hasStates() {
+		w.fail("the closed file still counts as open")
+	}
+	w.machines[0].start()
 	w.awaitWell()
 	moveTo(w.machines[1])
 	idle := w.openNew(nfs, idleDir+"/f")
@@ -195,8 +310,8 @@ func sealAfterHandoff(c *testCluster) {
 
 	for _, dir := range []string{idleDir, lostDir} {
 		administer(w, w.admin().Seal, inMain(dir))
-		w.awaitSealAt(dir, "f")
 	}
+	w.awaitSealAt(idleDir, "f")
 	w.await(func() string {
 		w.must(calls4{nfs}.renew(w.ctx()))
 		return w.unlessInState(lostDir, api.DatasetSealed)
@@ -239,7 +354,7 @@ func denyAfterLostClose(c *testCluster) {
 	w.must(deny("closed"))
 
 	open := w.openNew(nfs, "three/open")
-	w.loseClose(node, w.openNew(nfs, "three/lost"))
+	w.loseCloseAndWitness(w.openNew(nfs, "three/lost"))
 	w.await(func() string { return describe(calls4{nfs}.renew(w.ctx())) })
 	w.closeFiles("three/lost", "three/lost")
 	w.must(deny("lost"))
@@ -308,7 +423,7 @@ func moveAfterLostClose(c *testCluster) {
 	w.addPools(awayPool)
 	nfs := w.clientOf(node)
 	defer nfs.Abort()
-	w.loseClose(node, w.openNew(nfs, "three/lost"))
+	w.loseCloseAndWitness(w.openNew(nfs, "three/lost"))
 	delete(w.sessions, node)
 	for _, pool := range []string{awayPool, registry.DefaultPool} {
 		administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: pool})

@@ -213,7 +213,7 @@ func countCommits(c *testCluster) {
 	defer nfs.Abort()
 	replica, err := c.leader(mainVolume).node.Member().Replica(mainVolume)
 	c.must(err)
-	for size, most := range map[int]float64{0: 1.3, 4096: 2.3} {
+	for size, most := range map[int]float64{0: 1.2, 4096: 2.2} {
 		before := replica.Group.Applied()
 		for i := range files {
 			c.must(writeNewFile(c, nfs, dir, fmt.Sprint(size, "-", i), size))

@@ -43,6 +43,8 @@ var detectedBy = map[string][]string{
 	"locks":       {"TestNodeDown/kill/follower"},
 	"droplocks":   {"TestNodeDown/kill/follower"},
 	"undelete":    {"TestUndeleteKeepsLocks/holds"},
+	"lostclose":   {"TestCrashAfterClose/lost"},
+	"closeopen":   {"TestCrashAfterClose/again"},
 	"joinedwrite": {"TestNodeDown/power/follower", "TestDegraded/slow-node/follower"},
 	"joinedtwice": {"TestLostReplies/kill/follower", "TestLostReplies/kill/volume-leader"},
 	"gcinflight":  {"TestBusyJobs/interrupt", "TestBusyJobs/away"},
@@ -81,6 +83,7 @@ var oracles = []oracle{
 	{"state across a failover", `has lost its state within its lease`},
 	{"silence without a quorum", `cannot have a serving lease`},
 	{"mutual exclusion", `mutual exclusion is broken|the counter under the lock is|although a client holds a lock`},
+	{"open files", `still counts as open|counts as closed`},
 	{"release of locks", `although nobody holds a conflicting lock`},
 	{"delegations", `without a recall|under a write delegation|after another client has written|although a client holds a delegation`},
 }

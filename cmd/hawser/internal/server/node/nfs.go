@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -23,7 +24,8 @@ import (
 func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 	return failover.Start(ctx, failover.Config{
 		Self: n.member.Self(), Member: n.member, Peer: n.peer, Protocol: n.protocol, Interface: n.conf.Addresses.Interface, Device: n.host.Device,
-		Programs: nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
+		ClosesFile: filepath.Join(n.conf.Node.Data, "closes"),
+		Programs:   nfsd.IdentityConfig{V3: n.servesVersion("3"), NoV4: !n.servesVersion("4"), V3Meter: &n.nfs3},
 		FS: vfs.Config{
 			Space: n.data, Placer: n.data.Placement,
 			Blobs: n.data.Placement, Objects: n.objectReader(), Homes: n.homes, Locator: n.data,

@@ -40,6 +40,7 @@ func Bugs() []Bug {
 		bug("serving", "a front-end replies without the serving lease", ServingLease),
 		bug("twice", "a request that is repeated at another node executes again", OriginOnce),
 		bug("refuseown", "a repeated request is refused because of its own change", StoredFirst, RefusalOnce),
+		bug("rewrite", "a repeated WRITE is refused without a quorum, and executes again as a new request", RefusalCaughtUp),
 		bug("locks", "locks never conflict", LockConflict),
 		bug("droplocks", "a takeover drops the clients' locks", TakeoverKeepsLocks),
 		bug("undelete", "a deleted volume drops the locks of NFSv3 hosts", DeletionKeepsLocks),

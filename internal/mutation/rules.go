@@ -43,6 +43,7 @@ const (
 	DeletionKeepsLocks // a deleted volume keeps the locks of NFSv3 hosts
 	StoredFirst        // a replay looks for its stored result before it does anything else
 	RefusalOnce        // a read does not refuse a request of which another copy may have executed
+	RefusalCaughtUp    // without a quorum, a possible replay is refused only by a replica that would have its result
 	RefusalCurrent     // the read that refuses a change is linearizable
 	CloseWitnessed     // a CLOSE is answered before its commit only once a witness has it
 	CloseSparesReopen  // a close that is repeated after a crash ends no later open

@@ -6,7 +6,6 @@ import (
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
-	"github.com/hawserfs/hawser/nfsd/xdr"
 )
 
 // This file keeps a volume without a quorum from holding all of a session; see package places.
@@ -23,6 +22,10 @@ func (c *compound) takePlaces() proto.Status {
 		c.makeRepeatable() // it can be refused at any time, so it needs no place
 		return proto.OK
 	}
+	writes := c.following() == proto.OpWrite
+	if c.minor == 0 && writes && c.p.shared.MayLackResults(c.cur.Volume) {
+		c.replay = true
+	}
 	if c.inSlot {
 		c.occupant = state.Occupant{Volume: c.cur.Volume, Arrived: c.arrived}
 		c.session.Occupy(c.slot, &c.occupant)
@@ -37,12 +40,15 @@ func (c *compound) takePlaces() proto.Status {
 	if c.p.shared.Refuses(c.kind(), c.cur.Volume, c.at.Origin(c.origin)) {
 		return proto.ErrDelay
 	}
+	if c.inSlot && writes { // it keeps its slot and so its stored result, but its data waits in the client
+		c.repeatWhole = true
+		return proto.ErrDelay
+	}
 	return proto.OK
 }
 
 // kind classifies the remaining operations for shared.Identity.Refuses.
 func (c *compound) kind() shared.RequestKind {
-	how, onlyWrites := c.soleWrite()
 	switch {
 	case c.onlyReads():
 		return shared.Read
@@ -50,8 +56,6 @@ func (c *compound) kind() shared.RequestKind {
 		return shared.NewChange
 	case c.minor == 2 && c.following() == proto.OpPutfh: // as in a COPY
 		return shared.ReplayElsewhere
-	case onlyWrites && how == proto.Unstable:
-		return shared.UnstableReplay
 	}
 	return shared.PossibleReplay
 }
@@ -64,25 +68,9 @@ func (c *compound) makeRepeatable() {
 
 // onlyReads reports whether the remaining operations are known to change nothing. The current operation's
 // arguments must have been decoded.
-func (c *compound) onlyReads() bool { return c.onlyReadsFrom(c.index+1, *c.d) }
-
-// soleWrite reports whether the next operation is a WRITE and no later one changes anything, and returns
-// the stability that the WRITE asks for. The current operation's arguments must have been decoded.
-func (c *compound) soleWrite() (how uint32, ok bool) {
+func (c *compound) onlyReads() bool {
 	d := *c.d
-	if c.index+1 >= c.ops || proto.Op(d.Uint32()) != proto.OpWrite {
-		return 0, false
-	}
-	state.DecodeStateid(&d)
-	d.Skip(8) // the offset
-	how = d.Uint32()
-	d.Opaque(d.Remaining())
-	return how, c.onlyReadsFrom(c.index+2, d)
-}
-
-// onlyReadsFrom is onlyReads for the operations from the index first on, with which d begins.
-func (c *compound) onlyReadsFrom(first uint32, d xdr.Decoder) bool {
-	for i := first; i < c.ops && d.Err() == nil; i++ {
+	for i := c.index + 1; i < c.ops && d.Err() == nil; i++ {
 		switch proto.Op(d.Uint32()) {
 		case proto.OpGetfh, proto.OpLookupp, proto.OpReadlink:
 		case proto.OpAccess:

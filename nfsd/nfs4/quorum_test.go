@@ -114,7 +114,8 @@ func TestPossibleReplayWithoutPlace(t *testing.T) {
 }
 
 // TestPossibleWriteReplayWithoutPlace is TestPossibleReplayWithoutPlace for a replica that has not caught up since a failover.
-// Only an unstable WRITE without a stored result may be refused, and only if its request changes nothing else.
+// A WRITE must be delayed by SEQUENCE, so that the client repeats the same request. PUTFH may refuse it only once the
+// replica has caught up, and has no result of it.
 func TestPossibleWriteReplayWithoutPlace(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fs quorumFS
@@ -123,14 +124,20 @@ func TestPossibleWriteReplayWithoutPlace(t *testing.T) {
 		root := s.root()
 		fh := s.mustOpen(root, openHow{create: true, name: "f"}).fh
 		defer close(fs.resume)
-		replay := fs.loseQuorumWithAllPlaces(r, s)
+		fs.loseQuorumWithAllPlaces(r, s)
 		fs.behind.Store(true)
-		write := func(how uint32) op { return writeOp(state.Anonymous, 0, how, []byte("x")) }
-		replay(putfh(fh), write(proto.Unstable)).is(proto.OK)
 		fs.neverExecuted.Store(true)
-		replay(putfh(fh), write(proto.Unstable), getattr(proto.AttrSize)).is(proto.ErrDelay)
-		replay(putfh(fh), write(proto.FileSync)).is(proto.OK)
-		replay(putfh(fh), write(proto.Unstable), putfh(root), mkdirOp("d")).is(proto.OK)
+		wantDelayBy := func(op proto.Op, results uint32) {
+			t.Helper()
+			r.p.state.Session(&s.id).GiveUp(s.slot)
+			got := s.wait(s.start(putfh(fh), writeOp(state.Anonymous, 0, proto.Unstable, []byte("x"))))
+			if got.status != proto.ErrDelay || got.n != results {
+				t.Errorf("got %v after %d results, want a delay by %v", got.status, got.n, op)
+			}
+		}
+		wantDelayBy(proto.OpSequence, 1)
+		fs.behind.Store(false)
+		wantDelayBy(proto.OpPutfh, 2)
 	})
 }
 

@@ -10,7 +10,7 @@
 // Where that is uncertain, the reply omits the former (request.putDirWCC and
 // request.putFileWCC).
 //
-// A change other than WRITE gets NFS3ERR_JUKEBOX only if it has no stored result, because the
+// A change gets NFS3ERR_JUKEBOX only if it has no stored result, because the
 // client retries it under a new XID (request.mayRetryAsNew).
 //
 // # Known races

@@ -25,14 +25,11 @@ func (r *request) takePlaces() error {
 
 // kind classifies the request for shared.Identity.Refuses.
 func (r *request) kind() shared.RequestKind {
-	isWrite := r.call.Procedure == procWrite
 	switch {
 	case r.proc.flags&modifies == 0:
 		return shared.Read
-	case isWrite && !r.tookOver:
+	case r.call.Procedure == procWrite && !r.tookOver:
 		return shared.NewChange
-	case isWrite && r.args.stable == unstable:
-		return shared.UnstableReplay
 	}
 	return shared.PossibleReplay
 }

@@ -423,30 +423,32 @@ func TestExpiryPassesLostVolume(t *testing.T) {
 	})
 }
 
-// TestStreamLeavesRoomAfterFailover sends WRITEs after a failover, when their volume has lost the quorum and has all places.
-// A new unstable WRITE must be refused. A stable WRITE must wait, and so must the repetition of an unstable WRITE
-// whose result the replica has. That repetition must not undo a later write.
-func TestStreamLeavesRoomAfterFailover(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		f := r.create("f", 0o666)
-		w, executed := r.connect(oncrpc.Config{}), r.write(f, 0, unstable, "old")
-		equal(t, "first status", w.await(w.post(executed)), statusOK)
-		r.want(statusOK, r.write(f, 0, fileSync, "new"))
-		r.failOver()
-		r.ok(procGetattr, r.root)
-		r.start()
-		w = r.connect(oncrpc.Config{MaxInFlight: 3 * budget})
-		r.group.loseQuorum(longOutage)
-		for range 3 * (budget - 1) {
-			w.post(r.message(procGetattr, r.root))
-		}
-		repeated := w.post(executed)
-		stable := w.post(r.write(f, 3, fileSync, "er"))
-		equal(t, "status of an unstable WRITE", w.await(w.post(r.write(f, 5, unstable, "refused"))), errJukebox)
-		equal(t, "status of the stable WRITE", w.await(stable), statusOK)
-		equal(t, "status of the repetition", w.await(repeated), statusOK)
-		synctest.Wait()
-		equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), "newer")
-	})
+// TestWriteIsNotRefusedAfterFailover sends unstable WRITEs after a failover, when their volume has lost the quorum and has
+// all places. The replica has not caught up, so it cannot know which of them were executed. They must all wait, also when
+// the failover is long past, and a repetition must not undo a later write.
+func TestWriteIsNotRefusedAfterFailover(t *testing.T) {
+	for _, since := range []time.Duration{0, time.Hour} {
+		bubble.Run(t, since.String(), func(t *testing.T) {
+			r := newRig(t)
+			f := r.create("f", 0o666)
+			w, executed := r.connect(oncrpc.Config{}), r.write(f, 0, unstable, "old")
+			equal(t, "first status", w.await(w.post(executed)), statusOK)
+			r.want(statusOK, r.write(f, 0, fileSync, "new"))
+			r.failOver()
+			r.ok(procGetattr, r.root)
+			r.start()
+			r.group.loseQuorum(since + longOutage)
+			time.Sleep(since)
+			r.group.clock.Add(int64(since))
+			w = r.connect(oncrpc.Config{MaxInFlight: 3 * budget})
+			for range 3 * (budget - 1) {
+				w.post(r.message(procGetattr, r.root))
+			}
+			repeated, unknown := w.post(executed), w.post(r.write(f, 3, unstable, "er"))
+			equal(t, "status of a WRITE without a result", w.await(unknown), statusOK)
+			equal(t, "status of the repetition", w.await(repeated), statusOK)
+			synctest.Wait()
+			equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), "newer")
+		})
+	}
 }

@@ -199,11 +199,10 @@ func (r *request) prepareChange() error {
 	if r.obj.ReadOnly() && !waits {
 		return r.refuseChange()
 	}
-	origin, tookOver := r.p.id.Sessions.Assign(r.key, r.p.id.Now())
-	r.origin, r.tookOver = r.obj.Origin(origin), tookOver
+	r.assignOrigin()
 	// A truncation has several steps, so it must always look for its stored result first.
 	truncates := r.call.Procedure == procSetattr && r.args.set.Mask&cluster.SetSize != 0
-	r.req.SetOrigin(r.origin, tookOver || truncates)
+	r.req.SetOrigin(r.origin, r.tookOver || truncates)
 	if waits {
 		return cluster.EAGAIN
 	}
@@ -212,7 +211,7 @@ func (r *request) prepareChange() error {
 	}
 	// The checks of a WRITE need not wait for the client's other WRITEs to the file.
 	r.req.SetRightsOnly(r.call.Procedure == procWrite)
-	r.req.SetRepeatable(r.call.Procedure == procWrite && !tookOver)
+	r.req.SetRepeatable(r.call.Procedure == procWrite && !r.tookOver)
 	err := r.load(&r.obj)
 	if errors.Is(err, cluster.ESTALE) && r.removesAside() {
 		return nil
@@ -221,6 +220,14 @@ func (r *request) prepareChange() error {
 		err = r.load(&r.obj2)
 	}
 	return r.unlessExecuted(err)
+}
+
+// assignOrigin sets origin and tookOver.
+func (r *request) assignOrigin() {
+	id := r.p.id
+	origin, recent := id.Sessions.Assign(r.key, id.Now())
+	r.origin = r.obj.Origin(origin)
+	r.tookOver = recent || r.call.Procedure == procWrite && id.MayLackResults(r.obj.File.Volume)
 }
 
 // enter resolves a handle. Only MOUNT passes through directories that are not exported.
@@ -262,7 +269,7 @@ func (r *request) unlessExecuted(check error) error {
 		return nil
 	}
 	if errors.Is(check, vfs.ErrNoQuorum) {
-		return check // the search would wait for the quorum too, and a WRITE can be repeated
+		return check // the search would wait for the quorum too, and no possible replay gets this error
 	}
 	switch executed, err := r.fs.Executed(&r.req, r.obj.File, r.origin); {
 	case err != nil:
@@ -275,10 +282,19 @@ func (r *request) unlessExecuted(check error) error {
 }
 
 // mayRetryAsNew reports whether NFS3ERR_JUKEBOX is safe. The client then uses a new XID,
-// so a change that may have been executed must go unanswered instead. A WRITE can be repeated.
+// so a change that may have been executed must go unanswered instead. A WRITE that fails here
+// has had no effect, so only a previous front-end can have executed it.
 func (r *request) mayRetryAsNew() bool {
-	if r.proc.flags&modifies == 0 || r.call.Procedure == procWrite {
+	if r.proc.flags&modifies == 0 {
 		return true
+	}
+	if r.call.Procedure == procWrite {
+		if r.origin == (vfs.Origin{}) { // it has stopped early, as at a name lookup
+			r.assignOrigin()
+		}
+		if !r.tookOver {
+			return true
+		}
 	}
 	if r.origin == (vfs.Origin{}) {
 		return false

@@ -45,6 +45,9 @@ func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions 
 	return &Sessions{prefix: cluster.V3SessionPrefix(serverOwner), tookOver: tookOver, started: now, rotated: now}
 }
 
+// TookOver reports whether another front-end may have served the identity before.
+func (s *Sessions) TookOver() bool { return s.tookOver }
+
 // Prefix returns the first bytes of all session ids.
 func (s *Sessions) Prefix() []byte { return s.prefix[:] }
 

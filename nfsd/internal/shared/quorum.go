@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/leaseclock"
+	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -43,6 +44,12 @@ func (id *Identity) CaughtUp(volume vfs.VolumeID) bool {
 	return since != 0 && id.FS.SyncedAfter(volume, since)
 }
 
+// MayLackResults reports whether the identity has had an earlier front-end, and the local replica has not caught up
+// with it. A WRITE without a session then remains a possible replay, however long the volume has had no quorum.
+func (id *Identity) MayLackResults(volume vfs.VolumeID) bool {
+	return id.Sessions.TookOver() && !id.CaughtUp(volume)
+}
+
 // A RequestKind says what can go wrong if a request is refused, and its client repeats it as a new one.
 type RequestKind int
 
@@ -54,16 +61,6 @@ const (
 	PossibleReplay
 	// ReplayElsewhere is a PossibleReplay that may change another volume than the one that lacks its quorum.
 	ReplayElsewhere
-	// UnstableReplay is a PossibleReplay that is only an unstable WRITE, which NFS lets a client repeat after any restart
-	// of its server. It is refused even if it may have been executed. Otherwise the stream of one writer would fill its session
-	// or connection after a failover, for as long as its volume has no quorum.
-	//
-	// The WRITE then takes effect twice if an earlier front-end has proposed it, which RFC 8881 §2.10.6 forbids.
-	// The harm that the RFC describes cannot follow: the original cannot overwrite what its client writes later. The earlier
-	// front-end is fenced before this one changes the volume (member.GatedGroup), so both effects precede the reply.
-	// A client unlocks only after that reply. The second effect therefore shows only if another client has changed the same
-	// bytes without a lock between the two effects.
-	UnstableReplay
 )
 
 // refusals says when a request of each kind is refused, once its volume has lost its quorum. Otherwise it begins, and waits.
@@ -76,13 +73,12 @@ var refusals = [...]struct {
 	NewChange:       {refused: true},
 	PossibleReplay:  {refused: true, ifNoResult: true, ifCaughtUp: true},
 	ReplayElsewhere: {refused: false},
-	UnstableReplay:  {refused: true, ifNoResult: true},
 }
 
 // Refuses reports whether a request for which TakePlaces has returned false is to be refused.
 func (id *Identity) Refuses(kind RequestKind, volume vfs.VolumeID, o vfs.Origin) bool {
 	rule := refusals[kind]
-	if rule.ifCaughtUp && !id.CaughtUp(volume) {
+	if rule.ifCaughtUp && !id.CaughtUp(volume) && mutation.RefusalCaughtUp.Holds() {
 		return false
 	}
 	if rule.ifNoResult && !id.FS.UnknownOrigin(volume, o) {

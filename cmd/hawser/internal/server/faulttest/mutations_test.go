@@ -40,6 +40,7 @@ var detectedBy = map[string][]string{
 	"takeover":    {"TestNodeDown/kill/follower"},
 	"serving":     {"TestThreeNodeLinks/drop/together/ab-ac-ba-ca"},
 	"twice":       {"TestLostReplies/kill/volume-leader"},
+	"rewrite":     {"TestWritesRepeatedWithoutQuorum/three"},
 	"locks":       {"TestNodeDown/kill/follower"},
 	"droplocks":   {"TestNodeDown/kill/follower"},
 	"undelete":    {"TestUndeleteKeepsLocks/holds"},

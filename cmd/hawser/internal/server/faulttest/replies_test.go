@@ -2,14 +2,20 @@ package faulttest
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -121,4 +127,73 @@ func repliesAfterSnapshot(lost *atomic.Int32) func(memnet.Message) bool {
 		}
 		return false
 	}
+}
+
+// TestWritesRepeatedWithoutQuorum fills a session with unstable WRITEs whose replies are lost, and lets another client
+// overwrite their bytes. Their address then fails over to a node whose replica lacks them, while the volume has no quorum.
+// When the quorum returns, no retransmission may undo the later write.
+func TestWritesRepeatedWithoutQuorum(t *testing.T) {
+	single(t, func(c *testCluster) {
+		const slots, first, later = 16, "the first text", "the later text"
+		const outage = 3 * ioqueue.MaxWait
+		followers := startCounting(c)
+		leader, wiped, behind := c.leader(mainVolume), followers[0], followers[1]
+		addr := netip.MustParseAddr("10.0.0.111")
+		c.must(leader.node.Backend().AddAddress(c.ctx(), api.AddressRequest{Address: addr.String() + "/24"}))
+		c.retry("address move", func() error {
+			return leader.node.Backend().MoveAddress(c.ctx(), api.AddressRequest{Address: addr.String(), Node: string(leader.name)})
+		})
+		var writer *client.Client
+		c.retry("mount", func() (err error) {
+			writer, err = client.Dial(c.ctx(), netip.AddrPortFrom(addr, nfsPort).String(), client.Options{Slots: slots, Dial: c.clients.Dial})
+			return err
+		})
+		defer writer.Abort()
+		other, dir := mountNewDirectory(c, leader, "shared")
+		defer other.Abort()
+		f, err := other.CreateFile(c.ctx(), dir, "f", 0o666)
+		c.must(err)
+		file := target{fh: f.FH()}
+		contents := func() string {
+			data, err := calls4{other}.read(c.ctx(), file, 0, slots*len(first))
+			c.must(err)
+			return string(data)
+		}
+		c.isolate(behind, memnet.Drop)
+		c.run(5 * time.Second)
+
+		c.lan.LoseMessages(repliesTo(nfsPort, first))
+		ctx, cancel := context.WithTimeout(c.t.Context(), outage+2*patience)
+		defer cancel()
+		var writes errgroup.Group
+		for i := range slots {
+			writes.Go(func() error {
+				return errOf(calls4{writer}.write(ctx, file, uint64(i*len(first)), []byte(first), proto.Unstable))
+			})
+		}
+		c.await(func() string {
+			if contents() != strings.Repeat(first, slots) {
+				return "some WRITEs have not been executed"
+			}
+			return ""
+		})
+		want := strings.Repeat(later, slots)
+		c.must(f.WriteAll(c.ctx(), 0, []byte(want)))
+
+		leader.kill()
+		wiped.kill()
+		wiped.wipeReplica(mainVolume)
+		c.lan.LoseMessages(nil)
+		c.repairLinks()
+		wiped.start()
+		c.run(outage)
+		if c.holder(addr) == nil {
+			c.fail("the address has not failed over")
+		}
+		leader.start()
+		c.must(writes.Wait())
+		if got := contents(); got != want {
+			c.fail("a WRITE has executed twice: the file has %q", got)
+		}
+	})
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/cluster/member/internal/lockers"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -67,11 +66,6 @@ type ClientState struct {
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
 
 	Follower string `json:"follower,omitempty"` // names a client of the target pool that is following the previous move
-
-	// LockingHosts has the addresses of the first few Linux clients that are taking locks, separated by spaces.
-	LockingHosts string `json:"locking_hosts,omitempty"`
-	// LockingDelay is how long those clients delay the move if they take no more locks.
-	LockingDelay time.Duration `json:"locking_delay,omitempty"`
 }
 
 // Add adds the counts of other to s.
@@ -80,24 +74,6 @@ func (s *ClientState) Add(other ClientState) {
 	s.Copies += other.Copies
 	s.SnapshotLocks += other.SnapshotLocks
 	s.Follower = max(s.Follower, other.Follower)
-	s.LockingDelay = max(s.LockingDelay, other.LockingDelay)
-	hosts := strings.Fields(s.LockingHosts + " " + other.LockingHosts)
-	slices.Sort(hosts)
-	hosts = slices.Compact(hosts)
-	s.LockingHosts = strings.Join(hosts[:min(len(hosts), maxNamedHosts+1)], " ")
-}
-
-// lockingObstacle names the clients that are taking locks, or returns "".
-func (s ClientState) lockingObstacle() string {
-	hosts := strings.Fields(s.LockingHosts)
-	if len(hosts) == 0 {
-		return ""
-	}
-	if len(hosts) > maxNamedHosts {
-		hosts = append(hosts[:maxNamedHosts], "and others")
-	}
-	return fmt.Sprintf("Linux clients may be taking locks in the volume (%s), and their kernels could crash: "+
-		`stop those programs and wait for nfs.lease, or see "Clients that lock files" in volumes.md before you use --force`, strings.Join(hosts, ", "))
 }
 
 // obstacle returns the reason why s delays a move, or "".
@@ -105,15 +81,13 @@ func (s ClientState) obstacle(m registry.Move) string {
 	switch {
 	case s.Delegations > 0 && mutation.MoveAwaitsDelegations.Holds():
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
-	case s.Follower != "": // also with Force, which any NFSv4.0 client of the pool makes necessary
+	case s.Follower != "": // also with Force, which any Linux client of the pool makes necessary
 		return s.Follower + " may still be following the previous move, and its mount could fail: " +
 			"wait for its next request, or for ten minutes if it is down"
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:
 		return fmt.Sprintf("clients hold %d locks on files in snapshots: wait until they release them, or repeat the command with --force, which breaks the locks", s.SnapshotLocks)
-	case !m.Force:
-		return s.lockingObstacle()
 	}
 	return ""
 }
@@ -134,13 +108,12 @@ func (mv *mover) start(v *Volume) {
 		defer v.moving.Store(false)
 		defer v.stalled.Store(nil)
 		pause := wait.Backoff{First: time.Second, Max: maxSwitchPause}
-		var recent lockers.Recent
 		for v.Group.IsLeader() && v.open.Err() == nil {
 			info := v.Record()
 			if info.Move.Phase == registry.MoveNone {
 				return
 			}
-			switch advanced, err := mv.step(v, info, &recent); {
+			switch advanced, err := mv.step(v, info); {
 			case errors.Is(err, cluster.ECONFLICT): // the record has changed, and the next step sees how
 			case err != nil && v.open.Err() == nil:
 				mv.log.Warn("a step of a volume's move failed; will retry", "volume", info.Name, "phase", info.Move.Phase.String(), "err", err)
@@ -157,7 +130,7 @@ func (mv *mover) start(v *Volume) {
 }
 
 // step does the work of the current phase, and enters the next one if that is done.
-func (mv *mover) step(v *Volume, info registry.Volume, recent *lockers.Recent) (advanced bool, err error) {
+func (mv *mover) step(v *Volume, info registry.Volume) (advanced bool, err error) {
 	ctx, cancel := context.WithTimeout(v.open, switchTimeout+proposeTimeout)
 	defer cancel()
 	next := info.Move.Phase + 1
@@ -173,7 +146,6 @@ func (mv *mover) step(v *Volume, info registry.Volume, recent *lockers.Recent) (
 			return false, nil
 		}
 		state, err := mv.prepare(ctx, info, info.Move.From, info.Move.To)
-		state.LockingHosts = recent.Merge(state.LockingHosts, state.LockingDelay, time.Now())
 		if held := state.obstacle(info.Move); held != "" {
 			v.stall(held)
 			reason = held

@@ -21,7 +21,7 @@ import (
 
 // MoveVolume starts to move a volume's metadata to another pool, and returns at once. If the volume
 // is already moving there, it only sets force. Without force, the move waits until no client holds a
-// lock that cannot follow, and none could hang. It returns the errors of CheckMove.
+// lock that cannot follow, and none could hang or crash. It returns the errors of CheckMove.
 func (n *Node) MoveVolume(ctx context.Context, id cluster.VolumeID, pool string, force bool) error {
 	return n.mover.change(ctx, id, func(r registry.View, info registry.Volume) (*registry.MoveVolume, error) {
 		undecided := info.Move.Phase == registry.MoveCopying || info.Move.Phase == registry.MoveSwitching
@@ -139,7 +139,7 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 		if held := mv.strandedState(r, v); held != "" {
 			return held
 		}
-		return mv.unrelayedMounts(r, info)
+		return mv.mountsAtRisk(r, info)
 	}
 	return ""
 }
@@ -147,15 +147,15 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 // maxNamedHosts bounds the addresses in an obstacle.
 const maxNamedHosts = 10
 
-// unrelayedMounts returns an obstacle that names the clients which a move could hang or crash, or "".
-func (mv *mover) unrelayedMounts(r registry.View, info registry.Volume) string {
+// mountsAtRisk returns an obstacle that names the clients which a move could hang or crash, or "".
+func (mv *mover) mountsAtRisk(r registry.View, info registry.Volume) string {
 	var hosts []string
 	for _, id := range r.Identities() {
 		if r.IdentityPool(id) != info.Pool {
 			continue
 		}
 		for _, record := range r.Clients(id.ID) {
-			if host := mv.cfg.UnrelayedPeer(record, info.ID); host != "" {
+			if host := mv.cfg.PeerAtRisk(record); host != "" {
 				hosts = append(hosts, host)
 			}
 		}
@@ -168,22 +168,13 @@ func (mv *mover) unrelayedMounts(r registry.View, info registry.Volume) string {
 	if more := len(hosts) - maxNamedHosts; more > 0 {
 		hosts = append(hosts[:maxNamedHosts], fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Sprintf("Linux clients with NFSv4.0, Kerberos, TLS or RDMA, or other clients that cannot follow a move, "+
-		"may have the volume mounted (%s), and could hang or crash: "+
-		"unmount it there, and repeat the command with --force if they are still listed", strings.Join(hosts, ", "))
+	return fmt.Sprintf("NFSv4 clients may have the volume mounted (%s), and could hang or crash: unmount all volumes of pool %s there, "+
+		"or repeat the command with --force once you know that they have unmounted this one", strings.Join(hosts, ", "), registry.PoolTitle(info.Pool))
 }
 
-// UnrelayedMounts names the clients for whose unmount a move of a volume would wait, or returns "".
-func (n *Node) UnrelayedMounts(r registry.View, info registry.Volume) string {
-	return n.mover.unrelayedMounts(r, info)
-}
-
-// LockingClients names the clients for whose lock calls a move of a volume would wait, or returns "".
-func (n *Node) LockingClients(ctx context.Context, info registry.Volume) string {
-	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-	defer cancel()
-	state, _ := n.mover.prepare(ctx, info, info.Pool) // the move itself waits for a node that does not answer
-	return state.lockingObstacle()
+// MountsAtRisk names the clients for whose unmount a move of a volume would wait, or returns "".
+func (n *Node) MountsAtRisk(r registry.View, info registry.Volume) string {
+	return n.mover.mountsAtRisk(r, info)
 }
 
 // leavingNode describes a member of a volume's group that has yet to leave because it is outside the

@@ -59,10 +59,6 @@ func testMoveVolume(t *testing.T) {
 			t.Errorf("the progress is %+v: %v", p, err)
 		}
 	}
-	state.Store(&ClientState{LockingHosts: "10.0.0.7", LockingDelay: time.Minute})
-	stays("lock calls")
-	state.Store(new(ClientState))
-	stays("lock calls at a front-end that has failed since")
 	if !b[0].hasGroup(1) || len(b[0].Volumes()) != 0 {
 		t.Error("the new replica is missing, or counts as one that its node serves")
 	}
@@ -89,7 +85,7 @@ func testMoveVolume(t *testing.T) {
 			clean.Store(!locked(main, ino) && !slices.ContainsFunc(main.Machine.Writers(), func(w fsm.Writer) bool { return !w.Fenced }))
 		}
 	})()
-	state.Store(&ClientState{SnapshotLocks: 1, LockingHosts: "10.0.0.7", LockingDelay: time.Hour})
+	state.Store(&ClientState{SnapshotLocks: 1})
 	succeed(t, a.MoveVolume(ctx, 1, "b", true))
 	awaitReplicas(t, nodes, 1, b...)
 	if !clean.Load() {
@@ -105,22 +101,20 @@ func testMoveVolume(t *testing.T) {
 }
 
 // A move waits for a client that could hang, even while that client's node is down, and names it. Its
-// record delays no other volume, and no move out of another pool.
-func TestMoveAwaitsUnrelayedMount(t *testing.T) {
+// record delays no move out of another pool.
+func TestMoveAwaitsMountAtRisk(t *testing.T) {
 	testtier.Slow(t)
-	simulate(t, testMoveAwaitsUnrelayedMount)
+	simulate(t, testMoveAwaitsMountAtRisk)
 }
 
-func testMoveAwaitsUnrelayedMount(t *testing.T) {
-	usesMain := func(c *Config) {
+func testMoveAwaitsMountAtRisk(t *testing.T) {
+	atRisk := func(c *Config) {
 		c.FenceAfter = time.Hour // the clients of a fenced node lose their records
-		c.UnrelayedPeer = func(_ cluster.ClientRecord, id cluster.VolumeID) string {
-			return map[cluster.VolumeID]string{1: "192.0.2.1"}[id]
-		}
+		c.PeerAtRisk = func(cluster.ClientRecord) string { return "192.0.2.1" }
 	}
 	var nodes []*testNode
 	for i, pool := range "aaab" {
-		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), loopback.Any(), inPool(string(pool)), usesMain))
+		nodes = append(nodes, startNode(t, cluster.NodeID(fmt.Sprint("n", i+1)), t.TempDir(), loopback.Any(), inPool(string(pool)), atRisk))
 	}
 	form(t, oneCopy, nodes...)
 	a, b, ctx := nodes[0], nodes[3], within(t, 10*time.Minute)
@@ -139,10 +133,8 @@ func testMoveAwaitsUnrelayedMount(t *testing.T) {
 	}
 	r, err := a.Registry()
 	succeed(t, err)
-	for _, other := range []registry.Volume{{ID: 2, Pool: "a"}, {ID: 1, Pool: "b"}} {
-		if obstacle := a.UnrelayedMounts(r, other); obstacle != "" {
-			t.Errorf("volume %d in pool %s would wait: %s", other.ID, other.Pool, obstacle)
-		}
+	if obstacle := a.MountsAtRisk(r, registry.Volume{ID: 1, Pool: "b"}); obstacle != "" {
+		t.Errorf("a volume of pool b would wait: %s", obstacle)
 	}
 	succeed(t, a.MoveVolume(ctx, 1, "b", true))
 	awaitReplicas(t, nodes, 1, b)

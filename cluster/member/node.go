@@ -106,9 +106,9 @@ type Config struct {
 	// if its state cannot follow a volume. A move waits for the client's locks unless it is known that it
 	// follows.
 	MigrantOf func(cluster.ClientRecord) (id uint64, follows bool)
-	// UnrelayedPeer returns the address of the client that a record describes if a move of the volume
+	// PeerAtRisk returns the address of the client that a record describes if the move of a volume out of its pool
 	// could hang or crash it, and otherwise "".
-	UnrelayedPeer func(cluster.ClientRecord, cluster.VolumeID) string
+	PeerAtRisk func(cluster.ClientRecord) string
 	// NameHolder names a client with state in a volume, for an administrator.
 	NameHolder func(r registry.View, v *Volume, client uint64) string
 	// Releasing is called before this node releases all state of a client in a volume.

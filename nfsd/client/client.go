@@ -43,8 +43,8 @@ type Options struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// NoRetry returns DELAY and GRACE to the caller instead of retrying.
 	NoRetry bool
-	// Stays says that the caller follows no volume that moves. Hawser then delays the move of
-	// a volume that the client has used, and names the client. Otherwise, see Client.Follow.
+	// Stays says that the caller follows no volume that moves. Hawser then delays the moves of
+	// its pool's volumes, and names the client. Otherwise, see Client.Follow.
 	Stays bool
 	// Follows says that the caller follows volumes that move, with File.MoveTo. Operations then return DELAY
 	// and GRACE, because the server may delay them until it does. A reclaim skips the files that have moved.

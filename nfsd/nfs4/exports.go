@@ -67,13 +67,10 @@ func (c *compound) enterHandle(h guard.Handle) proto.Status {
 		c.revoked = true
 	}
 	c.presented = true
-	if st == proto.OK {
-		st = c.takePlaces()
-	}
 	if st != proto.OK {
 		return st
 	}
-	return c.recordUnrelayed()
+	return c.takePlaces()
 }
 
 func releases(op proto.Op) bool {

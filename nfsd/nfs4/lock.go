@@ -86,9 +86,6 @@ func (c *compound) lock() proto.Status {
 	if st != proto.OK {
 		return st
 	}
-	if c.minor > 0 && !reclaim {
-		c.p.state.NoteLockCall(c.client, c.cur.Volume, false, c.p.cfg.Now())
-	}
 	// The holder of a write delegation may have locks that the server does not know of.
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
@@ -135,9 +132,6 @@ func (c *compound) lock() proto.Status {
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
 	sid, st = c.takeLock(l, want, take)
-	if blocking && st == proto.ErrDenied {
-		c.p.state.NoteLockCall(c.client, c.cur.Volume, true, c.p.cfg.Now())
-	}
 	if st != proto.OK {
 		return st
 	}

@@ -2,7 +2,6 @@ package nfs4
 
 import (
 	"context"
-	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/fence"
@@ -27,11 +26,6 @@ func (p *Program) Copies(id vfs.VolumeID) int { return p.copies.count(id) }
 // and that would not follow the volume.
 func (p *Program) SnapshotLocks(id vfs.VolumeID) int {
 	return p.state.SnapshotLocks(id)
-}
-
-// LockingHosts is state.Manager.LockingHosts at the present time.
-func (p *Program) LockingHosts(id vfs.VolumeID) (hosts []string, delay time.Duration) {
-	return p.state.LockingHosts(id, p.cfg.Now())
 }
 
 // AwaitRequests waits until the requests that are in progress in any protocol of the identity have ended.

@@ -204,23 +204,6 @@ func mayRelay(call *oncrpc.Call) bool {
 	return call.Conn != nil && !call.Conn.Datagram() && isPlain(call)
 }
 
-// recordUnrelayed makes the moves of the current volume wait for the client, if it could not follow safely.
-func (c *compound) recordUnrelayed() proto.Status {
-	if c.session == nil || c.cur == vfs.Root {
-		return proto.OK
-	}
-	follows := isPlain(c.call) && !c.client.Stays()
-	if follows || !c.client.MustListUnrelayed(c.cur.Volume) {
-		return proto.OK
-	}
-	stored := c.p.state.ListUnrelayed(c.client, c.cur.Volume)
-	st := c.p.record(c.call.Context(), c.client.ID)
-	if st == proto.OK {
-		stored()
-	}
-	return st
-}
-
 // strayTarget returns the identity whose session a COMPOUND names, if that is another one and a genuine
 // file handle follows. A client whose server was really replaced still learns that when it renews its lease.
 func (p *Program) strayTarget(call *oncrpc.Call) (_ cluster.IdentityID, ok bool) {

@@ -40,9 +40,7 @@ type Client struct {
 	notices   map[vfs.VolumeID]notice  // of the departed volumes; under mu
 	noticeDue atomic.Int64             // cluster.Time of the next notice, or 0
 
-	unrelayed       volumeList                 // see unrelayed.go; under Manager.mu
-	unrelayedStored atomic.Pointer[volumeList] // a part of it that is known to be stored
-	stays           bool                       // it cannot follow a volume; never changes
+	stays bool // it cannot follow a volume; never changes
 
 	// Under Manager.mu.
 	confirmedRec bool
@@ -84,8 +82,6 @@ type Client struct {
 	// reopens is set once it has tested an open's stateid that a failover may have replaced. See
 	// reopenTime.
 	reopens bool
-
-	lockingUntil map[vfs.VolumeID]cluster.Time // see NoteLockCall
 
 	unrestorable map[vfs.StateID]bool // see NoteUnrestorable
 

@@ -64,21 +64,15 @@
 // server delays that step by 45 s, so that those requests can finish. The risk remains if a request takes
 // longer, or if the client's connection to the old pool breaks just as it follows, for example in a failover.
 //
-// A move also waits for an NFSv4.1 or 4.2 client that does not announce support for migration, such as an
-// earlier billyfs, or nfsd/client with the option Stays.
+// A move that is not forced therefore waits for all Linux clients of the old pool (PeerAtRisk). It also waits for a client
+// that does not announce support for migration, such as an earlier billyfs, or nfsd/client with the option Stays.
 //
 // Under the export option secure, which is the default, an NFSv4.0 mount without Kerberos cannot follow at
-// all, so the move needs --force while the old pool has such a client. If such a client still has the volume
-// mounted, that mount fails until "umount -l".
+// all. That mount fails until "umount -l".
 //
 // Linux can corrupt its memory if a program is requesting or waiting for a lock while the client follows a
 // volume. It frees its record of a server address when the last mount has left, although the lock call still
-// uses that record. A move therefore waits until no Linux client has asked for a lock in the volume for
-// nfs.lease, or waited for one for 45 s. After an address has moved or its node has restarted, all Linux
-// clients of that address count for one lease. A move cannot foresee a lock call after a pause of more than
-// nfs.lease, and does not see the calls that Linux answers itself under a delegation.
-//
-// A mount of another volume at the same server address keeps Linux's record alive, and so avoids that fault.
+// uses that record. A mount of another volume at the same server address keeps Linux's record alive, and so avoids that fault.
 //
 // The old pool tells each client with open files in the volume to follow it. A client that reads or writes in
 // another volume is told within seconds, and an idle client when it next renews its lease.

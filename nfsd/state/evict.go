@@ -21,12 +21,3 @@ func Describe(r vfs.ClientRecord) (owner, peer string) {
 	}
 	return c.Owner, c.Peer
 }
-
-// V40Peer returns the address in the record of an NFSv4.0 client, and "" for any other record.
-func V40Peer(r vfs.ClientRecord) string {
-	c, _, _, err := decode(r.ID, r.Record)
-	if err != nil || c.Minor != 0 {
-		return ""
-	}
-	return c.Peer
-}

@@ -10,16 +10,16 @@ import (
 func TestDescribeClientRecords(t *testing.T) {
 	m := enrolManager()
 	for _, k := range []struct {
-		record               vfs.ClientRecord
-		owner, peer, v40Peer string
+		record      vfs.ClientRecord
+		owner, peer string
 	}{
-		{enrolledRecord(enrolled(t, m, "a", 0)), "a", "192.0.2.1", "192.0.2.1"},
-		{enrolledRecord(&Client{Slot: 1, Minor: 1, Owner: "b", Peer: "192.0.2.1"}), "b", "192.0.2.1", ""},
-		{vfs.ClientRecord{}, "", "", ""},
+		{enrolledRecord(enrolled(t, m, "a", 0)), "a", "192.0.2.1"},
+		{enrolledRecord(&Client{Slot: 1, Minor: 1, Owner: "b", Peer: "192.0.2.1"}), "b", "192.0.2.1"},
+		{vfs.ClientRecord{}, "", ""},
 	} {
 		owner, peer := Describe(k.record)
-		if v40Peer := V40Peer(k.record); owner != k.owner || peer != k.peer || v40Peer != k.v40Peer {
-			t.Errorf("got %q, %q and %q, want %+v", owner, peer, v40Peer, k)
+		if owner != k.owner || peer != k.peer {
+			t.Errorf("got %q and %q, want %+v", owner, peer, k)
 		}
 	}
 }

@@ -32,8 +32,12 @@ const (
 	recordTransport      = 3 << recordTransportShift
 )
 
-// recordUnrelayed is a flag in the version: a volumeList follows the Extension.
-const recordUnrelayed = 1 << 12
+// recordStays is a flag in the version: the client stays unless it is Linux, and a list of volumes follows the
+// Extension. Only releases up to 0.7 fill that list.
+const (
+	recordStays      = 1 << 12
+	maxRecordVolumes = 64
+)
 
 // recordRecovery is a flag in the version: Client.recovery and Client.reclaims end the record.
 const recordRecovery = 1 << 13
@@ -112,8 +116,8 @@ func (c *Client) encode(without *Session) []byte {
 		v |= recordSources
 	}
 	v |= c.transport.Load() << recordTransportShift
-	if len(c.unrelayed) > 0 {
-		v |= recordUnrelayed
+	if c.stays {
+		v |= recordStays
 	}
 	if c.recovery != 0 {
 		v |= recordRecovery
@@ -168,8 +172,8 @@ func (c *Client) encode(without *Session) []byte {
 		ext = c.ext.AppendRecord(nil)
 	}
 	e.Opaque(ext)
-	if len(c.unrelayed) > 0 {
-		c.unrelayed.encode(e)
+	if c.stays {
+		e.Uint32(0)
 	}
 	if c.recovery != 0 {
 		e.Uint64(c.recovery)
@@ -200,8 +204,8 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	v &^= recordSources
 	transport := v & recordTransport >> recordTransportShift
 	v &^= recordTransport
-	unrelayed := v&recordUnrelayed != 0
-	v &^= recordUnrelayed
+	stays := v&recordStays != 0
+	v &^= recordStays
 	recovered := v&recordRecovery != 0
 	v &^= recordRecovery
 	succeeds := v&recordPredecessor != 0
@@ -254,8 +258,9 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		sessions = append(sessions, s)
 	}
 	ext = append([]byte(nil), d.Opaque(maxRecordExt)...)
-	if unrelayed {
-		c.unrelayed, c.stays = decodeVolumeList(d), !c.IsLinux()
+	if stays {
+		d.Skip(4 * d.Count(maxRecordVolumes, 4))
+		c.stays = !c.IsLinux()
 	}
 	if recovered {
 		c.recovery, c.reclaims = d.Uint64(), d.Bool()

@@ -65,7 +65,7 @@ func TestRecoveryAfterMove(t *testing.T) {
 		each(fmt.Sprintf("touch /tmp/step%d; until test -e /tmp/done%[1]d -o -e /tmp/failed; do sleep 0.1; done", n))
 	}
 	step(0)
-	c.must(1, "volume", "move", "v", "--pool", "b")
+	c.must(1, "volume", "move", "v", "--pool", "b", "--force")
 	step(1)
 
 	c.wait(testtier.Guard, "the switch", func() error {

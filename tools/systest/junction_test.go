@@ -213,7 +213,7 @@ func TestKerberosReferral(t *testing.T) {
 	k.run(testtier.Guard, "echo secret >/mnt/nfs/j/file; cat /proc/mounts; grep '^b.lab.test:/far /mnt/nfs/j .*sec=krb5p,' /proc/mounts")
 
 	c.must(1, "volume", "create", "unused", "--pool", "a")
-	c.must(1, "volume", "move", "unused", "--pool", "b")
+	c.must(1, "volume", "move", "unused", "--pool", "b", "--force")
 	c.must(1, "volume", "move", "main", "--pool", "b", "--no-wait")
 	c.awaitMoveObstacle("main", "may have the volume mounted (")
 	k.run(testtier.Guard, "umount -R /mnt/nfs")

@@ -39,7 +39,7 @@ func TestVolumeMoveUnderLoad(t *testing.T) {
 		if slow {
 			k.run(testtier.Guard, "ip neigh replace "+c.lab.HostAddr(2)+" lladdr 02:00:00:00:00:99 dev vec0")
 		}
-		c.must(1, "volume", "move", "main", "--pool", pool)
+		c.must(1, "volume", "move", "main", "--pool", pool, "--force")
 		if slow {
 			k.run(testtier.Guard, "sleep 11; ip neigh del "+c.lab.HostAddr(2)+" dev vec0")
 		}

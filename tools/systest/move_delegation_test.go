@@ -71,7 +71,7 @@ func TestVolumeMoveWithDelegation(t *testing.T) {
 		sent="$(count LOCK /mnt/nfs) $(count WRITE /mnt/nfs)"; echo "LOCK and WRITE calls: $sent"; test "$sent" = '0 0'`)
 	clients[0].run(testtier.Guard, delegated+"delegated /tmp/main .snapshot/s/f")
 
-	c.must(1, "volume", "move", "v", "--pool", "b")
+	c.must(1, "volume", "move", "v", "--pool", "b", "--force")
 	time.Sleep(2 * time.Second) // until SEQ4_STATUS_LEASE_MOVED is due, which an unmount's DELEGRETURN must not get
 	clients[0].run(testtier.Guard, "umount --no-canonicalize --internal-only /tmp/main")
 	each(`cd /mnt/nfs; echo new >$other.changed

@@ -25,7 +25,7 @@ func TestRecoveryOfOldPool(t *testing.T) {
 		echo kept | dd conv=fsync status=none >&3`)
 	holder.run(testtier.Guard, "until test -e /tmp/locked; do sleep 0.1; done")
 
-	c.must(1, "volume", "move", "v", "--pool", "b", "--force") // or the lock call would delay the move by that lease
+	c.must(1, "volume", "move", "v", "--pool", "b", "--force")
 	c.stop(1)
 	c.start(1)
 	holder.run(testtier.Guard, "touch /tmp/moved; until grep -q "+newPool+" /proc/fs/nfsfs/servers; do sleep 0.2; done")

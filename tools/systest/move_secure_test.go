@@ -39,7 +39,7 @@ func TestVolumeMoveUnderSecure(t *testing.T) {
 	}
 	const progress = "for i in 1 2; do rm -f /tmp/count*; until test -e /tmp/count4.?; do test ! -e /tmp/failed; sleep 0.1; done; done"
 	each(progress)
-	c.must(1, "volume", "move", "mid", "--pool", "b")
+	c.must(1, "volume", "move", "mid", "--pool", "b", "--force")
 	each(progress)
 	each(`ss -Htn dport = :2049 and sport gt :1023 | grep .; mkdir /mnt/nfs/mid/leaf/$(hostname)
 		dd if=/dev/urandom of=/tmp/large bs=1M count=9; dd if=/tmp/large of=/mnt/nfs/mid/$(hostname) bs=1M conv=fsync`)
@@ -50,7 +50,7 @@ func TestVolumeMoveUnderSecure(t *testing.T) {
 	each("echo 1 >/proc/sys/vm/drop_caches; cmp /tmp/large /mnt/nfs/mid/$(hostname)")
 	// The host has a session from a privileged port, but a mount that creates its own is still refused.
 	clients[0].run(testtier.Guard, refused+"mkdir /tmp/other; refused 'denied\\|not permitted' mount -t nfs4 -o vers=4.2,noresvport,retry=0 "+floating(0)+":/mid /tmp/other")
-	c.must(1, "volume", "move", "mid", "--pool", "a")
+	c.must(1, "volume", "move", "mid", "--pool", "a", "--force")
 	each(progress)
 	each("touch /tmp/stop")
 	for _, result := range results {

@@ -67,7 +67,7 @@ func TestVolumeMoveKeepsState(t *testing.T) {
 	}
 	step(0)
 
-	c.must(1, "volume", "move", "v", "--pool", "b")
+	c.must(1, "volume", "move", "v", "--pool", "b", "--force")
 	excluded(1)
 	// Only SEQ4_STATUS_LEASE_MOVED can make the idle client follow. It then gives up its old lease.
 	clients[0].run(testtier.Guard, "while grep -q "+c.lab.HostAddr(1)+" /proc/fs/nfsfs/servers; do sleep 0.2; done")
@@ -75,7 +75,7 @@ func TestVolumeMoveKeepsState(t *testing.T) {
 	step(1)
 	excluded(0)
 
-	c.must(1, "volume", "move", "v", "--pool", "a")
+	c.must(1, "volume", "move", "v", "--pool", "a", "--force")
 	excluded(0)
 	step(2)
 	excluded(1)

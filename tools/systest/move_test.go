@@ -69,7 +69,7 @@ func TestVolumeMove(t *testing.T) {
 	awaitProgress("a")
 	for _, pool := range []string{"b", "a"} {
 		for _, vers := range versions {
-			out := c.must(3, "volume", "move", "v"+vers, "--pool", pool, "--force") // because of NFSv4.0
+			out := c.must(3, "volume", "move", "v"+vers, "--pool", pool, "--force")
 			if !strings.Contains(out, "is in pool "+pool) || !strings.Contains(out, "NFSv3 clients") || !strings.Contains(out, "could hang") {
 				t.Fatalf("volume move printed: %s", out)
 			}
@@ -137,7 +137,7 @@ func TestVolumeMoveBetweenLocks(t *testing.T) {
 	for _, pool := range []string{"a", "b", "a"} {
 		if pool == "b" {
 			c.must(1, "volume", "move", "v", "--pool", pool, "--no-wait")
-			c.awaitMoveObstacle("v", "taking locks in the volume (10.77.0.101, 10.77.0.102)")
+			c.awaitMoveObstacle("v", "may have the volume mounted (10.77.0.101, 10.77.0.102)")
 		}
 		c.must(1, "volume", "move", "v", "--pool", pool, "--force") // the mounts of the other volumes protect the kernels
 		for _, k := range clients {
@@ -186,7 +186,7 @@ func TestVolumeMoveAndBackAfterFailover(t *testing.T) {
 	step("until test -e /tmp/open; do sleep 0.1; done")
 	c.must(1, "address", "move", floating(1), fmt.Sprint("n", 3-first))
 	for _, pool := range []string{"b", "a"} {
-		c.must(1, "volume", "move", "v", "--pool", pool, "--force") // because of NFSv4.0
+		c.must(1, "volume", "move", "v", "--pool", pool, "--force")
 	}
 	step("touch /tmp/moved; until test -e /tmp/written; do sleep 0.1; done")
 	step("touch /tmp/check; until test -e /tmp/checked; do sleep 0.1; done")
@@ -216,7 +216,7 @@ func TestVolumeMoveAwaitsV40(t *testing.T) {
 	k := c.client(1, "256M")
 	k.run(testtier.Guard, "mount -t nfs4 -o vers=4.0 "+c.lab.HostAddr(1)+":/main /mnt/nfs; echo old >/mnt/nfs/f")
 	c.must(1, "volume", "move", "main", "--pool", "b", "--no-wait")
-	c.awaitMoveObstacle("main", "copying: Linux clients with NFSv4.0")
+	c.awaitMoveObstacle("main", "copying: NFSv4 clients may have the volume mounted")
 	c.must(1, "volume", "move", "main", "--pool", "b", "--force")
 	k.run(testtier.Guard, "test $(cat /mnt/nfs/f) = old")
 }
@@ -252,7 +252,7 @@ func TestVolumeMoveWithCopy(t *testing.T) {
 	const awaitCopy = "for i in 1 2; do rm -f /tmp/copied; until test -e /tmp/copied -o -e /tmp/failed; do sleep 0.1; done; done"
 	k.run(testtier.Guard, awaitCopy)
 	for _, move := range [][2]string{{"from", "b"}, {"to", "b"}, {"to", "a"}} {
-		c.must(1, "volume", "move", move[0], "--pool", move[1])
+		c.must(1, "volume", "move", move[0], "--pool", move[1], "--force")
 		k.run(testtier.Guard, awaitCopy)
 	}
 	k.run(testtier.Guard, "touch /tmp/stop")

@@ -48,7 +48,7 @@ func TestUnwokenClientKeepsLock(t *testing.T) {
 	holder, rival := c.client(1, "256M"), c.client(2, "256M")
 	holder.run(testtier.Guard, "mkdir /tmp/main; mount -t nfs4 "+floating(0)+":/main /tmp/main")
 	holder.run(testtier.Guard, "mount -t nfs4 "+c.lab.HostAddr(4)+":/v /mnt/nfs")
-	c.must(1, "volume", "move", "v", "--pool", "a")
+	c.must(1, "volume", "move", "v", "--pool", "a", "--force")
 	holder.run(testtier.Guard, "touch /mnt/nfs/lock; grep ' /mnt/nfs .*,addr="+floating(0)+"' /proc/mounts")
 	rival.run(testtier.Guard, "mount -t nfs4 "+c.lab.HostAddr(others[0])+":/v /mnt/nfs")
 	held := holder.start(10*time.Minute, `exec 3>/mnt/nfs/lock; flock 3; : >/tmp/locked

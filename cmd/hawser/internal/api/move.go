@@ -6,7 +6,7 @@ import "github.com/hawserfs/hawser/cluster/member"
 type MoveRequest struct {
 	Volume string `json:"volume"`
 	Pool   string `json:"pool,omitempty"`
-	Force  bool   `json:"force,omitempty"` // even if clients lose their locks, or cannot follow
+	Force  bool   `json:"force,omitempty"` // even if clients lose their locks, or could hang or crash
 	Cancel bool   `json:"cancel,omitempty"`
 }
 
@@ -20,6 +20,6 @@ type VolumeMove struct {
 	member.MoveProgress
 	// Warnings says what clients would lose. Only PreviewMove sets it.
 	Warnings []string `json:"warnings,omitempty"`
-	// NeedsForce says that one of the warnings is a reason to refuse a move without Force.
+	// NeedsForce says that a move without Force would wait for clients to unmount.
 	NeedsForce bool `json:"needs_force,omitempty"`
 }

@@ -18,19 +18,17 @@ func volumeMove() *cobra.Command {
 	var req api.MoveRequest
 	var dryRun, yes, noWait bool
 	cmd := &cobra.Command{
-		Use: "move NAME", Short: "Move a volume's metadata to another pool while clients use it", Args: cobra.ExactArgs(1),
-		Long: "File data stays on its disks. NFSv4 clients pause for a moment and follow the volume; NFSv3 clients\n" +
-			"must remount. The command first lists what clients would lose, and asks on a terminal.\n\n" +
-			"NFSv4.1 and 4.2 clients keep their locks. The move waits for those of others, unless you pass --force.\n" +
-			"It also waits until Linux clients with NFSv4.0, Kerberos, TLS or RDMA have unmounted, because they\n" +
-			"could hang or crash. Under the export option secure, an NFSv4.0 client in the pool requires --force.\n" +
-			"For the same reason, it waits until no Linux client has asked for a lock for the time nfs.lease.\n\n" +
+		Use: "move NAME", Short: "Move a volume's metadata to another pool", Args: cobra.ExactArgs(1),
+		Long: "File data stays on its disks. The command first lists what clients would lose, and asks on a terminal.\n\n" +
+			"The move waits until the Linux clients with NFSv4 have unmounted all volumes of the old pool, because\n" +
+			"they could hang or crash. It also waits for the locks that cannot follow. NFSv3 clients must remount.\n" +
+			"With --force, NFSv4.1 and 4.2 clients pause for a moment and follow the volume with their locks, at that risk.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +
 			"command shows its progress.",
 	}
 	f := cmd.Flags()
 	f.StringVar(&req.Pool, "pool", "", "the pool that should serve the volume")
-	f.BoolVar(&req.Force, "force", false, "move the volume even if clients lose their locks, could hang or must remount")
+	f.BoolVar(&req.Force, "force", false, "move the volume even if clients lose their locks, or could hang or crash")
 	f.BoolVar(&dryRun, "dry-run", false, "list what clients would lose, and change nothing")
 	f.BoolVar(&noWait, "no-wait", false, "return once the move has started")
 	f.BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -47,9 +45,6 @@ func volumeMove() *cobra.Command {
 		}
 		if writeEach(c.errOut, "warning:", move.Warnings); dryRun {
 			return move, nil
-		}
-		if move.NeedsForce && !req.Force {
-			return move, errors.New("nothing was changed: this move needs --force")
 		}
 		if in := cmd.InOrStdin(); len(move.Warnings) > 0 && !yes && interactive(in, c.errOut) {
 			if err := askToContinue(cmd.Context(), in, c.errOut); err != nil {

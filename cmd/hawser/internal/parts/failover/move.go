@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -45,7 +44,7 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		}
 	}
 	if !f.isMoving(id) {
-		return lockingClients(identities, id), nil // for a dry run
+		return state, nil
 	}
 	r, err := f.cfg.Member.Registry()
 	if err != nil {
@@ -64,7 +63,6 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		}
 		state.Add(member.ClientState{Delegations: s.program.RecallVolume(id), Copies: s.program.Copies(id), SnapshotLocks: s.program.SnapshotLocks(id)})
 	}
-	state.Add(lockingClients(identities, id))
 	if !suspended {
 		return state, nil
 	}
@@ -77,15 +75,6 @@ func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluste
 		if client := s.program.UnsettledFollower(id); client != 0 {
 			state.Follower = clientname.In(r, client)
 		}
-	}
-	return state
-}
-
-// lockingClients describes the clients whose lock calls delay the move of a volume.
-func lockingClients(identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
-	for _, s := range identities {
-		hosts, delay := s.program.LockingHosts(id)
-		state.Add(member.ClientState{LockingHosts: strings.Join(hosts, " "), LockingDelay: delay})
 	}
 	return state
 }

@@ -12,14 +12,12 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/failover"
-	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
 )
 
 // moveService moves volumes between pools.
 type moveService struct {
 	member    *member.Node
-	exports   *exports.Service
 	servesV3  bool
 	servesTLS bool
 }
@@ -65,15 +63,6 @@ func (svc *moveService) start(ctx context.Context, v *member.Volume, req api.Mov
 	if err != nil {
 		return err
 	}
-	if !req.Force && v.Record().Pool != pool {
-		ports, err := svc.checkPorts(ctx, v.Record())
-		if err != nil {
-			return err
-		}
-		if ports.needsForce {
-			return cluster.ECONFLICT.Errorf("%s", ports.warning)
-		}
-	}
 	return svc.member.MoveVolume(ctx, v.Info.ID, pool, req.Force)
 }
 
@@ -106,31 +95,22 @@ func (svc *moveService) PreviewMove(ctx context.Context, name, pool string) (api
 	if err != nil || info.Pool == pool {
 		return out, err
 	}
-	out.Warnings = svc.warnings(ctx, r, v, pool)
-	ports, err := svc.checkPorts(ctx, info)
-	if ports.warning != "" {
-		out.Warnings, out.NeedsForce = append(out.Warnings, ports.warning), ports.needsForce
-	}
-	return out, err
+	out.Warnings, out.NeedsForce = svc.warnings(r, v, pool), svc.member.MountsAtRisk(r, info) != ""
+	return out, nil
 }
 
 // nfsPort is the only port to which Linux follows a migration.
 const nfsPort = 2049
 
-func (svc *moveService) warnings(ctx context.Context, r registry.View, v *member.Volume, pool string) (list []string) {
+func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	info := v.Record()
 	from, _ := r.Pool(info.Pool)
 	to, _ := r.Pool(pool)
 	location := failover.LocatePool(r, pool)
 	remount := "remount " + strings.Join(location.Sources("/"+info.Name), " or ")
-	if mounts := svc.member.UnrelayedMounts(r, info); mounts != "" {
+	if mounts := svc.member.MountsAtRisk(r, info); mounts != "" {
 		add("the move would have to wait, because %s", mounts)
-	}
-	if clients := svc.member.LockingClients(ctx, info); clients != "" {
-		add("the move would have to wait, because %s", clients)
-	} else {
-		add(`a Linux client can crash if a program begins to take locks just as the volume switches: see "Clients that lock files" in volumes.md`)
 	}
 	if svc.servesV3 {
 		add("NFSv3 clients cannot follow the volume: they get \"stale file handle\", and must %s", remount)

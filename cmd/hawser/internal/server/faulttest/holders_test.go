@@ -197,7 +197,7 @@ func recoverOldPool(c *testCluster, newPoolUp bool) {
 	}
 	f := open(holder)
 	c.must(f.Lock(c.ctx(), "p", wholeFile))
-	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c"})))
+	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c", Force: true})))
 	r, err := admin.Member().RegistryAt(c.ctx())
 	c.must(err)
 	c.await(func() string {

@@ -68,7 +68,7 @@ func startLockHosts(w *world) {
 	}
 	for i, v := range []version{v3, v40, v42, v42, v42} {
 		h := newHost(fmt.Sprint("host", i), v)
-		if v == v42 { // a move would wait until an NFSv4.0 client with such a name has been gone for half an hour
+		if v == v42 {
 			h.name = "Linux NFSv4.2 " + h.name
 		}
 		h.busy = i > 2
@@ -355,6 +355,7 @@ func (w *world) crashFrontEndOf(pool string) {
 func (w *world) otherPool() string { return lockPools[1-slices.Index(lockPools, w.pool)] }
 
 // moveLocks moves the main volume to the other pool. The move must wait for the locks that cannot follow, unless it is forced.
+// It must then wait for the mounts of Linux, and is forced when it has no more locks to break.
 func moveLocks(w *world) bool {
 	takeLocks(w)
 	from, to, force := w.pool, w.otherPool(), w.rng.IntN(3) == 0
@@ -366,9 +367,10 @@ func moveLocks(w *world) bool {
 	administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: registry.PoolTitle(to), Force: force})
 	if !force {
 		w.awaitObstacle("a lock", "hold locks")
-		w.run(w.machines[0].conf.NFS.Lease) // the lock calls no longer delay the move, so a crash can meet the switch
 		w.checkLocks()
 		w.unlock(stranded...)
+		w.awaitObstacle("a mount", "may have the volume mounted")
+		administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: registry.PoolTitle(to), Force: true})
 	}
 	if !force && w.rng.IntN(2) == 0 { // a crash can lose the events of a forced move
 		w.runUpTo(500 * time.Millisecond)

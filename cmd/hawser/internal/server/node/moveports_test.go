@@ -3,13 +3,10 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -17,8 +14,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// TestMoveUnderSecure moves a volume that has a secure export. Only an NFSv4.0 client that the export
-// admits in the old pool is a reason to refuse. A client then follows as Linux does.
+// TestMoveUnderSecure moves a volume that has a secure export. A client then follows as Linux does.
 func TestMoveUnderSecure(t *testing.T) {
 	testtier.FullOnly(t) // it binds privileged ports
 	t.Parallel()
@@ -36,25 +32,10 @@ func TestMoveUnderSecure(t *testing.T) {
 		_, err := a.ChangeExports(ctx, api.ExportRequest{Action: api.ExportApply, Exports: []api.Export{{Path: "/", Clients: clients}}})
 		a.is("export", err, nil)
 	}
-	expect := func(needsForce bool, warning string) {
-		t.Helper()
-		move, err := a.PreviewMove(ctx, "main", "b")
-		if err != nil || move.NeedsForce != needsForce || !strings.Contains(fmt.Sprint(move.Warnings), warning) {
-			t.Fatalf("the preview is %+v, %v", move, err)
-		}
-	}
 	root, move := a.walk("/main"), api.MoveRequest{Volume: "main", Pool: "b"}
-	export("*(rw,no_root_squash)")
-	expect(false, "begins to take locks just as the volume switches")
-	dial(b, client.Options{V40: true})
-	expect(false, "NFSv4.0 clients cannot follow")
-	old := dial(a, client.Options{V40: true})
-	expect(true, "has such clients at 127.")
-	_, err := a.MoveVolume(ctx, move)
-	a.is("move", err, cluster.ECONFLICT)
 	export("127.0.0.0/8(rw,no_root_squash,insecure)", "*(rw)")
-	expect(false, "NFSv4.0 clients cannot follow")
-	_, err = a.MoveVolume(ctx, move)
+	old := dial(a, client.Options{V40: true})
+	_, err := a.MoveVolume(ctx, move)
 	a.is("move", err, nil)
 	eventually(t, "the volume has moved", func() bool {
 		status, err := b.MoveStatus(ctx, "main")

@@ -1,7 +1,6 @@
 package faulttest
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,24 +9,22 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
-	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// TestMoveAwaitsLockCalls moves a volume in which a Linux client first takes locks, and then waits for one for longer than a
-// lease. The dry run and the move must name that client. The move must end once the client only holds its lock.
-func TestMoveAwaitsLockCalls(t *testing.T) {
+// TestMoveAwaitsUnmount moves a volume of a pool that an idle Linux client has mounted. The dry run and the move must
+// name that client for longer than a lease. The move must end once the client has unmounted.
+func TestMoveAwaitsUnmount(t *testing.T) {
 	testtier.FullOnly(t)
 	scenario(t, "linux", testtier.Seed(t), func(c *testCluster) {
-		const named = "taking locks in the volume (10.0.0.200)"
+		const named = "may have the volume mounted (10.0.0.200)"
 		c.formIdlePoolsOf("abbc")
 		admin := c.inPool("b")[0].node.Backend()
 		nfs, err := client.Dial(c.ctx(), c.addressOf("b"), client.Options{Owner: []byte("Linux NFSv4.2 host"), Verifier: 1, Slots: 2, Dial: c.clients.Dial})
 		c.must(err)
 		defer nfs.Abort()
-		f := c.lockNew(nfs, "in-b", "f")
 		preview, err := admin.PreviewMove(c.ctx(), "in-b", "c")
 		c.must(err)
-		if !strings.Contains(fmt.Sprint(preview.Warnings), named) {
+		if !preview.NeedsForce || !strings.Contains(fmt.Sprint(preview.Warnings), named) {
 			c.fail("the dry run warns of %q", preview.Warnings)
 		}
 		c.must(errOf(admin.MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c"})))
@@ -42,15 +39,11 @@ func TestMoveAwaitsLockCalls(t *testing.T) {
 				}
 			}
 		}
-		stillWaits()
-		if err := f.Lock(c.ctx(), "rival", client.Range{Type: proto.WritewLt, Length: 1}); !errors.Is(err, proto.ErrDenied) {
-			c.fail("the second lock returns %v", err)
-		}
-		for range 3 {
+		for range 9 {
 			stillWaits()
 		}
+		c.must(nfs.Close(c.ctx()))
 		c.await(func() string {
-			c.must(errOf(nfs.Root(c.ctx())))
 			if move, _ := admin.MoveStatus(c.ctx(), "in-b"); move.Pool != "c" {
 				return fmt.Sprintf("the move is %+v", move)
 			}

@@ -3,6 +3,7 @@ package exports
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -18,9 +19,15 @@ const (
 	maxCached     = 1 << 16 // per cache
 )
 
+// A listing is the answer to a lookup: a host's addresses, an address's names, or a netgroup's members.
+type listing interface {
+	[]netip.Addr | []string | map[string]bool
+}
+
 // A lookupCache runs one kind of lookup in the background and keeps the answers.
-type lookupCache[K comparable, V any] struct {
+type lookupCache[K comparable, V listing] struct {
 	kept       lastgood.Table[V]
+	former     lastgood.Table[V] // the last answers of DNS that were not empty
 	fetch      func(context.Context, K) (V, error)
 	maxRunning int
 	ctx        context.Context
@@ -49,9 +56,11 @@ type attempt struct {
 	done    chan struct{} // nil if it could not start yet
 }
 
-func newLookupCache[K comparable, V any](kept lastgood.Table[V], maxRunning int, fetch func(context.Context, K) (V, error)) *lookupCache[K, V] {
+func newLookupCache[K comparable, V listing](kept lastgood.Table[V], maxRunning int, fetch func(context.Context, K) (V, error)) *lookupCache[K, V] {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &lookupCache[K, V]{kept: kept, fetch: fetch, maxRunning: maxRunning, ctx: ctx, cancel: cancel, entries: map[K]*cached[V]{}}
+	former := kept
+	former.Kind = "former " + kept.Kind
+	return &lookupCache[K, V]{kept: kept, former: former, fetch: fetch, maxRunning: maxRunning, ctx: ctx, cancel: cancel, entries: map[K]*cached[V]{}}
 }
 
 // get returns the last answer without blocking. If there is none, or it has expired, get
@@ -144,8 +153,20 @@ func (c *lookupCache[K, V]) settle(key string, value V, err error) (lastgood.Ans
 		return lastgood.Answer[V]{}, err
 	case err == nil && !answer.Found:
 		return c.kept.Settle(key, value, lastgood.ErrMissing)
+	case err == nil && c.kept.Service == lastgood.DNS:
+		c.keepFormer(key, value)
 	}
 	return answer, err
+}
+
+// keepFormer renews the last answer that was not empty. Health names a key that has lost its answer, if requests wait.
+func (c *lookupCache[K, V]) keepFormer(key string, value V) {
+	if len(value) > 0 {
+		c.former.Remember(key, value)
+	} else if last := c.former.Last(key); last.Found {
+		c.former.Remember(key, last.Value)
+		_, _ = c.kept.Settle(key, value, lastgood.ErrMissing) // only notes the failure
+	}
 }
 
 func (c *lookupCache[K, V]) close() {

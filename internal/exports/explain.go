@@ -19,7 +19,7 @@ type Explanation struct {
 // to Root. It uses the same cache as requests do, but waits for lookups until ctx ends.
 func (s *Service) Explain(ctx context.Context, t *Table, addr netip.Addr, dirs []Dir) Explanation {
 	for {
-		m := matcher{service: s, addr: canonicalAddr(addr), now: time.Now()}
+		m := matcher{service: s, table: t, addr: canonicalAddr(addr), now: time.Now()}
 		if x := m.explain(t, dirs); !m.pending.wait(ctx, 2*lookupTimeout) {
 			return x
 		}
@@ -53,6 +53,8 @@ func (m *matcher) outcome(r *Rule, matched bool, unknown *attempt) string {
 		return unknown.err.Error()
 	case unknown != nil:
 		return "the name lookup has not finished"
+	case matched && m.lapsed:
+		return "matched until its name left DNS, so the client gets no more than this rule allows"
 	case matched:
 		return "matches"
 	case r.network.IsValid():

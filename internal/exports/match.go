@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"path"
 	"slices"
@@ -19,10 +20,12 @@ const slowAfter = time.Second
 // A matcher evaluates rules for one address, from cached lookups. It never blocks.
 type matcher struct {
 	service *Service
+	table   *Table
 	addr    netip.Addr
 	now     time.Time
 
 	usedNames bool
+	lapsed    bool               // the latest match has used the former answer for a name that DNS no longer has
 	pending   *attempt           // a lookup in progress that left an export undecided
 	awaited   []lastgood.Service // those whose failures left a rule undecided
 	// trace, if set, receives each evaluated rule and the results of match.
@@ -38,7 +41,15 @@ type doubt struct {
 
 // decide returns whether e applies, or may apply, and its Grant without a Limiter.
 func (m *matcher) decide(e *Export) (_ Grant, applies bool) {
-	rule, doubts := m.firstMatch(e)
+	rule, lapsed, doubts := m.firstMatch(e)
+	if lapsed != nil {
+		switch widens, narrows := m.effectOfLapse(e, lapsed, rule); {
+		case widens && narrows:
+			doubts = append(doubts, doubt{lapsed, true, &attempt{service: lastgood.DNS, err: lastgood.ErrMissing}})
+		case widens:
+			rule = lapsed
+		}
+	}
 	g := Grant{Export: e, Rule: rule}
 	for _, d := range doubts {
 		grantsNoMore := rule != nil && rule.Options.within(&d.rule.Options)
@@ -55,6 +66,26 @@ func (m *matcher) decide(e *Export) (_ Grant, applies bool) {
 	return g, rule != nil || len(doubts) > 0
 }
 
+// effectOfLapse reports whether the client would gain or lose rights without a rule of e, whose name DNS no longer
+// has. The client would then get next or, if that is nil, the rule of an enclosing export. It must gain nothing.
+func (m *matcher) effectOfLapse(e *Export, lapsed, next *Rule) (widens, narrows bool) {
+	successors := []*Rule{next}
+	untraced := matcher{service: m.service, addr: m.addr, now: m.now}
+	for i := range m.table.Exports {
+		if outer := &m.table.Exports[i]; next == nil && m.table.encloses(outer, e) {
+			rule, _, _ := untraced.firstMatch(outer)
+			successors = append(successors, rule)
+		}
+	}
+	for _, r := range successors {
+		if r != nil {
+			widens = widens || !r.Options.within(&lapsed.Options)
+			narrows = narrows || !lapsed.Options.within(&r.Options)
+		}
+	}
+	return widens, narrows
+}
+
 // await notes that a decision needs the answer to a lookup.
 func (m *matcher) await(a *attempt) {
 	if a.err == nil && (m.pending == nil || a.started.After(m.pending.started)) {
@@ -66,8 +97,9 @@ func (m *matcher) await(a *attempt) {
 	}
 }
 
-// firstMatch returns the first certain match by precedence, and the doubts before it.
-func (m *matcher) firstMatch(e *Export) (_ *Rule, doubts []doubt) {
+// firstMatch returns the first certain match by precedence, and the doubts before it. lapsed is the
+// first earlier rule that matched until DNS lost a name.
+func (m *matcher) firstMatch(e *Export) (_, lapsed *Rule, doubts []doubt) {
 	for k := range kindFallback + 1 {
 		for i := range e.Rules {
 			r := &e.Rules[i]
@@ -78,14 +110,17 @@ func (m *matcher) firstMatch(e *Export) (_ *Rule, doubts []doubt) {
 			if m.trace != nil {
 				m.trace(r, matched, unknown)
 			}
-			if unknown != nil {
+			switch {
+			case unknown != nil:
 				doubts = append(doubts, doubt{r, matched, unknown})
-			} else if matched {
-				return r, doubts
+			case matched && m.lapsed:
+				lapsed = cmp.Or(lapsed, r)
+			case matched:
+				return r, lapsed, doubts
 			}
 		}
 	}
-	return nil, doubts
+	return nil, lapsed, doubts
 }
 
 // canSkip reports whether a later rule that grants less may serve the requests that it allows, so that one
@@ -97,6 +132,7 @@ func (m *matcher) canSkip(d doubt) bool {
 
 // match reports whether r matches. If unknown is set, matched rests on expired answers.
 func (m *matcher) match(r *Rule) (matched bool, unknown *attempt) {
+	m.lapsed = false
 	if r.kind == kindAnyone || r.network.IsValid() {
 		return r.kind == kindAnyone || r.network.Contains(m.addr), nil
 	}
@@ -110,15 +146,24 @@ func (m *matcher) match(r *Rule) (matched bool, unknown *attempt) {
 	case kindNetgroup:
 		return m.inNetgroup(r.Client[1:])
 	}
-	names, unknown := m.service.names.get(m.addr, m.now)
+	names, unknown := m.lookUp(m.service.names, m.addr)
 	return slices.ContainsFunc(names, func(name string) bool {
 		ok, _ := path.Match(r.Client, name) // ParseRule checked the pattern
 		return ok
 	}), unknown
 }
 
+// lookUp returns the answer of DNS for a key. If that is empty, it returns the former answer and sets m.lapsed.
+func (m *matcher) lookUp[K comparable, V listing](c *lookupCache[K, V], key K) (V, *attempt) {
+	value, unknown := c.get(key, m.now)
+	if len(value) == 0 {
+		value, m.lapsed = c.former.Last(fmt.Sprint(key)).Value, true
+	}
+	return value, unknown
+}
+
 func (m *matcher) isHost(name string) (bool, *attempt) {
-	addrs, unknown := m.service.hosts.get(name, m.now)
+	addrs, unknown := m.lookUp(m.service.hosts, name)
 	return hasAddr(addrs, m.addr), unknown
 }
 
@@ -127,7 +172,7 @@ func (m *matcher) inNetgroup(group string) (bool, *attempt) {
 	if members[m.addr.String()] {
 		return true, unknownGroup
 	}
-	names, unknownNames := m.service.names.get(m.addr, m.now)
+	names, unknownNames := m.lookUp(m.service.names, m.addr)
 	unknown := cmp.Or(unknownGroup, unknownNames)
 	if slices.ContainsFunc(names, func(name string) bool { return members[name] }) {
 		return true, unknown

@@ -15,13 +15,8 @@ func (t *Table) NestingNotice(e Export) string {
 	if e.Dir.Ino == cluster.RootIno { // every handle names its volume
 		return ""
 	}
-	above := t.Junctions.Above(e.Dir.Volume)
 	for _, outer := range t.Exports {
-		// With junctions, the two paths can start at different volumes.
-		rest, ok := strings.CutPrefix(e.Path, strings.TrimSuffix(outer.Path, "/"))
-		whole := outer.Dir.Volume == e.Dir.Volume && outer.Dir.Ino == cluster.RootIno
-		encloses := ok && strings.HasPrefix(rest, "/") || len(above) > 0 && whole || slices.Contains(above, outer.Dir)
-		if !encloses || !t.reaches(&outer, e.Dir.Volume) {
+		if !t.encloses(&outer, &e) {
 			continue
 		}
 		for i := range e.Rules {
@@ -33,6 +28,16 @@ func (t *Table) NestingNotice(e Export) string {
 		}
 	}
 	return ""
+}
+
+// encloses reports whether the clients of outer can reach the directory of another export, e.
+func (t *Table) encloses(outer, e *Export) bool {
+	above := t.Junctions.Above(e.Dir.Volume)
+	// With junctions, the two paths can start at different volumes.
+	rest, ok := strings.CutPrefix(e.Path, strings.TrimSuffix(outer.Path, "/"))
+	whole := outer.Dir.Volume == e.Dir.Volume && outer.Dir.Ino == cluster.RootIno
+	around := ok && strings.HasPrefix(rest, "/") || len(above) > 0 && whole || slices.Contains(above, outer.Dir)
+	return around && t.reaches(outer, e.Dir.Volume)
 }
 
 // widerThan returns a rule of e that may grant a client of inner more than inner does, or nil.

@@ -197,7 +197,7 @@ func (c *Client) update() (*decision, *attempt) {
 		c.current.Store(&renewed)
 		return &renewed, nil
 	}
-	m := matcher{service: c.service, addr: c.addr, now: time.Now()}
+	m := matcher{service: c.service, table: t, addr: c.addr, now: time.Now()}
 	d := &decision{access: &Access{Table: t, Attached: version}, attached: attached, version: version}
 	limiters := old.access.limiters()
 	for i := range t.Exports {

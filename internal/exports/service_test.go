@@ -19,6 +19,7 @@ import (
 // directory is a Resolver. The record "hang" never answers, and "fail" is an error.
 type directory struct {
 	down, empty, hung atomic.Bool
+	nameless          atomic.Bool // DNS is empty, but the netgroups remain
 	calls             atomic.Int64
 }
 
@@ -41,7 +42,7 @@ func (d *directory) find(ctx context.Context, key string) ([]string, error) {
 		return nil, ctx.Err()
 	case d.empty.Load() && key[0] == '@':
 		return nil, lastgood.ErrDenied
-	case d.empty.Load():
+	case d.empty.Load(), d.nameless.Load() && key[0] != '@':
 		return nil, nil
 	}
 	return strings.Fields(records[key]), nil
@@ -191,6 +192,61 @@ func TestNameServiceOutage(t *testing.T) {
 		run(2 * refreshAfter)
 		wantRule(t, gpu, "*")
 	})
+}
+
+// TestLapsedName removes a host's names from DNS. The host must lose what only its rule has allowed, and gain nothing.
+// The same holds for a node that has only the saved answers, also much later.
+func TestLapsedName(t *testing.T) {
+	for _, x := range []struct{ outer, rules, want string }{
+		{"", "gpu1(ro) *(rw)", "gpu1"},
+		{"", "*.example(ro) *(rw)", "*.example"},
+		{"", "@short(ro) *(rw)", "@short"},
+		{"", "gpu1(rw) *(ro)", "*"},
+		{"", "gpu1(rw)", "denied"},
+		{"", "gpu1(ro,no_root_squash) *(rw)", "undecided"},
+		{"*(rw)", "gpu1(ro)", "gpu1"},
+		{"*(ro)", "gpu1(rw)", "*"},
+		{"gpu1(rw)", "gpu1(ro)", "denied"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, x.rules)
+			table := &Table{Exports: []Export{{"/main", Dir{Volume: 1, Ino: 1}, f.table().Exports[0].Rules}}}
+			if x.outer != "" {
+				f.set(t, x.outer)
+				table.Exports = append(f.table().Exports, table.Exports...)
+			}
+			f.current.Store(table)
+			c := f.client("192.0.2.1")
+			c.Access()
+			f.dns.nameless.Store(true)
+			keepAsking(c, 2*refreshAfter)
+			wantRule(t, c, x.want)
+			if c.Access().NoteDelay(); x.want == "undecided" {
+				f.wantOutage(t, true)
+			} else if got := f.kept.Outages(); got != nil {
+				t.Errorf("%v is reported", got)
+			}
+			if x.outer == "" && x.want != "denied" {
+				wantRule(t, f.client("192.0.2.9"), "*")
+			}
+			for range 3 {
+				time.Sleep(20 * 24 * time.Hour)
+				restarted := NewService(Config{Table: f.current.Load, Resolver: &f.dns, Kept: reloaded(t, f.kept)})
+				t.Cleanup(restarted.Close)
+				f.Service = restarted
+				wantRule(t, f.client("192.0.2.1"), x.want)
+			}
+		})
+	}
+}
+
+// reloaded returns a new Store with the answers that kept saves.
+func reloaded(t *testing.T, kept *lastgood.Store) *lastgood.Store {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	loaded := lastgood.New(lastgood.Config{})
+	kept.Save(ctx, loaded.Load)
+	return loaded
 }
 
 func (f *fixture) wantOutage(t *testing.T, waiting bool) {

@@ -87,6 +87,8 @@ func (x *Exports) Refresh() error {
 }
 
 func loadExports(r registry.View) (*exports.Table, error) {
+	// A table that is read after the level has risen has the options of Table.WriteOutRDMA.
+	trustsRDMA := r.Level() < cluster.Level11
 	records, version, err := r.Exports()
 	if err != nil {
 		return nil, err
@@ -95,7 +97,7 @@ func loadExports(r registry.View) (*exports.Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &exports.Table{Version: version}
+	t := &exports.Table{Version: version, TrustsRDMA: trustsRDMA}
 	if t.Exports, err = parseExports(records); err != nil {
 		return nil, err
 	}
@@ -184,6 +186,21 @@ func (x *Exports) writeOutInherited(ctx context.Context, r registry.View) ([]str
 	}
 	x.log.Warn("wrote out the inherited export rules", event.Admin.Attr(), "changes", notices)
 	return notices, nil
+}
+
+// writeOutRDMA adds the option rdma to the rules that stop admitting RDMA clients at
+// cluster.Level11, and describes those. It can be repeated.
+func (x *Exports) writeOutRDMA(ctx context.Context) ([]string, error) {
+	t, err := x.Latest(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, notices, err := t.WriteOutRDMA()
+	if err != nil || len(notices) == 0 {
+		return nil, err
+	}
+	_, err = x.Commit(ctx, &exports.Table{Version: t.Version + 1, Exports: list})
+	return notices, err
 }
 
 // propagate returns when no node serves by a table from before the call, or with a lower

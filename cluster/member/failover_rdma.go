@@ -25,9 +25,6 @@ const (
 // RDMA returns a node's state, as last reported to the leader of group 0.
 func (n *Node) RDMA(id cluster.NodeID) RDMAState { return n.health.view().RDMA[id] }
 
-// UsesRDMA reports whether any node is configured for RDMA.
-func (n *Node) UsesRDMA() bool { return len(n.health.view().RDMA) > 0 }
-
 // rdmaStates returns table.RDMA. A node that has been silent since this one became the leader keeps
 // its state from the previous view, so that its stranded clients are still reported.
 // The caller holds mu.

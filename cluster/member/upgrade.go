@@ -46,6 +46,7 @@ type NodeLevel struct {
 	Level     cluster.Level  `json:"level,omitempty"`     // in use
 	Supported cluster.Level  `json:"supported,omitempty"` // by its program
 	Required  cluster.Level  `json:"required,omitempty"`  // by its data directory
+	RDMA      bool           `json:"rdma,omitempty"`      // it is configured for RDMA
 	Error     string         `json:"error,omitempty"`
 }
 
@@ -106,6 +107,13 @@ func (u Upgrade) raise(ctx context.Context, level cluster.Level) (s UpgradeStatu
 			notices, err := u.exports.writeOutInherited(ctx, r)
 			if err != nil {
 				return s, fmt.Errorf("failed to write out the inherited export rules: %w", err)
+			}
+			if slices.ContainsFunc(s.Nodes, func(n NodeLevel) bool { return n.RDMA }) {
+				admitted, err := u.exports.writeOutRDMA(ctx)
+				if err != nil {
+					return s, fmt.Errorf("failed to add the option rdma to the export rules: %w", err)
+				}
+				notices = append(notices, admitted...)
 			}
 			if _, err := u.groups.propose0(ctx, &registry.RaiseLevel{Level: level}); err != nil {
 				return s, err
@@ -181,7 +189,7 @@ func (u Upgrade) serve(ctx context.Context, q levelRequest) (NodeLevel, error) {
 			return NodeLevel{}, err
 		}
 	}
-	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
+	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required(), RDMA: u.cfg.RDMA() != ""}, nil
 }
 
 // adopt records group 0's level on disk and starts using it.

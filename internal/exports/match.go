@@ -211,10 +211,13 @@ func (o *Options) within(other *Options) bool {
 	for _, f := range []Flavor{None, Sys, Krb5, Krb5i, Krb5p} {
 		p, allowed := o.For(f)
 		q, ok := other.For(f)
+		if allowed && o.AdmitsRDMA(f) && !other.AdmitsRDMA(f) {
+			return false
+		}
 		if allowed && (!ok || q.ReadOnly && !p.ReadOnly || q.RootSquash && !p.RootSquash || q.AllSquash != p.AllSquash) {
 			return false
 		}
 	}
 	return o.Transports&^other.Transports == 0 && (o.Secure || !other.Secure) && (!o.InsecureLocks || other.InsecureLocks) &&
-		(o.RDMA == RDMARefused || other.RDMA != RDMARefused) && o.AnonUID == other.AnonUID && o.AnonGID == other.AnonGID
+		o.AnonUID == other.AnonUID && o.AnonGID == other.AnonGID
 }

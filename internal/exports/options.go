@@ -56,7 +56,7 @@ type Options struct {
 	// Security is in order of preference. If it is empty, every flavor that the server
 	// enables is allowed.
 	Security         []Security
-	Secure           bool // without Kerberos or RDMA, the source port must be below 1024
+	Secure           bool // without Kerberos, the source port must be below 1024; see RDMAAccess
 	InsecureLocks    bool // NFSv3 lock requests are exempt from Security and Transports
 	Transports       Transports
 	RDMA             RDMAAccess

@@ -1,6 +1,9 @@
 package exports
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 func TestRDMAOptions(t *testing.T) {
 	parse := func(options string) Rule {
@@ -10,15 +13,23 @@ func TestRDMAOptions(t *testing.T) {
 		}
 		return r
 	}
-	for options, want := range map[string]bool{
-		"rw": true, "secure": true, "sec=krb5:sys": true,
-		"rdma": false, "no_rdma": false, "insecure": false, "sec=krb5": false, "xprtsec=tls": false,
+	for options, want := range map[string]string{
+		"": "rdma", "rw": "rw,rdma", "sec=krb5:sys": "sec=krb5:sys,rdma",
+		"rdma": "rdma", "no_rdma": "no_rdma", "insecure": "insecure", "sec=krb5": "sec=krb5", "xprtsec=tls": "xprtsec=tls",
 	} {
-		if notice := RDMANotice(Export{Rules: []Rule{parse(options)}}); (notice != "") != want {
-			t.Errorf("%s has the notice %q", options, notice)
+		table := Table{Exports: []Export{{Rules: []Rule{parse(options)}}}}
+		list, notices, err := table.WriteOutRDMA()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := Texts(list[0].Rules); !slices.Equal(got, []string{parse(want).String()}) || (len(notices) > 0) != (options != want) {
+			t.Errorf("%s became %s with the notices %q", options, got, notices)
 		}
 	}
-	if open, closed := parse("rw"), parse("rw,no_rdma"); open.Options.within(&closed.Options) || !closed.Options.within(&open.Options) {
-		t.Error("no_rdma does not count as the stricter rule")
+	ascending := []Rule{parse("rw,no_rdma"), parse("rw"), parse("rw,rdma")}
+	for i, wider := range ascending[1:] {
+		if stricter := ascending[i]; wider.Options.within(&stricter.Options) || !stricter.Options.within(&wider.Options) {
+			t.Errorf("%s does not count as stricter than %s", stricter, wider)
+		}
 	}
 }

@@ -109,6 +109,7 @@ func TestOnlyPrivilegedPortsVouch(t *testing.T) {
 		local.cred = user(0)
 		local.want(proto.ErrPerm, read...)
 
+		x.export("/main *(rw,rdma)", "/other *(rw,insecure)")
 		local.conn = rdmaConn(t)
 		local.createSession(3)
 		local.want(proto.OK, read...)

@@ -31,8 +31,14 @@ func TestExportsOverRDMA(t *testing.T) {
 		for _, options := range []struct {
 			text string
 			want proto.Status
-		}{{"secure", proto.OK}, {"secure,rdma", proto.OK}, {"no_rdma", proto.ErrAccess}, {"insecure,no_rdma", proto.ErrAccess}} {
-			x.export("/main/p/a *(rw,no_root_squash,"+options.text+")", "/other *(rw)")
+		}{
+			{"secure,rdma", proto.OK},
+			{"insecure", proto.OK},
+			{"no_rdma", proto.ErrAccess},
+			{"insecure,no_rdma", proto.ErrAccess},
+			{"secure", proto.ErrAccess},
+		} {
+			x.export("/main/p/a *(rw,no_root_squash,"+options.text+")", "/other *(rw,rdma)")
 			c.conn = rdma
 			c.want(options.want, file, read)
 			c.conn = tcp
@@ -41,11 +47,18 @@ func TestExportsOverRDMA(t *testing.T) {
 		// The cached reply of the last READ is not replayed over RDMA either.
 		c.conn = rdma
 		c.raw(c.s.sequence(0, c.s.seq[0]), file, read).is(proto.ErrSeqFalseRetry)
+
+		// Until an upgrade is finished, the rules keep their old meaning.
+		old := *x.table.Load()
+		old.TrustsRDMA = true
+		x.table.Store(&old)
+		c.want(proto.OK, file, read)
 	})
 }
 
 func TestLayoutsAvoidNodesWithoutRDMA(t *testing.T) {
 	layoutTest(t, func(t *testing.T, x *layoutRig) {
+		x.export("/main/p/a *(rw,no_root_squash,pnfs,rdma)", "/other *(rw)")
 		tcp, layoutget := x.a.conn, layoutgetOp(x.file.sid, proto.LayoutIOModeRead, 4096)
 		x.a.conn = rdmaConn(t)
 		x.onFile(proto.OK, layoutget)

@@ -34,7 +34,7 @@ func (c *compound) logRefusal(err error, name string) {
 	case errors.Is(err, cluster.EPERM), denied && name == "" && c.view.RefusesPort():
 		reason = "its export has the option secure, and its source port is not privileged"
 	case denied && (name != "" || c.view.Untrusted()):
-		reason = "its export does not allow this transport (xprtsec or no_rdma)"
+		reason = "its export does not allow this transport (see the options xprtsec and rdma)"
 	case denied, errors.Is(err, cluster.ENOENT):
 		reason = "no export admits it"
 	default:

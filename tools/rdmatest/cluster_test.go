@@ -66,8 +66,8 @@ func TestCluster(t *testing.T) {
 	}
 	first.awaitHealth()
 	first.must("volume", "create", "fast", "consistency=relaxed")
-	first.must("export", "add", "/main", clientAddr+"(rw,no_root_squash)")
-	first.must("export", "add", "/fast", clientAddr+"(rw,no_root_squash,pnfs)")
+	first.must("export", "add", "/main", clientAddr+"(rw,no_root_squash,rdma)")
+	first.must("export", "add", "/fast", clientAddr+"(rw,no_root_squash,pnfs,rdma)")
 	first.must("export", "remove", "/")
 	for i := 1; i <= 3; i++ {
 		first.must("address", "add", floating(i)+"/24", "--force", "--home", fmt.Sprint("n", i))

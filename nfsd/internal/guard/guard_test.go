@@ -43,7 +43,7 @@ func TestPendingLookupGrantsNothing(t *testing.T) {
 	pending := exports.Grant{Export: &exports.Export{Dir: exports.Dir(sample.Scope)}}
 	outer := exports.Grant{Export: &table.Exports[0], Rule: &table.Exports[0].Rules[0]}
 	for admission, grants := range map[error][]exports.Grant{cluster.EAGAIN: {pending}, nil: {outer, pending}} {
-		v := newView(New(memfs.New(memfs.Options{}), openExports(), [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(memfs.New(memfs.Options{}), openExports(), [32]byte{}), &exports.Access{Table: table, Grants: grants}, caller{flavor: exports.Sys, transport: exports.Plain, trustedPort: true})
 		if _, err := v.Enter(nil, sample); !errors.Is(err, cluster.EAGAIN) || !errors.Is(v.Admit(), admission) {
 			t.Errorf("Enter: %v, Admit: %v; want EAGAIN and %v", err, v.Admit(), admission)
 		}
@@ -81,7 +81,7 @@ func TestExportNestingOnLaggingNode(t *testing.T) {
 		{Export: &exports.Export{Dir: exports.Dir(inner.File)}, Rule: &readOnly},
 	}}
 	for _, want := range []error{nil, cluster.EAGAIN} {
-		v := newView(New(laggingFS{mem, want}, openExports(), [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(laggingFS{mem, want}, openExports(), [32]byte{}), access, caller{flavor: exports.Sys, transport: exports.Plain, trustedPort: true})
 		if o, err := v.Enter(r, Handle{File: below.File}); !errors.Is(err, want) || !o.ReadOnly() {
 			t.Errorf("got read-only %v, %v; want true, %v", o.ReadOnly(), err, want)
 		}
@@ -127,7 +127,7 @@ func TestReleasedFileHandles(t *testing.T) {
 		for _, dir := range c.exported {
 			access.Grants = append(access.Grants, exports.Grant{Export: &exports.Export{Dir: exports.Dir(dir)}, Rule: &table.Exports[0].Rules[0]})
 		}
-		v := newView(New(indexedFS{mem, c.parents}, openExports(), [32]byte{}), access, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(New(indexedFS{mem, c.parents}, openExports(), [32]byte{}), access, caller{flavor: exports.Sys, transport: exports.Plain, trustedPort: true})
 		dir, err := v.Enter(r, Handle{inner.File, old.File})
 		o, err1 := v.Enter(r, released)
 		if err := errors.Join(err, err1); err != nil || o.Subdirectory() != c.governed || v.Child(&dir, file.File).Scope != c.scope {
@@ -142,7 +142,7 @@ func TestPseudoDirectoriesFollowAttachments(t *testing.T) {
 	table := exports.Open()
 	change := func(version uint64, dir vfs.File) uint64 {
 		grant := exports.Grant{Export: &exports.Export{Dir: exports.Dir(dir)}, Rule: &table.Exports[0].Rules[0]}
-		v := newView(nil, &exports.Access{Table: table, Grants: []exports.Grant{grant}, Attached: version}, caller{exports.Sys, exports.Plain, true, false})
+		v := newView(nil, &exports.Access{Table: table, Grants: []exports.Grant{grant}, Attached: version}, caller{flavor: exports.Sys, transport: exports.Plain, trustedPort: true})
 		var attr vfs.Attr
 		v.Adjust(&Object{}, &attr)
 		return attr.Change

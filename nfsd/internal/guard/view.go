@@ -21,11 +21,20 @@ type caller struct {
 	transport   exports.Transports
 	trustedPort bool // privileged, or irrelevant because of Kerberos or RDMA
 	rdma        bool
+	trustedRDMA bool // see exports.Table.TrustsRDMA
 }
 
-// refusedByRDMA reports whether a rule, which may be nil, has no_rdma and the caller uses RDMA.
+// refusedByRDMA reports whether the caller uses RDMA, and a rule, which may be nil, refuses that.
 func (who caller) refusedByRDMA(r *exports.Rule) bool {
-	return who.rdma && r != nil && r.Options.RDMA == exports.RDMARefused
+	if !who.rdma || r == nil {
+		return false
+	}
+	// A flavor that sec= excludes can only negotiate another one, unless it may take locks.
+	_, allowed := r.Options.For(who.flavor)
+	if who.trustedRDMA || !allowed && !r.Options.InsecureLocks {
+		return r.Options.RDMA == exports.RDMARefused
+	}
+	return !r.Options.AdmitsRDMA(who.flavor)
 }
 
 // securityNoRDMA is set in View.Security if the caller would reach more over TCP, so that it
@@ -116,7 +125,7 @@ type volumeGrants struct {
 
 // A View is the namespace of one caller under one version of the exports. It is safe for
 // concurrent use. Its methods refuse with ESTALE (a handle outside the caller's exports),
-// ENOENT (a hidden name), EPERM (secure), EACCES (xprtsec=, no_rdma, or no export at all), EAGAIN
+// ENOENT (a hidden name), EPERM (secure), EACCES (xprtsec=, RDMA, or no export at all), EAGAIN
 // (a pending name lookup) or ErrFlavor.
 type View struct {
 	guard    *Guard

@@ -33,8 +33,8 @@ Options, with the default first:
   root_squash, no_root_squash        map root to the anonymous user, or not
   no_all_squash, all_squash          keep other users' ids, or map them too
   anonuid=65534, anongid=65534       the anonymous user
-  secure, insecure                   require a source port below 1024, or not; RDMA is exempt
-  rdma, no_rdma                      admit RDMA clients although secure cannot check them, or not
+  secure, insecure                   require a source port below 1024, or not
+  rdma, no_rdma                      admit RDMA, or refuse it; by default it needs Kerberos or insecure
   no_pnfs, pnfs                      serve large files through the mounted node, or through all
   audit=changes, audit=access        log changes, or also reads and refusals; see hawser audit
   sec=sys:krb5:krb5i:krb5p:none      allowed security flavors

@@ -318,9 +318,6 @@ func reboundNotices(old, next *exports.Table) (notices []string) {
 // ruleNotice describes the rules of e that do not work as they read, or returns "".
 func (svc *exportService) ruleNotice(t *exports.Table, e exports.Export) string {
 	notices := []string{t.NestingNotice(e), exports.RangeNotice(e)}
-	if svc.member.UsesRDMA() {
-		notices = append(notices, exports.RDMANotice(e))
-	}
 	return strings.Join(slices.DeleteFunc(notices, func(s string) bool { return s == "" }), "; also, ")
 }
 

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // awaitAddressesOn waits until only the given machines hold floating addresses.
@@ -45,7 +47,6 @@ func TestAddressesFollowRDMA(t *testing.T) {
 		nodes := c.arrange(false)
 		leader, second, third := nodes[0], nodes[1], nodes[2]
 		admin := leader.node.Backend()
-		c.checkRDMANotices(leader)
 
 		c.note("the port of %s fails", second)
 		second.rdma.SetFault(errors.New("no active port"))
@@ -91,18 +92,30 @@ func TestAddressesFollowRDMA(t *testing.T) {
 	})
 }
 
-// checkRDMANotices checks that the export commands point out what `secure` does not do.
-func (c *testCluster) checkRDMANotices(m *machine) {
-	admin := m.node.Backend()
-	for rule, want := range map[string]int{"192.0.2.7(rw)": 3, "192.0.2.7(rw,rdma)": 0, "192.0.2.7(rw,no_rdma)": 0} {
-		change, err := admin.ChangeExports(c.ctx(), api.ExportRequest{Action: api.ExportSet, Exports: []api.Export{{Path: "/main", Clients: []string{rule}}}})
-		c.must(err)
-		list, err := admin.Exports(c.ctx())
-		c.must(err)
-		decisions, err := admin.CheckExport(c.ctx(), "192.0.2.7", "/main")
-		c.must(err)
-		if shown := fmt.Sprint(change.Notices, list, decisions); strings.Count(shown, "not fully enforced over RDMA") != want {
-			c.fail("set, list and check show %s", shown)
-		}
+// TestUpgradeKeepsRDMAClients finishes an upgrade. The rules must keep admitting RDMA clients if any node
+// serves them, and must refuse them otherwise. A later rule needs the option.
+func TestUpgradeKeepsRDMAClients(t *testing.T) {
+	for want, listen := range map[string][]string{"192.0.2.7(rw,rdma)": {"0.0.0.0:20049"}, "192.0.2.7(rw)": nil} {
+		scenario(t, want, testtier.Seed(t), func(c *testCluster) {
+			c.level = cluster.Level10
+			c.tune = func(cfg *conf.Config) { cfg.Listen.RDMA = listen }
+			founder := c.found(3)
+			admin, store := founder.node.Backend(), founder.node.Member().Exports()
+			add := func(path string) {
+				list := []api.Export{{Path: path, Clients: []string{"192.0.2.7(rw)"}}}
+				c.must(errOf(admin.ChangeExports(c.ctx(), api.ExportRequest{Action: api.ExportAdd, Exports: list})))
+			}
+			add("/main")
+			if !store.Table().TrustsRDMA {
+				c.fail("RDMA clients are refused before the upgrade is finished")
+			}
+			c.retry("upgrade finish", func() error { return errOf(admin.FinishUpgrade(c.ctx())) })
+			add("/") // reloads the table
+			e, _ := store.Table().Find("/main")
+			if got := e.Rules[0].String(); got != want || store.Table().TrustsRDMA {
+				c.fail("the rule is %s, and TrustsRDMA is %v", got, store.Table().TrustsRDMA)
+			}
+			c.serve(founder)
+		})
 	}
 }

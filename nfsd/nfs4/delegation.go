@@ -217,15 +217,16 @@ func (c *compound) unchanged(f vfs.File, change uint64) bool {
 // omitted after an OPEN in the same request.
 func (c *compound) withhold(asked bitmap, s *subject) bitmap {
 	c.noteDirectory(asked, s)
-	if c.client == nil || s.attr == nil || s.ftype != cluster.TypeRegular {
+	if c.client == nil || s.attr == nil {
 		return asked
 	}
-	if c.p.state.Delegated() {
+	isRegular := s.ftype == cluster.TypeRegular
+	if isRegular && c.p.state.Delegated() || !s.file.Live() {
 		if a := c.p.state.Shown(c.client, s.file); a != nil {
 			s.attr = a
 		}
 	}
-	if !c.fresh && c.client.Hides(c.p.cfg.Now) {
+	if isRegular && !c.fresh && c.client.Hides(c.p.cfg.Now) {
 		return asked.without(attrSet(proto.AttrChange))
 	}
 	return asked

@@ -51,7 +51,7 @@ func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *sta
 	if c.replay || c.client.Hides(c.p.cfg.Now) || c.p.cfg.Moving(f.Volume) {
 		return nil
 	}
-	d := c.p.state.OfferSealed(c.client, f, c.scopeOf(f), seal, c.req.Cred().UID, c.newSalt())
+	d := c.p.state.OfferSealed(c.client, f, c.scopeOf(f), attr, seal, c.req.Cred().UID, c.newSalt())
 	if d == nil {
 		return nil
 	}

@@ -86,7 +86,7 @@ type Client struct {
 	unrestorable map[vfs.StateID]bool // see NoteUnrestorable
 
 	delegations map[vfs.StateID]*Delegation
-	sealed      map[vfs.File]bool // files of the sealed delegations
+	sealed      map[vfs.File]*Delegation // the sealed delegations
 
 	dirs dirVersions
 
@@ -239,7 +239,7 @@ func (m *Manager) insert(c *Client) {
 	c.locks = make(map[lockKey]*Lock)
 	c.locksByOwner = make(map[string]lockSet)
 	c.delegations = make(map[vfs.StateID]*Delegation)
-	c.sealed = make(map[vfs.File]bool)
+	c.sealed = make(map[vfs.File]*Delegation)
 	m.clients[c.ID] = c
 	m.slots[c.Slot] = c
 	if c.confirmedRec {

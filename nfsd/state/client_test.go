@@ -73,7 +73,7 @@ func enrolledLock(t *testing.T, m *Manager, c *Client, through Stateid, f vfs.Fi
 // enrolledSealed grants a client a sealed delegation of f.
 func enrolledSealed(t *testing.T, m *Manager, c *Client, f vfs.File) *Delegation {
 	t.Helper()
-	d := m.OfferSealed(c, f, vfs.File{}, vfs.SealID{Volume: f.Volume, Index: 5}, 0, nil)
+	d := m.OfferSealed(c, f, vfs.File{}, new(vfs.Attr), vfs.SealID{Volume: f.Volume, Index: 5}, 0, nil)
 	if d == nil || !m.Grant(d) {
 		t.Fatal("no delegation")
 	}

@@ -228,7 +228,7 @@ func (m *Manager) Offer(c *Client, f vfs.File, attr *vfs.Attr, access, uid uint3
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case !m.mayOffer(c), c.delegations[other] != nil, c.sealed[f]:
+	case !m.mayOffer(c), c.delegations[other] != nil, c.sealed[f] != nil:
 		return nil, proto.WNDResource
 	case access&proto.ShareAccessWrite == 0 && !m.shares.quiet(f):
 		return nil, proto.WNDContention
@@ -373,6 +373,14 @@ func (m *Manager) Writer(f vfs.File, c *Client) *Delegation {
 // it may see the current ones. A Linux client that holds a delegation attributes any change to
 // itself, and would keep its stale cached data.
 func (m *Manager) Shown(c *Client, f vfs.File) *vfs.Attr {
+	if !f.Live() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if d := c.sealed[f]; d != nil && (d.phase == granted || d.phase == recalled) {
+			return d.attr
+		}
+		return nil
+	}
 	for _, d := range m.delegations.of(f) {
 		if d.client != c {
 			continue

@@ -87,7 +87,7 @@ func (m *Manager) sealedMAC(c *Client, o vfs.StateID, f, scope vfs.File, seal vf
 // OfferSealed is Offer for a file or directory under a seal. uid has read permission, and
 // salt names the request. It returns nil if c has reached its limit or has f delegated.
 // The caller must check the seal again before Grant.
-func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, seal vfs.SealID, uid uint32, salt []byte) *Delegation {
+func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, attr *vfs.Attr, seal vfs.SealID, uid uint32, salt []byte) *Delegation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.delegations) >= m.cfg.MaxDelegations {
@@ -97,7 +97,11 @@ func (m *Manager) OfferSealed(c *Client, f, scope vfs.File, seal vfs.SealID, uid
 	if !ok {
 		return nil
 	}
-	return m.enterSealed(&Delegation{other: other, client: c, file: f, scope: scope, seal: seal, access: proto.ShareAccessRead, uid: uid})
+	d := &Delegation{other: other, client: c, file: f, scope: scope, seal: seal, access: proto.ShareAccessRead, uid: uid}
+	if !f.Live() {
+		d.attr = new(*attr) // they change with the live file's permissions; see Shown
+	}
+	return m.enterSealed(d)
 }
 
 // Restorable reports whether sid may be a sealed delegation from a previous front-end
@@ -139,7 +143,7 @@ func (c *Client) LoadedAt() cluster.Time { return c.loadedAt }
 // client's mu is held.
 func (m *Manager) enterSealed(d *Delegation) *Delegation {
 	c := d.client
-	if c.dead || c.sealed[d.file] {
+	if c.dead || c.sealed[d.file] != nil {
 		return nil
 	}
 	for _, o := range m.delegations.of(d.file) {
@@ -148,6 +152,6 @@ func (m *Manager) enterSealed(d *Delegation) *Delegation {
 		}
 	}
 	d.ended = make(chan struct{})
-	c.delegations[d.other], c.sealed[d.file] = d, true
+	c.delegations[d.other], c.sealed[d.file] = d, d
 	return d
 }

@@ -12,7 +12,7 @@ import (
 var treeSeal = vfs.SealID{Volume: 1, Index: 20}
 
 func offerUnderSeal(m *Manager, c *Client, f vfs.File) *Delegation {
-	return m.OfferSealed(c, f, vfs.File{}, treeSeal, 7, nil)
+	return m.OfferSealed(c, f, vfs.File{}, &vfs.Attr{Change: 9}, treeSeal, 7, nil)
 }
 
 func grantUnderSeal(t *testing.T, m *Manager, c *Client, f vfs.File) *Delegation {
@@ -150,5 +150,18 @@ func TestSealedRestorationIsBounded(t *testing.T) {
 		if restored != (i < 2*limit) {
 			t.Errorf("delegation %d: got restored %v", i, restored)
 		}
+	}
+}
+
+// Linux would take a change that it sees before or with DELEGRETURN for its own, and keep its users' cached rights.
+func TestSnapshotDelegationKeepsItsAttributes(t *testing.T) {
+	m, a, b := delegationHolders(t)
+	old := theFile.At(3)
+	sid := grantUnderSeal(t, m, a, old).Stateid()
+	if got := m.Shown(a, old); got == nil || got.Change != 9 || m.Shown(b, old) != nil {
+		t.Errorf("the holder sees %+v, and another client %+v", got, m.Shown(b, old))
+	}
+	if _, st := m.Return(a, sid, old); st != proto.OK || m.Shown(a, old) != nil {
+		t.Errorf("after the return (%v), the client sees %+v", st, m.Shown(a, old))
 	}
 }

@@ -228,16 +228,22 @@ func leaderUnknownToSickNode(self cluster.NodeID, id cluster.GroupID) problem.Pr
 	return p
 }
 
-// lag reports the replicas of a group that lack entries which this node has had for some time.
+// lag reports the replicas of a group that lack entries which other nodes have had for some time. A few large
+// entries can take minutes to fetch, so any number counts if the leader has found the node behind.
 func (d *diagnosis) lag(g GroupStatus) {
-	earlier := d.n.health.progress.Earlier(g.ID)
+	earlier, furthest := d.n.health.progress.Earlier(g.ID), d.n.health.leader.furthest.Earlier(g.ID)
 	for _, m := range g.Members {
-		late := d.t.Applied[m.Node][g.ID]+caughtUp < earlier
-		switch lag, runs := d.t.lag(m.Node, g.ID, g.Applied); {
+		has := d.t.Applied[m.Node][g.ID]
+		lag, runs := d.t.lag(m.Node, g.ID, g.Applied)
+		late := lag > caughtUp && has+caughtUp < earlier
+		if d.t.Behind[m.Node] && has < furthest {
+			lag, late = max(lag, furthest-has), true
+		}
+		switch {
 		case !d.t.Up[m.Node], !d.t.reported(m.Node), d.n.monitor.cause(m.Node) != "":
 		case !runs:
 			d.Add(problem.ReplicaBehind, string(m.Node), "node %s has not started group %d yet", m.Node, g.ID)
-		case lag > caughtUp && late:
+		case late:
 			d.Add(problem.ReplicaBehind, string(m.Node), "node %s is %d entries behind in group %d and is catching up", m.Node, lag, g.ID)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func TestLagIsJudgedByTime(t *testing.T) {
 	const rate, seconds = 5000, 60
 	e := &env{cfg: Config{Self: "n1"}}
-	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
+	n := &Node{health: &health{leader: &leadership{}}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
 	began := time.Now()
 	for s := range uint64(seconds + 1) {
 		n.health.progress.Record(began.Add(time.Duration(s)*time.Second), map[cluster.GroupID]uint64{1: s * rate})
@@ -33,11 +33,34 @@ func TestLagIsJudgedByTime(t *testing.T) {
 	}
 }
 
+// TestFewLargeEntriesAreALag has a node that needs minutes for 50 entries. Health must name it even if the asked node is no
+// further, but not while it lacks only recent entries, and not for a report that is merely old.
+func TestFewLargeEntriesAreALag(t *testing.T) {
+	e := &env{cfg: Config{Self: "n1"}}
+	n := &Node{health: &health{leader: &leadership{}}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
+	n.health.leader.furthest.Record(time.Now().Add(-progress.Delay), map[cluster.GroupID]uint64{1: 150})
+	n.health.leader.furthest.Record(time.Now(), map[cluster.GroupID]uint64{1: 200})
+	for _, c := range []struct {
+		has          uint64
+		behind, want bool
+	}{{100, true, true}, {150, true, false}, {100, false, false}} {
+		d := diagnosis{n: n, t: table{
+			Up:      map[cluster.NodeID]bool{"n2": true},
+			Behind:  map[cluster.NodeID]bool{"n2": c.behind},
+			Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{"n2": {1: c.has}},
+		}}
+		d.lag(GroupStatus{ID: 1, Applied: c.has, Members: []MemberStatus{{Node: "n2"}}})
+		if d.Has(problem.ReplicaBehind) != c.want {
+			t.Errorf("%+v: health reports %q", c, d.Texts())
+		}
+	}
+}
+
 // TestSilenceIsNoReport has the table of a new leader, which counts two nodes as up and has heard only from one. Health
 // must say of only that node that it has not started a group.
 func TestSilenceIsNoReport(t *testing.T) {
 	e := &env{cfg: Config{Self: "n1"}}
-	n := &Node{health: &health{}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
+	n := &Node{health: &health{leader: &leadership{}}, monitor: &monitor{env: e, links: newLinkMonitor(e, nil, nil, nil)}}
 	d := diagnosis{n: n, t: table{
 		Up:      map[cluster.NodeID]bool{"n2": true, "n3": true},
 		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{"n3": nil},

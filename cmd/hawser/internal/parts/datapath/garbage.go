@@ -152,8 +152,9 @@ func unencodedBytes(view volume.View, oldest cluster.Time) (n uint64) {
 	return n
 }
 
-// isOpen reports whether a removed file has a recorded open.
+// isOpen reports whether a removed file has a recorded open, or a client has renamed it aside.
 func isOpen(view volume.View, ino cluster.Ino) (open bool) {
+	_, open = view.Aside(ino)
 	view.States(ino, func(*volume.State) bool {
 		open = true
 		return false

@@ -24,7 +24,7 @@ func (s *System) Preload(f File, a Attr) {
 		m.touches.opening(&a)
 	}
 	w := s.cfg.window(a.Class.ReadAhead, s.cache.Limit())
-	if a.Size > 0 && w.small(a.Size) && (w.fixed || m.prefetcher.preloads.spend()) {
+	if a.Size > 0 && w.small(a.Size) && s.cache.CanGuess(uint64(f.Ino)) && (w.fixed || m.prefetcher.preloads.spend()) {
 		m.prefetcher.readAhead(ioqueue.Client(a.UID), f, 0, a.Size, packed) // the reader is unknown, so the owner pays
 	}
 }

@@ -170,6 +170,8 @@ func (pf *prefetcher) noteRead(user ioqueue.User, f File, w window, off, end, si
 	}
 	p, b := pf.streams.advance(f.ID(), w, off, end, size), exact
 	switch {
+	case p.guess && !pf.cache.CanGuess(uint64(f.Ino)):
+		return exact
 	case p.whole:
 		b = whole
 	case p.wide:

@@ -112,3 +112,46 @@ func TestPreloadPausesWithoutReads(t *testing.T) {
 		t.Errorf("loaded %d bytes, want %d: the first and last file", got, want)
 	}
 }
+
+// TestGlanceKeepsWhatIsRead looks at many files beside a dataset that is being read and takes most of the cache.
+func TestGlanceKeepsWhatIsRead(t *testing.T) {
+	const k, hotFiles = 1 << 10, 24
+	for name, c := range map[string]struct {
+		class string
+		size  int
+		reads int // of 128 KiB each
+	}{"open": {"1MiB", 1024 * k, 0}, "fixed": {"1MiB", 2048 * k, 1}, "adaptive": {"adaptive", 2048 * k, 3}} {
+		t.Run(name, func(t *testing.T) {
+			class, err := cluster.ParseReadAhead(c.class)
+			if err != nil {
+				t.Fatal(err)
+			}
+			e := newEnv(t, cluster.Class{Copies: 1, ReadAhead: class}, func(c *vfs.Config) { c.CacheBytes = 32 << 20 })
+			var hot []vfs.File
+			for i := range hotFiles {
+				f, _ := e.randomFile(fmt.Sprint("hot", i), 1024*k, 1<<20)
+				hot = append(hot, f)
+			}
+			epoch := func() (loads uint64) {
+				before, _ := e.Cache().Usage()
+				for _, f := range hot {
+					e.read(f, 0, 1024*k)
+				}
+				after, _ := e.Cache().Usage()
+				return after.Misses + after.Prefetches - before.Misses - before.Prefetches
+			}
+			epoch()
+			epoch()
+			for i := range 20 {
+				f, _ := e.randomFile(fmt.Sprint("other", i), c.size, 1<<20)
+				e.preload(f)
+				for n := range uint64(c.reads) {
+					e.read(f, n*128*k, 128*k)
+				}
+			}
+			if loads := epoch(); loads != 0 {
+				t.Errorf("%d of the %d files that are being read were loaded again", loads, hotFiles)
+			}
+		})
+	}
+}

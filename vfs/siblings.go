@@ -186,7 +186,8 @@ func (pf *prefetcher) loadSiblings(reader siblingReader, view volume.View, dir f
 			continue
 		}
 		left -= int64(a.Size)
-		if left < 0 || !pf.hasSpareMemory(&missing[0]) || pf.base.Err() != nil {
+		hasRoom := pf.hasSpareMemory(&missing[0]) && pf.cache.CanGuess(uint64(e.Ino))
+		if left < 0 || !hasRoom || pf.base.Err() != nil {
 			return
 		}
 		pf.siblings.order.Loaded(dir)

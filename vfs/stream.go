@@ -67,6 +67,7 @@ func (s *stream) add(off, end uint64) {
 type readPlan struct {
 	wide     bool   // load to the end of each frame
 	whole    bool   // also load to the end of each blob on hard disks
+	guess    bool   // the stream has read less than two windows, so it may be only a glance
 	from, to uint64 // range of the file to read ahead
 
 	extraFrom, extraTo uint64 // a further range, to read ahead if there is room to spare
@@ -90,7 +91,7 @@ func (s *stream) plan(w window, n, size uint64) readPlan {
 	if !w.fixed {
 		length = min(length, 2*run)
 	}
-	p := readPlan{wide: w.fixed || run >= wideRun}
+	p := readPlan{wide: w.fixed || run >= wideRun, guess: run < 2*w.bytes}
 	p.whole = run >= blobcache.Frame && w.bytes >= cluster.MaxBlob
 	if s.crowd > 0 { // more than its share of the cache would be evicted before it is read
 		share := w.shared / uint64(s.crowd)

@@ -7,6 +7,8 @@ const (
 	minShare = 48
 	// Reservations and guesses together cover at most 1/reservedShare of the limit, and guesses alone 1/guessedShare.
 	reservedShare, guessedShare = 2, 4
+	// New streams can always reserve 1/startShare of the limit.
+	startShare = 8
 	// idleAfter is how long an entry counts as being read after its latest use, in seconds.
 	idleAfter = 10 * 60
 	// The cached data counts as stale once there are over hitWeight repeated misses per hit.
@@ -158,6 +160,18 @@ func (x *Index[V]) Reserve(e *Entry[V], n uint32) {
 // CanReserve reports whether a further reservation with a cost would make no other one lapse.
 func (x *Index[V]) CanReserve(cost int64) bool {
 	return x.queues[reserved].cost+cost <= x.limit/reservedShare
+}
+
+// CanGuess reports whether more may be reserved for a reader who may stop at once. Reservations outlast reused
+// entries. So while those are being read, such guesses get only the room that they leave, or 1/startShare of the limit.
+func (x *Index[V]) CanGuess() bool {
+	x.lapseReservations()
+	if e := x.oldest(reused); e == nil || x.idle(e) {
+		return true
+	}
+	start := x.limit / startShare
+	room := x.limit - x.queues[reused].cost - x.queues[pinned].cost - start // the next window and new entries need some
+	return x.queues[reserved].cost < max(room, start)
 }
 
 // SetLimit changes the limit, and ends the oldest pins that no longer fit. Call Trim afterwards.

@@ -27,6 +27,15 @@ func (c *Cache) CanProtect(k Key, off, n uint32) bool {
 	return s.index.CanReserve(int64(n))
 }
 
+// CanGuess reports whether there is room to read ahead for a reader who may stop at once. The shards
+// are alike, so it judges by the one that any number selects.
+func (c *Cache) CanGuess(number uint64) bool {
+	s := &c.shards[number%uint64(len(c.shards))]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.index.CanGuess()
+}
+
 // A Miss describes the loads that a read needs.
 type Miss struct {
 	Loads int

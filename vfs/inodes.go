@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"strings"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
@@ -15,6 +17,8 @@ type inodeReader struct {
 	sealed  *sealLease
 	opens   *openTable
 	drops   *dropQueue
+
+	migrants *migrantCache
 }
 
 // get returns the stored attributes of f, with every change that completed before r
@@ -90,10 +94,14 @@ func (in *inodeReader) accessible(a *Attr) bool {
 	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
 }
 
-// isAsideFor reports whether r's machine has renamed a file aside. The clients of NFSv3 and NFSv4.0 count as one machine.
+// isAsideFor reports whether r's machine has renamed a file aside. A client follows a moved volume to another
+// server, so there its owner alone decides.
 func (in *inodeReader) isAsideFor(r *Request, ino Ino) bool {
 	a, ok := in.View.Aside(ino)
-	return ok && a.Machine == r.machine
+	if _, owner, _ := strings.Cut(a.Machine, " "); !ok || owner != r.machine.owner {
+		return false
+	}
+	return in.migrants.moveStep.Load() > 0 || a.Machine == r.machine.String()
 }
 
 // admitChange fails with ESTALE if f has no name, and r's caller is not known to have it open. If f loses

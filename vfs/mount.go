@@ -106,7 +106,7 @@ func newMount(s *System, v Mount) *mount {
 		wake: wait.NewSignal(), warned: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
 	}
 
-	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops}
+	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, migrants: &m.migrants}
 	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes, queues: s.queues, parents: s.siblings.parents}
 	m.loader = &blobLoader{env: e, cache: s.cache, gates: &s.gates, queues: s.queues}
 	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache, siblings: &s.siblings}

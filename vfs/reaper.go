@@ -86,36 +86,35 @@ func (r *reaper) reap(ctx context.Context) error {
 	return nil
 }
 
-// These times count from a file's last change, which is at the earliest its removal.
+// These times apply to an Aside without opens.
 const (
-	asideHidden = cluster.Time(time.Hour)
-	asideKept   = cluster.Time(24 * time.Hour)
+	asideHidden = cluster.Time(time.Hour)          // after the file's last change, which is at the earliest its removal
+	asideKept   = cluster.Time(7 * 24 * time.Hour) // after its last use; well above volume.AtimeResolution
 )
 
 // endAsides keeps the Asides of dead clients from holding space unseen. Nothing proves that a client is dead: it may be
 // suspended, or use NFSv3 or a bind mount, which have no opens. So the name becomes visible, which harms no user of
 // the file: as soon as the file's opens have ended, or after asideHidden if it had none. Only if the directory is gone
-// or refuses the name is the file given up: after asideHidden, or after asideKept if it had no opens.
+// or refuses the name is the file given up: with its opens, or after asideKept if it had none.
 //
 // If the client removes the name just then, and the file has other links, the name can stay visible.
 func (r *reaper) endAsides(ctx context.Context) error {
 	for _, ino := range r.View.UnopenedAsides() {
 		aside, ok := r.View.Aside(ino)
 		a, _ := r.View.Inode(ino)
-		hidden, kept := asideHidden, asideKept
-		if aside.Opened && a.Nlink == 0 { // otherwise its opens for reading are not recorded
-			hidden, kept = 0, asideHidden
-		}
-		idle := max(0, r.cfg.Now()-a.Ctime)
-		if !ok || idle < hidden {
+		now := r.cfg.Now()
+		closed := aside.Opened && a.Nlink == 0 // with other links, its opens for reading are not recorded
+		if !ok || !closed && now-a.Ctime < asideHidden {
 			continue
 		}
+		// A user can set the access time to the future.
+		used := now-a.Ctime < asideKept || time.Duration(now-a.Atime).Abs() < time.Duration(asideKept)
 		var err error = cluster.ESTALE
 		if _, exists := r.View.Inode(aside.Dir); exists {
 			_, err = r.proposer.propose(NewRequest(ctx, Cred{}), volume.Link{Ino: ino, Dir: aside.Dir, Name: aside.Name})
 		}
 		refused := errors.Is(err, cluster.ESTALE) || errors.Is(err, cluster.EROFS) || errors.Is(err, cluster.EEXIST) || errors.Is(err, cluster.EXDEV)
-		if refused && idle >= kept {
+		if refused && (closed || !used) {
 			_, err = r.proposer.propose(NewRequest(ctx, Cred{}), volume.Remove{Cred: Cred{UID: aside.UID}, Dir: aside.Dir, Name: aside.Name})
 		}
 		if errors.Is(err, cluster.EAGAIN) || errors.Is(err, cluster.EFENCED) { // the next round retries after other errors

@@ -2,7 +2,9 @@ package vfs
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 )
@@ -21,7 +23,7 @@ type Request struct {
 	repeatable bool
 	striped    bool
 	layout     WriteLayout
-	machine    string
+	machine    machine
 	unopened   unopened
 	affected   Affected
 	atomic     atomicOptions
@@ -89,9 +91,20 @@ func (r *Request) SetLayout(l WriteLayout) { r.striped, r.layout = true, l }
 // Layout returns the layout that SetLayout set, for implementations of LayoutFencer.
 func (r *Request) Layout() WriteLayout { return r.layout }
 
-// SetMachine names the machine that has sent r, by a name that outlasts its client state.
-// Only that machine can use the files that it has renamed aside; see volume.Aside.
-func (r *Request) SetMachine(name string) { r.machine = name }
+// machine holds the arguments of SetMachine. All clients of NFSv3 and NFSv4.0 have the zero value.
+type machine struct {
+	owner  string
+	server cluster.IdentityID
+}
+
+// SetMachine names the client that has sent r, in a way that outlasts its state. Only that client can use the
+// files that it has renamed aside; see volume.Aside. One owner has a separate cache of names for each server.
+func (r *Request) SetMachine(owner string, server cluster.IdentityID) {
+	r.machine = machine{owner: owner, server: server}
+}
+
+// String returns m as volume.Aside.Machine.
+func (m machine) String() string { return fmt.Sprintf("%d %s", m.server, m.owner) }
 
 // unopened holds the arguments of SetUnopened.
 type unopened struct {

@@ -69,7 +69,7 @@ func (ns *namespace) lookup(r *Request, dir File, name string) (File, Attr, erro
 	}
 	for range lookups {
 		e, ok := ns.View.Lookup(dir.Ino, name)
-		if aside, found := ns.View.AsideAt(dir.Ino, name); !ok && found && aside.Machine == r.machine {
+		if _, isAside := ns.View.AsideAt(dir.Ino, name); !ok && isAside && ns.inodes.isAsideFor(r, volume.AsideIno(name)) {
 			a, exists := ns.View.Inode(volume.AsideIno(name)) // NFSv4.0 opens the file again by this name
 			e, ok = volume.Dirent{Ino: a.Ino, Gen: a.Gen}, exists
 		}

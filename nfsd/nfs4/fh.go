@@ -23,6 +23,11 @@ func (c *compound) putfh() proto.Status {
 	if err != nil {
 		return status(err)
 	}
+	if c.following() == proto.OpRemove {
+		ahead := *c.d
+		ahead.Uint32()
+		handle = c.view.ForRemoval(&c.req, handle, string(ahead.Opaque(cluster.MaxName)))
+	}
 	return c.enterHandle(handle)
 }
 

@@ -38,7 +38,7 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	}
 	s := c.session
 	c.client = s.Client
-	c.req.SetMachine(c.client.Owner)
+	c.req.SetMachine(c.client.Owner, c.p.cfg.Identity)
 	c.noteTransport()
 	c.limit = int(s.Fore.MaxResponse) - rpcHeader
 	if c.cache = cache; cache {

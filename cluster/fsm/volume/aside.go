@@ -19,7 +19,7 @@ type Aside struct {
 	Dir     cluster.Ino // may be gone
 	Name    string
 	UID     uint32 // of the user who has removed the file
-	Machine string // the client's lasting name, or empty if its protocol has none
+	Machine string // names the client in a way that outlasts its state
 	Opened  bool   // the file was open, so its recorded states tell whether it is still used
 }
 

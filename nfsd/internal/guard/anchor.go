@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -36,6 +37,25 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 		return g.scope, nil
 	}
 	return h.File, nil
+}
+
+// ForRemoval returns the handle with which to Enter a directory in order to remove name from it. A volume.Aside
+// outlasts its directory, whose location is then unknown. So the export of the file becomes the Scope.
+func (v *View) ForRemoval(r *vfs.Request, dir Handle, name string) Handle {
+	ino, id := volume.AsideIno(name), dir.File.Volume
+	if ino == 0 || !dir.File.Live() || len(v.volumes[id].subdirs) == 0 {
+		return dir
+	}
+	_, err := v.guard.fs.Getattr(r, dir.File) // also lets the local replica catch up
+	_, dirExists := v.guard.fs.Peek(id, dir.File.Ino)
+	attr, fileExists := v.guard.fs.Peek(id, ino)
+	if !errors.Is(err, cluster.ESTALE) || dirExists || !fileExists {
+		return dir
+	}
+	if o, err := v.Enter(r, Handle{File: vfs.File{Volume: id, Ino: ino, Gen: attr.Gen}}); err == nil {
+		dir.Scope = o.Subdirectory()
+	}
+	return dir
 }
 
 // fileAnchor is anchor for a live file that is not a directory.

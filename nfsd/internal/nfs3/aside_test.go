@@ -23,7 +23,7 @@ type asideFile struct {
 
 func newAsideFile(t *testing.T) *asideFile {
 	r := newRig(t)
-	r.releaseEvery = time.Millisecond
+	r.jobsEvery = time.Millisecond
 	r.failOver()
 	x := &asideFile{rig: r, view: volume.View{Reader: r.group.Reader()}, dir: r.mkdir("d"), file: r.create("f", 0o666)}
 	r.want(0, r.write(x.file, 0, fileSync, "data"))
@@ -86,12 +86,97 @@ func TestIdleAsideBecomesVisible(t *testing.T) {
 	x.await("the file's end", x.isFreed)
 }
 
-func TestIdleAsideWithoutDirectoryIsFreed(t *testing.T) {
+// pass advances the clock by at least an hour, and waits until a round of the job has seen that.
+func (x *asideFile) pass(d time.Duration) {
+	witness := x.rig.file(x.create("witness", 0o666)).Ino
+	name := fmt.Sprintf(".nfs%016x00000001", uint64(witness))
+	x.ok(procRename, x.root, "witness", x.root, name)
+	x.group.clock.Add(int64(d))
+	x.await("a round of the job", func() bool {
+		_, hidden := x.view.Aside(witness)
+		return !hidden
+	})
+}
+
+const day = 24 * time.Hour
+
+func TestAsideWithoutDirectoryIsKeptWhileRead(t *testing.T) {
 	x := newAsideFile(t)
 	x.renameAside()
 	x.ok(procRmdir, x.root, "d")
-	x.group.clock.Add(int64(24 * time.Hour))
+	for range 3 {
+		x.pass(6 * day)
+		before := x.group.now()
+		x.want(0, x.read(x.file))
+		x.await("the access time", func() bool {
+			a, _ := x.view.Inode(x.ino)
+			return a.Atime >= before
+		})
+	}
+	x.pass(7 * day)
 	x.await("the file's end", x.isFreed)
+}
+
+// open opens the file over NFSv4.
+func (x *asideFile) open(c *client.Client) *client.File {
+	dir, err := c.Walk(x.Context(), "main/d")
+	x.must(err)
+	open, _, err := c.Open(x.Context(), dir, "f", &client.OpenHow{Access: proto.ShareAccessBoth})
+	x.must(err)
+	return open
+}
+
+func (x *asideFile) renameAsideBy(c *client.Client) {
+	dir, err := c.Walk(x.Context(), "main/d")
+	x.must(err)
+	_, _, err = c.Rename(x.Context(), dir, "f", dir, x.name)
+	x.must(err)
+}
+
+func TestAsideWithoutDirectoryEndsWithItsOpens(t *testing.T) {
+	x := newAsideFile(t)
+	c := x.mountV4(4)
+	open := x.open(c)
+	x.renameAsideBy(c)
+	x.ok(procRmdir, x.root, "d")
+	x.pass(8 * day)
+	x.want(0, x.write(x.file, 4, fileSync, "more"))
+	x.must(open.Close(t.Context()))
+	x.await("the file's end", x.isFreed)
+}
+
+// TestAsideOutlastsOpenOfOtherClient has an NFSv3 client rename a file aside that an NFSv4 client has open.
+func TestAsideOutlastsOpenOfOtherClient(t *testing.T) {
+	x := newAsideFile(t)
+	open := x.open(x.mountV4(4))
+	x.ok(procRename, x.dir, "f", x.dir, x.name)
+	x.ok(procRmdir, x.root, "d")
+	x.must(open.Close(t.Context()))
+	x.await("the release of the file", func() bool { return len(x.view.UnopenedAsides()) == 1 || x.isFreed() })
+	x.pass(day)
+	x.want(0, x.read(x.file))
+}
+
+// TestAsideBelongsToOneServer has a machine mount two addresses, or two machines share a host name. The other
+// mount still has the old name in its cache, and must not open the removed file by it.
+func TestAsideBelongsToOneServer(t *testing.T) {
+	x, ctx := newAsideFile(t), t.Context()
+	options := client.Options{Slots: 4, Owner: []byte("owner")}
+	c := x.mountWith(options)
+	fh, err := c.Walk(ctx, "main/d/f")
+	x.must(err)
+	x.renameAsideBy(c)
+	opens := func() bool {
+		_, _, err := x.mountWith(options).OpenFH(ctx, fh, proto.ShareAccessRead)
+		return err == nil
+	}
+	x.failOver()
+	equal(x, "OPEN succeeds after a failover", opens(), true)
+	x.identity = 2
+	x.failOver()
+	equal(x, "OPEN succeeds at another server", opens(), false)
+	x.fs.Mount(vfs.Mount{ID: 1, Name: "main", Group: x.group, MoveStep: 1})
+	equal(x, "OPEN succeeds after the volume has moved there", opens(), true)
 }
 
 // TestAsideBelongsToItsMachine checks that the file is removed for every other client, and that

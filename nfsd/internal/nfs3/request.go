@@ -237,6 +237,9 @@ func (r *request) enter(o *operand, handle []byte) error {
 		return err
 	}
 	o.crossed = crossed
+	if r.removesAside() {
+		h = r.view.ForRemoval(&r.req, h, r.args.name)
+	}
 	if o.Object, err = r.view.Enter(&r.req, h); err == nil && o.Pseudo() {
 		return errStale
 	}

@@ -100,7 +100,9 @@ type rig struct {
 	noLease atomic.Bool
 	meter   Meter
 
-	releaseEvery time.Duration // for the next front-end; 0: an hour
+	// These are for the next front-end.
+	jobsEvery time.Duration      // 0: an hour
+	identity  cluster.IdentityID // 0: 1
 
 	epoch uint32
 	fs    *vfs.System
@@ -158,7 +160,7 @@ func (r *rig) failOver() {
 	g := r.group
 	cfg := vfstest.Config(noStores{}, noStores{})
 	cfg.FrontEnd, cfg.Now, cfg.Nonce = frontEnd{noLease: &r.noLease}, g.now, func() uint64 { return uint64(g.now()) }
-	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, time.Hour, cmp.Or(r.releaseEvery, time.Hour)
+	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, cmp.Or(r.jobsEvery, time.Hour), cmp.Or(r.jobsEvery, time.Hour)
 	fs, err := vfs.New(cfg)
 	r.must(err)
 	if r.fs != nil {
@@ -173,7 +175,7 @@ func (r *rig) failOver() {
 	})
 	r.epoch++
 	r.v4, err = nfs4test.New(nfs4.Config{
-		FS: fs, ServerOwner: "test", Scope: "test", Identity: 1, Epoch: r.epoch, StateKey: [32]byte{1}, MaxIO: 8192, Now: g.now,
+		FS: fs, ServerOwner: "test", Scope: "test", Identity: cmp.Or(r.identity, 1), Epoch: r.epoch, StateKey: [32]byte{1}, MaxIO: 8192, Now: g.now,
 		Exports: exports.NewService(exports.Config{Table: r.table.Load, Resolver: brokenResolver{}}), Valid: func() bool { return !r.noLease.Load() },
 	})
 	r.must(err)

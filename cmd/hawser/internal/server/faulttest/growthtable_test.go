@@ -239,7 +239,7 @@ func (g *grown) clientRows() []growthRow {
 func (g *grown) reportRows() []growthRow {
 	a := &g.admin
 	return []growthRow{
-		grows(whileIdle, "job records, replica set sizes, search for lost data, help with erasure coding, class review, object purge, lost closes, "+
+		grows(whileIdle, "job records, replica set sizes, search for lost data, help with erasure coding, class review, object purge, "+
 			"hidden names, maintenance expiry, metadata reserve, saving the time, feature level, trusted keys, key revocation, key rotation: all jobs while idle",
 			idling(time.Minute)),
 		grows(bySnapshots(2), "SupportFile: a scrape", func() error { return errOf(a.SupportFile(g.ctx(), g.server.String(), support.MetricsFile)) }),

@@ -207,3 +207,31 @@ func TestAsideBelongsToItsMachine(t *testing.T) {
 	x.must(open.Close(ctx))
 	x.await("the name's return", x.isListed)
 }
+
+// TestAsideEndsInExportedSubdirectory removes the name after its directory, whose handle then leads to no export.
+func TestAsideEndsInExportedSubdirectory(t *testing.T) {
+	for _, version := range []string{"3", "4"} {
+		t.Run(version, func(t *testing.T) {
+			x := newAsideFile(t)
+			x.group.do(volume.IndexParents{})
+			c, home, other := x.mountV4(4), x.mkdir("home"), x.mkdir("other")
+			dir, err := c.Walk(t.Context(), "main/d")
+			x.must(err)
+			removes := func() bool {
+				if version == "3" {
+					return x.send(x.message(procRemove, x.dir, x.name)).status == statusOK
+				}
+				_, err := c.Remove(t.Context(), dir, x.name)
+				return err == nil
+			}
+			x.ok(procRename, x.root, "d", home, "d")
+			x.renameAside()
+			x.ok(procRmdir, home, "d")
+			x.export(x.rig.file(other), "rw,no_root_squash")
+			equal(x, "REMOVE succeeds from another export", removes(), false)
+			x.export(x.rig.file(home), "rw,no_root_squash")
+			equal(x, "REMOVE succeeds", removes(), true)
+			x.await("the file's end", x.isFreed)
+		})
+	}
+}

@@ -29,10 +29,10 @@ func TestSnapshotDirectory(t *testing.T) {
 	on(v4, "mkdir d")
 	c.must(1, "export", "set", "/main/d", "*(rw,no_root_squash,insecure,pnfs)")
 	on(v4, `mkdir d/sub real0 real1; cd d; head -c 9000000 /dev/urandom >big; head -c 300000 big >large; echo old >sub/f; ln -s f sub/soft
-		echo x >sub/acl; chmod 600 sub/acl; nfs4_setfacl -a A::2002:R sub/acl; setfattr -n user.a -v old sub/f
+		echo x >sub/acl; chmod 600 sub/acl; nfs4_setfacl -a A::2002:R,A::2004:R sub/acl; setfattr -n user.a -v old sub/f
 		describe . >../want; md5sum <big >../big.sum`)
 	c.must(3, "snapshot", "create", "/main", "s")
-	on(v4, "cd d; rm large big; echo new >sub/f; nfs4_setfacl -s A::2003:R sub/acl; setfattr -n user.a -v new sub/f")
+	on(v4, "cd d; rm large big; echo new >sub/f; nfs4_setfacl -s A::2002:R,A::2003:R sub/acl; setfattr -n user.a -v new sub/f")
 	on(v3, fmt.Sprintf(`cd /; umount /mnt/nfs; mkdir /tmp/3 /tmp/4.0; mount -t nfs -o vers=3,nolock %[1]s:/main /mnt/nfs
 		for v in 3 4.0; do mount -t nfs -o vers=$v,nolock %[1]s:/main/d/.snapshot/s /tmp/$v; describe /tmp/$v | diff - /mnt/nfs/want; done`, floating(2)))
 	for i, k := range c.clients {
@@ -40,7 +40,7 @@ func TestSnapshotDirectory(t *testing.T) {
 		on(k, `describe d/.snapshot/s | diff - want; test "$(ls d/.snapshot)" = s; test -z "$(find . -name .snapshot)"
 			(cd .snapshot/s/d/sub; ls /mnt/nfs/d/sub/.snapshot/s; test $(/bin/pwd -P) = /mnt/nfs/.snapshot/s/d/sub)
 			rsync -a --exclude big d/.snapshot/s/ /tmp/copy; describe /tmp/copy | diff - want
-			cd d/sub; s=.snapshot/s; as 2002 cat $s/acl; refused 2003 cat $s/acl
+			cd d/sub; s=.snapshot/s; as 2002 cat $s/acl; refused 2003 cat $s/acl; refused 2004 cat $s/acl
 			for change in "rm -f $s/f" "mkdir $s/x" "chmod 600 $s/f" "mv $s/f g" "ln $s/f g" "rmdir $s" "rmdir .snapshot"; do fails Read-only $change; done
 			fails differ diff -q $s/f f; cp $s/f f; test $(cat f) = old; echo new >f
 			mkdir fresh; echo real >fresh/.snapshot; test $(cat fresh/.snapshot) = real; rm -r fresh`)

@@ -78,6 +78,11 @@ var approaches = []approach{
 			hawser rm /main/shared/open/key.txt --yes; hawser snapshot rollback /main/shared/open first --yes`)
 		s.in(s.ordinary, `private .snapshot/first/alice; private shared/.snapshot/first; private shared/restored; private shared/open`)
 	}},
+	{"the snapshots of a file that is no longer shared", "", func(s *readmeSite) {
+		s.in(s.ordinary, `$alice sh -ec "mkdir shared/lent; echo $secret >shared/lent/key.txt"; $bob grep $secret shared/lent/key.txt`)
+		s.on(1, `hawser snapshot create /main second`)
+		s.in(s.ordinary, `$alice chmod 600 shared/lent/key.txt; private shared/.snapshot/second/lent`)
+	}},
 	{"the trash", "rm, rm undo", func(s *readmeSite) {
 		s.on(1, `hawser rm /main/shared/restored --yes`)
 		s.in(s.ordinary, `unseen .`)
@@ -92,13 +97,23 @@ var approaches = []approach{
 		s.on(1, `hawser backup create /main $PWD/backups/main; private backups
 			hawser backup restore $PWD/backups/main /main/shared/recovered --path /shared/open
 			hawser backup restore $PWD/backups/main /unexported`)
-		s.in(s.ordinary, `private shared/recovered; refused 'denied\|No such' mount -t nfs -o vers=4.2,retry=0 $n1:/unexported /tmp/nfs3`)
+		s.in(s.ordinary, `private shared/recovered; ls .snapshot >/tmp/names; grep first /tmp/names; lacks backup /tmp/names
+			refused 'denied\|No such' mount -t nfs -o vers=4.2,retry=0 $n1:/unexported /tmp/nfs3`)
 	}},
 	{"migrations", "migrate, migrate.directories", func(s *readmeSite) {
 		// Only the mode of its grandparent protects the file.
 		s.on(1, `install -d -o 1001 -m 700 old/home; mkdir old/home/work; echo $secret >old/home/work/notes
 			hawser migrate $PWD/old/home/work /main/home/work`)
 		s.in(s.ordinary, `private home`)
+	}},
+	{"junctions", "junction add", func(s *readmeSite) {
+		// Only the volume's export, which names node 3, protects the file.
+		s.in(s.ordinary, `mkdir shared/hr`)
+		s.on(3, `mkdir old/pay; echo $secret >old/pay/list; hawser volume create hr; hawser migrate $PWD/old/pay /hr/pay
+			hawser export add /hr '`+s.lab.HostAddr(3)+`(ro)'; hawser junction add /main/shared/hr hr
+			nfs-cat "nfs://$n1/hr/pay/list?uid=1002" | grep $secret`)
+		s.in(s.ordinary, `echo 3 >/proc/sys/vm/drop_caches; refused denied cat shared/hr/pay/list; unseen shared
+			refused 'denied\|No such' mount -t nfs -o vers=4.2,retry=0 $n1:/hr /tmp/nfs3`)
 	}},
 	{"support bundles", "support-bundle", func(s *readmeSite) {
 		s.on(1, `hawser support-bundle bundle.tar.gz; refused denied $bob cat bundle.tar.gz
@@ -124,7 +139,7 @@ var withoutApproach = map[string]string{
 	"it needs an RDMA device, which tools/rdmatest has":                   "listen.rdma",
 	"a library opens it to send to systemd's journal, and never reads it": "unix autobound datagrams",
 	"it has a cluster of its own, which TestDev checks":                   "dev",
-	"TestJunctions and the tests of the CSI driver check whom it admits":  "junction add, csi controller, csi node",
+	"the tests of the CSI driver check whom it admits":                    "csi controller, csi node",
 	"the bucket's own policy decides who reads there":                     "dataset import, lifecycle set, class set",
 	"it reads with the caller's own rights":                               "dataset mount, bench *, conformance, qualify",
 	"it names a file that the administrator supplies": `api.tls_cert, api.tls_key, web.token_file, web.tls_cert, web.tls_key,

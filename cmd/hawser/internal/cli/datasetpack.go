@@ -27,7 +27,7 @@ func datasetPack() *cobra.Command {
 			"command again to resume.\n\n" +
 			"The format webdataset writes tar shards of nearly equal size. Files whose paths match up to the first\n" +
 			"dot of the file name, such as cat/1.jpg and cat/1.cls, are one sample and stay together. Hidden files\n" +
-			"and files without an extension are skipped and reported.\n\n" +
+			"and files without an extension are skipped, which fails the command unless you allow it.\n\n" +
 			"The format erofs writes file system images, which `hawser dataset mount` shows as the original tree.",
 	}
 	f := cmd.Flags()
@@ -36,6 +36,7 @@ func datasetPack() *cobra.Command {
 	f.BoolVar(&o.Shuffle, "shuffle", true, "mix the samples of all directories; --shuffle=false sorts them by name")
 	f.Uint64Var(&o.Seed, "seed", 1, "random seed for --shuffle")
 	f.IntVarP(&o.Jobs, "jobs", "j", 8, "number of shards to write concurrently")
+	f.Bool(allowIncompleteFlag, false, "succeed although the format cannot hold some files")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.Source, o.Dest = args[0], args[1]
 		switch *format {
@@ -63,7 +64,7 @@ func packShards(cmd *cobra.Command, o webdataset.Options) error {
 	if err != nil {
 		return withResumeHint(err)
 	}
-	return printResult(cmd, r, func(w io.Writer) {
+	return printPack(cmd, r, r.Skipped, func(w io.Writer) {
 		fmt.Fprintf(w, "packed %d samples (%d files, %s) into %s/shard-{000000..%06d}.tar\n",
 			r.Samples, r.Files, humanize.IBytes(uint64(r.Bytes)), bytename.Path(strings.TrimRight(o.Dest, "/")), len(r.Shards)-1)
 		if r.Reused > 0 {
@@ -85,7 +86,7 @@ func packImages(cmd *cobra.Command, o erofsimage.Options) error {
 	if err != nil {
 		return withResumeHint(err)
 	}
-	return printResult(cmd, r, func(w io.Writer) {
+	return printPack(cmd, r, r.Skipped, func(w io.Writer) {
 		images := english.Plural(len(r.Images), "image", "")
 		fmt.Fprintf(w, "packed %d files into %s (%s) in %s\n", r.Files, images, humanize.IBytes(uint64(r.Bytes)), bytename.Path(o.Dest))
 		if r.Reused > 0 {
@@ -95,6 +96,16 @@ func packImages(cmd *cobra.Command, o erofsimage.Options) error {
 		writeTally(w, "included", r.Notes)
 		writeReaders(w, r.Readers)
 	})
+}
+
+const allowIncompleteFlag = "allow-incomplete"
+
+// printPack prints the result of a pack, and then fails if that lacks files without the user's consent.
+func printPack[Result any](cmd *cobra.Command, r Result, skipped shardset.Tally, text func(io.Writer)) error {
+	if err := printResult(cmd, r, text); err != nil || len(skipped) == 0 || flagText(cmd, allowIncompleteFlag) == "true" {
+		return err
+	}
+	return fmt.Errorf("the result lacks the skipped files, such as %q: rename or remove them, or accept that with --%s", skipped[0].Example, allowIncompleteFlag)
 }
 
 // packProgress starts a progress bar. show is nil if there is no terminal.

@@ -131,6 +131,8 @@ var oddJobs = []struct {
 		}
 		noError(o.t, os.Remove(o.dir+"/source/special/data.mdb")) // an image has no holes
 		out, _, err := run("dataset", "pack", o.dir+"/source", o.dir+"/images", "--format", "erofs")
+		o.has("dataset pack", out+fmt.Sprint(err), []string{`lacks the skipped files, such as "special/fifo"`})
+		out, _, err = run("dataset", "pack", o.dir+"/source", o.dir+"/images", "--format", "erofs", "--allow-incomplete")
 		noError(o.t, err)
 		o.has("dataset pack", out, []string{fmt.Sprintf("packed %d files", ordinaryHomes+2), `skipped 1 (device, FIFO or socket), such as "special/fifo"`})
 	}},

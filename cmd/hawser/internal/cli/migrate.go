@@ -121,8 +121,8 @@ func showMigration(c *call, m api.Migration, wait bool) error {
 	case m.State == api.MigrationRetrying:
 		return errors.New("the migration keeps failing; the cluster retries it until you run `hawser migrate cancel`")
 	case m.State == api.MigrationIncomplete && m.Mounts > 0:
-		return fmt.Errorf("entries that are not up to date: %d, including mounted file systems that were skipped: %d; "+
-			"migrate each with a command of its own, or exclude it", m.Outstanding(), m.Mounts)
+		return fmt.Errorf("entries that are not up to date: %d, including junctions and mounted file systems that were skipped: %d; "+
+			"see `hawser migrate report`, which says what to do for each", m.Outstanding(), m.Mounts)
 	case m.State == api.MigrationIncomplete:
 		return fmt.Errorf("entries that are not up to date: %d", m.Outstanding())
 	case m.State != api.MigrationDone:

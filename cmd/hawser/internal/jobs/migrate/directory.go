@@ -257,6 +257,8 @@ func (d *directory) pathOf(name source.Name) string {
 func (d *directory) take(ctx context.Context, e *source.Entry) error {
 	old, _ := d.Volume.View().Lookup(d.ino, string(e.Name))
 	switch boundary := d.boundary(old); {
+	case boundary == errJunction: // this volume cannot tell whether the inner one has a migration
+		return d.record(ctx, d.pathOf(e.Name), Totals{Mounts: 1}, errJunction)
 	case e.Mount && boundary != nil:
 		return nil // the administrator has taken care of it
 	case e.Mount:
@@ -286,7 +288,7 @@ func (p *pass) boundary(e volume.Dirent) *Finding {
 	}
 	v := p.Volume.View()
 	if v.IsJunction(e.Ino) {
-		return &Finding{Skipped, "the destination is a junction: migrate it separately"}
+		return errJunction
 	}
 	if _, nested := v.Job(jobKey(e.Ino)); nested {
 		return &Finding{Skipped, "it is the destination of another migration"}

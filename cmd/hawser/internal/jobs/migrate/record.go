@@ -77,7 +77,7 @@ type Totals struct {
 	Lossy       uint64 `json:"lossy"`   // entries that were skipped, or copied without some attribute
 	// Skipped counts the part of Lossy that was not copied at all. Earlier releases ignore it.
 	Skipped uint64 `json:"skipped,omitempty"`
-	// Mounts counts the part of Skipped that is other file systems without a migration of their own.
+	// Mounts counts the part of Skipped that is other file systems without a migration of their own, or junctions.
 	Mounts uint64 `json:"skipped_mounts,omitempty"`
 }
 

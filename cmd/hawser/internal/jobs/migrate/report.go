@@ -113,6 +113,7 @@ func (f *Finding) Error() string { return f.Reason }
 var (
 	errClientsFile = &Finding{Conflict, "a client or another migration has created or changed it in the cluster: use --overwrite to discard that"}
 	errMounted     = &Finding{Skipped, "another file system is mounted there: migrate it separately, or exclude it"}
+	errJunction    = &Finding{Skipped, "the destination is a junction: migrate it separately, and exclude it here"}
 	errChanged     = &Finding{Changed, source.ErrChanged.Error()}
 	errTooDeep     = &Finding{Failed, fmt.Sprintf("it is more than %d directories deep", maxDepth)}
 	errOtherQuota  = &Finding{Lossy, "it is a separate copy, because a hard link cannot cross a directory quota"}

@@ -75,8 +75,8 @@ func TestJunctions(t *testing.T) {
 		k.run(testtier.Guard, fmt.Sprintf("echo %s >/mnt/nfs%s/name", name, dir))
 	}
 	k.run(testtier.Guard, "umount -R /mnt/nfs")
-	if out := c.must(1, "snapshot", "create", "main", "s"); !strings.Contains(out, "does not cover volume deep") {
-		t.Errorf("snapshot create does not name the junctions: %s", out)
+	if out := c.must(1, "snapshot", "create", "main", "s"); !strings.Contains(out, "/deep: created") {
+		t.Errorf("snapshot create omits a junction: %s", out)
 	}
 
 	for _, vers := range testtier.Slice(t, 1, []string{"4.0", "4.1", "4.2"}) {

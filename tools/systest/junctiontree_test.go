@@ -21,11 +21,11 @@ func TestTreeCommands(t *testing.T) {
 	k.run(testtier.Guard, mount(1)+"mkdir -p main/sets/far; echo outer >main/sets/name"+unmount)
 	c.must(1, "junction", "add", "/main/sets/far", "far")
 	k.run(testtier.Guard, mount(1)+"echo old >main/sets/far/name"+unmount)
-	c.must(2, "snapshot", "create", "/main", "s", "--junctions")
+	c.must(2, "snapshot", "create", "/main", "s")
 	k.run(testtier.Guard, mount(1)+"echo inner >main/sets/far/name"+unmount)
-	c.must(2, "backup", "create", "/main", dir+"/main", "--junctions")
-	c.must(2, "dataset", "seal", "/main/sets", "--junctions")
-	c.must(1, "backup", "restore", dir+"/main", "/copy", "--junctions")
+	c.must(2, "backup", "create", "/main", dir+"/main")
+	c.must(2, "dataset", "seal", "/main/sets")
+	c.must(1, "backup", "restore", dir+"/main", "/copy")
 	k.run(testtier.Guard, refused+mount(2)+`
 		test "$(cat main/sets/far/.snapshot/s/name copy/sets/name copy/sets/far/name | xargs)" = "old outer inner"
 		refused Read-only touch main/sets/far/new; touch copy/sets/far/new`+unmount)

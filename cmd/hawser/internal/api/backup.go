@@ -29,7 +29,7 @@ type CreateBackupRequest struct {
 	Every      *time.Duration `json:"every_ns,omitempty"`
 	Keep       *uint32        `json:"keep,omitempty"`
 	KeepWithin *time.Duration `json:"keep_within_ns,omitempty"`
-	Junctions  *bool          `json:"junctions,omitempty"` // include the volumes in the junctions
+	Junctions  *bool          `json:"junctions,omitempty"` // include the volumes in the junctions; at first true
 	// Key, unless it is empty, names the key that encrypts a new destination, or that replaces the key of an encrypted one.
 	// backup.NoKey asks for a plain destination.
 	Key string `json:"encryption,omitempty"`

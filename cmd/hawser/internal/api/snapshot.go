@@ -35,6 +35,8 @@ type VolumeSnapshots struct {
 	// Junctions means that the schedule includes the volumes in the junctions. Otherwise Omits names them.
 	Junctions bool     `json:"junctions,omitempty"`
 	Omits     []string `json:"omits,omitempty"`
+	// OmitJunctions means that a user has turned Junctions off.
+	OmitJunctions bool `json:"omit_junctions,omitempty"`
 }
 
 // A SnapshotSchedule is the number of snapshots to keep of each period; 0 means off.
@@ -50,7 +52,7 @@ type ScheduleRequest struct {
 	Hourly *uint16 `json:"hourly,omitempty"`
 	Daily  *uint16 `json:"daily,omitempty"`
 	Weekly *uint16 `json:"weekly,omitempty"`
-	// Junctions says whether the volumes in the junctions keep at least as many snapshots.
+	// Junctions says whether the volumes in the junctions keep at least as many snapshots. They do, unless a request has said no.
 	Junctions *bool `json:"junctions,omitempty"`
 	// AtLeast lowers no count, and turns a period on only with room for the snapshots that it has.
 	AtLeast bool `json:"at_least,omitempty"`

@@ -49,15 +49,16 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if err = cmp.Or(e.err, err, p.declare(e, backupKind, to), next.Check(), p.needDirectory(ctx, "/"+name)); err != nil {
 		return err
 	}
-	next.Junctions = value(e, "junctions", slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return j.Location == to && j.Options.Junctions }), parse.Bool)
+	junctions := value(e, "junctions", true, parse.Bool)
 	if e.err != nil {
 		return e.err
 	}
+	next.Junctions, next.OmitJunctions = junctions, !junctions
 	req := api.CreateBackupRequest{
 		Volume: name, Location: to, IfDue: true, Every: &next.Every, Rate: &next.Rate, Keep: &next.Keep, KeepWithin: &next.Within, Key: next.Key,
 	}
 	if e.has("junctions") {
-		req.Junctions = &next.Junctions
+		req.Junctions = &junctions
 	}
 	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
 	wantsPlain := next.Key == backup.NoKey
@@ -70,6 +71,9 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 			return fmt.Errorf("%q holds the backups of volume %s: choose another destination", to, jobs[i].Volume)
 		}
 		old = jobs[i].Options
+		if !e.has("junctions") {
+			next.Junctions, next.OmitJunctions = old.Junctions, old.OmitJunctions
+		}
 		if wantsPlain && old.Key != "" {
 			return fmt.Errorf("%q holds encrypted backups: choose a new destination for plain ones", to)
 		}
@@ -166,8 +170,8 @@ func backupRecord(volume string, o backup.Options) record {
 	if o.Key != "" {
 		r = append(r, text("key", o.Key))
 	}
-	if o.Junctions {
-		r = append(r, plain("junctions", "true"))
+	if o.OmitJunctions {
+		r = append(r, plain("junctions", "false"))
 	}
 	return r
 }

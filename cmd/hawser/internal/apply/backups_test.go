@@ -46,22 +46,44 @@ func TestBackupSchedules(t *testing.T) {
 	other.apply("volumes: [{name: new}]\nbackups: [{volume: new, every: 1h, to: " + dir + "/new}]")
 }
 
-// TestSchedulesWithJunctions checks that the key junctions is set, dumped and kept, and that clearing it is a risk.
+// TestSchedulesWithJunctions checks that schedules include junctions by default, and that declining that is a risk, is dumped and stays.
 func TestSchedulesWithJunctions(t *testing.T) {
 	testtier.FullOnly(t)
 	dir := t.TempDir()
 	c := startCluster(t, func(c *conf.Config) { c.Backup.Directories = []string{dir} })
-	for _, entry := range []string{"backups: [{volume: main, every: 1h, to: " + dir, "snapshots: [{volume: main, daily: 2"} {
-		before := strings.Count(c.dump(), "junctions: true")
-		c.apply(entry + ", junctions: true}]")
+	for i, entry := range []string{"backups: [{volume: main, every: 1h, to: " + dir, "snapshots: [{volume: main, daily: 2"} {
+		c.apply(entry + "}]")
+		c.wantNoDiff(entry + ", junctions: true}]")
+		declining := entry + ", junctions: false}]"
+		if err := c.plan(declining).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+			t.Errorf("%s: got %v, want ErrRisk", entry, err)
+		}
+		check(t, c.plan(declining).Run(t.Context(), apply.Options{AllowRisk: true}))
 		dump := c.dump()
-		if strings.Count(dump, "junctions: true") != before+1 {
+		if strings.Count(dump, "junctions: false") != i+1 {
 			t.Errorf("%s: the dump lacks the key:\n%s", entry, dump)
 		}
 		c.wantNoDiff(dump)
 		c.wantNoDiff(entry + "}]")
-		if err := c.plan(entry+", junctions: false}]").Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
-			t.Errorf("%s: got %v, want ErrRisk", entry, err)
+	}
+}
+
+// TestFileCoversJunctions checks that a seal includes the volume in a junction, and that
+// the counts which that volume gets from the outer schedule are no difference from the file.
+func TestFileCoversJunctions(t *testing.T) {
+	testtier.FullOnly(t)
+	c := startCluster(t, func(*conf.Config) {})
+	c.apply("volumes: [{name: a, copies: 1}, {name: b, copies: 1}]\njunctions: [{path: /main/whole/j, volume: a}, {path: /main/part/j, volume: b}]")
+	file := "snapshots: [{volume: a, hourly: 3}, {volume: main, daily: 2}]\nseals: [{path: /main/whole}, {path: /main/part, junctions: false}]"
+	c.apply(file)
+	c.wantNoDiff(file)
+	dump := c.dump()
+	for text, want := range map[string]bool{
+		"- path: /a\n": true, "- path: /b\n": false, "/main/part\n    junctions: false": true, "/main/whole\n    junctions": false,
+		"hourly: 3\n    daily: 2": true,
+	} {
+		if strings.Contains(dump, text) != want {
+			t.Errorf("the presence of %q is wrong in:\n%s", text, dump)
 		}
 	}
 }

@@ -61,6 +61,24 @@ func (m junctionMap) encloses(outer, dir string) bool {
 	return false
 }
 
+// rootsBelow returns the roots of the volumes in the junctions below a resolved path, at any depth.
+func (m junctionMap) rootsBelow(outer string) (roots []string) {
+	for dir, volume := range m {
+		if m.encloses(outer, dir) {
+			roots = append(roots, "/"+volume)
+		}
+	}
+	return roots
+}
+
+// depthOf returns the number of junctions above a volume.
+func (m junctionMap) depthOf(volume string) (depth int) {
+	for dir := m.placeOf(volume); dir != "" && depth < len(m); dir = m.placeOf(volumeOf(dir)) {
+		depth++
+	}
+	return depth
+}
+
 // loadJunctions returns the cluster's active junctions, outermost first.
 func loadJunctions(ctx context.Context, client *api.Client) (list []api.Junction, m junctionMap, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 var sealSection = section{name: "seals", plan: planSeals, dump: dumpSeals}
@@ -20,7 +21,7 @@ var sealSection = section{name: "seals", plan: planSeals, dump: dumpSeals}
 func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
 	existing := map[string][]api.Dataset{} // by volume
 	var planned []string
-	p.eachEntry(ctx, list, []string{"path"}, func(ctx context.Context, e *entry) error {
+	p.planEntries(ctx, sealEntries(ctx, p, list), func(ctx context.Context, e *entry) error {
 		name := display(e.path)
 		if err := cmp.Or(p.declare(e, "seal", name), p.needDirectory(ctx, e.path)); err != nil {
 			return err
@@ -57,6 +58,26 @@ func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
 	})
 }
 
+// sealEntries returns the entries of the list, and one for each volume in a junction that they include.
+func sealEntries(ctx context.Context, p *planner, list *yaml.Node) []*entry {
+	listed := p.readEntries(ctx, list, []string{"path", "junctions"})
+	for _, e := range listed {
+		e.path = p.junctions.resolve(e.path)
+	}
+	all := slices.Clone(listed)
+	for _, e := range listed {
+		include := value(e, "junctions", true, parse.Bool)
+		for _, root := range p.junctions.rootsBelow(e.path) {
+			if include && !slices.ContainsFunc(all, func(other *entry) bool { return other.path == root }) {
+				inner := *e
+				inner.path = root
+				all = append(all, &inner)
+			}
+		}
+	}
+	return all
+}
+
 func isBelow(dir, outer string) bool { return strings.HasPrefix(dir, outer+"/") }
 
 // reserveSeal returns an error if a directory cannot be sealed beside the seals that its volume has.
@@ -82,6 +103,7 @@ func protected(d api.Dataset) bool {
 }
 
 func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
+	var sealed []string
 	for _, volume := range d.trees {
 		datasets, err := d.client.Datasets(ctx, volume)
 		if err != nil {
@@ -90,9 +112,16 @@ func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
 		for _, x := range datasets {
 			if protected(x) {
 				d.use(x.Path)
-				list = append(list, record{text("path", x.Path)})
+				sealed = append(sealed, x.Path)
 			}
 		}
+	}
+	for _, dir := range sealed {
+		r := record{text("path", dir)}
+		if slices.ContainsFunc(d.junctions.rootsBelow(dir), func(root string) bool { return !slices.Contains(sealed, root) }) {
+			r = append(r, plain("junctions", "false"))
+		}
+		list = append(list, r)
 	}
 	return list, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -16,10 +17,17 @@ var snapshotSection = section{name: "snapshots", plan: planSchedules, dump: dump
 
 func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 	const kind = "snapshot schedule"
-	p.eachEntry(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"}, func(ctx context.Context, e *entry) (err error) {
+	entries := p.readEntries(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"})
+	depth := func(e *entry) int { return p.junctions.depthOf(value(e, "volume", "", parseVolumeName)) }
+	slices.SortStableFunc(entries, func(a, b *entry) int { return depth(a) - depth(b) })
+	planned := map[string]api.VolumeSnapshots{}
+	p.planEntries(ctx, entries, func(ctx context.Context, e *entry) (err error) {
 		name := value(e, "volume", "", parseVolumeName)
 		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}
 		if err := cmp.Or(p.declare(e, kind, name), p.needDirectory(ctx, "/"+name)); err != nil {
+			return err
+		}
+		if next, err = p.withOuterSchedule(ctx, name, next, planned); err != nil {
 			return err
 		}
 		if next.Hourly+next.Daily+next.Weekly > volume.MaxSnapshots {
@@ -29,17 +37,20 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		if !p.creates("/" + name) {
 			old, err = volumeSnapshots(ctx, p.client, name)
 		}
-		junctions := value(e, "junctions", old.Junctions, parse.Bool)
-		if err = cmp.Or(err, e.err); err != nil || old.Schedule == next && junctions == old.Junctions {
+		junctions := value(e, "junctions", !old.OmitJunctions, parse.Bool)
+		stored := junctions && old.Junctions || !junctions && old.OmitJunctions
+		chooses := e.has("junctions") && !stored
+		planned[name] = api.VolumeSnapshots{Schedule: next, Junctions: junctions && (old.Junctions || chooses || old.Schedule != next)}
+		if err = cmp.Or(err, e.err); err != nil || old.Schedule == next && !chooses {
 			return err
 		}
 		req := api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly}
-		if junctions != old.Junctions {
+		if chooses {
 			req.Junctions = &junctions
 		}
-		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next, junctions).String(), run: send(p.client.ScheduleSnapshots, req)}
+		c := Change{Action: Create, Kind: kind, Name: name, To: scheduleRecord(next, !junctions).String(), run: send(p.client.ScheduleSnapshots, req)}
 		if old.Schedule != (api.SnapshotSchedule{}) {
-			c.Action, c.From = Update, scheduleRecord(old.Schedule, old.Junctions).String()
+			c.Action, c.From = Update, scheduleRecord(old.Schedule, old.OmitJunctions).String()
 		}
 		c.Risk, err = retentionRisk(old, next)
 		if old.Junctions && !junctions {
@@ -48,6 +59,24 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		p.add(c)
 		return err
 	})
+}
+
+// withOuterSchedule raises a volume's counts to those that the volume around its junction passes on.
+// Lower ones would not last, and each plan would then differ from the cluster.
+func (p *planner) withOuterSchedule(ctx context.Context, name string, s api.SnapshotSchedule, planned map[string]api.VolumeSnapshots) (_ api.SnapshotSchedule, err error) {
+	place := p.junctions.placeOf(name)
+	if place == "" {
+		return s, nil
+	}
+	outerName := volumeOf(place)
+	outer, listed := planned[outerName]
+	if !listed && !p.creates("/"+outerName) {
+		outer, err = volumeSnapshots(ctx, p.client, outerName)
+	}
+	if o := outer.Schedule; outer.Junctions {
+		s = api.SnapshotSchedule{Hourly: max(s.Hourly, o.Hourly), Daily: max(s.Daily, o.Daily), Weekly: max(s.Weekly, o.Weekly)}
+	}
+	return s, err
 }
 
 // retentionRisk returns an error if the next schedule has no room for the existing
@@ -90,10 +119,10 @@ func volumeSnapshots(ctx context.Context, client *api.Client, name string) (api.
 	return list[0], err
 }
 
-func scheduleRecord(s api.SnapshotSchedule, junctions bool) record {
+func scheduleRecord(s api.SnapshotSchedule, omitJunctions bool) record {
 	r := record{plain("hourly", s.Hourly), plain("daily", s.Daily), plain("weekly", s.Weekly)}
-	if junctions {
-		r = append(r, plain("junctions", "true"))
+	if omitJunctions {
+		r = append(r, plain("junctions", "false"))
 	}
 	return r
 }
@@ -105,7 +134,7 @@ func dumpSchedules(ctx context.Context, d *dumper) (list []record, _ error) {
 			return nil, err
 		}
 		if s.Schedule != (api.SnapshotSchedule{}) {
-			list = append(list, append(record{text("volume", name)}, scheduleRecord(s.Schedule, s.Junctions)...))
+			list = append(list, append(record{text("volume", name)}, scheduleRecord(s.Schedule, s.OmitJunctions)...))
 		}
 	}
 	return list, nil

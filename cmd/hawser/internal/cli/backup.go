@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -60,13 +61,13 @@ func backupCreate() *cobra.Command {
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
 			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n" +
 			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n\n" + graceHelp,
-		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d --junctions\n" +
+		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d\n" +
 			"  hawser backup create / s3://vault/site --every 1h --keep-within 7d --key vault",
 	}
 	var o backup.Options
 	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
-	junctions := junctionsFlag(cmd, "include the volumes in the junctions, now and later, each from its own snapshot; --junctions=false ends that")
+	junctions := junctionsFlag(cmd, "include the volumes in the junctions, now and later, each from its own snapshot; the choice stays in force")
 	retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
@@ -87,11 +88,8 @@ func backupCreate() *cobra.Command {
 		if err == nil && job.Options.Key == "" && o.Key == "" {
 			warnOfPlaintext(ctx, c, job.Location)
 		}
-		if err == nil && !job.Options.Junctions {
+		if err == nil && *junctions && !job.Options.Junctions {
 			noteUncovered(ctx, c, "the backup", c.args[0])
-		}
-		if err == nil && !*junctions && cmd.Flags().Changed(junctionsFlagName) {
-			noteInnerSchedules(ctx, c, job.Location)
 		}
 		return job, err
 	})
@@ -128,7 +126,7 @@ func backupRestore() *cobra.Command {
 			"Its files get their saved classes, unless you first create the volume with another class than the default.\n" +
 			"The command lists the settings that it leaves out. Repeat it with --settings to add them.\n" +
 			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
-			"With --junctions, also restore the volumes in its junctions, and add those. They keep their names if NEWVOLUME\n" +
+			"The volumes in its junctions are restored and placed too. They keep their names if NEWVOLUME\n" +
 			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
 			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.\n" +
 			"It ends with a list of what it could not bring back, and fails unless that is empty.",
@@ -160,16 +158,29 @@ func backupRestore() *cobra.Command {
 		return api.BackupRequest{Location: args[0], Volume: args[1], Settings: asked, Options: o}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		req := request(c.args)
+		if req.Source != nil && includesJunctions(cmd) {
+			if err := tree.LocateSource(ctx, &c.Endpoints, &req); err != nil {
+				return api.BackupJob{}, err
+			}
+		}
 		if !ignoresSpace(c) {
 			room := tree.Room{Client: &c.Endpoints}
-			room.Add(ctx, request(c.args))
+			room.Add(ctx, req)
 			if err := room.Check(ctx); err != nil {
 				return api.BackupJob{}, err
 			}
 		}
-		return c.RestoreBackup(ctx, request(c.args))
+		return c.RestoreBackup(ctx, req)
 	})
-	withInnerBackups(cmd, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
+	isTree := func(ctx context.Context, c *call) (bool, error) {
+		if cmd.Flags().Changed("path") {
+			return false, nil
+		}
+		found, err := c.BackupJunctions(ctx, c.args[0], o.Backup)
+		return len(found.Junctions) > 0 || namesJunctions(cmd), err
+	}
+	withJunctions(cmd, alsoInnerBackups, backupTimeout, isTree, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
 	return withClusterRestore(cmd, request)
 }
 
@@ -196,7 +207,7 @@ func backupVerify() *cobra.Command {
 		Example: "  hawser backup verify s3://vault/main",
 	}
 	var o backup.Options
-	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup (default: all)")
+	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup; the volumes in junctions have all of theirs verified (default: all)")
 	backupKeyFlag(cmd, &o, insistOnKey)
 	backupRateFlag(cmd, &o)
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
@@ -264,7 +275,7 @@ func pruneLosses(ctx context.Context, c *call, keep backup.Retention) (losses []
 	case len(numbers) > 0:
 		losses = append(losses, fmt.Sprintf("backups to delete permanently from %s: %d, numbered from %d to %d", c.args[0], len(numbers), slices.Min(numbers), slices.Max(numbers)))
 	}
-	if includesJunctions(c.cmd) {
+	if isTree, _ := hasInnerBackups(ctx, c); isTree && includesJunctions(c.cmd) { // the command itself reports an error
 		losses = append(losses, "the old backups of the volumes in junctions are deleted permanently; --dry-run lists them")
 	}
 	return losses
@@ -365,7 +376,9 @@ func backupStatus() *cobra.Command {
 			if j.Missed != "" {
 				fmt.Fprintf(w, "%s job for %s: %s\n", j.Type, j.Location, quoteUnprintable(j.Missed))
 			}
-			writeOmitted(w, fmt.Sprintf("the scheduled backups of /%s to %s", j.Volume, j.Location), j.Omits, fmt.Sprintf("backup create /%s %s", j.Volume, j.Location))
+			if len(j.Omits) > 0 {
+				fmt.Fprintf(w, "the scheduled backups of /%s to %s omit %s\n", j.Volume, j.Location, inner.Names(j.Omits))
+			}
 			if !j.GraceUntil.IsZero() {
 				fmt.Fprintf(w, "%s: ", j.Location)
 				writeGrace(w, j.GraceUntil)
@@ -386,16 +399,13 @@ func backupCancel() *cobra.Command {
 	junctions := junctionsFlag(cmd, alsoInnerBackups)
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
 		req.Location = c.args[0]
-		if *junctions || hasClusterJob(ctx, c, req.Location) {
+		if *junctions {
 			jobs, err := tree.CancelBackups(cmd.Context(), &c.Endpoints, req)
 			noteLostSeals(ctx, c, jobs)
 			return jobs, err
 		}
 		jobs, err := c.CancelBackup(ctx, req)
 		noteLostSeals(ctx, c, jobs)
-		if i := slices.IndexFunc(jobs, func(j api.BackupJob) bool { return j.Options.Junctions }); i >= 0 {
-			noteInnerSchedules(ctx, c, jobs[i].Location)
-		}
 		return jobs, err
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {

@@ -30,13 +30,6 @@ func createClusterBackup(ctx context.Context, c *call, req api.CreateBackupReque
 	return job, err
 }
 
-// hasClusterJob reports whether the whole cluster is backed up to a destination.
-func hasClusterJob(ctx context.Context, c *call, destination string) bool {
-	location, _ := c.BackupLocation(ctx, destination) // the command itself reports errors
-	jobs, _ := c.BackupJobs(ctx, backup.WholeCluster)
-	return slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && j.Location == location })
-}
-
 // noteLostSeals names the volumes whose seals and rules were waiting for a cancelled restore of the whole cluster.
 func noteLostSeals(ctx context.Context, c *call, cancelled []api.BackupJob) {
 	if !slices.ContainsFunc(cancelled, func(j api.BackupJob) bool { return j.Type == backup.TypeRestore }) {

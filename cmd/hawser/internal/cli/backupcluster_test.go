@@ -266,7 +266,7 @@ func TestClusterBackupsCoverJunctions(t *testing.T) {
 	f.says("backup create / " + dir + "/site --every 1h")
 	f.attach("/main/j", "inner", "a", "!omit")
 	f.says("backup status", "!omit")
-	f.says("backup create /main " + dir + "/main --every 1h")
+	f.says("backup create /main " + dir + "/main --every 1h --junctions=false")
 	f.says("backup status", "to "+dir+"/main omit volume inner", "!main-1 omit")
 }
 
@@ -291,7 +291,7 @@ seals: [{path: /main/set}, {path: /main/plain}]`)
 	g.says("lifecycle list", "!step-*")
 	g.says("backup restore "+dest+" /", "the cluster is restored")
 	g.says("junction list", "/main/set/j")
-	g.says("cluster dump", "seals:\n  - path: /main/plain\n  - path: /main/set", "step-*")
+	g.says("cluster dump", "seals:\n  - path: /inner\n  - path: /main/plain\n  - path: /main/set", "step-*")
 	g.says("backup status", "!without its lifecycle rules")
 
 	h := startForest(t, dir, "a")

@@ -148,7 +148,7 @@ func backupSettings(o backup.Options) string {
 	add(o.Within > 0, fmt.Sprint("keep within ", parse.FormatDuration(o.Within)))
 	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
 	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
-	add(o.Junctions, "with junctions")
+	add(o.OmitJunctions, "without junctions")
 	add(o.Key != "", "encrypted with key "+o.Key)
 	return strings.Join(parts, ", ")
 }

@@ -5,41 +5,32 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 )
 
 const alsoInnerBackups = "include the backups of the volumes in junctions"
 
-// withInnerBackups is withJunctions for a command whose first argument is a destination. Without
-// the flag, the command begins by naming the volumes there that it leaves out.
-func withInnerBackups(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
-	single := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// If this fails, so does the command, with a better message.
-		_ = callServer(cmd, args, noteTimeout, func(ctx context.Context, c *call) error {
-			newest, err := c.BackupJunctions(ctx, args[0], 0)
-			var names []string
-			for _, j := range newest.Junctions {
-				if j.Follows == "" {
-					names = append(names, j.Volume)
-				}
-			}
-			if len(names) > 0 {
-				fmt.Fprintf(c.errOut, "notice: without --junctions, the command leaves out the backups of %s\n", inner.Names(names))
-			}
-			return err
-		})
-		return single(cmd, args)
+// hasInnerBackups is the treeCheck of a command whose first argument is a destination.
+func hasInnerBackups(ctx context.Context, c *call) (bool, error) {
+	if namesJunctions(c.cmd) {
+		return true, nil
 	}
-	return withJunctions(cmd, alsoInnerBackups, backupTimeout, run)
+	locations, err := c.InnerBackups(ctx, c.args[0])
+	if errors.Is(err, cluster.ENOENT) { // prune may find an unfinished backup there
+		return false, nil
+	}
+	return len(locations) > 0, err
+}
+
+// withInnerBackups is withJunctions for a command whose first argument is a destination.
+func withInnerBackups(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
+	return withJunctions(cmd, alsoInnerBackups, backupTimeout, hasInnerBackups, run)
 }
 
 // printJobs prints the jobs of a tree, and returns failure, which describes those that have failed.
@@ -47,7 +38,7 @@ func printJobs(c *call, jobs []api.BackupJob, failure error) error {
 	if len(jobs) == 0 {
 		return failure
 	}
-	return errors.Join(failure, printResult(c.cmd, jobs, func(w io.Writer) { writeJobs(c, w, jobs) }))
+	return errors.Join(failure, c.printTree(&jobs[0], jobs, func(w io.Writer) { writeJobs(c, w, jobs) }))
 }
 
 func writeJobs(c *call, w io.Writer, jobs []api.BackupJob) {
@@ -100,13 +91,11 @@ func restoreTree(ctx context.Context, c *call, req api.BackupRequest) error {
 
 // maintainTree starts a verify or prune job for each destination of a tree, and then waits for them.
 func maintainTree(ctx context.Context, c *call, o backup.Options, start func(context.Context, api.BackupRequest) (api.BackupJob, error)) error {
-	if o.Backup != 0 {
-		return errors.New("each volume numbers its own backups: use either --backup or --junctions")
-	}
 	var jobs []api.BackupJob
 	failure := tree.EachDestination(ctx, &c.Endpoints, c.args[0], func(location string) error {
 		return c.bounded(func(ctx context.Context) error {
 			j, err := start(ctx, api.BackupRequest{Location: location, Options: o})
+			o.Backup = 0 // each volume numbers its own backups, so all of an inner one's are verified
 			if err == nil {
 				jobs = append(jobs, j)
 			}
@@ -137,25 +126,14 @@ func (c *call) reportDestinations[T any](ctx context.Context, fetch func(ctx con
 			return err
 		})
 	})
-	return errors.Join(failure, printResult(c.cmd, results, func(w io.Writer) {
+	var top *T
+	if len(results) > 0 {
+		top = &results[0].Result
+	}
+	return errors.Join(failure, c.printTree(top, results, func(w io.Writer) {
 		for _, r := range results {
 			fmt.Fprintf(w, "%s:\n", r.Location)
 			text(w, r.Result)
 		}
 	}))
-}
-
-// noteInnerSchedules names the inner volumes of a destination whose scheduled backups go on.
-func noteInnerSchedules(ctx context.Context, c *call, location string) {
-	jobs, _ := c.BackupJobs(allowPartial(ctx, new(error)), "") // the command has succeeded in any case
-	var names []string
-	for _, j := range jobs {
-		if j.Options.Every > 0 && strings.HasPrefix(j.Location, backup.InnerLocations(location)) {
-			names = append(names, j.Volume)
-		}
-	}
-	if len(names) > 0 {
-		slices.Sort(names)
-		fmt.Fprintf(c.errOut, "notice: the scheduled backups of %s continue: `hawser backup cancel DEST --junctions` stops all\n", inner.Names(names))
-	}
 }

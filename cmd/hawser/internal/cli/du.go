@@ -49,11 +49,11 @@ func duCommand() *cobra.Command {
 	withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		req.Path = c.args[0]
 		counters, scan := c.DiskUsage, c.ScanUsage
-		if includesJunctions(cmd) {
-			t, err := c.openTree(ctx)
-			if err != nil {
-				return err
-			}
+		t, err := c.openTree(ctx)
+		if err != nil {
+			return err
+		}
+		if includesJunctions(cmd) && len(t.Volumes) > 1 {
 			counters, scan = func(ctx context.Context, _ string) (api.DiskUsage, error) { return t.DiskUsage(ctx) }, t.ScanUsage
 		}
 		if !slices.ContainsFunc([]string{"depth", "by", "top", "scan"}, cmd.Flags().Changed) {

@@ -57,11 +57,11 @@ func findCommand() *cobra.Command {
 			root, prefix = ".", ""
 		}
 		find := c.Find
-		if includesJunctions(cmd) {
-			t, err := c.openTree(ctx)
-			if err != nil {
-				return err
-			}
+		t, err := c.openTree(ctx)
+		if err != nil {
+			return err
+		}
+		if includesJunctions(cmd) && len(t.Volumes) > 1 {
 			find = t.Find
 		}
 		ctx, stop := context.WithCancel(ctx)

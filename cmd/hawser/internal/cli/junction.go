@@ -81,12 +81,8 @@ func junctionRemove() *cobra.Command {
 // stopAtJunctions lists the commands whose first argument is a tree and whose effect ends at the
 // junctions in it, with a name for that effect.
 var stopAtJunctions = map[string]string{
-	"snapshot create": "the snapshot", "snapshot diff": "the comparison",
-	"snapshot restore": "the restore", "snapshot rollback": "the rollback",
-	"quota set": "the quota", "quota get": "the quota", "du": "the usage", "find": "the search",
-	"dataset seal": "the seal", "dataset status": "the dataset", "dataset warm": "warming",
+	"quota set": "the quota", "quota get": "the quota", "dataset warm": "warming", "class set": "the class",
 	"lifecycle set": "the rule", "lifecycle show": "the rule", "lifecycle due": "the rule",
-	"class set":  "the class",
 	"quota list": "the list", "rm list": "the list",
 }
 
@@ -106,7 +102,7 @@ func noteJunctions(root *cobra.Command) {
 			// If this fails, so does the command, with a better message.
 			_ = callServer(cmd, args, noteTimeout, func(ctx context.Context, c *call) error {
 				tree := c.optionalArg(0)
-				if includesJunctions(cmd) || cmd.Name() == "list" && path.Clean("/"+tree) == "/" {
+				if cmd.Name() == "list" && path.Clean("/"+tree) == "/" {
 					return nil // it covers all volumes
 				}
 				if i := strings.IndexAny(tree, "*?["); i >= 0 && cmd.Parent().Name() == "lifecycle" {
@@ -123,18 +119,11 @@ func noteJunctions(root *cobra.Command) {
 // noteUncovered names the junctions in a tree, if it can list them.
 func noteUncovered(ctx context.Context, c *call, effect, tree string) {
 	list, _ := c.Junctions(ctx, tree) // a notice must not fail the command
-	writeUncovered(c.errOut, effect, list)
-	if len(list) > 0 && c.cmd.Flag(junctionsFlagName) != nil {
-		fmt.Fprintln(c.errOut, "notice: --junctions includes those volumes")
-	}
-}
-
-func writeUncovered(w io.Writer, effect string, list []api.Junction) {
 	for i, j := range list {
 		if i == maxNoted {
-			fmt.Fprintf(w, "notice: nor does it cover %d more junctions: see `hawser junction list`\n", len(list)-i)
+			fmt.Fprintf(c.errOut, "notice: nor does it cover %d more junctions: see `hawser junction list`\n", len(list)-i)
 			return
 		}
-		fmt.Fprintf(w, "notice: %s does not cover volume %s in the junction %s\n", effect, j.Volume, bytename.Path(j.Exact()))
+		fmt.Fprintf(c.errOut, "notice: %s does not cover volume %s in the junction %s\n", effect, j.Volume, bytename.Path(j.Exact()))
 	}
 }

@@ -49,7 +49,7 @@ func datasetUnseal() *cobra.Command {
 		return d, err
 	})
 	return consent.ask(cmd, func(ctx context.Context, c *call) ([]api.Exposure, error) {
-		return c.inTree(ctx, func(ctx context.Context, path string) []api.Exposure {
+		return c.inTree(ctx, includesJunctions(cmd), func(ctx context.Context, path string) []api.Exposure {
 			exposures, _ := c.PreviewUnseal(ctx, path) // the server grants the grace period even if this fails
 			return exposures
 		}), nil
@@ -71,7 +71,7 @@ func datasetStatus() *cobra.Command {
 		writeDataset(w, d)
 		writeCaches(w, d.Caches)
 	})
-	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
+	return reportTree(cmd, alsoInner, spansJunctions, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
 		return t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
 			return c.Dataset(ctx, tree.Address(v))
 		})
@@ -104,7 +104,7 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 		}
 		return finish(c, d)
 	}, func(w io.Writer, d api.Dataset) { fmt.Fprintln(w, datasetLine(d)) })
-	return reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
+	return reportTree(cmd, alsoInner, spansJunctions, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.Dataset], error) {
 		begun, _ := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (api.Dataset, error) {
 			return begin(ctx, c, tree.Address(v))
 		})

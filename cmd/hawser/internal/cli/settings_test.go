@@ -108,6 +108,9 @@ func settingCases(t *testing.T, dir string) []settingCase {
 		filled("CreateBackup", api.CreateBackupRequest{Volume: "inner", Location: "plain:open", Key: backup.NoKey},
 			"backup create /inner plain:open --key none --no-wait"),
 		filled("CreateClusterBackup", api.CreateBackupRequest{Location: "plain:all"}, "backup create / plain:all --no-wait", "Volume", "Junctions"),
+		filled("ScheduleSnapshots", api.ScheduleRequest{Volume: "main", Junctions: new(false)}, "snapshot schedule /main --junctions=false", "Junctions"),
+		filled("CreateBackup", api.CreateBackupRequest{Volume: "main", Location: "plain:main", Junctions: new(false)},
+			"backup create /main plain:main --junctions=false --no-wait", "Junctions"),
 	}
 }
 
@@ -180,7 +183,10 @@ var notDumped = exemptions{
 var notRestored = exemptions{"The destination belongs to the old cluster.": "CreateBackup CreateClusterBackup"}
 
 // notInDumps has the keys of a cluster file that no dump uses.
-var notInDumps = exemptions{"A dump has the options in each client's rule.": "exports.options"}
+var notInDumps = exemptions{
+	"A dump has the options in each client's rule.":                      "exports.options",
+	"It is not stored, but follows from the seals of the inner volumes.": "seals.junctions",
+}
 
 // notInStorageClasses has the fields of a class, a quota and a directory that are not parameters of a StorageClass.
 var notInStorageClasses = exemptions{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -27,12 +28,12 @@ func snapshotCommand() *cobra.Command {
 func snapshotCreate() *cobra.Command {
 	cmd := report(&cobra.Command{
 		Use: "create VOLUME NAME", Short: "Take a snapshot of a volume", Args: cobra.ExactArgs(2),
-		Long:    "Take a snapshot of a volume. It contains every write that was acknowledged.\nClients read it at .snapshot/NAME in any directory.",
-		Example: "  hawser snapshot create /main monday\n  hawser snapshot create /main monday --junctions",
+		Long:    "Take a snapshot of a volume, and of those in its junctions. It contains every write that was acknowledged.\nClients read it at .snapshot/NAME in any directory.",
+		Example: "  hawser snapshot create /main monday",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
 		return c.CreateSnapshot(ctx, api.SnapshotRequest{Volume: c.args[0], Name: c.args[1]})
 	}, func(w io.Writer, x api.Snapshot) { fmt.Fprintf(w, "created snapshot %q\n", x.Name) })
-	return reportTree(cmd, alsoInner+"; each has its own snapshot, and they are not atomic", snapshotTree, func(w io.Writer, path string, x tree.SnapshotChange) {
+	return reportTree(cmd, alsoInner+"; each has its own snapshot, and they are not atomic", spansJunctions, snapshotTree, func(w io.Writer, path string, x tree.SnapshotChange) {
 		if x.Unchanged {
 			fmt.Fprintf(w, "%s: kept the existing snapshot %q, taken %s\n", path, x.Name, x.Created.Format(time.RFC3339))
 		} else {
@@ -42,6 +43,11 @@ func snapshotCreate() *cobra.Command {
 }
 
 func snapshotTree(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
+	if !namesJunctions(c.cmd) {
+		if err := t.CheckNameIsFree(ctx, c.args[1]); err != nil {
+			return nil, err
+		}
+	}
 	results, err := t.CreateSnapshot(ctx, c.args[1])
 	if len(results) > 1 && (err == nil || errors.Is(err, tree.ErrIncomplete)) {
 		fmt.Fprintln(c.errOut, "notice: the snapshot is not atomic across volumes: each has the state of its own moment")
@@ -58,7 +64,7 @@ func snapshotDelete() *cobra.Command {
 	}, func(w io.Writer, x api.Snapshot) {
 		fmt.Fprintf(w, "deleted snapshot %q; its space is freed in the background (see `hawser snapshot list`)\n", x.Name)
 	})
-	reportTree(cmd, alsoInner, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
+	reportTree(cmd, alsoInner, spansJunctions, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
 		return t.DeleteSnapshot(ctx, c.args[1])
 	}, func(w io.Writer, path string, x tree.SnapshotChange) {
 		if x.Unchanged {
@@ -67,9 +73,9 @@ func snapshotDelete() *cobra.Command {
 			fmt.Fprintf(w, "%s: deleted snapshot %q\n", path, x.Name)
 		}
 	})
-	return askOnTerminal(cmd, func(_ context.Context, c *call) []string {
+	return askOnTerminal(cmd, func(ctx context.Context, c *call) []string {
 		where := c.args[0]
-		if includesJunctions(cmd) {
+		if paths, _ := c.treePaths(ctx); len(paths) > 1 { // the command itself reports an error
 			where += " and of the volumes in its junctions"
 		}
 		return []string{fmt.Sprintf("the deletion of snapshot %q of %s cannot be undone", c.args[1], where)}
@@ -80,14 +86,26 @@ func snapshotList() *cobra.Command {
 	cmd := report(&cobra.Command{
 		Use: "list [VOLUME]", Short: "List snapshots, the space they hold, and incomplete restores", Args: cobra.MaximumNArgs(1),
 		Example: "  hawser snapshot list /main",
-	}, shortTimeout, func(ctx context.Context, c *call) ([]api.VolumeSnapshots, error) {
-		return c.Snapshots(ctx, c.optionalArg(0))
+	}, shortTimeout, func(ctx context.Context, c *call) (all []api.VolumeSnapshots, _ error) {
+		paths, err := c.treePaths(ctx)
+		if err != nil {
+			return nil, err
+		}
+		all = []api.VolumeSnapshots{}
+		for _, at := range paths {
+			list, err := c.Snapshots(ctx, at)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, list...)
+		}
+		return all, nil
 	}, func(w io.Writer, list []api.VolumeSnapshots) {
 		for _, v := range list {
 			writeVolumeSnapshots(w, &v)
 		}
 	})
-	return reportTree(cmd, alsoInner, func(ctx context.Context, _ *call, t *tree.Tree) ([]tree.Result[api.VolumeSnapshots], error) {
+	return reportTree(cmd, alsoInner, onRequest, func(ctx context.Context, _ *call, t *tree.Tree) ([]tree.Result[api.VolumeSnapshots], error) {
 		return t.Snapshots(ctx)
 	}, func(w io.Writer, _ string, v api.VolumeSnapshots) { writeVolumeSnapshots(w, &v) })
 }
@@ -96,10 +114,9 @@ func writeVolumeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
 	writeSnapshots(w, v)
 	if v.Schedule != (api.SnapshotSchedule{}) {
 		writeSchedule(w, v.Schedule)
-		if v.Junctions {
-			fmt.Fprintln(w, "the schedule includes the volumes in junctions")
+		if len(v.Omits) > 0 {
+			fmt.Fprintln(w, "the scheduled snapshots omit", inner.Names(v.Omits))
 		}
-		writeOmitted(w, "the scheduled snapshots", v.Omits, "snapshot schedule /"+v.Volume)
 		writeGrace(w, v.GraceUntil)
 	}
 	for _, r := range v.Restores {
@@ -131,7 +148,8 @@ func snapshotSchedule() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "schedule VOLUME", Short: "Take snapshots hourly, daily or weekly", Args: cobra.ExactArgs(1),
 		Long: "Set how many scheduled snapshots to keep. Each new one deletes the oldest beyond that count.\n" +
-			"Counts that you omit stay. 0 turns a period off and keeps its snapshots.\n`hawser snapshot list` shows the schedule.\n\n" + graceHelp,
+			"Counts that you omit stay. 0 turns a period off and keeps its snapshots.\n`hawser snapshot list` shows the schedule.\n" +
+			"The volumes in its junctions keep at least as many. Name --junctions to lower their counts too.\n\n" + graceHelp,
 		Example: "  hawser snapshot schedule /main --hourly 24 --daily 7 --weekly 4",
 	}
 	counts, periods := map[string]*uint16{}, []string{"hourly", "daily", "weekly"}
@@ -153,13 +171,13 @@ func snapshotSchedule() *cobra.Command {
 		}
 		if list, _ := c.Snapshots(ctx, c.args[0]); len(list) == 1 { // the change has succeeded in any case
 			writeGrace(cmd.ErrOrStderr(), list[0].GraceUntil)
-			if !list[0].Junctions {
+			if includesJunctions(cmd) && !list[0].Junctions {
 				noteUncovered(ctx, c, "the schedule", c.args[0])
 			}
 		}
 		return schedule, nil
 	}, writeSchedule)
-	reportTree(cmd, alsoInner+", now and later; --junctions=false ends that", func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.SnapshotSchedule], error) {
+	reportTree(cmd, alsoInner+", now and later; the choice stays in force", onRequest, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[api.SnapshotSchedule], error) {
 		results, err := t.ScheduleSnapshots(ctx, request(c.args))
 		if err == nil {
 			noteTreeGrace(ctx, c, t)
@@ -171,7 +189,7 @@ func snapshotSchedule() *cobra.Command {
 	})
 	cmd.MarkFlagsOneRequired(append(periods, junctionsFlagName)...)
 	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
-		return c.inTree(ctx, func(ctx context.Context, volume string) []string {
+		return c.inTree(ctx, namesJunctions(cmd), func(ctx context.Context, volume string) []string {
 			return scheduleLosses(ctx, c.Client, request([]string{volume}))
 		})
 	})
@@ -204,15 +222,23 @@ func snapshotDiff() *cobra.Command {
 		Use: "diff PATH FROM [TO]", Short: "List the paths that changed since a snapshot, or between two", Args: cobra.RangeArgs(2, 3),
 		Example: "  hawser snapshot diff /main monday\n  hawser snapshot diff /main/projects monday tuesday",
 	}
+	junctionsFlag(cmd, alsoInner)
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
+		paths, err := c.treePaths(ctx)
+		if err != nil {
+			return err
+		}
 		all := api.SnapshotDiff{Changes: []api.PathChange{}} // has the changes only for JSON
 		skipped := 0
-		for more := true; more; more = all.Next != "" {
-			page, err := c.DiffSnapshots(ctx, c.args[0], c.args[1], c.optionalArg(2), all.Next)
+		for len(paths) > 0 {
+			page, err := c.DiffSnapshots(ctx, paths[0], c.args[1], c.optionalArg(2), all.Next)
 			if err != nil {
-				return err
+				return c.inJunction(paths[0], err)
 			}
 			all.Truncated, all.Next = page.Truncated, page.Next
+			if page.Next == "" {
+				paths = paths[1:]
+			}
 			for _, x := range page.Changes {
 				if x.Change == api.ChangeSkipped {
 					skipped++
@@ -224,7 +250,7 @@ func snapshotDiff() *cobra.Command {
 				return err
 			}
 		}
-		err := printResult(cmd, all, func(io.Writer) {})
+		err = printResult(cmd, all, func(io.Writer) {})
 		if skipped > 0 {
 			return fmt.Errorf("paths that are too long were not compared (%d): they are listed as %s", skipped, api.ChangeSkipped)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -25,7 +26,15 @@ func snapshotRestore() *cobra.Command {
 	}
 	to := cmd.Flags().String("to", "", "new `path` in the same volume (default: PATH)")
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the restore to finish")
+	junctionsFlag(cmd, "refuse a tree that contains a junction, because the copy has an empty directory there")
 	return withJSON(action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
+		paths, err := c.treePaths(ctx)
+		if err != nil {
+			return err
+		}
+		if len(paths) > 1 {
+			return tree.RefuseOmission(paths[1])
+		}
 		source := c.args[0]
 		r, err := c.BeginRestore(ctx, api.RestoreRequest{Snapshot: c.args[1], Source: api.NewFilePath(source), Destination: api.NewFilePath(cmp.Or(*to, source))})
 		if err != nil {

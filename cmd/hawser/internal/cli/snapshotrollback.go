@@ -22,17 +22,32 @@ func snapshotRollback() *cobra.Command {
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	dryRun := cmd.Flags().Bool("dry-run", false, "only show what would change")
+	junctionsFlag(cmd, alsoInner)
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
-		req, in, out := api.RollbackRequest{FilePath: api.NewFilePath(c.args[0]), Snapshot: c.args[1]}, cmd.InOrStdin(), c.errOut
-		preview, err := c.PreviewRollback(ctx, req)
+		in, out := cmd.InOrStdin(), c.errOut
+		paths, err := c.treePaths(ctx)
 		if err != nil {
 			return err
 		}
+		request := func(i int) api.RollbackRequest {
+			return api.RollbackRequest{FilePath: api.NewFilePath(paths[i]), Snapshot: c.args[1]}
+		}
+		results := make([]api.Rollback, len(paths))
+		for i, at := range paths {
+			if results[i], err = c.PreviewRollback(ctx, request(i)); err != nil {
+				return c.inJunction(at, err)
+			}
+		}
+		writePreviews := func(w io.Writer) {
+			for i, r := range results {
+				writeRollbackPreview(w, request(i), r)
+			}
+		}
 		if *dryRun {
-			return printResult(cmd, preview, func(w io.Writer) { writeRollbackPreview(w, req, preview) })
+			return c.printTree(&results[0], results, writePreviews)
 		}
 		// Even an empty preview needs consent, because it does not show uncommitted writes.
-		writeRollbackPreview(out, req, preview)
+		writePreviews(out)
 		if !*yes && !interactive(in, out) {
 			return errors.New("nothing was changed: a rollback deletes data, so it needs --yes when there is no terminal to ask on")
 		}
@@ -41,11 +56,19 @@ func snapshotRollback() *cobra.Command {
 				return err
 			}
 		}
-		result, err := runRollback(ctx, c, req)
-		if err != nil {
-			return err
+		for i, at := range paths {
+			if results[i], err = runRollback(ctx, c, request(i)); err != nil {
+				return c.inJunction(at, err)
+			}
 		}
-		return printResult(cmd, result, func(w io.Writer) { writeRollback(w, req, result) })
+		return c.printTree(&results[0], results, func(w io.Writer) {
+			for i, r := range results {
+				writeRollback(w, request(i), r)
+			}
+			if len(paths) > 1 {
+				fmt.Fprintln(w, "each volume has its own undo snapshot, so undo each path with --junctions=false")
+			}
+		})
 	}))
 }
 

@@ -16,6 +16,7 @@ func TestRollbackNeedsConsent(t *testing.T) {
 	var ran atomic.Bool
 	socket := filepath.Join(t.TempDir(), "s")
 	server, err := api.Listen(socket, &api.Endpoints{
+		TreeVolumes: noJunctions{}.TreeVolumes,
 		PreviewRollback: func(context.Context, api.RollbackRequest) (api.Rollback, error) {
 			return api.Rollback{Removed: 1, Losses: []api.FilePath{api.NewFilePath("/main/new")}}, nil
 		},

@@ -1,20 +1,24 @@
 package cli
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
@@ -153,7 +157,7 @@ func TestJunctionAddNamesLosses(t *testing.T) {
 		"migrate " + dir + "/source /main/a/j", "class set /main/a/j --consistency relaxed",
 		"quota set /main/a --size 1GiB", "quota set /main/a/j --size 1GiB", "quota set /main/a/j --each-child --files 9", "quota set /main --user 7 --files 9",
 		"lifecycle set /main/a --purge-after 30d", "lifecycle set /main/a/j --match step-* --keep 3", "lifecycle set /main/a/j/* --match * --keep 3",
-		"snapshot schedule /main --daily 2", "backup create /main " + dir + "/main --every 1h",
+		"snapshot schedule /main --daily 2 --junctions=false", "backup create /main " + dir + "/main --every 1h --junctions=false",
 	} {
 		f.says(command)
 	}
@@ -222,11 +226,23 @@ func TestCommandsOnATree(t *testing.T) {
 	f.counts("du /main --junctions --by age", "7 day, 7 /main")
 	f.fails("du /main --junctions --by colour", "cannot group", "!volume")
 
+	f.lists("find /main/a --junctions=false --relative", ". j")
+	f.says("du /main --junctions=false", "directories: 4")
+	f.says("du /main", "directories: 7")
+	f.says("snapshot create /main alone --junctions=false", "!notice")
+	f.says("snapshot list /b", "!alone")
+	f.fails("snapshot rollback /main alone --yes", "/main/a/j", "--junctions=false", "!rolled")
+	f.says("snapshot rollback /main alone --yes --junctions=false")
+	f.says("snapshot create /main all -o json", "{\n  \"id\": 2,\n  \"name\": \"all\"", `"inner": [`, `"path": "/main/a/j/n"`)
+	f.says("snapshot list /main", "/b: snapshots", "/c: snapshots")
+	f.says("snapshot delete /main all", "/main/a/j/n: deleted")
+
 	f.fails("snapshot create /main/a s --junctions", "whole volume")
 	f.says("snapshot create /c s")
+	f.fails("snapshot create /main s", "already exists in volume c")
 	f.says("snapshot create /main s --junctions", "not atomic", "/main/a/j: created", "/main/a/j/n: kept the existing", "!does not cover")
 	f.fails("snapshot create /main s --junctions", "already exists")
-	f.says("snapshot delete /b s")
+	f.says("snapshot delete /b s --junctions=false")
 	f.says("snapshot delete /main s --junctions", "/main/a/j: has no snapshot", "/main/a/j/n: deleted")
 	f.fails("snapshot delete /main s --junctions", "no volume of the tree")
 
@@ -234,23 +250,60 @@ func TestCommandsOnATree(t *testing.T) {
 	f.says("snapshot schedule /main --daily 2 --junctions", "/main/a/j/n: schedule: hourly off, daily keeps 2")
 	f.says("volume create late --copies 1")
 	f.says("snapshot schedule /late --hourly 5")
-	f.says("junction add /main/a/j/x late", "schedule of /b includes volume late")
+	f.says("junction add /main/a/j/x late", "!omit")
 	f.awaits("snapshot list /late", "hourly keeps 5, daily keeps 2")
 	f.awaits("snapshot list /late", "daily-")
 	f.says("snapshot schedule /late --daily 1")
 	f.says("snapshot schedule /main --weekly 1", "!notice")
 	f.awaits("snapshot list /late", "daily keeps 2, weekly keeps 1")
-	f.says("snapshot schedule /main --junctions=false", "does not cover volume b")
+	f.says("snapshot schedule /main --junctions=false")
+	f.says("snapshot schedule /main --weekly 2", "does not cover volume b")
 	f.says("snapshot list /main", "omit volumes b, c, late")
 	f.says("snapshot list /b", "daily keeps 2, weekly keeps 1")
 
-	f.says("dataset seal /main/a --junctions", "/main/a: sealed", "/main/a/j/n: sealed", "/main/a/j/x: sealed")
+	f.says("dataset seal /main/a", "/main/a: sealed", "/main/a/j/n: sealed", "/main/a/j/x: sealed")
 	f.says("dataset status /c/x", "sealed")
 	f.says("dataset status /main/other", "writable")
 	f.says("junction remove /main/a/j/x")
 	f.says("snapshot list /late", "daily keeps 2, weekly keeps 1")
 	f.fails("junction add /main/a/j/x late", "sealed")
-	f.says("dataset unseal /main/a --junctions --no-wait", "!: sealed", "/main/a/j/n: ")
+	f.says("dataset unseal /main/a --no-wait", "!: sealed", "/main/a/j/n: ")
+}
+
+// TestUpgradeExtendsSchedules stores schedules as release 0.7 does. They must include their junctions
+// when the upgrade is finished, and not before, unless a user has declined that.
+func TestUpgradeExtendsSchedules(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	dir, ctx := t.TempDir(), t.Context()
+	f := startForestOn(t, node.Host{InitialLevel: cluster.OldestLevel}, func(*conf.Config) {}, dir, "a")
+	f.says("volume create lone --copies 1")
+	f.attach("/main/j", "in", "a")
+	f.attach("/lone/j", "out", "a")
+	for _, name := range []string{"main", "lone"} {
+		f.says("snapshot schedule /" + name + " --daily 2 --junctions=false")
+		f.says("backup create /" + name + " " + dir + "/" + name + " --every 1h --junctions=false")
+	}
+	v, _, err := backend.Lookup(ctx, f.first.Member(), "/main")
+	noError(t, err)
+	declined := v.View().Jobs(inner.JobType)[0]
+	noError(t, v.Commit(ctx, volume.DeleteJob{JobKey: declined.JobKey, ID: declined.ID}))
+	_, err = durable.Update(ctx, v, v.View().Jobs(backup.TypeBackup)[0].JobKey, func(j *volume.Job) error {
+		j.Spec = bytes.Replace(j.Spec, []byte(`"omit_junctions":true,`), nil, 1)
+		return nil
+	})
+	noError(t, err)
+
+	time.Sleep(3 * time.Second) // longer than the job's interval
+	f.says("snapshot list /main", "omit volume in")
+	f.says("backup status /main", "omit volume in")
+	f.says("upgrade finish --yes")
+	f.awaits("snapshot list /in", "daily keeps 2")
+	f.awaits("backup list "+dir+"/main/volumes/in-3", "\n1 ")
+	f.awaits("backup list "+dir+"/main --junctions=false", "\n2 ")
+	f.says("backup restore "+dir+"/main /back", "/back-in is writable")
+	f.says("snapshot list /out", "!daily")
+	f.says("backup status /lone", "omit volume out")
 }
 
 // TestStandbyInATree backs a tree up and restores it, before and after a standby in it is promoted.
@@ -281,9 +334,9 @@ func TestStandbyInATree(t *testing.T) {
 
 	// The classes return unasked, and the other settings on request. A seal must wait for the junctions below it.
 	f.says("quota set /main --files 1000")
-	f.says("dataset seal /main")
+	f.says("dataset seal /main --junctions=false")
 	f.says("backup create /main " + dest)
-	f.says("backup restore "+dest+" /bare", `quotas of directories (1): "/bare"; seals (1)`, "--settings")
+	f.says("backup restore "+dest+" /bare --junctions=false", `quotas of directories (1): "/bare"; seals (1)`, "--settings")
 	f.says("class get /bare", "copies=1")
 	f.says("backup restore "+dest+" /whole --junctions --settings", "!left out")
 	f.lists("find /whole --junctions --relative", ". j j/x s s/x")
@@ -299,12 +352,13 @@ func TestTreeAcrossPools(t *testing.T) {
 	f, dest := startForest(t, dir, "a", "a", "b"), filepath.Join(dir, "main")
 	f.attach("/main/j", "far", "b")
 	f.says("backup create /main "+dest+" --every 1h --junctions", "backup 1 of /main", "backup 1 of /far", "!notice")
-	f.attach("/main/j/n", "near", "a", "include volume near from the next one on")
+	f.attach("/main/j/n", "near", "a", "!omit")
 	f.says("backup create /main "+dest, "backup 2 of /far", "backup 1 of /near", "!notice")
 	f.says("backup status", "!omit")
-	f.says("cluster dump", "junctions: true", "!/volumes/")
+	f.says("cluster dump", "!junctions: false", "!/volumes/")
 	f.says("backup list "+dest+" --junctions", "/volumes/far-2/volumes/near-3:")
-	f.says("backup verify "+dest, "leaves out the backups of volume far")
+	f.says("backup verify "+dest+" --junctions=false", "!far")
+	f.says("backup verify "+dest+" --backup 2", "near-3: done")
 	f.says("backup verify "+dest+" --junctions", "near-3: done (backups intact: 1")
 	f.says("snapshot schedule /main --daily 2 --junctions")
 
@@ -325,8 +379,8 @@ func TestTreeAcrossPools(t *testing.T) {
 	f.says("backup list "+dest+" --junctions", "near-3:")
 	f.says("junction add /main/j/n near")
 	f.says("backup create /main "+dest, "near")
-	f.says("backup cancel "+dest, "backups of volumes far, near continue")
-	f.says("backup cancel "+dest+" --junctions", "near-3")
+	f.says("backup cancel "+dest+" --junctions=false", "!near-3")
+	f.says("backup cancel "+dest, "near-3")
 	f.says("backup status", "!every")
 
 	g := startForest(t, dir, "a", "a", "a")
@@ -338,9 +392,9 @@ func TestTreeAcrossPools(t *testing.T) {
 	g.says("backup restore "+dest+" /old --junctions --backup 1", "/old-far is writable; it has backup 1", "!near")
 	g.lists("find /old --junctions --relative", ". j j/x")
 
-	g.says("backup restore "+dest+" /alone", "leaves out the backups of volume far")
+	g.says("backup restore "+dest+" /alone --junctions=false", "!far")
 	g.lists("find /alone --junctions --relative", ". j")
-	g.fails("backup restore "+dest+" /standby --junctions --follow", "its own destination")
+	g.fails("backup restore "+dest+" /standby --follow", "its own destination")
 
 	// A volume that is created first keeps its class.
 	g.says("volume create chosen-far --copies 2")

@@ -90,9 +90,18 @@ func TestCommandTree(t *testing.T) {
 // endpointsOf serves the methods that a fake backend has.
 func endpointsOf(backend any) *api.Endpoints {
 	var e api.Endpoints
-	e.Bind(backend)
+	e.Bind(backend, noJunctions{})
 	return &e
 }
+
+// noJunctions completes a server that has no junctions.
+type noJunctions struct{}
+
+func (noJunctions) TreeVolumes(_ context.Context, path string) ([]api.TreeVolume, error) {
+	return []api.TreeVolume{{FilePath: api.NewFilePath(path)}}, nil
+}
+
+func (noJunctions) InnerBackups(context.Context, string) ([]string, error) { return nil, nil }
 
 func serveAdmin(t *testing.T, backend any) (socket string) {
 	socket = filepath.Join(t.TempDir(), "s")

@@ -1,11 +1,15 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/runner"
@@ -17,8 +21,11 @@ const (
 	junctionTimeout = 5 * time.Minute
 )
 
-// runJunctions completes the changes of a volume's junctions that a command has left unfinished,
-// while this node leads the volume.
+// featureDefaultJunctions changes stored schedules, so it waits until no rollback is possible.
+var featureDefaultJunctions = fsm.Feature{Name: "schedules that include junctions by default", Level: cluster.Level11}
+
+// runJunctions completes the changes of a volume's junctions that a command has left unfinished, and
+// makes the schedules of release 0.7 include junctions, while this node leads the volume.
 func (cfg *Config) runJunctions(ctx context.Context, v *member.Volume) {
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "junctions", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Every: junctionPoll,
@@ -28,7 +35,11 @@ func (cfg *Config) runJunctions(ctx context.Context, v *member.Volume) {
 			}
 			ctx, cancel := context.WithTimeout(ctx, junctionTimeout)
 			defer cancel()
-			return cfg.Member.Junctions().Settle(ctx, v)
+			err := cfg.Member.Junctions().Settle(ctx, v)
+			if featureDefaultJunctions.Check(cfg.Member.Level()) != nil {
+				return err
+			}
+			return cmp.Or(inner.DefaultInSnapshots(ctx, v), backup.DefaultJunctions(ctx, v), err)
 		},
 	})
 }

@@ -51,14 +51,14 @@ type part struct {
 
 // Run returns the job of each volume that has one, outer ones first.
 func (r *Restore) Run(ctx context.Context) (_ []api.BackupJob, err error) {
-	if r.Request.Follow || r.Request.Source != nil {
-		return nil, cluster.EINVAL.Errorf("--follow and --path concern one volume: use them with its own destination, which `hawser backup list DEST --junctions` shows")
+	if r.Request.Follow {
+		return nil, cluster.EINVAL.Errorf("a standby is one volume: follow each with --junctions=false and its own destination, which `hawser backup list DEST` shows")
 	}
 	if r.top, err = junctionsOf(ctx, r.Client, r.Request.Location, r.Request.Backup); err != nil {
 		return nil, err
 	}
 	if !r.top.Included {
-		return nil, cluster.EINVAL.Errorf("backup %d at %s was made without --junctions, and has only volume %s: restore it without that flag",
+		return nil, cluster.EINVAL.Errorf("backup %d at %s omits the junctions, and has only volume %s: restore it without --junctions",
 			r.top.Backup.Number, r.top.Location, r.top.Backup.Volume)
 	}
 	top := part{r.top.Location, r.Request.Volume, r.Request.Backup}
@@ -168,6 +168,37 @@ func (r *Restore) nameFor(old, location string) string {
 	}
 	r.locations[name] = location
 	return name
+}
+
+// LocateSource changes the request for one file or tree so that it names the backup of the volume that held it.
+// It fails if the tree contained a junction, whose files the copy would lack.
+func LocateSource(ctx context.Context, client *api.Endpoints, req *api.BackupRequest) error {
+	found, err := junctionsOf(ctx, client, req.Location, req.Backup)
+	if err != nil || found.Backup.Volume == backup.WholeCluster { // the server refuses that
+		return err
+	}
+	source := backup.SourcePath(req.Source.Exact(), found.Backup.Volume)
+	for _, j := range found.Junctions {
+		if rest, inside := strings.CutPrefix(source+"/", string(j.Path)+"/"); inside {
+			req.Location, req.Source = backup.InnerLocation(found.Location, j.Volume, j.ID), new(api.NewFilePath("./"+rest))
+			if req.Backup != 0 {
+				req.Backup, err = nearestBackup(ctx, client, req.Location, found.Backup.Time)
+			}
+			if err != nil {
+				return err
+			}
+			return LocateSource(ctx, client, req)
+		}
+		if strings.HasPrefix(string(j.Path), strings.TrimSuffix(source, "/")+"/") {
+			return RefuseOmission(path.Join("/", found.Backup.Volume, string(j.Path)))
+		}
+	}
+	return nil
+}
+
+// RefuseOmission returns the error for the copy of a tree that contains a junction.
+func RefuseOmission(junction string) error {
+	return cluster.EINVAL.Errorf("the copy would lack the files in the junction %q: restore the rest with --junctions=false, and those files separately", junction)
 }
 
 // nearestBackup returns the backup at a location that is closest to a time.

@@ -21,6 +21,17 @@ func changesNothing(results []Result[SnapshotChange]) bool {
 	return !slices.ContainsFunc(results, func(r Result[SnapshotChange]) bool { return r.Result == nil || !r.Result.Unchanged })
 }
 
+// CheckNameIsFree fails with EEXIST if a volume has a snapshot of a name, which CreateSnapshot would keep with its older state.
+func (t *Tree) CheckNameIsFree(ctx context.Context, name string) error {
+	results, _ := t.Snapshots(ctx) // CreateSnapshot reports a volume that does not answer
+	for _, r := range results {
+		if r.Result != nil && slices.ContainsFunc(r.Result.Snapshots, func(s api.Snapshot) bool { return s.Name == name && !s.Deleting }) {
+			return cluster.EEXIST.Errorf("snapshot %q already exists in volume %s: choose another name, or keep it and take only the missing ones with --junctions", name, r.Volume)
+		}
+	}
+	return nil
+}
+
 // CreateSnapshot takes a snapshot of each volume that has none of that name. It fails with EEXIST if all have one.
 func (t *Tree) CreateSnapshot(ctx context.Context, name string) ([]Result[SnapshotChange], error) {
 	if err := t.checkWhole(); err != nil {

@@ -196,7 +196,7 @@ func (j *Junction) name() string { return string(j.Path[1:]) }
 func (r *Repository) CheckVolume() error {
 	if r.header.Cluster {
 		return cluster.EINVAL.Errorf("%q holds the backups of a whole cluster: restore them to /, "+
-			"or use one volume's destination, which `hawser backup list DEST --junctions` shows", r.location.Name)
+			"or use one volume's destination, which `hawser backup list DEST` shows", r.location.Name)
 	}
 	return nil
 }

@@ -117,6 +117,7 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			return err
 		}
 		spec.Key = r.KeyName()
+		spec.defaultJunctions(j)
 		if when != OnSchedule || spec.Junctions && !hadJunctions { // only a new backup has the junctions
 			spec.Request++
 		}

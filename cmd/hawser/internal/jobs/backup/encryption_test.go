@@ -120,6 +120,9 @@ func TestEncryptedBackupDetectsChanges(t *testing.T) {
 			s.store.Set(key, data)
 			r, err := s.Stores.Open(t.Context(), s.location)
 			if err == nil {
+				_, err = r.Junctions(t.Context(), 0) // as the command does first
+			}
+			if err == nil {
 				d := s.second()
 				must(r.Restore(t.Context(), d, Options{}, &takeOver))
 				err = d.attempt(t.Context(), TypeRestore)

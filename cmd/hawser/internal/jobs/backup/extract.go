@@ -65,7 +65,7 @@ func (r *Repository) Extract(ctx context.Context, v Volume, o Options, source st
 	}
 	m, err := r.find(ctx, o.Backup)
 	if err == nil {
-		x.Source = rawText(path.Clean("/" + strings.TrimPrefix(source+"/", "/"+m.Volume+"/")))
+		x.Source = rawText(SourcePath(source, m.Volume))
 		_, err = r.resolve(ctx, m, string(x.Source))
 	}
 	if err = cmp.Or(err, forgetExtractions(ctx, v)); err != nil {
@@ -247,4 +247,9 @@ func (t *task) publishCopy(ctx context.Context) error {
 		UpdateKey: volume.UpdateKey{Ino: s.Ino, Kind: volume.UpdateEntry}, Value: stagedName,
 	}})
 	return err
+}
+
+// SourcePath returns the path within a backup's volume for a path that may begin with the volume's name.
+func SourcePath(source, volumeName string) string {
+	return path.Clean("/" + strings.TrimPrefix(source+"/", "/"+volumeName+"/"))
 }

@@ -51,8 +51,10 @@ type Options struct {
 	// Key names an encryption key. For a backup job, it is that of the
 	// repository. Other jobs find their key by its id, and a request that names one only insists on it.
 	Key string `json:"encryption,omitempty"`
-	// Junctions makes a backup job include the volumes in the junctions.
-	Junctions bool `json:"junctions,omitempty"`
+	// Junctions makes a backup job include the volumes in the junctions. OmitJunctions records that a user has
+	// declined that default. Release 0.7 records no such choice.
+	Junctions     bool `json:"junctions,omitempty"`
+	OmitJunctions bool `json:"omit_junctions,omitempty"`
 }
 
 // A Spec is the stored description of a job.

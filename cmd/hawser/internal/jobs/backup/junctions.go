@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -52,6 +53,37 @@ func InnerLocations(outer string) string {
 		return outer + innerPrefix
 	}
 	return outer + "/" + innerPrefix
+}
+
+// defaultJunctions makes the backup job j include junctions, unless that is decided, and reports whether it has changed s.
+// A job of the cluster's backups stays as it is, because those have every volume already.
+func (s *Spec) defaultJunctions(j *volume.Job) bool {
+	if s.Junctions || s.OmitJunctions || s.Outer != (outerRequest{}) {
+		return false
+	}
+	_, c, _ := decodeJob(j)          // the caller has decoded it
+	s.OmitJunctions = c.Included > 0 // a user has turned the option on, and off again
+	s.Junctions = !s.OmitJunctions
+	return true
+}
+
+// DefaultJunctions gives the default to the backup schedules that release 0.7 has stored. If the volume has
+// junctions, each takes a backup at once. A conflict with another change of the job leaves the work to the next call.
+func DefaultJunctions(ctx context.Context, v Volume) error {
+	for _, j := range v.View().Jobs(TypeBackup) {
+		var s Spec
+		if json.Unmarshal(j.Spec, &s) != nil || j.State != volume.JobActive || s.Every == 0 || !s.defaultJunctions(&j) {
+			continue
+		}
+		if s.Junctions && v.View().ContainsJunction(cluster.RootIno) {
+			s.Request++
+		}
+		j.Spec, j.Due = marshal(s), 0
+		if _, err := v.PutJob(ctx, j); err != nil && !errors.Is(err, cluster.ECONFLICT) {
+			return err
+		}
+	}
+	return nil
 }
 
 // listJunctions describes the volume's junctions. A volume that does not answer is not listed as a

@@ -27,7 +27,6 @@ func newNest(t *testing.T) *nest {
 	n := &nest{site: newSource(t).withoutCheckpoints()}
 	n.guest = n.second()
 	n.guest.location = Location{Name: "vault:main/volumes/guest-2", Remote: 1, Path: "main/volumes/guest-2/"}
-	n.guest.Inner = func(context.Context) ([]inner.Volume, error) { return nil, nil }
 	n.guest.file("g", 10)
 	n.Inner = func(context.Context) (list []inner.Volume, _ error) {
 		for _, pin := range n.View().Junctions() {
@@ -215,6 +214,28 @@ func TestJunctionAddedDuringSnapshot(t *testing.T) {
 	n.finish(TypeBackup)
 	if got := must(n.repo().Junctions(t.Context(), 0)); len(got.Junctions) != 1 {
 		t.Errorf("the backup has %+v", got)
+	}
+}
+
+// TestStoredSchedulesGetJunctions checks which stored schedules get the default.
+func TestStoredSchedulesGetJunctions(t *testing.T) {
+	const every = `"every_ns":3600000000000`
+	declined := must(os.ReadFile("../../../../../testdata/golden/v11/backup-omits-junctions.json"))
+	for name, c := range map[string]struct {
+		spec, cursor string
+		want         bool
+	}{
+		"undecided":         {"{" + every + "}", "", true},
+		"declined":          {string(declined), "", false},
+		"turned off in 0.7": {"{" + every + "}", `{"included":1}`, false},
+		"of the cluster":    {"{" + every + `,"outer":{"job":1}}`, "", false},
+	} {
+		s := newSource(t)
+		must(s.PutJob(t.Context(), volume.Job{Type: TypeBackup, Name: "vault:main", State: volume.JobActive, Spec: []byte(c.spec), Cursor: []byte(c.cursor)}))
+		must(0, DefaultJunctions(t.Context(), s))
+		if o := s.status(TypeBackup).Options; o.Junctions != c.want {
+			t.Errorf("%s: the job has %+v", name, o)
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/objstore"
@@ -63,6 +64,7 @@ func newOrderedSite(t *testing.T, store *objtest.Fake, key byte, oneOrder bool) 
 	t.Cleanup(func() { must(0, s.machine.Close()) })
 	s.Worker = Worker{
 		Volume: s, Writer: s, ReadBlob: s.readBlob, Logger: slog.New(slog.DiscardHandler),
+		Inner: func(context.Context) ([]inner.Volume, error) { return nil, nil },
 		Stores: Stores{
 			Node: "n1", Keys: &testKeys{}, Remote: func(cluster.RemoteID) (objstore.Store, error) { return store, nil },
 			Recovered: func(cluster.VolumeID) bool { return false },

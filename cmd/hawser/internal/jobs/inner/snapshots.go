@@ -17,6 +17,10 @@ const JobType = "junctions"
 // snapshotsKey names that record. It has neither a spec nor a cursor: its existence is the setting.
 var snapshotsKey = volume.JobKey{Type: JobType, Name: "snapshot schedule"}
 
+// omitsKey names a record that never runs. Unless snapshotsKey exists too, it says that a user has declined the
+// default. It is a second record because release 0.7 takes any snapshotsKey for consent.
+var omitsKey = volume.JobKey{Type: JobType, Name: "declined for snapshots"}
+
 var errNotIncluded = errors.New("the snapshot schedule does not include junctions")
 
 // An Outer is a volume with a snapshot schedule. Commit returns after View shows the effect.
@@ -31,15 +35,33 @@ func InSnapshots(v volume.View) bool {
 	return ok
 }
 
+// OmittedFromSnapshots reports whether a user has chosen that a volume's snapshot schedule omits its junctions.
+func OmittedFromSnapshots(v volume.View) bool {
+	_, declined := v.Job(omitsKey)
+	return declined && !InSnapshots(v)
+}
+
+// DefaultInSnapshots makes a volume's snapshot schedule, if it has one, include its junctions, unless that is decided.
+func DefaultInSnapshots(ctx context.Context, v Outer) error {
+	if view := v.View(); view.SnapshotSchedule() == (volume.SnapshotSchedule{}) || InSnapshots(view) || OmittedFromSnapshots(view) {
+		return nil
+	}
+	return SetInSnapshots(ctx, v, true)
+}
+
 // SetInSnapshots says whether a volume's snapshot schedule includes its junctions.
 func SetInSnapshots(ctx context.Context, v Outer, include bool) error {
 	if include {
 		_, err := durable.Update(ctx, v, snapshotsKey, makeDue)
 		return err
 	}
-	j, ok := v.View().Job(snapshotsKey)
-	if !ok {
+	_, err := durable.Update(ctx, v, omitsKey, func(j *volume.Job) error {
+		j.State = volume.JobDone
 		return nil
+	})
+	j, ok := v.View().Job(snapshotsKey)
+	if err != nil || !ok {
+		return err
 	}
 	return v.Commit(ctx, volume.DeleteJob{JobKey: snapshotsKey, ID: j.ID})
 }

@@ -166,7 +166,7 @@ func optionChange(req api.CreateBackupRequest) func(*backup.Options) {
 		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
 		o.Key = req.Key
 		if req.Junctions != nil {
-			o.Junctions = *req.Junctions
+			o.Junctions, o.OmitJunctions = *req.Junctions, !*req.Junctions
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 // new cluster, and adds the backup's keys and remotes. The caller restores the volumes and applies the dump.
 func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.BackupRequest) (out api.ClusterRestore, _ error) {
 	if req.Follow || req.Source != nil {
-		return out, cluster.EINVAL.Errorf("--follow and --path concern one volume: use them with its own destination, which `hawser backup list DEST --junctions` shows")
+		return out, cluster.EINVAL.Errorf("--follow and --path concern one volume: use them with its own destination, which `hawser backup list DEST` shows")
 	}
 	repo, err := svc.repository(ctx, req.Location)
 	if err = cmp.Or(req.Check(), err); err != nil {
@@ -105,7 +105,7 @@ func (svc *backupService) closeUnusedCluster(ctx context.Context, r registry.Vie
 		}
 		if root != nil && !root.Empty {
 			return cluster.EEXIST.Errorf("volume %s has files, and a restore of a whole cluster needs a new one: "+
-				"to restore single volumes here, use their destinations, which `hawser backup list DEST --junctions` shows", v.Name)
+				"to restore single volumes here, use their destinations, which `hawser backup list DEST` shows", v.Name)
 		}
 	}
 	_, err := svc.routed.ChangeExports(ctx, api.ExportRequest{Action: api.ExportApply, Exports: []api.Export{}})

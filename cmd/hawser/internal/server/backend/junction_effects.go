@@ -68,7 +68,7 @@ func (c *covering) checkJobs() error {
 	return nil
 }
 
-// schedules says for each schedule of the outer volume whether it includes the new one.
+// schedules names the schedules of the outer volume that omit the new one.
 func (c *covering) schedules(m *member.Node, isStandby func() bool) (notices []string) {
 	outer := c.outer.Name()
 	for _, j := range backup.Statuses(c.outer) {
@@ -76,19 +76,12 @@ func (c *covering) schedules(m *member.Node, isStandby func() bool) (notices []s
 		case j.Type != backup.TypeBackup || j.Options.Every == 0:
 		case isStandby():
 			notices = append(notices, fmt.Sprintf("the backups of /%s to %s omit volume %s, which is a standby", outer, j.Location, c.target))
-		case isClusterLocation(m, j.Location):
-		case j.Options.Junctions:
-			notices = append(notices, fmt.Sprintf("the backups of /%s to %s include volume %s from the next one on", outer, j.Location, c.target))
-		default:
-			notices = append(notices, fmt.Sprintf("the scheduled backups of /%[1]s to %[2]s omit volume %[3]s: run `hawser backup create /%[1]s %[2]s --junctions`", outer, j.Location, c.target))
+		case !j.Options.Junctions && !isClusterLocation(m, j.Location):
+			notices = append(notices, fmt.Sprintf("the scheduled backups of /%s to %s omit volume %s", outer, j.Location, c.target))
 		}
 	}
-	switch v := c.outer.View(); {
-	case v.SnapshotSchedule() == volume.SnapshotSchedule{}:
-	case inner.InSnapshots(v):
-		notices = append(notices, fmt.Sprintf("the snapshot schedule of /%s includes volume %s", outer, c.target))
-	default:
-		notices = append(notices, fmt.Sprintf("the scheduled snapshots of /%[1]s omit volume %[2]s: run `hawser snapshot schedule /%[1]s --junctions`", outer, c.target))
+	if v := c.outer.View(); v.SnapshotSchedule() != (volume.SnapshotSchedule{}) && !inner.InSnapshots(v) {
+		notices = append(notices, fmt.Sprintf("the scheduled snapshots of /%s omit volume %s", outer, c.target))
 	}
 	return notices
 }

@@ -73,7 +73,7 @@ func (svc *snapshotService) Snapshots(ctx context.Context, name string) ([]api.V
 			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
 			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
 		}
-		out.Junctions = inner.InSnapshots(view)
+		out.Junctions, out.OmitJunctions = inner.InSnapshots(view), inner.OmittedFromSnapshots(view)
 		if !out.Junctions && out.Schedule != (api.SnapshotSchedule{}) {
 			out.Omits = innerNames(svc.member, v)
 		}
@@ -145,6 +145,9 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	if err != nil {
 		return api.SnapshotSchedule{}, err
 	}
+	if req.AtLeast && inner.OmittedFromSnapshots(v.View()) { // an outer schedule does not override the user's choice
+		req.Junctions = nil
+	}
 	include := req.Junctions != nil && *req.Junctions
 	old := v.View().SnapshotSchedule()
 	current := api.VolumeSnapshots{Schedule: api.SnapshotSchedule(old)}
@@ -156,6 +159,11 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 		next = current.RaisedTo(next)
 		if next == current.Schedule && include == inner.InSnapshots(v.View()) {
 			return next, nil
+		}
+	}
+	if req.Junctions != nil && !include { // first, so that the new counts are never passed on
+		if err := inner.SetInSnapshots(ctx, v, false); err != nil {
+			return next, err
 		}
 	}
 	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
@@ -172,8 +180,8 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	switch {
 	case err != nil:
 		return next, err
-	case req.Junctions != nil:
-		return next, inner.SetInSnapshots(ctx, v, include)
+	case include || !inner.OmittedFromSnapshots(v.View()):
+		return next, inner.SetInSnapshots(ctx, v, true)
 	}
-	return next, inner.WakeSnapshots(ctx, v)
+	return next, nil
 }

@@ -30,7 +30,10 @@ func (w *world) beginBackup(full bool, keep uint32) {
 	isOurs := func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && !isSiteJob(j) }
 	before := w.backupSnapshot("main", isOurs)
 	w.backup = w.capture()
-	administer(w, w.admin().CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Key: w.currentKey(), Confirmed: true})
+	administer(w, w.admin().CreateBackup, api.CreateBackupRequest{
+		Volume: "/main", Location: backupLocation, Full: full, Keep: &keep, Key: w.currentKey(), Confirmed: true,
+		Junctions: new(false), // backUpTree has a destination of its own for the guest
+	})
 	w.awaitBackupSnapshot("main", isOurs, before)
 	w.expect(backupJob, func() string { return w.unlessDone("/main", backup.TypeBackup, "") })
 	if w.standby {

@@ -110,7 +110,7 @@ func scheduleTree(w *world) bool {
 	if joinsLater {
 		administer(w, w.admin().RemoveJunction, junctionOf(w.junction), cluster.ENOENT)
 	}
-	administer(w, w.admin().ScheduleSnapshots, api.ScheduleRequest{Volume: "main", Hourly: new(uint16(1)), Junctions: new(true)})
+	administer(w, w.admin().ScheduleSnapshots, api.ScheduleRequest{Volume: "main", Hourly: new(uint16(1))})
 	if joinsLater {
 		w.disturb()
 		administer(w, w.admin().AddJunction, junctionOf(w.junction))
@@ -199,7 +199,7 @@ func backUpTree(w *world) bool {
 		})
 		return nil
 	}
-	outer := administer(w, w.admin().CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: location, Junctions: new(true), Key: w.currentKey()})
+	outer := administer(w, w.admin().CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: location, Key: w.currentKey()})
 	w.disturb()
 	w.must(finish(&outer))
 	w.retry("await the inner backup", func() error {

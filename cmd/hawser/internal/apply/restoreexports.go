@@ -191,7 +191,8 @@ func (r *Restorer) omitInherited(kept []grant) []grant {
 	junctions := r.restoredJunctions()
 	for _, volume := range slices.Sorted(maps.Keys(r.files)) {
 		f, isOwn := r.files[volume], func(dir string) bool { return volumeOf(dir) == volume }
-		wasRestricted := f.place != "" && slices.ContainsFunc(slices.Collect(maps.Keys(f.exports)), isOwn)
+		hadRules := func(dir string) bool { return isOwn(dir) && len(f.exports[dir]) > 0 } // its junction is listed even without any
+		wasRestricted := f.place != "" && slices.ContainsFunc(slices.Collect(maps.Keys(f.exports)), hadRules)
 		isRestricted := junctions.placeOf(volume) != "" && slices.ContainsFunc(kept, func(g grant) bool { return isOwn(g.dir) })
 		if !wasRestricted || isRestricted {
 			continue

@@ -210,7 +210,7 @@ health:
 volumes:
   # time during which hawser volume undelete can restore a volume; the value on the node that deletes it applies (0s to 8760h)
   keep_deleted: 1d
-  # time during which hawser rm undo can restore a file or tree; the value on the node that removes it applies (0s to 8760h)
+  # time during which hawser rm undo can restore a file or tree, and by default what a rule or migration has deleted; the value on the node that removes it applies (0s to 8760h)
   keep_removed: 1d
 # access to the web page
 web:

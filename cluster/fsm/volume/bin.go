@@ -16,6 +16,9 @@ import (
 // in no quota tree. A stand-in never enters the namespace. RestoreEntries moves its entries back
 // singly, and creates a real directory in its likeness if the origin is gone. A stand-in therefore
 // admits nobody whom its origin kept out at any of the deletions below it.
+//
+// With DeleteEntries.FreesQuota, an entry stays in its quota tree but is released, and CountQuotas
+// passes that on to the contents of a directory. An undo charges them again, whatever the limits.
 
 const (
 	// binReserve is how many places in the trash bins leave to RemoveTree. It must not change: logs replay with it.
@@ -82,6 +85,9 @@ func (d *deleter) moveToBin(e *DoomedEntry, dir cluster.Ino, name string, size U
 	resizeRemoval(tx, bin, size, 1)
 	n.discarded = n.Type == cluster.TypeRegular && n.Nlink == 1
 	n.emitChanged(tx)
+	if d.FreesQuota && loadQuotaState(tx).lastTree > 0 {
+		n.setBinned(tx, n.quota.binned+1)
+	}
 	rec, _ := loadRecord(tx)
 	entry, _ := findDirent(tx, &rec, dir, name)
 	return moveEntry(tx, &rec, &n, &from, &entry, &to, path.Base(e.Path))
@@ -304,6 +310,7 @@ func (c *RestoreEntries) restore(tx *fsm.Tx, e RestoredEntry) cluster.Errno {
 	rec, _ := loadRecord(tx)
 	entry, _ := findDirent(tx, &rec, c.From, e.Name)
 	errno := moveEntry(tx, &rec, &n, &from, &entry, &to, e.As)
+	n.leaveBin(tx)
 	n.joinTree(tx, &to)
 	return errno
 }

@@ -79,7 +79,12 @@ type DeleteEntries struct {
 	UnitSize Usage
 	// SparesSeals makes a migration or a purge rule skip the entries that a seal has yet to mark.
 	SparesSeals bool
+	// FreesQuota keeps what goes into the bin from counting against quotas.
+	FreesQuota bool
 }
+
+// FeatureYieldingBins covers DeleteEntries.FreesQuota, the default trash of rules, and freeing bins when space is short.
+var FeatureYieldingBins = fsm.Feature{Name: "a trash that yields to writers", Level: cluster.Level11}
 
 // FeatureSparesSeals covers DeleteEntries.SparesSeals and DetachUnit.SparesSeals.
 var FeatureSparesSeals = fsm.Feature{Name: "deletions that spare unfinished seals", Level: cluster.Level11}

@@ -264,3 +264,82 @@ func TestDeletionsSpareUnfinishedSeal(t *testing.T) {
 	detach.SparesSeals = false
 	e.ends("the command of an old log", detach, cluster.OK)
 }
+
+// binning returns the command that purges a path below /set into a bin that is free of quotas.
+func (e deletionEnv) binning(path string) DeleteEntries {
+	c := e.deletion(CausePurge, path)
+	c.Trash, c.FreesQuota, c.SparesSeals = 1000, true, true
+	return c
+}
+
+// newQuotaDeletionEnv gives quotas to /set, to /set/sub and to the owner of all files.
+func newQuotaDeletionEnv(t *testing.T) deletionEnv {
+	e := newDeletionEnv(t)
+	for _, target := range []QuotaTarget{treeAt(e.top), treeAt(e.sub), {Kind: QuotaUser}} {
+		e.must("", SetQuota{Target: target, Limits: Limits{Hard: Usage{Bytes: 100}}})
+	}
+	e.wantCharged("at first", Usage{Bytes: 4, Inodes: 3})
+	return e
+}
+
+// wantCharged finishes the count, and compares the usage of /set. The owner also has the root and /outside.
+func (e deletionEnv) wantCharged(when string, want Usage) {
+	e.t.Helper()
+	for e.view.Uncounted() > 0 {
+		e.must("", CountQuotas{})
+	}
+	e.check()
+	tree, user := e.view.Quota(treeAt(e.top)).Used, e.view.Quota(QuotaTarget{Kind: QuotaUser}).Used
+	if tree != want || user != (Usage{Bytes: want.Bytes + 4, Inodes: want.Inodes + 2}) {
+		e.t.Fatalf("%s: the tree uses %+v and its owner %+v, want %+v in the tree", when, tree, user, want)
+	}
+}
+
+func (e deletionEnv) restore(dir string, to cluster.Ino, name string) {
+	bin := e.view.DeletionGuard(e.job.JobKey).Bin
+	e.must("", RestoreEntries{Bin: bin, From: e.view.InodeBelow(bin, dir), To: to, Entries: []RestoredEntry{{name, name}}})
+}
+
+func (e deletionEnv) freeBin() {
+	e.must("", FreeRemoval{Ino: e.view.DeletionGuard(e.job.JobKey).Bin, Max: maxFreeStep, Early: true})
+}
+
+// TestBinnedUnitFreesQuotas deletes a directory that has a quota of its own. No quota may count it while it is
+// in the bin, and all must after an undo. A file that grows through its handle must count again.
+func TestBinnedUnitFreesQuotas(t *testing.T) {
+	e := newQuotaDeletionEnv(t)
+	bin := func() {
+		c := e.detach("sub", 1000)
+		c.FreesQuota = true
+		e.must("", c)
+	}
+	bin()
+	e.wantCharged("in the bin", Usage{Inodes: 1})
+	e.restore("", e.top, "sub")
+	e.wantCharged("after the undo", Usage{Bytes: 4, Inodes: 3})
+
+	bin()
+	e.wantCharged("in the bin again", Usage{Inodes: 1})
+	e.fails(writeZeros(e.file, 4, 97), cluster.EDQUOT)
+	e.must("a", writeZeros(e.file, 4, 1))
+	e.wantCharged("after a write", Usage{Bytes: 5, Inodes: 2})
+	e.freeBin()
+	e.wantCharged("freed", Usage{Inodes: 1})
+}
+
+// TestBinnedLinksFreeQuotas purges the names of a file one by one. It must count while a name is outside the bin.
+func TestBinnedLinksFreeQuotas(t *testing.T) {
+	e := newQuotaDeletionEnv(t)
+	charged, free := Usage{Bytes: 4, Inodes: 3}, Usage{Inodes: 2}
+	e.must("", Link{Ino: e.file, Dir: e.sub, Name: "link"})
+	e.must("", e.binning("sub/file"))
+	e.wantCharged("with one name in the bin", charged)
+	e.must("", e.binning("sub/link"))
+	e.wantCharged("with both", free)
+	e.restore("sub", e.sub, "link")
+	e.wantCharged("after the undo of one", charged)
+	e.freeBin()
+	e.wantCharged("once the other is freed", charged)
+	e.must("", e.binning("sub/link"))
+	e.wantCharged("with the last name in the bin", free)
+}

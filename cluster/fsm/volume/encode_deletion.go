@@ -57,10 +57,10 @@ func (c DeleteEntries) AppendTo(dst []byte) []byte {
 	for _, e := range c.Entries {
 		dst = appendUvarints(codec.AppendString(dst, e.Path), uint64(e.Ino), uint64(e.Dir), e.Fingerprint)
 	}
-	if c.UnitSize != (Usage{}) {
+	if c.UnitSize != (Usage{}) || c.FreesQuota { // two options alone would look like a size
 		dst = appendUvarints(dst, c.UnitSize.Inodes, c.UnitSize.Bytes)
 	}
-	return optionSparesSeals.appendIf(dst, c.SparesSeals)
+	return optionSparesSeals.appendIf(optionFreesQuota.appendIf(dst, c.FreesQuota), c.SparesSeals)
 }
 
 func (c *DeleteEntries) decode(d *codec.Dec) {
@@ -80,7 +80,8 @@ func (c *DeleteEntries) decode(d *codec.Dec) {
 	}
 	if d.Len() > 1 { // a single byte is the option
 		c.UnitSize = Usage{Inodes: d.Uvarint(), Bytes: d.Uvarint()}
-		if c.UnitSize == (Usage{}) {
+		c.FreesQuota = optionFreesQuota.take(d)
+		if c.UnitSize == (Usage{}) && !c.FreesQuota {
 			d.Fail()
 		}
 	}

@@ -10,6 +10,7 @@ const (
 	optionAside         option = 'h'
 	optionDated         option = 'a'
 	optionOneOrder      option = 'o'
+	optionFreesQuota    option = 'q'
 	optionSparesSeals   option = 's'
 	optionLargeUnits    option = 'u'
 	optionFollowSizes   option = 'z'

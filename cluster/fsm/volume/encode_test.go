@@ -63,7 +63,7 @@ var examples = []struct {
 		{Action: MigrateMove, Name: "to", Ino: 4, From: "\xfe", Source: SourceMark{6, 7, SettledCopy}},
 	}}, decodeAs[Migrate]()},
 	{MigrateResult{1, 2}, resultAs(DecodeMigrateResult)},
-	{DeleteEntries{SpecFence{JobKey{"t", "n"}, 1}, CausePurge, "t", "r", 2, "/p", 3, 4, DeletionTerms{5, true, 6}, []DoomedEntry{{"a/\xff", 7, 8, 9}}, Usage{}, false}, decodeAs[DeleteEntries]()},
+	{DeleteEntries{SpecFence{JobKey{"t", "n"}, 1}, CausePurge, "t", "r", 2, "/p", 3, 4, DeletionTerms{5, true, 6}, []DoomedEntry{{"a/\xff", 7, 8, 9}}, Usage{}, false, false}, decodeAs[DeleteEntries]()},
 	{RestartAges{[]cluster.Ino{1, 2}}, decodeAs[RestartAges]()},
 	{ChangeGuard{JobKey{"t", "n"}, GuardHold, "/p", DeletionShare{1, 2}}, decodeAs[ChangeGuard]()},
 	{RestoreEntries{1, 2, 3, []RestoredEntry{{"a", "\xff"}}}, decodeAs[RestoreEntries]()},

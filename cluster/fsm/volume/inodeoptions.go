@@ -18,6 +18,7 @@ const (
 	inodeIsCopy
 	inodeHasArrival
 	inodeHasMetadata
+	inodeIsBinned
 
 	knownInodeOptions = 1<<iota - 1
 )
@@ -33,6 +34,9 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	}
 	if n.quota.metadata != 0 {
 		high |= inodeHasMetadata
+	}
+	if n.quota.binned != 0 {
+		high |= inodeIsBinned
 	}
 	dst = codec.AppendUvarint(dst, high)
 	if n.Seal != 0 {
@@ -67,6 +71,9 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	}
 	if n.quota.metadata != 0 {
 		dst = codec.AppendUvarint(dst, n.quota.metadata)
+	}
+	if n.quota.binned != 0 {
+		dst = codec.AppendUvarint(dst, n.quota.binned)
 	}
 	return dst
 }
@@ -104,5 +111,8 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeHasMetadata != 0 {
 		n.quota.metadata = d.Uvarint()
+	}
+	if present&inodeIsBinned != 0 {
+		n.quota.binned = d.Uvarint()
 	}
 }

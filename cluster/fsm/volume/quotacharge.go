@@ -10,7 +10,7 @@ import (
 // A quotaMark is the part of an inode that says where it is charged.
 type quotaMark struct {
 	tree uint64 // the innermost tree; 0: the inode is not counted
-	// released: the file has lost its last name and has not grown since. It is free, so
+	// released: the inode has lost its last name, or has all names in bins, and has not grown since. It is free, so
 	// that deleting helps at once, although reaping can take minutes after a failover.
 	released bool
 	// linked: the file had several names when it was counted, so a directory that
@@ -18,7 +18,39 @@ type quotaMark struct {
 	linked bool
 	// metadata is what the inode is charged besides its data, in bytes; see quotametadata.go.
 	metadata uint64
+	// binned counts the inode's names that are known to be in bins. Too low a count only keeps it charged.
+	binned uint64
 }
+
+// nameless reports whether clients can reach n only through a handle.
+func (n *inode) nameless() bool {
+	return uint64(n.Nlink) <= n.quota.binned || n.Type == cluster.TypeDirectory && n.quota.binned > 0
+}
+
+// setBinned stores n with a new count of its names in bins, and queues its entries. It enforces no limits.
+func (n *inode) setBinned(tx *fsm.Tx, names uint64) {
+	if n.quota.binned == names {
+		return
+	}
+	exempt := n.overQuota
+	n.quota.binned, n.quota.released, n.overQuota = names, false, true
+	storeInode(tx, n)
+	n.overQuota = exempt
+	if n.Entries > 0 {
+		queueCount(tx, n.Ino)
+	}
+}
+
+// followIntoBin releases n or charges it again, as its directory has entered or left a bin. A count can visit
+// a name twice, so it leaves a file with several names as it is.
+func (n *inode) followIntoBin(tx *fsm.Tx, dir *inode) {
+	if n.Type == cluster.TypeDirectory || n.Nlink == 1 {
+		n.setBinned(tx, dir.quota.binned)
+	}
+}
+
+// leaveBin accounts for a name of n that leaves a bin.
+func (n *inode) leaveBin(tx *fsm.Tx) { n.setBinned(tx, max(n.quota.binned, 1)-1) }
 
 // A charge is what an inode adds to its trees, user and group.
 type charge struct {
@@ -45,7 +77,8 @@ func chargeInode(tx *fsm.Tx, n *inode) {
 	old.catchUp(tx)
 	n.quota.metadata = n.metadataDue(tx)
 	grown := n.Used > old.Used || n.quota.metadata > old.quota.metadata
-	n.quota.released = n.Nlink == 0 && (old.Nlink > 0 || old.quota.released && !grown)
+	lostName := !old.nameless() || n.Nlink < old.Nlink
+	n.quota.released = n.nameless() && (lostName || old.quota.released && !grown)
 	moveCharge(tx, old.charge(), n.charge(), !n.overQuota)
 }
 

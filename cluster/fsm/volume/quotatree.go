@@ -65,6 +65,7 @@ func (n *inode) moveToTree(tx *fsm.Tx, tree uint64, enforce bool) {
 // joinTree establishes the rule for n, an existing inode with a name in dir. It does not
 // enforce limits. It returns the depth of dir if it had to visit its ancestors.
 func (n *inode) joinTree(tx *fsm.Tx, dir *inode) (depth int) {
+	n.followIntoBin(tx, dir)
 	tree := dir.quota.tree
 	if n.quota.tree == tree {
 		return 0
@@ -121,6 +122,7 @@ func (n *inode) inheritQuota(tx *fsm.Tx, dir *inode) {
 
 // linkQuota accounts for a new hard link to n in dir, which Nlink already includes.
 func (n *inode) linkQuota(tx *fsm.Tx, dir *inode) {
+	n.quota.binned = 0 // an undo would not uncount a name below a directory
 	if n.quota.tree != dir.quota.tree && n.countedTree(tx) != dir.countedTree(tx) {
 		tx.Refuse(cluster.EXDEV)
 		return
@@ -146,6 +148,7 @@ func (n *inode) renameQuota(tx *fsm.Tx, from, to *inode) {
 	case n.Type == cluster.TypeDirectory || n.Nlink > 1:
 		tx.Refuse(cluster.EXDEV)
 	default:
+		n.followIntoBin(tx, to)
 		n.moveToTree(tx, to.quota.tree, true)
 	}
 }

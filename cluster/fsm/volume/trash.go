@@ -302,6 +302,9 @@ func (w *freeWalk) remove(dir *inode, name string, n *inode) cluster.Errno {
 			w.tx.Publish(EventRecall{Ino: n.Ino})
 		}
 	}
+	if n.Type != cluster.TypeDirectory && n.Nlink > 1 {
+		n.quota.binned = max(n.quota.binned, 1) - 1 // stored below, with Nlink
+	}
 	e, _ := findDirent(w.tx, w.rec, dir.Ino, name)
 	if !n.discarded {
 		return removeEntry(w.tx, dir, &e, n)

@@ -89,9 +89,13 @@ func settingCases(t *testing.T, dir string) []settingCase {
 		filled("SetQuota", api.QuotaRequest{Path: "/main", Kind: api.QuotaEachUser}, "quota set /main --each-user", "ID"),
 		filled("SetQuota", api.QuotaRequest{Path: "/main", Kind: api.QuotaEachGroup}, "quota set /main --each-group", "ID"),
 
-		filled("SetLifecycleRule", rule("/main/runs", "step-*"), "lifecycle set /main/runs --match step-*", "PurgeAfter"),
+		filled("SetLifecycleRule", rule("/main/runs", "step-*"), "lifecycle set /main/runs --match step-*", "PurgeAfter", "NoTrash"),
+		{
+			call: "SetLifecycleRule", request: api.LifecycleRule{Path: "/main/a", Match: "tmp-*", Keep: 1, NoTrash: true},
+			command: "lifecycle set /main/a --match tmp-* --keep 1 --trash none",
+		},
 		filled("SetLifecycleRule", rule("/main/a/*", "*"), "lifecycle set /main/a/*", "Marker", "Settle", "Keep", "ByName", "AnySize",
-			"DeleteAfter", "Code", "CodeAfter", "Disk", "DiskAfter", "Remote", "RemoteAfter", "CopyTo"),
+			"DeleteAfter", "Code", "CodeAfter", "Disk", "DiskAfter", "Remote", "RemoteAfter", "CopyTo", "NoTrash"),
 		{
 			call: "ChangeDeletions", request: api.DeletionsRequest{FilePath: api.NewFilePath("/main/runs"), Match: "step-*", Action: api.PauseDeletions},
 			command: "deletions pause /main/runs --match step-*",

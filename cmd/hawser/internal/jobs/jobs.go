@@ -38,6 +38,7 @@ type Config struct {
 	Runner *runner.Runner
 
 	FreeDelay    time.Duration // how long garbage stays in the delete queue
+	KeepRemoved  time.Duration // the default time in the trash
 	Collect      collect.Pace
 	Pack, Recode Schedule
 	MaxInline    uint64 // bytes; see pack.Config

@@ -46,7 +46,7 @@ func (j *Jobs) DueFiles(ctx context.Context, v *member.Volume, spec lifecycle.Sp
 
 func (cfg *Config) lifecycleWorker(v *member.Volume, limit *pace.Limit) lifecycle.Worker {
 	return lifecycle.Worker{
-		Volume: v, Net: cfg.safetyNet(v), Open: cfg.Remotes.OpenForCopies, Wait: limit.Wait, Logger: cfg.Logger,
+		Volume: v, Net: cfg.safetyNet(v), DefaultTrash: cfg.KeepRemoved, Open: cfg.Remotes.OpenForCopies, Wait: limit.Wait, Logger: cfg.Logger,
 		Now:       func() time.Time { return time.Unix(0, int64(v.Now())) },
 		Confirmed: func() time.Time { return time.Unix(0, int64(v.ConfirmedTime())) },
 		Dirty:     func(ctx context.Context) (map[cluster.Ino]bool, error) { return cfg.dirtyFiles(ctx, v) },

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -22,14 +24,25 @@ const (
 	freeTurn     = 64 // steps, after which the next removal has its turn
 )
 
+// maxBins leaves places in a volume's trash for new bins.
+const maxBins = volume.MaxRemovals * 8 / 10
+
 // runTrash frees the removed trees of a volume that are due, while this node leads it. The state
 // machine holds the progress and refuses a removal that is not due, so two leaders at once are safe.
 func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 	wake := wait.NewSignal()
+	var yielded time.Time
 	defer wakeOn[volume.EventRemovals](v, wake)()
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "freeing removed trees", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) (err error) {
+			for _, r := range cfg.binsToYield(v, yielded) {
+				if err = v.Commit(ctx, volume.FreeRemoval{Ino: r.Ino, Early: true}); err != nil {
+					break
+				}
+				yielded = time.Now()
+				cfg.Logger.Warn("gave up the undo of automatic deletions, because space is short", "path", "/"+v.Name()+r.Path)
+			}
 			for _, r := range cfg.dueRemovals(v) {
 				if failure := cfg.freeRemoval(ctx, v, r); failure != nil {
 					err = fmt.Errorf("failed to free the removed %q: %w", "/"+v.Name()+r.Path, failure)
@@ -58,6 +71,21 @@ func (cfg *Config) dueRemovals(v *member.Volume) []volume.Removal {
 	}
 	settings, err := cfg.Member.Registry()
 	return safety.Expired(v.View(), v.ConfirmedTime(), err != nil || settings.DeletionsPaused())
+}
+
+// binsToYield returns the bins to free before they are due. yielded is when that was last done.
+func (cfg *Config) binsToYield(v *member.Volume, yielded time.Time) []volume.Removal {
+	bins := slices.DeleteFunc(cfg.Data.YieldingBins(v), func(r volume.Removal) bool { return r.Freeing })
+	spaceHasReturned := time.Since(yielded) > cfg.FreeDelay+schedulePoll
+	switch {
+	case len(bins) == 0 || cfg.Data.Returning.OutOfSpace(v):
+		return bins
+	case len(bins) > maxBins:
+		return bins[:len(bins)-maxBins]
+	case spaceHasReturned && cfg.Data.Space.Scarce(v, bins):
+		return bins[:1]
+	}
+	return nil
 }
 
 // freeRemoval takes one turn at freeing a removal.

@@ -54,7 +54,7 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 	activity := fmt.Sprintf("deleting %q", u.Name)
 	p.Deleting = &deletion{Dir: u.dir.attr.Ino, Rel: []byte(u.dir.rel), Name: []byte(u.ref.Name), Ino: u.ref.Ino, Written: u.tree.Written, Bytes: u.Bytes, Reason: u.Reason}
 	p.Deleting.Large = u.large()
-	p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.Trash
+	p.Deleting.Fingerprint, p.Deleting.Base, p.Deleting.Trash = u.recordedFingerprint(), p.Base(), p.net.Trash
 	if err := p.save(ctx, activity); err != nil {
 		return err
 	}

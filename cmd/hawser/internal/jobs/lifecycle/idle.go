@@ -183,7 +183,7 @@ func (p *pass) idleAmong(ctx context.Context, d *directory, files []treescan.Fil
 			p.yielded[p.path(others[j].key().Name)] = true
 		} else if len(f.Path) > volume.MaxPurgeBytes {
 			p.progress.Unhandled.add(p.path(f.Path), fmt.Sprintf("has a path of more than %d bytes", volume.MaxPurgeBytes))
-		} else if p.Trash > 0 && files[i].Depth > maxTrashDepth {
+		} else if p.trash() > 0 && files[i].Depth > maxTrashDepth {
 			p.progress.Unhandled.add(p.path(f.Path), fmt.Sprintf("is more than %d levels deep, which is too deep for the trash", maxTrashDepth))
 		} else {
 			idle = append(idle, IdleFile{

@@ -34,6 +34,14 @@ func StartPass(ctx context.Context, v Volume, rule volume.JobKey) error {
 	return err
 }
 
+// trash returns how long the pass's deletions can be undone.
+func (p *pass) trash() time.Duration {
+	if p.Trash > 0 || p.NoTrash || !p.Net.BinsYield() {
+		return p.Trash
+	}
+	return p.DefaultTrash.Truncate(time.Second)
+}
+
 // openNet returns the pass's way to the safety net.
 func (p *pass) openNet() *safety.Pass {
 	net := &safety.Pass{
@@ -43,8 +51,9 @@ func (p *pass) openNet() *safety.Pass {
 	if p.Purges() {
 		net.Cause = volume.CausePurge
 	}
-	if p.Trash > 0 {
-		net.Batch = uint64(p.Now().UnixNano() / int64(p.Trash/binsPerTrash))
+	net.Trash, net.TrashOptional = p.trash(), p.Trash == 0
+	if net.Trash > 0 {
+		net.Batch = uint64(p.Now().UnixNano() / int64(net.Trash/binsPerTrash))
 	}
 	return net
 }

@@ -478,3 +478,57 @@ func TestBinsFollowTheClock(t *testing.T) {
 		}
 	}
 }
+
+// TestDefaultTrash runs rules that have not chosen a trash, or have turned it off. Only the former may keep one, and
+// only once the upgrade is finished.
+func TestDefaultTrash(t *testing.T) {
+	for _, rule := range bothKinds {
+		for _, x := range []struct {
+			setting string
+			level   cluster.Level
+			want    time.Duration
+		}{
+			{"default", cluster.Level11, 24 * time.Hour},
+			{"default", cluster.Level10, 0},
+			{"1h", cluster.Level11, time.Hour},
+			{"none", cluster.Level11, 0},
+			{"0", cluster.Level11, 0},
+		} {
+			if err := rule.trashSetting().Set(x.setting); err != nil {
+				t.Fatal(err)
+			}
+			f := newFixture(t, rule, "a=1")
+			w := f.worker()
+			w.DefaultTrash, w.Net.Level = 24*time.Hour, func() cluster.Level { return x.level }
+			f.check(f.attemptWith(w))
+			f.expect("")
+			var got time.Duration
+			for _, r := range f.View().Removals() {
+				got = time.Duration(r.Due - r.Removed)
+			}
+			if got != x.want {
+				t.Errorf("%s with %+v: the deletion can be undone for %v", rule.Describe(), x, got)
+			}
+		}
+	}
+}
+
+// TestDefaultTrashWithoutRoom refuses every deletion into the trash, as a full node.data does. A rule must still delete.
+func TestDefaultTrashWithoutRoom(t *testing.T) {
+	for _, rule := range bothKinds {
+		f := newFixture(t, rule, "a=1")
+		f.before = func(c fsm.Body) error {
+			if deletion, ok := c.(volume.DeleteEntries); ok && deletion.Trash > 0 {
+				return cluster.ENOSPC
+			}
+			return nil
+		}
+		w := f.worker()
+		w.DefaultTrash = time.Hour
+		f.check(f.attemptWith(w))
+		f.expect("")
+		if r := All(f.View())[0]; r.Deleted != 1 {
+			t.Errorf("%s has the status %+v", rule.Describe(), r.Status)
+		}
+	}
+}

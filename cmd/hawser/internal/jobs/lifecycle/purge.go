@@ -265,9 +265,11 @@ func (p *pass) bin() cluster.Ino { return p.view.DeletionGuard(p.key()).Bin }
 // wasPurged reports whether a file has lost a name since the scan, or is in a bin of the rule. A command
 // begins with formerBin, and opens another bin if the path of one of its files is taken there.
 func (p *pass) wasPurged(f *IdleFile, formerBin cluster.Ino) bool {
-	if p.Trash > 0 {
+	if p.net.Trash > 0 {
 		below := f.Path[len(p.net.Path):]
-		return p.view.InodeBelow(p.bin(), below) == f.Ino || p.view.InodeBelow(formerBin, below) == f.Ino
+		if p.view.InodeBelow(p.bin(), below) == f.Ino || p.view.InodeBelow(formerBin, below) == f.Ino {
+			return true
+		}
 	}
 	a, _ := p.view.Inode(f.Ino)
 	return a.Nlink < f.links

@@ -41,6 +41,7 @@ type Rule struct {
 	CopyTo      string        `json:"copy_to,omitempty"`
 	PurgeAfter  time.Duration `json:"purge_after_ns,omitempty"`
 	Trash       time.Duration `json:"trash_ns,omitempty"`
+	NoTrash     bool          `json:"no_trash,omitempty"` // without it, a Trash of 0 means Worker.DefaultTrash
 	Brake       int64         `json:"brake_percent,omitempty"`
 }
 
@@ -63,6 +64,7 @@ func (r *Rule) Relaxes(old Rule) bool {
 		r.Purges() == old.Purges() && r.PurgeAfter >= old.PurgeAfter &&
 		r.Trash >= old.Trash && r.Safety().Percent() <= old.Safety().Percent()
 	old.Keep, old.DeleteAfter, old.PurgeAfter, old.Trash, old.Brake = r.Keep, r.DeleteAfter, r.PurgeAfter, r.Trash, r.Brake
+	old.NoTrash = r.NoTrash
 	return longer && *r == old
 }
 
@@ -89,7 +91,7 @@ func (r *Rule) Check(dir string) error {
 		return fmt.Errorf("keep is %d: it must be 1 to %d, or 0 for off", r.Keep, volume.MaxSuccessors)
 	case r.CodeAfter != 0 && r.Code == "", r.DiskAfter != 0 && r.Disk == "", r.RemoteAfter != 0 && r.Remote == "":
 		return errors.New("an age for a move needs its destination: give ec, disk or remote with it")
-	case r.Purges() && *r != Rule{Match: r.Match, PurgeAfter: r.PurgeAfter, Trash: r.Trash, Brake: r.Brake}:
+	case r.Purges() && *r != Rule{Match: r.Match, PurgeAfter: r.PurgeAfter, Trash: r.Trash, NoTrash: r.NoTrash, Brake: r.Brake}:
 		return errors.New("a rule with purge_after takes only a pattern, trash and brake: use a separate rule, with another pattern or directory")
 	case !r.Deletes() && !r.Moves() && r.CopyTo == "":
 		return errors.New("the rule has no action: give a number to keep, an age to delete after, or a destination to move or copy to")

@@ -33,6 +33,8 @@ const (
 type Worker struct {
 	Volume Volume
 	Net    safety.Net
+	// DefaultTrash is the time in the trash for a rule that has chosen none.
+	DefaultTrash time.Duration
 	// Dirty returns the files with uncommitted data on any node. Afterwards, the volume's
 	// View shows all other writes that were acknowledged before the call.
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)

@@ -35,10 +35,29 @@ func (r *Rule) Settings() []Setting {
 		age("remote_after", "move to the remote at this `age`", &r.RemoteAfter),
 		text("copy_to", "copy finished entries to this `location`: s3://BUCKET/PREFIX or REMOTE:PREFIX", &r.CopyTo),
 		age("purge_after", "delete files at any depth that were not read or changed for this `age`; excludes the settings above", &r.PurgeAfter),
-		age("trash", "keep what the rule deletes in the trash for this `duration`, so that it can be undone", &r.Trash),
+		r.trashSetting(),
 		setting("brake", "wait for confirmation before a pass deletes more than this `percentage` of the tree (default 50; 100 never waits)",
 			&r.Brake, parse.Int, formatInt),
 	}
+}
+
+// trashSetting differs from the other ages, because none is not its default.
+func (r *Rule) trashSetting() Setting {
+	s := age("trash", "keep what the rule deletes in the trash for this `duration`, or none, or default: volumes.keep_removed", &r.Trash)
+	if r.NoTrash && r.Trash == 0 {
+		s.Value = "none"
+	}
+	setAge := s.Set
+	s.Set = func(text string) error {
+		if text == "default" {
+			r.Trash, r.NoTrash = 0, false
+			return nil
+		}
+		err := setAge(text)
+		r.NoTrash = r.Trash == 0
+		return err
+	}
+	return s
 }
 
 // Describe returns the settings that are on, as KEY=VALUE.

@@ -100,6 +100,9 @@ type Net struct {
 // SparesSeals reports whether a command that deletes may have the field of that name set.
 func (n Net) SparesSeals() bool { return volume.FeatureSparesSeals.Check(n.Level()) == nil }
 
+// BinsYield reports whether bins are free of quotas, and give way to writers.
+func (n Net) BinsYield() bool { return volume.FeatureYieldingBins.Check(n.Level()) == nil }
+
 // A Pass deletes entries of one tree for one attempt at a job. It holds no state of its own, so it
 // is safe for concurrent use, and the next attempt makes another.
 type Pass struct {
@@ -115,6 +118,8 @@ type Pass struct {
 	Path string
 	// Batch groups deletions in the trash. Those with the same number are undone together.
 	Batch uint64
+	// TrashOptional makes Delete do without the trash while that or the metadata has no room.
+	TrashOptional bool
 }
 
 func (p *Pass) guard() volume.DeletionGuard { return p.Volume.View().DeletionGuard(p.Fence.JobKey) }
@@ -257,11 +262,16 @@ func (p *Pass) deleteSome(ctx context.Context, req *Request, entries []volume.Do
 			return err
 		}
 	}
-	err := p.commit(ctx, volume.DeleteEntries{
+	c := volume.DeleteEntries{
 		Fence: p.Fence, Cause: p.Cause, Title: p.Title, Reason: req.Reason, Root: p.Root, Path: p.Path,
 		Trash: cluster.Time(p.Trash), Batch: p.Batch, DeletionTerms: req.DeletionTerms, Entries: entries, UnitSize: req.UnitSize,
-		SparesSeals: p.SparesSeals(),
-	})
+		SparesSeals: p.SparesSeals(), FreesQuota: p.BinsYield(),
+	}
+	err := p.commit(ctx, c)
+	if errors.Is(err, cluster.ENOSPC) && p.TrashOptional {
+		c.Trash = 0
+		err = p.commit(ctx, c)
+	}
 	switch {
 	case errors.Is(err, cluster.EPERM):
 		return ErrPaused

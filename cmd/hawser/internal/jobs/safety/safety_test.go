@@ -273,7 +273,7 @@ func TestDeleteReportsEachEntry(t *testing.T) {
 	}
 	want := []fsm.Body{volume.DeleteEntries{
 		Fence: f.pass.Fence, Cause: volume.CauseMigration, Title: "/title", Reason: "reason", Root: f.pass.Root, Path: "/tree",
-		Trash: cluster.Time(time.Hour), Batch: 7, DeletionTerms: req.DeletionTerms, Entries: req.Entries[1:], SparesSeals: true,
+		Trash: cluster.Time(time.Hour), Batch: 7, DeletionTerms: req.DeletionTerms, Entries: req.Entries[1:], SparesSeals: true, FreesQuota: true,
 	}}
 	if !reflect.DeepEqual(f.proposed, want) {
 		t.Errorf("proposed %+v, want %+v", f.proposed, want)

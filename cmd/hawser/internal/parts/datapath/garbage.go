@@ -43,7 +43,8 @@ func (b storeBytes) add(id cluster.StoreID, n uint64) { b[id] = min(b[id]+n, ple
 // An estimate is the garbage of one volume.
 type estimate struct {
 	bytes   storeBytes
-	held    bool // removed files may be kept for the clients of a failed node
+	held    bool   // removed files may be kept for the clients of a failed node, or bins are being freed
+	freed   uint64 // names, of the bins that are being freed
 	at      time.Time
 	applied uint64
 
@@ -95,9 +96,11 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	}
 	// Data moves from the files to the queues, so this order misses nothing.
 	view := v.View()
+	binned, freed := binnedBytes(view, r.path.YieldingBins(v))
 	unreaped := unreapedBytes(view)
-	e.held = unreaped > 0 && v.Now() < view.HoldEnds()
-	unplaced := unreaped + unencodedBytes(view, oldest)
+	e.held = unreaped > 0 && v.Now() < view.HoldEnds() || freed != e.freed
+	e.freed = freed
+	unplaced := binned + unreaped + unencodedBytes(view, oldest)
 	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
 	if !complete {
 		unplaced = plenty
@@ -116,6 +119,15 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 		e.bytes.add(id, unplaced)
 	}
 	return e
+}
+
+// binnedBytes returns the most data that some bins hold, and how many of their names have been freed.
+func binnedBytes(view volume.View, bins []volume.Removal) (n, freed uint64) {
+	for _, r := range bins {
+		size, _ := view.RemovalSize(r.Ino)
+		n, freed = min(n+size.Bytes, plenty), freed+r.Freed.Inodes
+	}
+	return n, freed
 }
 
 // unreapedBytes returns the most data that is about to enter the delete queues, or will when a hold ends.

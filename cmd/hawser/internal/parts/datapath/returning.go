@@ -30,11 +30,15 @@ const (
 	// outlookPeriod is the least time for which space is expected after a survey has found it. That
 	// bridges an election, and the time until the writers learn that a store has room again.
 	outlookPeriod = 10 * time.Second
+	// waiterMemory is how long a writer counts as waiting after its last try. Linux retries after up to 15 s.
+	waiterMemory = 20 * time.Second
+	// writerWaits is the head of a survey's requests while a writer waits on its node.
+	writerWaits = "w"
 )
 
 // Returning decides whether a write that finds the disks full would fit once the garbage is freed.
 // It surveys all nodes, because the volumes of all pools share the disks. It does so only when a
-// write lacks space, and never changes what is freed or when.
+// write lacks space. Bins count as garbage, because they are freed for a writer that waits.
 type Returning struct {
 	path      *Path
 	local     *blob.Server
@@ -49,6 +53,8 @@ type Returning struct {
 
 	mu       sync.Mutex
 	surveyed time.Time // when the last survey was requested
+	// hadWaiter is when this node last made a writer wait, and heardWaiter when it last knew of one on any node.
+	hadWaiter, heardWaiter time.Time
 	// outlooks holds the greatest free space that the surveys of the last two periods have
 	// predicted, for the stores that are gaining space. The current period is first.
 	outlooks [2]outlook
@@ -76,6 +82,11 @@ func newReturning(p *Path, cfg Config) *Returning {
 
 // Handle serves peer.ServiceGarbage.
 func (r *Returning) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
+	if string(req.Head) == writerWaits {
+		r.mu.Lock()
+		r.heardWaiter = time.Now()
+		r.mu.Unlock()
+	}
 	return req.ServeJSON(ctx, func(ctx context.Context, _ peer.NoBody) (spaceReport, error) {
 		return r.reports.next(ctx)
 	})
@@ -109,6 +120,12 @@ func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout)
 	defer cancel()
+	var head []byte
+	r.mu.Lock()
+	if time.Since(r.hadWaiter) < waiterMemory {
+		head = []byte(writerWaits)
+	}
+	r.mu.Unlock()
 	nodes := records.Nodes()
 	reports = make([]spaceReport, len(nodes))
 	var wg sync.WaitGroup
@@ -117,7 +134,7 @@ func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 		case node.ID == m.Self():
 			wg.Go(func() { reports[i], _ = r.reports.next(ctx) })
 		case node.State != registry.NodeDown && node.State != registry.NodeRemoved && !m.LinkBroken(node.ID):
-			to := peer.Target{Addr: node.PeerAddr, Service: peer.ServiceGarbage, Node: node.ID}
+			to := peer.Target{Addr: node.PeerAddr, Service: peer.ServiceGarbage, Node: node.ID, Head: head}
 			wg.Go(func() { reports[i], _ = r.path.peer.CallJSON[spaceReport](ctx, to, peer.NoBody{}) })
 		}
 	}
@@ -253,5 +270,8 @@ func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, w
 			return false
 		}
 	}
+	r.mu.Lock()
+	r.hadWaiter, r.heardWaiter = time.Now(), time.Now()
+	r.mu.Unlock()
 	return r.waits.extend(w, progress)
 }

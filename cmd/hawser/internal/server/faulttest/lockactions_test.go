@@ -94,7 +94,7 @@ func (w *world) prepareLockPool(pool string, addr netip.Addr) {
 func (w *world) addLockArea(volume string) {
 	dir := api.DirectoryRequest{FilePath: api.NewFilePath(path.Join("/", volume, lockArea)), Mode: 0o755}
 	w.retry("mkdir", func() error { return w.admin().CreateDirectory(w.ctx(), dir) })
-	rule := lifecycle.Rule{Match: "*", Marker: marker, Settle: time.Second, DeleteAfter: time.Second}
+	rule := lifecycle.Rule{Match: "*", Marker: marker, Settle: time.Second, DeleteAfter: time.Second, NoTrash: true}
 	administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: dir.Path, Rule: rule, Confirmed: true})
 }
 

@@ -2,6 +2,7 @@ package faulttest
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -206,4 +207,48 @@ func TestSlowSurvey(t *testing.T) {
 		}
 		c.wantResult("the write", c.outlastDelays(inC.write(next, 0, proto.FileSync)), nil)
 	})
+}
+
+// TestTrashYieldsToWriters lets a purge rule delete a large file. Its trash must stay while there is room, and must
+// give way to the writes and reservations of another pool, of which none may get ENOSPC.
+func TestTrashYieldsToWriters(t *testing.T) {
+	const oldParts, parts = 20, 25 // they do not fit together
+	for name, use := range map[string]func(c *testCluster, k filler, f *client.File){
+		"writes": func(c *testCluster, k filler, f *client.File) {
+			for n := range parts {
+				c.wantResult("a write", c.outlastDelays(k.write(f, n, proto.FileSync)), nil)
+			}
+		},
+		"reservation": func(c *testCluster, _ filler, f *client.File) {
+			reserve := func() error { return f.Allocate(c.ctx(), 0, 8<<20) }
+			c.wantResult("the reservation", c.outlastDelays(reserve), nil)
+		},
+	} {
+		onSmallDisks(t, name, time.Second, func(c *testCluster, inB, inC filler) {
+			old, next := inB.create("old"), inC.create("next")
+			for n := range oldParts {
+				c.must(inB.write(old, n, proto.FileSync)())
+			}
+			c.must(old.Close(c.ctx()))
+			admin := c.inPool("b")[0].node.Backend()
+			rule := api.LifecycleRule{Path: "/in-b", Match: "*", PurgeAfter: time.Second, Confirmed: true}
+			c.must(errOf(admin.SetLifecycleRule(c.ctx(), rule)))
+			unlessKept := func() string {
+				if list, err := admin.Removals(c.ctx(), "/in-b"); len(list) != 1 || list[0].Freeing {
+					return fmt.Sprintf("the trash has %+v: %v", list, err)
+				}
+				return ""
+			}
+			c.await(unlessKept)
+			c.wantResult("a hopeless reservation", next.Allocate(c.ctx(), 0, 1<<30), proto.ErrNospc)
+			time.Sleep(30 * time.Second)
+			if trouble := unlessKept(); trouble != "" {
+				c.fail("although there is room, %s", trouble)
+			}
+			use(c, inC, next)
+			if unlessKept() == "" {
+				c.fail("the space of the trash was not needed")
+			}
+		})
+	}
 }

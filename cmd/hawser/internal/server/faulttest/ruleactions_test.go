@@ -30,6 +30,7 @@ func setRule(w *world) bool {
 
 func (w *world) setRuleOf(area string) {
 	rule := lifecycle.Rule{Match: "e*", Marker: marker, Settle: time.Second, DeleteAfter: time.Second, CopyTo: copyRemoteName + ":" + copyPrefix + area}
+	rule.NoTrash = true // the model expects the space back
 	if w.rng.IntN(2) == 0 {
 		rule.Remote, rule.RemoteAfter, rule.DeleteAfter = remoteName, time.Second, 8*time.Second
 	}

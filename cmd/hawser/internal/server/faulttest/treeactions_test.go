@@ -134,7 +134,7 @@ func purgeScratch(w *world) bool {
 	}
 	if !w.purging {
 		w.mkdir(scratchArea)
-		rule := lifecycle.Rule{Match: "*", PurgeAfter: 15 * time.Second}
+		rule := lifecycle.Rule{Match: "*", PurgeAfter: 15 * time.Second, NoTrash: true}
 		administer(w, w.admin().SetLifecycleRule, api.LifecycleRule{Path: inMain(scratchArea), Rule: rule, Confirmed: true})
 		w.purging = true
 	}

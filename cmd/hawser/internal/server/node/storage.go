@@ -39,7 +39,7 @@ func (n *Node) startStorage() {
 	})
 	n.jobs = jobs.New(n.ctx, jobs.Config{
 		Member: n.member, Peer: n.peer, Data: n.data, Remotes: n.remotes, FS: n.fileSystem, Logger: n.log, Runner: n.runner,
-		FreeDelay: c.Store.FreeDelay, Collect: n.host.Collect, Tuning: n.tuning, MaxInline: uint64(c.Pack.MaxInline),
+		FreeDelay: c.Store.FreeDelay, KeepRemoved: c.Volumes.KeepRemoved, Collect: n.host.Collect, Tuning: n.tuning, MaxInline: uint64(c.Pack.MaxInline),
 		Pack:    jobs.Schedule{After: c.Pack.After, Every: c.Pack.Every},
 		Recode:  jobs.Schedule{After: c.EC.After, Every: c.EC.Every},
 		Sources: source.Opener{Node: cluster.NodeID(c.Node.Name), Directories: c.Migrate.Directories, Names: names(&c.NFS, nil, n.idLimits()).ID},

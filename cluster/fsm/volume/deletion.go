@@ -41,6 +41,10 @@ type DoomedEntry struct {
 	Fingerprint uint64
 }
 
+func (e *DoomedEntry) hasValidPath() bool {
+	return !slices.ContainsFunc(strings.Split(e.Path, "/"), func(name string) bool { return CheckName(name) != cluster.OK })
+}
+
 // DeletionTerms are the parameters of the conditions of DeleteEntries.
 type DeletionTerms struct {
 	Version   uint64       // if not 0, the version that the job's record must have
@@ -116,7 +120,7 @@ func applyDeleteEntries(tx *fsm.Tx, _ *fsm.Envelope, c *DeleteEntries, dst []byt
 	d := deleter{c, tx, j.ID}
 	for i := range c.Entries {
 		e := &c.Entries[i]
-		if slices.ContainsFunc(strings.Split(e.Path, "/"), func(name string) bool { return CheckName(name) != cluster.OK }) {
+		if !e.hasValidPath() {
 			return dst, cluster.EINVAL
 		}
 		deleteOne := d.deleteName

@@ -37,6 +37,10 @@ func (c Migrate) AppendTo(dst []byte) []byte {
 	for _, n := range c.Notes {
 		dst = codec.AppendString(codec.AppendString(append(dst, byte(n.Kind)), n.Key), n.Value)
 	}
+	if r := c.Replaced; r.Trash > 0 {
+		dst = appendUvarints(append(dst, byte(optionReplaced)), uint64(r.Trash), r.Batch, uint64(r.Root))
+		dst = codec.AppendString(codec.AppendString(dst, r.Path), r.DirPath)
+	}
 	return dst
 }
 
@@ -52,6 +56,12 @@ func (c *Migrate) decode(d *codec.Dec) {
 	}
 	for range decodeMigrationCount(d) {
 		c.Notes = append(c.Notes, JobNote{NoteKind(d.Uint8()), d.String(MaxJobNote), d.String(MaxJobNote)})
+	}
+	if optionReplaced.take(d) {
+		c.Replaced = ReplacedFiles{cluster.Time(d.Uvarint()), d.Uvarint(), cluster.Ino(d.Uvarint()), d.String(MaxRemovalPath), d.String(MaxRemovalPath)}
+		if c.Replaced.Trash <= 0 {
+			d.Fail()
+		}
 	}
 }
 

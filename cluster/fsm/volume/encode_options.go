@@ -11,6 +11,7 @@ const (
 	optionDated         option = 'a'
 	optionOneOrder      option = 'o'
 	optionFreesQuota    option = 'q'
+	optionReplaced      option = 'r'
 	optionSparesSeals   option = 's'
 	optionLargeUnits    option = 'u'
 	optionFollowSizes   option = 'z'

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"cmp"
+	"path"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -26,6 +27,17 @@ type Migrate struct {
 	Blobs     []NewBlob // as in CommitExtents, but several files may share one
 	Steps     []MigrationStep
 	Notes     []JobNote // to store
+	Replaced  ReplacedFiles
+}
+
+// ReplacedFiles makes a Migrate move the files that it replaces into the job's bin, unless Trash is 0.
+// The fields other than DirPath are as in DeleteEntries. They need FeatureYieldingBins.
+type ReplacedFiles struct {
+	Trash   cluster.Time
+	Batch   uint64
+	Root    cluster.Ino
+	Path    string
+	DirPath string // of Migrate.Dir below Root, as "a/b" or "."
 }
 
 // A MigrateResult has the log index of a Migrate, and the inode of its last step.
@@ -130,6 +142,7 @@ func (n *inode) intact() bool {
 type migration struct {
 	*Migrate
 	tx     *fsm.Tx
+	job    uint64
 	mapper *mapper
 }
 
@@ -144,7 +157,7 @@ func applyMigrate(tx *fsm.Tx, env *fsm.Envelope, c *Migrate, dst []byte) ([]byte
 			return dst, errno
 		}
 	}
-	m := migration{c, tx, beginMap(tx, &inode{})}
+	m := migration{c, tx, job, beginMap(tx, &inode{})}
 	defer m.mapper.abandon()
 	if !m.mapper.led.enter(c.Blobs) {
 		return dst, cluster.EINVAL
@@ -208,6 +221,12 @@ func (m *migration) removeOld(s *MigrationStep) cluster.Errno {
 	case awaitWriters(m.tx, old.Ino):
 		return cluster.EDELEG
 	}
+	losesData := old.Type != cluster.TypeDirectory && old.Nlink == 1 && old.copied.State != PartialCopy
+	if m.Replaced.Trash > 0 && s.Action != MigrateRemove && losesData {
+		if errno := m.keepReplaced(s, &old); errno != cluster.ENOSPC { // a full trash does not stop a copy
+			return errno
+		}
+	}
 	if _, errno := applyRemove(m.tx, m.tx.Envelope(), &Remove{Dir: m.Dir, Name: s.Name}, nil); errno != cluster.OK {
 		return errno
 	}
@@ -219,6 +238,25 @@ func (m *migration) removeOld(s *MigrationStep) cluster.Errno {
 		storeInode(m.tx, &n)
 	}
 	return cluster.OK
+}
+
+// keepReplaced moves the file that a step replaces into the job's bin, and records that.
+func (m *migration) keepReplaced(s *MigrationStep, old *inode) cluster.Errno {
+	r := &m.Replaced
+	e := DoomedEntry{Path: path.Join(r.DirPath, s.Name), Ino: old.Ino}
+	if !e.hasValidPath() {
+		return cluster.EINVAL
+	}
+	d := deleter{tx: m.tx, job: m.job, DeleteEntries: &DeleteEntries{
+		Cause: CauseMigration, Title: r.Path, Reason: "the source's version has replaced it",
+		Root: r.Root, Path: r.Path, Trash: r.Trash, Batch: r.Batch, FreesQuota: true,
+	}}
+	size := Usage{}.WithName(&old.Attr)
+	errno := d.moveToBin(&e, m.Dir, s.Name, size)
+	if errno == cluster.OK {
+		d.record(&e, old, size)
+	}
+	return errno
 }
 
 func (m *migration) create(s *MigrationStep) (inode, cluster.Errno) {

@@ -50,7 +50,7 @@ type Deletion struct {
 	UID    uint32    `json:"uid"`
 	Files  uint64    `json:"files"` // including directories
 	Bytes  uint64    `json:"bytes"`
-	// UndoUntil is set if the entry went to the trash. It stays at least until then, unless it is freed by hand.
+	// UndoUntil is set if the entry went to the trash. It stays at least until then, unless it is freed by hand or for its space.
 	UndoUntil time.Time `json:"undo_until,omitzero"`
 }
 

@@ -20,7 +20,7 @@ type MigrationRequest struct {
 	DropRate    bool     `json:"drop_rate,omitempty"`
 	// Force accepts a directory that is not empty, and a source other than that of the last pass.
 	Force bool `json:"force,omitempty"`
-	// Trash is how long deletions can be undone. The default is volumes.keep_removed.
+	// Trash is how long deletions and replacements can be undone. The default is volumes.keep_removed.
 	Trash *time.Duration `json:"trash_ns,omitempty"`
 	// Brake is the percentage of the tree that the pass may delete without confirmation, or 0 for the default.
 	Brake int64 `json:"brake_percent,omitempty"`

@@ -37,7 +37,7 @@ func migrateCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&req.Delete, "delete", false, "delete the copies of files that the source no longer has")
 	dryRun := flags.Bool("dry-run", false, "list what the pass would copy, move and delete, and change nothing")
-	trash := flags.Duration("trash", 0, "how long hawser rm undo can restore what --delete removes; 0 frees it at once (default: volumes.keep_removed)")
+	trash := flags.Duration("trash", 0, "how long hawser rm undo can restore what the pass replaces or deletes; 0 frees it at once (default: volumes.keep_removed)")
 	flags.Int64Var(&req.Brake, "brake", 0, "wait for confirmation before deleting more than this `percent` of the copy; 100 never waits (default 50)")
 	flags.BoolVar(&req.Verify, "verify", false, "compare the contents of every file with its copy, and replace a copy that differs")
 	flags.BoolVar(&req.Overwrite, "overwrite", false, "also replace, and with --delete remove, what clients have created or changed in PATH")

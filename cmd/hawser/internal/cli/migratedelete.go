@@ -48,6 +48,6 @@ func writeMovesAndDeletions(w io.Writer, m api.Migration) {
 		fmt.Fprintf(w, "waiting:  %d deletions\n", m.Waiting)
 	}
 	if m.Removed > 0 && m.Trash > 0 {
-		fmt.Fprintf(w, "trash:    what was removed takes space, and can be restored, for %s; see `hawser rm list`\n", parse.FormatAge(m.Trash))
+		fmt.Fprintf(w, "trash:    what was removed can be restored for %s, unless its space is needed; see `hawser rm list`\n", parse.FormatAge(m.Trash))
 	}
 }

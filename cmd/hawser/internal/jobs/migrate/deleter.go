@@ -103,5 +103,5 @@ func (d *deleter) deleteDirectly(ctx context.Context, victims []victim, outcomes
 	for i, x := range victims {
 		changes[i] = change{steps: []volume.MigrationStep{{Action: volume.MigrateRemove, Name: x.Name, Old: x.Ino}}, outcome: &outcomes[i]}
 	}
-	return d.commitChanges(ctx, victims[0].dir, changes)
+	return d.commitChanges(ctx, victims[0].dir, "", changes)
 }

@@ -182,7 +182,7 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 	case !isDir:
 		s := d.step(volume.MigrateCreate)
 		s.Name, s.Old = string(d.entry.Name), old.Ino
-		d.ino, err = d.commit(ctx, volume.Migrate{Dir: d.parent.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{s}})
+		d.ino, err = d.commitReplacing(ctx, d.parent.name, volume.Migrate{Dir: d.parent.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{s}})
 	case !d.isMarked(&old) || !samePermissions(&old.Attr, &d.details.Attr):
 		s := d.step(volume.MigrateUpdate)
 		if !empty && !samePermissions(&old.Attr, &d.details.Attr) {

@@ -55,7 +55,7 @@ func (d *directory) copyLarge(ctx context.Context, f *Part, old cluster.Ino, o *
 		}
 		complete := d.stepWith(volume.MigrateUpdate, &details, mark)
 		complete.Ino, complete.Shared = f.Copy, f.shared()
-		_, err = d.commit(ctx, volume.Migrate{Dir: d.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{
+		_, err = d.commitReplacing(ctx, d.name, volume.Migrate{Dir: d.ino, Overwrite: d.Overwrite, Steps: []volume.MigrationStep{
 			complete,
 			{Action: volume.MigrateLink, Name: string(f.Name), Old: old, Ino: f.Copy},
 			{Action: volume.MigrateRemove, Name: temporary, Old: f.Copy},

@@ -187,6 +187,40 @@ func TestDeletionsGoToTheTrash(t *testing.T) {
 	s.expectNames("dir", "dir/kept", "gone")
 }
 
+// TestReplacedFilesGoToTheTrash changes a small and a large file in the source, and makes a directory of a third.
+// The copy must be exact, and the trash must have each old version under its path.
+func TestReplacedFilesGoToTheTrash(t *testing.T) {
+	s := newSite(t)
+	s.settings.Trash = time.Hour
+	sizes := map[string]int{"dir/small": 1, "dir/large": large, "kind": 1}
+	for name, size := range sizes {
+		s.write(name, size)
+	}
+	s.migrate(Options{})
+	old := map[string]cluster.Ino{}
+	for name := range sizes {
+		old[name] = s.View().InodeBelow(s.root, name)
+	}
+	s.write("dir/small", 2)
+	s.write("dir/large", large+1)
+	check(os.Remove(s.path("kind")))
+	s.write("kind/file", 1)
+	s.migrate(Options{})
+	s.expectEqual()
+	bins := s.View().Removals()
+	if len(bins) != 1 {
+		t.Fatalf("the trash has %+v", bins)
+	}
+	for name, ino := range old {
+		if got := s.View().InodeBelow(bins[0].Ino, name); got != ino {
+			t.Errorf("the trash has inode %d for %s, want %d", got, name, ino)
+		}
+	}
+	if size, _ := s.View().RemovalSize(bins[0].Ino); size.Inodes != uint64(len(old)) {
+		t.Errorf("the trash has %+v", size)
+	}
+}
+
 // TestGoldenDeletions decodes and encodes the fields that concern deletions.
 func TestGoldenDeletions(t *testing.T) {
 	lines := bytes.Split(must(os.ReadFile("../../../../../testdata/golden/v7/migrate-delete.jsonl")), []byte("\n"))

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 )
 
 // takeFile adds a file that is not a directory to the batch. A large file is a batch of its own.
@@ -161,7 +162,7 @@ func (d *directory) dispatch(ctx context.Context, op Operation, parts []Part, by
 	if err := d.limit.Wait(ctx, int(bytes)); err != nil {
 		return nil, err
 	}
-	return d.lanes.run(ctx, d.file, &Task{Fence: d.fence, Op: op, Dir: d.ino, Parts: parts, Local: d.lanes.localDir(d.name)})
+	return d.lanes.run(ctx, d.file, &Task{Fence: d.fence, Op: op, Dir: d.ino, Path: source.Name(d.name), Parts: parts, Local: d.lanes.localDir(d.name)})
 }
 
 // verify compares the files whose indexes are chosen with their copies, and adds the results to their outcomes.

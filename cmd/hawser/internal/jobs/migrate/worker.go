@@ -48,6 +48,7 @@ type Task struct {
 	Fence volume.SpecFence `json:"fence"`
 	Op    Operation        `json:"op"`
 	Dir   cluster.Ino      `json:"dir"`
+	Path  source.Name      `json:"path,omitempty"` // of Dir, below the root
 	Parts []Part           `json:"parts"`
 	Local *LocalDir        `json:"local,omitempty"` // if the source is local
 }
@@ -86,6 +87,8 @@ type worker struct {
 	Destination
 	Migration
 	fence volume.SpecFence
+	// keepsReplaced reports whether the cluster can move replaced files to the trash.
+	keepsReplaced func() bool
 }
 
 // execute runs a task whose files dir can open.
@@ -173,14 +176,14 @@ func (w *worker) copyFiles(ctx context.Context, dir source.File, t *Task, outcom
 				continue
 			}
 			if size += c.attributeBytes(); size > batchBytes {
-				if err := w.commitChanges(ctx, t.Dir, batch); err != nil {
+				if err := w.commitChanges(ctx, t.Dir, string(t.Path), batch); err != nil {
 					return err
 				}
 				batch, size = nil, c.attributeBytes()
 			}
 			batch = append(batch, c)
 		}
-		err := w.commitChanges(ctx, t.Dir, batch)
+		err := w.commitChanges(ctx, t.Dir, string(t.Path), batch)
 		if err == nil && slices.ContainsFunc(outcomes, Outcome.failed) {
 			return errBufferInUse
 		}
@@ -271,7 +274,7 @@ func wasReadSince(v volume.View, e *source.Entry, n *volume.MigratedInode) bool 
 
 // commitChanges commits changes in one command. If the volume refuses that, it commits them one by
 // one, to find out which are at fault.
-func (w *worker) commitChanges(ctx context.Context, dir cluster.Ino, changes []change) error {
+func (w *worker) commitChanges(ctx context.Context, dir cluster.Ino, dirPath string, changes []change) error {
 	if len(changes) == 0 {
 		return nil
 	}
@@ -279,16 +282,28 @@ func (w *worker) commitChanges(ctx context.Context, dir cluster.Ino, changes []c
 	for _, c := range changes {
 		command.Steps, command.Notes = append(command.Steps, c.steps...), append(command.Notes, c.notes...)
 	}
-	_, err := w.commit(ctx, command)
+	_, err := w.commitReplacing(ctx, dirPath, command)
 	if _, refused := errors.AsType[*Finding](err); !refused || len(changes) == 1 {
 		return changes[0].outcome.fail(err)
 	}
 	for one := range slices.Chunk(changes, 1) {
-		if err := w.commitChanges(ctx, dir, one); err != nil {
+		if err := w.commitChanges(ctx, dir, dirPath, one); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// commitReplacing commits a command so that the files which it replaces go to the trash. dirPath leads from the root to c.Dir.
+func (w *worker) commitReplacing(ctx context.Context, dirPath string, c volume.Migrate) (cluster.Ino, error) {
+	replaces := slices.ContainsFunc(c.Steps, func(s volume.MigrationStep) bool { return s.Old != 0 })
+	if replaces && w.Trash > 0 && w.keepsReplaced() && dirPath != "" {
+		root := w.Volume.View().DirPaths([]cluster.Ino{w.Root})[w.Root]
+		if max(len(root), len(dirPath)) <= volume.MaxRemovalPath {
+			c.Replaced = volume.ReplacedFiles{Trash: cluster.Time(w.Trash), Batch: w.Pass, Root: w.Root, Path: root, DirPath: dirPath}
+		}
+	}
+	return w.commit(ctx, c)
 }
 
 // commit executes a command whose extents all have their bytes. It returns the inode of the last

@@ -15,12 +15,8 @@ import (
 
 // deletionSettings returns how a pass uses the safety net.
 func (svc *migrationService) deletionSettings(req *api.MigrationRequest) (s safety.Settings, _ error) {
-	chosen := req.Trash != nil || req.Brake != 0
-	switch {
-	case chosen && !req.Delete:
-		return s, cluster.EINVAL.Errorf("--trash and --brake are for a pass with --delete")
-	case !req.Delete:
-		return s, nil
+	if req.Brake != 0 && !req.Delete {
+		return s, cluster.EINVAL.Errorf("--brake is for a pass with --delete")
 	}
 	s = safety.Settings{Trash: svc.keep.Truncate(time.Second), Brake: req.Brake}
 	if req.Trash != nil {

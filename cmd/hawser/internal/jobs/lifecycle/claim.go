@@ -38,7 +38,7 @@ func (p *pass) claimKey(name string) string { return p.CopyPrefix + claimDir + n
 // precedesRecovery reports whether a claim's copy began before the volume's last recovery. Its objects are never
 // freed, because they may be the only copy of changes that the recovery has lost.
 func (p *pass) precedesRecovery(x *claim) bool {
-	history := historyMark(p.view)
+	history := p.history()
 	return x.Recovered || slices.ContainsFunc(x.Objects, func(o claimedObject) bool { return o.History != history })
 }
 
@@ -59,6 +59,9 @@ func (c *copier) putClaim(ctx context.Context, m *manifest, stored *claim) (*cla
 	}
 	if stored != nil && slices.Equal(encode(*stored), encode(*next)) {
 		return stored, nil
+	}
+	if err := c.advanceWitness(ctx); err != nil {
+		return nil, err
 	}
 	_, err := objstore.PutBytes(ctx, c.store, c.claimKey(c.name), encode(*next))
 	return next, err
@@ -156,6 +159,9 @@ func (c *copier) sweep(ctx context.Context, units []*unit) (wanted bool, _ error
 		return true, nil
 	}
 	if _, err = c.store.Stat(ctx, c.manifestKey(c.name)); errors.Is(err, objstore.ErrNotFound) {
+		if err := c.checkWitness(ctx); err != nil {
+			return false, err
+		}
 		if c.precedesRecovery(x) {
 			c.Logger.Warn("a lifecycle rule keeps an unfinished copy from before a recovery; delete its claim and the objects that it lists if you do not need them",
 				event.Lifecycle.Attr(), "claim", c.claimKey(c.name))

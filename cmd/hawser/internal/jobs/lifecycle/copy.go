@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"cmp"
 	"context"
+	"crypto/md5"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,6 +39,8 @@ var (
 
 	errLongManifest = errors.New("the entry has too many files for one manifest: pack them, or split the entry")
 )
+
+var featureWitness = fsm.Feature{Name: "copies that notice a restore of all nodes", Level: cluster.Level11}
 
 // copyNames returns the names that the copy of a unit can have, in order of preference.
 func (u *unit) copyNames() []string {
@@ -126,13 +129,57 @@ func historyMark(v volume.View) cluster.WriterID {
 	return id
 }
 
+// history is the historyMark of the volume, changed by each return to an earlier state that checkWitness has noticed.
+func (p *pass) history() cluster.WriterID { return historyMark(p.view) ^ p.Rewound }
+
+// checkWitness notices that the volume has returned to an earlier state without a recovery, as when all its nodes are
+// restored from images. A pass that claims objects first calls advanceWitness, so the time in the bucket can be ahead of
+// the cursor's only if the volume has forgotten such a pass. A time that cannot be verified counts as ahead.
+func (c *copier) checkWitness(ctx context.Context) error {
+	if c.witnessed || featureWitness.Check(c.Net.Level()) != nil {
+		return nil
+	}
+	known := max(c.Witness, c.run.Job().Created)
+	stored, err := readJSON[cluster.Time](ctx, c.store, c.witnessKey())
+	if errors.Is(err, objstore.ErrArchived) || errors.Is(err, errTaken) {
+		var info objstore.Info
+		info, err = c.store.Stat(ctx, c.witnessKey())
+		if info.ETag != fmt.Sprintf("%x", md5.Sum(encode(known))) {
+			stored = new(max(c.now, known+1))
+		}
+	}
+	if err == nil && stored != nil && *stored > known {
+		c.Witness, c.Rewound = *stored, cluster.WriterID(siphash.Hash(uint64(*stored), 0, nil))|1
+	}
+	return err
+}
+
+// advanceWitness saves a later time in the cursor, and then stores it in the bucket. Once is enough for a pass.
+func (c *copier) advanceWitness(ctx context.Context) error {
+	if c.witnessed || featureWitness.Check(c.Net.Level()) != nil {
+		return nil
+	}
+	c.Witness = max(c.now, c.Witness+1, c.run.Job().Created+1)
+	if err := c.save(ctx, ""); err != nil {
+		return err
+	}
+	_, err := objstore.PutBytes(ctx, c.store, c.witnessKey(), encode(c.Witness))
+	c.witnessed = err == nil
+	return err
+}
+
+func (p *pass) witnessKey() string {
+	_, created := p.view.Identity()
+	return fmt.Sprintf("%s%s%016x", p.CopyPrefix, witnessDir, siphash.Hash(uint64(created), 0, []byte(p.key().Name)))
+}
+
 // contents lists the unit's files and links.
 func (c *copier) contents(ctx context.Context) (m manifest, err error) {
 	if c.unit.tree.Inodes > maxManifest/manifestEntry {
 		return m, errLongManifest
 	}
 	m.Links = map[string]string{}
-	restored, history := restoreMark(c.view), historyMark(c.view)
+	restored, history := restoreMark(c.view), c.history()
 	var reader cluster.Cred
 	var excess float64 // of holes over data; an integer could overflow
 	var sparsest object
@@ -187,6 +234,9 @@ func (c *copier) checkUnchanged(ctx context.Context) error {
 // a manifest. old is the manifest that the name has now, or nil.
 func (c *copier) upload(ctx context.Context, old *manifest) error {
 	if err := c.checkUnchanged(ctx); err != nil {
+		return err
+	}
+	if err := c.checkWitness(ctx); err != nil {
 		return err
 	}
 	m, err := c.contents(ctx)

@@ -26,7 +26,7 @@ func (f *fixture) expectBucket(want string) {
 		data, _ := f.bucket.Get(key)
 		if key = strings.TrimPrefix(key, "p/"); strings.HasPrefix(key, claimDir) {
 			got = append(got, key)
-		} else if !strings.HasPrefix(key, manifestDir) {
+		} else if !strings.HasPrefix(key, manifestDir) && !strings.HasPrefix(key, witnessDir) {
 			got = append(got, suffixes.ReplaceAllString(key, "~")+"="+string(data))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 const (
 	manifestDir = reservedPrefix + "manifests/"
+	witnessDir  = reservedPrefix + "rules/"
 	maxManifest = 256 << 20
 	// manifestEntry is the usual number of bytes for an object in a manifest or claim. Up to
 	// manifestSlack of them are added by the upload.
@@ -35,7 +36,7 @@ type object struct {
 	// was written for. They are 0 if the rule found an equal object, which it never replaces.
 	File    uint64 `json:"file,omitempty,string"`
 	Version uint64 `json:"version,omitempty,string"`
-	// History is the historyMark of the volume that had this version of the file.
+	// History is the pass.history of the volume that had this version of the file.
 	History cluster.WriterID `json:"history,omitempty"`
 
 	ino       cluster.Ino
@@ -48,7 +49,7 @@ type object struct {
 func (p *pass) manifestKey(name string) string { return p.CopyPrefix + manifestDir + name + ".json" }
 
 // readJSON returns nil if the object does not exist, and errTaken if it is not a T.
-func readJSON[T manifest | claim](ctx context.Context, store objstore.Store, key string) (*T, error) {
+func readJSON[T manifest | claim | cluster.Time](ctx context.Context, store objstore.Store, key string) (*T, error) {
 	data, err := objstore.ReadAll(ctx, store, key, maxManifest)
 	if err != nil {
 		return nil, exceptNotFound(err)

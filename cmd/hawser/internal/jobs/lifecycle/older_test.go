@@ -2,6 +2,8 @@ package lifecycle
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
 
 // newCopyingFixture returns a fixture whose files a/f and b/f are newer than its rule, and have been copied.
@@ -80,6 +83,34 @@ func TestRecoveredFileKeepsNewerCopy(t *testing.T) {
 			survivor.deleteAll()
 			survivor.expectBucket("a/f=2 a~/f=" + change.data + " b/f=1 c/f=3")
 		})
+	}
+}
+
+// TestRestoredNodesKeepNewerCopy continues from an image of all nodes, which lacks a change of a file and its copy, and
+// shows no recovery. Its log then grows past the lost one. Whatever happens to the older file, the rule must copy it
+// under another name, also if its record in the bucket is archived. A copy made afterwards still follows edits.
+func TestRestoredNodesKeepNewerCopy(t *testing.T) {
+	for name, change := range laterChanges {
+		for _, read := range []error{nil, objstore.ErrArchived} {
+			t.Run(fmt.Sprint(name, ",", read), func(t *testing.T) {
+				lost, image := newCopyingFixture(t), newCopyingFixture(t)
+				lost.writeAndCopy("a/f=2")
+
+				image.bucket, image.now = lost.bucket, lost.now
+				image.bucket.SetFault(func(r objtest.Request) error {
+					if r.Op == objstore.OpRead && strings.Contains(r.Key, witnessDir) {
+						return read
+					}
+					return nil
+				})
+				image.Skip(1000)
+				change.apply(image)
+				image.writeAndCopy("c/f=1")
+				image.writeAndCopy("c/f=3")
+				image.deleteAll()
+				image.expectBucket("a/f=2 a~/f=" + change.data + " b/f=1 c/f=3")
+			})
+		}
 	}
 }
 

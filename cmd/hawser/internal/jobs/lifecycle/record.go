@@ -73,6 +73,9 @@ type cursor struct {
 	Copies []uint64 `json:"copies,omitempty"`
 	// Claims means that the bucket may hold claims of this rule.
 	Claims bool `json:"claims,omitempty"`
+	// Witness and Rewound detect and record that the volume has forgotten some copies; see copier.checkWitness.
+	Witness cluster.Time     `json:"witness,omitempty"`
+	Rewound cluster.WriterID `json:"rewound,omitempty"`
 	// AbandonBy is when a removed rule stops trying to free them.
 	AbandonBy time.Time `json:"abandon_by,omitzero"`
 	// Fingerprints are those of the last deleted units. Restored are the roots of restored ones.
@@ -106,7 +109,7 @@ func decode(j volume.Job) (r Record, _ error) {
 	return r, nil
 }
 
-func encode[T Spec | cursor | manifest | claim](v T) []byte {
+func encode[T Spec | cursor | manifest | claim | cluster.Time](v T) []byte {
 	data, _ := json.Marshal(v) // these types always encode
 	return data
 }

@@ -79,6 +79,8 @@ type pass struct {
 	fatal   error // a failure that is not confined to one unit, and ends the pass
 	waiting error // why the safety net holds back the deletions
 
+	witnessed bool // the bucket has the cursor's Witness
+
 	idleOpens []idleOpen
 	crowded   Unhandled // the directories that the scan skips; see ration
 

@@ -251,7 +251,7 @@ func (w *world) leftovers() string {
 			backupBytes += len(data)
 		case copyPrefix:
 			_, published := w.bucket.published.Load(key)
-			if !published && !unfinished[key] && parts[2] != ".hawser-manifests" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
+			if !published && !unfinished[key] && parts[2] != ".hawser-manifests" && parts[2] != ".hawser-rules" && !slices.Contains(w.copyNames(parts[1]), parts[2]) {
 				return fmt.Sprintf("the object %s belongs to no complete copy", key)
 			}
 		default:

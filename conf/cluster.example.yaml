@@ -50,7 +50,7 @@ lifecycle:
     keep: 3
     delete_after: 7d
 
-# These replace all other exports.
+# This must list all exports, unless you pass --remove-exports.
 exports:
   - path: /main
     clients: ["192.0.2.0/24(rw)"]

@@ -8,7 +8,7 @@ quotas:
     size: 100GiB
     files: 10000000
 
-# This replaces all other exports. List the Kubernetes nodes' network, and the one node
+# This must list all exports. List the Kubernetes nodes' network, and the one node
 # that runs the driver's controller, which creates and archives the claims as root.
 exports:
   - path: /main/kubernetes

@@ -297,7 +297,7 @@ func testPlaybookPreview(t *testing.T) {
 	c.wantRefusal("invalid configuration", "--check")
 
 	t.Log("quoted values")
-	set(rack + `hawser_cluster: {directories: [{path: /main/quoted, mode: "0711", user: 1000}],
+	set(rack + `hawser_apply_args: [--remove-exports], hawser_cluster: {directories: [{path: /main/quoted, mode: "0711", user: 1000}],
 		exports: [{path: /main, clients: ["10.0.0.0/24(rw,no_root_squash)"]}]}`)
 	changes := []string{"- export /scratch", "-> 10.0.0.0/24(rw,no_root_squash)", "+ directory /main/quoted: mode=0711 user=1000"}
 	c.preview(changes...)

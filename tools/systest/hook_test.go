@@ -49,7 +49,7 @@ func TestRoutedAddresses(t *testing.T) {
 		on(i, "ip route add 10.88.0.0/24 via 10.77.0.1")
 	}
 	write("hook", fmt.Sprintf("#!/bin/sh\nif test -s %s/outage; then echo API unavailable; exit 7; fi\nip -n %q route replace $1/32 via 10.77.0.1${2#n}\n", dir, namespace))
-	c.must(2, "apply", "-f", write("cluster.yaml", `
+	c.must(2, "apply", "--remove-exports", "-f", write("cluster.yaml", `
 directories: [{path: /main/a/b, mode: "0750", user: 1001}]
 exports: [{path: /main/a, clients: "10.88.0.0/24(rw,no_root_squash)"}]
 addresses: [{address: 10.99.0.1/32}, {address: 10.99.0.2/32}, {address: 10.99.0.3/32}]`))

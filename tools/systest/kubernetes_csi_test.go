@@ -16,7 +16,7 @@ func TestStorageClass(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t, 3, 2)
 	c.writeFile(c.path(1, "cluster.yaml"), c.kubernetesExample("cluster.yaml"))
-	c.must(1, "apply", "-f", c.path(1, "cluster.yaml"))
+	c.must(1, "apply", "--remove-exports", "-f", c.path(1, "cluster.yaml"))
 	class := decodeYAML[struct {
 		Parameters map[string]string
 		Options    []string `yaml:"mountOptions"`

@@ -50,7 +50,7 @@ func startCSICluster(t *testing.T, clients int) *csiCluster {
 	c.writeFile(c.file("token"), c.must(1, "token", "create", "kubernetes", "--role", "csi", "--path", "/main/claims"))
 	c.writeFile(c.file("admin-token"), c.must(1, "token", "create", "tester", "--role", "admin"))
 	c.writeFile(c.file("cluster.yaml"), csiClusterFile)
-	c.remote("apply", "-f", c.file("cluster.yaml"))
+	c.remote("apply", "--remove-exports", "-f", c.file("cluster.yaml"))
 	return c
 }
 

@@ -134,16 +134,25 @@ type EachChild struct {
 type Options struct {
 	DryRun    bool
 	AllowRisk bool
-	Progress  func(done int) // called before each change; may be nil
+	// RemoveExports permits the removal of the exports that an exports section omits.
+	RemoveExports bool
+	Progress      func(done int) // called before each change; may be nil
 }
 
 // ErrRisk means that a plan has a change with a Risk, which was not allowed.
 var ErrRisk = errors.New("nothing was changed, because the file reduces the protection of data: see the warnings, then pass --allow-reduced-protection")
 
+// ErrUnlistedExports means that a plan removes exports, which was not allowed. To keep them would hide that
+// their clients still have access.
+var ErrUnlistedExports = errors.New("nothing was changed, because the exports section omits existing exports: add them to the file, or pass --remove-exports")
+
 // Run makes the changes, and stops at the first failure. A new plan continues from there.
 func (p *Plan) Run(ctx context.Context, o Options) error {
 	if !o.AllowRisk && slices.ContainsFunc(p.Changes, func(c *Change) bool { return c.Risk != "" }) {
 		return ErrRisk
+	}
+	if !o.RemoveExports && slices.ContainsFunc(p.Changes, func(c *Change) bool { return c.Kind == exportKind && c.Action == Remove }) {
+		return ErrUnlistedExports
 	}
 	if o.DryRun {
 		return nil

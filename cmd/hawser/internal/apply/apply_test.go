@@ -60,7 +60,7 @@ func (c testCluster) wantNoDiff(file string) {
 
 func (c testCluster) apply(file string) {
 	c.t.Helper()
-	check(c.t, c.plan(file).Run(c.t.Context(), apply.Options{}))
+	check(c.t, c.plan(file).Run(c.t.Context(), apply.Options{RemoveExports: true}))
 	c.wantNoDiff(file)
 }
 
@@ -82,7 +82,7 @@ func example(t *testing.T) string {
 func TestApply(t *testing.T) {
 	c := startCluster(t)
 	fresh := c.dump()
-	check(t, c.plan(example(t)).Run(t.Context(), apply.Options{DryRun: true}))
+	check(t, c.plan(example(t)).Run(t.Context(), apply.Options{DryRun: true, RemoveExports: true}))
 	if got := c.dump(); got != fresh {
 		t.Fatalf("a dry run changed the cluster to:\n%s", got)
 	}
@@ -287,7 +287,7 @@ exports: [{path: *latin1, clients: "*"}]`)
 	a.wantNoDiff(file)
 	for range b.plan(file).Changes {
 		ctx, cancel := context.WithCancel(t.Context())
-		err := b.plan(file).Run(ctx, apply.Options{Progress: func(done int) {
+		err := b.plan(file).Run(ctx, apply.Options{RemoveExports: true, Progress: func(done int) {
 			if done == 1 {
 				cancel()
 			}
@@ -301,12 +301,26 @@ exports: [{path: *latin1, clients: "*"}]`)
 	}
 }
 
+// TestUnlistedExportsStay applies a file that omits an export. Without consent, neither a dry run nor a run may pass.
+func TestUnlistedExportsStay(t *testing.T) {
+	c := startCluster(t)
+	c.apply("exports: [{path: /main/a, clients: 192.0.2.1}]")
+	before := c.dump()
+	const file = "exports: [{path: /main/b, clients: 192.0.2.2}]"
+	for _, o := range []apply.Options{{}, {DryRun: true}, {AllowRisk: true}} {
+		if err := c.plan(file).Run(t.Context(), o); !errors.Is(err, apply.ErrUnlistedExports) || c.dump() != before {
+			t.Errorf("%+v: got %v, and the cluster is now:\n%s", o, err, c.dump())
+		}
+	}
+	c.apply(file)
+}
+
 func TestExportsAreNotOverwritten(t *testing.T) {
 	testtier.FullOnly(t)
 	c := startCluster(t)
 	stale := c.plan("exports: []")
 	c.apply("volumes: [{name: v}]\nexports: [{path: /v, clients: 192.0.2.1}]")
-	if err := stale.Run(t.Context(), apply.Options{}); !strings.Contains(fmt.Sprint(err), "have changed") {
+	if err := stale.Run(t.Context(), apply.Options{RemoveExports: true}); !strings.Contains(fmt.Sprint(err), "have changed") {
 		t.Errorf("a stale plan: got %v, want a refusal", err)
 	}
 	_, err := c.DeleteVolume(t.Context(), api.VolumeRequest{Volume: "v"})

@@ -15,9 +15,11 @@ import (
 	"github.com/hawserfs/hawser/internal/exports"
 )
 
-// Unlike the other sections, this one removes what it does not list: an export that stayed
+// Unlike the other sections, this one must list everything: an export that stayed
 // would grant access that the file does not show.
 var exportSection = section{name: "exports", plan: planExports, dump: dumpExports, typedPaths: true}
+
+const exportKind = "export"
 
 func planExports(ctx context.Context, p *planner, list *yaml.Node) {
 	p.step(ctx, list.Line, func(ctx context.Context) error {
@@ -82,7 +84,7 @@ func findExport(list []api.Export, path string) (api.Export, bool) {
 
 func diffExports(old, next []api.Export) (changes []*Change) {
 	add := func(action Action, path string, from, to []string) {
-		changes = append(changes, &Change{Action: action, Kind: "export", Name: display(path), From: strings.Join(from, " "), To: strings.Join(to, " ")})
+		changes = append(changes, &Change{Action: action, Kind: exportKind, Name: display(path), From: strings.Join(from, " "), To: strings.Join(to, " ")})
 	}
 	for _, e := range next {
 		if o, ok := findExport(old, e.Path); !ok {

@@ -19,8 +19,8 @@ func applyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply", Short: "Make volumes, classes, quotas, schedules, exports and addresses match a file", Args: cobra.NoArgs,
 		Long: "Validate a YAML file, show how the cluster differs from it, and make those changes. It creates missing\n" +
-			"directories, deletes no data, and is safe to repeat. What the file does not list stays, except that\n" +
-			"an exports section replaces all exports. `hawser cluster dump` prints a file to start from.\n\n" +
+			"directories, deletes no data, and is safe to repeat. What the file does not list stays, but an\n" +
+			"exports section must list all exports. `hawser cluster dump` prints a file to start from.\n\n" +
 			"  volumes:     [{name: scratch, copies: 2}]\n" +
 			"  junctions:   [{path: /main/scratch, volume: scratch}]\n" +
 			"  directories: [{path: /main/runs, mode: \"0770\", user: 1000, group: 1000}]\n" +
@@ -35,6 +35,7 @@ func applyCommand() *cobra.Command {
 	file := cmd.Flags().StringP("file", "f", "", "the cluster file, or - for standard input (required)")
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "validate and show the changes without making them")
 	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept less redundancy or durability for new files, and fewer future snapshots")
+	cmd.Flags().BoolVar(&options.RemoveExports, "remove-exports", false, "remove the exports that the file's exports section omits, instead of failing")
 	exitCode := cmd.Flags().Bool("exit-code", false, "with --dry-run, exit 2 if the cluster differs from the file; an error still exits 1")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		if *exitCode && !options.DryRun {

@@ -41,7 +41,7 @@ func (f *forest) applies(text string) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
-	f.says("apply --allow-reduced-protection -f " + file)
+	f.says("apply --allow-reduced-protection --remove-exports -f " + file)
 }
 
 // filesBelow returns the contents of the files in a directory, by path.

@@ -84,7 +84,7 @@ func TestBackupToSecondSite(t *testing.T) {
 	c.waitOutput(5, `"number": 3`, "backup", "status", "-o", "json")
 	same()
 	hawser(4, "backup verify vault:main", "backups intact: 2")
-	hawser(4, "backup prune vault:main --keep 1", "backups deleted: 1")
+	hawser(4, "backup prune vault:main --keep 1 --yes", "backups deleted: 1")
 	hawser(4, "backup list vault:main", "incremental")
 	hawser(5, "status", "following")
 

@@ -90,7 +90,7 @@ func TestDeletedVolumeAndItsRemote(t *testing.T) {
 	}
 	c.succeeds("volume delete main --yes", "")
 	c.succeeds("backup verify lake:vault", "backups intact: 3")
-	c.succeeds("backup prune lake:vault --keep 2", "backups deleted: 1")
+	c.succeeds("backup prune lake:vault --keep 2 --yes", "backups deleted: 1")
 	for _, args := range []string{"cluster dump", "backup status"} {
 		if out := c.succeeds(args, "other"); strings.Contains(out, "lake:first") {
 			t.Errorf("%s lists the deleted volume's job", args)

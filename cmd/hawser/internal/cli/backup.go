@@ -252,7 +252,7 @@ func backupPrune() *cobra.Command {
 			return c.ExpiredBackups(ctx, location, o.Retention)
 		}, writeExpired)
 	})
-	run := askOnTerminal(cmd, func(ctx context.Context, c *call) []string {
+	run := requireConsent(cmd, func(ctx context.Context, c *call) []string {
 		if *dryRun {
 			return nil
 		}

@@ -56,11 +56,21 @@ func askBeforeLoss(cmd *cobra.Command, confirmed *bool, describe lossFunc) *cobr
 
 // askOnTerminal makes a command that cannot be undone show its losses on a terminal, and ask. It adds
 // --yes, with which the command runs as it does in a script: without a question or a further request.
+// It suits a command that deletes no data, or only what its arguments name.
 func askOnTerminal(cmd *cobra.Command, describe lossFunc) *cobra.Command {
+	return askIf(asksUser, cmd, describe)
+}
+
+// requireConsent makes a command ask on a terminal, and fail in a script, if it has losses and no --yes.
+func requireConsent(cmd *cobra.Command, describe lossFunc) *cobra.Command {
+	return askIf(lacksYes, cmd, describe)
+}
+
+func askIf(needed func(*cobra.Command) bool, cmd *cobra.Command, describe lossFunc) *cobra.Command {
 	cmd.Flags().Bool("yes", false, "skip the confirmation prompt")
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !asksUser(cmd) {
+		if !needed(cmd) {
 			return run(cmd, args)
 		}
 		err := callServer(cmd, args, time.Minute, func(ctx context.Context, c *call) error {
@@ -69,6 +79,9 @@ func askOnTerminal(cmd *cobra.Command, describe lossFunc) *cobra.Command {
 				return nil
 			}
 			writeEach(c.errOut, "warning:", losses)
+			if !asksUser(cmd) {
+				return errors.New("nothing was changed: in a script, confirm this with --yes")
+			}
 			return askToContinue(cmd.Context(), cmd.InOrStdin(), c.errOut)
 		})
 		if err != nil {
@@ -79,8 +92,10 @@ func askOnTerminal(cmd *cobra.Command, describe lossFunc) *cobra.Command {
 	return cmd
 }
 
+func lacksYes(cmd *cobra.Command) bool { return flagText(cmd, "yes") != "true" }
+
 func asksUser(cmd *cobra.Command) bool {
-	return flagText(cmd, "yes") != "true" && interactive(cmd.InOrStdin(), cmd.ErrOrStderr())
+	return lacksYes(cmd) && interactive(cmd.InOrStdin(), cmd.ErrOrStderr())
 }
 
 // forcedLosses describes the forced removal of a disk or node, given the answer of its safety check.

@@ -232,6 +232,7 @@ func (b *irreversible) RemoveNode(context.Context, api.NodeRequest) (c api.Conse
 }
 
 // TestIrreversibleCommandsAsk checks that each runs on a terminal only with consent, and in a script without.
+// Only a prune, whose arguments do not name what it deletes, needs consent there too.
 func TestIrreversibleCommandsAsk(t *testing.T) {
 	for _, line := range []string{
 		"address remove 192.0.2.1", "upgrade finish", "snapshot delete /main monday", "backup prune /nas/main --keep 1",
@@ -240,7 +241,11 @@ func TestIrreversibleCommandsAsk(t *testing.T) {
 		for _, x := range []struct {
 			flags, typed string // nothing is typed in a script
 			changes      int
-		}{{"", "n\n", 0}, {"", "y\n", 1}, {" --yes", "n\n", 1}, {"", "", 1}} {
+		}{{"", "n\n", 0}, {"", "y\n", 1}, {" --yes", "n\n", 1}, {"", "", 1}, {" --yes", "", 1}} {
+			refused := strings.HasPrefix(line, "backup prune") && x.flags+x.typed == ""
+			if refused {
+				x.changes = 0
+			}
 			var b irreversible
 			var shown strings.Builder
 			cmd := Root("test")
@@ -253,7 +258,7 @@ func TestIrreversibleCommandsAsk(t *testing.T) {
 				cmd.SetIn(terminal)
 				cmd.SetErr(terminal)
 			}
-			if err := cmd.ExecuteContext(t.Context()); b.changes != x.changes || (err == nil) != (x.changes > 0) || shown.Len() > 0 {
+			if err := cmd.ExecuteContext(t.Context()); b.changes != x.changes || (err == nil) != (x.changes > 0) || (shown.Len() > 0) != refused {
 				t.Errorf("%s%s, typed %q: got %d changes, %v, and the script was shown %q", line, x.flags, x.typed, b.changes, err, &shown)
 			}
 		}

@@ -408,7 +408,7 @@ func TestTreeAcrossPools(t *testing.T) {
 	g.says("junction list", "!again")
 
 	g.says("backup prune "+dest+" --junctions --keep 1 --dry-run", "near-3:\nbackups to delete: 2 [1 2]")
-	g.says("backup prune "+dest+" --junctions --keep 1", "near-3: done (backups deleted: 2")
+	g.says("backup prune "+dest+" --junctions --keep 1 --yes", "near-3: done (backups deleted: 2")
 	if err := os.RemoveAll(dest + "/volumes/far-2/volumes"); err != nil {
 		t.Fatal(err)
 	}

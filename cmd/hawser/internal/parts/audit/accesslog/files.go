@@ -2,6 +2,7 @@ package accesslog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,12 @@ import (
 const (
 	// fileShare is the number of full files that make up the log's size.
 	fileShare = 16
+	// A user can add 1/userShare of the log's size to its common files in each sharePeriod. The user's
+	// further records go to the busy files, which get the rest of the size, and at least 1/busyShare.
+	userShare   = 64
+	busyShare   = 8
+	sharePeriod = 24 * time.Hour
+	maxUsers    = 100_000 // in one period
 	// The log uses at most 1/spareShare of the spared disk, and nothing of its last spareBytes,
 	// which is twice the free space at which health warns of a full node.data.
 	spareShare = 10
@@ -41,10 +48,13 @@ type files struct {
 	spare       string
 	space       func(dir string) (capacity, free int64, err error)
 	open        func(path string) (*os.File, error) // for a search
+	// Of the two parts of a log with shares, each points to the other.
+	common, busy *files
 
 	current  *os.File // nil: the next write examines the directory
 	room     int64    // bytes that may be written before that is done again
 	examined time.Time
+	allowed  int64 // the result of allowedSize at that time
 
 	mu       sync.Mutex
 	unsynced []string
@@ -130,6 +140,12 @@ func (f *files) examine(line int64) error {
 	if err != nil {
 		return err
 	}
+	f.allowed = size
+	if f.busy != nil {
+		size -= size / busyShare
+	} else if f.common != nil {
+		size = max(size-f.common.stored(), size/busyShare)
+	}
 	list, err := f.list()
 	if err != nil {
 		return err
@@ -140,12 +156,13 @@ func (f *files) examine(line int64) error {
 	} else if last := list[len(list)-1]; last.size+line+1 > fileSize {
 		list = append(list, file{number: last.number + 1})
 	}
-	newest, total := list[len(list)-1], fileSize
-	for _, old := range slices.Backward(list[:len(list)-1]) {
-		if total += old.size; total <= size {
-			continue
-		}
-		if err := os.Remove(f.path(old.number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	newest := list[len(list)-1]
+	if err := f.trim(list, size-fileSize); err != nil {
+		return err
+	}
+	if f.busy != nil {
+		list, _ := f.busy.list() // it has the same directory
+		if err := f.busy.trim(list, f.allowed-f.stored()-f.allowed/fileShare); err != nil {
 			return err
 		}
 	}
@@ -157,6 +174,28 @@ func (f *files) examine(line int64) error {
 	}
 	f.room, f.examined = min(fileSize-newest.size-1, max(examineBytes, line)), time.Now()
 	return nil
+}
+
+// trim deletes the oldest files of a list until those before the last one fit into room.
+func (f *files) trim(list []file, room int64) error {
+	for _, old := range slices.Backward(list[:max(len(list)-1, 0)]) {
+		if room -= old.size; room >= 0 {
+			continue
+		}
+		if err := os.Remove(f.path(old.number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// stored returns the bytes in the files. The next write reports a directory that cannot be read.
+func (f *files) stored() (total int64) {
+	list, _ := f.list()
+	for _, x := range list {
+		total += x.size
+	}
+	return total
 }
 
 // allowedSize returns the size that the log may have, or errNoRoom if it must not grow.
@@ -230,4 +269,59 @@ func (f *files) close() {
 		_ = f.current.Close() // sync reports what has not reached the disk
 		f.current = nil
 	}
+}
+
+// shares is the output that keeps a busy user from pushing out the records of others.
+type shares struct {
+	common, busy *files
+	enabled      func() bool
+	used         map[string]int64 // bytes, by the text of the user id
+	since        time.Time
+}
+
+func newShares(c Config) *shares {
+	s := &shares{common: newFiles(c), busy: newFiles(c), enabled: c.Shares}
+	s.busy.prefix += "busy+"
+	s.common.busy, s.busy.common = s.busy, s.common
+	return s
+}
+
+func (s *shares) write(lines []byte) (n int, err error) {
+	if !s.enabled() {
+		return s.common.write(lines)
+	}
+	if time.Since(s.since) >= sharePeriod || len(s.used) > maxUsers {
+		s.used, s.since = map[string]int64{}, time.Now()
+	}
+	to, end := s.common, 0
+	for line := range bytes.Lines(lines) {
+		if next := s.charge(line); next != to {
+			wrote, err := to.write(lines[n:end])
+			if n += wrote; err != nil {
+				return n, err
+			}
+			to = next
+		}
+		end += len(line)
+	}
+	wrote, err := to.write(lines[n:])
+	return n + wrote, err
+}
+
+// charge adds a line to its user's share, and returns the files for it.
+func (s *shares) charge(line []byte) *files {
+	_, rest, _ := bytes.Cut(line, []byte(`"uid":`))
+	uid, _, _ := bytes.Cut(rest, []byte(","))
+	if s.used[string(uid)] > cmp.Or(s.common.allowed, s.common.size)/userShare {
+		return s.busy
+	}
+	s.used[string(uid)] += int64(len(line))
+	return s.common
+}
+
+func (s *shares) sync() error { return errors.Join(s.common.sync(), s.busy.sync()) }
+
+func (s *shares) close() {
+	s.common.close()
+	s.busy.close()
 }

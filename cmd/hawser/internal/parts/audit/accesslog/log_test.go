@@ -385,6 +385,46 @@ func TestSize(t *testing.T) {
 }
 
 // TestStamp checks that the beginning of a line has timeLayout, whatever the zone and the digits of the fraction.
+// TestBusyUser lets one user write several times the log's size. The older record of another user must stay, the
+// search must find it beside the busy user's latest, and the files must keep to the size.
+func TestBusyUser(t *testing.T) {
+	const size = 64 << 10
+	dir := t.TempDir()
+	bubble.Test(t, func(t *testing.T) {
+		l := Open(Config{
+			Node: "n1", Dir: filepath.Join(dir, "audit"), Size: size, Spare: dir, Names: givenNames{}, Logger: slog.New(slog.DiscardHandler),
+			Shares: func() bool { return true },
+		})
+		defer l.Close()
+		r := rig{Log: l, t: t}
+		record := func(uid uint32, path string) {
+			time.Sleep(time.Millisecond)
+			l.Record(eventOf(fileaudit.Remove, uid, path))
+		}
+		wantSize := func() {
+			t.Helper()
+			if total := l.files.stored() + l.files.busy.stored(); total > size || total < size*3/4 {
+				t.Errorf("the log has %d bytes", total)
+			}
+		}
+		record(2, "/v/early")
+		for range 2000 {
+			record(1, "/v/flood")
+		}
+		record(1, "/v/last")
+		record(2, "/v/late")
+		r.expect(Query{Paths: []string{"/v/early", "/v/last", "/v/late"}}, "remove /v/early, remove /v/last, remove /v/late")
+		if p := r.search(Query{}); len(p.Begins) != 1 {
+			t.Errorf("the search does not warn of deleted records: %v", p.Begins)
+		}
+		wantSize()
+		for uid := range uint32(1000) {
+			record(10+uid, "/v/many")
+		}
+		wantSize()
+	})
+}
+
 func TestStamp(t *testing.T) {
 	for _, at := range []time.Time{{}, time.Unix(1e9, 5), time.Unix(2e9, 999_999_999).In(time.FixedZone("", 3600))} {
 		if got, want := string(stampOf(at)), linePrefix+at.UTC().Format(timeLayout); got != want {

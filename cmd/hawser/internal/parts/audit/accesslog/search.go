@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/pathfind"
 	"github.com/hawserfs/hawser/internal/fileaudit"
@@ -134,11 +136,10 @@ func (l *Log) Search(q Query) (Page, error) {
 	done := make(chan error, 1)
 	go func() {
 		defer func() { <-l.searches }()
-		done <- s.run(l.files)
+		done <- s.runAll(l.files)
 	}()
 	select {
 	case err := <-done:
-		slices.Reverse(s.page.Records)
 		if trouble := l.queue.trouble(time.Now()); trouble != "" { // the log may be unable to write its gap
 			s.notice("%s", trouble)
 		}
@@ -198,6 +199,28 @@ func newSearch(node cluster.NodeID, q Query) *search {
 // notice adds a sentence about this node's log to the page.
 func (s *search) notice(format string, args ...any) {
 	s.page.Notices = append(s.page.Notices, fmt.Sprintf("the access log of node %s %s", s.node, fmt.Sprintf(format, args...)))
+}
+
+// runAll searches the common files f and the busy ones, and leaves the records oldest first.
+func (s *search) runAll(f *files) error {
+	if f.busy == nil || f.busy.stored() == 0 {
+		err := s.run(f)
+		slices.Reverse(s.page.Records)
+		return err
+	}
+	busy := newSearch(s.node, s.Query)
+	s.bytes, busy.bytes = maxPageBytes/2, maxPageBytes/2
+	var g errgroup.Group
+	g.Go(func() error { return s.run(f) })
+	g.Go(func() error { return busy.run(f.busy) })
+	err := g.Wait()
+	if s.page.Begins[s.node].After(busy.page.Begins[s.node]) {
+		busy.page.Begins = nil
+	}
+	slices.Reverse(s.page.Records)
+	slices.Reverse(busy.page.Records)
+	s.page = s.Merge(s.page, busy.page)
+	return err
 }
 
 func (s *search) run(f *files) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
@@ -23,6 +24,7 @@ import (
 // every node therefore has the new table or has stopped serving.
 type Exports struct {
 	*env
+	local   *nodeFile
 	groups  *groupSet
 	locator *locator
 
@@ -34,8 +36,8 @@ type Exports struct {
 // The tables of clusters that have stored none.
 var noExports, openExports = &exports.Table{}, exports.Open()
 
-func newExports(e *env, groups *groupSet, locator *locator) *Exports {
-	return &Exports{env: e, groups: groups, locator: locator, attached: new(exports.Attachments)}
+func newExports(e *env, local *nodeFile, groups *groupSet, locator *locator) *Exports {
+	return &Exports{env: e, local: local, groups: groups, locator: locator, attached: new(exports.Attachments)}
 }
 
 // Exports returns the node's export table.
@@ -129,8 +131,19 @@ func (x *Exports) Latest(ctx context.Context) (*exports.Table, error) {
 	return x.Table(), err
 }
 
+// featureFallback is an option without which the previous release cannot load the table.
+var featureFallback = fsm.Feature{Name: "export rules with the option fallback", Level: cluster.Level11}
+
+func hasFallback(e exports.Export) bool {
+	return slices.ContainsFunc(e.Rules, func(r exports.Rule) bool { return r.Options.Fallback })
+}
+
 // Validate reports whether the cluster can store t.
 func (x *Exports) Validate(t *exports.Table) error {
+	// An upgrade writes such rules once the nodes require the new level, and before it raises the cluster's.
+	if err := featureFallback.Check(max(x.local.Level(), x.local.required())); err != nil && slices.ContainsFunc(t.Exports, hasFallback) {
+		return err
+	}
 	c := x.command(t)
 	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {
 		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)

@@ -112,3 +112,20 @@ func TestUpgradeWritesOutInheritedRules(t *testing.T) {
 		}
 	})
 }
+
+// TestFallbackWaitsForTheUpgrade stores a rule that the previous release cannot parse.
+func TestFallbackWaitsForTheUpgrade(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		n, ctx := votingCluster(t, 1, oneCopy, atLevel(cluster.Level10))[0], t.Context()
+		list, err := parseExports([]registry.Export{{Path: "/main", Volume: 1, Ino: cluster.RootIno, Gen: 1, Rules: []string{"192.0.2.1(rw,fallback)"}}})
+		succeed(t, err)
+		table := &exports.Table{Version: 1, Exports: list}
+		if _, err := n.Exports().Commit(ctx, table); !errors.Is(err, cluster.EINVAL) {
+			t.Fatalf("at level 10: got %v, want EINVAL", err)
+		}
+		_, err = n.Upgrade().Finish(ctx)
+		succeed(t, err)
+		_, err = n.Exports().Commit(ctx, table)
+		succeed(t, err)
+	})
+}

@@ -293,7 +293,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 	}
 	n.leader.confirmed.begin(started)
 	n.steering = &steering{env: e, groups: n.groups, speed: speed, transfers: map[cluster.GroupID]*transfer{}}
-	n.exports = newExports(e, n.groups, n.locator)
+	n.exports = newExports(e, n.local, n.groups, n.locator)
 	n.health = &health{
 		env: e, replicas: n.replicas, lease: n.lease, local: n.local, groups: n.groups, locator: n.locator, front: n.front, leader: n.leader, monitor: n.monitor,
 		links: n.links, exports: n.exports, clients: newClientWatcher(e, n.locator), beatNow: make(chan struct{}, 1),

@@ -66,7 +66,9 @@ func (svc *directoryService) SetPermissions(ctx context.Context, req api.Directo
 	if a.Type != cluster.TypeDirectory {
 		return cluster.ENOTDIR.Errorf("%q is a %s, not a directory", req.Exact(), typeName(a.Type))
 	}
-	return v.Commit(ctx, &volume.SetAttr{
-		Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},
-	})
+	set := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID, UID: req.UID, GID: req.GID}
+	if req.Mode != a.Mode { // even the same mode would limit the named entries of an ACL
+		set.Mask, set.Mode = set.Mask|cluster.SetMode, req.Mode
+	}
+	return v.Commit(ctx, &volume.SetAttr{Ino: a.Ino, Attr: set})
 }

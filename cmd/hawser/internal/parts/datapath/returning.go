@@ -263,15 +263,19 @@ func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, w
 	if !r.enabled() {
 		return false
 	}
-	if r.takeSurveyTurn() || !willFit() {
+	fits := !r.takeSurveyTurn() && willFit()
+	if !fits {
 		inTime, err := r.surveys.next(ctx)
-		if err == nil && inTime && !willFit() {
+		fits = willFit()
+		if err == nil && inTime && !fits {
 			r.waits.end(w)
 			return false
 		}
 	}
-	r.mu.Lock()
-	r.hadWaiter, r.heardWaiter = time.Now(), time.Now()
-	r.mu.Unlock()
+	if fits { // bins do not yield to a writer that only waits for a slow node's report
+		r.mu.Lock()
+		r.hadWaiter, r.heardWaiter = time.Now(), time.Now()
+		r.mu.Unlock()
+	}
 	return r.waits.extend(w, progress)
 }

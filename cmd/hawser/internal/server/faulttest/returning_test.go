@@ -240,7 +240,16 @@ func TestTrashYieldsToWriters(t *testing.T) {
 				return ""
 			}
 			c.await(unlessKept)
-			c.wantResult("a hopeless reservation", next.Allocate(c.ctx(), 0, 1<<30), proto.ErrNospc)
+			hopeless := func() error { return next.Allocate(c.ctx(), 0, 1<<30) }
+			c.wantResult("a hopeless reservation", hopeless(), proto.ErrNospc)
+			for _, m := range c.inPool("b") {
+				m.freeze()
+			}
+			c.wantResult("a hopeless reservation while a node is slow", hopeless(), proto.ErrDelay)
+			for _, m := range c.inPool("b") {
+				m.thaw()
+			}
+			c.wantResult("its repetition", c.outlastDelays(hopeless), proto.ErrNospc)
 			time.Sleep(30 * time.Second)
 			if trouble := unlessKept(); trouble != "" {
 				c.fail("although there is room, %s", trouble)

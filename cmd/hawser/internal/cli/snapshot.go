@@ -65,6 +65,11 @@ func snapshotDelete() *cobra.Command {
 		fmt.Fprintf(w, "deleted snapshot %q; its space is freed in the background (see `hawser snapshot list`)\n", x.Name)
 	})
 	reportTree(cmd, alsoInner, spansJunctions, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
+		if !namesJunctions(cmd) {
+			if err := t.CheckTopHas(ctx, c.args[1]); err != nil {
+				return nil, err
+			}
+		}
 		return t.DeleteSnapshot(ctx, c.args[1])
 	}, func(w io.Writer, path string, x tree.SnapshotChange) {
 		if x.Unchanged {

@@ -245,6 +245,9 @@ func TestCommandsOnATree(t *testing.T) {
 	f.says("snapshot delete /b s --junctions=false")
 	f.says("snapshot delete /main s --junctions", "/main/a/j: has no snapshot", "/main/a/j/n: deleted")
 	f.fails("snapshot delete /main s --junctions", "no volume of the tree")
+	f.says("snapshot create /b own --junctions=false")
+	f.fails("snapshot delete /main own", `volume main has no snapshot "own"`)
+	f.says("snapshot delete /main own --junctions", "/main/a/j: deleted")
 
 	// A later volume gets the schedule, and keeps what it has beyond that.
 	f.says("snapshot schedule /main --daily 2 --junctions", "/main/a/j/n: schedule: hourly off, daily keeps 2")

@@ -54,6 +54,15 @@ func (t *Tree) CreateSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 	return results, err
 }
 
+// CheckTopHas fails with ENOENT if the outermost volume has no snapshot of a name. Inner snapshots of that name may then be unrelated to the tree.
+func (t *Tree) CheckTopHas(ctx context.Context, name string) error {
+	top, err := request(ctx, t.snapshotsOf, t.Volumes[0])
+	if err == nil && !slices.ContainsFunc(top.Snapshots, func(s api.Snapshot) bool { return s.Name == name && !s.Deleting }) {
+		return cluster.ENOENT.Errorf("volume %s has no snapshot %q: to delete those of the volumes in its junctions, add --junctions", top.Volume, name)
+	}
+	return err
+}
+
 // DeleteSnapshot deletes the snapshot of each volume that has it. It fails with ENOENT if none has.
 func (t *Tree) DeleteSnapshot(ctx context.Context, name string) ([]Result[SnapshotChange], error) {
 	if err := t.checkWhole(); err != nil {

@@ -77,9 +77,12 @@ func (cfg *Config) dueRemovals(v *member.Volume) []volume.Removal {
 func (cfg *Config) binsToYield(v *member.Volume, yielded time.Time) []volume.Removal {
 	bins := slices.DeleteFunc(cfg.Data.YieldingBins(v), func(r volume.Removal) bool { return r.Freeing })
 	spaceHasReturned := time.Since(yielded) > cfg.FreeDelay+schedulePoll
+	demanded := cfg.Data.Returning.Demanded(v, bins)
 	switch {
-	case len(bins) == 0 || cfg.Data.Returning.OutOfSpace(v):
+	case len(bins) == 0 || cfg.Data.MetadataFull(v.Info.ID):
 		return bins
+	case len(demanded) > 0:
+		return demanded
 	case len(bins) > maxBins:
 		return bins[:len(bins)-maxBins]
 	case spaceHasReturned && cfg.Data.Space.Scarce(v, bins):

@@ -43,8 +43,9 @@ func (b storeBytes) add(id cluster.StoreID, n uint64) { b[id] = min(b[id]+n, ple
 // An estimate is the garbage of one volume.
 type estimate struct {
 	bytes   storeBytes
-	held    bool   // removed files may be kept for the clients of a failed node, or bins are being freed
-	freed   uint64 // names, of the bins that are being freed
+	held    bool      // removed files may be kept for the clients of a failed node, or bins are being freed
+	freed   uint64    // names, of the bins that are being freed
+	bins    []binSize // that can yield, and that may hold the space that writers lack
 	at      time.Time
 	applied uint64
 
@@ -96,7 +97,12 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	}
 	// Data moves from the files to the queues, so this order misses nothing.
 	view := v.View()
-	binned, freed := binnedBytes(view, r.path.YieldingBins(v))
+	bins := r.path.YieldingBins(v)
+	binned, freed := binnedBytes(view, bins)
+	e.bins = nil
+	if r.path.Space.mayRelieve(view) {
+		e.bins = binSizes(view, bins)
+	}
 	unreaped := unreapedBytes(view)
 	e.held = unreaped > 0 && v.Now() < view.HoldEnds() || freed != e.freed
 	e.freed = freed

@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,10 +31,6 @@ const (
 	// outlookPeriod is the least time for which space is expected after a survey has found it. That
 	// bridges an election, and the time until the writers learn that a store has room again.
 	outlookPeriod = 10 * time.Second
-	// waiterMemory is how long a writer counts as waiting after its last try. Linux retries after up to 15 s.
-	waiterMemory = 20 * time.Second
-	// writerWaits is the head of a survey's requests while a writer waits on its node.
-	writerWaits = "w"
 )
 
 // Returning decides whether a write that finds the disks full would fit once the garbage is freed.
@@ -53,8 +50,12 @@ type Returning struct {
 
 	mu       sync.Mutex
 	surveyed time.Time // when the last survey was requested
-	// hadWaiter is when this node last made a writer wait, and heardWaiter when it last knew of one on any node.
-	hadWaiter, heardWaiter time.Time
+	bins     []binSize // of the last survey, oldest first
+	segment  uint64    // the largest segment size of the last survey
+	// demand is the latest of any node, and demanded when it arrived. unsent makes the next survey carry it to all nodes.
+	demand   demand
+	demanded time.Time
+	unsent   bool
 	// outlooks holds the greatest free space that the surveys of the last two periods have
 	// predicted, for the stores that are gaining space. The current period is first.
 	outlooks [2]outlook
@@ -70,6 +71,7 @@ type spaceReport struct {
 	Garbage storeBytes                       `json:"garbage"`        // of the volumes that the node leads
 	Stores  map[cluster.StoreID]segment.Room `json:"stores"`         // the node's own
 	Held    bool                             `json:"held,omitempty"` // some garbage may wait for the end of volume.HoldTime
+	Bins    []binSize                        `json:"bins,omitempty"` // that can yield; Garbage includes them
 }
 
 func newReturning(p *Path, cfg Config) *Returning {
@@ -82,9 +84,9 @@ func newReturning(p *Path, cfg Config) *Returning {
 
 // Handle serves peer.ServiceGarbage.
 func (r *Returning) Handle(ctx context.Context, req *peer.Request) (peer.Reply, error) {
-	if string(req.Head) == writerWaits {
+	if d := (demand{}); json.Unmarshal(req.Head, &d) == nil {
 		r.mu.Lock()
-		r.heardWaiter = time.Now()
+		r.adopt(d)
 		r.mu.Unlock()
 	}
 	return req.ServeJSON(ctx, func(ctx context.Context, _ peer.NoBody) (spaceReport, error) {
@@ -100,7 +102,7 @@ func (r *Returning) Close() {
 
 func (r *Returning) report() spaceReport {
 	garbage, held := r.estimateGarbage()
-	report := spaceReport{Garbage: garbage, Held: held, Stores: map[cluster.StoreID]segment.Room{}}
+	report := spaceReport{Garbage: garbage, Held: held, Bins: r.usefulBins(), Stores: map[cluster.StoreID]segment.Room{}}
 	for _, id := range r.local.Stores() {
 		st, _ := r.local.Local(id)
 		if measured, ok := st.(interface{ Room() segment.Room }); ok {
@@ -122,8 +124,9 @@ func (r *Returning) askNodes() (reports []spaceReport, inTime bool) {
 	defer cancel()
 	var head []byte
 	r.mu.Lock()
-	if time.Since(r.hadWaiter) < waiterMemory {
-		head = []byte(writerWaits)
+	if r.unsent {
+		head, _ = json.Marshal(r.demand) // it has only numbers
+		r.unsent = false
 	}
 	r.mu.Unlock()
 	nodes := records.Nodes()
@@ -161,8 +164,11 @@ func (r *Returning) survey() (inTime bool) {
 		r.outlooks = [2]outlook{{began: time.Now(), stores: map[cluster.StoreID]segment.Usage{}}, r.outlooks[0]}
 	}
 	expected := r.outlooks[0].stores
+	r.bins, r.segment = nil, 0
 	for _, report := range reports {
+		r.bins = append(r.bins, report.Bins...)
 		for id, room := range report.Stores {
+			r.segment = max(r.segment, room.Segment)
 			// A store that counts as full may have gained space since its last heartbeat.
 			mayGain := garbage[id] > 0 || room.Dead > 0 || facts[id].Full
 			if free := room.FreeAfter(garbage[id]); mayGain && free > expected[id].Free {
@@ -170,6 +176,7 @@ func (r *Returning) survey() (inTime bool) {
 			}
 		}
 	}
+	sortBins(r.bins)
 	return inTime
 }
 
@@ -236,7 +243,7 @@ func (r *Returning) Expected(id cluster.VolumeID, policy cluster.Replication) bo
 func (r *Returning) ShouldWait(ctx context.Context, id cluster.VolumeID, file cluster.Attr, need uint64) bool {
 	o := placement.Replicas(file.Class.Replication())
 	o.Copies = max(1, o.Copies)
-	return r.shouldWait(ctx, waiter{volume: id, file: file.Ino}, file.Change, func() bool {
+	return r.shouldWait(ctx, waiter{volume: id, file: file.Ino}, file.Change, file.Class, need, func() bool {
 		return r.willFit(id, o) && (need == 0 || need <= r.willBeAvailable(id, file.Class))
 	})
 }
@@ -251,7 +258,7 @@ func (r *Returning) reviewPut(ctx context.Context, g cluster.GroupID, o placemen
 	}
 	// A blob whose shards do not fit is put again as replicas.
 	refused := errors.Is(err, cluster.ENOSPC) && o.Code.IsZero()
-	if refused && r.shouldWait(ctx, w, 0, func() bool { return r.willFit(g, o) }) {
+	if refused && r.shouldWait(ctx, w, 0, cluster.Class{Copies: o.Copies, Disk: o.Disk}, 0, func() bool { return r.willFit(g, o) }) {
 		return fmt.Errorf("%v: %w", err, vfs.ErrSpaceReturning)
 	}
 	return err
@@ -259,7 +266,7 @@ func (r *Returning) reviewPut(ctx context.Context, g cluster.GroupID, o placemen
 
 // shouldWait refuses only after a survey that began after the call, because the writer may just
 // have removed a file. A node that was too slow for that survey may have garbage, so the writer waits for another.
-func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, willFit func() bool) bool {
+func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, class cluster.Class, need uint64, willFit func() bool) bool {
 	if !r.enabled() {
 		return false
 	}
@@ -273,9 +280,10 @@ func (r *Returning) shouldWait(ctx context.Context, w waiter, progress uint64, w
 		}
 	}
 	if fits { // bins do not yield to a writer that only waits for a slow node's report
-		r.mu.Lock()
-		r.hadWaiter, r.heardWaiter = time.Now(), time.Now()
-		r.mu.Unlock()
+		total, _, avail := r.path.Space.Fit(w.volume, class)
+		if r.demandBins(need-min(need, avail), total/scarceShare) {
+			_, _ = r.surveys.next(ctx) // it runs even if ctx ends
+		}
 	}
 	return r.waits.extend(w, progress)
 }

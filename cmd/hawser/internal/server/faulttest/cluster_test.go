@@ -55,12 +55,13 @@ type testCluster struct {
 	// unobserved is set while a fault is in place under which the product fails observe.
 	unobserved bool
 	// volatile makes the disks of new machines lose unsynced data in a power cut.
-	volatile bool
-	tune     func(*conf.Config) // changes the configuration of new machines; may be nil
-	collect  collect.Pace       // of the garbage collectors of new processes
-	level    cluster.Level      // of a new cluster, until it is upgraded; 0 is the newest
-	audit    logAudit
-	bucket   *bucket // behind every remote; may be nil
+	volatile  bool
+	tune      func(*conf.Config) // changes the configuration of new machines; may be nil
+	storeSize *uint64            // limits each new disk, unless it is nil
+	collect   collect.Pace       // of the garbage collectors of new processes
+	level     cluster.Level      // of a new cluster, until it is upgraded; 0 is the newest
+	audit     logAudit
+	bucket    *bucket // behind every remote; may be nil
 
 	pool       string                  // serves the clients' volume
 	machines   []*machine              // the members, running or not

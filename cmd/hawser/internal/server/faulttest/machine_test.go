@@ -84,6 +84,7 @@ func (c *testCluster) newMachine() *machine {
 // wipeStore gives a stopped machine an empty disk for its store.
 func (m *machine) wipeStore() {
 	m.store = newStoreDisk(m.c.volatile)
+	m.store.limit.Store(m.c.storeSize)
 	for _, dir := range m.conf.Node.Disks {
 		m.c.must(m.store.mkdirDurably(dir))
 		m.c.must(os.MkdirAll(dir, 0o700)) // the scrub keeps its position in the real directory

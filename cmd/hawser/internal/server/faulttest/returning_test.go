@@ -29,7 +29,11 @@ type filler struct {
 
 // onSmallDisks plays a scenario on disks that have room for about 8 MiB, with a client in each of two pools.
 func onSmallDisks(t *testing.T, name string, collectEvery time.Duration, play func(c *testCluster, inB, inC filler)) {
-	scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+	scenario(t, name, testtier.Seed(t), withSmallDisks(collectEvery, play))
+}
+
+func withSmallDisks(collectEvery time.Duration, play func(c *testCluster, inB, inC filler)) func(*testCluster) {
+	return func(c *testCluster) {
 		c.collect.Garbage, c.collect.Soon = collectEvery, collectEvery
 		c.tune = func(cfg *conf.Config) {
 			cfg.Store.SegmentSize, cfg.Store.Reserve, cfg.Store.FreeDelay = smallSegment, smallSegment, fullDelay
@@ -44,7 +48,7 @@ func onSmallDisks(t *testing.T, name string, collectEvery time.Duration, play fu
 		defer inB.nfs.Close(c.ctx())
 		defer inC.nfs.Close(c.ctx())
 		play(c, inB, inC)
-	})
+	}
 }
 
 func (c *testCluster) newFiller(pool string) filler {
@@ -260,4 +264,52 @@ func TestTrashYieldsToWriters(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestTrashYieldsOldestFirst fills the trash of two pools' volumes in turns. Each reservation
+// that lacks a little space must get it from the oldest deletion alone.
+func TestTrashYieldsOldestFirst(t *testing.T) {
+	play := withSmallDisks(time.Second, func(c *testCluster, inB, inC filler) {
+		kept := func() (n [2]int) {
+			for i, pool := range []string{"b", "c"} {
+				list, err := c.inPool(pool)[0].node.Backend().Removals(c.ctx(), "/in-"+pool)
+				c.must(err)
+				n[i] = len(list)
+			}
+			return n
+		}
+		for i, pool := range []string{"c", "b", "c"} {
+			name := fmt.Sprint("old", i)
+			old := map[string]filler{"b": inB, "c": inC}[pool]
+			f := old.create(name)
+			for n := range 11 {
+				c.must(old.write(f, n, proto.FileSync)())
+			}
+			c.must(f.Close(c.ctx()))
+			rule := api.LifecycleRule{Path: "/in-" + pool, Match: name, PurgeAfter: time.Second, Confirmed: true}
+			c.must(errOf(c.inPool(pool)[0].node.Backend().SetLifecycleRule(c.ctx(), rule)))
+			c.await(func() string {
+				if n := kept(); n[0]+n[1] != i+1 {
+					return fmt.Sprintf("the volumes have %v removals", n)
+				}
+				return ""
+			})
+		}
+		next := inB.create("next")
+		for i, want := range [][2]int{{1, 1}, {0, 1}} {
+			a, err := inB.nfs.Getattr(c.ctx(), inB.root, proto.AttrSpaceAvail)
+			c.must(err)
+			size := a.SpaceAvail + smallSegment/4
+			reserve := func() error { return next.Allocate(c.ctx(), uint64(i)<<30, size) }
+			c.wantResult("the reservation", c.outlastDelays(reserve), nil)
+			time.Sleep(2 * time.Minute)
+			if got := kept(); got != want {
+				c.fail("after a reservation of %d bytes, the volumes have %v removals, want %v", size, got, want)
+			}
+		}
+	})
+	scenario(t, "reservations", testtier.Seed(t), func(c *testCluster) {
+		c.storeSize = new(uint64(24 * smallSegment)) // the margin of a demand is a share of the capacity
+		play(c)
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // A volume that is restored alone, or promoted, gets its settings as in the restore of a whole cluster. But its cluster
@@ -75,6 +76,7 @@ func (t *task) listOmitted(ctx context.Context) error {
 		t.report(&s.Omitted, "lifecycle and purge rules (%d)", count)
 	}
 	t.reportExports(&saved)
+	t.reportJunctions(&saved, t.cursor.Reached, "/")
 	return t.save(ctx)
 }
 
@@ -102,6 +104,23 @@ func (t *task) reportExports(saved *settings) {
 		}
 	}
 	t.reportDirs(&t.cursor.Settings.Lost, "exports", dirs)
+}
+
+// reportJunctions names the saved junctions at and below a path, if backup m was made without their volumes.
+func (t *task) reportJunctions(saved *settings, m *manifest, top string) {
+	var names []string
+	for _, j := range saved.Junctions {
+		if strings.HasPrefix(string(j.Path)+"/", strings.TrimSuffix(top, "/")+"/") {
+			names = append(names, fmt.Sprintf("%q", gapText(bytename.Escape("/"+m.Volume+string(j.Path)))))
+		}
+	}
+	count := len(names)
+	if count > maxNamedDirs {
+		names = append(names[:maxNamedDirs], "...")
+	}
+	if count > 0 && m.Junctions == "" {
+		t.report(&t.cursor.Settings.Lost, "the volumes in junctions, which the backup lacks (%d): %s", count, strings.Join(names, ", "))
+	}
 }
 
 // reportDirs adds a line that counts the directories with one kind of setting, and names the first ones.

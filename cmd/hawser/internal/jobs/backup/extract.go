@@ -145,6 +145,11 @@ func (t *task) extract(ctx context.Context) error {
 	t.Logger.Info("restored files from a backup", event.Backup.Attr(), "backup", c.Target.Number, "path", t.spec.Extraction.Target)
 	c.Target.Gaps = c.Gaps
 	*c = cursor{Reached: c.Target, Staging: staging{Copy: c.Staging.Copy}}
+	if m := c.Reached; m.Junctions == "" && m.Contents != nil {
+		if saved, readable := t.trySettings(ctx); readable {
+			t.reportJunctions(&saved, m, string(t.spec.Extraction.Source))
+		}
+	}
 	return t.save(ctx)
 }
 

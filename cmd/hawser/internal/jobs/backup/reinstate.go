@@ -208,6 +208,7 @@ func (t *task) protect(ctx context.Context, saved *settings) error {
 	if t.spec.Settings.alone() {
 		s.Lost, s.Omitted = nil, nil // of listOmitted
 		t.reportExports(saved)
+		t.reportJunctions(saved, t.cursor.Reached, "/")
 		t.renameSeals(saved.Seals)
 	}
 	postponed := t.dirsAboveJunctions(saved)

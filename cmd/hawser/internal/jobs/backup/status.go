@@ -129,6 +129,7 @@ func describe(v Volume, j *volume.Job) Status {
 		}
 	case j.Type == TypeExtract && c.Reached != nil:
 		s.Target, s.Last = spec.Extraction.Target, &Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}
+		s.LeftOut = c.Settings.Lost
 	case j.Type == TypeExtract:
 		if s.Target, s.Waiting = spec.Extraction.Target, true; c.Staging.Name != "" {
 			s.Staging = c.Staging.path(&spec)

@@ -124,7 +124,7 @@ func testJunctionPromises(k *client, x crossing) {
 	k.run(testtier.Guard, mounts+"mount_outer /mnt/nfs; mkdir -p /mnt/nfs/"+x.name+"/top/j; umount /mnt/nfs")
 	c.must(1, "junction", "add", "/main/"+x.name+"/top/j", x.name)
 	c.must(1, "snapshot", "create", "main", "outer")
-	defer c.must(1, "snapshot", "delete", "main", "outer")
+	defer c.must(1, "snapshot", "delete", "main", "outer", "--junctions")
 	k.run(testtier.Guard, mounts+"mount_outer /mnt/nfs; mount_inner /tmp/inner; chmod 777 /tmp/inner; echo 1 >/tmp/inner/f")
 	c.must(1, "snapshot", "create", x.name, "inner")
 

@@ -348,7 +348,7 @@ func (c *copyTrial) snapshot() {
 			c.wantEqual("snapshot restore", c.view(c.nfs, to), want.below(strings.TrimPrefix(part, "/main/")))
 		}
 	}
-	c.succeeds(false, "snapshot", "rollback", "/main", name, "--yes")
+	c.succeeds(false, "snapshot", "rollback", "/main", name, "--yes", "--junctions")
 	c.wantEqual("snapshot rollback", c.view(c.nfs, "/main"), want)
 
 	out, err := c.output("find", "/main", "--relative", "-0")

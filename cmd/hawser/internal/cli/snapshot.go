@@ -66,7 +66,7 @@ func snapshotDelete() *cobra.Command {
 	})
 	reportTree(cmd, alsoInner, spansJunctions, func(ctx context.Context, c *call, t *tree.Tree) ([]tree.Result[tree.SnapshotChange], error) {
 		if !namesJunctions(cmd) {
-			if err := t.CheckTopHas(ctx, c.args[1]); err != nil {
+			if err := t.CheckNoInnerSnapshot(ctx, c.args[1]); err != nil {
 				return nil, err
 			}
 		}
@@ -78,9 +78,9 @@ func snapshotDelete() *cobra.Command {
 			fmt.Fprintf(w, "%s: deleted snapshot %q\n", path, x.Name)
 		}
 	})
-	return askOnTerminal(cmd, func(ctx context.Context, c *call) []string {
+	return askOnTerminal(cmd, func(_ context.Context, c *call) []string {
 		where := c.args[0]
-		if paths, _ := c.treePaths(ctx); len(paths) > 1 { // the command itself reports an error
+		if namesJunctions(cmd) {
 			where += " and of the volumes in its junctions"
 		}
 		return []string{fmt.Sprintf("the deletion of snapshot %q of %s cannot be undone", c.args[1], where)}

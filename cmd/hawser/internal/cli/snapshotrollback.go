@@ -29,6 +29,15 @@ func snapshotRollback() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if len(paths) > 1 && !namesJunctions(cmd) {
+			t, err := c.openTree(ctx)
+			if err == nil {
+				err = t.CheckNoInnerSnapshot(ctx, c.args[1])
+			}
+			if err != nil {
+				return err
+			}
+		}
 		request := func(i int) api.RollbackRequest {
 			return api.RollbackRequest{FilePath: api.NewFilePath(paths[i]), Snapshot: c.args[1]}
 		}

@@ -235,7 +235,8 @@ func TestCommandsOnATree(t *testing.T) {
 	f.says("snapshot rollback /main alone --yes --junctions=false")
 	f.says("snapshot create /main all -o json", "{\n  \"id\": 2,\n  \"name\": \"all\"", `"inner": [`, `"path": "/main/a/j/n"`)
 	f.says("snapshot list /main", "/b: snapshots", "/c: snapshots")
-	f.says("snapshot delete /main all", "/main/a/j/n: deleted")
+	f.says("snapshot rollback /main all --yes --junctions", "/main/a/j/n already equals")
+	f.says("snapshot delete /main all --junctions", "/main/a/j/n: deleted")
 
 	f.fails("snapshot create /main/a s --junctions", "whole volume")
 	f.says("snapshot create /c s")
@@ -245,9 +246,6 @@ func TestCommandsOnATree(t *testing.T) {
 	f.says("snapshot delete /b s --junctions=false")
 	f.says("snapshot delete /main s --junctions", "/main/a/j: has no snapshot", "/main/a/j/n: deleted")
 	f.fails("snapshot delete /main s --junctions", "no volume of the tree")
-	f.says("snapshot create /b own --junctions=false")
-	f.fails("snapshot delete /main own", `volume main has no snapshot "own"`)
-	f.says("snapshot delete /main own --junctions", "/main/a/j: deleted")
 
 	// A later volume gets the schedule, and keeps what it has beyond that.
 	f.says("snapshot schedule /main --daily 2 --junctions", "/main/a/j/n: schedule: hourly off, daily keeps 2")
@@ -271,6 +269,45 @@ func TestCommandsOnATree(t *testing.T) {
 	f.says("snapshot list /late", "daily keeps 2, weekly keeps 1")
 	f.fails("junction add /main/a/j/x late", "sealed")
 	f.says("dataset unseal /main/a --no-wait", "!: sealed", "/main/a/j/n: ")
+}
+
+// TestNamesakeInAJunction gives an inner volume a snapshot of its own, whose name the outer volume then uses too.
+func TestNamesakeInAJunction(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.attach("/main/j", "in", "a")
+	f.says("snapshot create /in own")
+	f.mkdir("/in/newer")
+	f.fails("snapshot delete /main own", "volume in", "--junctions")
+	f.says("snapshot create /main own --junctions=false")
+	for _, command := range []string{"rollback /main own --dry-run", "rollback /main own --yes", "delete /main own"} {
+		f.fails("snapshot "+command, "volume in", "--junctions=false")
+	}
+	f.lists("find /in --relative", ". newer x")
+	f.says("snapshot delete /main own --junctions=false")
+	f.says("snapshot delete /in own")
+
+	f.says("snapshot create /main alone --junctions=false")
+	f.says("snapshot delete /main alone", "/main: deleted")
+}
+
+// TestRestoreNamesOmittedJunctions restores a backup that was made with --junctions=false.
+func TestRestoreNamesOmittedJunctions(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f := startForest(t, dir, "a")
+	f.mkdir("/main/a", "/main/other")
+	f.attach("/main/a/j", "in", "a")
+	f.says("backup create /main " + dir + "/alone --junctions=false")
+	const omitted = `the volumes in junctions, which the backup lacks (1): "/main/a/j"`
+	restore := "backup restore " + dir + "/alone "
+	f.says(restore+"/back", omitted)
+	f.says(restore+"/back --settings", omitted)
+	f.says(restore+"/main/above --path /main/a", omitted)
+	f.says(restore+"/main/at --path /main/a/j", omitted)
+	f.says(restore+"/main/beside --path /main/other", "!junctions")
+	f.says("backup create /main " + dir + "/whole")
+	f.says("backup restore "+dir+"/whole /whole", "!lacks")
 }
 
 // TestUpgradeExtendsSchedules stores schedules as release 0.7 does. They must include their junctions

@@ -3,6 +3,7 @@ package tree
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -54,13 +55,20 @@ func (t *Tree) CreateSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 	return results, err
 }
 
-// CheckTopHas fails with ENOENT if the outermost volume has no snapshot of a name. Inner snapshots of that name may then be unrelated to the tree.
-func (t *Tree) CheckTopHas(ctx context.Context, name string) error {
-	top, err := request(ctx, t.snapshotsOf, t.Volumes[0])
-	if err == nil && !slices.ContainsFunc(top.Snapshots, func(s api.Snapshot) bool { return s.Name == name && !s.Deleting }) {
-		return cluster.ENOENT.Errorf("volume %s has no snapshot %q: to delete those of the volumes in its junctions, add --junctions", top.Volume, name)
+// CheckNoInnerSnapshot fails if an inner volume has a snapshot of a name, or does not answer. Nothing records
+// whether that snapshot was taken for the tree, so only the user can say whether a command may use it.
+func (t *Tree) CheckNoInnerSnapshot(ctx context.Context, name string) error {
+	results, _ := t.Snapshots(ctx)
+	for _, r := range results[1:] {
+		if r.Result == nil {
+			return fmt.Errorf("nothing was changed, because the snapshots of volume %s are unknown: %s", r.Volume, r.Error)
+		}
+		if slices.ContainsFunc(r.Result.Snapshots, func(s api.Snapshot) bool { return s.Name == name && !s.Deleting }) {
+			return cluster.EINVAL.Errorf("nothing was changed, because volume %s in a junction has a snapshot %q, which may be unrelated: "+
+				"see `hawser snapshot list`, and add --junctions to include the inner volumes, or --junctions=false to leave them alone", r.Volume, name)
+		}
 	}
-	return err
+	return nil
 }
 
 // DeleteSnapshot deletes the snapshot of each volume that has it. It fails with ENOENT if none has.

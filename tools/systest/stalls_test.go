@@ -128,9 +128,7 @@ func TestStalls(t *testing.T) {
 			p99 := longest[min(len(longest)*99/100, len(longest)-1)]
 			t.Logf("%s, %d times, %d other sessions, %d files: p50 %.2f s, p99 %.2f s, longest %.2f s", f.name, times, others, files,
 				longest[len(longest)/2].took.Seconds(), p99.took.Seconds(), longest[len(longest)-1].took.Seconds())
-			if p99.took > f.limit {
-				t.Errorf("at the 99th percentile a client stands still for %v; %v are allowed: %s", p99.took, f.limit, p99)
-			}
+			testtier.Limit(t, "the stall at the 99th percentile", p99.took, f.limit)
 		})
 	}
 }

@@ -112,7 +112,7 @@ func (c *testCluster) snapshotAndLimitReleasedFiles(k *client, work string) {
 func holdLock(holder, rival *client, file string) (release func()) {
 	holder.t.Helper()
 	wait := holder.start(10*testtier.Guard, "exec 9>"+file+`; flock 9; touch /tmp/lock.held
-		while test -e /tmp/lock.held; do sleep 0.1; done; echo kept >&9; sync /dev/fd/9`)
+		while test -e /tmp/lock.held; do sleep 0.1; done; echo kept >&9; sync `+file)
 	holder.run(testtier.Guard, "until test -e /tmp/lock.held; do sleep 0.05; done")
 	return func() {
 		holder.t.Helper()

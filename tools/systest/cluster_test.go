@@ -225,13 +225,24 @@ func (c *testCluster) binary(i int) string {
 // start starts node i's process and waits until it answers.
 func (c *testCluster) start(i int) {
 	c.t.Helper()
-	if err := c.launch(i); err != nil {
-		c.t.Fatal(err)
+	c.startTogether(i)
+}
+
+// startTogether starts some nodes, and then waits until each answers. A node whose data is below
+// cluster.OldestLevel answers only once a quorum runs.
+func (c *testCluster) startTogether(nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		if err := c.launch(i); err != nil {
+			c.t.Fatal(err)
+		}
 	}
-	c.wait(testtier.Guard, fmt.Sprintf("node %d to answer", i), func() error {
-		_, err := c.admin(i, "status", "-o", "json")
-		return err
-	})
+	for _, i := range nodes {
+		c.wait(testtier.Guard, fmt.Sprintf("node %d to answer", i), func() error {
+			_, err := c.admin(i, "status", "-o", "json")
+			return err
+		})
+	}
 }
 
 // launch starts node i's process.

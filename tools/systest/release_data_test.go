@@ -16,7 +16,7 @@ const (
 	levelOfPOSIXACLs = 8
 )
 
-// storedTree fills the current directory with each kind of file, and with more changes than a Raft log keeps.
+// storedTree fills the current directory with each kind of file, and with $small small files.
 const storedTree = `
 	head -c 5000000 /dev/urandom >large; head -c 40960 /dev/urandom >medium; cp medium copy; : >empty
 	dd if=medium of=large bs=4096 seek=100 conv=notrunc status=none
@@ -24,7 +24,7 @@ const storedTree = `
 	mkdir -p dir/deep many; echo text >dir/small; chown 7:8 dir/small; chmod 4750 dir/small; touch -d 2001-02-03 dir/small
 	ln medium dir/hard; ln -s small dir/soft; mknod dir/null c 1 3; mkfifo dir/fifo; echo name >'dir/deep/naïve name'
 	setfattr -n user.color -v red medium; setfattr -n user.size -v 0x00ff dir
-	for i in $(seq 300); do echo $i >many/$i; done; rm many/1?; mv many/20 dir/moved
+	for i in $(seq $small); do echo $i >many/$i; done; rm many/1?; mv many/20 dir/moved
 `
 
 // laterChanges changes storedTree, so that a snapshot and a backup differ from the files.
@@ -61,8 +61,7 @@ func TestDataOfReleases(t *testing.T) {
 			c.must(1, "check", "--offline")
 
 			t.Log("two of three nodes suffice to open the data")
-			c.start(1)
-			c.start(2)
+			c.startTogether(1, 2)
 			c.wantVolumes(2)
 			c.start(3)
 			c.awaitOpened()
@@ -94,7 +93,9 @@ func TestLoneRestartInOldCluster(t *testing.T) {
 	if out, _ := c.admin(3, "config", "check"); !strings.Contains(out, remedy) {
 		t.Errorf("config check says %q, want %q", out, remedy)
 	}
-	c.start(3)
+	if err := c.launch(3); err != nil {
+		t.Fatal(err)
+	}
 	c.wait(testtier.Guard, "the node to say what to do", func() error {
 		if out, _ := c.admin(3, "status"); !strings.Contains(out, remedy) {
 			return fmt.Errorf("its status is %q", out)
@@ -158,8 +159,9 @@ func (c *storedCluster) store() {
 		volumes = append(volumes, "coded")
 	}
 	c.waitHealthy(testtier.Guard)
+	small := testtier.Pick(30, 600) // the full tier makes more changes than a Raft log keeps
 	for _, volume := range volumes {
-		c.in(1, volume, storedTree)
+		c.in(1, volume, fmt.Sprint("small=", small, storedTree))
 	}
 	if c.from.level >= levelOfSnapshots {
 		c.in(1, "main", "nfs4_setfacl -a A::2002:R large")

@@ -97,9 +97,7 @@ func (c *testCluster) upgradeFullCluster() {
 	for i := 1; i <= len(c.nodes); i++ {
 		c.install(i, hawser)
 	}
-	for i := 1; i <= len(c.nodes); i++ {
-		c.start(i)
-	}
+	c.startTogether(1, 2, 3, 4)
 	c.wait(testtier.Guard, "the end of the upgrade", func() error {
 		_, err := c.admin(1, "upgrade", "finish")
 		return err

@@ -189,7 +189,7 @@ func (u Upgrade) serve(ctx context.Context, q levelRequest) (NodeLevel, error) {
 			return NodeLevel{}, err
 		}
 	}
-	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required(), RDMA: u.cfg.RDMA() != ""}, nil
+	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
 }
 
 // adopt records group 0's level on disk and starts using it.

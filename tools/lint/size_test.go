@@ -9,7 +9,7 @@ import (
 )
 
 // pebbleUsers are the packages that name Pebble's database.
-var pebbleUsers = []string{"cluster/background", "cluster/fsm", "datastore/segment", "internal/testutil/statetest"}
+var pebbleUsers = []string{"cluster/fsm", "datastore/segment", "internal/testutil/statetest"}
 
 // TestPebbleIsCompiledOnce checks that only pebbleUsers compile Pebble's generic types, which add
 // megabytes to each package that can reach them. See cluster/fsm/database.go.

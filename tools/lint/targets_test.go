@@ -86,7 +86,7 @@ func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
 // fullTierTests are the tests of shardedPackages that take too long for CI. Only `make test-full` must run them.
-var fullTierTests = []string{"TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython", "TestUpgradeOfFullCluster"}
+var fullTierTests = []string{"TestLoneRestartInOldCluster", "TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython", "TestUpgradeOfFullCluster"}
 
 // TestEveryTestRuns checks that some turn of CI's targets, and `make test-full`, select each test. Benchmarks
 // need an idle machine, and must belong to a target of their own. A test that is selected and then skips itself

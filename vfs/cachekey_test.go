@@ -13,8 +13,8 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 	"github.com/hawserfs/hawser/vfs/tier"
-	"github.com/hawserfs/hawser/vfs/vfstest"
 )
 
 // A mapTier is a disk cache without a limit. It serves only the ranges that it was given.
@@ -84,7 +84,7 @@ func (e *env) importFrom(remote cluster.RemoteID, bucket *objtest.Fake, name str
 func (e *env) remount(generation uint64) {
 	m := e.group.machine
 	e.Mount(vfs.Mount{
-		ID: 1, Name: "main", Group: e.group, Lease: vfstest.NoLease(e.group), View: e.view(), Machine: m,
+		ID: 1, Name: "main", Group: e.group, Lease: lonenode.NoLease(e.group), View: e.view(), Machine: m,
 		Changes: 1, Generation: generation,
 	})
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A countingController commits every change, and counts them.
 type countingController struct {
-	vfstest.LoneNode
+	lonenode.Node
 	changes int
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A lazyFollower applies log entries only when the test's requests wait for them.
@@ -45,7 +45,7 @@ func TestFresh(t *testing.T) {
 	g.do(t, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1})
 	e := newEnv(t, relaxed, func(c *vfs.Config) { c.Stale, c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		ID: 2, Name: "lagging", Group: g, Lease: vfstest.NoLease(g),
+		ID: 2, Name: "lagging", Group: g, Lease: lonenode.NoLease(g),
 		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")

@@ -25,7 +25,7 @@ import (
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/home"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 const sampleSize = 32 << 10
@@ -626,7 +626,7 @@ func TestWarmGoesAfterClients(t *testing.T) {
 }
 
 // storesOfB places every store on node b.
-type storesOfB struct{ vfstest.LoneNode }
+type storesOfB struct{ lonenode.Node }
 
 func (storesOfB) NodeOf(cluster.StoreID) cluster.NodeID { return "b" }
 

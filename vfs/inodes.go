@@ -94,6 +94,9 @@ func (in *inodeReader) accessible(a *Attr) bool {
 	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
 }
 
+// AsideIno returns the inode number in a name that a client gives to a removed file, or 0 for any other name.
+func AsideIno(name string) Ino { return volume.AsideIno(name) }
+
 // isAsideFor reports whether r's machine has renamed a file aside. A client follows a moved volume to another
 // server, so there its owner alone decides.
 func (in *inodeReader) isAsideFor(r *Request, ino Ino) bool {

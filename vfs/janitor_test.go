@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // watched is a group whose janitor is watched: how often it looks at the lists
@@ -57,7 +57,7 @@ func (w *watched) Listen(fn fsm.Listener) (cancel func()) {
 }
 
 func (w *watched) open(t *testing.T, b *blobs) *env {
-	cfg := vfstest.Config(b, b)
+	cfg := lonenode.Config(b, b)
 	cfg.CacheBytes, cfg.ReleaseEvery = 16<<20, 5*time.Millisecond
 	s, err := vfs.New(cfg)
 	if err != nil {
@@ -65,7 +65,7 @@ func (w *watched) open(t *testing.T, b *blobs) *env {
 	}
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: w, Lease: vfstest.NoLease(w), View: volume.View{Reader: w}, Machine: w,
+		Group: w, Lease: lonenode.NoLease(w), View: volume.View{Reader: w}, Machine: w,
 	})
 	e := &env{T: t, System: s, group: w.group, blobs: b}
 	t.Cleanup(e.close)

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A refusingGroup answers one kind of command with an error, and can stop leading.
@@ -89,7 +89,7 @@ func TestFailingJobsAreReported(t *testing.T) {
 		bubble.Run(t, job.name, func(t *testing.T) {
 			g := &refusingGroup{group: newGroup(t, strict, 0), refused: job.command}
 			b, jobs := &blobs{group: g.group, data: map[cluster.BlobID][]byte{}}, runner.New(slog.New(slog.DiscardHandler))
-			cfg := vfstest.Config(b, b)
+			cfg := lonenode.Config(b, b)
 			cfg.Runner = jobs
 			s, err := vfs.New(cfg)
 			if err != nil {
@@ -97,7 +97,7 @@ func TestFailingJobsAreReported(t *testing.T) {
 			}
 			s.Mount(vfs.Mount{
 				ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-				Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
+				Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 			})
 			e := &env{T: t, System: s, group: g.group, blobs: b}
 			t.Cleanup(e.close)

@@ -8,7 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A forwardingFollower is a lazyFollower whose proposals succeed.
@@ -23,7 +23,7 @@ func TestNewFileNeedsNoReadIndex(t *testing.T) {
 	g.do(t, volume.Format{Class: strict, Mode: 0o755})
 	e := newEnv(t, strict, func(c *vfs.Config) { c.TouchEvery, c.ReleaseEvery = time.Hour, time.Hour })
 	e.Mount(vfs.Mount{
-		ID: 2, Name: "lagging", Group: g, Lease: vfstest.NoLease(g),
+		ID: 2, Name: "lagging", Group: g, Lease: lonenode.NoLease(g),
 		View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	dir, _, err := e.Lookup(req(), vfs.Root, "lagging")

@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A replica is a state machine on a disk that can crash.
@@ -74,7 +74,7 @@ func (g *relay) close() {
 
 // serve starts a front-end on the node.
 func (g *relay) serve(clock func() cluster.Time) *vfs.System {
-	cfg := vfstest.Config(g.blobs, g.blobs)
+	cfg := lonenode.Config(g.blobs, g.blobs)
 	cfg.Now, cfg.Nonce, cfg.CacheBytes = clock, nonce, 1<<20
 	cfg.ReleaseEvery, cfg.TouchEvery = 5*time.Millisecond, 5*time.Millisecond
 	s, err := vfs.New(cfg)
@@ -84,7 +84,7 @@ func (g *relay) serve(clock func() cluster.Time) *vfs.System {
 	m := g.node.m
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: m.Reader()}, Machine: m,
+		Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: m.Reader()}, Machine: m,
 	})
 	return s
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/leaseclock"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A stuckFollower obtains read indexes, but fails to catch up while stuck is set.
@@ -52,7 +52,7 @@ func TestRelaxedReadIsBounded(t *testing.T) {
 				c.Now = func() cluster.Time { return now() + cluster.Time(step.Load()) }
 			})
 			e.Mount(vfs.Mount{
-				ID: 2, Name: "lagging", Group: g, Lease: vfstest.NoLease(g),
+				ID: 2, Name: "lagging", Group: g, Lease: lonenode.NoLease(g),
 				View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 			})
 			dir, _, err := e.Lookup(req(), vfs.Root, "lagging")

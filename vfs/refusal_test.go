@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 var newDirectory = vfs.CreateArgs{Type: cluster.TypeDirectory, How: vfs.Guarded}
@@ -107,7 +107,7 @@ func (g proposingFollower) Propose(ctx context.Context, cmd []byte) (uint64, []b
 	return g.group.Propose(ctx, cmd)
 }
 
-func noLease(g *group) vfs.ReadLease { return vfstest.NoLease(g) }
+func noLease(g *group) vfs.ReadLease { return lonenode.NoLease(g) }
 
 // newLaggingVolume mounts a volume whose replica applies commands only when a request waits for them.
 func newLaggingVolume(t *testing.T, lease func(*group) vfs.ReadLease) (*env, *group, vfs.File) {

@@ -14,7 +14,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runqueue"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A sharedRound is a follower whose read indexes all arrive when done is closed.
@@ -49,7 +49,7 @@ func TestReadIndexLeavesRoomForHeartbeats(t *testing.T) {
 	}
 	g, view := &sharedRound{lazyFollower: follower, done: make(chan struct{})}, volume.View{Reader: follower.machine.Reader()}
 	e := newEnv(t, strict, nil)
-	e.Mount(vfs.Mount{ID: 2, Name: "crowded", Group: g, Lease: vfstest.NoLease(g), View: view, Machine: g.machine})
+	e.Mount(vfs.Mount{ID: 2, Name: "crowded", Group: g, Lease: lonenode.NoLease(g), View: view, Machine: g.machine})
 	root, _ := view.Inode(cluster.RootIno)
 
 	var requests sync.WaitGroup

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A stallingFollower is a second node's replica, which the test can stop.
@@ -76,7 +76,7 @@ func testSeal(t *testing.T, clientLease time.Duration, test func(*testing.T, *se
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Mount(vfs.Mount{ID: 1, Name: "main", Group: f, Lease: vfstest.NoLease(f), View: volume.View{Reader: f.replica.Reader()}, Machine: f.replica})
+		s.Mount(vfs.Mount{ID: 1, Name: "main", Group: f, Lease: lonenode.NoLease(f), View: volume.View{Reader: f.replica.Reader()}, Machine: f.replica})
 		e := &sealEnv{a: a, b: &env{T: t, System: s, group: g}, follower: f, file: a.create("f")}
 		t.Cleanup(e.b.stop)
 		a.write(e.file, 0, []byte("old"))

@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 func (e *env) takeSnapshot(name string) vfs.SnapshotID {
@@ -136,7 +136,7 @@ func TestSnapshotDeletedDuringRead(t *testing.T) {
 			id := e.takeSnapshot("s")
 			e.write(f, 0, []byte("new"))
 			hook := &scanHook{Reader: e.view().Reader, prefix: test.prefix}
-			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: hook}, Machine: e.group.machine})
+			e.Mount(vfs.Mount{ID: 1, Changes: 2, Group: e.group, Lease: lonenode.NoLease(e.group), View: volume.View{Reader: hook}, Machine: e.group.machine})
 			hook.before.Store(new(func() { e.dropSnapshot(id) }))
 			e.wantErrno(test.read(e, root.At(id), f.At(id)), cluster.ESTALE)
 		})

@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 	"github.com/hawserfs/hawser/vfs/tier"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
@@ -123,7 +124,7 @@ func (*blobs) HasSlowStore() bool { return false }
 
 // A frontEnd counts its fenced writers, and can lose its serving lease.
 type frontEnd struct {
-	vfstest.LoneNode
+	lonenode.Node
 	fenced  atomic.Int32
 	noLease atomic.Bool
 }
@@ -133,7 +134,7 @@ func (f *frontEnd) Fenced(vfs.VolumeID)             { f.fenced.Add(1) }
 
 // space is the room of volume 1 for files of one class. The disks of other classes never fill.
 type space struct {
-	vfstest.LoneNode
+	lonenode.Node
 	class              cluster.Class
 	total, free, avail uint64
 	full, metadataFull atomic.Bool
@@ -154,7 +155,7 @@ func (s *space) Capacity(_ vfs.VolumeID, c cluster.Class) (total, free, avail ui
 
 // hardDisks is a vfs.Locator for which the listed stores are hard disks.
 type hardDisks struct {
-	vfstest.LoneNode
+	lonenode.Node
 	stores []cluster.StoreID
 }
 
@@ -191,7 +192,7 @@ func newEnv(t *testing.T, class cluster.Class, change func(*vfs.Config)) *env {
 
 // open starts a front-end of node a.
 func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
-	cfg := vfstest.Config(b, b)
+	cfg := lonenode.Config(b, b)
 	cfg.Nonce, cfg.CacheBytes = nonce, 16<<20
 	cfg.ReleaseEvery, cfg.TouchEvery = 10*time.Millisecond, 20*time.Millisecond
 	if os.Getenv("VFS_LOG") != "" {
@@ -207,7 +208,7 @@ func open(t *testing.T, g *group, b *blobs, change func(*vfs.Config)) *env {
 	}
 	s.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1},
-		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
+		Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.machine.Reader()}, Machine: g.machine,
 	})
 	e := &env{T: t, System: s, group: g, blobs: b}
 	t.Cleanup(e.close)

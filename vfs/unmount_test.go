@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // unmounted is told of volumes that are served no more.
@@ -63,7 +63,7 @@ func TestUnmount(t *testing.T) {
 
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "old", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 2,
-		Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
+		Group: e.group, Lease: lonenode.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
 	})
 	if list() <= deleted {
 		t.Error("the list changed again, and its change attribute did not")
@@ -79,7 +79,7 @@ func TestUnmount(t *testing.T) {
 	// It came back before this node looked: the old mount goes, with its writer.
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 1, Minor: 1}, Changes: 4,
-		Group: e.group, Lease: vfstest.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
+		Group: e.group, Lease: lonenode.NoLease(e.group), View: volume.View{Reader: e.group.machine.Reader()}, Machine: e.group.machine,
 	})
 	e.write(f, 0, []byte("newer"))
 	if _, _, err := e.Lookup(req(), vfs.Root, "main"); err != nil || front.fenced.Load() > 0 {

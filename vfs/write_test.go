@@ -10,7 +10,7 @@ import (
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // TestAnsweredWriteOutlivesItsNode ends a front-end right after a write, without a commit. Another node
@@ -45,7 +45,7 @@ func TestRecoveryChangesVerifier(t *testing.T) {
 	before := e.write(f, 0, []byte("a"))
 	e.Mount(vfs.Mount{
 		ID: 1, Name: "main", Changes: 1, Generation: 1<<32 + 70,
-		Group: g, Lease: vfstest.NoLease(g), View: e.view(), Machine: g.machine,
+		Group: g, Lease: lonenode.NoLease(g), View: e.view(), Machine: g.machine,
 	})
 	after := e.write(f, 0, []byte("a"))
 	if before == after || (before|after)>>32 != 0 {

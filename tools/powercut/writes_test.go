@@ -19,7 +19,7 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A stream is a client that sends adjacent unstable WRITEs in bursts, and no COMMIT. The first
@@ -127,13 +127,13 @@ type frontEnd struct {
 }
 
 func (s stream) startFrontEnd(r *rig, ino cluster.Ino) *frontEnd {
-	cfg := vfstest.Config(slowPlacer{r.place}, r.place)
+	cfg := lonenode.Config(slowPlacer{r.place}, r.place)
 	cfg.Node, cfg.Now, cfg.CacheBytes = "front", now, 1<<20
 	fs, err := vfs.New(cfg)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	fs.Mount(vfs.Mount{ID: theGroup, Name: "main", Group: slowGroup{r}, Lease: vfstest.NoLease(slowGroup{r}), View: r.view(), Machine: r.machine})
+	fs.Mount(vfs.Mount{ID: theGroup, Name: "main", Group: slowGroup{r}, Lease: lonenode.NoLease(slowGroup{r}), View: r.view(), Machine: r.machine})
 	context.AfterFunc(r.ctx, fs.Abort)
 	return &frontEnd{rig: r, stream: s, fs: fs, file: vfs.File{Volume: theGroup, Ino: ino, Gen: 7}}
 }

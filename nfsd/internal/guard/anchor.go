@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
 )
 
@@ -42,7 +41,7 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 // ForRemoval returns the handle with which to Enter a directory in order to remove name from it. A volume.Aside
 // outlasts its directory, whose location is then unknown. So the export of the file becomes the Scope.
 func (v *View) ForRemoval(r *vfs.Request, dir Handle, name string) Handle {
-	ino, id := volume.AsideIno(name), dir.File.Volume
+	ino, id := vfs.AsideIno(name), dir.File.Volume
 	if ino == 0 || !dir.File.Live() || len(v.volumes[id].subdirs) == 0 {
 		return dir
 	}

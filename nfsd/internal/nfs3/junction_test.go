@@ -11,7 +11,7 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A volume beyond a junction is a file system of its own, whose root does not have the fileid of
@@ -21,7 +21,7 @@ func TestJunctionIdentity(t *testing.T) {
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
 		ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2},
-		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
+		Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
 	})
 	defer func() { r.must(r.fs.Shutdown(context.Background())) }() // before g closes
 	identity := func(a *fattr) [2]uint64 { return [2]uint64{a.fsid, a.fileid} }
@@ -70,7 +70,7 @@ func TestJunctionParent(t *testing.T) {
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
 		ID: 2, Name: "inner", FSID: vfs.FSID{Major: 8, Minor: 2},
-		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
+		Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
 	})
 	defer func() { r.must(r.fs.Shutdown(context.Background())) }() // before g closes
 	inner := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "inner")

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/nfsd/internal/guard"
 	"github.com/hawserfs/hawser/nfsd/internal/recall"
 	"github.com/hawserfs/hawser/vfs"
@@ -147,7 +146,7 @@ func (r *request) remove() error {
 
 // removesAside reports whether the request may be for the name of a volume.Aside, which outlasts its directory.
 func (r *request) removesAside() bool {
-	return r.call.Procedure == procRemove && volume.AsideIno(r.args.name) != 0
+	return r.call.Procedure == procRemove && vfs.AsideIno(r.args.name) != 0
 }
 
 func (r *request) checkRemove(rmdir bool) error {

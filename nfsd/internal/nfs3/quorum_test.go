@@ -21,7 +21,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // longOutage is longer than a READ or WRITE waits for a quorum.
@@ -93,7 +93,7 @@ func TestWriteWaitsForQuorum(t *testing.T) {
 func (r *rig) mountOther() *group {
 	g := r.newGroup(cluster.Class{Copies: 1})
 	r.fs.Mount(vfs.Mount{
-		ID: 2, Name: "other", Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
+		ID: 2, Name: "other", Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
 	})
 	return g
 }

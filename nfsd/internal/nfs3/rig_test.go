@@ -20,7 +20,7 @@ import (
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
-	"github.com/hawserfs/hawser/vfs/vfstest"
+	"github.com/hawserfs/hawser/vfs/lonenode"
 )
 
 // A group applies a volume's commands at once, in place of Raft.
@@ -149,7 +149,7 @@ func (r *rig) export(dir vfs.File, options string) {
 
 // A frontEnd lacks its serving lease while noLease is set. A caller that can wait gets the lease.
 type frontEnd struct {
-	vfstest.LoneNode
+	lonenode.Node
 	noLease *atomic.Bool
 }
 
@@ -158,7 +158,7 @@ func (f frontEnd) AwaitLease(ctx context.Context) bool { return ctx.Err() == nil
 // failOver starts a new front-end, whose first command fences the previous one.
 func (r *rig) failOver() {
 	g := r.group
-	cfg := vfstest.Config(noStores{}, noStores{})
+	cfg := lonenode.Config(noStores{}, noStores{})
 	cfg.FrontEnd, cfg.Now, cfg.Nonce = frontEnd{noLease: &r.noLease}, g.now, func() uint64 { return uint64(g.now()) }
 	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, cmp.Or(r.jobsEvery, time.Hour), cmp.Or(r.jobsEvery, time.Hour)
 	fs, err := vfs.New(cfg)
@@ -171,7 +171,7 @@ func (r *rig) failOver() {
 	}
 	fs.Mount(vfs.Mount{
 		ID: 1, Name: "main", FSID: vfs.FSID{Major: 8, Minor: 1},
-		Group: g, Lease: vfstest.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
+		Group: g, Lease: lonenode.NoLease(g), View: volume.View{Reader: g.Reader()}, Machine: g,
 	})
 	r.epoch++
 	r.v4, err = nfs4test.New(nfs4.Config{

@@ -1,4 +1,5 @@
-package vfstest
+// Package lonenode gives tests the dependencies of a vfs.System that runs on a single node.
+package lonenode
 
 import (
 	"context"
@@ -15,9 +16,9 @@ import (
 	"github.com/hawserfs/hawser/vfs/home"
 )
 
-// Config returns the configuration of a System on a LoneNode named "a".
+// Config returns the configuration of a System on a lone node named "a".
 func Config(placer vfs.Placer, blobs vfs.BlobReader) vfs.Config {
-	log, node := slog.New(slog.DiscardHandler), LoneNode{}
+	log, node := slog.New(slog.DiscardHandler), Node{}
 	return vfs.Config{
 		Key: vfs.HandleKey{1}, Node: "a", Placer: placer, Blobs: blobs,
 		FrontEnd: node, Space: node, Locator: node, Objects: node, Remotes: node, MetadataLoads: node, Control: node,
@@ -30,74 +31,74 @@ func Config(placer vfs.Placer, blobs vfs.BlobReader) vfs.Config {
 	}
 }
 
-// A LoneNode is the surroundings of a System that is never taken over, has idle SSDs of unknown
+// A Node is the surroundings of a System that is never taken over, has idle SSDs of unknown
 // capacity, and has no remotes. A test embeds it to change single answers.
-type LoneNode struct{}
+type Node struct{}
 
 // AwaitLease implements vfs.FrontEnd.
-func (LoneNode) AwaitLease(context.Context) bool { return true }
+func (Node) AwaitLease(context.Context) bool { return true }
 
 // Fenced implements vfs.FrontEnd.
-func (LoneNode) Fenced(vfs.VolumeID) {}
+func (Node) Fenced(vfs.VolumeID) {}
 
 // Reclaiming implements vfs.FrontEnd.
-func (LoneNode) Reclaiming() bool { return false }
+func (Node) Reclaiming() bool { return false }
 
 // Releasing implements vfs.FrontEnd.
-func (LoneNode) Releasing(vfs.VolumeID, uint64) {}
+func (Node) Releasing(vfs.VolumeID, uint64) {}
 
 // MetadataFull implements vfs.Space.
-func (LoneNode) MetadataFull(vfs.VolumeID) bool { return false }
+func (Node) MetadataFull(vfs.VolumeID) bool { return false }
 
 // NoSpace implements vfs.Space.
-func (LoneNode) NoSpace(vfs.VolumeID, vfs.Class) bool { return false }
+func (Node) NoSpace(vfs.VolumeID, vfs.Class) bool { return false }
 
 // Capacity implements vfs.Space.
-func (LoneNode) Capacity(vfs.VolumeID, vfs.Class) (total, free, avail uint64) { return 0, 0, 0 }
+func (Node) Capacity(vfs.VolumeID, vfs.Class) (total, free, avail uint64) { return 0, 0, 0 }
 
 // SpaceReturns implements vfs.Space.
-func (LoneNode) SpaceReturns(context.Context, vfs.VolumeID, vfs.Attr, uint64) bool { return false }
+func (Node) SpaceReturns(context.Context, vfs.VolumeID, vfs.Attr, uint64) bool { return false }
 
 // Pattern implements vfs.Locator.
-func (LoneNode) Pattern(cluster.GroupID, placement.Options) placement.Pattern {
+func (Node) Pattern(cluster.GroupID, placement.Options) placement.Pattern {
 	return placement.Pattern{}
 }
 
 // NodeOf implements vfs.Locator.
-func (LoneNode) NodeOf(cluster.StoreID) cluster.NodeID { return "" }
+func (Node) NodeOf(cluster.StoreID) cluster.NodeID { return "" }
 
 // OnHardDisks implements vfs.Locator.
-func (LoneNode) OnHardDisks([]cluster.StoreID) bool { return false }
+func (Node) OnHardDisks([]cluster.StoreID) bool { return false }
 
 // ReadObject implements vfs.ObjectReader.
-func (LoneNode) ReadObject(context.Context, *volume.Object, uint32, []byte) error { return cluster.EIO }
+func (Node) ReadObject(context.Context, *volume.Object, uint32, []byte) error { return cluster.EIO }
 
 // ObserveRead implements vfs.ObjectReader.
-func (LoneNode) ObserveRead(context.Context, vfs.VolumeID, cluster.BlobID, *volume.Object, uint32, []byte) error {
+func (Node) ObserveRead(context.Context, vfs.VolumeID, cluster.BlobID, *volume.Object, uint32, []byte) error {
 	return nil
 }
 
 // Throttle implements vfs.RemoteLimits.
-func (LoneNode) Throttle(context.Context, cluster.RemoteID, int) error { return nil }
+func (Node) Throttle(context.Context, cluster.RemoteID, int) error { return nil }
 
 // Saturated implements vfs.MetadataLoads.
-func (LoneNode) Saturated() bool { return false }
+func (Node) Saturated() bool { return false }
 
 // AwaitLoads implements vfs.MetadataLoads.
-func (LoneNode) AwaitLoads(context.Context) {}
+func (Node) AwaitLoads(context.Context) {}
 
 // Report implements vfs.Controller. The report consists of zeros.
-func (LoneNode) Report(_ context.Context, call vfs.ControlCall) ([]byte, error) {
+func (Node) Report(_ context.Context, call vfs.ControlCall) ([]byte, error) {
 	return make([]byte, vfs.Report(call.Name).Size()), nil
 }
 
 // Change implements vfs.Controller. It refuses nothing.
-func (LoneNode) Change(_ context.Context, _ vfs.ControlCall, cmd fsm.Body, commit func(fsm.Body) error) error {
+func (Node) Change(_ context.Context, _ vfs.ControlCall, cmd fsm.Body, commit func(fsm.Body) error) error {
 	return commit(cmd)
 }
 
 // NoteMiss implements vfs.Controller.
-func (LoneNode) NoteMiss(vfs.ControlCall, *vfs.Attr, uint64) {}
+func (Node) NoteMiss(vfs.ControlCall, *vfs.Attr, uint64) {}
 
 // NoLease returns a read lease that never holds, so that every read takes a read index from g.
 func NoLease(g vfs.Group) vfs.ReadLease { return noLease{g} }

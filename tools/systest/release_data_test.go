@@ -14,6 +14,7 @@ import (
 const (
 	levelOfSnapshots = 5 // also of backups, quotas, seals, erasure codes and NFSv4 ACLs
 	levelOfPOSIXACLs = 8
+	levelOfWideRules = 9 // lifecycle rules delete more from here on
 )
 
 // storedTree fills the current directory with each kind of file, and with $small small files.
@@ -155,7 +156,8 @@ func (c *storedCluster) store() {
 	c.must(1, "volume", "create", "relaxed", "--consistency", "relaxed")
 	volumes := []string{"main", "relaxed"}
 	if c.from.level >= levelOfSnapshots {
-		c.must(1, "volume", "create", "coded", "--ec", "2+1")
+		c.must(1, "volume", "create", "coded")
+		c.must(1, "class", "set", "/coded", "ec=2+1")
 		volumes = append(volumes, "coded")
 	}
 	c.waitHealthy(testtier.Guard)
@@ -199,6 +201,12 @@ func (c *storedCluster) filesOf(node int) string {
 // awaitOpened waits until the cluster is well at the lowest level at which this program serves.
 func (c *storedCluster) awaitOpened() {
 	c.t.Helper()
+	if c.from.level >= levelOfSnapshots && c.from.level < levelOfWideRules {
+		if out := c.must(1, "status"); !strings.Contains(out, "deletions of the cluster are paused") {
+			c.t.Errorf("the automatic deletions are not paused:\n%s", out)
+		}
+		c.must(1, "deletions", "resume")
+	}
 	c.waitHealthy(testtier.Guard)
 	for i := 1; i <= 3; i++ {
 		c.wantFeatureLevel(i, int(cluster.OldestLevel))

@@ -13,6 +13,7 @@ import (
 // The levels of the first releases with these features.
 const (
 	levelOfSnapshots = 5 // also of backups, quotas, seals, erasure codes and NFSv4 ACLs
+	levelOfSealTimes = 6 // a sealed file shows a change time that is 1 ns later than the stored one
 	levelOfPOSIXACLs = 8
 	levelOfWideRules = 9 // lifecycle rules delete more from here on
 )
@@ -147,8 +148,15 @@ func (c *storedCluster) describe(node int, dir, identity string) string {
 	return c.in(node, dir, script)
 }
 
-// liveIdentity has the inode number and the change time, which a copy of a file does not keep.
-const liveIdentity = "%i %C@"
+// describeLive is describe with the inode numbers and change times, which a copy of a file does not keep.
+func (c *storedCluster) describeLive(node int, volume string) string {
+	c.t.Helper()
+	hasSeal := volume == "relaxed" && c.from.level >= levelOfSnapshots
+	if hasSeal && c.from.level < levelOfSealTimes {
+		return c.describe(node, volume, "%i")
+	}
+	return c.describe(node, volume, "%i %C@")
+}
 
 // store fills a strict, a relaxed and an erasure-coded volume.
 func (c *storedCluster) store() {
@@ -182,7 +190,7 @@ func (c *storedCluster) store() {
 	}
 	c.in(3, "main", "echo last >last")
 	for _, volume := range volumes {
-		c.volumes[volume] = c.describe(2, volume, liveIdentity)
+		c.volumes[volume] = c.describeLive(2, volume)
 	}
 }
 
@@ -227,7 +235,7 @@ func (c *storedCluster) wantVolumes(node int) {
 		return err
 	})
 	for volume, want := range c.volumes {
-		c.wantSame("volume "+volume, c.describe(node, volume, liveIdentity), want)
+		c.wantSame("volume "+volume, c.describeLive(node, volume), want)
 	}
 }
 
@@ -255,7 +263,7 @@ func (c *storedCluster) change(node int) {
 	c.t.Helper()
 	for volume := range c.volumes {
 		c.in(node, volume, "head -c 3000000 /dev/urandom >>large; rm empty")
-		c.volumes[volume] = c.describe(node, volume, liveIdentity)
+		c.volumes[volume] = c.describeLive(node, volume)
 	}
 }
 

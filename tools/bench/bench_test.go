@@ -37,9 +37,13 @@ type server struct {
 	fs   vfs.FS
 }
 
+// lastIdentity numbers the servers. With equal identities, two servers would give out equal session ids,
+// and a file system that they share would take a request of one for the repetition of another's.
+var lastIdentity atomic.Uint32
+
 func newServer(t *testing.T, fs vfs.FS, changes ...func(*nfsd.Config)) *server {
 	t.Helper()
-	p, err := nfs4test.New(nfs4.Config{FS: fs, ServerOwner: "test", Scope: "test"})
+	p, err := nfs4test.New(nfs4.Config{FS: fs, Identity: cluster.IdentityID(lastIdentity.Add(1))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,7 +36,13 @@ func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.
 // The live file's own times would also move with each write.
 func (e *env) showPast(a Attr) Attr {
 	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
-	if live, ok := e.View.Inode(a.Ino); ok && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
+	live, _ := e.View.Inode(a.Ino)
+	if live.Nlink == 0 {
+		if _, successor := e.View.Whereabouts(a.Ino); successor.Ino != 0 {
+			live = successor
+		}
+	}
+	if live.Ino != 0 && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
 		offset := 1 + crc32.ChecksumIEEE(fmt.Append(nil, volume.PermissionsOf(&live)))%(1<<changeShift-1)
 		a.Change += uint64(offset)
 		a.Ctime += cluster.Time(offset)

@@ -21,12 +21,13 @@ func (ns *namespace) checkPast(r *Request, f File, a *Attr, want uint32) error {
 	return err
 }
 
-// presentLimit returns the live attributes of f if f is in a snapshot and still exists, and
-// otherwise nil. r's user has only the rights that both those and f's own attributes a grant.
+// presentLimit returns the live attributes of f if f is in a snapshot and still exists, or those of the
+// file that has replaced f, and otherwise nil. r's user has only the rights that both those and f's own
+// attributes a grant.
 //
-// It fails with EACCES in an internal snapshot, and for a directory that the user could not reach
-// then or cannot reach now. The checks apply to each use of f and not to its lookup, because the
-// users of a client share its cached names.
+// It fails with EACCES in an internal snapshot, for a directory that the user could not reach then
+// or cannot reach now, and for a file that has moved out of the user's reach. The checks apply to
+// each use of f and not to its lookup, because the users of a client share its cached names.
 func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
 	if f.Live() || f.synthetic() || r.cred.Root() {
 		return nil, nil
@@ -41,11 +42,30 @@ func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
 		err = cluster.EACCES
 	case a.Type == cluster.TypeDirectory:
 		err = cmp.Or(ns.checkPastPath(r, &t, a), ns.checkPresentPath(r, &t, a))
+	case a.UID != r.cred.UID: // whoever takes a file's name cannot lock the owner out of the old versions
+		dir, successor := ns.View.Whereabouts(a.Ino)
+		if err = ns.checkLivePath(r, dir); err == nil && successor.Ino != 0 {
+			return new(successor), nil
+		}
 	}
 	if present, exists := ns.replica.peek(f.At(0)); exists && err == nil {
 		return new(present), nil
 	}
 	return nil, err
+}
+
+// checkLivePath returns EACCES if a directory exists outside the trash, and r's user cannot reach its entries.
+func (ns *namespace) checkLivePath(r *Request, ino Ino) error {
+	dir, ok := ns.View.Inode(ino)
+	for ok = ok && !ns.View.Removed(&dir); ok; dir, ok = ns.View.Inode(dir.Parent) {
+		if !volume.Allowed(&dir, &r.cred, volume.MayExec) {
+			return cluster.EACCES
+		}
+		if dir.Ino == cluster.RootIno || ns.file(&dir) == r.export {
+			break
+		}
+	}
+	return nil
 }
 
 // checkPresentPath returns EACCES if r's user cannot reach the place where a directory of t is now.

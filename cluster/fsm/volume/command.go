@@ -90,6 +90,8 @@ type Remove struct {
 	// OnlyDirectory refuses other types with ENOTDIR, and NoDirectory a directory with
 	// EISDIR.
 	OnlyDirectory, NoDirectory bool
+	// Traced records the name for the file's old versions; see trace.go.
+	Traced bool
 }
 
 // A RemoveResult is what Remove returns.
@@ -108,6 +110,8 @@ type Rename struct {
 	ToName   string
 	// Dated records the arrival of the inode; see arrival.go.
 	Dated bool
+	// Traced records both names for the files' old versions; see trace.go.
+	Traced bool
 	// Aside makes ToName an Aside with Machine and Opened, if it is a client's name for this removed file.
 	Aside   bool
 	Machine string

@@ -178,7 +178,8 @@ func (c Remove) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
 	dst = codec.AppendString(dst, c.Name)
 	dst = optionDirectory.appendIf(dst, c.OnlyDirectory)
-	return optionNonDirectory.appendIf(dst, c.NoDirectory)
+	dst = optionNonDirectory.appendIf(dst, c.NoDirectory)
+	return optionTraced.appendIf(dst, c.Traced)
 }
 
 func (c *Remove) decode(d *codec.Dec) {
@@ -187,6 +188,7 @@ func (c *Remove) decode(d *codec.Dec) {
 	c.Name = d.String(maxString)
 	c.OnlyDirectory = optionDirectory.take(d)
 	c.NoDirectory = optionNonDirectory.take(d)
+	c.Traced = optionTraced.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.
@@ -217,7 +219,7 @@ func (c Rename) AppendTo(dst []byte) []byte {
 	if c.Aside {
 		dst = codec.AppendBool(codec.AppendString(append(dst, byte(optionAside)), c.Machine), c.Opened)
 	}
-	return dst
+	return optionTraced.appendIf(dst, c.Traced)
 }
 
 func (c *Rename) decode(d *codec.Dec) {
@@ -230,6 +232,7 @@ func (c *Rename) decode(d *codec.Dec) {
 	if c.Aside = optionAside.take(d); c.Aside {
 		c.Machine, c.Opened = d.String(maxString), d.Bool()
 	}
+	c.Traced = optionTraced.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.

@@ -94,6 +94,13 @@ func applyRename(tx *fsm.Tx, _ *fsm.Envelope, c *Rename, dst []byte) ([]byte, cl
 	if errno := r.allowed(); errno != cluster.OK {
 		return dst, errno
 	}
+	if c.Traced {
+		dest := fileName{c.ToDir, c.ToName}
+		traceFile(tx, &r.moved, fileName{c.FromDir, c.FromName}, dest)
+		if r.replaces {
+			traceFile(tx, &r.replaced, dest, dest)
+		}
+	}
 	if errno := r.apply(tx, &rec); errno != cluster.OK {
 		return dst, errno
 	}

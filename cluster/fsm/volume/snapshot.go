@@ -160,6 +160,7 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 	var led ledger
 	led.begin(tx, cluster.Class{})
 	var stored, val, resume []byte
+	var swept []cluster.Ino
 	visited, size := 0, 0
 	tx.Ascend([]byte(s.cursor), appendDeathKey(nil, next, nil), func(indexKey, _ []byte) bool {
 		if visited == sweepVersions || size >= sweepBytes {
@@ -176,10 +177,16 @@ func applySweepSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *SweepSnapshot, dst []byt
 			countVersion(tx, &led, key, val, -1)
 			tx.Waste(stored, len(val))
 			tx.Delete(stored)
+			if key[0] == prefixInode {
+				swept = append(swept, keyIno(key))
+			}
 			tx.Delete(indexKey)
 		}
 		return true
 	})
+	for _, ino := range swept {
+		sweepTrace(tx, ino)
+	}
 	if resume == nil {
 		tx.Delete(snapshotKey(s.ID))
 		tx.Publish(EventSnapshots{})

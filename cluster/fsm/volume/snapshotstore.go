@@ -16,6 +16,7 @@ const (
 	snapshotNames    = 'n' // name: the key of a readable snapshot
 	snapshotRestores = 'r' // id
 	snapshotRecords  = 's' // id
+	snapshotTraces   = 't' // ino: see trace.go
 )
 
 var (

@@ -160,6 +160,10 @@ func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cl
 	case n.Entries > 0:
 		return dst, cluster.ENOTEMPTY
 	}
+	if c.Traced {
+		name := fileName{c.Dir, c.Name}
+		traceFile(tx, &n, name, name)
+	}
 	before := dir.Change
 	if errno := removeEntry(tx, &dir, &e, &n); errno != cluster.OK {
 		return dst, errno

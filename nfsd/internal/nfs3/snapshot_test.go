@@ -213,6 +213,67 @@ func TestSnapshotRespectsPresentPermissions(t *testing.T) {
 	}
 }
 
+// TestSnapshotFollowsName replaces and moves the file f of user 1, after user 2 has got the handle of its old version.
+// The traces of those changes must end with the snapshot.
+func TestSnapshotFollowsName(t *testing.T) {
+	rename := func(r *rig, from, to string) { r.ok(procRename, r.root, from, r.root, to) }
+	replace := func(r *rig, mode uint32) {
+		r.create("new", mode)
+		rename(r, "new", "f")
+	}
+	hide := func(r *rig, name string) {
+		r.ok(procRename, r.root, name, r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
+	}
+	for name, c := range map[string]struct {
+		change func(r *rig)
+		reads  bool
+	}{
+		"replaced by a public file":  {func(r *rig) { replace(r, 0o644) }, true},
+		"replaced by a private file": {func(r *rig) { replace(r, 0o600) }, false},
+		"replaced twice, then closed": {func(r *rig) {
+			replace(r, 0o644)
+			replace(r, 0o644)
+			r.ok(procSetattr, r.lookup(r.root, "f"), withMode(0o600), 0)
+		}, false},
+		"renamed, then replaced": {func(r *rig) {
+			rename(r, "f", "f~")
+			r.create("f", 0o600)
+			r.ok(procRemove, r.root, "f~")
+		}, false},
+		"removed, and created by another user": {func(r *rig) {
+			r.ok(procRemove, r.root, "f")
+			r.uid = 3
+			r.create("f", 0o600)
+		}, false},
+		"removed": {func(r *rig) { r.ok(procRemove, r.root, "f") }, true},
+		"rotated": {func(r *rig) {
+			rename(r, "f", "f.1")
+			r.create("f", 0o600)
+		}, true},
+		"moved out of reach": {func(r *rig) { hide(r, "f") }, false},
+		"one of two names moved": {func(r *rig) {
+			r.ok(procLink, r.lookup(r.root, "f"), r.root, "link")
+			hide(r, "link")
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.uid = 1
+			f := r.file(r.create("f", 0o644))
+			r.group.do(volume.CreateSnapshot{Name: "s"})
+			old := r.walk(r.root, ".snapshot/s/f")
+			c.change(r)
+			r.wantReader("another user", 2, old, c.reads)
+			r.wantReader("the owner", 1, old, true)
+
+			id := r.file(old).Snapshot
+			r.group.do(volume.DeleteSnapshot{ID: id}, volume.SweepSnapshot{ID: id})
+			dir, _ := volume.View{Reader: r.group.Reader()}.Whereabouts(f.Ino)
+			equal(t, "the traced directory after the sweep", dir, 0)
+		})
+	}
+}
+
 // A client asks for its users' rights again only if the ctime has moved.
 func TestSnapshotFollowsChown(t *testing.T) {
 	r := newRig(t)

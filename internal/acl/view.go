@@ -20,6 +20,25 @@ type View struct {
 	Protected bool
 	// Approximate means that new objects can inherit more than the default ACL shows; see leastDefaults.
 	Approximate bool
+	// Strict means that the entries leave a part of a new object's mode to the umask, which Linux ignores below a default
+	// ACL. The approximate default ACL then assumes the umask 077; see AssumeUmask.
+	Strict bool
+}
+
+// AssumeUmask corrects the attributes that an NFSv3 client requests for a new object in a directory with the view v. Below
+// a strict default ACL, their group bits are a mask for the inherited entries, and must give the owning group nothing.
+func (v View) AssumeUmask(set *cluster.SetAttr, t cluster.FileType) {
+	if !v.Strict {
+		return
+	}
+	shown := POSIXMode(v.Default)
+	if set.Mode&0o077&^shown != 0 {
+		return // the client has not used the default ACL, and has applied its umask
+	}
+	set.Mode, set.Umasked = set.Mode&^0o077, set.Mode&0o077
+	if mask := shown & groupBits; t == cluster.TypeDirectory && mask != 0 && set.Umasked&groupBits == mask {
+		set.Umasked |= groupBits // the mask suits files, and directories can inherit more
+	}
 }
 
 // ViewOf returns the view of an object, which may have the stored or the visible mode.
@@ -38,10 +57,10 @@ func viewOfNFS4(a *cluster.Attr) View {
 	original := unrestricted(a.ACL)
 	own := ownEntries(original)
 	defaults, shown := defaultsOf(original)
-	listed := own
+	listed, strict := own, false
 	if !shown {
 		listed = original // an attempt to remove any named user or group must reach the server, and fail
-		defaults = leastDefaults(original)
+		defaults, strict = leastDefaults(a, original)
 	}
 	mode := VisibleMode(a)
 	mask := mode >> OwningGroup.shift() & 7
@@ -57,6 +76,7 @@ func viewOfNFS4(a *cluster.Attr) View {
 		Access: withMode(access, mode), Default: defaults,
 		Protected:   !shown || hasExplicitDenial(own),
 		Approximate: !shown && len(defaults) > 0,
+		Strict:      strict,
 	}
 }
 
@@ -89,13 +109,11 @@ func allowsOwner(entries []Entry) bool {
 // sees what it is to remove. Each user and group has the rights that it inherits in all files and directories at any depth.
 //
 // Linux limits a new object's mode by a default ACL instead of the umask, so the owner's entry and the mask have every bit
-// that a new object can need. The result is nil if the entries leave that mode to the umask, which NFSv3 does not send, or if
-// the rights of others vary. Any default ACL would then either expose new objects or lock their users out.
-func leastDefaults(entries []Entry) []POSIXEntry {
+// that a new object can need. If the entries leave that mode to the umask, which NFSv3 does not send, or if the rights of
+// others vary, the result is strict: it has the mode that exposes nothing. Entries that share nothing are not worth that
+// loss of the umask, and their result is nil.
+func leastDefaults(a *cluster.Attr, entries []Entry) (_ []POSIXEntry, strict bool) {
 	file, dir := inherited(entries, false), inherited(entries, true)
-	if !allowsOwner(file) || !allowsOwner(ownEntries(dir)) {
-		return nil
-	}
 	listed := slices.Concat(file, dir)
 	least := guaranteed(cluster.TypeRegular, file, listed)
 	for _, list := range [][]POSIXEntry{
@@ -108,17 +126,35 @@ func leastDefaults(entries []Entry) []POSIXEntry {
 		}
 	}
 	mode := modeOf(file) | modeOf(dir) | namedBits(New(listed...))
-	if mode&7 != POSIXMode(least)&7 {
-		return nil
-	}
+	others := POSIXMode(least) & 7
 	if !Extended(least) {
 		least = slices.Insert(least, minimalLen-1, POSIXEntry{Tag: POSIXMask})
 	}
-	least = withMode(least, mode)
-	if len(least) > MaxEntries || ignoresNamed(least) {
-		return nil
+	setsMode := allowsOwner(file) && allowsOwner(ownEntries(dir)) && mode&7 == others
+	strict = !setsMode || ignoresNamed(withMode(least, mode))
+	if strict {
+		mode = strictMode(a, others)
 	}
-	return least
+	least = withMode(least, mode)
+	if len(least) > MaxEntries || strict && !slices.ContainsFunc(listed, Entry.shares) {
+		return nil, false
+	}
+	return least, strict
+}
+
+// shares reports whether an entry gives a right to somebody other than the owner.
+func (e Entry) shares() bool { return !e.Deny && e.Who != Owner && e.Rights&^publicRights != 0 }
+
+// strictMode returns the mode of a directory's strict default ACL. Its mask has only the bits that a new file inherits, because
+// an exclusive create sets its mode with a Chmod, which would give any other bit to the owning group.
+func strictMode(dir *cluster.Attr, others uint32) uint32 {
+	file := cluster.Attr{Type: cluster.TypeRegular, Mode: 0o700}
+	Inherit(&file, dir, &cluster.SetAttr{Mask: cluster.SetMode, Mode: file.Mode, Umasked: 0o077}, false)
+	mask := VisibleMode(&file) & groupBits
+	if mask == 0 {
+		others = 0 // see ignoresNamed
+	}
+	return 0o700 | mask | others
 }
 
 // WithoutInheritance returns a directory's NFSv4 ACL without what new objects inherit. It fails if they would lose an explicit denial.

@@ -65,6 +65,7 @@ func TestViewNeverAllowsMore(t *testing.T) {
 
 // TestApproximateDefaults adds entries with random flags to directories. Below a copy with an approximate default ACL, nobody but
 // the owner may gain a right at any depth. In the original, the mode that Linux derives from that ACL must cost nobody a right.
+// Below a strict one, it must give nobody a right that the strictest umask withholds. Inheritable entries that share must be visible.
 func TestApproximateDefaults(t *testing.T) {
 	rng := rand.New(rand.NewPCG(13, 14))
 	create := func(dir cluster.Attr, kind cluster.FileType, mode uint32) cluster.Attr {
@@ -87,14 +88,34 @@ func TestApproximateDefaults(t *testing.T) {
 		for i := range added {
 			added[i].Flags = Flags(rng.IntN(8))
 		}
-		dir = withACL(dir, New(append(added, Entries(&dir)...)...))
+		entries := Entries(&dir)
+		if rng.IntN(3) == 0 {
+			entries = fromMode(&dir) // only the added entries are inherited
+		}
+		dir = withACL(dir, New(append(added, entries...)...))
 		v := ViewOf(&dir)
+		shares := func(e Entry) bool { return e.Flags&inheritable != 0 && e.shares() }
+		if len(v.Default) == 0 && slices.ContainsFunc(Entries(&dir), shares) {
+			t.Fatalf("%v has no default ACL for setfacl to remove", Entries(&dir))
+		}
 		if !v.Approximate {
 			continue
 		}
 		approximate++
 		for _, kind := range []cluster.FileType{cluster.TypeRegular, cluster.TypeDirectory} {
-			wantWithin(create(dir, kind, 0o777), create(dir, kind, POSIXMode(v.Default)))
+			if v.Strict {
+				set := cluster.SetAttr{Mask: cluster.SetMode, Mode: POSIXMode(v.Default)}
+				v.AssumeUmask(&set, kind)
+				a := cluster.Attr{Type: kind, UID: 2, GID: 2, Mode: set.Mode}
+				Inherit(&a, &dir, &set, false)
+				wantWithin(a, create(dir, kind, 0o777))
+
+				exclusive := create(dir, cluster.TypeRegular, 0o600)
+				Chmod(&exclusive, POSIXMode(v.Default)&^uint32(Withheld(&dir)))
+				wantWithin(exclusive, create(dir, cluster.TypeRegular, 0o777))
+			} else {
+				wantWithin(create(dir, kind, 0o777), create(dir, kind, POSIXMode(v.Default)))
+			}
 			original, copied := dir, withACL(dir, v.Encode())
 			for range 3 {
 				wantWithin(create(copied, kind, 0o777), create(original, kind, 0o777))

@@ -42,7 +42,7 @@ func checkPOSIXACLs(c *testCluster, k *client, v4Address, otherAddress string) {
 }
 
 // checkInexactDefaults uses setfacl on inheritable NFSv4 entries that POSIX cannot express. New files must inherit those entries, and
-// each removal must take effect or fail. Entries that leave the mode to the umask must keep doing so.
+// each removal must take effect or fail. Entries that leave the mode to the umask must share new files with nobody else.
 func checkInexactDefaults(k *client) {
 	k.run(testtier.Guard, aclShell+`cd /tmp/v3; mkdir files denial masked; setfacl -m d:u:2002:rwx,d:u:2003:x,d:o::- files denial
 		fails() { if "$@"; then return 1; fi; }
@@ -55,7 +55,10 @@ func checkInexactDefaults(k *client) {
 		mkdir denial/d; cp -a masked denial; cp files/f denial/d; refused 2002 cat denial/d/f
 
 		nfs4_setfacl -a A:fd:2002:rwax /mnt/nfs/masked; echo x >masked/public; (umask 077; echo x >masked/private)
-		as 2004 cat masked/public; refused 2002 cat masked/private; fails setfacl -b masked; fails setfacl -x u:2002,d:u:2002 masked
+		for f in masked/public masked/private; do as 2002 cat $f; refused 2004 cat $f; test "$(getfacl -cnpE $f | grep ^group::)" = group::---; done
+		secret=$(mktemp -p masked); echo x >$secret; refused 2002 cat $secret; refused 2004 cat $secret
+		fails setfacl -b masked; fails setfacl -x u:2002,d:u:2002 masked; fails setfacl -x d:u:2002 masked
+		setfacl -k masked; (umask 027; echo x >masked/new); refused 2002 cat masked/new
 		rm -r files denial masked; cd /`)
 }
 

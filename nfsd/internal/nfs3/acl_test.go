@@ -268,7 +268,8 @@ func TestDenialIsProtected(t *testing.T) {
 		acl.Entry{Flags: acl.FileInherit, Who: acl.Everyone, Rights: acl.Read | acl.Write | acl.Append | acl.Execute},
 	)}})
 	r.want(errInval, r.setACL(dir, aclAccess|aclDefault, modeACL(0o777), nil))
-	equal(t, "no default ACL", slices.Equal(r.ok(procGetACL, dir, aclDefault).lists, words{0, 0, 0, 0}), true)
+	strict := wireACL{1, 1, 7, 2, 3, 0, 4, 1, 0, 16, 0, 7, 32, 0, 0}.encode(defaultTag)
+	equal(t, "the default ACL", slices.Equal(r.ok(procGetACL, dir, aclDefault).lists[2:], strict), true)
 	r.want(errNotsupp, r.setACL(dir, aclDefault, nil, modeACL(0o777)))
 	f := r.ok(procCreate, dir, "f", 0, withMode(0o666)).opaque
 	r.want(errNotsupp, r.setACL(f, aclAccess, sharedACL(2, 0o666), nil))
@@ -305,6 +306,32 @@ func TestRevokeApproximateDefault(t *testing.T) {
 	after := r.ok(procCreate, team, "after", 0, withMode(0o660)).opaque
 	r.uid = 3
 	r.want(statusOK, r.read(before))
+	r.want(errAccess, r.read(after))
+}
+
+// TestRevokeLoneColleague shares a directory through one inheritable entry, which leaves new modes to the umask. The default ACL must
+// show it. The modes that Linux derives from that ACL must admit only the colleague, and its removal must end the inheritance.
+func TestRevokeLoneColleague(t *testing.T) {
+	r := newRig(t)
+	r.uid = 1
+	dir := r.ok(procMkdir, r.root, "dir", withMode(0o711)).opaque
+	const rwx = acl.Read | acl.Write | acl.Append | acl.Execute
+	r.addEntry(dir, acl.Entry{Flags: acl.FileInherit | acl.DirectoryInherit, Who: acl.User, ID: 3, Rights: rwx})
+	access := wireACL{1, 1, 7, 2, 3, 7, 4, 1, 1, 16, 0, 7, 32, 0, 1}
+	r.wantACL(dir, access, wireACL{1, 1, 7, 2, 3, 7, 4, 1, 0, 16, 0, 7, 32, 0, 0})
+	exclusive := r.ok(procCreate, dir, "exclusive", int(vfs.Exclusive), uint64(7)).opaque
+	r.ok(procSetattr, exclusive, withMode(0o660), 0)
+	for _, f := range [][]byte{exclusive, r.ok(procCreate, dir, "plain", 0, withMode(0o660)).opaque} {
+		equal(t, "the colleague's bits", acl.Bits(r.inode(f), &cluster.Cred{UID: 3, GID: 3}), 6)
+		equal(t, "the group's bits", acl.Bits(r.inode(f), &cluster.Cred{UID: 2, GID: 1}), 0)
+	}
+	withoutACLs := r.ok(procCreate, dir, "noacl", 0, withMode(0o644)).opaque
+	equal(t, "the mode from a mount without ACLs", r.inode(withoutACLs).Mode, 0o644)
+
+	r.want(statusOK, r.setACL(dir, aclAccess|aclDefault, access, nil))
+	r.wantACL(dir, access, nil)
+	after := r.ok(procCreate, dir, "after", 0, withMode(0o640)).opaque
+	r.uid = 3
 	r.want(errAccess, r.read(after))
 }
 

@@ -36,10 +36,9 @@
 // directories. Copies get only those rights, and so can a file that is being created during a failover. In
 // both cases setfacl -k removes the inheritable entries, or fails if they include such a denial.
 //
-// Linux ignores the umask below any default ACL. NFSv3 therefore shows none unless new files and directories
-// both inherit an entry for OWNER@, and all get the same rights for other users. setfacl -k then sends no
-// SETACL, and succeeds. It cannot be told more than a create is, because Linux answers both from one cached
-// GETACL, and the only error that a create ignores, NFS3ERR_NOTSUPP, is one that setfacl ignores too.
+// Linux ignores the umask below any default ACL. Unless new files and directories both inherit an entry for
+// OWNER@, and all get the same rights for other users, the server therefore assumes the umask 077. If such
+// entries only deny, or allow only to the owner, NFSv3 shows no default ACL, and the client's umask applies.
 //
 // After nfs4_setfacl or cp -p on an NFSv4 mount, POSIX ACLs keep their form if that can express the same
 // rights, but lose the rights that the mask was hiding.

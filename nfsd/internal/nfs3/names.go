@@ -68,6 +68,8 @@ func (r *request) create() error {
 	}
 	args := r.args.create
 	args.Attr = r.args.set
+	parent := r.parentView()
+	parent.AssumeUmask(&args.Attr, args.Type)
 	if args.How == vfs.Exclusive {
 		// Linux builds the verifier from its uptime and a process id, which two hosts can share.
 		args.Verifier ^= r.key.HostHash()
@@ -85,7 +87,7 @@ func (r *request) create() error {
 		}
 		r.noteReopen(made.File)
 	} else {
-		r.noteNew(made.File, made.Attr.Type)
+		r.noteNew(parent, made.File, made.Attr.Type)
 	}
 	r.outcome = outcome{file: made.File, existed: !made.Created, set: made.Set}
 	r.e.Bool(true)

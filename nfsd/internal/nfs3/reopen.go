@@ -166,13 +166,17 @@ func (r *request) noteReopen(f vfs.File) {
 	r.p.reopens.noteCreate(r.openerOf(f), r.args.set.Mode, inherited, r.p.id.Now())
 }
 
-// noteNew records that the first operand has a new object. Below an approximate default ACL, the SETACL that Linux sends next
-// would take inherited rights away, so it counts as an echo too. If that echo is unexpected, the object only allows less.
-func (r *request) noteNew(f vfs.File, t cluster.FileType) {
+// parentView returns the view of the first operand if it has an NFSv4 ACL. No other ACL needs help with a new object.
+func (r *request) parentView() acl.View {
 	if l := r.obj.attr.ACL; l == "" || acl.IsPOSIX(l) {
-		return
+		return acl.View{}
 	}
-	dir := acl.ViewOf(&r.obj.attr)
+	return acl.ViewOf(&r.obj.attr)
+}
+
+// noteNew records that a directory has a new object. Below an approximate default ACL, the SETACL that Linux sends next
+// would take inherited rights away, so it counts as an echo too. If that echo is unexpected, the object only allows less.
+func (r *request) noteNew(dir acl.View, f vfs.File, t cluster.FileType) {
 	sent := acl.POSIX{Access: dir.Default}
 	if t == cluster.TypeDirectory {
 		sent.Default = dir.Default

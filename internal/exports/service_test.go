@@ -221,7 +221,8 @@ func TestLapsedName(t *testing.T) {
 			f.dns.nameless.Store(true)
 			keepAsking(c, 2*refreshAfter)
 			wantRule(t, c, x.want)
-			if c.Access().NoteDelay(); x.want == "undecided" {
+			c.Access().NoteDelay()
+			if x.want == "undecided" {
 				f.wantOutage(t, true)
 			} else if got := f.kept.Outages(); got != nil {
 				t.Errorf("%v is reported", got)

@@ -1,6 +1,10 @@
 package acl
 
-import "github.com/hawserfs/hawser/cluster"
+import (
+	"slices"
+
+	"github.com/hawserfs/hawser/cluster"
+)
 
 // The group bits of a mode have two meanings. The stored bits are the rights of GROUP@
 // (RFC 8881 §6.3.2). The bits that clients read and write are a mask, as with POSIX ACLs: they
@@ -32,6 +36,19 @@ func VisibleMode(a *cluster.Attr) uint32 {
 		mode &^= cluster.ModeSetGID
 	}
 	return mode
+}
+
+// ExceedsMode reports whether an entry of an object's NFSv4 ACL allows a right for which its class lacks
+// the bit in the stored mode. Named users and groups belong to the class of the group.
+func ExceedsMode(a *cluster.Attr) bool {
+	current, _ := split(a.ACL)
+	return slices.ContainsFunc(current.entries(), func(e Entry) bool {
+		class := e.Who
+		if e.named() {
+			class = OwningGroup
+		}
+		return class != Owner && e.effective() && !e.Deny && e.Rights&^rightsOf(governed, a.Mode, class) != 0
+	})
 }
 
 // Chmod sets an object's visible mode. Unchanged permission bits leave the ACL as it is.

@@ -23,44 +23,80 @@ var directorySection = section{name: "directories", plan: planDirectories, dump:
 var defaultPermissions = api.Permissions{Mode: 0o755}
 
 func planDirectories(ctx context.Context, p *planner, list *yaml.Node) {
-	p.eachEntry(ctx, list, []string{"path", "mode", "user", "group"}, func(ctx context.Context, e *entry) error {
-		want := overlayPermissions(e, defaultPermissions)
+	p.eachEntry(ctx, list, []string{"path", "mode", "user", "group", "default_acl", "keep_acl"}, func(ctx context.Context, e *entry) error {
+		fresh := api.Directory{Permissions: defaultPermissions, Empty: true}
+		want := overlayDirectory(e, fresh)
 		if err := cmp.Or(p.declare(e, "directory", display(e.path)), p.leaveClaim(ctx, e.path)); err != nil {
 			return err
 		}
 		p.owners[e.path] = want.UID
-		planned := p.creates(e.path) // a new volume, whose root has the default permissions
-		if err := p.needDirectoryWith(ctx, e.path, want); err != nil {
+		if p.creates(e.path) { // the root of a new volume
+			return p.changePermissions(e, fresh)
+		}
+		if err := p.needDirectoryWith(ctx, e.path, want.Permissions); err != nil {
 			return err
 		}
-		if planned {
-			p.changePermissions(e.path, api.Directory{Permissions: defaultPermissions, Empty: true}, want)
-		} else if d := p.dirs[e.path]; d != nil {
-			next := overlayPermissions(e, d.Permissions)
-			if d.Sealed && next != d.Permissions {
-				return fmt.Errorf("%s is sealed, and keeps %v: run `hawser dataset unseal` first", display(e.path), permissionRecord(d.Permissions))
-			}
-			p.changePermissions(e.path, *d, next)
+		if d := p.dirs[e.path]; d != nil {
+			return p.changePermissions(e, *d)
 		}
+		p.completeCreation(e, want)
 		return nil
 	})
 }
 
-func (p *planner) changePermissions(dir string, d api.Directory, next api.Permissions) {
-	old, risk := d.Permissions, ""
-	if old == next {
-		return
+// completeCreation extends the last change, which creates the directory of e. A new directory takes the
+// set-group-id bit and ACLs from its parent, and these can also narrow its mode.
+func (p *planner) completeCreation(e *entry, want api.Directory) {
+	c := p.Changes[len(p.Changes)-1]
+	create := c.run
+	c.To = directoryRecord(want).String()
+	c.run = func(ctx context.Context) error {
+		if err := create(ctx); err != nil {
+			return err
+		}
+		return p.setPermissions(ctx, e)
 	}
-	if !d.Empty && widens(old, next) {
-		risk = "more users can read or change the existing entries"
+}
+
+func (p *planner) changePermissions(e *entry, old api.Directory) error {
+	name, next := display(e.path), overlayDirectory(e, old)
+	switch {
+	case old.NFS4ACL && e.has("default_acl"):
+		return fmt.Errorf("%s has an NFSv4 ACL, which default_acl would replace: omit that key, or remove the ACL on a client", name)
+	case old == next:
+		return nil
+	case old.Sealed:
+		return fmt.Errorf("%s is sealed, and keeps %s: run `hawser dataset unseal` first", name, describeDirectory(old))
 	}
-	p.add(Change{
-		Action: Update, Kind: "directory", Name: display(dir), From: permissionRecord(old).String(), To: permissionRecord(next).String(), path: dir,
-		Risk: risk,
-		run: func(ctx context.Context) error {
-			return p.client.SetPermissions(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir), Permissions: next})
-		},
-	})
+	c := Change{
+		Action: Update, Kind: "directory", Name: name, From: describeDirectory(old), To: describeDirectory(next), path: e.path,
+		run: func(ctx context.Context) error { return p.setPermissions(ctx, e) },
+	}
+	if !old.Empty && widens(old.Permissions, next.Permissions) {
+		c.Risk = "more users can read or change the existing entries"
+	}
+	if !old.Empty && old.DefaultACL != next.DefaultACL {
+		p.notice("the existing entries of %s keep their ACLs; change them with `setfacl -R` on an NFSv3 mount", name)
+	}
+	p.add(c)
+	return nil
+}
+
+// setPermissions gives an existing directory what its entry declares.
+func (p *planner) setPermissions(ctx context.Context, e *entry) error {
+	old, err := p.client.Directory(ctx, e.path)
+	if err != nil || old == nil {
+		return cmp.Or[error](err, cluster.ENOENT)
+	}
+	next := overlayDirectory(e, *old)
+	if e.err != nil || next == *old {
+		return e.err
+	}
+	req := api.DirectoryRequest{FilePath: api.NewFilePath(e.path), Permissions: next.Permissions, Unshare: old.Shared && !next.Shared}
+	if next.DefaultACL != old.DefaultACL {
+		req.DefaultACL = cmp.Or(next.DefaultACL, api.NoACL)
+	}
+	return p.client.SetPermissions(ctx, req)
 }
 
 // widens reports whether next may grant somebody more than old does. An owner can always change the mode.
@@ -75,12 +111,17 @@ func widens(old, next api.Permissions) bool {
 	return next.UID != old.UID || gained != 0 || losesSticky
 }
 
-func overlayPermissions(e *entry, base api.Permissions) api.Permissions {
-	return api.Permissions{
-		Mode: value(e, "mode", base.Mode, parseMode),
-		UID:  value(e, "user", base.UID, parse.User),
-		GID:  value(e, "group", base.GID, parse.Group),
-	}
+// overlayDirectory returns a directory as its entry leaves it.
+func overlayDirectory(e *entry, d api.Directory) api.Directory {
+	mode := value(e, "mode", d.Mode, parseMode)
+	keepsACL := value(e, "keep_acl", !e.has("mode"), parse.Bool)
+	d.Shared = d.Shared && keepsACL && mode == d.Mode
+	d.Permissions = api.Permissions{Mode: mode, UID: value(e, "user", d.UID, parse.User), GID: value(e, "group", d.GID, parse.Group)}
+	d.DefaultACL = value(e, "default_acl", d.DefaultACL, func(text string) (string, error) {
+		list, err := api.ParseACL(text)
+		return api.FormatACL(list), err
+	})
+	return d
 }
 
 func parseMode(text string) (uint32, error) {
@@ -150,6 +191,21 @@ func permissionRecord(perm api.Permissions) record {
 	return record{text("mode", fmt.Sprintf("%04o", perm.Mode)), plain("user", perm.UID), plain("group", perm.GID)}
 }
 
+func directoryRecord(d api.Directory) record {
+	r := permissionRecord(d.Permissions)
+	if d.DefaultACL != "" {
+		r = append(r, text("default_acl", d.DefaultACL))
+	}
+	return r
+}
+
+func describeDirectory(d api.Directory) string {
+	if d.Shared {
+		return directoryRecord(d).String() + " (an ACL grants more)"
+	}
+	return directoryRecord(d).String()
+}
+
 func dumpDirectories(ctx context.Context, d *dumper) (list []record, _ error) {
 	for _, volume := range d.volumes {
 		d.dirs["/"+volume] = true
@@ -159,9 +215,14 @@ func dumpDirectories(ctx context.Context, d *dumper) (list []record, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if dir != nil && dir.Permissions != defaultPermissions {
-			list = append(list, append(record{text("path", name)}, permissionRecord(dir.Permissions)...))
+		if dir == nil || dir.Permissions == defaultPermissions && dir.DefaultACL == "" {
+			continue
 		}
+		r := append(record{text("path", name)}, directoryRecord(*dir)...)
+		if dir.Shared {
+			r = append(r, plain("keep_acl", "true"))
+		}
+		list = append(list, r)
 	}
 	return list, nil
 }

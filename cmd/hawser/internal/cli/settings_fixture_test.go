@@ -23,6 +23,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/backend"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/server/node"
 	"github.com/hawserfs/hawser/conf"
+	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -228,7 +229,16 @@ func (f *forest) readSetting(request any) []any {
 		return []any{stored, replyOf(f.t, c.Class, "/"+req.Name)}
 	case api.DirectoryRequest:
 		_, dir := f.lookUp(req.Path)
-		return []any{api.Permissions{Mode: dir.Mode, UID: dir.UID, GID: dir.GID}, replyOf(f.t, c.Directory, req.Path).Permissions}
+		type directorySettings struct {
+			api.Permissions
+			DefaultACL string
+		}
+		stored := api.Permissions{Mode: dir.Mode, UID: dir.UID, GID: dir.GID}
+		reply := replyOf(f.t, c.Directory, req.Path)
+		return []any{
+			directorySettings{stored, api.FormatACL(acl.ViewOf(&dir).Default)},
+			directorySettings{reply.Permissions, reply.DefaultACL},
+		}
 	case api.JunctionRequest:
 		return []any{r.Junctions(), replyOf(f.t, c.Junctions, "")}
 	case api.Class:

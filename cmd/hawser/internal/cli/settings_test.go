@@ -44,8 +44,8 @@ func settingCases(t *testing.T, dir string) []settingCase {
 		noError(t, err)
 		return settingCase{call: "AddKey", request: api.KeyRequest{Name: name, Secret: string(secret)}, command: "key add " + name + " " + file}
 	}
-	directory := func(call, path string) settingCase {
-		return settingCase{call: call, request: api.DirectoryRequest{FilePath: api.NewFilePath(path)}, fill: true}
+	directory := func(call, path string, without ...string) settingCase {
+		return settingCase{call: call, request: api.DirectoryRequest{FilePath: api.NewFilePath(path)}, fill: true, without: without}
 	}
 	filled := func(call string, request any, command string, without ...string) settingCase {
 		return settingCase{call: call, request: request, command: command, fill: true, without: without}
@@ -74,9 +74,9 @@ func settingCases(t *testing.T, dir string) []settingCase {
 
 		filled("CreateVolume", api.Volume{Name: "inner"}, "volume create inner"),
 		directory("SetPermissions", "/inner"),
-		directory("CreateDirectory", "/main/a"),
-		directory("CreateDirectory", "/main/runs"),
-		directory("CreateDirectory", "/main/set"),
+		directory("CreateDirectory", "/main/a", "DefaultACL"),
+		directory("CreateDirectory", "/main/runs", "DefaultACL"),
+		directory("CreateDirectory", "/main/set", "DefaultACL"),
 		{call: "CreateDirectory", request: api.DirectoryRequest{FilePath: api.NewFilePath("/main/j"), Permissions: api.Permissions{Mode: 0o755}}},
 		{call: "AddJunction", request: api.JunctionRequest{FilePath: api.NewFilePath("/main/j"), Volume: "inner"}, command: "junction add /main/j inner"},
 		filled("SetClass", api.Class{Path: "/main/a"}, "class set /main/a"),
@@ -125,7 +125,7 @@ var validValues = map[string]string{
 	"Unit string": `"2MiB"`, "ReadAhead string": `"8MiB"`, "Remote string": `"lake"`, "RemoteAfter string": `"3h"`,
 	"CopyTo string": `"plain:copies"`, "Key string": `"cold"`, "Endpoint string": `"https://127.0.0.1:1"`, "Pool string": `"a"`, "Home string": `"n1"`,
 	"Proxy string": `"http://127.0.0.1:2"`, "ProxyLoginFile string": `"/secrets/proxy"`, "CredentialsFile string": `"/secrets/keys"`,
-	"TokenService string": `"https://127.0.0.1:3"`, "IdentityFile string": `"/secrets/identity"`,
+	"TokenService string": `"https://127.0.0.1:3"`, "IdentityFile string": `"/secrets/identity"`, "DefaultACL string": `"user::rwx,group::r-x,other::---"`,
 }
 
 // settingFlags has the flags that are not named after their field's key in JSON.
@@ -146,7 +146,7 @@ func (e exemptions) has(name string) bool { return slices.Contains(e.names(), na
 // notSettings has the fields that the tests neither fill nor compare.
 var notSettings = exemptions{
 	"It says how to carry out one request.": `api.Class.Convert api.RemoteRequest.NoCheck api.AddressRequest.Node api.AddressRequest.Force
-		api.LifecycleRule.Confirmed api.ExportRequest.DryRun api.Export.Line api.ScheduleRequest.AtLeast api.ScheduleRequest.Confirmed
+		api.LifecycleRule.Confirmed api.ExportRequest.DryRun api.Export.Line api.ScheduleRequest.AtLeast api.ScheduleRequest.Confirmed api.DirectoryRequest.Unshare
 		api.CreateBackupRequest.Full api.CreateBackupRequest.IfDue api.CreateBackupRequest.Confirmed backup.Spec.Unreachable`,
 	"It is another encoding of the path.": `api.exactPath.PathBytes`,
 	"It reports usage, state or advice.": `api.Class.Conversion api.Class.Warning
@@ -188,6 +188,7 @@ var notRestored = exemptions{"The destination belongs to the old cluster.": "Cre
 
 // notInDumps has the keys of a cluster file that no dump uses.
 var notInDumps = exemptions{
+	"Only an ACL that a client has set needs it.":                        "directories.keep_acl",
 	"A dump has the options in each client's rule.":                      "exports.options",
 	"It is not stored, but follows from the seals of the inner volumes.": "seals.junctions",
 }
@@ -195,7 +196,8 @@ var notInDumps = exemptions{
 // notInStorageClasses has the fields of a class, a quota and a directory that are not parameters of a StorageClass.
 var notInStorageClasses = exemptions{
 	"A bucket lies outside the paths of the driver's token.": "Remote RemoteAfter",
-	"The claim has it.": "Size",
+	"The claim has it.":                                 "Size",
+	"The driver only creates directories.":              "DefaultACL",
 	"A claim has only the hard limits of its own tree.": "Kind ID SoftSize SoftFiles Grace",
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // directoryService creates directories and sets their permissions.
@@ -29,12 +30,19 @@ func (svc *directoryService) Directory(ctx context.Context, name string) (*api.D
 		return nil, cluster.ENOTDIR.Errorf("%q is a %s, not a directory", name, typeName(a.Type))
 	}
 	d := &api.Directory{Mode: a.Mode, UID: a.UID, GID: a.GID, Empty: true, Sealed: v.View().Immutable(a.Ino)}
+	if hasNFS4ACL(&a) {
+		d.NFS4ACL, d.Shared = true, acl.ExceedsMode(&a)
+	} else {
+		d.DefaultACL = api.FormatACL(acl.ViewOf(&a).Default)
+	}
 	v.View().ReadDir(a.Ino, 0, func(*volume.Dirent) bool {
 		d.Empty = false
 		return false
 	})
 	return d, nil
 }
+
+func hasNFS4ACL(a *cluster.Attr) bool { return a.ACL != "" && !acl.IsPOSIX(a.ACL) }
 
 // CreateDirectory creates a directory in an existing parent. It succeeds if the directory
 // already exists.
@@ -57,7 +65,7 @@ func (svc *directoryService) CreateDirectory(ctx context.Context, req api.Direct
 	return err
 }
 
-// SetPermissions sets the mode and the owners of a directory.
+// SetPermissions sets the mode, the owners and the default ACL of a directory.
 func (svc *directoryService) SetPermissions(ctx context.Context, req api.DirectoryRequest) error {
 	v, a, err := Lookup(ctx, svc.member, req.Exact())
 	if err != nil {
@@ -67,8 +75,19 @@ func (svc *directoryService) SetPermissions(ctx context.Context, req api.Directo
 		return cluster.ENOTDIR.Errorf("%q is a %s, not a directory", req.Exact(), typeName(a.Type))
 	}
 	set := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID, UID: req.UID, GID: req.GID}
-	if req.Mode != a.Mode { // even the same mode would limit the named entries of an ACL
+	if req.Mode != a.Mode || req.Unshare { // even the same mode would limit the named entries of an ACL
 		set.Mask, set.Mode = set.Mask|cluster.SetMode, req.Mode
+	}
+	if req.DefaultACL != "" {
+		if hasNFS4ACL(&a) {
+			return cluster.EINVAL.Errorf("%q has an NFSv4 ACL, which a default ACL would replace", req.Exact())
+		}
+		acl.Chmod(&a, req.Mode)
+		both := acl.ViewOf(&a).POSIX
+		if both.Default, err = api.ParseACL(req.DefaultACL); err != nil {
+			return cluster.EINVAL.Errorf("%w", err)
+		}
+		set.Mask, set.ACL = set.Mask|cluster.SetACL, both.Encode()
 	}
 	return v.Commit(ctx, &volume.SetAttr{Ino: a.Ino, Attr: set})
 }

@@ -49,9 +49,10 @@ type mount struct {
 	snapshots *snapshotSeals
 
 	// Maintenance.
-	touches *touchSet
-	reaper  *reaper
-	quotas  *quotaWorker
+	touches  *touchSet
+	reaper   *reaper
+	quotas   *quotaWorker
+	homeDirs homeDirIndex
 
 	// Reading.
 	inodes     *inodeReader

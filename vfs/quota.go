@@ -24,6 +24,10 @@ type QuotaFS interface {
 	// OwnerQuota returns the quota of a user, or of a group, in f's volume. Set is false
 	// if there is none. It checks no permissions.
 	OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, error)
+	// HomeQuota returns the quota of a tree that a user other than root owns, and whose parent has an each-child
+	// quota. It prefers a tree at or below dir, a path in root's volume. Set is false if there is none, and can be
+	// for a tree that the user has only just received. It checks no permissions.
+	HomeQuota(r *Request, root File, dir string, uid uint32) (Quota, error)
 }
 
 // OwnerQuota implements QuotaFS.

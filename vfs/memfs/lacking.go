@@ -79,6 +79,11 @@ func (*FS) OwnerQuota(*vfs.Request, vfs.File, uint32, bool) (vfs.Quota, error) {
 	return vfs.Quota{}, nil
 }
 
+// HomeQuota reports that no quota is set.
+func (*FS) HomeQuota(*vfs.Request, vfs.File, string, uint32) (vfs.Quota, error) {
+	return vfs.Quota{}, nil
+}
+
 // Striping names no nodes.
 func (*FS) Striping(*vfs.Request, vfs.File, vfs.StripingQuery) (vfs.Striping, error) {
 	return vfs.Striping{}, nil

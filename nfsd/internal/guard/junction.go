@@ -149,10 +149,9 @@ func (v *View) leadsThroughJunction(r *vfs.Request, dir vfs.File) error {
 	return result
 }
 
-// VolumeAt returns the volume that a path below a volume's root leads to. It grants nothing.
-func (v *View) VolumeAt(id vfs.VolumeID, path string) vfs.VolumeID {
-	id, _ = v.junctions.Follow(id, "/"+path)
-	return id
+// VolumeAt returns the volume that a path below a volume's root leads to, and the path in that volume. It grants nothing.
+func (v *View) VolumeAt(id vfs.VolumeID, path string) (_ vfs.VolumeID, rest string) {
+	return v.junctions.Follow(id, "/"+path)
 }
 
 // Follow passes through the junctions on a path below a volume's root, without the metadata or

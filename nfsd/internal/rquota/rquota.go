@@ -80,8 +80,8 @@ func (s server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 	})
 }
 
-// lookup uses only the path's first component, the volume, so it reveals no names. A
-// volume that is not exported to the caller looks like one that does not exist.
+// lookup uses the path only to find the volume and to choose among the user's own homes, so it reveals
+// no other names. A volume that is not exported to the caller looks like one that does not exist.
 func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	user, err := s.User(call)
 	if err != nil || q.kind > typeGroup {
@@ -96,7 +96,8 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	name, rest, _ := strings.Cut(strings.TrimLeft(q.path, "/"), "/")
 	root, _, err := s.FS.Lookup(r, vfs.Root, name)
 	view := s.Guard.View(call)
-	if id := view.VolumeAt(root.Volume, rest); err == nil && id != root.Volume {
+	id, dir := view.VolumeAt(root.Volume, rest)
+	if err == nil && id != root.Volume {
 		root, _, err = s.FS.VolumeRoot(r, id)
 	}
 	if err != nil || root == vfs.Root || view.Absent(root.Volume) != nil {
@@ -109,7 +110,17 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	if !slices.ContainsFunc(creds, q.allows) {
 		return none, cluster.EPERM
 	}
-	return s.FS.OwnerQuota(r, root, q.id, q.kind == typeGroup)
+	quota, err := s.FS.OwnerQuota(r, root, q.id, q.kind == typeGroup)
+	hasLimits := quota.Hard != none.Hard || quota.Soft != none.Soft
+	if err != nil || hasLimits || q.kind == typeGroup {
+		return quota, err
+	}
+	// quota(1) asks about only one of a volume's mounts, which need not be the user's home.
+	home, err := s.FS.HomeQuota(r, root, dir, q.id)
+	if err == nil && !home.Set {
+		return quota, nil
+	}
+	return home, err
 }
 
 func (q query) allows(c vfs.Cred) bool {

@@ -18,11 +18,19 @@ import (
 
 const limit = 1 << 45
 
-// quotaFS has quotas for user 7 and group 8.
+// quotaFS has quotas for user 7, group 8 and the home of user 6.
 type quotaFS struct{ vfs.FS }
 
 func (quotaFS) OwnerQuota(_ *vfs.Request, _ vfs.File, id uint32, group bool) (q vfs.Quota, _ error) {
-	q.Set, q.Hard.Bytes = id == 7 && !group || id == 8 && group, limit
+	if id == 7 && !group || id == 8 && group {
+		q.Set, q.Hard.Bytes = true, limit
+	}
+	return q, nil
+}
+
+// HomeQuota also gives user 7 a home, with another limit.
+func (quotaFS) HomeQuota(_ *vfs.Request, _ vfs.File, _ string, uid uint32) (q vfs.Quota, _ error) {
+	q.Hard.Bytes, q.Set = map[uint32]uint64{6: limit, 7: 1024}[uid]
 	return q, nil
 }
 
@@ -78,6 +86,10 @@ func TestGetQuota(t *testing.T) {
 		{"*", 2, 7, query{"/a", typeGroup, 7}, statusPerm},
 		{"*", 2, 9, own, statusPerm},
 		{"*", 2, 9, query{"/a", typeUser, 9}, statusNoQuota},
+		{"*", 2, 6, query{"/a/home", typeUser, 6}, statusOK},
+		{"*", 2, 9, query{"/a/home", typeUser, 6}, statusPerm},
+		{"*(no_root_squash)", 2, 0, query{"/a", typeGroup, 6}, statusNoQuota},
+		{"127.0.0.2", 2, 6, query{"/a/home", typeUser, 6}, statusNoQuota},
 		{"*(root_squash)", 2, 0, own, statusPerm},
 		{"*(no_root_squash)", 2, 0, own, statusOK},
 		{"*", 2, 7, query{"/b", typeUser, 7}, statusNoQuota},

@@ -45,6 +45,9 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	if err := cmp.Or(p.declare(e, c.Kind, c.Name), next.Check(e.path)); err != nil {
 		return err
 	}
+	if next.Purges() {
+		p.purges = append(p.purges, next.Path)
+	}
 	var old lifecycle.Rule
 	if i := slices.IndexFunc(rules, func(r api.LifecycleStatus) bool { return r.Path == next.Path && r.Match == next.Match }); i >= 0 {
 		old = rules[i].Rule
@@ -64,6 +67,65 @@ func planLifecycleRule(ctx context.Context, p *planner, e *entry, rules []api.Li
 	c.run = send(p.client.SetLifecycleRule, next)
 	p.add(c)
 	return err
+}
+
+// PurgeUnderSnapshots returns the notice for a purge rule in a volume with snapshots. The path has no junctions.
+func PurgeUnderSnapshots(path string) string {
+	return fmt.Sprintf("the snapshots of volume %s keep what the purge rule of %s deletes, so its space is free only when they are gone; "+
+		"put scratch space into a volume without snapshots", volumeOf(path), display(path))
+}
+
+// HasSnapshots reports whether a volume has a snapshot that is not being deleted, or a schedule.
+func HasSnapshots(s api.VolumeSnapshots) bool {
+	return s.Schedule != (api.SnapshotSchedule{}) || slices.ContainsFunc(s.Snapshots, func(s api.Snapshot) bool { return !s.Deleting })
+}
+
+// noticeKeptPurges mentions the purge rules whose volumes have snapshots after the plan. It includes
+// the rules that the file omits, if the file can give them snapshots.
+func (p *planner) noticeKeptPurges(ctx context.Context) error {
+	if p.restoring {
+		return nil
+	}
+	if len(p.schedules) > 0 || p.addsJunctions {
+		rules, err := p.client.LifecycleRules(ctx, "")
+		if err != nil {
+			return err
+		}
+		for _, r := range rules {
+			if _, declared := p.declared[lifecycleKind+" "+lifecycleName(r.LifecycleRule)]; r.Purges() && !declared {
+				p.purges = append(p.purges, r.Path)
+			}
+		}
+	}
+	for _, path := range p.purges {
+		s, err := p.snapshotsAfter(ctx, volumeOf(path))
+		if err != nil {
+			return err
+		}
+		if HasSnapshots(s) {
+			p.notice("%s", PurgeUnderSnapshots(path))
+		}
+	}
+	return nil
+}
+
+// snapshotsAfter returns a volume's snapshots, with the schedule that it has or receives through junctions after the plan.
+func (p *planner) snapshotsAfter(ctx context.Context, volume string) (s api.VolumeSnapshots, err error) {
+	if !p.creates("/" + volume) {
+		s, err = volumeSnapshots(ctx, p.client, volume)
+	}
+	if planned, ok := p.schedules[volume]; ok {
+		s.Schedule, s.Junctions = planned.Schedule, planned.Junctions
+	}
+	place := p.junctions.placeOf(volume)
+	if err != nil || place == "" || s.Schedule != (api.SnapshotSchedule{}) {
+		return s, err
+	}
+	outer, err := p.snapshotsAfter(ctx, volumeOf(place))
+	if outer.Junctions {
+		s.Schedule, s.Junctions = outer.Schedule, !s.OmitJunctions
+	}
+	return s, err
 }
 
 func (p *planner) reserveRule(volume string, rules []api.LifecycleStatus) error {

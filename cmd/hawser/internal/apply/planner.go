@@ -32,6 +32,9 @@ type planner struct {
 	declared map[string]int            // the line of each declared object
 	reserved map[string]int            // how many objects the plan adds, by the description given to reserve
 
+	schedules map[string]api.VolumeSnapshots // the declared ones, by volume
+	purges    []string                       // the paths of the declared purge rules
+
 	claimRoots []string // the paths of the CSI tokens
 
 	pools         []api.Pool  // nil until findPool needs them
@@ -68,7 +71,7 @@ func newPlanner(ctx context.Context, client *api.Client) (_ *planner, err error)
 	p := &planner{
 		Plan: &Plan{Changes: []*Change{}}, client: client,
 		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
-		reserved: map[string]int{},
+		reserved: map[string]int{}, schedules: map[string]api.VolumeSnapshots{},
 	}
 	if err := catchUp(ctx, client); err != nil {
 		return nil, err
@@ -88,6 +91,7 @@ func (p *planner) planFile(ctx context.Context, root *yaml.Node) {
 	for _, step := range p.deferred {
 		step(ctx)
 	}
+	p.step(ctx, root.Line, p.noticeKeptPurges)
 	slices.SortStableFunc(p.errs, func(a, b *yamlfile.LineError) int { return a.Line - b.Line })
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(cmp.Or(a.path, noPath), cmp.Or(b.path, noPath)) })
 }

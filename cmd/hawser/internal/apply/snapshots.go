@@ -20,7 +20,7 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 	entries := p.readEntries(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"})
 	depth := func(e *entry) int { return p.junctions.depthOf(value(e, "volume", "", parseVolumeName)) }
 	slices.SortStableFunc(entries, func(a, b *entry) int { return depth(a) - depth(b) })
-	planned := map[string]api.VolumeSnapshots{}
+	planned := p.schedules
 	p.planEntries(ctx, entries, func(ctx context.Context, e *entry) (err error) {
 		name := value(e, "volume", "", parseVolumeName)
 		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}

@@ -21,8 +21,8 @@ func applyCommand() *cobra.Command {
 		Long: "Validate a YAML file, show how the cluster differs from it, and make those changes. It creates missing\n" +
 			"directories, deletes no data, and is safe to repeat. What the file does not list stays, but an\n" +
 			"exports section must list all exports. `hawser cluster dump` prints a file to start from.\n\n" +
-			"  volumes:     [{name: scratch, copies: 2}]\n" +
-			"  junctions:   [{path: /main/scratch, volume: scratch}]\n" +
+			"  volumes:     [{name: scratch, copies: 2}, {name: sets}]\n" +
+			"  junctions:   [{path: /main/sets, volume: sets}]\n" +
 			"  directories: [{path: /main/runs, mode: \"0770\", user: 1000, group: 1000}]\n" +
 			"  classes:     [{path: /main/runs, consistency: relaxed}]\n" +
 			"  quotas:      [{path: /main/runs, size: 10TiB}]\n" +

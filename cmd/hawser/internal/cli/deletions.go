@@ -21,7 +21,7 @@ func deletionsCommand() *cobra.Command {
 		Use: "deletions", Short: "Review, pause and confirm what migrations and lifecycle rules delete",
 		Long: "Migrations with --delete, purge rules and lifecycle rules record each deletion. A pass that would\n" +
 			"delete a large share of its tree waits for confirmation. `hawser rm undo` restores what went to the trash.",
-		Example: "  hawser deletions log /main/scratch --since 1d\n  hawser deletions pause\n  hawser deletions confirm /main/scratch",
+		Example: "  hawser deletions log /scratch --since 1d\n  hawser deletions pause\n  hawser deletions confirm /scratch",
 	}
 	cmd.AddCommand(
 		deletionsList(), deletionsLog(), deletionsConfirm(),
@@ -112,7 +112,7 @@ func deletionsConfirm() *cobra.Command {
 		Use: "confirm PATH", Short: "Let a pass delete a large share of its tree", Args: cobra.ExactArgs(1),
 		Long: "PATH is the destination of a migration or the path of a lifecycle rule. The confirmation lasts for the\n" +
 			"pass that waits. If that pass then finds many more deletions than this command prints, it waits again.",
-		Example: "  hawser deletions confirm /main/scratch",
+		Example: "  hawser deletions confirm /scratch",
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.DeletionStop, error) {
@@ -128,7 +128,7 @@ func deletionsLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "log PATH", Short: "List what was deleted at and below a path, and why", Args: cobra.ExactArgs(1),
 		Long:    "List the recorded deletions, oldest first. -o json prints one object on each line.",
-		Example: "  hawser deletions log /main\n  hawser deletions log /main/scratch/alice --since 1d -o json",
+		Example: "  hawser deletions log /main\n  hawser deletions log /scratch/alice --since 1d -o json",
 	}
 	since := cmd.Flags().Duration("since", 0, "list only the deletions of this last period")
 	return withJSON(action(cmd, shortTimeout, func(_ context.Context, c *call) error {

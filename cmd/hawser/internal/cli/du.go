@@ -37,7 +37,7 @@ func duCommand() *cobra.Command {
 			"STORED is the disk space that their classes need for the data, and COLD is the part that is only in\n" +
 			"object storage. SNAPSHOTS is overwritten and deleted data that only snapshots hold. Hard links count once.\n\n" +
 			"Without flags, a volume or a quota tree is not scanned: the command prints its counters at once.",
-		Example: "  hawser du /main/projects\n  hawser du /main/projects --depth 2 --top 10\n  hawser du /main/scratch --by user",
+		Example: "  hawser du /main/projects\n  hawser du /main/projects --depth 2 --top 10\n  hawser du /scratch --by user",
 	}
 	var req api.UsageRequest
 	cmd.Flags().IntVar(&req.Depth, "depth", 0, "show the subdirectories down to `N` levels")

@@ -34,7 +34,7 @@ var examples = []string{
 	"hawser check --data",
 	"hawser check --offline n1.yaml n2.yaml n3.yaml",
 	"hawser class get /main/datasets",
-	"hawser class set /main/scratch consistency=relaxed copies=2",
+	"hawser class set /scratch consistency=relaxed copies=2",
 	"hawser class set /main/archive ec=4+2 disk=hdd --convert",
 	"hawser class conversions",
 	"hawser class cancel /main/archive",

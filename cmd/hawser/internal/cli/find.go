@@ -27,7 +27,7 @@ func findCommand() *cobra.Command {
 			"order. A time is an age such as 30d, or a date such as '2026-01-31 14:00'.\n\n" +
 			"A path that a terminal would not show as it is gets quotes and escapes. Programs should use -0, which prints\n" +
 			"the exact bytes, or -o json, which prints one object with the attributes on each line.",
-		Example: "  hawser find /main/imagenet --name '*.jpg' --relative\n  hawser find /main/scratch --type f --min-size 1GiB --accessed-before 90d\n" +
+		Example: "  hawser find /main/imagenet --name '*.jpg' --relative\n  hawser find /scratch --type f --min-size 1GiB --accessed-before 90d\n" +
 			"  hawser find /main/home --user 1001 -o json",
 	}
 	var req api.FindRequest

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/bytename"
@@ -70,7 +72,7 @@ func lifecycleSet() *cobra.Command {
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
 			"  hawser lifecycle set '/main/runs/*' --match 'step-*' --keep 3 --copy-to lake:runs\n" +
 			"  hawser lifecycle set /main/run2 --match '*.pt' --ec 4+2 --ec-after 1d --delete-after 90d\n" +
-			"  hawser lifecycle set /main/scratch --purge-after 30d --dry-run",
+			"  hawser lifecycle set /scratch --purge-after 30d --dry-run",
 	}
 	match := cmd.Flags().String("match", "", matchHelp)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what the rule would do now, and change nothing")
@@ -97,6 +99,7 @@ func lifecycleSet() *cobra.Command {
 		if err := readLifecycleFlags(cmd, &r); err != nil {
 			return err
 		}
+		notePurgeUnderSnapshots(ctx, c, r)
 		if *dryRun {
 			return previewLifecycle(ctx, c, r, "dry run: nothing was changed\n")
 		}
@@ -120,6 +123,18 @@ func lifecycleSet() *cobra.Command {
 		}
 		return losses
 	})
+}
+
+// notePurgeUnderSnapshots says if snapshots keep what a purge rule deletes. It is only advice, so it ignores errors.
+func notePurgeUnderSnapshots(ctx context.Context, c *call, r api.LifecycleRule) {
+	if !r.Purges() {
+		return
+	}
+	path := withoutJunctions(ctx, c.Client, r.Path)
+	volume, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	if list, _ := c.Snapshots(ctx, volume); len(list) > 0 && apply.HasSnapshots(list[0]) {
+		fmt.Fprintln(c.cmd.ErrOrStderr(), "note:", apply.PurgeUnderSnapshots(path))
+	}
 }
 
 func readLifecycleFlags(cmd *cobra.Command, r *api.LifecycleRule) error {

@@ -42,7 +42,7 @@ func (e *Endpoint) Enroll(ctx context.Context, addr string, conf *tls.Config, ru
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
 	conf = conf.Clone()
 	conf.NextProtos = []string{enrollProtocol}
-	c, err := handshake(ctx, raw, raw, tls.Client, conf)
+	c, err := handshake(ctx, raw, nil, tls.Client, conf)
 	if err != nil {
 		return fmt.Errorf("%w; the address must be the listen.peer of a member of the token's secure cluster", err)
 	}

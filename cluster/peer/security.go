@@ -200,7 +200,7 @@ func (e *Endpoint) dialTLS(ctx context.Context, conn net.Conn, curves []tls.Curv
 	if err != nil {
 		return nil, err
 	}
-	c, err := handshake(ctx, conn, conn, tls.Client, conf)
+	c, err := handshake(ctx, conn, nil, tls.Client, conf)
 	if err == nil {
 		c.own = own.Leaf
 	}
@@ -218,13 +218,12 @@ func (e *Endpoint) acceptTLS(ctx context.Context, conn net.Conn) (net.Conn, io.R
 	if _, err := io.ReadFull(conn, first); err != nil {
 		return conn, nil, err
 	}
-	r := io.MultiReader(bytes.NewReader(first), conn)
 	if first[0] != tlsHandshakeRecord {
-		return conn, r, nil
+		return conn, io.MultiReader(bytes.NewReader(first), conn), nil
 	}
 	conf := e.tlsConfig()
 	conf.NextProtos = []string{enrollProtocol}
-	secure, err := handshake(ctx, conn, r, tls.Server, conf)
+	secure, err := handshake(ctx, conn, first, tls.Server, conf)
 	if err != nil {
 		return conn, nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -152,6 +153,30 @@ func TestConversionDrainsCalls(t *testing.T) {
 			t.Errorf("%d plaintext connections survived", n)
 		}
 	})
+}
+
+// Package net names the operation in its errors, and quickio uses the raw ones.
+func TestTLSUsesQuickIO(t *testing.T) {
+	ca, cb := credentials(t)
+	a, b := listen(t, "a", nil), listen(t, "b", nil)
+	a.SetSecurity(ca)
+	b.SetSecurity(cb)
+	streams := b.Streams(1)
+	dialed := must(a.DialStream(t.Context(), b.Addr().String(), 1))
+	accepted := must(streams.Accept())
+	for _, conn := range []net.Conn{dialed, accepted} {
+		defer conn.Close()
+		if err := conn.SetDeadline(time.Unix(1, 0)); err != nil {
+			t.Fatal(err)
+		}
+		_, readErr := conn.Read(make([]byte, 1))
+		_, writeErr := conn.Write(make([]byte, 1))
+		for want, err := range map[string]error{"raw-read": readErr, "raw-write": writeErr} {
+			if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != want || !op.Timeout() {
+				t.Errorf("got %v, want a timeout of %s", err, want)
+			}
+		}
+	}
 }
 
 // BenchmarkBulk transfers 1 MiB blobs over loopback: from memory, as a put does, and from

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -9,6 +10,8 @@ import (
 	"io"
 	"net"
 	"sync"
+
+	"github.com/hawserfs/hawser/internal/quickio"
 )
 
 // recordBatch is how many bytes of TLS records go into one system call. crypto/tls
@@ -24,10 +27,10 @@ type tlsConn struct {
 	writing sync.Mutex        // serializes batches
 }
 
-// handshake runs the TLS handshake of one side on conn, whose input is r. A server's conf
-// must require a client certificate.
-func handshake(ctx context.Context, conn net.Conn, r io.Reader, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) (*tlsConn, error) {
-	socket := &batchConn{Conn: conn, in: bufio.NewReaderSize(r, readBuffer)}
+// handshake runs the TLS handshake of one side on conn, from which first has already been read.
+// A server's conf must require a client certificate.
+func handshake(ctx context.Context, conn net.Conn, first []byte, side func(net.Conn, *tls.Config) *tls.Conn, conf *tls.Config) (*tlsConn, error) {
+	socket := newBatchConn(conn, first)
 	c := side(socket, conf)
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("TLS handshake failed: %w", err)
@@ -60,16 +63,23 @@ func (c *tlsConn) writeAll(segments ...[]byte) error {
 	return c.socket.end()
 }
 
-// A batchConn buffers all reads, and the writes between begin and end.
+// A batchConn buffers all reads, and the writes between begin and end. It passes small ones to quickio.
 type batchConn struct {
 	net.Conn
-	in *bufio.Reader
+	in    *bufio.Reader
+	quick io.Writer
 
 	mu  sync.Mutex    // the TLS reader also writes: alerts and key updates
 	out *bufio.Writer // nil outside a batch
 }
 
 var batchPool = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, recordBatch) }}
+
+func newBatchConn(conn net.Conn, first []byte) *batchConn {
+	quick := quickio.New(conn)
+	in := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(first), quick), readBuffer)
+	return &batchConn{Conn: conn, in: in, quick: quick}
+}
 
 func (c *batchConn) Read(p []byte) (int, error) { return c.in.Read(p) }
 
@@ -79,14 +89,14 @@ func (c *batchConn) Write(p []byte) (int, error) {
 	if c.out != nil {
 		return c.out.Write(p)
 	}
-	return c.Conn.Write(p)
+	return c.quick.Write(p)
 }
 
 func (c *batchConn) begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out = batchPool.Get().(*bufio.Writer)
-	c.out.Reset(c.Conn)
+	c.out.Reset(c.quick)
 }
 
 func (c *batchConn) end() error {

@@ -165,7 +165,7 @@ func (t *touchSet) commit() {
 	}
 	for part := range slices.Chunk(slices.Sorted(maps.Keys(round)), touchStep) {
 		if cmd := t.command(part, round); len(cmd.Inos) > 0 {
-			if _, err := t.proposer.propose(NewRequest(t.base, Cred{}), cmd); err != nil {
+			if _, err := t.proposer.propose(upkeepRequest(t.base), cmd); err != nil {
 				t.cfg.Logger.Debug("failed to update access times", "volume", t.Name, "err", err)
 				return
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/readlease"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -78,6 +79,35 @@ func TestTruncatingCreateResumes(t *testing.T) {
 		made, err := e.createOnce(truncatingCreate, replay)
 		if made.File != f || made.Attr.Size != 0 || err != nil {
 			t.Errorf("replay %v: got %+v, %v; want the existing file, emptied", replay, made, err)
+		}
+	}
+}
+
+func TestChangesTakeTheTurnsOfTheirUsers(t *testing.T) {
+	e := newEnv(t, strict, nil)
+	f := e.closeLater()
+	e.wantOpenAfterCloses(f, false)
+	if _, err := e.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o666}, false); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.Write(vfs.NewRequest(t.Context(), vfs.Cred{UID: 1001}), f, 0, []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	job, err := e.Job(t.Context(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := job.Propose(t.Context(), volume.DequeueCold{}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for kind, want := range map[fsm.Kind]ioqueue.User{
+		volume.Create{}.Kind():        ioqueue.Client(0),
+		volume.CommitExtents{}.Kind(): ioqueue.Client(1001),
+		volume.DropStates{}.Kind():    ioqueue.Anyone,
+		volume.DequeueCold{}.Kind():   ioqueue.Background,
+	} {
+		if got, _ := e.group.users.Load(kind); got != want {
+			t.Errorf("command %v was proposed for %v, want %v", kind, got, want)
 		}
 	}
 }

@@ -236,7 +236,7 @@ func (q *closeQueue) commit() bool {
 	if q.opens.recorded(q.base) != nil {
 		return false
 	}
-	r := NewRequest(q.base, Cred{})
+	r := upkeepRequest(q.base)
 	_, _, err := q.proposer.proposeBy(session, r, dropInKeyOrder(refs))
 	if err == nil {
 		err = q.replica.settle(r) // the records stay hidden until they are gone here

@@ -96,7 +96,7 @@ func (q *dropQueue) flush(ctx context.Context) {
 		if len(refs) == 0 || q.opens.recorded(ctx) != nil {
 			return
 		}
-		r := NewRequest(ctx, Cred{})
+		r := upkeepRequest(ctx)
 		if _, err := q.proposer.propose(r, dropInKeyOrder(refs)); err != nil {
 			q.cfg.Logger.Debug("failed to delete state records; will retry", "volume", q.Name, "err", err)
 			return

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A group stands for a Raft group: a leader, whose state machine decides the
@@ -32,6 +33,8 @@ type group struct {
 	reads atomic.Int64 // agreed on
 	fault atomic.Pointer[func(cmd []byte) fault]
 	strip atomic.Bool // origins are taken out of commands
+
+	users sync.Map // from a fsm.Kind to the ioqueue.User of its last command
 
 	tagged   atomic.Int64 // commands with an origin
 	failWait atomic.Bool  // the next WaitApplied fails
@@ -128,8 +131,11 @@ func (g *group) Propose(ctx context.Context, cmd []byte) (uint64, []byte, error)
 	if f == before {
 		return 0, nil, errLost
 	}
-	if env, _, err := fsm.ParseCommand(cmd); err == nil && !env.Origin.IsZero() {
-		g.tagged.Add(1)
+	if env, _, err := fsm.ParseCommand(cmd); err == nil {
+		g.users.Store(env.Kind, ioqueue.UserOf(ctx))
+		if !env.Origin.IsZero() {
+			g.tagged.Add(1)
+		}
 	}
 	if g.strip.Load() {
 		cmd = strip(cmd)

@@ -71,7 +71,7 @@ func (j *Job) put(ctx context.Context, class cluster.Class, o placement.Options,
 
 // Propose executes a command that names blobs, and returns the body of its result.
 func (j *Job) Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) ([]byte, error) {
-	body, _, err := j.m.proposer.proposeBy(j.s, NewRequest(ctx, Cred{}), b)
+	body, _, err := j.m.proposer.proposeBy(j.s, jobRequest(ctx), b)
 	if errors.Is(err, cluster.EAGAIN) && j.m.base.Err() != nil {
 		return nil, err // stopping: the blobs may still be committed
 	}
@@ -83,7 +83,7 @@ func (j *Job) Propose(ctx context.Context, b fsm.Body, blobs []volume.NewBlob) (
 // the command can still execute; see writer.Session.ProposeOrAbandon.
 func (j *Job) ProposeOrAbandon(ctx context.Context, b fsm.Body) ([]byte, error) {
 	index, body, err := j.s.ProposeOrAbandon(ctx, b)
-	j.m.proposer.noteOutcome(j.s, NewRequest(ctx, Cred{}), b, index, err)
+	j.m.proposer.noteOutcome(j.s, jobRequest(ctx), b, index, err)
 	return body, err
 }
 
@@ -111,6 +111,6 @@ func (j *Job) Finish(ids ...cluster.BlobID) { j.s.Finish(ids...) }
 // from the encoding queue. finished is false if the front-end stopped before the outcome was
 // known, in which case to may be in use.
 func (j *Job) Recode(ctx context.Context, b, from cluster.BlobID, to placement.Placed) (finished bool, err error) {
-	_, _, err = j.m.proposer.proposeBy(j.s, NewRequest(ctx, Cred{}), volume.Recode{Blob: b, From: from, To: newBlob(&to)})
+	_, _, err = j.m.proposer.proposeBy(j.s, jobRequest(ctx), volume.Recode{Blob: b, From: from, To: newBlob(&to)})
 	return !errors.Is(err, cluster.EAGAIN) || j.m.base.Err() == nil, err
 }

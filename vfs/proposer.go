@@ -8,6 +8,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
@@ -66,7 +67,7 @@ func (p *proposer) proposeBy(s *writer.Session, r *Request, b fsm.Body) ([]byte,
 // proposeFrom executes a command of session s with an origin, for r.
 func (p *proposer) proposeFrom(s *writer.Session, r *Request, o *fsm.Origin, b fsm.Body) ([]byte, uint64, error) {
 	defer r.trace.Enter(r.trace.Enter(optrace.Raft))
-	index, body, err := s.ProposeFrom(r.ctx, o, b)
+	index, body, err := s.ProposeFrom(ioqueue.WithUser(r.ctx, r.user()), o, b)
 	p.noteOutcome(s, r, b, index, err)
 	if !o.IsZero() {
 		p.replica.unapplied.add(r.origin, index, p.Group.Applied())
@@ -112,7 +113,7 @@ func (p *proposer) publishLowWater(ctx context.Context) error {
 		if b, used := p.View.StoredBlob(cluster.MakeBlobID(s.ID(), n)); used && !p.awaitsSlowStore(b.Set) {
 			continue
 		}
-		_, _, err := p.proposeBy(s, NewRequest(ctx, Cred{}), volume.ReleaseUnlinked{})
+		_, _, err := p.proposeBy(s, upkeepRequest(ctx), volume.ReleaseUnlinked{})
 		return jobError(err)
 	}
 	return nil

@@ -144,7 +144,7 @@ func (w *quotaWorker) job() runner.Job {
 
 // count takes one step of counting, and makes the next one due.
 func (w *quotaWorker) count(ctx context.Context) error {
-	_, err := w.proposer.propose(NewRequest(ctx, Cred{}), volume.CountQuotas{})
+	_, err := w.proposer.propose(jobRequest(ctx), volume.CountQuotas{})
 	if err == nil {
 		w.wake.Notify()
 	}

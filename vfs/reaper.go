@@ -73,7 +73,7 @@ func (r *reaper) reap(ctx context.Context) error {
 		if ctx.Err() != nil || !r.Group.IsLeader() {
 			return nil
 		}
-		body, err := r.proposer.propose(NewRequest(ctx, Cred{}), volume.Reap{Max: step})
+		body, err := r.proposer.propose(upkeepRequest(ctx), volume.Reap{Max: step})
 		if err != nil {
 			return jobError(err)
 		}
@@ -111,11 +111,11 @@ func (r *reaper) endAsides(ctx context.Context) error {
 		used := now-a.Ctime < asideKept || time.Duration(now-a.Atime).Abs() < time.Duration(asideKept)
 		var err error = cluster.ESTALE
 		if _, exists := r.View.Inode(aside.Dir); exists {
-			_, err = r.proposer.propose(NewRequest(ctx, Cred{}), volume.Link{Ino: ino, Dir: aside.Dir, Name: aside.Name})
+			_, err = r.proposer.propose(upkeepRequest(ctx), volume.Link{Ino: ino, Dir: aside.Dir, Name: aside.Name})
 		}
 		refused := errors.Is(err, cluster.ESTALE) || errors.Is(err, cluster.EROFS) || errors.Is(err, cluster.EEXIST) || errors.Is(err, cluster.EXDEV)
 		if refused && (closed || !used) {
-			_, err = r.proposer.propose(NewRequest(ctx, Cred{}), volume.Remove{Cred: Cred{UID: aside.UID}, Dir: aside.Dir, Name: aside.Name})
+			_, err = r.proposer.propose(upkeepRequest(ctx), volume.Remove{Cred: Cred{UID: aside.UID}, Dir: aside.Dir, Name: aside.Name})
 		}
 		if errors.Is(err, cluster.EAGAIN) || errors.Is(err, cluster.EFENCED) { // the next round retries after other errors
 			return jobError(err)

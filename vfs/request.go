@@ -13,6 +13,7 @@ import (
 type Request struct {
 	ctx    context.Context
 	cred   Cred
+	turns  *ioqueue.User  // if not nil, it replaces the user of cred in the queues
 	trace  *optrace.Trace // may be nil
 	client uint64         // see SetClient
 	fresh  bool           // reads must see everything committed before the request
@@ -60,8 +61,19 @@ func (r *Request) Context() context.Context { return r.ctx }
 // Cred returns the caller's credential.
 func (r *Request) Cred() *Cred { return &r.cred }
 
-// user returns whose turn r's reads and writes take in the queues of disks and remotes.
-func (r *Request) user() ioqueue.User { return ioqueue.Client(r.cred.UID) }
+// upkeepRequest returns a request of the front-end itself, for work that its clients have left behind.
+func upkeepRequest(ctx context.Context) *Request { return &Request{ctx: ctx, turns: &ioqueue.Anyone} }
+
+// jobRequest returns a request of a background job.
+func jobRequest(ctx context.Context) *Request { return &Request{ctx: ctx, turns: &ioqueue.Background} }
+
+// user returns whose turn r's reads, writes and changes take.
+func (r *Request) user() ioqueue.User {
+	if r.turns != nil {
+		return *r.turns
+	}
+	return ioqueue.Client(r.cred.UID)
+}
 
 // SetClient names the machine that has sent r: by State.Client, or by any other number that is not 0 if it has
 // no state. A Read does not wait for the writes that may fill a hole if that machine writes the file itself.

@@ -90,7 +90,7 @@ func (x *sealer) advance(ctx context.Context) error {
 		if cmd == nil {
 			continue
 		}
-		_, _, err := x.proposer.proposeBy(session, NewRequest(ctx, Cred{}), cmd)
+		_, _, err := x.proposer.proposeBy(session, jobRequest(ctx), cmd)
 		if errors.Is(err, cluster.ENOENT) || errors.Is(err, cluster.ECONFLICT) {
 			continue // another front-end or an administrator has changed the seal
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -37,7 +38,7 @@ func (x *unlinkReporter) run() {
 			return
 		}
 		slices.Sort(inos) // key order is cheaper to apply
-		index, _, err := session.Propose(x.base, volume.ReleaseUnlinked{Inos: inos})
+		index, _, err := session.Propose(ioqueue.WithUser(x.base, ioqueue.Anyone), volume.ReleaseUnlinked{Inos: inos})
 		if err != nil {
 			if session.Fenced() {
 				x.proposer.fenced(session)
@@ -108,7 +109,7 @@ func (x *unlinkReporter) recordOpens(ctx context.Context, session *writer.Sessio
 		if len(files) == 0 {
 			continue
 		}
-		index, _, err := session.Propose(x.base, volume.PutStates{Files: files})
+		index, _, err := session.Propose(ioqueue.WithUser(x.base, ioqueue.Anyone), volume.PutStates{Files: files})
 		if err != nil {
 			x.failed.Store(true)
 			if session.Fenced() {

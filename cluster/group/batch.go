@@ -4,7 +4,10 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A batch starts without waiting for its predecessor at any of these limits.
@@ -14,9 +17,14 @@ const (
 	maxBatchDelay    = 2 * time.Millisecond
 )
 
+// promptBatches is how many running batches add another maxBatchDelay. Each forwarded batch takes one of the calls
+// that a connection allows, and those of a busy user must leave calls for the others.
+const promptBatches = 16
+
 // A proposal is a command with its checksum and, once its batch is done, its outcome.
 type proposal struct {
 	data, sum []byte
+	user      ioqueue.User // only if it is forwarded
 
 	index  uint64
 	result []byte
@@ -28,6 +36,8 @@ type proposal struct {
 type batcher struct {
 	// run sets the outcome of each proposal. ctx ends when no caller waits any more.
 	run func(ctx context.Context, proposals []proposal)
+
+	running atomic.Int32 // batches, apart from that of doAlone
 
 	mu   sync.Mutex
 	open *batch // accepts proposals; may be nil
@@ -119,20 +129,22 @@ func (t *batch) doneAlone() bool {
 	}
 }
 
-// start runs t once the previous batch is done, t is full, or maxBatchDelay has passed.
+// start runs t once the previous batch is done, t is full, or its delay has passed.
 func (b *batcher) start(ctx context.Context, t, previous *batch) {
 	defer t.cancel()
 	if previous != nil && !previous.doneAlone() {
 		select {
 		case <-previous.done:
 		case <-t.full:
-		case <-time.After(maxBatchDelay):
+		case <-time.After(maxBatchDelay * time.Duration(1+b.running.Load()/promptBatches)):
 		}
 		runtime.Gosched() // callers that are already runnable join this batch
 	}
 	b.mu.Lock()
 	b.closeBatch(t)
 	b.mu.Unlock()
+	b.running.Add(1)
 	b.run(ctx, t.proposals)
+	b.running.Add(-1)
 	close(t.done)
 }

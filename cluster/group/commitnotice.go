@@ -13,8 +13,8 @@ import (
 // and the follower turns that into the empty append that the leader would otherwise send. This
 // saves two messages. Raft checks the append like any other, so a late one is harmless.
 
-// wantsNotice, as the header of a forwarded command or batch, asks for a commitNotice at the end
-// of the reply's header.
+// wantsNotice, as the first byte in the header of a forwarded command or batch, asks for a commitNotice
+// at the end of the reply's header.
 const wantsNotice = 1
 
 // A commitNotice says that the leader of term has applied its entry at index.

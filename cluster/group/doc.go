@@ -3,11 +3,11 @@
 //
 // # Proposals
 //
-// A follower forwards a command to the leader (forward.go), which appends commands in batches
-// (batch.go). The leader writes its own log while the followers write theirs; tail.go explains
-// why that is safe. Each command carries a CRC32C, which is verified when the entry is stored
-// and when it is read. If the outcome is unknown, Propose sends the same bytes again, and the
-// state machine ensures that they execute once.
+// A follower forwards a command to the leader (forward.go), which admits commands by user (turns.go)
+// and appends them in batches (batch.go). The leader writes its own log while the followers write
+// theirs; tail.go explains why that is safe. Each command carries a CRC32C, which is verified when the
+// entry is stored and when it is read. If the outcome is unknown, Propose sends the same bytes again,
+// and the state machine ensures that they execute once.
 //
 // # Reads
 //

@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A follower forwards commands to the leader with one of two services:
@@ -19,13 +21,71 @@ import (
 //
 // The second uses uvarints. If it fails, the outcome of all
 // its commands is unknown. The header of either reply may end with a commitNotice.
+//
+// The header of either request is wantsNotice, followed by a user id u32 unless the commands are background work.
+
+// forwarders gives each active user a batcher. A batch is answered as a whole, so it would otherwise make
+// one user wait for the turn of another. Further users share the last batcher, as ioqueue.Anyone,
+// which bounds the calls in flight. It is safe for concurrent use.
+type forwarders struct {
+	mu  sync.Mutex
+	all [32]forwarder
+}
+
+type forwarder struct {
+	batcher
+	user    ioqueue.User // changes only while there are no callers
+	callers int
+}
+
+func (fs *forwarders) init(run func(context.Context, []proposal)) {
+	for i := range fs.all {
+		fs.all[i].run, fs.all[i].user = run, ioqueue.Anyone
+	}
+}
+
+// take returns the forwarder for a user's command. The caller must release it.
+func (fs *forwarders) take(u ioqueue.User) *forwarder {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	f := fs.choose(u)
+	f.callers++
+	return f
+}
+
+func (fs *forwarders) choose(u ioqueue.User) *forwarder {
+	own, common := fs.all[:len(fs.all)-1], &fs.all[len(fs.all)-1]
+	var idle *forwarder
+	for i := range own {
+		f := &own[i]
+		if f.user == u {
+			return f
+		}
+		if idle == nil && f.callers == 0 {
+			idle = f
+		}
+	}
+	if idle == nil {
+		return common
+	}
+	idle.user = u
+	return idle
+}
+
+func (fs *forwarders) release(f *forwarder) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	f.callers--
+}
 
 // proposeThere forwards a command to the leader.
 func (g *Group) proposeThere(ctx context.Context, cmd []byte) (uint64, []byte, error) {
-	if p := g.forwards.doAlone(ctx, proposal{data: cmd}); p != nil {
+	f := g.forwards.take(ioqueue.UserOf(ctx))
+	defer g.forwards.release(f)
+	if p := f.doAlone(ctx, proposal{data: cmd, user: f.user}); p != nil {
 		return p.index, p.result, p.err
 	}
-	done := g.forwards.do(ctx, nil, proposal{data: bytes.Clone(cmd)})
+	done := f.do(ctx, nil, proposal{data: bytes.Clone(cmd), user: f.user})
 	if done == nil {
 		return 0, nil, ctx.Err()
 	}
@@ -46,8 +106,8 @@ func (g *Group) sendToLeader(ctx context.Context, s peer.Service, head, body []b
 	return g.cfg.Peer.CallUntil(ctx, l.changed, addr, s, g.cfg.Channel, head, body)
 }
 
-func (g *Group) forwardOne(ctx context.Context, cmd []byte) (uint64, []byte, error) {
-	r, err := g.sendToLeader(ctx, peer.ServicePropose, []byte{wantsNotice}, cmd)
+func (g *Group) forwardOne(ctx context.Context, head, cmd []byte) (uint64, []byte, error) {
+	r, err := g.sendToLeader(ctx, peer.ServicePropose, head, cmd)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -59,13 +119,14 @@ func (g *Group) forwardOne(ctx context.Context, cmd []byte) (uint64, []byte, err
 	return binary.BigEndian.Uint64(r.Head), append([]byte(nil), r.Body...), nil
 }
 
-// forwardBatch sends proposals to the leader in one call.
+// forwardBatch sends the proposals of one user to the leader in one call.
 func (g *Group) forwardBatch(ctx context.Context, proposals []proposal) {
+	head := encodeUser(proposals[0].user)
 	if p := &proposals[0]; len(proposals) == 1 {
-		p.index, p.result, p.err = g.forwardOne(ctx, p.data)
+		p.index, p.result, p.err = g.forwardOne(ctx, head, p.data)
 		return
 	}
-	r, err := g.sendToLeader(ctx, peer.ServiceProposeBatch, []byte{wantsNotice}, encodeCommands(proposals))
+	r, err := g.sendToLeader(ctx, peer.ServiceProposeBatch, head, encodeCommands(proposals))
 	if err == nil {
 		g.trans.receiveNotice(r.From, r.Head)
 		err = decodeOutcomes(bytes.Clone(r.Body), proposals)
@@ -107,13 +168,29 @@ func (g *Group) serveProposeBatch(ctx context.Context, req *peer.Request) (peer.
 }
 
 func (g *Group) proposeFor(ctx context.Context, req *peer.Request, cmds ...[]byte) (forwarded, []proposal, error) {
-	sender := forwarded{from: req.From, wantsNotice: bytes.Equal(req.Head, []byte{wantsNotice}), term: g.raft.CurrentTerm()}
+	sender := forwarded{from: req.From, wantsNotice: bytes.HasPrefix(req.Head, []byte{wantsNotice}), term: g.raft.CurrentTerm()}
 	g.trans.want(raft.ServerID(req.From))
-	done, err := g.commit(ctx, cmds...)
+	done, err := g.commit(ioqueue.WithUser(ctx, decodeUser(req.Head)), cmds...)
 	if errors.Is(err, ErrClosed) {
 		err = cluster.EAGAIN
 	}
 	return sender, done, err
+}
+
+// encodeUser returns the header of a request with the commands of u.
+func encodeUser(u ioqueue.User) []byte {
+	head := append(make([]byte, 0, 5), wantsNotice)
+	if !u.Client {
+		return head
+	}
+	return binary.BigEndian.AppendUint32(head, u.ID)
+}
+
+func decodeUser(head []byte) ioqueue.User {
+	if len(head) < 5 {
+		return ioqueue.Background
+	}
+	return ioqueue.Client(binary.BigEndian.Uint32(head[1:]))
 }
 
 func encodeCommands(proposals []proposal) []byte {

@@ -51,9 +51,10 @@ type Group struct {
 	probingLeader atomic.Bool // a check for the leader's exit is running
 	endedAgain    atomic.Bool // another of the leader's connections closed during that check
 
+	turns         *turns              // admits proposals as the leader
 	proposalBytes *semaphore.Weighted // limits the bytes of commands in flight
 	appends       batcher             // proposals as the leader
-	forwards      batcher             // proposals sent to the leader
+	forwards      forwarders          // proposals sent to the leader
 	proposals     sync.WaitGroup      // counts the Raft futures that are outstanding
 	halted        chan struct{}       // closed once Raft has shut down
 	haltOnce      sync.Once
@@ -103,7 +104,7 @@ func Open(cfg Config) (*Group, error) {
 	g := &Group{
 		cfg: cfg, lock: lock, log: log,
 		unserved: wait.NewSignal(), notify: make(chan bool, 16), observe: make(chan raft.Observation, 16),
-		proposalBytes: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
+		turns: newTurns(log.monitor.fastestAppend), proposalBytes: semaphore.NewWeighted(cfg.MaxProposalBytes), halted: make(chan struct{}),
 	}
 	if err := g.start(); err != nil {
 		_ = log.Close()
@@ -181,7 +182,8 @@ func (g *Group) start() error {
 	}))
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.local.run, g.remote.run = g.readAsLeader, func() (uint64, error) { return g.askLeader(nil) }
-	g.appends.run, g.forwards.run = g.appendBatch, g.forwardBatch
+	g.appends.run = g.appendBatch
+	g.forwards.init(g.forwardBatch)
 	g.lead.Store(&leadership{changed: make(chan struct{})})
 	g.updateLeadership()
 	ended := g.ended

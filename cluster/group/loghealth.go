@@ -38,6 +38,14 @@ type monitoredLog struct {
 	// writes do not clear it: they overwrite in place and succeed on a full disk.
 	appendErr   error
 	appendIndex uint64
+	fastest     time.Duration // of the successful appends; 0 before the first
+}
+
+// fastestAppend returns how long the disk takes for an append, without the delays that load adds.
+func (m *monitoredLog) fastestAppend() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fastest
 }
 
 func (m *monitoredLog) health(applied uint64) (h LogHealth) {
@@ -89,10 +97,15 @@ func (m *monitoredLog) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.
 
 // StoreLogs appends one or more entries.
 func (m *monitoredLog) StoreLogs(logs []*raft.Log) error {
+	start := time.Now()
 	err := m.track(func() error { return m.diskLog.StoreLogs(logs) })
+	took := time.Since(start)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.appendErr, m.appendIndex = err, logs[0].Index
+	if err == nil && (m.fastest == 0 || took < m.fastest) {
+		m.fastest = took
+	}
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -52,7 +53,7 @@ func (g *Group) pause(ctx context.Context, l *leadership, attempt int) error {
 // Propose commits a command and returns its index and result once the leader has applied it. Any
 // member may call it. While the outcome is unknown, because the leader or a connection was lost,
 // it proposes the same bytes again, so the state machine must recognize duplicates. If ctx ends
-// first, the command may still be committed.
+// first, the command may still be committed. The command takes a turn of the ioqueue.User of ctx.
 func (g *Group) Propose(ctx context.Context, cmd []byte) (index uint64, result []byte, err error) {
 	return g.propose(ctx, cmd, anyTerm)
 }
@@ -126,10 +127,19 @@ func (g *Group) proposeHere(ctx context.Context, cmd []byte) (uint64, []byte, er
 // proposalWeight returns the bytes that a command counts against Config.MaxProposalBytes.
 func proposalWeight(cmd []byte) int64 { return int64(len(cmd)) + 512 }
 
-// commit proposes commands as the leader, and fails if any of them does. They are
-// copied: Raft keeps them for followers, and a caller that gives up may reuse its memory.
+// commit proposes commands as the leader, in a turn of the user of ctx, and fails if any of them does.
+// They are copied: Raft keeps them for followers, and a caller that gives up may reuse its memory.
 func (g *Group) commit(ctx context.Context, cmds ...[]byte) ([]proposal, error) {
+	term := g.raft.CurrentTerm()
 	if !g.IsLeader() {
+		return nil, cluster.EAGAIN
+	}
+	leave, err := g.turns.take(ctx, ioqueue.UserOf(ctx), cmds)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	if !g.leads(term) { // ProposeAsLeader must not outlast its term in the queue
 		return nil, cluster.EAGAIN
 	}
 	var weight int64

@@ -7,7 +7,7 @@
 // A read must not wait in a queue while it holds a place in another queue of the same layer.
 // EnterAll admits a read that needs several.
 //
-// Writes, copies and replies use such queues too, and this package calls them all reads.
+// Writes, copies, changes and replies use such queues too, and this package calls them all reads.
 package ioqueue
 
 import (

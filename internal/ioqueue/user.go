@@ -1,6 +1,9 @@
 package ioqueue
 
-import "context"
+import (
+	"context"
+	"math"
+)
 
 // A User is whom a read is for.
 type User struct {
@@ -10,6 +13,9 @@ type User struct {
 
 // Background is the user of repair, scrubbing and jobs.
 var Background User
+
+// Anyone is the user of work that a node does for the clients of any users, such as recording their closes.
+var Anyone = Client(math.MaxUint32)
 
 // Client returns the user of a client's request.
 func Client(uid uint32) User { return User{Client: true, ID: uid} }

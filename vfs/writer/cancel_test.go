@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // cancelingGroup cancels a request while its only command commits.
@@ -68,6 +69,30 @@ func TestAbandonedCommandKeepsItsLane(t *testing.T) {
 		defer s.mu.Unlock()
 		if len(g.commands) != 2 || !slices.Equal(s.seqs, []uint64{1, 1}) {
 			t.Errorf("%d commands were sent with the sequence numbers %v, want one in each of two lanes", len(g.commands), s.seqs)
+		}
+	})
+}
+
+// steppedGroup passes on the user of each command, and answers once that is received.
+type steppedGroup chan ioqueue.User
+
+func (g steppedGroup) Propose(ctx context.Context, _ []byte) (uint64, []byte, error) {
+	g <- ioqueue.UserOf(ctx)
+	return 1, fsm.Result(cluster.OK), nil
+}
+
+func TestUsersTakeTurnsForLanes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := make(steppedGroup)
+		s := newSession(&Config{Group: g, Base: t.Context(), Lanes: 1, Now: func() cluster.Time { return 1 }}, 1)
+		busy, other := ioqueue.Client(1), ioqueue.Client(2)
+		for _, u := range []ioqueue.User{busy, busy, busy, busy, other} {
+			go func() { _, _, _ = s.Propose(ioqueue.WithUser(t.Context(), u), volume.ReleaseUnlinked{}) }()
+			synctest.Wait()
+		}
+		got := []ioqueue.User{<-g, <-g, <-g, <-g, <-g}
+		if want := []ioqueue.User{busy, busy, other, busy, busy}; !slices.Equal(got, want) {
+			t.Errorf("the commands were sent for %v, want %v", got, want)
 		}
 	})
 }

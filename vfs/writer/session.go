@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 )
 
 // A Session is one incarnation of a writer. Once it is fenced, its commands have no effect.
@@ -19,7 +20,7 @@ type Session struct {
 	id     cluster.WriterID
 	opened uint64
 	fenced atomic.Bool
-	slots  chan struct{} // one token for each command in flight
+	lanes  *ioqueue.Queue // admits the commands in flight
 
 	mu    sync.Mutex
 	free  []uint16 // lanes that were used and are free
@@ -27,8 +28,10 @@ type Session struct {
 	blobs counters
 }
 
+var oneLane = ioqueue.Cost{Reads: 1}
+
 func newSession(cfg *Config, id cluster.WriterID) *Session {
-	return &Session{cfg: cfg, id: id, slots: make(chan struct{}, cfg.Lanes), blobs: counters{next: 1, low: 1}}
+	return &Session{cfg: cfg, id: id, lanes: ioqueue.New(ioqueue.Cost{Reads: cfg.Lanes}, nil), blobs: counters{next: 1, low: 1}}
 }
 
 // ID returns the session's number in the group.
@@ -43,7 +46,7 @@ func (s *Session) Fence() { s.fenced.Store(true) }
 // Propose executes a command exactly once, and returns its index and the body of its result. ctx
 // can cancel it, with EAGAIN, only before it is sent. After that, Propose waits until the
 // outcome is known or the front-end stops. EFENCED means that the command had no effect and a
-// new session is needed.
+// new session is needed. The command takes the turns of the ioqueue.User of ctx.
 func (s *Session) Propose(ctx context.Context, b fsm.Body) (index uint64, body []byte, err error) {
 	return s.ProposeFrom(ctx, &fsm.Origin{}, b)
 }
@@ -51,11 +54,13 @@ func (s *Session) Propose(ctx context.Context, b fsm.Body) (index uint64, body [
 // ProposeFrom is like Propose, with an origin that may be zero. If any writer has already
 // executed the command for that origin, it returns the stored result instead.
 func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (index uint64, body []byte, err error) {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
+	user := ioqueue.UserOf(ctx)
+	if s.lanes.Await(ctx, user, oneLane) != nil {
 		return 0, nil, fmt.Errorf("writer: too many commands in flight: %w", cluster.EAGAIN)
+	}
+	defer s.lanes.Leave(oneLane)
+	if ctx.Err() != nil {
+		return 0, nil, fmt.Errorf("writer: canceled before the command was sent: %w", cluster.EAGAIN)
 	}
 	if s.Fenced() {
 		return 0, nil, cluster.EFENCED
@@ -71,7 +76,7 @@ func (s *Session) ProposeFrom(ctx context.Context, o *fsm.Origin, b fsm.Body) (i
 		s.release(env.Lane)
 		return 0, nil, fmt.Errorf("writer: command of %d bytes exceeds the size limit: %w", len(cmd), cluster.EINVAL)
 	}
-	index, result, err := s.cfg.propose(cmd)
+	index, result, err := s.cfg.propose(user, cmd)
 	if err != nil {
 		if isRefusal(err) {
 			s.release(env.Lane)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -79,7 +80,7 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 	// All attempts use one nonce, so that a retry does not open a second session.
 	open := &fsm.OpenWriter{Node: w.cfg.Node, Nonce: w.cfg.Nonce()}
 	cmd := fsm.AppendCommand(nil, fsm.Envelope{Time: w.cfg.Now()}, open)
-	index, result, err := w.cfg.propose(cmd)
+	index, result, err := w.cfg.propose(ioqueue.Anyone, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -106,10 +107,11 @@ func (w *Writer) Session(ctx context.Context) (*Session, error) {
 
 // propose proposes the same bytes until the outcome is known. If isRefusal is true of the error,
 // the command was never sent.
-func (c *Config) propose(cmd []byte) (uint64, []byte, error) {
+func (c *Config) propose(u ioqueue.User, cmd []byte) (uint64, []byte, error) {
+	ctx := ioqueue.WithUser(c.Base, u)
 	backoff := wait.Backoff{First: 10 * time.Millisecond, Max: time.Second}
 	for first := true; ; first = false {
-		index, result, err := c.Group.Propose(c.Base, cmd)
+		index, result, err := c.Group.Propose(ctx, cmd)
 		if err == nil {
 			return index, result, nil
 		}

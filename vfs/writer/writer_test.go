@@ -154,7 +154,7 @@ func TestGivesUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.slots <- struct{}{}
+	s.lanes.TryEnter(oneLane)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
 	if _, _, err := s.Propose(ctx, command{}); !errors.Is(err, cluster.EAGAIN) {

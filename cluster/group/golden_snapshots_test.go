@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 var goldenSnapshots = goldenState{"v4/snapshots", volume.New, snapshotCommands, describeSnapshots}
@@ -23,7 +24,7 @@ func snapshotCommands() [][]byte {
 	l.add(volume.SetXattr{Ino: file, Name: "color", Value: []byte("red")})
 	l.add(volume.Rename{FromDir: dir, FromName: "tiny", ToDir: cluster.RootIno, ToName: "link"})
 	l.add(volume.SetSnapshotSchedule{Schedule: volume.SnapshotSchedule{Hourly: 24, Daily: 7, Weekly: 4}})
-	for _, p := range []volume.Period{volume.Hourly, volume.Daily, volume.Weekly} {
+	for _, p := range []period.Period{period.Hourly, period.Daily, period.Weekly} {
 		l.add(volume.RunSnapshotSchedule{Period: p})
 		l.add(volume.CommitExtents{Ino: tiny, Extents: []volume.NewExtent{{Len: 1, Bytes: []byte{'0' + byte(p)}}}})
 	}

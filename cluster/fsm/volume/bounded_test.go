@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/internal/mutation"
+	"github.com/hawserfs/hawser/internal/period"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -353,7 +354,7 @@ func (w *world) measureSnapshots() {
 	w.try("", SwapSnapshotSchedule{New: SnapshotSchedule{Daily: 1}})
 	w.try("", ChangeSnapshotSchedule{SwapSnapshotSchedule{New: SnapshotSchedule{Daily: 1}}, 1})
 	w.run("", SetSnapshotSchedule{SnapshotSchedule{Daily: 1}})
-	w.try("", RunSnapshotSchedule{Period: Daily})
+	w.try("", RunSnapshotSchedule{Period: period.Daily})
 	for _, name := range []string{"big", "dir"} {
 		id := w.runForID(BeginRestore{Snapshot: 1, Source: w.named(name), Dir: cluster.RootIno, Name: "copy"})
 		w.try(name, AdvanceRestore{ID: id})

@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // Kind returns KindCreateSnapshot.
@@ -36,7 +37,7 @@ func (RunSnapshotSchedule) Kind() fsm.Kind { return KindRunSnapshotSchedule }
 // AppendTo appends the command's encoding to dst.
 func (c RunSnapshotSchedule) AppendTo(dst []byte) []byte { return append(dst, byte(c.Period)) }
 
-func (c *RunSnapshotSchedule) decode(d *codec.Dec) { c.Period = Period(d.Uint8()) }
+func (c *RunSnapshotSchedule) decode(d *codec.Dec) { c.Period = period.Period(d.Uint8()) }
 
 // Kind returns KindBeginRestore.
 func (BeginRestore) Kind() fsm.Kind { return KindBeginRestore }
@@ -86,13 +87,14 @@ func appendSnapshot(dst []byte, s *Snapshot) []byte {
 func parseSnapshot(val []byte) (s Snapshot, ok bool) {
 	d := codec.NewDec(val)
 	format := d.Uint8()
-	s.Period, s.Deleting = Period(d.Uint8()), d.Bool()
+	s.Period, s.Deleting = period.Period(d.Uint8()), d.Bool()
 	s.ID, s.Created, s.Index, s.nextIno = SnapshotID(d.Uvarint32()), cluster.Time(d.Uvarint()), d.Uvarint(), cluster.Ino(d.Uvarint())
 	s.Usage.Bytes, s.Usage.Inodes, s.Swept = d.Uvarint(), d.Uvarint(), d.Uvarint()
 	s.Name, s.cursor = d.String(cluster.MaxName), d.String(maxString)
-	return s, d.Done() == nil && format == snapshotFormat && s.Period <= Weekly
+	return s, d.Done() == nil && format == snapshotFormat && s.Period <= period.Monthly
 }
 
+// appendSchedule omits the monthly count, which its callers store elsewhere.
 func appendSchedule(dst []byte, s SnapshotSchedule) []byte {
 	return appendUvarints(dst, uint64(s.Hourly), uint64(s.Daily), uint64(s.Weekly))
 }
@@ -101,9 +103,17 @@ func decodeSchedule(d *codec.Dec) SnapshotSchedule {
 	return SnapshotSchedule{Hourly: d.Uvarint16(), Daily: d.Uvarint16(), Weekly: d.Uvarint16()}
 }
 
+// monthlyFormat begins a stored schedule that has used FeatureMonthly. The monthly fields come first.
+const monthlyFormat = 2
+
 func appendScheduleState(dst []byte, s *scheduleState) []byte {
-	dst = appendSchedule(append(dst, snapshotFormat), s.SnapshotSchedule)
-	dst = appendUvarints(dst, uint64(s.lastRun[Hourly]), uint64(s.lastRun[Daily]), uint64(s.lastRun[Weekly]))
+	if s.Monthly == 0 && s.lastRun[period.Monthly] == 0 && s.grace.counts.Monthly == 0 {
+		dst = append(dst, snapshotFormat)
+	} else {
+		dst = appendUvarints(append(dst, monthlyFormat), uint64(s.Monthly), uint64(s.lastRun[period.Monthly]), uint64(s.grace.counts.Monthly))
+	}
+	dst = appendSchedule(dst, s.SnapshotSchedule)
+	dst = appendUvarints(dst, uint64(s.lastRun[period.Hourly]), uint64(s.lastRun[period.Daily]), uint64(s.lastRun[period.Weekly]))
 	if s.grace.until == 0 {
 		return dst
 	}
@@ -113,14 +123,19 @@ func appendScheduleState(dst []byte, s *scheduleState) []byte {
 func parseScheduleState(val []byte) (s scheduleState, ok bool) {
 	d := codec.NewDec(val)
 	format := d.Uint8()
+	var monthly, monthlyInGrace uint16
+	if format == monthlyFormat {
+		monthly, s.lastRun[period.Monthly], monthlyInGrace = d.Uvarint16(), cluster.Time(d.Uvarint()), d.Uvarint16()
+	}
 	s.SnapshotSchedule = decodeSchedule(&d)
-	for p := Hourly; p <= Weekly; p++ {
+	for p := period.Hourly; p <= period.Weekly; p++ {
 		s.lastRun[p] = cluster.Time(d.Uvarint())
 	}
 	if d.Len() > 0 {
 		s.grace = scheduleGrace{decodeSchedule(&d), cluster.Time(d.Uvarint())}
 	}
-	return s, len(val) == 0 || d.Done() == nil && format == snapshotFormat
+	s.Monthly, s.grace.counts.Monthly = monthly, monthlyInGrace
+	return s, len(val) == 0 || d.Done() == nil && (format == snapshotFormat || format == monthlyFormat)
 }
 
 func appendRestore(dst []byte, r *Restore) []byte {

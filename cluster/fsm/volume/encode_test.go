@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // decodeAs returns a function that decodes a C from an encoding, whole.
@@ -153,14 +154,14 @@ var examples = []struct {
 	{CreateSnapshot{Name: "s"}, decodeAs[CreateSnapshot]()},
 	{DeleteSnapshot{ID: 1}, decodeAs[DeleteSnapshot]()},
 	{SweepSnapshot{ID: 1}, decodeAs[SweepSnapshot]()},
-	{SetSnapshotSchedule{SnapshotSchedule{1, 2, 300}}, decodeAs[SetSnapshotSchedule]()},
-	{RunSnapshotSchedule{Period: Daily}, decodeAs[RunSnapshotSchedule]()},
+	{SetSnapshotSchedule{SnapshotSchedule{Hourly: 1, Daily: 2, Weekly: 300}}, decodeAs[SetSnapshotSchedule]()},
+	{RunSnapshotSchedule{Period: period.Daily}, decodeAs[RunSnapshotSchedule]()},
 	{BeginRestore{Snapshot: 1, Source: 2, Dir: 3, Name: "n", Path: "p"}, decodeAs[BeginRestore]()},
 	{AdvanceRestore{ID: 1}, decodeAs[AdvanceRestore]()},
 	{StepRestore{ID: 1}, decodeAs[StepRestore]()},
 	{ReopenSeal{JobFence{JobKey{"import", "2"}, 3}, 4}, decodeAs[ReopenSeal]()},
-	{ChangeSnapshotSchedule{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, 7}, decodeAs[ChangeSnapshotSchedule]()},
-	{SwapSnapshotSchedule{SnapshotSchedule{1, 2, 3}, SnapshotSchedule{4, 5, 600}}, decodeAs[SwapSnapshotSchedule]()},
+	{ChangeSnapshotSchedule{SwapSnapshotSchedule{SnapshotSchedule{Hourly: 1, Daily: 2, Weekly: 3}, SnapshotSchedule{Hourly: 4, Daily: 5, Weekly: 600}}, 7}, decodeAs[ChangeSnapshotSchedule]()},
+	{SwapSnapshotSchedule{SnapshotSchedule{Hourly: 1, Daily: 2, Weekly: 3}, SnapshotSchedule{Hourly: 4, Daily: 5, Weekly: 600}}, decodeAs[SwapSnapshotSchedule]()},
 	{SwapQuota{QuotaTarget{QuotaUser, 1}, Limits{Hard: Usage{2, 3}}, Limits{Soft: Usage{4, 5}}}, decodeAs[SwapQuota]()},
 	{SwapDefaultQuota{QuotaGroup, DefaultQuota{Limits{Hard: Usage{2, 3}}, 4}, DefaultQuota{Limits{Soft: Usage{5, 6}}, 1 << 50}}, decodeAs[SwapDefaultQuota]()},
 	{CancelRestore{ID: 1}, decodeAs[CancelRestore]()},

@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // MaxSnapshots is the limit per volume. As many again can await their sweep.
@@ -31,9 +32,9 @@ type Snapshot struct {
 	ID      SnapshotID
 	Name    string
 	Created cluster.Time
-	Index   uint64 // of the command that created it
-	Period  Period // of the schedule that created it and will delete it
-	Usage   Usage  // of the volume at that time
+	Index   uint64        // of the command that created it
+	Period  period.Period // of the schedule that created it and will delete it
+	Usage   Usage         // of the volume at that time
 	// Deleting means that it is unreadable, and SweepSnapshot is freeing its space.
 	Deleting bool
 	Swept    uint64 // old versions that the sweep has visited
@@ -91,11 +92,11 @@ func applyCreateSnapshot(tx *fsm.Tx, _ *fsm.Envelope, c *CreateSnapshot, dst []b
 		}
 		return codec.AppendUvarint(dst, uint64(s.ID)), cluster.OK
 	}
-	id, errno := createSnapshot(tx, c.Name, Manual)
+	id, errno := createSnapshot(tx, c.Name, period.Manual)
 	return codec.AppendUvarint(dst, uint64(id)), errno
 }
 
-func createSnapshot(tx *fsm.Tx, name string, period Period) (SnapshotID, cluster.Errno) {
+func createSnapshot(tx *fsm.Tx, name string, p period.Period) (SnapshotID, cluster.Errno) {
 	rec, ok := loadRecord(tx)
 	if !ok {
 		return 0, cluster.ESTALE
@@ -107,7 +108,7 @@ func createSnapshot(tx *fsm.Tx, name string, period Period) (SnapshotID, cluster
 	if len(v.Snapshots()) >= MaxSnapshots || len(v.DeletingSnapshots()) >= MaxSnapshots || head.lastID+1 == afterSnapshots {
 		return 0, cluster.ENOSPC
 	}
-	s := Snapshot{ID: head.lastID + 1, Name: name, Created: tx.Time(), Index: tx.Index(), Period: period, Usage: v.Usage(), nextIno: rec.NextIno}
+	s := Snapshot{ID: head.lastID + 1, Name: name, Created: tx.Time(), Index: tx.Index(), Period: p, Usage: v.Usage(), nextIno: rec.NextIno}
 	storeSnapshot(tx, &s)
 	tx.Set(snapshotNameKey(name), snapshotKey(s.ID))
 	storeSnapshotHead(tx, s.horizon(), s.ID)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/internal/period"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
@@ -206,7 +207,7 @@ func TestSnapshotSchedule(t *testing.T) {
 		t.Helper()
 		now, _ := time.Parse(time.DateTime, at)
 		e.now = cluster.Time(now.UnixNano())
-		for _, p := range []Period{Hourly, Daily, Weekly, Hourly, Daily, Weekly} { // two leaders
+		for _, p := range []period.Period{period.Hourly, period.Daily, period.Weekly, period.Hourly, period.Daily, period.Weekly} { // two leaders
 			e.must("", RunSnapshotSchedule{Period: p})
 		}
 		var got []string
@@ -218,7 +219,7 @@ func TestSnapshotSchedule(t *testing.T) {
 		}
 	}
 	e.wantErr(SetSnapshotSchedule{SnapshotSchedule{Hourly: MaxSnapshots, Daily: 1}}, cluster.EINVAL)
-	e.wantErr(RunSnapshotSchedule{Period: Weekly + 1}, cluster.EINVAL)
+	e.wantErr(RunSnapshotSchedule{Period: period.Monthly + 1}, cluster.EINVAL)
 	const manual, weekly = "hourly-mine", "weekly-2024-01-08"
 	e.snapshot(manual)
 	e.must("", SetSnapshotSchedule{SnapshotSchedule{Hourly: 2, Weekly: 1}})
@@ -238,15 +239,15 @@ func TestSnapshotLimit(t *testing.T) {
 	testtier.FullOnly(t)
 	e, _ := newSnapshotEnv(t)
 	e.must("", SetSnapshotSchedule{SnapshotSchedule{Hourly: 1, Daily: 1}})
-	e.must("", RunSnapshotSchedule{Period: Hourly})
+	e.must("", RunSnapshotSchedule{Period: period.Hourly})
 	for i := range MaxSnapshots - 1 {
 		e.snapshot(fmt.Sprint(i))
 	}
 	e.now += cluster.Time(time.Hour)
 	e.wantErr(CreateSnapshot{Name: "more"}, cluster.ENOSPC)
-	e.wantErr(RunSnapshotSchedule{Period: Daily}, cluster.ENOSPC)
-	e.wantErr(RunSnapshotSchedule{Period: Hourly}, nil)
-	if due := e.view.DueSnapshots(e.now); !slices.Equal(due, []Period{Daily}) {
+	e.wantErr(RunSnapshotSchedule{Period: period.Daily}, cluster.ENOSPC)
+	e.wantErr(RunSnapshotSchedule{Period: period.Hourly}, nil)
+	if due := e.view.DueSnapshots(e.now); !slices.Equal(due, []period.Period{period.Daily}) {
 		t.Errorf("due: %v, want the failed one", due)
 	}
 }

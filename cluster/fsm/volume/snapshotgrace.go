@@ -4,6 +4,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // ChangeSnapshotSchedule is a SwapSnapshotSchedule after which, for the duration Grace,
@@ -25,31 +26,33 @@ func (ChangeSnapshotSchedule) Kind() fsm.Kind { return KindChangeSnapshotSchedul
 
 // AppendTo appends the command's encoding to dst.
 func (c ChangeSnapshotSchedule) AppendTo(dst []byte) []byte {
-	return codec.AppendUvarint(c.SwapSnapshotSchedule.AppendTo(dst), uint64(c.Grace))
+	dst = appendSchedule(appendSchedule(dst, c.Old), c.New)
+	return c.appendMonthly(codec.AppendUvarint(dst, uint64(c.Grace)))
 }
 
 func (c *ChangeSnapshotSchedule) decode(d *codec.Dec) {
-	c.SwapSnapshotSchedule.decode(d)
+	c.Old, c.New = decodeSchedule(d), decodeSchedule(d)
 	c.Grace = cluster.Time(d.Uvarint())
+	c.decodeMonthly(d)
 }
 
 // retained returns how many snapshots of a period survive a run at a time.
-func (s *scheduleState) retained(p Period, now cluster.Time) int {
+func (s *scheduleState) retained(p period.Period, now cluster.Time) uint16 {
 	switch {
-	case s.keep(p) == 0:
+	case s.Of(p) == 0:
 		return MaxSnapshots
 	case now < s.grace.until:
-		return max(s.keep(p), s.grace.counts.keep(p))
+		return max(s.Of(p), s.grace.counts.Of(p))
 	}
-	return s.keep(p)
+	return s.Of(p)
 }
 
 // SnapshotGrace returns when the grace period of the last change of schedule ends. It
 // returns 0 if the schedule keeps all that the earlier one did.
 func (v View) SnapshotGrace() cluster.Time {
 	s := loadSchedule(v.Reader)
-	for p := Hourly; p <= Weekly; p++ {
-		if s.keep(p) > 0 && s.keep(p) < s.grace.counts.keep(p) {
+	for _, p := range period.All {
+		if s.Of(p) > 0 && s.Of(p) < s.grace.counts.Of(p) {
 			return s.grace.until
 		}
 	}
@@ -63,8 +66,10 @@ func applyChangeSnapshotSchedule(tx *fsm.Tx, env *fsm.Envelope, c *ChangeSnapsho
 	}
 	s := loadSchedule(tx)
 	if s.grace = (scheduleGrace{}); c.Grace > 0 {
-		count := func(p Period) uint16 { return uint16(old.retained(p, now)) }
-		s.grace = scheduleGrace{SnapshotSchedule{count(Hourly), count(Daily), count(Weekly)}, now + c.Grace}
+		s.grace = scheduleGrace{period.CountsOf(func(p period.Period) uint16 { return old.retained(p, now) }), now + c.Grace}
+	}
+	if old.Monthly == 0 && s.Monthly == 0 { // the record then keeps the format that every release reads
+		s.grace.counts.Monthly = 0
 	}
 	storeSchedule(tx, &s)
 	return dst, cluster.OK

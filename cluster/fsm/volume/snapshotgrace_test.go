@@ -1,10 +1,12 @@
 package volume
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 func TestSnapshotGrace(t *testing.T) {
@@ -40,4 +42,32 @@ func TestSnapshotGrace(t *testing.T) {
 	runAnHourLater(1)
 	e.wantErr(ChangeSnapshotSchedule{}, cluster.ECONFLICT)
 	e.check()
+}
+
+func TestMonthlySnapshots(t *testing.T) {
+	e, _ := newSnapshotEnv(t)
+	run := func(day string, want ...string) {
+		t.Helper()
+		now, _ := time.Parse(time.DateOnly, day)
+		e.now = cluster.Time(now.UnixNano())
+		e.must("", RunSnapshotSchedule{Period: period.Monthly})
+		var got []string
+		for _, s := range e.view.Snapshots() {
+			if s.Period == period.Monthly {
+				got = append(got, s.Name)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("on %s: got %q, want %q", day, got, want)
+		}
+	}
+	two := SnapshotSchedule{Monthly: 2}
+	e.must("", SwapSnapshotSchedule{New: two})
+	e.wantErr(SwapSnapshotSchedule{}, cluster.ECONFLICT)
+	run("2024-01-31", "monthly-2024-01")
+	run("2024-02-01", "monthly-2024-01", "monthly-2024-02")
+	run("2024-02-29", "monthly-2024-01", "monthly-2024-02")
+	e.must("", ChangeSnapshotSchedule{Old: two, New: SnapshotSchedule{Monthly: 1}, Grace: cluster.Time(48 * time.Hour)})
+	run("2024-03-01", "monthly-2024-02", "monthly-2024-03")
+	run("2024-04-01", "monthly-2024-04")
 }

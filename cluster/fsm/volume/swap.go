@@ -17,11 +17,30 @@ func (SwapSnapshotSchedule) Kind() fsm.Kind { return KindSwapSnapshotSchedule }
 
 // AppendTo appends the command's encoding to dst.
 func (c SwapSnapshotSchedule) AppendTo(dst []byte) []byte {
-	return appendSchedule(appendSchedule(dst, c.Old), c.New)
+	return c.appendMonthly(appendSchedule(appendSchedule(dst, c.Old), c.New))
 }
 
 func (c *SwapSnapshotSchedule) decode(d *codec.Dec) {
 	c.Old, c.New = decodeSchedule(d), decodeSchedule(d)
+	c.decodeMonthly(d)
+}
+
+// appendMonthly appends the trailing fields of FeatureMonthly, unless both are 0.
+func (c SwapSnapshotSchedule) appendMonthly(dst []byte) []byte {
+	if c.Old.Monthly == 0 && c.New.Monthly == 0 {
+		return dst
+	}
+	return appendUvarints(dst, uint64(c.Old.Monthly), uint64(c.New.Monthly))
+}
+
+func (c *SwapSnapshotSchedule) decodeMonthly(d *codec.Dec) {
+	if d.Len() == 0 {
+		return
+	}
+	c.Old.Monthly, c.New.Monthly = d.Uvarint16(), d.Uvarint16()
+	if c.Old.Monthly == 0 && c.New.Monthly == 0 {
+		d.Fail()
+	}
 }
 
 func applySwapSnapshotSchedule(tx *fsm.Tx, _ *fsm.Envelope, c *SwapSnapshotSchedule, dst []byte) ([]byte, cluster.Errno) {

@@ -1,9 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // A BackupJob is the status of a backup, restore, verify or prune job.
@@ -24,12 +26,13 @@ type CreateBackupRequest struct {
 	Location string `json:"location"`
 	Full     bool   `json:"full,omitempty"`
 	// IfDue takes a backup only if there is none yet, or the schedule is due.
-	IfDue      bool           `json:"if_due,omitempty"`
-	Rate       *uint64        `json:"rate,omitempty"`
-	Every      *time.Duration `json:"every_ns,omitempty"`
-	Keep       *uint32        `json:"keep,omitempty"`
-	KeepWithin *time.Duration `json:"keep_within_ns,omitempty"`
-	Junctions  *bool          `json:"junctions,omitempty"` // include the volumes in the junctions; at first true
+	IfDue       bool           `json:"if_due,omitempty"`
+	Rate        *uint64        `json:"rate,omitempty"`
+	Every       *time.Duration `json:"every_ns,omitempty"`
+	Keep        *uint32        `json:"keep,omitempty"`
+	KeepWithin  *time.Duration `json:"keep_within_ns,omitempty"`
+	KeepPeriods period.Change  `json:"keep_periods,omitzero"`
+	Junctions   *bool          `json:"junctions,omitempty"` // include the volumes in the junctions; at first true
 	// Key, unless it is empty, names the key that encrypts a new destination, or that replaces the key of an encrypted one.
 	// backup.NoKey asks for a plain destination.
 	Key string `json:"encryption,omitempty"`
@@ -39,8 +42,16 @@ type CreateBackupRequest struct {
 
 // SkipsGrace reports whether the request confirms a retention. A request that gives none leaves the
 // grace period of an earlier change alone.
-func (r CreateBackupRequest) SkipsGrace() bool {
-	return r.Confirmed && (r.Keep != nil || r.KeepWithin != nil)
+func (r CreateBackupRequest) SkipsGrace() bool { return r.Confirmed && r.GivesRetention() }
+
+// GivesRetention reports whether the request sets a part of the retention.
+func (r CreateBackupRequest) GivesRetention() bool {
+	return r.Keep != nil || r.KeepWithin != nil || r.KeepPeriods != (period.Change{})
+}
+
+// Retention returns the retention that the request makes of old.
+func (r CreateBackupRequest) Retention(old backup.Retention) backup.Retention {
+	return backup.Retention{Keep: *cmp.Or(r.Keep, &old.Keep), Within: *cmp.Or(r.KeepWithin, &old.Within), Periods: r.KeepPeriods.Apply(old.Periods)}
 }
 
 // A BackupRequest starts a restore, verify or prune job.

@@ -308,7 +308,7 @@ type Endpoints struct {
 	BackupJobs     func(ctx context.Context, volume string) ([]BackupJob, error)                       `route:"GET /v1/backups/jobs" role:"read-only" query:"volume" on:"volume:volume pools partial"`
 	BackupLocation func(ctx context.Context, location string) (string, error)                          `route:"GET /v1/backups/location" role:"read-only" query:"location" on:"any"`
 	ListBackups    func(ctx context.Context, location string, limit int) (BackupList, error)           `route:"GET /v1/backups" role:"read-only" query:"location limit" on:"any"`
-	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" role:"read-only" query:"location keep=Keep keep_within_ns=Within" on:"any"`
+	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" role:"read-only" query:"location keep=Keep keep_within_ns=Within keep_periods=Periods" on:"any"`
 	CheckBackup    func(ctx context.Context, volume, location string) error                            `route:"GET /v1/backups/check" role:"read-only" query:"volume location" on:"volume:volume"`
 	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups" role:"admin" on:"volume:Volume"`
 	RestoreBackup  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/restore" role:"admin" on:"parent:Target volume:Volume"`

@@ -2,6 +2,8 @@ package api
 
 import (
 	"time"
+
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // A SnapshotRequest names a snapshot.
@@ -15,7 +17,7 @@ type Snapshot struct {
 	ID       uint32    `json:"id"`
 	Name     string    `json:"name"`
 	Created  time.Time `json:"created"`
-	Period   string    `json:"period"` // manual, hourly, daily or weekly
+	Period   string    `json:"period"` // manual, hourly, daily, weekly or monthly
 	Bytes    uint64    `json:"bytes"`
 	Files    uint64    `json:"files"`
 	Deleting bool      `json:"deleting"`
@@ -40,18 +42,12 @@ type VolumeSnapshots struct {
 }
 
 // A SnapshotSchedule is the number of snapshots to keep of each period; 0 means off.
-type SnapshotSchedule struct {
-	Hourly uint16 `json:"hourly"`
-	Daily  uint16 `json:"daily"`
-	Weekly uint16 `json:"weekly"`
-}
+type SnapshotSchedule = period.Counts
 
 // A ScheduleRequest changes the counts that are not nil.
 type ScheduleRequest struct {
-	Volume string  `json:"volume"`
-	Hourly *uint16 `json:"hourly,omitempty"`
-	Daily  *uint16 `json:"daily,omitempty"`
-	Weekly *uint16 `json:"weekly,omitempty"`
+	Volume string `json:"volume"`
+	period.Change
 	// Junctions says whether the volumes in the junctions keep at least as many snapshots. They do, unless a request has said no.
 	Junctions *bool `json:"junctions,omitempty"`
 	// AtLeast lowers no count, and turns a period on only with room for the snapshots that it has.
@@ -63,7 +59,7 @@ type ScheduleRequest struct {
 // SkipsGrace reports whether the request confirms a count. A request that gives none leaves the
 // grace period of an earlier change alone.
 func (r *ScheduleRequest) SkipsGrace() bool {
-	return r.Confirmed && (r.Hourly != nil || r.Daily != nil || r.Weekly != nil)
+	return r.Confirmed && r.Change != (period.Change{})
 }
 
 // A FilePath carries a path in any encoding through JSON.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 var backupSection = section{name: "backups", plan: planBackups, dump: dumpBackups}
@@ -27,7 +27,8 @@ func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
 	if !ok {
 		return
 	}
-	p.eachEntry(ctx, list, []string{"volume", "to", "every", "keep", "keep_within", "rate", "key", "junctions"}, func(ctx context.Context, e *entry) error {
+	keys := append([]string{"volume", "to", "every", "rate", "key", "junctions", "keep", "keep_within"}, periodKeys("keep_")...)
+	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		return planBackup(ctx, p, e, jobs)
 	})
 	for _, j := range jobs {
@@ -40,7 +41,8 @@ func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
 func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob) error {
 	name, to := value(e, "volume", "", parseVolumeName), value(e, "to", "", func(s string) (string, error) { return s, nil })
 	next := backup.Options{Every: value(e, "every", 0, parse.Duration), Rate: value(e, "rate", 0, parse.Rate)}
-	next.Keep, next.Within = value(e, "keep", 0, parseBackupCount), value(e, "keep_within", 0, parse.Duration)
+	next.Keep, next.Within = value(e, "keep", 0, parseBackupCount[uint32]), value(e, "keep_within", 0, parse.Duration)
+	next.Periods = periodCounts(e, "keep_", parseBackupCount[uint16])
 	next.Key = value(e, "key", "", parseKeyName)
 	if !e.has("to") || !e.has("every") {
 		return cmp.Or(e.err, errors.New("a backup schedule needs the keys to and every; every: 0 turns it off"))
@@ -60,7 +62,7 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 	if e.has("junctions") {
 		req.Junctions = &junctions
 	}
-	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String(), run: send(p.client.CreateBackup, req)}
+	c := Change{Action: Create, Kind: backupKind, Name: to, To: backupRecord(name, next).String()}
 	wantsPlain := next.Key == backup.NoKey
 	if wantsPlain {
 		next.Key = ""
@@ -82,6 +84,8 @@ func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob)
 		}
 		c.Action, c.From, c.To = Update, backupRecord(name, old).String(), backupRecord(name, next).String()
 	}
+	req.KeepPeriods = next.Periods.Since(old.Periods)
+	c.run = send(p.client.CreateBackup, req)
 	if old == next || old.Every == 0 && next.Every == 0 {
 		return nil
 	}
@@ -125,12 +129,12 @@ func checkKeyExists(ctx context.Context, client *api.Client, name string) error 
 	return err
 }
 
-func parseBackupCount(text string) (uint32, error) {
+func parseBackupCount[T uint16 | uint32](text string) (T, error) {
 	n, err := parse.Int(text)
-	if err != nil || n < 0 || n > math.MaxUint32 {
+	if err != nil || n < 0 || uint64(n) > uint64(^T(0)) {
 		return 0, errors.New("must be the number of backups to keep")
 	}
-	return uint32(n), nil
+	return T(n), nil
 }
 
 // backupJobs returns the backup jobs that a file covers, which are all but those for the whole cluster.
@@ -163,6 +167,11 @@ func backupRecord(volume string, o backup.Options) record {
 	}
 	if o.Within > 0 {
 		r = append(r, plain("keep_within", parse.FormatDuration(o.Within)))
+	}
+	for _, p := range period.All {
+		if n := o.Periods.Of(p); n > 0 {
+			r = append(r, plain("keep_"+p.String(), n))
+		}
 	}
 	if o.Rate > 0 {
 		r = append(r, plain("rate", conf.Size(o.Rate).String()))

@@ -26,8 +26,18 @@ func TestBackupSchedules(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrRisk", keys, err)
 		}
 	}
+	thinned := file("every: 1h, keep: 5, keep_within: 7d, keep_daily: 14, keep_monthly: 12") + "\nsnapshots: [{volume: main, monthly: 6}]"
+	c.apply(thinned)
+	c.wantNoDiff(thinned)
+	if dump := c.dump(); !strings.Contains(dump, "keep_monthly: 12") || !strings.Contains(dump, " monthly: 6") {
+		t.Errorf("the dump lacks the periods:\n%s", dump)
+	}
+	if err := c.plan(file("every: 1h, keep: 5, keep_within: 7d, keep_daily: 14")).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+		t.Errorf("without the months: got %v, want ErrRisk", err)
+	}
 	for text, want := range map[string]string{
-		file("keep: 1"): "needs the keys", file("every: 1s"): "too short", file("every: 1h, keep: -1"): "number of backups",
+		file("every: 1h, keep_daily: 65536"): "number of backups",
+		file("keep: 1"):                      "needs the keys", file("every: 1s"): "too short", file("every: 1h, keep: -1"): "number of backups",
 		"backups: [{volume: main, every: 1h, to: " + t.TempDir() + "}]": "backup.directories",
 	} {
 		if _, err := apply.NewPlan(t.Context(), c.Client, "f", strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {

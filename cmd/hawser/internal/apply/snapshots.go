@@ -11,26 +11,27 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 var snapshotSection = section{name: "snapshots", plan: planSchedules, dump: dumpSchedules}
 
 func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 	const kind = "snapshot schedule"
-	entries := p.readEntries(ctx, list, []string{"volume", "hourly", "daily", "weekly", "junctions"})
+	entries := p.readEntries(ctx, list, append([]string{"volume", "junctions"}, periodKeys("")...))
 	depth := func(e *entry) int { return p.junctions.depthOf(value(e, "volume", "", parseVolumeName)) }
 	slices.SortStableFunc(entries, func(a, b *entry) int { return depth(a) - depth(b) })
 	planned := p.schedules
 	p.planEntries(ctx, entries, func(ctx context.Context, e *entry) (err error) {
 		name := value(e, "volume", "", parseVolumeName)
-		next := api.SnapshotSchedule{Hourly: value(e, "hourly", 0, parseKeep), Daily: value(e, "daily", 0, parseKeep), Weekly: value(e, "weekly", 0, parseKeep)}
+		next := periodCounts(e, "", parseKeep)
 		if err := cmp.Or(p.declare(e, kind, name), p.needDirectory(ctx, "/"+name)); err != nil {
 			return err
 		}
 		if next, err = p.withOuterSchedule(ctx, name, next, planned); err != nil {
 			return err
 		}
-		if next.Hourly+next.Daily+next.Weekly > volume.MaxSnapshots {
+		if next.Total() > volume.MaxSnapshots {
 			return fmt.Errorf("a schedule can keep at most %d snapshots in total", volume.MaxSnapshots)
 		}
 		var old api.VolumeSnapshots
@@ -44,7 +45,7 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		if err = cmp.Or(err, e.err); err != nil || old.Schedule == next && !chooses {
 			return err
 		}
-		req := api.ScheduleRequest{Volume: name, Hourly: &next.Hourly, Daily: &next.Daily, Weekly: &next.Weekly}
+		req := api.ScheduleRequest{Volume: name, Change: next.Since(old.Schedule)}
 		if chooses {
 			req.Junctions = &junctions
 		}
@@ -73,8 +74,8 @@ func (p *planner) withOuterSchedule(ctx context.Context, name string, s api.Snap
 	if !listed && !p.creates("/"+outerName) {
 		outer, err = volumeSnapshots(ctx, p.client, outerName)
 	}
-	if o := outer.Schedule; outer.Junctions {
-		s = api.SnapshotSchedule{Hourly: max(s.Hourly, o.Hourly), Daily: max(s.Daily, o.Daily), Weekly: max(s.Weekly, o.Weekly)}
+	if outer.Junctions {
+		s = s.Max(outer.Schedule)
 	}
 	return s, err
 }
@@ -82,25 +83,29 @@ func (p *planner) withOuterSchedule(ctx context.Context, name string, s api.Snap
 // retentionRisk returns an error if the next schedule has no room for the existing
 // snapshots. That includes turning on a period that has snapshots from earlier.
 func retentionRisk(old api.VolumeSnapshots, next api.SnapshotSchedule) (risk string, _ error) {
-	existing := map[string]uint16{}
-	for _, s := range old.Snapshots {
-		if !s.Deleting {
-			existing[s.Period]++
-		}
-	}
-	for _, x := range []struct {
-		period   string
-		from, to uint16
-	}{{"hourly", old.Schedule.Hourly, next.Hourly}, {"daily", old.Schedule.Daily, next.Daily}, {"weekly", old.Schedule.Weekly, next.Weekly}} {
-		if n := existing[x.period]; x.to != 0 && x.to < n && (x.to < x.from || x.from == 0) {
+	for _, p := range period.All {
+		from, to, n := old.Schedule.Of(p), next.Of(p), len(old.Scheduled(p))
+		if to != 0 && int(to) < n && (to < from || from == 0) {
 			return "", fmt.Errorf("keeping %d of the %d %s snapshots would delete data, which apply never does: first run `hawser snapshot schedule /%s --%s %d`",
-				x.to, n, x.period, old.Volume, x.period, x.to)
+				to, n, p, old.Volume, p, to)
 		}
-		if x.to < x.from {
+		if to < from {
 			risk = "fewer snapshots are taken or kept from now on"
 		}
 	}
 	return risk, nil
+}
+
+// periodKeys returns the key of each period's count.
+func periodKeys(prefix string) (keys []string) {
+	for _, p := range period.All {
+		keys = append(keys, prefix+p.String())
+	}
+	return keys
+}
+
+func periodCounts(e *entry, prefix string, parseCount func(string) (uint16, error)) period.Counts {
+	return period.CountsOf(func(p period.Period) uint16 { return value(e, prefix+p.String(), 0, parseCount) })
 }
 
 func parseKeep(text string) (uint16, error) {
@@ -121,6 +126,9 @@ func volumeSnapshots(ctx context.Context, client *api.Client, name string) (api.
 
 func scheduleRecord(s api.SnapshotSchedule, omitJunctions bool) record {
 	r := record{plain("hourly", s.Hourly), plain("daily", s.Daily), plain("weekly", s.Weekly)}
+	if s.Monthly > 0 {
+		r = append(r, plain("monthly", s.Monthly))
+	}
 	if omitJunctions {
 		r = append(r, plain("junctions", "false"))
 	}

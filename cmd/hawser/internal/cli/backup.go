@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 func backupCommand() *cobra.Command {
@@ -50,9 +51,11 @@ func backupKeyFlag(cmd *cobra.Command, o *backup.Options, usage string) {
 
 const insistOnKey = "refuse DEST unless it is encrypted with the key of this `name`"
 
-func retentionFlags(cmd *cobra.Command, o *backup.Options) {
+// retentionFlags defines the flags of a retention. The returned function gives the counts by period, which o lacks.
+func retentionFlags(cmd *cobra.Command, o *backup.Options) func() period.Change {
 	cmd.Flags().Uint32Var(&o.Keep, "keep", 0, "keep this `number` of the newest backups")
 	cmd.Flags().DurationVar(&o.Within, "keep-within", 0, "keep the backups taken within this time of the newest")
+	return periodFlags(cmd, "keep-", "`number` of %s backups to keep, each the first of its period")
 }
 
 func backupCreate() *cobra.Command {
@@ -62,21 +65,21 @@ func backupCreate() *cobra.Command {
 			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n" +
 			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n\n" + graceHelp,
 		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d\n" +
-			"  hawser backup create / s3://vault/site --every 1h --keep-within 7d --key vault",
+			"  hawser backup create / s3://vault/site --every 1h --keep 24 --keep-daily 14 --keep-monthly 12 --key vault",
 	}
 	var o backup.Options
 	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
 	junctions := junctionsFlag(cmd, "include the volumes in the junctions, now and later, each from its own snapshot; the choice stays in force")
-	retentionFlags(cmd, &o)
+	periods := retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
 	var confirmed bool
 	request := func(args []string) api.CreateBackupRequest {
 		return api.CreateBackupRequest{
 			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
-			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), Key: o.Key, Confirmed: confirmed,
-			Junctions: ifChanged(cmd, junctionsFlagName, *junctions),
+			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), KeepPeriods: periods(),
+			Key: o.Key, Confirmed: confirmed, Junctions: ifChanged(cmd, junctionsFlagName, *junctions),
 		}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
@@ -223,7 +226,7 @@ func backupPrune() *cobra.Command {
 		Example: "  hawser backup prune s3://vault/main --keep 10 --keep-within 30d --dry-run",
 	}
 	var o backup.Options
-	retentionFlags(cmd, &o)
+	periods := retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	dryRun := cmd.Flags().Bool("dry-run", false, "only list the backups that would be deleted")
 	prune := backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
@@ -259,8 +262,9 @@ func backupPrune() *cobra.Command {
 		return pruneLosses(ctx, c, o.Retention)
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		o.Periods = periods().Apply(period.Counts{})
 		if o.Retention == (backup.Retention{}) {
-			return errors.New("say which backups to keep: set --keep or --keep-within above 0")
+			return errors.New("say which backups to keep: set one of the --keep flags above 0")
 		}
 		return run(cmd, args)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/parse"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 const (
@@ -146,6 +147,9 @@ func backupSettings(o backup.Options) string {
 	add(o.Every > 0, fmt.Sprint("every ", parse.FormatDuration(o.Every)))
 	add(o.Keep > 0, fmt.Sprint("keep ", o.Keep))
 	add(o.Within > 0, fmt.Sprint("keep within ", parse.FormatDuration(o.Within)))
+	for _, p := range period.All {
+		add(o.Periods.Of(p) > 0, fmt.Sprintf("keep %d %v", o.Periods.Of(p), p))
+	}
 	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
 	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
 	add(o.OmitJunctions, "without junctions")

@@ -173,7 +173,7 @@ func TestYesConfirmsOnlyAGivenRetention(t *testing.T) {
 		f.says(create)
 		f.says(create+" --keep 1", "grace period")
 		f.says(create+" --yes", "grace period")
-		f.says(create+" --keep 1 --yes", "deletes the oldest 3 of the 3", "!grace period")
+		f.says(create+" --keep 1 --yes", "deletes 3 of the 3", "!grace period")
 	}
 }
 

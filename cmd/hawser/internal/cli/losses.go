@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -125,7 +124,7 @@ func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest)
 
 // retentionLosses describes the backups that a change of retention deletes.
 func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupRequest) []string {
-	if req.Keep == nil && req.KeepWithin == nil {
+	if !req.GivesRetention() {
 		return nil
 	}
 	location, locationErr := c.BackupLocation(ctx, req.Location)
@@ -140,7 +139,7 @@ func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupReq
 			old, waits = j.Options.Retention, !j.GraceUntil.IsZero()
 		}
 	}
-	next := backup.Retention{Keep: *cmp.Or(req.Keep, &old.Keep), Within: *cmp.Or(req.KeepWithin, &old.Within)}
+	next := req.Retention(old)
 	if waits { // a confirmation also allows the deletions that wait
 		old = backup.Retention{}
 	}
@@ -150,17 +149,12 @@ func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupReq
 	list, _ := c.ListBackups(ctx, location, listedBackups) // a new destination has none
 	newest := list.Backups
 	slices.SortFunc(newest, func(a, b backup.Backup) int { return cmp.Compare(a.Number, b.Number) })
-	age := func(i int) time.Duration {
-		if i -= list.Total - len(newest); i >= 0 {
-			return time.Since(newest[i].Time)
-		}
-		return math.MaxInt64
-	}
-	deleted := next.Displaces(list.Total, age)
-	if deleted <= old.Displaces(list.Total, age) {
+	unlisted := make([]backup.Backup, max(0, list.Total-len(newest))) // their zero times make them count as old
+	deleted := next.Displaces(old, append(unlisted, newest...), time.Now())
+	if deleted == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the new retention deletes the oldest %d of the %d existing backups", deleted, list.Total)}
+	return []string{fmt.Sprintf("the new retention deletes %d of the %d existing backups", deleted, list.Total)}
 }
 
 // classLosses describes how a change of class, and its conversion, reduce redundancy.

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 func snapshotCommand() *cobra.Command {
@@ -149,23 +150,31 @@ func writeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
 	}
 }
 
+// periodFlags defines a flag for the count of each period, and returns a function that collects those that were given.
+// usage has a place for the period's name.
+func periodFlags(cmd *cobra.Command, prefix, usage string) func() period.Change {
+	counts := map[period.Period]*uint16{}
+	for _, p := range period.All {
+		counts[p] = cmd.Flags().Uint16(prefix+p.String(), 0, fmt.Sprintf(usage, p))
+	}
+	return func() period.Change {
+		return period.ChangeOf(func(p period.Period) *uint16 { return ifChanged(cmd, prefix+p.String(), *counts[p]) })
+	}
+}
+
 func snapshotSchedule() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "schedule VOLUME", Short: "Take snapshots hourly, daily or weekly", Args: cobra.ExactArgs(1),
+		Use: "schedule VOLUME", Short: "Take snapshots hourly, daily, weekly or monthly", Args: cobra.ExactArgs(1),
 		Long: "Set how many scheduled snapshots to keep. Each new one deletes the oldest beyond that count.\n" +
 			"Counts that you omit stay. 0 turns a period off and keeps its snapshots.\n`hawser snapshot list` shows the schedule.\n" +
 			"The volumes in its junctions keep at least as many. Name --junctions to lower their counts too.\n\n" + graceHelp,
 		Example: "  hawser snapshot schedule /main --hourly 24 --daily 7 --weekly 4",
 	}
-	counts, periods := map[string]*uint16{}, []string{"hourly", "daily", "weekly"}
-	for _, period := range periods {
-		counts[period] = cmd.Flags().Uint16(period, 0, "`number` of "+period+" snapshots to keep")
-	}
-	given := func(period string) *uint16 { return ifChanged(cmd, period, *counts[period]) }
+	counts := periodFlags(cmd, "", "`number` of %s snapshots to keep")
 	var confirmed bool
 	request := func(args []string) api.ScheduleRequest {
 		return api.ScheduleRequest{
-			Volume: args[0], Hourly: given("hourly"), Daily: given("daily"), Weekly: given("weekly"), Confirmed: confirmed,
+			Volume: args[0], Change: counts(), Confirmed: confirmed,
 			Junctions: ifChanged(cmd, junctionsFlagName, includesJunctions(cmd)),
 		}
 	}
@@ -192,7 +201,7 @@ func snapshotSchedule() *cobra.Command {
 		fmt.Fprint(w, path, ": ")
 		writeSchedule(w, s)
 	})
-	cmd.MarkFlagsOneRequired(append(periods, junctionsFlagName)...)
+	cmd.MarkFlagsOneRequired("hourly", "daily", "weekly", "monthly", junctionsFlagName)
 	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
 		return c.inTree(ctx, namesJunctions(cmd), func(ctx context.Context, volume string) []string {
 			return scheduleLosses(ctx, c.Client, request([]string{volume}))
@@ -219,7 +228,7 @@ func writeSchedule(w io.Writer, s api.SnapshotSchedule) {
 		}
 		return fmt.Sprint("keeps ", n)
 	}
-	fmt.Fprintf(w, "schedule: hourly %s, daily %s, weekly %s\n", keep(s.Hourly), keep(s.Daily), keep(s.Weekly))
+	fmt.Fprintf(w, "schedule: hourly %s, daily %s, weekly %s, monthly %s\n", keep(s.Hourly), keep(s.Daily), keep(s.Weekly), keep(s.Monthly))
 }
 
 func snapshotDiff() *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/internal/event"
+	"github.com/hawserfs/hawser/internal/period"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -67,7 +68,7 @@ func snapshotRound(ctx context.Context, v *member.Volume, log *slog.Logger) (pro
 }
 
 // duePeriods returns the periods whose scheduled snapshot may be taken now.
-func duePeriods(ctx context.Context, v *member.Volume) ([]volume.Period, error) {
+func duePeriods(ctx context.Context, v *member.Volume) ([]period.Period, error) {
 	due := v.View().DueSnapshots(v.Group.Now())
 	if len(due) == 0 || v.Record().State != registry.VolumeLive { // a deleted volume keeps its snapshots
 		return nil, nil

@@ -50,7 +50,8 @@
 //
 // Prune keeps the newest backup that it saw, and every object of a later one. It keeps the
 // newest complete backup, and deletes nothing unless it has read the metadata of all kept
-// backups (prune.go). A backup job deletes only objects that a fenced attempt uploaded after
+// backups. It drops a manifest before any of its objects (prune.go).
+// A backup job deletes only objects that a fenced attempt uploaded after
 // its last checkpoint, or that it listed for an abandoned backup before it confirmed its own
 // record (uploads.go).
 //

@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
@@ -18,25 +20,37 @@ func (r Retention) union(other Retention) Retention {
 	if r == (Retention{}) || other == (Retention{}) {
 		return Retention{}
 	}
-	return Retention{Keep: max(r.Keep, other.Keep), Within: max(r.Within, other.Within)}
+	return Retention{Keep: max(r.Keep, other.Keep), Within: max(r.Within, other.Within), Periods: r.Periods.Max(other.Periods)}
 }
 
 // KeepsFewer reports whether r can delete a backup that old keeps.
 func (r Retention) KeepsFewer(old Retention) bool { return r.union(old) != r }
 
-// Displaces returns how many of n existing backups r deletes after one more backup.
-// age returns the age of the i-th oldest.
-func (r Retention) Displaces(n int, age func(i int) time.Duration) int {
-	if r == (Retention{}) {
-		return 0
-	}
-	cut := max(0, n+1-int(max(r.Keep, 1)))
-	for i := 0; i < cut && r.Within > 0; i++ {
-		if age(i) <= r.Within {
-			return i
+// Displaces returns how many of the listed backups r deletes after one more backup at the time now,
+// or 0 if old deletes all of those too. The list begins with the oldest.
+func (r Retention) Displaces(old Retention, list []Backup, now time.Time) (deleted int) {
+	list = append(slices.Clone(list), Backup{Time: now})
+	before, anyMore := old.keeps(list, now), false
+	for i, kept := range r.keeps(list, now) {
+		if !kept {
+			deleted++
+			anyMore = anyMore || before[i]
 		}
 	}
-	return cut
+	if !anyMore {
+		return 0
+	}
+	return deleted
+}
+
+// keeps reports which backups r keeps, if the newest is complete and was taken now.
+func (r Retention) keeps(list []Backup, now time.Time) []bool {
+	kept, recent := r.byPeriod(list, now), r == (Retention{})
+	for i, b := range list {
+		recent = recent || len(list)-i <= int(max(r.Keep, 1)) || r.Within > 0 && now.Sub(b.Time) <= r.Within
+		kept[i] = kept[i] || recent
+	}
+	return kept
 }
 
 // retentionAt returns the retention that a backup job applies at a time.
@@ -61,18 +75,11 @@ func changeWithGrace(ctx context.Context, v Volume, change func(*Options)) func(
 		if change(&spec.Options); !spec.KeepsFewer(old) {
 			return nil
 		}
-		ids, err := r.list(ctx, 0)
+		list, _, err := r.List(ctx, math.MaxInt)
 		if err != nil {
 			return err
 		}
-		age := func(i int) time.Duration {
-			m, err := r.manifest(ctx, ids[i])
-			if err != nil {
-				return 0 // prune deletes nothing while it cannot read this manifest
-			}
-			return now.Sub(m.Time)
-		}
-		if spec.Displaces(len(ids), age) > old.Displaces(len(ids), age) {
+		if spec.Displaces(old, list, now) > 0 {
 			spec.Grace = grace{inForce, now.Add(durable.GracePeriod)}
 		}
 		return nil

@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 func TestReducedRetentionWaits(t *testing.T) {
@@ -46,4 +48,20 @@ func TestBackupWithFutureStamp(t *testing.T) {
 			t.Fatalf("got %d backups, want %d", got, i+1)
 		}
 	}
+}
+
+// TestThinningWaits checks that a change to periods has a grace period, and is refused while a node might ignore it.
+func TestThinningWaits(t *testing.T) {
+	s := newSource(t).withoutCheckpoints()
+	for range 3 {
+		s.backUp()
+	}
+	rule := Retention{Periods: period.Counts{Monthly: 2}}
+	must(s.Stores.CreateWithGrace(t.Context(), s, s.location, Now, func(o *Options) { o.Retention = rule }))
+	s.finish(TypeBackup)
+	s.wantBackups(1, 2, 3, 4)
+	if !rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 3}}) || rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 1}}) {
+		t.Error("the counts of a period are not compared")
+	}
+	wantError(t, rule.CheckLevel(cluster.Level10), "upgrade")
 }

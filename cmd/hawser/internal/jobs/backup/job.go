@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 // The types of job records. A record is named after its location, except for restoreKey
@@ -36,6 +37,19 @@ var restoreKey = volume.JobKey{Type: TypeRestore, Name: "from backup"}
 type Retention struct {
 	Keep   uint32        `json:"keep,omitempty"`           // the newest ones
 	Within time.Duration `json:"keep_within_ns,omitempty"` // and those this close to the newest
+	// Periods also keeps the first backup of each of the last hours, days, weeks and months.
+	Periods period.Counts `json:"keep_periods,omitzero"`
+}
+
+// featurePeriods is the feature of Retention.Periods.
+var featurePeriods = fsm.Feature{Name: "backups that are kept by period", Level: cluster.Level11}
+
+// CheckLevel returns an error if a node of a cluster at that level might ignore a part of the retention.
+func (r Retention) CheckLevel(level cluster.Level) error {
+	if r.Periods.Total() == 0 {
+		return nil
+	}
+	return featurePeriods.Check(level)
 }
 
 // Options are the settings of a job that a user chooses.

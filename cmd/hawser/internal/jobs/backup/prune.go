@@ -86,10 +86,58 @@ func (r *Repository) retain(ctx context.Context, keep Retention, now time.Time) 
 	if cut, err = r.keepComplete(ctx, ids, cut); err != nil {
 		return nil, nil, err
 	}
-	for cut > 0 && ids[cut-1].Number == ids[cut].Number {
-		cut--
+	numbers, err := r.keptByPeriod(ctx, keep, ids, now)
+	if err != nil {
+		return nil, nil, err
 	}
-	return ids[:cut], ids[cut:], nil
+	for _, id := range ids { // two backups that share a number stay or go together
+		if id.Number >= ids[cut].Number || numbers[id.Number] {
+			kept = append(kept, id)
+		} else {
+			dropped = append(dropped, id)
+		}
+	}
+	return dropped, kept, nil
+}
+
+// keptByPeriod returns the numbers of the backups that keep.Periods selects. It fails if the time of a backup is unknown.
+func (r *Repository) keptByPeriod(ctx context.Context, keep Retention, ids []backupID, now time.Time) (map[uint64]bool, error) {
+	numbers := map[uint64]bool{}
+	if keep.Periods.Total() == 0 {
+		return numbers, nil
+	}
+	list := make([]Backup, len(ids))
+	if err := inParallel(ctx, len(ids), func(ctx context.Context, i int) error {
+		m, err := r.manifest(ctx, ids[i])
+		list[i].Summary = m.Summary
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	for i, kept := range keep.byPeriod(list, now) {
+		if kept {
+			numbers[ids[i].Number] = true
+		}
+	}
+	return numbers, nil
+}
+
+// byPeriod reports which backups r.Periods keeps. An incomplete backup stands only for a period that has no complete one.
+func (r Retention) byPeriod(list []Backup, now time.Time) []bool {
+	var order []int
+	var times []time.Time
+	for _, complete := range []bool{true, false} {
+		for i, b := range list {
+			if complete == (b.Gaps == nil) {
+				order, times = append(order, i), append(times, b.Time)
+			}
+		}
+	}
+	kept := make([]bool, len(list))
+	for i, selected := range r.Periods.Select(times, now) {
+		kept[order[i]] = selected
+	}
+	return kept
 }
 
 // keepComplete lowers the index of the oldest kept backup to the newest complete one, if there is
@@ -119,7 +167,7 @@ func (p *pruner) run(ctx context.Context, keep Retention, now time.Time) (err er
 	dropped, kept, err := p.repo.retain(ctx, keep, now)
 	p.kept = kept
 	if err == nil && len(kept) > 0 {
-		err = p.collect(ctx, len(dropped))
+		err = p.collect(ctx, dropped)
 	}
 	if refusal := p.refusal.Load(); err == nil && refusal != nil {
 		err = *refusal
@@ -199,7 +247,7 @@ func (p *pruner) eachCandidates(ctx context.Context, last objstore.Page, fn func
 
 // collect deletes the candidates that no kept backup needs. It deletes nothing, not even
 // the dropped backups, unless the metadata of all kept ones is readable.
-func (p *pruner) collect(ctx context.Context, dropped int) error {
+func (p *pruner) collect(ctx context.Context, dropped []backupID) error {
 	first, page, err := p.listCandidates(ctx, objstore.Position{})
 	if err != nil {
 		return err
@@ -291,20 +339,32 @@ func (p *pruner) mark(ctx context.Context, previous, m *manifest, used func(obje
 }
 
 // dropManifests raises the floor, which also hides a manifest that a deposed leader writes
-// again, and deletes what is below it.
-func (p *pruner) dropManifests(ctx context.Context, dropped int) error {
+// again, and deletes what is below it. It also deletes the dropped manifests between the kept ones.
+// If a leader that has stalled since then writes one of those again, that backup shows as damaged until
+// the next prune, which selects the same backups of its period and so drops it again.
+func (p *pruner) dropManifests(ctx context.Context, dropped []backupID) error {
 	r, floor := p.repo, p.kept[0].Number
-	if dropped > 0 && p.confirm != nil {
+	if len(dropped) > 0 && p.confirm != nil {
 		if err := p.confirm(); err != nil {
 			return err
 		}
 	}
-	if dropped > 0 {
+	if len(dropped) > 0 && dropped[0].Number < floor {
 		key := fmt.Sprintf(floorFormat, floor)
 		if err := r.put(ctx, key, wrap(key, nil)); err != nil {
 			return err
 		}
-		if err := p.report(uint64(dropped), 0, 0); err != nil {
+	}
+	if err := inParallel(ctx, len(dropped), func(ctx context.Context, i int) error {
+		if dropped[i].Number < floor {
+			return nil
+		}
+		return r.store.Delete(ctx, r.prefix+dropped[i].key())
+	}); err != nil {
+		return err
+	}
+	if len(dropped) > 0 {
+		if err := p.report(uint64(len(dropped)), 0, 0); err != nil {
 			return err
 		}
 	}

@@ -77,8 +77,8 @@ func snapshotRow(v api.VolumeSnapshots) []string {
 		}
 	}
 	schedule := "none"
-	if s := v.Schedule; s.Hourly+s.Daily+s.Weekly > 0 {
-		schedule = fmt.Sprintf("%d hourly, %d daily, %d weekly", s.Hourly, s.Daily, s.Weekly)
+	if s := v.Schedule; s.Total() > 0 {
+		schedule = fmt.Sprintf("%d hourly, %d daily, %d weekly, %d monthly", s.Hourly, s.Daily, s.Weekly, s.Monthly)
 	}
 	return []string{v.Volume, fmt.Sprint(len(v.Snapshots)), newest.Name, humanize.IBytes(v.HeldData), schedule}
 }

@@ -159,11 +159,16 @@ func (svc *backupService) CheckBackup(ctx context.Context, name, location string
 	return svc.stores().CheckDestination(ctx, l, new(v.View()))
 }
 
+// checkOptions returns an error unless the options are valid, and every node understands them.
+func (svc *backupService) checkOptions(o backup.Options) error {
+	return cmp.Or(o.Check(), o.CheckLevel(svc.member.Level()))
+}
+
 // optionChange returns the change that a request makes to the stored options.
 func optionChange(req api.CreateBackupRequest) func(*backup.Options) {
 	return func(o *backup.Options) {
 		o.Rate, o.Every = *cmp.Or(req.Rate, &o.Rate), *cmp.Or(req.Every, &o.Every)
-		o.Keep, o.Within = *cmp.Or(req.Keep, &o.Keep), *cmp.Or(req.KeepWithin, &o.Within)
+		o.Retention = req.Retention(o.Retention)
 		o.Key = req.Key
 		if req.Junctions != nil {
 			o.Junctions, o.OmitJunctions = *req.Junctions, !*req.Junctions
@@ -178,7 +183,7 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 	change(&requested)
 	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
+	if err = cmp.Or(svc.checkOptions(requested), volumeErr, err); err != nil {
 		return job, err
 	}
 	when := backup.Now
@@ -196,7 +201,7 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 // checkedRepository opens the repository of a request whose options and backup are valid.
 func (svc *backupService) checkedRepository(ctx context.Context, req api.BackupRequest) (*backup.Repository, error) {
 	r, err := svc.repository(ctx, req.Location)
-	if err = cmp.Or(req.Check(), err); err != nil {
+	if err = cmp.Or(svc.checkOptions(req.Options), err); err != nil {
 		return nil, err
 	}
 	if req.Junctions {
@@ -217,7 +222,7 @@ func (svc *backupService) VerifyBackups(ctx context.Context, req api.BackupReque
 // the unfinished backups of cancelled jobs there, except those of a pool that is down.
 func (svc *backupService) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(req.Check(), err); err != nil {
+	if err = cmp.Or(svc.checkOptions(req.Options), err); err != nil {
 		return api.BackupJob{}, err
 	}
 	discarded, err := svc.routed.DiscardBackups(ctx, req.Location)

@@ -71,7 +71,7 @@ func (svc *snapshotService) Snapshots(ctx context.Context, name string) ([]api.V
 		space := view.SnapshotSpace()
 		out := api.VolumeSnapshots{
 			Volume: v.Name(), HeldData: space.Data, HeldMetadata: space.Metadata,
-			Schedule: api.SnapshotSchedule(view.SnapshotSchedule()), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
+			Schedule: view.SnapshotSchedule(), Snapshots: []api.Snapshot{}, Restores: []api.Restore{},
 		}
 		out.Junctions, out.OmitJunctions = inner.InSnapshots(view), inner.OmittedFromSnapshots(view)
 		if !out.Junctions && out.Schedule != (api.SnapshotSchedule{}) {
@@ -150,11 +150,14 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 	}
 	include := req.Junctions != nil && *req.Junctions
 	old := v.View().SnapshotSchedule()
-	current := api.VolumeSnapshots{Schedule: api.SnapshotSchedule(old)}
+	current := api.VolumeSnapshots{Schedule: old}
 	for _, s := range v.View().Snapshots() {
 		current.Snapshots = append(current.Snapshots, describeSnapshot(s))
 	}
 	next := req.Apply(current.Schedule)
+	if err := volume.FeatureMonthly.Check(svc.member.Level()); err != nil && next.Monthly > 0 {
+		return old, err
+	}
 	if req.AtLeast {
 		next = current.RaisedTo(next)
 		if next == current.Schedule && include == inner.InSnapshots(v.View()) {
@@ -166,7 +169,7 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 			return next, err
 		}
 	}
-	swap := volume.SwapSnapshotSchedule{Old: old, New: volume.SnapshotSchedule(next)}
+	swap := volume.SwapSnapshotSchedule{Old: old, New: next}
 	var c fsm.Body = swap
 	switch {
 	case req.SkipsGrace():
